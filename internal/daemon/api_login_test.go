@@ -51,6 +51,24 @@ func TestWrongPasswords(t *testing.T) {
 	}
 }
 
+// TestWrongPasswordsTogether are no more than those that come one by one.
+func TestWrongPasswordsTogether(t *testing.T) {
+	t.Parallel()
+	r := run(t, withUsers(t, testConfig(t, "n1")))
+	leaderOf([]*running{r})
+	const n = 60
+	answers, seen := make(chan int, n), map[int]int{}
+	for i := range n {
+		go func() { answers <- r.ask("GET /locks/x", basic("a", strings.Repeat("x", i+1))...).status }()
+	}
+	for range n {
+		seen[<-answers]++
+	}
+	if seen[401] != 10 || seen[429] != n-10 {
+		t.Errorf("answers by status: %v", seen)
+	}
+}
+
 // TestFriendlyPages may use the API from a browser.
 func TestFriendlyPages(t *testing.T) {
 	t.Parallel()

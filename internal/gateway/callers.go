@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -61,7 +62,8 @@ type callers struct {
 	sweep     *time.Timer
 	closed    bool
 	wrong     map[netip.Addr]*tries
-	strangers time.Time // until then nobody is let in without a name
+	pending   map[netip.Addr][]*caller // logins that NATS has not judged yet
+	strangers time.Time                // until then nobody is let in without a name
 }
 
 // tries are somebody's wrong passwords.
@@ -74,6 +76,7 @@ func (p *callers) init(g *Gateway) {
 	p.g, p.key = g, make([]byte, sha256.Size)
 	_, _ = crand.Read(p.key) // crypto/rand.Read never fails
 	p.all, p.idle, p.wrong = make(map[[sha256.Size]byte]*caller), list.New(), make(map[netip.Addr]*tries)
+	p.pending = make(map[netip.Addr][]*caller)
 }
 
 func (p *callers) keyOf(who Login) [sha256.Size]byte {
@@ -84,7 +87,10 @@ func (p *callers) keyOf(who Login) [sha256.Size]byte {
 func (c *call) connect() (*caller, error) {
 	p := &c.g.callers
 	key := p.keyOf(c.login)
-	p.mu.Lock()
+	from := addressOf(c.r.RemoteAddr)
+	if err := p.lockInTurn(c.ctx, key, from); err != nil {
+		return nil, err
+	}
 	x := p.all[key]
 	switch {
 	case p.closed:
@@ -94,7 +100,6 @@ func (c *call) connect() (*caller, error) {
 		p.forgetLocked(x)
 		x = nil
 	}
-	from := addressOf(c.r.RemoteAddr)
 	if !x.knows(from) && c.login != (Login{}) && !p.mayTryLocked(from) {
 		p.mu.Unlock()
 		return nil, tooManyTries()
@@ -105,7 +110,7 @@ func (c *call) connect() (*caller, error) {
 			return nil, e
 		}
 		x = &caller{key: key, ready: make(chan struct{}), from: make(map[netip.Addr]struct{})}
-		p.all[key] = x
+		p.all[key], p.pending[from] = x, append(p.pending[from], x)
 		go p.connect(x, c.login, from) // ends with the connection's own time-out
 	}
 	x.users++
@@ -132,6 +137,35 @@ func (c *call) connect() (*caller, error) {
 	}
 	p.remember(x, from)
 	return x, nil
+}
+
+// lockInTurn takes the mutex, unless ctx ends. A login that is new to an address waits while as many are under way from there as may still
+// be wrong: passwords that come together would otherwise all be compared.
+func (p *callers) lockInTurn(ctx context.Context, key [sha256.Size]byte, from netip.Addr) error {
+	for {
+		p.mu.Lock()
+		pending := p.pending[from]
+		if len(pending) == 0 || p.all[key].knows(from) || p.wrongLocked(from)+len(pending) < maxWrong {
+			return nil
+		}
+		judged := pending[0].ready
+		p.mu.Unlock()
+		select {
+		case <-judged:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// judged ends a login that was under way.
+func (p *callers) judged(x *caller, from netip.Addr) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.pending[from] = slices.DeleteFunc(p.pending[from], func(y *caller) bool { return y == x }); len(p.pending[from]) == 0 {
+		delete(p.pending, from)
+	}
+	close(x.ready)
 }
 
 func (x *caller) knows(from netip.Addr) bool {
@@ -193,7 +227,7 @@ func connection(who Login) []nats.Option {
 
 // connect connects x, and says how it went.
 func (p *callers) connect(x *caller, who Login, from netip.Addr) {
-	defer close(x.ready)
+	defer p.judged(x, from)
 	nc, err := p.g.cfg.Connect(who, connection(who)...)
 	switch {
 	case errors.Is(err, nats.ErrAuthorization), errors.Is(err, nats.ErrAuthExpired), errors.Is(err, nats.ErrAuthRevoked):
@@ -327,9 +361,13 @@ func tooManyTries() error {
 	return e
 }
 
-func (p *callers) mayTryLocked(from netip.Addr) bool {
-	t := p.wrong[from]
-	return t == nil || t.count < maxWrong || time.Since(t.since) > wrongPeriod
+func (p *callers) mayTryLocked(from netip.Addr) bool { return p.wrongLocked(from) < maxWrong }
+
+func (p *callers) wrongLocked(from netip.Addr) int {
+	if t := p.wrong[from]; t != nil && time.Since(t.since) <= wrongPeriod {
+		return t.count
+	}
+	return 0
 }
 
 // failed counts a wrong token; false: there were too many.
