@@ -199,6 +199,7 @@ class Nodes {
     let start = performance.now()
     let end = start + limit + waits
     const wrong = new Set()
+    let passing // says more than a wrong address beside it: the request may have been executed
     for (let pause = 20; ; pause = Math.min(2 * pause, 500)) {
       const at = this.#at
       const begun = performance.now()
@@ -209,7 +210,7 @@ class Nodes {
         const value = await this.#send(this.all[at], method, path, waited, { ...how, tried })
         return { value, sent, received: now() }
       } catch (err) {
-        if (!(err instanceof CoorddError && err.retryable)) throw err
+        if (!(err instanceof CoorddError && (err.retryable || err.code === 'NOT_COORDD'))) throw err
         const cause = /** @type {any} */ (err.cause)
         if (this.#at === at) this.#at = (at + 1) % this.all.length
         const took = performance.now() - begun
@@ -220,9 +221,10 @@ class Nodes {
           if (!waits) patience *= 2
         }
         if (waits && tried.sent > before) start = cause === silence ? performance.now() : start + took
-        if (hopeless.test(cause?.code)) wrong.add(at)
+        if (!err.retryable || hopeless.test(cause?.code)) wrong.add(at)
         if (wrong.size === this.all.length) throw new CoorddError(err.message, { code: 'NOT_COORDD', cause })
-        if (performance.now() + pause >= Math.min(start + limit, end)) throw err
+        if (err.retryable) passing = err
+        if (performance.now() + pause >= Math.min(start + limit, end)) throw passing ?? err
       }
       await new Promise(resolve => {
         const timer = setTimeout(resolve, pause)
@@ -416,6 +418,7 @@ class Lock {
 
   /** @param {(why: LockLost) => void} callback */
   onLost(callback) {
+    if (typeof callback !== 'function') throw new TypeError(`onLost takes a function, not ${inspect(callback)}`)
     const tell = () => { if (this.#ended?.code === 'NOT_HELD') callback(this.#ended) }
     if (this.valid()) this.signal.addEventListener('abort', tell)
     else queueMicrotask(tell)
@@ -522,7 +525,10 @@ class Client {
   async lock(name, options) { return this.#nodes.later(this.#take(name, {}, options)) }
 
   /** @param {string} name @param {import('./coordd.js').TryOptions} [options] */
-  async tryLock(name, options) { return this.lock(name, { ...options, wait: 0 }) }
+  async tryLock(name, options = {}) {
+    object(options)
+    return this.lock(name, { ...options, wait: 0 })
+  }
 
   /** @param {string} name @param {LockOptions} [options] */
   async shared(name, options) { return this.#nodes.later(this.#take(name, { shared: true }, options)) }
@@ -543,7 +549,7 @@ class Client {
     const path = `/locks/${segment('lock', name)}`
     const lasts = ttl === undefined ? this.#ttl : seconds('ttl', ttl)
     const params = {
-      ...kind, owner: this.#owner, ttl: duration(lasts), metadata,
+      ...kind, owner: this.#owner, ttl: duration(lasts), metadata, keep_place: true,
       max_hold: maxHold === undefined ? undefined : duration(seconds('maxHold', maxHold)),
       delay: delay === undefined ? undefined : duration(seconds('delay', delay)),
     }
@@ -624,18 +630,29 @@ class Client {
     const path = `/sequences/${segment('sequence', name)}`
     let size = 1
     let last = -Infinity
+    /** @type {boolean | undefined} its numbers are in the order of the calls of all clients, so that none is kept at hand */
+    let strict
     /** @param {object} params @returns {Promise<Answer>} */
     const alloc = params => this.#ask('POST', `${path}/alloc`, { params, headers: newKey() })
     return new Source(async least => {
       size = performance.now() - last < 1000 ? Math.min(2 * size, 1000) : 1 // so that few are wasted when the program ends
       last = performance.now()
-      const params = { count: Math.max(least, size), min_count: 1 }
+      if (size > least) strict ??= await this.#isStrict(path)
+      const params = { count: strict === false ? Math.max(least, size) : least, min_count: 1 }
       const { value: { lo, step, count } } = await alloc(params).catch(async err => {
         if (err.code !== 'SEQ_NOT_FOUND') throw err
         await this.#ask('POST', path, { headers: newKey() })
         return alloc(params)
       })
       return Array.from({ length: Number(count) }, (_, i) => BigInt(lo) + BigInt(i) * BigInt(step))
+    })
+  }
+
+  /** @param {string} path of a sequence; undefined if there is none */
+  #isStrict(path) {
+    return this.#ask('GET', path).then(({ value }) => value.sequence.order === 'STRICT', err => {
+      if (err.code !== 'SEQ_NOT_FOUND') throw err
+      return undefined
     })
   }
 

@@ -23,6 +23,7 @@ import base64
 import dataclasses
 import functools
 import http.client
+import inspect
 import json
 import math
 import os
@@ -577,7 +578,7 @@ class Client(_Locks["Lock"]):
 
     def _wait(self, wish: _Wish, call: _Call) -> Lock:
         ttl = self._ttl if wish.ttl is None else wish.ttl
-        params = {"ttl": _duration(ttl), "owner": _default_owner() if self._owner is None else self._owner, **wish.params}
+        params = {"ttl": _duration(ttl), "keep_place": True, "owner": _default_owner() if self._owner is None else self._owner, **wish.params}
         end = math.inf if wish.wait is None else time.monotonic() + wish.wait
         while True:
             left = 0 if wish.wait == 0 else min(_LONGEST_WAIT, max(0.001, end - time.monotonic()))
@@ -589,6 +590,8 @@ class Client(_Locks["Lock"]):
             else:
                 if lock is not None:
                     return lock
+                if time.monotonic() >= end:
+                    raise LockLost("NOT_HELD", f"the lock {wish.name!r} was lost before it could be used")
 
     def _take_once(self, call: _Call, wish: _Wish, ttl: float, wait: float, params: Dict[str, Any]) -> Optional[Lock]:
         """Sends one wish. None: what it got was over before it could be used."""
@@ -811,6 +814,7 @@ class Lock:
 
     def on_lost(self, callback: Callable[[LockLost], object]) -> None:
         """Calls back, in a thread, when the lock is lost."""
+        _callback(callback)
         with self._client._mutex:
             if self._ended is None:
                 self._callbacks.append(callback)
@@ -1039,7 +1043,14 @@ async def _in_thread(do: Callable[[_Call], T], undo: Optional[Callable[[T], obje
         return await future
     except asyncio.CancelledError:
         call.end()
+        if undo is not None and future.done() and not future.cancelled() and future.exception() is None:  # it came before the task woke
+            _thread(functools.partial(undo, future.result())).start()
         raise
+
+
+def _callback(callback: object) -> None:
+    if not callable(callback) or inspect.iscoroutinefunction(callback):
+        raise TypeError(f"on_lost takes a plain function, not {callback!r}; a coroutine awaits lock.lost.wait()")
 
 
 def _same(value: T) -> T:
@@ -1167,6 +1178,7 @@ class AsyncLock:
 
     def on_lost(self, callback: Callable[[LockLost], object]) -> None:
         """Calls back, in the event loop, when the lock is lost."""
+        _callback(callback)
 
         def tell(why: LockLost) -> None:
             try:

@@ -11,7 +11,7 @@ func TestWhoNeverHadAnAnswerGivesUp(t *testing.T) {
 	t.Parallel()
 	r := run(t, testConfig(t, "n1"))
 	leaderOf([]*running{r})
-	const what = "/locks/up?ttl=1h&wait=1h"
+	const what = "/locks/up?ttl=1h&wait=1h&keep_place"
 	token := take(t, r, "/locks/up?ttl=1h")
 	ctx, cancel := context.WithCancel(t.Context())
 	broken := make(chan error, 1)
@@ -61,4 +61,32 @@ func TestAHoldWithAnEndOfItsOwn(t *testing.T) {
 	queued(r, "end", 1)
 	r.ask("DELETE /locks/end", tokenHeader, token).want(t, "release", 200, "")
 	check("wait", <-waited)
+}
+
+// TestWhoHangsUpLeavesTheQueue with a key too, and may ask with it again.
+func TestWhoHangsUpLeavesTheQueue(t *testing.T) {
+	t.Parallel()
+	r := run(t, testConfig(t, "n1"))
+	leaderOf([]*running{r})
+	const what = "POST /locks/x?ttl=1h&wait=1h"
+	token := take(t, r, "/locks/x?ttl=1h")
+	r.ask(what+"&keep_place").want(t, "keep a place without a key", 400, "BAD_REQUEST")
+	repeat := make(chan told, 1)
+	for _, repeated := range []bool{false, true} {
+		queued(r, "x", 0)
+		ctx, cancel := context.WithCancel(t.Context())
+		broken := make(chan error, 1)
+		go func() {
+			_, err := r.as().try(ctx, what, "", keyHeader, "k")
+			broken <- err
+		}()
+		queued(r, "x", 1)
+		if repeated {
+			go func() { repeat <- r.ask(what, keyHeader, "k") }()
+		}
+		cancel()
+		<-broken
+	}
+	r.ask("DELETE /locks/x", tokenHeader, token).want(t, "release", 200, "")
+	r.ask("PUT /locks/x", tokenHeader, (<-repeat).want(t, "the repeat", 200, "").text("token")).want(t, "renew", 200, "")
 }

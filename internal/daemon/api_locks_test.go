@@ -169,12 +169,12 @@ func sameKeyWaits(t *testing.T, nodes []*running) {
 		token := take(t, nodes[0], "/locks/back?ttl=1h")
 		answers := make(chan answer, 2)
 		ask := func(r *running, key string) {
-			answers <- answer{key, r.ask("POST /locks/back?ttl=1h&wait=1h", keyHeader, fmt.Sprint(key, " ", i))}
+			answers <- answer{key, r.ask("POST /locks/back?ttl=1h&wait=1h&keep_place", keyHeader, fmt.Sprint(key, " ", i))}
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		broken := make(chan error, 1)
 		go func() {
-			_, err := nodes[1].as().try(ctx, "POST /locks/back?ttl=1h&wait=1h", "", keyHeader, fmt.Sprint("first ", i))
+			_, err := nodes[1].as().try(ctx, "POST /locks/back?ttl=1h&wait=1h&keep_place", "", keyHeader, fmt.Sprint("first ", i))
 			broken <- err
 		}()
 		queued(nodes[0], "back", 1)
@@ -220,7 +220,7 @@ func onlyTheTTL(t *testing.T, nodes []*running) {
 		t.Errorf("a hold of 2s ended after %v", took)
 	}
 	nodes[2].ask("PUT /locks/ttl", tokenHeader, token).want(t, "renew what ended", 409, "NOT_HELD")
-	nodes[2].ask("DELETE /locks/ttl", tokenHeader, token).want(t, "release what ended", 200, "")
+	nodes[2].ask("DELETE /locks/ttl", tokenHeader, token).want(t, "release what ended", 409, "NOT_HELD")
 }
 
 // changeOfLeader keeps holds, keys and waits, when the leader hands over and when it is killed, and the node is gone that answered.

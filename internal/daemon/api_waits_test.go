@@ -104,7 +104,8 @@ func TestMoreThanMayWait(t *testing.T) {
 		wg.Go(func() { ask(ctx, "POST", "/locks/few?wait=1h") })
 	}
 	queued(r, "few", most)
-	for what, want := range map[string]int{"POST /locks/few?wait=1h": 429, "GET /locks/few/events": 429, "GET /locks/few": 200} {
+	for what, want := range map[string]int{"POST /locks/few?wait=1h": 429, "GET /locks/few/events": 429, "GET /locks/few": 200,
+		"POST /locks/free": 200, "POST /locks/few?wait=0ms": 423} {
 		method, path, _ := strings.Cut(what, " ")
 		if got := ask(t.Context(), method, path); got != want {
 			t.Errorf("%s beside %d waits: %d, want %d", what, most, got, want)

@@ -116,19 +116,21 @@ func (g *Gateway) Close() {
 
 // call is one request.
 type call struct {
-	g       *Gateway
-	w       http.ResponseWriter
-	r       *http.Request
-	ctx     context.Context // that of the request, and it ends with the gateway
-	route   *route
-	segment map[string]string // of the path, by their names in the route
-	params  params
-	ns      string
-	login   Login
-	x       *caller          // its connection; nil: the route needs none
-	op      *client.Operator // in its namespace
-	arrived time.Time
-	wrote   bool
+	g         *Gateway
+	w         http.ResponseWriter
+	r         *http.Request
+	ctx       context.Context // that of the request, and it ends with the gateway
+	route     *route
+	segment   map[string]string // of the path, by their names in the route
+	params    params
+	ns        string
+	login     Login
+	x         *caller          // its connection; nil: the route needs none
+	op        *client.Operator // in its namespace
+	arrived   time.Time
+	wrote     bool
+	long      bool // it may wait or stream
+	keepPlace bool // in the queue, though the connection ends
 }
 
 // Routes lists the routes as an Observer is told them.
@@ -183,11 +185,11 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if g.cfg.Observer != nil {
-		name, long := "none", false
+		name := "none"
 		if c.route != nil {
-			name, long = c.route.String(), c.route.long
+			name = c.route.String()
 		}
-		g.cfg.Observer.HTTPDone(name, code, time.Since(c.arrived), long)
+		g.cfg.Observer.HTTPDone(name, code, time.Since(c.arrived), c.long)
 	}
 }
 
@@ -232,7 +234,7 @@ func (c *call) serve() (err error) {
 	if err := c.checkName(); err != nil {
 		return err
 	}
-	if c.route.long {
+	if c.long = c.route.long && !c.triesOnce(); c.long {
 		if c.g.long.Add(1) > int64(c.g.cfg.MaxLong) {
 			c.g.long.Add(-1)
 			return refuse(coorddv1.CodeBusy, "this node has %d requests that wait or stream, and takes no more", c.g.cfg.MaxLong)

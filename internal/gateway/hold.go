@@ -1,11 +1,13 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"time"
 
@@ -23,6 +25,8 @@ const (
 	remembered = 2 * time.Minute
 	// unconfirmed bounds the tries to give up what nobody waits for any more. Past it the TTL does that.
 	unconfirmed = 30 * time.Second
+	// How often a wait with a key is looked at. A repeat has, as a rule, a broken request before it that is just leaving the queue.
+	pollFirst, pollRepeat = 5 * time.Second, 500 * time.Millisecond
 )
 
 // hold is a lock that is held in a session of its own, or waited for.
@@ -33,6 +37,8 @@ type hold struct {
 	fence   uint64
 	safe    time.Time // until then nobody else can have it
 	ttl     time.Duration
+	// poll bounds the time between two looks at a wait, which another request with its key may cancel without an event; 0: none can.
+	poll time.Duration
 }
 
 // held is the answer to a POST.
@@ -78,10 +84,16 @@ func (c *call) answer(v any) error {
 	return nil
 }
 
+// triesOnce reports whether a request is for a lock that it does not wait for.
+func (c *call) triesOnce() bool {
+	wait := string(c.params["wait"])
+	return c.route.verb == "lock.take" && (wait == "" || wait == `"0s"`)
+}
+
 // takeRequest reads the parameters of a POST.
 func (c *call) takeRequest() (*coorddv1.LockTakeRequest, error) {
 	shared := false
-	if err := c.params.take("shared", &shared); err != nil {
+	if err := cmp.Or(c.params.take("shared", &shared), c.params.take("keep_place", &c.keepPlace)); err != nil {
 		return nil, err
 	}
 	if _, ok := c.params["wait"]; !ok {
@@ -92,6 +104,10 @@ func (c *call) takeRequest() (*coorddv1.LockTakeRequest, error) {
 		return nil, err
 	}
 	switch {
+	case c.keepPlace && c.r.Header.Get(keyHeader) == "":
+		return nil, badRequest("keep_place needs an %s, by which the place is found again", keyHeader)
+	case m.GetWait().AsDuration() < 0:
+		return nil, badRequest("wait is negative: it is 0s (try once) to %v", longestWait)
 	case m.GetWait().AsDuration() > longestWait:
 		return nil, badRequest("wait is at most %v: ask again for more", longestWait)
 	case shared && m.GetLimit() > 0:
@@ -174,9 +190,17 @@ func (c *call) takeOnce(m *coorddv1.LockTakeRequest, key *repeatable) (*hold, er
 	if r.GetState() == coorddv1.LockAcquireReply_GRANTED {
 		return h, nil
 	}
+	if key != nil && !c.keepPlace {
+		if h.poll = pollFirst; r.GetRepeated() {
+			h.poll = pollRepeat
+		}
+	}
 	err := h.wait(c.ctx, m.GetWait().AsDuration())
 	if err != nil && err != errAgain && key == nil { // with one, the same request may wait at another node, in the same place
 		h.giveUp()
+	}
+	if err != nil && h.poll != 0 && errors.Is(context.Cause(c.ctx), context.Canceled) { // by the caller, not by a node that stops
+		h.leaveQueue()
 	}
 	return h, err
 }
@@ -211,6 +235,15 @@ func (c *call) undo(m *coorddv1.LockTakeRequest) {
 // giveUp releases the lock, or leaves its queue, after the request.
 func (h *hold) giveUp() {
 	h.c.later(min(h.ttl, unconfirmed), func(ctx context.Context) { h.c.endSession(ctx, h.session) })
+}
+
+// leaveQueue ends a wait after the request, but no hold: a repeat may have been answered with that. The session ends by its TTL.
+func (h *hold) leaveQueue() {
+	h.c.later(min(h.ttl, unconfirmed), func(ctx context.Context) {
+		m := &coorddv1.LockCancelRequest{Ticket: TakeSeq}
+		for unclear(h.c.op.ExecuteIn(ctx, h.session, "lock.cancel", h.name, m, new(coorddv1.LockCancelReply))) && ctx.Err() == nil {
+		}
+	})
 }
 
 // endSession ends a hold's session, and tries until that is known.
@@ -314,14 +347,30 @@ func notHeld(err error, name string) error {
 	return err
 }
 
-// releaseHold releases a hold: DELETE. One that is over already is as it was wished.
+// releaseHold releases a hold: DELETE. That may be repeated; who had lost the lock is told so.
 func releaseHold(c *call) error {
 	s, err := c.heldOrKeyed()
-	if err == nil && s.Session != 0 {
-		err = c.closeSession(c.ctx, s)
+	if err != nil {
+		return err
 	}
-	if err != nil && codeOf(err) != coorddv1.CodeSessionExpired {
-		return notHeld(err, c.name())
+	if s.Session != 0 {
+		var r coorddv1.SessionCloseReply
+		err := c.op.Repeat(c.ctx, "session.close", "", &coorddv1.SessionCloseRequest{Session: s.Session, Secret: s.Secret}, &r)
+		if err != nil && codeOf(err) != coorddv1.CodeSessionExpired {
+			return notHeld(err, c.name())
+		}
+		if r.GetReleased() == 0 && c.lostBy(s.Session) {
+			return refuse(coorddv1.CodeNotHeld, "the lock %q was lost before this release: its time ran out, or it was taken away", c.name())
+		}
 	}
 	return c.answer(map[string]string{"name": c.name(), "state": coorddv1.LockReleaseReply_RELEASED.String()})
+}
+
+// lostBy reports whether the lock's timeline still tells that a session lost it.
+func (c *call) lostBy(session uint64) bool {
+	var r coorddv1.LockWhyReply
+	err := c.op.Ask(c.ctx, "lock.why", c.name(), new(coorddv1.LockWhyRequest), &r)
+	return err == nil && slices.ContainsFunc(r.GetTimeline(), func(t *coorddv1.Transition) bool {
+		return t.GetSession() == session && (t.GetKind() == coorddv1.Transition_EXPIRED || t.GetKind() == coorddv1.Transition_FORCED)
+	})
 }

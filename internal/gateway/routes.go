@@ -23,16 +23,18 @@ var paged = map[string]string{"page_size": "limit", "page_token": "page"}
 var (
 	lockTerms     = []string{"ttl", "wait", "owner", "limit", "count", "delay", "max_hold", "metadata"}
 	campaignTerms = []string{"ttl", "wait", "owner", "value", "delay", "max_hold", "metadata"}
+	lockFlags     = map[string]kind{"shared": {flag: true}, "keep_place": {flag: true}}
+	waitFlags     = map[string]kind{"keep_place": {flag: true}}
 	nothing       = []string{}
 )
 
 // routes are all of them. Each verb of NATS stands behind one; a lock, an election or an ID by one request has a route besides.
 var routes = []*route{
 	{method: post, path: "/locks/{name}", about: "Take a lock, or wait for it.", verb: "lock.take", in: new(coorddv1.LockTakeRequest), only: lockTerms,
-		also: map[string]kind{"shared": {flag: true}}, headers: []string{keyHeader}, long: true, example: new(held), serve: take},
+		also: lockFlags, headers: []string{keyHeader}, long: true, example: new(held), serve: take},
 	{method: put, path: "/locks/{name}", about: "Renew a lock.", headers: []string{tokenHeader}, example: new(renewed), serve: renewHold},
 	{method: remove, path: "/locks/{name}", about: "Release a lock, or give up what the POST with the same key and parameters has or waits for.", in: new(coorddv1.LockTakeRequest), only: lockTerms,
-		also: map[string]kind{"shared": {flag: true}}, headers: []string{tokenHeader, keyHeader}, example: object{"name": "", "state": ""}, serve: releaseHold},
+		also: lockFlags, headers: []string{tokenHeader, keyHeader}, example: object{"name": "", "state": ""}, serve: releaseHold},
 	{method: get, path: "/locks/{name}", about: "Show a lock: who holds it, and who waits.", verb: "lock.get", in: new(coorddv1.LockGetRequest), out: new(coorddv1.LockGetReply), serve: read},
 	{method: get, path: "/locks", about: "List locks.", verb: "lock.list", in: new(coorddv1.LockListRequest), out: new(coorddv1.LockListReply), named: paged, serve: read},
 	{method: get, path: "/locks/{name}/events", about: "Stream what happens to a lock or an election.", headers: []string{lastEventHeader}, long: true, answers: "text/event-stream", serve: lockEvents},
@@ -42,9 +44,9 @@ var routes = []*route{
 	{method: post, path: "/locks/{name}/force-release", about: "Take a lock away from its holder.", verb: "lock.force-release", in: new(coorddv1.LockForceReleaseRequest),
 		out: new(coorddv1.LockReleaseReply), serve: operate((*client.Operator).ForceRelease)},
 
-	{method: post, path: "/elections/{name}", about: "Campaign for a leadership.", verb: "lock.take", in: new(coorddv1.LockTakeRequest), only: campaignTerms, headers: []string{keyHeader}, long: true, example: new(held), serve: take},
+	{method: post, path: "/elections/{name}", about: "Campaign for a leadership.", verb: "lock.take", in: new(coorddv1.LockTakeRequest), only: campaignTerms, also: waitFlags, headers: []string{keyHeader}, long: true, example: new(held), serve: take},
 	{method: put, path: "/elections/{name}", about: "Renew a leadership, and proclaim another value.", in: new(coorddv1.ElectionProclaimRequest), only: []string{"value"}, headers: []string{tokenHeader}, example: new(renewed), serve: renewHold},
-	{method: remove, path: "/elections/{name}", about: "Resign, or give up the campaign with the same key and parameters.", in: new(coorddv1.LockTakeRequest), only: campaignTerms, headers: []string{tokenHeader, keyHeader}, example: object{"name": "", "state": ""}, serve: releaseHold},
+	{method: remove, path: "/elections/{name}", about: "Resign, or give up the campaign with the same key and parameters.", in: new(coorddv1.LockTakeRequest), only: campaignTerms, also: waitFlags, headers: []string{tokenHeader, keyHeader}, example: object{"name": "", "state": ""}, serve: releaseHold},
 	{method: get, path: "/elections", about: "List elections.", verb: "lock.list", in: new(coorddv1.LockListRequest), only: []string{"prefix", "page_size", "page_token", "order", "cluster"}, out: new(coorddv1.LockListReply), named: paged, serve: elections},
 	{method: get, path: "/elections/{name}/events", about: "Stream what happens to an election.", headers: []string{lastEventHeader}, long: true, answers: "text/event-stream", serve: lockEvents},
 	{method: get, path: "/elections/{name}", about: "Show who leads.", verb: "election.observe", in: new(coorddv1.ElectionObserveRequest), out: new(coorddv1.ElectionObserveReply), serve: read},

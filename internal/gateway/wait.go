@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -120,7 +121,7 @@ func (h *hold) look(ctx context.Context) look {
 			switch {
 			case w.GetSeq() != TakeSeq:
 			case w.GetState() == coorddv1.Wait_QUEUED:
-				return look{*h, errQueued, h.ttl / 3}
+				return look{*h, errQueued, min(h.ttl/3, cmp.Or(h.poll, h.ttl))}
 			case w.GetState() == coorddv1.Wait_TIMED_OUT:
 				return look{hold: *h, err: errTimedOut(h.name)}
 			}

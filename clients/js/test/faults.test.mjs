@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
 import { test } from 'node:test'
 import { connect, NoLeader } from '../coordd.mjs'
 import { between, cluster, directory, program, sleep, until } from './cluster.mjs'
@@ -137,6 +138,23 @@ test('faults', { timeout: 180_000 }, async t => {
     assert.equal(cut.answers, 2)
     assert.equal(await again.sequence('once').next(), 3n, 'the one whose answer got lost was given to nobody else')
     await again.close()
+  })
+
+  await t.test('one address is somebody else', async t => {
+    const other = createServer((_, answer) => answer.writeHead(404).end('no'))
+    await new Promise(resolve => other.listen(0, '127.0.0.1', resolve))
+    t.after(() => other.close())
+    const address = `http://127.0.0.1:${other.address().port}`
+    const [client, lost] = [connect([address, ...nodes.addresses]), connect(address)]
+    await client.lock('beside a stranger')
+    await assert.rejects(lost.lock('x'), { code: 'NOT_COORDD' })
+    await Promise.all([client.close(), lost.close()])
+  })
+
+  await t.test('two draw from a strict sequence', async () => {
+    assert.equal((await fetch(`${nodes.addresses[0]}/api/v1/sequences/strict?order=strict`, { method: 'POST' })).status, 200)
+    const both = [c.sequence('strict'), c.sequence('strict')]
+    for (let i = 1; i <= 12; i++) assert.equal(await both[i % 2].next(), BigInt(i))
   })
 
   await t.test('a node is silent', async t => {

@@ -29,6 +29,29 @@ class AsyncTest(unittest.IsolatedAsyncioTestCase):
     def connect(self, addresses=None, **options) -> coordd.Client:
         return coordd.connect(addresses or cluster.addresses, **{"timeout": 30, **options})
 
+    async def test_cancelled_between_the_grant_and_waking(self) -> None:
+        async with self.connect() as c:
+            task = asyncio.ensure_future(c.lock(self.id()))
+            await asyncio.sleep(0)
+            granted = task._fut_waiter
+            while not granted.done():  # each turn of the loop: the task wakes one later
+                await asyncio.sleep(0)
+            self.assertTrue(task.cancel())
+            with self.assertRaises(asyncio.CancelledError):
+                await task
+            async with c.lock(self.id(), wait=30):
+                pass
+
+    async def test_a_hold_too_short_to_be_used(self) -> None:
+        async with self.connect() as c:
+            with self.assertRaises(coordd.LockLost):
+                await asyncio.wait_for(c.try_lock(self.id(), max_hold=0.001), 60)
+
+    async def test_a_callback_that_would_never_run(self) -> None:
+        async with self.connect() as c, c.lock(self.id()) as lock:
+            for wrong in ("x", asyncio.sleep):
+                self.assertRaises(TypeError, lock.on_lost, wrong)
+
     async def test_one_at_a_time(self) -> None:
         async with self.connect() as c:
             async with c.lock(self.id(), wait=60) as first:
