@@ -128,5 +128,11 @@ func TestPictures(t *testing.T) {
 	b.size(1200, 760)
 	eval[string](b, `location.hash = '#/locks?order=name&find=shop'`)
 	b.shows("#view", "shop/cart/000099")
-	b.picture("many-dark")
+	for _, style := range []string{"light", "dark"} {
+		b.media("prefers-color-scheme", style)
+		b.size(1200, 760)
+		b.picture("many-" + style)
+		b.size(360, 740)
+		b.picture("many-narrow-" + style)
+	}
 }
