@@ -22,7 +22,8 @@ func lockCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "lock", Short: "Run a command under a lock, look at locks, release one"}
 	parentCommand(cmd)
 	c := addClientFlags(cmd)
-	cmd.AddCommand(lockRunCommand(c), lockListCommand(c), lockGetCommand(c), lockWatchCommand(c), lockWhyCommand(c), lockReleaseCommand(c), lockResizeCommand(c), guardCommand())
+	cmd.AddCommand(lockRunCommand(c), lockListCommand(c), lockGetCommand(c), lockWatchCommand(c), lockWhyCommand(c), lockReleaseCommand(c), lockResizeCommand(c),
+		lockMarksCommand(c), lockUnmarkCommand(c), guardCommand())
 	return cmd
 }
 

@@ -30,6 +30,9 @@ func lockRunCommand(c *clientFlags) *cobra.Command {
 			"started is ended with it, before the lock is released; what another user runs (sudo) can't be, and is named.\n\n" +
 			"While renewals fail the command goes on; it gets TERM when --grace is left of the lock's time and KILL\n" +
 			"at its end, before anybody else can have the lock. When the lock is known to be gone both come at once.\n\n" +
+			"With --once or --once-per one of all machines does the job of a key (COORDD_ONCE_KEY). Exit code 0 of the\n" +
+			"command marks it as done; after anything else the next one tries. Who comes later says who did it and ends\n" +
+			"with 0; so does who finds somebody at it and has neither --wait nor --conflict-code.\n\n" +
 			"Exit code: the command's; 128 + n if signal n ended it; 126 or 127 if it can't be started; 3 if the lock\n" +
 			"was not obtained, 4 if it was lost, 5 without a leader, 6 denied (3 to 6 can be moved, see below).\n\n" +
 			"INT, TERM, HUP, QUIT, USR1, USR2, ALRM, WINCH and CONT go to the command (once, where `timeout` sends two);\n" +
@@ -42,13 +45,15 @@ func lockRunCommand(c *clientFlags) *cobra.Command {
 			"  coordd lock run catalogue --shared --wait forever -- ./read-it\n" +
 			"  coordd lock run builders --limit 4 --wait forever -- make\n" +
 			"  coordd lock run db -- sh -c './migrate --fence $COORDD_FENCE'\n" +
-			"  coordd lock run nightly --hold-at-least 10m --conflict-code 0 -- ./nightly-report   # from cron, on several machines",
+			"  coordd lock run nightly --once 2026-12-22 -- ./nightly-report\n" +
+			"  coordd lock run nightly --once-per 24h --wait 1h --quiet -- ./nightly-report   # from cron, on several machines",
 		Args:              nameAndCommand,
 		ValidArgsFunction: c.completeNames(lockNames),
 	}
 	var o lockRunFlags
 	f := cmd.Flags()
 	o.add(cmd)
+	o.once.add(f)
 	f.BoolVar(&o.shared, "shared", false, "take the lock as a reader, together with other readers")
 	f.IntVar(&o.limit, "limit", 0, "take permits of a semaphore that has N of them, instead of a lock")
 	f.IntVar(&o.count, "count", 1, "with --limit: how many permits")
@@ -56,6 +61,9 @@ func lockRunCommand(c *clientFlags) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if f.Changed("limit") && o.limit == 0 { // a count that came out as none is not a wish for a lock
 			return usagef("--limit: 0 is not positive")
+		}
+		if err := o.once.check(f, &o); err != nil {
+			return err
 		}
 		path, err := c.beforeRun(cmd, args, "lock", &o)
 		if err != nil {
@@ -108,7 +116,12 @@ func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags,
 	wait := newInterruptible(sigs)
 	defer wait.stop()
 	h, err := c.obtain(wait.ctx, name, o)
-	if err != nil {
+	if late, ok := errors.AsType[latecomer](err); ok {
+		if !o.once.quiet {
+			warn("%v", late)
+		}
+		return nil
+	} else if err != nil {
 		return wait.explain(err)
 	}
 	stopped := wait.stop()
@@ -132,6 +145,12 @@ func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags,
 		err = exitStatus(128 + int(stopped.(syscall.Signal)))
 	} else {
 		end, err = runUnderLock(h.lock, opts, sigs)
+	}
+	if job, ok := h.lock.(*client.Job); ok && err == nil && !end.lost && end.code == 0 {
+		if err := markJob(job, end, sigs); err != nil {
+			warn("the command ended with 0, but the job may run again: %v", err)
+			end.code = o.lostCode
+		}
 	}
 	if end.lost {
 		yield(h, c.timeout)
@@ -328,14 +347,18 @@ func notStarted(command string, err error) error {
 // runEnv is the environment of a command under a lock.
 func runEnv(name, namespace string, h *holding, run string) []string {
 	fence := strconv.FormatUint(h.lock.Fence(), 10)
-	return replaceEnv(run, map[string]string{
+	set := map[string]string{
 		"COORDD_FENCE":     fence,
 		envFences:          strings.TrimPrefix(os.Getenv(envFences)+","+fence, ","),
 		"COORDD_LOCK":      name,
 		"COORDD_SESSION":   strconv.FormatUint(h.session.ID(), 10),
 		"COORDD_NAMESPACE": namespace,
 		"COORDD_DEADLINE":  deadlineText(h.lock),
-	})
+	}
+	if job, ok := h.lock.(*client.Job); ok {
+		set["COORDD_ONCE_KEY"] = job.Key()
+	}
+	return replaceEnv(run, set)
 }
 
 // deadlineText is when a hold ends if nothing renews it, in Unix milliseconds.

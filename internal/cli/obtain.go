@@ -36,6 +36,7 @@ type lockRunFlags struct {
 	value, secretFile           string // of an election
 
 	holdAtLeast time.Duration // from the command's start on
+	once        onceFlags
 	graceGiven  bool
 	waitFor     time.Duration // 0: try once
 	waitForever bool
@@ -199,6 +200,9 @@ func (c *clientFlags) obtain(ctx context.Context, name string, o *lockRunFlags) 
 		if ctx.Err() != nil { // somebody asked for the end, and nobody for a reason
 			return nil, err
 		}
+		if late := o.once.late(name, err); late != nil {
+			return nil, late
+		}
 		return nil, o.notObtained(ctx, cl, name, c.clientFailure(ctx, cl, err), err)
 	}
 	return &holding{cl, s, l}, nil
@@ -260,6 +264,8 @@ func (o *lockRunFlags) take(ctx context.Context, s *client.Session, name string)
 	var l *client.Lock
 	var err error
 	switch {
+	case o.once.on:
+		return o.once.begin(ctx, s, name, opts)
 	case o.election:
 		lead, err := s.Election(name).Campaign(ctx, []byte(o.value), opts...)
 		if err != nil {

@@ -88,6 +88,9 @@ var apiRoutes = map[string]struct {
 	"POST /locks/{name}/acquire": {changing, ""}, "POST /locks": {changing, ""}, "POST /locks/{name}/cancel": {changing, ""}, "POST /locks/{name}/release": {changing, ""},
 	"POST /locks/{name}/hand-over": {changing, ""}, "POST /locks/{name}/resize": {changing, "limit=2"}, "POST /locks/{name}/force-release": {operating, "fence=1&reason=test"},
 
+	"POST /jobs/{name}": {changing, "key=k&ttl=1s"}, "PUT /jobs/{name}": {changing, ""}, "DELETE /jobs/{name}": {changing, ""}, "POST /jobs/{name}/done": {changing, "key=k"},
+	"GET /jobs/{name}": {reading, "key=k"}, "GET /marks": {reading, ""}, "DELETE /marks/{name}": {changing, "key=k"}, "POST /locks/{name}/done": {changing, ""},
+
 	"POST /elections/{name}": {changing, "ttl=1s&value=aGlkZGVu"}, "PUT /elections/{name}": {changing, ""}, "DELETE /elections/{name}": {changing, ""},
 	"GET /elections": {reading, ""}, "GET /elections/{name}": {reading, ""}, "GET /elections/{name}/events": {reading, ""},
 	"POST /elections/{name}/campaign": {changing, ""}, "POST /elections/{name}/proclaim": {changing, ""}, "POST /elections/{name}/resign": {changing, ""}, "POST /elections/{name}/hand-over": {changing, ""},

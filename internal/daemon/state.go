@@ -45,7 +45,7 @@ func (s *stateSource) read() metrics.State {
 		DiskFreeBytes: free, DiskStalled: st.Stalled,
 		NATSConnected: d.conn.IsConnected() && d.svc.NATSHealthy(), NATSShared: d.svc.NATSShared() != nil,
 		CaughtUp:  s.found == 0 || st.Ready,
-		LocksHeld: counts.LocksHeld, LockWaiters: counts.LockWaiters, Sessions: counts.Sessions,
+		LocksHeld: counts.LocksHeld, LockWaiters: counts.LockWaiters, Sessions: counts.Sessions, Marks: counts.Marks,
 		LockGrants: counts.Grants, LockExpirations: counts.Expirations,
 		IDsAllocated: counts.IDsAllocated, IDRanges: counts.IDRanges, NumbersReserved: counts.Reserved, WorkerPools: counts.Pools, SequenceRemaining: ratio,
 	}

@@ -133,9 +133,23 @@ func take(c *call) error {
 	if err != nil {
 		return err
 	}
-	key, err := c.key()
+	h, err := c.obtain(m)
 	if err != nil {
 		return err
+	}
+	return c.answer(h.held(m))
+}
+
+func (h *hold) held(m *coorddv1.LockTakeRequest) *held {
+	t := token{session: h.session.Session, secret: h.session.Secret, mark: markOf(h.c.ns, h.name)}
+	return &held{Name: h.name, Mode: m.GetMode().String(), Fence: strconv.FormatUint(h.fence, 10), Token: t.String(), ExpiresIn: h.expiresIn()}
+}
+
+// obtain sends takes until one is granted, or the wait is over.
+func (c *call) obtain(m *coorddv1.LockTakeRequest) (*hold, error) {
+	key, err := c.key()
+	if err != nil {
+		return nil, err
 	}
 	end := c.arrived.Add(m.GetWait().AsDuration())
 	h, err := c.takeOnce(m, key)
@@ -147,16 +161,15 @@ func take(c *call) error {
 	}
 	switch {
 	case err == errAgain:
-		return errTimedOut(c.name())
+		return nil, errTimedOut(c.name())
 	case err != nil:
-		return err
+		return nil, err
 	}
 	if c.ctx.Err() != nil && key == nil { // with a key somebody may come back for it
 		h.giveUp()
-		return context.Cause(c.ctx)
+		return nil, context.Cause(c.ctx)
 	}
-	t := token{session: h.session.Session, secret: h.session.Secret, mark: markOf(c.ns, h.name)}
-	return c.answer(&held{Name: h.name, Mode: m.GetMode().String(), Fence: strconv.FormatUint(h.fence, 10), Token: t.String(), ExpiresIn: h.expiresIn()})
+	return h, nil
 }
 
 // errAgain says that what was waited for is gone, and that the lock may be asked for once more.
@@ -321,6 +334,11 @@ func (c *call) heldOrKeyed() (client.SessionRef, error) {
 	if err != nil {
 		return client.SessionRef{}, err
 	}
+	return c.sessionOf(m, key)
+}
+
+// sessionOf returns the session of the take with a key, without making one. Session 0: there is none.
+func (c *call) sessionOf(m *coorddv1.LockTakeRequest, key *repeatable) (client.SessionRef, error) {
 	key.sign(m, newSecret())
 	m.NotAfter = 1 // long ago: what was not taken before is not taken now
 	var r coorddv1.LockTakeReply

@@ -44,6 +44,15 @@ var routes = []*route{
 	{method: post, path: "/locks/{name}/force-release", about: "Take a lock away from its holder.", verb: "lock.force-release", in: new(coorddv1.LockForceReleaseRequest),
 		out: new(coorddv1.LockReleaseReply), serve: operate((*client.Operator).ForceRelease)},
 
+	{method: post, path: "/jobs/{name}", about: "Take the lock for the job of a key, unless that is done.", verb: "lock.take", in: new(coorddv1.LockTakeRequest), only: jobTerms,
+		also: jobParams, headers: []string{keyHeader}, long: true, example: jobBegun, serve: beginJob},
+	{method: put, path: "/jobs/{name}", about: "Renew the lock of a job.", headers: []string{tokenHeader}, example: new(renewed), serve: renewHold},
+	{method: post, path: "/jobs/{name}/done", about: "Mark a job as done, and release its lock.", in: new(coorddv1.LockDoneRequest), only: []string{"key", "keep"}, headers: []string{tokenHeader}, example: jobDone, serve: finishJob},
+	{method: remove, path: "/jobs/{name}", about: "Release the lock of a job that failed.", headers: []string{tokenHeader}, example: object{"name": "", "state": ""}, serve: abandonJob},
+	{method: get, path: "/jobs/{name}", about: "Show who did the job of a key, or is at it.", verb: "lock.once", in: new(coorddv1.LockOnceRequest), out: new(coorddv1.LockOnceReply), serve: read},
+	{method: get, path: "/marks", about: "List the marks of jobs that are done.", verb: "lock.marks", in: new(coorddv1.LockMarksRequest), out: new(coorddv1.LockMarksReply), named: paged, serve: read},
+	{method: remove, path: "/marks/{name}", about: "Delete the mark of a key, or all of a lock.", verb: "lock.unmark", in: new(coorddv1.LockUnmarkRequest), out: new(coorddv1.LockUnmarkReply), headers: []string{keyHeader}, serve: command},
+
 	{method: post, path: "/elections/{name}", about: "Campaign for a leadership.", verb: "lock.take", in: new(coorddv1.LockTakeRequest), only: campaignTerms, also: waitFlags, headers: []string{keyHeader}, long: true, example: new(held), serve: take},
 	{method: put, path: "/elections/{name}", about: "Renew a leadership, and proclaim another value.", in: new(coorddv1.ElectionProclaimRequest), only: []string{"value"}, headers: []string{tokenHeader}, example: new(renewed), serve: renewHold},
 	{method: remove, path: "/elections/{name}", about: "Resign, or give up the campaign with the same key and parameters.", in: new(coorddv1.LockTakeRequest), only: campaignTerms, also: waitFlags, headers: []string{tokenHeader, keyHeader}, example: object{"name": "", "state": ""}, serve: releaseHold},
@@ -78,6 +87,7 @@ var routes = []*route{
 	{method: post, path: "/locks", about: "Acquire several locks at once, in a session.", verb: "lock.acquire-all", in: new(coorddv1.LockAcquireAllRequest), out: new(coorddv1.LockAcquireReply), serve: inSession},
 	{method: post, path: "/locks/{name}/cancel", about: "Leave a queue.", verb: "lock.cancel", in: new(coorddv1.LockCancelRequest), out: new(coorddv1.LockCancelReply), serve: inSession},
 	{method: post, path: "/locks/{name}/release", about: "Release a lock of a session.", verb: "lock.release", in: new(coorddv1.LockReleaseRequest), out: new(coorddv1.LockReleaseReply), serve: inSession},
+	{method: post, path: "/locks/{name}/done", about: "Release a lock of a session, and mark a job as done.", verb: "lock.done", in: new(coorddv1.LockDoneRequest), out: new(coorddv1.LockDoneReply), serve: inSession},
 	{method: post, path: "/locks/{name}/hand-over", about: "Give a lock to one who waits, or ask for it.", verb: "lock.hand-over", in: new(coorddv1.LockHandOverRequest), out: new(coorddv1.LockHandOverReply), serve: inSession},
 	{method: post, path: "/locks/{name}/resize", about: "Give a semaphore another limit.", verb: "lock.resize", in: new(coorddv1.LockResizeRequest), out: new(coorddv1.LockResizeReply), headers: []string{keyHeader}, serve: command},
 

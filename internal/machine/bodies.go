@@ -44,6 +44,13 @@ func (c *Command) fields(f *fields, flags byte) {
 			c.Release = f.r.bodies.release()
 		}
 		f.uint(&part(f, &c.Release).Fence)
+	case KindLockDone:
+		d := part(f, &c.Done)
+		f.uint(&d.Fence)
+		f.string(&d.Key)
+		f.int(&d.Keep)
+	case KindLockUnmark:
+		f.string(&part(f, &c.Unmark).Key)
 	case KindLockForceRelease:
 		r := part(f, &c.Force)
 		f.uint(&r.Fence)

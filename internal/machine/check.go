@@ -45,6 +45,7 @@ func (m *Machine) check() error {
 	c.journal()
 	c.workers()
 	c.takes()
+	c.marks()
 	c.spaces()
 	if c.err == nil && m.due.Len() != c.due {
 		c.fail("%d deadlines are indexed, %d are there", m.due.Len(), c.due)

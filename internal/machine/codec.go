@@ -13,17 +13,19 @@ import (
 
 // CommandVersion is the highest version of an entry's data that this program writes and reads. It reads all lower
 // ones too. Version 1 knows exclusive locks, sessions and sequences; version 2 all kinds of locks, elections, barriers and
-// latches; version 3 dense sequences, purposes of ranges, worker pools and timestamps; version 4 other limits for semaphores in use; version 5 takes.
-const CommandVersion = 5
+// latches; version 3 dense sequences, purposes of ranges, worker pools and timestamps; version 4 other limits for semaphores in use; version 5 takes;
+// version 6 marks.
+const CommandVersion = 6
 
 // usualVersion is what entries are written in that need no later one: whoever goes back to the program before this one can read them.
 const usualVersion = 3
 
 // SnapshotVersion is the highest version of snapshots that this program writes. It reads version 1 too, which had exclusive
-// locks alone, version 2, which had no dense sequences, worker pools, timestamps and journal, and version 3, which had no takes.
-const SnapshotVersion = 4
+// locks alone, version 2, which had no dense sequences, worker pools, timestamps and journal, version 3, which had no takes, and version 4,
+// which had no marks.
+const SnapshotVersion = 5
 
-// usualSnapshot is what snapshots without takes are written in, for the same reason.
+// usualSnapshot is what snapshots without takes and marks are written in, for the same reason.
 const usualSnapshot = 3
 
 const (
@@ -90,7 +92,8 @@ func (c *Command) bodies() (n int) {
 	for _, has := range [...]bool{c.Init != nil, c.Serving != nil, c.Open != nil, c.Resume != nil, c.Acquire != nil, c.Cancel != nil,
 		c.Release != nil, c.Force != nil, c.Create != nil, c.Alloc != nil, c.Advance != nil, c.AcquireAll != nil, c.HandOver != nil,
 		c.Proclaim != nil, c.BarrierWait != nil, c.LatchSet != nil, c.LatchCountDown != nil, c.LatchWait != nil,
-		c.Confirm != nil, c.WorkerAcquire != nil, c.Worker != nil, c.AcceptClock != nil, c.WorkerConfirm != nil, c.Timestamps != nil, c.Resize != nil, c.Take != nil} {
+		c.Confirm != nil, c.WorkerAcquire != nil, c.Worker != nil, c.AcceptClock != nil, c.WorkerConfirm != nil, c.Timestamps != nil, c.Resize != nil, c.Take != nil,
+		c.Done != nil, c.Unmark != nil} {
 		if has {
 			n++
 		}
@@ -101,6 +104,8 @@ func (c *Command) bodies() (n int) {
 // versionOf returns the lowest version that knows a command.
 func versionOf(c *Command) byte {
 	switch c.Kind {
+	case KindLockDone, KindLockUnmark:
+		return 6
 	case KindLockTake:
 		return 5
 	case KindLockResize:
@@ -133,6 +138,9 @@ func (c *Command) extended() bool {
 	}
 	return false
 }
+
+// Version returns the lowest version that knows a command.
+func (c *Command) Version() uint32 { return uint32(versionOf(c)) }
 
 // IsNew reports whether a command needs a later version than the one that entries usually have.
 func (c *Command) IsNew() bool { return versionOf(c) > usualVersion }

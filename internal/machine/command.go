@@ -44,6 +44,9 @@ const (
 	KindWorkerAcceptClock Kind = 53 // an operator's
 	KindWorkerConfirm     Kind = 54 // an operator's
 	KindTimestampWindow   Kind = 55 // the leader's
+
+	KindLockDone   Kind = 60 // a release that leaves a mark
+	KindLockUnmark Kind = 61
 )
 
 // SecretHash is the first 16 bytes of SHA-256 over a session's secret. The secret itself is never in the
@@ -76,6 +79,8 @@ type Command struct {
 	Take    *Take
 	Cancel  *Cancel
 	Release *Release
+	Done    *Done
+	Unmark  *Unmark
 
 	AcquireAll     *AcquireAll
 	HandOver       *HandOver

@@ -8,6 +8,7 @@ const (
 	dueHold    uint8 = 3 // a: fence of a hold with a max-hold; key: its lock
 	dueWait    uint8 = 4 // a: session, b: seq of the ticket
 	dueTaken   uint8 = 5 // a, b: the halves of its digest
+	dueMark    uint8 = 6 // a: fence of the hold that made it; key: its ID
 )
 
 // due is one deadline. Its key is not part of its order.
@@ -69,6 +70,8 @@ func (m *Machine) endDue() {
 			m.endMaxHold(d.key, d.a)
 		case dueTaken:
 			m.forgetTaken(m.takenAt(d))
+		case dueMark:
+			m.forgetMark(d.key)
 		}
 	}
 	m.settleTouched()

@@ -29,6 +29,8 @@
 // A take opens a session and makes its first request, which is an acquire, in one. With a nonce it is executed once too, whoever sends
 // it again: what became of it is kept beside the session, and beyond its end where that was asked for.
 //
+// A done is the release of an exclusive hold that leaves a mark for a key. A mark is never replaced; it ends by its time, or is deleted.
+//
 // Several locks of one request are one ticket, with a hold, a fence and an event for each of them. A ticket that passed a
 // barrier or a latch is GRANTED without a hold, and stays until that was acknowledged, as an end does. A hold ends by
 // release, by its session's end, by force, or by its own max-hold; after an expiry or force it may stay in the way

@@ -24,6 +24,8 @@ const (
 	MaxDelay         = int64(24 * time.Hour)
 	MinMaxHold       = int64(time.Millisecond)
 	MaxRemember      = int64(10 * time.Minute)
+	MinKeep          = int64(time.Second) // of a mark
+	MaxKeep          = int64(10 * 365 * 24 * time.Hour)
 
 	MinTTL = int64(time.Second)
 	MaxTTL = int64(24 * time.Hour)
@@ -48,8 +50,11 @@ const (
 	MaxPoolsPerNamespace      = 100
 	MaxRemembered             = 1_000_000 // takes
 	MaxRememberedPerNamespace = 500_000
-	MaxEndedTickets           = 1024 // ends of tickets that a session hasn't acknowledged
-	maxResumes                = 16   // resume nonces that a session remembers
+	MaxMarks                  = 1_000_000 // with so many no job begins
+	MaxMarksPerNamespace      = 100_000
+	SpareMarks                = 10_000 // beyond either, for jobs that have begun
+	MaxEndedTickets           = 1024   // ends of tickets that a session hasn't acknowledged
+	maxResumes                = 16     // resume nonces that a session remembers
 )
 
 // Timelines. Transitions is how many of a lock's last transitions are kept; MaxFreeTimelines of how many free locks:

@@ -56,6 +56,9 @@ type state struct {
 
 	taken allTaken
 
+	marks   *btree.Map[string, *Mark] // by markID
+	marksIn *btree.Map[string, int]   // how many each namespace has; reads need it, so it is not among the spaces
+
 	totals totals
 }
 
@@ -121,6 +124,9 @@ func New() *Machine {
 			rectangles: journal.New[Origin](journalRectangles),
 
 			taken: newTaken(),
+
+			marks:   btree.NewMap[string, *Mark](0),
+			marksIn: btree.NewMap[string, int](0),
 		},
 		stamp:  1,
 		due:    btree.NewBTreeGOptions(dueOrder, btree.Options{NoLocks: true}),

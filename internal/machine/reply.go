@@ -143,6 +143,7 @@ const (
 	StateDelayed        LockState = 6
 	StateHandedOver     LockState = 7
 	StateAsked          LockState = 8
+	StateUnmarked       LockState = 9
 )
 
 // LockReply answers acquire, cancel, release and force-release.
@@ -153,7 +154,7 @@ type LockReply struct {
 	Position uint64
 	Holders  []HolderInfo // when queued
 	Fences   []NamedFence // acquire-all, granted: in the order of its names
-	Entries  uint64       // release of a reentrant hold: entries that are left
+	Entries  uint64       // release of a reentrant hold: entries that are left. unmark: marks that were deleted
 }
 
 // NamedFence is the grant of one lock of several.

@@ -85,6 +85,10 @@ func (m *Machine) verb(s *session, c *Command, hash uint64) (r Reply, ticketed b
 		r = m.cancel(s, c)
 	case KindLockRelease:
 		r = m.release(s, c)
+	case KindLockDone:
+		r = m.done(s, c)
+	case KindLockUnmark:
+		r = m.unmark(c)
 	case KindLockHandOver:
 		r = m.handOverTo(s, c)
 	case KindElectionProclaim:

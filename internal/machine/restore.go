@@ -57,12 +57,15 @@ type loader struct {
 	one     [1]locks.Hold
 }
 
+// lastKind is the highest kind of record of each earlier version.
+var lastKind = [SnapshotVersion]byte{1: recEnd, 2: recTimeline, 3: recRectangle, 4: recTaken}
+
 func (l *loader) block(data []byte) error {
 	f := &fields{reads: true, r: reader{data: data, version: l.version}}
 	r := &f.r
 	for len(r.data) > 0 && r.err == nil {
 		kind := r.byte()
-		if l.version == 1 && kind > recEnd || l.version == 2 && kind > recTimeline || l.version == 3 && kind > recRectangle || !mayFollow(l.last, kind) {
+		if l.version < SnapshotVersion && kind > lastKind[l.version] || !mayFollow(l.last, kind) {
 			return fmt.Errorf("%w: a record of kind %d after kind %d", errWire, kind, l.last)
 		}
 		l.last = kind
@@ -180,6 +183,8 @@ func (l *loader) record(kind byte, f *fields) error {
 		return l.workers(kind, f)
 	case recTaken:
 		return l.putTaken(f)
+	case recMark:
+		return l.putMark(f)
 	case recEnd:
 		if n := r.uint(); r.err == nil && n != l.records {
 			r.fail(fmt.Sprintf("%d records were written, %d are there", n, l.records))

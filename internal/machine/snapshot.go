@@ -11,7 +11,7 @@ import (
 // The kinds of records. They come in this order: one header; sequences by key; sessions by ID, each followed by its
 // replies and its tickets by seq; locks by key, each followed by its queue; barriers by key, and then latches by key, each
 // followed by the tickets that wait there; timelines by key; open numbers of dense sequences; the journal's ranges; worker pools by
-// key, each followed by its workers; the journal's rectangles; takes; one end.
+// key, each followed by its workers; the journal's rectangles; takes; marks; one end.
 const (
 	recHeader   byte = 1
 	recSequence byte = 2
@@ -33,6 +33,7 @@ const (
 	recRectangle byte = 18 // of the journal
 
 	recTaken byte = 19
+	recMark  byte = 20
 )
 
 // Save writes a snapshot of the view. It streams: what is in memory is one block. The view must not be that
@@ -44,6 +45,17 @@ func (v *View) Save(w io.Writer) error {
 		return b.err == nil
 	})
 	return b.end()
+}
+
+// snapshotVersion is the lowest one that has all that there is.
+func (s *state) snapshotVersion() uint16 {
+	switch {
+	case s.marks.Len() > 0:
+		return 5
+	case s.taken.Len() > 0:
+		return 4
+	}
+	return usualSnapshot
 }
 
 // Hash returns a digest of the whole state: equal on equal states. It reads everything.
@@ -111,6 +123,7 @@ func (s *state) records(f func(rec []byte) bool) {
 	s.idRecords(r)
 	s.workerRecords(r)
 	s.takenRecords(r)
+	s.markRecords(r)
 	end, n := r.begin(recEnd), r.n
 	end.uint(&n)
 	r.end(end)

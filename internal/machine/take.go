@@ -322,11 +322,3 @@ func (c *checker) takes() {
 		c.fail("%d takes are remembered, %d are counted; %d sessions have no take of their own", remembered, m.taken.remembered, sessions)
 	}
 }
-
-// snapshotVersion is the lowest one that has all that there is.
-func (s *state) snapshotVersion() uint16 {
-	if s.taken.Len() > 0 {
-		return SnapshotVersion
-	}
-	return usualSnapshot
-}

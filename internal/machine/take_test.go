@@ -278,7 +278,7 @@ func TestSnapshotsWithoutTakesHaveTheUsualVersion(t *testing.T) {
 	}
 	view := r.m.View()
 	r.wantTake(r.apply(remembered("x", "a", time.Second, time.Minute)), StateGranted, 2, false, false)
-	if v := version(); v != SnapshotVersion {
+	if v := version(); v != 4 {
 		t.Errorf("a snapshot with a take has version %d", v)
 	}
 	if v := save(t, view)[len(snapshotMagic)+1]; v != usualSnapshot {

@@ -18,7 +18,7 @@ const (
 // View is a read-only window on a machine's state.
 type View struct{ s *state }
 
-// Counts are a machine's figures. The first nine are what there is now; the others count from the
+// Counts are a machine's figures. The first ten are what there is now; the others count from the
 // cluster's birth on, and are equal on all nodes at equal index.
 type Counts struct {
 	LocksHeld   uint64 // locks that are not free, or that somebody waits for; delayed ones included
@@ -30,6 +30,7 @@ type Counts struct {
 	Sequences   uint64
 	Reserved    uint64 // numbers of dense sequences
 	Pools       uint64 // of workers
+	Marks       uint64
 
 	Grants          uint64
 	Releases        uint64 // by their holder, by closing included
@@ -64,6 +65,7 @@ func (m *Machine) View() *View {
 	s.seqs = m.seqs.Copy()
 	s.pools = m.pools.Copy()
 	s.taken = m.taken.copied()
+	s.marks, s.marksIn = m.marks.Copy(), m.marksIn.Copy()
 	m.stamp++ // from now on session records are copied before they are changed
 	p.view.s = s
 	return &p.view
@@ -102,7 +104,7 @@ func (v *View) Counts() Counts {
 		Barriers: uint64(s.barriers.Len()), Latches: uint64(s.latches.Len()), Sessions: uint64(s.sessions.Len()),
 		Sequences: uint64(s.seqs.Len()), Reserved: uint64(reserved), Pools: uint64(s.pools.Len()), Grants: t.grants, Releases: t.releases, Expirations: t.expiredHolds,
 		SessionsExpired: t.expiredSessions, SessionsOpened: t.sessionsOpened, Timeouts: t.timeouts, Forced: t.forced,
-		IDsAllocated: t.idsAllocated, IDRanges: t.idRanges, Duplicates: t.duplicates, QuotaRefusals: t.quotaRefusals,
+		IDsAllocated: t.idsAllocated, IDRanges: t.idRanges, Duplicates: t.duplicates, QuotaRefusals: t.quotaRefusals, Marks: uint64(s.marks.Len()),
 	}
 }
 

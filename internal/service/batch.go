@@ -299,7 +299,7 @@ func (s *Service) itemResult(c *call, it *item) (proto.Message, *coorddv1.Error)
 	case it.refused != nil:
 		return nil, it.refused
 	case it.read != nil:
-		return it.verb.read(c.view, readQuery{verb: it.verb.name, ns: c.ns, name: it.name, request: it.read, past: c.past, now: c.now, maxBytes: s.answerBytes()})
+		return it.verb.read(c.view, readQuery{verb: it.verb.name, ns: c.ns, name: it.name, request: it.read, past: c.past, node: s, now: c.now, maxBytes: s.answerBytes()})
 	}
 	return it.verb.answer(s, c, it.name, it.asked, &c.replies[it.cmd])
 }

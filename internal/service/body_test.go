@@ -315,7 +315,7 @@ func FuzzRequest(f *testing.F) {
 		}
 		e := envelopeOf(m)
 		if v.read != nil {
-			answer, bad := v.read(empty, readQuery{verb: v.name, ns: "default", name: "x", request: m, maxBytes: 1 << 20})
+			answer, bad := v.read(empty, readQuery{verb: v.name, ns: "default", name: "x", request: m, node: &Service{cfg: Config{WallClock: time.Now}}, maxBytes: 1 << 20})
 			if bad != nil {
 				checkRefusal(t, bad)
 			} else if _, err := encodeBody(answer, true); err != nil {

@@ -196,6 +196,10 @@ func commandBytes(c *machine.Command) int {
 		n += c.Open.Size()
 	case c.Take != nil:
 		n += c.Take.Size()
+	case c.Done != nil:
+		n += len(c.Done.Key)
+	case c.Unmark != nil:
+		n += len(c.Unmark.Key)
 	case c.Force != nil:
 		n += len(c.Force.Reason)
 	}

@@ -220,5 +220,5 @@ func (s *Service) look(c *call) {
 }
 
 func (s *Service) query(c *call) readQuery {
-	return readQuery{verb: c.verb.name, ns: c.ns, name: c.name, request: c.request, past: c.past, now: c.now, maxBytes: s.answerBytes()}
+	return readQuery{verb: c.verb.name, ns: c.ns, name: c.name, request: c.request, past: c.past, node: s, now: c.now, maxBytes: s.answerBytes()}
 }

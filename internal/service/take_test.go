@@ -114,7 +114,7 @@ func TestTheFormatOfASessionThatIsOverIsForgotten(t *testing.T) {
 func TestATakeWaitsForTheEndOfARollingUpgrade(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
-	b.node.version.Store(machine.CommandVersion - 1)
+	b.node.version.Store(4)
 	if o := b.ask("lock.take.x", `{}`); o.code() != "BUSY" || !strings.Contains(o.object("error").str("message"), "until all members of the cluster are upgraded") {
 		t.Errorf("%v", o)
 	}

@@ -39,6 +39,7 @@ type readQuery struct {
 	verb, ns, name string
 	request        proto.Message
 	past           *history
+	node           surroundings
 	now            int64
 	maxBytes       int // of the answer
 }
@@ -91,6 +92,13 @@ var verbs = []*verb{
 	{name: "lock.get", named: true, request: newOf[coorddv1.LockGetRequest], read: readLock},
 	{name: "lock.list", request: newOf[coorddv1.LockListRequest], read: readLocks, big: true},
 	{name: "lock.changes", request: newOf[coorddv1.LockChangesRequest], read: readChanges, big: true},
+
+	{name: "lock.once", named: true, request: newOf[coorddv1.LockOnceRequest], read: readOnce},
+	{name: "lock.done", named: true, kind: machine.KindLockDone,
+		request: newOf[coorddv1.LockDoneRequest], fill: fillDone, reply: replyDone},
+	{name: "lock.unmark", named: true, kind: machine.KindLockUnmark,
+		request: newOf[coorddv1.LockUnmarkRequest], fill: fillUnmark, reply: replyUnmark},
+	{name: "lock.marks", request: newOf[coorddv1.LockMarksRequest], read: readMarks, big: true},
 
 	{name: "election.campaign", named: true, kind: machine.KindLockAcquire,
 		request: newOf[coorddv1.ElectionCampaignRequest], fill: fillCampaign, reply: replyAcquire},

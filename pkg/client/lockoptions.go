@@ -22,6 +22,7 @@ type lockOptions struct {
 	maxHold   time.Duration
 	metadata  map[string]string
 	reentrant bool
+	keep      *durationpb.Duration // of a job's mark
 }
 
 // Wait bounds the time in the lock's queue. The service counts it, and takes the waiter out of the queue at its

@@ -42,6 +42,7 @@ type State struct {
 
 	// What follows is a property of the replicated state: equal on all nodes at equal applied index.
 	LocksHeld         uint64 // or waited for
+	Marks             uint64
 	LockWaiters       uint64
 	Sessions          uint64
 	LockGrants        uint64
@@ -102,6 +103,7 @@ func newStateCollector() *stateCollector {
 	gauge("nats_connected", "1 while the node's NATS connection is up and carries messages to a majority of the members.", func(s *State) float64 { return truth(s.NATSConnected) })
 	gauge("nats_shared", "1 while another cluster's leader, or a JetStream stream, answers this cluster's clients on an outside NATS.", func(s *State) float64 { return truth(s.NATSShared) })
 	gauge("locks_held", "Locks that are held or waited for. Equal on all nodes: use max.", func(s *State) float64 { return float64(s.LocksHeld) })
+	gauge("marks", "Marks of jobs that are done. Equal on all nodes: use max.", func(s *State) float64 { return float64(s.Marks) })
 	gauge("lock_waiters", "Places in the queues of locks. Equal on all nodes: use max.", func(s *State) float64 { return float64(s.LockWaiters) })
 	gauge("sessions", "Open sessions. Equal on all nodes: use max.", func(s *State) float64 { return float64(s.Sessions) })
 	total("lock_grants_total", "Grants of locks.", func(s *State) float64 { return float64(s.LockGrants) })

@@ -93,7 +93,7 @@ var codes = []CodeInfo{
 	{CodeLocked, 423, 3, false, "*LockedError", "The lock is held by somebody else, and the request did not want to wait.", "Try again later, or ask with a wait."},
 	{CodeBusy, 429, 1, true, "ErrBusy", "The leader has too much under way; the request was not executed.", "Wait a little and repeat the same request."},
 	{CodeWindowFull, 429, 1, true, "ErrBusy", "The session has too many requests without an acknowledged answer.", "Acknowledge answers with ack, then repeat the request."},
-	{CodeQuota, 429, 1, false, "ErrQuota", "A quota of the namespace or of the cluster is used up.", "Release or close what is no longer needed. The quotas can't be changed."},
+	{CodeQuota, 429, 1, false, "ErrQuota", "A quota of the namespace or of the cluster is used up.", "Release or close what is no longer needed; `coordd lock unmark` deletes marks of jobs. The quotas can't be changed."},
 	{CodeInternal, 500, 1, false, "", "Something failed inside coordd.", "Look at the leader's log."},
 	{CodeOutcomeUnknown, 504, 1, false, "ErrOutcomeUnknown", "The request may or may not have been executed, and this can't be found out any more.", "Read the present state and go on from there."},
 	{CodeTimeout, 504, 5, true, "", "No answer came in time; the request may or may not have been executed.", "Repeat the same (session, seq): it is executed at most once."},

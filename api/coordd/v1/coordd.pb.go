@@ -438,7 +438,7 @@ func (x LockHandOverReply_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockHandOverReply_State.Descriptor instead.
 func (LockHandOverReply_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{23, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{32, 0}
 }
 
 type Lock_State int32
@@ -490,7 +490,7 @@ func (x Lock_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Lock_State.Descriptor instead.
 func (Lock_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{27, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{36, 0}
 }
 
 // Order is what comes first; what is equal in that goes by name.
@@ -540,7 +540,7 @@ func (x LockListRequest_Order) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockListRequest_Order.Descriptor instead.
 func (LockListRequest_Order) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{30, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{39, 0}
 }
 
 type Transition_Kind int32
@@ -616,7 +616,7 @@ func (x Transition_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Transition_Kind.Descriptor instead.
 func (Transition_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{32, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{41, 0}
 }
 
 type SequenceConfirmReply_State int32
@@ -665,7 +665,7 @@ func (x SequenceConfirmReply_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SequenceConfirmReply_State.Descriptor instead.
 func (SequenceConfirmReply_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{63, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{72, 0}
 }
 
 type Event_Kind int32
@@ -723,7 +723,7 @@ func (x Event_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Kind.Descriptor instead.
 func (Event_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{95, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{104, 0}
 }
 
 // Error is the body of a reply that has the header Nats-Service-Error-Code.
@@ -2847,6 +2847,721 @@ func (x *LockReleaseReply) GetRemaining() uint64 {
 	return 0
 }
 
+// Mark says that the job of a key was done under a lock.
+type Mark struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Owner         string                 `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`
+	Session       uint64                 `protobuf:"varint,4,opt,name=session,proto3" json:"session,omitempty"`
+	Fence         uint64                 `protobuf:"varint,5,opt,name=fence,proto3" json:"fence,omitempty"`
+	DoneAt        *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=done_at,json=doneAt,proto3" json:"done_at,omitempty"`
+	ExpiresIn     *durationpb.Duration   `protobuf:"bytes,7,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Mark) Reset() {
+	*x = Mark{}
+	mi := &file_coordd_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Mark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Mark) ProtoMessage() {}
+
+func (x *Mark) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Mark.ProtoReflect.Descriptor instead.
+func (*Mark) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Mark) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Mark) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Mark) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *Mark) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *Mark) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *Mark) GetDoneAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DoneAt
+	}
+	return nil
+}
+
+func (x *Mark) GetExpiresIn() *durationpb.Duration {
+	if x != nil {
+		return x.ExpiresIn
+	}
+	return nil
+}
+
+// LockOnceRequest asks how the job of a key stands.
+type LockOnceRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// per stands in the place of key: that of the period of this length which the leader's clock is in.
+	Per *durationpb.Duration `protobuf:"bytes,2,opt,name=per,proto3" json:"per,omitempty"`
+	// fence is that of the hold under which the job is about to begin. An answer without a mark then says that it may.
+	Fence uint64 `protobuf:"varint,3,opt,name=fence,proto3" json:"fence,omitempty"`
+	// keep is only checked, so that lock.done does not refuse it when the work is done.
+	Keep          *durationpb.Duration `protobuf:"bytes,4,opt,name=keep,proto3" json:"keep,omitempty"`
+	Cluster       string               `protobuf:"bytes,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockOnceRequest) Reset() {
+	*x = LockOnceRequest{}
+	mi := &file_coordd_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockOnceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockOnceRequest) ProtoMessage() {}
+
+func (x *LockOnceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockOnceRequest.ProtoReflect.Descriptor instead.
+func (*LockOnceRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *LockOnceRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *LockOnceRequest) GetPer() *durationpb.Duration {
+	if x != nil {
+		return x.Per
+	}
+	return nil
+}
+
+func (x *LockOnceRequest) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *LockOnceRequest) GetKeep() *durationpb.Duration {
+	if x != nil {
+		return x.Keep
+	}
+	return nil
+}
+
+func (x *LockOnceRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+type LockOnceReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Mark          *Mark                  `protobuf:"bytes,3,opt,name=mark,proto3" json:"mark,omitempty"`       // absent: it is not done
+	Running       *Holder                `protobuf:"bytes,4,opt,name=running,proto3" json:"running,omitempty"` // who holds the lock with this key as "once" in its metadata, while it is not done
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockOnceReply) Reset() {
+	*x = LockOnceReply{}
+	mi := &file_coordd_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockOnceReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockOnceReply) ProtoMessage() {}
+
+func (x *LockOnceReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockOnceReply.ProtoReflect.Descriptor instead.
+func (*LockOnceReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *LockOnceReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *LockOnceReply) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *LockOnceReply) GetMark() *Mark {
+	if x != nil {
+		return x.Mark
+	}
+	return nil
+}
+
+func (x *LockOnceReply) GetRunning() *Holder {
+	if x != nil {
+		return x.Running
+	}
+	return nil
+}
+
+// LockDoneRequest releases an exclusive lock and marks a key as done, in one entry.
+type LockDoneRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Secret        []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Seq           uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
+	Ack           uint64                 `protobuf:"varint,5,opt,name=ack,proto3" json:"ack,omitempty"`
+	Cluster       string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	NotAfter      int64                  `protobuf:"varint,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	EventsSeen    uint64                 `protobuf:"varint,8,opt,name=events_seen,json=eventsSeen,proto3" json:"events_seen,omitempty"`
+	Fence         uint64                 `protobuf:"varint,9,opt,name=fence,proto3" json:"fence,omitempty"`
+	Key           string                 `protobuf:"bytes,10,opt,name=key,proto3" json:"key,omitempty"`
+	Keep          *durationpb.Duration   `protobuf:"bytes,11,opt,name=keep,proto3" json:"keep,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockDoneRequest) Reset() {
+	*x = LockDoneRequest{}
+	mi := &file_coordd_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockDoneRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockDoneRequest) ProtoMessage() {}
+
+func (x *LockDoneRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockDoneRequest.ProtoReflect.Descriptor instead.
+func (*LockDoneRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *LockDoneRequest) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *LockDoneRequest) GetSecret() []byte {
+	if x != nil {
+		return x.Secret
+	}
+	return nil
+}
+
+func (x *LockDoneRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *LockDoneRequest) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *LockDoneRequest) GetAck() uint64 {
+	if x != nil {
+		return x.Ack
+	}
+	return 0
+}
+
+func (x *LockDoneRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *LockDoneRequest) GetNotAfter() int64 {
+	if x != nil {
+		return x.NotAfter
+	}
+	return 0
+}
+
+func (x *LockDoneRequest) GetEventsSeen() uint64 {
+	if x != nil {
+		return x.EventsSeen
+	}
+	return 0
+}
+
+func (x *LockDoneRequest) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *LockDoneRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *LockDoneRequest) GetKeep() *durationpb.Duration {
+	if x != nil {
+		return x.Keep
+	}
+	return nil
+}
+
+type LockDoneReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Fence         uint64                 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"` // of the mark: another one than the request's if the key was marked before
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockDoneReply) Reset() {
+	*x = LockDoneReply{}
+	mi := &file_coordd_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockDoneReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockDoneReply) ProtoMessage() {}
+
+func (x *LockDoneReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockDoneReply.ProtoReflect.Descriptor instead.
+func (*LockDoneReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *LockDoneReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *LockDoneReply) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+// LockUnmarkRequest deletes the mark of a key, or all marks of the lock.
+type LockUnmarkRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Secret        []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Seq           uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
+	Ack           uint64                 `protobuf:"varint,5,opt,name=ack,proto3" json:"ack,omitempty"`
+	Cluster       string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	NotAfter      int64                  `protobuf:"varint,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	EventsSeen    uint64                 `protobuf:"varint,8,opt,name=events_seen,json=eventsSeen,proto3" json:"events_seen,omitempty"`
+	Key           string                 `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`
+	All           bool                   `protobuf:"varint,10,opt,name=all,proto3" json:"all,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockUnmarkRequest) Reset() {
+	*x = LockUnmarkRequest{}
+	mi := &file_coordd_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockUnmarkRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockUnmarkRequest) ProtoMessage() {}
+
+func (x *LockUnmarkRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockUnmarkRequest.ProtoReflect.Descriptor instead.
+func (*LockUnmarkRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *LockUnmarkRequest) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *LockUnmarkRequest) GetSecret() []byte {
+	if x != nil {
+		return x.Secret
+	}
+	return nil
+}
+
+func (x *LockUnmarkRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *LockUnmarkRequest) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *LockUnmarkRequest) GetAck() uint64 {
+	if x != nil {
+		return x.Ack
+	}
+	return 0
+}
+
+func (x *LockUnmarkRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *LockUnmarkRequest) GetNotAfter() int64 {
+	if x != nil {
+		return x.NotAfter
+	}
+	return 0
+}
+
+func (x *LockUnmarkRequest) GetEventsSeen() uint64 {
+	if x != nil {
+		return x.EventsSeen
+	}
+	return 0
+}
+
+func (x *LockUnmarkRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *LockUnmarkRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+type LockUnmarkReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Deleted       uint64                 `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockUnmarkReply) Reset() {
+	*x = LockUnmarkReply{}
+	mi := &file_coordd_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockUnmarkReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockUnmarkReply) ProtoMessage() {}
+
+func (x *LockUnmarkReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockUnmarkReply.ProtoReflect.Descriptor instead.
+func (*LockUnmarkReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *LockUnmarkReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *LockUnmarkReply) GetDeleted() uint64 {
+	if x != nil {
+		return x.Deleted
+	}
+	return 0
+}
+
+type LockMarksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefix        string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"` // of the locks' names
+	PageSize      uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Cluster       string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockMarksRequest) Reset() {
+	*x = LockMarksRequest{}
+	mi := &file_coordd_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockMarksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockMarksRequest) ProtoMessage() {}
+
+func (x *LockMarksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockMarksRequest.ProtoReflect.Descriptor instead.
+func (*LockMarksRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *LockMarksRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *LockMarksRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *LockMarksRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *LockMarksRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+type LockMarksReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Marks         []*Mark                `protobuf:"bytes,2,rep,name=marks,proto3" json:"marks,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockMarksReply) Reset() {
+	*x = LockMarksReply{}
+	mi := &file_coordd_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockMarksReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockMarksReply) ProtoMessage() {}
+
+func (x *LockMarksReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockMarksReply.ProtoReflect.Descriptor instead.
+func (*LockMarksReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *LockMarksReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *LockMarksReply) GetMarks() []*Mark {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
+}
+
+func (x *LockMarksReply) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
 // LockHandOverRequest gives a held lock to a waiter, out of turn. Of a session that does not hold the fence, and waits
 // for the lock, it asks the holder to do so. It also goes to election.hand-over.
 type LockHandOverRequest struct {
@@ -2867,7 +3582,7 @@ type LockHandOverRequest struct {
 
 func (x *LockHandOverRequest) Reset() {
 	*x = LockHandOverRequest{}
-	mi := &file_coordd_proto_msgTypes[22]
+	mi := &file_coordd_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2879,7 +3594,7 @@ func (x *LockHandOverRequest) String() string {
 func (*LockHandOverRequest) ProtoMessage() {}
 
 func (x *LockHandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[22]
+	mi := &file_coordd_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2892,7 +3607,7 @@ func (x *LockHandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHandOverRequest.ProtoReflect.Descriptor instead.
 func (*LockHandOverRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{22}
+	return file_coordd_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LockHandOverRequest) GetSession() uint64 {
@@ -2976,7 +3691,7 @@ type LockHandOverReply struct {
 
 func (x *LockHandOverReply) Reset() {
 	*x = LockHandOverReply{}
-	mi := &file_coordd_proto_msgTypes[23]
+	mi := &file_coordd_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2988,7 +3703,7 @@ func (x *LockHandOverReply) String() string {
 func (*LockHandOverReply) ProtoMessage() {}
 
 func (x *LockHandOverReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[23]
+	mi := &file_coordd_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3001,7 +3716,7 @@ func (x *LockHandOverReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHandOverReply.ProtoReflect.Descriptor instead.
 func (*LockHandOverReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{23}
+	return file_coordd_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LockHandOverReply) GetIndex() uint64 {
@@ -3039,7 +3754,7 @@ type LockForceReleaseRequest struct {
 
 func (x *LockForceReleaseRequest) Reset() {
 	*x = LockForceReleaseRequest{}
-	mi := &file_coordd_proto_msgTypes[24]
+	mi := &file_coordd_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3051,7 +3766,7 @@ func (x *LockForceReleaseRequest) String() string {
 func (*LockForceReleaseRequest) ProtoMessage() {}
 
 func (x *LockForceReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[24]
+	mi := &file_coordd_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3064,7 +3779,7 @@ func (x *LockForceReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockForceReleaseRequest.ProtoReflect.Descriptor instead.
 func (*LockForceReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{24}
+	return file_coordd_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LockForceReleaseRequest) GetFence() uint64 {
@@ -3114,7 +3829,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_coordd_proto_msgTypes[25]
+	mi := &file_coordd_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3126,7 +3841,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[25]
+	mi := &file_coordd_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3139,7 +3854,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{25}
+	return file_coordd_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Holder) GetSession() uint64 {
@@ -3234,7 +3949,7 @@ type Waiter struct {
 
 func (x *Waiter) Reset() {
 	*x = Waiter{}
-	mi := &file_coordd_proto_msgTypes[26]
+	mi := &file_coordd_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3246,7 +3961,7 @@ func (x *Waiter) String() string {
 func (*Waiter) ProtoMessage() {}
 
 func (x *Waiter) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[26]
+	mi := &file_coordd_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3259,7 +3974,7 @@ func (x *Waiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiter.ProtoReflect.Descriptor instead.
 func (*Waiter) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{26}
+	return file_coordd_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Waiter) GetSession() uint64 {
@@ -3330,7 +4045,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_coordd_proto_msgTypes[27]
+	mi := &file_coordd_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3342,7 +4057,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[27]
+	mi := &file_coordd_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3355,7 +4070,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{27}
+	return file_coordd_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Lock) GetName() string {
@@ -3432,7 +4147,7 @@ type LockGetRequest struct {
 
 func (x *LockGetRequest) Reset() {
 	*x = LockGetRequest{}
-	mi := &file_coordd_proto_msgTypes[28]
+	mi := &file_coordd_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3444,7 +4159,7 @@ func (x *LockGetRequest) String() string {
 func (*LockGetRequest) ProtoMessage() {}
 
 func (x *LockGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[28]
+	mi := &file_coordd_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3457,7 +4172,7 @@ func (x *LockGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockGetRequest.ProtoReflect.Descriptor instead.
 func (*LockGetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{28}
+	return file_coordd_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LockGetRequest) GetCluster() string {
@@ -3487,7 +4202,7 @@ type LockGetReply struct {
 
 func (x *LockGetReply) Reset() {
 	*x = LockGetReply{}
-	mi := &file_coordd_proto_msgTypes[29]
+	mi := &file_coordd_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3499,7 +4214,7 @@ func (x *LockGetReply) String() string {
 func (*LockGetReply) ProtoMessage() {}
 
 func (x *LockGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[29]
+	mi := &file_coordd_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3512,7 +4227,7 @@ func (x *LockGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockGetReply.ProtoReflect.Descriptor instead.
 func (*LockGetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{29}
+	return file_coordd_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *LockGetReply) GetIndex() uint64 {
@@ -3557,7 +4272,7 @@ type LockListRequest struct {
 
 func (x *LockListRequest) Reset() {
 	*x = LockListRequest{}
-	mi := &file_coordd_proto_msgTypes[30]
+	mi := &file_coordd_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3569,7 +4284,7 @@ func (x *LockListRequest) String() string {
 func (*LockListRequest) ProtoMessage() {}
 
 func (x *LockListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[30]
+	mi := &file_coordd_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3582,7 +4297,7 @@ func (x *LockListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockListRequest.ProtoReflect.Descriptor instead.
 func (*LockListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{30}
+	return file_coordd_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *LockListRequest) GetPrefix() string {
@@ -3640,7 +4355,7 @@ type LockListReply struct {
 
 func (x *LockListReply) Reset() {
 	*x = LockListReply{}
-	mi := &file_coordd_proto_msgTypes[31]
+	mi := &file_coordd_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3652,7 +4367,7 @@ func (x *LockListReply) String() string {
 func (*LockListReply) ProtoMessage() {}
 
 func (x *LockListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[31]
+	mi := &file_coordd_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3665,7 +4380,7 @@ func (x *LockListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockListReply.ProtoReflect.Descriptor instead.
 func (*LockListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{31}
+	return file_coordd_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LockListReply) GetIndex() uint64 {
@@ -3730,7 +4445,7 @@ type Transition struct {
 
 func (x *Transition) Reset() {
 	*x = Transition{}
-	mi := &file_coordd_proto_msgTypes[32]
+	mi := &file_coordd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3742,7 +4457,7 @@ func (x *Transition) String() string {
 func (*Transition) ProtoMessage() {}
 
 func (x *Transition) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[32]
+	mi := &file_coordd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3755,7 +4470,7 @@ func (x *Transition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transition.ProtoReflect.Descriptor instead.
 func (*Transition) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{32}
+	return file_coordd_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Transition) GetNumber() uint64 {
@@ -3877,7 +4592,7 @@ type LockChangesRequest struct {
 
 func (x *LockChangesRequest) Reset() {
 	*x = LockChangesRequest{}
-	mi := &file_coordd_proto_msgTypes[33]
+	mi := &file_coordd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3889,7 +4604,7 @@ func (x *LockChangesRequest) String() string {
 func (*LockChangesRequest) ProtoMessage() {}
 
 func (x *LockChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[33]
+	mi := &file_coordd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3902,7 +4617,7 @@ func (x *LockChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChangesRequest.ProtoReflect.Descriptor instead.
 func (*LockChangesRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{33}
+	return file_coordd_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LockChangesRequest) GetPrefix() string {
@@ -3953,7 +4668,7 @@ type LockChangesReply struct {
 
 func (x *LockChangesReply) Reset() {
 	*x = LockChangesReply{}
-	mi := &file_coordd_proto_msgTypes[34]
+	mi := &file_coordd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3965,7 +4680,7 @@ func (x *LockChangesReply) String() string {
 func (*LockChangesReply) ProtoMessage() {}
 
 func (x *LockChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[34]
+	mi := &file_coordd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3978,7 +4693,7 @@ func (x *LockChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChangesReply.ProtoReflect.Descriptor instead.
 func (*LockChangesReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{34}
+	return file_coordd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LockChangesReply) GetIndex() uint64 {
@@ -4018,7 +4733,7 @@ type LockWhyRequest struct {
 
 func (x *LockWhyRequest) Reset() {
 	*x = LockWhyRequest{}
-	mi := &file_coordd_proto_msgTypes[35]
+	mi := &file_coordd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4030,7 +4745,7 @@ func (x *LockWhyRequest) String() string {
 func (*LockWhyRequest) ProtoMessage() {}
 
 func (x *LockWhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[35]
+	mi := &file_coordd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4043,7 +4758,7 @@ func (x *LockWhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWhyRequest.ProtoReflect.Descriptor instead.
 func (*LockWhyRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{35}
+	return file_coordd_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LockWhyRequest) GetCluster() string {
@@ -4068,7 +4783,7 @@ type LockWhyReply struct {
 
 func (x *LockWhyReply) Reset() {
 	*x = LockWhyReply{}
-	mi := &file_coordd_proto_msgTypes[36]
+	mi := &file_coordd_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4080,7 +4795,7 @@ func (x *LockWhyReply) String() string {
 func (*LockWhyReply) ProtoMessage() {}
 
 func (x *LockWhyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[36]
+	mi := &file_coordd_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4093,7 +4808,7 @@ func (x *LockWhyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWhyReply.ProtoReflect.Descriptor instead.
 func (*LockWhyReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{36}
+	return file_coordd_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *LockWhyReply) GetIndex() uint64 {
@@ -4154,7 +4869,7 @@ type ElectionCampaignRequest struct {
 
 func (x *ElectionCampaignRequest) Reset() {
 	*x = ElectionCampaignRequest{}
-	mi := &file_coordd_proto_msgTypes[37]
+	mi := &file_coordd_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4166,7 +4881,7 @@ func (x *ElectionCampaignRequest) String() string {
 func (*ElectionCampaignRequest) ProtoMessage() {}
 
 func (x *ElectionCampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[37]
+	mi := &file_coordd_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4179,7 +4894,7 @@ func (x *ElectionCampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionCampaignRequest.ProtoReflect.Descriptor instead.
 func (*ElectionCampaignRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{37}
+	return file_coordd_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ElectionCampaignRequest) GetSession() uint64 {
@@ -4289,7 +5004,7 @@ type ElectionObserveRequest struct {
 
 func (x *ElectionObserveRequest) Reset() {
 	*x = ElectionObserveRequest{}
-	mi := &file_coordd_proto_msgTypes[38]
+	mi := &file_coordd_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4301,7 +5016,7 @@ func (x *ElectionObserveRequest) String() string {
 func (*ElectionObserveRequest) ProtoMessage() {}
 
 func (x *ElectionObserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[38]
+	mi := &file_coordd_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4314,7 +5029,7 @@ func (x *ElectionObserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionObserveRequest.ProtoReflect.Descriptor instead.
 func (*ElectionObserveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{38}
+	return file_coordd_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ElectionObserveRequest) GetCluster() string {
@@ -4338,7 +5053,7 @@ type ElectionLeader struct {
 
 func (x *ElectionLeader) Reset() {
 	*x = ElectionLeader{}
-	mi := &file_coordd_proto_msgTypes[39]
+	mi := &file_coordd_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4350,7 +5065,7 @@ func (x *ElectionLeader) String() string {
 func (*ElectionLeader) ProtoMessage() {}
 
 func (x *ElectionLeader) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[39]
+	mi := &file_coordd_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4363,7 +5078,7 @@ func (x *ElectionLeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionLeader.ProtoReflect.Descriptor instead.
 func (*ElectionLeader) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{39}
+	return file_coordd_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ElectionLeader) GetSession() uint64 {
@@ -4420,7 +5135,7 @@ type ElectionObserveReply struct {
 
 func (x *ElectionObserveReply) Reset() {
 	*x = ElectionObserveReply{}
-	mi := &file_coordd_proto_msgTypes[40]
+	mi := &file_coordd_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4432,7 +5147,7 @@ func (x *ElectionObserveReply) String() string {
 func (*ElectionObserveReply) ProtoMessage() {}
 
 func (x *ElectionObserveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[40]
+	mi := &file_coordd_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4445,7 +5160,7 @@ func (x *ElectionObserveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionObserveReply.ProtoReflect.Descriptor instead.
 func (*ElectionObserveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{40}
+	return file_coordd_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ElectionObserveReply) GetIndex() uint64 {
@@ -4487,7 +5202,7 @@ type ElectionProclaimRequest struct {
 
 func (x *ElectionProclaimRequest) Reset() {
 	*x = ElectionProclaimRequest{}
-	mi := &file_coordd_proto_msgTypes[41]
+	mi := &file_coordd_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4499,7 +5214,7 @@ func (x *ElectionProclaimRequest) String() string {
 func (*ElectionProclaimRequest) ProtoMessage() {}
 
 func (x *ElectionProclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[41]
+	mi := &file_coordd_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4512,7 +5227,7 @@ func (x *ElectionProclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionProclaimRequest.ProtoReflect.Descriptor instead.
 func (*ElectionProclaimRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{41}
+	return file_coordd_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ElectionProclaimRequest) GetSession() uint64 {
@@ -4594,7 +5309,7 @@ type ElectionProclaimReply struct {
 
 func (x *ElectionProclaimReply) Reset() {
 	*x = ElectionProclaimReply{}
-	mi := &file_coordd_proto_msgTypes[42]
+	mi := &file_coordd_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4606,7 +5321,7 @@ func (x *ElectionProclaimReply) String() string {
 func (*ElectionProclaimReply) ProtoMessage() {}
 
 func (x *ElectionProclaimReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[42]
+	mi := &file_coordd_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4619,7 +5334,7 @@ func (x *ElectionProclaimReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionProclaimReply.ProtoReflect.Descriptor instead.
 func (*ElectionProclaimReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{42}
+	return file_coordd_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ElectionProclaimReply) GetIndex() uint64 {
@@ -4649,7 +5364,7 @@ type BarrierWaitRequest struct {
 
 func (x *BarrierWaitRequest) Reset() {
 	*x = BarrierWaitRequest{}
-	mi := &file_coordd_proto_msgTypes[43]
+	mi := &file_coordd_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4661,7 +5376,7 @@ func (x *BarrierWaitRequest) String() string {
 func (*BarrierWaitRequest) ProtoMessage() {}
 
 func (x *BarrierWaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[43]
+	mi := &file_coordd_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4674,7 +5389,7 @@ func (x *BarrierWaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierWaitRequest.ProtoReflect.Descriptor instead.
 func (*BarrierWaitRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{43}
+	return file_coordd_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *BarrierWaitRequest) GetSession() uint64 {
@@ -4766,7 +5481,7 @@ type LockResizeRequest struct {
 
 func (x *LockResizeRequest) Reset() {
 	*x = LockResizeRequest{}
-	mi := &file_coordd_proto_msgTypes[44]
+	mi := &file_coordd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4778,7 +5493,7 @@ func (x *LockResizeRequest) String() string {
 func (*LockResizeRequest) ProtoMessage() {}
 
 func (x *LockResizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[44]
+	mi := &file_coordd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4791,7 +5506,7 @@ func (x *LockResizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResizeRequest.ProtoReflect.Descriptor instead.
 func (*LockResizeRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{44}
+	return file_coordd_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *LockResizeRequest) GetSession() uint64 {
@@ -4867,7 +5582,7 @@ type LockResizeReply struct {
 
 func (x *LockResizeReply) Reset() {
 	*x = LockResizeReply{}
-	mi := &file_coordd_proto_msgTypes[45]
+	mi := &file_coordd_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4879,7 +5594,7 @@ func (x *LockResizeReply) String() string {
 func (*LockResizeReply) ProtoMessage() {}
 
 func (x *LockResizeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[45]
+	mi := &file_coordd_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4892,7 +5607,7 @@ func (x *LockResizeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResizeReply.ProtoReflect.Descriptor instead.
 func (*LockResizeReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{45}
+	return file_coordd_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *LockResizeReply) GetIndex() uint64 {
@@ -4927,7 +5642,7 @@ type LatchSetRequest struct {
 
 func (x *LatchSetRequest) Reset() {
 	*x = LatchSetRequest{}
-	mi := &file_coordd_proto_msgTypes[46]
+	mi := &file_coordd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4939,7 +5654,7 @@ func (x *LatchSetRequest) String() string {
 func (*LatchSetRequest) ProtoMessage() {}
 
 func (x *LatchSetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[46]
+	mi := &file_coordd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4952,7 +5667,7 @@ func (x *LatchSetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchSetRequest.ProtoReflect.Descriptor instead.
 func (*LatchSetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{46}
+	return file_coordd_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *LatchSetRequest) GetSession() uint64 {
@@ -5036,7 +5751,7 @@ type LatchCountDownRequest struct {
 
 func (x *LatchCountDownRequest) Reset() {
 	*x = LatchCountDownRequest{}
-	mi := &file_coordd_proto_msgTypes[47]
+	mi := &file_coordd_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5048,7 +5763,7 @@ func (x *LatchCountDownRequest) String() string {
 func (*LatchCountDownRequest) ProtoMessage() {}
 
 func (x *LatchCountDownRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[47]
+	mi := &file_coordd_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5061,7 +5776,7 @@ func (x *LatchCountDownRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchCountDownRequest.ProtoReflect.Descriptor instead.
 func (*LatchCountDownRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{47}
+	return file_coordd_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *LatchCountDownRequest) GetSession() uint64 {
@@ -5137,7 +5852,7 @@ type LatchReply struct {
 
 func (x *LatchReply) Reset() {
 	*x = LatchReply{}
-	mi := &file_coordd_proto_msgTypes[48]
+	mi := &file_coordd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5149,7 +5864,7 @@ func (x *LatchReply) String() string {
 func (*LatchReply) ProtoMessage() {}
 
 func (x *LatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[48]
+	mi := &file_coordd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5162,7 +5877,7 @@ func (x *LatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchReply.ProtoReflect.Descriptor instead.
 func (*LatchReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{48}
+	return file_coordd_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *LatchReply) GetIndex() uint64 {
@@ -5198,7 +5913,7 @@ type LatchWaitRequest struct {
 
 func (x *LatchWaitRequest) Reset() {
 	*x = LatchWaitRequest{}
-	mi := &file_coordd_proto_msgTypes[49]
+	mi := &file_coordd_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5210,7 +5925,7 @@ func (x *LatchWaitRequest) String() string {
 func (*LatchWaitRequest) ProtoMessage() {}
 
 func (x *LatchWaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[49]
+	mi := &file_coordd_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5223,7 +5938,7 @@ func (x *LatchWaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchWaitRequest.ProtoReflect.Descriptor instead.
 func (*LatchWaitRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{49}
+	return file_coordd_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *LatchWaitRequest) GetSession() uint64 {
@@ -5305,7 +6020,7 @@ type SessionInfo struct {
 
 func (x *SessionInfo) Reset() {
 	*x = SessionInfo{}
-	mi := &file_coordd_proto_msgTypes[50]
+	mi := &file_coordd_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5317,7 +6032,7 @@ func (x *SessionInfo) String() string {
 func (*SessionInfo) ProtoMessage() {}
 
 func (x *SessionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[50]
+	mi := &file_coordd_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5330,7 +6045,7 @@ func (x *SessionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionInfo.ProtoReflect.Descriptor instead.
 func (*SessionInfo) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{50}
+	return file_coordd_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SessionInfo) GetSession() uint64 {
@@ -5402,7 +6117,7 @@ type SessionListRequest struct {
 
 func (x *SessionListRequest) Reset() {
 	*x = SessionListRequest{}
-	mi := &file_coordd_proto_msgTypes[51]
+	mi := &file_coordd_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5414,7 +6129,7 @@ func (x *SessionListRequest) String() string {
 func (*SessionListRequest) ProtoMessage() {}
 
 func (x *SessionListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[51]
+	mi := &file_coordd_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5427,7 +6142,7 @@ func (x *SessionListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionListRequest.ProtoReflect.Descriptor instead.
 func (*SessionListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{51}
+	return file_coordd_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SessionListRequest) GetOwner() string {
@@ -5469,7 +6184,7 @@ type SessionListReply struct {
 
 func (x *SessionListReply) Reset() {
 	*x = SessionListReply{}
-	mi := &file_coordd_proto_msgTypes[52]
+	mi := &file_coordd_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5481,7 +6196,7 @@ func (x *SessionListReply) String() string {
 func (*SessionListReply) ProtoMessage() {}
 
 func (x *SessionListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[52]
+	mi := &file_coordd_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5494,7 +6209,7 @@ func (x *SessionListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionListReply.ProtoReflect.Descriptor instead.
 func (*SessionListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{52}
+	return file_coordd_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SessionListReply) GetIndex() uint64 {
@@ -5545,7 +6260,7 @@ type Sequence struct {
 
 func (x *Sequence) Reset() {
 	*x = Sequence{}
-	mi := &file_coordd_proto_msgTypes[53]
+	mi := &file_coordd_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5557,7 +6272,7 @@ func (x *Sequence) String() string {
 func (*Sequence) ProtoMessage() {}
 
 func (x *Sequence) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[53]
+	mi := &file_coordd_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5570,7 +6285,7 @@ func (x *Sequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sequence.ProtoReflect.Descriptor instead.
 func (*Sequence) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{53}
+	return file_coordd_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Sequence) GetName() string {
@@ -5710,7 +6425,7 @@ type SequenceCreateRequest struct {
 
 func (x *SequenceCreateRequest) Reset() {
 	*x = SequenceCreateRequest{}
-	mi := &file_coordd_proto_msgTypes[54]
+	mi := &file_coordd_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5722,7 +6437,7 @@ func (x *SequenceCreateRequest) String() string {
 func (*SequenceCreateRequest) ProtoMessage() {}
 
 func (x *SequenceCreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[54]
+	mi := &file_coordd_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5735,7 +6450,7 @@ func (x *SequenceCreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceCreateRequest.ProtoReflect.Descriptor instead.
 func (*SequenceCreateRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{54}
+	return file_coordd_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SequenceCreateRequest) GetSession() uint64 {
@@ -5869,7 +6584,7 @@ type SequenceAllocRequest struct {
 
 func (x *SequenceAllocRequest) Reset() {
 	*x = SequenceAllocRequest{}
-	mi := &file_coordd_proto_msgTypes[55]
+	mi := &file_coordd_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5881,7 +6596,7 @@ func (x *SequenceAllocRequest) String() string {
 func (*SequenceAllocRequest) ProtoMessage() {}
 
 func (x *SequenceAllocRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[55]
+	mi := &file_coordd_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5894,7 +6609,7 @@ func (x *SequenceAllocRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAllocRequest.ProtoReflect.Descriptor instead.
 func (*SequenceAllocRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{55}
+	return file_coordd_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SequenceAllocRequest) GetSession() uint64 {
@@ -5989,7 +6704,7 @@ type SequenceAllocReply struct {
 
 func (x *SequenceAllocReply) Reset() {
 	*x = SequenceAllocReply{}
-	mi := &file_coordd_proto_msgTypes[56]
+	mi := &file_coordd_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6001,7 +6716,7 @@ func (x *SequenceAllocReply) String() string {
 func (*SequenceAllocReply) ProtoMessage() {}
 
 func (x *SequenceAllocReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[56]
+	mi := &file_coordd_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6014,7 +6729,7 @@ func (x *SequenceAllocReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAllocReply.ProtoReflect.Descriptor instead.
 func (*SequenceAllocReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{56}
+	return file_coordd_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SequenceAllocReply) GetIndex() uint64 {
@@ -6083,7 +6798,7 @@ type SequenceAdvanceRequest struct {
 
 func (x *SequenceAdvanceRequest) Reset() {
 	*x = SequenceAdvanceRequest{}
-	mi := &file_coordd_proto_msgTypes[57]
+	mi := &file_coordd_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6095,7 +6810,7 @@ func (x *SequenceAdvanceRequest) String() string {
 func (*SequenceAdvanceRequest) ProtoMessage() {}
 
 func (x *SequenceAdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[57]
+	mi := &file_coordd_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6108,7 +6823,7 @@ func (x *SequenceAdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAdvanceRequest.ProtoReflect.Descriptor instead.
 func (*SequenceAdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{57}
+	return file_coordd_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SequenceAdvanceRequest) GetSession() uint64 {
@@ -6191,7 +6906,7 @@ type SequenceRequest struct {
 
 func (x *SequenceRequest) Reset() {
 	*x = SequenceRequest{}
-	mi := &file_coordd_proto_msgTypes[58]
+	mi := &file_coordd_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6203,7 +6918,7 @@ func (x *SequenceRequest) String() string {
 func (*SequenceRequest) ProtoMessage() {}
 
 func (x *SequenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[58]
+	mi := &file_coordd_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6216,7 +6931,7 @@ func (x *SequenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceRequest.ProtoReflect.Descriptor instead.
 func (*SequenceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{58}
+	return file_coordd_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SequenceRequest) GetSession() uint64 {
@@ -6285,7 +7000,7 @@ type SequenceReply struct {
 
 func (x *SequenceReply) Reset() {
 	*x = SequenceReply{}
-	mi := &file_coordd_proto_msgTypes[59]
+	mi := &file_coordd_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6297,7 +7012,7 @@ func (x *SequenceReply) String() string {
 func (*SequenceReply) ProtoMessage() {}
 
 func (x *SequenceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[59]
+	mi := &file_coordd_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6310,7 +7025,7 @@ func (x *SequenceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReply.ProtoReflect.Descriptor instead.
 func (*SequenceReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{59}
+	return file_coordd_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SequenceReply) GetIndex() uint64 {
@@ -6345,7 +7060,7 @@ type SequenceReserveRequest struct {
 
 func (x *SequenceReserveRequest) Reset() {
 	*x = SequenceReserveRequest{}
-	mi := &file_coordd_proto_msgTypes[60]
+	mi := &file_coordd_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6357,7 +7072,7 @@ func (x *SequenceReserveRequest) String() string {
 func (*SequenceReserveRequest) ProtoMessage() {}
 
 func (x *SequenceReserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[60]
+	mi := &file_coordd_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6370,7 +7085,7 @@ func (x *SequenceReserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReserveRequest.ProtoReflect.Descriptor instead.
 func (*SequenceReserveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{60}
+	return file_coordd_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SequenceReserveRequest) GetSession() uint64 {
@@ -6442,7 +7157,7 @@ type SequenceReserveReply struct {
 
 func (x *SequenceReserveReply) Reset() {
 	*x = SequenceReserveReply{}
-	mi := &file_coordd_proto_msgTypes[61]
+	mi := &file_coordd_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6454,7 +7169,7 @@ func (x *SequenceReserveReply) String() string {
 func (*SequenceReserveReply) ProtoMessage() {}
 
 func (x *SequenceReserveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[61]
+	mi := &file_coordd_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6467,7 +7182,7 @@ func (x *SequenceReserveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReserveReply.ProtoReflect.Descriptor instead.
 func (*SequenceReserveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{61}
+	return file_coordd_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SequenceReserveReply) GetIndex() uint64 {
@@ -6525,7 +7240,7 @@ type SequenceConfirmRequest struct {
 
 func (x *SequenceConfirmRequest) Reset() {
 	*x = SequenceConfirmRequest{}
-	mi := &file_coordd_proto_msgTypes[62]
+	mi := &file_coordd_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6537,7 +7252,7 @@ func (x *SequenceConfirmRequest) String() string {
 func (*SequenceConfirmRequest) ProtoMessage() {}
 
 func (x *SequenceConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[62]
+	mi := &file_coordd_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6550,7 +7265,7 @@ func (x *SequenceConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceConfirmRequest.ProtoReflect.Descriptor instead.
 func (*SequenceConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{62}
+	return file_coordd_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SequenceConfirmRequest) GetSession() uint64 {
@@ -6640,7 +7355,7 @@ type SequenceConfirmReply struct {
 
 func (x *SequenceConfirmReply) Reset() {
 	*x = SequenceConfirmReply{}
-	mi := &file_coordd_proto_msgTypes[63]
+	mi := &file_coordd_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6652,7 +7367,7 @@ func (x *SequenceConfirmReply) String() string {
 func (*SequenceConfirmReply) ProtoMessage() {}
 
 func (x *SequenceConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[63]
+	mi := &file_coordd_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6665,7 +7380,7 @@ func (x *SequenceConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceConfirmReply.ProtoReflect.Descriptor instead.
 func (*SequenceConfirmReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{63}
+	return file_coordd_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SequenceConfirmReply) GetIndex() uint64 {
@@ -6704,7 +7419,7 @@ type IdNextRequest struct {
 
 func (x *IdNextRequest) Reset() {
 	*x = IdNextRequest{}
-	mi := &file_coordd_proto_msgTypes[64]
+	mi := &file_coordd_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6716,7 +7431,7 @@ func (x *IdNextRequest) String() string {
 func (*IdNextRequest) ProtoMessage() {}
 
 func (x *IdNextRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[64]
+	mi := &file_coordd_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6729,7 +7444,7 @@ func (x *IdNextRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdNextRequest.ProtoReflect.Descriptor instead.
 func (*IdNextRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{64}
+	return file_coordd_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *IdNextRequest) GetSession() uint64 {
@@ -6812,7 +7527,7 @@ type IdNextReply struct {
 
 func (x *IdNextReply) Reset() {
 	*x = IdNextReply{}
-	mi := &file_coordd_proto_msgTypes[65]
+	mi := &file_coordd_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6824,7 +7539,7 @@ func (x *IdNextReply) String() string {
 func (*IdNextReply) ProtoMessage() {}
 
 func (x *IdNextReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[65]
+	mi := &file_coordd_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6837,7 +7552,7 @@ func (x *IdNextReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdNextReply.ProtoReflect.Descriptor instead.
 func (*IdNextReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{65}
+	return file_coordd_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *IdNextReply) GetIndex() uint64 {
@@ -6867,7 +7582,7 @@ type IdInspectRequest struct {
 
 func (x *IdInspectRequest) Reset() {
 	*x = IdInspectRequest{}
-	mi := &file_coordd_proto_msgTypes[66]
+	mi := &file_coordd_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6879,7 +7594,7 @@ func (x *IdInspectRequest) String() string {
 func (*IdInspectRequest) ProtoMessage() {}
 
 func (x *IdInspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[66]
+	mi := &file_coordd_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6892,7 +7607,7 @@ func (x *IdInspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdInspectRequest.ProtoReflect.Descriptor instead.
 func (*IdInspectRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{66}
+	return file_coordd_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *IdInspectRequest) GetId() string {
@@ -6927,7 +7642,7 @@ type IdInspectReply struct {
 
 func (x *IdInspectReply) Reset() {
 	*x = IdInspectReply{}
-	mi := &file_coordd_proto_msgTypes[67]
+	mi := &file_coordd_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6939,7 +7654,7 @@ func (x *IdInspectReply) String() string {
 func (*IdInspectReply) ProtoMessage() {}
 
 func (x *IdInspectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[67]
+	mi := &file_coordd_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6952,7 +7667,7 @@ func (x *IdInspectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdInspectReply.ProtoReflect.Descriptor instead.
 func (*IdInspectReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{67}
+	return file_coordd_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *IdInspectReply) GetIndex() uint64 {
@@ -6998,7 +7713,7 @@ type IdParts struct {
 
 func (x *IdParts) Reset() {
 	*x = IdParts{}
-	mi := &file_coordd_proto_msgTypes[68]
+	mi := &file_coordd_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7010,7 +7725,7 @@ func (x *IdParts) String() string {
 func (*IdParts) ProtoMessage() {}
 
 func (x *IdParts) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[68]
+	mi := &file_coordd_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7023,7 +7738,7 @@ func (x *IdParts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdParts.ProtoReflect.Descriptor instead.
 func (*IdParts) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{68}
+	return file_coordd_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *IdParts) GetId() string {
@@ -7116,7 +7831,7 @@ type IdOrigin struct {
 
 func (x *IdOrigin) Reset() {
 	*x = IdOrigin{}
-	mi := &file_coordd_proto_msgTypes[69]
+	mi := &file_coordd_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7128,7 +7843,7 @@ func (x *IdOrigin) String() string {
 func (*IdOrigin) ProtoMessage() {}
 
 func (x *IdOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[69]
+	mi := &file_coordd_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7141,7 +7856,7 @@ func (x *IdOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdOrigin.ProtoReflect.Descriptor instead.
 func (*IdOrigin) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{69}
+	return file_coordd_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *IdOrigin) GetKnown() bool {
@@ -7256,7 +7971,7 @@ type IdWhoseRequest struct {
 
 func (x *IdWhoseRequest) Reset() {
 	*x = IdWhoseRequest{}
-	mi := &file_coordd_proto_msgTypes[70]
+	mi := &file_coordd_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7268,7 +7983,7 @@ func (x *IdWhoseRequest) String() string {
 func (*IdWhoseRequest) ProtoMessage() {}
 
 func (x *IdWhoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[70]
+	mi := &file_coordd_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7281,7 +7996,7 @@ func (x *IdWhoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdWhoseRequest.ProtoReflect.Descriptor instead.
 func (*IdWhoseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{70}
+	return file_coordd_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *IdWhoseRequest) GetNumber() int64 {
@@ -7322,7 +8037,7 @@ type IdWhoseReply struct {
 
 func (x *IdWhoseReply) Reset() {
 	*x = IdWhoseReply{}
-	mi := &file_coordd_proto_msgTypes[71]
+	mi := &file_coordd_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7334,7 +8049,7 @@ func (x *IdWhoseReply) String() string {
 func (*IdWhoseReply) ProtoMessage() {}
 
 func (x *IdWhoseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[71]
+	mi := &file_coordd_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7347,7 +8062,7 @@ func (x *IdWhoseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdWhoseReply.ProtoReflect.Descriptor instead.
 func (*IdWhoseReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{71}
+	return file_coordd_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *IdWhoseReply) GetIndex() uint64 {
@@ -7385,7 +8100,7 @@ type WorkerAcquireRequest struct {
 
 func (x *WorkerAcquireRequest) Reset() {
 	*x = WorkerAcquireRequest{}
-	mi := &file_coordd_proto_msgTypes[72]
+	mi := &file_coordd_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7397,7 +8112,7 @@ func (x *WorkerAcquireRequest) String() string {
 func (*WorkerAcquireRequest) ProtoMessage() {}
 
 func (x *WorkerAcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[72]
+	mi := &file_coordd_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7410,7 +8125,7 @@ func (x *WorkerAcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcquireRequest.ProtoReflect.Descriptor instead.
 func (*WorkerAcquireRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{72}
+	return file_coordd_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *WorkerAcquireRequest) GetSession() uint64 {
@@ -7503,7 +8218,7 @@ type WorkerExtendRequest struct {
 
 func (x *WorkerExtendRequest) Reset() {
 	*x = WorkerExtendRequest{}
-	mi := &file_coordd_proto_msgTypes[73]
+	mi := &file_coordd_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7515,7 +8230,7 @@ func (x *WorkerExtendRequest) String() string {
 func (*WorkerExtendRequest) ProtoMessage() {}
 
 func (x *WorkerExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[73]
+	mi := &file_coordd_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7528,7 +8243,7 @@ func (x *WorkerExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerExtendRequest.ProtoReflect.Descriptor instead.
 func (*WorkerExtendRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{73}
+	return file_coordd_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *WorkerExtendRequest) GetSession() uint64 {
@@ -7618,7 +8333,7 @@ type WorkerReply struct {
 
 func (x *WorkerReply) Reset() {
 	*x = WorkerReply{}
-	mi := &file_coordd_proto_msgTypes[74]
+	mi := &file_coordd_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7630,7 +8345,7 @@ func (x *WorkerReply) String() string {
 func (*WorkerReply) ProtoMessage() {}
 
 func (x *WorkerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[74]
+	mi := &file_coordd_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7643,7 +8358,7 @@ func (x *WorkerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReply.ProtoReflect.Descriptor instead.
 func (*WorkerReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{74}
+	return file_coordd_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *WorkerReply) GetIndex() uint64 {
@@ -7713,7 +8428,7 @@ type WorkerReleaseRequest struct {
 
 func (x *WorkerReleaseRequest) Reset() {
 	*x = WorkerReleaseRequest{}
-	mi := &file_coordd_proto_msgTypes[75]
+	mi := &file_coordd_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7725,7 +8440,7 @@ func (x *WorkerReleaseRequest) String() string {
 func (*WorkerReleaseRequest) ProtoMessage() {}
 
 func (x *WorkerReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[75]
+	mi := &file_coordd_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7738,7 +8453,7 @@ func (x *WorkerReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReleaseRequest.ProtoReflect.Descriptor instead.
 func (*WorkerReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{75}
+	return file_coordd_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *WorkerReleaseRequest) GetSession() uint64 {
@@ -7820,7 +8535,7 @@ type WorkerReleaseReply struct {
 
 func (x *WorkerReleaseReply) Reset() {
 	*x = WorkerReleaseReply{}
-	mi := &file_coordd_proto_msgTypes[76]
+	mi := &file_coordd_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7832,7 +8547,7 @@ func (x *WorkerReleaseReply) String() string {
 func (*WorkerReleaseReply) ProtoMessage() {}
 
 func (x *WorkerReleaseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[76]
+	mi := &file_coordd_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7845,7 +8560,7 @@ func (x *WorkerReleaseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReleaseReply.ProtoReflect.Descriptor instead.
 func (*WorkerReleaseReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{76}
+	return file_coordd_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *WorkerReleaseReply) GetIndex() uint64 {
@@ -7864,7 +8579,7 @@ type WorkerPoolRequest struct {
 
 func (x *WorkerPoolRequest) Reset() {
 	*x = WorkerPoolRequest{}
-	mi := &file_coordd_proto_msgTypes[77]
+	mi := &file_coordd_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7876,7 +8591,7 @@ func (x *WorkerPoolRequest) String() string {
 func (*WorkerPoolRequest) ProtoMessage() {}
 
 func (x *WorkerPoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[77]
+	mi := &file_coordd_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7889,7 +8604,7 @@ func (x *WorkerPoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolRequest.ProtoReflect.Descriptor instead.
 func (*WorkerPoolRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{77}
+	return file_coordd_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *WorkerPoolRequest) GetCluster() string {
@@ -7914,7 +8629,7 @@ type WorkerPool struct {
 
 func (x *WorkerPool) Reset() {
 	*x = WorkerPool{}
-	mi := &file_coordd_proto_msgTypes[78]
+	mi := &file_coordd_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7926,7 +8641,7 @@ func (x *WorkerPool) String() string {
 func (*WorkerPool) ProtoMessage() {}
 
 func (x *WorkerPool) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[78]
+	mi := &file_coordd_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7939,7 +8654,7 @@ func (x *WorkerPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPool.ProtoReflect.Descriptor instead.
 func (*WorkerPool) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{78}
+	return file_coordd_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *WorkerPool) GetName() string {
@@ -7993,7 +8708,7 @@ type WorkerSlot struct {
 
 func (x *WorkerSlot) Reset() {
 	*x = WorkerSlot{}
-	mi := &file_coordd_proto_msgTypes[79]
+	mi := &file_coordd_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8005,7 +8720,7 @@ func (x *WorkerSlot) String() string {
 func (*WorkerSlot) ProtoMessage() {}
 
 func (x *WorkerSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[79]
+	mi := &file_coordd_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8018,7 +8733,7 @@ func (x *WorkerSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerSlot.ProtoReflect.Descriptor instead.
 func (*WorkerSlot) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{79}
+	return file_coordd_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *WorkerSlot) GetWorker() uint32 {
@@ -8080,7 +8795,7 @@ type WorkerPoolReply struct {
 
 func (x *WorkerPoolReply) Reset() {
 	*x = WorkerPoolReply{}
-	mi := &file_coordd_proto_msgTypes[80]
+	mi := &file_coordd_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8092,7 +8807,7 @@ func (x *WorkerPoolReply) String() string {
 func (*WorkerPoolReply) ProtoMessage() {}
 
 func (x *WorkerPoolReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[80]
+	mi := &file_coordd_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8105,7 +8820,7 @@ func (x *WorkerPoolReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolReply.ProtoReflect.Descriptor instead.
 func (*WorkerPoolReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{80}
+	return file_coordd_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *WorkerPoolReply) GetIndex() uint64 {
@@ -8134,7 +8849,7 @@ type WorkerPoolListRequest struct {
 
 func (x *WorkerPoolListRequest) Reset() {
 	*x = WorkerPoolListRequest{}
-	mi := &file_coordd_proto_msgTypes[81]
+	mi := &file_coordd_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8146,7 +8861,7 @@ func (x *WorkerPoolListRequest) String() string {
 func (*WorkerPoolListRequest) ProtoMessage() {}
 
 func (x *WorkerPoolListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[81]
+	mi := &file_coordd_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8159,7 +8874,7 @@ func (x *WorkerPoolListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolListRequest.ProtoReflect.Descriptor instead.
 func (*WorkerPoolListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{81}
+	return file_coordd_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *WorkerPoolListRequest) GetPrefix() string {
@@ -8204,7 +8919,7 @@ type WorkerPoolListReply struct {
 
 func (x *WorkerPoolListReply) Reset() {
 	*x = WorkerPoolListReply{}
-	mi := &file_coordd_proto_msgTypes[82]
+	mi := &file_coordd_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8216,7 +8931,7 @@ func (x *WorkerPoolListReply) String() string {
 func (*WorkerPoolListReply) ProtoMessage() {}
 
 func (x *WorkerPoolListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[82]
+	mi := &file_coordd_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8229,7 +8944,7 @@ func (x *WorkerPoolListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolListReply.ProtoReflect.Descriptor instead.
 func (*WorkerPoolListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{82}
+	return file_coordd_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *WorkerPoolListReply) GetIndex() uint64 {
@@ -8273,7 +8988,7 @@ type WorkerWhoseRequest struct {
 
 func (x *WorkerWhoseRequest) Reset() {
 	*x = WorkerWhoseRequest{}
-	mi := &file_coordd_proto_msgTypes[83]
+	mi := &file_coordd_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8285,7 +9000,7 @@ func (x *WorkerWhoseRequest) String() string {
 func (*WorkerWhoseRequest) ProtoMessage() {}
 
 func (x *WorkerWhoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[83]
+	mi := &file_coordd_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8298,7 +9013,7 @@ func (x *WorkerWhoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerWhoseRequest.ProtoReflect.Descriptor instead.
 func (*WorkerWhoseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{83}
+	return file_coordd_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *WorkerWhoseRequest) GetWorker() uint32 {
@@ -8334,7 +9049,7 @@ type WorkerAcceptClockRequest struct {
 
 func (x *WorkerAcceptClockRequest) Reset() {
 	*x = WorkerAcceptClockRequest{}
-	mi := &file_coordd_proto_msgTypes[84]
+	mi := &file_coordd_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8346,7 +9061,7 @@ func (x *WorkerAcceptClockRequest) String() string {
 func (*WorkerAcceptClockRequest) ProtoMessage() {}
 
 func (x *WorkerAcceptClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[84]
+	mi := &file_coordd_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8359,7 +9074,7 @@ func (x *WorkerAcceptClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcceptClockRequest.ProtoReflect.Descriptor instead.
 func (*WorkerAcceptClockRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{84}
+	return file_coordd_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *WorkerAcceptClockRequest) GetClock() string {
@@ -8386,7 +9101,7 @@ type WorkerAcceptClockReply struct {
 
 func (x *WorkerAcceptClockReply) Reset() {
 	*x = WorkerAcceptClockReply{}
-	mi := &file_coordd_proto_msgTypes[85]
+	mi := &file_coordd_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8398,7 +9113,7 @@ func (x *WorkerAcceptClockReply) String() string {
 func (*WorkerAcceptClockReply) ProtoMessage() {}
 
 func (x *WorkerAcceptClockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[85]
+	mi := &file_coordd_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8411,7 +9126,7 @@ func (x *WorkerAcceptClockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcceptClockReply.ProtoReflect.Descriptor instead.
 func (*WorkerAcceptClockReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{85}
+	return file_coordd_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *WorkerAcceptClockReply) GetIndex() uint64 {
@@ -8441,7 +9156,7 @@ type WorkerConfirmRequest struct {
 
 func (x *WorkerConfirmRequest) Reset() {
 	*x = WorkerConfirmRequest{}
-	mi := &file_coordd_proto_msgTypes[86]
+	mi := &file_coordd_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8453,7 +9168,7 @@ func (x *WorkerConfirmRequest) String() string {
 func (*WorkerConfirmRequest) ProtoMessage() {}
 
 func (x *WorkerConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[86]
+	mi := &file_coordd_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8466,7 +9181,7 @@ func (x *WorkerConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerConfirmRequest.ProtoReflect.Descriptor instead.
 func (*WorkerConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{86}
+	return file_coordd_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *WorkerConfirmRequest) GetFloor() int64 {
@@ -8502,7 +9217,7 @@ type TimestampRequest struct {
 
 func (x *TimestampRequest) Reset() {
 	*x = TimestampRequest{}
-	mi := &file_coordd_proto_msgTypes[87]
+	mi := &file_coordd_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8514,7 +9229,7 @@ func (x *TimestampRequest) String() string {
 func (*TimestampRequest) ProtoMessage() {}
 
 func (x *TimestampRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[87]
+	mi := &file_coordd_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8527,7 +9242,7 @@ func (x *TimestampRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampRequest.ProtoReflect.Descriptor instead.
 func (*TimestampRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{87}
+	return file_coordd_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *TimestampRequest) GetCount() uint32 {
@@ -8556,7 +9271,7 @@ type TimestampReply struct {
 
 func (x *TimestampReply) Reset() {
 	*x = TimestampReply{}
-	mi := &file_coordd_proto_msgTypes[88]
+	mi := &file_coordd_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8568,7 +9283,7 @@ func (x *TimestampReply) String() string {
 func (*TimestampReply) ProtoMessage() {}
 
 func (x *TimestampReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[88]
+	mi := &file_coordd_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8581,7 +9296,7 @@ func (x *TimestampReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampReply.ProtoReflect.Descriptor instead.
 func (*TimestampReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{88}
+	return file_coordd_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *TimestampReply) GetIndex() uint64 {
@@ -8617,7 +9332,7 @@ type SequenceListRequest struct {
 
 func (x *SequenceListRequest) Reset() {
 	*x = SequenceListRequest{}
-	mi := &file_coordd_proto_msgTypes[89]
+	mi := &file_coordd_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8629,7 +9344,7 @@ func (x *SequenceListRequest) String() string {
 func (*SequenceListRequest) ProtoMessage() {}
 
 func (x *SequenceListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[89]
+	mi := &file_coordd_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8642,7 +9357,7 @@ func (x *SequenceListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceListRequest.ProtoReflect.Descriptor instead.
 func (*SequenceListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{89}
+	return file_coordd_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *SequenceListRequest) GetPrefix() string {
@@ -8684,7 +9399,7 @@ type SequenceListReply struct {
 
 func (x *SequenceListReply) Reset() {
 	*x = SequenceListReply{}
-	mi := &file_coordd_proto_msgTypes[90]
+	mi := &file_coordd_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8696,7 +9411,7 @@ func (x *SequenceListReply) String() string {
 func (*SequenceListReply) ProtoMessage() {}
 
 func (x *SequenceListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[90]
+	mi := &file_coordd_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8709,7 +9424,7 @@ func (x *SequenceListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceListReply.ProtoReflect.Descriptor instead.
 func (*SequenceListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{90}
+	return file_coordd_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *SequenceListReply) GetIndex() uint64 {
@@ -8754,7 +9469,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_coordd_proto_msgTypes[91]
+	mi := &file_coordd_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8766,7 +9481,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[91]
+	mi := &file_coordd_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8779,7 +9494,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{91}
+	return file_coordd_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *BatchRequest) GetSession() uint64 {
@@ -8857,7 +9572,7 @@ type BatchCommand struct {
 
 func (x *BatchCommand) Reset() {
 	*x = BatchCommand{}
-	mi := &file_coordd_proto_msgTypes[92]
+	mi := &file_coordd_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8869,7 +9584,7 @@ func (x *BatchCommand) String() string {
 func (*BatchCommand) ProtoMessage() {}
 
 func (x *BatchCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[92]
+	mi := &file_coordd_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8882,7 +9597,7 @@ func (x *BatchCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCommand.ProtoReflect.Descriptor instead.
 func (*BatchCommand) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{92}
+	return file_coordd_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *BatchCommand) GetSeq() uint64 {
@@ -8925,7 +9640,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_coordd_proto_msgTypes[93]
+	mi := &file_coordd_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8937,7 +9652,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[93]
+	mi := &file_coordd_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8950,7 +9665,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{93}
+	return file_coordd_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *BatchReply) GetResults() []*BatchResult {
@@ -8977,7 +9692,7 @@ type BatchResult struct {
 
 func (x *BatchResult) Reset() {
 	*x = BatchResult{}
-	mi := &file_coordd_proto_msgTypes[94]
+	mi := &file_coordd_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8989,7 +9704,7 @@ func (x *BatchResult) String() string {
 func (*BatchResult) ProtoMessage() {}
 
 func (x *BatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[94]
+	mi := &file_coordd_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9002,7 +9717,7 @@ func (x *BatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResult.ProtoReflect.Descriptor instead.
 func (*BatchResult) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{94}
+	return file_coordd_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *BatchResult) GetRaw() []byte {
@@ -9036,7 +9751,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_coordd_proto_msgTypes[95]
+	mi := &file_coordd_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9048,7 +9763,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[95]
+	mi := &file_coordd_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9061,7 +9776,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{95}
+	return file_coordd_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Event) GetEventSeq() uint64 {
@@ -9138,7 +9853,7 @@ type LeaderTransferRequest struct {
 
 func (x *LeaderTransferRequest) Reset() {
 	*x = LeaderTransferRequest{}
-	mi := &file_coordd_proto_msgTypes[96]
+	mi := &file_coordd_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9150,7 +9865,7 @@ func (x *LeaderTransferRequest) String() string {
 func (*LeaderTransferRequest) ProtoMessage() {}
 
 func (x *LeaderTransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[96]
+	mi := &file_coordd_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9163,7 +9878,7 @@ func (x *LeaderTransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderTransferRequest.ProtoReflect.Descriptor instead.
 func (*LeaderTransferRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{96}
+	return file_coordd_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *LeaderTransferRequest) GetTo() string {
@@ -9191,7 +9906,7 @@ type LeaderTransferReply struct {
 
 func (x *LeaderTransferReply) Reset() {
 	*x = LeaderTransferReply{}
-	mi := &file_coordd_proto_msgTypes[97]
+	mi := &file_coordd_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9203,7 +9918,7 @@ func (x *LeaderTransferReply) String() string {
 func (*LeaderTransferReply) ProtoMessage() {}
 
 func (x *LeaderTransferReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[97]
+	mi := &file_coordd_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9216,7 +9931,7 @@ func (x *LeaderTransferReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderTransferReply.ProtoReflect.Descriptor instead.
 func (*LeaderTransferReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{97}
+	return file_coordd_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *LeaderTransferReply) GetIndex() uint64 {
@@ -9256,7 +9971,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_coordd_proto_msgTypes[98]
+	mi := &file_coordd_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9268,7 +9983,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[98]
+	mi := &file_coordd_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9281,7 +9996,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{98}
+	return file_coordd_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Member) GetName() string {
@@ -9343,7 +10058,7 @@ type MemberListRequest struct {
 
 func (x *MemberListRequest) Reset() {
 	*x = MemberListRequest{}
-	mi := &file_coordd_proto_msgTypes[99]
+	mi := &file_coordd_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9355,7 +10070,7 @@ func (x *MemberListRequest) String() string {
 func (*MemberListRequest) ProtoMessage() {}
 
 func (x *MemberListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[99]
+	mi := &file_coordd_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9368,7 +10083,7 @@ func (x *MemberListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberListRequest.ProtoReflect.Descriptor instead.
 func (*MemberListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{99}
+	return file_coordd_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *MemberListRequest) GetCluster() string {
@@ -9388,7 +10103,7 @@ type MemberListReply struct {
 
 func (x *MemberListReply) Reset() {
 	*x = MemberListReply{}
-	mi := &file_coordd_proto_msgTypes[100]
+	mi := &file_coordd_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9400,7 +10115,7 @@ func (x *MemberListReply) String() string {
 func (*MemberListReply) ProtoMessage() {}
 
 func (x *MemberListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[100]
+	mi := &file_coordd_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9413,7 +10128,7 @@ func (x *MemberListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberListReply.ProtoReflect.Descriptor instead.
 func (*MemberListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{100}
+	return file_coordd_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *MemberListReply) GetIndex() uint64 {
@@ -9446,7 +10161,7 @@ type MemberAddRequest struct {
 
 func (x *MemberAddRequest) Reset() {
 	*x = MemberAddRequest{}
-	mi := &file_coordd_proto_msgTypes[101]
+	mi := &file_coordd_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9458,7 +10173,7 @@ func (x *MemberAddRequest) String() string {
 func (*MemberAddRequest) ProtoMessage() {}
 
 func (x *MemberAddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[101]
+	mi := &file_coordd_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9471,7 +10186,7 @@ func (x *MemberAddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberAddRequest.ProtoReflect.Descriptor instead.
 func (*MemberAddRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{101}
+	return file_coordd_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *MemberAddRequest) GetName() string {
@@ -9528,7 +10243,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_coordd_proto_msgTypes[102]
+	mi := &file_coordd_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9540,7 +10255,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[102]
+	mi := &file_coordd_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9553,7 +10268,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{102}
+	return file_coordd_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *MemberRequest) GetName() string {
@@ -9593,7 +10308,7 @@ type MemberReplaceRequest struct {
 
 func (x *MemberReplaceRequest) Reset() {
 	*x = MemberReplaceRequest{}
-	mi := &file_coordd_proto_msgTypes[103]
+	mi := &file_coordd_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9605,7 +10320,7 @@ func (x *MemberReplaceRequest) String() string {
 func (*MemberReplaceRequest) ProtoMessage() {}
 
 func (x *MemberReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[103]
+	mi := &file_coordd_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9618,7 +10333,7 @@ func (x *MemberReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReplaceRequest.ProtoReflect.Descriptor instead.
 func (*MemberReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{103}
+	return file_coordd_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *MemberReplaceRequest) GetName() string {
@@ -9668,7 +10383,7 @@ type MemberStandbyRequest struct {
 
 func (x *MemberStandbyRequest) Reset() {
 	*x = MemberStandbyRequest{}
-	mi := &file_coordd_proto_msgTypes[104]
+	mi := &file_coordd_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9680,7 +10395,7 @@ func (x *MemberStandbyRequest) String() string {
 func (*MemberStandbyRequest) ProtoMessage() {}
 
 func (x *MemberStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[104]
+	mi := &file_coordd_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9693,7 +10408,7 @@ func (x *MemberStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStandbyRequest.ProtoReflect.Descriptor instead.
 func (*MemberStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{104}
+	return file_coordd_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *MemberStandbyRequest) GetName() string {
@@ -9728,7 +10443,7 @@ type MemberReply struct {
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_coordd_proto_msgTypes[105]
+	mi := &file_coordd_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9740,7 +10455,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[105]
+	mi := &file_coordd_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9753,7 +10468,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{105}
+	return file_coordd_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *MemberReply) GetIndex() uint64 {
@@ -9783,7 +10498,7 @@ type SnapshotSaveRequest struct {
 
 func (x *SnapshotSaveRequest) Reset() {
 	*x = SnapshotSaveRequest{}
-	mi := &file_coordd_proto_msgTypes[106]
+	mi := &file_coordd_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9795,7 +10510,7 @@ func (x *SnapshotSaveRequest) String() string {
 func (*SnapshotSaveRequest) ProtoMessage() {}
 
 func (x *SnapshotSaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[106]
+	mi := &file_coordd_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9808,7 +10523,7 @@ func (x *SnapshotSaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSaveRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotSaveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{106}
+	return file_coordd_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *SnapshotSaveRequest) GetSnapshot() string {
@@ -9845,7 +10560,7 @@ type SnapshotSaveReply struct {
 
 func (x *SnapshotSaveReply) Reset() {
 	*x = SnapshotSaveReply{}
-	mi := &file_coordd_proto_msgTypes[107]
+	mi := &file_coordd_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9857,7 +10572,7 @@ func (x *SnapshotSaveReply) String() string {
 func (*SnapshotSaveReply) ProtoMessage() {}
 
 func (x *SnapshotSaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[107]
+	mi := &file_coordd_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9870,7 +10585,7 @@ func (x *SnapshotSaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSaveReply.ProtoReflect.Descriptor instead.
 func (*SnapshotSaveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{107}
+	return file_coordd_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SnapshotSaveReply) GetIndex() uint64 {
@@ -9920,7 +10635,7 @@ type ProbeReply struct {
 
 func (x *ProbeReply) Reset() {
 	*x = ProbeReply{}
-	mi := &file_coordd_proto_msgTypes[108]
+	mi := &file_coordd_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9932,7 +10647,7 @@ func (x *ProbeReply) String() string {
 func (*ProbeReply) ProtoMessage() {}
 
 func (x *ProbeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[108]
+	mi := &file_coordd_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9945,7 +10660,7 @@ func (x *ProbeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeReply.ProtoReflect.Descriptor instead.
 func (*ProbeReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{108}
+	return file_coordd_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ProbeReply) GetName() string {
@@ -9971,7 +10686,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_coordd_proto_msgTypes[109]
+	mi := &file_coordd_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9983,7 +10698,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[109]
+	mi := &file_coordd_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9996,7 +10711,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{109}
+	return file_coordd_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *StatusRequest) GetActivity() bool {
@@ -10062,7 +10777,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_coordd_proto_msgTypes[110]
+	mi := &file_coordd_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10074,7 +10789,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[110]
+	mi := &file_coordd_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10087,7 +10802,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{110}
+	return file_coordd_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -10430,7 +11145,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_coordd_proto_msgTypes[111]
+	mi := &file_coordd_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10442,7 +11157,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[111]
+	mi := &file_coordd_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10455,7 +11170,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{111}
+	return file_coordd_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Activity) GetStep() *durationpb.Duration {
@@ -10485,7 +11200,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_coordd_proto_msgTypes[112]
+	mi := &file_coordd_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10497,7 +11212,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[112]
+	mi := &file_coordd_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10510,7 +11225,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{112}
+	return file_coordd_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ActivitySample) GetAt() *timestamppb.Timestamp {
@@ -10554,7 +11269,7 @@ type PeerLink struct {
 
 func (x *PeerLink) Reset() {
 	*x = PeerLink{}
-	mi := &file_coordd_proto_msgTypes[113]
+	mi := &file_coordd_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10566,7 +11281,7 @@ func (x *PeerLink) String() string {
 func (*PeerLink) ProtoMessage() {}
 
 func (x *PeerLink) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[113]
+	mi := &file_coordd_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10579,7 +11294,7 @@ func (x *PeerLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLink.ProtoReflect.Descriptor instead.
 func (*PeerLink) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{113}
+	return file_coordd_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *PeerLink) GetName() string {
@@ -10625,7 +11340,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_coordd_proto_msgTypes[114]
+	mi := &file_coordd_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10637,7 +11352,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[114]
+	mi := &file_coordd_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10650,7 +11365,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{114}
+	return file_coordd_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *PeerStatus) GetName() string {
@@ -10716,7 +11431,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_coordd_proto_msgTypes[115]
+	mi := &file_coordd_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10728,7 +11443,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[115]
+	mi := &file_coordd_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10741,7 +11456,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{115}
+	return file_coordd_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ClusterInfo) GetId() string {
@@ -11040,7 +11755,74 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bRELEASED\x10\x01\x12\v\n" +
-	"\aDELAYED\x10\x02\"\x89\x02\n" +
+	"\aDELAYED\x10\x02\"\xe1\x01\n" +
+	"\x04Mark\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
+	"\x05owner\x18\x03 \x01(\tR\x05owner\x12\x18\n" +
+	"\asession\x18\x04 \x01(\x04R\asession\x12\x14\n" +
+	"\x05fence\x18\x05 \x01(\x04R\x05fence\x123\n" +
+	"\adone_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x06doneAt\x128\n" +
+	"\n" +
+	"expires_in\x18\a \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\"\xaf\x01\n" +
+	"\x0fLockOnceRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12+\n" +
+	"\x03per\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03per\x12\x14\n" +
+	"\x05fence\x18\x03 \x01(\x04R\x05fence\x12-\n" +
+	"\x04keep\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04keep\x12\x18\n" +
+	"\acluster\x18\x05 \x01(\tR\acluster\"\x89\x01\n" +
+	"\rLockOnceReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12#\n" +
+	"\x04mark\x18\x03 \x01(\v2\x0f.coordd.v1.MarkR\x04mark\x12+\n" +
+	"\arunning\x18\x04 \x01(\v2\x11.coordd.v1.HolderR\arunning\"\xb6\x02\n" +
+	"\x0fLockDoneRequest\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
+	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\x12\x10\n" +
+	"\x03seq\x18\x04 \x01(\x04R\x03seq\x12\x10\n" +
+	"\x03ack\x18\x05 \x01(\x04R\x03ack\x12\x18\n" +
+	"\acluster\x18\x06 \x01(\tR\acluster\x12\x1b\n" +
+	"\tnot_after\x18\a \x01(\x03R\bnotAfter\x12\x1f\n" +
+	"\vevents_seen\x18\b \x01(\x04R\n" +
+	"eventsSeen\x12\x14\n" +
+	"\x05fence\x18\t \x01(\x04R\x05fence\x12\x10\n" +
+	"\x03key\x18\n" +
+	" \x01(\tR\x03key\x12-\n" +
+	"\x04keep\x18\v \x01(\v2\x19.google.protobuf.DurationR\x04keep\";\n" +
+	"\rLockDoneReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
+	"\x05fence\x18\x02 \x01(\x04R\x05fence\"\x85\x02\n" +
+	"\x11LockUnmarkRequest\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
+	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\x12\x10\n" +
+	"\x03seq\x18\x04 \x01(\x04R\x03seq\x12\x10\n" +
+	"\x03ack\x18\x05 \x01(\x04R\x03ack\x12\x18\n" +
+	"\acluster\x18\x06 \x01(\tR\acluster\x12\x1b\n" +
+	"\tnot_after\x18\a \x01(\x03R\bnotAfter\x12\x1f\n" +
+	"\vevents_seen\x18\b \x01(\x04R\n" +
+	"eventsSeen\x12\x10\n" +
+	"\x03key\x18\t \x01(\tR\x03key\x12\x10\n" +
+	"\x03all\x18\n" +
+	" \x01(\bR\x03all\"A\n" +
+	"\x0fLockUnmarkReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x18\n" +
+	"\adeleted\x18\x02 \x01(\x04R\adeleted\"\x80\x01\n" +
+	"\x10LockMarksRequest\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x18\n" +
+	"\acluster\x18\x04 \x01(\tR\acluster\"u\n" +
+	"\x0eLockMarksReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12%\n" +
+	"\x05marks\x18\x02 \x03(\v2\x0f.coordd.v1.MarkR\x05marks\x12&\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\x89\x02\n" +
 	"\x13LockHandOverRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
@@ -11915,7 +12697,7 @@ func file_coordd_proto_rawDescGZIP() []byte {
 }
 
 var file_coordd_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 127)
+var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
 var file_coordd_proto_goTypes = []any{
 	(Mode)(0),                        // 0: coordd.v1.Mode
 	(Order)(0),                       // 1: coordd.v1.Order
@@ -11952,230 +12734,247 @@ var file_coordd_proto_goTypes = []any{
 	(*LockCancelReply)(nil),          // 32: coordd.v1.LockCancelReply
 	(*LockReleaseRequest)(nil),       // 33: coordd.v1.LockReleaseRequest
 	(*LockReleaseReply)(nil),         // 34: coordd.v1.LockReleaseReply
-	(*LockHandOverRequest)(nil),      // 35: coordd.v1.LockHandOverRequest
-	(*LockHandOverReply)(nil),        // 36: coordd.v1.LockHandOverReply
-	(*LockForceReleaseRequest)(nil),  // 37: coordd.v1.LockForceReleaseRequest
-	(*Holder)(nil),                   // 38: coordd.v1.Holder
-	(*Waiter)(nil),                   // 39: coordd.v1.Waiter
-	(*Lock)(nil),                     // 40: coordd.v1.Lock
-	(*LockGetRequest)(nil),           // 41: coordd.v1.LockGetRequest
-	(*LockGetReply)(nil),             // 42: coordd.v1.LockGetReply
-	(*LockListRequest)(nil),          // 43: coordd.v1.LockListRequest
-	(*LockListReply)(nil),            // 44: coordd.v1.LockListReply
-	(*Transition)(nil),               // 45: coordd.v1.Transition
-	(*LockChangesRequest)(nil),       // 46: coordd.v1.LockChangesRequest
-	(*LockChangesReply)(nil),         // 47: coordd.v1.LockChangesReply
-	(*LockWhyRequest)(nil),           // 48: coordd.v1.LockWhyRequest
-	(*LockWhyReply)(nil),             // 49: coordd.v1.LockWhyReply
-	(*ElectionCampaignRequest)(nil),  // 50: coordd.v1.ElectionCampaignRequest
-	(*ElectionObserveRequest)(nil),   // 51: coordd.v1.ElectionObserveRequest
-	(*ElectionLeader)(nil),           // 52: coordd.v1.ElectionLeader
-	(*ElectionObserveReply)(nil),     // 53: coordd.v1.ElectionObserveReply
-	(*ElectionProclaimRequest)(nil),  // 54: coordd.v1.ElectionProclaimRequest
-	(*ElectionProclaimReply)(nil),    // 55: coordd.v1.ElectionProclaimReply
-	(*BarrierWaitRequest)(nil),       // 56: coordd.v1.BarrierWaitRequest
-	(*LockResizeRequest)(nil),        // 57: coordd.v1.LockResizeRequest
-	(*LockResizeReply)(nil),          // 58: coordd.v1.LockResizeReply
-	(*LatchSetRequest)(nil),          // 59: coordd.v1.LatchSetRequest
-	(*LatchCountDownRequest)(nil),    // 60: coordd.v1.LatchCountDownRequest
-	(*LatchReply)(nil),               // 61: coordd.v1.LatchReply
-	(*LatchWaitRequest)(nil),         // 62: coordd.v1.LatchWaitRequest
-	(*SessionInfo)(nil),              // 63: coordd.v1.SessionInfo
-	(*SessionListRequest)(nil),       // 64: coordd.v1.SessionListRequest
-	(*SessionListReply)(nil),         // 65: coordd.v1.SessionListReply
-	(*Sequence)(nil),                 // 66: coordd.v1.Sequence
-	(*SequenceCreateRequest)(nil),    // 67: coordd.v1.SequenceCreateRequest
-	(*SequenceAllocRequest)(nil),     // 68: coordd.v1.SequenceAllocRequest
-	(*SequenceAllocReply)(nil),       // 69: coordd.v1.SequenceAllocReply
-	(*SequenceAdvanceRequest)(nil),   // 70: coordd.v1.SequenceAdvanceRequest
-	(*SequenceRequest)(nil),          // 71: coordd.v1.SequenceRequest
-	(*SequenceReply)(nil),            // 72: coordd.v1.SequenceReply
-	(*SequenceReserveRequest)(nil),   // 73: coordd.v1.SequenceReserveRequest
-	(*SequenceReserveReply)(nil),     // 74: coordd.v1.SequenceReserveReply
-	(*SequenceConfirmRequest)(nil),   // 75: coordd.v1.SequenceConfirmRequest
-	(*SequenceConfirmReply)(nil),     // 76: coordd.v1.SequenceConfirmReply
-	(*IdNextRequest)(nil),            // 77: coordd.v1.IdNextRequest
-	(*IdNextReply)(nil),              // 78: coordd.v1.IdNextReply
-	(*IdInspectRequest)(nil),         // 79: coordd.v1.IdInspectRequest
-	(*IdInspectReply)(nil),           // 80: coordd.v1.IdInspectReply
-	(*IdParts)(nil),                  // 81: coordd.v1.IdParts
-	(*IdOrigin)(nil),                 // 82: coordd.v1.IdOrigin
-	(*IdWhoseRequest)(nil),           // 83: coordd.v1.IdWhoseRequest
-	(*IdWhoseReply)(nil),             // 84: coordd.v1.IdWhoseReply
-	(*WorkerAcquireRequest)(nil),     // 85: coordd.v1.WorkerAcquireRequest
-	(*WorkerExtendRequest)(nil),      // 86: coordd.v1.WorkerExtendRequest
-	(*WorkerReply)(nil),              // 87: coordd.v1.WorkerReply
-	(*WorkerReleaseRequest)(nil),     // 88: coordd.v1.WorkerReleaseRequest
-	(*WorkerReleaseReply)(nil),       // 89: coordd.v1.WorkerReleaseReply
-	(*WorkerPoolRequest)(nil),        // 90: coordd.v1.WorkerPoolRequest
-	(*WorkerPool)(nil),               // 91: coordd.v1.WorkerPool
-	(*WorkerSlot)(nil),               // 92: coordd.v1.WorkerSlot
-	(*WorkerPoolReply)(nil),          // 93: coordd.v1.WorkerPoolReply
-	(*WorkerPoolListRequest)(nil),    // 94: coordd.v1.WorkerPoolListRequest
-	(*WorkerPoolListReply)(nil),      // 95: coordd.v1.WorkerPoolListReply
-	(*WorkerWhoseRequest)(nil),       // 96: coordd.v1.WorkerWhoseRequest
-	(*WorkerAcceptClockRequest)(nil), // 97: coordd.v1.WorkerAcceptClockRequest
-	(*WorkerAcceptClockReply)(nil),   // 98: coordd.v1.WorkerAcceptClockReply
-	(*WorkerConfirmRequest)(nil),     // 99: coordd.v1.WorkerConfirmRequest
-	(*TimestampRequest)(nil),         // 100: coordd.v1.TimestampRequest
-	(*TimestampReply)(nil),           // 101: coordd.v1.TimestampReply
-	(*SequenceListRequest)(nil),      // 102: coordd.v1.SequenceListRequest
-	(*SequenceListReply)(nil),        // 103: coordd.v1.SequenceListReply
-	(*BatchRequest)(nil),             // 104: coordd.v1.BatchRequest
-	(*BatchCommand)(nil),             // 105: coordd.v1.BatchCommand
-	(*BatchReply)(nil),               // 106: coordd.v1.BatchReply
-	(*BatchResult)(nil),              // 107: coordd.v1.BatchResult
-	(*Event)(nil),                    // 108: coordd.v1.Event
-	(*LeaderTransferRequest)(nil),    // 109: coordd.v1.LeaderTransferRequest
-	(*LeaderTransferReply)(nil),      // 110: coordd.v1.LeaderTransferReply
-	(*Member)(nil),                   // 111: coordd.v1.Member
-	(*MemberListRequest)(nil),        // 112: coordd.v1.MemberListRequest
-	(*MemberListReply)(nil),          // 113: coordd.v1.MemberListReply
-	(*MemberAddRequest)(nil),         // 114: coordd.v1.MemberAddRequest
-	(*MemberRequest)(nil),            // 115: coordd.v1.MemberRequest
-	(*MemberReplaceRequest)(nil),     // 116: coordd.v1.MemberReplaceRequest
-	(*MemberStandbyRequest)(nil),     // 117: coordd.v1.MemberStandbyRequest
-	(*MemberReply)(nil),              // 118: coordd.v1.MemberReply
-	(*SnapshotSaveRequest)(nil),      // 119: coordd.v1.SnapshotSaveRequest
-	(*SnapshotSaveReply)(nil),        // 120: coordd.v1.SnapshotSaveReply
-	(*ProbeReply)(nil),               // 121: coordd.v1.ProbeReply
-	(*StatusRequest)(nil),            // 122: coordd.v1.StatusRequest
-	(*NodeStatus)(nil),               // 123: coordd.v1.NodeStatus
-	(*Activity)(nil),                 // 124: coordd.v1.Activity
-	(*ActivitySample)(nil),           // 125: coordd.v1.ActivitySample
-	(*PeerLink)(nil),                 // 126: coordd.v1.PeerLink
-	(*PeerStatus)(nil),               // 127: coordd.v1.PeerStatus
-	(*ClusterInfo)(nil),              // 128: coordd.v1.ClusterInfo
-	nil,                              // 129: coordd.v1.SessionOpenRequest.MetadataEntry
-	nil,                              // 130: coordd.v1.LockAcquireRequest.MetadataEntry
-	nil,                              // 131: coordd.v1.LockAcquireAllRequest.MetadataEntry
-	nil,                              // 132: coordd.v1.LockTakeRequest.MetadataEntry
-	nil,                              // 133: coordd.v1.Holder.MetadataEntry
-	nil,                              // 134: coordd.v1.ElectionCampaignRequest.MetadataEntry
-	nil,                              // 135: coordd.v1.ElectionLeader.MetadataEntry
-	nil,                              // 136: coordd.v1.SessionInfo.MetadataEntry
-	nil,                              // 137: coordd.v1.Member.MetadataEntry
-	nil,                              // 138: coordd.v1.MemberAddRequest.MetadataEntry
-	nil,                              // 139: coordd.v1.NodeStatus.SettingsEntry
-	(*durationpb.Duration)(nil),      // 140: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 141: google.protobuf.Timestamp
+	(*Mark)(nil),                     // 35: coordd.v1.Mark
+	(*LockOnceRequest)(nil),          // 36: coordd.v1.LockOnceRequest
+	(*LockOnceReply)(nil),            // 37: coordd.v1.LockOnceReply
+	(*LockDoneRequest)(nil),          // 38: coordd.v1.LockDoneRequest
+	(*LockDoneReply)(nil),            // 39: coordd.v1.LockDoneReply
+	(*LockUnmarkRequest)(nil),        // 40: coordd.v1.LockUnmarkRequest
+	(*LockUnmarkReply)(nil),          // 41: coordd.v1.LockUnmarkReply
+	(*LockMarksRequest)(nil),         // 42: coordd.v1.LockMarksRequest
+	(*LockMarksReply)(nil),           // 43: coordd.v1.LockMarksReply
+	(*LockHandOverRequest)(nil),      // 44: coordd.v1.LockHandOverRequest
+	(*LockHandOverReply)(nil),        // 45: coordd.v1.LockHandOverReply
+	(*LockForceReleaseRequest)(nil),  // 46: coordd.v1.LockForceReleaseRequest
+	(*Holder)(nil),                   // 47: coordd.v1.Holder
+	(*Waiter)(nil),                   // 48: coordd.v1.Waiter
+	(*Lock)(nil),                     // 49: coordd.v1.Lock
+	(*LockGetRequest)(nil),           // 50: coordd.v1.LockGetRequest
+	(*LockGetReply)(nil),             // 51: coordd.v1.LockGetReply
+	(*LockListRequest)(nil),          // 52: coordd.v1.LockListRequest
+	(*LockListReply)(nil),            // 53: coordd.v1.LockListReply
+	(*Transition)(nil),               // 54: coordd.v1.Transition
+	(*LockChangesRequest)(nil),       // 55: coordd.v1.LockChangesRequest
+	(*LockChangesReply)(nil),         // 56: coordd.v1.LockChangesReply
+	(*LockWhyRequest)(nil),           // 57: coordd.v1.LockWhyRequest
+	(*LockWhyReply)(nil),             // 58: coordd.v1.LockWhyReply
+	(*ElectionCampaignRequest)(nil),  // 59: coordd.v1.ElectionCampaignRequest
+	(*ElectionObserveRequest)(nil),   // 60: coordd.v1.ElectionObserveRequest
+	(*ElectionLeader)(nil),           // 61: coordd.v1.ElectionLeader
+	(*ElectionObserveReply)(nil),     // 62: coordd.v1.ElectionObserveReply
+	(*ElectionProclaimRequest)(nil),  // 63: coordd.v1.ElectionProclaimRequest
+	(*ElectionProclaimReply)(nil),    // 64: coordd.v1.ElectionProclaimReply
+	(*BarrierWaitRequest)(nil),       // 65: coordd.v1.BarrierWaitRequest
+	(*LockResizeRequest)(nil),        // 66: coordd.v1.LockResizeRequest
+	(*LockResizeReply)(nil),          // 67: coordd.v1.LockResizeReply
+	(*LatchSetRequest)(nil),          // 68: coordd.v1.LatchSetRequest
+	(*LatchCountDownRequest)(nil),    // 69: coordd.v1.LatchCountDownRequest
+	(*LatchReply)(nil),               // 70: coordd.v1.LatchReply
+	(*LatchWaitRequest)(nil),         // 71: coordd.v1.LatchWaitRequest
+	(*SessionInfo)(nil),              // 72: coordd.v1.SessionInfo
+	(*SessionListRequest)(nil),       // 73: coordd.v1.SessionListRequest
+	(*SessionListReply)(nil),         // 74: coordd.v1.SessionListReply
+	(*Sequence)(nil),                 // 75: coordd.v1.Sequence
+	(*SequenceCreateRequest)(nil),    // 76: coordd.v1.SequenceCreateRequest
+	(*SequenceAllocRequest)(nil),     // 77: coordd.v1.SequenceAllocRequest
+	(*SequenceAllocReply)(nil),       // 78: coordd.v1.SequenceAllocReply
+	(*SequenceAdvanceRequest)(nil),   // 79: coordd.v1.SequenceAdvanceRequest
+	(*SequenceRequest)(nil),          // 80: coordd.v1.SequenceRequest
+	(*SequenceReply)(nil),            // 81: coordd.v1.SequenceReply
+	(*SequenceReserveRequest)(nil),   // 82: coordd.v1.SequenceReserveRequest
+	(*SequenceReserveReply)(nil),     // 83: coordd.v1.SequenceReserveReply
+	(*SequenceConfirmRequest)(nil),   // 84: coordd.v1.SequenceConfirmRequest
+	(*SequenceConfirmReply)(nil),     // 85: coordd.v1.SequenceConfirmReply
+	(*IdNextRequest)(nil),            // 86: coordd.v1.IdNextRequest
+	(*IdNextReply)(nil),              // 87: coordd.v1.IdNextReply
+	(*IdInspectRequest)(nil),         // 88: coordd.v1.IdInspectRequest
+	(*IdInspectReply)(nil),           // 89: coordd.v1.IdInspectReply
+	(*IdParts)(nil),                  // 90: coordd.v1.IdParts
+	(*IdOrigin)(nil),                 // 91: coordd.v1.IdOrigin
+	(*IdWhoseRequest)(nil),           // 92: coordd.v1.IdWhoseRequest
+	(*IdWhoseReply)(nil),             // 93: coordd.v1.IdWhoseReply
+	(*WorkerAcquireRequest)(nil),     // 94: coordd.v1.WorkerAcquireRequest
+	(*WorkerExtendRequest)(nil),      // 95: coordd.v1.WorkerExtendRequest
+	(*WorkerReply)(nil),              // 96: coordd.v1.WorkerReply
+	(*WorkerReleaseRequest)(nil),     // 97: coordd.v1.WorkerReleaseRequest
+	(*WorkerReleaseReply)(nil),       // 98: coordd.v1.WorkerReleaseReply
+	(*WorkerPoolRequest)(nil),        // 99: coordd.v1.WorkerPoolRequest
+	(*WorkerPool)(nil),               // 100: coordd.v1.WorkerPool
+	(*WorkerSlot)(nil),               // 101: coordd.v1.WorkerSlot
+	(*WorkerPoolReply)(nil),          // 102: coordd.v1.WorkerPoolReply
+	(*WorkerPoolListRequest)(nil),    // 103: coordd.v1.WorkerPoolListRequest
+	(*WorkerPoolListReply)(nil),      // 104: coordd.v1.WorkerPoolListReply
+	(*WorkerWhoseRequest)(nil),       // 105: coordd.v1.WorkerWhoseRequest
+	(*WorkerAcceptClockRequest)(nil), // 106: coordd.v1.WorkerAcceptClockRequest
+	(*WorkerAcceptClockReply)(nil),   // 107: coordd.v1.WorkerAcceptClockReply
+	(*WorkerConfirmRequest)(nil),     // 108: coordd.v1.WorkerConfirmRequest
+	(*TimestampRequest)(nil),         // 109: coordd.v1.TimestampRequest
+	(*TimestampReply)(nil),           // 110: coordd.v1.TimestampReply
+	(*SequenceListRequest)(nil),      // 111: coordd.v1.SequenceListRequest
+	(*SequenceListReply)(nil),        // 112: coordd.v1.SequenceListReply
+	(*BatchRequest)(nil),             // 113: coordd.v1.BatchRequest
+	(*BatchCommand)(nil),             // 114: coordd.v1.BatchCommand
+	(*BatchReply)(nil),               // 115: coordd.v1.BatchReply
+	(*BatchResult)(nil),              // 116: coordd.v1.BatchResult
+	(*Event)(nil),                    // 117: coordd.v1.Event
+	(*LeaderTransferRequest)(nil),    // 118: coordd.v1.LeaderTransferRequest
+	(*LeaderTransferReply)(nil),      // 119: coordd.v1.LeaderTransferReply
+	(*Member)(nil),                   // 120: coordd.v1.Member
+	(*MemberListRequest)(nil),        // 121: coordd.v1.MemberListRequest
+	(*MemberListReply)(nil),          // 122: coordd.v1.MemberListReply
+	(*MemberAddRequest)(nil),         // 123: coordd.v1.MemberAddRequest
+	(*MemberRequest)(nil),            // 124: coordd.v1.MemberRequest
+	(*MemberReplaceRequest)(nil),     // 125: coordd.v1.MemberReplaceRequest
+	(*MemberStandbyRequest)(nil),     // 126: coordd.v1.MemberStandbyRequest
+	(*MemberReply)(nil),              // 127: coordd.v1.MemberReply
+	(*SnapshotSaveRequest)(nil),      // 128: coordd.v1.SnapshotSaveRequest
+	(*SnapshotSaveReply)(nil),        // 129: coordd.v1.SnapshotSaveReply
+	(*ProbeReply)(nil),               // 130: coordd.v1.ProbeReply
+	(*StatusRequest)(nil),            // 131: coordd.v1.StatusRequest
+	(*NodeStatus)(nil),               // 132: coordd.v1.NodeStatus
+	(*Activity)(nil),                 // 133: coordd.v1.Activity
+	(*ActivitySample)(nil),           // 134: coordd.v1.ActivitySample
+	(*PeerLink)(nil),                 // 135: coordd.v1.PeerLink
+	(*PeerStatus)(nil),               // 136: coordd.v1.PeerStatus
+	(*ClusterInfo)(nil),              // 137: coordd.v1.ClusterInfo
+	nil,                              // 138: coordd.v1.SessionOpenRequest.MetadataEntry
+	nil,                              // 139: coordd.v1.LockAcquireRequest.MetadataEntry
+	nil,                              // 140: coordd.v1.LockAcquireAllRequest.MetadataEntry
+	nil,                              // 141: coordd.v1.LockTakeRequest.MetadataEntry
+	nil,                              // 142: coordd.v1.Holder.MetadataEntry
+	nil,                              // 143: coordd.v1.ElectionCampaignRequest.MetadataEntry
+	nil,                              // 144: coordd.v1.ElectionLeader.MetadataEntry
+	nil,                              // 145: coordd.v1.SessionInfo.MetadataEntry
+	nil,                              // 146: coordd.v1.Member.MetadataEntry
+	nil,                              // 147: coordd.v1.MemberAddRequest.MetadataEntry
+	nil,                              // 148: coordd.v1.NodeStatus.SettingsEntry
+	(*durationpb.Duration)(nil),      // 149: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 150: google.protobuf.Timestamp
 }
 var file_coordd_proto_depIdxs = []int32{
 	14,  // 0: coordd.v1.Error.details:type_name -> coordd.v1.ErrorDetails
-	140, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
+	149, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
 	13,  // 2: coordd.v1.ErrorReply.error:type_name -> coordd.v1.Error
-	140, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
-	129, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
-	140, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
-	140, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
+	149, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
+	138, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
+	149, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
+	149, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
 	0,   // 7: coordd.v1.Hold.mode:type_name -> coordd.v1.Mode
 	3,   // 8: coordd.v1.Wait.state:type_name -> coordd.v1.Wait.State
-	140, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
-	140, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
+	149, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
+	149, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
 	20,  // 11: coordd.v1.SessionReply.holds:type_name -> coordd.v1.Hold
 	21,  // 12: coordd.v1.SessionReply.waits:type_name -> coordd.v1.Wait
 	0,   // 13: coordd.v1.LockAcquireRequest.mode:type_name -> coordd.v1.Mode
-	140, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
-	140, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
-	140, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
-	130, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
-	140, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
-	140, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
-	140, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
-	131, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
+	149, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
+	149, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
+	149, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
+	139, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
+	149, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
+	149, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
+	149, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
+	140, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
 	4,   // 22: coordd.v1.LockAcquireReply.state:type_name -> coordd.v1.LockAcquireReply.State
-	38,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
+	47,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
 	27,  // 24: coordd.v1.LockAcquireReply.fences:type_name -> coordd.v1.NamedFence
-	140, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
-	140, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
+	149, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
+	149, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
 	0,   // 27: coordd.v1.LockTakeRequest.mode:type_name -> coordd.v1.Mode
-	140, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
-	140, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
-	140, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
-	132, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
-	140, // 32: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
-	140, // 33: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
+	149, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
+	149, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
+	149, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
+	141, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
+	149, // 32: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
+	149, // 33: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
 	4,   // 34: coordd.v1.LockTakeReply.state:type_name -> coordd.v1.LockAcquireReply.State
-	38,  // 35: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
+	47,  // 35: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
 	5,   // 36: coordd.v1.LockCancelReply.state:type_name -> coordd.v1.LockCancelReply.State
 	6,   // 37: coordd.v1.LockReleaseReply.state:type_name -> coordd.v1.LockReleaseReply.State
-	7,   // 38: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
-	0,   // 39: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
-	140, // 40: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
-	133, // 41: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
-	0,   // 42: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
-	8,   // 43: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
-	38,  // 44: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
-	39,  // 45: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
-	140, // 46: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
-	40,  // 47: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
-	140, // 48: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
-	9,   // 49: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
-	40,  // 50: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
-	140, // 51: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
-	10,  // 52: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
-	0,   // 53: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
-	45,  // 54: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
-	40,  // 55: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
-	45,  // 56: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
-	140, // 57: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
-	140, // 58: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
-	140, // 59: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
-	134, // 60: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
-	135, // 61: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
-	52,  // 62: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
-	140, // 63: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
-	140, // 64: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
-	140, // 65: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
-	140, // 66: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
-	136, // 67: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
-	63,  // 68: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
-	1,   // 69: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
-	1,   // 70: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
-	2,   // 71: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
-	66,  // 72: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
-	11,  // 73: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
-	81,  // 74: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
-	82,  // 75: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
-	82,  // 76: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
-	140, // 77: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	92,  // 78: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
-	91,  // 79: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
-	91,  // 80: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
-	66,  // 81: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
-	105, // 82: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
-	107, // 83: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
-	13,  // 84: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
-	12,  // 85: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	137, // 86: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
-	111, // 87: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	138, // 88: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	140, // 89: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	140, // 90: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	140, // 91: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
-	111, // 92: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
-	140, // 93: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	128, // 94: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	127, // 95: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	140, // 96: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
-	111, // 97: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	140, // 98: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	141, // 99: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	141, // 100: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	139, // 101: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	126, // 102: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	124, // 103: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	140, // 104: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	125, // 105: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	141, // 106: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	140, // 107: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	140, // 108: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	140, // 109: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	110, // [110:110] is the sub-list for method output_type
-	110, // [110:110] is the sub-list for method input_type
-	110, // [110:110] is the sub-list for extension type_name
-	110, // [110:110] is the sub-list for extension extendee
-	0,   // [0:110] is the sub-list for field type_name
+	150, // 38: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
+	149, // 39: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
+	149, // 40: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
+	149, // 41: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
+	35,  // 42: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
+	47,  // 43: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
+	149, // 44: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
+	35,  // 45: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
+	7,   // 46: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
+	0,   // 47: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
+	149, // 48: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
+	142, // 49: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
+	0,   // 50: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
+	8,   // 51: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
+	47,  // 52: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
+	48,  // 53: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
+	149, // 54: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
+	49,  // 55: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
+	149, // 56: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
+	9,   // 57: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
+	49,  // 58: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
+	149, // 59: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
+	10,  // 60: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
+	0,   // 61: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
+	54,  // 62: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
+	49,  // 63: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
+	54,  // 64: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
+	149, // 65: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
+	149, // 66: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
+	149, // 67: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
+	143, // 68: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
+	144, // 69: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
+	61,  // 70: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
+	149, // 71: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
+	149, // 72: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
+	149, // 73: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
+	149, // 74: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
+	145, // 75: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
+	72,  // 76: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
+	1,   // 77: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
+	1,   // 78: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
+	2,   // 79: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
+	75,  // 80: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
+	11,  // 81: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
+	90,  // 82: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
+	91,  // 83: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
+	91,  // 84: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
+	149, // 85: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
+	101, // 86: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
+	100, // 87: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
+	100, // 88: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
+	75,  // 89: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
+	114, // 90: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
+	116, // 91: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
+	13,  // 92: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
+	12,  // 93: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
+	146, // 94: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	120, // 95: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
+	147, // 96: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	149, // 97: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	149, // 98: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	149, // 99: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	120, // 100: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
+	149, // 101: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	137, // 102: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	136, // 103: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	149, // 104: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	120, // 105: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
+	149, // 106: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	150, // 107: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	150, // 108: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	148, // 109: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	135, // 110: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	133, // 111: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	149, // 112: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	134, // 113: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	150, // 114: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	149, // 115: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	149, // 116: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	149, // 117: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	118, // [118:118] is the sub-list for method output_type
+	118, // [118:118] is the sub-list for method input_type
+	118, // [118:118] is the sub-list for extension type_name
+	118, // [118:118] is the sub-list for extension extendee
+	0,   // [0:118] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }
@@ -12183,14 +12982,14 @@ func file_coordd_proto_init() {
 	if File_coordd_proto != nil {
 		return
 	}
-	file_coordd_proto_msgTypes[54].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[63].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordd_proto_rawDesc), len(file_coordd_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   127,
+			NumMessages:   136,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

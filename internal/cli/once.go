@@ -1,0 +1,179 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+// What the service takes at most.
+const (
+	longestPeriod = 365 * 24 * time.Hour
+	longestKeep   = 10 * longestPeriod
+)
+
+// onceFlags make of `lock run` a job that is done once.
+type onceFlags struct {
+	key       string // with per: from when the cluster was asked
+	per, keep time.Duration
+	quiet     bool
+
+	on        bool
+	conflicts bool // a job that somebody else is at ends with --conflict-code
+}
+
+func (o *onceFlags) add(f *pflag.FlagSet) {
+	f.StringVar(&o.key, "once", "", "run the command only if the job of this key is not done, and mark it done after success")
+	f.DurationVar(&o.per, "once-per", 0, "the same, with the period that the cluster's clock is in as the key: 1h, 24h")
+	f.DurationVar(&o.keep, "once-keep", 0, "how long the mark is kept (default 35 days; with --once-per ten periods, at least 1h)")
+	f.BoolVar(&o.quiet, "quiet", false, "say nothing where somebody else has done the job, or is at it")
+	forThisCall(f, "once", "once-per", "once-keep", "quiet")
+}
+
+func (o *onceFlags) check(f *pflag.FlagSet, run *lockRunFlags) error {
+	keyed, periodic := f.Changed("once"), f.Changed("once-per")
+	o.on, o.conflicts = keyed || periodic, f.Changed("conflict-code") || run.conflictCode != exitConflict
+	switch {
+	case !o.on && (f.Changed("once-keep") || o.quiet):
+		return usagef("--once-keep and --quiet go with --once or --once-per")
+	case !o.on:
+	case keyed && periodic:
+		return usagef("--once names the key, --once-per takes it from the clock: not both")
+	case keyed && subjects.CheckName(o.key) != nil:
+		return usagef("--once: the key %w", subjects.CheckName(o.key))
+	case periodic && (o.per < time.Second || o.per > longestPeriod || o.per%time.Second != 0):
+		return usagef("--once-per: %v is not whole seconds between 1s and 8760h", o.per)
+	case f.Changed("once-keep") && (o.keep < max(time.Second, o.per) || o.keep > longestKeep):
+		return usagef("--once-keep: %v is not between %v and 87600h", o.keep, max(time.Second, o.per))
+	case run.shared || run.limit != 0:
+		return usagef("a job that is done once needs an exclusive lock: with --shared or --limit several would do it side by side")
+	case run.holdAtLeast != 0:
+		return usagef("--hold-at-least is not for a job that is done once: its mark keeps the others from it")
+	case run.onLost == "ignore":
+		return usagef("--on-lost ignore is not for a job that is done once: the next holder would do it beside this one")
+	}
+	return nil
+}
+
+// begin takes the lock if the job is not done.
+func (o *onceFlags) begin(ctx context.Context, s *client.Session, name string, opts []client.LockOption) (_ client.Hold, err error) {
+	if o.per != 0 {
+		if o.key, err = s.PeriodKey(ctx, name, o.per); err != nil {
+			return nil, err
+		}
+	}
+	if o.keep != 0 {
+		opts = append(opts, client.KeepMark(o.keep))
+	}
+	j, err := s.BeginJob(ctx, name, o.key, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return j, nil
+}
+
+// latecomer says that there is nothing to do, and why. It is no failure.
+type latecomer string
+
+func (l latecomer) Error() string { return string(l) }
+
+// late returns a latecomer if that is why a job was not begun, and nil otherwise.
+func (o *onceFlags) late(name string, err error) error {
+	job := columnText(name) + " " + columnText(o.key)
+	if done, ok := errors.AsType[*client.DoneError](err); ok {
+		at, layout := done.Mark.DoneAt.Local(), time.TimeOnly
+		if at.Format(time.DateOnly) != time.Now().Format(time.DateOnly) {
+			layout += " on " + time.DateOnly
+		}
+		return latecomer(fmt.Sprintf("%s: done by %s at %s", job, columnText(cmp.Or(done.Mark.Owner, "somebody")), at.Format(layout)))
+	}
+	if locked, ok := errors.AsType[*client.LockedError](err); ok && errors.Is(err, client.ErrRunning) && !o.conflicts {
+		return latecomer(fmt.Sprintf("%s: %s is at it (fence %d); with --wait this call would take over if that fails", job,
+			columnText(cmp.Or(locked.Holder, "somebody")), locked.Fence))
+	}
+	return nil
+}
+
+// markJob marks the job of a command that ended with 0 under its lock.
+func markJob(j *client.Job, end ending, sigs <-chan os.Signal) error {
+	if end.asked { // many programs end with 0 when they are told to, wherever they are
+		return errors.New("a signal asked for the command's end")
+	}
+	wait := newInterruptible(sigs) // only a second signal cuts it short
+	defer wait.stop()
+	return j.Done(context.Background())
+}
+
+func lockMarksCommand(c *clientFlags) *cobra.Command {
+	cmd := &cobra.Command{Use: "marks [PREFIX]", Short: "List the jobs that are done", Args: atMost(1),
+		Long:    "List the marks that `lock run --once` left, of the locks whose names begin with PREFIX, by name and key.",
+		Example: "  coordd lock marks nightly", ValidArgsFunction: c.completeNames(markedNames)}
+	var p pageFlags
+	p.add(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return list(c, cmd, &p, &listing[*coorddv1.LockMarksReply]{
+			field: "marks", prefix: strings.Join(args, ""), header: []string{"NAME", "KEY", "OWNER", "FENCE", "DONE", "EXPIRES"}, ask: listMarks,
+			rows: func(r *coorddv1.LockMarksReply) (rows [][]string) {
+				for _, k := range r.GetMarks() {
+					rows = append(rows, []string{columnText(k.GetName()), columnText(k.GetKey()), columnText(k.GetOwner()), strconv.FormatUint(k.GetFence(), 10),
+						k.GetDoneAt().AsTime().Local().Format(time.RFC3339), k.GetExpiresIn().AsDuration().Round(time.Second).String()})
+				}
+				return rows
+			},
+		})
+	}
+	return cmd
+}
+
+func listMarks(ctx context.Context, o *client.Operator, prefix string, size uint32, token string) (*coorddv1.LockMarksReply, error) {
+	return read(ctx, o, "lock.marks", "", &coorddv1.LockMarksRequest{Prefix: prefix, PageSize: size, PageToken: token}, &coorddv1.LockMarksReply{})
+}
+
+// markedNames are what a shell is offered.
+func markedNames(ctx context.Context, o *client.Operator, typed string) (names []string, err error) {
+	r, err := listMarks(ctx, o, typed, completionPage, "")
+	for _, k := range r.GetMarks() {
+		names = append(names, k.GetName())
+	}
+	return slices.Compact(names), err
+}
+
+func lockUnmarkCommand(c *clientFlags) *cobra.Command {
+	cmd := &cobra.Command{Use: "unmark NAME [KEY]", Short: "Delete the mark of a job, so that it can run again", Args: atMost(2),
+		Example: "  coordd lock unmark nightly 2026-12-22\n  coordd lock unmark nightly --all", ValidArgsFunction: c.completeNames(markedNames)}
+	all := cmd.Flags().Bool("all", false, "delete all marks of the lock")
+	forThisCall(cmd.Flags(), "all")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 || *all == (len(args) == 2) {
+			return usagef("unmark takes the lock's name, and a key or --all")
+		}
+		name, key := args[0], strings.Join(args[1:], "")
+		if err := checkName("lock", name); err != nil {
+			return err
+		}
+		if err := subjects.CheckName(key); err != nil && !*all {
+			return usagef("the key %w", err)
+		}
+		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockUnmarkReply, error) {
+			r := &coorddv1.LockUnmarkReply{}
+			return r, o.Execute(ctx, "lock.unmark", name, &coorddv1.LockUnmarkRequest{Key: key, All: *all}, r)
+		}, func(r *coorddv1.LockUnmarkReply) error {
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "marks deleted: %d\n", r.GetDeleted())
+			return err
+		})
+	}
+	return cmd
+}

@@ -1,0 +1,47 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+)
+
+// Mark says that the job of a key was done: see [Client.Once].
+type Mark struct {
+	Name, Key string
+	Owner     string    // of the session that did it
+	Fence     uint64    // of the hold that it was done under
+	DoneAt    time.Time // by the leader's clock
+	ExpiresIn time.Duration
+}
+
+func markOf(k *coorddv1.Mark) Mark {
+	return Mark{Name: k.GetName(), Key: k.GetKey(), Owner: k.GetOwner(), Fence: k.GetFence(), DoneAt: k.GetDoneAt().AsTime(), ExpiresIn: k.GetExpiresIn().AsDuration()}
+}
+
+// ListMarks tells the marks of the locks whose names begin with prefix, by name and key; else as [Client.ListLocks].
+func (c *Client) ListMarks(ctx context.Context, prefix string) iter.Seq2[Mark, error] {
+	return pages(func(token string) ([]*coorddv1.Mark, string, error) {
+		var rep coorddv1.LockMarksReply
+		req := &coorddv1.LockMarksRequest{Prefix: prefix, PageSize: listPage, PageToken: token, Cluster: c.clusterID()}
+		if _, err := c.ask(ctx, c.cfg, "lock.marks", "", req, &rep); err != nil {
+			return nil, "", fmt.Errorf("list the marks: %w", err)
+		}
+		return rep.GetMarks(), rep.GetNextPageToken(), nil
+	}, markOf)
+}
+
+// Unmark deletes the mark of a key, so that its job can run again, and reports whether there was one.
+func (c *Client) Unmark(ctx context.Context, name, key string) (bool, error) {
+	if err := checkName("lock", name); err != nil {
+		return false, err
+	}
+	var rep coorddv1.LockUnmarkReply
+	if err := c.Operator().Execute(ctx, "lock.unmark", name, &coorddv1.LockUnmarkRequest{Key: key}, &rep); err != nil {
+		return false, fmt.Errorf("unmark job %q of %q: %w", key, name, err)
+	}
+	return rep.GetDeleted() > 0, nil
+}
