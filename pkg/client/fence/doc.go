@@ -16,7 +16,14 @@
 // The idea is an old one: Gray and Cheriton's leases (SOSP 1989) leave this case open; Burrows' Chubby (OSDI 2006, section
 // 2.4) closes it with sequencers.
 //
+// # HTTP
+//
+// [Transport] sends a hold's fence with each request, and [Middleware] runs a handler behind a gate.
+//
 // # SQL
+//
+// The module github.com/coordd/coordd/pkg/client/fencedb does for Go programs what follows here about the table of fences
+// and about Redis.
 //
 // Where a row is what the lock protects, let it carry the fence. Shared holds that only read need nothing else:
 //
@@ -37,7 +44,7 @@
 // Where the lock protects more than one row, or rows that are inserted and deleted, keep the two numbers of a Gate:
 //
 //	CREATE TABLE fences (
-//	  resource       VARCHAR(255) NOT NULL PRIMARY KEY,
+//	  resource       VARCHAR(512) NOT NULL PRIMARY KEY, -- MySQL: VARBINARY(512), or "a" is "A"
 //	  exclusive_seen BIGINT NOT NULL,
 //	  newest_seen    BIGINT NOT NULL);
 //
@@ -103,5 +110,5 @@
 // # What of this was run
 //
 // Gate is tested against a model. The SQLite statements are run by make test-e2e, with the sqlite3 program. Those for
-// PostgreSQL, MySQL and Redis follow their manuals, and no test of this repository runs them yet.
+// PostgreSQL, MySQL and Redis are run by make test-fences, on PostgreSQL, MariaDB and Redis.
 package fence

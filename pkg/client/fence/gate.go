@@ -44,6 +44,9 @@ func (f Shared) Fence() uint64 { return uint64(f) }
 func (f Shared) Mode() Mode { return ModeShared }
 
 var (
+	// ErrStale is found by errors.Is in each refusal of a hold that is over: in a *[StaleError], and in the error of
+	// [Validate] for a lock that knows it by itself.
+	ErrStale = errors.New("the hold is over")
 	// ErrNoFence is the error for a hold whose fence is 0: fences begin at 1.
 	ErrNoFence = errors.New("no fence: fences begin at 1")
 	// ErrNoGate is the error for a hold that no gate can judge. Holders of a semaphore work beside each other, so that the
@@ -61,6 +64,9 @@ type StaleError struct {
 func (e *StaleError) Error() string {
 	return fmt.Sprintf("the %s hold with fence %d is over: fence %d was seen", strings.ToLower(string(e.Mode)), e.Fence, e.Seen)
 }
+
+// Is reports whether target is [ErrStale].
+func (e *StaleError) Is(target error) bool { return target == ErrStale }
 
 // Gate stands before a resource and refuses holders of its lock whose time is over. The zero value has seen nothing. It is
 // safe for concurrent use, and not to be copied after its first use.
