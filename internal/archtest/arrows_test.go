@@ -16,7 +16,7 @@ const module = "github.com/coordd/coordd"
 // belongs to the room with the longest matching path.
 var arrows = map[string][]string{
 	"cmd/coordd":              {"internal/cli"},
-	"internal/cli":            {"internal/document", "internal/latency", "internal/input", "internal/fileerr", "internal/ports", "internal/daemon", "pkg/transport/credentials", "pkg/client", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
+	"internal/cli":            {"internal/document", "internal/latency", "internal/input", "internal/fileerr", "internal/ports", "internal/daemon", "pkg/transport/credentials", "pkg/client", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
 	"internal/daemon":         {"internal/input", "internal/fileerr", "internal/service", "internal/gateway", "internal/console", "internal/machine", "pkg/raft/node", "pkg/raft", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials", "pkg/metrics", "api/coordd/v1", "api/coordd/v1/subjects"},
 	"internal/gateway":        {"internal/document", "internal/service", "pkg/client", "pkg/client/lease", "api/coordd/v1", "api/coordd/v1/subjects"},
 	"internal/service":        {"internal/document", "internal/journal", "internal/latency", "internal/input", "pkg/client/lease", "internal/machine", "internal/service/decide", "pkg/raft/node", "pkg/raft", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},

@@ -98,7 +98,7 @@ func newRunID() string { return fmt.Sprintf("%x", randomBytes(8)) }
 
 // guardCommand is the hidden `coordd lock guard RUN`.
 func guardCommand() *cobra.Command {
-	return &cobra.Command{Use: "guard RUN", Hidden: true, Args: exactly(1), RunE: func(cmd *cobra.Command, args []string) error {
+	return &cobra.Command{Use: "guard RUN", Hidden: true, Args: exactly(1), PersistentPreRun: withoutSettings, RunE: func(cmd *cobra.Command, args []string) error {
 		return keepWatch(cmd.InOrStdin(), args[0])
 	}}
 }

@@ -119,7 +119,7 @@ func newRoot() *cobra.Command {
 	root.SetHelpCommand(helpCommand())
 	parentCommand(root)
 	root.AddCommand(serveCommand(), devCommand(), lockCommand(), electionCommand(), sessionCommand(), idCommand(), seqCommand(), workerCommand(), statusCommand(), memberCommand(), leaderCommand(),
-		snapshotCommand(), benchCommand(), checkCommand(), pkiCommand(),
+		snapshotCommand(), benchCommand(), checkCommand(), drillCommand(), drillHolderCommand(), pkiCommand(),
 		errorsCommand(), versionCommand(), completionCommand(), manCommand())
 	readStrictly(root)
 	showEnv(root)

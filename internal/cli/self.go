@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/spf13/cobra"
 )
 
 // selfCommand returns a command that runs this very program again.
@@ -21,6 +23,10 @@ func selfCommand(args ...string) (*exec.Cmd, error) {
 	}
 	return &exec.Cmd{Path: path, Args: append([]string{os.Args[0]}, args...)}, nil
 }
+
+// withoutSettings keeps a command that this program starts for itself from reading $COORDD_CONFIG. That file is meant for
+// the user's command, and a key that only that one knows would end this one.
+func withoutSettings(*cobra.Command, []string) {}
 
 // startedByGoRun reports whether the go command built and runs this program.
 func startedByGoRun() bool {

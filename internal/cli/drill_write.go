@@ -1,0 +1,157 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"github.com/coordd/coordd/pkg/client/fence"
+)
+
+// How a write of a drill ends, and the drill itself.
+const (
+	drillAccepted     = "accepted"
+	drillRefused      = "refused"
+	drillFailed       = "failed"       // of a write
+	drillInconclusive = "inconclusive" // of the drill
+)
+
+// lastRefusal is the highest exit code that is a command's own word. With those above it `timeout` and shells tell of a
+// program that hung, was not there or was killed.
+const lastRefusal = 123
+
+// drillResource is what the holders of a drill write to: the user's command, or without a Path a file.
+type drillResource struct {
+	Path        string
+	Argv        []string
+	Timeout     time.Duration
+	RefusedCode int // 0: any up to lastRefusal
+
+	NoCheck bool
+	file    *os.File
+}
+
+// drillWrite is how a write ended.
+type drillWrite struct{ Outcome, Detail string }
+
+// namelessFile returns a file that is gone with the last process that has it open, however that ends.
+func namelessFile() (*os.File, error) {
+	f, err := os.CreateTemp("", "coordd-drill-")
+	if err != nil {
+		return nil, fmt.Errorf("make the drill's file ($TMPDIR says where): %w", err)
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// write makes one write. An error is the drill's own, and says nothing about the resource.
+func (r *drillResource) write(ctx context.Context, who, namespace string, h *holding) (drillWrite, error) {
+	if r.Path == "" {
+		return r.writeFile(who+"'s work", h.lock.Fence())
+	}
+	return r.runCommand(ctx, namespace, h)
+}
+
+// writeFile keeps a gate in the file, with the value. The holders of a drill take turns, so that the file needs no lock.
+func (r *drillResource) writeFile(value string, number uint64) (drillWrite, error) {
+	var content struct {
+		Gate  fence.Gate
+		Value string
+	}
+	if err := json.NewDecoder(io.NewSectionReader(r.file, 0, math.MaxInt64)).Decode(&content); err != nil && !errors.Is(err, io.EOF) {
+		return drillWrite{}, fmt.Errorf("read the drill's file: %w", err)
+	}
+	if !r.NoCheck {
+		var stale *fence.StaleError
+		if err := content.Gate.Check(fence.Exclusive(number)); errors.As(err, &stale) {
+			return drillWrite{drillRefused, fmt.Sprintf("the file has seen fence %d, refuses, and keeps %q", stale.Seen, content.Value)}, nil
+		} else if err != nil {
+			return drillWrite{}, err
+		}
+	}
+	detail := fmt.Sprintf("the file holds %q", value)
+	if content.Value != "" {
+		detail += fmt.Sprintf(", and %q is lost", content.Value)
+	}
+	content.Value = value
+	return drillWrite{drillAccepted, detail}, json.NewEncoder(io.NewOffsetWriter(r.file, 0)).Encode(&content)
+}
+
+// runCommand runs the command and ends what it leaves. Unlike `lock run` it does not care whether the lock lasts.
+func (r *drillResource) runCommand(ctx context.Context, namespace string, h *holding) (drillWrite, error) {
+	limited, cancel := context.WithTimeout(ctx, r.Timeout)
+	defer cancel()
+	run := newRunID()
+	cmd := exec.CommandContext(limited, r.Path)
+	cmd.Args, cmd.Env = r.Argv, runEnv(h.lock.Name(), namespace, h, run)
+	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr // stdout is the drill's answer
+	guard, err := startGuarded(cmd, run)
+	if err == nil {
+		err = cmd.Wait()
+		endRun(cmd.Process.Pid, -1, run)
+		guard.done()
+	}
+	switch {
+	case ctx.Err() != nil:
+		return drillWrite{}, context.Cause(ctx)
+	case err != nil && limited.Err() != nil:
+		return drillWrite{drillFailed, fmt.Sprintf("the command did not end within %v (--command-timeout)", r.Timeout)}, nil
+	case cmd.ProcessState == nil:
+		return drillWrite{}, notStarted(r.Argv[0], err)
+	}
+	return r.outcome(cmd.ProcessState.Sys().(syscall.WaitStatus)), nil
+}
+
+// outcome reads the end of the command.
+func (r *drillResource) outcome(status syscall.WaitStatus) drillWrite {
+	code := status.ExitStatus()
+	detail := fmt.Sprintf("the command ended with %d", code)
+	switch {
+	case status.Signaled():
+		return drillWrite{drillFailed, fmt.Sprintf("the command was ended by signal %d (%v)", status.Signal(), status.Signal())}
+	case code == 0:
+		return drillWrite{drillAccepted, detail}
+	case code == r.RefusedCode, r.RefusedCode == 0 && code <= lastRefusal:
+		return drillWrite{drillRefused, detail}
+	}
+	return drillWrite{drillFailed, detail + ", which is no refusal (--refused-code)"}
+}
+
+// advice says what to do about a late write that was accepted.
+func (r *drillResource) advice() string {
+	if r.Path == "" {
+		return "A file that checks fences refuses that: leave --no-check out."
+	}
+	return "Have the resource keep the greatest COORDD_FENCE that it has seen and refuse a smaller one, " +
+		"and the command end with 1 then (an UPDATE that changes no row is a success to most SQL clients)."
+}
+
+// startGuarded starts a process that does not outlive this one, even if it is stopped and this one is killed. It has a
+// session of its own, so that a terminal neither wakes nor stops it.
+func startGuarded(cmd *exec.Cmd, run string) (*guardPipe, error) {
+	self, err := selfCommand("lock", "guard", run)
+	if err != nil {
+		return nil, err
+	}
+	guard, err := startGuard(self)
+	if err != nil {
+		return nil, err
+	}
+	cmd.SysProcAttr = childAttributes()
+	cmd.SysProcAttr.Setsid = true
+	if err := cmd.Start(); err != nil {
+		guard.done()
+		return nil, err
+	}
+	guard.watch(cmd.Process.Pid, false)
+	return guard, nil
+}
