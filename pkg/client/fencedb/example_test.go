@@ -1,0 +1,36 @@
+package fencedb_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"log"
+
+	"github.com/coordd/coordd/pkg/client/fence"
+	"github.com/coordd/coordd/pkg/client/fencedb"
+	_ "github.com/mattn/go-sqlite3"
+)
+
+func ExampleTx() {
+	ctx := context.Background()
+	db, err := sql.Open("sqlite3", ":memory:")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer db.Close()
+	if _, err := db.Exec("CREATE TABLE accounts AS SELECT 7 AS id, 100 AS balance"); err != nil {
+		log.Fatal(err)
+	}
+	for _, number := range []fence.Exclusive{5, 4} {
+		lock := fencedb.Named("accounts/7", number) // or what Client.Lock has returned
+		err := fencedb.Tx(ctx, db, fencedb.SQLite, lock, func(tx *sql.Tx) error {
+			_, err := tx.ExecContext(ctx, "UPDATE accounts SET balance = balance - 10 WHERE id = 7")
+			return err
+		})
+		fmt.Println(errors.Is(err, fencedb.ErrStale), err)
+	}
+	// Output:
+	// false <nil>
+	// true lock "accounts/7": the exclusive hold with fence 4 is over: fence 5 was seen
+}

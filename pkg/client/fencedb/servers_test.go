@@ -1,0 +1,275 @@
+//go:build linux
+
+package fencedb
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/pkg/client"
+	_ "github.com/go-sql-driver/mysql"
+	_ "github.com/jackc/pgx/v5/stdlib"
+	_ "github.com/mattn/go-sqlite3"
+	"github.com/redis/go-redis/v9"
+)
+
+// patience is how long anything may take on a busy machine.
+const patience = 2 * time.Minute
+
+var (
+	dir, node, postgresPort string
+	drivers                 = []string{"pgx", "mysql", "sqlite3"}
+	dialects                = map[string]Dialect{"pgx": Postgres, "mysql": MariaDB, "sqlite3": SQLite}
+	serial                  atomic.Int64
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func ok(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func bounded(t testing.TB) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func TestMain(m *testing.M) {
+	if job := os.Getenv("FENCEDB_HOLDER"); job != "" {
+		beHolder(job)
+		return
+	}
+	dir = must(os.MkdirTemp("", "fencedb"))
+	defer os.RemoveAll(dir)
+	must(0, os.Chmod(dir, 0o711))
+	defer startNode()()
+	defer startPostgres()()
+	defer startMariaDB()()
+	defer serve(command("redis-server", "--port", "0", "--unixsocket", dir+"/redis", "--save", "", "--dir", dir), func() error {
+		_, err := os.Stat(dir + "/redis")
+		return err
+	})()
+	m.Run()
+}
+
+// command returns a process that ends with this one.
+func command(name string, args ...string) *exec.Cmd {
+	cmd := exec.Command(name, args...)
+	cmd.Dir, cmd.SysProcAttr = dir, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	return cmd
+}
+
+func run(cmd *exec.Cmd) {
+	if out, err := cmd.CombinedOutput(); err != nil {
+		panic(fmt.Sprintf("%v: %v\n%s", cmd, err, out))
+	}
+}
+
+func serve(cmd *exec.Cmd, ready func() error) (stop func()) {
+	log := must(os.CreateTemp(dir, "log"))
+	defer log.Close()
+	cmd.Stdout, cmd.Stderr = log, log
+	must(0, cmd.Start())
+	stop = func() {
+		cmd.Process.Signal(cmd.SysProcAttr.Pdeathsig)
+		cmd.Wait()
+	}
+	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
+		if err := ready(); err == nil {
+			return stop
+		} else if time.Since(began) > patience {
+			stop()
+			panic(fmt.Sprintf("%v: %v\n%s", cmd, err, must(os.ReadFile(log.Name()))))
+		}
+	}
+}
+
+// port returns a port of loopback. It stays bound, without listening, so that the kernel gives it to nobody who doesn't
+// ask for it by its number.
+func port() string {
+	fd := must(syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0))
+	must(0, syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
+	must(0, syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
+	return strconv.Itoa(must(syscall.Getsockname(fd)).(*syscall.SockaddrInet4).Port)
+}
+
+// startNode runs what make build has made.
+func startNode() func() {
+	addr := func() string { return "127.0.0.1:" + port() }
+	node = addr()
+	return serve(command(must(filepath.Abs("../../../bin/coordd")), "serve", "--name", "n1", "--nats-listen", node,
+		"--peer-listen", addr(), "--http-listen", addr(), "--nats-cluster-listen", addr()), func() error {
+		c, err := client.Connect(context.Background(), "nats://"+node)
+		if err == nil {
+			c.Close()
+		}
+		return err
+	})
+}
+
+func startPostgres() func() {
+	bins := must(filepath.Glob("/usr/lib/postgresql/*/bin/initdb"))
+	if len(bins) == 0 {
+		panic("these tests need Debian's postgresql, mariadb-server and redis-server")
+	}
+	data := dir + "/postgres"
+	must(0, os.Mkdir(data, 0o700))
+	postgresPort = port()
+	initdb := command(bins[0], "-D", data, "-U", "root", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync")
+	server := command(filepath.Dir(bins[0])+"/postgres", "-D", data, "-k", "", "-h", "127.0.0.1", "-p", postgresPort)
+	server.SysProcAttr.Pdeathsig = syscall.SIGQUIT // takes its children and its shared memory along
+	if os.Getuid() == 0 {
+		u := must(user.Lookup("postgres"))
+		uid, gid := must(strconv.Atoi(u.Uid)), must(strconv.Atoi(u.Gid))
+		must(0, os.Chown(data, uid, gid))
+		as := &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
+		initdb.SysProcAttr.Credential, server.SysProcAttr.Credential = as, as
+	}
+	run(initdb)
+	return serve(server, func() error { return administer("pgx", "CREATE USER app") })
+}
+
+func startMariaDB() func() {
+	args := []string{"--no-defaults", "--datadir=" + dir + "/mariadb", "--tmpdir=" + dir, "--innodb-log-file-size=16M"}
+	run(command("mariadb-install-db", append(args, "--auth-root-authentication-method=normal", "--skip-test-db", "--skip-name-resolve", "--debug-no-sync")...))
+	return serve(command("/usr/sbin/mariadbd", append(args, "--user="+must(user.Current()).Username, "--skip-networking",
+		"--socket="+dir+"/mysql", "--character-set-server=utf8mb4")...), func() error { return administer("mysql", "CREATE USER app") })
+}
+
+// dsn says where a database is and no more; parameters can be appended.
+func dsn(driver, user, schema string) string {
+	switch driver {
+	case "pgx":
+		return fmt.Sprintf("postgres://%s@127.0.0.1:%s/postgres?search_path=%s", user, postgresPort, schema)
+	case "mysql":
+		return fmt.Sprintf("%s@unix(%s/mysql)/%s?", user, dir, schema)
+	case "redis":
+		return dir + "/redis"
+	}
+	return fmt.Sprintf("file:%s/%s.db?", dir, schema)
+}
+
+func administer(driver, statement string) error {
+	db := must(sql.Open(driver, dsn(driver, "root", "")))
+	defer db.Close()
+	_, err := db.Exec(statement)
+	return err
+}
+
+// store is a database with a log of the holds that have written, in their order.
+type store struct {
+	Driver, DSN, Name string
+
+	db      *sql.DB
+	dialect Dialect
+	rdb     *redis.Client
+}
+
+func newStore(t testing.TB, driver string) *store {
+	s := &store{Driver: driver, Name: fmt.Sprint("s", serial.Add(1))}
+	if driver == "pgx" || driver == "mysql" {
+		ok(t, administer(driver, "CREATE SCHEMA "+s.Name))
+	}
+	s = s.as(t, "root", "")
+	if s.db != nil {
+		s.exec(t, "CREATE TABLE log (n INT PRIMARY KEY, hold VARCHAR(40))")
+	}
+	return s
+}
+
+// as returns the same database by other connections.
+func (s store) as(t testing.TB, user, parameters string) *store {
+	s.DSN = dsn(s.Driver, user, s.Name) + parameters
+	closeIt := s.open()
+	t.Cleanup(func() { closeIt() })
+	return &s
+}
+
+func (s *store) open() (closeIt func() error) {
+	if s.Driver == "redis" {
+		s.rdb = redis.NewClient(&redis.Options{Network: "unix", Addr: s.DSN, MaxRetries: -1, ReadTimeout: patience})
+		return s.rdb.Close
+	}
+	s.db, s.dialect = must(sql.Open(s.Driver, s.DSN)), dialects[s.Driver].WithIdleTimeout(patience)
+	return s.db.Close
+}
+
+func (s *store) exec(t testing.TB, statement string) {
+	t.Helper()
+	_, err := s.db.Exec(statement)
+	ok(t, err)
+}
+
+func (s *store) do(ctx context.Context, args ...any) (any, error) {
+	return s.rdb.Do(ctx, args...).Result()
+}
+
+func entry(l Lock) string { return fmt.Sprint(l.Mode(), " ", l.Fence()) }
+
+// write appends to the log by reading and then writing, so that two at once collide, and calls then before the commit.
+func (s *store) write(ctx context.Context, l Lock, then func(*sql.Tx) error) error {
+	if s.rdb != nil {
+		_, err := Redis(ctx, s.do, l, "RPUSH", s.Name, entry(l))
+		return err
+	}
+	return Tx(ctx, s.db, s.dialect, l, func(tx *sql.Tx) error {
+		var n int
+		if err := tx.QueryRow("SELECT COUNT(*) FROM log").Scan(&n); err != nil {
+			return err
+		}
+		if _, err := tx.Exec(fmt.Sprintf("INSERT INTO log VALUES (%d, '%s')", n, entry(l))); err != nil || then == nil {
+			return err
+		}
+		return then(tx)
+	})
+}
+
+func (s *store) log(t testing.TB) (holds []string) {
+	if s.rdb != nil {
+		return must(s.rdb.LRange(t.Context(), s.Name, 0, -1).Result())
+	}
+	rows, err := s.db.Query("SELECT hold FROM log ORDER BY n")
+	ok(t, err)
+	for rows.Next() {
+		holds = append(holds, "")
+		ok(t, rows.Scan(&holds[len(holds)-1]))
+	}
+	ok(t, rows.Err())
+	return holds
+}
+
+// each runs a test on each SQL database, and on more.
+func each(t *testing.T, test func(*testing.T, context.Context, *store), more ...string) {
+	var wg sync.WaitGroup
+	for _, driver := range append(more, drivers...) {
+		wg.Go(func() { t.Run(driver, func(t *testing.T) { test(t, bounded(t), newStore(t, driver)) }) })
+	}
+	wg.Wait()
+}
+
+func connect(t testing.TB) *client.Client {
+	c, err := client.Connect(bounded(t), "nats://"+node, client.WithTTL(patience), client.WithTimeout(patience))
+	ok(t, err)
+	t.Cleanup(func() { c.Close() })
+	return c
+}
