@@ -101,7 +101,7 @@ LOAD_ELECTION ?= 150ms
 LOAD_REST ?= 1m
 LOAD_FLOOD ?= 2s
 
-.PHONY: help build test test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-upgrade test-peers test-ids test-disk test-net test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-console pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
+.PHONY: help build test test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-upgrade test-peers test-ids test-disk test-net test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-console test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -207,6 +207,13 @@ test-alerts: ## a real Prometheus scrapes real nodes: each alert fires from its 
 test-console: ## the page at / in Chromium, against real nodes, and the types of its scripts (needs chromium and tsc: Debian's node-typescript)
 	tsc -p internal/console/page
 	cd internal/console/browser && $(GO) vet -tags pictures . && $(GO) test -count=1 -timeout 20m .
+
+test-fences: build ## pkg/client/fencedb on servers that the tests start (needs Debian's postgresql, mariadb-server, redis-server, libsqlite3-dev)
+	check=$$($(TOOL) -n staticcheck) && cd pkg/client/fencedb && $(GO) vet -tags libsqlite3 . && "$$check" -tags libsqlite3 .
+	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -parallel 10 .
+
+bench-fences: build ## a transaction with the check of its fence beside one without, on the same servers
+	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -run '^$$' -bench . -benchtime 300x -count 3 .
 
 pictures: ## take the pictures of the page in docs/, and others for looking at into PICTURES (needs chromium, and fonts-inter to look the same)
 	@mkdir -p $(PICTURES)
