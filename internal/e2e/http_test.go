@@ -27,6 +27,8 @@ const (
 	httpLong, httpShort = 15 * time.Second, 2 * time.Second
 	// httpKept is a lock that one of them holds through the whole run.
 	httpKept = "held/http"
+	// httpLeft is a lock whose holder vanishes in each run.
+	httpLeft = "left/http"
 	// expiryTick is how long after a deadline the entry may come that ends what is due.
 	expiryTick = 500 * time.Millisecond
 )
@@ -38,6 +40,7 @@ type httpWork struct {
 
 	locked, renewed, drawn, repeats atomic.Int64
 	number                          atomic.Int64 // keeps owners apart
+	inherited                       atomic.Bool  // the next one had httpLeft
 	gone                            sync.WaitGroup
 
 	mu       sync.Mutex
@@ -61,6 +64,7 @@ func (hw *httpWork) run(ctx context.Context) {
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() { hw.keep(ctx, held) })
+	wg.Go(hw.vanishHolding)
 	for id := range httpClients {
 		wg.Go(func() {
 			for ; ctx.Err() == nil; pause(ctx, hw.pace) {
@@ -137,6 +141,30 @@ func (hw *httpWork) lock(ctx context.Context, c *httpClient, id int) {
 	hw.hist.letGo(bounded, name, id, l, sure, models.Release, h)
 	hw.locked.Add(1)
 	hw.ops.Add(1)
+}
+
+// vanishHolding takes a lock and never comes back, which the others do only by chance. The next one has it after its time, not before.
+func (hw *httpWork) vanishHolding() {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	left, err := hw.client().lock(ctx, httpLeft, "vanishes", httpShort, httpWait)
+	if err != nil {
+		hw.t.Errorf("%s, which nobody has: %v", httpLeft, err)
+		return
+	}
+	hw.vanished(httpLeft, "vanishes")
+	next, err := hw.client().lock(ctx, httpLeft, "next", httpLong, httpWait)
+	if err != nil {
+		hw.t.Errorf("%s, whose holder vanished: %v", httpLeft, err)
+		return
+	}
+	if left.Valid() == nil || next.fence <= left.fence {
+		hw.t.Errorf("%s was given with fence %d, while fence %d had %v left", httpLeft, next.fence, left.fence, time.Until(left.until))
+	}
+	hw.inherited.Store(true)
+	if err := next.Unlock(ctx); err != nil {
+		hw.fail("release", err)
+	}
 }
 
 // leaveQueue waits for the lock that is held through the run, and is gone before there is an answer.
@@ -237,10 +265,12 @@ func (hw *httpWork) check() {
 		hw.t.Errorf("by HTTP: somebody waited for a lock that was free for %v", longest)
 	}
 	slices.Sort(hw.outlived)
-	if n := len(hw.outlived); n > 0 {
-		hw.t.Logf("by HTTP: %d callers vanished, with a TTL of %v; what they left was there for %v more, at the longest %v", n, httpShort, hw.outlived[n/2], hw.outlived[n-1])
-		if longest := hw.outlived[n-1]; longest > 2*httpShort+expiryTick {
-			hw.t.Errorf("by HTTP: what a caller left behind outlived it by %v", longest)
-		}
+	n := len(hw.outlived)
+	if n == 0 || !hw.inherited.Load() {
+		hw.t.Fatal("by HTTP: no holder vanished and left its lock to the next one")
+	}
+	hw.t.Logf("by HTTP: %d callers vanished, with a TTL of %v; what they left was there for %v more, at the longest %v", n, httpShort, hw.outlived[n/2], hw.outlived[n-1])
+	if longest := hw.outlived[n-1]; longest > 2*httpShort+expiryTick {
+		hw.t.Errorf("by HTTP: what a caller left behind outlived it by %v", longest)
 	}
 }
