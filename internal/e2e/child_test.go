@@ -26,9 +26,12 @@ type task struct {
 	Name  string // of the lock; ids: directory of forged answers
 	Owner string // turns
 
-	File   string // hammer: the memory that all processes share; turns: the file; ids, flake: the run's directory
+	File   string // hammer, jobs: the memory that all processes share; turns: the file; ids, flake: the run's directory
 	Millis int    // hammer: how long; ids: about how long one client
-	Number int    // ids, flake: of the process
+	Number int    // ids, flake, jobs: of the process
+
+	Binary string   // jobs: coordd
+	HTTP   []string // jobs: the nodes' addresses
 }
 
 // TestChildProcess is not a test of its own: it is the body of the processes that the others start.
@@ -41,7 +44,7 @@ func TestChildProcess(t *testing.T) {
 	if err := json.Unmarshal([]byte(text), &k); err != nil {
 		t.Fatal(err)
 	}
-	map[string]func(*testing.T){"hammer": k.hammer, "holder": k.holdForever, "ids": k.drawIDs, "flake": k.drawFlakes, "turns": k.takeTurns}[k.Role](t)
+	map[string]func(*testing.T){"hammer": k.hammer, "holder": k.holdForever, "ids": k.drawIDs, "flake": k.drawFlakes, "turns": k.takeTurns, "jobs": k.doJobs}[k.Role](t)
 }
 
 // child is a process that a test talks to: of this test binary, or a program in another language.

@@ -1,5 +1,5 @@
 // Package models has the sequential specification of each primitive, as porcupine (Athalye, after Wing and Gong 1993 and
-// Lowe 2017) needs them: what a lock, a semaphore, an election, a barrier or a latch would answer if all calls came one after
+// Lowe 2017) needs them: what a lock, a semaphore, an election, a barrier, a latch or a job would answer if all calls came one after
 // the other. A history of concurrent calls is linearizable if there is an order of such steps that explains each answer,
 // each step within its call.
 //

@@ -31,10 +31,14 @@ const (
 	Set                      // of a latch: Count
 	Down                     // Count taken from a latch
 	Open                     // a wait at the latch came to its end
+	Begin                    // Holds[0]: the job of a key may run
+	Mark                     // Holds[0] ends, and leaves the key's mark
+	Found                    // Holds[0] is said to have done the job; fence 0: only its owner was told
 )
 
 var kindNames = map[Kind]string{Acquire: "acquire", Enter: "enter", Exit: "exit", Release: "release", Read: "read", Proclaim: "proclaim", HandOver: "hand over",
-	Lost: "lost", Arrive: "arrive", Pass: "pass", Leave: "leave", Set: "set", Down: "count down", Open: "open"}
+	Lost: "lost", Arrive: "arrive", Pass: "pass", Leave: "leave", Set: "set", Down: "count down", Open: "open",
+	Begin: "begin", Mark: "mark", Found: "found"}
 
 // String returns the kind's name.
 func (k Kind) String() string { return kindNames[k] }
@@ -45,7 +49,7 @@ type Hold struct {
 	Fence  uint64
 	Shared bool
 	Count  int    // permits of a semaphore, entries of a reentrant lock; otherwise 1
-	Value  string // of an election's leader
+	Value  string // of an election's leader; the owner of a job
 }
 
 // Op is one operation as its client saw it.

@@ -1,0 +1,151 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"flag"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+)
+
+var (
+	flagOnceProcesses = flag.Int("once.processes", 15, "how many processes do jobs: five for each lock")
+	flagOnceKeys      = flag.Int("once.keys", 60, "how many keys they do")
+)
+
+// keysOfRound is for how many keys each fault comes once.
+const keysOfRound = 250
+
+// onceRun is a cluster, and the processes that do jobs at it.
+type onceRun struct {
+	*cluster
+	book    *jobBook
+	task    task
+	workers []*jobProcess
+	killed  int // workers
+}
+
+// jobProcess is a worker as the test sees it.
+type jobProcess struct {
+	*child
+	ended atomic.Bool
+}
+
+// TestOnce has processes compete for the jobs of many keys, by the Go client, `coordd lock run --once` and HTTP. Jobs fail, and
+// workers and nodes are killed. No key is marked twice, no job starts after its mark, and each key is done.
+func TestOnce(t *testing.T) {
+	keys, lanes := *flagOnceKeys, *flagOnceProcesses/len(crew)
+	if lanes < 1 || *flagOnceProcesses%len(crew) != 0 || keys < max(50, 10*lanes) || keys > mostKeys {
+		t.Fatalf("processes come in fives; keys are 50 to %d, and at least two for each process", mostKeys)
+	}
+	rnd := seeded(t, *flagSeed, "-e2e.seed")
+	c := newCluster(t, buildBinary(t), 3)
+	c.start(c.nodes...)
+	r := &onceRun{cluster: c, task: task{Role: "jobs", URLs: c.urls(), Binary: c.bin, File: filepath.Join(t.TempDir(), "book")}}
+	for _, nd := range c.nodes {
+		r.task.HTTP = append(r.task.HTTP, nd.httpAddr)
+	}
+	var err error
+	if r.book, err = share[jobBook](r.task.File); err != nil {
+		t.Fatal(err)
+	}
+	r.book.lanes = lanes
+	for i := range *flagOnceProcesses {
+		r.workers = append(r.workers, r.hire(i))
+	}
+
+	// Faults go by progress, not by time, so that a fast machine has as many of them as a slow one.
+	began, faults, rounds := time.Now(), r.faults(rnd), max(1, keys/keysOfRound)
+	stages := rounds*len(faults) + 1
+	for s := 1; s < stages; s++ {
+		r.book.open.Store(int64(keys * (s + 1) / stages))
+		r.workUntil(keys * s / stages)
+		faults[(s-1)%len(faults)]()
+	}
+	r.workUntil(keys)
+	t.Logf("%d processes, %d locks, %d keys in %v; killed (-9): %d workers, and %d times each the leader, a follower, all nodes, and all nodes with all workers",
+		len(r.workers), lanes, keys, time.Since(began).Round(time.Second), r.killed, rounds)
+	r.crash(r.workers, c.nodes...) // the marks that are checked come from the disks
+	r.check(keys)
+}
+
+func (r *onceRun) faults(rnd *rand.Rand) []func() {
+	return []func(){
+		func() { r.crash(nil, r.waitLeader(nil)) },
+		func() { r.snapshot(); r.crash(nil, r.nodes...) },
+		func() {
+			var some []*jobProcess
+			for _, i := range rnd.Perm(len(r.workers))[:len(r.workers)/5] {
+				some = append(some, r.workers[i])
+			}
+			r.crash(some, r.others(r.waitLeader(nil))[rnd.IntN(2)])
+		},
+		func() { r.crash(r.workers, r.nodes...) },
+	}
+}
+
+// snapshot has the leader take one, from which it has its marks after the next start. The log is too short to call for one.
+func (r *onceRun) snapshot() {
+	eventually(r.t, "a snapshot is saved", func() bool {
+		_, err := r.operate("snapshot", "save", filepath.Join(r.t.TempDir(), "snapshot"))
+		return err == nil
+	})
+}
+
+// crash kills workers and nodes at once, and starts the nodes again.
+func (r *onceRun) crash(workers []*jobProcess, nodes ...*node) {
+	var wg sync.WaitGroup
+	for _, nd := range nodes {
+		wg.Go(nd.kill)
+	}
+	for _, p := range workers {
+		_ = p.cmd.Process.Kill() // it may have killed itself
+	}
+	wg.Wait()
+	for _, p := range workers {
+		eventually(r.t, "a worker has ended", p.ended.Load)
+	}
+	r.start(nodes...)
+}
+
+// hire starts the worker of a place.
+func (r *onceRun) hire(place int) *jobProcess {
+	r.task.Number = place
+	p := &jobProcess{child: startChild(r.t, r.task)}
+	go func() {
+		for p.out.Scan() { // only one that fails says anything
+			_, _ = os.Stderr.WriteString(p.out.Text() + "\n")
+		}
+		p.ended.Store(true)
+	}()
+	return p
+}
+
+// workUntil replaces the workers that were killed, until so many keys are done.
+func (r *onceRun) workUntil(keys int) {
+	eventually(r.t, "more keys are done", func() bool {
+		for i, p := range r.workers {
+			if !p.ended.Load() {
+				continue
+			}
+			if err := p.cmd.Wait(); p.cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
+				r.t.Fatalf("worker %d ended by itself (%v): %s", i, err, p.err)
+			}
+			r.killed++
+			r.workers[i] = r.hire(i)
+		}
+		done := 0
+		for key := range r.book.open.Load() {
+			if r.book.done[key].Load() {
+				done++
+			}
+		}
+		return done >= keys
+	})
+}

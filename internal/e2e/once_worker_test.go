@@ -1,0 +1,267 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"context"
+	cryptorand "crypto/rand"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/pkg/client"
+)
+
+const (
+	mostKeys  = 10_000
+	mostTries = 50 * mostKeys
+	// jobTTL is for how long a killed worker keeps the others from their lock.
+	jobTTL  = 3 * time.Second
+	jobWait = 20 * time.Second
+)
+
+// jobWay is how a worker asks.
+type jobWay int
+
+const (
+	byGo jobWay = iota
+	byCommand
+	byHTTP
+	jobWays
+)
+
+func (w jobWay) String() string { return [...]string{"Go client", "lock run --once", "HTTP"}[w] }
+
+// crew are the workers of one lock.
+var crew = [...]jobWay{byGo, byGo, byGo, byCommand, byHTTP}
+
+// jobBook is memory that all workers share, so that a killed one takes nothing with it. It picks the keys that they ask for, and has
+// no say in whether a job runs.
+type jobBook struct {
+	lanes       int          // locks; key n is under lock n mod lanes
+	open        atomic.Int64 // keys from here on are not due yet
+	begun, done [mostKeys]atomic.Bool
+	runs        [jobWays]atomic.Int64
+
+	clock, owners, used atomic.Int64
+	tries               [mostTries]jobTry
+}
+
+// jobTry is one call. Its moments are ticks of the book's clock, 0 for what it never came to; each is written after what it vouches for.
+type jobTry struct {
+	way        jobWay
+	key        int
+	owner      int64
+	fence      uint64 // under which its job ran
+	foundOwner int64
+	foundFence uint64 // 0: it was not told
+
+	asked, started    atomic.Int64
+	failed, succeeded atomic.Int64
+	held              atomic.Bool // the lock was seen to be valid after the job's end
+	marked, found     atomic.Int64
+	returned          atomic.Int64
+}
+
+func (b *jobBook) note(moment *atomic.Int64) { moment.Store(b.clock.Add(1)) }
+
+func (b *jobBook) lockOf(key int) string { return fmt.Sprint("job-", key%b.lanes) }
+
+// jobWorker is one of the processes.
+type jobWorker struct {
+	task
+	*jobBook
+	t      *testing.T
+	owner  string
+	client *client.Client
+	web    *httpClient
+}
+
+// doJobs asks for jobs until it is killed.
+func (k task) doJobs(t *testing.T) {
+	b, err := share[jobBook](k.File)
+	if err != nil {
+		t.Fatal(err)
+	}
+	owner, way := b.owners.Add(1), crew[k.Number%len(crew)]
+	w := &jobWorker{task: k, jobBook: b, t: t, owner: fmt.Sprint(owner),
+		web: &httpClient{http: &http.Client{Transport: newHTTPTransport()}, at: rand.IntN(len(k.HTTP)), repeats: new(atomic.Int64)}}
+	for _, addr := range k.HTTP {
+		w.web.nodes = append(w.web.nodes, &node{httpAddr: addr})
+	}
+	ask := [...]func(context.Context, *jobTry, string, string){w.askGo, w.askCommand, w.askHTTP}[way]
+	for ; ; pause(t.Context(), rand.N(20*time.Millisecond)) {
+		key, due := w.pick(way)
+		if !due {
+			continue
+		}
+		try := &b.tries[b.used.Add(1)-1]
+		try.way, try.key, try.owner = way, key, owner
+		b.note(&try.asked)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*jobWait)
+		ask(ctx, try, b.lockOf(key), strconv.Itoa(key))
+		cancel()
+		b.note(&try.returned)
+		if try.marked.Load() != 0 || try.found.Load() != 0 {
+			b.done[key].Store(true)
+		}
+	}
+}
+
+// pick returns the first key of the worker's lock that is not known to be done; at times the next one, or an old one of any lock.
+func (w *jobWorker) pick(way jobWay) (key int, due bool) {
+	open := int(w.open.Load())
+	// Some keys are left to the slower ways until they have begun them: they would seldom come first.
+	may := func(key int) bool {
+		first := crew[key/w.lanes%len(crew)]
+		return key < open && (first == byGo || first == way || w.begun[key].Load())
+	}
+	for key = w.Number / len(crew); key < open && w.done[key].Load(); {
+		key += w.lanes
+	}
+	if !may(key) {
+		return 0, false
+	}
+	switch rand.IntN(8) {
+	case 0:
+		key += w.lanes
+	case 1:
+		key = rand.IntN(key + 1)
+	}
+	return key, may(key)
+}
+
+// job is the work, and reports whether it went well. Of the runs of each way one in 10 fails, one in 50 is killed in the middle, and
+// one in 50 between its good end and its mark.
+func (w *jobWorker) job(try *jobTry, fence uint64) bool {
+	try.fence = fence
+	w.note(&try.started)
+	w.begun[try.key].Store(true)
+	pause(w.t.Context(), rand.N(40*time.Millisecond))
+	n := w.runs[try.way].Add(1)
+	if n%10 == 1 {
+		w.note(&try.failed)
+		return false
+	}
+	dieIf(n%50 == 3)
+	w.note(&try.succeeded)
+	dieIf(n%50 == 5)
+	return true
+}
+
+func dieIf(so bool) {
+	for so {
+		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+	}
+}
+
+func (w *jobWorker) foundMark(try *jobTry, owner string, fence uint64) {
+	n, err := strconv.ParseInt(owner, 10, 64)
+	if err != nil {
+		w.t.Fatalf("%v: key %d is said to be done by %q, who is no worker", try.way, try.key, owner)
+	}
+	try.foundOwner, try.foundFence = n, fence
+	w.note(&try.found)
+}
+
+func (w *jobWorker) askGo(ctx context.Context, try *jobTry, name, key string) {
+	if w.client == nil {
+		c, err := client.Connect(ctx, w.URLs, client.WithOwner(w.owner), client.WithTTL(jobTTL))
+		if err != nil {
+			return // all nodes may be down
+		}
+		w.client = c
+	}
+	r, err := w.client.Once(ctx, name, key, func(_ context.Context, l *client.Lock) (err error) {
+		if !w.job(try, l.Fence()) {
+			err = errors.New("the job failed")
+		}
+		try.held.Store(l.Valid() == nil)
+		return err
+	}, client.Wait(jobWait))
+	switch {
+	case err != nil:
+	case r.Ran:
+		w.note(&try.marked)
+	default:
+		w.foundMark(try, r.Mark.Owner, r.Mark.Fence)
+	}
+}
+
+// askCommand runs a shell under the lock that tells its fence, and lasts and ends as this process's job does. coordd is killed with
+// this process.
+func (w *jobWorker) askCommand(_ context.Context, try *jobTry, name, key string) {
+	const failure = 42
+	p := startProcess(w.t, exec.Command(w.Binary, "lock", "run", name, "--once", key, "--owner", w.owner, "--ttl", jobTTL.String(),
+		"--wait", jobWait.String(), "--nats-url", w.URLs, "--", "sh", "-c", `echo $COORDD_FENCE; read code && exit $code`))
+	ran := p.out.Scan()
+	if ran {
+		fence, err := strconv.ParseUint(p.out.Text(), 10, 64)
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		code := failure
+		if w.job(try, fence) {
+			code = 0
+		}
+		fmt.Fprintln(p.in, code)
+	}
+	switch err := p.cmd.Wait(); {
+	case err != nil:
+		try.held.Store(p.cmd.ProcessState.ExitCode() == failure)
+	case ran:
+		w.note(&try.marked)
+	default:
+		_, rest, said := strings.Cut(p.err.String(), "done by ")
+		if !said {
+			w.t.Fatalf("key %s: lock run ran nothing, ended with 0 and said %q", key, p.err)
+		}
+		owner, _, _ := strings.Cut(rest, " ")
+		w.foundMark(try, owner, 0)
+	}
+}
+
+func (w *jobWorker) askHTTP(ctx context.Context, try *jobTry, name, key string) {
+	var r struct {
+		httpHeld
+		State string
+		Mark  struct {
+			Owner string
+			Fence uint64 `json:"fence,string"`
+		}
+	}
+	path := "/jobs/" + name
+	params := url.Values{"key": {key}, "ttl": {jobTTL.String()}, "wait": {jobWait.String()}, "owner": {w.owner}}
+	sent, err := w.web.ask(ctx, jobWait, http.MethodPost, path, params, http.Header{"Idempotency-Key": {cryptorand.Text()}}, &r)
+	if err != nil {
+		return
+	}
+	if r.State == "DONE" {
+		w.foundMark(try, r.Mark.Owner, r.Mark.Fence)
+		return
+	}
+	h := &httpHold{c: w.web, path: path, token: r.Token, fence: r.Fence}
+	if err := h.trust(sent, r.ExpiresIn); err != nil {
+		w.t.Fatal(err)
+	}
+	if h.Valid() != nil && (h.renew(ctx) != nil || h.Valid() != nil) { // it waited, or the answer is a late one
+		return
+	}
+	well := w.job(try, h.fence)
+	try.held.Store(h.Valid() == nil)
+	if !well {
+		_ = h.Unlock(ctx) // or its TTL does it
+	} else if _, err := w.web.ask(ctx, 0, http.MethodPost, path+"/done", url.Values{"key": {key}}, h.header(), &r); err == nil {
+		w.note(&try.marked)
+	}
+}
