@@ -21,6 +21,9 @@ E2E_DURATION ?= 60s
 E2E_OTHERS ?= 15s
 # How long processes hammer a lock: three a mutex and a read/write lock, and ten in three languages one of theirs.
 E2E_HAMMER ?= 5s
+# `make test-once`: how many processes, five for each lock, do the jobs of how many keys.
+ONCE_PROCESSES ?= 50
+ONCE_KEYS ?= 1000
 # `make test-upgrade`: how many locks are taken and released after each change of the nodes.
 UPGRADE_PAIRS ?= 50
 # `make test-peers`: how long clients work on each kind of way between the nodes, and how often a leader is killed meanwhile; then
@@ -101,7 +104,7 @@ LOAD_ELECTION ?= 150ms
 LOAD_REST ?= 1m
 LOAD_FLOOD ?= 2s
 
-.PHONY: help build test test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-upgrade test-peers test-ids test-disk test-net test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-console test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
+.PHONY: help build test test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-once test-upgrade test-peers test-ids test-disk test-net test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-console test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -144,6 +147,7 @@ test-long: ## the long forms: the race detector everywhere, end to end, 10^9 IDs
 	$(MAKE) test-race
 	$(MAKE) test-e2e E2E_DURATION=30m E2E_OTHERS=5m E2E_HAMMER=3m
 	$(MAKE) test-clients E2E_HAMMER=3m
+	$(MAKE) test-once
 	$(MAKE) test-upgrade UPGRADE_PAIRS=5000
 	$(MAKE) test-peers
 	$(MAKE) test-ids IDS=1000000000 IDS_SPAN=20m
@@ -169,6 +173,9 @@ test-clients: build ## clients/: types and tests, ten processes in three languag
 	python3 -m unittest discover -b clients/python/tests
 	cd clients/js && tsc && node --test test/*.test.mjs
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestClients' ./internal/e2e -args -e2e.hammer=$(E2E_HAMMER)
+
+test-once: ## jobs that run once, while workers and nodes are killed: each key is done, none is marked twice or started after its mark
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestOnce$$' ./internal/e2e -args -once.processes=$(ONCE_PROCESSES) -once.keys=$(ONCE_KEYS)
 
 test-upgrade: ## the released version, built from the history, upgraded node by node under load, and back: no operation fails, no lock is lost
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestUpgrade' ./internal/e2e -args -upgrade.pairs=$(UPGRADE_PAIRS)

@@ -21,7 +21,7 @@ const (
 	jobFailed      = "again: the job failed"
 	jobKilled      = "again: killed in the middle"
 	jobKilledLate  = "again: ended well, killed before the mark"
-	jobLost        = "again: ended well, lost the lock before the mark"
+	jobLost        = "again: ended well, lock lost or mark not made"
 )
 
 func (try *jobTry) outcome(mark client.Mark) string {
