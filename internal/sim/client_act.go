@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
@@ -31,12 +32,18 @@ var clientOps = []string{
 	"two grants in one entry",
 	"take", "take again", "take refused", "take answered by an earlier one", "take that was forgotten",
 	"what became of a take was remembered",
+	"look at a job", "acquire for a job", "job found done", "job found done under its lock", "job refused", "job begun", "job failed",
+	"died before the mark", "done", "done too late", "done without a look", "done under another's fence", "done with what was marked",
+	"done under a hold that is over", "done under a hold that is lost", "done under a hold that is not exclusive",
+	"done under a hold that is entered twice", "unmark", "mark deleted", "mark expired", "job that not all members could mark",
+	"marked after an upgrade",
 }
 
 // serve makes the clients, and what watches over the service.
 func (w *world) serve() {
 	rnd := newStream(w.opt.Seed, "clients", 0)
 	w.bus.calm()
+	w.jobs = slices.Contains(jobSeeds, w.opt.Seed%jobCycle)
 	w.seen = newObserver(w)
 	// The drift that clients allow for covers that of all clocks, mostly. Beyond it only fences protect.
 	w.clientDrift, w.timely = 2*w.drift/(1+w.drift)+0.005, true
@@ -91,6 +98,10 @@ func (w *world) use() {
 			return
 		}
 		c.open()
+		return
+	}
+	if w.jobs && w.chance(3) {
+		w.useJobs(s)
 		return
 	}
 	lock := allLocks[w.act.intn(len(allLocks))]

@@ -15,6 +15,7 @@ type hold struct {
 	s      *clientSession
 	ticket uint64
 	mode   replicated.Mode
+	job    *job // that it was taken for; nil: none
 }
 
 // holds are those of the session, by their fences.
@@ -41,7 +42,7 @@ func (s *clientSession) take(g core.Grant, t *ticket, index uint64) {
 	if !s.alive() {
 		return
 	}
-	h := &hold{Hold: core.Hold{Grant: g}, s: s, ticket: t.Seq, mode: replicated.Exclusive}
+	h := &hold{Hold: core.Hold{Grant: g}, s: s, ticket: t.Seq, mode: replicated.Exclusive, job: t.job}
 	if a := t.cmd.Acquire; a != nil {
 		h.mode = a.Mode
 	}
@@ -63,6 +64,10 @@ func (s *clientSession) hold(h *hold, index uint64, again bool) {
 
 // use uses what the lock guards, for a while, and gives it back.
 func (h *hold) use() {
+	if h.job != nil {
+		h.beginJob()
+		return
+	}
 	s, c := h.s, h.s.c
 	h.write()
 	most := 2 * s.ttl
@@ -100,7 +105,11 @@ func (h *hold) held() bool {
 
 // unlock gives the lock back, or one entry of it; the holder ceases to believe in it before anybody is told.
 func (h *hold) unlock() {
-	if h.held() {
+	switch c := h.s.c; {
+	case !h.held():
+	case c.w.jobs && !c.w.rolling && c.rnd.chance(3): // in a rolling upgrade it could keep the lock for good
+		h.done("done without a look", jobKeys[c.rnd.intn(len(jobKeys))])
+	default:
 		h.s.core.Leave(&h.Hold)
 		h.s.release(h.Name, h.Fence)
 	}
@@ -124,7 +133,7 @@ func (s *clientSession) release(lock string, fence uint64) {
 			w.fail("client %d: the release of fence %d is answered %s", s.c.number, fence, r.Code)
 		}
 	})
-	if w.faulty && s.c.rnd.chance(20) && !s.holdsUnder(fence) { // as a new command: it finds nothing
+	if w.faulty && s.c.rnd.chance(20) && !s.mayHoldUnder(fence) { // as a new command: it finds nothing
 		s.execute("release again", cmd, func(r *replicated.Reply) {
 			if r.Code == replicated.CodeNotHeld {
 				w.operated("released twice")
@@ -133,8 +142,10 @@ func (s *clientSession) release(lock string, fence uint64) {
 	}
 }
 
-func (s *clientSession) holdsUnder(fence uint64) bool {
-	return slices.ContainsFunc(s.holds(), func(h *hold) bool { return h.Fence == fence })
+// mayHoldUnder reports whether the process has an entry of a hold, or has asked for one: one release too many would take it away.
+func (s *clientSession) mayHoldUnder(fence uint64) bool {
+	return slices.ContainsFunc(s.holds(), func(h *hold) bool { return h.Fence == fence }) ||
+		slices.ContainsFunc(s.tickets(), func(t *ticket) bool { return t.Reentrant && slices.Contains(t.cmd.Acquire.Holding, fence) })
 }
 
 // proclaim says something as the leader of an election.

@@ -14,6 +14,7 @@ type ticket struct {
 	s    *clientSession
 	cmd  replicated.Command // kind, name and body: what is asked again
 	told core.State         // what the process has acted upon
+	job  *job               // that the lock is for; nil: none
 }
 
 func (s *clientSession) newTicket(cmd replicated.Command, names []string) *ticket {
@@ -35,11 +36,12 @@ func (s *clientSession) newTicket(cmd replicated.Command, names []string) *ticke
 }
 
 // ask sends what makes a ticket, and takes the answer.
-func (s *clientSession) ask(what string, cmd replicated.Command, names ...string) {
+func (s *clientSession) ask(what string, cmd replicated.Command, names ...string) *ticket {
 	cmd.Namespace = namespace
 	t := s.newTicket(cmd, names)
 	t.Seq = s.execute(what, cmd, t.take)
 	s.core.Track(&t.Ticket)
+	return t
 }
 
 // tickets are those that are asked or queued.
@@ -137,6 +139,9 @@ func (s *clientSession) event(e *replicated.Event) {
 		entries := s.core.Drop(l.Fence, l.Why)
 		if len(entries) > 0 {
 			w.operated("told that a lock is lost")
+		}
+		if w.jobs && !w.rolling { // as if a done had crossed the news
+			s.done("done too late", job{e.Name, jobKeys[0]}, l.Fence, func(*replicated.Reply) {})
 		}
 		if e.Until != 0 && s.c.rnd.chance(2) {
 			for _, h := range entries {

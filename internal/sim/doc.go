@@ -13,6 +13,10 @@
 // and in crowds. They draw IDs of every kind, also from a leader whose wall clock is hours ahead or behind, by clocks of their own
 // that are as wrong, and from a cluster of which another one goes on from a snapshot.
 //
+// In some seeds clients also do jobs once: they look, lock, look again, and succeed, fail or die; they say that they are done too late,
+// without a look and under holds of every kind, and delete marks. Only a live, exclusive holder may mark, in the entry that releases its
+// lock; no mark is replaced; no job begins while it has one; and each state and snapshot has just the marks whose time is not over.
+//
 // In one seed of four the network carries datagrams, and both ends of each pair of nodes have the protocol and the cipher of
 // the UDP transport. Datagrams are also altered, forged, swallowed, and brought again; each message still has to arrive at most
 // once, appends in their order, and everything when nothing is wrong.

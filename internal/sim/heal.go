@@ -315,5 +315,10 @@ func (o *observer) endedInTime() {
 			}
 		}
 	}
+	for _, k := range o.marks {
+		if late(k.until) {
+			w.fail("the mark of %v was to end at %v, and is there at %v", k.job, time.Duration(k.until), time.Duration(now))
+		}
+	}
 	w.operated("ended by ticks alone")
 }

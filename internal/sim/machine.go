@@ -54,7 +54,7 @@ func (n *node) applyOne(e *raft.Entry) {
 	if res.Err != nil {
 		n.w.fail("node %d can't apply %d/%d: %v", n.id, e.Index, e.Term, res.Err)
 	}
-	if v := n.machine.config.Version + 1; n.w.rolling && e.Kind == raft.EntryCommand && uint32(e.Data[0]) > v {
+	if v := n.machine.config.Version + n.w.firstVersion(); n.w.rolling && e.Kind == raft.EntryCommand && uint32(e.Data[0]) > v {
 		n.w.fail("entry %d/%d is of version %d; node %d is in a cluster whose members read up to %d", e.Index, e.Term, e.Data[0], n.id, v)
 	}
 	n.checkMachine()
@@ -184,6 +184,7 @@ func (s *snapshot) load(w *world) machine {
 	if m.service, err = replicated.Restore(bytes.NewReader(s.file)); err != nil {
 		w.fail("the snapshot at %d can't be read: %v", s.meta.Index, err)
 	}
+	w.seen.sameMarks("the snapshot", m.service.Live(), m.applied)
 	return m
 }
 

@@ -55,6 +55,7 @@ func (w *world) restore() bool {
 	if err := m.service.Renew(r); err != nil {
 		w.fail("the state at %d is not restored under domain %d: %v", m.applied, r.Domain, err)
 	}
+	w.seen.sameMarks("the cluster that is restored", m.service.Live(), m.applied)
 	x.fence = m.service.Live().Fence()
 	x.book = w.seen.ids.restored(x)
 	w.restored = append(w.restored, x)

@@ -226,9 +226,17 @@ func (r *leadership) entry(calls []*message) {
 // what they announce; otherwise all of them know the present one from the beginning.
 func (n *node) commandVersion() uint32 {
 	if n.w.rolling {
-		return n.conf().Version + 1
+		return n.conf().Version + n.w.firstVersion()
 	}
 	return replicated.CommandVersion
+}
+
+// firstVersion is the version of commands with which a rolling upgrade begins. From 1 a run would hardly ever get as far as marks.
+func (w *world) firstVersion() uint32 {
+	if w.jobs {
+		return marksVersion - 1
+	}
+	return 1
 }
 
 // virtual is how much virtual time passes while the node's clock goes on by d.

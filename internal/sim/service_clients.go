@@ -75,7 +75,7 @@ func (o *observer) looked(n *node, q *query, s *sight) {
 	if !q.stale && at < q.floor && !o.w.opt.unproven {
 		o.w.fail("node %d reads at %d, and %d was acknowledged before it was asked", n.id, at, q.floor)
 	}
-	if q.origin != nil {
+	if q.origin != nil || q.job != nil {
 		return
 	}
 	if q.lock == "" {

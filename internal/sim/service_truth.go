@@ -25,6 +25,8 @@ type observer struct {
 	maxFence uint64
 	gates    map[string]*gate
 	takes    map[string]*seenTake // by nonce
+	marks    []*seenMark          // those that stand
+	allMarks []*seenMark          // in the order in which they were made
 
 	// Of the entry that is looked at.
 	index    uint64
@@ -75,6 +77,9 @@ func newObserver(w *world) *observer {
 	for _, name := range allLocks {
 		o.locks = append(o.locks, newSeenLock(o, name))
 	}
+	if w.jobs {
+		o.locks = append(o.locks, newSeenLock(o, jobLock))
+	}
 	for _, name := range slices.Concat(barrierNames, latchNames) {
 		o.meetings = append(o.meetings, &meeting{name: name, latch: slices.Contains(latchNames, name), history: recorder{w: w, name: name, meets: true}})
 	}
@@ -95,11 +100,20 @@ func (o *observer) observe(n *node, e *raft.Entry, res *replicated.Result) {
 		o.w.fail("entry %d has %d commands and %d replies", e.Index, len(cmds), len(res.Replies))
 	}
 	o.upTo = v.EndedUpTo()
+	o.beforeMarks(e, cmds)
+	o.entry(v, e, cmds, res)
+	if o.w.jobs {
+		o.sameMarks("the state", v, e.Index)
+	}
+}
+
+// entry checks what an entry answered and told.
+func (o *observer) entry(v *replicated.View, e *raft.Entry, cmds []replicated.Command, res *replicated.Result) {
 	o.ids.entry(e.Index, e.Term, v.Now(), e.Wall) // also one without commands: it may have the last clock that there is
 	if len(cmds)+len(res.Events) == 0 && !o.ending {
 		return
 	}
-	o.index, o.now, o.floor, o.appended = e.Index, v.Now(), o.maxFence, o.w.truth.entries[at].at
+	o.index, o.now, o.floor, o.appended = e.Index, v.Now(), o.maxFence, o.w.truth.entries[position{e.Index, e.Term}].at
 	o.granted, o.events = o.granted[:0], res.Events
 	for _, set := range []map[uint64]bool{o.over, o.dead, o.closed, o.handed, o.lost} {
 		clear(set)
@@ -315,6 +329,10 @@ func (o *observer) request(v *replicated.View, c *replicated.Command, r *replica
 		c.Kind == replicated.KindLatchWait:
 		o.acquired(s, c, r)
 	case o.repeated(s, c.Seq, r):
+	case c.Kind == replicated.KindLockDone:
+		o.done(v, s, c, r)
+	case c.Kind == replicated.KindLockUnmark:
+		o.unmarked(c, r)
 	case isID(c.Kind):
 		o.ids.command(c, r)
 	case r.Code == replicated.OK:

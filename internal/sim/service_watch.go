@@ -41,21 +41,24 @@ func (r *leadership) handOver() {
 	n.turn()
 }
 
-// query asks for a lock, for a sequence, or where something came from.
+// query asks for a lock, for a sequence, for a job, or where something came from.
 type query struct {
 	lock, sequence string
 	origin         *origin
+	job            *job
+	fence          uint64 // under which the job is about to begin
 	stale          bool
 	floor          uint64 // the highest index that was acknowledged to anybody when it was asked
 }
 
 // sight is what a read saw.
 type sight struct {
-	held   string // see HeldIn
-	digest fnv    // of the lock
-	found  bool   // the sequence
-	id     uint64
-	next   int64 // of the sequence
+	held     string // see HeldIn
+	digest   fnv    // of the lock
+	found    bool   // the sequence, or the mark
+	mayBegin bool   // the job
+	id       uint64
+	next     int64 // of the sequence
 }
 
 // looker is a read that waits for its index.
@@ -92,6 +95,8 @@ func (n *node) look(m *message) {
 	if q.origin != nil {
 		got, found := q.origin.whose(v)
 		w.seen.originTold(n, q.origin, got, found)
+	} else if q.job != nil {
+		n.lookAtJob(q, s)
 	} else if q.lock != "" {
 		info, _ := v.Lock(namespace, q.lock)
 		s.held, s.digest = seenHeld(&info), sightOf(&info)

@@ -136,10 +136,11 @@ type world struct {
 	timely      bool
 	lateWrites  int
 	parties     uint64 // of barriers
+	jobs        bool   // clients do jobs once
 	takers      bool   // clients open sessions by taking locks
 	restored    []*restored
 	domain      uint16 // the greatest one of a cluster that was restored
-	rolling     bool   // members begin with the first version of commands, and are upgraded one after the other
+	rolling     bool   // members begin with an earlier version of commands, and are upgraded one after the other
 	report      Report
 	minute      minute
 	hash        fnv

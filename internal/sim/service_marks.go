@@ -1,0 +1,166 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	replicated "github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/pkg/raft"
+)
+
+// marksVersion is the first version of commands that knows marks.
+const marksVersion = 6
+
+// seenMark is a mark as commands and time made it, whatever a machine has.
+type seenMark struct {
+	job
+	session, fence uint64
+	until          int64
+	from, to       uint64 // the entries that made and ended it; 0: none has yet
+}
+
+func (k *seenMark) standsAt(index uint64) bool { return k.from <= index && (k.to == 0 || index < k.to) }
+
+// markAt is the mark that a job has at an index; nil: none.
+func (o *observer) markAt(j job, index uint64) *seenMark {
+	for _, k := range slices.Backward(o.allMarks) {
+		if k.job == j && k.standsAt(index) {
+			return k
+		}
+	}
+	return nil
+}
+
+// endMarks ends some marks with the entry that is looked at, and returns how many.
+func (o *observer) endMarks(why string, ends func(*seenMark) bool) (n uint64) {
+	for _, k := range o.marks {
+		if ends(k) {
+			k.to = o.applied
+			n++
+			o.w.operated(why)
+		}
+	}
+	o.marks = slices.DeleteFunc(o.marks, func(k *seenMark) bool { return k.to != 0 })
+	return n
+}
+
+// beforeMarks ends the marks whose time is over, and checks that an entry which is about marks is kept from those who know none.
+func (o *observer) beforeMarks(e *raft.Entry, cmds []replicated.Command) {
+	o.endMarks("mark expired", func(k *seenMark) bool { return k.until <= o.upTo })
+	for i := range cmds {
+		if (cmds[i].Done != nil || cmds[i].Unmark != nil) && e.Data[0] < marksVersion {
+			o.w.fail("entry %d is about marks, and of version %d, whose members know none", e.Index, e.Data[0])
+		}
+	}
+}
+
+// mayMark is the answer that is due to who wants a hold to end with a mark, and how that hold is.
+func (o *observer) mayMark(lock string, fence uint64) (replicated.Code, string) {
+	switch g := o.fences[fence]; {
+	case g.lock != lock || !o.stands(fence) || o.over[fence]:
+		return replicated.CodeNotHeld, "over"
+	case o.lock(lock).isDelayed(fence) || o.delayed[fence] != 0 || g.maxHold > 0 && g.ends() <= o.upTo:
+		return replicated.CodeNotHeld, "lost"
+	case g.mode != replicated.Exclusive:
+		return replicated.CodeBadRequest, "not exclusive"
+	case *g.inside() > 1:
+		return replicated.CodeBadRequest, "entered twice"
+	}
+	return replicated.OK, "live and exclusive"
+}
+
+// done checks the answer to a done that was carried out for the first time; v is the state behind its entry.
+func (o *observer) done(v *replicated.View, s *seenSession, c *replicated.Command, r *replicated.Reply) {
+	w, j, f := o.w, job{c.Name, c.Done.Key}, c.Done.Fence
+	due, how := o.mayMark(j.lock, f)
+	if o.fences[f].key.session != s.id {
+		due, how = replicated.CodeNotHeld, "another's"
+	}
+	if r.Code != due {
+		w.fail("entry %d answers %s to session %d, which is done with %v under the hold %d, which is %s", o.index, r.Code, s.id, j, f, how)
+	}
+	if w.operated("done under a hold that is " + how); due != replicated.OK {
+		return
+	}
+	k := o.markAt(j, o.index)
+	if k == nil {
+		k = &seenMark{job: j, session: s.id, fence: f, until: o.now + c.Done.Keep, from: o.index}
+		o.marks, o.allMarks = append(o.marks, k), append(o.allMarks, k)
+		if w.rolling {
+			w.operated("marked after an upgrade")
+		}
+	} else {
+		w.operated("done with what was marked")
+	}
+	if r.Lock.Fence != k.fence {
+		w.fail("entry %d marks %v under fence %d; entry %d has marked it under %d", o.index, j, r.Lock.Fence, k.from, k.fence)
+	}
+	if info, _ := v.Lock(namespace, j.lock); slices.ContainsFunc(info.Holders, func(h replicated.HolderInfo) bool { return h.Fence == f }) {
+		w.fail("entry %d marks %v, and does not release the hold %d", o.index, j, f)
+	}
+	o.gone(o.fences[f], f)
+}
+
+func (o *observer) unmarked(c *replicated.Command, r *replicated.Reply) {
+	key := c.Unmark.Key
+	n := o.endMarks("mark deleted", func(k *seenMark) bool { return k.lock == c.Name && (key == "" || k.key == key) })
+	if r.Code != replicated.OK || r.Lock.Entries != n {
+		o.w.fail("entry %d is to delete %d marks of %s for the key %q, and answers %s %+v", o.index, n, c.Name, key, r.Code, r.Lock)
+	}
+}
+
+// sameMarks checks that a state has the marks that stood at an index, and no others.
+func (o *observer) sameMarks(what string, v *replicated.View, index uint64) {
+	known, n := o.marks, uint64(0)
+	if index < o.applied {
+		known = o.allMarks
+	}
+	for _, k := range known {
+		if !k.standsAt(index) {
+			continue
+		}
+		n++
+		if got, _ := v.Mark(namespace, k.lock, k.key); got.Fence != k.fence || got.Session != k.session || got.Until != k.until {
+			o.w.fail("%s at %d lacks the mark of %v under fence %d, which lasts until %v; it has %+v", what, index, k.job, k.fence, time.Duration(k.until), got)
+		}
+	}
+	if has := v.Marks(namespace, "", "", 0); uint64(len(has)) != n {
+		o.w.fail("%s at %d has %d marks; %d were made and have not ended: %+v", what, index, len(has), n, has)
+	}
+}
+
+// lookAtJob answers how a job stands, as the service does.
+func (n *node) lookAtJob(q *query, s *sight) {
+	v := n.machine.service.Live()
+	if _, s.found = v.Mark(namespace, q.job.lock, q.job.key); !s.found && q.fence != 0 {
+		_, bad := v.MayBegin(namespace, q.job.lock, q.fence)
+		s.mayBegin = bad == ""
+	}
+	n.w.seen.lookedAtJob(n, q, s)
+	if s.mayBegin && n.commandVersion() < marksVersion {
+		n.w.operated("job that not all members could mark")
+		s.mayBegin = false
+	}
+}
+
+// lookedAtJob checks that a read saw the mark of its index, and allows just those jobs that could be marked.
+func (o *observer) lookedAtJob(n *node, q *query, s *sight) {
+	at := n.machine.applied
+	if k := o.markAt(*q.job, at); s.found != (k != nil) {
+		o.w.fail("node %d reads at %d that %v is done: %v; its mark is %+v", n.id, at, *q.job, s.found, k)
+	}
+	if s.found || q.fence == 0 || at != o.applied { // of earlier holds too little is kept
+		return
+	}
+	if code, how := o.mayMark(q.job.lock, q.fence); s.mayBegin != (code == replicated.OK) {
+		o.w.fail("node %d reads at %d that %v may begin: %v; the hold %d is %s", n.id, at, *q.job, s.mayBegin, q.fence, how)
+	}
+}
+
+// jobBegins checks that no job begins while it has a mark, except where only fences protect.
+func (o *observer) jobBegins(h *hold) {
+	o.w.operated("job begun")
+	if k := o.markAt(*h.job, o.applied); k != nil && !o.excused(h) && !o.w.opt.unproven {
+		o.w.fail("client %d begins %v under fence %d; entry %d has marked it under %d", h.s.c.number, *h.job, h.Fence, k.from, k.fence)
+	}
+}
