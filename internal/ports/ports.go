@@ -2,7 +2,8 @@
 //
 // A port that the kernel chooses (port 0) lies in the range from which it also takes the ports of outgoing connections:
 // once it is let go, any program's next connection may have it, and a node that was given it does not start. These ports
-// lie below that range (32768 on Linux, 49152 elsewhere).
+// lie below that range (32768 on Linux, 49152 elsewhere). They come from blocks that the process has claimed, so that two processes
+// which look at the same time are not given the same one.
 package ports
 
 import (
@@ -19,12 +20,14 @@ const (
 	highest = 29_999
 	// routes is what a node adds to its peer port for NATS routes.
 	routes = 2_000
+	// blockSize is how many are claimed at once, by a UDP socket on the first one that stays open until the process ends.
+	blockSize = 50
 )
 
-// given are those that this process was given, with the ones for routes.
 var (
-	mu    sync.Mutex
-	given = map[int]bool{}
+	mu     sync.Mutex
+	claims []net.PacketConn
+	left   []int // of the last block
 )
 
 // Free returns n ports that nobody listens on, each with the port + 2000 free too. No port is given twice in a process.
@@ -35,14 +38,29 @@ func Free(n int) (ports []int, err error) {
 		if tries == 1_000+100*n {
 			return nil, errors.New("no free ports on the loopback from 10000 to 29999")
 		}
-		p := lowest + rand.IntN(highest-lowest+1)
-		if given[p] || given[p+routes] || !isFree(p) || !isFree(p+routes) {
+		if len(left) == 0 {
+			claim()
 			continue
 		}
-		given[p], given[p+routes] = true, true
-		ports = append(ports, p)
+		if p := left[0]; isFree(p) && isFree(p+routes) {
+			ports = append(ports, p)
+		}
+		left = left[1:]
 	}
 	return ports, nil
+}
+
+// claim tries for a block. Every other 2,000 ports are left to the routes of those before them.
+func claim() {
+	first := lowest + 2*routes*rand.IntN((highest+1-lowest)/(2*routes)) + blockSize*rand.IntN(routes/blockSize)
+	c, err := net.ListenPacket("udp", address(first))
+	if err != nil {
+		return
+	}
+	claims = append(claims, c)
+	for _, i := range rand.Perm(blockSize - 1) {
+		left = append(left, first+1+i)
+	}
 }
 
 // Addresses returns n free addresses, as Free does.
