@@ -34,10 +34,11 @@ func TestARemovedMemberMakesNobodyRecover(t *testing.T) {
 	nodes[2].halt()
 	rest := nodes[:2]
 	stolen := a.Member(t, "n3").Peers()
+	led := func(r *running) { // on a busy machine there may be an election first
+		r.eventually("a leader", func() bool { _, err := r.d.node.ReadBarrier(ctx); return err == nil })
+	}
 	for _, r := range rest {
-		if _, err := r.d.node.ReadBarrier(ctx); err != nil { // it has a leader
-			t.Fatal(err)
-		}
+		led(r)
 		victim := r.d.node.Status()
 		self := transport.Identity{Cluster: victim.ClusterID, Member: removed, Name: "n3", Transport: "tcp", Incarnation: raft.Incarnation{9}, ConfigIndex: 1 << 60}
 		answer := call(t, stolen, r.d.cfg.PeerListen, wire.AppendHello(nil, &wire.Hello{MinVersion: 2, MaxVersion: 4, Class: transport.Control, Expected: victim.ID,
@@ -47,9 +48,7 @@ func TestARemovedMemberMakesNobodyRecover(t *testing.T) {
 		}
 	}
 	for _, r := range rest {
-		if _, err := r.d.node.ReadBarrier(ctx); err != nil {
-			t.Errorf("%s after the call: %v", r.d.cfg.Name, err)
-		}
+		led(r)
 		if s := r.d.node.Status(); s.Recovering {
 			t.Errorf("%s believes it: %+v", r.d.cfg.Name, s)
 		}

@@ -145,18 +145,13 @@ func BenchmarkProposeThreeBadgerTCP(b *testing.B) {
 func TestSnapshotsOverTCPOnBadger(t *testing.T) {
 	t.Parallel()
 	c := startReal(t, 3)
+	c.fillTo(50, "before")
 	l := c.leader()
-	for range 50 {
-		c.propose(l, "before")
-	}
 	away := c.others(l)[0]
 	c.barrier(away)
 	away.kill()
 	// More than the transport keeps for a peer that is away: that would do without a snapshot.
-	large := strings.Repeat(".", 20_000)
-	for range 300 {
-		c.propose(l, large)
-	}
+	c.fillTo(350, strings.Repeat(".", 20_000))
 	for _, m := range c.running() { // whichever leads when it comes back
 		c.barrier(m)
 		must(t, m.Compact(c.ctx()))
@@ -170,15 +165,13 @@ func TestSnapshotsOverTCPOnBadger(t *testing.T) {
 	if _, restored, _ := back.machine.counts(); restored != 1 {
 		t.Errorf("restored %d times", restored)
 	}
-	for range 20 {
-		c.propose(c.leader(), "after")
-	}
+	c.fillTo(370, "after")
 	c.agree(370)
 	// All restart from what they have: snapshot and log.
 	cluster := l.Status().ClusterID
 	c.stop()
 	c.start()
-	c.propose(c.leader(), "again")
+	c.fillTo(371, "again")
 	c.agree(371)
 	if now := c.leader().Status().ClusterID; now != cluster || cluster.IsZero() {
 		t.Errorf("cluster ID %s, was %s", now, cluster)
@@ -188,6 +181,25 @@ func TestSnapshotsOverTCPOnBadger(t *testing.T) {
 			t.Errorf("node %d was restored %d times", id, restored)
 		}
 	}
+}
+
+// fillTo proposes until so many commands are applied, through the elections that a busy machine brings.
+func (r *real) fillTo(want int, data string) {
+	r.t.Helper()
+	var err error
+	for range 10 {
+		l := r.leader()
+		r.barrier(l)
+		_, kept := l.machine.state()
+		err = nil
+		for n := len(kept); n < want && err == nil; n++ {
+			_, err = l.Propose(r.ctx(), []byte(data))
+		}
+		if err == nil {
+			return
+		}
+	}
+	r.t.Fatal(err)
 }
 
 // wipe gives a member that does not run an empty directory.

@@ -209,7 +209,8 @@ func testRequestRunsOnce(t *testing.T, h Harness, nodes []*node) {
 			defer func() { left <- struct{}{} }()
 			return append(body, fmt.Sprint(number)...), nil
 		})
-		answers, want := one.asking(t, 2, "run "), fmt.Sprint("run ", runs.Load()+1, "<nil>")
+		want := fmt.Sprint("run ", runs.Load()+1, "<nil>") // before the handler can run
+		answers := one.asking(t, 2, "run ")
 		<-began
 		h.Cut(1, 2)
 		Await(t, "the break is noticed", func() bool { one.say(2, raft.MsgHeartbeat, 0); return !one.Stats()[2].Connected })
