@@ -222,7 +222,7 @@ func (n *lone) Status() node.Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	st := node.Status{ID: 1, Name: nodeName, Role: raft.Follower, Term: n.term, ClusterID: raft.ClusterID{1},
-		Active: raft.Configuration{Members: []raft.Member{{ID: 1, Name: nodeName}}}}
+		Active: raft.Configuration{Members: []raft.Member{{ID: 1, Name: nodeName, Version: n.ClusterVersion()}}}}
 	if n.leads {
 		st.Role, st.Leader, st.LeaderName = raft.Leader, 1, nodeName
 	}
