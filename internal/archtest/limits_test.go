@@ -32,6 +32,7 @@ var limits = []struct {
 }{
 	{"Names and texts", []limit{
 		{"name of a lock, sequence, pool, election, barrier or latch", "api/coordd/v1/subjects.MaxNameBytes", bytesOf, "`BAD_NAME`"},
+		{"key of a job", "api/coordd/v1/subjects.MaxNameBytes", bytesOf, "`BAD_REQUEST`"},
 		{"name of a namespace", "api/coordd/v1/subjects.MaxNamespaceBytes", bytesOf, "`BAD_NAME`"},
 		{"owner of a session", "internal/machine.MaxOwnerBytes", bytesOf, "`BAD_REQUEST`"},
 		{"metadata of a session or a hold, keys and values together", "internal/machine.MaxMetadataBytes", bytesOf, "`BAD_REQUEST`"},
@@ -54,6 +55,9 @@ var limits = []struct {
 		{"max-hold, at least", "internal/machine.MinMaxHold", times, "`BAD_REQUEST`"},
 		{"wait for a lock that has a limit", "internal/service.longestWait", times, "`BAD_REQUEST`"},
 		{"answer to a `lock.take` remembered", "internal/machine.MaxRemember", times, "`BAD_REQUEST`"},
+		{"mark of a job kept, at least", "internal/machine.MinKeep", times, "`BAD_REQUEST`"},
+		{"mark of a job kept, at most", "internal/machine.MaxKeep", times, "`BAD_REQUEST`"},
+		{"period of a job", "internal/service.longestPeriod", times, "`BAD_REQUEST`"},
 		{"locks taken at once (`LockAll`)", "internal/machine.MaxNames", number, "`BAD_REQUEST`"},
 		{"locks that a call says it is made under", "internal/machine.MaxHolding", number, "`BAD_REQUEST`"},
 		{"permits of a semaphore", "internal/machine.MaxLimit", number, "`BAD_REQUEST`"},
@@ -71,6 +75,9 @@ var limits = []struct {
 		{"waiters of a namespace", "internal/machine.MaxWaitersPerNamespace", number, "`QUOTA`"},
 		{"answers to `lock.take` that are remembered, of the cluster", "internal/machine.MaxRemembered", number, "`QUOTA`"},
 		{"the same of a namespace", "internal/machine.MaxRememberedPerNamespace", number, "`QUOTA`"},
+		{"marks of jobs, of the cluster", "internal/machine.MaxMarks", number, "`QUOTA`, before the job begins"},
+		{"marks of a namespace", "internal/machine.MaxMarksPerNamespace", number, "`QUOTA`, before the job begins"},
+		{"marks beyond either, of jobs that had begun", "internal/machine.SpareMarks", number, "`QUOTA`"},
 		{"barriers and latches of a namespace", "internal/machine.MaxGatesPerNamespace", number, "`QUOTA`"},
 		{"sequences of the cluster", "internal/machine.MaxSequences", number, "`QUOTA`"},
 		{"sequences of a namespace", "internal/machine.MaxSequencesPerNamespace", number, "`QUOTA`"},
@@ -127,7 +134,7 @@ var limits = []struct {
 var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxResumes|MaxShown\w+)|` +
 	`internal/service\.(?:max(?:Explained|Buckets|Traces|Shares|Watched|ShownBytes|ShownNames|NonceBytes|ReasonBytes|NamespaceBytes)|longest(?:Trace|Header|Window)|shortestWindow)|` +
 	`internal/service/natsserver\.max(?:PayloadBytes|PingsOut|Wrong)|internal/service/access\.longestName|internal/gateway\.maxWrongAddresses|` +
-	`internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:max(?:Limit|Delay|OwnerBytes|MetadataBytes|Timestamps)|longestWindow|shortestWindow)|` +
+	`internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:max(?:Limit|Delay|OwnerBytes|MetadataBytes|Timestamps)|longest(?:Window|Period|Keep)|shortestWindow)|` +
 	`pkg/client\.(?:max(?:NameBytes|OwnerBytes|LocksAtOnce|Untaken|Timestamps|Window|Flights|LoneFlights)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
 
 // constants finds out what the constants of the source are.

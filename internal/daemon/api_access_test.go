@@ -132,7 +132,7 @@ func TestWhoMayAskWhat(t *testing.T) {
 	a := r.as(login("a")...)
 	tokens := map[string]string{}
 	for _, kind := range []string{"locks", "elections"} {
-		made := a.ask("POST /"+kind+"/there-"+kind+"?ttl=1h&owner=hidden&metadata=what=hidden").want(t, "take", 200, "")
+		made := a.ask("POST /"+kind+"/there-"+kind+"?ttl=1h&owner=hidden&metadata=what=hidden,once=k").want(t, "take", 200, "")
 		tokens[kind] = made.text("token")
 	}
 	tellsNoSecret(t, r, tokens["locks"], tokens["elections"])

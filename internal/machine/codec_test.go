@@ -235,6 +235,7 @@ func TestOlderMembersAreNotSentWhatTheyDoNotKnow(t *testing.T) {
 			workerCommand("x", 0, 0), extendCommand("x", 0, 0), releaseWorkerCommand("x", 0, 0), acceptCommand(0), confirmPoolCommand("x", 0), windowCommand(0)},
 		4: {resizeCommand("x", 2)},
 		5: {takeCommand("x", 1, "")},
+		6: {doneCommand("x", "k", 1, 1), unmarkCommand("x", "k")},
 	} {
 		for _, c := range cs {
 			for members := range uint32(version) {

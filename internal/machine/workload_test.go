@@ -193,6 +193,10 @@ func (w *workload) take() Command {
 
 func (w *workload) verb(c *Command, s *session) {
 	c.Name = w.name()
+	if w.version >= 6 && w.pick(8) == 0 {
+		w.markVerb(c, s)
+		return
+	}
 	if w.version >= 4 && w.pick(20) == 0 {
 		c.Kind, c.Name, c.Resize = KindLockResize, []string{"sem", "sem", "x"}[w.pick(3)], &LockResize{Limit: uint64(w.pick(6))}
 		return

@@ -134,7 +134,7 @@ func (f *fakeNode) Events() (<-chan node.Event, func()) {
 func (f *fakeNode) Status() node.Status {
 	config := f.config.Load()
 	if config == nil {
-		config = &raft.Configuration{Members: []raft.Member{{ID: 1, Name: "n1"}}}
+		config = &raft.Configuration{Members: []raft.Member{{ID: 1, Name: "n1", Version: f.version.Load()}}}
 	}
 	st := node.Status{ID: 1, Name: "n1", Role: raft.Leader, Term: 1, Leader: 1, LeaderName: "n1", ClusterID: raft.ClusterID{1},
 		Active: *config}

@@ -1,0 +1,65 @@
+package service
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/internal/machine"
+)
+
+func TestAJobOverNATS(t *testing.T) {
+	t.Parallel()
+	u := alone(t)
+	var s string
+	for _, key := range []string{"a", "b"} {
+		got := u.ok(base+"lock.take.nightly", `{"ttl":"600s","owner":"me","metadata":{"once":"`+key+`"}}`)
+		s = `"session":"` + got.str("session") + `","secret":"` + got.str("secret") + `"`
+		job := `"key":"` + key + `","fence":` + got.str("fence")
+		u.ok(base+"lock.once.nightly", `{`+job+`}`).object("running").is(t, "owner=me")
+		u.ok(base+"lock.done.nightly", `{`+s+`,"seq":2,`+job+`}`).is(t, "fence="+got.str("fence"))
+		u.ok(base+"lock.once.nightly", `{`+job+`}`).object("mark").is(t, "owner=me", "key="+key)
+	}
+	first := u.ok(base+"lock.marks", `{"page_size":1}`)
+	first.list("marks")[0].is(t, "key=a")
+	u.ok(base+"lock.marks", `{"page_token":"`+first.str("next_page_token")+`"}`).list("marks")[0].is(t, "key=b")
+	u.fails(base+"lock.once.nightly", `{"key":"c","fence":1}`, "NOT_HELD")
+	for _, body := range []string{`{}`, `{"key":"k","per":"60s"}`, `{"per":"0s"}`, `{"per":"1.5s"}`, `{"key":"k","keep":"0s"}`, `{"key":"` + strings.Repeat("k", 513) + `"}`} {
+		u.fails(base+"lock.once.nightly", body, "BAD_REQUEST")
+	}
+	u.fails(base+"lock.unmark.nightly", `{`+s+`,"seq":3}`, "BAD_REQUEST")
+	u.fails(base+"lock.unmark.nightly", `{`+s+`,"seq":3,"key":"a","all":true}`, "BAD_REQUEST")
+	u.ok(base+"lock.unmark.nightly", `{`+s+`,"seq":3,"all":true}`).is(t, "deleted=2")
+}
+
+func TestStartsAroundARoundTimeAreOfOnePeriod(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+	monday := time.Date(2026, 12, 21, 0, 0, 0, 0, time.UTC).In(time.FixedZone("", 19800))
+	for _, per := range []time.Duration{5 * time.Minute, time.Hour, day, 7 * day} {
+		for at := monday; at.Sub(monday) <= day; at = at.Add(5 * time.Minute) {
+			early, late := periodKey(at.Add(-2*time.Minute), per), periodKey(at.Add(2*time.Minute), per)
+			if next := periodKey(at.Add(per-2*time.Minute), per); early != late || next == late {
+				t.Fatalf("at %v: %s, %s, then %s", at, early, late, next)
+			}
+		}
+	}
+	for length, kept := range map[string]time.Duration{"10s": time.Hour, "10m": 100 * time.Minute, "1h30m": 15 * time.Hour, "24h": 10 * day, "168h": 70 * day} {
+		per, _ := time.ParseDuration(length)
+		key := periodKey(monday, per)
+		if keep, bad := keepOf(key, nil); key != "2026-12-21T00:00:00Z/"+length || bad != nil || keep != int64(kept) {
+			t.Errorf("%s: %s is kept for %v (%v)", length, key, time.Duration(keep), bad)
+		}
+	}
+	if keep, bad := keepOf(periodKey(monday, longestPeriod), nil); bad != nil || keep != machine.MaxKeep {
+		t.Errorf("the longest period is kept for %v (%v)", time.Duration(keep), bad)
+	}
+}
+
+func TestNoJobBeginsThatAMemberCouldNotMark(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{}, Timing{})
+	b.node.version.Store(5)
+	fence := b.ask("lock.take.x", `{"ttl":"600s"}`).str("fence")
+	b.ask("lock.once.x", `{"key":"k","fence":`+fence+`}`).coded(t, "BUSY")
+}
