@@ -102,7 +102,7 @@ func TestWorkloadReachesEverything(t *testing.T) {
 	codes, kinds, states := map[Code]int{}, map[EventKind]int{}, map[LockState]int{}
 	numbers, takes := map[string]int{}, map[string]int{}
 	var c Counts
-	for seed := range uint64(40) {
+	for seed := range uint64(120) {
 		m := New()
 		w := newWorkload(m, randomPick(seed))
 		for range 300 {

@@ -51,16 +51,20 @@ func periodKey(now time.Time, per time.Duration) string {
 
 // keepOf reads for how long the mark of a key is to be kept.
 func keepOf(key string, d *durationpb.Duration) (int64, *coorddv1.Error) {
-	usual := usualKeep
+	usual, period := usualKeep, time.Duration(0)
 	begin, length, _ := strings.Cut(key, "/")
 	if _, err := time.Parse(time.RFC3339, begin); err == nil {
 		if per, err := time.ParseDuration(length); err == nil && per > 0 {
-			usual = max(keptPeriods*min(per, longestPeriod), keptAtLeast)
+			period = min(per, longestPeriod)
+			usual = max(keptPeriods*period, keptAtLeast)
 		}
 	}
 	keep, bad := duration("keep", d, usual)
 	if bad != nil {
 		return 0, bad
+	}
+	if period != 0 && keep < period {
+		return 0, badRequest("keep %v is shorter than the period of %v, in which the job would run again", keep, period)
 	}
 	return int64(keep), wrong(machine.CheckKeep(int64(keep)))
 }

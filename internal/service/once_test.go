@@ -24,7 +24,7 @@ func TestAJobOverNATS(t *testing.T) {
 	first.list("marks")[0].is(t, "key=a")
 	u.ok(base+"lock.marks", `{"page_token":"`+first.str("next_page_token")+`"}`).list("marks")[0].is(t, "key=b")
 	u.fails(base+"lock.once.nightly", `{"key":"c","fence":1}`, "NOT_HELD")
-	for _, body := range []string{`{}`, `{"key":"k","per":"60s"}`, `{"per":"0s"}`, `{"per":"1.5s"}`, `{"key":"k","keep":"0s"}`, `{"key":"` + strings.Repeat("k", 513) + `"}`} {
+	for _, body := range []string{`{}`, `{"key":"k","per":"60s"}`, `{"per":"0s"}`, `{"per":"60s","keep":"59s"}`, `{"per":"1.5s"}`, `{"key":"k","keep":"0s"}`, `{"key":"` + strings.Repeat("k", 513) + `"}`} {
 		u.fails(base+"lock.once.nightly", body, "BAD_REQUEST")
 	}
 	u.fails(base+"lock.unmark.nightly", `{`+s+`,"seq":3}`, "BAD_REQUEST")
