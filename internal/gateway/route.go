@@ -71,6 +71,9 @@ func (r *route) params() map[string]kind {
 			if r.only != nil && !slices.Contains(r.only, name) || strings.Contains(r.path, "{"+name+"}") {
 				continue
 			}
+			if name == "min_index" && !strings.HasPrefix(r.verb, subjects.AnyNode) {
+				continue
+			}
 			if other := r.named[name]; other != "" {
 				name = other
 			}

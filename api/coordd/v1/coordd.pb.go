@@ -4140,7 +4140,9 @@ type LockGetRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Cluster string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	// fence asks for this hold: if it is there it is shown first, however many there are.
-	Fence         uint64 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"`
+	Fence uint64 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"`
+	// min_index is for any.lock.get: a state that has this entry will do, so a node that has applied it asks nobody. 0: the read is linearizable.
+	MinIndex      uint64 `protobuf:"varint,3,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4185,6 +4187,13 @@ func (x *LockGetRequest) GetCluster() string {
 func (x *LockGetRequest) GetFence() uint64 {
 	if x != nil {
 		return x.Fence
+	}
+	return 0
+}
+
+func (x *LockGetRequest) GetMinIndex() uint64 {
+	if x != nil {
+		return x.MinIndex
 	}
 	return 0
 }
@@ -4265,7 +4274,8 @@ type LockListRequest struct {
 	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	Cluster       string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Order         LockListRequest_Order  `protobuf:"varint,5,opt,name=order,proto3,enum=coordd.v1.LockListRequest_Order" json:"order,omitempty"`
-	Elections     bool                   `protobuf:"varint,6,opt,name=elections,proto3" json:"elections,omitempty"` // only locks whose holder has a value
+	Elections     bool                   `protobuf:"varint,6,opt,name=elections,proto3" json:"elections,omitempty"`               // only locks whose holder has a value
+	MinIndex      uint64                 `protobuf:"varint,7,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"` // for any.lock.list, as in LockGetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4340,6 +4350,13 @@ func (x *LockListRequest) GetElections() bool {
 		return x.Elections
 	}
 	return false
+}
+
+func (x *LockListRequest) GetMinIndex() uint64 {
+	if x != nil {
+		return x.MinIndex
+	}
+	return 0
 }
 
 type LockListReply struct {
@@ -6900,6 +6917,7 @@ type SequenceRequest struct {
 	Cluster       string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	NotAfter      int64                  `protobuf:"varint,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
 	EventsSeen    uint64                 `protobuf:"varint,8,opt,name=events_seen,json=eventsSeen,proto3" json:"events_seen,omitempty"`
+	MinIndex      uint64                 `protobuf:"varint,9,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"` // for any.id.get, as in LockGetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6986,6 +7004,13 @@ func (x *SequenceRequest) GetNotAfter() int64 {
 func (x *SequenceRequest) GetEventsSeen() uint64 {
 	if x != nil {
 		return x.EventsSeen
+	}
+	return 0
+}
+
+func (x *SequenceRequest) GetMinIndex() uint64 {
+	if x != nil {
+		return x.MinIndex
 	}
 	return 0
 }
@@ -9745,6 +9770,7 @@ type Event struct {
 	Until         int64                  `protobuf:"varint,7,opt,name=until,proto3" json:"until,omitempty"`
 	Reason        string                 `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
 	At            int64                  `protobuf:"varint,9,opt,name=at,proto3" json:"at,omitempty"`
+	Index         uint64                 `protobuf:"varint,10,opt,name=index,proto3" json:"index,omitempty"` // the state shows the event from this entry on, at the latest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9838,6 +9864,13 @@ func (x *Event) GetReason() string {
 func (x *Event) GetAt() int64 {
 	if x != nil {
 		return x.At
+	}
+	return 0
+}
+
+func (x *Event) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
 	}
 	return 0
 }
@@ -11891,15 +11924,16 @@ const file_coordd_proto_rawDesc = "" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04FREE\x10\x01\x12\b\n" +
 	"\x04HELD\x10\x02\x12\v\n" +
-	"\aDELAYED\x10\x03\"@\n" +
+	"\aDELAYED\x10\x03\"]\n" +
 	"\x0eLockGetRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x14\n" +
-	"\x05fence\x18\x02 \x01(\x04R\x05fence\"\x88\x01\n" +
+	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x1b\n" +
+	"\tmin_index\x18\x03 \x01(\x04R\bminIndex\"\x88\x01\n" +
 	"\fLockGetReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12#\n" +
 	"\x04lock\x18\x02 \x01(\v2\x0f.coordd.v1.LockR\x04lock\x12+\n" +
 	"\x03age\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x10\n" +
-	"\x03now\x18\x04 \x01(\x03R\x03now\"\xfe\x01\n" +
+	"\x03now\x18\x04 \x01(\x03R\x03now\"\x9b\x02\n" +
 	"\x0fLockListRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -11907,7 +11941,8 @@ const file_coordd_proto_rawDesc = "" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x18\n" +
 	"\acluster\x18\x04 \x01(\tR\acluster\x126\n" +
 	"\x05order\x18\x05 \x01(\x0e2 .coordd.v1.LockListRequest.OrderR\x05order\x12\x1c\n" +
-	"\telections\x18\x06 \x01(\bR\telections\"'\n" +
+	"\telections\x18\x06 \x01(\bR\telections\x12\x1b\n" +
+	"\tmin_index\x18\a \x01(\x04R\bminIndex\"'\n" +
 	"\x05Order\x12\b\n" +
 	"\x04NAME\x10\x00\x12\v\n" +
 	"\aWAITING\x10\x01\x12\a\n" +
@@ -12214,7 +12249,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\tnot_after\x18\a \x01(\x03R\bnotAfter\x12\x1f\n" +
 	"\vevents_seen\x18\b \x01(\x04R\n" +
 	"eventsSeen\x12\x0e\n" +
-	"\x02to\x18\t \x01(\x03R\x02to\"\xdf\x01\n" +
+	"\x02to\x18\t \x01(\x03R\x02to\"\xfc\x01\n" +
 	"\x0fSequenceRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
@@ -12226,7 +12261,8 @@ const file_coordd_proto_rawDesc = "" +
 	"\acluster\x18\x06 \x01(\tR\acluster\x12\x1b\n" +
 	"\tnot_after\x18\a \x01(\x03R\bnotAfter\x12\x1f\n" +
 	"\vevents_seen\x18\b \x01(\x04R\n" +
-	"eventsSeen\"V\n" +
+	"eventsSeen\x12\x1b\n" +
+	"\tmin_index\x18\t \x01(\x04R\bminIndex\"V\n" +
 	"\rSequenceReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12/\n" +
 	"\bsequence\x18\x02 \x01(\v2\x13.coordd.v1.SequenceR\bsequence\"\xe6\x01\n" +
@@ -12486,7 +12522,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"G\n" +
 	"\vBatchResult\x12\x10\n" +
 	"\x03raw\x18\x01 \x01(\fR\x03raw\x12&\n" +
-	"\x05error\x18\x02 \x01(\v2\x10.coordd.v1.ErrorR\x05error\"\xdc\x02\n" +
+	"\x05error\x18\x02 \x01(\v2\x10.coordd.v1.ErrorR\x05error\"\xf2\x02\n" +
 	"\x05Event\x12\x1b\n" +
 	"\tevent_seq\x18\x01 \x01(\x04R\beventSeq\x12)\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x15.coordd.v1.Event.KindR\x04kind\x12\x12\n" +
@@ -12498,7 +12534,9 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05fence\x18\x06 \x01(\x04R\x05fence\x12\x14\n" +
 	"\x05until\x18\a \x01(\x03R\x05until\x12\x16\n" +
 	"\x06reason\x18\b \x01(\tR\x06reason\x12\x0e\n" +
-	"\x02at\x18\t \x01(\x03R\x02at\"k\n" +
+	"\x02at\x18\t \x01(\x03R\x02at\x12\x14\n" +
+	"\x05index\x18\n" +
+	" \x01(\x04R\x05index\"k\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\v\n" +
 	"\aGRANTED\x10\x01\x12\b\n" +
