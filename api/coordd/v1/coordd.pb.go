@@ -726,6 +726,79 @@ func (Event_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_coordd_proto_rawDescGZIP(), []int{104, 0}
 }
 
+type MemberEvent_Kind int32
+
+const (
+	MemberEvent_KIND_UNSPECIFIED MemberEvent_Kind = 0
+	MemberEvent_STATE            MemberEvent_Kind = 1 // no change: how it is
+	MemberEvent_LEADER           MemberEvent_Kind = 2 // it leads, in this term
+	MemberEvent_JOINED           MemberEvent_Kind = 3
+	MemberEvent_LEFT             MemberEvent_Kind = 4
+	MemberEvent_CHANGED          MemberEvent_Kind = 5 // its role, address or metadata
+	MemberEvent_REACHABLE        MemberEvent_Kind = 6
+	MemberEvent_UNREACHABLE      MemberEvent_Kind = 7 // and so not ready
+	MemberEvent_READY            MemberEvent_Kind = 8
+	MemberEvent_NOT_READY        MemberEvent_Kind = 9  // though it is reachable
+	MemberEvent_NO_LEADER        MemberEvent_Kind = 10 // never published: a watcher says so when no leader answers it
+)
+
+// Enum value maps for MemberEvent_Kind.
+var (
+	MemberEvent_Kind_name = map[int32]string{
+		0:  "KIND_UNSPECIFIED",
+		1:  "STATE",
+		2:  "LEADER",
+		3:  "JOINED",
+		4:  "LEFT",
+		5:  "CHANGED",
+		6:  "REACHABLE",
+		7:  "UNREACHABLE",
+		8:  "READY",
+		9:  "NOT_READY",
+		10: "NO_LEADER",
+	}
+	MemberEvent_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED": 0,
+		"STATE":            1,
+		"LEADER":           2,
+		"JOINED":           3,
+		"LEFT":             4,
+		"CHANGED":          5,
+		"REACHABLE":        6,
+		"UNREACHABLE":      7,
+		"READY":            8,
+		"NOT_READY":        9,
+		"NO_LEADER":        10,
+	}
+)
+
+func (x MemberEvent_Kind) Enum() *MemberEvent_Kind {
+	p := new(MemberEvent_Kind)
+	*p = x
+	return p
+}
+
+func (x MemberEvent_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MemberEvent_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_coordd_proto_enumTypes[13].Descriptor()
+}
+
+func (MemberEvent_Kind) Type() protoreflect.EnumType {
+	return &file_coordd_proto_enumTypes[13]
+}
+
+func (x MemberEvent_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MemberEvent_Kind.Descriptor instead.
+func (MemberEvent_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{115, 0}
+}
+
 // Error is the body of a reply that has the header Nats-Service-Error-Code.
 type Error struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -10518,6 +10591,108 @@ func (x *MemberReply) GetMember() *Member {
 	return nil
 }
 
+// MemberEvent is published on coord.cluster.v1.members, and answers a MemberListRequest on coord.admin.v1.member.state. Whatever its
+// kind, it has the whole state after the change: who missed one loses nothing that lasts.
+type MemberEvent struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          MemberEvent_Kind       `protobuf:"varint,1,opt,name=kind,proto3,enum=coordd.v1.MemberEvent_Kind" json:"kind,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // of the member that it is about; empty for STATE and NO_LEADER
+	Leader        string                 `protobuf:"bytes,3,opt,name=leader,proto3" json:"leader,omitempty"`
+	Term          uint64                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
+	Number        uint64                 `protobuf:"varint,5,opt,name=number,proto3" json:"number,omitempty"`  // of the state within the term, from 1 on; changes that were noticed together share it
+	Members       []*Member              `protobuf:"bytes,6,rep,name=members,proto3" json:"members,omitempty"` // the committed configuration, by name
+	Ready         []string               `protobuf:"bytes,7,rep,name=ready,proto3" json:"ready,omitempty"`     // those of them that have caught up, and that NATS reached then
+	Cluster       string                 `protobuf:"bytes,8,opt,name=cluster,proto3" json:"cluster,omitempty"` // its ID
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberEvent) Reset() {
+	*x = MemberEvent{}
+	mi := &file_coordd_proto_msgTypes[115]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberEvent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberEvent) ProtoMessage() {}
+
+func (x *MemberEvent) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[115]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberEvent.ProtoReflect.Descriptor instead.
+func (*MemberEvent) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{115}
+}
+
+func (x *MemberEvent) GetKind() MemberEvent_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return MemberEvent_KIND_UNSPECIFIED
+}
+
+func (x *MemberEvent) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MemberEvent) GetLeader() string {
+	if x != nil {
+		return x.Leader
+	}
+	return ""
+}
+
+func (x *MemberEvent) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *MemberEvent) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *MemberEvent) GetMembers() []*Member {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *MemberEvent) GetReady() []string {
+	if x != nil {
+		return x.Ready
+	}
+	return nil
+}
+
+func (x *MemberEvent) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
 // SnapshotSaveRequest goes to coord.admin.v1.snapshot.save. Without snapshot the leader takes one as of now and
 // answers with its first part; with it, the part at offset is answered.
 type SnapshotSaveRequest struct {
@@ -10531,7 +10706,7 @@ type SnapshotSaveRequest struct {
 
 func (x *SnapshotSaveRequest) Reset() {
 	*x = SnapshotSaveRequest{}
-	mi := &file_coordd_proto_msgTypes[115]
+	mi := &file_coordd_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10543,7 +10718,7 @@ func (x *SnapshotSaveRequest) String() string {
 func (*SnapshotSaveRequest) ProtoMessage() {}
 
 func (x *SnapshotSaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[115]
+	mi := &file_coordd_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10556,7 +10731,7 @@ func (x *SnapshotSaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSaveRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotSaveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{115}
+	return file_coordd_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SnapshotSaveRequest) GetSnapshot() string {
@@ -10593,7 +10768,7 @@ type SnapshotSaveReply struct {
 
 func (x *SnapshotSaveReply) Reset() {
 	*x = SnapshotSaveReply{}
-	mi := &file_coordd_proto_msgTypes[116]
+	mi := &file_coordd_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10605,7 +10780,7 @@ func (x *SnapshotSaveReply) String() string {
 func (*SnapshotSaveReply) ProtoMessage() {}
 
 func (x *SnapshotSaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[116]
+	mi := &file_coordd_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10618,7 +10793,7 @@ func (x *SnapshotSaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSaveReply.ProtoReflect.Descriptor instead.
 func (*SnapshotSaveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{116}
+	return file_coordd_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SnapshotSaveReply) GetIndex() uint64 {
@@ -10662,13 +10837,14 @@ type ProbeReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Healthy       bool                   `protobuf:"varint,2,opt,name=healthy,proto3" json:"healthy,omitempty"`
+	CatchingUp    *bool                  `protobuf:"varint,3,opt,name=catching_up,json=catchingUp,proto3,oneof" json:"catching_up,omitempty"` // said between members alone, not over NATS: it lacks what was committed before its start
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProbeReply) Reset() {
 	*x = ProbeReply{}
-	mi := &file_coordd_proto_msgTypes[117]
+	mi := &file_coordd_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10680,7 +10856,7 @@ func (x *ProbeReply) String() string {
 func (*ProbeReply) ProtoMessage() {}
 
 func (x *ProbeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[117]
+	mi := &file_coordd_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10693,7 +10869,7 @@ func (x *ProbeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeReply.ProtoReflect.Descriptor instead.
 func (*ProbeReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{117}
+	return file_coordd_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ProbeReply) GetName() string {
@@ -10710,6 +10886,13 @@ func (x *ProbeReply) GetHealthy() bool {
 	return false
 }
 
+func (x *ProbeReply) GetCatchingUp() bool {
+	if x != nil && x.CatchingUp != nil {
+		return *x.CatchingUp
+	}
+	return false
+}
+
 type StatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Activity      bool                   `protobuf:"varint,1,opt,name=activity,proto3" json:"activity,omitempty"` // with NodeStatus.activity
@@ -10719,7 +10902,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_coordd_proto_msgTypes[118]
+	mi := &file_coordd_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10731,7 +10914,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[118]
+	mi := &file_coordd_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10744,7 +10927,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{118}
+	return file_coordd_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *StatusRequest) GetActivity() bool {
@@ -10810,7 +10993,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_coordd_proto_msgTypes[119]
+	mi := &file_coordd_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10822,7 +11005,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[119]
+	mi := &file_coordd_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10835,7 +11018,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{119}
+	return file_coordd_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -11178,7 +11361,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_coordd_proto_msgTypes[120]
+	mi := &file_coordd_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11190,7 +11373,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[120]
+	mi := &file_coordd_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11203,7 +11386,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{120}
+	return file_coordd_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Activity) GetStep() *durationpb.Duration {
@@ -11233,7 +11416,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_coordd_proto_msgTypes[121]
+	mi := &file_coordd_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11245,7 +11428,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[121]
+	mi := &file_coordd_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11258,7 +11441,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{121}
+	return file_coordd_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ActivitySample) GetAt() *timestamppb.Timestamp {
@@ -11302,7 +11485,7 @@ type PeerLink struct {
 
 func (x *PeerLink) Reset() {
 	*x = PeerLink{}
-	mi := &file_coordd_proto_msgTypes[122]
+	mi := &file_coordd_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11314,7 +11497,7 @@ func (x *PeerLink) String() string {
 func (*PeerLink) ProtoMessage() {}
 
 func (x *PeerLink) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[122]
+	mi := &file_coordd_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11327,7 +11510,7 @@ func (x *PeerLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLink.ProtoReflect.Descriptor instead.
 func (*PeerLink) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{122}
+	return file_coordd_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *PeerLink) GetName() string {
@@ -11373,7 +11556,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_coordd_proto_msgTypes[123]
+	mi := &file_coordd_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11385,7 +11568,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[123]
+	mi := &file_coordd_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11398,7 +11581,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{123}
+	return file_coordd_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *PeerStatus) GetName() string {
@@ -11464,7 +11647,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_coordd_proto_msgTypes[124]
+	mi := &file_coordd_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11476,7 +11659,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[124]
+	mi := &file_coordd_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11489,7 +11672,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{124}
+	return file_coordd_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ClusterInfo) GetId() string {
@@ -12593,7 +12776,31 @@ const file_coordd_proto_rawDesc = "" +
 	"\acluster\x18\x03 \x01(\tR\acluster\"N\n" +
 	"\vMemberReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12)\n" +
-	"\x06member\x18\x02 \x01(\v2\x11.coordd.v1.MemberR\x06member\"c\n" +
+	"\x06member\x18\x02 \x01(\v2\x11.coordd.v1.MemberR\x06member\"\x95\x03\n" +
+	"\vMemberEvent\x12/\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x1b.coordd.v1.MemberEvent.KindR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06leader\x18\x03 \x01(\tR\x06leader\x12\x12\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\x12\x16\n" +
+	"\x06number\x18\x05 \x01(\x04R\x06number\x12+\n" +
+	"\amembers\x18\x06 \x03(\v2\x11.coordd.v1.MemberR\amembers\x12\x14\n" +
+	"\x05ready\x18\a \x03(\tR\x05ready\x12\x18\n" +
+	"\acluster\x18\b \x01(\tR\acluster\"\x9f\x01\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\t\n" +
+	"\x05STATE\x10\x01\x12\n" +
+	"\n" +
+	"\x06LEADER\x10\x02\x12\n" +
+	"\n" +
+	"\x06JOINED\x10\x03\x12\b\n" +
+	"\x04LEFT\x10\x04\x12\v\n" +
+	"\aCHANGED\x10\x05\x12\r\n" +
+	"\tREACHABLE\x10\x06\x12\x0f\n" +
+	"\vUNREACHABLE\x10\a\x12\t\n" +
+	"\x05READY\x10\b\x12\r\n" +
+	"\tNOT_READY\x10\t\x12\r\n" +
+	"\tNO_LEADER\x10\n" +
+	"\"c\n" +
 	"\x13SnapshotSaveRequest\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x18\n" +
@@ -12603,11 +12810,14 @@ const file_coordd_proto_rawDesc = "" +
 	"\bsnapshot\x18\x02 \x01(\tR\bsnapshot\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06offset\x18\x04 \x01(\x04R\x06offset\x12\x12\n" +
-	"\x04data\x18\x05 \x01(\fR\x04data\":\n" +
+	"\x04data\x18\x05 \x01(\fR\x04data\"p\n" +
 	"\n" +
 	"ProbeReply\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
-	"\ahealthy\x18\x02 \x01(\bR\ahealthy\"+\n" +
+	"\ahealthy\x18\x02 \x01(\bR\ahealthy\x12$\n" +
+	"\vcatching_up\x18\x03 \x01(\bH\x00R\n" +
+	"catchingUp\x88\x01\x01B\x0e\n" +
+	"\f_catching_up\"+\n" +
 	"\rStatusRequest\x12\x1a\n" +
 	"\bactivity\x18\x01 \x01(\bR\bactivity\"\xaf\r\n" +
 	"\n" +
@@ -12734,8 +12944,8 @@ func file_coordd_proto_rawDescGZIP() []byte {
 	return file_coordd_proto_rawDescData
 }
 
-var file_coordd_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
+var file_coordd_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
+var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 137)
 var file_coordd_proto_goTypes = []any{
 	(Mode)(0),                        // 0: coordd.v1.Mode
 	(Order)(0),                       // 1: coordd.v1.Order
@@ -12750,269 +12960,273 @@ var file_coordd_proto_goTypes = []any{
 	(Transition_Kind)(0),             // 10: coordd.v1.Transition.Kind
 	(SequenceConfirmReply_State)(0),  // 11: coordd.v1.SequenceConfirmReply.State
 	(Event_Kind)(0),                  // 12: coordd.v1.Event.Kind
-	(*Error)(nil),                    // 13: coordd.v1.Error
-	(*ErrorDetails)(nil),             // 14: coordd.v1.ErrorDetails
-	(*ErrorReply)(nil),               // 15: coordd.v1.ErrorReply
-	(*SessionOpenRequest)(nil),       // 16: coordd.v1.SessionOpenRequest
-	(*SessionOpenReply)(nil),         // 17: coordd.v1.SessionOpenReply
-	(*SessionKeepaliveRequest)(nil),  // 18: coordd.v1.SessionKeepaliveRequest
-	(*SessionResumeRequest)(nil),     // 19: coordd.v1.SessionResumeRequest
-	(*Hold)(nil),                     // 20: coordd.v1.Hold
-	(*Wait)(nil),                     // 21: coordd.v1.Wait
-	(*SessionReply)(nil),             // 22: coordd.v1.SessionReply
-	(*SessionCloseRequest)(nil),      // 23: coordd.v1.SessionCloseRequest
-	(*SessionCloseReply)(nil),        // 24: coordd.v1.SessionCloseReply
-	(*LockAcquireRequest)(nil),       // 25: coordd.v1.LockAcquireRequest
-	(*LockAcquireAllRequest)(nil),    // 26: coordd.v1.LockAcquireAllRequest
-	(*NamedFence)(nil),               // 27: coordd.v1.NamedFence
-	(*LockAcquireReply)(nil),         // 28: coordd.v1.LockAcquireReply
-	(*LockTakeRequest)(nil),          // 29: coordd.v1.LockTakeRequest
-	(*LockTakeReply)(nil),            // 30: coordd.v1.LockTakeReply
-	(*LockCancelRequest)(nil),        // 31: coordd.v1.LockCancelRequest
-	(*LockCancelReply)(nil),          // 32: coordd.v1.LockCancelReply
-	(*LockReleaseRequest)(nil),       // 33: coordd.v1.LockReleaseRequest
-	(*LockReleaseReply)(nil),         // 34: coordd.v1.LockReleaseReply
-	(*Mark)(nil),                     // 35: coordd.v1.Mark
-	(*LockOnceRequest)(nil),          // 36: coordd.v1.LockOnceRequest
-	(*LockOnceReply)(nil),            // 37: coordd.v1.LockOnceReply
-	(*LockDoneRequest)(nil),          // 38: coordd.v1.LockDoneRequest
-	(*LockDoneReply)(nil),            // 39: coordd.v1.LockDoneReply
-	(*LockUnmarkRequest)(nil),        // 40: coordd.v1.LockUnmarkRequest
-	(*LockUnmarkReply)(nil),          // 41: coordd.v1.LockUnmarkReply
-	(*LockMarksRequest)(nil),         // 42: coordd.v1.LockMarksRequest
-	(*LockMarksReply)(nil),           // 43: coordd.v1.LockMarksReply
-	(*LockHandOverRequest)(nil),      // 44: coordd.v1.LockHandOverRequest
-	(*LockHandOverReply)(nil),        // 45: coordd.v1.LockHandOverReply
-	(*LockForceReleaseRequest)(nil),  // 46: coordd.v1.LockForceReleaseRequest
-	(*Holder)(nil),                   // 47: coordd.v1.Holder
-	(*Waiter)(nil),                   // 48: coordd.v1.Waiter
-	(*Lock)(nil),                     // 49: coordd.v1.Lock
-	(*LockGetRequest)(nil),           // 50: coordd.v1.LockGetRequest
-	(*LockGetReply)(nil),             // 51: coordd.v1.LockGetReply
-	(*LockListRequest)(nil),          // 52: coordd.v1.LockListRequest
-	(*LockListReply)(nil),            // 53: coordd.v1.LockListReply
-	(*Transition)(nil),               // 54: coordd.v1.Transition
-	(*LockChangesRequest)(nil),       // 55: coordd.v1.LockChangesRequest
-	(*LockChangesReply)(nil),         // 56: coordd.v1.LockChangesReply
-	(*LockWhyRequest)(nil),           // 57: coordd.v1.LockWhyRequest
-	(*LockWhyReply)(nil),             // 58: coordd.v1.LockWhyReply
-	(*ElectionCampaignRequest)(nil),  // 59: coordd.v1.ElectionCampaignRequest
-	(*ElectionObserveRequest)(nil),   // 60: coordd.v1.ElectionObserveRequest
-	(*ElectionLeader)(nil),           // 61: coordd.v1.ElectionLeader
-	(*ElectionObserveReply)(nil),     // 62: coordd.v1.ElectionObserveReply
-	(*ElectionProclaimRequest)(nil),  // 63: coordd.v1.ElectionProclaimRequest
-	(*ElectionProclaimReply)(nil),    // 64: coordd.v1.ElectionProclaimReply
-	(*BarrierWaitRequest)(nil),       // 65: coordd.v1.BarrierWaitRequest
-	(*LockResizeRequest)(nil),        // 66: coordd.v1.LockResizeRequest
-	(*LockResizeReply)(nil),          // 67: coordd.v1.LockResizeReply
-	(*LatchSetRequest)(nil),          // 68: coordd.v1.LatchSetRequest
-	(*LatchCountDownRequest)(nil),    // 69: coordd.v1.LatchCountDownRequest
-	(*LatchReply)(nil),               // 70: coordd.v1.LatchReply
-	(*LatchWaitRequest)(nil),         // 71: coordd.v1.LatchWaitRequest
-	(*SessionInfo)(nil),              // 72: coordd.v1.SessionInfo
-	(*SessionListRequest)(nil),       // 73: coordd.v1.SessionListRequest
-	(*SessionListReply)(nil),         // 74: coordd.v1.SessionListReply
-	(*Sequence)(nil),                 // 75: coordd.v1.Sequence
-	(*SequenceCreateRequest)(nil),    // 76: coordd.v1.SequenceCreateRequest
-	(*SequenceAllocRequest)(nil),     // 77: coordd.v1.SequenceAllocRequest
-	(*SequenceAllocReply)(nil),       // 78: coordd.v1.SequenceAllocReply
-	(*SequenceAdvanceRequest)(nil),   // 79: coordd.v1.SequenceAdvanceRequest
-	(*SequenceRequest)(nil),          // 80: coordd.v1.SequenceRequest
-	(*SequenceReply)(nil),            // 81: coordd.v1.SequenceReply
-	(*SequenceReserveRequest)(nil),   // 82: coordd.v1.SequenceReserveRequest
-	(*SequenceReserveReply)(nil),     // 83: coordd.v1.SequenceReserveReply
-	(*SequenceConfirmRequest)(nil),   // 84: coordd.v1.SequenceConfirmRequest
-	(*SequenceConfirmReply)(nil),     // 85: coordd.v1.SequenceConfirmReply
-	(*IdNextRequest)(nil),            // 86: coordd.v1.IdNextRequest
-	(*IdNextReply)(nil),              // 87: coordd.v1.IdNextReply
-	(*IdInspectRequest)(nil),         // 88: coordd.v1.IdInspectRequest
-	(*IdInspectReply)(nil),           // 89: coordd.v1.IdInspectReply
-	(*IdParts)(nil),                  // 90: coordd.v1.IdParts
-	(*IdOrigin)(nil),                 // 91: coordd.v1.IdOrigin
-	(*IdWhoseRequest)(nil),           // 92: coordd.v1.IdWhoseRequest
-	(*IdWhoseReply)(nil),             // 93: coordd.v1.IdWhoseReply
-	(*WorkerAcquireRequest)(nil),     // 94: coordd.v1.WorkerAcquireRequest
-	(*WorkerExtendRequest)(nil),      // 95: coordd.v1.WorkerExtendRequest
-	(*WorkerReply)(nil),              // 96: coordd.v1.WorkerReply
-	(*WorkerReleaseRequest)(nil),     // 97: coordd.v1.WorkerReleaseRequest
-	(*WorkerReleaseReply)(nil),       // 98: coordd.v1.WorkerReleaseReply
-	(*WorkerPoolRequest)(nil),        // 99: coordd.v1.WorkerPoolRequest
-	(*WorkerPool)(nil),               // 100: coordd.v1.WorkerPool
-	(*WorkerSlot)(nil),               // 101: coordd.v1.WorkerSlot
-	(*WorkerPoolReply)(nil),          // 102: coordd.v1.WorkerPoolReply
-	(*WorkerPoolListRequest)(nil),    // 103: coordd.v1.WorkerPoolListRequest
-	(*WorkerPoolListReply)(nil),      // 104: coordd.v1.WorkerPoolListReply
-	(*WorkerWhoseRequest)(nil),       // 105: coordd.v1.WorkerWhoseRequest
-	(*WorkerAcceptClockRequest)(nil), // 106: coordd.v1.WorkerAcceptClockRequest
-	(*WorkerAcceptClockReply)(nil),   // 107: coordd.v1.WorkerAcceptClockReply
-	(*WorkerConfirmRequest)(nil),     // 108: coordd.v1.WorkerConfirmRequest
-	(*TimestampRequest)(nil),         // 109: coordd.v1.TimestampRequest
-	(*TimestampReply)(nil),           // 110: coordd.v1.TimestampReply
-	(*SequenceListRequest)(nil),      // 111: coordd.v1.SequenceListRequest
-	(*SequenceListReply)(nil),        // 112: coordd.v1.SequenceListReply
-	(*BatchRequest)(nil),             // 113: coordd.v1.BatchRequest
-	(*BatchCommand)(nil),             // 114: coordd.v1.BatchCommand
-	(*BatchReply)(nil),               // 115: coordd.v1.BatchReply
-	(*BatchResult)(nil),              // 116: coordd.v1.BatchResult
-	(*Event)(nil),                    // 117: coordd.v1.Event
-	(*LeaderTransferRequest)(nil),    // 118: coordd.v1.LeaderTransferRequest
-	(*LeaderTransferReply)(nil),      // 119: coordd.v1.LeaderTransferReply
-	(*Member)(nil),                   // 120: coordd.v1.Member
-	(*MemberListRequest)(nil),        // 121: coordd.v1.MemberListRequest
-	(*MemberListReply)(nil),          // 122: coordd.v1.MemberListReply
-	(*MemberAddRequest)(nil),         // 123: coordd.v1.MemberAddRequest
-	(*MemberRequest)(nil),            // 124: coordd.v1.MemberRequest
-	(*MemberReplaceRequest)(nil),     // 125: coordd.v1.MemberReplaceRequest
-	(*MemberStandbyRequest)(nil),     // 126: coordd.v1.MemberStandbyRequest
-	(*MemberReply)(nil),              // 127: coordd.v1.MemberReply
-	(*SnapshotSaveRequest)(nil),      // 128: coordd.v1.SnapshotSaveRequest
-	(*SnapshotSaveReply)(nil),        // 129: coordd.v1.SnapshotSaveReply
-	(*ProbeReply)(nil),               // 130: coordd.v1.ProbeReply
-	(*StatusRequest)(nil),            // 131: coordd.v1.StatusRequest
-	(*NodeStatus)(nil),               // 132: coordd.v1.NodeStatus
-	(*Activity)(nil),                 // 133: coordd.v1.Activity
-	(*ActivitySample)(nil),           // 134: coordd.v1.ActivitySample
-	(*PeerLink)(nil),                 // 135: coordd.v1.PeerLink
-	(*PeerStatus)(nil),               // 136: coordd.v1.PeerStatus
-	(*ClusterInfo)(nil),              // 137: coordd.v1.ClusterInfo
-	nil,                              // 138: coordd.v1.SessionOpenRequest.MetadataEntry
-	nil,                              // 139: coordd.v1.LockAcquireRequest.MetadataEntry
-	nil,                              // 140: coordd.v1.LockAcquireAllRequest.MetadataEntry
-	nil,                              // 141: coordd.v1.LockTakeRequest.MetadataEntry
-	nil,                              // 142: coordd.v1.Holder.MetadataEntry
-	nil,                              // 143: coordd.v1.ElectionCampaignRequest.MetadataEntry
-	nil,                              // 144: coordd.v1.ElectionLeader.MetadataEntry
-	nil,                              // 145: coordd.v1.SessionInfo.MetadataEntry
-	nil,                              // 146: coordd.v1.Member.MetadataEntry
-	nil,                              // 147: coordd.v1.MemberAddRequest.MetadataEntry
-	nil,                              // 148: coordd.v1.NodeStatus.SettingsEntry
-	(*durationpb.Duration)(nil),      // 149: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 150: google.protobuf.Timestamp
+	(MemberEvent_Kind)(0),            // 13: coordd.v1.MemberEvent.Kind
+	(*Error)(nil),                    // 14: coordd.v1.Error
+	(*ErrorDetails)(nil),             // 15: coordd.v1.ErrorDetails
+	(*ErrorReply)(nil),               // 16: coordd.v1.ErrorReply
+	(*SessionOpenRequest)(nil),       // 17: coordd.v1.SessionOpenRequest
+	(*SessionOpenReply)(nil),         // 18: coordd.v1.SessionOpenReply
+	(*SessionKeepaliveRequest)(nil),  // 19: coordd.v1.SessionKeepaliveRequest
+	(*SessionResumeRequest)(nil),     // 20: coordd.v1.SessionResumeRequest
+	(*Hold)(nil),                     // 21: coordd.v1.Hold
+	(*Wait)(nil),                     // 22: coordd.v1.Wait
+	(*SessionReply)(nil),             // 23: coordd.v1.SessionReply
+	(*SessionCloseRequest)(nil),      // 24: coordd.v1.SessionCloseRequest
+	(*SessionCloseReply)(nil),        // 25: coordd.v1.SessionCloseReply
+	(*LockAcquireRequest)(nil),       // 26: coordd.v1.LockAcquireRequest
+	(*LockAcquireAllRequest)(nil),    // 27: coordd.v1.LockAcquireAllRequest
+	(*NamedFence)(nil),               // 28: coordd.v1.NamedFence
+	(*LockAcquireReply)(nil),         // 29: coordd.v1.LockAcquireReply
+	(*LockTakeRequest)(nil),          // 30: coordd.v1.LockTakeRequest
+	(*LockTakeReply)(nil),            // 31: coordd.v1.LockTakeReply
+	(*LockCancelRequest)(nil),        // 32: coordd.v1.LockCancelRequest
+	(*LockCancelReply)(nil),          // 33: coordd.v1.LockCancelReply
+	(*LockReleaseRequest)(nil),       // 34: coordd.v1.LockReleaseRequest
+	(*LockReleaseReply)(nil),         // 35: coordd.v1.LockReleaseReply
+	(*Mark)(nil),                     // 36: coordd.v1.Mark
+	(*LockOnceRequest)(nil),          // 37: coordd.v1.LockOnceRequest
+	(*LockOnceReply)(nil),            // 38: coordd.v1.LockOnceReply
+	(*LockDoneRequest)(nil),          // 39: coordd.v1.LockDoneRequest
+	(*LockDoneReply)(nil),            // 40: coordd.v1.LockDoneReply
+	(*LockUnmarkRequest)(nil),        // 41: coordd.v1.LockUnmarkRequest
+	(*LockUnmarkReply)(nil),          // 42: coordd.v1.LockUnmarkReply
+	(*LockMarksRequest)(nil),         // 43: coordd.v1.LockMarksRequest
+	(*LockMarksReply)(nil),           // 44: coordd.v1.LockMarksReply
+	(*LockHandOverRequest)(nil),      // 45: coordd.v1.LockHandOverRequest
+	(*LockHandOverReply)(nil),        // 46: coordd.v1.LockHandOverReply
+	(*LockForceReleaseRequest)(nil),  // 47: coordd.v1.LockForceReleaseRequest
+	(*Holder)(nil),                   // 48: coordd.v1.Holder
+	(*Waiter)(nil),                   // 49: coordd.v1.Waiter
+	(*Lock)(nil),                     // 50: coordd.v1.Lock
+	(*LockGetRequest)(nil),           // 51: coordd.v1.LockGetRequest
+	(*LockGetReply)(nil),             // 52: coordd.v1.LockGetReply
+	(*LockListRequest)(nil),          // 53: coordd.v1.LockListRequest
+	(*LockListReply)(nil),            // 54: coordd.v1.LockListReply
+	(*Transition)(nil),               // 55: coordd.v1.Transition
+	(*LockChangesRequest)(nil),       // 56: coordd.v1.LockChangesRequest
+	(*LockChangesReply)(nil),         // 57: coordd.v1.LockChangesReply
+	(*LockWhyRequest)(nil),           // 58: coordd.v1.LockWhyRequest
+	(*LockWhyReply)(nil),             // 59: coordd.v1.LockWhyReply
+	(*ElectionCampaignRequest)(nil),  // 60: coordd.v1.ElectionCampaignRequest
+	(*ElectionObserveRequest)(nil),   // 61: coordd.v1.ElectionObserveRequest
+	(*ElectionLeader)(nil),           // 62: coordd.v1.ElectionLeader
+	(*ElectionObserveReply)(nil),     // 63: coordd.v1.ElectionObserveReply
+	(*ElectionProclaimRequest)(nil),  // 64: coordd.v1.ElectionProclaimRequest
+	(*ElectionProclaimReply)(nil),    // 65: coordd.v1.ElectionProclaimReply
+	(*BarrierWaitRequest)(nil),       // 66: coordd.v1.BarrierWaitRequest
+	(*LockResizeRequest)(nil),        // 67: coordd.v1.LockResizeRequest
+	(*LockResizeReply)(nil),          // 68: coordd.v1.LockResizeReply
+	(*LatchSetRequest)(nil),          // 69: coordd.v1.LatchSetRequest
+	(*LatchCountDownRequest)(nil),    // 70: coordd.v1.LatchCountDownRequest
+	(*LatchReply)(nil),               // 71: coordd.v1.LatchReply
+	(*LatchWaitRequest)(nil),         // 72: coordd.v1.LatchWaitRequest
+	(*SessionInfo)(nil),              // 73: coordd.v1.SessionInfo
+	(*SessionListRequest)(nil),       // 74: coordd.v1.SessionListRequest
+	(*SessionListReply)(nil),         // 75: coordd.v1.SessionListReply
+	(*Sequence)(nil),                 // 76: coordd.v1.Sequence
+	(*SequenceCreateRequest)(nil),    // 77: coordd.v1.SequenceCreateRequest
+	(*SequenceAllocRequest)(nil),     // 78: coordd.v1.SequenceAllocRequest
+	(*SequenceAllocReply)(nil),       // 79: coordd.v1.SequenceAllocReply
+	(*SequenceAdvanceRequest)(nil),   // 80: coordd.v1.SequenceAdvanceRequest
+	(*SequenceRequest)(nil),          // 81: coordd.v1.SequenceRequest
+	(*SequenceReply)(nil),            // 82: coordd.v1.SequenceReply
+	(*SequenceReserveRequest)(nil),   // 83: coordd.v1.SequenceReserveRequest
+	(*SequenceReserveReply)(nil),     // 84: coordd.v1.SequenceReserveReply
+	(*SequenceConfirmRequest)(nil),   // 85: coordd.v1.SequenceConfirmRequest
+	(*SequenceConfirmReply)(nil),     // 86: coordd.v1.SequenceConfirmReply
+	(*IdNextRequest)(nil),            // 87: coordd.v1.IdNextRequest
+	(*IdNextReply)(nil),              // 88: coordd.v1.IdNextReply
+	(*IdInspectRequest)(nil),         // 89: coordd.v1.IdInspectRequest
+	(*IdInspectReply)(nil),           // 90: coordd.v1.IdInspectReply
+	(*IdParts)(nil),                  // 91: coordd.v1.IdParts
+	(*IdOrigin)(nil),                 // 92: coordd.v1.IdOrigin
+	(*IdWhoseRequest)(nil),           // 93: coordd.v1.IdWhoseRequest
+	(*IdWhoseReply)(nil),             // 94: coordd.v1.IdWhoseReply
+	(*WorkerAcquireRequest)(nil),     // 95: coordd.v1.WorkerAcquireRequest
+	(*WorkerExtendRequest)(nil),      // 96: coordd.v1.WorkerExtendRequest
+	(*WorkerReply)(nil),              // 97: coordd.v1.WorkerReply
+	(*WorkerReleaseRequest)(nil),     // 98: coordd.v1.WorkerReleaseRequest
+	(*WorkerReleaseReply)(nil),       // 99: coordd.v1.WorkerReleaseReply
+	(*WorkerPoolRequest)(nil),        // 100: coordd.v1.WorkerPoolRequest
+	(*WorkerPool)(nil),               // 101: coordd.v1.WorkerPool
+	(*WorkerSlot)(nil),               // 102: coordd.v1.WorkerSlot
+	(*WorkerPoolReply)(nil),          // 103: coordd.v1.WorkerPoolReply
+	(*WorkerPoolListRequest)(nil),    // 104: coordd.v1.WorkerPoolListRequest
+	(*WorkerPoolListReply)(nil),      // 105: coordd.v1.WorkerPoolListReply
+	(*WorkerWhoseRequest)(nil),       // 106: coordd.v1.WorkerWhoseRequest
+	(*WorkerAcceptClockRequest)(nil), // 107: coordd.v1.WorkerAcceptClockRequest
+	(*WorkerAcceptClockReply)(nil),   // 108: coordd.v1.WorkerAcceptClockReply
+	(*WorkerConfirmRequest)(nil),     // 109: coordd.v1.WorkerConfirmRequest
+	(*TimestampRequest)(nil),         // 110: coordd.v1.TimestampRequest
+	(*TimestampReply)(nil),           // 111: coordd.v1.TimestampReply
+	(*SequenceListRequest)(nil),      // 112: coordd.v1.SequenceListRequest
+	(*SequenceListReply)(nil),        // 113: coordd.v1.SequenceListReply
+	(*BatchRequest)(nil),             // 114: coordd.v1.BatchRequest
+	(*BatchCommand)(nil),             // 115: coordd.v1.BatchCommand
+	(*BatchReply)(nil),               // 116: coordd.v1.BatchReply
+	(*BatchResult)(nil),              // 117: coordd.v1.BatchResult
+	(*Event)(nil),                    // 118: coordd.v1.Event
+	(*LeaderTransferRequest)(nil),    // 119: coordd.v1.LeaderTransferRequest
+	(*LeaderTransferReply)(nil),      // 120: coordd.v1.LeaderTransferReply
+	(*Member)(nil),                   // 121: coordd.v1.Member
+	(*MemberListRequest)(nil),        // 122: coordd.v1.MemberListRequest
+	(*MemberListReply)(nil),          // 123: coordd.v1.MemberListReply
+	(*MemberAddRequest)(nil),         // 124: coordd.v1.MemberAddRequest
+	(*MemberRequest)(nil),            // 125: coordd.v1.MemberRequest
+	(*MemberReplaceRequest)(nil),     // 126: coordd.v1.MemberReplaceRequest
+	(*MemberStandbyRequest)(nil),     // 127: coordd.v1.MemberStandbyRequest
+	(*MemberReply)(nil),              // 128: coordd.v1.MemberReply
+	(*MemberEvent)(nil),              // 129: coordd.v1.MemberEvent
+	(*SnapshotSaveRequest)(nil),      // 130: coordd.v1.SnapshotSaveRequest
+	(*SnapshotSaveReply)(nil),        // 131: coordd.v1.SnapshotSaveReply
+	(*ProbeReply)(nil),               // 132: coordd.v1.ProbeReply
+	(*StatusRequest)(nil),            // 133: coordd.v1.StatusRequest
+	(*NodeStatus)(nil),               // 134: coordd.v1.NodeStatus
+	(*Activity)(nil),                 // 135: coordd.v1.Activity
+	(*ActivitySample)(nil),           // 136: coordd.v1.ActivitySample
+	(*PeerLink)(nil),                 // 137: coordd.v1.PeerLink
+	(*PeerStatus)(nil),               // 138: coordd.v1.PeerStatus
+	(*ClusterInfo)(nil),              // 139: coordd.v1.ClusterInfo
+	nil,                              // 140: coordd.v1.SessionOpenRequest.MetadataEntry
+	nil,                              // 141: coordd.v1.LockAcquireRequest.MetadataEntry
+	nil,                              // 142: coordd.v1.LockAcquireAllRequest.MetadataEntry
+	nil,                              // 143: coordd.v1.LockTakeRequest.MetadataEntry
+	nil,                              // 144: coordd.v1.Holder.MetadataEntry
+	nil,                              // 145: coordd.v1.ElectionCampaignRequest.MetadataEntry
+	nil,                              // 146: coordd.v1.ElectionLeader.MetadataEntry
+	nil,                              // 147: coordd.v1.SessionInfo.MetadataEntry
+	nil,                              // 148: coordd.v1.Member.MetadataEntry
+	nil,                              // 149: coordd.v1.MemberAddRequest.MetadataEntry
+	nil,                              // 150: coordd.v1.NodeStatus.SettingsEntry
+	(*durationpb.Duration)(nil),      // 151: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 152: google.protobuf.Timestamp
 }
 var file_coordd_proto_depIdxs = []int32{
-	14,  // 0: coordd.v1.Error.details:type_name -> coordd.v1.ErrorDetails
-	149, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
-	13,  // 2: coordd.v1.ErrorReply.error:type_name -> coordd.v1.Error
-	149, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
-	138, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
-	149, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
-	149, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
+	15,  // 0: coordd.v1.Error.details:type_name -> coordd.v1.ErrorDetails
+	151, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
+	14,  // 2: coordd.v1.ErrorReply.error:type_name -> coordd.v1.Error
+	151, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
+	140, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
+	151, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
+	151, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
 	0,   // 7: coordd.v1.Hold.mode:type_name -> coordd.v1.Mode
 	3,   // 8: coordd.v1.Wait.state:type_name -> coordd.v1.Wait.State
-	149, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
-	149, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
-	20,  // 11: coordd.v1.SessionReply.holds:type_name -> coordd.v1.Hold
-	21,  // 12: coordd.v1.SessionReply.waits:type_name -> coordd.v1.Wait
+	151, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
+	151, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
+	21,  // 11: coordd.v1.SessionReply.holds:type_name -> coordd.v1.Hold
+	22,  // 12: coordd.v1.SessionReply.waits:type_name -> coordd.v1.Wait
 	0,   // 13: coordd.v1.LockAcquireRequest.mode:type_name -> coordd.v1.Mode
-	149, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
-	149, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
-	149, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
-	139, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
-	149, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
-	149, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
-	149, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
-	140, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
+	151, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
+	151, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
+	151, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
+	141, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
+	151, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
+	151, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
+	151, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
+	142, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
 	4,   // 22: coordd.v1.LockAcquireReply.state:type_name -> coordd.v1.LockAcquireReply.State
-	47,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
-	27,  // 24: coordd.v1.LockAcquireReply.fences:type_name -> coordd.v1.NamedFence
-	149, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
-	149, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
+	48,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
+	28,  // 24: coordd.v1.LockAcquireReply.fences:type_name -> coordd.v1.NamedFence
+	151, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
+	151, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
 	0,   // 27: coordd.v1.LockTakeRequest.mode:type_name -> coordd.v1.Mode
-	149, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
-	149, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
-	149, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
-	141, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
-	149, // 32: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
-	149, // 33: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
+	151, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
+	151, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
+	151, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
+	143, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
+	151, // 32: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
+	151, // 33: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
 	4,   // 34: coordd.v1.LockTakeReply.state:type_name -> coordd.v1.LockAcquireReply.State
-	47,  // 35: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
+	48,  // 35: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
 	5,   // 36: coordd.v1.LockCancelReply.state:type_name -> coordd.v1.LockCancelReply.State
 	6,   // 37: coordd.v1.LockReleaseReply.state:type_name -> coordd.v1.LockReleaseReply.State
-	150, // 38: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
-	149, // 39: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
-	149, // 40: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
-	149, // 41: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
-	35,  // 42: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
-	47,  // 43: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
-	149, // 44: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
-	35,  // 45: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
+	152, // 38: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
+	151, // 39: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
+	151, // 40: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
+	151, // 41: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
+	36,  // 42: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
+	48,  // 43: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
+	151, // 44: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
+	36,  // 45: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
 	7,   // 46: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
 	0,   // 47: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
-	149, // 48: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
-	142, // 49: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
+	151, // 48: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
+	144, // 49: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
 	0,   // 50: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
 	8,   // 51: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
-	47,  // 52: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
-	48,  // 53: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
-	149, // 54: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
-	49,  // 55: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
-	149, // 56: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
+	48,  // 52: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
+	49,  // 53: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
+	151, // 54: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
+	50,  // 55: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
+	151, // 56: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
 	9,   // 57: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
-	49,  // 58: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
-	149, // 59: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
+	50,  // 58: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
+	151, // 59: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
 	10,  // 60: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
 	0,   // 61: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
-	54,  // 62: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
-	49,  // 63: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
-	54,  // 64: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
-	149, // 65: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
-	149, // 66: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
-	149, // 67: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
-	143, // 68: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
-	144, // 69: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
-	61,  // 70: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
-	149, // 71: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
-	149, // 72: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
-	149, // 73: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
-	149, // 74: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
-	145, // 75: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
-	72,  // 76: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
+	55,  // 62: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
+	50,  // 63: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
+	55,  // 64: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
+	151, // 65: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
+	151, // 66: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
+	151, // 67: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
+	145, // 68: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
+	146, // 69: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
+	62,  // 70: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
+	151, // 71: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
+	151, // 72: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
+	151, // 73: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
+	151, // 74: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
+	147, // 75: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
+	73,  // 76: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
 	1,   // 77: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
 	1,   // 78: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
 	2,   // 79: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
-	75,  // 80: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
+	76,  // 80: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
 	11,  // 81: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
-	90,  // 82: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
-	91,  // 83: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
-	91,  // 84: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
-	149, // 85: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	101, // 86: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
-	100, // 87: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
-	100, // 88: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
-	75,  // 89: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
-	114, // 90: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
-	116, // 91: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
-	13,  // 92: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
+	91,  // 82: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
+	92,  // 83: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
+	92,  // 84: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
+	151, // 85: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
+	102, // 86: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
+	101, // 87: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
+	101, // 88: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
+	76,  // 89: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
+	115, // 90: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
+	117, // 91: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
+	14,  // 92: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
 	12,  // 93: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	146, // 94: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
-	120, // 95: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	147, // 96: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	149, // 97: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	149, // 98: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	149, // 99: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
-	120, // 100: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
-	149, // 101: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	137, // 102: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	136, // 103: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	149, // 104: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
-	120, // 105: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	149, // 106: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	150, // 107: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	150, // 108: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	148, // 109: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	135, // 110: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	133, // 111: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	149, // 112: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	134, // 113: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	150, // 114: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	149, // 115: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	149, // 116: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	149, // 117: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	118, // [118:118] is the sub-list for method output_type
-	118, // [118:118] is the sub-list for method input_type
-	118, // [118:118] is the sub-list for extension type_name
-	118, // [118:118] is the sub-list for extension extendee
-	0,   // [0:118] is the sub-list for field type_name
+	148, // 94: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	121, // 95: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
+	149, // 96: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	151, // 97: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	151, // 98: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	151, // 99: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	121, // 100: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
+	13,  // 101: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
+	121, // 102: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
+	151, // 103: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	139, // 104: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	138, // 105: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	151, // 106: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	121, // 107: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
+	151, // 108: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	152, // 109: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	152, // 110: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	150, // 111: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	137, // 112: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	135, // 113: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	151, // 114: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	136, // 115: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	152, // 116: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	151, // 117: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	151, // 118: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	151, // 119: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	120, // [120:120] is the sub-list for method output_type
+	120, // [120:120] is the sub-list for method input_type
+	120, // [120:120] is the sub-list for extension type_name
+	120, // [120:120] is the sub-list for extension extendee
+	0,   // [0:120] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }
@@ -13021,13 +13235,14 @@ func file_coordd_proto_init() {
 		return
 	}
 	file_coordd_proto_msgTypes[63].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[118].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordd_proto_rawDesc), len(file_coordd_proto_rawDesc)),
-			NumEnums:      13,
-			NumMessages:   136,
+			NumEnums:      14,
+			NumMessages:   137,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
