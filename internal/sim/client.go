@@ -35,6 +35,9 @@ func (w *world) propose() {
 	if w.idle {
 		return
 	}
+	if w.readers && w.chance(4) {
+		w.readAnywhere()
+	}
 	if !w.chance(3) {
 		w.use()
 		return

@@ -37,6 +37,8 @@ var clientOps = []string{
 	"done under a hold that is over", "done under a hold that is lost", "done under a hold that is not exclusive",
 	"done under a hold that is entered twice", "unmark", "mark deleted", "mark expired", "job that not all members could mark",
 	"marked after an upgrade",
+	"read at any node", "read at least at an index", "read answered by a follower", "reads share a barrier", "barrier waits for entries",
+	"read refused: removed", "read refused: recovering", "read refused: cut off", "read refused: lagging", "read refused: index of the future",
 }
 
 // serve makes the clients, and what watches over the service.
@@ -44,6 +46,7 @@ func (w *world) serve() {
 	rnd := newStream(w.opt.Seed, "clients", 0)
 	w.bus.calm()
 	w.jobs = slices.Contains(jobSeeds, w.opt.Seed%jobCycle)
+	w.readers = slices.Contains(readerSeeds, w.opt.Seed%readerCycle)
 	w.seen = newObserver(w)
 	// The drift that clients allow for covers that of all clocks, mostly. Beyond it only fences protect.
 	w.clientDrift, w.timely = 2*w.drift/(1+w.drift)+0.005, true

@@ -37,6 +37,7 @@ type client struct {
 	// stampJump is by how much the clock is wrong that stamps go by.
 	stampJump time.Duration
 	last      uint64        // nonces so far
+	index     uint64        // the highest that an answer had
 	said      int           // in elections
 	answered  time.Duration // virtual, when anything was answered last
 
@@ -182,6 +183,10 @@ func (x *exchange) try() {
 func (x *exchange) transmit(m *message) {
 	c, w := x.c, x.c.w
 	leave := func() {
+		if m.read != nil && m.read.at != nil {
+			w.bus.ask(w, m, m.read.at)
+			return
+		}
 		if m.read != nil && (m.read.stale || w.opt.unproven) {
 			w.bus.ask(w, m, w.nodes[c.rnd.intn(len(w.nodes))])
 			return
@@ -231,7 +236,7 @@ func (x *exchange) receive(try int, a *answer) {
 	}
 	if a.status == replied {
 		x.over = true
-		c.answered = c.w.now
+		c.answered, c.index = c.w.now, max(c.index, a.index)
 		c.w.served(x.what)
 		x.done(a, x.sent[try])
 		return

@@ -17,6 +17,11 @@
 // without a look and under holds of every kind, and delete marks. Only a live, exclusive holder may mark, in the entry that releases its
 // lock; no mark is replaced; no job begins while it has one; and each state and snapshot has just the marks whose time is not over.
 //
+// In about one seed of four clients also read locks and sequences at any node, linearizably or at least at an index. A linearizable
+// read shows all that was committed anywhere when it came, and that of a lock joins the lock's history; the other kind has its index,
+// and only one that was not committed is said to be of the future. A node that is removed, recovering or cut off refuses at once, no read waits
+// beyond its time, and in the end every member answers one.
+//
 // In one seed of four the network carries datagrams, and both ends of each pair of nodes have the protocol and the cipher of
 // the UDP transport. Datagrams are also altered, forged, swallowed, and brought again; each message still has to arrive at most
 // once, appends in their order, and everything when nothing is wrong.
@@ -43,5 +48,5 @@
 //
 // The same seed gives the same run, event by event; a failing run says how to see it again, and shrinks to the few
 // decisions that it needs ([Shrink]). The core, the machine, what decides about writes and answers (package pipeline) and about a
-// leader's service (package decide), and the rules of a client's session (package session) are those of the product: nothing in them knows that it is simulated.
+// node's service (package decide), and the rules of a client's session (package session) are those of the product: nothing in them knows that it is simulated.
 package sim

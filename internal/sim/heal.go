@@ -240,6 +240,9 @@ const (
 func (w *world) fallSilent() {
 	w.note("clients ask for nothing new")
 	w.idle = true
+	if w.readers {
+		w.readEverywhere()
+	}
 	began := w.now
 	w.runUntil(began + idleTime)
 	w.seen.knownToHolders(began)

@@ -200,6 +200,7 @@ func (n *node) step(m raft.Message) {
 	term, conf := n.soft.Term, n.conf()
 	n.core.Step(m, n.clock())
 	n.turn()
+	n.hear(&m)
 	if n.core == nil || n.soft.Term == term {
 		return
 	}

@@ -61,6 +61,7 @@ type node struct {
 	met        [maxID + 1]int                // life of a peer at the last handshake
 	reads      []pendingRead
 	lookers    []looker
+	reading    reading
 	leadership *leadership        // nil: it does not lead, as far as its service knows
 	recent     []replicated.Event // the last ones
 	reserved   int64              // end of the timestamps that were reserved before the entry that was applied last
@@ -161,6 +162,7 @@ func (n *node) start() {
 	n.soft = raft.SoftState{Term: d.hard.Term, Commit: 0, Last: r.Last}
 	n.applyAt, n.saving, n.aside = w.now, false, false
 	n.pending, n.deciding, n.reads, n.lookers = pipeline.Proposals[proposal]{}, nil, nil, nil
+	n.reading = reading{}
 	n.marks, n.met = [maxID + 1]seen{}, [maxID + 1]int{}
 	n.log = segment{d.base, d.baseRef, slices.Clone(d.refs)}
 	n.restoreConfigs()

@@ -49,6 +49,7 @@ const (
 	noResponders        // NATS itself: nobody is subscribed
 	busy
 	tooLarge
+	elsewhere // this node answers no read now
 )
 
 // answer is what comes back for one try.
@@ -56,7 +57,7 @@ type answer struct {
 	status status
 	reply  replicated.Reply
 	index  uint64 // of the entry at which this very answer was made, or of the state that was read
-	seen   *sight // of a read
+	seen   *sight // of a read; nil: its index is of the future
 	stamps *stamps
 }
 
@@ -110,7 +111,13 @@ func (b *bus) ask(w *world, m *message, n *node) {
 		return
 	}
 	b.travel(w, &c.rnd, func() {
-		n.whenAwake(func() { n.look(m) })
+		n.whenAwake(func() {
+			if m.read.at != nil {
+				n.serveRead(m)
+			} else {
+				n.look(m)
+			}
+		})
 	})
 }
 

@@ -48,6 +48,8 @@ type query struct {
 	job            *job
 	fence          uint64 // under which the job is about to begin
 	stale          bool
+	at             *node  // that is to answer from its own state; nil: the leader, or anybody if stale
+	atLeast        uint64 // index that this state has to have
 	floor          uint64 // the highest index that was acknowledged to anybody when it was asked
 }
 
@@ -86,6 +88,7 @@ func (n *node) lookAll() {
 		}
 	}
 	n.lookers = kept
+	n.passBarrier()
 }
 
 // look answers a read from what is applied.

@@ -137,6 +137,7 @@ type world struct {
 	lateWrites  int
 	parties     uint64 // of barriers
 	jobs        bool   // clients do jobs once
+	readers     bool   // clients read at any node
 	takers      bool   // clients open sessions by taking locks
 	restored    []*restored
 	domain      uint16 // the greatest one of a cluster that was restored

@@ -328,3 +328,38 @@ func TestRollingChangeOfTheTimeout(t *testing.T) {
 		t.Fatalf("lease of %v, but followers wait 150 ms", left)
 	}
 }
+
+// TestAFollowerAsksOnceForManyReaders has a hundred reads come while a request is under way: none takes its answer, and all share the next.
+func TestAFollowerAsksOnceForManyReaders(t *testing.T) {
+	t.Parallel()
+	y := one(t, 3, HardState{Term: 3}, 1)
+	y.step(Message{Type: MsgHeartbeat, From: 2, Term: 3, Round: 1})
+	for id := range uint64(101) {
+		y.c.ReadIndex(id, y.now)
+		y.out()
+	}
+	for _, want := range []struct {
+		index uint64
+		reads int
+	}{{5, 1}, {9, 100}} {
+		asked := y.take(MsgReadIndex)
+		if len(asked) != 1 {
+			t.Fatalf("%d requests under way, want 1", len(asked))
+		}
+		y.reads = nil
+		for range 2 { // the repeat must not pass for the answer to the next
+			y.step(Message{Type: MsgReadIndexResp, From: 2, Term: 3, Round: asked[0].Round, Index: want.index})
+		}
+		if len(y.reads) != want.reads {
+			t.Fatalf("%d reads are answered with %d, want %d", len(y.reads), want.index, want.reads)
+		}
+		for _, r := range y.reads {
+			if r.Index != want.index || r.Err != nil {
+				t.Fatalf("%+v, want index %d", r, want.index)
+			}
+		}
+	}
+	if asked := y.take(MsgReadIndex); len(asked) > 0 {
+		t.Fatalf("requests for nobody: %+v", asked)
+	}
+}

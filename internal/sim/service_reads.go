@@ -1,0 +1,196 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/internal/service/decide"
+	"github.com/coordd/coordd/pkg/raft"
+)
+
+// readPatience is how long a node lets a read wait, and its leader be silent.
+const readPatience = electionMax
+
+// refusals name the verdicts after which a client asks another node.
+var refusals = map[decide.ReadVerdict]string{
+	decide.ReadRemoved:    "read refused: removed",
+	decide.ReadRecovering: "read refused: recovering",
+	decide.ReadCutOff:     "read refused: cut off",
+	decide.ReadLagging:    "read refused: lagging",
+}
+
+// localRead is a read that a node, leader or not, is to answer from its own state.
+type localRead struct {
+	atLeast   uint64 // 0: linearizable
+	done      func(decide.ReadVerdict)
+	came      time.Duration // by the node's clock
+	committed uint64        // anywhere, when it came
+}
+
+// reading is what one life of a node's service keeps for such reads.
+type reading struct {
+	readers decide.Readers[*localRead]
+	heard   time.Duration // by the node's clock: the leader's last message
+	timed   bool          // a look for late reads is planned
+	asked   bool          // a barrier is under way
+	index   uint64        // that it waits to see applied; 0: not known yet
+	open    []*localRead  // the checker's own list of those without a verdict, oldest first
+}
+
+// hear notes a message that the core has taken.
+func (n *node) hear(m *raft.Message) {
+	if m.From == n.soft.Leader && (m.Type == raft.MsgAppend || m.Type == raft.MsgHeartbeat) {
+		n.reading.heard = n.clock()
+	}
+}
+
+func (n *node) readStanding() decide.Standing {
+	s := decide.Standing{Removed: n.soft.Removed, Recovering: n.soft.Recovering || n.soft.Blank, HasLeader: n.soft.Leader != 0,
+		Commit: n.soft.Commit, Applied: n.machine.applied}
+	if s.HasLeader && n.soft.Role != raft.Leader {
+		s.Silence = n.clock() - n.reading.heard
+	}
+	return s
+}
+
+// serveRead answers a client's read, or says why not.
+func (n *node) serveRead(m *message) {
+	n.admitRead(m.read.atLeast, func(v decide.ReadVerdict) {
+		switch v {
+		case decide.ReadAnswer:
+			n.look(m)
+		case decide.ReadFuture:
+			n.w.bus.respond(n.w, n, m, &answer{})
+		default:
+			n.w.bus.respond(n.w, n, m, &answer{status: elsewhere})
+		}
+	})
+}
+
+// admitRead takes a read, and calls done with the last verdict on it.
+func (n *node) admitRead(atLeast uint64, done func(decide.ReadVerdict)) {
+	g, s := &n.reading, n.readStanding()
+	r := &localRead{atLeast, done, n.clock(), uint64(len(n.w.truth.committed))}
+	g.open = append(g.open, r)
+	v := decide.AdmitRead(s, atLeast, readPatience)
+	n.checkAdmission(s, v)
+	if v != decide.ReadWait {
+		n.endRead(r, v)
+		return
+	}
+	g.readers.Put(r, r.came)
+	if !g.timed {
+		n.expireReads()
+	}
+	n.beginBarrier()
+}
+
+// beginBarrier asks the core for an index, if reads wait for one.
+func (n *node) beginBarrier() {
+	g := &n.reading
+	if !g.readers.Begin() {
+		return
+	}
+	if g.asked {
+		n.w.fail("node %d asks for a second barrier while one is under way", n.id)
+	}
+	g.asked = true
+	n.prove(pendingRead{floor: uint64(len(n.w.truth.committed)), failed: func() { n.endBarrier(false) }, done: func(r raft.ReadState) {
+		if g.index = r.Index; g.index > n.machine.applied {
+			n.w.operated("barrier waits for entries")
+		}
+		n.passBarrier()
+	}})
+}
+
+// passBarrier ends the barrier once its index is applied.
+func (n *node) passBarrier() {
+	if g := &n.reading; g.index != 0 && g.index <= n.machine.applied {
+		n.endBarrier(true)
+	}
+}
+
+func (n *node) endBarrier(passed bool) {
+	g := &n.reading
+	g.asked, g.index = false, 0
+	reads := g.readers.End()
+	if passed && len(reads) > 1 {
+		n.w.operated("reads share a barrier")
+	}
+	for _, r := range reads {
+		v := decide.ReadCutOff
+		if passed {
+			v = decide.AfterBarrier(n.machine.applied, r.atLeast)
+		}
+		n.endRead(r, v)
+	}
+	n.later(time.Microsecond, n.beginBarrier) // not within the core's turn
+}
+
+// expireReads refuses the reads that have waited too long, and plans the next look.
+func (n *node) expireReads() {
+	g, now := &n.reading, n.clock()
+	late, again := g.readers.Expire(now, readPatience)
+	for _, r := range late {
+		n.endRead(r, decide.ReadLagging)
+	}
+	if len(g.open) > 0 && (again <= 0 || now+again > g.open[0].came+readPatience) {
+		n.w.fail("node %d lets a read wait for more than %v", n.id, readPatience)
+	}
+	if g.timed = again > 0; g.timed {
+		n.later(n.virtual(again), n.expireReads)
+	}
+}
+
+// checkAdmission checks that a node which can't vouch for its state says so at once.
+func (n *node) checkAdmission(s decide.Standing, v decide.ReadVerdict) {
+	switch {
+	case s.Removed && v != decide.ReadRemoved:
+		n.w.fail("node %d was removed, and does not tell a reader", n.id)
+	case refusals[v] != "":
+	case s.Recovering:
+		n.w.fail("node %d takes a read while it gets its log back", n.id)
+	case !s.HasLeader:
+		n.w.fail("node %d takes a read, and knows no leader", n.id)
+	case s.Silence > readPatience:
+		n.w.fail("node %d takes a read, and has not heard its leader for %v", n.id, s.Silence)
+	}
+}
+
+// endRead checks the last verdict on a read against what was committed anywhere, and carries it out.
+func (n *node) endRead(r *localRead, v decide.ReadVerdict) {
+	w, g, at := n.w, &n.reading, n.machine.applied
+	i := slices.Index(g.open, r)
+	switch {
+	case i < 0:
+		w.fail("node %d answers a read twice", n.id)
+	case refusals[v] != "":
+		w.operated(refusals[v])
+	case v == decide.ReadFuture && r.atLeast <= r.committed:
+		w.fail("node %d calls %d an index of the future, and %d was committed before it was asked", n.id, r.atLeast, r.committed)
+	case v == decide.ReadFuture:
+		w.operated("read refused: index of the future")
+	case at < r.atLeast:
+		w.fail("node %d reads at %d, and was asked for at least %d", n.id, at, r.atLeast)
+	case r.atLeast == 0 && at < r.committed:
+		w.fail("node %d reads at %d, and %d was committed before it was asked", n.id, at, r.committed)
+	case n.soft.Role != raft.Leader:
+		w.operated("read answered by a follower")
+	}
+	g.open = slices.Delete(g.open, i, i+1)
+	r.done(v)
+}
+
+// readEverywhere has each member answer a linearizable read within the idle time, when nothing is wrong any more. A barrier that
+// never ended would keep a node from that for good.
+func (w *world) readEverywhere() {
+	for _, m := range w.leader().conf().Members {
+		n, last := w.byID[m.ID], decide.ReadWait
+		n.admitRead(0, func(v decide.ReadVerdict) { last = v })
+		w.after(idleTime, func() {
+			if last != decide.ReadAnswer {
+				w.fail("member %d answers no read, and nothing is wrong (%s); %s", n.id, refusals[last], w.describe())
+			}
+		})
+	}
+}
