@@ -20,7 +20,7 @@ type Info struct {
 
 // Guards returns all guards, in the order of the design's documents.
 func Guards() []Info {
-	return slices.Concat(raftGuards, storageGuards, coordinationGuards, idGuards, workerGuards, datagramGuards, httpGuards, onceGuards)
+	return slices.Concat(raftGuards, storageGuards, coordinationGuards, idGuards, workerGuards, datagramGuards, httpGuards, onceGuards, readGuards)
 }
 
 // Find returns what there is to know about a guard; false for a name that is none.

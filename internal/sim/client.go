@@ -16,7 +16,7 @@ type acked struct {
 	command     uint64
 }
 
-// pendingRead is a read that waits for its index; floor is the highest index acknowledged to anybody when
+// pendingRead is a read that waits for its index; floor is an index that was known to be committed when
 // it was asked.
 type pendingRead struct {
 	id    uint64
@@ -155,7 +155,7 @@ func (n *node) readDone(r raft.ReadState) {
 		n.w.operated("read through a follower")
 	}
 	if r.Index < floor {
-		n.w.fail("stale read on node %d: index %d, but %d was acknowledged before it was asked", n.id, r.Index, floor)
+		n.w.fail("stale read on node %d: index %d, but %d was committed before it was asked", n.id, r.Index, floor)
 	}
 	if done != nil {
 		done(r)

@@ -363,3 +363,22 @@ func TestAFollowerAsksOnceForManyReaders(t *testing.T) {
 		t.Fatalf("requests for nobody: %+v", asked)
 	}
 }
+
+// TestAFollowerOfAStaleLeaderGetsNoIndex cuts a leader and one follower off from the three others, which go on without them.
+func TestAFollowerOfAStaleLeaderGetsNoIndex(t *testing.T) {
+	t.Parallel()
+	nw, old := led(t, 5, func(c *Config) { c.CheckQuorum = false })
+	nw.drop = func(m Message) bool { return (m.From <= 2) != (m.To <= 2) }
+	nw.pass(2 * time.Second)
+	nw.propose(nw.leader(), "x")
+	nw.settle()
+	h := nw.host(2)
+	if nw.leader() == old || h.c.leader != old.id {
+		t.Fatalf("%d leads, and 2 follows %d", nw.leader().id, h.c.leader)
+	}
+	h.c.ReadIndex(1, nw.now)
+	nw.pass(time.Second)
+	if len(h.reads) > 0 {
+		t.Fatalf("answered in the minority: %+v", h.reads)
+	}
+}
