@@ -23,7 +23,7 @@ var scenarios = map[string][]string{
 		"disruptive follower", "stuck candidate", "node with smaller term", "transfer to a slow node",
 		"transfer to a removed node", "transfer to a restarting node", "read-only for a new leader", "reordered messages",
 		"disjoint majorities", "truncated membership changes roll back", "catch-up doesn't count toward quorum"},
-	"The seed": {"cold start plus two announced nodes", "the cold-start leader killed", "three parallel starts",
+	"Members and storage": {"cold start plus two announced nodes", "the cold-start leader killed", "three parallel starts",
 		"stop all and restart", "leave and rejoin", "resign with the others on standby", "detector removes a stopped member",
 		"consensus token before, in and after", "every message round trip, tcp", "every message round trip, tcp with TLS",
 		"every message round trip, udp", "every message round trip, http", "entries × payload sizes × reader",
@@ -102,16 +102,10 @@ var suites = []string{"pkg/raft/storage/storagetest", "pkg/transport/transportte
 // nothing else is.
 func TestConformanceTable(t *testing.T) {
 	t.Parallel()
-	sources := map[string]source{}
-	in := func(dir string) source {
-		if _, ok := sources[dir]; !ok {
-			sources[dir] = read(t, dir)
-		}
-		return sources[dir]
-	}
+	known := sources{}
 	seen := map[string][]string{}
 	for _, row := range conformance(t) {
-		if row.name == "scenario" || row.name == "rule" {
+		if row.name == "scenario" || row.name == "rule" || row.heading == capabilities || row.heading == absent {
 			continue
 		}
 		seen[row.heading] = append(seen[row.heading], row.name)
@@ -128,13 +122,8 @@ func TestConformanceTable(t *testing.T) {
 		if len(row.guard) < 20 {
 			t.Errorf("line %d: %s does not say what it guards", row.line, row.name)
 		}
-		for _, m := range tests {
-			if !in(m[1]).funcs[m[2]] {
-				t.Errorf("line %d: there is no %s in %s", row.line, m[2], m[1])
-			}
-			if m[3] != "" && !in(m[1]).texts[m[3]] && !slices.ContainsFunc(suites, func(s string) bool { return in(s).texts[m[3]] }) {
-				t.Errorf("line %d: nothing in %s or a suite is called %q", row.line, m[1], m[3])
-			}
+		for _, fault := range known.missing(t, row.tests) {
+			t.Errorf("line %d: %s", row.line, fault)
 		}
 	}
 	for heading, names := range scenarios {
@@ -145,6 +134,29 @@ func TestConformanceTable(t *testing.T) {
 		numbers = append(numbers, strconv.Itoa(n+1))
 	}
 	compare(t, "Rules", seen["Rules"], numbers)
+}
+
+// sources are the packages that were read, by directory.
+type sources map[string]source
+
+// missing lists the tests, and parts of tests, that a text names and that do not exist.
+func (s sources) missing(t *testing.T, text string) (faults []string) {
+	t.Helper()
+	in := func(dir string) source {
+		if _, ok := s[dir]; !ok {
+			s[dir] = read(t, dir)
+		}
+		return s[dir]
+	}
+	for _, m := range named.FindAllStringSubmatch(text, -1) {
+		if !in(m[1]).funcs[m[2]] {
+			faults = append(faults, "there is no "+m[2]+" in "+m[1])
+		}
+		if m[3] != "" && !in(m[1]).texts[m[3]] && !slices.ContainsFunc(suites, func(suite string) bool { return in(suite).texts[m[3]] }) {
+			faults = append(faults, "nothing in "+m[1]+" or a suite is called "+strconv.Quote(m[3]))
+		}
+	}
+	return faults
 }
 
 // compare reports what a table lacks, has twice, or has without being asked.

@@ -352,3 +352,23 @@ func TestPromiseIsDurableFirst(t *testing.T) {
 		t.Fatal("a heartbeat waits for an append")
 	}
 }
+
+// TestHeartbeatsFollowTheThreshold counts the heartbeats of an idle leader in ten of the shortest election timeouts.
+func TestHeartbeatsFollowTheThreshold(t *testing.T) {
+	t.Parallel()
+	for threshold, want := range map[float64]int{0.5: 20, 0.2: 50} {
+		nw, _ := led(t, 3, func(c *Config) {
+			c.ElectionTimeoutMin, c.ElectionTimeoutMax, c.HeartbeatThreshold = 200*time.Millisecond, 400*time.Millisecond, threshold
+		})
+		got := 0
+		nw.drop = func(m Message) bool {
+			if m.Type == MsgHeartbeat && m.To == 2 {
+				got++
+			}
+			return false
+		}
+		if nw.pass(2 * time.Second); got != want {
+			t.Errorf("threshold %v: %d heartbeats, want %d", threshold, got, want)
+		}
+	}
+}
