@@ -421,7 +421,11 @@ func (j *clusterJudge) roundTrips() {
 		j.add("round-trips", checkWarn, err.Error(), "")
 		return
 	}
-	right := advisedTimeout(longest, 0)
-	j.finding("round-trips", result, troubles, longest.Round(10*time.Microsecond).String()+" at most",
-		fmt.Sprintf("give all members --election-timeout-min %v --election-timeout-max %v", right, 2*right))
+	j.finding("round-trips", result, troubles, longest.Round(10*time.Microsecond).String()+" at most", timeoutAdvice(longest))
+}
+
+// timeoutAdvice says which election timeouts suit a round trip.
+func timeoutAdvice(trip time.Duration) string {
+	right := advisedTimeout(trip, 0)
+	return fmt.Sprintf("give all members --election-timeout-min %v --election-timeout-max %v", right, 2*right)
 }

@@ -19,7 +19,7 @@ import (
 
 func memberCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "member", Short: "List, add, replace, promote and remove members; recover a lone one",
+		Use: "member", Short: "List, watch, add, replace, promote and remove members; recover a lone one",
 		Long: "List and change the members of a cluster, one change at a time. A change is an entry of the log: it holds as\n" +
 			"soon as a majority has it, and whoever leads next goes on with it.",
 		Example: "  coordd member ls\n" +
@@ -28,7 +28,7 @@ func memberCommand() *cobra.Command {
 			"  coordd member remove n1",
 	}
 	parentCommand(cmd)
-	cmd.AddCommand(memberListCommand(), memberAddCommand(), memberRemoveCommand(), memberReplaceCommand(), memberPromoteCommand(),
+	cmd.AddCommand(memberListCommand(), memberWatchCommand(), memberAddCommand(), memberRemoveCommand(), memberReplaceCommand(), memberPromoteCommand(),
 		memberStandbyCommand(), memberRecoverCommand())
 	return cmd
 }

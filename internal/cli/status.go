@@ -24,7 +24,8 @@ func statusCommand() *cobra.Command {
 		Short: "Show every node: role, term, commit, applied, lag, disk, NATS",
 		Long: "Ask every node of the cluster for its status. A member of the configuration that does not answer is\n" +
 			"listed as not reachable. The lag is how many entries a node has yet to apply of those that any node knows\n" +
-			"to be committed. Where nobody leads, it says why, and what to do. Exit code 5 if no node answers.",
+			"to be committed. Where nobody leads, it says why, and what to do. ROUNDTRIP is the time from the leader to a\n" +
+			"member and back; if the election timeout is too short for it, a better one is advised. Exit code 5 if no node answers.",
 		Args:    exactly(0),
 		Example: "  coordd status\n  coordd status -o json | jq -r .cluster.leader",
 	}
@@ -175,7 +176,28 @@ func (st *clusterStatus) printTroubles(out io.Writer) error {
 			}
 		}
 	}
-	return nil
+	return st.printTimeoutAdvice(out)
+}
+
+// printTimeoutAdvice says which election timeout the longest round trip needs, if the leader's is too short for it.
+func (st *clusterStatus) printTimeoutAdvice(out io.Writer) error {
+	i := slices.IndexFunc(st.Nodes, func(n *coorddv1.NodeStatus) bool { return n.GetName() == st.Cluster.GetLeader() })
+	if i < 0 {
+		return nil
+	}
+	longest, to := time.Duration(0), ""
+	for _, p := range st.Nodes[i].GetPeers() {
+		if trip := p.GetRoundTrip().AsDuration(); trip > longest {
+			longest, to = trip, p.GetName()
+		}
+	}
+	timeout, _ := time.ParseDuration(st.Nodes[i].GetSettings()["election-timeout-min"]) // 0: it does not say
+	if timeout == 0 || longest <= timeout/tripWarn {
+		return nil
+	}
+	_, err := fmt.Fprintf(out, "\na round trip to %s takes %v, of an election timeout of %v; if it stays so, %s\n",
+		to, longest.Round(10*time.Microsecond), timeout, timeoutAdvice(longest))
+	return err
 }
 
 // roundTrip is what the leader measured to a node.

@@ -102,8 +102,11 @@ func checkNamespaces(t *testing.T, a, operator *guest) {
 			}
 		}
 	}
-	if seen[service.SubjectCommand] < 25 || seen[service.SubjectRead] < 12 || seen[service.SubjectOperator] < 10 || len(seen) != 7 {
+	if seen[service.SubjectCommand] < 25 || seen[service.SubjectRead] < 12 || seen[service.SubjectOperator] < 10 || len(seen) != 8 {
 		t.Errorf("subjects by kind: %v", seen)
+	}
+	if members := "coord.cluster.v1.members"; !operator.mayHear(members) || operator.mayPublish(members) {
+		t.Errorf("an operator has to hear %s, and not to publish there", members)
 	}
 	for _, subject := range []string{">", "*.>", "coord.>", "coord.v1.>", "coord.v1.*.evt.>", "coord.v1.*.watch.>", "coord.v1.a.>", "$SRV.>", "_INBOX.>", "_INBOX.b.>",
 		"_INBOX.coordd.>", "_INBOX.*"} {

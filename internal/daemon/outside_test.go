@@ -96,7 +96,7 @@ func TestTheReadyConfiguration(t *testing.T) {
 		return err
 	})
 	for _, r := range nodes {
-		if strings.Contains(r.log.String(), "does not let this node") {
+		if strings.Contains(r.log.String(), "does not let this node") || strings.Contains(r.log.String(), "lacks that permission") {
 			t.Errorf("a node lacks a permission:\n%s", r.log)
 		}
 	}

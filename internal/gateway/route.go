@@ -49,14 +49,14 @@ func (r *route) allows(role Role) bool {
 	switch {
 	case role == User:
 		return true
-	case r.verb != memberList && r.operators():
+	case r.verb != memberList && r.verb != memberState && r.operators():
 		return role == Operator
 	}
 	return r.method == get
 }
 
-// memberList is the one verb of operators that changes nothing and tells no secret.
-const memberList = "member.list"
+// The verbs of operators that change nothing and tell no secret.
+const memberList, memberState = "member.list", "member.state"
 
 // String is the route as it is counted and described.
 func (r *route) String() string { return r.method + " " + Base + r.path }

@@ -119,6 +119,8 @@ var routes = []*route{
 	{method: get, path: "/activity", about: "Show locks a second and commit times of the last minutes.", out: new(coorddv1.Activity), serve: activity},
 	{method: get, path: "/nodes/{name}/status", about: "Show one node.", in: new(coorddv1.StatusRequest), only: nothing, out: new(coorddv1.NodeStatus), serve: operate(nodeStatus)},
 	{method: get, path: "/members", about: "List the members.", verb: "member.list", in: new(coorddv1.MemberListRequest), only: nothing, out: new(coorddv1.MemberListReply), serve: operate(members)},
+	{method: get, path: "/members/state", about: "Show who leads, and which members are reachable and ready.", verb: "member.state", in: new(coorddv1.MemberListRequest), only: nothing, out: new(coorddv1.MemberEvent), serve: operate(stateOfMembers)},
+	{method: get, path: "/members/events", about: "Stream who leads, joins, leaves and becomes ready.", long: true, answers: "text/event-stream", serve: memberEvents},
 	{method: post, path: "/members", about: "Add a member.", verb: "member.add", in: new(coorddv1.MemberAddRequest), out: new(coorddv1.MemberReply), long: true, serve: operate(addMember)},
 	{method: remove, path: "/members/{name}", about: "Remove a member.", verb: "member.remove", in: new(coorddv1.MemberRequest), only: nothing, out: new(coorddv1.MemberReply), serve: operate(removeMember)},
 	{method: post, path: "/members/{name}/replace", about: "Let a member come back with an empty data directory.", verb: "member.replace", in: new(coorddv1.MemberReplaceRequest), out: new(coorddv1.MemberReply), long: true, serve: operate(replaceMember)},

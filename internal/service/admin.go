@@ -48,6 +48,7 @@ func adminVerbs() []*adminVerb {
 	return []*adminVerb{
 		newAdminVerb("leader.transfer", transferTimeout, runTransfer),
 		newAdminVerb("member.list", changeTimeout, runMemberList),
+		newAdminVerb("member.state", changeTimeout, runMemberState),
 		newAdminVerb("member.add", changeTimeout+longestChangeWait, runMemberAdd),
 		newAdminVerb("member.remove", changeTimeout, runMemberRemove),
 		newAdminVerb("member.replace", changeTimeout+longestChangeWait, runMemberReplace),

@@ -68,6 +68,7 @@ func (r *leadership) listen() error {
 	}
 	r.repeatEvents()
 	s.cfg.Logger.Info("taking commands", "term", s.node.Status().Term)
+	kick(r.roster.begin)
 	return nil
 }
 

@@ -36,6 +36,7 @@ type leadership struct {
 	join   *joiner
 	ticks  *ticker
 	stamps *stamper
+	roster *roster
 
 	serving atomic.Bool // Serving is the last of Serving and NotServing that was applied
 	stopped bool        // for lack of NATS
@@ -75,12 +76,14 @@ func (s *Service) lead(leading context.Context) {
 	r.join = newJoiner(r)
 	r.ticks = newTicker(r)
 	r.stamps = &stamper{r: r}
+	r.roster = newRoster(r)
 	s.leadership.Store(r)
 	defer s.leadership.Store(nil)
 
 	var wg sync.WaitGroup
 	wg.Go(r.join.run)
 	wg.Go(r.ticks.run)
+	wg.Go(r.roster.run)
 	if err := r.run(); err != nil && r.over() == nil {
 		s.cfg.Logger.Warn("this leader could not begin to serve", "error", err)
 	}

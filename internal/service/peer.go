@@ -13,15 +13,19 @@ import (
 // askPeerTimeout bounds a question to one member.
 const askPeerTimeout = 300 * time.Millisecond
 
-// Members ask each other two things besides NATS, over the transport that carries Raft: whether NATS reaches them, and their
-// status. A question is its version and its kind; a node of an older version refuses what it does not know.
+// Members ask each other two things besides NATS, over the transport that carries Raft: whether NATS reaches them and they have
+// caught up, and their status. A question is its version and its kind; a node of an older version refuses what it does not know.
 var healthQuestion, statusQuestion = []byte{1, 'h'}, []byte{1, 's'}
 
 // AnswerPeer answers a message of another member: the node's OnRequest.
 func (s *Service) AnswerPeer(_ context.Context, _ raft.MemberID, body []byte) ([]byte, error) {
 	switch string(body) {
 	case string(healthQuestion):
-		return encodeBody(&coorddv1.ProbeReply{Name: s.cfg.Name, Healthy: s.prober.healthy()}, false)
+		says := &coorddv1.ProbeReply{Name: s.cfg.Name, Healthy: s.prober.healthy()}
+		if st := s.node.Status(); !st.Ready || st.Recovering {
+			says.CatchingUp = proto.Bool(true)
+		}
+		return encodeBody(says, false)
 	case string(statusQuestion):
 		return encodeBody(s.Status(), false)
 	}

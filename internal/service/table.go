@@ -10,7 +10,7 @@ import (
 // SubjectKind says what a subject is for, and with that who needs it.
 type SubjectKind uint8
 
-// The kinds of subjects. Of SubjectEvents and SubjectWatch clients are listeners, and the leader alone publishes; of all
+// The kinds of subjects. Of SubjectEvents, SubjectWatch and SubjectMembers clients are listeners, and the leader alone publishes; of all
 // others it is the other way round.
 const (
 	SubjectCommand  SubjectKind = iota + 1 // clients change something
@@ -20,6 +20,7 @@ const (
 	SubjectOperator                        // operators' commands, in all namespaces
 	SubjectStatus                          // the nodes' status
 	SubjectNode                            // among the nodes themselves
+	SubjectMembers                         // what happens to the members
 )
 
 // Subject is one row of the table of all subjects of the protocol.
@@ -70,6 +71,7 @@ func Subjects() []Subject {
 		Subject{Kind: SubjectWatch, Form: subjects.ClientPrefix + "<ns>.watch.<name>"},
 		Subject{Kind: SubjectStatus, Form: subjects.NodePrefix + "<name>.status"},
 		Subject{Kind: SubjectStatus, Form: subjects.ClusterStatus},
+		Subject{Kind: SubjectMembers, Form: subjects.Members},
 		Subject{Kind: SubjectNode, Form: subjects.NodePrefix + "<name>.probe"},
 		Subject{Kind: SubjectNode, Form: beaconSubject, Whole: true})
 }

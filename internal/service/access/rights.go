@@ -1,6 +1,7 @@
 package access
 
 import (
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/service"
 	"github.com/coordd/coordd/internal/service/natsserver"
 )
@@ -41,6 +42,13 @@ func (u *user) rights() (publish, subscribe []string) {
 		case service.SubjectStatus:
 			if u.Admin || u.Status {
 				publish = append(publish, s.All("*"))
+			}
+		case service.SubjectMembers:
+			if u.Admin || u.Status {
+				subscribe = append(subscribe, s.Form)
+			}
+			if u.Status && !u.Admin { // a watch begins with it, and it shows no more than the status does
+				publish = append(publish, subjects.Operator("member.state", "", ""))
 			}
 		case service.SubjectNode:
 		}

@@ -5,12 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/input/natsurl"
 )
 
@@ -93,6 +96,7 @@ func (o ConnOptions) connected(nc *nats.Conn) {
 func (o ConnOptions) natsOptions() []nats.Option {
 	log := o.logger()
 	var loud limiter
+	var unpublished sync.Once
 	var failed atomic.Value // why the last attempt failed, as text
 	return []nats.Option{
 		nats.Name(o.Name),
@@ -138,6 +142,13 @@ func (o ConnOptions) natsOptions() []nats.Option {
 			}
 			if errors.Is(err, nats.ErrSlowConsumer) && o.Observer != nil {
 				o.Observer.NATSSlowConsumer()
+			}
+			if errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), subjects.Members+`"`) {
+				// Nothing depends on this permission: watchers ask as well.
+				unpublished.Do(func() {
+					log.Info("events of members reach watchers some seconds late: the nodes' user lacks that permission of docs/security.md", "error", err)
+				})
+				return
 			}
 			if errors.Is(err, nats.ErrPermissionViolation) {
 				loud.say(log.Error, "nats does not let this node do its work: its user needs the permissions that docs/security.md lists", "error", err)

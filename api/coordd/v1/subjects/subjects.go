@@ -18,6 +18,9 @@ const (
 	ClusterStatus  = "coord.cluster.v1.status"
 )
 
+// Members is the subject on which the leader tells what happens to the members.
+const Members = "coord.cluster.v1.members"
+
 // Client returns the subject of a client's verb in a namespace. name is "" for verbs that have none.
 func Client(namespace, verb, name string) string {
 	if name == "" {
