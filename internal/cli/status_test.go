@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 )
@@ -25,5 +27,22 @@ func TestStatusSaysWhyANodeIsNotTakenIn(t *testing.T) {
 	check(t, st.printTroubles(&out))
 	if want := "\nn2 is not taken in: announced to 10.0.0.1:8410: another directory\n"; out.String() != want {
 		t.Errorf("%q, want %q", out.String(), want)
+	}
+}
+
+func TestStatusAdvisesAnElectionTimeout(t *testing.T) {
+	t.Parallel()
+	for trip, want := range map[time.Duration]string{
+		15 * time.Millisecond: "",
+		40 * time.Millisecond: "\na round trip to n3 takes 40ms, of an election timeout of 150ms; if it stays so, " +
+			"give all members --election-timeout-min 400ms --election-timeout-max 800ms\n",
+	} {
+		nodes := healthy(time.Now())
+		nodes[0].Peers[1].RoundTrip = durationpb.New(trip)
+		var out strings.Builder
+		check(t, assembled(nodes).printTroubles(&out))
+		if out.String() != want {
+			t.Errorf("%q, want %q", out.String(), want)
+		}
 	}
 }
