@@ -181,7 +181,7 @@ func (st *clusterStatus) printTroubles(out io.Writer) error {
 
 // printTimeoutAdvice says which election timeout the longest round trip needs, if the leader's is too short for it.
 func (st *clusterStatus) printTimeoutAdvice(out io.Writer) error {
-	i := slices.IndexFunc(st.Nodes, func(n *coorddv1.NodeStatus) bool { return n.GetName() == st.Cluster.GetLeader() })
+	i := slices.IndexFunc(st.Nodes, func(n *coorddv1.NodeStatus) bool { return n.GetRole() == "leader" })
 	if i < 0 {
 		return nil
 	}
