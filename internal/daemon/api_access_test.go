@@ -108,6 +108,7 @@ var apiRoutes = map[string]struct {
 	"POST /sessions/{session}/resume": {changing, ""}, "POST /batch": {changing, ""},
 
 	"GET /status": {looking, ""}, "GET /activity": {looking, ""}, "GET /nodes/{name}/status": {looking, ""}, "GET /members": {looking, ""},
+	"GET /members/state": {looking, ""}, "GET /members/events": {looking, ""},
 	"POST /members": {operating, "name=n2"}, "DELETE /members/{name}": {operating, ""}, "POST /members/{name}/replace": {operating, ""}, "POST /members/{name}/promote": {operating, ""},
 	"POST /members/{name}/standby": {operating, ""}, "POST /leader/transfer": {operating, "to=nobody"}, "POST /clock/accept": {operating, ""}, "GET /snapshot": {operating, ""},
 }
