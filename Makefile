@@ -17,7 +17,7 @@ SIM_MINUTES ?= 30
 FUZZTIME ?= 20s
 FUZZJOBS ?= $(shell nproc)
 E2E_DURATION ?= 60s
-# How long the same is done on each other transport of peers: TCP with TLS, UDP, UDP with TLS.
+# How long the same is done on each other transport of peers: TCP with TLS; UDP and HTTP, with and without TLS.
 E2E_OTHERS ?= 15s
 # How long processes hammer a lock: three a mutex and a read/write lock, and ten in three languages one of theirs.
 E2E_HAMMER ?= 5s
@@ -82,8 +82,8 @@ ALONE := api/coordd/v1 internal/allocs internal/archtest internal/canary interna
 # These have it in `make test-race` only: a thousand short commands, simulated clusters that share nothing, an example, and the
 # contract of the transports over other sockets than the first ones.
 RACED_APART := internal/cli internal/sim examples/replicatedmap
-VARIANTS := ^TestContract(TLS|Unix)$$
-TRANSPORTS := ./pkg/transport/tcp ./pkg/transport/udp
+VARIANTS := ^TestContract(TLS|Unix|HTTP1TLS|HTTP2|Mounted)$$
+TRANSPORTS := ./pkg/transport/tcp ./pkg/transport/udp ./pkg/transport/http
 # Thousands of requests at a time, which with the detector would take the processors from all other tests.
 CROWDS := ^TestThousandsWait$$
 # What `make test-race` tests, and a pattern of tests that it leaves out.

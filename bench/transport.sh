@@ -11,7 +11,7 @@ data=$(mktemp -d)
 cluster=
 trap 'kill $cluster 2>/dev/null && wait $cluster || :; rm -rf "$data"' EXIT
 for round in 1 2 3; do
-	for transport in ${*:-tcp udp}; do
+	for transport in ${*:-tcp udp http}; do
 		dir=$data/$round$transport
 		COORDD_PEER_TRANSPORT=$transport "$coordd" dev --data-dir "$dir" --nats-port 27222 --http-port 27411 --no-restart >"$data/log" 2>&1 &
 		cluster=$!

@@ -20,9 +20,10 @@
 //
 // # What they talk over
 //
-// With udp for tcp, small messages go in datagrams. With the three files of a member of the cluster "replicatedmap", as
-// an authority of package credentials or of "coordd pki" makes them, either goes over TLS: --tls-cert, --tls-key and --tls-ca.
-// A member's name is node- and its port:
+// With udp for tcp, small messages go in datagrams; with http, all go in the bodies of HTTP requests.
+// With the three files of a member of the cluster "replicatedmap", as
+// an authority of package credentials or of "coordd pki" makes them, each goes over TLS: --tls-cert, --tls-key and --tls-ca.
+// The names tcp+tls, udp+tls and http+tls insist on them. A member's name is node- and its port:
 //
 //	coordd pki init --cluster replicatedmap
 //	coordd pki issue --name node-3262

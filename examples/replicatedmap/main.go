@@ -24,7 +24,10 @@ import (
 
 const usage = `usage: replicatedmap tcp PORT [FOLDER]    one member on this port
        replicatedmap udp PORT [FOLDER]    the same, with datagrams for what is small
+       replicatedmap http PORT [FOLDER]   the same, over HTTP
        replicatedmap mem [FOLDER]         all members in this process
+
+tcp+tls, udp+tls and http+tls insist on --tls-cert, --tls-key and --tls-ca.
 `
 
 // httpOffset lies between a member's port and that of its HTTP server.
@@ -44,7 +47,7 @@ type line struct {
 	inMemory bool
 	port     int
 
-	datagrams            bool
+	datagrams, overHTTP  bool
 	cert, key, authority string // files for TLS; empty: none
 
 	folder  string
@@ -80,10 +83,14 @@ func parse(args []string) (l line, err error) {
 		l.inMemory = true
 		l.folder = strings.Join(args[1:], "")
 		if len(l.join) > 0 || l.http != 0 || l.cert != "" {
-			return wrong(errors.New("--join, --http and TLS are for tcp and udp"))
+			return wrong(errors.New("--join, --http and TLS are for tcp, udp and http"))
 		}
-	case len(args) >= 2 && len(args) <= 3 && (args[0] == "tcp" || args[0] == "udp"):
-		l.datagrams = args[0] == "udp"
+	case len(args) >= 2 && len(args) <= 3 && slices.Contains([]string{"tcp", "udp", "http"}, strings.TrimSuffix(args[0], "+tls")):
+		name, secure := strings.CutSuffix(args[0], "+tls")
+		if secure && l.cert == "" {
+			return wrong(fmt.Errorf("%s needs --tls-cert, --tls-key and --tls-ca", args[0]))
+		}
+		l.datagrams, l.overHTTP = name == "udp", name == "http"
 		if l.port, err = strconv.Atoi(args[1]); err != nil || l.port < 1 || l.port > 65535 {
 			return wrong(fmt.Errorf("%q is no port", args[1]))
 		}

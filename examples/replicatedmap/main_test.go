@@ -43,7 +43,8 @@ func TestCommandLines(t *testing.T) {
 		"mem a b":                      nil,
 		"mem --join 3262":              nil,
 		"udp 3262":                     {port: 3262, members: std, datagrams: true},
-		"http 3262":                    nil,
+		"http 3262":                    {port: 3262, members: std, overHTTP: true},
+		"tcp+tls 3262":                 nil, // without the files
 		"tcp 3262 --tls-cert c":        nil, // without its key
 		"mem --tls-cert c --tls-key k --tls-ca a":      nil,
 		"udp 3262 --tls-cert c --tls-key k --tls-ca a": {port: 3262, members: std, datagrams: true, cert: "c", key: "k", authority: "a"},
@@ -324,7 +325,7 @@ func TestOtherTransports(t *testing.T) {
 	for _, test := range []struct {
 		transport string
 		secure    bool
-	}{{"tcp", true}, {"udp", false}, {"udp", true}} {
+	}{{"tcp+tls", true}, {"http", false}, {"udp", false}, {"udp", true}} {
 		t.Run(fmt.Sprintf("%s, TLS %v", test.transport, test.secure), func(t *testing.T) {
 			p := buildProgram(t)
 			for port := range p.http {

@@ -3,6 +3,7 @@ package main
 import (
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/credentials"
+	peerhttp "github.com/coordd/coordd/pkg/transport/http"
 	"github.com/coordd/coordd/pkg/transport/tcp"
 	"github.com/coordd/coordd/pkg/transport/udp"
 )
@@ -16,6 +17,9 @@ func (l *line) connect(s *settings) (transport.Transport, error) {
 			Cluster: clusterName, Member: nameOf(s.id), Logger: s.logger}); err != nil {
 			return nil, err
 		}
+	}
+	if l.overHTTP {
+		return peerhttp.New(peerhttp.Config{TCP: cfg})
 	}
 	if l.datagrams {
 		return udp.New(udp.Config{TCP: cfg})

@@ -60,12 +60,12 @@ func devCommand() *cobra.Command {
 	f.IntVar(&o.httpPort, "http-port", devHTTPPort, "HTTP port of the first node; the others follow")
 	f.BoolVar(&o.noRestart, "no-restart", false, "leave a node that died alone")
 	f.StringVar(&o.logLevel, "log-level", "info", "of the nodes")
-	f.StringVar(&o.transport, "peer-transport", "tcp", "what the nodes talk by: tcp or udp")
+	f.StringVar(&o.transport, "peer-transport", "tcp", "what the nodes talk by: tcp, udp or http")
 	offer(cmd, "peer-transport", daemon.PeerTransports...)
 	offer(cmd, "log-level", logLevels...)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !slices.Contains(daemon.PeerTransports, o.transport) {
-			return usagef("--peer-transport: %q is neither tcp nor udp", o.transport)
+			return usagef("--peer-transport: %q is none of tcp, udp and http", o.transport)
 		}
 		o.natsAsked, o.httpAsked = f.Changed("nats-port"), f.Changed("http-port")
 		if o.nodes < 1 || o.nodes > 9 {

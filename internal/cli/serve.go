@@ -113,7 +113,6 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 	offer(cmd, "log-level", logLevels...)
 	offer(cmd, "log-format", "text", "json")
 	addPeerTransportFlags(cmd, cfg)
-	later := addLaterFlags(f)
 	readStrictly(cmd)
 	f.VisitAll(func(f *pflag.Flag) { // none of them has a meaning with spaces around it, which editors and Windows leave
 		if f.Value.Type() == "string" {
@@ -123,9 +122,6 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 
 	// complete checks the settings all together, before anything begins.
 	complete = func() error {
-		if err := checkLater(f, later); err != nil {
-			return configFailure(err)
-		}
 		if err := refuseZeros(f); err != nil {
 			return err
 		}
@@ -234,7 +230,7 @@ var logLevels = []string{"trace", "debug", "info", "warn", "error", "off"}
 
 // refuseZeros refuses a 0 where it means to the daemon that nothing was said.
 func refuseZeros(f *pflag.FlagSet) error {
-	for _, name := range []string{"election-timeout-min", "election-timeout-max", "heartbeat-threshold", "clock-drift-bound", "warmup-rounds"} {
+	for _, name := range []string{"election-timeout-min", "election-timeout-max", "heartbeat-threshold", "clock-drift-bound", "warmup-rounds", "http-keepalive"} {
 		if v := f.Lookup(name).Value.String(); f.Changed(name) && (v == "0" || v == "0s") {
 			return usagef("--%s: 0 is not a value for it", name)
 		}

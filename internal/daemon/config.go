@@ -65,11 +65,15 @@ type Config struct {
 	PeerBacklog  int           // peers that may shake hands at a time; default: the number of members
 	PeerIPTTL    int
 
-	PeerTransport    string // tcp or udp; tcp
+	PeerTransport    string // tcp, udp or http; tcp
 	UDPDatagramSize  int    // bytes that every path carries; 1,200
 	UDPDontFragment  bool
 	UDPClientBacklog int    // MiB of a peer's appends that may wait; the number of processors
 	UDPLocal         string // host:port of datagrams; empty or port 0: the port of PeerListen
+
+	HTTPVersion              string        // of calls to members: auto, 1 or 2; auto
+	HTTPKeepAlive            time.Duration // of an idle connection for requests to a member; 2 min
+	HTTPConnectionPerRequest bool
 
 	NATSListen        string   // embedded server; "" with NATSExternal
 	NATSClusterListen string   // default: host of the peer address, its port + 2000
@@ -479,6 +483,3 @@ func (c *Config) peerNames() []string {
 
 // ErrGivenEmpty says that a first start was given something empty.
 var ErrGivenEmpty = errors.New("given but empty; is a variable not set? Give it a value, or leave it out")
-
-// errNotYet is wrapped where a setting is refused because what it asks for comes with a later version.
-var errNotYet = errors.New("comes with a later version of coordd")

@@ -3,6 +3,7 @@ package daemon
 import (
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
+	peerhttp "github.com/coordd/coordd/pkg/transport/http"
 	"github.com/coordd/coordd/pkg/transport/tcp"
 	"github.com/coordd/coordd/pkg/transport/udp"
 )
@@ -16,6 +17,10 @@ type peerTransport interface {
 // newPeers makes the transport that the settings ask for. The connections are the same for each.
 func (d *Daemon) newPeers(connections tcp.Config) (peerTransport, error) {
 	d.knowPeers(members(&d.cfg, d.cfg.PeerAdvertise))
+	if d.cfg.PeerTransport == peerhttp.Name {
+		return peerhttp.New(peerhttp.Config{TCP: connections, Version: peerhttp.Version(d.cfg.HTTPVersion),
+			KeepAlive: d.cfg.HTTPKeepAlive, ConnectionPerRequest: d.cfg.HTTPConnectionPerRequest})
+	}
 	if d.cfg.PeerTransport != udp.Name {
 		return tcp.New(connections)
 	}
@@ -36,8 +41,8 @@ func (d *Daemon) knowPeers(all []raft.Member) {
 			others = append(others, m.Name)
 		}
 	}
-	d.metrics.KnowPeers("tcp", others)
+	d.metrics.KnowPeers(d.cfg.PeerTransport, others)
 	if d.cfg.PeerTransport == udp.Name {
-		d.metrics.KnowPeers(udp.Name, others)
+		d.metrics.KnowPeers("tcp", others)
 	}
 }

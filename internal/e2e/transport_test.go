@@ -21,8 +21,8 @@ var (
 	flagOthers    = flag.Duration("e2e.others", 10*time.Second, "how long the clients work on each other transport; 0: not at all")
 )
 
-// transports are the ways in which nodes talk to each other.
-var transports = []string{"tcp", "tcp+tls", "udp", "udp+tls"}
+// transports are the ways in which nodes talk to each other. HTTP is 1.1 without TLS and 2 with it.
+var transports = []string{"tcp", "tcp+tls", "udp", "udp+tls", "http", "http+tls"}
 
 // TestEndToEndTransports is TestEndToEnd, shorter, on each transport that it did not have.
 func TestEndToEndTransports(t *testing.T) {

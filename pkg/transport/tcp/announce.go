@@ -31,7 +31,7 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(t.soft, cancel)()
-	conn, err := t.reach(ctx, address, t.cfg.Plaintext)
+	conn, err := t.open(ctx, address, t.cfg.Plaintext)
 	if err != nil {
 		return 0, nil, t.orClosed(err)
 	}

@@ -35,7 +35,7 @@ func (t *Transport) name() string {
 	if t.cfg.Beside != nil {
 		return t.cfg.Beside.Name()
 	}
-	return transportLabel
+	return t.cfg.label()
 }
 
 // identity is what the handler says of this node, and its transport.

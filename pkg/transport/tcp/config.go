@@ -69,12 +69,17 @@ type Config struct {
 	ResendInterval time.Duration
 	// MessagesIdle is how long the connection for requests and notifications lives without any; 0: 30 s.
 	MessagesIdle time.Duration
+	// ConnectionPerRequest closes that connection as soon as no request on it waits for an answer.
+	ConnectionPerRequest bool
 
 	// Dial replaces the dialling, with its resolving of names; the context ends after ConnectTimeout.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	// Beside, if set, agrees with peers on a second way beside the connections.
 	Beside Beside
+	// Carrier, if set, has the frames travel inside another protocol. A write then waits for other goroutines, not for
+	// the kernel alone, and has a third of IdleTimeout if RequestTimeout is shorter.
+	Carrier Carrier
 
 	// Credentials, if set, have all connections use TLS 1.3, on which both sides prove to be the member that they say they
 	// are. What Dial and Listener give is wrapped in it too.
@@ -148,6 +153,12 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("tcp: shortest backoff %s is longer than longest %s", c.BackoffMin, c.BackoffMax)
 	case c.IPTTL > 255:
 		return c, fmt.Errorf("tcp: IP TTL %d is above 255", c.IPTTL)
+	}
+	if c.Carrier != nil {
+		c.RequestTimeout = max(c.RequestTimeout, c.IdleTimeout/3)
+	}
+	if c.ConnectionPerRequest { // for notifications, and for requests that were given up
+		c.MessagesIdle = c.PingInterval
 	}
 	if c.Observer == nil {
 		c.Observer = transport.NopObserver{}

@@ -3,7 +3,6 @@ package tcp
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -22,7 +21,7 @@ func (l *link) connect(ctx context.Context, peer transport.Peer) (*session, erro
 	defer context.AfterFunc(t.soft, cancel)()
 
 	// Whoever can cut a connection could otherwise have a peer called without TLS that has it.
-	conn, err := t.reach(dialling, peer.Address, t.cfg.Plaintext && !l.route.proved.Load())
+	conn, err := t.open(dialling, peer.Address, t.cfg.Plaintext && !l.route.proved.Load())
 	var refusal *transport.Refusal
 	switch {
 	case errors.As(err, &refusal):
@@ -31,8 +30,7 @@ func (l *link) connect(ctx context.Context, peer transport.Peer) (*session, erro
 		return nil, fmt.Errorf("dial %s: %w", peer.Address, err)
 	}
 	tune(conn, &t.cfg)
-	_, secure := conn.(*tls.Conn)
-	l.secure.Store(secure)
+	l.secure.Store(tlsOf(conn) != nil)
 	release := context.AfterFunc(ctx, func() { hangUp(conn) })
 	abort := context.AfterFunc(t.soft, func() { hangUp(conn) })
 	s, err := l.shake(conn, peer)
@@ -94,13 +92,16 @@ func (l *link) judge(conn net.Conn, frame wire.Frame, ours transport.Identity, p
 			return nil, t.refuse(key, r)
 		}
 		l.route.met(accept.Self, peer.Address)
-		if _, secure := conn.(*tls.Conn); secure {
+		if tlsOf(conn) != nil {
 			l.route.proved.Store(true)
 		}
 		t.handler.Seen(accept.Self, accept.Witnessed.Of(ours.Incarnation))
 		conn.SetDeadline(time.Time{})
 		s := &session{link: l, conn: conn, peer: accept.Self, version: accept.Version, out: newWriter(conn, &t.cfg),
 			eager: eagerOf(conn)}
+		if l.outbox != nil && t.cfg.ConnectionPerRequest {
+			s.single.begin()
+		}
 		return s, nil
 	case wire.KindRefuse:
 		refuse, err := wire.DecodeRefuse(frame.Body)
@@ -130,7 +131,7 @@ func whoAnswers(err error) error {
 	}
 	switch foreign.Protocol {
 	case "HTTP":
-		return errors.New("no member listens there, but a server that speaks HTTP, as nodes do at --http-listen; members find each other at --peer-listen")
+		return errors.New("no member listens there, but a server that speaks HTTP, as nodes do at --http-listen; members find each other at --peer-listen, and all need the same --peer-transport")
 	case "NATS":
 		return errors.New("no member listens there, but a NATS server, as nodes have one at --nats-listen; members find each other at --peer-listen")
 	}

@@ -18,6 +18,8 @@
 // call themselves the same member the one is refused that is not where the member is on record (twin.go).
 // A refusal is answered with its kind and a text, counted, and logged once until it changes.
 //
+// With a Carrier each connection is a stream inside another protocol (carrier.go); package http is made so.
+//
 // # Liveness
 //
 // The dialler pings each connection; the listener answers at once. A side that reads nothing for

@@ -38,7 +38,7 @@ func (s *session) writeNow() bool {
 	frames := pieces[0]
 	n, _ := s.eager.TryWrite(frames) // whoever writes the rest learns of the error
 	if n > 0 {
-		l.route.t.cfg.Observer.PeerSent(l.route.peer.Load().Label(), transportLabel, n)
+		l.route.t.cfg.Observer.PeerSent(l.route.peer.Load().Label(), l.route.t.cfg.label(), n)
 	}
 	if n < len(frames) {
 		s.rest, s.late = frames[n:], len(s.batch)

@@ -73,7 +73,11 @@ func (t *Transport) welcome(conn net.Conn, entry *pendingEntry) {
 	conn.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout))
 	in, version := t.admit(conn, entry)
 	evicted := !t.pending.remove(entry)
-	if in == nil || evicted {
+	if in == nil {
+		return
+	}
+	defer in.end()
+	if evicted {
 		return
 	}
 	if !t.register(in) {
@@ -105,9 +109,15 @@ func (t *Transport) welcome(conn net.Conn, entry *pendingEntry) {
 }
 
 // admit reads the hello and judges it; nil: the caller is not taken.
-func (t *Transport) admit(conn net.Conn, entry *pendingEntry) (*inbound, uint16) {
+func (t *Transport) admit(conn net.Conn, entry *pendingEntry) (in *inbound, version uint16) {
 	remote, origin := remoteHost(conn), originOf(conn)
-	conn, err := t.secured(conn)
+	conn, err := t.unwrap(conn)
+	stream, carried := conn.(Stream)
+	defer func() {
+		if carried && in == nil {
+			stream.Finish()
+		}
+	}()
 	var frame wire.Frame
 	if err == nil {
 		// Unbuffered: until the caller is known it costs one small frame of memory.
@@ -160,9 +170,12 @@ func (t *Transport) admit(conn net.Conn, entry *pendingEntry) (*inbound, uint16)
 		}
 		return nil, 0
 	}
-	version, _ := wire.Choose(hello.MinVersion, hello.MaxVersion)
+	if t.cfg.Carrier != nil && !carried {
+		return nil, 0 // it only asked whether this member has another transport (open), and calls again
+	}
+	version, _ = wire.Choose(hello.MinVersion, hello.MaxVersion)
 	t.notices.forget(noticeKey(origin, hello.Self.Member, ""))
-	in := &inbound{t: t, conn: conn, caller: hello.Self, class: hello.Class, slot: hello.Self.MarkSlot}
+	in = &inbound{t: t, conn: conn, caller: hello.Self, class: hello.Class, slot: hello.Self.MarkSlot}
 	// Before the answer: once the caller counts on us we must know what it knows of us.
 	t.handler.Seen(hello.Self, hello.Witnessed.Of(ours.Incarnation))
 	return in, version
@@ -231,7 +244,7 @@ func (in *inbound) read() {
 	for {
 		frame, err := reader.Next()
 		if err == nil {
-			t.cfg.Observer.PeerReceived(label, transportLabel, frame.Bytes())
+			t.cfg.Observer.PeerReceived(label, t.cfg.label(), frame.Bytes())
 			err = in.take(frame)
 		}
 		if err == nil {

@@ -50,7 +50,7 @@ func (s *session) flushMessages(ping bool) error {
 	if ping {
 		s.buffer = wire.AppendPing(s.buffer, s.ping())
 	}
-	parcels := l.outbox.Take(nil, drainBytes)
+	parcels := s.single.take(l.outbox)
 	if len(parcels) > 0 {
 		s.used = time.Now()
 	}

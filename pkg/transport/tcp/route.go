@@ -84,7 +84,7 @@ func (r *route) lose(n int) {
 	r.dropped.Add(uint64(n))
 	label := r.peer.Load().Label()
 	for range n {
-		r.t.cfg.Observer.PeerSendFailed(label, transportLabel)
+		r.t.cfg.Observer.PeerSendFailed(label, r.t.cfg.label())
 	}
 }
 
@@ -92,7 +92,7 @@ func (r *route) lose(n int) {
 func (r *route) measured(d time.Duration) {
 	r.roundTrip.Store(max(int64(d), 1))
 	r.heard.Store(true)
-	r.t.cfg.Observer.PeerRoundTrip(r.peer.Load().Label(), transportLabel, d.Seconds())
+	r.t.cfg.Observer.PeerRoundTrip(r.peer.Load().Label(), r.t.cfg.label(), d.Seconds())
 }
 
 // met keeps what a handshake told.

@@ -43,7 +43,7 @@ var errPlaintext = errors.New("it may speak without TLS")
 // secure shakes hands as the caller.
 func (t *Transport) secure(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
 	conn.SetDeadline(time.Now().Add(min(t.cfg.IdleTimeout, t.cfg.HandshakeTimeout)))
-	secured := tls.Client(conn, t.cfg.Credentials.Peers())
+	secured := tls.Client(conn, t.tlsConfig(true))
 	err := secured.HandshakeContext(ctx)
 	var noTLS tls.RecordHeaderError
 	switch {
@@ -71,7 +71,7 @@ func (t *Transport) secured(conn net.Conn) (net.Conn, error) {
 		conn.Write(refuseFrame(r)) // no TLS: that tells the caller more than an end would
 		return nil, r
 	}
-	secured := tls.Server(begun, t.cfg.Credentials.Peers())
+	secured := tls.Server(begun, t.tlsConfig(false))
 	if err := secured.HandshakeContext(t.hard); err != nil {
 		return nil, secureFault(err, remote)
 	}
@@ -85,8 +85,11 @@ func (t *Transport) vouched(conn net.Conn, claimed transport.Identity) *transpor
 		return nil
 	}
 	member, remote := "", remoteHost(conn)
-	if secured, ok := conn.(*tls.Conn); ok {
-		member = credentials.PeerOf(secured.ConnectionState())
+	if state := tlsOf(conn); state != nil {
+		if r := t.verified(conn); r != nil {
+			return r
+		}
+		member = credentials.PeerOf(*state)
 	}
 	switch {
 	case member == "" && t.cfg.Plaintext:

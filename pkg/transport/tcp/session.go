@@ -46,8 +46,9 @@ type session struct {
 	buffer []byte         // frames of requests and notifications
 	batch  []raft.Message // what was taken out of the queue
 
-	used  time.Time     // when a message was last sent or awaited; of the class of messages alone
-	stamp atomic.Uint64 // of the last ping; 0: its pong has come
+	single single
+	used   time.Time     // when a message was last sent or awaited; of the class of messages alone
+	stamp  atomic.Uint64 // of the last ping; 0: its pong has come
 }
 
 // run sends what is queued until the connection or the context ends, or the transport closes.
@@ -83,8 +84,13 @@ func (s *session) run(ctx context.Context) error {
 		case <-ticker.C:
 			ping = true
 			if s.idle() {
+				s.partWith(ctx, heard)
 				return errIdle
 			}
+		case <-s.single.spent:
+			s.partWith(ctx, heard)
+			s.link.poked.Ring() // nothing has failed: the next request need not wait
+			return errIdle
 		case err := <-heard:
 			heard <- err
 			return err
@@ -226,7 +232,7 @@ func (s *session) listen() error {
 	for {
 		frame, err := reader.Next()
 		if err == nil {
-			t.cfg.Observer.PeerReceived(s.link.route.peer.Load().Label(), transportLabel, frame.Bytes())
+			t.cfg.Observer.PeerReceived(s.link.route.peer.Load().Label(), t.cfg.label(), frame.Bytes())
 			err = s.take(frame)
 		}
 		if err != nil {
@@ -256,6 +262,7 @@ func (s *session) take(frame wire.Frame) error {
 		if err != nil {
 			return err
 		}
+		s.single.answered(reply.ID)
 		s.link.outbox.Reply(reply)
 		return nil
 	case frame.Kind == wire.KindAgree:

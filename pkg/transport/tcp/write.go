@@ -56,7 +56,7 @@ func (w *writer) write(pieces [][]byte, label string) error {
 		pieces = behind(pieces, taken)
 	}
 	if total > 0 && label != "" {
-		w.cfg.Observer.PeerSent(label, transportLabel, total)
+		w.cfg.Observer.PeerSent(label, w.cfg.label(), total)
 	}
 	return nil
 }

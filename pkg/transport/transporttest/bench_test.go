@@ -17,6 +17,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
+	peerhttp "github.com/coordd/coordd/pkg/transport/http"
 	"github.com/coordd/coordd/pkg/transport/tcp"
 	"github.com/coordd/coordd/pkg/transport/udp"
 )
@@ -31,6 +32,16 @@ var rows = []struct {
 	{"tcp+tls", true, func(c tcp.Config) (transport.Transport, error) { return tcp.New(c) }},
 	{"udp", false, func(c tcp.Config) (transport.Transport, error) { return udp.New(udp.Config{TCP: c}) }},
 	{"udp+tls", true, func(c tcp.Config) (transport.Transport, error) { return udp.New(udp.Config{TCP: c}) }},
+	{"http1", false, overHTTP(peerhttp.Version1)},
+	{"http1+tls", true, overHTTP(peerhttp.Version1)},
+	{"http2", false, overHTTP(peerhttp.Version2)},
+	{"http2+tls", true, overHTTP(peerhttp.Version2)},
+}
+
+func overHTTP(v peerhttp.Version) func(tcp.Config) (transport.Transport, error) {
+	return func(c tcp.Config) (transport.Transport, error) {
+		return peerhttp.New(peerhttp.Config{TCP: c, Version: v})
+	}
 }
 
 // end is a handler that hands on what it receives.

@@ -21,7 +21,7 @@ func (r *Reader) foreign(err error) error {
 	}
 	h := &r.header
 	switch begin := string(h[:4]); {
-	case begin == "HTTP", begin == "GET ", begin == "HEAD", begin == "POST", begin == "PUT ", begin == "OPTI":
+	case begin == "HTTP", begin == "GET ", begin == "HEAD", begin == "POST", begin == "PUT ", begin == "OPTI", begin == "PRI ":
 		return &ForeignError{"HTTP", err}
 	case begin == "INFO", begin == "CONN", begin == "PING":
 		return &ForeignError{"NATS", err}

@@ -1,0 +1,40 @@
+package daemon
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestFromTCPToHTTP changes the transport of one member, which is refused with the reason on both sides, and then of all.
+func TestFromTCPToHTTP(t *testing.T) {
+	t.Parallel()
+	cfgs := staticConfigs(t, 3)
+	nodes := runAll(t, cfgs)
+	id := nodes[0].d.node.Status().ClusterID
+	for i, version := range []string{"auto", "1", "2"} {
+		cfgs[i].PeerTransport, cfgs[i].HTTPVersion, cfgs[i].HTTPConnectionPerRequest = "http", version, i == 1
+	}
+	nodes[0].halt()
+	nodes[0] = run(t, cfgs[0])
+	for _, r := range nodes {
+		r.eventually("the refusal", func() bool {
+			return strings.Contains(r.log.String(), "start all members with the same --peer-transport")
+		})
+	}
+	for _, r := range nodes {
+		r.halt()
+	}
+	for _, r := range runAll(t, cfgs) {
+		if got := r.d.node.Status().ClusterID; got != id {
+			t.Errorf("%s is of cluster %s, and was of %s", r.d.cfg.Name, got, id)
+		}
+		_, scrape := r.get("/metrics")
+		counted := false
+		for line := range strings.Lines(scrape) {
+			counted = counted || strings.HasPrefix(line, "coordd_peer_sent_bytes_total") && strings.Contains(line, `transport="http"`) && !strings.HasSuffix(line, " 0\n")
+		}
+		if !counted {
+			t.Errorf("%s counts no bytes over HTTP", r.d.cfg.Name)
+		}
+	}
+}

@@ -1,0 +1,136 @@
+package http
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+	"sync/atomic"
+
+	"github.com/coordd/coordd/pkg/transport/tcp"
+)
+
+// chunkBytes has room for what net/http copies of a body at once, and its framing: a chunk is one write.
+const chunkBytes = 33 << 10
+
+// call is the caller's side of a stream.
+type call struct {
+	*stream
+	body *io.PipeWriter
+}
+
+// CloseWrite ends the body of the request.
+func (c call) CloseWrite() error { return c.body.Close() }
+
+// Open sends the head of a request and waits for that of the response.
+func (c *carrier) Open(ctx context.Context, address string, connect func() (net.Conn, error)) (tcp.Stream, error) {
+	source, body := io.Pipe()
+	s := &stream{local: addr(""), remote: addr(address), ended: make(chan struct{})}
+	client, https := c.given, c.secure
+	var own *watched
+	if client == nil {
+		conn, err := connect()
+		if err != nil {
+			return nil, err
+		}
+		if secured, ok := conn.(*tls.Conn); ok {
+			state := secured.ConnectionState()
+			s.state = &state
+		}
+		// net/http does not tell of a connection's end while it waits for more of the body.
+		own = &watched{Conn: conn, closed: func() { source.Close() }}
+		client, https = c.clientOn(own, s.state)
+	}
+	lasting, cancel := context.WithCancel(context.Background())
+	s.interrupt = func() {
+		if own != nil {
+			own.Close()
+		}
+		cancel()
+		source.Close()
+	}
+	stop := context.AfterFunc(ctx, func() { s.Close() })
+	response, err := client.RoundTrip(c.request(address, https, source).WithContext(lasting))
+	if err == nil {
+		context.AfterFunc(lasting, func() { response.Body.Close() })
+	}
+	switch {
+	case !stop():
+		if err = context.Cause(ctx); errors.Is(err, os.ErrDeadlineExceeded) {
+			err = fmt.Errorf("no answer: the member stands still, or a proxy buffers bodies, which have to be streamed both ways: %w", err)
+		}
+	case err == nil:
+		err = c.judge(response)
+	case own != nil && !own.heard.Load():
+		err = fmt.Errorf("%w: %w", tcp.ErrNotCarried, err)
+	}
+	if err != nil {
+		s.Close()
+		return nil, fmt.Errorf("POST %s: %w", c.path, err)
+	}
+	if own == nil {
+		s.state = response.TLS
+	}
+	s.in.move, s.out.move = response.Body.Read, body.Write
+	return call{s, body}, nil
+}
+
+// request is the last one on its connection, and of no known length.
+func (c *carrier) request(address string, https bool, body io.ReadCloser) *http.Request {
+	to := &url.URL{Scheme: "http", Host: address, Path: c.path}
+	if https {
+		to.Scheme = "https"
+	}
+	return &http.Request{Method: http.MethodPost, URL: to, Body: body, ContentLength: -1, Close: true,
+		Header: http.Header{"Content-Type": {contentType}, "Accept-Encoding": {"identity"}, "User-Agent": {"coordd"}}}
+}
+
+// clientOn makes a client for one request on a connection that stands. Only HTTP/2 has to know of TLS below it, since
+// it sends the scheme.
+func (c *carrier) clientOn(conn *watched, state *tls.ConnectionState) (client *http.Transport, https bool) {
+	https = state != nil && state.NegotiatedProtocol == "h2"
+	var protocols http.Protocols
+	switch {
+	case https:
+		protocols.SetHTTP2(true)
+	case state == nil && c.version == Version2:
+		protocols.SetUnencryptedHTTP2(true)
+	default:
+		protocols.SetHTTP1(true)
+	}
+	var used atomic.Bool
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		switch {
+		case used.Swap(true):
+			return nil, net.ErrClosed
+		case https:
+			return conn.Conn, nil
+		}
+		return conn, nil
+	}
+	return &http.Transport{DialContext: dial, DialTLSContext: dial, Protocols: &protocols, WriteBufferSize: chunkBytes,
+		MaxResponseHeaderBytes: headerBytes}, https
+}
+
+// judge says why a response is not the beginning of a stream.
+func (c *carrier) judge(r *http.Response) error {
+	switch {
+	case r.StatusCode == http.StatusLengthRequired, r.StatusCode == http.StatusRequestEntityTooLarge:
+		return fmt.Errorf("status %d: a proxy limits bodies, and those between members have no end", r.StatusCode)
+	case r.StatusCode == http.StatusNotImplemented:
+		return fmt.Errorf("status %d: %s", r.StatusCode, noStreams)
+	case r.StatusCode >= http.StatusInternalServerError:
+		return fmt.Errorf("status %d: the member behind that server does not run", r.StatusCode)
+	case r.StatusCode != http.StatusOK, r.Header.Get("Content-Type") != contentType:
+		return fmt.Errorf("status %d: a server answers, but no member at this path; members find each other at --peer-listen", r.StatusCode)
+	case c.version != Auto && string(c.version) != strconv.Itoa(r.ProtoMajor):
+		return fmt.Errorf("the answer is in %s, and version %s was asked for", r.Proto, c.version)
+	}
+	return nil
+}

@@ -1,0 +1,97 @@
+package http
+
+import (
+	"context"
+	"crypto/tls"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"testing"
+
+	"go.uber.org/goleak"
+
+	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
+	"github.com/coordd/coordd/pkg/transport/internal/wires"
+	"github.com/coordd/coordd/pkg/transport/tcp"
+	"github.com/coordd/coordd/pkg/transport/transporttest"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// The suite that each transport passes: in both versions, with and without TLS, and on the server of an application.
+func TestContract(t *testing.T)         { contract(t, Version1, false, false) }
+func TestContractTLS(t *testing.T)      { contract(t, Version2, true, false) }
+func TestContractHTTP1TLS(t *testing.T) { contract(t, Version1, true, false) }
+func TestContractHTTP2(t *testing.T)    { contract(t, Version2, false, false) }
+func TestContractMounted(t *testing.T)  { contract(t, Version2, true, true) }
+
+func contract(t *testing.T, version Version, secure, mounted bool) {
+	t.Parallel()
+	raw := &carrier{path: DefaultPath, version: version}
+	var authority *credentialstest.Authority
+	var seven *tls.Config
+	if secure {
+		a := credentialstest.New(t, "test")
+		authority, seven = &a, a.Member(t, "n7").Peers()
+		seven.NextProtos = raw.Protocols(true)
+	}
+	transporttest.Run(t, func(testing.TB) transporttest.Harness {
+		h := wires.New().Harness("tcp", authority, func(t testing.TB, _ transporttest.Options, cfg tcp.Config) (transporttest.Tested, error) {
+			if mounted {
+				return newApplication(t, Config{TCP: cfg, Version: version}, cfg.Credentials.Clients(false), nil), nil
+			}
+			return New(Config{TCP: cfg, Version: version})
+		})
+		h.Transport, h.BindsEarly = Name, mounted
+		h.Raw = func(t testing.TB, address string) (conn net.Conn) {
+			transporttest.Await(t, "a stream is opened", func() bool {
+				var err error
+				conn, err = raw.Open(t.Context(), address, func() (net.Conn, error) {
+					if secure {
+						return tls.Dial("tcp", address, seven)
+					}
+					return net.Dial("tcp", address)
+				})
+				return err == nil
+			})
+			t.Cleanup(func() { conn.Close() })
+			return conn
+		}
+		return h
+	})
+}
+
+// application is a transport on the server of an application.
+type application struct {
+	*Transport
+	server   *http.Server
+	listener net.Listener
+}
+
+// newApplication serves at TCP.Listen; secure and middleware may be nil.
+func newApplication(t testing.TB, cfg Config, secure *tls.Config, middleware func(http.Handler) http.Handler) application {
+	listener, err := net.Listen("tcp", cfg.TCP.Listen)
+	transporttest.Must(t, err)
+	cfg.TCP.Listen, cfg.TCP.Advertise = "", listener.Addr().String()
+	tr, err := New(cfg)
+	transporttest.Must(t, err)
+	mux := http.NewServeMux()
+	mux.Handle(DefaultPath, tr)
+	server := &http.Server{Handler: mux, TLSConfig: secure, ErrorLog: log.New(io.Discard, "", 0)}
+	if middleware != nil {
+		server.Handler = middleware(mux)
+	}
+	if secure != nil {
+		go server.ServeTLS(listener, "", "")
+	} else {
+		go server.Serve(listener)
+	}
+	return application{tr, server, listener}
+}
+
+func (a application) Close(ctx context.Context) error {
+	defer a.listener.Close() // the server may not have it yet
+	defer a.server.Close()
+	return a.Transport.Close(ctx)
+}

@@ -1,0 +1,31 @@
+package http_test
+
+import (
+	"log"
+	"net/http"
+
+	"github.com/coordd/coordd/pkg/transport/credentials"
+	peerhttp "github.com/coordd/coordd/pkg/transport/http"
+	"github.com/coordd/coordd/pkg/transport/tcp"
+)
+
+// A member on the port of an application, with a client of the application's.
+func Example() {
+	creds, err := credentials.Load(credentials.Config{Cert: "n1.pem", Key: "n1-key.pem", Authority: "ca.pem", Cluster: "shop", Member: "n1"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	peers, err := peerhttp.New(peerhttp.Config{
+		TCP:          tcp.Config{Advertise: "n1.example.com:8443", Credentials: creds},
+		RoundTripper: &http.Transport{TLSClientConfig: creds.Peers(), Proxy: http.ProxyFromEnvironment},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Here peers is given to a node (package node) as its transport.
+
+	mux := http.NewServeMux()
+	mux.Handle(peerhttp.DefaultPath, peers)
+	server := &http.Server{Addr: ":8443", Handler: mux, TLSConfig: creds.Clients(false)}
+	log.Fatal(server.ListenAndServeTLS("", ""))
+}

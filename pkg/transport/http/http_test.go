@@ -1,0 +1,318 @@
+package http
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/transport"
+	"github.com/coordd/coordd/pkg/transport/credentials"
+	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
+	"github.com/coordd/coordd/pkg/transport/tcp"
+	"github.com/coordd/coordd/pkg/transport/transporttest"
+)
+
+// member answers each request with its body.
+type member struct {
+	transporttest.Tested
+	*transporttest.Watch
+	cfg     Config
+	peer    transport.Peer
+	handled atomic.Int64
+}
+
+// newMember is not started. Unless the test sets IdleTimeout, no silence ends a connection.
+func newMember(id raft.MemberID, cfg Config) *member {
+	m := &member{Watch: transporttest.NewWatch(), cfg: cfg, peer: transport.Peer{ID: id, Name: fmt.Sprintf("n%d", id)}}
+	c := &m.cfg.TCP
+	c.Listen, c.Observer, c.Logger = "127.0.0.1:0", m, m.Logger()
+	c.ConnectTimeout, c.HandshakeTimeout, c.JournalExpiry, c.IdleTimeout = time.Minute, time.Minute, time.Hour, cmp.Or(c.IdleTimeout, time.Hour)
+	return m
+}
+
+func (m *member) startOn(t *testing.T, tr transporttest.Tested) *member {
+	r := transporttest.Start(t, tr, transport.Identity{Cluster: raft.ClusterID{1}, Member: m.peer.ID, Name: m.peer.Name, Incarnation: raft.Incarnation{byte(m.peer.ID)}})
+	r.OnRequest(func(_ context.Context, _ raft.MemberID, body []byte) ([]byte, error) {
+		m.handled.Add(1)
+		return body, nil
+	})
+	m.Tested, m.peer.Address = tr, tr.Addr()
+	return m
+}
+
+func start(t *testing.T, id raft.MemberID, cfg Config) *member {
+	m := newMember(id, cfg)
+	tr, err := New(m.cfg)
+	transporttest.Must(t, err)
+	return m.startOn(t, tr)
+}
+
+func startMounted(t *testing.T, id raft.MemberID, cfg Config, secure *tls.Config, middleware func(http.Handler) http.Handler) *member {
+	m := newMember(id, cfg)
+	return m.startOn(t, newApplication(t, m.cfg, secure, middleware))
+}
+
+// calls has m call another member, which knows m but not where it is.
+func (m *member) calls(other *member) {
+	other.SetPeers([]transport.Peer{{ID: m.peer.ID, Name: m.peer.Name}, other.peer})
+	m.SetPeers([]transport.Peer{m.peer, other.peer})
+}
+
+func (m *member) asks(t *testing.T, other *member, size int) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	body := bytes.Repeat([]byte{'x'}, size)
+	if answer, err := m.Request(ctx, other.peer.ID, body); err != nil || !bytes.Equal(answer, body) {
+		t.Fatalf("%d bytes were answered with %d, %v; %+v", size, len(answer), err, m.Stats())
+	}
+}
+
+// fails waits until the way to another member is down for a reason.
+func (m *member) fails(t *testing.T, other *member, reason string) {
+	t.Helper()
+	defer func() { t.Log(m.Stats()[other.peer.ID].LastError) }()
+	transporttest.Await(t, reason, func() bool {
+		s := m.Stats()[other.peer.ID]
+		if s.Connected {
+			t.Fatal("connected")
+		}
+		return strings.Contains(s.LastError, reason)
+	})
+}
+
+func with(c *credentials.Credentials) Config { return Config{TCP: tcp.Config{Credentials: c}} }
+
+// before is middleware that looks at each request.
+func before(look func(*http.Request)) func(http.Handler) http.Handler {
+	return func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			look(r)
+			next.ServeHTTP(w, r)
+		})
+	}
+}
+
+func TestVersionsAndRoundTrippers(t *testing.T) {
+	authority := credentialstest.New(t, "test")
+	c1, c2 := authority.Member(t, "n1"), authority.Member(t, "n2")
+	for name, test := range map[string]struct {
+		cfg  Config
+		want int64
+	}{
+		"auto":    {Config{}, 2},
+		"1":       {Config{Version: Version1}, 1},
+		"given 1": {Config{RoundTripper: &http.Transport{TLSClientConfig: c1.Peers()}}, 1},
+		"given 2": {Config{RoundTripper: &http.Transport{TLSClientConfig: c1.Peers(), ForceAttemptHTTP2: true}}, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var spoken atomic.Int64
+			test.cfg.TCP.Credentials = c1
+			one := start(t, 1, test.cfg)
+			for _, two := range []*member{start(t, 2, with(c2)),
+				startMounted(t, 3, with(authority.Member(t, "n3")), authority.Member(t, "n3").Clients(false), before(func(r *http.Request) { spoken.Store(int64(r.ProtoMajor)) }))} {
+				one.calls(two)
+				one.asks(t, two, transport.MaxBodyBytes)
+				transporttest.Await(t, "all streams stand", func() bool { s := one.Stats()[two.peer.ID]; return s.Connected && s.BulkConnected && s.Secure })
+			}
+			if spoken.Load() != test.want {
+				t.Errorf("HTTP/%d was spoken", spoken.Load())
+			}
+		})
+	}
+}
+
+func TestConnectionsOfRequests(t *testing.T) {
+	for perRequest, want := range map[bool]int64{false: 1, true: 10} {
+		var dials atomic.Int64
+		one, two := start(t, 1, Config{ConnectionPerRequest: perRequest, TCP: tcp.Config{Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			dials.Add(1)
+			return new(net.Dialer).DialContext(ctx, network, address)
+		}}}), start(t, 2, Config{})
+		one.calls(two)
+		transporttest.Await(t, "connected", func() bool { s := one.Stats()[2]; return s.Connected && s.BulkConnected })
+		dials.Store(0)
+		for range 10 {
+			one.asks(t, two, 10)
+		}
+		if dials.Load() != want || two.handled.Load() != 10 {
+			t.Errorf("connection per request %v: %d connections for %d requests", perRequest, dials.Load(), two.handled.Load())
+		}
+	}
+}
+
+func TestKeepAliveEnds(t *testing.T) {
+	one, two := start(t, 1, Config{KeepAlive: time.Millisecond, TCP: tcp.Config{PingInterval: 10 * time.Millisecond, MessagesIdle: time.Hour}}), start(t, 2, Config{})
+	one.calls(two)
+	for range 2 {
+		one.asks(t, two, 10)
+		transporttest.Await(t, "the idle connection ends", func() bool { return !one.Stats()[2].MessagesConnected })
+	}
+}
+
+func TestMixtureIsRefused(t *testing.T) {
+	authority := credentialstest.New(t, "test")
+	for _, version := range []Version{Version1, Version2} {
+		for _, c := range [][2]*credentials.Credentials{{}, {authority.Member(t, "n1"), authority.Member(t, "n2")}} {
+			one, two := start(t, 1, Config{Version: version, TCP: with(c[0]).TCP}), newMember(2, with(c[1]))
+			bare, err := tcp.New(two.cfg.TCP)
+			transporttest.Must(t, err)
+			one.calls(two.startOn(t, bare))
+			one.fails(t, two, "start all members with the same --peer-transport")
+			two.calls(one)
+			two.fails(t, one, "start all members with the same --peer-transport")
+			if _, err := tcp.Ask(t.Context(), one.Addr()); err != nil {
+				t.Errorf("who listens: %v", err)
+			}
+		}
+	}
+}
+
+func TestMoveToTLS(t *testing.T) {
+	cfg := with(credentialstest.New(t, "test").Member(t, "n1"))
+	strict, plain := start(t, 1, cfg), start(t, 2, Config{})
+	plain.calls(strict)
+	plain.fails(t, strict, "speaks without TLS")
+	cfg.TCP.Plaintext = true
+	both := start(t, 1, cfg)
+	plain.calls(both)
+	plain.asks(t, both, 10)
+	both.calls(plain)
+	both.asks(t, plain, 10)
+}
+
+// TestOnlyTheCertificateCounts has an application's server and client that believe anybody.
+func TestOnlyTheCertificateCounts(t *testing.T) {
+	authority := credentialstest.New(t, "test")
+	issue := func(a credentialstest.Authority, name string, clock time.Duration) []tls.Certificate {
+		pair, err := a.Issue(credentials.Name{Cluster: "test", Member: name}, []string{"127.0.0.1"}, time.Now().Add(clock), time.Hour)
+		transporttest.Must(t, err)
+		cert, err := tls.X509KeyPair(pair.Cert, pair.Key)
+		transporttest.Must(t, err)
+		return []tls.Certificate{cert}
+	}
+	client := func(id string, shown []tls.Certificate) Config {
+		return Config{TCP: with(authority.Member(t, id)).TCP, RoundTripper: &http.Transport{TLSClientConfig: &tls.Config{Certificates: shown, InsecureSkipVerify: true}}}
+	}
+	claims := before(func(r *http.Request) {
+		r.Header.Set("X-Forwarded-Client-Cert", `Subject="CN=n1"`)
+		r.Header.Set("X-Forwarded-User", "n1")
+	})
+	good := issue(authority, "n2", 0)
+	for reason, shown := range map[string][]tls.Certificate{
+		"no certificate":               nil,
+		"unknown authority":            issue(credentialstest.New(t, "test"), "n1", 0),
+		`with the certificate of "n3"`: issue(authority, "n3", 0),
+		"is before":                    issue(authority, "n1", 5*time.Hour), // by a clock that is ahead
+		"is after":                     issue(authority, "n1", -5*time.Hour),
+	} {
+		t.Run(reason, func(t *testing.T) {
+			one := startMounted(t, 1, client("n1", shown), &tls.Config{Certificates: append(shown, good...)[:1], ClientAuth: tls.RequestClientCert}, nil)
+			two := startMounted(t, 2, client("n2", good), &tls.Config{Certificates: good, ClientAuth: tls.RequestClientCert}, claims)
+			one.calls(two)
+			one.fails(t, two, reason)
+			if shown == nil { // a server has to show one
+				return
+			}
+			two.calls(one)
+			two.fails(t, one, reason)
+			own := start(t, 2, with(authority.Member(t, "n2")))
+			one.calls(own)
+			word, _, _ := strings.Cut(reason, `"`) // the log escapes quotes
+			transporttest.Await(t, "a port of the transport's own logs the reason", func() bool { return own.Lines(word) > 0 })
+		})
+	}
+}
+
+// behindProxy puts a reverse proxy in front of a member.
+func (m *member) behindProxy(t *testing.T, pass func(http.ResponseWriter, *http.Request) bool) {
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: m.Addr()})
+	proxy.Transport, proxy.ErrorLog = &http.Transport{DisableKeepAlives: true}, log.New(io.Discard, "", 0)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if pass(w, r) {
+			proxy.ServeHTTP(w, r)
+		}
+	}))
+	t.Cleanup(func() { server.Config.Close() })
+	m.peer.Address = server.Listener.Addr().String()
+}
+
+func TestProxyThatDoesNotStream(t *testing.T) {
+	for reason, answer := range map[string]http.HandlerFunc{
+		"a proxy buffers bodies": func(_ http.ResponseWriter, r *http.Request) { io.ReadAll(r.Body) },
+		"a proxy limits bodies":  func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusLengthRequired) },
+		"no member at this path": func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "welcome") },
+	} {
+		one, two := start(t, 1, Config{TCP: tcp.Config{IdleTimeout: 500 * time.Millisecond}}), start(t, 2, Config{})
+		two.behindProxy(t, func(w http.ResponseWriter, r *http.Request) bool {
+			answer(w, r)
+			return false
+		})
+		one.calls(two)
+		one.fails(t, two, reason)
+	}
+}
+
+func TestProxyThatCutsLongBodies(t *testing.T) {
+	one, two := start(t, 1, Config{TCP: tcp.Config{PingInterval: 50 * time.Millisecond, IdleTimeout: 2 * time.Second, BackoffMax: 10 * time.Millisecond}}), start(t, 2, Config{})
+	var bodies atomic.Int64
+	two.behindProxy(t, func(_ http.ResponseWriter, r *http.Request) bool {
+		bodies.Add(1)
+		r.Body = io.NopCloser(io.LimitReader(r.Body, 100<<10))
+		return true
+	})
+	one.calls(two)
+	for range 20 {
+		one.asks(t, two, 30<<10)
+	}
+	if two.handled.Load() != 20 || bodies.Load() < 7 {
+		t.Errorf("20 requests ran %d times, in %d bodies", two.handled.Load(), bodies.Load())
+	}
+}
+
+func TestMiddlewareThatHidesTheServer(t *testing.T) {
+	one, two := start(t, 1, Config{}), startMounted(t, 2, Config{}, nil, func(next http.Handler) http.Handler { return http.TimeoutHandler(next, time.Hour, "") })
+	one.calls(two)
+	one.fails(t, two, noStreams)
+}
+
+func TestOtherRequests(t *testing.T) {
+	one := start(t, 1, Config{})
+	for line, want := range map[string]int{"GET /": 404, "GET " + DefaultPath: 405, "POST " + DefaultPath: 415} {
+		method, path, _ := strings.Cut(line, " ")
+		request, err := http.NewRequest(method, "http://"+one.Addr()+path, nil)
+		transporttest.Must(t, err)
+		response, err := new(http.Transport).RoundTrip(request)
+		transporttest.Must(t, err)
+		if response.Body.Close(); response.StatusCode != want {
+			t.Errorf("%s: %s", line, response.Status)
+		}
+	}
+}
+
+func TestBadConfigurations(t *testing.T) {
+	for reason, cfg := range map[string]Config{
+		"QUIC":          {Version: "3"},
+		"slash":         {Path: "peer"},
+		"TCP.Advertise": {},
+		"negative":      {KeepAlive: -1, TCP: tcp.Config{Listen: "127.0.0.1:0"}},
+	} {
+		if _, err := New(cfg); err == nil || !strings.Contains(err.Error(), reason) {
+			t.Errorf("%s: %v", reason, err)
+		}
+	}
+}

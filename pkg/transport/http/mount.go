@@ -1,0 +1,55 @@
+package http
+
+import (
+	"context"
+	"net"
+	"net/http"
+)
+
+// ServeHTTP takes the calls of members on an application's server. Before Start, after Close, and for a transport with a
+// port of its own, the answer is 503.
+func (t *Transport) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if t.mount == nil || t.Addr() == "" || t.mount.open.Err() != nil {
+		w.Header().Set("Connection", "close")
+		http.Error(w, "no member runs here", http.StatusServiceUnavailable)
+		return
+	}
+	serve(w, r, func() {}, func(s *stream) bool {
+		select {
+		case t.mount.streams <- s:
+			return true
+		case <-t.mount.open.Done():
+			return false
+		}
+	})
+}
+
+// mount is the listener from which package tcp takes the streams of an application's server.
+type mount struct {
+	address addr
+	streams chan *stream
+	open    context.Context
+	end     context.CancelFunc
+}
+
+func newMount(address string) *mount {
+	m := &mount{address: addr(address), streams: make(chan *stream)}
+	m.open, m.end = context.WithCancel(context.Background())
+	return m
+}
+
+func (m *mount) Accept() (net.Conn, error) {
+	select {
+	case s := <-m.streams:
+		return s, nil
+	case <-m.open.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+func (m *mount) Close() error {
+	m.end()
+	return nil
+}
+
+func (m *mount) Addr() net.Addr { return m.address }

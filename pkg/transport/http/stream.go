@@ -1,0 +1,139 @@
+package http
+
+import (
+	"crypto/tls"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// stream is the two bodies of a request as a tcp.Stream. A deadline counts for the calls that begin after it was set, and
+// one that passes during a call ends the stream: a body can't be taken up again.
+type stream struct {
+	in, out       direction
+	local, remote net.Addr
+	state         *tls.ConnectionState
+	interrupt     func() // makes the calls under way return; it does not wait
+
+	once    sync.Once
+	ended   chan struct{}
+	expired atomic.Bool
+}
+
+// direction is one of the bodies.
+type direction struct {
+	move func([]byte) (int, error)
+
+	busy  sync.Mutex // held during a call
+	timer *time.Timer
+
+	mu       sync.Mutex
+	deadline time.Time
+}
+
+func (d *direction) setDeadline(at time.Time) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.deadline = at
+	return nil
+}
+
+// call reads or writes within the deadline.
+func (s *stream) call(d *direction, b []byte) (int, error) {
+	d.busy.Lock()
+	defer d.busy.Unlock()
+	select {
+	case <-s.ended:
+		return 0, s.orExpired(net.ErrClosed)
+	default:
+	}
+	d.mu.Lock()
+	deadline := d.deadline
+	d.mu.Unlock()
+	if !deadline.IsZero() {
+		if d.timer == nil {
+			d.timer = time.AfterFunc(time.Until(deadline), s.expire)
+		} else {
+			d.timer.Reset(time.Until(deadline))
+		}
+		defer d.timer.Stop()
+	}
+	n, err := d.move(b)
+	if err != nil {
+		select {
+		case <-s.ended: // what net/http says of an interruption tells nothing
+			err = s.orExpired(net.ErrClosed)
+		default:
+		}
+	}
+	return n, err
+}
+
+func (s *stream) expire() {
+	s.expired.Store(true)
+	s.Close()
+}
+
+func (s *stream) orExpired(err error) error {
+	if s.expired.Load() {
+		return os.ErrDeadlineExceeded
+	}
+	return err
+}
+
+func (s *stream) Close() error {
+	s.once.Do(func() {
+		close(s.ended)
+		s.interrupt()
+	})
+	return nil
+}
+
+func (s *stream) SetDeadline(at time.Time) error {
+	s.in.setDeadline(at)
+	return s.out.setDeadline(at)
+}
+
+func (s *stream) Read(b []byte) (int, error)          { return s.call(&s.in, b) }
+func (s *stream) Write(b []byte) (int, error)         { return s.call(&s.out, b) }
+func (s *stream) SetReadDeadline(at time.Time) error  { return s.in.setDeadline(at) }
+func (s *stream) SetWriteDeadline(at time.Time) error { return s.out.setDeadline(at) }
+func (s *stream) LocalAddr() net.Addr                 { return s.local }
+func (s *stream) RemoteAddr() net.Addr                { return s.remote }
+func (s *stream) TLS() *tls.ConnectionState           { return s.state }
+func (s *stream) Finish()                             { s.Close() }
+
+// addr is a host:port as a net.Addr.
+type addr string
+
+func (addr) Network() string  { return "tcp" }
+func (a addr) String() string { return string(a) }
+
+// watched is a connection that was given to net/http, and tells when that is done with it.
+type watched struct {
+	net.Conn
+	closed func() // may be called more than once
+	heard  atomic.Bool
+}
+
+func (w *watched) Read(b []byte) (int, error) {
+	n, err := w.Conn.Read(b)
+	if n > 0 {
+		w.heard.Store(true)
+	}
+	return n, err
+}
+
+// Close closes the socket itself: TLS would first say so, and wait for a peer that does not read.
+func (w *watched) Close() error {
+	defer w.closed()
+	for conn := w.Conn; ; {
+		wrapper, ok := conn.(interface{ NetConn() net.Conn })
+		if !ok {
+			return conn.Close()
+		}
+		conn = wrapper.NetConn()
+	}
+}
