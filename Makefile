@@ -82,7 +82,9 @@ ALONE := api/coordd/v1 internal/allocs internal/archtest internal/canary interna
 # These have it in `make test-race` only: a thousand short commands, simulated clusters that share nothing, an example, and the
 # contract of the transports over other sockets than the first ones.
 RACED_APART := internal/cli internal/sim examples/replicatedmap
-VARIANTS := ^TestContract(TLS|Unix|HTTP1TLS|HTTP2|Mounted)$$
+VARIANTS := ^TestContract(TLS|Unix)$$
+# `make test` has the contract over HTTP/1.1 without TLS and HTTP/2 with it; the other ways run in `make test-race` alone.
+MORE_VARIANTS := ^TestContract(HTTP1TLS|HTTP2|Mounted)$$
 TRANSPORTS := ./pkg/transport/tcp ./pkg/transport/udp ./pkg/transport/http
 # Thousands of requests at a time, which with the detector would take the processors from all other tests.
 CROWDS := ^TestThousandsWait$$
@@ -129,7 +131,7 @@ test: ## vet, all tests that need no privileges, 300 simulated seeds, each guard
 
 # Many of these tests wait, for a time-out or an election, so more of them run at a time than there are processors.
 test-raced:
-	$(GO) test -vet=off -timeout 15m -p 4 -race -skip '$(VARIANTS)|$(CROWDS)' $(filter-out $(addprefix %/coordd/,$(ALONE) $(RACED_APART)),$(shell $(GO) list ./...))
+	$(GO) test -vet=off -timeout 15m -p 4 -race -skip '$(VARIANTS)|$(MORE_VARIANTS)|$(CROWDS)' $(filter-out $(addprefix %/coordd/,$(ALONE) $(RACED_APART)),$(shell $(GO) list ./...))
 
 test-plain:
 	$(GO) test -vet=off -timeout 15m ./internal/cli ./examples/replicatedmap $(ALONE:%=./%)

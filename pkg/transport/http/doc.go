@@ -18,6 +18,7 @@
 //
 // Its server asks callers for a certificate and shows the member's, as with Credentials.Clients. Middleware in front of
 // the handler neither buffers nor limits bodies, and its ResponseWriter has Unwrap (see net/http.ResponseController). The
-// server's ReadTimeout and WriteTimeout are lifted for these requests. The transport is closed before the server's
+// server's ReadTimeout and WriteTimeout are lifted for these requests. HTTP2.WriteByteTimeout should be set, since a handler
+// can't end a write to a connection of HTTP/2 that takes nothing. The transport is closed before the server's
 // Shutdown, which would wait for them.
 package http

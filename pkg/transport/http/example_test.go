@@ -3,6 +3,7 @@ package http_test
 import (
 	"log"
 	"net/http"
+	"time"
 
 	"github.com/coordd/coordd/pkg/transport/credentials"
 	peerhttp "github.com/coordd/coordd/pkg/transport/http"
@@ -26,6 +27,6 @@ func Example() {
 
 	mux := http.NewServeMux()
 	mux.Handle(peerhttp.DefaultPath, peers)
-	server := &http.Server{Addr: ":8443", Handler: mux, TLSConfig: creds.Clients(false)}
+	server := &http.Server{Addr: ":8443", Handler: mux, TLSConfig: creds.Clients(false), HTTP2: &http.HTTP2Config{WriteByteTimeout: 10 * time.Second}}
 	log.Fatal(server.ListenAndServeTLS("", ""))
 }

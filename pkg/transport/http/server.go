@@ -120,10 +120,11 @@ type accepted struct {
 	gone     <-chan struct{}
 }
 
-// Finish gives the caller a moment to read the last frame and hang up.
+// Finish gives the caller a moment to read the last frame and hang up. A request that ended in order gets a response that
+// does: a proxy would take anything else for a failure.
 func (a accepted) Finish() {
 	a.Close()
-	if a.buffered {
+	if a.buffered || a.drained.Load() {
 		select {
 		case <-a.gone:
 		case <-time.After(parting):

@@ -2,6 +2,7 @@ package http
 
 import (
 	"crypto/tls"
+	"io"
 	"net"
 	"os"
 	"sync"
@@ -20,6 +21,7 @@ type stream struct {
 	once    sync.Once
 	ended   chan struct{}
 	expired atomic.Bool
+	drained atomic.Bool // the other side has ended its body
 }
 
 // direction is one of the bodies.
@@ -61,6 +63,9 @@ func (s *stream) call(d *direction, b []byte) (int, error) {
 		defer d.timer.Stop()
 	}
 	n, err := d.move(b)
+	if err == io.EOF {
+		s.drained.Store(true)
+	}
 	if err != nil {
 		select {
 		case <-s.ended: // what net/http says of an interruption tells nothing

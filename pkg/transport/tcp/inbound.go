@@ -76,7 +76,9 @@ func (t *Transport) welcome(conn net.Conn, entry *pendingEntry) {
 	if in == nil {
 		return
 	}
-	defer in.end()
+	if stream, ok := in.conn.(Stream); ok {
+		defer stream.Finish()
+	}
 	if evicted {
 		return
 	}
