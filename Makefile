@@ -82,7 +82,7 @@ ALONE := api/coordd/v1 internal/allocs internal/archtest internal/canary interna
 # These have it in `make test-race` only: a thousand short commands, simulated clusters that share nothing, an example, and the
 # contract of the transports over other sockets than the first ones.
 RACED_APART := internal/cli internal/sim examples/replicatedmap
-VARIANTS := ^TestContract(TLS|Unix)$$
+VARIANTS := ^TestContract(TLS|Unix|HTTP1)$$
 # `make test` has the contract over HTTP/1.1 without TLS and HTTP/2 with it; the other ways run in `make test-race` alone.
 MORE_VARIANTS := ^TestContract(HTTP1TLS|HTTP2|Mounted)$$
 TRANSPORTS := ./pkg/transport/tcp ./pkg/transport/udp ./pkg/transport/http

@@ -20,7 +20,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // The suite that each transport passes: in both versions, with and without TLS, and on the server of an application.
-func TestContract(t *testing.T)         { contract(t, Version1, false, false) }
+func TestContractHTTP1(t *testing.T)    { contract(t, Version1, false, false) }
 func TestContractTLS(t *testing.T)      { contract(t, Version2, true, false) }
 func TestContractHTTP1TLS(t *testing.T) { contract(t, Version1, true, false) }
 func TestContractHTTP2(t *testing.T)    { contract(t, Version2, false, false) }
