@@ -17,5 +17,6 @@ for commit; do
 	rm -rf "$tree/bench/peers"
 	mkdir "$tree/bench/peers"
 	cp ./*.go go.mod go.sum "$tree/bench/peers"
+	grep -rq WithFollowerReads "$tree/pkg/client" || rm "$tree/bench/peers/sys_coordd_any.go"
 	(cd "$tree/bench/peers" && go build -o "$bin/$commit/peerbench" . && cd "$tree" && go build -o "$bin/$commit/coordd" ./cmd/coordd)
 done

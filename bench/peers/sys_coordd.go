@@ -14,7 +14,13 @@ import (
 
 const coorddConfig = "3 nodes, defaults (election 150 to 300 ms, every write synced), embedded NATS, put: a committed sequence allocation of one, get: linearizable lock.get, id: one committed allocation a request, order strict"
 
-type coorddSys struct{ procs }
+// followerReads has each node answer the reads of its own clients.
+var followerReads []client.Option
+
+type coorddSys struct {
+	procs
+	options []client.Option
+}
 
 func (s *coorddSys) nats(n int) string { return fmt.Sprintf("nats://127.0.0.1:%d", 26222+n) }
 
@@ -53,7 +59,7 @@ func (s *coorddSys) Leader(context.Context) (int, error) {
 }
 
 func (s *coorddSys) NewClient(ctx context.Context) (Client, error) {
-	c, err := client.Connect(ctx, s.nats(0)+","+s.nats(1)+","+s.nats(2), client.WithTTL(60*time.Second))
+	c, err := client.Connect(ctx, s.nats(0)+","+s.nats(1)+","+s.nats(2), append([]client.Option{client.WithTTL(60 * time.Second)}, s.options...)...)
 	if err != nil {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ func idCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "id", Short: "Draw unique IDs and timestamps, or say what an ID is made of"}
 	parentCommand(cmd)
 	c := addClientFlags(cmd)
-	cmd.AddCommand(idNextCommand(c), idInspectCommand(c), idTimestampCommand(c))
+	cmd.AddCommand(idNextCommand(c), seqGetCommand(c, "id"), idInspectCommand(c), idTimestampCommand(c))
 	return cmd
 }
 

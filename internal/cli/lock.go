@@ -38,12 +38,16 @@ func lockListCommand(c *clientFlags) *cobra.Command {
 	}
 	var p pageFlags
 	p.add(cmd)
-	stale := staleFlag(cmd)
+	var from readFlags
+	from.addWithStale(cmd)
 	order := "name"
 	cmd.Flags().StringVar(&order, "order", order, "what comes first: name; waiting: the most waiters; age: held for the longest time")
 	offer(cmd, "order", "name", "waiting", "age")
 	forThisCall(cmd.Flags(), "order")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := from.check(); err != nil {
+			return err
+		}
 		by, known := coorddv1.LockListRequest_Order_value[strings.ToUpper(order)]
 		if !known {
 			return usagef("--order: %q is neither name, waiting nor age", order)
@@ -53,7 +57,7 @@ func lockListCommand(c *clientFlags) *cobra.Command {
 		}
 		return list(c, cmd, &p, &listing[*coorddv1.LockListReply]{
 			field: "locks", prefix: strings.Join(args, ""), header: []string{"NAME", "STATE", "OWNER", "FENCE", "EXPIRES", "QUEUE", "MODE", "IN-USE", "VALUE"},
-			ask: listLocks(*stale, coorddv1.LockListRequest_Order(by)),
+			ask: listLocks(from, coorddv1.LockListRequest_Order(by)),
 			rows: func(r *coorddv1.LockListReply) (rows [][]string) {
 				for _, l := range r.GetLocks() {
 					rows = append(rows, lockRow(l))
@@ -100,27 +104,6 @@ func columnText(s string) string {
 
 func seconds(d time.Duration) string { return fmt.Sprintf("%.1fs", d.Seconds()) }
 
-// staleFlag adds --stale to a command that reads. Its value is what goes before the verb.
-func staleFlag(cmd *cobra.Command) *string {
-	verb := ""
-	f := cmd.Flags().VarPF((*staleRead)(&verb), "stale", "", "ask any node for what it knows, also without a leader; index and age say how new that is")
-	f.NoOptDefVal = "true"
-	return &verb
-}
-
-type staleRead string
-
-func (s *staleRead) String() string { return strconv.FormatBool(*s != "") }
-func (s *staleRead) Type() string   { return "bool" }
-
-func (s *staleRead) Set(text string) error {
-	yes, err := strconv.ParseBool(text)
-	if *s = ""; yes {
-		*s = "stale."
-	}
-	return err
-}
-
 // tellAge says how old a stale answer may be.
 func tellAge(cmd *cobra.Command, index uint64, age *durationpb.Duration) {
 	if age != nil {
@@ -129,7 +112,7 @@ func tellAge(cmd *cobra.Command, index uint64, age *durationpb.Duration) {
 }
 
 func lockGetCommand(c *clientFlags) *cobra.Command {
-	var stale *string
+	var from readFlags
 	cmd := &cobra.Command{
 		Use: "get NAME", Short: "Show who holds a lock and who waits for it", Args: exactly(1),
 		Example: "  coordd lock get billing/42", ValidArgsFunction: c.completeNames(lockNames),
@@ -137,15 +120,18 @@ func lockGetCommand(c *clientFlags) *cobra.Command {
 			if err := checkName("lock", args[0]); err != nil {
 				return err
 			}
+			if err := from.check(); err != nil {
+				return err
+			}
 			return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockGetReply, error) {
-				return read(ctx, o, *stale+"lock.get", args[0], &coorddv1.LockGetRequest{}, &coorddv1.LockGetReply{})
+				return read(ctx, o, from.verb("lock.get"), args[0], &coorddv1.LockGetRequest{MinIndex: from.minIndex}, &coorddv1.LockGetReply{})
 			}, func(r *coorddv1.LockGetReply) error {
 				tellAge(cmd, r.GetIndex(), r.GetAge())
 				return printLock(cmd, r.GetLock())
 			})
 		},
 	}
-	stale = staleFlag(cmd)
+	from.addWithStale(cmd)
 	return cmd
 }
 
@@ -344,14 +330,14 @@ func onlyFence(ctx context.Context, o *client.Operator, name string) (uint64, er
 	}
 }
 
-func listLocks(stale string, order coorddv1.LockListRequest_Order) lister[*coorddv1.LockListReply] {
+func listLocks(from readFlags, order coorddv1.LockListRequest_Order) lister[*coorddv1.LockListReply] {
 	return func(ctx context.Context, o *client.Operator, prefix string, size uint32, token string) (*coorddv1.LockListReply, error) {
-		return read(ctx, o, stale+"lock.list", "", &coorddv1.LockListRequest{Prefix: prefix, PageSize: size, PageToken: token, Order: order}, &coorddv1.LockListReply{})
+		return read(ctx, o, from.verb("lock.list"), "", &coorddv1.LockListRequest{Prefix: prefix, PageSize: size, PageToken: token, Order: order, MinIndex: from.minIndex}, &coorddv1.LockListReply{})
 	}
 }
 
 // lockNames lists the names of locks, semaphores and elections for completion.
 func lockNames(ctx context.Context, o *client.Operator, typed string) ([]string, error) {
-	r, err := listLocks("", coorddv1.LockListRequest_NAME)(ctx, o, typed, completionPage, "")
+	r, err := listLocks(readFlags{}, coorddv1.LockListRequest_NAME)(ctx, o, typed, completionPage, "")
 	return namesIn(r.GetLocks()), err
 }

@@ -19,7 +19,7 @@ func seqCommand() *cobra.Command {
 			"is a gap. A dense sequence has no gaps: its numbers are reserved, and then confirmed or given back (`seq run`)."}
 	parentCommand(cmd)
 	c := addClientFlags(cmd)
-	cmd.AddCommand(seqCreateCommand(c), seqGetCommand(c), seqListCommand(c), seqAdvanceCommand(c), seqDeleteCommand(c),
+	cmd.AddCommand(seqCreateCommand(c), seqGetCommand(c, "seq"), seqListCommand(c), seqAdvanceCommand(c), seqDeleteCommand(c),
 		seqReserveCommand(c), seqConfirmCommand(c), seqRunCommand(c))
 	return cmd
 }
@@ -140,9 +140,11 @@ func sequenceRows(seqs []*coorddv1.Sequence) (rows [][]string) {
 	return rows
 }
 
-func seqGetCommand(c *clientFlags) *cobra.Command {
-	return &cobra.Command{
-		Use: "get NAME", Short: "Show a sequence", Args: exactly(1), Example: "  coordd seq get orders",
+// seqGetCommand is `seq get`, and `id get` as the protocol calls it.
+func seqGetCommand(c *clientFlags, parent string) *cobra.Command {
+	var from readFlags
+	cmd := &cobra.Command{
+		Use: "get NAME", Short: "Show a sequence", Args: exactly(1), Example: "  coordd " + parent + " get orders",
 		ValidArgsFunction: c.completeNames(sequenceNames),
 		Long: "Show a sequence. RESERVED and RETURNED are a dense sequence's numbers that sessions have now, and that came back and\n" +
 			"go out next. One that is RESTORED comes from a backup, and gives numbers only after `coordd seq advance`.",
@@ -151,10 +153,12 @@ func seqGetCommand(c *clientFlags) *cobra.Command {
 				return err
 			}
 			return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SequenceReply, error) {
-				return getSequence(ctx, o, args[0])
+				return read(ctx, o, from.verb("id.get"), args[0], &coorddv1.SequenceRequest{MinIndex: from.minIndex}, &coorddv1.SequenceReply{})
 			}, printSequence(cmd))
 		},
 	}
+	from.add(cmd)
+	return cmd
 }
 
 func seqListCommand(c *clientFlags) *cobra.Command {

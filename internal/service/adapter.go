@@ -39,6 +39,9 @@ type StateMachine struct {
 	observer ApplyObserver // nil: none
 	counted  uint64        // entries up to this index were there when the process began: the one before it told of them
 
+	index     atomic.Uint64 // of the last entry that was applied
+	appliedAt time.Time     // when it was
+
 	reserved atomic.Int64 // end of the timestamps that are reserved
 
 	due   atomic.Int64             // cluster time at which something ends next; noDue: nothing
@@ -72,6 +75,12 @@ func NewStateMachine(m *machine.Machine) *StateMachine {
 func (sm *StateMachine) begin(m *machine.Machine) {
 	sm.machine, sm.events = m, nil
 	sm.recentEvents, sm.history = journal.New[machine.Event](eventsRemembered), newHistory(m.Live().Index())
+	sm.noteApplied(m.Live().Index())
+}
+
+func (sm *StateMachine) noteApplied(index uint64) {
+	sm.index.Store(index)
+	sm.appliedAt = time.Now()
 }
 
 // ApplyObserver is told what each applied entry did, on every member alike. Its methods run on the applier
@@ -106,6 +115,7 @@ func (sm *StateMachine) Apply(e raft.Entry) (any, error) {
 	if r.Err != nil {
 		return nil, fmt.Errorf("entry %d: %w", e.Index, r.Err)
 	}
+	sm.noteApplied(e.Index)
 	if len(r.Events) > 0 {
 		sm.remember(r.Events)
 	}
@@ -116,7 +126,7 @@ func (sm *StateMachine) Apply(e raft.Entry) (any, error) {
 		}
 	}
 	if len(r.Waited) > 0 && e.Index > sm.counted {
-		sm.activity.granted(time.Now(), len(r.Waited))
+		sm.activity.granted(sm.appliedAt, len(r.Waited))
 	}
 	if sm.observer != nil && e.Index > sm.counted {
 		for _, ns := range r.Waited {

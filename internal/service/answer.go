@@ -20,6 +20,7 @@ type answerer struct {
 	// Calls that were taken and neither answered nor dropped; keepalives have a count of their own, so that no other
 	// load keeps a session from being renewed.
 	outstanding, beats atomic.Int64
+	anyNode            atomic.Int64 // the same for the reads of any node, which outlive a leadership
 
 	work    jobs
 	reads   jobs
@@ -193,6 +194,9 @@ func (a *answerer) taken(c *call) *atomic.Int64 {
 	if c.beat {
 		return &a.beats
 	}
+	if c.verb.anyNode {
+		return &a.anyNode
+	}
 	return &a.outstanding
 }
 
@@ -204,7 +208,7 @@ func (a *answerer) drop(c *call) {
 	c.share.release()
 }
 
-// refuse answers a call that was never counted, on the caller's goroutine: the refusal follows from the
+// refuse answers a call that goes no further, on the caller's goroutine: the refusal follows from the
 // request alone and needs no order.
 func (a *answerer) refuse(c *call, e *coorddv1.Error) {
 	c.failed = e
@@ -231,7 +235,7 @@ func (a *answerer) publish(c *call) (code string) {
 		e = refuse(coorddv1.CodeInternal, "the answer can't be encoded")
 	}
 	if e != nil {
-		if e.Leader == "" && c.counted {
+		if e.Leader == "" && c.counted && !c.verb.anyNode {
 			e.Leader = s.cfg.Name
 		}
 		a.publishError(c, e)

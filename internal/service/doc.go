@@ -8,6 +8,8 @@
 //   - An answer to a (session, seq) comes from apply, or from a read that was proven after it arrived. Refusals
 //     that depend on state (BUSY) are sent within a valid lease only; a node in doubt stays silent, so that the
 //     real leader's answer wins. Refusals that follow from the request alone are sent at once.
+//   - Every node answers the reads below "any.", after a barrier that began when they were there, or from a state that has the
+//     index that they name. One that can't says so within an election timeout.
 //   - Handlers never wait: a request is decoded, checked and queued; a proposer takes whatever is queued into
 //     one log entry; answers are encoded and published by a goroutine of their own, off the applier.
 //   - Everything is bounded: bodies, names, metadata, batches, what is under way. Keepalives have a bound of their own and

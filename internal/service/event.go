@@ -75,7 +75,7 @@ func (a *answerer) event(e *machine.Event) {
 		return
 	}
 	body, err := encodeBody(&coorddv1.Event{EventSeq: e.Seq, Kind: coorddv1.Event_Kind(e.Kind), Name: e.Name, Ticket: e.Ticket,
-		Generation: e.Generation, Fence: e.Fence, Until: e.Until, Reason: e.Reason, At: e.At}, !protobuf)
+		Generation: e.Generation, Fence: e.Fence, Until: e.Until, Reason: e.Reason, At: e.At, Index: a.s.sm.index.Load()}, !protobuf)
 	if err != nil {
 		a.s.cfg.Logger.Error("an event can't be encoded", "session", e.Session, "error", err)
 		return

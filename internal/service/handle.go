@@ -198,6 +198,10 @@ func (s *Service) handleStale(v *verb) nats.MsgHandler {
 			s.answers.refuse(c, bad)
 			return
 		}
+		if minIndex(c.request) != 0 {
+			s.answers.refuse(c, badRequest("a stale read takes no min_index: ask any.lock.get or any.lock.list"))
+			return
+		}
 		c.age = s.leaderAge()
 		if !s.node.Inspect(func(uint64) { s.look(c) }) {
 			s.answers.refuse(c, refuse(coorddv1.CodeBusy, "node %s has too many reads under way, or is stopping", s.cfg.Name))
@@ -211,6 +215,10 @@ func (s *Service) look(c *call) {
 	v := s.sm.machine.Live()
 	c.index = v.Index()
 	c.now = s.now(v.Now())
+	if c.verb.anyNode && s.leadership.Load() == nil {
+		// A follower learns cluster time from entries alone, and sessions run out between them too.
+		c.now = v.Now() + int64(max(c.arrived.Sub(s.sm.appliedAt), 0))
+	}
 	if c.verb.big || c.batch != nil {
 		c.view, c.past = s.sm.copies()
 	} else {

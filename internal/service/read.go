@@ -64,6 +64,9 @@ func holders(all []machine.HolderInfo, now int64) (shown []*coorddv1.Holder) {
 }
 
 func readLock(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
+	if bad := reached(v, minIndex(q.request)); bad != nil {
+		return nil, bad
+	}
 	x, ok := v.Lock(q.ns, q.name)
 	if !ok {
 		x = machine.LockInfo{Namespace: q.ns, Name: q.name}
@@ -171,6 +174,9 @@ func placeText(order machine.LockOrder, x *machine.LockInfo) string {
 }
 
 func readLocks(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
+	if bad := reached(v, minIndex(q.request)); bad != nil {
+		return nil, bad
+	}
 	r := q.request.(*coorddv1.LockListRequest)
 	if r.Order < coorddv1.LockListRequest_NAME || r.Order > coorddv1.LockListRequest_AGE {
 		return nil, badRequest("order %d is unknown", r.Order)

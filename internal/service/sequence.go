@@ -122,6 +122,9 @@ func sequence(x *machine.SeqInfo) *coorddv1.Sequence {
 }
 
 func readSequence(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
+	if bad := reached(v, minIndex(q.request)); bad != nil {
+		return nil, bad
+	}
 	x, ok := v.Sequence(q.ns, q.name)
 	if !ok {
 		return nil, noSequence(q.ns, q.name)

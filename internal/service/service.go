@@ -24,6 +24,7 @@ type Service struct {
 	started time.Time
 
 	answers    *answerer
+	reader     *reader
 	watches    *watcher
 	prober     *prober
 	neighbours *neighbours
@@ -43,8 +44,9 @@ type Service struct {
 
 	watching sync.WaitGroup // the watcher's
 
-	subs     []*nats.Subscription
-	stopOnce sync.Once
+	subs       []*nats.Subscription
+	stopReader func() // nil before Start
+	stopOnce   sync.Once
 }
 
 // New checks the configuration. Nothing runs before Start.
@@ -61,6 +63,7 @@ func New(cfg Config) (*Service, error) {
 	s.own = s.lanes[laneOwn]
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.answers = newAnswerer(s)
+	s.reader = newReader(s)
 	s.watches = newWatcher(s)
 	s.prober = newProber(s)
 	s.neighbours = &neighbours{s: s}
@@ -80,6 +83,7 @@ func (s *Service) Start() error {
 		return err
 	}
 	s.answers.start()
+	s.stopReader = s.reader.start()
 	s.watching.Go(s.watches.run)
 	s.wg.Go(s.prober.run)
 	s.wg.Go(s.relay.run)
@@ -111,6 +115,9 @@ func (s *Service) Stop(ctx context.Context) error {
 			<-drained
 		}
 		s.unlistenEverywhere()
+		if s.stopReader != nil {
+			s.stopReader()
+		}
 		s.saver.stop()
 		s.answers.stop(s.cfg.Timing.Drain)
 		s.watches.close()

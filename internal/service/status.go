@@ -51,6 +51,9 @@ func (s *Service) listenEverywhere() error {
 			return err
 		}
 	}
+	if err := s.reader.listen(add); err != nil {
+		return err
+	}
 	if s.cfg.ExternalNATS {
 		if err := s.neighbours.listen(add); err != nil {
 			return err

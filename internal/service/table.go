@@ -1,6 +1,7 @@
 package service
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
@@ -46,7 +47,7 @@ func (s Subject) with(ns, token string) string {
 // Subjects is the table, made from the verbs that the service subscribes to.
 func Subjects() []Subject {
 	var all []Subject
-	for _, v := range append(verbs[:len(verbs):len(verbs)], batchVerb, stampsVerb, staleGet, staleList) {
+	for _, v := range slices.Concat(verbs, anyVerbs, []*verb{batchVerb, stampsVerb, staleGet, staleList}) {
 		s := Subject{Kind: SubjectCommand, Form: subjects.Client("<ns>", v.name, ""), Whole: !v.named && !v.ownSession()}
 		if v.read != nil {
 			s.Kind = SubjectRead

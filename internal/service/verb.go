@@ -1,6 +1,8 @@
 package service
 
 import (
+	"slices"
+
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
@@ -32,6 +34,8 @@ type verb struct {
 	read func(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error)
 	// big reads look at a copy, off the applier.
 	big bool
+	// anyNode reads are answered by one node, whether it leads or not.
+	anyNode bool
 }
 
 // readQuery is what a read asks for.
@@ -199,7 +203,7 @@ func Verbs() []string {
 	for _, v := range adminVerbs() {
 		names = append(names, v.name)
 	}
-	for _, v := range operatorVerbs {
+	for _, v := range slices.Concat(operatorVerbs, anyVerbs) {
 		names = append(names, v.name)
 	}
 	return append(names, batchVerb.name, stampsVerb.name, staleGet.name, staleList.name)

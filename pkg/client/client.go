@@ -266,6 +266,9 @@ func (c *Client) openDefault(o *opening) {
 // ask sends a request that belongs to no session's sequence of commands, and reads its answer into rep. It
 // returns when the message was sent that was answered.
 func (c *Client) ask(ctx context.Context, cfg config, verb, name string, req, rep proto.Message) (instant, error) {
+	if verb, ok := cfg.atAnyNode(verb); ok {
+		return c.readAnywhere(ctx, &cfg, verb, name, req, rep)
+	}
 	return c.put(ctx, question{subject: cfg.subject(verb, name), limit: cfg.timeout}, req, rep)
 }
 
@@ -276,6 +279,7 @@ type question struct {
 	limit   time.Duration // of the whole
 	patient time.Duration // time-out of the first try if longer than usual
 	final   string        // a code after which it is not asked again, though it is retryable
+	stays   bool          // see request
 }
 
 func (c *Client) put(ctx context.Context, q question, req, rep proto.Message) (instant, error) {
@@ -287,7 +291,7 @@ func (c *Client) put(ctx context.Context, q question, req, rep proto.Message) (i
 	}
 	bounded, cancel := clock.WithTimeout(ctx, c.clock, q.limit, errCallTimeout)
 	defer cancel()
-	r := &request{subject: q.subject, body: func() ([]byte, error) { return q.body, nil }, patient: q.patient}
+	r := &request{subject: q.subject, body: func() ([]byte, error) { return q.body, nil }, patient: q.patient, stays: q.stays}
 	var refused error
 	if q.final != "" {
 		r.begin = func() bool { return refused == nil }

@@ -84,6 +84,7 @@ func (s *Session) receive(m *nats.Msg) {
 		s.cfg.log.Warn("an event can't be read", "session", s.id, "error", err)
 		return
 	}
+	s.c.wire.saw(e.GetIndex())
 	s.mu.Lock()
 	n := s.core.Event(&e, s.c.clock.Now())
 	followLocked(&n)

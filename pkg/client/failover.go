@@ -33,9 +33,6 @@ func (d *failover) patience(servers int) time.Duration {
 // answeredHere notes that a coordd node has answered a try that was sent at the given instant.
 func (w *wire) answeredHere(sent instant) {
 	w.answered.Store(true)
-	if w.own {
-		w.countAnswer()
-	}
 	now := int64(w.clock.Now().Mono)
 	took, usual := now-int64(sent.Mono), w.failover.usual.Load()
 	if usual == 0 {

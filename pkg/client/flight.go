@@ -233,6 +233,7 @@ func (s *Session) sendBatch(calls []*call) (again []*call) {
 		if bad := unmarshal(out.data, &rep); bad != nil || len(rep.GetResults()) != len(calls) {
 			err = localError(coorddv1.CodeInternal, "the answer to a batch of %d commands can't be read", len(calls))
 		}
+		s.c.wire.saw(rep.GetIndex())
 	}
 	switch code := codeOf(err); {
 	case err == nil:

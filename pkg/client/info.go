@@ -96,7 +96,7 @@ func (c *Client) readLock(ctx context.Context, cfg config, verb, name string) (L
 		return LockInfo{}, err
 	}
 	var rep coorddv1.LockGetReply
-	if _, err := c.ask(ctx, cfg, verb, name, &coorddv1.LockGetRequest{Cluster: c.clusterID()}, &rep); err != nil {
+	if _, err := c.ask(ctx, cfg, verb, name, &coorddv1.LockGetRequest{Cluster: c.clusterID(), MinIndex: cfg.minIndex}, &rep); err != nil {
 		return LockInfo{}, fmt.Errorf("lock %q: %w", name, err)
 	}
 	info := infoOf(rep.GetLock())
@@ -141,20 +141,20 @@ const listPage = 1000
 // ListLocks tells the locks that are held or waited for and whose names begin with prefix, in the order of the names. Each
 // page is one read: what changes meanwhile may be told as it was or as it is. An error is the last thing that is told.
 func (c *Client) ListLocks(ctx context.Context, prefix string) iter.Seq2[LockInfo, error] {
-	return c.listLocks(ctx, "lock.list", prefix)
+	return c.listLocks(ctx, c.cfg, "lock.list", prefix)
 }
 
 // ListStaleLocks is [Client.ListLocks] as any node knows it, also while there is no leader; each page may be another node's.
 func (c *Client) ListStaleLocks(ctx context.Context, prefix string) iter.Seq2[LockInfo, error] {
-	return c.listLocks(ctx, "stale.lock.list", prefix)
+	return c.listLocks(ctx, c.cfg, "stale.lock.list", prefix)
 }
 
-func (c *Client) listLocks(ctx context.Context, verb, prefix string) iter.Seq2[LockInfo, error] {
+func (c *Client) listLocks(ctx context.Context, cfg config, verb, prefix string) iter.Seq2[LockInfo, error] {
 	var rep *coorddv1.LockListReply
 	return pages(func(token string) ([]*coorddv1.Lock, string, error) {
 		rep = new(coorddv1.LockListReply)
-		req := &coorddv1.LockListRequest{Prefix: prefix, PageSize: listPage, PageToken: token, Cluster: c.clusterID()}
-		if _, err := c.ask(ctx, c.cfg, verb, "", req, rep); err != nil {
+		req := &coorddv1.LockListRequest{Prefix: prefix, PageSize: listPage, PageToken: token, Cluster: c.clusterID(), MinIndex: cfg.minIndex}
+		if _, err := c.ask(ctx, cfg, verb, "", req, rep); err != nil {
 			return nil, "", fmt.Errorf("list the locks: %w", err)
 		}
 		return rep.GetLocks(), rep.GetNextPageToken(), nil

@@ -42,8 +42,12 @@ func (o *Operator) In(namespace string) (*Operator, error) {
 }
 
 // Ask asks anything in the client's namespace that needs no session: all reads, and drawing numbers. verb is as docs/protocol.md has
-// it, lock.get say; name is "" for verbs that have none.
+// it, lock.get say; name is "" for verbs that have none. A read of any node, any.lock.get say, goes to the leader if that node can't answer.
 func (o *Operator) Ask(ctx context.Context, verb, name string, req, answer proto.Message) error {
+	if verb, ok := o.cfg.atAnyNode(verb); ok {
+		_, err := o.c.readAnywhere(ctx, &o.cfg, verb, name, req, answer)
+		return err
+	}
 	return o.put(ctx, question{subject: o.cfg.subject(verb, name)}, req, answer)
 }
 

@@ -36,6 +36,9 @@ type config struct {
 	nats      []nats.Option
 	prefix    string // of all subjects, with its dot
 	clock     clock.Clock
+
+	followerReads bool
+	minIndex      uint64 // of a Reader
 }
 
 // WithNamespace sets the namespace of all names. Default: default.

@@ -255,6 +255,7 @@ func (r *renewals) together(group []*Session) (refused []*Session) {
 		if bad := unmarshal(out.data, &rep); bad != nil || len(rep.GetResults()) != len(asked) {
 			return group
 		}
+		r.c.wire.saw(rep.GetIndex())
 		for i, s := range asked {
 			s.answered(out.sent, rep.GetResults()[i])
 		}

@@ -24,6 +24,7 @@ type request struct {
 	subject string
 	body    func() ([]byte, error) // built anew for each try, so that ack and events_seen are fresh
 	patient time.Duration          // time-out of the first try if longer than usual
+	stays   bool                   // its answer is no reason to move to the leader's server
 
 	// begin is called before each try; false gives up with errUnwanted. nil: always true.
 	begin func() bool
@@ -262,10 +263,11 @@ func (a *asking) take(got answer) (final bool, err error) {
 		a.out.fail(r, ErrNoLeader, true)
 		w.fruitless(a.x.sent[got.try])
 	} else if e := replyError(got.msg); e == nil {
-		w.answeredHere(a.x.sent[got.try])
+		a.answered(got.try)
+		w.sawAnswer(got.msg.Data)
 		a.out.data, a.out.try, a.out.sent = got.msg.Data, got.try, a.x.sent[got.try]
 		return true, nil
-	} else if w.answeredHere(a.x.sent[got.try]); !e.GetRetryable() {
+	} else if a.answered(got.try); !e.GetRetryable() {
 		return true, errorOf(e, "")
 	} else {
 		a.out.fail(r, errorOf(e, ""), false)
@@ -274,6 +276,14 @@ func (a *asking) take(got answer) (final bool, err error) {
 		a.sleep()
 	}
 	return false, nil
+}
+
+// answered notes that a coordd node has answered a try.
+func (a *asking) answered(try int) {
+	a.w.answeredHere(a.x.sent[try])
+	if a.w.own && !a.r.stays {
+		a.w.countAnswer()
+	}
 }
 
 // jitter returns d ± a half, so that those who failed together do not come back together.

@@ -46,9 +46,11 @@ type wire struct {
 	deaf      *Error        // why no answer can come; nil: nothing is known against it
 	deafSince time.Duration // by the client's clock
 
-	idle     sync.Pool   // of *asking
-	up       atomic.Bool // the connection stands: to publish does not wait for a dial
-	answered atomic.Bool // coordd has answered something on this connection
+	idle     sync.Pool     // of *asking
+	up       atomic.Bool   // the connection stands: to publish does not wait for a dial
+	answered atomic.Bool   // coordd has answered something on this connection
+	index    atomic.Uint64 // the highest that coordd has told
+	detour   atomic.Int64  // until when the reads of any node go to the leader, by the client's clock
 	failover failover
 	follower *follower // nil if the connection isn't its own
 }

@@ -158,7 +158,7 @@ func TestAScrapeOfAnIdleNodeIsSmall(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if lines := bytes.Count(b.Bytes(), []byte("\n")); lines > 2300 {
+	if lines := bytes.Count(b.Bytes(), []byte("\n")); lines > 2400 {
 		t.Errorf("%d lines", lines)
 	}
 }

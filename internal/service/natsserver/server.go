@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/input/hostname"
 )
 
@@ -236,6 +237,8 @@ func options(cfg Config) (*server.Options, error) {
 		// relies on.
 		PoolSize: -1,
 	}
+	// The other servers don't learn that this node answers the reads of any node, so each read stays where its client is connected.
+	opts.Cluster.Permissions = &server.RoutePermissions{Import: &server.SubjectPermission{Deny: []string{subjects.Client("*", subjects.AnyNode+">", "")}}}
 	if cfg.Identified {
 		// The gate decides; the user's name makes nats-server end a connection that does not say who it is.
 		opts.Cluster.Username = routeUser

@@ -98,6 +98,9 @@ func requestOf(m *nats.Msg) (q Request, ok bool) {
 	if len(parts) < 4 || parts[1] != "v1" {
 		return Request{Verb: m.Subject}, false
 	}
+	if len(parts) == 6 && parts[3] == "any" { // a read is the same to a rule, whoever is asked
+		parts = append(parts[:3], strings.SplitN(parts[4]+"."+parts[5], ".", 3)...)
+	}
 	name := ""
 	switch {
 	case parts[3] == "batch":
