@@ -84,6 +84,7 @@ var apiRoutes = map[string]struct {
 
 	"POST /locks/{name}": {changing, "ttl=1s"}, "PUT /locks/{name}": {changing, ""}, "DELETE /locks/{name}": {changing, ""},
 	"GET /locks/{name}": {reading, ""}, "GET /locks": {reading, "prefix=t"}, "GET /locks/{name}/events": {reading, ""}, "GET /events": {reading, "prefix=t"}, "GET /locks/{name}/why": {reading, ""},
+	"GET /any/locks": {reading, ""}, "GET /any/locks/{name}": {reading, ""}, "GET /any/sequences/{name}": {reading, ""},
 	"GET /stale/locks": {reading, ""}, "GET /stale/locks/{name}": {reading, ""},
 	"POST /locks/{name}/acquire": {changing, ""}, "POST /locks": {changing, ""}, "POST /locks/{name}/cancel": {changing, ""}, "POST /locks/{name}/release": {changing, ""},
 	"POST /locks/{name}/hand-over": {changing, ""}, "POST /locks/{name}/resize": {changing, "limit=2"}, "POST /locks/{name}/force-release": {operating, "fence=1&reason=test"},

@@ -282,6 +282,11 @@ func withoutLeader(t *testing.T, r *running) {
 		})
 	}
 	wg.Wait()
+	if a := r.ask("GET /any/locks?prefix=key").want(t, "a look at any node", 200, ""); !strings.Contains(a.body, `"keyed"`) {
+		t.Errorf("at any node: %s", a.body)
+	}
+	r.ask("GET /any/locks/keyed?min_index=1").want(t, "an index of the past", 200, "")
+	r.ask("GET /any/sequences/x?min_index=99999999").want(t, "an index of the future", 400, "BAD_REQUEST")
 	if a := r.ask("GET /stale/locks?prefix=key").want(t, "a stale look", 200, ""); !strings.Contains(a.body, `"keyed"`) {
 		t.Errorf("what the node has: %v", a)
 	}

@@ -128,7 +128,9 @@ func newRun(t *testing.T, f *fabric, n int, outside bool, px *proxies, salt uint
 	wg.Go(func() { r.ps.run(ctx) })
 	wg.Go(func() { r.mark(ctx) })
 	for i, nd := range r.nodes {
-		wg.Go(func() { r.readAt(ctx, nd, netClients+i) })
+		wg.Go(func() { r.readAt(ctx, nd, netClients+3*i) })
+		wg.Go(func() { r.readAt(ctx, nd, netClients+3*i+1, client.WithFollowerReads()) })
+		wg.Go(func() { r.insistAt(ctx, nd, netClients+3*i+2) })
 	}
 	r.stop = func() { cancel(); wg.Wait() }
 	t.Cleanup(r.stop)
@@ -137,8 +139,8 @@ func newRun(t *testing.T, f *fabric, n int, outside bool, px *proxies, salt uint
 
 // readAt asks for locks through one node's NATS server and never through another one: who is cut off is asked too, and may answer what is
 // true or nothing.
-func (r *netRun) readAt(ctx context.Context, nd *node, id int) {
-	c, err := client.Connect(ctx, nd.natsURL, client.WithTimeout(time.Second), client.WithNATSOptions(nats.IgnoreDiscoveredServers()))
+func (r *netRun) readAt(ctx context.Context, nd *node, id int, opts ...client.Option) {
+	c, err := client.Connect(ctx, nd.natsURL, append(opts, client.WithTimeout(time.Second), client.WithNATSOptions(nats.IgnoreDiscoveredServers()))...)
 	if err != nil {
 		r.t.Error(err)
 		return

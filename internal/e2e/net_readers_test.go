@@ -1,0 +1,52 @@
+//go:build net
+
+package e2e
+
+import (
+	"context"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/e2e/models"
+)
+
+// insistAt reads at one node, leader or not. Unlike pkg/client it never turns to the leader, so a node in trouble is asked all the time.
+func (r *netRun) insistAt(ctx context.Context, nd *node, id int) {
+	nc, err := nats.Connect(nd.natsURL, nats.IgnoreDiscoveredServers(), nats.MaxReconnects(-1), nats.ReconnectWait(netPace), nats.RetryOnFailedConnect(true))
+	if err != nil {
+		r.t.Error(err)
+		return
+	}
+	defer nc.Close()
+	answered, refused := 0, 0
+	for ; ctx.Err() == nil; pause(ctx, netPace) {
+		name, call := r.pick(), r.hist.Now()
+		msg, err := nc.Request(subjects.Client("default", "any.lock.get", name), []byte("{}"), time.Second)
+		if err != nil {
+			continue
+		}
+		if msg.Header.Get(coorddv1.ErrorCodeHeader) != "" {
+			refused++
+			continue
+		}
+		var reply coorddv1.LockGetReply
+		if err := protojson.Unmarshal(msg.Data, &reply); err != nil {
+			r.t.Error(err)
+			return
+		}
+		op := models.Op{Kind: models.Read, Name: name}
+		for _, h := range reply.GetLock().GetHolders() {
+			op.Holds = append(op.Holds, models.Hold{Name: name, Fence: h.GetFence(), Count: int(h.GetCount())})
+		}
+		r.hist.Add(name, id, op, call, r.hist.Now())
+		answered++
+	}
+	r.t.Logf("reads of any node through %s: %d answered, %d refused", nd.name, answered, refused)
+	if answered == 0 {
+		r.t.Errorf("no reads at %s prove nothing", nd.name)
+	}
+}
