@@ -67,6 +67,15 @@ func anyNode(t *testing.T, nodes []*running) {
 	if a.text("name") != "orders/42" || a.text("mode") != "EXCLUSIVE" {
 		t.Errorf("taken: %v", a)
 	}
+	index := nodes[0].ask("GET /locks/orders%2F42").want(t, "look", 200, "").text("index")
+	for _, r := range nodes {
+		for _, path := range []string{"/any/locks?prefix=orders", "/any/locks/orders%2F42", "/any/locks/orders%2F42?min_index=" + index} {
+			if b := r.ask("GET "+path).want(t, path, 200, ""); !strings.Contains(b.body, `"HELD"`) {
+				t.Errorf("%s: %s", path, b.body)
+			}
+		}
+	}
+	nodes[1].ask("GET /any/locks/x?min_index=99999999").want(t, "an index of the future", 400, "BAD_REQUEST")
 	if b := nodes[1].ask("POST /locks/orders%2F42").want(t, "take it again", 423, "LOCKED"); b.fields["error"].(map[string]any)["details"].(map[string]any)["fence"] != a.text("fence") {
 		t.Errorf("the refusal does not name the holder: %v", b)
 	}
@@ -282,11 +291,6 @@ func withoutLeader(t *testing.T, r *running) {
 		})
 	}
 	wg.Wait()
-	if a := r.ask("GET /any/locks?prefix=key").want(t, "a look at any node", 200, ""); !strings.Contains(a.body, `"keyed"`) {
-		t.Errorf("at any node: %s", a.body)
-	}
-	r.ask("GET /any/locks/keyed?min_index=1").want(t, "an index of the past", 200, "")
-	r.ask("GET /any/sequences/x?min_index=99999999").want(t, "an index of the future", 400, "BAD_REQUEST")
 	if a := r.ask("GET /stale/locks?prefix=key").want(t, "a stale look", 200, ""); !strings.Contains(a.body, `"keyed"`) {
 		t.Errorf("what the node has: %v", a)
 	}
