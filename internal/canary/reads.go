@@ -14,6 +14,7 @@ const (
 	FollowerJoinsLaterBarrier Guard = "follower-joins-later-barrier"
 	FollowerSharesBarrier     Guard = "follower-shares-barrier"
 	FollowerCountsExpired     Guard = "follower-counts-expired"
+	FollowerBarrierMustPass   Guard = "follower-barrier-must-pass"
 	FollowerHasIndex          Guard = "follower-has-index"
 	FollowerRefusesFuture     Guard = "follower-refuses-future"
 	FollowerRemovedRefuses    Guard = "follower-removed-refuses"
@@ -36,6 +37,7 @@ var readGuards = []Info{
 	{FollowerJoinsLaterBarrier, "reads, the barrier", "a read is answered after a barrier that began before it came"},
 	{FollowerSharesBarrier, "reads, the barrier", "each read begins a barrier, and the first that ends answers all"},
 	{FollowerCountsExpired, "reads, the barrier", "later reads take the places that expired ones had in a barrier"},
+	{FollowerBarrierMustPass, "reads, the barrier", "reads are answered after a barrier that failed"},
 	{FollowerHasIndex, "reads, at least an index", "a client misses its own write, which is committed and not applied"},
 	{FollowerRefusesFuture, "reads, at least an index", "a read at an index that nobody was given is answered from an earlier state"},
 	{FollowerRemovedRefuses, "reads, refusals", "a node that was removed does not say so"},

@@ -255,6 +255,7 @@ var catchers = map[canary.Guard]catcher{
 	canary.FollowerJoinsLaterBarrier: sim("internal/service/decide.TestABarrierCoversTheReadsBeforeIt"),
 	canary.FollowerSharesBarrier:     sim("internal/service/decide.TestABarrierCoversTheReadsBeforeIt"),
 	canary.FollowerCountsExpired:     sim("internal/service/decide.TestABarrierCoversTheReadsBeforeIt"),
+	canary.FollowerBarrierMustPass:   only("internal/service.TestReadsShareABarrierAndAreBounded"),
 	canary.FollowerHasIndex:          sim("internal/service/decide.TestWhenANodeAnswersARead"),
 	canary.FollowerRefusesFuture:     sim("internal/service/decide.TestWhenANodeAnswersARead"),
 	canary.FollowerRemovedRefuses:    sim("internal/service/decide.TestWhenANodeAnswersARead"),
