@@ -98,8 +98,7 @@ var named = regexp.MustCompile("`([a-z0-9/]+)\\.(Test[A-Za-z0-9]+|Fuzz[A-Za-z0-9
 var suites = []string{"pkg/raft/storage/storagetest", "pkg/transport/transporttest"}
 
 // TestConformanceTable checks that docs/conformance.md names every scenario and every rule, that each test that it
-// names exists, and that each row says what the test would miss. What belongs to a later transport is pending, and
-// nothing else is.
+// names exists, and that each row says what the test would miss.
 func TestConformanceTable(t *testing.T) {
 	t.Parallel()
 	known := sources{}
@@ -109,12 +108,6 @@ func TestConformanceTable(t *testing.T) {
 			continue
 		}
 		seen[row.heading] = append(seen[row.heading], row.name)
-		if strings.HasPrefix(row.tests, "pending") {
-			if !strings.Contains(row.name, "udp") && !strings.Contains(row.name, "http") {
-				t.Errorf("line %d: %s is pending", row.line, row.name)
-			}
-			continue
-		}
 		tests := named.FindAllStringSubmatch(row.tests, -1)
 		if len(tests) == 0 {
 			t.Errorf("line %d: %s names no test", row.line, row.name)
