@@ -22,6 +22,7 @@ func silent(t *testing.T) (*Session, *handClock) {
 	h := &handClock{Clock: clock.System()}
 	cfg := config{clock: h, log: hclog.NewNullLogger(), timeout: time.Minute}
 	s := newClient(cfg).newSession(cfg, 1, nil, 0, 10*time.Second, 1)
+	s.c.wire = new(wire) // it notes the indexes of events
 	if !s.lease.renew(h.now, 0, int64(10*time.Second)) {
 		t.Fatal("a new lease is over")
 	}
