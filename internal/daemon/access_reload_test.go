@@ -108,6 +108,9 @@ func (x *authority) user(name, ns string) string {
 		x.t.Fatal(err)
 	}
 	c := jwt.NewUserClaims(x.key(k))
+	if name != "node" {
+		c.Pub.Deny.Add("coord.cluster.v1.members")
+	}
 	if ns != "" {
 		c.Pub.Allow.Add(fmt.Sprintf("coord.v1.%s.>", ns))
 		c.Pub.Deny.Add(fmt.Sprintf("coord.v1.%s.evt.>", ns), fmt.Sprintf("coord.v1.%s.watch.>", ns))
