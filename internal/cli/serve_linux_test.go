@@ -32,9 +32,15 @@ func TestSIGHUPReadsTheFileAgain(t *testing.T) {
 		t.Errorf("the file's log level was not used:\n%s", log())
 	}
 	write("log-level: debug\n")
-	hup := func() {
+	readings := func() int {
+		l := log()
+		return strings.Count(l, "Settings were read again") + strings.Count(l, "configuration was not read again")
+	}
+	hup := func() { // what a step looks for may be in the log already, and the next one must not change the file under a reading
 		t.Helper()
+		before := readings()
 		check(t, n.cmd.Process.Signal(syscall.SIGHUP))
+		eventually(t, "the end of the reading", func() bool { return readings() > before })
 	}
 	hup()
 	eventually(t, "the new level", func() bool {
