@@ -124,13 +124,16 @@ class NodeTest(unittest.TestCase):
 class ProcessTest(unittest.TestCase):
     def test_a_process_that_is_stopped_past_its_lease(self) -> None:
         stopped = program(self, cluster, """
+import queue
+told = queue.Queue()  # only one thread prints, or their lines would mix
 with c.lock(sys.argv[2], ttl=2) as l:
-    l.on_lost(lambda why: print("told"))
+    l.on_lost(told.put)
     print("writes", l.fence)
     os.kill(os.getpid(), signal.SIGSTOP)
     while not l.lost.is_set():
         print("writes", l.fence)
     print("lost", l.valid(), l.remaining())
+    print("told", told.get(timeout=60).code)
     l.check()
     print("writes", l.fence)
 """, self.id())
@@ -141,7 +144,7 @@ with c.lock(sys.argv[2], ttl=2) as l:
             stopped.send_signal(signal.SIGCONT)
             said, _ = stopped.communicate()
         self.assertNotIn("writes", said)
-        self.assertIn("lost False 0.0", said)
+        self.assertEqual(said.splitlines()[:2], ["lost False 0.0", "told NOT_HELD"], said)
         self.assertIn("LockLost", said)
         self.assertNotEqual(stopped.returncode, 0)
 
