@@ -192,10 +192,11 @@ class Nodes {
    * ask sends a request that may be repeated until it is answered, to one node after the other. limit is for how long nobody may answer,
    * patience for how long one node. Whoever waits for a lock hears nothing meanwhile: waits is for how long, and limit then counts from
    * when a node had the request last.
-   * @param {string} method @param {string} path @param {How & { limit?: number, patience?: number, waits?: number }} how
+   * @param {string} method @param {string} path @param {string} field one that the answer has if it is coordd's
+   * @param {How & { limit?: number, patience?: number, waits?: number }} how
    * @returns {Promise<Answer>}
    */
-  async ask(method, path, { limit = this.timeout, patience = this.timeout / 3, waits = 0, tried = { sent: 0 }, ...how } = {}) {
+  async ask(method, path, field, { limit = this.timeout, patience = this.timeout / 3, waits = 0, tried = { sent: 0 }, ...how } = {}) {
     let start = performance.now()
     let end = start + limit + waits
     const wrong = new Set()
@@ -207,7 +208,7 @@ class Nodes {
       const before = tried.sent
       try {
         const sent = now()
-        const value = await this.#send(this.all[at], method, path, waited, { ...how, tried })
+        const value = await this.#send(this.all[at], method, path, waited, { ...how, field, tried })
         return { value, sent, received: now() }
       } catch (err) {
         if (!(err instanceof CoorddError && (err.retryable || err.code === 'NOT_COORDD'))) throw err
@@ -233,8 +234,8 @@ class Nodes {
     }
   }
 
-  /** @param {Nodes['all'][0]} node @param {string} method @param {string} path @param {number} patience @param {How} how */
-  async #send(node, method, path, patience, { query, params, headers, signals = [], quiet, tried }) {
+  /** @param {Nodes['all'][0]} node @param {string} method @param {string} path @param {number} patience @param {How & { field: string }} how */
+  async #send(node, method, path, patience, { query, field, params, headers, signals = [], quiet, tried }) {
     for (const s of signals) if (s.aborted) throw s.reason
     const search = new URLSearchParams({ ...this.query, ...query })
     const body = params && JSON.stringify(params)
@@ -254,7 +255,7 @@ class Nodes {
       const [answer] = await once(request, 'response')
       let text = ''
       for await (const part of answer.setEncoding('utf8')) text += part
-      return read(node.origin, answer.statusCode, text)
+      return read(node.origin, field, answer.statusCode, text)
     } catch (/** @type {any} */ err) {
       for (const s of signals) if (s.aborted) throw s.reason
       if (err instanceof CoorddError) throw err
@@ -267,8 +268,8 @@ class Nodes {
 
   /** @param {string} path @param {How} how it says which hold that is, or which wish @param {number} ttl */
   async giveBack(path, how, ttl) {
-    await this.ask('DELETE', path, how).catch(err => {
-      if (err.retryable) this.later(this.ask('DELETE', path, { ...how, limit: ttl, quiet: true }))
+    await this.ask('DELETE', path, 'state', how).catch(err => {
+      if (err.retryable) this.later(this.ask('DELETE', path, 'state', { ...how, limit: ttl, quiet: true }))
     })
   }
 
@@ -290,13 +291,13 @@ class Nodes {
   }
 }
 
-/** @param {string} origin @param {number} status @param {string} text */
-function read(origin, status, text) {
+/** @param {string} origin @param {string} field @param {number} status @param {string} text */
+function read(origin, field, status, text) {
   let value
   try {
     value = JSON.parse(text)
   } catch {} // said below
-  if (status === 200 && value) return value
+  if (status === 200 && value?.[field] !== undefined) return value
   const { code, message, details, retryable } = value?.error ?? {}
   if (!code) {
     const what = `${origin} does not answer as coordd does: status ${status}, ${inspect(text.slice(0, 100))}`
@@ -356,7 +357,7 @@ class Lock {
 
   /** @param {How & { limit?: number, patience?: number }} how */
   async #renew(how) {
-    this.#trust(await this.#nodes.ask('PUT', this.#path, { ...how, headers: this.#headers }))
+    this.#trust(await this.#nodes.ask('PUT', this.#path, 'expires_in', { ...how, headers: this.#headers }))
   }
 
   /**
@@ -480,6 +481,8 @@ class Source {
 const longestWait = 3_600_000 // of one request
 const underWay = 100 // a request that is ended may still arrive for so long, and what gives it up has to come after it
 
+const sessionOver = ['SESSION_EXPIRED', 'SESSION_UNKNOWN', 'DENIED'] // the last: a cluster that began anew has given its number to another one
+
 const newKey = () => ({ 'Idempotency-Key': randomBytes(16).toString('base64url') })
 
 /** @type {Set<Client>} */
@@ -518,8 +521,8 @@ class Client {
     if (!process.listenerCount(signal)) process.kill(process.pid, signal) // as if nobody had listened
   }
 
-  /** @param {string} method @param {string} path @param {How} [how] */
-  #ask(method, path, how) { return this.#nodes.ask(method, path, { ...how, signals: [this.#closing.signal] }) }
+  /** @param {string} method @param {string} path @param {string} field @param {How} [how] */
+  #ask(method, path, field, how) { return this.#nodes.ask(method, path, field, { ...how, signals: [this.#closing.signal] }) }
 
   /** @param {string} name @param {LockOptions} [options] */
   async lock(name, options) { return this.#nodes.later(this.#take(name, {}, options)) }
@@ -578,7 +581,7 @@ class Client {
     const patience = waits ? Math.min(ttl / 3, this.#nodes.timeout) : undefined
     const tried = { sent: 0 }
     try {
-      return await this.#nodes.ask('POST', path, { ...how, patience, waits, signals, tried })
+      return await this.#nodes.ask('POST', path, 'token', { ...how, patience, waits, signals, tried })
     } catch (err) {
       if (tried.sent && (err instanceof CoorddError && err.retryable || signals.some(s => s.aborted))) {
         const arrived = new Promise(resolve => setTimeout(resolve, underWay))
@@ -608,7 +611,7 @@ class Client {
 
   /** @param {string} name */
   async lockInfo(name) {
-    const { lock } = (await this.#ask('GET', `/locks/${segment('lock', name)}`)).value
+    const { lock } = (await this.#ask('GET', `/locks/${segment('lock', name)}`, 'lock')).value
     const holders = lock.holders.map((/** @type {any} */ h) => ({
       owner: h.owner, fence: BigInt(h.fence), mode: h.mode, count: Number(h.count), metadata: h.metadata, expiresIn: parseFloat(h.expires_in),
     }))
@@ -617,7 +620,7 @@ class Client {
 
   /** @param {string} format @returns {Source<string>} */
   #ids(format) { // without a key: an ID that nobody got is no loss
-    return new Source(async count => (await this.#ask('POST', '/ids', { params: { format, count } })).value.ids)
+    return new Source(async count => (await this.#ask('POST', '/ids', 'ids', { params: { format, count } })).value.ids)
   }
 
   #uuids = this.#ids('uuid')
@@ -632,8 +635,7 @@ class Client {
     let last = -Infinity
     /** @type {boolean | undefined} its numbers are in the order of the calls of all clients, so that none is kept at hand */
     let strict
-    /** @param {object} params @returns {Promise<Answer>} */
-    const alloc = params => this.#ask('POST', `${path}/alloc`, { params, headers: newKey() })
+    const alloc = this.#allocator(path)
     return new Source(async least => {
       size = performance.now() - last < 1000 ? Math.min(2 * size, 1000) : 1 // so that few are wasted when the program ends
       last = performance.now()
@@ -641,16 +643,43 @@ class Client {
       const params = { count: strict === false ? Math.max(least, size) : least, min_count: 1 }
       const { value: { lo, step, count } } = await alloc(params).catch(async err => {
         if (err.code !== 'SEQ_NOT_FOUND') throw err
-        await this.#ask('POST', path, { headers: newKey() })
+        await this.#ask('POST', path, 'sequence', { headers: newKey() })
         return alloc(params)
       })
       return Array.from({ length: Number(count) }, (_, i) => BigInt(lo) + BigInt(i) * BigInt(step))
     })
   }
 
+  /**
+   * #allocator asks for numbers, one request after the other, each executed once. An Idempotency-Key would cost the cluster a session for each
+   * request, which is each number of a strict sequence: these are numbered in one session.
+   * @param {string} path of a sequence @returns {(params: object) => Promise<Answer>}
+   */
+  #allocator(path) {
+    /** @type {{ session: string, secret: string, seq: number } | undefined} */
+    let last
+    return async params => {
+      for (;;) {
+        const old = last
+        if (!last) {
+          const [secret, nonce] = [randomBytes(16).toString('base64'), randomBytes(16).toString('base64')]
+          const { value } = await this.#ask('POST', '/sessions', 'session', { params: { ttl: '60s', owner: this.#owner, secret, nonce } })
+          last = { session: value.session, secret, seq: 0 }
+        }
+        last.seq++
+        try {
+          return await this.#ask('POST', `${path}/alloc`, 'lo', { params: { ...params, ...last } })
+        } catch (err) {
+          if (!(old && err instanceof CoorddError && sessionOver.includes(err.code))) throw err
+          last = undefined
+        }
+      }
+    }
+  }
+
   /** @param {string} path of a sequence; undefined if there is none */
   #isStrict(path) {
-    return this.#ask('GET', path).then(({ value }) => value.sequence.order === 'STRICT', err => {
+    return this.#ask('GET', path, 'sequence').then(({ value }) => value.sequence.order === 'STRICT', err => {
       if (err.code !== 'SEQ_NOT_FOUND') throw err
       return undefined
     })

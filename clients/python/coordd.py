@@ -299,7 +299,7 @@ class _Node:
                 call.sent = True
                 answer = conn.getresponse()
                 data = answer.read(_LONGEST_ANSWER)
-                if not answer.isclosed():
+                if answer.length or answer.read(1):  # without a length it ends with the connection
                     raise http.client.HTTPException("the answer does not end")
             except BaseException as err:
                 conn.close()
@@ -337,12 +337,12 @@ class _Stranger(Exception):
     """Something answers that is not coordd."""
 
 
-def _read_answer(status: int, data: bytes) -> Dict[str, Any]:
-    """Reads an answer, and raises the error that it is."""
+def _read_answer(field: str, status: int, data: bytes) -> Dict[str, Any]:
+    """Reads an answer, which has this field if it is coordd's, and raises the error that it is."""
     try:
         answer = json.loads(data)
-        if status == 200:
-            return dict(answer)
+        if status == 200 and isinstance(answer, dict) and field in answer:
+            return answer
         told = answer["error"]
         err = _error(told["code"], told["message"], told["retryable"], told["details"])
     except (ValueError, KeyError, TypeError):
@@ -538,7 +538,7 @@ class Client(_Locks["Lock"]):
 
     def lock_info(self, name: str) -> LockInfo:
         """Shows who holds a lock."""
-        lock = self._request("GET", _path("locks", name))["lock"]
+        lock = self._request("GET", _path("locks", name), "lock")["lock"]
         holders = [Holder(h["owner"], int(h["fence"]), h["mode"], int(h["count"]), h["metadata"], _nanoseconds(h["expires_in"]) / 1e9) for h in lock["holders"]]
         return LockInfo(lock["name"], lock["state"], holders, int(lock["waiting"]))
 
@@ -562,6 +562,9 @@ class Client(_Locks["Lock"]):
                 found = self._ranges[name, purpose] = _Range(self, name, purpose)
             return found
 
+    def _who(self) -> str:
+        return _default_owner() if self._owner is None else self._owner
+
     # Taking locks
 
     def _take(self, wish: _Wish, call: Optional[_Call] = None) -> Lock:
@@ -578,7 +581,7 @@ class Client(_Locks["Lock"]):
 
     def _wait(self, wish: _Wish, call: _Call) -> Lock:
         ttl = self._ttl if wish.ttl is None else wish.ttl
-        params = {"ttl": _duration(ttl), "keep_place": True, "owner": _default_owner() if self._owner is None else self._owner, **wish.params}
+        params = {"ttl": _duration(ttl), "keep_place": True, "owner": self._who(), **wish.params}
         end = math.inf if wish.wait is None else time.monotonic() + wish.wait
         while True:
             left = 0 if wish.wait == 0 else min(_LONGEST_WAIT, max(0.001, end - time.monotonic()))
@@ -602,7 +605,7 @@ class Client(_Locks["Lock"]):
             self._delete(wish.path, params, headers, ttl)  # what has this key
 
         try:
-            sent, answer = self._ask(call, "POST", wish.path, params, headers, wait + self._timeout, waits=ttl if wait else 0)
+            sent, answer = self._ask(call, "POST", wish.path, "token", params, headers, wait + self._timeout, waits=ttl if wait else 0)
         except BaseException as err:
             if not isinstance(err, CoorddError) or err.code in _UNCLEAR:
                 self._do_later(give_up)
@@ -649,7 +652,7 @@ class Client(_Locks["Lock"]):
     def _delete(self, path: str, params: Dict[str, Any], headers: Dict[str, str], limit: float) -> bool:
         """Gives up a lock, or the wish for it, and returns whether that is known to the cluster."""
         try:
-            self._ask(_Call(), "DELETE", path, params, headers, limit)
+            self._ask(_Call(), "DELETE", path, "state", params, headers, limit)
         except CoorddError as err:
             return err.code not in _UNCLEAR
         return True
@@ -672,16 +675,16 @@ class Client(_Locks["Lock"]):
 
     # Requests
 
-    def _request(self, method: str, path: str, params: Optional[Dict[str, Any]] = None) -> Dict[str, Any]:
+    def _request(self, method: str, path: str, field: str, params: Optional[Dict[str, Any]] = None) -> Dict[str, Any]:
         if self._closed:
             raise _error("CLOSED", "the client is closed")
-        return self._ask(_Call(), method, path, params or {}, {}, self._timeout)[1]
+        return self._ask(_Call(), method, path, field, params or {}, {}, self._timeout)[1]
 
-    def _ask(self, call: _Call, method: str, path: str, params: Dict[str, Any], headers: Dict[str, str], limit: float,
+    def _ask(self, call: _Call, method: str, path: str, field: str, params: Dict[str, Any], headers: Dict[str, str], limit: float,
              waits: float = 0) -> Tuple[_Instant, Dict[str, Any]]:
         """Sends a request until it has an answer, to one node after the other. Returns that, and when this very request was sent.
 
-        It has to be one that may be repeated. waits: it waits for a lock of this TTL, so that silence is no fault.
+        It has to be one that may be repeated. field: one that its answer has. waits: it waits for a lock of this TTL, so that silence is no fault.
         """
         headers, params = {**self._headers, **headers}, {**self._common, **params}
         body = json.dumps(params).encode()
@@ -698,7 +701,7 @@ class Client(_Locks["Lock"]):
             node = self._nodes[at % len(self._nodes)]
             sent, begun = _clock.now(), time.monotonic()
             try:
-                return sent, _read_answer(*node.ask(call, max(0.001, min(patience, end - time.monotonic())), method, path, body, headers))
+                return sent, _read_answer(field, *node.ask(call, max(0.001, min(patience, end - time.monotonic())), method, path, body, headers))
             except CoorddError as err:
                 if not err.retryable and err.code != "OUTCOME_UNKNOWN":
                     raise
@@ -872,7 +875,7 @@ class Lock:
             self._renew(call, self._client._timeout)
 
     def _renew(self, call: _Call, limit: float) -> None:
-        sent, answer = self._client._ask(call, "PUT", self._path, {}, self._headers, limit)
+        sent, answer = self._client._ask(call, "PUT", self._path, "expires_in", {}, self._headers, limit)
         self._term.answered(sent, _clock.now(), _nanoseconds(answer["expires_in"]))
 
     def _keep(self) -> None:
@@ -897,6 +900,8 @@ class Lock:
 
 
 # ---- Numbers
+
+_SESSION_OVER = ("SESSION_EXPIRED", "SESSION_UNKNOWN", "DENIED")  # the last: a cluster that began anew has given its number to another one
 
 
 class Sequence:
@@ -951,6 +956,7 @@ class _Range:
         self.mutex, self.filling = threading.RLock(), threading.RLock()
         self.numbers: Tuple[Iterator[int], int, int] = iter(()), 0, 0
         self.millis = 0
+        self.session: Dict[str, Any] = {}  # that numbers are asked for in, and its last seq
 
     def at_hand(self) -> Optional[_Drawn]:
         with self.mutex:
@@ -972,7 +978,7 @@ class _Range:
                 return drawn
 
     def fill(self) -> None:
-        """Takes a range, without an Idempotency-Key: a lost answer is a gap, and the cluster has nothing to remember."""
+        """Takes a range."""
         now = time.monotonic()
         if now - self.filled < 1:
             self.size *= 2
@@ -983,7 +989,7 @@ class _Range:
                 self.most = 1_000_000 if self.purpose == "UUID7" else self.describe()
             self.size = min(self.size, self.most)
             try:
-                r = self.client._request("POST", self.path + "/alloc", {"count": self.size, "min_count": 1, "purpose": self.purpose})
+                r = self.alloc({"count": self.size, "min_count": 1, "purpose": self.purpose})
                 break
             except CoorddError as err:
                 if err.code != "SEQ_NOT_FOUND" or not again:
@@ -994,12 +1000,32 @@ class _Range:
             self.filled = now
             self.numbers = iter(range(lo, lo + count * step, step)), int(r["domain"]), int(r["sequence_id"])
 
+    def alloc(self, params: Dict[str, Any]) -> Dict[str, Any]:
+        """Asks for numbers once, however often that is sent. An Idempotency-Key would cost the cluster a session for each request, which is
+        each number of a strict sequence: these are numbered in one session."""
+        if self.purpose != "NUMBER":  # a UUID that nobody got is no loss
+            return self.client._request("POST", self.path + "/alloc", "lo", params)
+        while True:
+            old = bool(self.session)
+            if not old:
+                secret = secrets.token_hex(16)  # which is base64 too
+                opened = self.client._request("POST", "/sessions", "session",
+                                              {"ttl": "60s", "owner": self.client._who(), "secret": secret, "nonce": secrets.token_hex(16)})
+                self.session = {"session": opened["session"], "secret": secret, "seq": 0}
+            self.session["seq"] += 1
+            try:
+                return self.client._request("POST", self.path + "/alloc", "lo", {**params, **self.session})
+            except CoorddError as err:
+                if err.code not in _SESSION_OVER or not old:
+                    raise
+                self.session = {}
+
     def describe(self) -> int:
         """How many numbers may be taken at once. The sequence is made if it is not there."""
         while True:
             for method in ("GET", "POST"):
                 try:
-                    info = self.client._request(method, self.path)["sequence"]
+                    info = self.client._request(method, self.path, "sequence")["sequence"]
                     return 1 if info["order"] == "STRICT" else int(info["max_range"])
                 except CoorddError as err:
                     if err.code not in ("SEQ_NOT_FOUND", "SEQ_CONFLICT"):  # the latter: somebody else made it in this moment

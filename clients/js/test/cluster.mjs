@@ -108,11 +108,16 @@ export async function cluster(t) {
 export async function between(t, address, how) {
   const { hostname, port } = new URL(address)
   const open = new Set()
-  const proxy = { answers: 0 }
+  const proxy = { answers: 0, only: '' } // answers pass unless their request has this text
   const server = net.createServer(here => {
     const there = net.connect(port, hostname)
-    here.pipe(there)
-    there.on('data', () => {
+    let asked = '' // since the last answer that passed
+    here.on('data', data => { asked += data }).pipe(there)
+    there.on('data', data => {
+      if (!asked.includes(proxy.only)) {
+        asked = ''
+        return here.write(data)
+      }
       proxy.answers++
       if (how === 'cut') here.destroy()
     })

@@ -134,6 +134,7 @@ test('faults', { timeout: 180_000 }, async t => {
     await client.close()
 
     const again = connect([cut.address, nodes.addresses[1]])
+    cut.only = 'alloc'
     assert.equal(await again.sequence('once').next(), 2n)
     assert.equal(cut.answers, 2)
     assert.equal(await again.sequence('once').next(), 3n, 'the one whose answer got lost was given to nobody else')
@@ -141,20 +142,27 @@ test('faults', { timeout: 180_000 }, async t => {
   })
 
   await t.test('one address is somebody else', async t => {
-    const other = createServer((_, answer) => answer.writeHead(404).end('no'))
-    await new Promise(resolve => other.listen(0, '127.0.0.1', resolve))
-    t.after(() => other.close())
-    const address = `http://127.0.0.1:${other.address().port}`
-    const [client, lost] = [connect([address, ...nodes.addresses]), connect(address)]
-    await client.lock('beside a stranger')
-    await assert.rejects(lost.lock('x'), { code: 'NOT_COORDD' })
-    await Promise.all([client.close(), lost.close()])
+    for (const [status, text] of [[404, 'no'], [200, '{"ok":true}']]) {
+      const other = createServer((_, answer) => answer.writeHead(status).end(text))
+      await new Promise(resolve => other.listen(0, '127.0.0.1', resolve))
+      t.after(() => other.close())
+      const address = `http://127.0.0.1:${other.address().port}`
+      for (const ask of [c => c.lock('beside a stranger'), c => c.lockInfo('x'), c => c.newUUID(), c => c.sequence('x').next()]) {
+        const [client, lost] = [connect([address, ...nodes.addresses]), connect(address)]
+        await ask(client)
+        await assert.rejects(ask(lost), { code: 'NOT_COORDD' })
+        await Promise.all([client.close(), lost.close()])
+      }
+    }
   })
 
   await t.test('two draw from a strict sequence', async () => {
     assert.equal((await fetch(`${nodes.addresses[0]}/api/v1/sequences/strict?order=strict`, { method: 'POST' })).status, 200)
     const both = [c.sequence('strict'), c.sequence('strict')]
+    const sessions = async () => (await (await fetch(`${nodes.addresses[0]}/api/v1/sessions?limit=1000`)).json()).sessions.map(s => s.session)
+    const before = await sessions()
     for (let i = 1; i <= 12; i++) assert.equal(await both[i % 2].next(), BigInt(i))
+    assert.equal((await sessions()).filter(id => !before.includes(id)).length, 2, 'a session for each number would use up those of the namespace')
   })
 
   await t.test('a node is silent', async t => {

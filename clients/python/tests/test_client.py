@@ -274,6 +274,26 @@ class InputTest(unittest.TestCase):
             finally:
                 server.shutdown()
 
+    def test_a_server_that_says_yes_to_everything(self) -> None:
+        class Yes(http.server.BaseHTTPRequestHandler):
+            def do_GET(self) -> None:
+                self.rfile.read(int(self.headers.get("Content-Length", 0)))
+                self.wfile.write(b'HTTP/1.0 200 OK\r\n\r\n{"ok":true}')
+
+            do_POST = do_DELETE = do_GET
+
+        with http.server.HTTPServer(("127.0.0.1", 0), Yes) as server:
+            threading.Thread(target=server.serve_forever).start()
+            address = "http://127.0.0.1:%d" % server.server_port
+            try:
+                for ask in (lambda c: c.lock(self.id()).release(), lambda c: c.lock_info("x"), lambda c: c.new_uuid7(), lambda c: c.sequence("x").next()):
+                    with coordd.connect(address, timeout=600) as c, self.assertRaisesRegex(coordd.CoorddError, address + ".*NOT_COORDD"):
+                        ask(c)
+                    with coordd.connect([address] + cluster.addresses, timeout=30) as c:
+                        ask(c)
+            finally:
+                server.shutdown()
+
     def test_what_stays_in_its_process(self) -> None:
         with self.c.lock(self.id()) as lock:
             for mine in (self.c, lock):

@@ -9,6 +9,7 @@ import tempfile
 import threading
 import time
 import unittest
+import urllib.parse
 
 from cluster import Cluster, Proxy, coordd, program, until
 
@@ -90,6 +91,20 @@ class NodeTest(unittest.TestCase):
             with c.semaphore(self.id(), 10) as lock:
                 self.assertGreater(proxy.dropped, 0)
                 self.assertEqual([h.fence for h in c.lock_info(self.id()).holders], [lock.fence])
+
+    def test_a_lost_answer_makes_no_gap(self) -> None:
+        name, proxy = self.id(), Proxy(self, cluster.addresses[0])
+        cluster.api(f"/sequences/{name}?order=strict", "POST")
+        with coordd.connect([proxy.address, cluster.addresses[1]], timeout=30, owner=name) as c:
+            numbers = c.sequence(name)
+            self.assertEqual([numbers.next(), numbers.next()], [1, 2])
+            proxy.deaf = True
+            self.assertEqual([numbers.next(), numbers.next()], [3, 4])
+            self.assertGreater(proxy.dropped, 0)
+            self.assertEqual(len(cluster.api(f"/sessions?owner={name}")["sessions"]), 1)
+            session = c._range(name, "NUMBER").session
+            self.assertTrue(cluster.api(f"/sessions/{session['session']}?" + urllib.parse.urlencode({"secret": session["secret"]}), "DELETE"))
+            self.assertEqual(numbers.next(), 5)  # in another session
 
     def test_who_gives_up_gives_back_what_he_may_have(self) -> None:
         proxy = Proxy(self, cluster.addresses[0])
