@@ -98,13 +98,14 @@ func runWith(t *testing.T, cfg Config, change func(*Daemon)) *running {
 	go func() { r.done <- r.d.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
+		var ended error
 		select {
-		case <-r.done:
+		case ended = <-r.done:
 		case <-time.After(waitLimit):
 			t.Error("the daemon did not stop")
 		}
 		if t.Failed() {
-			t.Logf("log of %s:\n%s", cfg.Name, r.log)
+			t.Logf("log of %s, which ended with %v:\n%s", cfg.Name, ended, r.log)
 		}
 	})
 	return r

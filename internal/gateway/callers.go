@@ -221,6 +221,7 @@ func connection(who Login) []nats.Option {
 		nats.ReconnectBufSize(-1),
 		nats.CustomReconnectDelay(func(int) time.Duration { return 20*time.Millisecond + rand.N(80*time.Millisecond) }),
 		nats.FlusherTimeout(2 * time.Second),
+		nats.ReconnectOnFlusherError(), // or a subscription that was not written would stay unknown to the server
 		client.PrivateInbox,
 	}
 }

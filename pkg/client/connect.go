@@ -90,6 +90,7 @@ func dial(ctx context.Context, url string, cfg config, last nats.Option, handler
 		nats.PingInterval(5 * time.Second),
 		nats.MaxPingsOutstanding(2),
 		nats.FlusherTimeout(writeTimeout),
+		nats.ReconnectOnFlusherError(), // or a subscription that was not written would stay unknown to the server
 	}
 	options = append(append(append(options, handlers...), cfg.nats...), PrivateInbox, last)
 	whole := ctx

@@ -37,11 +37,14 @@ type ConnOptions struct {
 
 // Connect connects the node to its own embedded server, inside the process.
 func (s *Server) Connect(o ConnOptions) (*nats.Conn, error) {
-	var provider nats.InProcessConnProvider = s.srv
 	if o.Unwanted != nil {
-		provider = sievedServer{s.srv, o.Unwanted}
+		return s.connect(sievedServer{s.srv, o.Unwanted}, o)
 	}
-	opts := append(o.natsOptions(), nats.InProcessServer(provider))
+	return s.connect(s.srv, o)
+}
+
+func (s *Server) connect(provider nats.InProcessConnProvider, o ConnOptions) (*nats.Conn, error) {
+	opts := append(o.natsOptions(), nats.InProcessServer(provider), nats.Timeout(ownTimeout))
 	opts = append(opts, s.nodeOptions()...)
 	nc, err := nats.Connect("", opts...)
 	if err != nil {
@@ -111,10 +114,11 @@ func (o ConnOptions) natsOptions() []nats.Option {
 		nats.ReconnectBufSize(-1),
 		nats.PingInterval(pingInterval),
 		nats.MaxPingsOutstanding(maxPingsOut),
-		nats.Timeout(2 * time.Second),
+		nats.Timeout(dialTimeout),
 		// Whoever uses the connection waits for a write that its server does not take. The default of a minute would keep a
 		// leader that is cut from an outside NATS from handing over.
 		nats.FlusherTimeout(writeTimeout),
+		nats.ReconnectOnFlusherError(), // what was not written is dropped, subscriptions too: the next connection makes them anew
 		nats.NoCallbacksAfterClientClose(),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
 			if o.Observer != nil {

@@ -31,6 +31,10 @@ const maxPayloadBytes = 2 * MaxRequestBytes
 const (
 	pingInterval = 5 * time.Second
 	maxPingsOut  = 2
+	// dialTimeout bounds an attempt to connect to an outside server.
+	dialTimeout = 2 * time.Second
+	// ownTimeout bounds a wait for the embedded one. That is slow only while the whole process is, which is no reason to fail a start.
+	ownTimeout = time.Minute
 	// writeTimeout bounds a write of a node's connection.
 	writeTimeout = 2 * time.Second
 	// readyPoll is how often Ready looks; nats-server has no notification for routes.
@@ -149,7 +153,7 @@ func Start(cfg Config) (*Server, error) {
 
 // waitListening waits until both listeners are bound or one of them has failed.
 func (s *Server) waitListening() error {
-	deadline := time.NewTimer(10 * time.Second)
+	deadline := time.NewTimer(ownTimeout)
 	defer deadline.Stop()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -164,7 +168,7 @@ func (s *Server) waitListening() error {
 			}
 			return fmt.Errorf("nats server: %s", msg)
 		case <-deadline.C:
-			return fmt.Errorf("nats server: not listening on %s after 10 s", s.cfg.Listen)
+			return fmt.Errorf("nats server: not listening on %s after %v", s.cfg.Listen, ownTimeout)
 		case <-tick.C:
 		}
 	}

@@ -115,7 +115,7 @@ func (s *Server) start(sm *service.StateMachine) (err error) {
 		return errors.New("the NATS server does not start")
 	}
 	connect := func(opts ...nats.Option) (*nats.Conn, error) {
-		return nats.Connect("", append(opts, nats.InProcessServer(s.nats), nats.NoReconnect(), nats.ReconnectBufSize(-1))...)
+		return nats.Connect("", append(opts, nats.InProcessServer(s.nats), nats.Timeout(patience), nats.NoReconnect(), nats.ReconnectBufSize(-1))...)
 	}
 	asService := nats.UserInfo(serviceUser, serviceUser)
 	if s.inner, err = connect(asService); err != nil {

@@ -1,0 +1,65 @@
+package natsserver
+
+import (
+	"net"
+	"os"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+)
+
+// standstill is a server in a process that stands still for some seconds, on a machine that swaps or does too much.
+type standstill struct {
+	nats.InProcessConnProvider
+	inRead, inWrite atomic.Bool // the next one
+}
+
+type stillConn struct {
+	net.Conn
+	*standstill
+}
+
+func (s *standstill) InProcessConn() (net.Conn, error) {
+	c, err := s.InProcessConnProvider.InProcessConn()
+	return stillConn{c, s}, err
+}
+
+func (c stillConn) Read(b []byte) (int, error) {
+	if c.inRead.Swap(false) {
+		time.Sleep(dialTimeout + 100*time.Millisecond)
+	}
+	return c.Conn.Read(b)
+}
+
+func (c stillConn) Write(b []byte) (int, error) {
+	if c.inWrite.Swap(false) {
+		return 0, os.ErrDeadlineExceeded
+	}
+	return c.Conn.Write(b)
+}
+
+func TestANodeThatStandsStillWhileItConnects(t *testing.T) {
+	t.Parallel()
+	s := start(t, Config{Name: "n1"})
+	still := &standstill{InProcessConnProvider: s.srv}
+	still.inRead.Store(true)
+	nc, err := s.connect(still, ConnOptions{})
+	check(t, err)
+	nc.Close()
+}
+
+// TestASubscriptionOutlivesAWriteThatTimesOut: nats.go drops what it could not write, and a leader would lead unheard.
+func TestASubscriptionOutlivesAWriteThatTimesOut(t *testing.T) {
+	t.Parallel()
+	s := start(t, Config{Name: "n1"})
+	still := &standstill{InProcessConnProvider: s.srv}
+	nc, err := s.connect(still, ConnOptions{})
+	check(t, err)
+	defer nc.Close()
+	still.inWrite.Store(true)
+	_, err = nc.SubscribeSync("commands")
+	check(t, err)
+	until(t, "the server to know the subscription", func() bool { return s.Interest("commands") })
+}
