@@ -71,6 +71,23 @@ func TestThousandsWait(t *testing.T) {
 	}
 }
 
+// TestWhoHangsUpIsNoTimeOut in the metrics, where those say that the cluster is slow.
+func TestWhoHangsUpIsNoTimeOut(t *testing.T) {
+	t.Parallel()
+	r := run(t, testConfig(t, "n1"))
+	leaderOf([]*running{r})
+	take(t, r, "/locks/left?ttl=1h")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go func() { _, _ = r.as().try(ctx, "POST /locks/left?wait=1h", "") }() // it ends with the context
+	queued(r, "left", 1)
+	cancel()
+	r.eventually("it to be counted", func() bool {
+		_, body := r.get("/metrics")
+		return strings.Contains(body, `coordd_http_requests_total{code="CANCELED",op="POST /api/v1/locks/{name}"} 1`)
+	})
+}
+
 // TestMoreThanMayWait are refused at once, and others go on.
 func TestMoreThanMayWait(t *testing.T) {
 	t.Parallel()

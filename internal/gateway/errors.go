@@ -16,8 +16,11 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-// codeOK is what an answer that is no error is counted as.
-const codeOK = "OK"
+// What is counted beside the codes of errors: an answer that is none, and a request whose caller hung up before it had one.
+const (
+	codeOK       = "OK"
+	codeCanceled = "CANCELED"
+)
 
 // refusal is an error of the contract that the gateway gives itself.
 type refusal struct {

@@ -3,6 +3,7 @@ package gateway
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"net/http"
 	"strings"
@@ -43,8 +44,8 @@ type Config struct {
 	Observer Observer     // nil: none
 }
 
-// Observer is told what was answered, for metrics: by which route (its pattern, or none), with which code (OK, or that of the error), and
-// whether it is one that may wait or stream. It must be quick.
+// Observer is told what was answered, for metrics: by which route (its pattern, or none), with which code (OK, CANCELED, or that of the
+// error), and whether it is one that may wait or stream. It must be quick.
 type Observer interface {
 	HTTPDone(route, code string, took time.Duration, long bool)
 }
@@ -179,7 +180,9 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	maps.Copy(w.Header(), safeHeaders)
 	code := codeOK
 	if err := c.serve(); err != nil {
-		code = codeOf(err)
+		if code = codeOf(err); errors.Is(err, context.Canceled) && r.Context().Err() != nil {
+			code = codeCanceled
+		}
 		if !c.wrote {
 			writeError(w, err)
 		}
