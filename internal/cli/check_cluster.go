@@ -408,6 +408,9 @@ func (j *clusterJudge) roundTrips() {
 	var troubles []string
 	result, longest := checkWarn, time.Duration(0)
 	for _, p := range j.leader.GetPeers() {
+		if !p.GetConnected() { // its last one says nothing of today
+			continue
+		}
 		trip := p.GetRoundTrip().AsDuration()
 		longest = max(longest, trip)
 		if err == nil && trip > timeout/tripWarn {

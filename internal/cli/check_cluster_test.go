@@ -23,7 +23,7 @@ func healthy(now time.Time) []*coorddv1.NodeStatus {
 			n.Members = append(n.Members, &coorddv1.Member{Name: other, Role: "voter"})
 			if other != name {
 				n.NatsRoutes = append(n.NatsRoutes, other)
-				n.Peers = append(n.Peers, &coorddv1.PeerStatus{Name: other, RoundTrip: durationpb.New(time.Millisecond)})
+				n.Peers = append(n.Peers, &coorddv1.PeerStatus{Name: other, Connected: true, RoundTrip: durationpb.New(time.Millisecond)})
 			}
 		}
 		nodes = append(nodes, n)
@@ -67,6 +67,7 @@ func TestJudgeCluster(t *testing.T) {
 		}, 0, "members fail n2 is refused by n1: another directory"},
 		"not taken in": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			n[1].Leader, n[1].Joining = "", "announced to 10.0.0.1:8410: another directory"
+			n[0].Peers[0].Connected = false
 			return n
 		}, 0, "members fail n2: announced to 10.0.0.1:8410: another directory;leader ok n1"},
 		"an upgrade under way": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {

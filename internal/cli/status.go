@@ -187,7 +187,7 @@ func (st *clusterStatus) printTimeoutAdvice(out io.Writer) error {
 	}
 	longest, to := time.Duration(0), ""
 	for _, p := range st.Nodes[i].GetPeers() {
-		if trip := p.GetRoundTrip().AsDuration(); trip > longest {
+		if trip := p.GetRoundTrip().AsDuration(); trip > longest && p.GetConnected() {
 			longest, to = trip, p.GetName()
 		}
 	}
@@ -202,7 +202,7 @@ func (st *clusterStatus) printTimeoutAdvice(out io.Writer) error {
 
 // roundTrip is what the leader measured to a node.
 func (st *clusterStatus) roundTrip(name string) string {
-	if p := st.peer(name); p.GetRoundTrip() != nil {
+	if p := st.peer(name); p.GetRoundTrip() != nil && p.GetConnected() {
 		return p.GetRoundTrip().AsDuration().Round(time.Microsecond).String()
 	}
 	return ""

@@ -46,3 +46,15 @@ func TestStatusAdvisesAnElectionTimeout(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusForgetsTheRoundTripOfWhoIsGone(t *testing.T) {
+	t.Parallel()
+	nodes := healthy(time.Now())
+	nodes[0].Peers[1].RoundTrip, nodes[0].Peers[1].Connected = durationpb.New(time.Second), false
+	st := assembled(nodes)
+	var out strings.Builder
+	check(t, st.printTimeoutAdvice(&out))
+	if said := out.String() + st.roundTrip("n3"); said != "" {
+		t.Error(said)
+	}
+}
