@@ -301,8 +301,9 @@ type messages struct {
 //
 // Whoever was woken by a timer sets it again or stops it, after it did what there was to do; if that is to ask the service
 // and wait, it waits with a timer that it made since. So a timer that went off, and is neither set nor covered by a younger
-// one, shows a goroutine that has yet to run. Likewise each request that waits has its timer: more of these than there
-// are open requests show answers that have yet to be taken.
+// one, shows a goroutine that has yet to run. Nothing covers that of a request: the younger one may be its caller's, who has
+// left the asking to another goroutine. Likewise each request that waits has its timer: more of these than there are open
+// requests show answers that have yet to be taken.
 func (t *timeline) rest(k *clientClock, m messages) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -330,7 +331,7 @@ func (t *timeline) rest(k *clientClock, m messages) string {
 				return "who asks has yet to wait"
 			}
 		}
-		if x.wakes() && t.coverLocked(x) < 0 {
+		if x.wakes() && (x.request || t.coverLocked(x) < 0) {
 			return "whom a timer woke has yet to act"
 		}
 	}

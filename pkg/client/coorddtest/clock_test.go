@@ -24,3 +24,24 @@ func TestTimeWaitsForATimeOutToBeSet(t *testing.T) {
 		t.Errorf("with the time-out set: %s", why)
 	}
 }
+
+// A caller whose request timed out leaves it to another goroutine, and sets a timer of its own. If time went on to that one, the
+// request would never be repeated.
+func TestTimeWaitsForARequestToBeRepeated(t *testing.T) {
+	t.Parallel()
+	line := newTimeline()
+	k := line.clock()
+	request := k.NewTimer(clock.Never)
+	asked := messages{arrived: 1, open: 1}
+	request.Reset(time.Second)
+	line.moveTo(time.Second)
+	<-request.C()
+	k.NewTimer(time.Minute)
+	if why := line.rest(k, asked); why == "" {
+		t.Error("time may go on before the request is repeated")
+	}
+	request.Reset(time.Second)
+	if why := line.rest(k, asked); why != "" {
+		t.Errorf("when it was: %s", why)
+	}
+}

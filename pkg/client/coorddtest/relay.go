@@ -89,9 +89,13 @@ func caller(reply string) (client, request string) {
 func (r *relay) fromClient(m *nats.Msg) {
 	q, ok := requestOf(m)
 	client, request := caller(m.Reply)
+	defer func() { // not before it is passed on: a barrier would overtake it, and time move on before the answer
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.passed++
+		r.arrived[client]++
+	}()
 	r.mu.Lock()
-	r.passed++
-	r.arrived[client]++
 	f := forward{reply: m.Reply, client: client, request: request, verb: q.Verb, session: q.session}
 	if r.asked[client] == nil {
 		r.asked[client] = make(map[string]string)
