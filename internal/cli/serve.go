@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -164,6 +165,7 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 		if err := complete(); err != nil {
 			return err
 		}
+		shed(cmd, cfg.Pprof)
 		log := newLogQueue(cmd.ErrOrStderr())
 		defer log.Close()
 		d := daemon.New(*cfg, log)
@@ -181,6 +183,20 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 		return err
 	}
 	return cmd, cfg, complete
+}
+
+// shed lets go of what a node would carry all its life for nothing, a megabyte in all: the other commands, and a profile of its
+// allocations that nobody can ask for.
+func shed(serve *cobra.Command, profiled bool) {
+	root := serve.Root()
+	for _, other := range slices.Clone(root.Commands()) {
+		if other != serve {
+			root.RemoveCommand(other)
+		}
+	}
+	if !profiled {
+		runtime.MemProfileRate = 0
+	}
 }
 
 // neverEmpty are settings that mean nothing when they are empty. Those of everyStart count on a member's directory as well: who may come in,

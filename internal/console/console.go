@@ -60,10 +60,6 @@ func servePage(mux *http.ServeMux) {
 		panic(err) // of the pattern alone
 	}
 	for _, name := range names {
-		body, err := page.ReadFile(name)
-		if err != nil {
-			panic(err) // it is in the program
-		}
 		at := "/" + path.Base(name)
 		if at == "/index.html" {
 			at = "/{$}"
@@ -71,7 +67,8 @@ func servePage(mux *http.ServeMux) {
 		mux.HandleFunc(at, func(w http.ResponseWriter, r *http.Request) {
 			if onlyReads(w, r) {
 				w.Header().Set("Content-Type", types[path.Ext(name)]+"; charset=utf-8")
-				_, _ = w.Write(body) // the client is gone
+				body, _ := page.ReadFile(name) // it is in the program; a copy that is kept would be every idle node's
+				_, _ = w.Write(body)           // the client is gone
 			}
 		})
 	}
