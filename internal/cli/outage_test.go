@@ -180,7 +180,7 @@ func TestALeaderThatIsNotReached(t *testing.T) {
 func TestAMemberThatTheLeaderDoesNotHear(t *testing.T) {
 	t.Parallel()
 	nodes := healthy(time.Now())
-	nodes[2].Leader = ""
+	nodes[2].Leader, nodes[0].Peers[1].Connected = "", false
 	st := assembled(nodes)
 	for _, c := range judgeCluster(st, nil, time.Now()).Checks {
 		switch c.Name {
