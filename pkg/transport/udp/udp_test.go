@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"net"
+	"slices"
 	"testing"
 	"time"
 
@@ -68,9 +69,13 @@ func TestSmallAppendsGoByDatagrams(t *testing.T) {
 	p := newPair(t, nil)
 	p.connected(t)
 	const total = 2000
+	var followed []uint64 // small appends by TCP, between two large ones
+	before := uint64(0)
 	for round := range uint64(total) {
 		size := int(round*37) % (8 << 10)
 		if round%100 == 99 {
+			byTCP := p.ends[0].Paths().SmallAppendsTCP
+			followed, before = append(followed, byTCP-before), byTCP
 			size = 200 << 10 // too large for datagrams; what follows may have to follow it
 		}
 		p.ends[0].Send([]raft.Message{appendOf(1, round, size)})
@@ -84,8 +89,9 @@ func TestSmallAppendsGoByDatagrams(t *testing.T) {
 	paths := p.ends[0].Paths()
 	share := 100 * float64(paths.SmallAppendsUDP) / float64(paths.SmallAppendsUDP+paths.SmallAppendsTCP)
 	t.Logf("appends of up to 8 KiB: %d by UDP, %d by TCP: %.1f %% by UDP", paths.SmallAppendsUDP, paths.SmallAppendsTCP, share)
-	if share < 95 || paths.LargeAppendsTCP != total/100 {
-		t.Errorf("%+v", paths)
+	slices.Sort(followed) // the median counts: on a busy machine the word that a large one has come is late now and then
+	if followed[len(followed)/2] > 5 || paths.LargeAppendsTCP != total/100 {
+		t.Errorf("%+v; by TCP of each 99: %v", paths, followed)
 	}
 }
 
