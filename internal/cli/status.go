@@ -150,6 +150,10 @@ func (st *clusterStatus) printTroubles(out io.Writer) error {
 		if _, err := fmt.Fprintf(out, "\nno leader: %s\n", st.outage()); err != nil {
 			return err
 		}
+	} else if leader := st.leader(); !st.node(leader).GetReachable() {
+		if _, err := fmt.Fprintf(out, "\n%s led when the others answered, and is silent itself; another member takes over if it is down\n", leader); err != nil {
+			return err
+		}
 	}
 	for _, n := range st.Nodes {
 		if n.GetRemoved() {

@@ -30,6 +30,15 @@ func TestStatusSaysWhyANodeIsNotTakenIn(t *testing.T) {
 	}
 }
 
+func TestStatusSaysThatTheLeaderIsSilent(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	check(t, assembled(healthy(time.Now())[1:]).printTroubles(&out))
+	if !strings.Contains(out.String(), "n1 led when the others answered, and is silent itself") {
+		t.Errorf("%q", out.String())
+	}
+}
+
 func TestStatusAdvisesAnElectionTimeout(t *testing.T) {
 	t.Parallel()
 	for trip, want := range map[time.Duration]string{
