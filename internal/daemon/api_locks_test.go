@@ -291,6 +291,10 @@ func withoutLeader(t *testing.T, r *running) {
 		})
 	}
 	wg.Wait()
+	r.eventually("it to know that it is cut off", r.d.svc.CutOff)
+	if a := r.ask("GET /any/locks/kept").want(t, "a read at any node", 503, "NOT_LEADER"); !strings.Contains(a.body, "cut off from the others") {
+		t.Errorf("it waited for a leader: %v", a)
+	}
 	if a := r.ask("GET /stale/locks?prefix=key").want(t, "a stale look", 200, ""); !strings.Contains(a.body, `"keyed"`) {
 		t.Errorf("what the node has: %v", a)
 	}

@@ -31,6 +31,8 @@ type Config struct {
 	SubjectPrefix string
 	// Home returns the namespace that a user means who names none, "" for the usual one. nil: always that.
 	Home func(user string) string
+	// CutOff reports whether NATS is known to carry nothing between this node and a majority. nil: never.
+	CutOff func() bool
 	// Origins are the web pages that may use the API besides the node's own, as https://host:port.
 	Origins []string
 	// MaxLong bounds the requests that wait or stream; 0: 4,096.

@@ -112,9 +112,9 @@ var routes = []*route{
 
 	{method: post, path: "/batch", about: "Execute several commands of a session, in one entry of the log.", verb: "batch", in: new(coorddv1.BatchRequest), out: new(coorddv1.BatchReply), serve: batch},
 
-	{method: get, path: "/any/locks", about: "List locks at any node: linearizably, or as of min_index at least.", verb: "any.lock.list", in: new(coorddv1.LockListRequest), out: new(coorddv1.LockListReply), named: paged, serve: read},
-	{method: get, path: "/any/locks/{name}", about: "Show a lock at any node.", verb: "any.lock.get", in: new(coorddv1.LockGetRequest), out: new(coorddv1.LockGetReply), serve: read},
-	{method: get, path: "/any/sequences/{name}", about: "Show a sequence at any node.", verb: "any.id.get", in: new(coorddv1.SequenceRequest), only: []string{"cluster", "min_index"}, out: new(coorddv1.SequenceReply), serve: read},
+	{method: get, path: "/any/locks", about: "List locks at any node: linearizably, or as of min_index at least.", verb: "any.lock.list", in: new(coorddv1.LockListRequest), out: new(coorddv1.LockListReply), named: paged, serve: readHere},
+	{method: get, path: "/any/locks/{name}", about: "Show a lock at any node.", verb: "any.lock.get", in: new(coorddv1.LockGetRequest), out: new(coorddv1.LockGetReply), serve: readHere},
+	{method: get, path: "/any/sequences/{name}", about: "Show a sequence at any node.", verb: "any.id.get", in: new(coorddv1.SequenceRequest), only: []string{"cluster", "min_index"}, out: new(coorddv1.SequenceReply), serve: readHere},
 	{method: get, path: "/stale/locks", about: "List locks as this or another node has them, also without a leader.", verb: "stale.lock.list", in: new(coorddv1.LockListRequest), out: new(coorddv1.LockListReply), named: paged, serve: read},
 	{method: get, path: "/stale/locks/{name}", about: "Show a lock in the same way.", verb: "stale.lock.get", in: new(coorddv1.LockGetRequest), out: new(coorddv1.LockGetReply), serve: read},
 

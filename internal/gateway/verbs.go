@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"encoding/json"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -84,6 +85,23 @@ func read(c *call) error {
 	return c.asked(func(ctx context.Context, op *client.Operator, verb, name string, in, out proto.Message) error {
 		return op.Ask(ctx, verb, name, in, out)
 	})
+}
+
+// cutOffPatience is enough for a node to answer a read by itself, which it may while only NATS is cut.
+const cutOffPatience = 400 * time.Millisecond
+
+// readHere is read for what any node answers. One that is cut off does not keep its caller waiting for a leader: others can answer.
+func readHere(c *call) error {
+	if c.g.cfg.CutOff == nil || !c.g.cfg.CutOff() {
+		return read(c)
+	}
+	var cancel context.CancelFunc
+	c.ctx, cancel = context.WithTimeout(c.ctx, cutOffPatience)
+	defer cancel()
+	if err := read(c); !unclear(err) {
+		return err
+	}
+	return refuse(coorddv1.CodeNotLeader, "this node is cut off from the others: ask another one")
 }
 
 // inSession sends a request of the caller's own session, which may be sent again as it is.

@@ -141,6 +141,9 @@ func (s *Service) Serving() bool {
 // members' servers, through its own one where it is alone, or through the outside server.
 func (s *Service) NATSHealthy() bool { return s.prober.healthy() }
 
+// CutOff reports whether a majority has been silent over NATS for seconds. A node that starts is not healthy yet, and not cut off.
+func (s *Service) CutOff() bool { return s.prober.lost() }
+
 // kick wakes whoever waits for the one token that a channel holds.
 func kick(wake chan struct{}) {
 	select {
