@@ -170,7 +170,10 @@ func (v *View) MayBegin(ns, name string, fence uint64) (Code, string) {
 	if code, bad := v.s.mayMark(ns, name, fence); bad != "" {
 		return code, bad
 	}
-	return CodeQuota, v.s.markRoom(ns, 0)
+	if full := v.s.markRoom(ns, 0); full != "" {
+		return CodeQuota, full + ", which is the limit, so no job begins: delete old ones with `coordd lock unmark`"
+	}
+	return OK, ""
 }
 
 func (k *Mark) fields(f *fields, ns *string) {

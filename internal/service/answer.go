@@ -259,7 +259,9 @@ func (a *answerer) body(c *call) (body []byte, e *coorddv1.Error, err error) {
 		a.count(c)
 		m, e = c.verb.answer(a.s, c, c.name, c.request, &c.replies[0])
 	case c.view != nil:
-		m, e = c.verb.read(c.view, a.s.query(c))
+		if m, e = c.verb.read(c.view, a.s.query(c)); e.GetCode() == coorddv1.CodeQuota { // of a job that is about to begin
+			a.s.cfg.Observer.QuotaRefused("marks")
+		}
 	}
 	if e != nil {
 		return nil, e, nil
@@ -293,6 +295,8 @@ func quotaKind(k machine.Kind) string {
 		return "sequences"
 	case machine.KindWorkerAcquire:
 		return "pools"
+	case machine.KindLockDone:
+		return "marks"
 	}
 	return "locks"
 }

@@ -124,7 +124,7 @@ type Observer interface {
 	RequestDone(op, code string, took time.Duration)
 	// DuplicateRequest reports a request that was answered from the reply cache.
 	DuplicateRequest()
-	// QuotaRefused reports a request that a limit refused: sessions, locks, sequences, pools, payload or rate.
+	// QuotaRefused reports a request that a limit refused: sessions, locks, sequences, pools, marks, payload or rate.
 	QuotaRefused(kind string)
 }
 

@@ -5,6 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
 )
 
@@ -53,6 +56,20 @@ func TestStartsAroundARoundTimeAreOfOnePeriod(t *testing.T) {
 	}
 	if keep, bad := keepOf(periodKey(monday, longestPeriod), nil); bad != nil || keep != machine.MaxKeep {
 		t.Errorf("the longest period is kept for %v (%v)", time.Duration(keep), bad)
+	}
+}
+
+func TestRefusalsAtTheQuotaOfMarksAreCounted(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{}, Timing{})
+	full := &verb{read: func(*machine.View, readQuery) (proto.Message, *coorddv1.Error) {
+		return nil, refused(machine.CodeQuota, "full")
+	}}
+	if _, e, _ := b.s.answers.body(&call{verb: full, view: machine.New().Live()}); e.GetCode() != "QUOTA" || b.seen.quota.Load() != 1 {
+		t.Errorf("%v was counted %d times", e, b.seen.quota.Load())
+	}
+	if kind := quotaKind(machine.KindLockDone); kind != "marks" {
+		t.Errorf("a mark that has no room counts among %s", kind)
 	}
 }
 

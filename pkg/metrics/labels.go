@@ -25,7 +25,7 @@ var (
 		"member.add":     {coorddv1.CodeMemberExists, coorddv1.CodeChangeInProgress},
 		"member.remove":  {coorddv1.CodeLastVoter},
 	}
-	quotaKinds     = []string{"sessions", "locks", "sequences", "pools", "payload", "rate"}
+	quotaKinds     = []string{"sessions", "locks", "sequences", "pools", "marks", "payload", "rate"}
 	rejectionKinds = []transport.Rejection{transport.RejectProtocol, transport.RejectCluster, transport.RejectMember,
 		transport.RejectIncarnation, transport.RejectFrame, transport.RejectTimeout, transport.RejectTransport, transport.RejectTLS,
 		transport.RejectDatagram, transport.RejectSession, transport.RejectForged, transport.RejectReplay}
