@@ -64,7 +64,7 @@ export interface Client {
   newUUID(): Promise<string>
   /** Draws a UUID of version 7, which sorts by time. */
   newUUID7(): Promise<string>
-  /** Numbers of a sequence, which is made if it is not there. Keep it: it takes them in ranges. */
+  /** Numbers of a sequence, which is made if it is not there. They are taken in ranges, which the client keeps. */
   sequence(name: string): Sequence
   /** Releases all locks and ends all waits. What nobody answers to in time goes on in the background. */
   close(): Promise<void>

@@ -157,6 +157,9 @@ function addressesOf(given) {
 
 const longestTimeout = 86_400_000 // far beyond it Node's timers run out at once
 const silence = new Error('it is silent')
+const overdue = new Error('a wait is over, and its node is silent: a request that was sent anew may have begun another one')
+const overtime = 1000 // how long after its end the answer to a wait may come
+const passes = [408, 429, 500, 502, 503, 504] // statuses of a proxy that has no node, or no time, at the moment
 const hopeless = /CERT|SIGNATURE|EPROTO|HPE_INVALID_CONSTANT/ // another authority, or not HTTP: that stays so
 
 /** Nodes sends requests to whichever node answers. */
@@ -191,7 +194,7 @@ class Nodes {
   /**
    * ask sends a request that may be repeated until it is answered, to one node after the other. limit is for how long nobody may answer,
    * patience for how long one node. Whoever waits for a lock hears nothing meanwhile: waits is for how long, and limit then counts from
-   * when a node had the request last.
+   * when a node had the request last. Silence after that time is overdue.
    * @param {string} method @param {string} path @param {string} field one that the answer has if it is coordd's
    * @param {How & { limit?: number, patience?: number, waits?: number }} how
    * @returns {Promise<Answer>}
@@ -199,12 +202,13 @@ class Nodes {
   async ask(method, path, field, { limit = this.timeout, patience = this.timeout / 3, waits = 0, tried = { sent: 0 }, ...how } = {}) {
     let start = performance.now()
     let end = start + limit + waits
+    const due = waits ? start + waits : Infinity
     const wrong = new Set()
     let passing // says more than a wrong address beside it: the request may have been executed
     for (let pause = 20; ; pause = Math.min(2 * pause, 500)) {
       const at = this.#at
       const begun = performance.now()
-      const waited = Math.min(patience, Math.min(start + limit, end) - begun)
+      const waited = Math.min(patience, Math.min(start + limit, end) - begun, Math.max(0, due - begun) + overtime)
       const before = tried.sent
       try {
         const sent = now()
@@ -216,6 +220,7 @@ class Nodes {
         if (this.#at === at) this.#at = (at + 1) % this.all.length
         const took = performance.now() - begun
         if (cause === silence) {
+          if (tried.sent > before && performance.now() >= due) throw overdue
           const still = Math.max(0, took - waited) // this process stood still: there may be an answer
           start += still
           end += still
@@ -297,11 +302,11 @@ function read(origin, field, status, text) {
   try {
     value = JSON.parse(text)
   } catch {} // said below
-  if (status === 200 && value?.[field] !== undefined) return value
+  if (status === 200 && (value?.[field] ?? null) !== null) return value
   const { code, message, details, retryable } = value?.error ?? {}
-  if (!code) {
+  if (typeof code !== 'string' || typeof retryable !== 'boolean') {
     const what = `${origin} does not answer as coordd does: status ${status}, ${inspect(text.slice(0, 100))}`
-    throw new CoorddError(what, { code: 'NOT_COORDD', retryable: status >= 500 }) // a proxy without a node, say
+    throw new CoorddError(what, { code: 'NOT_COORDD', retryable: passes.includes(status) })
   }
   // All that is sent here may be repeated.
   throw new (kinds[code] ?? CoorddError)(message, { code, details, retryable: retryable || code === 'OUTCOME_UNKNOWN' })
@@ -481,6 +486,7 @@ class Source {
 const longestWait = 3_600_000 // of one request
 const underWay = 100 // a request that is ended may still arrive for so long, and what gives it up has to come after it
 
+const sessionUsed = 60_000 // for so long numbers are asked for in one session
 const sessionOver = ['SESSION_EXPIRED', 'SESSION_UNKNOWN', 'DENIED'] // the last: a cluster that began anew has given its number to another one
 
 const newKey = () => ({ 'Idempotency-Key': randomBytes(16).toString('base64url') })
@@ -562,12 +568,14 @@ class Client {
     for (;;) {
       const waits = most && Math.min(Math.max(end - performance.now(), 1), longestWait) // 0 is to try once
       try {
-        const answer = await this.#wish(path, { ...params, wait: duration(waits) }, lasts, waits, signals)
+        const answer = await this.#wish(path, params, lasts, waits, signals)
         const lock = new Lock(this.#nodes, name, path, lasts, answer)
         if (await this.#begin(lock, answer, signals)) return lock
         if (performance.now() >= end) throw new LockLost(`the lock ${inspect(name)} was lost before it could be used`, { code: 'NOT_HELD' })
       } catch (err) {
-        if (!(err instanceof WaitTimeout && performance.now() < end)) throw err
+        if (most && err instanceof Locked) { // by the last try
+          if (performance.now() >= end) throw new WaitTimeout(`the wait for ${inspect(name)} ended before the lock was free`, { code: 'WAIT_TIMEOUT' })
+        } else if (!(err instanceof WaitTimeout && performance.now() < end)) throw err
       }
     }
   }
@@ -575,17 +583,23 @@ class Client {
   /**
    * #wish asks for a lock under a key of its own. By that it gives up what it may wait for or have though no answer came.
    * @param {string} path @param {object} params @param {number} ttl @param {number} waits @param {AbortSignal[]} signals
+   * @returns {Promise<Answer>}
    */
   async #wish(path, params, ttl, waits, signals) {
-    const how = { params, headers: newKey() }
+    const how = { params: { ...params, wait: duration(waits) }, headers: newKey() }
+    const arrived = () => new Promise(resolve => setTimeout(resolve, underWay))
     const patience = waits ? Math.min(ttl / 3, this.#nodes.timeout) : undefined
     const tried = { sent: 0 }
     try {
-      return await this.#nodes.ask('POST', path, 'token', { ...how, patience, waits, signals, tried })
+      return await this.#nodes.ask('POST', path, 'fence', { ...how, patience, waits, signals, tried }).catch(async err => {
+        if (err !== overdue) throw err
+        await arrived()
+        await this.#nodes.ask('DELETE', path, 'state', { ...how, signals }).catch(err => { if (!(err instanceof LockLost)) throw err })
+        return this.#wish(path, params, ttl, 0, signals) // silence does not say that somebody has the lock: its node may be gone
+      })
     } catch (err) {
-      if (tried.sent && (err instanceof CoorddError && err.retryable || signals.some(s => s.aborted))) {
-        const arrived = new Promise(resolve => setTimeout(resolve, underWay))
-        this.#nodes.later(arrived.then(() => this.#nodes.giveBack(path, how, ttl)))
+      if (tried.sent && (err instanceof CoorddError && (err.retryable || err.code === 'NOT_COORDD') || signals.some(s => s.aborted))) {
+        this.#nodes.later(arrived().then(() => this.#nodes.giveBack(path, how, ttl)))
       }
       throw err
     }
@@ -628,9 +642,19 @@ class Client {
   newUUID() { return this.#uuids.next() }
   newUUID7() { return this.#uuid7s.next() }
 
+  /** @type {Map<string, Source<bigint>>} */
+  #sequences = new Map()
+
   /** @param {string} name */
   sequence(name) {
     const path = `/sequences/${segment('sequence', name)}`
+    const found = this.#sequences.get(path) ?? this.#numbers(path)
+    this.#sequences.set(path, found)
+    return found
+  }
+
+  /** @param {string} path of a sequence @returns {Source<bigint>} */
+  #numbers(path) {
     let size = 1
     let last = -Infinity
     /** @type {boolean | undefined} its numbers are in the order of the calls of all clients, so that none is kept at hand */
@@ -656,22 +680,25 @@ class Client {
    * @param {string} path of a sequence @returns {(params: object) => Promise<Answer>}
    */
   #allocator(path) {
-    /** @type {{ session: string, secret: string, seq: number } | undefined} */
-    let last
+    const ttl = duration(Math.min(sessionUsed + 2 * this.#nodes.timeout, longestTimeout)) // it outlives the repeats of its last request
+    let last = { session: '', secret: '', seq: 0 }
+    let opened = -Infinity
     return async params => {
       for (;;) {
-        const old = last
-        if (!last) {
+        const begun = performance.now()
+        const old = begun - opened < sessionUsed
+        if (!old) {
           const [secret, nonce] = [randomBytes(16).toString('base64'), randomBytes(16).toString('base64')]
-          const { value } = await this.#ask('POST', '/sessions', 'session', { params: { ttl: '60s', owner: this.#owner, secret, nonce } })
+          const { value } = await this.#ask('POST', '/sessions', 'session', { params: { ttl, owner: this.#owner, secret, nonce } })
           last = { session: value.session, secret, seq: 0 }
+          opened = begun
         }
         last.seq++
         try {
           return await this.#ask('POST', `${path}/alloc`, 'lo', { params: { ...params, ...last } })
         } catch (err) {
           if (!(old && err instanceof CoorddError && sessionOver.includes(err.code))) throw err
-          last = undefined
+          opened = -Infinity
         }
       }
     }

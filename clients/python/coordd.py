@@ -20,6 +20,7 @@ from __future__ import annotations
 import asyncio
 import atexit
 import base64
+import contextlib
 import dataclasses
 import functools
 import http.client
@@ -255,6 +256,10 @@ class _Silent(Exception):
     """The request was sent, and there is no answer yet."""
 
 
+class _Overdue(Exception):
+    """A wait is over, and its node is silent. A request that was sent anew may have begun another one."""
+
+
 class _Node:
     """The connections to one address."""
 
@@ -341,12 +346,12 @@ def _read_answer(field: str, status: int, data: bytes) -> Dict[str, Any]:
     """Reads an answer, which has this field if it is coordd's, and raises the error that it is."""
     try:
         answer = json.loads(data)
-        if status == 200 and isinstance(answer, dict) and field in answer:
+        if status == 200 and isinstance(answer, dict) and answer.get(field) is not None:
             return answer
         told = answer["error"]
         err = _error(told["code"], told["message"], told["retryable"], told["details"])
     except (ValueError, KeyError, TypeError):
-        proxy = status in (502, 503, 504)  # that has no node at the moment
+        proxy = status in (408, 429, 500, 502, 503, 504)  # that has no node, or no time, at the moment
         raise (http.client.HTTPException if proxy else _Stranger)(f"status {status} with {data[:100]!r}") from None
     raise err
 
@@ -362,7 +367,8 @@ def _hopeless(err: Exception) -> bool:
 
 _LONGEST_WAIT = 3600.0  # of one request
 _UNDER_WAY = 0.1  # a request that is ended may still arrive for so long, and what gives it up has to come after it
-_UNCLEAR = ("TIMEOUT", "NOT_LEADER", "OUTCOME_UNKNOWN", "BUSY", "CLOSED")  # a request may have been executed all the same
+_OVERTIME = 1.0  # how long after its end the answer to a wait may come
+_UNCLEAR = ("TIMEOUT", "NOT_LEADER", "OUTCOME_UNKNOWN", "BUSY", "CLOSED", "NOT_COORDD")  # a request may have been executed all the same
 
 
 def connect(addresses: Addresses, user: Optional[str] = None, password: Optional[str] = None, ca: Optional[Authority] = None,
@@ -605,7 +611,13 @@ class Client(_Locks["Lock"]):
             self._delete(wish.path, params, headers, ttl)  # what has this key
 
         try:
-            sent, answer = self._ask(call, "POST", wish.path, "token", params, headers, wait + self._timeout, waits=ttl if wait else 0)
+            try:
+                sent, answer = self._ask(call, "POST", wish.path, "fence", params, headers, wait + self._timeout, waits=ttl if wait else 0)
+            except _Overdue:
+                time.sleep(_UNDER_WAY)
+                with contextlib.suppress(LockLost):  # it had the lock, and lost it
+                    self._ask(call, "DELETE", wish.path, "state", params, headers, self._timeout)
+                return self._last_try(call, wish, ttl, params)
         except BaseException as err:
             if not isinstance(err, CoorddError) or err.code in _UNCLEAR:
                 self._do_later(give_up)
@@ -623,6 +635,13 @@ class Client(_Locks["Lock"]):
                 lock._end("RELEASED", "it was never used")
                 lock._give_back()
         return lock if held else None
+
+    def _last_try(self, call: _Call, wish: _Wish, ttl: float, params: Dict[str, Any]) -> Optional[Lock]:
+        """Ends a wait that was given up. Silence does not say that somebody has the lock: its node may be gone."""
+        try:
+            return self._take_once(call, wish, ttl, 0, {**params, "wait": "0s"})
+        except Locked:
+            raise WaitTimeout("WAIT_TIMEOUT", f"the wait for {wish.name!r} ended before the lock was free") from None
 
     def _hold(self, lock: Lock) -> None:
         """Begins to renew a lock, and to watch its time."""
@@ -684,7 +703,8 @@ class Client(_Locks["Lock"]):
              waits: float = 0) -> Tuple[_Instant, Dict[str, Any]]:
         """Sends a request until it has an answer, to one node after the other. Returns that, and when this very request was sent.
 
-        It has to be one that may be repeated. field: one that its answer has. waits: it waits for a lock of this TTL, so that silence is no fault.
+        It has to be one that may be repeated. field: one that its answer has. waits: it waits for a lock of this TTL, for the limit less the
+        time-out; until then silence is no fault, and after that _Overdue.
         """
         headers, params = {**self._headers, **headers}, {**self._common, **params}
         body = json.dumps(params).encode()
@@ -694,14 +714,16 @@ class Client(_Locks["Lock"]):
         patience = min(waits / 2, 20) if waits else min(max(limit / 3, 0.25), self._timeout)
         start = time.monotonic()
         end, end_of_failures = start + limit, start + (self._timeout if waits else limit)
+        due = end - self._timeout if waits else math.inf
         failures: Dict[str, Exception] = {}
         pause, tries = 0.01, 0
         while True:
             at = self._at
             node = self._nodes[at % len(self._nodes)]
             sent, begun = _clock.now(), time.monotonic()
+            most = max(0.001, min(patience, end - begun, max(0, due - begun) + _OVERTIME))
             try:
-                return sent, _read_answer(field, *node.ask(call, max(0.001, min(patience, end - time.monotonic())), method, path, body, headers))
+                return sent, _read_answer(field, *node.ask(call, most, method, path, body, headers))
             except CoorddError as err:
                 if not err.retryable and err.code != "OUTCOME_UNKNOWN":
                     raise
@@ -713,6 +735,8 @@ class Client(_Locks["Lock"]):
             if self._at == at:
                 self._at = at + 1
             now = time.monotonic()
+            if now >= due and isinstance(failures[node.url], _Silent):
+                raise _Overdue
             if waits and call.sent and (isinstance(failures[node.url], _Silent) or now - begun > _CONNECT):
                 end_of_failures = now + self._timeout  # until now a node had the request
             if now >= min(end, end_of_failures) or len(failures) == self._different and all(map(_hopeless, failures.values())):
@@ -901,6 +925,7 @@ class Lock:
 
 # ---- Numbers
 
+_SESSION_USED = 60.0  # for so long numbers are asked for in one session
 _SESSION_OVER = ("SESSION_EXPIRED", "SESSION_UNKNOWN", "DENIED")  # the last: a cluster that began anew has given its number to another one
 
 
@@ -957,6 +982,7 @@ class _Range:
         self.numbers: Tuple[Iterator[int], int, int] = iter(()), 0, 0
         self.millis = 0
         self.session: Dict[str, Any] = {}  # that numbers are asked for in, and its last seq
+        self.opened = -math.inf  # when
 
     def at_hand(self) -> Optional[_Drawn]:
         with self.mutex:
@@ -1006,19 +1032,21 @@ class _Range:
         if self.purpose != "NUMBER":  # a UUID that nobody got is no loss
             return self.client._request("POST", self.path + "/alloc", "lo", params)
         while True:
-            old = bool(self.session)
+            now = time.monotonic()
+            old = now - self.opened < _SESSION_USED
             if not old:
                 secret = secrets.token_hex(16)  # which is base64 too
+                ttl = _duration(min(_SESSION_USED + 2 * self.client._timeout, 86_400))  # it outlives the repeats of its last request
                 opened = self.client._request("POST", "/sessions", "session",
-                                              {"ttl": "60s", "owner": self.client._who(), "secret": secret, "nonce": secrets.token_hex(16)})
-                self.session = {"session": opened["session"], "secret": secret, "seq": 0}
+                                              {"ttl": ttl, "owner": self.client._who(), "secret": secret, "nonce": secrets.token_hex(16)})
+                self.session, self.opened = {"session": opened["session"], "secret": secret, "seq": 0}, now
             self.session["seq"] += 1
             try:
                 return self.client._request("POST", self.path + "/alloc", "lo", {**params, **self.session})
             except CoorddError as err:
                 if err.code not in _SESSION_OVER or not old:
                     raise
-                self.session = {}
+                self.opened = -math.inf
 
     def describe(self) -> int:
         """How many numbers may be taken at once. The sequence is made if it is not there."""

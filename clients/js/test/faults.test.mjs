@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict'
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
-import { createServer } from 'node:http'
+import { createServer, request } from 'node:http'
 import { test } from 'node:test'
-import { connect, NoLeader } from '../coordd.mjs'
+import { connect, NoLeader, WaitTimeout } from '../coordd.mjs'
 import { between, cluster, directory, program, sleep, until } from './cluster.mjs'
 
 test('faults', { timeout: 180_000 }, async t => {
@@ -142,7 +142,7 @@ test('faults', { timeout: 180_000 }, async t => {
   })
 
   await t.test('one address is somebody else', async t => {
-    for (const [status, text] of [[404, 'no'], [200, '{"ok":true}']]) {
+    for (const [status, text] of [[404, 'no'], [200, '{"token":"abc"}'], [404, '{"error":{"code":404,"message":"no"}}']]) {
       const other = createServer((_, answer) => answer.writeHead(status).end(text))
       await new Promise(resolve => other.listen(0, '127.0.0.1', resolve))
       t.after(() => other.close())
@@ -156,12 +156,45 @@ test('faults', { timeout: 180_000 }, async t => {
     }
   })
 
+  await t.test('a proxy answers in place of a grant', async t => {
+    let instead
+    const proxy = createServer((asked, answer) => asked.pipe(request(nodes.addresses[0] + asked.url, { method: asked.method, headers: asked.headers }, told => {
+      const status = asked.method === 'POST' && instead.shift()
+      if (status) told.resume().on('end', () => answer.writeHead(status).end(`{"error":{"code":${status}}}`))
+      else told.pipe(answer.writeHead(told.statusCode))
+    })))
+    await new Promise(resolve => proxy.listen(0, '127.0.0.1', resolve))
+    t.after(() => proxy.close())
+    const client = connect(`http://127.0.0.1:${proxy.address().port}`, { timeout: 30, ttl: 600 })
+    t.after(() => client.close())
+    instead = [408, 429, 500, 502]
+    await (await client.tryLock('behind a proxy')).release()
+    instead = [404]
+    await assert.rejects(client.tryLock('behind a proxy'), { code: 'NOT_COORDD' })
+    await client.close()
+    assert.equal(await state('behind a proxy'), 'FREE')
+  })
+
+  // The request is sent anew, and the cluster takes that for another wait.
+  await t.test('the end of a wait is not heard', async t => {
+    const held = await c.lock('between')
+    const cut = await between(t, nodes.addresses[0], 'cut')
+    const client = connect([cut.address, nodes.addresses[1]], { timeout: 30, ttl: 30 })
+    t.after(() => client.close())
+    const begun = performance.now()
+    await assert.rejects(client.lock('between', { wait: 6 }), WaitTimeout)
+    assert(performance.now() - begun < 2 * 6000)
+    await until('nobody waits', async () => (await c.lockInfo('between')).waiting === 0)
+    await held.release()
+  })
+
   await t.test('two draw from a strict sequence', async () => {
     assert.equal((await fetch(`${nodes.addresses[0]}/api/v1/sequences/strict?order=strict`, { method: 'POST' })).status, 200)
-    const both = [c.sequence('strict'), c.sequence('strict')]
+    const both = [c, connect(nodes.addresses)]
+    t.after(() => both[1].close())
     const sessions = async () => (await (await fetch(`${nodes.addresses[0]}/api/v1/sessions?limit=1000`)).json()).sessions.map(s => s.session)
     const before = await sessions()
-    for (let i = 1; i <= 12; i++) assert.equal(await both[i % 2].next(), BigInt(i))
+    for (let i = 1; i <= 12; i++) assert.equal(await both[i % 2].sequence('strict').next(), BigInt(i))
     assert.equal((await sessions()).filter(id => !before.includes(id)).length, 2, 'a session for each number would use up those of the namespace')
   })
 

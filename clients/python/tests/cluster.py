@@ -1,7 +1,9 @@
 """Real nodes for the tests, and programs that use them."""
 
 import atexit
+import contextlib
 import http.client
+import http.server
 import json
 import os
 import pathlib
@@ -17,7 +19,7 @@ import time
 import unittest
 import urllib.error
 import urllib.request
-from typing import Any, Callable, Dict, List, Optional, TypeVar
+from typing import Any, Callable, Dict, Iterator, List, Optional, TypeVar
 
 T = TypeVar("T")
 
@@ -197,6 +199,29 @@ class Proxy:
         for s in self.ends:
             shut(s)
             s.close()
+
+
+@contextlib.contextmanager
+def gateway(address: str, answer: Callable[[str], Optional[int]]) -> Iterator[str]:
+    """A proxy that speaks HTTP: it passes requests on, and where `answer` gives a status for the method, that stands for the node's answer."""
+
+    class Passes(http.server.BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            node = http.client.HTTPConnection(address.split("//")[1], timeout=60)
+            node.request(self.command, self.path, self.rfile.read(int(self.headers["Content-Length"])), dict(self.headers))
+            told = node.getresponse()
+            status, body = answer(self.command), told.read()
+            node.close()
+            self.wfile.write(b"HTTP/1.0 %d -\r\n\r\n%s" % (status or told.status, b"<html>" if status else body))
+
+        do_PUT = do_DELETE = do_POST
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Passes) as server:
+        threading.Thread(target=server.serve_forever).start()
+        try:
+            yield "http://127.0.0.1:%d" % server.server_port
+        finally:
+            server.shutdown()
 
 
 def shut(s: socket.socket) -> None:

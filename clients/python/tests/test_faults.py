@@ -11,7 +11,7 @@ import time
 import unittest
 import urllib.parse
 
-from cluster import Cluster, Proxy, coordd, program, until
+from cluster import Cluster, Proxy, coordd, gateway, program, until
 
 cluster: Cluster
 
@@ -105,6 +105,33 @@ class NodeTest(unittest.TestCase):
             session = c._range(name, "NUMBER").session
             self.assertTrue(cluster.api(f"/sessions/{session['session']}?" + urllib.parse.urlencode({"secret": session["secret"]}), "DELETE"))
             self.assertEqual(numbers.next(), 5)  # in another session
+            c._range(name, "NUMBER").opened -= 60
+            self.assertEqual(numbers.next(), 6)
+            self.assertEqual(len(cluster.api(f"/sessions?owner={name}")["sessions"]), 2, "one that may end before a repeat is used")
+
+    def test_a_wait_whose_end_is_not_heard(self) -> None:
+        """The request is sent anew, and the cluster takes that for another wait."""
+        proxy = Proxy(self, cluster.addresses[0])
+        proxy.deaf = True
+        with cluster.connect(self).lock(self.id()), coordd.connect([proxy.address, cluster.addresses[1]], timeout=30) as c:
+            begun = time.monotonic()
+            self.assertRaises(coordd.WaitTimeout, c.lock, self.id(), wait=6)
+            self.assertLess(time.monotonic() - begun, 2 * 6)
+            until("nobody waits", lambda: cluster.api("/locks/" + self.id())["lock"]["waiting"] == "0")
+
+    def test_a_short_wait_for_a_free_lock_at_a_node_that_is_silent(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            with coordd.connect(["http://127.0.0.1:%d" % silent.getsockname()[1]] + cluster.addresses, timeout=6) as c:
+                c.lock(self.id(), wait=0.1).check()
+
+    def test_a_proxy_that_answers_in_place_of_a_grant(self) -> None:
+        for status in (408, 429, 500):
+            once = [status]
+            with gateway(cluster.addresses[0], lambda _: once.pop() if once else None) as address, coordd.connect(address, timeout=30) as c:
+                c.try_lock(self.id()).check()
+        with gateway(cluster.addresses[0], lambda method: 404 if method == "POST" else None) as address, coordd.connect(address, timeout=30) as c:
+            self.assertRaisesRegex(coordd.CoorddError, "NOT_COORDD", c.try_lock, self.id(), ttl=600)
+        self.assertEqual(cluster.connect(self).lock_info(self.id()).state, "FREE")
 
     def test_who_gives_up_gives_back_what_he_may_have(self) -> None:
         proxy = Proxy(self, cluster.addresses[0])
