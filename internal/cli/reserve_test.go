@@ -45,11 +45,12 @@ func TestSeqOfAForeignSession(t *testing.T) {
 	t.Parallel()
 	n, env := newNode(t)
 	p := newPlain(t, n.nats)
-	p.req("session.open", `{"ttl":"600s"}`, `\{"index":"\d+","session":"(?P<S>\d+)","secret":"(?P<K>[^"]+)",.*\}`)
 	file := filepath.Join(t.TempDir(), "secret")
-	check(t, os.WriteFile(file, []byte(p.vars["K"]), 0o600))
-	p.req("id.create.d", `{"session":"$S","secret":"$K","seq":1,"dense":true}`, `.*"dense":true.*`)
 	for i, floor := range []string{"2", "600", "1023", "5000", "1000000", "9007199254740993"} {
+		// A session each: the seq that the command draws may be the next floor.
+		p.req("session.open", `{"ttl":"600s"}`, `\{"index":"\d+","session":"(?P<S>\d+)","secret":"(?P<K>[^"]+)",.*\}`)
+		check(t, os.WriteFile(file, []byte(p.vars["K"]), 0o600))
+		p.req("id.create.d", `{"session":"$S","secret":"$K","seq":1,"dense":true}`, `.*"dense":true.*`)
 		p.vars["floor"] = floor
 		p.req("latch.set.x", `{"session":"$S","secret":"$K","seq":"$floor","count":"$floor"}`, `\{"index":"\d+","count":"`+floor+`"\}`)
 		cmd := exec.Command("coordd", "seq", "reserve", "d", "--session", p.vars["S"], "--secret-file", file)
