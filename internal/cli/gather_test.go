@@ -26,7 +26,7 @@ func answering(t testing.TB, nodes ...*coorddv1.NodeStatus) *nats.Conn {
 	if !s.ReadyForConnections(waitLimit) {
 		t.Fatal("the NATS server does not start")
 	}
-	nc, err := nats.Connect(s.ClientURL())
+	nc, err := nats.Connect(s.ClientURL(), nats.Timeout(time.Minute))
 	check(t, err)
 	t.Cleanup(nc.Close)
 	_, err = nc.Subscribe(subjects.ClusterStatus, func(msg *nats.Msg) {

@@ -171,7 +171,7 @@ func TestSomebodyElsesNATSIsCalledThat(t *testing.T) {
 func TestReleaseOfASessionThatSomebodyElseUses(t *testing.T) {
 	t.Parallel()
 	n, env := newNode(t)
-	nc, err := nats.Connect(n.nats)
+	nc, err := nats.Connect(n.nats, nats.Timeout(time.Minute))
 	check(t, err)
 	defer nc.Close()
 	ask := func(subject, body string) map[string]any {

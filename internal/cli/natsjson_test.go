@@ -20,7 +20,7 @@ type plain struct {
 }
 
 func newPlain(t *testing.T, url string) *plain {
-	nc, err := nats.Connect(url)
+	nc, err := nats.Connect(url, nats.Timeout(time.Minute))
 	check(t, err)
 	t.Cleanup(nc.Close)
 	return &plain{t: t, nc: nc, vars: map[string]string{}}

@@ -23,7 +23,7 @@ type guest struct {
 
 func visit(t *testing.T, url string, opts ...nats.Option) *guest {
 	t.Helper()
-	nc, err := nats.Connect(url, append(opts, nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), client.PrivateInbox)...)
+	nc, err := nats.Connect(url, append(opts, nats.Timeout(askLimit), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), client.PrivateInbox)...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -63,7 +63,7 @@ func leaderOf(nodes []*running) (leader *running) {
 // admin asks the leader, through any node, and returns the answer.
 func admin(r *running, verb, body string) (answer map[string]any) {
 	r.t.Helper()
-	nc, err := nats.Connect("nats://" + r.d.cfg.NATSListen)
+	nc, err := nats.Connect("nats://"+r.d.cfg.NATSListen, nats.Timeout(askLimit))
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -291,7 +291,7 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	t.Parallel()
 	nodes := runAll(t, staticConfigs(t, 3))
 	leader := leaderOf(nodes)
-	nc, err := nats.Connect("nats://" + leader.d.cfg.NATSListen)
+	nc, err := nats.Connect("nats://"+leader.d.cfg.NATSListen, nats.Timeout(askLimit))
 	if err != nil {
 		t.Fatal(err)
 	}

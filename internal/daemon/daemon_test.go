@@ -189,7 +189,7 @@ func TestANodeAloneServesAndStopsWithoutATrace(t *testing.T) {
 
 func status(t *testing.T, url, name string) *coorddv1.NodeStatus {
 	t.Helper()
-	nc, err := nats.Connect(url)
+	nc, err := nats.Connect(url, nats.Timeout(askLimit))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -133,7 +133,7 @@ func (r *Rebirth) serves(t *testing.T) *running {
 // ask sends a JSON request and returns the answer.
 func ask(t *testing.T, d *running, subject, body string) string {
 	t.Helper()
-	nc, err := nats.Connect("nats://" + d.d.cfg.NATSListen)
+	nc, err := nats.Connect("nats://"+d.d.cfg.NATSListen, nats.Timeout(askLimit))
 	if err != nil {
 		t.Fatal(err)
 	}

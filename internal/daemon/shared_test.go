@@ -100,7 +100,7 @@ func TestTwoClustersOnOneNATS(t *testing.T) {
 func TestAStreamThatCapturesTheSubjects(t *testing.T) {
 	t.Parallel()
 	url := startOutside(t, freeAddr(t), server.Options{JetStream: true, StoreDir: t.TempDir()}).ClientURL()
-	nc, err := nats.Connect(url)
+	nc, err := nats.Connect(url, nats.Timeout(askLimit))
 	if err != nil {
 		t.Fatal(err)
 	}

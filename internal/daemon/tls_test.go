@@ -44,10 +44,10 @@ func TestAClusterWithTLS(t *testing.T) {
 			t.Errorf("no TLS with member %s: %+v", id, s)
 		}
 	}
-	if _, err := nats.Connect("nats://"+leader.d.cfg.NATSListen, nats.MaxReconnects(0)); err == nil || !strings.Contains(err.Error(), "x509: certificate signed by unknown authority") {
+	if _, err := nats.Connect("nats://"+leader.d.cfg.NATSListen, nats.MaxReconnects(0), nats.Timeout(askLimit)); err == nil || !strings.Contains(err.Error(), "x509: certificate signed by unknown authority") {
 		t.Errorf("NATS without the authority: %v", err)
 	}
-	nc, err := nats.Connect("nats://"+leader.d.cfg.NATSListen, nats.RootCAs(cfgs[0].NodeTLSCA))
+	nc, err := nats.Connect("nats://"+leader.d.cfg.NATSListen, nats.RootCAs(cfgs[0].NodeTLSCA), nats.Timeout(askLimit))
 	if err != nil {
 		t.Fatal(err)
 	}

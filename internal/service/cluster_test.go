@@ -157,7 +157,7 @@ func (c *cluster) leader() *member {
 
 func (c *cluster) user(m *member) *user {
 	c.t.Helper()
-	nc, err := nats.Connect(m.server.ClientURL(), nats.ReconnectBufSize(-1))
+	nc, err := nats.Connect(m.server.ClientURL(), nats.ReconnectBufSize(-1), nats.Timeout(time.Minute))
 	check(c.t, err)
 	c.t.Cleanup(nc.Close)
 	return &user{t: c.t, nc: nc}

@@ -200,7 +200,7 @@ func startBench(t testing.TB, l Limits, tm Timing, tunes ...func(*fakeNode, *Con
 	b.s, err = New(cfg)
 	check(t, err)
 	check(t, b.s.Start())
-	if b.nc, err = nats.Connect(srv.ClientURL()); err != nil {
+	if b.nc, err = nats.Connect(srv.ClientURL(), nats.Timeout(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {

@@ -190,7 +190,7 @@ func restricted(t *testing.T, deny ...string) (*server.Server, *nats.Conn) {
 	if !s.ReadyForConnections(waitLimit) {
 		t.Fatal("not ready")
 	}
-	admin, err := nats.Connect(s.ClientURL(), nats.UserInfo("admin", "pw"), nats.NoEcho())
+	admin, err := nats.Connect(s.ClientURL(), nats.UserInfo("admin", "pw"), nats.NoEcho(), nats.Timeout(time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -216,7 +216,7 @@ func TestAClientIsToldWhatAFirstStartWaitsFor(t *testing.T) {
 	s, err := StartNATS()
 	check(t, err)
 	t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
-	node, err := nats.Connect(s.ClientURL())
+	node, err := nats.Connect(s.ClientURL(), nats.Timeout(time.Minute))
 	check(t, err)
 	defer node.Close()
 	const why = "the first start needs every member of --peers once: n3 is missing"

@@ -27,7 +27,7 @@ func TestAServerWithoutALeaderIsLeft(t *testing.T) {
 			t.Parallel()
 			r, beside := newRig(t), startBeside(t)
 			if swallow {
-				nc, err := nats.Connect(beside.ClientURL())
+				nc, err := nats.Connect(beside.ClientURL(), nats.Timeout(time.Minute))
 				check(t, err)
 				t.Cleanup(nc.Close)
 				if _, err := nc.Subscribe("coord.>", func(*nats.Msg) {}); err != nil {

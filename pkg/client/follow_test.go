@@ -40,7 +40,7 @@ func startTrio(t *testing.T, leader string) *trio {
 		routes = append(routes, &url.URL{Scheme: "nats", Host: s.ClusterAddr().String()})
 		x.servers = append(x.servers, s)
 	}
-	nc, err := nats.Connect(x.servers[0].ClientURL())
+	nc, err := nats.Connect(x.servers[0].ClientURL(), nats.Timeout(time.Minute))
 	check(t, err)
 	t.Cleanup(nc.Close)
 	status := func(m *nats.Msg) {
@@ -206,7 +206,7 @@ func TestWhoFollowsTheLeader(t *testing.T) {
 			t.Errorf("%s: follows: %v", name, !who.want)
 		}
 	}
-	nc, err := nats.Connect(x.url(1, ""))
+	nc, err := nats.Connect(x.url(1, ""), nats.Timeout(time.Minute))
 	check(t, err)
 	defer nc.Close()
 	c, err := New(nc)

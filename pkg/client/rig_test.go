@@ -112,7 +112,7 @@ func StartRig() (*Rig, error) {
 			return nil, errors.New("the service does not begin to serve")
 		}
 	}
-	if r.in, err = nats.Connect(r.back.ClientURL()); err != nil {
+	if r.in, err = nats.Connect(r.back.ClientURL(), nats.Timeout(time.Minute)); err != nil {
 		return nil, err
 	}
 	return r, r.startFront()
@@ -122,7 +122,7 @@ func (r *Rig) startFront() (err error) {
 	if r.front, err = StartNATS(); err != nil {
 		return err
 	}
-	if r.out, err = nats.Connect("", nats.InProcessServer(r.front), nats.NoEcho()); err != nil {
+	if r.out, err = nats.Connect("", nats.InProcessServer(r.front), nats.NoEcho(), nats.Timeout(time.Minute)); err != nil {
 		return err
 	}
 	if err := r.Listen(); err != nil {

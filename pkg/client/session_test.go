@@ -454,7 +454,7 @@ func TestASessionThatSomebodyElseCloses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	nc, err := nats.Connect(r.URL())
+	nc, err := nats.Connect(r.URL(), nats.Timeout(time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}

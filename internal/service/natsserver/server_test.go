@@ -71,7 +71,7 @@ func inside(t *testing.T, s *Server) *nats.Conn {
 
 func client(t *testing.T, s *Server, o ...nats.Option) *nats.Conn {
 	t.Helper()
-	nc, err := nats.Connect(s.ClientURL(), o...)
+	nc, err := nats.Connect(s.ClientURL(), append([]nats.Option{nats.Timeout(time.Minute)}, o...)...)
 	check(t, err)
 	t.Cleanup(nc.Close)
 	return nc
