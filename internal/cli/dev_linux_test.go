@@ -126,18 +126,9 @@ func (d *devRun) code() int {
 // devPorts returns flags with blocks of free ports.
 func devPorts(t *testing.T, n int) []string {
 	t.Helper()
-	for range 100 {
-		addrs, err := ports.Addresses(1)
-		check(t, err)
-		_, text, _ := strings.Cut(addrs[0], ":")
-		port, err := strconv.Atoi(text)
-		check(t, err)
-		if port+2*n < 65535 && firstTaken(port, 2*n) == 0 {
-			return []string{"--nats-port", strconv.Itoa(port), "--http-port", strconv.Itoa(port + n)}
-		}
-	}
-	t.Fatal("no free ports in a row")
-	return nil
+	port, err := ports.Row(2 * n)
+	check(t, err)
+	return []string{"--nats-port", strconv.Itoa(port), "--http-port", strconv.Itoa(port + n)}
 }
 
 func TestDevServesRestartsAndEndsCleanly(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 )
@@ -27,7 +28,8 @@ const (
 var (
 	mu     sync.Mutex
 	claims []net.PacketConn
-	left   []int // of the last block
+	left   []int // of the last block, shuffled
+	inRows []int // of the last one that rows are taken from, in order
 )
 
 // Free returns n ports that nobody listens on, each with the port + 2000 free too. No port is given twice in a process.
@@ -39,7 +41,8 @@ func Free(n int) (ports []int, err error) {
 			return nil, errors.New("no free ports on the loopback from 10000 to 29999")
 		}
 		if len(left) == 0 {
-			claim()
+			left = claim()
+			rand.Shuffle(len(left), func(i, j int) { left[i], left[j] = left[j], left[i] })
 			continue
 		}
 		if p := left[0]; isFree(p) && isFree(p+routes) {
@@ -50,17 +53,35 @@ func Free(n int) (ports []int, err error) {
 	return ports, nil
 }
 
-// claim tries for a block. Every other 2,000 ports are left to the routes of those before them.
-func claim() {
+// Row returns the first of n free ports in a row, none of which is given again in the process.
+func Row(n int) (first int, err error) {
+	mu.Lock()
+	defer mu.Unlock()
+	for range 1_000 {
+		if len(inRows) < n {
+			inRows = claim()
+			continue
+		}
+		row := inRows[:n]
+		if inRows = inRows[n:]; !slices.ContainsFunc(row, func(p int) bool { return !isFree(p) }) {
+			return row[0], nil
+		}
+	}
+	return 0, fmt.Errorf("no %d free ports in a row on the loopback from 10000 to 29999", n)
+}
+
+// claim tries for a block, and returns its ports. Every other 2,000 ports are left to the routes of those before them.
+func claim() (ports []int) {
 	first := lowest + 2*routes*rand.IntN((highest+1-lowest)/(2*routes)) + blockSize*rand.IntN(routes/blockSize)
 	c, err := net.ListenPacket("udp", address(first))
 	if err != nil {
-		return
+		return nil
 	}
 	claims = append(claims, c)
-	for _, i := range rand.Perm(blockSize - 1) {
-		left = append(left, first+1+i)
+	for p := first + 1; p < first+blockSize; p++ {
+		ports = append(ports, p)
 	}
+	return ports
 }
 
 // Addresses returns n free addresses, as Free does.

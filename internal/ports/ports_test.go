@@ -13,9 +13,13 @@ func TestPortsDiffer(t *testing.T) {
 	seen := map[int]bool{}
 	for range 10 {
 		group.Go(func() {
-			ports, err := Free(20)
-			if err != nil {
-				t.Error(err)
+			ports, err := Free(14)
+			first, inRow := Row(6)
+			if err != nil || inRow != nil {
+				t.Error(err, inRow)
+			}
+			for i := range 6 {
+				ports = append(ports, first+i)
 			}
 			lock.Lock()
 			defer lock.Unlock()
