@@ -61,11 +61,13 @@ func TestWhoBringsALostDatagramIsNotThePeer(t *testing.T) {
 	for round := range uint64(20) {
 		had, heard := len(sockets[0].take(true)), p.recorders[1].Received()
 		p.ends[0].Send([]raft.Message{{Type: raft.MsgHeartbeat, From: 1, To: 2, Round: round}})
-		transporttest.Await(t, "a datagram is taken", func() bool { return len(sockets[0].take(true)) > had })
-		for _, b := range sockets[0].take(true)[had:] {
-			stranger.Write(b)
-		}
-		transporttest.Await(t, "it arrives after all", func() bool { return p.recorders[1].Received() > heard })
+		transporttest.Await(t, "it arrives after all", func() bool {
+			for _, b := range sockets[0].take(true)[had:] { // the first one may be an acknowledgement
+				stranger.Write(b)
+				had++
+			}
+			return p.recorders[1].Received() > heard
+		})
 		answered := p.recorders[0].Received()
 		p.ends[1].Send([]raft.Message{{Type: raft.MsgHeartbeatResp, From: 2, To: 1, Round: round}})
 		sockets[0].take(false)
