@@ -106,7 +106,7 @@ LOAD_ELECTION ?= 150ms
 LOAD_REST ?= 1m
 LOAD_FLOOD ?= 2s
 
-.PHONY: help build test test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-once test-upgrade test-peers test-ids test-disk test-net test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-console test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
+.PHONY: help build test test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-once test-upgrade test-peers test-ids test-disk test-net test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-console test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -127,11 +127,16 @@ image-nats: ## the same for nats-server, which docker-compose.nats.yml needs
 test: ## vet, all tests that need no privileges, 300 simulated seeds, each guard taken out once
 	$(GO) vet ./...
 	$(GO) build -race ./... # what takes long with an empty cache; no test has to run beside it
+	$(MAKE) --no-print-directory test-clusters
 	$(MAKE) --no-print-directory -j3 test-raced test-plain test-simulated
+
+# Whole clusters in one process, with the race detector. Beside all others it stands still for seconds, and they lose their leaders.
+test-clusters:
+	$(GO) test -vet=off -timeout 15m -race -skip '$(CROWDS)' ./internal/daemon
 
 # Many of these tests wait, for a time-out or an election, so more of them run at a time than there are processors.
 test-raced:
-	$(GO) test -vet=off -timeout 15m -p 4 -race -skip '$(VARIANTS)|$(MORE_VARIANTS)|$(CROWDS)' $(filter-out $(addprefix %/coordd/,$(ALONE) $(RACED_APART)),$(shell $(GO) list ./...))
+	$(GO) test -vet=off -timeout 15m -p 4 -race -skip '$(VARIANTS)|$(MORE_VARIANTS)' $(filter-out $(addprefix %/coordd/,$(ALONE) $(RACED_APART) internal/daemon),$(shell $(GO) list ./...))
 
 test-plain:
 	$(GO) test -vet=off -timeout 15m ./internal/cli ./examples/replicatedmap $(ALONE:%=./%)

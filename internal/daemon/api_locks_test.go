@@ -16,7 +16,9 @@ const tokenHeader, keyHeader = "Coordd-Token", "Idempotency-Key"
 // take takes a lock that is free.
 func take(t *testing.T, r *running, what string, header ...string) (token string) {
 	t.Helper()
-	a := r.ask("POST "+what, header...).want(t, "take "+what, 200, "")
+	var a told
+	r.eventually("a leader", func() bool { a = r.ask("POST "+what, header...); return a.status != 503 }) // a busy machine has elections
+	a.want(t, "take "+what, 200, "")
 	if a.text("token") == "" || a.text("fence") == "" || a.text("expires_in") == "" {
 		t.Errorf("take %s: %v", what, a)
 	}
