@@ -185,7 +185,7 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 	return cmd, cfg, complete
 }
 
-// shed lets go of what a node would carry all its life for nothing, a megabyte in all: the other commands, and a profile of its
+// shed lets go of what a node would carry all its life for nothing: the other commands, and a profile of its
 // allocations that nobody can ask for.
 func shed(serve *cobra.Command, profiled bool) {
 	root := serve.Root()
