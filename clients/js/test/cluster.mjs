@@ -65,8 +65,8 @@ export function directory(t) {
 export async function cluster(t) {
   const dir = directory(t)
   const file = join(dir, 'dev.json')
-  const [http, nats] = [await freePorts(3), await freePorts(3)]
-  const dev = run(t, binary, ['dev', '--data-dir', dir, '--http-port', http, '--nats-port', nats])
+  const port = await freePorts(6)
+  const dev = run(t, binary, ['dev', '--data-dir', dir, '--http-port', port, '--nats-port', port + 3])
   await until('three nodes run', () => {
     if (dev.exitCode !== null) throw new Error(dev.said)
     return existsSync(file)
@@ -87,13 +87,17 @@ export async function cluster(t) {
       process.kill(Number(leader.pid), 'SIGKILL')
       await until('another node leads', async () => (await this.api('/status'))?.nodes.some(n => n.role === 'leader' && n.pid !== leader.pid))
     },
-    /** pause stops all nodes for a while. */
-    async pause(ms) {
+    /** pids returns the processes of all nodes, once all are there. */
+    async pids() {
       const all = await until('all nodes are there', async () => {
         const nodes = (await this.api('/status'))?.nodes ?? []
         return nodes.length === 3 && nodes.every(n => n.reachable) && nodes
       })
-      const pids = all.map(n => Number(n.pid))
+      return all.map(n => Number(n.pid))
+    },
+    /** pause stops all nodes for a while. */
+    async pause(ms) {
+      const pids = await this.pids()
       for (const pid of pids) process.kill(pid, 'SIGSTOP')
       try {
         await sleep(ms)

@@ -1,7 +1,7 @@
 // What goes wrong under a holder: it is told first, before anybody else has its lock.
 
 import assert from 'node:assert/strict'
-import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { createServer, request } from 'node:http'
 import { test } from 'node:test'
 import { connect, NoLeader, WaitTimeout } from '../coordd.mjs'
@@ -13,12 +13,15 @@ test('faults', { timeout: 180_000 }, async t => {
   t.after(() => c.close())
   const state = async name => (await c.lockInfo(name)).state
 
-  // Writes the fence into a file as long as it has the lock, and says when that ends.
+  // Writes its fence into a file as long as it has the lock, with the time before it looked, and says when that ends.
   const writer = `
     import { appendFileSync } from 'node:fs'
     const lock = await connect(addresses, { ttl: 2 }).lock('file')
     lock.onLost(() => { appendFileSync(args[0], 'lost\\n'); process.exit() })
-    setInterval(() => { if (lock.valid()) appendFileSync(args[0], lock.fence + '\\n') }, 1)`
+    setInterval(() => {
+      const looked = process.hrtime.bigint()
+      if (lock.valid()) appendFileSync(args[0], lock.fence + ' ' + looked + '\\n')
+    }, 1)`
 
   await t.test('the process is stopped past its lease, and woken', async t => {
     const file = `${directory(t)}/written`
@@ -28,12 +31,15 @@ test('faults', { timeout: 180_000 }, async t => {
     await until('it writes', () => lines().length > 10 || stopped.exitCode !== null && assert.fail(stopped.said))
     stopped.kill('SIGSTOP')
     const lock = await c.lock('file', { wait: 30 })
-    const before = lines()
-    appendFileSync(file, `${lock.fence}\n`)
+    const woken = process.hrtime.bigint() // all processes share this clock
     stopped.kill('SIGCONT')
     assert.equal(await stopped.ended, 0, stopped.said)
-    assert.deepEqual(lines(), [...before, String(lock.fence), 'lost'])
-    assert(BigInt(before[0]) < lock.fence)
+    assert.equal(lines().at(-1), 'lost')
+    // A stop between a look and its write makes that write late, whatever a client does: its fence is what gives it away.
+    for (const [fence, looked] of lines().slice(0, -1).map(line => line.split(' ').map(BigInt))) {
+      assert(looked < woken, 'it took the lock for its own after it was woken')
+      assert(fence < lock.fence)
+    }
     await lock.release()
   })
 
@@ -70,11 +76,11 @@ test('faults', { timeout: 180_000 }, async t => {
   })
 
   await t.test('the event loop is blocked for longer than a request may take', async () => {
-    const hasty = connect(nodes.addresses, { timeout: 0.5 })
+    const hasty = connect(nodes.addresses, { timeout: 2 })
     t.after(() => hasty.close())
     const info = hasty.lockInfo('hasty')
     await sleep(0)
-    for (const end = performance.now() + 1500; performance.now() < end;);
+    for (const end = performance.now() + 2500; performance.now() < end;);
     assert.equal((await info).state, 'FREE')
   })
 
@@ -116,9 +122,11 @@ test('faults', { timeout: 180_000 }, async t => {
     await Promise.all(work)
     await Promise.all(clients.map(client => client.close()))
     assert.equal(await state('busy'), 'FREE')
-    const left = lock.remaining()
-    await until('the lock is renewed', () => lock.remaining() > left)
+    const ends = () => performance.now() / 1000 + lock.remaining()
+    const before = ends()
+    await until('the lock is renewed', () => lock.valid() && ends() > before + 1)
     await lock.release()
+    await nodes.pids() // the tests that follow need the one that was killed
   })
 
   await t.test('an answer gets lost, and the request is executed once', async t => {

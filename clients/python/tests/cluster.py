@@ -71,7 +71,8 @@ class Cluster:
     def __init__(self) -> None:
         self.dir = tempfile.mkdtemp(prefix="coordd-py-")
         ready = pathlib.Path(self.dir, "dev.json")
-        command = [BINARY, "dev", "--data-dir", self.dir, "--http-port", str(free_ports(3)), "--nats-port", str(free_ports(3))]
+        port = free_ports(6)
+        command = [BINARY, "dev", "--data-dir", self.dir, "--http-port", str(port), "--nats-port", str(port + 3)]
         self.log = open(pathlib.Path(self.dir, "dev.log"), "w+")
         atexit.register(self.close)  # Ctrl-C leaves out what comes after tests
         self.dev = subprocess.Popen(command, stdout=self.log, stderr=subprocess.STDOUT, text=True)

@@ -135,7 +135,7 @@ class NodeTest(unittest.TestCase):
 
     def test_who_gives_up_gives_back_what_he_may_have(self) -> None:
         proxy = Proxy(self, cluster.addresses[0])
-        with coordd.connect(proxy.address, timeout=0.5) as c:
+        with coordd.connect(proxy.address, timeout=3) as c:
             proxy.deaf = True
             self.assertRaises(coordd.NoLeader, c.lock, self.id(), ttl=600)
             self.assertGreater(proxy.dropped, 0)

@@ -24,7 +24,8 @@ class SecurityTest(unittest.TestCase):
         subprocess.run([BINARY, "pki", "init", "--cluster", "another", "--dir", "another"], **run)
         with open(os.open(cls.dir / "users.yaml", os.O_CREAT | os.O_WRONLY, 0o600), "w", encoding="utf-8") as users:
             users.write(USERS)
-        ports = ["127.0.0.1:%d" % (free_ports(4) + i) for i in range(4)]
+        first = free_ports(4)
+        ports = ["127.0.0.1:%d" % (first + i) for i in range(4)]
         listen = [word for pair in zip(["--http-listen", "--nats-listen", "--peer-listen", "--nats-cluster-listen"], ports) for word in pair]
         tls = ["--node-tls-cert", "pki/n1.crt", "--node-tls-key", "pki/n1.key", "--node-tls-ca", "pki/ca.crt"]
         with open(cls.dir / "log", "w") as log:
