@@ -50,10 +50,10 @@ func tryBatch(ctx context.Context, x *caller, subject string, body []byte) ([]by
 	defer cancel()
 	before := x.nc.LastError()
 	msg, err := x.nc.RequestWithContext(ctx, subject, body)
-	switch last := x.nc.LastError(); {
+	switch {
 	case errors.Is(err, nats.ErrNoResponders):
 		return nil, refuse(coorddv1.CodeNotLeader, "there is no leader at the moment")
-	case err != nil && last != before && errors.Is(last, nats.ErrPermissionViolation):
+	case err != nil && x.deniedSince(before, subject):
 		return nil, refuse(coorddv1.CodeDenied, "NATS does not let this user publish to %s", subject)
 	case err != nil:
 		return nil, refuse(coorddv1.CodeTimeout, "no answer came in time: %v", err)

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -252,6 +253,12 @@ func (p *callers) connect(x *caller, who Login, from netip.Addr) {
 	}
 	nc.SetErrorHandler(x.client.NATSError)
 	x.nc = nc
+}
+
+// deniedSince reports whether NATS has refused a subject since before was the connection's last error. All requests of a user share that.
+func (x *caller) deniedSince(before error, subject string) bool {
+	last := x.nc.LastError()
+	return last != before && errors.Is(last, nats.ErrPermissionViolation) && strings.Contains(last.Error(), subject)
 }
 
 // keep counts one more use of a connection that is in use.

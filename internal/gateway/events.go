@@ -118,6 +118,9 @@ func (c *call) stream(subject string, read source) error {
 	}
 }
 
+// listenLimit is how long NATS has to say whether a caller may subscribe.
+const listenLimit = 3 * time.Second
+
 // listen subscribes, and finds out whether NATS lets this caller.
 func (c *call) listen(subject string, news nats.MsgHandler) (end func(), err error) {
 	before := c.x.nc.LastError()
@@ -126,12 +129,16 @@ func (c *call) listen(subject string, news nats.MsgHandler) (end func(), err err
 		return nil, err
 	}
 	end = func() { _ = sub.Unsubscribe() } // fails on a closed connection only
-	_ = c.x.nc.FlushTimeout(time.Second)   // without a connection it is subscribed with the next one
-	if last := c.x.nc.LastError(); last != before && errors.Is(last, nats.ErrPermissionViolation) && strings.Contains(last.Error(), subject) {
-		end()
-		return nil, refuse(coorddv1.CodeDenied, "NATS does not let this user subscribe to %s", subject)
+	switch silent := c.x.nc.FlushTimeout(listenLimit); {
+	case c.x.deniedSince(before, subject):
+		err = refuse(coorddv1.CodeDenied, "NATS does not let this user subscribe to %s", subject)
+	case errors.Is(silent, nats.ErrTimeout) && c.x.nc.IsConnected(): // without a connection it is subscribed with the next one
+		err = refuse(coorddv1.CodeNotLeader, "this node does not reach NATS: %v", silent)
+	default:
+		return end, nil
 	}
-	return end, nil
+	end()
+	return nil, err
 }
 
 // sse writes server-sent events.

@@ -37,6 +37,7 @@ type hold struct {
 	fence   uint64
 	safe    time.Time // until then nobody else can have it
 	ttl     time.Duration
+	keyed   bool // another request may end it, by its key
 	// poll bounds the time between two looks at a wait, which another request with its key may cancel without an event; 0: none can.
 	poll time.Duration
 }
@@ -185,8 +186,11 @@ func (c *call) takeOnce(m *coorddv1.LockTakeRequest, key *repeatable) (*hold, er
 	var r coorddv1.LockTakeReply
 	sent := time.Now()
 	if err := c.op.Repeat(c.ctx, "lock.take", c.name(), m, &r); err != nil {
-		if key == nil && unclear(err) {
+		switch {
+		case key == nil && unclear(err):
 			c.undo(m)
+		case key != nil && !c.keepPlace && m.GetWait().AsDuration() > 0 && c.hungUp():
+			c.leaveByKey(m, key)
 		}
 		return nil, err
 	}
@@ -196,7 +200,7 @@ func (c *call) takeOnce(m *coorddv1.LockTakeRequest, key *repeatable) (*hold, er
 			return nil, err
 		}
 	}
-	h := &hold{c: c, name: c.name(), session: client.SessionRef{Session: r.GetSession(), Secret: secret}, fence: r.GetFence(), ttl: r.GetTtl().AsDuration()}
+	h := &hold{c: c, name: c.name(), session: client.SessionRef{Session: r.GetSession(), Secret: secret}, fence: r.GetFence(), ttl: r.GetTtl().AsDuration(), keyed: key != nil}
 	if !r.GetEnded() {
 		h.trust(sent, r.GetNow(), r.GetDeadline(), r.GetUntil())
 	}
@@ -212,11 +216,14 @@ func (c *call) takeOnce(m *coorddv1.LockTakeRequest, key *repeatable) (*hold, er
 	if err != nil && err != errAgain && key == nil { // with one, the same request may wait at another node, in the same place
 		h.giveUp()
 	}
-	if err != nil && h.poll != 0 && errors.Is(context.Cause(c.ctx), context.Canceled) { // by the caller, not by a node that stops
-		h.leaveQueue()
+	if err != nil && h.poll != 0 && c.hungUp() {
+		c.later(min(h.ttl, unconfirmed), func(ctx context.Context) { c.leaveQueue(ctx, h.session) })
 	}
 	return h, err
 }
+
+// hungUp reports whether the request was ended by its caller, and not by a node that stops.
+func (c *call) hungUp() bool { return errors.Is(context.Cause(c.ctx), context.Canceled) }
 
 // unclear reports whether a request may have been executed though its answer is an error, and asking again may tell.
 func unclear(err error) bool {
@@ -250,11 +257,22 @@ func (h *hold) giveUp() {
 	h.c.later(min(h.ttl, unconfirmed), func(ctx context.Context) { h.c.endSession(ctx, h.session) })
 }
 
-// leaveQueue ends a wait after the request, but no hold: a repeat may have been answered with that. The session ends by its TTL.
-func (h *hold) leaveQueue() {
-	h.c.later(min(h.ttl, unconfirmed), func(ctx context.Context) {
-		m := &coorddv1.LockCancelRequest{Ticket: TakeSeq}
-		for unclear(h.c.op.ExecuteIn(ctx, h.session, "lock.cancel", h.name, m, new(coorddv1.LockCancelReply))) && ctx.Err() == nil {
+// leaveQueue ends a wait, but no hold: a repeat may have been answered with that. The session ends by its TTL.
+func (c *call) leaveQueue(ctx context.Context, s client.SessionRef) {
+	m := &coorddv1.LockCancelRequest{Ticket: TakeSeq}
+	for unclear(c.op.ExecuteIn(ctx, s, "lock.cancel", c.name(), m, new(coorddv1.LockCancelReply))) && ctx.Err() == nil {
+	}
+}
+
+// leaveByKey ends, after the request, the wait that a take may have begun whose answer never came.
+func (c *call) leaveByKey(m *coorddv1.LockTakeRequest, key *repeatable) {
+	c.later(unconfirmed, func(ctx context.Context) {
+		s, err := c.sessionOf(ctx, m, key)
+		for unclear(err) && ctx.Err() == nil {
+			s, err = c.sessionOf(ctx, m, key)
+		}
+		if err == nil && s.Session != 0 {
+			c.leaveQueue(ctx, s)
 		}
 	})
 }
@@ -334,15 +352,15 @@ func (c *call) heldOrKeyed() (client.SessionRef, error) {
 	if err != nil {
 		return client.SessionRef{}, err
 	}
-	return c.sessionOf(m, key)
+	return c.sessionOf(c.ctx, m, key)
 }
 
 // sessionOf returns the session of the take with a key, without making one. Session 0: there is none.
-func (c *call) sessionOf(m *coorddv1.LockTakeRequest, key *repeatable) (client.SessionRef, error) {
+func (c *call) sessionOf(ctx context.Context, m *coorddv1.LockTakeRequest, key *repeatable) (client.SessionRef, error) {
 	key.sign(m, newSecret())
 	m.NotAfter = 1 // long ago: what was not taken before is not taken now
 	var r coorddv1.LockTakeReply
-	if err := c.op.Repeat(c.ctx, "lock.take", c.name(), m, &r); codeOf(err) == coorddv1.CodeDeadlineExceeded {
+	if err := c.op.Repeat(ctx, "lock.take", c.name(), m, &r); codeOf(err) == coorddv1.CodeDeadlineExceeded {
 		return client.SessionRef{}, nil
 	} else if err != nil {
 		return client.SessionRef{}, err

@@ -85,7 +85,7 @@ func beginJob(c *call) error {
 	m.Metadata[coorddv1.OnceMetadata] = j.ask.GetKey()
 	if j.done() {
 		if key, _ := c.key(); key != nil { // an earlier try may have got the lock meanwhile
-			if s, err := c.sessionOf(m, key); err == nil && s.Session != 0 {
+			if s, err := c.sessionOf(c.ctx, m, key); err == nil && s.Session != 0 {
 				c.later(unconfirmed, func(ctx context.Context) { c.endSession(ctx, s) })
 			}
 		}

@@ -91,9 +91,13 @@ const newsLate = 100 * time.Millisecond
 // over says what the end of a wait's session means. Whoever closed it gave the wait up, by its key.
 func (h *hold) over(e *coorddv1.Event) error {
 	if e.GetKind() == coorddv1.Event_SESSION_EXPIRED && e.GetReason() == "closed" {
-		return refuse(coorddv1.CodeNotHeld, "the wait for %q was given up by another request with its key", h.name)
+		return errGivenUp(h.name)
 	}
 	return errAgain
+}
+
+func errGivenUp(name string) error {
+	return refuse(coorddv1.CodeNotHeld, "the wait for %q was given up by another request with its key", name)
 }
 
 // look is what a renewal showed of a wait.
@@ -130,8 +134,10 @@ func (h *hold) look(ctx context.Context) look {
 	case unclear(err):
 		return look{*h, errQueued, soon}
 	}
-	switch codeOf(err) {
-	case coorddv1.CodeSessionExpired, coorddv1.CodeSessionUnknown:
+	switch code := codeOf(err); {
+	case code == coorddv1.CodeSessionExpired && h.keyed && time.Now().Before(h.safe): // it can't have run out, and the news may never come
+		err = errGivenUp(h.name)
+	case code == coorddv1.CodeSessionExpired, code == coorddv1.CodeSessionUnknown:
 		err = errAgain
 	}
 	return look{hold: *h, err: err}

@@ -1,0 +1,146 @@
+package gateway
+
+import (
+	"context"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
+)
+
+const patience = time.Minute
+
+// scripted is a gateway whose leader is the test: answers come in the order that it chooses, and no event comes at all.
+type scripted struct {
+	t      *testing.T
+	g      *Gateway
+	leader *nats.Subscription
+	last   string // the verb that was answered last
+}
+
+func script(t *testing.T) *scripted {
+	t.Helper()
+	s := &scripted{t: t}
+	srv, err := server.NewServer(&server.Options{DontListen: true, NoSigs: true, NoLog: true})
+	s.check(err)
+	srv.Start()
+	t.Cleanup(func() { srv.Shutdown(); srv.WaitForShutdown() })
+	if !srv.ReadyForConnections(patience) {
+		t.Fatal("NATS does not start")
+	}
+	connect := func(_ Login, opts ...nats.Option) (*nats.Conn, error) {
+		return nats.Connect("", append(opts, nats.InProcessServer(srv), nats.Timeout(patience))...)
+	}
+	nc, err := connect(Login{})
+	s.check(err)
+	t.Cleanup(nc.Close)
+	s.leader, err = nc.SubscribeSync(subjects.Begin("") + subjects.ClientPrefix + ">")
+	s.check(err)
+	s.check(nc.FlushTimeout(patience))
+	s.g = New(Config{Connect: connect})
+	t.Cleanup(s.g.Close)
+	return s
+}
+
+func (s *scripted) check(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// wait asks for a lock with a key, until ctx ends.
+func (s *scripted) wait(ctx context.Context) <-chan *httptest.ResponseRecorder {
+	answer := make(chan *httptest.ResponseRecorder, 1)
+	go func() {
+		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "POST", Base+"/locks/x?wait=1h", nil)
+		r.Header.Set(keyHeader, "k")
+		s.g.ServeHTTP(w, r)
+		answer <- w
+	}()
+	return answer
+}
+
+// expect returns the next request with a verb. Those before it may only be tries of the last one, whose answer took too long.
+func (s *scripted) expect(verb string, into proto.Message) *nats.Msg {
+	s.t.Helper()
+	for {
+		m, err := s.leader.NextMsg(patience)
+		switch {
+		case err != nil:
+			s.t.Fatalf("no %s: %v", verb, err)
+		case strings.Contains(m.Subject, "."+verb):
+			s.check(readMessage(m.Data, into))
+			s.last = verb
+			return m
+		case !strings.Contains(m.Subject, "."+s.last):
+			s.t.Fatalf("%s in place of %s", m.Subject, verb)
+		}
+	}
+}
+
+func (s *scripted) reply(to *nats.Msg, with proto.Message) {
+	s.t.Helper()
+	data, err := proto.Marshal(with)
+	s.check(err)
+	m := &nats.Msg{Data: data}
+	if e, ok := with.(*coorddv1.ErrorReply); ok {
+		m.Header = nats.Header{coorddv1.ErrorCodeHeader: {e.GetError().GetCode()}}
+	}
+	s.check(to.RespondMsg(m))
+}
+
+func queuedFor(ttl time.Duration) *coorddv1.LockTakeReply {
+	return &coorddv1.LockTakeReply{State: coorddv1.LockAcquireReply_QUEUED, Session: 7, Ttl: durationpb.New(ttl), Now: 1, Deadline: 1 + int64(ttl)}
+}
+
+// TestAWaitWhoseSessionEndsWithoutNews is over if the session's time was not: somebody gave it up by its key. Else it begins anew.
+func TestAWaitWhoseSessionEndsWithoutNews(t *testing.T) {
+	t.Parallel()
+	for ttl, want := range map[time.Duration]string{time.Hour: coorddv1.CodeNotHeld, time.Nanosecond: `"fence":"9"`} {
+		s := script(t)
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		answer := s.wait(ctx)
+		s.reply(s.expect("lock.take", new(coorddv1.LockTakeRequest)), queuedFor(ttl))
+		s.reply(s.expect("session.keepalive", new(coorddv1.SessionKeepaliveRequest)), &coorddv1.ErrorReply{Error: &coorddv1.Error{Code: coorddv1.CodeSessionExpired}})
+		if ttl == time.Nanosecond {
+			s.reply(s.expect("lock.take", new(coorddv1.LockTakeRequest)), &coorddv1.LockTakeReply{State: coorddv1.LockAcquireReply_GRANTED, Session: 8, Fence: 9})
+		}
+		if w := <-answer; !strings.Contains(w.Body.String(), want) {
+			t.Errorf("with a TTL of %v: %d %s, want %s", ttl, w.Code, w.Body, want)
+		}
+		cancel()
+	}
+}
+
+// TestWhoHangsUpBeforeTheLeaderAnswers leaves the queue that he may stand in.
+func TestWhoHangsUpBeforeTheLeaderAnswers(t *testing.T) {
+	t.Parallel()
+	s := script(t)
+	ctx, hangUp := context.WithCancel(t.Context())
+	answer := s.wait(ctx)
+	var first, again coorddv1.LockTakeRequest
+	s.expect("lock.take", &first)
+	hangUp()
+	<-answer
+	var asked *nats.Msg
+	for again.GetNotAfter() == 0 { // which makes no session where there is none
+		asked = s.expect("lock.take", &again)
+	}
+	r := queuedFor(time.Hour)
+	r.Repeated, r.Sealed = true, first.GetSealed()
+	s.reply(asked, r)
+	var leave coorddv1.LockCancelRequest
+	s.reply(s.expect("lock.cancel", &leave), new(coorddv1.LockCancelReply))
+	if leave.GetSession() != r.GetSession() || string(leave.GetSecret()) != string(first.GetSecret()) || leave.GetTicket() != TakeSeq {
+		t.Errorf("%v is cancelled", &leave)
+	}
+}
