@@ -84,7 +84,8 @@ func open(t *testing.T, url string) *tab {
 
 // expected is what the page itself shows: that the node refuses something, or is not there.
 func expected(m chromedp.ConsoleMessage) bool {
-	return m.Source == "network" && (strings.Contains(m.URL, "/api/v1/") || strings.Contains(m.URL, "/readyz"))
+	gone := strings.HasSuffix(m.URL, "/icon.svg") && strings.Contains(m.String(), "net::ERR_") // the browser asks for it when it likes
+	return m.Source == "network" && (gone || strings.Contains(m.URL, "/api/v1/") || strings.Contains(m.URL, "/readyz"))
 }
 
 func (b *tab) do(actions ...chromedp.Action[chromedp.Void]) {

@@ -122,6 +122,7 @@ func search(s *site) {
 	b.press("/b/")
 	b.shows("#view .pager", "1 in all")
 	first(b, "b/1")
+	b.holds(`location.hash.includes('find=b%2F')`) // "b" alone finds the same
 	other := open(s.T, eval[string](b, `location.href`))
 	first(other, "b/1")
 	other.holds(`document.getElementById('find').value === 'b/' && document.getElementById('namespace').value === ` + quoted(s.ns))
@@ -260,7 +261,7 @@ func assistive(s *site) {
 	b := s.open("locks")
 	b.shows("#view tbody", "first")
 	b.shows("#activity", "Locks a second")
-	b.shows("#members", "may fail")
+	b.shows("#members", "All 3 members answer, and 1 may fail")
 	tree := accessible(b)
 	for _, role := range []string{"banner", "main", "search", "region Cluster", "navigation Lists", "searchbox Name begins with", "textbox Namespace", "columnheader Held by", "rowheader first", "link first", "heading All 3 members answer, and 1 may fail"} {
 		if !strings.Contains(tree, "\n"+role+"\n") {

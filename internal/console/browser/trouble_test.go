@@ -2,6 +2,7 @@ package browser
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"syscall"
 	"testing"
@@ -24,21 +25,38 @@ func TestRestartedNode(t *testing.T) {
 	lock("before")
 	b := open(t, c.nodes[0].HTTPURL)
 	b.shows("#view tbody", "before")
-	b.shows("#members", "may fail")
+	b.shows("#members", "All 3 members answer")
 	eval[bool](b, `window.same = true`)
-	if err := syscall.Kill(c.nodes[0].PID, syscall.SIGKILL); err != nil {
-		t.Fatal(err)
+	signal := func(pid int, sig syscall.Signal) {
+		t.Helper()
+		if err := syscall.Kill(pid, sig); err != nil {
+			t.Fatal(err)
+		}
 	}
+	t.Cleanup(func() { signal(c.cmd.Process.Pid, syscall.SIGCONT) })
+	signal(c.cmd.Process.Pid, syscall.SIGSTOP) // or `coordd dev` may have started it again before the page asks
+	signal(c.nodes[0].PID, syscall.SIGKILL)
 	b.shows("#cut-off", "has not answered since")
 	b.shows("#cut-off a", "n2")
 	b.shows("#view tbody", "before") // what was seen stays
 	lock("meanwhile")
-	b.shows("#view tbody", "meanwhile") // `coordd dev` has started it again
+	signal(c.cmd.Process.Pid, syscall.SIGCONT)
+	b.shows("#view tbody", "meanwhile")
 	b.holds(`document.getElementById('cut-off').innerText === ''`)
-	if _, err := holder.Operator().TransferLeadership(t.Context(), other(t, holder)); err != nil {
-		t.Fatal(err)
-	}
-	b.shows("#said", "leads the cluster")
+	var next string
+	until(t, "the page shows who leads", func() error {
+		var leader string
+		leader, next = roles(t, holder)
+		if shown := b.text("#members tr.leader th"); leader == "" || !strings.Contains(shown, leader) {
+			return fmt.Errorf("%q, not %q", shown, leader)
+		}
+		return nil
+	})
+	until(t, next+" leads", func() error { // one that has just started may not be ready for it
+		_, err := holder.Operator().TransferLeadership(t.Context(), next)
+		return err
+	})
+	b.shows("#said", next+" leads the cluster")
 	lock("after")
 	b.shows("#view tbody", "after")
 	b.holds(`window.same === true`)
@@ -53,6 +71,9 @@ func TestWithoutAMajority(t *testing.T) {
 	}
 	b := open(t, c.nodes[0].HTTPURL)
 	b.shows("#view tbody", "before")
+	b.shows("#members", "All 3 members answer")
+	// When its stream has begun it loads once more, and then it is at rest: no event will say that the leader is gone.
+	b.holds(`performance.getEntriesByType('resource').filter(e => e.name.includes('/api/v1/locks?')).length >= 2`)
 	others := func(sig syscall.Signal) {
 		for _, n := range c.nodes[1:] {
 			_ = syscall.Kill(n.PID, sig) // it is there as long as the test
@@ -71,8 +92,8 @@ func TestWithoutAMajority(t *testing.T) {
 	b.holds(`!document.querySelector('.old')`)
 }
 
-// other is a member that does not lead.
-func other(t *testing.T, cl *client.Client) string {
+// roles names the member that leads, and one that does not.
+func roles(t *testing.T, cl *client.Client) (leader, other string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -81,12 +102,13 @@ func other(t *testing.T, cl *client.Client) string {
 		t.Fatal(err)
 	}
 	for _, m := range members.GetMembers() {
-		if !m.GetLeader() {
-			return m.GetName()
+		if m.GetLeader() {
+			leader = m.GetName()
+		} else {
+			other = m.GetName()
 		}
 	}
-	t.Fatal("all lead")
-	return ""
+	return leader, other
 }
 
 // TestLogin asks a node whose NATS asks who one is.
@@ -101,15 +123,15 @@ func TestLogin(t *testing.T) {
 		t.Helper()
 		b.click("#who button", "Log in")
 		for field, text := range map[string]string{"name": name, "password": password, "token": token} {
-			eval[bool](b, `document.querySelector('dialog [name=`+field+`]').focus() === undefined && document.activeElement.select() === undefined`)
+			eval[bool](b, `document.querySelector('dialog:open [name=`+field+`]').focus() === undefined && document.activeElement.select() === undefined`)
 			b.press(text)
 		}
-		b.click("dialog button", "Log in")
+		b.click("dialog:open button", "Log in")
 	}
 	b.shows("#view", "Only users who say who they are")
 	as("worker", "wrong", "")
-	b.shows("dialog .refused", "not known here")
-	b.click("dialog button", "Cancel")
+	b.shows("dialog:open .refused", "not known here")
+	b.click("dialog:open button", "Cancel")
 	as("worker", "wörk", "")
 	b.shows(".holders", "stuck")
 	b.shows("#members", "status: true")
@@ -117,11 +139,11 @@ func TestLogin(t *testing.T) {
 		t.Helper()
 		b.click("button.danger", "Force")
 		b.press(reason)
-		b.click("dialog button", "Take it away")
+		b.click("dialog:open button", "Take it away")
 	}
 	force("worker tries")
-	b.shows("dialog .refused", "operator")
-	b.click("dialog button", "Leave it")
+	b.shows("dialog:open .refused", "operator")
+	b.click("dialog:open button", "Leave it")
 	b.click("#who button", "Log out")
 	b.shows("#view", "Only users who say who they are")
 	as("", "", "token-of-those-who-read")

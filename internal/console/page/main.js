@@ -21,6 +21,7 @@ let title = '', cluster = '', leader = '', verdict = ''
 /** @type {{url: string, name: string}[]} */
 let others = []
 let view = new AbortController(), glance = new AbortController()
+let reload = () => {}
 
 /** open shows the place that the URL names. */
 function open() {
@@ -32,7 +33,7 @@ function open() {
   const shown = place.name ? lockView(place) : listView(place)
   title = shown.title
   frame()
-  keep(part('view'), shown, view.signal)
+  reload = keep(part('view'), shown, view.signal)
   if (last.view !== place.view || last.name !== place.name) window.scrollTo({ top: Math.min(scrollY, part('places').offsetTop) })
 }
 
@@ -73,6 +74,7 @@ function seen(st) {
   const is = judge(st).verdict
   const news = [verdict && is !== verdict && `${is}.`, leader && now && now !== leader && `${now} leads the cluster.`].filter(Boolean)
   if (news.length > 0) say(news.join(' '))
+  if (verdict && is !== verdict) reload() // no event tells a list that its leader is gone
   verdict = is
   leader = now || leader
   others = st.nodes.filter(n => n.reachable && siteOf(n)).map(n => ({ url: siteOf(n), name: n.name }))
