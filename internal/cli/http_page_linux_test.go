@@ -27,7 +27,9 @@ func TestWhatTheHTTPPageSays(t *testing.T) {
 			said[len(said)-1] = b[2]
 		}
 	}
-	script.WriteString(`request() { for limit in 1 5 30; do test "$(curl -sS -m $limit -o /dev/null -w '%{http_code}' "$@")" = 200 && return; done; return 1; }` + "\n")
+	// A stream ends by its limit, so that begins short. Others are sent once: a lock that a try took would refuse the next one.
+	script.WriteString(`request() { limits=60; test "$1" != -N || limits='1 5 30'
+	for limit in $limits; do test "$(curl -sS -m $limit -o /dev/null -w '%{http_code}' "$@")" = 200 && return; done; return 1; }` + "\n")
 	alone := regexp.MustCompile(`(?m)^    curl (.*)$`).FindAllStringSubmatch(string(text), -1)
 	for _, r := range alone {
 		fmt.Fprintln(script, "request", r[1])

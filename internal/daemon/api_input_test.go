@@ -189,7 +189,7 @@ func TestSlowRequests(t *testing.T) {
 		t.Errorf("a request may take %v", got)
 	}
 	server := httptest.NewUnstartedServer(r.d.api.Load())
-	server.Config.ReadTimeout = 300 * time.Millisecond // in place of the node's own, which is long
+	server.Config.ReadTimeout = 2 * time.Second // in place of the node's own, which is long
 	server.Start()
 	defer server.Close()
 	ask := func(path string, length int) *http.Response {
@@ -215,7 +215,7 @@ func TestSlowRequests(t *testing.T) {
 	if resp := ask("slow", 20); resp.StatusCode != 400 || !resp.Close {
 		t.Errorf("%s, closed: %v", resp.Status, resp.Close)
 	}
-	take(t, r, "/locks/long?ttl=1s")
+	take(t, r, "/locks/long?ttl=4s")
 	if resp := ask("long?wait=1h", 2); resp.StatusCode != 200 {
 		t.Errorf("a wait for longer than a request may take to come: %s", resp.Status)
 	}

@@ -1,9 +1,13 @@
 package daemon
 
 import (
+	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -128,21 +132,31 @@ func goneWhileWaiting(t *testing.T, nodes []*running) {
 	for i := range 12 {
 		r := nodes[i%len(nodes)]
 		token := take(t, r, "/locks/gone?ttl=1h")
-		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error, 1)
-		go func() {
-			_, err := r.as().try(ctx, "POST /locks/gone?ttl=1h&wait=1h", "")
-			ended <- err
-		}()
-		queued(r, "gone", 1)
-		cancel()
-		if err := <-ended; !errors.Is(err, context.Canceled) {
-			t.Errorf("the wait ended with %v", err)
+		check := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
 		}
+		conn, err := net.Dial("tcp", r.d.cfg.HTTPListen)
+		check(err)
+		t.Cleanup(func() { conn.Close() })
+		check(conn.SetDeadline(time.Now().Add(waitLimit)))
+		check(r.as().request(t.Context(), "POST /locks/gone?ttl=1h&wait=1h", nil).Write(conn))
+		queued(r, "gone", 1)
+		check(conn.(*net.TCPConn).CloseWrite()) // to the node it is gone, and what it is told can still be read
 		if i%2 == 0 {
 			queued(r, "gone", 0)
 		}
 		r.ask("DELETE /locks/gone", tokenHeader, token).want(t, "release", 200, "")
+		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		check(err)
+		var got struct{ Token string }
+		check(json.NewDecoder(resp.Body).Decode(&got))
+		resp.Body.Close()
+		if got.Token != "" { // the grant was there before the node saw the connection's end
+			r.ask("DELETE /locks/gone", tokenHeader, got.Token).want(t, "release what was granted", 200, "")
+		}
 		free(r, "gone")
 	}
 }
@@ -249,7 +263,14 @@ func changeOfLeader(t *testing.T, nodes []*running, leader *running) {
 			t.Errorf("after %s another answer: %v", when, a)
 		}
 	}
-	admin(rest[0], "leader.transfer", fmt.Sprintf(`{"to":%q}`, rest[0].d.cfg.Name))
+	lead := func(r *running) *running {
+		r.eventually(r.d.cfg.Name+" to lead", func() bool {
+			admin(r, "leader.transfer", fmt.Sprintf(`{"to":%q}`, r.d.cfg.Name))
+			return r.d.svc.Serving()
+		})
+		return r
+	}
+	lead(rest[0])
 	check("a transfer", rest[1])
 
 	wait := func(r *running, key string) <-chan told {
@@ -261,7 +282,7 @@ func changeOfLeader(t *testing.T, nodes []*running, leader *running) {
 	queued(rest[1], "kept", 1)
 	waited := wait(rest[1], "stays")
 	queued(rest[1], "kept", 2)
-	leaderOf(rest[:1]).d.fail(errors.New("killed by the test")) // it hands nothing over
+	lead(rest[0]).d.fail(errors.New("killed by the test")) // it hands nothing over
 	if a := (<-moved).want(t, "a wait at a node that stops", 503, "NOT_LEADER"); a.header.Get("Retry-After") == "" {
 		t.Error("it does not say when to try again")
 	}

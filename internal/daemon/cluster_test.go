@@ -51,7 +51,10 @@ func runAll(t *testing.T, cfgs []Config) (nodes []*running) {
 // leaderOf waits until one of the nodes serves clients.
 func leaderOf(nodes []*running) (leader *running) {
 	nodes[0].eventually("a leader that serves", func() bool {
-		i := slices.IndexFunc(nodes, func(r *running) bool { svc := r.d.service.Load(); return svc != nil && svc.Serving() })
+		i := slices.IndexFunc(nodes, func(r *running) bool {
+			svc := r.d.service.Load()
+			return svc != nil && svc.Serving() && r.d.api.Load() != nil
+		})
 		if i >= 0 {
 			leader = nodes[i]
 		}

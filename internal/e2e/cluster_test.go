@@ -228,6 +228,15 @@ func (c *cluster) operate(args ...string) ([]byte, error) {
 	return c.coordd(append(args, "--nats-url", c.urls(), "--timeout", "60s")...)
 }
 
+// lead hands leadership to a node; on a busy machine one try may be given up.
+func (c *cluster) lead(nd *node) {
+	c.t.Helper()
+	eventually(c.t, nd.name+" leads", func() bool {
+		_, err := c.operate("leader", "transfer", nd.name)
+		return err == nil
+	})
+}
+
 // must is for a command that has to succeed.
 func (c *cluster) must(out []byte, err error) []byte {
 	c.t.Helper()

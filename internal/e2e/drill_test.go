@@ -90,15 +90,6 @@ func (d *drill) end() {
 	d.t.Logf("starts after a fault: %v", d.outcomes)
 }
 
-// lead hands leadership to a node; on a busy machine one try may be given up.
-func (d *drill) lead(nd *node) {
-	d.t.Helper()
-	eventually(d.t, nd.name+" leads", func() bool {
-		_, err := d.operate("leader", "transfer", nd.name)
-		return err == nil
-	})
-}
-
 // The ways in which a node comes out of a fault.
 const (
 	whole     = "whole"      // it had all that it ever acknowledged

@@ -99,7 +99,7 @@ func (c *cluster) changeLeader(kill bool) time.Duration {
 	if kill {
 		old.kill()
 	} else {
-		c.must(c.operate("leader", "transfer", c.others(old)[0].name))
+		c.lead(c.others(old)[0])
 	}
 	c.waitLeader(old)
 	took := time.Since(begin).Round(time.Millisecond)

@@ -107,17 +107,17 @@ func (hw *httpWork) lock(ctx context.Context, c *httpClient, id int) {
 	sure := hw.hist.took(name, id, models.Op{Holds: []models.Hold{h}}, call)
 	hw.gotOne(id, asked)
 	if l.Valid() != nil { // it waited, or the answer is a late one
+		sure = hw.hist.Now()
 		if err := l.renew(bounded); err != nil || l.Valid() != nil {
 			hw.hist.ended(name, id, call, []models.Hold{h})
 			return
 		}
-		sure = hw.hist.Now()
 	}
 	switch rand.IntN(40) {
 	case 0:
 		if ttl == httpShort && mayVanish(ctx) {
-			if l.renew(bounded) == nil {
-				sure = hw.hist.Now()
+			if asked := hw.hist.Now(); l.renew(bounded) == nil { // the answer may come when the hold is over
+				sure = asked
 			}
 			hw.hist.ended(name, id, sure, []models.Hold{h})
 			hw.vanished(name, owner)

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -249,6 +250,9 @@ func (k task) takeTurns(t *testing.T) {
 	defer c.Close()
 	for more := bufio.NewScanner(os.Stdin); more.Scan(); {
 		l, err := c.Lock(ctx, k.Name)
+		for errors.Is(err, client.ErrSessionExpired) { // a lease this short can end in the queue
+			l, err = c.Lock(ctx, k.Name)
+		}
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -44,7 +44,7 @@ func TestEndToEndMembership(t *testing.T) {
 		}
 		c.expectVoters("n1", "n2", "n3")
 		for i := range 20 {
-			w.do("transfer", func() { c.must(c.operate("leader", "transfer", c.nodes[i%3].name)) })
+			w.do("transfer", func() { c.lead(c.nodes[i%3]) })
 		}
 		for _, nd := range c.nodes {
 			w.do("restart", func() { nd.terminate(t); c.start(nd) })

@@ -168,7 +168,7 @@ func (u *upgrade) serveUnder(nd *node) {
 	u.t.Helper()
 	for from := u.ops.Load(); u.ops.Load() < from+*flagUpgradePairs; u.waitFor(1) {
 		if u.leader() != nd {
-			u.must(u.operate("leader", "transfer", nd.name))
+			u.lead(nd)
 			from = u.ops.Load()
 		}
 	}
