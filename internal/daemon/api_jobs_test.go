@@ -27,6 +27,11 @@ func TestJobsByHTTP(t *testing.T) {
 		t.Error("a repeat has another token")
 	}
 	r.ask(begin).want(t, "beside the holder", 423, "LOCKED")
+	const unwanted = " /jobs/x?key=k&ttl=1h&wait=1h&keep_place"
+	go func() { waited <- r.ask("POST"+unwanted, keyHeader, "2") }()
+	queued(r, "x", 1)
+	state(r.ask("DELETE"+unwanted, keyHeader, "2"), "RELEASED")
+	(<-waited).want(t, "a wait that is given up by its key", 409, "NOT_HELD")
 	wait()
 	state(r.ask("DELETE /jobs/x", tokenHeader, failed), "RELEASED")
 	token := state(<-waited, "RUN")

@@ -229,12 +229,14 @@ func (c *cluster) operate(args ...string) ([]byte, error) {
 }
 
 // lead hands leadership to a node; on a busy machine one try may be given up.
-func (c *cluster) lead(nd *node) {
+func (c *cluster) lead(nd *node) (tries int) {
 	c.t.Helper()
 	eventually(c.t, nd.name+" leads", func() bool {
+		tries++
 		_, err := c.operate("leader", "transfer", nd.name)
 		return err == nil
 	})
+	return tries
 }
 
 // must is for a command that has to succeed.

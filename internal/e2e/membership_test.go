@@ -43,8 +43,12 @@ func TestEndToEndMembership(t *testing.T) {
 			w.do("removal", func() { c.remove(nd) })
 		}
 		c.expectVoters("n1", "n2", "n3")
+		tries := 0
 		for i := range 20 {
-			w.do("transfer", func() { c.lead(c.nodes[i%3]) })
+			w.do("transfer", func() { tries += c.lead(c.nodes[i%3]) })
+		}
+		if tries > 25 {
+			t.Errorf("20 transfers took %d tries", tries)
 		}
 		for _, nd := range c.nodes {
 			w.do("restart", func() { nd.terminate(t); c.start(nd) })

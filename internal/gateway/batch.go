@@ -48,12 +48,14 @@ func batch(c *call) error {
 func tryBatch(ctx context.Context, x *caller, subject string, body []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, batchTry)
 	defer cancel()
-	before := x.nc.LastError()
+	ctx, deny := context.WithCancelCause(ctx)
+	defer deny(nil)
+	defer x.onDenial(subject, func() { deny(nats.ErrPermissionViolation) })()
 	msg, err := x.nc.RequestWithContext(ctx, subject, body)
 	switch {
 	case errors.Is(err, nats.ErrNoResponders):
 		return nil, refuse(coorddv1.CodeNotLeader, "there is no leader at the moment")
-	case err != nil && x.deniedSince(before, subject):
+	case err != nil && context.Cause(ctx) == nats.ErrPermissionViolation:
 		return nil, refuse(coorddv1.CodeDenied, "NATS does not let this user publish to %s", subject)
 	case err != nil:
 		return nil, refuse(coorddv1.CodeTimeout, "no answer came in time: %v", err)

@@ -41,6 +41,7 @@ type caller struct {
 	err    error
 	nc     *nats.Conn
 	client *client.Client
+	denied sync.Map // of *denial: who is to be told when NATS refuses a subject
 
 	// Guarded by callers.mu.
 	users int
@@ -251,14 +252,34 @@ func (p *callers) connect(x *caller, who Login, from netip.Addr) {
 		x.err = err
 		return
 	}
-	nc.SetErrorHandler(x.client.NATSError)
+	nc.SetErrorHandler(x.natsError)
 	x.nc = nc
 }
 
-// deniedSince reports whether NATS has refused a subject since before was the connection's last error. All requests of a user share that.
-func (x *caller) deniedSince(before error, subject string) bool {
-	last := x.nc.LastError()
-	return last != before && errors.Is(last, nats.ErrPermissionViolation) && strings.Contains(last.Error(), subject)
+// denies reports whether an error of a connection is the refusal of a subject. All requests of a user share the connection.
+func denies(err error, subject string) bool {
+	return errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), subject)
+}
+
+type denial struct {
+	subject string
+	tell    func()
+}
+
+// onDenial has tell called when NATS refuses a subject, until stop.
+func (x *caller) onDenial(subject string, tell func()) (stop func()) {
+	d := &denial{subject, tell}
+	x.denied.Store(d, nil)
+	return func() { x.denied.Delete(d) }
+}
+
+func (x *caller) natsError(nc *nats.Conn, sub *nats.Subscription, err error) {
+	x.client.NATSError(nc, sub, err)
+	for key := range x.denied.Range {
+		if d := key.(*denial); denies(err, d.subject) {
+			d.tell()
+		}
+	}
 }
 
 // keep counts one more use of a connection that is in use.

@@ -129,8 +129,9 @@ func (c *call) listen(subject string, news nats.MsgHandler) (end func(), err err
 		return nil, err
 	}
 	end = func() { _ = sub.Unsubscribe() } // fails on a closed connection only
-	switch silent := c.x.nc.FlushTimeout(listenLimit); {
-	case c.x.deniedSince(before, subject):
+	silent := c.x.nc.FlushTimeout(listenLimit)
+	switch last := c.x.nc.LastError(); {
+	case last != before && denies(last, subject):
 		err = refuse(coorddv1.CodeDenied, "NATS does not let this user subscribe to %s", subject)
 	case errors.Is(silent, nats.ErrTimeout) && c.x.nc.IsConnected(): // without a connection it is subscribed with the next one
 		err = refuse(coorddv1.CodeNotLeader, "this node does not reach NATS: %v", silent)

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -264,14 +265,15 @@ func (c *call) leaveQueue(ctx context.Context, s client.SessionRef) {
 	}
 }
 
-// leaveByKey ends, after the request, the wait that a take may have begun whose answer never came.
+// leaveByKey ends, after the request, the wait that a take may have begun whose answer never came. One that a repeat began stays.
 func (c *call) leaveByKey(m *coorddv1.LockTakeRequest, key *repeatable) {
+	own := m.GetSecret()
 	c.later(unconfirmed, func(ctx context.Context) {
 		s, err := c.sessionOf(ctx, m, key)
 		for unclear(err) && ctx.Err() == nil {
 			s, err = c.sessionOf(ctx, m, key)
 		}
-		if err == nil && s.Session != 0 {
+		if err == nil && bytes.Equal(s.Secret, own) {
 			c.leaveQueue(ctx, s)
 		}
 	})
@@ -338,8 +340,8 @@ func renewHold(c *call) error {
 }
 
 // heldOrKeyed returns the session of a token. Without one, it is what the POST with the same Idempotency-Key and parameters has, or
-// waits in: who gives that up may never have had its answer. Session 0: there is none.
-func (c *call) heldOrKeyed() (client.SessionRef, error) {
+// waits in: who gives that up may never have had its answer. request makes its take. Session 0: there is none.
+func (c *call) heldOrKeyed(request func() (*coorddv1.LockTakeRequest, error)) (client.SessionRef, error) {
 	key, err := c.key()
 	if err != nil || key == nil || c.r.Header.Get(tokenHeader) != "" {
 		t, err := c.readToken()
@@ -348,7 +350,7 @@ func (c *call) heldOrKeyed() (client.SessionRef, error) {
 		}
 		return client.SessionRef{Session: t.session, Secret: t.secret}, nil
 	}
-	m, err := c.takeRequest()
+	m, err := request()
 	if err != nil {
 		return client.SessionRef{}, err
 	}
@@ -384,8 +386,10 @@ func notHeld(err error, name string) error {
 }
 
 // releaseHold releases a hold: DELETE. That may be repeated; who had lost the lock is told so.
-func releaseHold(c *call) error {
-	s, err := c.heldOrKeyed()
+func releaseHold(c *call) error { return c.release(c.takeRequest) }
+
+func (c *call) release(request func() (*coorddv1.LockTakeRequest, error)) error {
+	s, err := c.heldOrKeyed(request)
 	if err != nil {
 		return err
 	}

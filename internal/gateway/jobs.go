@@ -68,21 +68,30 @@ func (j *job) answerDone() error {
 	return j.c.answer(answer)
 }
 
+// takeRequest reads the parameters of the job's hold, which says what job it is for.
+func (j *job) takeRequest() (*coorddv1.LockTakeRequest, error) {
+	m, err := j.c.takeRequest()
+	if err != nil {
+		return nil, err
+	}
+	if m.Metadata == nil {
+		m.Metadata = map[string]string{}
+	}
+	m.Metadata[coorddv1.OnceMetadata] = j.ask.GetKey()
+	return m, nil
+}
+
 // beginJob takes the lock for a job, unless that is done.
 func beginJob(c *call) error {
 	j, err := c.job()
 	if err != nil {
 		return err
 	}
-	m, err := c.takeRequest()
+	m, err := j.takeRequest()
 	if err != nil {
 		return err
 	}
 	keyed := c.r.Header.Get(keyHeader) != ""
-	if m.Metadata == nil {
-		m.Metadata = map[string]string{}
-	}
-	m.Metadata[coorddv1.OnceMetadata] = j.ask.GetKey()
 	if j.done() {
 		if key, _ := c.key(); key != nil { // an earlier try may have got the lock meanwhile
 			if s, err := c.sessionOf(c.ctx, m, key); err == nil && s.Session != 0 {
@@ -142,10 +151,13 @@ func finishJob(c *call) error {
 	return j.answerDone()
 }
 
-// abandonJob releases the lock of a token without a mark.
+// abandonJob releases the lock of a job without a mark, or gives up the wait for it.
 func abandonJob(c *call) error {
-	if _, err := c.readToken(); err != nil {
-		return err
-	}
-	return releaseHold(c)
+	return c.release(func() (*coorddv1.LockTakeRequest, error) {
+		j, err := c.job()
+		if err != nil {
+			return nil, err
+		}
+		return j.takeRequest()
+	})
 }

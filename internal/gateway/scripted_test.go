@@ -2,8 +2,10 @@ package gateway
 
 import (
 	"context"
+	"fmt"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -29,7 +31,9 @@ type scripted struct {
 func script(t *testing.T) *scripted {
 	t.Helper()
 	s := &scripted{t: t}
-	srv, err := server.NewServer(&server.Options{DontListen: true, NoSigs: true, NoLog: true})
+	noBatches := &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{subjects.Begin("") + subjects.Client("*", "batch", "")}}}
+	srv, err := server.NewServer(&server.Options{DontListen: true, NoSigs: true, NoLog: true,
+		NoAuthUser: "all", Users: []*server.User{{Username: "all", Permissions: noBatches}}})
 	s.check(err)
 	srv.Start()
 	t.Cleanup(func() { srv.Shutdown(); srv.WaitForShutdown() })
@@ -87,6 +91,15 @@ func (s *scripted) expect(verb string, into proto.Message) *nats.Msg {
 	}
 }
 
+// nothingFollows waits for the end of what the gateway does after its requests, which it has if it asks nothing more.
+func (s *scripted) nothingFollows() {
+	s.t.Helper()
+	s.g.wg.Wait()
+	for waiting, _, _ := s.leader.Pending(); waiting > 0; waiting-- {
+		s.expect(s.last, new(coorddv1.LockTakeRequest))
+	}
+}
+
 func (s *scripted) reply(to *nats.Msg, with proto.Message) {
 	s.t.Helper()
 	data, err := proto.Marshal(with)
@@ -121,26 +134,51 @@ func TestAWaitWhoseSessionEndsWithoutNews(t *testing.T) {
 	}
 }
 
-// TestWhoHangsUpBeforeTheLeaderAnswers leaves the queue that he may stand in.
+// TestWhoHangsUpBeforeTheLeaderAnswers leaves the queue that he may stand in, but not if a repeat at another node was first there.
 func TestWhoHangsUpBeforeTheLeaderAnswers(t *testing.T) {
 	t.Parallel()
+	for _, repeatFirst := range []bool{false, true} {
+		s := script(t)
+		ctx, hangUp := context.WithCancel(t.Context())
+		answer := s.wait(ctx)
+		var first, again coorddv1.LockTakeRequest
+		s.expect("lock.take", &first)
+		hangUp()
+		<-answer
+		var asked *nats.Msg
+		for again.GetNotAfter() == 0 { // which makes no session where there is none
+			asked = s.expect("lock.take", &again)
+		}
+		r := queuedFor(time.Hour)
+		r.Repeated, r.Sealed = true, first.GetSealed()
+		if repeatFirst {
+			r.Sealed = again.GetSealed() // another secret under the same key
+			s.reply(asked, r)
+			s.nothingFollows()
+			continue
+		}
+		s.reply(asked, r)
+		var leave coorddv1.LockCancelRequest
+		s.reply(s.expect("lock.cancel", &leave), new(coorddv1.LockCancelReply))
+		if leave.GetSession() != r.GetSession() || string(leave.GetSecret()) != string(first.GetSecret()) || leave.GetTicket() != TakeSeq {
+			t.Errorf("%v is cancelled", &leave)
+		}
+	}
+}
+
+// TestBatchesThatNATSRefuses are each told so, though they share a connection, which remembers its last error alone.
+func TestBatchesThatNATSRefuses(t *testing.T) {
+	t.Parallel()
 	s := script(t)
-	ctx, hangUp := context.WithCancel(t.Context())
-	answer := s.wait(ctx)
-	var first, again coorddv1.LockTakeRequest
-	s.expect("lock.take", &first)
-	hangUp()
-	<-answer
-	var asked *nats.Msg
-	for again.GetNotAfter() == 0 { // which makes no session where there is none
-		asked = s.expect("lock.take", &again)
+	var wg sync.WaitGroup
+	for i := range 32 {
+		wg.Go(func() {
+			w := httptest.NewRecorder()
+			s.g.ServeHTTP(w, httptest.NewRequest("POST", fmt.Sprint(Base, "/batch?namespace=n", i), strings.NewReader("{}")))
+			if w.Code != 403 {
+				t.Errorf("%d %s", w.Code, w.Body)
+			}
+		})
 	}
-	r := queuedFor(time.Hour)
-	r.Repeated, r.Sealed = true, first.GetSealed()
-	s.reply(asked, r)
-	var leave coorddv1.LockCancelRequest
-	s.reply(s.expect("lock.cancel", &leave), new(coorddv1.LockCancelReply))
-	if leave.GetSession() != r.GetSession() || string(leave.GetSecret()) != string(first.GetSecret()) || leave.GetTicket() != TakeSeq {
-		t.Errorf("%v is cancelled", &leave)
-	}
+	wg.Wait()
 }
