@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/e2e/proxy"
+	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/transport"
 )
 
@@ -79,6 +80,9 @@ func (r road) travel(t *testing.T, bin string) {
 	}
 	c.start(c.nodes...)
 	w := newWorkload(c, locks)
+	if r.timeouts[0] != "" { // votes are split now and then where they travel long, and each split costs another timeout
+		w.options = []client.Option{client.WithTTL(time.Minute)}
+	}
 	w.during(clients, func(ctx context.Context) {
 		pause(ctx, *flagLossyTime/20) // sessions are opened, keys agreed
 		ops, began, before := w.ops.Load(), time.Now(), c.appends()
