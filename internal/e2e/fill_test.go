@@ -12,16 +12,19 @@ import (
 
 // fillUp puts a file into a folder that leaves so many MiB free on its file system, and returns its path.
 func fillUp(dir string, leaveMiB int64) (string, error) {
-	var fs unix.Statfs_t
-	if err := unix.Statfs(dir, &fs); err != nil {
-		return "", err
-	}
 	f, err := os.Create(filepath.Join(dir, "foreign"))
 	if err != nil {
 		return "", err
 	}
-	if size := int64(fs.Bavail)*fs.Bsize - leaveMiB<<20; size > 0 {
-		err = unix.Fallocate(int(f.Fd()), 0, 0, size)
+	for range 10 { // a node may take of the room between the look and the claim
+		var fs unix.Statfs_t
+		err = errors.Join(f.Truncate(0), unix.Statfs(dir, &fs))
+		if size := int64(fs.Bavail)*fs.Bsize - leaveMiB<<20; err == nil && size > 0 {
+			err = unix.Fallocate(int(f.Fd()), 0, 0, size)
+		}
+		if !errors.Is(err, unix.ENOSPC) {
+			break
+		}
 	}
 	return f.Name(), errors.Join(err, f.Close())
 }

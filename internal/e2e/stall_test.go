@@ -44,8 +44,12 @@ func (d *drill) stall(nd *node, frozen *disk, what string) {
 	d.waitLeader(nd)
 	took := time.Since(began)
 	d.waitFor(100)
+	stalled := func() bool { return strings.Contains(nd.said(), "the disk has stalled") }
+	if what == "device" { // an election for another reason may have come first
+		eventually(d.t, nd.name+" notices its stalled device", stalled)
+	}
 	_, err := nd.status()
-	noticed := strings.Contains(nd.said(), "the disk has stalled")
+	noticed := stalled()
 	thaw()
 	back := time.Now()
 	d.waitReady(nd)
@@ -54,7 +58,7 @@ func (d *drill) stall(nd *node, frozen *disk, what string) {
 	if err := checkTrace(nd.said()); err != nil {
 		d.t.Error(err)
 	}
-	if what == "device" && (!noticed || err != nil) {
-		d.t.Error("with a stalled device, the leader has to notice and to answer")
+	if what == "device" && err != nil {
+		d.t.Error("with a stalled device, the leader has to answer")
 	}
 }
