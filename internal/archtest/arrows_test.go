@@ -28,6 +28,7 @@ var arrows = map[string][]string{
 	"internal/archtest":       {},
 	"internal/allocs":         {},
 	"internal/ports":          {},
+	"internal/test/testenv":   {"internal/ports", "internal/machine", "internal/service", "pkg/raft", "pkg/raft/node", "pkg/raft/storage", "pkg/transport"},
 	"internal/input":          {"internal/fileerr"},
 	"internal/fileerr":        {},
 	"internal/fuzzall":        {},

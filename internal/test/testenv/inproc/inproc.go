@@ -1,0 +1,205 @@
+// Package inproc runs a cluster inside the test process: real Raft nodes with in-memory logs and
+// transports, each with its embedded NATS server and its service.
+//
+// Elections run in real time, so a test with more than one member needs the integration build tag
+// and must expect leader changes.
+package inproc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service"
+	"github.com/coordd/coordd/internal/service/natsserver"
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/node"
+	"github.com/coordd/coordd/pkg/raft/storage"
+	"github.com/coordd/coordd/pkg/transport/inmem"
+)
+
+// Config describes a cluster. The functions, if set, adjust each member's configuration.
+type Config struct {
+	Members int // default 1
+	Node    func(*node.Config)
+	Service func(*Cluster, *service.Config)
+}
+
+// Cluster is a set of members on one in-memory network.
+type Cluster struct {
+	Network *inmem.Network
+	Members []*Member
+}
+
+// Member is one node with its NATS server and its service.
+type Member struct {
+	Name    string
+	ID      raft.MemberID
+	Server  *natsserver.Server
+	Node    *node.Node
+	Service *service.Service
+
+	stops []func(context.Context) error // in start order
+}
+
+// New starts a cluster and stops it when the test ends.
+func New(t testing.TB, cfg Config) *Cluster {
+	t.Helper()
+	c, err := Start(cfg)
+	testenv.Must(t, err)
+	t.Cleanup(func() {
+		if err := c.Stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	return c
+}
+
+// Start starts a cluster, which the caller must stop. Start does not wait for a leader.
+func Start(cfg Config) (*Cluster, error) {
+	c := &Cluster{Network: inmem.NewNetwork()}
+	if err := c.start(cfg); err != nil {
+		return nil, errors.Join(err, c.Stop())
+	}
+	return c, nil
+}
+
+func (c *Cluster) start(cfg Config) (err error) {
+	var members []raft.Member
+	for i := range max(1, cfg.Members) {
+		m := &Member{Name: fmt.Sprintf("n%d", i+1), ID: raft.MemberID(i + 1)}
+		c.Members = append(c.Members, m)
+		members = append(members, raft.Member{ID: m.ID, Name: m.Name, Address: m.Name})
+		nc := natsserver.Config{Name: m.Name, ClusterName: "test", Listen: "127.0.0.1:0", Logger: Logger(m.Name + ".nats")}
+		if cfg.Members > 1 {
+			nc.RouteListen = "127.0.0.1:0"
+		}
+		if m.Server, err = natsserver.Start(nc); err != nil {
+			return err
+		}
+		m.stops = append(m.stops, m.Server.Stop)
+	}
+	if err := c.ConnectRoutes(); err != nil {
+		return err
+	}
+	for _, m := range c.Members {
+		if err := c.startMember(m, members, cfg); err != nil {
+			return fmt.Errorf("start %s: %w", m.Name, err)
+		}
+	}
+	return nil
+}
+
+func (c *Cluster) startMember(m *Member, members []raft.Member, cfg Config) error {
+	conn, err := m.Server.Connect(natsserver.ConnOptions{Name: m.Name, Logger: Logger(m.Name)})
+	if err != nil {
+		return err
+	}
+	m.stops = append(m.stops, func(context.Context) error { conn.Close(); return nil })
+
+	sm := service.NewStateMachine(machine.New())
+	nc := node.Config{ID: m.ID, Name: m.Name, Members: members, Log: storage.NewMemory(), StateMachine: sm,
+		CheckQuorum: true, Version: machine.CommandVersion, ElectionTimeoutMin: time.Second, ElectionTimeoutMax: 2 * time.Second,
+		Transport: c.Network.New(inmem.Config{Address: m.Name}), Logger: Logger(m.Name + ".node")}
+	if cfg.Node != nil {
+		cfg.Node(&nc)
+	}
+	if m.Node, err = node.Start(nc); err != nil {
+		return err
+	}
+	m.stops = append(m.stops, m.Node.Stop)
+
+	sc := service.Config{Node: m.Node, StateMachine: sm, Conn: conn, Name: m.Name, ClusterName: "test", Version: "v1.2.3",
+		Interest: m.Server.Interest, Logger: Logger(m.Name + ".service")}
+	if cfg.Service != nil {
+		cfg.Service(c, &sc)
+	}
+	if m.Service, err = service.New(sc); err != nil {
+		return err
+	}
+	m.stops = append(m.stops, m.Service.Stop)
+	return m.Service.Start()
+}
+
+// ConnectRoutes routes each member's NATS server to all others and waits until the routes are up.
+func (c *Cluster) ConnectRoutes() error {
+	if len(c.Members) == 1 {
+		return nil
+	}
+	for _, m := range c.Members {
+		var addrs []string
+		for _, other := range c.Others(m) {
+			addrs = append(addrs, other.Server.RouteAddr())
+		}
+		if err := m.Server.SetRoutes(addrs); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
+	defer cancel()
+	for _, m := range c.Members {
+		if err := m.Server.Ready(ctx, len(c.Members)-1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Leader waits until a member serves every kind of request, and returns that member.
+func (c *Cluster) Leader() (leader *Member, err error) {
+	err = testenv.Poll("a leader", func() error {
+		for _, m := range c.Members {
+			if !m.Stopped() && m.Service.Serving() && m.Node.ClusterVersion() >= machine.CommandVersion {
+				leader = m
+				return nil
+			}
+		}
+		return errors.New("no member is serving")
+	})
+	return leader, err
+}
+
+// Others returns all members except m.
+func (c *Cluster) Others(m *Member) []*Member {
+	return slices.DeleteFunc(slices.Clone(c.Members), func(other *Member) bool { return other == m })
+}
+
+// Stop stops all members that are still running.
+func (c *Cluster) Stop() (err error) {
+	for _, m := range c.Members {
+		err = errors.Join(err, m.Stop())
+	}
+	return err
+}
+
+// Stop stops the member's service, node and NATS server.
+func (m *Member) Stop() (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
+	defer cancel()
+	for _, stop := range slices.Backward(m.stops) {
+		if e := stop(ctx); e != nil {
+			err = errors.Join(err, fmt.Errorf("stop %s: %w", m.Name, e))
+		}
+	}
+	m.stops = nil
+	return err
+}
+
+// Stopped reports whether Stop was called.
+func (m *Member) Stopped() bool { return m.stops == nil }
+
+// Logger returns a logger that writes to stderr if COORDD_TEST_LOG is set, and discards otherwise.
+func Logger(name string) hclog.Logger {
+	if os.Getenv("COORDD_TEST_LOG") == "" {
+		return hclog.NewNullLogger()
+	}
+	return hclog.New(&hclog.LoggerOptions{Name: name, Level: hclog.Debug, Output: os.Stderr})
+}
