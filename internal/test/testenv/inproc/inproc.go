@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service"
@@ -31,6 +33,10 @@ type Config struct {
 	Members int // default 1
 	Node    func(*node.Config)
 	Service func(*Cluster, *service.Config)
+
+	// NoListen opens no socket, so that the cluster can run in a synctest bubble. It allows one
+	// member only, which has a plain NATS server in InProcess, and no Server.
+	NoListen bool
 }
 
 // Cluster is a set of members on one in-memory network.
@@ -46,6 +52,8 @@ type Member struct {
 	Server  *natsserver.Server
 	Node    *node.Node
 	Service *service.Service
+
+	InProcess *server.Server // replaces Server with Config.NoListen
 
 	stops []func(context.Context) error // in start order
 }
@@ -78,6 +86,15 @@ func (c *Cluster) start(cfg Config) (err error) {
 		m := &Member{Name: fmt.Sprintf("n%d", i+1), ID: raft.MemberID(i + 1)}
 		c.Members = append(c.Members, m)
 		members = append(members, raft.Member{ID: m.ID, Name: m.Name, Address: m.Name})
+		if cfg.NoListen {
+			if cfg.Members > 1 {
+				return errors.New("NoListen allows one member only: routes need sockets")
+			}
+			if err := m.startInProcess(); err != nil {
+				return err
+			}
+			continue
+		}
 		nc := natsserver.Config{Name: m.Name, ClusterName: "test", Listen: "127.0.0.1:0", Logger: Logger(m.Name + ".nats")}
 		if cfg.Members > 1 {
 			nc.RouteListen = "127.0.0.1:0"
@@ -98,8 +115,33 @@ func (c *Cluster) start(cfg Config) (err error) {
 	return nil
 }
 
+func (m *Member) startInProcess() error {
+	s, err := server.NewServer(&server.Options{ServerName: m.Name, DontListen: true, NoLog: true, NoSigs: true,
+		MaxPayload: 2 * natsserver.MaxRequestBytes, NoFastProducerStall: true})
+	if err != nil {
+		return err
+	}
+	s.Start()
+	m.InProcess = s
+	m.stops = append(m.stops, func(context.Context) error { s.Shutdown(); s.WaitForShutdown(); return nil })
+	if !s.ReadyForConnections(testenv.Timeout) {
+		return errors.New("the NATS server is not ready")
+	}
+	return nil
+}
+
+// connect returns the service's connection and its check for subscribers.
+func (m *Member) connect() (conn *nats.Conn, interest func(string) bool, err error) {
+	if s := m.InProcess; s != nil {
+		conn, err = nats.Connect("", nats.InProcessServer(s), nats.Timeout(testenv.Timeout))
+		return conn, s.GlobalAccount().SubscriptionInterest, err
+	}
+	conn, err = m.Server.Connect(natsserver.ConnOptions{Name: m.Name, Logger: Logger(m.Name)})
+	return conn, m.Server.Interest, err
+}
+
 func (c *Cluster) startMember(m *Member, members []raft.Member, cfg Config) error {
-	conn, err := m.Server.Connect(natsserver.ConnOptions{Name: m.Name, Logger: Logger(m.Name)})
+	conn, interest, err := m.connect()
 	if err != nil {
 		return err
 	}
@@ -118,7 +160,7 @@ func (c *Cluster) startMember(m *Member, members []raft.Member, cfg Config) erro
 	m.stops = append(m.stops, m.Node.Stop)
 
 	sc := service.Config{Node: m.Node, StateMachine: sm, Conn: conn, Name: m.Name, ClusterName: "test", Version: "v1.2.3",
-		Interest: m.Server.Interest, Logger: Logger(m.Name + ".service")}
+		Interest: interest, Logger: Logger(m.Name + ".service")}
 	if cfg.Service != nil {
 		cfg.Service(c, &sc)
 	}
