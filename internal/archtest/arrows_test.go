@@ -33,8 +33,7 @@ var arrows = map[string][]string{
 	"internal/fileerr":        {},
 	"internal/fuzzall":        {},
 	"internal/dist":           {},
-	"internal/canary":         {},
-	"internal/canary/run":     {"internal/canary"},
+	"internal/test/mutation":  {},
 	"internal/e2e":            {"pkg/client", "api/coordd/v1"},
 	"api/coordd/v1":           {},
 	"api/coordd/v1/subjects":  {},
@@ -69,14 +68,13 @@ var arrows = map[string][]string{
 }
 
 type listed struct {
-	ImportPath, Dir                    string
-	GoFiles, TestGoFiles, XTestGoFiles []string
-	Imports, TestImports, XTestImports []string
+	ImportPath, Dir  string
+	GoFiles, Imports []string
 }
 
 func packages(t *testing.T) []listed {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-json=ImportPath,Dir,GoFiles,TestGoFiles,XTestGoFiles,Imports,TestImports,XTestImports", module+"/...")
+	cmd := exec.Command("go", "list", "-json=ImportPath,Dir,GoFiles,Imports", module+"/...")
 	out, err := cmd.Output()
 	if err != nil {
 		var ee *exec.ExitError
