@@ -1,14 +1,12 @@
 package natsdial
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"io"
 	"net"
-	"net/http"
-	"net/http/httptest"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -35,91 +33,55 @@ func server(t *testing.T, serve func(net.Conn)) string {
 	return "nats://" + ln.Addr().String()
 }
 
-const info = "INFO {\"server_name\":\"x\",\"max_payload\":1048576}\r\n"
-
-// greets says what a NATS server does, and then answers what a client says first.
-func greets(answer string) func(net.Conn) {
-	return func(conn net.Conn) {
-		_, _ = io.WriteString(conn, info)
-		for lines := bufio.NewScanner(conn); lines.Scan(); {
-			if lines.Text() == "PING" {
-				_, _ = io.WriteString(conn, answer)
-			}
-		}
-	}
-}
-
 func hangs(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) }
-
-// TestEachServerIsToldOf has two servers, of which one is down, in both orders: the reason of the other one counts.
-func TestEachServerIsToldOf(t *testing.T) {
-	t.Parallel()
-	gone, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	down := "nats://" + gone.Addr().String()
-	gone.Close()
-	page := httptest.NewServer(http.NotFoundHandler())
-	t.Cleanup(page.Close)
-	for name, tc := range map[string]struct {
-		url   string
-		kind  Kind
-		final bool // with one that is down
-		err   error
-	}{
-		"credentials": {server(t, greets("-ERR 'Authorization Violation'\r\n")), Denied, true, nats.ErrAuthorization},
-		"another":     {server(t, func(c net.Conn) { _, _ = io.WriteString(c, "SSH-2.0-x\r\n"); hangs(c) }), Stranger, false, nil},
-		"a page":      {strings.Replace(page.URL, "http", "nats", 1), Stranger, false, nil},
-		"silence":     {server(t, hangs), Silent, false, nil},
-		"no answer":   {server(t, greets("")), Busy, false, nil},
-		"full":        {server(t, greets("-ERR 'maximum connections exceeded'\r\n")), Busy, false, nil},
-		"a proxy":     {server(t, func(net.Conn) {}), Closed, false, nil},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			for _, urls := range [][]string{{tc.url}, {tc.url, down}, {down, tc.url}} {
-				opts := []nats.Option{nats.DontRandomize(), nats.Timeout(time.Second)}
-				j := Judge{URLs: urls, Options: opts}
-				_, err := Once(t.Context(), strings.Join(urls, ","), opts)
-				if err == nil {
-					t.Fatalf("%v: connected", urls)
-				}
-				final := j.Final(t.Context(), err)
-				if len(urls) > 1 && (final != nil) != tc.final {
-					t.Errorf("%v: another try: %v", urls, final)
-				}
-				why := j.Why(t.Context(), err)
-				if why.Kind() != tc.kind || tc.err != nil && !errors.Is(why, tc.err) {
-					t.Errorf("%v: kind %d, want %d: %v", urls, why.Kind(), tc.kind, why)
-				}
-				if groups := why.Groups(); len(groups) != len(urls) || len(urls) > 1 && (groups[1].URL != down || groups[1].Kind != Absent) {
-					t.Errorf("%v: %v", urls, why)
-				}
-			}
-		})
-	}
-}
-
-func TestOneThatCanBeUsedIsEnough(t *testing.T) {
-	t.Parallel()
-	urls := []string{server(t, greets("-ERR 'Authorization Violation'\r\n")), server(t, greets("PONG\r\n"))}
-	j := Judge{URLs: urls}
-	if why := j.Final(t.Context(), nats.ErrAuthorization); why != nil {
-		t.Errorf("no other try: %v", why)
-	}
-}
 
 // TestAnEndedContextEndsATry has a server that says nothing.
 func TestAnEndedContextEndsATry(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	url := server(t, func(conn net.Conn) { cancel(); hangs(conn) })
-	begin := time.Now()
-	if _, err := Once(ctx, url, []nats.Option{nats.Timeout(10 * time.Minute)}); !errors.Is(err, nats.ErrTimeout) {
+	// The connection attempt outlasts the test, so only the context can end the call.
+	if _, err := Once(ctx, url, []nats.Option{nats.Timeout(24 * time.Hour)}); !errors.Is(err, nats.ErrTimeout) {
 		t.Error(err)
 	}
-	if took := time.Since(begin); took > time.Minute {
-		t.Errorf("it took %v", took)
+}
+
+func TestJudgeRetriesOnlyTransientErrors(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		err   error
+		kind  Kind
+		final bool
+		says  string
+	}{
+		{nats.ErrAuthorization, Denied, true, "authorization violation"},
+		{nats.ErrSecureConnWanted, Plain, true, "secure connection not available"},
+		{errors.New("x509: certificate signed by unknown authority"), Untrusted, true, "unknown authority"},
+		{nats.ErrSecureConnRequired, Insecure, true, "secure connection required"},
+		{&net.DNSError{IsNotFound: true}, Unknown, true, "no host"},
+		{nats.ErrNoInfoReceived, Stranger, true, "does not speak NATS"},
+		{syscall.ECONNREFUSED, Absent, false, "does coordd run"},
+		{io.EOF, Closed, false, "closes each connection"},
+		{nats.ErrMaxConnectionsExceeded, Busy, false, "maximum connections"},
+		{nats.ErrStaleConnection, Other, false, "stale connection"},
+	} {
+		j := Judge{URLs: []string{"nats://ann:secret@n1:4222"}}
+		if final := j.Final(t.Context(), tc.err); (final != nil) != tc.final {
+			t.Errorf("%v: Final returned %v, want final = %v", tc.err, final, tc.final)
+		}
+		why := j.Why(t.Context(), tc.err)
+		if why.Kind() != tc.kind || !errors.Is(why, tc.err) || !strings.Contains(why.Error(), tc.says) || strings.Contains(why.Error(), "secret") {
+			t.Errorf("%v: got kind %d and %q, want kind %d and %q without the password", tc.err, why.Kind(), why, tc.kind, tc.says)
+		}
+	}
+}
+
+func TestErrorNamesTheWorstFaultFirst(t *testing.T) {
+	t.Parallel()
+	errs := map[string]error{"nats://a": nats.ErrNoServers, "nats://b": nats.ErrAuthorization, "nats://c": nats.ErrNoServers}
+	e := each([]string{"nats://a", "nats://b", "nats://c"}, func(url string) error { return errs[url] },
+		func(url string, err error) Fault { return heard(t.Context(), url, err) })
+	if groups := e.Groups(); !e.lasting() || len(groups) != 2 || groups[0].Kind != Denied || groups[1].URL != "nats://a,nats://c" {
+		t.Errorf("got %v", e)
 	}
 }

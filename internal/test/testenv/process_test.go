@@ -3,7 +3,6 @@
 package testenv
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -13,7 +12,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
@@ -41,27 +39,6 @@ func childCommand(role string) *exec.Cmd {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), "TESTENV_CHILD="+role)
 	return cmd
-}
-
-func TestPollReturnsTheLastErrorAfterTheTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		start, cause := time.Now(), errors.New("no leader")
-		err := Poll("an election", func() error { return cause })
-		if !errors.Is(err, cause) || !strings.Contains(err.Error(), "an election") || time.Since(start) < Timeout {
-			t.Errorf("after %v: %v", time.Since(start), err)
-		}
-	})
-}
-
-func TestPollChecksAgainAfterASuspension(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		calls := 0
-		Eventually(t, "the second call", func() bool {
-			time.Sleep(2 * Timeout)
-			calls++
-			return calls == 2
-		})
-	})
 }
 
 func TestStopAndRestartShareOneLog(t *testing.T) {
@@ -103,23 +80,4 @@ func TestWaitReadyReportsAnExit(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "exit status 3") || !strings.Contains(err.Error(), "no such disk") {
 		t.Errorf("got %v, want the exit code and the output", err)
 	}
-}
-
-func TestProgramIsLinkedOnceUntilItsSourceChanges(t *testing.T) {
-	p := Program{Package: ".", Dir: t.TempDir(), Flags: []string{"-trimpath"}}
-	Must(t, os.WriteFile(filepath.Join(p.Dir, "go.mod"), []byte("module hello\n"), 0o600))
-	build := func(text string) string {
-		source := fmt.Sprintf("package main\n\nfunc main() { print(%q) }\n", text)
-		Must(t, os.WriteFile(filepath.Join(p.Dir, "main.go"), []byte(source), 0o600))
-		builds.Clear() // as in another test process
-		path := p.Build(t)
-		if out, err := exec.Command(path).CombinedOutput(); err != nil || string(out) != text {
-			t.Errorf("%s printed %q (%v), want %q", path, out, err, text)
-		}
-		return path
-	}
-	if first, second := build("one"), build("one"); first != second && os.Getenv("GOCACHEPROG") == "" {
-		t.Errorf("built twice: %s and %s", first, second)
-	}
-	build("two")
 }

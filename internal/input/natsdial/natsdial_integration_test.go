@@ -1,0 +1,87 @@
+//go:build integration
+
+package natsdial
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+const info = "INFO {\"server_name\":\"x\",\"max_payload\":1048576}\r\n"
+
+// greets says what a NATS server does, and then answers what a client says first.
+func greets(answer string) func(net.Conn) {
+	return func(conn net.Conn) {
+		_, _ = io.WriteString(conn, info)
+		for lines := bufio.NewScanner(conn); lines.Scan(); {
+			if lines.Text() == "PING" {
+				_, _ = io.WriteString(conn, answer)
+			}
+		}
+	}
+}
+
+// TestEachServerIsToldOf has two servers, of which one is down, in both orders: the reason of the other one counts.
+func TestEachServerIsToldOf(t *testing.T) {
+	t.Parallel()
+	down := "nats://" + testenv.Addresses(t, 1)[0]
+	page := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(page.Close)
+	for name, tc := range map[string]struct {
+		url   string
+		kind  Kind
+		final bool // with one that is down
+		err   error
+	}{
+		"credentials": {server(t, greets("-ERR 'Authorization Violation'\r\n")), Denied, true, nats.ErrAuthorization},
+		"another":     {server(t, func(c net.Conn) { _, _ = io.WriteString(c, "SSH-2.0-x\r\n"); hangs(c) }), Stranger, false, nil},
+		"a page":      {strings.Replace(page.URL, "http", "nats", 1), Stranger, false, nil},
+		"silence":     {server(t, hangs), Silent, false, nil},
+		"no answer":   {server(t, greets("")), Busy, false, nil},
+		"full":        {server(t, greets("-ERR 'maximum connections exceeded'\r\n")), Busy, false, nil},
+		"a proxy":     {server(t, func(net.Conn) {}), Closed, false, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for _, urls := range [][]string{{tc.url}, {tc.url, down}, {down, tc.url}} {
+				opts := []nats.Option{nats.DontRandomize(), nats.Timeout(time.Second)}
+				j := Judge{URLs: urls, Options: opts}
+				_, err := Once(t.Context(), strings.Join(urls, ","), opts)
+				if err == nil {
+					t.Fatalf("%v: connected", urls)
+				}
+				final := j.Final(t.Context(), err)
+				if len(urls) > 1 && (final != nil) != tc.final {
+					t.Errorf("%v: another try: %v", urls, final)
+				}
+				why := j.Why(t.Context(), err)
+				if why.Kind() != tc.kind || tc.err != nil && !errors.Is(why, tc.err) {
+					t.Errorf("%v: kind %d, want %d: %v", urls, why.Kind(), tc.kind, why)
+				}
+				if groups := why.Groups(); len(groups) != len(urls) || len(urls) > 1 && (groups[1].URL != down || groups[1].Kind != Absent) {
+					t.Errorf("%v: %v", urls, why)
+				}
+			}
+		})
+	}
+}
+
+func TestOneThatCanBeUsedIsEnough(t *testing.T) {
+	t.Parallel()
+	urls := []string{server(t, greets("-ERR 'Authorization Violation'\r\n")), server(t, greets("PONG\r\n"))}
+	j := Judge{URLs: urls}
+	if why := j.Final(t.Context(), nats.ErrAuthorization); why != nil {
+		t.Errorf("no other try: %v", why)
+	}
+}
