@@ -59,7 +59,7 @@ ALERTS_FASTER ?= 60
 MODEL_COMMANDS ?= 1000000
 # Random IDs of each layout that are written and read back in `make test-long`.
 ROUND_TRIPS ?= 10000000
-# How long the simulator searches for one guard in `make canaries`.
+# How long the simulator searches for a seed that kills one mutant in `make canaries`.
 CANARY_LIMIT ?= 10m
 # `make image`: what the image is called; it is tagged VERSION and latest. `make image-nats` appends -nats.
 IMAGE ?= coordd
@@ -73,24 +73,11 @@ IDS_RUNS ?= 7
 # What `make dist` builds for.
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
-# Tested without the race detector, which makes everything several times as slow: no goroutine is started by these packages, by what they
-# use, or by their tests. internal/archtest holds them to it. All others have the detector.
-ALONE := api/coordd/v1 internal/allocs internal/archtest internal/canary internal/daemon/sdnotify internal/dist internal/e2e/models \
-  internal/service/decide internal/session pkg/client/internal/clock pkg/client/lease pkg/idgen/ff1 pkg/raft pkg/raft/node/failure \
-  pkg/raft/pipeline pkg/raft/quorum pkg/raft/redirect pkg/raft/storage/ledger pkg/raft/tracker pkg/transport pkg/transport/udp/flow \
-  pkg/transport/udp/seal pkg/transport/udp/window pkg/transport/wire
-# These have it in `make test-race` only: a thousand short commands, simulated clusters that share nothing, an example, and the
-# contract of the transports over other sockets than the first ones.
-RACED_APART := internal/cli internal/sim examples/replicatedmap
-VARIANTS := ^TestContract(TLS|Unix|HTTP1)$$
-# `make test` has the contract over HTTP/1.1 without TLS and HTTP/2 with it; the other ways run in `make test-race` alone.
-MORE_VARIANTS := ^TestContract(HTTP1TLS|HTTP2|Mounted)$$
-TRANSPORTS := ./pkg/transport/tcp ./pkg/transport/udp ./pkg/transport/http
-# Thousands of requests at a time, which with the detector would take the processors from all other tests.
-CROWDS := ^TestThousandsWait$$
-# What `make test-race` tests, and a pattern of tests that it leaves out.
-RACE ?= $(RACED_APART:%=./%) $(TRANSPORTS)
+# The packages of `make test-race`, and a pattern of tests to skip.
+RACE ?= ./...
 RACE_SKIP ?=
+# The packages of `make test-integration`: a directory, which includes those below it.
+INTEGRATION ?= .
 
 # Sizes of the measured runs in `make test-load`.
 LOAD_SESSIONS ?= 10000
@@ -106,10 +93,10 @@ LOAD_ELECTION ?= 150ms
 LOAD_REST ?= 1m
 LOAD_FLOOD ?= 2s
 
-.PHONY: help build test test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-once test-upgrade test-peers test-ids test-disk test-net test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-console test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
+.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-once test-upgrade test-peers test-ids test-disk test-net test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-console test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## build the static binary bin/coordd
 	$(BUILD) -o bin/coordd ./cmd/coordd
@@ -124,34 +111,36 @@ image-nats: ## the same for nats-server, which docker-compose.nats.yml needs
 	GOOS=linux CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o bin/image-nats/nats-server github.com/nats-io/nats-server/v2
 	docker build -q -t $(IMAGE)-nats:latest -f deploy/compose/nats/Dockerfile bin/image-nats
 
-test: ## vet, all tests that need no privileges, 300 simulated seeds, each guard taken out once
+test: ## go vet, and the default tier: unit tests, virtual-time clusters, single nodes, 30 simulator seeds (needs only Go)
 	$(GO) vet ./...
-	$(GO) build -race ./... # what takes long with an empty cache; no test has to run beside it
-	$(MAKE) --no-print-directory test-clusters
-	$(MAKE) --no-print-directory -j3 test-raced test-plain test-simulated
+	$(GO) test ./...
 
-# Whole clusters in one process, with the race detector. Beside all others it stands still for seconds, and they lose their leaders.
-test-clusters:
-	$(GO) test -vet=off -timeout 15m -race -skip '$(CROWDS)' ./internal/daemon
-
-# Many of these tests wait, for a time-out or an election, so more of them run at a time than there are processors.
-test-raced:
-	$(GO) test -vet=off -timeout 15m -p 4 -race -skip '$(VARIANTS)|$(MORE_VARIANTS)' $(filter-out $(addprefix %/coordd/,$(ALONE) $(RACED_APART) internal/daemon),$(shell $(GO) list ./...))
-
-test-plain:
-	$(GO) test -vet=off -timeout 15m ./internal/cli ./examples/replicatedmap $(ALONE:%=./%)
-	$(GO) test -vet=off -timeout 15m -run '$(VARIANTS)' $(TRANSPORTS)
-	$(GO) test -vet=off -timeout 15m -run '$(CROWDS)' ./internal/daemon
-
-test-simulated:
-	GOGC=400 $(GO) test -vet=off -timeout 15m ./internal/sim -args -sim.seeds=300
-	$(GO) run ./internal/canary/run -fast
-
-test-race: ## the race detector where `make test` goes without, though goroutines meet
+test-race: ## the default tier with the race detector (needs gcc)
 	$(GO) test -vet=off -timeout 30m -race -skip '$(RACE_SKIP)' $(RACE)
 
-test-long: ## the long forms: the race detector everywhere, end to end, 10^9 IDs, power cuts, measured load, ten thousand simulated seeds, fuzzing
+# A build tag only adds tests, so -run selects those of the tagged files. Packages run one at a time,
+# because real-time elections must not compete for the CPU; the build comes first to use all cores.
+test-integration: files = $(shell grep -rlE --include='*_test.go' '^//go:build (.*[^!])?integration' $(INTEGRATION))
+test-integration: packages = $(sort $(addprefix ./,$(dir $(files:./%=%))))
+test-integration: tests = $(shell sed -nE 's/^func ((Test|Example|Fuzz)[[:alnum:]_]*).*/\1/p' $(files) </dev/null | paste -sd '|' -)
+test-integration: ## real-time clusters, CLI scripts and transport variants, with the race detector (needs gcc and curl)
+	$(if $(files),,$(error no integration tests in $(INTEGRATION)))
+	$(GO) build -race ./...
+	@$(GO) test -tags integration -vet=off -count=1 -timeout 20m -race -p 1 -parallel 4 -run '^($(tests))$$' $(packages)
+
+test-mutation: ## disable one safety check at a time: the simulator or a named test must kill each mutant
+	$(GO) run ./internal/test/mutation/run
+
+# Older names for parts of the tiers.
+test-plain: test
+test-raced: test-race
+test-clusters: test-integration
+test-simulated: test-mutation
+	$(MAKE) sim SEEDS=300
+
+test-long: ## the long forms: race and integration tiers, end to end, 10^9 IDs, power cuts, measured load, ten thousand simulated seeds, fuzzing
 	$(MAKE) test-race
+	$(MAKE) test-integration
 	$(MAKE) test-e2e E2E_DURATION=30m E2E_OTHERS=5m E2E_HAMMER=3m
 	$(MAKE) test-clients E2E_HAMMER=3m
 	$(MAKE) test-once
@@ -184,7 +173,7 @@ test-clients: build ## clients/: types and tests, ten processes in three languag
 test-once: ## jobs that run once, while workers and nodes are killed: each key is done, none is marked twice or started after its mark
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestOnce$$' ./internal/e2e -args -once.processes=$(ONCE_PROCESSES) -once.keys=$(ONCE_KEYS)
 
-test-upgrade: ## the released version, built from the history, upgraded node by node under load, and back: no operation fails, no lock is lost
+test-upgrade: ## each release, built from git history, is upgraded node by node under load and rolled back: no operation fails, no lock is lost
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestUpgrade' ./internal/e2e -args -upgrade.pairs=$(UPGRADE_PAIRS)
 
 test-peers: ## TCP and UDP between the nodes side by side, with datagrams lost, repeated, overtaken and damaged; an attacker at their ports
@@ -236,11 +225,11 @@ pictures: ## take the pictures of the page in docs/, and others for looking at i
 test-bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of its benchmarks runs
 	cd bench/ids && $(GO) vet . && $(GO) test -count=1 -timeout 15m -bench . -benchtime 100x .
 
-canaries: ## take every guard out of the product, one at a time: the simulator or a named test has to notice each
-	$(GO) run ./internal/canary/run -record -limit $(CANARY_LIMIT)
+canaries: ## test-mutation with a new search for the seeds that kill the mutants, which are written to the patches
+	$(GO) run ./internal/test/mutation/run -search -record -limit $(CANARY_LIMIT)
 
 sim: ## run SEEDS simulated clusters from SEED on
-	$(GO) test -count=1 -timeout 90m -v -run '^TestSeeds$$' ./internal/sim -args -sim.seed=$(SEED) -sim.seeds=$(SEEDS)
+	GOGC=400 $(GO) test -count=1 -timeout 90m -v -run '^TestSeeds$$' ./internal/sim -args -sim.seed=$(SEED) -sim.seeds=$(SEEDS)
 
 sim-long: ## simulated hours for SIM_MINUTES on one core, from a new seed on
 	GOMAXPROCS=1 GOGC=400 $(GO) test -count=1 -timeout 24h -v -run '^TestLong$$' ./internal/sim -args -sim.minutes=$(SIM_MINUTES) -sim.seed=$$(date +%s)000
@@ -250,10 +239,15 @@ sim-same: ## run SEEDS simulated clusters from SEED on twice: the same seed has 
 
 lint: ## gofmt, vet (all tags), staticcheck, govulncheck, generated code up to date
 	@test -z "$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go'))" || { gofmt -l $$(git ls-files -co --exclude-standard '*.go'); echo 'run gofmt'; exit 1; }
-	$(GO) vet -tags 'e2e disk net load compose' ./...
-	$(TOOL) staticcheck -tags 'e2e,disk,net,load,compose' ./...
+	$(GO) vet -tags 'integration e2e disk net load compose' ./...
+	$(TOOL) staticcheck -tags 'integration,e2e,disk,net,load,compose' ./...
 	@out=$$($(TOOL) govulncheck ./... 2>&1); code=$$?; echo "$$out"; \
 	case "$$out" in *'fetching vulnerabilities'*) echo 'govulncheck DID NOT RUN: its database can not be reached from here'; code=0;; esac; exit $$code
+
+lint-modules: ## vet and staticcheck in the nested modules that have tests, and the types of the console (needs gcc, libsqlite3-dev, tsc)
+	tsc -p internal/console/page
+	check=$$($(TOOL) -n staticcheck) && for module in bench/ids internal/console/browser pkg/client/fencedb; do \
+	  (cd $$module && $(GO) vet -tags pictures,libsqlite3 . && "$$check" -tags pictures,libsqlite3 .) || exit 1; done
 
 generate: ## regenerate the protobuf code (needs protoc) and the tables in docs/
 	mkdir -p .tools && $(GO) build -modfile=tools/go.mod -o .tools/protoc-gen-go google.golang.org/protobuf/cmd/protoc-gen-go
