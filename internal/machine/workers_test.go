@@ -294,7 +294,7 @@ func (f *flaker) works(for_ time.Duration) {
 
 // A holder has made IDs for more than an hour, and is paused for longer than its window. The next leader's clock is an hour
 // behind; another client gets the worker, and makes IDs for as long. Then the first one goes on with what it had, whether its clock
-// stood still or not. No ID is made twice. Without rectangles (COORDD_CANARY=rectangle-above-floor) they are.
+// stood still or not. No ID is made twice. Without rectangles (COORDD_MUTANT=rectangle-above-floor) they are.
 func TestAPausedHolderAndAClockAnHourBehind(t *testing.T) {
 	t.Parallel()
 	for name, stoodStill := range map[string]bool{"its clock goes on": false, "its clock stands still": true} {

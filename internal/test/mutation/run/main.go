@@ -1,0 +1,203 @@
+// Command run activates each mutant in turn and checks that the simulator or a test kills it.
+//
+//	go run ./internal/test/mutation/run                  replay the killers named in the headers
+//	go run ./internal/test/mutation/run -only vote       only mutants whose name matches
+//	go run ./internal/test/mutation/run -search -record  search seeds from 1 and update the headers
+//	go run ./internal/test/mutation/run -list            print a table of the mutants
+//	go run ./internal/test/mutation/run -overlay DIR     write the patched sources to DIR
+//
+// Only a violated invariant or a failed assertion kills a mutant; a crash or a timeout does not.
+// Each killer must also pass without the mutant.
+//
+// The command prints one line per mutant, then `mutants: N killed, M survived`. The exit code is 1
+// if a mutant survived and 2 after any other error.
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/coordd/coordd/internal/test/mutation"
+)
+
+type options struct {
+	search, record, testsOnly, list bool
+	only, overlay                   string
+	limit                           time.Duration
+	parallel                        int
+}
+
+func main() {
+	var o options
+	flag.StringVar(&o.only, "only", "", "run only the mutants whose name matches this `regexp`")
+	flag.BoolVar(&o.search, "search", false, "search simulator seeds from 1 instead of replaying")
+	flag.DurationVar(&o.limit, "limit", 10*time.Minute, "time limit of -search for each mutant")
+	flag.BoolVar(&o.record, "record", false, "write the seeds that -search finds to the patch files")
+	flag.BoolVar(&o.testsOnly, "tests", false, "run only the named tests; skip mutants that have none")
+	flag.BoolVar(&o.list, "list", false, "print a Markdown table of the mutants and exit")
+	flag.StringVar(&o.overlay, "overlay", "", "write the patched sources to this `directory` and exit")
+	flag.IntVar(&o.parallel, "parallel", runtime.GOMAXPROCS(0), "number of mutants to run at a time")
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	survived, err := o.run(ctx, os.Stdout)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "mutants:", err)
+		os.Exit(2)
+	}
+	if survived > 0 {
+		os.Exit(1)
+	}
+}
+
+func (o *options) run(ctx context.Context, out io.Writer) (survived int, err error) {
+	mutants, err := o.mutants()
+	if err != nil {
+		return 0, err
+	}
+	if o.list {
+		printTable(out, mutants)
+		return 0, nil
+	}
+	root, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", module).Output()
+	if err != nil {
+		return 0, fmt.Errorf("locating the module %s: %w", module, err)
+	}
+	top := strings.TrimSpace(string(root))
+	if o.overlay != "" {
+		file, err := mutation.Overlay(top, o.overlay)
+		if err == nil {
+			fmt.Fprintln(out, file)
+		}
+		return 0, err
+	}
+	dir, err := os.MkdirTemp("", "mutants-")
+	if err != nil {
+		return 0, err
+	}
+	defer os.RemoveAll(dir)
+	start := time.Now()
+	execute, err := build(ctx, top, dir, o.packages(top, mutants))
+	if err != nil {
+		return 0, err
+	}
+	fmt.Fprintf(out, "built the patched tests in %v\n", since(start))
+	r := &runner{options: o, top: top, execute: execute}
+	return r.killAll(ctx, out, mutants)
+}
+
+// mutants validates the options and returns the mutants that they select.
+func (o *options) mutants() ([]mutation.Mutant, error) {
+	switch {
+	case o.record && !o.search:
+		return nil, errors.New("-record requires -search")
+	case o.search && o.testsOnly:
+		return nil, errors.New("-search and -tests are mutually exclusive")
+	}
+	only, err := regexp.Compile(o.only)
+	if err != nil {
+		return nil, fmt.Errorf("invalid -only: %w", err)
+	}
+	mutants, err := mutation.All()
+	if err != nil {
+		return nil, err
+	}
+	mutants = slices.DeleteFunc(mutants, func(m mutation.Mutant) bool {
+		return !only.MatchString(m.Name) || o.testsOnly && len(m.Tests) == 0
+	})
+	if len(mutants) == 0 {
+		return nil, fmt.Errorf("no mutant matches -only %q", o.only)
+	}
+	return mutants, nil
+}
+
+// simulates reports whether the simulator runs against m.
+func (o *options) simulates(m mutation.Mutant) bool {
+	return !o.testsOnly && (m.Seed != 0 || o.search && m.Simulated)
+}
+
+// packages returns the packages that contain the killers of the mutants.
+func (o *options) packages(top string, mutants []mutation.Mutant) (pkgs []string) {
+	for _, m := range mutants {
+		if o.simulates(m) {
+			pkgs = append(pkgs, simulator)
+		}
+		for _, name := range m.Tests {
+			if pkg, _ := mutation.SplitTest(name); checkDeclared(top, name) == nil {
+				pkgs = append(pkgs, pkg)
+			}
+		}
+	}
+	slices.Sort(pkgs)
+	return slices.Compact(pkgs)
+}
+
+// killAll runs the killers of all mutants and prints the results.
+func (r *runner) killAll(ctx context.Context, out io.Writer, mutants []mutation.Mutant) (survived int, err error) {
+	var (
+		mu   sync.Mutex // protects out, the patch files and the named results
+		wg   sync.WaitGroup
+		work = make(chan mutation.Mutant)
+	)
+	for range max(1, r.parallel) {
+		wg.Go(func() {
+			for m := range work {
+				start := time.Now()
+				res := r.kill(ctx, m)
+				if ctx.Err() != nil {
+					continue
+				}
+				mu.Lock()
+				fmt.Fprintf(out, "%-27s %6v  %v\n", m.Name, since(start), res)
+				if !res.killed() {
+					survived++
+				} else if r.record && res.seed != m.Seed {
+					err = errors.Join(err, mutation.RecordSeed(r.top, m.Name, res.seed))
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	for _, m := range mutants {
+		if ctx.Err() == nil {
+			work <- m
+		}
+	}
+	close(work)
+	wg.Wait()
+	if ctx.Err() != nil {
+		return 0, errors.New("interrupted")
+	}
+	fmt.Fprintf(out, "mutants: %d killed, %d survived\n", len(mutants)-survived, survived)
+	return survived, err
+}
+
+func printTable(out io.Writer, mutants []mutation.Mutant) {
+	fmt.Fprint(out, "| mutant | rule | effect | simulator | tests |\n|---|---|---|---|---|\n")
+	for _, m := range mutants {
+		sim := "not reached"
+		if m.Seed != 0 {
+			sim = fmt.Sprintf("seed %d", m.Seed)
+		} else if m.Simulated {
+			sim = "reached"
+		}
+		tests := cmp.Or(strings.Join(m.Tests, ", "), "none")
+		fmt.Fprintf(out, "| %s | %s | %s | %s | %s |\n", m.Name, m.Rule, m.Effect, sim, tests)
+	}
+}
+
+func since(start time.Time) time.Duration { return time.Since(start).Round(100 * time.Millisecond) }
