@@ -70,12 +70,13 @@ func (n *Node) awaitLeader(ctx context.Context) (raft.MemberID, error) {
 	defer unsubscribe()
 	for {
 		select {
-		case e, ok := <-events:
+		case _, ok := <-events:
 			if !ok {
 				return 0, ErrStopped
 			}
-			if e.Leader != 0 {
-				return e.Leader, nil
+			// Events follow the view, so the first one may still name a former leader.
+			if id := n.view.Load().soft.Leader; id != 0 {
+				return id, nil
 			}
 		case <-ctx.Done():
 			return 0, fmt.Errorf("waiting for a leader: %w", errors.Join(&NotLeaderError{}, ctx.Err()))

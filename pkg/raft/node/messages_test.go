@@ -76,6 +76,23 @@ func TestMembersTalk(t *testing.T) {
 	})
 }
 
+// The loop stores its view and ends the consensus context before it publishes the leader event. A
+// request in between must wait for a new leader, although the event state still names the old one.
+func TestAwaitLeaderIgnoresStaleEventState(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		n := &Node{}
+		n.events.publish(EventLeader, func(e *Event) { e.Leader = 1 })
+		n.view.Store(&view{})
+		time.AfterFunc(time.Second, func() {
+			n.view.Store(&view{soft: raft.SoftState{Leader: 2}})
+			n.events.publish(EventLeader, func(e *Event) { e.Leader = 2 })
+		})
+		if id, err := n.awaitLeader(t.Context()); id != 2 || err != nil {
+			t.Errorf("leader %d, %v; want 2", id, err)
+		}
+	})
+}
+
 // What another node sends is read with care.
 func TestMalformedFramesAreRefused(t *testing.T) {
 	virtual(t, func(t *testing.T) {
