@@ -11,7 +11,9 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
+	"github.com/coordd/coordd/pkg/transport/internal/tier"
 	"github.com/coordd/coordd/pkg/transport/internal/wires"
 	"github.com/coordd/coordd/pkg/transport/tcp"
 	"github.com/coordd/coordd/pkg/transport/transporttest"
@@ -19,12 +21,12 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// The suite that each transport passes: in both versions, with and without TLS, and on the server of an application.
-func TestContractHTTP1(t *testing.T)    { contract(t, Version1, false, false) }
-func TestContractTLS(t *testing.T)      { contract(t, Version2, true, false) }
-func TestContractHTTP1TLS(t *testing.T) { contract(t, Version1, true, false) }
-func TestContractHTTP2(t *testing.T)    { contract(t, Version2, false, false) }
-func TestContractMounted(t *testing.T)  { contract(t, Version2, true, true) }
+// TestContract runs the parts of the contract suite that do not depend on real time. The
+// integration tests run all parts on each variant.
+func TestContract(t *testing.T) {
+	tier.SkipRealTime(t)
+	contract(t, Version1, false, false)
+}
 
 func contract(t *testing.T, version Version, secure, mounted bool) {
 	t.Parallel()
@@ -37,7 +39,10 @@ func contract(t *testing.T, version Version, secure, mounted bool) {
 		seven.NextProtos = raw.Protocols(true)
 	}
 	transporttest.Run(t, func(testing.TB) transporttest.Harness {
-		h := wires.New().Harness("tcp", authority, func(t testing.TB, _ transporttest.Options, cfg tcp.Config) (transporttest.Tested, error) {
+		h := wires.New().Harness("tcp", authority, func(t testing.TB, o transporttest.Options, cfg tcp.Config) (transporttest.Tested, error) {
+			if o.Address == "" { // some tests restart a member at its address
+				cfg.Listen = testenv.Addresses(t, 1)[0]
+			}
 			if mounted {
 				return newApplication(t, Config{TCP: cfg, Version: version}, cfg.Credentials.Clients(false), nil), nil
 			}
@@ -45,7 +50,7 @@ func contract(t *testing.T, version Version, secure, mounted bool) {
 		})
 		h.Transport, h.BindsEarly = Name, mounted
 		h.Raw = func(t testing.TB, address string) (conn net.Conn) {
-			transporttest.Await(t, "a stream is opened", func() bool {
+			testenv.Eventually(t, "a stream is opened", func() bool {
 				var err error
 				conn, err = raw.Open(t.Context(), address, func() (net.Conn, error) {
 					if secure {

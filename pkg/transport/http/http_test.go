@@ -6,18 +6,14 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"io"
-	"log"
 	"net"
 	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/credentials"
@@ -40,7 +36,7 @@ func newMember(id raft.MemberID, cfg Config) *member {
 	m := &member{Watch: transporttest.NewWatch(), cfg: cfg, peer: transport.Peer{ID: id, Name: fmt.Sprintf("n%d", id)}}
 	c := &m.cfg.TCP
 	c.Listen, c.Observer, c.Logger = "127.0.0.1:0", m, m.Logger()
-	c.ConnectTimeout, c.HandshakeTimeout, c.JournalExpiry, c.IdleTimeout = time.Minute, time.Minute, time.Hour, cmp.Or(c.IdleTimeout, time.Hour)
+	c.ConnectTimeout, c.HandshakeTimeout, c.JournalExpiry, c.IdleTimeout = testenv.Timeout, testenv.Timeout, time.Hour, cmp.Or(c.IdleTimeout, time.Hour)
 	return m
 }
 
@@ -74,7 +70,7 @@ func (m *member) calls(other *member) {
 
 func (m *member) asks(t *testing.T, other *member, size int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	body := bytes.Repeat([]byte{'x'}, size)
 	if answer, err := m.Request(ctx, other.peer.ID, body); err != nil || !bytes.Equal(answer, body) {
@@ -86,7 +82,7 @@ func (m *member) asks(t *testing.T, other *member, size int) {
 func (m *member) fails(t *testing.T, other *member, reason string) {
 	t.Helper()
 	defer func() { t.Log(m.Stats()[other.peer.ID].LastError) }()
-	transporttest.Await(t, reason, func() bool {
+	testenv.Eventually(t, reason, func() bool {
 		s := m.Stats()[other.peer.ID]
 		if s.Connected {
 			t.Fatal("connected")
@@ -127,7 +123,7 @@ func TestVersionsAndRoundTrippers(t *testing.T) {
 				startMounted(t, 3, with(authority.Member(t, "n3")), authority.Member(t, "n3").Clients(false), before(func(r *http.Request) { spoken.Store(int64(r.ProtoMajor)) }))} {
 				one.calls(two)
 				one.asks(t, two, transport.MaxBodyBytes)
-				transporttest.Await(t, "all streams stand", func() bool { s := one.Stats()[two.peer.ID]; return s.Connected && s.BulkConnected && s.Secure })
+				testenv.Eventually(t, "all streams stand", func() bool { s := one.Stats()[two.peer.ID]; return s.Connected && s.BulkConnected && s.Secure })
 			}
 			if spoken.Load() != test.want {
 				t.Errorf("HTTP/%d was spoken", spoken.Load())
@@ -144,7 +140,7 @@ func TestConnectionsOfRequests(t *testing.T) {
 			return new(net.Dialer).DialContext(ctx, network, address)
 		}}}), start(t, 2, Config{})
 		one.calls(two)
-		transporttest.Await(t, "connected", func() bool { s := one.Stats()[2]; return s.Connected && s.BulkConnected })
+		testenv.Eventually(t, "connected", func() bool { s := one.Stats()[2]; return s.Connected && s.BulkConnected })
 		dials.Store(0)
 		for range 10 {
 			one.asks(t, two, 10)
@@ -160,7 +156,7 @@ func TestKeepAliveEnds(t *testing.T) {
 	one.calls(two)
 	for range 2 {
 		one.asks(t, two, 10)
-		transporttest.Await(t, "the idle connection ends", func() bool { return !one.Stats()[2].MessagesConnected })
+		testenv.Eventually(t, "the idle connection ends", func() bool { return !one.Stats()[2].MessagesConnected })
 	}
 }
 
@@ -233,54 +229,8 @@ func TestOnlyTheCertificateCounts(t *testing.T) {
 			own := start(t, 2, with(authority.Member(t, "n2")))
 			one.calls(own)
 			word, _, _ := strings.Cut(reason, `"`) // the log escapes quotes
-			transporttest.Await(t, "a port of the transport's own logs the reason", func() bool { return own.Lines(word) > 0 })
+			testenv.Eventually(t, "a port of the transport's own logs the reason", func() bool { return own.Lines(word) > 0 })
 		})
-	}
-}
-
-// behindProxy puts a reverse proxy in front of a member.
-func (m *member) behindProxy(t *testing.T, pass func(http.ResponseWriter, *http.Request) bool) {
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: m.Addr()})
-	proxy.Transport, proxy.ErrorLog = &http.Transport{DisableKeepAlives: true}, log.New(io.Discard, "", 0)
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if pass(w, r) {
-			proxy.ServeHTTP(w, r)
-		}
-	}))
-	t.Cleanup(func() { server.Config.Close() })
-	m.peer.Address = server.Listener.Addr().String()
-}
-
-func TestProxyThatDoesNotStream(t *testing.T) {
-	for reason, answer := range map[string]http.HandlerFunc{
-		"a proxy buffers bodies": func(_ http.ResponseWriter, r *http.Request) { io.ReadAll(r.Body) },
-		"a proxy limits bodies":  func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusLengthRequired) },
-		"no member at this path": func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "welcome") },
-	} {
-		one, two := start(t, 1, Config{TCP: tcp.Config{IdleTimeout: 500 * time.Millisecond}}), start(t, 2, Config{})
-		two.behindProxy(t, func(w http.ResponseWriter, r *http.Request) bool {
-			answer(w, r)
-			return false
-		})
-		one.calls(two)
-		one.fails(t, two, reason)
-	}
-}
-
-func TestProxyThatCutsLongBodies(t *testing.T) {
-	one, two := start(t, 1, Config{TCP: tcp.Config{PingInterval: 50 * time.Millisecond, IdleTimeout: 2 * time.Second, BackoffMax: 10 * time.Millisecond}}), start(t, 2, Config{})
-	var bodies atomic.Int64
-	two.behindProxy(t, func(_ http.ResponseWriter, r *http.Request) bool {
-		bodies.Add(1)
-		r.Body = io.NopCloser(io.LimitReader(r.Body, 100<<10))
-		return true
-	})
-	one.calls(two)
-	for range 20 {
-		one.asks(t, two, 30<<10)
-	}
-	if two.handled.Load() != 20 || bodies.Load() < 7 {
-		t.Errorf("20 requests ran %d times, in %d bodies", two.handled.Load(), bodies.Load())
 	}
 }
 

@@ -13,9 +13,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestContract runs the suite that each transport passes.
-func TestContract(t *testing.T) {
-	t.Parallel()
+// contract runs the suite that each transport passes.
+func contract(t *testing.T) {
 	transporttest.Run(t, func(testing.TB) transporttest.Harness {
 		network := inmem.NewNetwork()
 		return transporttest.Harness{

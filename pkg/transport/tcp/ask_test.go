@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 	"github.com/coordd/coordd/pkg/transport/tcp"
@@ -23,7 +24,7 @@ func TestAsk(t *testing.T) {
 		t.Cleanup(func() { l.Close() })
 		return l
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	if who, err := tcp.Ask(ctx, tcp.StartMember(t, 1, tcp.Config{}).Addr()); err != nil || who.Member != 1 || who.Cluster != (raft.ClusterID{1}) {
 		t.Errorf("a member says that it is %+v, %v", who, err)
@@ -41,9 +42,7 @@ func TestAsk(t *testing.T) {
 	if _, err := tcp.Ask(ctx, other.Addr().String()); !errors.Is(err, tcp.ErrNobody) {
 		t.Errorf("something else: %v", err)
 	}
-	gone := listen()
-	gone.Close()
-	if _, err := tcp.Ask(ctx, gone.Addr().String()); !errors.Is(err, tcp.ErrNobody) {
+	if _, err := tcp.Ask(ctx, testenv.Addresses(t, 1)[0]); !errors.Is(err, tcp.ErrNobody) {
 		t.Errorf("nobody: %v", err)
 	}
 	short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)

@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 	"github.com/coordd/coordd/pkg/transport/internal/wires"
 	"github.com/coordd/coordd/pkg/transport/tcp"
@@ -17,26 +18,6 @@ import (
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// TestContract runs the suite that each transport passes.
-func TestContract(t *testing.T) {
-	t.Parallel()
-	transporttest.Run(t, func(testing.TB) transporttest.Harness { return harness("tcp", nil) })
-}
-
-// TestContractTLS runs the same suite with TLS, on which all members prove who they are.
-func TestContractTLS(t *testing.T) {
-	t.Parallel()
-	authority := credentialstest.New(t, "test")
-	transporttest.Run(t, func(testing.TB) transporttest.Harness { return harness("tcp", &authority) })
-}
-
-// TestContractUnix runs the same suite over Unix sockets: all that a transport over another kind of streams needs is a
-// function that dials and a listener.
-func TestContractUnix(t *testing.T) {
-	t.Parallel()
-	transporttest.Run(t, func(testing.TB) transporttest.Harness { return harness("unix", nil) })
-}
 
 // harness makes transports on sockets; with an authority, they use TLS.
 func harness(network string, authority *credentialstest.Authority) transporttest.Harness {
@@ -51,6 +32,8 @@ func harness(network string, authority *credentialstest.Authority) transporttest
 		}
 		if network == "unix" {
 			cfg.Listener = listen(t, network, o.Address)
+		} else if o.Address == "" { // some tests restart a member at its address
+			cfg.Listen = testenv.Addresses(t, 1)[0]
 		}
 		return tcp.New(cfg)
 	})

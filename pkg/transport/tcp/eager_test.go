@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
-	"github.com/coordd/coordd/pkg/transport/transporttest"
 )
 
 // connectedPair returns a transport whose links to the second one stand, and what that one hears. The second one reads
@@ -28,7 +28,7 @@ func connectedPair(t *testing.T, cfg Config) (*Member, <-chan raft.Message) {
 	two.Hook(func(m raft.Message) { heard <- m })
 	Meet(one, two)
 	for _, class := range []transport.Class{transport.Control, transport.Bulk} {
-		transporttest.Await(t, "connected", func() bool { return one.link(class).live.Load() != nil })
+		testenv.Eventually(t, "connected", func() bool { return one.link(class).live.Load() != nil })
 	}
 	return one, heard
 }
@@ -59,7 +59,7 @@ func TestSenderWritesItself(t *testing.T) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
 		return &counted{conn, &tried}, err
 	}})
-	transporttest.Await(t, "written by its sender", func() bool { // at first the link's goroutine may still be at work
+	testenv.Eventually(t, "written by its sender", func() bool { // at first the link's goroutine may still be at work
 		before := tried.Load()
 		one.Send([]raft.Message{{Type: raft.MsgHeartbeat, From: 1, To: 2}})
 		<-heard
@@ -155,7 +155,7 @@ func TestSenderAfterTheEnd(t *testing.T) {
 		t.Errorf("%d messages wait", l.queue.Len())
 	}
 	one.Send([]raft.Message{{Type: raft.MsgHeartbeat, From: 1, To: 2, Round: 1}})
-	transporttest.Await(t, "connected anew", func() bool { s := l.live.Load(); return s != nil && s != old })
+	testenv.Eventually(t, "connected anew", func() bool { s := l.live.Load(); return s != nil && s != old })
 	one.Send([]raft.Message{{Type: raft.MsgHeartbeat, From: 1, To: 2, Round: 2}})
 	for m := range heard {
 		if m.Round == 2 {

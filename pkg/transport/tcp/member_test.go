@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/transporttest"
@@ -25,7 +26,8 @@ func StartMember(t testing.TB, id raft.MemberID, cfg Config) *Member {
 	t.Helper()
 	m := &Member{Watch: transporttest.NewWatch(), Peer: transport.Peer{ID: id, Name: fmt.Sprintf("n%d", id)}}
 	cfg.Listen, cfg.Observer, cfg.Logger = "127.0.0.1:0", m, m.Logger()
-	cfg.ConnectTimeout, cfg.RequestTimeout, cfg.IdleTimeout = time.Minute, time.Hour, cmp.Or(cfg.IdleTimeout, time.Hour)
+	cfg.ConnectTimeout, cfg.HandshakeTimeout = testenv.Timeout, testenv.Timeout
+	cfg.RequestTimeout, cfg.IdleTimeout = time.Hour, cmp.Or(cfg.IdleTimeout, time.Hour)
 	var err error
 	if m.Transport, err = New(cfg); err != nil {
 		t.Fatal(err)

@@ -47,7 +47,7 @@ func heapBytes() int {
 func TestMemoryOfOnePeer(t *testing.T) {
 	const bound = 64 << 20 // 8 + 16 + 10 + 16 MiB, and a little
 	h := &host{transporttest.NewRecorder(transport.Identity{Member: 1}), make(chan struct{})}
-	tr, err := tcp.New(tcp.Config{Listen: "127.0.0.1:0", IdleTimeout: time.Hour, RequestTimeout: time.Hour})
+	tr, err := tcp.New(tcp.Config{Listen: "127.0.0.1:0", HandshakeTimeout: time.Hour, IdleTimeout: time.Hour, RequestTimeout: time.Hour})
 	transporttest.Must(t, err)
 	transporttest.Must(t, tr.Start(h))
 	defer tr.Close(context.Background())

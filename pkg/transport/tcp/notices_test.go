@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/credentials"
@@ -58,7 +59,7 @@ func TestStrangersDoNotFillTheLog(t *testing.T) {
 				conn.Read(make([]byte, 1)) // until it is refused
 				conn.Close()
 			}
-			transporttest.Await(t, "all are refused", func() bool { return one.Rejections(test.kind) == manyRefusals })
+			testenv.Eventually(t, "all are refused", func() bool { return one.Rejections(test.kind) == manyRefusals })
 			if lines := one.Lines("peer refused"); lines != fewLines {
 				t.Errorf("%d lines for %d strangers, want %d", lines, manyRefusals, fewLines)
 			}
@@ -85,7 +86,7 @@ func TestWhoeverRefusesDoesNotFillTheLog(t *testing.T) {
 	}()
 	one := tcp.StartMember(t, 1, tcp.Config{BackoffMin: time.Millisecond, BackoffMax: time.Millisecond})
 	one.SetPeers([]transport.Peer{{ID: 2, Name: "n2", Address: listener.Addr().String()}})
-	transporttest.Await(t, "many refusals", func() bool { return len(one.Refusals(2)) >= manyRefusals })
+	testenv.Eventually(t, "many refusals", func() bool { return len(one.Refusals(2)) >= manyRefusals })
 	if lines := one.Lines("refused by peer"); lines != fewLines {
 		t.Errorf("%d lines for %d refusals, want %d", lines, manyRefusals, fewLines)
 	}

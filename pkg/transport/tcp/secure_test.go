@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/credentials"
@@ -50,7 +51,7 @@ func TestWhoIsRefused(t *testing.T) {
 			t.Parallel()
 			one, two := prove(t, 1, test.called, false), prove(t, 2, test.caller, false)
 			tcp.Meet(one, two)
-			transporttest.Await(t, "both say why", func() bool {
+			testenv.Eventually(t, "both say why", func() bool {
 				return one.Lines(test.here) > 0 && two.Lines(test.there) > 0 && one.Rejections(test.kind) > 5
 			})
 			if lines := one.Lines("peer refused"); lines > 4 {
@@ -69,9 +70,9 @@ func TestOutsideTheConfiguration(t *testing.T) {
 	ours := credentialstest.New(t, "prod")
 	one, two := prove(t, 1, ours.Member(t, "n1"), false), prove(t, 2, ours.Member(t, "n2"), false)
 	tcp.Meet(one, two)
-	transporttest.Await(t, "connected", func() bool { return one.Stats()[2].Secure && two.Stats()[1].Secure })
+	testenv.Eventually(t, "connected", func() bool { return one.Stats()[2].Secure && two.Stats()[1].Secure })
 	one.SetPeers([]transport.Peer{one.Peer}) // n2 is removed
-	transporttest.Await(t, "told so", func() bool {
+	testenv.Eventually(t, "told so", func() bool {
 		return two.Lines("it was removed, or never added") > 0 && !two.Stats()[1].Connected
 	})
 	if answer, err := two.Announce(context.Background(), one.Addr(), []byte("x")); err != nil || string(answer) != "x" {
@@ -83,7 +84,7 @@ func TestOutsideTheConfiguration(t *testing.T) {
 	}
 	// A certificate is for a name. Who has that of n2 is not let in as the member that is listed under another one.
 	one.SetPeers([]transport.Peer{one.Peer, {ID: 2, Name: "n4", Address: two.Addr()}})
-	transporttest.Await(t, "refused for its name", func() bool {
+	testenv.Eventually(t, "refused for its name", func() bool {
 		return two.Lines(`which is \"n4\", with the certificate of \"n2\"`) > 0
 	})
 }
@@ -105,12 +106,12 @@ func TestAResetDoesNotTakeTLSAway(t *testing.T) {
 			return (&net.Dialer{}).DialContext(ctx, network, addr)
 		}})
 	tcp.Meet(one, two)
-	transporttest.Await(t, "TLS", func() bool { s := one.Stats()[2]; return s.Secure && s.BulkConnected })
+	testenv.Eventually(t, "TLS", func() bool { s := one.Stats()[2]; return s.Secure && s.BulkConnected })
 	cut.Store(true)
 	moved := two.Peer
 	moved.Address = strings.Replace(moved.Address, "127.0.0.1", "localhost", 1)
 	one.SetPeers([]transport.Peer{one.Peer, moved}) // it is dialled again
-	transporttest.Await(t, "connected again", func() bool { return calls.Load() >= 4 && one.Stats()[2].Connected })
+	testenv.Eventually(t, "connected again", func() bool { return calls.Load() >= 4 && one.Stats()[2].Connected })
 	if !one.Stats()[2].Secure {
 		t.Error("a peer that has spoken TLS was called without it")
 	}
@@ -141,7 +142,7 @@ func TestFromPlaintextToTLS(t *testing.T) {
 			}
 			one, two := prove(t, 1, load(test.one), true), prove(t, 2, load(test.two), !test.strict)
 			tcp.Meet(one, two)
-			transporttest.Await(t, "connected", func() bool {
+			testenv.Eventually(t, "connected", func() bool {
 				a, b := one.Stats()[2], two.Stats()[1]
 				return a.Connected && a.BulkConnected && b.Connected && b.BulkConnected
 			})

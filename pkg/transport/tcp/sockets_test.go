@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport/tcp"
-	"github.com/coordd/coordd/pkg/transport/transporttest"
 )
 
 // sockets starts members 1 and 2, each known by a name that has to be resolved, and waits until 1 can send.
@@ -21,22 +21,8 @@ func sockets(t *testing.T, cfg tcp.Config) (one, two *tcp.Member) {
 		m.Peer.Address = strings.Replace(m.Peer.Address, "127.0.0.1", "localhost", 1)
 	}
 	tcp.Meet(one, two)
-	transporttest.Await(t, "connected", func() bool { s := one.Stats()[2]; return s.Connected && s.BulkConnected && s.RoundTrip > 0 })
+	testenv.Eventually(t, "connected", func() bool { s := one.Stats()[2]; return s.Connected && s.BulkConnected && s.RoundTrip > 0 })
 	return one, two
-}
-
-// TestCloseSendsWhatWaits closes right behind Send.
-func TestCloseSendsWhatWaits(t *testing.T) {
-	t.Parallel()
-	one, two := sockets(t, tcp.Config{IPTTL: 64, Linger: time.Second})
-	var ms []raft.Message
-	for i := range uint64(1000) {
-		ms = append(ms, raft.Message{Type: raft.MsgAppend, From: 1, To: 2, Entries: []raft.Entry{{Index: i, Data: make([]byte, 1000)}}},
-			raft.Message{Type: raft.MsgTimeoutNow, From: 1, To: 2})
-	}
-	one.Send(ms)
-	transporttest.Must(t, one.Close(context.Background()))
-	transporttest.Await(t, "all has come", func() bool { return two.Received() == len(ms) })
 }
 
 // TestTooLargeToSend drops a message that the peer would refuse, and keeps the connection.
@@ -46,8 +32,8 @@ func TestTooLargeToSend(t *testing.T) {
 	ok := raft.Message{Type: raft.MsgAppend, From: 1, To: 2, Entries: []raft.Entry{{Data: make([]byte, 10<<10-100)}}}
 	large := raft.Message{Type: raft.MsgAppend, From: 1, To: 2, Entries: []raft.Entry{{Data: make([]byte, 10<<10)}}}
 	one.Send([]raft.Message{ok, large, ok})
-	transporttest.Await(t, "the others have come", func() bool { return two.Received() == 2 })
-	transporttest.Await(t, "the sender was told", func() bool { return one.Told(2) == 1 })
+	testenv.Eventually(t, "the others have come", func() bool { return two.Received() == 2 })
+	testenv.Eventually(t, "the sender was told", func() bool { return one.Told(2) == 1 })
 	if s := one.Stats()[2]; !s.BulkConnected || s.Dropped != 1 {
 		t.Errorf("%+v", s)
 	}
@@ -64,20 +50,25 @@ func (c wrapped) Write(b []byte) (int, error) { c.writes.Add(1); return c.Conn.W
 // TestWrappedConnectionGetsBlocks sends entries that would be written as pieces over bare TCP: a wrapped connection makes a
 // record of every write, so it gets whole blocks.
 func TestWrappedConnectionGetsBlocks(t *testing.T) {
-	t.Parallel()
-	var writes atomic.Int64
-	one, two := sockets(t, tcp.Config{PingInterval: time.Minute, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
-		conn, err := new(net.Dialer).DialContext(ctx, network, address)
-		return wrapped{conn, &writes}, err
-	}})
-	m := raft.Message{Type: raft.MsgAppend, From: 1, To: 2}
-	for i := range uint64(40) {
-		m.Entries = append(m.Entries, raft.Entry{Index: i + 1, Data: make([]byte, 5<<10)})
-	}
-	before := writes.Load()
-	one.Send([]raft.Message{m})
-	transporttest.Await(t, "the append has come", func() bool { return two.Received() == 1 })
-	if n := writes.Load() - before; n > 4 {
-		t.Errorf("200 KiB were written in %d pieces", n)
-	}
+	virtual(t, func(t *testing.T, p *pipes) {
+		var writes atomic.Int64
+		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := p.dial(ctx, network, address)
+			return wrapped{conn, &writes}, err
+		}
+		one := tcp.StartMember(t, 1, tcp.Config{Listener: p.listen("one"), Dial: dial})
+		two := tcp.StartMember(t, 2, tcp.Config{Listener: p.listen("two"), Dial: dial})
+		tcp.Meet(one, two)
+		time.Sleep(time.Second) // virtual: the handshakes and first pings are written
+		m := raft.Message{Type: raft.MsgAppend, From: 1, To: 2}
+		for i := range uint64(40) {
+			m.Entries = append(m.Entries, raft.Entry{Index: i + 1, Data: make([]byte, 5<<10)})
+		}
+		before := writes.Load()
+		one.Send([]raft.Message{m})
+		testenv.Eventually(t, "the append has come", func() bool { return two.Received() == 1 })
+		if n := writes.Load() - before; n > 4 {
+			t.Errorf("200 KiB were written in %d pieces", n)
+		}
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/tcp"
@@ -15,35 +16,38 @@ import (
 // TestACopyOfADirectoryIsRefusedWhileItsMemberAnswers runs a member twice, as a machine that was cloned with its disk does. The copy is
 // told so, and the member keeps its connections; when that has gone, the other one may take its place, as after a move.
 func TestACopyOfADirectoryIsRefusedWhileItsMemberAnswers(t *testing.T) {
-	t.Parallel()
-	soon := tcp.Config{IdleTimeout: 1500 * time.Millisecond}
-	one, two := tcp.StartMember(t, 1, soon), tcp.StartMember(t, 2, soon)
-	two.Peer.Incarnation = raft.Incarnation{2}
-	tcp.Meet(one, two)
-	transporttest.Await(t, "the two are connected", func() bool { return one.Stats()[2].Connected && two.Stats()[1].Connected })
-	copied := tcp.StartMember(t, 2, soon)
-	copied.SetPeers([]transport.Peer{one.Peer, two.Peer})
-	transporttest.Await(t, "the copy is refused", func() bool { return len(copied.Refusals(1)) > 0 })
-	if r := copied.Refusals(1)[0]; !strings.Contains(r.Text, "n2 runs twice") || !strings.Contains(r.Text, two.Addr()) || !strings.Contains(r.Text, copied.Addr()) {
-		t.Errorf("it is told %+v", r)
-	}
-	if !two.Stats()[1].Connected || copied.Stats()[1].Connected {
-		t.Error("the copy has taken the member's connection")
-	}
-	if _, err := copied.Announce(t.Context(), one.Addr(), nil); err == nil || !strings.Contains(err.Error(), "runs twice") {
-		t.Errorf("its announcement is heard: %v", err)
-	}
-	two.Peer.Incarnation = raft.Incarnation{} // as at a first start
-	one.SetPeers([]transport.Peer{one.Peer, two.Peer})
-	wrong, err := tcp.New(tcp.Config{Listen: "127.0.0.1:0"})
-	transporttest.Must(t, err)
-	told := transporttest.Start(t, wrong, transport.Identity{Cluster: raft.ClusterID{1}, Member: 2, Name: "n2", Incarnation: raft.Incarnation{9}})
-	wrong.SetPeers([]transport.Peer{one.Peer, two.Peer})
-	transporttest.Await(t, "another machine with the name is refused", func() bool { return len(told.Refusals(1)) > 0 })
-	if r := told.Refusals(1)[0]; !strings.Contains(r.Text, "n2 is another machine, which answers at "+two.Addr()+": give this one a name of its own") {
-		t.Errorf("it is told %+v", r)
-	}
-	transporttest.Must(t, wrong.Close(context.Background()))
-	transporttest.Must(t, two.Close(context.Background()))
-	transporttest.Await(t, "the other one takes its place", func() bool { return copied.Stats()[1].Connected })
+	virtual(t, func(t *testing.T, p *pipes) {
+		at := func(address string) tcp.Config {
+			return tcp.Config{Listener: p.listen(address), Dial: p.dial, IdleTimeout: 1500 * time.Millisecond}
+		}
+		one, two := tcp.StartMember(t, 1, at("one:1")), tcp.StartMember(t, 2, at("two:1"))
+		two.Peer.Incarnation = raft.Incarnation{2}
+		tcp.Meet(one, two)
+		testenv.Eventually(t, "the two are connected", func() bool { return one.Stats()[2].Connected && two.Stats()[1].Connected })
+		copied := tcp.StartMember(t, 2, at("copy:1"))
+		copied.SetPeers([]transport.Peer{one.Peer, two.Peer})
+		testenv.Eventually(t, "the copy is refused", func() bool { return len(copied.Refusals(1)) > 0 })
+		if r := copied.Refusals(1)[0]; !strings.Contains(r.Text, "n2 runs twice") || !strings.Contains(r.Text, two.Addr()) || !strings.Contains(r.Text, copied.Addr()) {
+			t.Errorf("it is told %+v", r)
+		}
+		if !two.Stats()[1].Connected || copied.Stats()[1].Connected {
+			t.Error("the copy has taken the member's connection")
+		}
+		if _, err := copied.Announce(t.Context(), one.Addr(), nil); err == nil || !strings.Contains(err.Error(), "runs twice") {
+			t.Errorf("its announcement is heard: %v", err)
+		}
+		two.Peer.Incarnation = raft.Incarnation{} // as at a first start
+		one.SetPeers([]transport.Peer{one.Peer, two.Peer})
+		wrong, err := tcp.New(at("wrong:1"))
+		transporttest.Must(t, err)
+		told := transporttest.Start(t, wrong, transport.Identity{Cluster: raft.ClusterID{1}, Member: 2, Name: "n2", Incarnation: raft.Incarnation{9}})
+		wrong.SetPeers([]transport.Peer{one.Peer, two.Peer})
+		testenv.Eventually(t, "another machine with the name is refused", func() bool { return len(told.Refusals(1)) > 0 })
+		if r := told.Refusals(1)[0]; !strings.Contains(r.Text, "n2 is another machine, which answers at "+two.Addr()+": give this one a name of its own") {
+			t.Errorf("it is told %+v", r)
+		}
+		transporttest.Must(t, wrong.Close(context.Background()))
+		transporttest.Must(t, two.Close(context.Background()))
+		testenv.Eventually(t, "the other one takes its place", func() bool { return copied.Stats()[1].Connected })
+	})
 }

@@ -27,8 +27,9 @@ func tcpPair(t *testing.T) (here, there *net.TCPConn) {
 	transporttest.Must(t, err)
 	t.Cleanup(func() { dialled.Close(); accepted.Close() })
 	here, there = dialled.(*net.TCPConn), accepted.(*net.TCPConn)
-	here.SetWriteBuffer(4 << 10)
-	there.SetReadBuffer(4 << 10)
+	here.SetWriteBuffer(32 << 10)
+	// A window below the loopback's segment size makes the sender wait for zero-window probes.
+	there.SetReadBuffer(128 << 10)
 	return here, there
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
+	"github.com/coordd/coordd/pkg/transport/internal/tier"
 )
 
 // Tested is what the suite asks of a transport.
@@ -60,6 +61,9 @@ const (
 	endless = 10 * waitLimit
 )
 
+// A timed test asserts on elapsed time (see promptly) or runs with brief silence.
+const timed, untimed = true, false
+
 // Run tests a transport. The function makes a new harness for each test; what it starts ends with the test.
 func Run(t *testing.T, harness func(t testing.TB) Harness) {
 	tests := []struct {
@@ -67,64 +71,68 @@ func Run(t *testing.T, harness func(t testing.TB) Harness) {
 		members int // that are connected when it begins; 0: it starts its own
 		run     func(t *testing.T, h Harness, nodes []*node)
 		silence time.Duration // 0: endless
+		timed   bool
 	}{
-		{"every message both ways", 2, testEveryMessage, 0},
-		{"entries by payload sizes, reader takes all, the first, none", 0, testBatches, 0},
-		{"receiver owns the message", 3, testOwnership, 0},
-		{"order within a class", 2, testOrder, 0},
-		{"concurrent use", 3, testConcurrentUse, 0},
-		{"concurrent votes", 5, testConcurrentVotes, 0},
-		{"slow peer", 3, testSlowPeer, 0},
-		{"control passes stuck appends", 2, testControlPassesBulk, 0},
-		{"overflow is told, nothing blocks", 3, testOverflow, 0},
-		{"address that swallows everything, soon given up", 0, testHole, brief},
-		{"address that swallows everything", 0, testHole, 0},
-		{"partition and heal", 3, testPartition, brief},
-		{"peer restarts at its address", 2, testRestart, 0},
-		{"peer moves to another address", 2, testMove, 0},
-		{"peer is elsewhere than on record", 0, testElsewhere, 0},
-		{"peer is removed", 3, testRemoved, 0},
-		{"both sides learn marks", 0, testMarks, 0},
-		{"one that is called learns marks", 0, testMarksOfCaller, 0},
-		{"marks of another incarnation are not told", 0, testMarksOfAnotherIncarnation, 0},
-		{"wrong cluster", 0, testWrongCluster, 0},
-		{"wrong static members", 0, testWrongHash, 0},
-		{"cluster known on one side", 0, testHalfKnownCluster, 0},
-		{"blank node takes any caller", 0, testBlankNode, 0},
-		{"wrong member at the address", 0, testWrongMember, 0},
-		{"caller outside the configuration", 2, testStranger, 0},
-		{"wrong incarnation", 0, testWrongIncarnation, 0},
-		{"replaced incarnation", 2, testReplacedIncarnation, 0},
-		{"second machine with a member's name", 2, testNamesake, 0},
-		{"incarnation recorded later", 2, testLateIncarnation, 0},
-		{"sender that is somebody else", 3, testForgedSender, 0},
-		{"requests and answers", 2, testRequests, 0},
-		{"requests that fail", 2, testRequestErrors, 0},
-		{"requests end with their context", 2, testRequestContext, 0},
-		{"notifications arrive once", 2, testNotices, 0},
-		{"request repeated after a break runs once", 2, testRequestRunsOnce, brief},
-		{"request waits for its peer", 2, testRequestWaitsForPeer, 0},
-		{"more requests than are handled at a time", 2, testManyRequests, 0},
-		{"request follows its peer", 2, testRequestFollowsPeer, 0},
-		{"messages are in nobody's way", 2, testMessagesInNobodysWay, 0},
-		{"snapshot then entries", 2, testSnapshotThenEntries, 0},
-		{"snapshot and entries at the same time", 2, testChunksAndEntries, 0},
-		{"snapshot message is not sent", 2, testSnapshotIsNotSent, 0},
-		{"announcements", 0, testAnnounce, 0},
-		{"announcement ends with its context", 0, testAnnounceContext, 0},
-		{"flood of strangers", 2, testFloodOfStrangers, 0},
-		{"refused is told", 3, testRefusedIsTold, 0},
-		{"close amid requests", 2, testCloseAmidRequests, 0},
-		{"close amid traffic", 3, testCloseAmidTraffic, 0},
-		{"life cycle", 0, testLifeCycle, 0},
-		{"address in use", 0, testAddressInUse, 0},
+		{"every message both ways", 2, testEveryMessage, 0, untimed},
+		{"entries by payload sizes, reader takes all, the first, none", 0, testBatches, 0, untimed},
+		{"receiver owns the message", 3, testOwnership, 0, untimed},
+		{"order within a class", 2, testOrder, 0, untimed},
+		{"concurrent use", 3, testConcurrentUse, 0, untimed},
+		{"concurrent votes", 5, testConcurrentVotes, 0, untimed},
+		{"slow peer", 3, testSlowPeer, 0, untimed},
+		{"control passes stuck appends", 2, testControlPassesBulk, 0, timed},
+		{"overflow is told, nothing blocks", 3, testOverflow, 0, timed},
+		{"address that swallows everything, soon given up", 0, testHole, brief, timed},
+		{"address that swallows everything", 0, testHole, 0, timed},
+		{"partition and heal", 3, testPartition, brief, timed},
+		{"peer restarts at its address", 2, testRestart, 0, timed},
+		{"peer moves to another address", 2, testMove, 0, untimed},
+		{"peer is elsewhere than on record", 0, testElsewhere, 0, untimed},
+		{"peer is removed", 3, testRemoved, 0, untimed},
+		{"both sides learn marks", 0, testMarks, 0, untimed},
+		{"one that is called learns marks", 0, testMarksOfCaller, 0, untimed},
+		{"marks of another incarnation are not told", 0, testMarksOfAnotherIncarnation, 0, untimed},
+		{"wrong cluster", 0, testWrongCluster, 0, untimed},
+		{"wrong static members", 0, testWrongHash, 0, untimed},
+		{"cluster known on one side", 0, testHalfKnownCluster, 0, untimed},
+		{"blank node takes any caller", 0, testBlankNode, 0, untimed},
+		{"wrong member at the address", 0, testWrongMember, 0, untimed},
+		{"caller outside the configuration", 2, testStranger, 0, untimed},
+		{"wrong incarnation", 0, testWrongIncarnation, 0, untimed},
+		{"replaced incarnation", 2, testReplacedIncarnation, 0, untimed},
+		{"second machine with a member's name", 2, testNamesake, 0, untimed},
+		{"incarnation recorded later", 2, testLateIncarnation, 0, untimed},
+		{"sender that is somebody else", 3, testForgedSender, 0, untimed},
+		{"requests and answers", 2, testRequests, 0, untimed},
+		{"requests that fail", 2, testRequestErrors, 0, untimed},
+		{"requests end with their context", 2, testRequestContext, 0, untimed},
+		{"notifications arrive once", 2, testNotices, 0, untimed},
+		{"request repeated after a break runs once", 2, testRequestRunsOnce, brief, timed},
+		{"request waits for its peer", 2, testRequestWaitsForPeer, 0, untimed},
+		{"more requests than are handled at a time", 2, testManyRequests, 0, untimed},
+		{"request follows its peer", 2, testRequestFollowsPeer, 0, untimed},
+		{"messages are in nobody's way", 2, testMessagesInNobodysWay, 0, timed},
+		{"snapshot then entries", 2, testSnapshotThenEntries, 0, untimed},
+		{"snapshot and entries at the same time", 2, testChunksAndEntries, 0, untimed},
+		{"snapshot message is not sent", 2, testSnapshotIsNotSent, 0, untimed},
+		{"announcements", 0, testAnnounce, 0, untimed},
+		{"announcement ends with its context", 0, testAnnounceContext, 0, untimed},
+		{"flood of strangers", 2, testFloodOfStrangers, 0, timed},
+		{"refused is told", 3, testRefusedIsTold, 0, untimed},
+		{"close amid requests", 2, testCloseAmidRequests, 0, timed},
+		{"close amid traffic", 3, testCloseAmidTraffic, 0, untimed},
+		{"life cycle", 0, testLifeCycle, 0, untimed},
+		{"address in use", 0, testAddressInUse, 0, untimed},
 	}
-	traits := harness(t)
+	suite, traits := t, harness(t)
 	for _, test := range tests {
 		if traits.BindsEarly && test.name == "address in use" {
 			continue
 		}
 		t.Run(test.name, func(t *testing.T) {
+			if test.timed {
+				tier.RealTime(suite, t)
+			}
 			t.Parallel()
 			h := harness(t)
 			h.silence = cmp.Or(test.silence, endless)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
+	"github.com/coordd/coordd/pkg/transport/internal/tier"
 	"github.com/coordd/coordd/pkg/transport/wire"
 )
 
@@ -181,12 +182,15 @@ func runHostile(t *testing.T, harness func(t testing.TB) Harness) {
 			}
 		}, 0},
 	}
-	traits := harness(t)
+	suite, traits := t, harness(t)
 	for _, test := range tests {
 		if test.name == formerMember && traits.Transport != "" {
 			continue
 		}
 		t.Run("hostile/"+test.name, func(t *testing.T) {
+			if test.silence == brief {
+				tier.RealTime(suite, t)
+			}
 			t.Parallel()
 			h := harness(t)
 			h.silence = cmp.Or(test.silence, endless)

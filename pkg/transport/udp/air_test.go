@@ -19,16 +19,10 @@ type air struct {
 	deaf bool          // datagrams are swallowed, connections are not
 	to   raft.MemberID // whose datagrams are kept
 	kept [][]byte
+	sent map[uint16]int // bytes by destination port
 }
 
-func newAir() *air { return &air{Wires: wires.New()} }
-
-// swallow has datagrams lost, or not, and connections work on.
-func (a *air) swallow(all bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.deaf = all
-}
+func newAir() *air { return &air{Wires: wires.New(), sent: map[uint16]int{}} }
 
 // record keeps the datagrams that are sent to a member from now on; the function returns those so far.
 func (a *air) record(to raft.MemberID) func() [][]byte {
@@ -63,6 +57,9 @@ type radio struct {
 }
 
 func (r *radio) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error) {
+	r.air.mu.Lock()
+	r.air.sent[to.Port()] += len(b)
+	r.air.mu.Unlock()
 	if !r.air.carries(r.self, r.air.Owner(to.String()), b) {
 		return len(b), nil
 	}

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 	"sync"
 	"testing"
-	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport/transporttest"
 	"github.com/coordd/coordd/pkg/transport/udp"
@@ -61,7 +61,7 @@ func TestWhoBringsALostDatagramIsNotThePeer(t *testing.T) {
 	for round := range uint64(20) {
 		had, heard := len(sockets[0].take(true)), p.recorders[1].Received()
 		p.ends[0].Send([]raft.Message{{Type: raft.MsgHeartbeat, From: 1, To: 2, Round: round}})
-		transporttest.Await(t, "it arrives after all", func() bool {
+		testenv.Eventually(t, "it arrives after all", func() bool {
 			for _, b := range sockets[0].take(true)[had:] { // the first one may be an acknowledgement
 				stranger.Write(b)
 				had++
@@ -71,10 +71,9 @@ func TestWhoBringsALostDatagramIsNotThePeer(t *testing.T) {
 		answered := p.recorders[0].Received()
 		p.ends[1].Send([]raft.Message{{Type: raft.MsgHeartbeatResp, From: 2, To: 1, Round: round}})
 		sockets[0].take(false)
-		transporttest.Await(t, "the peer is answered", func() bool { return p.recorders[0].Received() > answered })
+		testenv.Eventually(t, "the peer is answered", func() bool { return p.recorders[0].Received() > answered })
 	}
-	stranger.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
-	if n, err := stranger.Read(make([]byte, 2000)); err == nil {
+	if n := p.sentTo(t, stranger.LocalAddr()); n > 0 {
 		t.Errorf("a stranger was sent %d bytes that are for a peer", n)
 	}
 }

@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"fmt"
 	"net"
-	"slices"
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/tcp"
@@ -32,7 +32,10 @@ func newPair(t testing.TB, edit func(*udp.Config)) *pair {
 	for i := range p.ends {
 		id := raft.MemberID(i + 1)
 		p.watches[i] = transporttest.NewWatch()
-		cfg := udp.Config{Socket: p.air.socket(id), TCP: tcp.Config{Listen: "127.0.0.1:0", Observer: p.watches[i], Logger: p.watches[i].Logger(), IdleTimeout: time.Minute}}
+		cfg := udp.Config{Socket: p.air.socket(id), TCP: tcp.Config{Listen: "127.0.0.1:0", Observer: p.watches[i], Logger: p.watches[i].Logger()}}
+		// A stall must neither end a connection nor move messages to TCP.
+		cfg.TCP.ConnectTimeout, cfg.TCP.HandshakeTimeout, cfg.TCP.RequestTimeout = time.Hour, time.Hour, time.Hour
+		cfg.TCP.IdleTimeout, cfg.TCP.PingInterval = time.Hour, 10*time.Second
 		if edit != nil {
 			edit(&cfg)
 		}
@@ -53,81 +56,25 @@ func newPair(t testing.TB, edit func(*udp.Config)) *pair {
 func (p *pair) connected(t testing.TB) {
 	t.Helper()
 	for i, end := range p.ends {
-		transporttest.Await(t, "datagrams get through", func() bool { s := end.Stats()[raft.MemberID(2-i)]; return s.Connected && s.BulkConnected })
+		testenv.Eventually(t, "datagrams get through", func() bool { s := end.Stats()[raft.MemberID(2-i)]; return s.Connected && s.BulkConnected })
 	}
+}
+
+// sentTo closes both members, so that no datagram can follow, and returns how many bytes they sent
+// to addr.
+func (p *pair) sentTo(t testing.TB, addr net.Addr) int {
+	t.Helper()
+	for _, end := range p.ends {
+		transporttest.Must(t, end.Close(t.Context()))
+	}
+	p.air.mu.Lock()
+	defer p.air.mu.Unlock()
+	return p.air.sent[addr.(*net.UDPAddr).AddrPort().Port()]
 }
 
 // append is one with entries of this size in all.
 func appendOf(from raft.MemberID, round uint64, size int) raft.Message {
 	return raft.Message{Type: raft.MsgAppend, From: from, To: 3 - from, Round: round, Entries: []raft.Entry{{Index: round, Data: make([]byte, size)}}}
-}
-
-// TestSmallAppendsGoByDatagrams prints which share of appends of up to 8 KiB goes by UDP when nothing is lost, and how many
-// bytes a datagram adds to a heartbeat.
-func TestSmallAppendsGoByDatagrams(t *testing.T) {
-	t.Parallel()
-	p := newPair(t, nil)
-	p.connected(t)
-	const total = 2000
-	var followed []uint64 // small appends by TCP, between two large ones
-	before := uint64(0)
-	for round := range uint64(total) {
-		size := int(round*37) % (8 << 10)
-		if round%100 == 99 {
-			byTCP := p.ends[0].Paths().SmallAppendsTCP
-			followed, before = append(followed, byTCP-before), byTCP
-			size = 200 << 10 // too large for datagrams; what follows may have to follow it
-		}
-		p.ends[0].Send([]raft.Message{appendOf(1, round, size)})
-		transporttest.Await(t, "the append arrives", func() bool { return p.recorders[1].Received() == int(round)+1 })
-	}
-	for i, m := range p.recorders[1].Messages() {
-		if m.Round != uint64(i) {
-			t.Fatalf("append %d arrived at place %d", m.Round, i)
-		}
-	}
-	paths := p.ends[0].Paths()
-	share := 100 * float64(paths.SmallAppendsUDP) / float64(paths.SmallAppendsUDP+paths.SmallAppendsTCP)
-	t.Logf("appends of up to 8 KiB: %d by UDP, %d by TCP: %.1f %% by UDP", paths.SmallAppendsUDP, paths.SmallAppendsTCP, share)
-	slices.Sort(followed) // the median counts: on a busy machine the word that a large one has come is late now and then
-	if followed[len(followed)/2] > 5 || paths.LargeAppendsTCP != total/100 {
-		t.Errorf("%+v; by TCP of each 99: %v", paths, followed)
-	}
-}
-
-// TestWithoutDatagrams has a firewall swallow datagrams and let connections through, from the beginning and for a while in
-// between: all messages arrive, which is said once, and datagrams are used again when they can be.
-func TestWithoutDatagrams(t *testing.T) {
-	t.Parallel()
-	p := newPair(t, func(cfg *udp.Config) {
-		cfg.TCP.IdleTimeout, cfg.TCP.PingInterval = time.Second, 50*time.Millisecond
-	})
-	round := uint64(0)
-	says := func(what string, until func() bool) {
-		t.Helper()
-		transporttest.Await(t, what, func() bool {
-			round++
-			p.ends[0].Send([]raft.Message{{Type: raft.MsgHeartbeat, From: 1, To: 2, Round: round}, appendOf(1, round, 100)})
-			p.ends[1].Send([]raft.Message{{Type: raft.MsgHeartbeatResp, From: 2, To: 1, Round: round}})
-			return until()
-		})
-	}
-	lines := func(text string) int { return p.watches[0].Lines(text) + p.watches[1].Lines(text) }
-	for _, both := range []int{2, 4} { // one line from each member, each time
-		p.air.swallow(true)
-		says("it is said that datagrams are lost", func() bool { return lines("datagrams do not get through") >= both })
-		before, paths := p.recorders[1].Received(), p.ends[0].Paths()
-		says("messages arrive without datagrams", func() bool { return p.recorders[1].Received() > before+20 })
-		if now := p.ends[0].Paths(); now.ControlUDP != paths.ControlUDP || now.SmallAppendsUDP != paths.SmallAppendsUDP {
-			t.Errorf("datagrams are used while they are lost: %+v, before %+v", now, paths)
-		}
-		if n := lines("datagrams do not get through"); n != both {
-			t.Errorf("%d lines say that datagrams are lost", n)
-		}
-		p.air.swallow(false)
-		says("datagrams are used again", func() bool { return p.ends[0].Paths().SmallAppendsUDP > paths.SmallAppendsUDP+20 })
-		says("that is said too", func() bool { return lines("datagrams get through again") == both })
-	}
 }
 
 // TestStrangersGetNoAnswer sends what no member sealed, and what one sealed a second time. Nothing comes back, all of it is
@@ -141,7 +88,7 @@ func TestStrangersGetNoAnswer(t *testing.T) {
 		t.Helper()
 		before := p.recorders[1].Received()
 		p.ends[0].Send([]raft.Message{{Type: raft.MsgHeartbeat, From: 1, To: 2, Round: round}})
-		transporttest.Await(t, "a heartbeat arrives", func() bool { return p.recorders[1].Received() > before })
+		testenv.Eventually(t, "a heartbeat arrives", func() bool { return p.recorders[1].Received() > before })
 	}
 	for round := range uint64(50) {
 		says(round)
@@ -155,7 +102,7 @@ func TestStrangersGetNoAnswer(t *testing.T) {
 		before := p.watches[1].Rejections(kind)
 		for i, b := range datagrams {
 			stranger.Write(b)
-			transporttest.Await(t, "a datagram is counted as "+string(kind), func() bool { return p.watches[1].Rejections(kind) == before+i+1 })
+			testenv.Eventually(t, "a datagram is counted as "+string(kind), func() bool { return p.watches[1].Rejections(kind) == before+i+1 })
 		}
 	}
 	received := p.recorders[1].Received()
@@ -176,8 +123,7 @@ func TestStrangersGetNoAnswer(t *testing.T) {
 		t.Errorf("%d messages of a stranger were taken", n-received)
 	}
 	says(99)
-	stranger.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
-	if n, err := stranger.Read(make([]byte, 2000)); err == nil {
+	if n := p.sentTo(t, stranger.LocalAddr()); n > 0 {
 		t.Errorf("a stranger was answered with %d bytes", n)
 	}
 }
@@ -194,7 +140,7 @@ func TestBytesAdded(t *testing.T) {
 		for range 20 { // some have an acknowledgement beside the message
 			arrived := p.recorders[1].Received()
 			p.ends[0].Send([]raft.Message{m})
-			transporttest.Await(t, "the append arrives", func() bool { return p.recorders[1].Received() > arrived })
+			testenv.Eventually(t, "the append arrives", func() bool { return p.recorders[1].Received() > arrived })
 		}
 		for _, b := range heard()[before:] {
 			if added := len(b) - message; added > 0 {

@@ -1,0 +1,14 @@
+//go:build integration
+
+package http
+
+import (
+	"testing"
+)
+
+// The suite that each transport passes: in both versions, with and without TLS, and on the server of an application.
+func TestContractHTTP1(t *testing.T)    { contract(t, Version1, false, false) }
+func TestContractTLS(t *testing.T)      { contract(t, Version2, true, false) }
+func TestContractHTTP1TLS(t *testing.T) { contract(t, Version1, true, false) }
+func TestContractHTTP2(t *testing.T)    { contract(t, Version2, false, false) }
+func TestContractMounted(t *testing.T)  { contract(t, Version2, true, true) }

@@ -1,0 +1,30 @@
+//go:build integration
+
+package tcp_test
+
+import (
+	"testing"
+
+	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
+	"github.com/coordd/coordd/pkg/transport/transporttest"
+)
+
+// TestContract runs the suite that each transport passes.
+func TestContract(t *testing.T) {
+	t.Parallel()
+	transporttest.Run(t, func(testing.TB) transporttest.Harness { return harness("tcp", nil) })
+}
+
+// TestContractTLS runs the same suite with TLS, on which all members prove who they are.
+func TestContractTLS(t *testing.T) {
+	t.Parallel()
+	authority := credentialstest.New(t, "test")
+	transporttest.Run(t, func(testing.TB) transporttest.Harness { return harness("tcp", &authority) })
+}
+
+// TestContractUnix runs the same suite over Unix sockets: all that a transport over another kind of streams needs is a
+// function that dials and a listener.
+func TestContractUnix(t *testing.T) {
+	t.Parallel()
+	transporttest.Run(t, func(testing.TB) transporttest.Harness { return harness("unix", nil) })
+}
