@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // TestCheckAsksAStranger shows that what is no node is called that, and can't write to the terminal as it likes.
@@ -29,7 +31,7 @@ func TestCheckAsksAStranger(t *testing.T) {
 			fmt.Fprint(w, test.body)
 		}))
 		defer s.Close()
-		out, errOut, code := coordd(t, os.Environ(), "check", "--http-url", s.URL)
+		out, errOut, code := coordd(t, os.Environ(), "check", "--timeout", testenv.Timeout.String(), "--http-url", s.URL)
 		if code != test.code || !strings.Contains(out+errOut, test.want) || strings.ContainsAny(out+errOut, "\x1b\a") {
 			t.Errorf("%.40q: code %d: %q", test.body, code, out+errOut)
 		}
@@ -47,7 +49,8 @@ func TestCheckNamesACertificateThatDoesNotHold(t *testing.T) {
 	defer s.Close()
 	ca := filepath.Join(t.TempDir(), "ca.crt")
 	check(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}), 0o600))
-	_, errOut, code := coordd(t, os.Environ(), "check", "--tls-ca", ca, "--http-url", strings.Replace(s.URL, "127.0.0.1", "localhost", 1))
+	_, errOut, code := coordd(t, os.Environ(), "check", "--timeout", testenv.Timeout.String(), "--tls-ca", ca,
+		"--http-url", strings.Replace(s.URL, "127.0.0.1", "localhost", 1))
 	if code != exitUnreachable || !strings.Contains(errOut, "answers, and its certificate does not hold: x509: certificate is valid for") || strings.Contains(errOut, "does it run") {
 		t.Errorf("code %d: %s", code, errOut)
 	}

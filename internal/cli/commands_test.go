@@ -35,7 +35,7 @@ func TestScriptsShowEveryCommand(t *testing.T) {
 	t.Parallel()
 	root := newRoot()
 	shown := make(map[string]bool)
-	files, err := filepath.Glob("testdata/script/*.txtar")
+	files, err := filepath.Glob("testdata/*/*.txtar")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no scripts: %v", err)
 	}
@@ -65,7 +65,7 @@ func TestScriptsShowEveryCommand(t *testing.T) {
 		}
 		for _, what := range want {
 			if !shown[cmd.CommandPath()+what] {
-				t.Errorf("testdata/script has no line that runs %q and looks at %s", cmd.CommandPath(), what)
+				t.Errorf("no script in testdata runs %q and checks %s", cmd.CommandPath(), what)
 			}
 		}
 	}

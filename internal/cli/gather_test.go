@@ -1,3 +1,5 @@
+//go:build integration
+
 package cli
 
 import (
@@ -7,43 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
-	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
-
-// answering connects to a NATS server of the test's own on which the nodes answer to a request for their status, in
-// the given order.
-func answering(t testing.TB, nodes ...*coorddv1.NodeStatus) *nats.Conn {
-	t.Helper()
-	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: -1, NoSigs: true, NoLog: true})
-	check(t, err)
-	s.Start()
-	t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
-	if !s.ReadyForConnections(waitLimit) {
-		t.Fatal("the NATS server does not start")
-	}
-	nc, err := nats.Connect(s.ClientURL(), nats.Timeout(time.Minute))
-	check(t, err)
-	t.Cleanup(nc.Close)
-	_, err = nc.Subscribe(subjects.ClusterStatus, func(msg *nats.Msg) {
-		for _, st := range nodes {
-			b, err := proto.Marshal(st)
-			if err == nil {
-				err = msg.Respond(b)
-			}
-			if err != nil {
-				t.Error(err)
-			}
-		}
-	})
-	check(t, err)
-	check(t, nc.Flush())
-	return nc
-}
 
 // statusAt asks the nodes behind servers.
 func statusAt(t testing.TB, servers ...*nats.Conn) *clusterStatus {
@@ -52,7 +22,7 @@ func statusAt(t testing.TB, servers ...*nats.Conn) *clusterStatus {
 	for _, nc := range servers {
 		urls = append(urls, nc.ConnectedUrl())
 	}
-	c := &clientFlags{urls: urls, timeout: waitLimit, namespace: "default"}
+	c := &clientFlags{urls: urls, timeout: testenv.Timeout, namespace: "default"}
 	cl, err := c.connect(t.Context())
 	check(t, err)
 	defer cl.Close()

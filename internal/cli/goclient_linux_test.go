@@ -1,17 +1,17 @@
+//go:build integration
+
 package cli
 
 import (
-	"bytes"
 	"io"
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/coordd/coordd/internal/ports"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // TestTheServiceConnectsWithUserAndTLS runs the commands of docs/go-client.md: the authority, the node, and the service with a
@@ -32,36 +32,23 @@ func TestTheServiceConnectsWithUserAndTLS(t *testing.T) {
 		t.Fatalf("%d blocks of commands, %v", len(shell), err)
 	}
 	dir := t.TempDir()
-	service := filepath.Join(dir, "service")
-	if out, err := exec.Command("go", "build", "-o", service, "../../examples/service").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	service := testenv.Program{Package: "../../examples/service"}.Build(t)
 	env := append(os.Environ(), "COORDD_NATS_LISTEN="+addrs[0], "COORDD_HTTP_LISTEN="+addrs[1], "COORDD_PEER_LISTEN="+addrs[2], "LISTEN="+addrs[3],
-		"COORDD_NATS_CLUSTER_LISTEN="+addrs[4], "COORDD_TIMEOUT="+waitLimit.String())
-	start := func(script string) {
+		"COORDD_NATS_CLUSTER_LISTEN="+addrs[4], "COORDD_TIMEOUT="+testenv.Timeout.String())
+	start := func(script string) *testenv.Process {
 		cmd := exec.Command("sh", "-ec", script)
-		var log bytes.Buffer
-		cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, env, &log, &log
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a shell may stay between
-		check(t, cmd.Start())
-		t.Cleanup(func() {
-			_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
-			_ = cmd.Wait()
-			if t.Failed() {
-				t.Logf("%s:\n%s", script, &log)
-			}
-		})
+		cmd.Dir, cmd.Env = dir, env
+		return testenv.Start(t, cmd)
 	}
-	start(shell[0]) // ends with the node
-	check(t, waitReady(addrs[1]))
+	check(t, testenv.WaitReady(addrs[1], start(shell[0]))) // the script ends with the node
 	client := strings.ReplaceAll(shell[1], "127.0.0.1:4222", addrs[0])
 	cmd := exec.Command("sh", "-ec", client)
 	cmd.Dir, cmd.Env = dir, env
 	if out, err := cmd.CombinedOutput(); err != nil || string(out) != "in as payments\n" {
 		t.Fatalf("%v: %s", err, out)
 	}
-	start(client + "exec " + service)
-	eventually(t, "the service does not answer", func() bool {
+	start(client + "exec " + shellQuote(service))
+	testenv.Eventually(t, "a response from the service", func() bool {
 		r, err := http.Post("http://"+addrs[3]+"/accounts/7?amount=10", "", nil)
 		if err != nil {
 			return false

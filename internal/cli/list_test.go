@@ -8,11 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // listed has a service of so many locks list them, as `lock ls` writes them.
@@ -45,14 +48,14 @@ func listed(t testing.TB, out io.Writer, locks, page int, format string) {
 		}
 	})
 	if err == nil {
-		err = nc.Flush()
+		err = nc.FlushTimeout(testenv.Timeout)
 	}
 	check(t, err)
 	if b, ok := t.(*testing.B); ok {
 		b.ResetTimer()
 	}
 	var told strings.Builder
-	if code := Main([]string{"lock", "ls", "--nats-url", nc.ConnectedUrl(), "-o", format}, strings.NewReader(""), out, &told); code != 0 {
+	if code := Main([]string{"lock", "ls", "--nats-url", nc.ConnectedUrl(), "--timeout", testenv.Timeout.String(), "-o", format}, strings.NewReader(""), out, &told); code != 0 {
 		t.Fatalf("exit code %d: %s", code, &told)
 	}
 }
@@ -83,4 +86,34 @@ func BenchmarkList(b *testing.B) {
 			listed(b, io.Discard, b.N, 1000, format)
 		})
 	}
+}
+
+// answering connects to a NATS server of the test's own on which the nodes answer to a request for their status, in
+// the given order.
+func answering(t testing.TB, nodes ...*coorddv1.NodeStatus) *nats.Conn {
+	t.Helper()
+	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: -1, NoSigs: true, NoLog: true})
+	check(t, err)
+	s.Start()
+	t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
+	if !s.ReadyForConnections(testenv.Timeout) {
+		t.Fatal("the NATS server does not start")
+	}
+	nc, err := nats.Connect(s.ClientURL(), nats.Timeout(testenv.Timeout))
+	check(t, err)
+	t.Cleanup(nc.Close)
+	_, err = nc.Subscribe(subjects.ClusterStatus, func(msg *nats.Msg) {
+		for _, st := range nodes {
+			b, err := proto.Marshal(st)
+			if err == nil {
+				err = msg.Respond(b)
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		}
+	})
+	check(t, err)
+	check(t, nc.FlushTimeout(testenv.Timeout))
+	return nc
 }

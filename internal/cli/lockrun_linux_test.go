@@ -10,18 +10,17 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // coordd runs a command to its end and returns what it said.
 func coordd(t *testing.T, env []string, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "coordd", args...)
 	cmd.Env = env
@@ -49,137 +48,34 @@ func lockState(t *testing.T, env []string, name string) string {
 func TestCtrlCInLockRunReleasesAndEndsEverything(t *testing.T) {
 	t.Parallel()
 	_, env := newNode(t)
-	dir := t.TempDir()
-	cmd := exec.Command("coordd", "lock", "run", "demo", "--ttl", "60s", "--", "sh", "-c", leaves+`echo $$ >> pids; while :; do sleep 0.02; done`)
-	cmd.Env, cmd.Dir = env, dir
-	var errOut bytes.Buffer
-	cmd.Stderr = &errOut
-	check(t, cmd.Start())
-	r := &lockedRun{t: t, dir: dir}
+	r := startLocked(t, env, "coordd", "lock", "run", "demo", "--ttl", "10m", "--grace", "100ms", "--",
+		"sh", "-c", leaves+`echo $$ >> pids; while :; do sleep 0.02; done`)
 	pids := r.waitPIDs(4)
 	if s := lockState(t, env, "demo"); s != "HELD" {
 		t.Errorf("the lock is %s while the command runs", s)
 	}
-	check(t, cmd.Process.Signal(os.Interrupt))
-	_ = cmd.Wait() // the code is looked at
-	if code := cmd.ProcessState.ExitCode(); code != 130 {
-		t.Errorf("code %d, want 130:\n%s", code, errOut.String())
+	check(t, r.Signal(os.Interrupt))
+	if code := r.code(); code != 130 {
+		t.Errorf("code %d, want 130:\n%s", code, r.Output())
 	}
 	r.allEnded(pids)
 	if s := lockState(t, env, "demo"); s != "FREE" {
 		t.Errorf("the lock is %s afterwards", s)
-	}
-}
-
-func TestKillingLockRunEndsTheCommandAndTheLockAfterItsTTL(t *testing.T) {
-	t.Parallel()
-	_, env := newNode(t)
-	dir := t.TempDir()
-	cmd := exec.Command("coordd", "lock", "run", "demo", "--ttl", "1s", "--", "sh", "-c", leaves+`echo $$ >> pids; while :; do sleep 0.02; done`)
-	cmd.Env, cmd.Dir = env, dir
-	check(t, cmd.Start())
-	r := &lockedRun{t: t, dir: dir}
-	pids := r.waitPIDs(4)
-	check(t, cmd.Process.Kill())
-	_ = cmd.Wait() // killed
-	for _, pid := range pids {
-		eventually(t, "the command's processes end", func() bool { return !alive(pid) })
-	}
-	out, errOut, code := coordd(t, env, "lock", "run", "demo", "--wait", "2m", "--", "sh", "-c", "echo mine")
-	if code != 0 || out != "mine\n" {
-		t.Errorf("code %d: %s%s", code, out, errOut)
-	}
-}
-
-func TestLockRunOutlivesSilenceAndEndsInTime(t *testing.T) {
-	t.Parallel()
-	n, env := newNode(t)
-	dir := t.TempDir()
-	cmd := exec.Command("coordd", "lock", "run", "demo", "--ttl", "8s", "--grace", "1s", "--timeout", "5s", "--", "sh", "-c", stubborn)
-	cmd.Env, cmd.Dir = env, dir
-	var errOut bytes.Buffer
-	cmd.Stderr = &errOut
-	check(t, cmd.Start())
-	r := &lockedRun{t: t, dir: dir}
-	pids := r.waitPIDs(1)
-	check(t, n.cmd.Process.Signal(syscall.SIGSTOP))
-	silent := time.Now()
-	_ = cmd.Wait() // the code is looked at
-	took := time.Since(silent)
-	check(t, n.cmd.Process.Signal(syscall.SIGCONT))
-	if code := cmd.ProcessState.ExitCode(); code != exitLost {
-		t.Errorf("code %d, want 4:\n%s", code, errOut.String())
-	}
-	if _, err := os.Stat(filepath.Join(dir, "term")); err != nil {
-		t.Errorf("the command never got TERM:\n%s", errOut.String())
-	}
-	r.allEnded(pids)
-	// The release can't be confirmed while the node is stopped, which takes --timeout more.
-	if took < time.Second || took > waitLimit {
-		t.Errorf("it ended %v after the silence began", took)
-	}
-}
-
-func TestAWaiterThatIsInterruptedHoldsNothing(t *testing.T) {
-	t.Parallel()
-	_, env := newNode(t)
-	dir := t.TempDir()
-	holder := exec.Command("coordd", "lock", "run", "demo", "--", "sh", "-c", `echo $$ > pids; exec sleep 1000`)
-	holder.Env, holder.Dir = env, dir
-	check(t, holder.Start())
-	r := &lockedRun{t: t, dir: dir}
-	r.waitPIDs(1)
-	waiter := exec.Command("coordd", "lock", "run", "demo", "--wait", "forever", "--", "sh", "-c", "echo never")
-	waiter.Env = env
-	var out bytes.Buffer
-	waiter.Stdout = &out
-	check(t, waiter.Start())
-	eventually(t, "the waiter is in the queue", func() bool {
-		out, _, _ := coordd(t, env, "lock", "ls")
-		return strings.Contains(strings.Join(strings.Fields(out), " "), "s 1 EXCLUSIVE")
-	})
-	check(t, waiter.Process.Signal(syscall.SIGTERM))
-	_ = waiter.Wait() // the code is looked at
-	if code := waiter.ProcessState.ExitCode(); code != 143 || out.Len() > 0 {
-		t.Errorf("code %d, want 143; stdout %q", code, out.String())
-	}
-	check(t, holder.Process.Signal(syscall.SIGTERM))
-	_ = holder.Wait() // by a signal
-	if s := lockState(t, env, "demo"); s != "FREE" {
-		t.Errorf("the lock is %s afterwards", s)
-	}
-}
-
-func TestSomebodyElsesNATSIsCalledThat(t *testing.T) {
-	t.Parallel()
-	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: -1, NoSigs: true, NoLog: true})
-	check(t, err)
-	s.Start()
-	defer s.Shutdown()
-	if !s.ReadyForConnections(waitLimit) {
-		t.Fatal("the NATS server is not ready")
-	}
-	env := append(os.Environ(), "COORDD_NATS_URL="+s.ClientURL(), "COORDD_TIMEOUT=3s")
-	for _, args := range [][]string{{"lock", "get", "x"}, {"lock", "run", "x", "--", "true"}, {"id", "next"}, {"status"}, {"seq", "create", "s"}, {"bench", "--clients", "1"}} {
-		out, errOut, code := coordd(t, env, args...)
-		if code != exitUnreachable || out != "" || !strings.Contains(errOut, "no coordd is behind it") {
-			t.Errorf("%v: code %d, stdout %q: %s", args, code, out, errOut)
-		}
 	}
 }
 
 func TestReleaseOfASessionThatSomebodyElseUses(t *testing.T) {
 	t.Parallel()
 	n, env := newNode(t)
-	nc, err := nats.Connect(n.nats, nats.Timeout(time.Minute))
+	nc, err := nats.Connect(n.NATSURL(), nats.Timeout(testenv.Timeout))
 	check(t, err)
 	defer nc.Close()
 	ask := func(subject, body string) map[string]any {
 		t.Helper()
 		var msg *nats.Msg
-		eventually(t, "an answer to "+subject, func() bool { // a node is ready a moment before it takes commands
+		testenv.Eventually(t, "an answer to "+subject, func() bool { // a node is ready a moment before it takes commands
 			var err error
-			if msg, err = nc.Request(subject, []byte(body), waitLimit); err != nil && !errors.Is(err, nats.ErrNoResponders) {
+			if msg, err = nc.Request(subject, []byte(body), testenv.Timeout); err != nil && !errors.Is(err, nats.ErrNoResponders) {
 				t.Fatal(err)
 			}
 			return err == nil

@@ -1,3 +1,5 @@
+//go:build integration
+
 package cli
 
 import (
@@ -7,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -28,7 +31,7 @@ func TestCommandsMoveOnFromANodeThatWasNotTakenIn(t *testing.T) {
 		err = member.Flush()
 	}
 	check(t, err)
-	cl, err := client.Connect(t.Context(), alone.ConnectedUrl()+","+member.ConnectedUrl(), client.WithTimeout(waitLimit), client.WithNATSOptions(nats.DontRandomize()))
+	cl, err := client.Connect(t.Context(), alone.ConnectedUrl()+","+member.ConnectedUrl(), client.WithTimeout(testenv.Timeout), client.WithNATSOptions(nats.DontRandomize()))
 	check(t, err)
 	defer cl.Close()
 	if _, err := cl.Operator().Members(t.Context()); err != nil {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"regexp"
@@ -10,6 +11,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // plain is a bare connection that sends JSON, as `nats req` does.
@@ -20,7 +23,7 @@ type plain struct {
 }
 
 func newPlain(t *testing.T, url string) *plain {
-	nc, err := nats.Connect(url, nats.Timeout(time.Minute))
+	nc, err := nats.Connect(url, nats.Timeout(testenv.Timeout))
 	check(t, err)
 	t.Cleanup(nc.Close)
 	return &plain{t: t, nc: nc, vars: map[string]string{}}
@@ -55,17 +58,13 @@ func (p *plain) req(subject, body, want string) {
 	}
 	subject, body = p.with(subject), p.with(body)
 	var msg *nats.Msg
-	var err error
-	for end := time.Now().Add(waitLimit); ; time.Sleep(20 * time.Millisecond) {
-		msg, err = p.nc.Request(subject, []byte(body), 10*time.Second)
-		again := err != nil || strings.Contains(string(msg.Data), `"retryable":true`)
-		if !again || time.Now().After(end) {
-			break
+	check(p.t, testenv.Poll("a response to "+subject+" "+body, func() (err error) {
+		msg, err = p.nc.Request(subject, []byte(body), testenv.Timeout)
+		if err == nil && strings.Contains(string(msg.Data), `"retryable":true`) {
+			err = errors.New(string(msg.Data))
 		}
-	}
-	if err != nil {
-		p.t.Fatalf("%s %s: %v", subject, body, err)
-	}
+		return err
+	}))
 	re := regexp.MustCompile("^" + p.pattern(want) + "$")
 	m := re.FindStringSubmatch(string(msg.Data))
 	if m == nil {
@@ -91,7 +90,7 @@ func (p *plain) fails(subject, body, code string) {
 func TestIDsOverPlainNATS(t *testing.T) {
 	t.Parallel()
 	n, env := newNode(t)
-	p := newPlain(t, n.nats)
+	p := newPlain(t, n.NATSURL())
 	p.req("session.open", `{"ttl":"600s","owner":"me"}`, `\{"index":"\d+","session":"(?P<S>\d+)","secret":"(?P<K>[^"]+)",.*\}`)
 	const s = `"session":"$S","secret":"$K"`
 

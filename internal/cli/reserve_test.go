@@ -14,7 +14,7 @@ import (
 func TestReserveInASharedSession(t *testing.T) {
 	t.Parallel()
 	n, env := newNode(t)
-	p := newPlain(t, n.nats)
+	p := newPlain(t, n.NATSURL())
 	p.req("session.open", `{"ttl":"600s"}`, `\{"index":"\d+","session":"(?P<S>\d+)","secret":"(?P<K>[^"]+)",.*\}`)
 	p.req("id.create.d", `{"session":"$S","secret":"$K","seq":1,"ack":1,"dense":true}`, `.*"dense":true.*`)
 	owners := map[string]bool{}
@@ -44,7 +44,7 @@ func TestReserveInASharedSession(t *testing.T) {
 func TestSeqOfAForeignSession(t *testing.T) {
 	t.Parallel()
 	n, env := newNode(t)
-	p := newPlain(t, n.nats)
+	p := newPlain(t, n.NATSURL())
 	file := filepath.Join(t.TempDir(), "secret")
 	for i, floor := range []string{"2", "600", "1023", "5000", "1000000", "9007199254740993"} {
 		// A session each: the seq that the command draws may be the next floor.

@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"bytes"
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,58 +8,56 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // underLock starts a shell command under a fake lock; env are FAKE_ settings.
 func underLock(t *testing.T, script string, env ...string) *lockedRun {
 	t.Helper()
-	r := &lockedRun{t: t, dir: t.TempDir(), done: make(chan struct{})}
-	r.cmd = exec.Command("fakelock", "sh", "-c", script)
-	r.cmd.Dir, r.cmd.Env = r.dir, append(os.Environ(), env...)
-	r.cmd.Stdout, r.cmd.Stderr = &r.out, &r.errOut
-	r.cmd.WaitDelay = waitLimit
-	check(t, r.cmd.Start())
-	go func() {
-		r.err = r.cmd.Wait()
-		close(r.done)
-	}()
+	return startLocked(t, append(os.Environ(), env...), "fakelock", "sh", "-c", script)
+}
+
+// startLocked starts fakelock or coordd in a new directory.
+func startLocked(t *testing.T, env []string, args ...string) *lockedRun {
+	t.Helper()
+	r := &lockedRun{t: t, dir: t.TempDir()}
+	out, err := os.Create(filepath.Join(r.dir, "stdout"))
+	check(t, err)
+	defer out.Close()
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Dir, cmd.Env, cmd.Stdout = r.dir, env, out
 	t.Cleanup(func() {
-		_ = r.cmd.Process.Kill()
-		<-r.done
 		for _, pid := range r.pids() {
-			_ = syscall.Kill(pid, syscall.SIGKILL)
+			if t.Failed() { // otherwise the process has exited, and its ID may have been reused
+				_ = syscall.Kill(pid, syscall.SIGKILL)
+			}
 		}
 	})
+	r.Process = testenv.Start(t, cmd)
 	return r
 }
 
-// lockedRun is a command under a fake lock, in a directory of its own.
+// lockedRun is a command under a lock, in a directory of its own. Output returns its stderr.
 type lockedRun struct {
-	t           *testing.T
-	dir         string
-	cmd         *exec.Cmd
-	out, errOut bytes.Buffer
-	done        chan struct{}
-	err         error
+	*testenv.Process
+	t   *testing.T
+	dir string
 }
 
 // code waits for the end and returns the exit code.
 func (r *lockedRun) code() int {
 	r.t.Helper()
-	select {
-	case <-r.done:
-	case <-time.After(waitLimit):
-		r.t.Fatal("did not end") // what it wrote is still being written
-	}
-	var exit *exec.ExitError
-	if r.err != nil && !errors.As(r.err, &exit) {
-		r.t.Fatal(r.err)
-	}
-	return r.cmd.ProcessState.ExitCode()
+	return exitCodeOf(r.t, r.Process)
 }
 
-func (r *lockedRun) lost() bool { return strings.Contains(r.errOut.String(), "lost\n") }
+func (r *lockedRun) stdout() string {
+	b, err := os.ReadFile(filepath.Join(r.dir, "stdout"))
+	check(r.t, err)
+	return string(b)
+}
+
+func (r *lockedRun) lost() bool { return strings.Contains(r.Output(), "lost\n") }
 
 // pids are the process IDs that the command wrote into the file pids.
 func (r *lockedRun) pids() (pids []int) {
@@ -79,7 +75,7 @@ func (r *lockedRun) pids() (pids []int) {
 
 func (r *lockedRun) waitPIDs(n int) []int {
 	r.t.Helper()
-	eventually(r.t, "the command writes "+strconv.Itoa(n)+" process IDs", func() bool { return len(r.pids()) >= n })
+	testenv.Eventually(r.t, "the command writes "+strconv.Itoa(n)+" process IDs", func() bool { return len(r.pids()) >= n })
 	return r.pids()
 }
 
@@ -95,48 +91,27 @@ func (r *lockedRun) allEnded(pids []int) {
 // stubborn is a command that notes TERM in a file and goes on.
 const stubborn = `trap 'echo term > term' TERM; echo $$ >> pids; while :; do sleep 0.02; done`
 
-func TestASilentLockSendsTermInTimeAndKillBeforeItsEnd(t *testing.T) {
-	t.Parallel()
-	r := underLock(t, stubborn, "FAKE_LEFT=6s", "FAKE_GRACE=2s")
-	if code := r.code(); code != 137 || !r.lost() {
-		t.Errorf("code %d, lost %v, want 137 and lost:\n%s", code, r.lost(), r.errOut.String())
-	}
-	if _, err := os.Stat(filepath.Join(r.dir, "term")); err != nil {
-		t.Error("the command never got TERM")
-	}
-	if !strings.Contains(r.errOut.String(), "no renewal of the lock for too long: ending the command") {
-		t.Errorf("stderr: %s", r.errOut.String())
-	}
-	r.allEnded(r.pids())
-}
-
-func TestACommandThatObeysTermEndsEarly(t *testing.T) {
-	t.Parallel()
-	r := underLock(t, `trap 'exit 3' TERM; while :; do sleep 0.02; done`, "FAKE_LEFT=604s", "FAKE_GRACE=10m")
-	if code := r.code(); code != 3 || !r.lost() {
-		t.Errorf("code %d, lost %v, want the command's own code and lost:\n%s", code, r.lost(), r.errOut.String())
-	}
-}
-
 func TestALockThatIsGoneEndsTheCommandAtOnce(t *testing.T) {
 	t.Parallel()
 	r := underLock(t, `trap "" TERM; echo > gone; `+stubborn, "FAKE_LOST=gone", "FAKE_GRACE=10m")
 	if code := r.code(); code != 137 || !r.lost() {
-		t.Errorf("code %d, lost %v:\n%s", code, r.lost(), r.errOut.String())
+		t.Errorf("code %d, lost %v:\n%s", code, r.lost(), r.Output())
 	}
-	if !strings.Contains(r.errOut.String(), "somebody took it") {
-		t.Errorf("the reason is missing: %s", r.errOut.String())
+	if !strings.Contains(r.Output(), "somebody took it") {
+		t.Errorf("the reason is missing: %s", r.Output())
 	}
 }
 
 func TestOnLostIgnoreLetsTheCommandGoOn(t *testing.T) {
 	t.Parallel()
-	r := underLock(t, `echo > gone; sleep 0.6; echo through; exit 5`, "FAKE_LOST=gone", "FAKE_KEEP=1")
-	if code := r.code(); code != 5 || r.out.String() != "through\n" {
-		t.Errorf("code %d, stdout %q:\n%s", code, r.out.String(), r.errOut.String())
+	r := underLock(t, `echo > gone; until [ -e warned ]; do sleep 0.02; done; echo through; exit 5`, "FAKE_LOST=gone", "FAKE_KEEP=1")
+	testenv.Eventually(t, "the warning", func() bool { return !r.Running() || strings.Contains(r.Output(), "the command goes on") })
+	check(t, os.WriteFile(filepath.Join(r.dir, "warned"), nil, 0o600))
+	if code := r.code(); code != 5 || r.stdout() != "through\n" {
+		t.Errorf("code %d, stdout %q:\n%s", code, r.stdout(), r.Output())
 	}
-	if !strings.Contains(r.errOut.String(), "the command goes on") {
-		t.Errorf("no warning: %s", r.errOut.String())
+	if !strings.Contains(r.Output(), "the command goes on") {
+		t.Errorf("no warning: %s", r.Output())
 	}
 }
 
@@ -157,7 +132,7 @@ func TestNothingThatTheCommandStartedOutlivesIt(t *testing.T) {
 			t.Parallel()
 			r := underLock(t, tc.script)
 			if code := r.code(); code != tc.code {
-				t.Errorf("code %d, want %d:\n%s", code, tc.code, r.errOut.String())
+				t.Errorf("code %d, want %d:\n%s", code, tc.code, r.Output())
 			}
 			if pids := r.pids(); len(pids) != 3 {
 				t.Errorf("the command wrote %v", pids)
@@ -173,7 +148,7 @@ func TestALossEndsChildrenToo(t *testing.T) {
 	pids := r.waitPIDs(4)
 	check(t, os.WriteFile(filepath.Join(r.dir, "gone"), nil, 0o600))
 	if code := r.code(); code != 137 || !r.lost() {
-		t.Errorf("code %d:\n%s", code, r.errOut.String())
+		t.Errorf("code %d:\n%s", code, r.Output())
 	}
 	r.allEnded(pids)
 }
@@ -186,9 +161,9 @@ func TestSignalsGoToTheCommand(t *testing.T) {
 			// A number in trap works in every shell.
 			r := underLock(t, `trap 'exit 42' `+strconv.Itoa(int(sig))+`; echo $$ >> pids; while :; do sleep 0.02; done`)
 			r.waitPIDs(1)
-			check(t, r.cmd.Process.Signal(sig))
+			check(t, r.Signal(sig))
 			if code := r.code(); code != 42 || r.lost() {
-				t.Errorf("code %d, lost %v:\n%s", code, r.lost(), r.errOut.String())
+				t.Errorf("code %d, lost %v:\n%s", code, r.lost(), r.Output())
 			}
 		})
 	}
@@ -198,9 +173,9 @@ func TestACommandThatDiesByAForwardedSignal(t *testing.T) {
 	t.Parallel()
 	r := underLock(t, leaves+`echo $$ >> pids; while :; do sleep 0.02; done`)
 	pids := r.waitPIDs(4)
-	check(t, r.cmd.Process.Signal(syscall.SIGINT))
+	check(t, r.Signal(syscall.SIGINT))
 	if code := r.code(); code != 130 {
-		t.Errorf("code %d, want 130:\n%s", code, r.errOut.String())
+		t.Errorf("code %d, want 130:\n%s", code, r.Output())
 	}
 	r.allEnded(pids)
 }
@@ -209,9 +184,9 @@ func TestKillingTheRunnerLeavesNothing(t *testing.T) {
 	t.Parallel()
 	r := underLock(t, leaves+`echo $$ >> pids; while :; do sleep 0.02; done`, "FAKE_GUARD=1")
 	pids := r.waitPIDs(4)
-	check(t, r.cmd.Process.Kill())
+	check(t, r.Signal(os.Kill))
 	for _, pid := range pids {
-		eventually(t, "process "+strconv.Itoa(pid)+" ends", func() bool { return !alive(pid) })
+		testenv.Eventually(t, "process "+strconv.Itoa(pid)+" ends", func() bool { return !alive(pid) })
 	}
 }
 
@@ -220,13 +195,7 @@ func TestTheGuardEndsItsOwnRunAlone(t *testing.T) {
 	outer, run, other := newRunID(), newRunID(), newRunID()
 	sleeper := exec.Command("sleep", "1000")
 	sleeper.Env = []string{envRun + "=" + outer + ":" + run, "X=" + other}
-	sleeper.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	check(t, sleeper.Start())
-	defer func() {
-		_ = sleeper.Process.Kill()
-		_ = sleeper.Wait() // killed
-	}()
-	pid := sleeper.Process.Pid
+	pid := testenv.Start(t, sleeper).PID()
 	gone := exec.Command("true") // a group that has ended
 	gone.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	check(t, gone.Run())
@@ -250,5 +219,5 @@ func TestTheGuardEndsItsOwnRunAlone(t *testing.T) {
 		}
 	}
 	check(t, keepWatch(strings.NewReader(watch), run))
-	eventually(t, "the process of the run ends", func() bool { return !alive(pid) })
+	testenv.Eventually(t, "the process of the run ends", func() bool { return !alive(pid) })
 }

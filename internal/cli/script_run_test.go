@@ -4,26 +4,22 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"net/url"
 	"os"
-	"os/exec"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/sys/unix"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // runningCommand is a command that a script started and that goes on beside it.
 type runningCommand struct {
-	cmd   *exec.Cmd
+	*testenv.Process
 	stdin io.WriteCloser // of start -type
-	done  chan struct{}
 }
 
 // scriptCommands has the running commands of each script by name.
@@ -47,34 +43,23 @@ func scriptStart(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: start [-type] NAME COMMAND ARG...")
 	}
-	r := &runningCommand{cmd: exec.Command(args[1], args[2:]...), done: make(chan struct{})}
-	create := func(suffix string) *os.File {
-		f, err := os.Create(ts.MkAbs(args[0] + suffix))
-		ts.Check(err)
-		return f
-	}
-	out, errOut := create(".out"), create(".err")
+	out, err := os.Create(ts.MkAbs(args[0] + ".out"))
+	ts.Check(err)
 	defer out.Close()
-	defer errOut.Close()
-	r.cmd.Dir, r.cmd.Stdout, r.cmd.Stderr = ts.MkAbs("."), out, errOut
-	r.cmd.Env = append(os.Environ(), "COORDD_NATS_URL="+ts.Getenv("COORDD_NATS_URL"), "COORDD_TIMEOUT="+ts.Getenv("COORDD_TIMEOUT"))
-	r.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // no shell around the tests has a say in what is stopped
+	log := ts.MkAbs(args[0] + ".err")
+	ts.Check(os.RemoveAll(log)) // a script may reuse a name
+	cmd := commandIn(ts, args[1:], "COORDD_NATS_URL", "COORDD_TIMEOUT", "COORDD_TTL")
+	cmd.Stdout = out
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // no shell around the tests has a say in what is stopped
+	r := &runningCommand{}
 	if typed {
-		var err error
-		r.stdin, err = r.cmd.StdinPipe()
+		r.stdin, err = cmd.StdinPipe()
 		ts.Check(err)
 	}
-	ts.Check(r.cmd.Start())
-	go func() {
-		_ = r.cmd.Wait() // ended looks at the state
-		close(r.done)
-	}()
+	r.Process, err = testenv.Launch(cmd, log)
+	ts.Check(err)
+	ts.Defer(r.Kill)
 	scriptCommands.Store([2]any{ts, args[0]}, r)
-	ts.Defer(func() {
-		_ = r.cmd.Process.Signal(syscall.SIGCONT)
-		_ = r.cmd.Process.Kill()
-		<-r.done
-	})
 }
 
 // scriptType writes into the input of a started command, with Go's escapes: type NAME 'yes\n'
@@ -97,16 +82,16 @@ func scriptSend(ts *testscript.TestScript, _ bool, args []string) {
 		if sig == 0 {
 			ts.Fatalf("no signal %s", name)
 		}
-		ts.Check(r.cmd.Process.Signal(sig))
-		for end := time.After(waitLimit); again; {
-			select {
-			case <-r.done:
-				return
-			case <-end:
-				ts.Fatalf("%s goes on", args[0])
-			case <-time.After(50 * time.Millisecond):
-				_ = r.cmd.Process.Signal(sig) // it may have ended
-			}
+		ts.Check(r.Signal(sig))
+		if again {
+			ts.Check(testenv.Poll(args[0]+" to exit", func() error {
+				if !r.Running() {
+					return nil
+				}
+				_ = r.Signal(sig) // the process may have exited
+				return errors.New("the process is running")
+			}))
+			return
 		}
 	}
 }
@@ -114,22 +99,16 @@ func scriptSend(ts *testscript.TestScript, _ bool, args []string) {
 // scriptEnded waits for a started command and demands its exit code, 128 + n by signal n: ended NAME CODE
 func scriptEnded(ts *testscript.TestScript, _ bool, args []string) {
 	r := runningIn(ts, args[0])
-	text := func() string {
-		b, err := os.ReadFile(ts.MkAbs(args[0] + ".err"))
-		return fmt.Sprintf("%s%v", b, errors.Join(err))
+	if err := r.Wait(); r.Running() {
+		ts.Fatalf("%v:\n%s", err, r.Output())
 	}
-	select {
-	case <-r.done:
-	case <-time.After(waitLimit):
-		ts.Fatalf("%s goes on:\n%s", args[0], text())
-	}
-	ws := r.cmd.ProcessState.Sys().(syscall.WaitStatus)
+	ws := r.Cmd.ProcessState.Sys().(syscall.WaitStatus)
 	code := ws.ExitStatus()
 	if ws.Signaled() {
 		code = 128 + int(ws.Signal())
 	}
 	if want, err := strconv.Atoi(args[1]); err != nil || code != want {
-		ts.Fatalf("%s ended with code %d, want %s:\n%s", args[0], code, args[1], text())
+		ts.Fatalf("%s ended with code %d, want %s:\n%s", args[0], code, args[1], r.Output())
 	}
 }
 
@@ -137,25 +116,25 @@ func scriptEnded(ts *testscript.TestScript, _ bool, args []string) {
 func scriptLines(ts *testscript.TestScript, _ bool, args []string) {
 	want, err := strconv.Atoi(args[1])
 	ts.Check(err)
-	var b []byte
-	for end := time.Now().Add(waitLimit); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
-		if b, err = os.ReadFile(ts.MkAbs(args[0])); err == nil && strings.Count(string(b), "\n") >= want {
-			return
+	ts.Check(testenv.Poll(args[1]+" lines in "+args[0], func() error {
+		b, err := os.ReadFile(ts.MkAbs(args[0]))
+		if err == nil && strings.Count(string(b), "\n") < want {
+			err = fmt.Errorf("the file contains %q", b)
 		}
-	}
-	ts.Fatalf("%s has not %d lines: %v\n%s", args[0], want, err, b)
+		return err
+	}))
 }
 
 // scriptGone waits until no process is left whose ID is in a file: gone FILE
 func scriptGone(ts *testscript.TestScript, _ bool, args []string) {
-	for end := time.Now().Add(waitLimit); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+	ts.Check(testenv.Poll("the processes in "+args[0]+" to exit", func() error {
 		left, err := livingIn(ts.MkAbs(args[0]))
 		ts.Check(err)
-		if len(left) == 0 {
-			return
+		if len(left) > 0 {
+			return fmt.Errorf("%v are running", left)
 		}
-	}
-	ts.Fatalf("processes of %s are left", args[0])
+		return nil
+	}))
 }
 
 // livingIn returns the processes that live of those whose IDs are in a file. It must have one at least.
@@ -190,93 +169,4 @@ func runLiving() {
 	for _, pid := range left {
 		fmt.Println(pid)
 	}
-}
-
-// cable is a connection to a node that can be cut: it stays open, and nothing goes through it any more.
-type cable struct {
-	to string
-
-	mu  sync.Mutex
-	cut bool
-}
-
-// scriptCable sets a variable to a NATS URL behind which the script's node is, until the cable is cut: cable NAME
-func scriptCable(ts *testscript.TestScript, _ bool, args []string) {
-	u, err := url.Parse(ts.Getenv("COORDD_NATS_URL"))
-	ts.Check(err)
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	ts.Check(err)
-	c := &cable{to: u.Host}
-	var wg sync.WaitGroup
-	var mu sync.Mutex
-	var open []net.Conn
-	wg.Go(func() {
-		for {
-			conn, err := ln.Accept()
-			if err != nil {
-				return
-			}
-			far, err := net.Dial("tcp", c.to)
-			if err != nil {
-				conn.Close()
-				continue
-			}
-			mu.Lock()
-			open = append(open, conn, far)
-			mu.Unlock()
-			wg.Go(func() { c.pass(far, conn) })
-			wg.Go(func() { c.pass(conn, far) })
-		}
-	})
-	ts.Defer(func() {
-		ln.Close()
-		mu.Lock()
-		for _, conn := range open {
-			conn.Close()
-		}
-		mu.Unlock()
-		wg.Wait()
-	})
-	ts.Setenv(args[0], "nats://"+ln.Addr().String())
-	scriptCommands.Store([2]any{ts, "cable " + args[0]}, c)
-}
-
-// otherURLs is what a NATS server tells its clients of other ways to it.
-var otherURLs = regexp.MustCompile(`,"connect_urls":\[[^\]]*\]`)
-
-func (c *cable) pass(to, from net.Conn) {
-	buf := make([]byte, 64<<10)
-	for {
-		n, err := from.Read(buf)
-		c.mu.Lock()
-		cut := c.cut
-		c.mu.Unlock()
-		if err != nil {
-			if !cut {
-				to.Close()
-			}
-			return
-		}
-		b := buf[:n]
-		if strings.HasPrefix(string(b), "INFO ") {
-			b = otherURLs.ReplaceAll(b, nil)
-		}
-		if !cut {
-			if _, err := to.Write(b); err != nil {
-				return
-			}
-		}
-	}
-}
-
-// scriptCut cuts a cable for good: cut NAME
-func scriptCut(ts *testscript.TestScript, _ bool, args []string) {
-	v, ok := scriptCommands.Load([2]any{ts, "cable " + args[0]})
-	if !ok {
-		ts.Fatalf("there is no cable %s", args[0])
-	}
-	c := v.(*cable)
-	c.mu.Lock()
-	c.cut = true
-	c.mu.Unlock()
 }

@@ -8,7 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 func TestSIGHUPReadsTheFileAgain(t *testing.T) {
@@ -20,14 +21,8 @@ func TestSIGHUPReadsTheFileAgain(t *testing.T) {
 		check(t, os.WriteFile(file, []byte(text), 0o600))
 	}
 	write("log-level: warn\npeer-backlog: 4\n")
-	n, err := startNode(dir, "--config", file)
-	check(t, err)
-	defer n.kill()
-	log := func() string {
-		b, err := os.ReadFile(n.log)
-		check(t, err)
-		return string(b)
-	}
+	n := startNode(t, "--config", file)
+	log := n.Output
 	if strings.Contains(log(), "[INFO]") {
 		t.Errorf("the file's log level was not used:\n%s", log())
 	}
@@ -39,28 +34,28 @@ func TestSIGHUPReadsTheFileAgain(t *testing.T) {
 	hup := func() { // what a step looks for may be in the log already, and the next one must not change the file under a reading
 		t.Helper()
 		before := readings()
-		check(t, n.cmd.Process.Signal(syscall.SIGHUP))
-		eventually(t, "the end of the reading", func() bool { return readings() > before })
+		check(t, n.Signal(syscall.SIGHUP))
+		testenv.Eventually(t, "the end of the reading", func() bool { return readings() > before })
 	}
 	hup()
-	eventually(t, "the new level", func() bool {
+	testenv.Eventually(t, "the new level", func() bool {
 		return strings.Contains(log(), "Settings were read again: node=n1 log_level=debug phi_threshold=16")
 	})
 	// Metadata is announced to the leader.
 	write("log-level: debug\nmetadata:\n  zone: b\n  rack: 7\nphi-threshold: 8\n")
 	hup()
-	eventually(t, "the new metadata", func() bool {
-		out, _, _ := coordd(t, append(os.Environ(), "COORDD_NATS_URL="+n.nats), "member", "ls", "-o", "json")
+	testenv.Eventually(t, "the new metadata", func() bool {
+		out, _, _ := coordd(t, clientEnv(n.NATSURL()), "member", "ls", "-o", "json")
 		return strings.Contains(out, `"metadata":{"rack":"7","zone":"b"}`)
 	})
-	eventually(t, "the new φ threshold", func() bool { return strings.Contains(log(), "phi_threshold=8") })
+	testenv.Eventually(t, "the new φ threshold", func() bool { return strings.Contains(log(), "phi_threshold=8") })
 	write("log-level: debug\nelection-timeout-min: 2s\n")
 	hup()
-	eventually(t, "metadata that was taken out", func() bool {
-		out, _, _ := coordd(t, append(os.Environ(), "COORDD_NATS_URL="+n.nats), "member", "ls", "-o", "json")
+	testenv.Eventually(t, "metadata that was taken out", func() bool {
+		out, _, _ := coordd(t, clientEnv(n.NATSURL()), "member", "ls", "-o", "json")
 		return strings.Contains(out, `"metadata":{}`)
 	})
-	eventually(t, "what waits for a restart", func() bool {
+	testenv.Eventually(t, "what waits for a restart", func() bool {
 		return strings.Contains(log(), `are taken at the next start: node=n1 settings="peer-backlog, election-timeout-min"`) ||
 			strings.Contains(log(), `are taken at the next start: node=n1 settings="election-timeout-min, peer-backlog"`)
 	})
@@ -74,7 +69,7 @@ func TestSIGHUPReadsTheFileAgain(t *testing.T) {
 		write("log-level: debug\n" + text)
 		hup()
 		want := regexp.MustCompile(strings.ReplaceAll(want, `"`, "`"))
-		eventually(t, "what is said of "+text, func() bool { return want.MatchString(log()) })
+		testenv.Eventually(t, "what is said of "+text, func() bool { return want.MatchString(log()) })
 	}
 	// A file that is wrong changes nothing and is reported.
 	for text, want := range map[string]string{
@@ -85,20 +80,18 @@ func TestSIGHUPReadsTheFileAgain(t *testing.T) {
 	} {
 		write(text)
 		hup()
-		eventually(t, "the report of "+text, func() bool {
+		testenv.Eventually(t, "the report of "+text, func() bool {
 			return strings.Contains(log(), "configuration was not read again: all stays as it was") && strings.Contains(log(), want)
 		})
 	}
 	write("log-level: debug\n")
 	hup()
-	eventually(t, "the level that never left", func() bool { return strings.Count(log(), "Settings were read again") >= 4 })
+	testenv.Eventually(t, "the level that never left", func() bool { return strings.Count(log(), "Settings were read again") >= 4 })
 	// What waits for a writer would hold up this and all later readings.
 	check(t, errors.Join(os.Remove(file), syscall.Mkfifo(file, 0o600)))
 	hup()
-	eventually(t, "the pipe to be refused", func() bool { return strings.Contains(log(), "is not a regular file, and can be read only once") })
-	if code := n.stop(); code != 0 {
-		t.Errorf("code %d", code)
-	}
+	testenv.Eventually(t, "the pipe to be refused", func() bool { return strings.Contains(log(), "is not a regular file, and can be read only once") })
+	check(t, n.Stop())
 }
 
 // TestSIGHUPReadsCertificatesAndUsers replaces the files that the settings name, first by some that can't be used.
@@ -127,19 +120,17 @@ func TestSIGHUPReadsCertificatesAndUsers(t *testing.T) {
 	}
 	write(users, "users:\n  - {user: a, password: pa, namespaces: [default]}\n")
 	cert, key, ca := filepath.Join(pki, "n1.crt"), filepath.Join(pki, "n1.key"), filepath.Join(pki, "ca.crt")
-	n, err := startNode(dir, "--node-tls-cert", cert, "--node-tls-key", key, "--node-tls-ca", ca, "--nats-users", users)
-	check(t, err)
-	defer n.kill()
+	n := startNode(t, "--node-tls-cert", cert, "--node-tls-key", key, "--node-tls-ca", ca, "--nats-users", users)
 	get := func(user string) int {
 		t.Helper()
-		_, _, code := coordd(t, append(os.Environ(), "COORDD_NATS_URL="+n.nats, "COORDD_TIMEOUT="+waitLimit.String()),
+		_, _, code := coordd(t, clientEnv(n.NATSURL()),
 			"lock", "get", "x", "--tls-ca", ca, "--user", user, "--password", "p"+user)
 		return code
 	}
 	hup := func(want string) {
 		t.Helper()
-		check(t, n.cmd.Process.Signal(syscall.SIGHUP))
-		eventually(t, want, func() bool { return strings.Contains(read(n.log), want) })
+		check(t, n.Signal(syscall.SIGHUP))
+		testenv.Eventually(t, want, func() bool { return strings.Contains(n.Output(), want) })
 	}
 
 	oldCert, oldKey := read(cert), read(key)
@@ -166,13 +157,11 @@ func TestSIGHUPReadsCertificatesAndUsers(t *testing.T) {
 	write(key, oldKey)
 	run("pki", "issue", "--dir", pki, "--name", "n1", "--force")
 	hup("certificates were taken over from changed files")
-	eventually(t, "the new user", func() bool { return get("b") == exitOK })
+	testenv.Eventually(t, "the new user", func() bool { return get("b") == exitOK })
 	if get("a") != exitDenied {
 		t.Error("the user who was taken out is still let in")
 	}
-	if code := n.stop(); code != 0 {
-		t.Errorf("code %d", code)
-	}
+	check(t, n.Stop())
 }
 
 func TestANodeEndsWithItsParentsPipe(t *testing.T) {
@@ -180,15 +169,13 @@ func TestANodeEndsWithItsParentsPipe(t *testing.T) {
 	r, w, err := os.Pipe()
 	check(t, err)
 	defer r.Close()
-	n, err := startNodeWith(t.TempDir(), []*os.File{r}, "--parent-fd", "3")
-	check(t, err)
-	defer n.kill()
+	n := testenv.NewNode(t, "n1")
+	cmd := n.Command("coordd", "--parent-fd", "3")
+	cmd.ExtraFiles = []*os.File{r}
+	p := testenv.Start(t, cmd)
+	check(t, testenv.WaitReady(n.HTTP, p))
 	check(t, w.Close())
-	select {
-	case <-n.done:
-	case <-time.After(waitLimit):
-		t.Fatal("the node lives on")
-	}
+	exitCodeOf(t, p)
 	_, errOut, code := coordd(t, os.Environ(), "serve", "--parent-fd", "99")
 	if code != exitUsage || !strings.Contains(errOut, "99 is not an open file") {
 		t.Errorf("code %d: %s", code, errOut)

@@ -1,15 +1,21 @@
+//go:build integration
+
 package cli
 
 import (
+	"net"
+	"os"
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // TestATerminalSeesColoursAndProgress looks at what only people get: on a terminal, and unless they want none.
 func TestATerminalSeesColoursAndProgress(t *testing.T) {
 	t.Parallel()
 	n, _ := newNode(t)
-	status := []string{"coordd", "status", "--nats-url", n.nats, "--timeout", waitLimit.String()}
+	status := []string{"coordd", "status", "--nats-url", n.NATSURL(), "--timeout", testenv.Timeout.String()}
 	p := onTerminal(t, t.TempDir(), append([]string{"env", "TERM=xterm", "NO_COLOR="}, status...)...)
 	if code := p.code(); code != 0 {
 		t.Fatalf("code %d: %s", code, p.text())
@@ -23,14 +29,15 @@ func TestATerminalSeesColoursAndProgress(t *testing.T) {
 			t.Errorf("with %s: %q", env, p.text())
 		}
 	}
-	bench := []string{"coordd", "bench", "--clients", "1", "--duration", "1s", "--nats-url", n.nats, "--timeout", waitLimit.String()}
+	bench := []string{"coordd", "bench", "--clients", "1", "--duration", "1s", "--nats-url", n.NATSURL(), "--timeout", testenv.Timeout.String()}
 	p = onTerminal(t, t.TempDir(), append([]string{"env", "TERM=xterm"}, bench...)...)
 	p.expect("\rmeasuring [")
 	if code := p.code(); code != 0 {
 		t.Errorf("code %d: %s", code, p.text())
 	}
 	p.expect("\r\x1b[KWORKLOAD") // the line is gone when the answer comes
-	p = onTerminal(t, t.TempDir(), "env", "TERM=xterm", "coordd", "member", "add", "n9", "--address", "127.0.0.1:1", "--nats-url", n.nats, "--timeout", waitLimit.String())
+	p = onTerminal(t, t.TempDir(), "env", "TERM=xterm", "coordd", "member", "add", "n9", "--address", testenv.Addresses(t, 1)[0],
+		"--nats-url", n.NATSURL(), "--timeout", testenv.Timeout.String())
 	p.expect("\rn9 catches up ")
 	p.typeIn("\x03")
 	p.code()
@@ -39,5 +46,33 @@ func TestATerminalSeesColoursAndProgress(t *testing.T) {
 	p.expect(`"workload":"lock"`)
 	if strings.Contains(p.text(), "measuring") {
 		t.Errorf("a program is shown %q", p.text())
+	}
+}
+
+// TestAConnectionThatTakesLongIsShown has a server that says nothing. In a pipe there is nothing to see; Ctrl-C ends it at once.
+func TestAConnectionThatTakesLongIsShown(t *testing.T) {
+	t.Parallel()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	t.Cleanup(func() { ln.Close() })
+	for name, args := range map[string][]string{"request": {"lock", "ls"}, "library": {"lock", "run", "x"}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			args := append([]string{"coordd"}, append(args, "--nats-url", ln.Addr().String(), "--timeout", "10m")...)
+			if name == "library" {
+				args = append(args, "--", "true")
+			}
+			p := onTerminal(t, t.TempDir(), args...)
+			p.expect("connecting to nats://" + ln.Addr().String() + ", ")
+			p.typeIn("\x03")
+			if code := p.code(); code != 130 {
+				t.Errorf("code %d", code)
+			}
+			testenv.Eventually(t, "the line is taken away", func() bool { return strings.HasSuffix(p.text(), "\r\x1b[K") })
+		})
+	}
+	_, errOut, code := coordd(t, os.Environ(), "lock", "ls", "--nats-url", ln.Addr().String(), "--timeout", "1500ms")
+	if code != exitUnreachable || !strings.HasPrefix(errOut, "coordd: what listens at") || strings.Count(errOut, "\n") != 1 {
+		t.Errorf("code %d: %q", code, errOut)
 	}
 }

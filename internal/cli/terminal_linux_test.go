@@ -2,8 +2,8 @@ package cli
 
 import (
 	"bytes"
+	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,17 +12,17 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // pty is a terminal with a program on it, and what the program wrote.
 type pty struct {
-	t      *testing.T
-	master *os.File
-	cmd    *exec.Cmd
-	done   chan struct{}
+	t       *testing.T
+	master  *os.File
+	process *testenv.Process
 
 	mu  sync.Mutex
 	out bytes.Buffer
@@ -41,11 +41,12 @@ func onTerminal(t *testing.T, dir string, args ...string) *pty {
 	slave, err := os.OpenFile("/dev/pts/"+strconv.Itoa(n), os.O_RDWR|syscall.O_NOCTTY, 0)
 	check(t, err)
 	defer slave.Close()
-	p := &pty{t: t, master: master, cmd: exec.Command(args[0], args[1:]...), done: make(chan struct{})}
-	p.cmd.Dir = dir
-	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = slave, slave, slave
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	check(t, p.cmd.Start())
+	t.Cleanup(func() { _ = master.Close() })
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Dir = dir
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = slave, slave, slave
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	p := &pty{t: t, master: master, process: testenv.Start(t, cmd)}
 	go func() {
 		buf := make([]byte, 4096)
 		for {
@@ -58,15 +59,6 @@ func onTerminal(t *testing.T, dir string, args ...string) *pty {
 			}
 		}
 	}()
-	go func() {
-		_ = p.cmd.Wait() // the code is asked for
-		close(p.done)
-	}()
-	t.Cleanup(func() {
-		_ = p.cmd.Process.Kill()
-		<-p.done
-		_ = master.Close()
-	})
 	return p
 }
 
@@ -78,13 +70,12 @@ func (p *pty) text() string {
 
 func (p *pty) expect(want string) {
 	p.t.Helper()
-	limit := time.Now().Add(waitLimit)
-	for !strings.Contains(p.text(), want) {
-		if time.Now().After(limit) {
-			p.t.Fatalf("the terminal does not show %q but:\n%s", want, p.text())
+	check(p.t, testenv.Poll(strconv.Quote(want), func() error {
+		if text := p.text(); !strings.Contains(text, want) {
+			return fmt.Errorf("the terminal shows:\n%s", text)
 		}
-		time.Sleep(5 * time.Millisecond)
-	}
+		return nil
+	}))
 }
 
 func (p *pty) typeIn(s string) {
@@ -96,12 +87,10 @@ func (p *pty) typeIn(s string) {
 
 func (p *pty) code() int {
 	p.t.Helper()
-	select {
-	case <-p.done:
-	case <-time.After(waitLimit):
-		p.t.Fatalf("the program on the terminal did not end:\n%s", p.text())
+	if err := p.process.Wait(); p.process.Running() {
+		p.t.Fatalf("%v:\n%s", err, p.text())
 	}
-	return p.cmd.ProcessState.ExitCode()
+	return p.process.ExitCode()
 }
 
 func TestOnATerminalTheCommandIsInTheForeground(t *testing.T) {
@@ -167,33 +156,5 @@ func TestAClosedTerminalEndsTheCommand(t *testing.T) {
 	p.code()
 	if alive(pid) {
 		t.Error("the command is left")
-	}
-}
-
-// TestAConnectionThatTakesLongIsShown has a server that says nothing. In a pipe there is nothing to see; Ctrl-C ends it at once.
-func TestAConnectionThatTakesLongIsShown(t *testing.T) {
-	t.Parallel()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
-	t.Cleanup(func() { ln.Close() })
-	for name, args := range map[string][]string{"request": {"lock", "ls"}, "library": {"lock", "run", "x"}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			args := append([]string{"coordd"}, append(args, "--nats-url", ln.Addr().String(), "--timeout", "10m")...)
-			if name == "library" {
-				args = append(args, "--", "true")
-			}
-			p := onTerminal(t, t.TempDir(), args...)
-			p.expect("connecting to nats://" + ln.Addr().String() + ", ")
-			p.typeIn("\x03")
-			if code := p.code(); code != 130 {
-				t.Errorf("code %d", code)
-			}
-			eventually(t, "the line is taken away", func() bool { return strings.HasSuffix(p.text(), "\r\x1b[K") })
-		})
-	}
-	_, errOut, code := coordd(t, os.Environ(), "lock", "ls", "--nats-url", ln.Addr().String(), "--timeout", "1500ms")
-	if code != exitUnreachable || !strings.HasPrefix(errOut, "coordd: what listens at") || strings.Count(errOut, "\n") != 1 {
-		t.Errorf("code %d: %q", code, errOut)
 	}
 }

@@ -1,0 +1,29 @@
+//go:build integration
+
+package cli
+
+import (
+	"net"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestAMutePort demands both reasons why nothing is said at a port that is open: a stopped node, and another service.
+func TestAMutePort(t *testing.T) {
+	t.Parallel()
+	mute, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	defer mute.Close()
+	c := &clientFlags{urls: []string{"nats://" + mute.Addr().String()}, timeout: time.Second, namespace: "default"}
+	_, err = c.connect(t.Context())
+	if err == nil {
+		t.Fatal("connected to nobody")
+	}
+	said := err.Error()
+	for _, want := range []string{"does the node there hang", "is it another port"} {
+		if !strings.Contains(said, want) {
+			t.Errorf("no %q in: %s", want, said)
+		}
+	}
+}
