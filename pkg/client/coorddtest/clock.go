@@ -262,8 +262,9 @@ func (x *timer) stopLocked() bool {
 const unheard = 1000
 
 // wakes says whether the timer went off and its goroutine has yet to set it again or to stop it.
+// The timer of a request always has such a goroutine, however long that goroutine stalls.
 func (x *timer) wakes() bool {
-	return x.state == fired && (len(x.ch) == 0 || x.k.t.looks-x.since < unheard)
+	return x.state == fired && (x.request || len(x.ch) == 0 || x.k.t.looks-x.since < unheard)
 }
 
 // C implements clock.Timer.

@@ -45,3 +45,19 @@ func TestTimeWaitsForARequestToBeRepeated(t *testing.T) {
 		t.Errorf("when it was: %s", why)
 	}
 }
+
+// A goroutine can stall between setting the timer of its request and receiving from it. Time must
+// wait for it however long that takes, or the retry is skipped.
+func TestTimeWaitsForStalledRequest(t *testing.T) {
+	t.Parallel()
+	line := newTimeline()
+	k := line.clock()
+	k.NewTimer(clock.Never).Reset(time.Second)
+	line.moveTo(time.Second)
+	for range 2 * unheard {
+		line.look()
+	}
+	if why := line.rest(k, messages{arrived: 1, open: 1}); why == "" {
+		t.Error("time may advance before the request is retried")
+	}
+}

@@ -105,7 +105,7 @@ const serviceUser = "service"
 func (s *Server) start(sm *service.StateMachine) (err error) {
 	clients, own := server.NewAccount("clients"), server.NewAccount("service")
 	s.nats, err = server.NewServer(&server.Options{ServerName: "coorddtest", DontListen: true, NoLog: true, NoSigs: true, NoSystemAccount: true,
-		Accounts: []*server.Account{clients, own}, NoAuthUser: "client",
+		AuthTimeout: patience.Seconds(), Accounts: []*server.Account{clients, own}, NoAuthUser: "client",
 		Users: []*server.User{{Username: "client", Password: "client", Account: clients}, {Username: serviceUser, Password: serviceUser, Account: own}}})
 	if err != nil {
 		return err
@@ -238,6 +238,8 @@ func (s *Server) guest() (*guest, []client.Option) {
 		clock.Option(g.clock).(client.Option),
 		client.WithNamespace(s.cfg.namespace),
 		client.WithNATSOptions(nats.InProcessServer(g.door), nats.CustomInboxPrefix(inboxPrefix+g.name)),
+		// These timeouts run in real time, and must not expire when the test process stalls.
+		client.WithNATSOptions(nats.Timeout(patience), nats.FlusherTimeout(patience)),
 	}
 }
 
