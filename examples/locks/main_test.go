@@ -44,7 +44,7 @@ func TestEachDemo(t *testing.T) {
 			if f := alone[name]; f != nil {
 				err = f(t.Context(), &out)
 			} else {
-				s := coorddtest.New(t, coorddtest.Flowing())
+				s := coorddtest.New(t)
 				err = demos[name](t.Context(), s.Client(), &out)
 			}
 			if err != nil || out.String() != want[name] {

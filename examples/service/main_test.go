@@ -38,7 +38,7 @@ func post(t *testing.T, url string) (status int, text string) {
 // Copies of the service share the accounts, and lose no change to one of them.
 func TestCopiesOfTheServiceLoseNothing(t *testing.T) {
 	t.Parallel()
-	cluster, shared := coorddtest.New(t, coorddtest.Flowing()), newMemory()
+	cluster, shared := coorddtest.New(t), newMemory()
 	var copies []string
 	for range 3 {
 		s := httptest.NewServer(handler(cluster.Client(), shared))
