@@ -9,34 +9,36 @@ import (
 
 // An ID costs no allocation, with its public method and its context.
 func TestIDsAllocateNothing(t *testing.T) {
-	r := newRig(t)
-	c := r.connect(t)
-	ctx := t.Context()
-	s := snowflakeOf(t, c, "p", Window(time.Minute))
-	q, err := c.Sequence(ctx, "s")
-	if err != nil {
-		t.Fatal(err)
-	}
-	sealer, err := idgen.NewSealer(make([]byte, 16))
-	if err != nil {
-		t.Fatal(err)
-	}
-	b := q.Block(256)
-	for name, draw := range map[string]func() error{
-		"Sequence.Next":   func() error { _, err := q.Next(ctx); return err },
-		"Block.Next":      func() error { _, err := b.Next(ctx); return err },
-		"NewUUID":         func() error { _, err := c.NewUUID(ctx); return err },
-		"NewUUIDv7":       func() error { _, err := c.NewUUIDv7(ctx); return err },
-		"NewSealedUUIDv7": func() error { _, err := c.NewSealedUUIDv7(ctx, sealer); return err },
-		"Snowflake.Next":  func() error { _, err := s.Next(ctx); return err },
-	} {
-		for range 20_000 { // let ranges grow
-			if err := draw(); err != nil {
-				t.Fatal(name, err)
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.connect(t)
+		ctx := t.Context()
+		s := snowflakeOf(t, c, "p", Window(time.Minute))
+		q, err := c.Sequence(ctx, "s")
+		if err != nil {
+			t.Fatal(err)
+		}
+		sealer, err := idgen.NewSealer(make([]byte, 16))
+		if err != nil {
+			t.Fatal(err)
+		}
+		b := q.Block(256)
+		for name, draw := range map[string]func() error{
+			"Sequence.Next":   func() error { _, err := q.Next(ctx); return err },
+			"Block.Next":      func() error { _, err := b.Next(ctx); return err },
+			"NewUUID":         func() error { _, err := c.NewUUID(ctx); return err },
+			"NewUUIDv7":       func() error { _, err := c.NewUUIDv7(ctx); return err },
+			"NewSealedUUIDv7": func() error { _, err := c.NewSealedUUIDv7(ctx, sealer); return err },
+			"Snowflake.Next":  func() error { _, err := s.Next(ctx); return err },
+		} {
+			for range 20_000 { // let ranges grow
+				if err := draw(); err != nil {
+					t.Fatal(name, err)
+				}
+			}
+			if n := testing.AllocsPerRun(2000, func() { _ = draw() }); n >= 1 { // refills and renewals are counted as well
+				t.Errorf("%s: %v allocations a call", name, n)
 			}
 		}
-		if n := testing.AllocsPerRun(2000, func() { _ = draw() }); n >= 1 { // refills and renewals are counted as well
-			t.Errorf("%s: %v allocations a call", name, n)
-		}
-	}
+	})
 }

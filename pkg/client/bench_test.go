@@ -16,7 +16,7 @@ var yardstick atomic.Int64
 // BenchmarkSequence sets the public Next, from a leased range, beside one atomic addition in the same run: it
 // may cost three of them. A block for a goroutine of its own may cost one.
 func BenchmarkSequence(b *testing.B) {
-	r := newRig(b)
+	r := newTCPRig(b)
 	c, err := Connect(context.Background(), r.URL())
 	if err != nil {
 		b.Fatal(err)
@@ -132,8 +132,8 @@ func BenchmarkSequence(b *testing.B) {
 func BenchmarkLock(b *testing.B) {
 	for _, parallel := range []int{1, 16, 64} {
 		b.Run(fmt.Sprintf("goroutines=%d", parallel), func(b *testing.B) {
-			r := newRig(b)
-			c, err := Connect(context.Background(), r.back.ClientURL()) // past the relay
+			r := newTCPRig(b)
+			c, err := Connect(context.Background(), r.member.Server.ClientURL()) // past the relay
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -161,7 +161,7 @@ func BenchmarkLock(b *testing.B) {
 }
 
 func BenchmarkValid(b *testing.B) {
-	r := newRig(b)
+	r := newTCPRig(b)
 	c, err := Connect(context.Background(), r.URL())
 	if err != nil {
 		b.Fatal(err)

@@ -1,89 +1,89 @@
 package client
 
 import (
+	"net"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// startBeside starts a NATS server that has no way to the rig's, as that of a node has which the network, or the others,
-// keep apart.
-func startBeside(t *testing.T) *server.Server {
+// pipes is a dialer that maps URLs to in-process servers.
+type pipes map[string]*server.Server
+
+func (p pipes) Dial(_, address string) (net.Conn, error) { return p["nats://"+address].InProcessConn() }
+
+// connectEither returns a client that knows two servers, as inProcessURL and otherURL, and connects
+// to the first.
+func connectEither(t *testing.T, first, second *server.Server) *Client {
 	t.Helper()
-	s, err := StartNATS()
+	c, err := Connect(t.Context(), inProcessURL+","+otherURL, WithTimeout(time.Minute),
+		WithNATSOptions(nats.SetCustomDialer(pipes{inProcessURL: first, otherURL: second}), nats.DontRandomize(), nats.IgnoreDiscoveredServers()))
 	check(t, err)
-	t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
-	return s
+	t.Cleanup(func() { _ = c.Close() })
+	return c
 }
 
 // A NATS server that lives, but from which no leader can be reached, is left for another one, whether it says so (nobody
 // listens) or messages get lost behind it.
 func TestAServerWithoutALeaderIsLeft(t *testing.T) {
-	t.Parallel()
 	for name, swallow := range map[string]bool{"no responders": false, "no answers": true} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			r, beside := newRig(t), startBeside(t)
-			if swallow {
-				nc, err := nats.Connect(beside.ClientURL(), nats.Timeout(time.Minute))
-				check(t, err)
-				t.Cleanup(nc.Close)
-				if _, err := nc.Subscribe("coord.>", func(*nats.Msg) {}); err != nil {
-					t.Fatal(err)
+			bubble(t, func(t *testing.T) {
+				r, beside := newRig(t), startNATS(t, &server.Options{})
+				if swallow {
+					nc := dialNATS(t, beside)
+					if _, err := nc.Subscribe("coord.>", func(*nats.Msg) {}); err != nil {
+						t.Fatal(err)
+					}
+					check(t, nc.Flush())
 				}
-				check(t, nc.Flush())
-			}
-			c, err := Connect(t.Context(), beside.ClientURL()+","+r.URL(), WithTimeout(time.Minute), WithNATSOptions(nats.DontRandomize(), nats.IgnoreDiscoveredServers()))
-			check(t, err)
-			defer c.Close()
-			if got := c.wire.nc.ConnectedUrl(); got != beside.ClientURL() {
-				t.Fatalf("connected to %s first", got)
-			}
-			l, err := c.Lock(t.Context(), "x")
-			check(t, err)
-			if got := c.wire.nc.ConnectedUrl(); got != r.URL() {
-				t.Errorf("connected to %s", got)
-			}
-			if err := l.Verify(t.Context()); err != nil {
-				t.Error(err)
-			}
+				c := connectEither(t, beside, r.front)
+				if got := c.wire.nc.ConnectedUrl(); got != inProcessURL {
+					t.Fatalf("connected to %s first", got)
+				}
+				l, err := c.Lock(t.Context(), "x")
+				check(t, err)
+				if got := c.wire.nc.ConnectedUrl(); got != otherURL {
+					t.Errorf("connected to %s", got)
+				}
+				if err := l.Verify(t.Context()); err != nil {
+					t.Error(err)
+				}
+			})
 		})
 	}
 }
 
 // A server behind which a leader answers is never left because it refuses, or is slow for one of many.
 func TestAServerThatAnswersIsNotLeft(t *testing.T) {
-	t.Parallel()
-	r, beside := newRig(t), startBeside(t)
-	c, err := Connect(t.Context(), r.URL()+","+beside.ClientURL(), WithTimeout(time.Minute), WithNATSOptions(nats.DontRandomize(), nats.IgnoreDiscoveredServers()))
-	check(t, err)
-	defer c.Close()
-	if _, err := c.Lock(t.Context(), "first"); err != nil {
-		t.Fatal(err)
-	}
-	// This acquire finds nobody for as long as others are answered.
-	r.Script(only("lock.acquire", repeat(Fate{DropRequest: true}, 4)...))
-	got := make(chan error, 1)
-	go func() {
-		_, err := c.Lock(t.Context(), "x")
-		got <- err
-	}()
-	for {
-		select {
-		case err := <-got:
-			if err != nil {
-				t.Error(err)
-			}
-			if c.wire.nc.Stats().Reconnects > 0 {
-				t.Error("the client has left a server that answered it")
-			}
-			return
-		default:
-			lookAt(t, c, "y")
+	bubble(t, func(t *testing.T) {
+		r, beside := newRig(t), startNATS(t, &server.Options{})
+		c := connectEither(t, r.front, beside)
+		if _, err := c.Lock(t.Context(), "first"); err != nil {
+			t.Fatal(err)
 		}
-	}
+		// This acquire finds nobody for as long as others are answered.
+		r.Script(only("lock.acquire", repeat(Fate{DropRequest: true}, 4)...))
+		got := make(chan error, 1)
+		go func() {
+			_, err := c.Lock(t.Context(), "x")
+			got <- err
+		}()
+		testenv.Eventually(t, "the acquire to return", func() bool {
+			lookAt(t, c, "y")
+			return len(got) > 0
+		})
+		if err := <-got; err != nil {
+			t.Error(err)
+		}
+		if c.wire.nc.Stats().Reconnects > 0 {
+			t.Error("the client has left a server that answered it")
+		}
+	})
 }
 
 func repeat(f Fate, n int) (fates []Fate) {

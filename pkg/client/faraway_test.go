@@ -1,3 +1,5 @@
+//go:build integration
+
 package client
 
 import (
@@ -61,7 +63,7 @@ func carry(from, to net.Conn, way time.Duration) {
 // A server that is far away answers late, and is not taken for one that stands still.
 func TestADistantServerIsNotLeft(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	r := newTCPRig(t)
 	c, err := Connect(t.Context(), "nats://"+farAway(t, strings.TrimPrefix(r.URL(), "nats://"), 200*time.Millisecond), WithTimeout(time.Minute))
 	check(t, err)
 	defer c.Close()

@@ -1,29 +1,97 @@
 package client
 
 import (
+	"cmp"
+	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// waitLimit bounds every wait; it is far beyond what any of them needs on a machine that does much else.
-const waitLimit = 2 * time.Minute
-
-// until asks again and again until cond holds.
-func (r *Rig) until(t testing.TB, what string, cond func() bool) {
+// bubble runs f in virtual time, which starts in 2026 because IDs cannot represent synctest's
+// year 2000. Time advances only while all goroutines are blocked, so a polling loop must sleep.
+//
+// The test must not be parallel: nats.go keeps timers in a global sync.Pool, and the runtime aborts
+// if a timer is used outside its bubble.
+func bubble(t *testing.T, f func(*testing.T)) {
 	t.Helper()
-	deadline := time.Now().Add(waitLimit)
-	for tick := time.NewTicker(2 * time.Millisecond); ; <-tick.C {
-		if cond() {
-			tick.Stop()
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s", waitLimit, what)
-		}
+	t.Setenv("COORDD_TEST_BUBBLE", "1") // panics in a parallel test
+	emptyPools()
+	defer emptyPools()
+	// The race detector crashes if two CPUs check the timers of one bubble (golang/go#78156).
+	if raceEnabled {
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	}
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)))
+		f(t)
+	})
+}
+
+// raceEnabled is set in race_test.go.
+var raceEnabled bool
+
+// emptyPools empties every sync.Pool, whose items survive one garbage collection.
+func emptyPools() {
+	runtime.GC()
+	runtime.GC()
+}
+
+// startNATS starts a NATS server that accepts in-process connections only.
+func startNATS(t testing.TB, opts *server.Options) *server.Server {
+	t.Helper()
+	opts.DontListen = true
+	return runNATS(t, opts)
+}
+
+// listenNATS starts a NATS server on the loopback, on a free port unless opts names one.
+func listenNATS(t testing.TB, opts *server.Options) *server.Server {
+	t.Helper()
+	opts.Host, opts.Port = "127.0.0.1", cmp.Or(opts.Port, server.RANDOM_PORT)
+	return runNATS(t, opts)
+}
+
+func runNATS(t testing.TB, opts *server.Options) *server.Server {
+	t.Helper()
+	opts.ServerName, opts.NoLog, opts.NoSigs = cmp.Or(opts.ServerName, "front"), true, true
+	opts.AuthTimeout = testenv.Timeout.Seconds()
+	s, err := server.NewServer(opts)
+	check(t, err)
+	s.Start()
+	t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
+	if !s.ReadyForConnections(testenv.Timeout) {
+		t.Fatal("the NATS server is not ready")
+	}
+	return s
+}
+
+// dialNATS returns an in-process connection that the test's end closes.
+func dialNATS(t testing.TB, s *server.Server, opts ...nats.Option) *nats.Conn {
+	t.Helper()
+	nc, err := nats.Connect("", append(opts, nats.InProcessServer(s), nats.Timeout(testenv.Timeout))...)
+	check(t, err)
+	t.Cleanup(nc.Close)
+	return nc
+}
+
+// inProcessURL and otherURL name servers that clients reach without a socket.
+const inProcessURL, otherURL = "nats://127.0.0.1:1", "nats://127.0.0.1:2"
+
+// connectTo returns a client with an in-process connection, which the test's end closes.
+func connectTo(t testing.TB, s nats.InProcessConnProvider, opts ...Option) *Client {
+	t.Helper()
+	opts = append([]Option{WithTimeout(time.Minute), WithNATSOptions(nats.InProcessServer(s))}, opts...)
+	c, err := Connect(t.Context(), inProcessURL, opts...)
+	check(t, err)
+	t.Cleanup(func() { _ = c.Close() })
+	return c
 }
 
 // lookAt returns a lock as the service sees it.

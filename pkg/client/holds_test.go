@@ -71,136 +71,140 @@ func settled(k *ticket) bool {
 
 // The grants of several locks may be told one by one, twice, and by others that are not meant.
 func TestASetIsHeldWhenAllItsGrantsAreKnown(t *testing.T) {
-	t.Parallel()
-	s, _ := silent(t)
-	k := s.sent(3, &want{noun: "locks", Want: session.Want{Names: []string{"a", "b", "c"}}}, t.Context())
-	for _, e := range []*coorddv1.Event{{Name: "b", Fence: 11}, {Name: "b", Fence: 11}, {Name: "z", Fence: 99}, {Name: "a", Fence: 10}} {
-		e.Kind, e.Ticket = coorddv1.Event_GRANTED, 3
-		s.told(t, e)
-		if settled(k) {
-			t.Fatalf("two of three are enough: %v", k.Got)
+	bubble(t, func(t *testing.T) {
+		s, _ := silent(t)
+		k := s.sent(3, &want{noun: "locks", Want: session.Want{Names: []string{"a", "b", "c"}}}, t.Context())
+		for _, e := range []*coorddv1.Event{{Name: "b", Fence: 11}, {Name: "b", Fence: 11}, {Name: "z", Fence: 99}, {Name: "a", Fence: 10}} {
+			e.Kind, e.Ticket = coorddv1.Event_GRANTED, 3
+			s.told(t, e)
+			if settled(k) {
+				t.Fatalf("two of three are enough: %v", k.Got)
+			}
 		}
-	}
-	s.told(t, &coorddv1.Event{Kind: coorddv1.Event_GRANTED, Ticket: 3, Name: "c", Fence: 12})
-	if !settled(k) || k.set == nil {
-		t.Fatal("all three grants are known, and it is not held")
-	}
-	x := k.set
-	if !slices.Equal(x.Names(), []string{"a", "b", "c"}) || x.Fence("a") != 10 || x.Fence("b") != 11 || x.Fence("c") != 12 || x.Fence("z") != 0 || x.Valid() != nil || x.Remaining() <= 0 {
-		t.Errorf("names %v, fences %d %d %d, %v", x.Names(), x.Fence("a"), x.Fence("b"), x.Fence("c"), x.Valid())
-	}
-	if got := (&session.Ticket{Outer: heldUnder(x.Context())}).Holding(); !slices.Equal(got, []uint64{10, 11, 12}) {
-		t.Errorf("work under it declares %v", got)
-	}
-	s.told(t, &coorddv1.Event{Kind: coorddv1.Event_LOST, Ticket: 3, Name: "b", Fence: 11, Reason: "forced: maintenance"})
-	select {
-	case <-x.Context().Done():
-	default:
-		t.Error("one was lost, and whoever waits for the end of the set's context does not hear of it")
-	}
-	if x.Valid() != ErrForced || context.Cause(x.Context()) != ErrForced || x.Context().Err() == nil || x.Remaining() != 0 {
-		t.Errorf("one was lost, and the set is %v, its context %v", x.Valid(), context.Cause(x.Context()))
-	}
-	if len(s.core.Holds()) != 2 {
-		t.Errorf("%d of the other two are left to be given back", len(s.core.Holds()))
-	}
+		s.told(t, &coorddv1.Event{Kind: coorddv1.Event_GRANTED, Ticket: 3, Name: "c", Fence: 12})
+		if !settled(k) || k.set == nil {
+			t.Fatal("all three grants are known, and it is not held")
+		}
+		x := k.set
+		if !slices.Equal(x.Names(), []string{"a", "b", "c"}) || x.Fence("a") != 10 || x.Fence("b") != 11 || x.Fence("c") != 12 || x.Fence("z") != 0 || x.Valid() != nil || x.Remaining() <= 0 {
+			t.Errorf("names %v, fences %d %d %d, %v", x.Names(), x.Fence("a"), x.Fence("b"), x.Fence("c"), x.Valid())
+		}
+		if got := (&session.Ticket{Outer: heldUnder(x.Context())}).Holding(); !slices.Equal(got, []uint64{10, 11, 12}) {
+			t.Errorf("work under it declares %v", got)
+		}
+		s.told(t, &coorddv1.Event{Kind: coorddv1.Event_LOST, Ticket: 3, Name: "b", Fence: 11, Reason: "forced: maintenance"})
+		select {
+		case <-x.Context().Done():
+		default:
+			t.Error("one was lost, and whoever waits for the end of the set's context does not hear of it")
+		}
+		if x.Valid() != ErrForced || context.Cause(x.Context()) != ErrForced || x.Context().Err() == nil || x.Remaining() != 0 {
+			t.Errorf("one was lost, and the set is %v, its context %v", x.Valid(), context.Cause(x.Context()))
+		}
+		if len(s.core.Holds()) != 2 {
+			t.Errorf("%d of the other two are left to be given back", len(s.core.Holds()))
+		}
+	})
 }
 
 // One of several locks may be lost before the grants of the others are known: nobody gets the set, and what is held of it is
 // given back when a renewal's answer names it.
 func TestASetThatIsLostInPartIsGivenBack(t *testing.T) {
-	t.Parallel()
-	s, h := silent(t)
-	k := s.sent(3, &want{noun: "locks", Want: session.Want{Names: []string{"a", "b"}}}, t.Context())
-	s.told(t, &coorddv1.Event{Kind: coorddv1.Event_GRANTED, Ticket: 3, Name: "a", Fence: 10})
-	s.told(t, &coorddv1.Event{Kind: coorddv1.Event_LOST, Ticket: 3, Name: "a", Fence: 10, Reason: "max_hold"})
-	if !settled(k) || !errors.Is(k.Err, ErrLockLost) || k.set != nil {
-		t.Fatalf("it ended with %v", k.Err)
-	}
-	returned := false
-	k.confirmed = func() { returned = true }
-	h.pass(time.Second)
-	now := &coorddv1.SessionReply{Index: 20, Now: int64(time.Second), Deadline: int64(11 * time.Second),
-		Holds: []*coorddv1.Hold{{Name: "b", Fence: 11, Ticket: 3, Mode: coorddv1.Mode_EXCLUSIVE}}}
-	s.renewed(h.now, now)
-	if len(s.queue) != 1 || s.queue[0].verb != "lock.release" || s.queue[0].name != "b" {
-		t.Fatalf("nothing gives b back: %v", s.queue)
-	}
-	now.Holds = nil
-	s.renewed(h.now, now)
-	if !returned {
-		t.Error("it is given back, and still looked for")
-	}
+	bubble(t, func(t *testing.T) {
+		s, h := silent(t)
+		k := s.sent(3, &want{noun: "locks", Want: session.Want{Names: []string{"a", "b"}}}, t.Context())
+		s.told(t, &coorddv1.Event{Kind: coorddv1.Event_GRANTED, Ticket: 3, Name: "a", Fence: 10})
+		s.told(t, &coorddv1.Event{Kind: coorddv1.Event_LOST, Ticket: 3, Name: "a", Fence: 10, Reason: "max_hold"})
+		if !settled(k) || !errors.Is(k.Err, ErrLockLost) || k.set != nil {
+			t.Fatalf("it ended with %v", k.Err)
+		}
+		returned := false
+		k.confirmed = func() { returned = true }
+		h.pass(time.Second)
+		now := &coorddv1.SessionReply{Index: 20, Now: int64(time.Second), Deadline: int64(11 * time.Second),
+			Holds: []*coorddv1.Hold{{Name: "b", Fence: 11, Ticket: 3, Mode: coorddv1.Mode_EXCLUSIVE}}}
+		s.renewed(h.now, now)
+		if len(s.queue) != 1 || s.queue[0].verb != "lock.release" || s.queue[0].name != "b" {
+			t.Fatalf("nothing gives b back: %v", s.queue)
+		}
+		now.Holds = nil
+		s.renewed(h.now, now)
+		if !returned {
+			t.Error("it is given back, and still looked for")
+		}
+	})
 }
 
 // Valid, Remaining and the context look at the end that the hold has of its own, by the client's clock.
 func TestMaxHoldEndsTheLockByTheClientsClock(t *testing.T) {
-	t.Parallel()
-	s, h := silent(t)
-	h.pass(time.Second)
-	k := s.sent(3, &want{noun: "lock", Want: session.Want{Name: "x"}}, t.Context())
-	s.told(t, &coorddv1.Event{Kind: coorddv1.Event_GRANTED, Ticket: 3, Name: "x", Fence: 10, Until: int64(5 * time.Second)})
-	l := k.lock
-	// Nothing ties the clocks together later than the opening, a second ago.
-	if got, want := l.Remaining(), 4*time.Second-50*time.Millisecond; got != want {
-		t.Errorf("remaining %v, want %v", got, want)
-	}
-	h.pass(3 * time.Second)
-	s.renewed(h.now, &coorddv1.SessionReply{Index: 20, Now: int64(3900 * time.Millisecond), Deadline: int64(14 * time.Second), // it knows better
-		Holds: []*coorddv1.Hold{{Name: "x", Fence: 10, Ticket: 3, Until: int64(5 * time.Second)}}})
-	if got, want := l.Remaining(), 1100*time.Millisecond-50*time.Millisecond; got != want {
-		t.Errorf("remaining %v after a renewal, want %v", got, want)
-	}
-	h.pass(1050 * time.Millisecond)
-	if l.Context().Err() == nil || context.Cause(l.Context()) != ErrLockLost || l.Valid() != ErrLockLost || l.Remaining() != 0 {
-		t.Errorf("past its end: %v, %v", l.Valid(), context.Cause(l.Context()))
-	}
-	if s.Err() != nil {
-		t.Errorf("the session ended with it: %v", s.Err())
-	}
-	s.renewed(h.now, &coorddv1.SessionReply{Index: 21, Now: int64(4 * time.Second), Deadline: int64(15 * time.Second),
-		Holds: []*coorddv1.Hold{{Name: "x", Fence: 10, Ticket: 3, Until: int64(9 * time.Second)}}})
-	if l.Valid() == nil {
-		t.Error("it came back")
-	}
+	bubble(t, func(t *testing.T) {
+		s, h := silent(t)
+		h.pass(time.Second)
+		k := s.sent(3, &want{noun: "lock", Want: session.Want{Name: "x"}}, t.Context())
+		s.told(t, &coorddv1.Event{Kind: coorddv1.Event_GRANTED, Ticket: 3, Name: "x", Fence: 10, Until: int64(5 * time.Second)})
+		l := k.lock
+		// Nothing ties the clocks together later than the opening, a second ago.
+		if got, want := l.Remaining(), 4*time.Second-50*time.Millisecond; got != want {
+			t.Errorf("remaining %v, want %v", got, want)
+		}
+		h.pass(3 * time.Second)
+		s.renewed(h.now, &coorddv1.SessionReply{Index: 20, Now: int64(3900 * time.Millisecond), Deadline: int64(14 * time.Second), // it knows better
+			Holds: []*coorddv1.Hold{{Name: "x", Fence: 10, Ticket: 3, Until: int64(5 * time.Second)}}})
+		if got, want := l.Remaining(), 1100*time.Millisecond-50*time.Millisecond; got != want {
+			t.Errorf("remaining %v after a renewal, want %v", got, want)
+		}
+		h.pass(1050 * time.Millisecond)
+		if l.Context().Err() == nil || context.Cause(l.Context()) != ErrLockLost || l.Valid() != ErrLockLost || l.Remaining() != 0 {
+			t.Errorf("past its end: %v, %v", l.Valid(), context.Cause(l.Context()))
+		}
+		if s.Err() != nil {
+			t.Errorf("the session ended with it: %v", s.Err())
+		}
+		s.renewed(h.now, &coorddv1.SessionReply{Index: 21, Now: int64(4 * time.Second), Deadline: int64(15 * time.Second),
+			Holds: []*coorddv1.Hold{{Name: "x", Fence: 10, Ticket: 3, Until: int64(9 * time.Second)}}})
+		if l.Valid() == nil {
+			t.Error("it came back")
+		}
+	})
 }
 
 // Each entry of a reentrant lock is given back by itself; a loss ends all.
 func TestEntriesOfAReentrantLock(t *testing.T) {
-	t.Parallel()
-	s, _ := silent(t)
-	enter := func(seq uint64, ctx context.Context, index uint64) *Lock {
-		k := s.sent(seq, &want{noun: "lock", Want: session.Want{Name: "x", Reentrant: true}}, ctx)
-		s.granted(k, 10, index)
-		if k.Err != nil {
-			t.Fatal(k.Err)
+	bubble(t, func(t *testing.T) {
+		s, _ := silent(t)
+		enter := func(seq uint64, ctx context.Context, index uint64) *Lock {
+			k := s.sent(seq, &want{noun: "lock", Want: session.Want{Name: "x", Reentrant: true}}, ctx)
+			s.granted(k, 10, index)
+			if k.Err != nil {
+				t.Fatal(k.Err)
+			}
+			return k.lock
 		}
-		return k.lock
-	}
-	first := enter(1, t.Context(), 5)
-	second := enter(2, first.Context(), 6)
-	third := enter(3, second.Context(), 7)
-	if got := (&session.Ticket{Outer: heldUnder(third.Context())}).Holding(); !slices.Equal(got, []uint64{10}) {
-		t.Errorf("work under it declares %v", got)
-	}
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
-	_ = second.Unlock(ended) // its answer is not waited for
-	if second.Valid() != ErrReleased || first.Valid() != nil || third.Valid() != nil || len(s.queue) != 1 {
-		t.Errorf("after one Unlock of three: %v, %v, %v; %d releases", first.Valid(), second.Valid(), third.Valid(), len(s.queue))
-	}
-	if len(s.Locks()) != 2 {
-		t.Errorf("%d are held", len(s.Locks()))
-	}
-	s.told(t, &coorddv1.Event{Kind: coorddv1.Event_LOST, Ticket: 1, Name: "x", Fence: 10, Reason: "forced"})
-	if first.Valid() != ErrForced || third.Valid() != ErrForced || second.Valid() != ErrReleased || len(s.Locks()) != 0 {
-		t.Errorf("after its loss: %v, %v, %v", first.Valid(), second.Valid(), third.Valid())
-	}
-	// The answer to one more entry, that was executed before the loss, comes late.
-	k := s.sent(9, &want{noun: "lock", Want: session.Want{Name: "x", Reentrant: true}}, t.Context())
-	k.Outer = []*session.Hold{&first.hold}
-	s.granted(k, 10, 8)
-	if !settled(k) || k.lock != nil || k.Err != ErrForced {
-		t.Errorf("an entry of a lost hold: %v, %v", k.lock, k.Err)
-	}
+		first := enter(1, t.Context(), 5)
+		second := enter(2, first.Context(), 6)
+		third := enter(3, second.Context(), 7)
+		if got := (&session.Ticket{Outer: heldUnder(third.Context())}).Holding(); !slices.Equal(got, []uint64{10}) {
+			t.Errorf("work under it declares %v", got)
+		}
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		_ = second.Unlock(ended) // its answer is not waited for
+		if second.Valid() != ErrReleased || first.Valid() != nil || third.Valid() != nil || len(s.queue) != 1 {
+			t.Errorf("after one Unlock of three: %v, %v, %v; %d releases", first.Valid(), second.Valid(), third.Valid(), len(s.queue))
+		}
+		if len(s.Locks()) != 2 {
+			t.Errorf("%d are held", len(s.Locks()))
+		}
+		s.told(t, &coorddv1.Event{Kind: coorddv1.Event_LOST, Ticket: 1, Name: "x", Fence: 10, Reason: "forced"})
+		if first.Valid() != ErrForced || third.Valid() != ErrForced || second.Valid() != ErrReleased || len(s.Locks()) != 0 {
+			t.Errorf("after its loss: %v, %v, %v", first.Valid(), second.Valid(), third.Valid())
+		}
+		// The answer to one more entry, that was executed before the loss, comes late.
+		k := s.sent(9, &want{noun: "lock", Want: session.Want{Name: "x", Reentrant: true}}, t.Context())
+		k.Outer = []*session.Hold{&first.hold}
+		s.granted(k, 10, 8)
+		if !settled(k) || k.lock != nil || k.Err != ErrForced {
+			t.Errorf("an entry of a lost hold: %v, %v", k.lock, k.Err)
+		}
+	})
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 func TestInboxesBelongToTheUser(t *testing.T) {
@@ -48,39 +50,24 @@ func TestInboxesBelongToTheUser(t *testing.T) {
 
 // A user who may ask, but not hear the answers, is told so at once, whoever made the connection.
 func TestADeafUserIsTold(t *testing.T) {
-	t.Parallel()
-	s, err := server.NewServer(&server.Options{ServerName: "front", Host: "127.0.0.1", Port: -1, NoLog: true, NoSigs: true, Users: []*server.User{
-		{Username: "user", Password: "pw", Permissions: &server.Permissions{Subscribe: &server.SubjectPermission{Allow: []string{"_MINE.>"}}}}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.Start()
-	t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
-	if !s.ReadyForConnections(waitLimit) {
-		t.Fatal("not ready")
-	}
-	own, err := Connect(t.Context(), s.ClientURL(), WithNATSOptions(nats.UserInfo("user", "pw")), WithTimeout(waitLimit))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer own.Close()
-	nc, err := nats.Connect(s.ClientURL(), nats.UserInfo("user", "pw"), nats.ReconnectBufSize(-1))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer nc.Close()
-	theirs, err := New(nc, WithTimeout(waitLimit))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer theirs.Close()
-	if err := nc.Flush(); err != nil || nc.LastError() == nil { // what NATS refuses is known before anything is asked
-		t.Fatalf("%v; it may listen", err)
-	}
-	for what, c := range map[string]*Client{"own connection": own, "caller's connection": theirs} {
-		start := time.Now()
-		if _, err := c.Lock(t.Context(), "x"); !errors.Is(err, ErrDenied) || !strings.Contains(err.Error(), "CustomInboxPrefix") || time.Since(start) > waitLimit/2 {
-			t.Errorf("%s: %v after %v", what, err, time.Since(start))
+	bubble(t, func(t *testing.T) {
+		s := startNATS(t, &server.Options{Users: []*server.User{
+			{Username: "user", Password: "pw", Permissions: &server.Permissions{Subscribe: &server.SubjectPermission{Allow: []string{"_MINE.>"}}}}}})
+		own := connectTo(t, s, WithNATSOptions(nats.UserInfo("user", "pw")), WithTimeout(testenv.Timeout))
+		nc := dialNATS(t, s, nats.UserInfo("user", "pw"), nats.ReconnectBufSize(-1))
+		theirs, err := New(nc, WithTimeout(testenv.Timeout))
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		defer theirs.Close()
+		if err := nc.Flush(); err != nil || nc.LastError() == nil { // what NATS refuses is known before anything is asked
+			t.Fatalf("%v; it may listen", err)
+		}
+		for what, c := range map[string]*Client{"own connection": own, "caller's connection": theirs} {
+			start := time.Now()
+			if _, err := c.Lock(t.Context(), "x"); !errors.Is(err, ErrDenied) || !strings.Contains(err.Error(), "CustomInboxPrefix") || time.Since(start) > testenv.Timeout/2 {
+				t.Errorf("%s: %v after %v", what, err, time.Since(start))
+			}
+		}
+	})
 }

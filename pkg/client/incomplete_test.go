@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // holdMuch has a client hold so much, under names that take much room in an answer, that no answer lists what comes later.
@@ -30,79 +31,81 @@ func holdMuch(t *testing.T, c *Client) {
 // A session may hold more than an answer to a renewal can list. When the events are lost that tell of a loss and of a grant,
 // it is found out nevertheless.
 func TestWhatNoRenewalListsIsAskedForWhenEventsAreLost(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	a, b := r.connect(t, WithTTL(6*time.Second)), r.connect(t)
-	holdMuch(t, a)
-	l, err := a.Lock(t.Context(), "lost")
-	if err != nil {
-		t.Fatal(err)
-	}
-	other, err := b.Lock(t.Context(), "waited")
-	if err != nil {
-		t.Fatal(err)
-	}
-	kept, err := a.Lock(t.Context(), "kept")
-	if err != nil {
-		t.Fatal(err)
-	}
-	got := make(chan error, 1)
-	go func() {
-		_, err := a.Lock(context.Background(), "waited")
-		got <- err
-	}()
-	r.until(t, "a waits", func() bool { return queueLength(t, b, "waited") == 1 })
-	r.Script(func(m Message) Fate { return Fate{DropReply: m.Verb == "evt"} })
-	body := fmt.Sprintf(`{"fence":"%d","reason":"stuck","now":true}`, l.Fence())
-	if _, err := r.in.Request("coord.admin.v1.lock.force-release.default.lost", []byte(body), waitLimit); err != nil {
-		t.Fatal(err)
-	}
-	if err := other.Unlock(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	next, err := b.Lock(t.Context(), "lost")
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.until(t, "the loss is known", func() bool { return l.Valid() != nil })
-	select {
-	case err := <-got:
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		a, b := r.connect(t, WithTTL(6*time.Second)), r.connect(t)
+		holdMuch(t, a)
+		l, err := a.Lock(t.Context(), "lost")
 		if err != nil {
-			t.Error(err)
+			t.Fatal(err)
 		}
-	case <-time.After(waitLimit):
-		t.Error("the grant is never known")
-	}
-	if kept.Valid() != nil || next.Valid() != nil {
-		t.Errorf("others: %v, %v", kept.Valid(), next.Valid())
-	}
+		other, err := b.Lock(t.Context(), "waited")
+		if err != nil {
+			t.Fatal(err)
+		}
+		kept, err := a.Lock(t.Context(), "kept")
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := make(chan error, 1)
+		go func() {
+			_, err := a.Lock(context.Background(), "waited")
+			got <- err
+		}()
+		testenv.Eventually(t, "a waits", func() bool { return queueLength(t, b, "waited") == 1 })
+		r.Script(func(m Message) Fate { return Fate{DropReply: m.Verb == "evt"} })
+		body := fmt.Sprintf(`{"fence":"%d","reason":"stuck","now":true}`, l.Fence())
+		if _, err := r.in.Request("coord.admin.v1.lock.force-release.default.lost", []byte(body), testenv.Timeout); err != nil {
+			t.Fatal(err)
+		}
+		if err := other.Unlock(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		next, err := b.Lock(t.Context(), "lost")
+		if err != nil {
+			t.Fatal(err)
+		}
+		testenv.Eventually(t, "the loss is known", func() bool { return l.Valid() != nil })
+		select {
+		case err := <-got:
+			if err != nil {
+				t.Error(err)
+			}
+		case <-time.After(testenv.Timeout):
+			t.Error("the grant is never known")
+		}
+		if kept.Valid() != nil || next.Valid() != nil {
+			t.Errorf("others: %v, %v", kept.Valid(), next.Valid())
+		}
+	})
 }
 
 // A session that is renewed beside others, and for whose lists their common answer has no room, is renewed alone.
 func TestASessionWithLongListsIsRenewedAlone(t *testing.T) {
-	t.Parallel()
-	s, _ := silent(t)
-	r := s.c.renewals
-	r.add(s)
-	other, _ := silent(t)
-	other.c = s.c
-	r.add(other)
-	answer, err := proto.Marshal(&coorddv1.SessionReply{Index: 3, Now: 1, Deadline: int64(20 * time.Second), Incomplete: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.takeRenewal(s.c.clock.Now(), answer)
-	if !s.cut.Load() {
-		t.Fatal("nobody noticed that the answer lacks a part")
-	}
-	r.apart(s)
-	r.mu.Lock()
-	for _, x := range []*Session{s, other} {
-		x.renewal.due, x.renewal.early = -1, 0
-	}
-	r.mu.Unlock()
-	groups, _ := r.pick()
-	if len(groups) != 2 || len(groups[0]) != 1 || len(groups[1]) != 1 {
-		t.Errorf("renewed in groups %v", groups)
-	}
+	bubble(t, func(t *testing.T) {
+		s, _ := silent(t)
+		r := s.c.renewals
+		r.add(s)
+		other, _ := silent(t)
+		other.c = s.c
+		r.add(other)
+		answer, err := proto.Marshal(&coorddv1.SessionReply{Index: 3, Now: 1, Deadline: int64(20 * time.Second), Incomplete: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.takeRenewal(s.c.clock.Now(), answer)
+		if !s.cut.Load() {
+			t.Fatal("nobody noticed that the answer lacks a part")
+		}
+		r.apart(s)
+		r.mu.Lock()
+		for _, x := range []*Session{s, other} {
+			x.renewal.due, x.renewal.early = -1, 0
+		}
+		r.mu.Unlock()
+		groups, _ := r.pick()
+		if len(groups) != 2 || len(groups[0]) != 1 || len(groups[1]) != 1 {
+			t.Errorf("renewed in groups %v", groups)
+		}
+	})
 }

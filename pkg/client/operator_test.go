@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -13,53 +12,52 @@ import (
 
 // TestOperator acts in the name of a session that its owner goes on using, and takes a lock away from it.
 func TestOperator(t *testing.T) {
-	t.Parallel()
-	c, err := Connect(t.Context(), newRig(t).back.ClientURL(), WithTimeout(time.Minute)) // the relay has no operators
-	check(t, err)
-	defer c.Close()
-	ctx, o := t.Context(), c.Operator()
-	s, err := c.NewSession(ctx)
-	check(t, err)
-	take := func(name string) *Lock {
-		t.Helper()
-		l, err := s.TryLock(ctx, name)
+	bubble(t, func(t *testing.T) {
+		c := connectTo(t, newRig(t).member.InProcess) // the relay has no operators
+		ctx, o := t.Context(), c.Operator()
+		s, err := c.NewSession(ctx)
 		check(t, err)
-		return l
-	}
-	in, a := SessionRef{Session: s.ID(), Secret: s.Token().Secret}, take("a")
-	if _, err := o.ReleaseIn(ctx, SessionRef{Session: in.Session, Secret: []byte("a wrong one, sixteen")}, "a", a.Fence()); !errors.Is(err, ErrDenied) {
-		t.Errorf("with a wrong secret: %v", err)
-	}
-	if r, err := o.ReleaseIn(ctx, in, "a", a.Fence()); err != nil || r.GetState() != coorddv1.LockReleaseReply_RELEASED {
-		t.Errorf("released: %v, %v", r, err)
-	}
-	if _, err := o.ReleaseIn(ctx, in, "a", a.Fence()); !errors.Is(err, ErrNotHeld) {
-		t.Errorf("released again: %v", err)
-	}
-	b := take("b")
-	if _, err := o.ForceRelease(ctx, "b", &coorddv1.LockForceReleaseRequest{Fence: b.Fence(), Reason: "test", Now: true}); err != nil {
-		t.Fatal(err)
-	}
-	if <-b.Context().Done(); !errors.Is(context.Cause(b.Context()), ErrForced) {
-		t.Errorf("a lock that was taken away ended by %v", context.Cause(b.Context()))
-	}
-
-	var taken coorddv1.LockTakeReply
-	check(t, o.Ask(ctx, "lock.take", "c", &coorddv1.LockTakeRequest{Nonce: []byte("n"), Wait: durationpb.New(0)}, &taken))
-	if r, err := o.ReleaseIn(ctx, SessionRef{Session: taken.GetSession(), Secret: taken.GetSecret()}, "c", taken.GetFence()); err != nil || r.GetState() != coorddv1.LockReleaseReply_RELEASED {
-		t.Errorf("released what was taken: %v, %v", r, err)
-	}
-
-	check(t, o.Execute(ctx, "id.create", "invoices", &coorddv1.SequenceCreateRequest{Dense: true}, &coorddv1.SequenceReply{}))
-	for want := int64(1); want < 4; want++ {
-		if r, err := o.ReserveIn(ctx, in, "invoices"); err != nil || r.GetNumber() != want {
-			t.Errorf("reserved %v, %v, want %d", r, err, want)
+		take := func(name string) *Lock {
+			t.Helper()
+			l, err := s.TryLock(ctx, name)
+			check(t, err)
+			return l
 		}
-	}
-	if nodes, err := o.Nodes(ctx); err != nil || len(nodes) != 1 || nodes[0].GetName() != "n1" {
-		t.Errorf("nodes %v, %v", nodes, err)
-	}
-	if n, err := o.Node(ctx, "n1"); err != nil || n.GetRole() != "leader" {
-		t.Errorf("node %v, %v", n, err)
-	}
+		in, a := SessionRef{Session: s.ID(), Secret: s.Token().Secret}, take("a")
+		if _, err := o.ReleaseIn(ctx, SessionRef{Session: in.Session, Secret: []byte("a wrong one, sixteen")}, "a", a.Fence()); !errors.Is(err, ErrDenied) {
+			t.Errorf("with a wrong secret: %v", err)
+		}
+		if r, err := o.ReleaseIn(ctx, in, "a", a.Fence()); err != nil || r.GetState() != coorddv1.LockReleaseReply_RELEASED {
+			t.Errorf("released: %v, %v", r, err)
+		}
+		if _, err := o.ReleaseIn(ctx, in, "a", a.Fence()); !errors.Is(err, ErrNotHeld) {
+			t.Errorf("released again: %v", err)
+		}
+		b := take("b")
+		if _, err := o.ForceRelease(ctx, "b", &coorddv1.LockForceReleaseRequest{Fence: b.Fence(), Reason: "test", Now: true}); err != nil {
+			t.Fatal(err)
+		}
+		if <-b.Context().Done(); !errors.Is(context.Cause(b.Context()), ErrForced) {
+			t.Errorf("a lock that was taken away ended by %v", context.Cause(b.Context()))
+		}
+
+		var taken coorddv1.LockTakeReply
+		check(t, o.Ask(ctx, "lock.take", "c", &coorddv1.LockTakeRequest{Nonce: []byte("n"), Wait: durationpb.New(0)}, &taken))
+		if r, err := o.ReleaseIn(ctx, SessionRef{Session: taken.GetSession(), Secret: taken.GetSecret()}, "c", taken.GetFence()); err != nil || r.GetState() != coorddv1.LockReleaseReply_RELEASED {
+			t.Errorf("released what was taken: %v, %v", r, err)
+		}
+
+		check(t, o.Execute(ctx, "id.create", "invoices", &coorddv1.SequenceCreateRequest{Dense: true}, &coorddv1.SequenceReply{}))
+		for want := int64(1); want < 4; want++ {
+			if r, err := o.ReserveIn(ctx, in, "invoices"); err != nil || r.GetNumber() != want {
+				t.Errorf("reserved %v, %v, want %d", r, err, want)
+			}
+		}
+		if nodes, err := o.Nodes(ctx); err != nil || len(nodes) != 1 || nodes[0].GetName() != "n1" {
+			t.Errorf("nodes %v, %v", nodes, err)
+		}
+		if n, err := o.Node(ctx, "n1"); err != nil || n.GetRole() != "leader" {
+			t.Errorf("node %v, %v", n, err)
+		}
+	})
 }

@@ -46,14 +46,16 @@ func BenchmarkLockPair(b *testing.B) {
 
 // A regression that no clock shows on a busy machine: nats.go has 5 of them.
 func TestALockPairAllocatesLittle(t *testing.T) {
-	ctx, client := t.Context(), connectFake(t)
-	if n := testing.AllocsPerRun(2000, func() {
-		if err := pair(ctx, client, "x"); err != nil {
-			t.Fatal(err)
+	bubble(t, func(t *testing.T) {
+		ctx, client := t.Context(), connectFake(t)
+		if n := testing.AllocsPerRun(2000, func() {
+			if err := pair(ctx, client, "x"); err != nil {
+				t.Fatal(err)
+			}
+		}); n > 42 {
+			t.Errorf("%v allocations for a lock and its unlock", n)
 		}
-	}); n > 42 {
-		t.Errorf("%v allocations for a lock and its unlock", n)
-	}
+	})
 }
 
 // What is encoded by hand is what the contract says.
@@ -81,7 +83,7 @@ func TestMessagesByHand(t *testing.T) {
 // connectFake returns a client of a fake server, with its session open.
 func connectFake(t testing.TB) *Client {
 	t.Helper()
-	c, err := Connect(t.Context(), "nats://127.0.0.1:1", WithTTL(time.Hour), WithNATSOptions(nats.InProcessServer(fakeServer{})))
+	c, err := Connect(t.Context(), inProcessURL, WithTTL(time.Hour), WithNATSOptions(nats.InProcessServer(fakeServer{})))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,9 +1,6 @@
 package client
 
 import (
-	"context"
-	"crypto/sha256"
-	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -17,12 +14,10 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service"
 	"github.com/coordd/coordd/internal/service/natsserver"
-	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/internal/test/testenv/inproc"
 	"github.com/coordd/coordd/pkg/raft/node"
-	"github.com/coordd/coordd/pkg/raft/storage"
 )
 
 func TestMain(m *testing.M) {
@@ -41,13 +36,10 @@ func (s stopping) Run() int {
 // StopExamples is set by the first example that runs.
 var StopExamples = func() {}
 
-// Rig is a real node and service in this process, with a relay between it and the clients at which tests make
-// messages late, lost or repeated.
+// Rig is a one-member cluster in this process, behind a relay that delays, drops or duplicates
+// messages.
 type Rig struct {
-	back  *natsserver.Server
-	inner *nats.Conn // of the service
-	node  *node.Node
-	svc   *service.Service
+	member *inproc.Member
 
 	front *server.Server // where clients connect
 	out   *nats.Conn     // relay, clients' side
@@ -81,50 +73,49 @@ type Fate struct {
 	Hold         <-chan struct{} // the answer waits for it
 }
 
-// StartRig starts a node.
-func StartRig() (*Rig, error) {
-	r := &Rig{}
-	var err error
-	if r.back, err = natsserver.Start(natsserver.Config{Name: "n1", ClusterName: "test", Listen: "127.0.0.1:0"}); err != nil {
-		return nil, err
-	}
-	if r.inner, err = r.back.Connect(natsserver.ConnOptions{Name: "n1"}); err != nil {
-		return nil, err
-	}
-	sm := service.NewStateMachine(machine.New())
-	r.node, err = node.Start(node.Config{ID: 1, Name: "n1", Members: []raft.Member{{ID: 1, Name: "n1", Address: "127.0.0.1:1"}},
-		Log: storage.NewMemory(), StateMachine: sm, Version: machine.CommandVersion, ElectionTimeoutMin: 20 * time.Millisecond, ElectionTimeoutMax: 40 * time.Millisecond,
-		HeartbeatThreshold: 0.5, DriftBound: 1.1, ClusterHash: [16]byte(sha256.New().Sum(nil)[:16])})
-	if err != nil {
-		return nil, err
-	}
-	r.svc, err = service.New(service.Config{Node: r.node, StateMachine: sm, Conn: r.inner, Name: "n1", ClusterName: "test",
-		ElectionTimeoutMax: 40 * time.Millisecond, Timing: service.Timing{KeepaliveJoin: 5 * time.Millisecond}})
-	if err != nil {
-		return nil, err
-	}
-	if err := r.svc.Start(); err != nil {
-		return nil, err
-	}
-	// A leader that is still on its way takes locks already, and not yet operators' requests, and it repeats the events until then.
-	for began := time.Now(); !r.svc.Serving(); time.Sleep(time.Millisecond) {
-		if time.Since(began) > waitLimit {
-			return nil, errors.New("the service does not begin to serve")
-		}
-	}
-	if r.in, err = nats.Connect(r.back.ClientURL(), nats.Timeout(time.Minute)); err != nil {
-		return nil, err
-	}
-	return r, r.startFront()
+// newRig starts a rig without sockets, for a test that runs in [bubble].
+func newRig(t testing.TB) *Rig {
+	t.Helper()
+	return startRig(t, startNATS(t, &server.Options{}), true)
 }
 
-func (r *Rig) startFront() (err error) {
-	if r.front, err = StartNATS(); err != nil {
-		return err
+// newTCPRig starts a rig that listens on the loopback, for benchmarks and integration tests.
+func newTCPRig(t testing.TB) *Rig {
+	t.Helper()
+	return startRig(t, listenNATS(t, &server.Options{}), false)
+}
+
+func startRig(t testing.TB, front *server.Server, noListen bool) *Rig {
+	t.Helper()
+	const electionTimeout = 40 * time.Millisecond
+	cluster := inproc.New(t, inproc.Config{
+		NoListen: noListen,
+		Node: func(c *node.Config) {
+			c.ElectionTimeoutMin, c.ElectionTimeoutMax = electionTimeout/2, electionTimeout
+			c.CheckQuorum, c.HeartbeatThreshold, c.DriftBound = false, 0.5, 1.1
+		},
+		Service: func(_ *inproc.Cluster, c *service.Config) {
+			c.ElectionTimeoutMax, c.Timing.KeepaliveJoin = electionTimeout, 5*time.Millisecond
+		},
+	})
+	// Until the leader serves, it rejects operator requests and resends events.
+	leader, err := cluster.Leader()
+	check(t, err)
+	r := &Rig{member: leader, front: front}
+	if noListen {
+		r.in = dialNATS(t, leader.InProcess)
+	} else {
+		r.in, err = leader.Server.Connect(natsserver.ConnOptions{Name: "relay"})
+		check(t, err)
+		t.Cleanup(r.in.Close)
 	}
-	if r.out, err = nats.Connect("", nats.InProcessServer(r.front), nats.NoEcho(), nats.Timeout(time.Minute)); err != nil {
-		return err
-	}
+	r.out = dialNATS(t, front, nats.NoEcho())
+	t.Cleanup(r.stop)
+	check(t, r.subscribe())
+	return r
+}
+
+func (r *Rig) subscribe() error {
 	if err := r.Listen(); err != nil {
 		return err
 	}
@@ -140,20 +131,7 @@ func (r *Rig) startFront() (err error) {
 	return r.out.Flush()
 }
 
-// StartNATS starts a NATS server for clients.
-func StartNATS() (*server.Server, error) {
-	s, err := server.NewServer(&server.Options{ServerName: "front", Host: "127.0.0.1", Port: -1, NoLog: true, NoSigs: true})
-	if err != nil {
-		return nil, err
-	}
-	s.Start()
-	if !s.ReadyForConnections(time.Minute) {
-		return nil, fmt.Errorf("the NATS server is not ready")
-	}
-	return s, nil
-}
-
-// URL is where clients connect.
+// URL is where clients connect to a rig of [newTCPRig].
 func (r *Rig) URL() string { return r.front.ClientURL() }
 
 // Listen takes commands, as a new leader does.
@@ -190,22 +168,12 @@ func (r *Rig) Silence() error {
 	return r.out.Flush()
 }
 
-// Stop ends everything.
-func (r *Rig) Stop() {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
+// stop waits for the messages in flight.
+func (r *Rig) stop() {
 	r.mu.Lock()
 	r.stopped = true
 	r.mu.Unlock()
 	r.wg.Wait()
-	r.out.Close()
-	r.in.Close()
-	_ = r.svc.Stop(ctx)
-	_ = r.node.Stop(ctx)
-	r.inner.Close()
-	_ = r.back.Stop(ctx)
-	r.front.Shutdown()
-	r.front.WaitForShutdown()
 }
 
 func (r *Rig) spawn(f func()) {
@@ -323,24 +291,8 @@ func (r *Rig) event(m *nats.Msg) {
 	})
 }
 
-// newRig starts a rig for a test.
-func newRig(t testing.TB) *Rig {
-	t.Helper()
-	r, err := StartRig()
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(r.Stop)
-	return r
-}
-
 // connect returns a client that the test's end closes.
 func (r *Rig) connect(t testing.TB, opts ...Option) *Client {
 	t.Helper()
-	c, err := Connect(t.Context(), r.URL(), append([]Option{WithTimeout(time.Minute)}, opts...)...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	return c
+	return connectTo(t, r.front, opts...)
 }

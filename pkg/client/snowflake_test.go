@@ -9,6 +9,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client/internal/flake"
 	"github.com/coordd/coordd/pkg/idgen"
 )
@@ -23,140 +24,140 @@ func snowflakeOf(t testing.TB, c *Client, pool string, opts ...SnowflakeOption) 
 // IDs of one pool are different, whoever makes them and through whatever happens to the messages; those of one Snowflake
 // ascend, and tell the time.
 func TestSnowflakesNeverRepeat(t *testing.T) {
-	t.Parallel()
 	for name, opts := range map[string][]SnowflakeOption{"snowflake": {Workers(4)}, "int53": {Int53(), Workers(4)}} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			r := newRig(t)
-			fates := []Fate{{}, {DropReply: true}, {Twice: true}, {DropRequest: true}, {NoResponders: true}, {Delay: 300 * time.Millisecond}, {Refuse: "BUSY"}, {}}
-			var mu sync.Mutex
-			n := 0
-			r.Script(func(m Message) Fate {
-				if m.Verb != "worker.acquire" && m.Verb != "worker.extend" {
-					return Fate{}
-				}
-				mu.Lock()
-				defer mu.Unlock()
-				n++
-				return fates[n%len(fates)]
-			})
-			began := time.Now()
-			ids := make([][]int64, 4)
-			var wg sync.WaitGroup
-			for g := range ids {
-				c := r.connect(t)
-				s := snowflakeOf(t, c, "p", append(opts, Window(time.Second))...)
-				wg.Go(func() {
-					for time.Since(began) < 4*time.Second {
-						for range 20 {
-							id, err := s.Next(t.Context())
-							if err != nil {
-								t.Error(err)
-								return
-							}
-							ids[g] = append(ids[g], id)
-						}
-						time.Sleep(time.Millisecond)
+			bubble(t, func(t *testing.T) {
+				r := newRig(t)
+				fates := []Fate{{}, {DropReply: true}, {Twice: true}, {DropRequest: true}, {NoResponders: true}, {Delay: 300 * time.Millisecond}, {Refuse: "BUSY"}, {}}
+				var mu sync.Mutex
+				n := 0
+				r.Script(func(m Message) Fate {
+					if m.Verb != "worker.acquire" && m.Verb != "worker.extend" {
+						return Fate{}
 					}
+					mu.Lock()
+					defer mu.Unlock()
+					n++
+					return fates[n%len(fates)]
 				})
-			}
-			wg.Wait()
-			all, workers := map[int64]bool{}, map[int]bool{}
-			for _, of := range ids {
-				last := int64(0)
-				for _, id := range of {
-					if id <= last || all[id] {
-						t.Fatalf("%d after %d, there before: %v", id, last, all[id])
-					}
-					last, all[id] = id, true
-					at, worker := idgen.Snowflake(id).Time(), idgen.Snowflake(id).Worker()
-					if name == "int53" {
-						at, worker = idgen.Int53(id).Time(), idgen.Int53(id).Worker()
-					}
-					if workers[worker] = true; at.Before(began.Add(-10*time.Second)) || at.After(time.Now().Add(10*time.Second)) {
-						t.Fatalf("an ID of %v, it is %v", at, time.Now())
+				began := time.Now()
+				ids := make([][]int64, 4)
+				var wg sync.WaitGroup
+				for g := range ids {
+					c := r.connect(t)
+					s := snowflakeOf(t, c, "p", append(opts, Window(time.Second))...)
+					wg.Go(func() {
+						for time.Since(began) < 4*time.Second {
+							for range 20 {
+								id, err := s.Next(t.Context())
+								if err != nil {
+									t.Error(err)
+									return
+								}
+								ids[g] = append(ids[g], id)
+							}
+							time.Sleep(time.Millisecond)
+						}
+					})
+				}
+				wg.Wait()
+				all, workers := map[int64]bool{}, map[int]bool{}
+				for _, of := range ids {
+					last := int64(0)
+					for _, id := range of {
+						if id <= last || all[id] {
+							t.Fatalf("%d after %d, there before: %v", id, last, all[id])
+						}
+						last, all[id] = id, true
+						at, worker := idgen.Snowflake(id).Time(), idgen.Snowflake(id).Worker()
+						if name == "int53" {
+							at, worker = idgen.Int53(id).Time(), idgen.Int53(id).Worker()
+						}
+						if workers[worker] = true; at.Before(began.Add(-10*time.Second)) || at.After(time.Now().Add(10*time.Second)) {
+							t.Fatalf("an ID of %v, it is %v", at, time.Now())
+						}
 					}
 				}
-			}
-			t.Logf("%d IDs of %d workers", len(all), len(workers))
+				t.Logf("%d IDs of %d workers", len(all), len(workers))
+			})
 		})
 	}
 }
 
 func TestSnowflakeOptionsAndErrors(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	c := r.connect(t)
-	for name, opts := range map[string][]SnowflakeOption{
-		"1,025 workers":           {Workers(1025)},
-		"-1 workers":              {Workers(-1)},
-		"65 workers of 6 bits":    {Int53(), Workers(65)},
-		"a window of 1 ms":        {Window(time.Millisecond)},
-		"a window of an hour":     {Window(time.Hour)},
-		"a window of less than 0": {Window(-time.Second)},
-	} {
-		if _, err := c.Snowflake(t.Context(), "bad", opts...); !errors.Is(err, ErrBadRequest) {
-			t.Errorf("%s: %v", name, err)
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.connect(t)
+		for name, opts := range map[string][]SnowflakeOption{
+			"1,025 workers":           {Workers(1025)},
+			"-1 workers":              {Workers(-1)},
+			"65 workers of 6 bits":    {Int53(), Workers(65)},
+			"a window of 1 ms":        {Window(time.Millisecond)},
+			"a window of an hour":     {Window(time.Hour)},
+			"a window of less than 0": {Window(-time.Second)},
+		} {
+			if _, err := c.Snowflake(t.Context(), "bad", opts...); !errors.Is(err, ErrBadRequest) {
+				t.Errorf("%s: %v", name, err)
+			}
 		}
-	}
-	if _, err := c.Snowflake(t.Context(), ""); codeOf(err) != coorddv1.CodeBadName {
-		t.Errorf("no name: %v", err)
-	}
-	a, b := snowflakeOf(t, c, "two", Workers(2)), snowflakeOf(t, c, "two")
-	if a.Worker() != 0 || b.Worker() != 1 {
-		t.Errorf("workers %d, %d", a.Worker(), b.Worker())
-	}
-	if _, err := c.Snowflake(t.Context(), "two"); codeOf(err) != coorddv1.CodePoolFull {
-		t.Errorf("a third of two workers: %v", err)
-	}
-	if _, err := c.Snowflake(t.Context(), "two", Workers(3)); codeOf(err) != coorddv1.CodeLimitMismatch {
-		t.Errorf("another size: %v", err)
-	}
-	if _, err := c.Snowflake(t.Context(), "two", Int53()); codeOf(err) != coorddv1.CodeLimitMismatch {
-		t.Errorf("another size: %v", err)
-	}
-	if err := a.Close(); err != nil {
-		t.Error(err)
-	}
-	if err := a.Close(); err != nil {
-		t.Errorf("closed again: %v", err)
-	}
-	if _, err := a.Next(t.Context()); !errors.Is(err, ErrClosed) {
-		t.Errorf("of a closed one: %v", err)
-	}
-	again := snowflakeOf(t, c, "two")
-	if again.Worker() != 0 {
-		t.Errorf("worker %d, want the one that was given back", again.Worker())
-	}
-	// The client's end, and a session's, give workers back at once.
-	s, err := c.NewSession(t.Context())
-	check(t, err)
-	if _, err := s.Snowflake(t.Context(), "one", Workers(1)); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Close(t.Context()); err != nil {
-		t.Error(err)
-	}
-	snowflakeOf(t, c, "one")
-	if err := c.Close(); err != nil {
-		t.Error(err)
-	}
-	if _, err := again.Next(t.Context()); !errors.Is(err, ErrClosed) {
-		t.Errorf("of a closed client: %v", err)
-	}
-	if _, err := c.Snowflake(t.Context(), "one"); !errors.Is(err, ErrClosed) {
-		t.Errorf("of a closed client: %v", err)
-	}
-	d := r.connect(t)
-	for range 2 {
-		snowflakeOf(t, d, "two")
-	}
-	snowflakeOf(t, d, "one")
+		if _, err := c.Snowflake(t.Context(), ""); codeOf(err) != coorddv1.CodeBadName {
+			t.Errorf("no name: %v", err)
+		}
+		a, b := snowflakeOf(t, c, "two", Workers(2)), snowflakeOf(t, c, "two")
+		if a.Worker() != 0 || b.Worker() != 1 {
+			t.Errorf("workers %d, %d", a.Worker(), b.Worker())
+		}
+		if _, err := c.Snowflake(t.Context(), "two"); codeOf(err) != coorddv1.CodePoolFull {
+			t.Errorf("a third of two workers: %v", err)
+		}
+		if _, err := c.Snowflake(t.Context(), "two", Workers(3)); codeOf(err) != coorddv1.CodeLimitMismatch {
+			t.Errorf("another size: %v", err)
+		}
+		if _, err := c.Snowflake(t.Context(), "two", Int53()); codeOf(err) != coorddv1.CodeLimitMismatch {
+			t.Errorf("another size: %v", err)
+		}
+		if err := a.Close(); err != nil {
+			t.Error(err)
+		}
+		if err := a.Close(); err != nil {
+			t.Errorf("closed again: %v", err)
+		}
+		if _, err := a.Next(t.Context()); !errors.Is(err, ErrClosed) {
+			t.Errorf("of a closed one: %v", err)
+		}
+		again := snowflakeOf(t, c, "two")
+		if again.Worker() != 0 {
+			t.Errorf("worker %d, want the one that was given back", again.Worker())
+		}
+		// The client's end, and a session's, give workers back at once.
+		s, err := c.NewSession(t.Context())
+		check(t, err)
+		if _, err := s.Snowflake(t.Context(), "one", Workers(1)); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Close(t.Context()); err != nil {
+			t.Error(err)
+		}
+		snowflakeOf(t, c, "one")
+		if err := c.Close(); err != nil {
+			t.Error(err)
+		}
+		if _, err := again.Next(t.Context()); !errors.Is(err, ErrClosed) {
+			t.Errorf("of a closed client: %v", err)
+		}
+		if _, err := c.Snowflake(t.Context(), "one"); !errors.Is(err, ErrClosed) {
+			t.Errorf("of a closed client: %v", err)
+		}
+		d := r.connect(t)
+		for range 2 {
+			snowflakeOf(t, d, "two")
+		}
+		snowflakeOf(t, d, "one")
+	})
 }
 
 // Whatever happens to the messages, one worker is leased, and the windows that are had are those that were given.
 func TestWorkersAreLeasedOnce(t *testing.T) {
-	t.Parallel()
 	for name, fates := range map[string][]Fate{
 		"request lost":        {{DropRequest: true}},
 		"answer lost":         {{DropReply: true}},
@@ -166,168 +167,172 @@ func TestWorkersAreLeasedOnce(t *testing.T) {
 		"executed, then busy": {{DropReply: true}, {Refuse: "BUSY"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			r := newRig(t)
-			c := r.connect(t)
-			if _, err := c.session(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			r.Script(only("worker.acquire", fates...))
-			s := snowflakeOf(t, c, "p", Workers(2), Window(time.Second))
-			r.Script(only("worker.extend", fates...))
-			last := int64(0)
-			for began := time.Now(); time.Since(began) < 3*time.Second; time.Sleep(time.Millisecond) {
-				id, err := s.Next(t.Context())
-				check(t, err)
-				if id <= last || idgen.Snowflake(id).Worker() != 0 {
-					t.Fatalf("%d after %d, worker %d", id, last, idgen.Snowflake(id).Worker())
+			bubble(t, func(t *testing.T) {
+				r := newRig(t)
+				c := r.connect(t)
+				if _, err := c.session(t.Context()); err != nil {
+					t.Fatal(err)
 				}
-				last = id
-			}
-			if other := snowflakeOf(t, c, "p"); other.Worker() != 1 {
-				t.Errorf("the other worker is %d", other.Worker())
-			}
-			if n := len(r.each(t, "worker.extend")); n < 2 || n > 30 {
-				t.Errorf("%d requests for windows of 1 s in 3 s", n)
-			}
+				r.Script(only("worker.acquire", fates...))
+				s := snowflakeOf(t, c, "p", Workers(2), Window(time.Second))
+				r.Script(only("worker.extend", fates...))
+				last := int64(0)
+				for began := time.Now(); time.Since(began) < 3*time.Second; time.Sleep(time.Millisecond) {
+					id, err := s.Next(t.Context())
+					check(t, err)
+					if id <= last || idgen.Snowflake(id).Worker() != 0 {
+						t.Fatalf("%d after %d, worker %d", id, last, idgen.Snowflake(id).Worker())
+					}
+					last = id
+				}
+				if other := snowflakeOf(t, c, "p"); other.Worker() != 1 {
+					t.Errorf("the other worker is %d", other.Worker())
+				}
+				if n := len(r.each(t, "worker.extend")); n < 2 || n > 30 {
+					t.Errorf("%d requests for windows of 1 s in 3 s", n)
+				}
+			})
 		})
 	}
 }
 
 // A worker whose caller left before it came is given back.
 func TestAWorkerThatNobodyWantsComesBack(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	c := r.connect(t)
-	if _, err := c.session(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	executed := make(chan struct{})
-	var once sync.Once
-	var heard atomic.Bool
-	r.Script(func(m Message) Fate {
-		if m.Verb == "worker.acquire" && !heard.Load() {
-			once.Do(func() { close(executed) })
-			return Fate{DropReply: true}
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.connect(t)
+		if _, err := c.session(t.Context()); err != nil {
+			t.Fatal(err)
 		}
-		return Fate{}
-	})
-	ctx, cancel := context.WithCancel(t.Context())
-	go func() {
-		<-executed
-		cancel()
-	}()
-	if _, err := c.Snowflake(ctx, "p", Workers(1), Window(time.Minute)); !errors.Is(err, context.Canceled) {
-		t.Fatalf("the caller left: %v", err)
-	}
-	heard.Store(true)
-	r.until(t, "the worker is given back", func() bool { return len(r.each(t, "worker.release")) > 0 })
-	r.until(t, "the worker is free", func() bool {
-		s, err := c.Snowflake(t.Context(), "p")
-		if err == nil {
-			return s.Close() == nil
+		executed := make(chan struct{})
+		var once sync.Once
+		var heard atomic.Bool
+		r.Script(func(m Message) Fate {
+			if m.Verb == "worker.acquire" && !heard.Load() {
+				once.Do(func() { close(executed) })
+				return Fate{DropReply: true}
+			}
+			return Fate{}
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() {
+			<-executed
+			cancel()
+		}()
+		if _, err := c.Snowflake(ctx, "p", Workers(1), Window(time.Minute)); !errors.Is(err, context.Canceled) {
+			t.Fatalf("the caller left: %v", err)
 		}
-		return false
+		heard.Store(true)
+		testenv.Eventually(t, "the worker is given back", func() bool { return len(r.each(t, "worker.release")) > 0 })
+		testenv.Eventually(t, "the worker is free", func() bool {
+			s, err := c.Snowflake(t.Context(), "p")
+			if err == nil {
+				return s.Close() == nil
+			}
+			return false
+		})
 	})
 }
 
 // A lease that somebody else has now is not used any more, and another worker is leased.
 func TestALostLeaseIsReplaced(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	a, b := r.connect(t), r.connect(t)
-	s := snowflakeOf(t, a, "p", Workers(2), Window(time.Second))
-	first, err := s.Next(t.Context())
-	check(t, err)
-	r.Script(func(m Message) Fate { return Fate{DropRequest: m.Verb == "worker.extend"} })
-	var others []*Snowflake
-	r.until(t, "both workers are others'", func() bool { // first the free one; the other when its lease has run out
-		o, err := b.Snowflake(t.Context(), "p", Window(time.Minute))
-		if err == nil {
-			others = append(others, o)
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		a, b := r.connect(t), r.connect(t)
+		s := snowflakeOf(t, a, "p", Workers(2), Window(time.Second))
+		first, err := s.Next(t.Context())
+		check(t, err)
+		r.Script(func(m Message) Fate { return Fate{DropRequest: m.Verb == "worker.extend"} })
+		var others []*Snowflake
+		testenv.Eventually(t, "both workers are others'", func() bool { // first the free one; the other when its lease has run out
+			o, err := b.Snowflake(t.Context(), "p", Window(time.Minute))
+			if err == nil {
+				others = append(others, o)
+			}
+			return len(others) == 2
+		})
+		r.Script(nil)
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+		defer cancel()
+		for err == nil || !errors.Is(err, ErrNoLeader) && codeOf(err) != coorddv1.CodePoolFull {
+			if _, err = s.Next(ctx); ctx.Err() != nil {
+				t.Fatalf("the pool is full, and got %v", err)
+			}
 		}
-		return len(others) == 2
-	})
-	r.Script(nil)
-	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
-	defer cancel()
-	for err == nil || !errors.Is(err, ErrNoLeader) && codeOf(err) != coorddv1.CodePoolFull {
-		if _, err = s.Next(ctx); ctx.Err() != nil {
-			t.Fatalf("the pool is full, and got %v", err)
+		check(t, others[0].Close())
+		var id int64
+		testenv.Eventually(t, "another worker is leased", func() bool {
+			id, err = s.Next(t.Context())
+			return err == nil
+		})
+		if id <= first || s.Worker() != 1 || idgen.Snowflake(id).Worker() != 1 {
+			t.Errorf("%d after %d, worker %d", id, first, s.Worker())
 		}
-	}
-	check(t, others[0].Close())
-	var id int64
-	r.until(t, "another worker is leased", func() bool {
-		id, err = s.Next(t.Context())
-		return err == nil
 	})
-	if id <= first || s.Worker() != 1 || idgen.Snowflake(id).Worker() != 1 {
-		t.Errorf("%d after %d, worker %d", id, first, s.Worker())
-	}
 }
 
 // What can't be of the layout is refused.
 func TestWindowsThatCantBe(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	c := r.connect(t, WithTimeout(5*time.Second))
-	if _, err := c.session(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	now := time.Now().UnixMilli()
-	for _, odd := range []struct {
-		rep  *coorddv1.WorkerReply
-		code string
-	}{
-		{&coorddv1.WorkerReply{Lease: 1, TsLo: idgen.Epoch - 1, TsHi: idgen.Epoch + 10}, coorddv1.CodeTimeOverflow},
-		{&coorddv1.WorkerReply{Lease: 1, TsLo: idgen.LastMilli - 1, TsHi: idgen.LastMilli + 2}, coorddv1.CodeTimeOverflow},
-		{&coorddv1.WorkerReply{Lease: 1, TsLo: now, TsHi: now}, coorddv1.CodeInternal},
-		{&coorddv1.WorkerReply{Lease: 1, TsLo: now, TsHi: now + 60_001}, coorddv1.CodeInternal},
-		{&coorddv1.WorkerReply{Lease: 0, TsLo: now, TsHi: now + 1000}, coorddv1.CodeInternal},
-		{&coorddv1.WorkerReply{Lease: 1, TsLo: now, TsHi: now + 1000, Worker: 1024, Workers: 2000}, coorddv1.CodeLimitMismatch},
-	} {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.connect(t, WithTimeout(5*time.Second))
+		if _, err := c.session(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		now := time.Now().UnixMilli()
+		for _, odd := range []struct {
+			rep  *coorddv1.WorkerReply
+			code string
+		}{
+			{&coorddv1.WorkerReply{Lease: 1, TsLo: idgen.Epoch - 1, TsHi: idgen.Epoch + 10}, coorddv1.CodeTimeOverflow},
+			{&coorddv1.WorkerReply{Lease: 1, TsLo: idgen.LastMilli - 1, TsHi: idgen.LastMilli + 2}, coorddv1.CodeTimeOverflow},
+			{&coorddv1.WorkerReply{Lease: 1, TsLo: now, TsHi: now}, coorddv1.CodeInternal},
+			{&coorddv1.WorkerReply{Lease: 1, TsLo: now, TsHi: now + 60_001}, coorddv1.CodeInternal},
+			{&coorddv1.WorkerReply{Lease: 0, TsLo: now, TsHi: now + 1000}, coorddv1.CodeInternal},
+			{&coorddv1.WorkerReply{Lease: 1, TsLo: now, TsHi: now + 1000, Worker: 1024, Workers: 2000}, coorddv1.CodeLimitMismatch},
+		} {
+			r.Script(func(m Message) Fate {
+				if m.Verb == "worker.acquire" {
+					return Fate{Answer: odd.rep}
+				}
+				return Fate{}
+			})
+			if _, err := c.Snowflake(t.Context(), "p"); codeOf(err) != odd.code {
+				t.Errorf("%v: %v, want %s", odd.rep, err, odd.code)
+			}
+		}
+		for _, code := range []string{"TIME_OVERFLOW", "RESTORED", "POOL_FULL", "LIMIT_MISMATCH"} {
+			r.Script(only("worker.acquire", Fate{Refuse: code}))
+			if _, err := c.Snowflake(t.Context(), "p"); codeOf(err) != code {
+				t.Errorf("%v, want %s", err, code)
+			}
+		}
+		// The last milliseconds that there are.
+		r.Script(only("worker.acquire", Fate{Answer: &coorddv1.WorkerReply{Lease: 1 << 40, TsLo: idgen.LastMilli, TsHi: idgen.LastMilli + 1, Worker: 1023}}))
+		s := snowflakeOf(t, c, "p")
 		r.Script(func(m Message) Fate {
-			if m.Verb == "worker.acquire" {
-				return Fate{Answer: odd.rep}
+			if m.Verb == "worker.extend" {
+				return Fate{Refuse: "TIME_OVERFLOW"}
 			}
 			return Fate{}
 		})
-		if _, err := c.Snowflake(t.Context(), "p"); codeOf(err) != odd.code {
-			t.Errorf("%v: %v, want %s", odd.rep, err, odd.code)
+		for {
+			id, ok := s.TryNext()
+			if !ok {
+				break
+			}
+			if f := idgen.Snowflake(id); f.Millis() != idgen.LastMilli || f.Worker() != 1023 {
+				t.Fatalf("%v, worker %d", f.Time(), f.Worker())
+			}
 		}
-	}
-	for _, code := range []string{"TIME_OVERFLOW", "RESTORED", "POOL_FULL", "LIMIT_MISMATCH"} {
-		r.Script(only("worker.acquire", Fate{Refuse: code}))
-		if _, err := c.Snowflake(t.Context(), "p"); codeOf(err) != code {
-			t.Errorf("%v, want %s", err, code)
+		if _, err := s.Next(t.Context()); codeOf(err) != coorddv1.CodeTimeOverflow {
+			t.Errorf("past the end: %v", err)
 		}
-	}
-	// The last milliseconds that there are.
-	r.Script(only("worker.acquire", Fate{Answer: &coorddv1.WorkerReply{Lease: 1 << 40, TsLo: idgen.LastMilli, TsHi: idgen.LastMilli + 1, Worker: 1023}}))
-	s := snowflakeOf(t, c, "p")
-	r.Script(func(m Message) Fate {
-		if m.Verb == "worker.extend" {
-			return Fate{Refuse: "TIME_OVERFLOW"}
+		r.Script(func(Message) Fate { return Fate{NoResponders: true} })
+		if _, err := c.Snowflake(t.Context(), "q"); !errors.Is(err, ErrNoLeader) {
+			t.Errorf("without a leader: %v", err)
 		}
-		return Fate{}
 	})
-	for {
-		id, ok := s.TryNext()
-		if !ok {
-			break
-		}
-		if f := idgen.Snowflake(id); f.Millis() != idgen.LastMilli || f.Worker() != 1023 {
-			t.Fatalf("%v, worker %d", f.Time(), f.Worker())
-		}
-	}
-	if _, err := s.Next(t.Context()); codeOf(err) != coorddv1.CodeTimeOverflow {
-		t.Errorf("past the end: %v", err)
-	}
-	r.Script(func(Message) Fate { return Fate{NoResponders: true} })
-	if _, err := c.Snowflake(t.Context(), "q"); !errors.Is(err, ErrNoLeader) {
-		t.Errorf("without a leader: %v", err)
-	}
 }
 
 // The windows of the layouts are pkg/idgen's.

@@ -86,16 +86,17 @@ func TestALostLeaseStaysLost(t *testing.T) {
 
 // A timer fires late on a machine that stood still: whoever uses a session looks at the clock.
 func TestUseLooksAtTheClock(t *testing.T) {
-	t.Parallel()
-	s, h := silent(t)
-	s.closing = true // there is nobody to tell
-	if s.Err() != nil || s.Remaining() <= 0 {
-		t.Fatalf("a fresh session: %v", s.Err())
-	}
-	h.pass(time.Hour) // no timer is running
-	if s.Remaining() != 0 || !errors.Is(s.Err(), ErrSessionExpired) {
-		t.Errorf("after an hour: %v more, %v", s.Remaining(), s.Err())
-	}
+	bubble(t, func(t *testing.T) {
+		s, h := silent(t)
+		s.closing = true // there is nobody to tell
+		if s.Err() != nil || s.Remaining() <= 0 {
+			t.Fatalf("a fresh session: %v", s.Err())
+		}
+		h.pass(time.Hour) // no timer is running
+		if s.Remaining() != 0 || !errors.Is(s.Err(), ErrSessionExpired) {
+			t.Errorf("after an hour: %v more, %v", s.Remaining(), s.Err())
+		}
+	})
 }
 
 // A request that was sent several times may be answered several times.

@@ -23,194 +23,200 @@ func allocOf(t testing.TB, m Message) *coorddv1.SequenceAllocRequest {
 
 // A range is asked for with what it is for, and never used for anything else.
 func TestEachPurposeHasItsRanges(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	c := r.connect(t)
-	q, err := c.Sequence(t.Context(), uuidSequence, MaxRange(100))
-	check(t, err)
-	seen := map[int64]bool{}
-	for range 300 {
-		n, err := q.Next(t.Context())
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.connect(t)
+		q, err := c.Sequence(t.Context(), uuidSequence, MaxRange(100))
 		check(t, err)
-		u, err := c.NewUUID(t.Context())
-		check(t, err)
-		info, err := idgen.DecodeV8(u)
-		check(t, err)
-		if seen[n] || seen[int64(info.Seq)] || n == int64(info.Seq) {
-			t.Fatalf("%d or %d was used before", n, info.Seq)
+		seen := map[int64]bool{}
+		for range 300 {
+			n, err := q.Next(t.Context())
+			check(t, err)
+			u, err := c.NewUUID(t.Context())
+			check(t, err)
+			info, err := idgen.DecodeV8(u)
+			check(t, err)
+			if seen[n] || seen[int64(info.Seq)] || n == int64(info.Seq) {
+				t.Fatalf("%d or %d was used before", n, info.Seq)
+			}
+			seen[n], seen[int64(info.Seq)] = true, true
+			if _, err := c.NewUUIDv7(t.Context()); err != nil {
+				t.Fatal(err)
+			}
 		}
-		seen[n], seen[int64(info.Seq)] = true, true
-		if _, err := c.NewUUIDv7(t.Context()); err != nil {
+		if _, err := q.Reserve(t.Context(), 5); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if _, err := q.Reserve(t.Context(), 5); err != nil {
-		t.Fatal(err)
-	}
-	count := map[coorddv1.Purpose]int{}
-	for _, m := range r.each(t, "id.alloc") {
-		p := allocOf(t, m).GetPurpose()
-		if count[p]++; (m.Name == v7Sequence) != (p == coorddv1.Purpose_UUID7) {
-			t.Errorf("a range of %s for %v", m.Name, p)
+		count := map[coorddv1.Purpose]int{}
+		for _, m := range r.each(t, "id.alloc") {
+			p := allocOf(t, m).GetPurpose()
+			if count[p]++; (m.Name == v7Sequence) != (p == coorddv1.Purpose_UUID7) {
+				t.Errorf("a range of %s for %v", m.Name, p)
+			}
 		}
-	}
-	if len(count) != 3 || count[coorddv1.Purpose_NUMBER] < 4 || count[coorddv1.Purpose_UUID] < 3 || count[coorddv1.Purpose_UUID7] < 2 {
-		t.Errorf("requests for %v", count)
-	}
+		if len(count) != 3 || count[coorddv1.Purpose_NUMBER] < 4 || count[coorddv1.Purpose_UUID] < 3 || count[coorddv1.Purpose_UUID7] < 2 {
+			t.Errorf("requests for %v", count)
+		}
+	})
 }
 
 func TestUUIDsOfAStrictOrAChangedSequence(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	c := r.connect(t)
-	if _, err := c.Sequence(t.Context(), uuidSequence, Strict()); err != nil {
-		t.Fatal(err)
-	}
-	for i := range uint64(3) {
-		u, err := c.NewUUID(t.Context())
-		check(t, err)
-		if info, err := idgen.DecodeV8(u); err != nil || info.Seq != i+1 {
-			t.Errorf("UUID %d is %+v, %v", i, info, err)
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.connect(t)
+		if _, err := c.Sequence(t.Context(), uuidSequence, Strict()); err != nil {
+			t.Fatal(err)
 		}
-	}
-	for _, m := range r.each(t, "id.alloc") {
-		if req := allocOf(t, m); req.GetCount() != 1 || req.GetPurpose() != coorddv1.Purpose_UUID {
-			t.Errorf("asked for %v", req)
+		for i := range uint64(3) {
+			u, err := c.NewUUID(t.Context())
+			check(t, err)
+			if info, err := idgen.DecodeV8(u); err != nil || info.Seq != i+1 {
+				t.Errorf("UUID %d is %+v, %v", i, info, err)
+			}
 		}
-	}
+		for _, m := range r.each(t, "id.alloc") {
+			if req := allocOf(t, m); req.GetCount() != 1 || req.GetPurpose() != coorddv1.Purpose_UUID {
+				t.Errorf("asked for %v", req)
+			}
+		}
+	})
 }
 
 // Whoever deletes the sequence of the UUIDs takes nobody's next one away.
 func TestUUIDsOfADeletedSequence(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	c := r.connect(t)
-	seen := map[idgen.UUID]bool{}
-	for sequence, deleted := uint32(0), 0; deleted < 3; { // each that is made has an ID of its own
-		u, err := c.NewUUID(t.Context())
-		if err != nil || seen[u] {
-			t.Fatalf("%v, %v", u, err)
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.connect(t)
+		seen := map[idgen.UUID]bool{}
+		for sequence, deleted := uint32(0), 0; deleted < 3; { // each that is made has an ID of its own
+			u, err := c.NewUUID(t.Context())
+			if err != nil || seen[u] {
+				t.Fatalf("%v, %v", u, err)
+			}
+			seen[u] = true
+			info, err := idgen.DecodeV8(u)
+			check(t, err)
+			if info.SequenceID == sequence {
+				continue
+			}
+			sequence = info.SequenceID
+			check(t, c.sequences.execute(t.Context(), uuidSequence, "id.delete", &coorddv1.SequenceRequest{}, &coorddv1.SequenceReply{}))
+			deleted++
 		}
-		seen[u] = true
-		info, err := idgen.DecodeV8(u)
-		check(t, err)
-		if info.SequenceID == sequence {
-			continue
-		}
-		sequence = info.SequenceID
-		check(t, c.sequences.execute(t.Context(), uuidSequence, "id.delete", &coorddv1.SequenceRequest{}, &coorddv1.SequenceReply{}))
-		deleted++
-	}
+	})
 }
 
 func TestUUIDsOfVersion7(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	a, b := r.connect(t), r.connect(t)
-	key := make([]byte, 16)
-	sealer, err := idgen.NewSealer(key)
-	check(t, err)
-	began := time.Now().UnixMilli()
-	var mu sync.Mutex
-	domains := map[uint16]bool{}
-	numbers, sealed := map[uint64]bool{}, map[idgen.UUID]bool{}
-	var wg sync.WaitGroup
-	for i := range 4 {
-		c := []*Client{a, b}[i%2]
-		wg.Go(func() {
-			var last idgen.UUID
-			for range 2000 {
-				u, err := c.NewUUIDv7(t.Context())
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		a, b := r.connect(t), r.connect(t)
+		key := make([]byte, 16)
+		sealer, err := idgen.NewSealer(key)
+		check(t, err)
+		began := time.Now().UnixMilli()
+		var mu sync.Mutex
+		domains := map[uint16]bool{}
+		numbers, sealed := map[uint64]bool{}, map[idgen.UUID]bool{}
+		var wg sync.WaitGroup
+		for i := range 4 {
+			c := []*Client{a, b}[i%2]
+			wg.Go(func() {
+				var last idgen.UUID
+				for range 2000 {
+					u, err := c.NewUUIDv7(t.Context())
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					info, err := idgen.DecodeV7(u)
+					if err != nil || info.Millis < began || info.Millis > time.Now().UnixMilli() {
+						t.Errorf("%v: %+v, %v", u, info, err)
+					}
+					if slices.Compare(u[:], last[:]) <= 0 {
+						t.Errorf("%v came after %v", u, last)
+					}
+					last = u
+					mu.Lock()
+					if numbers[info.Number] {
+						t.Errorf("number %d came twice", info.Number)
+					}
+					numbers[info.Number], domains[info.Domain] = true, true
+					mu.Unlock()
+				}
+				s, err := c.NewSealedUUIDv7(t.Context(), sealer)
 				if err != nil {
 					t.Error(err)
 					return
 				}
-				info, err := idgen.DecodeV7(u)
-				if err != nil || info.Millis < began || info.Millis > time.Now().UnixMilli() {
-					t.Errorf("%v: %+v, %v", u, info, err)
+				u, err := sealer.Open(s)
+				if err != nil {
+					t.Error(err)
+					return
 				}
-				if slices.Compare(u[:], last[:]) <= 0 {
-					t.Errorf("%v came after %v", u, last)
-				}
-				last = u
 				mu.Lock()
-				if numbers[info.Number] {
-					t.Errorf("number %d came twice", info.Number)
+				defer mu.Unlock()
+				if info, err := idgen.DecodeV7(u); err != nil || !domains[info.Domain] || numbers[info.Number] || sealed[u] {
+					t.Errorf("unsealed: %+v, %v", info, err)
 				}
-				numbers[info.Number], domains[info.Domain] = true, true
-				mu.Unlock()
-			}
-			s, err := c.NewSealedUUIDv7(t.Context(), sealer)
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			u, err := sealer.Open(s)
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			if info, err := idgen.DecodeV7(u); err != nil || !domains[info.Domain] || numbers[info.Number] || sealed[u] {
-				t.Errorf("unsealed: %+v, %v", info, err)
-			}
-			sealed[u] = true
-		})
-	}
-	wg.Wait()
-	if len(domains) != 1 || domains[0] {
-		t.Errorf("domains %v", domains)
-	}
-	if _, err := a.NewSealedUUIDv7(t.Context(), nil); !errors.Is(err, ErrBadRequest) {
-		t.Errorf("without a sealer: %v", err)
-	}
+				sealed[u] = true
+			})
+		}
+		wg.Wait()
+		if len(domains) != 1 || domains[0] {
+			t.Errorf("domains %v", domains)
+		}
+		if _, err := a.NewSealedUUIDv7(t.Context(), nil); !errors.Is(err, ErrBadRequest) {
+			t.Errorf("without a sealer: %v", err)
+		}
+	})
 }
 
 // An older service does not know what the range is for, and would take it from a sequence that somebody called uuid7.
 func TestUUIDsOfVersion7FromAnOlderService(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	c := r.connect(t)
-	for _, odd := range []*coorddv1.SequenceAllocReply{
-		{Lo: 1, Count: 64, Step: 1, SequenceId: 9, Domain: 7},
-		{Lo: 1, Count: 64, Step: 2, Domain: 7},
-		{Lo: 0, Count: 64, Step: 1, Domain: 7},
-		{Lo: 1 << 58, Count: 1, Step: 1, Domain: 7},
-		{Lo: 1<<58 - 1, Count: 2, Step: 1, Domain: 7},
-		{Lo: -5, Count: 64, Step: 1, Domain: 7},
-	} {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.connect(t)
+		for _, odd := range []*coorddv1.SequenceAllocReply{
+			{Lo: 1, Count: 64, Step: 1, SequenceId: 9, Domain: 7},
+			{Lo: 1, Count: 64, Step: 2, Domain: 7},
+			{Lo: 0, Count: 64, Step: 1, Domain: 7},
+			{Lo: 1 << 58, Count: 1, Step: 1, Domain: 7},
+			{Lo: 1<<58 - 1, Count: 2, Step: 1, Domain: 7},
+			{Lo: -5, Count: 64, Step: 1, Domain: 7},
+		} {
+			r.Script(func(m Message) Fate {
+				if m.Verb == "id.alloc" {
+					return Fate{Answer: odd}
+				}
+				return Fate{}
+			})
+			if u, err := c.NewUUIDv7(t.Context()); codeOf(err) != coorddv1.CodeSeqNotFound {
+				t.Errorf("%v from %v, %v", u, odd, err)
+			}
+		}
 		r.Script(func(m Message) Fate {
 			if m.Verb == "id.alloc" {
-				return Fate{Answer: odd}
+				return Fate{Answer: &coorddv1.SequenceAllocReply{Lo: 1<<58 - 1, Count: 1, Step: 1, Domain: 7}}
 			}
 			return Fate{}
 		})
-		if u, err := c.NewUUIDv7(t.Context()); codeOf(err) != coorddv1.CodeSeqNotFound {
-			t.Errorf("%v from %v, %v", u, odd, err)
+		if u, err := c.NewUUIDv7(t.Context()); err != nil {
+			t.Errorf("%v, %v: the last one", u, err)
 		}
-	}
-	r.Script(func(m Message) Fate {
-		if m.Verb == "id.alloc" {
-			return Fate{Answer: &coorddv1.SequenceAllocReply{Lo: 1<<58 - 1, Count: 1, Step: 1, Domain: 7}}
-		}
-		return Fate{}
 	})
-	if u, err := c.NewUUIDv7(t.Context()); err != nil {
-		t.Errorf("%v, %v: the last one", u, err)
-	}
 }
 
 func TestUUIDsOfVersion7BeforeTheirTime(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	old := r.connect(t, clock.Option(struct {
-		clock.Clock
-		unixMilli
-	}{clock.System(), func() int64 { return -1 }}).(Option))
-	if u, err := old.NewUUIDv7(t.Context()); codeOf(err) != coorddv1.CodeTimeOverflow {
-		t.Errorf("%v, %v with a clock before 1970", u, err)
-	}
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		old := r.connect(t, clock.Option(struct {
+			clock.Clock
+			unixMilli
+		}{clock.System(), func() int64 { return -1 }}).(Option))
+		if u, err := old.NewUUIDv7(t.Context()); codeOf(err) != coorddv1.CodeTimeOverflow {
+			t.Errorf("%v, %v with a clock before 1970", u, err)
+		}
+	})
 }
 
 type unixMilli func() int64

@@ -1,0 +1,227 @@
+//go:build integration
+
+package client
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+// trio is three NATS servers named a, b and c that know each other, and something that answers there as coordd does.
+type trio struct {
+	servers []*server.Server
+	leader  atomic.Value // the name that a status tells
+}
+
+func startTrio(t *testing.T, leader string) *trio {
+	t.Helper()
+	x := &trio{}
+	x.leader.Store(leader)
+	var routes []*url.URL
+	for _, name := range []string{"a", "b", "c"} {
+		s := listenNATS(t, &server.Options{ServerName: name, Port: freePort(t), Routes: routes,
+			Cluster: server.ClusterOpts{Name: "trio", Host: "127.0.0.1", Port: -1}})
+		routes = append(routes, &url.URL{Scheme: "nats", Host: s.ClusterAddr().String()})
+		x.servers = append(x.servers, s)
+	}
+	nc, err := nats.Connect(x.servers[0].ClientURL(), nats.Timeout(time.Minute))
+	check(t, err)
+	t.Cleanup(nc.Close)
+	status := func(m *nats.Msg) {
+		body, err := proto.Marshal(&coorddv1.NodeStatus{NatsEmbedded: true, Leader: x.leader.Load().(string)})
+		if err != nil {
+			t.Error(err)
+		}
+		_ = m.Respond(body)
+	}
+	for subject, answer := range map[string]nats.MsgHandler{subjects.ClusterStatus: status, "coord.v1.>": func(m *nats.Msg) { _ = m.Respond([]byte("{}")) }} {
+		if _, err := nc.Subscribe(subject, answer); err != nil {
+			t.Fatal(err)
+		}
+	}
+	check(t, nc.Flush())
+	for _, s := range x.servers {
+		testenv.Eventually(t, "the routes to carry the subscriptions", func() bool {
+			account := s.GlobalAccount()
+			return s.NumRemotes() == 2 && account.SubscriptionInterest(subjects.ClusterStatus) &&
+				account.SubscriptionInterest("coord.v1.default")
+		})
+	}
+	return x
+}
+
+// freePort returns a port that stays reserved while its server is down.
+func freePort(t *testing.T) int {
+	t.Helper()
+	return int(netip.MustParseAddrPort(testenv.Addresses(t, 1)[0]).Port())
+}
+
+// url is where the first servers answer, a before all others; with who is to be known there.
+func (x *trio) url(servers int, who string) string {
+	var all []string
+	for _, s := range x.servers[:servers] {
+		all = append(all, strings.Replace(s.ClientURL(), "://", "://"+who, 1))
+	}
+	return strings.Join(all, ",")
+}
+
+func (x *trio) connect(t *testing.T, urls string, opts ...nats.Option) *Client {
+	t.Helper()
+	c, err := Connect(t.Context(), urls, WithTimeout(time.Minute), WithNATSOptions(append(opts, nats.DontRandomize())...))
+	check(t, err)
+	t.Cleanup(func() { _ = c.Close() })
+	lookAt(t, c, "x") // by then the servers know what is asked where
+	return c
+}
+
+// A client that asks a lot finds the leader's server, by an address that it was given or told.
+func TestAClientThatAsksALotFollowsTheLeader(t *testing.T) {
+	t.Parallel()
+	for given := 1; given <= 3; given += 2 {
+		t.Run(fmt.Sprintf("%d of 3 addresses given", given), func(t *testing.T) {
+			t.Parallel()
+			x := startTrio(t, "c")
+			c := x.connect(t, x.url(given, ""))
+			if got := c.wire.nc.ConnectedServerName(); got != "a" {
+				t.Fatalf("connected to %q first", got)
+			}
+			testenv.Eventually(t, "the client to follow the leader", func() bool {
+				for range busyAnswers {
+					lookAt(t, c, "x")
+				}
+				return c.wire.nc.ConnectedServerName() == "c"
+			})
+			x.leader.Store("b")
+			// An attempt fails if a server takes more than 250 ms to respond.
+			atLeader := func() bool { return c.wire.toLeader(t.Context()) }
+			testenv.Eventually(t, "the client to follow the new leader", atLeader)
+			if got := c.wire.nc.ConnectedServerName(); got != "b" {
+				t.Errorf("connected to %q after the leader changed", got)
+			}
+			moves := c.wire.nc.Stats().Reconnects
+			testenv.Eventually(t, "the client to confirm the leader", atLeader)
+			if c.wire.nc.Stats().Reconnects != moves {
+				t.Error("connected anew to the server where it was")
+			}
+			lookAt(t, c, "x")
+		})
+	}
+}
+
+// Nobody leaves a server for one that isn't there: the leader may be connected to a NATS of others, or out of reach.
+func TestAClientStaysWhereNoLeaderCanBeReached(t *testing.T) {
+	t.Parallel()
+	x := startTrio(t, "elsewhere")
+	c := x.connect(t, x.url(3, ""))
+	for _, leader := range []string{"elsewhere", "", "c"} {
+		x.leader.Store(leader)
+		if leader == "c" {
+			x.servers[2].Shutdown()
+			x.servers[2].WaitForShutdown()
+		}
+		if c.wire.toLeader(t.Context()) || c.wire.nc.Stats().Reconnects > 0 {
+			t.Errorf("leader %q: went to %q", leader, c.wire.nc.ConnectedServerName())
+		}
+	}
+	lookAt(t, c, "x")
+}
+
+// A server may refuse a client that the others take, while users are brought in node by node. The client goes on at the others, and
+// does not come again by itself.
+func TestTheLeadersServerMayRefuseAClient(t *testing.T) {
+	t.Parallel()
+	x := startTrio(t, "c")
+	c := x.connect(t, x.url(3, ""))
+	opts := &server.Options{ServerName: "c", Port: x.servers[2].Addr().(*net.TCPAddr).Port, Username: "u", Password: "p"}
+	x.servers[2].Shutdown()
+	x.servers[2].WaitForShutdown()
+	s := listenNATS(t, opts)
+	testenv.Eventually(t, "the client to stop following", func() bool {
+		if c.wire.toLeader(t.Context()) {
+			t.Fatal("it says that it is where it was refused")
+		}
+		return !c.wire.mayFollow()
+	})
+	for range 3 { // as when other servers fail
+		at := "nats://" + s.Addr().String()
+		c.wire.follower.next.Store(&at)
+		check(t, c.wire.nc.ForceReconnect())
+		lookAt(t, c, "x")
+	}
+}
+
+// Who may not ask who leads stays, and does not ask again.
+func TestAClientThatMayNotAskStays(t *testing.T) {
+	t.Parallel()
+	s := listenNATS(t, &server.Options{ServerName: "a", NoAuthUser: "u",
+		Users: []*server.User{{Username: "u", Permissions: &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{subjects.ClusterStatus}}}}}})
+	c, err := Connect(t.Context(), s.ClientURL())
+	check(t, err)
+	defer c.Close()
+	if !c.wire.mayFollow() {
+		t.Error("it would not follow before it was refused")
+	}
+	testenv.Eventually(t, "the client to stop requesting the status", func() bool {
+		c.wire.toLeader(t.Context())
+		return !c.wire.mayFollow()
+	})
+}
+
+// Who chooses the servers by an option of NATS is obeyed.
+func TestACallerMayChooseTheServers(t *testing.T) {
+	t.Parallel()
+	x := startTrio(t, "c")
+	c := x.connect(t, x.url(3, ""), nats.ReconnectToServer(func(servers []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
+		return &servers[0], 0
+	}))
+	if c.wire.toLeader(t.Context()) || c.wire.nc.ConnectedServerName() != "a" || c.wire.mayFollow() {
+		t.Errorf("connected to %q, and would follow: %v", c.wire.nc.ConnectedServerName(), c.wire.mayFollow())
+	}
+}
+
+// The connections of callers are theirs, and a user in a URL is that server's.
+func TestWhoFollowsTheLeader(t *testing.T) {
+	t.Parallel()
+	x := startTrio(t, "a")
+	for name, who := range map[string]struct {
+		user string
+		opts []nats.Option
+		want bool
+	}{
+		"nobody in particular": {want: true},
+		"a user in the URL":    {user: "u:p@"},
+		"a user":               {opts: []nats.Option{nats.UserInfo("u", "p")}, want: true},
+		"a user asked for":     {opts: []nats.Option{nats.UserInfoHandler(func() (string, string) { return "u", "p" })}, want: true},
+		"a token":              {opts: []nats.Option{nats.Token("t")}, want: true},
+	} {
+		if c := x.connect(t, x.url(1, who.user), who.opts...); c.wire.mayFollow() != who.want {
+			t.Errorf("%s: follows: %v", name, !who.want)
+		}
+	}
+	nc, err := nats.Connect(x.url(1, ""), nats.Timeout(time.Minute))
+	check(t, err)
+	defer nc.Close()
+	c, err := New(nc)
+	check(t, err)
+	defer c.Close()
+	if c.wire.mayFollow() {
+		t.Error("follows on a connection of the caller's")
+	}
+	for range 3 * busyAnswers {
+		lookAt(t, c, "x")
+	}
+}
