@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"go.uber.org/goleak"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
@@ -167,11 +168,8 @@ func (m *member) kill() {
 	<-m.Done()
 }
 
-// patience bounds every wait of a test; in virtual time it costs nothing.
-const patience = 2 * time.Minute
-
 func (c *cluster) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 	c.t.Cleanup(cancel)
 	return ctx
 }
@@ -185,7 +183,7 @@ func (c *cluster) waitAny(what string, nodes []*member, suits func(*member, Even
 		defer cancel()
 		cases = append(cases, reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(events)})
 	}
-	timeout := time.NewTimer(patience)
+	timeout := time.NewTimer(testenv.Timeout)
 	defer timeout.Stop()
 	cases = append(cases, reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(timeout.C)})
 	for {
@@ -195,7 +193,7 @@ func (c *cluster) waitAny(what string, nodes []*member, suits func(*member, Even
 			for _, m := range nodes {
 				c.t.Logf("node %d: %+v", m.id, m.Status())
 			}
-			c.t.Fatalf("no %s within %v", what, patience)
+			c.t.Fatalf("no %s within %v", what, testenv.Timeout)
 		case !ok:
 			cases[i].Chan = reflect.ValueOf((chan Event)(nil))
 		case suits(nodes[i], v.Interface().(Event)):

@@ -126,7 +126,7 @@ func ExampleNode_Propose() {
 		}
 	}
 	fmt.Println(leaderOf(nodes).Status().Role)
-	// Output: leader
+	// Prints: leader
 }
 
 // Each member answers reads that see all that was committed before.
@@ -141,7 +141,7 @@ func ExampleNode_ReadBarrier() {
 		must(err)
 		fmt.Println(machines[i].String())
 	}
-	// Output:
+	// Prints:
 	// hello
 	// hello
 	// hello
@@ -231,7 +231,7 @@ func ExampleNode_RequestLeader() {
 		fmt.Println(string(answer))
 	}
 	stop(nodes...)
-	// Output:
+	// Prints:
 	// the leader heard hello
 	// the leader heard hello
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/inmem"
@@ -87,9 +88,7 @@ func TestWhoHasALeaderHearsNoStrangers(t *testing.T) {
 				m.kill() // and now the leader is alone
 			}
 		}
-		for leader.Status().Role == raft.Leader {
-			time.Sleep(leader.cfg.ElectionTimeoutMin)
-		}
+		testenv.Eventually(t, "the leader to step down", func() bool { return leader.Status().Role != raft.Leader })
 		id := handler{leader.Node}.Identity()
 		handler{leader.Node}.Seen(transport.Identity{Cluster: id.Cluster, Member: 9, Name: "n9", Address: "host9", ConfigIndex: 1 << 60}, transport.Witnessed{})
 		synctest.Wait()

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/transport"
@@ -90,9 +91,10 @@ func TestASnapshotThatANewerOneOvertook(t *testing.T) {
 					must(t, l.Compact(c.ctx()))
 					to := l.Status().Snapshot.Index
 					c.net.Rejoin(slow.id)
-					for _, err := slow.log.Position(to - 1); !errors.Is(err, storage.ErrCompacted); _, err = slow.log.Position(to - 1) {
-						time.Sleep(10 * time.Millisecond) // virtual
-					}
+					testenv.Eventually(t, "the snapshot to replace the log", func() bool {
+						_, err := slow.log.Position(to - 1)
+						return errors.Is(err, storage.ErrCompacted)
+					})
 					c.load(l, 5) // committed behind the snapshot
 				}
 				close(gate)

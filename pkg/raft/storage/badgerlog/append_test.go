@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
@@ -37,7 +38,7 @@ func TestTheMarkLags(t *testing.T) {
 		}
 		last = slot
 	}
-	eventually(t, "the mark follows", func() bool { _, m := l.Mark(); return m == at(6) })
+	testenv.Eventually(t, "the mark follows", func() bool { _, m := l.Mark(); return m == at(6) })
 	storagetest.Append(t, l, hs(1, 1, 0), es[6:]...)
 	l.Close()
 	if s := slotsOf(t, l.opt.Dir).Latest; s.Mark != at(9) || !s.Drained {
@@ -197,7 +198,7 @@ func TestObserver(t *testing.T) {
 	storagetest.Append(t, l, hs(1, 1, 0), storagetest.Entries(1, 5, 1, 100)...)
 	storagetest.Append(t, l, hs(1, 1, 0), storagetest.Entries(6, 7, 1, 100)...)
 	storagetest.Write(t, l, storage.Batch{HardState: hs(1, 1, 6), TruncateAfter: 7}) // the commit index alone
-	eventually(t, "the size is measured", func() bool { l.mu.Lock(); defer l.mu.Unlock(); return w.size > 0 })
+	testenv.Eventually(t, "the size is measured", func() bool { l.mu.Lock(); defer l.mu.Unlock(); return w.size > 0 })
 	// The first write is the opening's own.
 	if w.syncs != 3 || w.entries != 7 || w.bytes < 700 || len(w.recovering) != 1 || w.recovering[0] {
 		t.Errorf("the observer saw %+v", w)

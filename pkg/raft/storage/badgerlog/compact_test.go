@@ -8,6 +8,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
@@ -36,7 +37,7 @@ func keysOf(t testing.TB, l *Log) (keys []uint64) {
 // wantKeys waits until the only keys left are those of the log.
 func wantKeys(t testing.TB, l *Log, first, last uint64) {
 	t.Helper()
-	eventually(t, "only the log's own keys are left", func() bool {
+	testenv.Eventually(t, "only the log's own keys are left", func() bool {
 		keys := keysOf(t, l)
 		n := int(last + 1 - first)
 		return len(keys) == n && (n == 0 || keys[0] == first && keys[n-1] == last)
@@ -106,18 +107,6 @@ func TestSweepBeside(t *testing.T) {
 	base := raft.Mark{Last: 1 << 40, LastTerm: 2}
 	storagetest.Write(t, l, storage.Batch{HardState: hs(2, 1, 0), TruncateAfter: base.Last, Base: &base})
 	wantKeys(t, l, 1, 0)
-}
-
-// A log that has come to rest gives the space back.
-func TestSpaceComesBack(t *testing.T) {
-	t.Parallel()
-	l := mustOpen(t, testOptions(t, t.TempDir()))
-	const n = flattenKeys + 10_000
-	storagetest.Append(t, l, hs(1, 1, n), storagetest.Entries(1, n, 1, 150)...)
-	full := diskUse(t, l)
-	storagetest.Compact(t, l, n-10)
-	eventually(t, "the space comes back", func() bool { return diskUse(t, l) < full/2 })
-	storagetest.WantBehind(t, l, n-10, storagetest.Entries(n-9, n, 1, 150))
 }
 
 // Directories that were made before a log could lose its front go on as they are.

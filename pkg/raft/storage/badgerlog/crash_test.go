@@ -3,6 +3,7 @@ package badgerlog
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -143,13 +144,25 @@ func TestCrashBetweenParts(t *testing.T) {
 	}
 }
 
-// TestAgainstModel lives through random batches, restarts and crashes. A crash is a copy of the directory, taken
+// TestAgainstModelSample checks the property of TestAgainstModel, an integration test, on a few
+// fixed inputs.
+func TestAgainstModelSample(t *testing.T) {
+	t.Parallel()
+	againstModel(t, func(property func(*rapid.T)) {
+		for seed := range byte(8) {
+			input := make([]byte, 64<<10)
+			rand.NewChaCha8([32]byte{seed}).Read(input)
+			t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { rapid.MakeFuzz(property)(t, input) })
+		}
+	})
+}
+
+// againstModel lives through random batches, restarts and crashes. A crash is a copy of the directory, taken
 // before, between or after the writes of a batch; life goes on in the copy. What was acknowledged is there, and
 // a member that lost nothing never believes that it did.
-func TestAgainstModel(t *testing.T) {
-	t.Parallel()
+func againstModel(t *testing.T, run func(property func(*rapid.T))) {
 	var crashes, restarts, batches, installs, compactions int
-	rapid.Check(t, func(rt *rapid.T) {
+	run(func(rt *rapid.T) {
 		opt := testOptions(t, t.TempDir())
 		opt.MemTableBytes, opt.Logger = minMemTableBytes, nil
 		l := mustOpen(t, opt)

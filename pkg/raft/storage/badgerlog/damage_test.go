@@ -8,6 +8,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
@@ -32,7 +33,7 @@ func acknowledged(t testing.TB) (Options, []raft.Entry) {
 	}
 	settled(t, l)
 	path := filepath.Join(opt.Dir, badgerDir)
-	eventually(t, "full memtables are tables", func() bool { return len(files(t, path, "*"+walEnding)) == 1 })
+	testenv.Eventually(t, "full memtables are tables", func() bool { return len(files(t, path, "*"+walEnding)) == 1 })
 	files(t, path, "*.sst")
 	opt.Dir = copyDir(t, opt.Dir)
 	l.Close()
@@ -78,9 +79,14 @@ func harmed(t *testing.T, opt Options, es []raft.Entry, name string, harm func(p
 	return wantHonest(t, opt, es, name)
 }
 
-// TestFlippedBytes flips one byte at many places of every file that Badger left.
-func TestFlippedBytes(t *testing.T) {
+// TestFlippedBytesSample checks every fifth offset of TestFlippedBytes, an integration test.
+func TestFlippedBytesSample(t *testing.T) {
 	t.Parallel()
+	flipBytes(t, 5)
+}
+
+// flipBytes flips one byte at many offsets of every file that Badger left, or at every nth of them.
+func flipBytes(t *testing.T, nth int) {
 	opt, es := acknowledged(t)
 	live, healed := 0, false
 	for _, path := range files(t, filepath.Join(opt.Dir, badgerDir), "*") {
@@ -102,7 +108,8 @@ func TestFlippedBytes(t *testing.T) {
 			}
 		}
 		outcomes := map[string]int{}
-		for _, off := range offs {
+		for i := 0; i < len(offs); i += nth {
+			off := offs[i]
 			outcomes[harmed(t, opt, es, info.Name(), func(path string) { flip(t, path, off) })]++
 		}
 		t.Logf("%s: %v", info.Name(), outcomes)
@@ -211,7 +218,7 @@ func TestTheMarkFollowsAfterEachPause(t *testing.T) {
 		storagetest.Append(t, l, hs(1, 1, 0), storagetest.Entries(i+1, i+1, 1, 10)...)
 		settled(t, l)
 		idle := clock() + 2*longestMarkDelay
-		eventually(t, "a pause", func() bool { return clock() > idle })
+		testenv.Eventually(t, "a pause", func() bool { return clock() > idle })
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
@@ -48,7 +49,7 @@ func TestCloseBesideAnInstallOnAFullDisk(t *testing.T) {
 	go func() {
 		installed <- l.Append(storage.Batch{HardState: hs(1, 1, 50), TruncateAfter: 50, Base: &base})
 	}()
-	eventually(t, "the install waits for room", func() bool {
+	testenv.Eventually(t, "the install waits for room", func() bool {
 		l.queue.mu.Lock()
 		defer l.queue.mu.Unlock()
 		return l.queue.short != nil

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/dgraph-io/badger/v4"
 	"golang.org/x/sys/unix"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
@@ -135,25 +135,10 @@ func flip(t testing.TB, path string, off int64) {
 	}
 }
 
-// eventually waits until a condition holds.
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	limit := time.After(2 * time.Minute)
-	for !cond() {
-		select {
-		case <-tick.C:
-		case <-limit:
-			t.Fatalf("%s: not within two minutes", what)
-		}
-	}
-}
-
 // settled waits until the mark of the last batch is in the sidecar.
 func settled(t testing.TB, l *Log) {
 	t.Helper()
-	eventually(t, "the mark follows", func() bool {
+	testenv.Eventually(t, "the mark follows", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return l.ledger.Slot.Mark == l.ledger.Record.End

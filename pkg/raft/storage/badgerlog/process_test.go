@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
@@ -40,17 +41,18 @@ func childOptions(dir string) Options {
 	return Options{Dir: dir, ClusterName: "test", Member: 1, MemberName: "a", MemTableBytes: minMemTableBytes, ReserveBytes: 1, BallastBytes: -1}
 }
 
-func startChild(t *testing.T, dir string) (*exec.Cmd, *bufio.Scanner) {
+func startChild(t *testing.T, dir string) (*testenv.Process, *bufio.Scanner) {
 	t.Helper()
 	exe, err := os.Executable()
 	must(t, err)
 	cmd := exec.Command(exe)
 	cmd.Env = append(os.Environ(), childDir+"="+dir)
-	out, err := cmd.StdoutPipe()
+	out, in, err := os.Pipe()
 	must(t, err)
-	must(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
-	return cmd, bufio.NewScanner(out)
+	defer in.Close()
+	t.Cleanup(func() { out.Close() })
+	cmd.Stdout = in
+	return testenv.Start(t, cmd), bufio.NewScanner(out)
 }
 
 // TestKilled kills a process in the middle of its appends, again and again: all that it acknowledged is there.
@@ -59,7 +61,7 @@ func TestKilled(t *testing.T) {
 	dir := t.TempDir()
 	total := 0
 	for round := range 5 {
-		cmd, lines := startChild(t, dir)
+		p, lines := startChild(t, dir)
 		acked, reads := 0, 0
 		for lines.Scan() {
 			n, err := strconv.Atoi(lines.Text())
@@ -71,12 +73,10 @@ func TestKilled(t *testing.T) {
 			}
 			acked = n
 			if reads++; reads == 60+37*round {
-				if err := cmd.Process.Kill(); err != nil { // what it prints until then still counts
-					t.Fatal(err)
-				}
+				must(t, p.Signal(os.Kill)) // what it prints until then still counts
 			}
 		}
-		_ = cmd.Wait()
+		<-p.Done()
 		total = acked
 	}
 	l := mustOpen(t, childOptions(dir))
@@ -92,18 +92,17 @@ func TestKilled(t *testing.T) {
 func TestSecondProcess(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	cmd, lines := startChild(t, dir)
+	p, lines := startChild(t, dir)
 	if !lines.Scan() {
 		t.Fatal("the child does not start")
 	}
 	err := wantRefused(t, childOptions(dir), ErrInUse)
-	for _, part := range []string{dir, fmt.Sprintf("process ID %d", cmd.Process.Pid)} {
+	for _, part := range []string{dir, fmt.Sprintf("process ID %d", p.PID())} {
 		if !strings.Contains(err.Error(), part) {
 			t.Errorf("%v: it has to name %s", err, part)
 		}
 	}
-	must(t, cmd.Process.Kill())
-	_ = cmd.Wait()
+	p.Kill()
 	mustOpen(t, childOptions(dir)).Close()
 }
 

@@ -1,0 +1,234 @@
+//go:build integration
+
+package node
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
+)
+
+func TestThreeOverTCPOnBadger(t *testing.T) {
+	t.Parallel()
+	c := startReal(t, 3)
+	c.fillTo(20, "x")
+	c.same()
+	first := c.leader()
+	// The leader is killed; the others go on; it comes back on its directory and follows.
+	start := time.Now()
+	first.kill()
+	c.leader()
+	t.Logf("a new leader after %v", time.Since(start))
+	c.fillTo(21, "y")
+	back := c.startOne(first.id)
+	<-back.Ready()
+	c.barrier(back)
+	if got := back.machine.count(); got != 21 {
+		t.Errorf("%d commands after the replay, want 21", got)
+	}
+	// An orderly stop hands over.
+	var term uint64
+	second := c.waitAny("leader", c.running(), func(_ *member, e Event) bool {
+		term = e.Term
+		return e.Leading
+	})
+	must(t, second.Stop(c.ctx()))
+	third := c.leader()
+	if s := third.Status(); s.Term <= term {
+		t.Errorf("term %d after a handover from term %d", s.Term, term)
+	}
+	c.fillTo(22, "z")
+	c.agree(22)
+}
+
+func TestAnOldCopyOfADirectoryIsFoundOut(t *testing.T) {
+	t.Parallel()
+	c := startReal(t, 3)
+	c.fillTo(1, "x")
+	f := c.others(c.leader())[0]
+	c.barrier(f)
+	f.kill()
+	old := t.TempDir()
+	must(t, os.CopyFS(old, os.DirFS(c.dirs[f.id])))
+	f = c.startOne(f.id)
+	c.fillTo(21, "y")
+	c.barrier(f)
+	last := f.Status().Durable
+	f.kill() // its mark is told at the next handshake only, so one more life is needed
+	f = c.startOne(f.id)
+	c.barrier(f)
+	f.kill()
+	c.dirs[f.id] = old
+	c.logs = &strings.Builder{}
+	f = c.startOne(f.id)
+	<-f.Ready()
+	c.barrier(f)
+	if s := f.Status(); s.Recovering || s.Last < last {
+		t.Errorf("after it caught up: %+v", s)
+	}
+	f.kill()
+	if !strings.Contains(c.logs.String(), "more of this log than there is") {
+		t.Error("a directory that went back in time was not found out")
+	}
+}
+
+func TestSnapshotsOverTCPOnBadger(t *testing.T) {
+	t.Parallel()
+	c := startReal(t, 3)
+	c.fillTo(50, "before")
+	l := c.leader()
+	away := c.others(l)[0]
+	c.barrier(away)
+	away.kill()
+	// More than the transport keeps for a peer that is away: that would do without a snapshot.
+	c.fillTo(350, strings.Repeat(".", 20_000))
+	for _, m := range c.running() { // whichever leads when it comes back
+		c.barrier(m)
+		must(t, m.Compact(c.ctx()))
+		if first := m.Status().First; first < 300 {
+			t.Fatalf("the log begins at %d", first)
+		}
+	}
+	back := c.startOne(away.id)
+	<-back.Ready()
+	c.agree(350)
+	if _, restored, _ := back.machine.counts(); restored != 1 {
+		t.Errorf("restored %d times", restored)
+	}
+	c.fillTo(370, "after")
+	c.agree(370)
+	// All restart from what they have: snapshot and log.
+	cluster := l.Status().ClusterID
+	c.stop()
+	c.start()
+	c.fillTo(371, "again")
+	c.agree(371)
+	if now := c.leader().Status().ClusterID; now != cluster || cluster.IsZero() {
+		t.Errorf("cluster ID %s, was %s", now, cluster)
+	}
+	for _, id := range []raft.MemberID{l.id, back.id} {
+		if _, restored, _ := c.nodes[id].machine.counts(); restored != 1 {
+			t.Errorf("node %d was restored %d times", id, restored)
+		}
+	}
+}
+
+// fillTo proposes until so many commands are applied, through the elections that a busy machine brings.
+func (r *real) fillTo(want int, data string) {
+	r.t.Helper()
+	must(r.t, testenv.Poll(fmt.Sprint(want, " commands"), func() error {
+		l := r.leader()
+		r.barrier(l)
+		_, kept := l.machine.state()
+		for n := len(kept); n < want; n++ {
+			res, err := l.Propose(r.ctx(), []byte(data))
+			if err != nil {
+				return err
+			}
+			if res.Value != n+1 {
+				r.t.Fatalf("command %d returned %v", n+1, res.Value)
+			}
+		}
+		return nil
+	}))
+}
+
+// wipe gives a member that does not run an empty directory.
+func (r *real) wipe(id raft.MemberID) { r.dirs[id] = r.t.TempDir() }
+
+// refuses waits until a node has called another one and did not like its incarnation: by then the one that was
+// called knows whatever its caller has seen of it.
+func (r *real) refuses(by, id raft.MemberID) {
+	r.t.Helper()
+	must(r.t, testenv.Poll(fmt.Sprintf("node %d to reject node %d", by, id), func() error {
+		if s := r.ways[by].Stats()[id]; !strings.Contains(s.LastError, "its data directory was lost") {
+			return fmt.Errorf("statistics: %+v", s)
+		}
+		return nil
+	}))
+}
+
+// owesNothing checks, in the directory of a member that was killed, that it took no mark for its own that it did
+// not write.
+func (r *real) owesNothing(id raft.MemberID) {
+	r.t.Helper()
+	log, err := badgerlog.Open(badgerlog.Options{Dir: r.dirs[id], ClusterName: "test", Member: id})
+	must(r.t, err)
+	defer log.Close()
+	if s := log.State(); s.Recovering != nil {
+		r.t.Errorf("the fresh directory of member %d lacks %+v, which another directory wrote", id, *s.Recovering)
+	}
+}
+
+// ranTwice starts three nodes, each of which has seen a late mark of each other one.
+func ranTwice(t *testing.T) *real {
+	c := startReal(t, 3)
+	c.fillTo(20, "x")
+	c.same()
+	for _, m := range c.members { // marks are told at handshakes
+		c.nodes[m.ID].kill()
+		c.startOne(m.ID)
+		c.barrier(c.nodes[m.ID])
+	}
+	return c
+}
+
+func TestAWipedMemberOwesNothingOfItsFormerDirectory(t *testing.T) {
+	t.Parallel()
+	c := ranTwice(t)
+	l := c.leader()
+	gone := c.others(l)[0]
+	gone.kill()
+	c.wipe(gone.id)
+	fresh := c.startOne(gone.id)
+	for _, m := range c.others(fresh) {
+		if slot := m.witness.latest(fresh.id).Slot; slot <= 2 { // both slots of an empty sidecar are written
+			t.Fatalf("node %d has seen slot %d only", m.id, slot)
+		}
+		c.refuses(m.id, fresh.id)
+	}
+	if s := fresh.Status(); s.Recovering {
+		t.Errorf("the wiped member recovers: %+v", s)
+	}
+	if _, mark := fresh.cfg.Log.Mark(); mark != (raft.Mark{}) {
+		t.Errorf("the wiped member has mark %+v", mark)
+	}
+	fresh.kill()
+	c.owesNothing(fresh.id)
+}
+
+func TestAFreshClusterOwesNothingToAnOldOneThatStillRuns(t *testing.T) {
+	t.Parallel()
+	c := ranTwice(t)
+	old := c.nodes[3]
+	for _, id := range []raft.MemberID{1, 2} {
+		c.nodes[id].kill()
+		c.wipe(id)
+	}
+	one, two := c.startOne(1), c.startOne(2)
+	c.refuses(3, 1)
+	c.refuses(3, 2)
+	old.kill()
+	c.wipe(3)
+	c.startOne(3)
+	// No member recovers: with any one of them gone the others are a quorum.
+	c.fillTo(1, "x")
+	for _, m := range []*member{one, two} {
+		if s := m.Status(); s.Recovering {
+			t.Errorf("a fresh member recovers: %+v", s)
+		}
+	}
+	l := c.leader()
+	l.kill()
+	c.fillTo(2, "y")
+	c.stop()
+	for _, m := range c.members {
+		c.owesNothing(m.ID)
+	}
+}

@@ -1,0 +1,36 @@
+//go:build integration
+
+package badgerlog
+
+import (
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
+)
+
+// TestAgainstModel compares the log with a model through random batches, restarts and crashes.
+func TestAgainstModel(t *testing.T) {
+	t.Parallel()
+	againstModel(t, func(property func(*rapid.T)) { rapid.Check(t, property) })
+}
+
+// TestFlippedBytes flips one byte at many places of every file that Badger left.
+func TestFlippedBytes(t *testing.T) {
+	t.Parallel()
+	flipBytes(t, 1)
+}
+
+// A log that has come to rest gives the space back.
+func TestSpaceComesBack(t *testing.T) {
+	t.Parallel()
+	l := mustOpen(t, testOptions(t, t.TempDir()))
+	const n = flattenKeys + 10_000
+	storagetest.Append(t, l, hs(1, 1, n), storagetest.Entries(1, n, 1, 150)...)
+	full := diskUse(t, l)
+	storagetest.Compact(t, l, n-10)
+	testenv.Eventually(t, "the space comes back", func() bool { return diskUse(t, l) < full/2 })
+	storagetest.WantBehind(t, l, n-10, storagetest.Entries(n-9, n, 1, 150))
+}
