@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/inmem"
@@ -26,9 +27,6 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
 }
 
-// limit bounds every wait.
-const limit = 2 * time.Minute
-
 // cluster is three members in this process, on one of the transports, with or without folders.
 type cluster struct {
 	t         *testing.T
@@ -39,21 +37,8 @@ type cluster struct {
 	running   map[raft.MemberID]*member
 	printed   map[raft.MemberID]*bytes.Buffer // complete once a member has stopped
 	client    *http.Client
-}
-
-// variants runs a test on each transport, and with or without folders.
-func variants(t *testing.T, folders []bool, test func(t *testing.T, c *cluster)) {
-	t.Parallel()
-	for _, name := range []string{"inmem", "tcp"} {
-		for _, folder := range folders {
-			t.Run(fmt.Sprintf("%s,folder=%v", name, folder), func(t *testing.T) {
-				t.Parallel()
-				c := newCluster(t, name == "tcp", folder)
-				c.startAll()
-				test(t, c)
-			})
-		}
-	}
+	web       *pipes // carries HTTP in virtual time; nil: sockets do
+	writes    int    // number of calls of write
 }
 
 func newCluster(t *testing.T, overTCP, folder bool) *cluster {
@@ -68,13 +53,16 @@ func newCluster(t *testing.T, overTCP, folder bool) *cluster {
 	for i := range 3 {
 		m := raft.Member{ID: raft.MemberID(i + 1), Name: nameOf(raft.MemberID(i + 1)), Address: fmt.Sprintf("host%d", i+1)}
 		if overTCP {
-			c.listeners[m.ID] = listen(t, "127.0.0.1:0")
+			c.listeners[m.ID] = listen(t, testenv.Addresses(t, 1)[0]) // a restart binds it again
 			m.Address = c.listeners[m.ID].Addr().String()
 		}
 		c.static = append(c.static, m)
 	}
 	t.Cleanup(func() {
-		for id := range c.running {
+		for id, m := range c.running {
+			if t.Failed() {
+				t.Logf("node %d: %+v", id, m.node.Status())
+			}
 			c.kill(id)
 		}
 	})
@@ -91,17 +79,7 @@ func must(t *testing.T, err error) {
 func newClient(t *testing.T) *http.Client {
 	way := http.DefaultTransport.(*http.Transport).Clone()
 	t.Cleanup(way.CloseIdleConnections)
-	return &http.Client{Transport: way, Timeout: limit}
-}
-
-// eventually looks again and again, for a bounded time.
-func eventually(holds func() bool) bool {
-	for end := time.Now().Add(limit); !holds(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			return false
-		}
-	}
-	return true
+	return &http.Client{Transport: way, Timeout: testenv.Timeout}
 }
 
 func listen(t *testing.T, address string) net.Listener {
@@ -125,7 +103,12 @@ func (c *cluster) startAll() {
 func (c *cluster) start(id raft.MemberID, join []string) *member {
 	c.t.Helper()
 	c.printed[id] = &bytes.Buffer{}
-	s := settings{id: id, members: c.static, out: &terminal{to: c.printed[id]}, web: listen(c.t, "127.0.0.1:0")}
+	s := settings{id: id, members: c.static, out: &terminal{to: c.printed[id]}}
+	if c.web != nil {
+		s.web = c.web.listen()
+	} else {
+		s.web = listen(c.t, testenv.Addresses(c.t, 1)[0])
+	}
 	if join != nil {
 		s.members, s.join = nil, join
 	}
@@ -173,10 +156,10 @@ func (c *cluster) ready(id raft.MemberID) {
 	case <-m.node.Ready():
 	case <-m.node.Done():
 		c.t.Fatalf("node %d ended: %v", id, m.node.Err())
-	case <-time.After(limit):
+	case <-time.After(testenv.Timeout):
 		c.t.Fatalf("node %d is not ready: %+v", id, m.node.Status())
 	}
-	c.await(fmt.Sprintf("URLs on node %d", id), func() bool {
+	testenv.Eventually(c.t, fmt.Sprintf("URLs on node %d", id), func() bool {
 		s := m.node.Status()
 		conf := inEffect(&s)
 		for id, o := range c.running {
@@ -188,22 +171,11 @@ func (c *cluster) ready(id raft.MemberID) {
 	})
 }
 
-// await waits until something holds.
-func (c *cluster) await(what string, holds func() bool) {
-	c.t.Helper()
-	if !eventually(holds) {
-		for id, m := range c.running {
-			c.t.Logf("node %d: %+v", id, m.node.Status())
-		}
-		c.t.Fatalf("no %s within %v", what, limit)
-	}
-}
-
 // leader waits until all running members agree on a running leader, which is ready to lead.
 func (c *cluster) leader() raft.MemberID {
 	c.t.Helper()
 	var leader raft.MemberID
-	c.await("leader", func() bool {
+	testenv.Eventually(c.t, "leader", func() bool {
 		leader = 0
 		for _, m := range c.running {
 			s := m.node.Status()
@@ -217,17 +189,68 @@ func (c *cluster) leader() raft.MemberID {
 	return leader
 }
 
-// follower is any running member that does not lead.
-func (c *cluster) follower() raft.MemberID {
+// roles returns the leader and another running member.
+func (c *cluster) roles() (leader, follower raft.MemberID) {
 	c.t.Helper()
-	leader := c.leader()
+	leader = c.leader()
 	for _, m := range c.static {
 		if c.running[m.ID] != nil && m.ID != leader {
-			return m.ID
+			return leader, m.ID
 		}
 	}
 	c.t.Fatal("no follower")
-	return 0
+	return 0, 0
+}
+
+// follower is any running member that does not lead.
+func (c *cluster) follower() raft.MemberID {
+	c.t.Helper()
+	_, follower := c.roles()
+	return follower
+}
+
+// leaderTerm returns the leader and the term in which it leads.
+func (c *cluster) leaderTerm() (leader raft.MemberID, term uint64) {
+	c.t.Helper()
+	testenv.Eventually(c.t, "the leader's term", func() bool {
+		leader = c.leader()
+		s := c.running[leader].node.Status()
+		term = s.Term
+		return s.Role == raft.Leader
+	})
+	return leader, term
+}
+
+// resign makes the leader resign, and waits until another member leads.
+func (c *cluster) resign() {
+	c.t.Helper()
+	var old raft.MemberID
+	must(c.t, testenv.Poll("the leader to resign", func() error {
+		old = c.leader()
+		if r := c.send(old, "POST", "/resign", ""); r.code != http.StatusOK {
+			return fmt.Errorf("node %d: %d %s", old, r.code, r.body)
+		}
+		return nil
+	}))
+	testenv.Eventually(c.t, "another leader", func() bool { return c.leader() != old })
+}
+
+// remove removes a member through the node via. A retry is rejected if an attempt with an unknown
+// outcome has removed the member.
+func (c *cluster) remove(via, id raft.MemberID) {
+	c.t.Helper()
+	retried := false
+	testenv.Eventually(c.t, "the removal", func() bool {
+		r, err := ask(c.client, "DELETE", fmt.Sprintf("%s/members/%d", c.running[via].url, id), "")
+		if err != nil || r.transient() {
+			retried = true
+			return false
+		}
+		if r.code != http.StatusOK && (!retried || r.code != http.StatusConflict) {
+			c.t.Fatalf("removing node %d: %d %s", id, r.code, r.body)
+		}
+		return true
+	})
 }
 
 // stop ends a member in order.
@@ -235,7 +258,7 @@ func (c *cluster) stop(id raft.MemberID) {
 	c.t.Helper()
 	m := c.running[id]
 	delete(c.running, id)
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 	defer cancel()
 	if err := m.stop(ctx); err != nil {
 		c.t.Errorf("stopping %d: %v", id, err)
@@ -259,6 +282,11 @@ type reply struct {
 	body   string
 	header http.Header
 	by     string // port of who answered in the end
+}
+
+// transient reports whether an election may have caused the reply.
+func (r reply) transient() bool {
+	return r.code == http.StatusServiceUnavailable || r.code == http.StatusGatewayTimeout
 }
 
 // ask sends one request and follows redirects.
@@ -291,10 +319,14 @@ func (c *cluster) send(id raft.MemberID, method, path, body string, header ...st
 // not done, or is read, is sent again, and so is what nobody knows of, where the repeat changes nothing.
 func (c *cluster) patiently(id raft.MemberID, method, path, body string, header ...string) (r reply) {
 	c.t.Helper()
-	c.await(fmt.Sprintf("answer to %s %s", method, path), func() bool {
-		r = c.send(id, method, path, body, header...)
-		return r.code != http.StatusServiceUnavailable && r.code != http.StatusGatewayTimeout
-	})
+	must(c.t, testenv.Poll(fmt.Sprintf("a response to %s %s", method, path), func() (err error) {
+		// A redirect to a former leader can fail, too.
+		r, err = ask(c.client, method, c.running[id].url+path, body, header...)
+		if err == nil && r.transient() {
+			err = fmt.Errorf("status %d: %s", r.code, r.body)
+		}
+		return err
+	}))
 	return r
 }
 
@@ -308,9 +340,11 @@ func (c *cluster) want(id raft.MemberID, method, path, body string, header ...st
 	return got.body
 }
 
-// write is a PUT or a DELETE with its outcome.
-func (c *cluster) write(id raft.MemberID, method, path, body string, header ...string) (o outcome) {
+// write is a PUT or a DELETE with its outcome. Each call names a new client, so retries are idempotent.
+func (c *cluster) write(id raft.MemberID, method, path, body string) (o outcome) {
 	c.t.Helper()
+	c.writes++
+	header := []string{"Client", fmt.Sprint("writer ", c.writes), "Sequence", "1"}
 	must(c.t, json.Unmarshal([]byte(c.want(id, method, path, body, header...)), &o))
 	return o
 }

@@ -7,15 +7,43 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-var (
-	both       = []bool{false, true}
-	withFolder = []bool{true}
-)
+// TestServeInVirtualTime runs the scenarios on the in-memory transport and storage. The integration
+// tests run them in real time, also over TCP and with folders.
+func TestServeInVirtualTime(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]func(*testing.T, *cluster){
+		"EachMemberServesTheMap":           testEachMemberServesTheMap,
+		"ARedirectIsFollowed":              testARedirectIsFollowed,
+		"ADuplicateWriteIsExecutedOnce":    testADuplicateWriteIsExecutedOnce,
+		"MembersTellHowFarTheyAre":         testMembersTellHowFarTheyAre,
+		"OneOfThreeServesStaleReadsAlone":  testOneOfThreeServesStaleReadsAlone,
+		"TheLeaderIsKilled":                testTheLeaderIsKilled,
+		"WhatIsInMemoryEndsWithTheProcess": testWhatIsInMemoryEndsWithTheProcess,
+		"AMemberWithoutAFolderIsReplaced":  testAMemberWithoutAFolderIsReplaced,
+		"AFourthMemberJoins":               testAFourthMemberJoins,
+		"MembersPrintWhatHappens":          testMembersPrintWhatHappens,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, false, false)
+				c.web = &pipes{listeners: map[string]*pipeListener{}}
+				c.client.Transport = &http.Transport{DialContext: c.web.dial, DisableKeepAlives: true}
+				// net/http keeps a rejected connection for half a second, and a bubble must be empty.
+				defer time.Sleep(time.Second)
+				c.startAll()
+				test(t, c)
+			})
+		})
+	}
+}
 
 // fill has 16 clients write so many keys in all.
 func (c *cluster) fill(id raft.MemberID, count int, value string) {
@@ -34,267 +62,204 @@ func (c *cluster) fill(id raft.MemberID, count int, value string) {
 	writers.Wait()
 }
 
-func TestEachMemberServesTheMap(t *testing.T) {
-	variants(t, both, func(t *testing.T, c *cluster) {
-		for i, m := range c.static { // at the leader, and by way of a redirect
-			key, value := fmt.Sprintf("dir/%d", i), strings.Repeat("x", i+1)
-			if o := c.write(m.ID, "PUT", "/map/"+key, value); o.Existed || o.Index == 0 {
-				t.Errorf("first write: %+v", o)
-			}
-			c.everywhere(key, value)
+func testEachMemberServesTheMap(t *testing.T, c *cluster) {
+	for i, m := range c.static { // at the leader, and by way of a redirect
+		key, value := fmt.Sprintf("dir/%d", i), strings.Repeat("x", i+1)
+		if o := c.write(m.ID, "PUT", "/map/"+key, value); o.Existed || o.Index == 0 {
+			t.Errorf("first write: %+v", o)
 		}
-		if o := c.write(1, "DELETE", "/map/dir/1", ""); !o.Existed {
-			t.Errorf("delete: %+v", o)
+		c.everywhere(key, value)
+	}
+	if o := c.write(1, "DELETE", "/map/dir/1", ""); !o.Existed {
+		t.Errorf("delete: %+v", o)
+	}
+	for id := range c.running {
+		if r := c.patiently(id, "GET", "/map/dir/1", ""); r.code != http.StatusNotFound {
+			t.Errorf("a deleted key on node %d: %d %q", id, r.code, r.body)
 		}
-		for id := range c.running {
-			if r := c.patiently(id, "GET", "/map/dir/1", ""); r.code != http.StatusNotFound {
-				t.Errorf("a deleted key on node %d: %d %q", id, r.code, r.body)
-			}
+	}
+	leader := c.leader()
+	for _, read := range []string{"lease", "stale"} {
+		r := c.patiently(leader, "GET", "/map/dir/2?read="+read, "")
+		if r.code != http.StatusOK || r.body != "xxx" {
+			t.Errorf("read=%s on the leader: %d %q", read, r.code, r.body)
 		}
-		leader := c.leader()
-		for _, read := range []string{"lease", "stale"} {
-			r := c.send(leader, "GET", "/map/dir/2?read="+read, "")
-			if r.code != http.StatusOK || r.body != "xxx" {
-				t.Errorf("read=%s on the leader: %d %q", read, r.code, r.body)
-			}
+	}
+	r := c.send(c.follower(), "GET", "/map/dir/2?read=stale", "")
+	if age, err := time.ParseDuration(r.header.Get("Older-By")); err != nil || age < 0 || age > testenv.Timeout || r.header.Get("Index") == "" {
+		t.Errorf("a stale read does not say how old it may be: %v", r.header)
+	}
+	for name, r := range map[string]reply{
+		"no sequence":        c.patiently(1, "PUT", "/map/a", "v", "Client", "x"),
+		"sequence no number": c.patiently(1, "PUT", "/map/a", "v", "Client", "x", "Sequence", "-1"),
+		"too large":          c.patiently(1, "PUT", "/map/a", strings.Repeat("x", maxValueBytes+1)),
+		"no such member":     c.patiently(1, "DELETE", "/members/99", ""),
+		"no member's ID":     c.patiently(1, "DELETE", "/members/x", ""),
+		"no such read":       c.patiently(1, "GET", "/map/dir/2?read=maybe", ""),
+		"no such path":       c.patiently(1, "GET", "/other", ""),
+	} {
+		if r.code < 400 || r.code >= 500 {
+			t.Errorf("%s: %d %s", name, r.code, r.body)
 		}
-		r := c.send(c.follower(), "GET", "/map/dir/2?read=stale", "")
-		if age, err := time.ParseDuration(r.header.Get("Older-By")); err != nil || age < 0 || age > limit || r.header.Get("Index") == "" {
-			t.Errorf("a stale read does not say how old it may be: %v", r.header)
-		}
-		for name, r := range map[string]reply{
-			"no sequence":        c.patiently(1, "PUT", "/map/a", "v", "Client", "x"),
-			"sequence no number": c.patiently(1, "PUT", "/map/a", "v", "Client", "x", "Sequence", "-1"),
-			"too large":          c.patiently(1, "PUT", "/map/a", strings.Repeat("x", maxValueBytes+1)),
-			"no such member":     c.patiently(1, "DELETE", "/members/99", ""),
-			"no member's ID":     c.patiently(1, "DELETE", "/members/x", ""),
-			"no such read":       c.patiently(1, "GET", "/map/dir/2?read=maybe", ""),
-			"no such path":       c.patiently(1, "GET", "/other", ""),
-		} {
-			if r.code < 400 || r.code >= 500 {
-				t.Errorf("%s: %d %s", name, r.code, r.body)
-			}
-		}
-	})
+	}
 }
 
 // A follower says where the leader is and keeps path and query.
-func TestARedirectIsFollowed(t *testing.T) {
-	variants(t, []bool{false}, func(t *testing.T, c *cluster) {
-		leader, follower := c.leader(), c.follower()
-		c.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+func testARedirectIsFollowed(t *testing.T, c *cluster) {
+	c.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	var follower raft.MemberID
+	must(t, testenv.Poll("a redirect to the leader", func() error {
+		var leader raft.MemberID
+		leader, follower = c.roles()
 		r := c.send(follower, "PUT", "/map/a%2Fb?x=1", "v")
 		if want := c.running[leader].url + "/map/a%2Fb?x=1"; r.code != http.StatusTemporaryRedirect || r.header.Get("Location") != want {
-			t.Fatalf("%d to %q, want %q", r.code, r.header.Get("Location"), want)
+			return fmt.Errorf("%d to %q, want %q", r.code, r.header.Get("Location"), want)
 		}
-		if r := c.patiently(follower, "GET", "/map/a", ""); r.code != http.StatusNotFound {
-			t.Errorf("a read was sent elsewhere: %d %v", r.code, r.header)
-		}
-		c.client.CheckRedirect = nil
-		c.write(follower, "PUT", "/map/a%2Fb?x=1", "v")
-		c.everywhere("a%2Fb", "v")
-	})
+		return nil
+	}))
+	if r := c.patiently(follower, "GET", "/map/a", ""); r.code != http.StatusNotFound {
+		t.Errorf("a read was sent elsewhere: %d %v", r.code, r.header)
+	}
+	c.client.CheckRedirect = nil
+	c.write(follower, "PUT", "/map/a%2Fb?x=1", "v")
+	c.everywhere("a%2Fb", "v")
 }
 
-func TestADuplicateWriteIsExecutedOnce(t *testing.T) {
-	variants(t, both, func(t *testing.T, c *cluster) {
-		write := func(id raft.MemberID, value, sequence string) reply {
-			return c.patiently(id, "PUT", "/map/k", value, "Client", "me", "Sequence", sequence)
-		}
-		first := write(1, "a", "1")
-		c.write(2, "PUT", "/map/k", "b")
-		if again := write(3, "a", "1"); again.code != http.StatusOK || again.body != first.body {
-			t.Errorf("the repeat: %d %s, first %s", again.code, again.body, first.body)
-		}
-		c.everywhere("k", "b")
-		// Another leader knows it too, and what a snapshot restored.
-		old := c.leader()
-		c.want(old, "POST", "/resign", "")
-		c.await("another leader", func() bool { return c.leader() != old })
-		c.want(1, "POST", "/snapshot", "")
-		if again := write(1, "a", "1"); again.body != first.body {
-			t.Errorf("the repeat to another leader: %s, first %s", again.body, first.body)
-		}
-		if c.folder != "" {
-			for _, m := range c.static {
-				c.stop(m.ID)
-			}
-			c.startAll()
-			if again := write(1, "a", "1"); again.body != first.body {
-				t.Errorf("the repeat after a restart: %s, first %s", again.body, first.body)
-			}
-		}
-		c.everywhere("k", "b")
-		if r := write(2, "c", "2"); r.code != http.StatusOK {
-			t.Errorf("the next one: %d %s", r.code, r.body)
-		}
-		if r := write(2, "a", "1"); r.code != http.StatusConflict {
-			t.Errorf("one from before: %d %s", r.code, r.body)
-		}
-		c.everywhere("k", "c")
-	})
-}
-
-func TestMembersTellHowFarTheyAre(t *testing.T) {
-	variants(t, []bool{false}, func(t *testing.T, c *cluster) {
-		c.write(1, "PUT", "/map/a", "v")
-		c.everywhere("a", "v")
-		leader := c.leader()
-		gone := c.follower()
-		list := func() map[raft.MemberID]memberInfo {
-			var all []memberInfo
-			must(t, json.Unmarshal([]byte(c.want(leader, "GET", "/members", "")), &all))
-			by := map[raft.MemberID]memberInfo{}
-			for _, m := range all {
-				by[m.ID] = m
-			}
-			return by
-		}
-		for id, m := range list() {
-			if m.HTTP != c.running[id].url || m.Leader != (id == leader) || m.Keys != 1 || m.Applied == 0 || m.Error != "" {
-				t.Errorf("%+v", m)
-			}
-		}
-		c.kill(gone)
-		if m := list()[gone]; m.Error == "" {
-			t.Errorf("one that is down: %+v", m)
-		}
-		c.want(leader, "DELETE", fmt.Sprintf("/members/%d", gone), "")
-		if _, is := list()[gone]; is {
-			t.Error("a removed member is listed")
-		}
-		c.want(leader, "POST", "/resign", "")
-		c.await("another leader", func() bool { return c.leader() != leader })
-	})
-}
-
-// Without a majority nothing is promised: neither writes nor linearizable reads, only stale ones.
-func TestOneOfThreeServesStaleReadsAlone(t *testing.T) {
-	variants(t, []bool{false}, func(t *testing.T, c *cluster) {
-		c.write(1, "PUT", "/map/a", "v")
-		c.everywhere("a", "v")
-		c.kill(1)
-		c.kill(2)
-		c.await("loss of the leader", func() bool { return c.running[3].node.Status().Leader == 0 })
-		for _, method := range []string{"GET", "PUT"} {
-			start := time.Now()
-			r := c.send(3, method, "/map/a", "w")
-			if r.code != http.StatusServiceUnavailable || r.header.Get("Retry-After") == "" {
-				t.Errorf("%s after %v: %d %s", method, time.Since(start), r.code, r.body)
-			}
-		}
-		if r := c.send(3, "GET", "/map/a?read=stale", ""); r.code != http.StatusOK || r.body != "v" {
-			t.Errorf("stale read: %d %q", r.code, r.body)
-		}
-	})
-}
-
-func TestTheLeaderIsKilled(t *testing.T) {
-	variants(t, both, func(t *testing.T, c *cluster) {
-		c.write(1, "PUT", "/map/a", "before")
-		old := c.leader()
-		term := c.running[old].node.Status().Term
-		c.kill(old)
-		next := c.leader()
-		if s := c.running[next].node.Status(); next == old || s.Term <= term {
-			t.Fatalf("node %d leads in term %d after node %d in term %d", next, s.Term, old, term)
-		}
-		c.everywhere("a", "before")
-		c.write(c.follower(), "PUT", "/map/b", "after")
-		c.everywhere("b", "after")
-		if c.folder == "" {
-			return
-		}
-		c.start(old, nil)
-		c.ready(old)
-		c.everywhere("a", "before")
-		c.everywhere("b", "after")
-	})
-}
-
-func TestARestartKeepsTheState(t *testing.T) {
-	variants(t, withFolder, func(t *testing.T, c *cluster) {
-		c.fill(c.leader(), 100, "value")
-		c.write(1, "PUT", "/map/a", "v")
-		s := c.running[1].node.Status()
-		// Some in order, one at once: both keep what was acknowledged.
-		c.stop(1)
-		c.stop(2)
-		c.kill(3)
-		c.startAll()
-		c.everywhere("a", "v")
-		for id, m := range c.running {
-			if m.state.Len() != 101 {
-				t.Errorf("node %d has %d keys", id, m.state.Len())
-			}
-		}
-		if now := c.running[1].node.Status(); now.ClusterID != s.ClusterID || now.Incarnation != s.Incarnation || now.Term <= s.Term {
-			t.Errorf("before %+v\nafter %+v", s, now)
-		}
-		c.write(2, "PUT", "/map/b", "w")
-		c.everywhere("b", "w")
-	})
-}
-
-func TestWhatIsInMemoryEndsWithTheProcess(t *testing.T) {
-	variants(t, []bool{false}, func(t *testing.T, c *cluster) {
-		c.write(1, "PUT", "/map/a", "v")
-		id := c.running[1].node.Status().ClusterID
+func testADuplicateWriteIsExecutedOnce(t *testing.T, c *cluster) {
+	write := func(id raft.MemberID, value, sequence string) reply {
+		return c.patiently(id, "PUT", "/map/k", value, "Client", "me", "Sequence", sequence)
+	}
+	first := write(1, "a", "1")
+	c.write(2, "PUT", "/map/k", "b")
+	if again := write(3, "a", "1"); again.code != http.StatusOK || again.body != first.body {
+		t.Errorf("the repeat: %d %s, first %s", again.code, again.body, first.body)
+	}
+	c.everywhere("k", "b")
+	// Another leader knows it too, and what a snapshot restored.
+	c.resign()
+	c.want(1, "POST", "/snapshot", "")
+	if again := write(1, "a", "1"); again.body != first.body {
+		t.Errorf("the repeat to another leader: %s, first %s", again.body, first.body)
+	}
+	if c.folder != "" {
 		for _, m := range c.static {
 			c.stop(m.ID)
 		}
 		c.startAll()
-		if s := c.running[1].node.Status(); s.ClusterID == id || c.running[1].state.Len() != 0 {
-			t.Errorf("%d keys, cluster %s was %s", c.running[1].state.Len(), s.ClusterID, id)
+		if again := write(1, "a", "1"); again.body != first.body {
+			t.Errorf("the repeat after a restart: %s, first %s", again.body, first.body)
 		}
-	})
+	}
+	c.everywhere("k", "b")
+	if r := write(2, "c", "2"); r.code != http.StatusOK {
+		t.Errorf("the next one: %d %s", r.code, r.body)
+	}
+	if r := write(2, "a", "1"); r.code != http.StatusConflict {
+		t.Errorf("one from before: %d %s", r.code, r.body)
+	}
+	c.everywhere("k", "c")
 }
 
-func TestAMemberThatWasAwayReturnsBySnapshot(t *testing.T) {
-	variants(t, withFolder, func(t *testing.T, c *cluster) {
-		away := c.follower()
-		c.stop(away)
-		last := c.running[c.leader()].node.Status().Last
-		// The policy takes a snapshot after 1,000 entries. They are too much for the few messages that may wait for a
-		// member that is away.
-		value := strings.Repeat("x", 2000)
-		c.fill(c.leader(), 1500, value)
-		c.await("short log", func() bool { return c.running[c.leader()].node.Status().First > last+1 })
-		c.start(away, nil)
-		c.ready(away)
-		c.everywhere("fill/1499", value)
-		s := c.running[away].node.Status()
-		if s.First <= last+1 || s.Snapshot == nil || s.Snapshot.Index <= last {
-			t.Errorf("it came another way: left at %d, log from %d, snapshot %+v", last, s.First, s.Snapshot)
+func testMembersTellHowFarTheyAre(t *testing.T, c *cluster) {
+	c.write(1, "PUT", "/map/a", "v")
+	c.everywhere("a", "v")
+	var leader, gone raft.MemberID
+	list := func() map[raft.MemberID]memberInfo {
+		var all []memberInfo
+		must(t, json.Unmarshal([]byte(c.want(leader, "GET", "/members", "")), &all))
+		by := map[raft.MemberID]memberInfo{}
+		for _, m := range all {
+			by[m.ID] = m
 		}
-		if n := c.running[away].state.Len(); n != 1500 {
-			t.Errorf("%d keys, want 1500", n)
+		return by
+	}
+	must(t, testenv.Poll("all members to report", func() error {
+		leader, gone = c.roles()
+		for id, m := range list() {
+			if m.HTTP != c.running[id].url || m.Leader != (id == leader) || m.Keys != 1 || m.Applied == 0 || m.Error != "" {
+				return fmt.Errorf("%+v", m)
+			}
 		}
-		// The snapshot is its own now.
-		c.stop(away)
-		c.start(away, nil)
-		c.ready(away)
-		c.everywhere("fill/0", value)
-	})
+		return nil
+	}))
+	c.kill(gone)
+	if m := list()[gone]; m.Error == "" {
+		t.Errorf("one that is down: %+v", m)
+	}
+	c.remove(leader, gone)
+	leader = c.leader()
+	if _, is := list()[gone]; is {
+		t.Error("a removed member is listed")
+	}
+	c.resign()
+}
+
+// Without a majority nothing is promised: neither writes nor linearizable reads, only stale ones.
+func testOneOfThreeServesStaleReadsAlone(t *testing.T, c *cluster) {
+	c.write(1, "PUT", "/map/a", "v")
+	c.everywhere("a", "v")
+	c.kill(1)
+	c.kill(2)
+	testenv.Eventually(t, "loss of the leader", func() bool { return c.running[3].node.Status().Leader == 0 })
+	for _, method := range []string{"GET", "PUT"} {
+		start := time.Now()
+		r := c.send(3, method, "/map/a", "w")
+		if r.code != http.StatusServiceUnavailable || r.header.Get("Retry-After") == "" {
+			t.Errorf("%s after %v: %d %s", method, time.Since(start), r.code, r.body)
+		}
+	}
+	if r := c.send(3, "GET", "/map/a?read=stale", ""); r.code != http.StatusOK || r.body != "v" {
+		t.Errorf("stale read: %d %q", r.code, r.body)
+	}
+}
+
+func testTheLeaderIsKilled(t *testing.T, c *cluster) {
+	c.write(1, "PUT", "/map/a", "before")
+	old, term := c.leaderTerm()
+	c.kill(old)
+	next := c.leader()
+	if s := c.running[next].node.Status(); next == old || s.Term <= term {
+		t.Fatalf("node %d leads in term %d after node %d in term %d", next, s.Term, old, term)
+	}
+	c.everywhere("a", "before")
+	c.write(c.follower(), "PUT", "/map/b", "after")
+	c.everywhere("b", "after")
+	if c.folder == "" {
+		return
+	}
+	c.start(old, nil)
+	c.ready(old)
+	c.everywhere("a", "before")
+	c.everywhere("b", "after")
+}
+
+func testWhatIsInMemoryEndsWithTheProcess(t *testing.T, c *cluster) {
+	c.write(1, "PUT", "/map/a", "v")
+	id := c.running[1].node.Status().ClusterID
+	for _, m := range c.static {
+		c.stop(m.ID)
+	}
+	c.startAll()
+	if s := c.running[1].node.Status(); s.ClusterID == id || c.running[1].state.Len() != 0 {
+		t.Errorf("%d keys, cluster %s was %s", c.running[1].state.Len(), s.ClusterID, id)
+	}
 }
 
 // A member that kept nothing is another one to the cluster, until somebody says that it takes the old one's place.
-func TestAMemberWithoutAFolderIsReplaced(t *testing.T) {
-	variants(t, []bool{false}, func(t *testing.T, c *cluster) {
-		c.write(1, "PUT", "/map/a", "v")
-		c.everywhere("a", "v")
-		gone := c.follower()
-		c.kill(gone)
-		c.start(gone, nil)
-		leader := c.leaderOf(gone)
-		c.want(leader, "POST", fmt.Sprintf("/members/%d/replace", gone), "")
-		c.ready(gone)
-		c.everywhere("a", "v")
-		s := c.running[leader].node.Status()
-		if m, _ := s.Active.Member(gone); m.Learner || m.Incarnation != c.running[gone].node.Status().Incarnation {
-			t.Errorf("the member on record: %+v", m)
-		}
-	})
+func testAMemberWithoutAFolderIsReplaced(t *testing.T, c *cluster) {
+	c.write(1, "PUT", "/map/a", "v")
+	c.everywhere("a", "v")
+	gone := c.follower()
+	c.kill(gone)
+	c.start(gone, nil)
+	leader := c.leaderOf(gone)
+	c.want(leader, "POST", fmt.Sprintf("/members/%d/replace", gone), "")
+	c.ready(gone)
+	c.everywhere("a", "v")
+	s := c.running[c.leader()].node.Status()
+	if m, _ := s.Active.Member(gone); m.Learner || m.Incarnation != c.running[gone].node.Status().Incarnation {
+		t.Errorf("the member on record: %+v", m)
+	}
 }
 
 // leaderOf is the leader among the others.
@@ -306,53 +271,49 @@ func (c *cluster) leaderOf(except raft.MemberID) raft.MemberID {
 	return c.leader()
 }
 
-func TestAFourthMemberJoins(t *testing.T) {
-	variants(t, both, func(t *testing.T, c *cluster) {
-		c.fill(c.leader(), 50, "value")
-		var known []string
-		for _, m := range c.static {
-			known = append(known, m.Address)
-		}
-		c.start(4, known)
-		c.ready(4)
-		for id := range c.running {
-			c.ready(id) // with the URL of the new one
-		}
-		c.everywhere("fill/49", "value")
-		c.write(4, "PUT", "/map/a", "v")
-		c.everywhere("a", "v")
-		s := c.running[4].node.Status()
-		if m, ok := s.Active.Member(4); !ok || m.Learner || len(s.Active.Members) != 4 {
-			t.Errorf("configuration %+v", s.Active)
-		}
-		c.want(4, "DELETE", "/members/4", "")
-		c.await("end of its membership", func() bool { return c.running[4].node.Status().Removed })
-		c.stop(4)
-		c.everywhere("a", "v")
-	})
+func testAFourthMemberJoins(t *testing.T, c *cluster) {
+	c.fill(c.leader(), 50, "value")
+	var known []string
+	for _, m := range c.static {
+		known = append(known, m.Address)
+	}
+	c.start(4, known)
+	c.ready(4)
+	for id := range c.running {
+		c.ready(id) // with the URL of the new one
+	}
+	c.everywhere("fill/49", "value")
+	c.write(4, "PUT", "/map/a", "v")
+	c.everywhere("a", "v")
+	s := c.running[4].node.Status()
+	if m, ok := s.Active.Member(4); !ok || m.Learner || len(s.Active.Members) != 4 {
+		t.Errorf("configuration %+v", s.Active)
+	}
+	c.remove(4, 4)
+	testenv.Eventually(t, "end of its membership", func() bool { return c.running[4].node.Status().Removed })
+	c.stop(4)
+	c.everywhere("a", "v")
 }
 
 // What is printed is for readers, so only that it is there is looked at.
-func TestMembersPrintWhatHappens(t *testing.T) {
-	variants(t, []bool{false}, func(t *testing.T, c *cluster) {
-		c.write(1, "PUT", "/map/city", "Vienna")
-		c.everywhere("city", "Vienna")
-		leader := c.leader()
-		c.stop(leader)
-		follower := c.follower()
-		c.stop(follower)
-		for id, want := range map[raft.MemberID][]string{
-			leader:   {"node-%d  leader in term 1", "node-%[1]d leads in term 1", "put city Vienna", "ready", "serves http://", "members: node-1, node-2, node-3"},
-			follower: {"node-%d  follower in term 1", "put city Vienna"},
-		} {
-			for _, w := range want {
-				if strings.Contains(w, "%") {
-					w = fmt.Sprintf(w, uint64(id))
-				}
-				if !strings.Contains(c.printed[id].String(), w) {
-					t.Errorf("node %d did not print %q:\n%s", id, w, c.printed[id])
-				}
+func testMembersPrintWhatHappens(t *testing.T, c *cluster) {
+	c.write(1, "PUT", "/map/city", "Vienna")
+	c.everywhere("city", "Vienna")
+	leader, term := c.leaderTerm()
+	follower := leader%3 + 1
+	c.stop(leader)
+	c.stop(follower)
+	for id, want := range map[raft.MemberID][]string{
+		leader:   {"node-%d  leader in term %d", "node-%d leads in term %d", "put city Vienna", "ready", "serves http://", "members: node-1, node-2, node-3"},
+		follower: {"node-%d  follower in term %d", "put city Vienna"},
+	} {
+		for _, w := range want {
+			if strings.Contains(w, "%") {
+				w = fmt.Sprintf(w, uint64(id), term)
+			}
+			if !strings.Contains(c.printed[id].String(), w) {
+				t.Errorf("node %d did not print %q:\n%s", id, w, c.printed[id])
 			}
 		}
-	})
+	}
 }

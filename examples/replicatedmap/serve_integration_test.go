@@ -1,0 +1,130 @@
+//go:build integration
+
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+var (
+	both       = []bool{false, true}
+	withFolder = []bool{true}
+	inMemory   = []bool{false}
+)
+
+// variants runs a test on each transport, and with or without folders.
+func variants(t *testing.T, folders []bool, test func(t *testing.T, c *cluster)) {
+	t.Parallel()
+	for _, name := range []string{"inmem", "tcp"} {
+		for _, folder := range folders {
+			t.Run(fmt.Sprintf("%s,folder=%v", name, folder), func(t *testing.T) {
+				t.Parallel()
+				c := newCluster(t, name == "tcp", folder)
+				c.startAll()
+				test(t, c)
+			})
+		}
+	}
+}
+
+func TestEachMemberServesTheMap(t *testing.T) {
+	variants(t, both, testEachMemberServesTheMap)
+}
+
+func TestARedirectIsFollowed(t *testing.T) {
+	variants(t, inMemory, testARedirectIsFollowed)
+}
+
+func TestADuplicateWriteIsExecutedOnce(t *testing.T) {
+	variants(t, both, testADuplicateWriteIsExecutedOnce)
+}
+
+func TestMembersTellHowFarTheyAre(t *testing.T) {
+	variants(t, inMemory, testMembersTellHowFarTheyAre)
+}
+
+func TestOneOfThreeServesStaleReadsAlone(t *testing.T) {
+	variants(t, inMemory, testOneOfThreeServesStaleReadsAlone)
+}
+
+func TestTheLeaderIsKilled(t *testing.T) {
+	variants(t, both, testTheLeaderIsKilled)
+}
+
+func TestARestartKeepsTheState(t *testing.T) {
+	variants(t, withFolder, testARestartKeepsTheState)
+}
+
+func TestWhatIsInMemoryEndsWithTheProcess(t *testing.T) {
+	variants(t, inMemory, testWhatIsInMemoryEndsWithTheProcess)
+}
+
+func TestAMemberThatWasAwayReturnsBySnapshot(t *testing.T) {
+	variants(t, withFolder, testAMemberThatWasAwayReturnsBySnapshot)
+}
+
+func TestAMemberWithoutAFolderIsReplaced(t *testing.T) {
+	variants(t, inMemory, testAMemberWithoutAFolderIsReplaced)
+}
+
+func TestAFourthMemberJoins(t *testing.T) {
+	variants(t, both, testAFourthMemberJoins)
+}
+
+func TestMembersPrintWhatHappens(t *testing.T) {
+	variants(t, inMemory, testMembersPrintWhatHappens)
+}
+
+func testARestartKeepsTheState(t *testing.T, c *cluster) {
+	c.fill(c.leader(), 100, "value")
+	c.write(1, "PUT", "/map/a", "v")
+	s := c.running[1].node.Status()
+	// Some in order, one at once: both keep what was acknowledged.
+	c.stop(1)
+	c.stop(2)
+	c.kill(3)
+	c.startAll()
+	c.everywhere("a", "v")
+	for id, m := range c.running {
+		if m.state.Len() != 101 {
+			t.Errorf("node %d has %d keys", id, m.state.Len())
+		}
+	}
+	if now := c.running[1].node.Status(); now.ClusterID != s.ClusterID || now.Incarnation != s.Incarnation || now.Term <= s.Term {
+		t.Errorf("before %+v\nafter %+v", s, now)
+	}
+	c.write(2, "PUT", "/map/b", "w")
+	c.everywhere("b", "w")
+}
+
+func testAMemberThatWasAwayReturnsBySnapshot(t *testing.T, c *cluster) {
+	away := c.follower()
+	c.stop(away)
+	last := c.running[c.leader()].node.Status().Last
+	// The policy takes a snapshot after 1,000 entries. They are too much for the few messages that may wait for a
+	// member that is away.
+	value := strings.Repeat("x", 2000)
+	c.fill(c.leader(), 1500, value)
+	for _, m := range c.running { // either one may lead when the third returns
+		testenv.Eventually(t, "short log", func() bool { return m.node.Status().First > last+1 })
+	}
+	c.start(away, nil)
+	c.ready(away)
+	c.everywhere("fill/1499", value)
+	s := c.running[away].node.Status()
+	if s.First <= last+1 || s.Snapshot == nil || s.Snapshot.Index <= last {
+		t.Errorf("it came another way: left at %d, log from %d, snapshot %+v", last, s.First, s.Snapshot)
+	}
+	if n := c.running[away].state.Len(); n != 1500 {
+		t.Errorf("%d keys, want 1500", n)
+	}
+	// The snapshot is its own now.
+	c.stop(away)
+	c.start(away, nil)
+	c.ready(away)
+	c.everywhere("fill/0", value)
+}
