@@ -246,6 +246,7 @@ func (r *leadership) subscribe() error {
 	}
 	// A connection that is down takes the subscriptions along when it comes back; the probe will tell.
 	r.flush(r.s.cfg.Timing.NATSLost)
+	r.s.prober.subscribed()
 	return nil
 }
 

@@ -30,6 +30,7 @@ type prober struct {
 
 	mu      sync.Mutex
 	round   uint64
+	before  uint64               // the last round that was sent before the leader subscribed
 	sent    map[uint64]time.Time // rounds that may still be answered
 	answers map[string]answered  // by node name
 	asked   map[string]time.Time // since when each is asked that is asked
@@ -196,16 +197,25 @@ func (p *prober) enoughLocked(names []string, need int, good func(answered) bool
 	return need <= 0
 }
 
-// reachable sends a round of its own and waits until enough members answered that one: the subscriptions that
-// were made before are then known there, since interest and messages travel in one order.
+// subscribed records that the server has the leader's subscriptions: later probes travel behind them.
+func (p *prober) subscribed() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.before = p.round
+}
+
+// reachable sends a round and waits until enough members have responded to a recent probe that
+// followed the leader's subscriptions. Those are then known there, since interest and messages travel
+// in one order. Earlier rounds count too: a round trip may take longer than reachTimeout.
 func (p *prober) reachable(ctx context.Context) bool {
-	round := p.send()
+	p.send()
+	since := time.Now().Add(-p.s.cfg.Timing.NATSLost)
 	names, need := p.targets()
 	limit := time.NewTimer(reachTimeout)
 	defer limit.Stop()
 	for {
 		p.mu.Lock()
-		ok := p.enoughLocked(names, need, func(a answered) bool { return a.round >= round })
+		ok := p.enoughLocked(names, need, func(a answered) bool { return a.round > p.before && a.at.After(since) })
 		changed := p.changed
 		p.mu.Unlock()
 		if ok {
