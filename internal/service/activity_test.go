@@ -50,34 +50,3 @@ func TestActivityInSteps(t *testing.T) {
 		}
 	}
 }
-
-// The leader knows commit times, each node grants; nobody is told who does not ask.
-func TestStatusWithActivity(t *testing.T) {
-	t.Parallel()
-	c, leader, u := startThree(t)
-	_, s := u.session()
-	u.ok(base+"lock.acquire.a", `{`+s+`,"seq":1}`)
-	for _, m := range c.members {
-		a := m.service.sm.activity
-		waitFor(t, "the grant", func() bool {
-			a.mu.Lock()
-			defer a.mu.Unlock()
-			return a.grants > 0 || a.step > 0
-		})
-		a.mu.Lock()
-		a.began = a.began.Add(-activityStep) // the step is over
-		a.mu.Unlock()
-		subject := "coord.node.v1." + m.name + ".status"
-		locks, committed := 0.0, false
-		for _, sample := range u.ok(subject, `{"activity":true}`).object("activity").list("samples") {
-			locks += sample["locks_per_s"].(float64)
-			committed = committed || sample.str("commit_p99") != "0s"
-		}
-		if locks != 0.2 || committed != (m == leader) {
-			t.Errorf("%s: %v locks a second, committed %t", m.name, locks, committed)
-		}
-		if o := u.ok(subject, `{}`); o["activity"] != nil {
-			t.Errorf("%s tells its activity unasked", m.name)
-		}
-	}
-}

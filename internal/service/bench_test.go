@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go"
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // BenchmarkRequests is the whole way of a request without Raft: client, NATS, decode, join, apply, answer.
@@ -64,17 +64,17 @@ func BenchmarkStrictIDs(b *testing.B) {
 func (b *bench) protobuf(subject string, m, reply proto.Message) {
 	body, err := proto.Marshal(m)
 	if err != nil {
-		b.t.Error(err)
+		b.T.Error(err)
 	}
-	msg, err := b.nc.Request(base+subject, body, patience)
+	msg, err := b.Conn.Request(base+subject, body, testenv.Timeout)
 	if err != nil {
-		b.t.Error(err)
+		b.T.Error(err)
 		return
 	}
 	if e := msg.Header.Get(coorddv1.ErrorHeader); e != "" {
-		b.t.Errorf("%s: %s", subject, e)
+		b.T.Errorf("%s: %s", subject, e)
 	} else if err := proto.Unmarshal(msg.Data, reply); err != nil {
-		b.t.Error(err)
+		b.T.Error(err)
 	}
 }
 
@@ -82,15 +82,15 @@ func (b *bench) lockLoop(name string, n int, asJSON bool) {
 	ask := func(subject string, m, reply proto.Message) {
 		body, err := encodeBody(m, asJSON)
 		if err != nil {
-			b.t.Error(err)
+			b.T.Error(err)
 		}
 		var msg *nats.Msg
-		if msg, err = b.nc.Request(base+subject, body, 10*time.Second); err != nil {
-			b.t.Error(err)
+		if msg, err = b.Conn.Request(base+subject, body, testenv.Timeout); err != nil {
+			b.T.Error(err)
 			return
 		}
 		if bad := decodeBody(msg.Data, reply); bad != nil {
-			b.t.Errorf("%s: %v: %s", subject, bad, msg.Data)
+			b.T.Errorf("%s: %v: %s", subject, bad, msg.Data)
 		}
 	}
 	var opened coorddv1.SessionOpenReply

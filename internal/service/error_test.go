@@ -9,6 +9,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // Headers are ASCII, however long a text is and whatever script a name is in; the body keeps the name.
@@ -16,7 +17,7 @@ func TestHeadersAreASCII(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	for _, name := range []string{"bücher", "目录/価格", strings.Repeat("é", 200)} {
-		msg, err := b.nc.Request(base+"lock.release."+name, []byte(`{"fence":"7"}`), patience)
+		msg, err := b.Conn.Request(base+"lock.release."+name, []byte(`{"fence":"7"}`), testenv.Timeout)
 		check(t, err)
 		text := msg.Header.Get(coorddv1.ErrorHeader)
 		if text == "" || ascii(text) != text || len(text) > longestHeader {
@@ -24,7 +25,7 @@ func TestHeadersAreASCII(t *testing.T) {
 		}
 	}
 	msg := &nats.Msg{Subject: subjects.ClientPrefix + "default.lock.get.x", Header: nats.Header{traceHeader: {"spür"}}}
-	answer, err := b.nc.RequestMsg(msg, patience)
+	answer, err := b.Conn.RequestMsg(msg, testenv.Timeout)
 	check(t, err)
 	if got := answer.Header.Get(traceHeader); got != "" {
 		t.Errorf("a trace of %q came back", got)

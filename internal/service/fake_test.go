@@ -1,16 +1,17 @@
 package service
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/natsserver"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -25,6 +26,7 @@ type fakeNode struct {
 	doubts  atomic.Bool   // no read is proved
 	reads   atomic.Int64  // that were to be proved
 	skew    atomic.Int64  // of the wall clock, nanoseconds
+	frozen  atomic.Bool   // the wall clock moves only by skew
 	refuse  atomic.Pointer[error]
 	config  atomic.Pointer[raft.Configuration] // nil: n1 alone
 	peers   atomic.Pointer[[]node.PeerStatus]
@@ -67,7 +69,16 @@ func (f *fakeNode) applyLocked(kind raft.EntryKind, data []byte) node.Result {
 	return node.Result{Index: f.index, Term: 1, Value: v}
 }
 
-func (f *fakeNode) wall() time.Time { return time.Now().Add(time.Duration(f.skew.Load())) }
+func (f *fakeNode) wall() time.Time {
+	now := time.Now()
+	if f.frozen.Load() {
+		now = f.began
+	}
+	return now.Add(time.Duration(f.skew.Load()))
+}
+
+// frozenWall stops the wall clock, so that a window of timestamps outlasts any stall.
+func frozenWall(f *fakeNode, _ *Config) { f.frozen.Store(true) }
 
 func (f *fakeNode) Submit(data []byte, done func(node.Result, error)) {
 	cs, err := machine.DecodeCommands(data)
@@ -180,7 +191,7 @@ func (c *counts) QuotaRefused(string) { c.quota.Add(1) }
 func newBench(t testing.TB, l Limits, tm Timing, tunes ...func(*fakeNode, *Config)) *bench {
 	t.Helper()
 	b := startBench(t, l, tm, tunes...)
-	b.await("service", b.s.Serving)
+	testenv.Eventually(t, "service", b.s.Serving)
 	return b
 }
 
@@ -189,9 +200,11 @@ func startBench(t testing.TB, l Limits, tm Timing, tunes ...func(*fakeNode, *Con
 	srv, err := natsserver.Start(natsserver.Config{Name: "n1", ClusterName: "test", Listen: "127.0.0.1:0"})
 	check(t, err)
 	sm := NewStateMachine(machine.New())
-	b := &bench{user: &user{t: t}, node: newFakeNode(sm), seen: &counts{}}
+	b := &bench{node: newFakeNode(sm), seen: &counts{}}
 	conn, err := srv.Connect(natsserver.ConnOptions{Name: "n1"})
 	check(t, err)
+	// A stall must not look like a loss of NATS, which adds log entries of its own.
+	tm.NATSLost = cmp.Or(tm.NATSLost, time.Hour)
 	cfg := Config{Node: b.node, StateMachine: sm, Conn: conn, Name: "n1", ClusterName: "test", Limits: l, Timing: tm, Observer: b.seen, Interest: srv.Interest,
 		WallClock: b.node.wall}
 	for _, f := range tunes {
@@ -200,37 +213,38 @@ func startBench(t testing.TB, l Limits, tm Timing, tunes ...func(*fakeNode, *Con
 	b.s, err = New(cfg)
 	check(t, err)
 	check(t, b.s.Start())
-	if b.nc, err = nats.Connect(srv.ClientURL(), nats.Timeout(time.Minute)); err != nil {
-		t.Fatal(err)
-	}
+	b.user = connect(t, srv.ClientURL())
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 		defer cancel()
 		b.node.letGo()
-		b.nc.Close()
+		b.Conn.Close()
 		if err := b.s.Stop(ctx); err != nil {
 			t.Error(err)
 		}
 		conn.Close()
-		if err := srv.Stop(ctx); err != nil {
+		cancel() // skips the lame-duck period, which takes longer than most tests
+		if err := srv.Stop(ctx); err != nil && !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
 	})
 	return b
 }
 
-func (b *bench) await(what string, ok func() bool) {
-	b.t.Helper()
-	waitFor(b.t, what, ok)
-}
-
 // send publishes a request; its answer goes to inbox.
 func (b *bench) send(inbox, subject, body string) {
-	b.t.Helper()
-	check(b.t, b.nc.PublishRequest(base+subject, inbox, []byte(body)))
+	b.T.Helper()
+	check(b.T, b.Conn.PublishRequest(base+subject, inbox, []byte(body)))
 }
 
 func (b *bench) ask(subject, body string) object {
-	b.t.Helper()
-	return b.once(base+subject, body)
+	b.T.Helper()
+	return b.Once(base+subject, body)
+}
+
+// queued waits until the service has handled every request that was sent to subject: one goroutine
+// handles them in order, and it rejects a malformed request at once.
+func (b *bench) queued(subject string) {
+	b.T.Helper()
+	b.ask(subject, `{`).Coded(b.T, "BAD_REQUEST")
 }

@@ -2,8 +2,6 @@ package service
 
 import (
 	"fmt"
-	"reflect"
-	"slices"
 	"strings"
 	"testing"
 
@@ -86,76 +84,4 @@ func TestHistoryIsBounded(t *testing.T) {
 			t.Errorf("%s: behind entry %d nothing seems to be missing, %s", name, gone-1, placesOf(found))
 		}
 	}
-}
-
-// pages follows lock.changes from a place to its end.
-func (u *user) pages(index uint64, ordinal, size int, prefix string) (all []object, complete bool) {
-	u.t.Helper()
-	for complete = true; ; {
-		o := u.ok(base+"lock.changes", fmt.Sprintf(`{"prefix":%q,"after_index":%d,"after_ordinal":%d,"page_size":%d}`, prefix, index, ordinal, size))
-		all = append(all, o.list("changes")...)
-		complete = complete && o["complete"] == true
-		if o["more"] != true {
-			return all, complete
-		}
-		last := all[len(all)-1]
-		index, ordinal = last.num(u.t, "index"), int(last["ordinal"].(float64))
-	}
-}
-
-// A stream that broke anywhere goes on without loss or repetition, whatever its pages, also at the next leader.
-func TestChangesGoOnWhereAStreamBroke(t *testing.T) {
-	t.Parallel()
-	c, old, u := startThree(t)
-	_, s := u.session()
-	_, other := u.session()
-	watch := u.subscribe(base + "watch.>")
-	waitFor(t, "the interest to be known", func() bool { return old.server.Interest(base + "watch.a") })
-	begin := u.ok(base+"lock.get.a", `{}`).num(t, "index")
-	// One entry each: two grants; a waiter; a release, and the grant that comes of it.
-	u.ok(base+"lock.acquire-all", `{`+s+`,"seq":1,"names":["a","b"]}`)
-	u.ok(base+"lock.acquire.a", `{`+other+`,"seq":1}`)
-	fence := u.ok(base+"lock.get.a", `{}`).object("lock").list("holders")[0].str("fence")
-	u.ok(base+"lock.release.a", `{`+s+`,"seq":2,"fence":`+fence+`}`)
-	var seen []object
-	for range 5 {
-		seen = append(seen, u.next(watch))
-	}
-	from := func(where string) {
-		t.Helper()
-		for i := range len(seen) + 1 {
-			index, ordinal := begin, 0
-			if i > 0 {
-				index, ordinal = seen[i-1].num(t, "index"), int(seen[i-1]["ordinal"].(float64))
-			}
-			for size := 1; size < 4; size++ {
-				if got, complete := u.pages(index, ordinal, size, ""); !complete || !slices.EqualFunc(got, seen[i:], func(a, b object) bool { return reflect.DeepEqual(a, b) }) {
-					t.Fatalf("%s, behind %d of them: %v, complete %t, want %v", where, i, got, complete, seen[i:])
-				}
-			}
-		}
-	}
-	from("at the leader")
-	old.stop(t)
-	c.leader()
-	from("at the next one")
-	if got, _ := u.pages(begin, 0, 9, "b"); len(got) != 1 || got[0].str("name") != "b" {
-		t.Errorf("of b: %v", got)
-	}
-}
-
-func TestChangesOfNoPlace(t *testing.T) {
-	t.Parallel()
-	u := alone(t)
-	_, s := u.session()
-	u.ok(base+"lock.acquire.a", `{`+s+`,"seq":1}`)
-	// A new cluster remembers all; nobody remembers what is to come.
-	o := u.ok(base+"lock.changes", `{}`)
-	o.is(t, "complete=true", "more=false")
-	if len(o.list("changes")) != 1 {
-		t.Errorf("%v", o)
-	}
-	u.ok(base+"lock.changes", `{"after_index":1000000}`).is(t, "complete=false", "changes=[]")
-	u.fails(base+"lock.changes", `{"after_ordinal":1}`, "BAD_REQUEST")
-	u.ok(base+"batch", `{`+s+`,"commands":[{"verb":"lock.changes"}]}`).list("results")[0].is(t, "complete=true")
 }

@@ -1,4 +1,4 @@
-package service
+package service_test
 
 import (
 	"fmt"
@@ -9,23 +9,14 @@ import (
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
-// texts asks for IDs and returns them.
-func (u *user) texts(name, body string) (ids []string) {
-	u.t.Helper()
-	for _, id := range u.ok(base+"id.next."+name, body)["ids"].([]any) {
-		ids = append(ids, id.(string))
-	}
-	return ids
-}
-
 // Every format over plain NATS, with no session and no sequence made before; and a thousand of each fit into an answer.
 func TestIDsAsTexts(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	began := time.Now().Add(-time.Minute)
+	began := u.wall().Add(-time.Minute)
 	for format, name := range map[string]string{"": "a", "uuid": "b", "uuid7": "uuid7", "int": "c", "base32": "d", "base62": "e", "reversed": "f"} {
-		all := u.texts(name, fmt.Sprintf(`{"format":%q}`, format))
-		all = append(all, u.texts(name, fmt.Sprintf(`{"count":1000,"format":%q}`, format))...)
+		all := u.Texts(name, fmt.Sprintf(`{"format":%q}`, format))
+		all = append(all, u.Texts(name, fmt.Sprintf(`{"count":1000,"format":%q}`, format))...)
 		if len(all) != 1001 {
 			t.Fatalf("%s: %d IDs", format, len(all))
 		}
@@ -36,7 +27,7 @@ func TestIDsAsTexts(t *testing.T) {
 				t.Fatalf("%s: ID %d is %q: %+v, %v", format, i, id, p, err)
 			}
 			seen[id] = true
-			if format == "uuid7" && (p.Time.Before(began) || p.Time.After(time.Now().Add(time.Minute))) {
+			if format == "uuid7" && (p.Time.Before(began) || p.Time.After(u.wall().Add(time.Minute))) {
 				t.Errorf("%s is of %v", id, p.Time)
 			}
 			if i > 0 && format != "reversed" && format != "int" && id <= all[i-1] {
@@ -44,76 +35,51 @@ func TestIDsAsTexts(t *testing.T) {
 			}
 		}
 	}
-	u.fails(base+"id.next.a", `{"count":1001}`, "COUNT_TOO_LARGE")
-	u.fails(base+"id.next.a", `{"format":"snowflake"}`, "BAD_REQUEST")
-	u.fails(base+"id.next.a", `{"name":"b"}`, "BAD_REQUEST")
-	_, s := u.session()
-	u.ok(base+"id.create.last", `{`+s+`,"seq":1,"start":"9","max":"10"}`)
-	if got := u.texts("last", `{"count":2,"format":"int"}`); got[0] != "9" || got[1] != "10" {
+	u.Fails(base+"id.next.a", `{"count":1001}`, "COUNT_TOO_LARGE")
+	u.Fails(base+"id.next.a", `{"format":"snowflake"}`, "BAD_REQUEST")
+	u.Fails(base+"id.next.a", `{"name":"b"}`, "BAD_REQUEST")
+	_, s := u.Session()
+	u.OK(base+"id.create.last", `{`+s+`,"seq":1,"start":"9","max":"10"}`)
+	if got := u.Texts("last", `{"count":2,"format":"int"}`); got[0] != "9" || got[1] != "10" {
 		t.Errorf("a sequence with values of its own: %v", got)
 	}
-	u.fails(base+"id.next.last", `{"format":"int"}`, "SEQ_EXHAUSTED")
-	u.ok(base+"id.create.below", `{`+s+`,"seq":2,"min":"-5"}`)
-	u.fails(base+"id.next.below", `{"format":"reversed"}`, "BAD_REQUEST")
-	u.ok(base+"id.create.round", `{`+s+`,"seq":3,"max":"10","cycle":true}`)
-	u.fails(base+"id.next.round", `{}`, "BAD_REQUEST")
-	u.ok(base+"id.create.dense", `{`+s+`,"seq":4,"dense":true}`)
-	u.fails(base+"id.next.dense", `{"format":"int"}`, "BAD_REQUEST")
-}
-
-// A repeat of a session's request gets the same texts, from the next leader too.
-func TestIDsAsTextsAreTheSameForARepeat(t *testing.T) {
-	t.Parallel()
-	_, old, u := startThree(t)
-	_, s := u.session()
-	ask := func(seq int, name, format string) string {
-		return fmt.Sprint(u.texts(name, fmt.Sprintf(`{%s,"seq":%d,"ack":1,"count":3,"format":%q}`, s, seq, format)))
-	}
-	uuids, v7s := ask(1, "s", "uuid"), ask(2, "uuid7", "uuid7")
-	if again := ask(2, "uuid7", "uuid7"); again != v7s {
-		t.Errorf("a repeat: %s, the first time %s", again, v7s)
-	}
-	old.stop(t)
-	if again := ask(1, "s", "uuid"); again != uuids {
-		t.Errorf("a repeat: %s, the first time %s", again, uuids)
-	}
-	if again := ask(2, "uuid7", "uuid7"); again != v7s {
-		t.Errorf("a repeat: %s, the first time %s", again, v7s)
-	}
-	u.fails(base+"id.next.s", `{`+s+`,"seq":1,"ack":1,"count":4}`, "REQUEST_REUSED")
-	if next := ask(3, "s", "uuid"); next == uuids {
-		t.Errorf("another request gets the same: %s", next)
-	}
+	u.Fails(base+"id.next.last", `{"format":"int"}`, "SEQ_EXHAUSTED")
+	u.OK(base+"id.create.below", `{`+s+`,"seq":2,"min":"-5"}`)
+	u.Fails(base+"id.next.below", `{"format":"reversed"}`, "BAD_REQUEST")
+	u.OK(base+"id.create.round", `{`+s+`,"seq":3,"max":"10","cycle":true}`)
+	u.Fails(base+"id.next.round", `{}`, "BAD_REQUEST")
+	u.OK(base+"id.create.dense", `{`+s+`,"seq":4,"dense":true}`)
+	u.Fails(base+"id.next.dense", `{"format":"int"}`, "BAD_REQUEST")
 }
 
 // What an ID is made of, and who got it. No namespace sees what another one drew.
 func TestWhereIDsComeFrom(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	id, s := u.session()
-	u.texts("n", `{"count":3}`)
-	mine := u.texts("n", `{`+s+`,"seq":1,"count":2}`)
-	v7 := u.texts("uuid7", `{`+s+`,"seq":2,"format":"uuid7"}`)
+	id, s := u.Session()
+	u.Texts("n", `{"count":3}`)
+	mine := u.Texts("n", `{`+s+`,"seq":1,"count":2}`)
+	v7 := u.Texts("uuid7", `{`+s+`,"seq":2,"format":"uuid7"}`)
 	inspect := func(ns, text, format string) (parts, origin object) {
 		t.Helper()
-		o := u.ok("coord.v1."+ns+".id.inspect", fmt.Sprintf(`{"id":%q,"format":%q}`, text, format))
-		return o.object("parts"), o.object("origin")
+		o := u.OK("coord.v1."+ns+".id.inspect", fmt.Sprintf(`{"id":%q,"format":%q}`, text, format))
+		return o.Object("parts"), o.Object("origin")
 	}
 	p, o := inspect("default", mine[1], "")
-	if p.str("layout") != "uuid8" || p.str("number") != "5" || p["own_domain"] != true || p["sequence_id"] != 1.0 || p.str("id") != mine[1] {
+	if p.Str("layout") != "uuid8" || p.Str("number") != "5" || p["own_domain"] != true || p["sequence_id"] != 1.0 || p.Str("id") != mine[1] {
 		t.Errorf("parts %v", p)
 	}
-	wall, err := time.Parse(time.RFC3339Nano, o.str("wall"))
-	if o["known"] != true || o.num(t, "session") != id || o.str("owner") != "tester" || o.str("name") != "n" || o.str("lo") != "4" || o.str("count") != "2" ||
-		o.num(t, "index") == 0 || err != nil || time.Since(wall).Abs() > time.Hour {
+	wall, err := time.Parse(time.RFC3339Nano, o.Str("wall"))
+	if o["known"] != true || o.Num(t, "session") != id || o.Str("owner") != "tester" || o.Str("name") != "n" || o.Str("lo") != "4" || o.Str("count") != "2" ||
+		o.Num(t, "index") == 0 || err != nil || time.Since(wall).Abs() > time.Hour {
 		t.Errorf("origin %v (%v)", o, err)
 	}
 	p, o = inspect("default", v7[0], "uuid7")
-	if p.str("layout") != "uuid7" || p.str("number") != "1" || p.str("time") == "" || o["known"] != true || o.num(t, "session") != id {
+	if p.Str("layout") != "uuid7" || p.Str("number") != "1" || p.Str("time") == "" || o["known"] != true || o.Num(t, "session") != id {
 		t.Errorf("version 7: %v, %v", p, o)
 	}
 	for _, text := range []string{mine[0], v7[0]} {
-		if p, o := inspect("other", text, ""); o["known"] != false || o.str("owner") != "" || p["own_domain"] != true {
+		if p, o := inspect("other", text, ""); o["known"] != false || o.Str("owner") != "" || p["own_domain"] != true {
 			t.Errorf("another namespace sees %v, %v", p, o)
 		}
 	}
@@ -121,7 +87,7 @@ func TestWhereIDsComeFrom(t *testing.T) {
 	if p, o := inspect("default", foreign.String(), ""); o["known"] != false || p["own_domain"] != false {
 		t.Errorf("one of another cluster: %v, %v", p, o)
 	}
-	if p, o := inspect("default", "7344128316604416", "snowflake"); p.str("layout") != "snowflake" || p.str("time") == "" || o["known"] != false {
+	if p, o := inspect("default", "7344128316604416", "snowflake"); p.Str("layout") != "snowflake" || p.Str("time") == "" || o["known"] != false {
 		t.Errorf("a snowflake: %v, %v", p, o)
 	}
 	mistyped := mine[0][:35] + "0"
@@ -130,83 +96,83 @@ func TestWhereIDsComeFrom(t *testing.T) {
 	}
 	for _, bad := range []string{`{}`, `{"id":""}`, `{"id":"x"}`, `{"id":"9223372036854775808"}`, `{"id":"5","format":"ulid"}`,
 		`{"id":"` + strings.Repeat("5", 5000) + `"}`, `{"id":"` + mistyped + `","format":"uuid"}`, `{"id":"` + mine[0] + `","format":"uuid7"}`} {
-		u.fails(base+"id.inspect", bad, "BAD_REQUEST")
+		u.Fails(base+"id.inspect", bad, "BAD_REQUEST")
 	}
 
 	whose := func(ns, name, body string) object {
 		t.Helper()
-		return u.ok("coord.v1."+ns+".id.whose."+name, body).object("origin")
+		return u.OK("coord.v1."+ns+".id.whose."+name, body).Object("origin")
 	}
-	if o := whose("default", "n", `{"number":"4"}`); o["known"] != true || o.num(t, "session") != id {
+	if o := whose("default", "n", `{"number":"4"}`); o["known"] != true || o.Num(t, "session") != id {
 		t.Errorf("whose 4: %v", o)
 	}
-	whose("default", "n", `{"number":3,"sequence_id":"1","generation":"1"}`).is(t, "known=true", "session=0")
+	whose("default", "n", `{"number":3,"sequence_id":"1","generation":"1"}`).Is(t, "known=true", "session=0")
 	for _, body := range []string{`{"number":"6"}`, `{"number":"4","generation":"2"}`, `{"number":"4","sequence_id":"2"}`} {
 		if o := whose("default", "n", body); o["known"] != false {
 			t.Errorf("whose %s: %v", body, o)
 		}
 	}
-	u.fails(base+"id.whose.none", `{"number":"4"}`, "SEQ_NOT_FOUND")
-	u.fails("coord.v1.other.id.whose.n", `{"number":"4"}`, "SEQ_NOT_FOUND")
-	whose("other", "n", `{"number":"4","sequence_id":"1"}`).is(t, "known=false") // another namespace
+	u.Fails(base+"id.whose.none", `{"number":"4"}`, "SEQ_NOT_FOUND")
+	u.Fails("coord.v1.other.id.whose.n", `{"number":"4"}`, "SEQ_NOT_FOUND")
+	whose("other", "n", `{"number":"4","sequence_id":"1"}`).Is(t, "known=false") // another namespace
 }
 
 // A dense sequence over plain NATS: each number is confirmed once, or comes back.
 func TestDenseSequence(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	_, a := u.session()
-	_, b := u.session()
+	_, a := u.Session()
+	_, b := u.Session()
 	seq := map[string]int{}
 	do := func(session, verb, fields string) object {
 		t.Helper()
 		seq[session]++
-		return u.ok(base+verb, fmt.Sprintf(`{%s,"seq":%d%s}`, session, seq[session], fields))
+		return u.OK(base+verb, fmt.Sprintf(`{%s,"seq":%d%s}`, session, seq[session], fields))
 	}
 	refuse := func(session, verb, fields, code string) {
 		t.Helper()
 		seq[session]++
-		u.fails(base+verb, fmt.Sprintf(`{%s,"seq":%d%s}`, session, seq[session], fields), code)
+		u.Fails(base+verb, fmt.Sprintf(`{%s,"seq":%d%s}`, session, seq[session], fields), code)
 	}
-	made := do(a, "id.create.inv", `,"dense":true,"max":"3"`).object("sequence")
-	made.is(t, "dense=true", "reserved=0", "order=STRICT")
+	made := do(a, "id.create.inv", `,"dense":true,"max":"3"`).Object("sequence")
+	made.Is(t, "dense=true", "reserved=0", "order=STRICT")
 	refuse(a, "id.create.inv", `,"max":"3"`, "SEQ_CONFLICT")
 	refuse(a, "id.alloc.inv", ``, "BAD_REQUEST")
 	first := do(a, "id.reserve.inv", ``)
-	if again := u.ok(base+"id.reserve.inv", fmt.Sprintf(`{%s,"seq":%d}`, a, seq[a])); again.str("number") != "1" || again.str("fence") != first.str("fence") {
+	if again := u.OK(base+"id.reserve.inv", fmt.Sprintf(`{%s,"seq":%d}`, a, seq[a])); again.Str("number") != "1" || again.Str("fence") != first.Str("fence") {
 		t.Errorf("a repeat: %v, the first time %v", again, first)
 	}
 	second := do(b, "id.reserve.inv", ``)
-	if first.str("number") != "1" || second.str("number") != "2" || second.num(t, "fence") <= first.num(t, "fence") || first.str("sequence_id") != "1" {
+	if first.Str("number") != "1" || second.Str("number") != "2" || second.Num(t, "fence") <= first.Num(t, "fence") || first.Str("sequence_id") != "1" {
 		t.Errorf("%v, %v", first, second)
 	}
 	confirm := func(o object, rest string) string {
-		return fmt.Sprintf(`,"number":%q,"fence":%q%s`, o.str("number"), o.str("fence"), rest)
+		return fmt.Sprintf(`,"number":%q,"fence":%q%s`, o.Str("number"), o.Str("fence"), rest)
 	}
 	refuse(b, "id.confirm.inv", confirm(first, ``), "NOT_HELD")
-	refuse(a, "id.confirm.inv", fmt.Sprintf(`,"number":"1","fence":%q`, second.str("fence")), "NOT_HELD")
-	do(a, "id.confirm.inv", confirm(first, `,"give_back":true`)).is(t, "state=GIVEN_BACK")
+	refuse(a, "id.confirm.inv", fmt.Sprintf(`,"number":"1","fence":%q`, second.Str("fence")), "NOT_HELD")
+	do(a, "id.confirm.inv", confirm(first, `,"give_back":true`)).Is(t, "state=GIVEN_BACK")
 	refuse(a, "id.confirm.inv", confirm(first, ``), "NOT_HELD")
-	u.ok(base+"id.get.inv", `{}`).object("sequence").is(t, "reserved=1", "returned=1")
+	u.OK(base+"id.get.inv", `{}`).Object("sequence").Is(t, "reserved=1", "returned=1")
 	third := do(b, "id.reserve.inv", ``)
-	if third.str("number") != "1" || third.num(t, "fence") <= second.num(t, "fence") {
+	if third.Str("number") != "1" || third.Num(t, "fence") <= second.Num(t, "fence") {
 		t.Errorf("what came back is given first: %v", third)
 	}
-	do(b, "id.confirm.inv", confirm(third, ``)).is(t, "state=CONFIRMED")
-	u.ok(base+"session.close", `{`+b+`}`)
-	do(a, "id.reserve.inv", ``).is(t, "number=2") // what a session had that ended
+	do(b, "id.confirm.inv", confirm(third, ``)).Is(t, "state=CONFIRMED")
+	u.OK(base+"session.close", `{`+b+`}`)
+	do(a, "id.reserve.inv", ``).Is(t, "number=2") // what a session had that ended
 	do(a, "id.reserve.inv", ``)
 	refuse(a, "id.reserve.inv", ``, "SEQ_EXHAUSTED")
 	refuse(a, "id.reserve.none", ``, "SEQ_NOT_FOUND")
-	u.fails(base+"id.reserve.inv", `{}`, "BAD_REQUEST")
+	u.Fails(base+"id.reserve.inv", `{}`, "BAD_REQUEST")
 }
 
 // Several sequences in one entry, in JSON and in protobuf.
 func TestIDsInABatch(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	_, s := u.session()
-	got := u.ok(base+"batch", `{`+s+`,"ack":1,"commands":[
+	_, s := u.Session()
+	got := u.OK(base+"batch", `{`+s+`,"ack":1,"commands":[
 		{"seq":1,"verb":"id.create","name":"d","body":{"dense":true}},
 		{"seq":2,"verb":"id.reserve","name":"d"},
 		{"seq":3,"verb":"id.create","name":"a b"},
@@ -217,20 +183,20 @@ func TestIDsInABatch(t *testing.T) {
 		{"seq":8,"verb":"id.next","name":"m"},
 		{"verb":"id.whose","name":"n","body":{"number":"999"}},
 		{"verb":"id.inspect","body":{"id":"5"}}]}`)
-	r := got.list("results")
-	if r[1].str("number") != "1" || r[3].str("lo") != "1" || r[4].str("count") != "7" || r[4].str("sequence_id") != "0" || r[4].str("step") != "1" ||
-		len(r[5]["ids"].([]any)) != 999 || len(r[6]["ids"].([]any)) != 1 || r[7].code() != "COUNT_TOO_LARGE" {
+	r := got.List("results")
+	if r[1].Str("number") != "1" || r[3].Str("lo") != "1" || r[4].Str("count") != "7" || r[4].Str("sequence_id") != "0" || r[4].Str("step") != "1" ||
+		len(r[5]["ids"].([]any)) != 999 || len(r[6]["ids"].([]any)) != 1 || r[7].Code() != "COUNT_TOO_LARGE" {
 		t.Errorf("%v", got)
 	}
 	for i := 1; i < 7; i++ {
-		if r[i].str("index") != got.str("index") {
-			t.Errorf("result %d is of entry %s, the batch of %s", i, r[i].str("index"), got.str("index"))
+		if r[i].Str("index") != got.Str("index") {
+			t.Errorf("result %d is of entry %s, the batch of %s", i, r[i].Str("index"), got.Str("index"))
 		}
 	}
-	if o := r[8].object("origin"); o["known"] != true || o.str("index") != got.str("index") {
+	if o := r[8].Object("origin"); o["known"] != true || o.Str("index") != got.Str("index") {
 		t.Errorf("%v", r[8])
 	}
-	if p := r[9].object("parts"); p.str("layout") != "int" {
+	if p := r[9].Object("parts"); p.Str("layout") != "int" {
 		t.Errorf("%v", r[9])
 	}
 }
@@ -239,17 +205,17 @@ func TestIDsInABatch(t *testing.T) {
 func TestNamesOfSequencesComeFromTheSubject(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	_, s := u.session()
+	_, s := u.Session()
 	for _, tc := range []struct{ subject, body, code string }{
 		{"id.next", `{}`, "BAD_NAME"}, {"id.next.a.b", `{}`, "BAD_NAME"}, {"id.next.~YQ", `{}`, "BAD_NAME"}, {"id.next.~dXVpZDc", `{"format":"uuid7"}`, "BAD_NAME"},
 		{"id.next.mine", `{"format":"uuid7"}`, "BAD_REQUEST"}, {"id.alloc.mine", `{"purpose":"UUID7"}`, "BAD_REQUEST"}, {"id.next.mine", `{"sequence":"other"}`, "BAD_REQUEST"},
 		{"id.reserve", `{` + s + `,"seq":1}`, "BAD_NAME"}, {"id.whose", `{"number":1}`, "BAD_NAME"},
 		{"worker.acquire", `{` + s + `,"seq":1}`, "BAD_NAME"}, {"worker.acquire.a.b", `{` + s + `,"seq":1}`, "BAD_NAME"}, {"worker.extend.~", `{` + s + `,"seq":1,"lease":1}`, "BAD_NAME"},
 	} {
-		u.fails(base+tc.subject, tc.body, tc.code)
+		u.Fails(base+tc.subject, tc.body, tc.code)
 	}
-	if ids := u.texts("~YSBi", `{"format":"int"}`); ids[0] != "1" {
+	if ids := u.Texts("~YSBi", `{"format":"int"}`); ids[0] != "1" {
 		t.Errorf("%v", ids)
 	}
-	u.ok(base+"id.get.~YSBi", `{}`).object("sequence").is(t, "name=a b")
+	u.OK(base+"id.get.~YSBi", `{}`).Object("sequence").Is(t, "name=a b")
 }

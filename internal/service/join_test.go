@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -17,23 +18,23 @@ func TestQueuedCallsShareAnEntry(t *testing.T) {
 	b := newBench(t, Limits{Entries: 2}, Timing{})
 	b.node.held.Store(true)
 	before := len(b.node.entries())
-	sub, inbox := b.inbox()
+	sub, inbox := b.Inbox()
 	for i := range 2 {
 		b.send(inbox, "session.open", `{}`)
-		b.await("an entry of its own", func() bool { return len(b.node.entries()) == before+i+1 })
+		testenv.Eventually(t, "an entry of its own", func() bool { return len(b.node.entries()) == before+i+1 })
 	}
 	const more = 50
 	for range more {
 		b.send(inbox, "session.open", `{}`)
 	}
-	b.await("all calls", func() bool { return b.s.answers.outstanding.Load() == more+2 })
+	b.queued("session.open")
 	if got := len(b.node.entries()); got != before+2 {
 		t.Fatalf("%d entries under way, at most 2 were allowed", got-before)
 	}
 	b.node.letGo()
 	seen := map[string]bool{}
 	for range more + 2 {
-		seen[b.next(sub)["session"].(string)] = true
+		seen[b.Next(sub)["session"].(string)] = true
 	}
 	if len(seen) != more+2 {
 		t.Errorf("%d sessions for %d requests", len(seen), more+2)
@@ -41,23 +42,29 @@ func TestQueuedCallsShareAnEntry(t *testing.T) {
 	if sizes := b.node.entries()[before:]; len(sizes) != 3 || sizes[2] != more {
 		t.Errorf("entries of %v commands", sizes)
 	}
-	b.await("nothing outstanding", func() bool { return b.s.answers.outstanding.Load() == 0 })
+	testenv.Eventually(t, "nothing outstanding", func() bool { return b.s.answers.outstanding.Load() == 0 })
 }
 
 // One keepalive after a quiet while leaves at once; those that follow within the interval share an entry.
 func TestKeepalivesAreJoined(t *testing.T) {
 	t.Parallel()
-	b := newBench(t, Limits{}, Timing{KeepaliveJoin: 5 * time.Second})
-	_, s := b.session()
+	b := newBench(t, Limits{}, Timing{KeepaliveJoin: time.Hour})
+	_, s := b.Session()
 	beat := "{" + s + "}"
 	b.ask("session.keepalive", beat)
 	before := len(b.node.entries())
-	sub, inbox := b.inbox()
+	sub, inbox := b.Inbox()
 	for range 20 {
 		b.send(inbox, "session.keepalive", beat)
 	}
+	b.queued("session.keepalive")
+	j := b.s.leadership.Load().join
+	j.mu.Lock()
+	b.s.cfg.Timing.KeepaliveJoin = 0 // ends the interval
+	j.mu.Unlock()
+	kick(j.wake)
 	for range 20 {
-		b.next(sub).coded(t, "")
+		b.Next(sub).Coded(t, "")
 	}
 	if sizes := b.node.entries()[before:]; len(sizes) != 1 || sizes[0] != 20 {
 		t.Errorf("entries of %v keepalives", sizes)
@@ -69,22 +76,22 @@ func TestBusyOnlyWithinTheLease(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{Outstanding: 3}, Timing{})
 	b.node.held.Store(true)
-	sub, inbox := b.inbox()
+	sub, inbox := b.Inbox()
 	for range 3 {
 		b.send(inbox, "session.open", `{}`)
 	}
-	b.await("a full house", func() bool { return b.s.answers.outstanding.Load() == 3 })
-	if o := b.ask("session.open", `{}`); o.code() != "BUSY" || o.object("error")["retryable"] != true {
+	testenv.Eventually(t, "a full house", func() bool { return b.s.answers.outstanding.Load() == 3 })
+	if o := b.ask("session.open", `{}`); o.Code() != "BUSY" || o.Object("error")["retryable"] != true {
 		t.Errorf("%v", o)
 	}
 	b.node.lease.Store(false)
 	b.send(inbox, "session.open", `{}`)
 	// A refusal that follows from the request alone is still said, and comes after the silence.
-	b.ask("session.open", `{"ttl":"0s"}`).coded(t, "BAD_REQUEST")
+	b.ask("session.open", `{"ttl":"0s"}`).Coded(t, "BAD_REQUEST")
 	b.silent(sub, "of a node in doubt")
 	b.node.letGo()
 	for range 3 { // what was taken is answered from apply
-		if _, err := sub.NextMsg(patience); err != nil {
+		if _, err := sub.NextMsg(testenv.Timeout); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -108,15 +115,15 @@ func TestRefusedProposals(t *testing.T) {
 	} {
 		b.node.refuse.Store(&tc.err)
 		b.node.lease.Store(tc.lease)
-		sub, inbox := b.inbox()
+		sub, inbox := b.Inbox()
 		b.send(inbox, "session.open", `{}`)
 		if tc.code == "" {
 			b.ask("session.open", `{"ttl":"0s"}`) // the request before it was taken
-			b.await("silence", func() bool { return b.s.answers.outstanding.Load() == 0 })
+			testenv.Eventually(t, "silence", func() bool { return b.s.answers.outstanding.Load() == 0 })
 			b.silent(sub, fmt.Sprintf("after %v, lease %v", tc.err, tc.lease))
 			continue
 		}
-		if got := b.next(sub).code(); got != tc.code {
+		if got := b.Next(sub).Code(); got != tc.code {
 			t.Errorf("%v: %s, want %s", tc.err, got, tc.code)
 		}
 	}
@@ -128,21 +135,23 @@ func TestDeposedLeaderFallsSilent(t *testing.T) {
 	b := newBench(t, Limits{Entries: 1}, Timing{})
 	b.node.held.Store(true)
 	before := len(b.node.entries())
-	sub, inbox := b.inbox()
+	sub, inbox := b.Inbox()
 	b.send(inbox, "session.open", `{}`)
-	b.await("an entry", func() bool { return len(b.node.entries()) == before+1 })
+	testenv.Eventually(t, "an entry", func() bool { return len(b.node.entries()) == before+1 })
 	for range 3 {
 		b.send(inbox, "session.open", `{}`)
 	}
-	b.await("the calls", func() bool { return b.s.answers.outstanding.Load() == 4 })
+	testenv.Eventually(t, "the calls", func() bool { return b.s.answers.outstanding.Load() == 4 })
+	b.queued("session.open")
 	b.node.depose(errors.New("another leads"))
-	b.await("the end", func() bool { return b.s.leadership.Load() == nil })
-	_, err := b.nc.Request(base+"session.open", []byte(`{}`), patience)
+	testenv.Eventually(t, "the end", func() bool { return b.s.leadership.Load() == nil })
+	check(t, b.s.nc.FlushTimeout(testenv.Timeout)) // the service waits only briefly for the server
+	_, err := b.Conn.Request(base+"session.open", []byte(`{}`), testenv.Timeout)
 	if err == nil || !strings.Contains(err.Error(), "no responders") {
 		t.Errorf("after the end: %v", err)
 	}
-	check(t, errors.Join(b.s.nc.Flush(), b.nc.Flush())) // whatever was answered has come
-	if n := b.s.answers.outstanding.Load(); n != 1 {    // the one under way is answered or lost later
+	check(t, errors.Join(b.s.nc.FlushTimeout(testenv.Timeout), b.Conn.FlushTimeout(testenv.Timeout))) // whatever was answered has come
+	if n := b.s.answers.outstanding.Load(); n != 1 {                                                  // the one under way is answered or lost later
 		t.Errorf("%d calls are still counted", n)
 	}
 	b.silent(sub, "of a deposed leader")
@@ -151,7 +160,7 @@ func TestDeposedLeaderFallsSilent(t *testing.T) {
 func TestDuplicatesAreCounted(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
-	_, s := b.session()
+	_, s := b.Session()
 	create := "{" + s + `,"seq":1}`
 	for range 3 {
 		b.ask("id.create.x", create)
@@ -201,45 +210,45 @@ func TestRateLimit(t *testing.T) {
 func TestCommandsThatNotAllMembersKnow(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{Entries: 1}, Timing{})
-	_, s := b.session()
+	_, s := b.Session()
 	b.node.version.Store(1)
 	b.node.held.Store(true)
-	old, first := b.inbox()
-	newer, second := b.inbox()
+	old, first := b.Inbox()
+	newer, second := b.Inbox()
 	b.send(first, "session.open", `{}`)
-	b.await("an entry to be under way", func() bool { return b.s.answers.outstanding.Load() == 1 && len(b.node.entries()) > 0 })
+	testenv.Eventually(t, "an entry to be under way", func() bool { return b.s.answers.outstanding.Load() == 1 && len(b.node.entries()) > 0 })
 	b.send(first, "lock.acquire.a", `{`+s+`,"seq":1,"ack":1}`)
 	b.send(second, "lock.acquire.b", `{`+s+`,"seq":2,"ack":1,"mode":"SHARED"}`)
-	b.await("both to wait", func() bool { return b.s.answers.outstanding.Load() == 3 })
+	testenv.Eventually(t, "both to wait", func() bool { return b.s.answers.outstanding.Load() == 3 })
 	b.node.letGo()
 	for range 2 {
-		b.next(old).coded(t, "")
+		b.Next(old).Coded(t, "")
 	}
-	if o := b.next(newer); o.code() != "BUSY" || !strings.Contains(fmt.Sprint(o), "upgraded") {
+	if o := b.Next(newer); o.Code() != "BUSY" || !strings.Contains(fmt.Sprint(o), "upgraded") {
 		t.Errorf("%v", o)
 	}
 	b.node.version.Store(machine.CommandVersion)
-	b.ask("lock.acquire.b", `{`+s+`,"seq":2,"ack":1,"mode":"SHARED"}`).is(t, "state=GRANTED") // once all know it
+	b.ask("lock.acquire.b", `{`+s+`,"seq":2,"ack":1,"mode":"SHARED"}`).Is(t, "state=GRANTED") // once all know it
 }
 
 // In a rolling upgrade ranges for UUIDs are given as ever; what the older members don't know at all waits.
 func TestPurposesInARollingUpgrade(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
-	_, s := b.session()
+	_, s := b.Session()
 	b.node.version.Store(2)
-	if o := b.ask("id.create.q", `{`+s+`,"seq":1}`); o.code() != "" {
+	if o := b.ask("id.create.q", `{`+s+`,"seq":1}`); o.Code() != "" {
 		t.Fatal(o)
 	}
-	b.ask("id.alloc.q", `{`+s+`,"seq":2,"count":3,"purpose":"UUID"}`).is(t, "lo=1", "count=3") // a range for UUIDs
+	b.ask("id.alloc.q", `{`+s+`,"seq":2,"count":3,"purpose":"UUID"}`).Is(t, "lo=1", "count=3") // a range for UUIDs
 	for subject, body := range map[string]string{
 		"id.alloc.uuid7": `{"purpose":"UUID7"}`,
 		"id.create.d":    `{` + s + `,"seq":3,"dense":true}`,
 		"id.reserve.d":   `{` + s + `,"seq":3}`, "worker.acquire.p": `{` + s + `,"seq":3}`,
 	} {
 		o := b.ask(subject, body)
-		e := o.object("error")
-		if o.code() != "BUSY" || e["retryable"] != true || !strings.Contains(e["message"].(string), "until all members of the cluster are upgraded") {
+		e := o.Object("error")
+		if o.Code() != "BUSY" || e["retryable"] != true || !strings.Contains(e["message"].(string), "until all members of the cluster are upgraded") {
 			t.Errorf("%s: %v", subject, o)
 		}
 	}

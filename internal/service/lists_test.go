@@ -1,26 +1,28 @@
-package service
+package service_test
 
 import (
 	"encoding/base64"
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // Lists by waiters and by age have pages too, whose tokens no other order takes.
 func TestLocksByWaitersAndByAge(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	_, holder := u.session()
-	_, first := u.session()
-	_, second := u.session()
+	_, holder := u.Session()
+	_, first := u.Session()
+	_, second := u.Session()
 	for i, name := range []string{"c", "a", "b", "d"} {
-		u.ok(base+"lock.acquire."+name, fmt.Sprintf(`{%s,"seq":%d}`, holder, i+1))
+		u.OK(base+"lock.acquire."+name, fmt.Sprintf(`{%s,"seq":%d}`, holder, i+1))
 	}
-	u.ok(base+"election.campaign.leader", `{`+holder+`,"seq":5,"value":"djE="}`)
-	u.ok(base+"lock.acquire.b", `{`+first+`,"seq":1}`)
-	u.ok(base+"lock.acquire.b", `{`+second+`,"seq":1}`)
-	u.ok(base+"lock.acquire.leader", `{`+first+`,"seq":2}`)
+	u.OK(base+"election.campaign.leader", `{`+holder+`,"seq":5,"value":"djE="}`)
+	u.OK(base+"lock.acquire.b", `{`+first+`,"seq":1}`)
+	u.OK(base+"lock.acquire.b", `{`+second+`,"seq":1}`)
+	u.OK(base+"lock.acquire.leader", `{`+first+`,"seq":2}`)
 	for asked, want := range map[string]string{
 		``:                                    "a b c d leader",
 		`,"order":"NAME"`:                     "a b c d leader",
@@ -34,11 +36,11 @@ func TestLocksByWaitersAndByAge(t *testing.T) {
 			for size := 1; size < 7; size++ {
 				var names []string
 				for token := ""; ; {
-					o := u.ok(base+verb, fmt.Sprintf(`{"page_size":%d,"page_token":%q%s}`, size, token, asked))
-					for _, l := range o.list("locks") {
-						names = append(names, l.str("name"))
+					o := u.OK(base+verb, fmt.Sprintf(`{"page_size":%d,"page_token":%q%s}`, size, token, asked))
+					for _, l := range o.List("locks") {
+						names = append(names, l.Str("name"))
 					}
-					if token = o.str("next_page_token"); token == "" {
+					if token = o.Str("next_page_token"); token == "" {
 						break
 					}
 				}
@@ -48,15 +50,15 @@ func TestLocksByWaitersAndByAge(t *testing.T) {
 			}
 		}
 	}
-	token := u.ok(base+"lock.list", `{"page_size":1,"order":"WAITING"}`).str("next_page_token")
+	token := u.OK(base+"lock.list", `{"page_size":1,"order":"WAITING"}`).Str("next_page_token")
 	for _, other := range []string{"", `,"order":"AGE"`, `,"order":"WAITING","elections":true`, `,"order":"WAITING","prefix":"a"`} {
-		u.fails(base+"lock.list", `{"page_token":"`+token+`"`+other+`}`, "BAD_REQUEST")
+		u.Fails(base+"lock.list", `{"page_token":"`+token+`"`+other+`}`, "BAD_REQUEST")
 	}
-	u.fails(base+"lock.list", `{"order":"SIZE"}`, "BAD_REQUEST")
+	u.Fails(base+"lock.list", `{"order":"SIZE"}`, "BAD_REQUEST")
 	// A token that somebody made up is refused, and harms nobody.
 	raw, err := base64.RawURLEncoding.DecodeString(token)
-	check(t, err)
+	testenv.Must(t, err)
 	for n := 7; n < 15; n++ {
-		u.fails(base+"lock.list", `{"order":"WAITING","page_token":"`+base64.RawURLEncoding.EncodeToString(raw[:n])+`"}`, "BAD_REQUEST")
+		u.Fails(base+"lock.list", `{"order":"WAITING","page_token":"`+base64.RawURLEncoding.EncodeToString(raw[:n])+`"}`, "BAD_REQUEST")
 	}
 }

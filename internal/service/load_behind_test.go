@@ -1,12 +1,13 @@
 //go:build load
 
-package service
+package service_test
 
 import (
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
@@ -29,7 +30,7 @@ func TestLoadFollowerBehindCatchesUpBySnapshot(t *testing.T) {
 	c := startLoad(t, func(cfg *node.Config) { cfg.CompactionPolicy = scaled(*flagBehind, 4) })
 	b := c.fallBehind()
 	for _, m := range c.running() { // the log is kept for a follower that answered lately
-		c.await("the entries that the follower lacks to go", func() bool {
+		c.await(testenv.Timeout, "the entries that the follower lacks to go", func() bool {
 			if err := m.node().Compact(c.ctx); err != nil {
 				t.Fatalf("a snapshot on %s: %v", m.name, err)
 			}
@@ -75,11 +76,11 @@ func (c *loadCluster) fallBehind() *behind {
 	b := &behind{c: c, away: c.follower()}
 	b.w = c.startWork(proposers, 1<<40, func(p, n int) string { return fmt.Sprintf("locks/%d/%d", p, n%1000) })
 	c.t.Cleanup(b.w.stop)
-	c.await("the load to begin", func() bool { return c.leader().node().Status().Applied > 1000 })
+	c.await(testenv.Timeout, "the load to begin", func() bool { return c.leader().node().Status().Applied > 1000 })
 	b.at = b.away.stop()
 	l := c.leader()
 	b.alone = c.meter.during(func() {
-		c.awaitFor(time.Hour, "the others to go on", func() bool { return l.node().Status().Applied >= b.at+uint64(*flagBehind) })
+		c.await(time.Hour, "the others to go on", func() bool { return l.node().Status().Applied >= b.at+uint64(*flagBehind) })
 	})
 	return b
 }
@@ -93,7 +94,7 @@ func (b *behind) catchUp() {
 	b.beside = c.meter.during(func() {
 		from := l.node().Status().Commit
 		b.gap = from - b.away.node().Status().Last
-		c.awaitFor(time.Hour, "the follower to catch up", func() bool {
+		c.await(time.Hour, "the follower to catch up", func() bool {
 			commit := l.node().Status().Commit
 			s := b.away.node().Status()
 			b.gained = s.Applied - min(b.at, s.Applied)

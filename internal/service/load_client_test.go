@@ -1,6 +1,6 @@
 //go:build load
 
-package service
+package service_test
 
 import (
 	"context"
@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -42,7 +44,7 @@ func (c *loadCluster) propose(data []byte) ([]machine.Reply, error) {
 		switch {
 		case err == nil:
 			c.meter.answered(time.Since(start))
-			return res.Value.(*applied).Replies, nil
+			return res.Value.(*service.Applied).Replies, nil
 		case errors.Is(err, raft.ErrBusy):
 			c.retried.busy.Add(1)
 		case errors.Is(err, raft.ErrNotLeader):
@@ -128,7 +130,7 @@ func (c *loadCluster) openSessions(n int, owner string) (out []*loadSession) {
 			cs = append(cs, c.openCommand(fmt.Sprintf("%s-%d", owner, i)))
 		}
 		replies, err := c.execute(cs...)
-		check(c.t, err)
+		testenv.Must(c.t, err)
 		for i := range replies {
 			out = append(out, &loadSession{c: c, id: replies[i].Session.ID, secret: cs[i].Secret})
 		}
@@ -140,7 +142,7 @@ func (c *loadCluster) openSessions(n int, owner string) (out []*loadSession) {
 func (c *loadCluster) serve() {
 	c.t.Helper()
 	_, err := c.execute(machine.Command{Kind: machine.KindServing, Serving: &machine.Serving{ElectionTimeout: int64(300 * time.Millisecond)}})
-	check(c.t, err)
+	testenv.Must(c.t, err)
 }
 
 // fill sets the envelope of a session's next request; all before it were answered.

@@ -4,7 +4,7 @@
 // TCP on loopback, Badger logs and snapshot files on the disk, the replicated machine. Each prints its figures in one
 // block, and fails if anything was lost on the way.
 
-package service
+package service_test
 
 import (
 	"context"
@@ -19,6 +19,9 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service"
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/inproc"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
@@ -72,7 +75,7 @@ func startLoad(t *testing.T, tune func(*node.Config)) *loadCluster {
 	listeners := make([]net.Listener, loadMembers)
 	for i := range listeners {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		check(t, err)
+		testenv.Must(t, err)
 		listeners[i] = l
 		m := raft.Member{ID: raft.MemberID(i + 1), Name: fmt.Sprintf("n%d", i+1), Address: l.Addr().String()}
 		c.list = append(c.list, m)
@@ -93,19 +96,19 @@ func (m *loadMember) start(way tcp.Config) {
 	t := m.c.t
 	t.Helper()
 	log, err := badgerlog.Open(badgerlog.Options{Dir: m.dir, ClusterName: "load", Member: m.id, MemberName: m.name})
-	check(t, err)
+	testenv.Must(t, err)
 	snaps, err := snapstore.Open(snapstore.Options{Dir: filepath.Join(m.dir, "snapshots")})
-	check(t, err)
+	testenv.Must(t, err)
 	transport, err := tcp.New(way)
-	check(t, err)
-	m.machine = &timedMachine{StateMachine: NewStateMachine(machine.New()), meter: m.c.meter, member: m.place}
+	testenv.Must(t, err)
+	m.machine = &timedMachine{StateMachine: service.NewStateMachine(machine.New()), meter: m.c.meter, member: m.place}
 	cfg := node.Config{ID: m.id, Name: m.name, Members: m.c.list, Log: log, Snapshots: snaps, Transport: transport,
-		StateMachine: m.machine, CheckQuorum: true, ClusterHash: [16]byte{1}, Observer: &m.seen, Logger: testLogger(m.name)}
+		StateMachine: m.machine, CheckQuorum: true, ClusterHash: [16]byte{1}, Observer: &m.seen, Logger: inproc.Logger(m.name)}
 	if m.c.tune != nil {
 		m.c.tune(&cfg)
 	}
 	n, err := node.Start(cfg)
-	check(t, err)
+	testenv.Must(t, err)
 	m.running.Store(n)
 }
 
@@ -130,7 +133,7 @@ func (m *loadMember) stop() (last uint64) {
 	if n == nil {
 		return 0
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 	defer cancel()
 	if err := n.Stop(ctx); err != nil {
 		m.c.t.Errorf("stopping %s: %v", m.name, err)
@@ -161,7 +164,7 @@ func (c *loadCluster) leader() *loadMember {
 		return m
 	}
 	var found *loadMember
-	c.await("a leader", func() bool {
+	c.await(testenv.Timeout, "a leader", func() bool {
 		for _, m := range c.running() {
 			if m.leads() {
 				found = m
@@ -195,30 +198,20 @@ func (c *loadCluster) leaderships() (n int) {
 	return n
 }
 
-// await looks again and again until ok.
-func (c *loadCluster) await(what string, ok func() bool) {
+// await polls ok for at most timeout, and fails the test as soon as a node fails.
+func (c *loadCluster) await(timeout time.Duration, what string, ok func() bool) {
 	c.t.Helper()
-	c.awaitFor(patience, what, ok)
-}
-
-func (c *loadCluster) awaitFor(limit time.Duration, what string, ok func() bool) {
-	c.t.Helper()
-	deadline := time.NewTimer(limit)
-	defer deadline.Stop()
-	look := time.NewTicker(2 * time.Millisecond)
-	defer look.Stop()
-	for !ok() {
+	testenv.Must(c.t, testenv.PollFor(timeout, what, func() error {
+		if ok() {
+			return nil
+		}
 		for _, m := range c.running() {
 			if err := m.node().Err(); err != nil {
 				c.t.Fatalf("%s ended while waiting for %s: %v", m.name, what, err)
 			}
 		}
-		select {
-		case <-deadline.C:
-			c.t.Fatalf("waited %v for %s", limit, what)
-		case <-look.C:
-		}
-	}
+		return errors.New("the condition is false")
+	}))
 }
 
 // state is what a member's machine holds at an index.
@@ -252,9 +245,9 @@ func (c *loadCluster) same() state {
 	last := c.leader().node().Status().Last
 	var first state
 	for i, m := range c.members {
-		c.await(m.name+" to have applied all", func() bool { return m.node().Status().Applied >= last })
+		c.await(testenv.Timeout, m.name+" to have applied all", func() bool { return m.node().Status().Applied >= last })
 		s, err := m.state()
-		check(c.t, err)
+		testenv.Must(c.t, err)
 		if i == 0 {
 			first = s
 		} else if s != first {

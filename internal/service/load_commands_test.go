@@ -1,6 +1,6 @@
 //go:build load
 
-package service
+package service_test
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
@@ -50,7 +51,7 @@ func TestLoadCommands(t *testing.T) {
 	back := time.Now()
 	away.restart()
 	last := c.leader().node().Status().Last
-	c.await("the member to return", func() bool { return away.node().Status().Applied >= last })
+	c.await(testenv.Timeout, "the member to return", func() bool { return away.node().Status().Applied >= last })
 	returned := time.Since(back)
 	_, installs, _ := away.seen.counts()
 	s := away.node().Status()

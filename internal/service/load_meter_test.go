@@ -1,6 +1,6 @@
 //go:build load
 
-package service
+package service_test
 
 import (
 	"io/fs"
@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coordd/coordd/internal/service"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -122,7 +123,7 @@ func (m *meter) answered(took time.Duration) {
 
 // timedMachine is a member's state machine, whose work is measured.
 type timedMachine struct {
-	*StateMachine
+	*service.StateMachine
 	meter  *meter
 	member int
 	view   atomic.Int64 // nanoseconds of the last Snapshot

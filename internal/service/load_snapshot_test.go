@@ -1,6 +1,6 @@
 //go:build load
 
-package service
+package service_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
@@ -79,7 +80,7 @@ func (c *loadCluster) fill(sessions, locks int) ([]*loadSession, time.Duration) 
 		}()
 	}
 	for range atOnce {
-		check(c.t, <-errs)
+		testenv.Must(c.t, <-errs)
 	}
 	return all, time.Since(start)
 }
@@ -188,20 +189,20 @@ func (r *snapshotRun) install() {
 	away := c.follower()
 	at := away.stop()
 	for _, m := range c.running() {
-		c.await("followers to count as away", func() bool { // the log is kept for a follower that answered lately
+		c.await(testenv.Timeout, "followers to count as away", func() bool { // the log is kept for a follower that answered lately
 			r.compact([]*loadMember{m})
 			return m.node().Status().First > at+1
 		})
 	}
 	away.restart()
-	c.await("a follower to be given a snapshot", func() bool {
+	c.await(testenv.Timeout, "a follower to be given a snapshot", func() bool {
 		_, installs, _ := away.seen.counts()
 		r.installs = installs
 		return len(installs) > 0
 	})
 	select {
 	case <-away.node().Ready():
-	case <-time.After(patience):
+	case <-time.After(testenv.Timeout):
 		c.t.Fatalf("a follower that was given a snapshot is not ready: %+v", away.node().Status())
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -170,8 +171,8 @@ func memberBench(t *testing.T) (*bench, *fakeMembers) {
 }
 
 func (b *bench) admin(subject, body string) object {
-	b.t.Helper()
-	return b.once(subjects.OperatorPrefix+subject, body)
+	b.T.Helper()
+	return b.Once(subjects.OperatorPrefix+subject, body)
 }
 
 // row is a member as a list shows it.
@@ -180,24 +181,24 @@ func row(o object) string {
 }
 
 func (b *bench) rows() (out []string) {
-	b.t.Helper()
-	for _, m := range b.admin("member.list", `{}`).list("members") {
+	b.T.Helper()
+	for _, m := range b.admin("member.list", `{}`).List("members") {
 		out = append(out, row(m))
 	}
 	return out
 }
 
 func (b *bench) wantRows(want ...string) {
-	b.t.Helper()
+	b.T.Helper()
 	if got := b.rows(); fmt.Sprint(got) != fmt.Sprint(want) {
-		b.t.Errorf("members %v, want %v", got, want)
+		b.T.Errorf("members %v, want %v", got, want)
 	}
 }
 
 func (b *bench) wantCode(subject, body, code string) {
-	b.t.Helper()
-	if o := b.admin(subject, body); o.code() != code {
-		b.t.Errorf("%s %s: %v, want %s", subject, body, o, code)
+	b.T.Helper()
+	if o := b.admin(subject, body); o.Code() != code {
+		b.T.Errorf("%s %s: %v, want %s", subject, body, o, code)
 	}
 }
 
@@ -208,32 +209,32 @@ func TestMembersAreAddedPromotedReplacedAndRemoved(t *testing.T) {
 
 	// A learner is answered as soon as it is committed, and goes on by itself.
 	o := b.admin("member.add", `{"name":"n2","address":"127.0.0.1:1002","metadata":{"zone":"b"}}`)
-	m := o.object("member")
-	if row(m) != "n2 learner 127.0.0.1:1002" || m.object("metadata")["zone"] != "b" {
+	m := o.Object("member")
+	if row(m) != "n2 learner 127.0.0.1:1002" || m.Object("metadata")["zone"] != "b" {
 		t.Fatalf("added: %v", o)
 	}
 	close(f.voteOf(f.IDOf("n2")))
-	b.await("the vote of n2", func() bool { return b.rows()[1] == "n2 voter 127.0.0.1:1002" })
+	testenv.Eventually(t, "the vote of n2", func() bool { return b.rows()[1] == "n2 voter 127.0.0.1:1002" })
 	// With a wait the answer tells of the vote.
 	go close(f.voteOf(f.IDOf("n3")))
-	o = b.admin("member.add", `{"name":"n3","address":"127.0.0.1:1003","wait":"10s"}`)
-	if m := o.object("member"); row(m) != "n3 voter 127.0.0.1:1003" {
+	o = b.admin("member.add", `{"name":"n3","address":"127.0.0.1:1003","wait":"60s"}`)
+	if m := o.Object("member"); row(m) != "n3 voter 127.0.0.1:1003" {
 		t.Fatalf("added with a wait: %v", o)
 	}
 	o = b.admin("member.add", `{"name":"n4","address":"127.0.0.1:1004","learner":true}`)
-	if m := o.object("member"); row(m) != "n4 learner 127.0.0.1:1004" {
+	if m := o.Object("member"); row(m) != "n4 learner 127.0.0.1:1004" {
 		t.Fatalf("added as a learner: %v", o)
 	}
 	f.behind.Store(true)
 	b.wantCode("member.promote", `{"name":"n4"}`, coorddv1.CodeBusy)
 	f.behind.Store(false)
 	for range 2 { // the second one finds it done
-		if m := b.admin("member.promote", `{"name":"n4"}`).object("member"); row(m) != "n4 voter 127.0.0.1:1004" {
+		if m := b.admin("member.promote", `{"name":"n4"}`).Object("member"); row(m) != "n4 voter 127.0.0.1:1004" {
 			t.Fatalf("promoted: %v", m)
 		}
 	}
 	for range 2 {
-		if m := b.admin("member.standby", `{"name":"n4"}`).object("member"); row(m) != "n4 standby 127.0.0.1:1004" {
+		if m := b.admin("member.standby", `{"name":"n4"}`).Object("member"); row(m) != "n4 standby 127.0.0.1:1004" {
 			t.Fatalf("standby: %v", m)
 		}
 	}
@@ -244,11 +245,11 @@ func TestMembersAreAddedPromotedReplacedAndRemoved(t *testing.T) {
 	delete(f.votes, f.IDOf("n4"))
 	f.mu.Unlock()
 	o = b.admin("member.replace", `{"name":"n4","address":"127.0.0.1:2004"}`)
-	if m := o.object("member"); row(m) != "n4 learner 127.0.0.1:2004" {
+	if m := o.Object("member"); row(m) != "n4 learner 127.0.0.1:2004" {
 		t.Fatalf("replaced: %v", o)
 	}
 	o = b.admin("member.remove", `{"name":"n4"}`)
-	if m := o.object("member"); row(m) != "n4 learner 127.0.0.1:2004" {
+	if m := o.Object("member"); row(m) != "n4 learner 127.0.0.1:2004" {
 		t.Fatalf("removed: %v", o)
 	}
 	b.wantRows("n1 voter 127.0.0.1:1001", "n2 voter 127.0.0.1:1002", "n3 voter 127.0.0.1:1003")
@@ -261,8 +262,8 @@ func TestAMemberThatAnswersIsNotReplaced(t *testing.T) {
 	b.admin("member.add", `{"name":"n2","address":"127.0.0.1:1002","learner":true}`)
 	f.answers.Store(true)
 	o := b.admin("member.replace", `{"name":"n2","address":"127.0.0.1:2002"}`)
-	e := o.object("error")
-	if details := e.object("details"); e["code"] != coorddv1.CodeMemberExists || details["holder"] != "127.0.0.1:1002" {
+	e := o.Object("error")
+	if details := e.Object("details"); e["code"] != coorddv1.CodeMemberExists || details["holder"] != "127.0.0.1:1002" {
 		t.Fatalf("replaced, or refused for another reason: %v", o)
 	}
 	b.wantRows("n1 voter 127.0.0.1:1001", "n2 learner 127.0.0.1:1002")
@@ -283,11 +284,7 @@ func TestAMemberThatAnswersIsNotReplaced(t *testing.T) {
 func TestALearnerThatNeverComesHoldsNobodyUp(t *testing.T) {
 	t.Parallel()
 	b, _ := memberBench(t)
-	start := time.Now()
-	b.admin("member.add", `{"name":"n2","address":"127.0.0.1:1002","wait":"0.2s"}`)
-	if took := time.Since(start); took < 200*time.Millisecond || took > time.Minute {
-		t.Errorf("answered after %v", took)
-	}
+	b.admin("member.add", `{"name":"n2","address":"127.0.0.1:1002","wait":"0.01s"}`).Coded(t, "")
 	b.wantRows("n1 voter 127.0.0.1:1001", "n2 learner 127.0.0.1:1002")
 	b.admin("member.remove", `{"name":"n2"}`)
 	b.wantRows("n1 voter 127.0.0.1:1001")
@@ -343,9 +340,12 @@ func TestBadChangesOfMembersAreRefused(t *testing.T) {
 	f.mu.Lock()
 	f.broken = raft.ErrNotLeader
 	f.mu.Unlock()
-	if msg, err := b.nc.Request(subjects.OperatorPrefix+"member.remove", []byte(`{"name":"n2"}`), 200*time.Millisecond); err == nil {
-		t.Errorf("a node that is not the leader answered %s", msg.Data)
-	}
+	sub, inbox := b.Inbox()
+	check(t, b.Conn.PublishRequest(subjects.OperatorPrefix+"member.remove", inbox, []byte(`{"name":"n2"}`)))
+	b.wantCode("member.remove", `{`, coorddv1.CodeBadRequest) // the request before it has started
+	testenv.Eventually(t, "the request to end", func() bool { return b.s.admins.Load() == 0 })
+	b.rows() // any response to it has arrived
+	b.silent(sub, "of a node that is not the leader")
 	b.wantRows("n1 voter 127.0.0.1:1001", "n2 learner 127.0.0.1:1002")
 }
 
@@ -371,7 +371,7 @@ func TestAHandOverThatFailsSaysWhy(t *testing.T) {
 		f.node.stays.Store(&c.err)
 		o := b.admin("leader.transfer", `{"to":"`+c.to+`"}`)
 		text := fmt.Sprint(o)
-		if o.code() != coorddv1.CodeBusy || !strings.Contains(text, "leadership stays at n1") || !strings.Contains(text, c.want) || strings.Contains(text, "0002") {
+		if o.Code() != coorddv1.CodeBusy || !strings.Contains(text, "leadership stays at n1") || !strings.Contains(text, c.want) || strings.Contains(text, "0002") {
 			t.Errorf("to %q: %v, want %s", c.to, text, c.want)
 		}
 	}

@@ -1,7 +1,6 @@
 package service
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -10,30 +9,6 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
 )
-
-func TestAJobOverNATS(t *testing.T) {
-	t.Parallel()
-	u := alone(t)
-	var s string
-	for _, key := range []string{"a", "b"} {
-		got := u.ok(base+"lock.take.nightly", `{"ttl":"600s","owner":"me","metadata":{"once":"`+key+`"}}`)
-		s = `"session":"` + got.str("session") + `","secret":"` + got.str("secret") + `"`
-		job := `"key":"` + key + `","fence":` + got.str("fence")
-		u.ok(base+"lock.once.nightly", `{`+job+`}`).object("running").is(t, "owner=me")
-		u.ok(base+"lock.done.nightly", `{`+s+`,"seq":2,`+job+`}`).is(t, "fence="+got.str("fence"))
-		u.ok(base+"lock.once.nightly", `{`+job+`}`).object("mark").is(t, "owner=me", "key="+key)
-	}
-	first := u.ok(base+"lock.marks", `{"page_size":1}`)
-	first.list("marks")[0].is(t, "key=a")
-	u.ok(base+"lock.marks", `{"page_token":"`+first.str("next_page_token")+`"}`).list("marks")[0].is(t, "key=b")
-	u.fails(base+"lock.once.nightly", `{"key":"c","fence":1}`, "NOT_HELD")
-	for _, body := range []string{`{}`, `{"key":"k","per":"60s"}`, `{"per":"0s"}`, `{"per":"60s","keep":"59s"}`, `{"per":"1.5s"}`, `{"key":"k","keep":"0s"}`, `{"key":"` + strings.Repeat("k", 513) + `"}`} {
-		u.fails(base+"lock.once.nightly", body, "BAD_REQUEST")
-	}
-	u.fails(base+"lock.unmark.nightly", `{`+s+`,"seq":3}`, "BAD_REQUEST")
-	u.fails(base+"lock.unmark.nightly", `{`+s+`,"seq":3,"key":"a","all":true}`, "BAD_REQUEST")
-	u.ok(base+"lock.unmark.nightly", `{`+s+`,"seq":3,"all":true}`).is(t, "deleted=2")
-}
 
 func TestStartsAroundARoundTimeAreOfOnePeriod(t *testing.T) {
 	t.Parallel()
@@ -77,6 +52,6 @@ func TestNoJobBeginsThatAMemberCouldNotMark(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	b.node.version.Store(5)
-	fence := b.ask("lock.take.x", `{"ttl":"600s"}`).str("fence")
-	b.ask("lock.once.x", `{"key":"k","fence":`+fence+`}`).coded(t, "BUSY")
+	fence := b.ask("lock.take.x", `{"ttl":"600s"}`).Str("fence")
+	b.ask("lock.once.x", `{"key":"k","fence":`+fence+`}`).Coded(t, "BUSY")
 }

@@ -1,21 +1,21 @@
-package service
+package service_test
 
 import (
 	"context"
-	"net"
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/service"
 	"github.com/coordd/coordd/internal/service/natsserver"
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/inproc"
 )
 
 // An outside NATS that goes away stops expiry; when it is back, the leader is found again by itself.
 func TestOutsideNATSRestarts(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
-	addr := l.Addr().String()
-	_ = l.Close()
+	addr := testenv.Addresses(t, 1)[0]
+	var err error
 	var outside *natsserver.Server
 	start := func() {
 		if outside, err = natsserver.Start(natsserver.Config{Name: "outside", ClusterName: "outside", Listen: addr}); err != nil {
@@ -30,17 +30,19 @@ func TestOutsideNATSRestarts(t *testing.T) {
 	start()
 	t.Cleanup(func() { stop() })
 	conn, err := natsserver.Dial(t.Context(), "nats://"+addr, natsserver.ConnOptions{Name: "n1"})
-	check(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(conn.Close)
-	c := startCluster(t, 1, func(_ *cluster, sc *Config) {
+	c := inproc.New(t, inproc.Config{Service: func(_ *inproc.Cluster, sc *service.Config) {
 		sc.Conn, sc.Interest, sc.ExternalNATS = conn, nil, true
-		sc.Timing = Timing{ProbeInterval: 20 * time.Millisecond, NATSLost: 300 * time.Millisecond}
-	})
-	s := c.leader().service
-	_, fields := c.user(&member{server: outside}).session()
+		sc.Timing = service.Timing{ProbeInterval: 20 * time.Millisecond, NATSLost: 300 * time.Millisecond}
+	}})
+	leader, err := c.Leader()
+	testenv.Must(t, err)
+	s := leader.Service
+	_, fields := service.Connect(t, outside.ClientURL()).Session()
 	stop()
-	waitFor(t, "expiry to stop", func() bool { return !s.Serving() && !s.NATSHealthy() })
+	testenv.Eventually(t, "expiry to stop", func() bool { return !s.Serving() && !s.NATSHealthy() })
 	start()
-	waitFor(t, "service again", s.Serving)
-	c.user(&member{server: outside}).ok(base+"session.keepalive", `{`+fields+`}`)
+	testenv.Eventually(t, "service again", s.Serving)
+	service.Connect(t, outside.ClientURL()).OK(base+"session.keepalive", `{`+fields+`}`)
 }

@@ -1,4 +1,4 @@
-package service
+package service_test
 
 import (
 	"testing"
@@ -18,7 +18,7 @@ func TestVerbsInProtobuf(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	for _, in := range []string{"alone", "batch"} {
-		id, seq := u.protobufSession().Session, uint64(0)
+		id, seq := u.ProtobufSession().Session, uint64(0)
 		// try sends a request about a name of this round, with the session's envelope.
 		try := func(verb, name string, m, reply proto.Message) *coorddv1.Error {
 			t.Helper()
@@ -28,7 +28,7 @@ func TestVerbsInProtobuf(t *testing.T) {
 			}
 			if in == "batch" {
 				var all coorddv1.BatchReply
-				u.answered(base+"batch", &coorddv1.BatchRequest{Session: id, Secret: secret, Ack: seq,
+				u.Answered(base+"batch", &coorddv1.BatchRequest{Session: id, Secret: secret, Ack: seq,
 					Commands: []*coorddv1.BatchCommand{{Seq: seq, Verb: verb, Name: name, Raw: raw(m)}}}, &all)
 				if err := proto.Unmarshal(all.Results[0].Raw, reply); err != nil {
 					t.Fatalf("%s: %v", verb, err)
@@ -43,7 +43,7 @@ func TestVerbsInProtobuf(t *testing.T) {
 			if name != "" {
 				verb += "." + name
 			}
-			return u.protobuf(base+verb, m, reply)
+			return u.Protobuf(base+verb, m, reply)
 		}
 		ok := func(verb, name string, m, reply proto.Message) {
 			t.Helper()
@@ -122,9 +122,9 @@ func TestVerbsInProtobuf(t *testing.T) {
 		}
 	}
 	var seen coorddv1.WorkerAcceptClockReply
-	u.answered(subjects.OperatorPrefix+"worker.accept-clock", &coorddv1.WorkerAcceptClockRequest{Clock: time.Now().UTC().Format(time.RFC3339)}, &seen)
+	u.Answered(subjects.OperatorPrefix+"worker.accept-clock", &coorddv1.WorkerAcceptClockRequest{Clock: u.wall().UTC().Format(time.RFC3339)}, &seen)
 	var stamps coorddv1.TimestampReply
-	u.answered(base+"ts.window", &coorddv1.TimestampRequest{Count: 7}, &stamps)
+	u.Answered(base+"ts.window", &coorddv1.TimestampRequest{Count: 7}, &stamps)
 	if seen.ClockSeen == "" || stamps.Count != 7 || stamps.Lo == 0 {
 		t.Errorf("%v, %v", &seen, &stamps)
 	}

@@ -46,19 +46,19 @@ func TestIDsOfARestoredCluster(t *testing.T) {
 	}
 	restored := func(o object, command string) {
 		t.Helper()
-		if o.code() != "RESTORED" || !strings.Contains(o.object("error").str("message"), command) {
+		if o.Code() != "RESTORED" || !strings.Contains(o.Object("error").Str("message"), command) {
 			t.Errorf("%v, want RESTORED that names %s", o, command)
 		}
 	}
 	restored(b.ask("id.alloc.s", `{}`), "seq advance")
 	restored(b.ask("id.next.s", `{"format":"base32"}`), "seq advance")
 	restored(do("id.reserve.d", ``), "seq advance")
-	b.ask("id.next.s", `{}`).coded(t, "")                     // UUIDs go on
-	b.ask("id.next.uuid7", `{"format":"uuid7"}`).coded(t, "") // UUIDs go on
-	if o := b.ask("id.get.s", `{}`); o.object("sequence")["restored"] != true {
+	b.ask("id.next.s", `{}`).Coded(t, "")                     // UUIDs go on
+	b.ask("id.next.uuid7", `{"format":"uuid7"}`).Coded(t, "") // UUIDs go on
+	if o := b.ask("id.get.s", `{}`); o.Object("sequence")["restored"] != true {
 		t.Errorf("%v", o)
 	}
-	if o := do("id.advance.s", `,"to":"100"`); o.object("sequence")["restored"] != false {
+	if o := do("id.advance.s", `,"to":"100"`); o.Object("sequence")["restored"] != false {
 		t.Errorf("%v", o)
 	}
 	if o := b.ask("id.next.s", `{"format":"int"}`); fmt.Sprint(o["ids"]) != "[100]" {
@@ -66,16 +66,16 @@ func TestIDsOfARestoredCluster(t *testing.T) {
 	}
 
 	restored(do("worker.acquire.p", ``), "worker confirm")
-	if o := b.ask("worker.get.p", `{}`); o.object("pool")["restored"] != true {
+	if o := b.ask("worker.get.p", `{}`); o.Object("pool")["restored"] != true {
 		t.Errorf("%v", o)
 	}
 	low := b.admin("worker.confirm.default.p", `{"floor":"1735689600001","old_cluster_stopped":true}`)
-	if low.code() != "BAD_REQUEST" && low.code() != "SEQ_BACKWARD" {
+	if low.Code() != "BAD_REQUEST" && low.Code() != "SEQ_BACKWARD" {
 		t.Errorf("a floor below what was leased: %v", low)
 	}
 	floor := time.Now().Add(time.Minute).UnixMilli()
 	o := b.admin("worker.confirm.default.p", fmt.Sprintf(`{"floor":"%d","old_cluster_stopped":true}`, floor))
-	if pool := o.object("pool"); pool["restored"] != false || pool["name"] != "p" {
+	if pool := o.Object("pool"); pool["restored"] != false || pool["name"] != "p" {
 		t.Errorf("%v", o)
 	}
 	if o := do("worker.acquire.p", ``); o["ts_lo"] != fmt.Sprint(floor) {
@@ -84,7 +84,7 @@ func TestIDsOfARestoredCluster(t *testing.T) {
 
 	restored(b.ask("ts.window", `{}`), "worker accept-clock")
 	before := time.Now().UnixNano()
-	b.admin("worker.accept-clock", fmt.Sprintf(`{"clock":%q}`, time.Now().UTC().Format(time.RFC3339Nano))).coded(t, "")
+	b.admin("worker.accept-clock", fmt.Sprintf(`{"clock":%q}`, time.Now().UTC().Format(time.RFC3339Nano))).Coded(t, "")
 	if lo := b.stamp(b.ask("ts.window", `{}`)); lo <= before {
 		t.Errorf("%d, want more than the clock's %d", lo, before)
 	}

@@ -1,13 +1,19 @@
 package service
 
 import (
-	"errors"
+	"context"
+	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -23,44 +29,123 @@ func TestLeadersShareNoQueueGroup(t *testing.T) {
 	}
 }
 
-// Clients renew their sessions through the other members' servers: as long as no way leads through them, time ends
-// nothing.
-func TestTimeEndsNothingBeforeTheLeaderIsReachable(t *testing.T) {
-	t.Parallel()
-	b := startBench(t, Limits{}, Timing{ProbeInterval: time.Hour}, func(n *fakeNode, _ *Config) {
+// withPeer returns a bench whose node lists a second member, n2, and a subscription to the probes
+// for n2. The prober's own loop sends at most one of them; all others are the leader's attempts to
+// start serving. Those attempts end after NATSLost, which is an hour in a bench.
+func withPeer(t *testing.T) (b *bench, probes *nats.Subscription) {
+	t.Helper()
+	b = startBench(t, Limits{}, Timing{ProbeInterval: 24 * time.Hour}, func(n *fakeNode, _ *Config) {
 		n.config.Store(&raft.Configuration{Members: []raft.Member{{ID: 1, Name: "n1"}, {ID: 2, Name: "n2"}}})
 	})
-	probes := func() uint64 {
+	return b, b.Subscribe(subjects.Node("n2", "probe"))
+}
+
+// awaitProbes waits until the leader has sent n more rounds of probes, or serves.
+func (b *bench) awaitProbes(n uint64) {
+	b.T.Helper()
+	round := func() uint64 {
 		b.s.prober.mu.Lock()
 		defer b.s.prober.mu.Unlock()
 		return b.s.prober.round
 	}
-	b.await("several tries to reach n2", func() bool { return b.s.Serving() || probes() > 4 })
+	last := round() + n
+	testenv.Eventually(b.T, "several attempts to reach n2", func() bool { return b.s.Serving() || round() >= last })
+}
+
+// Clients renew their sessions through the other members' servers: as long as no way leads through them, time ends
+// nothing.
+func TestTimeEndsNothingBeforeTheLeaderIsReachable(t *testing.T) {
+	t.Parallel()
+	b, _ := withPeer(t)
+	b.awaitProbes(3) // at least two are the leader's, so one attempt has ended
 	if b.s.Serving() {
 		t.Error("it serves, and nobody can reach it")
 	}
 }
 
-// Members that have just joined are not lost because they have not answered yet.
-func TestNewMembersHaveTimeToAnswer(t *testing.T) {
+// The round trip to a distant member can exceed reachTimeout. Here n2 responds to each probe only
+// when the next one arrives, that is, after the attempt has timed out.
+func TestLeaderServesWhenProbeResponsesAreLate(t *testing.T) {
 	t.Parallel()
-	const lost = time.Second
-	b := newBench(t, Limits{}, Timing{ProbeInterval: 10 * time.Millisecond, NATSLost: lost})
-	began := time.Now()
-	b.node.config.Store(&raft.Configuration{Members: []raft.Member{{ID: 1, Name: "n1"}, {ID: 2, Name: "n2"}, {ID: 3, Name: "n3"}}})
-	b.await("an end of service", func() bool { return !b.s.Serving() })
-	if took := time.Since(began); took < lost {
-		t.Errorf("new members counted as lost after %v, not %v", took, lost)
-	}
+	b, probes := withPeer(t)
+	var previous *nats.Msg
+	testenv.Eventually(t, "the leader to serve", func() bool {
+		if n, _, _ := probes.Pending(); n > 0 {
+			if previous != nil {
+				check(t, previous.Respond(raw(&coorddv1.ProbeReply{Name: "n2"})))
+			}
+			previous = b.Message(probes)
+		}
+		return b.s.Serving()
+	})
+}
+
+// offlineProber returns a prober of n1 with no NATS connection, for use in virtual time.
+func offlineProber(others ...raft.Member) *prober {
+	n := newFakeNode(NewStateMachine(machine.New()))
+	n.config.Store(&raft.Configuration{Members: append(others, raft.Member{ID: 1, Name: "n1"})})
+	nc := new(nats.Conn)
+	return newProber(&Service{node: n, nc: nc, own: nc, ctx: context.Background(),
+		cfg: Config{Name: "n1", Timing: Timing{NATSLost: 2 * time.Second}}})
+}
+
+// A late response proves the route only if its probe followed the leader's subscriptions and is
+// younger than NATSLost.
+func TestProberIgnoresStaleResponses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := offlineProber(raft.Member{ID: 2, Name: "n2"})
+		respond := func(round uint64) {
+			p.receive(&nats.Msg{Subject: fmt.Sprint(p.inbox, ".", round), Data: raw(&coorddv1.ProbeReply{Name: "n2"})})
+		}
+		early := p.send()
+		p.subscribed()
+		respond(early)
+		if p.reachable(t.Context()) {
+			t.Error("a probe from before the subscriptions proved the route")
+		}
+		respond(early + 1)
+		if !p.reachable(t.Context()) {
+			t.Error("a late response did not prove the route")
+		}
+		time.Sleep(p.s.cfg.Timing.NATSLost)
+		if p.reachable(t.Context()) {
+			t.Error("a probe older than NATSLost proved the route")
+		}
+	})
+}
+
+func TestProberGivesNewMembersTimeToRespond(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := offlineProber(raft.Member{ID: 2, Name: "n2"}, raft.Member{ID: 3, Name: "n3"})
+		time.Sleep(time.Hour)
+		if p.lost() {
+			t.Error("members are lost before the first probe")
+		}
+		p.send()
+		time.Sleep(p.s.cfg.Timing.NATSLost - 1)
+		if p.lost() {
+			t.Error("members are lost before NATSLost has passed")
+		}
+		time.Sleep(1)
+		if !p.lost() {
+			t.Error("members are not lost after NATSLost")
+		}
+	})
 }
 
 func TestAReadThatIsNotProvedIsNotAnswered(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	b.node.doubts.Store(true)
-	if msg, err := b.nc.Request(base+"lock.get.x", []byte(`{}`), 300*time.Millisecond); !errors.Is(err, nats.ErrTimeout) {
-		t.Errorf("an answer of a leader in doubt: %+v, %v", msg, err)
-	}
+	sub, inbox := b.Inbox()
+	b.send(inbox, "lock.get.x", `{}`)
+	b.queued("lock.get.x")
+	testenv.Eventually(t, "the read to end", func() bool { return b.s.answers.outstanding.Load() == 0 })
+	b.node.doubts.Store(false)
+	b.ask("lock.get.x", `{}`) // any response to the first read has arrived
+	b.silent(sub, "of a leader in doubt")
 }
 
 // three is a bench whose node lists two other members, neither of which is there.

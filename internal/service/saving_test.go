@@ -130,15 +130,15 @@ func TestRepeatsWaitForTheSnapshotThatIsBeingTaken(t *testing.T) {
 	t.Parallel()
 	hold := make(chan struct{})
 	b, takes := saveBench(t, []byte("state"), func() error { <-hold; return nil })
-	sub, inbox := b.inbox()
+	sub, inbox := b.Inbox()
 	for range 3 {
-		check(t, b.nc.PublishRequest(subjects.OperatorPrefix+"snapshot.save", inbox, []byte(`{"snapshot":"a"}`)))
+		check(t, b.Conn.PublishRequest(subjects.OperatorPrefix+"snapshot.save", inbox, []byte(`{"snapshot":"a"}`)))
 	}
 	<-takes
 	b.wantCode("snapshot.save", `{"snapshot":"b"}`, coorddv1.CodeBusy)
 	close(hold)
 	for range 3 {
-		if o := b.next(sub); o["size"] != "5" {
+		if o := b.Next(sub); o["size"] != "5" {
 			t.Errorf("got %v", o)
 		}
 	}

@@ -3,9 +3,12 @@ package service
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // One client has its share of what may be under way, and is told so at once; another one does not notice.
@@ -13,13 +16,13 @@ func TestAClientHasItsShare(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{ClientOutstanding: 3}, Timing{})
 	open := func(inbox string) { b.send(inbox, "session.open", `{"ttl":"5s"}`) }
-	greedy, other, single := b.subscribe("_INBOX.greedy.*"), b.subscribe("_INBOX.other.*"), b.subscribe("_INBOX.single")
+	greedy, other, single := b.Subscribe("_INBOX.greedy.*"), b.Subscribe("_INBOX.other.*"), b.Subscribe("_INBOX.single")
 	b.node.held.Store(true)
 	for i := range 5 {
 		open(fmt.Sprintf("_INBOX.greedy.%d", i))
 	}
 	for range 2 {
-		if code := b.next(greedy).code(); code != "BUSY" {
+		if code := b.Next(greedy).Code(); code != "BUSY" {
 			t.Errorf("beyond its share: %s", code)
 		}
 	}
@@ -27,41 +30,42 @@ func TestAClientHasItsShare(t *testing.T) {
 		open(fmt.Sprintf("_INBOX.other.%d", i))
 	}
 	open("_INBOX.single")
-	b.await("the others to wait for the log", func() bool { return b.s.answers.outstanding.Load() == 7 })
+	testenv.Eventually(t, "the others to wait for the log", func() bool { return b.s.answers.outstanding.Load() == 7 })
 	b.node.letGo()
 	for sub, n := range map[*nats.Subscription]int{greedy: 3, other: 3, single: 1} {
 		for range n {
-			if code := b.next(sub).code(); code != "" {
+			if code := b.Next(sub).Code(); code != "" {
 				t.Errorf("%s: %s", sub.Subject, code)
 			}
 		}
 	}
 	open("_INBOX.greedy.again")
-	if code := b.next(greedy).code(); code != "" {
+	if code := b.Next(greedy).Code(); code != "" {
 		t.Errorf("when it was answered: %s", code)
 	}
 }
 
 func TestAClientHasARate(t *testing.T) {
 	t.Parallel()
-	s := newShares(&Limits{ClientOutstanding: 1000, ClientRate: 10})
-	now := time.Now()
-	taken := func(inbox string) (n int) {
-		for range 50 {
-			x, ok := s.take(inbox)
-			x.release()
-			if ok {
-				n++
+	synctest.Test(t, func(t *testing.T) {
+		s := newShares(&Limits{ClientOutstanding: 1000, ClientRate: 10})
+		taken := func(inbox string) (n int) {
+			for range 50 {
+				x, ok := s.take(inbox)
+				x.release()
+				if ok {
+					n++
+				}
 			}
+			return n
 		}
-		return n
-	}
-	if n := taken("_INBOX.a.1"); n < 10 || n > 10+int(time.Since(now).Seconds()*10)+1 {
-		t.Errorf("%d requests at once, at 10 a second", n)
-	}
-	if n := taken("_INBOX.b.1"); n < 10 {
-		t.Errorf("another client was taken %d", n)
-	}
+		if n := taken("_INBOX.a.1"); n != 10 {
+			t.Errorf("%d requests at once, at 10 a second", n)
+		}
+		if n := taken("_INBOX.b.1"); n != 10 {
+			t.Errorf("another client was taken %d", n)
+		}
+	})
 }
 
 func TestClientsAreToldApartByTheirInboxes(t *testing.T) {
@@ -96,20 +100,21 @@ func TestClientsAreToldApartByTheirInboxes(t *testing.T) {
 func TestNoListingForNobody(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
-	gone, inbox := b.inbox()
+	gone, inbox := b.Inbox()
 	check(t, gone.Unsubscribe())
 	b.send(inbox, "lock.list", `{}`)
-	if o := b.ask("lock.list", `{}`); o.code() != "" {
+	if o := b.ask("lock.list", `{}`); o.Code() != "" {
 		t.Fatal(o)
 	}
+	testenv.Eventually(t, "the listing to be counted", func() bool { return b.seen.listings.Load() > 0 })
 	if n := b.seen.listings.Load(); n != 1 {
 		t.Errorf("%d listings were made, one had somebody who waits", n)
 	}
 	b.s.answers.hurries.Store(true)
-	sub, inbox := b.inbox()
+	sub, inbox := b.Inbox()
 	reads := b.node.reads.Load()
 	b.send(inbox, "lock.list", `{}`)
-	b.await("the request to be dropped", func() bool { return b.node.reads.Load() > reads && b.s.answers.outstanding.Load() == 0 })
+	testenv.Eventually(t, "the request to be dropped", func() bool { return b.node.reads.Load() > reads && b.s.answers.outstanding.Load() == 0 })
 	b.silent(sub, "in a stop that has taken long enough")
 }
 

@@ -1,4 +1,4 @@
-package service
+package service_test
 
 import (
 	"encoding/base64"
@@ -12,99 +12,100 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // The way of a person with the nats tool: open, take, look, give back, in JSON.
 func TestJSONRoundTrip(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	id, s := u.session()
+	id, s := u.Session()
 
-	got := u.ok(base+"lock.acquire.demo", `{`+s+`,"seq":1}`)
-	if got.str("state") != "GRANTED" || got.num(t, "fence") == 0 {
+	got := u.OK(base+"lock.acquire.demo", `{`+s+`,"seq":1}`)
+	if got.Str("state") != "GRANTED" || got.Num(t, "fence") == 0 {
 		t.Fatalf("acquire: %v", got)
 	}
-	fence := got.str("fence")
-	lock := u.ok(base+"lock.get.demo", `{}`).object("lock")
-	holders := lock.list("holders")
+	fence := got.Str("fence")
+	lock := u.OK(base+"lock.get.demo", `{}`).Object("lock")
+	holders := lock.List("holders")
 	if lock["state"] != "HELD" || len(holders) != 1 || holders[0]["fence"] != fence || holders[0]["owner"] != "tester" {
 		t.Errorf("get: %v", lock)
 	}
-	list := u.ok(base+"lock.list", `{"prefix":"de"}`)
-	if locks := list.list("locks"); len(locks) != 1 || list.str("next_page_token") != "" {
+	list := u.OK(base+"lock.list", `{"prefix":"de"}`)
+	if locks := list.List("locks"); len(locks) != 1 || list.Str("next_page_token") != "" {
 		t.Errorf("list: %v", list)
 	}
-	beat := u.ok(base+"session.keepalive", `{`+s+`,"ack":2}`)
-	if holds := beat.list("holds"); len(holds) != 1 || beat.num(t, "deadline") <= beat.num(t, "now") || !strings.HasSuffix(beat.str("safe_for"), "s") {
+	beat := u.OK(base+"session.keepalive", `{`+s+`,"ack":2}`)
+	if holds := beat.List("holds"); len(holds) != 1 || beat.Num(t, "deadline") <= beat.Num(t, "now") || !strings.HasSuffix(beat.Str("safe_for"), "s") {
 		t.Errorf("keepalive: %v", beat)
 	}
-	u.fails(base+"lock.release.demo", `{`+s+`,"seq":2,"fence":999}`, "NOT_HELD")
-	u.ok(base+"lock.release.demo", `{`+s+`,"seq":3,"fence":`+fence+`}`).is(t, "state=RELEASED")
-	u.ok(base+"lock.release.demo", `{`+s+`,"seq":3,"fence":`+fence+`}`).is(t, "state=RELEASED") // repeated release
-	u.ok(base+"lock.get.demo", `{}`).object("lock").is(t, "state=FREE")                         // after release
-	if got := u.ok(base+"session.close", `{`+s+`}`); got.num(t, "released") != 0 {
+	u.Fails(base+"lock.release.demo", `{`+s+`,"seq":2,"fence":999}`, "NOT_HELD")
+	u.OK(base+"lock.release.demo", `{`+s+`,"seq":3,"fence":`+fence+`}`).Is(t, "state=RELEASED")
+	u.OK(base+"lock.release.demo", `{`+s+`,"seq":3,"fence":`+fence+`}`).Is(t, "state=RELEASED") // repeated release
+	u.OK(base+"lock.get.demo", `{}`).Object("lock").Is(t, "state=FREE")                         // after release
+	if got := u.OK(base+"session.close", `{`+s+`}`); got.Num(t, "released") != 0 {
 		t.Errorf("close: %v", got)
 	}
-	u.fails(base+"session.keepalive", `{`+s+`}`, "SESSION_EXPIRED")
-	u.fails(base+"session.keepalive", fmt.Sprintf(`{"session":%d}`, id+1000), "SESSION_UNKNOWN")
+	u.Fails(base+"session.keepalive", `{`+s+`}`, "SESSION_EXPIRED")
+	u.Fails(base+"session.keepalive", fmt.Sprintf(`{"session":%d}`, id+1000), "SESSION_UNKNOWN")
 }
 
 func TestSequences(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	_, s := u.session()
-	u.fails(base+"id.alloc.orders", `{"count":3}`, "SEQ_NOT_FOUND")
-	u.fails(base+"id.get.orders", `{}`, "SEQ_NOT_FOUND")
-	made := u.ok(base+"id.create.orders", `{`+s+`,"seq":1,"max":"10","start":"1"}`).object("sequence")
-	made.is(t, "next=1", "max=10", "order=CACHED") // create
-	u.fails(base+"id.create.orders", `{`+s+`,"seq":2,"max":"11"}`, "SEQ_CONFLICT")
-	first := u.ok(base+"id.alloc.orders", `{`+s+`,"seq":3,"count":3}`)
-	if first.str("lo") != "1" || first.str("count") != "3" || first["domain"].(float64) == 0 {
+	_, s := u.Session()
+	u.Fails(base+"id.alloc.orders", `{"count":3}`, "SEQ_NOT_FOUND")
+	u.Fails(base+"id.get.orders", `{}`, "SEQ_NOT_FOUND")
+	made := u.OK(base+"id.create.orders", `{`+s+`,"seq":1,"max":"10","start":"1"}`).Object("sequence")
+	made.Is(t, "next=1", "max=10", "order=CACHED") // create
+	u.Fails(base+"id.create.orders", `{`+s+`,"seq":2,"max":"11"}`, "SEQ_CONFLICT")
+	first := u.OK(base+"id.alloc.orders", `{`+s+`,"seq":3,"count":3}`)
+	if first.Str("lo") != "1" || first.Str("count") != "3" || first["domain"].(float64) == 0 {
 		t.Errorf("alloc: %v", first)
 	}
-	u.ok(base+"id.alloc.orders", `{`+s+`,"seq":3,"count":3}`).is(t, "lo=1")
-	u.ok(base+"id.alloc.orders", `{"count":2}`).is(t, "lo=4") // without a session
-	u.fails(base+"id.advance.orders", `{`+s+`,"seq":4,"to":"2"}`, "SEQ_BACKWARD")
-	u.ok(base+"id.advance.orders", `{`+s+`,"seq":5,"to":"10"}`).object("sequence").is(t, "next=10")
-	u.ok(base+"id.alloc.orders", `{`+s+`,"seq":6}`)
-	u.fails(base+"id.alloc.orders", `{`+s+`,"seq":7}`, "SEQ_EXHAUSTED")
-	if l := u.ok(base+"id.list", `{}`).list("sequences"); len(l) != 1 {
+	u.OK(base+"id.alloc.orders", `{`+s+`,"seq":3,"count":3}`).Is(t, "lo=1")
+	u.OK(base+"id.alloc.orders", `{"count":2}`).Is(t, "lo=4") // without a session
+	u.Fails(base+"id.advance.orders", `{`+s+`,"seq":4,"to":"2"}`, "SEQ_BACKWARD")
+	u.OK(base+"id.advance.orders", `{`+s+`,"seq":5,"to":"10"}`).Object("sequence").Is(t, "next=10")
+	u.OK(base+"id.alloc.orders", `{`+s+`,"seq":6}`)
+	u.Fails(base+"id.alloc.orders", `{`+s+`,"seq":7}`, "SEQ_EXHAUSTED")
+	if l := u.OK(base+"id.list", `{}`).List("sequences"); len(l) != 1 {
 		t.Errorf("list: %v", l)
 	}
-	u.ok(base+"id.delete.orders", `{`+s+`,"seq":8}`)
-	u.fails(base+"id.get.orders", `{}`, "SEQ_NOT_FOUND")
+	u.OK(base+"id.delete.orders", `{`+s+`,"seq":8}`)
+	u.Fails(base+"id.get.orders", `{}`, "SEQ_NOT_FOUND")
 }
 
 // A waiter is granted in the entry that frees the lock, and hears of it in the format that it speaks.
 func TestGrantEvent(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	_, holder := u.session()
-	waiter, w := u.session()
-	events := u.events(waiter)
-	fence := u.ok(base+"lock.acquire.demo", `{`+holder+`,"seq":1}`).str("fence")
+	_, holder := u.Session()
+	waiter, w := u.Session()
+	events := u.Events(waiter)
+	fence := u.OK(base+"lock.acquire.demo", `{`+holder+`,"seq":1}`).Str("fence")
 
 	msg := nats.NewMsg(base + "lock.acquire.demo")
 	msg.Data = []byte(`{` + w + `,"seq":1}`)
 	msg.Header["traceparent"] = []string{"00-aa-bb-01"}
-	answer, err := u.nc.RequestMsg(msg, patience)
-	check(t, err)
-	if got := u.parse(answer); got.str("state") != "QUEUED" || got.str("position") != "1" || answer.Header.Get("traceparent") != "00-aa-bb-01" {
+	answer, err := u.Conn.RequestMsg(msg, testenv.Timeout)
+	testenv.Must(t, err)
+	if got := u.Parse(answer); got.Str("state") != "QUEUED" || got.Str("position") != "1" || answer.Header.Get("traceparent") != "00-aa-bb-01" {
 		t.Fatalf("waiter: %v %v", got, answer.Header)
 	}
-	u.fails(base+"lock.acquire.demo", `{`+w+`,"seq":2,"wait":"0s"}`, "LOCKED")
-	u.ok(base+"lock.release.demo", `{`+holder+`,"seq":2,"fence":`+fence+`}`)
+	u.Fails(base+"lock.acquire.demo", `{`+w+`,"seq":2,"wait":"0s"}`, "LOCKED")
+	u.OK(base+"lock.release.demo", `{`+holder+`,"seq":2,"fence":`+fence+`}`)
 
-	e := u.message(events)
-	got := u.parse(e)
-	if got.str("kind") != "GRANTED" || got.str("ticket") != "1" || got.str("name") != "demo" || got.num(t, "fence") == 0 || got.str("event_seq") != "1" {
+	e := u.Message(events)
+	got := u.Parse(e)
+	if got.Str("kind") != "GRANTED" || got.Str("ticket") != "1" || got.Str("name") != "demo" || got.Num(t, "fence") == 0 || got.Str("event_seq") != "1" {
 		t.Errorf("event: %v", got)
 	}
 	if e.Header.Get("traceparent") != "00-aa-bb-01" {
 		t.Errorf("the event lost its trace: %v", e.Header)
 	}
 	// The same acquire again gives the ticket's present state.
-	u.ok(base+"lock.acquire.demo", `{`+w+`,"seq":1}`).is(t, "state=GRANTED", "fence="+got.str("fence")) // repeated acquire
+	u.OK(base+"lock.acquire.demo", `{`+w+`,"seq":1}`).Is(t, "state=GRANTED", "fence="+got.Str("fence")) // repeated acquire
 }
 
 func TestProtobufRoundTrip(t *testing.T) {
@@ -114,7 +115,7 @@ func TestProtobufRoundTrip(t *testing.T) {
 	for i := range opened {
 		open := &coorddv1.SessionOpenRequest{Ttl: durationpb.New(15 * time.Second), Owner: "pb", Secret: secret, Nonce: []byte{byte(i)}}
 		for range 2 { // the repeat is the same session
-			u.answered(base+"session.open", open, &opened[i])
+			u.Answered(base+"session.open", open, &opened[i])
 		}
 		if len(opened[i].Secret) != 0 || opened[i].Cluster == "" || opened[i].Domain == 0 || opened[i].SafeFor.AsDuration() < 12*time.Second {
 			t.Errorf("open: %v", &opened[i])
@@ -123,31 +124,31 @@ func TestProtobufRoundTrip(t *testing.T) {
 	if opened[0].Session == opened[1].Session {
 		t.Fatal("one session for two nonces")
 	}
-	events := u.events(opened[1].Session)
+	events := u.Events(opened[1].Session)
 	var a, b coorddv1.LockAcquireReply
 	req := &coorddv1.LockAcquireRequest{Session: opened[0].Session, Secret: secret, Seq: 1, Cluster: opened[0].Cluster}
-	u.answered(base+"lock.acquire.demo", req, &a)
+	u.Answered(base+"lock.acquire.demo", req, &a)
 	req.Session = opened[1].Session
-	if e := u.protobuf(base+"lock.acquire.demo", req, &b); e != nil || b.State != coorddv1.LockAcquireReply_QUEUED {
+	if e := u.Protobuf(base+"lock.acquire.demo", req, &b); e != nil || b.State != coorddv1.LockAcquireReply_QUEUED {
 		t.Fatal(e, &b)
 	}
 	req.Seq, req.Wait = 2, durationpb.New(0)
-	if e := u.protobuf(base+"lock.acquire.demo", req, &b); e.GetCode() != "LOCKED" || e.GetDetails().GetHolder() != "pb" || e.GetDetails().GetFence() != a.Fence || !strings.Contains(e.Message, `lock "demo" is held by "pb"`) {
+	if e := u.Protobuf(base+"lock.acquire.demo", req, &b); e.GetCode() != "LOCKED" || e.GetDetails().GetHolder() != "pb" || e.GetDetails().GetFence() != a.Fence || !strings.Contains(e.Message, `lock "demo" is held by "pb"`) {
 		t.Errorf("try: %v", e)
 	}
 	var released coorddv1.LockReleaseReply
-	u.answered(base+"lock.release.demo", &coorddv1.LockReleaseRequest{Session: opened[0].Session, Secret: secret, Seq: 2, Fence: a.Fence}, &released)
-	msg := u.message(events)
+	u.Answered(base+"lock.release.demo", &coorddv1.LockReleaseRequest{Session: opened[0].Session, Secret: secret, Seq: 2, Fence: a.Fence}, &released)
+	msg := u.Message(events)
 	var ev coorddv1.Event
 	if err := proto.Unmarshal(msg.Data, &ev); err != nil || ev.Kind != coorddv1.Event_GRANTED || ev.Fence <= a.Fence {
 		t.Errorf("event %q: %v %v", msg.Data, &ev, err)
 	}
 	wrong := &coorddv1.LockAcquireRequest{Session: opened[0].Session, Secret: []byte("another secret!!"), Seq: 3}
-	if e := u.protobuf(base+"lock.acquire.demo", wrong, &a); e.GetCode() != "DENIED" {
+	if e := u.Protobuf(base+"lock.acquire.demo", wrong, &a); e.GetCode() != "DENIED" {
 		t.Errorf("wrong secret: %v", e)
 	}
 	wrong.Cluster = "feed"
-	if e := u.protobuf(base+"lock.acquire.demo", wrong, &a); e.GetCode() != "WRONG_CLUSTER" {
+	if e := u.Protobuf(base+"lock.acquire.demo", wrong, &a); e.GetCode() != "WRONG_CLUSTER" {
 		t.Errorf("wrong cluster: %v", e)
 	}
 }
@@ -155,7 +156,7 @@ func TestProtobufRoundTrip(t *testing.T) {
 func TestBatch(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	_, s := u.session()
+	_, s := u.Session()
 	batch := `{` + s + `,"ack":1,"commands":[
 		{"seq":1,"verb":"lock.acquire","name":"a b","body":{"wait":"0s"}},
 		{"seq":2,"verb":"lock.release","name":"a b","body":{"fence":"77"}},
@@ -165,13 +166,13 @@ func TestBatch(t *testing.T) {
 		{"verb":"lock.get","name":"a b"}]}`
 	var before []object
 	for range 2 { // a repeat executes nothing
-		got := u.ok(base+"batch", batch)
-		results := got.list("results")
+		got := u.OK(base+"batch", batch)
+		results := got.List("results")
 		if len(results) != 6 {
 			t.Fatalf("%v", got)
 		}
-		if results[0].str("state") != "GRANTED" || results[1].code() != "NOT_HELD" || results[3].str("lo") != "1" ||
-			results[4].code() != "BAD_REQUEST" || results[5].object("lock")["state"] != "HELD" {
+		if results[0].Str("state") != "GRANTED" || results[1].Code() != "NOT_HELD" || results[3].Str("lo") != "1" ||
+			results[4].Code() != "BAD_REQUEST" || results[5].Object("lock")["state"] != "HELD" {
 			t.Fatalf("%v", results)
 		}
 		if before != nil && before[0]["fence"] != results[0]["fence"] {
@@ -179,12 +180,12 @@ func TestBatch(t *testing.T) {
 		}
 		before = results
 	}
-	u.fails(base+"batch", `{`+s+`,"atomic":true,"commands":[{"seq":6,"verb":"lock.get","name":"a"}]}`, "BAD_REQUEST")
+	u.Fails(base+"batch", `{`+s+`,"atomic":true,"commands":[{"seq":6,"verb":"lock.get","name":"a"}]}`, "BAD_REQUEST")
 
 	// The same in protobuf.
-	opened := u.protobufSession()
+	opened := u.ProtobufSession()
 	var reply coorddv1.BatchReply
-	u.answered(base+"batch", &coorddv1.BatchRequest{Session: opened.Session, Secret: secret, Commands: []*coorddv1.BatchCommand{
+	u.Answered(base+"batch", &coorddv1.BatchRequest{Session: opened.Session, Secret: secret, Commands: []*coorddv1.BatchCommand{
 		{Seq: 1, Verb: "lock.acquire", Name: "p", Raw: raw(&coorddv1.LockAcquireRequest{})},
 		{Seq: 2, Verb: "lock.acquire", Name: "a b", Raw: raw(&coorddv1.LockAcquireRequest{Wait: durationpb.New(0)})},
 	}}, &reply)
@@ -197,53 +198,53 @@ func TestBatch(t *testing.T) {
 func TestForceRelease(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	_, s := u.session()
-	fence := u.ok(base+"lock.acquire.demo", `{`+s+`,"seq":1}`).str("fence")
+	_, s := u.Session()
+	fence := u.OK(base+"lock.acquire.demo", `{`+s+`,"seq":1}`).Str("fence")
 	const force = "coord.admin.v1.lock.force-release.default.demo"
-	u.fails(force, `{"fence":"12345"}`, "NOT_HELD")
-	u.ok(force, `{"fence":"`+fence+`","reason":"stuck"}`).is(t, "state=DELAYED")
-	if l := u.ok(base+"lock.get.demo", `{}`).object("lock"); l["state"] != "DELAYED" || l["delayed_for"] == nil {
+	u.Fails(force, `{"fence":"12345"}`, "NOT_HELD")
+	u.OK(force, `{"fence":"`+fence+`","reason":"stuck"}`).Is(t, "state=DELAYED")
+	if l := u.OK(base+"lock.get.demo", `{}`).Object("lock"); l["state"] != "DELAYED" || l["delayed_for"] == nil {
 		t.Errorf("%v", l)
 	}
-	u.ok(force, `{"fence":"`+fence+`","now":true}`).is(t, "state=RELEASED")
+	u.OK(force, `{"fence":"`+fence+`","now":true}`).Is(t, "state=RELEASED")
 }
 
 // A cancel that overtakes its acquire keeps it from being granted, and a wait can be cancelled.
 func TestCancel(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	_, a := u.session()
-	_, b := u.session()
-	u.ok(base+"lock.cancel.demo", `{`+a+`,"seq":2,"ack":1,"ticket":"1"}`).is(t, "state=CANCELLED")
-	u.ok(base+"lock.acquire.demo", `{`+a+`,"seq":1,"ack":1}`).is(t, "state=CANCELLED")
-	fence := u.ok(base+"lock.acquire.demo", `{`+a+`,"seq":3,"ack":1}`).str("fence")
-	u.ok(base+"lock.cancel.demo", `{`+a+`,"seq":4,"ack":1,"ticket":"3"}`).is(t, "state=ALREADY_GRANTED", "fence="+fence)
-	u.ok(base+"lock.acquire.demo", `{`+b+`,"seq":1,"ack":1}`)
-	u.ok(base+"lock.cancel.demo", `{`+b+`,"seq":2,"ack":1,"ticket":"1"}`).is(t, "state=CANCELLED")
-	u.ok(base+"lock.acquire.demo", `{`+b+`,"seq":1,"ack":1}`).is(t, "state=CANCELLED")
+	_, a := u.Session()
+	_, b := u.Session()
+	u.OK(base+"lock.cancel.demo", `{`+a+`,"seq":2,"ack":1,"ticket":"1"}`).Is(t, "state=CANCELLED")
+	u.OK(base+"lock.acquire.demo", `{`+a+`,"seq":1,"ack":1}`).Is(t, "state=CANCELLED")
+	fence := u.OK(base+"lock.acquire.demo", `{`+a+`,"seq":3,"ack":1}`).Str("fence")
+	u.OK(base+"lock.cancel.demo", `{`+a+`,"seq":4,"ack":1,"ticket":"3"}`).Is(t, "state=ALREADY_GRANTED", "fence="+fence)
+	u.OK(base+"lock.acquire.demo", `{`+b+`,"seq":1,"ack":1}`)
+	u.OK(base+"lock.cancel.demo", `{`+b+`,"seq":2,"ack":1,"ticket":"1"}`).Is(t, "state=CANCELLED")
+	u.OK(base+"lock.acquire.demo", `{`+b+`,"seq":1,"ack":1}`).Is(t, "state=CANCELLED")
 }
 
 // A session that another process takes over has new fences, and the old process is refused.
 func TestResume(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	_, s := u.session()
-	fence := u.ok(base+"lock.acquire.demo", `{`+s+`,"seq":1}`).num(t, "fence")
-	got := u.ok(base+"session.resume", `{`+s+`,"nonce":"YWJj"}`)
-	hold := got.list("holds")[0]
-	if got.str("generation") != "1" || hold.num(t, "fence") <= fence || got.str("highest_seq") != "1" {
+	_, s := u.Session()
+	fence := u.OK(base+"lock.acquire.demo", `{`+s+`,"seq":1}`).Num(t, "fence")
+	got := u.OK(base+"session.resume", `{`+s+`,"nonce":"YWJj"}`)
+	hold := got.List("holds")[0]
+	if got.Str("generation") != "1" || hold.Num(t, "fence") <= fence || got.Str("highest_seq") != "1" {
 		t.Errorf("%v", got)
 	}
-	u.ok(base+"session.resume", `{`+s+`,"nonce":"YWJj"}`).is(t, "generation=1") // the repeat
-	u.fails(base+"session.keepalive", `{`+s+`}`, "SESSION_EXPIRED")
-	u.ok(base+"session.keepalive", `{`+s+`,"generation":1}`)
+	u.OK(base+"session.resume", `{`+s+`,"nonce":"YWJj"}`).Is(t, "generation=1") // the repeat
+	u.Fails(base+"session.keepalive", `{`+s+`}`, "SESSION_EXPIRED")
+	u.OK(base+"session.keepalive", `{`+s+`,"generation":1}`)
 }
 
 // Each bad input of a client gets its code, at once, and leaves the leader as it was.
 func TestBadInputOverNATS(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	_, s := u.session()
+	_, s := u.Session()
 	name := func(n string) string { return "~" + base64.RawURLEncoding.EncodeToString([]byte(n)) }
 	for _, tc := range []struct{ subject, body, code string }{
 		{"lock.acquire.~", `{` + s + `,"seq":1}`, "BAD_NAME"},
@@ -266,28 +267,28 @@ func TestBadInputOverNATS(t *testing.T) {
 		{"batch", `{` + s + `,"commands":[]}`, "BAD_REQUEST"},
 		{"session.open", `{"owner":"` + strings.Repeat("x", 256<<10) + `"}`, "TOO_LARGE"},
 	} {
-		u.fails(base+tc.subject, tc.body, tc.code)
+		u.Fails(base+tc.subject, tc.body, tc.code)
 	}
-	u.fails("coord.v1.a/b.session.open", `{}`, "BAD_NAME")
+	u.Fails("coord.v1.a/b.session.open", `{}`, "BAD_NAME")
 	// Neither JSON nor protobuf: the answer is protobuf.
 	var reply coorddv1.SessionOpenReply
-	msg := u.must(base+"session.open", []byte("hello"))
+	msg := u.Must(base+"session.open", []byte("hello"))
 	var e coorddv1.ErrorReply
 	if err := proto.Unmarshal(msg.Data, &e); err != nil || e.Error.GetCode() != "BAD_REQUEST" {
 		t.Errorf("%q: %v %v", msg.Data, &e, err)
 	}
-	if e := u.protobuf(base+"session.open", &coorddv1.SessionOpenRequest{Ttl: durationpb.New(time.Millisecond)}, &reply); e.GetCode() != "BAD_REQUEST" {
+	if e := u.Protobuf(base+"session.open", &coorddv1.SessionOpenRequest{Ttl: durationpb.New(time.Millisecond)}, &reply); e.GetCode() != "BAD_REQUEST" {
 		t.Errorf("%v", e)
 	}
 	// seq 1 was only ever refused before the log: it is still good. Used, it is good for nothing else.
-	u.ok(base+"lock.acquire.a", `{`+s+`,"seq":1,"ack":1}`)
-	u.fails(base+"lock.acquire.b", `{`+s+`,"seq":1,"ack":1}`, "REQUEST_REUSED")
-	u.fails(base+"lock.acquire.b", `{`+s+`,"seq":2000,"ack":1}`, "WINDOW_FULL")
-	u.ok(base+"lock.acquire.b", `{`+s+`,"seq":5,"ack":5}`)
-	u.fails(base+"lock.acquire.c", `{`+s+`,"seq":3,"ack":3}`, "REQUEST_STALE")
-	u.fails(base+"lock.acquire.c", `{`+s+`,"seq":6,"not_after":"1"}`, "DEADLINE_EXCEEDED")
+	u.OK(base+"lock.acquire.a", `{`+s+`,"seq":1,"ack":1}`)
+	u.Fails(base+"lock.acquire.b", `{`+s+`,"seq":1,"ack":1}`, "REQUEST_REUSED")
+	u.Fails(base+"lock.acquire.b", `{`+s+`,"seq":2000,"ack":1}`, "WINDOW_FULL")
+	u.OK(base+"lock.acquire.b", `{`+s+`,"seq":5,"ack":5}`)
+	u.Fails(base+"lock.acquire.c", `{`+s+`,"seq":3,"ack":3}`, "REQUEST_STALE")
+	u.Fails(base+"lock.acquire.c", `{`+s+`,"seq":6,"not_after":"1"}`, "DEADLINE_EXCEEDED")
 	// Verbs that there are not have no listener.
-	if _, err := u.nc.Request(base+"worker.borrow.x", []byte("{}"), patience); err == nil {
+	if _, err := u.Conn.Request(base+"worker.borrow.x", []byte("{}"), testenv.Timeout); err == nil {
 		t.Error("somebody answered a verb that there is not")
 	}
 }
@@ -295,28 +296,122 @@ func TestBadInputOverNATS(t *testing.T) {
 func TestWaitTimeoutEndsAnIdleWait(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	_, holder := u.session()
-	waiter, w := u.session()
-	events := u.events(waiter)
-	u.ok(base+"lock.acquire.demo", `{`+holder+`,"seq":1}`)
-	begin := time.Now()
-	u.ok(base+"lock.acquire.demo", `{`+w+`,"seq":1,"wait":"0.300s"}`)
+	_, holder := u.Session()
+	waiter, w := u.Session()
+	events := u.Events(waiter)
+	u.OK(base+"lock.acquire.demo", `{`+holder+`,"seq":1}`)
+	wait := `{` + w + `,"seq":1,"wait":"0.300s"}`
+	u.OK(base+"lock.acquire.demo", wait)
+	u.advance(290 * time.Millisecond)
+	u.OK(base+"lock.acquire.demo", wait).Is(t, "state=QUEUED") // the wait does not end early
+	u.advance(10 * time.Millisecond)
 	// Nothing else happens: a tick of the leader's own lets the wait end.
-	u.next(events).is(t, "kind=TIMED_OUT", "ticket=1")
-	if took := time.Since(begin); took < 300*time.Millisecond {
-		t.Errorf("a wait of 300 ms ended after %v", took)
-	}
+	u.Next(events).Is(t, "kind=TIMED_OUT", "ticket=1")
 }
 
 func TestAnIdleSessionExpires(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
-	_, s := u.open(`{"ttl":"1s"}`)
-	_, waiter := u.session()
-	u.ok(base+"lock.acquire.demo", `{`+s+`,"seq":1}`)
-	u.ok(base+"lock.acquire.demo", `{`+waiter+`,"seq":1}`)
-	waitFor(t, "the lock to pass on", func() bool {
-		return u.ok(base+"lock.acquire.demo", `{`+waiter+`,"seq":1}`).str("state") == "GRANTED"
+	_, s := u.Open(`{"ttl":"1s"}`)
+	_, waiter := u.Session()
+	u.OK(base+"lock.acquire.demo", `{`+s+`,"seq":1}`)
+	u.OK(base+"lock.acquire.demo", `{`+waiter+`,"seq":1}`)
+	testenv.Eventually(t, "the lock to pass on", func() bool {
+		u.skip(time.Second)
+		return u.OK(base+"lock.acquire.demo", `{`+waiter+`,"seq":1}`).Str("state") == "GRANTED"
 	})
-	u.fails(base+"session.keepalive", `{`+s+`}`, "SESSION_EXPIRED")
+	u.Fails(base+"session.keepalive", `{`+s+`}`, "SESSION_EXPIRED")
 }
+
+func TestAJobOverNATS(t *testing.T) {
+	t.Parallel()
+	u := alone(t)
+	var s string
+	for _, key := range []string{"a", "b"} {
+		got := u.OK(base+"lock.take.nightly", `{"ttl":"600s","owner":"me","metadata":{"once":"`+key+`"}}`)
+		s = `"session":"` + got.Str("session") + `","secret":"` + got.Str("secret") + `"`
+		job := `"key":"` + key + `","fence":` + got.Str("fence")
+		u.OK(base+"lock.once.nightly", `{`+job+`}`).Object("running").Is(t, "owner=me")
+		u.OK(base+"lock.done.nightly", `{`+s+`,"seq":2,`+job+`}`).Is(t, "fence="+got.Str("fence"))
+		u.OK(base+"lock.once.nightly", `{`+job+`}`).Object("mark").Is(t, "owner=me", "key="+key)
+	}
+	first := u.OK(base+"lock.marks", `{"page_size":1}`)
+	first.List("marks")[0].Is(t, "key=a")
+	u.OK(base+"lock.marks", `{"page_token":"`+first.Str("next_page_token")+`"}`).List("marks")[0].Is(t, "key=b")
+	u.Fails(base+"lock.once.nightly", `{"key":"c","fence":1}`, "NOT_HELD")
+	for _, body := range []string{`{}`, `{"key":"k","per":"60s"}`, `{"per":"0s"}`, `{"per":"60s","keep":"59s"}`, `{"per":"1.5s"}`, `{"key":"k","keep":"0s"}`, `{"key":"` + strings.Repeat("k", 513) + `"}`} {
+		u.Fails(base+"lock.once.nightly", body, "BAD_REQUEST")
+	}
+	u.Fails(base+"lock.unmark.nightly", `{`+s+`,"seq":3}`, "BAD_REQUEST")
+	u.Fails(base+"lock.unmark.nightly", `{`+s+`,"seq":3,"key":"a","all":true}`, "BAD_REQUEST")
+	u.OK(base+"lock.unmark.nightly", `{`+s+`,"seq":3,"all":true}`).Is(t, "deleted=2")
+}
+
+func TestATakeIsASessionWithItsLock(t *testing.T) {
+	t.Parallel()
+	u := alone(t)
+	got := u.OK(base+"lock.take.demo", `{"ttl":"30s","owner":"me","metadata":{"job":"1"}}`)
+	got.Is(t, "state=GRANTED", "repeated=false", "ended=false", "ttl=30s")
+	if got.Str("secret") == "" || !strings.HasSuffix(got.Str("safe_for"), "s") || got.Num(t, "deadline") <= got.Num(t, "now") {
+		t.Errorf("%v", got)
+	}
+	s := `"session":"` + got.Str("session") + `","secret":"` + got.Str("secret") + `"`
+	u.Fails(base+"lock.take.demo", `{"wait":"0s"}`, "LOCKED")
+	if all := u.OK(base+"session.list", `{}`).List("sessions"); len(all) != 1 || all[0].Str("owner") != "me" {
+		t.Errorf("who was refused has a session: %v", all)
+	}
+	msg := nats.NewMsg(base + "lock.take.demo")
+	msg.Data, msg.Header["traceparent"] = []byte(`{"owner":"waiter"}`), []string{"00-aa-bb-01"}
+	answer, err := u.Conn.RequestMsg(msg, testenv.Timeout)
+	testenv.Must(t, err)
+	waiter := u.Parse(answer)
+	waiter.Is(t, "state=QUEUED", "position=1")
+	events := u.Events(waiter.Num(t, "session"))
+	u.OK(base+"lock.release.demo", `{`+s+`,"seq":2,"fence":`+got.Str("fence")+`}`)
+	e := u.Message(events)
+	if u.Parse(e).Is(t, "kind=GRANTED", "ticket=1", "name=demo"); e.Header.Get("traceparent") != "00-aa-bb-01" {
+		t.Errorf("the event lost its trace: %v", e.Header)
+	}
+
+	for body, code := range map[string]string{
+		`{"secret":"c2hvcnQ="}`:                   "BAD_REQUEST",
+		`{"remember":"1s"}`:                       "BAD_REQUEST",
+		`{"nonce":"bg==","remember":"601s"}`:      "BAD_REQUEST",
+		`{"ttl":"1ms"}`:                           "BAD_REQUEST",
+		`{"owner":"a\u0007"}`:                     "BAD_REQUEST",
+		`{"wait":"-1s"}`:                          "BAD_REQUEST",
+		`{"mode":"SEMAPHORE"}`:                    "BAD_REQUEST",
+		`{"session":"1"}`:                         "BAD_REQUEST",
+		`{"cluster":"feed"}`:                      "WRONG_CLUSTER",
+		`{"not_after":"1"}`:                       "DEADLINE_EXCEEDED",
+		`{"mode":"SEMAPHORE","limit":"2"}`:        "LIMIT_MISMATCH",
+		`{"metadata":{"":"no key"}}`:              "BAD_REQUEST",
+		`{"sealed":"` + long(200) + `"}`:          "BAD_REQUEST",
+		`{"value":"` + long(8000) + `"}`:          "TOO_LARGE",
+		`{"nonce":"` + long(100) + `"}`:           "BAD_REQUEST",
+		`{"secret":"` + long(100) + `"}`:          "BAD_REQUEST",
+		`{"owner":"` + long(300) + `"}`:           "BAD_REQUEST",
+		`{"metadata":{"a":"` + long(5000) + `"}}`: "BAD_REQUEST",
+	} {
+		u.Fails(base+"lock.take.demo", body, code)
+	}
+	u.Fails(base+"lock.take.~", `{}`, "BAD_NAME")
+}
+
+func TestChangesOfNoPlace(t *testing.T) {
+	t.Parallel()
+	u := alone(t)
+	_, s := u.Session()
+	u.OK(base+"lock.acquire.a", `{`+s+`,"seq":1}`)
+	// A new cluster remembers all; nobody remembers what is to come.
+	o := u.OK(base+"lock.changes", `{}`)
+	o.Is(t, "complete=true", "more=false")
+	if len(o.List("changes")) != 1 {
+		t.Errorf("%v", o)
+	}
+	u.OK(base+"lock.changes", `{"after_index":1000000}`).Is(t, "complete=false", "changes=[]")
+	u.Fails(base+"lock.changes", `{"after_ordinal":1}`, "BAD_REQUEST")
+	u.OK(base+"batch", `{`+s+`,"commands":[{"verb":"lock.changes"}]}`).List("results")[0].Is(t, "complete=true")
+}
+
+func long(n int) string { return strings.Repeat("a", n) }

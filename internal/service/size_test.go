@@ -27,19 +27,19 @@ func TestLargeAnswers(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	body := `{"ttl":"3600s","owner":"` + strings.Repeat("o", 250) + `"}`
-	_, holder := b.open(body)
-	_, other := b.open(body)
+	_, holder := b.Open(body)
+	_, other := b.Open(body)
 	long := func(i int) string { return fmt.Sprintf("%0150d", i) }
 	const n = 1000
 	for i, s := range []string{holder, other} {
 		o := b.ask("batch", `{`+s+`,"ack":1,"commands":[`+acquires(n, 1, long)+`]}`)
-		results := o.list("results")
+		results := o.List("results")
 		if len(results) != n {
 			t.Fatalf("%d results: %.300v", len(results), o)
 		}
 		bare := 0
 		for _, r := range results {
-			if e := r.object("error"); i == 1 {
+			if e := r.Object("error"); i == 1 {
 				if e["code"] != "LOCKED" || e["number"] != 423.0 {
 					t.Fatalf("%v", r)
 				} else if e["message"] == "" {
@@ -59,7 +59,7 @@ func TestLargeAnswers(t *testing.T) {
 			acquires(n, round*n+1, func(i int) string { return long(round*n + i) })))
 	}
 	beat := b.ask("session.keepalive", `{`+holder+`}`)
-	if holds := len(beat.list("holds")); beat["incomplete"] != true || holds < 1000 || holds >= 3*n {
+	if holds := len(beat.List("holds")); beat["incomplete"] != true || holds < 1000 || holds >= 3*n {
 		t.Errorf("incomplete %v with %d holds", beat["incomplete"], holds)
 	}
 	if beat := b.ask("session.keepalive", `{`+other+`}`); beat["incomplete"] != false {
@@ -69,8 +69,8 @@ func TestLargeAnswers(t *testing.T) {
 	seen, pages, token := map[string]bool{}, 0, ""
 	for {
 		o := b.ask("lock.list", `{"page_size":1000,"page_token":"`+token+`"}`)
-		for _, l := range o.list("locks") {
-			name := l.str("name")
+		for _, l := range o.List("locks") {
+			name := l.Str("name")
 			if seen[name] {
 				t.Fatalf("%s comes twice", name)
 			}
@@ -84,8 +84,8 @@ func TestLargeAnswers(t *testing.T) {
 	if len(seen) != 3*n || pages < 4 {
 		t.Errorf("%d locks on %d pages", len(seen), pages)
 	}
-	b.ask("lock.list", `{"page_token":"!"}`).coded(t, "BAD_REQUEST")
-	b.ask("lock.list", `{"prefix":"x","page_token":"`+(&page{listing: (&readQuery{verb: "lock.list", ns: "default"}).listing("y")}).token("y")+`"}`).coded(t, "BAD_REQUEST") // a token of another listing
+	b.ask("lock.list", `{"page_token":"!"}`).Coded(t, "BAD_REQUEST")
+	b.ask("lock.list", `{"prefix":"x","page_token":"`+(&page{listing: (&readQuery{verb: "lock.list", ns: "default"}).listing("y")}).token("y")+`"}`).Coded(t, "BAD_REQUEST") // a token of another listing
 }
 
 func TestEscapedBytesBoundsJSON(t *testing.T) {

@@ -9,29 +9,30 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
 // stamp returns the first timestamp of an answer.
 func (b *bench) stamp(o object) int64 {
-	b.t.Helper()
-	return int64(o.num(b.t, "lo"))
+	b.T.Helper()
+	return int64(o.Num(b.T, "lo"))
 }
 
 // settle waits until whatever was sent to ts.window before has been looked at, and its answers, if there are any, have
 // arrived. The leader has to be one that proves reads.
 func (b *bench) settle() {
-	b.t.Helper()
-	if o := b.ask("ts.window", `{"count":4000000}`); o.code() != "COUNT_TOO_LARGE" { // by the subscription's own goroutine
-		b.t.Fatal(o)
+	b.T.Helper()
+	if o := b.ask("ts.window", `{"count":4000000}`); o.Code() != "COUNT_TOO_LARGE" { // by the subscription's own goroutine
+		b.T.Fatal(o)
 	}
 	b.ask("lock.get.none", `{}`) // by the one that answers
 }
 
 func (b *bench) silent(sub *nats.Subscription, when string) {
-	b.t.Helper()
+	b.T.Helper()
 	if n, _, err := sub.Pending(); err != nil || n > 0 {
-		b.t.Errorf("%d answers %s (%v)", n, when, err)
+		b.T.Errorf("%d answers %s (%v)", n, when, err)
 	}
 }
 
@@ -56,7 +57,7 @@ func TestTimestamps(t *testing.T) {
 	for body, code := range map[string]string{
 		`{"count":1000001}`: "COUNT_TOO_LARGE", `{"count":-1}`: "BAD_REQUEST", `{"session":1}`: "BAD_REQUEST", `{"cluster":"other"}`: "WRONG_CLUSTER",
 	} {
-		if o := b.ask("ts.window", body); o.code() != code {
+		if o := b.ask("ts.window", body); o.Code() != code {
 			t.Errorf("%s: %v", body, o)
 		}
 	}
@@ -68,7 +69,7 @@ func TestTimestamps(t *testing.T) {
 // Nothing is proposed for timestamps that nobody asks for.
 func TestWindowsAreForThoseWhoAsk(t *testing.T) {
 	t.Parallel()
-	b := newBench(t, Limits{}, Timing{})
+	b := newBench(t, Limits{}, Timing{}, frozenWall)
 	before := len(b.node.entries())
 	for range 20 {
 		b.ask("ts.window", `{}`)
@@ -84,13 +85,13 @@ func TestNoTimestampBeforeAnOwnWindow(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	b.node.held.Store(true)
-	sub, inbox := b.inbox()
+	sub, inbox := b.Inbox()
 	b.send(inbox, "ts.window", `{}`)
 	b.send(inbox, "ts.window", `{}`)
 	b.settle()
 	b.silent(sub, "before the window is committed")
 	b.node.letGo()
-	if first, second := b.stamp(b.next(sub)), b.stamp(b.next(sub)); second <= first {
+	if first, second := b.stamp(b.Next(sub)), b.stamp(b.Next(sub)); second <= first {
 		t.Errorf("%d after %d", second, first)
 	}
 }
@@ -112,7 +113,7 @@ func reserveBefore(t *testing.T, hi int64) func(*fakeNode, *Config) {
 func TestTimestampsGoOnFromWhatWasReserved(t *testing.T) {
 	t.Parallel()
 	hi := time.Now().Add(9 * time.Second).UnixNano()
-	b := newBench(t, Limits{}, Timing{}, reserveBefore(t, hi))
+	b := newBench(t, Limits{}, Timing{}, frozenWall, reserveBefore(t, hi))
 	if lo := b.stamp(b.ask("ts.window", `{"count":5}`)); lo != hi {
 		t.Errorf("the first one is %d, want %d", lo, hi)
 	}
@@ -126,13 +127,13 @@ func TestTimestampsGoOnFromWhatWasReserved(t *testing.T) {
 // one has that wakes from a pause of its whole machine.
 func TestATimestampIsProvenAfterItsRequestCame(t *testing.T) {
 	t.Parallel()
-	b := newBench(t, Limits{}, Timing{})
+	b := newBench(t, Limits{}, Timing{}, frozenWall)
 	first := b.stamp(b.ask("ts.window", `{}`))
-	sub, inbox := b.inbox()
+	sub, inbox := b.Inbox()
 	b.node.doubts.Store(true)
 	reads := b.node.reads.Load()
 	b.send(inbox, "ts.window", `{}`)
-	b.await("the request to be looked at", func() bool {
+	testenv.Eventually(t, "the request to be looked at", func() bool {
 		n, _, _ := sub.Pending()
 		return n > 0 || b.node.reads.Load() > reads && b.s.answers.outstanding.Load() == 0
 	})
@@ -147,10 +148,10 @@ func TestATimestampIsProvenAfterItsRequestCame(t *testing.T) {
 // Those that come while a round is under way share the next one.
 func TestTimestampsJoinARound(t *testing.T) {
 	t.Parallel()
-	b := newBench(t, Limits{}, Timing{})
+	b := newBench(t, Limits{}, Timing{}, frozenWall)
 	b.ask("ts.window", `{}`)
 	reads := b.node.reads.Load()
-	sub, inbox := b.inbox()
+	sub, inbox := b.Inbox()
 	const n = 50
 	func() {
 		b.node.mu.Lock()
@@ -158,11 +159,11 @@ func TestTimestampsJoinARound(t *testing.T) {
 		for range n {
 			b.send(inbox, "ts.window", `{}`)
 		}
-		b.await("all to wait", func() bool { return b.s.answers.outstanding.Load() == n })
+		b.queued("ts.window")
 	}()
 	last := int64(0)
 	for range n {
-		lo := b.stamp(b.next(sub))
+		lo := b.stamp(b.Next(sub))
 		if lo <= last {
 			t.Errorf("%d after %d", lo, last)
 		}
@@ -180,24 +181,24 @@ func TestRefusedTimestamps(t *testing.T) {
 	first := b.stamp(b.ask("ts.window", `{}`))
 	b.node.skew.Store(int64(3 * time.Hour))
 	o := b.ask("ts.window", `{}`)
-	if e := o.object("error"); o.code() != "TIME_OVERFLOW" || !strings.Contains(e["message"].(string), "coordd worker accept-clock") {
+	if e := o.Object("error"); o.Code() != "TIME_OVERFLOW" || !strings.Contains(e["message"].(string), "coordd worker accept-clock") {
 		t.Errorf("a clock that is hours ahead: %v", o)
 	}
 	b.node.skew.Store(int64(4 * time.Second)) // beyond the window
 	b.node.version.Store(2)
-	if o := b.ask("ts.window", `{}`); o.code() != "BUSY" || !strings.Contains(fmt.Sprint(o), "upgraded") {
+	if o := b.ask("ts.window", `{}`); o.Code() != "BUSY" || !strings.Contains(fmt.Sprint(o), "upgraded") {
 		t.Errorf("before all members are upgraded: %v", o)
 	}
 	b.node.version.Store(machine.CommandVersion)
 	busy := error(raft.ErrBusy)
 	b.node.refuse.Store(&busy)
-	b.ask("ts.window", `{}`).coded(t, "BUSY") // with too much under way
+	b.ask("ts.window", `{}`).Coded(t, "BUSY") // with too much under way
 	lost := error(raft.ErrLeadershipLost)
 	b.node.refuse.Store(&lost)
-	sub, inbox := b.inbox()
+	sub, inbox := b.Inbox()
 	b.send(inbox, "ts.window", `{}`)
 	b.settle()
-	b.await("the request to be given up", func() bool { return b.s.answers.outstanding.Load() == 0 })
+	testenv.Eventually(t, "the request to be given up", func() bool { return b.s.answers.outstanding.Load() == 0 })
 	b.settle()
 	b.silent(sub, "of a leader that lost the window")
 	b.node.refuse.Store(nil)
@@ -212,13 +213,13 @@ func TestTimestampsAfterAcceptClock(t *testing.T) {
 	b := newBench(t, Limits{}, Timing{})
 	first := b.stamp(b.ask("ts.window", `{}`))
 	b.node.skew.Store(int64(3 * time.Hour))
-	if o := b.ask("ts.window", `{}`); o.code() != "TIME_OVERFLOW" {
+	if o := b.ask("ts.window", `{}`); o.Code() != "TIME_OVERFLOW" {
 		t.Fatal(o)
 	}
 	accept := func(clock time.Time) object {
 		return b.admin("worker.accept-clock", fmt.Sprintf(`{"clock":%q}`, clock.UTC().Format(time.RFC3339Nano)))
 	}
-	if o := accept(time.Now()); o.code() == "" {
+	if o := accept(time.Now()); o.Code() == "" {
 		t.Errorf("the operator's clock differs by hours: %v", o)
 	}
 	o := accept(b.node.wall())
@@ -236,14 +237,14 @@ func TestADeposedLeaderGivesNoTimestamps(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	b.node.held.Store(true)
-	sub, inbox := b.inbox()
+	sub, inbox := b.Inbox()
 	for range 3 {
 		b.send(inbox, "ts.window", `{}`)
 	}
 	b.settle()
 	b.node.depose(raft.ErrLeadershipLost)
-	b.await("the requests to be given up", func() bool { return b.s.answers.outstanding.Load() == 0 })
+	testenv.Eventually(t, "the requests to be given up", func() bool { return b.s.answers.outstanding.Load() == 0 })
 	b.node.letGo()
-	b.await("the window to be applied", func() bool { return b.s.sm.reserved.Load() != 0 })
+	testenv.Eventually(t, "the window to be applied", func() bool { return b.s.sm.reserved.Load() != 0 })
 	b.silent(sub, "of a deposed leader")
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // An answer that gets ready while thousands of events go out is not behind all of them, and a session's events keep
@@ -32,10 +33,10 @@ func TestAnswersGoBeforeAStormOfEvents(t *testing.T) {
 			return heard(subject)
 		}
 	})
-	sub, err := b.nc.SubscribeSync("coord.v1.default.>")
+	sub, err := b.Conn.SubscribeSync("coord.v1.default.>")
 	check(t, err)
 	check(t, sub.SetPendingLimits(-1, -1))
-	check(t, b.nc.Flush())
+	check(t, b.Conn.FlushTimeout(testenv.Timeout))
 	*a = answerer{s: b.s}
 	a.work.wake, a.reads.wake = make(chan struct{}, 1), make(chan struct{}, 1)
 	a.formats.reset()
@@ -49,7 +50,7 @@ func TestAnswersGoBeforeAStormOfEvents(t *testing.T) {
 	a.entry(nil, storm)
 	last, answered := map[string]int{}, 0
 	for n := 0; n < len(storm)+2; n++ {
-		msg := b.message(sub)
+		msg := b.Message(sub)
 		if strings.HasSuffix(msg.Subject, ".answer") {
 			answered = n
 			continue
@@ -90,34 +91,34 @@ func TestAStormIsToldToTheEnd(t *testing.T) {
 func TestKeepalivesAreNotRefusedForOtherLoad(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{Outstanding: 4, RequestsPerSecond: 40}, Timing{KeepaliveJoin: time.Millisecond})
-	_, s := b.session()
+	_, s := b.Session()
 	beat := "{" + s + "}"
 	b.node.held.Store(true)
-	_, dump := b.inbox()
+	before := len(b.node.entries())
+	proposed := func() (commands int) {
+		for _, size := range b.node.entries()[before:] {
+			commands += size
+		}
+		return commands
+	}
+	_, dump := b.Inbox()
 	for range 4 {
 		b.send(dump, "session.open", `{}`)
 	}
-	b.await("the calls", func() bool { return b.s.answers.outstanding.Load() == 4 })
-	b.ask("session.open", `{}`).coded(t, "BUSY")
+	testenv.Eventually(t, "the calls", func() bool { return proposed() == 4 })
+	b.ask("session.open", `{}`).Coded(t, "BUSY")
 	b.s.rate.mu.Lock()
 	b.s.rate.buckets["default"].tokens = -1e9
 	b.s.rate.mu.Unlock()
-	before := len(b.node.entries())
-	sub, inbox := b.inbox()
+	sub, inbox := b.Inbox()
 	b.send(inbox, "session.keepalive", beat)
 	b.send(inbox, "batch", `{"commands":[{"verb":"session.keepalive","body":`+beat+`}]}`)
-	b.await("both keepalives' entries", func() bool {
-		n := 0
-		for _, size := range b.node.entries()[before:] {
-			n += size
-		}
-		return n == 2
-	})
+	testenv.Eventually(t, "both keepalives' entries", func() bool { return proposed() == 4+2 })
 	b.node.letGo()
 	for range 2 {
-		b.next(sub).coded(t, "")
+		b.Next(sub).Coded(t, "")
 	}
-	b.await("nothing to be counted", func() bool { return b.s.answers.outstanding.Load() == 0 && b.s.answers.beats.Load() == 0 })
+	testenv.Eventually(t, "nothing to be counted", func() bool { return b.s.answers.outstanding.Load() == 0 && b.s.answers.beats.Load() == 0 })
 }
 
 // Keepalives of many sessions are one message, each with an envelope of its own, and share an entry.
@@ -126,7 +127,7 @@ func TestJoinedKeepalives(t *testing.T) {
 	b := newBench(t, Limits{}, Timing{})
 	var beats []string
 	for range 3 {
-		_, s := b.session()
+		_, s := b.Session()
 		beats = append(beats, "{"+s+"}")
 	}
 	list := func(bodies ...string) string {
@@ -139,8 +140,8 @@ func TestJoinedKeepalives(t *testing.T) {
 	wrong := strings.Replace(beats[1], `"secret":"`, `"secret":"AAAA`, 1)
 	o := b.ask("batch", list(beats[0], wrong, `{"session":"99"}`, `{}`, beats[2], `{"session":"1","cluster":"feed"}`))
 	var codes []string
-	for _, r := range o.list("results") {
-		codes = append(codes, r.code())
+	for _, r := range o.List("results") {
+		codes = append(codes, r.Code())
 		if r["error"] == nil && (r["ttl"] != "3600s" || r["safe_for"] == "0s") {
 			t.Errorf("%v", r)
 		}
@@ -153,14 +154,14 @@ func TestJoinedKeepalives(t *testing.T) {
 	}
 	// Only keepalives have an envelope of their own.
 	o = b.ask("batch", `{"commands":[{"seq":1,"verb":"session.close","body":`+beats[0]+`},{"verb":"lock.acquire","name":"a","seq":1,"body":`+beats[0]+`},{"verb":"lock.get","name":"a"}]}`)
-	r := o.list("results")
-	if r[0].code() != "BAD_REQUEST" || r[1].code() != "BAD_REQUEST" || r[2].code() != "" {
+	r := o.List("results")
+	if r[0].Code() != "BAD_REQUEST" || r[1].Code() != "BAD_REQUEST" || r[2].Code() != "" {
 		t.Errorf("%v", r)
 	}
 	// A batch of one session does not renew another one.
 	o = b.ask("batch", strings.TrimSuffix(beats[0], "}")+`,"commands":[{"verb":"session.keepalive"},{"verb":"session.keepalive","body":`+beats[1]+`}]}`)
-	r = o.list("results")
-	if r[0].code() != "" || r[1].code() != "BAD_REQUEST" {
+	r = o.List("results")
+	if r[0].Code() != "" || r[1].Code() != "BAD_REQUEST" {
 		t.Errorf("%v", r)
 	}
 }
@@ -171,14 +172,14 @@ func TestJoinedKeepalivesThatDoNotFit(t *testing.T) {
 	b := newBench(t, Limits{}, Timing{})
 	var bodies []string
 	for i := range 4 {
-		_, s := b.session()
+		_, s := b.Session()
 		b.ask("batch", `{`+s+`,"commands":[`+acquires(1000, 1, func(n int) string { return fmt.Sprintf("%d-%0120d", i, n) })+`]}`)
 		bodies = append(bodies, `{"verb":"session.keepalive","body":{`+s+`}}`)
 	}
 	o := b.ask("batch", `{"commands":[`+strings.Join(bodies, ",")+`]}`)
 	whole, short := 0, 0
-	for _, r := range o.list("results") {
-		holds := r.list("holds")
+	for _, r := range o.List("results") {
+		holds := r.List("holds")
 		switch {
 		case r["ttl"] != "3600s" || r["deadline"] == "0":
 			t.Errorf("%.300v", r)
@@ -197,14 +198,14 @@ func TestJoinedKeepalivesThatDoNotFit(t *testing.T) {
 func TestPageTokenOfAnotherListing(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
-	_, s := b.session()
+	_, s := b.Session()
 	b.ask("batch", `{`+s+`,"commands":[`+acquires(3, 1, func(i int) string { return fmt.Sprint("a/", i) })+`,{"seq":4,"verb":"id.create","name":"a/s"},{"seq":5,"verb":"id.create","name":"a/t"}]}`)
 	page := b.ask("lock.list", `{"prefix":"a","page_size":2}`)
 	token, _ := page["next_page_token"].(string)
 	next := func(subject, prefix, token string) object {
-		return b.once(subject, fmt.Sprintf(`{"prefix":%q,"page_token":%q}`, prefix, token))
+		return b.Once(subject, fmt.Sprintf(`{"prefix":%q,"page_token":%q}`, prefix, token))
 	}
-	if o := next("coord.v1.default.lock.list", "a", token); len(o.list("locks")) != 1 {
+	if o := next("coord.v1.default.lock.list", "a", token); len(o.List("locks")) != 1 {
 		t.Fatalf("%v", o)
 	}
 	for _, tc := range []struct{ subject, prefix, token string }{
@@ -212,7 +213,7 @@ func TestPageTokenOfAnotherListing(t *testing.T) {
 		{"coord.v1.default.id.list", "a", token}, {"coord.v1.default.stale.lock.list", "a", token},
 		{"coord.v1.default.lock.list", "a", "!"}, {"coord.v1.default.lock.list", "a", token + "="}, {"coord.v1.default.lock.list", "a", "YS8x"},
 	} {
-		if o := next(tc.subject, tc.prefix, tc.token); o.code() != "BAD_REQUEST" || !strings.Contains(fmt.Sprint(o), "page_token") {
+		if o := next(tc.subject, tc.prefix, tc.token); o.Code() != "BAD_REQUEST" || !strings.Contains(fmt.Sprint(o), "page_token") {
 			t.Errorf("%+v: %v", tc, o)
 		}
 	}
@@ -222,7 +223,7 @@ func TestPageTokenOfAnotherListing(t *testing.T) {
 func TestTransitionsArePublishedToThoseWhoListen(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
-	sub := b.subscribe(base + "watch.~YSBi")
+	sub := b.Subscribe(base + "watch.~YSBi")
 	change := func(name string, n uint64) machine.Change {
 		return machine.Change{Namespace: "default", Name: name, Value: []byte("v"), Ordinal: 4,
 			Transition: machine.Transition{Number: n, Kind: machine.TransitionProclaimed, At: 5, Index: 7, Session: 3, Owner: "me", Fence: 9, Mode: machine.Exclusive, Count: 1}}
@@ -235,7 +236,7 @@ func TestTransitionsArePublishedToThoseWhoListen(t *testing.T) {
 	b.s.watches.put(nobody)
 	b.s.watches.put([]machine.Change{change("a b", 1), change("a b", 2)})
 	for n := range 2 {
-		msg := b.message(sub)
+		msg := b.Message(sub)
 		if want := fmt.Sprintf(`{"number":"%d","kind":"PROCLAIMED","at":"5","index":"7","session":"3","owner":"me","ticket":"0","fence":"9",`+
 			`"mode":"EXCLUSIVE","count":"1","reason":"","name":"a b","value":"dg==","until":"0","ordinal":4}`, n+1); string(msg.Data) != want {
 			t.Errorf("%s\nwant %s", msg.Data, want)
@@ -256,7 +257,7 @@ func TestTransitionsArePublishedWhereInterestIsUnknown(t *testing.T) {
 		changes[i] = machine.Change{Namespace: "default", Name: "c"}
 	}
 	b.s.watches.put(changes)
-	b.await("all of them to be sent", func() bool { return b.s.nc.Stats().OutMsgs-before >= uint64(len(changes)) })
+	testenv.Eventually(t, "all of them to be sent", func() bool { return b.s.nc.Stats().OutMsgs-before >= uint64(len(changes)) })
 }
 
 // A watcher that falls behind loses the oldest transitions, and nobody waits for it.

@@ -1,258 +1,353 @@
-package service
+//go:build integration
+
+package service_test
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/micro"
+	"google.golang.org/protobuf/proto"
 
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/service"
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/inproc"
 	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/node"
 )
 
-// others returns the running members besides m.
-func (c *cluster) others(m *member) (rest []*member) {
-	for _, o := range c.members {
-		if o != m && !o.stopped {
-			rest = append(rest, o)
-		}
-	}
-	return rest
+// cluster has three members and real-time elections: the leader can change at any moment.
+type cluster struct {
+	*inproc.Cluster
+	t       *testing.T
+	started chan struct{}
+
+	led         [3]atomic.Bool // by member: whether it has ever been the leader
+	leaderships atomic.Int64
 }
 
-// A leader's stop moves everything to another one: what was answered is answered again the same way.
-func TestLeaderStops(t *testing.T) {
-	t.Parallel()
-	c, old, u := startThree(t)
-	_, s := u.session()
-	first := u.ok(base+"lock.acquire.demo", `{`+s+`,"seq":1,"ack":1}`)
-	u.ok(base+"id.create.n", `{`+s+`,"seq":2,"ack":1}`)
-	ids := u.ok(base+"id.alloc.n", `{`+s+`,"seq":3,"ack":1,"count":4}`)
+// roleObserver records that a node became the leader.
+type roleObserver struct {
+	node.NoObserver
+	c  *cluster
+	id raft.MemberID
+}
 
-	old.stop(t)
-	again := u.ok(base+"lock.acquire.demo", `{`+s+`,"seq":1,"ack":1}`)
-	if again.str("fence") != first.str("fence") {
-		t.Errorf("the repeated acquire got fence %s, the first one %s", again.str("fence"), first.str("fence"))
+func (o roleObserver) RoleChanged(role raft.Role, _ uint64) {
+	if role == raft.Leader {
+		o.c.led[o.id-1].Store(true)
+		o.c.leaderships.Add(1)
 	}
-	if same := u.ok(base+"id.alloc.n", `{`+s+`,"seq":3,"ack":1,"count":4}`); same.str("lo") != ids.str("lo") {
-		t.Errorf("the repeated alloc got %v, the first one %v", same, ids)
+}
+
+// startThree returns a cluster, its current leader, and a client of another member.
+func startThree(t *testing.T, tunes ...func(*cluster, *service.Config)) (*cluster, *inproc.Member, *user) {
+	t.Helper()
+	c := &cluster{t: t, started: make(chan struct{})}
+	c.Cluster = inproc.New(t, inproc.Config{
+		Members: 3,
+		Node:    func(nc *node.Config) { nc.Observer = roleObserver{c: c, id: nc.ID} },
+		Service: func(_ *inproc.Cluster, sc *service.Config) {
+			for _, tune := range tunes {
+				tune(c, sc)
+			}
+		},
+	})
+	close(c.started)
+	leader := c.leader()
+	return c, leader, c.user(c.Others(leader)[0])
+}
+
+// quick makes a member notice a loss of NATS soon.
+func quick(_ *cluster, sc *service.Config) {
+	sc.Timing.ProbeInterval, sc.Timing.NATSLost = 50*time.Millisecond, 400*time.Millisecond
+}
+
+// askPeers lets the members query each other without NATS.
+func askPeers(c *cluster, sc *service.Config) {
+	sc.AskPeer = func(ctx context.Context, to raft.MemberID, body []byte) ([]byte, error) {
+		select {
+		case <-c.started:
+			return c.Members[to-1].Service.AnswerPeer(ctx, 1, body)
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
 	}
-	if next := u.ok(base+"id.alloc.n", `{`+s+`,"seq":4,"ack":1}`); next.str("lo") != "5" {
-		t.Errorf("the next alloc got %v", next)
+}
+
+func (c *cluster) leader() *inproc.Member {
+	c.t.Helper()
+	m, err := c.Leader()
+	testenv.Must(c.t, err)
+	return m
+}
+
+func (c *cluster) user(m *inproc.Member) *user {
+	c.t.Helper()
+	u := service.Connect(c.t, m.Server.ClientURL())
+	u.Failover = true
+	return u
+}
+
+// transferTo makes one attempt to move the leadership to m. It returns nil on success.
+func (c *cluster) transferTo(m *inproc.Member) error {
+	for _, leader := range c.Members {
+		switch {
+		case leader.Node.LeadershipContext().Err() != nil:
+		case leader == m:
+			return nil
+		default:
+			return leader.Node.TransferLeadership(c.t.Context(), m.ID)
+		}
 	}
-	if c.leader() == old {
-		t.Error("a stopped member leads")
+	return errors.New("no member leads")
+}
+
+// stopLeader stops m while it leads. If the leadership has moved, stopLeader first moves it back:
+// the test's client may be connected to the current leader.
+func (c *cluster) stopLeader(m *inproc.Member) {
+	c.t.Helper()
+	testenv.Eventually(c.t, m.Name+" to lead", func() bool { return c.transferTo(m) == nil && m.Service.Serving() })
+	testenv.Must(c.t, m.Stop())
+}
+
+// awaitInterest waits until every server knows of a subscription: a leader publishes an event only
+// if its server does.
+func (c *cluster) awaitInterest(subject string) {
+	c.t.Helper()
+	for _, m := range c.Members {
+		testenv.Eventually(c.t, "the interest to reach "+m.Name, func() bool { return m.Server.Interest(subject) })
+	}
+}
+
+// cutFromNATS removes the routes between m's NATS server and the others; Raft goes on.
+func (c *cluster) cutFromNATS(m *inproc.Member) {
+	c.t.Helper()
+	rest := c.Others(m)
+	testenv.Must(c.t, m.Server.SetRoutes(nil))
+	for i, o := range rest {
+		testenv.Must(c.t, o.Server.SetRoutes([]string{rest[1-i].Server.RouteAddr()}))
+	}
+	testenv.Eventually(c.t, "the routes to be gone", func() bool { return len(m.Server.Remotes()) == 0 })
+}
+
+// noTransfer keeps the service from transferring the leadership. An attempt fails the test while
+// strict is set.
+type noTransfer struct {
+	service.Node
+	t      *testing.T
+	strict *atomic.Bool
+}
+
+func (n noTransfer) TransferLeadership(_ context.Context, to raft.MemberID) error {
+	if n.strict.Load() {
+		n.t.Errorf("the leader transfers to %v, whose health is unknown", to)
+	}
+	return node.ErrTransferFailed
+}
+
+// A leader that NATS does not reach lets nothing expire. It stays while no other member is known to
+// be healthy, and serves again when NATS is back.
+func TestLeaderCutFromNATSStays(t *testing.T) {
+	t.Parallel()
+	var cut atomic.Bool
+	c, old, _ := startThree(t, quick, func(_ *cluster, sc *service.Config) { sc.Node = noTransfer{sc.Node, t, &cut} })
+	u := c.user(old)
+	// After an election that the test did not cause, old must lead again: u reaches no other member.
+	var keeper sync.WaitGroup
+	t.Cleanup(keeper.Wait)
+	keeper.Go(func() {
+		for tick := time.Tick(50 * time.Millisecond); t.Context().Err() == nil; <-tick {
+			_ = c.transferTo(old) // retried at the next tick
+		}
+	})
+	_, s := u.Open(`{"ttl":"15s"}`) // beyond the time that it takes to notice the cut
+	deadline := u.OK(base+"session.keepalive", `{`+s+`}`).Num(t, "deadline")
+	c.cutFromNATS(old)
+	testenv.Eventually(t, "expiry to stop", func() bool { return !old.Service.Serving() && !old.Service.NATSHealthy() })
+	cut.Store(true)
+	// After its deadline the session is still there, and can be renewed.
+	_, other := u.Session()
+	testenv.Eventually(t, "the deadline to pass", func() bool {
+		return u.OK(base+"session.keepalive", `{`+other+`}`).Num(t, "now") > deadline+200e6
+	})
+	u.OK(base+"session.keepalive", `{`+s+`}`)
+	cut.Store(false)
+	testenv.Must(t, c.ConnectRoutes())
+	testenv.Eventually(t, "service again", func() bool { return old.Service.Serving() && old.Service.NATSHealthy() })
+	u.Fails(base+"session.keepalive", `{"session":"1000000"}`, "SESSION_UNKNOWN")
+}
+
+// If a member says by another way that it is reachable, it gets the leadership.
+func TestLeaderCutFromNATSHandsOver(t *testing.T) {
+	t.Parallel()
+	c, old, u := startThree(t, quick, askPeers)
+	c.cutFromNATS(old)
+	testenv.Eventually(t, "another leader", func() bool {
+		return slices.ContainsFunc(c.Others(old), func(m *inproc.Member) bool { return m.Service.Serving() })
+	})
+	u.Session()
+}
+
+// A member that NATS does not reach may be elected all the same: it must not wait for NATS, but hand over as well.
+func TestLeaderElectedWithoutNATSHandsOver(t *testing.T) {
+	t.Parallel()
+	c, old, _ := startThree(t, quick, askPeers)
+	cut := c.Others(old)[0]
+	c.cutFromNATS(cut)
+	testenv.Eventually(t, "the member to notice", func() bool { return !cut.Service.NATSHealthy() })
+	testenv.Must(t, testenv.Poll(cut.Name+" to lead", func() error { return c.transferTo(cut) }))
+	testenv.Eventually(t, "a leader that can serve", func() bool {
+		return slices.ContainsFunc(c.Others(cut), func(m *inproc.Member) bool { return m.Service.Serving() && m.Node.LeadershipContext().Err() == nil })
+	})
+	c.user(old).Session()
+}
+
+func TestTransfer(t *testing.T) {
+	t.Parallel()
+	c, old, _ := startThree(t)
+	to := c.Others(old)[1]
+	u := c.user(to)
+	const subject = "coord.admin.v1.leader.transfer"
+	u.Fails(subject, `{"to":"nobody"}`, "NOT_FOUND")
+	u.Fails(subject, `{"where":"n1"}`, "BAD_REQUEST")
+	testenv.Eventually(t, "a transfer to the leader itself", func() bool {
+		return u.OK(subject, `{"to":"`+old.Name+`"}`).Str("leader") == old.Name
+	})
+	testenv.Eventually(t, "the new leader to serve, and the old one to stop", func() bool {
+		u.OK(subject, `{"to":"`+to.Name+`"}`)
+		return to.Service.Serving() && !old.Service.Serving()
+	})
+	u.Session()
+}
+
+func TestStatus(t *testing.T) {
+	t.Parallel()
+	c, _, u := startThree(t)
+	checkStatus(t, u, c.Members...)
+}
+
+// The leader knows commit times, and each node knows grants. Status includes them only on request.
+func TestStatusWithActivity(t *testing.T) {
+	t.Parallel()
+	c, _, u := startThree(t)
+	_, s := u.Session()
+	index := u.OK(base+"lock.acquire.a", `{`+s+`,"seq":1}`).Num(t, "index")
+	anyCommitted := false
+	for i, m := range c.Members {
+		testenv.Eventually(t, "the grant", func() bool { return m.Node.Status().Applied >= index })
+		committed := checkActivity(t, u, m)
+		if committed && !c.led[i].Load() {
+			t.Errorf("%s reports commit times, but has never led", m.Name)
+		}
+		anyCommitted = anyCommitted || committed
+	}
+	if !anyCommitted {
+		t.Error("no member reports commit times")
+	}
+}
+
+// A member that runs, and that NATS does not reach, is answered for by the others.
+func TestTheStatusOfAMemberThatNATSDoesNotReach(t *testing.T) {
+	t.Parallel()
+	c, leader, _ := startThree(t, quick, askPeers)
+	cut := c.Others(leader)[0]
+	c.cutFromNATS(cut)
+	u := c.user(leader)
+	st := new(coorddv1.NodeStatus)
+	testenv.Eventually(t, "a status of "+cut.Name+" that names a leader", func() bool {
+		sub, inbox := u.Inbox()
+		testenv.Must(t, u.Conn.PublishRequest("coord.cluster.v1.status", inbox, nil))
+		for st.Reset(); st.GetName() != cut.Name; {
+			testenv.Must(t, proto.Unmarshal(u.Message(sub).Data, st))
+		}
+		return st.GetLeader() != ""
+	})
+	if st.GetToldBy() == "" || !st.GetReachable() {
+		t.Errorf("%s: %v", cut.Name, st)
 	}
 }
 
 // Without a majority there is no leader, and NATS says so at once.
 func TestNoResponders(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3)
-	leader := c.leader()
+	c, leader, _ := startThree(t)
 	u := c.user(leader)
-	_, s := u.session()
-	for _, m := range c.members {
-		c.network.Isolate(m.id)
+	_, s := u.Session()
+	for _, m := range c.Members {
+		c.Network.Isolate(m.ID)
 	}
-	waitFor(t, "no responders", func() bool {
-		_, err := u.nc.Request(base+"lock.acquire.demo", []byte(`{`+s+`,"seq":1}`), 200*time.Millisecond)
+	testenv.Eventually(t, "no responders", func() bool {
+		_, err := u.Conn.Request(base+"lock.acquire.demo", []byte(`{`+s+`,"seq":1}`), 200*time.Millisecond)
 		return errors.Is(err, nats.ErrNoResponders)
 	})
 	// Stale reads are answered by name, with an age.
-	got := u.ok(base+"stale.lock.get.demo", `{}`)
+	got := u.OK(base+"stale.lock.get.demo", `{}`)
 	if got["age"] == nil || got["lock"] == nil {
 		t.Errorf("stale get: %v", got)
 	}
-	u.ok(base+"stale.lock.list", `{}`)
-	u.fails(base+"stale.lock.get.~", `{}`, "BAD_NAME")
-	c.network.HealAll()
-	u.ok(base+"lock.acquire.demo", `{`+s+`,"seq":1}`)
+	u.OK(base+"stale.lock.list", `{}`)
+	u.Fails(base+"stale.lock.get.~", `{}`, "BAD_NAME")
+	c.Network.HealAll()
+	u.OK(base+"lock.acquire.demo", `{`+s+`,"seq":1}`)
 }
 
-// A waiter that was granted while its leader died hears of it from the next one.
-func TestGrantAcrossLeaders(t *testing.T) {
-	t.Parallel()
-	c, old, u := startThree(t)
-	_, holder := u.session()
-	waiter, w := u.session()
-	events := u.events(waiter)
-	fence := u.ok(base+"lock.acquire.demo", `{`+holder+`,"seq":1}`).str("fence")
-	u.ok(base+"lock.acquire.demo", `{`+w+`,"seq":1}`)
-	u.ok(base+"lock.release.demo", `{`+holder+`,"seq":2,"fence":`+fence+`}`)
-	old.stop(t)
-	c.leader()
-	// The old leader told it, and the new one tells it again: the same event by number and fence.
-	for i := range 2 {
-		msg := u.message(events)
-		if got := u.parse(msg); got.str("kind") != "GRANTED" || got.str("event_seq") != "1" {
-			t.Errorf("event %d: %v", i, got)
-		}
-	}
-}
-
-func TestTransfer(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3)
-	old := c.leader()
-	to := c.others(old)[1]
-	u := c.user(to)
-	const subject = "coord.admin.v1.leader.transfer"
-	u.fails(subject, `{"to":"nobody"}`, "NOT_FOUND")
-	u.fails(subject, `{"where":"n1"}`, "BAD_REQUEST")
-	if got := u.ok(subject, `{"to":"`+old.name+`"}`); got.str("leader") != old.name {
-		t.Errorf("to itself: %v", got)
-	}
-	u.ok(subject, `{"to":"`+to.name+`"}`)
-	waitFor(t, "the new leader to serve", to.service.Serving)
-	waitFor(t, "the old one to stop", func() bool { return !old.service.Serving() })
-	u.session()
-}
-
-// quick makes a member notice a loss of NATS soon.
-func quick(_ *cluster, c *Config) {
-	c.Timing.ProbeInterval, c.Timing.NATSLost = 50*time.Millisecond, 400*time.Millisecond
-}
-
-// askPeers has the members ask each other by another way than NATS.
-func askPeers(c *cluster, sc *Config) {
-	sc.AskPeer = func(ctx context.Context, to raft.MemberID, body []byte) ([]byte, error) {
-		return c.members[to-1].service.AnswerPeer(ctx, 1, body)
-	}
-}
-
-// cutFromNATS takes the routes between m's NATS server and the others away; Raft goes on.
-func (c *cluster) cutFromNATS(m *member) {
-	c.t.Helper()
-	rest := c.others(m)
-	check(c.t, m.server.SetRoutes(nil))
-	for i, o := range rest {
-		check(c.t, o.server.SetRoutes([]string{rest[1-i].server.RouteAddr()}))
-	}
-	waitFor(c.t, "the routes to be gone", func() bool { return len(m.server.Remotes()) == 0 })
-}
-
-// A leader that NATS does not reach lets nothing expire. It stays while nobody else is known to be better off,
-// and serves again when NATS is back.
-func TestLeaderCutFromNATSStays(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3, quick)
-	old := c.leader()
-	u := c.user(old)
-	_, s := u.open(`{"ttl":"15s"}`) // beyond the time that it takes to notice the cut
-	deadline := u.ok(base+"session.keepalive", `{`+s+`}`).num(t, "deadline")
-	c.cutFromNATS(old)
-	waitFor(t, "expiry to stop", func() bool { return !old.service.Serving() })
-	if old.service.NATSHealthy() {
-		t.Error("a leader without routes calls itself healthy")
-	}
-	// After its deadline the session is still there, and can be renewed.
-	_, other := u.session()
-	waitFor(t, "the deadline to pass", func() bool {
-		return u.ok(base+"session.keepalive", `{`+other+`}`).num(t, "now") > deadline+200e6
+// anywhere asks until the node does not send the user elsewhere, as it may on a busy machine.
+func anywhere(u *user, verb, body string) (o object) {
+	u.T.Helper()
+	testenv.Eventually(u.T, "an answer to any."+verb, func() bool {
+		o = u.Parse(u.Must(base+"any."+verb, []byte(body)))
+		return o.Object("error")["retryable"] != true
 	})
-	u.ok(base+"session.keepalive", `{`+s+`}`)
-	c.route()
-	waitFor(t, "service again", func() bool { return old.service.Serving() && old.service.NATSHealthy() })
-	u.fails(base+"session.keepalive", `{"session":"1000000"}`, "SESSION_UNKNOWN")
+	return o
 }
 
-// If a member says by another way that it is reachable, it gets the leadership.
-func TestLeaderCutFromNATSHandsOver(t *testing.T) {
+func TestEveryNodeReadsWhatWasAcknowledged(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, quick, askPeers)
-	old := c.leader()
-	c.cutFromNATS(old)
-	waitFor(t, "another leader", func() bool {
-		return slices.ContainsFunc(c.others(old), func(m *member) bool { return m.service.Serving() })
-	})
-	c.user(c.others(old)[0]).session()
-}
-
-// A member that NATS does not reach may be elected all the same: it must not wait for NATS, but hand over as well.
-func TestLeaderElectedWithoutNATSHandsOver(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3, quick, askPeers)
-	old := c.leader()
-	cut := c.others(old)[0]
-	c.cutFromNATS(cut)
-	waitFor(t, "the member to notice", func() bool { return !cut.service.NATSHealthy() })
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	check(t, old.node.TransferLeadership(ctx, cut.id))
-	waitFor(t, "a leader that can serve", func() bool {
-		return slices.ContainsFunc(c.others(cut), func(m *member) bool { return m.service.Serving() && m.node.LeadershipContext().Err() == nil })
-	})
-	c.user(old).session()
-}
-
-func TestStatus(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3)
-	leader := c.leader()
-	u := c.user(c.members[0])
-	for _, m := range c.members {
-		got := u.ok("coord.node.v1."+m.name+".status", `{}`)
-		role := "follower"
-		if m == leader {
-			role = "leader"
-		}
-		if got.str("name") != m.name || got.str("role") != role || got.str("version") != "v1.2.3" {
-			t.Errorf("status of %s: %v", m.name, got)
-		}
-	}
-	sub, inbox := u.inbox()
-	check(t, u.nc.PublishRequest("coord.cluster.v1.status", inbox, []byte("{}")))
-	seen := map[string]bool{}
-	for range c.members {
-		o := u.next(sub)
-		seen[o.str("name")] = true
-		if info := o.object("cluster"); info["leader"] != leader.name && info["leader"] != c.leader().name || info["name"] != "test" || info["id"] == "" {
-			t.Errorf("cluster: %v", info)
-		}
-	}
-	if len(seen) != 3 {
-		t.Errorf("answers from %v", seen)
-	}
-	u.fails("coord.node.v1.n1.status", `{"x":1}`, "BAD_REQUEST")
-
-	// Discovery by NATS's own tools.
-	check(t, u.nc.PublishRequest("$SRV.STATS.coordd", inbox, nil))
-	roles := map[string]int{}
-	for range c.members {
-		msg := u.message(sub)
-		var stats struct {
-			Name      string
-			Endpoints []struct {
-				Data struct {
-					Role string
-					Term uint64
-				}
+	c, _, u := startThree(t)
+	_, s := u.Session()
+	for i, m := range c.Members {
+		at := c.user(m)
+		u.OK(base+"id.create."+m.Name, fmt.Sprintf(`{%s,"seq":%d}`, s, 2*i+1))
+		index := u.OK(base+"lock.acquire."+m.Name, fmt.Sprintf(`{%s,"seq":%d}`, s, 2*i+2)).Num(t, "index")
+		for _, body := range []string{`{}`, fmt.Sprintf(`{"min_index":%d}`, index)} {
+			anywhere(at, "lock.get."+m.Name, body).Object("lock").Is(t, "state=HELD")
+			anywhere(at, "id.get."+m.Name, body).Object("sequence").Is(t, "name="+m.Name)
+			if got := anywhere(at, "lock.list", body); len(got.List("locks")) != i+1 {
+				t.Errorf("%s lists %v", m.Name, got)
 			}
 		}
-		if err := json.Unmarshal(msg.Data, &stats); err != nil || len(stats.Endpoints) == 0 {
-			t.Fatalf("%s: %v", msg.Data, err)
+		for _, verb := range []string{"lock.get.x", "lock.list", "id.get.x"} {
+			anywhere(at, verb, `{"min_index":"18446744073709551615"}`).Coded(t, "BAD_REQUEST")
 		}
-		roles[stats.Endpoints[0].Data.Role]++
-	}
-	if roles["leader"] != 1 || roles["follower"] != 2 {
-		t.Errorf("roles %v", roles)
-	}
-	for verb, want := range map[string]string{"PING": micro.PingResponseType, "INFO": micro.InfoResponseType} {
-		msg, err := u.nc.Request("$SRV."+verb, nil, patience)
-		check(t, err)
-		var info micro.Info
-		if err := json.Unmarshal(msg.Data, &info); err != nil || info.Type != want || info.Name != "coordd" || info.Version == "" || info.Metadata["cluster"] != "test" ||
-			(verb == "INFO") != (len(info.Endpoints) == 2) {
-			t.Errorf("%s: %s, %v", verb, msg.Data, err)
-		}
-		one, err := u.nc.Request("$SRV."+verb+".coordd."+info.ID, nil, patience)
-		if err != nil || string(one.Data) != string(msg.Data) {
-			t.Errorf("%s of one: %v, %v", verb, one, err)
+		anywhere(at, "lock.get", `{}`).Coded(t, "BAD_NAME")
+		if first, next := anywhere(at, "lock.get.x", `{}`), anywhere(at, "lock.get.x", `{}`); first.Str("index") == next.Str("index") && first.Str("now") == next.Str("now") {
+			t.Errorf("time stands still at %s between entries", m.Name)
 		}
 	}
+	u.Fails(base+"stale.lock.get.x", `{"min_index":1}`, "BAD_REQUEST")
+}
+
+// NATS still connects the node with the others: that it refuses every read shows too that none goes to them.
+func TestANodeThatIsCutOffRefusesReads(t *testing.T) {
+	t.Parallel()
+	c, leader, _ := startThree(t)
+	m := c.Others(leader)[0]
+	at := c.user(m)
+	anywhere(at, "lock.get.x", `{}`)
+	c.Network.Isolate(m.ID)
+	testenv.Eventually(t, "the node to miss its leader", func() bool { return m.Node.Status().Leader == 0 })
+	for range 10 {
+		at.Fails(base+"any.lock.get.x", `{}`, "NOT_LEADER")
+		at.Fails(base+"any.lock.get.x", `{"min_index":1}`, "NOT_LEADER")
+	}
+	c.Network.HealAll()
+	anywhere(at, "lock.get.x", `{}`).Object("lock").Is(t, "state=FREE")
 }

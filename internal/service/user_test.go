@@ -14,13 +14,11 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // base begins the subjects of most requests here.
 const base = subjects.ClientPrefix + "default."
-
-// patience bounds every wait of these tests; it is far beyond what any of them needs on a machine that does much else.
-const patience = 2 * time.Minute
 
 // check ends a test for an error.
 func check(t testing.TB, err error) {
@@ -30,161 +28,174 @@ func check(t testing.TB, err error) {
 	}
 }
 
-// waitFor looks again and again until ok.
-func waitFor(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.After(patience)
-	look := time.NewTicker(time.Millisecond)
-	defer look.Stop()
-	for !ok() {
-		select {
-		case <-deadline:
-			t.Fatalf("waited %v for %s", patience, what)
-		case <-look.C:
-		}
-	}
-}
-
-// user is a client's connection to one server.
+// user is a client's connection to one server. Its members are exported for package service_test.
 type user struct {
-	t  testing.TB
-	nc *nats.Conn
+	T    testing.TB
+	Conn *nats.Conn
+
+	// Failover makes Must retry after BUSY and after a short timeout, since a deposed leader does
+	// not respond. Every request must then be idempotent.
+	Failover bool
+	// Retried reports whether an attempt of the last Must timed out: it may have been executed.
+	Retried bool
 }
 
-// must sends a request until a leader answers it.
-func (u *user) must(subject string, body []byte) *nats.Msg {
-	u.t.Helper()
-	var msg *nats.Msg
-	waitFor(u.t, "an answer on "+subject, func() bool {
-		var err error
-		msg, err = u.nc.Request(subject, body, 10*time.Second)
-		if err != nil && !errors.Is(err, nats.ErrNoResponders) && !errors.Is(err, nats.ErrTimeout) {
-			u.t.Fatalf("%s: %v", subject, err)
+// failoverTimeout bounds one attempt of a user with Failover.
+const failoverTimeout = 2 * time.Second
+
+// connect returns a user of the NATS server at url, connected until the test ends.
+func connect(t testing.TB, url string) *user {
+	t.Helper()
+	nc, err := nats.Connect(url, nats.ReconnectBufSize(-1), nats.Timeout(testenv.Timeout))
+	check(t, err)
+	t.Cleanup(nc.Close)
+	return &user{T: t, Conn: nc}
+}
+
+// Must sends a request until a leader responds.
+func (u *user) Must(subject string, body []byte) (msg *nats.Msg) {
+	u.T.Helper()
+	timeout := testenv.Timeout
+	if u.Failover {
+		timeout = failoverTimeout
+	}
+	u.Retried = false
+	check(u.T, testenv.Poll("a response on "+subject, func() (err error) {
+		msg, err = u.Conn.Request(subject, body, timeout)
+		var o object
+		switch {
+		case errors.Is(err, nats.ErrNoResponders):
+		case u.Failover && errors.Is(err, nats.ErrTimeout):
+			u.Retried = true
+		case err != nil:
+			u.T.Fatalf("%s: %v", subject, err)
+		case u.Failover && json.Unmarshal(msg.Data, &o) == nil && o.Code() == coorddv1.CodeBusy:
+			return errors.New(string(msg.Data))
 		}
-		return err == nil
-	})
+		return err
+	}))
 	return msg
 }
 
-// once sends a JSON request that is not repeated, and returns the answer's object.
-func (u *user) once(subject, body string) object {
-	u.t.Helper()
-	msg, err := u.nc.Request(subject, []byte(body), patience)
+// Once sends a JSON request that is not repeated, and returns the answer's object.
+func (u *user) Once(subject, body string) object {
+	u.T.Helper()
+	msg, err := u.Conn.Request(subject, []byte(body), testenv.Timeout)
 	if err != nil {
-		u.t.Fatalf("%s: %v", subject, err)
+		u.T.Fatalf("%s: %v", subject, err)
 	}
-	return u.parse(msg)
+	return u.Parse(msg)
 }
 
-// ok sends a JSON request that must go well, and returns the answer's object.
-func (u *user) ok(subject, body string) object {
-	u.t.Helper()
-	o := u.parse(u.must(subject, []byte(body)))
+// OK sends a JSON request that must go well, and returns the answer's object.
+func (u *user) OK(subject, body string) object {
+	u.T.Helper()
+	o := u.Parse(u.Must(subject, []byte(body)))
 	if o["error"] != nil {
-		u.t.Fatalf("%s %s: %v", subject, body, o["error"])
+		u.T.Fatalf("%s %s: %v", subject, body, o["error"])
 	}
 	return o
 }
 
-// fails checks that a JSON request gets this code, in the body and in the headers.
-func (u *user) fails(subject, body, code string) object {
-	u.t.Helper()
-	msg := u.must(subject, []byte(body))
-	e := u.parse(msg).object("error")
+// Fails checks that a JSON request gets this code, in the body and in the headers.
+func (u *user) Fails(subject, body, code string) object {
+	u.T.Helper()
+	msg := u.Must(subject, []byte(body))
+	e := u.Parse(msg).Object("error")
 	info, _ := coorddv1.LookupCode(code)
 	if e["code"] != code || e["message"] == "" || msg.Header.Get(coorddv1.ErrorCodeHeader) != strconv.Itoa(int(info.Number)) ||
 		msg.Header.Get(coorddv1.ErrorHeader) == "" {
-		u.t.Errorf("%s %.100s: %s %v, want %s", subject, body, msg.Data, msg.Header, code)
+		u.T.Errorf("%s %.100s: %s %v, want %s", subject, body, msg.Data, msg.Header, code)
 	}
 	return e
 }
 
-func (u *user) parse(msg *nats.Msg) (o object) {
-	u.t.Helper()
+func (u *user) Parse(msg *nats.Msg) (o object) {
+	u.T.Helper()
 	if err := json.Unmarshal(msg.Data, &o); err != nil {
-		u.t.Fatalf("%s: answer %q: %v", msg.Subject, msg.Data, err)
+		u.T.Fatalf("%s: answer %q: %v", msg.Subject, msg.Data, err)
 	}
 	return o
 }
 
-// session opens a session in JSON and returns the fields that its requests carry.
-func (u *user) session() (id uint64, fields string) {
-	u.t.Helper()
-	return u.open(`{"ttl":"3600s","owner":"tester"}`)
+// Session opens a session in JSON and returns the fields that its requests carry.
+func (u *user) Session() (id uint64, fields string) {
+	u.T.Helper()
+	return u.Open(`{"ttl":"3600s","owner":"tester"}`)
 }
 
-func (u *user) open(body string) (id uint64, fields string) {
-	u.t.Helper()
-	o := u.ok(base+"session.open", body)
-	return o.num(u.t, "session"), fmt.Sprintf(`"session":%q,"secret":%q`, o.str("session"), o.str("secret"))
+func (u *user) Open(body string) (id uint64, fields string) {
+	u.T.Helper()
+	o := u.OK(base+"session.open", body)
+	return o.Num(u.T, "session"), fmt.Sprintf(`"session":%q,"secret":%q`, o.Str("session"), o.Str("secret"))
 }
 
-// events subscribes to what a session hears.
-func (u *user) events(session uint64) *nats.Subscription {
-	u.t.Helper()
-	return u.subscribe(fmt.Sprintf("%sevt.%d", base, session))
+// Events subscribes to what a session hears.
+func (u *user) Events(session uint64) *nats.Subscription {
+	u.T.Helper()
+	return u.Subscribe(fmt.Sprintf("%sevt.%d", base, session))
 }
 
-// inbox is where answers may go.
-func (u *user) inbox() (*nats.Subscription, string) {
-	u.t.Helper()
-	name := u.nc.NewInbox()
-	return u.subscribe(name), name
+// Inbox is where answers may go.
+func (u *user) Inbox() (*nats.Subscription, string) {
+	u.T.Helper()
+	name := u.Conn.NewInbox()
+	return u.Subscribe(name), name
 }
 
-func (u *user) subscribe(subject string) *nats.Subscription {
-	u.t.Helper()
-	sub, err := u.nc.SubscribeSync(subject)
-	check(u.t, err)
-	check(u.t, u.nc.Flush())
+func (u *user) Subscribe(subject string) *nats.Subscription {
+	u.T.Helper()
+	sub, err := u.Conn.SubscribeSync(subject)
+	check(u.T, err)
+	check(u.T, u.Conn.FlushTimeout(testenv.Timeout))
 	return sub
 }
 
-// message is the next one of a subscription, next its JSON.
-func (u *user) message(sub *nats.Subscription) *nats.Msg {
-	u.t.Helper()
-	msg, err := sub.NextMsg(patience)
+// Message is the next one of a subscription, Next its JSON.
+func (u *user) Message(sub *nats.Subscription) *nats.Msg {
+	u.T.Helper()
+	msg, err := sub.NextMsg(testenv.Timeout)
 	if err != nil {
-		u.t.Fatalf("%s: %v", sub.Subject, err)
+		u.T.Fatalf("%s: %v", sub.Subject, err)
 	}
 	return msg
 }
 
-func (u *user) next(sub *nats.Subscription) object {
-	u.t.Helper()
-	return u.parse(u.message(sub))
+func (u *user) Next(sub *nats.Subscription) object {
+	u.T.Helper()
+	return u.Parse(u.Message(sub))
 }
 
-// protobuf sends a request in protobuf and reads the answer into reply, or returns the error.
-func (u *user) protobuf(subject string, request, reply proto.Message) *coorddv1.Error {
-	u.t.Helper()
-	msg := u.must(subject, raw(request))
+// Protobuf sends a request in protobuf and reads the answer into reply, or returns the error.
+func (u *user) Protobuf(subject string, request, reply proto.Message) *coorddv1.Error {
+	u.T.Helper()
+	msg := u.Must(subject, raw(request))
 	if msg.Header.Get(coorddv1.ErrorCodeHeader) != "" {
 		var e coorddv1.ErrorReply
-		check(u.t, proto.Unmarshal(msg.Data, &e))
+		check(u.T, proto.Unmarshal(msg.Data, &e))
 		return e.Error
 	}
 	if err := proto.Unmarshal(msg.Data, reply); err != nil {
-		u.t.Fatalf("%s: %q: %v", subject, msg.Data, err)
+		u.T.Fatalf("%s: %q: %v", subject, msg.Data, err)
 	}
 	return nil
 }
 
-// answered is protobuf for a request that must go well.
-func (u *user) answered(subject string, request, reply proto.Message) {
-	u.t.Helper()
-	if e := u.protobuf(subject, request, reply); e != nil {
-		u.t.Fatalf("%s: %v", subject, e)
+// Answered is Protobuf for a request that must go well.
+func (u *user) Answered(subject string, request, reply proto.Message) {
+	u.T.Helper()
+	if e := u.Protobuf(subject, request, reply); e != nil {
+		u.T.Fatalf("%s: %v", subject, e)
 	}
 }
 
 // secret is that of sessions that are opened in protobuf.
 var secret = []byte("0123456789abcdef")
 
-func (u *user) protobufSession() *coorddv1.SessionOpenReply {
-	u.t.Helper()
+func (u *user) ProtobufSession() *coorddv1.SessionOpenReply {
+	u.T.Helper()
 	opened := new(coorddv1.SessionOpenReply)
-	u.answered(base+"session.open", &coorddv1.SessionOpenRequest{Secret: secret}, opened)
+	u.Answered(base+"session.open", &coorddv1.SessionOpenRequest{Secret: secret}, opened)
 	return opened
 }
 
@@ -196,27 +207,27 @@ func raw(m proto.Message) []byte {
 	return b
 }
 
-// object is a JSON answer.
+// Object is a JSON answer.
 type object map[string]any
 
-func (o object) str(key string) string { s, _ := o[key].(string); return s }
+func (o object) Str(key string) string { s, _ := o[key].(string); return s }
 
-func (o object) num(t testing.TB, key string) uint64 {
+func (o object) Num(t testing.TB, key string) uint64 {
 	t.Helper()
-	n, err := strconv.ParseUint(o.str(key), 10, 64)
+	n, err := strconv.ParseUint(o.Str(key), 10, 64)
 	if err != nil {
 		t.Fatalf("%s of %v is not a number in a string", key, o)
 	}
 	return n
 }
 
-func (o object) object(key string) object {
+func (o object) Object(key string) object {
 	m, _ := o[key].(map[string]any)
 	return m
 }
 
-// is checks fields, each given as key=value.
-func (o object) is(t testing.TB, want ...string) {
+// Is checks fields, each given as key=value.
+func (o object) Is(t testing.TB, want ...string) {
 	t.Helper()
 	for _, w := range want {
 		if key, value, _ := strings.Cut(w, "="); fmt.Sprint(o[key]) != value {
@@ -225,8 +236,8 @@ func (o object) is(t testing.TB, want ...string) {
 	}
 }
 
-// list is a field that holds objects.
-func (o object) list(key string) (all []object) {
+// List is a field that holds objects.
+func (o object) List(key string) (all []object) {
 	items, _ := o[key].([]any)
 	for _, i := range items {
 		m, _ := i.(map[string]any)
@@ -235,13 +246,22 @@ func (o object) list(key string) (all []object) {
 	return all
 }
 
-// code is that of an error; empty: there is none.
-func (o object) code() string { return o.object("error").str("code") }
+// Code is that of an error; empty: there is none.
+func (o object) Code() string { return o.Object("error").Str("code") }
 
-// coded checks it.
-func (o object) coded(t testing.TB, want string) {
+// Coded checks it.
+func (o object) Coded(t testing.TB, want string) {
 	t.Helper()
-	if o.code() != want {
-		t.Errorf("code %q, want %q: %.500v", o.code(), want, o)
+	if o.Code() != want {
+		t.Errorf("code %q, want %q: %.500v", o.Code(), want, o)
 	}
+}
+
+// Texts asks for IDs and returns them.
+func (u *user) Texts(name, body string) (ids []string) {
+	u.T.Helper()
+	for _, id := range u.OK(base+"id.next."+name, body)["ids"].([]any) {
+		ids = append(ids, id.(string))
+	}
+	return ids
 }

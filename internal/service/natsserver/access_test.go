@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // certificate makes one that vouches for itself on the loopback.
@@ -52,7 +54,7 @@ func TestUsersOverTLS(t *testing.T) {
 	answer(t, inside(t, all[0]), "ask", func(m *nats.Msg) []byte { return []byte("told") })
 	trust := nats.Secure(&tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS13})
 	nc := client(t, all[1], trust, nats.UserInfo("u", "p"), nats.CustomInboxPrefix(InboxPrefix("u")))
-	until(t, "the way over the route", func() bool { return all[1].Interest("ask") })
+	testenv.Eventually(t, "the way over the route", func() bool { return all[1].Interest("ask") })
 	if m, err := nc.Request("ask", nil, time.Minute); err != nil || string(m.Data) != "told" {
 		t.Errorf("got %v, %v", m, err)
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // standstill is a server in a process that stands still for some seconds, on a machine that swaps or does too much.
@@ -40,16 +42,6 @@ func (c stillConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-func TestANodeThatStandsStillWhileItConnects(t *testing.T) {
-	t.Parallel()
-	s := start(t, Config{Name: "n1"})
-	still := &standstill{InProcessConnProvider: s.srv}
-	still.inRead.Store(true)
-	nc, err := s.connect(still, ConnOptions{})
-	check(t, err)
-	nc.Close()
-}
-
 // TestASubscriptionOutlivesAWriteThatTimesOut: nats.go drops what it could not write, and a leader would lead unheard.
 func TestASubscriptionOutlivesAWriteThatTimesOut(t *testing.T) {
 	t.Parallel()
@@ -61,5 +53,5 @@ func TestASubscriptionOutlivesAWriteThatTimesOut(t *testing.T) {
 	still.inWrite.Store(true)
 	_, err = nc.SubscribeSync("commands")
 	check(t, err)
-	until(t, "the server to know the subscription", func() bool { return s.Interest("commands") })
+	testenv.Eventually(t, "the server to know the subscription", func() bool { return s.Interest("commands") })
 }

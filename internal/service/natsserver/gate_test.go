@@ -1,3 +1,5 @@
+//go:build integration
+
 package natsserver
 
 import (
@@ -10,13 +12,15 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // TestRoutesOfOneCluster makes no routes before the cluster's ID is known, then those to servers of the same one, and
 // none to a server of another cluster of that name, whoever calls.
 func TestRoutesOfOneCluster(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 	defer cancel()
 	var all []*Server
 	var addrs []string
@@ -52,7 +56,7 @@ func TestRoutesOfOneCluster(t *testing.T) {
 func awaitNone(t *testing.T, name string, servers ...*Server) {
 	t.Helper()
 	for _, s := range servers {
-		until(t, "no route to "+name, func() bool { return !slices.Contains(s.Remotes(), name) })
+		testenv.Eventually(t, "no route to "+name, func() bool { return !slices.Contains(s.Remotes(), name) })
 	}
 }
 

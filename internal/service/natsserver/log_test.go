@@ -3,6 +3,7 @@ package natsserver
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -31,10 +32,12 @@ func TestAFloodOfLinesIsCutAndCounted(t *testing.T) {
 	}
 
 	var out strings.Builder
-	b := newLogBridge(hclog.New(&hclog.LoggerOptions{Output: &out}))
-	for range 100 {
-		b.Errorf("bad client %d", 1)
-	}
+	synctest.Test(t, func(*testing.T) { // all lines fall into one window
+		b := newLogBridge(hclog.New(&hclog.LoggerOptions{Output: &out}))
+		for range 100 {
+			b.Errorf("bad client %d", 1)
+		}
+	})
 	if n := strings.Count(out.String(), "bad client"); n != linesPerWindow {
 		t.Errorf("%d lines in the log, want %d", n, linesPerWindow)
 	}

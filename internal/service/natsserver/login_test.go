@@ -2,13 +2,16 @@ package natsserver
 
 import (
 	"errors"
-	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 func hashed(t *testing.T, password string) string {
@@ -18,56 +21,37 @@ func hashed(t *testing.T, password string) string {
 	return string(hash)
 }
 
-// To compare a password with its hash takes a tenth of a second or more: it is done once, and not for all at the same time.
-func TestAHashIsComparedOnce(t *testing.T) {
+// A result that is cached, right or wrong, needs no slot; any other comparison waits for one.
+func TestLoginsCacheHashComparisons(t *testing.T) {
 	t.Parallel()
-	user := func(name, password string) User {
-		return User{Name: name, Password: hashed(t, password), Publish: []string{"x"}, Subscribe: []string{InboxPrefix(name) + ".>"}}
-	}
-	s := start(t, Config{Name: "n1", Access: &Access{Users: []User{user("u", "p"), user("v", "q")}}})
-	within := time.Minute
-	connect := func(name, password string) error {
-		nc, err := nats.Connect(s.ClientURL(), nats.UserInfo(name, password), nats.Timeout(within))
-		if err == nil {
-			nc.Close()
+	synctest.Test(t, func(t *testing.T) {
+		l, u := newLogins(), &server.User{Username: "u", Password: hashed(t, "p")}
+		compare := func() {
+			if !l.matches(u, "p") || l.matches(u, "q") {
+				t.Error("the right password was rejected, or a wrong one accepted")
+			}
 		}
-		return err
-	}
-	check(t, connect("u", "p"))
-	if err := connect("u", "q"); !errors.Is(err, nats.ErrAuthorization) {
-		t.Errorf("u, with another's password: %v", err)
-	}
-	for range cap(s.logins.slot) { // others are compared for as long as it takes
-		s.logins.slot <- struct{}{}
-	}
-	if err := connect("u", "p"); err != nil {
-		t.Errorf("a password that was compared: %v", err)
-	}
-	within = 300 * time.Millisecond // they wait in vain
-	for name, password := range map[string]string{"u": "r", "v": "q"} {
-		if err := connect(name, password); !errors.Is(err, nats.ErrTimeout) && !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("%s, with a password that was not compared: %v", name, err)
+		compare()
+		for range cap(l.slot) {
+			l.slot <- struct{}{}
 		}
-	}
-	within = time.Minute
-	if err := connect("u", "q"); !errors.Is(err, nats.ErrAuthorization) {
-		t.Errorf("u, with a password that was wrong before: %v", err)
-	}
-	for range cap(s.logins.slot) {
-		<-s.logins.slot
-	}
-	if err := connect("v", "q"); err != nil {
-		t.Error(err)
-	}
-	if err := connect("u", "q"); err == nil {
-		t.Error("u came in with another's password")
-	}
+		compare()
+		result := make(chan bool, 1)
+		go func() { result <- l.matches(u, "r") }()
+		if synctest.Wait(); len(result) > 0 {
+			t.Error("a new password was compared without a slot")
+		}
+		<-l.slot
+		if <-result {
+			t.Error("a wrong password was accepted")
+		}
+	})
 }
 
 func TestWhoIsRefusedInsideIsTold(t *testing.T) {
 	t.Parallel()
 	s := start(t, Config{Name: "n1", Access: &Access{Users: []User{{Name: "u", Password: "p", Publish: []string{"x"}, Subscribe: []string{InboxPrefix("u") + ".>"}}}}})
-	patient := nats.FlusherTimeout(10 * time.Second)
+	patient := nats.FlusherTimeout(testenv.Timeout)
 	for _, password := range []string{"q", ""} {
 		user := "u"
 		if password == "" {
@@ -101,7 +85,7 @@ func TestUsersChange(t *testing.T) {
 	answer(t, inside(t, s), "*", func(m *nats.Msg) []byte { return []byte(m.Subject) })
 	stays, goes, changes := connect(nats.UserInfo("stays", "p"), nats.CustomInboxPrefix(InboxPrefix("stays"))), connect(nats.UserInfo("goes", "p")), connect(nats.UserInfo("changes", "p"))
 	check(t, s.SetAccess(&Access{Users: []User{user("stays", p, "a", "b"), user("changes", q, "a"), {NKey: public, Publish: []string{"a"}, Subscribe: []string{"_INBOX.>"}}}}))
-	until(t, "the others to be cut", func() bool { return goes.IsClosed() && changes.IsClosed() })
+	testenv.Eventually(t, "the others to be cut", func() bool { return goes.IsClosed() && changes.IsClosed() })
 	if m, err := stays.Request("b", nil, time.Minute); err != nil || string(m.Data) != "b" {
 		t.Errorf("what a user may do since: %v", err)
 	}

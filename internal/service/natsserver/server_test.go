@@ -15,6 +15,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/nats-io/nats.go"
 	"go.uber.org/goleak"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -53,7 +55,7 @@ func start(t *testing.T, cfg Config) *Server {
 
 func stop(t *testing.T, s *Server) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 	defer cancel()
 	if err := s.Stop(ctx); err != nil {
 		t.Error(err)
@@ -81,13 +83,13 @@ func client(t *testing.T, s *Server, o ...nats.Option) *nats.Conn {
 func answer(t *testing.T, nc *nats.Conn, subject string, with func(*nats.Msg) []byte) {
 	t.Helper()
 	_, err := nc.Subscribe(subject, func(m *nats.Msg) { _ = m.Respond(with(m)) })
-	check(t, errors.Join(err, nc.Flush()))
+	check(t, errors.Join(err, nc.FlushTimeout(testenv.Timeout)))
 }
 
 // ready waits until servers have routes to so many others.
 func ready(t *testing.T, others int, servers ...*Server) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	for _, s := range servers {
 		check(t, s.Ready(ctx, others))
@@ -144,7 +146,7 @@ func TestBadConfig(t *testing.T) {
 // Routes may be given late, and again; a server that is its own route is no remote.
 func TestRoutes(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 	defer cancel()
 	var all []*Server
 	var addrs []string
@@ -169,11 +171,12 @@ func TestRoutes(t *testing.T) {
 	a := inside(t, all[0])
 	answer(t, inside(t, all[1]), "echo", func(m *nats.Msg) []byte { return m.Data })
 	var got *nats.Msg
-	for got == nil && ctx.Err() == nil {
-		got, _ = a.Request("echo", []byte("hello"), time.Second)
-	}
-	if got == nil || string(got.Data) != "hello" {
-		t.Fatalf("no echo over a route: %v", got)
+	check(t, testenv.Poll("an echo over a route", func() (err error) {
+		got, err = a.Request("echo", []byte("hello"), time.Second)
+		return err
+	}))
+	if string(got.Data) != "hello" {
+		t.Errorf("the echo is %q", got.Data)
 	}
 }
 
@@ -192,10 +195,7 @@ func TestNoRoutesWithoutAddress(t *testing.T) {
 // an error at once.
 func TestOutsideServerComesAndGoes(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
-	addr := l.Addr().String()
-	_ = l.Close()
+	addr := testenv.Addresses(t, 1)[0]
 	w := &watcher{}
 	var log bytes.Buffer
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
@@ -210,25 +210,13 @@ func TestOutsideServerComesAndGoes(t *testing.T) {
 		t.Error("a message was kept for later")
 	}
 	first := start(t, Config{Name: "outside", Listen: addr})
-	until(t, "the first connection", func() bool { return w.connected.Load() == 1 })
+	testenv.Eventually(t, "the first connection", func() bool { return w.connected.Load() == 1 })
 	stop(t, first)
-	until(t, "the loss", func() bool { return w.connected.Load() == 0 })
+	testenv.Eventually(t, "the loss", func() bool { return w.connected.Load() == 0 })
 	start(t, Config{Name: "outside", Listen: addr})
-	until(t, "the second connection", func() bool { return w.reconnects.Load() == 1 && nc.IsConnected() })
+	testenv.Eventually(t, "the second connection", func() bool { return w.reconnects.Load() == 1 && nc.IsConnected() })
 	if _, err := Dial(ctx, "nats://bad host:x", ConnOptions{}); err == nil {
 		t.Error("an impossible URL was accepted")
-	}
-}
-
-func until(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.After(2 * time.Minute)
-	for look := time.NewTicker(5 * time.Millisecond); !ok(); {
-		select {
-		case <-deadline:
-			t.Fatalf("waited for %s", what)
-		case <-look.C:
-		}
 	}
 }
 
@@ -246,12 +234,12 @@ func TestInterest(t *testing.T) {
 			}
 			sub, err := nc.SubscribeSync(pattern)
 			check(t, err)
-			until(t, fmt.Sprintf("interest in %s at server %d", pattern, i), func() bool { return a.Interest("coord.v1.x.watch.a/b") })
+			testenv.Eventually(t, fmt.Sprintf("interest in %s at server %d", pattern, i), func() bool { return a.Interest("coord.v1.x.watch.a/b") })
 			if a.Interest("coord.v1.x.evt.1") {
 				t.Error("interest in another subject")
 			}
 			check(t, sub.Unsubscribe())
-			until(t, fmt.Sprintf("the end of it at server %d", i), func() bool { return !a.Interest("coord.v1.x.watch.a/b") })
+			testenv.Eventually(t, fmt.Sprintf("the end of it at server %d", i), func() bool { return !a.Interest("coord.v1.x.watch.a/b") })
 		}
 	}
 }

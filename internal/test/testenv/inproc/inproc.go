@@ -43,6 +43,8 @@ type Config struct {
 type Cluster struct {
 	Network *inmem.Network
 	Members []*Member
+
+	stopping bool
 }
 
 // Member is one node with its NATS server and its service.
@@ -102,7 +104,7 @@ func (c *Cluster) start(cfg Config) (err error) {
 		if m.Server, err = natsserver.Start(nc); err != nil {
 			return err
 		}
-		m.stops = append(m.stops, m.Server.Stop)
+		m.stops = append(m.stops, c.abrupt(m.Server.Stop))
 	}
 	if err := c.ConnectRoutes(); err != nil {
 		return err
@@ -157,7 +159,7 @@ func (c *Cluster) startMember(m *Member, members []raft.Member, cfg Config) erro
 	if m.Node, err = node.Start(nc); err != nil {
 		return err
 	}
-	m.stops = append(m.stops, m.Node.Stop)
+	m.stops = append(m.stops, c.abrupt(m.Node.Stop))
 
 	sc := service.Config{Node: m.Node, StateMachine: sm, Conn: conn, Name: m.Name, ClusterName: "test", Version: "v1.2.3",
 		Interest: interest, Logger: Logger(m.Name + ".service")}
@@ -169,6 +171,19 @@ func (c *Cluster) startMember(m *Member, members []raft.Member, cfg Config) erro
 	}
 	m.stops = append(m.stops, m.Service.Stop)
 	return m.Service.Start()
+}
+
+// abrupt wraps the Stop of a node or NATS server. When the whole cluster stops, a canceled context
+// makes Stop skip the leadership transfer or the lame-duck period, which would only waste time.
+func (c *Cluster) abrupt(stop func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		if c.stopping {
+			canceled, cancel := context.WithCancel(ctx)
+			cancel()
+			_ = stop(canceled) // reports the cancellation; the next call waits and reports failures
+		}
+		return stop(ctx)
+	}
 }
 
 // ConnectRoutes routes each member's NATS server to all others and waits until the routes are up.
@@ -214,8 +229,9 @@ func (c *Cluster) Others(m *Member) []*Member {
 	return slices.DeleteFunc(slices.Clone(c.Members), func(other *Member) bool { return other == m })
 }
 
-// Stop stops all members that are still running.
+// Stop stops all members that are still running, without leadership transfers.
 func (c *Cluster) Stop() (err error) {
+	c.stopping = true
 	for _, m := range c.Members {
 		err = errors.Join(err, m.Stop())
 	}

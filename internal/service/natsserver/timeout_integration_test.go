@@ -1,0 +1,68 @@
+//go:build integration
+
+package natsserver
+
+import (
+	"errors"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+)
+
+func TestANodeThatStandsStillWhileItConnects(t *testing.T) {
+	t.Parallel()
+	s := start(t, Config{Name: "n1"})
+	still := &standstill{InProcessConnProvider: s.srv}
+	still.inRead.Store(true)
+	nc, err := s.connect(still, ConnOptions{})
+	check(t, err)
+	nc.Close()
+}
+
+// To compare a password with its hash takes a tenth of a second or more: it is done once, and not for all at the same time.
+func TestAHashIsComparedOnce(t *testing.T) {
+	t.Parallel()
+	user := func(name, password string) User {
+		return User{Name: name, Password: hashed(t, password), Publish: []string{"x"}, Subscribe: []string{InboxPrefix(name) + ".>"}}
+	}
+	s := start(t, Config{Name: "n1", Access: &Access{Users: []User{user("u", "p"), user("v", "q")}}})
+	within := time.Minute
+	connect := func(name, password string) error {
+		nc, err := nats.Connect(s.ClientURL(), nats.UserInfo(name, password), nats.Timeout(within))
+		if err == nil {
+			nc.Close()
+		}
+		return err
+	}
+	check(t, connect("u", "p"))
+	if err := connect("u", "q"); !errors.Is(err, nats.ErrAuthorization) {
+		t.Errorf("u, with another's password: %v", err)
+	}
+	for range cap(s.logins.slot) { // others are compared for as long as it takes
+		s.logins.slot <- struct{}{}
+	}
+	if err := connect("u", "p"); err != nil {
+		t.Errorf("a password that was compared: %v", err)
+	}
+	within = 300 * time.Millisecond // they wait in vain
+	for name, password := range map[string]string{"u": "r", "v": "q"} {
+		if err := connect(name, password); !errors.Is(err, nats.ErrTimeout) && !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("%s, with a password that was not compared: %v", name, err)
+		}
+	}
+	within = time.Minute
+	if err := connect("u", "q"); !errors.Is(err, nats.ErrAuthorization) {
+		t.Errorf("u, with a password that was wrong before: %v", err)
+	}
+	for range cap(s.logins.slot) {
+		<-s.logins.slot
+	}
+	if err := connect("v", "q"); err != nil {
+		t.Error(err)
+	}
+	if err := connect("u", "q"); err == nil {
+		t.Error("u came in with another's password")
+	}
+}
