@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
-	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 func newSet(t *testing.T, pages int) (s *Set, path string) {
@@ -155,19 +155,9 @@ func TestNumbersOutliveTheProcess(t *testing.T) {
 	s, path := newSet(t, 1<<20)
 	cmd := exec.Command(os.Args[0], "-test.run", "^TestKilledProcess$")
 	cmd.Env = append(os.Environ(), killedVariable+"="+path)
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	for deadline := time.Now().Add(time.Minute); s.Summary().Count < 1000; {
-		if time.Now().After(deadline) {
-			t.Error("the process adds nothing")
-			break
-		}
-	}
-	if err := cmd.Process.Signal(syscall.SIGKILL); err != nil {
-		t.Fatal(err)
-	}
-	_ = cmd.Wait() // it was killed
+	p := testenv.Start(t, cmd)
+	testenv.Eventually(t, "the process to add numbers", func() bool { return s.Summary().Count >= 1000 })
+	p.Kill()
 	sum := s.Summary()
 	if sum.Min != 0 || sum.Max != 3*(sum.Count-1) {
 		t.Errorf("%+v is not every third number from 0", sum)

@@ -4,7 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // step is one operation with its interval.
@@ -132,7 +133,7 @@ func TestModels(t *testing.T) {
 		for i, s := range c.steps {
 			h.Add("one", i, s.op, s.call, s.ret)
 		}
-		v := h.Check(10*time.Second, "")
+		v := h.Check(testenv.Timeout, "")
 		if v.OK() != c.good || len(v.Undecided) > 0 {
 			t.Errorf("%s, %s: %s", c.model.Name, c.name, v)
 		}
@@ -145,13 +146,13 @@ func readOf(name string, s step) step { s.op.Name = name; return s }
 func TestVerdict(t *testing.T) {
 	t.Parallel()
 	h := NewHistory(RWLock())
-	if v := h.Check(time.Second, ""); v.OK() || !strings.Contains(v.String(), "NOTHING") {
+	if v := h.Check(testenv.Timeout, ""); v.OK() || !strings.Contains(v.String(), "NOTHING") {
 		t.Errorf("an empty history: %s", v)
 	}
 	h.Add("good", 0, Op{Kind: Acquire, Holds: []Hold{x(1)}}, 0, 1)
 	h.Add("bad", 0, Op{Kind: Acquire, Holds: []Hold{x(2)}}, 0, 1)
 	h.Add("bad", 0, Op{Kind: Acquire, Holds: []Hold{x(3)}}, 2, 3)
-	v := h.Check(10*time.Second, t.TempDir())
+	v := h.Check(testenv.Timeout, t.TempDir())
 	if v.OK() || len(v.Illegal) != 1 || v.Illegal[0] != "bad" || v.Drawing == "" || v.Instances != 2 || v.Operations != 3 || v.ByKind[Acquire] != 3 {
 		t.Errorf("%+v", v)
 	}

@@ -2,7 +2,8 @@ package models
 
 import (
 	"testing"
-	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 func TestOnce(t *testing.T) {
@@ -36,7 +37,7 @@ func TestOnce(t *testing.T) {
 		for i, s := range append(c.steps, at(0, 1, Begin, a)) {
 			h.Add("key", i, s.op, s.call, s.ret)
 		}
-		if v := h.Check(time.Minute, ""); v.OK() != c.good || len(v.Undecided) > 0 {
+		if v := h.Check(testenv.Timeout, ""); v.OK() != c.good || len(v.Undecided) > 0 {
 			t.Errorf("%s: %s", c.name, v)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // startEcho starts a proxy before a socket that sends every datagram back, and a caller of it.
@@ -62,17 +64,13 @@ func volley(t *testing.T, p *DatagramProxy, c *net.UDPConn, n int, up Datagrams)
 		defer p.mu.Unlock()
 		return p.fired["up"] == uint64(n) && len(p.up.waiting) == 0
 	}
-	for end := time.Now().Add(time.Minute); !carried(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not all of %d datagrams were carried: %v", n, p.Fired())
-		}
-	}
+	testenv.Eventually(t, "the proxy to forward all datagrams", carried)
 	p.Set(Datagrams{}, Datagrams{})
 	if _, err := c.Write([]byte("end")); err != nil {
 		t.Fatal(err)
 	}
 	buf := make([]byte, datagramBytes)
-	_ = c.SetReadDeadline(time.Now().Add(time.Minute))
+	_ = c.SetReadDeadline(time.Now().Add(testenv.Timeout))
 	for {
 		k, err := c.Read(buf)
 		if err != nil {

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -11,8 +12,7 @@ import (
 	"time"
 )
 
-// dialTimeout bounds the dial to the target.
-const dialTimeout = 2 * time.Second
+const defaultDialTimeout = 2 * time.Second
 
 // Config says where a proxy stands.
 type Config struct {
@@ -20,6 +20,8 @@ type Config struct {
 	Target string // host:port
 	Source string // the local IP address of connections to the target; "": any
 	Seed   uint64 // of what happens to the chunks
+	// DialTimeout bounds the dial to the target. The default is 2 seconds.
+	DialTimeout time.Duration
 	// Tap is shown what is read, before anything is done to it: from or for which caller (host:port), and whether it goes to
 	// the target. It may not keep b. nil: nobody looks.
 	Tap func(caller string, up bool, b []byte)
@@ -209,7 +211,7 @@ func (p *Proxy) serve(in net.Conn) {
 	if _, ok := p.held(c); !ok {
 		return
 	}
-	d := net.Dialer{Timeout: dialTimeout}
+	d := net.Dialer{Timeout: cmp.Or(p.cfg.DialTimeout, defaultDialTimeout)}
 	if p.cfg.Source != "" {
 		d.LocalAddr = &net.TCPAddr{IP: net.ParseIP(p.cfg.Source)}
 	}
