@@ -1,4 +1,4 @@
-module idbench
+module github.com/coordd/coordd/bench/ids
 
 go 1.26.0
 

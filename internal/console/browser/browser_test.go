@@ -14,23 +14,22 @@ import (
 	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-var (
-	scratch string          // of all tests
-	chrome  context.Context // the browser, of which each test has a tab
-)
+var chrome context.Context // the browser, of which each test has a tab
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
-	var err error
-	if scratch, err = os.MkdirTemp("", "console-"); err != nil {
+	scratch, err := os.MkdirTemp("", "console-")
+	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	defer os.RemoveAll(scratch)
-	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.UserDataDir(scratch+"/profile"), chromedp.Env("TMPDIR="+scratch), chromedp.StartTimeout(patience))
+	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.UserDataDir(scratch+"/profile"), chromedp.Env("TMPDIR="+scratch), chromedp.StartTimeout(testenv.Timeout))
 	if os.Getuid() == 0 {
 		opts = append(opts, chromedp.NoSandbox) // Chromium has none for root
 	}
@@ -90,7 +89,7 @@ func expected(m chromedp.ConsoleMessage) bool {
 
 func (b *tab) do(actions ...chromedp.Action[chromedp.Void]) {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, patience)
+	ctx, cancel := context.WithTimeout(b.ctx, testenv.Timeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, actions...); err != nil {
 		b.t.Fatal(err)
@@ -100,7 +99,7 @@ func (b *tab) do(actions ...chromedp.Action[chromedp.Void]) {
 // eval returns the value of an expression in the page.
 func eval[T any](b *tab, expression string) T {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, patience)
+	ctx, cancel := context.WithTimeout(b.ctx, testenv.Timeout)
 	defer cancel()
 	value, err := chromedp.Run(ctx, chromedp.Evaluate[T](expression))
 	if err != nil {
@@ -123,23 +122,23 @@ func (b *tab) text(selector string) string {
 // shows waits until an element has a text in it.
 func (b *tab) shows(selector, want string) {
 	b.t.Helper()
-	until(b.t, fmt.Sprintf("%s shows %q", selector, want), func() error {
+	testenv.Must(b.t, testenv.Poll(fmt.Sprintf("%s to show %q", selector, want), func() error {
 		if got := b.text(selector); !strings.Contains(got, want) {
 			return errors.New(got)
 		}
 		return nil
-	})
+	}))
 }
 
 // holds waits until an expression in the page is true.
 func (b *tab) holds(expression string) {
 	b.t.Helper()
-	until(b.t, expression, func() error {
+	testenv.Must(b.t, testenv.Poll(expression, func() error {
 		if !eval[bool](b, expression) {
 			return errors.New("it is not")
 		}
 		return nil
-	})
+	}))
 }
 
 // click clicks what has a text and matches, when it is there.

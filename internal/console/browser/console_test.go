@@ -10,6 +10,7 @@ import (
 	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -60,7 +61,7 @@ func (s *site) wait(owner, name string) <-chan *client.Lock {
 			got <- l
 		}
 	}()
-	until(s.T, owner+" waits", func() error {
+	testenv.Must(s.T, testenv.Poll(owner+" to join the queue", func() error {
 		for l, err := range cl.ListLocks(s.Context(), name) {
 			for _, w := range l.Queue {
 				if w.Owner == owner {
@@ -72,7 +73,7 @@ func (s *site) wait(owner, name string) <-chan *client.Lock {
 			}
 		}
 		return errors.New("not yet")
-	})
+	}))
 	return got
 }
 

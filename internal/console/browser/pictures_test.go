@@ -15,6 +15,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -29,7 +30,7 @@ var documented = map[string]string{"locks-light": "console", "lock-dark": "conso
 // picture takes one of what a tab shows.
 func (b *tab) picture(name string) {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, patience)
+	ctx, cancel := context.WithTimeout(b.ctx, testenv.Timeout)
 	defer cancel()
 	png, err := chromedp.Run(ctx, chromedp.CaptureScreenshot())
 	path := filepath.Join(*flagPictures, name+".png")
@@ -100,7 +101,7 @@ func TestPictures(t *testing.T) {
 	go busy(s)
 	b := open(t, s.c.nodes[0].HTTPURL+"/#/locks")
 	b.shows("#view", "scheduler")
-	until(t, "there is a curve", func() error { return hasCurve(s.c.nodes[0].HTTPURL, *flagCurve) })
+	testenv.Must(t, testenv.Poll("a curve", func() error { return hasCurve(s.c.nodes[0].HTTPURL, *flagCurve) }))
 	shown := map[string]string{"locks": "scheduler", "elections": "http://", "sessions": "export@eu-2", "sequences": "invoices"}
 	for _, style := range []string{"light", "dark"} {
 		b.media("prefers-color-scheme", style)

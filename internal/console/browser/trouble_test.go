@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -33,29 +34,29 @@ func TestRestartedNode(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	t.Cleanup(func() { signal(c.cmd.Process.Pid, syscall.SIGCONT) })
-	signal(c.cmd.Process.Pid, syscall.SIGSTOP) // or `coordd dev` may have started it again before the page asks
+	t.Cleanup(func() { signal(c.proc.PID(), syscall.SIGCONT) })
+	signal(c.proc.PID(), syscall.SIGSTOP) // or `coordd dev` may have started it again before the page asks
 	signal(c.nodes[0].PID, syscall.SIGKILL)
 	b.shows("#cut-off", "has not answered since")
 	b.shows("#cut-off a", "n2")
 	b.shows("#view tbody", "before") // what was seen stays
 	lock("meanwhile")
-	signal(c.cmd.Process.Pid, syscall.SIGCONT)
+	signal(c.proc.PID(), syscall.SIGCONT)
 	b.shows("#view tbody", "meanwhile")
 	b.holds(`document.getElementById('cut-off').innerText === ''`)
 	var next string
-	until(t, "the page shows who leads", func() error {
+	testenv.Must(t, testenv.Poll("the page to show the leader", func() error {
 		var leader string
 		leader, next = roles(t, holder)
 		if shown := b.text("#members tr.leader th"); leader == "" || !strings.Contains(shown, leader) {
 			return fmt.Errorf("%q, not %q", shown, leader)
 		}
 		return nil
-	})
-	until(t, next+" leads", func() error { // one that has just started may not be ready for it
+	}))
+	testenv.Must(t, testenv.Poll(next+" to lead", func() error { // one that has just started may not be ready for it
 		_, err := holder.Operator().TransferLeadership(t.Context(), next)
 		return err
-	})
+	}))
 	b.shows("#said", next+" leads the cluster")
 	lock("after")
 	b.shows("#view tbody", "after")
@@ -95,7 +96,7 @@ func TestWithoutAMajority(t *testing.T) {
 // roles names the member that leads, and one that does not.
 func roles(t *testing.T, cl *client.Client) (leader, other string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	members, err := cl.Operator().Members(ctx)
 	if err != nil {

@@ -12,7 +12,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strconv"
@@ -21,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/client/fence"
 )
@@ -58,16 +58,16 @@ func beHolder(text string) {
 	var j job
 	must(0, json.Unmarshal([]byte(text), &j))
 	defer j.Store.open()()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*testenv.Timeout)
 	defer cancel()
-	c := must(client.Connect(ctx, "nats://"+j.Node, client.WithTTL(patience), client.WithTimeout(patience)))
+	c := must(client.Connect(ctx, "nats://"+j.Node, client.WithTTL(testenv.Timeout), client.WithTimeout(testenv.Timeout)))
 	defer c.Close()
 	if j.At == "hammer" {
 		j.hammer(ctx, c)
 		return
 	}
 	// On a busy machine a short lease may end before the point is reached.
-	for ttl := time.Second; ttl < patience && !j.beStopped(ctx, c, ttl); ttl *= 2 {
+	for ttl := time.Second; ttl < testenv.Timeout && !j.beStopped(ctx, c, ttl); ttl *= 2 {
 	}
 }
 
@@ -146,7 +146,7 @@ func (j job) hammer(ctx context.Context, c *client.Client) {
 }
 
 type holder struct {
-	*exec.Cmd
+	*testenv.Process
 	in  io.Closer
 	out *bufio.Reader
 }
@@ -154,14 +154,14 @@ type holder struct {
 func startHolder(t *testing.T, j job) holder {
 	j.Node = node
 	cmd := command(must(os.Executable()))
-	cmd.Env, cmd.Stderr = append(os.Environ(), "FENCEDB_HOLDER="+string(must(json.Marshal(j)))), os.Stderr
-	h := holder{cmd, must(cmd.StdinPipe()), bufio.NewReader(must(cmd.StdoutPipe()))}
-	ok(t, cmd.Start())
-	t.Cleanup(func() {
-		cmd.Process.Kill()
-		cmd.Wait()
-	})
-	return h
+	cmd.Env = append(os.Environ(), "FENCEDB_HOLDER="+string(must(json.Marshal(j))))
+	r, w, err := os.Pipe()
+	ok(t, err)
+	defer w.Close()
+	t.Cleanup(func() { r.Close() })
+	cmd.Stdout = w
+	in := must(cmd.StdinPipe())
+	return holder{testenv.Start(t, cmd), in, bufio.NewReader(r)}
 }
 
 func (h holder) line(t *testing.T) string {
@@ -194,7 +194,7 @@ func TestAStoppedHolder(t *testing.T) {
 				ctx, s := bounded(t), newStore(t, driver)
 				h := startHolder(t, job{Store: s, At: c.at, Bare: c.bare})
 				first := h.line(t)
-				ok(t, h.Process.Signal(syscall.SIGSTOP))
+				ok(t, h.Signal(syscall.SIGSTOP))
 				next, err := connect(t).Lock(ctx, s.Name)
 				ok(t, err)
 				wrote := make(chan error, 1)
@@ -203,7 +203,7 @@ func TestAStoppedHolder(t *testing.T) {
 				} else {
 					wrote <- s.write(ctx, next, nil)
 				}
-				ok(t, errors.Join(h.in.Close(), h.Process.Signal(syscall.SIGCONT)))
+				ok(t, errors.Join(h.in.Close(), h.Signal(syscall.SIGCONT)))
 				got := h.line(t)
 				t.Log(got)
 				ok(t, <-wrote)

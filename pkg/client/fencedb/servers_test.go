@@ -15,17 +15,15 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
+	"github.com/coordd/coordd/internal/ports"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
 	_ "github.com/mattn/go-sqlite3"
 	"github.com/redis/go-redis/v9"
 )
-
-// patience is how long anything may take on a busy machine.
-const patience = 2 * time.Minute
 
 var (
 	dir, node, postgresPort string
@@ -49,7 +47,7 @@ func ok(t testing.TB, err error) {
 }
 
 func bounded(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -85,40 +83,28 @@ func run(cmd *exec.Cmd) {
 	}
 }
 
+// serve starts a server and waits until ready returns nil. The server stops on the signal that it
+// would receive if the test binary died.
 func serve(cmd *exec.Cmd, ready func() error) (stop func()) {
-	log := must(os.CreateTemp(dir, "log"))
-	defer log.Close()
-	cmd.Stdout, cmd.Stderr = log, log
-	must(0, cmd.Start())
+	name := filepath.Base(cmd.Path)
+	p := must(testenv.Launch(cmd, filepath.Join(dir, name+".log")))
 	stop = func() {
-		cmd.Process.Signal(cmd.SysProcAttr.Pdeathsig)
-		cmd.Wait()
+		p.Signal(cmd.SysProcAttr.Pdeathsig)
+		p.Wait()
 	}
-	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
-		if err := ready(); err == nil {
-			return stop
-		} else if time.Since(began) > patience {
-			stop()
-			panic(fmt.Sprintf("%v: %v\n%s", cmd, err, must(os.ReadFile(log.Name()))))
-		}
+	if err := testenv.Poll(name+" to be ready", ready); err != nil {
+		stop()
+		panic(fmt.Sprintf("%v: %v\n%s", cmd, err, p.Output()))
 	}
-}
-
-// port returns a port of loopback. It stays bound, without listening, so that the kernel gives it to nobody who doesn't
-// ask for it by its number.
-func port() string {
-	fd := must(syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0))
-	must(0, syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
-	must(0, syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
-	return strconv.Itoa(must(syscall.Getsockname(fd)).(*syscall.SockaddrInet4).Port)
+	return stop
 }
 
 // startNode runs what make build has made.
 func startNode() func() {
-	addr := func() string { return "127.0.0.1:" + port() }
-	node = addr()
+	addrs := must(ports.Addresses(4))
+	node = addrs[0]
 	return serve(command(must(filepath.Abs("../../../bin/coordd")), "serve", "--name", "n1", "--nats-listen", node,
-		"--peer-listen", addr(), "--http-listen", addr(), "--nats-cluster-listen", addr()), func() error {
+		"--peer-listen", addrs[1], "--http-listen", addrs[2], "--nats-cluster-listen", addrs[3]), func() error {
 		c, err := client.Connect(context.Background(), "nats://"+node)
 		if err == nil {
 			c.Close()
@@ -134,7 +120,7 @@ func startPostgres() func() {
 	}
 	data := dir + "/postgres"
 	must(0, os.Mkdir(data, 0o700))
-	postgresPort = port()
+	postgresPort = strconv.Itoa(must(ports.Free(1))[0])
 	initdb := command(bins[0], "-D", data, "-U", "root", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync")
 	server := command(filepath.Dir(bins[0])+"/postgres", "-D", data, "-k", "", "-h", "127.0.0.1", "-p", postgresPort)
 	server.SysProcAttr.Pdeathsig = syscall.SIGQUIT // takes its children and its shared memory along
@@ -207,10 +193,10 @@ func (s store) as(t testing.TB, user, parameters string) *store {
 
 func (s *store) open() (closeIt func() error) {
 	if s.Driver == "redis" {
-		s.rdb = redis.NewClient(&redis.Options{Network: "unix", Addr: s.DSN, MaxRetries: -1, ReadTimeout: patience})
+		s.rdb = redis.NewClient(&redis.Options{Network: "unix", Addr: s.DSN, MaxRetries: -1, ReadTimeout: testenv.Timeout})
 		return s.rdb.Close
 	}
-	s.db, s.dialect = must(sql.Open(s.Driver, s.DSN)), dialects[s.Driver].WithIdleTimeout(patience)
+	s.db, s.dialect = must(sql.Open(s.Driver, s.DSN)), dialects[s.Driver].WithIdleTimeout(testenv.Timeout)
 	return s.db.Close
 }
 
@@ -268,7 +254,7 @@ func each(t *testing.T, test func(*testing.T, context.Context, *store), more ...
 }
 
 func connect(t testing.TB) *client.Client {
-	c, err := client.Connect(bounded(t), "nats://"+node, client.WithTTL(patience), client.WithTimeout(patience))
+	c, err := client.Connect(bounded(t), "nats://"+node, client.WithTTL(testenv.Timeout), client.WithTimeout(testenv.Timeout))
 	ok(t, err)
 	t.Cleanup(func() { c.Close() })
 	return c

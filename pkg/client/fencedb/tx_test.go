@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/client/fence"
 )
@@ -201,7 +202,7 @@ func TestATransactionBegunElsewhere(t *testing.T) {
 		must(conn.ExecContext(ctx, "BEGIN"))
 		must(conn.ExecContext(ctx, "INSERT INTO log VALUES (99, 'foreign')"))
 		if s.Driver == "pgx" { // this driver drops such a connection when it comes from the pool
-			tx, _, err := postgres{}.begin(ctx, conn, patience)
+			tx, _, err := postgres{}.begin(ctx, conn, testenv.Timeout)
 			is(t, err, ErrForeignTx)
 			release(ctx, conn, tx, "")
 		} else {
@@ -278,7 +279,7 @@ func TestASilentHolderIsToldWhy(t *testing.T) {
 	for _, driver := range drivers[:2] {
 		ctx, s := bounded(t), newStore(t, driver)
 		var err error
-		for idle, ran := time.Second, false; !ran && idle < patience; idle *= 2 {
+		for idle, ran := time.Second, false; !ran && idle < testenv.Timeout; idle *= 2 {
 			err = Tx(ctx, s.db, s.dialect.WithIdleTimeout(idle), s.lock(1), func(*sql.Tx) error {
 				ran = true
 				return s.write(ctx, s.lock(1), nil) // returns when the server has ended the outer one
