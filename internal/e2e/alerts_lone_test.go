@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -90,15 +91,18 @@ func startLone(t *testing.T, bin string, missing map[string]string) (all []*lone
 			nd.args = append(nd.args, "--election-timeout-min", "1s", "--election-timeout-max", "2s")
 		}
 		slow.nd = add("coordd-slow", patient, loneFault{"each write and sync of the disk takes 0.15 s longer", func(ctx context.Context) {
-			cmd := exec.CommandContext(ctx, "strace", "-f", "-qq", "-o", "/dev/null", "-e", "trace=pwrite64,fdatasync,fsync,msync",
+			cmd := exec.Command("strace", "-f", "-qq", "-o", "/dev/null", "-e", "trace=pwrite64,fdatasync,fsync,msync",
 				"-e", "inject=pwrite64,fdatasync,fsync,msync:delay_enter=150000", "-p", fmt.Sprint(slow.nd.pid()))
-			cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it lets go of the node
-			if err := cmd.Start(); err != nil {
+			tracer, err := testenv.Launch(cmd, os.DevNull)
+			if err != nil {
 				t.Error(err)
 				return
 			}
+			defer tracer.Kill()
+			// On SIGTERM strace detaches from the node, which unblocks the requests in flight.
+			context.AfterFunc(ctx, func() { _ = tracer.Signal(syscall.SIGTERM) })
 			slow.work(ctx)
-			_ = cmd.Wait() // ended by us
+			<-tracer.Done()
 		}, []string{"CoorddDiskSlow", "CoorddSlowRequests"}})
 	}
 
@@ -115,7 +119,7 @@ func startLone(t *testing.T, bin string, missing map[string]string) (all []*lone
 		}, loneFault{"something else fills the disk of the data directory", full.fill, []string{"CoorddDiskNearlyFull", "CoorddDiskStalled"}})
 	}
 	for _, l := range all {
-		if err := l.nd.waitReady(); err != nil {
+		if err := testenv.WaitReady(l.nd.httpAddr, l.nd.proc.Load()); err != nil {
 			t.Fatal(l.job, err)
 		}
 	}
@@ -185,7 +189,7 @@ func (g *guests) shout(ctx context.Context) {
 	}
 	defer nc.Close()
 	for ; ctx.Err() == nil; pause(ctx, 200*time.Millisecond) {
-		msg, err := nc.Request("coord.v1.default.session.open", bytes.Repeat([]byte(" "), 300_000), patience)
+		msg, err := nc.Request("coord.v1.default.session.open", bytes.Repeat([]byte(" "), 300_000), testenv.Timeout)
 		if err != nil || msg.Header.Get("Nats-Service-Error") == "" {
 			g.t.Errorf("a request of 300 KB was not refused: %v", err)
 			return

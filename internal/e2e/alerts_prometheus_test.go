@@ -14,9 +14,10 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // besidePrometheus is where the files are that a deployment is given.
@@ -81,34 +82,16 @@ func startPrometheus(t *testing.T, three []*node, alone map[string]string, by fl
 			t.Fatal(err)
 		}
 	}
-	addr := fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
-	log, err := os.Create(filepath.Join(dir, "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
-	cmd := exec.Command("prometheus", "--config.file="+filepath.Join(dir, "prometheus.yml"), "--storage.tsdb.path="+filepath.Join(dir, "data"),
-		"--web.listen-address="+addr, "--log.level=warn")
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	if _, err := exec.LookPath("prometheus"); err != nil {
 		t.Fatalf("%v; `make test-alerts` gets Debian's if there is none", err)
 	}
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it may have ended by itself
-		_ = cmd.Wait()
-		if t.Failed() {
-			t.Logf("log of prometheus:\n%s", read(t, log.Name()))
-		}
-	})
+	addr := testenv.Addresses(t, 1)[0]
+	testenv.Start(t, exec.Command("prometheus", "--config.file="+filepath.Join(dir, "prometheus.yml"),
+		"--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+addr, "--log.level=warn"))
 	p := &prometheus{t: t, url: "http://" + addr, selected: map[string][]map[string]string{}}
-	eventually(t, "prometheus is ready", func() bool {
-		resp, err := http.Get(p.url + "/-/ready")
-		if err != nil {
-			return false
-		}
-		resp.Body.Close()
-		return resp.StatusCode == http.StatusOK
+	testenv.Eventually(t, "Prometheus to be ready", func() bool {
+		code, _ := testenv.Get(p.url + "/-/ready")
+		return code == http.StatusOK
 	})
 	return p
 }

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 var flagAlertsFaster = flag.Float64("alerts.faster", 60, "by what the durations in the rules are divided")
@@ -55,7 +57,7 @@ func (w *watchman) watch(ctx context.Context) {
 // silent waits until none of some alerts fires or is about to.
 func (w *watchman) silent(cluster string, alerts ...string) {
 	w.p.t.Helper()
-	eventually(w.p.t, strings.Join(alerts, ", ")+" silent on "+cluster, func() bool {
+	testenv.Eventually(w.p.t, strings.Join(alerts, ", ")+" to resolve on "+cluster, func() bool {
 		now := w.p.alerts()
 		return now != nil && !slices.ContainsFunc(alerts, func(a string) bool { return now[a+" "+cluster] != "" })
 	})
@@ -77,7 +79,7 @@ func (w *watchman) fault(what, cluster string, cause func(), alerts ...string) (
 	return func() {
 		t.Helper()
 		for _, b := range own {
-			eventually(t, b.alert+" fires on "+cluster+": "+what, func() bool { return w.took(b) > 0 })
+			testenv.Eventually(t, b.alert+" to fire on "+cluster+": "+what, func() bool { return w.took(b) > 0 })
 		}
 	}
 }
@@ -133,11 +135,11 @@ func TestAlerts(t *testing.T) {
 	load := &pressure{urls: c.urls()}
 	running.Go(func() { load.run(ctx) })
 
-	eventually(t, "all nodes were scraped for as long as most rules look back", func() bool {
+	testenv.Eventually(t, "scrapes that cover the range of most rules", func() bool {
 		got, err := p.ask(fmt.Sprintf("count(sum_over_time(up[1m]) >= 8) == %d", 3+len(lone)))
 		return err == nil && len(got) == 1
 	})
-	eventually(t, "nothing fires without a fault", func() bool {
+	testenv.Eventually(t, "all alerts to resolve without a fault", func() bool {
 		now := p.alerts()
 		return now != nil && !slices.Contains(slices.Collect(maps.Values(now)), "firing")
 	})

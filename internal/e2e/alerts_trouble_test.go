@@ -19,6 +19,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/e2e/proxy"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -102,7 +103,7 @@ func (x *trouble) called() (victim *node) {
 	var st struct {
 		Nodes []struct{ Name, ID string }
 	}
-	eventually(x.c.t, "the IDs of all nodes", func() bool {
+	testenv.Eventually(x.c.t, "the IDs of all nodes", func() bool {
 		out, err := x.c.operate("status", "-o", "json")
 		return err == nil && json.Unmarshal(out, &st) == nil && len(st.Nodes) == len(x.c.nodes)
 	})
@@ -225,7 +226,7 @@ func (x *trouble) leaveToStandby(victim *node) {
 	if _, err := x.c.operate("member", "standby", standby.name); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, leader.name+" leads", func() bool {
+	testenv.Eventually(t, leader.name+" to lead", func() bool {
 		if x.c.leader() == leader {
 			return true
 		}
@@ -235,7 +236,7 @@ func (x *trouble) leaveToStandby(victim *node) {
 	x.w.fault("a member is cut off, the leader dies later, and a standby alone has the end of the log", job, func() {
 		x.proxyOf(victim).Set(proxy.Fault{Refuse: true})
 		applied := standby.metric("coordd_applied_index")
-		eventually(t, "clients write what the member does not get", func() bool { return standby.metric("coordd_applied_index") > applied+20 })
+		testenv.Eventually(t, "writes that the member misses", func() bool { return standby.metric("coordd_applied_index") > applied+20 })
 		leader.kill()
 		x.proxyOf(victim).Clear()
 	}, "CoorddNoLeader", "CoorddStandbyHasNewestLog")()

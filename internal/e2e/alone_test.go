@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // envAlone is set in a process that has a network of its own.
@@ -25,11 +27,13 @@ func alone(t *testing.T) bool {
 	cmd.Env = append(os.Environ(), envAlone+"=yes")
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	p, err := testenv.Launch(cmd, os.DevNull)
+	if err != nil {
 		t.Logf("no network of its own: %v", err)
 		return false
 	}
-	if err := cmd.Wait(); err != nil {
+	<-p.Done() // the whole test may take longer than Wait allows
+	if err := p.Wait(); err != nil {
 		t.Errorf("in a network of its own: %v", err)
 	}
 	return true

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"unsafe"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // envChild tells a process that runs this test binary what it is; set only in processes that a test started.
@@ -49,10 +51,11 @@ func TestChildProcess(t *testing.T) {
 
 // child is a process that a test talks to: of this test binary, or a program in another language.
 type child struct {
-	cmd *exec.Cmd
-	in  io.WriteCloser
-	out *bufio.Scanner
-	err *strings.Builder
+	proc   *testenv.Process
+	in     io.WriteCloser
+	out    *bufio.Scanner
+	stdout *os.File         // the pipe that out reads
+	err    *strings.Builder // stderr; read it only after wait
 }
 
 // startChild starts one; it dies with the test.
@@ -70,30 +73,32 @@ func startChild(t *testing.T, k task) *child {
 // startProcess starts a command; it dies with the test.
 func startProcess(t *testing.T, cmd *exec.Cmd) *child {
 	t.Helper()
-	p := &child{cmd: cmd, err: new(strings.Builder)}
-	p.cmd.Stderr = p.err
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	in, err := p.cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.in = in
-	out, err := p.cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.out = bufio.NewScanner(out)
-	if err := p.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	in, err := cmd.StdinPipe()
+	testenv.Must(t, err)
+	r, w, err := os.Pipe()
+	testenv.Must(t, err)
+	defer w.Close()
+	p := &child{in: in, out: bufio.NewScanner(r), stdout: r, err: new(strings.Builder)}
+	cmd.Stdout, cmd.Stderr = w, p.err
+	// No process group: a kill is a fault that hits this process alone, not its children.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	// No log file: children start processes too, and a killed child would leave their logs behind.
+	p.proc, err = testenv.Launch(cmd, os.DevNull)
+	testenv.Must(t, err)
 	t.Cleanup(p.kill)
 	return p
 }
 
 // kill ends the process with SIGKILL, if it has not ended by itself.
 func (p *child) kill() {
-	_ = p.cmd.Process.Kill()
-	_ = p.cmd.Wait()
+	p.proc.Kill()
+	p.stdout.Close()
+}
+
+// wait waits for the process to exit and discards any unread output.
+func (p *child) wait() error {
+	defer p.stdout.Close()
+	return p.proc.Wait()
 }
 
 // finish waits for the end of a process that ends by itself.
@@ -103,7 +108,7 @@ func (p *child) finish(t *testing.T) {
 	for p.out.Scan() {
 		lines = append(lines, p.out.Text())
 	}
-	if err := p.cmd.Wait(); err != nil {
+	if err := p.wait(); err != nil {
 		t.Errorf("a process ended with %v:\n%s\n%s", err, strings.Join(lines, "\n"), p.err)
 	}
 }

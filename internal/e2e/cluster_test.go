@@ -7,54 +7,43 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/coordd/coordd/internal/canary"
 	"github.com/coordd/coordd/internal/ports"
+	"github.com/coordd/coordd/internal/test/mutation"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// patience is when something that was waited for counts as not coming any more: far beyond what anything here takes on a machine that
-// does much else.
-const patience = 3 * time.Minute
-
-// build makes the daemon in a folder, with flags for `go build` if there are any, and without a guard if one is named in the
-// environment: then the run has to fail.
-func build(dir string, flags ...string) (path string, err error) {
-	if os.Getenv(canary.Variable) != "" {
-		overlay, err := canary.Overlay("../..", dir)
-		if err != nil {
-			return "", err
-		}
-		flags = append(flags, "-overlay="+overlay)
+// asShipped describes a build of the coordd in the module at dir with the settings of a release.
+func asShipped(dir string, flags ...string) testenv.Program {
+	return testenv.Program{
+		Package: testenv.Coordd,
+		Dir:     dir,
+		Flags:   append([]string{"-trimpath"}, flags...),
+		Env:     []string{"CGO_ENABLED=0"},
 	}
-	path = filepath.Join(dir, "coordd")
-	cmd := exec.Command("go", append(append([]string{"build", "-trimpath", "-o", path}, flags...), "github.com/coordd/coordd/cmd/coordd")...)
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build: %w\n%s", err, out)
-	}
-	return path, nil
 }
 
+// buildBinary returns coordd, built from the working tree with extra build flags. If the
+// environment names a mutant, the binary contains it, and the suite is expected to fail.
 func buildBinary(t *testing.T, flags ...string) string {
 	t.Helper()
-	path, err := build(t.TempDir(), flags...)
-	if err != nil {
-		t.Fatal(err)
+	if mutation.Selected() != "" {
+		overlay, err := mutation.Overlay(testenv.Root(t), t.TempDir())
+		testenv.Must(t, err)
+		flags = append(flags, "-overlay="+overlay)
 	}
-	return path
+	return asShipped(testenv.Root(t), flags...).Build(t)
 }
 
 // freePorts returns n ports of the loopback that nobody listens on.
@@ -78,10 +67,7 @@ type node struct {
 	natsURL  string
 	httpAddr string
 
-	mu      sync.Mutex
-	cmd     *exec.Cmd
-	exited  chan struct{}
-	logFrom int64 // where the log of the last start begins
+	proc atomic.Pointer[testenv.Process] // of the latest start; nil before the first
 }
 
 // cluster is some nodes.
@@ -184,7 +170,7 @@ func (c *cluster) start(nodes ...*node) {
 func (c *cluster) waitReady(nodes ...*node) {
 	c.t.Helper()
 	for _, nd := range nodes {
-		if err := nd.waitReady(); err != nil {
+		if err := testenv.WaitReady(nd.httpAddr, nd.proc.Load()); err != nil {
 			c.t.Fatal(err)
 		}
 	}
@@ -208,13 +194,13 @@ func (c *cluster) leader() *node {
 // waitLeader waits for a leader that is another one than not.
 func (c *cluster) waitLeader(not *node) (leader *node) {
 	c.t.Helper()
-	eventually(c.t, "a node leads", func() bool { leader = c.leader(); return leader != nil && leader != not })
+	testenv.Eventually(c.t, "a leader", func() bool { leader = c.leader(); return leader != nil && leader != not })
 	return leader
 }
 
 // coordd runs a command and returns what it prints. Its error is an exec.ExitError, and says what the command said.
 func (c *cluster) coordd(args ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), testenv.Timeout)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, c.bin, args...).Output()
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
@@ -231,7 +217,7 @@ func (c *cluster) operate(args ...string) ([]byte, error) {
 // lead hands leadership to a node; on a busy machine one try may be given up.
 func (c *cluster) lead(nd *node) (tries int) {
 	c.t.Helper()
-	eventually(c.t, nd.name+" leads", func() bool {
+	testenv.Eventually(c.t, nd.name+" to lead", func() bool {
 		tries++
 		_, err := c.operate("leader", "transfer", nd.name)
 		return err == nil
@@ -256,7 +242,7 @@ func (c *cluster) ask(subject, body string, into any) {
 		c.t.Fatal(err)
 	}
 	defer nc.Close()
-	eventually(c.t, "an answer on "+subject, func() bool {
+	testenv.Eventually(c.t, "an answer on "+subject, func() bool {
 		msg, err := nc.Request(subject, []byte(body), time.Second)
 		return err == nil && msg.Header.Get("Nats-Service-Error-Code") == "" && json.Unmarshal(msg.Data, into) == nil
 	})
@@ -289,31 +275,14 @@ func (nd *node) status() (st nodeStatus, err error) {
 }
 
 func (nd *node) start(bin string) error {
-	log, err := os.OpenFile(nd.logPath, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	info, err := log.Stat()
-	if err != nil {
-		return err
-	}
-	line := append(append(slices.Clone(nd.wrap), bin), nd.args...)
+	line := slices.Concat(nd.wrap, []string{bin}, nd.args)
 	cmd := exec.Command(line[0], line[1:]...)
-	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = append(os.Environ(), nd.env...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
-	if err := cmd.Start(); err != nil {
+	p, err := testenv.Launch(cmd, nd.logPath)
+	if err != nil {
 		return err
 	}
-	exited := make(chan struct{})
-	nd.mu.Lock()
-	nd.cmd, nd.exited, nd.logFrom = cmd, exited, info.Size()
-	nd.mu.Unlock()
-	go func() {
-		_ = cmd.Wait() // the exit code of a killed process says nothing
-		close(exited)
-	}()
+	nd.proc.Store(p)
 	return nil
 }
 
@@ -322,80 +291,49 @@ func (nd *node) restart(bin string) error {
 	if err := nd.start(bin); err != nil {
 		return err
 	}
-	return nd.waitReady()
+	return testenv.WaitReady(nd.httpAddr, nd.proc.Load())
 }
 
 // pid returns the process ID while the process runs, 0 otherwise.
 func (nd *node) pid() int {
-	nd.mu.Lock()
-	defer nd.mu.Unlock()
-	if nd.cmd == nil {
-		return 0
+	if p := nd.proc.Load(); p != nil && p.Running() {
+		return p.PID()
 	}
-	select {
-	case <-nd.exited:
-		return 0
-	default:
-		return nd.cmd.Process.Pid
-	}
+	return 0
 }
+
+// exitCode returns the exit code of the latest process; see [testenv.Process.ExitCode].
+func (nd *node) exitCode() int { return nd.proc.Load().ExitCode() }
 
 // kill ends the process with SIGKILL and waits until it is gone.
 func (nd *node) kill() {
-	nd.mu.Lock()
-	cmd, exited := nd.cmd, nd.exited
-	nd.mu.Unlock()
-	if cmd != nil {
-		_ = cmd.Process.Kill() // it may have ended by itself
-		<-exited
+	if p := nd.proc.Load(); p != nil {
+		p.Kill()
 	}
 }
 
 // signal freezes the process (SIGSTOP), or has it go on (SIGCONT).
-func (nd *node) signal(s syscall.Signal) error { return nd.cmd.Process.Signal(s) }
+func (nd *node) signal(s syscall.Signal) error { return nd.proc.Load().Signal(s) }
 
-// terminate ends the process in order and fails unless it does so with exit code 0.
+// terminate sends SIGTERM. The test fails unless the node was running and exits with code 0.
 func (nd *node) terminate(t *testing.T) {
 	t.Helper()
-	if err := nd.signal(syscall.SIGTERM); err != nil {
-		t.Errorf("end %s: %v", nd.name, err)
+	p := nd.proc.Load()
+	if !p.Running() {
+		t.Errorf("stop %s: the process has already exited: %v", nd.name, p.Cmd.ProcessState)
 		return
 	}
-	eventually(t, nd.name+" has ended", func() bool { return nd.pid() == 0 })
-	if code := nd.cmd.ProcessState.ExitCode(); code != 0 {
-		t.Errorf("%s ended with exit code %d", nd.name, code)
+	if err := p.Stop(); err != nil {
+		t.Errorf("stop %s: %v", nd.name, err)
+	}
+	if p.Running() {
+		t.FailNow()
 	}
 }
 
-// waitReady waits until /readyz says that the node is.
-func (nd *node) waitReady() error {
-	for begin := time.Now(); ; time.Sleep(20 * time.Millisecond) {
-		code, why := nd.get("/readyz?verbose")
-		switch {
-		case code == http.StatusOK:
-			return nil
-		case nd.cmd != nil && nd.pid() == 0:
-			said := nd.said()
-			return fmt.Errorf("%s has ended: %s", nd.name, said[max(0, len(said)-2000):])
-		case time.Since(begin) > patience:
-			return fmt.Errorf("%s is not ready after %v: %s", nd.name, patience, why)
-		}
-	}
-}
-
-// get asks the node's HTTP address. Code 0: it does not answer, and body says why.
+// get sends a GET request to the node; see [testenv.Get].
 func (nd *node) get(path string) (code int, body string) {
-	client := http.Client{Timeout: 30 * time.Second}
-	resp, err := client.Get("http://" + nd.httpAddr + path)
-	if err != nil {
-		return 0, err.Error()
-	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return 0, err.Error()
-	}
-	return resp.StatusCode, string(b)
+	return testenv.Get("http://" + nd.httpAddr + path)
 }
 
 // metric reads one value from the node's metrics; 0 if it is not there.
@@ -414,14 +352,10 @@ func (nd *node) resident() int { return int(nd.metric("process_resident_memory_b
 
 // said is what the node has written since its last start.
 func (nd *node) said() string {
-	nd.mu.Lock()
-	from := nd.logFrom
-	nd.mu.Unlock()
-	b, err := os.ReadFile(nd.logPath)
-	if err != nil {
-		return err.Error()
+	if p := nd.proc.Load(); p != nil {
+		return p.Output()
 	}
-	return string(b[from:])
+	return ""
 }
 
 // flag is the value of a flag on a node's command line.
@@ -432,16 +366,6 @@ func (nd *node) without(flags ...string) {
 	for _, flag := range flags {
 		if i := slices.Index(nd.args, flag); i >= 0 {
 			nd.args = slices.Delete(slices.Clone(nd.args), i, i+2)
-		}
-	}
-}
-
-// eventually waits until something is so; without it nothing goes on.
-func eventually(t *testing.T, what string, so func() bool) {
-	t.Helper()
-	for begin := time.Now(); !so(); time.Sleep(10 * time.Millisecond) {
-		if time.Since(begin) > patience {
-			t.Fatalf("after %v still not: %s", patience, what)
 		}
 	}
 }

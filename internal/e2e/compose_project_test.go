@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // project is what one of the files in deploy/compose describes, brought up under a name of its own.
@@ -104,7 +106,7 @@ func (p *project) waitHealthy(nodes ...*node) {
 	for _, nd := range nodes {
 		args = append(args, p.container(nd.name))
 	}
-	eventually(p.t, "the health checks pass", func() bool {
+	testenv.Eventually(p.t, "the health checks to pass", func() bool {
 		return !slices.ContainsFunc(p.docker(args...), func(s string) bool { return s != "healthy" })
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -158,7 +159,7 @@ func (p *project) nextNumber() int64 {
 // says waits until a service has logged a text.
 func (p *project) says(service, text string) {
 	p.t.Helper()
-	eventually(p.t, service+" says "+text, func() bool {
+	testenv.Eventually(p.t, service+" to log "+text, func() bool {
 		out, err := p.try("logs", "--no-color", service)
 		return err == nil && strings.Contains(out, text)
 	})

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // What is done to a directory as a whole, beside the injuries of single files.
@@ -166,14 +168,16 @@ func (d *drill) try(tr *trial) (v verdict, what string, err error) {
 
 // waitForEither gives two nodes a moment in which they elect a leader, if they are going to.
 func (d *drill) waitForEither(a, b *node) {
-	for deadline := time.Now().Add(1500 * time.Millisecond); time.Now().Before(deadline); pause(d.t.Context(), 20*time.Millisecond) {
+	// A timeout is a valid outcome: the two nodes may be unable to elect a leader.
+	_ = testenv.PollFor(1500*time.Millisecond, "an election", func() error {
 		if a.pid() == 0 {
-			return
+			return nil
 		}
-		if code, _ := b.get("/readyz"); code == 200 {
-			return
+		if code, body := b.get("/readyz"); code != 200 {
+			return errors.New(body)
 		}
-	}
+		return nil
+	})
 }
 
 // damage does it. Where the directory has no file of the kind, or none for this injury, another kind's has its turn.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/e2e/models"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -107,7 +108,7 @@ type verdict struct {
 // judge waits until a node serves, ends, or is turned away by its peers. What is none of that, or is not said
 // as it should be, is an error.
 func (d *drill) judge(nd *node, began time.Time) (v verdict, err error) {
-	eventually(d.t, nd.name+" serves, ends, or is turned away", func() bool {
+	testenv.Eventually(d.t, nd.name+" to serve, exit or be rejected", func() bool {
 		code, body := nd.get("/readyz?verbose")
 		said := nd.said()
 		v.took = time.Since(began)
@@ -149,7 +150,7 @@ func checkRefusal(nd *node, said string) error {
 	if err := checkTrace(said); err != nil {
 		return err
 	}
-	code := nd.cmd.ProcessState.ExitCode()
+	code := nd.exitCode()
 	lines := strings.Split(strings.TrimSpace(said), "\n")
 	last := lines[len(lines)-1]
 	switch {

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 var (
@@ -81,7 +83,7 @@ func (c *cluster) breakNode(rnd *rand.Rand) (what string, err error) {
 	if leader != nil && rnd.IntN(3) == 0 {
 		err = leader.signal(syscall.SIGSTOP)
 		pause(context.Background(), lasts)
-		return leaderStopped, errors.Join(err, leader.signal(syscall.SIGCONT), leader.waitReady())
+		return leaderStopped, errors.Join(err, leader.signal(syscall.SIGCONT), testenv.WaitReady(leader.httpAddr, leader.proc.Load()))
 	}
 	if what = followerKilled; victim == leader {
 		what = leaderKilled

@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -55,7 +56,7 @@ func testFairness(t *testing.T, c *cluster) {
 				t.Errorf("waiter %d: %v", i, err)
 			}
 		})
-		eventually(t, fmt.Sprintf("%d wait", i+1), func() bool {
+		testenv.Eventually(t, fmt.Sprintf("%d waiters", i+1), func() bool {
 			info, err := owner.LockInfo(ctx, name)
 			return err == nil && info.Waiting == i+1
 		})

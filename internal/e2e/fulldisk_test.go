@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // readsOn shows that the others go on, and that a client which is connected to a node that can't write reads what they
@@ -45,7 +47,7 @@ func testFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.lead(small)
-	eventually(t, "the log fills the disk", func() bool {
+	testenv.Eventually(t, "the log to fill the disk", func() bool {
 		return strings.Count(small.said(), "the disk is full") > 1
 	})
 	d.gaveWay(small, "log")
@@ -58,12 +60,12 @@ func testFullDisk(t *testing.T) {
 	if file, err = fillUp(disk.mount, 1); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, small.name+" notices", func() bool { return strings.Count(small.said(), "the disk is full") > 2 })
+	testenv.Eventually(t, small.name+" to report the full disk", func() bool { return strings.Count(small.said(), "the disk is full") > 2 })
 	small.kill()
 	if err := small.start(d.bin); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, small.name+" starts on the full disk, or refuses", func() bool {
+	testenv.Eventually(t, small.name+" to start or exit on the full disk", func() bool {
 		_, err := small.status()
 		return small.pid() == 0 || err == nil
 	})

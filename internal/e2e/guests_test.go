@@ -18,6 +18,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -32,7 +33,7 @@ func TestEndToEndOtherLanguages(t *testing.T) {
 	}
 	run := func(name string, args ...string) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 		defer cancel()
 		out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 		if err != nil {
@@ -50,7 +51,7 @@ func TestEndToEndOtherLanguages(t *testing.T) {
 func TestEndToEndStaleReads(t *testing.T) {
 	c := newCluster(t, buildBinary(t), 3)
 	c.start(c.nodes...)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	leader := c.waitLeader(nil)
 	rest := c.others(leader)
@@ -111,7 +112,7 @@ func TestEndToEndManyLogins(t *testing.T) {
 	c := newCluster(t, buildBinary(t), 3)
 	c.configure("--nats-users", path)
 	c.start(c.nodes...)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Timeout) // four rounds of logins
 	defer cancel()
 	locks := make([]*client.Lock, clients)
 	each := func(what string, do func(i int) error) {
@@ -140,7 +141,7 @@ func TestEndToEndManyLogins(t *testing.T) {
 		}
 	}()
 	each("at the start", func(i int) (err error) {
-		all[i], err = client.Connect(ctx, c.urls(), client.WithTTL(patience), client.WithTimeout(patience), client.WithNATSOptions(nats.UserInfo(fmt.Sprint("u", i%users), fmt.Sprint("p", i%users))))
+		all[i], err = client.Connect(ctx, c.urls(), client.WithTTL(testenv.Timeout), client.WithTimeout(testenv.Timeout), client.WithNATSOptions(nats.UserInfo(fmt.Sprint("u", i%users), fmt.Sprint("p", i%users))))
 		if err == nil {
 			locks[i], err = all[i].Lock(ctx, fmt.Sprint("l", i))
 		}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -48,7 +49,7 @@ func testHammer(t *testing.T, c *cluster) {
 	for range hammerProcesses {
 		children = append(children, startChild(t, task{Role: "hammer", URLs: c.urls(), Name: "hammer", File: path, Millis: int(flagHammer.Milliseconds())}))
 	}
-	eventually(t, "all processes are at work", func() bool { return g.started.Load() == hammerProcesses })
+	testenv.Eventually(t, "all processes to start", func() bool { return g.started.Load() == hammerProcesses })
 	pause(t.Context(), *flagHammer/2)
 	t.Logf("the leader is killed in the middle; another one led after %v", c.changeLeader(true))
 	for _, p := range children {

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 )
@@ -160,7 +161,7 @@ func (a *attacker) count(c *cluster, what string, kinds []transport.Rejection, b
 	a.t.Helper()
 	var sum, want int
 	var each []string
-	eventually(a.t, "all "+what+" are counted", func() bool {
+	testenv.Eventually(a.t, "all "+what+" to be counted", func() bool {
 		now := c.rejections()
 		sum, want, each = 0, done(), nil
 		for _, k := range kinds {

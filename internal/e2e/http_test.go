@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/e2e/models"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 const (
@@ -145,7 +146,7 @@ func (hw *httpWork) lock(ctx context.Context, c *httpClient, id int) {
 
 // vanishHolding takes a lock and never comes back, which the others do only by chance. The next one has it after its time, not before.
 func (hw *httpWork) vanishHolding() {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 	defer cancel()
 	left, err := hw.client().lock(ctx, httpLeft, "vanishes", httpShort, httpWait)
 	if err != nil {
@@ -181,7 +182,7 @@ func (hw *httpWork) leaveQueue(c *httpClient) {
 // vanished follows what somebody left behind who never comes back, until nothing of it is there.
 func (hw *httpWork) vanished(name, owner string) {
 	hw.gone.Go(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 		defer cancel()
 		c := hw.client()
 		var left, last int64

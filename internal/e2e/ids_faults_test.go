@@ -166,7 +166,7 @@ func (p *idProcess) start() {
 // stop freezes the process; the function that it returns thaws it, unless it was killed meanwhile.
 func (p *idProcess) stop() (cont func()) {
 	p.mu.Lock()
-	proc := p.child.cmd.Process
+	proc := p.child.proc
 	p.mu.Unlock()
 	signal := func(s os.Signal) {
 		if err := proc.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {

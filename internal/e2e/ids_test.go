@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/e2e/idset"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 var (
@@ -235,7 +236,7 @@ func (r *idRun) setTargets(began time.Time) {
 // waitForTargets returns when all IDs are drawn and each kind of fault has happened.
 func (r *idRun) waitForTargets(began time.Time) {
 	told := began
-	for deadline := began.Add(r.cfg.span + 3*patience); ; pause(r.t.Context(), 50*time.Millisecond) {
+	for deadline := began.Add(r.cfg.span + 5*testenv.Timeout); ; pause(r.t.Context(), 50*time.Millisecond) {
 		done, all := r.progress()
 		missing := r.missingFaults()
 		switch {

@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -155,7 +156,7 @@ func (g *game) everybodyHasTurns(when string) {
 		begun = append(begun, p.count())
 	}
 	for i, p := range g.players {
-		eventually(g.t, fmt.Sprintf("%s has a turn %s", p.owner, when), func() bool { return p.count() > begun[i]+1 })
+		testenv.Eventually(g.t, fmt.Sprintf("%s to get a turn %s", p.owner, when), func() bool { return p.count() > begun[i]+1 })
 	}
 }
 
@@ -173,29 +174,29 @@ func (g *game) stopHolder(language string) {
 	g.t.Helper()
 	var holder *player
 	var fence uint64
-	eventually(g.t, language+" is at work", func() bool {
+	testenv.Eventually(g.t, language+" to hold the lock", func() bool {
 		for _, p := range g.players {
 			p.mu.Lock()
 			holder, fence = p, p.inside
 			p.mu.Unlock()
 			if p.language == language && fence > 0 {
-				return p.cmd.Process.Signal(syscall.SIGSTOP) == nil
+				return p.proc.Signal(syscall.SIGSTOP) == nil
 			}
 		}
 		return false
 	})
 	turns := holder.count()
-	eventually(g.t, "somebody writes after "+holder.owner, func() bool {
+	testenv.Eventually(g.t, "another holder to write after "+holder.owner, func() bool {
 		return slices.ContainsFunc(g.players, func(p *player) bool {
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			return len(p.turns) > 0 && p.turns[len(p.turns)-1].fence > fence && p.turns[len(p.turns)-1].written
 		})
 	})
-	if err := holder.cmd.Process.Signal(syscall.SIGCONT); err != nil {
+	if err := holder.proc.Signal(syscall.SIGCONT); err != nil {
 		g.t.Fatal(err)
 	}
-	eventually(g.t, holder.owner+" goes on", func() bool { return holder.count() > turns })
+	testenv.Eventually(g.t, holder.owner+" to resume", func() bool { return holder.count() > turns })
 }
 
 // end has all players stop, and looks at what they told.

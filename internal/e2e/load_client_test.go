@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 const (
@@ -52,17 +53,17 @@ func (l *loadConn) ask(subject string, request, reply proto.Message) {
 	if err != nil {
 		l.t.Error(err)
 	}
-	for begin := time.Now(); time.Since(begin) < patience; time.Sleep(20 * time.Millisecond) {
-		msg, err := l.nc.Request("coord.v1.default."+subject, body, loadAsk)
-		if err != nil {
-			continue
-		}
-		if code := msg.Header.Get(coorddv1.ErrorCodeHeader); code != "" || proto.Unmarshal(msg.Data, reply) != nil {
-			l.t.Errorf("%s: %s", subject, code)
-		}
+	var msg *nats.Msg
+	if err := testenv.Poll("a reply to "+subject, func() (err error) {
+		msg, err = l.nc.Request("coord.v1.default."+subject, body, loadAsk)
+		return err
+	}); err != nil {
+		l.t.Error(err)
 		return
 	}
-	l.t.Errorf("%s: no answer in %v", subject, patience)
+	if code := msg.Header.Get(coorddv1.ErrorCodeHeader); code != "" || proto.Unmarshal(msg.Data, reply) != nil {
+		l.t.Errorf("%s: %s", subject, code)
+	}
 }
 
 // batch sends commands as one message: name and body of the i-th of n, whose numbers begin with seq.

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 var (
@@ -115,9 +116,9 @@ func TestLoadStorm(t *testing.T) {
 		w.waitFor(100)
 		calm := time.Now()
 		stop() // all are renewed a last time, at once
-		eventually(t, "sessions expire", func() bool { return expired.Load() > 0 })
+		testenv.Eventually(t, "the first session to expire", func() bool { return expired.Load() > 0 })
 		first := time.Now()
-		eventually(t, fmt.Sprintf("%d sessions are told of their end", n), func() bool { return expired.Load() >= int64(n) })
+		testenv.Eventually(t, fmt.Sprintf("%d expiry events", n), func() bool { return expired.Load() >= int64(n) })
 		t.Logf("%d sessions with a lock and a wait each expired in %.2f s", n, time.Since(first).Seconds())
 		t.Logf("before: %s", w.latencies(calm, first.Add(-time.Second)))
 		t.Logf("meanwhile: %s", w.latencies(first.Add(-time.Second), time.Now())) // it begins before its first event is out
@@ -247,7 +248,7 @@ func TestLoadManyLocks(t *testing.T) {
 	if err := nd.start(c.bin); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it is live", func() bool { code, _ := nd.get("/livez"); return code == 200 })
+	testenv.Eventually(t, "the node to be live", func() bool { code, _ := nd.get("/livez"); return code == 200 })
 	live := time.Since(began)
 	c.waitReady(nd)
 	t.Logf("killed and started again: live after %.2f s, ready after %.2f s; %d MiB", live.Seconds(), time.Since(began).Seconds(), nd.resident())

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/e2e/proxy"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/transport"
 )
@@ -96,7 +97,7 @@ func (r road) travel(t *testing.T, bin string) {
 			pause(ctx, *flagLossyTime/2/time.Duration(*flagLossyKills))
 		}
 	})
-	w.reportPauses(patience)
+	w.reportPauses(testenv.Timeout)
 	if b != nil {
 		t.Logf("what the proxies did: %v", b.fired())
 	}

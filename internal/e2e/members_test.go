@@ -9,6 +9,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // join starts a node with an empty directory, which announces itself to the others, and waits until it is one of them. With replace it takes
@@ -29,7 +31,7 @@ func (c *cluster) join(nd *node, replace bool) {
 		c.t.Fatal(err)
 	}
 	if replace {
-		eventually(c.t, nd.name+" is replaced", func() bool { // the leader may change on the way
+		testenv.Eventually(c.t, nd.name+" to be replaced", func() bool { // the leader may change on the way
 			_, err := c.operate("member", "replace", nd.name)
 			return err == nil
 		})

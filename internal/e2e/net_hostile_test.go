@@ -9,6 +9,8 @@ import (
 	"math/rand/v2"
 	"net"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // flood is how many connections a stranger opens to a port.
@@ -58,7 +60,7 @@ func hostileShapes() (shapes []shape) {
 // throw sends bytes to an address and keeps the connection until the fault ends, or the other side ends it.
 func (x *strike) throw(addr string, b []byte) {
 	x.t.Helper()
-	c, err := net.DialTimeout("tcp", addr, patience)
+	c, err := net.DialTimeout("tcp", addr, testenv.Timeout)
 	if err != nil {
 		x.t.Errorf("%s takes no connections any more: %v", addr, err)
 		return

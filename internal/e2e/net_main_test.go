@@ -13,11 +13,13 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // What the outer process tells the inner one, and the helpers.
 const (
-	envBinary = "COORDD_NET_BINARY" // the daemon's binary; set: this is the inner process
+	envInside = "COORDD_NET_INSIDE" // set: this is the inner process
 	envNATS   = "COORDD_NET_NATS"   // set: this process is a NATS server and nothing else
 )
 
@@ -30,7 +32,7 @@ func TestMain(m *testing.M) {
 	switch {
 	case os.Getenv(envNATS) != "":
 		err = serveNATS(os.Getenv(envNATS))
-	case os.Getenv(envBinary) == "":
+	case os.Getenv(envInside) == "":
 		code, err = goInside()
 	default:
 		if err = enter(); err == nil {
@@ -57,7 +59,7 @@ func needs() error {
 	return nil
 }
 
-// goInside builds the daemon, which may need the network, and runs this very program again inside. It cleans up also when it is
+// goInside runs this program again in new namespaces. goInside cleans up also when it is
 // interrupted; the inner process and the nodes die with their parents.
 func goInside() (int, error) {
 	if err := needs(); err != nil {
@@ -68,27 +70,26 @@ func goInside() (int, error) {
 		return 1, err
 	}
 	defer os.RemoveAll(dir)
-	bin, err := build(dir)
-	if err != nil {
+	// The inner process builds coordd without a network, so download any missing modules here.
+	if err := system("go", "list", "-deps", testenv.Coordd); err != nil {
 		return 1, err
 	}
 	interrupted := make(chan os.Signal, 1)
 	signal.Notify(interrupted, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	runtime.LockOSThread() // the inner process dies with the thread that started it
 	inner := exec.Command("/proc/self/exe", os.Args[1:]...)
-	inner.Env = append(os.Environ(), envBinary+"="+bin, "TMPDIR="+dir)
+	inner.Env = append(os.Environ(), envInside+"=yes", "TMPDIR="+dir)
 	inner.Stdin, inner.Stdout, inner.Stderr = os.Stdin, os.Stdout, os.Stderr
 	inner.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
-	if err := inner.Start(); err != nil {
+	p, err := testenv.Launch(inner, os.DevNull)
+	if err != nil {
 		return 1, fmt.Errorf("a network namespace: %w", err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- inner.Wait() }()
 	select {
-	case err = <-ended:
+	case <-p.Done():
+		err = p.Wait()
 	case s := <-interrupted:
-		_ = inner.Process.Kill() // it may have been interrupted as well
-		<-ended
+		p.Kill()
 		return 1, fmt.Errorf("ended by %s; everything is removed", s)
 	}
 	var exit *exec.ExitError

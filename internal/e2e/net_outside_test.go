@@ -9,11 +9,12 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // natsHost is an outside NATS server on a host of its own.
@@ -21,7 +22,7 @@ type natsHost struct {
 	t    *testing.T
 	host string
 	line string // what the helper is told
-	cmd  *exec.Cmd
+	proc *testenv.Process
 }
 
 // serveNATS is the helper's main: a NATS server, until it is killed.
@@ -67,22 +68,16 @@ func (h *natsHost) start() {
 	}
 	cmd := exec.Command("ip", "netns", "exec", h.host, exe)
 	cmd.Env = append(os.Environ(), envNATS+"="+h.line)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	cmd.Stderr = os.Stderr
-	if err := cmd.Start(); err != nil {
+	if h.proc, err = testenv.Launch(cmd, os.DevNull); err != nil {
 		h.t.Error(err)
-		return
 	}
-	h.cmd = cmd
 }
 
 func (h *natsHost) kill() {
-	if h.cmd == nil {
-		return
+	if h.proc != nil {
+		h.proc.Kill()
 	}
-	_ = h.cmd.Process.Kill() // it may have ended
-	_ = h.cmd.Wait()         // by that signal
-	h.cmd = nil
 }
 
 // TestNetOutside has three nodes use three NATS servers that are none of theirs.
@@ -122,7 +117,7 @@ func outsideShapes(servers []*natsHost) []shape {
 	return []shape{
 		{"outside NATS: one server killed, started again", held, true, func(x *strike) { restart(x, servers[x.rnd.IntN(3)]) }},
 		{"outside NATS: all servers killed, started again", 2 * held, false, func(x *strike) { restart(x, servers...) }},
-		{"outside NATS: a server frozen (SIGSTOP)", held, true, func(x *strike) { x.freeze(servers[x.rnd.IntN(3)].cmd.Process.Pid) }},
+		{"outside NATS: a server frozen (SIGSTOP)", held, true, func(x *strike) { x.freeze(servers[x.rnd.IntN(3)].proc.PID()) }},
 		{"outside NATS: a server's address swallows everything", held, true, func(x *strike) {
 			s := servers[x.rnd.IntN(3)].host
 			cs := both(clientsHost, s)

@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -77,7 +77,7 @@ type strike struct {
 // newNodes lays out a cluster on the hosts of the fabric that are named n1, n2 and so on.
 func newNodes(t *testing.T, f *fabric, n int, outside bool, px *proxies) *cluster {
 	t.Helper()
-	c := &cluster{t: t, bin: os.Getenv(envBinary)}
+	c := &cluster{t: t, bin: buildBinary(t)}
 	dir := t.TempDir()
 	var peers, routes, external []string
 	for _, h := range f.hosts[:n] {
@@ -121,7 +121,7 @@ func newRun(t *testing.T, f *fabric, n int, outside bool, px *proxies, salt uint
 		r.options = []client.Option{client.WithNATSOptions(nats.IgnoreDiscoveredServers())}
 	}
 	r.ps = newPrimitives(r.workload)
-	r.release = r.holdThrough(6, 1, client.WithTTL(2*patience)) // by clients that only renew: what disturbs nobody at work may still end a lease
+	r.release = r.holdThrough(6, 1, client.WithTTL(3*testenv.Timeout)) // by clients that only renew: what disturbs nobody at work may still end a lease
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { r.run(ctx, netClients) })
@@ -207,7 +207,7 @@ func (r *netRun) settled() *node {
 	r.t.Helper()
 	r.waitReady(r.nodes...)
 	from := time.Now()
-	eventually(r.t, "every client gets a lock", func() bool { return r.servedSince(from) == netClients })
+	testenv.Eventually(r.t, "every client to acquire a lock", func() bool { return r.servedSince(from) == netClients })
 	return r.waitLeader(nil)
 }
 
@@ -225,7 +225,7 @@ func (r *netRun) strike(s shape) {
 	s.do(x)
 	began := time.Now() // what was asked for before this may have got through
 	if s.serves {
-		eventually(r.t, fmt.Sprintf("service during %q (leader %s)", s.name, leader.name), func() bool { return r.servedSince(began) > 0 })
+		testenv.Eventually(r.t, fmt.Sprintf("service during %q (leader %s)", s.name, leader.name), func() bool { return r.servedSince(began) > 0 })
 	}
 	served := time.Since(began)
 	pause(ctx, s.hold+r.longer()-served)

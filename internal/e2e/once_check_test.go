@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/coordd/coordd/internal/e2e/models"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -46,7 +47,7 @@ func (try *jobTry) outcome(mark client.Mark) string {
 
 // marks returns the cluster's marks by key.
 func (r *onceRun) marks() map[string]client.Mark {
-	c, err := client.Connect(r.t.Context(), r.urls(), client.WithTimeout(patience))
+	c, err := client.Connect(r.t.Context(), r.urls(), client.WithTimeout(testenv.Timeout))
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -69,7 +70,7 @@ func (r *onceRun) check(keys int) {
 	}
 	r.agree()
 	for _, nd := range r.nodes { // the list is the leader's alone
-		eventually(t, nd.name+" has as many marks", func() bool { return int(nd.metric("coordd_marks")) == len(marks) })
+		testenv.Eventually(t, nd.name+" to report all marks", func() bool { return int(nd.metric("coordd_marks")) == len(marks) })
 	}
 	byKey := make([][]*jobTry, keys)
 	for i := range b.used.Load() {
@@ -108,7 +109,7 @@ func (r *onceRun) check(keys int) {
 			t.Errorf("%v: no job was marked", way)
 		}
 	}
-	if v := hist.Check(patience, "."); v.OK() {
+	if v := hist.Check(testenv.Timeout, "."); v.OK() {
 		t.Log(v)
 	} else {
 		t.Error(v)

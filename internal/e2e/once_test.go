@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 var (
@@ -92,7 +94,7 @@ func (r *onceRun) faults(rnd *rand.Rand) []func() {
 
 // snapshot has the leader take one, from which it has its marks after the next start. The log is too short to call for one.
 func (r *onceRun) snapshot() {
-	eventually(r.t, "a snapshot is saved", func() bool {
+	testenv.Eventually(r.t, "a snapshot", func() bool {
 		_, err := r.operate("snapshot", "save", filepath.Join(r.t.TempDir(), "snapshot"))
 		return err == nil
 	})
@@ -105,11 +107,11 @@ func (r *onceRun) crash(workers []*jobProcess, nodes ...*node) {
 		wg.Go(nd.kill)
 	}
 	for _, p := range workers {
-		_ = p.cmd.Process.Kill() // it may have killed itself
+		_ = p.proc.Signal(syscall.SIGKILL) // it may have killed itself
 	}
 	wg.Wait()
 	for _, p := range workers {
-		eventually(r.t, "a worker has ended", p.ended.Load)
+		testenv.Eventually(r.t, "a worker to exit", p.ended.Load)
 	}
 	r.start(nodes...)
 }
@@ -129,12 +131,12 @@ func (r *onceRun) hire(place int) *jobProcess {
 
 // workUntil replaces the workers that were killed, until so many keys are done.
 func (r *onceRun) workUntil(keys int) {
-	eventually(r.t, "more keys are done", func() bool {
+	testenv.Eventually(r.t, "more completed keys", func() bool {
 		for i, p := range r.workers {
 			if !p.ended.Load() {
 				continue
 			}
-			if err := p.cmd.Wait(); p.cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
+			if err := p.wait(); p.proc.Cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
 				r.t.Fatalf("worker %d ended by itself (%v): %s", i, err, p.err)
 			}
 			r.killed++

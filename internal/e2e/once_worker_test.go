@@ -216,9 +216,9 @@ func (w *jobWorker) askCommand(_ context.Context, try *jobTry, name, key string)
 		}
 		fmt.Fprintln(p.in, code)
 	}
-	switch err := p.cmd.Wait(); {
+	switch err := p.wait(); {
 	case err != nil:
-		try.held.Store(p.cmd.ProcessState.ExitCode() == failure)
+		try.held.Store(p.proc.ExitCode() == failure)
 	case ran:
 		w.note(&try.marked)
 	default:

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/client/fence"
 )
@@ -59,7 +60,7 @@ func stopHolders(t *testing.T, c *cluster, next *client.Client, round int) []tim
 		all = append(all, h)
 	}
 	for _, h := range all {
-		h.until("it writes", func() bool { return h.letIn > 10 })
+		testenv.Eventually(t, h.name+" to write", h.locked(func() bool { return h.letIn > 10 }))
 	}
 	delays := make([]time.Duration, pausedHolders)
 	for i, h := range all {
@@ -67,7 +68,8 @@ func stopHolders(t *testing.T, c *cluster, next *client.Client, round int) []tim
 	}
 	waiting.Wait()
 	for _, h := range all {
-		h.until("it goes on, and is refused", func() bool { return h.late >= 3 && h.refused >= 3 })
+		testenv.Eventually(t, h.name+" to resume and be rejected",
+			h.locked(func() bool { return h.late >= 3 && h.refused >= 3 }))
 		_ = h.child.in.Close() // that ends it
 	}
 	attending.Wait()
@@ -91,7 +93,7 @@ type pausedHolder struct {
 // takeOver stops the process, takes its lock, wakes it, and returns how long the lock took to come.
 func (h *pausedHolder) takeOver(next *client.Client) time.Duration {
 	begin := time.Now()
-	err := h.child.cmd.Process.Signal(syscall.SIGSTOP)
+	err := h.child.proc.Signal(syscall.SIGSTOP)
 	l, lockErr := next.Lock(h.t.Context(), h.name)
 	took := time.Since(begin)
 	if err := errors.Join(err, lockErr); err != nil {
@@ -101,20 +103,19 @@ func (h *pausedHolder) takeOver(next *client.Client) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.woken = time.Now()
-	if err := errors.Join(h.gate.Check(fence.Exclusive(l.Fence())), h.child.cmd.Process.Signal(syscall.SIGCONT)); err != nil {
+	if err := errors.Join(h.gate.Check(fence.Exclusive(l.Fence())), h.child.proc.Signal(syscall.SIGCONT)); err != nil {
 		h.t.Errorf("%s: the next holder at the gate: %v", h.name, err)
 	}
 	return took
 }
 
-// until waits for something about the holder.
-func (h *pausedHolder) until(what string, ok func() bool) {
-	h.t.Helper()
-	eventually(h.t, h.name+": "+what, func() bool {
+// locked returns a condition that evaluates cond under the holder's mutex.
+func (h *pausedHolder) locked(cond func() bool) func() bool {
+	return func() bool {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		return ok()
-	})
+		return cond()
+	}
 }
 
 // attend is the resource: it takes what the process writes, and what it saw of its lock before.

@@ -4,41 +4,67 @@ package e2e
 
 import (
 	"flag"
-	"os"
+	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// released is the commit of the version that people run: whatever it stored and says to others, every later one reads.
-const released = "cc64396"
+// release is a published version. Every later version must read its data and its messages.
+type release struct {
+	version, commit string
 
-var flagReleased = flag.String("upgrade.released", "", "a binary of the released version; empty: it is built from the repository's history")
+	// features are what the release supports besides locks and IDs over NATS. The load uses nothing
+	// else, so the upgraded nodes write no command or snapshot in a format newer than the release.
+	features []newFeature
 
-// releasedBinary builds the released version from the repository's history.
-func releasedBinary(t *testing.T) string {
-	t.Helper()
-	if *flagReleased != "" {
-		return *flagReleased
-	}
-	dir := t.TempDir()
-	source, archive, bin := filepath.Join(dir, "source"), filepath.Join(dir, "source.tar"), filepath.Join(dir, "coordd")
-	if err := os.Mkdir(source, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	run := func(in string, line ...string) {
-		t.Helper()
-		cmd := exec.Command(line[0], line[1:]...)
-		cmd.Dir = in
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("the released version, commit %s, can't be built: %q: %v\n%s"+
-				"It is built from the history of this repository. A shallow clone gets that by `git fetch --unshallow`; "+
-				"or name a binary of that version in -upgrade.released.", released, line, err, out)
+	// rejection is the error with which the release rejects a data directory that the working tree
+	// has opened. If rejection is empty, the release must open such a directory.
+	rejection string
+}
+
+// releases has one row per release, oldest first.
+var releases = []release{
+	{version: "0.1.0", commit: "cc64396", rejection: "no slot of the sidecar can be read"},
+	{version: "0.2.0", commit: "059e198", features: []newFeature{newHTTPHolds, newMarks}},
+}
+
+// prebuilt maps a version to the binary that -upgrade.released names for it.
+var prebuilt = map[string]string{}
+
+func init() {
+	flag.Func("upgrade.released", "`[version=]path` of a release's binary, in place of a build from git history; "+
+		"repeatable; the default version is "+releases[0].version, func(value string) error {
+		version, path, ok := strings.Cut(value, "=")
+		if !ok {
+			version, path = releases[0].version, value
 		}
+		if !slices.ContainsFunc(releases, func(r release) bool { return r.version == version }) {
+			return fmt.Errorf("unknown release %q", version)
+		}
+		prebuilt[version] = path
+		return nil
+	})
+}
+
+// binary returns the release's coordd. Because of -trimpath the build does not depend on the
+// temporary source directory, and Go's build cache serves later runs.
+func (r release) binary(t *testing.T) string {
+	t.Helper()
+	if path := prebuilt[r.version]; path != "" {
+		return path
 	}
-	run("../..", "git", "archive", "--format=tar", "-o", archive, released)
-	run(source, "tar", "-xf", archive)
-	run(source, "go", "build", "-trimpath", "-o", bin, "./cmd/coordd")
-	return bin
+	archive, source := filepath.Join(t.TempDir(), "source.tar"), t.TempDir()
+	export := exec.Command("git", "-C", testenv.Root(t), "archive", "--format=tar", "-o", archive, r.commit)
+	if out, err := export.CombinedOutput(); err != nil {
+		t.Fatalf("export release %s, commit %s: %v\n%s"+
+			"In a shallow clone, run `git fetch --unshallow`, or pass -upgrade.released=%[1]s=PATH.",
+			r.version, r.commit, err, out)
+	}
+	testenv.Must(t, system("tar", "-xf", archive, "-C", source))
+	return asShipped(source).Build(t)
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/idgen"
 )
@@ -141,7 +142,7 @@ type domainless struct {
 
 func newDomainless(ctx context.Context, t *testing.T, c *cluster, what string) *domainless {
 	t.Helper()
-	cl, err := client.Connect(ctx, c.urls(), client.WithTimeout(patience), client.WithOwner(what))
+	cl, err := client.Connect(ctx, c.urls(), client.WithTimeout(testenv.Timeout), client.WithOwner(what))
 	if err != nil {
 		t.Fatal(err)
 	}

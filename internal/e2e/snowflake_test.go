@@ -11,8 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/canary"
 	"github.com/coordd/coordd/internal/e2e/idset"
+	"github.com/coordd/coordd/internal/test/mutation"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/idgen"
 )
@@ -38,7 +39,7 @@ func TestEndToEndSnowflakeTakenOver(t *testing.T) {
 
 // TestEndToEndSnowflakeTakenOverWithoutRectangles does the same to nodes that let windows begin at their clock: the run sees that.
 func TestEndToEndSnowflakeTakenOverWithoutRectangles(t *testing.T) {
-	t.Setenv(canary.Variable, string(canary.RectangleAboveFloor))
+	t.Setenv(mutation.Variable, "rectangle-above-floor")
 	f := newFlakes(t, buildBinary(t, "-tags=e2e"))
 	if drawn, twice := f.takeOver(false); twice == 0 {
 		t.Errorf("none of %d IDs came twice, and windows had no floor", drawn)
@@ -91,26 +92,26 @@ func (f *flakes) takeOver(floors bool) (drawn, twice int64) {
 	t := f.t
 	f.c.start(f.c.nodes...)
 	first := f.start(0)
-	eventually(t, "the first process draws for a while", func() bool { return f.lasted() > flakeWindow*3/4 })
+	testenv.Eventually(t, "the first process to draw for most of its window", func() bool { return f.lasted() > flakeWindow*3/4 })
 	f.clocks(flakeAhead)
-	eventually(t, "the first process draws by the clock that was set forward", func() bool { return time.Duration(f.g.ahead.Load()) > flakeAhead-time.Minute })
+	testenv.Eventually(t, "the first process to use the advanced clock", func() bool { return time.Duration(f.g.ahead.Load()) > flakeAhead-time.Minute })
 
 	stopped := time.Now()
-	if err := first.child.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+	if err := first.child.proc.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	back := f.standStill(idgen.Snowflake(f.set.Summary().Min).Time())
 	t.Logf("after %v another node led, whose clock was an hour behind the one before", f.c.changeLeader(false))
-	eventually(t, "the pause is long enough", func() bool { return time.Since(stopped) > 3*flakeWindow })
+	testenv.Eventually(t, "the pause to outlast the window", func() bool { return time.Since(stopped) > 3*flakeWindow })
 	second := f.start(1)
 	second.draws(flakeMany)
 	back()
 	before, refusals := first.count.drawn.Load(), first.errors.Load()
-	if err := first.child.cmd.Process.Signal(syscall.SIGCONT); err != nil {
+	if err := first.child.proc.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 	paused := time.Since(stopped).Round(time.Millisecond)
-	eventually(t, "the first process sees that it has no worker any more", func() bool { return first.errors.Load() > refusals })
+	testenv.Eventually(t, "the first process to detect the loss of its worker", func() bool { return first.errors.Load() > refusals })
 	woken := first.count.drawn.Load() - before
 	second.draws(second.count.drawn.Load() + flakeSome)
 	second.child.kill()
@@ -174,7 +175,7 @@ func (f *flakes) start(number int) *flake {
 // draws waits until the process has drawn so many IDs.
 func (p *flake) draws(n int64) {
 	p.f.t.Helper()
-	eventually(p.f.t, fmt.Sprintf("%d IDs are drawn", n), func() bool { return p.count.drawn.Load() >= n })
+	testenv.Eventually(p.f.t, fmt.Sprintf("%d IDs", n), func() bool { return p.count.drawn.Load() >= n })
 }
 
 // drawFlakes is the body of the processes: they draw as fast as they can, whatever they are told.

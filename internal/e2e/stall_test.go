@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // testStalls stops the disk of the leader in two ways: the device under its file system takes no write any more, so that
@@ -46,7 +48,7 @@ func (d *drill) stall(nd *node, frozen *disk, what string) {
 	d.waitFor(100)
 	stalled := func() bool { return strings.Contains(nd.said(), "the disk has stalled") }
 	if what == "device" { // an election for another reason may have come first
-		eventually(d.t, nd.name+" notices its stalled device", stalled)
+		testenv.Eventually(d.t, nd.name+" to report its stalled device", stalled)
 	}
 	_, err := nd.status()
 	noticed := stalled()

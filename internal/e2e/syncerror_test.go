@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // syncCalls are the system calls by which something is made durable: the journal, the sidecar, snapshots and tables, Badger's
@@ -39,7 +41,7 @@ func testSyncErrors(t *testing.T, seed uint64, n int) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(d.t, nd.name+" ends after a failed "+call, func() bool { return nd.pid() == 0 })
+		testenv.Eventually(d.t, nd.name+" to exit after a failed "+call, func() bool { return nd.pid() == 0 })
 		said := nd.said()
 		if err := errors.Join(checkTrace(said), checkSyncError(nd, said), checkNoRetry(record)); err != nil {
 			t.Errorf("%s, %d. %s failed: %v", nd.name, when, call, err)
@@ -65,7 +67,7 @@ func testSyncErrors(t *testing.T, seed uint64, n int) {
 
 // checkSyncError checks the end of a process whose disk failed: an error's exit code, and the cause.
 func checkSyncError(nd *node, said string) error {
-	code := nd.cmd.ProcessState.ExitCode()
+	code := nd.exitCode()
 	last := lastWords(&verdict{outcome: refused, says: said})
 	if code != 1 || !strings.Contains(last, "coordd: ") || !strings.Contains(last, syscall.EIO.Error()) {
 		return fmt.Errorf("it ended with exit code %d%s", code, last)

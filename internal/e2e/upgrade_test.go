@@ -13,9 +13,11 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -24,6 +26,9 @@ const (
 	upgradeDrawers = 2 // of strict IDs
 	upgradeHolders = 3
 	upgradeHeld    = 8 // locks of each holder
+
+	// upgradeTTL outlasts the time for which all nodes are down, on a busy machine too.
+	upgradeTTL = 2 * time.Minute
 )
 
 var flagUpgradePairs = flag.Int64("upgrade.pairs", 50, "how many locks are taken and released after each change of the nodes")
@@ -31,32 +36,53 @@ var flagUpgradePairs = flag.Int64("upgrade.pairs", 50, "how many locks are taken
 // upgrade is a cluster that goes from one version to another while clients work.
 type upgrade struct {
 	*workload
+	from     release
 	old, new string // binaries
+	features []*featureLoad
 
 	strict sync.Mutex
 	latest int64 // the greatest strict ID that anybody has
 }
 
-// TestUpgrade upgrades three nodes of the released version under load, one after the other, the leader last; shows that the
-// released version refuses their directories and leaves them whole; and goes back to it, by a backup and by replacing each
-// member. No operation may fail, and who holds a lock at the beginning has it at the end, with the same fence.
+// featureLoad is a feature and the number of its operations so far.
+type featureLoad struct {
+	feature
+	ops atomic.Int64
+}
+
+// TestUpgrade upgrades three nodes of each release under load, one at a time and the leader last.
+// The test then checks each way back: whether the release opens the upgraded directories, a restore
+// from a backup, and a rolling downgrade under load. No operation may fail, every lock that is held
+// at the start must be held at the end with the same fence, and no mark may be lost.
 func TestUpgrade(t *testing.T) {
-	u := &upgrade{old: releasedBinary(t), new: buildBinary(t)}
+	for _, r := range releases {
+		t.Run(r.version, func(t *testing.T) { testUpgrade(t, r) })
+	}
+}
+
+func testUpgrade(t *testing.T, from release) {
+	u := &upgrade{from: from, old: from.binary(t), new: buildBinary(t)}
 	c := newCluster(t, u.old, 3)
 	c.configure("--election-timeout-min", "500ms", "--election-timeout-max", "1s")
 	c.start(c.nodes...)
 	u.workload = newWorkload(c, locks)
 	u.pace = 10 * time.Millisecond
-	// All nodes are down for a while, on a busy machine for longer than a session lives otherwise.
-	u.options = []client.Option{client.WithTTL(2 * time.Minute)}
-	release := u.holdThrough(upgradeHolders, upgradeHeld)
+	u.options = []client.Option{client.WithTTL(upgradeTTL)}
+	unlock := u.holdThrough(upgradeHolders, upgradeHeld)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+	defer cancel()
+	for _, newFeature := range from.features {
+		u.features = append(u.features, &featureLoad{feature: newFeature(ctx, u.workload)})
+	}
 
 	u.underLoad(u.forward)
-	u.refuse()
+	u.verify(c, "after the upgrade")
+	u.reopen()
 	u.restore(t.TempDir())
 	u.underLoad(u.back)
+	u.verify(c, "after the downgrade")
 
-	release()
+	unlock()
 	u.check()
 	if len(u.errs) > 0 {
 		t.Errorf("operations failed: %v", u.errs)
@@ -69,6 +95,8 @@ func TestUpgrade(t *testing.T) {
 // forward upgrades the nodes. Both versions lead the other one meanwhile, and a new member is killed beside old ones, which
 // remember what it said of its log.
 func (u *upgrade) forward() {
+	// The backup makes the leader take a snapshot, which the new version later starts from.
+	u.backUp(u.t.TempDir())
 	u.bin = u.new
 	last := u.waitLeader(nil)
 	first := u.others(last)
@@ -84,9 +112,39 @@ func (u *upgrade) forward() {
 	u.serveUnder(u.waitLeader(nil))
 }
 
-// refuse starts the released version on each directory, and then all nodes as they were, with nobody beside them who could give
-// them what is missing.
-func (u *upgrade) refuse() {
+// verify checks the state of all features in c.
+func (u *upgrade) verify(c *cluster, when string) {
+	u.t.Helper()
+	ctx, cancel := context.WithTimeout(u.t.Context(), testenv.Timeout)
+	defer cancel()
+	for _, f := range u.features {
+		if err := f.verify(ctx, c); err != nil {
+			u.t.Errorf("%s: %v", when, err)
+		}
+	}
+}
+
+// reopen starts the release on the upgraded directories, and then the new version again. All nodes
+// stop in between, so no running peer can supply what a directory has lost.
+func (u *upgrade) reopen() {
+	u.stopAll()
+	if u.from.rejection != "" {
+		for _, nd := range u.nodes {
+			u.expectRejection(nd)
+		}
+	} else {
+		u.bin = u.old
+		u.start(u.nodes...)
+		u.verify(u.cluster, "after the release opened the upgraded directories")
+		u.stopAll()
+	}
+	u.bin = u.new
+	u.start(u.nodes...)
+	u.verify(u.cluster, "after a restart of all nodes")
+}
+
+// stopAll shuts down one node and kills the others, to leave both kinds of directory.
+func (u *upgrade) stopAll() {
 	for i, nd := range u.nodes {
 		if i == 0 {
 			nd.terminate(u.t)
@@ -94,27 +152,35 @@ func (u *upgrade) refuse() {
 			nd.kill()
 		}
 	}
-	for _, nd := range u.nodes {
-		before := contents(u.t, nd.dataDir)
-		if err := nd.start(u.old); err != nil {
-			u.t.Fatal(err)
-		}
-		eventually(u.t, "the released version refuses", func() bool { return nd.pid() == 0 })
-		said := nd.said()
-		if code := nd.cmd.ProcessState.ExitCode(); code != 1 || !strings.Contains(said, "data directory "+nd.dataDir+": no slot of the sidecar can be read") {
-			u.t.Errorf("the released version does not refuse the directory of %s: it ends with exit code %d and says\n%s", nd.name, code, said)
-		}
-		if after := contents(u.t, nd.dataDir); !maps.Equal(before, after) {
-			u.t.Errorf("the released version changed the directory of %s from\n%v to\n%v", nd.name, before, after)
-		}
-	}
-	u.start(u.nodes...)
 }
 
-// restore has the released version begin a cluster with a backup of this one.
+// expectRejection checks that the release rejects the node's directory and leaves it unchanged.
+func (u *upgrade) expectRejection(nd *node) {
+	before := contents(u.t, nd.dataDir)
+	testenv.Must(u.t, nd.start(u.old))
+	testenv.Eventually(u.t, "the release to reject the directory", func() bool { return nd.pid() == 0 })
+	want := "data directory " + nd.dataDir + ": " + u.from.rejection
+	if code, out := nd.exitCode(), nd.said(); code != 1 || !strings.Contains(out, want) {
+		u.t.Errorf("%s: want exit code 1 and %q, got exit code %d and\n%s", nd.name, want, code, out)
+	}
+	if after := contents(u.t, nd.dataDir); !maps.Equal(before, after) {
+		u.t.Errorf("the release changed the directory of %s from\n%v to\n%v", nd.name, before, after)
+	}
+}
+
+// backUp saves a snapshot in dir, retrying if the leader changes.
+func (u *upgrade) backUp(dir string) (file string) {
+	file = filepath.Join(dir, "backup.snap")
+	testenv.Must(u.t, testenv.Poll("a backup", func() error {
+		_, err := u.operate("snapshot", "save", file)
+		return err
+	}))
+	return file
+}
+
+// restore starts a cluster of the release from a backup that the new version made.
 func (u *upgrade) restore(dir string) {
-	file, data := filepath.Join(dir, "backup.snap"), filepath.Join(dir, "restored")
-	u.must(u.operate("snapshot", "save", file))
+	file, data := u.backUp(dir), filepath.Join(dir, "restored")
 	next := clusterIn(u.t, u.old, data)
 	next.must(next.coordd("snapshot", "restore", file, "--name", "n1", "--cluster", "e2e", "--data-dir", data, "--domain", "40001"))
 	next.start(next.nodes...)
@@ -133,14 +199,20 @@ func (u *upgrade) restore(dir string) {
 	if held != upgradeHolders*upgradeHeld {
 		u.t.Errorf("%d locks are held in the restored cluster, want %d", held, upgradeHolders*upgradeHeld)
 	}
+	u.verify(next, "in the restored cluster")
 	next.nodes[0].terminate(u.t)
 }
 
-// back gives up the directory of each member, one after the other, and has the released version begin with an empty one.
+// back downgrades one node at a time. A release that rejects upgraded directories replaces each
+// member with an empty one. Any other release replaces one member and restarts the others in place.
 func (u *upgrade) back() {
 	u.bin = u.old
-	for _, nd := range u.nodes {
-		u.do("return", func() { nd.terminate(u.t); u.join(nd, true) })
+	for i, nd := range u.nodes {
+		if u.from.rejection != "" || i == 0 {
+			u.do("replacement", func() { nd.terminate(u.t); u.join(nd, true) })
+		} else {
+			u.do("downgrade in place", func() { nd.terminate(u.t); u.start(nd) })
+		}
 		u.serveUnder(u.waitLeader(nil))
 	}
 	u.expectVoters("n1", "n2", "n3")
@@ -154,6 +226,9 @@ func (u *upgrade) underLoad(change func()) {
 	for id := range upgradeDrawers {
 		wg.Go(func() { u.drawStrict(ctx, id) })
 	}
+	for _, f := range u.features {
+		wg.Go(func() { u.runFeature(ctx, f) })
+	}
 	stop := func() { cancel(); wg.Wait() }
 	defer stop()
 	u.serveUnder(u.waitLeader(nil))
@@ -163,7 +238,19 @@ func (u *upgrade) underLoad(change func()) {
 	u.reportPauses(10 * time.Second)
 }
 
-// serveUnder has a node lead while clients do some work.
+// runFeature performs operations of f until ctx ends.
+func (u *upgrade) runFeature(ctx context.Context, f *featureLoad) {
+	for ; ctx.Err() == nil; pause(ctx, 5*u.pace) {
+		op, cancel := bounded()
+		if err := f.operate(op); err != nil {
+			u.fail("feature", err)
+		}
+		cancel()
+		f.ops.Add(1)
+	}
+}
+
+// serveUnder has a node lead while clients do some work, with each feature too.
 func (u *upgrade) serveUnder(nd *node) {
 	u.t.Helper()
 	for from := u.ops.Load(); u.ops.Load() < from+*flagUpgradePairs; u.waitFor(1) {
@@ -171,6 +258,10 @@ func (u *upgrade) serveUnder(nd *node) {
 			u.lead(nd)
 			from = u.ops.Load()
 		}
+	}
+	for _, f := range u.features {
+		goal := f.ops.Load() + 2 // one may have started under the previous leader
+		testenv.Eventually(u.t, "an operation of each feature", func() bool { return f.ops.Load() >= goal })
 	}
 }
 

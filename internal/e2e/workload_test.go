@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/e2e/models"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -215,14 +216,14 @@ func (w *workload) servedSince(t time.Time) int {
 func (w *workload) waitFor(n int64) {
 	w.t.Helper()
 	goal := w.ops.Load() + n
-	eventually(w.t, fmt.Sprintf("%d more operations", n), func() bool { return w.ops.Load() >= goal })
+	testenv.Eventually(w.t, fmt.Sprintf("%d more operations", n), func() bool { return w.ops.Load() >= goal })
 }
 
 // holdThrough has clients take some locks each, and keep them through the whole run. A hold that ends is told at once. The function that it
 // returns shows that each one outlived every fault, and lets it go.
 func (w *workload) holdThrough(clients, each int, opts ...client.Option) (release func()) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 	defer cancel()
 	var locks []*client.Lock
 	var released atomic.Bool
@@ -251,7 +252,7 @@ func (w *workload) holdThrough(clients, each int, opts ...client.Option) (releas
 	return func() {
 		w.t.Helper()
 		released.Store(true)
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 		defer cancel()
 		for _, l := range locks {
 			if err := errors.Join(l.Valid(), l.Verify(ctx), l.Unlock(ctx)); err != nil {
@@ -302,7 +303,7 @@ func (w *workload) nothingLost() {
 	if reply.Sequence.Next <= w.top {
 		w.t.Errorf("the sequence goes on at %d, but %d was given", reply.Sequence.Next, w.top)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 	defer cancel()
 	last, err := w.connect(ctx, "last")
 	if err != nil {
@@ -323,7 +324,7 @@ func (w *workload) nothingLost() {
 // agree waits until all nodes have applied the same.
 func (c *cluster) agree() {
 	c.t.Helper()
-	eventually(c.t, "all nodes applied the same", func() bool {
+	testenv.Eventually(c.t, "all nodes to reach the same applied index", func() bool {
 		applied := map[uint64]bool{}
 		for _, nd := range c.nodes {
 			st, err := nd.status()
