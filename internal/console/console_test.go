@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 )
 
 func get(t *testing.T, h http.Handler, method, target string) (int, string, http.Header) {
@@ -78,10 +79,12 @@ func TestReadinessNamesItsChecks(t *testing.T) {
 
 func TestACheckThatHangsFails(t *testing.T) {
 	t.Parallel()
-	h := testHandler(Check{"read", func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }})
-	if code, body, _ := get(t, h, "GET", "/readyz"); code != 503 || !strings.Contains(body, "[-]read failed: context deadline exceeded") {
-		t.Errorf("%d %q", code, body)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := testHandler(Check{"read", func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }})
+		if code, body, _ := get(t, h, "GET", "/readyz"); code != 503 || !strings.Contains(body, "[-]read failed: context deadline exceeded") {
+			t.Errorf("%d %q", code, body)
+		}
+	})
 }
 
 // TestThePageIsWholeAndAlone follows whatever the page names, from file to file: all of it has to be there, and nothing may come from

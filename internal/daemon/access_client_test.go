@@ -13,13 +13,15 @@ import (
 	"github.com/nats-io/nkeys"
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
 // connect returns a client of a namespace.
 func connect(t *testing.T, url, ns string, opts ...nats.Option) *client.Client {
 	t.Helper()
-	c, err := client.Connect(t.Context(), url, client.WithNamespace(ns), client.WithTimeout(askLimit), client.WithNATSOptions(opts...))
+	c, err := client.Connect(t.Context(), url, client.WithNamespace(ns), client.WithTimeout(askLimit), client.WithTTL(time.Hour),
+		client.WithNATSOptions(opts...))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +32,7 @@ func connect(t *testing.T, url, ns string, opts ...nats.Option) *client.Client {
 // useAll has a client do what needs commands, reads, events and transitions on the name x.
 func useAll(t *testing.T, c *client.Client) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	l, err := c.Lock(ctx, "x")
 	if err != nil {
@@ -105,22 +107,25 @@ func useAll(t *testing.T, c *client.Client) {
 	wg.Wait()
 }
 
-// denied demands that a call is refused as such, long before the client's time-out, and that nothing is left in doubt.
+// denialCheck checks that NATS denies a call.
+type denialCheck func(t *testing.T, what string, call func() error)
+
+// denied requires that a call fails for lack of permission, and that its outcome is not in doubt.
 func denied(t *testing.T, what string, call func() error) {
 	t.Helper()
-	start := time.Now()
 	err := call()
 	if !errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrOutcomeUnknown) || !strings.Contains(err.Error(), "permission") {
 		t.Errorf("%s: %v", what, err)
 	}
-	if took := time.Since(start); took > askLimit/2 {
-		t.Errorf("%s was refused after %v", what, took)
-	}
 }
 
-// TestUsersOfACluster has users of each kind work through any of three nodes, whose servers pass on what others ask.
-func TestUsersOfACluster(t *testing.T) {
+func TestUsersOfOneNode(t *testing.T) {
 	t.Parallel()
+	checkUsers(t, []Config{testConfig(t, "n1")}, denied)
+}
+
+// checkUsers has users of each kind work, spread over the nodes.
+func checkUsers(t *testing.T, cfgs []Config, denied denialCheck) {
 	key, err := nkeys.CreateUser()
 	if err != nil {
 		t.Fatal(err)
@@ -133,7 +138,6 @@ func TestUsersOfACluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfgs := staticConfigs(t, 3)
 	for i := range cfgs {
 		cfgs[i].NATSUsers = usersFile(t, fmt.Sprintf(`
 users:
@@ -146,8 +150,8 @@ users:
 	nodes := runAll(t, cfgs)
 	leaderOf(nodes)
 	var urls []string
-	for _, r := range nodes {
-		urls = append(urls, "nats://"+r.d.cfg.NATSListen)
+	for i := range 3 {
+		urls = append(urls, "nats://"+nodes[i%len(nodes)].d.cfg.NATSListen)
 	}
 	ctx := t.Context()
 	t.Run("password", func(t *testing.T) {

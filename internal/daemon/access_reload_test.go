@@ -10,6 +10,8 @@ import (
 	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // TestUsersAreReadAgain changes the file while clients are connected: who may stay does, on the same connection.
@@ -41,7 +43,7 @@ func TestUsersAreReadAgain(t *testing.T) {
 	if err := again(`users: [{user: a, password: pa, namespaces: [a, c]}, {user: new, password: pn, namespaces: [b]}]`); err != nil {
 		t.Fatal(err)
 	}
-	r.eventually("b is cut", b.nc.IsClosed)
+	testenv.Eventually(t, "b is cut", b.nc.IsClosed)
 	if !a.nc.IsConnected() || !a.answered("coord.v1.a.lock.get.x") || !a.answered("coord.v1.c.lock.get.x") {
 		t.Error("a was cut, or has not what it may do now")
 	}

@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -63,8 +62,7 @@ func (g *guest) mayHear(subject string) bool {
 // answered reports whether coordd answers on a subject. The request is one that every verb refuses, so that nothing is done.
 func (g *guest) answered(subject string) bool {
 	g.t.Helper()
-	msg, err := g.nc.Request(subject, []byte(`{"nonsense":1}`), askLimit)
-	return err == nil && strings.Contains(string(msg.Data), "BAD_REQUEST")
+	return strings.Contains(string(request(g.t, g.nc, subject, `{"nonsense":1}`).Data), "BAD_REQUEST")
 }
 
 // checkNamespaces looks at every subject of the protocol: a has the namespace a, and operator the operators' verbs.
@@ -153,8 +151,8 @@ func checkForgery(t *testing.T, a, b, operator *guest) {
 		}
 	}
 	for _, sub := range subs {
-		if msg, err := sub.NextMsg(time.Millisecond); err == nil {
-			t.Errorf("an event was forged on %s: %s", sub.Subject, msg.Data)
+		if n, _, err := sub.Pending(); n > 0 || err != nil {
+			t.Errorf("%d events were forged on %s: %v", n, sub.Subject, err)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/internal/gateway"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // apiUsers may use the namespace a, another one, read a, and run the cluster.
@@ -169,8 +170,9 @@ func TestWhoMayAskWhat(t *testing.T) {
 					if of != reading { // not what others ask about
 						what, _ = fillIn(t, route, "spare")
 					}
+					what = strings.Replace(what, "/nodes/spare/", "/nodes/n1/", 1) // an unknown node costs a timeout
 					var got told
-					r.eventually("an answer to "+what, func() bool { got = c.ask(what); return got.status < 500 }) // a busy machine may take too long
+					testenv.Eventually(t, "an answer to "+what, func() bool { got = c.ask(what); return got.status < 500 }) // a busy machine may take too long
 					if got.status == unknown || got.status == refused {
 						t.Errorf("%s is refused: %v", what, got)
 					}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // streamed is an event of a stream.
@@ -41,7 +43,7 @@ func (s *reader) read(r *running, began chan<- struct{}) error {
 	if _, id := s.last(); id != "" {
 		from = []string{"Last-Event-ID", id}
 	}
-	resp, err := alone.Do(r.as().request(r.t.Context(), "GET "+s.path, nil, from...))
+	resp, err := r.as().open(r.t.Context(), alone, "GET "+s.path, from...)
 	if err != nil {
 		close(began)
 		return err
@@ -75,70 +77,15 @@ func (s *reader) read(r *running, began chan<- struct{}) error {
 	return lines.Err()
 }
 
-// TestStreamsGoOn at another node when theirs has stopped: each transition is told once.
-func TestStreamsGoOn(t *testing.T) {
-	t.Parallel()
-	nodes := runAll(t, staticConfigs(t, 3))
-	leaderOf(nodes)
-	one, all := &reader{path: "/locks/e1/events"}, &reader{path: "/events?prefix=e"}
-	streams := []*reader{one, all}
-	follow := func(r *running) (ended chan error) {
-		ended = make(chan error, len(streams))
-		for _, s := range streams {
-			began := make(chan struct{})
-			go func() { ended <- s.read(r, began) }()
-			<-began
-		}
-		return ended
-	}
-	change := func(r *running, times int) { // two transitions of each
-		for range times {
-			for _, name := range []string{"e1", "e2", "other"} {
-				token := take(t, r, "/locks/"+name)
-				r.ask("DELETE /locks/"+name, tokenHeader, token).want(t, "release", 200, "")
-			}
-		}
-	}
-	const times = 5
-	ended := follow(nodes[0])
-	change(nodes[1], times)
-	heard := func(n int) func() bool {
-		return func() bool { a, _ := one.last(); b, _ := all.last(); return a >= n && b >= 2*n }
-	}
-	nodes[1].eventually("the first events", heard(2*times))
-	nodes[0].halt()
-	for range streams {
-		if err := <-ended; err != nil { // it is ended in order, before the connection is cut
-			t.Errorf("a stream of a node that stops ended with %v", err)
-		}
-	}
-	change(nodes[1], times)
-	follow(nodes[2])
-	nodes[1].eventually("what was missed", heard(4*times))
-	change(nodes[1], times)
-	nodes[1].eventually("what comes", heard(6*times))
-	for _, s := range streams {
-		seen := map[string]int{}
-		for _, e := range s.got {
-			if seen[e.t.Name]++; e.t.Number != fmt.Sprint(seen[e.t.Name]) || e.id == "" {
-				t.Fatalf("%s told %+v as number %d of its lock", s.path, e, seen[e.t.Name])
-			}
-		}
-		if seen["e1"] != 6*times || seen["other"] != 0 || s == all && seen["e2"] != 6*times {
-			t.Errorf("%s told %v", s.path, seen)
-		}
-	}
-}
-
 // TestHeadOfAStream ends, and leaves its connection to the next request.
 func TestHeadOfAStream(t *testing.T) {
 	t.Parallel()
 	r := run(t, testConfig(t, "n1"))
 	leaderOf([]*running{r})
-	one := &http.Client{Transport: &http.Transport{MaxConnsPerHost: 1}, Timeout: waitLimit}
+	one := &http.Client{Transport: &http.Transport{MaxConnsPerHost: 1}, Timeout: testenv.Timeout}
 	defer one.CloseIdleConnections()
 	for _, what := range []string{"HEAD /events", "HEAD /locks/x/events", "HEAD /sessions/1/events", "GET /locks/x"} {
-		resp, err := one.Do(r.as().request(t.Context(), what, nil))
+		resp, err := r.as().open(t.Context(), one, what)
 		if err != nil {
 			t.Fatalf("%s: %v", what, err)
 		}
@@ -156,11 +103,11 @@ func TestAGapIsTold(t *testing.T) {
 	r := run(t, testConfig(t, "n1"))
 	leaderOf([]*running{r})
 	for range 20 { // lock.why knows the last 16
-		r.ask("DELETE /locks/g", tokenHeader, take(t, r, "/locks/g")).want(t, "release", 200, "")
+		r.ask("DELETE /locks/g", tokenHeader, take(t, r, "/locks/g?ttl=1h")).want(t, "release", 200, "")
 	}
 	s := &reader{path: "/locks/g/events", got: []streamed{{id: "1.1"}}}
 	go func() { _ = s.read(r, make(chan struct{})) }()
-	r.eventually("the events", func() bool { n, _ := s.last(); return n >= 18 })
+	testenv.Eventually(t, "the events", func() bool { n, _ := s.last(); return n >= 18 })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.got[1].kind != "GAP" || s.got[2].t.Number != "25" || len(s.got) != 18 {
@@ -171,10 +118,10 @@ func TestAGapIsTold(t *testing.T) {
 // heard reads a stream until it has a line that begins so, and returns the rest of that.
 func (c caller) heard(what, begin string, header ...string) string {
 	c.r.t.Helper()
-	ctx, cancel := context.WithTimeout(c.r.t.Context(), waitLimit)
+	ctx, cancel := context.WithTimeout(c.r.t.Context(), testenv.Timeout)
 	defer cancel()
 	alone := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := alone.Do(c.request(ctx, what, nil, header...))
+	resp, err := c.open(ctx, alone, what, header...)
 	if err != nil {
 		c.r.t.Fatal(err)
 	}
@@ -195,7 +142,7 @@ func TestAQuietStreamGoesOn(t *testing.T) {
 	r.waitReady()
 	for what, lock := range map[string]string{"GET /events?prefix=a": "/locks/a", "GET /locks/b/events": "/locks/b"} {
 		id := r.as().heard(what, "id: ")
-		take(t, r, lock)
+		take(t, r, lock+"?ttl=1h")
 		if kind := r.as().heard(what, "event: ", "Last-Event-ID", id); kind != "GRANTED" {
 			t.Errorf("%s goes on behind %s with %s", what, id, kind)
 		}

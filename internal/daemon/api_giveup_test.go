@@ -45,7 +45,7 @@ func TestAHoldWithAnEndOfItsOwn(t *testing.T) {
 	t.Parallel()
 	r := run(t, testConfig(t, "n1"))
 	leaderOf([]*running{r})
-	const most = 20 * time.Second
+	const most = 30 * time.Minute
 	check := func(what string, a told) string {
 		t.Helper()
 		a.want(t, what, 200, "")
@@ -54,10 +54,10 @@ func TestAHoldWithAnEndOfItsOwn(t *testing.T) {
 		}
 		return a.text("token")
 	}
-	token := check("take", r.ask("POST /locks/end?ttl=1h&max_hold=20s"))
+	token := check("take", r.ask("POST /locks/end?ttl=1h&max_hold=30m"))
 	check("renew", r.ask("PUT /locks/end", tokenHeader, token))
 	waited := make(chan told, 1)
-	go func() { waited <- r.ask("POST /locks/end?ttl=1h&max_hold=20s&wait=1h") }()
+	go func() { waited <- r.ask("POST /locks/end?ttl=1h&max_hold=30m&wait=1h") }()
 	queued(r, "end", 1)
 	r.ask("DELETE /locks/end", tokenHeader, token).want(t, "release", 200, "")
 	check("wait", <-waited)

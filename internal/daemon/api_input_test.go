@@ -1,15 +1,13 @@
 package daemon
 
 import (
-	"bufio"
 	"fmt"
-	"net"
-	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // TestBadRequests are refused with what is wrong in them, and change nothing.
@@ -149,8 +147,9 @@ func TestWaysToWriteParameters(t *testing.T) {
 			t.Fatalf("%v: %v", c, lock)
 		}
 		h := holders[0].(map[string]any)
+		left, err := time.ParseDuration(h["expires_in"].(string))
 		if m, _ := h["metadata"].(map[string]any); h["mode"] != "SEMAPHORE" || h["count"] != "2" || h["owner"] != "me" || lock["limit"] != "3" || m["job"] != "nightly" || m["host"] != "h1" ||
-			!strings.HasPrefix(h["expires_in"].(string), "49") && h["expires_in"] != "500s" {
+			err != nil || left > 500*time.Second || left < 500*time.Second-testenv.Timeout {
 			t.Errorf("%v: %v", c, lock)
 		}
 	}
@@ -177,46 +176,5 @@ func TestLargeNumbers(t *testing.T) {
 	}
 	if id, ok := ids[0].(string); !ok || len(id) < 17 {
 		t.Errorf("snowflake: %v", flake)
-	}
-}
-
-// TestSlowRequests are given up when their bodies don't come, and not when they wait.
-func TestSlowRequests(t *testing.T) {
-	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	leaderOf([]*running{r})
-	if got := r.d.web.ReadTimeout; got <= 0 || got > 10*time.Second {
-		t.Errorf("a request may take %v", got)
-	}
-	server := httptest.NewUnstartedServer(r.d.api.Load())
-	server.Config.ReadTimeout = 2 * time.Second // in place of the node's own, which is long
-	server.Start()
-	defer server.Close()
-	ask := func(path string, length int) *http.Response {
-		conn, err := net.Dial("tcp", server.Listener.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { conn.Close() })
-		_ = conn.SetDeadline(time.Now().Add(waitLimit))
-		if _, err := fmt.Fprintf(conn, "POST /api/v1/locks/%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n{", path, length); err != nil {
-			t.Fatal(err)
-		}
-		if length == 2 {
-			_, _ = conn.Write([]byte("}")) // the answer tells
-		}
-		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
-		if err != nil {
-			t.Fatalf("%s: no answer: %v", path, err)
-		}
-		resp.Body.Close()
-		return resp
-	}
-	if resp := ask("slow", 20); resp.StatusCode != 400 || !resp.Close {
-		t.Errorf("%s, closed: %v", resp.Status, resp.Close)
-	}
-	take(t, r, "/locks/long?ttl=4s")
-	if resp := ask("long?wait=1h", 2); resp.StatusCode != 200 {
-		t.Errorf("a wait for longer than a request may take to come: %s", resp.Status)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -13,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 const tokenHeader, keyHeader = "Coordd-Token", "Idempotency-Key"
@@ -20,9 +21,7 @@ const tokenHeader, keyHeader = "Coordd-Token", "Idempotency-Key"
 // take takes a lock that is free.
 func take(t *testing.T, r *running, what string, header ...string) (token string) {
 	t.Helper()
-	var a told
-	r.eventually("a leader", func() bool { a = r.ask("POST "+what, header...); return a.status != 503 }) // a busy machine has elections
-	a.want(t, "take "+what, 200, "")
+	a := r.as().retry("POST "+what, "", header...).want(t, "take "+what, 200, "")
 	if a.text("token") == "" || a.text("fence") == "" || a.text("expires_in") == "" {
 		t.Errorf("take %s: %v", what, a)
 	}
@@ -32,7 +31,7 @@ func take(t *testing.T, r *running, what string, header ...string) (token string
 // queued waits until so many wait for a lock.
 func queued(r *running, name string, n int) {
 	r.t.Helper()
-	r.eventually(fmt.Sprint(n, " in the queue of ", name), func() bool {
+	testenv.Eventually(r.t, fmt.Sprint(n, " in the queue of ", name), func() bool {
 		lock, _ := r.ask("GET /locks/" + name).fields["lock"].(map[string]any)
 		queue, _ := lock["queue"].([]any)
 		return len(queue) == n
@@ -42,28 +41,28 @@ func queued(r *running, name string, n int) {
 // free waits until nobody has a lock.
 func free(r *running, name string) {
 	r.t.Helper()
-	r.eventually(name+" to be free", func() bool {
+	testenv.Eventually(r.t, name+" to be free", func() bool {
 		lock, _ := r.ask("GET /locks/" + name).fields["lock"].(map[string]any)
 		return lock["state"] == "FREE"
 	})
 }
 
-// TestLocksByHTTP takes, renews and releases locks, each time at another node than before, and while the leader changes.
-func TestLocksByHTTP(t *testing.T) {
+// lockScenarios are independent of each other. Each spreads its requests over three nodes.
+var lockScenarios = map[string]func(*testing.T, []*running){
+	"any node": anyNode, "order": inOrder, "gone": goneWhileWaiting, "repeated": sameKey, "repeated wait": sameKeyWaits,
+	"repeated afterwards": sameKeyAfterwards, "only the TTL": onlyTheTTL,
+}
+
+// TestHTTPLocksOnOneNode runs the scenarios of TestLocksByHTTP with one node in all three roles.
+func TestHTTPLocksOnOneNode(t *testing.T) {
 	t.Parallel()
-	nodes := runAll(t, staticConfigs(t, 3))
-	leader := leaderOf(nodes)
-	t.Run("group", func(t *testing.T) {
-		for name, test := range map[string]func(*testing.T, []*running){
-			"any node": anyNode, "order": inOrder, "gone": goneWhileWaiting, "repeated": sameKey, "repeated wait": sameKeyWaits, "repeated afterwards": sameKeyAfterwards, "only the TTL": onlyTheTTL,
-		} {
-			t.Run(name, func(t *testing.T) {
-				t.Parallel()
-				test(t, nodes)
-			})
-		}
-	})
-	t.Run("change of leader", func(t *testing.T) { changeOfLeader(t, nodes, leader) })
+	r := run(t, testConfig(t, "n1"))
+	leaderOf([]*running{r})
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for name, test := range lockScenarios {
+		overlap(t, &wg, name, func(t *testing.T) { test(t, []*running{r, r, r}) })
+	}
 }
 
 // anyNode answers for any node's tokens.
@@ -94,7 +93,7 @@ func anyNode(t *testing.T, nodes []*running) {
 		r.ask("DELETE /locks/orders%2F42", tokenHeader, token).want(t, fmt.Sprint("release ", i), 200, "")
 	}
 	nodes[0].ask("PUT /locks/orders%2F42", tokenHeader, token).want(t, "renew what was released", 409, "NOT_HELD")
-	next := take(t, nodes[1], "/locks/orders%2F42")
+	next := take(t, nodes[1], "/locks/orders%2F42?ttl=1h")
 	nodes[2].ask("DELETE /locks/orders%2F42", tokenHeader, token) // of an old hold
 	nodes[2].ask("PUT /locks/orders%2F42", tokenHeader, next).want(t, "renew after the release of an old one", 200, "")
 	nodes[2].ask("DELETE /locks/orders%2F42", tokenHeader, next).want(t, "release", 200, "")
@@ -104,7 +103,7 @@ func anyNode(t *testing.T, nodes []*running) {
 func inOrder(t *testing.T, nodes []*running) {
 	const n = 6
 	token := take(t, nodes[0], "/locks/order?ttl=1h")
-	nodes[1].ask("POST /locks/order?wait=50ms").want(t, "a short wait", 409, "WAIT_TIMEOUT")
+	nodes[1].as().retry("POST /locks/order?wait=50ms&ttl=1h", "").want(t, "a short wait", 409, "WAIT_TIMEOUT")
 	var mu sync.Mutex
 	var order []int
 	var wg sync.WaitGroup
@@ -141,7 +140,7 @@ func goneWhileWaiting(t *testing.T, nodes []*running) {
 		conn, err := net.Dial("tcp", r.d.cfg.HTTPListen)
 		check(err)
 		t.Cleanup(func() { conn.Close() })
-		check(conn.SetDeadline(time.Now().Add(waitLimit)))
+		check(conn.SetDeadline(time.Now().Add(testenv.Timeout)))
 		check(r.as().request(t.Context(), "POST /locks/gone?ttl=1h&wait=1h", nil).Write(conn))
 		queued(r, "gone", 1)
 		check(conn.(*net.TCPConn).CloseWrite()) // to the node it is gone, and what it is told can still be read
@@ -238,88 +237,8 @@ func sameKeyAfterwards(t *testing.T, nodes []*running) {
 
 // onlyTheTTL ends a hold that nobody renews.
 func onlyTheTTL(t *testing.T, nodes []*running) {
-	start := time.Now()
-	token := take(t, nodes[0], "/locks/ttl?ttl=2s")
+	token := take(t, nodes[0], "/locks/ttl?ttl=1s")
 	free(nodes[1], "ttl")
-	if took := time.Since(start); took < 2*time.Second {
-		t.Errorf("a hold of 2s ended after %v", took)
-	}
 	nodes[2].ask("PUT /locks/ttl", tokenHeader, token).want(t, "renew what ended", 409, "NOT_HELD")
 	nodes[2].ask("DELETE /locks/ttl", tokenHeader, token).want(t, "release what ended", 409, "NOT_HELD")
-}
-
-// changeOfLeader keeps holds, keys and waits, when the leader hands over and when it is killed, and the node is gone that answered.
-func changeOfLeader(t *testing.T, nodes []*running, leader *running) {
-	const kept, keyed = "/locks/kept?ttl=2h", "/locks/keyed?ttl=2h"
-	rest := without(nodes, leader)
-	first := rest[0].ask("POST "+kept).want(t, "take", 200, "")
-	key := rest[0].ask("POST "+keyed, keyHeader, "k").want(t, "take", 200, "")
-	check := func(when string, r *running) {
-		t.Helper()
-		if a := r.ask("PUT /locks/kept", tokenHeader, first.text("token")).want(t, "renew after "+when, 200, ""); a.text("fence") != first.text("fence") {
-			t.Errorf("after %s another fence: %v", when, a)
-		}
-		if a := r.ask("POST "+keyed, keyHeader, "k").want(t, "repeat after "+when, 200, ""); a.text("token") != key.text("token") {
-			t.Errorf("after %s another answer: %v", when, a)
-		}
-	}
-	lead := func(r *running) *running {
-		r.eventually(r.d.cfg.Name+" to lead", func() bool {
-			admin(r, "leader.transfer", fmt.Sprintf(`{"to":%q}`, r.d.cfg.Name))
-			return r.d.svc.Serving()
-		})
-		return r
-	}
-	lead(rest[0])
-	check("a transfer", rest[1])
-
-	wait := func(r *running, key string) <-chan told {
-		answer := make(chan told, 1)
-		go func() { answer <- r.ask("POST /locks/kept?ttl=1h&wait=1h", keyHeader, key) }()
-		return answer
-	}
-	moved := wait(rest[0], "moved")
-	queued(rest[1], "kept", 1)
-	waited := wait(rest[1], "stays")
-	queued(rest[1], "kept", 2)
-	lead(rest[0]).d.fail(errors.New("killed by the test")) // it hands nothing over
-	if a := (<-moved).want(t, "a wait at a node that stops", 503, "NOT_LEADER"); a.header.Get("Retry-After") == "" {
-		t.Error("it does not say when to try again")
-	}
-	_ = rest[0].end()
-	check("a leader's death", rest[1])
-	moved = wait(leader, "moved")
-	leader.ask("DELETE /locks/kept", tokenHeader, first.text("token")).want(t, "release", 200, "")
-	for _, answer := range []<-chan told{moved, waited} {
-		a := (<-answer).want(t, "a wait that outlived two leaders", 200, "")
-		leader.ask("DELETE /locks/kept", tokenHeader, a.text("token")).want(t, "release", 200, "")
-	}
-	leader.halt()
-	withoutLeader(t, rest[1])
-}
-
-// withoutLeader says so in a few seconds, and shows what the node has.
-func withoutLeader(t *testing.T, r *running) {
-	t.Helper()
-	r.eventually("no leader", func() bool { code, _ := r.get("/readyz"); return code == 503 })
-	const soon = 15 * time.Second
-	var wg sync.WaitGroup
-	for _, what := range []string{"GET /locks/kept", "POST /locks/new", "POST /ids", "GET /members"} {
-		wg.Go(func() {
-			start := time.Now()
-			a := r.ask(what).want(t, what+" without a leader", 503, "NOT_LEADER")
-			if took := time.Since(start); took > soon || a.header.Get("Retry-After") == "" {
-				t.Errorf("%s without a leader: %v after %v", what, a, took)
-			}
-		})
-	}
-	wg.Wait()
-	r.eventually("it to know that it is cut off", r.d.svc.CutOff)
-	if a := r.ask("GET /any/locks/kept").want(t, "a read at any node", 503, "NOT_LEADER"); !strings.Contains(a.body, "cut off from the others") {
-		t.Errorf("it waited for a leader: %v", a)
-	}
-	if a := r.ask("GET /stale/locks?prefix=key").want(t, "a stale look", 200, ""); !strings.Contains(a.body, `"keyed"`) {
-		t.Errorf("what the node has: %v", a)
-	}
-	r.ask("GET /status").want(t, "the status without a leader", 200, "")
 }

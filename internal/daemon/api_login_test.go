@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/gateway"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -125,7 +126,7 @@ func TestLoginsAreReadAgain(t *testing.T) {
 	r.ask(what, bearer(readerToken)...).want(t, "a token that was taken out", 401, "DENIED")
 	r.ask(what, bearer(newToken)...).want(t, "the new token", 200, "")
 	r.ask(what, bearer(operatorToken)...).want(t, "the operator's, as before", 200, "")
-	r.eventually("the old password to be refused", func() bool { return r.ask(what, login("a")...).status == 401 })
+	testenv.Eventually(t, "the old password to be refused", func() bool { return r.ask(what, login("a")...).status == 401 })
 	r.ask(what, basic("a", "another")...).want(t, "the new password", 200, "")
 }
 
@@ -135,7 +136,7 @@ func TestACallersConnectionEnds(t *testing.T) {
 	r := run(t, testConfig(t, "n1"))
 	leaderOf([]*running{r})
 	made := make(chan *nats.Conn, 1)
-	g := gateway.New(gateway.Config{KeepCaller: 20 * time.Millisecond, Connect: func(who gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
+	g := gateway.New(gateway.Config{KeepCaller: 20 * time.Millisecond, Timeout: askLimit, Connect: func(who gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
 		nc, err := r.d.connectAs(who, opts...)
 		made <- nc
 		return nc, err
@@ -143,7 +144,7 @@ func TestACallersConnectionEnds(t *testing.T) {
 	defer g.Close()
 	for range 2 {
 		askGateway(t, g, "GET", "/locks/x", 200)
-		r.eventually("the connection to end", (<-made).IsClosed)
+		testenv.Eventually(t, "the connection to end", (<-made).IsClosed)
 	}
 }
 

@@ -1,8 +1,10 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -12,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/internal/gateway"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // told is an answer of the HTTP API.
@@ -90,9 +93,51 @@ func (c caller) try(ctx context.Context, what, body string, header ...string) (a
 	return a, err
 }
 
+// send sends a request. A GET or HEAD is retried while the node is unavailable: some routes have
+// short fixed timeouts.
 func (c caller) send(what, body string, header ...string) told {
 	c.r.t.Helper()
-	ctx, cancel := context.WithTimeout(c.r.t.Context(), waitLimit)
+	if strings.HasPrefix(what, "GET ") || strings.HasPrefix(what, "HEAD ") {
+		return c.retry(what, body, header...)
+	}
+	return c.once(what, body, header...)
+}
+
+// retry sends a request until the status is neither 503 nor 504. Any goroutine may call it.
+func (c caller) retry(what, body string, header ...string) (a told) {
+	c.r.t.Helper()
+	err := testenv.Poll("a response to "+what, func() error {
+		if a = c.once(what, body, header...); unavailable(a.status) {
+			return errors.New(a.String())
+		}
+		return nil
+	})
+	if err != nil {
+		c.r.t.Error(err)
+	}
+	return a
+}
+
+func unavailable(status int) bool {
+	return status == http.StatusServiceUnavailable || status == http.StatusGatewayTimeout
+}
+
+// open sends a request through client, with retries as in retry. The caller closes the body.
+func (c caller) open(ctx context.Context, client *http.Client, what string, header ...string) (resp *http.Response, err error) {
+	timeout := testenv.Poll("a response to "+what, func() error {
+		if resp, err = client.Do(c.request(ctx, what, nil, header...)); err != nil || !unavailable(resp.StatusCode) {
+			return nil
+		}
+		resp.Body.Close()
+		return errors.New(resp.Status)
+	})
+	return resp, cmp.Or(err, timeout)
+}
+
+// once sends a request without retries.
+func (c caller) once(what, body string, header ...string) told {
+	c.r.t.Helper()
+	ctx, cancel := context.WithTimeout(c.r.t.Context(), testenv.Timeout)
 	defer cancel()
 	a, err := c.try(ctx, what, body, header...)
 	if err != nil {

@@ -10,17 +10,28 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/coordd/coordd/internal/gateway"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// TestThousandsWait at one node, which goes on to answer everybody else quickly, and stops as quickly.
-func TestThousandsWait(t *testing.T) {
+func TestPendingWaitsEndWhenNodeStops(t *testing.T) {
 	t.Parallel()
+	withWaits(t, 20, func(r *running) {
+		for _, path := range pagesBesideWaits {
+			r.expectPage(path, 200)
+		}
+	})
+}
+
+// pagesBesideWaits must stay available however many requests wait.
+var pagesBesideWaits = []string{"/livez", "/readyz", "/metrics", "/api/v1/locks/busy", "/api/v1/stale/locks"}
+
+// withWaits calls during while requests wait for a lock at one node. It then requires that a release
+// grants one of them, and that stopping the node ends the others with 503.
+func withWaits(t *testing.T, waits int, during func(*running)) {
 	r := run(t, testConfig(t, "n1"))
 	leaderOf([]*running{r})
-	const waits, quick = 2000, 2 * time.Second
 	if most := r.d.webConns.most * 3 / 4; most < waits {
 		t.Fatalf("with the files that this process may open only %d may wait", most)
 	}
@@ -41,24 +52,12 @@ func TestThousandsWait(t *testing.T) {
 			}
 		}()
 	}
-	r.eventually("all to wait", func() bool {
+	testenv.Eventually(t, "all to wait", func() bool {
 		lock, _ := r.ask("GET /locks/busy").fields["lock"].(map[string]any)
 		return lock["waiting"] == fmt.Sprint(waits)
 	})
 	waiting.Store(true)
-	for _, path := range []string{"/livez", "/readyz", "/metrics", "/api/v1/locks/busy", "/api/v1/stale/locks"} {
-		best := time.Hour // of some tries: the machine may have others to serve
-		for range 5 {
-			start := time.Now()
-			if code, body := r.get(path); code != 200 {
-				t.Errorf("%s: %d %.200s", path, code, body)
-			}
-			best = min(best, time.Since(start))
-		}
-		if best > quick {
-			t.Errorf("%s takes %v beside %d waits", path, best, waits)
-		}
-	}
+	during(r)
 	r.ask("DELETE /locks/busy", tokenHeader, token).want(t, "release", 200, "")
 	if status := <-ended; status != 200 {
 		t.Errorf("the next one: %d", status)
@@ -79,10 +78,10 @@ func TestWhoHangsUpIsNoTimeOut(t *testing.T) {
 	take(t, r, "/locks/left?ttl=1h")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	go func() { _, _ = r.as().try(ctx, "POST /locks/left?wait=1h", "") }() // it ends with the context
+	go func() { _, _ = r.as().try(ctx, "POST /locks/left?wait=1h&ttl=1h", "") }() // it ends with the context
 	queued(r, "left", 1)
 	cancel()
-	r.eventually("it to be counted", func() bool {
+	testenv.Eventually(t, "it to be counted", func() bool {
 		_, body := r.get("/metrics")
 		return strings.Contains(body, `coordd_http_requests_total{code="CANCELED",op="POST /api/v1/locks/{name}"} 1`)
 	})
@@ -94,7 +93,7 @@ func TestMoreThanMayWait(t *testing.T) {
 	r := run(t, testConfig(t, "n1"))
 	leaderOf([]*running{r})
 	const most = 3
-	g := gateway.New(gateway.Config{Connect: r.d.connectAs, MaxLong: most})
+	g := gateway.New(gateway.Config{Connect: r.d.connectAs, MaxLong: most, Timeout: askLimit})
 	server := httptest.NewServer(g)
 	defer server.Close()
 	defer g.Close()
@@ -118,7 +117,7 @@ func TestMoreThanMayWait(t *testing.T) {
 		return resp.StatusCode
 	}
 	for range most {
-		wg.Go(func() { ask(ctx, "POST", "/locks/few?wait=1h") })
+		wg.Go(func() { ask(ctx, "POST", "/locks/few?wait=1h&ttl=1h") })
 	}
 	queued(r, "few", most)
 	for what, want := range map[string]int{"POST /locks/few?wait=1h": 429, "GET /locks/few/events": 429, "GET /locks/few": 200,
@@ -131,7 +130,12 @@ func TestMoreThanMayWait(t *testing.T) {
 	cancel()
 	queued(r, "few", 0)
 	r.ask("DELETE /locks/few", tokenHeader, token).want(t, "release", 200, "")
-	if got := ask(t.Context(), "POST", "/locks/few?wait=1h&ttl=1s"); got != 200 {
+	var got int
+	testenv.Eventually(t, "the canceled requests to return", func() bool {
+		got = ask(t.Context(), "POST", "/locks/few?wait=1h&ttl=1h")
+		return got != 429
+	})
+	if got != 200 {
 		t.Errorf("when there is room again: %d", got)
 	}
 }

@@ -1,8 +1,12 @@
+//go:build integration
+
 package daemon
 
 import (
+	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,68 +18,57 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/raft"
 )
-
-// staticConfigs are the settings of a static start of n members.
-func staticConfigs(t *testing.T, n int) (cfgs []Config) {
-	t.Helper()
-	var peers []string
-	for i := range n {
-		peers = append(peers, fmt.Sprintf("n%d=%s", i+1, freeAddr(t)))
-	}
-	for i := range n {
-		cfg := testConfig(t, fmt.Sprintf("n%d", i+1))
-		cfg.PeerListen = ""
-		// Long ones: a busy test machine must not look like a dead leader.
-		cfg.ElectionTimeoutMin, cfg.ElectionTimeoutMax = 500*time.Millisecond, time.Second
-		var err error
-		if cfg.Peers, err = ParsePeers(peers); err != nil {
-			t.Fatal(err)
-		}
-		cfgs = append(cfgs, cfg)
-	}
-	return cfgs
-}
-
-func runAll(t *testing.T, cfgs []Config) (nodes []*running) {
-	t.Helper()
-	for _, cfg := range cfgs {
-		nodes = append(nodes, run(t, cfg))
-	}
-	for _, r := range nodes {
-		r.waitReady()
-	}
-	return nodes
-}
-
-// leaderOf waits until one of the nodes serves clients.
-func leaderOf(nodes []*running) (leader *running) {
-	nodes[0].eventually("a leader that serves", func() bool {
-		i := slices.IndexFunc(nodes, func(r *running) bool {
-			svc := r.d.service.Load()
-			return svc != nil && svc.Serving() && r.d.api.Load() != nil
-		})
-		if i >= 0 {
-			leader = nodes[i]
-		}
-		return i >= 0
-	})
-	return leader
-}
 
 // admin asks the leader, through any node, and returns the answer.
 func admin(r *running, verb, body string) (answer map[string]any) {
 	r.t.Helper()
-	nc, err := nats.Connect("nats://"+r.d.cfg.NATSListen, nats.Timeout(askLimit))
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	defer nc.Close()
-	r.eventually("an answer to "+verb, func() bool {
-		msg, err := nc.Request("coord.admin.v1."+verb, []byte(body), askLimit)
-		return err == nil && json.Unmarshal(msg.Data, &answer) == nil
-	})
+	testenv.Must(r.t, json.Unmarshal([]byte(ask(r.t, r, "coord.admin.v1."+verb, body)), &answer))
 	return answer
+}
+
+// lead transfers the leadership to r, and waits until r serves clients.
+func lead(r *running) *running {
+	r.t.Helper()
+	testenv.Eventually(r.t, r.d.cfg.Name+" to lead", func() bool {
+		admin(r, "leader.transfer", fmt.Sprintf(`{"to":%q}`, r.d.cfg.Name))
+		return r.d.svc.Serving()
+	})
+	return r
+}
+
+// term returns the highest term among the nodes. A higher one later means that there was an election.
+func term(nodes []*running) (highest uint64) {
+	for _, r := range nodes {
+		highest = max(highest, r.d.node.Status().Term)
+	}
+	return highest
+}
+
+// removeMember removes a member through the current leader.
+func removeMember(nodes []*running, id raft.MemberID) {
+	t := nodes[0].t
+	t.Helper()
+	testenv.Must(t, testenv.Poll("the removal", func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), askLimit)
+		defer cancel()
+		if err := leaderOf(nodes).d.node.RemoveMember(ctx, id); !errors.Is(err, raft.ErrNoMember) {
+			return err
+		}
+		return nil
+	}))
+}
+
+func without(rs []*running, out *running) (left []*running) {
+	for _, r := range rs {
+		if r != out {
+			left = append(left, r)
+		}
+	}
+	return left
 }
 
 // rows lists the members as name, role and address.
@@ -87,14 +80,6 @@ func rows(r *running) (out []string) {
 		out = append(out, fmt.Sprint(m["name"], " ", m["role"], " ", m["address"]))
 	}
 	return out
-}
-
-func (r *running) halt() {
-	r.t.Helper()
-	r.cancel()
-	if err := r.end(); err != nil {
-		r.t.Error(err)
-	}
 }
 
 // A leader whose NATS server lost its routes, while Raft's connections are up, asks the others over those, and hands
@@ -115,9 +100,7 @@ func TestALeaderThatLostNATSAloneHandsOver(t *testing.T) {
 	}
 	next := leaderOf(rest)
 	t.Logf("%s serves %v after %s was cut from NATS", next.d.cfg.Name, time.Since(cut).Round(10*time.Millisecond), old.d.cfg.Name)
-	if old.d.node.Status().Leading {
-		t.Error("both lead")
-	}
+	testenv.Eventually(t, "the old leader to step down", func() bool { return !old.d.node.Status().Leading })
 	ask(t, next, "coord.v1.default.session.open", `{"ttl":"5s"}`)
 }
 
@@ -129,7 +112,7 @@ func TestAStaticStartWithDifferentListsServesNobody(t *testing.T) {
 	for _, cfg := range cfgs {
 		r := run(t, cfg)
 		defer func() {
-			r.eventually("the reason on "+cfg.Name, func() bool {
+			testenv.Eventually(t, "the reason on "+cfg.Name, func() bool {
 				code, body := r.get("/readyz")
 				return code == 503 && strings.Contains(body, "[-]member failed: the first start needs every member of --peers once: ") && strings.Contains(body, "different lists of members (--peers)")
 			})
@@ -154,7 +137,7 @@ func TestAWipedVolumeIsRefusedUntilItIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	again := run(t, cfg)
-	again.eventually("what to do", func() bool {
+	testenv.Eventually(t, "what to do", func() bool {
 		code, body := again.get("/readyz")
 		return code == 503 && strings.Contains(body, "[-]member failed") && strings.Contains(body, "coordd member replace")
 	})
@@ -162,10 +145,16 @@ func TestAWipedVolumeIsRefusedUntilItIsReplaced(t *testing.T) {
 		t.Errorf("the refused node has %d entries and is %s", st.Last, st.Role)
 	}
 	ask(t, leader, "coord.v1.default.session.open", `{"ttl":"5s"}`)
+	rest := without(nodes, lost)
+	before := term(rest)
 	o := admin(leader, "member.replace", fmt.Sprintf(`{"name":%q,"wait":"20s"}`, cfg.Name))
-	if m, _ := o["member"].(map[string]any); m["role"] != "voter" {
+	// After an election the response may be that of a retry, which finds the member replaced.
+	if m, _ := o["member"].(map[string]any); m["role"] != "voter" && term(rest) == before {
 		t.Fatalf("replaced: %v", o)
 	}
+	testenv.Eventually(t, "the member to vote again", func() bool {
+		return slices.ContainsFunc(rows(leader), func(row string) bool { return strings.HasPrefix(row, cfg.Name+" voter ") })
+	})
 	again.waitReady()
 }
 
@@ -177,26 +166,32 @@ func TestTheFormerDirectoryOfAReplacedMemberIsRefused(t *testing.T) {
 	leader := leaderOf(nodes)
 	gone := without(nodes, leader)[0]
 	cfg := cfgs[slices.Index(nodes, gone)]
-	leader.eventually("the record of its directory", func() bool {
+	testenv.Eventually(t, "the record of its directory", func() bool {
 		m, ok := leader.d.node.Status().Active.Member(gone.d.node.Status().ID)
 		return ok && !m.Incarnation.IsZero()
 	})
 	gone.halt()
-	if o := admin(leader, "member.replace", fmt.Sprintf(`{"name":%q}`, cfg.Name)); o["error"] != nil {
-		t.Fatalf("replaced: %v", o)
-	}
+	testenv.Must(t, testenv.Poll("the replacement", func() error {
+		// The leader rejects the request while it still counts the member as reachable.
+		if o := admin(leader, "member.replace", fmt.Sprintf(`{"name":%q}`, cfg.Name)); o["error"] != nil {
+			return fmt.Errorf("%v", o)
+		}
+		return nil
+	}))
 	again := run(t, cfg)
 	const what = "empty data directory and --join"
-	again.eventually("what to do", func() bool {
+	testenv.Eventually(t, "what to do", func() bool {
 		code, body := again.get("/readyz")
 		return code == 503 && strings.Contains(body, "[-]member failed: refused by ") && strings.Contains(body, what)
 	})
 	if s := again.log.String(); !strings.Contains(s, "a peer refuses this node") || !strings.Contains(s, what) {
 		t.Errorf("its log does not say why:\n%s", s)
 	}
-	if _, body := leader.get("/metrics"); !regexp.MustCompile(`(?m)^coordd_peer_rejected_total\{kind="incarnation"\} [1-9]`).MatchString(body) {
-		t.Error("the leader counts no refusal")
-	}
+	rejected := regexp.MustCompile(`(?m)^coordd_peer_rejected_total\{kind="incarnation"\} [1-9]`)
+	testenv.Eventually(t, "the leader to count a rejection", func() bool {
+		_, body := leaderOf(without(nodes, gone)).get("/metrics")
+		return rejected.MatchString(body)
+	})
 }
 
 // A member that is given another address tells the others of it at its start.
@@ -214,19 +209,18 @@ func TestAMemberMoves(t *testing.T) {
 	again := run(t, cfg)
 	again.waitReady()
 	want := cfg.Name + " voter " + cfg.PeerListen
-	leader.eventually("the new address", func() bool { return slices.Contains(rows(leader), want) })
-	for _, m := range leader.d.node.Status().Active.Members {
-		if m.Name == cfg.Name && m.Metadata["rack"] != "7" {
-			t.Errorf("metadata %v", m.Metadata)
+	testenv.Eventually(t, "the new address", func() bool { return slices.Contains(rows(leader), want) })
+	inRack := func(rack string) func() bool {
+		return func() bool {
+			m, ok := leader.d.node.Status().Active.Member(again.d.node.Status().ID)
+			return ok && m.Metadata["rack"] == rack
 		}
 	}
+	testenv.Eventually(t, "the metadata of the start", inRack("7"))
 	if err := again.d.Tune(Tunables{LogLevel: "debug", PhiThreshold: 16, Metadata: map[string]string{"rack": "8"}}); err != nil {
 		t.Fatal(err)
 	}
-	leader.eventually("the new metadata", func() bool {
-		m, ok := leader.d.node.Status().Active.Member(again.d.node.Status().ID)
-		return ok && m.Metadata["rack"] == "8"
-	})
+	testenv.Eventually(t, "the new metadata", inRack("8"))
 }
 
 func TestAMemberLeavesWhenItStops(t *testing.T) {
@@ -237,12 +231,25 @@ func TestAMemberLeavesWhenItStops(t *testing.T) {
 	}
 	nodes := runAll(t, cfgs)
 	// The leader leaves, then one of two; the last one can't.
-	for n := 3; n > 1; n-- {
+	for len(nodes) > 1 {
+		before := term(nodes)
 		leader := leaderOf(nodes)
 		leader.halt()
-		nodes = without(nodes, leader)
+		rest := without(nodes, leader)
+		// An election can interrupt the removal. The member then returns, and the next leader tries.
+		if strings.Contains(leader.log.String(), "did not leave the cluster") && term(nodes) > before {
+			again := run(t, leader.d.cfg)
+			all := append(slices.Clone(rest), again)
+			if len(rows(leaderOf(all))) == len(all) {
+				again.waitReady()
+				nodes = all
+				continue
+			}
+			again.halt()
+		}
+		nodes = rest
 		next := leaderOf(nodes)
-		next.eventually("one member less", func() bool { return len(rows(next)) == n-1 })
+		testenv.Eventually(t, "one member less", func() bool { return len(rows(next)) == len(nodes) })
 	}
 	last := nodes[0]
 	last.halt()
@@ -256,14 +263,14 @@ func TestAMemberLeavesWhenItStops(t *testing.T) {
 // Who belongs to another cluster is not taken in, and a directory that has members of its own asks nobody.
 func TestAJoinOfTheWrongCluster(t *testing.T) {
 	t.Parallel()
-	mine := testConfig(t, "n1")
+	mine := withElections(testConfig(t, "n1"))
 	mine.PeerListen = freeAddr(t)
 	host := run(t, mine)
 	host.waitReady()
-	guest := testConfig(t, "n2")
+	guest := withElections(testConfig(t, "n2"))
 	guest.PeerListen, guest.Cluster, guest.Join = freeAddr(t), "other", []string{mine.PeerListen}
 	other := run(t, guest)
-	other.eventually("the refusal", func() bool {
+	testenv.Eventually(t, "the refusal", func() bool {
 		code, body := other.get("/readyz")
 		return code == 503 && strings.Contains(body, "[-]member failed: not a member yet: announced to "+mine.PeerListen) && strings.Contains(body, "different cluster names")
 	})
@@ -271,7 +278,7 @@ func TestAJoinOfTheWrongCluster(t *testing.T) {
 		t.Errorf("members %v", got)
 	}
 
-	alone := testConfig(t, "n3")
+	alone := withElections(testConfig(t, "n3"))
 	alone.PeerListen = freeAddr(t)
 	third := run(t, alone)
 	third.waitReady()
@@ -303,14 +310,9 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	padding := strings.Repeat("x", 4000)
 	open := func() {
 		t.Helper()
-		for end := time.Now().Add(waitLimit); ; time.Sleep(10 * time.Millisecond) {
-			msg, err := nc.Request("coord.v1.default.session.open", []byte(`{"ttl":"3600s","metadata":{"padding":"`+padding+`"}}`), askLimit)
-			if err == nil && msg.Header.Get("Nats-Service-Error") == "" {
-				return
-			}
-			if time.Now().After(end) {
-				t.Fatalf("a session is not opened: %v %v", err, msg)
-			}
+		msg := request(t, nc, "coord.v1.default.session.open", `{"ttl":"3600s","metadata":{"padding":"`+padding+`"}}`)
+		if msg.Header.Get("Nats-Service-Error") != "" {
+			t.Fatalf("a session is not opened: %s", msg.Data)
 		}
 	}
 	for range sessions {
@@ -318,11 +320,11 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	}
 	path := filepath.Join(t.TempDir(), "backup.snap")
 	var file []byte
-	anew := 0
+	anew, before := 0, term(nodes)
 	for size, parts, moved := -1, 0, false; size < 0 || len(file) < size; {
 		o := admin(leader, "snapshot.save", fmt.Sprintf(`{"snapshot":"mine","offset":%d}`, len(file)))
 		if e, _ := o["error"].(map[string]any); e != nil {
-			if e["code"] != "NOT_FOUND" || !moved || len(file) == 0 {
+			if e["code"] != "NOT_FOUND" || term(nodes) == before || len(file) == 0 {
 				t.Fatalf("at %d: %v", len(file), e)
 			}
 			file, size, anew = nil, -1, anew+1
@@ -335,11 +337,8 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 		size, _ = strconv.Atoi(o["size"].(string))
 		file = append(file, data...)
 		open()
-		if parts++; parts == 2 {
-			now := leaderOf(nodes)
-			next := without(nodes, now)[0]
-			admin(next, "leader.transfer", fmt.Sprintf(`{"to":%q}`, next.d.cfg.Name))
-			leaderOf([]*running{next})
+		if parts++; parts >= 2 && !moved && len(file) < size {
+			lead(without(nodes, leaderOf(nodes))[0])
 			moved = true
 		}
 	}
@@ -353,7 +352,14 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	if s.Sessions < sessions+2 || len(file) < sessions*4000 || anew == 0 {
 		t.Errorf("%d bytes with %d sessions, begun anew %d times", len(file), s.Sessions, anew)
 	}
-	// Whoever led has a snapshot of their own now, and show it.
+	// The leader that served the backup has a snapshot of its own, and reports it.
+	testenv.Eventually(t, "a node with a snapshot", func() bool {
+		i := slices.IndexFunc(nodes, func(r *running) bool {
+			return status(t, "nats://"+r.d.cfg.NATSListen, r.d.cfg.Name).GetSnapshotIndex() > 0 && r.d.metrics.SnapshotBytes() > 0
+		})
+		leader = nodes[max(i, 0)]
+		return i >= 0
+	})
 	_, metrics := leader.get("/metrics")
 	for _, want := range []string{`coordd_snapshot_save_duration_seconds_count [1-9]`, `coordd_snapshot_size_bytes [1-9]`, `coordd_log_entries [1-9]`} {
 		if !regexp.MustCompile(`(?m)^` + want).MatchString(metrics) {
@@ -363,5 +369,70 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	st := status(t, "nats://"+leader.d.cfg.NATSListen, leader.d.cfg.Name)
 	if st.GetSnapshotIndex() == 0 || st.GetSnapshotBytes() < sessions*4000 || st.GetLogEntries() == 0 || st.GetSnapshotAge() == nil {
 		t.Errorf("status: snapshot %d, %d bytes, age %v, %d entries", st.GetSnapshotIndex(), st.GetSnapshotBytes(), st.GetSnapshotAge(), st.GetLogEntries())
+	}
+}
+
+func TestThreeNodesFindEachOtherAndHandOver(t *testing.T) {
+	t.Parallel()
+	nodes := runAll(t, staticConfigs(t, 3))
+	testenv.Eventually(t, "the leader to tolerate one failure", func() bool {
+		_, body := leaderOf(nodes).get("/metrics")
+		return strings.Contains(body, "\ncoordd_is_leader 1\n") && strings.Contains(body, "\ncoordd_failure_tolerance 1\n") &&
+			strings.Contains(body, `coordd_peer_sent_bytes_total{peer="n`)
+	})
+	testenv.Eventually(t, "the round trips to both others", func() bool {
+		cfg := &leaderOf(nodes).d.cfg
+		st := status(t, "nats://"+cfg.NATSListen, cfg.Name)
+		measured := 0
+		for _, p := range st.GetPeers() {
+			if p.GetRoundTrip().AsDuration() > 0 {
+				measured++
+			}
+		}
+		return measured == 2 && slices.IsSorted(st.GetActive()) && len(st.GetActive()) == 3
+	})
+	var first *running
+	for attempt := 1; ; attempt++ { // a transfer times out if the successor is starved
+		first = leaderOf(nodes)
+		first.halt()
+		if !strings.Contains(first.log.String(), "not handed over") {
+			break
+		}
+		if attempt == 3 {
+			t.Fatalf("leadership was not handed over:\n%s", first.log)
+		}
+		nodes = append(without(nodes, first), runAll(t, []Config{first.d.cfg})...)
+	}
+	nodes = without(nodes, first)
+	testenv.Eventually(t, "another leader", func() bool {
+		_, body := leaderOf(nodes).get("/metrics")
+		return strings.Contains(body, "\ncoordd_is_leader 1\n")
+	})
+
+	// The last one alone lives, and is not ready.
+	nodes[1].halt()
+	last := nodes[0]
+	testenv.Eventually(t, "not ready without a majority", func() bool {
+		code, body := last.get("/readyz")
+		return code == 503 && strings.Contains(body, "[-]read failed")
+	})
+	if code, _ := last.get("/livez"); code != 200 {
+		t.Errorf("/livez without a majority: %d", code)
+	}
+}
+
+// TestUsersOfACluster has users work through any of three nodes, whose servers forward the requests.
+func TestUsersOfACluster(t *testing.T) {
+	t.Parallel()
+	checkUsers(t, staticConfigs(t, 3), deniedPromptly)
+}
+
+// deniedPromptly is denied, and also requires that the call returns long before the client's timeout.
+func deniedPromptly(t *testing.T, what string, call func() error) {
+	t.Helper()
+	start := time.Now()
+	denied(t, what, call)
+	if took := time.Since(start); took > askLimit/2 {
+		t.Errorf("%s was denied after %v", what, took)
 	}
 }

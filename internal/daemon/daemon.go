@@ -58,6 +58,8 @@ type Daemon struct {
 	manager managed
 	fatal   chan error // the first failure of a part that has no other way to say so
 
+	apiTimeout time.Duration // gateway.Config.Timeout; only tests set it
+
 	// What is running, in the order of its start; nil: not yet.
 	store    *badgerlog.Log
 	snaps    *snapstore.Store

@@ -3,12 +3,11 @@ package daemon
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"net"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -16,13 +15,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"go.uber.org/goleak"
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/ports"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 func TestMain(m *testing.M) {
@@ -59,25 +57,19 @@ type running struct {
 
 func freeAddr(t *testing.T) string {
 	t.Helper()
-	addrs, err := ports.Addresses(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return addrs[0]
+	return testenv.Addresses(t, 1)[0]
 }
 
+// testConfig returns the settings of a single node that a busy machine does not disturb. A sole
+// voter campaigns at once, so the long election timeout only raises the limit for a stalled disk.
 func testConfig(t *testing.T, name string) Config {
 	t.Helper()
 	return Config{Name: name, DataDir: t.TempDir(), CheckQuorum: true, PeerListen: "127.0.0.1:0", NATSListen: freeAddr(t), HTTPListen: freeAddr(t),
-		LogLevel: "debug", LogFormat: "text"}
+		LogLevel: "debug", LogFormat: "text", ElectionTimeoutMax: askLimit, GracefulStopTimeout: askLimit}
 }
 
-// waitLimit bounds every wait, and askLimit every request, of which some are repeated; both are far beyond what any of them
-// needs on a machine that does much else.
-const (
-	waitLimit = 2 * time.Minute
-	askLimit  = 30 * time.Second
-)
+// askLimit bounds one request, and leaves time for retries within testenv.Timeout.
+const askLimit = testenv.Timeout / 4
 
 func run(t *testing.T, cfg Config) *running {
 	t.Helper()
@@ -92,6 +84,7 @@ func runWith(t *testing.T, cfg Config, change func(*Daemon)) *running {
 	}
 	r := &running{t: t, log: &lines{}, done: make(chan error, 1)}
 	r.d = New(cfg, r.log)
+	r.d.apiTimeout = askLimit
 	change(r.d)
 	ctx, cancel := context.WithCancel(context.Background())
 	r.cancel = cancel
@@ -101,7 +94,7 @@ func runWith(t *testing.T, cfg Config, change func(*Daemon)) *running {
 		var ended error
 		select {
 		case ended = <-r.done:
-		case <-time.After(waitLimit):
+		case <-time.After(testenv.Timeout):
 			t.Error("the daemon did not stop")
 		}
 		if t.Failed() {
@@ -118,40 +111,115 @@ func (r *running) end() error {
 	case err := <-r.done:
 		r.done <- err
 		return err
-	case <-time.After(waitLimit):
+	case <-time.After(testenv.Timeout):
 		r.t.Fatalf("the daemon did not stop:\n%s", r.log)
 		return nil
 	}
 }
 
 func (r *running) get(path string) (int, string) {
+	return testenv.Get("http://" + r.d.cfg.HTTPListen + path)
+}
+
+// expectPage polls path until the response has the status code and contains every text.
+func (r *running) expectPage(path string, code int, texts ...string) {
 	r.t.Helper()
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Get("http://" + r.d.cfg.HTTPListen + path)
-	if err != nil {
-		return 0, err.Error()
-	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	return resp.StatusCode, string(b)
+	testenv.Must(r.t, testenv.Poll(fmt.Sprintf("%s of %s to be %d with %q", path, r.d.cfg.Name, code, texts), func() error {
+		got, body := r.get(path)
+		if got != code || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(body, text) }) {
+			return fmt.Errorf("%d %.2000s", got, body)
+		}
+		return nil
+	}))
 }
 
 func (r *running) waitReady() {
 	r.t.Helper()
-	r.eventually("ready", func() bool { code, _ := r.get("/readyz"); return code == 200 })
+	testenv.Must(r.t, testenv.WaitReady(r.d.cfg.HTTPListen, nil))
 }
 
-func (r *running) eventually(what string, ok func() bool) {
+func (r *running) halt() {
 	r.t.Helper()
-	for end := time.Now().Add(waitLimit); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			_, why := r.get("/readyz?verbose")
-			r.t.Fatalf("not in time: %s\n%s\n%s", what, why, r.log)
-		}
+	r.cancel()
+	if err := r.end(); err != nil {
+		r.t.Error(err)
 	}
+}
+
+// staticConfigs are the settings of a static start of n members.
+func staticConfigs(t *testing.T, n int) (cfgs []Config) {
+	t.Helper()
+	var peers []string
+	for i := range n {
+		peers = append(peers, fmt.Sprintf("n%d=%s", i+1, freeAddr(t)))
+	}
+	for i := range n {
+		cfg := withElections(testConfig(t, fmt.Sprintf("n%d", i+1)))
+		cfg.PeerListen = ""
+		var err error
+		if cfg.Peers, err = ParsePeers(peers); err != nil {
+			t.Fatal(err)
+		}
+		cfgs = append(cfgs, cfg)
+	}
+	return cfgs
+}
+
+// leaderOf waits until one of the nodes serves clients.
+func leaderOf(nodes []*running) (leader *running) {
+	testenv.Eventually(nodes[0].t, "a leader that serves", func() bool {
+		i := slices.IndexFunc(nodes, func(r *running) bool {
+			svc := r.d.service.Load()
+			return svc != nil && svc.Serving() && r.d.api.Load() != nil
+		})
+		if i >= 0 {
+			leader = nodes[i]
+		}
+		return i >= 0
+	})
+	return leader
+}
+
+// withElections sets timeouts for a node that has peers.
+func withElections(cfg Config) Config {
+	cfg.ElectionTimeoutMin, cfg.ElectionTimeoutMax, cfg.GracefulStopTimeout = 500*time.Millisecond, time.Second, 0
+	return cfg
+}
+
+// request sends a JSON request over NATS, and retries until a leader has processed it.
+func request(t *testing.T, nc *nats.Conn, subject, body string) (msg *nats.Msg) {
+	t.Helper()
+	testenv.Must(t, testenv.Poll("a response to "+subject, func() (err error) {
+		if msg, err = nc.Request(subject, []byte(body), askLimit); errors.Is(err, nats.ErrNoResponders) || errors.Is(err, nats.ErrTimeout) {
+			return err
+		}
+		testenv.Must(t, err)
+		var reply struct{ Error struct{ Code string } }
+		testenv.Must(t, json.Unmarshal(msg.Data, &reply))
+		switch reply.Error.Code {
+		case coorddv1.CodeNotLeader, coorddv1.CodeBusy, coorddv1.CodeTimeout, coorddv1.CodeOutcomeUnknown:
+			return errors.New(string(msg.Data))
+		}
+		return nil
+	}))
+	return msg
+}
+
+// ask sends a JSON request and returns the answer.
+func ask(t *testing.T, d *running, subject, body string) string {
+	t.Helper()
+	nc, err := nats.Connect("nats://"+d.d.cfg.NATSListen, nats.Timeout(askLimit))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer nc.Close()
+	return string(request(t, nc, subject, body).Data)
+}
+
+// overlap starts a subtest that mostly waits for the clock. Unlike a parallel subtest, it occupies
+// none of the slots of -parallel. The parent must wait for wg.
+func overlap(t *testing.T, wg *sync.WaitGroup, name string, test func(*testing.T)) {
+	wg.Go(func() { t.Run(name, test) })
 }
 
 func TestANodeAloneServesAndStopsWithoutATrace(t *testing.T) {
@@ -161,19 +229,10 @@ func TestANodeAloneServesAndStopsWithoutATrace(t *testing.T) {
 	if code, body := r.get("/livez"); code != 200 || body != "ok" {
 		t.Errorf("/livez: %d %s", code, body)
 	}
-	if code, body := r.get("/readyz?verbose"); code != 200 || !strings.HasPrefix(body, "[+]member ok\n[+]applied ok\n[+]read ok\n[+]nats ok\n[+]disk ok\n") {
-		t.Errorf("/readyz: %d %s", code, body)
-	}
-	r.eventually("the leader's metrics", func() bool {
-		_, body := r.get("/metrics")
-		return strings.Contains(body, "\ncoordd_is_leader 1\n") && strings.Contains(body, "\ncoordd_nats_connected 1\n") &&
-			strings.Contains(body, "\ncoordd_failure_tolerance 0\n")
-	})
-	for path, want := range map[string]string{"/": "/main.js", "/api/v1/status": `"role":"leader"`} {
-		if code, body := r.get(path); code != 200 || !strings.Contains(body, want) {
-			t.Errorf("%s: %d %s", path, code, body)
-		}
-	}
+	r.expectPage("/readyz?verbose", 200, "[+]member ok\n[+]applied ok\n[+]read ok\n[+]nats ok\n[+]disk ok\n")
+	r.expectPage("/metrics", 200, "\ncoordd_is_leader 1\n", "\ncoordd_nats_connected 1\n", "\ncoordd_failure_tolerance 0\n")
+	r.expectPage("/", 200, "/main.js")
+	r.expectPage("/api/v1/status", 200, `"role":"leader"`)
 	st := status(t, "nats://"+r.d.cfg.NATSListen, "n1")
 	if st.GetPid() != int64(os.Getpid()) || st.GetHttpUrl() != "http://"+r.d.cfg.HTTPListen || st.GetNatsUrl() != "nats://"+r.d.cfg.NATSListen || st.GetDiskFreeBytes() == 0 {
 		t.Errorf("status: %v", st)
@@ -214,7 +273,8 @@ func TestAFailureOfAnyPartStopsTheNodeWithItsCause(t *testing.T) {
 	if err := r.end(); !errors.Is(err, cause) {
 		t.Errorf("got %v", err)
 	}
-	if _, err := net.DialTimeout("tcp", r.d.cfg.NATSListen, time.Second); err == nil {
+	if conn, err := net.Dial("tcp", r.d.cfg.NATSListen); err == nil {
+		conn.Close()
 		t.Error("NATS still listens")
 	}
 }
@@ -283,7 +343,7 @@ func TestALogWithOtherMembersThanThePeersIsReported(t *testing.T) {
 	again.waitReady()
 	// It has another address now, and says so to its leader, which is itself.
 	address := again.d.peers.Addr()
-	again.eventually("the new address in the configuration", func() bool {
+	testenv.Eventually(t, "the new address in the configuration", func() bool {
 		st := again.d.node.Status()
 		return st.Proposed == nil && len(st.Active.Members) == 1 && st.Active.Members[0].Address == address
 	})
@@ -299,90 +359,10 @@ func TestALogWithOtherMembersThanThePeersIsReported(t *testing.T) {
 	}
 	cfg.PeerListen, cfg.NATSClusterListen, cfg.NATSRoutes = "", route, []string{route}
 	three := run(t, cfg)
-	three.eventually("a warning with both lists", func() bool {
+	testenv.Eventually(t, "a warning with both lists", func() bool {
 		s := three.log.String()
 		return strings.Count(s, warning) == 1 && strings.Contains(s, "n1="+address) && strings.Contains(s, "n1="+peer+",n2=")
 	})
-}
-
-func TestThreeNodesFindEachOtherAndHandOver(t *testing.T) {
-	t.Parallel()
-	nodes := runAll(t, staticConfigs(t, 3))
-	leader := func() *running {
-		i := slices.IndexFunc(nodes, func(r *running) bool {
-			_, body := r.get("/metrics")
-			return strings.Contains(body, "\ncoordd_is_leader 1\n")
-		})
-		if i < 0 {
-			return nil
-		}
-		return nodes[i]
-	}
-	var first *running
-	nodes[0].eventually("a leader", func() bool { first = leader(); return first != nil })
-	first.eventually("two may fail before one does", func() bool {
-		_, body := first.get("/metrics")
-		return strings.Contains(body, "\ncoordd_failure_tolerance 1\n") && strings.Contains(body, `coordd_peer_sent_bytes_total{peer="n`)
-	})
-	first.eventually("the round trips to both others", func() bool {
-		st := status(t, "nats://"+first.d.cfg.NATSListen, first.d.cfg.Name)
-		measured := 0
-		for _, p := range st.GetPeers() {
-			if p.GetRoundTrip().AsDuration() > 0 {
-				measured++
-			}
-		}
-		return measured == 2 && slices.IsSorted(st.GetActive()) && len(st.GetActive()) == 3
-	})
-	first.halt()
-	if strings.Contains(first.log.String(), "not handed over") {
-		t.Errorf("leadership was not handed over:\n%s", first.log)
-	}
-	nodes = without(nodes, first)
-	nodes[0].eventually("another leader", func() bool { return leader() != nil })
-
-	// The last one alone lives, and is not ready.
-	nodes[1].halt()
-	last := nodes[0]
-	last.eventually("not ready without a majority", func() bool {
-		code, body := last.get("/readyz")
-		return code == 503 && strings.Contains(body, "[-]read failed")
-	})
-	if code, _ := last.get("/livez"); code != 200 {
-		t.Errorf("/livez without a majority: %d", code)
-	}
-}
-
-func without(rs []*running, out *running) (left []*running) {
-	for _, r := range rs {
-		if r != out {
-			left = append(left, r)
-		}
-	}
-	return left
-}
-
-func TestAnOutsideNATS(t *testing.T) {
-	t.Parallel()
-	outside := freeAddr(t)
-	cfg := testConfig(t, "n1")
-	cfg.NATSListen, cfg.NATSExternal = "", "nats://user:secret@"+outside
-	// The node starts without it, and is ready when it is there.
-	r := run(t, cfg)
-	r.eventually("it says that NATS is missing", func() bool {
-		code, body := r.get("/readyz")
-		return code == 503 && strings.Contains(body, "[-]nats failed: the connection to NATS is down")
-	})
-	startOutside(t, outside, server.Options{Username: "user", Password: "secret"})
-	r.waitReady()
-	st := status(t, "nats://user:secret@"+outside, "n1")
-	if st.GetRole() != "leader" || !st.GetNatsConnected() || st.GetNatsUrl() != "nats://"+outside {
-		t.Errorf("status: %v", st)
-	}
-	if strings.Contains(r.log.String(), "secret") {
-		t.Errorf("the password is in the log:\n%s", r.log)
-	}
-	r.halt()
 }
 
 func TestWhatCanBeChangedWhileANodeRuns(t *testing.T) {
@@ -410,4 +390,15 @@ func TestWhatCanBeChangedWhileANodeRuns(t *testing.T) {
 	if s := out.String(); strings.Contains(s, "quiet") || !strings.Contains(s, `"@message":"spoken"`) || !strings.Contains(s, `"node":"n1"`) {
 		t.Errorf("log: %s", s)
 	}
+}
+
+func runAll(t *testing.T, cfgs []Config) (nodes []*running) {
+	t.Helper()
+	for _, cfg := range cfgs {
+		nodes = append(nodes, run(t, cfg))
+	}
+	for _, r := range nodes {
+		r.waitReady()
+	}
+	return nodes
 }

@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // Strangers' connections to the HTTP address must not use up the file descriptors that the log and the peers need: the oldest
@@ -28,7 +30,7 @@ func TestSilentHTTPConnectionsAreBounded(t *testing.T) {
 		conns = append(conns, c)
 	}
 	for i, c := range conns[:2*most] {
-		_ = c.SetReadDeadline(time.Now().Add(waitLimit))
+		_ = c.SetReadDeadline(time.Now().Add(testenv.Timeout))
 		if _, err := c.Read(make([]byte, 1)); err == nil || isTimeout(err) {
 			t.Fatalf("connection %d stays open: %v", i, err)
 		}
@@ -49,7 +51,7 @@ func TestTheHTTPServerIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	r.eventually("the connection is counted", func() bool { return r.d.webConns.len() > 0 })
+	testenv.Eventually(t, "the connection is counted", func() bool { return r.d.webConns.len() > 0 })
 }
 
 func isTimeout(err error) bool {

@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/daemon/sdnotify"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // serviceManager is a manager's end of the socket; it keeps what it was told.
 type serviceManager struct {
-	t    *testing.T
-	conn *net.UnixConn
-	by   sdnotify.Manager
+	t        *testing.T
+	messages <-chan string
+	by       sdnotify.Manager
 }
 
 func newServiceManager(t *testing.T, watchdog string) *serviceManager {
@@ -34,23 +35,29 @@ func newServiceManager(t *testing.T, watchdog string) *serviceManager {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &serviceManager{t, conn, by}
+	// The socket queues only a few messages, and the node drops what does not fit.
+	messages := make(chan string, 1<<14)
+	go func() {
+		b := make([]byte, 4096)
+		for n, err := conn.Read(b); err == nil; n, err = conn.Read(b) {
+			messages <- string(b[:n])
+		}
+	}()
+	return &serviceManager{t, messages, by}
 }
 
-// until returns the messages up to the first one that holds what.
-func (m *serviceManager) until(what string) []string {
+// readThrough returns the messages up to the first one that holds what.
+func (m *serviceManager) readThrough(what string) []string {
 	m.t.Helper()
-	if err := m.conn.SetReadDeadline(time.Now().Add(waitLimit)); err != nil {
-		m.t.Fatal(err)
-	}
-	b := make([]byte, 4096)
+	timeout := time.After(testenv.Timeout)
 	for all := []string(nil); ; {
-		n, err := m.conn.Read(b)
-		if err != nil {
-			m.t.Fatalf("waiting for %q: %v after %q", what, err, all)
-		}
-		if all = append(all, string(b[:n])); strings.Contains(all[len(all)-1], what) {
-			return all
+		select {
+		case message := <-m.messages:
+			if all = append(all, message); strings.Contains(message, what) {
+				return all
+			}
+		case <-timeout:
+			m.t.Fatalf("timed out waiting for %q after %q", what, all)
 		}
 	}
 }
@@ -63,27 +70,29 @@ func TestTheServiceManagerIsToldTheWholeLife(t *testing.T) {
 	t.Parallel()
 	m := newServiceManager(t, "300000")
 	r := runManaged(t, testConfig(t, "n1"), m.by)
-	start := m.until("READY=1")
+	start := m.readThrough("READY=1")
 	if last := start[len(start)-1]; !strings.Contains(last, "STATUS=leader of 1 members in term ") {
 		t.Errorf("ready with %q", last)
 	}
-	if code, body := r.get("/readyz"); code != 200 {
-		t.Errorf("ready, and /readyz is %d: %s", code, body)
+	// These conditions stay true once met. The other checks of /readyz can fail during a stall.
+	if err := errors.Join(r.d.checkMember(t.Context()), r.d.checkApplied(t.Context()), r.d.checkRead(t.Context())); err != nil {
+		t.Errorf("READY=1 came before the node was ready: %v", err)
 	}
-	m.until("WATCHDOG=1")
+	r.waitReady()
+	m.readThrough("WATCHDOG=1")
 
 	reload := func(read func() (Tunables, error)) {
 		if err := r.d.Reload(read); (err != nil) != (read == nil) && !errors.Is(err, errBroken) {
 			t.Errorf("reload: %v", err)
 		}
-		m.until("RELOADING=1\nMONOTONIC_USEC=")
-		m.until("READY=1") // whatever came of it: otherwise the manager takes the node for one that hangs
+		m.readThrough("RELOADING=1\nMONOTONIC_USEC=")
+		m.readThrough("READY=1") // whatever came of it: otherwise the manager takes the node for one that hangs
 	}
 	reload(func() (Tunables, error) { return Tunables{LogLevel: "debug", PhiThreshold: 16}, nil })
 	reload(func() (Tunables, error) { return Tunables{}, errBroken })
 
 	r.cancel()
-	m.until("STOPPING=1\nSTATUS=stopping")
+	m.readThrough("STOPPING=1\nSTATUS=stopping")
 	if err := r.end(); err != nil {
 		t.Error(err)
 	}
@@ -98,15 +107,15 @@ func TestANodeWithoutItsClusterIsNotReady(t *testing.T) {
 	me, other := freeAddr(t), freeAddr(t)
 	cfg.PeerListen, cfg.Peers = me, []Peer{{Name: "n1", Address: me}, {Name: "n2", Address: other}}
 	r := runManaged(t, cfg, m.by)
-	said := m.until("STATUS=starting: ")
+	said := m.readThrough("STATUS=starting: ")
 	// It works, and so the watchdog is fed; a reload is no sign of readiness either.
-	said = append(said, m.until("WATCHDOG=1")...)
+	said = append(said, m.readThrough("WATCHDOG=1")...)
 	if err := r.d.Reload(func() (Tunables, error) { return Tunables{LogLevel: "debug", PhiThreshold: 16}, nil }); err != nil {
 		t.Error(err)
 	}
-	said = append(said, m.until("WATCHDOG=1")...)
+	said = append(said, m.readThrough("WATCHDOG=1")...)
 	r.cancel()
-	said = append(said, m.until("STOPPING=1")...)
+	said = append(said, m.readThrough("STOPPING=1")...)
 	if holds(said, "READY=1") || holds(said, "RELOADING=1") {
 		t.Errorf("a node without a leader said %q", said)
 	}
@@ -119,11 +128,11 @@ func TestTheWatchdogIsFedOnlyWhileTheProcessWorks(t *testing.T) {
 	d.manager.by = m.by
 	d.feedWatchdog(t.Context(), func(context.Context) error { return errors.New("stands still") })
 	d.tell("END=1")
-	if said := m.until("END=1"); len(said) != 1 {
+	if said := m.readThrough("END=1"); len(said) != 1 {
 		t.Errorf("a process that stands still said %q", said)
 	}
 	d.feedWatchdog(t.Context(), func(context.Context) error { return nil })
-	m.until("WATCHDOG=1")
+	m.readThrough("WATCHDOG=1")
 }
 
 // runManaged runs a node that a service manager started.

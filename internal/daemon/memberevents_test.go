@@ -1,3 +1,5 @@
+//go:build integration
+
 package daemon
 
 import (
@@ -13,6 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -36,7 +39,7 @@ func watchMembers(r *running, c *client.Client) *lines {
 		}
 	}()
 	t.Cleanup(func() { <-ended; t.Logf("watched:%s", seen) })
-	r.eventually("the present state", func() bool { return strings.HasPrefix(seen.String(), " STATE ;") })
+	testenv.Eventually(t, "the present state", func() bool { return strings.HasPrefix(seen.String(), " STATE ;") })
 	return seen
 }
 
@@ -45,7 +48,7 @@ func (r *running) tells(seen *lines, do func(), events ...string) {
 	r.t.Helper()
 	from := len(seen.String())
 	do()
-	r.eventually(strings.Join(events, ", "), func() (found bool) {
+	testenv.Eventually(r.t, strings.Join(events, ", "), func() (found bool) {
 		rest := seen.String()[from:]
 		for _, e := range events {
 			if _, rest, found = strings.Cut(rest, " "+e+";"); !found {
@@ -58,7 +61,7 @@ func (r *running) tells(seen *lines, do func(), events ...string) {
 
 // succeed sends an operator's verb until it is not refused as busy, which it is while another change is under way.
 func succeed(r *running, verb, body string) {
-	r.eventually(verb, func() bool {
+	testenv.Eventually(r.t, verb, func() bool {
 		e, _ := admin(r, verb, body)["error"].(map[string]any)
 		return e == nil || e["code"] == coorddv1.CodeNotFound || e["code"] == coorddv1.CodeMemberExists // of a repeat
 	})
@@ -71,7 +74,7 @@ func TestEventsOfMembers(t *testing.T) {
 	nodes := runAll(t, cfgs)
 	old := leaderOf(nodes)
 	here, name := without(nodes, old)[0], old.d.cfg.Name
-	here.eventually("all are ready", func() bool { return strings.Contains(here.ask("GET /members/state").body, `"ready":["n1","n2","n3"]`) })
+	testenv.Eventually(t, "all are ready", func() bool { return strings.Contains(here.ask("GET /members/state").body, `"ready":["n1","n2","n3"]`) })
 	seen := watchMembers(here, connect(t, "nats://"+here.d.cfg.NATSListen, "default"))
 	stream, ended := &reader{path: "/members/events"}, make(chan struct{})
 	go func() {
@@ -82,7 +85,7 @@ func TestEventsOfMembers(t *testing.T) {
 	}()
 	t.Cleanup(func() { <-ended })
 	sent := func(kind, name string) {
-		here.eventually(kind+" over HTTP", func() bool {
+		testenv.Eventually(t, kind+" over HTTP", func() bool {
 			stream.mu.Lock()
 			defer stream.mu.Unlock()
 			return slices.ContainsFunc(stream.got, func(e streamed) bool { return e.kind == kind && e.t.Name == name })
@@ -91,23 +94,22 @@ func TestEventsOfMembers(t *testing.T) {
 	sent("STATE", "")
 
 	old.halt()
-	here.eventually("its silence", func() bool {
+	testenv.Eventually(t, "its silence", func() bool {
 		all := seen.String()
 		return strings.LastIndex(all, " UNREACHABLE "+name) > strings.LastIndex(all, " REACHABLE "+name)
 	})
 	sent("UNREACHABLE", name)
 	here.tells(seen, func() { run(t, cfgs[slices.Index(nodes, old)]) }, "REACHABLE "+name, "READY "+name)
 
-	cfg := testConfig(t, "n4")
+	cfg := withElections(testConfig(t, "n4"))
 	cfg.PeerListen, cfg.Join = freeAddr(t), []string{here.d.cfg.PeerListen}
-	cfg.ElectionTimeoutMin, cfg.ElectionTimeoutMax = cfgs[0].ElectionTimeoutMin, cfgs[0].ElectionTimeoutMax
 	var n4 *running
 	here.tells(seen, func() { n4 = run(t, cfg) }, "JOINED n4", "READY n4")
 	if !n4.d.node.Status().Ready {
 		t.Error("n4 was called ready before it was")
 	}
 	sent("READY", "n4")
-	here.eventually("n4 leads", func() bool {
+	testenv.Eventually(t, "n4 leads", func() bool {
 		admin(here, "leader.transfer", `{"to":"n4"}`)
 		return strings.Contains(seen.String(), " LEADER n4;")
 	})
@@ -131,20 +133,22 @@ func TestTheSubjectOfMembers(t *testing.T) {
 	if err = errors.Join(err, nc.Flush()); err != nil {
 		t.Fatal(err)
 	}
-	first, second := onOutside(t, "n1", url, "blue"), onOutside(t, "n2", url, "blue")
+	first, second := withElections(onOutside(t, "n1", url, "blue")), withElections(onOutside(t, "n2", url, "blue"))
 	first.PeerListen, second.PeerListen = freeAddr(t), freeAddr(t)
 	second.Cluster, second.Join = first.Cluster, []string{first.PeerListen}
 	r := run(t, first)
 	r.waitReady()
-	r.eventually("the leader", func() bool { return strings.HasPrefix(seen.String(), " LEADER n1;") })
+	testenv.Eventually(t, "the leader", func() bool { return strings.HasPrefix(seen.String(), " LEADER n1;") })
 	change := func(what string, done int) func() {
-		return func() { r.eventually(what, func() bool { s := r.ask(what).status; return s == 200 || s == done }) }
+		return func() {
+			testenv.Eventually(t, what, func() bool { s := r.ask(what).status; return s == 200 || s == done })
+		}
 	}
 	r.tells(seen, change("POST /members?name=n2&learner=true&address="+second.PeerListen, 409), "JOINED n2")
 	var n2 *running
 	r.tells(seen, func() { n2 = run(t, second) }, "REACHABLE n2", "READY n2")
 	n2.halt()
-	r.eventually("its silence", func() bool { return strings.HasSuffix(seen.String(), " UNREACHABLE n2;") })
+	testenv.Eventually(t, "its silence", func() bool { return strings.HasSuffix(seen.String(), " UNREACHABLE n2;") })
 	r.tells(seen, change("DELETE /members/n2", 404), "LEFT n2")
 }
 
@@ -154,7 +158,7 @@ func TestMembersAreWatchedWithoutTheirSubject(t *testing.T) {
 	deny := &server.SubjectPermission{Deny: []string{"coord.cluster.v1.members"}}
 	url := startOutside(t, freeAddr(t), server.Options{NoAuthUser: "all",
 		Users: []*server.User{{Username: "all", Permissions: &server.Permissions{Publish: deny, Subscribe: deny}}}}).ClientURL()
-	cfg := onOutside(t, "n1", url, "")
+	cfg := withElections(onOutside(t, "n1", url, ""))
 	cfg.PeerListen = freeAddr(t)
 	r := run(t, cfg)
 	r.waitReady()
@@ -171,12 +175,12 @@ func TestMembersAreWatchedWithoutTheirSubject(t *testing.T) {
 	}, "JOINED n2")
 	useAll(t, c)
 	_ = c.Close()
-	r.eventually("a word of it", func() bool { return strings.Contains(r.log.String(), "lacks that permission") })
+	testenv.Eventually(t, "a word of it", func() bool { return strings.Contains(r.log.String(), "lacks that permission") })
 	if log := r.log.String(); strings.Count(log, "lacks that permission") != 1 || strings.Contains(log, "does not let this node") {
 		t.Error("the node makes much of it")
 	}
 	r.halt()
-	r.eventually("no leader", func() bool { return strings.HasSuffix(seen.String(), " NO_LEADER ;") })
-	again := run(t, cfg)
-	again.eventually("the leader", func() bool { return strings.HasSuffix(seen.String(), " LEADER n1;") })
+	testenv.Eventually(t, "no leader", func() bool { return strings.HasSuffix(seen.String(), " NO_LEADER ;") })
+	run(t, cfg)
+	testenv.Eventually(t, "the leader", func() bool { return strings.HasSuffix(seen.String(), " LEADER n1;") })
 }

@@ -1,8 +1,12 @@
+//go:build integration
+
 package daemon
 
 import (
 	"slices"
 	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // TestAllMembersMove stops a cluster and starts it with all members at new addresses, by a new list of members or by one address of
@@ -34,7 +38,7 @@ func TestAllMembersMove(t *testing.T) {
 				if got := r.d.node.Status().ClusterID; got != id {
 					t.Errorf("%s is of cluster %s, and was of %s", r.d.cfg.Name, got, id)
 				}
-				r.eventually("the new addresses", func() bool { return slices.Equal(rows(r), want) })
+				testenv.Eventually(t, "the new addresses", func() bool { return slices.Equal(rows(r), want) })
 			}
 		})
 	}

@@ -74,12 +74,16 @@ func keyed(t *testing.T, seed string) nats.Option {
 	return o
 }
 
-// TestTheReadyConfiguration runs nodes and clients against a server with the file of deploy/nats, its keys aside. It sets the
-// environment, and so runs by itself.
-func TestTheReadyConfiguration(t *testing.T) {
+// TestDeployedNATSConfigurationOnOneNode is TestTheReadyConfiguration without peers.
+func TestDeployedNATSConfigurationOnOneNode(t *testing.T) {
+	checkReadyConfiguration(t, []Config{testConfig(t, "n1")}, denied)
+}
+
+// checkReadyConfiguration runs nodes and clients against a server with the file of deploy/nats, its
+// keys aside. The function sets the environment, so its test cannot be parallel.
+func checkReadyConfiguration(t *testing.T, cfgs []Config, denied denialCheck) {
 	outside, ca, seeds := readyConfiguration(t)
 	url := strings.Replace(outside.ClientURL(), "nats://", "tls://", 1)
-	cfgs := staticConfigs(t, 3)
 	for i := range cfgs {
 		cfgs[i].NATSListen, cfgs[i].NATSExternal = "", url
 		cfgs[i].NATSLogin = NATSLogin{NKeyFile: seeds[0], CAFile: ca}

@@ -1,8 +1,13 @@
+//go:build integration
+
 package daemon
 
 import (
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // TestFromTCPToHTTP changes the transport of one member, which is refused with the reason on both sides, and then of all.
@@ -17,7 +22,7 @@ func TestFromTCPToHTTP(t *testing.T) {
 	nodes[0].halt()
 	nodes[0] = run(t, cfgs[0])
 	for _, r := range nodes {
-		r.eventually("the refusal", func() bool {
+		testenv.Eventually(t, "the refusal", func() bool {
 			return strings.Contains(r.log.String(), "start all members with the same --peer-transport")
 		})
 	}
@@ -28,13 +33,11 @@ func TestFromTCPToHTTP(t *testing.T) {
 		if got := r.d.node.Status().ClusterID; got != id {
 			t.Errorf("%s is of cluster %s, and was of %s", r.d.cfg.Name, got, id)
 		}
-		_, scrape := r.get("/metrics")
-		counted := false
-		for line := range strings.Lines(scrape) {
-			counted = counted || strings.HasPrefix(line, "coordd_peer_sent_bytes_total") && strings.Contains(line, `transport="http"`) && !strings.HasSuffix(line, " 0\n")
-		}
-		if !counted {
-			t.Errorf("%s counts no bytes over HTTP", r.d.cfg.Name)
-		}
+		testenv.Eventually(t, r.d.cfg.Name+" to count bytes over HTTP", func() bool {
+			_, scrape := r.get("/metrics")
+			return slices.ContainsFunc(slices.Collect(strings.Lines(scrape)), func(line string) bool {
+				return strings.HasPrefix(line, "coordd_peer_sent_bytes_total") && strings.Contains(line, `transport="http"`) && !strings.HasSuffix(line, " 0\n")
+			})
+		})
 	}
 }

@@ -9,10 +9,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
-
-	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/raft"
@@ -32,7 +31,7 @@ func oldEntries(t *testing.T) (es []raft.Entry, secret []byte) {
 	// Of an earlier version: what is made of it begins with this one.
 	config := raft.Configuration{ClusterID: raft.ClusterID{1, 2, 3}, Version: machine.CommandVersion - 1, Members: []raft.Member{
 		{ID: memberID("c", "n1"), Name: "n1", Address: "127.0.0.1:7001", Incarnation: raft.Incarnation{1}, Metadata: map[string]string{"zone": "a"}},
-		{ID: memberID("c", "n2"), Name: "n2", Address: "127.0.0.1:7002", Incarnation: raft.Incarnation{2}}}}
+		{ID: memberID("c", "n2"), Name: "n2", Address: freeAddr(t), Incarnation: raft.Incarnation{2}}}}
 	if config.Members[0].ID > config.Members[1].ID {
 		config.Members[0], config.Members[1] = config.Members[1], config.Members[0]
 	}
@@ -128,21 +127,6 @@ func (r *Rebirth) serves(t *testing.T) *running {
 		t.Errorf("made %+v, it serves %v in term %d, active %v", r, c, st.GetTerm(), st.GetActive())
 	}
 	return d
-}
-
-// ask sends a JSON request and returns the answer.
-func ask(t *testing.T, d *running, subject, body string) string {
-	t.Helper()
-	nc, err := nats.Connect("nats://"+d.d.cfg.NATSListen, nats.Timeout(askLimit))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer nc.Close()
-	msg, err := nc.Request(subject, []byte(body), askLimit)
-	if err != nil {
-		t.Fatalf("%s: %v", subject, err)
-	}
-	return string(msg.Data)
 }
 
 // givesOnlyWhatIsNew checks what a restored cluster gives of the sequence s: UUIDs of its own domain, and no bare
@@ -366,9 +350,10 @@ func member(t *testing.T, inSnapshot int) string {
 // A member that is left alone goes on with all that it has, committed or not, from log and snapshot alike.
 func TestRecoverGoesOnAloneWithEverything(t *testing.T) {
 	t.Parallel()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	for _, inSnapshot := range []int{0, 2, 4} {
-		t.Run(fmt.Sprint(inSnapshot, " entries in the snapshot"), func(t *testing.T) {
-			t.Parallel()
+		overlap(t, &wg, fmt.Sprint(inSnapshot, " entries in the snapshot"), func(t *testing.T) {
 			dir := member(t, inSnapshot)
 			if _, err := RecoverMember(t.Context(), RecoverOptions{DataDir: dir}); !errors.Is(err, ErrLossNotAccepted) {
 				t.Fatalf("without consent: %v", err)
@@ -411,9 +396,10 @@ func configVersion(t *testing.T, dir string) uint32 {
 // A crash at any move leaves a directory that no node starts on, and that the next call brings to its end.
 func TestAnInterruptedRecoveryIsTakenUpAgain(t *testing.T) {
 	t.Parallel()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	for _, at := range []string{"before anything moved", "half of the old moved out", "all of the old moved out", "half of the new moved in"} {
-		t.Run(at, func(t *testing.T) {
-			t.Parallel()
+		overlap(t, &wg, at, func(t *testing.T) {
 			dir := member(t, 2)
 			work := filepath.Join(dir, unfinishedRecover)
 			first, err := beginRecovery(t.Context(), RecoverOptions{AcceptLoss: true}, dir, work)

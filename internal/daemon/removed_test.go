@@ -1,12 +1,14 @@
+//go:build integration
+
 package daemon
 
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
@@ -22,27 +24,29 @@ func TestARemovedMemberMakesNobodyRecover(t *testing.T) {
 	cfgs := staticConfigs(t, 3)
 	for i := range cfgs {
 		withTLS(t, &cfgs[i], a)
+		// A node without a leader believes the claim, and the test cannot retry after that.
+		cfgs[i].ElectionTimeoutMin, cfgs[i].ElectionTimeoutMax = 2*time.Second, 3*time.Second
 	}
 	nodes := runAll(t, cfgs)
 	removed := memberID("prod", "n3")
-	ctx, cancel := context.WithTimeout(t.Context(), askLimit)
-	defer cancel()
-	nodes[0].eventually("the removal", func() bool { // the leader may hand over meanwhile
-		err := leaderOf(nodes).d.node.RemoveMember(ctx, removed)
-		return err == nil || errors.Is(err, raft.ErrNoMember)
-	})
+	removeMember(nodes, removed)
 	nodes[2].halt()
 	rest := nodes[:2]
 	stolen := a.Member(t, "n3").Peers()
 	led := func(r *running) { // on a busy machine there may be an election first
-		r.eventually("a leader", func() bool { _, err := r.d.node.ReadBarrier(ctx); return err == nil })
+		testenv.Eventually(t, "a leader", func() bool {
+			ctx, cancel := context.WithTimeout(t.Context(), askLimit)
+			defer cancel()
+			_, err := r.d.node.ReadBarrier(ctx)
+			return err == nil
+		})
 	}
 	for _, r := range rest {
 		led(r)
 		victim := r.d.node.Status()
 		self := transport.Identity{Cluster: victim.ClusterID, Member: removed, Name: "n3", Transport: "tcp", Incarnation: raft.Incarnation{9}, ConfigIndex: 1 << 60}
 		answer := call(t, stolen, r.d.cfg.PeerListen, wire.AppendHello(nil, &wire.Hello{MinVersion: 2, MaxVersion: 4, Class: transport.Control, Expected: victim.ID,
-			Self: self, Address: "127.0.0.1:1", Witnessed: transport.Witnessed{Incarnation: victim.Incarnation, Slot: 1 << 61, Mark: raft.Mark{LastTerm: 1 << 60, Last: 1 << 60}}}))
+			Self: self, Address: freeAddr(t), Witnessed: transport.Witnessed{Incarnation: victim.Incarnation, Slot: 1 << 61, Mark: raft.Mark{LastTerm: 1 << 60, Last: 1 << 60}}}))
 		if answer.Kind == wire.KindAccept {
 			t.Errorf("%s takes a removed member for a peer", r.d.cfg.Name)
 		}

@@ -1,3 +1,5 @@
+//go:build integration
+
 package daemon
 
 import (
@@ -7,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 )
 
@@ -26,13 +29,14 @@ func (w *writer) use(r *running) {
 
 func (w *writer) run(ctx context.Context) {
 	last := time.Now()
-	for ctx.Err() == nil {
+	pace := time.NewTicker(10 * time.Millisecond) // an unpaced writer starves the other clusters
+	defer pace.Stop()
+	for ; ctx.Err() == nil; <-pace.C {
 		w.mu.Lock()
 		conn := w.through.d.conn
 		w.mu.Unlock()
 		msg, err := conn.Request("coord.v1.default.session.open", []byte(`{"ttl":"5s"}`), time.Second)
 		if err != nil || msg.Header.Get("Nats-Service-Error") != "" {
-			time.Sleep(time.Millisecond) // nobody leads: that is answered at once
 			continue
 		}
 		w.mu.Lock()
@@ -41,6 +45,13 @@ func (w *writer) run(ctx context.Context) {
 		w.mu.Unlock()
 		last = time.Now()
 	}
+}
+
+// wrote reports whether a write succeeded since the last step.
+func (w *writer) wrote() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.writes > 0
 }
 
 // step returns what was written since the last step, and the longest gap.
@@ -107,7 +118,7 @@ func TestFromPlaintextToAnotherAuthority(t *testing.T) {
 	} {
 		step.do()
 		for _, r := range nodes {
-			r.eventually("TLS with all", func() bool {
+			testenv.Eventually(t, "TLS with all", func() bool {
 				for _, s := range r.d.peers.Stats() {
 					if !s.Secure {
 						return false
@@ -118,14 +129,12 @@ func TestFromPlaintextToAnotherAuthority(t *testing.T) {
 		}
 		if step.name == "both kinds" {
 			for _, r := range nodes {
-				r.eventually("TLS on routes", func() bool { return r.d.nats.RouteTLS() })
+				testenv.Eventually(t, "TLS on routes", func() bool { return r.d.nats.RouteTLS() })
 			}
 		}
+		testenv.Eventually(t, "a write during "+step.name, w.wrote)
 		writes, longest := w.step()
 		t.Logf("%s: %d writes, %v without one at the longest", step.name, writes, longest.Round(time.Millisecond))
-		if writes == 0 {
-			t.Errorf("%s: nothing was written", step.name)
-		}
 	}
 	if i := slices.IndexFunc(nodes, func(r *running) bool { return r.d.cfg.Insecure }); i >= 0 {
 		t.Error("a node still takes both")

@@ -12,6 +12,8 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // scrape reads /metrics as Prometheus does. refused: nobody answered, or a node that is too busy said so.
@@ -57,33 +59,31 @@ func TestARestartCountsNothingTwice(t *testing.T) {
 	cfg := testConfig(t, "n1")
 	before := run(t, cfg)
 	before.waitReady()
-	s := asked(t, before, "coord.v1.default.session.open", `{"ttl":"60s","owner":"test"}`)
+	s := asked(t, before, "coord.v1.default.session.open", `{"ttl":"3600s","owner":"test"}`)
 	for i := range 3 {
 		held := asked(t, before, "coord.v1.default.lock.acquire.demo", fmt.Sprintf(`{"session":%q,"secret":%q,"seq":%d}`, s["session"], s["secret"], 2*i+1))
 		asked(t, before, "coord.v1.default.lock.release.demo", fmt.Sprintf(`{"session":%q,"secret":%q,"seq":%d,"fence":%q}`, s["session"], s["secret"], 2*i+2, held["fence"]))
 	}
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	got, refused, err := scrape(client, cfg.HTTPListen)
-	if refused != nil || err != nil {
-		t.Fatal(refused, err)
+	expect := func(when string, wants map[string]float64) {
+		t.Helper()
+		// A scrape shows old values if the applier does not respond within inspectLimit.
+		testenv.Must(t, testenv.Poll("the metrics "+when, func() error {
+			got, refused, err := scrape(client, cfg.HTTPListen)
+			testenv.Must(t, err)
+			for name, want := range wants {
+				if refused == nil && (got[name] == nil || value(got[name]) != want) {
+					return fmt.Errorf("%s is %v, want %v", name, value(got[name]), want)
+				}
+			}
+			return refused
+		}))
 	}
-	for _, name := range []string{"coordd_lock_wait_seconds", "coordd_lock_hold_seconds", "coordd_lock_grants_total"} {
-		if v := value(got[name]); v != 3 {
-			t.Errorf("%s is %v after three holds", name, v)
-		}
-	}
+	expect("after three holds", map[string]float64{"coordd_lock_wait_seconds": 3, "coordd_lock_hold_seconds": 3, "coordd_lock_grants_total": 3})
 	before.halt()
 
-	again := run(t, cfg)
-	again.waitReady()
-	if got, refused, err = scrape(client, cfg.HTTPListen); refused != nil || err != nil {
-		t.Fatal(refused, err)
-	}
-	for name, want := range map[string]float64{"coordd_lock_wait_seconds": 0, "coordd_lock_hold_seconds": 0, "coordd_lock_grants_total": 3} {
-		if got[name] == nil || value(got[name]) != want {
-			t.Errorf("%s is %v after a restart, want %v", name, value(got[name]), want)
-		}
-	}
+	run(t, cfg).waitReady()
+	expect("after a restart", map[string]float64{"coordd_lock_wait_seconds": 0, "coordd_lock_hold_seconds": 0, "coordd_lock_grants_total": 3})
 }
 
 // Whoever scrapes a node that stops has all of a document or none.

@@ -1,14 +1,12 @@
 package daemon
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -29,80 +27,46 @@ func withTLS(t *testing.T, cfg *Config, a credentialstest.Authority, others ...c
 	}
 }
 
-// A cluster of three with certificates, in which all speak TLS, and what its addresses say to whom.
-func TestAClusterWithTLS(t *testing.T) {
+func TestTLSEndpointsOfOneNode(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "prod")
-	cfgs := staticConfigs(t, 3)
-	for i := range cfgs {
-		withTLS(t, &cfgs[i], a)
-	}
-	nodes := runAll(t, cfgs) // asks without TLS, which may be done on this machine
-	leader := leaderOf(nodes)
-	for id, s := range leader.d.peers.Stats() {
-		if !s.Secure {
-			t.Errorf("no TLS with member %s: %+v", id, s)
-		}
-	}
-	if _, err := nats.Connect("nats://"+leader.d.cfg.NATSListen, nats.MaxReconnects(0), nats.Timeout(askLimit)); err == nil || !strings.Contains(err.Error(), "x509: certificate signed by unknown authority") {
+	cfg := testConfig(t, "n1")
+	cfg.NATSClusterListen = freeAddr(t)
+	withTLS(t, &cfg, a)
+	r := run(t, cfg)
+	r.waitReady() // without TLS, which is allowed on loopback
+	checkTLSEndpoints(t, r, a)
+}
+
+// checkTLSEndpoints checks the NATS and HTTP addresses of a node with a certificate from a.
+func checkTLSEndpoints(t *testing.T, r *running, a credentialstest.Authority) {
+	t.Helper()
+	if _, err := nats.Connect("nats://"+r.d.cfg.NATSListen, nats.MaxReconnects(0), nats.Timeout(askLimit)); err == nil || !strings.Contains(err.Error(), "x509: certificate signed by unknown authority") {
 		t.Errorf("NATS without the authority: %v", err)
 	}
-	nc, err := nats.Connect("nats://"+leader.d.cfg.NATSListen, nats.RootCAs(cfgs[0].NodeTLSCA), nats.Timeout(askLimit))
+	nc, err := nats.Connect("nats://"+r.d.cfg.NATSListen, nats.RootCAs(r.d.cfg.NodeTLSCA), nats.Timeout(askLimit))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer nc.Close()
-	if msg, err := nc.Request("coord.v1.default.session.open", []byte(`{"ttl":"5s"}`), askLimit); err != nil || msg.Header.Get("Nats-Service-Error") != "" {
-		t.Errorf("%v, %v", msg, err)
+	if msg := request(t, nc, "coord.v1.default.session.open", `{"ttl":"5s"}`); msg.Header.Get("Nats-Service-Error") != "" {
+		t.Errorf("session.open: %s", msg.Data)
 	}
-	if got := leader.d.httpURL(); got != "https://"+leader.d.cfg.HTTPListen {
+	if got := r.d.httpURL(); got != "https://"+r.d.cfg.HTTPListen {
 		t.Errorf("http_url %s", got)
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(a.Cert)
 	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}}
-	resp, err := web.Get(leader.d.httpURL() + "/metrics")
+	resp, err := web.Get(r.d.httpURL() + "/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
-	if want := fmt.Sprintf("coordd_tls_certificate_expiry_timestamp_seconds{kind=\"node\"} %g", float64(leader.d.creds.Load().NotAfter().Unix())); err != nil || !strings.Contains(string(text), want) {
+	if want := fmt.Sprintf("coordd_tls_certificate_expiry_timestamp_seconds{kind=\"node\"} %g", float64(r.d.creds.Load().NotAfter().Unix())); err != nil || !strings.Contains(string(text), want) {
 		t.Errorf("no %s in the metrics (%v)", want, err)
 	}
-}
-
-// A member that is removed and goes on loses its way to the others on both networks, whoever lists its routes.
-func TestARemovedMemberIsCutOff(t *testing.T) {
-	t.Parallel()
-	a := credentialstest.New(t, "prod")
-	cfgs := staticConfigs(t, 3)
-	for i := range cfgs {
-		withTLS(t, &cfgs[i], a)
-		if i == 0 {
-			for _, p := range cfgs[0].Peers {
-				route, err := routeAddress(p.Address)
-				if err != nil {
-					t.Fatal(err)
-				}
-				cfgs[0].NATSRoutes = append(cfgs[0].NATSRoutes, route)
-			}
-		}
-	}
-	nodes := runAll(t, cfgs)
-	for _, r := range nodes {
-		r.eventually("routes to all", func() bool { return len(r.d.nats.Remotes()) == 2 })
-	}
-	leader := leaderOf(nodes)
-	ctx, cancel := context.WithTimeout(context.Background(), askLimit)
-	defer cancel()
-	if err := leader.d.node.RemoveMember(ctx, memberID("prod", "n3")); err != nil {
-		t.Fatal(err)
-	}
-	for _, r := range nodes[:2] {
-		r.eventually("no route to who was removed", func() bool { return !slices.Contains(r.d.nats.Remotes(), "n3") })
-	}
-	nodes[2].eventually("the removed one is alone", func() bool { return len(nodes[2].d.nats.Remotes()) == 0 })
 }
 
 // Each file that can't work is refused at the start, by the name of its setting.

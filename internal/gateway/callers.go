@@ -247,13 +247,22 @@ func (p *callers) connect(x *caller, who Login, from netip.Addr) {
 		x.err = refuse(coorddv1.CodeNotLeader, "this node does not reach NATS: %v", err)
 		return
 	}
-	if x.client, err = client.New(nc, client.WithSubjectPrefix(p.g.cfg.SubjectPrefix)); err != nil {
+	if x.client, err = p.g.newClient(nc); err != nil {
 		nc.Close()
 		x.err = err
 		return
 	}
 	nc.SetErrorHandler(x.natsError)
 	x.nc = nc
+}
+
+// newClient returns a client of the cluster on a caller's connection.
+func (g *Gateway) newClient(nc *nats.Conn, opts ...client.Option) (*client.Client, error) {
+	opts = append(opts, client.WithSubjectPrefix(g.cfg.SubjectPrefix))
+	if g.cfg.Timeout != 0 {
+		opts = append(opts, client.WithTimeout(g.cfg.Timeout))
+	}
+	return client.New(nc, opts...)
 }
 
 // denies reports whether an error of a connection is the refusal of a subject. All requests of a user share the connection.

@@ -39,6 +39,8 @@ type Config struct {
 	MaxLong int
 	// KeepCaller is how long a caller's connection to NATS stays that nobody uses; 0: a minute.
 	KeepCaller time.Duration
+	// Timeout bounds one request to the cluster, retries included; 0: the client's default.
+	Timeout time.Duration
 	// Version is that of the program, for the description.
 	Version string
 

@@ -120,7 +120,7 @@ func (c *call) source(pool string) (*client.Snowflake, error) {
 	if len(f.pools) >= mostPools {
 		return nil, refuse(coorddv1.CodeBusy, "IDs of %d pools are drawn, and no more at a time; try again in a minute", mostPools)
 	}
-	cl, err := client.New(c.x.nc, client.WithNamespace(c.ns), client.WithOwner("HTTP "+c.login.User), client.WithSubjectPrefix(c.g.cfg.SubjectPrefix))
+	cl, err := c.g.newClient(c.x.nc, client.WithNamespace(c.ns), client.WithOwner("HTTP "+c.login.User))
 	if err != nil {
 		return nil, err
 	}

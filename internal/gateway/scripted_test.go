@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http/httptest"
 	"strings"
@@ -16,9 +17,8 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
-
-const patience = time.Minute
 
 // scripted is a gateway whose leader is the test: answers come in the order that it chooses, and no event comes at all.
 type scripted struct {
@@ -37,19 +37,19 @@ func script(t *testing.T) *scripted {
 	s.check(err)
 	srv.Start()
 	t.Cleanup(func() { srv.Shutdown(); srv.WaitForShutdown() })
-	if !srv.ReadyForConnections(patience) {
+	if !srv.ReadyForConnections(testenv.Timeout) {
 		t.Fatal("NATS does not start")
 	}
 	connect := func(_ Login, opts ...nats.Option) (*nats.Conn, error) {
-		return nats.Connect("", append(opts, nats.InProcessServer(srv), nats.Timeout(patience))...)
+		return nats.Connect("", append(opts, nats.InProcessServer(srv), nats.Timeout(testenv.Timeout))...)
 	}
 	nc, err := connect(Login{})
 	s.check(err)
 	t.Cleanup(nc.Close)
 	s.leader, err = nc.SubscribeSync(subjects.Begin("") + subjects.ClientPrefix + ">")
 	s.check(err)
-	s.check(nc.FlushTimeout(patience))
-	s.g = New(Config{Connect: connect})
+	s.check(nc.FlushTimeout(testenv.Timeout))
+	s.g = New(Config{Connect: connect, Timeout: testenv.Timeout})
 	t.Cleanup(s.g.Close)
 	return s
 }
@@ -77,7 +77,7 @@ func (s *scripted) wait(ctx context.Context) <-chan *httptest.ResponseRecorder {
 func (s *scripted) expect(verb string, into proto.Message) *nats.Msg {
 	s.t.Helper()
 	for {
-		m, err := s.leader.NextMsg(patience)
+		m, err := s.leader.NextMsg(testenv.Timeout)
 		switch {
 		case err != nil:
 			s.t.Fatalf("no %s: %v", verb, err)
@@ -120,7 +120,7 @@ func TestAWaitWhoseSessionEndsWithoutNews(t *testing.T) {
 	t.Parallel()
 	for ttl, want := range map[time.Duration]string{time.Hour: coorddv1.CodeNotHeld, time.Nanosecond: `"fence":"9"`} {
 		s := script(t)
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 		answer := s.wait(ctx)
 		s.reply(s.expect("lock.take", new(coorddv1.LockTakeRequest)), queuedFor(ttl))
 		s.reply(s.expect("session.keepalive", new(coorddv1.SessionKeepaliveRequest)), &coorddv1.ErrorReply{Error: &coorddv1.Error{Code: coorddv1.CodeSessionExpired}})
@@ -170,15 +170,22 @@ func TestWhoHangsUpBeforeTheLeaderAnswers(t *testing.T) {
 func TestBatchesThatNATSRefuses(t *testing.T) {
 	t.Parallel()
 	s := script(t)
-	var wg sync.WaitGroup
-	for i := range 32 {
-		wg.Go(func() {
-			w := httptest.NewRecorder()
-			s.g.ServeHTTP(w, httptest.NewRequest("POST", fmt.Sprint(Base, "/batch?namespace=n", i), strings.NewReader("{}")))
-			if w.Code != 403 {
-				t.Errorf("%d %s", w.Code, w.Body)
-			}
-		})
-	}
-	wg.Wait()
+	// A batch has a fixed timeout. If a stall exceeds it, all batches are sent again, together.
+	testenv.Must(t, testenv.Poll("a round without timeouts", func() error {
+		var wg sync.WaitGroup
+		timeouts := make([]error, 32)
+		for i := range timeouts {
+			wg.Go(func() {
+				w := httptest.NewRecorder()
+				s.g.ServeHTTP(w, httptest.NewRequest("POST", fmt.Sprint(Base, "/batch?namespace=n", i), strings.NewReader("{}")))
+				if w.Code == 504 {
+					timeouts[i] = errors.New(w.Body.String())
+				} else if w.Code != 403 {
+					t.Errorf("%d %s", w.Code, w.Body)
+				}
+			})
+		}
+		wg.Wait()
+		return errors.Join(timeouts...)
+	}))
 }

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // listen is a manager's end of the socket.
@@ -25,7 +27,7 @@ func listen(t *testing.T, name string) *net.UnixConn {
 
 func receive(t *testing.T, c *net.UnixConn) string {
 	t.Helper()
-	if err := c.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(testenv.Timeout)); err != nil {
 		t.Fatal(err)
 	}
 	b := make([]byte, 4096)
@@ -72,13 +74,14 @@ func TestReloadingTellsWhen(t *testing.T) {
 		n, _ := strconv.Atoi(m[1])
 		return n
 	}
-	before, began := stamp(), time.Now()
-	for time.Since(began) < 2*time.Millisecond { // it is the clock that has to move
-		runtime.Gosched()
-	}
-	after, took := stamp(), time.Since(began)
-	if d := time.Duration(after-before) * time.Microsecond; before <= 0 || d < 2*time.Millisecond || d > took+time.Second {
-		t.Errorf("%v passed, %v by the stamps", took, d)
+	// Clock readings enclose each stamp, so the bounds hold however long any step takes.
+	t0, before, t1 := time.Now(), stamp(), time.Now()
+	testenv.Eventually(t, "the clock to advance", func() bool { return time.Since(t1) >= 2*time.Millisecond })
+	t2, after, t3 := time.Now(), stamp(), time.Now()
+	const resolution = 100 * time.Microsecond
+	least, most := t2.Sub(t1)-resolution, t3.Sub(t0)+resolution
+	if d := time.Duration(after-before) * time.Microsecond; before <= 0 || d < least || d > most {
+		t.Errorf("the stamps are %v apart, want %v to %v", d, least, most)
 	}
 }
 

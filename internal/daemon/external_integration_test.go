@@ -1,0 +1,123 @@
+//go:build integration
+
+package daemon
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+func TestAnOutsideNATS(t *testing.T) {
+	t.Parallel()
+	outside := freeAddr(t)
+	cfg := testConfig(t, "n1")
+	cfg.NATSListen, cfg.NATSExternal = "", "nats://user:secret@"+outside
+	// The node starts without it, and is ready when it is there.
+	r := run(t, cfg)
+	testenv.Eventually(t, "it says that NATS is missing", func() bool {
+		code, body := r.get("/readyz")
+		return code == 503 && strings.Contains(body, "[-]nats failed: the connection to NATS is down")
+	})
+	startOutside(t, outside, server.Options{Username: "user", Password: "secret"})
+	r.waitReady()
+	st := status(t, "nats://user:secret@"+outside, "n1")
+	if st.GetRole() != "leader" || !st.GetNatsConnected() || st.GetNatsUrl() != "nats://"+outside {
+		t.Errorf("status: %v", st)
+	}
+	if strings.Contains(r.log.String(), "secret") {
+		t.Errorf("the password is in the log:\n%s", r.log)
+	}
+	r.halt()
+}
+
+// Two clusters that came to the same NATS by mistake don't both answer: the one goes on that was there, and the other one says so.
+// With a prefix of its own it serves as well.
+func TestTwoClustersOnOneNATS(t *testing.T) {
+	t.Parallel()
+	url := startOutside(t, freeAddr(t), server.Options{}).ClientURL()
+	blue := run(t, onOutside(t, "blue", url, ""))
+	blue.waitReady()
+	testenv.Eventually(t, "blue to tell of itself", func() bool { return blue.d.service.Load().Serving() })
+	testenv.Eventually(t, "blue to be clearly the older one", func() bool {
+		age, leads := blue.d.node.ClusterTime()
+		return leads && age > int64(time.Second)
+	})
+	cfg := onOutside(t, "green", url, "")
+	green := run(t, cfg)
+	testenv.Eventually(t, "green to give way", func() bool {
+		_, why := green.get("/readyz?verbose")
+		return strings.Contains(why, `the leader "blue" of another cluster, "blue"`) && strings.Contains(why, "--subject-prefix")
+	})
+	if _, metrics := green.get("/metrics"); !strings.Contains(metrics, "\ncoordd_nats_shared 1\n") {
+		t.Error("the metric does not tell of it")
+	}
+	blue.waitReady()
+	if _, err := tryLock(t, url, client.WithOwner("first")); err != nil {
+		t.Fatal(err)
+	}
+	for range 10 {
+		if _, err := tryLock(t, url, client.WithOwner("second")); err == nil || !strings.Contains(err.Error(), "held by first") {
+			t.Fatalf("a second client: %v", err)
+		}
+	}
+	green.halt()
+	cfg.SubjectPrefix, cfg.DataDir, cfg.HTTPListen = "team.green", t.TempDir(), freeAddr(t)
+	green = run(t, cfg)
+	green.waitReady()
+	l, err := tryLock(t, url, client.WithSubjectPrefix("team.green"))
+	if err != nil {
+		t.Fatalf("with a prefix: %v", err)
+	}
+	if err := l.Unlock(t.Context()); err != nil {
+		t.Error(err)
+	}
+	useAll(t, connect(t, url, "other")) // events and transitions too
+	if _, why := blue.get("/readyz?verbose"); strings.Contains(why, "another cluster") {
+		t.Errorf("blue hears of green: %s", why)
+	}
+}
+
+// JetStream answers each request on a subject that a stream captures. A client waits for coordd's answer, and the node says what is wrong.
+func TestAStreamThatCapturesTheSubjects(t *testing.T) {
+	t.Parallel()
+	url := startOutside(t, freeAddr(t), server.Options{JetStream: true, StoreDir: t.TempDir()}).ClientURL()
+	nc, err := nats.Connect(url, nats.Timeout(askLimit))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer nc.Close()
+	js, err := nc.JetStream()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := js.AddStream(&nats.StreamConfig{Name: "AUDIT", Subjects: []string{"coord.v1.>"}, Storage: nats.MemoryStorage}); err != nil {
+		t.Fatal(err)
+	}
+	r := run(t, onOutside(t, "n1", url, ""))
+	r.waitReady()
+	user := connect(t, url, "default")
+	useAll(t, user)
+	testenv.Must(t, user.Close()) // without the node, the stream would make Close wait for its timeout
+	testenv.Eventually(t, "the log to name the stream", func() bool { return strings.Contains(r.log.String(), `the JetStream stream \"AUDIT\" captures`) })
+	r.halt()
+	c, err := client.Connect(t.Context(), url, client.WithTimeout(2*time.Second))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if _, err := c.LockInfo(t.Context(), "x"); err == nil || !strings.Contains(err.Error(), `the JetStream stream "AUDIT"`) {
+		t.Errorf("with the stream alone: %v", err)
+	}
+}
+
+// TestTheReadyConfiguration also covers the subjects of followers, and those between nodes.
+func TestTheReadyConfiguration(t *testing.T) {
+	checkReadyConfiguration(t, staticConfigs(t, 3), deniedPromptly)
+}

@@ -1,0 +1,60 @@
+//go:build integration
+
+package daemon
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
+)
+
+// A cluster of three with certificates uses TLS between all members and with clients.
+func TestAClusterWithTLS(t *testing.T) {
+	t.Parallel()
+	a := credentialstest.New(t, "prod")
+	cfgs := staticConfigs(t, 3)
+	for i := range cfgs {
+		withTLS(t, &cfgs[i], a)
+	}
+	nodes := runAll(t, cfgs)
+	testenv.Must(t, testenv.Poll("TLS with all members", func() error {
+		for id, s := range leaderOf(nodes).d.peers.Stats() {
+			if !s.Secure {
+				return fmt.Errorf("no TLS with member %s: %+v", id, s)
+			}
+		}
+		return nil
+	}))
+	checkTLSEndpoints(t, leaderOf(nodes), a)
+}
+
+// A member that is removed and goes on loses its way to the others on both networks, whoever lists its routes.
+func TestARemovedMemberIsCutOff(t *testing.T) {
+	t.Parallel()
+	a := credentialstest.New(t, "prod")
+	cfgs := staticConfigs(t, 3)
+	for i := range cfgs {
+		withTLS(t, &cfgs[i], a)
+		if i == 0 {
+			for _, p := range cfgs[0].Peers {
+				route, err := routeAddress(p.Address)
+				if err != nil {
+					t.Fatal(err)
+				}
+				cfgs[0].NATSRoutes = append(cfgs[0].NATSRoutes, route)
+			}
+		}
+	}
+	nodes := runAll(t, cfgs)
+	for _, r := range nodes {
+		testenv.Eventually(t, "routes to all", func() bool { return len(r.d.nats.Remotes()) == 2 })
+	}
+	removeMember(nodes, memberID("prod", "n3"))
+	for _, r := range nodes[:2] {
+		testenv.Eventually(t, "no route to who was removed", func() bool { return !slices.Contains(r.d.nats.Remotes(), "n3") })
+	}
+	testenv.Eventually(t, "the removed one is alone", func() bool { return len(nodes[2].d.nats.Remotes()) == 0 })
+}
