@@ -45,6 +45,13 @@ func (s *Session) obtain(ctx context.Context, w *want) (_ *ticket, stood bool, e
 			timer.Stop()
 			s.sooner() // renewals are the backup for the grant's event
 		case <-answer:
+			select { // after a stall the response may be ready as well, and takes precedence
+			case <-t.settled:
+				continue
+			case <-queued:
+				continue
+			default:
+			}
 			return nil, stood, fmt.Errorf("%v: %w", w, s.withdraw(t, c, nil))
 		case <-ctx.Done():
 			err := s.withdraw(t, c, ended(ctx))
