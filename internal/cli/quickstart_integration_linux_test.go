@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime/debug"
 	"strings"
 	"testing"
 
@@ -114,11 +113,8 @@ func TestWhatTheFirstPagesSay(t *testing.T) {
 
 // goFlags lets `go run` use the packages that were built for this test.
 func goFlags() string {
-	info, _ := debug.ReadBuildInfo()
-	for _, s := range info.Settings {
-		if s.Key == "-race" && s.Value == "true" {
-			return "-race"
-		}
+	if raceBuild() {
+		return "-race"
 	}
 	return ""
 }

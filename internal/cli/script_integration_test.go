@@ -3,10 +3,16 @@
 package cli
 
 import (
+	"fmt"
 	"maps"
 	"net"
 	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"regexp"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -20,8 +26,16 @@ import (
 // TestScripts runs the scripts that depend on real time or need several nodes, and those that are
 // too costly for TestUntimedScripts.
 func TestScripts(t *testing.T) {
-	t.Parallel()
 	params := scriptParams("testdata/script")
+	if raceBuild() {
+		// Before t.Parallel: a concurrent fork would keep the new executable open for writing.
+		dir, setup := plainCoordd(t), params.Setup
+		params.Setup = func(e *testscript.Env) error {
+			e.Setenv("PATH", dir+string(filepath.ListSeparator)+e.Getenv("PATH"))
+			return setup(e)
+		}
+	}
+	t.Parallel()
 	maps.Copy(params.Cmds, map[string]func(*testscript.TestScript, bool, []string){
 		"within":    scriptWithin,
 		"addresses": scriptAddresses,
@@ -32,6 +46,26 @@ func TestScripts(t *testing.T) {
 		"cut":       scriptCut,
 	})
 	testscript.Run(t, params)
+}
+
+// plainCoordd returns a directory whose coordd runs without the race detector, which slows the
+// start of every command several times over. Commands that may request JSON still run in the test
+// binary, where runCoordd validates their output.
+func plainCoordd(t *testing.T) string {
+	t.Helper()
+	self, err := exec.LookPath("coordd")
+	check(t, err)
+	dir := t.TempDir()
+	script := fmt.Sprintf("#!/bin/sh\ncase \"$*\" in *json*) exec %s \"$@\";; esac\nexec %s \"$@\"\n",
+		shellQuote(self), shellQuote(testenv.Binary(t)))
+	check(t, os.WriteFile(filepath.Join(dir, "coordd"), []byte(script), 0o700))
+	return dir
+}
+
+// raceBuild reports whether the test binary has the race detector.
+func raceBuild() bool {
+	info, _ := debug.ReadBuildInfo()
+	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
 // scriptWithin is exits for a command that must not take longer: within 20s 5 coordd lock run …

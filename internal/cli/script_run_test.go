@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/sys/unix"
@@ -85,11 +86,15 @@ func scriptSend(ts *testscript.TestScript, _ bool, args []string) {
 		ts.Check(r.Signal(sig))
 		if again {
 			ts.Check(testenv.Poll(args[0]+" to exit", func() error {
-				if !r.Running() {
+				// Signals within oneWish count as one. A signal that arrives after the command has
+				// removed its handlers would replace the exit code, so send no more than necessary.
+				select {
+				case <-r.Done():
 					return nil
+				case <-time.After(2 * oneWish):
+					_ = r.Signal(sig) // the process may have exited
+					return errors.New("the process is running")
 				}
-				_ = r.Signal(sig) // the process may have exited
-				return errors.New("the process is running")
 			}))
 			return
 		}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -96,7 +97,7 @@ var scriptNodes sync.Map
 
 // launchNode starts n in the script's directory, and kills the node when the script ends.
 func launchNode(ts *testscript.TestScript, key string, n testenv.Node, flags []string) *testenv.Process {
-	cmd := n.Command("coordd", flags...)
+	cmd := n.Command(programIn(ts, "coordd"), flags...)
 	cmd.Dir = ts.MkAbs(".")
 	p, err := testenv.Launch(cmd, ts.MkAbs(n.Name+".log"))
 	ts.Check(err)
@@ -155,12 +156,22 @@ func scriptUntil(ts *testscript.TestScript, _ bool, args []string) {
 // commandIn returns a command that runs in the script's directory with the named variables of the
 // script.
 func commandIn(ts *testscript.TestScript, args []string, variables ...string) *exec.Cmd {
-	cmd := exec.Command(args[0], args[1:]...)
+	cmd := exec.Command(programIn(ts, args[0]), args[1:]...)
 	cmd.Dir, cmd.Env = ts.MkAbs("."), os.Environ()
-	for _, name := range variables {
+	for _, name := range append(variables, "PATH") {
 		if value := ts.Getenv(name); value != "" {
 			cmd.Env = append(cmd.Env, name+"="+value)
 		}
 	}
 	return cmd
+}
+
+// programIn resolves a program in the script's PATH, which may differ from that of the test.
+func programIn(ts *testscript.TestScript, name string) string {
+	for _, dir := range filepath.SplitList(ts.Getenv("PATH")) {
+		if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil {
+			return path
+		}
+	}
+	return name
 }
