@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/natsserver"
 	"github.com/coordd/coordd/internal/test/testenv"
@@ -201,7 +203,8 @@ func startBench(t testing.TB, l Limits, tm Timing, tunes ...func(*fakeNode, *Con
 	check(t, err)
 	sm := NewStateMachine(machine.New())
 	b := &bench{node: newFakeNode(sm), seen: &counts{}}
-	conn, err := srv.Connect(natsserver.ConnOptions{Name: "n1"})
+	// A stall must not time out a write: the connection would drop the response.
+	conn, err := srv.Connect(natsserver.ConnOptions{Name: "n1", Options: []nats.Option{nats.FlusherTimeout(testenv.Timeout)}})
 	check(t, err)
 	// A stall must not look like a loss of NATS, which adds log entries of its own.
 	tm.NATSLost = cmp.Or(tm.NATSLost, time.Hour)

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/coordd/coordd/internal/service"
 	"github.com/coordd/coordd/internal/service/natsserver"
 	"github.com/coordd/coordd/internal/test/testenv"
@@ -29,7 +31,7 @@ func TestOutsideNATSRestarts(t *testing.T) {
 	}
 	start()
 	t.Cleanup(func() { stop() })
-	conn, err := natsserver.Dial(t.Context(), "nats://"+addr, natsserver.ConnOptions{Name: "n1"})
+	conn, err := natsserver.Dial(t.Context(), "nats://"+addr, natsserver.ConnOptions{Name: "n1", Options: []nats.Option{nats.FlusherTimeout(testenv.Timeout)}})
 	testenv.Must(t, err)
 	t.Cleanup(conn.Close)
 	c := inproc.New(t, inproc.Config{Service: func(_ *inproc.Cluster, sc *service.Config) {

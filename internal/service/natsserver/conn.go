@@ -46,6 +46,7 @@ func (s *Server) Connect(o ConnOptions) (*nats.Conn, error) {
 func (s *Server) connect(provider nats.InProcessConnProvider, o ConnOptions) (*nats.Conn, error) {
 	opts := append(o.natsOptions(), nats.InProcessServer(provider), nats.Timeout(ownTimeout))
 	opts = append(opts, s.nodeOptions()...)
+	opts = append(opts, o.Options...)
 	nc, err := nats.Connect("", opts...)
 	if err != nil {
 		return nil, fmt.Errorf("nats: connect in process: %w", err)

@@ -138,7 +138,9 @@ func (m *Member) connect() (conn *nats.Conn, interest func(string) bool, err err
 		conn, err = nats.Connect("", nats.InProcessServer(s), nats.Timeout(testenv.Timeout))
 		return conn, s.GlobalAccount().SubscriptionInterest, err
 	}
-	conn, err = m.Server.Connect(natsserver.ConnOptions{Name: m.Name, Logger: Logger(m.Name)})
+	// A stall must not time out a write: the connection would drop the response.
+	conn, err = m.Server.Connect(natsserver.ConnOptions{Name: m.Name, Logger: Logger(m.Name),
+		Options: []nats.Option{nats.FlusherTimeout(testenv.Timeout)}})
 	return conn, m.Server.Interest, err
 }
 
