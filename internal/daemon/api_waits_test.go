@@ -38,24 +38,30 @@ func withWaits(t *testing.T, waits int, during func(*running)) {
 	token := take(t, r, "/locks/busy?ttl=1h")
 	ended := make(chan int, waits)
 	var waiting atomic.Bool
-	for range waits {
-		go func() {
-			for {
-				a, err := r.as().try(t.Context(), "POST /locks/busy?wait=1h&ttl=1h", "")
-				if err != nil {
-					t.Error(err)
-				} else if !waiting.Load() && a.status >= 429 { // so many at once may be too much for a moment: BUSY, TIMEOUT
-					continue
-				}
-				ended <- a.status
-				return
+	wait := func() {
+		for t.Context().Err() == nil {
+			a, err := r.as().try(t.Context(), "POST /locks/busy?wait=1h&ttl=1h", "")
+			// An overloaded node returns BUSY or TIMEOUT, or closes a connection that it could not read in time.
+			if !waiting.Load() && (err != nil || a.status >= 429) {
+				continue
 			}
-		}()
+			if err != nil && t.Context().Err() == nil {
+				t.Error(err)
+			}
+			ended <- a.status
+			return
+		}
 	}
-	testenv.Eventually(t, "all to wait", func() bool {
-		lock, _ := r.ask("GET /locks/busy").fields["lock"].(map[string]any)
-		return lock["waiting"] == fmt.Sprint(waits)
-	})
+	const batch = 200 // more new connections at once starve each other
+	for started := 0; started < waits; {
+		for end := min(started+batch, waits); started < end; started++ {
+			go wait()
+		}
+		testenv.Eventually(t, fmt.Sprint(started, " requests to wait"), func() bool {
+			lock, _ := r.ask("GET /locks/busy").fields["lock"].(map[string]any)
+			return lock["waiting"] == fmt.Sprint(started)
+		})
+	}
 	waiting.Store(true)
 	during(r)
 	r.ask("DELETE /locks/busy", tokenHeader, token).want(t, "release", 200, "")
