@@ -215,6 +215,8 @@ func TestWithoutPermissionForBatches(t *testing.T) {
 				if _, err := c.session(t.Context()); err != nil {
 					t.Fatal(err)
 				}
+				// Slow responses make the calls queue up and form a batch.
+				r.Script(func(Message) Fate { return Fate{Delay: time.Millisecond} })
 				together(t, c, 100)
 				s, err := c.session(t.Context())
 				if err != nil {

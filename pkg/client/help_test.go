@@ -87,7 +87,8 @@ const inProcessURL, otherURL = "nats://127.0.0.1:1", "nats://127.0.0.1:2"
 // connectTo returns a client with an in-process connection, which the test's end closes.
 func connectTo(t testing.TB, s nats.InProcessConnProvider, opts ...Option) *Client {
 	t.Helper()
-	opts = append([]Option{WithTimeout(time.Minute), WithNATSOptions(nats.InProcessServer(s))}, opts...)
+	inProcess := WithNATSOptions(nats.InProcessServer(s), nats.Timeout(testenv.Timeout))
+	opts = append([]Option{WithTimeout(time.Minute), inProcess}, opts...)
 	c, err := Connect(t.Context(), inProcessURL, opts...)
 	check(t, err)
 	t.Cleanup(func() { _ = c.Close() })

@@ -248,38 +248,38 @@ func TestBadNamesAndOptions(t *testing.T) {
 	})
 }
 
+// In real time: goroutines that wait for the locker's mutex would stop the clock of a bubble.
 func TestLockerExcludesAndPanicsWhenUnlocked(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRig(t)
-		a, b := r.connect(t), r.connect(t)
-		lockers := []sync.Locker{a.Locker("m"), b.Locker("m"), a.Locker("m")}
-		n, inside := 0, 0
-		var wg sync.WaitGroup
-		for i := range 12 {
-			k := lockers[i%len(lockers)]
-			wg.Go(func() {
-				for range 5 {
-					k.Lock()
-					if inside++; inside != 1 {
-						t.Error("two inside")
-					}
-					n++
-					inside--
-					k.Unlock()
+	t.Parallel()
+	r := newRig(t)
+	a, b := r.connect(t, WithTTL(time.Hour)), r.connect(t, WithTTL(time.Hour))
+	lockers := []sync.Locker{a.Locker("m"), b.Locker("m"), a.Locker("m")}
+	n, inside := 0, 0
+	var wg sync.WaitGroup
+	for i := range 12 {
+		k := lockers[i%len(lockers)]
+		wg.Go(func() {
+			for range 5 {
+				k.Lock()
+				if inside++; inside != 1 {
+					t.Error("two inside")
 				}
-			})
-		}
-		wg.Wait()
-		if n != 60 {
-			t.Errorf("%d of 60", n)
-		}
-		defer func() {
-			if recover() == nil {
-				t.Error("unlock of an unlocked one does not panic")
+				n++
+				inside--
+				k.Unlock()
 			}
-		}()
-		lockers[0].Unlock()
-	})
+		})
+	}
+	wg.Wait()
+	if n != 60 {
+		t.Errorf("%d of 60", n)
+	}
+	defer func() {
+		if recover() == nil {
+			t.Error("unlock of an unlocked one does not panic")
+		}
+	}()
+	lockers[0].Unlock()
 }
 
 // A lock with more readers than an answer shows verifies each of them.

@@ -353,60 +353,60 @@ func (c *Client) default_(t *testing.T) *Session {
 	return s
 }
 
+// In real time: goroutines that wait for the locker's mutex would stop the clock of a bubble.
 func TestRWLockerExcludes(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRig(t)
-		lockers := []*RWLocker{r.connect(t).RWLocker("m"), r.connect(t).RWLocker("m")}
-		var readers, writers atomic.Int32
-		var wg sync.WaitGroup
-		writes := 0
-		for i := range 8 {
-			k := lockers[i%2]
-			wg.Go(func() {
-				for j := range 6 {
-					if (i+j)%3 == 0 {
-						k.Lock()
-						if writers.Add(1) != 1 || readers.Load() != 0 {
-							t.Error("a writer is not alone")
-						}
-						writes++
-						writers.Add(-1)
-						k.Unlock()
-						continue
+	t.Parallel()
+	r := newRig(t)
+	lockers := []*RWLocker{r.connect(t, WithTTL(time.Hour)).RWLocker("m"), r.connect(t, WithTTL(time.Hour)).RWLocker("m")}
+	var readers, writers atomic.Int32
+	var wg sync.WaitGroup
+	writes := 0
+	for i := range 8 {
+		k := lockers[i%2]
+		wg.Go(func() {
+			for j := range 6 {
+				if (i+j)%3 == 0 {
+					k.Lock()
+					if writers.Add(1) != 1 || readers.Load() != 0 {
+						t.Error("a writer is not alone")
 					}
-					k.RLock()
-					readers.Add(1)
-					if writers.Load() != 0 {
-						t.Error("a reader beside a writer")
-					}
-					readers.Add(-1)
-					k.RUnlock()
+					writes++
+					writers.Add(-1)
+					k.Unlock()
+					continue
 				}
-			})
-		}
-		wg.Wait()
-		if writes != 16 {
-			t.Errorf("%d writes", writes)
-		}
-		k := lockers[0]
-		if !k.TryRLock() || k.TryLock() || !k.TryRLock() {
-			t.Error("readers share, and keep writers out")
-		}
-		k.RLocker().Unlock()
-		k.RUnlock()
-		if !k.TryLock() || k.TryLock() || lockers[1].TryRLock() {
-			t.Error("a writer keeps all out")
-		}
-		k.Unlock()
-		for name, f := range map[string]func(){"Unlock": k.Unlock, "RUnlock": k.RUnlock, "bad name": r.connect(t).RWLocker("").Lock} {
-			func() {
-				defer func() {
-					if recover() == nil {
-						t.Errorf("%s does not panic", name)
-					}
-				}()
-				f()
+				k.RLock()
+				readers.Add(1)
+				if writers.Load() != 0 {
+					t.Error("a reader beside a writer")
+				}
+				readers.Add(-1)
+				k.RUnlock()
+			}
+		})
+	}
+	wg.Wait()
+	if writes != 16 {
+		t.Errorf("%d writes", writes)
+	}
+	k := lockers[0]
+	if !k.TryRLock() || k.TryLock() || !k.TryRLock() {
+		t.Error("readers share, and keep writers out")
+	}
+	k.RLocker().Unlock()
+	k.RUnlock()
+	if !k.TryLock() || k.TryLock() || lockers[1].TryRLock() {
+		t.Error("a writer keeps all out")
+	}
+	k.Unlock()
+	for name, f := range map[string]func(){"Unlock": k.Unlock, "RUnlock": k.RUnlock, "bad name": r.connect(t, WithTTL(time.Hour)).RWLocker("").Lock} {
+		func() {
+			defer func() {
+				if recover() == nil {
+					t.Errorf("%s does not panic", name)
+				}
 			}()
-		}
-	})
+			f()
+		}()
+	}
 }

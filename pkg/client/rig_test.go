@@ -73,7 +73,7 @@ type Fate struct {
 	Hold         <-chan struct{} // the answer waits for it
 }
 
-// newRig starts a rig without sockets, for a test that runs in [bubble].
+// newRig starts a rig without sockets, which can run in [bubble].
 func newRig(t testing.TB) *Rig {
 	t.Helper()
 	return startRig(t, startNATS(t, &server.Options{}), true)
