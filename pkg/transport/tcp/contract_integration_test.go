@@ -3,6 +3,7 @@
 package tcp_test
 
 import (
+	"runtime"
 	"testing"
 
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
@@ -11,13 +12,13 @@ import (
 
 // TestContract runs the suite that each transport passes.
 func TestContract(t *testing.T) {
-	t.Parallel()
+	useAllCPUs(t)
 	transporttest.Run(t, func(testing.TB) transporttest.Harness { return harness("tcp", nil) })
 }
 
 // TestContractTLS runs the same suite with TLS, on which all members prove who they are.
 func TestContractTLS(t *testing.T) {
-	t.Parallel()
+	useAllCPUs(t)
 	authority := credentialstest.New(t, "test")
 	transporttest.Run(t, func(testing.TB) transporttest.Harness { return harness("tcp", &authority) })
 }
@@ -25,6 +26,13 @@ func TestContractTLS(t *testing.T) {
 // TestContractUnix runs the same suite over Unix sockets: all that a transport over another kind of streams needs is a
 // function that dials and a listener.
 func TestContractUnix(t *testing.T) {
-	t.Parallel()
+	useAllCPUs(t)
 	transporttest.Run(t, func(testing.TB) transporttest.Harness { return harness("unix", nil) })
+}
+
+// useAllCPUs lifts the limit of race_test.go until t ends. The caller must not be parallel, so that
+// no synctest bubble runs meanwhile.
+func useAllCPUs(t *testing.T) {
+	limit := runtime.GOMAXPROCS(runtime.NumCPU())
+	t.Cleanup(func() { runtime.GOMAXPROCS(limit) })
 }

@@ -84,6 +84,10 @@ func testSlowPeer(t *testing.T, h Harness, nodes []*node) {
 // them, on what connects the two already.
 func testSnapshotThenEntries(t *testing.T, h Harness, nodes []*node) {
 	one, two := nodes[0], nodes[1]
+	// The receiver has recorded the handshake of a class once a message of that class arrives.
+	one.say(2, raft.MsgHeartbeat, 0)
+	one.say(2, raft.MsgAppend, 0)
+	Await(t, "a message of each class arrives", func() bool { return two.count(1) == 2 })
 	before := len(two.seen(1))
 	for round := range uint64(3) {
 		for i := range byte(8) {

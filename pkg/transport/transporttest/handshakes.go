@@ -24,7 +24,9 @@ func refused(t *testing.T, kind transport.Rejection, by *node, others ...*node) 
 			t.Errorf("%d messages of a refused peer came through", n)
 		}
 	}
-	if n := by.Lines("refused", "kind="+string(kind)); n == 0 || n > len(others)+1 {
+	// A transport counts a rejection before it logs it.
+	Await(t, "the rejection is logged", func() bool { return by.Lines("refused", "kind="+string(kind)) > 0 })
+	if n := by.Lines("refused", "kind="+string(kind)); n > len(others)+1 {
 		t.Errorf("%d refusals for %s gave %d lines in the log", by.Rejections(kind), kind, n)
 	}
 }

@@ -378,7 +378,9 @@ func testMessagesInNobodysWay(t *testing.T, h Harness, nodes []*node) {
 
 // testChunksAndEntries sends a snapshot's chunks and entries to one peer at the same time.
 func testChunksAndEntries(t *testing.T, h Harness, nodes []*node) {
-	const chunks, size = 64, 256 << 10
+	// All responses must fit into the deduplication cache (transport.DefaultJournalBytes).
+	// Otherwise a late retry may run twice.
+	const chunks, size = 32, 256 << 10
 	var group sync.WaitGroup
 	var next atomic.Int64
 	for range 4 { // as many as are under way

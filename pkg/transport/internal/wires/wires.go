@@ -135,7 +135,7 @@ func (w *Wires) Harness(network string, authority *credentialstest.Authority, cr
 		New: func(t testing.TB, o transporttest.Options) transporttest.Tested {
 			tr, err := create(t, o, tcp.Config{Listen: cmp.Or(o.Address, "127.0.0.1:0"), Observer: o.Observer, Logger: o.Logger, Dial: w.dialer(network, o.Member),
 				ConnectTimeout: o.Silence / 3, HandshakeTimeout: o.Silence, IdleTimeout: o.Silence, PingInterval: 100 * time.Millisecond,
-				JournalExpiry: time.Hour, Credentials: identity(t, o.Member)})
+				JournalExpiry: time.Hour, MessagesIdle: time.Hour, Credentials: identity(t, o.Member)})
 			if err != nil {
 				t.Fatal(err)
 			}
