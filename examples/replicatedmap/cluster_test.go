@@ -104,6 +104,7 @@ func (c *cluster) start(id raft.MemberID, join []string) *member {
 	c.t.Helper()
 	c.printed[id] = &bytes.Buffer{}
 	s := settings{id: id, members: c.static, out: &terminal{to: c.printed[id]}}
+	s.electionTimeout = 400 * time.Millisecond // fewer elections on a busy machine
 	if c.web != nil {
 		s.web = c.web.listen()
 	} else {
@@ -143,7 +144,8 @@ func (c *cluster) transport(s *settings) transport.Transport {
 		l = listen(c.t, s.address)
 	}
 	s.address = l.Addr().String()
-	t, err := tcp.New(tcp.Config{Listener: l})
+	// The default timeouts drop connections on a busy machine.
+	t, err := tcp.New(tcp.Config{Listener: l, ConnectTimeout: 10 * time.Second, IdleTimeout: 10 * time.Second})
 	must(c.t, err)
 	return t
 }

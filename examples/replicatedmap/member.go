@@ -34,6 +34,8 @@ type settings struct {
 	web       net.Listener // for HTTP
 	out       *terminal    // for what is printed
 	logger    hclog.Logger // nil: none
+
+	electionTimeout time.Duration // shortest; 0: the default
 }
 
 // member is one that runs.
@@ -71,6 +73,8 @@ func start(s settings) (*member, error) {
 		},
 		OnRequest: m.answer,
 		Logger:    s.logger,
+
+		ElectionTimeoutMin: s.electionTimeout,
 	})
 	if err != nil { // then the log is still ours
 		m.printing.Wait()

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -17,7 +18,8 @@ import (
 // TestServeInVirtualTime runs the scenarios on the in-memory transport and storage. The integration
 // tests run them in real time, also over TCP and with folders.
 func TestServeInVirtualTime(t *testing.T) {
-	t.Parallel()
+	// The race detector crashes when two CPUs run the timers of one bubble (golang/go#78156).
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for name, test := range map[string]func(*testing.T, *cluster){
 		"EachMemberServesTheMap":           testEachMemberServesTheMap,
 		"ARedirectIsFollowed":              testARedirectIsFollowed,
@@ -31,7 +33,6 @@ func TestServeInVirtualTime(t *testing.T) {
 		"MembersPrintWhatHappens":          testMembersPrintWhatHappens,
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, false, false)
 				c.web = &pipes{listeners: map[string]*pipeListener{}}

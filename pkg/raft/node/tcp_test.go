@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
@@ -31,7 +32,7 @@ func startReal(tb testing.TB, size int) *real {
 	dir := tb.TempDir() // removed when the nodes have ended
 	r := &real{newCluster(tb, size), make(map[raft.MemberID]net.Listener), make(map[raft.MemberID]string), make(map[raft.MemberID]*tcp.Transport), nil}
 	for i := range r.members {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		l, err := net.Listen("tcp", testenv.Addresses(tb, 1)[0]) // a restart binds it again
 		must(tb, err)
 		m := &r.members[i]
 		r.listeners[m.ID], r.dirs[m.ID], m.Address = l, filepath.Join(dir, m.Name), l.Addr().String()
@@ -48,7 +49,8 @@ func (r *real) furnish(cfg *Config) {
 	must(r.t, err)
 	snapshots, err := snapstore.Open(snapstore.Options{Dir: filepath.Join(dir, "snapshots")})
 	must(r.t, err)
-	way := tcp.Config{Listener: r.listeners[cfg.ID]}
+	// The default timeouts drop connections on a busy machine.
+	way := tcp.Config{Listener: r.listeners[cfg.ID], ConnectTimeout: 10 * time.Second, IdleTimeout: 10 * time.Second}
 	if way.Listener == nil {
 		way.Listen = r.members[cfg.ID-1].Address
 	}
