@@ -180,9 +180,10 @@ func leaderOf(nodes []*running) (leader *running) {
 	return leader
 }
 
-// withElections sets timeouts for a node that has peers.
+// withElections sets timeouts for a node that has peers. On a busy machine, votes take longer than
+// shorter ones allow, and no election completes.
 func withElections(cfg Config) Config {
-	cfg.ElectionTimeoutMin, cfg.ElectionTimeoutMax, cfg.GracefulStopTimeout = 500*time.Millisecond, time.Second, 0
+	cfg.ElectionTimeoutMin, cfg.ElectionTimeoutMax, cfg.GracefulStopTimeout = time.Second, 2*time.Second, 0
 	return cfg
 }
 
