@@ -21,6 +21,9 @@ E2E_DURATION ?= 60s
 E2E_OTHERS ?= 15s
 # How long processes hammer a lock: three a mutex and a read/write lock, and ten in three languages one of theirs.
 E2E_HAMMER ?= 5s
+# Patterns that select the tests of `make test-e2e`: what follows TestEndToEnd in their names, and what to skip.
+E2E_RUN ?=
+E2E_SKIP ?=
 # `make test-once`: how many processes, five for each lock, do the jobs of how many keys.
 ONCE_PROCESSES ?= 50
 ONCE_KEYS ?= 1000
@@ -115,6 +118,9 @@ test: ## go vet, and the default tier: unit tests, virtual-time clusters, single
 	$(GO) vet ./...
 	$(GO) test ./...
 
+# Without this setting each process that has the race detector sleeps for a second before it exits.
+test-race test-integration: export GORACE += atexit_sleep_ms=0
+
 test-race: ## the default tier with the race detector (needs gcc)
 	$(GO) test -vet=off -timeout 30m -race -skip '$(RACE_SKIP)' $(RACE)
 
@@ -159,7 +165,7 @@ test-long: ## the long forms: race and integration tiers, end to end, 10^9 IDs, 
 	$(MAKE) fuzz FUZZTIME=60s
 
 test-e2e: ## three real processes, clients by NATS and by HTTP, a random node killed every 4 s, history checked, on each transport; sqlite3's fences; clocks that are wrong
-	$(GO) test -tags e2e -count=1 -timeout 90m -v -run '^TestEndToEnd' ./internal/e2e \
+	$(GO) test -tags e2e -count=1 -timeout 90m -v -run '^TestEndToEnd($(E2E_RUN))' -skip '$(E2E_SKIP)' ./internal/e2e \
 	  -args -e2e.duration=$(E2E_DURATION) -e2e.others=$(E2E_OTHERS) -e2e.hammer=$(E2E_HAMMER)
 	$(GO) test -tags e2e -count=1 -run '^TestDocumented' ./pkg/client/fence
 	$(GO) test -tags e2e -count=1 -run '^TestClocks' ./internal/cli

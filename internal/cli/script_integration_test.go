@@ -26,7 +26,7 @@ import (
 // TestScripts runs the scripts that depend on real time or need several nodes, and those that are
 // too costly for TestUntimedScripts.
 func TestScripts(t *testing.T) {
-	params := scriptParams("testdata/script")
+	params := scriptParams(t, "testdata/script")
 	if raceBuild() {
 		// Before t.Parallel: a concurrent fork would keep the new executable open for writing.
 		dir, setup := plainCoordd(t), params.Setup

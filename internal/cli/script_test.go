@@ -23,13 +23,14 @@ import (
 // TestScripts, in the integration tier, runs the others.
 func TestUntimedScripts(t *testing.T) {
 	t.Parallel()
-	testscript.Run(t, scriptParams("testdata/untimed"))
+	testscript.Run(t, scriptParams(t, "testdata/untimed"))
 }
 
 // scriptParams returns the commands and the environment that the scripts of both tiers share.
-func scriptParams(dir string) testscript.Params {
+func scriptParams(t *testing.T, dir string) testscript.Params {
 	return testscript.Params{
 		Dir:                 dir,
+		WorkdirRoot:         t.TempDir(), // testscript leaves its own behind if -run selects some scripts
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){

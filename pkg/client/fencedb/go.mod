@@ -3,7 +3,7 @@ module github.com/coordd/coordd/pkg/client/fencedb
 go 1.26.0
 
 require (
-	github.com/coordd/coordd v0.0.0-20261225014931-3898ef3411eb
+	github.com/coordd/coordd v0.0.0-20261226035612-a1de458db112
 	github.com/go-sql-driver/mysql v1.11.0
 	github.com/jackc/pgx/v5 v5.13.0
 	github.com/mattn/go-sqlite3 v1.14.53
