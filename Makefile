@@ -132,7 +132,7 @@ test-integration: tests = $(shell sed -nE 's/^func ((Test|Example|Fuzz)[[:alnum:
 test-integration: ## real-time clusters, CLI scripts and transport variants, with the race detector (needs gcc and curl)
 	$(if $(files),,$(error no integration tests in $(INTEGRATION)))
 	$(GO) build -race ./...
-	@$(GO) test -tags integration -vet=off -count=1 -timeout 20m -race -p 1 -parallel 4 -run '^($(tests))$$' $(packages)
+	@$(GO) test -tags integration -vet=off -count=1 -timeout 20m -race -p 1 -parallel 8 -run '^($(tests))$$' $(packages)
 
 test-mutation: ## disable one safety check at a time: the simulator or a named test must kill each mutant
 	$(GO) run ./internal/test/mutation/run
