@@ -128,7 +128,7 @@ func TestProberGivesNewMembersTimeToRespond(t *testing.T) {
 		if p.lost() {
 			t.Error("members are lost before NATSLost has passed")
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		if !p.lost() {
 			t.Error("members are not lost after NATSLost")
 		}
