@@ -58,7 +58,9 @@ var arrows = map[string][]string{
 	"examples":                {"pkg/raft", "pkg/raft/node", "pkg/raft/redirect", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials"},
 	"pkg/metrics":             {"internal/service", "pkg/raft/node", "pkg/raft", "pkg/raft/storage", "pkg/transport", "api/coordd/v1"},
 
-	"pkg/transport/credentials": {"internal/input", "internal/fileerr"},
+	"pkg/transport/credentials":    {"internal/input", "internal/fileerr"},
+	"pkg/transport/internal/wires": {"pkg/raft", "pkg/transport", "pkg/transport/credentials", "pkg/transport/transporttest"},
+	"pkg/transport/transporttest":  {"internal/test/testenv", "pkg/raft", "pkg/transport", "pkg/transport/credentials"},
 
 	"internal/service/decide": {"pkg/raft", "pkg/idgen"},
 	"pkg/client/lease":        {},

@@ -87,7 +87,7 @@ func TestReleaseOfASessionThatSomebodyElseUses(t *testing.T) {
 		}
 		return doc
 	}
-	open := ask("coord.v1.default.session.open", `{"ttl":"60s","owner":"me"}`)
+	open := ask("coord.v1.default.session.open", `{"ttl":"3600s","owner":"me"}`)
 	session, secret := open["session"].(string), open["secret"].(string)
 	if _, err := base64.StdEncoding.DecodeString(secret); err != nil {
 		t.Fatal(err)

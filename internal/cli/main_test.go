@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"log"
 	"os"
+	"os/exec"
 	"os/signal"
 	"strconv"
 	"strings"
@@ -25,11 +27,24 @@ func TestMain(m *testing.M) {
 	}
 	testscript.Main(m, map[string]func(){
 		"coordd":   func() { os.Exit(runCoordd()) },
+		"detach":   runDetach,
 		"fakelock": runFakeLock,
 		"living":   runLiving,
 		"hanging":  runHanging,
 		"latedev":  runLateDev,
 	})
+}
+
+// runDetach runs its arguments in a new session, like setsid(1), which is not a POSIX utility.
+func runDetach() {
+	path, err := exec.LookPath(os.Args[1])
+	if err == nil {
+		_, err = syscall.Setsid()
+	}
+	if err == nil {
+		err = syscall.Exec(path, os.Args[1:], os.Environ())
+	}
+	log.Fatal(err)
 }
 
 // testNode is a running `coordd serve`.

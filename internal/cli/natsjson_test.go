@@ -201,7 +201,7 @@ func TestIDsOverPlainNATS(t *testing.T) {
 			t.Errorf("a window of %d ms", hi-lo)
 		}
 		p.req("worker.acquire.pool", `{`+s+`,"seq":63,"workers":2,"window":"60s"}`, `.*"worker":0,.*"lease":"$L".*`) // once
-		p.req("worker.acquire.pool", `{`+s+`,"seq":64}`, `.*"worker":1,.*"workers":2\}`)
+		p.req("worker.acquire.pool", `{`+s+`,"seq":64,"window":"60s"}`, `.*"worker":1,.*"workers":2\}`)
 		p.fails("worker.acquire.pool", `{`+s+`,"seq":65}`, "POOL_FULL")
 		cmd := exec.Command("coordd", "id", "next", "--format", "snowflake", "--pool", "pool", "-o", "json")
 		cmd.Env = env

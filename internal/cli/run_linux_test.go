@@ -117,8 +117,8 @@ func TestOnLostIgnoreLetsTheCommandGoOn(t *testing.T) {
 
 // What a command leaves behind: in its group, in a session of its own, and a daemon that forked twice.
 const leaves = `sleep 1000 & echo $! >> pids
-setsid sleep 1000 & echo $! >> pids
-(setsid sh -c 'echo $$ >> pids; trap "" TERM HUP; while :; do sleep 0.05; done' > /dev/null 2>&1 &)
+detach sleep 1000 & echo $! >> pids
+(detach sh -c 'echo $$ >> pids; trap "" TERM HUP; while :; do sleep 0.05; done' > /dev/null 2>&1 &)
 while [ $(wc -w < pids) -lt 3 ]; do sleep 0.01; done
 `
 

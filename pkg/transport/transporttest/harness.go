@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/internal/tier"
@@ -255,15 +256,5 @@ func Must(t testing.TB, err error) {
 // Await waits for a condition, for far longer than any takes on a machine that does much else.
 func Await(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	limit := time.NewTimer(waitLimit)
-	defer limit.Stop()
-	for !condition() {
-		select {
-		case <-tick.C:
-		case <-limit.C:
-			t.Fatalf("waited %s in vain: %s", waitLimit, what)
-		}
-	}
+	testenv.Eventually(t, what, condition)
 }
