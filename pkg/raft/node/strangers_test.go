@@ -329,7 +329,7 @@ func sameAddress(a, b raft.Member) bool { return a.ID == b.ID && a.Address == b.
 func TestAnAddressWhereNobodyIsFoundIsTold(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 3).start()
-		c.barrier(c.leader())
+		c.caughtUp() // a member with an empty log would join instead of searching
 		c.stop()
 		var log logged
 		c.change = func(cfg *Config) {
