@@ -178,7 +178,7 @@ func portOf(p *processes, web string) int {
 			return port
 		}
 	}
-	p.t.Fatalf("nobody serves at %s", web)
+	p.t.Fatalf("no server responds at %s", web)
 	return 0
 }
 

@@ -18,7 +18,7 @@ func TestAMutePort(t *testing.T) {
 	c := &clientFlags{urls: []string{"nats://" + mute.Addr().String()}, timeout: time.Second, namespace: "default"}
 	_, err = c.connect(t.Context())
 	if err == nil {
-		t.Fatal("connected to nobody")
+		t.Fatal("connected although no server is listening")
 	}
 	said := err.Error()
 	for _, want := range []string{"does the node there hang", "is it another port"} {

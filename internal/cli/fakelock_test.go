@@ -10,6 +10,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // fakeLock is a lock whose time runs out, or that is lost, as the environment says.
@@ -51,10 +53,9 @@ func runFakeLock() {
 	time.AfterFunc(d("FAKE_LEFT", time.Hour), func() { cancel(errors.New("its time is over")) })
 	if name := os.Getenv("FAKE_LOST"); name != "" {
 		go func() {
-			for _, err := os.Stat(name); err != nil; _, err = os.Stat(name) {
-				time.Sleep(10 * time.Millisecond)
+			if testenv.Poll(name, func() error { _, err := os.Stat(name); return err }) == nil {
+				cancel(errors.New("another session acquired it"))
 			}
-			cancel(errors.New("somebody took it"))
 		}()
 	}
 	sigs := make(chan os.Signal, 16)

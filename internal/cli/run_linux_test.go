@@ -97,7 +97,7 @@ func TestALockThatIsGoneEndsTheCommandAtOnce(t *testing.T) {
 	if code := r.code(); code != 137 || !r.lost() {
 		t.Errorf("code %d, lost %v:\n%s", code, r.lost(), r.Output())
 	}
-	if !strings.Contains(r.Output(), "somebody took it") {
+	if !strings.Contains(r.Output(), "another session acquired it") {
 		t.Errorf("the reason is missing: %s", r.Output())
 	}
 }

@@ -116,7 +116,7 @@ func withoutLeader(t *testing.T, r *running) {
 	r.ask("GET /status").want(t, "the status without a leader", 200, "")
 }
 
-// TestStreamsGoOn at another node when theirs has stopped: each transition is told once.
+// TestStreamsGoOn checks that a stream resumes at another node and delivers each transition once.
 func TestStreamsGoOn(t *testing.T) {
 	t.Parallel()
 	nodes := runAll(t, staticConfigs(t, 3))

@@ -320,14 +320,14 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	}
 	path := filepath.Join(t.TempDir(), "backup.snap")
 	var file []byte
-	anew, before := 0, term(nodes)
+	restarts, before := 0, term(nodes)
 	for size, parts, moved := -1, 0, false; size < 0 || len(file) < size; {
 		o := admin(leader, "snapshot.save", fmt.Sprintf(`{"snapshot":"mine","offset":%d}`, len(file)))
 		if e, _ := o["error"].(map[string]any); e != nil {
 			if e["code"] != "NOT_FOUND" || term(nodes) == before || len(file) == 0 {
 				t.Fatalf("at %d: %v", len(file), e)
 			}
-			file, size, anew = nil, -1, anew+1
+			file, size, restarts = nil, -1, restarts+1
 			continue
 		}
 		data, err := base64.StdEncoding.DecodeString(o["data"].(string))
@@ -349,8 +349,8 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.Sessions < sessions+2 || len(file) < sessions*4000 || anew == 0 {
-		t.Errorf("%d bytes with %d sessions, begun anew %d times", len(file), s.Sessions, anew)
+	if s.Sessions < sessions+2 || len(file) < sessions*4000 || restarts == 0 {
+		t.Errorf("%d bytes with %d sessions, begun restarts %d times", len(file), s.Sessions, restarts)
 	}
 	// The leader that served the backup has a snapshot of its own, and reports it.
 	testenv.Eventually(t, "a node with a snapshot", func() bool {

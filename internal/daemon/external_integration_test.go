@@ -37,7 +37,7 @@ func TestAnOutsideNATS(t *testing.T) {
 	r.halt()
 }
 
-// Two clusters that came to the same NATS by mistake don't both answer: the one goes on that was there, and the other one says so.
+// Of two clusters on the same NATS subjects, the first keeps serving and the second reports the conflict.
 // With a prefix of its own it serves as well.
 func TestTwoClustersOnOneNATS(t *testing.T) {
 	t.Parallel()

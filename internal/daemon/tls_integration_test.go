@@ -31,7 +31,7 @@ func TestAClusterWithTLS(t *testing.T) {
 	checkTLSEndpoints(t, leaderOf(nodes), a)
 }
 
-// A member that is removed and goes on loses its way to the others on both networks, whoever lists its routes.
+// A removed member that keeps running loses its peer connections and its NATS routes, even listed ones.
 func TestARemovedMemberIsCutOff(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "prod")

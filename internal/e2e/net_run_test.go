@@ -121,7 +121,7 @@ func newRun(t *testing.T, f *fabric, n int, outside bool, px *proxies, salt uint
 		r.options = []client.Option{client.WithNATSOptions(nats.IgnoreDiscoveredServers())}
 	}
 	r.ps = newPrimitives(r.workload)
-	r.release = r.holdThrough(6, 1, client.WithTTL(3*testenv.Timeout)) // by clients that only renew: what disturbs nobody at work may still end a lease
+	r.release = r.holdThrough(6, 1, client.WithTTL(3*testenv.Timeout)) // idle holders: a fault that fails no request can still end a lease
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { r.run(ctx, netClients) })
