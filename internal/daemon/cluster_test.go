@@ -350,7 +350,7 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.Sessions < sessions+2 || len(file) < sessions*4000 || restarts == 0 {
-		t.Errorf("%d bytes with %d sessions, begun restarts %d times", len(file), s.Sessions, restarts)
+		t.Errorf("%d bytes with %d sessions, restarted %d times", len(file), s.Sessions, restarts)
 	}
 	// The leader that served the backup has a snapshot of its own, and reports it.
 	testenv.Eventually(t, "a node with a snapshot", func() bool {
