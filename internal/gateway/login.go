@@ -101,3 +101,6 @@ func (c *call) readLogin() (Login, error) {
 	}
 	return Login{}, c.unauthorized("the Authorization header is neither Basic nor Bearer: %s", howToLogIn)
 }
+
+// SetTokens replaces the tokens that are taken in place of a name and password.
+func (g *Gateway) SetTokens(t *Tokens) { g.tokens.Store(t) }

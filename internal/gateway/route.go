@@ -145,3 +145,14 @@ func find(method, escaped string) (*route, map[string]string, error) {
 	e.status, e.allow = http.StatusMethodNotAllowed, strings.Join(allowed, ", ")
 	return nil, nil, e
 }
+
+// Serves reports whether a request is one for a gateway.
+func Serves(r *http.Request) bool {
+	return r.URL.Path == Base || strings.HasPrefix(r.URL.Path, Base+"/")
+}
+
+// findRoute sets the route and the path segments of the request.
+func (c *call) findRoute() (err error) {
+	c.route, c.segment, err = find(c.r.Method, strings.TrimPrefix(c.r.URL.EscapedPath(), Base))
+	return err
+}

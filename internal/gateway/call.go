@@ -1,0 +1,164 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+// call is one request.
+type call struct {
+	g         *Gateway
+	w         http.ResponseWriter
+	r         *http.Request
+	ctx       context.Context // that of the request, and it ends with the gateway
+	route     *route
+	segment   map[string]string // of the path, by their names in the route
+	params    params
+	ns        string
+	login     Login
+	x         *caller          // its connection; nil: the route needs none
+	op        *client.Operator // in its namespace
+	arrived   time.Time
+	wrote     bool
+	long      bool // it may wait or stream
+	keepPlace bool // in the queue, though the connection ends
+}
+
+// safeHeaders are those of every answer.
+var safeHeaders = http.Header{
+	"Cache-Control":           {"no-store"},
+	"X-Content-Type-Options":  {"nosniff"},
+	"Content-Security-Policy": {"default-src 'none'; frame-ancestors 'none'"},
+}
+
+// ServeHTTP answers requests below Base.
+func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if !g.enter() {
+		writeError(w, errStopping)
+		return
+	}
+	defer g.wg.Done()
+	c := &call{g: g, w: w, r: r, arrived: time.Now()}
+	var stop func()
+	c.ctx, stop = joined(r.Context(), g.ctx)
+	defer stop()
+	maps.Copy(w.Header(), safeHeaders)
+	code := codeOK
+	if err := c.serve(); err != nil {
+		if code = codeOf(err); errors.Is(err, context.Canceled) && r.Context().Err() != nil {
+			code = codeCanceled
+		}
+		if !c.wrote {
+			writeError(w, err)
+		}
+	}
+	if g.cfg.Observer != nil {
+		name := "none"
+		if c.route != nil {
+			name = c.route.String()
+		}
+		g.cfg.Observer.HTTPDone(name, code, time.Since(c.arrived), c.long)
+	}
+}
+
+// joined returns a context that ends with either of two.
+func joined(a, b context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(a)
+	stop := context.AfterFunc(b, func() { cancel(context.Cause(b)) })
+	return ctx, func() { stop(); cancel(nil) }
+}
+
+// serve finds out who wants what, and has it done.
+func (c *call) serve() (err error) {
+	if done, err := c.checkOrigin(); done || err != nil {
+		return err
+	}
+	if err := c.findRoute(); err != nil {
+		return err
+	}
+	if c.login, err = c.readLogin(); err != nil {
+		return err
+	}
+	if !c.route.public { // before anything is said of what else is wrong
+		if c.x, err = c.connect(); err != nil {
+			return err
+		}
+		defer c.g.callers.done(c.x)
+		if !c.route.allows(c.login.Role) {
+			return refuse(coorddv1.CodeDenied, "this token may not do that: log in with the name and password of a NATS user who may")
+		}
+	}
+	if c.params, err = readParams(c.w, c.r, c.route); err != nil {
+		return err
+	}
+	if c.ns, err = c.namespace(); err != nil {
+		return err
+	}
+	if c.x != nil {
+		if c.op, err = c.x.client.Operator().In(c.ns); err != nil {
+			return err
+		}
+	}
+	if err := c.checkName(); err != nil {
+		return err
+	}
+	if c.long = c.route.long && !c.triesOnce(); c.long {
+		if c.g.long.Add(1) > int64(c.g.cfg.MaxLong) {
+			c.g.long.Add(-1)
+			return refuse(coorddv1.CodeBusy, "this node has %d requests that wait or stream, and takes no more", c.g.cfg.MaxLong)
+		}
+		defer c.g.long.Add(-1)
+	}
+	return c.inItsWords(c.route.serve(c))
+}
+
+// later does something that must not end with the request, within limit. The caller's connection stays for it.
+func (c *call) later(limit time.Duration, do func(context.Context)) {
+	c.g.keep(c.x)
+	c.g.wg.Go(func() {
+		defer c.g.callers.done(c.x)
+		ctx, cancel := context.WithTimeout(context.Background(), limit)
+		defer cancel()
+		do(ctx)
+	})
+}
+
+// errStopping ends what is under way when the node stops.
+var errStopping = refuse(coorddv1.CodeNotLeader, "this node is stopping: ask another one")
+
+// enter counts a request, unless the gateway is closed.
+func (g *Gateway) enter() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.closed {
+		g.wg.Add(1)
+	}
+	return !g.closed
+}
+
+// closeLimit is how long Close lets those finish who give up a lock that nobody waits for any more.
+const closeLimit = 2 * time.Second
+
+// Close ends all waits and streams, and the connections. What does not take its answer is left to the HTTP server.
+func (g *Gateway) Close() {
+	g.mu.Lock()
+	g.closed = true
+	g.mu.Unlock()
+	g.cancel(errStopping)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		g.wg.Wait()
+	}()
+	select {
+	case <-done:
+	case <-time.After(closeLimit): // what they would have released ends with its TTL
+	}
+	g.callers.close()
+}
