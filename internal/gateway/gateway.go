@@ -29,6 +29,9 @@ type Config struct {
 	Home func(user string) string
 	// CutOff reports whether NATS is known to carry nothing between this node and a majority. nil: never.
 	CutOff func() bool
+	// Cluster returns the cluster's ID, which is empty while unknown, and whether all members run a release later than 0.2.0.
+	// nil: unknown, and not upgraded.
+	Cluster func() (id string, upgraded bool)
 	// Origins are the web pages that may use the API besides the node's own, as https://host:port.
 	Origins []string
 	// MaxLong bounds the requests that wait or stream; 0: 4,096.
@@ -70,6 +73,9 @@ type Gateway struct {
 func New(cfg Config) *Gateway {
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
+	}
+	if cfg.Cluster == nil {
+		cfg.Cluster = func() (string, bool) { return "", false }
 	}
 	cfg.MaxLong, cfg.KeepCaller = cmp.Or(cfg.MaxLong, 4096), cmp.Or(cfg.KeepCaller, time.Minute)
 	g := &Gateway{cfg: cfg, prefix: subjects.Begin(cfg.SubjectPrefix)}

@@ -15,7 +15,10 @@ import (
 // ones too. Version 1 knows exclusive locks, sessions and sequences; version 2 all kinds of locks, elections, barriers and
 // latches; version 3 dense sequences, purposes of ranges, worker pools and timestamps; version 4 other limits for semaphores in use; version 5 takes;
 // version 6 marks.
-const CommandVersion = 6
+const CommandVersion = 7
+
+// OnceVersion is the first command version after release 0.2.0.
+const OnceVersion = 7
 
 // usualVersion is what entries are written in that need no later one: whoever goes back to the program before this one can read them.
 const usualVersion = 3

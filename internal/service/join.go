@@ -118,10 +118,15 @@ func (j *joiner) propose(calls []*call) {
 // versionFor is the version that all members read. The cluster's never goes back, but a member may, with an empty directory: before a
 // command that only the latest programs know, each one is looked at.
 func (s *Service) versionFor(cmds []machine.Command) uint32 {
-	version := s.node.ClusterVersion()
 	if !slices.ContainsFunc(cmds, func(c machine.Command) bool { return c.IsNew() }) {
-		return version
+		return s.node.ClusterVersion()
 	}
+	return s.lowestVersion()
+}
+
+// lowestVersion is the lowest command version among the members.
+func (s *Service) lowestVersion() uint32 {
+	version := s.node.ClusterVersion()
 	st := s.node.Status()
 	for _, m := range configOf(&st).Members {
 		version = min(version, m.Version)

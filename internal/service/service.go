@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -158,6 +159,11 @@ func (s *Service) now(stateTime int64) int64 {
 		return max(t, stateTime)
 	}
 	return stateTime
+}
+
+// Cluster returns the cluster's ID, which is empty while unknown, and whether all members run a release later than 0.2.0.
+func (s *Service) Cluster() (id string, upgraded bool) {
+	return s.clusterID(), s.lowestVersion() >= machine.OnceVersion
 }
 
 // clusterID is the cluster's ID in hexadecimal; empty while it is not known.
