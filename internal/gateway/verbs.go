@@ -11,7 +11,6 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -68,16 +67,6 @@ func (c *call) asked(do func(ctx context.Context, op *client.Operator, verb, nam
 		return err
 	}
 	return c.answerMessage(out)
-}
-
-func (c *call) answerMessage(m proto.Message) error {
-	body, err := document.From(m)
-	if err != nil {
-		return err
-	}
-	c.wrote = true
-	writeJSON(c.w, 200, body)
-	return nil
 }
 
 // read asks for what needs no session.
