@@ -57,7 +57,8 @@ func healthHandler(name string, limit time.Duration, checks []Check) http.Handle
 			return
 		}
 		q := r.URL.Query()
-		results := runChecks(r.Context(), limit, checks, q["exclude"])
+		// A probe that half-closes its connection cancels r.Context, but still reads the response.
+		results := runChecks(context.WithoutCancel(r.Context()), limit, checks, q["exclude"])
 		var b strings.Builder
 		ok := true
 		for _, o := range results {

@@ -16,7 +16,7 @@ type call struct {
 	g         *Gateway
 	w         http.ResponseWriter
 	r         *http.Request
-	ctx       context.Context // that of the request, and it ends with the gateway
+	ctx       context.Context // a long request's ends with the caller or with Close; a short one's at the close limit
 	route     *route
 	segment   map[string]string // of the path, by their names in the route
 	params    params
@@ -44,10 +44,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer g.wg.Done()
-	c := &call{g: g, w: w, r: r, arrived: time.Now()}
-	var stop func()
-	c.ctx, stop = joined(r.Context(), g.ctx)
-	defer stop()
+	c := &call{g: g, w: w, r: r, ctx: g.ctx, arrived: time.Now()}
 	maps.Copy(w.Header(), safeHeaders)
 	code := codeOK
 	if err := c.serve(); err != nil {
@@ -108,12 +105,21 @@ func (c *call) serve() (err error) {
 	if err := c.checkName(); err != nil {
 		return err
 	}
+	if err := c.requireQuorum(); err != nil {
+		return err
+	}
+	// A short request outlives its connection: net/http cannot tell a half-closed connection,
+	// which still receives the response, from a closed one.
+	c.ctx = c.g.drain
 	if c.long = c.route.long && !c.triesOnce(); c.long {
 		if c.g.long.Add(1) > int64(c.g.cfg.MaxLong) {
 			c.g.long.Add(-1)
 			return refuse(coorddv1.CodeBusy, "this node has %d requests that wait or stream, and takes no more", c.g.cfg.MaxLong)
 		}
 		defer c.g.long.Add(-1)
+		var stop func()
+		c.ctx, stop = joined(c.r.Context(), c.g.ctx)
+		defer stop()
 	}
 	return c.inItsWords(c.route.serve(c))
 }
@@ -132,6 +138,9 @@ func (c *call) later(limit time.Duration, do func(context.Context)) {
 // errStopping ends what is under way when the node stops.
 var errStopping = refuse(coorddv1.CodeNotLeader, "this node is stopping: ask another one")
 
+// errStopped ends the short requests that are still in flight at the close limit.
+var errStopped = refuse(coorddv1.CodeTimeout, "this node stopped before the response arrived")
+
 // enter counts a request, unless the gateway is closed.
 func (g *Gateway) enter() bool {
 	g.mu.Lock()
@@ -142,10 +151,11 @@ func (g *Gateway) enter() bool {
 	return !g.closed
 }
 
-// closeLimit is how long Close lets those finish who give up a lock that nobody waits for any more.
+// closeLimit is how long Close waits for short requests and for cleanup in the background.
 const closeLimit = 2 * time.Second
 
-// Close ends all waits and streams, and the connections. What does not take its answer is left to the HTTP server.
+// Close ends all waits and streams at once, lets short requests finish within closeLimit, and
+// closes the NATS connections. The HTTP server deals with callers that do not read their response.
 func (g *Gateway) Close() {
 	g.mu.Lock()
 	g.closed = true
@@ -160,5 +170,6 @@ func (g *Gateway) Close() {
 	case <-done:
 	case <-time.After(closeLimit): // what they would have released ends with its TTL
 	}
+	g.endDrain(errStopped)
 	g.callers.close()
 }

@@ -29,6 +29,9 @@ type Config struct {
 	Home func(user string) string
 	// CutOff reports whether NATS is known to carry nothing between this node and a majority. nil: never.
 	CutOff func() bool
+	// NoQuorum reports whether this node has known no leader for clearly longer than an election
+	// takes. Every request calls it. nil: never.
+	NoQuorum func() bool
 	// Cluster returns the cluster's ID, which is empty while unknown, and whether all members run a release later than 0.2.0.
 	// nil: unknown, and not upgraded.
 	Cluster func() (id string, upgraded bool)
@@ -64,6 +67,9 @@ type Gateway struct {
 	ctx    context.Context // ends with Close
 	cancel context.CancelCauseFunc
 
+	drain    context.Context // of short requests; ends when Close stops waiting for them
+	endDrain context.CancelCauseFunc
+
 	mu     sync.Mutex
 	closed bool
 	wg     sync.WaitGroup // requests, and what goes on after them
@@ -80,6 +86,7 @@ func New(cfg Config) *Gateway {
 	cfg.MaxLong, cfg.KeepCaller = cmp.Or(cfg.MaxLong, 4096), cmp.Or(cfg.KeepCaller, time.Minute)
 	g := &Gateway{cfg: cfg, prefix: subjects.Begin(cfg.SubjectPrefix)}
 	g.ctx, g.cancel = context.WithCancelCause(context.Background())
+	g.drain, g.endDrain = context.WithCancelCause(context.Background())
 	g.callers.init(g)
 	return g
 }

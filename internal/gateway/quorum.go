@@ -1,0 +1,34 @@
+package gateway
+
+import (
+	"strings"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
+)
+
+// errNoQuorum is the response to a request that was not executed because this node has no quorum.
+var errNoQuorum = refuse(coorddv1.CodeNotLeader, "this node has no quorum: retry later, or at another node")
+
+// noQuorum reports whether this node has known no leader for clearly longer than an election takes.
+func (g *Gateway) noQuorum() bool { return g.cfg.NoQuorum != nil && g.cfg.NoQuorum() }
+
+// requireQuorum rejects a request that needs the leader while this node has no quorum. Nothing has
+// been sent at that point, so the caller can safely retry at another node.
+func (c *call) requireQuorum() error {
+	if c.g.noQuorum() && c.route.needsLeader() {
+		return errNoQuorum
+	}
+	return nil
+}
+
+// needsLeader reports whether a route cannot succeed without a leader. Event streams wait for one.
+func (r *route) needsLeader() bool {
+	switch {
+	case r.public, r.answers == "text/event-stream":
+		return false
+	case strings.HasPrefix(r.verb, "stale."), strings.HasPrefix(r.verb, subjects.AnyNode):
+		return false
+	}
+	return r.path != "/status" && r.path != "/activity" && r.path != "/nodes/{name}/status"
+}
