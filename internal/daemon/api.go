@@ -131,7 +131,7 @@ func (d *Daemon) withAPI(next http.Handler) http.Handler {
 		case !gateway.Serves(r):
 			next.ServeHTTP(w, r)
 		case api == nil:
-			gateway.Loading(w)
+			gateway.Loading(w, r, d.cfg.HTTPOrigins)
 		default:
 			api.ServeHTTP(w, r)
 		}

@@ -40,7 +40,7 @@ var safeHeaders = http.Header{
 // ServeHTTP answers requests below Base.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !g.enter() {
-		writeError(w, errStopping)
+		g.unavailable(w, r, errStopping)
 		return
 	}
 	defer g.wg.Done()
@@ -52,7 +52,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			code = codeCanceled
 		}
 		if !c.wrote {
-			writeError(w, err)
+			c.reject(err)
 		}
 	}
 	if g.cfg.Observer != nil {

@@ -100,8 +100,9 @@ func Routes() (list []string) {
 }
 
 // Loading answers in the place of a gateway that is not there yet.
-func Loading(w http.ResponseWriter) {
-	writeError(w, refuse(coorddv1.CodeNotLeader, "this node is still loading its state"))
+func Loading(w http.ResponseWriter, r *http.Request, origins []string) {
+	g := &Gateway{cfg: Config{Origins: origins}}
+	g.unavailable(w, r, refuse(coorddv1.CodeNotLeader, "this node is still loading its state"))
 }
 
 // Misdirected answers a request for a host that this node is not.

@@ -1,0 +1,50 @@
+package gateway
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"strings"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+const eventStream = "text/event-stream"
+
+// temporary reports whether a read that failed with err may succeed later on the same connection.
+func temporary(err error) bool {
+	switch codeOf(err) {
+	case coorddv1.CodeNotLeader, coorddv1.CodeTimeout, coorddv1.CodeOutcomeUnknown, coorddv1.CodeBusy:
+		return !errors.Is(err, client.ErrClosed)
+	}
+	return false
+}
+
+// unavailable responds to a request that arrives while the node is loading or stopping. A browser
+// needs the CORS headers then too, or it closes its EventSource permanently.
+func (g *Gateway) unavailable(w http.ResponseWriter, r *http.Request, err error) {
+	c := &call{g: g, w: w, r: r}
+	maps.Copy(w.Header(), safeHeaders)
+	switch done, denied := c.checkOrigin(); {
+	case denied != nil:
+		writeError(w, denied)
+	case !done:
+		_ = c.findRoute() // an unknown route gets err too
+		c.reject(err)
+	}
+}
+
+// reject responds with err. An EventSource closes permanently on any status but 200, so after a
+// temporary error a stream request gets an empty stream that makes the client reconnect.
+func (c *call) reject(err error) {
+	stream := c.route != nil && c.route.answers == eventStream
+	eventSource := strings.Contains(c.r.Header.Get("Accept"), eventStream)
+	if !stream || !temporary(err) && !errors.Is(err, client.ErrClosed) || codeOf(err) == coorddv1.CodeBusy && !eventSource {
+		writeError(c.w, err)
+		return
+	}
+	c.beginStream()
+	_, _ = fmt.Fprintf(c.w, ": %s %q\n\n", codeOf(err), errorOf(err).GetMessage()) // fails only if the client is gone
+}
