@@ -89,18 +89,23 @@ const passed = (from, to) => Math.max(to.mono - from.mono, to.wall - from.wall) 
 const clocks = new Clocks()
 const now = () => clocks.read({ mono: performance.now(), wall: Date.now() })
 
-/** @param {string} text of an answer, like 12.548s */
-export const milliseconds = text => Math.round(parseFloat(text) * 1000)
+/** @param {string} text a duration of a response, like 12.548s @returns {number} rounded down: a lease must never seem longer than it is */
+export function milliseconds(text) {
+  const [, whole, fraction = ''] = /^(-?\d+)(?:\.(\d+))?s$/.exec(text) ?? []
+  return Number(whole + fraction.padEnd(3, '0').slice(0, 3))
+}
 
 /** @param {number} ms */
-const duration = ms => `${Math.ceil(ms) / 1000}s`
+const duration = ms => `${Math.ceil(ms)}ms`
 
 // ---- arguments
 
 /** @param {string} what @param {unknown} value @returns {number} in milliseconds */
 function seconds(what, value) {
   if (typeof value !== 'number' || !(value >= 0)) throw new TypeError(`${what} is a number of seconds, not ${inspect(value)}`)
-  return value * 1000
+  if (value === Infinity) return value
+  const [digits, exponent] = value.toExponential().split('e') // moves the decimal point: as floats, 2.007 * 1000 exceeds 2007
+  return Number(`${digits}e${Number(exponent) + 3}`)
 }
 
 /** @param {string} what @param {unknown} name @returns {string} as one segment of a path */

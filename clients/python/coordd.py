@@ -22,6 +22,7 @@ import atexit
 import base64
 import contextlib
 import dataclasses
+import fractions
 import functools
 import http.client
 import inspect
@@ -165,7 +166,7 @@ class _Term:
 
 def _nanoseconds(text: str) -> int:
     """Reads a duration of an answer, as 12.548s."""
-    return round(float(text.rstrip("s")) * 1000) * 1_000_000 if text.endswith("s") else 0
+    return int(fractions.Fraction(text[:-1]) * 1_000_000_000) if text.endswith("s") else 0
 
 
 class _Clock:
@@ -214,7 +215,8 @@ def _number(what: str, value: object, least: int) -> int:
 
 
 def _duration(seconds: float) -> str:
-    return f"{math.ceil(seconds * 1000)}ms"
+    """Formats the decimal number that the caller wrote, rounded up to a millisecond. As floats, 2.007 * 1000 exceeds 2007."""
+    return f"{math.ceil(fractions.Fraction(repr(seconds)) * 1000)}ms"
 
 
 def _path(kind: str, name: str) -> str:

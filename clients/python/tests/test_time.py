@@ -16,6 +16,13 @@ class TimeTest(unittest.TestCase):
             with self.subTest(case["what"]):
                 self.assertTrue(self.run_case(case["steps"]))
 
+    def test_durations_are_exact(self) -> None:
+        for ms in range(10_000):
+            self.assertEqual(coordd._duration(ms / 1000), f"{ms}ms")
+            self.assertEqual(coordd._nanoseconds(f"{ms // 1000}.{ms % 1000:03}s"), ms * MS)
+        self.assertEqual(coordd._duration(1e-7), "1ms")
+        self.assertEqual(coordd._nanoseconds("86399.999999999s"), 86_399_999_999_999)
+
     def run_case(self, steps: list) -> int:
         clock, term, sent, asked = coordd._Forward(), coordd._Term(), {}, 0
         for step in steps:
