@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/coordd/coordd/pkg/raft"
@@ -25,7 +27,7 @@ var onLeader = []string{"PUT /map/", "DELETE /map/", "POST /members/", "DELETE /
 
 // handler is a member's HTTP API, with what only the leader does sent there.
 func (m *member) handler() http.Handler {
-	return redirect.RedirectToLeader(m.routes(), onLeader, redirect.SourceFunc(m.leader))
+	return redirect.RedirectToLeader(cleanPathsOnly(m.routes()), onLeader, redirect.SourceFunc(m.leader))
 }
 
 func (m *member) routes() *http.ServeMux {
@@ -40,6 +42,17 @@ func (m *member) routes() *http.ServeMux {
 	mux.HandleFunc("POST /snapshot", m.do((*node.Node).Compact))
 	mux.HandleFunc("GET /ready", m.ready)
 	return mux
+}
+
+// cleanPathsOnly rejects the paths that a ServeMux would redirect, and so change into another key.
+func cleanPathsOnly(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if p := r.URL.EscapedPath(); p != "/" && path.Clean(p) != strings.TrimSuffix(p, "/") {
+			http.Error(w, "the path has an empty or dot segment", http.StatusBadRequest)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // leader says where the leader is: each member's URL stands in its metadata, which the configuration carries.

@@ -97,6 +97,7 @@ func testEachMemberServesTheMap(t *testing.T, c *cluster) {
 		"no such member":     c.patiently(1, "DELETE", "/members/99", ""),
 		"no member's ID":     c.patiently(1, "DELETE", "/members/x", ""),
 		"no such read":       c.patiently(1, "GET", "/map/dir/2?read=maybe", ""),
+		"doubled slash":      c.patiently(1, "PUT", "/map/dir//0", "v"),
 		"no such path":       c.patiently(1, "GET", "/other", ""),
 	} {
 		if r.code < 400 || r.code >= 500 {

@@ -216,3 +216,13 @@ func TestAClientFollowsToTheLeader(t *testing.T) {
 		}
 	}
 }
+
+func TestRedirectKeepsEscapedSlashBesideUnescapedByte(t *testing.T) {
+	t.Parallel()
+	h := redirect.RedirectToLeader(http.NotFoundHandler(), []string{"/map/"}, at("http://leader:1"))
+	resp := serve(h, http.MethodPut, "/map/eu|orders%2F42")
+	defer resp.Body.Close()
+	if got, want := resp.Header.Get("Location"), "http://leader:1/map/eu%7Corders%2F42"; got != want {
+		t.Errorf("redirected to %q, want %q", got, want)
+	}
+}

@@ -25,11 +25,29 @@ func (h *redirector) baseOf(leader string) (*url.URL, error) {
 // no request says where it is sent.
 func target(base *url.URL, r *http.Request) string {
 	server := url.URL{Scheme: base.Scheme, Host: base.Host}
-	t := server.String() + strings.TrimSuffix(base.EscapedPath(), "/") + r.URL.EscapedPath()
+	t := server.String() + strings.TrimSuffix(base.EscapedPath(), "/") + escapedPath(r.URL)
 	if r.URL.RawQuery != "" || r.URL.ForceQuery {
 		t += "?" + r.URL.RawQuery
 	}
 	return t
+}
+
+// escapedPath encodes a path without changing its segments. If the client left a byte such as "|"
+// unescaped, URL.EscapedPath turns every %2F into a separator, which names another resource.
+func escapedPath(u *url.URL) string {
+	escaped := u.EscapedPath()
+	if u.RawPath == "" || u.RawPath == escaped {
+		return escaped
+	}
+	if path, err := url.PathUnescape(u.RawPath); err != nil || path != u.Path {
+		return escaped // a handler has rewritten Path
+	}
+	segments := strings.Split(u.RawPath, "/")
+	for i, segment := range segments {
+		segment, _ = url.PathUnescape(segment) // the whole path was decoded above
+		segments[i] = url.PathEscape(segment)
+	}
+	return strings.Join(segments, "/")
 }
 
 // sameServer reports whether a URL is of the server that a request was sent to.
