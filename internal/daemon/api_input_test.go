@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"fmt"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
@@ -91,7 +92,7 @@ func TestBadRequests(t *testing.T) {
 		}
 		t.Run("methods", func(t *testing.T) {
 			t.Parallel()
-			for what, allow := range map[string]string{"PATCH /locks/x": "POST, PUT, DELETE, GET", "POST /members/x": "DELETE", "GET /ids": "POST", "OPTIONS /status": "GET"} {
+			for what, allow := range map[string]string{"PATCH /locks/x": "POST, PUT, DELETE, GET, HEAD", "POST /members/x": "DELETE", "GET /ids": "POST", "OPTIONS /status": "GET, HEAD"} {
 				if a := r.ask(what).want(t, what, 405, "BAD_REQUEST"); a.header.Get("Allow") != allow {
 					t.Errorf("%s: allowed is %q, want %q", what, a.header.Get("Allow"), allow)
 				}
@@ -176,5 +177,84 @@ func TestLargeNumbers(t *testing.T) {
 	}
 	if id, ok := ids[0].(string); !ok || len(id) < 17 {
 		t.Errorf("snowflake: %v", flake)
+	}
+}
+
+// TestAPIPathsAreNeverRedirected spells one lock's path in ways that a ServeMux would redirect.
+func TestAPIPathsAreNeverRedirected(t *testing.T) {
+	t.Parallel()
+	r := run(t, testConfig(t, "n1"))
+	leaderOf([]*running{r})
+	take(t, r, "/locks/eu%7Corders%2F42?ttl=1h")
+	for target, want := range map[string]int{
+		"/api/v1/locks/eu|orders%2F42":                  423,
+		"//api/v1/locks/eu%7Corders%2F42":               423,
+		"/./api//v1//locks/eu|orders%2f42":              423,
+		"http://localhost//api/v1/locks/eu|orders%2F42": 423,
+		"//api/v1/locks/eu%7Corders%2F42/":              404,
+		"//api/v1/locks/x/../eu%7Corders%2F42":          404,
+	} {
+		w, req := httptest.NewRecorder(), httptest.NewRequest("POST", target, nil)
+		req.Host = "localhost"
+		if r.d.web.Handler.ServeHTTP(w, req); w.Code != want {
+			t.Errorf("%s: %d %s, want %d", target, w.Code, w.Body, want)
+		}
+	}
+}
+
+func TestElectionValueAsText(t *testing.T) {
+	t.Parallel()
+	r := run(t, testConfig(t, "n1"))
+	leaderOf([]*running{r})
+	token := take(t, r, "/elections/e?ttl=1h&wait=1.14s&text=node-1")
+	r.as().send("PUT /elections/e", `{"value":null,"text":null}`, tokenHeader, token).want(t, "renew", 200, "")
+	for _, path := range []string{"/elections/e", "/elections", "/locks/e"} {
+		if a := r.ask("GET " + path); !strings.Contains(a.body, `"value":"bm9kZS0x","text":"node-1"`) {
+			t.Errorf("%s: %v", path, a)
+		}
+	}
+}
+
+func TestBatchCommandsFollowParameterRules(t *testing.T) {
+	t.Parallel()
+	r := run(t, testConfig(t, "n1"))
+	leaderOf([]*running{r})
+	s := r.ask("POST /sessions?ttl=1h").want(t, "open", 200, "")
+	a := r.as().send("POST /batch", fmt.Sprintf(`{"session":%q,"secret":%q,"atomic":null,"commands":[
+		{"seq":1,"verb":"election.campaign","name":"e","body":{"wait":"1m","text":"node-1","value":null}},
+		{"seq":null,"verb":"election.observe","name":"e","body":null}]}`, s.text("session"), s.text("secret"))).want(t, "batch", 200, "")
+	if !strings.Contains(a.body, `"GRANTED"`) || !strings.Contains(a.body, `"value":"bm9kZS0x"`) {
+		t.Errorf("batch: %v", a)
+	}
+}
+
+// checkIndexCluster reads at one node with an index and the right or a wrong cluster.
+func checkIndexCluster(t *testing.T, r *running, written told) {
+	t.Helper()
+	cluster, _ := r.d.svc.Cluster()
+	if cluster == "" || written.text("cluster") != cluster {
+		t.Fatalf("%v does not name cluster %q", written, cluster)
+	}
+	for _, path := range []string{"/any/locks", "/any/locks/x", "/any/sequences/s"} {
+		if a := r.ask("GET "+path+"?min_index="+written.text("index")+"&cluster="+cluster).want(t, path, 200, ""); a.text("cluster") != cluster {
+			t.Errorf("%s: %v does not name the cluster", path, a)
+		}
+		for _, index := range []string{"1", "999999999"} {
+			if a := r.ask("GET " + path + "?cluster=0123&min_index=" + index); a.text("code") != "WRONG_CLUSTER" {
+				t.Errorf("%s at index %s of another cluster: %v", path, index, a)
+			}
+		}
+	}
+}
+
+func TestClusterParameterIsChecked(t *testing.T) {
+	t.Parallel()
+	r := run(t, testConfig(t, "n1"))
+	leaderOf([]*running{r})
+	checkIndexCluster(t, r, r.ask("POST /sequences/s"))
+	for _, what := range []string{"GET /locks", "GET /stale/locks", "POST /members/n1/promote", "POST /members/n1/standby", "POST /leader/transfer"} {
+		if a := r.ask(what + "?cluster=0123"); a.text("code") != "WRONG_CLUSTER" {
+			t.Errorf("%s: %v", what, a)
+		}
 	}
 }

@@ -19,9 +19,10 @@ func (r *route) row() string {
 	var takes []string
 	known := r.known()
 	_, secret := known["secret"]
+	_, indexed := known["min_index"]
 	for _, name := range slices.Sorted(maps.Keys(known)) {
 		switch {
-		case name == namespaceParam, name == "cluster", secret && slices.Contains(envelope, name):
+		case name == namespaceParam, name == clusterParam && !indexed, secret && slices.Contains(envelope, name):
 		default:
 			takes = append(takes, "`"+name+"`")
 		}

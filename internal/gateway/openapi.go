@@ -44,6 +44,7 @@ func description(version string) ([]byte, error) {
 		"openapi": "3.0.3",
 		"info": object{"title": "coordd", "version": version, "license": object{"name": "Apache-2.0", "url": "https://www.apache.org/licenses/LICENSE-2.0"},
 			"description": "Locks with fencing tokens, elections, sessions and unique IDs. 64-bit numbers are texts, durations are written 15s or 0.5s, bytes in base64. " +
+				"A parameter that is null in JSON is absent. " +
 				"What a POST or PUT has in its JSON object may as well stand in a form or in the query."},
 		"servers":    []object{{"url": "/"}},
 		"paths":      paths,
@@ -65,16 +66,16 @@ func (s schemas) operation(r *route, failure object) object {
 	known, body := r.known(), object{}
 	for _, name := range slices.Sorted(maps.Keys(known)) {
 		if r.method == post || r.method == put { // some of them are secrets, which URLs don't keep
-			body[name] = s.parameter(known[name])
+			body[name] = withDescription(s.parameter(known[name]), parameterDescriptions[name])
 		} else {
-			params = append(params, object{"name": name, "in": "query", "schema": known[name].schema()})
+			params = append(params, withDescription(object{"name": name, "in": "query", "schema": known[name].schema()}, parameterDescriptions[name]))
 		}
 	}
 	good := object{"description": "Done."}
 	if kind := r.answers; kind != "" {
 		good["content"] = object{kind: object{"schema": object{"type": "string"}}}
 	} else if r.out != nil {
-		good["content"] = object{"application/json": object{"schema": s.of(r.out)}}
+		good["content"] = object{"application/json": object{"schema": s.response(r.out)}}
 	} else if r.example != nil {
 		good["content"] = object{"application/json": object{"schema": s.ofExample(r.example)}}
 	}
@@ -84,6 +85,31 @@ func (s schemas) operation(r *route, failure object) object {
 		op["requestBody"] = object{"content": object{"application/json": object{"schema": object{"type": "object", "properties": body}}}}
 	}
 	return op
+}
+
+// parameterDescriptions explain the parameters that depend on each other.
+var parameterDescriptions = map[string]string{
+	valueParam:   "The election's value in base64. Not allowed together with text.",
+	textParam:    "The election's value as plain text. Not allowed together with value.",
+	"min_index":  "The index of an earlier response. Send that response's cluster too.",
+	clusterParam: "The expected cluster ID. Any other cluster rejects the request with WRONG_CLUSTER.",
+}
+
+func withDescription(o object, text string) object {
+	if text != "" {
+		o["description"] = text
+	}
+	return o
+}
+
+// response describes a message that is a whole response, as answerMessage writes it.
+func (s schemas) response(m proto.Message) object {
+	ref := s.of(m)
+	if d := m.ProtoReflect().Descriptor(); needsCluster(d) {
+		props := s[string(d.Name())].(object)["properties"].(object)
+		props[clusterParam] = object{"type": "string", "description": "The ID of the cluster that index belongs to. Absent while the node does not know the ID."}
+	}
+	return ref
 }
 
 // parameter describes one as JSON has it.
@@ -158,6 +184,9 @@ func (s schemas) message(d protoreflect.MessageDescriptor) object {
 		for i := range d.Fields().Len() {
 			f := d.Fields().Get(i)
 			props[string(f.Name())] = s.field(f)
+		}
+		if props[valueParam] != nil {
+			props[textParam] = object{"type": "string", "description": "The value as plain text. Absent if the value is not valid UTF-8."}
 		}
 	}
 	return object{"$ref": "#/components/schemas/" + name}

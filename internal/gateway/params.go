@@ -12,15 +12,15 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/service"
 	"github.com/coordd/coordd/internal/service/natsserver"
 )
@@ -31,10 +31,24 @@ type params map[string]json.RawMessage
 const (
 	namespaceParam   = "namespace"
 	defaultNamespace = "default"
+	clusterParam     = "cluster"
+	// An election's value is given either in base64 or as plain text.
+	valueParam, textParam = "value", "text"
 )
 
-// readParams reads the query and the body, which is a JSON object or a form, and refuses what the route does not know.
+// readParams reads a request's parameters and rewrites them in the notation of protobuf JSON.
+// Handlers never see null or text.
 func readParams(w http.ResponseWriter, r *http.Request, at *route) (params, error) {
+	p, err := readQueryAndBody(w, r, at)
+	if err != nil {
+		return nil, err
+	}
+	return p, cmp.Or(p.textToValue(), p.normalizeCommands())
+}
+
+// readQueryAndBody reads the query and the body, which is a JSON object or a form, and rejects
+// parameters that the route does not have.
+func readQueryAndBody(w http.ResponseWriter, r *http.Request, at *route) (params, error) {
 	p := make(params)
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
@@ -54,7 +68,7 @@ func readParams(w http.ResponseWriter, r *http.Request, at *route) (params, erro
 	case err != nil:
 		return nil, badRequest("the body did not come whole, or not in time: %v", err)
 	}
-	if body = service.AfterSpace(body); len(body) == 0 {
+	if body = service.AfterSpace(body); len(body) == 0 || isNull(bytes.TrimSpace(body)) {
 		return p, nil
 	}
 	if body[0] == '{' {
@@ -71,6 +85,9 @@ func readParams(w http.ResponseWriter, r *http.Request, at *route) (params, erro
 }
 
 func (p params) addJSON(body []byte, at *route) error {
+	if !document.ValidUnicode(body) {
+		return badRequest("the JSON body has invalid UTF-8 or an unpaired surrogate")
+	}
 	fields, err := service.SplitObject(body)
 	if err != nil {
 		return badRequest("the JSON body is not right: %v", err)
@@ -80,14 +97,38 @@ func (p params) addJSON(body []byte, at *route) error {
 		if err != nil {
 			return err
 		}
-		if text := ""; f.duration && json.Unmarshal(value, &text) == nil {
-			value, _ = json.Marshal(inSeconds(text)) // a text always can be
+		if isNull(value) {
+			continue
 		}
 		if p[name] != nil {
-			return badRequest("%s stands in the query and in the body", name)
+			return errSetTwice(name)
 		}
-		p[name] = value
+		p[name] = f.normalize(value)
 	}
+	return nil
+}
+
+func isNull(value json.RawMessage) bool { return string(value) == "null" }
+
+func errSetTwice(name string) error {
+	return badRequest("%s is set in both the query and the body", name)
+}
+
+// textToValue replaces the text parameter with the value that has the same bytes.
+func (p params) textToValue() error {
+	raw := p[textParam]
+	delete(p, textParam)
+	if raw == nil || isNull(raw) {
+		return nil
+	}
+	if p[valueParam] != nil {
+		return badRequest("both value and text are set: use value for base64 or text for plain text")
+	}
+	var text string
+	if json.Unmarshal(raw, &text) != nil {
+		return badRequest("text must be a string, not %.100s", raw)
+	}
+	p.set(valueParam, base64.StdEncoding.EncodeToString([]byte(text)))
 	return nil
 }
 
@@ -98,7 +139,7 @@ func (p params) addForm(form url.Values, at *route) error {
 			return err
 		}
 		if p[name] != nil {
-			return badRequest("%s stands in the query and in the body", name)
+			return errSetTwice(name)
 		}
 		if p[name], err = f.json(name, form[name]); err != nil {
 			return err
@@ -132,8 +173,30 @@ func kindOf(f protoreflect.FieldDescriptor) (k kind) {
 	return k
 }
 
+// normalize rewrites a JSON value in the notation of protobuf JSON. A malformed value stays
+// unchanged, so that decoding reports the error.
+func (k kind) normalize(value json.RawMessage) json.RawMessage {
+	switch {
+	case k.duration:
+		if text := ""; json.Unmarshal(value, &text) == nil {
+			value, _ = json.Marshal(inSeconds(text)) // cannot fail for a string
+		}
+	case k.mapping && bytes.Contains(value, []byte("null")):
+		if entries, err := service.SplitObject(value); err == nil {
+			maps.DeleteFunc(entries, func(_ string, v json.RawMessage) bool { return isNull(v) })
+			value, _ = json.Marshal(entries) // cannot fail for JSON that was just parsed
+		}
+	}
+	return value
+}
+
 // json writes texts of a query or a form as JSON. The service reads numbers, durations and bytes from texts.
 func (k kind) json(name string, texts []string) (json.RawMessage, error) {
+	for _, text := range texts {
+		if !utf8.ValidString(text) { // json.Marshal would silently replace the bytes
+			return nil, badRequest("%s is not valid UTF-8", name)
+		}
+	}
 	var value any
 	switch {
 	case k.mapping:
@@ -153,10 +216,10 @@ func (k kind) json(name string, texts []string) (json.RawMessage, error) {
 	case len(texts) != 1:
 		return nil, badRequest("%s is there %d times", name, len(texts))
 	case k.flag:
-		switch texts[0] {
-		case "", "1", "true", "yes":
+		switch strings.ToLower(texts[0]) {
+		case "", "1", "true", "t", "yes", "y", "on":
 			value = true
-		case "0", "false", "no":
+		case "0", "false", "f", "no", "n", "off":
 			value = false
 		default:
 			return nil, badRequest("%s is true or false, not %.100q", name, texts[0])
@@ -167,7 +230,9 @@ func (k kind) json(name string, texts []string) (json.RawMessage, error) {
 		value = inSeconds(texts[0])
 	case k.bytes:
 		b, err := base64.RawStdEncoding.DecodeString(asBase64.Replace(texts[0]))
-		if err != nil { // the text may be a secret
+		if err != nil && name == valueParam {
+			return nil, badRequest("value is not written in base64: use text for plain text")
+		} else if err != nil { // the text may be a secret
 			return nil, badRequest("%s is not written in base64", name)
 		}
 		value = b
@@ -179,15 +244,6 @@ func (k kind) json(name string, texts []string) (json.RawMessage, error) {
 
 // asBase64 takes all forms for one, and a space for the + that it was before the form was read.
 var asBase64 = strings.NewReplacer(" ", "+", "-", "+", "_", "/", "=", "")
-
-// inSeconds writes a duration like 500ms or 1m as the contract's messages have it. What is none the service explains.
-func inSeconds(text string) string {
-	d, err := time.ParseDuration(text)
-	if err != nil {
-		return text
-	}
-	return strconv.FormatFloat(d.Seconds(), 'f', -1, 64) + "s"
-}
 
 // namespace takes the namespace out. It is checked before it becomes part of a subject.
 func (c *call) namespace() (string, error) {

@@ -1,7 +1,14 @@
 package gateway
 
 import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"net/http"
+	"unicode/utf8"
+
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/coordd/coordd/internal/document"
 )
@@ -12,7 +19,103 @@ func (c *call) answerMessage(m proto.Message) error {
 	if err != nil {
 		return err
 	}
+	return c.answerEncoded(body, m)
+}
+
+// answerEncoded responds with body, the compact JSON of a message of m's type, and adds the fields
+// that only HTTP has: text and cluster.
+func (c *call) answerEncoded(body []byte, m proto.Message) error {
+	body = withText(body)
+	if needsCluster(m.ProtoReflect().Descriptor()) {
+		id, _ := c.g.cfg.Cluster()
+		body = withCluster(body, id)
+	}
 	c.wrote = true
-	writeJSON(c.w, 200, body)
+	writeJSON(c.w, http.StatusOK, body)
 	return nil
+}
+
+// needsCluster reports whether a response has an index but does not name the index's cluster.
+func needsCluster(d protoreflect.MessageDescriptor) bool {
+	return d.Fields().ByName("index") != nil && d.Fields().ByName(clusterParam) == nil
+}
+
+// withCluster appends the hexadecimal cluster ID, if known, to a JSON object that has fields.
+func withCluster(body []byte, id string) []byte {
+	open, ok := bytes.CutSuffix(body, []byte("}"))
+	if !ok || id == "" {
+		return body
+	}
+	return append(append(append(open, `,"`+clusterParam+`":"`...), id...), `"}`...)
+}
+
+// withText adds a text field after each value field that holds valid UTF-8. body is the compact
+// JSON of a message. Quotes inside strings are escaped, so the patterns match only keys.
+func withText(body []byte) []byte {
+	const valueKey = `,"` + valueParam + `":"`
+	var out []byte
+	copied := 0
+	for at := 0; ; {
+		i := bytes.Index(body[at:], []byte(valueKey))
+		if i < 0 {
+			break
+		}
+		key := at + i
+		if at = skipMetadata(body, at, key); at > key {
+			continue
+		}
+		at += len(valueKey)
+		encoded, _, closed := bytes.Cut(body[at:], []byte(`"`))
+		if !closed {
+			break
+		}
+		at += len(encoded) + 1
+		value, err := base64.StdEncoding.AppendDecode(nil, encoded)
+		if err != nil || !utf8.Valid(value) {
+			continue
+		}
+		if out == nil {
+			out = make([]byte, 0, len(body)+128) // with room for the cluster ID
+		}
+		out = append(append(out, body[copied:at]...), `,"`+textParam+`":`...)
+		out, copied = appendString(out, value), at
+	}
+	if out == nil {
+		return body
+	}
+	return append(out, body[copied:]...)
+}
+
+// appendString appends text as a JSON string.
+func appendString(out, text []byte) []byte {
+	if len(text) == 0 { // the value of every ordinary lock
+		return append(out, `""`...)
+	}
+	quoted, _ := json.Marshal(string(text)) // cannot fail for a string
+	return append(out, quoted...)
+}
+
+// skipMetadata advances from at to key, or to the end of the metadata map that contains key.
+// Callers choose the keys of metadata, and "value" may be one of them.
+func skipMetadata(body []byte, at, key int) int {
+	const start = `"metadata":{`
+	if i := bytes.LastIndex(body[at:key], []byte(start)); i >= 0 {
+		return max(key, endOfMap(body, at+i+len(start)))
+	}
+	return key
+}
+
+// endOfMap returns the position of the brace that closes a map of strings whose entries start at i.
+func endOfMap(body []byte, i int) int {
+	for quoted := false; i < len(body); i++ {
+		switch c := body[i]; {
+		case c == '\\':
+			i++
+		case c == '"':
+			quoted = !quoted
+		case c == '}' && !quoted:
+			return i
+		}
+	}
+	return len(body)
 }

@@ -83,6 +83,9 @@ func (r *route) params() map[string]kind {
 	for name, k := range r.also {
 		all[name] = k
 	}
+	if _, ok := all[valueParam]; ok {
+		all[textParam] = kind{}
+	}
 	return all
 }
 
@@ -116,14 +119,11 @@ func (r *route) segments(path []string) map[string]string {
 	return found
 }
 
-// find returns the route of a request, whose path is still encoded: a slash within a name is not one between names.
-func find(method, escaped string) (*route, map[string]string, error) {
-	path := strings.Split(escaped, "/")
-	for i := range path {
-		var err error
-		if path[i], err = url.PathUnescape(path[i]); err != nil {
-			return nil, nil, badRequest("the path can't be read: %v", err)
-		}
+// find returns the route of a request and the values of the route's path parameters.
+func find(method string, u *url.URL) (*route, map[string]string, error) {
+	path, err := splitPath(u)
+	if err != nil {
+		return nil, nil, err
 	}
 	if method == http.MethodHead {
 		method = http.MethodGet
@@ -134,25 +134,22 @@ func find(method, escaped string) (*route, map[string]string, error) {
 		case !r.fits(path) || slices.Contains(allowed, r.method):
 		case r.method == method:
 			return r, r.segments(path), nil
+		case r.method == get:
+			allowed = append(allowed, get, http.MethodHead)
 		default:
 			allowed = append(allowed, r.method)
 		}
 	}
 	if allowed == nil {
-		return nil, nil, refuse(coorddv1.CodeNotFound, "there is no route %s%s; %s/openapi.json lists all", Base, escaped, Base)
+		return nil, nil, refuse(coorddv1.CodeNotFound, "there is no route %s; %s/openapi.json lists all", rawPath(u), Base)
 	}
 	e := badRequest("%s is not one of the methods here: %s", method, strings.Join(allowed, ", "))
 	e.status, e.allow = http.StatusMethodNotAllowed, strings.Join(allowed, ", ")
 	return nil, nil, e
 }
 
-// Serves reports whether a request is one for a gateway.
-func Serves(r *http.Request) bool {
-	return r.URL.Path == Base || strings.HasPrefix(r.URL.Path, Base+"/")
-}
-
 // findRoute sets the route and the path segments of the request.
 func (c *call) findRoute() (err error) {
-	c.route, c.segment, err = find(c.r.Method, strings.TrimPrefix(c.r.URL.EscapedPath(), Base))
+	c.route, c.segment, err = find(c.r.Method, c.r.URL)
 	return err
 }

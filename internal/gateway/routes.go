@@ -137,7 +137,7 @@ var routes = []*route{
 func init() {
 	routes = append(routes, &route{method: get, path: "/openapi.json", about: "This description.", public: true, example: object{"openapi": "3.0.3"}, serve: describe})
 	for _, r := range routes {
-		r.pattern = strings.Split(r.path, "/")
+		r.pattern = strings.Split(r.path[1:], "/")
 	}
 }
 
@@ -158,14 +158,21 @@ func replaceMember(op *client.Operator, ctx context.Context, _ string, in *coord
 }
 
 func promoteMember(op *client.Operator, ctx context.Context, _ string, in *coorddv1.MemberRequest) (*coorddv1.MemberReply, error) {
-	return op.PromoteMember(ctx, in.GetName())
+	out := new(coorddv1.MemberReply)
+	return out, op.Do(ctx, "member.promote", "", in, out)
 }
 
 func standby(op *client.Operator, ctx context.Context, _ string, in *coorddv1.MemberStandbyRequest) (*coorddv1.MemberReply, error) {
-	return op.SetStandby(ctx, in.GetName(), !in.GetOff())
+	out := new(coorddv1.MemberReply)
+	return out, op.Do(ctx, "member.standby", "", in, out)
 }
 
 func transfer(op *client.Operator, ctx context.Context, _ string, in *coorddv1.LeaderTransferRequest) (*coorddv1.LeaderTransferReply, error) {
+	if in.GetCluster() != "" { // TransferLeadership cannot pass the cluster on
+		if err := op.Do(ctx, memberList, "", &coorddv1.MemberListRequest{Cluster: in.GetCluster()}, new(coorddv1.MemberListReply)); err != nil {
+			return nil, err
+		}
+	}
 	return op.TransferLeadership(ctx, in.GetTo())
 }
 

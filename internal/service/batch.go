@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 )
 
@@ -95,10 +96,15 @@ func decodeNested(raw json.RawMessage) (c nested, bad *coorddv1.Error) {
 		var err error
 		switch key {
 		case "seq":
-			c.seq, err = strconv.ParseUint(string(bytes.Trim(v, `"`)), 10, 64)
+			if string(v) != "null" {
+				c.seq, err = strconv.ParseUint(string(bytes.Trim(v, `"`)), 10, 64)
+			}
 		case "verb":
 			err = json.Unmarshal(v, &c.verb)
 		case "name":
+			if !document.ValidUnicode(v) {
+				return c, badRequest("name has invalid UTF-8 or an unpaired surrogate")
+			}
 			err = json.Unmarshal(v, &c.name)
 		case "body":
 			c.body = v

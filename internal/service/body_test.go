@@ -531,3 +531,15 @@ func TestTheRightFormIsShown(t *testing.T) {
 		}
 	}
 }
+
+func TestBatchCommandNullAndUnicode(t *testing.T) {
+	t.Parallel()
+	if c, bad := decodeNested([]byte(`{"seq":null,"verb":"lock.list","name":null,"body":null}`)); bad != nil || c.seq != 0 || c.name != "" {
+		t.Errorf("null fields: got %+v, %v", c, bad)
+	}
+	for _, name := range []string{"\xff", `\ud800`} {
+		if c, bad := decodeNested([]byte(`{"verb":"lock.get","name":"` + name + `"}`)); bad == nil {
+			t.Errorf("name %q became %q", name, c.name)
+		}
+	}
+}

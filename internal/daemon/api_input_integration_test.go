@@ -1,0 +1,28 @@
+//go:build integration
+
+package daemon
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+func TestFollowersRejectAnotherClustersIndex(t *testing.T) {
+	t.Parallel()
+	nodes := runAll(t, staticConfigs(t, 3))
+	written := leaderOf(nodes).as().retry("POST /sequences/s", "", keyHeader, "create")
+	for _, r := range nodes {
+		err := testenv.Poll("the cluster ID", func() error {
+			if id, _ := r.d.svc.Cluster(); id == "" {
+				return errors.New("unknown")
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		checkIndexCluster(t, r, written)
+	}
+}

@@ -1,0 +1,86 @@
+package gateway
+
+import (
+	"encoding/json"
+	"sync"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/coordd/coordd/internal/service"
+)
+
+// commandsParam is the list of commands in a batch.
+const commandsParam = "commands"
+
+// requestFields returns the fields of each verb's request.
+var requestFields = sync.OnceValue(func() map[string]protoreflect.FieldDescriptors {
+	all := make(map[string]protoreflect.FieldDescriptors)
+	for _, r := range routes {
+		if r.verb != "" && r.in != nil {
+			all[r.verb] = r.in.ProtoReflect().Descriptor().Fields()
+		}
+	}
+	return all
+})
+
+// normalizeCommands applies the rules for JSON parameters to the commands of a batch. The gateway
+// does this so that the rules also hold with a leader of an older release. Malformed commands
+// stay unchanged: the service reports them.
+func (p params) normalizeCommands() error {
+	var commands []json.RawMessage
+	if raw := p[commandsParam]; raw == nil || json.Unmarshal(raw, &commands) != nil {
+		return nil
+	}
+	for i := range commands {
+		var err error
+		if commands[i], err = normalizeCommand(commands[i]); err != nil {
+			return badRequest("command %d: %v", i, err)
+		}
+	}
+	var err error
+	p[commandsParam], err = json.Marshal(commands)
+	return err
+}
+
+func normalizeCommand(raw json.RawMessage) (json.RawMessage, error) {
+	command, err := service.SplitObject(raw)
+	if err != nil {
+		return raw, nil
+	}
+	if isNull(command["seq"]) { // older leaders reject null here
+		delete(command, "seq")
+	}
+	var verb string
+	_ = json.Unmarshal(command["verb"], &verb) // a malformed verb has no fields
+	fields := requestFields()[verb]
+	if body, err := service.SplitObject(command["body"]); err == nil && fields != nil {
+		if err := params(body).normalizeBody(fields); err != nil {
+			return nil, err
+		}
+		if command["body"], err = json.Marshal(body); err != nil {
+			return nil, err
+		}
+	}
+	return json.Marshal(command)
+}
+
+// normalizeBody normalizes the body of one command.
+func (p params) normalizeBody(fields protoreflect.FieldDescriptors) error {
+	for name, value := range p {
+		f := fields.ByName(protoreflect.Name(name))
+		if f == nil {
+			f = fields.ByJSONName(name)
+		}
+		switch {
+		case f == nil:
+		case isNull(value):
+			delete(p, name)
+		default:
+			p[name] = kindOf(f).normalize(value)
+		}
+	}
+	if fields.ByName(valueParam) == nil {
+		return nil
+	}
+	return p.textToValue()
+}

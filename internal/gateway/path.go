@@ -1,0 +1,73 @@
+package gateway
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+)
+
+// Serves reports whether a request is for the API, however its path spells Base. Such a request
+// must never reach an http.ServeMux, whose redirects change names.
+func Serves(r *http.Request) bool {
+	if _, ok := belowBase(rawPath(r.URL)); ok {
+		return true
+	}
+	// A ServeMux may treat %2F as a separator. The gateway responds to such a path with 404.
+	_, ok := belowBase(r.URL.Path)
+	return ok
+}
+
+// splitPath returns the decoded segments of a path below Base. This is the only place where a path
+// becomes names. Each segment is decoded exactly once and never normalized: "." and ".." are
+// names, and an empty segment is an empty name. A path outside Base has no segments.
+func splitPath(u *url.URL) ([]string, error) {
+	rest, ok := belowBase(rawPath(u))
+	if !ok {
+		return nil, nil
+	}
+	segments := strings.Split(rest, "/")
+	for i, segment := range segments {
+		var err error
+		if segments[i], err = url.PathUnescape(segment); err != nil {
+			return nil, badRequest("invalid path: %v", err)
+		}
+	}
+	return segments, nil
+}
+
+// rawPath returns the path as the client sent it. URL.EscapedPath alone does not: if the path has
+// an unescaped byte such as "|", that method encodes the decoded path again and loses every %2F.
+func rawPath(u *url.URL) string {
+	if u.RawPath != "" {
+		return u.RawPath
+	}
+	return u.EscapedPath()
+}
+
+// belowBase returns what follows Base and its slashes in an encoded path. No name can precede that
+// point, so doubled slashes and dot segments are resolved up to there: a base URL with a trailing
+// slash addresses the same locks as one without.
+func belowBase(path string) (rest string, ok bool) {
+	if rest, ok := strings.CutPrefix(path, Base+"/"); ok {
+		return strings.TrimLeft(rest, "/"), true
+	}
+	var resolved []string
+	for path != "" {
+		var segment string
+		segment, path, _ = strings.Cut(path, "/")
+		if decoded, err := url.PathUnescape(segment); err == nil {
+			segment = decoded
+		}
+		switch segment {
+		case "", ".":
+		case "..":
+			resolved = resolved[:max(0, len(resolved)-1)]
+		default:
+			resolved = append(resolved, segment)
+		}
+		if len(resolved) == 2 && "/"+resolved[0]+"/"+resolved[1] == Base {
+			return strings.TrimLeft(path, "/"), true
+		}
+	}
+	return "", false
+}
