@@ -1,40 +1,55 @@
 package gateway
 
 import (
-	"errors"
+	"cmp"
 	"net/http"
+	"strconv"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 )
 
-// saveSnapshot sends a snapshot as it comes from the leader.
+// saveSnapshot streams a snapshot from the leader. If the transfer fails midway, the server closes the connection short of the
+// Content-Length. HTTP/1.0, which nginx speaks to its upstreams by default, has no other way to signal a truncated body.
 func saveSnapshot(c *call) error {
 	d := &download{c: c}
-	_, err := c.op.SaveSnapshot(c.ctx, d, nil)
-	if err != nil && d.sent > 0 {
-		panic(http.ErrAbortHandler) // the caller is not to take a part for the whole
-	}
-	return err
+	_, err := c.op.SaveSnapshot(c.ctx, d, d.send)
+	return cmp.Or(err, d.err)
 }
 
-// download writes a file whose parts come in order to a caller.
+// download forwards the parts of one snapshot to the caller. The client reports the total size only after it has written a part,
+// so WriteAt keeps the part and send writes it.
 type download struct {
 	c    *call
+	part []byte
 	sent int64
+	err  error // of the last write to the caller
 }
 
-var errBegunAnew = errors.New("another member leads, and its snapshot is another one: ask again")
+var errSnapshotRestarted = refuse(coorddv1.CodeNotLeader, "the leader changed during the download: retry")
 
 // WriteAt implements io.WriterAt.
 func (d *download) WriteAt(b []byte, at int64) (int, error) {
-	if at != d.sent {
-		return 0, errBegunAnew
+	if d.err != nil {
+		return 0, d.err
 	}
-	if d.sent == 0 {
+	if at != d.sent { // the parts of two snapshots must not be joined
+		return 0, errSnapshotRestarted
+	}
+	d.part = append(d.part[:0], b...)
+	return len(b), nil
+}
+
+// send writes the pending part of a snapshot of size bytes.
+func (d *download) send(_, size int64) {
+	if !d.c.wrote {
 		h := d.c.w.Header()
 		h.Set("Content-Type", "application/octet-stream")
 		h.Set("Content-Disposition", `attachment; filename="coordd.snapshot"`)
+		h.Set("Content-Length", strconv.FormatInt(size, 10))
+		h.Set("Cache-Control", "no-store, no-transform") // a proxy that compresses drops the length
 		d.c.wrote = true
+		d.c.w.WriteHeader(http.StatusOK)
 	}
-	n, err := d.c.w.Write(b)
-	d.sent += int64(n)
-	return n, err
+	_, d.err = d.c.w.Write(d.part)
+	d.sent += int64(len(d.part))
 }
