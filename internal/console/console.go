@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/pprof"
 	"path"
+	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 )
@@ -44,13 +45,33 @@ func Handler(cfg Config) http.Handler {
 	servePage(mux)
 	mux.HandleFunc("/", notFound)
 	if cfg.Pprof {
+		mux.HandleFunc("/debug/pprof", func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Location", "pprof/") // relative, to stay below a proxy's path prefix
+			w.WriteHeader(http.StatusMovedPermanently)
+		})
 		mux.HandleFunc("/debug/pprof/", pprof.Index)
 		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
 		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	}
-	return withSafeHeaders(mux)
+	return withSafeHeaders(withCleanPath(mux))
+}
+
+// withCleanPath serves a path such as //readyz in place. ServeMux would redirect to the clean path, which loses a proxy's path
+// prefix and escapes the path again: a client that followed such a redirect to the API would acquire a different lock.
+func withCleanPath(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		clean := path.Clean("/" + r.URL.Path)
+		if clean != "/" && strings.HasSuffix(r.URL.Path, "/") {
+			clean += "/"
+		}
+		if clean != r.URL.Path {
+			r = r.Clone(r.Context())
+			r.URL.Path, r.URL.RawPath = clean, ""
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // servePage serves each file of the page under its own name, and index.html as /.

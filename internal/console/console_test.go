@@ -147,3 +147,34 @@ func TestProfilesAreOffUnlessAskedFor(t *testing.T) {
 		t.Errorf("pprof: %d", code)
 	}
 }
+
+func TestHandlerDoesNotRedirectUncleanPaths(t *testing.T) {
+	t.Parallel()
+	h := Handler(Config{Metrics: http.NotFoundHandler(), Pprof: true})
+	for target, want := range map[string]int{
+		"//api/v1/locks/a%2Fb": 404, "/x/../api/v1/locks/a%20b": 404, "/./api/v1/locks/%C3%A4": 404, "/x//y/": 404,
+		"//readyz": 200, "//": 200, "//main.js": 200, "//debug/pprof/": 200,
+	} {
+		if code, _, head := get(t, h, "GET", "http://node"+target); code != want || head.Get("Location") != "" {
+			t.Errorf("%s: status %d, Location %q; want %d and no redirect", target, code, head.Get("Location"), want)
+		}
+	}
+	if _, _, head := get(t, h, "GET", "/debug/pprof"); head.Get("Location") != "pprof/" {
+		t.Errorf("/debug/pprof redirects to %q, want a relative URL", head.Get("Location"))
+	}
+}
+
+// An absolute path would leave the prefix under which a proxy serves the page.
+func TestPageUsesRelativeURLs(t *testing.T) {
+	t.Parallel()
+	absolute := regexp.MustCompile(`(?:src="|href="|from '|url\(|fetch\(.)/|['"}` + "`" + `]/(?:api/|readyz)`)
+	files, err := page.ReadDir("page")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range files {
+		if body, err := page.ReadFile("page/" + f.Name()); err != nil || absolute.Match(body) {
+			t.Errorf("%s has the absolute URL %q (%v)", f.Name(), absolute.Find(body), err)
+		}
+	}
+}

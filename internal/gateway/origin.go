@@ -15,8 +15,24 @@ func CheckOrigin(origin string) bool {
 	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" && u.User == nil && origin == u.Scheme+"://"+strings.ToLower(u.Host)
 }
 
-// checkOrigin refuses what pages of other hosts have browsers ask: a page on the internet must not take a lock, or read who holds one,
-// through somebody's browser. done says that the request was a browser's question whether it may ask.
+// canonicalOrigin returns an origin as browsers send it: in lower case and without the scheme's default port.
+func canonicalOrigin(origin string) string {
+	origin = strings.ToLower(origin)
+	if strings.HasPrefix(origin, "https://") {
+		return strings.TrimSuffix(origin, ":443")
+	}
+	return strings.TrimSuffix(origin, ":80")
+}
+
+// fromOwnPage reports whether a request with an Origin header comes from a page at the address that the browser sent it to.
+// A proxy may rewrite Host, but no script can set Sec-Fetch-Site. Browsers send that header only over HTTPS and to the loopback.
+func fromOwnPage(r *http.Request, origin string) bool {
+	return r.Header.Get("Sec-Fetch-Site") == "same-origin" ||
+		origin == canonicalOrigin("http://"+r.Host) || origin == canonicalOrigin("https://"+r.Host)
+}
+
+// checkOrigin rejects cross-origin requests: a page on the internet must not acquire or read locks through a visitor's browser.
+// done reports that the request was a CORS preflight and has its response.
 func (c *call) checkOrigin() (done bool, err error) {
 	origin := c.r.Header.Get("Origin")
 	if origin == "" {
@@ -25,11 +41,13 @@ func (c *call) checkOrigin() (done bool, err error) {
 		}
 		return false, nil
 	}
-	if u, err := url.Parse(origin); err == nil && strings.EqualFold(u.Host, c.r.Host) && (u.Scheme == "http" || u.Scheme == "https") {
+	canonical := canonicalOrigin(origin)
+	if fromOwnPage(c.r, canonical) {
 		return false, nil
 	}
-	if !slices.Contains(c.g.cfg.Origins, strings.ToLower(origin)) {
-		return false, refuse(coorddv1.CodeDenied, "pages of %.200q may not use this API; --http-origins lists those that may", origin)
+	listed := slices.ContainsFunc(c.g.cfg.Origins, func(o string) bool { return canonicalOrigin(o) == canonical })
+	if !listed {
+		return false, errOrigin(canonical)
 	}
 	h := c.w.Header()
 	h.Set("Access-Control-Allow-Origin", origin)
@@ -43,4 +61,12 @@ func (c *call) checkOrigin() (done bool, err error) {
 	h.Set("Access-Control-Max-Age", "600")
 	c.w.WriteHeader(http.StatusNoContent)
 	return true, nil
+}
+
+// errOrigin rejects an origin, with advice if --http-origins accepts the value.
+func errOrigin(origin string) error {
+	if len(origin) > 300 || !CheckOrigin(origin) {
+		return refuse(coorddv1.CodeDenied, "pages of %.200q may not use this API", origin)
+	}
+	return refuse(coorddv1.CodeDenied, "pages of %q may not use this API; to allow them, start the nodes with --http-origins %s", origin, origin)
 }

@@ -29,8 +29,11 @@ export function reached(ok) {
   reach.changed()
 }
 
-/** @param {string} path @param {Record<string, string | number>} [params] */
-export const address = (path, params = {}) => `/api/v1${path}?${new URLSearchParams(Object.entries(params).flatMap(([k, v]) => v === '' ? [] : [[k, String(v)]]))}`.replace(/\?$/, '')
+/**
+ * address returns a URL relative to the page, which a proxy may serve under a path prefix.
+ * @param {string} path @param {Record<string, string | number>} [params]
+ */
+export const address = (path, params = {}) => `api/v1${path}?${new URLSearchParams(Object.entries(params).flatMap(([k, v]) => v === '' ? [] : [[k, String(v)]]))}`.replace(/\?$/, '')
 
 /**
  * ask asks for something, or has it done if there is a body.
@@ -50,6 +53,7 @@ export async function ask(path, params, { body, signal } = {}) {
       headers: { ...authorization(), ...body && { 'Content-Type': 'application/json' } },
     })
     const text = await answer.text()
+    if (fromProxy(answer)) throw new Error(`HTTP status ${answer.status}`)
     reached(true)
     if (!answer.ok) throw refusal(answer.status, text)
     return JSON.parse(text)
@@ -62,6 +66,12 @@ export async function ask(path, params, { body, signal } = {}) {
     signal?.removeEventListener('abort', stop)
   }
 }
+
+/**
+ * fromProxy reports whether a response is the error page of a proxy that cannot reach the node.
+ * @param {Response} response
+ */
+const fromProxy = response => response.status >= 502 && response.status <= 504 && !response.headers.get('Content-Type')?.startsWith('application/json')
 
 /**
  * refusal reads an error object.
@@ -79,7 +89,7 @@ export function refusal(status, text) {
 /** notReady asks what a node still lacks, in words; nothing: it is ready, or does not answer. */
 export async function notReady() {
   try {
-    const text = await (await fetch('/readyz?verbose')).text()
+    const text = await (await fetch('readyz?verbose')).text()
     return [...text.matchAll(/^\[-\](\S+) failed: (.*)$/gm)].map(([, check, why]) => `${check}: ${why}`)
   } catch {
     return []

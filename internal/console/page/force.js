@@ -45,7 +45,8 @@ export function force(place, { lock, now }, h) {
       dialog.close()
     } catch (err) {
       if (!(err instanceof Refused)) throw err
-      const advice = err.status === 401 || err.status === 403 ? el('button', { type: 'button', onclick: () => logIn(() => show(refused, `Logged in as ${login()?.name}. Try again.`)) }, 'Log in as an operator')
+      const needsLogin = err.status === 401 || err.status === 403 && !err.message.includes('--http-origins')
+      const advice = needsLogin ? el('button', { type: 'button', onclick: () => logIn(() => show(refused, `Logged in as ${login()?.name}. Try again.`)) }, 'Log in as an operator')
         : err.code === 'NOT_HELD' && 'This hold is over: close this and look who has the lock.'
       show(refused, err.message, '. ', advice)
     }

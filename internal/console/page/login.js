@@ -3,7 +3,8 @@
 import { ask, Refused } from './api.js'
 import { el, show } from './dom.js'
 
-const key = 'coordd.login'
+// One origin may serve the consoles of several clusters under different paths, and each has its own login.
+const key = `coordd.login ${location.pathname}`
 
 /** @typedef {{name: string, header: string}} Login */
 

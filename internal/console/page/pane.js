@@ -1,6 +1,6 @@
 // The part of the page that shows what the place in the URL names, and keeps it up to date.
 
-import { ask, notReady, Refused } from './api.js'
+import { address, ask, notReady, Refused } from './api.js'
 import { el, show } from './dom.js'
 import { timeOfDay } from './format.js'
 import { follow } from './stream.js'
@@ -95,7 +95,7 @@ async function problem(err) {
   if (lacks.length > 0) return { title: 'This node is not ready', more: [el('ul', null, ...lacks.map(l => el('li', null, l))), el('p', null, 'The page goes on by itself. All nodes at once shows'), run('coordd status')] }
   switch (err.code === 'DENIED' ? err.status : err.code) {
     case 401:
-      return { title: 'Only users who say who they are see this', more: [el('p', null, 'Log in above. On the command line:'), run(`curl -u NAME:PASSWORD ${location.origin}/api/v1/locks`)] }
+      return { title: 'Only users who say who they are see this', more: [el('p', null, 'Log in above. On the command line:'), run(`curl -u NAME:PASSWORD ${new URL(address('/locks'), location.href)}`)] }
     case 403:
       return { title: 'You may not see this', more: [el('p', null, `${err.message}.`), el('p', null, 'The file of ', el('code', null, '--nats-users'), ' says what each user may do.')] }
     case 'NOT_LEADER':

@@ -23,7 +23,7 @@ export async function follow(path, params, event, live, signal) {
     let timer = setTimeout(stop, silence)
     try {
       const answer = await fetch(address(path, params), { signal: attempt.signal, headers: { ...authorization(), ...last && { 'Last-Event-ID': last } } })
-      reached(true)
+      if (answer.status < 500) reached(true) // a proxy may have sent any other status
       if (answer.status >= 400 && answer.status < 500 && answer.status !== 429) return
       if (answer.ok && answer.body) {
         live(true)
