@@ -1,7 +1,9 @@
 package daemon
 
 import (
+	"cmp"
 	"fmt"
+	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -28,13 +30,22 @@ func forHosts(next http.Handler, addresses ...string) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
-		text := fmt.Sprintf("this node does not know itself as %q: use its IP address, or start it with --http-advertise %s", host, r.Host)
+		text := fmt.Sprintf("this node does not know itself as %q: use its IP address", host)
+		if address := advertiseFor(r.Host); CheckAddress(address, false) == nil {
+			text += ", or start it with --http-advertise " + address
+		}
 		if gateway.Serves(r) {
 			gateway.Misdirected(w, text)
 			return
 		}
 		http.Error(w, text, http.StatusMisdirectedRequest)
 	})
+}
+
+// advertiseFor returns the value of --http-advertise that admits a Host header. The setting needs a port, which the header omits
+// if it is the default.
+func advertiseFor(header string) string {
+	return net.JoinHostPort(hostName(header), cmp.Or((&url.URL{Host: header}).Port(), "80"))
 }
 
 // hostName is the host of an address, with or without a port, in the form in which names are compared.

@@ -3,6 +3,7 @@ package daemon
 import (
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 )
@@ -54,6 +55,28 @@ func TestHTTPUnderAForeignName(t *testing.T) {
 	}
 }
 
+func TestMisdirectedAdviceWorks(t *testing.T) {
+	t.Parallel()
+	ask := func(host, advertised string) *httptest.ResponseRecorder {
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
+		r.Host = host
+		forHosts(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), advertised).ServeHTTP(w, r)
+		return w
+	}
+	for _, host := range []string{"locks.example.org", "Locks.Example.org.", "locks.example.org:8443", "locks.example.org:", "coordd_nodes"} {
+		_, advice, _ := strings.Cut(strings.TrimSpace(ask(host, "").Body.String()), "--http-advertise ")
+		if err := CheckAddress(advice, false); err != nil {
+			t.Errorf("Host %s: the node rejects its own advice: %v", host, err)
+		}
+		if w := ask(host, advice); w.Code != http.StatusOK {
+			t.Errorf("Host %s with --http-advertise %s: %d %s", host, advice, w.Code, w.Body)
+		}
+	}
+	if w := ask("a;b", ""); w.Code != http.StatusMisdirectedRequest || strings.Contains(w.Body.String(), "--http-advertise") {
+		t.Errorf("an invalid host: %d %s, want 421 without the advice", w.Code, w.Body)
+	}
+}
+
 // Nothing but the HTTP address is there while a large state is loaded: the process lives, and is not ready.
 func TestHTTPWhileTheStateIsLoaded(t *testing.T) {
 	t.Parallel()
@@ -69,7 +92,7 @@ func TestHTTPWhileTheStateIsLoaded(t *testing.T) {
 	for path, want := range map[string]struct {
 		code int
 		body string
-	}{"/livez": {200, "ok"}, "/readyz": {503, "loading"}, "/metrics": {503, "loading"}, "/api/v1/locks": {503, "loading"}, "/": {200, "/main.js"}, "/api.js": {200, "/readyz"}} {
+	}{"/livez": {200, "ok"}, "/readyz": {503, "loading"}, "/metrics": {503, "loading"}, "/api/v1/locks": {503, "loading"}, "/": {200, "main.js"}, "/api.js": {200, "readyz"}} {
 		resp, err := client.Get("http://" + cfg.HTTPListen + path)
 		if err != nil {
 			t.Fatal(err)
