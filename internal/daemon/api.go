@@ -25,7 +25,7 @@ func (d *Daemon) startAPI() error {
 	}
 	api := gateway.New(gateway.Config{Connect: d.connectAs, Node: d.cfg.Name, Home: d.homeOf, SubjectPrefix: d.cfg.SubjectPrefix, Origins: d.cfg.HTTPOrigins,
 		MaxLong: d.webConns.most * maxLong / maxWebConns, CutOff: d.svc.CutOff, Cluster: d.svc.Cluster,
-		NoQuorum: d.watchQuorum(), Timeout: d.clusterTimeout(),
+		NoQuorum: d.watchQuorum(), CheckSession: d.svc.CheckSession, Timeout: d.clusterTimeout(),
 		Version: Version, Logger: d.log.Named("api"), Observer: d.metrics.HTTP()})
 	api.SetTokens(tokens)
 	d.api.Store(api)

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -24,11 +25,11 @@ func TestWrongPasswords(t *testing.T) {
 	const here, elsewhere, tries = "127.0.0.2", "127.0.0.3", 10
 	for what, v := range map[string]struct {
 		from         string
-		wrong        []string
+		wrong        func(string) []string
 		known, fresh []string // logged in from there before, and not
 	}{
-		"passwords": {"127.0.0.4", basic("a", "wrong"), login("a"), login("ro")},
-		"tokens":    {"127.0.0.5", bearer("wrong-token-0123456789"), bearer(readerToken), bearer(operatorToken)},
+		"passwords": {"127.0.0.4", func(s string) []string { return basic("a", s) }, login("a"), login("ro")},
+		"tokens":    {"127.0.0.5", bearer, bearer(readerToken), bearer(operatorToken)},
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
@@ -37,10 +38,10 @@ func TestWrongPasswords(t *testing.T) {
 			}
 			ask(v.known, v.from).want(t, "a right one", 200, "")
 			ask(v.fresh, elsewhere).want(t, "a right one elsewhere", 200, "")
-			for range tries {
-				ask(v.wrong, v.from).want(t, "a wrong one", 401, "DENIED")
+			for i := range tries {
+				ask(v.wrong(fmt.Sprint("wrong-", i)), v.from).want(t, "a wrong one", 401, "DENIED")
 			}
-			if a := ask(v.wrong, v.from).want(t, "one too many", 429, "BUSY"); a.header.Get("Retry-After") != "60" {
+			if a := ask(v.wrong("wrong"), v.from).want(t, "one too many", 429, "BUSY"); a.header.Get("Retry-After") != "60" {
 				t.Error("it does not say when to try again")
 			}
 			ask(v.fresh, v.from).want(t, "a right one that is new there", 429, "BUSY")

@@ -64,13 +64,6 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// joined returns a context that ends with either of two.
-func joined(a, b context.Context) (context.Context, func()) {
-	ctx, cancel := context.WithCancelCause(a)
-	stop := context.AfterFunc(b, func() { cancel(context.Cause(b)) })
-	return ctx, func() { stop(); cancel(nil) }
-}
-
 // serve finds out who wants what, and has it done.
 func (c *call) serve() (err error) {
 	if done, err := c.checkOrigin(); done || err != nil {
@@ -91,10 +84,7 @@ func (c *call) serve() (err error) {
 			return refuse(coorddv1.CodeDenied, "this token may not do that: log in with the name and password of a NATS user who may")
 		}
 	}
-	if c.params, err = readParams(c.w, c.r, c.route); err != nil {
-		return err
-	}
-	if c.ns, err = c.namespace(); err != nil {
+	if err := c.readInput(); err != nil {
 		return err
 	}
 	if c.x != nil {
@@ -112,16 +102,25 @@ func (c *call) serve() (err error) {
 	// which still receives the response, from a closed one.
 	c.ctx = c.g.drain
 	if c.long = c.route.long && !c.triesOnce(); c.long {
-		if c.g.long.Add(1) > int64(c.g.cfg.MaxLong) {
-			c.g.long.Add(-1)
-			return refuse(coorddv1.CodeBusy, "this node has %d requests that wait or stream, and takes no more", c.g.cfg.MaxLong)
+		end, err := c.beginLong()
+		if err != nil {
+			return err
 		}
-		defer c.g.long.Add(-1)
-		var stop func()
-		c.ctx, stop = joined(c.r.Context(), c.g.ctx)
-		defer stop()
+		defer end()
 	}
 	return c.inItsWords(c.route.serve(c))
+}
+
+// readInput reads the parameters and the namespace, unless the login check has already done so.
+func (c *call) readInput() (err error) {
+	if c.ns != "" {
+		return nil
+	}
+	if c.params, err = readParams(c.w, c.r, c.route); err != nil {
+		return err
+	}
+	c.ns, err = c.namespace()
+	return err
 }
 
 // later does something that must not end with the request, within limit. The caller's connection stays for it.

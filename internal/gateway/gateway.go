@@ -35,9 +35,13 @@ type Config struct {
 	// Cluster returns the cluster's ID, which is empty while unknown, and whether all members run a release later than 0.2.0.
 	// nil: unknown, and not upgraded.
 	Cluster func() (id string, upgraded bool)
+	// CheckSession reports whether a live session of a namespace has the given ID and secret. It
+	// exempts holders from the login limits. nil: no request is exempt.
+	CheckSession func(ctx context.Context, ns string, id uint64, secret []byte) (bool, error)
 	// Origins are the web pages that may use the API besides the node's own, as https://host:port.
 	Origins []string
-	// MaxLong bounds the requests that wait or stream; 0: 4,096.
+	// MaxLong bounds the requests that wait or stream; 0: 4,096. Callers that have few of them
+	// may exceed it by an eighth.
 	MaxLong int
 	// KeepCaller is how long a caller's connection to NATS stays that nobody uses; 0: a minute.
 	KeepCaller time.Duration
@@ -62,6 +66,7 @@ type Gateway struct {
 	prefix  string // of all subjects, with its dot
 	callers callers
 	tokens  atomic.Pointer[Tokens]
+	bearers bearers
 	long    atomic.Int64 // requests under way that wait or stream
 
 	ctx    context.Context // ends with Close

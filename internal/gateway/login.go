@@ -12,7 +12,7 @@ import (
 // Role is whom a connection to NATS is made as.
 type Role int
 
-// The roles.
+// The roles. Of the two that tokens have, the greater may do more.
 const (
 	User     Role = iota // with the name and password of the caller; both empty: with none
 	Reader               // whoever has a token of --console-token-file
@@ -40,11 +40,11 @@ func NewTokens(readers, operators []string) *Tokens {
 	return t
 }
 
-func (t *Tokens) role(token string) (r Role, ok bool) {
+// role returns the role of a token, given its hash.
+func (t *Tokens) role(sum [sha256.Size]byte) (r Role, ok bool) {
 	if t == nil {
 		return User, false
 	}
-	sum := sha256.Sum256([]byte(token))
 	has := func(list [][sha256.Size]byte) (found bool) {
 		for i := range list {
 			found = subtle.ConstantTimeCompare(list[i][:], sum[:]) == 1 || found
@@ -61,10 +61,10 @@ func (t *Tokens) role(token string) (r Role, ok bool) {
 	return User, false
 }
 
-// unauthorized refuses somebody who did not say who it is, or not truly.
+// unauthorized rejects a request whose login is missing or wrong.
 func (c *call) unauthorized(format string, args ...any) error {
-	// The browser would ask the user by itself for a page's script too, which does that better.
-	if mode := c.r.Header.Get("Sec-Fetch-Mode"); mode == "" || mode == "navigate" {
+	// A challenge would open the browser's login dialog over a page that has its own.
+	if !fromPageScript(c.r.Header) {
 		c.w.Header().Set("WWW-Authenticate", `Basic realm="coordd", charset="UTF-8"`)
 	}
 	e := refuse(coorddv1.CodeDenied, format, args...)
@@ -72,14 +72,30 @@ func (c *call) unauthorized(format string, args ...any) error {
 	return e
 }
 
+// fromPageScript reports whether a script in a browser sent a request. Node's fetch also sends
+// Sec-Fetch-Mode, but only browsers send Sec-Fetch-Site, and only over TLS or to the loopback address.
+func fromPageScript(h http.Header) bool {
+	if h.Get("Sec-Fetch-Site") != "" {
+		return h.Get("Sec-Fetch-Mode") != "navigate"
+	}
+	return strings.Contains(h.Get("User-Agent"), "Gecko") && !strings.Contains(h.Get("Accept"), "text/html")
+}
+
 // howToLogIn is said to whoever has no name and password.
 const howToLogIn = "give the name and password of a NATS user (curl -u NAME:PASSWORD); users with an nkey or credentials have no password: " +
 	"give them one of their own in --nats-users, or let them speak NATS"
 
-// readLogin reads who says to ask. Whether it is true NATS finds out.
+// bearerToken returns the token of a request that has one in its Authorization header.
+func bearerToken(r *http.Request) (token string, ok bool) {
+	scheme, rest, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	return strings.TrimSpace(rest), strings.EqualFold(scheme, "Bearer")
+}
+
+// readLogin reads the request's login. It checks a console token; NATS checks a password later.
 func (c *call) readLogin() (Login, error) {
 	header := c.r.Header.Get("Authorization")
-	scheme, rest, _ := strings.Cut(header, " ")
+	scheme, _, _ := strings.Cut(header, " ")
+	token, isBearer := bearerToken(c.r)
 	switch {
 	case header == "":
 		return Login{}, nil
@@ -89,11 +105,11 @@ func (c *call) readLogin() (Login, error) {
 			return Login{}, c.unauthorized("the Authorization header is not that of Basic authentication: %s", howToLogIn)
 		}
 		return Login{User: user, Password: password}, nil
-	case strings.EqualFold(scheme, "Bearer"):
-		role, ok := c.g.tokens.Load().role(strings.TrimSpace(rest))
+	case isBearer:
+		role, ok := c.g.tokens.Load().role(sha256.Sum256([]byte(token)))
 		if !ok {
-			if !c.g.callers.failed(c.r.RemoteAddr) {
-				return Login{}, tooManyTries()
+			if !c.g.callers.wrongToken(c.r.RemoteAddr, token) {
+				return Login{}, errTooManyFailures
 			}
 			return Login{}, c.unauthorized("the token is none of this node's --console-token-file and --console-operator-token-file")
 		}
@@ -102,5 +118,12 @@ func (c *call) readLogin() (Login, error) {
 	return Login{}, c.unauthorized("the Authorization header is neither Basic nor Bearer: %s", howToLogIn)
 }
 
-// SetTokens replaces the tokens that are taken in place of a name and password.
-func (g *Gateway) SetTokens(t *Tokens) { g.tokens.Store(t) }
+// SetTokens replaces the console tokens after a reload, and ends the waits and streams of tokens
+// that lost their role. The users may have changed too, so NATS checks rejected logins again.
+func (g *Gateway) SetTokens(t *Tokens) {
+	g.tokens.Store(t)
+	g.bearers.check(t)
+	g.callers.mu.Lock()
+	defer g.callers.mu.Unlock()
+	g.callers.failures.expireRejections()
+}

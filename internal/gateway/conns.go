@@ -1,0 +1,404 @@
+package gateway
+
+import (
+	"container/list"
+	"context"
+	crand "crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+const (
+	// connectTimeout is long, because the server compares passwords one after the other.
+	connectTimeout = 10 * time.Second
+	// maxLogins bounds the connections. Beyond it the least recently used idle one is closed.
+	// Holders have as many again in reserve.
+	maxLogins = 256
+	// rejectionKept is how long a login that NATS rejected is rejected without asking NATS again.
+	rejectionKept = 5 * time.Second
+)
+
+var (
+	errWrongLogin    = errors.New("NATS rejects the login")
+	errTooManyLogins = refuse(coorddv1.CodeBusy, "this node already serves %d logins and accepts no more", maxLogins)
+	errLoginRevoked  = refuse(coorddv1.CodeDenied, "the user was removed, or its password was changed")
+	errConnClosed    = refuse(coorddv1.CodeNotLeader, "this node lost its NATS connection: retry at another node")
+)
+
+// loginKey identifies a login without revealing its password.
+type loginKey [sha256.Size]byte
+
+// loginConn is the NATS connection of one login. All callers with that login share it.
+type loginConn struct {
+	key    loginKey
+	ready  chan struct{} // closed when the connection is established or has failed
+	err    error
+	nc     *nats.Conn
+	closed context.Context // ends when nc is closed for good; the cause says why
+	denied sync.Map        // of *denial
+
+	// Guarded by callers.mu.
+	users      int
+	from       map[netip.Addr]struct{} // addresses that used the login; their login limit does not apply to it
+	namespaces map[string]struct{}     // in which the login was verified as a holder
+	place      *list.Element           // in the idle list; nil: in use
+	since      time.Time               // idle since
+	gone       bool                    // removed from the table; closed after its last use
+
+	table  callerTable
+	flakes flakes
+}
+
+// callers keeps one connection per login for a while, so that NATS compares a password with its
+// hash once and not for each request.
+type callers struct {
+	g     *Gateway
+	salt  []byte       // of login keys, so that nothing in memory derives from a password alone
+	count atomic.Int64 // callers of all logins
+
+	mu        sync.Mutex
+	all       map[loginKey]*loginConn
+	idle      *list.List // least recently used first
+	sweep     *time.Timer
+	closed    bool
+	failures  loginLimit
+	pending   map[netip.Addr][]*loginConn // logins that NATS has not checked yet
+	anonymous time.Time                   // until then requests without a login are rejected
+}
+
+func (p *callers) init(g *Gateway) {
+	p.g, p.salt = g, make([]byte, sha256.Size)
+	_, _ = crand.Read(p.salt) // crypto/rand.Read never fails
+	p.all, p.idle, p.failures = make(map[loginKey]*loginConn), list.New(), make(loginLimit)
+	p.pending = make(map[netip.Addr][]*loginConn)
+}
+
+func (p *callers) keyOf(login Login) loginKey {
+	return sha256.Sum256(fmt.Appendf(nil, "%s%d %q %q", p.salt, login.Role, login.User, login.Password))
+}
+
+// attempt is one request's attempt to log in.
+type attempt struct {
+	login Login
+	key   loginKey
+	from  netip.Addr
+
+	holder   *holder // the live session that the request proved; nil: none
+	verified bool    // NATS has just accepted the login for the holder's namespace
+}
+
+// acquire returns the connection of a login, and connects if there is none. Call release after use.
+func (p *callers) acquire(ctx context.Context, a *attempt) (*loginConn, error) {
+	if err := p.lockInTurn(ctx, a); err != nil {
+		return nil, err
+	}
+	x, remember, err := p.admitLocked(a)
+	p.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case <-x.ready:
+		err = x.err
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+	}
+	if err != nil {
+		p.release(x)
+		return nil, err
+	}
+	if remember || a.verified {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if remember {
+			addBounded(x.from, a.from)
+		}
+		if a.verified {
+			addBounded(x.namespaces, a.holder.ns)
+		}
+	}
+	return x, nil
+}
+
+func addBounded[K comparable](set map[K]struct{}, key K) {
+	if len(set) >= maxWrongAddresses {
+		clear(set)
+	}
+	set[key] = struct{}{}
+}
+
+// admitLocked applies the limits and counts one use of the login's connection. remember says that
+// the address becomes known to the login if NATS accepts it.
+func (p *callers) admitLocked(a *attempt) (x *loginConn, remember bool, err error) {
+	if p.closed {
+		return nil, false, errStopping
+	}
+	if x = p.all[a.key]; x != nil && x.broken() {
+		p.forgetLocked(x)
+		x = nil
+	}
+	if !x.knows(a.from) {
+		now := time.Now()
+		f := p.failures.of(a.from, now)
+		switch {
+		case a.login == (Login{}) && x == nil && now.Before(p.anonymous):
+			return nil, false, errWrongLogin
+		case a.login != (Login{}) && f.blocked():
+			// The address stays unknown to a holder's login: a known login can be guessed.
+			if !a.verified && !(x.verifiedFor(a.holder) && f.sessionMayTry(a.holder)) {
+				return nil, false, errTooManyFailures
+			}
+		case x == nil && f.justRejected(a.key, now):
+			return nil, false, errWrongLogin
+		default:
+			remember = true
+		}
+	}
+	if x == nil {
+		if !p.makeRoomLocked(a.holder != nil) {
+			return nil, false, errTooManyLogins
+		}
+		x = &loginConn{key: a.key, ready: make(chan struct{}), from: make(map[netip.Addr]struct{}), namespaces: make(map[string]struct{})}
+		p.all[a.key], p.pending[a.from] = x, append(p.pending[a.from], x)
+		go p.connect(x, a.login, a.from) // ends with the connection's own timeout
+	}
+	x.users++
+	if x.place != nil {
+		p.idle.Remove(x.place)
+		x.place = nil
+	}
+	return x, remember, nil
+}
+
+// lockInTurn locks the mutex, unless ctx ends. A login that is new to an address waits while the
+// pending logins of that address could exhaust its limit. Otherwise NATS would compare all
+// passwords that arrive together.
+func (p *callers) lockInTurn(ctx context.Context, a *attempt) error {
+	for {
+		p.mu.Lock()
+		pending := p.pending[a.from]
+		if len(pending) == 0 || p.all[a.key].knows(a.from) || p.failures.of(a.from, time.Now()).total()+len(pending) < maxWrong {
+			return nil
+		}
+		checked := pending[0].ready
+		p.mu.Unlock()
+		select {
+		case <-checked:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// makeRoomLocked closes idle connections until one more fits, and reports whether it does.
+func (p *callers) makeRoomLocked(forHolder bool) bool {
+	for len(p.all) >= maxLogins && p.idle.Len() > 0 {
+		p.forgetLocked(p.idle.Front().Value.(*loginConn))
+	}
+	return len(p.all) < maxLogins || forHolder && len(p.all) < 2*maxLogins
+}
+
+func (x *loginConn) knows(from netip.Addr) bool {
+	if x == nil {
+		return false
+	}
+	_, known := x.from[from]
+	return known
+}
+
+func (x *loginConn) verifiedFor(h *holder) bool {
+	if x == nil || h == nil {
+		return false
+	}
+	_, verified := x.namespaces[h.ns]
+	return verified
+}
+
+// broken reports whether the connection has ended for good, for example because its user is gone.
+func (x *loginConn) broken() bool {
+	select {
+	case <-x.ready:
+		return x.err != nil || x.nc.IsClosed()
+	default:
+		return false
+	}
+}
+
+// connection returns the options of a login's connection. Waits depend on it, so it reconnects.
+func connection(login Login) []nats.Option {
+	return []nats.Option{
+		nats.Name("coordd HTTP " + login.User),
+		nats.Timeout(connectTimeout),
+		nats.MaxReconnects(-1), // two rejections of the login still close it
+		nats.ReconnectBufSize(-1),
+		nats.CustomReconnectDelay(func(int) time.Duration { return 20*time.Millisecond + rand.N(80*time.Millisecond) }),
+		nats.FlusherTimeout(2 * time.Second),
+		nats.ReconnectOnFlusherError(), // or a subscription that was not written would stay unknown to the server
+		client.PrivateInbox,
+	}
+}
+
+func rejectsLogin(err error) bool {
+	return errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) || errors.Is(err, nats.ErrAuthRevoked)
+}
+
+// dial connects to NATS with a login. It returns errWrongLogin if NATS rejects the login.
+func (p *callers) dial(login Login, opts ...nats.Option) (*nats.Conn, error) {
+	nc, err := p.g.cfg.Connect(login, append(opts, connection(login)...)...)
+	switch {
+	case rejectsLogin(err):
+		return nil, errWrongLogin
+	case err != nil:
+		return nil, refuse(coorddv1.CodeNotLeader, "this node does not reach NATS: %v", err)
+	}
+	return nc, nil
+}
+
+// connect establishes x and records the result.
+func (p *callers) connect(x *loginConn, login Login, from netip.Addr) {
+	var end context.CancelCauseFunc
+	x.closed, end = context.WithCancelCause(context.Background())
+	x.nc, x.err = p.dial(login, nats.ErrorHandler(x.natsError), nats.ClosedHandler(func(nc *nats.Conn) {
+		if rejectsLogin(nc.LastError()) {
+			end(errLoginRevoked)
+		} else {
+			end(errConnClosed)
+		}
+	}))
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case x.err != errWrongLogin:
+	case login == (Login{}):
+		p.anonymous = time.Now().Add(rejectionKept)
+	default:
+		p.failures.add(from, x.key, nil, time.Now())
+	}
+	if p.pending[from] = slices.DeleteFunc(p.pending[from], func(y *loginConn) bool { return y == x }); len(p.pending[from]) == 0 {
+		delete(p.pending, from)
+	}
+	close(x.ready)
+}
+
+// denies reports whether a connection's error is the denial of a subject. All requests of a login
+// share the connection.
+func denies(err error, subject string) bool {
+	return errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), subject)
+}
+
+type denial struct {
+	subject string
+	notify  func()
+}
+
+// onDenial calls notify when NATS denies a subject, until stop is called.
+func (x *loginConn) onDenial(subject string, notify func()) (stop func()) {
+	d := &denial{subject, notify}
+	x.denied.Store(d, nil)
+	return func() { x.denied.Delete(d) }
+}
+
+func (x *loginConn) natsError(nc *nats.Conn, sub *nats.Subscription, err error) {
+	for _, cl := range x.table.clients() {
+		cl.NATSError(nc, sub, err)
+	}
+	for key := range x.denied.Range {
+		if d := key.(*denial); denies(err, d.subject) {
+			d.notify()
+		}
+	}
+}
+
+// release ends one use of a connection.
+func (p *callers) release(x *loginConn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	x.users--
+	switch {
+	case x.users > 0, p.closed:
+	case x.gone:
+		go p.end(x)
+	case x.broken():
+		p.forgetLocked(x)
+	default:
+		x.since, x.place = time.Now(), p.idle.PushBack(x)
+		p.sweepLocked()
+	}
+}
+
+// forgetLocked removes a connection from the table. It is closed after its last use.
+func (p *callers) forgetLocked(x *loginConn) {
+	if p.all[x.key] == x {
+		delete(p.all, x.key)
+	}
+	if x.place != nil {
+		p.idle.Remove(x.place)
+		x.place = nil
+	}
+	if x.gone = true; x.users == 0 {
+		go p.end(x)
+	}
+}
+
+func (p *callers) end(x *loginConn) {
+	if <-x.ready; x.err != nil {
+		return
+	}
+	for _, cl := range x.flakes.clients {
+		_ = cl.Close() // what it cannot release in time ends with its lease
+	}
+	p.closeCallers(&x.table)
+	x.nc.Close()
+}
+
+// sweepLocked schedules the closing of connections that stay idle.
+func (p *callers) sweepLocked() {
+	if p.sweep != nil || p.idle.Len() == 0 || p.closed {
+		return
+	}
+	p.sweep = time.AfterFunc(p.g.cfg.KeepCaller, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.sweep = nil
+		for e := p.idle.Front(); e != nil && time.Since(e.Value.(*loginConn).since) >= p.g.cfg.KeepCaller; e = p.idle.Front() {
+			p.forgetLocked(e.Value.(*loginConn))
+		}
+		p.sweepLocked()
+	})
+}
+
+func (p *callers) close() {
+	p.mu.Lock()
+	p.closed = true
+	if p.sweep != nil {
+		p.sweep.Stop()
+	}
+	var all []*loginConn
+	for _, x := range p.all {
+		all = append(all, x)
+	}
+	p.mu.Unlock()
+	var wg sync.WaitGroup
+	for _, x := range all {
+		select {
+		case <-x.ready:
+			wg.Go(func() { p.end(x) })
+		default: // NATS does not respond, and connecting cannot be canceled
+			go p.end(x)
+		}
+	}
+	wg.Wait()
+}

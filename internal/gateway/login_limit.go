@@ -1,0 +1,146 @@
+package gateway
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+)
+
+const (
+	// An address may fail with maxWrong different logins in wrongPeriod. Then it is blocked: only
+	// logins that it already uses, and holders, are accepted.
+	maxWrong, wrongPeriod = 10, time.Minute
+	// Holders at a blocked address may fail so often in a period: with one session, in one
+	// namespace, and in all. These failures are charged to the next period of the address, so that
+	// the sustained rate of guesses stays at maxWrong.
+	maxWrongOfSession, maxWrongOfNamespace, maxWrongOfHolders = 2, 3, maxWrong
+	// maxWrongAddresses bounds the addresses whose failures are counted.
+	maxWrongAddresses = 10_000
+)
+
+var errTooManyFailures = func() *refusal {
+	e := refuse(coorddv1.CodeBusy, "too many failed logins from this address: retry in a minute")
+	e.after = int(wrongPeriod / time.Second)
+	return e
+}()
+
+// loginLimit counts failed logins by address. callers.mu guards it.
+type loginLimit map[netip.Addr]*failures
+
+// failures are those of one address. The methods that only read accept nil, which means none.
+type failures struct {
+	since  time.Time // start of the period
+	count  int       // includes what the previous period carried over
+	logins []failure // of this period
+
+	turn chan struct{} // full while a holder's login is verified
+}
+
+type failure struct {
+	key     loginKey
+	holder  *holder   // nil: the request proved no session
+	checked time.Time // when NATS last rejected the login
+}
+
+// of returns the current failures of an address, or nil.
+func (l loginLimit) of(from netip.Addr, now time.Time) *failures {
+	f := l[from]
+	for f != nil && f.count > 0 && now.Sub(f.since) > wrongPeriod {
+		f.since, f.count, f.logins = f.since.Add(wrongPeriod), max(0, f.count-maxWrong), nil
+	}
+	return f
+}
+
+// add records a failed login. A login counts once in a period: repeating it guesses nothing new.
+func (l loginLimit) add(from netip.Addr, key loginKey, h *holder, now time.Time) {
+	f := l.of(from, now)
+	if f == nil {
+		if len(l) >= maxWrongAddresses {
+			clear(l)
+		}
+		f = &failures{turn: make(chan struct{}, 1)}
+		l[from] = f
+	}
+	if i := slices.IndexFunc(f.logins, func(x failure) bool { return x.key == key }); i >= 0 {
+		f.logins[i].checked = now
+		return
+	}
+	if f.count++; f.count == 1 {
+		f.since = now
+	}
+	f.logins = append(f.logins, failure{key, h, now})
+}
+
+// expireRejections makes the next attempt of every failed login reach NATS. The counts stay.
+func (l loginLimit) expireRejections() {
+	for _, f := range l {
+		for i := range f.logins {
+			f.logins[i].checked = time.Time{}
+		}
+	}
+}
+
+func (f *failures) total() int {
+	if f == nil {
+		return 0
+	}
+	return f.count
+}
+
+func (f *failures) blocked() bool { return f.total() >= maxWrong }
+
+func (f *failures) matching(match func(*failure) bool) (n int) {
+	if f != nil {
+		for i := range f.logins {
+			if match(&f.logins[i]) {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// justRejected reports whether NATS rejected a login so recently that it need not be asked again.
+func (f *failures) justRejected(key loginKey, now time.Time) bool {
+	return f.matching(func(x *failure) bool { return x.key == key && now.Sub(x.checked) < rejectionKept }) > 0
+}
+
+func (f *failures) sessionMayTry(h *holder) bool {
+	return f.matching(func(x *failure) bool { return x.holder != nil && *x.holder == *h }) < maxWrongOfSession
+}
+
+// holderMayTry reports whether NATS may check a holder's login although the address is blocked.
+func (f *failures) holderMayTry(h *holder) bool {
+	return f.total() < maxWrong+maxWrongOfHolders && f.sessionMayTry(h) &&
+		f.matching(func(x *failure) bool { return x.holder != nil && x.holder.ns == h.ns }) < maxWrongOfNamespace
+}
+
+// wrongToken counts a wrong console token. It returns false if the address is blocked.
+func (p *callers) wrongToken(remote, token string) bool {
+	from, key, now := addressOf(remote), p.keyOf(Login{Role: Reader, Password: token}), time.Now()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.failures.of(from, now).blocked() {
+		return false
+	}
+	p.failures.add(from, key, nil, now)
+	return true
+}
+
+// addressOf returns the address that limits apply to: for IPv6 the /64, which one customer has.
+func addressOf(remote string) netip.Addr {
+	host, _, err := net.SplitHostPort(remote)
+	if err != nil {
+		return netip.Addr{}
+	}
+	a, _ := netip.ParseAddr(host)
+	if a = a.Unmap(); a.Is6() {
+		if p, err := a.WithZone("").Prefix(64); err == nil {
+			return p.Addr()
+		}
+	}
+	return a
+}

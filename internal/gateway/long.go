@@ -1,0 +1,89 @@
+package gateway
+
+import (
+	"context"
+	"crypto/sha256"
+	"sync"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+)
+
+var errTokenRevoked = refuse(coorddv1.CodeDenied, "the token was revoked, or its role was reduced")
+
+// beginLong admits a request that waits or streams, and sets its context. The context ends when
+// the caller disconnects, the gateway closes or the login is revoked. Call end afterwards.
+func (c *call) beginLong() (end func(), err error) {
+	g, x := c.g, c.x
+	total, own, limit := g.long.Add(1), x.long.Add(1), int64(g.cfg.MaxLong)
+	leave := func() {
+		g.long.Add(-1)
+		x.long.Add(-1)
+	}
+	// One caller may exhaust the limit, so callers with few long requests have a reserve beyond it.
+	if total > limit && (total > limit+limit/8 || own > max(1, limit/64)) {
+		leave()
+		return nil, refuse(coorddv1.CodeBusy, "this node has %d requests that wait or stream, and accepts no more", limit)
+	}
+	ctx, cancel := context.WithCancelCause(c.r.Context())
+	stopClose := context.AfterFunc(g.ctx, func() { cancel(context.Cause(g.ctx)) })
+	stopLogin := context.AfterFunc(x.closed, func() { cancel(context.Cause(x.closed)) })
+	if c.login.Role != User {
+		g.bearers.add(c, cancel)
+	}
+	c.ctx = ctx
+	return func() {
+		if c.login.Role != User {
+			g.bearers.remove(c)
+		}
+		stopClose()
+		stopLogin()
+		cancel(nil)
+		leave()
+	}, nil
+}
+
+// bearers are the long requests that authenticated with a console token. NATS ends the connection
+// of a revoked user, but it does not know these tokens.
+type bearers struct {
+	mu  sync.Mutex
+	all map[*call]bearer
+}
+
+type bearer struct {
+	token  [sha256.Size]byte
+	role   Role
+	cancel context.CancelCauseFunc
+}
+
+func (b bearer) check(t *Tokens) {
+	if role, _ := t.role(b.token); role < b.role {
+		b.cancel(errTokenRevoked)
+	}
+}
+
+func (s *bearers) add(c *call, cancel context.CancelCauseFunc) {
+	token, _ := bearerToken(c.r)
+	b := bearer{sha256.Sum256([]byte(token)), c.login.Role, cancel}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.all == nil {
+		s.all = make(map[*call]bearer)
+	}
+	s.all[c] = b
+	b.check(c.g.tokens.Load()) // the tokens may have changed since the request authenticated
+}
+
+func (s *bearers) remove(c *call) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.all, c)
+}
+
+// check ends the requests whose token no longer has its role.
+func (s *bearers) check(t *Tokens) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, b := range s.all {
+		b.check(t)
+	}
+}
