@@ -45,6 +45,7 @@ func (m *Machine) check() error {
 	c.journal()
 	c.workers()
 	c.takes()
+	c.recent()
 	c.marks()
 	c.spaces()
 	if c.err == nil && m.due.Len() != c.due {

@@ -14,7 +14,7 @@ import (
 // CommandVersion is the highest version of an entry's data that this program writes and reads. It reads all lower
 // ones too. Version 1 knows exclusive locks, sessions and sequences; version 2 all kinds of locks, elections, barriers and
 // latches; version 3 dense sequences, purposes of ranges, worker pools and timestamps; version 4 other limits for semaphores in use; version 5 takes;
-// version 6 marks.
+// version 6 marks; version 7 takes that execute at most once.
 const CommandVersion = 7
 
 // OnceVersion is the first command version after release 0.2.0.
@@ -24,9 +24,9 @@ const OnceVersion = 7
 const usualVersion = 3
 
 // SnapshotVersion is the highest version of snapshots that this program writes. It reads version 1 too, which had exclusive
-// locks alone, version 2, which had no dense sequences, worker pools, timestamps and journal, version 3, which had no takes, and version 4,
-// which had no marks.
-const SnapshotVersion = 5
+// locks alone, version 2, which had no dense sequences, worker pools, timestamps and journal, version 3, which had no takes, version 4,
+// which had no marks, and version 5, which had nothing of command version 7.
+const SnapshotVersion = 6
 
 // usualSnapshot is what snapshots without takes and marks are written in, for the same reason.
 const usualSnapshot = 3
@@ -34,7 +34,7 @@ const usualSnapshot = 3
 const (
 	flagSecret   = 1 << 0
 	flagEnvelope = 1 << 1
-	flagExtended = 1 << 2 // an acquire, create or alloc with what the first version of its kind doesn't know behind the rest
+	flagExtended = 1 << 2 // an acquire, take, create or alloc with what the first version of its kind doesn't know behind the rest
 )
 
 // flagMake stands beside the purpose of a range whose sequence is to be made.
@@ -110,6 +110,9 @@ func versionOf(c *Command) byte {
 	case KindLockDone, KindLockUnmark:
 		return 6
 	case KindLockTake:
+		if c.extended() {
+			return OnceVersion
+		}
 		return 5
 	case KindLockResize:
 		return 4
@@ -134,6 +137,8 @@ func (c *Command) extended() bool {
 	switch c.Kind {
 	case KindLockAcquire:
 		return c.Acquire != nil && c.Acquire.extended()
+	case KindLockTake:
+		return c.Take != nil && c.Take.extended()
 	case KindSeqCreate:
 		return c.Create != nil && c.Create.Dense
 	case KindSeqAlloc:
@@ -236,13 +241,22 @@ func (f *fields) add(c *Command) {
 	f.string(&c.Namespace)
 	f.string(&c.Name)
 	c.fields(f, flags)
-	c.rest(f)
+	c.rest(f, flags)
 }
 
 // rest is what a body has that is not compared.
-func (c *Command) rest(f *fields) {
-	if c.Take != nil {
-		f.bytes(&c.Take.Sealed)
+func (c *Command) rest(f *fields, flags byte) {
+	t := c.Take
+	if t == nil {
+		return
+	}
+	f.bytes(&t.Sealed)
+	if flags&flagExtended != 0 {
+		f.uint(&t.AfterIndex)
+		f.uint(&t.Fingerprint)
+		if f.int(&t.Linger); !t.extended() {
+			f.r.fail("an empty extension is flagged")
+		}
 	}
 }
 
@@ -265,7 +279,8 @@ func (f *fields) command(c *Command) uint64 {
 	c.Kind = Kind(r.byte())
 	flags := r.byte()
 	known := byte(flagSecret | flagEnvelope)
-	if c.Kind == KindLockAcquire && r.version >= 2 || (c.Kind == KindSeqCreate || c.Kind == KindSeqAlloc) && r.version >= 3 {
+	if c.Kind == KindLockAcquire && r.version >= 2 || (c.Kind == KindSeqCreate || c.Kind == KindSeqAlloc) && r.version >= 3 ||
+		c.Kind == KindLockTake && r.version >= OnceVersion {
 		known |= flagExtended
 	}
 	if flags&^known != 0 {
@@ -287,7 +302,7 @@ func (f *fields) command(c *Command) uint64 {
 	c.Name = r.string()
 	c.fields(f, flags)
 	compared = compared[:len(compared)-len(r.data)]
-	c.rest(f)
+	c.rest(f, flags)
 	if r.err == nil && r.version < versionOf(c) {
 		r.fail(fmt.Sprintf("a command that needs version %d in an entry of version %d", versionOf(c), r.version))
 	}

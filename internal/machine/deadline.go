@@ -9,6 +9,7 @@ const (
 	dueWait    uint8 = 4 // a: session, b: seq of the ticket
 	dueTaken   uint8 = 5 // a, b: the halves of its digest
 	dueMark    uint8 = 6 // a: fence of the hold that made it; key: its ID
+	dueRecent  uint8 = 7 // the table of recent takes
 )
 
 // due is one deadline. Its key is not part of its order.
@@ -72,6 +73,8 @@ func (m *Machine) endDue() {
 			m.forgetTaken(m.takenAt(d))
 		case dueMark:
 			m.forgetMark(d.key)
+		case dueRecent:
+			m.recent = newRecent()
 		}
 	}
 	m.settleTouched()

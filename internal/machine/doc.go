@@ -28,6 +28,7 @@
 //
 // A take opens a session and makes its first request, which is an acquire, in one. With a nonce it is executed once too, whoever sends
 // it again: what became of it is kept beside the session, and beyond its end where that was asked for.
+// With AfterIndex a rejection or an ended wait is final too: no late copy of that take opens a session (recent.go).
 //
 // A done is the release of an exclusive hold that leaves a mark for a key. A mark is never replaced; it ends by its time, or is deleted.
 //

@@ -74,6 +74,9 @@ func (m *Machine) grantTo(grants []locks.Grant) {
 		m.emit(s, Event{Kind: EventGranted, Name: keyName(g.Key), Ticket: t.seq, Generation: s.generation, Fence: g.Hold.Fence, Until: g.Hold.Until})
 	}
 	m.tickets.Set(next)
+	if t.seq == TakeSeq && s.take != (digest{}) {
+		m.takeGranted(s)
+	}
 }
 
 // leave takes a waiting ticket out of its queues, or away from its barrier or latch. It grants nothing: settleTouched

@@ -54,7 +54,8 @@ type state struct {
 	stamps     idgen.Stamps
 	rectangles journal.Journal[Origin] // of workers
 
-	taken allTaken
+	taken  allTaken
+	recent recent
 
 	marks   *btree.Map[string, *Mark] // by markID
 	marksIn *btree.Map[string, int]   // how many each namespace has; reads need it, so it is not among the spaces
@@ -123,7 +124,8 @@ func New() *Machine {
 			pools:      idgen.NewPools(),
 			rectangles: journal.New[Origin](journalRectangles),
 
-			taken: newTaken(),
+			taken:  newTaken(),
+			recent: newRecent(),
 
 			marks:   btree.NewMap[string, *Mark](0),
 			marksIn: btree.NewMap[string, int](0),

@@ -54,11 +54,12 @@ type loader struct {
 	isLatch bool
 	slots   []*freeSlot // of free locks, in the order of their keys
 	open    string      // key of the sequence whose open numbers are coming
+	termsOf *taken      // the last take that got its terms
 	one     [1]locks.Hold
 }
 
 // lastKind is the highest kind of record of each earlier version.
-var lastKind = [SnapshotVersion]byte{1: recEnd, 2: recTimeline, 3: recRectangle, 4: recTaken}
+var lastKind = [SnapshotVersion]byte{1: recEnd, 2: recTimeline, 3: recRectangle, 4: recTaken, 5: recMark}
 
 func (l *loader) block(data []byte) error {
 	f := &fields{reads: true, r: reader{data: data, version: l.version}}
@@ -185,6 +186,10 @@ func (l *loader) record(kind byte, f *fields) error {
 		return l.putTaken(f)
 	case recMark:
 		return l.putMark(f)
+	case recTakeTerms:
+		l.putTerms(f)
+	case recRecent, recOldNonce, recYoungNonce:
+		l.putRecent(kind, f)
 	case recEnd:
 		if n := r.uint(); r.err == nil && n != l.records {
 			r.fail(fmt.Sprintf("%d records were written, %d are there", n, l.records))

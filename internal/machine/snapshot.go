@@ -11,7 +11,7 @@ import (
 // The kinds of records. They come in this order: one header; sequences by key; sessions by ID, each followed by its
 // replies and its tickets by seq; locks by key, each followed by its queue; barriers by key, and then latches by key, each
 // followed by the tickets that wait there; timelines by key; open numbers of dense sequences; the journal's ranges; worker pools by
-// key, each followed by its workers; the journal's rectangles; takes; marks; one end.
+// key, each followed by its workers; the journal's rectangles; takes; marks; the terms of takes; the table of recent takes and its nonces; one end.
 const (
 	recHeader   byte = 1
 	recSequence byte = 2
@@ -34,6 +34,11 @@ const (
 
 	recTaken byte = 19
 	recMark  byte = 20
+
+	recTakeTerms  byte = 21
+	recRecent     byte = 22
+	recOldNonce   byte = 23
+	recYoungNonce byte = 24
 )
 
 // Save writes a snapshot of the view. It streams: what is in memory is one block. The view must not be that
@@ -50,6 +55,8 @@ func (v *View) Save(w io.Writer) error {
 // snapshotVersion is the lowest one that has all that there is.
 func (s *state) snapshotVersion() uint16 {
 	switch {
+	case s.taken.withTerms > 0 || s.recent.until != 0:
+		return 6
 	case s.marks.Len() > 0:
 		return 5
 	case s.taken.Len() > 0:
@@ -124,6 +131,8 @@ func (s *state) records(f func(rec []byte) bool) {
 	s.workerRecords(r)
 	s.takenRecords(r)
 	s.markRecords(r)
+	s.termsRecords(r)
+	s.recentRecords(r)
 	end, n := r.begin(recEnd), r.n
 	end.uint(&n)
 	r.end(end)

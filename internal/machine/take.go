@@ -20,7 +20,15 @@ type Take struct {
 	Remember int64  // needs a nonce: the answer is kept for so long after the take, also beyond the end of the hold
 	Sealed   []byte // kept with the answer. Like the secret it is not compared: a repeat may have another one
 	Acquire         // what belongs to other holds of its session is not used: it has none
+
+	// Version 7 added the following. Each needs a nonce, and none is compared. With any of them, Remember counts from the grant.
+	AfterIndex  uint64 // the take opens a session only if its nonce was not executed after this index (see recent); 0: no condition
+	Fingerprint uint64 // a retry with the same fingerprint is the same take, whatever its other values; 0: none
+	Linger      int64  // the session's TTL shrinks to this when the take's wait or hold ends and leaves the session empty; 0: never
 }
+
+// extended reports whether a take needs version 7.
+func (t *Take) extended() bool { return t.AfterIndex != 0 || t.Fingerprint != 0 || t.Linger != 0 }
 
 // TakeSeq is the seq of a take's acquire in its session, and the number of its ticket.
 const TakeSeq = 1
@@ -50,6 +58,10 @@ func (t *Take) Check(longest int64) (Code, string) {
 		bad = fmt.Sprintf("remember %v is out of range: 0s to %v", time.Duration(t.Remember), time.Duration(MaxRemember))
 	case t.Remember > 0 && len(t.Nonce) == 0:
 		bad = "remember needs a nonce: without one no take is a repeat"
+	case t.extended() && len(t.Nonce) == 0:
+		bad = "after_index, fingerprint and linger need a nonce"
+	case t.Linger != 0 && (t.Linger < MinTTL || t.Linger > MaxTTL):
+		bad = fmt.Sprintf("linger %v is out of range: %v to %v", time.Duration(t.Linger), time.Duration(MinTTL), time.Duration(MaxTTL))
 	case len(t.Sealed) > MaxSealedBytes:
 		bad = tooLarge("sealed", len(t.Sealed), MaxSealedBytes)
 	default:
@@ -71,6 +83,13 @@ type taken struct {
 	fence     uint64 // the last one of the hold, when that is over; 0: the take's ticket tells
 	until     int64  // what ends with the session is remembered up to here; 0: not at all
 	sealed    []byte
+	terms     takeTerms
+}
+
+// takeTerms are kept of a take of version 7, and are zero otherwise.
+type takeTerms struct {
+	fingerprint      uint64
+	remember, linger int64
 }
 
 func takenOrder(a, b *taken) bool { return bytes.Compare(a.id[:], b.id[:]) < 0 }
@@ -79,13 +98,14 @@ func takenOrder(a, b *taken) bool { return bytes.Compare(a.id[:], b.id[:]) < 0 }
 type allTaken struct {
 	*btree.BTreeG[*taken]
 	remembered int // those that are to be remembered
+	withTerms  int
 }
 
 func newTaken() allTaken {
 	return allTaken{BTreeG: btree.NewBTreeGOptions(takenOrder, btree.Options{NoLocks: true})}
 }
 
-func (a *allTaken) copied() allTaken { return allTaken{a.Copy(), a.remembered} }
+func (a *allTaken) copied() allTaken { return allTaken{a.Copy(), a.remembered, a.withTerms} }
 
 func (a *allTaken) by(id digest) (*taken, bool) { return a.Get(&taken{id: id}) }
 
@@ -119,8 +139,12 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 	var id digest
 	if len(t.Nonce) > 0 {
 		id = digestOf(appendBytes(appendString(nil, c.Namespace), t.Nonce))
+		superseded := t.AfterIndex != 0 && m.recordTake(c, id)
 		if before, ok := m.taken.by(id); ok {
-			return m.takenBefore(before, hash)
+			return m.takenBefore(before, hash, t.Fingerprint)
+		}
+		if superseded {
+			return Reply{Index: m.index, Lock: &LockReply{State: StateCancelled}, Session: &SessionReply{Now: m.now}, Take: &TakeReply{}}
 		}
 	}
 	s, refused := m.newSession(c, t.Owner, t.TTL)
@@ -144,7 +168,11 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 		if t.Remember > 0 {
 			until = after(m.now, t.Remember)
 		}
-		m.addTaken(&taken{id: id, hash: hash, namespace: s.namespace, session: s.id, until: until, sealed: t.Sealed})
+		record := &taken{id: id, hash: hash, namespace: s.namespace, session: s.id, until: until, sealed: t.Sealed}
+		if t.extended() {
+			record.terms = takeTerms{fingerprint: t.Fingerprint, remember: t.Remember, linger: t.Linger}
+		}
+		m.addTaken(record)
 	}
 	r.Session, r.Take = m.clockOf(s), &TakeReply{}
 	return r
@@ -175,9 +203,9 @@ func (m *Machine) memory(s *session, t *Take) (Reply, bool) {
 }
 
 // takenBefore answers a repeated take. It renews nothing: the sender may be long gone.
-func (m *Machine) takenBefore(t *taken, hash uint64) Reply {
+func (m *Machine) takenBefore(t *taken, hash, fingerprint uint64) Reply {
 	m.totals.duplicates++
-	if t.hash != hash {
+	if t.hash != hash && (fingerprint == 0 || fingerprint != t.terms.fingerprint) {
 		return m.fail(CodeRequestReused, "this nonce took a lock with other values")
 	}
 	r := Reply{Index: m.index, Lock: &LockReply{State: StateGranted, Fence: t.fence}}
@@ -195,6 +223,9 @@ func (m *Machine) takenBefore(t *taken, hash uint64) Reply {
 // addTaken puts a new or restored record into the table.
 func (m *Machine) addTaken(t *taken) {
 	m.taken.Set(t)
+	if t.terms != (takeTerms{}) {
+		m.taken.withTerms++
+	}
 	if t.until != 0 {
 		m.taken.remembered++
 		m.space(t.namespace).remembered++
@@ -203,11 +234,36 @@ func (m *Machine) addTaken(t *taken) {
 
 func (m *Machine) forgetTaken(t *taken) {
 	m.taken.Delete(t)
+	if t.terms != (takeTerms{}) {
+		m.taken.withTerms--
+	}
 	if t.until != 0 {
 		m.taken.remembered--
 		in := m.space(t.namespace)
 		in.remembered--
 		m.tidy(in)
+	}
+}
+
+// takeGranted starts the time for which a take that waited is remembered.
+func (m *Machine) takeGranted(s *session) {
+	if t, _ := m.taken.by(s.take); t.terms.remember > 0 {
+		next := *t
+		next.until = after(m.now, t.terms.remember)
+		m.taken.Set(&next)
+	}
+}
+
+// linger shortens the life of a session whose take has just ended, unless the session has anything else.
+func (m *Machine) linger(s *session) {
+	t, _ := m.taken.by(s.take)
+	if t.terms.linger == 0 || s.holds+s.waits+s.numbers > 0 {
+		return
+	}
+	s.ttl = min(s.ttl, t.terms.linger)
+	if end := after(m.now, s.ttl); end < s.deadline {
+		s.renewed = m.now
+		m.setDeadline(s, end)
 	}
 }
 
@@ -259,6 +315,39 @@ func (s *state) takenRecords(r *recorder) {
 	})
 }
 
+func (t *takeTerms) fields(f *fields) {
+	f.uint(&t.fingerprint)
+	f.int(&t.remember)
+	f.int(&t.linger)
+}
+
+// termsRecords follow the marks, so that the records of earlier versions keep their bytes and their order.
+func (s *state) termsRecords(r *recorder) {
+	s.taken.Scan(func(t *taken) bool {
+		if t.terms == (takeTerms{}) {
+			return true
+		}
+		rec := r.begin(recTakeTerms)
+		rec.digest(&t.id)
+		t.terms.fields(&rec)
+		return r.end(rec)
+	})
+}
+
+func (l *loader) putTerms(f *fields) {
+	var id digest
+	var terms takeTerms
+	f.digest(&id)
+	terms.fields(f)
+	t, ok := l.m.taken.by(id)
+	if !ok || terms == (takeTerms{}) || l.termsOf != nil && !takenOrder(l.termsOf, t) {
+		f.r.fail("the terms of a take are out of order")
+		return
+	}
+	t.terms, l.termsOf = terms, t
+	l.m.taken.withTerms++
+}
+
 // putTaken adds a take to its session, or to what outlived it.
 func (l *loader) putTaken(f *fields) error {
 	m, r, t := l.m, &f.r, &taken{}
@@ -298,6 +387,8 @@ func (c *checker) takes() {
 		switch {
 		case t.id == (digest{}) || subjects.CheckNamespace(t.namespace) != nil || len(t.sealed) > MaxSealedBytes || t.until < 0:
 			c.fail("impossible take %+v", t)
+		case t.terms.remember < 0 || t.terms.remember > 0 && t.until == 0 || t.terms.linger != 0 && t.terms.linger < MinTTL:
+			c.fail("impossible terms of take %+v", t)
 		case t.session == 0 || t.session > m.lastSession || t.fence > m.locks.Fence():
 			c.fail("a take has session %d and fence %d, which are still to come", t.session, t.fence)
 		case lives && s.take != t.id:

@@ -211,6 +211,7 @@ func (m *Machine) endTicket(s *session, t *ticket, end TicketState, reason strin
 		s.ended = append(append(append(make([]endedTicket, 0, n+1), s.ended[:i]...), e), s.ended[i:]...)
 	}
 	if t.seq == TakeSeq && s.take != (digest{}) {
+		m.linger(s)
 		m.takeEnded(s, t)
 	}
 	m.forgetEnded(s)

@@ -64,7 +64,7 @@ func (m *Machine) View() *View {
 	s.timelines = m.timelines.copied()
 	s.seqs = m.seqs.Copy()
 	s.pools = m.pools.Copy()
-	s.taken = m.taken.copied()
+	s.taken, s.recent = m.taken.copied(), m.recent.copied()
 	s.marks, s.marksIn = m.marks.Copy(), m.marksIn.Copy()
 	m.stamp++ // from now on session records are copied before they are changed
 	p.view.s = s

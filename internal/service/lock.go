@@ -87,11 +87,16 @@ func fillTake(l *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 	if bad != nil {
 		return bad
 	}
+	linger, bad := nanoseconds("linger", m.Linger)
+	if bad != nil {
+		return bad
+	}
 	mode, bad := lockMode(m.Mode)
 	if bad != nil {
 		return bad
 	}
 	c.Take = &machine.Take{TTL: ttl, Owner: m.Owner, Nonce: m.Nonce, Remember: remember, Sealed: m.Sealed,
+		AfterIndex: m.AfterIndex, Fingerprint: m.Fingerprint, Linger: linger,
 		Acquire: machine.Acquire{Mode: mode, Count: m.Count, Limit: m.Limit, Value: m.Value}}
 	if bad := fillTerms(&c.Take.Acquire, m, c.Take.Check); bad != nil {
 		return bad

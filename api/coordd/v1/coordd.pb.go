@@ -2270,17 +2270,27 @@ type LockTakeRequest struct {
 	// remember needs a nonce: the answer is kept for that long after the take, also beyond the end of the hold; at most 10 minutes.
 	Remember *durationpb.Duration `protobuf:"bytes,5,opt,name=remember,proto3" json:"remember,omitempty"`
 	// sealed has up to 128 bytes, which are kept with the answer: each repeat returns those of the first take.
-	Sealed        []byte               `protobuf:"bytes,6,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	Cluster       string               `protobuf:"bytes,7,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	NotAfter      int64                `protobuf:"varint,8,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
-	Mode          Mode                 `protobuf:"varint,9,opt,name=mode,proto3,enum=coordd.v1.Mode" json:"mode,omitempty"`
-	Count         uint64               `protobuf:"varint,10,opt,name=count,proto3" json:"count,omitempty"`
-	Limit         uint64               `protobuf:"varint,11,opt,name=limit,proto3" json:"limit,omitempty"`
-	Wait          *durationpb.Duration `protobuf:"bytes,12,opt,name=wait,proto3" json:"wait,omitempty"`
-	Delay         *durationpb.Duration `protobuf:"bytes,13,opt,name=delay,proto3" json:"delay,omitempty"`
-	MaxHold       *durationpb.Duration `protobuf:"bytes,14,opt,name=max_hold,json=maxHold,proto3" json:"max_hold,omitempty"`
-	Metadata      map[string]string    `protobuf:"bytes,15,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // of the hold
-	Value         []byte               `protobuf:"bytes,16,opt,name=value,proto3" json:"value,omitempty"`                                                                                 // of an election's candidate
+	Sealed   []byte               `protobuf:"bytes,6,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	Cluster  string               `protobuf:"bytes,7,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	NotAfter int64                `protobuf:"varint,8,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	Mode     Mode                 `protobuf:"varint,9,opt,name=mode,proto3,enum=coordd.v1.Mode" json:"mode,omitempty"`
+	Count    uint64               `protobuf:"varint,10,opt,name=count,proto3" json:"count,omitempty"`
+	Limit    uint64               `protobuf:"varint,11,opt,name=limit,proto3" json:"limit,omitempty"`
+	Wait     *durationpb.Duration `protobuf:"bytes,12,opt,name=wait,proto3" json:"wait,omitempty"`
+	Delay    *durationpb.Duration `protobuf:"bytes,13,opt,name=delay,proto3" json:"delay,omitempty"`
+	MaxHold  *durationpb.Duration `protobuf:"bytes,14,opt,name=max_hold,json=maxHold,proto3" json:"max_hold,omitempty"`
+	Metadata map[string]string    `protobuf:"bytes,15,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // of the hold
+	Value    []byte               `protobuf:"bytes,16,opt,name=value,proto3" json:"value,omitempty"`                                                                                 // of an election's candidate
+	// The next three need a nonce, and members that are all later than 0.2.0. With any of them, remember counts from the grant.
+	//
+	// after_index makes every result final, rejections included. It is 1, or the index of any earlier reply of this cluster. The take opens
+	// a session only if no take with this nonce was executed after that index. Otherwise, or if the index is too old to tell, the state is
+	// CANCELLED and nothing was acquired: send the take again with the index of that reply.
+	AfterIndex uint64 `protobuf:"varint,17,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`
+	// fingerprint identifies the request: a retry with the same fingerprint is the same take, even if its other fields differ.
+	Fingerprint uint64 `protobuf:"fixed64,18,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// linger becomes the session's TTL, if it is shorter, when the take's wait or hold ends and the session has nothing else.
+	Linger        *durationpb.Duration `protobuf:"bytes,19,opt,name=linger,proto3" json:"linger,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2423,6 +2433,27 @@ func (x *LockTakeRequest) GetMetadata() map[string]string {
 func (x *LockTakeRequest) GetValue() []byte {
 	if x != nil {
 		return x.Value
+	}
+	return nil
+}
+
+func (x *LockTakeRequest) GetAfterIndex() uint64 {
+	if x != nil {
+		return x.AfterIndex
+	}
+	return 0
+}
+
+func (x *LockTakeRequest) GetFingerprint() uint64 {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return 0
+}
+
+func (x *LockTakeRequest) GetLinger() *durationpb.Duration {
+	if x != nil {
+		return x.Linger
 	}
 	return nil
 }
@@ -11891,7 +11922,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\aGRANTED\x10\x01\x12\n" +
 	"\n" +
 	"\x06QUEUED\x10\x02\x12\r\n" +
-	"\tCANCELLED\x10\x03\"\x88\x05\n" +
+	"\tCANCELLED\x10\x03\"\xfe\x05\n" +
 	"\x0fLockTakeRequest\x12+\n" +
 	"\x03ttl\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x16\n" +
@@ -11909,7 +11940,11 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05delay\x18\r \x01(\v2\x19.google.protobuf.DurationR\x05delay\x124\n" +
 	"\bmax_hold\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\amaxHold\x12D\n" +
 	"\bmetadata\x18\x0f \x03(\v2(.coordd.v1.LockTakeRequest.MetadataEntryR\bmetadata\x12\x14\n" +
-	"\x05value\x18\x10 \x01(\fR\x05value\x1a;\n" +
+	"\x05value\x18\x10 \x01(\fR\x05value\x12\x1f\n" +
+	"\vafter_index\x18\x11 \x01(\x04R\n" +
+	"afterIndex\x12 \n" +
+	"\vfingerprint\x18\x12 \x01(\x06R\vfingerprint\x121\n" +
+	"\x06linger\x18\x13 \x01(\v2\x19.google.protobuf.DurationR\x06linger\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe0\x03\n" +
@@ -13134,99 +13169,100 @@ var file_coordd_proto_depIdxs = []int32{
 	151, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
 	151, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
 	143, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
-	151, // 32: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
-	151, // 33: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
-	4,   // 34: coordd.v1.LockTakeReply.state:type_name -> coordd.v1.LockAcquireReply.State
-	48,  // 35: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
-	5,   // 36: coordd.v1.LockCancelReply.state:type_name -> coordd.v1.LockCancelReply.State
-	6,   // 37: coordd.v1.LockReleaseReply.state:type_name -> coordd.v1.LockReleaseReply.State
-	152, // 38: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
-	151, // 39: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
-	151, // 40: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
-	151, // 41: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
-	36,  // 42: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
-	48,  // 43: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
-	151, // 44: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
-	36,  // 45: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
-	7,   // 46: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
-	0,   // 47: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
-	151, // 48: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
-	144, // 49: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
-	0,   // 50: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
-	8,   // 51: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
-	48,  // 52: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
-	49,  // 53: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
-	151, // 54: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
-	50,  // 55: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
-	151, // 56: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
-	9,   // 57: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
-	50,  // 58: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
-	151, // 59: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
-	10,  // 60: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
-	0,   // 61: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
-	55,  // 62: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
-	50,  // 63: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
-	55,  // 64: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
-	151, // 65: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
-	151, // 66: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
-	151, // 67: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
-	145, // 68: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
-	146, // 69: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
-	62,  // 70: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
-	151, // 71: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
-	151, // 72: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
-	151, // 73: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
-	151, // 74: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
-	147, // 75: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
-	73,  // 76: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
-	1,   // 77: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
-	1,   // 78: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
-	2,   // 79: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
-	76,  // 80: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
-	11,  // 81: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
-	91,  // 82: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
-	92,  // 83: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
-	92,  // 84: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
-	151, // 85: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	102, // 86: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
-	101, // 87: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
-	101, // 88: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
-	76,  // 89: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
-	115, // 90: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
-	117, // 91: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
-	14,  // 92: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
-	12,  // 93: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	148, // 94: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
-	121, // 95: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	149, // 96: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	151, // 97: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	151, // 98: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	151, // 99: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
-	121, // 100: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
-	13,  // 101: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
-	121, // 102: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
-	151, // 103: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	139, // 104: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	138, // 105: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	151, // 106: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
-	121, // 107: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	151, // 108: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	152, // 109: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	152, // 110: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	150, // 111: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	137, // 112: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	135, // 113: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	151, // 114: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	136, // 115: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	152, // 116: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	151, // 117: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	151, // 118: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	151, // 119: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	120, // [120:120] is the sub-list for method output_type
-	120, // [120:120] is the sub-list for method input_type
-	120, // [120:120] is the sub-list for extension type_name
-	120, // [120:120] is the sub-list for extension extendee
-	0,   // [0:120] is the sub-list for field type_name
+	151, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
+	151, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
+	151, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
+	4,   // 35: coordd.v1.LockTakeReply.state:type_name -> coordd.v1.LockAcquireReply.State
+	48,  // 36: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
+	5,   // 37: coordd.v1.LockCancelReply.state:type_name -> coordd.v1.LockCancelReply.State
+	6,   // 38: coordd.v1.LockReleaseReply.state:type_name -> coordd.v1.LockReleaseReply.State
+	152, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
+	151, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
+	151, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
+	151, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
+	36,  // 43: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
+	48,  // 44: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
+	151, // 45: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
+	36,  // 46: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
+	7,   // 47: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
+	0,   // 48: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
+	151, // 49: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
+	144, // 50: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
+	0,   // 51: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
+	8,   // 52: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
+	48,  // 53: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
+	49,  // 54: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
+	151, // 55: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
+	50,  // 56: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
+	151, // 57: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
+	9,   // 58: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
+	50,  // 59: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
+	151, // 60: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
+	10,  // 61: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
+	0,   // 62: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
+	55,  // 63: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
+	50,  // 64: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
+	55,  // 65: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
+	151, // 66: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
+	151, // 67: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
+	151, // 68: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
+	145, // 69: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
+	146, // 70: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
+	62,  // 71: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
+	151, // 72: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
+	151, // 73: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
+	151, // 74: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
+	151, // 75: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
+	147, // 76: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
+	73,  // 77: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
+	1,   // 78: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
+	1,   // 79: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
+	2,   // 80: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
+	76,  // 81: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
+	11,  // 82: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
+	91,  // 83: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
+	92,  // 84: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
+	92,  // 85: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
+	151, // 86: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
+	102, // 87: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
+	101, // 88: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
+	101, // 89: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
+	76,  // 90: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
+	115, // 91: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
+	117, // 92: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
+	14,  // 93: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
+	12,  // 94: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
+	148, // 95: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	121, // 96: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
+	149, // 97: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	151, // 98: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	151, // 99: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	151, // 100: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	121, // 101: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
+	13,  // 102: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
+	121, // 103: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
+	151, // 104: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	139, // 105: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	138, // 106: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	151, // 107: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	121, // 108: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
+	151, // 109: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	152, // 110: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	152, // 111: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	150, // 112: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	137, // 113: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	135, // 114: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	151, // 115: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	136, // 116: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	152, // 117: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	151, // 118: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	151, // 119: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	151, // 120: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	121, // [121:121] is the sub-list for method output_type
+	121, // [121:121] is the sub-list for method input_type
+	121, // [121:121] is the sub-list for extension type_name
+	121, // [121:121] is the sub-list for extension extendee
+	0,   // [0:121] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }
