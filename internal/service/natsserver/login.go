@@ -22,7 +22,10 @@ import (
 // A hash is compared once for each password. What it said is kept, in a form that is of use to this process alone.
 type logins struct {
 	key  []byte        // of what is kept
-	slot chan struct{} // of those who compare: the rest of the node has to go on meanwhile
+	slot chan struct{} // bounds concurrent comparisons: the rest of the node has to go on meanwhile
+	// inProcess does the same for HTTP callers. The gateway limits their failures, and the wrong
+	// passwords of NATS clients must not delay their renewals.
+	inProcess chan struct{}
 
 	mu     sync.RWMutex
 	users  map[string]login   // by name or public nkey
@@ -45,7 +48,8 @@ type login struct {
 func newLogins() *logins {
 	key := make([]byte, sha256.Size)
 	_, _ = rand.Read(key) // crypto/rand.Read never fails
-	return &logins{key: key, proven: make(map[string]proof), wrong: make(map[proof]struct{}), slot: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
+	return &logins{key: key, proven: make(map[string]proof), wrong: make(map[proof]struct{}),
+		slot: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), inProcess: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/4))}
 }
 
 // set takes the users of the options.
@@ -73,14 +77,18 @@ func (l *logins) Check(c server.ClientAuthentication) bool {
 	l.mu.RLock()
 	u, known := l.users[name]
 	l.mu.RUnlock()
+	inProcess, slot := false, l.slot
+	if from := c.RemoteAddress(); from != nil && from.Network() == "pipe" {
+		inProcess, slot = true, l.inProcess
+	}
 	switch {
-	case !known, u.inside && c.RemoteAddress().Network() != "pipe":
+	case !known, u.inside && !inProcess:
 		return false
 	case u.nkey != "":
 		if !signed(u.nkey, c.GetNonce(), o.Sig) {
 			return false
 		}
-	case o.Nkey != "" || !l.matches(&u.User, o.Password):
+	case o.Nkey != "" || !l.matches(&u.User, o.Password, slot):
 		return false
 	}
 	c.RegisterUser(&u.User)
@@ -98,7 +106,7 @@ func signed(nkey string, nonce []byte, text string) bool {
 	return err == nil && len(nonce) > 0 && pub.Verify(nonce, sig) == nil
 }
 
-func (l *logins) matches(u *server.User, password string) bool {
+func (l *logins) matches(u *server.User, password string, slot chan struct{}) bool {
 	if _, err := bcrypt.Cost([]byte(u.Password)); err != nil {
 		return subtle.ConstantTimeCompare([]byte(u.Password), []byte(password)) == 1
 	}
@@ -108,8 +116,8 @@ func (l *logins) matches(u *server.User, password string) bool {
 	if fits, known := l.compared(u.Username, p); known {
 		return fits
 	}
-	l.slot <- struct{}{}
-	defer func() { <-l.slot }()
+	slot <- struct{}{}
+	defer func() { <-slot }()
 	if fits, known := l.compared(u.Username, p); known { // while this one waited
 		return fits
 	}

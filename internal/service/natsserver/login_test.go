@@ -27,7 +27,7 @@ func TestLoginsCacheHashComparisons(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, u := newLogins(), &server.User{Username: "u", Password: hashed(t, "p")}
 		compare := func() {
-			if !l.matches(u, "p") || l.matches(u, "q") {
+			if !l.matches(u, "p", l.slot) || l.matches(u, "q", l.slot) {
 				t.Error("the right password was rejected, or a wrong one accepted")
 			}
 		}
@@ -37,7 +37,7 @@ func TestLoginsCacheHashComparisons(t *testing.T) {
 		}
 		compare()
 		result := make(chan bool, 1)
-		go func() { result <- l.matches(u, "r") }()
+		go func() { result <- l.matches(u, "r", l.slot) }()
 		if synctest.Wait(); len(result) > 0 {
 			t.Error("a new password was compared without a slot")
 		}
@@ -46,6 +46,18 @@ func TestLoginsCacheHashComparisons(t *testing.T) {
 			t.Error("a wrong password was accepted")
 		}
 	})
+}
+
+func TestInProcessLoginsDoNotQueueBehindNATSClients(t *testing.T) {
+	t.Parallel()
+	s := start(t, Config{Name: "n1", Access: &Access{Users: []User{{Name: "u", Password: hashed(t, "p"), Subscribe: []string{InboxPrefix("u") + ".>"}}}}})
+	for range cap(s.logins.slot) {
+		s.logins.slot <- struct{}{}
+		defer func() { <-s.logins.slot }()
+	}
+	nc, err := s.ConnectAs("u", "p", "", nats.Timeout(testenv.Timeout))
+	check(t, err)
+	nc.Close()
 }
 
 func TestWhoIsRefusedInsideIsTold(t *testing.T) {
