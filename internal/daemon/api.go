@@ -75,6 +75,9 @@ func (c *Config) completeAPI() error {
 		}
 		c.HTTPOrigins[i] = origin
 	}
+	if _, err := parseTrustedProxies(c.HTTPTrustedProxies); err != nil {
+		return err
+	}
 	_, err := c.loadTokens()
 	return err
 }
@@ -125,6 +128,7 @@ func (c *Config) knowsUsers() bool {
 
 // withAPI serves the API, and everything else by next.
 func (d *Daemon) withAPI(next http.Handler) http.Handler {
+	proxies, _ := parseTrustedProxies(d.cfg.HTTPTrustedProxies) // completeAPI has validated them
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		api := d.api.Load()
 		switch {
@@ -133,7 +137,7 @@ func (d *Daemon) withAPI(next http.Handler) http.Handler {
 		case api == nil:
 			gateway.Loading(w, r, d.cfg.HTTPOrigins)
 		default:
-			api.ServeHTTP(w, r)
+			api.ServeHTTP(w, proxies.resolve(r))
 		}
 	})
 }

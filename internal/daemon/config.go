@@ -88,6 +88,7 @@ type Config struct {
 	HTTPAdvertise string // default: HTTPListen
 
 	HTTPOrigins              []string // of web pages that may use the API, besides the node's own
+	HTTPTrustedProxies       []string // addresses and networks whose X-Forwarded-For header counts
 	ConsoleTokenFile         string   // tokens with which the API lets read
 	ConsoleOperatorTokenFile string   // tokens for operators
 

@@ -1,0 +1,69 @@
+package daemon
+
+import (
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+)
+
+// trustedProxies are the networks of --http-trusted-proxies.
+type trustedProxies []netip.Prefix
+
+func parseTrustedProxies(list []string) (proxies trustedProxies, err error) {
+	for _, text := range list {
+		text = strings.TrimSpace(text)
+		network, err := netip.ParsePrefix(text)
+		if addr, bad := netip.ParseAddr(text); bad == nil {
+			network, err = addr.Prefix(addr.BitLen())
+		}
+		if err != nil {
+			return nil, bad("http-trusted-proxies", "%q is neither an IP address nor a network such as 10.0.0.0/24", text)
+		}
+		if addr := network.Addr(); addr.Is4In6() && network.Bits() >= 96 {
+			network = netip.PrefixFrom(addr.Unmap(), network.Bits()-96)
+		}
+		proxies = append(proxies, network)
+	}
+	return proxies, nil
+}
+
+func (t trustedProxies) contains(addr netip.Addr) bool {
+	return slices.ContainsFunc(t, func(p netip.Prefix) bool { return p.Contains(addr.Unmap().WithZone("")) })
+}
+
+// resolve returns the request with the client's address in RemoteAddr. Each proxy appends its peer
+// to X-Forwarded-For and the client controls what precedes that, so the client is the last address
+// that is not a trusted proxy.
+func (t trustedProxies) resolve(r *http.Request) *http.Request {
+	if len(t) == 0 {
+		return r
+	}
+	peer, err := netip.ParseAddrPort(r.RemoteAddr)
+	if err != nil {
+		return r
+	}
+	client := peer.Addr()
+	for _, hop := range slices.Backward(strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")) {
+		addr, ok := parseHop(strings.TrimSpace(hop))
+		if !ok || !t.contains(client) {
+			break
+		}
+		client = addr
+	}
+	if client == peer.Addr() {
+		return r
+	}
+	resolved := *r
+	resolved.RemoteAddr = netip.AddrPortFrom(client.Unmap(), 0).String()
+	return &resolved
+}
+
+// parseHop parses an address of X-Forwarded-For. Some load balancers add the port.
+func parseHop(text string) (netip.Addr, bool) {
+	if withPort, err := netip.ParseAddrPort(text); err == nil {
+		return withPort.Addr().WithZone(""), true
+	}
+	addr, err := netip.ParseAddr(text)
+	return addr.WithZone(""), err == nil
+}
