@@ -98,6 +98,30 @@ func TestFriendlyPages(t *testing.T) {
 	r.ask("GET /locks/x?namespace=a", append(login("a"), "Origin", "http://"+r.d.cfg.HTTPListen)...).want(t, "the node's own page", 200, "")
 }
 
+// TestChallengeIsOmittedOnlyForPageScripts: a browser would open its own login dialog.
+func TestChallengeIsOmittedOnlyForPageScripts(t *testing.T) {
+	t.Parallel()
+	r := run(t, withUsers(t, testConfig(t, "n1")))
+	leaderOf([]*running{r})
+	const browser = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36"
+	for name, c := range map[string]struct {
+		header []string
+		want   bool
+	}{
+		"Node's fetch":           {[]string{"Sec-Fetch-Mode", "cors", "User-Agent", "node"}, true},
+		"PowerShell":             {[]string{"User-Agent", "Mozilla/5.0 (Windows NT 10.0) PowerShell/7.4.0"}, true},
+		"address bar":            {[]string{"Sec-Fetch-Mode", "navigate", "Sec-Fetch-Site", "none", "User-Agent", browser}, true},
+		"address bar, plaintext": {[]string{"Accept", "text/html,*/*", "User-Agent", browser}, true},
+		"console":                {[]string{"Sec-Fetch-Mode", "cors", "Sec-Fetch-Site", "same-origin", "User-Agent", browser}, false},
+		"console, plaintext":     {[]string{"Accept", "*/*", "User-Agent", browser}, false},
+	} {
+		a := r.ask("GET /locks", c.header...).want(t, name, 401, "DENIED")
+		if got := a.header.Get("WWW-Authenticate"); (got != "") != c.want {
+			t.Errorf("%s: WWW-Authenticate is %q", name, got)
+		}
+	}
+}
+
 // TestLoginsAreReadAgain changes users and tokens while they are in use.
 func TestLoginsAreReadAgain(t *testing.T) {
 	t.Parallel()

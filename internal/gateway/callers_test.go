@@ -1,0 +1,175 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+// tenantRig is a gateway on a NATS server that accepts every login with the password "right".
+type tenantRig struct {
+	t      *testing.T
+	g      *Gateway
+	checks atomic.Int64 // wrong passwords that reached NATS
+}
+
+func newTenantRig(t *testing.T, cfg Config) *tenantRig {
+	t.Helper()
+	srv, err := server.NewServer(&server.Options{DontListen: true, NoSigs: true, NoLog: true})
+	testenv.Must(t, err)
+	srv.Start()
+	t.Cleanup(func() { srv.Shutdown(); srv.WaitForShutdown() })
+	if !srv.ReadyForConnections(testenv.Timeout) {
+		t.Fatal("NATS does not start")
+	}
+	r := &tenantRig{t: t}
+	cfg.Connect = func(login Login, opts ...nats.Option) (*nats.Conn, error) {
+		if login.Password != "right" {
+			r.checks.Add(1)
+			return nil, nats.ErrAuthorization
+		}
+		return nats.Connect("", append(opts, nats.InProcessServer(srv), nats.Timeout(testenv.Timeout))...)
+	}
+	cfg.CheckSession = func(context.Context, string, uint64, []byte) (bool, error) { return true, nil }
+	r.g = New(cfg)
+	t.Cleanup(r.g.Close)
+	return r
+}
+
+// connect authenticates a request; what is a method and a path.
+func (r *tenantRig) connect(user, password, from, what string) (c *call, err error) {
+	method, path, _ := strings.Cut(what, " ")
+	c = &call{g: r.g, w: httptest.NewRecorder(), r: httptest.NewRequest(method, Base+path, nil), ctx: r.t.Context(), login: Login{User: user, Password: password}}
+	c.r.RemoteAddr = from + ":1234"
+	if err := c.findRoute(); err != nil {
+		return nil, err
+	}
+	c.x, err = c.connect()
+	return c, err
+}
+
+func (r *tenantRig) call(user, from, what string) *call {
+	r.t.Helper()
+	c, err := r.connect(user, "right", from, what)
+	testenv.Must(r.t, err)
+	return c
+}
+
+func keepaliveOf(ns string, session int) string {
+	return fmt.Sprintf("PUT /sessions/%d?secret=AAAAAAAAAAAAAAAAAAAAAAAA&namespace=%s", session, ns)
+}
+
+func TestCallersAreLoginAddressAndPurpose(t *testing.T) {
+	t.Parallel()
+	r := newTenantRig(t, Config{})
+	poller, holder := r.call("a", "192.0.2.1", "GET /locks/x").x, r.call("a", "192.0.2.1", "PUT /locks/x").x
+	for _, what := range []string{"GET /locks", "POST /locks/y", "POST /ids"} {
+		if r.call("a", "192.0.2.1", what).x != poller {
+			t.Errorf("%s escapes the caller's share", what)
+		}
+	}
+	for _, what := range []string{"DELETE /locks/x", "PUT /elections/x", "POST /jobs/x/done", "DELETE /sessions/1", "POST /locks/x/release", "POST /workers/p/extend"} {
+		if x := r.call("a", "192.0.2.1", what).x; x != holder || x == poller {
+			t.Errorf("%s does not use the share of renewals and releases", what)
+		}
+	}
+	inboxes := map[string]bool{}
+	for _, x := range []*caller{poller, poller, holder, r.call("a", "192.0.2.2", "GET /locks").x, r.call("b", "192.0.2.1", "GET /locks").x} {
+		reply := x.newReply()
+		inboxes[reply[:strings.LastIndexByte(reply, '.')]] = true
+	}
+	if len(inboxes) != 4 {
+		t.Errorf("four callers have these inboxes: %v", inboxes)
+	}
+}
+
+func TestCallersAreBoundedAndSwept(t *testing.T) {
+	t.Parallel()
+	r := newTenantRig(t, Config{KeepCaller: time.Millisecond})
+	p := &r.g.callers
+	busy := r.call("a", "192.0.2.1", "GET /locks").x
+	p.done(r.call("a", "192.0.2.2", "GET /locks").x)
+	testenv.Eventually(t, "the idle caller to be closed", func() bool { return p.count.Load() == 1 })
+	p.count.Add(maxCallers)
+	if r.call("a", "192.0.2.1", "GET /locks").x != busy {
+		t.Error("a caller in use was replaced")
+	}
+	further := r.call("a", "192.0.2.3", "GET /locks").x
+	if further == busy || r.call("a", "192.0.2.4", "GET /locks").x != further || r.call("a", "192.0.2.4", "PUT /locks/x").x == further {
+		t.Error("addresses beyond the limit must share one caller, and another one for renewals")
+	}
+}
+
+func TestHolderConnectsWhenAllLoginsAreInUse(t *testing.T) {
+	t.Parallel()
+	r := newTenantRig(t, Config{})
+	for i := range maxLogins {
+		r.call(fmt.Sprint("u", i), "192.0.2.1", "GET /locks")
+	}
+	if _, err := r.connect("late", "right", "192.0.2.1", "GET /locks"); err != errTooManyLogins {
+		t.Errorf("a login beyond the limit: %v", err)
+	}
+	r.call("late", "192.0.2.1", keepaliveOf("a", 1))
+}
+
+// All guesses arrive together. The test counts the passwords that NATS compares.
+func TestGuessesThatReachNATS(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		what func(i int) string
+		want int64
+	}{
+		"no session":      {func(int) string { return "GET /locks" }, maxWrong},
+		"one session":     {func(int) string { return keepaliveOf("a", 1) }, maxWrong + maxWrongOfSession},
+		"many sessions":   {func(i int) string { return keepaliveOf("a", i+1) }, maxWrong + maxWrongOfNamespace},
+		"many namespaces": {func(i int) string { return keepaliveOf(fmt.Sprint("n", i), i+1) }, maxWrong + maxWrongOfHolders},
+	} {
+		r := newTenantRig(t, Config{})
+		var wg sync.WaitGroup
+		for i := range 100 {
+			wg.Go(func() {
+				if _, err := r.connect(fmt.Sprint("u", i%7), fmt.Sprint("guess-", i), "192.0.2.1", c.what(i)); err == nil {
+					t.Errorf("%s: a wrong password was accepted", name)
+				}
+			})
+		}
+		if wg.Wait(); r.checks.Load() != c.want {
+			t.Errorf("%s: NATS compared %d passwords, want %d", name, r.checks.Load(), c.want)
+		}
+	}
+}
+
+func TestOneCallerCannotUseAllLongRequests(t *testing.T) {
+	t.Parallel()
+	const limit = 128
+	r := newTenantRig(t, Config{MaxLong: limit})
+	admitted := func(user string) (n int) {
+		for ; n < 2*limit; n++ {
+			end, err := r.call(user, "192.0.2.1", "GET /events").beginLong()
+			if err != nil {
+				break
+			}
+			t.Cleanup(end)
+		}
+		return n
+	}
+	if greedy, other := admitted("greedy"), admitted("other"); greedy != limit || other != limit/64 {
+		t.Errorf("the first caller got %d long requests and the second %d", greedy, other)
+	}
+	for i := range 20 {
+		admitted(fmt.Sprint("u", i))
+	}
+	if n := r.g.long.Load(); n != limit+limit/8 {
+		t.Errorf("%d long requests in all", n)
+	}
+}
