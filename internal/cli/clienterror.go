@@ -18,11 +18,39 @@ import (
 // clientFailure turns an error of pkg/client into how this process ends.
 func (c *clientFlags) clientFailure(ctx context.Context, cl *client.Client, err error) error {
 	var known *failure
+	if errors.As(err, &known) {
+		return err
+	}
+	mapped := c.failureOf(ctx, cl, err)
+	if errors.Is(err, client.ErrOutcomeUnknown) {
+		return unknownOutcome(mapped)
+	}
+	return mapped
+}
+
+// unknownOutcome makes a failure report that the command may have been executed. The last error
+// alone, such as NOT_LEADER or BUSY, would suggest that running the command again is safe.
+func unknownOutcome(err error) error {
+	const warning = "the request may have been executed"
+	f := &failure{exit: exitCode(err), code: coorddv1.CodeOutcomeUnknown, message: err.Error(), err: err}
+	switch {
+	case f.exit == exitConflict: // the process never uses the lock, and its session ends with it
+		return err
+	case f.exit == exitUnreachable:
+		f.code = coorddv1.CodeTimeout
+	}
+	if !strings.Contains(f.message, warning) {
+		f.message += "; " + warning
+	}
+	return f
+}
+
+func (c *clientFlags) failureOf(ctx context.Context, cl *client.Client, err error) error {
 	var locked *client.LockedError
 	var e *client.Error
 	switch {
-	case err == nil, errors.As(err, &known):
-		return err
+	case err == nil:
+		return nil
 	case errors.As(err, &e):
 		f := refusal(err, e)
 		if errors.As(err, &locked) {

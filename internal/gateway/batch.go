@@ -1,52 +1,106 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/retry"
 )
 
 const (
-	// batchTry is how long one try has, batchLimit all of them together.
-	batchTry, batchLimit = time.Second, 5 * time.Second
-	batchPause           = 50 * time.Millisecond
+	// batchTry is the timeout of the first attempt; it doubles after each unanswered one.
+	batchTry = time.Second
+	// batchLimit bounds all attempts together, unless Config.Timeout is set.
+	batchLimit = 5 * time.Second
+	batchPause = 50 * time.Millisecond
 )
 
-// batch passes a batch on as it is: what its commands say, and what comes of them, is JSON that no message has. Its commands have a
-// session and numbers, so that it may be sent again.
+// batch forwards a batch unchanged, because no message describes the JSON of its commands and
+// results. The commands have a session and sequence numbers, so the gateway may resend the batch.
 func batch(c *call) error {
 	body, err := json.Marshal(c.params)
 	if err != nil {
 		return badRequest("the JSON body is not right: %v", err)
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, batchLimit)
+	if len(c.r.Header.Values(keyHeader)) > 0 && drawsWithoutSession(body) {
+		return badRequest("a batch that draws numbers without a session takes no %s: send the commands in a session", keyHeader)
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, cmp.Or(c.g.cfg.Timeout, batchLimit))
 	defer cancel()
-	for subject := c.g.prefix + subjects.Client(c.ns, "batch", ""); ; {
-		answer, err := tryBatch(ctx, c.x, subject, body)
-		if err == nil {
+	subject := c.g.prefix + subjects.Client(c.ns, "batch", "")
+	unanswered := false // an earlier attempt may have been executed
+	for timeout := batchTry; ; {
+		response, err := tryBatch(ctx, c.x, subject, body, timeout)
+		switch {
+		case err == nil && unanswered && !resultsHold(response):
+			return errBatchUnknown
+		case err == nil:
 			c.wrote = true
-			writeJSON(c.w, 200, answer)
+			writeJSON(c.w, 200, response)
 			return nil
-		}
-		if !errorOf(err).GetRetryable() {
+		case !retry.NotExecuted(codeOf(err)):
+			unanswered, timeout = true, 2*timeout
+		case !unanswered && codeOf(err) == coorddv1.CodeNotLeader && c.g.futile():
 			return err
 		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(batchPause):
+		if errorOf(err).GetRetryable() && !c.x.nc.IsClosed() {
+			select {
+			case <-ctx.Done():
+			case <-time.After(batchPause):
+			}
+			if ctx.Err() == nil {
+				continue
+			}
 		}
+		if unanswered {
+			return refuse(coorddv1.CodeTimeout, "the batch may have been executed: an attempt got no response, and the last one failed: %v", err)
+		}
+		return err
 	}
 }
 
-func tryBatch(ctx context.Context, x *caller, subject string, body []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, batchTry)
+var errBatchUnknown = refuse(coorddv1.CodeOutcomeUnknown,
+	"the batch may have been executed: one attempt got no response, and commands of another were rejected")
+
+// resultsHold reports whether the results of one attempt also hold for an unanswered one.
+func resultsHold(response []byte) bool {
+	var r struct {
+		Results []struct{ Error *struct{ Code string } }
+	}
+	if json.Unmarshal(response, &r) != nil {
+		return false
+	}
+	for _, result := range r.Results {
+		if result.Error != nil && !retry.Remembered(result.Error.Code) {
+			return false
+		}
+	}
+	return true
+}
+
+// drawsWithoutSession reports whether a retry of a batch would draw numbers again.
+func drawsWithoutSession(body []byte) bool {
+	var b struct {
+		Session  json.Number
+		Commands []struct{ Verb string }
+	}
+	_ = json.Unmarshal(body, &b) // the leader rejects a malformed batch
+	if b.Session != "" && b.Session != "0" {
+		return false
+	}
+	return slices.ContainsFunc(b.Commands, func(c struct{ Verb string }) bool { return c.Verb == "id.alloc" || c.Verb == "id.next" })
+}
+
+func tryBatch(ctx context.Context, x *caller, subject string, body []byte, timeout time.Duration) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	ctx, deny := context.WithCancelCause(ctx)
 	defer deny(nil)
@@ -55,6 +109,10 @@ func tryBatch(ctx context.Context, x *caller, subject string, body []byte) ([]by
 	switch {
 	case errors.Is(err, nats.ErrNoResponders):
 		return nil, refuse(coorddv1.CodeNotLeader, "there is no leader at the moment")
+	case errors.Is(err, nats.ErrReconnectBufExceeded): // there is no buffer, so nothing was sent
+		return nil, refuse(coorddv1.CodeNotLeader, "this node is not connected to NATS")
+	case errors.Is(err, nats.ErrMaxPayload):
+		return nil, refuse(coorddv1.CodeTooLarge, "the batch has %d bytes, more than the NATS server accepts", len(body))
 	case err != nil && context.Cause(ctx) == nats.ErrPermissionViolation:
 		return nil, refuse(coorddv1.CodeDenied, "NATS does not let this user publish to %s", subject)
 	case err != nil:

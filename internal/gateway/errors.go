@@ -51,12 +51,18 @@ func wrong(e *coorddv1.Error) error {
 
 // errorOf turns any error into the contract's.
 func errorOf(err error) *coorddv1.Error {
+	var told *client.Error
+	fromClient := errors.As(err, &told)
+	// The client reports an unknown outcome together with the last failure, which may be a rejection
+	// of one attempt or errStopping. Neither holds for the whole request.
+	if errors.Is(err, client.ErrOutcomeUnknown) && (!fromClient || told.Code != coorddv1.CodeOutcomeUnknown) {
+		return coorddv1.NewError(coorddv1.CodeTimeout, err.Error())
+	}
 	var own *refusal
 	if errors.As(err, &own) {
 		return own.told
 	}
-	var told *client.Error
-	if errors.As(err, &told) {
+	if fromClient {
 		e := &coorddv1.Error{Code: told.Code, Number: int32(told.Number), Message: told.Message, Retryable: told.Retryable, Leader: told.Leader, Details: told.Details}
 		if e.Details == nil {
 			e.Details = &coorddv1.ErrorDetails{ExpiresIn: &durationpb.Duration{}}
@@ -67,7 +73,7 @@ func errorOf(err error) *coorddv1.Error {
 		err  error
 		code string
 	}{
-		{client.ErrOutcomeUnknown, coorddv1.CodeOutcomeUnknown}, {client.ErrNoLeader, coorddv1.CodeNotLeader}, {client.ErrTimeout, coorddv1.CodeTimeout},
+		{client.ErrNoLeader, coorddv1.CodeNotLeader}, {client.ErrTimeout, coorddv1.CodeTimeout},
 		{client.ErrDenied, coorddv1.CodeDenied}, {client.ErrClosed, coorddv1.CodeNotLeader}, {context.Canceled, coorddv1.CodeTimeout}, {context.DeadlineExceeded, coorddv1.CodeTimeout},
 	} {
 		if errors.Is(err, known.err) {
@@ -106,6 +112,15 @@ func codeOf(err error) string {
 	return errorOf(err).GetCode()
 }
 
+// transient reports whether a retry of the same request may succeed or reveal the outcome.
+func transient(err error) bool {
+	if err == nil || errors.Is(err, client.ErrClosed) {
+		return false
+	}
+	e := errorOf(err)
+	return e.GetRetryable() || e.GetCode() == coorddv1.CodeOutcomeUnknown
+}
+
 // statusOf is the HTTP status of an error: the code's number, where that means the same to HTTP clients.
 func statusOf(e *coorddv1.Error) int {
 	switch {
@@ -122,7 +137,7 @@ func writeError(w http.ResponseWriter, err error) {
 	e := errorOf(err)
 	status := statusOf(e)
 	var own *refusal
-	if errors.As(err, &own) {
+	if errors.As(err, &own) && own.told == e {
 		if own.status != 0 {
 			status = own.status
 		}

@@ -91,7 +91,7 @@ func New(cfg Config) *Gateway {
 	cfg.MaxLong, cfg.KeepCaller = cmp.Or(cfg.MaxLong, 4096), cmp.Or(cfg.KeepCaller, time.Minute)
 	g := &Gateway{cfg: cfg, prefix: subjects.Begin(cfg.SubjectPrefix)}
 	g.ctx, g.cancel = context.WithCancelCause(context.Background())
-	g.drain, g.endDrain = context.WithCancelCause(context.Background())
+	g.drain, g.endDrain = context.WithCancelCause(g.failFast(context.Background()))
 	g.callers.init(g)
 	return g
 }

@@ -1,10 +1,12 @@
 package gateway
 
 import (
+	"context"
 	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/retry"
 )
 
 // errNoQuorum is the response to a request that was not executed because this node has no quorum.
@@ -12,6 +14,14 @@ var errNoQuorum = refuse(coorddv1.CodeNotLeader, "this node has no quorum: retry
 
 // noQuorum reports whether this node has known no leader for clearly longer than an election takes.
 func (g *Gateway) noQuorum() bool { return g.cfg.NoQuorum != nil && g.cfg.NoQuorum() }
+
+// futile reports whether a request that has reached no leader should get its 503 now.
+func (g *Gateway) futile() bool { return g.ctx.Err() != nil || g.noQuorum() }
+
+// failFast returns a context in which the client stops waiting for a leader once that is futile.
+func (g *Gateway) failFast(ctx context.Context) context.Context {
+	return retry.WithFutile(ctx, g.futile)
+}
 
 // requireQuorum rejects a request that needs the leader while this node has no quorum. Nothing has
 // been sent at that point, so the caller can safely retry at another node.

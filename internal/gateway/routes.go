@@ -64,7 +64,7 @@ var routes = []*route{
 	{method: post, path: "/ids", about: "Draw IDs.", verb: "id.next", in: new(coorddv1.IdNextRequest), only: []string{"count", "format"},
 		also: map[string]kind{"seq": {}, "pool": {}}, headers: []string{keyHeader}, example: &drawn{IDs: []string{""}}, serve: drawIDs},
 	{method: get, path: "/ids/{id}", about: "Show what an ID is made of, and who got it.", verb: "id.inspect", in: new(coorddv1.IdInspectRequest), out: new(coorddv1.IdInspectReply), serve: read},
-	{method: post, path: "/timestamps", about: "Draw timestamps, each greater than all before.", verb: "ts.window", in: new(coorddv1.TimestampRequest), out: new(coorddv1.TimestampReply), serve: read},
+	{method: post, path: "/timestamps", about: "Draw timestamps, each greater than all before.", verb: "ts.window", in: new(coorddv1.TimestampRequest), out: new(coorddv1.TimestampReply), serve: drawTimestamps},
 
 	{method: get, path: "/sequences", about: "List sequences.", verb: "id.list", in: new(coorddv1.SequenceListRequest), out: new(coorddv1.SequenceListReply), named: paged, serve: read},
 	{method: get, path: "/sequences/{name}", about: "Show a sequence.", verb: "id.get", in: new(coorddv1.SequenceRequest), only: []string{"cluster"}, out: new(coorddv1.SequenceReply), serve: read},
@@ -78,11 +78,11 @@ var routes = []*route{
 	{method: get, path: "/sequences/{name}/whose", about: "Show who got a number.", verb: "id.whose", in: new(coorddv1.IdWhoseRequest), out: new(coorddv1.IdWhoseReply), serve: read},
 
 	{method: get, path: "/sessions", about: "List sessions.", verb: "session.list", in: new(coorddv1.SessionListRequest), out: new(coorddv1.SessionListReply), named: paged, serve: read},
-	{method: post, path: "/sessions", about: "Open a session, for several locks and for commands that are executed once.", verb: "session.open", in: new(coorddv1.SessionOpenRequest), out: new(coorddv1.SessionOpenReply), serve: read},
+	{method: post, path: "/sessions", about: "Open a session, for several locks and for commands that are executed once.", verb: "session.open", in: new(coorddv1.SessionOpenRequest), out: new(coorddv1.SessionOpenReply), headers: []string{keyHeader}, serve: openSession},
 	{method: put, path: "/sessions/{session}", about: "Renew a session.", verb: "session.keepalive", in: new(coorddv1.SessionKeepaliveRequest), out: new(coorddv1.SessionReply), serve: inSession},
 	{method: remove, path: "/sessions/{session}", about: "Close a session, and release all that it holds.", verb: "session.close", in: new(coorddv1.SessionCloseRequest), out: new(coorddv1.SessionCloseReply), serve: inSession},
 	{method: get, path: "/sessions/{session}/events", about: "Stream what a session is told: grants, losses, and the end of waits.", long: true, answers: "text/event-stream", serve: sessionEvents},
-	{method: post, path: "/sessions/{session}/resume", about: "Take a session over from another process.", verb: "session.resume", in: new(coorddv1.SessionResumeRequest), out: new(coorddv1.SessionReply), serve: read},
+	{method: post, path: "/sessions/{session}/resume", about: "Take a session over from another process.", verb: "session.resume", in: new(coorddv1.SessionResumeRequest), out: new(coorddv1.SessionReply), headers: []string{keyHeader}, serve: resumeSession},
 
 	{method: post, path: "/locks/{name}/acquire", about: "Acquire a lock in a session.", verb: "lock.acquire", in: new(coorddv1.LockAcquireRequest), out: new(coorddv1.LockAcquireReply), serve: inSession},
 	{method: post, path: "/locks", about: "Acquire several locks at once, in a session.", verb: "lock.acquire-all", in: new(coorddv1.LockAcquireAllRequest), out: new(coorddv1.LockAcquireReply), serve: inSession},

@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
@@ -87,7 +86,7 @@ func readHere(c *call) error {
 	var cancel context.CancelFunc
 	c.ctx, cancel = context.WithTimeout(c.ctx, cutOffPatience)
 	defer cancel()
-	if err := read(c); !unclear(err) {
+	if err := read(c); !transient(err) {
 		return err
 	}
 	return refuse(coorddv1.CodeNotLeader, "this node is cut off from the others: ask another one")
@@ -107,7 +106,7 @@ func operate[In proto.Message, Out proto.Message](do func(op *client.Operator, c
 			return badRequest("operators' verbs take no %s", keyHeader)
 		}
 		return c.asked(func(ctx context.Context, op *client.Operator, _, name string, in, out proto.Message) error {
-			r, err := do(op, ctx, name, in.(In))
+			r, err := do(op, c.g.failFast(ctx), name, in.(In))
 			if err == nil {
 				proto.Merge(out, r)
 			}
@@ -130,32 +129,17 @@ func command(c *call) error {
 	})
 }
 
-// once executes a command in a session of its own. With an Idempotency-Key a repeat, at whatever node, finds the same session, and in
-// that the answer of the first; without one the session goes.
-func (c *call) once(key *repeatable, verb, name string, in, out proto.Message) error {
-	open := &coorddv1.SessionOpenRequest{Owner: "a request by HTTP", Nonce: newSecret(), Secret: newSecret()}
-	if key != nil {
-		open.Ttl, open.Nonce, open.Secret = durationpb.New(remembered), key.nonce, key.secret
-	}
-	var s coorddv1.SessionOpenReply
-	if err := c.op.Repeat(c.ctx, "session.open", "", open, &s); err != nil {
-		return err
-	}
-	if key == nil {
-		defer c.later(unconfirmed, func(ctx context.Context) {
-			c.endSession(ctx, client.SessionRef{Session: s.GetSession(), Secret: open.GetSecret()})
-		})
-	}
-	r := in.ProtoReflect()
-	r.Set(field(in, "session"), protoreflect.ValueOfUint64(s.GetSession()))
-	r.Set(field(in, "secret"), protoreflect.ValueOfBytes(open.GetSecret()))
-	r.Set(field(in, "seq"), protoreflect.ValueOfUint64(1))
-	return c.op.Repeat(c.ctx, verb, name, in, out)
-}
-
 // elections lists the locks that have a value.
 func elections(c *call) error {
 	c.params["elections"] = json.RawMessage("true")
+	return read(c)
+}
+
+// drawTimestamps draws timestamps. The cluster keeps no record of them that a retry could get.
+func drawTimestamps(c *call) error {
+	if len(c.r.Header.Values(keyHeader)) > 0 {
+		return badRequest("timestamps take no %s: a retry gets later ones", keyHeader)
+	}
 	return read(c)
 }
 

@@ -280,6 +280,7 @@ type question struct {
 	patient time.Duration // time-out of the first try if longer than usual
 	final   string        // a code after which it is not asked again, though it is retryable
 	stays   bool          // see request
+	effect  effect        // see request
 }
 
 func (c *Client) put(ctx context.Context, q question, req, rep proto.Message) (instant, error) {
@@ -291,28 +292,25 @@ func (c *Client) put(ctx context.Context, q question, req, rep proto.Message) (i
 	}
 	bounded, cancel := clock.WithTimeout(ctx, c.clock, q.limit, errCallTimeout)
 	defer cancel()
-	r := &request{subject: q.subject, body: func() ([]byte, error) { return q.body, nil }, patient: q.patient, stays: q.stays}
-	var refused error
-	if q.final != "" {
-		r.begin = func() bool { return refused == nil }
-		r.failed = func(trouble error, _ bool) {
-			if codeOf(trouble) == q.final {
-				refused = trouble
-			}
-		}
-	}
+	r := &request{subject: q.subject, body: func() ([]byte, error) { return q.body, nil }, patient: q.patient, stays: q.stays, effect: q.effect, final: q.final}
 	out, err := c.wire.do(bounded, r)
+	unknown := q.effect != noEffect && out.pending > 0
 	switch {
 	case err == nil:
 		if err := unmarshal(out.data, rep); err != nil {
 			return instant{}, fmt.Errorf("the answer on %s can't be read: %w", q.subject, err)
 		}
 		return out.sent, nil
-	case refused != nil:
-		return instant{}, refused
-	case bounded.Err() == nil:
-		return instant{}, err // an answer, or a closed connection
+	case bounded.Err() != nil && errors.Is(err, context.Cause(bounded)):
+		err = c.wire.explain(out, ended(ctx), false)
+	case codeOf(err) == "": // a closed connection, or no leader to wait for
+	case unknown && !q.effect.conclusive(err):
+		return instant{}, inconclusive(err)
 	default:
-		return instant{}, c.wire.explain(out, ended(ctx), false)
+		return instant{}, err
 	}
+	if unknown {
+		err = chain(err, ErrOutcomeUnknown)
+	}
+	return instant{}, err
 }

@@ -22,6 +22,9 @@ import (
 // contract (package coorddv1), which docs/protocol.md explains; its errors are those of the rest of this package, and a request is
 // repeated in the same way until it is answered or the client's time-out is over.
 //
+// If a command fails and any attempt may have been executed, the error matches [ErrOutcomeUnknown].
+// Check for that first: every other error means that the command had no effect.
+//
 // Changing members, taking locks away and the like is for users who may publish on coord.admin.v1.>.
 type Operator struct {
 	c   *Client
@@ -48,13 +51,13 @@ func (o *Operator) Ask(ctx context.Context, verb, name string, req, answer proto
 		_, err := o.c.readAnywhere(ctx, &o.cfg, verb, name, req, answer)
 		return err
 	}
-	return o.put(ctx, question{subject: o.cfg.subject(verb, name)}, req, answer)
+	return o.put(ctx, question{subject: o.cfg.subject(verb, name), effect: effectOf(verb, req)}, req, answer)
 }
 
 // Repeat is Ask for what may be sent twice without harm: a request that names its session and seq, or has a nonce. It does not wait
 // long for an answer before it sends it again.
 func (o *Operator) Repeat(ctx context.Context, verb, name string, req, answer proto.Message) error {
-	_, err := o.c.put(ctx, question{subject: o.cfg.subject(verb, name), limit: o.cfg.timeout}, req, answer)
+	_, err := o.c.put(ctx, question{subject: o.cfg.subject(verb, name), limit: o.cfg.timeout, effect: effectOf(verb, req)}, req, answer)
 	return err
 }
 
@@ -85,12 +88,12 @@ func (o *Operator) put(ctx context.Context, q question, req, answer proto.Messag
 
 // admin sends an operator's verb.
 func (o *Operator) admin(ctx context.Context, verb string, req, answer proto.Message) error {
-	return o.put(ctx, question{subject: o.cfg.prefix + subjects.Operator(verb, "", "")}, req, answer)
+	return o.put(ctx, question{subject: o.cfg.prefix + subjects.Operator(verb, "", ""), effect: effectOf(verb, req)}, req, answer)
 }
 
 // adminOf sends an operator's verb that is about a name of the client's namespace.
 func (o *Operator) adminOf(ctx context.Context, verb, name string, req, answer proto.Message) error {
-	return o.put(ctx, question{subject: o.cfg.prefix + subjects.Operator(verb, o.cfg.namespace, name)}, req, answer)
+	return o.put(ctx, question{subject: o.cfg.prefix + subjects.Operator(verb, o.cfg.namespace, name), effect: effectOf(verb, req)}, req, answer)
 }
 
 // Members lists the members of the configuration in effect.
@@ -127,7 +130,7 @@ func (o *Operator) changeMember(ctx context.Context, verb, name string, req prot
 		return nil, err
 	}
 	r := &coorddv1.MemberReply{}
-	if err = o.admin(ctx, verb, req, r); codeOf(err) != refusedWhenDone {
+	if err = o.admin(ctx, verb, req, r); codeOf(err) != refusedWhenDone && codeOf(err) != coorddv1.CodeOutcomeUnknown {
 		return r, err
 	}
 	if later, again := o.Members(ctx); again == nil {
@@ -179,7 +182,7 @@ func (o *Operator) TransferLeadership(ctx context.Context, to string) (*coorddv1
 		to = list.GetMembers()[i].GetName()
 	}
 	r := &coorddv1.LeaderTransferReply{}
-	q := question{subject: o.cfg.prefix + subjects.Operator("leader.transfer", "", ""), final: coorddv1.CodeBusy}
+	q := question{subject: o.cfg.prefix + subjects.Operator("leader.transfer", "", ""), final: coorddv1.CodeBusy, effect: unsequenced}
 	return r, o.put(ctx, q, &coorddv1.LeaderTransferRequest{To: to}, r)
 }
 
@@ -311,7 +314,7 @@ func (o *Operator) executeUnder(ctx context.Context, in SessionRef, seq uint64, 
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", verb, err)
 	}
-	return o.put(ctx, question{subject: o.cfg.subject(verb, name), body: append(envelope, raw...), final: coorddv1.CodeWindowFull}, nil, answer)
+	return o.put(ctx, question{subject: o.cfg.subject(verb, name), body: append(envelope, raw...), final: coorddv1.CodeWindowFull, effect: sequenced}, nil, answer)
 }
 
 // ReserveIn reserves the next number of a dense sequence for a session that another process uses at the same time. Two reservations look

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/session"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
@@ -25,6 +26,8 @@ type request struct {
 	body    func() ([]byte, error) // built anew for each try, so that ack and events_seen are fresh
 	patient time.Duration          // time-out of the first try if longer than usual
 	stays   bool                   // its answer is no reason to move to the leader's server
+	effect  effect                 // noEffect also for a session's own commands, which Session.settle classifies
+	final   string                 // a retryable code that ends the request nevertheless
 
 	// begin is called before each try; false gives up with errUnwanted. nil: always true.
 	begin func() bool
@@ -65,6 +68,7 @@ type outcome struct {
 	try       int     // that the answer belongs to
 	sent      instant // when that was sent
 	delivered int     // tries that somebody may have executed, the answered one included
+	pending   int     // attempts that were sent and are not known to have been rejected
 	trouble   error   // why no try was answered so far: ErrNoLeader, ErrTimeout or what a retryable answer says
 }
 
@@ -105,6 +109,10 @@ type asking struct {
 	overdue  bool  // the timer went off while somebody was asking who leaves what follows to others
 	before   error // of the connection, when the last try was sent
 	owed     bool  // a test's clock waits to hear that an answer was taken
+
+	// rejection is a final rejection that is held back while other attempts are pending. No further
+	// attempt is sent.
+	rejection error
 }
 
 // ask begins to ask. What that takes, a channel and a timer above all, is used again.
@@ -115,7 +123,7 @@ func (w *wire) ask(r request) *asking {
 	}
 	a.r, a.x.subject, a.x.sent, a.out = r, r.subject, a.x.first[:0], outcome{}
 	a.tries = session.NewTries(r.patient)
-	a.due, a.sleeping, a.overdue, a.owed = true, false, false, false
+	a.due, a.sleeping, a.overdue, a.owed, a.rejection = true, false, false, false, nil
 	w.open(&a.x)
 	return a
 }
@@ -183,7 +191,7 @@ func (a *asking) run(ctx, caller context.Context) error {
 				return err
 			}
 		case got := <-a.x.answers:
-			if final, err := a.take(got); final || err != nil {
+			if final, err := a.take(ctx, got); final || err != nil {
 				return err
 			}
 		}
@@ -193,6 +201,9 @@ func (a *asking) run(ctx, caller context.Context) error {
 // try sends the request once more. An error is final.
 func (a *asking) try(ctx context.Context) error {
 	w, r := a.w, &a.r
+	if a.rejection != nil {
+		return a.rejection
+	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -212,6 +223,7 @@ func (a *asking) try(ctx context.Context) error {
 	a.again, a.due, a.sleeping, a.before = w.reconnected(), false, false, w.nc.LastError()
 	switch err := w.publish(&a.x, body); {
 	case err == nil:
+		a.out.pending++
 		a.timer.Reset(a.tries.Wait)
 	case errors.Is(err, nats.ErrConnectionClosed), errors.Is(err, nats.ErrConnectionDraining), errors.Is(err, nats.ErrInvalidConnection):
 		return fmt.Errorf("NATS connection: %w", ErrClosed)
@@ -239,42 +251,67 @@ func (a *asking) sleep() {
 func (a *asking) unanswered() error {
 	w, r := a.w, &a.r
 	a.due = true
-	if a.sleeping {
-		return nil
+	if a.sleeping || a.rejection != nil {
+		return a.rejection
 	}
 	a.out.fail(r, ErrTimeout, false)
 	w.fruitless(a.x.sent[len(a.x.sent)-1])
 	a.tries.Unanswered()
 	w.suspect()
 	if e := w.denied(r.subject, a.before); e != nil {
+		a.out.pending--
 		return e
 	}
 	return nil
 }
 
 // take takes an answer, and says whether it is the final one. So is an error.
-func (a *asking) take(got answer) (final bool, err error) {
+func (a *asking) take(ctx context.Context, got answer) (final bool, err error) {
 	w, r := a.w, &a.r
 	a.owed = true
 	if got.denied != nil {
-		return true, got.denied
+		a.out.pending--
+		return a.reject(got.denied)
 	}
 	if noResponders(got.msg) {
+		a.out.pending--
 		a.out.fail(r, ErrNoLeader, true)
 		w.fruitless(a.x.sent[got.try])
+		if a.rejection == nil && a.out.pending == 0 && retry.Futile(ctx) {
+			return true, ErrNoLeader
+		}
 	} else if e := replyError(got.msg); e == nil {
 		a.answered(got.try)
 		w.sawAnswer(got.msg.Data)
 		a.out.data, a.out.try, a.out.sent = got.msg.Data, got.try, a.x.sent[got.try]
 		return true, nil
-	} else if a.answered(got.try); !e.GetRetryable() {
-		return true, errorOf(e, "")
 	} else {
+		a.answered(got.try)
+		if retry.NotExecuted(e.GetCode()) {
+			a.out.pending--
+		}
+		if !e.GetRetryable() || e.GetCode() == r.final {
+			return a.reject(errorOf(e, ""))
+		}
 		a.out.fail(r, errorOf(e, ""), false)
+	}
+	if a.rejection != nil {
+		return a.reject(a.rejection)
 	}
 	if latest := got.try == len(a.x.sent)-1; latest && !a.sleeping {
 		a.sleep()
 	}
+	return false, nil
+}
+
+// reject ends the request with a rejection, unless a pending attempt may have another outcome. The
+// request then waits for the remaining responses, which are usually just late.
+func (a *asking) reject(rejection error) (final bool, err error) {
+	if a.out.pending <= 0 || a.r.effect.conclusive(rejection) {
+		return true, rejection
+	}
+	a.rejection, a.sleeping = rejection, false
+	a.timer.Reset(session.LongestTry)
 	return false, nil
 }
 

@@ -81,7 +81,7 @@ func (c *Client) ResumeSession(ctx context.Context, t Token) (*Session, error) {
 	rand.Read(nonce)
 	req := &coorddv1.SessionResumeRequest{Session: t.Session, Secret: t.Secret, Nonce: nonce, Cluster: t.Cluster}
 	var rep coorddv1.SessionReply
-	sent, err := c.ask(ctx, cfg, "session.resume", "", req, &rep)
+	sent, err := c.put(ctx, question{subject: cfg.subject("session.resume", ""), limit: cfg.timeout, effect: unsequenced}, req, &rep)
 	if err != nil {
 		return nil, fmt.Errorf("resume %v: %w", t, err)
 	}

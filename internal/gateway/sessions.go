@@ -1,0 +1,161 @@
+package gateway
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+const (
+	// onceTTL is how long the session of a command with an Idempotency-Key keeps the response. The
+	// TTL and onceOwner are compared on a retry, so they must be the same in every release.
+	onceTTL   = 2 * time.Minute
+	onceOwner = "a request by HTTP"
+	// onceSlack is how much of onceTTL may have passed before a retry renews the session.
+	onceSlack = time.Second
+
+	// discardLimit bounds the attempts to close an unused session. After that, its TTL ends it.
+	discardLimit = 30 * time.Second
+	discardPause = 100 * time.Millisecond
+)
+
+// openSession opens a session for the caller. The request always carries a nonce, so that a resend
+// does not open a second session. With an Idempotency-Key the caller's retry has the same nonce.
+func openSession(c *call) error {
+	key, err := c.key()
+	if err != nil {
+		return err
+	}
+	return c.asked(func(ctx context.Context, op *client.Operator, verb, _ string, in, out proto.Message) error {
+		m, s := in.(*coorddv1.SessionOpenRequest), out.(*coorddv1.SessionOpenReply)
+		if key == nil && len(m.Nonce) > 0 {
+			return op.Repeat(ctx, verb, "", m, s)
+		}
+		nonce, secret := newSecret(), newSecret()
+		if key != nil { // not key.secret itself, which must never reach a caller
+			sum := sha256.Sum256(append([]byte("session "), key.secret...))
+			nonce, secret = key.nonce, sum[:secretBytes]
+		}
+		if len(m.Nonce) == 0 {
+			m.Nonce = nonce
+		}
+		if len(m.Secret) == 0 {
+			m.Secret = secret
+			defer func() { s.Secret = secret }() // the cluster returns only a secret that it generated
+		}
+		if key == nil {
+			return c.openUnkeyed(m, s)
+		}
+		return op.Repeat(ctx, verb, "", m, s)
+	})
+}
+
+// resumeSession takes a session over. Without a nonce, a resend would resume the session again and
+// invalidate the generation and the fences in the first response.
+func resumeSession(c *call) error {
+	key, err := c.key()
+	if err != nil {
+		return err
+	}
+	return c.asked(func(ctx context.Context, op *client.Operator, verb, _ string, in, out proto.Message) error {
+		m := in.(*coorddv1.SessionResumeRequest)
+		switch {
+		case len(m.Nonce) > 0:
+		case key != nil:
+			m.Nonce = key.nonce
+		default:
+			m.Nonce = newSecret()
+		}
+		return op.Repeat(ctx, verb, "", m, out)
+	})
+}
+
+// once executes a command in a session of its own. With an Idempotency-Key, a retry at any node
+// finds the same session and the stored response. Without one, once closes the session afterwards.
+func (c *call) once(key *repeatable, verb, name string, in, out proto.Message) error {
+	open, s := &coorddv1.SessionOpenRequest{Owner: onceOwner}, new(coorddv1.SessionOpenReply)
+	var err error
+	if key != nil {
+		open.Ttl, open.Nonce, open.Secret = durationpb.New(onceTTL), key.nonce, key.secret
+		err = c.openKeyed(open, s)
+	} else {
+		open.Nonce, open.Secret = newSecret(), newSecret()
+		if err = c.openUnkeyed(open, s); err == nil {
+			defer c.discard(open, s.GetSession())
+		}
+	}
+	if errors.Is(err, client.ErrOutcomeUnknown) { // of the open: the command itself was never sent
+		return refuse(coorddv1.CodeNotLeader, "the command was not executed, because no leader confirmed a session for it: retry")
+	} else if err != nil {
+		return err
+	}
+	r := in.ProtoReflect()
+	r.Set(field(in, "session"), protoreflect.ValueOfUint64(s.GetSession()))
+	r.Set(field(in, "secret"), protoreflect.ValueOfBytes(open.GetSecret()))
+	r.Set(field(in, "seq"), protoreflect.ValueOfUint64(1))
+	return c.op.Repeat(c.ctx, verb, name, in, out)
+}
+
+// openKeyed opens or finds the session of an Idempotency-Key, with about onceTTL left. The request
+// that opened the session may have failed long ago, before it sent the command.
+func (c *call) openKeyed(open *coorddv1.SessionOpenRequest, s *coorddv1.SessionOpenReply) error {
+	err := c.op.Repeat(c.ctx, "session.open", "", open, s)
+	if err != nil || time.Duration(s.GetDeadline()-s.GetNow()) >= onceTTL-onceSlack {
+		return err
+	}
+	renew := &coorddv1.SessionKeepaliveRequest{Session: s.GetSession(), Secret: open.GetSecret()}
+	err = c.op.Repeat(c.ctx, "session.keepalive", "", renew, new(coorddv1.SessionReply))
+	if codeOf(err) == coorddv1.CodeSessionExpired { // just now, and the key with it
+		return c.op.Repeat(c.ctx, "session.open", "", open, s)
+	}
+	return err
+}
+
+// openUnkeyed opens a session whose nonce only this request knows. If the response is lost, no
+// retry can find the session, so openUnkeyed has it closed.
+func (c *call) openUnkeyed(open *coorddv1.SessionOpenRequest, s *coorddv1.SessionOpenReply) error {
+	err := c.op.Repeat(c.ctx, "session.open", "", open, s)
+	if errors.Is(err, client.ErrOutcomeUnknown) {
+		c.discard(open, 0)
+	}
+	return err
+}
+
+// discard closes the session of an open request in the background. If the session's ID is unknown
+// (0), discard resends the open request to learn it.
+func (c *call) discard(open *coorddv1.SessionOpenRequest, session uint64) {
+	c.later(discardLimit, func(ctx context.Context) {
+		if session == 0 {
+			var s coorddv1.SessionOpenReply
+			if c.persist(ctx, "session.open", open, &s) != nil {
+				return
+			}
+			session = s.GetSession()
+		}
+		m := &coorddv1.SessionCloseRequest{Session: session, Secret: open.GetSecret()}
+		_ = c.persist(ctx, "session.close", m, new(coorddv1.SessionCloseReply)) // else the TTL ends the session
+	})
+}
+
+// persist retries an idempotent request until its outcome is known or ctx ends.
+func (c *call) persist(ctx context.Context, verb string, in, out proto.Message) error {
+	for {
+		err := c.op.Repeat(ctx, verb, "", in, out)
+		if !transient(err) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(discardPause):
+		}
+	}
+}

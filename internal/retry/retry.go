@@ -1,0 +1,38 @@
+// Package retry holds the rules for resending a command that the client and the HTTP gateway share.
+package retry
+
+import (
+	"context"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+)
+
+// Remembered reports whether the cluster stores a rejection with this code under the command's seq.
+// Every other attempt then gets the same rejection. The remaining codes describe one attempt only.
+func Remembered(code string) bool {
+	switch code {
+	case coorddv1.CodeSessionExpired, coorddv1.CodeSessionUnknown, coorddv1.CodeWrongCluster,
+		coorddv1.CodeRequestStale, coorddv1.CodeWindowFull, coorddv1.CodeBusy, coorddv1.CodeNotLeader:
+		return false
+	}
+	return true
+}
+
+// NotExecuted reports whether an error response proves that its own attempt was not executed.
+func NotExecuted(code string) bool {
+	return code != coorddv1.CodeTimeout && code != coorddv1.CodeOutcomeUnknown
+}
+
+type futileKey struct{}
+
+// WithFutile returns a context whose requests stop waiting for a leader once futile reports true.
+// Unlike a cancellation, this never interrupts an attempt, so the outcome stays known.
+func WithFutile(ctx context.Context, futile func() bool) context.Context {
+	return context.WithValue(ctx, futileKey{}, futile)
+}
+
+// Futile reports whether a request that has reached no leader should fail now.
+func Futile(ctx context.Context) bool {
+	futile, ok := ctx.Value(futileKey{}).(func() bool)
+	return ok && futile()
+}

@@ -1,0 +1,64 @@
+package client
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/retry"
+)
+
+// effect classifies a request by what an unanswered attempt may have done.
+type effect uint8
+
+const (
+	noEffect    effect = iota // a read
+	renewing                  // a keepalive: every rejection means that the session is unusable
+	drawing                   // of numbers without a session: an extra execution leaves a gap
+	sequenced                 // a command with a seq: executed at most once
+	unsequenced               // any other command: a retry may be rejected because of an earlier attempt
+)
+
+// readActions are the last tokens of the verbs that change nothing.
+var readActions = []string{"get", "list", "why", "changes", "once", "marks", "observe", "inspect", "whose", "window", "state", "save"}
+
+func effectOf(verb string, req proto.Message) effect {
+	if slices.Contains(readActions, verb[strings.LastIndexByte(verb, '.')+1:]) {
+		return noEffect
+	}
+	if m, ok := req.(interface{ GetSeq() uint64 }); ok && m.GetSeq() != 0 {
+		return sequenced
+	}
+	switch verb {
+	case "session.keepalive":
+		return renewing
+	case "id.alloc", "id.next":
+		return drawing
+	}
+	return unsequenced
+}
+
+// conclusive reports whether the rejection of one attempt also holds for the unanswered ones.
+func (e effect) conclusive(rejection error) bool {
+	var r *Error
+	switch {
+	case e == noEffect, e == renewing, !errors.As(rejection, &r):
+		return true
+	case r.Details == nil: // from NATS, whose permissions may have changed between two attempts
+		return false
+	case e == sequenced:
+		return retry.Remembered(r.Code)
+	case e == drawing: // callers create the sequence or lower the count, and draw again
+		return r.Code == coorddv1.CodeSeqNotFound || r.Code == coorddv1.CodeCountTooLarge
+	}
+	return false
+}
+
+// inconclusive replaces a rejection that does not hold for all attempts. The result must not match
+// the rejection, or callers would conclude that nothing was executed.
+func inconclusive(rejection error) error {
+	return localError(coorddv1.CodeOutcomeUnknown, "the request may have been executed: one attempt got no response, and another was rejected: %v", rejection)
+}

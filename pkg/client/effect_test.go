@@ -1,0 +1,95 @@
+package client
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/service"
+)
+
+// inTurn gives the attempts of a verb their fates in order; the last one repeats.
+func inTurn(verb string, fates ...Fate) func(Message) Fate {
+	return func(m Message) (f Fate) {
+		if m.Verb == verb {
+			f, fates = fates[0], fates[min(1, len(fates)-1):]
+		}
+		return f
+	}
+}
+
+func TestOperatorReportsUnknownOutcome(t *testing.T) {
+	lost, busy, late := Fate{DropReply: true}, Fate{Refuse: coorddv1.CodeBusy}, Fate{Delay: 600 * time.Millisecond}
+	for name, test := range map[string]struct {
+		fates   []Fate
+		is      error
+		unknown bool
+	}{
+		"no leader":                    {[]Fate{{NoResponders: true}}, ErrNoLeader, false},
+		"busy":                         {[]Fate{busy}, ErrBusy, false},
+		"no leader after a lost reply": {[]Fate{lost, {NoResponders: true}}, ErrNoLeader, true},
+		"busy after a lost reply":      {[]Fate{lost, busy}, ErrBusy, true},
+		"busy after TIMEOUT":           {[]Fate{{Refuse: coorddv1.CodeTimeout}, busy}, ErrBusy, true},
+		"rejected after a lost reply":  {[]Fate{lost, {}}, ErrOutcomeUnknown, true},
+		"rejected before a late reply": {[]Fate{late, {}}, nil, false},
+		"rejected after busy":          {[]Fate{{Refuse: coorddv1.CodeBusy}, {Refuse: coorddv1.CodeSessionExpired}}, ErrSessionExpired, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newRig(t)
+				o, secret := r.connect(t, WithTimeout(defaultTimeout)).Operator(), []byte("sixteen bytes, or more")
+				var s coorddv1.SessionOpenReply
+				check(t, o.Repeat(t.Context(), "session.open", "", &coorddv1.SessionOpenRequest{Secret: secret}, &s))
+				r.Script(inTurn("session.close", test.fates...))
+				err := o.Repeat(t.Context(), "session.close", "", &coorddv1.SessionCloseRequest{Session: s.GetSession(), Secret: secret}, new(coorddv1.SessionCloseReply))
+				if !errors.Is(err, test.is) || isUnknown(err) != test.unknown || test.unknown && errors.Is(err, ErrSessionExpired) {
+					t.Errorf("got %v, want %v with an unknown outcome: %v", err, test.is, test.unknown)
+				}
+			})
+		})
+	}
+}
+
+func TestClosedConnectionAfterSendIsUnknownOutcome(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.connect(t)
+		r.Script(inTurn("id.next", Fate{DropReply: true}))
+		draw := func() error {
+			return c.Operator().Ask(t.Context(), "id.next", "default", new(coorddv1.IdNextRequest), new(coorddv1.IdNextReply))
+		}
+		time.AfterFunc(time.Second, c.wire.nc.Close)
+		for _, unknown := range []bool{true, false} {
+			if err := draw(); !errors.Is(err, ErrClosed) || isUnknown(err) != unknown {
+				t.Errorf("got %v, want an unknown outcome: %v", err, unknown)
+			}
+		}
+	})
+}
+
+func TestResumeReportsUnknownOutcome(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		s, err := r.connect(t).NewSession(t.Context())
+		check(t, err)
+		r.Script(inTurn("session.resume", Fate{DropReply: true}, Fate{NoResponders: true}))
+		if _, err := r.connect(t, WithTimeout(time.Second)).ResumeSession(t.Context(), s.Token()); !isUnknown(err) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestEffectMatchesSubjectTable(t *testing.T) {
+	t.Parallel()
+	for _, s := range service.Subjects() {
+		verb, ok := strings.CutPrefix(strings.TrimSuffix(s.Form, ".<name>"), "coord.v1.<ns>.")
+		if !ok || s.Kind != service.SubjectCommand && s.Kind != service.SubjectRead || verb == "ts.window" {
+			continue
+		}
+		if got := effectOf(verb, nil); (got == noEffect) != (s.Kind == service.SubjectRead) {
+			t.Errorf("%s has effect %d", verb, got)
+		}
+	}
+}
