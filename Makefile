@@ -24,6 +24,8 @@ E2E_HAMMER ?= 5s
 # Patterns that select the tests of `make test-e2e`: what follows TestEndToEnd in their names, and what to skip.
 E2E_RUN ?=
 E2E_SKIP ?=
+# `make test-proxies`: how many times a node is killed or stopped behind each proxy.
+PROXY_FAULTS ?= 4
 # `make test-once`: how many processes, five for each lock, do the jobs of how many keys.
 ONCE_PROCESSES ?= 50
 ONCE_KEYS ?= 1000
@@ -96,7 +98,7 @@ LOAD_ELECTION ?= 150ms
 LOAD_REST ?= 1m
 LOAD_FLOOD ?= 2s
 
-.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-once test-upgrade test-peers test-ids test-disk test-net test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-console test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
+.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-console test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -149,6 +151,7 @@ test-long: ## the long forms: race and integration tiers, end to end, 10^9 IDs, 
 	$(MAKE) test-integration
 	$(MAKE) test-e2e E2E_DURATION=30m E2E_OTHERS=5m E2E_HAMMER=3m
 	$(MAKE) test-clients E2E_HAMMER=3m
+	$(MAKE) test-proxies PROXY_FAULTS=40
 	$(MAKE) test-once
 	$(MAKE) test-upgrade UPGRADE_PAIRS=5000
 	$(MAKE) test-peers
@@ -175,6 +178,9 @@ test-clients: build ## clients/: types and tests, ten processes in three languag
 	python3 -m unittest discover -b clients/python/tests
 	cd clients/js && tsc && node --test test/*.test.mjs
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestClients' ./internal/e2e -args -e2e.hammer=$(E2E_HAMMER)
+
+test-proxies: ## the configurations in deploy/ under nginx and HAProxy: each rule, then HTTP callers while nodes with slow disks are killed (needs nginx, haproxy, strace)
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestProxy' ./internal/e2e
 
 test-once: ## jobs that run once, while workers and nodes are killed: each key is done, none is marked twice or started after its mark
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestOnce$$' ./internal/e2e -args -once.processes=$(ONCE_PROCESSES) -once.keys=$(ONCE_KEYS)
