@@ -134,7 +134,11 @@ func sessionCloseCommand(c *clientFlags) *cobra.Command {
 		ended := false
 		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SessionCloseReply, error) {
 			// Without a seq no request of its owner is in the way.
-			r, err := read(ctx, o, "session.close", "", &coorddv1.SessionCloseRequest{Session: id, Secret: secret, Generation: generation}, &coorddv1.SessionCloseReply{})
+			req := &coorddv1.SessionCloseRequest{Session: id, Secret: secret, Generation: generation}
+			r, err := read(ctx, o, "session.close", "", req, &coorddv1.SessionCloseReply{})
+			if codeOf(err) == coorddv1.CodeOutcomeUnknown { // a new request reveals whether the session has ended
+				r, err = read(ctx, o, "session.close", "", req, r)
+			}
 			if ended = codeOf(err) == coorddv1.CodeSessionExpired; ended {
 				err = nil // its answer may have been lost, or its time was over: the same for whoever wants it closed
 			}

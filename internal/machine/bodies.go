@@ -5,7 +5,7 @@ import "fmt"
 // fields are those of a command's body. Its flags say what it has that the first version of its kind doesn't know.
 func (c *Command) fields(f *fields, flags byte) {
 	switch c.Kind {
-	case KindTick, KindNotServing, KindSessionKeepalive, KindSessionClose, KindSeqDelete, KindSeqReserve:
+	case KindTick, KindNotServing, KindSessionKeepalive, KindSessionClose, KindSessionGuest, KindSeqDelete, KindSeqReserve:
 	case KindInit:
 		f.domain(&part(f, &c.Init).Domain)
 	case KindServing:

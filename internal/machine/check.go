@@ -3,6 +3,7 @@ package machine
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/pkg/idgen"
@@ -103,7 +104,7 @@ func (c *checker) sessions() {
 			c.fail("session %d: ttl %d, renewed %d, floor %d, events %d of %d", id, s.ttl, s.renewed, s.floor, s.eventsSeen, s.eventSeq)
 		case subjects.CheckNamespace(s.namespace) != nil || len(s.owner) > MaxOwnerBytes || CheckMetadata(s.metadata) != "":
 			c.fail("session %d: impossible namespace, owner or metadata", id)
-		case len(s.replies) > Window || len(s.ended) > MaxEndedTickets+Window:
+		case len(s.replies) > Window || len(s.ended) > MaxEndedTickets+Window+int(min(s.guests, Window)):
 			c.fail("session %d: %d replies, %d ended tickets", id, len(s.replies), len(s.ended))
 		}
 		if s.nonce != (digest{}) {
@@ -126,6 +127,13 @@ func (c *checker) replies(s *session) {
 		if st.seq < s.floor || st.seq-s.floor >= Window || st.seq > s.highest || i > 0 && s.replies[i-1].seq >= st.seq {
 			c.fail("session %d has a reply for seq %d, floor %d, highest %d", s.id, st.seq, s.floor, s.highest)
 		}
+	}
+	for i, st := range s.guestReplies {
+		if !s.isGuest(st.seq) || s.stale(st.seq) || i > 0 && s.guestReplies[i-1].seq >= st.seq {
+			c.fail("session %d has a reply for guest seq %d, after %d guests", s.id, st.seq, s.guests)
+		}
+	}
+	for _, st := range slices.Concat(s.replies, s.guestReplies) {
 		if _, both := c.m.ticket(s.id, st.seq); both {
 			c.fail("session %d has a reply and a ticket for seq %d", s.id, st.seq)
 		}
@@ -149,7 +157,7 @@ func (c *checker) tickets() {
 	holds, waits, ended := map[uint64]int{}, map[uint64]int{}, map[uint64]int{}
 	m.tickets.Scan(func(t *ticket) bool {
 		s, ok := m.sessions.Get(t.session)
-		if !ok || keyNamespace(t.key) != s.namespace || subjects.CheckName(t.name()) != nil || t.seq == 0 || t.seq > s.highest {
+		if !ok || keyNamespace(t.key) != s.namespace || subjects.CheckName(t.name()) != nil || t.seq == 0 || t.seq > s.highest && !s.isGuest(t.seq) {
 			c.fail("ticket %d of session %d for %q", t.seq, t.session, t.key)
 			return false
 		}

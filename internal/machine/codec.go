@@ -14,7 +14,7 @@ import (
 // CommandVersion is the highest version of an entry's data that this program writes and reads. It reads all lower
 // ones too. Version 1 knows exclusive locks, sessions and sequences; version 2 all kinds of locks, elections, barriers and
 // latches; version 3 dense sequences, purposes of ranges, worker pools and timestamps; version 4 other limits for semaphores in use; version 5 takes;
-// version 6 marks; version 7 takes that execute at most once.
+// version 6 marks; version 7 takes that execute at most once, and guest seqs.
 const CommandVersion = 7
 
 // OnceVersion is the first command version after release 0.2.0.
@@ -107,6 +107,8 @@ func (c *Command) bodies() (n int) {
 // versionOf returns the lowest version that knows a command.
 func versionOf(c *Command) byte {
 	switch c.Kind {
+	case KindSessionGuest:
+		return OnceVersion
 	case KindLockDone, KindLockUnmark:
 		return 6
 	case KindLockTake:

@@ -14,6 +14,7 @@ const (
 	KindSessionKeepalive Kind = 11
 	KindSessionResume    Kind = 12
 	KindSessionClose     Kind = 13
+	KindSessionGuest     Kind = 14 // allocates a guest seq
 
 	KindLockAcquire      Kind = 20
 	KindLockCancel       Kind = 21

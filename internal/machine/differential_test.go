@@ -156,6 +156,12 @@ func (x *twins) takeAgain(c Command, first *Reply) {
 	}
 	x.w.index++
 	again := x.apply(Entry{Index: x.w.index, Term: x.w.term, Time: x.w.now, Wall: x.w.wall(), Command: true, Data: data}).Replies[0]
+	if first.Session.ID == 0 { // superseded, which is final
+		if again.Code != OK || again.Session.ID != 0 || again.Lock.State != StateCancelled {
+			x.t.Fatalf("%+v was superseded, and its retry got %s %+v", c.Take, again.Code, again.Lock)
+		}
+		return
+	}
 	if again.Code != OK || !again.Take.Repeated || !bytes.Equal(again.Take.Sealed, sealed) || again.Session.ID != first.Session.ID ||
 		first.Lock.State == StateGranted && again.Lock.Fence != first.Lock.Fence {
 		x.t.Fatalf("%+v was answered with %+v %+v, and again with %s %+v %+v", c.Take, first.Lock, first.Take, again.Code, again.Lock, again.Take)

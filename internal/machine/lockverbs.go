@@ -233,7 +233,7 @@ func (m *Machine) cancel(s *session, c *Command) Reply {
 		}
 		return cancelled // whatever its end was, it holds nothing
 	}
-	if old := s.replies.find(seq); old != nil {
+	if old := s.cacheOf(seq).find(seq); old != nil {
 		if !waits(old.kind) {
 			return m.fail(CodeBadRequest, "seq %d is not an acquire", seq)
 		}
@@ -243,11 +243,11 @@ func (m *Machine) cancel(s *session, c *Command) Reply {
 		}
 		return cancelled // it was refused
 	}
-	if seq < s.floor {
+	if s.stale(seq) {
 		return cancelled // a repeat of it would be stale, and it holds nothing
 	}
-	s.highest = max(s.highest, seq)
-	s.replies = s.replies.with(&stored{seq: seq, kind: KindLockAcquire, tombstone: true, reply: cancelled})
+	s.use(seq)
+	s.store(&stored{seq: seq, kind: KindLockAcquire, tombstone: true, reply: cancelled})
 	return cancelled
 }
 

@@ -232,6 +232,8 @@ func (m *Machine) execute(c *Command, hash uint64) Reply {
 		return m.keepalive(c)
 	case KindSessionResume:
 		return m.resume(c)
+	case KindSessionGuest:
+		return m.allocateGuest(c)
 	case KindWorkerAcceptClock, KindWorkerConfirm, KindTimestampWindow:
 		return m.operatorVerb(c)
 	case KindSeqAlloc:

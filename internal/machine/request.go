@@ -20,7 +20,9 @@ func (m *Machine) request(c *Command, hash uint64) Reply {
 		return m.fail(CodeBadRequest, "the request has no seq")
 	}
 	s = m.edit(s)
-	m.acknowledge(s, c)
+	if !s.isGuest(c.Seq) { // a guest cannot know what the owner has received
+		m.acknowledge(s, c)
+	}
 
 	// A ticket answers before the floor is looked at: a client may have acknowledged QUEUED and ask again.
 	if t, ok := m.ticket(s.id, c.Seq); ok {
@@ -30,11 +32,11 @@ func (m *Machine) request(c *Command, hash uint64) Reply {
 		}
 		return m.ticketReply(t)
 	}
-	if c.Seq < s.floor {
+	if s.stale(c.Seq) {
 		m.totals.duplicates++
-		return m.fail(CodeRequestStale, "seq %d was acknowledged: the lowest outstanding one is %d", c.Seq, s.floor)
+		return m.fail(CodeRequestStale, "seq %d was acknowledged: the lowest outstanding one is %d", c.Seq, s.floorOf(c.Seq))
 	}
-	if old := s.replies.find(c.Seq); old != nil {
+	if old := s.cacheOf(c.Seq).find(c.Seq); old != nil {
 		m.totals.duplicates++
 		if old.tombstone && waits(c.Kind) {
 			return old.reply
@@ -54,7 +56,7 @@ func (m *Machine) request(c *Command, hash uint64) Reply {
 			return r
 		}
 	}
-	s.highest = max(s.highest, c.Seq)
+	s.use(c.Seq)
 
 	if c.Kind == KindSessionClose && !m.tooLate(c) {
 		return m.close(s)
@@ -63,7 +65,7 @@ func (m *Machine) request(c *Command, hash uint64) Reply {
 	if ticketed {
 		return r // the ticket is what answers a repeat
 	}
-	s.replies = s.replies.with(&stored{seq: c.Seq, hash: hash, kind: c.Kind, reply: r})
+	s.store(&stored{seq: c.Seq, hash: hash, kind: c.Kind, reply: r})
 	return r
 }
 
@@ -109,7 +111,7 @@ func (m *Machine) verb(s *session, c *Command, hash uint64) (r Reply, ticketed b
 
 // windowFull refuses a seq that is too far above the floor; the refusal is not stored.
 func (m *Machine) windowFull(s *session, seq uint64) (bool, Reply) {
-	if seq < s.floor || seq-s.floor < Window {
+	if seq < s.floor || seq-s.floor < Window || s.isGuest(seq) {
 		return false, Reply{}
 	}
 	return true, m.fail(CodeWindowFull, "seq %d is %d or more above the lowest outstanding one, %d", seq, Window, s.floor)

@@ -56,6 +56,8 @@ type loader struct {
 	open    string      // key of the sequence whose open numbers are coming
 	termsOf *taken      // the last take that got its terms
 	one     [1]locks.Hold
+
+	host, replyHost uint64 // the sessions of the last guest counter and the last guest reply
 }
 
 // lastKind is the highest kind of record of each earlier version.
@@ -190,6 +192,8 @@ func (l *loader) record(kind byte, f *fields) error {
 		l.putTerms(f)
 	case recRecent, recOldNonce, recYoungNonce:
 		l.putRecent(kind, f)
+	case recGuests, recGuestReply:
+		l.putGuests(kind, f)
 	case recEnd:
 		if n := r.uint(); r.err == nil && n != l.records {
 			r.fail(fmt.Sprintf("%d records were written, %d are there", n, l.records))

@@ -42,6 +42,9 @@ type session struct {
 	waits      int           // places in queues, and tickets at barriers and latches
 	numbers    int           // of dense sequences, reserved
 
+	guests       uint64 // number of guest seqs allocated
+	guestReplies replyCache
+
 	in *space // counters of its namespace; not to be read through views
 }
 

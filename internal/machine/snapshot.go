@@ -39,6 +39,8 @@ const (
 	recRecent     byte = 22
 	recOldNonce   byte = 23
 	recYoungNonce byte = 24
+	recGuests     byte = 25
+	recGuestReply byte = 26
 )
 
 // Save writes a snapshot of the view. It streams: what is in memory is one block. The view must not be that
@@ -55,7 +57,7 @@ func (v *View) Save(w io.Writer) error {
 // snapshotVersion is the lowest one that has all that there is.
 func (s *state) snapshotVersion() uint16 {
 	switch {
-	case s.taken.withTerms > 0 || s.recent.until != 0:
+	case s.taken.withTerms > 0 || s.recent.until != 0 || len(s.hosts()) > 0:
 		return 6
 	case s.marks.Len() > 0:
 		return 5
@@ -133,6 +135,7 @@ func (s *state) records(f func(rec []byte) bool) {
 	s.markRecords(r)
 	s.termsRecords(r)
 	s.recentRecords(r)
+	s.guestRecords(r)
 	end, n := r.begin(recEnd), r.n
 	end.uint(&n)
 	r.end(end)

@@ -203,6 +203,9 @@ func (m *Machine) endTicket(s *session, t *ticket, end TicketState, reason strin
 	} else {
 		s.holds--
 	}
+	if s.isGuest(bySeq) && !s.isGuest(t.seq) { // the owner never acknowledges a guest seq
+		bySeq = s.highest + 1
+	}
 	e := endedTicket{t.seq, bySeq, byEvent}
 	if n := len(s.ended); n == 0 || s.ended[n-1].seq < t.seq {
 		s.ended = append(s.ended, e)
@@ -253,7 +256,7 @@ func (m *Machine) forgetEnded(s *session) {
 	excess := len(s.ended) - MaxEndedTickets
 	forget := func(i int) bool {
 		e := s.ended[i]
-		return e.seq < s.floor && (i < excess || (e.bySeq != 0 && e.bySeq < s.floor) ||
+		return s.stale(e.seq) && (i < excess || (e.bySeq != 0 && s.stale(e.bySeq)) ||
 			(e.byEvent != 0 && e.byEvent <= s.eventsSeen))
 	}
 	front := 0

@@ -153,6 +153,9 @@ func (w *workload) fresh() Command {
 			return c
 		}
 	}
+	if w.version >= OnceVersion && w.pick(5) == 0 {
+		return w.guest(c, s)
+	}
 	w.seq[id] += uint64(1 + w.pick(8)/7) // now and then a gap
 	c.Seq = w.seq[id]
 	switch w.pick(5) {
@@ -164,6 +167,19 @@ func (w *workload) fresh() Command {
 	}
 	if w.pick(30) == 0 {
 		c.NotAfter = max(1, w.now-int64(w.pick(2)))
+	}
+	w.verb(&c, s)
+	return c
+}
+
+// guest requests a guest seq, or sends a command under a recent one or the next one.
+func (w *workload) guest(c Command, s *session) Command {
+	if s == nil || s.guests == 0 || w.pick(2) == 0 {
+		return c.GuestRequest()
+	}
+	c.Seq, c.Ack = GuestSeq+s.guests-min(s.guests-1, uint64(w.pick(5)/3)), 1
+	if w.pick(20) == 0 {
+		c.Seq = GuestSeq + s.guests + 1
 	}
 	w.verb(&c, s)
 	return c

@@ -105,6 +105,7 @@ func (j *joiner) propose(calls []*call) {
 			cmds = append(cmds, c.cmds...)
 		}
 	}
+	j.r.s.withGuests(cmds)
 	version := j.r.s.versionFor(cmds)
 	withoutPurposes(cmds, version)
 	data, err := machine.EncodeCommandsAs(version, cmds)
@@ -132,6 +133,16 @@ func (s *Service) lowestVersion() uint32 {
 		version = min(version, m.Version)
 	}
 	return version
+}
+
+// withGuests replaces each request for a guest seq with the command that allocates one. Until all
+// members know that command, the request stays a command outside the window, which is rejected.
+func (s *Service) withGuests(cmds []machine.Command) {
+	for i := range cmds {
+		if c := &cmds[i]; c.RequestsGuestSeq() && s.lowestVersion() >= machine.OnceVersion {
+			*c = c.GuestRequest()
+		}
+	}
 }
 
 // withoutPurposes makes of ranges for UUIDs ranges as they were before version 3, while a member knows no purposes: they

@@ -4,6 +4,9 @@ package session
 // that many answers for a session (machine.Window).
 const WindowSize = 1024
 
+// GuestSeq requests a seq for a command in another process's session (machine.GuestSeq).
+const GuestSeq = 1 << 63
+
 // Window numbers the commands of a session and knows the lowest one that is not over.
 type Window struct {
 	next  uint64 // seq of the next command

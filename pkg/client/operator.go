@@ -2,20 +2,16 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/session"
 )
 
 // Operator has what those need who run a cluster, as the command line does. Its requests and answers are the messages of the
@@ -248,102 +244,4 @@ func (o *Operator) AcceptClock(ctx context.Context, now time.Time) (*coorddv1.Wo
 func (o *Operator) ConfirmPool(ctx context.Context, pool string, floor time.Time) (*coorddv1.WorkerPoolReply, error) {
 	r := &coorddv1.WorkerPoolReply{}
 	return r, o.adminOf(ctx, "worker.confirm", pool, &coorddv1.WorkerConfirmRequest{Floor: floor.UnixMilli(), OldClusterStopped: true}, r)
-}
-
-// ReleaseIn gives back a lock that another process's session holds with that fence. The session goes on.
-func (o *Operator) ReleaseIn(ctx context.Context, in SessionRef, name string, fence uint64) (*coorddv1.LockReleaseReply, error) {
-	r := &coorddv1.LockReleaseReply{}
-	return r, o.ExecuteIn(ctx, in, "lock.release", name, &coorddv1.LockReleaseRequest{Fence: fence}, r)
-}
-
-// SessionRef names a session that another process opened, and goes on using.
-type SessionRef struct {
-	Session    uint64
-	Secret     []byte
-	Generation uint64 // how often it was resumed
-}
-
-// ExecuteIn has a command executed once in a session that another process uses at the same time. What the session is named by in req is
-// filled in.
-//
-// Every command needs a seq that the session has not used. The session's own count goes on at the lower end of its window, which is 1,024
-// wide, so one is taken from the upper half. Where that is, the refusal of another seq says, which does nothing else; an ack of 1 leaves
-// the window where it was.
-func (o *Operator) ExecuteIn(ctx context.Context, in SessionRef, verb, name string, req, answer proto.Message) error {
-	_, err := o.executeIn(ctx, in, verb, name, req, answer)
-	return err
-}
-
-func (o *Operator) executeIn(ctx context.Context, in SessionRef, verb, name string, req, answer proto.Message) (seq uint64, err error) {
-	const half, tries = session.WindowSize / 2, 100
-	floor := uint64(0) // of a session that has not asked for much
-	for range tries {
-		seq = floor + half + rand.Uint64N(half)
-		switch err = o.executeUnder(ctx, in, seq, verb, name, req, answer); codeOf(err) {
-		case coorddv1.CodeRequestStale, coorddv1.CodeWindowFull:
-			if floor = lowestSeq(err); floor == 0 {
-				return 0, err
-			}
-		case coorddv1.CodeRequestReused: // by another one who came this way
-		default:
-			return seq, err
-		}
-	}
-	return 0, fmt.Errorf("%q: the session has answered too many requests that nobody acknowledged; open another one", name)
-}
-
-// lowestSeq returns the lowest outstanding seq of a session, which the refusal of a seq outside of its window ends with. All members have
-// to give the same answers, of whatever version they are: so that text stays as it is. 0: there is none.
-func lowestSeq(refusal error) uint64 {
-	var e *Error
-	if !errors.As(refusal, &e) {
-		return 0
-	}
-	n, _ := strconv.ParseUint(e.Message[strings.LastIndexByte(e.Message, ' ')+1:], 10, 64)
-	return n
-}
-
-// executeUnder has a command executed with a seq of a session.
-func (o *Operator) executeUnder(ctx context.Context, in SessionRef, seq uint64, verb, name string, req, answer proto.Message) error {
-	raw, err := proto.Marshal(req)
-	if err != nil {
-		return fmt.Errorf("encode %s: %w", verb, err)
-	}
-	// The envelope has the same field numbers in every command, and protobuf joins messages by joining their bytes.
-	envelope, err := proto.Marshal(&coorddv1.LockReleaseRequest{Session: in.Session, Secret: in.Secret, Generation: in.Generation, Seq: seq, Ack: 1})
-	if err != nil {
-		return fmt.Errorf("encode %s: %w", verb, err)
-	}
-	return o.put(ctx, question{subject: o.cfg.subject(verb, name), body: append(envelope, raw...), final: coorddv1.CodeWindowFull, effect: sequenced}, nil, answer)
-}
-
-// ReserveIn reserves the next number of a dense sequence for a session that another process uses at the same time. Two reservations look
-// the same, and the second one under a seq would be answered with the first one's number. So a seq is claimed with a request that nobody
-// else makes (the confirmation of a reservation that there can't be), and the reservation made under the one behind it, which is only
-// used by whoever claimed the one before. An older answer, of the session's owner, is told by its index.
-func (o *Operator) ReserveIn(ctx context.Context, in SessionRef, sequence string) (*coorddv1.SequenceReserveReply, error) {
-	var before coorddv1.SequenceReply
-	if err := o.Ask(ctx, "id.get", sequence, &coorddv1.SequenceRequest{}, &before); err != nil {
-		return nil, err
-	}
-	for range 100 {
-		claim := &coorddv1.SequenceConfirmRequest{Fence: rand.Uint64() | 1<<63, GiveBack: true} // no fence: they are below 2^63
-		seq, err := o.executeIn(ctx, in, "id.confirm", sequence, claim, &coorddv1.SequenceConfirmReply{})
-		switch code := codeOf(err); {
-		case err == nil:
-			return nil, fmt.Errorf("sequence %q: session %d has fence %d, which can't be", sequence, in.Session, claim.Fence)
-		case code != coorddv1.CodeNotHeld && code != coorddv1.CodeSeqNotFound:
-			return nil, err
-		}
-		r := &coorddv1.SequenceReserveReply{}
-		err = o.executeUnder(ctx, in, seq+1, "id.reserve", sequence, &coorddv1.SequenceReserveRequest{}, r)
-		switch codeOf(err) {
-		case coorddv1.CodeRequestReused, coorddv1.CodeRequestStale, coorddv1.CodeWindowFull:
-			continue
-		}
-		if err != nil || r.GetIndex() > before.GetIndex() {
-			return r, err
-		}
-	}
-	return nil, fmt.Errorf("sequence %q: no free seq of session %d was found; is it busy elsewhere?", sequence, in.Session)
 }

@@ -1,0 +1,132 @@
+package machine
+
+import "math"
+
+// A guest is a process that sends commands into a session while the session's owner keeps numbering
+// its own. The machine allocates each guest command a seq above GuestSeq. These seqs have their own
+// floor and reply cache, so guests neither collide with each other nor touch the owner's window.
+
+// GuestSeq, sent with an ack of 1, requests a guest seq. The response is WINDOW_FULL, and its text
+// ends with the allocated seq. A cluster without guests responds with the same code, and with the
+// owner's floor at the end.
+const GuestSeq = 1 << 63
+
+// RequestsGuestSeq reports whether a client's command requests a guest seq.
+func (c *Command) RequestsGuestSeq() bool { return c.Seq == GuestSeq && c.Ack == 1 }
+
+// GuestRequest returns the command that the leader proposes in place of one that requests a guest seq.
+func (c *Command) GuestRequest() Command {
+	return Command{Kind: KindSessionGuest, Namespace: c.Namespace, Session: c.Session, Secret: c.Secret, Generation: c.Generation, Seq: GuestSeq}
+}
+
+// allocateGuest allocates the next guest seq. A resent request only wastes one.
+func (m *Machine) allocateGuest(c *Command) Reply {
+	s, refused := m.authorize(c)
+	switch {
+	case s == nil:
+		return refused
+	case s.floor > GuestSeq-Window || s.guests == math.MaxUint64-GuestSeq:
+		return m.fail(CodeRequestStale, "session %d has no guest seqs: the lowest outstanding seq is %d", s.id, s.floor)
+	}
+	s = m.edit(s)
+	s.guests++
+	s.guestReplies = s.guestReplies.from(s.guestFloor())
+	m.forgetEnded(s)
+	return m.fail(CodeWindowFull, "send the command again with the guest seq %d", GuestSeq+s.guests)
+}
+
+// isGuest reports whether seq was allocated to a guest.
+func (s *session) isGuest(seq uint64) bool { return seq > GuestSeq && seq-GuestSeq <= s.guests }
+
+// guestFloor is the lowest of the last Window guest seqs. Guests acknowledge nothing, so the floor
+// follows the allocations, and an older seq is rejected rather than executed again.
+func (s *session) guestFloor() uint64 { return GuestSeq + 1 + s.guests - min(s.guests, Window) }
+
+// floorOf returns the floor of the range that seq belongs to.
+func (s *session) floorOf(seq uint64) uint64 {
+	if s.isGuest(seq) {
+		return s.guestFloor()
+	}
+	return s.floor
+}
+
+// stale reports whether seq is below its floor, so that it is never executed again.
+func (s *session) stale(seq uint64) bool { return seq < s.floorOf(seq) }
+
+// cacheOf returns the reply cache of the range that seq belongs to.
+func (s *session) cacheOf(seq uint64) *replyCache {
+	if s.isGuest(seq) {
+		return &s.guestReplies
+	}
+	return &s.replies
+}
+
+// store keeps a reply for retries. The record must be the caller's to change.
+func (s *session) store(st *stored) {
+	cache := s.cacheOf(st.seq)
+	*cache = cache.with(st)
+}
+
+// use records that the owner has used seq. After a resume, the new owner continues above highest.
+func (s *session) use(seq uint64) {
+	if !s.isGuest(seq) {
+		s.highest = max(s.highest, seq)
+	}
+}
+
+// hosts returns the sessions that have had a guest, by ID.
+func (s *state) hosts() (hosts []*session) {
+	s.sessions.Scan(func(_ uint64, ss *session) bool {
+		if ss.guests > 0 {
+			hosts = append(hosts, ss)
+		}
+		return true
+	})
+	return hosts
+}
+
+// guestRecords writes all guest counters, then all guest replies.
+func (s *state) guestRecords(r *recorder) {
+	hosts := s.hosts()
+	for _, ss := range hosts {
+		rec := r.begin(recGuests)
+		rec.uint(&ss.id)
+		rec.uint(&ss.guests)
+		r.end(rec)
+	}
+	for _, ss := range hosts {
+		for _, st := range ss.guestReplies {
+			rec := r.begin(recGuestReply)
+			rec.uint(&ss.id)
+			st.fields(&rec)
+			r.end(rec)
+		}
+	}
+}
+
+// putGuests reads one record of guestRecords.
+func (l *loader) putGuests(kind byte, f *fields) {
+	r := &f.r
+	s, ok := l.m.sessions.Get(r.uint())
+	if !ok {
+		r.fail("guests of no session")
+		return
+	}
+	if kind == recGuests {
+		if s.guests = r.uint(); s.guests == 0 || s.guests > math.MaxUint64-GuestSeq || s.id <= l.host {
+			r.fail("an impossible guest counter")
+		}
+		l.host = s.id
+		return
+	}
+	st := &stored{}
+	if st.fields(f); r.err != nil {
+		return
+	}
+	if s.id < l.replyHost || !s.isGuest(st.seq) || s.guestReplies.place(st.seq) != len(s.guestReplies) {
+		r.fail("a guest's reply is out of order")
+		return
+	}
+	l.replyHost = s.id
+	s.store(st)
+}

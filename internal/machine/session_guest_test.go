@@ -1,0 +1,115 @@
+package machine
+
+import (
+	"bytes"
+	"errors"
+	"reflect"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// guestSeq has a guest seq allocated in the peer's session.
+func (p *peer) guestSeq() uint64 {
+	p.r.t.Helper()
+	c := p.again(GuestSeq, Command{})
+	text := p.r.want(p.r.apply(c.GuestRequest()), CodeWindowFull).Detail.Text
+	seq, err := strconv.ParseUint(text[strings.LastIndexByte(text, ' ')+1:], 10, 64)
+	if err != nil || seq <= GuestSeq {
+		p.r.t.Fatalf("no guest seq in %q", text)
+	}
+	return seq
+}
+
+func (p *peer) session() *session {
+	s, _ := p.r.m.sessions.Get(p.id)
+	return s
+}
+
+func TestGuestCommandsExecuteOnce(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	p := r.open("a", time.Hour)
+	r.want(p.do(Command{Kind: KindSeqCreate, Name: "n", Create: &SeqCreate{}}), OK)
+	draw := allocCommand("n", 1, 0)
+	var sent []Command
+	var got []Reply
+	for i := range Window + 10 {
+		c := p.again(p.guestSeq(), draw)
+		sent, got = append(sent, c), append(got, r.want(r.apply(c), OK))
+		if lo := got[i].Range.Lo; lo != int64(i+1) {
+			t.Fatalf("guest %d drew %d", i, lo)
+		}
+	}
+	for i, c := range sent {
+		if again := r.apply(c); i < 10 {
+			r.want(again, CodeRequestStale)
+		} else if !reflect.DeepEqual(again, got[i]) {
+			t.Fatalf("the retry of guest %d got %+v, want %+v", i, again, got[i])
+		}
+	}
+	if n := len(p.session().guestReplies); n != Window {
+		t.Errorf("%d guest replies are stored", n)
+	}
+	p.ack = 1
+	r.want(r.apply(p.again(GuestSeq+Window+11, draw)), CodeWindowFull) // not allocated
+}
+
+func TestGuestsLeaveOwnerWindowAlone(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	p := r.open("a", time.Hour)
+	fence := p.lock("x")
+	p.ack = 0 // which acknowledges everything below the seq of an owner's command
+	r.want(r.apply(p.again(p.guestSeq(), releaseCommand("x", fence))), OK)
+	r.want(r.apply(p.again(p.guestSeq(), cancelCommand("x", p.guestSeq()))), OK)
+	if s := p.session(); s.floor != 1 || s.highest != 1 || len(s.replies) != 0 {
+		t.Errorf("floor %d, highest %d, %d replies", s.floor, s.highest, len(s.replies))
+	}
+	p.release("y", p.lock("y"))
+	if _, kept := r.m.ticket(p.id, 1); kept {
+		t.Error("the ticket that a guest ended outlives the owner's next commands")
+	}
+}
+
+func TestGuestTicketsAreForgotten(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	p := r.open("a", time.Hour)
+	acquire := p.again(p.guestSeq(), acquireCommand("x", 0))
+	fence := r.want(r.apply(acquire), OK).Lock.Fence
+	r.want(r.apply(p.again(p.guestSeq(), releaseCommand("x", fence))), OK)
+	r.want(r.apply(acquire), CodeNotHeld)
+	for range Window {
+		p.guestSeq()
+	}
+	r.want(r.apply(acquire), CodeRequestStale)
+}
+
+func TestGuestsNeedNewFormats(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	p := r.open("a", time.Hour)
+	p.ack = 1
+	c := p.again(GuestSeq, releaseCommand("x", 1))
+	if text := r.want(r.apply(c), CodeWindowFull).Detail.Text; !c.RequestsGuestSeq() || !strings.HasSuffix(text, " 1") || r.m.snapshotVersion() != usualSnapshot {
+		t.Errorf("in an old entry: %q, snapshot version %d", text, r.m.snapshotVersion())
+	}
+	if _, err := EncodeCommandsAs(OnceVersion-1, []Command{c.GuestRequest()}); !errors.Is(err, ErrVersion) {
+		t.Errorf("encoded for old members: %v", err)
+	}
+	r.want(r.apply(p.again(p.guestSeq(), releaseCommand("x", 1))), CodeNotHeld)
+	var b bytes.Buffer
+	if err := r.m.Live().Save(&b); err != nil {
+		t.Fatal(err)
+	}
+	restored, err := Restore(&b)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, _ := restored.sessions.Get(p.id)
+	if r.m.snapshotVersion() != 6 || s.guests != 1 || !reflect.DeepEqual(s.guestReplies, p.session().guestReplies) {
+		t.Errorf("snapshot version %d restores %d guests and %d replies", r.m.snapshotVersion(), s.guests, len(s.guestReplies))
+	}
+}

@@ -1,0 +1,165 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/session"
+)
+
+// guestAttempts bounds how many seqs ExecuteIn tries for one command.
+const guestAttempts = 100
+
+// SessionRef names a session that another process opened, and goes on using.
+type SessionRef struct {
+	Session    uint64
+	Secret     []byte
+	Generation uint64 // how often it was resumed
+}
+
+// ReleaseIn releases a lock that another process's session holds with that fence. The session goes on.
+func (o *Operator) ReleaseIn(ctx context.Context, in SessionRef, name string, fence uint64) (*coorddv1.LockReleaseReply, error) {
+	r := &coorddv1.LockReleaseReply{}
+	return r, o.ExecuteIn(ctx, in, "lock.release", name, &coorddv1.LockReleaseRequest{Fence: fence}, r)
+}
+
+// ReserveIn reserves the next number of a dense sequence for a session that another process uses at
+// the same time.
+func (o *Operator) ReserveIn(ctx context.Context, in SessionRef, sequence string) (*coorddv1.SequenceReserveReply, error) {
+	r := &coorddv1.SequenceReserveReply{}
+	return r, o.ExecuteIn(ctx, in, "id.reserve", sequence, &coorddv1.SequenceReserveRequest{}, r)
+}
+
+// ExecuteIn executes a command exactly once in a session that another process uses at the same
+// time. It fills in the fields of req that identify the session.
+//
+// The cluster allocates a seq for the command outside the owner's range, so any number of processes
+// may call ExecuteIn concurrently. While a member runs release 0.2.0 or earlier, the command uses
+// one of the owner's seqs instead, and a session accepts only a few hundred such commands.
+func (o *Operator) ExecuteIn(ctx context.Context, in SessionRef, verb, name string, req, answer proto.Message) error {
+	g := &guest{o: o, in: in, verb: verb, name: name, req: req, answer: answer}
+	for range guestAttempts {
+		err := g.send(ctx, session.GuestSeq, noEffect, verb, req, answer) // always rejected
+		switch seq := seqIn(err); {
+		case seq == 0:
+			return err
+		case seq > session.GuestSeq && codeOf(err) == coorddv1.CodeWindowFull:
+			err = g.send(ctx, seq, sequenced, verb, req, answer)
+		default:
+			err = g.borrow(ctx, seq)
+		}
+		if seqIn(err) == 0 && codeOf(err) != coorddv1.CodeRequestReused {
+			return err
+		}
+	}
+	return localError(coorddv1.CodeBusy, "%s %q: no free seq in session %d; upgrade all members, or use another session", verb, name, in.Session)
+}
+
+// guest is one command for another process's session.
+type guest struct {
+	o           *Operator
+	in          SessionRef
+	verb, name  string
+	req, answer proto.Message
+}
+
+// send sends a request under a seq. An ack of 1 leaves the owner's window where it is.
+func (g *guest) send(ctx context.Context, seq uint64, e effect, verb string, req, answer proto.Message) error {
+	raw, err := proto.Marshal(req)
+	if err != nil {
+		return fmt.Errorf("encode %s: %w", verb, err)
+	}
+	// The envelope has the same field numbers in every command, and concatenation merges messages.
+	envelope, err := proto.Marshal(&coorddv1.LockReleaseRequest{Session: g.in.Session, Secret: g.in.Secret, Generation: g.in.Generation, Seq: seq, Ack: 1})
+	if err != nil {
+		return fmt.Errorf("encode %s: %w", verb, err)
+	}
+	q := question{subject: g.o.cfg.subject(verb, g.name), body: append(raw, envelope...), final: coorddv1.CodeWindowFull, effect: e}
+	if verb != g.verb {
+		q.subject = g.o.cfg.subject(verb, g.anyName())
+	}
+	return g.o.put(ctx, q, nil, answer)
+}
+
+// seqIn returns the seq that ends the message of a WINDOW_FULL or REQUEST_STALE, and 0 for any other
+// error. These messages are replicated data, so they are the same in every release.
+func seqIn(rejection error) uint64 {
+	var e *Error
+	if !errors.As(rejection, &e) || e.Code != coorddv1.CodeWindowFull && e.Code != coorddv1.CodeRequestStale {
+		return 0
+	}
+	n, _ := strconv.ParseUint(e.Message[strings.LastIndexByte(e.Message, ' ')+1:], 10, 64)
+	return n
+}
+
+// borrow executes the command in a cluster without guest seqs, under a random seq from the upper
+// half of the owner's window. The result is REQUEST_REUSED if that seq was taken.
+//
+// The cluster treats an equal command under the same seq as a retry and returns the stored response.
+// The log index exposes a response that is older than this call, and a claim excludes concurrent
+// callers. Equal proclamations that overlap have the effect of one, so they need no claim.
+func (g *guest) borrow(ctx context.Context, floor uint64) error {
+	before, err := g.index(ctx)
+	if err != nil {
+		return err
+	}
+	const half = session.WindowSize / 2
+	seq := floor + half + rand.Uint64N(half)
+	if g.verb != "election.proclaim" {
+		if err := g.claim(ctx, seq); err != nil {
+			return err
+		}
+		seq++
+	}
+	if err := g.send(ctx, seq, sequenced, g.verb, g.req, g.answer); err != nil {
+		return err
+	}
+	if r, ok := g.answer.(interface{ GetIndex() uint64 }); ok && r.GetIndex() <= before {
+		return localError(coorddv1.CodeRequestReused, "seq %d was used for an earlier command", seq)
+	}
+	return nil
+}
+
+// index returns the current log index, by a read that the permissions for the command include.
+func (g *guest) index(ctx context.Context) (uint64, error) {
+	if !strings.HasPrefix(g.verb, "id.") {
+		var r coorddv1.LockGetReply
+		err := g.o.Ask(ctx, "lock.get", g.anyName(), &coorddv1.LockGetRequest{}, &r)
+		return r.GetIndex(), err
+	}
+	var r coorddv1.SequenceReply
+	err := g.o.Ask(ctx, "id.get", g.name, &coorddv1.SequenceRequest{}, &r)
+	if codeOf(err) == coorddv1.CodeSeqNotFound { // the command creates the sequence, or fails too
+		return 0, nil
+	}
+	return r.GetIndex(), err
+}
+
+// claim occupies seq with a unique command that has no effect. Only the caller that succeeds uses seq+1.
+func (g *guest) claim(ctx context.Context, seq uint64) (err error) {
+	fence := rand.Uint64() | 1<<63 // real fences are below 2^63
+	if strings.HasPrefix(g.verb, "id.") {
+		err = g.send(ctx, seq, noEffect, "id.confirm", &coorddv1.SequenceConfirmRequest{Fence: fence, GiveBack: true}, &coorddv1.SequenceConfirmReply{})
+	} else {
+		err = g.send(ctx, seq, noEffect, "lock.release", &coorddv1.LockReleaseRequest{Fence: fence}, &coorddv1.LockReleaseReply{})
+	}
+	if code := codeOf(err); code == coorddv1.CodeNotHeld || code == coorddv1.CodeSeqNotFound {
+		return nil
+	}
+	return err
+}
+
+// anyName returns the command's name, or a placeholder if its verb has none.
+func (g *guest) anyName() string {
+	if g.name == "" {
+		return "guest"
+	}
+	return g.name
+}
