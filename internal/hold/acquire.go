@@ -1,0 +1,167 @@
+package hold
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+)
+
+const (
+	// TakeSeq is the sequence number of the acquire that opens a hold's session, and the number of its ticket.
+	TakeSeq = 1
+	// SecretBytes is the length of a session's secret.
+	SecretBytes = 16
+	// supersededTries bounds how often a take is sent with a newer index. One retry is usual after an idle time.
+	supersededTries = 16
+)
+
+// acquire sends a new take.
+func (r *Request) acquire() {
+	r.secret, r.nonce = r.env.Secret(), nil
+	if r.Key == nil {
+		r.nonce = r.env.Secret()
+	}
+	r.session, r.fence, r.safe = Token{}, 0, 0
+	if r.lastWait > 0 && r.attempts > 0 {
+		r.lastWait = max(time.Millisecond, r.waitEnd()-r.env.Now())
+	}
+	r.take(r.env.Index(), 1)
+}
+
+func (r *Request) take(afterIndex uint64, try int) {
+	request := func() proto.Message { return r.takeRequest(afterIndex) }
+	r.call(&exchange{verb: "lock.take", name: r.Name, effect: acquires, request: request, reply: new(coorddv1.LockTakeReply), then: func(res response) {
+		reply, _ := res.reply.(*coorddv1.LockTakeReply)
+		switch {
+		case res.err != nil:
+			r.fail(res.err)
+		case reply.GetState() != coorddv1.LockAcquireReply_CANCELLED:
+			r.taken(reply, res.sent)
+		case try < supersededTries:
+			r.take(reply.GetIndex(), try+1)
+		default:
+			r.fail(errorf(coorddv1.CodeBusy, "other requests kept superseding this one"))
+		}
+	}})
+}
+
+// takeRequest builds a take in the newest form that all members know.
+func (r *Request) takeRequest(afterIndex uint64) *coorddv1.LockTakeRequest {
+	m := proto.CloneOf(r.Take)
+	m.Secret, m.Nonce, m.Cluster = r.secret, r.nonce, r.env.Cluster()
+	upgraded := m.Cluster != ""
+	if m.Owner == "" {
+		m.Owner = r.Owner
+	}
+	if r.Job != nil {
+		if m.Metadata == nil {
+			m.Metadata = map[string]string{}
+		}
+		m.Metadata[coorddv1.OnceMetadata] = r.jobKey
+	}
+	if upgraded {
+		m.AfterIndex, m.Linger = max(afterIndex, 1), durationpb.New(Linger)
+	}
+	if upgraded || r.Key == nil { // version 5 compares the wait of a retry
+		m.Wait = durationpb.New(r.lastWait)
+	}
+	if r.Key == nil {
+		return m
+	}
+	sealed := r.secret
+	if upgraded {
+		m.Fingerprint = r.fingerprint()
+		if r.Job.GetPer() != nil { // a retry in the next period is still about this one
+			sealed = slices.Concat(sealed, []byte(r.jobKey))
+		}
+	}
+	m.Nonce, m.Remember, m.Sealed = r.Key.Nonce(), durationpb.New(Remember), r.Key.Seal(sealed)
+	return m
+}
+
+// fingerprint hashes what the caller wrote, without the values that a node fills in. The cluster stores it, so the text must not change.
+func (r *Request) fingerprint() uint64 {
+	m, ns := r.Take, (*durationpb.Duration).AsDuration
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %d %d %d %d %d %d %d %q %x %t %q %d", r.Name, m.GetOwner(), m.GetMode(), m.GetCount(), m.GetLimit(),
+		ns(m.GetTtl()), ns(m.GetWait()), ns(m.GetDelay()), ns(m.GetMaxHold()), m.GetMetadata(), m.GetValue(), r.Job != nil, r.Job.GetKey(), ns(r.Job.GetPer())))
+	return binary.BigEndian.Uint64(sum[:]) | 1
+}
+
+// adopt makes the session of a take's reply the request's own.
+func (r *Request) adopt(reply *coorddv1.LockTakeReply) *coorddv1.Error {
+	secret := r.secret
+	if r.Key != nil && reply.GetRepeated() {
+		plain, ok := r.Key.Open(reply.GetSealed())
+		if !ok || len(plain) < SecretBytes {
+			return errorf(coorddv1.CodeRequestReused, "another caller used this Idempotency-Key")
+		}
+		if secret = plain[:SecretBytes]; len(plain) > SecretBytes {
+			r.jobKey = string(plain[SecretBytes:])
+		}
+	}
+	r.session, r.joined = Token{Session: reply.GetSession(), Secret: secret}, !slices.Equal(secret, r.secret)
+	return nil
+}
+
+// taken handles the reply to a take that was granted or queued.
+func (r *Request) taken(reply *coorddv1.LockTakeReply, sent time.Duration) {
+	if err := r.adopt(reply); err != nil {
+		r.fail(err)
+		return
+	}
+	r.ttl = reply.GetTtl().AsDuration()
+	if !reply.GetEnded() {
+		r.trust(sent, reply.GetNow(), reply.GetDeadline(), reply.GetUntil())
+	}
+	if reply.GetState() == coorddv1.LockAcquireReply_GRANTED {
+		r.granted(reply.GetFence())
+		return
+	}
+	r.wait()
+}
+
+func (r *Request) granted(fence uint64) {
+	r.stop()
+	if r.fence = fence; r.Job != nil {
+		r.confirmJob()
+		return
+	}
+	r.respond(r.grant())
+}
+
+// mayHold reports whether the request holds or waits for the lock, or may do so later.
+func (r *Request) mayHold() bool {
+	return r.Op == Acquire && (r.session.Session != 0 || r.takeInFlight())
+}
+
+func (r *Request) takeInFlight() bool {
+	return slices.ContainsFunc(r.open, func(a attempt) bool { return a.of.effect == acquires })
+}
+
+// failAcquire ends an acquire with an error. The caller gets a rejection only once the request holds nothing.
+func (r *Request) failAcquire(err *coorddv1.Error) {
+	switch {
+	case !r.mayHold():
+		r.reject(err)
+	case r.Key != nil: // a retry recovers the hold or the place in the queue
+		r.respond(unknown(err))
+	default:
+		r.withdraw(err)
+	}
+}
+
+// reject responds to an acquire that holds nothing.
+func (r *Request) reject(err *coorddv1.Error) {
+	if code := err.GetCode(); r.Job != nil && !r.responded && (code == coorddv1.CodeLocked || code == coorddv1.CodeWaitTimeout) {
+		r.rejectJob(err)
+		return
+	}
+	r.respond(Result{Err: err})
+}

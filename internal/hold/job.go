@@ -1,0 +1,121 @@
+package hold
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+)
+
+// readJob reads the job's state; with a fence, the leader also checks that the holder may begin. The first read fixes the period.
+func (r *Request) readJob(fence uint64, then func(*coorddv1.LockOnceReply, *coorddv1.Error)) {
+	m := proto.CloneOf(r.Job)
+	if m.Fence, m.Cluster = fence, r.Token.Cluster; r.jobKey != "" {
+		m.Key, m.Per = r.jobKey, nil
+	}
+	r.call(&exchange{verb: "lock.once", name: r.Name, request: fixed(m), reply: new(coorddv1.LockOnceReply), then: func(res response) {
+		reply, _ := res.reply.(*coorddv1.LockOnceReply)
+		if res.err == nil {
+			r.jobKey = reply.GetKey()
+		}
+		then(reply, res.err)
+	}})
+}
+
+func jobDone(job *coorddv1.LockOnceReply) Result {
+	return Result{JobKey: job.GetKey(), JobDone: true, Mark: job.GetMark()}
+}
+
+// beginJob acquires the lock unless the job is done.
+func (r *Request) beginJob() {
+	r.readJob(0, func(job *coorddv1.LockOnceReply, err *coorddv1.Error) {
+		switch {
+		case err != nil:
+			r.fail(err)
+		case job.GetMark() == nil:
+			r.acquire()
+		case r.Key == nil:
+			r.respond(jobDone(job))
+		default: // an earlier request with this key may hold the lock
+			r.lookUp(r.Timeout, func(err *coorddv1.Error) {
+				switch {
+				case err != nil && err.GetRetryable():
+					r.fail(err)
+				case r.session.Session == 0:
+					r.respond(jobDone(job))
+				case r.jobKey != job.GetKey(): // for an earlier period
+					r.acquire()
+				default:
+					r.skipJob(job)
+				}
+			})
+		}
+	})
+}
+
+// confirmJob checks under the lock that the job is still to be done.
+func (r *Request) confirmJob() {
+	r.readJob(r.fence, func(job *coorddv1.LockOnceReply, err *coorddv1.Error) {
+		switch {
+		case err == nil && job.GetMark() == nil:
+			r.respond(r.grant())
+		case err == nil:
+			r.skipJob(job)
+		case err.GetCode() == coorddv1.CodeNotHeld, !err.GetRetryable() && !r.joined:
+			r.withdraw(err)
+		default: // another request with this key may have been told to run
+			r.fail(err)
+		}
+	})
+}
+
+// skipJob releases the lock of a job that is done, before the response: the caller may request the next key at once.
+func (r *Request) skipJob(job *coorddv1.LockOnceReply) {
+	r.respondBy(jobDone(job))
+	r.closeSession(func(bool) { r.respond(jobDone(job)) })
+}
+
+// rejectJob responds with err, unless the holder has done the job meanwhile.
+func (r *Request) rejectJob(err *coorddv1.Error) {
+	r.readJob(0, func(job *coorddv1.LockOnceReply, _ *coorddv1.Error) {
+		if job.GetMark() != nil {
+			r.respond(jobDone(job))
+			return
+		}
+		r.respond(Result{Err: err})
+	})
+}
+
+// finishJob marks the job of a token as done, and releases its lock. It may be retried.
+func (r *Request) finishJob() {
+	t := r.Token
+	ours := func(job *coorddv1.LockOnceReply) bool { return job.GetMark().GetSession() == t.Session }
+	done := func(seq, ack uint64) proto.Message {
+		return &coorddv1.LockDoneRequest{Session: t.Session, Secret: t.Secret, Cluster: t.Cluster, Seq: seq, Ack: ack, Fence: r.fence, Key: r.jobKey, Keep: r.Job.GetKeep()}
+	}
+	// An unanswered attempt or a concurrent retry may have set the mark, whatever err says.
+	conclude := func(err *coorddv1.Error) {
+		r.readJob(0, func(job *coorddv1.LockOnceReply, unread *coorddv1.Error) {
+			switch {
+			case err == nil || ours(job):
+				r.afterwards = t
+				r.respond(Result{JobKey: r.jobKey, JobDone: true, Mark: job.GetMark()})
+			case unread != nil && r.executed:
+				r.respond(unknown(err))
+			default:
+				r.fail(r.notHeld(err))
+			}
+		})
+	}
+	r.readJob(0, func(job *coorddv1.LockOnceReply, err *coorddv1.Error) {
+		switch {
+		case err != nil:
+			r.fail(err)
+		case ours(job):
+			r.respond(jobDone(job))
+		case job.GetRunning().GetSession() != t.Session:
+			r.fail(errorf(coorddv1.CodeNotHeld, "the lock %q is not held with this token for the key %q: the token is of another job, or its hold is over", r.Name, r.jobKey))
+		default:
+			r.command("lock.done", done, new(coorddv1.LockDoneReply), conclude)
+		}
+	})
+}

@@ -1,0 +1,158 @@
+package hold
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+)
+
+// keptReplies is how many replies a hold's session keeps for resends of concurrent requests.
+const keptReplies = 64
+
+// keepalive renews the session, and sets fence to that of its hold, or to 0.
+func (r *Request) keepalive(then func(*coorddv1.SessionReply, *coorddv1.Error)) {
+	m := &coorddv1.SessionKeepaliveRequest{Session: r.session.Session, Secret: r.session.Secret, Cluster: r.session.Cluster}
+	r.call(&exchange{verb: "session.keepalive", effect: writes, request: fixed(m), reply: new(coorddv1.SessionReply), then: func(res response) {
+		if res.err != nil {
+			then(nil, res.err)
+			return
+		}
+		reply, until := res.reply.(*coorddv1.SessionReply), int64(0)
+		r.ttl, r.fence = reply.GetTtl().AsDuration(), 0
+		for _, h := range reply.GetHolds() {
+			if h.GetName() == r.Name {
+				r.fence, until = h.GetFence(), h.GetUntil()
+			}
+		}
+		r.trust(res.sent, reply.GetNow(), reply.GetDeadline(), until)
+		then(reply, nil)
+	}})
+}
+
+// held renews the session of a token, and fails with NOT_HELD unless the session holds the lock.
+func (r *Request) held(then func(*coorddv1.SessionReply, *coorddv1.Error)) {
+	r.session = r.Token
+	r.keepalive(func(reply *coorddv1.SessionReply, err *coorddv1.Error) {
+		if err == nil && r.fence == 0 {
+			if ticketState(reply) != coorddv1.Wait_QUEUED {
+				r.afterwards = r.session
+			}
+			err = errorf(coorddv1.CodeNotHeld, "")
+		}
+		then(reply, err)
+	})
+}
+
+// command executes a command once in the session of a token. Requests at several nodes share that session, so each one reads the highest
+// seq and uses the next. If another request was faster, the seq is rejected and the request starts over. If the other request sent the
+// same command, it was executed after this one began, and serves both.
+func (r *Request) command(verb string, build func(seq, ack uint64) proto.Message, reply proto.Message, then func(*coorddv1.Error)) {
+	r.held(func(session *coorddv1.SessionReply, err *coorddv1.Error) {
+		if err != nil {
+			then(err)
+			return
+		}
+		seq := session.GetHighestSeq() + 1
+		m := build(seq, max(seq, keptReplies+1)-keptReplies)
+		r.call(&exchange{verb: verb, name: r.Name, effect: writes, request: fixed(m), reply: reply, then: func(res response) {
+			switch code := res.err.GetCode(); {
+			case code == coorddv1.CodeRequestReused && r.env.Now() < r.began+r.Timeout:
+				r.command(verb, build, reply, then)
+			case code == coorddv1.CodeRequestReused || code == coorddv1.CodeRequestStale:
+				then(errorf(coorddv1.CodeOutcomeUnknown, "too many concurrent requests use the token of %q", r.Name))
+			default:
+				then(res.err)
+			}
+		}})
+	})
+}
+
+// renew renews the hold of a token, and proclaims a value if there is one.
+func (r *Request) renew() {
+	then := func(err *coorddv1.Error) {
+		if err != nil {
+			r.fail(r.notHeld(err))
+			return
+		}
+		r.respond(r.grant())
+	}
+	if r.Proclaim == nil {
+		r.held(func(_ *coorddv1.SessionReply, err *coorddv1.Error) { then(err) })
+		return
+	}
+	r.command("election.proclaim", func(seq, ack uint64) proto.Message {
+		t := r.Token
+		return &coorddv1.ElectionProclaimRequest{Session: t.Session, Secret: t.Secret, Cluster: t.Cluster, Seq: seq, Ack: ack, Fence: r.fence, Value: r.Proclaim.GetValue()}
+	}, new(coorddv1.ElectionProclaimReply), then)
+}
+
+// notHeld translates an error about a session into one about the lock.
+func (r *Request) notHeld(err *coorddv1.Error) *coorddv1.Error {
+	switch {
+	case sessionGone(err), err.GetCode() == coorddv1.CodeNotHeld:
+		return errorf(coorddv1.CodeNotHeld, "the lock %q is not held with this token: it expired or was released", r.Name)
+	case err.GetCode() == coorddv1.CodeDenied && err.GetLeader() != "": // by the state machine, not by NATS
+		return errorf(coorddv1.CodeNotHeld, "the token is not one of %q", r.Name)
+	}
+	return err
+}
+
+// release closes the session of a token or of a key. It may be retried; a caller that lost the lock gets NOT_HELD.
+func (r *Request) release() {
+	if r.session = r.Token; r.session.Session != 0 {
+		r.releaseSession()
+		return
+	}
+	byKey := func(err *coorddv1.Error) {
+		if err != nil {
+			r.fail(err)
+			return
+		}
+		r.lookUp(r.Timeout, func(err *coorddv1.Error) {
+			switch {
+			case err != nil:
+				r.fail(err)
+			case r.session.Session == 0:
+				r.respond(Result{})
+			default:
+				r.releaseSession()
+			}
+		})
+	}
+	if r.Job == nil {
+		byKey(nil)
+		return
+	}
+	r.readJob(0, func(_ *coorddv1.LockOnceReply, err *coorddv1.Error) { byKey(err) })
+}
+
+func (r *Request) releaseSession() {
+	r.close(r.Timeout, func(res response) {
+		reply, _ := res.reply.(*coorddv1.SessionCloseReply)
+		switch {
+		case res.err != nil && res.err.GetCode() != coorddv1.CodeSessionExpired:
+			r.fail(r.notHeld(res.err))
+		case reply.GetReleased() > 0:
+			r.respond(Result{})
+		default:
+			r.reportLoss()
+		}
+	})
+}
+
+// reportLoss responds to a release that freed nothing: with NOT_HELD if the lock's timeline still shows that the session lost the lock.
+func (r *Request) reportLoss() {
+	m := &coorddv1.LockWhyRequest{Cluster: r.session.Cluster}
+	r.call(&exchange{verb: "lock.why", name: r.Name, request: fixed(m), reply: new(coorddv1.LockWhyReply), then: func(res response) {
+		reply, _ := res.reply.(*coorddv1.LockWhyReply)
+		var result Result
+		if slices.ContainsFunc(reply.GetTimeline(), func(t *coorddv1.Transition) bool {
+			return t.GetSession() == r.session.Session && (t.GetKind() == coorddv1.Transition_EXPIRED || t.GetKind() == coorddv1.Transition_FORCED)
+		}) {
+			result.Err = errorf(coorddv1.CodeNotHeld, "the lock %q was lost before this release: it expired or was force-released", r.Name)
+		}
+		r.respond(result)
+	}})
+}

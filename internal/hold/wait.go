@@ -1,0 +1,136 @@
+package hold
+
+import (
+	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+)
+
+const (
+	// overtime is how late the cluster may end a wait before the request stops waiting for that.
+	overtime = 5 * time.Second
+	// Another request with the same key can cancel a wait without an event, so such a wait is polled. A retry polls more often: the
+	// request that it replaces is probably just leaving the queue.
+	pollFirst, pollJoined = 5 * time.Second, 500 * time.Millisecond
+	// pollSoon follows a poll that failed, or that found the wait overdue.
+	pollSoon = 100 * time.Millisecond
+)
+
+func (r *Request) waitEnd() time.Duration { return r.began + r.Take.GetWait().AsDuration() }
+
+// wait waits for the grant. The keepalives return the ticket's state, so no event has to arrive.
+func (r *Request) wait() {
+	r.waiting, r.overAt = true, r.env.Now()+r.Take.GetWait().AsDuration()+overtime
+	r.env.Watch(r.session.Session)
+	r.poll()
+}
+
+func (r *Request) poll() {
+	r.pollAt = never
+	r.keepalive(func(reply *coorddv1.SessionReply, err *coorddv1.Error) {
+		switch now := r.env.Now(); {
+		case err == nil && r.fence != 0:
+			r.granted(r.fence)
+		case err == nil:
+			r.polled(reply)
+		case sessionGone(err) && r.Key != nil && now < min(r.safe, r.waitEnd()): // too early to have expired
+			r.givenUp()
+		case sessionGone(err):
+			r.session = Token{}
+			r.again()
+		case err.GetRetryable():
+			r.pollAt = now + pollSoon
+		default:
+			r.stop()
+			r.fail(err)
+		}
+	})
+}
+
+// polled handles a session that does not hold the lock.
+func (r *Request) polled(reply *coorddv1.SessionReply) {
+	switch ticketState(reply) {
+	case coorddv1.Wait_QUEUED:
+		now := r.env.Now()
+		next := min(r.ttl/3, max(r.waitEnd()-now, 0)+pollSoon)
+		switch {
+		case r.Key == nil || r.KeepPlace:
+		case r.joined:
+			next = min(next, pollJoined)
+		default:
+			next = min(next, pollFirst)
+		}
+		r.pollAt = now + next
+	case coorddv1.Wait_TIMED_OUT:
+		r.timedOut()
+	default:
+		r.again()
+	}
+}
+
+func ticketState(reply *coorddv1.SessionReply) (state coorddv1.Wait_State) {
+	for _, w := range reply.GetWaits() {
+		if w.GetSeq() == TakeSeq {
+			return w.GetState()
+		}
+	}
+	return state
+}
+
+// Event handles an event of the session that the request watches.
+func (r *Request) Event(session uint64, e *coorddv1.Event) {
+	if !r.waiting || session != r.session.Session {
+		return
+	}
+	switch kind := e.GetKind(); {
+	case kind == coorddv1.Event_SESSION_EXPIRED && e.GetReason() == "closed":
+		r.givenUp()
+	case kind == coorddv1.Event_SESSION_EXPIRED:
+		r.session = Token{}
+		r.again()
+	case e.GetTicket() != TakeSeq:
+	case kind == coorddv1.Event_GRANTED && e.GetUntil() != 0: // only a keepalive relates max_hold to this node's clock
+		r.poll()
+	case kind == coorddv1.Event_GRANTED:
+		r.granted(e.GetFence())
+	case kind == coorddv1.Event_TIMED_OUT:
+		r.timedOut()
+	case kind == coorddv1.Event_LOST:
+		r.again()
+	}
+}
+
+func (r *Request) errTimedOut() *coorddv1.Error {
+	return errorf(coorddv1.CodeWaitTimeout, "the wait for %q ended before the lock was free", r.Name)
+}
+
+// timedOut handles a wait that the cluster has ended. Its session is empty.
+func (r *Request) timedOut() {
+	r.stop()
+	r.afterwards, r.session = r.session, Token{}
+	r.fail(r.errTimedOut())
+}
+
+// givenUp handles a session that another request closed.
+func (r *Request) givenUp() {
+	r.stop()
+	r.session = Token{}
+	r.fail(errorf(coorddv1.CodeNotHeld, "another request with the same key cancelled the wait for %q", r.Name))
+}
+
+// again handles a ticket that ended early: its session expired, another request cancelled it, or the grant is lost already. The session
+// is left to linger, since a close would tell the other requests with this key that their caller gave up.
+func (r *Request) again() {
+	if r.env.Now() >= r.waitEnd() {
+		r.timedOut()
+		return
+	}
+	r.stop()
+	r.acquire()
+}
+
+// overdue handles a wait whose end no leader has confirmed.
+func (r *Request) overdue() {
+	r.stop()
+	r.fail(r.errTimedOut())
+}
