@@ -13,21 +13,20 @@ import (
 
 // call is one request.
 type call struct {
-	g         *Gateway
-	w         http.ResponseWriter
-	r         *http.Request
-	ctx       context.Context // a long request's ends with the caller or with Close; a short one's at the close limit
-	route     *route
-	segment   map[string]string // of the path, by their names in the route
-	params    params
-	ns        string
-	login     Login
-	x         *caller          // its connection; nil: the route needs none
-	op        *client.Operator // in its namespace
-	arrived   time.Time
-	wrote     bool
-	long      bool // it may wait or stream
-	keepPlace bool // in the queue, though the connection ends
+	g       *Gateway
+	w       http.ResponseWriter
+	r       *http.Request
+	ctx     context.Context // a long request's ends with the caller or with Close; a short one's at the close limit
+	route   *route
+	segment map[string]string // of the path, by their names in the route
+	params  params
+	ns      string
+	login   Login
+	x       *caller          // its connection; nil: the route needs none
+	op      *client.Operator // in its namespace
+	arrived time.Time
+	wrote   bool
+	long    bool // it may wait or stream
 }
 
 // safeHeaders are those of every answer.

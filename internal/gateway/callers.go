@@ -3,7 +3,6 @@ package gateway
 import (
 	"net/netip"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,12 +21,11 @@ const maxCallers = 4096
 type caller struct {
 	*loginConn
 	client *client.Client
-	inbox  string // prefix of the reply subjects of requests that bypass client, without the dot
+	inbox  inbox // for the commands of holds, which bypass client
 
-	replies atomic.Uint64 // reply subjects handed out
-	long    atomic.Int64  // waits and streams in flight
-	refs    atomic.Int64  // requests, and their cleanup
-	used    bool          // since the last sweep; guarded by callerTable.mu
+	long atomic.Int64 // waits and streams in flight
+	refs atomic.Int64 // requests, and their cleanup
+	used bool         // since the last sweep; guarded by callerTable.mu
 }
 
 // callerKey identifies a caller among those of a login.
@@ -101,7 +99,7 @@ func (p *callers) callerOf(conn *loginConn, key callerKey) (*caller, error) {
 			t.all = make(map[callerKey]*caller)
 			t.sweep = time.AfterFunc(p.g.cfg.KeepCaller, func() { p.sweepCallers(t) })
 		}
-		x = &caller{loginConn: conn, client: cl, inbox: conn.nc.NewInbox()}
+		x = &caller{loginConn: conn, client: cl}
 		t.all[key] = x
 		p.count.Add(1)
 	}
@@ -117,13 +115,6 @@ func (g *Gateway) newClient(nc *nats.Conn, opts ...client.Option) (*client.Clien
 		opts = append(opts, client.WithTimeout(g.cfg.Timeout))
 	}
 	return client.New(nc, opts...)
-}
-
-// newReply returns an unused reply subject that the leader attributes to this caller. Use it for
-// requests that are published directly on the connection. The subject may be extended, but not by
-// another token.
-func (x *caller) newReply() string {
-	return x.inbox + "." + strconv.FormatUint(x.replies.Add(1), 36)
 }
 
 // keep counts one more use of a caller that is in use.
@@ -184,5 +175,6 @@ func (p *callers) closeCallers(t *callerTable) {
 
 func (p *callers) closeCaller(x *caller) {
 	_ = x.client.Close() // it has no session
+	x.inbox.close()
 	p.count.Add(-1)
 }

@@ -111,7 +111,7 @@ func (c *call) stream(subject string, read source) error {
 			}
 		}
 		got, err = read(c.ctx, at, true)
-		if err != nil && !unclear(err) { // a permission was taken away
+		if err != nil && !transient(err) { // a permission was taken away
 			s.fail(err)
 			return nil
 		}

@@ -67,7 +67,8 @@ type Gateway struct {
 	callers callers
 	tokens  atomic.Pointer[Tokens]
 	bearers bearers
-	long    atomic.Int64 // requests under way that wait or stream
+	index   atomic.Uint64 // of a recent response; see hold.Env
+	long    atomic.Int64  // requests under way that wait or stream
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelCauseFunc

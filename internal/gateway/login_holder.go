@@ -61,7 +61,7 @@ func (c *call) sessionProof() *coorddv1.SessionKeepaliveRequest {
 		if err != nil {
 			return nil
 		}
-		return &coorddv1.SessionKeepaliveRequest{Session: t.session, Secret: t.secret}
+		return &coorddv1.SessionKeepaliveRequest{Session: t.Session, Secret: t.Secret}
 	}
 	own := params{}
 	for _, name := range []string{"session", "secret"} {

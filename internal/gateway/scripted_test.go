@@ -17,6 +17,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/hold"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
@@ -160,7 +161,7 @@ func TestWhoHangsUpBeforeTheLeaderAnswers(t *testing.T) {
 		s.reply(asked, r)
 		var leave coorddv1.LockCancelRequest
 		s.reply(s.expect("lock.cancel", &leave), new(coorddv1.LockCancelReply))
-		if leave.GetSession() != r.GetSession() || string(leave.GetSecret()) != string(first.GetSecret()) || leave.GetTicket() != TakeSeq {
+		if leave.GetSession() != r.GetSession() || string(leave.GetSecret()) != string(first.GetSecret()) || leave.GetTicket() != hold.TakeSeq {
 			t.Errorf("%v is cancelled", &leave)
 		}
 	}

@@ -42,7 +42,7 @@ func openSession(c *call) error {
 		nonce, secret := newSecret(), newSecret()
 		if key != nil { // not key.secret itself, which must never reach a caller
 			sum := sha256.Sum256(append([]byte("session "), key.secret...))
-			nonce, secret = key.nonce, sum[:secretBytes]
+			nonce, secret = key.nonce, sum[:len(secret)]
 		}
 		if len(m.Nonce) == 0 {
 			m.Nonce = nonce

@@ -7,31 +7,27 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
+	"encoding/hex"
 	"fmt"
-
-	"google.golang.org/protobuf/types/known/durationpb"
+	"slices"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/hold"
 )
 
 const (
 	tokenHeader = "Coordd-Token"
 	keyHeader   = "Idempotency-Key"
 
-	secretBytes = 16
-	markBytes   = 8
-	tokenBytes  = 1 + 8 + secretBytes + markBytes
-	tokenForm   = 1 // of a token's first byte
-	longestKey  = 255
-)
+	markBytes  = 8
+	longestKey = 255
 
-// token is what whoever took a lock shows to renew and release it: the hold's session, the secret of that, and a mark of what it is for.
-// So any node can do with it what is to be done, and nothing has to be remembered.
-type token struct {
-	session uint64
-	secret  []byte
-	mark    [markBytes]byte
-}
+	// A token is its form, the hold's session and secret, and a mark of the lock. So any node can renew and release the hold without
+	// any state of its own. Form 2 appends the cluster's ID; nodes issue it once all members accept it.
+	tokenPlain, tokenWithCluster = 1, 2
+	tokenBytes                   = 1 + 8 + hold.SecretBytes + markBytes
+	clusterBytes                 = 16
+)
 
 // markOf tells one lock's token from that of another.
 func markOf(ns, name string) (m [markBytes]byte) {
@@ -40,27 +36,32 @@ func markOf(ns, name string) (m [markBytes]byte) {
 	return m
 }
 
-// String is the token as callers have it. It is never logged.
-func (t *token) String() string {
-	b := binary.BigEndian.AppendUint64([]byte{tokenForm}, t.session)
-	return base64.RawURLEncoding.EncodeToString(append(append(b, t.secret...), t.mark[:]...))
+// tokenText encodes a token. It is never logged.
+func (c *call) tokenText(t hold.Token) string {
+	mark := markOf(c.ns, c.name())
+	b := slices.Concat(binary.BigEndian.AppendUint64([]byte{tokenPlain}, t.Session), t.Secret, mark[:])
+	if cluster, err := hex.DecodeString(t.Cluster); err == nil && len(cluster) == clusterBytes {
+		b = append(b, cluster...)
+		b[0] = tokenWithCluster
+	}
+	return base64.RawURLEncoding.EncodeToString(b)
 }
 
 // readToken reads the token of a request about a lock.
-func (c *call) readToken() (*token, error) {
+func (c *call) readToken() (hold.Token, error) {
 	text := c.r.Header.Get(tokenHeader)
 	if text == "" {
-		return nil, badRequest("the header %s is missing: it has the token that the POST answered", tokenHeader)
+		return hold.Token{}, badRequest("the header %s is missing: it has the token that the POST answered", tokenHeader)
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
-	if err != nil || len(b) != tokenBytes || b[0] != tokenForm {
-		return nil, badRequest("the header %s has no token of this API", tokenHeader)
+	plain, withCluster := len(b) == tokenBytes && b[0] == tokenPlain, len(b) == tokenBytes+clusterBytes && b[0] == tokenWithCluster
+	if err != nil || !plain && !withCluster || binary.BigEndian.Uint64(b[1:]) == 0 {
+		return hold.Token{}, badRequest("the header %s has no token of this API", tokenHeader)
 	}
-	t := &token{session: binary.BigEndian.Uint64(b[1:]), secret: b[9 : 9+secretBytes]}
-	if copy(t.mark[:], b[9+secretBytes:]); t.mark != markOf(c.ns, c.name()) {
-		return nil, refuse(coorddv1.CodeNotHeld, "the token is not one of %q", c.name())
+	if [markBytes]byte(b[tokenBytes-markBytes:]) != markOf(c.ns, c.name()) {
+		return hold.Token{}, refuse(coorddv1.CodeNotHeld, "the token is not one of %q", c.name())
 	}
-	return t, nil
+	return hold.Token{Session: binary.BigEndian.Uint64(b[1:]), Secret: b[9 : 9+hold.SecretBytes], Cluster: hex.EncodeToString(b[tokenBytes:])}, nil
 }
 
 // repeatable is what a request with an Idempotency-Key is known by, at every node.
@@ -96,23 +97,19 @@ func (c *call) key() (*repeatable, error) {
 	return &repeatable{nonce: sum("nonce"), secret: sum("secret"), seal: seal}, err
 }
 
-// sign makes a take the one of the key, with a secret that only a repeat finds out.
-func (k *repeatable) sign(m *coorddv1.LockTakeRequest, secret []byte) {
-	m.Secret, m.Nonce, m.Remember, m.Sealed = secret, k.nonce, durationpb.New(remembered), k.seal.Seal(nil, nil, secret, nil)
-}
+// Nonce implements hold.Key, like Seal and Open.
+func (k *repeatable) Nonce() []byte { return k.nonce }
 
-// secretOf returns the secret of the first take, as the answer to a repeat has it.
-func (k *repeatable) secretOf(r *coorddv1.LockTakeReply) ([]byte, error) {
-	secret, err := k.seal.Open(nil, nil, r.GetSealed(), nil)
-	if err != nil {
-		return nil, refuse(coorddv1.CodeRequestReused, "this %s was used by somebody else", keyHeader)
-	}
-	return secret, nil
+func (k *repeatable) Seal(plain []byte) []byte { return k.seal.Seal(nil, nil, plain, nil) }
+
+func (k *repeatable) Open(sealed []byte) ([]byte, bool) {
+	plain, err := k.seal.Open(nil, nil, sealed, nil)
+	return plain, err == nil
 }
 
 // newSecret draws a secret of 128 bits.
 func newSecret() []byte {
-	b := make([]byte, secretBytes)
+	b := make([]byte, hold.SecretBytes)
 	_, _ = rand.Read(b) // crypto/rand.Read never fails
 	return b
 }

@@ -1,0 +1,198 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/hold"
+)
+
+// commandTimeout bounds one command of a hold, resends included, unless Config.Timeout is set. It is the Go client's default.
+const commandTimeout = 5 * time.Second
+
+// driver runs a hold.Request on NATS and the machine's clock. It decides nothing itself.
+type driver struct {
+	c       *call
+	request *hold.Request
+	inputs  chan input
+	timer   *time.Timer
+
+	id      uint64 // in the caller's inbox
+	prefix  string // of the reply subjects
+	replies map[uint64]proto.Message
+	unwatch func() // stops the report of a denial of the latest attempt
+	events  *nats.Subscription
+
+	result    hold.Result
+	responded bool
+}
+
+// run runs a request about a hold, and has respond write a success. Cleanup continues after run returns.
+func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
+	d := &driver{c: c, inputs: make(chan input, 8), replies: make(map[uint64]proto.Message), unwatch: func() {}}
+	var err error
+	if d.id, d.prefix, err = c.x.inbox.open(c.x.nc, d.inputs); err != nil {
+		return err
+	}
+	spec.Name, spec.Timeout = c.name(), cmp.Or(c.g.cfg.Timeout, commandTimeout)
+	d.request, d.timer = hold.New(d, spec), time.NewTimer(spec.Timeout)
+	d.request.Start()
+	for ctx := c.ctx; !d.responded; {
+		if !d.step(ctx) {
+			cause := context.Cause(ctx)
+			d.request.Abort(errorOf(cause), c.g.ctx.Err() == nil)
+			if errors.Is(cause, context.Canceled) {
+				err = cause
+			}
+			ctx = context.Background() // the request responds within a second
+		}
+	}
+	if d.result.Err == nil {
+		if err = respond(&d.result); err != nil {
+			d.request.Undelivered()
+		}
+	} else if err == nil {
+		err = wrong(d.result.Err)
+	}
+	if d.request.Done() {
+		d.close()
+		return err
+	}
+	c.later(2*hold.CleanupTimeout, func(context.Context) {
+		defer d.close()
+		for !d.request.Done() && d.step(c.x.closed) {
+		}
+	})
+	return err
+}
+
+// step feeds the request one input or timeout, unless ctx ends first.
+func (d *driver) step(ctx context.Context) bool {
+	d.timer.Reset(d.request.Deadline() - d.Now())
+	select {
+	case <-ctx.Done():
+		return false
+	case in := <-d.inputs:
+		d.receive(in)
+	case <-d.timer.C:
+		select {
+		case in := <-d.inputs: // after a stall, both are ready
+			d.receive(in)
+		default:
+			d.request.Tick()
+		}
+	}
+	return true
+}
+
+func (d *driver) receive(in input) {
+	if in.session != 0 {
+		if e := new(coorddv1.Event); readMessage(in.msg.Data, e) == nil {
+			d.request.Event(in.session, e)
+		}
+		return
+	}
+	reply, ok := d.replies[in.attempt]
+	if !ok {
+		return
+	}
+	delete(d.replies, in.attempt)
+	if in.err == nil {
+		in.err = d.decode(in.msg, reply)
+	}
+	d.request.Receive(in.attempt, in.err)
+}
+
+func (d *driver) decode(m *nats.Msg, reply proto.Message) *coorddv1.Error {
+	failure := new(coorddv1.ErrorReply)
+	switch {
+	case len(m.Data) == 0 && m.Header.Get("Status") == "503":
+		return coorddv1.NewError(coorddv1.CodeNotLeader, "there is no leader at the moment")
+	case m.Header.Get(coorddv1.ErrorCodeHeader) != "":
+		reply = failure
+	}
+	if err := readMessage(m.Data, reply); err != nil || reply == failure && failure.GetError() == nil {
+		return coorddv1.NewError(coorddv1.CodeOutcomeUnknown, "the leader's response is malformed")
+	}
+	if r, ok := reply.(interface{ GetIndex() uint64 }); ok && r.GetIndex() > d.Index() {
+		d.c.g.index.Store(r.GetIndex()) // a race stores an older index, which is valid too
+	}
+	return failure.GetError()
+}
+
+func (d *driver) close() {
+	d.timer.Stop()
+	d.unwatch()
+	d.Watch(0)
+	d.c.x.inbox.forget(d.id)
+}
+
+// Send implements hold.Env, like the methods below.
+func (d *driver) Send(attempt uint64, verb, name string, request, reply proto.Message) *coorddv1.Error {
+	body, err := proto.Marshal(request)
+	if err != nil {
+		return badRequest("the request cannot be encoded: %v", err).told
+	}
+	x, subject := d.c.x, d.c.g.prefix+subjects.Client(d.c.ns, verb, name)
+	d.unwatch()
+	d.unwatch = x.onDenial(`"`+subject+`"`, func() {
+		deliver(d.inputs, input{attempt: attempt, err: refuse(coorddv1.CodeDenied, "NATS does not let this user publish to %s", subject).told})
+	})
+	d.replies[attempt] = reply
+	switch err := x.nc.PublishRequest(subject, d.prefix+strconv.FormatUint(attempt, 36), body); {
+	case err == nil:
+		return nil
+	case errors.Is(err, nats.ErrMaxPayload):
+		return refuse(coorddv1.CodeTooLarge, "the request has %d bytes, more than the NATS server accepts", len(body)).told
+	case errors.Is(err, nats.ErrReconnectBufExceeded), errors.Is(err, nats.ErrConnectionClosed):
+		return refuse(coorddv1.CodeNotLeader, "this node is not connected to NATS").told
+	default: // a part of the buffer may have been written
+		return refuse(coorddv1.CodeOutcomeUnknown, "sending to NATS failed: %v", err).told
+	}
+}
+
+// Watch subscribes to the events of a session; 0: of none. If that fails, the request still polls.
+func (d *driver) Watch(session uint64) {
+	if d.events != nil {
+		_ = d.events.Unsubscribe() // fails on a closed connection only
+		d.events = nil
+	}
+	if session != 0 {
+		d.events, _ = d.c.x.nc.Subscribe(d.c.g.prefix+subjects.Events(d.c.ns, session), func(m *nats.Msg) {
+			deliver(d.inputs, input{session: session, msg: m})
+		})
+	}
+}
+
+func (d *driver) Cluster() string {
+	if id, upgraded := d.c.g.cfg.Cluster(); upgraded {
+		return id
+	}
+	return ""
+}
+
+func (d *driver) Respond(r hold.Result)                { d.result, d.responded = r, true }
+func (d *driver) Now() time.Duration                   { return time.Since(d.c.arrived) }
+func (d *driver) Unanswered()                          { d.c.x.inbox.check(d.c.x.nc) }
+func (d *driver) Secret() []byte                       { return newSecret() }
+func (d *driver) Jitter(t time.Duration) time.Duration { return t/2 + rand.N(t) }
+func (d *driver) Index() uint64                        { return d.c.g.index.Load() }
+func (d *driver) NoQuorum() bool                       { return d.c.g.noQuorum() }
+
+// readMessage decodes what the service sends, in either format. A newer service may send more fields.
+func readMessage(data []byte, m proto.Message) error {
+	if len(data) > 0 && data[0] == '{' {
+		return protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(data, m)
+	}
+	return proto.Unmarshal(data, m)
+}

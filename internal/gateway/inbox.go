@@ -1,0 +1,118 @@
+package gateway
+
+import (
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+)
+
+// pongTimeout is how long a NATS server has to prove that it is alive.
+const pongTimeout = 2 * time.Second
+
+// inbox receives the responses to a caller's single attempts. Unlike a NATS request, an attempt still gets its response after a resend.
+type inbox struct {
+	mu       sync.Mutex
+	prefix   string // of the reply subjects, with its dot
+	sub      *nats.Subscription
+	last     uint64
+	requests map[uint64]chan<- input
+	checking atomic.Bool
+}
+
+// input is a response to an attempt, or an event of a session.
+type input struct {
+	attempt, session uint64
+	msg              *nats.Msg
+	err              *coorddv1.Error // in place of msg
+}
+
+// deliver never blocks. A request treats a dropped input like one that NATS lost.
+func deliver(to chan<- input, in input) {
+	select {
+	case to <- in:
+	default:
+	}
+}
+
+// open registers a request, and returns its ID and the prefix of its reply subjects.
+func (b *inbox) open(nc *nats.Conn, to chan<- input) (id uint64, prefix string, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.sub == nil {
+		if err := b.subscribe(nc); err != nil {
+			return 0, "", err
+		}
+	}
+	b.last++
+	b.requests[b.last] = to
+	return b.last, b.prefix + strconv.FormatUint(b.last, 36) + "-", nil
+}
+
+func (b *inbox) subscribe(nc *nats.Conn) error {
+	if b.requests == nil {
+		b.prefix, b.requests = nc.NewInbox()+".", make(map[uint64]chan<- input)
+	}
+	before := nc.LastError()
+	sub, err := nc.Subscribe(b.prefix+"*", b.receive)
+	if err != nil {
+		return errConnClosed
+	}
+	_ = sub.SetPendingLimits(-1, -1) // bounded by the attempts in flight
+	// A take must not be sent if its response cannot arrive. Other errors show in the attempts.
+	if nc.IsConnected() && nc.FlushTimeout(pongTimeout) == nil && nc.LastError() != before && denies(nc.LastError(), b.prefix) {
+		_ = sub.Unsubscribe()
+		return refuse(coorddv1.CodeDenied, "NATS does not let this user subscribe to %s*, where the responses arrive", b.prefix)
+	}
+	b.sub = sub
+	return nil
+}
+
+func (b *inbox) receive(m *nats.Msg) {
+	request, attempt, _ := strings.Cut(m.Subject[strings.LastIndexByte(m.Subject, '.')+1:], "-")
+	id, _ := strconv.ParseUint(request, 36, 64)
+	n, _ := strconv.ParseUint(attempt, 36, 64)
+	if coorddv1.CapturedBy(m.Data) != "" { // a JetStream acknowledgement; the leader responds too
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	deliver(b.requests[id], input{attempt: n, msg: m})
+}
+
+func (b *inbox) forget(id uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.requests, id)
+}
+
+func (b *inbox) close() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.sub != nil {
+		_ = b.sub.Unsubscribe() // fails on a closed connection only
+		b.sub = nil
+	}
+}
+
+// check looks for the reason of a timeout: a revoked subscription, or a stopped NATS server, which keeps its connections open.
+func (b *inbox) check(nc *nats.Conn) {
+	if b.checking.Swap(true) {
+		return
+	}
+	go func() {
+		defer b.checking.Store(false)
+		if denies(nc.LastError(), b.prefix) {
+			b.close()
+		}
+		received := nc.Stats().InMsgs
+		if nc.FlushTimeout(pongTimeout) == nats.ErrTimeout && nc.Stats().InMsgs == received {
+			_ = nc.ForceReconnect() // fails on a closed connection only
+		}
+	}()
+}
