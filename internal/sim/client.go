@@ -35,6 +35,9 @@ func (w *world) propose() {
 	if w.idle {
 		return
 	}
+	if w.http != nil && w.chance(10) {
+		w.http.act()
+	}
 	if w.readers && w.chance(4) {
 		w.readAnywhere()
 	}

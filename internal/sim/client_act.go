@@ -47,7 +47,7 @@ func (w *world) serve() {
 	w.bus.calm()
 	w.jobs = slices.Contains(jobSeeds, w.opt.Seed%jobCycle)
 	w.readers = slices.Contains(readerSeeds, w.opt.Seed%readerCycle)
-	w.seen = newObserver(w)
+	w.seen, w.http = newObserver(w), newHTTPWorld(w)
 	// The drift that clients allow for covers that of all clocks, mostly. Beyond it only fences protect.
 	w.clientDrift, w.timely = 2*w.drift/(1+w.drift)+0.005, true
 	if rnd.chance(8) || w.wildClocks {

@@ -22,6 +22,10 @@
 // and only one that was not committed is said to be of the future. A node that is removed, recovering or cut off refuses at once, no read waits
 // beyond its time, and in the end every member answers one.
 //
+// From [FirstHTTPSeed] on, HTTP callers acquire, wait, renew, proclaim and release through a gateway at each node, which runs package
+// hold. Their requests and the gateways' commands are lost, late and duplicated; callers disconnect, and gateways restart. The promises
+// that package hold lists are checked against the log at each response and each entry (http_truth.go).
+//
 // In one seed of four the network carries datagrams, and both ends of each pair of nodes have the protocol and the cipher of
 // the UDP transport. Datagrams are also altered, forged, swallowed, and brought again; each message still has to arrive at most
 // once, appends in their order, and everything when nothing is wrong.
@@ -48,5 +52,5 @@
 //
 // The same seed gives the same run, event by event; a failing run says how to see it again, and shrinks to the few
 // decisions that it needs ([Shrink]). The core, the machine, what decides about writes and answers (package pipeline) and about a
-// node's service (package decide), and the rules of a client's session (package session) are those of the product: nothing in them knows that it is simulated.
+// node's service (package decide), the rules of a client's session (package session) and of an HTTP request (package hold) are those of the product: nothing in them knows that it is simulated.
 package sim

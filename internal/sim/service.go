@@ -143,7 +143,9 @@ func (r *leadership) propose(cmds []replicated.Command, calls []*message, done f
 	}
 	index, term, err := n.core.Propose([]raft.Proposal{{Kind: raft.EntryCommand, Wall: n.wall(), Data: data}}, n.clock())
 	if err == nil {
-		w.seen.proposed[position{index, term}] = cmds
+		if w.seen.proposed[position{index, term}] = cmds; w.http != nil {
+			w.http.truth.proposed[position{index, term}] = calls
+		}
 		n.pending.Push(pipeline.Proposal[proposal]{Index: index, Term: term, Value: proposal{leadership: r, calls: calls, done: done}})
 	}
 	n.turn()
@@ -233,6 +235,9 @@ func (n *node) commandVersion() uint32 {
 
 // firstVersion is the version of commands with which a rolling upgrade begins. From 1 a run would hardly ever get as far as marks.
 func (w *world) firstVersion() uint32 {
+	if w.http != nil {
+		return replicated.OnceVersion - 1
+	}
 	if w.jobs {
 		return marksVersion - 1
 	}

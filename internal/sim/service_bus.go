@@ -33,6 +33,9 @@ type message struct {
 	// Of a request for timestamps: how many, and the highest one that anybody had been answered when it was sent.
 	count, floor int64
 	stamps       *stamps // that it was given
+	// Of a gateway, in place of from.
+	http    *httpRequest
+	respond func(*answer)
 }
 
 // Commands and Bytes implement decide.Call.
@@ -82,26 +85,31 @@ func (b *bus) request(w *world, m *message) {
 		return // the connection is there, nothing moves on it
 	}
 	b.travel(w, &c.rnd, func() {
-		heard := false
-		for _, n := range w.nodes {
-			r := n.leadership
-			if r == nil || !r.subscribed || n.core == nil || !b.reaches(n) {
-				continue
-			}
-			if heard {
-				w.operated("request to two leaders")
-			}
-			heard = true
-			n.whenAwake(func() {
-				if n.leadership == r && r.subscribed {
-					r.handle(m)
-				}
-			})
-		}
-		if !heard {
+		if !b.toLeaders(w, m) {
 			b.toClient(w, m, &answer{status: noResponders})
 		}
 	})
+}
+
+// toLeaders delivers a message to the nodes that are subscribed, and reports whether there is one.
+func (b *bus) toLeaders(w *world, m *message) bool {
+	heard := false
+	for _, n := range w.nodes {
+		r := n.leadership
+		if r == nil || !r.subscribed || n.core == nil || !b.reaches(n) {
+			continue
+		}
+		if heard {
+			w.operated("request to two leaders")
+		}
+		heard = true
+		n.whenAwake(func() {
+			if n.leadership == r && r.subscribed {
+				r.handle(m)
+			}
+		})
+	}
+	return heard
 }
 
 // ask takes a read to one node, which answers from what it has applied.
@@ -129,6 +137,10 @@ func (b *bus) respond(w *world, n *node, m *message, a *answer) {
 }
 
 func (b *bus) toClient(w *world, m *message, a *answer) {
+	if m.respond != nil {
+		m.respond(a)
+		return
+	}
 	c := m.from.c
 	if b.down || c.cut {
 		return
@@ -156,6 +168,10 @@ func (b *bus) toClient(w *world, m *message, a *answer) {
 // publish takes an event to whoever listens for its session.
 func (b *bus) publish(w *world, n *node, e *replicated.Event) {
 	if !b.reaches(n) {
+		return
+	}
+	if e.Namespace == httpNamespace {
+		w.http.publish(e)
 		return
 	}
 	ev := *e

@@ -99,6 +99,9 @@ func (o *observer) observe(n *node, e *raft.Entry, res *replicated.Result) {
 	if len(cmds) != len(res.Replies) {
 		o.w.fail("entry %d has %d commands and %d replies", e.Index, len(cmds), len(res.Replies))
 	}
+	if h := o.w.http; h != nil {
+		cmds, res = h.truth.observe(n, at, cmds, res)
+	}
 	o.upTo = v.EndedUpTo()
 	o.beforeMarks(e, cmds)
 	o.entry(v, e, cmds, res)
@@ -178,7 +181,7 @@ func (o *observer) state(v *replicated.View, res *replicated.Result) {
 	for id := range o.dead { // each for itself: the order does not matter
 		o.sessions[id].acquires = nil
 	}
-	if f := v.Fence(); f != o.maxFence {
+	if f := v.Fence(); f != o.maxFence && (o.w.http == nil || f != o.w.http.truth.fence) {
 		o.w.fail("entry %d: the last fence is %d, the last one that anybody was told %d", o.index, f, o.maxFence)
 	}
 }

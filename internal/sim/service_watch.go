@@ -3,6 +3,7 @@ package sim
 import (
 	"time"
 
+	replicated "github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/decide"
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -46,7 +47,8 @@ type query struct {
 	lock, sequence string
 	origin         *origin
 	job            *job
-	fence          uint64 // under which the job is about to begin
+	view           func(*replicated.View) // of a gateway, which reads for itself
+	fence          uint64                 // under which the job is about to begin
 	stale          bool
 	at             *node  // that is to answer from its own state; nil: the leader, or anybody if stale
 	atLeast        uint64 // index that this state has to have
@@ -94,6 +96,11 @@ func (n *node) lookAll() {
 // look answers a read from what is applied.
 func (n *node) look(m *message) {
 	w, v, q := n.w, n.machine.service.Live(), m.read
+	if q.view != nil {
+		q.view(v)
+		w.bus.respond(w, n, m, &answer{index: n.machine.applied})
+		return
+	}
 	s := &sight{}
 	if q.origin != nil {
 		got, found := q.origin.whose(v)

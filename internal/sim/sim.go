@@ -131,6 +131,7 @@ type world struct {
 	bus                     bus
 	clients                 []*client
 	seen                    *observer
+	http                    *httpWorld // nil: there are no HTTP callers
 	// clientDrift is the drift that clients allow for; timely says that no clock drifts more.
 	clientDrift float64
 	timely      bool

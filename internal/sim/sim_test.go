@@ -80,6 +80,11 @@ func demandAll(t *testing.T, total *Report) {
 			t.Errorf("%q never happened", k)
 		}
 	}
+	for _, k := range httpOps {
+		if *flagSeed/FirstHTTPSeed == 1 && total.Ops[k] == 0 {
+			t.Errorf("%q never happened", k)
+		}
+	}
 	if total.Acked == 0 || total.Reads == 0 {
 		t.Errorf("%d acknowledged and %d reads prove nothing", total.Acked, total.Reads)
 	}

@@ -1,0 +1,282 @@
+package sim
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	httphold "github.com/coordd/coordd/internal/hold"
+	replicated "github.com/coordd/coordd/internal/machine"
+)
+
+// httpTruth checks the responses of gateways against what the log did. It sees each entry when the first node applies it, so every read
+// that begins later shows at least as much.
+type httpTruth struct {
+	w        *world
+	proposed map[position][]*message
+	view     *replicated.View
+	sessions map[uint64]*httpSession
+	live     []*httpSession
+	byKey    map[httpKey][]*httpSession
+	fence    uint64 // the highest one granted
+}
+
+// httpSession is a session that a take opened.
+type httpSession struct {
+	id             uint64
+	by             *httpRequest
+	jobKey         string
+	once           bool // of version 7
+	fence          uint64
+	opened         uint64 // index
+	granted        uint64 // index; 0: not yet
+	ended          uint64 // index at which its wait or hold ended; 0: not yet
+	grantedAt      int64  // cluster time
+	emptyAt        int64  // cluster time of that end, or of a later renewal
+	values         []proclaimed
+	holds, waiting bool
+}
+
+// proclaimed is the value of a hold from an index on.
+type proclaimed struct {
+	index uint64
+	value []byte
+}
+
+// requestTruth is what the log and the response say about one request.
+type requestTruth struct {
+	began       uint64 // the last index that was applied by then
+	result      *httphold.Result
+	respondedAt time.Duration // by the node's clock
+	opened      []*httpSession
+	executed    bool   // a command on an existing session took effect
+	void        string // why no command of the request may open a session any more
+	legacy      bool   // it sent a take of version 5
+	left        bool   // the caller disconnected from a wait
+	undelivered bool
+}
+
+func newHTTPTruth(w *world) httpTruth {
+	return httpTruth{w: w, proposed: map[position][]*message{}, view: replicated.New().View(), sessions: map[uint64]*httpSession{}, byKey: map[httpKey][]*httpSession{}}
+}
+
+// observe checks an entry, and returns what remains of it for the observer of the other clients.
+func (t *httpTruth) observe(n *node, at position, cmds []replicated.Command, res *replicated.Result) ([]replicated.Command, *replicated.Result) {
+	t.view = n.machine.service.View()
+	calls := t.proposed[at]
+	delete(t.proposed, at)
+	var others []replicated.Command
+	rest := new(replicated.Result)
+	for i := range cmds {
+		if cmds[i].Namespace != httpNamespace {
+			others, rest.Replies = append(others, cmds[i]), append(rest.Replies, res.Replies[i])
+			continue
+		}
+		t.command(calls[i].http, &cmds[i], &res.Replies[i])
+	}
+	for _, e := range res.Events {
+		if e.Namespace != httpNamespace {
+			rest.Events = append(rest.Events, e)
+		}
+	}
+	for i, c := range res.Changes {
+		switch s := t.sessions[c.Session]; {
+		case c.Namespace != httpNamespace:
+			c.Ordinal -= uint32(i - len(rest.Changes))
+			rest.Changes = append(rest.Changes, c)
+		case c.Kind == replicated.TransitionGranted:
+			s.fence, s.granted, s.grantedAt, t.fence = c.Fence, at.index, t.view.Now(), max(t.fence, c.Fence)
+			fallthrough
+		case c.Kind == replicated.TransitionProclaimed:
+			s.values = append(s.values, proclaimed{at.index, c.Value})
+		}
+	}
+	t.followSessions()
+	return others, rest
+}
+
+func (t *httpTruth) command(r *httpRequest, c *replicated.Command, reply *replicated.Reply) {
+	w, index := t.w, t.view.Index()
+	w.show("entry %d: kind %d %q of HTTP request %d, session %d seq %d: %s %+v %+v", index, c.Kind, c.Name, r.id, c.Session, c.Seq, reply.Code, reply.Lock, reply.Take)
+	switch {
+	case reply.Code == replicated.CodeRequestReused && c.Take == nil:
+		w.operated("HTTP: seq taken")
+	case reply.Code == replicated.CodeRequestReused && c.Take.AfterIndex != 0:
+		if all := t.byKey[httpKey(c.Take.Nonce)]; all[len(all)-1].once {
+			w.fail("entry %d rejects HTTP request %d as another request than the first with its key", index, r.id)
+		}
+	case reply.Code != replicated.OK:
+	case c.Take == nil:
+		if r.executed = true; r.spec.Op != httphold.Acquire && notExecuted(r.result) {
+			w.fail("entry %d executes a command of HTTP request %d, which was answered %s", index, r.id, r.result.Err.Code)
+		}
+		if c.Kind == replicated.KindSessionKeepalive {
+			t.sessions[c.Session].emptyAt = t.view.Now()
+		}
+	case reply.Session.ID == 0:
+		w.operated("HTTP: take superseded")
+	case !reply.Take.Repeated:
+		if r.void != "" {
+			w.fail("entry %d opens a session for HTTP request %d, which %s", index, r.id, r.void)
+		}
+		s := &httpSession{id: reply.Session.ID, by: r, opened: index, once: c.Take.AfterIndex != 0, jobKey: c.Take.Metadata[coorddv1.OnceMetadata]}
+		if !s.once {
+			w.operated("HTTP: take of version 5")
+		}
+		t.sessions[s.id], t.live, r.opened = s, append(t.live, s), append(r.opened, s)
+		if key, ok := r.spec.Key.(httpKey); ok {
+			t.byKey[key] = append(t.byKey[key], s)
+		}
+	}
+}
+
+// followSessions notes what each session holds now, and checks that none outlives its purpose.
+func (t *httpTruth) followSessions() {
+	if len(t.live) == 0 {
+		return
+	}
+	infos := t.view.Sessions(httpNamespace, "", 0, len(t.live)+1)
+	t.live = slices.DeleteFunc(t.live, func(s *httpSession) bool {
+		var info replicated.SessionInfo
+		lives := len(infos) > 0 && infos[0].ID == s.id
+		if lives {
+			info, infos = infos[0], infos[1:]
+		}
+		if s.holds, s.waiting = info.Holds > 0, info.Waits > 0; s.holds || s.waiting {
+			return false
+		}
+		if s.ended == 0 {
+			if s.ended, s.emptyAt = t.view.Index(), t.view.Now(); lives && s.once {
+				t.w.operated("HTTP: session lingers")
+			}
+		}
+		// A new leader extends a session to at most twice its TTL.
+		if lives && s.once && info.Deadline > s.emptyAt+2*int64(httphold.Linger) {
+			t.w.fail("session %d of HTTP request %d is empty since %v, and lives until %v", s.id, s.by.id, time.Duration(s.emptyAt), time.Duration(info.Deadline))
+		}
+		return !lives
+	})
+}
+
+func notExecuted(r *httphold.Result) bool {
+	return r != nil && (r.Err.GetCode() == coorddv1.CodeNotLeader || r.Err.GetCode() == coorddv1.CodeBusy)
+}
+
+func (t *httpTruth) began(r *httpRequest) { r.began = t.view.Index() }
+
+// responded checks a response at the moment at which it leaves.
+func (t *httpTruth) responded(r *httpRequest, result *httphold.Result) {
+	if r.result != nil {
+		t.w.fail("HTTP request %d responds twice", r.id)
+	}
+	r.result, r.respondedAt = result, r.Now()
+	code := result.Err.GetCode()
+	if code != "" {
+		t.w.operated("HTTP: " + code)
+	}
+	switch op := r.spec.Op; {
+	case code == coorddv1.CodeTimeout || code == coorddv1.CodeOutcomeUnknown:
+	case code != "" && op == httphold.Acquire:
+		t.empty(r, "was answered "+code)
+		t.sameGrant(r)
+	case notExecuted(result) && r.executed:
+		t.w.fail("HTTP request %d is answered %s, and was executed", r.id, code)
+	case code == coorddv1.CodeNotHeld && op == httphold.Renew && t.sessions[r.spec.Token.Session].holds:
+		t.w.fail("HTTP request %d is answered %s, and its session holds the lock", r.id, code)
+	case code == "":
+		t.visible(r)
+		t.sameGrant(r)
+	}
+}
+
+// empty checks that a request holds nothing and waits for nothing, now and later.
+func (t *httpTruth) empty(r *httpRequest, why string) {
+	r.void = why
+	for _, s := range r.opened {
+		if s.holds || s.waiting {
+			t.w.fail("HTTP request %d %s, and its session %d holds the lock (%t) or waits (%t)", r.id, why, s.id, s.holds, s.waiting)
+		}
+	}
+}
+
+// visible checks that the log has the effect of a successful request.
+func (t *httpTruth) visible(r *httpRequest) {
+	w, result, spec := t.w, r.result, &r.spec
+	s := t.sessions[max(result.Token.Session, spec.Token.Session)]
+	switch {
+	case result.JobDone:
+		mark, done := t.view.Mark(httpNamespace, spec.Name, result.JobKey)
+		if !done || spec.Op == httphold.Finish && mark.Session != s.id {
+			w.fail("HTTP request %d says that the job %q is done; its mark is %+v", r.id, result.JobKey, mark)
+		}
+		w.operated("HTTP: job done")
+	case spec.Op == httphold.Release && s != nil:
+		if s.ended == 0 {
+			w.fail("HTTP request %d says that session %d is released, which holds the lock", r.id, s.id)
+		}
+	case spec.Op == httphold.Release:
+		t.releasedByKey(r)
+	case s == nil || s.fence == 0 || s.fence != result.Fence || spec.Op == httphold.Acquire && s.jobKey != result.JobKey:
+		w.fail("HTTP request %d is granted fence %d for the job %q; the log has %+v", r.id, result.Fence, result.JobKey, s)
+	case spec.Op == httphold.Renew && !r.executed:
+		w.fail("HTTP request %d renews session %d without an entry", r.id, s.id)
+	case spec.Proclaim != nil:
+		for i, p := range s.values {
+			if bytes.Equal(p.value, spec.Proclaim.Value) && (i == len(s.values)-1 || s.values[i+1].index > r.began) {
+				w.operated("HTTP: value proclaimed")
+				return
+			}
+		}
+		w.fail("HTTP request %d proclaims %q, which no read since entry %d could show", r.id, spec.Proclaim.Value, r.began)
+	}
+}
+
+// releasedByKey checks that nothing is left of what the key had when the release began.
+func (t *httpTruth) releasedByKey(r *httpRequest) {
+	t.w.operated("HTTP: released by key")
+	for _, s := range t.byKey[r.spec.Key.(httpKey)] {
+		if s.ended == 0 && s.opened <= r.began {
+			t.w.fail("HTTP request %d releases by key, and session %d stays", r.id, s.id)
+		}
+	}
+}
+
+// sameGrant checks that a retry with a key gets the grant that was made before it began.
+func (t *httpTruth) sameGrant(r *httpRequest) {
+	key, keyed := r.spec.Key.(httpKey)
+	if !keyed || r.spec.Op != httphold.Acquire || r.legacy || notExecuted(r.result) || r.result.JobDone {
+		return
+	}
+	for _, s := range t.byKey[key] {
+		switch remembered := t.view.Now() < s.grantedAt+int64(httphold.Remember); {
+		case !s.once || s.granted == 0 || s.granted > r.began || !s.holds && !remembered:
+		case r.spec.Job != nil && !s.holds && r.result.Err.GetCode() == coorddv1.CodeNotHeld: // a job does not begin under a hold that is over
+		case r.result.Token.Session != s.id || r.result.Fence != s.fence:
+			t.w.fail("HTTP request %d gets %s, fence %d; its key was granted fence %d at %v", r.id, r.result.Err.GetCode(), r.result.Fence, s.fence, time.Duration(s.grantedAt))
+		case r.spec.Job.GetPer() != nil && s.jobKey != t.w.periodKey(r.spec.Job.Per):
+			t.w.operated("HTTP: retry in another period")
+		case s.holds:
+			t.w.operated("HTTP: retry got the same grant")
+		default:
+			t.w.operated("HTTP: retry got a grant that is over")
+		}
+	}
+}
+
+// finished checks the cleanup of a request, unless that timed out. Takes of version 5 that are still in flight cannot be stopped.
+func (t *httpTruth) finished(r *httpRequest) {
+	if r.spec.Op != httphold.Acquire || r.legacy || r.Now()-r.respondedAt >= httphold.CleanupTimeout-2*time.Second {
+		return
+	}
+	switch failed := r.result.Err != nil; {
+	case r.spec.Key == nil && (failed || r.undelivered || r.result.JobDone):
+		t.empty(r, "ended without a grant for its caller")
+	case failed && r.left && !r.spec.KeepPlace && !r.g.stopped:
+		for _, s := range r.opened {
+			if s.waiting {
+				t.w.fail("the caller of HTTP request %d disconnected, and session %d still waits", r.id, s.id)
+			}
+		}
+	}
+}
