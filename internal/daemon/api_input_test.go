@@ -223,7 +223,7 @@ func TestBatchCommandsFollowParameterRules(t *testing.T) {
 	a := r.as().send("POST /batch", fmt.Sprintf(`{"session":%q,"secret":%q,"atomic":null,"commands":[
 		{"seq":1,"verb":"election.campaign","name":"e","body":{"wait":"1m","text":"node-1","value":null}},
 		{"seq":null,"verb":"election.observe","name":"e","body":null}]}`, s.text("session"), s.text("secret"))).want(t, "batch", 200, "")
-	if !strings.Contains(a.body, `"GRANTED"`) || !strings.Contains(a.body, `"value":"bm9kZS0x"`) {
+	if !strings.Contains(a.body, `"GRANTED"`) || !strings.Contains(a.body, `"value":"bm9kZS0x","text":"node-1"`) || a.text("cluster") != s.text("cluster") {
 		t.Errorf("batch: %v", a)
 	}
 }

@@ -43,9 +43,7 @@ func batch(c *call) error {
 		case err == nil && unanswered && !resultsHold(response):
 			return errBatchUnknown
 		case err == nil:
-			c.wrote = true
-			writeJSON(c.w, 200, response)
-			return nil
+			return c.answerEncoded(response, c.route.out)
 		case !retry.NotExecuted(codeOf(err)):
 			unanswered, timeout = true, 2*timeout
 		case !unanswered && codeOf(err) == coorddv1.CodeNotLeader && c.g.futile():

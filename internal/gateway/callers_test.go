@@ -85,7 +85,8 @@ func TestCallersAreLoginAddressAndPurpose(t *testing.T) {
 	}
 	inboxes := map[string]bool{}
 	for _, x := range []*caller{poller, poller, holder, r.call("a", "192.0.2.2", "GET /locks").x, r.call("b", "192.0.2.1", "GET /locks").x} {
-		reply := x.newReply()
+		_, reply, err := x.inbox.open(x.nc, nil)
+		testenv.Must(t, err)
 		inboxes[reply[:strings.LastIndexByte(reply, '.')]] = true
 	}
 	if len(inboxes) != 4 {
