@@ -25,6 +25,7 @@ func (d *Daemon) startAPI() error {
 	}
 	api := gateway.New(gateway.Config{Connect: d.connectAs, Node: d.cfg.Name, Home: d.homeOf, SubjectPrefix: d.cfg.SubjectPrefix, Origins: d.cfg.HTTPOrigins,
 		MaxLong: d.webConns.most * maxLong / maxWebConns, CutOff: d.svc.CutOff, Cluster: d.svc.Cluster,
+		Applied:  d.svc.Applied,
 		NoQuorum: d.watchQuorum(), CheckSession: d.svc.CheckSession, Timeout: d.clusterTimeout(),
 		Version: Version, Logger: d.log.Named("api"), Observer: d.metrics.HTTP()})
 	api.SetTokens(tokens)

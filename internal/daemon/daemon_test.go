@@ -232,7 +232,7 @@ func TestANodeAloneServesAndStopsWithoutATrace(t *testing.T) {
 	}
 	r.expectPage("/readyz?verbose", 200, "[+]member ok\n[+]applied ok\n[+]read ok\n[+]nats ok\n[+]disk ok\n")
 	r.expectPage("/metrics", 200, "\ncoordd_is_leader 1\n", "\ncoordd_nats_connected 1\n", "\ncoordd_failure_tolerance 0\n")
-	r.expectPage("/", 200, "/main.js")
+	r.expectPage("/", 200, `src="main.js"`)
 	r.expectPage("/api/v1/status", 200, `"role":"leader"`)
 	st := status(t, "nats://"+r.d.cfg.NATSListen, "n1")
 	if st.GetPid() != int64(os.Getpid()) || st.GetHttpUrl() != "http://"+r.d.cfg.HTTPListen || st.GetNatsUrl() != "nats://"+r.d.cfg.NATSListen || st.GetDiskFreeBytes() == 0 {

@@ -102,11 +102,25 @@ func tryBatch(ctx context.Context, x *caller, subject string, body []byte, timeo
 	defer cancel()
 	ctx, deny := context.WithCancelCause(ctx)
 	defer deny(nil)
-	defer x.onDenial(subject, func() { deny(nats.ErrPermissionViolation) })()
-	msg, err := x.nc.RequestWithContext(ctx, subject, body)
+	defer x.onDenial(`"`+subject+`"`, func() { deny(nats.ErrPermissionViolation) })()
+	responses := make(chan input, 1)
+	id, reply, err := x.inbox.open(x.nc, responses)
+	if err != nil {
+		return nil, err
+	}
+	defer x.inbox.forget(id)
+	var msg *nats.Msg
+	if err = x.nc.PublishRequest(subject, reply, body); err == nil {
+		select {
+		case in := <-responses:
+			msg = in.msg
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
 	switch {
-	case errors.Is(err, nats.ErrNoResponders):
-		return nil, refuse(coorddv1.CodeNotLeader, "there is no leader at the moment")
+	case err == nil && noResponders(msg):
+		return nil, errNoLeader
 	case errors.Is(err, nats.ErrReconnectBufExceeded): // there is no buffer, so nothing was sent
 		return nil, refuse(coorddv1.CodeNotLeader, "this node is not connected to NATS")
 	case errors.Is(err, nats.ErrMaxPayload):

@@ -21,7 +21,7 @@ const maxCallers = 4096
 type caller struct {
 	*loginConn
 	client *client.Client
-	inbox  inbox // for the commands of holds, which bypass client
+	inbox  inbox // for holds and batches, which bypass client
 
 	long atomic.Int64 // waits and streams in flight
 	refs atomic.Int64 // requests, and their cleanup

@@ -108,24 +108,22 @@ func (d *driver) receive(in input) {
 	}
 	delete(d.replies, in.attempt)
 	if in.err == nil {
-		in.err = d.decode(in.msg, reply)
+		in.err = decodeResponse(in.msg, reply)
 	}
 	d.request.Receive(in.attempt, in.err)
 }
 
-func (d *driver) decode(m *nats.Msg, reply proto.Message) *coorddv1.Error {
+// decodeResponse decodes a response into reply, or returns its error.
+func decodeResponse(m *nats.Msg, reply proto.Message) *coorddv1.Error {
 	failure := new(coorddv1.ErrorReply)
 	switch {
-	case len(m.Data) == 0 && m.Header.Get("Status") == "503":
-		return coorddv1.NewError(coorddv1.CodeNotLeader, "there is no leader at the moment")
+	case noResponders(m):
+		return errNoLeader.told
 	case m.Header.Get(coorddv1.ErrorCodeHeader) != "":
 		reply = failure
 	}
 	if err := readMessage(m.Data, reply); err != nil || reply == failure && failure.GetError() == nil {
 		return coorddv1.NewError(coorddv1.CodeOutcomeUnknown, "the leader's response is malformed")
-	}
-	if r, ok := reply.(interface{ GetIndex() uint64 }); ok && r.GetIndex() > d.Index() {
-		d.c.g.index.Store(r.GetIndex()) // a race stores an older index, which is valid too
 	}
 	return failure.GetError()
 }
@@ -186,7 +184,7 @@ func (d *driver) Now() time.Duration                   { return time.Since(d.c.a
 func (d *driver) Unanswered()                          { d.c.x.inbox.check(d.c.x.nc) }
 func (d *driver) Secret() []byte                       { return newSecret() }
 func (d *driver) Jitter(t time.Duration) time.Duration { return t/2 + rand.N(t) }
-func (d *driver) Index() uint64                        { return d.c.g.index.Load() }
+func (d *driver) Index() uint64                        { return d.c.g.cfg.Applied() }
 func (d *driver) NoQuorum() bool                       { return d.c.g.noQuorum() }
 
 // readMessage decodes what the service sends, in either format. A newer service may send more fields.

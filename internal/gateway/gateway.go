@@ -38,6 +38,8 @@ type Config struct {
 	// CheckSession reports whether a live session of a namespace has the given ID and secret. It
 	// exempts holders from the login limits. nil: no request is exempt.
 	CheckSession func(ctx context.Context, ns string, id uint64, secret []byte) (bool, error)
+	// Applied returns the index of the last entry that this node has applied. nil: 0, which costs acquires a retry.
+	Applied func() uint64
 	// Origins are the web pages that may use the API besides the node's own, as https://host:port.
 	Origins []string
 	// MaxLong bounds the requests that wait or stream; 0: 4,096. Callers that have few of them
@@ -67,8 +69,7 @@ type Gateway struct {
 	callers callers
 	tokens  atomic.Pointer[Tokens]
 	bearers bearers
-	index   atomic.Uint64 // of a recent response; see hold.Env
-	long    atomic.Int64  // requests under way that wait or stream
+	long    atomic.Int64 // requests under way that wait or stream
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelCauseFunc
@@ -85,6 +86,9 @@ type Gateway struct {
 func New(cfg Config) *Gateway {
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
+	}
+	if cfg.Applied == nil {
+		cfg.Applied = func() uint64 { return 0 }
 	}
 	if cfg.Cluster == nil {
 		cfg.Cluster = func() (string, bool) { return "", false }

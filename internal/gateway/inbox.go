@@ -32,6 +32,11 @@ type input struct {
 	err              *coorddv1.Error // in place of msg
 }
 
+var errNoLeader = refuse(coorddv1.CodeNotLeader, "there is no leader at the moment")
+
+// noResponders reports whether NATS itself responded, because nothing subscribes to the subject.
+func noResponders(m *nats.Msg) bool { return len(m.Data) == 0 && m.Header.Get("Status") == "503" }
+
 // deliver never blocks. A request treats a dropped input like one that NATS lost.
 func deliver(to chan<- input, in input) {
 	select {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"sync"
@@ -153,7 +154,9 @@ func TestWhoHangsUpBeforeTheLeaderAnswers(t *testing.T) {
 		r := queuedFor(time.Hour)
 		r.Repeated, r.Sealed = true, first.GetSealed()
 		if repeatFirst {
-			r.Sealed = again.GetSealed() // another secret under the same key
+			key, err := (&call{r: &http.Request{Header: http.Header{keyHeader: {"k"}}}, ns: "default"}).key()
+			s.check(err)
+			r.Sealed = key.Seal(newSecret()) // of another request with this key
 			s.reply(asked, r)
 			s.nothingFollows()
 			continue

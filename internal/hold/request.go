@@ -42,7 +42,7 @@ type Env interface {
 	Jitter(d time.Duration) time.Duration
 	// Cluster returns the cluster's ID once all members know command version 7, and "" before.
 	Cluster() string
-	// Index returns the index of any earlier response, the later the better; 0: none.
+	// Index returns a committed index, the later the better; 0: none.
 	Index() uint64
 	// NoQuorum reports whether the node has been without a leader for much longer than an election takes.
 	NoQuorum() bool

@@ -166,6 +166,9 @@ func (s *Service) Cluster() (id string, upgraded bool) {
 	return s.clusterID(), s.lowestVersion() >= machine.OnceVersion
 }
 
+// Applied returns the index of the last entry that this node has applied.
+func (s *Service) Applied() uint64 { return s.sm.index.Load() }
+
 // clusterID is the cluster's ID in hexadecimal; empty while it is not known.
 func (s *Service) clusterID() string {
 	if id := s.cluster.Load(); id != nil {

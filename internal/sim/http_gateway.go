@@ -21,7 +21,6 @@ const (
 // gateway is the HTTP API of one node. It ends with the node's process, and may also be restarted alone.
 type gateway struct {
 	stopped  bool
-	index    uint64
 	ledAt    time.Duration // when the node last knew a leader
 	requests []*httpRequest
 }
@@ -185,12 +184,7 @@ func (r *httpRequest) Send(attempt uint64, verb, name string, request, reply pro
 			err = httpReply(a, reply)
 		}
 		r.travel("response", func() {
-			r.step(func() {
-				if err == nil {
-					r.g.index = max(r.g.index, a.index)
-				}
-				r.core.Receive(attempt, err)
-			})
+			r.step(func() { r.core.Receive(attempt, err) })
 		})
 	}
 	w.show("HTTP request %d sends attempt %d: %s %s", r.id, attempt, verb, name)
@@ -244,7 +238,7 @@ func (r *httpRequest) Now() time.Duration                   { return r.n.clock()
 func (r *httpRequest) Unanswered()                          { r.h.w.operated("HTTP: command resent") }
 func (r *httpRequest) Watch(session uint64)                 { r.watched = session }
 func (r *httpRequest) Jitter(d time.Duration) time.Duration { return d/2 + r.rnd.between(0, d) }
-func (r *httpRequest) Index() uint64                        { return r.g.index }
+func (r *httpRequest) Index() uint64                        { return r.n.machine.applied }
 
 // httpKey is an Idempotency-Key. Nothing attacks the simulator, so it seals nothing.
 type httpKey string

@@ -15,6 +15,9 @@ import (
 const (
 	// searchChunk is the number of seeds that one process of a search simulates.
 	searchChunk = 50
+	// seedRange separates kinds of runs: the second million of seeds has HTTP callers. A mutant
+	// stays in the range of its recorded seed.
+	seedRange = 1_000_000
 	// fallbackSeeds is the number of seeds that a replay tries if the recorded seed is stale.
 	fallbackSeeds = 100
 	// testTimeout is shorter than testenv.Timeout, so a hang cannot pass for a failed assertion.
@@ -78,12 +81,14 @@ func (r *runner) kill(ctx context.Context, m mutation.Mutant) (res result) {
 	return res
 }
 
-// searchSeeds simulates seeds from 1 until one kills m or the time limit expires.
+func firstSeed(m mutation.Mutant) uint64 { return m.Seed/seedRange*seedRange + 1 }
+
+// searchSeeds simulates seeds from the first until one kills m or the time limit expires.
 func (r *runner) searchSeeds(ctx context.Context, m mutation.Mutant, res *result) {
 	limited, cancel := context.WithTimeout(ctx, r.limit)
 	defer cancel()
 	for done := uint64(0); ; done += searchChunk {
-		seed, failure, err := r.simulate(limited, m.Name, done+1, searchChunk)
+		seed, failure, err := r.simulate(limited, m.Name, firstSeed(m)+done, searchChunk)
 		if limited.Err() != nil {
 			res.note("the search reached its time limit after %d seeds", done)
 			return
@@ -101,7 +106,7 @@ func (r *runner) replaySeed(ctx context.Context, m mutation.Mutant, res *result)
 	seed, failure, err := r.simulate(ctx, m.Name, m.Seed, 1)
 	if err == nil && seed == 0 && !r.search {
 		res.note("seed %d no longer kills the mutant: run `make canaries`", m.Seed)
-		seed, failure, err = r.simulate(ctx, m.Name, 1, fallbackSeeds)
+		seed, failure, err = r.simulate(ctx, m.Name, firstSeed(m), fallbackSeeds)
 	}
 	r.confirmSeed(ctx, res, seed, failure, err)
 }
