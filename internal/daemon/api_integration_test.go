@@ -89,7 +89,11 @@ func changeOfLeader(t *testing.T, nodes []*running, leader *running) {
 // withoutLeader says so in a few seconds, and shows what the node has.
 func withoutLeader(t *testing.T, r *running) {
 	t.Helper()
-	testenv.Eventually(t, "no leader", func() bool { code, _ := r.get("/readyz"); return code == 503 })
+	// Until a leader steps down it accepts commands, whose outcome is then unknown.
+	testenv.Eventually(t, "no leader", func() bool {
+		code, _ := r.get("/readyz")
+		return code == 503 && r.d.node.Status().Leader == 0 && !r.d.svc.Serving()
+	})
 	// The bound is that of the default timeout, which the harness has raised.
 	r.d.api.Load().Close()
 	r.d.apiTimeout = 0
@@ -106,6 +110,9 @@ func withoutLeader(t *testing.T, r *running) {
 		})
 	}
 	wg.Wait()
+	testenv.Eventually(t, "a rejection before anything is sent", func() bool {
+		return strings.Contains(r.as().once("POST /ids", "").body, "has no quorum")
+	})
 	testenv.Eventually(t, "it to know that it is cut off", r.d.svc.CutOff)
 	if a := r.as().once("GET /any/locks/kept", "").want(t, "a read at any node", 503, "NOT_LEADER"); !strings.Contains(a.body, "cut off from the others") {
 		t.Errorf("it waited for a leader: %v", a)

@@ -281,6 +281,7 @@ type question struct {
 	final   string        // a code after which it is not asked again, though it is retryable
 	stays   bool          // see request
 	effect  effect        // see request
+	resend  []byte        // see request
 }
 
 func (c *Client) put(ctx context.Context, q question, req, rep proto.Message) (instant, error) {
@@ -292,7 +293,8 @@ func (c *Client) put(ctx context.Context, q question, req, rep proto.Message) (i
 	}
 	bounded, cancel := clock.WithTimeout(ctx, c.clock, q.limit, errCallTimeout)
 	defer cancel()
-	r := &request{subject: q.subject, body: func() ([]byte, error) { return q.body, nil }, patient: q.patient, stays: q.stays, effect: q.effect, final: q.final}
+	r := &request{subject: q.subject, body: func() ([]byte, error) { return q.body, nil }, patient: q.patient, stays: q.stays,
+		effect: q.effect, resend: q.resend, final: q.final}
 	out, err := c.wire.do(bounded, r)
 	unknown := q.effect != noEffect && out.pending > 0
 	switch {

@@ -6,7 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/service"
 )
 
@@ -77,6 +81,27 @@ func TestResumeReportsUnknownOutcome(t *testing.T) {
 		r.Script(inTurn("session.resume", Fate{DropReply: true}, Fate{NoResponders: true}))
 		if _, err := r.connect(t, WithTimeout(time.Second)).ResumeSession(t.Context(), s.Token()); !isUnknown(err) {
 			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestForcedReplaceIsResentWithoutForce(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		srv := startNATS(t, &server.Options{})
+		nc, forced := dialNATS(t, srv), make(chan bool, 2)
+		_, err := nc.Subscribe(subjects.Begin("")+subjects.Operator("member.replace", "", ""), func(m *nats.Msg) {
+			var req coorddv1.MemberReplaceRequest
+			_ = unmarshal(m.Data, &req)
+			if forced <- req.GetForce(); len(forced) == 2 {
+				_ = m.Respond(nil)
+			}
+		})
+		check(t, err)
+		check(t, nc.Flush())
+		_, err = connectTo(t, srv).Operator().ReplaceMember(t.Context(), &coorddv1.MemberReplaceRequest{Name: "n2", Force: true})
+		check(t, err)
+		if first, second := <-forced, <-forced; !first || second {
+			t.Errorf("force is %v, then %v", first, second)
 		}
 	})
 }

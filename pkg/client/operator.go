@@ -148,7 +148,16 @@ func memberNamed(list *coorddv1.MemberListReply, name string) *coorddv1.Member {
 // refused with MEMBER_EXISTS unless the request says to force it.
 func (o *Operator) ReplaceMember(ctx context.Context, req *coorddv1.MemberReplaceRequest) (*coorddv1.MemberReply, error) {
 	r := &coorddv1.MemberReply{}
-	return r, o.admin(ctx, "member.replace", req, r)
+	q := question{subject: o.cfg.prefix + subjects.Operator("member.replace", "", ""), effect: unsequenced}
+	if req.GetForce() { // a forced resend would give up the directory that the first attempt admitted
+		unforced := proto.CloneOf(req)
+		unforced.Force = false
+		var err error
+		if q.resend, err = proto.Marshal(unforced); err != nil {
+			return r, fmt.Errorf("encode member.replace: %w", err)
+		}
+	}
+	return r, o.put(ctx, q, req, r)
 }
 
 // PromoteMember makes a learner that has caught up a voter.

@@ -27,6 +27,7 @@ type request struct {
 	patient time.Duration          // time-out of the first try if longer than usual
 	stays   bool                   // its answer is no reason to move to the leader's server
 	effect  effect                 // noEffect also for a session's own commands, which Session.settle classifies
+	resend  []byte                 // replaces the body while an earlier attempt is pending; nil: the same body
 	final   string                 // a retryable code that ends the request nevertheless
 
 	// begin is called before each try; false gives up with errUnwanted. nil: always true.
@@ -219,6 +220,9 @@ func (a *asking) try(ctx context.Context) error {
 	body, err := r.encode(a.buf[:0])
 	if err != nil {
 		return err
+	}
+	if r.resend != nil && a.out.pending > 0 {
+		body = r.resend
 	}
 	a.again, a.due, a.sleeping, a.before = w.reconnected(), false, false, w.nc.LastError()
 	switch err := w.publish(&a.x, body); {
