@@ -116,6 +116,18 @@ func TestAGrantThatIsGivenBackIsNotWaitedFor(t *testing.T) {
 	}
 }
 
+// The service forgets a reentrant acquire once its reply is acknowledged, and then answers its cancellation with CANCELLED.
+func TestCancelledReentryIsReleased(t *testing.T) {
+	t.Parallel()
+	s, k := sent(Want{Name: "x", Reentrant: true})
+	k.Outer, k.Withdrawn = []*Hold{{Grant: Grant{Name: "x", Fence: 41}}}, true
+	s.Acquired(k, &coorddv1.LockAcquireReply{State: coorddv1.LockAcquireReply_GRANTED, Fence: 41}, at(0))
+	got, known := s.Cancelled(k, &coorddv1.LockCancelReply{State: coorddv1.LockCancelReply_CANCELLED}, at(0))
+	if !known || got == nil || *got != (Grant{Name: "x", Fence: 41}) {
+		t.Errorf("to be released: %v, %v", got, known)
+	}
+}
+
 // One of several locks may be lost before its ticket is known to be granted, and no event tell either. Then an answer names the
 // others alone: the wait ends, and they are given back.
 func TestLocksOfWhichOneIsGoneAreNotWaitedFor(t *testing.T) {

@@ -171,6 +171,10 @@ func (s *Core) Cancelled(t *Ticket, rep *coorddv1.LockCancelReply, at lease.Inst
 		}
 		got = &Grant{Name: t.Name, Fence: rep.GetFence()}
 	}
+	// A reentry has no ticket at the service, which forgets it as soon as its reply is acknowledged.
+	if got == nil && t.State == Granted && t.Reentrant && slices.Contains(t.Holding(), t.Got[0].Fence) {
+		got = &t.Got[0]
+	}
 	s.EndTicket(t, ErrCancelled)
 	return got, true
 }
