@@ -8,6 +8,7 @@
 //   - A hold that is taken with one POST has a session of its own and ends with its TTL, and with nothing else: neither the caller's
 //     connection nor the node that answered has to live on. Whoever has the token renews and releases it, at any node.
 //   - Nothing of a hold is kept here. What a token needs is in the token, and what a repeated request needs in the replicated state.
+//   - Package hold decides what a request about a hold sends and responds; the simulator runs the same code.
 //   - Waits and streams are bounded, and leave the rest of the node's HTTP address room to answer.
 //
 // What it asks of its caller: a way to connect to NATS as somebody ([Config].Connect).

@@ -115,7 +115,18 @@ func (r *Request) finishJob() {
 		case job.GetRunning().GetSession() != t.Session:
 			r.fail(errorf(coorddv1.CodeNotHeld, "the lock %q is not held with this token for the key %q: the token is of another job, or its hold is over", r.Name, r.jobKey))
 		default:
-			r.command("lock.done", done, new(coorddv1.LockDoneReply), conclude)
+			// The leader delays keepalives to batch them, so the first try skips the keepalive and uses the seq that is usually free. A
+			// stored success can only be that of this very done. A stored rejection may be outdated.
+			r.fence = job.GetRunning().GetFence()
+			first := &exchange{verb: "lock.done", name: r.Name, effect: writes, request: fixed(done(TakeSeq+1, TakeSeq)), reply: new(coorddv1.LockDoneReply)}
+			first.then = func(res response) {
+				if res.err == nil || res.err.GetRetryable() || sessionGone(res.err) {
+					conclude(res.err)
+					return
+				}
+				r.command("lock.done", done, new(coorddv1.LockDoneReply), conclude)
+			}
+			r.call(first)
 		}
 	})
 }

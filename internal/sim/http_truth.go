@@ -111,8 +111,11 @@ func (t *httpTruth) command(r *httpRequest, c *replicated.Command, reply *replic
 		if r.executed = true; r.spec.Op != httphold.Acquire && notExecuted(r.result) {
 			w.fail("entry %d executes a command of HTTP request %d, which was answered %s", index, r.id, r.result.Err.Code)
 		}
-		if c.Kind == replicated.KindSessionKeepalive {
-			t.sessions[c.Session].emptyAt = t.view.Now()
+		switch s, spec := t.sessions[c.Session], &r.spec; {
+		case c.Kind == replicated.KindSessionKeepalive:
+			s.emptyAt = t.view.Now()
+		case c.Kind == replicated.KindSessionClose && spec.Op == httphold.Acquire && spec.Key != nil && spec.Job == nil && (s.holds || s.waiting):
+			w.fail("entry %d: HTTP request %d closes session %d, on which a retry with its key relies", index, r.id, s.id)
 		}
 	case reply.Session.ID == 0:
 		w.operated("HTTP: take superseded")

@@ -64,7 +64,7 @@ func TestLong(t *testing.T) {
 	}
 	logReport(t, &total, cpu(t)-used)
 	if *flagMinutes >= 10 {
-		demandAll(t, &total)
+		demandAll(t, &total, *flagSeed, *flagSeeds)
 	}
 }
 

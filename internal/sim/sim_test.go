@@ -31,6 +31,16 @@ var (
 // TestSeeds runs many seeds, clusters of one, of three and of five.
 func TestSeeds(t *testing.T) {
 	t.Parallel()
+	runSeeds(t, *flagSeed, *flagSeeds)
+}
+
+// TestSeedsWithHTTPCallers runs a few seeds of the range that TestSeeds reaches with -sim.seed=1000000.
+func TestSeedsWithHTTPCallers(t *testing.T) {
+	t.Parallel()
+	runSeeds(t, FirstHTTPSeed, 10)
+}
+
+func runSeeds(t *testing.T, first, count uint64) {
 	var (
 		mu     sync.Mutex
 		total  = newReport()
@@ -45,10 +55,10 @@ func TestSeeds(t *testing.T) {
 			defer wg.Done()
 			for !failed.Load() {
 				i := next.Add(1) - 1
-				if i >= *flagSeeds {
+				if i >= count {
 					return
 				}
-				opt := optionsOf(t, *flagSeed+i, *flagPace)
+				opt := optionsOf(t, first+i, *flagPace)
 				rep, err := Run(opt)
 				if err != nil && failed.CompareAndSwap(false, true) {
 					t.Error(explain(t, opt, rep, err))
@@ -60,15 +70,15 @@ func TestSeeds(t *testing.T) {
 		}()
 	}
 	wg.Wait()
-	t.Logf("%d seeds", *flagSeeds)
+	t.Logf("%d seeds", count)
 	logReport(t, &total, cpu(t)-used)
-	if *flagSeeds >= 300 && !failed.Load() {
-		demandAll(t, &total)
+	if count >= 300 && !failed.Load() {
+		demandAll(t, &total, first, count)
 	}
 }
 
 // demandAll demands that each kind of fault happened, and whatever operators and clients do and comes of it.
-func demandAll(t *testing.T, total *Report) {
+func demandAll(t *testing.T, total *Report, first, count uint64) {
 	t.Helper()
 	for _, k := range FaultKinds() {
 		if total.Faults[k] == 0 {
@@ -76,12 +86,12 @@ func demandAll(t *testing.T, total *Report) {
 		}
 	}
 	for _, k := range slices.Concat(opKinds, clientOps) {
-		if *flagSeeds >= 1000 && total.Ops[k] == 0 { // some need luck
+		if count >= 1000 && total.Ops[k] == 0 { // some need luck
 			t.Errorf("%q never happened", k)
 		}
 	}
 	for _, k := range httpOps {
-		if *flagSeed/FirstHTTPSeed == 1 && total.Ops[k] == 0 {
+		if first/FirstHTTPSeed == 1 && total.Ops[k] == 0 {
 			t.Errorf("%q never happened", k)
 		}
 	}

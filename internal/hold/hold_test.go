@@ -1,0 +1,191 @@
+package hold
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+)
+
+// The simulator checks the promises of this package under faults. These tests pin the orders of messages that matter most.
+
+// script is an Env whose leader is the test.
+type script struct {
+	t        *testing.T
+	r        *Request
+	now      time.Duration
+	cluster  string
+	noQuorum bool
+	sent     []sent
+	secrets  byte
+	result   *Result
+}
+
+type sent struct {
+	verb           string
+	request, reply proto.Message
+}
+
+func (s *script) Send(_ uint64, verb, _ string, request, reply proto.Message) *coorddv1.Error {
+	s.sent = append(s.sent, sent{verb, request, reply})
+	return nil
+}
+func (s *script) Now() time.Duration                   { return s.now }
+func (s *script) Unanswered()                          {}
+func (s *script) Watch(uint64)                         {}
+func (s *script) Respond(r Result)                     { s.result = &r }
+func (s *script) Secret() []byte                       { s.secrets++; return bytes.Repeat([]byte{s.secrets}, SecretBytes) }
+func (s *script) Jitter(d time.Duration) time.Duration { return d }
+func (s *script) Cluster() string                      { return s.cluster }
+func (s *script) Index() uint64                        { return 7 }
+func (s *script) NoQuorum() bool                       { return s.noQuorum }
+
+func start(t *testing.T, cluster string, spec Spec) *script {
+	s := &script{t: t, cluster: cluster}
+	spec.Name, spec.Timeout = "x", 5*time.Second
+	s.r = New(s, spec)
+	s.r.Start()
+	return s
+}
+
+func acquire(wait time.Duration) Spec {
+	return Spec{Take: &coorddv1.LockTakeRequest{Wait: durationpb.New(wait)}}
+}
+
+func (s *script) tick() {
+	s.now = s.r.Deadline()
+	s.r.Tick()
+}
+
+// reply responds to an attempt, counted from 1, which must have the verb.
+func (s *script) reply(attempt int, verb string, reply proto.Message) {
+	s.t.Helper()
+	if len(s.sent) < attempt || s.sent[attempt-1].verb != verb {
+		s.t.Fatalf("attempt %d is no %s: %v", attempt, verb, s.sent)
+	}
+	err, failed := reply.(*coorddv1.Error)
+	if !failed {
+		proto.Merge(s.sent[attempt-1].reply, reply)
+	}
+	s.r.Receive(uint64(attempt), err)
+}
+
+func (s *script) want(code string) {
+	s.t.Helper()
+	got := "no response"
+	if s.result != nil {
+		got = s.result.Err.GetCode()
+	}
+	if got != code {
+		s.t.Fatalf("got %q, want %q", got, code)
+	}
+}
+
+var (
+	locked   = coorddv1.NewError(coorddv1.CodeLocked, "")
+	noLeader = coorddv1.NewError(coorddv1.CodeNotLeader, "")
+	granted  = &coorddv1.LockTakeReply{State: coorddv1.LockAcquireReply_GRANTED, Session: 3, Fence: 9}
+)
+
+func TestRejectionAfterAResend(t *testing.T) {
+	t.Parallel()
+	resent := func(cluster string) *script {
+		s := start(t, cluster, acquire(0))
+		s.tick()
+		s.reply(1, "lock.take", locked)
+		return s
+	}
+	resent("upgraded").want(coorddv1.CodeLocked)
+
+	// Version 5 forgets the rejection, so the resend decides.
+	s := resent("")
+	s.want("no response")
+	s.reply(2, "lock.take", granted)
+	s.want("")
+
+	s = resent("")
+	s.reply(2, "lock.take", locked)
+	s.want(coorddv1.CodeLocked)
+
+	s = resent("")
+	s.tick()
+	s.reply(3, "lock.take", coorddv1.NewError(coorddv1.CodeDeadlineExceeded, ""))
+	s.want(coorddv1.CodeOutcomeUnknown)
+}
+
+func TestTakeIsOfVersion5UntilAllAreUpgraded(t *testing.T) {
+	t.Parallel()
+	s := start(t, "", acquire(0))
+	if m := s.sent[0].request.(*coorddv1.LockTakeRequest); m.AfterIndex != 0 || m.Linger != nil || m.Fingerprint != 0 {
+		t.Errorf("sent %v", m)
+	}
+	if s.reply(1, "lock.take", granted); s.result.Token.Cluster != "" {
+		t.Errorf("the token names the cluster %q", s.result.Token.Cluster)
+	}
+}
+
+func TestSupersededTakeIsSentWithTheNewIndex(t *testing.T) {
+	t.Parallel()
+	s := start(t, "upgraded", acquire(0))
+	s.reply(1, "lock.take", &coorddv1.LockTakeReply{State: coorddv1.LockAcquireReply_CANCELLED, Index: 40})
+	if got := s.sent[1].request.(*coorddv1.LockTakeRequest).AfterIndex; got != 40 {
+		t.Errorf("after_index %d", got)
+	}
+	if s.reply(2, "lock.take", granted); s.result.Token.Cluster != "upgraded" || !s.r.Done() {
+		t.Errorf("%+v", s.result)
+	}
+}
+
+func TestNoLeaderMeansNotExecuted(t *testing.T) {
+	t.Parallel()
+	release := Spec{Op: Release, Token: Token{Session: 3}}
+	s := start(t, "upgraded", release)
+	s.reply(1, "session.close", noLeader)
+	s.want("no response") // an election
+	s.tick()
+	s.noQuorum = true
+	s.reply(2, "session.close", noLeader)
+	s.want(coorddv1.CodeNotLeader)
+
+	s = start(t, "upgraded", release)
+	s.noQuorum = true
+	for s.tick(); s.result == nil; s.tick() { // the first attempt stays unanswered
+		s.reply(len(s.sent), "session.close", noLeader)
+	}
+	s.want(coorddv1.CodeTimeout)
+}
+
+func TestStoppingNodeWithdrawsAWaitBeforeItRejects(t *testing.T) {
+	t.Parallel()
+	waiting := func() *script {
+		s := start(t, "upgraded", acquire(time.Minute))
+		s.reply(1, "lock.take", &coorddv1.LockTakeReply{State: coorddv1.LockAcquireReply_QUEUED, Session: 3})
+		s.r.Abort(noLeader, false)
+		s.want("no response")
+		return s
+	}
+	s := waiting()
+	s.reply(3, "session.close", new(coorddv1.SessionCloseReply))
+	s.want(coorddv1.CodeNotLeader)
+
+	for s = waiting(); s.result == nil; {
+		s.tick()
+	}
+	if s.want(coorddv1.CodeOutcomeUnknown); s.r.Done() {
+		t.Error("the cleanup ends with the response")
+	}
+}
+
+// Retries at nodes of other releases must compute the same fingerprint.
+func TestFingerprintIsStable(t *testing.T) {
+	t.Parallel()
+	r := New(nil, Spec{Name: "x", Owner: "a default", Job: &coorddv1.LockOnceRequest{Per: durationpb.New(time.Hour)},
+		Take: &coorddv1.LockTakeRequest{Mode: coorddv1.Mode_EXCLUSIVE, Ttl: durationpb.New(time.Minute), Metadata: map[string]string{"b": "2", "a": "1"}}})
+	if got := r.fingerprint(); got != 0x8bc232c04509c34b {
+		t.Errorf("fingerprint %#x", got)
+	}
+}
