@@ -54,6 +54,15 @@ func (t *timeline) last(n uint8) []byte {
 	return r.data
 }
 
+// lastIndex returns the log index of the last transition.
+func (t *timeline) lastIndex() uint64 {
+	f := fields{reads: true, r: reader{data: t.last(1), noText: true}}
+	f.r.uint() // its length
+	var k Transition
+	k.fields(&f)
+	return k.Index
+}
+
 // transitions returns the last ones, at most Transitions, oldest first.
 func (t *timeline) transitions() []Transition {
 	n := min(t.length, Transitions)
@@ -80,11 +89,32 @@ type freeSlot struct {
 type timelines struct {
 	all   *btree.Map[string, *timeline]
 	freed uint64 // the last number of a freeSlot
+	// evicted bounds the log indexes in the timelines that were evicted. Snapshots do not store it,
+	// so it may differ between members, and no command may depend on it.
+	evicted uint64
 }
 
 func newTimelines() timelines { return timelines{all: btree.NewMap[string, *timeline](0)} }
 
-func (t *timelines) copied() timelines { return timelines{all: t.all.Copy(), freed: t.freed} }
+func (t *timelines) copied() timelines {
+	return timelines{all: t.all.Copy(), freed: t.freed, evicted: t.evicted}
+}
+
+// EvictedIndex returns a log index after which no transition was evicted with its lock's timeline.
+// It is 0 if no timeline was ever evicted.
+func (v *View) EvictedIndex() uint64 { return v.s.timelines.evicted }
+
+// EstimateEvictions sets EvictedIndex for a machine that was restored from a snapshot.
+func (m *Machine) EstimateEvictions() {
+	switch {
+	case m.timelines.all.Len() < MaxFreeTimelines: // an eviction leaves at least that many
+	case m.unheld.first == nil:
+		m.timelines.evicted = m.index
+	default: // timelines are evicted in the order of their last transitions
+		oldest, _ := m.timelines.all.Get(m.unheld.first.key)
+		m.timelines.evicted = oldest.lastIndex()
+	}
+}
 
 // freeList are the free locks that have a timeline, first the one that has been free for the longest time. It is made
 // from the timelines.
@@ -191,7 +221,8 @@ func (m *Machine) freed(key string) {
 	if m.unheld.n > MaxFreeTimelines {
 		oldest := m.unheld.first
 		m.unheld.remove(oldest)
-		m.timelines.all.Delete(oldest.key)
+		evicted, _ := m.timelines.all.Delete(oldest.key)
+		m.timelines.evicted = max(m.timelines.evicted, evicted.lastIndex())
 	}
 }
 

@@ -73,6 +73,7 @@ func NewStateMachine(m *machine.Machine) *StateMachine {
 
 // begin puts a machine in the place of the one that is there, and forgets what that one still had to say.
 func (sm *StateMachine) begin(m *machine.Machine) {
+	m.EstimateEvictions()
 	sm.machine, sm.events = m, nil
 	sm.recentEvents, sm.history = journal.New[machine.Event](eventsRemembered), newHistory(m.Live().Index())
 	sm.noteApplied(m.Live().Index())

@@ -21,7 +21,8 @@ func readWhy(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
 		x = machine.LockInfo{Namespace: q.ns, Name: q.name}
 	}
 	past := v.Timeline(q.ns, q.name)
-	m := &coorddv1.LockWhyReply{Index: v.Index(), Now: q.now, Lock: lockMessage(&x, q.now), Explanation: explain(&x, past, q.now)}
+	m := &coorddv1.LockWhyReply{Index: v.Index(), Now: q.now, Lock: lockMessage(&x, q.now), Explanation: explain(&x, past, q.now),
+		EvictedIndex: v.EvictedIndex()}
 	for i := range past {
 		m.Timeline = append(m.Timeline, transition(&past[i]))
 	}

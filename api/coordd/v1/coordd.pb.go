@@ -4896,8 +4896,10 @@ type LockWhyReply struct {
 	Lock     *Lock                  `protobuf:"bytes,2,opt,name=lock,proto3" json:"lock,omitempty"`
 	Timeline []*Transition          `protobuf:"bytes,3,rep,name=timeline,proto3" json:"timeline,omitempty"`
 	// explanation is for people, a sentence each.
-	Explanation   []string `protobuf:"bytes,4,rep,name=explanation,proto3" json:"explanation,omitempty"`
-	Now           int64    `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
+	Explanation []string `protobuf:"bytes,4,rep,name=explanation,proto3" json:"explanation,omitempty"`
+	Now         int64    `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
+	// The timelines of free locks are evicted, oldest first. None of those had a transition after this entry; 0: none was evicted.
+	EvictedIndex  uint64 `protobuf:"varint,6,opt,name=evicted_index,json=evictedIndex,proto3" json:"evicted_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4963,6 +4965,13 @@ func (x *LockWhyReply) GetExplanation() []string {
 func (x *LockWhyReply) GetNow() int64 {
 	if x != nil {
 		return x.Now
+	}
+	return 0
+}
+
+func (x *LockWhyReply) GetEvictedIndex() uint64 {
+	if x != nil {
+		return x.EvictedIndex
 	}
 	return 0
 }
@@ -12219,13 +12228,14 @@ const file_coordd_proto_rawDesc = "" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x1a\n" +
 	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"*\n" +
 	"\x0eLockWhyRequest\x12\x18\n" +
-	"\acluster\x18\x01 \x01(\tR\acluster\"\xb0\x01\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\"\xd5\x01\n" +
 	"\fLockWhyReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12#\n" +
 	"\x04lock\x18\x02 \x01(\v2\x0f.coordd.v1.LockR\x04lock\x121\n" +
 	"\btimeline\x18\x03 \x03(\v2\x15.coordd.v1.TransitionR\btimeline\x12 \n" +
 	"\vexplanation\x18\x04 \x03(\tR\vexplanation\x12\x10\n" +
-	"\x03now\x18\x05 \x01(\x03R\x03now\"\xb8\x04\n" +
+	"\x03now\x18\x05 \x01(\x03R\x03now\x12#\n" +
+	"\revicted_index\x18\x06 \x01(\x04R\fevictedIndex\"\xb8\x04\n" +
 	"\x17ElectionCampaignRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
