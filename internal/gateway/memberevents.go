@@ -6,7 +6,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/memberevent"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -14,57 +14,96 @@ func stateOfMembers(op *client.Operator, ctx context.Context, _ string, _ *coord
 	return op.MemberState(ctx)
 }
 
-// memberEvents streams what happens to the members. Its events have no IDs: a stream that broke begins with the whole state again.
+// memberEvents streams the changes of the members. The events have no IDs, because every
+// connection starts with the whole state.
 func memberEvents(c *call) error {
-	type news struct {
-		event *coorddv1.MemberEvent
-		err   error
+	var pinned string
+	if err := c.params.take(clusterParam, &pinned); err != nil {
+		return err
 	}
 	var watching sync.WaitGroup
 	defer watching.Wait()
-	ctx, cancel := context.WithCancel(c.ctx)
-	defer cancel()
-	heard := make(chan news)
-	watching.Go(func() {
-		for e, err := range c.op.WatchMembers(ctx) {
-			select {
-			case heard <- news{e, err}:
-			case <-ctx.Done():
-				return
-			}
-		}
-	})
-	var got news
-	select {
-	case got = <-heard:
-	case <-ctx.Done():
-		got.err = context.Cause(ctx)
-	}
-	if got.err != nil {
-		return got.err
-	}
-	s := c.beginStream()
-	quiet := time.NewTicker(stillThere)
-	defer quiet.Stop()
-	for ctx.Err() == nil {
-		if got.err != nil { // a permission was taken away
-			s.fail(got.err)
-			return nil
-		}
-		if got.event == nil {
-			s.still()
-		} else if body, err := document.From(got.event); err == nil {
-			s.write(got.event.GetKind().String(), "", body)
-		}
-		if s.flush() != nil {
-			return nil // the caller is gone
-		}
+	ctx, cancel := context.WithCancelCause(c.ctx)
+	defer cancel(nil)
+	events := make(chan *coorddv1.MemberEvent)
+	watching.Go(func() { cancel(c.watchMembers(ctx, events)) })
+
+	s := &sse{c: c}
+	tick := time.NewTimer(c.g.headerDelay())
+	defer tick.Stop()
+	var last *coorddv1.MemberEvent
+	for {
 		select {
 		case <-ctx.Done():
-		case got = <-heard:
-		case <-quiet.C:
-			got = news{}
+			return s.end(context.Cause(ctx))
+		case e := <-events:
+			if err := checkCluster(pinned, e.GetCluster()); err != nil {
+				return s.end(err)
+			}
+			if last != nil && skipsState(last, e) {
+				s.event(gapEvent, "", memberevent.Of(e, coorddv1.MemberEvent_STATE, ""))
+			}
+			s.event(e.GetKind().String(), "", e)
+			last = e
+		case <-tick.C:
+			tick.Reset(pollInterval)
+			if !s.flush() {
+				return nil
+			}
+			if state := c.undoneChange(ctx, last); state != nil {
+				s.event(gapEvent, "", state)
+				last = state
+			}
+		}
+		if !s.flush() {
+			return nil
 		}
 	}
-	return nil
+}
+
+// watchMembers forwards the events of the members. It retries while no leader responds.
+func (c *call) watchMembers(ctx context.Context, events chan<- *coorddv1.MemberEvent) error {
+	for ctx.Err() == nil {
+		for e, err := range c.op.WatchMembers(ctx) {
+			if err != nil {
+				if !temporary(err) && ctx.Err() == nil {
+					return err
+				}
+				break
+			}
+			select {
+			case events <- e:
+			case <-ctx.Done():
+			}
+		}
+		select {
+		case <-time.After(readBackoff):
+		case <-ctx.Done():
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// skipsState reports whether a leader published a state between two events. Each term numbers its
+// states from 1.
+func skipsState(last, next *coorddv1.MemberEvent) bool {
+	if next.GetTerm() != last.GetTerm() {
+		return next.GetNumber() > 1 || next.GetCluster() != last.GetCluster()
+	}
+	return next.GetNumber() > last.GetNumber()+1 || next.GetCluster() != last.GetCluster()
+}
+
+// undoneChange returns the present state if it equals last although the leader has published others
+// since. The watch reports only differences, so it stays silent if those messages were lost.
+func (c *call) undoneChange(ctx context.Context, last *coorddv1.MemberEvent) *coorddv1.MemberEvent {
+	if last.GetLeader() == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // events wait meanwhile
+	defer cancel()
+	state, err := c.op.MemberState(ctx)
+	if err != nil || state.GetNumber() <= last.GetNumber() || len(memberevent.Between(last, state)) > 0 {
+		return nil
+	}
+	return state
 }

@@ -8,7 +8,6 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/document"
 )
 
 // untold is how many events of a session may wait for a slow reader. Their numbers show whether some are missing.
@@ -21,7 +20,7 @@ func sessionEvents(c *call) error {
 		return badRequest("%.100q is not the number of a session", c.segment["session"])
 	}
 	events := make(chan *coorddv1.Event, untold)
-	end, err := c.listen(c.g.prefix+subjects.Events(c.ns, session), func(m *nats.Msg) {
+	end, _, err := c.listen(c.g.prefix+subjects.Events(c.ns, session), func(m *nats.Msg) {
 		e := new(coorddv1.Event)
 		if readMessage(m.Data, e) != nil {
 			return
@@ -35,22 +34,19 @@ func sessionEvents(c *call) error {
 		return err
 	}
 	defer end()
-	quiet := time.NewTicker(stillThere)
+	quiet := time.NewTicker(pollInterval)
 	defer quiet.Stop()
-	s := c.beginStream()
+	s := &sse{c: c}
 	for {
-		if s.flush() != nil {
+		if !s.flush() {
 			return nil // the caller is gone
 		}
 		select {
 		case <-c.ctx.Done():
 			return nil
 		case e := <-events:
-			if body, err := document.From(e); err == nil {
-				s.write(e.GetKind().String(), strconv.FormatUint(e.GetEventSeq(), 10), body)
-			}
+			s.event(e.GetKind().String(), strconv.FormatUint(e.GetEventSeq(), 10), e)
 		case <-quiet.C:
-			s.still()
 		}
 	}
 }

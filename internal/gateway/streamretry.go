@@ -2,9 +2,9 @@ package gateway
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"net/http"
+	"slices"
 	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
@@ -45,6 +45,9 @@ func (c *call) reject(err error) {
 		writeError(c.w, err)
 		return
 	}
-	c.beginStream()
-	_, _ = fmt.Fprintf(c.w, ": %s %q\n\n", codeOf(err), errorOf(err).GetMessage()) // fails only if the client is gone
+	s := &sse{c: c}
+	s.printf(": %s %q\n\n", codeOf(err), errorOf(err).GetMessage())
+	if c.r.Header.Get(lastEventHeader) == "" && slices.Contains(c.route.headers, lastEventHeader) {
+		s.printf("id: %s\n\n", noPosition)
+	}
 }

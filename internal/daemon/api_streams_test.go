@@ -1,0 +1,221 @@
+package daemon
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/internal/gateway"
+	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+// eventSource is one connection to a stream. Like a browser, it keeps the last ID that it saw.
+type eventSource struct {
+	t      *testing.T
+	path   string
+	lastID string
+	lines  *bufio.Scanner
+	close  func()
+}
+
+// openStream connects without retries and requires status 200.
+func openStream(t *testing.T, address, path, lastID string, header ...string) *eventSource {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+	t.Cleanup(cancel)
+	req, err := http.NewRequestWithContext(ctx, "GET", "http://"+address+gateway.Base+path, nil)
+	testenv.Must(t, err)
+	req.Close = true
+	header = append(header, "Accept", "text/event-stream", "Last-Event-ID", lastID)
+	for i := 0; i < len(header); i += 2 {
+		req.Header.Set(header[i], header[i+1])
+	}
+	resp, err := http.DefaultClient.Do(req)
+	testenv.Must(t, err)
+	t.Cleanup(func() { resp.Body.Close() })
+	if resp.StatusCode != 200 {
+		t.Fatalf("%s: %s", path, resp.Status)
+	}
+	return &eventSource{t: t, path: path, lastID: lastID, lines: bufio.NewScanner(resp.Body), close: cancel}
+}
+
+func (r *running) stream(path, lastID string, header ...string) *eventSource {
+	r.t.Helper()
+	return openStream(r.t, r.d.cfg.HTTPListen, path, lastID, header...)
+}
+
+// next returns the kind of the next event, or false at the end of the stream. The kind of an ID
+// without an event is empty.
+func (s *eventSource) next() (kind string, ok bool) {
+	for seen := false; s.lines.Scan(); {
+		switch field, value, _ := strings.Cut(s.lines.Text(), ": "); {
+		case field == "id":
+			s.lastID, seen = value, true
+		case field == "event":
+			kind, seen = value, true
+		case s.lines.Text() == "" && seen:
+			return kind, true
+		}
+	}
+	return "", false
+}
+
+// position waits for an ID without an event.
+func (s *eventSource) position() *eventSource {
+	s.t.Helper()
+	if kind, ok := s.next(); !ok || kind != "" {
+		s.t.Fatalf("%s: got %q (open: %t), want an ID", s.path, kind, ok)
+	}
+	return s
+}
+
+// expect requires the next events to have these kinds.
+func (s *eventSource) expect(kinds ...string) *eventSource {
+	s.t.Helper()
+	for i := 0; i < len(kinds); {
+		switch kind, ok := s.next(); {
+		case kind == kinds[i]:
+			i++
+		case kind != "" || !ok:
+			s.t.Fatalf("%s: event %d is %q (open: %t), want %q", s.path, i, kind, ok, kinds)
+		}
+	}
+	return s
+}
+
+func runReady(t *testing.T, cfg Config) *running {
+	t.Helper()
+	r := run(t, cfg)
+	r.waitReady()
+	testenv.Eventually(t, "the cluster to be upgraded", func() bool { _, upgraded := leaderOf([]*running{r}).d.svc.Cluster(); return upgraded })
+	return r
+}
+
+func cycle(t *testing.T, r *running, name string) {
+	t.Helper()
+	r.ask("DELETE /locks/"+name, tokenHeader, take(t, r, "/locks/"+name+"?ttl=1h")).want(t, "release", 200, "")
+}
+
+func TestStreamsReportAnotherCluster(t *testing.T) {
+	t.Parallel()
+	old, fresh := runReady(t, testConfig(t, "n1")), runReady(t, testConfig(t, "n1"))
+	oldID, _ := old.d.svc.Cluster()
+	// Nothing but the cluster tells these positions from valid ones: the new log is longer.
+	var streams []*eventSource
+	for _, path := range []string{"/locks/a/events", "/elections/a/events", "/events?prefix=a"} {
+		streams = append(streams, old.stream(path, "").position())
+	}
+	for range 5 {
+		cycle(t, fresh, "other")
+	}
+	for i, s := range streams {
+		streams[i] = fresh.stream(s.path, s.lastID).expect("GAP").position()
+	}
+	for _, path := range []string{"/locks/a/events", "/events?prefix=a"} {
+		streams = append(streams, fresh.stream(path, "1000000.1").expect("GAP").position())
+	}
+	take(t, fresh, "/locks/a?ttl=1h")
+	for _, s := range streams {
+		fresh.stream(s.path, s.lastID).expect("GRANTED")
+		s.expect("GRANTED")
+	}
+	if got := fresh.ask("GET /events?cluster=" + oldID); got.text("code") != "WRONG_CLUSTER" {
+		t.Errorf("a stream for the old cluster: %v", got)
+	}
+}
+
+func TestLockStreamReportsAnEvictedTimeline(t *testing.T) {
+	t.Parallel()
+	r := runReady(t, testConfig(t, "n1"))
+	const path = "/locks/a/events"
+	s := r.stream(path, "").position()
+	unused := s.lastID
+	cycle(t, r, "a")
+	granted := s.expect("GRANTED").lastID
+	s.close()
+	for round := range machine.MaxFreeTimelines/256 + 1 {
+		opened := r.as().retry("POST /sessions?ttl=1h", "").want(t, "open", 200, "")
+		names := make([]string, 256)
+		for i := range names {
+			names[i] = fmt.Sprintf(`"o%d-%d"`, round, i)
+		}
+		owner := fmt.Sprintf(`"secret":%q`, opened.text("secret"))
+		r.as().retry("POST /locks", fmt.Sprintf(`{"session":%q,%s,"seq":1,"names":[%s]}`, opened.text("session"), owner, strings.Join(names, ","))).want(t, "acquire", 200, "")
+		r.as().retry("DELETE /sessions/"+opened.text("session"), "{"+owner+"}")
+	}
+	r.stream(path, unused).expect("GAP")
+	current := r.stream(path, granted).expect("GAP").position().lastID
+	take(t, r, "/locks/a?ttl=1h")
+	r.stream(path, granted).expect("GAP", "GRANTED")
+	r.stream(path, current).expect("GRANTED")
+}
+
+func TestStreamsResumeAfterARestartWithoutGap(t *testing.T) {
+	t.Parallel()
+	cfg := testConfig(t, "n1")
+	r := runReady(t, cfg)
+	streams := []*eventSource{r.stream("/locks/a/events", "").position(), r.stream("/events?prefix=a", "").position()}
+	cycle(t, r, "a")
+	for _, s := range streams {
+		s.expect("GRANTED", "RELEASED")
+	}
+	cycle(t, r, "other")
+	r.halt()
+	r = runReady(t, cfg)
+	take(t, r, "/locks/a?ttl=1h")
+	for _, s := range streams {
+		for kind, open := s.next(); open; kind, open = s.next() {
+			if kind != "" {
+				t.Errorf("%s: %s from a stopping node", s.path, kind)
+			}
+		}
+		r.stream(s.path, s.lastID).expect("GRANTED")
+	}
+}
+
+// TestEventIDsBeforeTheUpgrade checks that a node of release 0.2.0 could parse every ID.
+func TestEventIDsBeforeTheUpgrade(t *testing.T) {
+	t.Parallel()
+	r := runReady(t, testConfig(t, "n1"))
+	cluster, _ := r.d.svc.Cluster()
+	g := gateway.New(gateway.Config{Connect: r.d.connectAs, Timeout: askLimit, Cluster: func() (string, bool) { return cluster, false }})
+	server := httptest.NewServer(g)
+	defer server.Close()
+	defer g.Close()
+	for _, path := range []string{"/locks/a/events", "/events?prefix=a"} {
+		s := openStream(t, server.Listener.Addr().String(), path, "").position()
+		start := s.lastID
+		cycle(t, r, "a")
+		granted := s.expect("GRANTED").lastID
+		if old := regexp.MustCompile(`^\d+\.\d+$`); !old.MatchString(start) || !old.MatchString(granted) {
+			t.Errorf("%s: IDs %q and %q", path, start, granted)
+		}
+		if id := r.stream(path, granted).expect("RELEASED").lastID; !strings.HasSuffix(id, "."+cluster) {
+			t.Errorf("%s: ID %q after the upgrade", path, id)
+		}
+	}
+}
+
+// TestEventSourceRetriesWhenStreamsAreExhausted also checks that the retry reports the interval in
+// which the client considered the stream open.
+func TestEventSourceRetriesWhenStreamsAreExhausted(t *testing.T) {
+	t.Parallel()
+	r := runReady(t, testConfig(t, "n1"))
+	g := gateway.New(gateway.Config{Connect: r.d.connectAs, Timeout: askLimit, MaxLong: 1})
+	server := httptest.NewServer(g)
+	defer server.Close()
+	defer g.Close()
+	openStream(t, server.Listener.Addr().String(), "/events", "").position()
+	s := openStream(t, server.Listener.Addr().String(), "/events", "").position()
+	if kind, open := s.next(); open {
+		t.Errorf("the second stream is open and got %q", kind)
+	}
+	askGateway(t, g, "GET", "/events", 429)
+	r.stream(s.path, s.lastID).expect("GAP")
+}

@@ -1,0 +1,87 @@
+package gateway
+
+import (
+	"fmt"
+	"net/http"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
+)
+
+const (
+	// keepAliveAfter is the silence after which a stream gets a comment, for proxies and to detect a
+	// client that is gone. A stream checks it at least every pollInterval.
+	keepAliveAfter = 10 * time.Second
+	// slowReader is how long a client may accept no data before its stream ends.
+	slowReader = 30 * time.Second
+
+	gapEvent = "GAP"
+)
+
+// sse writes server-sent events. Its methods ignore write errors, which flush reports.
+type sse struct {
+	c       *call
+	wroteAt time.Time
+}
+
+// begin sends the response header, once.
+func (s *sse) begin() {
+	if s.c.wrote {
+		return
+	}
+	h := s.c.w.Header()
+	h.Set("Content-Type", eventStream)
+	h.Set("X-Accel-Buffering", "no") // nginx would buffer the events
+	s.c.wrote = true
+	s.c.w.WriteHeader(http.StatusOK)
+	s.printf("retry: 1000\n\n")
+}
+
+func (s *sse) printf(format string, args ...any) {
+	s.begin()
+	s.wroteAt = time.Now()
+	// A large update is written before flush, when the previous deadline may have passed.
+	_ = http.NewResponseController(s.c.w).SetWriteDeadline(s.wroteAt.Add(slowReader))
+	_, _ = fmt.Fprintf(s.c.w, format, args...)
+}
+
+// event writes one event. An empty id leaves the client's last event ID unchanged.
+func (s *sse) event(kind, id string, data proto.Message) {
+	body := []byte(`{}`)
+	if data != nil {
+		if encoded, err := document.From(data); err != nil {
+			kind = gapEvent
+		} else if body = withText(encoded); needsCluster(data.ProtoReflect().Descriptor()) {
+			cluster, _ := s.c.g.cfg.Cluster()
+			body = withCluster(body, cluster)
+		}
+	}
+	if id != "" {
+		s.printf("id: %s\n", id)
+	}
+	s.printf("event: %s\ndata: %s\n\n", kind, body)
+}
+
+// flush sends what was written, or a comment if the stream has been quiet. It reports whether the
+// client is still reading.
+func (s *sse) flush() bool {
+	if s.begin(); time.Since(s.wroteAt) >= keepAliveAfter {
+		s.printf(":\n\n")
+	}
+	return s.c.r.Method != http.MethodHead && http.NewResponseController(s.c.w).Flush() == nil
+}
+
+// end returns the handler's result for a stream that err ends. After the header was sent, a final
+// error becomes an ERROR event; after any other the client reconnects.
+func (s *sse) end(err error) error {
+	if !s.c.wrote {
+		return err
+	}
+	if !temporary(err) {
+		s.event("ERROR", "", &coorddv1.ErrorReply{Error: errorOf(err)})
+	}
+	return nil
+}

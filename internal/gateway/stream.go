@@ -1,0 +1,252 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+)
+
+const (
+	// pollInterval is how often a stream reads without a notification, because NATS may lose one.
+	// It is also the timeout of a read.
+	pollInterval = 5 * time.Second
+	// readBackoff is the delay after a read that failed.
+	readBackoff = 250 * time.Millisecond
+	// idInterval is the shortest time between two IDs that are sent without an event.
+	idInterval = time.Second
+	// listenLimit is how long NATS has to accept or reject a subscription.
+	listenLimit = 3 * time.Second
+)
+
+var errClusterUnknown = refuse(coorddv1.CodeNotLeader, "this node has not joined a cluster yet")
+
+// feed is the source of a resumable stream. Notifications trigger reads, and each read continues
+// from a position, so no event is repeated or silently skipped, whichever node leads.
+type feed struct {
+	subject string          // of the notifications
+	notify  func(*nats.Msg) // must not block
+	indexed bool            // event IDs contain a log index
+	spacing time.Duration   // between two reads
+	// read returns the events after a position, or for nil only the present position.
+	read func(ctx context.Context, cluster string, after *position) (update, error)
+	// rewind returns the position before the first notification, if there was one. May be nil.
+	rewind func() *position
+}
+
+// update is the result of a read.
+type update struct {
+	gap    bool // events before these may be missing
+	events []event
+	next   position
+	more   bool          // the next read is due at once
+	poll   time.Duration // 0: pollInterval
+}
+
+type event struct {
+	kind string
+	at   position
+	data proto.Message
+}
+
+// headerDelay is how long a stream delays its response header for the first read, so that an
+// error of that read can still set the status.
+func (g *Gateway) headerDelay() time.Duration {
+	if g.noQuorum() {
+		return readBackoff
+	}
+	return max(time.Second, g.cfg.Timeout/5)
+}
+
+// checkCluster compares the cluster that a request names, if any, with this node's.
+func checkCluster(named, own string) error {
+	switch {
+	case named == "" || named == own:
+		return nil
+	case own == "":
+		return errClusterUnknown
+	}
+	return refuse(coorddv1.CodeWrongCluster, "the request is for cluster %.100q, this is %s", named, own)
+}
+
+// follower sends a feed to one client.
+type follower struct {
+	sse
+	feed
+	cursor
+	pinned string // the cluster parameter
+
+	lastID   string // that the client has
+	lastIDAt time.Time
+}
+
+// stream sends a feed until the client disconnects, the node stops or a read fails permanently.
+func (c *call) stream(source feed) (err error) {
+	f := &follower{sse: sse{c: c}, feed: source, lastID: c.r.Header.Get(lastEventHeader)}
+	if f.cursor, err = parseEventID(f.lastID, f.indexed); err != nil {
+		return err
+	}
+	if err := c.params.take(clusterParam, &f.pinned); err != nil {
+		return err
+	}
+	notified := make(chan struct{}, 1)
+	// Without a connection to NATS the subscription takes effect later, and reads check permissions.
+	stop, _, err := c.listen(f.subject, func(m *nats.Msg) {
+		f.notify(m)
+		select {
+		case notified <- struct{}{}:
+		default:
+		}
+	})
+	if err != nil {
+		return err
+	}
+	defer stop()
+	for limit := c.g.headerDelay(); ; limit = pollInterval {
+		got, err := f.retry(limit)
+		switch {
+		case err == nil:
+			f.send(&got)
+		case c.ctx.Err() != nil: // wait ends the stream
+		case !temporary(err):
+			return f.end(err)
+		default:
+			got = update{more: true}
+			if f.at == nil && !f.lost { // the client takes the header for the start of the stream
+				f.lost = true
+				f.printf("id: %s\n\n", noPosition)
+			}
+		}
+		if c.ctx.Err() == nil && !f.flush() {
+			return nil
+		}
+		if !f.wait(&got, notified) {
+			if c.wrote {
+				f.sendID()
+			}
+			return f.end(context.Cause(c.ctx))
+		}
+		if !f.flush() {
+			return nil
+		}
+	}
+}
+
+// retry calls advance until the result is final or limit has passed.
+func (f *follower) retry(limit time.Duration) (update, error) {
+	ctx, cancel := context.WithTimeout(f.c.ctx, limit)
+	defer cancel()
+	for {
+		got, err := f.advance(ctx)
+		if !temporary(err) {
+			return got, err
+		}
+		select {
+		case <-ctx.Done():
+			return got, err
+		case <-time.After(readBackoff):
+		}
+	}
+}
+
+// advance reads the next update and moves the cursor past it.
+func (f *follower) advance(ctx context.Context) (got update, err error) {
+	own, _ := f.c.g.cfg.Cluster()
+	if err := checkCluster(f.pinned, own); err != nil {
+		return got, err
+	}
+	if err := checkCluster(f.cluster, own); errors.Is(err, errClusterUnknown) {
+		return got, err
+	} else if err != nil {
+		f.cursor = cursor{lost: true}
+	}
+	got, err = f.read(ctx, own, f.at)
+	if err == nil && f.lost && f.rewind != nil {
+		// Also deliver what happened between the election of a leader and the first read.
+		if from := f.rewind(); from != nil && from.index < got.next.index {
+			got, err = f.read(ctx, own, from)
+		}
+	}
+	if codeOf(err) == coorddv1.CodeWrongCluster {
+		return got, refuse(coorddv1.CodeNotLeader, "the leader of another cluster responded")
+	} else if err != nil {
+		return got, err
+	}
+	got.gap = got.gap || f.lost
+	f.cursor = cursor{at: &got.next, cluster: own}
+	return got, nil
+}
+
+// id returns the event ID of a position. Release 0.2.0 rejects an ID that names a cluster.
+func (f *follower) id(at position) string {
+	if _, upgraded := f.c.g.cfg.Cluster(); upgraded {
+		return eventID(at, f.indexed, f.cluster)
+	}
+	return eventID(at, f.indexed, "")
+}
+
+func (f *follower) send(got *update) {
+	if got.gap {
+		f.event(gapEvent, "", nil)
+	}
+	for _, e := range got.events {
+		f.lastID, f.lastIDAt = f.id(e.at), time.Now()
+		f.event(e.kind, f.lastID, e.data)
+	}
+	if got.gap || time.Since(f.lastIDAt) >= idInterval {
+		f.sendID()
+	}
+}
+
+// sendID sends the position without an event. Otherwise the ID of a quiet stream would fall out of
+// the retained history, and the client would get a GAP on resuming.
+func (f *follower) sendID() {
+	if f.at != nil && f.id(*f.at) != f.lastID {
+		f.lastID, f.lastIDAt = f.id(*f.at), time.Now()
+		f.printf("id: %s\n\n", f.lastID)
+	}
+}
+
+// wait blocks until the next read is due. It returns false when the request has ended.
+func (f *follower) wait(got *update, notified <-chan struct{}) bool {
+	ctx := f.c.ctx
+	if !got.more {
+		due := time.NewTimer(cmp.Or(got.poll, pollInterval))
+		defer due.Stop()
+		select {
+		case <-ctx.Done():
+		case <-time.After(f.spacing):
+		}
+		select {
+		case <-ctx.Done():
+		case <-notified:
+		case <-due.C:
+		}
+	}
+	return ctx.Err() == nil
+}
+
+// listen subscribes to subject and fails if NATS denies the subscription. confirmed reports that
+// NATS certainly accepted it.
+func (c *call) listen(subject string, handler nats.MsgHandler) (stop func(), confirmed bool, err error) {
+	nc := c.x.nc
+	before, reconnects := nc.LastError(), nc.Stats().Reconnects
+	sub, err := nc.Subscribe(subject, handler)
+	if err != nil {
+		return nil, false, refuse(coorddv1.CodeNotLeader, "this node cannot subscribe to %s: %v", subject, err)
+	}
+	stop = func() { _ = sub.Unsubscribe() } // fails on a closed connection only
+	flushed := nc.IsConnected() && nc.FlushTimeout(listenLimit) == nil
+	// The connection is shared and keeps only its last error: another error may hide a denial.
+	last := nc.LastError()
+	if last != before && denies(last, subject) {
+		stop()
+		return nil, false, refuse(coorddv1.CodeDenied, "NATS does not let this user subscribe to %s", subject)
+	}
+	return stop, flushed && last == before && nc.IsConnected() && nc.Stats().Reconnects == reconnects, nil
+}

@@ -1,0 +1,60 @@
+package gateway
+
+import (
+	"encoding/hex"
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+const (
+	lastEventHeader = "Last-Event-ID"
+
+	// noPosition is the ID of a stream that is open but has not read its starting position yet. A
+	// client that resumes from this ID gets a GAP. Release 0.2.0 parses the ID as 0.0.
+	noPosition = "00.0"
+)
+
+// position is the place after a log entry, or after one numbered event of that entry.
+type position struct{ index, number uint64 }
+
+// cursor is the state of a stream that its event IDs carry from one connection to the next.
+type cursor struct {
+	at      *position // nil: the stream starts at the present
+	cluster string    // that at belongs to; "": unknown
+	lost    bool      // events before the starting position may be missing
+}
+
+// eventID formats a position as [index.]number[.cluster].
+func eventID(at position, indexed bool, cluster string) string {
+	id := strconv.FormatUint(at.number, 10)
+	if indexed {
+		id = fmt.Sprintf("%d.%s", at.index, id)
+	}
+	if cluster != "" {
+		id += "." + cluster
+	}
+	return id
+}
+
+// parseEventID is the inverse of eventID. It also accepts noPosition and the empty ID.
+func parseEventID(id string, indexed bool) (cursor, error) {
+	if id == "" || id == noPosition {
+		return cursor{lost: id != ""}, nil
+	}
+	var at position
+	var badIndex, badNumber error
+	rest := id
+	if indexed {
+		var index string
+		index, rest, _ = strings.Cut(id, ".")
+		at.index, badIndex = strconv.ParseUint(index, 10, 64)
+	}
+	number, cluster, named := strings.Cut(rest, ".")
+	at.number, badNumber = strconv.ParseUint(number, 10, 64)
+	_, badCluster := hex.DecodeString(cluster)
+	if badIndex != nil || badNumber != nil || named && (badCluster != nil || cluster == "") {
+		return cursor{}, badRequest("%s %.100q is not the ID of an event of this stream", lastEventHeader, id)
+	}
+	return cursor{at: &at, cluster: cluster}, nil
+}
