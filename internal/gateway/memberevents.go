@@ -66,7 +66,7 @@ func (c *call) watchMembers(ctx context.Context, events chan<- *coorddv1.MemberE
 	for ctx.Err() == nil {
 		for e, err := range c.op.WatchMembers(ctx) {
 			if err != nil {
-				if !temporary(err) && ctx.Err() == nil {
+				if !transient(err) && ctx.Err() == nil {
 					return err
 				}
 				break

@@ -80,7 +80,7 @@ func (s *sse) end(err error) error {
 	if !s.c.wrote {
 		return err
 	}
-	if !temporary(err) {
+	if !transient(err) {
 		s.event("ERROR", "", &coorddv1.ErrorReply{Error: errorOf(err)})
 	}
 	return nil

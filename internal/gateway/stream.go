@@ -113,7 +113,7 @@ func (c *call) stream(source feed) (err error) {
 		case err == nil:
 			f.send(&got)
 		case c.ctx.Err() != nil: // wait ends the stream
-		case !temporary(err):
+		case !transient(err):
 			return f.end(err)
 		default:
 			got = update{more: true}
@@ -143,7 +143,7 @@ func (f *follower) retry(limit time.Duration) (update, error) {
 	defer cancel()
 	for {
 		got, err := f.advance(ctx)
-		if !temporary(err) {
+		if !transient(err) {
 			return got, err
 		}
 		select {

@@ -13,15 +13,6 @@ import (
 
 const eventStream = "text/event-stream"
 
-// temporary reports whether a read that failed with err may succeed later on the same connection.
-func temporary(err error) bool {
-	switch codeOf(err) {
-	case coorddv1.CodeNotLeader, coorddv1.CodeTimeout, coorddv1.CodeOutcomeUnknown, coorddv1.CodeBusy:
-		return !errors.Is(err, client.ErrClosed)
-	}
-	return false
-}
-
 // unavailable responds to a request that arrives while the node is loading or stopping. A browser
 // needs the CORS headers then too, or it closes its EventSource permanently.
 func (g *Gateway) unavailable(w http.ResponseWriter, r *http.Request, err error) {
@@ -41,7 +32,7 @@ func (g *Gateway) unavailable(w http.ResponseWriter, r *http.Request, err error)
 func (c *call) reject(err error) {
 	stream := c.route != nil && c.route.answers == eventStream
 	eventSource := strings.Contains(c.r.Header.Get("Accept"), eventStream)
-	if !stream || !temporary(err) && !errors.Is(err, client.ErrClosed) || codeOf(err) == coorddv1.CodeBusy && !eventSource {
+	if !stream || !transient(err) && !errors.Is(err, client.ErrClosed) || codeOf(err) == coorddv1.CodeBusy && !eventSource {
 		writeError(c.w, err)
 		return
 	}
