@@ -180,7 +180,7 @@ test-clients: build ## clients/: types and tests, ten processes in three languag
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestClients' ./internal/e2e -args -e2e.hammer=$(E2E_HAMMER)
 
 test-proxies: ## the configurations in deploy/ under nginx and HAProxy: each rule, then HTTP callers while nodes with slow disks are killed (needs nginx, haproxy, strace)
-	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestProxy' ./internal/e2e
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestProxy' ./internal/e2e -args -proxy.faults=$(PROXY_FAULTS)
 
 test-once: ## jobs that run once, while workers and nodes are killed: each key is done, none is marked twice or started after its mark
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestOnce$$' ./internal/e2e -args -once.processes=$(ONCE_PROCESSES) -once.keys=$(ONCE_KEYS)

@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -28,6 +29,7 @@ type httpClient struct {
 	nodes   []*node
 	at      int
 	repeats *atomic.Int64
+	retried func(error) // receives each error that ask retries; may be nil
 }
 
 // newHTTPTransport makes connections for any number of clients.
@@ -40,6 +42,7 @@ type httpError struct {
 	Code      string `json:"code"`
 	Message   string `json:"message"`
 	Retryable bool   `json:"retryable"`
+	status    int
 }
 
 func (e *httpError) Error() string { return e.Code + ": " + e.Message }
@@ -56,6 +59,9 @@ func (c *httpClient) ask(ctx context.Context, wait time.Duration, method, path s
 		var told *httpError
 		if ctx.Err() != nil || errors.As(err, &told) && !told.Retryable && told.Code != "OUTCOME_UNKNOWN" {
 			return sent, err
+		}
+		if c.retried != nil {
+			c.retried(err)
 		}
 		c.repeats.Add(1)
 		c.at = (c.at + 1) % len(c.nodes)
@@ -85,6 +91,7 @@ func (c *httpClient) try(ctx context.Context, limit time.Duration, method, path 
 		if err := json.Unmarshal(body, &told); err != nil {
 			return fmt.Errorf("status %d with %q: %w", resp.StatusCode, body, err)
 		}
+		told.Error.status = resp.StatusCode
 		return &told.Error
 	}
 	return json.Unmarshal(body, into)
@@ -142,6 +149,18 @@ func (h *httpHold) renew(ctx context.Context) error {
 	return h.trust(sent, r.ExpiresIn)
 }
 
+// renewAtEach renews the hold at each of the nodes, and never falls back to another one.
+func (h *httpHold) renewAtEach(ctx context.Context, nodes []*node) error {
+	for _, nd := range nodes {
+		c, at := *h.c, *h
+		c.nodes, c.at, at.c = []*node{nd}, 0, &c
+		if err := at.renew(ctx); err != nil {
+			return fmt.Errorf("renew %s at %s: %w", h.path, nd.name, err)
+		}
+	}
+	return nil
+}
+
 // Valid implements holding.
 func (h *httpHold) Valid() error {
 	if over := time.Since(h.until); over >= 0 {
@@ -158,16 +177,19 @@ func (h *httpHold) Unlock(ctx context.Context) error {
 
 // httpLock is what the API shows of a lock, at a moment of the cluster's own time.
 type httpLock struct {
-	Now  int64 `json:"now,string"`
-	Lock struct {
-		Holders []struct {
-			Owner string `json:"owner"`
-			Fence uint64 `json:"fence,string"`
-		} `json:"holders"`
-		Queue []struct {
-			Owner string `json:"owner"`
-		} `json:"queue"`
-	} `json:"lock"`
+	Now  int64         `json:"now,string"`
+	Lock httpLockState `json:"lock"`
+}
+
+type httpLockState struct {
+	Name    string `json:"name"`
+	Holders []struct {
+		Owner string `json:"owner"`
+		Fence uint64 `json:"fence,string"`
+	} `json:"holders"`
+	Queue []struct {
+		Owner string `json:"owner"`
+	} `json:"queue"`
 }
 
 func (c *httpClient) look(ctx context.Context, name string) (l httpLock, err error) {
@@ -175,20 +197,19 @@ func (c *httpClient) look(ctx context.Context, name string) (l httpLock, err err
 	return l, err
 }
 
-// has reports whether somebody holds the lock or waits for it.
-func (l *httpLock) has(owner string) bool {
+// owners returns the owners that hold the lock or wait for it.
+func (l *httpLock) owners() (all []string) {
 	for _, h := range l.Lock.Holders {
-		if h.Owner == owner {
-			return true
-		}
+		all = append(all, h.Owner)
 	}
 	for _, w := range l.Lock.Queue {
-		if w.Owner == owner {
-			return true
-		}
+		all = append(all, w.Owner)
 	}
-	return false
+	return all
 }
+
+// has reports whether owner holds the lock or waits for it.
+func (l *httpLock) has(owner string) bool { return slices.Contains(l.owners(), owner) }
 
 // read is what a linearizable read of a lock showed, for its history.
 func (l *httpLock) read(name string) models.Op {
