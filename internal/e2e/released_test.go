@@ -30,7 +30,7 @@ type release struct {
 // releases has one row per release, oldest first.
 var releases = []release{
 	{version: "0.1.0", commit: "cc64396", rejection: "no slot of the sidecar can be read"},
-	{version: "0.2.0", commit: "059e198", features: []newFeature{newHTTPHolds, newMarks}},
+	{version: "0.2.0", commit: "059e198", features: []newFeature{newHTTPRenewals, newMarks}},
 }
 
 // prebuilt maps a version to the binary that -upgrade.released names for it.

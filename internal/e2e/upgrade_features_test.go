@@ -4,14 +4,13 @@ package e2e
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"net/http"
-	"net/url"
 	"sync/atomic"
+	"time"
 
-	"github.com/coordd/coordd/internal/e2e/models"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -27,64 +26,27 @@ type feature interface {
 // newFeature sets up a feature on a cluster that still runs the release.
 type newFeature func(ctx context.Context, w *workload) feature
 
-// httpHolds acquires and releases locks over HTTP, and keeps one hold for the whole test.
-type httpHolds struct {
-	w    *workload
-	web  *httpClient
-	key  string // idempotency key of the request that acquired kept
-	kept httpHeld
-}
+// httpRenewals keeps one hold that the release granted over HTTP. The feature only renews: on an upgraded cluster, an HTTP acquire
+// writes a command that rules out a rollback. [TestUpgradeUnderHTTPLoad] covers acquires.
+type httpRenewals struct{ hold *httpHold }
 
-func newHTTPHolds(ctx context.Context, w *workload) feature {
+func newHTTPRenewals(ctx context.Context, w *workload) feature {
 	transport := newHTTPTransport()
 	w.t.Cleanup(transport.CloseIdleConnections)
 	web := &httpClient{http: &http.Client{Transport: transport}, nodes: w.nodes, repeats: new(atomic.Int64)}
-	f := &httpHolds{w: w, web: web, key: rand.Text()}
-	var err error
-	f.kept, err = f.acquireKept(ctx, web)
+	hold, err := web.lock(ctx, "kept/http", "http-holder", time.Hour, 0) // NATS clients keep their locks under "held/"
 	testenv.Must(w.t, err)
-	return f
+	return &httpRenewals{hold}
 }
 
-// keptOverHTTP is outside the prefix "held/" of the locks that NATS clients keep.
-const keptOverHTTP = "kept/http"
-
-// acquireKept sends the same request every time.
-func (f *httpHolds) acquireKept(ctx context.Context, web *httpClient) (held httpHeld, err error) {
-	params := url.Values{"ttl": {"1h"}, "owner": {"http-holder"}}
-	header := http.Header{"Idempotency-Key": {f.key}}
-	_, err = web.ask(ctx, 0, http.MethodPost, lockPath(keptOverHTTP), params, header, &held)
-	return held, err
+func (f *httpRenewals) operate(ctx context.Context) error {
+	f.hold.c.at = rand.IntN(len(f.hold.c.nodes))
+	return f.hold.renew(ctx)
 }
 
-// operate competes with the NATS clients for their locks.
-func (f *httpHolds) operate(ctx context.Context) error {
-	name, call := f.w.pick(), f.w.hist.Now()
-	l, err := f.web.lock(ctx, name, "http-client", upgradeTTL, httpWait)
-	if err != nil {
-		return fmt.Errorf("acquire over HTTP: %w", err)
-	}
-	h := models.Hold{Name: name, Fence: l.fence, Count: 1}
-	sure := f.w.hist.took(name, httpFirst, models.Op{Holds: []models.Hold{h}}, call)
-	f.w.hist.letGo(ctx, name, httpFirst, l, sure, models.Release, h)
-	return nil
-}
-
-// verify checks that the token renews the hold, and that a retry of the request returns that hold.
-func (f *httpHolds) verify(ctx context.Context, c *cluster) error {
-	web := &httpClient{http: f.web.http, nodes: c.nodes, repeats: f.web.repeats}
-	hold := &httpHold{c: web, path: lockPath(keptOverHTTP), token: f.kept.Token, fence: f.kept.Fence}
-	if err := hold.renew(ctx); err != nil {
-		return fmt.Errorf("renew %s: %w", keptOverHTTP, err)
-	}
-	again, err := f.acquireKept(ctx, web)
-	if err != nil {
-		return fmt.Errorf("retry the request for %s: %w", keptOverHTTP, err)
-	}
-	if again.Token != f.kept.Token || again.Fence != f.kept.Fence {
-		return fmt.Errorf("a retry of the request for %s returned %+v, want %+v", keptOverHTTP, again, f.kept)
-	}
-	return nil
+// verify checks that the token renews the hold at every node.
+func (f *httpRenewals) verify(ctx context.Context, c *cluster) error {
+	return f.hold.renewAtEach(ctx, c.nodes)
 }
 
 // marks runs one job per key, each of which leaves a completion record.

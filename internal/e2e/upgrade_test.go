@@ -38,16 +38,17 @@ type upgrade struct {
 	*workload
 	from     release
 	old, new string // binaries
-	features []*featureLoad
+	features []feature
+	loads    []*featureLoad
 
 	strict sync.Mutex
 	latest int64 // the greatest strict ID that anybody has
 }
 
-// featureLoad is a feature and the number of its operations so far.
+// featureLoad is an operation that the load repeats, and the number of its runs so far.
 type featureLoad struct {
-	feature
-	ops atomic.Int64
+	operate func(context.Context) error
+	ops     atomic.Int64
 }
 
 // TestUpgrade upgrades three nodes of each release under load, one at a time and the leader last.
@@ -60,7 +61,8 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
-func testUpgrade(t *testing.T, from release) {
+// newUpgrade starts three nodes of a release.
+func newUpgrade(t *testing.T, from release) *upgrade {
 	u := &upgrade{from: from, old: from.binary(t), new: buildBinary(t)}
 	c := newCluster(t, u.old, 3)
 	c.configure("--election-timeout-min", "500ms", "--election-timeout-max", "1s")
@@ -68,11 +70,18 @@ func testUpgrade(t *testing.T, from release) {
 	u.workload = newWorkload(c, locks)
 	u.pace = 10 * time.Millisecond
 	u.options = []client.Option{client.WithTTL(upgradeTTL)}
+	return u
+}
+
+func testUpgrade(t *testing.T, from release) {
+	u := newUpgrade(t, from)
+	c := u.cluster
 	unlock := u.holdThrough(upgradeHolders, upgradeHeld)
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	for _, newFeature := range from.features {
-		u.features = append(u.features, &featureLoad{feature: newFeature(ctx, u.workload)})
+		f := newFeature(ctx, u.workload)
+		u.features, u.loads = append(u.features, f), append(u.loads, &featureLoad{operate: f.operate})
 	}
 
 	u.underLoad(u.forward)
@@ -83,11 +92,16 @@ func testUpgrade(t *testing.T, from release) {
 	u.verify(c, "after the downgrade")
 
 	unlock()
+	u.finish()
+}
+
+// finish checks the history, and that no operation failed and no node lost a log entry.
+func (u *upgrade) finish() {
 	u.check()
 	if len(u.errs) > 0 {
-		t.Errorf("operations failed: %v", u.errs)
+		u.t.Errorf("operations failed: %v", u.errs)
 	}
-	for _, nd := range c.nodes {
+	for _, nd := range u.nodes {
 		u.missedNothing(nd)
 	}
 }
@@ -130,7 +144,7 @@ func (u *upgrade) reopen() {
 	u.stopAll()
 	if u.from.rejection != "" {
 		for _, nd := range u.nodes {
-			u.expectRejection(nd)
+			u.expectRejection(nd, "data directory "+nd.dataDir+": "+u.from.rejection, contents)
 		}
 	} else {
 		u.bin = u.old
@@ -154,16 +168,15 @@ func (u *upgrade) stopAll() {
 	}
 }
 
-// expectRejection checks that the release rejects the node's directory and leaves it unchanged.
-func (u *upgrade) expectRejection(nd *node) {
-	before := contents(u.t, nd.dataDir)
+// expectRejection checks that the release rejects the node's directory with the message want, and changes nothing that read returns.
+func (u *upgrade) expectRejection(nd *node, want string, read func(t *testing.T, dir string) map[string]string) {
+	before := read(u.t, nd.dataDir)
 	testenv.Must(u.t, nd.start(u.old))
 	testenv.Eventually(u.t, "the release to reject the directory", func() bool { return nd.pid() == 0 })
-	want := "data directory " + nd.dataDir + ": " + u.from.rejection
 	if code, out := nd.exitCode(), nd.said(); code != 1 || !strings.Contains(out, want) {
 		u.t.Errorf("%s: want exit code 1 and %q, got exit code %d and\n%s", nd.name, want, code, out)
 	}
-	if after := contents(u.t, nd.dataDir); !maps.Equal(before, after) {
+	if after := read(u.t, nd.dataDir); !maps.Equal(before, after) {
 		u.t.Errorf("the release changed the directory of %s from\n%v to\n%v", nd.name, before, after)
 	}
 }
@@ -226,7 +239,7 @@ func (u *upgrade) underLoad(change func()) {
 	for id := range upgradeDrawers {
 		wg.Go(func() { u.drawStrict(ctx, id) })
 	}
-	for _, f := range u.features {
+	for _, f := range u.loads {
 		wg.Go(func() { u.runFeature(ctx, f) })
 	}
 	stop := func() { cancel(); wg.Wait() }
@@ -259,7 +272,7 @@ func (u *upgrade) serveUnder(nd *node) {
 			from = u.ops.Load()
 		}
 	}
-	for _, f := range u.features {
+	for _, f := range u.loads {
 		goal := f.ops.Load() + 2 // one may have started under the previous leader
 		testenv.Eventually(u.t, "an operation of each feature", func() bool { return f.ops.Load() >= goal })
 	}
