@@ -54,7 +54,8 @@ func batch(c *call) error {
 			case <-ctx.Done():
 			case <-time.After(batchPause):
 			}
-			if ctx.Err() == nil {
+			// An attempt that has no time for its response would turn a known outcome into an unknown one.
+			if end, _ := ctx.Deadline(); ctx.Err() == nil && time.Until(end) > batchPause {
 				continue
 			}
 		}
