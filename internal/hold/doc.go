@@ -8,7 +8,7 @@
 //
 //   - After a definite rejection, the request holds nothing and waits for nothing, now or later.
 //   - A success was committed before the response.
-//   - NOT_LEADER and BUSY mean that the request had no effect. Otherwise a failure is TIMEOUT or OUTCOME_UNKNOWN.
+//   - NOT_LEADER and BUSY mean that the request had no effect. Otherwise a failure is TIMEOUT: the outcome is unknown.
 //   - A retry with the same key gets the same grant while the hold lives and for [Remember] after the grant.
 //   - A session ends at most [Linger] after its wait or hold. A request without a key that fails withdraws what it may have acquired.
 //

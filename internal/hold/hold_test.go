@@ -114,7 +114,7 @@ func TestRejectionAfterAResend(t *testing.T) {
 	s = resent("")
 	s.tick()
 	s.reply(3, "lock.take", coorddv1.NewError(coorddv1.CodeDeadlineExceeded, ""))
-	s.want(coorddv1.CodeOutcomeUnknown)
+	s.want(coorddv1.CodeTimeout)
 }
 
 func TestTakeIsOfVersion5UntilAllAreUpgraded(t *testing.T) {
@@ -175,7 +175,7 @@ func TestStoppingNodeWithdrawsAWaitBeforeItRejects(t *testing.T) {
 	for s = waiting(); s.result == nil; {
 		s.tick()
 	}
-	if s.want(coorddv1.CodeOutcomeUnknown); s.r.Done() {
+	if s.want(coorddv1.CodeTimeout); s.r.Done() {
 		t.Error("the cleanup ends with the response")
 	}
 }

@@ -61,7 +61,7 @@ func (r *Request) command(verb string, build func(seq, ack uint64) proto.Message
 			case code == coorddv1.CodeRequestReused && r.env.Now() < r.began+r.Timeout:
 				r.command(verb, build, reply, then)
 			case code == coorddv1.CodeRequestReused || code == coorddv1.CodeRequestStale:
-				then(errorf(coorddv1.CodeOutcomeUnknown, "too many concurrent requests use the token of %q", r.Name))
+				then(errorf(coorddv1.CodeTimeout, "too many concurrent requests use the token of %q", r.Name))
 			default:
 				then(res.err)
 			}

@@ -240,7 +240,7 @@ func unknown(err *coorddv1.Error) Result {
 	if isUnknown(err) {
 		return Result{Err: err}
 	}
-	return Result{Err: errorf(coorddv1.CodeOutcomeUnknown, "the request may have been executed (%s)", err.GetMessage())}
+	return Result{Err: errorf(coorddv1.CodeTimeout, "the request may have been executed (%s)", err.GetMessage())}
 }
 
 func isUnknown(err *coorddv1.Error) bool {

@@ -26,7 +26,7 @@ var httpOps = []string{"HTTP: gateway restarted", "HTTP: caller disconnected", "
 	"HTTP: lost response", "HTTP: late response", "HTTP: lost event", "HTTP: request lost", "HTTP: request late", "HTTP: request duplicated",
 	"HTTP: response lost", "HTTP: take superseded", "HTTP: take of version 5", "HTTP: retry got the same grant", "HTTP: retry got a grant that is over",
 	"HTTP: retry in another period", "HTTP: value proclaimed", "HTTP: seq taken", "HTTP: job done", "HTTP: released by key", "HTTP: session lingers",
-	"HTTP: LOCKED", "HTTP: WAIT_TIMEOUT", "HTTP: NOT_HELD", "HTTP: NOT_LEADER", "HTTP: BUSY", "HTTP: TIMEOUT", "HTTP: OUTCOME_UNKNOWN"}
+	"HTTP: LOCKED", "HTTP: WAIT_TIMEOUT", "HTTP: NOT_HELD", "HTTP: NOT_LEADER", "HTTP: BUSY", "HTTP: TIMEOUT"}
 
 // httpWorld has the HTTP callers of a run, and the gateways that they call.
 type httpWorld struct {
@@ -161,7 +161,7 @@ func (c *httpCaller) send(spec httphold.Spec, then func(*httphold.Result)) {
 }
 
 func uncertain(r *httphold.Result) bool {
-	return r == nil || r.Err.GetRetryable() || r.Err.GetCode() == coorddv1.CodeOutcomeUnknown
+	return r == nil || r.Err.GetRetryable()
 }
 
 // retry sends a request until its outcome is known.
