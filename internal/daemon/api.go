@@ -27,7 +27,7 @@ func (d *Daemon) startAPI() error {
 		MaxLong: d.webConns.most * maxLong / maxWebConns, CutOff: d.svc.CutOff, Cluster: d.svc.Cluster,
 		Applied:  d.svc.Applied,
 		NoQuorum: d.watchQuorum(), CheckSession: d.svc.CheckSession, Timeout: d.clusterTimeout(),
-		Version: Version, Logger: d.log.Named("api"), Observer: d.metrics.HTTP()})
+		SessionEvents: d.svc.SessionEvents, Version: Version, Logger: d.log.Named("api"), Observer: d.metrics.HTTP()})
 	api.SetTokens(tokens)
 	d.api.Store(api)
 	d.metrics.KnowRoutes(gateway.Routes())

@@ -13,6 +13,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/service"
 )
 
 // Base is what all routes begin with.
@@ -40,6 +41,9 @@ type Config struct {
 	CheckSession func(ctx context.Context, ns string, id uint64, secret []byte) (bool, error)
 	// Applied returns the index of the last entry that this node has applied. nil: 0, which costs acquires a retry.
 	Applied func() uint64
+	// SessionEvents reads the events of a session from this node's replica. nil: a session's stream
+	// has only the events that NATS delivers.
+	SessionEvents func(ctx context.Context, namespace string, session uint64) (service.SessionEvents, error)
 	// Origins are the web pages that may use the API besides the node's own, as https://host:port.
 	Origins []string
 	// MaxLong bounds the requests that wait or stream; 0: 4,096. Callers that have few of them

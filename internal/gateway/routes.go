@@ -28,6 +28,9 @@ var (
 	nothing       = []string{}
 )
 
+// streamParams are the parameters of streams that have no request message.
+var streamParams = map[string]kind{clusterParam: {}}
+
 // routes are all of them. Each verb of NATS stands behind one; a lock, an election or an ID by one request has a route besides.
 var routes = []*route{
 	{method: post, path: "/locks/{name}", about: "Take a lock, or wait for it.", verb: "lock.take", in: new(coorddv1.LockTakeRequest), only: lockTerms,
@@ -37,7 +40,7 @@ var routes = []*route{
 		also: lockFlags, headers: []string{tokenHeader, keyHeader}, example: object{"name": "", "state": ""}, serve: releaseHold},
 	{method: get, path: "/locks/{name}", about: "Show a lock: who holds it, and who waits.", verb: "lock.get", in: new(coorddv1.LockGetRequest), out: new(coorddv1.LockGetReply), serve: read},
 	{method: get, path: "/locks", about: "List locks.", verb: "lock.list", in: new(coorddv1.LockListRequest), out: new(coorddv1.LockListReply), named: paged, serve: read},
-	{method: get, path: "/locks/{name}/events", about: "Stream what happens to a lock or an election.", headers: []string{lastEventHeader}, long: true, answers: "text/event-stream", serve: lockEvents},
+	{method: get, path: "/locks/{name}/events", about: "Stream what happens to a lock or an election.", headers: []string{lastEventHeader}, long: true, answers: "text/event-stream", also: streamParams, serve: lockEvents},
 	{method: get, path: "/events", about: "Stream what happens to the locks and elections whose names begin with a prefix.", verb: "lock.changes", in: new(coorddv1.LockChangesRequest),
 		only: []string{"prefix", "cluster"}, headers: []string{lastEventHeader}, long: true, answers: "text/event-stream", serve: allEvents},
 	{method: get, path: "/locks/{name}/why", about: "Explain why a lock is as it is.", verb: "lock.why", in: new(coorddv1.LockWhyRequest), out: new(coorddv1.LockWhyReply), serve: read},
@@ -58,7 +61,7 @@ var routes = []*route{
 	{method: put, path: "/elections/{name}", about: "Renew a leadership, and proclaim another value.", in: new(coorddv1.ElectionProclaimRequest), only: []string{"value"}, headers: []string{tokenHeader}, example: new(renewed), serve: renewHold},
 	{method: remove, path: "/elections/{name}", about: "Resign, or give up the campaign with the same key and parameters.", in: new(coorddv1.LockTakeRequest), only: campaignTerms, also: waitFlags, headers: []string{tokenHeader, keyHeader}, example: object{"name": "", "state": ""}, serve: releaseHold},
 	{method: get, path: "/elections", about: "List elections.", verb: "lock.list", in: new(coorddv1.LockListRequest), only: []string{"prefix", "page_size", "page_token", "order", "cluster"}, out: new(coorddv1.LockListReply), named: paged, serve: elections},
-	{method: get, path: "/elections/{name}/events", about: "Stream what happens to an election.", headers: []string{lastEventHeader}, long: true, answers: "text/event-stream", serve: lockEvents},
+	{method: get, path: "/elections/{name}/events", about: "Stream what happens to an election.", headers: []string{lastEventHeader}, long: true, answers: "text/event-stream", also: streamParams, serve: lockEvents},
 	{method: get, path: "/elections/{name}", about: "Show who leads.", verb: "election.observe", in: new(coorddv1.ElectionObserveRequest), out: new(coorddv1.ElectionObserveReply), serve: read},
 
 	{method: post, path: "/ids", about: "Draw IDs.", verb: "id.next", in: new(coorddv1.IdNextRequest), only: []string{"count", "format"},
@@ -81,7 +84,7 @@ var routes = []*route{
 	{method: post, path: "/sessions", about: "Open a session, for several locks and for commands that are executed once.", verb: "session.open", in: new(coorddv1.SessionOpenRequest), out: new(coorddv1.SessionOpenReply), headers: []string{keyHeader}, serve: openSession},
 	{method: put, path: "/sessions/{session}", about: "Renew a session.", verb: "session.keepalive", in: new(coorddv1.SessionKeepaliveRequest), out: new(coorddv1.SessionReply), serve: inSession},
 	{method: remove, path: "/sessions/{session}", about: "Close a session, and release all that it holds.", verb: "session.close", in: new(coorddv1.SessionCloseRequest), out: new(coorddv1.SessionCloseReply), serve: inSession},
-	{method: get, path: "/sessions/{session}/events", about: "Stream what a session is told: grants, losses, and the end of waits.", long: true, answers: "text/event-stream", serve: sessionEvents},
+	{method: get, path: "/sessions/{session}/events", about: "Stream what a session is told: grants, losses, and the end of waits.", long: true, answers: "text/event-stream", headers: []string{lastEventHeader}, also: streamParams, serve: sessionEvents},
 	{method: post, path: "/sessions/{session}/resume", about: "Take a session over from another process.", verb: "session.resume", in: new(coorddv1.SessionResumeRequest), out: new(coorddv1.SessionReply), headers: []string{keyHeader}, serve: resumeSession},
 
 	{method: post, path: "/locks/{name}/acquire", about: "Acquire a lock in a session.", verb: "lock.acquire", in: new(coorddv1.LockAcquireRequest), out: new(coorddv1.LockAcquireReply), serve: inSession},
@@ -124,7 +127,7 @@ var routes = []*route{
 	{method: get, path: "/nodes/{name}/status", about: "Show one node.", in: new(coorddv1.StatusRequest), only: nothing, out: new(coorddv1.NodeStatus), serve: operate(nodeStatus)},
 	{method: get, path: "/members", about: "List the members.", verb: "member.list", in: new(coorddv1.MemberListRequest), only: nothing, out: new(coorddv1.MemberListReply), serve: operate(members)},
 	{method: get, path: "/members/state", about: "Show who leads, and which members are reachable and ready.", verb: "member.state", in: new(coorddv1.MemberListRequest), only: nothing, out: new(coorddv1.MemberEvent), serve: operate(stateOfMembers)},
-	{method: get, path: "/members/events", about: "Stream who leads, joins, leaves and becomes ready.", long: true, answers: "text/event-stream", serve: memberEvents},
+	{method: get, path: "/members/events", about: "Stream who leads, joins, leaves and becomes ready.", long: true, answers: "text/event-stream", also: streamParams, serve: memberEvents},
 	{method: post, path: "/members", about: "Add a member.", verb: "member.add", in: new(coorddv1.MemberAddRequest), out: new(coorddv1.MemberReply), long: true, serve: operate(addMember)},
 	{method: remove, path: "/members/{name}", about: "Remove a member.", verb: "member.remove", in: new(coorddv1.MemberRequest), only: nothing, out: new(coorddv1.MemberReply), serve: operate(removeMember)},
 	{method: post, path: "/members/{name}/replace", about: "Let a member come back with an empty data directory.", verb: "member.replace", in: new(coorddv1.MemberReplaceRequest), out: new(coorddv1.MemberReply), long: true, serve: operate(replaceMember)},

@@ -1,52 +1,141 @@
 package gateway
 
 import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
 	"strconv"
-	"time"
 
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/service"
 )
 
-// untold is how many events of a session may wait for a slow reader. Their numbers show whether some are missing.
-const untold = 256
+// pushedEvents is how many events of a session are buffered for a slow client.
+const pushedEvents = 256
 
-// sessionEvents streams what a session is told, as it is told: each event once as a rule, and numbered. What is missing a renewal shows.
+var errUnconfirmed = refuse(coorddv1.CodeNotLeader, "NATS has not confirmed the subscription")
+
+// sessionFeed delivers the events that the leader pushes to a session, and completes them from
+// this node's replica. The number of a position is the event_seq of the last event.
+type sessionFeed struct {
+	replica func(context.Context) (service.SessionEvents, error)
+	pushed  chan *coorddv1.Event
+	checked bool // the position was compared with the replica
+	ended   bool // the session has no further events
+}
+
+// sessionEvents streams the events of a session.
 func sessionEvents(c *call) error {
 	session, err := strconv.ParseUint(c.segment["session"], 10, 64)
 	if err != nil {
 		return badRequest("%.100q is not the number of a session", c.segment["session"])
 	}
-	events := make(chan *coorddv1.Event, untold)
-	end, _, err := c.listen(c.g.prefix+subjects.Events(c.ns, session), func(m *nats.Msg) {
-		e := new(coorddv1.Event)
-		if readMessage(m.Data, e) != nil {
-			return
+	subject := c.g.prefix + subjects.Events(c.ns, session)
+	f := &sessionFeed{pushed: make(chan *coorddv1.Event, pushedEvents)}
+	f.replica = func(ctx context.Context) (none service.SessionEvents, err error) {
+		// The replica is read without NATS, so NATS must first confirm the caller's permission.
+		stop, confirmed, err := c.listen(subject, func(*nats.Msg) {})
+		if err != nil {
+			return none, err
 		}
-		select {
-		case events <- e:
-		default:
+		if stop(); !confirmed || c.g.cfg.SessionEvents == nil {
+			return none, errUnconfirmed
 		}
-	})
-	if err != nil {
-		return err
+		found, err := c.g.cfg.SessionEvents(ctx, c.ns, session)
+		if err != nil {
+			return none, refuse(coorddv1.CodeNotLeader, "this node cannot read the session: %v", err)
+		}
+		return found, nil
 	}
-	defer end()
-	quiet := time.NewTicker(pollInterval)
-	defer quiet.Stop()
-	s := &sse{c: c}
-	for {
-		if !s.flush() {
-			return nil // the caller is gone
-		}
-		select {
-		case <-c.ctx.Done():
-			return nil
-		case e := <-events:
-			s.event(e.GetKind().String(), strconv.FormatUint(e.GetEventSeq(), 10), e)
-		case <-quiet.C:
+	return c.stream(feed{subject: subject, notify: f.receive, read: f.read})
+}
+
+func (f *sessionFeed) receive(m *nats.Msg) {
+	e := new(coorddv1.Event)
+	if readMessage(m.Data, e) != nil {
+		return
+	}
+	select {
+	case f.pushed <- e:
+	default: // the next read of the replica finds the event or the gap
+	}
+}
+
+func (f *sessionFeed) drain(to []*coorddv1.Event) []*coorddv1.Event {
+	for range len(f.pushed) {
+		to = append(to, <-f.pushed)
+	}
+	return to
+}
+
+func (f *sessionFeed) read(ctx context.Context, _ string, after *position) (update, error) {
+	pushed := f.drain(nil)
+	if f.checked && after != nil && len(pushed) < pushedEvents {
+		if got := eventsAfter(after.number, pushed); len(got.events) > 0 && !got.gap {
+			return f.deliver(got), nil
 		}
 	}
+	found, err := f.replica(ctx)
+	pushed = f.drain(pushed)
+	switch {
+	case err == nil:
+		return f.complete(after, pushed, found), nil
+	case !transient(err) || len(pushed) == 0:
+		return update{}, err
+	case after == nil:
+		after = &position{number: startBefore(pushed, math.MaxUint64)}
+	}
+	// A node that cannot reach the leader over Raft may still receive its events over NATS.
+	return f.deliver(eventsAfter(after.number, pushed)), nil
+}
+
+// complete merges the pushed events with those of the replica.
+func (f *sessionFeed) complete(after *position, pushed []*coorddv1.Event, found service.SessionEvents) update {
+	f.checked = true
+	all := slices.Concat(pushed, found.Recent)
+	forgotten := found.Ended && len(found.Recent) == 0 // the number of the last event is unknown too
+	if foreign := after != nil && !forgotten && after.number > found.Last; foreign || after == nil {
+		f.ended = found.Ended
+		got := f.deliver(eventsAfter(startBefore(pushed, found.Last), all))
+		got.gap = got.gap || foreign
+		return got
+	}
+	got := f.deliver(eventsAfter(after.number, all))
+	if got.next.number < found.Last || forgotten && !f.ended {
+		got.gap, got.next.number, f.ended = true, max(got.next.number, found.Last), found.Ended
+	}
+	return got
+}
+
+// startBefore returns where a new stream starts: after the last event, but before any pushed one.
+func startBefore(pushed []*coorddv1.Event, last uint64) uint64 {
+	for _, e := range pushed {
+		last = min(last, e.GetEventSeq()-1)
+	}
+	return last
+}
+
+// deliver records whether an update contains the session's last event.
+func (f *sessionFeed) deliver(got update) update {
+	f.ended = f.ended || slices.ContainsFunc(got.events, func(e event) bool { return e.kind == coorddv1.Event_SESSION_EXPIRED.String() })
+	return got
+}
+
+// eventsAfter returns the events after seq, once each and in order.
+func eventsAfter(seq uint64, all []*coorddv1.Event) update {
+	slices.SortStableFunc(all, func(a, b *coorddv1.Event) int { return cmp.Compare(a.GetEventSeq(), b.GetEventSeq()) })
+	got := update{next: position{number: seq}}
+	for _, e := range all {
+		if e.GetEventSeq() <= got.next.number {
+			continue
+		}
+		got.gap = got.gap || e.GetEventSeq() != got.next.number+1
+		got.next.number = e.GetEventSeq()
+		got.events = append(got.events, event{e.GetKind().String(), got.next, e})
+	}
+	return got
 }

@@ -237,6 +237,15 @@ func (s *state) owner(session uint64) string {
 	return ""
 }
 
+// LastEvent returns the number of a session's last event. For a session that has ended, or that
+// belongs to another namespace, it returns 0 and true.
+func (v *View) LastEvent(ns string, id uint64) (seq uint64, ended bool) {
+	if s, ok := v.s.sessions.Get(id); ok && s.namespace == ns {
+		return s.eventSeq, false
+	}
+	return 0, id != 0 && id <= v.s.lastSession
+}
+
 // HasSession reports whether a session has neither ended nor been closed.
 func (v *View) HasSession(id uint64) bool {
 	_, ok := v.s.sessions.Get(id)

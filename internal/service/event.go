@@ -74,11 +74,16 @@ func (a *answerer) event(e *machine.Event) {
 	if !a.s.heard(subject) {
 		return
 	}
-	body, err := encodeBody(&coorddv1.Event{EventSeq: e.Seq, Kind: coorddv1.Event_Kind(e.Kind), Name: e.Name, Ticket: e.Ticket,
-		Generation: e.Generation, Fence: e.Fence, Until: e.Until, Reason: e.Reason, At: e.At, Index: a.s.sm.index.Load()}, !protobuf)
+	body, err := encodeBody(eventMessage(e, a.s.sm.index.Load()), !protobuf)
 	if err != nil {
 		a.s.cfg.Logger.Error("an event can't be encoded", "session", e.Session, "error", err)
 		return
 	}
 	a.transmit(&nats.Msg{Subject: subject, Data: body}, trace)
+}
+
+// eventMessage converts an event that the state shows from entry index on, at the latest.
+func eventMessage(e *machine.Event, index uint64) *coorddv1.Event {
+	return &coorddv1.Event{EventSeq: e.Seq, Kind: coorddv1.Event_Kind(e.Kind), Name: e.Name, Ticket: e.Ticket,
+		Generation: e.Generation, Fence: e.Fence, Until: e.Until, Reason: e.Reason, At: e.At, Index: index}
 }

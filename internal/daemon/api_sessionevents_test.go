@@ -1,0 +1,50 @@
+package daemon
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestSessionStreamResumes(t *testing.T) {
+	t.Parallel()
+	r := runReady(t, testConfig(t, "n1"))
+	opened := r.as().retry("POST /sessions?ttl=1h", "").want(t, "open", 200, "")
+	session, secret := opened.text("session"), opened.text("secret")
+	grant := func(seq int, name string) {
+		token := take(t, r, "/locks/"+name+"?ttl=1h")
+		r.as().retry("POST /locks/"+name+"/acquire", fmt.Sprintf(`{"session":%q,"secret":%q,"seq":%d,"wait":"1h"}`, session, secret, seq)).want(t, "queue", 200, "")
+		r.ask("DELETE /locks/"+name, tokenHeader, token).want(t, "release", 200, "")
+	}
+	path := "/sessions/" + session + "/events"
+	s := r.stream(path, "").position()
+	grant(1, "a")
+	s.expect("GRANTED").close()
+	grant(2, "b")
+	streams := []*eventSource{
+		r.stream(path, s.lastID).expect("GRANTED"),
+		r.stream(path, "0").expect("GRANTED", "GRANTED"),
+		r.stream(path, "7").expect("GAP"),
+		r.stream(path, "1."+strings.Repeat("0", 32)).expect("GAP"),
+	}
+	r.as().retry("DELETE /sessions/"+session, fmt.Sprintf(`{"secret":%q}`, secret))
+	for _, s := range streams {
+		s.expect("SESSION_EXPIRED")
+	}
+	r.stream(path, s.lastID).expect("GRANTED", "SESSION_EXPIRED")
+	r.stream(path+"?namespace=other", "0").expect("GAP") // and none of the events
+}
+
+func TestStreamsCheckTheClusterParameter(t *testing.T) {
+	t.Parallel()
+	r := runReady(t, testConfig(t, "n1"))
+	cluster, _ := r.d.svc.Cluster()
+	for _, path := range []string{"/locks/a/events", "/elections/a/events", "/events", "/sessions/1/events", "/members/events"} {
+		if got := r.ask("GET " + path + "?cluster=c0ffee"); got.text("code") != "WRONG_CLUSTER" {
+			t.Errorf("%s: %v", path, got)
+		}
+		if kind, open := r.stream(path+"?cluster="+cluster, "").next(); !open || kind == "ERROR" {
+			t.Errorf("%s: %q (open: %t)", path, kind, open)
+		}
+	}
+}
