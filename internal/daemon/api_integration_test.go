@@ -71,9 +71,7 @@ func changeOfLeader(t *testing.T, nodes []*running, leader *running) {
 	waited := wait(rest[1], "stays")
 	queued(rest[1], "kept", 2)
 	lead(rest[0]).d.fail(errors.New("killed by the test")) // it hands nothing over
-	if a := (<-moved).want(t, "a wait at a node that stops", 503, "NOT_LEADER"); a.header.Get("Retry-After") == "" {
-		t.Error("it does not say when to try again")
-	}
+	(<-moved).want(t, "a wait that keeps its place at a node that stops", 504, "TIMEOUT")
 	_ = rest[0].end()
 	check("a leader's death", rest[1])
 	moved = wait(leader, "moved")

@@ -40,6 +40,7 @@ func (f *formats) learn(c *call) {
 		}
 		switch {
 		case id == 0 || r.Code == machine.CodeDenied:
+		case seq >= machine.GuestSeq && !gone: // events keep the format of the session's owner
 		case gone || c.asJSON:
 			delete(f.protobuf, id)
 		default:

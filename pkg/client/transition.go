@@ -90,8 +90,8 @@ func (v *watching) read(ctx context.Context) (position, bool, error) {
 		if v.at.passed(t) {
 			continue
 		}
-		if v.at.gap(t) && t.GetNumber() > v.at.number {
-			missed := Transition{Kind: TransitionMissed, Lock: v.name, Number: v.at.number + 1, Index: v.at.index, Count: int(t.GetNumber() - v.at.number - 1)}
+		if next := v.at.expected(t); t.GetNumber() > next {
+			missed := Transition{Kind: TransitionMissed, Lock: v.name, Number: next, Index: v.at.index, Count: int(t.GetNumber() - next)}
 			if !v.yield(missed, nil) {
 				return v.at, true, nil
 			}

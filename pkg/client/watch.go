@@ -97,6 +97,14 @@ func (p position) gap(t *coorddv1.Transition) bool {
 	return p.number != 0 && t.GetNumber() != p.number+1 && t.GetNumber() != 1
 }
 
+// expected returns the number that t has if no transition before it was missed.
+func (p position) expected(t *coorddv1.Transition) uint64 {
+	if t.GetNumber() <= p.number { // the history was evicted, and its numbers began again
+		return 1
+	}
+	return p.number + 1
+}
+
 // view is what follows a lock: it is read as a whole, and told what happens.
 type view interface {
 	// read asks the service how the lock is, and says how far that reaches. enough: nobody wants to know more.
