@@ -141,7 +141,7 @@ func find(method string, u *url.URL) (*route, map[string]string, error) {
 		}
 	}
 	if allowed == nil {
-		return nil, nil, refuse(coorddv1.CodeNotFound, "there is no route %s; %s/openapi.json lists all", rawPath(u), Base)
+		return nil, nil, refuse(coorddv1.CodeNotFound, "there is no route %s; %s/openapi.json lists all. Write a slash in a name as %%2F, and check that no proxy decodes it", rawPath(u), Base)
 	}
 	e := badRequest("%s is not one of the methods here: %s", method, strings.Join(allowed, ", "))
 	e.status, e.allow = http.StatusMethodNotAllowed, strings.Join(allowed, ", ")
