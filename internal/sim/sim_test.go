@@ -85,13 +85,12 @@ func demandAll(t *testing.T, total *Report, first, count uint64) {
 			t.Errorf("the fault %q never happened", k)
 		}
 	}
-	for _, k := range slices.Concat(opKinds, clientOps) {
-		if count >= 1000 && total.Ops[k] == 0 { // some need luck
-			t.Errorf("%q never happened", k)
-		}
+	ops, least := slices.Concat(opKinds, clientOps), uint64(1000) // some need luck
+	if first/FirstHTTPSeed == 1 {
+		ops, least = httpOps, 0
 	}
-	for _, k := range httpOps {
-		if first/FirstHTTPSeed == 1 && total.Ops[k] == 0 {
+	for _, k := range ops {
+		if count >= least && total.Ops[k] == 0 {
 			t.Errorf("%q never happened", k)
 		}
 	}
