@@ -133,3 +133,24 @@ func TestGrantToAClosedConnectionIsReleased(t *testing.T) {
 		return false
 	})
 }
+
+func TestLateAcquireAfterReleaseByKey(t *testing.T) {
+	t.Parallel()
+	r := readyNode(t)
+	for _, path := range []string{"/locks/x?ttl=1h", "/elections/x?ttl=1h&wait=1h", "/jobs/x?ttl=1h&key=k"} {
+		r.as().ask("DELETE "+path, keyHeader, path).want(t, "the release", 200, "")
+		r.as().ask("POST "+path, keyHeader, path).want(t, "the late acquire", 409, "NOT_HELD")
+	}
+	free(r, "x")
+}
+
+func TestJobRetryGetsTheGrantThatIsOver(t *testing.T) {
+	t.Parallel()
+	r := readyNode(t)
+	const post = "POST /jobs/j?key=k&ttl=1h"
+	first := r.as().ask(post, keyHeader, "k").want(t, "the job", 200, "")
+	r.as().ask("DELETE /jobs/j", tokenHeader, first.text("token")).want(t, "its failure", 200, "")
+	if retry := r.as().ask(post, keyHeader, "k"); retry.text("fence") != first.text("fence") || retry.text("expires_in") != "0.000s" {
+		t.Errorf("%v, and then %v", first, retry)
+	}
+}

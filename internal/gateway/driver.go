@@ -185,6 +185,7 @@ func (d *driver) Unanswered()                          { d.c.x.inbox.check(d.c.x
 func (d *driver) Secret() []byte                       { return newSecret() }
 func (d *driver) Jitter(t time.Duration) time.Duration { return t/2 + rand.N(t) }
 func (d *driver) Index() uint64                        { return d.c.g.cfg.Applied() }
+func (d *driver) Disconnected() bool                   { return d.c.r.Context().Err() != nil }
 func (d *driver) NoQuorum() bool                       { return d.c.g.noQuorum() }
 
 // readMessage decodes what the service sends, in either format. A newer service may send more fields.

@@ -44,6 +44,10 @@ func (r *Request) take(afterIndex uint64, try int) {
 			r.fail(res.err)
 		case reply.GetState() != coorddv1.LockAcquireReply_CANCELLED:
 			r.taken(reply, res.sent)
+		case reply.GetEnded():
+			r.givenUp()
+		case r.Key != nil && r.env.Disconnected(): // its retry may have been rejected meanwhile
+			r.fail(errorf(coorddv1.CodeBusy, "another request superseded this one"))
 		case try < supersededTries:
 			r.take(reply.GetIndex(), try+1)
 		default:

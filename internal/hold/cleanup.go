@@ -35,22 +35,24 @@ func (r *Request) withdraw(err *coorddv1.Error) {
 	})
 }
 
-// lookUp finds the session of the request's nonce without opening one. From version 7 on it also supersedes the takes in flight.
+// lookUp finds the session of the request's nonce without opening one. From version 7 on it also supersedes the takes in flight,
+// and that of a release blocks the key.
 func (r *Request) lookUp(timeout time.Duration, then func(*coorddv1.Error)) {
 	if r.secret == nil {
 		r.secret = r.env.Secret()
 	}
 	request := func() proto.Message {
 		m := r.takeRequest(r.env.Index())
-		m.NotAfter = 1 // long past
+		m.NotAfter, m.Abandon = 1, r.Op == Release && m.AfterIndex != 0 // 1 is long past
 		return m
 	}
 	r.call(&exchange{verb: "lock.take", name: r.Name, request: request, reply: new(coorddv1.LockTakeReply), deadline: r.env.Now() + timeout,
 		then: func(res response) {
-			switch {
-			case res.err == nil:
-				then(r.adopt(res.reply.(*coorddv1.LockTakeReply)))
-			case res.err.GetCode() == coorddv1.CodeDeadlineExceeded:
+			switch reply, _ := res.reply.(*coorddv1.LockTakeReply); {
+			case reply.GetSession() != 0:
+				r.fence = reply.GetFence()
+				then(r.adopt(reply))
+			case res.err == nil || res.err.GetCode() == coorddv1.CodeDeadlineExceeded:
 				then(nil)
 			default:
 				then(res.err)

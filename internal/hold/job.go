@@ -60,7 +60,10 @@ func (r *Request) confirmJob() {
 			r.respond(r.grant())
 		case err == nil:
 			r.skipJob(job)
-		case err.GetCode() == coorddv1.CodeNotHeld, !err.GetRetryable() && !r.joined:
+		case err.GetCode() == coorddv1.CodeNotHeld && r.Key != nil: // the same grant as before, with no time left
+			r.safe = 0
+			r.respond(r.grant())
+		case !err.GetRetryable() && !r.joined:
 			r.withdraw(err)
 		default: // another request with this key may have been told to run
 			r.fail(err)

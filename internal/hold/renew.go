@@ -105,27 +105,31 @@ func (r *Request) release() {
 		r.releaseSession()
 		return
 	}
-	byKey := func(err *coorddv1.Error) {
+	if r.Job == nil {
+		r.releaseKey()
+		return
+	}
+	r.readJob(0, func(_ *coorddv1.LockOnceReply, err *coorddv1.Error) {
 		if err != nil {
 			r.fail(err)
 			return
 		}
-		r.lookUp(r.Timeout, func(err *coorddv1.Error) {
-			switch {
-			case err != nil:
-				r.fail(err)
-			case r.session.Session == 0:
-				r.respond(Result{})
-			default:
-				r.releaseSession()
-			}
-		})
-	}
-	if r.Job == nil {
-		byKey(nil)
-		return
-	}
-	r.readJob(0, func(_ *coorddv1.LockOnceReply, err *coorddv1.Error) { byKey(err) })
+		r.releaseKey()
+	})
+}
+
+func (r *Request) releaseKey() {
+	r.session = Token{}
+	r.lookUp(r.Timeout, func(err *coorddv1.Error) {
+		switch {
+		case err != nil:
+			r.fail(err)
+		case r.session.Session == 0:
+			r.respond(Result{})
+		default:
+			r.releaseSession()
+		}
+	})
 }
 
 func (r *Request) releaseSession() {
@@ -134,6 +138,8 @@ func (r *Request) releaseSession() {
 		switch {
 		case res.err != nil && res.err.GetCode() != coorddv1.CodeSessionExpired:
 			r.fail(r.notHeld(res.err))
+		case r.Token.Session == 0 && r.fence == 0: // the cluster forgets the key of a wait that ends, so block it now
+			r.releaseKey()
 		case reply.GetReleased() > 0:
 			r.respond(Result{})
 		default:

@@ -44,6 +44,8 @@ type Env interface {
 	Cluster() string
 	// Index returns a committed index, the later the better; 0: none.
 	Index() uint64
+	// Disconnected reports whether the caller has closed its side of the connection. It may still read the response.
+	Disconnected() bool
 	// NoQuorum reports whether the node has been without a leader for much longer than an election takes.
 	NoQuorum() bool
 }

@@ -111,11 +111,11 @@ func (r *Request) timedOut() {
 	r.fail(r.errTimedOut())
 }
 
-// givenUp handles a session that another request closed.
+// givenUp handles a key that another request has released.
 func (r *Request) givenUp() {
 	r.stop()
 	r.session = Token{}
-	r.fail(errorf(coorddv1.CodeNotHeld, "another request with the same key cancelled the wait for %q", r.Name))
+	r.fail(errorf(coorddv1.CodeNotHeld, "another request with the same key gave up the acquire of %q", r.Name))
 }
 
 // again handles a ticket that ended early: its session expired, another request cancelled it, or the grant is lost already. The session

@@ -35,6 +35,7 @@ const (
 	flagSecret   = 1 << 0
 	flagEnvelope = 1 << 1
 	flagExtended = 1 << 2 // an acquire, take, create or alloc with what the first version of its kind doesn't know behind the rest
+	flagAbandon  = 1 << 3 // Take.Abandon
 )
 
 // flagMake stands beside the purpose of a range whose sequence is to be made.
@@ -233,6 +234,9 @@ func (f *fields) add(c *Command) {
 	if c.extended() {
 		flags |= flagExtended
 	}
+	if c.Take != nil && c.Take.Abandon {
+		flags |= flagAbandon
+	}
 	f.b = append(f.b, byte(c.Kind), flags)
 	if flags&flagSecret != 0 {
 		f.b = append(f.b, c.Secret[:]...)
@@ -254,6 +258,9 @@ func (c *Command) rest(f *fields, flags byte) {
 	}
 	f.bytes(&t.Sealed)
 	if flags&flagExtended != 0 {
+		if f.reads {
+			t.Abandon = flags&flagAbandon != 0
+		}
 		f.uint(&t.AfterIndex)
 		f.uint(&t.Fingerprint)
 		if f.int(&t.Linger); !t.extended() {
@@ -284,6 +291,9 @@ func (f *fields) command(c *Command) uint64 {
 	if c.Kind == KindLockAcquire && r.version >= 2 || (c.Kind == KindSeqCreate || c.Kind == KindSeqAlloc) && r.version >= 3 ||
 		c.Kind == KindLockTake && r.version >= OnceVersion {
 		known |= flagExtended
+	}
+	if c.Kind == KindLockTake && flags&known&flagExtended != 0 {
+		known |= flagAbandon
 	}
 	if flags&^known != 0 {
 		r.fail("unknown flags")

@@ -171,3 +171,25 @@ func TestEmptySessionLingers(t *testing.T) {
 		})
 	}
 }
+
+func TestAbandonedNonceAcquiresNothing(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	take := func(abandon bool) Command {
+		c := r.onceTake("a")
+		c.Take.Remember, c.Take.Abandon = int64(time.Minute), abandon
+		return c
+	}
+	r.wantTake(r.apply(take(true)), StateCancelled, 0, true, true)
+	r.m = restore(t, save(t, r.m.Live()))
+	r.pass(time.Minute - 1)
+	r.wantTake(r.apply(take(false)), StateCancelled, 0, true, true)
+	r.pass(1)
+	holder := r.taker("a", r.wantTake(r.apply(take(false)), StateGranted, 1, false, false))
+	r.want(holder.do(Command{Kind: KindSessionClose}), OK)
+
+	r.pass(time.Minute - 1)
+	r.wantTake(r.apply(take(true)), StateGranted, 1, true, true)
+	r.pass(time.Minute - 1)
+	r.wantTake(r.apply(take(false)), StateGranted, 1, true, true)
+}

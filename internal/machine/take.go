@@ -25,10 +25,13 @@ type Take struct {
 	AfterIndex  uint64 // the take opens a session only if its nonce was not executed after this index (see recent); 0: no condition
 	Fingerprint uint64 // a retry with the same fingerprint is the same take, whatever its other values; 0: none
 	Linger      int64  // the session's TTL shrinks to this when the take's wait or hold ends and leaves the session empty; 0: never
+	Abandon     bool   // the take acquires nothing, and keeps its nonce from opening a session for Remember
 }
 
 // extended reports whether a take needs version 7.
-func (t *Take) extended() bool { return t.AfterIndex != 0 || t.Fingerprint != 0 || t.Linger != 0 }
+func (t *Take) extended() bool {
+	return t.AfterIndex != 0 || t.Fingerprint != 0 || t.Linger != 0 || t.Abandon
+}
 
 // TakeSeq is the seq of a take's acquire in its session, and the number of its ticket.
 const TakeSeq = 1
@@ -60,6 +63,8 @@ func (t *Take) Check(longest int64) (Code, string) {
 		bad = "remember needs a nonce: without one no take is a repeat"
 	case t.extended() && len(t.Nonce) == 0:
 		bad = "after_index, fingerprint and linger need a nonce"
+	case t.Abandon && t.Remember == 0:
+		bad = "abandon needs remember"
 	case t.Linger != 0 && (t.Linger < MinTTL || t.Linger > MaxTTL):
 		bad = fmt.Sprintf("linger %v is out of range: %v to %v", time.Duration(t.Linger), time.Duration(MinTTL), time.Duration(MaxTTL))
 	case len(t.Sealed) > MaxSealedBytes:
@@ -79,7 +84,7 @@ type taken struct {
 	id        digest // of namespace and nonce
 	hash      uint64 // of the take
 	namespace string
-	session   uint64
+	session   uint64 // 0: the nonce was abandoned before it opened one
 	fence     uint64 // the last one of the hold, when that is over; 0: the take's ticket tells
 	until     int64  // what ends with the session is remembered up to here; 0: not at all
 	sealed    []byte
@@ -140,6 +145,9 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 	if len(t.Nonce) > 0 {
 		id = digestOf(appendBytes(appendString(nil, c.Namespace), t.Nonce))
 		superseded := t.AfterIndex != 0 && m.recordTake(c, id)
+		if t.Abandon {
+			return m.abandon(c, id, hash)
+		}
 		if before, ok := m.taken.by(id); ok {
 			return m.takenBefore(before, hash, t.Fingerprint)
 		}
@@ -178,6 +186,33 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 	return r
 }
 
+// abandon answers as for a repeat, and restarts the time for which the nonce is remembered. A nonce without a record gets one that has no
+// session, so that a request which is still on its way to a gateway acquires nothing.
+func (m *Machine) abandon(c *Command, id digest, hash uint64) Reply {
+	until := after(m.now, c.Take.Remember)
+	t, ok := m.taken.by(id)
+	if !ok {
+		in := m.space(c.Namespace)
+		if r, room := m.memory(&session{namespace: c.Namespace, in: in}, c.Take); !room {
+			m.tidy(in)
+			return r
+		}
+		t = &taken{id: id, hash: hash, namespace: in.name, until: until, terms: takeTerms{fingerprint: c.Take.Fingerprint, remember: c.Take.Remember}}
+		m.addTaken(t)
+		m.due.Set(t.due())
+	}
+	r := m.takenBefore(t, hash, c.Take.Fingerprint)
+	if r.Code == OK && t.until != 0 && t.until < until {
+		next := *t
+		next.until = until
+		m.taken.Set(&next)
+		if _, outlived := m.due.Delete(t.due()); outlived {
+			m.due.Set(next.due())
+		}
+	}
+	return r
+}
+
 // hash is that of the acquire that a take makes: sent under the ticket's seq, it shows the ticket as any other one does.
 func (a *Acquire) hash(c *Command) uint64 {
 	f, flags := fields{b: make([]byte, 0, 96)}, byte(0)
@@ -207,6 +242,9 @@ func (m *Machine) takenBefore(t *taken, hash, fingerprint uint64) Reply {
 	m.totals.duplicates++
 	if t.hash != hash && (fingerprint == 0 || fingerprint != t.terms.fingerprint) {
 		return m.fail(CodeRequestReused, "this nonce took a lock with other values")
+	}
+	if t.session == 0 {
+		return Reply{Index: m.index, Lock: &LockReply{State: StateCancelled}, Session: &SessionReply{Now: m.now}, Take: &TakeReply{Repeated: true, Ended: true}}
 	}
 	r := Reply{Index: m.index, Lock: &LockReply{State: StateGranted, Fence: t.fence}}
 	if t.fence == 0 {
@@ -389,6 +427,8 @@ func (c *checker) takes() {
 			c.fail("impossible take %+v", t)
 		case t.terms.remember < 0 || t.terms.remember > 0 && t.until == 0 || t.terms.linger != 0 && t.terms.linger < MinTTL:
 			c.fail("impossible terms of take %+v", t)
+		case t.session == 0 && t.fence == 0 && t.terms.remember > 0:
+			c.indexed(t.due())
 		case t.session == 0 || t.session > m.lastSession || t.fence > m.locks.Fence():
 			c.fail("a take has session %d and fence %d, which are still to come", t.session, t.fence)
 		case lives && s.take != t.id:

@@ -200,6 +200,7 @@ func (w *workload) take() Command {
 	}
 	if w.version >= OnceVersion && len(c.Take.Nonce) > 0 && w.pick(4) > 0 {
 		c.Take.AfterIndex, c.Take.Fingerprint = w.index-min(w.index-1, uint64(1+w.pick(8))), uint64(w.pick(3))
+		c.Take.Abandon = w.pick(8) == 0
 		c.Take.Linger = int64(w.pick(3)) * int64(2*time.Second)
 	}
 	if w.pick(4) == 0 {

@@ -96,7 +96,7 @@ func fillTake(l *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 		return bad
 	}
 	c.Take = &machine.Take{TTL: ttl, Owner: m.Owner, Nonce: m.Nonce, Remember: remember, Sealed: m.Sealed,
-		AfterIndex: m.AfterIndex, Fingerprint: m.Fingerprint, Linger: linger,
+		AfterIndex: m.AfterIndex, Fingerprint: m.Fingerprint, Linger: linger, Abandon: m.Abandon,
 		Acquire: machine.Acquire{Mode: mode, Count: m.Count, Limit: m.Limit, Value: m.Value}}
 	if bad := fillTerms(&c.Take.Acquire, m, c.Take.Check); bad != nil {
 		return bad

@@ -27,7 +27,7 @@ func httpCommand(name string, request proto.Message) replicated.Command {
 	case *coorddv1.LockTakeRequest:
 		c.Kind, c.NotAfter = replicated.KindLockTake, m.NotAfter
 		c.Take = &replicated.Take{TTL: ns(m.Ttl), Owner: m.Owner, Nonce: m.Nonce, Remember: ns(m.Remember), Sealed: m.Sealed,
-			AfterIndex: m.AfterIndex, Fingerprint: m.Fingerprint, Linger: ns(m.Linger),
+			AfterIndex: m.AfterIndex, Fingerprint: m.Fingerprint, Linger: ns(m.Linger), Abandon: m.Abandon,
 			Acquire: replicated.Acquire{Mode: replicated.Mode(m.Mode), Wait: ns(m.Wait), MaxHold: ns(m.MaxHold), Metadata: m.Metadata, Value: m.Value}}
 	case *coorddv1.SessionKeepaliveRequest:
 		c.Kind = replicated.KindSessionKeepalive

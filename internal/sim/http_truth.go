@@ -19,7 +19,8 @@ type httpTruth struct {
 	sessions map[uint64]*httpSession
 	live     []*httpSession
 	byKey    map[httpKey][]*httpSession
-	fence    uint64 // the highest one granted
+	blocked  map[httpKey]int64 // released keys, and the cluster time until which they open no session
+	fence    uint64            // the highest one granted
 }
 
 // httpSession is a session that a take opened.
@@ -47,6 +48,7 @@ type proclaimed struct {
 // requestTruth is what the log and the response say about one request.
 type requestTruth struct {
 	began       uint64 // the last index that was applied by then
+	beganAt     int64  // its cluster time
 	result      *httphold.Result
 	respondedAt time.Duration // by the node's clock
 	opened      []*httpSession
@@ -58,7 +60,8 @@ type requestTruth struct {
 }
 
 func newHTTPTruth(w *world) httpTruth {
-	return httpTruth{w: w, proposed: map[position][]*message{}, view: replicated.New().View(), sessions: map[uint64]*httpSession{}, byKey: map[httpKey][]*httpSession{}}
+	return httpTruth{w: w, proposed: map[position][]*message{}, view: replicated.New().View(), sessions: map[uint64]*httpSession{}, byKey: map[httpKey][]*httpSession{},
+		blocked: map[httpKey]int64{}}
 }
 
 // observe checks an entry, and returns what remains of it for the observer of the other clients.
@@ -103,7 +106,7 @@ func (t *httpTruth) command(r *httpRequest, c *replicated.Command, reply *replic
 	case reply.Code == replicated.CodeRequestReused && c.Take == nil:
 		w.operated("HTTP: seq taken")
 	case reply.Code == replicated.CodeRequestReused && c.Take.AfterIndex != 0:
-		if all := t.byKey[httpKey(c.Take.Nonce)]; all[len(all)-1].once {
+		if all := t.byKey[httpKey(c.Take.Nonce)]; len(all) == 0 || all[len(all)-1].once {
 			w.fail("entry %d rejects HTTP request %d as another request than the first with its key", index, r.id)
 		}
 	case reply.Code != replicated.OK:
@@ -129,6 +132,9 @@ func (t *httpTruth) command(r *httpRequest, c *replicated.Command, reply *replic
 		}
 		t.sessions[s.id], t.live, r.opened = s, append(t.live, s), append(r.opened, s)
 		if key, ok := r.spec.Key.(httpKey); ok {
+			if t.view.Now() < t.blocked[key] {
+				w.fail("entry %d opens a session for HTTP request %d, whose key was released", index, r.id)
+			}
 			t.byKey[key] = append(t.byKey[key], s)
 		}
 	}
@@ -166,7 +172,7 @@ func notExecuted(r *httphold.Result) bool {
 	return r != nil && (r.Err.GetCode() == coorddv1.CodeNotLeader || r.Err.GetCode() == coorddv1.CodeBusy)
 }
 
-func (t *httpTruth) began(r *httpRequest) { r.began = t.view.Index() }
+func (t *httpTruth) began(r *httpRequest) { r.began, r.beganAt = t.view.Index(), t.view.Now() }
 
 // responded checks a response at the moment at which it leaves.
 func (t *httpTruth) responded(r *httpRequest, result *httphold.Result) {
@@ -235,11 +241,15 @@ func (t *httpTruth) visible(r *httpRequest) {
 	}
 }
 
-// releasedByKey checks that nothing is left of what the key had when the release began.
+// releasedByKey checks that nothing is left of the key. In version 5, later requests may still acquire.
 func (t *httpTruth) releasedByKey(r *httpRequest) {
 	t.w.operated("HTTP: released by key")
-	for _, s := range t.byKey[r.spec.Key.(httpKey)] {
-		if s.ended == 0 && s.opened <= r.began {
+	key := r.spec.Key.(httpKey)
+	if !r.legacy {
+		t.blocked[key] = max(t.blocked[key], r.beganAt+int64(httphold.Remember))
+	}
+	for _, s := range t.byKey[key] {
+		if s.ended == 0 && (!r.legacy || s.opened <= r.began) {
 			t.w.fail("HTTP request %d releases by key, and session %d stays", r.id, s.id)
 		}
 	}
@@ -254,7 +264,6 @@ func (t *httpTruth) sameGrant(r *httpRequest) {
 	for _, s := range t.byKey[key] {
 		switch remembered := t.view.Now() < s.grantedAt+int64(httphold.Remember); {
 		case !s.once || s.granted == 0 || s.granted > r.began || !s.holds && !remembered:
-		case r.spec.Job != nil && !s.holds && r.result.Err.GetCode() == coorddv1.CodeNotHeld: // a job does not begin under a hold that is over
 		case r.result.Token.Session != s.id || r.result.Fence != s.fence:
 			t.w.fail("HTTP request %d gets %s, fence %d; its key was granted fence %d at %v", r.id, r.result.Err.GetCode(), r.result.Fence, s.fence, time.Duration(s.grantedAt))
 		case r.spec.Job.GetPer() != nil && s.jobKey != t.w.periodKey(r.spec.Job.Per):

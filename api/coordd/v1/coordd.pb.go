@@ -2281,7 +2281,7 @@ type LockTakeRequest struct {
 	MaxHold  *durationpb.Duration `protobuf:"bytes,14,opt,name=max_hold,json=maxHold,proto3" json:"max_hold,omitempty"`
 	Metadata map[string]string    `protobuf:"bytes,15,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // of the hold
 	Value    []byte               `protobuf:"bytes,16,opt,name=value,proto3" json:"value,omitempty"`                                                                                 // of an election's candidate
-	// The next three need a nonce, and members that are all later than 0.2.0. With any of them, remember counts from the grant.
+	// The next four need a nonce, and members that are all later than 0.2.0. With any of them, remember counts from the grant.
 	//
 	// after_index makes every result final, rejections included. It is 1, or the index of any earlier reply of this cluster. The take opens
 	// a session only if no take with this nonce was executed after that index. Otherwise, or if the index is too old to tell, the state is
@@ -2290,7 +2290,10 @@ type LockTakeRequest struct {
 	// fingerprint identifies the request: a retry with the same fingerprint is the same take, even if its other fields differ.
 	Fingerprint uint64 `protobuf:"fixed64,18,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	// linger becomes the session's TTL, if it is shorter, when the take's wait or hold ends and the session has nothing else.
-	Linger        *durationpb.Duration `protobuf:"bytes,19,opt,name=linger,proto3" json:"linger,omitempty"`
+	Linger *durationpb.Duration `protobuf:"bytes,19,opt,name=linger,proto3" json:"linger,omitempty"`
+	// abandon acquires nothing. The reply is that of a repeat, and remember starts again. If the nonce is unknown, the state is CANCELLED with
+	// ended, and so is that of every take with this nonce for the time of remember.
+	Abandon       bool `protobuf:"varint,20,opt,name=abandon,proto3" json:"abandon,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2456,6 +2459,13 @@ func (x *LockTakeRequest) GetLinger() *durationpb.Duration {
 		return x.Linger
 	}
 	return nil
+}
+
+func (x *LockTakeRequest) GetAbandon() bool {
+	if x != nil {
+		return x.Abandon
+	}
+	return false
 }
 
 type LockTakeReply struct {
@@ -11931,7 +11941,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\aGRANTED\x10\x01\x12\n" +
 	"\n" +
 	"\x06QUEUED\x10\x02\x12\r\n" +
-	"\tCANCELLED\x10\x03\"\xfe\x05\n" +
+	"\tCANCELLED\x10\x03\"\x98\x06\n" +
 	"\x0fLockTakeRequest\x12+\n" +
 	"\x03ttl\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x16\n" +
@@ -11953,7 +11963,8 @@ const file_coordd_proto_rawDesc = "" +
 	"\vafter_index\x18\x11 \x01(\x04R\n" +
 	"afterIndex\x12 \n" +
 	"\vfingerprint\x18\x12 \x01(\x06R\vfingerprint\x121\n" +
-	"\x06linger\x18\x13 \x01(\v2\x19.google.protobuf.DurationR\x06linger\x1a;\n" +
+	"\x06linger\x18\x13 \x01(\v2\x19.google.protobuf.DurationR\x06linger\x12\x18\n" +
+	"\aabandon\x18\x14 \x01(\bR\aabandon\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe0\x03\n" +
