@@ -28,7 +28,8 @@ func TestPendingWaitsEndWhenNodeStops(t *testing.T) {
 var pagesBesideWaits = []string{"/livez", "/readyz", "/metrics", "/api/v1/locks/busy", "/api/v1/stale/locks"}
 
 // withWaits calls during while requests wait for a lock at one node. It then requires that a release
-// grants one of them, and that stopping the node ends the others with 503.
+// grants one of them, and that stopping the node ends the others: with 503, or with 504 if the leader is
+// slow to confirm that the wait is withdrawn.
 func withWaits(t *testing.T, waits int, during func(*running)) {
 	r := run(t, testConfig(t, "n1"))
 	leaderOf([]*running{r})
@@ -70,7 +71,7 @@ func withWaits(t *testing.T, waits int, during func(*running)) {
 	}
 	r.halt()
 	for range waits - 1 {
-		if status := <-ended; status != 503 {
+		if status := <-ended; !unavailable(status) {
 			t.Fatalf("a wait at a node that stops: %d", status)
 		}
 	}
