@@ -19,7 +19,7 @@ var arrows = map[string][]string{
 	"internal/cli":            {"internal/document", "internal/latency", "internal/input", "internal/fileerr", "internal/ports", "internal/daemon", "pkg/transport/credentials", "pkg/client", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
 	"internal/daemon":         {"internal/input", "internal/fileerr", "internal/service", "internal/gateway", "internal/console", "internal/machine", "pkg/raft/node", "pkg/raft", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials", "pkg/metrics", "api/coordd/v1", "api/coordd/v1/subjects"},
 	"internal/hold":           {"internal/session", "pkg/client/lease", "api/coordd/v1"},
-	"internal/gateway":        {"internal/hold", "internal/retry", "internal/document", "internal/memberevent", "internal/service", "pkg/client", "api/coordd/v1", "api/coordd/v1/subjects"},
+	"internal/gateway":        {"internal/hold", "internal/input", "internal/retry", "internal/document", "internal/memberevent", "internal/service", "pkg/client", "api/coordd/v1", "api/coordd/v1/subjects"},
 	"internal/service":        {"internal/document", "internal/memberevent", "internal/journal", "internal/latency", "internal/input", "pkg/client/lease", "internal/machine", "internal/service/decide", "pkg/raft/node", "pkg/raft", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
 	"internal/console":        {"internal/service", "internal/machine", "pkg/raft/node", "pkg/raft", "pkg/raft/redirect", "api/coordd/v1"},
 	"internal/document":       {"api/coordd/v1"},

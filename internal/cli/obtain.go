@@ -145,9 +145,8 @@ func (o *lockRunFlags) check() error {
 	case "forever":
 		o.waitForever = true
 	default:
-		d, err := time.ParseDuration(o.wait)
+		d, err := parseDuration(o.wait)
 		if wholePattern.MatchString(o.wait) && err != nil {
-			_, err = durationText(o.wait)
 			return usagef("--wait: %w", err)
 		}
 		if err != nil || d < 0 {

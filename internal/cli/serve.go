@@ -330,11 +330,11 @@ func (d *offDuration) Set(s string) error {
 		*d = 0
 		return nil
 	}
-	if _, err := durationText(s); err != nil {
+	v, err := parseDuration(s)
+	if err != nil {
 		return fmt.Errorf("%w; or off", err)
 	}
-	v, err := time.ParseDuration(s)
-	if err == nil && v <= 0 {
+	if v <= 0 {
 		err = errors.New("must be positive, or off")
 	}
 	*d = offDuration(v)

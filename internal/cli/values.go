@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/internal/input/duration"
 	"github.com/coordd/coordd/internal/input/lists"
 )
 
@@ -95,17 +96,19 @@ func decimalNumber(text string) (string, error) {
 	return text, nil
 }
 
-// errDuration shows what a duration looks like.
-var errDuration = errors.New("must be a duration with its unit, like 500ms, 15s, 10m or 1h30m")
-
-func durationText(text string) (string, error) {
-	if _, err := time.ParseDuration(text); err != nil {
-		if wholePattern.MatchString(text) {
-			return "", fmt.Errorf("has no unit: %ss are seconds, %sm minutes", text, text)
-		}
-		return "", errDuration
+// parseDuration parses the duration of any flag.
+func parseDuration(text string) (time.Duration, error) {
+	d, err := duration.Parse(text)
+	if err != nil && wholePattern.MatchString(text) {
+		return 0, fmt.Errorf("has no unit: %ss are seconds, %sm minutes", text, text)
 	}
-	return text, nil
+	return d, err
+}
+
+// durationText rewrites a duration in nanoseconds, because pflag does not parse days.
+func durationText(text string) (string, error) {
+	d, err := parseDuration(text)
+	return fmt.Sprintf("%dns", d.Nanoseconds()), err
 }
 
 // truthText takes the words that YAML and people have for a truth value.
