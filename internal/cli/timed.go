@@ -40,10 +40,9 @@ const (
 	longestWindow  = time.Minute
 )
 
-// window is how long a lease must be for count IDs. A shorter one lets the worker go on earlier for whoever is next.
-func (f *timedFormat) window(count int64) time.Duration {
-	need := time.Duration((count+f.steps-1)/f.steps) * time.Millisecond
-	return max(need, shortestWindow)
+// span is how many milliseconds count IDs need. Leasing more would push the worker's next IDs into the future.
+func (f *timedFormat) span(count int64) time.Duration {
+	return time.Duration((count+f.steps-1)/f.steps) * time.Millisecond
 }
 
 // nextTimed draws IDs from a worker's window: it leases one that is long enough, and writes the IDs from its beginning on.
@@ -78,12 +77,21 @@ func (c *clientFlags) nextTimed(cmd *cobra.Command, format, pool string, named b
 // stays the caller's, because the next window of the worker begins behind it.
 func leaseWorker(ctx context.Context, o *client.Operator, pool string, f *timedFormat, count int64) (*coorddv1.WorkerReply, error) {
 	w := &coorddv1.WorkerReply{}
-	req := &coorddv1.WorkerAcquireRequest{Workers: f.workers, Window: durationpb.New(f.window(count))}
-	err := o.Execute(ctx, "worker.acquire", pool, req, w)
+	req := &coorddv1.WorkerAcquireRequest{Workers: f.workers, Window: durationpb.New(max(f.span(count), shortestWindow)),
+		FirstWindow: durationpb.New(f.span(count))}
+	acquire := func() error {
+		err := o.Execute(ctx, "worker.acquire", pool, req, w)
+		if req.FirstWindow != nil && codeOf(err) == coorddv1.CodeBadRequest { // leaders up to 0.2.0 reject first_window
+			req.FirstWindow = nil
+			err = o.Execute(ctx, "worker.acquire", pool, req, w)
+		}
+		return err
+	}
+	err := acquire()
 	if codeOf(err) == coorddv1.CodeLimitMismatch { // it is there, with another size: a smaller one fits too
 		if err = fits(ctx, o, pool, f); err == nil {
 			req.Workers = 0
-			err = o.Execute(ctx, "worker.acquire", pool, req, w)
+			err = acquire()
 		}
 	}
 	if err != nil {

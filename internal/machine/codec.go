@@ -14,7 +14,7 @@ import (
 // CommandVersion is the highest version of an entry's data that this program writes and reads. It reads all lower
 // ones too. Version 1 knows exclusive locks, sessions and sequences; version 2 all kinds of locks, elections, barriers and
 // latches; version 3 dense sequences, purposes of ranges, worker pools and timestamps; version 4 other limits for semaphores in use; version 5 takes;
-// version 6 marks; version 7 takes that execute at most once, and guest seqs.
+// version 6 marks; version 7 takes that execute at most once, guest seqs, and workers with short or returned rectangles.
 const CommandVersion = 7
 
 // OnceVersion is the first command version after release 0.2.0.
@@ -34,7 +34,7 @@ const usualSnapshot = 3
 const (
 	flagSecret   = 1 << 0
 	flagEnvelope = 1 << 1
-	flagExtended = 1 << 2 // an acquire, take, create or alloc with what the first version of its kind doesn't know behind the rest
+	flagExtended = 1 << 2 // an acquire, take, create, alloc, or worker acquire or release with what the first version of its kind doesn't know behind the rest
 	flagAbandon  = 1 << 3 // Take.Abandon
 )
 
@@ -62,6 +62,9 @@ func EncodeCommands(cs []Command) ([]byte, error) {
 func EncodeCommandsAs(members uint32, cs []Command) ([]byte, error) {
 	most := byte(min(max(members, 1), CommandVersion))
 	version := min(most, usualVersion)
+	if most < OnceVersion {
+		cs = withoutWorkerHints(cs)
+	}
 	for i := range cs {
 		need := versionOf(&cs[i])
 		if need > most {
@@ -120,6 +123,9 @@ func versionOf(c *Command) byte {
 	case KindLockResize:
 		return 4
 	case KindSeqReserve, KindSeqConfirm, KindWorkerAcquire, KindWorkerExtend, KindWorkerRelease, KindWorkerAcceptClock, KindWorkerConfirm, KindTimestampWindow:
+		if c.extended() {
+			return OnceVersion
+		}
 		return 3
 	case KindSeqCreate, KindSeqAlloc:
 		if c.extended() {
@@ -146,6 +152,9 @@ func (c *Command) extended() bool {
 		return c.Create != nil && c.Create.Dense
 	case KindSeqAlloc:
 		return c.Alloc != nil && (c.Alloc.Purpose != ForNumbers || c.Alloc.Make)
+	case KindWorkerAcquire, KindWorkerRelease:
+		hint := c.workerHint()
+		return hint != nil && *hint != 0
 	}
 	return false
 }
@@ -252,6 +261,11 @@ func (f *fields) add(c *Command) {
 
 // rest is what a body has that is not compared.
 func (c *Command) rest(f *fields, flags byte) {
+	if hint := c.workerHint(); hint != nil && flags&flagExtended != 0 {
+		if f.int(hint); *hint == 0 {
+			f.r.fail("an empty extension is flagged")
+		}
+	}
 	t := c.Take
 	if t == nil {
 		return
@@ -289,7 +303,7 @@ func (f *fields) command(c *Command) uint64 {
 	flags := r.byte()
 	known := byte(flagSecret | flagEnvelope)
 	if c.Kind == KindLockAcquire && r.version >= 2 || (c.Kind == KindSeqCreate || c.Kind == KindSeqAlloc) && r.version >= 3 ||
-		c.Kind == KindLockTake && r.version >= OnceVersion {
+		(c.Kind == KindLockTake || c.Kind == KindWorkerAcquire || c.Kind == KindWorkerRelease) && r.version >= OnceVersion {
 		known |= flagExtended
 	}
 	if c.Kind == KindLockTake && flags&known&flagExtended != 0 {

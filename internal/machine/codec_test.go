@@ -36,6 +36,9 @@ func (c *Command) written() {
 	if a := c.Take; a != nil {
 		a.Reentrant, a.Holding = false, nil
 	}
+	if c.Kind == KindWorkerExtend {
+		c.Worker.UnusedFrom = 0
+	}
 	if a := c.Alloc; a != nil {
 		a.Purpose %= ForUUID7s + 1
 	}

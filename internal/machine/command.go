@@ -107,7 +107,7 @@ type Command struct {
 
 // Init carries what the first leader drew at random.
 type Init struct {
-	Domain uint16 // 1 to 32,767
+	Domain uint16 // 1 to 32,767; see NewDomain
 }
 
 // Serving tells how long clients need to find a new leader.
@@ -223,12 +223,15 @@ type SeqConfirm struct {
 type WorkerAcquire struct {
 	Workers uint32
 	Window  int64
+	First   int64 `json:",omitzero"` // length of the first rectangle; 0: Window
 }
 
 // WorkerLease names a lease that is to be extended or released.
 type WorkerLease struct {
 	Worker uint32
 	Lease  uint64
+	// UnusedFrom is the first millisecond that a release returns to the pool; 0: none.
+	UnusedFrom int64 `json:",omitzero"`
 }
 
 // AcceptClock makes the clock of its entry the highest one seen, if the operator's own, in Unix nanoseconds, is within a

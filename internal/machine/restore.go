@@ -68,10 +68,14 @@ func (l *loader) block(data []byte) error {
 	r := &f.r
 	for len(r.data) > 0 && r.err == nil {
 		kind := r.byte()
-		if l.version < SnapshotVersion && kind > lastKind[l.version] || !mayFollow(l.last, kind) {
+		place := kind
+		if kind == recSlotSince {
+			place = recSlot
+		}
+		if l.version < SnapshotVersion && kind > lastKind[l.version] || !mayFollow(l.last, place) {
 			return fmt.Errorf("%w: a record of kind %d after kind %d", errWire, kind, l.last)
 		}
-		l.last = kind
+		l.last = place
 		if err := l.record(kind, f); err != nil {
 			return err
 		}
@@ -182,7 +186,7 @@ func (l *loader) record(kind byte, f *fields) error {
 		default:
 			m.ranges.Add(o)
 		}
-	case recPool, recSlot, recRectangle:
+	case recPool, recSlot, recSlotSince, recRectangle:
 		return l.workers(kind, f)
 	case recTaken:
 		return l.putTaken(f)

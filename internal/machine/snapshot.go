@@ -41,6 +41,7 @@ const (
 	recYoungNonce byte = 24
 	recGuests     byte = 25
 	recGuestReply byte = 26
+	recSlotSince  byte = 27 // in place of a recSlot, for a slot with Since
 )
 
 // Save writes a snapshot of the view. It streams: what is in memory is one block. The view must not be that
@@ -57,7 +58,7 @@ func (v *View) Save(w io.Writer) error {
 // snapshotVersion is the lowest one that has all that there is.
 func (s *state) snapshotVersion() uint16 {
 	switch {
-	case s.taken.withTerms > 0 || s.recent.until != 0 || len(s.hosts()) > 0:
+	case s.taken.withTerms > 0 || s.recent.until != 0 || len(s.hosts()) > 0 || s.hasSlotSince():
 		return 6
 	case s.marks.Len() > 0:
 		return 5

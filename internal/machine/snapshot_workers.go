@@ -10,8 +10,14 @@ func (s *state) workerRecords(r *recorder) {
 		poolFields(&rec, &key, &q)
 		r.end(rec)
 		s.pools.Slots(key, func(worker uint32, l idgen.Slot) bool {
-			rec := r.begin(recSlot)
-			slotFields(&rec, &worker, &l)
+			kind := recSlot
+			if l.Since != 0 {
+				kind = recSlotSince
+			}
+			rec := r.begin(kind)
+			if slotFields(&rec, &worker, &l); kind == recSlotSince {
+				rec.int(&l.Since)
+			}
 			return r.end(rec)
 		})
 		return !r.over
@@ -21,6 +27,18 @@ func (s *state) workerRecords(r *recorder) {
 		o.rectangleFields(&rec)
 		return r.end(rec)
 	})
+}
+
+// hasSlotSince reports whether a slot needs the record of snapshot version 6.
+func (s *state) hasSlotSince() (found bool) {
+	s.pools.Ascend("", func(key string, _ idgen.Pool) bool {
+		s.pools.Slots(key, func(_ uint32, l idgen.Slot) bool {
+			found = l.Since != 0
+			return !found
+		})
+		return !found
+	})
+	return found
 }
 
 // workers reads a record of a pool, of a worker or of a rectangle.
@@ -35,10 +53,14 @@ func (l *loader) workers(kind byte, f *fields) error {
 			m.space(keyNamespace(key)).pools++
 			return m.pools.PutPool(key, q)
 		}
-	case recSlot:
+	case recSlot, recSlotSince:
 		var worker uint32
 		var s idgen.Slot
-		slotFields(f, &worker, &s)
+		if slotFields(f, &worker, &s); kind == recSlotSince {
+			if f.int(&s.Since); s.Since == 0 {
+				r.fail("an empty extension is flagged")
+			}
+		}
 		if r.err == nil {
 			return m.pools.PutSlot(worker, s)
 		}

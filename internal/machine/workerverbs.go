@@ -21,14 +21,15 @@ func (m *Machine) workerVerb(s *session, c *Command) Reply {
 		if r, ok := m.poolRoom(c.Namespace, key); !ok {
 			return r
 		}
-		g, err = m.pools.Acquire(key, idgen.Ask{Workers: c.WorkerAcquire.Workers, Window: c.WorkerAcquire.Window, Holder: by}, &m.clock, m.moment())
+		a := c.WorkerAcquire
+		g, err = m.pools.Acquire(key, idgen.Ask{Workers: a.Workers, Window: a.Window, First: a.First, Holder: by}, &m.clock, m.moment())
 		if m.pools.Len() > before {
 			m.space(c.Namespace).pools++
 		}
 	case KindWorkerExtend:
 		g, err = m.pools.Extend(key, c.Worker.Worker, c.Worker.Lease, by, &m.clock, m.moment())
 	case KindWorkerRelease:
-		if err = m.pools.Release(key, c.Worker.Worker, c.Worker.Lease); err == nil {
+		if err = m.pools.ReleaseUnused(key, c.Worker.Worker, c.Worker.Lease, by, c.Worker.UnusedFrom); err == nil {
 			return m.ok()
 		}
 	default:

@@ -58,9 +58,10 @@ type item struct {
 	cmd     int
 }
 
+// reads reports whether the response needs a view of the state.
 func (b *batch) reads() bool {
 	for i := range b.items {
-		if b.items[i].read != nil {
+		if it := &b.items[i]; it.read != nil || it.verb != nil && it.verb.shows {
 			return true
 		}
 	}

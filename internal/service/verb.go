@@ -141,7 +141,7 @@ var verbs = []*verb{
 	{name: "id.get", named: true, request: newOf[coorddv1.SequenceRequest], read: readSequence},
 	{name: "id.list", request: newOf[coorddv1.SequenceListRequest], read: readSequences, big: true},
 
-	{name: "worker.acquire", named: true, kind: machine.KindWorkerAcquire,
+	{name: "worker.acquire", named: true, kind: machine.KindWorkerAcquire, shows: true,
 		request: newOf[coorddv1.WorkerAcquireRequest], fill: fillWorkerAcquire, reply: replyWorker},
 	{name: "worker.extend", named: true, kind: machine.KindWorkerExtend,
 		request: newOf[coorddv1.WorkerExtendRequest], fill: fillWorkerExtend, reply: replyWorker},
@@ -178,6 +178,10 @@ func (v *verb) opens() bool {
 // answer makes the answer of a command, or the error to send instead.
 func (v *verb) answer(s *Service, c *call, name string, asked proto.Message, r *machine.Reply) (proto.Message, *coorddv1.Error) {
 	switch {
+	case r.Code == machine.CodePoolFull && c.view != nil:
+		e := s.errorOf(v, name, r)
+		e.Message += mainOwners(c.view, c.ns, name)
+		return nil, e
 	case r.Code != machine.OK:
 		return nil, s.errorOf(v, name, r)
 	case v.compose != nil:

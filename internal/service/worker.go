@@ -1,6 +1,11 @@
 package service
 
 import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -26,7 +31,14 @@ func fillWorkerAcquire(_ *Limits, pm proto.Message, c *machine.Command) *coorddv
 	case m.Workers > idgen.MaxWorkers:
 		return badRequest("workers %d is out of range: a pool has 1 to %d", m.Workers, idgen.MaxWorkers)
 	}
-	c.WorkerAcquire = &machine.WorkerAcquire{Workers: m.Workers, Window: int64(window)}
+	first, bad := duration("first_window", m.FirstWindow, 0)
+	if bad != nil {
+		return bad
+	}
+	if most := cmp.Or(window, time.Duration(idgen.DefaultWindow)); m.FirstWindow != nil && (first < time.Millisecond || first > most) {
+		return badRequest("first_window %v is out of range: %v to the window, %v", first, time.Millisecond, most)
+	}
+	c.WorkerAcquire = &machine.WorkerAcquire{Workers: m.Workers, Window: int64(window), First: int64(first)}
 	return nil
 }
 
@@ -37,7 +49,15 @@ func fillWorkerExtend(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1
 
 func fillWorkerRelease(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 	m := pm.(*coorddv1.WorkerReleaseRequest)
-	return fillLease(m.Worker, m.Lease, c)
+	// A time in another unit must not return milliseconds that were used.
+	if m.UnusedFrom != 0 && (m.UnusedFrom < idgen.Epoch || m.UnusedFrom > idgen.LastMilli+1) {
+		return badRequest("unused_from %d is out of range: Unix milliseconds from %d to %d", m.UnusedFrom, idgen.Epoch, idgen.LastMilli+1)
+	}
+	if bad := fillLease(m.Worker, m.Lease, c); bad != nil {
+		return bad
+	}
+	c.Worker.UnusedFrom = m.UnusedFrom
+	return nil
 }
 
 func fillLease(worker uint32, lease uint64, c *machine.Command) *coorddv1.Error {
@@ -58,6 +78,36 @@ func replyWorker(_ *Service, _ *call, r *machine.Reply) proto.Message {
 
 func replyWorkerRelease(_ *Service, _ *call, r *machine.Reply) proto.Message {
 	return &coorddv1.WorkerReleaseReply{Index: r.Index}
+}
+
+// mostOwners is how many owners a POOL_FULL error names.
+const mostOwners = 3
+
+// mainOwners returns the suffix of a POOL_FULL message that names the owners with the most workers.
+func mainOwners(v *machine.View, ns, name string) string {
+	x, _ := v.Pool(ns, name)
+	held := make(map[string]int)
+	for i := range x.Slots {
+		switch slot := &x.Slots[i]; {
+		case !slot.Leased:
+		case slot.Owner == "":
+			held[fmt.Sprintf("session %d", slot.Session)]++
+		default:
+			held[quote(slot.Owner)]++
+		}
+	}
+	if len(held) == 0 {
+		return ""
+	}
+	owners := slices.SortedFunc(maps.Keys(held), func(a, b string) int { return cmp.Or(held[b]-held[a], cmp.Compare(a, b)) })
+	var parts []string
+	for _, owner := range owners[:min(len(owners), mostOwners)] {
+		parts = append(parts, fmt.Sprintf("%s holds %d", owner, held[owner]))
+	}
+	if more := len(owners) - mostOwners; more > 0 {
+		parts = append(parts, fmt.Sprintf("and %d more", more))
+	}
+	return "; main owners: " + strings.Join(parts, ", ")
 }
 
 // slotBytes is more than a slot takes in an answer besides its owner, in JSON.

@@ -42,6 +42,9 @@ func TestWorkers(t *testing.T) {
 	}
 	refuse("worker.acquire.eu", `,"workers":3`, "LIMIT_MISMATCH")
 	refuse("worker.acquire.eu", ``, "POOL_FULL")
+	refuse("worker.acquire.eu", `,"first_window":"0s"`, "BAD_REQUEST")
+	refuse("worker.acquire.eu", `,"first_window":"11s"`, "BAD_REQUEST")
+	refuse("worker.release.eu", `,"worker":0,"lease":"1","unused_from":"1764102778"`, "BAD_REQUEST") // seconds
 	lease := func(o object) string { return fmt.Sprintf(`,"worker":%v,"lease":%q`, o["worker"], o.Str("lease")) }
 	do("worker.extend.eu", lease(first)).Is(t, "ts_hi="+first.Str("ts_hi"), "lease="+first.Str("lease")) // before half of it is over
 	refuse("worker.extend.eu", fmt.Sprintf(`,"worker":0,"lease":%q`, second.Str("lease")), "LEASE_LOST")

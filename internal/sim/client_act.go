@@ -20,6 +20,7 @@ var clientOps = []string{
 	"purpose refused", "UUID made", "UUID of version 7 made", "reserve", "confirm", "give back", "number given once more", "reservation came back",
 	"confirmation refused", "lease a worker", "extend a worker's lease", "release a worker", "worker taken over", "lease lost", "pool full",
 	"another pool size refused", "rectangle told again", "clock refused", "accept a clock", "clock accepted", "other clock not accepted",
+	"short rectangle", "unused time returned", "returned time leased again",
 	"snowflake made", "stamp refused", "millisecond borrowed", "timestamps", "timestamps after a round", "window of timestamps refused",
 	"ask where a number came from", "restored number refused", "restored pool refused", "pool confirmed",
 	"read a lock", "read a sequence", "stale read", "write",
@@ -57,6 +58,7 @@ func (w *world) serve() {
 	w.parties = uint64(2 + rnd.intn(2))
 	takes := newStream(w.opt.Seed, "takes", 0) // of its own, so that the other seeds are as they are
 	w.takers = takes.chance(3)
+	w.shortLeases = w.opt.Seed >= firstShortLeaseSeed && w.opt.Seed%shortLeaseCycle == firstShortLeaseSeed%shortLeaseCycle
 	count := 5 + rnd.intn(16)
 	if w.opt.Pace == Long {
 		count = 3 + rnd.intn(4)

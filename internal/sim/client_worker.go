@@ -7,6 +7,13 @@ import (
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
+// From firstShortLeaseSeed on, in one seed of shortLeaseCycle, leases begin with a short rectangle and a release returns
+// the unused time. The other seeds draw nothing for that, so the seeds recorded for other mutants stay valid.
+const (
+	firstShortLeaseSeed = 63
+	shortLeaseCycle     = 8
+)
+
 // workerPool is a pool that clients lease workers of.
 type workerPool struct {
 	name    string
@@ -38,6 +45,7 @@ type worker struct {
 	last   int64                   // Unix milliseconds of the last stamp
 	step   int
 	gone   bool
+	closed bool // the release returned the unused time
 }
 
 // lease asks for a worker of a pool.
@@ -57,17 +65,38 @@ func (c *client) lease() {
 	if c.rnd.chance(20) {
 		in.Workers = 7
 	}
+	if c.w.shortLeases && !c.rnd.chance(4) {
+		in.First = int64(c.rnd.between(time.Millisecond, 500*time.Millisecond).Truncate(time.Millisecond))
+	}
 	sent := c.stampClock()
 	s.leases(replicated.Command{Kind: replicated.KindWorkerAcquire, Namespace: namespace, Name: pool.name, WorkerAcquire: in}, "lease a worker", func(r *replicated.Reply) {
 		if c.leasing = false; r == nil || r.Code != replicated.OK || c.life != life {
 			return
 		}
-		k := &worker{WorkerReply: *r.Worker, c: c, pool: pool, window: time.Duration(in.Window), from: sent}
+		k := &worker{WorkerReply: *r.Worker, c: c, pool: pool, window: spanOf(r.Worker), from: sent}
 		c.worker = k
 		c.inspect(k.origin(r), r.Worker.TsLo)
 		k.plan(k.window / 2)
 		k.stamp(2)
+		if c.w.shortLeases && c.rnd.chance(2) {
+			c.later(c.rnd.between(0, 2*k.window), k.endJob)
+		}
 	})
+}
+
+// endJob ends a short-lived process, and starts the next one.
+func (k *worker) endJob() {
+	if k.gone || k.c.w.idle {
+		return
+	}
+	k.stamp(2)
+	k.release()
+	k.c.lease()
+}
+
+// spanOf returns the length of a rectangle.
+func spanOf(r *replicated.WorkerReply) time.Duration {
+	return time.Duration(r.TsHi-r.TsLo) * time.Millisecond
 }
 
 // plan has the lease extended after a while, when half a window is left.
@@ -130,7 +159,7 @@ func (k *worker) take(r *replicated.WorkerReply) bool {
 		k.TsLo, k.TsHi = k.next.TsLo, k.next.TsHi
 	}
 	next := *r
-	k.next = &next
+	k.next, k.window = &next, spanOf(r)
 	return true
 }
 
@@ -153,7 +182,11 @@ func (k *worker) release() {
 		return
 	}
 	k.drop()
-	s.execute("release a worker", k.command(replicated.KindWorkerRelease), func(*replicated.Reply) {})
+	cmd := k.command(replicated.KindWorkerRelease)
+	if k.c.w.shortLeases && !k.c.rnd.chance(4) {
+		k.closed, cmd.Worker.UnusedFrom = true, k.last+1
+	}
+	s.execute("release a worker", cmd, func(*replicated.Reply) {})
 }
 
 // stampClock is the clock that stamps go by: it may be as wrong as can be.
@@ -161,6 +194,9 @@ func (c *client) stampClock() time.Duration { return c.instant().Mono + c.stampJ
 
 // stamp composes IDs by the client's clock, as many as fit into the time that it was given.
 func (k *worker) stamp(n int) {
+	if k.closed {
+		return
+	}
 	for range n {
 		now := k.c.stampClock()
 		at, step := max(k.last, k.TsLo, k.TsLo+int64((now-k.from)/time.Millisecond)), 0

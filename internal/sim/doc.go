@@ -17,6 +17,9 @@
 // without a look and under holds of every kind, and delete marks. Only a live, exclusive holder may mark, in the entry that releases its
 // lock; no mark is replaced; no job begins while it has one; and each state and snapshot has just the marks whose time is not over.
 //
+// In one seed of eight, from seed 63 on, worker leases begin with short rectangles and releases return the unused time. The next lease
+// begins exactly where the used time ends, and no ID repeats.
+//
 // In about one seed of four clients also read locks and sequences at any node, linearizably or at least at an index. A linearizable
 // read shows all that was committed anywhere when it came, and that of a lock joins the lock's history; the other kind has its index,
 // and only one that was not committed is said to be of the future. A node that is removed, recovering or cut off refuses at once, no read waits

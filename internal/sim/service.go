@@ -141,6 +141,7 @@ func (r *leadership) propose(cmds []replicated.Command, calls []*message, done f
 	} else if err != nil {
 		w.fail("node %d can't encode %d commands: %v", n.id, len(cmds), err)
 	}
+	w.asEncoded(cmds, data)
 	index, term, err := n.core.Propose([]raft.Proposal{{Kind: raft.EntryCommand, Wall: n.wall(), Data: data}}, n.clock())
 	if err == nil {
 		if w.seen.proposed[position{index, term}] = cmds; w.http != nil {

@@ -20,9 +20,13 @@ type seenSlot struct {
 	lease  uint64 // 0: nobody has it
 	until  int64  // cluster time
 	window int64
-	floor  int64     // Unix milliseconds: the end of its last rectangle
-	at     int64     // cluster time at which that was given
-	given  []stretch // all of them
+	span   int64 // of the last rectangle
+	short  bool  // the lease was acquired with a first window
+	// returned is the floor before the last release lowered it, until the next rectangle.
+	returned int64
+	floor    int64     // Unix milliseconds: the end of its last rectangle
+	at       int64     // cluster time at which that was given
+	given    []stretch // all of them
 }
 
 // stretch is the time of a rectangle, in Unix milliseconds.
@@ -110,12 +114,50 @@ func (b *idBook) workers(c *replicated.Command, r *replicated.Reply) {
 			b.wrong(c, r, "that is not who has it")
 		}
 		if s != nil {
+			b.returnUnused(c, s)
 			s.lease = 0
 		}
 	case replicated.KindWorkerAcceptClock:
 		b.acceptedClock(c, r)
 	case replicated.KindWorkerConfirm:
 		b.confirmed(c, r, p)
+	}
+}
+
+// asEncoded gives the worker commands the bodies that their entry has: during an upgrade the encoder drops their hints.
+func (w *world) asEncoded(cmds []replicated.Command, data []byte) {
+	if !w.shortLeases {
+		return
+	}
+	encoded, err := replicated.DecodeCommands(data)
+	if err != nil {
+		w.fail("an encoded entry cannot be decoded: %v", err)
+	}
+	for i := range encoded {
+		cmds[i].WorkerAcquire, cmds[i].Worker = encoded[i].WorkerAcquire, encoded[i].Worker
+	}
+}
+
+// returnUnused removes the time that a release returns from the last rectangles, as far as they went to the releasing
+// process under this lease.
+func (b *idBook) returnUnused(c *replicated.Command, s *seenSlot) {
+	from, before := c.Worker.UnusedFrom, s.floor
+	for i := len(s.given) - 1; from != 0 && i >= 0; i-- {
+		x := &s.given[i]
+		if x.lease != s.lease || !x.of(c) {
+			break
+		}
+		s.floor = min(s.floor, max(from, x.lo))
+		if x.hi = min(x.hi, s.floor); x.hi == x.lo {
+			s.given = s.given[:i]
+		}
+		if !s.short {
+			break
+		}
+	}
+	if s.floor < before {
+		s.returned = before
+		b.w.operated("unused time returned")
 	}
 }
 
@@ -192,7 +234,11 @@ func (b *idBook) leased(c *replicated.Command, r *replicated.Reply, p *seenPool)
 		case s.lease != 0:
 			b.w.operated("worker taken over")
 		}
-		s.window = window
+		s.window, s.span, s.short = window, window, in.First != 0
+		if s.short {
+			s.span = in.First
+			b.w.operated("short rectangle")
+		}
 		s.lease, b.lease, b.pools[c.Name] = x.Lease, x.Lease, p
 		b.rectangle(c, r, p, s, 0)
 	}
@@ -208,13 +254,16 @@ func (b *idBook) rectangle(c *replicated.Command, r *replicated.Reply, p *seenPo
 		}
 	}
 	b.accepted(c, r)
-	if x.TsLo < s.floor || x.TsLo < idgen.Epoch || x.TsHi > idgen.LastMilli+1 || x.TsHi-x.TsLo != s.window/1e6 || x.Until < b.now+s.window ||
+	if x.TsLo != max(s.floor, idgen.Millis(b.wall)) || x.TsLo < idgen.Epoch || x.TsHi > idgen.LastMilli+1 || x.TsHi-x.TsLo != s.span/1e6 || x.Until < b.now+s.span ||
 		x.TsLo*1e6 > b.limit(p)+int64(time.Hour+more)+clockSlack {
 		b.w.fail("entry %d at %v gives worker %d of %q %+v; its floor is %d, its window %v", b.index, time.Duration(b.now), x.Worker, c.Name, *x, s.floor,
 			time.Duration(s.window))
 	}
 	s.given = append(s.given, stretch{x.Lease, x.TsLo, x.TsHi, b.index, c.Session, c.Generation})
-	s.floor, s.until, s.at = x.TsHi, x.Until, b.now
+	if x.TsLo < s.returned {
+		b.w.operated("returned time leased again")
+	}
+	s.floor, s.until, s.at, s.returned = x.TsHi, x.Until, b.now, 0
 }
 
 func (b *idBook) extended(c *replicated.Command, r *replicated.Reply, p *seenPool) {
@@ -238,17 +287,18 @@ func (b *idBook) extended(c *replicated.Command, r *replicated.Reply, p *seenPoo
 		b.wrong(c, r, "it is this lease")
 	case x.TsHi == s.floor: // the last one, again
 		last := s.given[len(s.given)-1]
-		early := b.now-s.at <= s.window/2 || s.until-b.now >= s.window
+		early := b.now-s.at <= s.span/2 || s.until-b.now >= s.span
 		if last.lo != x.TsLo || last.lease != x.Lease || x.Until != s.until || !early || !last.of(c) {
 			b.w.fail("entry %d answers lease %d of worker %d of %q with %+v, given at %v, at %v", b.index, s.lease, x.Worker, c.Name, *x, time.Duration(s.at),
 				time.Duration(b.now))
 		}
 		b.w.operated("rectangle told again")
 	default:
-		if s.until-b.now > s.window && s.given[len(s.given)-1].of(c) {
+		if s.until-b.now > s.span && s.given[len(s.given)-1].of(c) {
 			b.w.fail("entry %d extends lease %d of worker %d of %q, which reaches until %v at %v, by more", b.index, s.lease, x.Worker, c.Name,
 				time.Duration(s.until), time.Duration(b.now))
 		}
+		s.span = min(2*s.span, s.window)
 		b.rectangle(c, r, p, s, time.Minute)
 	}
 }

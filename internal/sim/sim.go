@@ -139,6 +139,7 @@ type world struct {
 	parties     uint64 // of barriers
 	jobs        bool   // clients do jobs once
 	readers     bool   // clients read at any node
+	shortLeases bool   // workers begin with short rectangles and return unused time
 	takers      bool   // clients open sessions by taking locks
 	restored    []*restored
 	domain      uint16 // the greatest one of a cluster that was restored

@@ -1,11 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
 	"time"
+	"weak"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -18,6 +20,9 @@ import (
 
 // maxWindow is what the service leases at a time at the most.
 const maxWindow = time.Minute
+
+// firstWindow is the length of a lease's first window, unless the caller sets [Window].
+const firstWindow = 250 * time.Millisecond
 
 // snowflake leases a worker and returns the source of its IDs.
 func (x *sequenceSet) snowflake(ctx context.Context, pool string, opts []SnowflakeOption) (*Snowflake, error) {
@@ -40,14 +45,18 @@ func (x *sequenceSet) snowflake(ctx context.Context, pool string, opts []Snowfla
 	case p.window < 0:
 		return nil, fmt.Errorf("worker pool %q: %w", pool, localError(coorddv1.CodeBadRequest, "a window of %v", p.window))
 	}
-	s := &Snowflake{lessor: p, source: flake.New(flake.Config{Layout: p.layout, Clock: x.c.clock, Spawn: x.c.spawn, Lessor: p,
+	x.releaseIf(ctx, func(handle weak.Pointer[Snowflake]) bool { return handle.Value() == nil })
+	s := new(Snowflake)
+	handle := weak.Make(s)
+	s.generator = generator{lessor: p, source: flake.New(flake.Config{Layout: p.layout, Clock: x.c.clock, Spawn: x.c.spawn, Lessor: p,
+		Idle: p.window, Forgotten: func() bool { return handle.Value() == nil },
 		Wait: x.cfg.timeout + x.cfg.timeout/10})} // a session that can't be opened is told of by then
 	x.mu.Lock()
 	if x.closed {
 		x.mu.Unlock()
 		return nil, s.wrap(ctx, ErrClosed)
 	}
-	x.flakes[s] = struct{}{}
+	x.flakes[s.generator] = handle
 	x.mu.Unlock()
 	if err := s.source.Ready(ctx); err != nil {
 		err = s.wrap(ctx, err)
@@ -57,7 +66,7 @@ func (x *sequenceSet) snowflake(ctx context.Context, pool string, opts []Snowfla
 	return s, nil
 }
 
-func (x *sequenceSet) forgetSnowflake(s *Snowflake) {
+func (x *sequenceSet) forgetSnowflake(s generator) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	delete(x.flakes, s)
@@ -65,22 +74,32 @@ func (x *sequenceSet) forgetSnowflake(s *Snowflake) {
 
 // releaseWorkers gives all workers back, as far as that is possible in a moment.
 func (x *sequenceSet) releaseWorkers(ctx context.Context) {
+	x.releaseIf(ctx, func(weak.Pointer[Snowflake]) bool { return true })
+}
+
+// releaseIf closes the generators that match, and waits briefly for the release of their workers.
+func (x *sequenceSet) releaseIf(ctx context.Context, match func(weak.Pointer[Snowflake]) bool) {
+	var closing []generator
 	x.mu.Lock()
-	if len(x.flakes) == 0 {
-		x.mu.Unlock()
+	for s, handle := range x.flakes {
+		if match(handle) {
+			closing = append(closing, s)
+		}
+	}
+	x.mu.Unlock()
+	if len(closing) == 0 {
 		return
 	}
 	ctx, cancel := clock.WithTimeout(ctx, x.c.clock, min(withdrawWait, x.cfg.timeout), errCallTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	for s := range x.flakes {
+	for _, s := range closing {
 		wg.Go(func() {
 			if err := s.close(ctx); err != nil {
 				x.cfg.log.Warn("give a worker back", "error", err)
 			}
 		})
 	}
-	x.mu.Unlock()
 	wg.Wait()
 }
 
@@ -104,7 +123,10 @@ func (p *poolLessor) Lease(ctx context.Context, last *flake.Window) (flake.Windo
 		if err != nil {
 			return flake.Window{}, err
 		}
-		l, err := p.leaseIn(ctx, s, last)
+		l, err := p.leaseIn(ctx, s, last, cmp.Or(p.window, firstWindow))
+		if last == nil && codeOf(err) == coorddv1.CodeBadRequest { // leaders up to 0.2.0 reject first_window
+			l, err = p.leaseIn(ctx, s, nil, 0)
+		}
 		if errors.Is(err, ErrSessionExpired) && !again {
 			continue // what it may have leased is used by nobody
 		}
@@ -115,7 +137,7 @@ func (p *poolLessor) Lease(ctx context.Context, last *flake.Window) (flake.Windo
 	}
 }
 
-func (p *poolLessor) leaseIn(ctx context.Context, s *Session, last *flake.Window) (flake.Window, error) {
+func (p *poolLessor) leaseIn(ctx context.Context, s *Session, last *flake.Window, first time.Duration) (flake.Window, error) {
 	verb, req := "worker.extend", proto.Message(nil)
 	if last != nil {
 		req = &coorddv1.WorkerExtendRequest{Worker: last.Worker, Lease: last.Lease}
@@ -123,6 +145,9 @@ func (p *poolLessor) leaseIn(ctx context.Context, s *Session, last *flake.Window
 		acquire := &coorddv1.WorkerAcquireRequest{Workers: uint32(p.workers)}
 		if p.window != 0 {
 			acquire.Window = durationpb.New(p.window)
+		}
+		if first != 0 {
+			acquire.FirstWindow = durationpb.New(first)
 		}
 		verb, req = "worker.acquire", acquire
 	}
@@ -203,8 +228,13 @@ func (p *poolLessor) trouble() error {
 	return c.trouble
 }
 
-func (p *poolLessor) release(ctx context.Context, last *flake.Window) error {
-	return p.set.execute(ctx, p.pool, "worker.release", &coorddv1.WorkerReleaseRequest{Worker: last.Worker, Lease: last.Lease}, &coorddv1.WorkerReleaseReply{})
+func (p *poolLessor) release(ctx context.Context, last *flake.Window, unusedFrom int64) error {
+	req := &coorddv1.WorkerReleaseRequest{Worker: last.Worker, Lease: last.Lease, UnusedFrom: unusedFrom}
+	err := p.set.execute(ctx, p.pool, "worker.release", req, &coorddv1.WorkerReleaseReply{})
+	if unusedFrom != 0 && codeOf(err) == coorddv1.CodeBadRequest { // leaders up to 0.2.0 reject unused_from
+		return p.release(ctx, last, 0)
+	}
+	return err
 }
 
 // send gives a worker back in the background.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"weak"
 
 	"google.golang.org/protobuf/proto"
 
@@ -27,7 +28,7 @@ type sequenceSet struct {
 
 	mu     sync.Mutex
 	all    map[rangesKey]*Sequence
-	flakes map[*Snowflake]struct{}
+	flakes map[generator]weak.Pointer[Snowflake]
 	closed bool
 }
 
@@ -38,7 +39,7 @@ type rangesKey struct {
 }
 
 func newSequenceSet(c *Client, cfg config, session func(context.Context) (*Session, error)) *sequenceSet {
-	x := &sequenceSet{c: c, cfg: cfg, session: session, all: make(map[rangesKey]*Sequence), flakes: make(map[*Snowflake]struct{})}
+	x := &sequenceSet{c: c, cfg: cfg, session: session, all: make(map[rangesKey]*Sequence), flakes: make(map[generator]weak.Pointer[Snowflake])}
 	x.v7.init(x)
 	x.stamps.init(c, cfg)
 	return x

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
@@ -19,15 +20,22 @@ import (
 // monotonic clock; when many are drawn it is read once a millisecond. More than 4,096 in a millisecond (Int53: 64) borrow
 // the next milliseconds of the window; a window of 10 s holds 40,960,000 IDs (640,000), and another one is had for each 10 s.
 //
-// The next window is leased at half of the last one: IDs go on for half a window without a leader, then calls wait. One that
-// is not used for a minute lets its lease run out, and waits for another window when it is used again. A machine that was
-// suspended for longer than its window leases another one before it goes on.
+// The next window is leased at half of the last one: IDs go on for half a window without a leader, then calls wait. Unless
+// [Window] is set, the first window is 250 ms long and each one doubles up to 10 s, so a short-lived process that exits
+// without Close blocks its worker only briefly. A machine that was suspended for longer than its window leases another
+// one before it goes on.
+//
+// Create one Snowflake per pool and process, and share it. A Snowflake stops renewing its lease when it is garbage
+// collected, or has produced no ID for a full window; the next call then waits for one request.
 //
 // The errors of its methods are an *[Error] with one of these codes, among others: POOL_FULL, all workers are leased;
 // LIMIT_MISMATCH, the pool has another size; TIME_OVERFLOW, the leader's clock is before the epoch, past the end of
 // 41 bits, or further ahead than can be believed; RESTORED, the pool comes from a backup and nobody has confirmed yet that the
 // old cluster is stopped.
-type Snowflake struct {
+type Snowflake struct{ generator }
+
+// generator is the part of a Snowflake that the client references, so that the Snowflake itself can be garbage collected.
+type generator struct {
 	source *flake.Source
 	lessor *poolLessor
 }
@@ -45,7 +53,8 @@ type snowflakeConfig struct {
 // uses a pool makes it; later its size does not change.
 func Workers(n int) SnowflakeOption { return func(c *snowflakeConfig) { c.workers = n } }
 
-// Window sets for how long a worker is leased at a time: 1 s to 60 s, default 10 s.
+// Window sets for how long a worker is leased at a time, from the first window on: 1 s to 60 s. By default, windows
+// grow from 250 ms to 10 s.
 func Window(d time.Duration) SnowflakeOption { return func(c *snowflakeConfig) { c.window = d } }
 
 // Int53 makes IDs below 2^53, which JavaScript's numbers hold exactly: with 6 bits of the worker and 6 of the step.
@@ -60,6 +69,7 @@ func (p *primitives) Snowflake(ctx context.Context, pool string, opts ...Snowfla
 // Next returns the next ID. It waits only if the window is used up or over; ctx, or the client's time-out, bounds that.
 func (s *Snowflake) Next(ctx context.Context) (int64, error) {
 	id, err := s.source.Next(ctx)
+	runtime.KeepAlive(s)
 	if err != nil {
 		return 0, s.wrap(ctx, err)
 	}
@@ -67,7 +77,11 @@ func (s *Snowflake) Next(ctx context.Context) (int64, error) {
 }
 
 // TryNext returns an ID if the window has one, and has another window leased if that is due.
-func (s *Snowflake) TryNext() (int64, bool) { return s.source.TryNext() }
+func (s *Snowflake) TryNext() (int64, bool) {
+	id, ok := s.source.TryNext()
+	runtime.KeepAlive(s)
+	return id, ok
+}
 
 // Worker returns the worker that was leased last. It changes when a lease was lost.
 func (s *Snowflake) Worker() int { return s.source.Worker() }
@@ -88,17 +102,17 @@ func (s *Snowflake) wrap(ctx context.Context, err error) error {
 	return fmt.Errorf("worker pool %q: %w", s.lessor.pool, err)
 }
 
-// Close gives the worker back. Calls that wait get [ErrClosed]. An error says that the service did not confirm it in time;
+// Close releases the worker and the unused rest of its window. Calls that wait get [ErrClosed]. An error says that the service did not confirm it in time;
 // the lease then runs out by itself.
 func (s *Snowflake) Close() error { return s.close(context.Background()) }
 
-func (s *Snowflake) close(ctx context.Context) error {
+func (s generator) close(ctx context.Context) error {
 	last := s.source.End()
 	s.lessor.set.forgetSnowflake(s)
 	if last == nil {
 		return nil
 	}
-	err := s.lessor.release(ctx, last)
+	err := s.lessor.release(ctx, last, s.source.UnusedFrom())
 	if err == nil || codeOf(err) == coorddv1.CodeLeaseLost {
 		return nil
 	}

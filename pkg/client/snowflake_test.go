@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -132,12 +133,12 @@ func TestSnowflakeOptionsAndErrors(t *testing.T) {
 		// The client's end, and a session's, give workers back at once.
 		s, err := c.NewSession(t.Context())
 		check(t, err)
-		if _, err := s.Snowflake(t.Context(), "one", Workers(1)); err != nil {
-			t.Fatal(err)
-		}
+		ofSession, err := s.Snowflake(t.Context(), "one", Workers(1))
+		check(t, err)
 		if err := s.Close(t.Context()); err != nil {
 			t.Error(err)
 		}
+		runtime.KeepAlive(ofSession)
 		snowflakeOf(t, c, "one")
 		if err := c.Close(); err != nil {
 			t.Error(err)
@@ -153,6 +154,7 @@ func TestSnowflakeOptionsAndErrors(t *testing.T) {
 			snowflakeOf(t, d, "two")
 		}
 		snowflakeOf(t, d, "one")
+		runtime.KeepAlive(b)
 	})
 }
 
@@ -188,6 +190,7 @@ func TestWorkersAreLeasedOnce(t *testing.T) {
 				if other := snowflakeOf(t, c, "p"); other.Worker() != 1 {
 					t.Errorf("the other worker is %d", other.Worker())
 				}
+				runtime.KeepAlive(s)
 				if n := len(r.each(t, "worker.extend")); n < 2 || n > 30 {
 					t.Errorf("%d requests for windows of 1 s in 3 s", n)
 				}

@@ -59,18 +59,29 @@ type Pool struct {
 type Slot struct {
 	Lease     uint64 // the last one; never given again in this cluster
 	Floor     int64  // no later rectangle begins below it
-	Lo        int64  // the last rectangle: from here, for a window
+	Lo        int64  // the last rectangle: from here, for a window or up to Floor
 	Window    int64
 	GrantedAt int64 // of the last rectangle
 	Until     int64 // somebody else may get the worker from here on; 0: it was released
 	Holder
+	// Since is the millisecond from which all rectangles went to Holder under this lease. It is 0 for a lease that
+	// was acquired without Ask.First and returned no time.
+	Since int64
 }
 
 // Leased reports whether somebody has the worker.
 func (s *Slot) Leased(now int64) bool { return s.Until > now }
 
 // hi is where the last rectangle ends.
-func (s *Slot) hi() int64 { return s.Lo + s.Window/int64(time.Millisecond) }
+func (s *Slot) hi() int64 { return s.Lo + s.span()/int64(time.Millisecond) }
+
+// span is the length of the last rectangle in nanoseconds.
+func (s *Slot) span() int64 {
+	if ms := s.Floor - s.Lo; s.Since != 0 && ms < s.Window/int64(time.Millisecond) {
+		return ms * int64(time.Millisecond)
+	}
+	return s.Window
+}
 
 // Rectangle is what one grant gives: Worker × [Lo, Hi), in Unix milliseconds, to stamp IDs with.
 type Rectangle struct {
@@ -160,6 +171,9 @@ type Ask struct {
 	Workers uint32
 	Window  int64
 	Holder
+	// First is the length of the first rectangle, limited to between 1 ms and Window; 0: Window. Each extension doubles
+	// the length until it reaches Window, so a holder that crashes blocks its worker in proportion to its lifetime.
+	First int64
 }
 
 // Acquire leases the worker that has the lowest floor, and the lowest number of those, among the ones that nobody has.
@@ -195,13 +209,20 @@ func (p *Pools) Acquire(key string, a Ask, c *Clock, t Moment) (Rectangle, error
 		return Rectangle{}, err
 	}
 	next := *s
-	next.Window, next.Holder = a.Window, a.Holder
+	next.Window, next.Holder, next.Since = a.Window, a.Holder, 0
+	span := a.Window
+	if a.First != 0 {
+		span = min(max(a.First, int64(time.Millisecond)), a.Window)
+	}
 	// An operator who confirmed a floor knows that it is ahead.
 	limit := max(c.estimate(t), q.Floor*int64(time.Millisecond))
-	if err := next.grant(t, plus(limit, MaxClockAhead)); err != nil {
+	if err := next.grant(t, span, plus(limit, MaxClockAhead)); err != nil {
 		return Rectangle{}, err
 	}
-	next.Until = plus(t.Now, next.Window)
+	if a.First != 0 {
+		next.Since = next.Lo
+	}
+	next.Until = plus(t.Now, next.span())
 	p.marks.Leases++
 	next.Lease = p.marks.Leases
 	if !there || worker == q.Used {
@@ -238,14 +259,14 @@ func (p *Pools) free(q *Pool, now int64) (worker uint32, slot *Slot, err error) 
 	return worker, slot, nil
 }
 
-// grant gives the slot its next rectangle, which may not begin beyond a limit (Unix nanoseconds).
-func (s *Slot) grant(t Moment, limit int64) error {
+// grant gives the slot its next rectangle of span nanoseconds, which may not begin beyond a limit (Unix nanoseconds).
+func (s *Slot) grant(t Moment, span, limit int64) error {
 	lo := max(Millis(t.Wall), s.Floor)
 	if ahead := lo - limit/int64(time.Millisecond); ahead > 0 {
 		return &FullError{Wait: ahead * int64(time.Millisecond),
 			text: fmt.Sprintf("the free worker was leased up to %s, too far ahead of the clock", milliText(lo))}
 	}
-	hi := lo + s.Window/int64(time.Millisecond)
+	hi := lo + span/int64(time.Millisecond)
 	if hi > LastMilli+1 {
 		return fmt.Errorf("%w: a window up to %s is asked for, and timestamps of 41 bits end at %s", ErrTimeOverflow, milliText(hi), milliText(LastMilli))
 	}
@@ -281,7 +302,7 @@ func (p *Pools) Extend(key string, worker uint32, lease uint64, by Holder, c *Cl
 	if err != nil {
 		return Rectangle{}, err
 	}
-	if early := t.Now-s.GrantedAt < s.Window/2 || s.Until-t.Now > s.Window; early && s.Holder.is(by) {
+	if early := t.Now-s.GrantedAt < s.span()/2 || s.Until-t.Now > s.span(); early && s.Holder.is(by) {
 		r := s.rectangle(q, worker)
 		r.Again = true
 		return r, nil
@@ -291,23 +312,40 @@ func (p *Pools) Extend(key string, worker uint32, lease uint64, by Holder, c *Cl
 	}
 	next := *s
 	// A lease that was given at the limit of Acquire is a window beyond it when it is extended in time.
-	if err := next.grant(t, plus(max(c.estimate(t), q.Floor*int64(time.Millisecond)), MaxClockAhead+MaxWindow)); err != nil {
+	if err := next.grant(t, min(2*s.span(), s.Window), plus(max(c.estimate(t), q.Floor*int64(time.Millisecond)), MaxClockAhead+MaxWindow)); err != nil {
 		return Rectangle{}, err
 	}
-	next.Until, next.Holder = plus(max(t.Now, s.Until), s.Window), by
+	if s.Since != 0 && !s.Holder.is(by) {
+		next.Since = next.Lo // the previous holder may still use the earlier rectangles
+	}
+	next.Until, next.Holder = plus(max(t.Now, s.Until), next.span()), by
 	p.slots.Set(q.slot(worker), &next)
 	c.see(t)
 	return next.rectangle(q, worker), nil
 }
 
-// Release ends a lease. What its holder has not used of its rectangle nobody will.
+// Release ends a lease. Its rectangles remain the holder's: no later lease overlaps them.
 func (p *Pools) Release(key string, worker uint32, lease uint64) error {
+	return p.ReleaseUnused(key, worker, lease, Holder{}, 0)
+}
+
+// ReleaseUnused ends a lease and lowers the worker's floor to from (Unix milliseconds; 0: the floor stays). The caller
+// guarantees that it has not used that or any later millisecond of the lease, and never will. The floor never drops into
+// a rectangle of another lease or another holder, whatever from is.
+func (p *Pools) ReleaseUnused(key string, worker uint32, lease uint64, by Holder, from int64) error {
 	q, s, err := p.held(key, worker, lease)
 	if err != nil {
 		return err
 	}
 	next := *s
 	next.Until = 0
+	if from != 0 && from < s.Floor && s.Holder.is(by) {
+		if next.Since == 0 {
+			next.Since = s.Lo
+		}
+		next.Floor = max(from, next.Since)
+		next.Lo = min(s.Lo, next.Floor)
+	}
 	p.slots.Set(q.slot(worker), &next)
 	return nil
 }

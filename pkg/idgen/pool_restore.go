@@ -59,6 +59,8 @@ func (p *Pools) Check(now int64) error {
 				fail("worker %d of pool %q has a rectangle from %d to %d, floor %d, and its pool %d", worker, key, s.Lo, s.hi(), s.Floor, q.Floor)
 			case q.Restored && s.Until != 0:
 				fail("worker %d of pool %q is leased, and the pool is restored", worker, key)
+			case s.Since != 0 && (s.Since < Epoch || s.Since > s.Lo || s.Floor < s.Lo || s.Floor == s.Lo && s.Until != 0):
+				fail("worker %d of pool %q is held since %d, with a rectangle from %d and floor %d", worker, key, s.Since, s.Lo, s.Floor)
 			}
 			leases[s.Lease] = true
 			return err == nil

@@ -8231,17 +8231,20 @@ func (x *IdWhoseReply) GetOrigin() *IdOrigin {
 // workers is the size of the pool, with which its first lease makes it (1 to 1,024; 0: 1,024 or as it is; another
 // one: LIMIT_MISMATCH). window: 1 s to 60 s, default 10 s.
 type WorkerAcquireRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	Secret        []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
-	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
-	Seq           uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
-	Ack           uint64                 `protobuf:"varint,5,opt,name=ack,proto3" json:"ack,omitempty"`
-	Cluster       string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	NotAfter      int64                  `protobuf:"varint,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
-	EventsSeen    uint64                 `protobuf:"varint,8,opt,name=events_seen,json=eventsSeen,proto3" json:"events_seen,omitempty"`
-	Workers       uint32                 `protobuf:"varint,9,opt,name=workers,proto3" json:"workers,omitempty"`
-	Window        *durationpb.Duration   `protobuf:"bytes,10,opt,name=window,proto3" json:"window,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Session    uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Secret     []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	Generation uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Seq        uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
+	Ack        uint64                 `protobuf:"varint,5,opt,name=ack,proto3" json:"ack,omitempty"`
+	Cluster    string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	NotAfter   int64                  `protobuf:"varint,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	EventsSeen uint64                 `protobuf:"varint,8,opt,name=events_seen,json=eventsSeen,proto3" json:"events_seen,omitempty"`
+	Workers    uint32                 `protobuf:"varint,9,opt,name=workers,proto3" json:"workers,omitempty"`
+	Window     *durationpb.Duration   `protobuf:"bytes,10,opt,name=window,proto3" json:"window,omitempty"`
+	// The length of the first rectangle: 1 ms up to window, which is the default. Each extension doubles the length until it
+	// reaches window. Ignored until all members are upgraded.
+	FirstWindow   *durationpb.Duration `protobuf:"bytes,11,opt,name=first_window,json=firstWindow,proto3" json:"first_window,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8342,6 +8345,13 @@ func (x *WorkerAcquireRequest) GetWorkers() uint32 {
 func (x *WorkerAcquireRequest) GetWindow() *durationpb.Duration {
 	if x != nil {
 		return x.Window
+	}
+	return nil
+}
+
+func (x *WorkerAcquireRequest) GetFirstWindow() *durationpb.Duration {
+	if x != nil {
+		return x.FirstWindow
 	}
 	return nil
 }
@@ -8559,17 +8569,21 @@ func (x *WorkerReply) GetWorkers() uint32 {
 }
 
 type WorkerReleaseRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	Secret        []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
-	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
-	Seq           uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
-	Ack           uint64                 `protobuf:"varint,5,opt,name=ack,proto3" json:"ack,omitempty"`
-	Cluster       string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	NotAfter      int64                  `protobuf:"varint,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
-	EventsSeen    uint64                 `protobuf:"varint,8,opt,name=events_seen,json=eventsSeen,proto3" json:"events_seen,omitempty"`
-	Worker        uint32                 `protobuf:"varint,9,opt,name=worker,proto3" json:"worker,omitempty"`
-	Lease         uint64                 `protobuf:"varint,10,opt,name=lease,proto3" json:"lease,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Session    uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Secret     []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	Generation uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Seq        uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
+	Ack        uint64                 `protobuf:"varint,5,opt,name=ack,proto3" json:"ack,omitempty"`
+	Cluster    string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	NotAfter   int64                  `protobuf:"varint,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	EventsSeen uint64                 `protobuf:"varint,8,opt,name=events_seen,json=eventsSeen,proto3" json:"events_seen,omitempty"`
+	Worker     uint32                 `protobuf:"varint,9,opt,name=worker,proto3" json:"worker,omitempty"`
+	Lease      uint64                 `protobuf:"varint,10,opt,name=lease,proto3" json:"lease,omitempty"`
+	// Unix milliseconds. The caller guarantees that it has not used this or any later millisecond of the lease, and never
+	// will, so the next lease of the worker may begin here. 0: the whole rectangle counts as used. Ignored until all members
+	// are upgraded.
+	UnusedFrom    int64 `protobuf:"varint,11,opt,name=unused_from,json=unusedFrom,proto3" json:"unused_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8670,6 +8684,13 @@ func (x *WorkerReleaseRequest) GetWorker() uint32 {
 func (x *WorkerReleaseRequest) GetLease() uint64 {
 	if x != nil {
 		return x.Lease
+	}
+	return 0
+}
+
+func (x *WorkerReleaseRequest) GetUnusedFrom() int64 {
+	if x != nil {
+		return x.UnusedFrom
 	}
 	return 0
 }
@@ -12616,7 +12637,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\acluster\x18\x04 \x01(\tR\acluster\"Q\n" +
 	"\fIdWhoseReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12+\n" +
-	"\x06origin\x18\x02 \x01(\v2\x13.coordd.v1.IdOriginR\x06origin\"\xb1\x02\n" +
+	"\x06origin\x18\x02 \x01(\v2\x13.coordd.v1.IdOriginR\x06origin\"\xef\x02\n" +
 	"\x14WorkerAcquireRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
@@ -12631,7 +12652,8 @@ const file_coordd_proto_rawDesc = "" +
 	"eventsSeen\x12\x18\n" +
 	"\aworkers\x18\t \x01(\rR\aworkers\x121\n" +
 	"\x06window\x18\n" +
-	" \x01(\v2\x19.google.protobuf.DurationR\x06window\"\x91\x02\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\x06window\x12<\n" +
+	"\ffirst_window\x18\v \x01(\v2\x19.google.protobuf.DurationR\vfirstWindow\"\x91\x02\n" +
 	"\x13WorkerExtendRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
@@ -12654,7 +12676,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05ts_hi\x18\x04 \x01(\x03R\x04tsHi\x12\x14\n" +
 	"\x05lease\x18\x05 \x01(\x04R\x05lease\x12\x14\n" +
 	"\x05until\x18\x06 \x01(\x03R\x05until\x12\x18\n" +
-	"\aworkers\x18\a \x01(\rR\aworkers\"\x92\x02\n" +
+	"\aworkers\x18\a \x01(\rR\aworkers\"\xb3\x02\n" +
 	"\x14WorkerReleaseRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
@@ -12669,7 +12691,9 @@ const file_coordd_proto_rawDesc = "" +
 	"eventsSeen\x12\x16\n" +
 	"\x06worker\x18\t \x01(\rR\x06worker\x12\x14\n" +
 	"\x05lease\x18\n" +
-	" \x01(\x04R\x05lease\"*\n" +
+	" \x01(\x04R\x05lease\x12\x1f\n" +
+	"\vunused_from\x18\v \x01(\x03R\n" +
+	"unusedFrom\"*\n" +
 	"\x12WorkerReleaseReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"-\n" +
 	"\x11WorkerPoolRequest\x12\x18\n" +
@@ -13245,45 +13269,46 @@ var file_coordd_proto_depIdxs = []int32{
 	92,  // 84: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
 	92,  // 85: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
 	151, // 86: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	102, // 87: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
-	101, // 88: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
-	101, // 89: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
-	76,  // 90: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
-	115, // 91: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
-	117, // 92: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
-	14,  // 93: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
-	12,  // 94: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	148, // 95: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
-	121, // 96: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	149, // 97: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	151, // 98: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	151, // 99: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	151, // 100: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
-	121, // 101: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
-	13,  // 102: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
-	121, // 103: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
-	151, // 104: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	139, // 105: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	138, // 106: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	151, // 107: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
-	121, // 108: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	151, // 109: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	152, // 110: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	152, // 111: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	150, // 112: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	137, // 113: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	135, // 114: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	151, // 115: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	136, // 116: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	152, // 117: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	151, // 118: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	151, // 119: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	151, // 120: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	121, // [121:121] is the sub-list for method output_type
-	121, // [121:121] is the sub-list for method input_type
-	121, // [121:121] is the sub-list for extension type_name
-	121, // [121:121] is the sub-list for extension extendee
-	0,   // [0:121] is the sub-list for field type_name
+	151, // 87: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
+	102, // 88: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
+	101, // 89: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
+	101, // 90: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
+	76,  // 91: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
+	115, // 92: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
+	117, // 93: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
+	14,  // 94: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
+	12,  // 95: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
+	148, // 96: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	121, // 97: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
+	149, // 98: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	151, // 99: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	151, // 100: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	151, // 101: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	121, // 102: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
+	13,  // 103: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
+	121, // 104: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
+	151, // 105: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	139, // 106: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	138, // 107: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	151, // 108: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	121, // 109: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
+	151, // 110: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	152, // 111: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	152, // 112: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	150, // 113: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	137, // 114: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	135, // 115: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	151, // 116: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	136, // 117: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	152, // 118: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	151, // 119: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	151, // 120: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	151, // 121: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	122, // [122:122] is the sub-list for method output_type
+	122, // [122:122] is the sub-list for method input_type
+	122, // [122:122] is the sub-list for extension type_name
+	122, // [122:122] is the sub-list for extension extendee
+	0,   // [0:122] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }

@@ -9,6 +9,7 @@
 package flake
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -44,6 +45,10 @@ type Config struct {
 	Spawn  pulse.Spawn
 	Lessor Lessor
 	Wait   time.Duration // how long a call waits for a window at the most
+	// Idle is how long after its last ID the source stops renewing its lease; 0: the service's default window.
+	Idle time.Duration
+	// Forgotten reports that no caller can reach the source any more, which also stops the renewals. It may be nil.
+	Forgotten func() bool
 }
 
 // Source makes IDs. Its methods may be called by any number of goroutines.
@@ -60,6 +65,9 @@ type Source struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
+	idle      time.Duration
+	forgotten func() bool
+
 	windows windows
 
 	// What the pulse's goroutine alone uses.
@@ -70,7 +78,8 @@ type Source struct {
 
 // New returns a source that has no window yet; the first call leases one.
 func New(cfg Config) *Source {
-	s := &Source{layout: cfg.Layout, clock: cfg.Clock, wait: cfg.Wait, lessor: cfg.Lessor}
+	s := &Source{layout: cfg.Layout, clock: cfg.Clock, wait: cfg.Wait, lessor: cfg.Lessor,
+		idle: cmp.Or(cfg.Idle, time.Duration(idgen.DefaultWindow)), forgotten: cfg.Forgotten}
 	s.pulse.Init(cfg.Clock, cfg.Spawn, s.beat, func() int64 { return s.counted })
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	none := newRectangle(cfg.Layout, Window{Lo: idgen.Epoch, Hi: idgen.Epoch})

@@ -269,7 +269,7 @@ func TestASuspendedMachineLeasesAnew(t *testing.T) {
 	})
 }
 
-// One that nobody uses keeps its worker for a minute and costs no more after that.
+// One that nobody uses keeps its worker for a window and costs no more after that.
 func TestAnIdleSnowflakeLetsItsWorkerGo(t *testing.T) {
 	t.Parallel()
 	inOurTime(t, func(t *testing.T) {
@@ -277,15 +277,15 @@ func TestAnIdleSnowflakeLetsItsWorkerGo(t *testing.T) {
 		a, _ := p.flake(t, Snowflake, 1, 0)
 		var d drawn
 		d.add(t, a, mustNext(t, a))
-		time.Sleep(45 * time.Second)
+		time.Sleep(9 * time.Second)
 		before := time.Now()
 		if d.add(t, a, mustNext(t, a)); time.Since(before) > 0 {
-			t.Errorf("after 45 s a call waited %v", time.Since(before))
+			t.Errorf("after 9 s a call waited %v", time.Since(before))
 		}
 		time.Sleep(2 * time.Minute)
 		asked := p.requests()
 		time.Sleep(time.Hour)
-		if p.requests() != asked || asked > 14 {
+		if p.requests() != asked || asked > 4 {
 			t.Errorf("%d requests, and %d more in an hour of idleness", asked, p.requests()-asked)
 		}
 		before = time.Now()

@@ -11,9 +11,7 @@ import (
 )
 
 const (
-	// idleSpan is for how long a source that is not used keeps its worker.
-	idleSpan = time.Minute
-	// earlyPause is until the next question after one that came too early for another window.
+	// earlyPause is the longest backoff after a request that came too early for another window.
 	earlyPause = 100 * time.Millisecond
 	// firstRetry and longestRetry are between questions that came to nothing.
 	firstRetry, longestRetry = 100 * time.Millisecond, time.Second
@@ -35,6 +33,7 @@ type windows struct {
 	timer   clock.Timer   // calls tick; nil until it is set first
 	changed chan struct{} // closed when a request ends
 	closed  bool
+	unused  int64 // once closed: the millisecond after the last ID
 
 	seen   int64         // the current rectangle's state when it was looked at last
 	usedAt time.Duration // monotonic: when that was another one than before
@@ -62,7 +61,7 @@ func (s *Source) stepLocked() {
 	if state := r.state.Load(); state != w.seen || w.parked > 0 {
 		w.seen, w.usedAt = state, now.Mono
 	}
-	if w.closed || now.Mono-w.usedAt >= idleSpan {
+	if w.closed || now.Mono-w.usedAt >= s.idle || s.forgotten != nil && s.forgotten() {
 		return
 	}
 	if w.spare != nil {
@@ -132,7 +131,7 @@ func (s *Source) refill() {
 	switch {
 	case err != nil:
 	case l.Lease == last.Lease && l.Hi == last.Hi && l.Worker == last.Worker:
-		w.err, w.pause = nil, now+earlyPause
+		w.err, w.pause = nil, now+min(earlyPause, l.Span()/10)
 	case l.Lease < last.Lease, l.Lease == last.Lease && (l.Lo < last.Hi || l.Worker != last.Worker):
 		err = errOld
 	default:
@@ -243,7 +242,7 @@ func (s *Source) End() *Window {
 		return nil
 	}
 	w.closed = true
-	s.cur.Load().drop()
+	w.unused = max(w.last, s.cur.Load().drop()) + 1
 	if w.timer != nil {
 		w.timer.Stop()
 	}
@@ -258,6 +257,13 @@ func (s *Source) End() *Window {
 		return nil
 	}
 	return &w.newest.Window
+}
+
+// UnusedFrom returns a millisecond that is later than every ID of the source. Call it after End.
+func (s *Source) UnusedFrom() int64 {
+	s.windows.mu.Lock()
+	defer s.windows.mu.Unlock()
+	return s.windows.unused
 }
 
 // Worker returns the worker of the newest window.
