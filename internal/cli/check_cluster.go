@@ -40,7 +40,8 @@ func checkClusterCommand() *cobra.Command {
 			"  nats          all are connected, and their servers to each other\n" +
 			"  disk          there is room, and writes go through\n" +
 			"  certificates  none ends within 30 days\n" +
-			"  round-trips   they are short beside the election timeout\n\n" +
+			"  round-trips   they are short beside the election timeout\n" +
+			"  id-domain     MariaDB's UUID type accepts all of the cluster's UUIDs\n\n" +
 			"Exit code 1 if a check failed, 5 if no node answers; a warning is no failure.",
 		Example: "  coordd check cluster\n  coordd check cluster -o json | jq -r '.checks[] | select(.result != \"ok\") | .advice'",
 		Args:    exactly(0),
@@ -155,6 +156,7 @@ func judgeCluster(st *clusterStatus, clocks map[string]time.Duration, now time.T
 	j.disk()
 	j.certificates(now)
 	j.roundTrips()
+	j.domain()
 	return &j.checkReport
 }
 

@@ -119,6 +119,16 @@ func changeSequence(verb, name string, req proto.Message) func(context.Context, 
 	}
 }
 
+// changeAndWarn advances or deletes a sequence, and warns that the change does not reach cached ranges. The warning goes to
+// standard error, so that standard output stays a table or a document.
+func changeAndWarn(c *clientFlags, cmd *cobra.Command, verb, name string, req proto.Message, show func(*coorddv1.SequenceReply) error) error {
+	if err := ask(c, cmd, changeSequence(verb, name, req), show); err != nil {
+		return err
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "coordd: running clients keep their cached ranges of sequence %q and continue to issue numbers from them; restart the clients to discard the ranges\n", name)
+	return nil
+}
+
 func printSequence(cmd *cobra.Command) func(*coorddv1.SequenceReply) error {
 	return func(r *coorddv1.SequenceReply) error {
 		return table(cmd.OutOrStdout(), sequenceHeader, sequenceRows([]*coorddv1.Sequence{r.GetSequence()}))
@@ -196,9 +206,12 @@ func sequenceNames(ctx context.Context, o *client.Operator, typed string) ([]str
 
 func seqAdvanceCommand(c *clientFlags) *cobra.Command {
 	cmd := &cobra.Command{Use: "advance NAME --to N", Short: "Move a sequence forward", Args: exactly(1), ValidArgsFunction: c.completeNames(sequenceNames),
-		Long: "Move a sequence forward, never back: --to is the next number that it gives.\n\n" +
+		Long: "Move a sequence forward, never back: --to is the next number that the cluster allocates. Running clients keep their\n" +
+			"cached ranges and continue to issue the earlier numbers in them: restart those clients before you use such numbers\n" +
+			"for anything else, such as an import.\n\n" +
 			"A sequence of a restored cluster gives no numbers until it was advanced, because nobody knows what the old cluster\n" +
-			"gave out after the backup: advance it past all of that. To where it stands is fine, and says that there was nothing.\n" +
+			"gave out after the backup: stop the old cluster and its clients, and set --to to the highest number that was issued plus\n" +
+			"the step (descending: the lowest). If no number was issued after the backup, use the sequence's NEXT.\n" +
 			"One that is made there later waits as well, unless it is made with --start.",
 		Example: "  coordd seq advance orders --to 1000000"}
 	var to int64
@@ -210,7 +223,7 @@ func seqAdvanceCommand(c *clientFlags) *cobra.Command {
 		if !cmd.Flags().Changed("to") {
 			return usagef("advance needs --to, the next number that the sequence gives")
 		}
-		return ask(c, cmd, changeSequence("id.advance", args[0], &coorddv1.SequenceAdvanceRequest{To: to}), printSequence(cmd))
+		return changeAndWarn(c, cmd, "id.advance", args[0], &coorddv1.SequenceAdvanceRequest{To: to}, printSequence(cmd))
 	}
 	return cmd
 }
@@ -220,12 +233,14 @@ func seqDeleteCommand(c *clientFlags) *cobra.Command {
 		Use: "delete NAME", Short: "Delete a sequence; a new one of that name gives other IDs", Args: exactly(1),
 		Example: "  coordd seq delete orders", ValidArgsFunction: c.completeNames(sequenceNames),
 		Long: "Delete a sequence. A new one of that name has another sequence ID, so that its UUIDs are others; its bare numbers\n" +
-			"begin anew. What is reserved of a dense one can't be confirmed any more.",
+			"begin anew. What is reserved of a dense one can't be confirmed any more.\n\n" +
+			"Running clients keep their cached ranges and continue to issue numbers from them. Restart those clients before the name\n" +
+			"is used again: otherwise the new sequence repeats their numbers.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := checkName("sequence", args[0]); err != nil {
 				return err
 			}
-			return ask(c, cmd, changeSequence("id.delete", args[0], &coorddv1.SequenceRequest{}), func(*coorddv1.SequenceReply) error {
+			return changeAndWarn(c, cmd, "id.delete", args[0], &coorddv1.SequenceRequest{}, func(*coorddv1.SequenceReply) error {
 				_, err := fmt.Fprintf(cmd.OutOrStdout(), "sequence %q is deleted\n", args[0])
 				return err
 			})

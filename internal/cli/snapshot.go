@@ -205,7 +205,8 @@ func snapshotRestoreCommand() *cobra.Command {
 			"of its own, so that nothing it gives out was given before, even if one file is restored twice. Nothing expires\n" +
 			"before its clients had time to find it.\n\n" +
 			"--domain is a number that no cluster of yours uses or used, up to 65535 and greater than the backup's (`snapshot\n" +
-			"inspect` shows it). The machine's clock must be right.\n\n" +
+			"inspect` shows it). Choose one above 32767: new clusters never have those, and MariaDB accepts all their UUIDs. The\n" +
+			"machine's clock must be right. Clients of the old cluster must be restarted or reconnect.\n\n" +
 			"What has no domain waits until you say where to go on, once the old cluster is stopped: sequences of bare numbers for\n" +
 			"`seq advance`, timestamps for `worker accept-clock`, worker pools for `worker confirm`. UUIDs go on at once.\n\n" +
 			"Then start it, and let the other members join, each with an empty directory. - for FILE is standard input.",
@@ -276,7 +277,11 @@ func printRebirth(cmd *cobra.Command, format outputFormat, r *daemon.Rebirth) er
 		"this state. Stop the old cluster and whoever draws from it; then, with the new one running, say where to go on:\n"+
 		"  timestamps      coordd worker accept-clock    (first: it also says that a clock far ahead of this state's is right)\n")
 	fmt.Fprintf(out, "  %-14s  coordd worker confirm POOL --floor TIME --old-cluster-stopped    for each of `coordd worker ls`, or one of any name\n", counted(r.Pools, "worker pool", "worker pools"))
-	fmt.Fprintf(out, "  %-14s  coordd seq advance NAME --to N    past all that was drawn, for each of `coordd seq ls` that gives bare numbers\n", counted(r.Sequences, "sequence", "sequences"))
+	fmt.Fprintf(out, "  %-14s  coordd seq advance NAME --to N    N is the highest issued number plus the step, for each of `coordd seq ls` that gives bare numbers\n", counted(r.Sequences, "sequence", "sequences"))
+	fmt.Fprint(out, "\nRestart or reconnect all clients: the new cluster rejects clients of the old one with WRONG_CLUSTER.\n")
+	if problem := domainProblem(uint32(r.Domain)); problem != "" {
+		fmt.Fprintf(out, "\nWarning: %s; %s.\n", problem, domainAdvice)
+	}
 	return nil
 }
 

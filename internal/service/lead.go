@@ -129,8 +129,7 @@ func (r *leadership) drawDomain() error {
 	}
 	var b [2]byte
 	_, _ = rand.Read(b[:]) // crypto/rand.Read never fails
-	d := binary.BigEndian.Uint16(b[:])%32767 + 1
-	return r.control(machine.Command{Kind: machine.KindInit, Init: &machine.Init{Domain: d}})
+	return r.control(machine.Command{Kind: machine.KindInit, Init: &machine.Init{Domain: machine.NewDomain(binary.BigEndian.Uint16(b[:]))}})
 }
 
 // control proposes a command of the service's own and waits for it.
