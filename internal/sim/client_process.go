@@ -139,14 +139,15 @@ func (c *client) start() { c.down = c.w.silent }
 
 // exchange is one question, which is sent again until it is answered.
 type exchange struct {
-	c     *client
-	what  string
-	build func() (message, bool) // anew for each try, so that ack and events_seen are fresh; false: nobody wants it any more
-	done  func(a *answer, sent lease.Instant)
-	tries core.Tries
-	sent  []lease.Instant
-	timer int
-	over  bool
+	c       *client
+	what    string
+	build   func() (message, bool) // anew for each try, so that ack and events_seen are fresh; false: nobody wants it any more
+	done    func(a *answer, sent lease.Instant)
+	tries   core.Tries
+	sent    []lease.Instant
+	replied int // the attempt that got the reply; two attempts may be sent at the same instant
+	timer   int
+	over    bool
 }
 
 // ask begins an exchange.
@@ -238,6 +239,7 @@ func (x *exchange) receive(try int, a *answer) {
 		x.over = true
 		c.answered, c.index = c.w.now, max(c.index, a.index)
 		c.w.served(x.what)
+		x.replied = try
 		x.done(a, x.sent[try])
 		return
 	}

@@ -87,7 +87,7 @@ func (x *wish) ask(what string, patience time.Duration, then func(*answer, *clie
 			return
 		}
 		s := &clientSession{c: c, id: a.reply.Session.ID, ttl: time.Duration(a.reply.Session.TTL), core: core.New(1, 0, c.w.clientDrift)}
-		if s.secret = secrets[slices.Index(e.sent, sent)]; a.reply.Take.Repeated {
+		if s.secret = secrets[e.replied]; a.reply.Take.Repeated {
 			copy(s.secret[:], a.reply.Take.Sealed)
 			c.w.operated("take answered by an earlier one")
 		}
