@@ -15,6 +15,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -174,7 +175,9 @@ func (st *clusterStatus) printTroubles(out io.Writer) error {
 				return err
 			}
 		}
-		if n.GetJoining() != "" && n.GetLeader() == "" && st.led() {
+		// A node that is rejected for its version still receives heartbeats, so it may know the leader.
+		tooOld := strings.Contains(n.GetJoining(), versiongate.ErrTooOld.Error())
+		if n.GetJoining() != "" && (n.GetLeader() == "" || tooOld) && st.led() {
 			if _, err := fmt.Fprintf(out, "\n%s is not taken in: %s\n", n.GetName(), n.GetJoining()); err != nil {
 				return err
 			}

@@ -10,6 +10,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/decide"
+	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -125,14 +126,11 @@ func (s *Service) versionFor(cmds []machine.Command) uint32 {
 	return s.lowestVersion()
 }
 
-// lowestVersion is the lowest command version among the members.
+// lowestVersion is the cluster version, or the lowest version that a member has reported if that is lower.
 func (s *Service) lowestVersion() uint32 {
 	version := s.node.ClusterVersion()
 	st := s.node.Status()
-	for _, m := range configOf(&st).Members {
-		version = min(version, m.Version)
-	}
-	return version
+	return versiongate.Lowest(version, configOf(&st).Members)
 }
 
 // withGuests replaces each request for a guest seq with the command that allocates one. Until all

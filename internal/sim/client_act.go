@@ -59,6 +59,9 @@ func (w *world) serve() {
 	takes := newStream(w.opt.Seed, "takes", 0) // of its own, so that the other seeds are as they are
 	w.takers = takes.chance(3)
 	w.shortLeases = w.opt.Seed >= firstShortLeaseSeed && w.opt.Seed%shortLeaseCycle == firstShortLeaseSeed%shortLeaseCycle
+	if w.gated = isVersionSeed(w.opt.Seed); w.gated {
+		w.rolling, w.takers, w.versions = true, true, map[position]uint32{}
+	}
 	count := 5 + rnd.intn(16)
 	if w.opt.Pace == Long {
 		count = 3 + rnd.intn(4)

@@ -109,7 +109,7 @@ func (t *truth) checkChange(w *world, n *node, c *configEntry) {
 	if conf.Version > before.conf.Version {
 		w.operated("version raised")
 		for i := range conf.Members {
-			if m := &conf.Members[i]; m.Version < conf.Version {
+			if m := &conf.Members[i]; m.Version < conf.Version && (m.Version != 0 || !m.Learner || !m.Incarnation.IsZero()) {
 				w.fail("node %d raises the version to %d at %d/%d; member %d has announced %d", n.id, conf.Version, index, term, m.ID, m.Version)
 			}
 		}
@@ -127,6 +127,9 @@ func (t *truth) promoted(w *world, n *node, c, before *configEntry, m raft.Membe
 	since := before.since[m.ID]
 	if since == 0 || m.Incarnation.IsZero() {
 		w.fail("node %d promotes member %d at %d/%d: to be promoted since %d, incarnation %v", n.id, m.ID, c.index, c.term, since, m.Incarnation)
+	}
+	if w.gated && m.Version == 0 && c.conf.Version > 0 {
+		w.fail("node %d promotes member %d at %d/%d, which has not reported a version", n.id, m.ID, c.index, c.term)
 	}
 	if peak := w.peak(m.ID, m.Incarnation); peak < since {
 		w.fail("node %d promotes member %d at %d/%d, which never came to %d, where it began: it had %d", n.id, m.ID, c.index, c.term, since, peak)

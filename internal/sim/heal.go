@@ -97,6 +97,7 @@ func (w *world) keepProposing(until time.Duration) {
 // heal ends what is wrong with a node.
 func (n *node) heal() {
 	n.held = false
+	n.upgrade()
 	n.standAgain()
 	n.disk.slow, n.disk.failing = 0, false
 	n.thaw()

@@ -54,9 +54,10 @@ func (n *node) applyOne(e *raft.Entry) {
 	if res.Err != nil {
 		n.w.fail("node %d can't apply %d/%d: %v", n.id, e.Index, e.Term, res.Err)
 	}
-	if v := n.machine.config.Version + n.w.firstVersion(); n.w.rolling && e.Kind == raft.EntryCommand && uint32(e.Data[0]) > v {
+	if v := n.machine.config.Version + n.w.firstVersion(); n.w.rolling && !n.w.gated && e.Kind == raft.EntryCommand && uint32(e.Data[0]) > v {
 		n.w.fail("entry %d/%d is of version %d; node %d is in a cluster whose members read up to %d", e.Index, e.Term, e.Data[0], n.id, v)
 	}
+	n.checkReadable(e)
 	n.checkMachine()
 	n.checkService(e, &res)
 	n.w.seen.observe(n, e, &res)

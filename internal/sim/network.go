@@ -194,6 +194,9 @@ func (w *world) hand(from, to *node, m raft.Message) {
 
 // step hands a message to the core, and looks whether somebody who is no member disturbs one that is.
 func (n *node) step(m raft.Message) {
+	if n.ignores(&m) {
+		return
+	}
 	if m.Type == raft.MsgVote {
 		n.asked[m.From] = ask{m.Term, raft.Mark{LastTerm: m.LogTerm, Last: m.Index}}
 	}

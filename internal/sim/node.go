@@ -62,6 +62,7 @@ type node struct {
 	reads      []pendingRead
 	lookers    []looker
 	reading    reading
+	program    program
 	leadership *leadership        // nil: it does not lead, as far as its service knows
 	recent     []replicated.Event // the last ones
 	reserved   int64              // end of the timestamps that were reserved before the entry that was applied last
@@ -93,6 +94,7 @@ func (w *world) newNode(id raft.MemberID, flags []raft.Member) *node {
 	binary.BigEndian.PutUint64(n.incarnation[:], uint64(id))
 	binary.BigEndian.PutUint64(n.incarnation[8:], n.rnd.next()|1)
 	n.restoreConfigs()
+	n.install(which)
 	w.byID[id] = n
 	w.nodes = w.nodes[:0]
 	for _, o := range w.byID {
@@ -167,6 +169,7 @@ func (n *node) start() {
 	n.log = segment{d.base, d.baseRef, slices.Clone(d.refs)}
 	n.restoreConfigs()
 	n.noteContacts()
+	n.openGate()
 	n.turn()
 }
 
@@ -295,6 +298,7 @@ func (n *node) append(b *raft.AppendBatch) {
 		w.fail("node %d cuts its log after %d, but %d is committed", n.id, b.TruncateAfter, n.soft.Commit)
 	}
 	n.log.cut(b.TruncateAfter)
+	n.noteVersions(b.Entries)
 	for k := len(n.configs); k > 1 && n.configs[k-1].index > b.TruncateAfter; k-- {
 		n.configs = n.configs[:k-1]
 	}

@@ -95,6 +95,9 @@ func (w *world) operateOn(n *node) {
 			return "back from standby"
 		})
 	case 12:
+		if w.gated {
+			return // the nodes report their own versions
+		}
 		for i := range conf.Members {
 			conf.Members[i].Version += uint32(w.act.intn(2))
 		}
@@ -168,6 +171,9 @@ func (w *world) add(n *node, conf *raft.Configuration) {
 	}
 	m := raft.Member{ID: id, Name: fmt.Sprintf("n%d", id), Address: fmt.Sprintf("sim:%d", id), Learner: true, Promote: !w.chance(4),
 		Version: conf.Version + uint32(w.act.intn(2))}
+	if w.gated {
+		m.Version = 0
+	}
 	what := "add"
 	if !m.Promote {
 		what = "add without promotion"

@@ -6,6 +6,7 @@ import (
 
 	replicated "github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/decide"
+	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/pipeline"
 )
@@ -136,6 +137,7 @@ func (r *leadership) control(c replicated.Command, then func()) {
 func (r *leadership) propose(cmds []replicated.Command, calls []*message, done func(*outcome)) error {
 	n, w := r.n, r.n.w
 	data, err := replicated.EncodeCommandsAs(n.commandVersion(), cmds)
+	n.checkEncoding(cmds, err)
 	if errors.Is(err, replicated.ErrVersion) {
 		return err
 	} else if err != nil {
@@ -228,6 +230,9 @@ func (r *leadership) entry(calls []*message) {
 // commandVersion is the version of commands that all members read, as far as this node knows. In a rolling upgrade it follows
 // what they announce; otherwise all of them know the present one from the beginning.
 func (n *node) commandVersion() uint32 {
+	if n.w.gated {
+		return versiongate.Lowest(n.conf().Version, n.conf().Members)
+	}
 	if n.w.rolling {
 		return n.conf().Version + n.w.firstVersion()
 	}

@@ -142,8 +142,10 @@ type world struct {
 	shortLeases bool   // workers begin with short rectangles and return unused time
 	takers      bool   // clients open sessions by taking locks
 	restored    []*restored
-	domain      uint16 // the greatest one of a cluster that was restored
-	rolling     bool   // members begin with an earlier version of commands, and are upgraded one after the other
+	domain      uint16              // the greatest one of a cluster that was restored
+	rolling     bool                // members begin with an earlier version of commands, and are upgraded one after the other
+	gated       bool                // nodes run different programs, and leaders apply the version gate
+	versions    map[position]uint32 // of the commands in any log, if gated
 	report      Report
 	minute      minute
 	hash        fnv

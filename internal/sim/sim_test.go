@@ -40,6 +40,12 @@ func TestSeedsWithHTTPCallers(t *testing.T) {
 	runSeeds(t, FirstHTTPSeed, 10)
 }
 
+// TestSeedsWithOldNodes runs a few seeds of the range that TestSeeds reaches with -sim.seed=3000000.
+func TestSeedsWithOldNodes(t *testing.T) {
+	t.Parallel()
+	runSeeds(t, FirstVersionSeed, 6)
+}
+
 func runSeeds(t *testing.T, first, count uint64) {
 	var (
 		mu     sync.Mutex
@@ -88,6 +94,8 @@ func demandAll(t *testing.T, total *Report, first, count uint64) {
 	ops, least := slices.Concat(opKinds, clientOps), uint64(1000) // some need luck
 	if first/FirstHTTPSeed == 1 {
 		ops, least = httpOps, 0
+	} else if isVersionSeed(first) {
+		ops, least = versionOps, 0
 	}
 	for _, k := range ops {
 		if count >= least && total.Ops[k] == 0 {

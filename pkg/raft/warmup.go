@@ -94,7 +94,10 @@ func (c *Core) nextOwnChange(before Configuration) (Configuration, bool) {
 	}
 	version := ^uint32(0)
 	for i := range before.Members {
-		version = min(version, before.Members[i].Version)
+		// A learner whose node has never started must not delay an upgrade.
+		if m := &before.Members[i]; !m.Learner || m.Version != 0 || !m.Incarnation.IsZero() {
+			version = min(version, m.Version)
+		}
 	}
 	if len(before.Members) > 0 && version > before.Version {
 		next := before.Clone()

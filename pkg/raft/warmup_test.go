@@ -378,3 +378,17 @@ func TestReplacedLearnerBeginsAnew(t *testing.T) {
 		t.Fatalf("warm-up %+v, of the directory before %+v", warm, begun)
 	}
 }
+
+func TestVersionRisesWithoutALearnerThatNeverStarted(t *testing.T) {
+	t.Parallel()
+	nw, l := led(t, 3)
+	nw.isolate(3)
+	nw.change(l, func(c *Configuration) {
+		c.Members[0].Version, c.Members[1].Version = 2, 2
+		*c, _ = c.Replaced(3, "")
+	})
+	nw.pass(100 * time.Millisecond)
+	if conf, _ := l.c.Config(); conf.Version != 2 {
+		t.Fatalf("version %d, want 2", conf.Version)
+	}
+}

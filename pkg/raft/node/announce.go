@@ -8,6 +8,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 )
@@ -87,7 +88,14 @@ func recordedAs(m *raft.Member, in raft.Incarnation) bool {
 func (n *Node) admit(ctx context.Context, a *announcement) (raft.Configuration, error) {
 	ctx, cancel := context.WithTimeout(ctx, orderPatience)
 	defer cancel()
-	if _, err := n.change(ctx, false, n.recording(a)); errors.Is(err, errOtherDirectory) {
+	record, err := n.gated(a, n.recording(a))
+	if err == nil {
+		_, err = n.change(ctx, false, record)
+	}
+	if errors.Is(err, versiongate.ErrTooOld) {
+		n.logTooOld(a, err)
+	}
+	if errors.Is(err, errOtherDirectory) {
 		return raft.Configuration{}, n.otherDirectory(ctx, a)
 	} else if err != nil {
 		return raft.Configuration{}, err
@@ -115,6 +123,9 @@ func (a *announcement) record(c raft.Configuration) (raft.Configuration, error) 
 		return c, errNoChange
 	}
 	next, err := c.Updated(m)
+	if err == nil && m.Learner && a.Version != 0 {
+		versiongate.Bind(&next, a.ID, a.Incarnation)
+	}
 	if err == nil && a.Standby {
 		next, err = next.WithStandby(m.ID, true)
 	}

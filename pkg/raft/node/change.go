@@ -78,6 +78,7 @@ func (l *loop) tryChange(c *change, now time.Duration) (over bool) {
 	}
 	switch {
 	case err == nil:
+		l.n.gate.configured(&next) // the next proposals may come before the loop publishes the change
 		if c.operator {
 			l.operated = logPoint{index, core.Term}
 		}

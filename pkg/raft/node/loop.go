@@ -67,6 +67,7 @@ func newLoop(n *Node, from *restored) (*loop, error) {
 		timer: time.NewTimer(0), applied: from.at.Index, free: make(chan struct{}, 1)}
 	l.disk.limit = n.cfg.AppendStallLimit
 	l.config, l.configIndex = core.Config()
+	n.gate.configured(&l.config)
 	l.soft.ConfigIndex = l.configIndex
 	l.standby = n.cfg.Standby
 	n.saysStandby.Store(n.cfg.Standby)
@@ -166,8 +167,8 @@ func (l *loop) feed() {
 	for i := range in.refused {
 		l.answer(in.refused[i].done, raft.ErrBusy)
 	}
-	if len(in.proposals) > 0 {
-		l.propose(in.proposals)
+	if ps := l.readable(in.proposals); len(ps) > 0 {
+		l.propose(ps)
 	}
 	for _, call := range in.calls { // a transfer comes behind the proposals that came before it
 		call(now())
@@ -178,6 +179,9 @@ func (l *loop) feed() {
 }
 
 func (l *loop) step(m *raft.Message) {
+	if l.ignores(m) {
+		return
+	}
 	now := l.n.clock.now()
 	if l.contact.received(l.n.cfg.Observer, m, l.soft.Leader, now) {
 		l.n.leaderContact.Store(int64(now))
@@ -214,6 +218,7 @@ func (l *loop) propose(ps []proposal) {
 	case err == nil:
 		for i := range ps {
 			l.pending.Push(pending{Index: first + uint64(i), Term: term, Value: ps[i].done})
+			l.n.gate.proposed(first+uint64(i), ps[i].data)
 		}
 		return
 	case len(ps) > 1 && (errors.Is(err, raft.ErrBusy) || errors.Is(err, raft.ErrTooLarge)):
@@ -273,6 +278,7 @@ func (l *loop) carryOut(now time.Duration) {
 		l.n.send(out.Send)
 	}
 	if out.Append != nil {
+		l.n.gate.appended(out.Append.Entries)
 		l.disk.handOut(out.Append, now)
 		l.n.append.queue.push(pipeline.Item{Batch: *out.Append})
 	}

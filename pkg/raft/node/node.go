@@ -39,6 +39,7 @@ type Node struct {
 	search *searcher
 
 	metadata   atomic.Pointer[map[string]string] // as SetMetadata left it; nil: that of cfg
+	gate       versionGate
 	witness    witness
 	handshakes handshakes
 	sighted    atomic.Pointer[sightings] // replaced by the loop alone; nil: none
@@ -105,6 +106,9 @@ func (n *Node) open() error {
 	n.base.Store(n.found.Base.Last)
 	from, err := restoreState(&n.cfg, &n.found)
 	if err != nil {
+		return err
+	}
+	if err := n.openGate(); err != nil {
 		return err
 	}
 	l, err := newLoop(n, &from)

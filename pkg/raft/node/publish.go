@@ -32,8 +32,10 @@ func (l *loop) publishState(out *raft.Output, now time.Duration) {
 	if l.leading.live && (l.soft.Role != raft.Leader || l.soft.Term != l.leading.term) {
 		l.endLeading(fmt.Errorf("term %d is over: %w", l.leading.term, l.stepDownCause()))
 	}
-	if l.soft.ConfigIndex != old.ConfigIndex {
+	if l.soft.ConfigIndex != old.ConfigIndex || l.soft.Contacts != old.Contacts { // a new leader may overwrite a configuration at its index
 		l.reconfigure()
+	}
+	if l.soft.ConfigIndex != old.ConfigIndex {
 		l.strangers.forget(l.soft.ConfigIndex)
 		l.forgetSightings()
 	}
@@ -110,6 +112,7 @@ func (l *loop) tellChanges(old raft.SoftState) {
 func (l *loop) reconfigure() {
 	old, recorded := l.config, l.configIndex > 0
 	l.config, l.configIndex = l.core.Config()
+	l.n.gate.configured(&l.config)
 	l.followStandby(old, recorded)
 	for _, m := range l.config.Members {
 		if _, was := old.Member(m.ID); !was {

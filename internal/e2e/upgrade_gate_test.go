@@ -1,0 +1,70 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"errors"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+// TestUpgradeRejectsOldNodes replaces a member of a cluster that has used the newest commands. The
+// cluster must serve HTTP locks meanwhile, and reject each release with --peers and with --join.
+func TestUpgradeRejectsOldNodes(t *testing.T) {
+	c := newCluster(t, buildBinary(t), 3)
+	c.configure("--election-timeout-min", "500ms", "--election-timeout-max", "1s")
+	c.start(c.nodes...)
+	lost := c.others(c.waitLeader(nil))[0]
+	rest := c.others(lost)
+	transport := newHTTPTransport()
+	defer transport.CloseIdleConnections()
+	web := &httpClient{http: &http.Client{Transport: transport}, nodes: rest, repeats: new(atomic.Int64)}
+	acquire := func() (form int32) {
+		ctx, cancel := bounded()
+		defer cancel()
+		h, err := web.lock(ctx, "gate", "holder", upgradeTTL, 0)
+		testenv.Must(t, err)
+		testenv.Must(t, h.Unlock(ctx))
+		return tokenForm(h.token)
+	}
+	testenv.Eventually(t, "a token of the new form", func() bool { return acquire() == newTokenForm })
+
+	lost.terminate(t)
+	testenv.Eventually(t, lost.name+" to be replaced", func() bool {
+		_, _ = c.coordd("member", "replace", lost.name, "--force", "--timeout", "1s", "--nats-url", c.urls()) // times out: no node runs
+		out, err := c.operate("member", "ls")
+		return err == nil && strings.Contains(string(out), "learner")
+	})
+	withPeers := slices.Clone(lost.args)
+	lost.without("--peers")
+	withJoin := append(slices.Clone(lost.args), "--join", rest[0].flag("--peer-listen"))
+	const reason = "is too old for this cluster"
+	for _, r := range releases {
+		for _, lost.args = range [][]string{withPeers, withJoin} {
+			testenv.Must(t, errors.Join(os.RemoveAll(lost.dataDir), lost.start(r.binary(t))))
+			testenv.Eventually(t, r.version+" to log the reason", func() bool { return strings.Contains(lost.said(), reason) })
+			if form := acquire(); form != newTokenForm {
+				t.Errorf("beside a rejected %s, a token has form %d", r.version, form)
+			}
+			testenv.Eventually(t, "status to show the reason", func() bool {
+				out, _ := c.coordd("status", "--nats-url", c.urls()) // the exit code reflects the missing member
+				return strings.Contains(string(out), reason)
+			})
+			lost.terminate(t)
+		}
+	}
+	if !strings.Contains(rest[0].said()+rest[1].said(), reason) {
+		t.Error("the leader did not log the reason")
+	}
+
+	lost.args = withPeers
+	testenv.Must(t, os.RemoveAll(lost.dataDir))
+	c.start(lost)
+	c.expectVoters("n1", "n2", "n3")
+}

@@ -1,0 +1,28 @@
+package service
+
+import (
+	"testing"
+
+	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/pkg/raft"
+)
+
+func TestUnreportedMemberDoesNotLowerTheVersion(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{}, Timing{})
+	for _, c := range []struct {
+		version  uint32
+		upgraded bool
+		code     string
+	}{{0, true, ""}, {3, false, "BUSY"}} {
+		b.node.config.Store(&raft.Configuration{Members: []raft.Member{
+			{ID: 1, Name: "n1", Version: machine.CommandVersion}, {ID: 2, Name: "n2", Learner: true, Version: c.version}}})
+		if _, upgraded := b.s.Cluster(); upgraded != c.upgraded {
+			t.Errorf("with a member of version %d, upgraded is %v", c.version, upgraded)
+		}
+		if known := b.s.allKnow(machine.KindLockDone); known != c.upgraded {
+			t.Errorf("with a member of version %d, lock.done is available: %v", c.version, known)
+		}
+		b.ask("lock.take.a", `{}`).Coded(t, c.code)
+	}
+}

@@ -1,0 +1,96 @@
+// Package versiongate decides which command versions a leader may propose, and which nodes it may
+// admit. Together, the rules ensure that every admitted member can read the log and the snapshot.
+//
+// The package is pure: pkg/raft/node, the service and the simulator run the same code.
+package versiongate
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/coordd/coordd/pkg/raft"
+)
+
+// Format tells which command version a program needs to read the data of a state machine. Any
+// goroutine may call its methods.
+type Format interface {
+	EntryVersion(data []byte) uint32
+	SnapshotVersion(r io.Reader) (uint32, error)
+}
+
+// Machine is a state machine that enables the gate in its node.
+type Machine interface{ VersionFormat() Format }
+
+// Lowest returns the highest command version, at most limit, that all members read. A member that
+// has never reported a version does not count: [Admit] checks that member when it reports one.
+func Lowest(limit uint32, members []raft.Member) uint32 {
+	for i := range members {
+		if v := members[i].Version; v != 0 {
+			limit = min(limit, v)
+		}
+	}
+	return limit
+}
+
+// ErrTooOld is wrapped by the errors of [Admit]. `coordd status` matches the text, which old nodes relay.
+var ErrTooOld = errors.New("upgrade the node and start it again")
+
+// Admit checks the version that a node reports. The node must read the leader's snapshot, which
+// needs the version snapshot, and the leader's log after the index base.
+//
+// The cluster version is not the criterion: an upgraded cluster can be rolled back until it has
+// used a newer command.
+func Admit(name string, reported, snapshot uint32, log *Log, base uint64) error {
+	needed := max(snapshot, log.Highest(base))
+	if reported < needed {
+		return fmt.Errorf("node %s is too old for this cluster: it reads commands up to version %d, but the cluster's log or snapshot needs version %d; %w",
+			name, reported, needed, ErrTooOld)
+	}
+	return nil
+}
+
+// Bind records the data directory whose version was admitted. Otherwise a node with another
+// directory, and an unchecked version, could respond first and take the member's place.
+func Bind(conf *raft.Configuration, id raft.MemberID, directory raft.Incarnation) {
+	for i := range conf.Members {
+		if m := &conf.Members[i]; m.ID == id && m.Incarnation.IsZero() {
+			m.Incarnation = directory
+		}
+	}
+}
+
+// Ignores reports whether a leader with the configuration conf, which is at the given index, must
+// drop a message. A node with a static member list responds to the leader without having joined,
+// and would otherwise become a voter before [Admit] has checked its version.
+func Ignores(conf *raft.Configuration, index uint64, m *raft.Message) bool {
+	from, listed := conf.Member(m.From)
+	if !listed || !from.Learner || from.Version != 0 || conf.Version == 0 {
+		return false
+	}
+	switch m.Type {
+	case raft.MsgAppend, raft.MsgHeartbeat, raft.MsgSnapshot, raft.MsgPreVote, raft.MsgVote:
+		return false // the sender may have a newer configuration
+	}
+	if from.Incarnation.IsZero() {
+		return true // the learner receives no entries, so it keeps running and can log a rejection
+	}
+	// An earlier leader may have sent part of the log. The learner reports its version only after it
+	// has received its own record, so drop only the responses that would end its warm-up.
+	return m.Type == raft.MsgAppendResp && !m.Reject && m.Index >= index
+}
+
+// Withholds reports whether a leader must drop a learner's response because the entries that the
+// learner needs next are too new for it. An earlier leader, which had compacted those entries, may
+// have admitted the learner. The learner continues once this leader has compacted them too.
+func Withholds(conf *raft.Configuration, log *Log, base uint64, m *raft.Message) bool {
+	if m.Type != raft.MsgAppendResp {
+		return false
+	}
+	from, _ := conf.Member(m.From)
+	has := m.Index
+	if m.Reject {
+		has = min(m.Hint, m.Index)
+	}
+	return from.Learner && from.Version != 0 && from.Version < log.Highest(max(base, has))
+}

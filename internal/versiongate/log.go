@@ -1,0 +1,55 @@
+package versiongate
+
+import (
+	"slices"
+
+	"github.com/coordd/coordd/pkg/raft"
+)
+
+// Log tracks which command versions a Raft log contains, committed or not. The zero value is empty.
+type Log struct{ spans []span }
+
+// span is the range of indexes in which a version occurs.
+type span struct {
+	version     uint32
+	first, last uint64
+}
+
+// Add records a command at the end of the log.
+func (l *Log) Add(index uint64, version uint32) {
+	for i := range l.spans {
+		if s := &l.spans[i]; s.version == version {
+			s.first, s.last = min(s.first, index), max(s.last, index)
+			return
+		}
+	}
+	l.spans = append(l.spans, span{version, index, index})
+}
+
+// Append records entries that replace the log from the first one's index on. A version that also
+// occurs before that index is assumed to occur right before it.
+func (l *Log) Append(entries []raft.Entry, version func(data []byte) uint32) {
+	if len(entries) == 0 {
+		return
+	}
+	from := entries[0].Index
+	l.spans = slices.DeleteFunc(l.spans, func(s span) bool { return s.first >= from })
+	for i := range l.spans {
+		l.spans[i].last = min(l.spans[i].last, from-1)
+	}
+	for i := range entries {
+		if e := &entries[i]; e.Kind == raft.EntryCommand {
+			l.Add(e.Index, version(e.Data))
+		}
+	}
+}
+
+// Highest returns the highest version after the index base, or 0 if there is no command.
+func (l *Log) Highest(base uint64) (version uint32) {
+	for _, s := range l.spans {
+		if s.last > base {
+			version = max(version, s.version)
+		}
+	}
+	return version
+}

@@ -1,0 +1,161 @@
+package node
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/coordd/coordd/internal/versiongate"
+	"github.com/coordd/coordd/pkg/raft"
+)
+
+// errNewerCommand rejects a command that was encoded before an older member was admitted.
+var errNewerCommand = fmt.Errorf("%w: a member cannot read the command's version", raft.ErrBusy)
+
+// versionGate applies the rules of package versiongate. The loop checks both proposals and
+// admissions, so an old node and a newer command cannot both pass.
+type versionGate struct {
+	format versiongate.Format // nil: the gate is disabled
+
+	// The loop owns these fields.
+	log   versiongate.Log
+	limit uint32 // highest version that the members of the configuration in effect read
+
+	mu       sync.Mutex
+	snapshot snapshotVersion // of the snapshot that was read last
+	logged   joinTold
+}
+
+// snapshotVersion is the command version that the snapshot at an index needs.
+type snapshotVersion struct {
+	index   uint64
+	version uint32
+}
+
+// openGate enables the gate if the state machine supports it, and reads the versions in the log.
+func (n *Node) openGate() error {
+	m, ok := n.cfg.StateMachine.(versiongate.Machine)
+	if !ok {
+		return nil
+	}
+	g := &n.gate
+	g.format, g.logged = m.VersionFormat(), make(joinTold)
+	for next := n.found.Base.Last + 1; next <= n.found.Last; {
+		entries, err := n.cfg.Log.Entries(next, n.found.Last+1, 1<<20)
+		if err != nil {
+			return fmt.Errorf("reading the command versions of entries %d to %d: %w", next, n.found.Last, err)
+		}
+		g.appended(entries)
+		next += uint64(len(entries))
+	}
+	return nil
+}
+
+func (g *versionGate) appended(entries []raft.Entry) {
+	if g.format != nil {
+		g.log.Append(entries, g.format.EntryVersion)
+	}
+}
+
+// proposed records a command at once: the core hands out its entry only at the end of the turn.
+func (g *versionGate) proposed(index uint64, data []byte) {
+	if g.format != nil {
+		g.log.Add(index, g.format.EntryVersion(data))
+	}
+}
+
+func (g *versionGate) configured(c *raft.Configuration) {
+	g.limit = versiongate.Lowest(math.MaxUint32, c.Members)
+}
+
+// readable answers the proposals that a member could not read, and returns the others.
+func (l *loop) readable(ps []proposal) []proposal {
+	g := &l.n.gate
+	if g.format == nil {
+		return ps
+	}
+	kept := ps[:0]
+	for _, p := range ps {
+		if g.format.EntryVersion(p.data) > g.limit {
+			l.answer(p.done, errNewerCommand)
+		} else {
+			kept = append(kept, p)
+		}
+	}
+	return kept
+}
+
+// ignores reports whether the message comes from a learner that must not receive the log yet.
+func (l *loop) ignores(m *raft.Message) bool {
+	g := &l.n.gate
+	return g.format != nil && l.soft.Role == raft.Leader &&
+		(versiongate.Ignores(&l.config, l.configIndex, m) || versiongate.Withholds(&l.config, &g.log, l.n.base.Load(), m))
+}
+
+// gated returns an edit that runs record and then checks the announced version.
+func (n *Node) gated(a *announcement, record edit) (edit, error) {
+	// No log or snapshot needs a higher version than that of a running leader.
+	if n.gate.format == nil || a.Version == 0 || a.Version >= n.cfg.Version {
+		return record, nil
+	}
+	snapshot, err := n.readSnapshotVersion()
+	if err != nil {
+		return nil, fmt.Errorf("%w: reading the version of the snapshot: %w", raft.ErrBusy, err)
+	}
+	return func(c raft.Configuration) (raft.Configuration, error) {
+		next, err := record(c)
+		if err != nil {
+			return next, err
+		}
+		base := n.base.Load() // before the snapshot's index, which is never lower
+		if n.newestSnapshot().Index != snapshot.index {
+			return c, fmt.Errorf("%w: the leader took a snapshot during the version check", raft.ErrBusy)
+		}
+		return next, versiongate.Admit(cmp.Or(a.Name, a.ID.String()), a.Version, snapshot.version, &n.gate.log, base)
+	}, nil
+}
+
+// newestSnapshot describes the snapshot that a new member would receive. Index 0 means none.
+func (n *Node) newestSnapshot() raft.SnapshotMeta {
+	if n.snaps != nil {
+		if info := n.snaps.newest.Load(); info != nil {
+			return info.Meta
+		}
+	}
+	return raft.SnapshotMeta{}
+}
+
+// readSnapshotVersion reads each snapshot only once, because a rejected node keeps retrying.
+func (n *Node) readSnapshotVersion() (snapshotVersion, error) {
+	g := &n.gate
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	meta := n.newestSnapshot()
+	if meta.Index == 0 {
+		return snapshotVersion{}, nil
+	}
+	if meta.Index != g.snapshot.index {
+		r, err := n.cfg.Snapshots.Open(meta.Index, meta.Term)
+		if err != nil {
+			return snapshotVersion{}, err
+		}
+		version, err := g.format.SnapshotVersion(r)
+		if err := errors.Join(err, r.Close()); err != nil {
+			return snapshotVersion{}, err
+		}
+		g.snapshot = snapshotVersion{meta.Index, version}
+	}
+	return g.snapshot, nil
+}
+
+// logTooOld logs a rejection, and repeats the message at most once per joinReminder.
+func (n *Node) logTooOld(a *announcement, err error) {
+	n.gate.mu.Lock()
+	defer n.gate.mu.Unlock()
+	if n.gate.logged.news(a.Address, err.Error(), time.Now()) {
+		n.cfg.Logger.Error("rejected a node with an old version", "peer", a.Name, "address", a.Address, "reason", err)
+	}
+}

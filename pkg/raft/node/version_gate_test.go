@@ -1,0 +1,187 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/internal/versiongate"
+	"github.com/coordd/coordd/pkg/raft"
+)
+
+const (
+	oldVersion, newVersion = 1, 2
+	newCommand             = "needs version 2"
+)
+
+// gatedVault is a vault in which newCommand needs newVersion, in the log and in snapshots.
+type gatedVault struct{ *vault }
+
+func (v gatedVault) VersionFormat() versiongate.Format { return v }
+
+func (gatedVault) EntryVersion(data []byte) uint32 {
+	if bytes.Contains(data, []byte(newCommand)) {
+		return newVersion
+	}
+	return oldVersion
+}
+
+func (v gatedVault) SnapshotVersion(r io.Reader) (uint32, error) {
+	var restored vault
+	if err := restored.Restore(r); err != nil {
+		return 0, err
+	}
+	version := uint32(oldVersion)
+	for _, data := range restored.kept {
+		version = max(version, v.EntryVersion(data))
+	}
+	return version, nil
+}
+
+// runs sets the version of the nodes that start next. With addresses, the nodes join there.
+func (c *cluster) runs(version uint32, join ...string) {
+	c.change = func(cfg *Config) {
+		cfg.Version, cfg.Address, cfg.StateMachine = version, fmt.Sprintf("host%d", cfg.ID), gatedVault{cfg.StateMachine.(*vault)}
+		if len(join) > 0 {
+			cfg.Members, cfg.Join = nil, join
+		}
+	}
+}
+
+// upgraded starts a cluster, and waits until its version is newVersion.
+func upgraded(t *testing.T, size int) (*cluster, *member) {
+	t.Helper()
+	c := newCluster(t, size)
+	c.runs(newVersion)
+	l := c.start().leader()
+	must(t, l.await(c.ctx(), func() bool { return l.ClusterVersion() == newVersion }))
+	return c, l
+}
+
+// expectTooOld checks that the node learns why it is rejected, receives no entry and gets no vote.
+func (c *cluster) expectTooOld(l, old *member) {
+	c.t.Helper()
+	time.Sleep(3 * refusedPause) // virtual: several attempts
+	st := old.Status()
+	if want := "reads commands up to version 1, but the cluster's log or snapshot needs version 2"; !strings.Contains(st.Joining, want) {
+		c.t.Errorf("the node reports %q, want %q", st.Joining, want)
+	}
+	if m, listed := l.Status().Active.Member(old.id); st.Last > 0 || listed && (!m.Learner || m.Version != 0) {
+		c.t.Errorf("the node has %d entries and the record %+v", st.Last, m)
+	}
+	c.propose(l, newCommand)
+}
+
+func TestOldNodeIsRejectedAtJoin(t *testing.T) {
+	for name, prepare := range map[string]func(*cluster, *member) *member{
+		"command in the log": func(_ *cluster, l *member) *member { return l },
+		"command in the log of a restarted leader": func(c *cluster, l *member) *member {
+			must(c.t, l.takeSnapshot(c.ctx()))
+			l.kill()
+			return c.leader(c.revive(l))
+		},
+		"command only in the snapshot": func(c *cluster, l *member) *member {
+			index := l.Status().Last
+			c.load(l, 30)
+			must(c.t, l.Compact(c.ctx()))
+			if first := l.Status().First; first <= index {
+				c.t.Fatalf("the log starts at %d and still has entry %d", first, index)
+			}
+			return l
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtual(t, func(t *testing.T) {
+				c, l := upgraded(t, 1)
+				c.propose(l, newCommand)
+				l = prepare(c, l)
+				c.runs(oldVersion, "host1")
+				c.expectTooOld(l, c.startOne(2))
+			})
+		})
+	}
+}
+
+func TestOldNodeIsRejectedAfterReplace(t *testing.T) {
+	for name, join := range map[string][]string{"join": {"host1", "host2", "host3"}, "static members": nil} {
+		t.Run(name, func(t *testing.T) {
+			virtual(t, func(t *testing.T) {
+				c, l := upgraded(t, 3)
+				c.propose(l, newCommand)
+				lost := c.others(l)[0]
+				lost.kill()
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				if err := l.ReplaceMember(ctx, lost.id, ""); !errors.Is(err, context.DeadlineExceeded) {
+					t.Fatalf("replace without a node: %v", err)
+				}
+				c.propose(l, newCommand)
+
+				c.runs(oldVersion, join...)
+				old := c.startOne(lost.id)
+				c.expectTooOld(l, old)
+
+				old.kill()
+				c.runs(newVersion, join...)
+				<-c.startOne(lost.id).Ready()
+				c.voters(l, 3)
+			})
+		})
+	}
+}
+
+// An upgraded cluster can be rolled back until it has used a newer command.
+func TestAdmittedOldNodeBlocksNewerCommands(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c, l := upgraded(t, 1)
+		c.propose(l, "old command")
+		c.runs(oldVersion, "host1")
+		old := c.startOne(2)
+		c.voters(l, 2)
+		if _, err := l.Propose(c.ctx(), []byte(newCommand)); !errors.Is(err, raft.ErrBusy) {
+			t.Errorf("a newer command beside an old member: %v", err)
+		}
+		c.propose(l, "old command")
+		must(t, l.RemoveMember(c.ctx(), old.id))
+		c.propose(l, newCommand)
+	})
+}
+
+// Of a command and an admission within one turn of the loop, only the first may pass.
+func TestAdmissionRacesWithNewerCommand(t *testing.T) {
+	for _, commandFirst := range []bool{true, false} {
+		t.Run(fmt.Sprint("command first: ", commandFirst), func(t *testing.T) {
+			virtual(t, func(t *testing.T) {
+				c, l := upgraded(t, 3)
+				a := &announcement{ID: 4, Name: "n4", Incarnation: raft.Incarnation{4}, Address: "host4", Version: oldVersion}
+				record, err := l.gated(a, l.recording(a))
+				must(t, err)
+				admission, proposed := &change{edit: record, result: make(chan changed, 1)}, make(chan error, 1)
+				l.in.call(func(now time.Duration) {
+					if !commandFirst {
+						l.loop.change(admission, now)
+					}
+					if ps := l.loop.readable([]proposal{{[]byte(newCommand), func(_ Result, err error) { proposed <- err }}}); len(ps) > 0 {
+						l.loop.propose(ps)
+					}
+					if commandFirst {
+						l.loop.change(admission, now)
+					}
+				})
+				var wantCommand, wantAdmission error = errNewerCommand, nil
+				if commandFirst {
+					wantCommand, wantAdmission = nil, versiongate.ErrTooOld
+				}
+				if command, admitted := <-proposed, (<-admission.result).err; !errors.Is(command, wantCommand) || !errors.Is(admitted, wantAdmission) {
+					t.Errorf("command: %v, want %v; admission: %v, want %v", command, wantCommand, admitted, wantAdmission)
+				}
+				c.propose(l, "old command")
+			})
+		})
+	}
+}
