@@ -1,18 +1,24 @@
 package fencedb
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 // Dialect is a kind of database: one of the variables below.
 type Dialect struct {
-	engine engine
-	idle   time.Duration
+	engine    engine
+	idle      time.Duration
+	isolation sql.IsolationLevel
+	table     string // qualified and quoted; empty for the default
+	invalid   string // why WithTable rejected its arguments
 }
 
 // The dialects. MySQL and MariaDB are the same.
@@ -46,34 +52,91 @@ func (d Dialect) idleTimeout(l Lock) time.Duration {
 	return (min(idle, 24*time.Hour) + time.Second - 1).Truncate(time.Second)
 }
 
-// Schema returns the statement that makes the table of fences, for a migration.
-func (d Dialect) Schema() string {
+// WithIsolation returns d with the isolation level of the transactions that [Tx] and [TxPgx] begin.
+// The default is the connection's. Fences hold at every level. A serialization failure is retried
+// only during the check of the fence; a later one is returned to the caller.
+func (d Dialect) WithIsolation(level sql.IsolationLevel) Dialect {
+	d.isolation = level
+	return d
+}
+
+// WithTable returns d with the table of fences named explicitly. schema is a schema in PostgreSQL, a
+// database in MySQL, and "main" or an attached database in SQLite; the schema must exist. Both names
+// are quoted, so pass them without quotes and in the case in which the database stores them.
+//
+// All writers of the same data must use the same table. The default is "fences" without a schema,
+// which depends on the connection's role, search path or default database. In PostgreSQL, [Tx] does
+// not create the default table if the database has another table of fences, but returns [ErrNoTable].
+func (d Dialect) WithTable(schema, table string) Dialect {
 	if d.engine == nil {
+		return d
+	}
+	d.table, d.invalid = d.engine.quote(schema)+"."+d.engine.quote(table), ""
+	for _, name := range []string{schema, table} {
+		if name == "" || !utf8.ValidString(name) || strings.ContainsRune(name, 0) {
+			d.invalid = fmt.Sprintf("%q must be non-empty UTF-8 without NUL", name)
+		} else if d.engine == (postgres{}) && len(name) > 63 { // the server would truncate the name
+			d.invalid = fmt.Sprintf("%q must be at most 63 bytes long", name)
+		}
+	}
+	return d
+}
+
+func (d Dialect) tableName() string { return cmp.Or(d.table, "fences") }
+
+func (d Dialect) validate() error {
+	switch {
+	case d.engine == nil:
+		return errNoDialect
+	case d.invalid != "":
+		return errors.New("invalid schema or table name: " + d.invalid)
+	}
+	return nil
+}
+
+// Schema returns the statement that creates the table of fences, for a migration. The result is empty
+// if d is invalid.
+func (d Dialect) Schema() string {
+	if d.validate() != nil {
 		return ""
 	}
-	return d.engine.schema()
+	return d.engine.schema(d.tableName())
 }
 
-// engine is what differs between databases.
+// engine is what differs between databases. Table names are quoted already.
 type engine interface {
-	schema() string
-	// begin begins a transaction that the server ends after a silence of idle. Both results count also with an error: a
-	// transaction is to be ended, and then a statement, if any, gives the connection its settings back.
-	//
-	// A transaction with such a statement does not end with ctx: database/sql would close the connection in the
-	// background while the statement is sent.
-	begin(ctx context.Context, c *sql.Conn, idle time.Duration) (tx *sql.Tx, restore string, err error)
-	// raise locks the resource's row, raises its numbers to at least those given, and returns its three columns. To read
-	// them needs no count of affected rows, which depends on the connection's flags, and tells who was newer.
-	raise(ctx context.Context, tx *sql.Tx, name string, exclusive, newest uint64) (*sql.Row, error)
+	schema(table string) string
+	quote(identifier string) string
+	// prepare configures a connection before BEGIN. The returned statement, if any, restores the
+	// connection's settings, and must run even after an error.
+	prepare(ctx context.Context, q querier, idle time.Duration) (restore string, err error)
+	// start runs just after BEGIN and marks the transaction for probe. After prepare and start, the
+	// server ends the transaction if it is idle for longer than idle.
+	start(ctx context.Context, q querier, idle time.Duration) (mark int64, err error)
+	// probe reports, once, whether the marked transaction is still open.
+	probe(ctx context.Context, q querier, mark int64) (txState, error)
+	// inTransaction reports, after raise, whether any transaction is open.
+	inTransaction(ctx context.Context, q querier) (bool, error)
+	// raise locks the resource's row, raises its numbers to at least those given, and returns its three
+	// columns. They identify a newer holder, and unlike the count of affected rows they do not depend on
+	// the connection's flags.
+	raise(ctx context.Context, q querier, table, name string, exclusive, newest uint64) (scanner, error)
 	// read returns the two numbers, and locks nothing.
-	read(ctx context.Context, db *sql.DB, name string) *sql.Row
-	missing(err error) bool   // there is no table
-	contended(err error) bool // somebody else was in the way
+	read(ctx context.Context, q querier, table, name string) scanner
+	missing(err error) bool    // the table does not exist
+	contended(err error) bool  // a conflict with another transaction
+	rolledBack(err error) bool // the server rolls back the whole transaction with this error
 }
 
-func table(nameType string) string {
-	return "CREATE TABLE IF NOT EXISTS fences (resource " + nameType + " NOT NULL PRIMARY KEY, exclusive_seen BIGINT NOT NULL, newest_seen BIGINT NOT NULL)"
+// savepoint marks a fenced transaction in MySQL and SQLite.
+const savepoint = "coordd_fence"
+
+func quote(identifier, delimiter string) string {
+	return delimiter + strings.ReplaceAll(identifier, delimiter, delimiter+delimiter) + delimiter
+}
+
+func createTable(table, nameType string) string {
+	return "CREATE TABLE IF NOT EXISTS " + table + " (resource " + nameType + " NOT NULL PRIMARY KEY, exclusive_seen BIGINT NOT NULL, newest_seen BIGINT NOT NULL)"
 }
 
 // says looks at an error's text, for drivers whose codes can't be had without importing them.

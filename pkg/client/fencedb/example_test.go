@@ -9,6 +9,8 @@ import (
 
 	"github.com/coordd/coordd/pkg/client/fence"
 	"github.com/coordd/coordd/pkg/client/fencedb"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	_ "github.com/mattn/go-sqlite3"
 )
 
@@ -33,4 +35,22 @@ func ExampleTx() {
 	// Output:
 	// false <nil>
 	// true lock "accounts/7": the exclusive hold with fence 4 is over: fence 5 was seen
+}
+
+func ExampleTxPgx() {
+	ctx := context.Background()
+	pool, err := pgxpool.New(ctx, "postgres://localhost/shop")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer pool.Close()
+	dialect := fencedb.Postgres.WithTable("public", "fences").WithIsolation(sql.LevelSerializable)
+	lock := fencedb.Named("accounts/7", fence.Exclusive(5)) // or the result of Client.Lock
+	err = fencedb.TxPgx(ctx, pool, dialect, lock, func(tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, "UPDATE accounts SET balance = balance - 10 WHERE id = 7")
+		return err
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
 }

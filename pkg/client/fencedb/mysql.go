@@ -2,52 +2,90 @@ package fencedb
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 	"time"
 )
 
-// mysql writes names in hexadecimal: no character set of the connection changes them, and a statement without parameters
-// takes one round trip, not two.
+// mysql writes lock names in hexadecimal: the connection's character set cannot change them, and a
+// statement without parameters takes one round trip instead of two.
 type mysql struct{}
 
-func (mysql) schema() string { return table("VARBINARY(512)") + " ENGINE=InnoDB" }
+func (mysql) schema(table string) string {
+	return createTable(table, "VARBINARY(512)") + " ENGINE=InnoDB"
+}
 
-func (mysql) begin(ctx context.Context, c *sql.Conn, idle time.Duration) (*sql.Tx, string, error) {
-	// START TRANSACTION would commit one that is open. To set the next transaction's access mode, even to what it is, fails
-	// then; the two servers have a name each for it. net_write_timeout is for a holder that stops within a long result.
-	_, err := c.ExecContext(ctx, fmt.Sprintf(`SET
+func (mysql) quote(identifier string) string { return quote(identifier, "`") }
+
+func (mysql) prepare(ctx context.Context, q querier, idle time.Duration) (string, error) {
+	// START TRANSACTION would commit a transaction that is open. Setting the next transaction's access
+	// mode fails in that case; each server has its own name for the mode. net_write_timeout covers a
+	// holder that stops within a long result.
+	//
+	// MariaDB 10.3 and later keep their wait_timeout and use idle_write_transaction_timeout. That spares
+	// a connection whose transaction has ended early, so probe can still detect the early end.
+	err := q.exec(ctx, fmt.Sprintf(`SET
 		/*M! @@tx_read_only = @@tx_read_only, */ /*!50720 @@transaction_read_only = @@transaction_read_only, */
+		/*M!100300 @coordd_idle = @@idle_write_transaction_timeout, @@idle_write_transaction_timeout = CAST(LEAST(%[1]d, COALESCE(
+			NULLIF(@@idle_write_transaction_timeout, 0), NULLIF(@@idle_transaction_timeout, 0), @@wait_timeout)) AS UNSIGNED), */
 		@coordd_wait = @@wait_timeout, @coordd_write = @@net_write_timeout,
-		@@wait_timeout = CAST(LEAST(@@wait_timeout, %[1]d) AS UNSIGNED),
+		@@wait_timeout = CAST(LEAST(@@wait_timeout, %[1]d /*M!100300 + @@wait_timeout */) AS UNSIGNED),
 		@@net_write_timeout = CAST(LEAST(@@net_write_timeout, %[1]d) AS UNSIGNED)`, idle/time.Second))
 	if says(err, "Error 1568") {
 		err = ErrForeignTx
 	}
 	if err != nil {
-		return nil, "", err
+		return "", err
 	}
-	tx, err := c.BeginTx(context.WithoutCancel(ctx), nil)
-	return tx, "SET @@wait_timeout = @coordd_wait, @@net_write_timeout = @coordd_write", err
+	return `SET /*M!100300 @@idle_write_transaction_timeout = @coordd_idle, */
+		@@wait_timeout = @coordd_wait, @@net_write_timeout = @coordd_write`, nil
 }
 
-func (mysql) raise(ctx context.Context, tx *sql.Tx, name string, exclusive, newest uint64) (*sql.Row, error) {
-	_, err := tx.ExecContext(ctx, fmt.Sprintf(`INSERT INTO fences (resource, exclusive_seen, newest_seen) VALUES (X'%x', %[2]d, %[3]d)
-		ON DUPLICATE KEY UPDATE exclusive_seen = GREATEST(exclusive_seen, %[2]d), newest_seen = GREATEST(newest_seen, %[3]d)`, name, exclusive, newest))
+// The mark is a savepoint, which ends with its transaction.
+func (mysql) start(ctx context.Context, q querier, _ time.Duration) (int64, error) {
+	return 0, q.exec(ctx, "SAVEPOINT "+savepoint)
+}
+
+func (m mysql) probe(ctx context.Context, q querier, _ int64) (txState, error) {
+	return m.release(ctx, q, savepoint)
+}
+
+// Outside of a transaction SAVEPOINT succeeds but has no effect.
+func (m mysql) inTransaction(ctx context.Context, q querier) (bool, error) {
+	if err := q.exec(ctx, "SAVEPOINT coordd_check"); err != nil {
+		return false, err
+	}
+	state, err := m.release(ctx, q, "coordd_check")
+	return state == txOpen, err
+}
+
+func (mysql) release(ctx context.Context, q querier, name string) (txState, error) {
+	err := q.exec(ctx, "RELEASE SAVEPOINT "+name)
+	if says(err, "Error 1305") {
+		return txEnded, nil
+	}
+	return txOpen, err
+}
+
+func (mysql) raise(ctx context.Context, q querier, table, name string, exclusive, newest uint64) (scanner, error) {
+	err := q.exec(ctx, fmt.Sprintf(`INSERT INTO %s (resource, exclusive_seen, newest_seen) VALUES (X'%x', %[3]d, %[4]d)
+		ON DUPLICATE KEY UPDATE exclusive_seen = GREATEST(exclusive_seen, %[3]d), newest_seen = GREATEST(newest_seen, %[4]d)`, table, name, exclusive, newest))
 	if err != nil {
 		return nil, err
 	}
-	// FOR UPDATE reads the latest row, also in a transaction that has an older snapshot.
-	return tx.QueryRowContext(ctx, fmt.Sprintf("SELECT CAST(resource AS BINARY), exclusive_seen, newest_seen FROM fences WHERE resource = X'%x' FOR UPDATE", name)), nil
+	// FOR UPDATE reads the latest row, even in a transaction that has an older snapshot.
+	return q.queryRow(ctx, fmt.Sprintf("SELECT CAST(resource AS BINARY), exclusive_seen, newest_seen FROM %s WHERE resource = X'%x' FOR UPDATE", table, name)), nil
 }
 
-func (mysql) read(ctx context.Context, db *sql.DB, name string) *sql.Row {
-	return db.QueryRowContext(ctx, fmt.Sprintf("SELECT exclusive_seen, newest_seen FROM fences WHERE resource = X'%x'", name))
+func (mysql) read(ctx context.Context, q querier, table, name string) scanner {
+	return q.queryRow(ctx, fmt.Sprintf("SELECT exclusive_seen, newest_seen FROM %s WHERE resource = X'%x'", table, name))
 }
 
 func (mysql) missing(err error) bool { return says(err, "Error 1146") }
 
-// A row that is newer than the snapshot, a long wait for a row, a deadlock, a table that is newer than the snapshot.
+// A row that is newer than the snapshot, a lock wait timeout, a deadlock, a table that is newer than the snapshot.
 func (mysql) contended(err error) bool {
 	return says(err, "Error 1020", "Error 1205", "Error 1213", "Error 1412")
 }
+
+// A row that is newer than the snapshot, or a deadlock.
+func (mysql) rolledBack(err error) bool { return says(err, "Error 1020", "Error 1213") }

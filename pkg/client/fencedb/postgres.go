@@ -11,41 +11,105 @@ import (
 
 type postgres struct{}
 
-func (postgres) schema() string { return table(`VARCHAR(512) COLLATE "C"`) }
+func (postgres) schema(table string) string { return createTable(table, `VARCHAR(512) COLLATE "C"`) }
 
-func (postgres) begin(ctx context.Context, c *sql.Conn, idle time.Duration) (*sql.Tx, string, error) {
-	tx, err := c.BeginTx(ctx, nil)
-	if err != nil {
-		return nil, "", err
-	}
-	// A second BEGIN is only warned of, but a transaction that has written has an ID. A server that can't get rid of a long
-	// result is not idle: that is what tcp_user_timeout is for. Both settings end with the transaction.
-	var foreign bool
-	err = tx.QueryRowContext(ctx, `SELECT txid_current_if_assigned() IS NOT NULL,
+func (postgres) quote(identifier string) string { return quote(identifier, `"`) }
+
+func (postgres) prepare(context.Context, querier, time.Duration) (string, error) { return "", nil }
+
+// The mark is the transaction's ID. A savepoint would make every write a subtransaction.
+func (postgres) start(ctx context.Context, q querier, idle time.Duration) (id int64, err error) {
+	// A second BEGIN only causes a warning, but a transaction that has written has an ID. A server that
+	// is blocked sending a long result is not idle, hence tcp_user_timeout. Both settings end with the
+	// transaction.
+	err = q.queryRow(ctx, `SELECT CASE WHEN txid_current_if_assigned() IS NULL THEN txid_current() ELSE 0 END,
 		CASE WHEN current_setting('idle_in_transaction_session_timeout')::interval NOT BETWEEN '1ms' AND $1::text::interval
 			THEN set_config('idle_in_transaction_session_timeout', $1, true) END,
 		CASE WHEN (current_setting('tcp_user_timeout') || 'ms')::interval NOT BETWEEN '1ms' AND $1::text::interval
-			THEN set_config('tcp_user_timeout', $1, true) END`, fmt.Sprintf("%ds", idle/time.Second)).Scan(&foreign, new(any), new(any))
-	if foreign {
+			THEN set_config('tcp_user_timeout', $1, true) END`, fmt.Sprintf("%ds", idle/time.Second)).Scan(&id, new(any), new(any))
+	if err == nil && id == 0 {
 		err = ErrForeignTx
 	}
-	return tx, "", err
+	return id, err
 }
 
-func (postgres) raise(ctx context.Context, tx *sql.Tx, name string, exclusive, newest uint64) (*sql.Row, error) {
-	return tx.QueryRowContext(ctx, `INSERT INTO fences (resource, exclusive_seen, newest_seen) VALUES ($1, $2, $3)
-		ON CONFLICT (resource) DO UPDATE SET exclusive_seen = GREATEST(fences.exclusive_seen, $2), newest_seen = GREATEST(fences.newest_seen, $3)
+const (
+	postgresCurrentID = "SELECT COALESCE(txid_current_if_assigned(), 0)"
+	postgresCommitted = "SELECT txid_status($1) = 'committed'"
+)
+
+func (postgres) probe(ctx context.Context, q querier, id int64) (txState, error) {
+	var current int64
+	err := q.queryRow(ctx, postgresCurrentID).Scan(&current)
+	switch {
+	case says(err, "tx is closed"): // pgx.ErrTxClosed
+		return txUnknown, sql.ErrTxDone
+	case current != id:
+		return txEnded, err
+	}
+	return txOpen, err
+}
+
+func (postgres) inTransaction(ctx context.Context, q querier) (bool, error) {
+	var id int64
+	err := q.queryRow(ctx, postgresCurrentID).Scan(&id)
+	return id != 0, err
+}
+
+func (postgres) raise(ctx context.Context, q querier, table, name string, exclusive, newest uint64) (scanner, error) {
+	return q.queryRow(ctx, `INSERT INTO `+table+` AS f (resource, exclusive_seen, newest_seen) VALUES ($1, $2, $3)
+		ON CONFLICT (resource) DO UPDATE SET exclusive_seen = GREATEST(f.exclusive_seen, $2), newest_seen = GREATEST(f.newest_seen, $3)
 		RETURNING resource, exclusive_seen, newest_seen`, name, int64(exclusive), int64(newest)), nil
 }
 
-func (postgres) read(ctx context.Context, db *sql.DB, name string) *sql.Row {
-	return db.QueryRowContext(ctx, "SELECT exclusive_seen, newest_seen FROM fences WHERE resource = $1", name)
+func (postgres) read(ctx context.Context, q querier, table, name string) scanner {
+	return q.queryRow(ctx, "SELECT exclusive_seen, newest_seen FROM "+table+" WHERE resource = $1", name)
 }
 
 func (postgres) missing(err error) bool { return hasState(err, "42P01") }
 
-// A failure to serialize, or a deadlock.
+// A serialization failure or a deadlock.
 func (postgres) contended(err error) bool { return hasState(err, "40001", "40P01") }
+
+// After an error PostgreSQL stays in the transaction and rejects further statements.
+func (postgres) rolledBack(error) bool { return false }
+
+// creationLock is the key of the advisory lock that serializes createOnlyTable: "coordd" in ASCII.
+const creationLock = 0x636f6f726464
+
+// createOnlyTable creates the default table unless the database has a table of fences already. Each
+// role can have its own search path, and holders that use different tables do not fence each other.
+func createOnlyTable(ctx context.Context, db database, idle time.Duration) error {
+	// READ COMMITTED lets the query see a table that was created during the wait for the lock.
+	s, err := db.begin(ctx, Postgres.WithIsolation(sql.LevelReadCommitted), idle)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	if _, err := (postgres{}).start(ctx, s, idle); err != nil {
+		return err
+	}
+	if err := s.exec(ctx, fmt.Sprintf("SELECT pg_advisory_xact_lock(%d)", creationLock)); err != nil {
+		return err
+	}
+	// The columns identify such a table under any name. Unlike information_schema, the catalog also
+	// lists tables that the role may not access.
+	var existing string
+	err = s.queryRow(ctx, `SELECT COALESCE(string_agg(format('%I.%I', n.nspname, c.relname), ', ' ORDER BY n.nspname, c.relname), '')
+		FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+		WHERE c.relkind IN ('r', 'p', 'f') AND c.relpersistence <> 't' AND 3 = (SELECT count(*) FROM pg_catalog.pg_attribute
+			WHERE attrelid = c.oid AND attname IN ('resource', 'exclusive_seen', 'newest_seen'))`).Scan(&existing)
+	if err != nil {
+		return err
+	}
+	if existing != "" {
+		return fmt.Errorf("the database already has fences in %s, and a second table would let stale holders write: name the table to use with Dialect.WithTable", existing)
+	}
+	if err := s.exec(ctx, Postgres.Schema()); err != nil {
+		return err
+	}
+	return s.commit(ctx)
+}
 
 func hasState(err error, states ...string) bool {
 	var e interface{ SQLState() string }

@@ -6,6 +6,7 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"reflect"
 	"strconv"
 	"strings"
 )
@@ -27,14 +28,80 @@ type RedisFunc func(ctx context.Context, args ...any) (any, error)
 // cluster the keys that it protects need its tag, {name}.
 func RedisKey(name string) string { return "fences:{" + name + "}" }
 
-// Redis checks the lock's fence and runs a command on a key, as one step. It returns the command's reply, or [ErrStale].
+// redisCommand runs one command. Lua rounds large integers, so the script reads a large counter again
+// and returns its text.
+const redisCommand = `local reply = redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))
+if type(reply) == 'number' and math.abs(reply) >= 2^53 then
+  local command = string.upper(ARGV[1])
+  if command == 'HINCRBY' then return redis.call('HGET', KEYS[1], ARGV[2]) end
+  if command == 'INCR' or command == 'INCRBY' or command == 'DECR' or command == 'DECRBY' then return redis.call('GET', KEYS[1]) end
+end
+return reply`
+
+// Redis checks the lock's fence and runs a command on a key, as one step. Redis returns the command's
+// reply in its RESP2 form, or [ErrStale].
+//
+// The command runs in Lua, whose integers are exact only below 2^53. The replies of INCR, INCRBY,
+// DECR, DECRBY and HINCRBY are exact nevertheless. For a larger integer in any other reply, Redis
+// returns an error that says that the command has run. Blocking commands do not block.
 func Redis(ctx context.Context, do RedisFunc, lock Lock, command, key string, args ...any) (any, error) {
-	return RedisEval(ctx, do, lock, "return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))", []string{key}, append([]any{command}, args...)...)
+	reply, err := evalFenced(ctx, do, lock, redisCommand, []string{key}, append([]any{command}, args...))
+	if says(err, "too many results to unpack") {
+		return nil, fmt.Errorf("%s did not run: Lua passes fewer than 8,000 arguments to a command; split the command, or loop in RedisEval: %w", command, err)
+	}
+	if err != nil {
+		return reply, err
+	}
+	switch strings.ToUpper(command) {
+	case "INCR", "INCRBY", "DECR", "DECRBY", "HINCRBY":
+		switch reply.(type) {
+		case string, []byte:
+			return strconv.ParseInt(fmt.Sprintf("%s", reply), 10, 64)
+		}
+	}
+	return exact(reply)
 }
 
-// RedisEval checks the lock's fence and runs a Lua script, which finds keys in KEYS and args in ARGV, as one step. It
-// returns the script's reply, or [ErrStale]. Redis does not undo what a script did before it failed.
+// RedisEval checks the lock's fence and runs a Lua script, which finds keys in KEYS and args in ARGV,
+// as one step. RedisEval returns the script's reply, or [ErrStale]. Redis does not undo the writes of a
+// script that fails.
+//
+// A reply with an integer of magnitude 2^53 or more is an error, because Lua may have rounded the
+// integer. Return such numbers as strings.
 func RedisEval(ctx context.Context, do RedisFunc, lock Lock, script string, keys []string, args ...any) (any, error) {
+	reply, err := evalFenced(ctx, do, lock, script, keys, args)
+	if err != nil {
+		return reply, err
+	}
+	return exact(reply)
+}
+
+func exact(reply any) (any, error) {
+	if rounded(reply) {
+		return nil, errors.New("the command has run, but its reply has an integer of magnitude 2^53 or more, which Lua may have rounded: read the value as a string")
+	}
+	return reply, nil
+}
+
+// rounded reports whether a reply has an integer that Lua's floating-point numbers may have changed.
+func rounded(reply any) bool {
+	switch v := reflect.ValueOf(reply); v.Kind() {
+	case reflect.Int, reflect.Int64:
+		return v.Int() >= 1<<53 || v.Int() <= -1<<53
+	case reflect.Slice, reflect.Map:
+		if _, text := reply.([]byte); text {
+			return false
+		}
+		for key, element := range v.Seq2() {
+			if rounded(key.Interface()) || rounded(element.Interface()) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func evalFenced(ctx context.Context, do RedisFunc, lock Lock, script string, keys []string, args []any) (any, error) {
 	if do == nil {
 		return nil, errors.New("a fenced command needs a function that sends it")
 	}

@@ -3,6 +3,7 @@
 package fencedb
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -146,7 +147,7 @@ func startMariaDB() func() {
 func dsn(driver, user, schema string) string {
 	switch driver {
 	case "pgx":
-		return fmt.Sprintf("postgres://%s@127.0.0.1:%s/postgres?search_path=%s", user, postgresPort, schema)
+		return fmt.Sprintf("postgres://%s@127.0.0.1:%s/%s?sslmode=disable", user, postgresPort, cmp.Or(schema, "postgres"))
 	case "mysql":
 		return fmt.Sprintf("%s@unix(%s/mysql)/%s?", user, dir, schema)
 	case "redis":
@@ -174,7 +175,7 @@ type store struct {
 func newStore(t testing.TB, driver string) *store {
 	s := &store{Driver: driver, Name: fmt.Sprint("s", serial.Add(1))}
 	if driver == "pgx" || driver == "mysql" {
-		ok(t, administer(driver, "CREATE SCHEMA "+s.Name))
+		ok(t, administer(driver, "CREATE DATABASE "+s.Name))
 	}
 	s = s.as(t, "root", "")
 	if s.db != nil {

@@ -2,46 +2,76 @@ package fencedb
 
 import (
 	"context"
-	"database/sql"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
 	"time"
 )
 
 type sqlite struct{}
 
-func (sqlite) schema() string { return table("VARCHAR(512)") }
+func (sqlite) schema(table string) string { return createTable(table, "VARCHAR(512)") }
 
-// A deferred BEGIN does no harm: the first statement writes, so the transaction is never a reader that has to become a writer.
-func (sqlite) begin(ctx context.Context, c *sql.Conn, _ time.Duration) (tx *sql.Tx, restore string, err error) {
-	// Without a write-ahead log COMMIT has to wait for readers, and database/sql lets nobody try it twice.
-	var patience int
-	if err := c.QueryRowContext(ctx, "PRAGMA busy_timeout").Scan(&patience); err != nil {
-		return nil, "", err
+func (sqlite) quote(identifier string) string { return quote(identifier, `"`) }
+
+// Without a write-ahead log COMMIT must wait for readers, and database/sql cannot retry a COMMIT.
+func (sqlite) prepare(ctx context.Context, q querier, _ time.Duration) (string, error) {
+	var timeout int
+	if err := q.queryRow(ctx, "PRAGMA busy_timeout").Scan(&timeout); err != nil || timeout != 0 {
+		return "", err
 	}
-	if patience == 0 {
-		restore = "PRAGMA busy_timeout = 0"
-		if _, err := c.ExecContext(ctx, "PRAGMA busy_timeout = 5000"); err != nil {
-			return nil, restore, err
-		}
-	}
-	tx, err = c.BeginTx(context.WithoutCancel(ctx), nil)
-	if says(err, "within a transaction") {
-		err = ErrForeignTx
-	}
-	return tx, restore, err
+	return "PRAGMA busy_timeout = 0", q.exec(ctx, "PRAGMA busy_timeout = 5000")
 }
 
-func (sqlite) raise(ctx context.Context, tx *sql.Tx, name string, exclusive, newest uint64) (*sql.Row, error) {
-	return tx.QueryRowContext(ctx, `INSERT INTO fences (resource, exclusive_seen, newest_seen) VALUES (?, ?, ?)
+// The savepoint ends with its transaction. The mark, stored in the connection's temporary database,
+// survives only a commit. Neither locks the file, so a deferred BEGIN is harmless: the transaction's
+// first access is a write, and never has to upgrade a read lock.
+func (sqlite) start(ctx context.Context, q querier, _ time.Duration) (int64, error) {
+	mark := 1 + rand.Int64N(math.MaxInt32)
+	if err := q.exec(ctx, "SAVEPOINT "+savepoint); err != nil {
+		return 0, err
+	}
+	return mark, q.exec(ctx, fmt.Sprintf("PRAGMA temp.user_version = %d", mark))
+}
+
+func (sqlite) probe(ctx context.Context, q querier, mark int64) (txState, error) {
+	if err := q.exec(ctx, "RELEASE SAVEPOINT "+savepoint); !says(err, "no such savepoint") {
+		return txOpen, err
+	}
+	var stored int64
+	if q.queryRow(ctx, "PRAGMA temp.user_version").Scan(&stored) == nil && stored != mark {
+		return txEnded, nil
+	}
+	return txCommitted, nil
+}
+
+// SQL has no other way to query SQLite's autocommit state.
+func (sqlite) inTransaction(ctx context.Context, q querier) (bool, error) {
+	err := q.exec(ctx, "BEGIN")
+	if says(err, "within a transaction") {
+		return true, nil
+	}
+	return false, err // the caller's rollback ends the new transaction
+}
+
+func (sqlite) raise(ctx context.Context, q querier, table, name string, exclusive, newest uint64) (scanner, error) {
+	return q.queryRow(ctx, `INSERT INTO `+table+` AS f (resource, exclusive_seen, newest_seen) VALUES (?, ?, ?)
 		ON CONFLICT (resource) DO UPDATE SET exclusive_seen = MAX(exclusive_seen, excluded.exclusive_seen), newest_seen = MAX(newest_seen, excluded.newest_seen)
 		RETURNING resource, exclusive_seen, newest_seen`, name, int64(exclusive), int64(newest)), nil
 }
 
-func (sqlite) read(ctx context.Context, db *sql.DB, name string) *sql.Row {
-	return db.QueryRowContext(ctx, "SELECT exclusive_seen, newest_seen FROM fences WHERE resource = ?", name)
+func (sqlite) read(ctx context.Context, q querier, table, name string) scanner {
+	return q.queryRow(ctx, "SELECT exclusive_seen, newest_seen FROM "+table+" WHERE resource = ?", name)
 }
 
 func (sqlite) missing(err error) bool { return says(err, "no such table") }
 
 func (sqlite) contended(err error) bool {
 	return says(err, "database is locked", "database table is locked", "database schema is locked")
+}
+
+// SQLite rolls back the whole transaction when a write is interrupted.
+func (sqlite) rolledBack(err error) bool {
+	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || says(err, "interrupted")
 }

@@ -109,7 +109,7 @@ func TestNamesAreBytes(t *testing.T) {
 	}, "redis")
 
 	ctx, s := bounded(t), newStore(t, "mysql").as(t, "root", "sql_mode=''")
-	s.exec(t, table("VARCHAR(255)"))
+	s.exec(t, createTable("fences", "VARCHAR(255)"))
 	ok(t, s.write(ctx, Named("ä", fence.Exclusive(2)), nil))
 	fails(t, s.write(ctx, Named("Ä", fence.Exclusive(1)), nil), "VARBINARY(512)")
 	fails(t, s.write(ctx, Named(strings.Repeat("x", 256), fence.Exclusive(1)), nil), "VARBINARY(512)")
@@ -158,7 +158,7 @@ func TestWithoutTheRightToMakeTheTable(t *testing.T) {
 		app := s.as(t, "app", "")
 		switch s.Driver {
 		case "pgx":
-			s.exec(t, "GRANT USAGE ON SCHEMA "+s.Name+" TO app; GRANT ALL ON log TO app")
+			s.exec(t, "REVOKE CREATE ON SCHEMA public FROM PUBLIC; GRANT ALL ON log TO app")
 		case "mysql":
 			s.exec(t, "GRANT SELECT, INSERT, UPDATE ON "+s.Name+".* TO app")
 		default:
@@ -202,9 +202,10 @@ func TestATransactionBegunElsewhere(t *testing.T) {
 		must(conn.ExecContext(ctx, "BEGIN"))
 		must(conn.ExecContext(ctx, "INSERT INTO log VALUES (99, 'foreign')"))
 		if s.Driver == "pgx" { // this driver drops such a connection when it comes from the pool
-			tx, _, err := postgres{}.begin(ctx, conn, testenv.Timeout)
+			tx := must(conn.BeginTx(ctx, nil))
+			_, err := postgres{}.start(ctx, sqlQuerier{tx}, testenv.Timeout)
 			is(t, err, ErrForeignTx)
-			release(ctx, conn, tx, "")
+			ok(t, errors.Join(tx.Rollback(), conn.Close()))
 		} else {
 			conn.Close()
 			is(t, left.write(ctx, s.lock(7), nil), ErrForeignTx)
@@ -220,7 +221,7 @@ func TestEachEndLeavesTheConnectionAsItWas(t *testing.T) {
 		settings := func() (all string) {
 			ok(t, s.db.QueryRowContext(ctx, map[string]string{
 				"pgx":     "SELECT current_setting('idle_in_transaction_session_timeout') || current_setting('tcp_user_timeout')",
-				"mysql":   "SELECT CONCAT_WS(' ', @@wait_timeout, @@net_write_timeout, CONNECTION_ID())",
+				"mysql":   "SELECT CONCAT_WS(' ', @@wait_timeout, @@idle_write_transaction_timeout, @@net_write_timeout, CONNECTION_ID())",
 				"sqlite3": "PRAGMA busy_timeout",
 			}[s.Driver]).Scan(&all))
 			return all

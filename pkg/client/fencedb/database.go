@@ -1,0 +1,148 @@
+package fencedb
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"time"
+)
+
+// querier runs statements through database/sql or pgx.
+type querier interface {
+	exec(ctx context.Context, query string, args ...any) error
+	queryRow(ctx context.Context, query string, args ...any) scanner
+}
+
+type scanner interface{ Scan(dest ...any) error }
+
+// database is a connection pool. Its own statements run outside of any session.
+type database interface {
+	querier
+	begin(ctx context.Context, d Dialect, idle time.Duration) (session, error)
+}
+
+// session is a transaction on one connection. No context ends a session; only commit and close do.
+type session interface {
+	querier
+	// concurrent reports whether another goroutine may use the session while the caller's function runs.
+	concurrent() bool
+	// ready waits for a running statement, and fails if the connection cannot accept another.
+	ready() error
+	commit(ctx context.Context) error
+	// close rolls back what is not committed and releases the connection.
+	close()
+}
+
+// errBusy covers both cases because drivers do not distinguish them.
+var errBusy = errors.New("the connection is broken or has an unread result")
+
+const cleanupTimeout = 5 * time.Second
+
+// cleanupContext is for statements that must run even though ctx has ended.
+func cleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+}
+
+type sqlQuerier struct {
+	on interface {
+		ExecContext(context.Context, string, ...any) (sql.Result, error)
+		QueryRowContext(context.Context, string, ...any) *sql.Row
+	}
+}
+
+func (q sqlQuerier) exec(ctx context.Context, query string, args ...any) error {
+	_, err := q.on.ExecContext(ctx, query, args...)
+	return err
+}
+
+func (q sqlQuerier) queryRow(ctx context.Context, query string, args ...any) scanner {
+	return q.on.QueryRowContext(ctx, query, args...)
+}
+
+type sqlDatabase struct{ db *sql.DB }
+
+func (b sqlDatabase) exec(ctx context.Context, query string, args ...any) error {
+	return sqlQuerier{b.db}.exec(ctx, query, args...)
+}
+
+func (b sqlDatabase) queryRow(ctx context.Context, query string, args ...any) scanner {
+	return b.db.QueryRowContext(ctx, query, args...)
+}
+
+func (b sqlDatabase) begin(ctx context.Context, d Dialect, idle time.Duration) (session, error) {
+	conn, err := b.db.Conn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s := &sqlSession{conn: conn}
+	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	if s.restore, err = d.engine.prepare(ctx, sqlQuerier{conn}, idle); err == nil {
+		stop := context.AfterFunc(ctx, s.interrupt)
+		s.tx, err = conn.BeginTx(s.ctx, &sql.TxOptions{Isolation: d.isolation})
+		if !stop() && err == nil {
+			err = ctx.Err()
+		}
+	}
+	if says(err, "within a transaction") { // SQLite
+		err = ErrForeignTx
+	}
+	if err != nil {
+		s.close()
+		return nil, err
+	}
+	s.on = s.tx
+	return s, nil
+}
+
+type sqlSession struct {
+	sqlQuerier
+	conn    *sql.Conn
+	tx      *sql.Tx
+	restore string          // a statement that restores the connection's settings, if any
+	ctx     context.Context // of tx
+	cancel  context.CancelFunc
+}
+
+// interrupt aborts a BEGIN, COMMIT or ROLLBACK that is in flight, unless settings have to be restored:
+// database/sql would close the connection in the background while that statement is sent.
+func (s *sqlSession) interrupt() {
+	if s.restore == "" {
+		s.cancel()
+	}
+}
+
+func (s *sqlSession) concurrent() bool { return true }
+
+func (s *sqlSession) ready() error {
+	return s.conn.Raw(func(c any) error {
+		if v, ok := c.(driver.Validator); ok && !v.IsValid() || pgxBusy(c) {
+			return errBusy
+		}
+		return nil
+	})
+}
+
+func (s *sqlSession) commit(ctx context.Context) error {
+	defer context.AfterFunc(ctx, s.interrupt)()
+	return s.tx.Commit()
+}
+
+// close returns the connection to the pool with its original settings, or discards it.
+func (s *sqlSession) close() {
+	defer s.conn.Close()
+	defer s.cancel()
+	if s.tx != nil {
+		timer := time.AfterFunc(cleanupTimeout, s.interrupt)
+		_ = s.tx.Rollback() // fails after a commit, and if the server has closed the connection
+		timer.Stop()
+	}
+	if s.restore == "" {
+		return
+	}
+	ctx, cancel := cleanupContext(s.ctx)
+	defer cancel()
+	if _, err := s.conn.ExecContext(ctx, s.restore); err != nil {
+		_ = s.conn.Raw(func(any) error { return driver.ErrBadConn })
+	}
+}

@@ -1,0 +1,202 @@
+package fencedb
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+)
+
+// txState is what became of a transaction while the caller's function ran.
+type txState int
+
+const (
+	txUnknown   txState = iota // the connection could not be queried
+	txOpen                     // still the transaction that passed the fence
+	txEnded                    // committed or rolled back
+	txCommitted                // certainly committed
+)
+
+// transaction is one call of Tx or TxPgx.
+type transaction struct {
+	db      database
+	dialect Dialect
+	lock    Lock
+	idle    time.Duration
+
+	session session
+	mark    int64 // identifies the transaction to engine.probe
+	began   time.Time
+}
+
+func runFenced(ctx context.Context, db database, d Dialect, lock Lock, fn func(session) error) error {
+	if err := validate(lock); err != nil {
+		return err
+	}
+	held, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if lease, ok := unnamed(lock).(leased); ok {
+		defer context.AfterFunc(lease.Context(), cancel)()
+	}
+	t := &transaction{db: db, dialect: d, lock: lock, idle: d.idleTimeout(lock)}
+	if err := t.enter(held); err != nil {
+		if ctx.Err() != nil && !errors.Is(err, ctx.Err()) { // drivers have their own errors for cancellation
+			err = fmt.Errorf("%w (%w)", ctx.Err(), err)
+		}
+		return cmp.Or(validate(lock), err)
+	}
+	end := sync.OnceFunc(t.session.close)
+	defer end()
+	// The probe must precede every rollback, which would destroy the evidence.
+	probe := sync.OnceValues(func() (txState, error) { return t.probe(ctx) })
+	stop := func() bool { return true }
+	if t.session.concurrent() { // the next holder need not wait for fn to notice
+		stop = context.AfterFunc(held, func() {
+			_, _ = probe()
+			end()
+		})
+		defer stop()
+	}
+
+	fnErr := fn(t.session)
+	stop()
+	state, probeErr := probe()
+	if errors.Is(probeErr, errBusy) && !t.mayHaveTimedOut() {
+		// fn has left rows open, which only the commit can close. A broken connection fails there too.
+		probeErr = nil
+	}
+	// ctx is checked as well as held, because the context of a lock set reads the clock in Err.
+	err := cmp.Or(fnErr, ctx.Err(), held.Err(), validate(lock), probeErr)
+	if err == nil && (state == txOpen || state == txUnknown) {
+		if err := t.session.commit(held); err != nil {
+			return fmt.Errorf("commit: %w", err) // never ErrStale: the COMMIT may have arrived
+		}
+		return nil
+	}
+	end()
+	switch {
+	case errors.Is(probeErr, sql.ErrTxDone):
+		return fmt.Errorf("the function has ended the fenced transaction itself: %w", endedEarly(err))
+	case state == txCommitted,
+		state == txEnded && !d.engine.rolledBack(fnErr),
+		state == txUnknown && t.committed(ctx),
+		errors.Is(err, ErrTxEnded):
+		return endedEarly(err)
+	}
+	return t.explain(ctx, err)
+}
+
+// enter retries until a transaction has passed the check. None of the caller's code has run yet, so
+// every step may be repeated.
+func (t *transaction) enter(ctx context.Context) error {
+	var created bool
+	var createErr error
+	var broken int
+	for backoff := time.Millisecond; ; backoff = min(2*backoff, 100*time.Millisecond) {
+		err := t.attempt(ctx)
+		switch {
+		case errors.Is(err, ErrNoTable) && !created:
+			// Concurrent CREATEs can fail despite IF NOT EXISTS. The next attempt shows whether the table exists.
+			createErr = t.createTable(ctx)
+			created = !t.dialect.engine.contended(createErr) && !hasState(createErr, "23505") // duplicate in PostgreSQL's catalog
+		case errors.Is(err, ErrNoTable) && createErr != nil:
+			return fmt.Errorf("%w and could not be made: %w", err, createErr)
+		case errors.Is(err, driver.ErrBadConn) && broken < 10:
+			broken++ // the connection died in the pool
+		case !errors.Is(err, errContended):
+			return err
+		}
+		select {
+		case <-time.After(rand.N(backoff)):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+func (t *transaction) attempt(ctx context.Context) error {
+	s, err := t.db.begin(ctx, t.dialect, t.idle)
+	if err != nil {
+		return classify(t.dialect, err)
+	}
+	t.session, t.began = s, time.Now()
+	if t.mark, err = t.dialect.engine.start(ctx, s, t.idle); err != nil {
+		err = classify(t.dialect, err)
+	} else {
+		err = pass(ctx, s, t.dialect, t.lock)
+	}
+	if err != nil {
+		s.close()
+	}
+	return err
+}
+
+func (t *transaction) createTable(ctx context.Context) error {
+	if t.dialect.engine == (postgres{}) && t.dialect.table == "" {
+		return createOnlyTable(ctx, t.db, t.idle)
+	}
+	return t.db.exec(ctx, t.dialect.Schema())
+}
+
+// probe checks that the connection is still in the transaction that passed the fence. A probe also
+// finds a broken connection before COMMIT does, whose failure would leave the outcome unknown.
+func (t *transaction) probe(ctx context.Context) (state txState, err error) {
+	// The timeout can expire while a long statement of the caller occupies the connection.
+	for range 3 {
+		if err = t.session.ready(); err != nil {
+			break
+		}
+		ctx, cancel := cleanupContext(ctx)
+		state, err = t.dialect.engine.probe(ctx, t.session, t.mark)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) {
+			break
+		}
+	}
+	if err != nil {
+		return txUnknown, fmt.Errorf("check the transaction before the commit: %w", err)
+	}
+	return state, nil
+}
+
+// committed finds out over another connection whether the transaction has committed. Only PostgreSQL
+// keeps that information.
+func (t *transaction) committed(ctx context.Context) (committed bool) {
+	if t.dialect.engine != (postgres{}) {
+		return false
+	}
+	ctx, cancel := cleanupContext(ctx)
+	defer cancel()
+	return t.db.queryRow(ctx, postgresCommitted, t.mark).Scan(&committed) == nil && committed
+}
+
+func (t *transaction) mayHaveTimedOut() bool {
+	return t.dialect.engine != sqlite{} && time.Since(t.began) >= t.idle
+}
+
+// explain adds the cause to the error of a transaction that was rolled back: a holder that resumes
+// after a pause sees only a broken connection.
+func (t *transaction) explain(ctx context.Context, err error) error {
+	if errors.Is(err, ErrStale) {
+		return err
+	}
+	cause := cmp.Or(validate(t.lock), ctx.Err())
+	if cause == nil && t.mayHaveTimedOut() {
+		var exclusive, newest uint64
+		if t.dialect.engine.read(ctx, t.db, t.dialect.tableName(), t.lock.Name()).Scan(&exclusive, &newest) == nil {
+			cause = judge(t.lock, exclusive, newest)
+		}
+		if cause == nil {
+			return fmt.Errorf("%w (the server ends a fenced transaction that is silent for %v: see WithIdleTimeout)", err, t.idle)
+		}
+	}
+	if cause == nil || errors.Is(err, cause) {
+		return err
+	}
+	return fmt.Errorf("%w (%w)", cause, err)
+}
