@@ -21,6 +21,7 @@ type stateSource struct {
 	mu     sync.Mutex
 	counts machine.Counts // as of the last scrape that the applier answered
 	ratio  float64
+	marks  float64 // the used share of their quota
 	known  bool
 }
 
@@ -28,7 +29,7 @@ type stateSource struct {
 func (s *stateSource) read() metrics.State {
 	d := s.daemon
 	st := d.node.Status()
-	counts, ratio := s.machine()
+	counts, ratio, marks := s.machine()
 	free, err := freeBytes(d.cfg.DataDir)
 	if err != nil {
 		free = 0 // whoever can't even ask has as little as nothing
@@ -45,7 +46,7 @@ func (s *stateSource) read() metrics.State {
 		DiskFreeBytes: free, DiskStalled: st.Stalled,
 		NATSConnected: d.conn.IsConnected() && d.svc.NATSHealthy(), NATSShared: d.svc.NATSShared() != nil,
 		CaughtUp:  s.found == 0 || st.Ready,
-		LocksHeld: counts.LocksHeld, LockWaiters: counts.LockWaiters, Sessions: counts.Sessions, Marks: counts.Marks,
+		LocksHeld: counts.LocksHeld, LockWaiters: counts.LockWaiters, Sessions: counts.Sessions, Marks: counts.Marks, MarkQuotaUsed: marks,
 		LockGrants: counts.Grants, LockExpirations: counts.Expirations,
 		IDsAllocated: counts.IDsAllocated, IDRanges: counts.IDRanges, NumbersReserved: counts.Reserved, WorkerPools: counts.Pools, SequenceRemaining: ratio,
 	}
@@ -60,15 +61,16 @@ func (d *Daemon) pending(st *node.Status) int {
 }
 
 // machine asks the applier for the state machine's figures.
-func (s *stateSource) machine() (machine.Counts, float64) {
+func (s *stateSource) machine() (counts machine.Counts, ratio, marks float64) {
 	type figures struct {
 		counts machine.Counts
 		ratio  float64
+		marks  float64
 	}
 	got := make(chan figures, 1)
 	asked := s.daemon.node.Inspect(func(uint64) {
 		v := s.daemon.sm.Machine().Live()
-		got <- figures{v.Counts(), v.LowestRemainingRatio()}
+		got <- figures{v.Counts(), v.LowestRemainingRatio(), v.MarkQuotaUsed()}
 	})
 	if asked {
 		limit := time.NewTimer(inspectLimit)
@@ -76,7 +78,7 @@ func (s *stateSource) machine() (machine.Counts, float64) {
 		select {
 		case f := <-got:
 			s.mu.Lock()
-			s.counts, s.ratio, s.known = f.counts, f.ratio, true
+			s.counts, s.ratio, s.marks, s.known = f.counts, f.ratio, f.marks, true
 			s.mu.Unlock()
 		case <-limit.C:
 		case <-s.daemon.node.Done():
@@ -85,9 +87,9 @@ func (s *stateSource) machine() (machine.Counts, float64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.known {
-		return s.counts, 1
+		return s.counts, 1, 0
 	}
-	return s.counts, s.ratio
+	return s.counts, s.ratio, s.marks
 }
 
 // tolerance is how many more members may fail: on the leader those that answered lately are counted, on any

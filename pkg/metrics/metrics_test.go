@@ -28,7 +28,7 @@ var families = strings.Fields(`
 	coordd_nats_connected coordd_nats_reconnects_total coordd_nats_shared coordd_nats_slow_consumers_total coordd_request_duration_seconds
 	coordd_http_requests_total coordd_http_request_duration_seconds
 	coordd_locks_held coordd_lock_waiters coordd_lock_wait_seconds coordd_lock_hold_seconds coordd_lock_grants_total
-	coordd_lock_expirations_total coordd_sessions coordd_marks
+	coordd_lock_expirations_total coordd_sessions coordd_marks coordd_mark_quota_used_ratio
 	coordd_ids_allocated_total coordd_id_ranges_total coordd_numbers_reserved coordd_worker_pools coordd_sequence_remaining_ratio_min
 	coordd_build_info coordd_peer_messages_total coordd_peer_rejected_total coordd_duplicate_requests_total coordd_quota_refusals_total
 	coordd_tls_certificate_expiry_timestamp_seconds coordd_clock_jumps_total coordd_snapshot_size_bytes coordd_log_entries`)
@@ -212,7 +212,7 @@ func TestObserversFeedTheirMetrics(t *testing.T) {
 	m.Apply().LockHeld(time.Second)
 	m.ClockJumped()
 	m.SetSource(func() State {
-		return State{IsLeader: true, Term: 9, DBBytes: m.DBBytes(), SequenceRemaining: 0.5, NumbersReserved: 4, WorkerPools: 3, LeaderChanges: 2}
+		return State{IsLeader: true, Term: 9, DBBytes: m.DBBytes(), SequenceRemaining: 0.5, MarkQuotaUsed: 0.25, NumbersReserved: 4, WorkerPools: 3, LeaderChanges: 2}
 	})
 
 	got := gather(t, m)
@@ -229,7 +229,7 @@ func TestObserversFeedTheirMetrics(t *testing.T) {
 		"coordd_db_size_bytes": 4096, "coordd_request_duration_seconds": 1, "coordd_duplicate_requests_total": 1,
 		"coordd_quota_refusals_total": 1, "coordd_nats_reconnects_total": 1, "coordd_nats_slow_consumers_total": 1,
 		"coordd_lock_wait_seconds": 2, "coordd_lock_hold_seconds": 1, "coordd_clock_jumps_total": 1, "coordd_is_leader": 1, "coordd_term": 9, "coordd_sequence_remaining_ratio_min": 0.5,
-		"coordd_numbers_reserved": 4, "coordd_worker_pools": 3,
+		"coordd_numbers_reserved": 4, "coordd_worker_pools": 3, "coordd_mark_quota_used_ratio": 0.25,
 	} {
 		if v := sum(name); v != want {
 			t.Errorf("%s is %v, want %v", name, v, want)

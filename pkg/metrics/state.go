@@ -52,6 +52,7 @@ type State struct {
 	NumbersReserved   uint64 // of dense sequences
 	WorkerPools       uint64
 	SequenceRemaining float64 // smallest share of any sequence that is left, 0 to 1; 1 without sequences
+	MarkQuotaUsed     float64 // used share of the fullest quota of completion records
 }
 
 type stateMetric struct {
@@ -104,6 +105,8 @@ func newStateCollector() *stateCollector {
 	gauge("nats_shared", "1 while another cluster's leader, or a JetStream stream, answers this cluster's clients on an outside NATS.", func(s *State) float64 { return truth(s.NATSShared) })
 	gauge("locks_held", "Locks that are held or waited for. Equal on all nodes: use max.", func(s *State) float64 { return float64(s.LocksHeld) })
 	gauge("marks", "Marks of jobs that are done. Equal on all nodes: use max.", func(s *State) float64 { return float64(s.Marks) })
+	gauge("mark_quota_used_ratio", "Used share of the fullest quota of completion records, of the cluster or a namespace; at 1 jobs are rejected. Equal on all nodes: use max.",
+		func(s *State) float64 { return s.MarkQuotaUsed })
 	gauge("lock_waiters", "Places in the queues of locks. Equal on all nodes: use max.", func(s *State) float64 { return float64(s.LockWaiters) })
 	gauge("sessions", "Open sessions. Equal on all nodes: use max.", func(s *State) float64 { return float64(s.Sessions) })
 	total("lock_grants_total", "Grants of locks.", func(s *State) float64 { return float64(s.LockGrants) })

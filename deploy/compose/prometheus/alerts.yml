@@ -213,6 +213,14 @@ groups:
           summary: "Queues for locks grow on {{ $labels.job }}"
           description: "{{ $value }} requests wait for a lock, and they become more."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddwaitersgrow
+      - alert: CoorddMarksNearQuota
+        expr: max by (job) (coordd_mark_quota_used_ratio) > 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Completion records on {{ $labels.job }} are near their quota"
+          description: "{{ $value | humanizePercentage }} of a quota is used. At 100%, run-once jobs are rejected."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddmarksnearquota
       - alert: CoorddSequenceNearEnd
         expr: min by (job) (coordd_sequence_remaining_ratio_min) < 0.1
         for: 1m

@@ -326,6 +326,15 @@ tests:
       - {expr: 'count by (job) (ALERTS{alertname="CoorddWaitersGrow", alertstate="firing"})', eval_time: 5m}
       - {expr: 'count by (job) (ALERTS{alertname="CoorddWaitersGrow", alertstate="firing"})', eval_time: 20m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
 
+  - name: CoorddMarksNearQuota
+    interval: 15s
+    input_series:
+      - {series: 'coordd_mark_quota_used_ratio{job="coordd-bad", instance="n1"}', values: '0.5x20 0.81x40'}
+      - {series: 'coordd_mark_quota_used_ratio{job="coordd-near", instance="n1"}', values: '0.5x20 0.79x40'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddMarksNearQuota", alertstate="firing"})', eval_time: 5m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddMarksNearQuota", alertstate="firing"})', eval_time: 7m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+
   - name: CoorddSequenceNearEnd
     interval: 15s
     input_series:
