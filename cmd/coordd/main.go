@@ -3,6 +3,7 @@ package main
 
 import (
 	"os"
+	_ "time/tzdata" // for the time zones of scheduled jobs: the container image has no zone files
 
 	"github.com/coordd/coordd/internal/cli"
 )

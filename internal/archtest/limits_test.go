@@ -58,6 +58,8 @@ var limits = []struct {
 		{"mark of a job kept, at least", "internal/machine.MinKeep", times, "`BAD_REQUEST`"},
 		{"mark of a job kept, at most", "internal/machine.MaxKeep", times, "`BAD_REQUEST`"},
 		{"period of a job", "internal/service.longestPeriod", times, "`BAD_REQUEST`"},
+		{"leader's clock apart from that of a scheduled job's caller", "internal/service.maxCallerSkew", times, "`TIME_OVERFLOW`"},
+		{"jump of the leader's clock, for the key of a period", "internal/service.maxClockJump", times, "`TIME_OVERFLOW`"},
 		{"locks taken at once (`LockAll`)", "internal/machine.MaxNames", number, "`BAD_REQUEST`"},
 		{"locks that a call says it is made under", "internal/machine.MaxHolding", number, "`BAD_REQUEST`"},
 		{"permits of a semaphore", "internal/machine.MaxLimit", number, "`BAD_REQUEST`"},

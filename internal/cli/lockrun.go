@@ -30,9 +30,10 @@ func lockRunCommand(c *clientFlags) *cobra.Command {
 			"started is ended with it, before the lock is released; what another user runs (sudo) can't be, and is named.\n\n" +
 			"While renewals fail the command goes on; it gets TERM when --grace is left of the lock's time and KILL\n" +
 			"at its end, before anybody else can have the lock. When the lock is known to be gone both come at once.\n\n" +
-			"With --once or --once-per one of all machines does the job of a key (COORDD_ONCE_KEY). Exit code 0 of the\n" +
-			"command marks it as done; after anything else the next one tries. Who comes later says who did it and ends\n" +
-			"with 0; so does who finds somebody at it and has neither --wait nor --conflict-code.\n\n" +
+			"With --once, --once-cron or --once-per, one machine runs the job of a key (COORDD_ONCE_KEY). The job is marked\n" +
+			"as done if the command exits with 0 and leaves no process that has to be killed; otherwise the next caller\n" +
+			"retries. A caller exits with 0 if the job is done, or if the job is running and neither --wait nor\n" +
+			"--conflict-code is set. For a job that a scheduler starts, use --once-cron with the scheduler's expression.\n\n" +
 			"Exit code: the command's; 128 + n if signal n ended it; 126 or 127 if it can't be started; 3 if the lock\n" +
 			"was not obtained, 4 if it was lost, 5 without a leader, 6 denied (3 to 6 can be moved, see below).\n\n" +
 			"INT, TERM, HUP, QUIT, USR1, USR2, ALRM, WINCH and CONT go to the command (once, where `timeout` sends two);\n" +
@@ -46,7 +47,7 @@ func lockRunCommand(c *clientFlags) *cobra.Command {
 			"  coordd lock run builders --limit 4 --wait forever -- make\n" +
 			"  coordd lock run db -- sh -c './migrate --fence $COORDD_FENCE'\n" +
 			"  coordd lock run nightly --once 2026-12-22 -- ./nightly-report\n" +
-			"  coordd lock run nightly --once-per 24h --wait 1h --quiet -- ./nightly-report   # from cron, on several machines",
+			"  coordd lock run nightly --once-cron '0 2 * * *' --timezone Europe/Berlin --wait 1h --quiet -- ./nightly-report",
 		Args:              nameAndCommand,
 		ValidArgsFunction: c.completeNames(lockNames),
 	}
@@ -113,6 +114,9 @@ func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags,
 	signal.Notify(sigs, forwarded()...)
 	defer signal.Stop(sigs)
 
+	if warning := o.once.zoneWarning(); warning != "" {
+		warn("%s", warning)
+	}
 	wait := newInterruptible(sigs)
 	defer wait.stop()
 	h, err := c.obtain(wait.ctx, name, o)

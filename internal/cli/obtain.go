@@ -177,7 +177,7 @@ type holding struct {
 
 // obtain opens a session and takes the lock in it.
 func (c *clientFlags) obtain(ctx context.Context, name string, o *lockRunFlags) (*holding, error) {
-	opts := []client.Option{client.WithTTL(o.ttl)}
+	opts := []client.Option{client.WithTTL(o.ttl), client.WithLogger(newBoundaryLogger(os.Stderr))}
 	if o.owner != "" {
 		opts = append(opts, client.WithOwner(o.owner))
 	}

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -27,31 +29,44 @@ const (
 
 // onceFlags make of `lock run` a job that is done once.
 type onceFlags struct {
-	key       string // with per: from when the cluster was asked
-	per, keep time.Duration
-	quiet     bool
+	key            string // with per or cron: set by the first response
+	cron, timezone string
+	per, keep      time.Duration
+	quiet          bool
 
+	started   time.Time // of this process's work; cron selects the run by it
 	on        bool
 	conflicts bool // a job that somebody else is at ends with --conflict-code
 }
 
 func (o *onceFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&o.key, "once", "", "run the command only if the job of this key is not done, and mark it done after success")
-	f.DurationVar(&o.per, "once-per", 0, "the same, with the period that the cluster's clock is in as the key: 1h, 24h")
-	f.DurationVar(&o.keep, "once-keep", 0, "how long the mark is kept (default 35 days; with --once-per ten periods, at least 1h)")
+	f.StringVar(&o.cron, "once-cron", "", "the same, with the latest scheduled time of this cron expression as the key: '0 2 * * *'")
+	f.StringVar(&o.timezone, "timezone", "", "the time zone of --once-cron, such as Europe/Berlin (default UTC)")
+	f.DurationVar(&o.per, "once-per", 0, "the same, with the period that the cluster's clock is in as the key: 1h, 1d")
+	f.DurationVar(&o.keep, "once-keep", 0, "how long the mark is kept (default 35 days; with --once-cron or --once-per ten intervals, at least 1h)")
 	f.BoolVar(&o.quiet, "quiet", false, "say nothing where somebody else has done the job, or is at it")
-	forThisCall(f, "once", "once-per", "once-keep", "quiet")
+	forThisCall(f, "once", "once-cron", "timezone", "once-per", "once-keep", "quiet")
 }
 
 func (o *onceFlags) check(f *pflag.FlagSet, run *lockRunFlags) error {
-	keyed, periodic := f.Changed("once"), f.Changed("once-per")
-	o.on, o.conflicts = keyed || periodic, f.Changed("conflict-code") || run.conflictCode != exitConflict
+	keyed, periodic, scheduled := f.Changed("once"), f.Changed("once-per"), f.Changed("once-cron")
+	o.started = time.Now()
+	o.on, o.conflicts = keyed || periodic || scheduled, f.Changed("conflict-code") || run.conflictCode != exitConflict
 	switch {
 	case !o.on && (f.Changed("once-keep") || o.quiet):
-		return usagef("--once-keep and --quiet go with --once or --once-per")
+		return usagef("--once-keep and --quiet go with --once, --once-cron or --once-per")
+	case !scheduled && f.Changed("timezone"):
+		return usagef("--timezone requires --once-cron")
 	case !o.on:
 	case keyed && periodic:
 		return usagef("--once names the key, --once-per takes it from the clock: not both")
+	case scheduled && (keyed || periodic):
+		return usagef("--once-cron cannot be combined with --once or --once-per")
+	case scheduled && o.cron == "":
+		return usagef("--once-cron: the expression is empty")
+	case f.Changed("timezone") && o.timezone == "":
+		return usagef("--timezone: the name is empty")
 	case keyed && subjects.CheckName(o.key) != nil:
 		return usagef("--once: the key %w", subjects.CheckName(o.key))
 	case periodic && (o.per < time.Second || o.per > longestPeriod || o.per%time.Second != 0):
@@ -70,10 +85,15 @@ func (o *onceFlags) check(f *pflag.FlagSet, run *lockRunFlags) error {
 
 // begin takes the lock if the job is not done.
 func (o *onceFlags) begin(ctx context.Context, s *client.Session, name string, opts []client.LockOption) (_ client.Hold, err error) {
-	if o.per != 0 {
-		if o.key, err = s.PeriodKey(ctx, name, o.per); err != nil {
-			return nil, err
-		}
+	switch {
+	case o.key != "": // a retry after an outage is still about the same job
+	case o.cron != "":
+		o.key, err = s.CronKey(ctx, name, o.cron, o.timezone, time.Since(o.started))
+	default:
+		o.key, err = s.PeriodKey(ctx, name, o.per)
+	}
+	if err != nil {
+		return nil, err
 	}
 	if o.keep != 0 {
 		opts = append(opts, client.KeepMark(o.keep))
@@ -83,6 +103,30 @@ func (o *onceFlags) begin(ctx context.Context, s *client.Session, name string, o
 		return nil, err
 	}
 	return j, nil
+}
+
+// zoneWarning returns a warning if --once-cron defaults to UTC on a machine whose scheduler probably uses another zone.
+func (o *onceFlags) zoneWarning() string {
+	_, offset := o.started.Zone()
+	_, otherSeason := o.started.AddDate(0, 6, 0).Zone()
+	if o.cron == "" || o.timezone != "" || offset == 0 && otherSeason == 0 {
+		return ""
+	}
+	return "--once-cron is evaluated in UTC, but this machine uses another time zone; set --timezone to the zone of your scheduler"
+}
+
+// boundaryLogger prints the client's warning about a period boundary, and discards all other messages.
+type boundaryLogger struct {
+	hclog.Logger
+	out io.Writer
+}
+
+func newBoundaryLogger(out io.Writer) hclog.Logger { return boundaryLogger{hclog.NewNullLogger(), out} }
+
+func (l boundaryLogger) Warn(message string, _ ...any) {
+	if strings.Contains(message, "period boundary") {
+		fmt.Fprintf(l.out, "coordd: --once-per: %s; use --once-cron\n", message)
+	}
 }
 
 // latecomer says that there is nothing to do, and why. It is no failure.
@@ -111,6 +155,9 @@ func (o *onceFlags) late(name string, err error) error {
 func markJob(j *client.Job, end ending, sigs <-chan os.Signal) error {
 	if end.asked { // many programs end with 0 when they are told to, wherever they are
 		return errors.New("a signal asked for the command's end")
+	}
+	if end.cutShort {
+		return errors.New("it left processes running that had to be killed; make the command wait for them, or use --keep-daemons")
 	}
 	wait := newInterruptible(sigs) // only a second signal cuts it short
 	defer wait.stop()

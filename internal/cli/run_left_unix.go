@@ -34,6 +34,7 @@ func (r *run) endLeft() {
 	}
 	r.o.warn("the command has ended and left %s running, which the %s's end ends too; --keep-daemons lets such processes go on without the %[2]s",
 		processNames(r.p.mine()), r.o.what())
+	r.cutShort = true
 	r.p.signalAll(unix.SIGTERM)
 	limit := time.Now().Add(r.o.grace)
 	for r.p.anyLeft() {

@@ -55,6 +55,8 @@ type ending struct {
 	lost bool // the lock was lost, or about to be, while the command ran
 	// asked is true if a signal asked for the command's end.
 	asked bool
+	// cutShort is true if the command left processes running, which were then terminated.
+	cutShort bool
 }
 
 // pollLock bounds how long a change of the lock's remaining time goes unseen. It also catches a machine
@@ -88,7 +90,7 @@ func runUnderLock(l held, o runOptions, sigs <-chan os.Signal) (ending, error) {
 				r.lost = true
 				o.warn("the %s was lost while the command ended: %s", o.what(), o.reason(l.Context()))
 			}
-			return ending{code: ev.code, lost: r.lost, asked: r.asked}, nil
+			return ending{code: ev.code, lost: r.lost, asked: r.asked, cutShort: r.cutShort}, nil
 		case s := <-sigs:
 			if r.passedOn(s) {
 				continue
@@ -118,6 +120,8 @@ type run struct {
 	lost   bool // TERM was sent because of the lock
 	killed bool
 	killAt time.Time // set with lost
+
+	cutShort bool // see ending
 
 	passed   os.Signal // the last one that asked for an end, and when
 	passedAt time.Time

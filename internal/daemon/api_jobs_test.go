@@ -3,6 +3,7 @@ package daemon
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestJobsByHTTP(t *testing.T) {
@@ -53,7 +54,25 @@ func TestJobsByHTTP(t *testing.T) {
 	if a := r.ask("POST /jobs/y?per=24h"); !strings.HasSuffix(a.text("key"), "T00:00:00Z/24h") {
 		t.Errorf("a period: %v", a)
 	}
-	for _, bad := range []string{"", "key=", "key=k&per=1h", "key=k&shared", "key=k&limit=2", "per=day"} {
+	const leapDay = "POST /jobs/leap?cron=0+0+29+2+*&timezone=Asia/Tokyo&ttl=1d"
+	now := "&time=" + time.Now().In(time.FixedZone("", 3600)).Format(time.RFC3339) // with an unescaped +
+	const stale = "&time=2026-01-01T00:00:00Z"
+	first := r.ask(leapDay+now, keyHeader, "3")
+	if token = state(first, "RUN"); !strings.HasSuffix(first.text("key"), "-02-28T15:00:00Z/cron/35064h") {
+		t.Errorf("a scheduled run: %v", first)
+	}
+	for _, at := range []string{now, stale, ""} {
+		if a := r.ask(leapDay+at, keyHeader, "3"); state(a, "RUN") != token || a.text("key") != first.text("key") {
+			t.Errorf("a retry with %q: %v", at, a)
+		}
+	}
+	r.ask(leapDay+stale, keyHeader, "4").want(t, "a stale time with a new key", 507, "TIME_OVERFLOW")
+	r.ask(leapDay+stale).want(t, "a stale time", 507, "TIME_OVERFLOW")
+	r.ask("POST /jobs/leap?cron=0+1+29+2+*&timezone=Asia/Tokyo&ttl=1d", keyHeader, "3").want(t, "another schedule", 409, "REQUEST_REUSED")
+	state(r.ask("POST /jobs/leap/done?key="+first.text("key"), tokenHeader, token), "DONE")
+	state(r.ask(leapDay), "DONE")
+
+	for _, bad := range []string{"cron=daily", "cron=@daily&timezone=Mars", "cron=@daily&key=k", "cron=@daily&time=noon", "key=k&timezone=UTC", "", "key=", "key=k&per=1h", "key=k&shared", "key=k&limit=2", "per=day"} {
 		r.ask("POST /jobs/z?"+bad).want(t, bad, 400, "BAD_REQUEST")
 	}
 }

@@ -11,19 +11,19 @@ import (
 // Parameters of a job, those of its hold and the others.
 var (
 	jobTerms  = []string{"ttl", "wait", "owner", "delay", "max_hold", "metadata"}
-	jobParams = map[string]kind{"key": {}, "per": {duration: true}, "keep_place": {flag: true}}
+	jobParams = map[string]kind{"key": {}, "per": {duration: true}, "cron": {}, "timezone": {}, "time": {timestamp: true}, "keep_place": {flag: true}}
 )
 
 // Responses about a job, for the description: one that is done has the mark, one that is to be run the rest.
 var (
-	jobBegun = object{"state": "", "name": "", "key": "", "fence": "", "token": "", "expires_in": "", "mark": new(coorddv1.Mark)}
+	jobBegun = object{"state": "", "name": "", "key": "", "fence": "", "token": "", "expires_in": "", "warning": "", "mark": new(coorddv1.Mark)}
 	jobDone  = object{"state": "", "name": "", "key": "", "mark": new(coorddv1.Mark)}
 )
 
 // job removes the parameters that name a job, and returns them.
 func (c *call) job() (*coorddv1.LockOnceRequest, error) {
 	own := params{}
-	for _, name := range []string{"key", "per", "keep"} {
+	for _, name := range []string{"key", "per", "cron", "timezone", "time", "keep"} {
 		if value, ok := c.params[name]; ok {
 			own[name] = value
 			delete(c.params, name)
@@ -69,10 +69,14 @@ func finishJob(c *call) error {
 func abandonJob(c *call) error { return c.release(c.jobSpec) }
 
 func (c *call) answerJob(r *hold.Result) error {
-	if !r.JobDone {
-		return c.answerGrant(object{"state": "RUN", "name": c.name(), "key": r.JobKey, "fence": fenceOf(r), "token": c.tokenText(r.Token), "expires_in": expiresIn(r)})
-	}
 	answer := object{"state": "DONE", "name": c.name(), "key": r.JobKey}
+	if r.Warning != "" {
+		answer["warning"] = r.Warning
+	}
+	if !r.JobDone {
+		answer["state"], answer["fence"], answer["token"], answer["expires_in"] = "RUN", fenceOf(r), c.tokenText(r.Token), expiresIn(r)
+		return c.answerGrant(answer)
+	}
 	if r.Mark != nil {
 		mark, err := document.From(r.Mark)
 		if err != nil {

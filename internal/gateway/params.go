@@ -150,7 +150,7 @@ func (p params) addForm(form url.Values, at *route) error {
 
 // kind is how a parameter is written.
 type kind struct {
-	flag, mapping, list, duration, bytes bool
+	flag, mapping, list, duration, timestamp, bytes bool
 
 	words []string                     // one of these; nil: any text
 	field protoreflect.FieldDescriptor // of the message that it comes from; nil: none
@@ -162,6 +162,7 @@ func kindOf(f protoreflect.FieldDescriptor) (k kind) {
 	k.flag, k.mapping, k.list, k.bytes = f.Kind() == protoreflect.BoolKind, f.IsMap(), f.IsList(), f.Kind() == protoreflect.BytesKind
 	if m := f.Message(); m != nil {
 		k.duration = m.FullName() == "google.protobuf.Duration"
+		k.timestamp = m.FullName() == "google.protobuf.Timestamp"
 	}
 	if e := f.Enum(); e != nil {
 		for i := range e.Values().Len() {
@@ -228,6 +229,8 @@ func (k kind) json(name string, texts []string) (json.RawMessage, error) {
 		value = strings.ToUpper(texts[0])
 	case k.duration:
 		value = inSeconds(texts[0])
+	case k.timestamp:
+		value = strings.ReplaceAll(texts[0], " ", "+") // the sign of an offset that was not escaped
 	case k.bytes:
 		b, err := base64.RawStdEncoding.DecodeString(asBase64.Replace(texts[0]))
 		if err != nil && name == valueParam {

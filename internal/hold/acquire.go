@@ -82,7 +82,7 @@ func (r *Request) takeRequest(afterIndex uint64) *coorddv1.LockTakeRequest {
 	sealed := r.secret
 	if upgraded {
 		m.Fingerprint = r.fingerprint()
-		if r.Job.GetPer() != nil { // a retry in the next period is still about this one
+		if r.Job.GetPer() != nil || r.Job.GetCron() != "" { // a retry in the next period or run is still about this one
 			sealed = slices.Concat(sealed, []byte(r.jobKey))
 		}
 	}
@@ -93,8 +93,12 @@ func (r *Request) takeRequest(afterIndex uint64) *coorddv1.LockTakeRequest {
 // fingerprint hashes what the caller wrote, without the values that a node fills in. The cluster stores it, so the text must not change.
 func (r *Request) fingerprint() uint64 {
 	m, ns := r.Take, (*durationpb.Duration).AsDuration
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %d %d %d %d %d %d %d %q %x %t %q %d", r.Name, m.GetOwner(), m.GetMode(), m.GetCount(), m.GetLimit(),
-		ns(m.GetTtl()), ns(m.GetWait()), ns(m.GetDelay()), ns(m.GetMaxHold()), m.GetMetadata(), m.GetValue(), r.Job != nil, r.Job.GetKey(), ns(r.Job.GetPer())))
+	text := fmt.Appendf(nil, "%q %q %d %d %d %d %d %d %d %q %x %t %q %d", r.Name, m.GetOwner(), m.GetMode(), m.GetCount(), m.GetLimit(),
+		ns(m.GetTtl()), ns(m.GetWait()), ns(m.GetDelay()), ns(m.GetMaxHold()), m.GetMetadata(), m.GetValue(), r.Job != nil, r.Job.GetKey(), ns(r.Job.GetPer()))
+	if r.Job.GetCron() != "" { // without the caller's time, which a retry may update
+		text = fmt.Appendf(text, " %q %q", r.Job.GetCron(), r.Job.GetTimezone())
+	}
+	sum := sha256.Sum256(text)
 	return binary.BigEndian.Uint64(sum[:]) | 1
 }
 

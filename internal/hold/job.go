@@ -1,21 +1,26 @@
 package hold
 
 import (
+	"cmp"
+	"strings"
+
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 )
 
-// readJob reads the job's state; with a fence, the leader also checks that the holder may begin. The first read fixes the period.
+// readJob reads the job's state; with a fence, the leader also checks that the holder may begin. The first read fixes the key.
 func (r *Request) readJob(fence uint64, then func(*coorddv1.LockOnceReply, *coorddv1.Error)) {
 	m := proto.CloneOf(r.Job)
 	if m.Fence, m.Cluster = fence, r.Token.Cluster; r.jobKey != "" {
-		m.Key, m.Per = r.jobKey, nil
+		m = &coorddv1.LockOnceRequest{Key: r.jobKey, Fence: fence, Keep: m.Keep, Cluster: m.Cluster}
 	}
 	r.call(&exchange{verb: "lock.once", name: r.Name, request: fixed(m), reply: new(coorddv1.LockOnceReply), then: func(res response) {
 		reply, _ := res.reply.(*coorddv1.LockOnceReply)
 		if res.err == nil {
-			r.jobKey = reply.GetKey()
+			r.jobKey, r.jobWarning = reply.GetKey(), cmp.Or(r.jobWarning, reply.GetWarning())
+		} else if res.err.GetCode() == coorddv1.CodeBadRequest && strings.HasPrefix(res.err.GetMessage(), "unknown field") {
+			res.err = errorf(coorddv1.CodeBadRequest, "the leader runs a release that does not support cron, timezone or time: upgrade all nodes first")
 		}
 		then(reply, res.err)
 	}})
@@ -29,6 +34,8 @@ func jobDone(job *coorddv1.LockOnceReply) Result {
 func (r *Request) beginJob() {
 	r.readJob(0, func(job *coorddv1.LockOnceReply, err *coorddv1.Error) {
 		switch {
+		case err.GetCode() == coorddv1.CodeTimeOverflow && r.Key != nil:
+			r.resumeJob(err)
 		case err != nil:
 			r.fail(err)
 		case job.GetMark() == nil:
@@ -48,6 +55,21 @@ func (r *Request) beginJob() {
 					r.skipJob(job)
 				}
 			})
+		}
+	})
+}
+
+// resumeJob continues the job of an earlier request with this key, and responds with clockErr if there is none. A late retry may carry
+// the first request's time, which is stale by then.
+func (r *Request) resumeJob(clockErr *coorddv1.Error) {
+	r.lookUp(r.Timeout, func(err *coorddv1.Error) {
+		switch {
+		case err != nil && err.GetRetryable():
+			r.fail(err)
+		case r.session.Session == 0 || r.jobKey == "":
+			r.respond(Result{Err: clockErr})
+		default:
+			r.acquire()
 		}
 	})
 }

@@ -98,6 +98,7 @@ type Result struct {
 	ExpiresIn time.Duration
 	JobKey    string
 	JobDone   bool
+	Warning   string         // about the job's key
 	Mark      *coorddv1.Mark // of a job that is done; nil if it could not be read
 }
 
@@ -117,6 +118,7 @@ type Request struct {
 	joined        bool          // an earlier request with the same key opened the session
 	lastWait      time.Duration // of that take
 	jobKey        string
+	jobWarning    string
 	ttl           time.Duration
 	safe          time.Duration // the session lives at least until then
 	fence         uint64
@@ -209,7 +211,7 @@ func (r *Request) stop() {
 
 func (r *Request) respond(result Result) {
 	if r.fallbackAt = never; !r.responded {
-		r.responded = true
+		r.responded, result.Warning = true, r.jobWarning
 		r.env.Respond(result)
 	}
 	if r.afterwards.Session != 0 && r.current == nil {

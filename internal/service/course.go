@@ -17,6 +17,7 @@ func (r *leadership) run() error {
 	var course decide.Course
 	next := time.NewTimer(0)
 	defer next.Stop()
+	defer s.clockBase.Store(nil)
 	for {
 		select {
 		case <-r.ctx.Done():
@@ -61,6 +62,7 @@ func (r *leadership) listen() error {
 			return err
 		}
 	}
+	s.recordClock()
 	r.ticks.watch()
 	s.sm.told.Store(s.watches)
 	if err := r.subscribe(); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -38,6 +39,7 @@ type Service struct {
 
 	leadership atomic.Pointer[leadership] // nil while this node doesn't lead
 	cluster    atomic.Pointer[string]
+	clockBase  atomic.Pointer[idgen.Clock] // the wall clock at the start of this leadership; nil: none
 
 	ctx    context.Context // ends when Stop begins
 	cancel context.CancelFunc

@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
 // ErrRunning comes with the *[LockedError] of a job that did not wait, where the holder is at the job of the same key.
@@ -26,7 +29,8 @@ func (e *DoneError) Error() string {
 }
 
 // KeepMark says for how long the mark of a job is kept, 1 second to 10 years: afterwards the job of its key can run again. Default: 35
-// days; for the key of a period ten periods, and an hour at least.
+// days; for the key of a period or a scheduled run ten times its length, and an hour at least. The mark of a scheduled run always
+// outlasts its interval.
 func KeepMark(d time.Duration) LockOption {
 	return func(o *lockOptions) { o.keep = durationpb.New(d) }
 }
@@ -61,9 +65,64 @@ func (p *primitives) Once(ctx context.Context, name, key string, f func(context.
 // PeriodKey returns the key of the period that the cluster's clock is in, 2026-12-22T00:00:00Z/24h say, for the jobs under a lock.
 // Periods are whole seconds, counted in UTC. Each begins 150 seconds before its round time (a short one by half of its length), so that
 // machines which start a job at a round time agree though their clocks differ.
+//
+// PeriodKey fails with the code TIME_OVERFLOW if the leader's clock has jumped, and logs a warning near a period boundary. For a job
+// that a scheduler starts, prefer CronKey.
 func (p *primitives) PeriodKey(ctx context.Context, name string, period time.Duration) (string, error) {
-	r, err := p.askOnce(ctx, name, &coorddv1.LockOnceRequest{Per: durationpb.New(period)})
+	req := &coorddv1.LockOnceRequest{Per: durationpb.New(period)}
+	r, err := p.askWithTime(ctx, name, req)
+	if leaderLacksField(err) {
+		req.Time = nil
+		r, err = p.askOnce(ctx, name, req)
+	}
+	if warning := r.GetWarning(); warning != "" {
+		_, cfg := p.by.home()
+		cfg.log.Warn(warning, "lock", name, "key", r.GetKey())
+	}
 	return r.GetKey(), err
+}
+
+// CronKey returns the key of the scheduled run that a start belongs to, such as 2026-12-22T01:00:00Z/cron/24h, for the jobs under a
+// lock. The run is the latest scheduled time that had passed at the start, which may be early by a tenth of the interval, at most 5
+// seconds. expr has five fields, or six with seconds first. timezone is an IANA name, or "" for UTC. elapsed is how long ago the
+// scheduler started the caller; 0 means now.
+//
+// This machine's clock selects the run. CronKey fails with the code TIME_OVERFLOW if the leader's clock differs from it by more than 2
+// minutes.
+func (p *primitives) CronKey(ctx context.Context, name, expr, timezone string, elapsed time.Duration) (string, error) {
+	if expr == "" {
+		return "", localError(coorddv1.CodeBadRequest, "the cron expression is empty")
+	}
+	r, err := p.askWithTime(ctx, name, &coorddv1.LockOnceRequest{Cron: expr, Timezone: timezone, Elapsed: durationpb.New(elapsed)})
+	if leaderLacksField(err) {
+		return "", localError(coorddv1.CodeBadRequest, "the leader runs a release that does not support cron schedules: upgrade all nodes first")
+	}
+	return r.GetKey(), err
+}
+
+// askWithTime sends req with this machine's clock. A request that waited for a leader carries a stale time, so a rejection of the time
+// after a slow request is retried.
+func (p *primitives) askWithTime(ctx context.Context, name string, req *coorddv1.LockOnceRequest) (*coorddv1.LockOnceReply, error) {
+	const slow = time.Second
+	c, _ := p.by.home()
+	now := func() time.Time { return time.UnixMilli(clock.UnixMilli(c.clock)) }
+	sent := now()
+	req.Time = timestamppb.New(sent)
+	r, err := p.askOnce(ctx, name, req)
+	took := now().Sub(sent)
+	if codeOf(err) != coorddv1.CodeTimeOverflow || took < slow {
+		return r, err
+	}
+	req.Time = timestamppb.New(sent.Add(took))
+	if req.Elapsed != nil {
+		req.Elapsed = durationpb.New(req.Elapsed.AsDuration() + took)
+	}
+	return p.askOnce(ctx, name, req)
+}
+
+// leaderLacksField reports whether an older leader rejected a field of the request.
+func leaderLacksField(err error) bool {
+	return codeOf(err) == coorddv1.CodeBadRequest && strings.Contains(err.Error(), "unknown field number")
 }
 
 // Job is the lock of a job that is not done. It ends by [Job.Done] after success, and by Unlock otherwise.

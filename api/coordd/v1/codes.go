@@ -99,7 +99,7 @@ var codes = []CodeInfo{
 	{CodeTimeout, 504, 5, true, "", "No answer came in time; the request may or may not have been executed.", "Repeat the same (session, seq): it is executed at most once."},
 	{CodeSeqExhausted, 507, 1, false, "", "The sequence has no numbers left.", "Create a new sequence with a larger range."},
 	{CodePoolFull, 507, 1, false, "", "All workers of the pool are leased.", "Wait until one is released, or use a larger pool."},
-	{CodeTimeOverflow, 507, 1, false, "", "The leader's clock does not fit into the layout of the ID, or is too far ahead to be believed.", "Set the clocks of all nodes right. If they are, say so with `coordd worker accept-clock`."},
+	{CodeTimeOverflow, 507, 1, false, "", "The leader's clock does not fit into the layout of the ID, has jumped, or disagrees with the clock of a job's caller.", "Correct the clocks of the nodes and the caller. If the leader's clock jumped to the correct time, run `coordd worker accept-clock`."},
 }
 
 var codeIndex = func() map[string]int {

@@ -3063,8 +3063,17 @@ type LockOnceRequest struct {
 	// fence is that of the hold under which the job is about to begin. An answer without a mark then says that it may.
 	Fence uint64 `protobuf:"varint,3,opt,name=fence,proto3" json:"fence,omitempty"`
 	// keep is only checked, so that lock.done does not refuse it when the work is done.
-	Keep          *durationpb.Duration `protobuf:"bytes,4,opt,name=keep,proto3" json:"keep,omitempty"`
-	Cluster       string               `protobuf:"bytes,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Keep    *durationpb.Duration `protobuf:"bytes,4,opt,name=keep,proto3" json:"keep,omitempty"`
+	Cluster string               `protobuf:"bytes,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// cron replaces key: the key is that of the latest scheduled time that has passed. Five fields, or six with seconds first.
+	Cron string `protobuf:"bytes,6,opt,name=cron,proto3" json:"cron,omitempty"`
+	// timezone is the IANA name of the zone in which cron is evaluated. Default: UTC.
+	Timezone string `protobuf:"bytes,7,opt,name=timezone,proto3" json:"timezone,omitempty"`
+	// time is the caller's clock now. With cron it selects the key, and must be within 2 minutes of the leader's clock; if it is absent,
+	// the leader's clock selects the key. With per it only checks the leader's clock.
+	Time *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=time,proto3" json:"time,omitempty"`
+	// elapsed, with cron, is how long ago the scheduler started the caller. The key is that of the start.
+	Elapsed       *durationpb.Duration `protobuf:"bytes,9,opt,name=elapsed,proto3" json:"elapsed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3134,12 +3143,41 @@ func (x *LockOnceRequest) GetCluster() string {
 	return ""
 }
 
+func (x *LockOnceRequest) GetCron() string {
+	if x != nil {
+		return x.Cron
+	}
+	return ""
+}
+
+func (x *LockOnceRequest) GetTimezone() string {
+	if x != nil {
+		return x.Timezone
+	}
+	return ""
+}
+
+func (x *LockOnceRequest) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *LockOnceRequest) GetElapsed() *durationpb.Duration {
+	if x != nil {
+		return x.Elapsed
+	}
+	return nil
+}
+
 type LockOnceReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Mark          *Mark                  `protobuf:"bytes,3,opt,name=mark,proto3" json:"mark,omitempty"`       // absent: it is not done
 	Running       *Holder                `protobuf:"bytes,4,opt,name=running,proto3" json:"running,omitempty"` // who holds the lock with this key as "once" in its metadata, while it is not done
+	Warning       string                 `protobuf:"bytes,5,opt,name=warning,proto3" json:"warning,omitempty"` // with per: the request arrived near a period boundary
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3200,6 +3238,13 @@ func (x *LockOnceReply) GetRunning() *Holder {
 		return x.Running
 	}
 	return nil
+}
+
+func (x *LockOnceReply) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 // LockDoneRequest releases an exclusive lock and marks a key as done, in one entry.
@@ -12056,18 +12101,23 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05fence\x18\x05 \x01(\x04R\x05fence\x123\n" +
 	"\adone_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x06doneAt\x128\n" +
 	"\n" +
-	"expires_in\x18\a \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\"\xaf\x01\n" +
+	"expires_in\x18\a \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\"\xc4\x02\n" +
 	"\x0fLockOnceRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12+\n" +
 	"\x03per\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03per\x12\x14\n" +
 	"\x05fence\x18\x03 \x01(\x04R\x05fence\x12-\n" +
 	"\x04keep\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04keep\x12\x18\n" +
-	"\acluster\x18\x05 \x01(\tR\acluster\"\x89\x01\n" +
+	"\acluster\x18\x05 \x01(\tR\acluster\x12\x12\n" +
+	"\x04cron\x18\x06 \x01(\tR\x04cron\x12\x1a\n" +
+	"\btimezone\x18\a \x01(\tR\btimezone\x12.\n" +
+	"\x04time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x123\n" +
+	"\aelapsed\x18\t \x01(\v2\x19.google.protobuf.DurationR\aelapsed\"\xa3\x01\n" +
 	"\rLockOnceReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12#\n" +
 	"\x04mark\x18\x03 \x01(\v2\x0f.coordd.v1.MarkR\x04mark\x12+\n" +
-	"\arunning\x18\x04 \x01(\v2\x11.coordd.v1.HolderR\arunning\"\xb6\x02\n" +
+	"\arunning\x18\x04 \x01(\v2\x11.coordd.v1.HolderR\arunning\x12\x18\n" +
+	"\awarning\x18\x05 \x01(\tR\awarning\"\xb6\x02\n" +
 	"\x0fLockDoneRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
@@ -13225,90 +13275,92 @@ var file_coordd_proto_depIdxs = []int32{
 	151, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
 	151, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
 	151, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
-	36,  // 43: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
-	48,  // 44: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
-	151, // 45: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
-	36,  // 46: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
-	7,   // 47: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
-	0,   // 48: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
-	151, // 49: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
-	144, // 50: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
-	0,   // 51: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
-	8,   // 52: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
-	48,  // 53: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
-	49,  // 54: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
-	151, // 55: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
-	50,  // 56: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
-	151, // 57: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
-	9,   // 58: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
-	50,  // 59: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
-	151, // 60: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
-	10,  // 61: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
-	0,   // 62: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
-	55,  // 63: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
-	50,  // 64: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
-	55,  // 65: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
-	151, // 66: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
-	151, // 67: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
-	151, // 68: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
-	145, // 69: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
-	146, // 70: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
-	62,  // 71: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
-	151, // 72: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
-	151, // 73: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
-	151, // 74: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
-	151, // 75: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
-	147, // 76: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
-	73,  // 77: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
-	1,   // 78: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
-	1,   // 79: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
-	2,   // 80: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
-	76,  // 81: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
-	11,  // 82: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
-	91,  // 83: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
-	92,  // 84: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
-	92,  // 85: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
-	151, // 86: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	151, // 87: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
-	102, // 88: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
-	101, // 89: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
-	101, // 90: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
-	76,  // 91: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
-	115, // 92: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
-	117, // 93: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
-	14,  // 94: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
-	12,  // 95: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	148, // 96: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
-	121, // 97: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	149, // 98: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	151, // 99: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	151, // 100: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	151, // 101: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
-	121, // 102: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
-	13,  // 103: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
-	121, // 104: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
-	151, // 105: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	139, // 106: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	138, // 107: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	151, // 108: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
-	121, // 109: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	151, // 110: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	152, // 111: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	152, // 112: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	150, // 113: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	137, // 114: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	135, // 115: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	151, // 116: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	136, // 117: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	152, // 118: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	151, // 119: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	151, // 120: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	151, // 121: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	122, // [122:122] is the sub-list for method output_type
-	122, // [122:122] is the sub-list for method input_type
-	122, // [122:122] is the sub-list for extension type_name
-	122, // [122:122] is the sub-list for extension extendee
-	0,   // [0:122] is the sub-list for field type_name
+	152, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
+	151, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
+	36,  // 45: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
+	48,  // 46: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
+	151, // 47: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
+	36,  // 48: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
+	7,   // 49: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
+	0,   // 50: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
+	151, // 51: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
+	144, // 52: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
+	0,   // 53: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
+	8,   // 54: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
+	48,  // 55: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
+	49,  // 56: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
+	151, // 57: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
+	50,  // 58: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
+	151, // 59: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
+	9,   // 60: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
+	50,  // 61: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
+	151, // 62: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
+	10,  // 63: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
+	0,   // 64: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
+	55,  // 65: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
+	50,  // 66: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
+	55,  // 67: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
+	151, // 68: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
+	151, // 69: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
+	151, // 70: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
+	145, // 71: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
+	146, // 72: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
+	62,  // 73: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
+	151, // 74: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
+	151, // 75: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
+	151, // 76: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
+	151, // 77: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
+	147, // 78: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
+	73,  // 79: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
+	1,   // 80: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
+	1,   // 81: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
+	2,   // 82: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
+	76,  // 83: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
+	11,  // 84: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
+	91,  // 85: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
+	92,  // 86: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
+	92,  // 87: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
+	151, // 88: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
+	151, // 89: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
+	102, // 90: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
+	101, // 91: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
+	101, // 92: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
+	76,  // 93: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
+	115, // 94: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
+	117, // 95: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
+	14,  // 96: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
+	12,  // 97: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
+	148, // 98: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	121, // 99: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
+	149, // 100: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	151, // 101: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	151, // 102: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	151, // 103: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	121, // 104: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
+	13,  // 105: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
+	121, // 106: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
+	151, // 107: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	139, // 108: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	138, // 109: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	151, // 110: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	121, // 111: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
+	151, // 112: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	152, // 113: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	152, // 114: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	150, // 115: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	137, // 116: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	135, // 117: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	151, // 118: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	136, // 119: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	152, // 120: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	151, // 121: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	151, // 122: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	151, // 123: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	124, // [124:124] is the sub-list for method output_type
+	124, // [124:124] is the sub-list for method input_type
+	124, // [124:124] is the sub-list for extension type_name
+	124, // [124:124] is the sub-list for extension extendee
+	0,   // [0:124] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }

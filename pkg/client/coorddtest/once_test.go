@@ -109,3 +109,25 @@ func TestMarksAreListedDeletedAndExpire(t *testing.T) {
 		}
 	}
 }
+
+func TestCronKeyFollowsTheTestClock(t *testing.T) {
+	t.Parallel()
+	s := coorddtest.New(t)
+	c := s.Client()
+	key := func(elapsed time.Duration) string {
+		t.Helper()
+		key, err := c.CronKey(t.Context(), "job", "*/5 * * * *", "", elapsed)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return key
+	}
+	first := key(0)
+	s.Advance(10 * time.Minute)
+	if now, before := key(0), key(20*time.Minute); now <= first || before >= first {
+		t.Errorf("the keys are out of order: %s, %s, %s", before, first, now)
+	}
+	if _, err := c.PeriodKey(t.Context(), "job", time.Minute); err != nil {
+		t.Errorf("Advance counts as a clock jump: %v", err)
+	}
+}

@@ -1,0 +1,66 @@
+package service
+
+import (
+	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/pkg/idgen"
+)
+
+const (
+	// maxCallerSkew bounds the difference between the leader's clock and that of a scheduled job's caller.
+	maxCallerSkew = 2 * time.Minute
+	// maxClockJump is the bound that timestamps and snowflakes have too.
+	maxClockJump = time.Hour
+)
+
+// leaderClock is a reading of the leader's wall clock, with the earlier readings that can expose a jump.
+type leaderClock struct {
+	wall time.Time
+	now  int64       // cluster time
+	seen idgen.Clock // the replicated reading, if any
+	base idgen.Clock // the reading at the start of this leadership, if any
+}
+
+// recordClock records the wall clock at the start of a leadership.
+func (s *Service) recordClock() {
+	if now, ok := s.node.ClusterTime(); ok {
+		s.clockBase.Store(&idgen.Clock{Wall: s.cfg.WallClock().UnixNano(), At: now})
+	}
+}
+
+func (s *Service) readClock(now int64, seen idgen.Clock) leaderClock {
+	c := leaderClock{wall: s.cfg.WallClock(), now: now, seen: seen}
+	if base := s.clockBase.Load(); base != nil {
+		c.base = *base
+	}
+	return c
+}
+
+// checkJump rejects a clock that has moved against cluster time, in either direction: by more than tolerance during this leadership,
+// or by more than maxClockJump since the replicated reading. `worker accept-clock` renews that reading, which supersedes the base.
+func (c leaderClock) checkJump(tolerance time.Duration) *coorddv1.Error {
+	if bad := c.checkAgainst(c.seen, maxClockJump); bad != nil || c.seen.Seen() && c.seen.At >= c.base.At {
+		return bad
+	}
+	return c.checkAgainst(c.base, tolerance)
+}
+
+func (c leaderClock) checkAgainst(earlier idgen.Clock, tolerance time.Duration) *coorddv1.Error {
+	expected := time.Unix(0, earlier.Wall).Add(time.Duration(c.now - earlier.At))
+	if !earlier.Seen() || c.wall.Sub(expected).Abs() <= tolerance {
+		return nil
+	}
+	return refuse(coorddv1.CodeTimeOverflow, "the leader's clock has jumped: it reads %s, but should read %s, give or take %v; "+
+		"correct the clock, or run `coordd worker accept-clock` if it is correct", clockText(c.wall), clockText(expected), tolerance)
+}
+
+func (c leaderClock) checkCaller(caller time.Time, tolerance time.Duration) *coorddv1.Error {
+	if c.wall.Sub(caller).Abs() <= tolerance {
+		return nil
+	}
+	return refuse(coorddv1.CodeTimeOverflow, "the caller's clock reads %s and the leader's clock reads %s, but they may differ by at most %v; correct the wrong clock",
+		clockText(caller), clockText(c.wall), tolerance)
+}
+
+func clockText(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -1,0 +1,164 @@
+package service
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/schedule"
+)
+
+const (
+	// usualKeep outlasts a key that names a month.
+	usualKeep = 35 * 24 * time.Hour
+	// The mark of a period is kept for keptPeriods of them, and for keptAtLeast: a job of each minute must not use up the quota.
+	keptPeriods = 10
+	keptAtLeast = time.Hour
+
+	longestPeriod = 365 * 24 * time.Hour
+	// periodLead is how long before its round time a period begins. Jobs are started at round times, by clocks that are a little
+	// early or late, and all of these starts have to fall into one period: this is as far from each fifth minute as can be.
+	periodLead = 150 * time.Second
+	// A request gets a warning within nearBoundary of a period boundary, or within a quarter of a short period.
+	nearBoundary = time.Minute
+
+	// cronKeyPrefix precedes the length in the key of a scheduled run.
+	cronKeyPrefix = "cron/"
+)
+
+// jobKey returns the key that a request names, or that of its period or scheduled run.
+func jobKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string, bad *coorddv1.Error) {
+	switch {
+	case r.Key != "" && r.Per != nil:
+		bad = badRequest("a job has a key, or per takes one from the clock: not both")
+	case r.Cron != "" && (r.Key != "" || r.Per != nil):
+		bad = badRequest("cron cannot be combined with key or per")
+	case r.Cron == "" && (r.Timezone != "" || r.Elapsed != nil):
+		bad = badRequest("timezone and elapsed require cron")
+	case r.Time != nil && r.Cron == "" && r.Per == nil:
+		bad = badRequest("time requires cron or per")
+	case r.Time != nil && !r.Time.IsValid():
+		bad = badRequest("time is out of range")
+	case r.Cron != "":
+		key, bad = cronKey(r, clock)
+	case r.Per != nil:
+		return perKey(r, clock)
+	default:
+		key, bad = r.Key, wrong(machine.CheckKey(r.Key))
+	}
+	return key, "", bad
+}
+
+// cronKey names a scheduled run by its time and by how long starts belong to it: 2026-12-22T01:00:00Z/cron/24h. The key carries that
+// length because lock.done knows only the key.
+func cronKey(r *coorddv1.LockOnceRequest, clock leaderClock) (string, *coorddv1.Error) {
+	s, err := schedule.Parse(r.Cron, r.Timezone)
+	if err != nil {
+		return "", badRequest("%v", err)
+	}
+	elapsed, bad := duration("elapsed", r.Elapsed, 0)
+	if bad != nil {
+		return "", bad
+	}
+	if elapsed < 0 || elapsed > longestPeriod {
+		return "", badRequest("elapsed %v is out of range: 0s to %v", elapsed, longestPeriod)
+	}
+	now := clock.wall
+	if r.Time != nil {
+		now = r.Time.AsTime()
+		bad = clock.checkCaller(now, maxCallerSkew)
+	} else {
+		bad = clock.checkJump(maxCallerSkew)
+	}
+	if bad != nil {
+		return "", bad
+	}
+	due, end := s.Run(now.Add(-elapsed))
+	return due.Format(time.RFC3339) + "/" + cronKeyPrefix + lengthText(end.Sub(due)), nil
+}
+
+func perKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string, bad *coorddv1.Error) {
+	per, bad := duration("per", r.Per, 0)
+	if bad != nil {
+		return "", "", bad
+	}
+	if per < time.Second || per > longestPeriod || per%time.Second != 0 {
+		return "", "", badRequest("per %v is out of range: whole seconds from 1s to %v", per, longestPeriod)
+	}
+	bad = clock.checkJump(min(max(per/2, maxCallerSkew), maxClockJump))
+	if bad == nil && r.Time != nil && !clock.seen.Seen() { // only the caller can expose a clock that was wrong from the start
+		bad = clock.checkCaller(r.Time.AsTime(), maxClockJump)
+	}
+	if bad != nil {
+		return "", "", bad
+	}
+	return periodKey(clock.wall, per), boundaryWarning(clock.wall, per), nil
+}
+
+// periodKey names the period that a moment is in, by its round time and its length: 2026-12-22T00:00:00Z/24h. Days begin by UTC,
+// weeks on Monday.
+func periodKey(now time.Time, per time.Duration) string {
+	return now.Add(leadOf(per)).Truncate(per).UTC().Format(time.RFC3339) + "/" + lengthText(per)
+}
+
+func leadOf(per time.Duration) time.Duration { return min(periodLead, per/2) }
+
+func lengthText(d time.Duration) string {
+	text := strings.Replace(d.String(), "m0s", "m", 1)
+	if d%time.Hour == 0 {
+		return strings.TrimSuffix(text, "0m")
+	}
+	return text
+}
+
+// boundaryWarning returns a warning if a slightly earlier or later request would get another period's key.
+func boundaryWarning(now time.Time, per time.Duration) string {
+	boundary := now.Add(leadOf(per)).Round(per).Add(-leadOf(per))
+	distance := now.Sub(boundary).Abs()
+	if distance >= min(nearBoundary, per/4) {
+		return ""
+	}
+	return fmt.Sprintf("this start is %v from the period boundary at %s, so the job may run twice or be skipped", distance.Round(time.Millisecond),
+		boundary.UTC().Format(time.RFC3339Nano))
+}
+
+// lengthOf returns the length in the key of a period or a scheduled run, and 0 for any other key.
+func lengthOf(key string) (length time.Duration, scheduled bool) {
+	begin, text, _ := strings.Cut(key, "/")
+	if _, err := time.Parse(time.RFC3339, begin); err != nil {
+		return 0, false
+	}
+	text, scheduled = strings.CutPrefix(text, cronKeyPrefix)
+	if length, err := time.ParseDuration(text); err == nil && length > 0 {
+		return min(length, time.Duration(machine.MaxKeep)), scheduled
+	}
+	return 0, false
+}
+
+// keepOf returns how long the mark of a key is kept.
+func keepOf(key string, d *durationpb.Duration) (int64, *coorddv1.Error) {
+	length, scheduled := lengthOf(key)
+	usual, period := usualKeep, min(length, longestPeriod)
+	if period != 0 {
+		usual = max(keptPeriods*period, keptAtLeast)
+	}
+	keep, bad := duration("keep", d, usual)
+	if bad != nil {
+		return 0, bad
+	}
+	if !scheduled && period != 0 && keep < period {
+		return 0, badRequest("keep %v is shorter than the period of %v, in which the job would run again", keep, period)
+	}
+	if bad := wrong(machine.CheckKeep(int64(keep))); bad != nil {
+		return 0, bad
+	}
+	if scheduled {
+		// Intervals vary, so a rejection would hit only some runs. One caller's clock may be ahead and another's behind.
+		keep = max(keep, length+2*maxCallerSkew+schedule.MaxEarly)
+	}
+	return min(int64(keep), machine.MaxKeep), nil
+}

@@ -1,0 +1,205 @@
+// Package schedule finds the run of a cron schedule that a job's start belongs to.
+//
+// The parser library matches wall times only. This package maps them to instants, because cron
+// implementations disagree about daylight-saving changes and every variant must find the same run:
+//
+//   - When clocks go forward, the first skipped time is due at the change, and any further one is
+//     due when it would have been without the change.
+//   - When clocks go back, both occurrences of a repeated time belong to one run.
+//   - A schedule that matches every hour follows real time, and neither rule applies.
+package schedule
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"sync"
+	"time"
+
+	cron "github.com/netresearch/go-cron"
+)
+
+const (
+	// MaxEarly bounds how early a start may be. The other bound is a tenth of the interval.
+	MaxEarly = 5 * time.Second
+
+	allHours = 1<<24 - 1
+)
+
+// Classic cron runs a job if either day field matches. The longest interval is that of February 29
+// around 2100: eight years.
+var parser = cron.MustNewParser(cron.SecondOptional | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom).
+	WithMaxSearchYears(9)
+
+// Schedule is a cron expression in a time zone.
+type Schedule struct {
+	walls  *cron.SpecSchedule
+	zone   *time.Location
+	hourly bool
+}
+
+// Parse parses five fields, six with seconds first, or a macro such as @daily. An empty zone is UTC.
+func Parse(expr, zone string) (*Schedule, error) {
+	walls, err := parseExpression(strings.TrimSpace(expr))
+	if err != nil {
+		return nil, fmt.Errorf("invalid cron expression %.200q: %.200s", expr, err)
+	}
+	location, ok := loadZone(zone)
+	if !ok {
+		return nil, fmt.Errorf("unknown time zone %.100q: use an IANA name such as Europe/Berlin", zone)
+	}
+	return &Schedule{walls: walls, zone: location, hourly: walls.Hour&allHours == allHours}, nil
+}
+
+func parseExpression(expr string) (*cron.SpecSchedule, error) {
+	if strings.Contains(expr, "TZ=") {
+		return nil, errors.New("pass the time zone separately")
+	}
+	parsed, err := parser.Parse(expr)
+	if err != nil {
+		return nil, err
+	}
+	walls, ok := parsed.(*cron.SpecSchedule)
+	if !ok {
+		return nil, errors.New("the expression has no fixed times")
+	}
+	walls.Location = time.UTC
+	// An empty field would make the search step through every second of the search range.
+	if min(walls.Second, walls.Minute, walls.Hour, walls.Dom, walls.Month, walls.Dow) == 0 || walls.Next(time.Unix(0, 0)).IsZero() {
+		return nil, errors.New("no time matches")
+	}
+	return walls, nil
+}
+
+// zoneName excludes files such as localtime, whose meaning depends on the host.
+var zoneName = regexp.MustCompile(`^[A-Z][\w+-]*(/[\w+-]+)*$`)
+
+// zones caches what loadZone found, so that a request does not wait for the disk.
+var zones sync.Map
+
+func loadZone(name string) (*time.Location, bool) {
+	if name == "" {
+		return time.UTC, true
+	}
+	if zone, ok := zones.Load(name); ok {
+		return zone.(*time.Location), true
+	}
+	if name == "Local" || !zoneName.MatchString(name) {
+		return nil, false
+	}
+	zone, err := time.LoadLocation(name)
+	if err != nil {
+		return nil, false
+	}
+	zones.Store(name, zone)
+	return zone, true
+}
+
+// Run returns the scheduled time that a start belongs to, and the time from which no start belongs
+// to it any more.
+func (s *Schedule) Run(start time.Time) (due, end time.Time) {
+	at, next := s.latest(start.Unix()), s.next(start.Unix())
+	if time.Unix(next, 0).Sub(start) <= min(MaxEarly, time.Duration(next-at)*time.Second/10) {
+		at = next
+	}
+	first, last := s.occurrences(at)
+	return time.Unix(first, 0).UTC(), time.Unix(s.next(last), 0).UTC()
+}
+
+// Below, instants are Unix seconds. A wall time is an instant plus the zone's offset.
+
+// wallUpTo returns the latest matching wall time that is not after wall.
+func (s *Schedule) wallUpTo(wall int64) int64 { return s.walls.Prev(time.Unix(wall+1, 0)).Unix() }
+
+// wallFrom returns the earliest matching wall time that is not before wall.
+func (s *Schedule) wallFrom(wall int64) int64 { return s.walls.Next(time.Unix(wall-1, 0)).Unix() }
+
+// latest returns the latest instant up to t at which the job is due.
+func (s *Schedule) latest(t int64) int64 {
+	for {
+		p := s.spanOf(t)
+		at := s.wallUpTo(t+p.offset) - p.offset
+		if first, ok := s.firstSkipped(p); ok {
+			at = max(at, p.start)
+			if wall := s.wallUpTo(min(t+p.before, p.start+p.offset-1)); wall > first {
+				at = max(at, wall-p.before)
+			}
+		}
+		if at >= p.start {
+			return at
+		}
+		t = p.start - 1
+	}
+}
+
+// next returns the earliest instant after t at which the job is due.
+func (s *Schedule) next(t int64) int64 {
+	for t++; ; {
+		p := s.spanOf(t)
+		at := s.wallFrom(t+p.offset) - p.offset
+		if first, ok := s.firstSkipped(p); ok {
+			if t == p.start {
+				return t
+			}
+			if wall := s.wallFrom(max(first+1, t+p.before)); wall < p.start+p.offset {
+				at = min(at, wall-p.before)
+			}
+		}
+		if at < p.end {
+			return at
+		}
+		t = p.end
+	}
+}
+
+// firstSkipped returns the first matching wall time that the change at the start of p skips.
+func (s *Schedule) firstSkipped(p span) (int64, bool) {
+	if s.hourly || p.offset <= p.before {
+		return 0, false
+	}
+	wall := s.wallFrom(p.start + p.before)
+	return wall, wall < p.start+p.offset
+}
+
+// occurrences returns the first and the last instant of the run that is due at an instant.
+func (s *Schedule) occurrences(at int64) (first, last int64) {
+	if s.hourly {
+		return at, at
+	}
+	p := s.spanOf(at)
+	if back := p.before - p.offset; at < p.start+back {
+		return at - back, at
+	}
+	if back := p.offset - s.offsetAt(p.end); at >= p.end-back {
+		return at, at + back
+	}
+	return at, at
+}
+
+// span is a range of instants in which the zone's offset is constant.
+type span struct {
+	start, end     int64 // end is exclusive
+	offset, before int64 // in the span, and just before it
+}
+
+func (s *Schedule) spanOf(t int64) span {
+	const forever, day = 1 << 40, 24 * 60 * 60
+	p := span{start: -forever, end: forever, offset: s.offsetAt(t)}
+	start, end := time.Unix(t, 0).In(s.zone).ZoneBounds()
+	if p.before = p.offset; !start.IsZero() {
+		p.start, p.before = start.Unix(), s.offsetAt(start.Unix()-1)
+	}
+	if !end.IsZero() {
+		p.end = end.Unix()
+	}
+	if p.end <= t { // ZoneBounds ends a leap year one day early
+		p.end += day
+	}
+	return p
+}
+
+func (s *Schedule) offsetAt(t int64) int64 {
+	_, offset := time.Unix(t, 0).In(s.zone).Zone()
+	return int64(offset)
+}
