@@ -110,7 +110,11 @@ func (n *node) suspend(most time.Duration, woken func(d time.Duration)) bool {
 	}
 	n.freeze()
 	d, stopped, thaw := n.w.between(50*time.Millisecond, most), n.clock(), n.thawOf(n.life)
+	life := n.life
 	n.w.after(d, func() {
+		if n.life != life { // the node restarted meanwhile, so the jump sets a running clock back
+			n.blindUntil = max(n.blindUntil, n.w.now+d+blindness)
+		}
 		n.jump(stopped - n.clock())
 		woken(d)
 		thaw()
