@@ -16,7 +16,7 @@ const module = "github.com/coordd/coordd"
 // belongs to the room with the longest matching path.
 var arrows = map[string][]string{
 	"cmd/coordd":              {"internal/cli"},
-	"internal/cli":            {"internal/versiongate", "internal/document", "internal/latency", "internal/input", "internal/fileerr", "internal/ports", "internal/daemon", "pkg/transport/credentials", "pkg/client", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
+	"internal/cli":            {"internal/retry", "internal/versiongate", "internal/document", "internal/latency", "internal/input", "internal/fileerr", "internal/ports", "internal/daemon", "pkg/transport/credentials", "pkg/client", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
 	"internal/daemon":         {"internal/input", "internal/fileerr", "internal/service", "internal/gateway", "internal/console", "internal/machine", "pkg/raft/node", "pkg/raft", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials", "pkg/metrics", "api/coordd/v1", "api/coordd/v1/subjects"},
 	"internal/hold":           {"internal/session", "pkg/client/lease", "api/coordd/v1"},
 	"internal/gateway":        {"internal/hold", "internal/input", "internal/retry", "internal/document", "internal/memberevent", "internal/service", "pkg/client", "api/coordd/v1", "api/coordd/v1/subjects"},

@@ -184,18 +184,27 @@ func (c *clientFlags) connect(ctx context.Context, opts ...client.Option) (*clie
 		if whole.Err() != nil {
 			return nil, context.Cause(whole)
 		}
-		return nil, c.connectFailure(err)
+		failure := c.connectFailure(err)
+		if serverMayAppear(err) {
+			failure = noServer{failure}
+		}
+		return nil, failure
 	}
 	return cl, nil
 }
 
 // connected connects, does something with that, and says how the process ends.
 func (c *clientFlags) connected(cmd *cobra.Command, do func(*client.Client) error) error {
+	return c.connectedBy(cmd, c.connect, do)
+}
+
+// connectedBy is connected with the caller's way to connect.
+func (c *clientFlags) connectedBy(cmd *cobra.Command, connect func(context.Context, ...client.Option) (*client.Client, error), do func(*client.Client) error) error {
 	if err := c.check(); err != nil {
 		return err
 	}
 	ctx := cmd.Context()
-	cl, err := c.connect(ctx)
+	cl, err := connect(ctx)
 	if err != nil {
 		return err
 	}

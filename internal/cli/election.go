@@ -32,7 +32,7 @@ func electionCampaignCommand(c *clientFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "campaign NAME [flags] [-- COMMAND [ARGUMENT...]]",
 		Short: "Lead until a signal comes or the leadership ends, alone or for as long as a command runs",
-		Long: "Queue for the leadership, and hold it.\n\n" +
+		Long: "Queue for the leadership, and hold it. A candidate outlasts outages: it queues again, at the end.\n\n" +
 			"Without a command it writes the fence of the leadership to stdout, and leads until INT, TERM or HUP comes:\n" +
 			"then it resigns and ends with code 0. It ends with code 4 if the leadership is lost, and, as one that was\n" +
 			"not obtained, with code 3 if --wait runs out. A signal while it queues ends it with 128 + n.\n\n" +
@@ -142,20 +142,30 @@ func electionObserveCommand(c *clientFlags) *cobra.Command {
 		if err := checkName("election", args[0]); err != nil {
 			return err
 		}
-		return c.stream(cmd, func(ctx context.Context, cl *client.Client, out *streamWriter) error {
+		show := func(ctx context.Context, cl *client.Client, out *streamWriter) error {
 			if err := out.row("LEADER", "SESSION", "FENCE", "VALUE"); err != nil {
 				return err
 			}
-			for l, err := range cl.Election(args[0]).Observe(ctx) {
-				if err != nil {
-					return err
+			leaders := cl.Election(args[0]).Observe(ctx)
+			if once {
+				leaders = func(yield func(client.Leader, error) bool) { yield(cl.Election(args[0]).Leader(ctx)) }
+			}
+			for l, err := range leaders {
+				if err == nil {
+					err = writeLeader(out, l)
 				}
-				if err := writeLeader(out, l); err != nil || once {
+				if err != nil {
 					return err
 				}
 			}
 			return nil
-		})
+		}
+		if once { // a single read keeps --timeout
+			return c.connected(cmd, func(cl *client.Client) error {
+				return show(cmd.Context(), cl, &streamWriter{out: cmd.OutOrStdout(), format: *c.format})
+			})
+		}
+		return c.stream(cmd, show)
 	}
 	return cmd
 }

@@ -56,7 +56,7 @@ func (o *lockRunFlags) addRunning(cmd *cobra.Command, noun string) {
 func (o *lockRunFlags) add(cmd *cobra.Command) {
 	o.addRunning(cmd, "hold")
 	f := cmd.Flags()
-	f.StringVar(&o.wait, "wait", o.wait, "how long to queue, or forever (without it: try once)")
+	f.StringVar(&o.wait, "wait", o.wait, "how long to wait, outages included, or forever (without it: try once)")
 	f.DurationVar(&o.grace, "grace", 0, "between TERM and KILL (default a fifth of --ttl and of --max-hold, at most 5s)")
 	f.StringVar(&o.onLost, "on-lost", "term", "term: end the command when the lock is lost; ignore: let it go on")
 	offer(cmd, "on-lost", "term", "ignore")
@@ -175,36 +175,50 @@ type holding struct {
 	lock    client.Hold
 }
 
-// obtain opens a session and takes the lock in it.
+// obtain opens a session and acquires the lock in it. With --wait it outlasts outages, and reports
+// the first one on stderr.
 func (c *clientFlags) obtain(ctx context.Context, name string, o *lockRunFlags) (*holding, error) {
 	opts := []client.Option{client.WithTTL(o.ttl), client.WithLogger(newBoundaryLogger(os.Stderr))}
 	if o.owner != "" {
 		opts = append(opts, client.WithOwner(o.owner))
 	}
-	cl, err := c.connect(ctx, opts...)
+	w := newOutageWait(os.Stderr, o.waitForever, o.waitFor)
+	cl, err := w.connect(ctx, c, opts...)
 	if err != nil {
 		return nil, o.moved(err)
 	}
-	s, err := cl.NewSession(ctx)
-	if err != nil {
-		return nil, o.moved(c.gaveUp(ctx, cl, err))
+	h := &holding{client: cl}
+	err = w.persist(ctx, func(ctx context.Context) error { return o.attempt(ctx, w, h, name) })
+	if err == nil {
+		return h, nil
 	}
-	if err := o.refuseOwn(ctx, cl, name); err != nil {
-		closeSoon(cl)
+	defer closeSoon(cl)
+	if _, own := errors.AsType[*failure](err); own || ctx.Err() != nil { // an interrupt needs no diagnosis
 		return nil, err
 	}
-	l, err := o.take(ctx, s, name)
-	if err != nil {
-		defer closeSoon(cl)
-		if ctx.Err() != nil { // somebody asked for the end, and nobody for a reason
-			return nil, err
-		}
-		if late := o.once.late(name, err); late != nil {
-			return nil, late
-		}
-		return nil, o.notObtained(ctx, cl, name, c.clientFailure(ctx, cl, err), err)
+	if late := o.once.late(name, err); late != nil {
+		return nil, late
 	}
-	return &holding{cl, s, l}, nil
+	return nil, o.notObtained(ctx, cl, name, c.clientFailure(ctx, cl, err), err)
+}
+
+// attempt acquires the lock in a new session, after closing that of the previous attempt.
+func (o *lockRunFlags) attempt(ctx context.Context, w *outageWait, h *holding, name string) (err error) {
+	opening, cancel := w.bound(ctx)
+	defer cancel()
+	if h.session != nil {
+		if err := retire(opening, h.client, h.session); err != nil {
+			return err
+		}
+	}
+	if h.session, err = h.client.NewSession(opening); err != nil {
+		return err
+	}
+	if err := o.refuseOwn(ctx, h.client, name); err != nil {
+		return err
+	}
+	h.lock, err = o.take(ctx, h.session, name, w.remainder())
+	return err
 }
 
 // gaveUp says why nothing was obtained, and closes the client.
@@ -226,7 +240,9 @@ func (o *lockRunFlags) refuseOwn(ctx context.Context, cl *client.Client, name st
 		return nil
 	}
 	info, err := cl.LockInfo(ctx, name)
-	if err != nil {
+	if isOutage(err) {
+		return err // the next attempt checks again
+	} else if err != nil {
 		return nil // the lock itself will tell
 	}
 	needs, free := o.count, info.Limit
@@ -246,10 +262,10 @@ func (o *lockRunFlags) refuseOwn(ctx context.Context, cl *client.Client, name st
 }
 
 // take takes what the flags ask for.
-func (o *lockRunFlags) take(ctx context.Context, s *client.Session, name string) (client.Hold, error) {
+func (o *lockRunFlags) take(ctx context.Context, s *client.Session, name string, wait time.Duration) (client.Hold, error) {
 	var opts []client.LockOption
 	if !o.waitForever {
-		opts = append(opts, client.Wait(o.waitFor)) // 0: try once
+		opts = append(opts, client.Wait(wait)) // 0: try once
 	}
 	if o.delay > 0 {
 		opts = append(opts, client.Delay(o.delay))

@@ -13,12 +13,16 @@ import (
 )
 
 // streamEnd is what the help of streams says of their end.
-const streamEnd = "It goes on until it is interrupted: exit code 130 by Ctrl-C, 143 by TERM, as of other tools that watch."
+const streamEnd = "It outlasts outages and runs until it is interrupted: exit code 130 by Ctrl-C, 143 by TERM."
 
-// stream connects and lets f write until it ends or a signal comes.
+// stream connects and lets f write until it ends or a signal comes. It outlasts outages.
 func (c *clientFlags) stream(cmd *cobra.Command, f func(context.Context, *client.Client, *streamWriter) error) error {
-	return c.connected(cmd, func(cl *client.Client) error {
-		err := f(cmd.Context(), cl, &streamWriter{out: cmd.OutOrStdout(), format: *c.format})
+	w := newOutageWait(cmd.ErrOrStderr(), true, 0)
+	connect := func(ctx context.Context, opts ...client.Option) (*client.Client, error) {
+		return w.connect(ctx, c, opts...)
+	}
+	return c.connectedBy(cmd, connect, func(cl *client.Client) error {
+		err := f(w.reporting(cmd.Context()), cl, &streamWriter{out: cmd.OutOrStdout(), format: *c.format})
 		if cmd.Context().Err() != nil {
 			return context.Cause(cmd.Context())
 		}

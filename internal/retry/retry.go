@@ -36,3 +36,17 @@ func Futile(ctx context.Context) bool {
 	futile, ok := ctx.Value(futileKey{}).(func() bool)
 	return ok && futile()
 }
+
+type noticeKey struct{}
+
+// WithNotice returns a context whose waits call notice when an outage interrupts them.
+func WithNotice(ctx context.Context, notice func(cause error)) context.Context {
+	return context.WithValue(ctx, noticeKey{}, notice)
+}
+
+// Notify calls the function that WithNotice attached to ctx, if any.
+func Notify(ctx context.Context, cause error) {
+	if notice, ok := ctx.Value(noticeKey{}).(func(error)); ok {
+		notice(cause)
+	}
+}

@@ -77,6 +77,9 @@ func (t *Ticket) Holding() (fences []uint64) {
 	return fences
 }
 
+// Doubtful reports whether the cluster may have forgotten the ticket: a renewal did not list it.
+func (t *Ticket) Doubtful() bool { return t.asking }
+
 // Track takes a ticket whose request has its seq and is about to leave.
 func (s *Core) Track(t *Ticket) { s.tickets[t.Seq] = t }
 

@@ -1,12 +1,14 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
 // obtain asks for what is wanted and waits until it is granted, refused, or not waited for any longer. stood says whether
@@ -26,25 +28,27 @@ func (s *Session) obtain(ctx context.Context, w *want) (_ *ticket, stood bool, e
 	s.carry(ctx, c)
 	select {
 	case <-t.settled: // as a rule
-		t, err := t.result()
-		return t, false, err
+		return t.outcome(c, false)
 	default:
 	}
 
 	timer := s.timeout(began)
 	defer timer.Stop()
-	answer := timer.C() // nil once the service has answered: waiting in the queue is not bounded by it
+	if w.limit > 0 && w.interrupted {
+		timer.Reset(min(s.cfg.timeout, max(w.left(), w.grace())))
+	}
 	queued := t.standing()
 	for {
 		select {
 		case <-t.settled:
-			t, err := t.result()
-			return t, stood, err
+			return t.outcome(c, stood)
 		case <-queued:
-			queued, answer, stood = nil, nil, true
-			timer.Stop()
+			queued, stood = nil, true
+			if timer.Stop(); w.limit > 0 && w.left() < clock.Never/2 { // the sum must not overflow
+				timer.Reset(max(w.left(), 0) + w.grace())
+			}
 			s.sooner() // renewals are the backup for the grant's event
-		case <-answer:
+		case <-timer.C():
 			select { // after a stall the response may be ready as well, and takes precedence
 			case <-t.settled:
 				continue
@@ -52,13 +56,63 @@ func (s *Session) obtain(ctx context.Context, w *want) (_ *ticket, stood bool, e
 				continue
 			default:
 			}
-			return nil, stood, fmt.Errorf("%v: %w", w, s.withdraw(t, c, nil))
+			if w.tryOnce() || stood || w.left() <= 0 {
+				err := s.withdraw(t, c, nil)
+				if stood && !isUnknown(err) {
+					err = localError(coorddv1.CodeWaitTimeout, "")
+				}
+				return nil, stood, fmt.Errorf("%v: %w", w, err)
+			}
+			if denied := s.c.wire.loginRejected(began.Mono); denied != nil {
+				return nil, stood, fmt.Errorf("%v: %w", w, s.withdraw(t, c, denied))
+			}
+			// The request stays in flight under its seq, so the cluster executes it at most once.
+			w.report(ctx, fmt.Errorf("%v: %w", w, s.troubleOf(c)))
+			timer.Reset(min(s.cfg.timeout, w.left()))
+		case rejection := <-t.rejected:
+			return nil, stood, fmt.Errorf("%v: %w", w, s.withdraw(t, c, rejection))
 		case <-ctx.Done():
 			err := s.withdraw(t, c, ended(ctx))
 			if fence := s.holdOf(w.Name); fence != 0 && !w.Passage {
 				return nil, stood, fmt.Errorf("%v: %w; this session holds it itself, with fence %d", w, err, fence)
 			}
 			return nil, stood, fmt.Errorf("%v: %w", w, err)
+		}
+	}
+}
+
+// troubleOf returns why a call has no response yet.
+func (s *Session) troubleOf(c *call) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return cmp.Or(c.trouble, ErrTimeout)
+}
+
+// outcome is the result of obtain for a settled ticket. If an arrival at a barrier may have counted
+// before its session expired, the error says so, and the ticket is returned with it.
+func (t *ticket) outcome(c *call, stood bool) (*ticket, bool, error) {
+	got, err := t.result()
+	if !t.want.arrival || !errors.Is(err, ErrSessionExpired) {
+		return got, stood, err
+	}
+	<-c.done // calls end with their session
+	if c.err != nil && !isUnknown(c.err) {
+		return nil, stood, err
+	}
+	if !isUnknown(err) {
+		err = chain(err, ErrOutcomeUnknown)
+	}
+	return t, stood, err
+}
+
+// rejectWaits ends the waits of a session whose renewal was rejected for good.
+func (s *Session) rejectWaits(rejection error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.core.Tickets() {
+		select {
+		case t.Owner.(*ticket).rejected <- rejection:
+		default:
 		}
 	}
 }

@@ -151,7 +151,7 @@ func (w *wire) takeOnce(got answer, subject string, rep proto.Message) (detour t
 	if e := replyError(got.msg); e.GetRetryable() {
 		return detourUnanswered, errorOf(e, "")
 	} else if e != nil {
-		return 0, errorOf(e, "")
+		return 0, rejectionOf(e, "")
 	}
 	if err := unmarshal(got.msg.Data, rep); err != nil {
 		return 0, fmt.Errorf("the answer on %s can't be read: %w", subject, err)

@@ -22,11 +22,14 @@ func (p *primitives) Barrier(name string, n int) *Barrier { return &Barrier{p.by
 
 // Wait waits until n calls wait here, in whatever processes; then all of them return nil, and the barrier begins anew. One
 // whose ctx or session ends meanwhile does not count any more. All must name the same n: else the code is LIMIT_MISMATCH.
+//
+// Wait outlasts outages as [Client.Lock] does, but arrives again only after the cluster has confirmed that
+// the first arrival did not count. If the cluster can no longer tell, the error matches [ErrOutcomeUnknown].
 func (b *Barrier) Wait(ctx context.Context) error {
 	if b.n < 1 {
 		return localError(coorddv1.CodeBadRequest, "barrier %q for %d parties: it must be at least 1", b.name, b.n)
 	}
-	return pass(ctx, b.by, &want{noun: "barrier", verb: "barrier.wait", Want: session.Want{Name: b.name}, request: func([]uint64) proto.Message {
+	return pass(ctx, b.by, &want{noun: "barrier", verb: "barrier.wait", Want: session.Want{Name: b.name}, arrival: true, request: func([]uint64) proto.Message {
 		return &coorddv1.BarrierWaitRequest{Parties: uint64(b.n)}
 	}})
 }
@@ -67,6 +70,7 @@ func (l *Latch) CountDown(ctx context.Context, n int) error {
 }
 
 // Wait waits until the latch is open. If nobody has set it yet it waits for that too.
+// It outlasts outages as [Client.Lock] does.
 func (l *Latch) Wait(ctx context.Context) error {
 	return pass(ctx, l.by, &want{noun: "latch", verb: "latch.wait", Want: session.Want{Name: l.name}, request: func([]uint64) proto.Message {
 		return &coorddv1.LatchWaitRequest{}

@@ -63,7 +63,7 @@ func TestARequestIsRepeatedAtTheReconnect(t *testing.T) {
 func TestSomebodyElsesServerIsTold(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := connectTo(t, startNATS(t, &server.Options{}), WithTimeout(2*time.Second))
-		_, err := c.Lock(t.Context(), "x")
+		_, err := c.TryLock(t.Context(), "x")
 		if !errors.Is(err, ErrNoLeader) || !strings.Contains(err.Error(), "no coordd node") || !strings.Contains(err.Error(), inProcessURL) {
 			t.Errorf("got %v", err)
 		}
@@ -82,7 +82,7 @@ func TestAClientIsToldWhatAFirstStartWaitsFor(t *testing.T) {
 		}
 		check(t, err)
 		c := connectTo(t, s, WithTimeout(2*time.Second))
-		if _, err = c.Lock(t.Context(), "x"); !errors.Is(err, ErrNoLeader) || !strings.Contains(err.Error(), why) {
+		if _, err = c.Lock(t.Context(), "x", Wait(time.Second)); !errors.Is(err, ErrNoLeader) || !strings.Contains(err.Error(), why) {
 			t.Errorf("got %v", err)
 		}
 	})

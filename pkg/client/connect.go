@@ -41,6 +41,9 @@ const (
 //
 // The error tells of each server what was in the way. It is [ErrDenied] where one refused the credentials, and [ErrNoLeader] where time ran out.
 //
+// A program that may start before any server passes [nats.RetryOnFailedConnect] to [WithNATSOptions]: Connect
+// then returns at once, and calls that wait also wait for the connection.
+//
 // A client that asks a lot later moves to the server of the node that leads. With
 // [nats.ReconnectToServer] among the options of [WithNATSOptions] it stays where that sends it.
 func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {

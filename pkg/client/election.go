@@ -50,7 +50,7 @@ func (e *Election) Campaign(ctx context.Context, value []byte, opts ...LockOptio
 		return nil, localError(coorddv1.CodeBadRequest, "election %q: a leadership can't be entered twice", e.name)
 	}
 	value = slices.Clone(value)
-	t, err := obtain(ctx, e.by, &want{noun: "election", verb: "election.campaign", Want: session.Want{Name: e.name}, request: func(holding []uint64) proto.Message {
+	t, err := obtain(ctx, e.by, &want{noun: "election", verb: "election.campaign", Want: session.Want{Name: e.name}, options: &o, request: func(holding []uint64) proto.Message {
 		return &coorddv1.ElectionCampaignRequest{Value: value, Wait: o.waiting(), Delay: duration(o.delay), MaxHold: duration(o.maxHold),
 			Metadata: o.metadata, Holding: holding}
 	}})

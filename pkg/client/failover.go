@@ -33,6 +33,7 @@ func (d *failover) patience(servers int) time.Duration {
 // answeredHere notes that a coordd node has answered a try that was sent at the given instant.
 func (w *wire) answeredHere(sent instant) {
 	w.answered.Store(true)
+	w.leaderless.Store(false)
 	now := int64(w.clock.Now().Mono)
 	took, usual := now-int64(sent.Mono), w.failover.usual.Load()
 	if usual == 0 {

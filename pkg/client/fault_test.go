@@ -273,7 +273,7 @@ func TestNoLeaderAndTimeOutAreTold(t *testing.T) {
 		if err := r.Silence(); err != nil {
 			t.Fatal(err)
 		}
-		_, err := c.Lock(t.Context(), "x")
+		_, err := c.TryLock(t.Context(), "x")
 		if !errors.Is(err, ErrNoLeader) || errors.Is(err, ErrOutcomeUnknown) {
 			t.Errorf("without a leader: %v", err)
 		}

@@ -265,7 +265,7 @@ func (s *Session) sendBatch(calls []*call) (again []*call) {
 			s.mu.Unlock()
 			again = append(again, c)
 		default:
-			s.settle(c, nil, errorOf(e, c.name))
+			s.settle(c, nil, rejectionOf(e, c.name))
 		}
 	}
 	return again
@@ -280,6 +280,10 @@ func (s *Session) settle(c *call, reply []byte, err error) {
 	var locked *LockedError
 	var deadlock *DeadlockError
 	switch {
+	case err == context.Cause(s.ctx): // the session's end is no response to this call
+		if s.tries(c) > 0 {
+			err = chain(ErrOutcomeUnknown, err)
+		}
 	case errors.As(err, &locked):
 		locked.Name = c.name
 		if c.ticket != nil {

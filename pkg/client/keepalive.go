@@ -52,6 +52,9 @@ func (s *Session) notRenewed(err error) {
 		s.end(fmt.Errorf("%w: %w", ErrSessionExpired, err), true)
 		return
 	}
+	if code := codeOf(err); code == coorddv1.CodeWrongCluster || code == coorddv1.CodeDenied {
+		s.rejectWaits(err)
+	}
 	// The lease runs out by itself if it stays so.
 	s.cfg.log.Warn("renew the session", "session", s.id, "error", err)
 }

@@ -25,8 +25,8 @@ type lockOptions struct {
 	keep      *durationpb.Duration // of a job's mark
 }
 
-// Wait bounds the time in the lock's queue. The service counts it, and takes the waiter out of the queue at its
-// end: the error is [ErrWaitTimeout], and the lock is surely not held.
+// Wait bounds the wait, outages included. At its end the error is [ErrWaitTimeout], and the lock is surely
+// not held; if the wait ends during an outage, the error is [ErrNoLeader]. Wait(0) tries once.
 func Wait(d time.Duration) LockOption { return func(o *lockOptions) { o.wait = &d } }
 
 // Delay keeps others out for so long after the lock was lost: its session expired, its MaxHold ended, or an operator
@@ -83,9 +83,20 @@ func (o *lockOptions) waiting() *durationpb.Duration {
 	return durationpb.New(*o.wait)
 }
 
+// tryOnce reports whether the call does not wait.
+func (o *lockOptions) tryOnce() bool { return o.wait != nil && *o.wait == 0 }
+
+// waitLimit returns the limit of a call that waits; 0: none.
+func (o *lockOptions) waitLimit() time.Duration {
+	if o == nil || o.wait == nil {
+		return 0
+	}
+	return *o.wait
+}
+
 // lockWant is what a call for one lock asks for.
 func lockWant(noun, name string, o *lockOptions) (*want, error) {
-	return &want{noun: noun, verb: "lock.acquire", Want: session.Want{Name: name, Reentrant: o.reentrant}, mode: Mode(o.mode.String()), request: func(holding []uint64) proto.Message {
+	return &want{noun: noun, verb: "lock.acquire", Want: session.Want{Name: name, Reentrant: o.reentrant}, mode: Mode(o.mode.String()), options: o, request: func(holding []uint64) proto.Message {
 		return &coorddv1.LockAcquireRequest{Mode: o.mode, Count: o.count, Limit: o.limit, Wait: o.waiting(), Delay: duration(o.delay),
 			MaxHold: duration(o.maxHold), Metadata: o.metadata, Reentrant: o.reentrant, Holding: holding}
 	}}, checkName(noun, name)

@@ -32,19 +32,20 @@ func (o *Operator) MemberState(ctx context.Context) (*coorddv1.MemberEvent, erro
 // each later one is a change, and has the whole state after it.
 //
 // A change that lasts is told once, also if its message was lost or the leader changed; one that was undone meanwhile may be left out.
-// Once the first event has come, an outage does not end the watch: after the client's time-out it tells NO_LEADER, with the members as
+// An outage delays the first event and does not end the watch. After the first event and the client's time-out it tells NO_LEADER, with the members as
 // they were last known, and later LEADER. It ends with an error: that of ctx, [ErrClosed], or a refusal.
 func (o *Operator) WatchMembers(ctx context.Context) iter.Seq2[*coorddv1.MemberEvent, error] {
 	return func(yield func(*coorddv1.MemberEvent, error) bool) {
-		w := &memberWatch{o: o, yield: yield, heard: make(chan *coorddv1.MemberEvent, membersUntaken)}
+		w := &memberWatch{o: o, waiter: o.c.newWaiter(0), yield: yield, heard: make(chan *coorddv1.MemberEvent, membersUntaken)}
 		if err := w.run(ctx); err != nil && !w.enough {
-			yield(nil, fmt.Errorf("watch the members: %w", err))
+			yield(nil, fmt.Errorf("watch the members: %w", w.explain(ctx, err)))
 		}
 	}
 }
 
 // memberWatch tells the difference between the state that it told last and each newer one, whether that was heard or read.
 type memberWatch struct {
+	waiter
 	o      *Operator
 	heard  chan *coorddv1.MemberEvent
 	told   *coorddv1.MemberEvent
@@ -61,7 +62,11 @@ func (w *memberWatch) run(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = sub.Unsubscribe() }() // the connection may be closed already
-	if w.told, err = w.o.MemberState(ctx); err != nil {
+	err = w.persist(ctx, func(ctx context.Context) (err error) {
+		w.told, err = w.o.MemberState(ctx)
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	w.enough = !w.yield(memberevent.Of(w.told, coorddv1.MemberEvent_STATE, ""), nil)
@@ -98,10 +103,16 @@ func (w *memberWatch) receive(m *nats.Msg) {
 
 // reread asks the leader. What was heard meanwhile comes first, since it has the steps between.
 func (w *memberWatch) reread(ctx context.Context) error {
-	before := w.told
+	before, began := w.told, w.c.clock.Now().Mono
 	state, err := w.o.MemberState(ctx)
 	for range len(w.heard) {
 		w.take(<-w.heard)
+	}
+	if transient(err) && ctx.Err() == nil {
+		if denied := w.c.wire.loginRejected(began); denied != nil {
+			return denied
+		}
+		w.report(ctx, err)
 	}
 	switch {
 	case ctx.Err() != nil:

@@ -10,7 +10,7 @@ import (
 
 // Observe tells who leads: at once, by a linearizable read, and then each time that this, or the leader's value, changes. A
 // Leader with the Fence 0 is told when nobody leads. Leaders that came and went quickly may be left out, but none is told
-// after a newer one. Outages are sat out; an error is the last thing that is told: the end of ctx, or that it was not possible to begin.
+// after a newer one. Observe outlasts outages, also at its start. An error ends it: that of ctx, [ErrClosed], or a rejection.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		c, cfg := e.by.home()

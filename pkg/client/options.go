@@ -58,7 +58,7 @@ func WithTTL(ttl time.Duration) Option { return func(c *config) { c.ttl = ttl } 
 func WithMetadata(md map[string]string) Option { return func(c *config) { c.metadata = md } }
 
 // WithTimeout bounds how long a call goes on looking for an answer when its context has no earlier end.
-// Waiting in a lock's queue does not count. Default: 5 s.
+// It does not bound calls that wait, such as Lock, Campaign and Watch. Default: 5 s.
 func WithTimeout(d time.Duration) Option { return func(c *config) { c.timeout = d } }
 
 // WithClockDrift sets by how much the rates of this machine's clock and of a node's may differ. Default: 0.16, which covers two

@@ -282,7 +282,7 @@ func (s *Session) answered(sent instant, r *coorddv1.BatchResult) {
 	}
 	s.busy.Store(e.GetRetryable())
 	if !e.GetRetryable() {
-		s.notRenewed(errorOf(e, ""))
+		s.notRenewed(rejectionOf(e, ""))
 	}
 }
 

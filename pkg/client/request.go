@@ -73,13 +73,14 @@ type outcome struct {
 	trouble   error   // why no try was answered so far: ErrNoLeader, ErrTimeout or what a retryable answer says
 }
 
-// fail notes why a try came to nothing.
-func (out *outcome) fail(r *request, trouble error, nobody bool) {
+// fail records why an attempt failed.
+func (a *asking) fail(trouble error, nobody bool) {
 	if nobody {
-		out.delivered--
+		a.out.delivered--
 	}
-	out.trouble = trouble
-	r.fail(trouble, nobody)
+	a.out.trouble = trouble
+	a.w.leaderless.Store(errors.Is(trouble, ErrNoLeader) || errors.Is(trouble, ErrTimeout))
+	a.r.fail(trouble, nobody)
 }
 
 var errUnwanted = errors.New("nobody waits for the answer any more")
@@ -239,7 +240,7 @@ func (a *asking) try(ctx context.Context) error {
 		if errors.Is(err, nats.ErrReconnectBufExceeded) { // which there is none of, on purpose
 			err = nats.ErrDisconnected
 		}
-		a.out.fail(r, fmt.Errorf("not connected to NATS (%w): %w", err, ErrNoLeader), true)
+		a.fail(fmt.Errorf("not connected to NATS (%w): %w", err, ErrNoLeader), true)
 		a.sleep()
 	}
 	return nil
@@ -258,7 +259,7 @@ func (a *asking) unanswered() error {
 	if a.sleeping || a.rejection != nil {
 		return a.rejection
 	}
-	a.out.fail(r, ErrTimeout, false)
+	a.fail(ErrTimeout, false)
 	w.fruitless(a.x.sent[len(a.x.sent)-1])
 	a.tries.Unanswered()
 	w.suspect()
@@ -279,7 +280,7 @@ func (a *asking) take(ctx context.Context, got answer) (final bool, err error) {
 	}
 	if noResponders(got.msg) {
 		a.out.pending--
-		a.out.fail(r, ErrNoLeader, true)
+		a.fail(ErrNoLeader, true)
 		w.fruitless(a.x.sent[got.try])
 		if a.rejection == nil && a.out.pending == 0 && retry.Futile(ctx) {
 			return true, ErrNoLeader
@@ -295,9 +296,9 @@ func (a *asking) take(ctx context.Context, got answer) (final bool, err error) {
 			a.out.pending--
 		}
 		if !e.GetRetryable() || e.GetCode() == r.final {
-			return a.reject(errorOf(e, ""))
+			return a.reject(rejectionOf(e, ""))
 		}
-		a.out.fail(r, errorOf(e, ""), false)
+		a.fail(errorOf(e, ""), false)
 	}
 	if a.rejection != nil {
 		return a.reject(a.rejection)

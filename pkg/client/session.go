@@ -40,17 +40,20 @@ type Session struct {
 	busy    atomic.Bool // its last renewal was refused for the moment
 	cut     atomic.Bool // the answer to its last renewal lacked a part
 
+	arrivals atomic.Int32 // barrier waits that need the session in the cluster to learn their outcome
+
 	events *eventQueue
 	sub    *nats.Subscription
 
-	mu      sync.Mutex
-	err     error        // why it ended
-	closing bool         // session.close was, or need not be, sent
-	core    session.Core // what it holds and waits for; the generation never changes
-	queue   []*call      // waiting for their turn, oldest first
-	flights int          // messages under way
-	noBatch bool         // batch is not permitted: single messages for good
-	expiry  clock.Timer  // fires when the lease ends
+	mu        sync.Mutex
+	err       error        // why it ended
+	lostHolds bool         // it held locks when it ended; constant once done is closed
+	closing   bool         // session.close was, or need not be, sent
+	core      session.Core // what it holds and waits for; the generation never changes
+	queue     []*call      // waiting for their turn, oldest first
+	flights   int          // messages under way
+	noBatch   bool         // batch is not permitted: single messages for good
+	expiry    clock.Timer  // fires when the lease ends
 }
 
 // NewSession opens a session of its own beside the client's default one. The options change the client's; a
@@ -170,6 +173,7 @@ func (s *Session) end(why error, gone bool) {
 	calls := s.queue
 	s.queue = nil
 	tickets, holds := s.core.End(why)
+	s.lostHolds = len(holds) > 0
 	for _, t := range tickets {
 		t.Owner.(*ticket).followLocked()
 	}
@@ -186,7 +190,7 @@ func (s *Session) end(why error, gone bool) {
 	close(s.done) // after the locks: who sees the session ended sees them ended
 	s.cancel(why)
 	for _, c := range calls {
-		c.finish(nil, why)
+		s.settle(c, nil, why)
 	}
 	if s.sub != nil {
 		_ = s.sub.Unsubscribe() // the connection may be closed already
@@ -203,6 +207,9 @@ func (s *Session) end(why error, gone bool) {
 // farewell tells the service in the background that a session which nobody will use again may end: nothing
 // of it is ever renewed, so if this does not arrive the session ends by itself.
 func (s *Session) farewell() {
+	if s.arrivals.Load() > 0 {
+		return // the last of them calls farewell again
+	}
 	s.c.background(2*s.ttl, func(ctx context.Context) {
 		if err := s.sendClose(ctx); err != nil {
 			s.cfg.log.Debug("close a lost session", "session", s.id, "error", err)

@@ -16,7 +16,13 @@ type want struct {
 	verb    string
 	mode    Mode                                 // empty: Exclusive
 	request func(holding []uint64) proto.Message // fences that the caller holds
+	options *lockOptions                         // that request reads; nil: the call has none
+	arrival bool                                 // at a barrier: a second execution would count twice
+	waiter                                       // zero for a call that does not wait
 }
+
+// tryOnce reports whether the call does not wait.
+func (w *want) tryOnce() bool { return w.options != nil && w.options.tryOnce() }
 
 // String names what is wanted, for messages.
 func (w *want) String() string {
@@ -36,6 +42,7 @@ type ticket struct {
 	raw       []byte          // the request, to ask again
 	told      session.State   // what the channels say
 	queued    chan struct{}   // closed when it stands in the queue; nil: nobody has asked for that
+	rejected  chan error      // receives a final rejection of a renewal; made with queued
 	settled   chan struct{}   // closed when it is granted or ended
 	confirmed func()          // called when a stray has given everything back; nil: nothing
 
@@ -53,7 +60,7 @@ func newTicket(s *Session, w *want, ctx context.Context) *ticket {
 func (t *ticket) standing() <-chan struct{} {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
-	t.queued = make(chan struct{})
+	t.queued, t.rejected = make(chan struct{}), make(chan error, 1)
 	if t.told == session.Queued {
 		close(t.queued)
 	}

@@ -52,8 +52,8 @@ func transitionOf(name string, t *coorddv1.Transition) Transition {
 }
 
 // Watch tells each transition of a lock from now on, in order and once. What was missed, in an outage say, is read from the
-// lock's history; of what has been forgotten there [TransitionMissed] says how much it was. An error is the last thing that
-// is told: the end of ctx, or that it was not possible to begin.
+// lock's history; of what has been forgotten there [TransitionMissed] says how much it was. Watch outlasts outages, also
+// at its start. An error ends it: that of ctx, [ErrClosed], or a rejection.
 func (c *Client) Watch(ctx context.Context, name string) iter.Seq2[Transition, error] {
 	return func(yield func(Transition, error) bool) {
 		err := checkName("lock", name)

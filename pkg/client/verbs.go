@@ -19,6 +19,8 @@ type primitives struct {
 type caller interface {
 	// through runs f in a session. f says whether its call had a place in a queue.
 	through(ctx context.Context, w *want, f func(*Session) (stood bool, err error)) error
+	// await is obtain for a call that waits.
+	await(ctx context.Context, w *want) (*ticket, error)
 	home() (*Client, config)
 }
 
@@ -46,13 +48,21 @@ func (c *Client) through(ctx context.Context, w *want, f func(*Session) (bool, e
 
 func (c *Client) home() (*Client, config) { return c, c.cfg }
 
-// obtain has a wait begun and ended in a session of the caller's.
+// obtain sends a request that may have to queue, and returns its granted ticket.
 func obtain(ctx context.Context, by caller, w *want) (t *ticket, err error) {
-	err = by.through(ctx, w, func(s *Session) (stood bool, err error) {
-		t, stood, err = s.obtain(ctx, w)
-		return stood, err
-	})
-	return t, err
+	if w.tryOnce() {
+		err = by.through(ctx, w, func(s *Session) (stood bool, err error) {
+			t, stood, err = s.obtain(ctx, w)
+			return stood, err
+		})
+		return t, err
+	}
+	c, _ := by.home()
+	w.waiter = c.newWaiter(w.options.waitLimit())
+	if t, err = by.await(ctx, w); err != nil {
+		return nil, w.explain(ctx, err)
+	}
+	return t, nil
 }
 
 // lockBy takes one lock.
@@ -75,6 +85,10 @@ func lockBy(ctx context.Context, by caller, name string, mode coorddv1.Mode, try
 // Lock takes a lock, and waits for it in the order of arrival. ctx bounds the wait alone; the lock outlives it.
 // If ctx ends first the client takes its ticket back and returns ctx's error; should that not be confirmed
 // within a second the error also matches [ErrOutcomeUnknown], and the client goes on taking it back.
+//
+// The wait outlasts outages. If the client's default session expires meanwhile, Lock queues again in a new
+// one, at the end of the queue. It returns [ErrSessionExpired] instead if that session held other locks, or
+// if the caller opened the session. A wait that ends during an outage also matches [ErrNoLeader].
 func (p *primitives) Lock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
 	return lockBy(ctx, p.by, name, coorddv1.Mode_EXCLUSIVE, false, opts)
 }

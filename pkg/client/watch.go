@@ -114,7 +114,7 @@ type view interface {
 }
 
 // follow keeps a view up to date until ctx ends or it has seen enough. It listens before it reads, so that nothing lies
-// between, and reads again whenever something may have been missed. Outages are sat out, but for the first read.
+// between, and reads again whenever something may have been missed. It outlasts outages.
 func (c *Client) follow(ctx context.Context, cfg config, name string, v view) error {
 	x, err := c.wire.subscribe(cfg.prefix + subjects.Watch(cfg.namespace, name))
 	if err != nil {
@@ -123,29 +123,31 @@ func (c *Client) follow(ctx context.Context, cfg config, name string, v view) er
 	defer x.stop()
 	timer := c.clock.NewTimer(firstReread)
 	defer timer.Stop()
-	var at position
-	wait, started := firstReread, false
-	for {
-		again := c.wire.reconnected()
-		next, enough, err := v.read(ctx)
+	w := c.newWaiter(0)
+	for wait := firstReread; ; wait = longestReread {
+		var (
+			at     position
+			enough bool
+			again  <-chan struct{}
+		)
+		err := w.persist(ctx, func(ctx context.Context) (err error) {
+			again = c.wire.reconnected()
+			at, enough, err = v.read(ctx)
+			return err
+		})
 		switch {
 		case enough:
 			return nil
 		case ctx.Err() != nil:
-			return ended(ctx)
-		case err == nil:
-			at, started = next, true
-			timer.Reset(wait)
-			wait = longestReread
-		case !started || !transient(err):
+			return w.explain(ctx, ended(ctx))
+		case err != nil:
 			return err
-		default:
-			timer.Reset(jitter(firstReread))
 		}
+		timer.Reset(wait)
 		for stale := false; !stale; {
 			select {
 			case <-ctx.Done():
-				return ended(ctx)
+				return w.explain(ctx, ended(ctx))
 			case <-c.wire.done:
 				return fmt.Errorf("client: %w", ErrClosed)
 			case <-again:

@@ -53,6 +53,9 @@ type wire struct {
 	detour   atomic.Int64  // until when the reads of any node go to the leader, by the client's clock
 	failover failover
 	follower *follower // nil if the connection isn't its own
+
+	leaderless atomic.Bool  // the latest attempt reached no leader
+	rejectedAt atomic.Int64 // when a server last rejected the credentials, by the client's clock; 0: never
 }
 
 // exchange is one question, perhaps sent several times.
@@ -237,6 +240,9 @@ func (w *wire) asyncError(nc *nats.Conn, sub *nats.Subscription, err error) {
 	if w.own && deniesPublish(err, w.statusSubject) { // nobody asks for that but the client itself
 		w.follower.barred.Store(true)
 		return
+	}
+	if errors.Is(err, nats.ErrAuthorization) {
+		w.rejectedAt.Store(int64(w.clock.Now().Mono))
 	}
 	if w.own && errors.Is(err, nats.ErrAuthorization) && w.follower.going.Load() {
 		w.follower.barred.Store(true)

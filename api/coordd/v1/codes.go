@@ -81,7 +81,7 @@ var codes = []CodeInfo{
 	{CodeSeqConflict, 409, 1, false, "", "The sequence exists with other values.", "Use it as it is, or delete it first."},
 	{CodeSeqBackward, 409, 1, false, "", "A sequence only moves forward.", "Advance to a number that it has not reached."},
 	{CodeRestored, 409, 1, false, "", "The sequence, the worker pool or the timestamps come from a backup, and what was given out after it is not known.", "Say where to go on: `coordd seq advance` for a sequence, `coordd worker confirm` for a pool, `coordd worker accept-clock` for timestamps."},
-	{CodeWrongCluster, 409, 1, false, "", "The request is meant for another cluster.", "Connect to the cluster that the session was opened at."},
+	{CodeWrongCluster, 409, 1, false, "", "The request is meant for another cluster.", "Check the address. After a restore, restart each client or reconnect with a new one."},
 	{CodeMemberExists, 409, 1, false, "", "A member of this name or ID exists already.", "Choose another name, or remove the member first."},
 	{CodeLastVoter, 409, 1, false, "", "The last voting member can't be removed.", "Add another voter first."},
 	{CodeChangeInProgress, 409, 1, true, "", "A membership change is still under way.", "Wait until it is done and repeat the request."},

@@ -1,0 +1,149 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/input/natsdial"
+	retries "github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+// attemptSpacing is the least time from the start of one attempt of a wait to the next.
+const attemptSpacing = 500 * time.Millisecond
+
+// outageWait lets a command outlast outages for as long as its user asked it to wait.
+type outageWait struct {
+	errOut   io.Writer
+	forever  bool
+	limit    time.Duration // 0 without forever: try once
+	began    time.Time
+	reported bool
+	rejected atomic.Bool // a server rejected the credentials during the current attempt
+}
+
+func newOutageWait(errOut io.Writer, forever bool, limit time.Duration) *outageWait {
+	return &outageWait{errOut: errOut, forever: forever, limit: limit, began: time.Now()}
+}
+
+func (w *outageWait) over() bool { return !w.forever && time.Since(w.began) >= w.limit }
+
+// remainder is the wait for the next request. It is 0 only for a command that tries once.
+func (w *outageWait) remainder() time.Duration {
+	return max(w.limit-time.Since(w.began), min(w.limit, time.Millisecond))
+}
+
+// bound ends the requests of a retry with the wait. The first attempt has the whole --timeout.
+func (w *outageWait) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+	if w.forever || !w.reported {
+		return ctx, func() {}
+	}
+	return context.WithTimeoutCause(ctx, max(w.remainder(), time.Second), client.ErrTimeout)
+}
+
+// report prints the first interruption of the wait.
+func (w *outageWait) report(cause error) {
+	if !w.reported {
+		w.reported = true
+		fmt.Fprintf(w.errOut, "coordd: still waiting, and retrying after an error: %v\n", cause)
+	}
+}
+
+// reporting returns a context whose waits in the client library report their interruptions too.
+func (w *outageWait) reporting(ctx context.Context) context.Context {
+	return retries.WithNotice(ctx, w.report)
+}
+
+// persist calls attempt until it succeeds, fails for a reason other than an outage, or the wait ends.
+func (w *outageWait) persist(ctx context.Context, attempt func(context.Context) error) error {
+	for ctx = w.reporting(ctx); ; {
+		next := time.After(attemptSpacing)
+		w.rejected.Store(false)
+		err := attempt(ctx)
+		if !isOutage(err) || ctx.Err() != nil {
+			return err
+		}
+		if w.rejected.Load() && errors.Is(err, nats.ErrDisconnected) {
+			return fmt.Errorf("NATS rejected the credentials after a reconnect (--user, --creds, --nkey): %w", client.ErrDenied)
+		}
+		if w.over() {
+			if errors.Is(err, client.ErrSessionExpired) && w.limit > 0 {
+				return fmt.Errorf("%w: %v", client.ErrNoLeader, err) // no hold was lost
+			}
+			return err
+		}
+		w.report(err)
+		select {
+		case <-next:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// connect retries until a server is reachable.
+func (w *outageWait) connect(ctx context.Context, c *clientFlags, opts ...client.Option) (cl *client.Client, err error) {
+	opts = append(opts, client.WithNATSOptions(w.recordRejections))
+	var last error
+	err = w.persist(ctx, func(ctx context.Context) error {
+		bounded, cancel := w.bound(ctx)
+		defer cancel()
+		var err error
+		if cl, err = c.connect(bounded, opts...); err != client.ErrTimeout { // else the previous error says more
+			last = err
+		}
+		return last
+	})
+	return cl, err
+}
+
+// recordRejections is a NATS option. The connection retries rejected credentials forever, but a wait must end.
+func (w *outageWait) recordRejections(o *nats.Options) error {
+	next := o.AsyncErrorCB // the client library's
+	o.AsyncErrorCB = func(nc *nats.Conn, sub *nats.Subscription, err error) {
+		if errors.Is(err, nats.ErrAuthorization) {
+			w.rejected.Store(true)
+		}
+		next(nc, sub, err)
+	}
+	return nil
+}
+
+// noServer marks a failure to connect that a later attempt may not have.
+type noServer struct{ error }
+
+func (e noServer) Unwrap() error { return e.error }
+
+// serverMayAppear reports whether an error of client.Connect may be an outage. Container platforms
+// remove the host name of a server that is down.
+func serverMayAppear(err error) bool {
+	why, ok := errors.AsType[*natsdial.Error](err)
+	return errors.Is(err, client.ErrNoLeader) || ok && why.Kind() == natsdial.Unknown
+}
+
+// isOutage reports whether a command that holds nothing should retry after err.
+func isOutage(err error) bool {
+	_, absent := errors.AsType[noServer](err)
+	return absent || errors.Is(err, client.ErrNoLeader) || errors.Is(err, client.ErrTimeout) ||
+		errors.Is(err, client.ErrBusy) || errors.Is(err, client.ErrSessionExpired)
+}
+
+// retire ends the session of a failed attempt. A new leader extends every session, so the old ticket
+// could otherwise be granted and block the queue for a whole TTL.
+func retire(ctx context.Context, cl *client.Client, s *client.Session) error {
+	_ = s.Close(ctx) // stops the renewals; for an expired session it sends nothing
+	t := s.Token()
+	req := &coorddv1.SessionCloseRequest{Session: t.Session, Secret: t.Secret, Cluster: t.Cluster}
+	err := cl.Operator().Repeat(ctx, "session.close", "", req, &coorddv1.SessionCloseReply{})
+	if code := codeOf(err); code == coorddv1.CodeSessionExpired || code == coorddv1.CodeSessionUnknown || !isOutage(err) {
+		return nil // if the close was rejected, the session ends by itself
+	}
+	return fmt.Errorf("close the previous session: %w", err)
+}

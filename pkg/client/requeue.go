@@ -1,0 +1,147 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/pkg/client/internal/clock"
+)
+
+// await waits in this session only: the caller opened it, and must learn of its expiry.
+func (s *Session) await(ctx context.Context, w *want) (*ticket, error) {
+	t, _, err := s.obtain(ctx, w)
+	return t, err
+}
+
+// await waits in the default session. If that expires while it holds no lock, the caller has lost
+// nothing but its place, and queues again in a new session.
+func (c *Client) await(ctx context.Context, w *want) (*ticket, error) {
+	var expired *Session
+	for {
+		s, err := c.sessionAfter(ctx, &w.waiter, expired)
+		if err != nil {
+			return nil, fmt.Errorf("%v: %w", w, err)
+		}
+		if w.limit > 0 && w.interrupted {
+			left := max(w.left(), time.Millisecond) // 0 would mean try once
+			w.options.wait = &left
+		}
+		began := c.clock.Now().Mono
+		obtain := s.obtain
+		if w.arrival {
+			obtain = s.arrive
+		}
+		t, queued, err := obtain(ctx, w)
+		if !s.expiredWith(err) || w.arrival && isUnknown(err) {
+			return t, err
+		}
+		// Success in a new session would let the caller proceed without the locks that it held. A
+		// session that the cluster had ended before the call is replaced as it is for any other call.
+		if endedBefore := !queued && !w.interrupted && sessionGone(err); s.lostHolds && !endedBefore {
+			return nil, err
+		}
+		if ctx.Err() != nil {
+			return nil, fmt.Errorf("%v: %w", w, ended(ctx))
+		}
+		if expired != nil {
+			w.pace(ctx, began)
+		}
+		if w.left() <= 0 && c.wire.unreachable() {
+			return nil, fmt.Errorf("%v: %w", w, ErrNoLeader)
+		}
+		w.report(ctx, err)
+		expired = s
+	}
+}
+
+// expiredWith reports whether err is the expiry of this session.
+func (s *Session) expiredWith(err error) bool {
+	return errors.Is(err, ErrSessionExpired) && errors.Is(s.Err(), ErrSessionExpired)
+}
+
+// sessionAfter returns the default session, once the cluster has ended the expired one, if any.
+func (c *Client) sessionAfter(ctx context.Context, w *waiter, expired *Session) (s *Session, err error) {
+	err = w.persist(ctx, func(ctx context.Context) (err error) {
+		if expired != nil {
+			if err := expired.retire(ctx); err != nil {
+				return err
+			}
+			expired = nil
+		}
+		if s, err = c.session(ctx); errors.Is(err, ErrSessionExpired) && ctx.Err() == nil {
+			return chain(err, ErrTimeout) // the response came too late to use the session
+		}
+		return err
+	})
+	return s, err
+}
+
+// retire closes an expired session in the cluster. A new leader extends every session, so the old
+// ticket could otherwise be granted and block the queue for a whole TTL.
+func (s *Session) retire(ctx context.Context) error {
+	if sessionGone(s.Err()) {
+		return nil
+	}
+	if s.arrivals.Load() > 0 {
+		return fmt.Errorf("an arrival at a barrier is unresolved: %w", ErrTimeout)
+	}
+	bounded, cancel := clock.WithTimeout(ctx, s.c.clock, s.cfg.timeout, ErrTimeout)
+	defer cancel()
+	err := s.sendClose(bounded)
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return ended(ctx)
+	case transient(err):
+		return fmt.Errorf("close the expired session: %w", err)
+	}
+	return nil // if the close was rejected, the session ends by itself: nothing renews it
+}
+
+// arrive is obtain for a barrier. If the session expires after the arrival may have executed, arrive
+// asks the cluster for the outcome. The error matches ErrOutcomeUnknown unless the arrival did not count.
+func (s *Session) arrive(ctx context.Context, w *want) (*ticket, bool, error) {
+	s.arrivals.Add(1)
+	defer func() {
+		if s.arrivals.Add(-1) == 0 && errors.Is(s.Err(), ErrSessionExpired) && !sessionGone(s.Err()) {
+			s.farewell()
+		}
+	}()
+	t, queued, err := s.obtain(ctx, w)
+	if !s.expiredWith(err) || !isUnknown(err) || s.lostHolds || t == nil {
+		return t, queued, err
+	}
+	passed, cancelErr := s.cancelArrival(ctx, t, err)
+	switch {
+	case cancelErr == nil && passed:
+		return t, queued, nil
+	case cancelErr == nil:
+		return nil, queued, fmt.Errorf("%v: %w", w, s.Err())
+	case sessionGone(cancelErr):
+		return nil, queued, err
+	}
+	return nil, queued, chain(err, cancelErr)
+}
+
+// cancelArrival cancels an arrival in a session that has expired for the client but may live on in the
+// cluster. passed reports that the barrier had already released the party.
+func (s *Session) cancelArrival(ctx context.Context, t *ticket, cause error) (passed bool, err error) {
+	s.mu.Lock()
+	if sessionGone(s.err) || !s.core.Seqs.Open() || t.Doubtful() {
+		s.mu.Unlock()
+		return false, localError(coorddv1.CodeSessionExpired, "")
+	}
+	// The request acknowledges nothing, so the cluster keeps its record of the ticket.
+	req := &coorddv1.LockCancelRequest{Session: s.id, Secret: s.secret, Generation: s.core.Generation, Seq: s.core.Seqs.Begin(), Ticket: t.Seq}
+	s.mu.Unlock()
+	req.Cluster = s.c.clusterID()
+	t.want.report(ctx, cause)
+	var rep coorddv1.LockCancelReply
+	err = t.want.persist(ctx, func(ctx context.Context) error {
+		_, err := s.c.ask(ctx, s.cfg, "lock.cancel", t.Name, req, &rep)
+		return err
+	})
+	return rep.GetState() == coorddv1.LockCancelReply_ALREADY_GRANTED, err
+}

@@ -1,0 +1,149 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/pkg/client/internal/clock"
+)
+
+const (
+	// attemptSpacing is the least time from the start of one attempt of a wait to the next.
+	attemptSpacing = 100 * time.Millisecond
+	// waitGrace is how long the cluster has to report the end of a Wait before the client ends it.
+	// Cluster time stands still during an outage, so the cluster alone cannot enforce the limit.
+	waitGrace = time.Second
+)
+
+// waiter is the state of a call that outlasts outages: it retries until its context or its limit ends.
+type waiter struct {
+	c           *Client
+	limit       time.Duration // 0: none
+	began       time.Duration // monotonic
+	interrupted bool          // an outage or the loss of a session was reported
+}
+
+func (c *Client) newWaiter(limit time.Duration) waiter {
+	return waiter{c: c, limit: limit, began: c.clock.Now().Mono}
+}
+
+// left returns the remainder of the limit, which may be negative.
+func (w *waiter) left() time.Duration {
+	if w.limit == 0 {
+		return clock.Never
+	}
+	return w.limit - (w.c.clock.Now().Mono - w.began)
+}
+
+// grace is waitGrace plus the round trips of a distant cluster.
+func (w *waiter) grace() time.Duration {
+	return waitGrace + 2*time.Duration(w.c.wire.failover.usual.Load())
+}
+
+// report logs the first interruption of the wait.
+func (w *waiter) report(ctx context.Context, cause error) {
+	if !w.interrupted {
+		w.interrupted = true
+		w.c.cfg.log.Warn("wait interrupted; retrying", "error", cause)
+		retry.Notify(ctx, cause)
+	}
+}
+
+// persist calls f until it succeeds, fails for a reason other than an outage, or the wait ends.
+// f must be safe to retry.
+func (w *waiter) persist(ctx context.Context, f func(context.Context) error) error {
+	for {
+		began := w.c.clock.Now().Mono
+		err := w.attempt(ctx, f)
+		switch {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil:
+			return w.explain(ctx, err)
+		case !transient(err):
+			return err
+		}
+		if denied := w.c.wire.loginRejected(began); denied != nil {
+			return denied
+		}
+		if w.left() > 0 {
+			w.report(ctx, err)
+			w.pace(ctx, began)
+		}
+		if ctx.Err() != nil || w.left() <= 0 {
+			return w.explain(ctx, err)
+		}
+	}
+}
+
+// attempt calls f once. The first attempt has the client's whole timeout; later ones end with the limit.
+func (w *waiter) attempt(ctx context.Context, f func(context.Context) error) error {
+	if w.limit == 0 || !w.interrupted {
+		return f(ctx)
+	}
+	ctx, cancel := clock.WithTimeout(ctx, w.c.clock, max(w.left(), w.grace()), ErrTimeout)
+	defer cancel()
+	err := f(ctx)
+	if err != nil && context.Cause(ctx) == ErrTimeout && errors.Is(err, ErrTimeout) {
+		return ErrTimeout // without the context's error: the caller's context has not ended
+	}
+	return err
+}
+
+// pace keeps attempts that fail at once from spinning.
+func (w *waiter) pace(ctx context.Context, attemptBegan time.Duration) {
+	if d := attemptSpacing - (w.c.clock.Now().Mono - attemptBegan); d > 0 {
+		clock.Sleep(w.c.clock, d, ctx.Done())
+	}
+}
+
+// explain completes the error of a wait that ran out: it adds the context's error, and ErrNoLeader
+// during an outage.
+func (w *waiter) explain(ctx context.Context, err error) error {
+	if ctx.Err() == nil && !transient(err) {
+		return err
+	}
+	if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
+		if !transient(err) {
+			return err // a result that arrived just before the context ended
+		}
+		err = chain(err, ended(ctx))
+	}
+	if w.c.wire.unreachable() && !errors.Is(err, ErrNoLeader) {
+		err = chain(err, ErrNoLeader)
+	}
+	return err
+}
+
+// unreachable reports whether the connection is down or the latest attempt reached no leader.
+func (w *wire) unreachable() bool { return w.leaderless.Load() || !w.up.Load() }
+
+// loginRejected returns an error if the connection is down and a server has rejected the credentials
+// since the given time. The connection itself retries forever.
+func (w *wire) loginRejected(since time.Duration) error {
+	if w.up.Load() {
+		return nil
+	}
+	// Before the first connection, nats.go reports a rejection only as the last error.
+	at := time.Duration(w.rejectedAt.Load())
+	if (at == 0 || at < since) && !errors.Is(w.nc.LastError(), nats.ErrAuthorization) {
+		return nil
+	}
+	return localError(coorddv1.CodeDenied, "NATS rejected the credentials")
+}
+
+// rejectionOf converts an error response. A client stays bound to its first cluster, because its
+// fences and cached IDs are valid only there, so WRONG_CLUSTER gets the remedy.
+func rejectionOf(e *coorddv1.Error, name string) error {
+	err := errorOf(e, name)
+	if r, ok := err.(*Error); ok && r.Code == coorddv1.CodeWrongCluster {
+		r.Message = fmt.Sprintf("%s; if the cluster was restored or replaced, restart the program or reconnect with a new client", r.Message)
+	}
+	return err
+}
