@@ -93,7 +93,7 @@ func (b *idBook) restored(x *restored) *idBook {
 		mine := &seenPool{p.workers, p.floor, true, map[uint32]*seenSlot{}}
 		for i, s := range p.slots {
 			slot := *s
-			slot.lease, slot.given = 0, slices.Clone(s.given)
+			slot.lease, slot.given, slot.granted = 0, slices.Clone(s.given), slices.Clone(s.granted)
 			mine.slots[i] = &slot
 		}
 		next.pools[name] = mine

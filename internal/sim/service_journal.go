@@ -28,9 +28,10 @@ func (q *origin) whose(v *replicated.View) (replicated.Origin, bool) {
 func (o *observer) originTold(n *node, q *origin, got replicated.Origin, found bool) {
 	want, at := q.want, n.machine.applied
 	if want.TsHi != 0 {
-		for _, s := range o.ids.pools[want.Name].slots[want.Worker].given {
-			if s.lo == want.TsLo {
-				want.Index, want.Session = s.index, s.session
+		// Returned time is leased again: the newest rectangle that the node has applied counts.
+		for _, s := range o.ids.pools[want.Name].slots[want.Worker].granted {
+			if s.lo <= q.which && q.which < s.hi && (want.Index == 0 || s.index <= at) {
+				want.Index, want.Session, want.TsLo, want.TsHi = s.index, s.session, s.lo, s.hi
 			}
 		}
 	}

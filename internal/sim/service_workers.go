@@ -26,7 +26,8 @@ type seenSlot struct {
 	returned int64
 	floor    int64     // Unix milliseconds: the end of its last rectangle
 	at       int64     // cluster time at which that was given
-	given    []stretch // all of them
+	given    []stretch // all of them, without the time that was returned
+	granted  []stretch // all of them, as they were granted
 }
 
 // stretch is the time of a rectangle, in Unix milliseconds.
@@ -260,6 +261,7 @@ func (b *idBook) rectangle(c *replicated.Command, r *replicated.Reply, p *seenPo
 			time.Duration(s.window))
 	}
 	s.given = append(s.given, stretch{x.Lease, x.TsLo, x.TsHi, b.index, c.Session, c.Generation})
+	s.granted = append(s.granted, s.given[len(s.given)-1])
 	if x.TsLo < s.returned {
 		b.w.operated("returned time leased again")
 	}
