@@ -21,7 +21,8 @@ var flagAlertsFaster = flag.Float64("alerts.faster", 60, "by what the durations 
 
 // notCaused are the alerts whose fault is too long for a test; alerts_test.yml alone has them fire.
 var notCaused = map[string]string{
-	"CoorddLogNotCut": "it takes a log of two million entries",
+	"CoorddLogNotCut":      "it takes a log of two million entries",
+	"CoorddMarksNearQuota": "it takes 80,000 completed jobs",
 }
 
 // bell is an alert that a fault caused.
