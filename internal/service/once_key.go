@@ -10,6 +10,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/schedule"
+	"github.com/coordd/coordd/pkg/idgen"
 )
 
 const (
@@ -88,6 +89,9 @@ func perKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string
 	}
 	if per < time.Second || per > longestPeriod || per%time.Second != 0 {
 		return "", "", badRequest("per %v is out of range: whole seconds from 1s to %v", per, longestPeriod)
+	}
+	if r.Time != nil && clock.seen.At < clock.base.At && clock.checkCaller(r.Time.AsTime(), maxCallerSkew) == nil {
+		clock.seen = idgen.Clock{} // the caller confirms that an outage, not a jump, lies between the two leaderships
 	}
 	bad = clock.checkJump(min(max(per/2, maxCallerSkew), maxClockJump))
 	if bad == nil && r.Time != nil && !clock.seen.Seen() { // only the caller can expose a clock that was wrong from the start

@@ -73,15 +73,16 @@ func TestPeriodKeyRejectsAClockThatJumped(t *testing.T) {
 		caller *timestamppb.Timestamp
 		ok     bool
 	}{
-		"steady":                       {clock: leaderClock{seen: reading(9*time.Hour, 0), base: reading(5*time.Hour, 0)}, per: time.Minute, ok: true},
-		"small step":                   {clock: leaderClock{base: reading(time.Hour, time.Minute)}, per: time.Minute, ok: true},
-		"forward in this leadership":   {clock: leaderClock{base: reading(time.Hour, 10*time.Minute)}, per: 10 * time.Minute},
-		"backward in this leadership":  {clock: leaderClock{base: reading(time.Hour, -2*time.Hour)}, per: 24 * time.Hour},
-		"new leader ahead":             {clock: leaderClock{seen: reading(time.Hour, 24*time.Hour), base: reading(0, 0)}, per: 24 * time.Hour},
-		"new leader behind":            {clock: leaderClock{seen: reading(time.Hour, -24*time.Hour), base: reading(0, 0)}, per: 24 * time.Hour},
-		"accepted by an operator":      {clock: leaderClock{seen: reading(time.Minute, 0), base: reading(time.Hour, 24*time.Hour)}, per: time.Hour, ok: true},
-		"only the caller disagrees":    {clock: leaderClock{base: reading(0, 0)}, per: time.Hour, caller: timestamppb.New(twoOClock.Add(-24 * time.Hour))},
-		"the cluster outvotes callers": {clock: leaderClock{seen: reading(time.Hour, 0)}, per: time.Hour, caller: timestamppb.New(twoOClock.Add(-24 * time.Hour)), ok: true},
+		"steady":                        {clock: leaderClock{seen: reading(9*time.Hour, 0), base: reading(5*time.Hour, 0)}, per: time.Minute, ok: true},
+		"small step":                    {clock: leaderClock{base: reading(time.Hour, time.Minute)}, per: time.Minute, ok: true},
+		"forward in this leadership":    {clock: leaderClock{base: reading(time.Hour, 10*time.Minute)}, per: 10 * time.Minute},
+		"backward in this leadership":   {clock: leaderClock{base: reading(time.Hour, -2*time.Hour)}, per: 24 * time.Hour},
+		"new leader ahead":              {clock: leaderClock{seen: reading(time.Hour, 24*time.Hour), base: reading(0, 0)}, per: 24 * time.Hour},
+		"new leader behind":             {clock: leaderClock{seen: reading(time.Hour, -24*time.Hour), base: reading(0, 0)}, per: 24 * time.Hour},
+		"accepted by an operator":       {clock: leaderClock{seen: reading(time.Minute, 0), base: reading(time.Hour, 24*time.Hour)}, per: time.Hour, ok: true},
+		"outage, and the caller agrees": {clock: leaderClock{seen: reading(time.Hour, 24*time.Hour), base: reading(0, 0)}, per: time.Hour, caller: timestamppb.New(twoOClock), ok: true},
+		"only the caller disagrees":     {clock: leaderClock{base: reading(0, 0)}, per: time.Hour, caller: timestamppb.New(twoOClock.Add(-24 * time.Hour))},
+		"the cluster outvotes callers":  {clock: leaderClock{seen: reading(time.Hour, 0)}, per: time.Hour, caller: timestamppb.New(twoOClock.Add(-24 * time.Hour)), ok: true},
 	} {
 		c.clock.wall, c.clock.now = twoOClock, now
 		key, _, bad := jobKey(&coorddv1.LockOnceRequest{Per: durationpb.New(c.per), Time: c.caller}, c.clock)
