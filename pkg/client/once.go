@@ -136,7 +136,13 @@ type Job struct {
 func (j *Job) Key() string { return j.key }
 
 // BeginJob is the first half of Once, for work that does not fit into a function. If the key has a mark the error is a *[DoneError].
+// It outlasts outages as [Client.Lock] does.
 func (p *primitives) BeginJob(ctx context.Context, name, key string, opts ...LockOption) (*Job, error) {
+	return p.awaitJob(ctx, opts, func(ctx context.Context, opts []LockOption) (*Job, error) { return p.beginJob(ctx, name, key, opts) })
+}
+
+// beginJob is one attempt of BeginJob.
+func (p *primitives) beginJob(ctx context.Context, name, key string, opts []LockOption) (*Job, error) {
 	o, err := lockOptionsOf(coorddv1.Mode_EXCLUSIVE, false, opts)
 	if err != nil {
 		return nil, err

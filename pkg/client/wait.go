@@ -48,7 +48,10 @@ func (w *waiter) grace() time.Duration {
 
 // report logs the first interruption of the wait.
 func (w *waiter) report(ctx context.Context, cause error) {
-	if !w.interrupted {
+	if outer, _ := ctx.Value(outerWaitKey{}).(*outerWait); outer != nil && outer.waiter != w && !outer.over.Load() {
+		w.interrupted = true
+		outer.report(ctx, cause)
+	} else if !w.interrupted {
 		w.interrupted = true
 		w.c.cfg.log.Warn("wait interrupted; retrying", "error", cause)
 		retry.Notify(ctx, cause)

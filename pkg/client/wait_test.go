@@ -107,8 +107,12 @@ var waitingCalls = map[string]func(context.Context, *Client) error{
 	"LockAll":  func(ctx context.Context, c *Client) error { _, err := c.LockAll(ctx, "c", "d"); return err },
 	"Acquire":  func(ctx context.Context, c *Client) error { _, err := c.Semaphore("s", 2).Acquire(ctx, 1); return err },
 	"Campaign": func(ctx context.Context, c *Client) error { _, err := c.Election("e").Campaign(ctx, nil); return err },
-	"Barrier":  func(ctx context.Context, c *Client) error { return c.Barrier("g", 1).Wait(ctx) },
-	"Latch":    func(ctx context.Context, c *Client) error { return c.Latch("open").Wait(ctx) },
+	"Once": func(ctx context.Context, c *Client) error {
+		_, err := c.Once(ctx, "j", "k", func(context.Context, *Lock) error { return nil })
+		return err
+	},
+	"Barrier": func(ctx context.Context, c *Client) error { return c.Barrier("g", 1).Wait(ctx) },
+	"Latch":   func(ctx context.Context, c *Client) error { return c.Latch("open").Wait(ctx) },
 	"Observe": func(ctx context.Context, c *Client) (err error) {
 		for _, err = range c.Election("o").Observe(ctx) {
 			break
@@ -239,6 +243,8 @@ func TestWaitReportsAnExpiryThatTheCallerMustKnow(t *testing.T) {
 		}
 		defer r.outage()()
 		results["unanswered holder"] = inBackground(func() error { _, err := holder.Lock(ctx, "y"); return err })
+		results["job of a holder"] = inBackground(func() error { _, err := holder.BeginJob(ctx, "j", "k"); return err })
+		results["job in an explicit session"] = inBackground(func() error { _, err := explicit.BeginJob(ctx, "j", "k"); return err })
 		for name, result := range results {
 			if err := <-result; !errors.Is(err, ErrSessionExpired) {
 				t.Errorf("%s: %v", name, err)
