@@ -58,7 +58,7 @@ func TestAPausedSnowflake(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	a, b := s.Client(), s.Client()
-	mine, err := a.Snowflake(t.Context(), "p", client.Workers(1), client.Int53())
+	mine, err := a.Snowflake(t.Context(), "p", client.Workers(1), client.Int53(), client.Window(10*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func TestNumbersThroughAnOutage(t *testing.T) {
 	if _, err := q.Next(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	flakes, err := c.Snowflake(t.Context(), "p")
+	flakes, err := c.Snowflake(t.Context(), "p", client.Window(10*time.Second)) // by default the first window is short
 	if err != nil {
 		t.Fatal(err)
 	}
