@@ -131,7 +131,8 @@ func workerAcceptClockCommand(c *clientFlags) *cobra.Command {
 			"TIME_OVERFLOW: a clock that was set wrong once would push every floor into the future. If the clock is right (the\n" +
 			"cluster stood still for long, or the earlier clock was wrong), say so with this command. The leader's clock and that\n" +
 			"of this machine must be within a minute of each other: set both, by NTP, before.\n\n" +
-			"After a restore it also lets the timestamp oracle (`coordd id timestamp`) go on, above the clock.",
+			"After a restore it also lets the timestamp oracle (`coordd id timestamp`) go on, above the clock. It also\n" +
+			"lets `lock run --once-per` continue after the leader's clock has jumped.",
 		Example: "  coordd worker accept-clock",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.WorkerAcceptClockReply, error) {
