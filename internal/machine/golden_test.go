@@ -14,7 +14,8 @@ import (
 // testdata holds what the last program wrote that knew commands of version 1 alone, and the same of versions 2 to 7: some
 // entries, the sum over the answers and events that it gave to them (from version 2 on over the transitions too), and a
 // snapshot on the way. In that of version 4 more permits of a semaphore are taken than its limit; that of version 5 has
-// takes of sessions that live and of some that ended, that of version 6 marks, that of version 7 recent takes and their terms.
+// takes of sessions that live and of some that ended, that of version 6 marks, that of version 7 recent takes and their terms. v7b adds
+// abandoned nonces, guest seqs and short worker leases.
 
 // goldenEntries gives the entries of a version to f.
 func goldenEntries(t *testing.T, version string, f func(Entry)) {
@@ -36,7 +37,7 @@ func goldenEntries(t *testing.T, version string, f func(Entry)) {
 // A member that was updated and one that is still to be updated apply the same log: they must give the same answers.
 func TestOldEntriesDoWhatTheyAlwaysDid(t *testing.T) {
 	t.Parallel()
-	for _, version := range []string{"v1", "v2", "v3", "v4", "v5", "v6", "v7"} {
+	for _, version := range []string{"v1", "v2", "v3", "v4", "v5", "v6", "v7", "v7b"} {
 		m, sum := New(), sha256.New()
 		enc := json.NewEncoder(sum)
 		goldenEntries(t, version, func(e Entry) {
@@ -68,7 +69,7 @@ func TestOldEntriesDoWhatTheyAlwaysDid(t *testing.T) {
 // A snapshot of an older version is the state that its entries made, and goes on as that does.
 func TestSnapshotOfAnOldVersionIsRestored(t *testing.T) {
 	t.Parallel()
-	for name, version := range map[string]byte{"v1": 1, "v2": 2, "v3": 3, "v4": 3, "v5": 4, "v6": 5, "v7": 6} {
+	for name, version := range map[string]byte{"v1": 1, "v2": 2, "v3": 3, "v4": 3, "v5": 4, "v6": 5, "v7": 6, "v7b": 6} {
 		testOldSnapshot(t, version, name)
 	}
 }
