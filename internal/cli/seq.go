@@ -233,7 +233,7 @@ func seqDeleteCommand(c *clientFlags) *cobra.Command {
 		Use: "delete NAME", Short: "Delete a sequence; a new one of that name gives other IDs", Args: exactly(1),
 		Example: "  coordd seq delete orders", ValidArgsFunction: c.completeNames(sequenceNames),
 		Long: "Delete a sequence. A new one of that name has another sequence ID, so that its UUIDs are others; its bare numbers\n" +
-			"begin anew. What is reserved of a dense one can't be confirmed any more.\n\n" +
+			"start over. Reserved numbers of a deleted dense sequence cannot be confirmed.\n\n" +
 			"Running clients keep their cached ranges and continue to issue numbers from them. Restart those clients before the name\n" +
 			"is used again: otherwise the new sequence repeats their numbers.",
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -133,7 +133,7 @@ func (c *call) later(limit time.Duration, do func(context.Context)) {
 	})
 }
 
-// errStopping ends what is under way when the node stops.
+// errStopping ends waits and streams when the node stops.
 var errStopping = refuse(coorddv1.CodeNotLeader, "this node is stopping: ask another one")
 
 // errStopped ends the short requests that are still in flight at the close limit.

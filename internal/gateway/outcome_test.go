@@ -71,7 +71,7 @@ func withStubLeader(t *testing.T, steps map[string][]string, f func(*testing.T, 
 		l.g = New(Config{Connect: connect, NoQuorum: l.noQuorum.Load})
 		f(t, l)
 		l.g.Close()
-		time.Sleep(time.Minute) // for the slow responses
+		time.Sleep(time.Minute) // virtual time, in which the slow responses end
 	})
 }
 

@@ -84,7 +84,7 @@ var routes = []*route{
 	{method: post, path: "/sessions", about: "Open a session, for several locks and for commands that are executed once.", verb: "session.open", in: new(coorddv1.SessionOpenRequest), out: new(coorddv1.SessionOpenReply), headers: []string{keyHeader}, serve: openSession},
 	{method: put, path: "/sessions/{session}", about: "Renew a session.", verb: "session.keepalive", in: new(coorddv1.SessionKeepaliveRequest), out: new(coorddv1.SessionReply), serve: inSession},
 	{method: remove, path: "/sessions/{session}", about: "Close a session, and release all that it holds.", verb: "session.close", in: new(coorddv1.SessionCloseRequest), out: new(coorddv1.SessionCloseReply), serve: inSession},
-	{method: get, path: "/sessions/{session}/events", about: "Stream what a session is told: grants, losses, and the end of waits.", long: true, answers: "text/event-stream", headers: []string{lastEventHeader}, also: streamParams, serve: sessionEvents},
+	{method: get, path: "/sessions/{session}/events", about: "Stream the events of a session: grants, losses and ended waits.", long: true, answers: "text/event-stream", headers: []string{lastEventHeader}, also: streamParams, serve: sessionEvents},
 	{method: post, path: "/sessions/{session}/resume", about: "Take a session over from another process.", verb: "session.resume", in: new(coorddv1.SessionResumeRequest), out: new(coorddv1.SessionReply), headers: []string{keyHeader}, serve: resumeSession},
 
 	{method: post, path: "/locks/{name}/acquire", about: "Acquire a lock in a session.", verb: "lock.acquire", in: new(coorddv1.LockAcquireRequest), out: new(coorddv1.LockAcquireReply), serve: inSession},

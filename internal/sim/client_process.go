@@ -141,7 +141,7 @@ func (c *client) start() { c.down = c.w.silent }
 type exchange struct {
 	c       *client
 	what    string
-	build   func() (message, bool) // anew for each try, so that ack and events_seen are fresh; false: nobody wants it any more
+	build   func() (message, bool) // for each attempt, so that ack and events_seen are fresh; false: the request is abandoned
 	done    func(a *answer, sent lease.Instant)
 	tries   core.Tries
 	sent    []lease.Instant

@@ -17,14 +17,14 @@ import (
 // guestAttempts bounds how many seqs ExecuteIn tries for one command.
 const guestAttempts = 100
 
-// SessionRef names a session that another process opened, and goes on using.
+// SessionRef names a session that another process opened and still uses.
 type SessionRef struct {
 	Session    uint64
 	Secret     []byte
 	Generation uint64 // how often it was resumed
 }
 
-// ReleaseIn releases a lock that another process's session holds with that fence. The session goes on.
+// ReleaseIn releases a lock that another process's session holds with that fence. The session stays open.
 func (o *Operator) ReleaseIn(ctx context.Context, in SessionRef, name string, fence uint64) (*coorddv1.LockReleaseReply, error) {
 	r := &coorddv1.LockReleaseReply{}
 	return r, o.ExecuteIn(ctx, in, "lock.release", name, &coorddv1.LockReleaseRequest{Fence: fence}, r)

@@ -269,7 +269,7 @@ func TestASuspendedMachineLeasesAnew(t *testing.T) {
 	})
 }
 
-// One that nobody uses keeps its worker for a window and costs no more after that.
+// An idle source keeps its worker for one window, and then stops renewing.
 func TestAnIdleSnowflakeLetsItsWorkerGo(t *testing.T) {
 	t.Parallel()
 	inOurTime(t, func(t *testing.T) {
