@@ -1,1 +1,0 @@
-../coordd.py
