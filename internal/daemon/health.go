@@ -111,7 +111,7 @@ func (d *Daemon) checkRead(ctx context.Context) error {
 	return err
 }
 
-func (d *Daemon) checkNATS(context.Context) error {
+func (d *Daemon) checkNATS(ctx context.Context) error {
 	taken := d.svc.NATSTaken()
 	switch {
 	case !d.conn.IsConnected():
@@ -125,7 +125,7 @@ func (d *Daemon) checkNATS(context.Context) error {
 	case d.nats != nil && len(d.nats.Remotes()) < len(d.node.Status().Active.Voters())/2: // a learner may be one whose node was never started
 		return fmt.Errorf("routes to only %d of the other members' servers are up", len(d.nats.Remotes()))
 	}
-	return nil
+	return d.svc.CheckLeader(ctx)
 }
 
 func (d *Daemon) checkDisk(context.Context) error {

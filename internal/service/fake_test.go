@@ -29,6 +29,7 @@ type fakeNode struct {
 	reads   atomic.Int64  // that were to be proved
 	skew    atomic.Int64  // of the wall clock, nanoseconds
 	frozen  atomic.Bool   // the wall clock moves only by skew
+	follows atomic.Bool   // the status names n2 as the leader
 	refuse  atomic.Pointer[error]
 	config  atomic.Pointer[raft.Configuration] // nil: n1 alone
 	peers   atomic.Pointer[[]node.PeerStatus]
@@ -151,6 +152,9 @@ func (f *fakeNode) Status() node.Status {
 	}
 	st := node.Status{ID: 1, Name: "n1", Role: raft.Leader, Term: 1, Leader: 1, LeaderName: "n1", ClusterID: raft.ClusterID{1},
 		Active: *config}
+	if f.follows.Load() {
+		st.Role, st.Leader, st.LeaderName = raft.Follower, 2, "n2"
+	}
 	if peers := f.peers.Load(); peers != nil {
 		st.Peers = *peers
 	}

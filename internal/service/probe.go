@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -157,11 +158,53 @@ func (p *prober) answer(msg *nats.Msg) {
 	if !p.s.mayAnswer(msg.Reply) {
 		return
 	}
-	body, err := encodeBody(&coorddv1.ProbeReply{Name: p.s.cfg.Name, Healthy: p.healthy()}, isJSON(msg.Data))
+	reply := &coorddv1.ProbeReply{Name: p.s.cfg.Name, Healthy: p.healthy(), Serving: new(p.s.Serving())}
+	body, err := encodeBody(reply, isJSON(msg.Data))
 	if err != nil {
 		return
 	}
 	_ = msg.Respond(body)
+}
+
+// probeNode sends one probe to a node and returns the response. It skips other responses, such as
+// those of a stream that captures the subject.
+func (s *Service) probeNode(ctx context.Context, name string) (*coorddv1.ProbeReply, error) {
+	sub, err := s.own.SubscribeSync(s.own.NewInbox())
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = sub.Unsubscribe() }() // fails only on a closed connection
+	if err := s.own.PublishRequest(s.on(subjects.Node(name, "probe")), sub.Subject, nil); err != nil {
+		return nil, err
+	}
+	for {
+		msg, err := sub.NextMsgWithContext(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if reply := new(coorddv1.ProbeReply); decodeBody(msg.Data, reply) == nil && reply.Name == name {
+			return reply, nil
+		}
+	}
+}
+
+// CheckLeader returns an error if this node follows a leader that its NATS clients cannot use yet.
+// Subscriptions and messages travel between NATS servers in one order, so the subscriptions of a
+// serving leader arrive here before its response does.
+func (s *Service) CheckLeader(ctx context.Context) error {
+	st := s.node.Status()
+	name := st.LeaderName
+	if name == "" || st.Leader == st.ID {
+		return nil
+	}
+	reply, err := s.probeNode(ctx, name)
+	switch {
+	case err != nil:
+		return fmt.Errorf("the leader %s is unreachable over NATS: %w", name, err)
+	case reply.Serving != nil && !*reply.Serving:
+		return fmt.Errorf("the leader %s does not accept commands yet", name)
+	}
+	return nil
 }
 
 // healthy reports whether enough members answered a probe of the last while.

@@ -8,7 +8,6 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
 )
 
 const (
@@ -80,7 +79,6 @@ func (r *relay) answer(msg *nats.Msg) {
 func (r *relay) reached(name string) bool {
 	ctx, cancel := context.WithTimeout(r.s.ctx, relayProbe)
 	defer cancel()
-	msg, err := r.s.own.RequestWithContext(ctx, r.s.on(subjects.Node(name, "probe")), nil)
-	var m coorddv1.ProbeReply
-	return err == nil && decodeBody(msg.Data, &m) == nil && m.Name == name // and no stream that captures the subject
+	_, err := r.s.probeNode(ctx, name)
+	return err == nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -78,6 +79,41 @@ func TestLeaderServesWhenProbeResponsesAreLate(t *testing.T) {
 		}
 		return b.s.Serving()
 	})
+}
+
+// A follower that reports readiness too early gives its NATS clients "no responders".
+func TestFollowerChecksTheLeaderOverNATS(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		responses []*coorddv1.ProbeReply // nil: the leader has no subscription here
+		want      string
+	}{
+		"no route":      {nil, "the leader n2 is unreachable over NATS"},
+		"not serving":   {[]*coorddv1.ProbeReply{{Name: "n2", Serving: new(false)}}, "does not accept commands yet"},
+		"serving":       {[]*coorddv1.ProbeReply{{Name: "n2", Serving: new(true)}}, ""},
+		"release 0.2.0": {[]*coorddv1.ProbeReply{{Name: "n2"}}, ""},
+		"stream first":  {[]*coorddv1.ProbeReply{{Name: "stream"}, {Name: "n2", Serving: new(true)}}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := startBench(t, Limits{}, Timing{}, func(n *fakeNode, _ *Config) { n.follows.Store(true) })
+			var probes *nats.Subscription
+			if test.responses != nil {
+				probes = b.Subscribe(subjects.Node("n2", "probe"))
+			}
+			result := make(chan error, 1)
+			go func() { result <- b.s.CheckLeader(t.Context()) }()
+			if probes != nil {
+				probe := b.Message(probes)
+				for _, response := range test.responses {
+					check(t, probe.Respond(raw(response)))
+				}
+			}
+			if err := <-result; (err == nil) != (test.want == "") || !strings.Contains(fmt.Sprint(err), test.want) {
+				t.Errorf("got %v, want %q", err, test.want)
+			}
+		})
+	}
 }
 
 // offlineProber returns a prober of n1 with no NATS connection, for use in virtual time.
