@@ -51,6 +51,9 @@ type Transport struct {
 	since   map[raft.MemberID]time.Duration  // when a peer was first seen connected, without a session
 	lost    map[raft.MemberID]*atomic.Uint64 // messages
 
+	// warned holds the members whose datagram outage was logged. An outage can outlast a session.
+	warned sync.Map
+
 	outcries *exchange.Outcries
 	paths    paths
 	// pathObserver is the observer, if it wants to know; nil: it does not.

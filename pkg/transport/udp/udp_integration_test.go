@@ -3,7 +3,10 @@
 package udp_test
 
 import (
+	"context"
+	"net"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -45,39 +48,62 @@ func TestSmallAppendsGoByDatagrams(t *testing.T) {
 	}
 }
 
-// TestWithoutDatagrams has a firewall swallow datagrams and let connections through, from the beginning and for a while in
-// between: all messages arrive, which is said once, and datagrams are used again when they can be.
+// TestWithoutDatagrams drops datagrams but not connections, first from the start and then again.
+// Messages still arrive. Each member logs the outage and its end once, even across a reconnect.
 func TestWithoutDatagrams(t *testing.T) {
 	t.Parallel()
+	var dialed sync.Map // of net.Conn
 	p := newPair(t, func(cfg *udp.Config) {
 		cfg.TCP.IdleTimeout, cfg.TCP.PingInterval = time.Second, 50*time.Millisecond
 		cfg.TCP.ConnectTimeout, cfg.TCP.RequestTimeout = 0, 0 // the defaults, so that loss is detected
+		cfg.TCP.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, network, address)
+			if err == nil {
+				dialed.Store(conn, nil)
+			}
+			return conn, err
+		}
 	})
 	round := uint64(0)
-	says := func(what string, until func() bool) {
+	sendUntil := func(what string, done func() bool) {
 		t.Helper()
 		testenv.Eventually(t, what, func() bool {
 			round++
 			p.ends[0].Send([]raft.Message{{Type: raft.MsgHeartbeat, From: 1, To: 2, Round: round}, appendOf(1, round, 100)})
 			p.ends[1].Send([]raft.Message{{Type: raft.MsgHeartbeatResp, From: 2, To: 1, Round: round}})
-			return until()
+			return done()
 		})
 	}
-	lines := func(text string) int { return p.watches[0].Lines(text) + p.watches[1].Lines(text) }
-	for _, both := range []int{2, 4} { // one line from each member, each time
+	// A busy machine can cause further outages, so the test counts those that have no logged end.
+	outages := func() (n int) {
+		for _, w := range p.watches {
+			n += w.Lines("datagrams do not get through") - w.Lines("datagrams get through again")
+		}
+		return n
+	}
+	deliver := func(what string) {
+		t.Helper()
+		before := p.recorders[1].Received()
+		sendUntil(what, func() bool { return p.recorders[1].Received() > before+20 })
+	}
+	for range 2 {
 		p.air.swallow(true)
-		says("it is said that datagrams are lost", func() bool { return lines("datagrams do not get through") >= both })
-		before, paths := p.recorders[1].Received(), p.ends[0].Paths()
-		says("messages arrive without datagrams", func() bool { return p.recorders[1].Received() > before+20 })
+		sendUntil("both members to log the outage", func() bool { return outages() >= 2 })
+		paths := p.ends[0].Paths()
+		deliver("messages to arrive without datagrams")
+		for conn := range dialed.Range {
+			conn.(net.Conn).Close()
+		}
+		deliver("messages to arrive after a reconnect")
 		if now := p.ends[0].Paths(); now.ControlUDP != paths.ControlUDP || now.SmallAppendsUDP != paths.SmallAppendsUDP {
 			t.Errorf("datagrams are used while they are lost: %+v, before %+v", now, paths)
 		}
-		if n := lines("datagrams do not get through"); n != both {
-			t.Errorf("%d lines say that datagrams are lost", n)
+		if n := outages(); n != 2 {
+			t.Errorf("%d lines report the outage, want 2", n)
 		}
 		p.air.swallow(false)
-		says("datagrams are used again", func() bool { return p.ends[0].Paths().SmallAppendsUDP > paths.SmallAppendsUDP+20 })
-		says("that is said too", func() bool { return lines("datagrams get through again") == both })
+		sendUntil("datagrams to be used again", func() bool { return p.ends[0].Paths().SmallAppendsUDP > paths.SmallAppendsUDP+20 })
+		sendUntil("both members to log the recovery", func() bool { return outages() == 0 })
 	}
 }
 

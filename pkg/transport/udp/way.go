@@ -89,6 +89,7 @@ func (w *way) start(theirs *terms, ours, others []byte) {
 	w.flow = flow.New(flow.Config{Sizes: t.sizes})
 	w.flow.Ping()
 	w.began = t.now()
+	_, w.logged = t.warned.Load(w.peer.Member)
 	w.timer = time.NewTimer(never)
 	if !t.enter(w) {
 		w.end()
@@ -216,9 +217,11 @@ func (w *way) judge(now time.Duration) {
 	switch {
 	case up && w.logged:
 		w.logged = false
+		w.t.warned.Delete(w.peer.Member)
 		w.t.cfg.TCP.Logger.Info("datagrams get through again", "peer", w.label)
 	case !up && !w.logged && silence >= w.t.patience():
 		w.logged = true
+		w.t.warned.Store(w.peer.Member, nil)
 		w.t.cfg.TCP.Logger.Warn("datagrams do not get through, messages go by TCP; is UDP open between the peers' addresses?",
 			"peer", w.label, "address", w.remote.String())
 	}
