@@ -96,7 +96,7 @@ test('with a cluster', { timeout: 180_000 }, async t => {
     await until('somebody waits', async () => (await c.lockInfo('closed')).waiting === 1)
     const refused = assert.rejects(waiting, { code: 'CLOSED' })
     await Promise.all([closing.close(), refused])
-    assert(!held.valid() && !held.lost)
+    assert(!held.valid() && held.lost)
     assert.equal((await c.lockInfo('closed')).state, 'FREE')
     await assert.rejects(closing.lock('closed'), { code: 'CLOSED' })
     await assert.rejects(closing.newUUID(), { code: 'CLOSED' })
@@ -144,7 +144,7 @@ test('with a cluster', { timeout: 180_000 }, async t => {
 
   await t.test('arguments that are wrong', async () => {
     for (const wait of ['10', null, NaN, -1, 10n]) await assert.rejects(c.lock('x', { wait }), /^TypeError: wait is a number of seconds/)
-    await assert.rejects(c.lock('x', { ttl: '5s' }), /^TypeError: ttl is a number of seconds/)
+    await assert.rejects(c.lock('x', { ttl: '5 s' }), /^TypeError: ttl is a number of seconds/)
     await assert.rejects(c.lock('x', { tll: 5 }), /^TypeError: there is no option tll/)
     for (const options of [10, null, '10']) await assert.rejects(c.lock('x', options), /^TypeError: options are an object/)
     for (const name of ['maxHold', 'delay']) await assert.rejects(c.lock('x', { [name]: NaN }), /^TypeError: .* is a number of seconds/)
@@ -170,7 +170,7 @@ test('with a cluster', { timeout: 180_000 }, async t => {
 })
 
 test('addresses that are wrong', async t => {
-  for (const address of [undefined, '', 'localhost:8411', '127.0.0.1', 'nats://127.0.0.1:4222', 'http://127.0.0.1:8411/api/v1', []]) {
+  for (const address of ['', 'localhost:8411', '127.0.0.1', 'nats://127.0.0.1:4222', 'http://127.0.0.1:8411/api/v1', []]) {
     assert.throws(() => connect(address), /^TypeError: .* is not the address of a node/)
   }
   const nobody = connect(`http://127.0.0.1:${await freePorts(1)}`, { timeout: 0.3 })

@@ -16,7 +16,6 @@ try {
 await lock[Symbol.asyncDispose]()
 export { fence, number, signal }
 
-// @ts-expect-error: a wait is in seconds
 await c.lock('orders/42', { wait: '10s' })
 // @ts-expect-error: there is no such option
 await c.lock('orders/42', { tll: 5 })

@@ -1,0 +1,21 @@
+// Entry point for `require`. It shares all classes and state with coordd.mjs.
+
+'use strict'
+
+const api = require('./lib/loader.cjs').load({
+  crypto: require('node:crypto'),
+  events: require('node:events'),
+  fs: require('node:fs'),
+  http: require('node:http'),
+  https: require('node:https'),
+  os: require('node:os'),
+  path: require('node:path'),
+  perfHooks: require('node:perf_hooks'),
+  timers: require('node:timers'),
+  util: require('node:util'),
+  vm: require('node:vm'),
+})
+
+const { connect, CoorddError, Denied, Locked, LockLost, NoLeader, WaitTimeout } = api
+
+module.exports = { connect, CoorddError, Denied, Locked, LockLost, NoLeader, WaitTimeout }

@@ -1,0 +1,199 @@
+// Acquires a lock, a leadership or the lock of a job, and cleans up after attempts that fail.
+
+'use strict'
+
+const { checkOptions, checkSignal, rejectUnknown } = require('./arguments.cjs')
+const { monotonic, sleep } = require('./clock.cjs')
+const { formatDuration, milliseconds, optionalDuration, parseDuration } = require('./duration.cjs')
+const { throwIfAborted } = require('./endpoint.cjs')
+const { Locked, LockLost, WaitTimeout, isRetryable } = require('./errors.cjs')
+const { Hold } = require('./hold.cjs')
+const { util: { inspect } } = require('./loader.cjs').builtins
+const { isInteger } = require('./results.cjs')
+const { idempotencyKey, waitOverdue } = require('./transport.cjs')
+
+/** @typedef {import('./context.cjs').Context} Context */
+/** @typedef {import('./transport.cjs').Response} Response */
+
+/**
+ * @typedef {object} Target what to acquire
+ * @property {string} name
+ * @property {string} path
+ * @property {import('../coordd.cjs').Mode} mode
+ * @property {object} [params]
+ * @property {string} [key] of a job
+ * @property {(err: Error) => void} [onOutage] makes the wait continue while no node is reachable
+ */
+
+/** @typedef {ReturnType<typeof parseTerms>} Terms */
+
+const maxRequestWait = 3_600_000
+const inFlightDelay = 100 // a cancellation must not overtake the request that it cancels
+
+/** @param {Context} context @param {import('../coordd.cjs').LockOptions} [options] */
+function parseTerms(context, options = {}) {
+  checkOptions(options)
+  const { wait = Infinity, ttl, metadata, maxHold, delay, signal, ...rest } = options
+  rejectUnknown(rest)
+  checkSignal(signal)
+  const ttlMs = ttl === undefined ? context.ttl : parseDuration('ttl', ttl)
+  const waitMs = parseDuration('wait', wait)
+  return {
+    ttl: ttlMs,
+    waits: waitMs > 0,
+    deadline: monotonic() + waitMs,
+    signal,
+    params: {
+      owner: context.owner,
+      ttl: formatDuration(ttlMs),
+      metadata: metadata && typeof metadata === 'object' && !Array.isArray(metadata)
+        ? { ...metadata } // a retry must repeat the parameters, even if the caller changes them
+        : metadata,
+      keep_place: true,
+      max_hold: optionalDuration('maxHold', maxHold),
+      delay: optionalDuration('delay', delay),
+    },
+  }
+}
+
+class Acquisition {
+  #context
+  #target
+  #terms
+  #signals
+  #reacquiredAtExit
+
+  /** @param {Context} context @param {Target} target @param {Terms} terms */
+  constructor(context, target, terms) {
+    this.#context = context
+    this.#target = { ...target, ttl: terms.ttl }
+    this.#terms = terms
+    this.#signals = context.signals(terms.signal)
+    this.#reacquiredAtExit = context.notifyingExit
+  }
+
+  /** @returns {Promise<{ hold?: Hold, document: any }>} no hold if the target is a finished job */
+  async run() {
+    const { name, key, onOutage } = this.#target
+    const { waits, deadline } = this.#terms
+    if (this.#context.exitReleases) await this.#context.exitReleases // may include this lock
+    for (;;) {
+      const wait = waits ? Math.min(Math.max(deadline - monotonic(), 1), maxRequestWait) : 0
+      try {
+        const response = await this.#request(wait)
+        const document = response.value
+        if (key !== undefined && document.state === 'DONE') return { document }
+        const hold = await this.#start(response)
+        if (hold) return { hold, document }
+        if (monotonic() >= deadline) {
+          throw new LockLost(`the lock ${inspect(name)} was lost before it could be used`,
+            { code: 'NOT_HELD' })
+        }
+      } catch (err) {
+        throwIfAborted(this.#signals)
+        const expired = monotonic() >= deadline
+        if (waits && expired && err instanceof Locked) { // from the check after an overdue wait
+          throw new WaitTimeout(`timed out waiting for ${inspect(name)}`, { code: 'WAIT_TIMEOUT' })
+        }
+        if (expired) throw err
+        if (isRetryable(err) && (onOutage || this.#context.transport.degraded)) {
+          await sleep(inFlightDelay)
+        } else if (!(err instanceof Locked || err instanceof WaitTimeout)) {
+          throw err
+        }
+      }
+    }
+  }
+
+  /** @param {any} document */
+  #matches(document) {
+    const { name, mode, key } = this.#target
+    if (document.name !== name || document.key !== key) return false
+    if (key !== undefined && document.state !== 'RUN') return document.state === 'DONE'
+    return (document.mode ?? mode) === mode && isInteger(document.fence) &&
+      typeof document.token === 'string' && milliseconds(document.expires_in) >= 0
+  }
+
+  /**
+   * Sends one request under a new idempotency key. On failure, the key cancels whatever an attempt
+   * without a response may hold or wait for.
+   * @param {number} wait @returns {Promise<Response>}
+   */
+  async #request(wait) {
+    const context = this.#context
+    const target = this.#target
+    const signals = this.#signals
+    const params = { ...target.params, ...this.#terms.params, wait: formatDuration(wait) }
+    const identity = { params, headers: idempotencyKey() }
+    const attempts = { sent: 0, uncertain: false }
+    try {
+      return await context.transport.request('POST', target.path, {
+        ...identity, wait, signals, attempts,
+        attemptTimeout: wait ? Math.min(target.ttl / 3, context.transport.timeout) : undefined,
+        onOutage: target.onOutage,
+        matches: document => this.#matches(document),
+      })
+    } catch (err) {
+      const aborted = signals.some(signal => signal.aborted)
+      if (!attempts.uncertain && !(aborted && attempts.sent)) throw err
+      const cancelled = context.track(
+        sleep(inFlightDelay).then(() => context.release(target, identity)))
+      if (err !== waitOverdue) throw err
+      const failure = await untilAborted(cancelled, signals)
+      if (failure && !(failure instanceof LockLost)) throw failure
+      return this.#request(0) // the lock may be free, and only the node gone
+    }
+  }
+
+  /** @param {Response} grant @returns {Promise<Hold | undefined>} nothing if it has expired */
+  async #start(grant) {
+    const hold = new Hold(this.#context, this.#target, grant)
+    hold.reacquiredAtExit = this.#reacquiredAtExit
+    try {
+      const expiredJob = this.#target.key !== undefined && !milliseconds(grant.value.expires_in)
+      const held = !expiredJob && await hold.start(grant, this.#signals)
+      throwIfAborted(this.#signals)
+      if (held && hold.remaining()) {
+        this.#context.add(hold)
+        return hold
+      }
+    } catch (err) {
+      if (err !== hold.ended) {
+        await hold.release()
+        throw err
+      }
+    }
+    await hold.release()
+    return undefined
+  }
+}
+
+/**
+ * @template T @param {Promise<T>} promise @param {AbortSignal[]} signals
+ * @returns {Promise<T | undefined>} rejects as soon as a signal is aborted
+ */
+async function untilAborted(promise, signals) {
+  throwIfAborted(signals)
+  let wake = () => {}
+  /** @type {Promise<undefined>} */
+  const aborted = new Promise(resolve => { wake = () => resolve(undefined) })
+  for (const signal of signals) signal.addEventListener('abort', wake)
+  try {
+    const result = await Promise.race([promise, aborted])
+    throwIfAborted(signals)
+    return result
+  } finally {
+    for (const signal of signals) signal.removeEventListener('abort', wake)
+  }
+}
+
+/** @param {Context} context @param {Target} target @param {Terms} terms */
+const acquire = (context, target, terms) =>
+  context.track(new Acquisition(context, target, terms).run())
+
+/** @param {Context} context @param {Target} target not a job @param {Terms} terms */
+async function acquireHold(context, target, terms) {
+  return /** @type {Hold} */ ((await acquire(context, target, terms)).hold)
+}
+
+module.exports = { acquire, acquireHold, parseTerms, untilAborted }

@@ -1,0 +1,85 @@
+// Validation of arguments. An invalid argument throws a TypeError before any request is sent.
+
+'use strict'
+
+const { util: { inspect } } = require('./loader.cjs').builtins
+
+const defaultAddress = 'http://127.0.0.1:8411'
+
+/**
+ * @param {string} kind with its article, such as 'a lock'
+ * @param {unknown} name
+ * @returns {string} the name as one path segment
+ */
+function encodeName(kind, name) {
+  if (typeof name !== 'string' || name === '') {
+    throw new TypeError(`the name of ${kind} is a non-empty string, not ${inspect(name)}`)
+  }
+  try {
+    return encodeURIComponent(name)
+  } catch (cause) {
+    throw new TypeError(`the name of ${kind} has a lone surrogate: ${inspect(name)}`, { cause })
+  }
+}
+
+/** @param {string} what @param {unknown} value @returns {number} */
+function checkCount(what, value) {
+  if (!Number.isSafeInteger(value) || Number(value) < 1) {
+    throw new TypeError(`${what} is a whole number of at least 1, not ${inspect(value)}`)
+  }
+  return Number(value)
+}
+
+/** @param {unknown} options */
+function checkOptions(options) {
+  if (typeof options !== 'object' || options === null) {
+    throw new TypeError(`options are an object such as { ttl: '5s' }, not ${inspect(options)}`)
+  }
+}
+
+/** @param {object} rest the options that remain after the known ones were removed */
+function rejectUnknown(rest) {
+  const [name] = Object.keys(rest)
+  if (name !== undefined) throw new TypeError(`there is no option ${name}`)
+}
+
+/** @param {unknown} signal */
+function checkSignal(signal) {
+  if (signal !== undefined && !(signal instanceof AbortSignal)) {
+    throw new TypeError(`signal is an AbortSignal, not ${inspect(signal)}`)
+  }
+}
+
+/** @param {string} method @param {unknown} value */
+function checkFunction(method, value) {
+  if (typeof value !== 'function') {
+    throw new TypeError(`${method} takes a function, not ${inspect(value)}`)
+  }
+}
+
+/** @param {unknown} address @returns {URL} */
+function parseAddress(address) {
+  try {
+    const url = new URL(String(address).trim())
+    if (/^https?:$/.test(url.protocol) && url.pathname === '/' && !url.search && !url.hash) {
+      return url
+    }
+  } catch {
+    // Reported below.
+  }
+  const text = address instanceof URL ? String(address) : address
+  const shown = typeof text === 'string'
+    ? inspect(text.replace(/^(\s*\w+:\/\/)?.*@/, '$1***@')) // hides the password
+    : inspect(text, { depth: -1 })
+  throw new TypeError(`${shown} is not the address of a node; use a URL such as ${defaultAddress}`)
+}
+
+/** @param {unknown} addresses @returns {URL[]} */
+function parseAddresses(addresses = process.env.COORDD_HTTP_URL?.trim() || defaultAddress) {
+  if (typeof addresses === 'string') return addresses.split(',').map(parseAddress)
+  return (Array.isArray(addresses) && addresses.length ? addresses : [addresses]).map(parseAddress)
+}
+
+module.exports = {
+  checkCount, checkFunction, checkOptions, checkSignal, encodeName, parseAddresses, rejectUnknown,
+}

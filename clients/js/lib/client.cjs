@@ -1,0 +1,163 @@
+// The client: the public entry to locks, elections, jobs and IDs.
+
+'use strict'
+
+const { acquireHold, parseTerms } = require('./acquire.cjs')
+const {
+  checkCount, checkFunction, checkOptions, encodeName, rejectUnknown,
+} = require('./arguments.cjs')
+const { Context } = require('./context.cjs')
+const { parseDuration } = require('./duration.cjs')
+const { Election } = require('./election.cjs')
+const { Snowflake, sequenceSource, uuidSource } = require('./ids.cjs')
+const { once } = require('./job.cjs')
+const { os, path: { basename }, util: { inspect } } = require('./loader.cjs').builtins
+const { Lock, runBlock } = require('./lock.cjs')
+const { lockInfoOf } = require('./results.cjs')
+const { Transport } = require('./transport.cjs')
+
+/** @typedef {import('../coordd.cjs').Addresses} Addresses */
+/** @typedef {import('../coordd.cjs').ConnectOptions} ConnectOptions */
+/** @typedef {import('../coordd.cjs').LockOptions} LockOptions */
+/** @template T, L @typedef {(signal: AbortSignal, lock: L) => T | PromiseLike<T>} Block */
+
+const defaultOwner = () => `${basename(process.argv[1] ?? 'node')}[${process.pid}]@${os.hostname()}`
+
+/** @param {unknown} signals */
+function checkProcessSignals(signals) {
+  /** @param {string} name */
+  const catchable = name =>
+    Object.hasOwn(os.constants.signals, name) && name !== 'SIGKILL' && name !== 'SIGSTOP'
+  if (!Array.isArray(signals) || !signals.every(catchable)) {
+    throw new TypeError(`signals are a list such as ['SIGTERM'], not ${inspect(signals)}`)
+  }
+}
+
+class Client {
+  /** A symbol cannot be cloned, so passing a client to a worker fails with this text. */
+  thread = Symbol('a coordd client belongs to the thread that created it: connect in each thread')
+  #context
+  #uuids
+  #uuid7s
+  /** @type {Map<string, import('../coordd.cjs').Sequence>} */
+  #sequences = new Map()
+  /** @type {Map<string, Snowflake>} */
+  #snowflakes = new Map()
+
+  /** @param {Addresses | undefined} addresses @param {ConnectOptions} options */
+  constructor(addresses, options) {
+    checkOptions(options)
+    const {
+      owner = defaultOwner(), ttl = 15, signals = [], user, password, ca, namespace, timeout,
+      ...rest
+    } = options
+    rejectUnknown(rest)
+    checkProcessSignals(signals)
+    const transport = new Transport(addresses, { user, password, ca, namespace, timeout })
+    this.#context = new Context(transport, { owner, ttl: parseDuration('ttl', ttl), signals })
+    this.#uuids = uuidSource(this.#context, 'uuid')
+    this.#uuid7s = uuidSource(this.#context, 'uuid7')
+  }
+
+  /**
+   * @param {string} name @param {LockOptions | undefined} options
+   * @param {import('../coordd.cjs').Mode} mode @param {object} [params]
+   */
+  #acquire(name, options, mode, params) {
+    const context = this.#context
+    const terms = parseTerms(context, options)
+    const path = `/locks/${encodeName('a lock', name)}`
+    return acquireHold(context, { name, path, mode, params }, terms).catch(context.fail)
+  }
+
+  /** @param {string} name @param {LockOptions} [options] */
+  async lock(name, options) { return new Lock(await this.#acquire(name, options, 'EXCLUSIVE')) }
+
+  /** @param {string} name @param {import('../coordd.cjs').TryOptions} [options] */
+  async tryLock(name, options = {}) {
+    checkOptions(options)
+    return this.lock(name, { ...options, wait: 0 })
+  }
+
+  /** @param {string} name @param {LockOptions} [options] */
+  async shared(name, options) {
+    return new Lock(await this.#acquire(name, options, 'SHARED', { shared: true }))
+  }
+
+  /**
+   * @param {string} name @param {number} limit
+   * @param {LockOptions & { count?: number }} [options]
+   */
+  async semaphore(name, limit, options = {}) {
+    checkOptions(options)
+    const { count = 1, ...rest } = options
+    const params = { limit: checkCount('limit', limit), count: checkCount('count', count) }
+    return new Lock(await this.#acquire(name, rest, 'SEMAPHORE', params))
+  }
+
+  /**
+   * @template T
+   * @param {string} name @param {LockOptions | Block<T, Lock> | undefined} second
+   * @param {Block<T, Lock>} [third]
+   * @returns {Promise<T>}
+   */
+  async withLock(name, second, third) {
+    if (typeof second === 'function' && third !== undefined) {
+      throw new TypeError('withLock takes its options before the function')
+    }
+    const options = typeof second === 'function' ? undefined : second
+    const fn = /** @type {Block<T, Lock>} */ (third ?? second)
+    checkFunction('withLock', fn)
+    const hold = await this.#acquire(name, options, 'EXCLUSIVE')
+    return runBlock(hold, options?.signal, signal => fn(signal, new Lock(hold)))
+      .catch(this.#context.fail)
+  }
+
+  /** @param {string} name */
+  async lockInfo(name) {
+    const { value } = await this.#context.request('GET', `/locks/${encodeName('a lock', name)}`, {
+      matches: ({ lock }) => lock?.name === name && Array.isArray(lock.holders),
+    }).catch(this.#context.fail)
+    return lockInfoOf(value.lock)
+  }
+
+  /** @param {string} name */
+  election(name) { return new Election(this.#context, name) }
+
+  /**
+   * @template T
+   * @param {string} name @param {import('../coordd.cjs').OnceOptions} options
+   * @param {Block<T, import('../coordd.cjs').Job>} fn
+   */
+  once(name, options, fn) {
+    return once(this.#context, name, options, fn).catch(this.#context.fail)
+  }
+
+  newUUID() { return this.#uuids.next() }
+  newUUID7() { return this.#uuid7s.next() }
+
+  /** @param {string} name */
+  sequence(name) {
+    const path = `/sequences/${encodeName('a sequence', name)}`
+    const sequence = this.#sequences.get(name) ?? sequenceSource(this.#context, name, path)
+    this.#sequences.set(name, sequence)
+    return sequence
+  }
+
+  snowflake(pool = 'default') {
+    encodeName('a pool', pool)
+    const snowflake = this.#snowflakes.get(pool) ?? new Snowflake(this.#context, pool)
+    this.#snowflakes.set(pool, snowflake)
+    return snowflake
+  }
+
+  close() { return this.#context.close() }
+
+  [Symbol.asyncDispose]() { return this.close() }
+  [inspect.custom]() { return `Client { ${this.#context.transport.origins.join(', ')} }` }
+}
+
+/** @type {typeof import('../coordd.cjs').connect} */
+const connect = (addresses, options = {}) => new Client(addresses, options)
+
+module.exports = { connect }

@@ -1,0 +1,32 @@
+// Real clocks and timers. The cluster's time keeps running while a test fakes the program's time,
+// so these functions are captured at load and never read from globals afterwards.
+
+'use strict'
+
+const { Clocks } = require('./lease.cjs')
+const { perfHooks: { performance }, timers, vm } = require('./loader.cjs').builtins
+
+const { setTimeout, clearTimeout } = timers
+const monotonic = performance.now.bind(performance)
+
+/** @type {() => number} A new context has the real Date, even if a fake is already installed. */
+const wallClock = /^function now\(\) \{\s*\[native code\]/.test(String(Date.now))
+  ? Date.now
+  : vm.runInNewContext('Date.now')
+
+const clocks = new Clocks()
+const now = () => clocks.read({ mono: monotonic(), wall: wallClock() })
+
+/**
+ * @param {number} ms
+ * @param {boolean} [background] the timer does not keep the process running
+ * @returns {Promise<void>}
+ */
+function sleep(ms, background) {
+  return new Promise(resolve => {
+    const timer = setTimeout(resolve, ms)
+    if (background) timer.unref()
+  })
+}
+
+module.exports = { clearTimeout, monotonic, now, setTimeout, sleep, wallClock }

@@ -1,0 +1,167 @@
+// The state that all parts of one client share: its holds, its pending cleanup, and its end.
+
+'use strict'
+
+const { clearTimeout, setTimeout } = require('./clock.cjs')
+const { CoorddError, isRetryable, warn } = require('./errors.cjs')
+const { closeOnSignals, tolerateUncaught, unwatchExit, watchExit } = require('./lifecycle.cjs')
+const { events } = require('./loader.cjs').builtins
+
+/** @typedef {import('./hold.cjs').Hold} Hold */
+/** @typedef {import('./transport.cjs').Request} Request */
+
+class Context {
+  /** @type {Set<Hold>} */
+  #holds = new Set()
+  /** @type {Set<Promise<unknown>>} */
+  #pending = new Set()
+  #closing = new AbortController()
+  /** @type {Promise<void> | undefined} */
+  #closed
+  /** @type {Promise<void> | undefined} */
+  #termination
+  #stopListening
+
+  /** @type {Promise<unknown> | undefined} the releases that `beforeExit` began, while in flight */
+  exitReleases
+  /** Whether the running code is a reaction to the losses that `beforeExit` caused. */
+  notifyingExit = false
+
+  /**
+   * @param {import('./transport.cjs').Transport} transport
+   * @param {{ owner: string, ttl: number, signals: readonly NodeJS.Signals[] }} settings
+   */
+  constructor(transport, { owner, ttl, signals }) {
+    this.transport = transport
+    this.owner = owner
+    this.ttl = ttl
+    events.setMaxListeners(0, this.#closing.signal)
+    this.#stopListening = closeOnSignals(signals, (signal, termination) => {
+      const reason = new CoorddError(`the client is closed: received ${signal}`, { code: 'CLOSED' })
+      this.#termination = termination
+      tolerateUncaught(reason)
+      return this.close(reason)
+    })
+  }
+
+  /** @param {AbortSignal} [signal] of the caller @returns {AbortSignal[]} that end a call */
+  signals(signal) { return signal ? [this.#closing.signal, signal] : [this.#closing.signal] }
+
+  /**
+   * Sends a request that ends when the client is closed.
+   * @param {string} method @param {string} path @param {Request} request
+   */
+  request(method, path, request) {
+    return this.transport.request(method, path, { signals: this.signals(), ...request })
+  }
+
+  /**
+   * Throws the error of a public call. While a signal is ending the process, the call stays
+   * pending instead, as it would if the signal had ended the process at once.
+   * @type {(err: unknown) => Promise<never>}
+   */
+  fail = async err => {
+    await this.#termination
+    throw err
+  }
+
+  /** @param {string} subject @returns {(err: Error) => void} warns of the first outage only */
+  outageReporter(subject) {
+    let reported = false
+    return err => {
+      if (!reported) warn('COORDD_OUTAGE', `${subject} is interrupted; retrying: ${err.message}`)
+      reported = true
+    }
+  }
+
+  /** @template T @param {Promise<T>} work that `close` waits for @returns {Promise<T>} */
+  track(work) {
+    const forget = () => { this.#pending.delete(settled) }
+    /** @type {Promise<void>} */
+    const settled = work.then(forget, forget)
+    this.#pending.add(settled)
+    return work
+  }
+
+  /**
+   * Releases a hold or cancels a wait. After the timeout, retries continue in the background.
+   * @param {{ name: string, path: string, ttl: number }} target
+   * @param {Request} request that identifies the hold, by token or by idempotency key
+   * @returns {Promise<unknown>} the error, if any; never rejects
+   */
+  release({ name, path, ttl }, request) {
+    request = { ...request, matches: document => document.name === name && document.state }
+    return this.track(this.transport.request('DELETE', path, request).then(() => undefined, err => {
+      if (isRetryable(err)) {
+        const retry = { ...request, timeout: ttl, background: true }
+        this.track(this.transport.request('DELETE', path, retry))
+      }
+      return err
+    }))
+  }
+
+  /** @param {Hold} hold */
+  add(hold) {
+    this.#holds.add(hold)
+    watchExit(this)
+  }
+
+  /** @param {Hold} hold */
+  remove(hold) {
+    this.#holds.delete(hold)
+    if (!this.#holds.size) unwatchExit(this)
+  }
+
+  /**
+   * Notifies all holders before the first release is sent.
+   * @param {Hold[]} holds @param {Error} cause
+   */
+  #revoke(holds, cause) {
+    for (const hold of holds) hold.lose(cause)
+    return Promise.all(holds.map(hold => hold.release()))
+  }
+
+  /** The client stays usable: AWS Lambda, for one, emits `beforeExit` between invocations. */
+  onBeforeExit() {
+    // A program that reacquires each lost lock would otherwise never exit.
+    const holds = [...this.#holds].filter(hold => !hold.reacquiredAtExit)
+    if (!holds.length) return
+    this.notifyingExit = true
+    const releases = this.#revoke(holds, new Error('the process has no work left (beforeExit)'))
+    this.exitReleases = releases.then(() => { this.exitReleases = undefined })
+    // A tick that a microtask schedules runs after all other microtasks.
+    Promise.resolve().then(() => process.nextTick(() => { this.notifyingExit = false }))
+  }
+
+  /** No request can be sent during `exit`, so the locks expire after their TTL. */
+  onExit() {
+    for (const hold of [...this.#holds]) hold.lose(new Error('the process is exiting'))
+  }
+
+  /** @returns {Promise<void>} */
+  close(reason = new CoorddError('the client is closed', { code: 'CLOSED' })) {
+    if (this.#closed) return this.#closed
+    // Assigned first, because a holder's callback may call close again.
+    this.#closed = Promise.resolve().then(() => this.#drain())
+    this.#stopListening()
+    this.#closing.abort(reason)
+    this.#revoke([...this.#holds], reason)
+    return this.#closed
+  }
+
+  async #drain() {
+    let timedOut = false
+    /** @type {NodeJS.Timeout | undefined} */
+    let timer
+    const timeout = new Promise(resolve => {
+      timer = setTimeout(() => resolve(timedOut = true), this.transport.timeout)
+    })
+    while (this.#pending.size && !timedOut) {
+      await Promise.race([timeout, Promise.all(this.#pending)])
+    }
+    clearTimeout(timer)
+    this.transport.close()
+  }
+}
+
+module.exports = { Context }

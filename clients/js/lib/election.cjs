@@ -1,0 +1,135 @@
+// Elections: locks with a value that other clients can read.
+
+'use strict'
+
+const { acquireHold, parseTerms } = require('./acquire.cjs')
+const {
+  checkFunction, checkOptions, checkSignal, encodeName, rejectUnknown,
+} = require('./arguments.cjs')
+const { causedBy, warn } = require('./errors.cjs')
+const { util: { inspect, types } } = require('./loader.cjs').builtins
+const { Lock, runBlock } = require('./lock.cjs')
+const { observe, readLeader } = require('./observer.cjs')
+const { textOf } = require('./results.cjs')
+
+/** @typedef {import('./context.cjs').Context} Context */
+/** @typedef {import('../coordd.cjs').LockOptions} LockOptions */
+/** @typedef {import('../coordd.cjs').Value} Value */
+
+/** @param {Value} value @returns {Buffer} a copy */
+function bytesOf(value) {
+  if (typeof value !== 'string' && !types.isUint8Array(value)) {
+    throw new TypeError(`value is a string or a Uint8Array, not ${inspect(value)}`)
+  }
+  return Buffer.from(value)
+}
+
+class Leadership extends Lock {
+  #context
+  #hold
+  #value
+  /** @type {Promise<unknown>} */
+  #lastProclaim = Promise.resolve()
+
+  /** @param {Context} context @param {import('./hold.cjs').Hold} hold @param {Buffer} value */
+  constructor(context, hold, value) {
+    super(hold)
+    this.#context = context
+    this.#hold = hold
+    this.#value = value
+  }
+
+  get value() { return Buffer.from(this.#value) }
+  get text() { return textOf(this.#value) }
+
+  /** @param {Value} value */
+  async proclaim(value) {
+    const bytes = bytesOf(value)
+    // One at a time, so that the value of the last call wins.
+    const proclaimed = this.#lastProclaim.then(async () => {
+      const params = { value: bytes.toString('base64') }
+      await this.#hold.renew({ params, signals: [this.signal] })
+      this.#value = bytes
+    })
+    this.#lastProclaim = proclaimed.catch(() => {})
+    await proclaimed.catch(this.#context.fail)
+  }
+
+  resign() { return this.release() }
+
+  toJSON() { return { ...super.toJSON(), value: this.#value.toString('base64'), text: this.text } }
+}
+
+class Election {
+  #context
+  #path
+
+  /** @param {Context} context @param {string} name */
+  constructor(context, name) {
+    this.#path = `/elections/${encodeName('an election', name)}`
+    this.#context = context
+    this.name = name
+  }
+
+  /** @param {Buffer} value @param {import('./acquire.cjs').Terms} terms */
+  #acquire(value, terms) {
+    return acquireHold(this.#context, {
+      name: this.name,
+      path: this.#path,
+      mode: 'EXCLUSIVE',
+      params: { value: value.toString('base64') },
+      onOutage: this.#context.outageReporter(`the campaign for ${inspect(this.name)}`),
+    }, terms).catch(this.#context.fail)
+  }
+
+  /** @param {Value} value @param {LockOptions} [options] */
+  async campaign(value = '', options) {
+    const bytes = bytesOf(value)
+    const hold = await this.#acquire(bytes, parseTerms(this.#context, options))
+    return new Leadership(this.#context, hold, bytes)
+  }
+
+  async leader() {
+    const context = this.#context
+    return (await readLeader(context, this.#path, context.signals()).catch(context.fail)).leader
+  }
+
+  /** @param {{ signal?: AbortSignal }} [options] */
+  observe(options = {}) {
+    checkOptions(options)
+    const { signal, ...rest } = options
+    rejectUnknown(rest)
+    checkSignal(signal)
+    const onOutage = this.#context.outageReporter(`the observation of ${inspect(this.name)}`)
+    return observe(this.#context, this.#path, this.#context.signals(signal), onOutage)
+  }
+
+  /**
+   * @template T
+   * @param {Value} value
+   * @param {(signal: AbortSignal, leadership: Leadership) => T | PromiseLike<T>} fn
+   * @param {LockOptions} [options]
+   * @returns {Promise<T>}
+   */
+  async run(value, fn, options) {
+    const bytes = bytesOf(value)
+    checkFunction('run', fn)
+    for (;;) {
+      const terms = parseTerms(this.#context, options)
+      const hold = await this.#acquire(bytes, terms)
+      const leadership = new Leadership(this.#context, hold, bytes)
+      try {
+        return await runBlock(hold, terms.signal, signal => fn(signal, leadership))
+      } catch (err) {
+        if (!hold.lost && !(hold.revoked && err === hold.revoked)) await this.#context.fail(err)
+        // After a loss, any error may be its consequence, such as a rejected fenced write.
+        if (hold.lost && !causedBy(err, hold.ended)) {
+          warn('COORDD_LEADER_ERROR', `the leader function of ${inspect(this.name)} failed ` +
+            `after the leadership was lost; campaigning again: ${inspect(err)}`)
+        }
+      }
+    }
+  }
+}
+
+module.exports = { Election }

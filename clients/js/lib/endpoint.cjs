@@ -1,0 +1,123 @@
+// One HTTP exchange with one node.
+
+'use strict'
+
+const { clearTimeout, setTimeout } = require('./clock.cjs')
+const { CoorddError, NoLeader, responseError } = require('./errors.cjs')
+const { events, http, https, util: { inspect } } = require('./loader.cjs').builtins
+
+/**
+ * @typedef {object} Message
+ * @property {string} method
+ * @property {string} path with its query
+ * @property {Record<string, string>} headers
+ * @property {string} [body]
+ * @property {(document: any) => unknown} [matches] whether a document responds to this request.
+ *   Without it, the response must be an event stream, which is returned unread.
+ * @property {AbortSignal[]} signals
+ * @property {boolean} [background] the request does not keep the process running
+ */
+
+/** The cause of the error of an attempt that timed out. */
+const attemptTimedOut = new Error('request timed out')
+
+/** Statuses of a proxy that has no healthy node, or no capacity, at the moment. */
+const transientStatuses = [408, 429, 500, 502, 503, 504]
+
+/** @param {AbortSignal[]} signals */
+function throwIfAborted(signals) {
+  for (const signal of signals) if (signal.aborted) throw signal.reason
+}
+
+/** @param {string} text @returns {any} undefined if the text is not JSON */
+function parseJSON(text) {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
+}
+
+class Endpoint {
+  #protocol
+  #target
+
+  /** @param {URL} url @param {string | Buffer | undefined} ca */
+  constructor(url, ca) {
+    this.origin = url.origin
+    this.#protocol = url.protocol === 'https:' ? https : http
+    if (ca && this.#protocol === http) {
+      throw new TypeError(`an authority is for addresses with https://, not for ${url.origin}`)
+    }
+    const agent = new this.#protocol.Agent(ca ? { keepAlive: true, ca } : { keepAlive: true })
+    this.#target = { host: url.hostname.replace(/^\[|\]$/g, ''), port: url.port, agent }
+  }
+
+  /**
+   * @param {Message} message
+   * @param {number} timeout
+   * @param {() => void} onSent called when the node may have received the request
+   * @returns {Promise<any>}
+   */
+  async send({ method, path, headers, body, matches, signals, background }, timeout, onSent) {
+    throwIfAborted(signals)
+    const request = this.#protocol.request({ ...this.#target, method, path, headers })
+    let timedOut = false
+    const timer = setTimeout(() => {
+      timedOut = true
+      request.destroy(attemptTimedOut)
+    }, timeout)
+    const abort = () => {
+      if (request.socket && !request.socket.connecting) onSent() // 'finish' follows the write
+      request.destroy()
+    }
+    for (const signal of signals) signal.addEventListener('abort', abort)
+    request.on('error', () => {}) // an error can also arrive after the response has begun
+    request.on('finish', onSent)
+    if (background) {
+      timer.unref()
+      request.on('socket', socket => socket.unref())
+    }
+    try {
+      request.end(body)
+      const [response] = await events.once(request, 'response')
+      const { statusCode } = response.setEncoding('utf8')
+      if (!matches && statusCode === 200 && /event-stream/.test(response.headers['content-type'])) {
+        return response
+      }
+      let text = ''
+      for await (const chunk of response) text += chunk
+      const document = parseJSON(text)
+      if (statusCode === 200 && document && matches?.(document)) return document
+      throw responseError(document?.error) ?? this.#unexpected(statusCode, text)
+    } catch (/** @type {any} */ err) {
+      throwIfAborted(signals)
+      if (err instanceof CoorddError) throw err
+      // After a suspend or a failover, the other idle connections are probably dead too.
+      this.#closeIdleConnections()
+      const cause = timedOut ? attemptTimedOut : err
+      throw new NoLeader(`no response from ${this.origin}: ${cause.message || cause.code}`,
+        { code: 'TIMEOUT', retryable: true, cause })
+    } finally {
+      clearTimeout(timer)
+      for (const signal of signals) signal.removeEventListener('abort', abort)
+    }
+  }
+
+  /** @param {number} status @param {string} text */
+  #unexpected(status, text) {
+    const excerpt = text.replace(/("(?:token|secret)"\s*:\s*")[^"]*/g, '$1***').slice(0, 100)
+    const problem = status === 200 ? 'does not match the request' : 'is not from coordd'
+    return new CoorddError(
+      `the response of ${this.origin} ${problem}: status ${status}, ${inspect(excerpt)}`,
+      { code: 'NOT_COORDD', retryable: transientStatuses.includes(status) })
+  }
+
+  #closeIdleConnections() {
+    for (const socket of Object.values(this.#target.agent.freeSockets).flat()) socket.destroy()
+  }
+
+  close() { this.#target.agent.destroy() }
+}
+
+module.exports = { Endpoint, attemptTimedOut, parseJSON, throwIfAborted }

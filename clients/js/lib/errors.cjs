@@ -1,0 +1,82 @@
+// Error classes. This module needs no built-in module, so it can be loaded before an entry point.
+
+'use strict'
+
+class CoorddError extends Error {
+  /** @param {string} message @param {import('../coordd.cjs').Told} fields */
+  constructor(message, { code, retryable = false, details, cause }) {
+    super(message, cause === undefined ? undefined : { cause })
+    this.name = new.target.name
+    this.code = code
+    this.retryable = retryable
+    this.details = details
+  }
+}
+class Locked extends CoorddError {}
+class WaitTimeout extends CoorddError {}
+class LockLost extends CoorddError {}
+class Denied extends CoorddError {}
+class NoLeader extends CoorddError {}
+
+/**
+ * Fixes the names of error classes, because a minifier renames classes.
+ * @param {Record<string, Function>} classes
+ */
+function nameErrors(classes) {
+  for (const [value, type] of Object.entries(classes)) {
+    Object.defineProperty(type, 'name', { value })
+    Object.defineProperty(type.prototype, 'name', { value, writable: true, configurable: true })
+  }
+}
+nameErrors({ CoorddError, Locked, WaitTimeout, LockLost, Denied, NoLeader })
+
+const classByCode = new Map([
+  ['LOCKED', Locked],
+  ['WAIT_TIMEOUT', WaitTimeout],
+  ['NOT_HELD', LockLost],
+  ['DENIED', Denied],
+  ['NOT_LEADER', NoLeader],
+  ['TIMEOUT', NoLeader],
+])
+
+/**
+ * Converts the `error` member of a response.
+ * @param {any} error
+ * @returns {CoorddError | undefined} undefined if the value is not an error of coordd
+ */
+function responseError(error) {
+  const { code, message, details, retryable } = error ?? {}
+  if (typeof code !== 'string' || typeof retryable !== 'boolean') return undefined
+  const ErrorClass = classByCode.get(code) ?? CoorddError
+  // Every request of this client is safe to retry, even if its outcome is unknown.
+  const fields = { code, details, retryable: retryable || code === 'OUTCOME_UNKNOWN' }
+  return new ErrorClass(message, fields)
+}
+
+/** @param {unknown} err @param {...string} codes */
+const hasCode = (err, ...codes) => err instanceof CoorddError && codes.includes(err.code)
+
+/** @param {unknown} err */
+const isRetryable = err => err instanceof CoorddError && err.retryable
+
+/**
+ * Reports whether `err` is `cause` or wraps it, as Node's AbortError wraps a signal's reason.
+ * @param {any} err @param {unknown} cause
+ */
+function causedBy(err, cause) {
+  for (const seen = new Set(); err && !seen.has(err); err = err.cause) {
+    if (err === cause) return true
+    seen.add(err)
+  }
+  return false
+}
+
+/** @param {string} code @param {string} message */
+function warn(code, message) {
+  process.emitWarning(message, { type: 'CoorddWarning', code })
+}
+
+module.exports = {
+  CoorddError, Locked, WaitTimeout, LockLost, Denied, NoLeader,
+  causedBy, hasCode, isRetryable, nameErrors, responseError, warn,
+}

@@ -1,0 +1,207 @@
+// One grant of a lock, election or job: its lease, renewal and end. Callers see it as a Lock.
+
+'use strict'
+
+const { clearTimeout, now, setTimeout } = require('./clock.cjs')
+const { milliseconds } = require('./duration.cjs')
+const { LockLost, hasCode } = require('./errors.cjs')
+const { Lease, elapsed } = require('./lease.cjs')
+const { events, util: { inspect } } = require('./loader.cjs').builtins
+
+/** @typedef {import('./transport.cjs').Request} Request */
+/** @typedef {import('./transport.cjs').Response} Response */
+
+const native = Object.getOwnPropertyDescriptors(AbortSignal.prototype)
+
+/**
+ * Returns a controller whose signal calls `poll` before each read, so that the signal is correct
+ * after a pause even if no timer has run yet.
+ * @param {() => unknown} poll
+ */
+function pollingController(poll) {
+  const controller = new AbortController()
+  const { signal } = controller
+  events.setMaxListeners(0, signal)
+  /** @param {PropertyDescriptor} property */
+  const polling = property => ({
+    get() {
+      poll()
+      return property.get?.call(signal)
+    },
+  })
+  Object.defineProperties(signal, {
+    aborted: polling(native.aborted),
+    reason: polling(native.reason),
+    throwIfAborted: { value() { if (signal.aborted) throw signal.reason } },
+  })
+  return controller
+}
+
+class Hold {
+  #context
+  #target
+  #headers
+  #lease = new Lease()
+  #length = 0 // of the lease, according to the last response
+  #controller = pollingController(() => this.remaining())
+  /** @type {unknown} */
+  #renewalError
+  #renewing = false
+  #keepsProcessRunning = false
+  /** @type {NodeJS.Timeout | undefined} */
+  #timer
+  /** @type {Promise<void> | undefined} */
+  #released
+
+  /** @type {LockLost | undefined} why the hold ended */
+  ended
+  /** @type {LockLost | undefined} set if the release revealed a forced release */
+  revoked
+  reacquiredAtExit = false
+
+  /**
+   * @param {import('./context.cjs').Context} context
+   * @param {{ name: string, path: string, mode: import('../coordd.cjs').Mode, ttl: number }} target
+   * @param {Response} grant
+   */
+  constructor(context, target, grant) {
+    this.name = target.name
+    this.mode = target.mode
+    this.fence = BigInt(grant.value.fence)
+    this.#context = context
+    this.#target = target
+    this.#headers = { 'Coordd-Token': grant.value.token }
+    this.#extend(grant)
+  }
+
+  get signal() { return this.#controller.signal }
+  get lost() { return !this.remaining() && this.ended?.code === 'NOT_HELD' }
+
+  /**
+   * Starts the renewals.
+   * @param {Response} grant @param {AbortSignal[]} signals
+   * @returns {Promise<boolean>} whether the lock is held
+   */
+  async start({ sent, received }, signals) {
+    // The lease counts from the request, so a wait has used up part of it.
+    if (elapsed(sent, received) >= this.#length / 10) {
+      this.#lease = new Lease()
+      await this.renew({ signals })
+    }
+    this.#watch()
+    return this.remaining() > 0
+  }
+
+  /** @param {Response} response */
+  #extend({ value, sent, received }) {
+    this.#length = milliseconds(value.expires_in)
+    this.#lease.renew(sent, received, this.#length)
+  }
+
+  /** @param {Request} request */
+  async renew(request) {
+    const fence = String(this.fence)
+    try {
+      this.#extend(await this.#context.transport.request('PUT', this.#target.path, {
+        ...request,
+        headers: this.#headers,
+        matches: document => document.fence === fence && milliseconds(document.expires_in) >= 0,
+      }))
+    } catch (err) {
+      if (!hasCode(err, 'NOT_HELD', 'WRONG_CLUSTER')) throw err
+      this.lose(err)
+      throw this.ended
+    }
+  }
+
+  /** Renews after a third of the lease. Polls every second: timers run late after a suspend. */
+  #watch() {
+    const left = this.remaining()
+    if (!left) return
+    const untilRenewal = left - this.#length * 2 / 3
+    if (untilRenewal <= 0 && !this.#renewing) this.#renewInBackground()
+    const delay = Math.min(1000, untilRenewal > 0 ? untilRenewal : left)
+    this.#timer = setTimeout(() => this.#watch(), delay + 1)
+    if (!this.#keepsProcessRunning) this.#timer.unref()
+  }
+
+  async #renewInBackground() {
+    this.#renewing = true
+    const timeouts = { timeout: this.#length, attemptTimeout: this.#length / 4 }
+    try {
+      await this.renew({ ...timeouts, signals: [this.signal], background: true })
+      this.#renewalError = undefined
+    } catch (err) {
+      this.#renewalError = err
+    }
+    this.#renewing = false
+    this.remaining()
+  }
+
+  /** Keeps the process running until the hold ends. */
+  ref() {
+    this.#keepsProcessRunning = true
+    this.#timer?.ref()
+  }
+
+  /** Returns the rest of the lease in milliseconds, and ends the hold if the lease has expired. */
+  remaining() {
+    if (this.ended) return 0
+    const left = this.#lease.left(now())
+    if (!left) this.lose(this.#renewalError, 'its lease expired')
+    return left
+  }
+
+  /**
+   * Ends the hold for any reason other than the holder's release.
+   * @param {any} cause
+   * @param {string} reason
+   */
+  lose(cause, reason = cause.message) {
+    const message = `the lock ${inspect(this.name)} is lost: ${reason}`
+    this.#end(new LockLost(message, { code: 'NOT_HELD', cause }))
+  }
+
+  /** @param {LockLost} reason */
+  #end(reason) {
+    if (this.ended) return
+    this.ended = reason
+    clearTimeout(this.#timer)
+    this.#context.remove(this)
+    this.#controller.abort(reason)
+  }
+
+  #endAsReleased() {
+    if (!this.remaining()) return
+    this.#end(new LockLost(`the lock ${inspect(this.name)} was released`, { code: 'RELEASED' }))
+  }
+
+  /** @returns {Promise<void>} never rejects */
+  release() {
+    this.#endAsReleased()
+    return this.#released ??= this.#sendRelease()
+  }
+
+  async #sendRelease() {
+    const err = await this.#context.release(this.#target, { headers: this.#headers })
+    if (err instanceof LockLost && this.#lease.left(now())) this.revoked = err
+  }
+
+  /**
+   * Ends the hold with a request that also releases the lock. If that request fails, an ordinary
+   * release follows.
+   * @param {string} path @param {Request} request
+   */
+  releaseWith(path, request) {
+    const { transport } = this.#context
+    const timeout = Math.max(transport.timeout, this.remaining())
+    // Deferred, so that the holder is notified first and a listener's release() finds #released.
+    const response = Promise.resolve().then(() =>
+      transport.request('POST', path, { ...request, headers: this.#headers, timeout }))
+    this.#released = this.#context.track(response.then(() => {}, () => this.#sendRelease()))
+    this.#endAsReleased()
+    return response
+  }
+}
+
+module.exports = { Hold, pollingController }

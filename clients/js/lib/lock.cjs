@@ -1,0 +1,101 @@
+// The public view of a hold, and blocks that run under one.
+
+'use strict'
+
+const { checkFunction } = require('./arguments.cjs')
+const { causedBy } = require('./errors.cjs')
+const { pollingController } = require('./hold.cjs')
+const { util: { inspect } } = require('./loader.cjs').builtins
+
+/** @typedef {import('./hold.cjs').Hold} Hold */
+
+class Lock {
+  /** A symbol cannot be cloned, so passing a lock to a worker fails with this text. */
+  thread = Symbol('a coordd lock belongs to the thread that acquired it')
+  #hold
+
+  /** @param {Hold} hold */
+  constructor(hold) {
+    this.name = hold.name
+    this.fence = hold.fence
+    this.mode = hold.mode
+    this.#hold = hold
+  }
+
+  get signal() { return this.#hold.signal }
+  get lost() { return this.#hold.lost }
+  valid() { return this.#hold.remaining() > 0 }
+  remaining() { return this.#hold.remaining() / 1000 }
+  check() { this.signal.throwIfAborted() }
+  release() { return this.#hold.release() }
+
+  /** @param {(reason: import('../coordd.cjs').LockLost) => void} callback */
+  onLost(callback) {
+    checkFunction('onLost', callback)
+    const notify = () => { if (this.lost) callback(this.signal.reason) }
+    if (this.valid()) this.signal.addEventListener('abort', notify)
+    else Promise.resolve().then(notify)
+  }
+
+  toJSON() { return { name: this.name, fence: String(this.fence), mode: this.mode } }
+
+  [Symbol.asyncDispose]() { return this.release() }
+
+  [inspect.custom]() {
+    const { name, fence } = this
+    return `Lock { name: ${inspect(name)}, fence: ${fence}n, remaining: ${this.remaining()} }`
+  }
+}
+
+/**
+ * Runs a function under a hold, without releasing it. The function's signal is aborted when the
+ * hold ends or the caller's signal is aborted.
+ * @template T
+ * @param {Hold} hold @param {AbortSignal | undefined} callerSignal
+ * @param {(signal: AbortSignal) => T | PromiseLike<T>} fn
+ * @returns {Promise<T>}
+ */
+async function runHeld(hold, callerSignal, fn) {
+  let { signal } = hold
+  let unlink = () => {}
+  if (callerSignal) {
+    const controller = pollingController(() => hold.remaining() && callerSignal.aborted)
+    const forward = () => controller.abort(callerSignal.reason)
+    hold.signal.addEventListener('abort', () => controller.abort(hold.ended))
+    callerSignal.addEventListener('abort', forward)
+    unlink = () => callerSignal.removeEventListener('abort', forward)
+    signal = controller.signal
+  }
+  hold.ref() // the function may wait for nothing but its signal
+  try {
+    hold.signal.throwIfAborted()
+    callerSignal?.throwIfAborted()
+    return await fn(signal)
+  } catch (/** @type {any} */ err) {
+    // Node's APIs wrap the reason in an AbortError; callers expect the LockLost.
+    throw hold.lost && err?.name === 'AbortError' && causedBy(err, hold.ended) ? hold.ended : err
+  } finally {
+    unlink()
+  }
+}
+
+/**
+ * Runs a function under a hold, then releases the hold. Rejects if the hold was lost meanwhile.
+ * @template T
+ * @param {Hold} hold @param {AbortSignal | undefined} callerSignal
+ * @param {(signal: AbortSignal) => T | PromiseLike<T>} fn
+ * @returns {Promise<T>}
+ */
+async function runBlock(hold, callerSignal, fn) {
+  let value
+  try {
+    value = await runHeld(hold, callerSignal, fn)
+  } finally {
+    await hold.release()
+  }
+  if (hold.lost) throw hold.ended
+  if (hold.revoked) throw hold.revoked
+  return value
+}
+
+module.exports = { Lock, runBlock, runHeld }

@@ -1,0 +1,171 @@
+// Sends requests to the cluster, with retries and failover between its nodes.
+
+'use strict'
+
+const { parseAddresses } = require('./arguments.cjs')
+const { monotonic, now, sleep } = require('./clock.cjs')
+const { parseDuration } = require('./duration.cjs')
+const { Endpoint, attemptTimedOut } = require('./endpoint.cjs')
+const { CoorddError, hasCode } = require('./errors.cjs')
+const { crypto, fs, util: { inspect } } = require('./loader.cjs').builtins
+
+/** @typedef {import('./lease.cjs').Reading} Reading */
+/** @typedef {{ value: any, sent: Reading, received: Reading }} Response */
+/** @typedef {Record<string, string>} Strings */
+
+/**
+ * @typedef {object} Attempts what is known about the attempts of one request
+ * @property {number} sent increases whenever a node may have received one
+ * @property {boolean} uncertain one of them may have been executed without a response
+ */
+
+/**
+ * @typedef {object} Request
+ * @property {(document: any) => unknown} [matches] whether a document responds to this request;
+ *   absent for an event stream
+ * @property {() => Strings} [query] evaluated for each attempt
+ * @property {object} [params]
+ * @property {Strings} [headers]
+ * @property {AbortSignal[]} [signals]
+ * @property {boolean} [background] the request does not keep the process running
+ * @property {number} [timeout] how long to retry
+ * @property {number} [attemptTimeout] how long to wait for one node
+ * @property {number} [wait] how long the cluster may delay its response. During that time,
+ *   `timeout` restarts whenever a node accepts the request.
+ * @property {(err: CoorddError) => void} [onOutage] called instead of failing during `retryFor`
+ * @property {number} [retryFor] how long to outlast an outage; default: `wait`
+ * @property {Attempts} [attempts] updated for the caller
+ */
+
+const maxTimeout = 86_400_000 // far below the delay at which Node's timers overflow
+const waitGrace = 1000 // how late the response to a wait may arrive
+const permanentFailure = /CERT|SIGNATURE|EPROTO|HPE_INVALID_CONSTANT/ // wrong CA, or not HTTP
+
+/** Thrown when a wait has ended without a response. A retry may have begun a new wait. */
+const waitOverdue = new Error('the wait ended without a response')
+
+const idempotencyKey = () => ({ 'Idempotency-Key': crypto.randomBytes(16).toString('base64url') })
+
+class Transport {
+  #endpoints
+  #current = 0
+  #lastRejection = -Infinity
+  /** @type {Strings} */
+  #headers = {}
+  /** @type {Strings} */
+  #query
+
+  /**
+   * @param {import('../coordd.cjs').Addresses | undefined} addresses
+   * @param {import('../coordd.cjs').ConnectOptions} options
+   */
+  constructor(addresses, { user, password, ca, namespace, timeout = 5 }) {
+    const urls = parseAddresses(addresses)
+    this.timeout = parseDuration('timeout', timeout)
+    if (this.timeout > maxTimeout) {
+      throw new TypeError(`timeout is a number of seconds up to 86,400, not ${inspect(timeout)}`)
+    }
+    this.#query = namespace === undefined ? {} : { namespace }
+    user ??= decodeURIComponent(urls[0].username)
+    password ??= decodeURIComponent(urls[0].password)
+    if (user) {
+      this.#headers.Authorization = `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`
+    }
+    const authority = ca && !ca.includes('-----BEGIN') ? fs.readFileSync(ca) : ca
+    this.#endpoints = urls.map(url => new Endpoint(url, authority))
+  }
+
+  get origins() { return this.#endpoints.map(endpoint => endpoint.origin) }
+
+  /** Whether a node has recently reported that it is running but cannot serve requests. */
+  get degraded() { return monotonic() - this.#lastRejection < this.timeout }
+
+  /**
+   * Sends an idempotent request to one node after another until one responds.
+   * @param {string} method @param {string} path @param {Request} request
+   * @returns {Promise<Response>}
+   */
+  async request(method, path, request) {
+    const { timeout = this.timeout, wait = 0, attempts = { sent: 0, uncertain: false } } = request
+    const { retryFor = wait } = request
+    let { attemptTimeout = this.timeout / 3 } = request
+    const maxAttemptTimeout = 4 * attemptTimeout
+    let start = monotonic()
+    let end = start + timeout + retryFor
+    const outageEnd = start + retryFor
+    const waitEnd = wait ? start + wait : Infinity
+    const unusable = new Set()
+    const onSent = () => { attempts.sent++ }
+    let uncertainError, retryableError
+    for (let backoff = 20; ; backoff = Math.min(2 * backoff, 500)) {
+      const index = this.#current
+      const began = monotonic()
+      const limit = Math.min(
+        attemptTimeout, start + timeout - began, end - began,
+        Math.max(0, waitEnd - began) + waitGrace)
+      const sentBefore = attempts.sent
+      try {
+        const message = this.#message(method, path, request)
+        const sent = now()
+        const value = await this.#endpoints[index].send(message, limit, onSent)
+        return { value, sent, received: now() }
+      } catch (err) {
+        if (!(err instanceof CoorddError && (err.retryable || err.code === 'NOT_COORDD'))) throw err
+        if (request.signals?.some(signal => signal.aborted && signal.reason === err)) throw err
+        if (this.#current === index) this.#current = (index + 1) % this.#endpoints.length
+        const cause = /** @type {any} */ (err.cause)
+        const delivered = attempts.sent > sentBefore
+        const rejected = !cause && err.code !== 'NOT_COORDD'
+        const failed = monotonic()
+        if (rejected) this.#lastRejection = failed
+        if (delivered && hasCode(err, 'TIMEOUT', 'OUTCOME_UNKNOWN', 'NOT_COORDD')) {
+          attempts.uncertain = true
+          if (err.retryable) uncertainError = err
+        }
+        if (cause === attemptTimedOut) {
+          if (delivered && failed >= waitEnd) throw waitOverdue
+          // A late timer means that this process was paused. That time is not the cluster's.
+          const paused = Math.max(0, failed - began - limit)
+          start += paused
+          end += paused
+          if (!wait) attemptTimeout = Math.min(2 * attemptTimeout, maxAttemptTimeout)
+        }
+        if (wait && delivered) {
+          start = rejected || cause === attemptTimedOut ? failed : start + failed - began
+        }
+        if (!err.retryable || permanentFailure.test(cause?.code)) unusable.add(index)
+        if (unusable.size === this.#endpoints.length) {
+          throw new CoorddError(err.message, { code: 'NOT_COORDD', cause })
+        }
+        if (err.retryable) retryableError = err
+        const next = failed + backoff
+        if (next >= Math.min(start + timeout, end)) {
+          // A rejection by the last node must not hide that an earlier attempt may have succeeded.
+          if (!request.onOutage || next >= outageEnd) throw uncertainError ?? retryableError ?? err
+          request.onOutage(retryableError ?? err)
+          start = next
+        }
+      }
+      const wake = monotonic() + backoff
+      await sleep(backoff, request.background)
+      const paused = Math.max(0, monotonic() - wake)
+      start += paused
+      end += paused
+    }
+  }
+
+  /** @param {string} method @param {string} path @param {Request} request */
+  #message(method, path, { query, params, headers, matches, signals = [], background }) {
+    const search = new URLSearchParams({ ...this.#query, ...query?.() })
+    const body = params && JSON.stringify(params)
+    headers = { ...this.#headers, ...headers }
+    if (body) headers['Content-Length'] = String(Buffer.byteLength(body)) // Node omits it on DELETE
+    return { method, path: `/api/v1${path}?${search}`, headers, body, matches, signals, background }
+  }
+
+  close() {
+    for (const endpoint of this.#endpoints) endpoint.close()
+  }
+}
+
+module.exports = { Transport, idempotencyKey, maxTimeout, waitOverdue }
