@@ -1,0 +1,174 @@
+"""Acquiring a lock, a leadership or the lock of a job."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import secrets
+from typing import Mapping, NamedTuple, Optional, Union
+
+from . import _args
+from ._args import Duration, format_duration
+from ._core import Core, State
+from ._errors import CoorddError, Locked, LockLost, WaitTimeout
+from ._hold import Grant, Hold
+from ._node import Call, Json, expect
+from ._runtime import process, reraise_interrupt, sleep
+from ._time import monotonic
+from ._transport import Overdue
+
+_MAX_WAIT = 3600.0  # of one request
+_IN_FLIGHT = 0.1  # a cancelled request may still arrive for this long; its withdrawal must follow
+_RETRY_PAUSE = 0.05
+_HOLD_OVER = ("NOT_HELD", "SESSION_EXPIRED", "SESSION_UNKNOWN")
+
+
+class Spec(NamedTuple):
+    """What to acquire, and on which terms."""
+
+    name: str
+    path: str
+    wait: Optional[float]  # None: without limit; 0: try once
+    ttl: Optional[float]  # None: the client's
+    params: Json
+
+    @property
+    def mode(self) -> str:
+        if "limit" in self.params:
+            return "SEMAPHORE"
+        return "SHARED" if "shared" in self.params else "EXCLUSIVE"
+
+
+class JobDone(Exception):
+    """The job has a completion record, so nothing was acquired."""
+
+    def __init__(self, mark: Optional[Json]) -> None:
+        super().__init__()
+        self.mark = mark
+
+
+def make_spec(kind: str, name: str, wait: Optional[Duration], ttl: Optional[Duration],
+              metadata: Optional[Mapping[str, str]], max_hold: Optional[Duration],
+              delay: Optional[Duration], **params: Union[str, int]) -> Spec:
+    fields: Json = dict(params)
+    if metadata is not None:
+        if not isinstance(metadata, Mapping):
+            raise TypeError(f"invalid metadata {metadata!r}: must be a mapping of strings")
+        fields["metadata"] = {_args.text("metadata key", k): _args.text("metadata value", v)
+                              for k, v in metadata.items()}
+    for field, value in (("max_hold", max_hold), ("delay", delay)):
+        if value is not None:
+            fields[field] = format_duration(_args.seconds(field, value))
+    return Spec(name, _args.path(kind, name),
+                None if wait is None else _args.seconds("wait", wait),
+                None if ttl is None else _args.seconds("ttl", ttl, 1), fields)
+
+
+def acquire(core: Core, spec: Spec, call: Call) -> Hold:
+    """Returns a valid hold. If this function raises, the caller holds and waits for nothing."""
+    hold = None
+    try:
+        with core.state().busy(), core.cancellable(call) as state:
+            hold = _Acquirer(core, state, spec, call).run()
+        return hold
+    except BaseException:
+        if hold is not None:
+            hold.release(block=False)
+        raise
+
+
+class _Acquirer:
+    """One call of `acquire`. Each of its requests has an idempotency key of its own."""
+
+    def __init__(self, core: Core, state: State, spec: Spec, call: Call) -> None:
+        self.core, self.state, self.spec, self.call = core, state, spec, call
+        self.ttl = core.ttl if spec.ttl is None else spec.ttl
+        self.params: Json = {"ttl": format_duration(self.ttl), "keep_place": True,
+                             "owner": core.owner(), **spec.params}
+
+    def run(self) -> Hold:
+        wait = self.spec.wait
+        end = math.inf if wait is None else monotonic() + wait
+        while True:
+            left = 0 if wait == 0 else min(_MAX_WAIT, max(0.001, end - monotonic()))
+            try:
+                return self._request(left)
+            except CoorddError as err:
+                reraise_interrupt(err)
+                retry = (err.code == "WAIT_TIMEOUT" or err.code in _HOLD_OVER
+                         or self.core.transport.outlasts(err))
+                if not retry or monotonic() + 0.001 >= end:
+                    raise
+            self.call.cancelled.wait(min(_RETRY_PAUSE, end - monotonic()))
+
+    def _request(self, wait: float) -> Hold:
+        call, transport, path = self.call, self.core.transport, self.spec.path
+        params = {**self.params, "wait": format_duration(wait)}
+        headers = {"Idempotency-Key": secrets.token_hex(16)}
+        call.unresolved = 0
+        hold = None
+        try:
+            try:
+                sent, grant = transport.send(call, "POST", path, params, self._parse,
+                                             headers=headers, wait=wait, ttl=self.ttl)
+            except Overdue:
+                sleep(_IN_FLIGHT)
+                self._withdraw(call, params, headers, self.core.timeout)
+                call.unresolved = 0
+            else:
+                if not isinstance(grant, Grant):
+                    call.unresolved -= 1
+                    raise grant
+                hold = Hold(self.core, self.state, path, self.ttl, grant)
+                if grant.expires_in == 0 and "key" in params:  # the job may have run since
+                    hold.lose("its grant had expired on arrival")
+                else:
+                    hold.begin(sent, grant.expires_in, call)
+                hold.check()
+                hold.activate()
+                return hold
+        except BaseException:
+            if hold is not None:
+                hold.release(block=False)
+            elif call.unresolved and self.state.process is process():
+                # Also after a rejection: a stalled node may still execute an earlier attempt.
+                self.state.background(lambda: self._withdraw_later(params, headers))
+            raise
+        return self._last_attempt()
+
+    def _last_attempt(self) -> Hold:
+        """Ends a wait without a response. The lock may be free, and only the node gone."""
+        try:
+            return self._request(0)
+        except Locked as err:
+            reraise_interrupt(err)
+            message = f"timed out waiting for lock {self.spec.name!r}"
+            raise WaitTimeout("WAIT_TIMEOUT", message) from None
+
+    def _parse(self, response: Json) -> Union[Grant, JobDone]:
+        spec = self.spec
+        expect("lock", response["name"], spec.name)
+        if "key" in spec.params:
+            expect("job key", response["key"], spec.params["key"])
+            if response["state"] == "DONE":
+                return JobDone(response.get("mark"))
+        else:
+            expect("mode", response["mode"], spec.mode)
+        return Grant(spec.name, spec.mode, int(response["fence"]), response["token"],
+                     _args.parse_duration(response["expires_in"]))
+
+    def _withdraw(self, call: Call, params: Json, headers: dict[str, str], timeout: float) -> None:
+        """Releases what the request with this key holds, or ends its wait."""
+        try:
+            self.core.transport.send(call, "DELETE", self.spec.path, params,
+                                     lambda r: expect("lock", r["name"], self.spec.name),
+                                     headers=headers, timeout=timeout)
+        except LockLost as err:  # the request had the lock, and lost it
+            reraise_interrupt(err)
+
+    def _withdraw_later(self, params: Json, headers: dict[str, str]) -> None:
+        call = Call()
+        call.process = self.state.process
+        sleep(_IN_FLIGHT)
+        with contextlib.suppress(CoorddError):  # the TTL frees the lock
+            self._withdraw(call, params, headers, self.ttl)

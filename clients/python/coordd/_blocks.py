@@ -1,0 +1,56 @@
+"""Matches each exit from a shared context manager to its own entry."""
+
+from __future__ import annotations
+
+import sys
+from types import FrameType
+from typing import Generic, Optional, TypeVar
+
+from ._runtime import caller
+
+T = TypeVar("T")
+
+
+class Site:
+    """Where a context manager is entered or left. Create it in __enter__, __exit__ and the like.
+
+    The frame identifies a `with` statement, even in a generator that another task finishes. The
+    caller identifies an ExitStack, whose frames differ between entry and exit.
+    """
+
+    def __init__(self, statement: bool = True) -> None:
+        self.frame: Optional[FrameType] = sys._getframe(1).f_back if statement else None
+        self.caller = caller()
+
+    @property
+    def in_exit_stack(self) -> bool:
+        return self.frame is not None and self.frame.f_globals.get("__name__") == "contextlib"
+
+
+class Blocks(Generic[T]):
+    """The open blocks of one context manager."""
+
+    def __init__(self) -> None:
+        self._open: dict[Site, T] = {}
+
+    def add(self, site: Site, value: T) -> None:
+        self._open[site] = value
+
+    def discard(self, site: Site) -> None:
+        if site in self._open:
+            del self._open[site]
+
+    def of(self, by: object) -> list[T]:
+        """Returns the values of a caller's blocks, the innermost last."""
+        return [value for site, value in self._open.copy().items() if site.caller is by]
+
+    def pop(self, end: Site) -> T:
+        sites = list(self._open.copy())
+        own = [site for site in sites if site.caller is end.caller]
+        for matches in ([site for site in sites if site.frame is end.frame],
+                        [site for site in own if site.in_exit_stack and end.in_exit_stack],
+                        own, sites if len(sites) == 1 else []):
+            if matches:
+                return self._open.pop(matches[-1])
+        raise RuntimeError("cannot tell which block is ending: "
+                           "leave a block in the thread or task that entered it")

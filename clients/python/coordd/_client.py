@@ -1,0 +1,225 @@
+"""The client for threads."""
+
+from __future__ import annotations
+
+import os
+import uuid
+from typing import TYPE_CHECKING, Any, Callable, Generator, Iterable, Mapping, NoReturn, Optional
+from typing import TypeVar, Union
+
+from . import _args
+from ._acquire import Spec, acquire, make_spec
+from ._args import Duration
+from ._core import Core
+from ._election import Election
+from ._ids import Range, range_of, snowflakes, uuid8
+from ._info import LockInfo, lock_info
+from ._jobs import Job, JobResult, Once, selector
+from ._lock import ASYNC_REMEDY, Lock
+from ._mutex import Mutex
+from ._node import Authority, Call, Node
+from ._transport import Transport
+
+if TYPE_CHECKING:
+    from ._async_client import AsyncClient
+
+T = TypeVar("T")
+Addresses = Union[str, Iterable[str]]
+
+_DEFAULT_ADDRESS = "http://127.0.0.1:8411"
+
+
+def connect(addresses: Optional[Addresses] = None, user: Optional[str] = None,
+            password: Optional[str] = None, ca: Optional[Authority] = None,
+            namespace: Optional[str] = None, owner: Optional[str] = None, ttl: Duration = 15,
+            timeout: Duration = 5) -> Client:
+    """Creates a client without sending anything. `await` or `async with` gives an AsyncClient.
+
+    addresses: the nodes' URLs, as a list or separated by commas. Default: $COORDD_HTTP_URL, or
+        http://127.0.0.1:8411.
+    user, password: a NATS user of the cluster, as with `curl -u`.
+    ca: the CA of the nodes' certificates: a path, PEM text or an ssl.SSLContext.
+    namespace: default: the user's own, or `default`.
+    owner: shown to other clients as the holder. Default: program, process ID and host.
+    ttl: how long a lock outlives a crashed program, 1 to 86,400 seconds.
+    timeout: how long a request is retried while no node responds.
+    """
+    return Client(addresses, user, password, ca, namespace, owner, ttl, timeout)
+
+
+class Client:
+    """Acquires locks and generates IDs. Threads may share a client.
+
+    After a fork, the child can use the client, but has none of the parent's locks or numbers.
+    """
+
+    def __init__(self, addresses: Optional[Addresses] = None, user: Optional[str] = None,
+                 password: Optional[str] = None, ca: Optional[Authority] = None,
+                 namespace: Optional[str] = None, owner: Optional[str] = None, ttl: Duration = 15,
+                 timeout: Duration = 5) -> None:
+        if addresses is None:
+            addresses = os.environ.get("COORDD_HTTP_URL", "").strip() or _DEFAULT_ADDRESS
+        urls = addresses.split(",") if isinstance(addresses, str) else addresses
+        nodes = [Node(url, ca) for url in urls]
+        if not nodes:
+            raise ValueError("the list of addresses is empty")
+        headers = {"Content-Type": "application/json"}
+        if user is not None or password is not None:
+            if not isinstance(user, str) or not isinstance(password, str):
+                raise TypeError("invalid credentials: user and password must both be strings")
+            headers["Authorization"] = "Basic " + _args.encode(f"{user}:{password}".encode())
+        common = {} if namespace is None else {"namespace": _args.text("namespace", namespace)}
+        transport = Transport(nodes, headers, common, _args.seconds("timeout", timeout, 0.001))
+        self._core = Core(transport, None if owner is None else _args.text("owner", owner),
+                          _args.seconds("ttl", ttl, 1))
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> AsyncClient:
+        return await self._async()
+
+    async def __aexit__(self, *_: object) -> None:
+        await (await self._async()).close()
+
+    def __await__(self) -> Generator[Any, None, AsyncClient]:
+        return self._async().__await__()
+
+    async def _async(self) -> AsyncClient:
+        from ._async_client import AsyncClient  # that module imports this one
+        return AsyncClient(self)
+
+    def __reduce__(self) -> NoReturn:
+        self._core.__reduce__()
+
+    def close(self) -> None:
+        """Ends all waits, tells all holders that their locks are lost, and releases the locks.
+
+        The interpreter's exit does the same, but a fatal signal does not.
+        """
+        self._core.close()
+
+    def lock(self, name: str, wait: Optional[Duration] = None, ttl: Optional[Duration] = None,
+             metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
+             delay: Optional[Duration] = None) -> Lock:
+        """Acquires an exclusive lock. Raises WaitTimeout after `wait`, or Locked if `wait` is 0.
+
+        wait: default: no limit.
+        metadata: shown to other clients.
+        max_hold: ends the hold after this time, despite renewals.
+        delay: keeps the lock unavailable for this time if it expires without a release.
+        """
+        return self._acquire(make_spec("locks", name, wait, ttl, metadata, max_hold, delay))
+
+    def try_lock(self, name: str, ttl: Optional[Duration] = None,
+                 metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
+                 delay: Optional[Duration] = None) -> Lock:
+        """Acquires a lock if it is free, and raises Locked otherwise."""
+        return self._acquire(make_spec("locks", name, 0, ttl, metadata, max_hold, delay))
+
+    def shared(self, name: str, wait: Optional[Duration] = None, ttl: Optional[Duration] = None,
+               metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
+               delay: Optional[Duration] = None) -> Lock:
+        """Acquires a read lock, which other shared holders can have at the same time."""
+        return self._acquire(
+            make_spec("locks", name, wait, ttl, metadata, max_hold, delay, shared=True))
+
+    def semaphore(self, name: str, limit: int, count: int = 1, wait: Optional[Duration] = None,
+                  ttl: Optional[Duration] = None, metadata: Optional[Mapping[str, str]] = None,
+                  max_hold: Optional[Duration] = None, delay: Optional[Duration] = None) -> Lock:
+        """Acquires `count` of `limit` permits."""
+        return self._acquire(make_spec(
+            "locks", name, wait, ttl, metadata, max_hold, delay,
+            limit=_args.integer("limit", limit, 1), count=_args.integer("count", count, 1)))
+
+    def _acquire(self, spec: Spec) -> Lock:
+        return Lock(acquire(self._core, spec, Call()))
+
+    def mutex(self, name: str, wait: Optional[Duration] = None, ttl: Optional[Duration] = None,
+              metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
+              delay: Optional[Duration] = None, *, cancel_on_loss: bool = True) -> Mutex:
+        """Returns a reusable lock object without acquiring it. The options are those of `lock`.
+
+        cancel_on_loss applies to decorated `async def` functions.
+        """
+        spec = make_spec("locks", name, wait, ttl, metadata, max_hold, delay)
+        return Mutex(self._core, spec, cancel_on_loss)
+
+    def election(self, name: str) -> Election:
+        """Returns an election without campaigning."""
+        return Election(self._core, name)
+
+    def once(self, name: str, fn: Callable[[Job], T], key: Optional[str] = None, *,
+             per: Optional[Duration] = None, cron: Optional[str] = None,
+             timezone: Optional[str] = None, wait: Optional[Duration] = None,
+             keep: Optional[Duration] = None, ttl: Optional[Duration] = None,
+             metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
+             delay: Optional[Duration] = None) -> JobResult[T]:
+        """Runs fn(job) under the lock `name` unless the job is done, and then marks it as done.
+
+        If fn raises, the job is not marked and the next caller runs it. If fn returned but the
+        marking failed, the error's `details["ran"]` is true.
+
+        key, per, cron: exactly one selects the job: by key, by period, or by the latest scheduled
+            time of a cron expression in `timezone` (default UTC).
+        keep: how long the record is kept. Default: 35 days for a key, ten intervals otherwise.
+        The other options are those of `lock`.
+        """
+        _args.plain_function("once", fn, ASYNC_REMEDY)
+        spec = make_spec("jobs", name, wait, ttl, metadata, max_hold, delay)
+        return Once(self._core, spec, selector(key, per, cron, timezone), keep).run(fn)
+
+    def lock_info(self, name: str) -> LockInfo:
+        """Returns the holders of a lock."""
+        return lock_info(self._core, name)
+
+    def new_uuid(self) -> uuid.UUID:
+        """Returns a unique UUID of version 8, usually without a request."""
+        return uuid8(self._range("uuid", "UUID").take())
+
+    def new_uuid7(self) -> uuid.UUID:
+        """Returns a unique UUID of version 7, which sorts by time."""
+        numbers = self._range("uuid7", "UUID7")
+        return numbers.uuid7(numbers.take())
+
+    def sequence(self, name: str) -> Sequence:
+        """Returns a sequence. Its first use creates it if necessary."""
+        _args.path("sequences", name)
+        return Sequence(self, name)
+
+    def snowflake(self, pool: str = "default") -> Snowflake:
+        """Returns a source of time-ordered 64-bit IDs."""
+        _args.path("workers", pool)
+        return Snowflake(self, pool)
+
+    def _range(self, name: str, purpose: str) -> Range:
+        return range_of(self._core, name, purpose)
+
+
+class Sequence:
+    """Unique numbers. Clients cache ranges, so the numbers have gaps and interleave."""
+
+    def __init__(self, client: Client, name: str) -> None:
+        self.name, self._client = name, client
+
+    def next(self) -> int:
+        """Returns the next number."""
+        return self._client._range(self.name, "NUMBER").take()[0]
+
+
+class Snowflake:
+    """Snowflake IDs, unique within their pool. Each call is a request: use `batch` for many."""
+
+    def __init__(self, client: Client, pool: str) -> None:
+        self.pool, self._core = pool, client._core
+
+    def next(self) -> int:
+        """Returns one ID."""
+        return self.batch(1)[0]
+
+    def batch(self, count: int) -> list[int]:
+        """Returns `count` IDs."""
+        return snowflakes(self._core, self.pool, _args.integer("count", count, 1))

@@ -1,0 +1,195 @@
+"""The state that a client shares with its locks and threads, and its shutdown."""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import os
+import socket
+import sys
+import threading
+import weakref
+from typing import TYPE_CHECKING, Callable, Iterator, NoReturn, Optional, TypeVar
+
+from ._errors import closed_error
+from ._node import Call, Json
+from ._runtime import Flag, caller, process, running_loop, sleep, spawn
+from ._time import monotonic
+from ._transport import Params, Transport
+
+if TYPE_CHECKING:
+    from ._hold import Hold
+    from ._ids import Range
+
+T = TypeVar("T")
+
+_BLOCK_GRACE = 1.0  # how long close waits for the blocks of other threads and tasks to end
+
+# Weak references, because a WeakSet cannot be iterated while another thread adds to it.
+_cores: set[weakref.ref[Core]] = set()
+
+
+class State:
+    """The part of a client that belongs to one process. A child process starts with a new one."""
+
+    def __init__(self) -> None:
+        self.process = process()
+        self.holds: set[Hold] = set()  # that have not ended
+        self.revoked: set[Hold] = set()  # that close has ended, and must release
+        self.calls: set[Call] = set()  # that close cancels
+        self.pending: dict[object, object] = {}  # work that close waits for, and its caller
+        self.ranges: dict[tuple[str, str], Range] = {}
+        self.watcher: dict[str, object] = {}  # the watcher thread claims its role here
+        self.wake_watcher = Flag()
+        self.exit_hook = False
+        self.close_deadline: Optional[float] = None
+
+    @contextlib.contextmanager
+    def busy(self) -> Iterator[None]:
+        """Makes close wait for the block."""
+        work = object()
+        try:
+            self.pending[work] = caller()
+            yield
+        finally:
+            self.pending.pop(work, None)
+
+    def background(self, target: Callable[[], object]) -> None:
+        """Runs cleanup in a thread that close waits for. Without a thread, the TTL cleans up."""
+        work, started = object(), False
+
+        def run() -> None:
+            try:
+                target()
+            finally:
+                self.pending.pop(work, None)
+
+        try:
+            self.pending[work] = None
+            started = spawn(run)
+        finally:
+            if not started:
+                self.pending.pop(work, None)
+
+
+class Core:
+    """The configuration and state behind a Client and its AsyncClient."""
+
+    def __init__(self, transport: Transport, owner: Optional[str], ttl: float) -> None:
+        self.transport, self.ttl, self.timeout = transport, ttl, transport.timeout
+        self.closed = False
+        self._owner = owner
+        self._states: dict[object, State] = {}
+        _cores.add(weakref.ref(self, _cores.discard))
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("a client stays in its process: connect in the other process too")
+
+    def state(self) -> State:
+        current = process()
+        state = self._states.get(current)
+        if state is None:
+            state = self._states.setdefault(current, State())
+            for inherited in self._states.copy().keys() - {current}:
+                self._states.pop(inherited, None)
+            for node in self.transport.nodes:
+                node.drop_inherited()
+        return state
+
+    def owner(self) -> str:
+        if self._owner is not None:
+            return self._owner
+        argv = getattr(sys, "argv", None) or [""]  # an embedded interpreter may have none
+        program = os.path.basename(argv[0])[:100].encode(errors="replace").decode() or "python"
+        return f"{program}[{os.getpid()}]@{socket.gethostname()}"
+
+    def check_open(self) -> None:
+        if self.closed:
+            raise closed_error()
+
+    @contextlib.contextmanager
+    def cancellable(self, call: Call) -> Iterator[State]:
+        """Makes close cancel the call."""
+        state = self.state()
+        try:
+            state.calls.add(call)
+            self.check_open()  # after the registration, so that close cannot miss the call
+            yield state
+        finally:
+            state.calls.discard(call)
+
+    def request(self, method: str, path: str, params: Params, parse: Callable[[Json], T],
+                headers: Optional[dict[str, str]] = None, call: Optional[Call] = None) -> T:
+        self.check_open()
+        self.state()
+        return self.transport.send(call or Call(), method, path, params, parse, headers=headers)[1]
+
+    def close(self) -> None:
+        self.revoke()
+        self.finish_close(caller(), running_loop())
+
+    def revoke(self) -> None:
+        """Ends all waits and notifies all holders. Does not block."""
+        self.closed = True
+        state = self.state()
+        for call in state.calls.copy():
+            call.cancel()
+        state.revoked.update(state.holds.copy())
+        for hold in state.revoked.copy():
+            hold.lose("the client was closed")
+
+    def finish_close(self, closer: object, blocked_loop: object) -> None:
+        """Releases the revoked locks once their holders have had time to stop.
+
+        A repeated call completes an interrupted one. Neither `closer` nor the tasks of
+        `blocked_loop` can proceed during this call, so it does not wait for them.
+        """
+        state = self.state()
+        holds = state.revoked.copy()
+        start = monotonic()
+        _await(lambda: not any(h.notifying(closer, blocked_loop) for h in holds),
+               start + self.timeout)
+        _await(lambda: not any(h.in_use(closer, blocked_loop) for h in holds),
+               start + min(self.timeout, _BLOCK_GRACE))
+        if state.close_deadline is None or holds:
+            state.close_deadline = monotonic() + self.timeout
+        for hold in holds:
+            left = state.close_deadline - monotonic()
+            if left > 0:  # otherwise the TTL frees the lock
+                hold.free(left)
+            state.revoked.discard(hold)
+        _await(lambda: all(by is closer for by in state.pending.copy().values()),
+               state.close_deadline)
+        for node in self.transport.nodes:
+            node.close()
+
+    def close_with_worker(self, state: State) -> None:
+        """Covers the exit of a `multiprocessing` child, which skips atexit."""
+        if state.exit_hook:
+            return
+        state.exit_hook = True
+        module, util = sys.modules.get("multiprocessing"), sys.modules.get("multiprocessing.util")
+        if module is not None and util is not None and module.parent_process() is not None:
+            util.Finalize(None, _close_unless_threads_run, exitpriority=-1000)
+
+
+def _await(condition: Callable[[], bool], deadline: float) -> None:
+    while not condition() and monotonic() < deadline:
+        sleep(0.005)
+
+
+def _close_all() -> None:
+    cores = [core for core in (ref() for ref in _cores.copy()) if core is not None]
+    for core in cores:
+        core.revoke()
+    for core in cores:
+        core.close()
+
+
+def _close_unless_threads_run() -> None:
+    # `multiprocessing` joins the child's threads after its finalizers.
+    if all(t.daemon or t is threading.current_thread() for t in threading.enumerate()):
+        _close_all()
+
+
+atexit.register(_close_all)

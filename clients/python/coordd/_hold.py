@@ -1,0 +1,280 @@
+"""A granted lock: its lease, its renewal and its end."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import threading
+from typing import Callable, NamedTuple, Optional
+
+from ._args import parse_duration
+from ._core import Core, State
+from ._errors import OUTAGE, CoorddError, LockLost
+from ._node import Call, Json, expect
+from ._runtime import POLL, Flag, caller, log, process, reraise_interrupt, spawn
+from ._time import SECOND, Instant, Lease, now
+
+_MIN_RENEWAL_INTERVAL = 0.02
+_Loop = Optional[asyncio.AbstractEventLoop]
+
+
+class Grant(NamedTuple):
+    """The response to a successful acquire."""
+
+    name: str
+    mode: str
+    fence: int
+    token: str
+    expires_in: int
+
+
+class Listener:
+    """A callback that runs at most once: in its event loop if it has one, or else in a thread."""
+
+    def __init__(self, callback: Callable[[LockLost], object], loop: _Loop = None) -> None:
+        self.callback, self.loop, self.process = callback, loop, process()
+        self.runner: object = None
+        self.done = False
+        self._claim: dict[str, object] = {}
+
+    def notify(self, why: LockLost, closing: bool) -> None:
+        if self._claim or self.process is not process():
+            return
+        run = functools.partial(self._run, why)
+        if self.loop is not None and (self.loop.is_running() or not closing):
+            try:
+                self.loop.call_soon_threadsafe(run)
+                return
+            except RuntimeError as err:  # the loop is closed
+                reraise_interrupt(err)
+        self.loop = None
+        if not spawn(run):
+            try:
+                run()
+            except Exception as err:
+                reraise_interrupt(err)
+                log.exception("an on_lost callback failed")
+
+    def _run(self, why: LockLost) -> None:
+        attempt = object()
+        if self._claim.setdefault("run", attempt) is attempt:
+            try:
+                self.runner = caller()
+                self.callback(why)
+            finally:
+                self.done = True
+
+
+class Hold:
+    """The state behind a Lock. The client references it, so a dropped Lock stays held."""
+
+    def __init__(self, core: Core, state: State, path: str, ttl: float, grant: Grant) -> None:
+        self.core, self.state, self.path, self.ttl = core, state, path, ttl
+        self.name, self.mode, self.fence = grant.name, grant.mode, grant.fence
+        self.headers = {"Coordd-Token": grant.token}
+        self.lease = Lease()
+        self.loss = Flag()
+        self.listeners: dict[Listener, None] = {}  # an ordered set
+        self.blocks: list[tuple[object, _Loop]] = []  # the callers of the open `with` blocks
+        self.freed = False  # the cluster needs no release
+        self._end: dict[str, LockLost] = {}  # the first end wins
+        self._call = Call()  # of renewals
+        self._renewing = self._retrying_release = False
+
+    @property
+    def ended(self) -> Optional[LockLost]:
+        return self._end.get("why")
+
+    @property
+    def inherited(self) -> bool:
+        return self.state.process is not process()
+
+    def remaining(self) -> float:
+        """Checks the process and the clocks, and ends the hold if either rules it out."""
+        if self._end:
+            return 0.0
+        if self.inherited:
+            self.lose("it belongs to the process that forked this one")
+            return 0.0
+        left = self.lease.left(now())
+        if left == 0:
+            self.lose("its lease expired before a renewal succeeded")
+        return 0.0 if self._end else left / SECOND
+
+    def lost(self) -> bool:
+        self.remaining()
+        return self.ended is not None and self.ended.code != "RELEASED"
+
+    def check(self) -> None:
+        if self.remaining() == 0:
+            why = self._end["why"]
+            raise LockLost(why.code, why.message)
+
+    def listen(self, listener: Listener) -> None:
+        self.listeners[listener] = None
+        if self.lost():
+            listener.notify(self._end["why"], self.core.closed)
+
+    def lose(self, reason: str) -> None:
+        self.end("NOT_HELD", reason)
+
+    def end(self, code: str, reason: str) -> bool:
+        """Ends the hold for its holder, and reports whether this call was the first.
+
+        Every step is idempotent, so a later call completes an interrupted one.
+        """
+        mine = LockLost(code, f"lock {self.name!r} is not held: {reason}")
+        why = self._end.setdefault("why", mine)
+        if why.code != "RELEASED":
+            self.loss.set()
+            for listener in self.listeners.copy():
+                listener.notify(why, self.core.closed)
+        if not self.inherited:
+            self._call.cancel()
+            self.state.holds.discard(self)
+            if not self.state.holds:
+                self.state.wake_watcher.set()
+        return why is mine
+
+    def notifying(self, closer: object, blocked_loop: object) -> bool:
+        """Reports whether a callback has yet to finish, and can do so while `closer` waits."""
+        return self.lost() and any(
+            not item.done and item.runner is not closer and _can_run(item.loop, blocked_loop)
+            for item in self.listeners.copy())
+
+    def in_use(self, closer: object, blocked_loop: object) -> bool:
+        """Reports whether a `with` block is open, and can end while `closer` waits."""
+        return any(by is not closer and _can_run(loop, blocked_loop)
+                   for by, loop in self.blocks.copy())
+
+    def end_by_release(self) -> bool:
+        if self.inherited:
+            self.remaining()
+        return self.end("RELEASED", "it was released")
+
+    def release(self, block: bool = True) -> None:
+        """Ends the hold and frees the lock. Only the first release of a valid hold blocks."""
+        with self.state.busy():
+            first = False
+            try:
+                first = self.end_by_release()
+            finally:
+                if self._end:
+                    self.free(self.core.timeout if first and block else 0)
+
+    def free(self, timeout: float) -> None:
+        """Tells the cluster that the hold has ended: within `timeout`, then in the background."""
+        try:
+            if timeout > 0:
+                self._delete(timeout)
+        finally:
+            if not (self.freed or self.inherited or self._retrying_release):
+                self.state.background(lambda: self._delete(self.ttl))
+                self._retrying_release = True
+
+    def _delete(self, timeout: float) -> None:
+        call = Call()  # before the check, so that the call notices any later fork
+        if self.freed or self.inherited:
+            return
+        try:
+            self.core.transport.send(call, "DELETE", self.path, {}, self._parse_release,
+                                     headers=self.headers, timeout=timeout)
+        except CoorddError as err:
+            reraise_interrupt(err)
+            if err.code in OUTAGE or err.code in ("CLOSED", "NOT_COORDD"):
+                return
+        self.freed = True
+
+    def _parse_release(self, response: Json) -> None:
+        expect("lock", (response["name"], response["state"]), (self.name, "RELEASED"))
+
+    def begin(self, sent: Instant, expires_in: int, call: Call) -> None:
+        """Starts the lease from the grant. After a long wait it starts from a renewal instead."""
+        at = now()
+        self.lease.extend(sent, at, expires_in)
+        if self.lease.due(at) <= 0:
+            self.lease = Lease()
+            self.renew(call, self.core.timeout, {})
+
+    def renew(self, call: Call, timeout: float, params: Json) -> None:
+        """Raises LockLost, after ending the hold, if the cluster does not know the hold."""
+        try:
+            sent, expires_in = self.core.transport.send(
+                call, "PUT", self.path, params, self._parse_renewal, headers=self.headers,
+                timeout=timeout)
+        except CoorddError as err:
+            reraise_interrupt(err)
+            if err.code not in ("NOT_HELD", "WRONG_CLUSTER"):
+                raise
+            self.freed = True
+            self.lose(err.message)
+            raise LockLost("NOT_HELD", self._end["why"].message) from None
+        self.lease.extend(sent, now(), expires_in)
+
+    def _parse_renewal(self, response: Json) -> int:
+        expect("fence", int(response["fence"]), self.fence)
+        return parse_duration(response["expires_in"])
+
+    def activate(self) -> None:
+        """Hands the hold to the watcher, which renews it."""
+        state = self.state
+        state.holds.add(self)
+        self.core.check_open()  # after the registration, so that close cannot miss the hold
+        self.core.close_with_worker(state)
+        if state.watcher:
+            if self.lease.due(now()) < POLL * SECOND:
+                state.wake_watcher.set()
+        elif not spawn(functools.partial(_watch, state)):
+            if threading.main_thread().is_alive():
+                raise RuntimeError(f"cannot start a thread to renew lock {self.name!r}")
+            log.warning("lock %r is not renewed: the interpreter is exiting", self.name)
+
+    def poll(self) -> float:
+        """Starts a renewal if one is due, and returns the time until the next poll."""
+        left = self.remaining()
+        if left == 0:
+            self.lose("it ended")  # completes an end that an exception interrupted
+            return POLL
+        due = self.lease.due(now()) / SECOND
+        if due <= 0 and not self._renewing:
+            self._renewing = True
+            if not spawn(self._renew_once):
+                self._renew_once()
+        return min(left, due) if due > 0 else left
+
+    def _renew_once(self) -> None:
+        try:
+            left = self.remaining()
+            if left:
+                self.renew(self._call, left, {})
+        except CoorddError:  # the hold is valid until its lease expires
+            self._call.cancelled.wait(min(0.5, self.remaining() / 10))
+        finally:
+            if self.lease.due(now()) <= 0:
+                self._call.cancelled.wait(_MIN_RENEWAL_INTERVAL)
+            self._renewing = False
+            if self.lease.due(now()) < POLL * SECOND:
+                self.state.wake_watcher.set()
+
+
+def _can_run(loop: _Loop, blocked_loop: object) -> bool:
+    return loop is None or loop is not blocked_loop and loop.is_running()
+
+
+def _watch(state: State) -> None:
+    """Renews and expires the holds of a client, and exits when there are none.
+
+    Renewals run in their own threads, so a slow node cannot delay the notice of a loss.
+    """
+    me = object()
+    # The outer loop picks up a hold that was added while this thread still had the role.
+    while state.holds and state.process is process() and state.watcher.setdefault("by", me) is me:
+        try:
+            while state.process is process():
+                wake = state.wake_watcher = Flag()
+                holds = state.holds.copy()
+                if not holds:
+                    break
+                wake.wait(min(POLL, *(hold.poll() for hold in holds)))
+        finally:
+            state.watcher.clear()

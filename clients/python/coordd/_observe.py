@@ -1,0 +1,140 @@
+"""Reading and following the leader of an election."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import dataclasses
+import http.client
+import json
+from typing import Generator, Iterator, Optional
+
+from ._core import Core
+from ._errors import OUTAGE, CoorddError
+from ._node import (FAILURES, MAX_RESPONSE, BadResponse, Call, Json, NoResponse, decode, error_of,
+                    reraise_foreign)
+from ._runtime import log
+from ._time import monotonic
+
+# After this much silence, an observer reconnects and reads the leader again. That bounds the delay
+# behind a node that has stalled.
+_QUIET = 5.0
+_RECONNECT_INTERVAL = 0.5
+_QUEUE_EVENTS = ("QUEUED", "LEFT", "REENTERED")
+
+
+@dataclasses.dataclass(frozen=True)
+class Leader:
+    """The leader of an election."""
+
+    owner: str
+    fence: int
+    value: bytes
+
+    @property
+    def text(self) -> Optional[str]:
+        """The value as a string, or None if it is not UTF-8."""
+        return as_text(self.value)
+
+
+def as_text(value: bytes) -> Optional[str]:
+    try:
+        return value.decode()
+    except UnicodeDecodeError:
+        return None
+
+
+def read_leader(core: Core, path: str, call: Call) -> tuple[int, Optional[Leader]]:
+    """Returns the log index of a linearizable read, and the leader at that index."""
+
+    def parse(response: Json) -> tuple[int, Optional[Leader]]:
+        if "campaigning" not in response:
+            raise BadResponse("the response does not describe an election")
+        index, fields = int(response["index"]), response.get("leader")
+        if not fields:
+            return index, None
+        value = base64.b64decode(fields["value"])
+        return index, Leader(fields["owner"], int(fields["fence"]), value)
+
+    return core.request("GET", path, {}, parse, call=call)
+
+
+def observe(core: Core, name: str, path: str,
+            call: Call) -> Generator[Optional[Leader], None, None]:
+    """Yields the leader, and then each change."""
+    last: object = call  # differs from every leader, and from None
+    with core.cancellable(call), contextlib.closing(_states(core, name, path, call)) as states:
+        for leader in states:
+            if leader != last:
+                last = leader
+                yield leader
+                call.check()
+
+
+def _states(core: Core, name: str, path: str,
+            call: Call) -> Generator[Optional[Leader], None, None]:
+    """Yields states in log order, with duplicates, across any number of connections."""
+    transport, warned = core.transport, False
+    while True:
+        at, began = transport.current, monotonic()
+        try:
+            yield from _follow(core, path, call, at)
+        except CoorddError as err:
+            reraise_foreign(err)
+            if err.code not in OUTAGE:
+                raise
+        except FAILURES as err:
+            reraise_foreign(err)
+        call.check()
+        if transport.current == at:
+            transport.current = at + 1
+        try:  # this read also classifies the failure: an outage, a wrong address or a denial
+            yield read_leader(core, path, call)[1]
+            warned = False
+        except CoorddError as err:
+            reraise_foreign(err)
+            if not transport.outlasts(err):
+                raise
+            if not warned:
+                log.warning("observation of election %r interrupted; retrying: %s", name, err)
+            warned = True
+        call.cancelled.wait(began + _RECONNECT_INTERVAL - monotonic())
+
+
+def _follow(core: Core, path: str, call: Call, at: int) -> Iterator[Optional[Leader]]:
+    """Follows one event stream. The read comes after its start, so no change falls between."""
+    transport = core.transport
+    node = transport.nodes[at % len(transport.nodes)]
+    message = transport.message("GET", path + "/events", {}, {"Accept": "text/event-stream"})
+    with contextlib.closing(node.stream(call, _QUIET, message)) as stream:
+        sock, response = call.sock, stream.response
+        if response.status != 200:
+            decode(response.status, response.read(MAX_RESPONSE), bool)
+        index, leader = read_leader(core, path, call)
+        yield leader
+        while True:
+            call.sock = sock  # a read replaces it
+            call.check()
+            kind, event = _next_event(response)
+            if kind == "ERROR":
+                raise error_of(event)
+            # An event only triggers a read: the stream does not always carry the leader's value.
+            if kind == "GAP" or kind not in _QUEUE_EVENTS and int(event["index"]) > index:
+                index, leader = read_leader(core, path, call)
+                yield leader
+
+
+def _next_event(response: http.client.HTTPResponse) -> tuple[str, Json]:
+    kind = ""
+    while True:
+        line = response.readline(MAX_RESPONSE)
+        if not line.endswith(b"\n"):
+            raise NoResponse("the event stream ended")
+        field, _, value = line.partition(b":")
+        if field == b"event":
+            kind = value.strip().decode(errors="replace")
+        elif field == b"data":
+            try:
+                return kind, json.loads(value)
+            except json.JSONDecodeError:
+                raise BadResponse(f"invalid event {value[:100]!r}") from None

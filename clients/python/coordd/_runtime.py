@@ -1,0 +1,142 @@
+"""Threads, forks and signals, as the host program arranges them.
+
+The client shares state through single operations on built-in containers, not through mutexes. A
+mutex deadlocks when a signal handler re-enters the client, when a fork copies it while it is held,
+and when gevent or eventlet patches threads after its creation. For the same reasons, every
+primitive of `threading` and `socket` is looked up when it is used.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import os
+import signal
+import socket
+import sys
+import threading
+import time
+import traceback
+from types import FrameType
+from typing import Any, Callable, Optional
+
+from ._time import monotonic
+
+log = logging.getLogger("coordd")
+
+# The longest sleep between two checks of a lease. A timer does not count a suspend.
+POLL = 0.2
+
+_processes: dict[int, object] = {}
+_local = threading.local()
+
+if hasattr(os, "register_at_fork"):  # a child can get an ancestor's ID, as in a PID namespace
+    os.register_at_fork(after_in_child=_processes.clear)
+
+
+def process() -> object:
+    """Identifies this process, also after a fork that ran no Python hooks, as uWSGI's."""
+    pid = os.getpid()
+    return _processes.get(pid) or _processes.setdefault(pid, object())
+
+
+def running_loop() -> Optional[asyncio.AbstractEventLoop]:
+    return asyncio._get_running_loop()
+
+
+def caller() -> object:
+    """Identifies the running task, greenlet or thread. Unlike an ID, the result is not reused."""
+    loop = running_loop()
+    task = None if loop is None else asyncio.current_task(loop)
+    if task is not None:
+        return task
+    greenlet = sys.modules.get("greenlet")
+    if hasattr(greenlet, "getcurrent"):
+        current = getattr(greenlet, "getcurrent")()
+        if current.parent is not None:
+            return current
+    return vars(_local).setdefault("identity", object())
+
+
+def green_sockets() -> bool:
+    """Reports whether gevent or eventlet has patched `socket`."""
+    return socket.socket.__module__.startswith(("gevent", "eventlet"))
+
+
+def reraise_interrupt(err: BaseException) -> None:
+    """Raises err again if a signal handler raised it.
+
+    Its class does not tell: an alarm handler's TimeoutError is also a socket's timeout.
+    """
+    frames = [frame for frame, _ in traceback.walk_tb(err.__traceback__)]
+    if len(frames) < 2:
+        return
+    handlers = [getattr(signal.getsignal(n), "__code__", None) for n in range(1, signal.NSIG)]
+    for interrupted, frame in zip(frames, frames[1:]):
+        if any(frame.f_code is code for code in handlers) or _received(frame, interrupted):
+            raise err
+
+
+def _received(frame: FrameType, interrupted: FrameType) -> bool:
+    """Recognizes a handler that is wrapped or already uninstalled by its frame argument."""
+    for value in list(frame.f_locals.values()):
+        if value is interrupted or type(value) is tuple and any(v is interrupted for v in value):
+            return True
+    return False
+
+
+def spawn(target: Callable[[], object]) -> bool:
+    """Starts a daemon thread, and reports whether the interpreter allowed that."""
+    try:
+        threading.Thread(target=target, name="coordd", daemon=True).start()
+    except RuntimeError as err:  # no thread is available, or Python 3.12 is exiting
+        reraise_interrupt(err)
+        return False
+    return True
+
+
+class Flag:
+    """An event that is set once. Unlike threading.Event, it is safe in a signal handler."""
+
+    def __init__(self) -> None:
+        self.is_set = False
+        self._waiters: dict[Any, Optional[int]] = {}  # a green lock maps to its native thread
+
+    def set(self) -> None:
+        self.is_set = True
+        for waiter, thread in self._waiters.copy().items():
+            # A green lock cannot be released from another native thread. Its waiter polls.
+            if thread is None or thread == threading.get_native_id():
+                try:
+                    waiter.release()
+                except RuntimeError as err:  # a concurrent call has released it
+                    reraise_interrupt(err)
+
+    def wait(self, timeout: float = math.inf) -> bool:
+        end = monotonic() + timeout
+        while not self.is_set:
+            left = end - monotonic()
+            if left <= 0:
+                return False
+            self._block(min(left, POLL))
+        return True
+
+    def _block(self, timeout: float) -> None:
+        waiter = threading.Lock()
+        native = type(waiter).__module__ == "_thread"
+        if native and green_sockets():  # threads are not patched: a lock would block all greenlets
+            time.sleep(min(timeout, 0.005))
+            return
+        waiter.acquire()
+        try:
+            self._waiters[waiter] = None if native else threading.get_native_id()
+            if not self.is_set:
+                waiter.acquire(True, timeout)
+        finally:
+            self._waiters.pop(waiter, None)
+
+
+def sleep(duration: float) -> None:
+    """Sleeps although a test has mocked time.sleep."""
+    Flag().wait(duration)

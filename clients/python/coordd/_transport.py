@@ -1,0 +1,151 @@
+"""Requests to a cluster: retries, failover and timeouts."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import math
+import ssl
+import urllib.parse
+from typing import Callable, Mapping, Optional, TypeVar, Union
+
+from ._errors import OUTAGE, CoorddError, error
+from ._node import (CONNECT_TIMEOUT, FAILURES, BadResponse, Call, Json, Message, Mismatch, Node,
+                    NoResponse, reraise_foreign)
+from ._runtime import log
+from ._time import Instant, monotonic, now
+
+T = TypeVar("T")
+Params = Union[Json, Callable[[], Json]]  # a function is called for each attempt
+
+_OVERTIME = 1.0  # how long after the end of a wait its response may arrive
+_MAX_MISMATCHES = 3
+
+
+class Overdue(Exception):
+    """A wait has ended, and its node has not responded. A retry may have begun another wait."""
+
+
+class Transport:
+    """Sends idempotent requests to the node that responded last, and then to the others."""
+
+    def __init__(self, nodes: list[Node], headers: Mapping[str, str], common: Json,
+                 timeout: float) -> None:
+        self.nodes, self.timeout = nodes, timeout
+        self._headers, self._common = headers, common
+        self.current = 0  # modulo the number of nodes
+        # Waits outlast an outage only once a node was reached: a wrong address must fail.
+        self.reached = False
+
+    def message(self, method: str, path: str, params: Params,
+                headers: Optional[Mapping[str, str]] = None) -> Message:
+        fields = {**self._common, **(params() if callable(params) else params)}
+        headers = {**self._headers, **(headers or {})}
+        if method == "GET":
+            return Message(method, f"{path}?{urllib.parse.urlencode(fields)}", b"", headers)
+        return Message(method, path, json.dumps(fields).encode(), headers)
+
+    def send(self, call: Call, method: str, path: str, params: Params, parse: Callable[[Json], T],
+             *, headers: Optional[Mapping[str, str]] = None, timeout: Optional[float] = None,
+             wait: float = 0, ttl: float = 0) -> tuple[Instant, T]:
+        """Retries until a node responds. Returns when that attempt was sent, and its result.
+
+        A request with `wait` queues for a lock of `ttl`. Silence is normal during the wait, and
+        raises Overdue after it.
+        """
+        timeout = self.timeout if timeout is None else timeout
+        # A place in the queue survives its node if the retry arrives within the TTL.
+        per_attempt = min(ttl / 2, 20) if wait else min(max(timeout / 3, 0.25), self.timeout)
+        start = monotonic()
+        due = start + wait if wait else math.inf
+        end, retry_until = start + wait + timeout, start + timeout
+        failures = _Failures(len({node.url for node in self.nodes}))
+        unresolved, backoff, attempts, warned = call.unresolved, 0.01, 0, False
+        while True:
+            at = self.current
+            node, message = self.nodes[at % len(self.nodes)], self.message(
+                method, path, params, headers)
+            sent, began = now(), monotonic()
+            limit = max(0.001, min(per_attempt, end - began, max(0, due - began) + _OVERTIME))
+            failure: Exception
+            try:
+                result = node.exchange(call, limit, message, parse)
+                self.reached = True
+                return sent, result
+            except CoorddError as err:
+                reraise_foreign(err)
+                self.reached = self.reached or call.sent
+                if not err.retryable and err.code != "OUTCOME_UNKNOWN":
+                    raise
+                failure = err
+            except FAILURES as err:
+                reraise_foreign(err)
+                failure = err
+            call.check()
+            if failures.add(node.url, failure, call.sent):
+                self.reached = True
+            if self.current == at:
+                self.current = at + 1
+            time, silent = monotonic(), isinstance(failure, NoResponse)
+            if silent and time >= due:
+                raise Overdue
+            if wait and call.sent and (silent or time - began > CONNECT_TIMEOUT):
+                retry_until = time + timeout  # a node had the request until now
+            if time >= min(end, retry_until) or failures.permanent():
+                final = failures.error(method != "GET" and call.unresolved > unresolved)
+                if not wait or time >= due or not self.outlasts(final):
+                    raise final
+                if not warned:
+                    log.warning("wait for %s interrupted; retrying: %s", path, final)
+                    warned = True
+            attempts += 1
+            if attempts % len(self.nodes) == 0:
+                call.cancelled.wait(min(backoff, end - monotonic()))
+                backoff = min(2 * backoff, 0.5)
+
+    def outlasts(self, err: CoorddError) -> bool:
+        """Reports whether a wait continues after this error."""
+        return self.reached and err.code in OUTAGE
+
+
+class _Failures:
+    """The latest failure of a request at each node."""
+
+    def __init__(self, nodes: int) -> None:
+        self._nodes = nodes
+        self._latest: dict[str, Exception] = {}
+        self._accepted: set[str] = set()
+        self._mismatches = 0
+
+    def add(self, url: str, err: Exception, sent: bool) -> bool:
+        """Records a failure, and reports whether the node stopped after accepting the request."""
+        self._latest[url] = err
+        self._mismatches += isinstance(err, Mismatch)
+        if sent:
+            self._accepted.add(url)
+        return isinstance(err, ConnectionRefusedError) and url in self._accepted
+
+    def permanent(self) -> bool:
+        """Reports whether retries are pointless."""
+        return (len(self._latest) == self._nodes and all(map(_not_coordd, self._latest.values()))
+                and not 0 < self._mismatches < _MAX_MISMATCHES)
+
+    def error(self, maybe_executed: bool) -> CoorddError:
+        reasons = "; ".join(f"{url}: {err}" for url, err in self._latest.items())
+        for err in reversed(self._latest.values()):
+            if not isinstance(err, CoorddError):
+                continue
+            if maybe_executed and err.code not in ("TIMEOUT", "OUTCOME_UNKNOWN"):
+                return error("TIMEOUT", f"the request may have been executed: {reasons}", True)
+            return err
+        if all(map(_not_coordd, self._latest.values())):
+            return error("NOT_COORDD", f"no trusted coordd node responded: {reasons}")
+        return error("TIMEOUT", f"no node responded: {reasons}", True)
+
+
+def _not_coordd(err: Exception) -> bool:
+    if isinstance(err, http.client.BadStatusLine):
+        return not isinstance(err, http.client.RemoteDisconnected)
+    if isinstance(err, (ssl.SSLCertVerificationError, BadResponse)):
+        return True
+    return isinstance(err, ssl.SSLError) and getattr(err, "reason", "") == "WRONG_VERSION_NUMBER"
