@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 import secrets
-from typing import Mapping, NamedTuple, Optional, Union
+from typing import Callable, Mapping, NamedTuple, Optional, TypeVar, Union
 
 from . import _args
 from ._args import Duration, format_duration
@@ -16,6 +16,8 @@ from ._node import Call, Json, expect
 from ._runtime import process, reraise_interrupt, sleep
 from ._time import monotonic
 from ._transport import Overdue
+
+T = TypeVar("T")
 
 _MAX_WAIT = 3600.0  # of one request
 _IN_FLIGHT = 0.1  # a cancelled request may still arrive for this long; its withdrawal must follow
@@ -64,16 +66,17 @@ def make_spec(kind: str, name: str, wait: Optional[Duration], ttl: Optional[Dura
                 None if ttl is None else _args.seconds("ttl", ttl, 1), fields)
 
 
-def acquire(core: Core, spec: Spec, call: Call) -> Hold:
-    """Returns a valid hold. If this function raises, the caller holds and waits for nothing."""
-    hold = None
+def acquire(core: Core, spec: Spec, call: Call, wrap: Callable[[Hold], T]) -> T:
+    """Returns a wrapped hold. If this function raises, the caller holds and waits for nothing."""
+    acquirer = None
     try:
         with core.state().busy(), core.cancellable(call) as state:
-            hold = _Acquirer(core, state, spec, call).run()
-        return hold
+            acquirer = _Acquirer(core, state, spec, call)
+            hold = acquirer.run()
+        return wrap(hold)
     except BaseException:
-        if hold is not None:
-            hold.release(block=False)
+        if acquirer is not None and acquirer.hold is not None:
+            acquirer.hold.release(block=False)
         raise
 
 
@@ -82,6 +85,7 @@ class _Acquirer:
 
     def __init__(self, core: Core, state: State, spec: Spec, call: Call) -> None:
         self.core, self.state, self.spec, self.call = core, state, spec, call
+        self.hold: Optional[Hold] = None  # the latest, for cleanup after an interrupt
         self.ttl = core.ttl if spec.ttl is None else spec.ttl
         self.params: Json = {"ttl": format_duration(self.ttl), "keep_place": True,
                              "owner": core.owner(), **spec.params}
@@ -119,7 +123,7 @@ class _Acquirer:
                 if not isinstance(grant, Grant):
                     call.unresolved -= 1
                     raise grant
-                hold = Hold(self.core, self.state, path, self.ttl, grant)
+                hold = self.hold = Hold(self.core, self.state, path, self.ttl, grant)
                 if grant.expires_in == 0 and "key" in params:  # the job may have run since
                     hold.lose("its grant had expired on arrival")
                 else:

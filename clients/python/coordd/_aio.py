@@ -132,10 +132,15 @@ class _Canceller:
     def _task_cancelling(self) -> int:
         return int(getattr(self._task, "cancelling", int)())  # Python 3.11 and later
 
-    def _fire(self, _: LockLost) -> None:
+    def _fire(self, why: LockLost) -> None:
         task = self._task
-        if task is not None and task.get_loop() is running_loop():
+        if task is None:
+            return
+        loop = task.get_loop()
+        if loop is running_loop():
             self._fired = task.cancel()
+        elif not loop.is_closed():  # the loop is stopped, and may run again
+            loop.call_soon_threadsafe(self._fire, why)
 
     def stop(self) -> bool:
         """Reports whether the loss, and nothing else, has cancelled the task."""
@@ -202,12 +207,19 @@ class AsyncLock(BaseLock):
             """Python looks this method up before it calls __enter__."""
 
 
-def discard_hold(hold: Hold) -> None:
-    hold.release(block=False)
+def unwrapped(hold: Hold) -> Hold:
+    return hold
 
 
-async def acquire_async(core: Core, spec: Spec) -> Hold:
-    return await in_thread(lambda call: acquire(core, spec, call), discard_hold)
+def discard_hold(result: object) -> None:
+    """Releases a hold that its caller did not receive."""
+    if isinstance(result, Hold):
+        result.release(block=False)
+
+
+async def acquire_async(core: Core, spec: Spec, wrap: Callable[[Hold], L]) -> L:
+    # The lock is built in the event loop: Python 3.9's asyncio.Event needs one.
+    return wrap(await in_thread(lambda call: acquire(core, spec, call, unwrapped), discard_hold))
 
 
 async def enter_block(blocks: Blocks[L], site: Site, acquiring: Callable[[], Awaitable[L]]) -> L:
@@ -225,7 +237,7 @@ class Acquisition(Generic[L]):
         self._blocks: Blocks[L] = Blocks()
 
     async def _acquire(self) -> L:
-        return self._wrap(await acquire_async(self._core, self._spec))
+        return await acquire_async(self._core, self._spec, self._wrap)
 
     def __await__(self) -> Generator[Any, None, L]:
         return self._acquire().__await__()

@@ -136,7 +136,7 @@ class Client:
             limit=_args.integer("limit", limit, 1), count=_args.integer("count", count, 1)))
 
     def _acquire(self, spec: Spec) -> Lock:
-        return Lock(acquire(self._core, spec, Call()))
+        return acquire(self._core, spec, Call(), Lock)
 
     def mutex(self, name: str, wait: Optional[Duration] = None, ttl: Optional[Duration] = None,
               metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,

@@ -155,7 +155,8 @@ class Core:
             state.close_deadline = monotonic() + self.timeout
         for hold in holds:
             left = state.close_deadline - monotonic()
-            if left > 0:  # otherwise the TTL frees the lock
+            # A holder that released first frees the lock itself. After the deadline the TTL does.
+            if hold.lost() and left > 0:
                 hold.free(left)
             state.revoked.discard(hold)
         _await(lambda: all(by is closer for by in state.pending.copy().values()),

@@ -9,7 +9,7 @@ from typing import AsyncGenerator, Awaitable, Callable, Generator, Mapping, Opti
 
 from . import _args
 from ._acquire import Spec, acquire, make_spec
-from ._aio import Acquisition, AsyncLock, discard_hold, in_thread
+from ._aio import Acquisition, AsyncLock, discard_hold, in_thread, unwrapped
 from ._args import Duration, Value
 from ._core import Core
 from ._errors import OUTAGE, CoorddError, LockLost
@@ -91,13 +91,13 @@ class _BaseElection:
         return make_spec("elections", self.name, wait, ttl, metadata, max_hold, delay,
                          value=_args.encode(value))
 
-    def _win(self, spec: Spec, call: Call, pause: float) -> Hold:
+    def _win(self, spec: Spec, call: Call, pause: float, wrap: Callable[[Hold], T]) -> T:
         """Campaigns through any outage, even before the client has reached a node."""
         warned = False
         while True:
             call.cancelled.wait(pause)
             try:
-                return acquire(self._core, spec, call)
+                return acquire(self._core, spec, call, wrap)
             except CoorddError as err:
                 reraise_interrupt(err)
                 if err.code not in OUTAGE:
@@ -117,7 +117,7 @@ class Election(_BaseElection):
         """Waits to become the leader. The options and errors are those of Client.lock."""
         data = _args.value_bytes(value)
         spec = self._spec(data, wait, ttl, metadata, max_hold, delay)
-        return Leadership(acquire(self._core, spec, Call()), data)
+        return acquire(self._core, spec, Call(), lambda hold: Leadership(hold, data))
 
     def leader(self) -> Optional[Leader]:
         """Returns the current leader, or None."""
@@ -148,7 +148,7 @@ class Election(_BaseElection):
         with contextlib.closing(_Stopper(stop)) as stopper:
             while not stopper.requested():
                 try:
-                    hold = stopper.hold = self._win(spec, stopper.call, pause)
+                    leadership = self._win(spec, stopper.call, pause, lambda h: Leadership(h, data))
                 except CoorddError as err:
                     reraise_interrupt(err)
                     if err.code == "CLOSED" and stopper.requested():
@@ -156,13 +156,14 @@ class Election(_BaseElection):
                     raise
                 result = None
                 try:
-                    with Leadership(hold, data) as leadership:
+                    with leadership:
+                        stopper.hold = leadership._hold
                         if not stopper.requested():
                             result = fn(leadership)
                             _args.finished("run", result)
                     return result
                 except LockLost:
-                    if not hold.lost():  # the error is about another lock
+                    if not leadership._hold.lost():  # the error is about another lock
                         raise
                 if stopper.requested():
                     return result
@@ -246,7 +247,8 @@ class AsyncElection(_BaseElection):
                 return await _args.awaited(fn(leadership))
 
         while True:
-            hold = await in_thread(lambda call: self._win(spec, call, pause), discard_hold)
+            hold = await in_thread(lambda call: self._win(spec, call, pause, unwrapped),
+                                   discard_hold)
             try:
                 return await _in_child_task(lead(hold))
             except LockLost:

@@ -9,7 +9,7 @@ from typing import Awaitable, Callable, Generic, Optional, TypeVar, Union
 
 from . import _args
 from ._acquire import JobDone, Spec, acquire
-from ._aio import AsyncLock, discard_hold, finish_in_thread, in_thread
+from ._aio import AsyncLock, discard_hold, finish_in_thread, in_thread, unwrapped
 from ._args import Duration, format_duration
 from ._core import Core
 from ._errors import OUTAGE, CoorddError, error
@@ -99,22 +99,17 @@ class Once:
         self._key, self._warning = "", ""
 
     def run(self, fn: Callable[[Job], T]) -> JobResult[T]:
-        hold = self._begin(Call())
-        if not isinstance(hold, Hold):
-            return self._result(False, None, hold)
-        try:
-            job = Job(hold, self._key)
-            with job:
-                value = fn(job)
-                _args.finished("once", value)
-                return self._finish(hold, value)
-        finally:
-            hold.release()
+        job = self._begin(Call(), lambda hold: Job(hold, self._key))
+        if not isinstance(job, Job):
+            return self._result(False, None, job)
+        with job:
+            value = fn(job)
+            _args.finished("once", value)
+            return self._finish(job._hold, value)
 
     async def run_async(self, fn: Callable[[AsyncJob], Awaitable[T]],
                         cancel_on_loss: bool) -> JobResult[T]:
-        hold = await in_thread(self._begin,
-                               lambda got: discard_hold(got) if isinstance(got, Hold) else None)
+        hold = await in_thread(lambda call: self._begin(call, unwrapped), discard_hold)
         if not isinstance(hold, Hold):
             return self._result(False, None, hold)
         job = await AsyncJob(hold, self._key, cancel_on_loss).__aenter__()
@@ -132,7 +127,7 @@ class Once:
     def _result(self, ran: bool, value: Optional[T], mark: Optional[Mark]) -> JobResult[T]:
         return JobResult(ran, self._key, value, mark, self._warning or None)
 
-    def _begin(self, call: Call) -> Union[Hold, Mark, None]:
+    def _begin(self, call: Call, wrap: Callable[[Hold], T]) -> Union[T, Mark, None]:
         """Returns the job's lock, or its record if the job is done."""
         spec = self._spec
         end = math.inf if spec.wait is None else self._start + spec.wait
@@ -145,7 +140,7 @@ class Once:
         wait = max(0.001, end - monotonic()) if spec.wait else spec.wait
         try:
             return acquire(self._core, spec._replace(
-                wait=wait, params={**spec.params, "key": self._key}), call)
+                wait=wait, params={**spec.params, "key": self._key}), call, wrap)
         except JobDone as done:
             return _mark(done.mark)
 

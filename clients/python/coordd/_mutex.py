@@ -13,7 +13,6 @@ from ._args import Duration
 from ._blocks import Blocks, Site
 from ._core import Core
 from ._errors import Locked, WaitTimeout
-from ._hold import Hold
 from ._info import lock_info
 from ._lock import ASYNC_REMEDY, BaseLock, Lock
 from ._node import Call
@@ -69,12 +68,18 @@ class _BaseMutex(Generic[L]):
 
     def _acquire(self, spec: Spec) -> Lock:
         self._reject_deadlock(spec)
-        return Lock(acquire(self._core, spec, Call()))
+        return acquire(self._core, spec, Call(), Lock)
 
     async def _acquire_async(self, spec: Spec) -> AsyncLock:
         self._reject_deadlock(spec)
-        hold: Hold = await acquire_async(self._core, spec)
-        return AsyncLock(hold, self._cancel_on_loss)
+        return await acquire_async(self._core, spec,
+                                   lambda hold: AsyncLock(hold, self._cancel_on_loss))
+
+    def _remember(self, lock: BaseLock, by: object) -> None:
+        self._others[lock] = by
+        for old in self._others.copy():
+            if not old.valid() and not old._hold.lost():  # released through `current`
+                self._others.pop(old, None)
 
     def _to_release(self, by: object) -> L:
         lock = self._own(by)
@@ -119,7 +124,7 @@ class Mutex(_BaseMutex[Lock]):
         timeout defaults to the mutex's `wait`; -1 means no limit.
         """
         try:
-            self._others[self._acquire(self._terms(blocking, timeout))] = caller()
+            self._remember(self._acquire(self._terms(blocking, timeout)), caller())
         except (Locked, WaitTimeout) as err:
             reraise_interrupt(err)
             return False
@@ -174,7 +179,7 @@ class AsyncMutex(_BaseMutex[AsyncLock]):
 
     async def _acquire_for(self, by: object, spec: Spec) -> bool:
         try:
-            self._others[await self._acquire_async(spec)] = by
+            self._remember(await self._acquire_async(spec), by)
         except (Locked, WaitTimeout):
             return False
         return True

@@ -225,7 +225,7 @@ class Node:
         # socket.create_connection would swallow an OSError that a signal handler raises.
         failure = OSError(f"{self._host} has no address")
         for family, kind, protocol, _, address in socket.getaddrinfo(
-                self._host, self._port, type=socket.SOCK_STREAM):
+                self._host, self._port, 0, socket.SOCK_STREAM):
             try:
                 sock = call.sock = conn.sock = socket.socket(family, kind, protocol)
                 call.check()

@@ -90,8 +90,9 @@ def spawn(target: Callable[[], object]) -> bool:
     """Starts a daemon thread, and reports whether the interpreter allowed that."""
     try:
         threading.Thread(target=target, name="coordd", daemon=True).start()
-    except RuntimeError as err:  # no thread is available, or Python 3.12 is exiting
-        reraise_interrupt(err)
+    except RuntimeError as err:
+        if "new thread" not in str(err):  # no thread is available, or Python 3.12 is exiting
+            raise
         return False
     return True
 
