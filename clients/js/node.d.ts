@@ -20,7 +20,7 @@ declare const process: {
 }
 interface Buffer extends Uint8Array {
   equals(other: Uint8Array): boolean
-  toString(encoding?: 'base64' | 'base64url' | 'utf8'): string
+  toString(encoding?: 'base64' | 'base64url' | 'hex' | 'utf8'): string
 }
 declare const Buffer: {
   from(data: string | Uint8Array, encoding?: 'base64'): Buffer
