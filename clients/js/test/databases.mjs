@@ -64,7 +64,10 @@ export async function open(dialect, database) {
     const client = new pg.Client({ host: '127.0.0.1', port, user: 'root', database })
     client.on('error', () => {}) // the next query reports a disconnect
     await client.connect()
-    return { driver: 'pg', query: sql => client.query(sql), close: () => client.end() }
+    const ended = new Promise(resolve => client.once('end', resolve))
+    // In pg 8.8, end never settles if the server has already closed the connection.
+    const close = () => Promise.race([ended, client.end()])
+    return { driver: 'pg', query: sql => client.query(sql), close }
   }
   const mysql = load('mysql')
   if (!mysql) {

@@ -9,7 +9,7 @@ from __future__ import annotations
 import abc
 from collections.abc import Iterator
 
-from . import CoorddError
+from ._errors import CoorddError
 from ._fenceconn import Connection
 
 SAVEPOINT = "coordd_fence"

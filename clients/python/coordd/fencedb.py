@@ -19,7 +19,7 @@ import time
 from collections.abc import AsyncIterator, Iterator
 from typing import Any, Protocol
 
-from . import CoorddError, LockLost
+from ._errors import CoorddError, LockLost
 from ._fenceconn import Connection, run
 from ._fencesql import DIALECTS, Postgres, SQLite
 

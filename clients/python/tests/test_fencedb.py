@@ -410,8 +410,8 @@ class Arguments(Case):
         self.assertRaises(ValueError, FenceTable, "postgres", schema="s" * 64)
 
 
-class RealLocks(unittest.TestCase):
-    def test_locks_of_the_client(self):
+class RealLocks(Case):
+    async def test_locks_of_the_client(self):
         cluster = Cluster()
         self.addCleanup(cluster.close)
         client, db = cluster.connect(self, ttl=60), Database(self, "sqlite")
@@ -434,4 +434,8 @@ class RealLocks(unittest.TestCase):
         self.assertIsInstance(pickle.loads(pickle.dumps(raised.exception)), StaleFence)
         self.assertRaises(coordd.LockLost, write, lock)
         self.assertRaises(StaleFence, write, Hold("a", second.fence, "SHARED"))
-        self.assertEqual(db.log(), [second.fence, first.fence, lock.fence])
+        async with coordd.AsyncClient(cluster.addresses, ttl=60, timeout=30) as async_client:
+            leadership = await async_client.election("e").campaign("v")
+            write(leadership)
+        self.assertRaises(StaleFence, write, leadership)
+        self.assertEqual(db.log(), [second.fence, first.fence, lock.fence, leadership.fence])
