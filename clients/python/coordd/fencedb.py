@@ -22,6 +22,7 @@ from typing import Any, Protocol
 from ._errors import CoorddError, LockLost
 from ._fenceconn import Connection, run
 from ._fencesql import DIALECTS, Postgres, SQLite
+from ._time import monotonic
 
 __all__ = ["FenceTable", "Hold", "StaleFence", "FenceTableMissing", "TransactionEnded"]
 
@@ -232,7 +233,7 @@ class _Transaction:
 
     async def enter(self) -> None:
         """Retries until a transaction has passed the check. The caller's block has not run yet."""
-        deadline = time.monotonic() + _RETRY_SECONDS
+        deadline = monotonic() + _RETRY_SECONDS
         missing: FenceTableMissing | None = None
         while True:
             self.check.require_held()
@@ -252,7 +253,7 @@ class _Transaction:
     async def backoff(self, error: Exception, deadline: float) -> bool:
         """Waits and returns True if a retry may succeed."""
         if (isinstance(error, CoorddError) or not self.dialect.contended(error)
-                or time.monotonic() >= deadline):
+                or monotonic() >= deadline):
             return False
         if self.asynchronous:
             await asyncio.sleep(0.02)
@@ -302,7 +303,7 @@ class _Transaction:
         except BaseException as error:  # also if the block ignored an error in PostgreSQL
             await self.discard(error)
             raise
-        deadline = time.monotonic() + _RETRY_SECONDS
+        deadline = monotonic() + _RETRY_SECONDS
         try:
             if not still_open:
                 raise _ended()

@@ -412,6 +412,7 @@ class Arguments(Case):
 
 class RealLocks(Case):
     async def test_locks_of_the_client(self):
+        asyncio.get_running_loop().slow_callback_duration = 600  # the test blocks the loop
         cluster = Cluster()
         self.addCleanup(cluster.close)
         client, db = cluster.connect(self, ttl=60), Database(self, "sqlite")
