@@ -8,6 +8,7 @@ declare const process: {
   argv: string[]
   env: Record<string, string | undefined>
   pid: number
+  exitCode?: number
   on(event: string, listener: (...args: any[]) => void): void
   once(event: string, listener: (...args: any[]) => void): void
   off(event: string, listener: (...args: any[]) => void): void
@@ -67,6 +68,7 @@ declare module 'node:http' {
   }
   export interface ClientRequest {
     socket: Socket | null
+    reusedSocket: boolean
     on(event: 'error' | 'finish', listener: () => void): void
     on(event: 'socket', listener: (socket: Socket) => void): void
     destroy(reason?: Error): void

@@ -135,7 +135,7 @@ class Acquisition {
       })
     } catch (err) {
       const aborted = signals.some(signal => signal.aborted)
-      if (!attempts.uncertain && !(aborted && attempts.sent)) throw err
+      if (!attempts.uncertain && !(attempts.sent && (aborted || isRetryable(err)))) throw err
       const cancelled = context.track(
         sleep(inFlightDelay).then(() => context.release(target, identity)))
       if (err !== waitOverdue) throw err

@@ -7,7 +7,9 @@ const { Clocks } = require('./lease.cjs')
 const { perfHooks: { performance }, timers, vm } = require('./loader.cjs').builtins
 
 const { setTimeout, clearTimeout } = timers
-const monotonic = performance.now.bind(performance)
+
+/** @type {() => number} A stub replaces the method on the object, not on its prototype. */
+const monotonic = (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance)
 
 /** @type {() => number} A new context has the real Date, even if a fake is already installed. */
 const wallClock = /^function now\(\) \{\s*\[native code\]/.test(String(Date.now))

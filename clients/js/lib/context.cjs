@@ -39,7 +39,7 @@ class Context {
     this.#stopListening = closeOnSignals(signals, (signal, termination) => {
       const reason = new CoorddError(`the client is closed: received ${signal}`, { code: 'CLOSED' })
       this.#termination = termination
-      tolerateUncaught(reason)
+      tolerateUncaught(reason, Boolean(termination))
       return this.close(reason)
     })
   }
@@ -126,11 +126,15 @@ class Context {
     // A program that reacquires each lost lock would otherwise never exit.
     const holds = [...this.#holds].filter(hold => !hold.reacquiredAtExit)
     if (!holds.length) return
+    // Holders react in callbacks and in microtasks. Other `beforeExit` listeners run in between.
+    Promise.resolve().then(() => {
+      this.notifyingExit = true
+      process.nextTick(() => { this.notifyingExit = false }) // runs after all microtasks
+    })
     this.notifyingExit = true
     const releases = this.#revoke(holds, new Error('the process has no work left (beforeExit)'))
+    this.notifyingExit = false
     this.exitReleases = releases.then(() => { this.exitReleases = undefined })
-    // A tick that a microtask schedules runs after all other microtasks.
-    Promise.resolve().then(() => process.nextTick(() => { this.notifyingExit = false }))
   }
 
   /** No request can be sent during `exit`, so the locks expire after their TTL. */

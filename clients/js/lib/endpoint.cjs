@@ -55,25 +55,33 @@ class Endpoint {
 
   /**
    * @param {Message} message
-   * @param {number} timeout
+   * @param {{ connect: number, response: number }} timeouts both counted from now
    * @param {() => void} onSent called when the node may have received the request
    * @returns {Promise<any>}
    */
-  async send({ method, path, headers, body, matches, signals, background }, timeout, onSent) {
+  async send({ method, path, headers, body, matches, signals, background }, timeouts, onSent) {
     throwIfAborted(signals)
     const request = this.#protocol.request({ ...this.#target, method, path, headers })
     let timedOut = false
-    const timer = setTimeout(() => {
+    const expire = () => {
       timedOut = true
       request.destroy(attemptTimedOut)
-    }, timeout)
+    }
+    const timer = setTimeout(expire, timeouts.response)
+    const connectTimer = !request.reusedSocket && timeouts.connect < timeouts.response
+      ? setTimeout(expire, timeouts.connect)
+      : undefined
+    connectTimer?.unref()
     const abort = () => {
       if (request.socket && !request.socket.connecting) onSent() // 'finish' follows the write
       request.destroy()
     }
     for (const signal of signals) signal.addEventListener('abort', abort)
     request.on('error', () => {}) // an error can also arrive after the response has begun
-    request.on('finish', onSent)
+    request.on('finish', () => {
+      clearTimeout(connectTimer)
+      onSent()
+    })
     if (background) {
       timer.unref()
       request.on('socket', socket => socket.unref())
@@ -100,6 +108,7 @@ class Endpoint {
         { code: 'TIMEOUT', retryable: true, cause })
     } finally {
       clearTimeout(timer)
+      clearTimeout(connectTimer)
       for (const signal of signals) signal.removeEventListener('abort', abort)
     }
   }

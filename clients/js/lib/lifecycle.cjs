@@ -2,7 +2,7 @@
 
 'use strict'
 
-const { causedBy } = require('./errors.cjs')
+const { causedBy, warn } = require('./errors.cjs')
 const { os } = require('./loader.cjs').builtins
 
 /** @typedef {{ onBeforeExit(): void, onExit(): void }} Holder a client that holds locks */
@@ -50,8 +50,8 @@ async function terminate(signal, closers) {
   /** @type {Promise<void>} */
   const termination = new Promise(resolve => { survive = resolve })
   await Promise.allSettled(closers.map(close => close(signal, termination)))
-  if (!process.listenerCount(signal)) notifyExit() // death by a signal emits no 'exit'
-  const handled = process.listenerCount(signal) > 0
+  const handled = process.listenerCount(signal) > 0 // by a listener that was added meanwhile
+  if (!handled) notifyExit() // death by a signal emits no 'exit'
   process.kill(process.pid, signal)
   // The kernel ignores an unhandled signal to process 1, as in a container.
   if (!handled && process.pid === 1) process.exit(128 + os.constants.signals[signal])
@@ -103,20 +103,25 @@ function closeOnSignals(signals, close) {
   }
 }
 
-/** @type {Error[]} */
-const shutdownErrors = []
+/** @type {{ reason: Error, terminating: boolean }[]} */
+const shutdowns = []
 
 /**
  * Keeps an error that a signal caused from crashing the shutdown if the program does not catch it,
  * as with a top-level `await c.lock(…)`. Every other uncaught error has its usual effect.
- * @param {Error} error
+ * @param {Error} reason with which the client was closed
+ * @param {boolean} terminating whether the signal will end the process
  */
-function tolerateUncaught(error) {
-  if (shutdownErrors.push(error) > 1) return
+function tolerateUncaught(reason, terminating) {
+  if (shutdowns.push({ reason, terminating }) > 1) return
   process.on('uncaughtExceptionMonitor', err => {
-    if (shutdownErrors.some(cause => causedBy(err, cause))) {
-      process.once('uncaughtException', () => {})
-    }
+    const shutdown = shutdowns.find(each => causedBy(err, each.reason))
+    if (!shutdown) return
+    process.once('uncaughtException', () => {})
+    if (shutdown.terminating || err === shutdown.reason) return
+    // Work under a lock was interrupted, so the process must not report success.
+    warn('COORDD_SHUTDOWN', `uncaught error during the shutdown: ${err.stack}`)
+    process.exitCode ||= 1
   })
 }
 

@@ -90,6 +90,7 @@ class Transport {
     const { retryFor = wait } = request
     let { attemptTimeout = this.timeout / 3 } = request
     const maxAttemptTimeout = 4 * attemptTimeout
+    let connectTimeout = this.timeout / 3 // an unreachable node must not use up a wait's timeout
     let start = monotonic()
     let end = start + timeout + retryFor
     const outageEnd = start + retryFor
@@ -107,7 +108,8 @@ class Transport {
       try {
         const message = this.#message(method, path, request)
         const sent = now()
-        const value = await this.#endpoints[index].send(message, limit, onSent)
+        const timeouts = { connect: wait ? connectTimeout : limit, response: limit }
+        const value = await this.#endpoints[index].send(message, timeouts, onSent)
         return { value, sent, received: now() }
       } catch (err) {
         if (!(err instanceof CoorddError && (err.retryable || err.code === 'NOT_COORDD'))) throw err
@@ -129,6 +131,7 @@ class Transport {
           start += paused
           end += paused
           if (!wait) attemptTimeout = Math.min(2 * attemptTimeout, maxAttemptTimeout)
+          else if (!delivered) connectTimeout = Math.min(2 * connectTimeout, this.timeout)
         }
         if (wait && delivered) {
           start = rejected || cause === attemptTimedOut ? failed : start + failed - began

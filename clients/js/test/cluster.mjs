@@ -1,5 +1,6 @@
-// Real nodes for tests: a cluster that `coordd dev` runs.
+// Test helpers: real nodes that `coordd dev` runs, and child processes.
 
+import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
@@ -7,52 +8,75 @@ import net from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { connect } from '../coordd.mjs'
 
-export const binary = process.env.COORDD ?? fileURLToPath(new URL('../../../bin/coordd', import.meta.url))
+export const packageDir = fileURLToPath(new URL('..', import.meta.url))
+export const binary = process.env.COORDD ?? join(packageDir, '../../bin/coordd')
 
 export const sleep = ms => new Promise(resolve => setTimeout(resolve, ms))
 
-/** until waits for something to be so, and says what did not become so. */
-export async function until(what, ask, limit = 60_000) {
-  for (const end = Date.now() + limit; ;) {
-    const answer = await ask()
-    if (answer) return answer
-    if (Date.now() > end) throw new Error(`in ${limit} ms it did not come to this: ${what}`)
+/** Resolves when the signal is aborted. */
+export const aborted = async signal => { if (!signal.aborted) await once(signal, 'abort') }
+
+/** Polls until the condition returns a truthy value, and returns that value. */
+export async function until(what, condition, timeout = 60_000) {
+  for (const end = Date.now() + timeout; ;) {
+    const value = await condition()
+    if (value) return value
+    if (Date.now() > end) throw new Error(`timed out after ${timeout} ms waiting until ${what}`)
     await sleep(20)
   }
 }
 
-/** freePorts finds n ports in a row that nobody has. */
+/** Returns the first of n consecutive free ports. */
 export async function freePorts(n) {
   for (;;) {
     const first = 20_000 + Math.floor(Math.random() * 10_000)
-    const servers = Array.from({ length: n }, (_, i) => net.createServer().listen(first + i, '127.0.0.1'))
-    const free = await Promise.all(servers.map(s => Promise.race([once(s, 'listening').then(() => true), once(s, 'error').then(() => false)]).catch(() => false)))
-    await Promise.all(servers.map(s => new Promise(resolve => s.close(resolve))))
-    if (free.every(Boolean)) return first
+    const servers = Array.from({ length: n },
+      (_, i) => net.createServer().listen(first + i, '127.0.0.1'))
+    const results = await Promise.allSettled(servers.map(server => once(server, 'listening')))
+    await Promise.all(servers.map(server => new Promise(resolve => server.close(resolve))))
+    if (results.every(({ status }) => status === 'fulfilled')) return first
   }
 }
 
-/** program runs JavaScript in a process of its own. Its arguments are the nodes' addresses, and args. */
-export function program(t, { addresses }, text, ...args) {
-  const head = `import { connect } from ${JSON.stringify(new URL('../coordd.mjs', import.meta.url))}; const [, addresses, ...args] = process.argv;`
-  return run(t, process.execPath, ['--input-type=module', '-e', head + text, addresses.join(), ...args])
-}
-
-/** run starts a program, and ends it after the test. */
+/** Starts a process, and ends it after the test. `ended` resolves to its signal or exit code. */
 export function run(t, command, args, options = {}) {
   const child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe'], ...options })
-  child.said = ''
-  for (const stream of [child.stdout, child.stderr]) stream?.setEncoding('utf8').on('data', text => { child.said += text })
-  child.ended = new Promise(resolve => child.on('close', (code, signal) => resolve(signal ?? code)))
+  child.output = ''
+  for (const stream of [child.stdout, child.stderr]) {
+    stream?.setEncoding('utf8').on('data', text => { child.output += text })
+  }
+  let closed = false
+  child.ended = once(child, 'close').then(([code, signal]) => {
+    closed = true
+    return signal ?? code
+  })
+  child.prints = text => until(`the process prints ${text}`,
+    () => child.output.includes(text) || closed && assert.fail(child.output))
   t.after(async () => {
-    if (child.exitCode === null && child.signalCode === null) {
-      child.kill('SIGCONT')
-      child.kill('SIGTERM')
-    }
+    child.kill('SIGCONT')
+    child.kill('SIGTERM')
     await child.ended
   })
   return child
+}
+
+/** Waits for a process to end with the given status, and returns its output. */
+export async function outputOf(child, status = 0) {
+  assert.equal(await child.ended, status, child.output)
+  return child.output.trimEnd()
+}
+
+export const environment = ({ addresses }) =>
+  ({ ...process.env, COORDD_HTTP_URL: addresses.join() })
+
+/** Runs an ES module in a process of its own, with `connect`, `args` and the nodes' addresses. */
+export function program(t, nodes, source, ...args) {
+  const head = `import { connect } from '${new URL('../coordd.mjs', import.meta.url)}'
+    const args = process.argv.slice(1);`
+  return run(t, process.execPath, ['--input-type=module', '-e', head + source, ...args],
+    { env: environment(nodes) })
 }
 
 export function directory(t) {
@@ -61,83 +85,79 @@ export function directory(t) {
   return dir
 }
 
-/** cluster starts three nodes. */
-export async function cluster(t) {
-  const dir = directory(t)
+/** Returns a client that is closed after the test. */
+export function client(t, addresses, options) {
+  const c = connect(addresses, { timeout: 30, ...options })
+  t.after(() => c.close())
+  return c
+}
+
+/** Waits until the queue of a lock has the given length. */
+export const queued = (c, name, length = 1) =>
+  until(`${length} wait for ${name}`, async () => (await c.lockInfo(name)).waiting === length)
+
+/** Collects this process's warnings with the given code during the test. */
+export function warnings(t, code) {
+  const messages = []
+  const listener = warning => { if (warning.code === code) messages.push(warning.message) }
+  process.on('warning', listener)
+  t.after(() => process.off('warning', listener))
+  return messages
+}
+
+export async function cluster(t, size = 3) {
+  const dir = mkdtempSync(join(tmpdir(), 'coordd-js-'))
   const file = join(dir, 'dev.json')
-  const port = await freePorts(6)
-  const dev = run(t, binary, ['dev', '--data-dir', dir, '--http-port', port, '--nats-port', port + 3])
-  await until('three nodes run', () => {
-    if (dev.exitCode !== null) throw new Error(dev.said)
+  const port = await freePorts(2 * size)
+  const dev = run(t, binary,
+    ['dev', '--nodes', size, '--data-dir', dir, '--http-port', port, '--nats-port', port + size])
+  t.after(() => rmSync(dir, { recursive: true, force: true }))
+  await until('the nodes are ready', () => {
+    if (dev.exitCode !== null) throw new Error(dev.output)
     return existsSync(file)
   })
-  const addresses = JSON.parse(readFileSync(file, 'utf8')).nodes.map(n => n.http_url)
+  const addresses = JSON.parse(readFileSync(file, 'utf8')).nodes.map(node => node.http_url)
+
+  /** Returns the response of the first node that succeeds, or undefined. */
+  async function api(path, method = 'GET') {
+    for (const address of addresses) {
+      const options = { method, signal: AbortSignal.timeout(5000) }
+      const response = await fetch(`${address}/api/v1${path}`, options).catch(() => undefined)
+      if (response?.ok) return response.json()
+    }
+  }
+  const status = async () => (await api('/status'))?.nodes ?? []
+
+  /** Waits until all nodes are reachable, and returns their process IDs. */
+  const pids = () => until('all nodes are reachable', async () => {
+    const nodes = (await status()).filter(node => node.reachable)
+    return nodes.length === size && nodes.map(node => Number(node.pid))
+  })
+
   return {
     addresses,
-    /** api asks one of the nodes, whichever answers. */
-    async api(path) {
-      for (const address of addresses) {
-        const answer = await fetch(`${address}/api/v1${path}`, { signal: AbortSignal.timeout(5000) }).catch(() => undefined)
-        if (answer?.ok) return answer.json()
-      }
+    api,
+    pids,
+    /** Ends a hold at once, without notifying its holder. */
+    async forceRelease({ name, fence }) {
+      assert(await api(`/locks/${name}/force-release?now=true&fence=${fence}&reason=test`, 'POST'))
     },
-    /** kill kills the leader, and returns when there is another one. */
+    /** Kills the leader, and waits for its successor. */
     async killLeader() {
-      const leader = await until('there is a leader', async () => (await this.api('/status'))?.nodes.find(n => n.role === 'leader'))
-      process.kill(Number(leader.pid), 'SIGKILL')
-      await until('another node leads', async () => (await this.api('/status'))?.nodes.some(n => n.role === 'leader' && n.pid !== leader.pid))
+      const findLeader = async () => (await status()).find(node => node.role === 'leader')
+      const { pid } = await until('there is a leader', findLeader)
+      process.kill(Number(pid), 'SIGKILL')
+      await until('another node leads', async () => ((await findLeader())?.pid ?? pid) !== pid)
     },
-    /** pids returns the processes of all nodes, once all are there. */
-    async pids() {
-      const all = await until('all nodes are there', async () => {
-        const nodes = (await this.api('/status'))?.nodes ?? []
-        return nodes.length === 3 && nodes.every(n => n.reachable) && nodes
-      })
-      return all.map(n => Number(n.pid))
-    },
-    /** pause stops all nodes for a while. */
-    async pause(ms) {
-      const pids = await this.pids()
-      for (const pid of pids) process.kill(pid, 'SIGSTOP')
+    /** Stops all nodes while `during` runs. */
+    async pause(during) {
+      const all = await pids()
+      for (const pid of all) process.kill(pid, 'SIGSTOP')
       try {
-        await sleep(ms)
+        await during()
       } finally {
-        for (const pid of pids) process.kill(pid, 'SIGCONT')
+        for (const pid of all) process.kill(pid, 'SIGCONT')
       }
     },
   }
-}
-
-/** between passes requests on to a node, and no answer back: it breaks the connection instead ('cut'), or says nothing ('keep'). */
-export async function between(t, address, how) {
-  const { hostname, port } = new URL(address)
-  const open = new Set()
-  const proxy = { answers: 0, only: '' } // answers pass unless their request has this text
-  const server = net.createServer(here => {
-    const there = net.connect(port, hostname)
-    let asked = '' // since the last answer that passed
-    here.on('data', data => { asked += data }).pipe(there)
-    there.on('data', data => {
-      if (!asked.includes(proxy.only)) {
-        asked = ''
-        return here.write(data)
-      }
-      proxy.answers++
-      if (how === 'cut') here.destroy()
-    })
-    for (const [end, other] of [[here, there], [there, here]]) {
-      open.add(end)
-      end.on('error', () => {}).on('close', () => {
-        open.delete(end)
-        other.destroy()
-      })
-    }
-  }).listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  t.after(async () => {
-    for (const end of open) end.destroy()
-    await new Promise(resolve => server.close(resolve))
-  })
-  proxy.address = `http://127.0.0.1:${server.address().port}`
-  return proxy
 }

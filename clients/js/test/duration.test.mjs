@@ -1,29 +1,56 @@
 // Durations keep the value that the caller or the node wrote.
 
 import assert from 'node:assert/strict'
-import { once } from 'node:events'
-import { createServer } from 'node:http'
 import { test } from 'node:test'
-import { connect, Locked, milliseconds } from '../coordd.mjs'
+import { Locked, milliseconds } from '../coordd.mjs'
+import { client, warnings } from './cluster.mjs'
+import { rejection, scriptedNode } from './servers.mjs'
+
+async function setup(t, options) {
+  const node = await scriptedNode(t, () => rejection(423, 'LOCKED'))
+  const c = client(t, node.address, options)
+  const paramsOf = async options => {
+    await assert.rejects(c.tryLock('x', options), Locked)
+    return node.sent('POST').at(-1).params
+  }
+  return { c, paramsOf }
+}
 
 test('durations of responses are never rounded up', () => {
-  for (const [text, want] of Object.entries({ '0s': 0, '15s': 15000, '1.14s': 1140, '2.007s': 2007, '0.999999999s': 999 })) {
-    assert.equal(milliseconds(text), want, text)
-  }
+  const cases = { '0s': 0, '15s': 15000, '1.14s': 1140, '2.007s': 2007, '0.999999999s': 999 }
+  for (const [text, want] of Object.entries(cases)) assert.equal(milliseconds(text), want, text)
 })
 
 test('durations of requests are exact', async t => {
-  let sent
-  const server = createServer(async (request, response) => {
-    let body = ''
-    for await (const part of request) body += part
-    if (request.method === 'POST') sent = JSON.parse(body)
-    response.writeHead(423, { Connection: 'close' }).end('{"error":{"code":"LOCKED","message":"held","retryable":false}}')
-  })
-  await once(server.listen(0, '127.0.0.1'), 'listening')
-  t.after(() => server.close())
-  const c = connect(`http://127.0.0.1:${server.address().port}`)
-  t.after(() => c.close())
-  await assert.rejects(c.tryLock('x', { ttl: 2.007, maxHold: 1.14, delay: 1e-7 }), Locked)
-  assert.deepEqual([sent.ttl, sent.max_hold, sent.delay, sent.wait], ['2007ms', '1140ms', '1ms', '0ms'])
+  const { paramsOf } = await setup(t, { ttl: '1m', timeout: '30s' })
+  assert.equal((await paramsOf({})).ttl, '60000ms')
+  for (const [value, ms] of [
+    [2.007, 2007], [1.14, 1140], [1e-7, 1], ['2.007s', 2007], ['500ms', 500], ['.5s', 500],
+    ['1h30m', 5_400_000], ['35d', 3_024_000_000], ['1500us', 2], ['1ns', 1],
+  ]) {
+    const sent = await paramsOf({ ttl: value, maxHold: value, delay: value })
+    assert.deepEqual([sent.ttl, sent.max_hold, sent.delay], Array(3).fill(`${ms}ms`), `${value}`)
+  }
+})
+
+test('invalid durations are rejected', async t => {
+  const { c } = await setup(t)
+  for (const option of ['wait', 'ttl', 'maxHold', 'delay']) {
+    for (const value of ['10', '', 's', '5 s', '-1s', '1h30', '5sec', '1.s', null, NaN, -1, 10n]) {
+      await assert.rejects(c.lock('x', { [option]: value }),
+        RegExp(`^TypeError: ${option} is a number of seconds or a string`))
+    }
+  }
+})
+
+test('a number that looks like milliseconds causes one warning', async t => {
+  const messages = warnings(t, 'COORDD_DURATION')
+  const { paramsOf } = await setup(t)
+  for (const ttl of [15, 600, 1800, 3600, 86_400, '30000s']) await paramsOf({ ttl })
+  assert.deepEqual(messages, [])
+  for (let i = 0; i < 2; i++) assert.equal((await paramsOf({ ttl: 30000 })).ttl, '30000000ms')
+  assert.equal(messages.length, 1)
+  assert.match(messages[0], /^ttl: 30000 is read as seconds \(about 8 hours\).* '30s'/)
+  await (await setup(t, { timeout: 5000 })).paramsOf({ maxHold: 60000 })
+  assert.deepEqual(messages.map(text => text.split(':')[0]), ['ttl', 'timeout', 'maxHold'])
 })

@@ -1,11 +1,12 @@
-// The table of cases that the clients in all languages pass.
+// The table of lease cases that the clients in all languages pass.
 
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { Clocks, Lease, milliseconds } from '../coordd.mjs'
 
-const { cases } = JSON.parse(readFileSync(new URL('../../testdata/lease.json', import.meta.url), 'utf8'))
+const table = new URL('../../testdata/lease.json', import.meta.url)
+const { cases } = JSON.parse(readFileSync(table, 'utf8'))
 assert(cases.length > 0)
 
 for (const { what, steps } of cases) {

@@ -1,27 +1,45 @@
-// How the types look to a program: tsc checks it, and nobody runs it.
+// How an ES module uses the types. tsc checks this file; it is never run.
 
-import { connect, Locked, type Lock } from 'coordd'
+import { connect, CoorddError, Locked, type Leader, type Lock } from 'coordd'
+import { required } from './types.cjs'
 
-const c = connect(['http://127.0.0.1:8411'], { user: 'payments', password: 'secret', signals: ['SIGTERM'] })
+const c = connect(['http://127.0.0.1:8411'], { user: 'payments', ttl: '30s', signals: ['SIGTERM'] })
 const lock: Lock = await c.lock('orders/42', { wait: 10, metadata: { job: 'invoices' } })
-lock.onLost(why => { why.code.toUpperCase() })
-const fence: bigint = lock.fence
-const signal: AbortSignal = lock.signal
-const number: bigint = await c.sequence('orders').next()
+lock.onLost(reason => { reason.code.toUpperCase() })
+export const fence: bigint = lock.fence
+export const signal: AbortSignal = lock.signal
+export const numbers: bigint[] = [await c.sequence('orders').next(), await c.snowflake().next()]
 try {
   await c.tryLock('orders/42')
 } catch (err) {
   if (err instanceof Locked) err.details?.holder.toUpperCase()
+  if (err instanceof CoorddError) err.result?.key.toUpperCase()
 }
 await lock[Symbol.asyncDispose]()
-export { fence, number, signal }
 
-await c.lock('orders/42', { wait: '10s' })
+export const shared: Lock = await required
+export const direct: boolean = await connect().withLock('x', signal => signal.aborted)
+export const awaited: bigint = await c.withLock('x', { wait: '1m' }, async (_, held) => held.fence)
+
+const election = c.election('scheduler')
+export const text: string | null = await election.run('a', (_, leadership) => leadership.text)
+export const leaders: (Leader | null)[] = [await election.leader()]
+for await (const leader of election.observe({ signal })) leaders.push(leader)
+
+const result = await c.once('x', { cron: '@daily', timezone: 'UTC' }, (_, job) => job.key)
+if (result.ran) result.value.toUpperCase()
+
+// @ts-expect-error: a job that did not run has no value
+result.value.toUpperCase()
+// @ts-expect-error: a job has only one of key, per and cron
+await c.once('x', { key: 'k', per: '1d' }, () => {})
+// @ts-expect-error: a duration is a number or a string
+await c.lock('orders/42', { wait: 10n })
 // @ts-expect-error: there is no such option
 await c.lock('orders/42', { tll: 5 })
-// @ts-expect-error: a name is a text
+// @ts-expect-error: a name is a string
 await c.lock(42)
-// @ts-expect-error: a lock is not made by the program
+// @ts-expect-error: only the client creates locks
 new Lock()
-// @ts-expect-error: fences may be above 2^53
-const small: number = lock.fence
+// @ts-expect-error: fences may exceed 2^53
+export const small: number = lock.fence

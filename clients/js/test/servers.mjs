@@ -1,0 +1,80 @@
+// Test helpers: scripted nodes, and proxies that lose responses.
+
+import { once } from 'node:events'
+import http from 'node:http'
+import net from 'node:net'
+
+/** Starts a server on loopback, ends it after the test, and returns its address. */
+export async function listen(t, server) {
+  const sockets = new Set()
+  server.on('connection', socket => sockets.add(socket))
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  t.after(() => {
+    server.close()
+    for (const socket of sockets) socket.destroy()
+  })
+  return `http://127.0.0.1:${server.address().port}`
+}
+
+export const rejection = (status, code, retryable = false) =>
+  [status, { error: { code, message: code, retryable } }]
+
+export const grant = (name, fields) =>
+  [200, { name, mode: 'EXCLUSIVE', fence: '7', token: 'SECRET', expires_in: '60s', ...fields }]
+
+export const released = name => [200, { name, state: 'RELEASED' }]
+
+/**
+ * Starts a scripted node. `script` receives each request and its number among those with the same
+ * method, from 1. It returns [status, document], or 'reset' to break the connection.
+ */
+export async function scriptedNode(t, script) {
+  const requests = []
+  const sent = method => requests.filter(request => request.method === method)
+  const address = await listen(t, http.createServer(async (incoming, response) => {
+    let body = ''
+    try {
+      for await (const chunk of incoming) body += chunk
+    } catch {
+      return // the client has cancelled the request
+    }
+    const url = new URL(incoming.url, 'http://127.0.0.1')
+    const request = {
+      method: incoming.method,
+      path: url.pathname.slice('/api/v1'.length),
+      key: incoming.headers['idempotency-key'],
+      params: { ...Object.fromEntries(url.searchParams), ...JSON.parse(body || '{}') },
+    }
+    requests.push(request)
+    const result = await script(request, sent(request.method).length)
+    if (result === 'reset') response.destroy()
+    else response.writeHead(result[0]).end(JSON.stringify(result[1]))
+  }))
+  return { address, sent }
+}
+
+/**
+ * Forwards requests to a node. It loses the response to each request that contains `proxy.only`:
+ * by breaking the connection ('reset'), or by staying silent ('silent').
+ */
+export async function lossyProxy(t, address, how) {
+  const { hostname, port } = new URL(address)
+  const proxy = { lost: 0, only: '' }
+  proxy.address = await listen(t, net.createServer(downstream => {
+    const upstream = net.connect(port, hostname)
+    let request = ''
+    downstream.on('data', data => { request += data }).pipe(upstream)
+    upstream.on('data', data => {
+      if (!request.includes(proxy.only)) {
+        request = ''
+        downstream.write(data)
+        return
+      }
+      proxy.lost++
+      if (how === 'reset') downstream.destroy()
+    })
+    downstream.on('error', () => {}).on('close', () => upstream.destroy())
+    upstream.on('error', () => {}).on('close', () => downstream.destroy())
+  }))
+  return proxy
+}
