@@ -15,6 +15,17 @@ export const binary = process.env.COORDD ?? join(packageDir, '../../bin/coordd')
 
 export const sleep = ms => new Promise(resolve => setTimeout(resolve, ms))
 
+const cleanups = new WeakMap()
+
+/** Runs a cleanup after the test, in reverse order, so that clients end before their nodes. */
+export function defer(t, cleanup) {
+  if (!cleanups.has(t)) {
+    cleanups.set(t, [])
+    t.after(async () => { for (const next of cleanups.get(t)) await next() })
+  }
+  cleanups.get(t).unshift(cleanup)
+}
+
 /** Resolves when the signal is aborted. */
 export const aborted = async signal => { if (!signal.aborted) await once(signal, 'abort') }
 
@@ -54,7 +65,7 @@ export function run(t, command, args, options = {}) {
   })
   child.prints = text => until(`the process prints ${text}`,
     () => child.output.includes(text) || closed && assert.fail(child.output))
-  t.after(async () => {
+  defer(t, async () => {
     child.kill('SIGCONT')
     child.kill('SIGTERM')
     await child.ended
@@ -81,14 +92,14 @@ export function program(t, nodes, source, ...args) {
 
 export function directory(t) {
   const dir = mkdtempSync(join(tmpdir(), 'coordd-js-'))
-  t.after(() => rmSync(dir, { recursive: true, force: true }))
+  defer(t, () => rmSync(dir, { recursive: true, force: true }))
   return dir
 }
 
 /** Returns a client that is closed after the test. */
 export function client(t, addresses, options) {
   const c = connect(addresses, { timeout: 30, ...options })
-  t.after(() => c.close())
+  defer(t, () => c.close())
   return c
 }
 
@@ -101,17 +112,16 @@ export function warnings(t, code) {
   const messages = []
   const listener = warning => { if (warning.code === code) messages.push(warning.message) }
   process.on('warning', listener)
-  t.after(() => process.off('warning', listener))
+  defer(t, () => process.off('warning', listener))
   return messages
 }
 
 export async function cluster(t, size = 3) {
-  const dir = mkdtempSync(join(tmpdir(), 'coordd-js-'))
+  const dir = directory(t)
   const file = join(dir, 'dev.json')
   const port = await freePorts(2 * size)
   const dev = run(t, binary,
     ['dev', '--nodes', size, '--data-dir', dir, '--http-port', port, '--nats-port', port + size])
-  t.after(() => rmSync(dir, { recursive: true, force: true }))
   await until('the nodes are ready', () => {
     if (dev.exitCode !== null) throw new Error(dev.output)
     return existsSync(file)

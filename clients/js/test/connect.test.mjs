@@ -51,7 +51,7 @@ test('a user, a password and a CA', { timeout: 180_000 }, async t => {
     --node-tls-cert pki/n1.crt --node-tls-key pki/n1.key --node-tls-ca pki/ca.crt
     --http-listen 127.0.0.1:${port} --nats-listen 127.0.0.1:${port + 1}
     --peer-listen 127.0.0.1:${port + 2}`
-  const node = run(t, binary, ['serve', ...flags.split(/\s+/)], { cwd })
+  run(t, binary, ['serve', ...flags.split(/\s+/)], { cwd })
 
   const address = `https://127.0.0.1:${port}`
   const valid = { user: 'payments', password: 'secret:ä', ca: `${cwd}/pki/ca.crt`, timeout: 60 }
@@ -75,6 +75,4 @@ test('a user, a password and a CA', { timeout: 180_000 }, async t => {
   }
   assert.throws(() => connect(`http://127.0.0.1:${port}`, valid), /for addresses with https/)
   assert.throws(() => connect(address, { ca: `${cwd}/none` }), /ENOENT/)
-  node.kill()
-  await node.ended
 })

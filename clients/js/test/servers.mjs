@@ -3,13 +3,14 @@
 import { once } from 'node:events'
 import http from 'node:http'
 import net from 'node:net'
+import { defer } from './cluster.mjs'
 
 /** Starts a server on loopback, ends it after the test, and returns its address. */
 export async function listen(t, server) {
   const sockets = new Set()
   server.on('connection', socket => sockets.add(socket))
   await once(server.listen(0, '127.0.0.1'), 'listening')
-  t.after(() => {
+  defer(t, () => {
     server.close()
     for (const socket of sockets) socket.destroy()
   })
