@@ -43,7 +43,8 @@ class Hold {
   #headers
   #lease = new Lease()
   #length = 0 // of the lease, according to the last response
-  #controller = pollingController(() => this.remaining())
+  /** @type {AbortController | undefined} created on demand: a signal is expensive */
+  #controller
   /** @type {unknown} */
   #renewalError
   #renewing = false
@@ -74,7 +75,14 @@ class Hold {
     this.#extend(grant)
   }
 
-  get signal() { return this.#controller.signal }
+  get signal() {
+    if (!this.#controller) {
+      this.#controller = pollingController(() => this.remaining())
+      if (this.ended) this.#controller.abort(this.ended)
+    }
+    return this.#controller.signal
+  }
+
   get lost() { return !this.remaining() && this.ended?.code === 'NOT_HELD' }
 
   /**
@@ -168,7 +176,7 @@ class Hold {
     this.ended = reason
     clearTimeout(this.#timer)
     this.#context.remove(this)
-    this.#controller.abort(reason)
+    this.#controller?.abort(reason)
   }
 
   #endAsReleased() {

@@ -26,7 +26,7 @@ class Lock {
   get lost() { return this.#hold.lost }
   valid() { return this.#hold.remaining() > 0 }
   remaining() { return this.#hold.remaining() / 1000 }
-  check() { this.signal.throwIfAborted() }
+  check() { if (!this.valid()) throw this.#hold.ended }
   release() { return this.#hold.release() }
 
   /** @param {(reason: import('../coordd.cjs').LockLost) => void} callback */

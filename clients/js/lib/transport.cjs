@@ -104,11 +104,11 @@ class Transport {
       const limit = Math.min(
         attemptTimeout, start + timeout - began, end - began,
         Math.max(0, waitEnd - began) + waitGrace)
+      const timeouts = { connect: wait ? Math.min(connectTimeout, limit) : limit, response: limit }
       const sentBefore = attempts.sent
       try {
         const message = this.#message(method, path, request)
         const sent = now()
-        const timeouts = { connect: wait ? connectTimeout : limit, response: limit }
         const value = await this.#endpoints[index].send(message, timeouts, onSent)
         return { value, sent, received: now() }
       } catch (err) {
@@ -124,17 +124,18 @@ class Transport {
           attempts.uncertain = true
           if (err.retryable) uncertainError = err
         }
-        if (cause === attemptTimedOut) {
-          if (delivered && failed >= waitEnd) throw waitOverdue
-          // A late timer means that this process was paused. That time is not the cluster's.
-          const paused = Math.max(0, failed - began - limit)
-          start += paused
-          end += paused
-          if (!wait) attemptTimeout = Math.min(2 * attemptTimeout, maxAttemptTimeout)
-          else if (!delivered) connectTimeout = Math.min(2 * connectTimeout, this.timeout)
-        }
+        const timedOut = cause === attemptTimedOut
+        if (timedOut && delivered && failed >= waitEnd) throw waitOverdue
+        // An attempt overruns its timeout only if this process was paused, which is no outage.
+        const paused = Math.max(0, failed - began - (delivered ? limit : timeouts.connect))
+        start += paused
+        end += paused
         if (wait && delivered) {
-          start = rejected || cause === attemptTimedOut ? failed : start + failed - began
+          start = rejected || timedOut ? failed : start + failed - began - paused
+        } else if (timedOut && wait) {
+          connectTimeout = Math.min(2 * connectTimeout, this.timeout)
+        } else if (timedOut) {
+          attemptTimeout = Math.min(2 * attemptTimeout, maxAttemptTimeout)
         }
         if (!err.retryable || permanentFailure.test(cause?.code)) unusable.add(index)
         if (unusable.size === this.#endpoints.length) {

@@ -82,10 +82,13 @@ test('faults', { timeout: 300_000 }, async t => {
   })
 
   await t.test('the event loop is blocked past the timeout of a request', async t => {
-    const info = client(t, nodes.addresses, { timeout: 2 }).lockInfo('blocked request')
-    await sleep(0)
+    const impatient = client(t, nodes.addresses, { timeout: 2 })
+    const info = impatient.lockInfo('blocked request')
+    await new Promise(setImmediate) // timers run next, before any I/O
+    const block = client(t, nodes.addresses, { timeout: 2 }).withLock('unsent', () => 'served')
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2500)
     assert.equal((await info).state, 'FREE')
+    assert.equal(await block, 'served')
   })
 
   await t.test('all nodes are stopped past the lease', async t => {
