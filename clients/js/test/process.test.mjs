@@ -215,7 +215,8 @@ test('the host process', { timeout: 300_000 }, async t => {
     // Like Jest and Sinon, this replaces the globals, here even before the import.
     const fakeGlobals = `
       let time = 0
-      Date.now = performance.now = () => time
+      Date.now = () => time
+      Object.defineProperty(performance, 'now', { value: Date.now })
       globalThis.setTimeout = globalThis.setImmediate = globalThis.queueMicrotask = () => ({})
       const { connect } = await import('${entry}')
       const advance = () => { time += 1e9 }`
