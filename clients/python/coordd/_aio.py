@@ -15,7 +15,7 @@ from ._errors import LockLost
 from ._hold import Hold, Listener
 from ._lock import BaseLock
 from ._node import Call
-from ._runtime import caller, running_loop, spawn
+from ._runtime import running_loop, spawn
 
 T = TypeVar("T")
 L = TypeVar("L", bound="AsyncLock")
@@ -165,7 +165,7 @@ class AsyncLock(BaseLock):
         self._canceller: Optional[_Canceller] = None
 
     async def __aenter__(self: L) -> L:
-        self._open_block(caller())
+        self._open_block()
         if self._cancel_on_loss and self._canceller is None:
             self._canceller = _Canceller(self._hold)
         return self

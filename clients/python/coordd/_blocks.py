@@ -18,8 +18,8 @@ class Site:
     caller identifies an ExitStack, whose frames differ between entry and exit.
     """
 
-    def __init__(self, statement: bool = True) -> None:
-        self.frame: Optional[FrameType] = sys._getframe(1).f_back if statement else None
+    def __init__(self) -> None:
+        self.frame: Optional[FrameType] = sys._getframe(1).f_back
         self.caller = caller()
 
     @property
@@ -45,12 +45,16 @@ class Blocks(Generic[T]):
         return [value for site, value in self._open.copy().items() if site.caller is by]
 
     def pop(self, end: Site) -> T:
+        return self._open.pop(self.match(end)[0])
+
+    def match(self, end: Site) -> tuple[Site, T]:
+        """Returns the block that ends at a site."""
         sites = list(self._open.copy())
         own = [site for site in sites if site.caller is end.caller]
         for matches in ([site for site in sites if site.frame is end.frame],
                         [site for site in own if site.in_exit_stack and end.in_exit_stack],
                         own, sites if len(sites) == 1 else []):
             if matches:
-                return self._open.pop(matches[-1])
+                return matches[-1], self._open[matches[-1]]
         raise RuntimeError("cannot tell which block is ending: "
                            "leave a block in the thread or task that entered it")

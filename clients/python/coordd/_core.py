@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Callable, Iterator, NoReturn, Optional, TypeVa
 
 from ._errors import closed_error
 from ._node import Call, Json
-from ._runtime import Flag, caller, process, running_loop, sleep, spawn
+from ._runtime import POLL, Flag, caller, process, running_loop, sleep, spawn
 from ._time import monotonic
 from ._transport import Params, Transport
 
@@ -39,7 +39,7 @@ class State:
         self.calls: set[Call] = set()  # that close cancels
         self.pending: dict[object, object] = {}  # work that close waits for, and its caller
         self.ranges: dict[tuple[str, str], Range] = {}
-        self.watcher: dict[str, object] = {}  # the watcher thread claims its role here
+        self.watchers: dict[Optional[int], object] = {}  # at most one for each scheduler
         self.wake_watcher = Flag()
         self.exit_hook = False
         self.close_deadline: Optional[float] = None
@@ -161,6 +161,8 @@ class Core:
             state.revoked.discard(hold)
         _await(lambda: all(by is closer for by in state.pending.copy().values()),
                state.close_deadline)
+        _await(lambda: all(by is closer for by in state.watchers.copy().values()),
+               monotonic() + 2 * POLL)
         for node in self.transport.nodes:
             node.close()
 

@@ -5,13 +5,15 @@ from __future__ import annotations
 import asyncio
 import functools
 import threading
+import warnings
+import weakref
 from typing import Callable, NamedTuple, Optional
 
 from ._args import parse_duration
 from ._core import Core, State
 from ._errors import OUTAGE, CoorddError, LockLost
 from ._node import Call, Json, expect
-from ._runtime import POLL, Flag, caller, log, process, reraise_interrupt, spawn
+from ._runtime import POLL, Flag, caller, log, process, reraise_interrupt, scheduler, spawn
 from ._time import SECOND, Instant, Lease, now
 
 _MIN_RENEWAL_INTERVAL = 0.02
@@ -80,6 +82,17 @@ class Hold:
         self._end: dict[str, LockLost] = {}  # the first end wins
         self._call = Call()  # of renewals
         self._renewing = self._retrying_release = False
+        self._handle: Optional[weakref.ref[object]] = None
+
+    def warn_when_dropped(self, handle: object) -> None:
+        # Not __del__: it would run for every lock, and swallow exceptions of signal handlers.
+        def warn(_: object) -> None:
+            if not self._end and not self.inherited:
+                warnings.warn(f"lock {self.name!r} is unreferenced and stays held until the client "
+                              "closes: release it, or use a `with` block", ResourceWarning, 2)
+
+        if not self._end:
+            self._handle = weakref.ref(handle, warn)
 
     @property
     def ended(self) -> Optional[LockLost]:
@@ -129,6 +142,7 @@ class Hold:
             self.loss.set()
             for listener in self.listeners.copy():
                 listener.notify(why, self.core.closed)
+        self._handle = None
         if not self.inherited:
             self._call.cancel()
             self.state.holds.discard(self)
@@ -154,13 +168,14 @@ class Hold:
 
     def release(self, block: bool = True) -> None:
         """Ends the hold and frees the lock. Only the first release of a valid hold blocks."""
-        with self.state.busy():
-            first = False
-            try:
+        try:
+            with self.state.busy():
                 first = self.end_by_release()
-            finally:
-                if self._end:
-                    self.free(self.core.timeout if first and block else 0)
+                self.free(self.core.timeout if first and block else 0)
+        except BaseException:  # an interrupt must not leave the lock held
+            self.end_by_release()
+            self.free(0)
+            raise
 
     def free(self, timeout: float) -> None:
         """Tells the cluster that the hold has ended: within `timeout`, then in the background."""
@@ -221,7 +236,7 @@ class Hold:
         state.holds.add(self)
         self.core.check_open()  # after the registration, so that close cannot miss the hold
         self.core.close_with_worker(state)
-        if state.watcher:
+        if scheduler() in state.watchers:
             if self.lease.due(now()) < POLL * SECOND:
                 state.wake_watcher.set()
         elif not spawn(functools.partial(_watch, state)):
@@ -266,9 +281,9 @@ def _watch(state: State) -> None:
 
     Renewals run in their own threads, so a slow node cannot delay the notice of a loss.
     """
-    me = object()
+    me, role = caller(), scheduler()
     # The outer loop picks up a hold that was added while this thread still had the role.
-    while state.holds and state.process is process() and state.watcher.setdefault("by", me) is me:
+    while state.holds and state.process is process() and state.watchers.setdefault(role, me) is me:
         try:
             while state.process is process():
                 wake = state.wake_watcher = Flag()
@@ -277,4 +292,4 @@ def _watch(state: State) -> None:
                     break
                 wake.wait(min(POLL, *(hold.poll() for hold in holds)))
         finally:
-            state.watcher.clear()
+            del state.watchers[role]

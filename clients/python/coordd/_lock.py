@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import threading
-import warnings
 from typing import TYPE_CHECKING, Callable, NoReturn, Optional, TypeVar
 
 from . import _args
@@ -24,6 +23,7 @@ class BaseLock:
     def __init__(self, hold: Hold) -> None:
         self._hold = hold
         self.name, self.fence = hold.name, hold.fence
+        hold.warn_when_dropped(self)
 
     @property
     def mode(self) -> str:
@@ -50,25 +50,19 @@ class BaseLock:
     def __reduce__(self) -> NoReturn:
         raise TypeError("a lock stays in its process: pass its fence to the other process")
 
-    def __del__(self) -> None:
-        hold = getattr(self, "_hold", None)
-        if hold is not None and hold.ended is None and not hold.inherited:
-            warnings.warn(f"lock {hold.name!r} is unreferenced and stays held until the client "
-                          "closes: release it, or use a `with` block", ResourceWarning,
-                          stacklevel=2, source=self)
-
-    def _open_block(self, by: object) -> None:
+    def _open_block(self) -> None:
         """Registers a `with` block. Blocks on one lock may nest, but must not run concurrently."""
-        blocks, block = self._hold.blocks, (by, running_loop())
-        blocks.append(block)
-        if blocks[0][0] is not by and self.valid():
-            blocks.remove(block)
-            raise RuntimeError(f"lock {self.name!r} is in use by another thread or task: "
-                               "acquire it for each block, or share client.mutex(name)")
+        blocks, block = self._hold.blocks, None
         try:
+            block = (caller(), running_loop())
+            blocks.append(block)
             self.check()
+            if blocks[0][0] is not block[0]:
+                raise RuntimeError(f"lock {self.name!r} is in use by another thread or task: "
+                                   "acquire it for each block, or share client.mutex(name)")
         except BaseException:
-            blocks.remove(block)
+            if block is not None and block in blocks:
+                blocks.remove(block)
             if not blocks:
                 self._hold.release(block=False)
             raise
@@ -134,16 +128,20 @@ class Lock(BaseLock):
         self.lost: threading.Event = _LostEvent(hold)
 
     def __enter__(self: _L) -> _L:
-        self._open_block(caller())
+        self._open_block()
         return self
 
     def __exit__(self, kind: Optional[type[BaseException]], *_: object) -> None:
         """Releases the lock. Raises LockLost if it was lost and the block raised nothing."""
+        outermost = len(self._hold.blocks) <= 1
         try:
-            self._close_block()
-        finally:
-            if not self._hold.blocks:
+            if self._close_block():
                 self._hold.release()
+        except BaseException:  # an interrupt must not leave the lock held
+            if outermost:
+                self._hold.blocks.clear()
+                self._hold.release(block=False)
+            raise
         if kind is None:
             self._raise_if_lost()
 

@@ -124,11 +124,16 @@ class Mutex(_BaseMutex[Lock]):
         timeout defaults to the mutex's `wait`; -1 means no limit.
         """
         try:
-            self._remember(self._acquire(self._terms(blocking, timeout)), caller())
+            lock = self._acquire(self._terms(blocking, timeout))
         except (Locked, WaitTimeout) as err:
             reraise_interrupt(err)
             return False
-        return True
+        try:
+            self._remember(lock, caller())
+            return True
+        except BaseException:
+            lock._hold.release(block=False)
+            raise
 
     def release(self) -> None:
         """Releases the calling thread's hold. Raises LockLost if the lock was lost before."""
@@ -152,7 +157,15 @@ class Mutex(_BaseMutex[Lock]):
             raise
 
     def __exit__(self, kind: Optional[type[BaseException]], *_: object) -> None:
-        self._blocks.pop(Site()).__exit__(kind)
+        block = None
+        try:
+            block = self._blocks.match(Site())
+            block[1].__exit__(kind)
+        finally:
+            site, lock = block or self._blocks.match(Site())
+            self._blocks.discard(site)
+            if lock.valid():  # an interrupt came before the release
+                lock.release()
 
     if not TYPE_CHECKING:
 

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import _socket
+import encodings.idna  # noqa: F401  (getaddrinfo would import it lazily, which a signal can break)
 import http.client
 import json
 import os
 import socket
 import ssl
-import threading
 import urllib.parse
 from typing import Any, Callable, Mapping, NamedTuple, Optional, TypeVar, Union
 
 from . import _args
 from ._errors import CoorddError, closed_error, error
-from ._runtime import Flag, green_sockets, process, reraise_interrupt
+from ._runtime import Flag, process, reraise_interrupt, scheduler
 
 T = TypeVar("T")
 Authority = Union[str, "os.PathLike[str]", ssl.SSLContext]
@@ -200,8 +200,7 @@ class Node:
     def _pool(self) -> list[http.client.HTTPConnection]:
         # A socket from before a monkey patch blocks all greenlets, and a green socket works only
         # in the native thread that created it.
-        key = (process(), threading.get_native_id() if green_sockets() else None)
-        return self._pools.setdefault(key, [])
+        return self._pools.setdefault((process(), scheduler()), [])
 
     def _connection(self) -> http.client.HTTPConnection:
         conn = http.client.HTTPConnection(self._host, self._port)

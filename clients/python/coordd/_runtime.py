@@ -29,6 +29,7 @@ log = logging.getLogger("coordd")
 POLL = 0.2
 
 _processes: dict[int, object] = {}
+_running: dict[object, int] = {}  # the client's threads, with their native IDs
 _local = threading.local()
 
 if hasattr(os, "register_at_fork"):  # a child can get an ancestor's ID, as in a PID namespace
@@ -64,6 +65,11 @@ def green_sockets() -> bool:
     return socket.socket.__module__.startswith(("gevent", "eventlet"))
 
 
+def scheduler() -> Optional[int]:
+    """Identifies the native thread if sockets are green: each has greenlets of its own."""
+    return threading.get_native_id() if green_sockets() else None
+
+
 def reraise_interrupt(err: BaseException) -> None:
     """Raises err again if a signal handler raised it.
 
@@ -88,8 +94,21 @@ def _received(frame: FrameType, interrupted: FrameType) -> bool:
 
 def spawn(target: Callable[[], object]) -> bool:
     """Starts a daemon thread, and reports whether the interpreter allowed that."""
+    kind = threading.Lock
+
+    def run() -> None:
+        native = threading.get_native_id()
+        try:
+            _running[run] = native
+            target()
+        finally:
+            _running.pop(run, None)
+            # After a monkey patch, the threads that this one started are its greenlets.
+            while threading.Lock is not kind and native in _running.copy().values():
+                sleep(0.01)
+
     try:
-        threading.Thread(target=target, name="coordd", daemon=True).start()
+        threading.Thread(target=run, name="coordd", daemon=True).start()
     except RuntimeError as err:
         if "new thread" not in str(err):  # no thread is available, or Python 3.12 is exiting
             raise

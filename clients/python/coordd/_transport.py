@@ -19,6 +19,7 @@ T = TypeVar("T")
 Params = Union[Json, Callable[[], Json]]  # a function is called for each attempt
 
 _OVERTIME = 1.0  # how long after the end of a wait its response may arrive
+_MIN_ATTEMPT = 0.25  # a shorter attempt would only leave its outcome unknown
 _MAX_MISMATCHES = 3
 
 
@@ -55,7 +56,7 @@ class Transport:
         """
         timeout = self.timeout if timeout is None else timeout
         # A place in the queue survives its node if the retry arrives within the TTL.
-        per_attempt = min(ttl / 2, 20) if wait else min(max(timeout / 3, 0.25), self.timeout)
+        per_attempt = min(ttl / 2, 20) if wait else min(timeout / 3, self.timeout)
         start = monotonic()
         due = start + wait if wait else math.inf
         end, retry_until = start + wait + timeout, start + timeout
@@ -63,10 +64,11 @@ class Transport:
         unresolved, backoff, attempts, warned = call.unresolved, 0.01, 0, False
         while True:
             at = self.current
-            node, message = self.nodes[at % len(self.nodes)], self.message(
-                method, path, params, headers)
+            node = self.nodes[at % len(self.nodes)]
+            message = self.message(method, path, params, headers)
             sent, began = now(), monotonic()
-            limit = max(0.001, min(per_attempt, end - began, max(0, due - began) + _OVERTIME))
+            limit = max(min(_MIN_ATTEMPT, timeout),
+                        min(per_attempt, end - began, max(0, due - began) + _OVERTIME))
             failure: Exception
             try:
                 result = node.exchange(call, limit, message, parse)

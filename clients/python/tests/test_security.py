@@ -1,4 +1,4 @@
-"""Users, passwords and authorities, at a node that has them."""
+"""Passwords and TLS."""
 
 import os
 import pathlib
@@ -7,68 +7,97 @@ import subprocess
 import tempfile
 import unittest
 
-from cluster import BINARY, coordd, end, free_ports, until
+from cluster import BINARY, HERE, HOST_PYTHON, coordd, end, free_ports, needs_hosts, until
 
-USERS = "users: [{user: ann, password: päss:word, namespaces: [jobs]}, {user: dashboard, password: other, namespaces: [jobs], read_only: true}]"
+USERS = """users:
+  - {user: ann, password: päss:word, namespaces: [jobs]}
+  - {user: dashboard, password: other, namespaces: [jobs], read_only: true}
+"""
+
+GREEN_TLS = """
+import coordd, sys, threading, time
+c = coordd.connect(sys.argv[1], "ann", "päss:word", sys.argv[2], timeout=30)
+c.lock_info("green")
+{patch}
+def wait():
+    with c.lock("green", wait=60):
+        print("acquired")
+with c.lock("green"):
+    waiter = threading.Thread(target=wait)
+    waiter.start()
+    while not c.lock_info("green").waiting:
+        time.sleep(0.01)
+waiter.join()
+"""
 
 
 class SecurityTest(unittest.TestCase):
     @classmethod
-    def setUpClass(cls) -> None:
+    def setUpClass(cls):
         directory = tempfile.TemporaryDirectory(prefix="coordd-py-")
         cls.addClassCleanup(directory.cleanup)
         cls.dir = pathlib.Path(directory.name)
-        run = {"cwd": cls.dir, "stdout": subprocess.DEVNULL, "check": True}
-        subprocess.run([BINARY, "pki", "init", "--cluster", "test"], **run)
-        subprocess.run([BINARY, "pki", "issue", "--name", "n1"], **run)
-        subprocess.run([BINARY, "pki", "init", "--cluster", "another", "--dir", "another"], **run)
-        with open(os.open(cls.dir / "users.yaml", os.O_CREAT | os.O_WRONLY, 0o600), "w", encoding="utf-8") as users:
-            users.write(USERS)
-        first = free_ports(4)
-        ports = ["127.0.0.1:%d" % (first + i) for i in range(4)]
-        listen = [word for pair in zip(["--http-listen", "--nats-listen", "--peer-listen", "--nats-cluster-listen"], ports) for word in pair]
-        tls = ["--node-tls-cert", "pki/n1.crt", "--node-tls-key", "pki/n1.key", "--node-tls-ca", "pki/ca.crt"]
+        for args in ("init --cluster test", "issue --name n1", "init --cluster other --dir other"):
+            subprocess.run([BINARY, "pki", *args.split()], cwd=cls.dir, stdout=subprocess.DEVNULL,
+                           check=True)
+        (cls.dir / "users.yaml").write_text(USERS, encoding="utf-8")
+        os.chmod(cls.dir / "users.yaml", 0o600)
+        port = free_ports(4)
+        listen = [f"--{what}-listen=127.0.0.1:{port + i}"
+                  for i, what in enumerate(["http", "nats", "peer", "nats-cluster"])]
+        flags = ("--name n1 --cluster test --nats-users users.yaml --node-tls-cert pki/n1.crt "
+                 "--node-tls-key pki/n1.key --node-tls-ca pki/ca.crt").split()
         with open(cls.dir / "log", "w") as log:
-            node = subprocess.Popen([BINARY, "serve", "--name", "n1", "--cluster", "test", "--nats-users", "users.yaml", *listen, *tls],
-                                    cwd=cls.dir, stdout=log, stderr=subprocess.STDOUT, text=True)
+            node = subprocess.Popen([BINARY, "serve", *flags, *listen], cwd=cls.dir, stdout=log,
+                                    stderr=subprocess.STDOUT)
         cls.addClassCleanup(end, node)
-        cls.address, cls.ca = "https://" + ports[0], cls.dir / "pki/ca.crt"
+        cls.address, cls.ca = f"https://127.0.0.1:{port}", cls.dir / "pki/ca.crt"
 
-        def serves() -> bool:
+        def ready():
             if node.poll() is not None:
                 raise AssertionError((cls.dir / "log").read_text())
             try:
-                with cls.connect("ann", "päss:word") as c:
+                with cls.connect() as c:
                     return c.lock_info("x").state == "FREE"
             except coordd.NoLeader:
                 return False
 
-        until("the node serves", serves)
+        until("the node is ready", ready)
 
     @classmethod
-    def connect(cls, user=None, password=None, **options) -> coordd.Client:
-        return coordd.connect(cls.address, user=user, password=password, **{"ca": cls.ca, "timeout": 30, **options})
+    def connect(cls, **options):
+        defaults = {"user": "ann", "password": "päss:word", "ca": cls.ca, "timeout": 30}
+        return coordd.connect(cls.address, **{**defaults, **options})
 
-    def test_who_may(self) -> None:
+    def test_each_form_of_ca_is_accepted(self):
         context = ssl.create_default_context(cafile=self.ca)
         for ca in (self.ca, str(self.ca), self.ca.read_text(), context):
-            with self.connect("ann", "päss:word", ca=ca) as c, c.lock("x") as lock:
+            with self.connect(ca=ca) as c, c.lock("x") as lock:
                 lock.check()
-        with self.connect("ann", "päss:word", namespace="jobs") as c:
+        with self.connect(namespace="jobs") as c:
             self.assertEqual(c.sequence("x").next(), 1)
+            self.assertIsNone(next(c.election("e").observe()))
 
-    def test_who_may_not(self) -> None:
-        for options in ({"user": "ann", "password": "wrong"}, {"user": "bob", "password": "päss:word"}, {}, {"user": "dashboard", "password": "other"},
-                        {"user": "ann", "password": "päss:word", "namespace": "others"}):
+    def test_denial_ends_every_wait(self):
+        for options in ({"password": "wrong"}, {"user": "bob"}, {"user": None, "password": None},
+                        {"user": "dashboard", "password": "other"}, {"namespace": "others"}):
             with self.subTest(options), self.connect(**options) as c:
-                self.assertRaises(coordd.Denied, c.lock, "x", wait=1)
+                self.assertRaises(coordd.Denied, c.lock, "x")
+        with self.connect(password="wrong") as c:
+            self.assertRaises(coordd.Denied, c.election("e").run, print)
+            self.assertRaises(coordd.Denied, next, c.election("e").observe())
 
-    def test_authorities_that_are_not_the_nodes(self) -> None:
-        for ca in (None, self.dir / "another/ca.crt"):
-            with self.subTest(ca), self.connect("ann", "päss:word", ca=ca) as c, self.assertRaisesRegex(coordd.CoorddError, "certificate") as told:
-                c.lock("x")  # at once: no repeat would help
-            self.assertEqual(told.exception.code, "NOT_COORDD")
+    def test_untrusted_certificate_fails_without_retries(self):
+        for ca in (None, self.dir / "other/ca.crt"):
+            with self.subTest(ca), self.connect(ca=ca, timeout=600) as c:
+                self.assertRaisesRegex(coordd.CoorddError, "certificate.*NOT_COORDD", c.lock, "x")
 
-
-if __name__ == "__main__":
-    unittest.main()
+    @needs_hosts
+    def test_tls_does_not_block_other_greenlets_after_a_patch(self):
+        for patch in ("from gevent import monkey; monkey.patch_all()",
+                      "import eventlet; eventlet.monkey_patch()"):
+            with self.subTest(patch):
+                done = subprocess.run(
+                    [HOST_PYTHON, "-B", "-c", GREEN_TLS.format(patch=patch), self.address, self.ca],
+                    cwd=HERE.parent, capture_output=True, text=True, timeout=120)
+                self.assertEqual(done.stdout, "acquired\n", done.stderr)

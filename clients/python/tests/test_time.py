@@ -1,43 +1,40 @@
-"""The time of a hold, without a node and without waiting."""
+"""The lease rules, without a node and without waiting."""
 
 import json
 import unittest
 
-from cluster import ROOT, coordd
+from cluster import ROOT
+from coordd import _args, _time
 
 MS = 1_000_000
 
 
 class TimeTest(unittest.TestCase):
-    def test_the_table_of_all_clients(self) -> None:
+    def test_lease_table_shared_by_all_clients(self):
         table = json.loads((ROOT / "clients/testdata/lease.json").read_text())
         self.assertTrue(table["cases"])
         for case in table["cases"]:
             with self.subTest(case["what"]):
                 self.assertTrue(self.run_case(case["steps"]))
 
-    def test_durations_are_exact(self) -> None:
+    def test_durations_are_exact(self):
         for ms in range(10_000):
-            self.assertEqual(coordd._duration(ms / 1000), f"{ms}ms")
-            self.assertEqual(coordd._nanoseconds(f"{ms // 1000}.{ms % 1000:03}s"), ms * MS)
-        self.assertEqual(coordd._duration(1e-7), "1ms")
-        self.assertEqual(coordd._nanoseconds("86399.999999999s"), 86_399_999_999_999)
+            self.assertEqual(_args.format_duration(ms / 1000), f"{ms}ms")
+            self.assertEqual(_args.parse_duration(f"{ms // 1000}.{ms % 1000:03}s"), ms * MS)
+        self.assertEqual(_args.format_duration(1e-7), "1ms")
+        self.assertEqual(_args.parse_duration("86399.999999999s"), 86_399_999_999_999)
 
-    def run_case(self, steps: list) -> int:
-        clock, term, sent, asked = coordd._Forward(), coordd._Term(), {}, 0
+    def run_case(self, steps):
+        clock, lease, sent, checks = _time.ForwardClock(), _time.Lease(), {}, 0
         for step in steps:
-            at = clock.read(coordd._Instant(step["mono"] * MS, step["wall"] * MS))
+            at = clock.read(lambda: _time.Instant(step["mono"] * MS, step["wall"] * MS))
             if "send" in step:
                 sent[step["send"]] = at
             elif "code" in step:
-                term.lost = True
+                lease.lost = True
             elif "answer" in step:
-                term.answered(sent[step["answer"]], at, coordd._nanoseconds(step["expires_in"]))
+                lease.extend(sent[step["answer"]], at, _args.parse_duration(step["expires_in"]))
             else:
-                asked += 1
-                self.assertEqual(term.left(at), step["left"] * MS, step)
-        return asked
-
-
-if __name__ == "__main__":
-    unittest.main()
+                checks += 1
+                self.assertEqual(lease.left(at), step["left"] * MS, step)
+        return checks

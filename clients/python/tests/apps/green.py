@@ -1,0 +1,59 @@
+"""Uses the client from greenlets. Arguments: the library, and the step before which it patches."""
+
+import os
+import sys
+import time
+
+LIBRARY, STEP = sys.argv[1:]
+NAME = f"{os.environ['LOCK_NAME']}/{LIBRARY}/{STEP}"
+green = __import__(LIBRARY.split("-")[0])
+
+
+def before(step):
+    if step != STEP:
+        return
+    if LIBRARY == "eventlet":
+        green.monkey_patch()
+    else:
+        from gevent import monkey
+        monkey.patch_all(thread=LIBRARY == "gevent")
+
+
+def finish(greenlet):
+    return greenlet.wait() if LIBRARY == "eventlet" else greenlet.get()
+
+
+def main():
+    before("import")
+    import coordd
+    before("connect")
+    c = coordd.connect(timeout=30, ttl=4)
+    mutex, numbers = c.mutex(NAME), c.sequence(NAME)
+    with mutex:
+        numbers.next()
+    early = c.lock(NAME + "/early")
+    before("use")
+
+    def work():
+        drawn = [numbers.next() for _ in range(20)]
+        with mutex as lock:
+            time.sleep(0.01)
+            assert [h.fence for h in c.lock_info(NAME).holders] == [lock.fence]
+            assert mutex.current is lock
+        return drawn
+
+    drawn = [n for greenlet in [green.spawn(work) for _ in range(8)] for n in finish(greenlet)]
+    assert len(set(drawn)) == 160
+
+    held = c.lock(NAME)
+    waiter, watcher = green.spawn(mutex.acquire), green.spawn(held.lost.wait)
+    assert not early.lost.wait(4.5) and held.valid()  # both are renewed
+    c.close()
+    assert finish(watcher)
+    try:
+        finish(waiter)
+    except coordd.CoorddError as err:
+        print(err.code)
+
+
+main()

@@ -1,0 +1,81 @@
+"""A proxy that loses or alters responses, and threads that report their result."""
+
+import concurrent.futures
+import http.client
+import http.server
+import json
+import threading
+import typing
+
+
+class Request(typing.NamedTuple):
+    method: str
+    path: str
+    headers: dict
+    body: bytes
+    node: str
+
+    def forward(self):
+        """Returns the status and the JSON of the node's response."""
+        conn = http.client.HTTPConnection(self.node, timeout=60)
+        try:
+            conn.request(self.method, self.path, self.body, self.headers)
+            response = conn.getresponse()
+            return response.status, json.load(response)
+        finally:
+            conn.close()
+
+
+def rejection(status, code, retryable=False):
+    return status, {"error": {"code": code, "message": code.lower(), "retryable": retryable,
+                              "details": {}}}
+
+
+def drop_response(request):
+    request.forward()
+
+
+class Proxy:
+    """Passes each request to `handle`, which returns a status and JSON, or None to disconnect."""
+
+    def __init__(self, test, handle=Request.forward):
+        self.handle, self.requests = handle, []
+        proxy, node = self, test.cluster.addresses[0].split("//")[1]
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+                request = Request(self.command, self.path, dict(self.headers), body, node)
+                proxy.requests.append(request)
+                try:
+                    response = proxy.handle(request)
+                    if response is not None:
+                        self.wfile.write(b"HTTP/1.0 %d -\r\n\r\n%s" % (
+                            response[0], json.dumps(response[1]).encode()))
+                except (OSError, http.client.HTTPException):
+                    pass  # the client or the node has disconnected
+
+            do_POST = do_PUT = do_DELETE = do_GET
+
+        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self.address = f"http://127.0.0.1:{server.server_port}"
+        threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
+        test.addCleanup(server.server_close)
+        test.addCleanup(server.shutdown)
+
+    def sent(self, method):
+        return [request for request in self.requests if request.method == method]
+
+
+def background(function, *args, **kwargs):
+    """Calls a function in a thread, and returns its future."""
+    future = concurrent.futures.Future()
+
+    def run():
+        try:
+            future.set_result(function(*args, **kwargs))
+        except BaseException as err:
+            future.set_exception(err)
+
+    threading.Thread(target=run, daemon=True).start()
+    return future

@@ -1,0 +1,124 @@
+"""The client under real application servers, task queues and test tools."""
+
+import json
+import os
+import pathlib
+import shutil
+import socket
+import tempfile
+import urllib.request
+
+from cluster import HERE, HOST_PYTHON, TIMEOUT, ClusterTest, end, free_ports, needs_hosts, until
+from faults import background
+
+
+@needs_hosts
+class HostTest(ClusterTest):
+    def setUp(self):
+        super().setUp()
+        self.dir = pathlib.Path(tempfile.mkdtemp(prefix="coordd-py-"))
+        self.addCleanup(shutil.rmtree, self.dir)
+        self.port = free_ports(1)
+
+    def serve(self, *command):
+        with open(self.dir / "log", "w") as log:
+            server = self.start(*command, stdout=log, cwd=self.dir)
+        self.addCleanup(lambda: (end(server), print((self.dir / "log").read_text())))
+        return server
+
+    def check_orders(self, orders):
+        for field in ("uuid", "number", "fence"):
+            self.assertEqual(len({order[field] for order in orders}), len(orders), orders)
+        for order in orders:
+            self.assertEqual(order["holders"], [order["fence"]])
+
+    def check_server(self, *command, workers):
+        server, orders = self.serve(*command), []
+
+        def listening():
+            self.assertIsNone(server.poll(), (self.dir / "log").read_text())
+            with socket.socket() as probe:
+                return probe.connect_ex(("127.0.0.1", self.port)) == 0
+
+        def get():
+            with urllib.request.urlopen(f"http://127.0.0.1:{self.port}", timeout=TIMEOUT) as body:
+                return json.load(body)
+
+        def all_workers_served():
+            orders.extend(f.result(TIMEOUT) for f in [background(get) for _ in range(8)])
+            return len({order["pid"] for order in orders}) >= workers
+
+        until("the server listens", listening)
+        until("every worker has served a request", all_workers_served)
+        self.check_orders(orders)
+
+    def uwsgi(self, *options):
+        self.check_server("uwsgi", "--plugin", "python3", "--master", "--die-on-term",
+                          "--processes", "3", "--http-socket", f"127.0.0.1:{self.port}",
+                          "--module", "shop", "--need-app", *options, workers=3)
+
+    def gunicorn(self, *options, workers=1):
+        self.check_server(HOST_PYTHON, "-m", "gunicorn", "--bind", f"127.0.0.1:{self.port}",
+                          "--workers", str(workers), *options, "shop:application", workers=workers)
+
+    def test_uwsgi(self):
+        self.uwsgi("--enable-threads")
+
+    def test_uwsgi_with_default_settings(self):
+        self.uwsgi()
+
+    def test_gunicorn(self):
+        self.gunicorn(workers=2)
+
+    def test_gunicorn_preload_with_threads(self):
+        self.gunicorn("--preload", "--threads", "2", workers=2)
+
+    def test_gunicorn_preload_with_gevent(self):
+        self.gunicorn("--preload", "--worker-class", "gevent")
+
+    def test_gunicorn_preload_with_eventlet(self):
+        self.gunicorn("--preload", "--worker-class", "eventlet")
+
+    def test_celery_prefork(self):
+        for folder in ("queue", "results"):
+            os.mkdir(self.dir / folder)
+        self.serve(HOST_PYTHON, "-m", "celery", "--app", "tasks", "worker", "--concurrency", "3",
+                   "--without-mingle", "--without-gossip", "--without-heartbeat")
+        sender = self.start(HOST_PYTHON, HERE / "apps/tasks.py", cwd=self.dir)
+        orders = json.loads(self.output(sender)[-1])
+        self.assertGreater(len({order["pid"] for order in orders}), 1)
+        self.check_orders(orders)
+
+    def test_monkey_patch_at_any_step(self):
+        cases = [(library, step) for library in ("gevent", "eventlet")
+                 for step in ("import", "connect", "use")] + [("gevent-without-threads", "use")]
+        processes = [self.start(HOST_PYTHON, HERE / "apps/green.py", *case)
+                     for case in cases]
+        for case, process in zip(cases, processes):
+            with self.subTest(case):
+                self.assertEqual(self.output(process)[-1], "CLOSED")
+
+    def test_gevent_timeout_ends_a_wait(self):
+        with self.c.lock(self.name):
+            self.assertEqual(self.output(self.program("""
+import gevent.monkey
+gevent.monkey.patch_all(ssl=False)
+for error in (None, TimeoutError("too slow")):
+    try:
+        with gevent.Timeout(0.3, error):
+            c.lock(name, ttl=600)
+    except BaseException as err:
+        print(type(err).__name__)
+""", python=HOST_PYTHON)), ["Timeout", "TimeoutError"])
+            self.await_waiters(0)
+
+    def test_frozen_time(self):
+        self.assertEqual(self.output(self.program("""
+import freezegun
+with c.lock(name + "/before", ttl=4) as before:
+    for date in ("2000-01-01", "2100-01-01"):
+        with freezegun.freeze_time(date) as frozen, c.lock(name, ttl=4) as lock:
+            frozen.tick(3600)
+            print(lock.lost.wait(2.5), c.mutex(name).acquire(timeout=0.1),
+                  c.once(name + date, id, cron="@daily").ran)
+""", python=HOST_PYTHON)), ["False False True"] * 2)
