@@ -26,9 +26,9 @@ type task struct {
 	Role  string
 	URLs  string
 	Name  string // of the lock; ids: directory of forged answers
-	Owner string // turns
+	Owner string // turns, client-*
 
-	File   string // hammer, jobs: the memory that all processes share; turns: the file; ids, flake: the run's directory
+	File   string // hammer, jobs: the memory that all processes share; turns: the file; ids, flake, client-candidate: the run's directory
 	Millis int    // hammer: how long; ids: about how long one client
 	Number int    // ids, flake, jobs: of the process
 
@@ -46,7 +46,10 @@ func TestChildProcess(t *testing.T) {
 	if err := json.Unmarshal([]byte(text), &k); err != nil {
 		t.Fatal(err)
 	}
-	map[string]func(*testing.T){"hammer": k.hammer, "holder": k.holdForever, "ids": k.drawIDs, "flake": k.drawFlakes, "turns": k.takeTurns, "jobs": k.doJobs}[k.Role](t)
+	map[string]func(*testing.T){
+		"hammer": k.hammer, "holder": k.holdForever, "ids": k.drawIDs, "flake": k.drawFlakes, "jobs": k.doJobs,
+		"turns": k.takeTurns, "client-candidate": k.runCandidate, "client-jobs": k.runJobCalls,
+	}[k.Role](t)
 }
 
 // child is a process that a test talks to: of this test binary, or a program in another language.

@@ -85,13 +85,9 @@ func startTurns(t *testing.T, c *cluster) *game {
 	if _, err := inLedger(g.ledger, "CREATE TABLE ledger (number INTEGER, fence INTEGER); INSERT INTO ledger VALUES (0, 0)"); err != nil {
 		t.Fatal(err)
 	}
-	var http []string
-	for _, nd := range c.nodes {
-		http = append(http, "http://"+nd.httpAddr)
-	}
 	for i, language := range []string{"Go", "Python", "JavaScript", "Go", "Python", "JavaScript", "Go", "Python", "JavaScript", "Python"} {
 		p := &player{language: language, owner: fmt.Sprintf("%s-%d", language, i)}
-		args := []string{strings.Join(http, ","), name, g.ledger, p.owner}
+		args := []string{c.httpURLs(), name, g.ledger, p.owner}
 		switch language {
 		case "Go":
 			p.child = startChild(t, task{Role: "turns", URLs: c.urls(), Name: name, File: g.ledger, Owner: p.owner})

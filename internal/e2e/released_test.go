@@ -58,13 +58,19 @@ func (r release) binary(t *testing.T) string {
 	if path := prebuilt[r.version]; path != "" {
 		return path
 	}
+	return asShipped(r.export(t)).Build(t)
+}
+
+// export returns a directory with the given paths of the release, or with all of its files.
+func (r release) export(t *testing.T, paths ...string) string {
+	t.Helper()
 	archive, source := filepath.Join(t.TempDir(), "source.tar"), t.TempDir()
-	export := exec.Command("git", "-C", testenv.Root(t), "archive", "--format=tar", "-o", archive, r.commit)
-	if out, err := export.CombinedOutput(); err != nil {
+	args := append([]string{"-C", testenv.Root(t), "archive", "--format=tar", "-o", archive, r.commit}, paths...)
+	if out, err := exec.Command("git", args...).CombinedOutput(); err != nil {
 		t.Fatalf("export release %s, commit %s: %v\n%s"+
 			"In a shallow clone, run `git fetch --unshallow`, or pass -upgrade.released=%[1]s=PATH.",
 			r.version, r.commit, err, out)
 	}
 	testenv.Must(t, system("tar", "-xf", archive, "-C", source))
-	return asShipped(source).Build(t)
+	return source
 }

@@ -1,4 +1,4 @@
-// The same as turns.py, in JavaScript.
+// The JavaScript version of turns.py.
 //
 //   node turns.mjs ADDRESSES LOCK LEDGER OWNER
 
@@ -10,12 +10,15 @@ import { connect } from '../../../../clients/js/coordd.mjs'
 const [addresses, name, ledger, owner] = process.argv.slice(2)
 
 function change(what, fence) {
-  const statement = `UPDATE ledger SET ${what}, fence = ${fence} WHERE fence <= ${fence} RETURNING number`
-  return execFileSync('sqlite3', ['-cmd', '.timeout 60000', ledger, statement], { encoding: 'utf8' }).trim()
+  const statement =
+    `UPDATE ledger SET ${what}, fence = ${fence} WHERE fence <= ${fence} RETURNING number`
+  const args = ['-cmd', '.timeout 60000', ledger, statement]
+  return execFileSync('sqlite3', args, { encoding: 'utf8' }).trim()
 }
 
 const c = connect(addresses, { owner, ttl: 2, timeout: 60 })
-for await (const _ of createInterface({ input: process.stdin })) {
+const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]()
+while (!(await lines.next()).done) {
   const lock = await c.lock(name)
   const held = []
   const number = change('number = number', lock.fence)
@@ -26,7 +29,8 @@ for await (const _ of createInterface({ input: process.stdin })) {
     await sleep(5)
   }
   const written = number && change(`number = ${number} + 1`, lock.fence)
-  console.log(`${lock.fence} ${held[0] ?? 0} ${held.at(-1) ?? 0} ${written ? 'written' : 'refused'}`)
+  const outcome = written ? 'written' : 'refused'
+  console.log(`${lock.fence} ${held[0] ?? 0} ${held.at(-1) ?? 0} ${outcome}`)
   await lock.release()
 }
 await c.close()

@@ -1,7 +1,9 @@
-"""Takes turns at a lock, and tells of each: its fence, between which times of the clock it saw itself hold the lock, and whether the ledger took
-what it wrote. It says when it is inside, and writes in any case, lost or not. Each line on stdin is another turn.
+"""Acquires a lock once for each line of stdin, and increments a ledger that checks fences.
 
-python3 turns.py ADDRESSES LOCK LEDGER OWNER
+    python3 turns.py ADDRESSES LOCK LEDGER OWNER
+
+Each turn prints "inside FENCE", and then its fence, the first and last time at which the lock was
+valid, and whether the ledger accepted the write. The program writes even if the lock is lost.
 """
 
 import subprocess
@@ -14,9 +16,10 @@ addresses, name, ledger, owner = sys.argv[1:]
 
 
 def change(what: str, fence: int) -> str:
-    """Changes the ledger, and returns its new number. A fence that is too old changes nothing."""
+    """Updates the ledger and returns its number, or "" if the fence is stale."""
     statement = f"UPDATE ledger SET {what}, fence = {fence} WHERE fence <= {fence} RETURNING number"
-    return subprocess.run(["sqlite3", "-cmd", ".timeout 60000", ledger, statement], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+    command = ["sqlite3", "-cmd", ".timeout 60000", ledger, statement]
+    return subprocess.check_output(command, text=True).strip()
 
 
 with coordd.connect(addresses, owner=owner, ttl=2, timeout=60) as c:
@@ -31,5 +34,6 @@ with coordd.connect(addresses, owner=owner, ttl=2, timeout=60) as c:
                 held.append(at)
             time.sleep(0.005)
         written = number and change(f"number = {number} + 1", lock.fence)
-        print(lock.fence, held[0] if held else 0, held[-1] if held else 0, "written" if written else "refused", flush=True)
+        first, last = (held[0], held[-1]) if held else (0, 0)
+        print(lock.fence, first, last, "written" if written else "refused", flush=True)
         lock.release()

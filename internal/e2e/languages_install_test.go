@@ -1,0 +1,193 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+const (
+	clientVersion = "0.3.0"
+
+	// systemPython has Debian's pip, setuptools and wheel, so packages build without a registry.
+	systemPython = "/usr/bin/python3"
+)
+
+// shell runs commands in a directory.
+type shell struct {
+	t   *testing.T
+	dir string
+	env []string // besides the test's own
+}
+
+// output runs a command and returns its stdout.
+func (s shell) output(name string, args ...string) string {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), testenv.Timeout)
+	defer cancel()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Dir, cmd.Env, cmd.Stderr = s.dir, append(os.Environ(), s.env...), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		s.t.Fatalf("%s %q: %v\n%s%s", name, args, err, out, &stderr)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// in returns a shell with the same environment in a new directory.
+func (s shell) in(t *testing.T) shell { return shell{t, t.TempDir(), s.env} }
+
+func (s shell) write(name, text string) {
+	testenv.Must(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600))
+}
+
+// read returns the only file that matches pattern.
+func (s shell) read(pattern string) string {
+	s.t.Helper()
+	paths, err := filepath.Glob(filepath.Join(s.dir, pattern))
+	if err != nil || len(paths) != 1 {
+		s.t.Fatalf("%s matches %q, want one file (error: %v)", pattern, paths, err)
+	}
+	text, err := os.ReadFile(paths[0])
+	testenv.Must(s.t, err)
+	return string(text)
+}
+
+// copyTree copies paths of the working tree to the shell's directory, without ignored files.
+func (s shell) copyTree(paths ...string) {
+	root := shell{t: s.t, dir: testenv.Root(s.t)}
+	files := root.output("git", append([]string{"ls-files", "-co", "--exclude-standard", "--"}, paths...)...)
+	root.output("cp", append([]string{"-P", "--parents", "-t", s.dir}, strings.Split(files, "\n")...)...)
+}
+
+// TestClientsInstall installs each client outside the checkout in every documented way, offline.
+// The installed client acquires a lock at the address in COORDD_HTTP_URL.
+func TestClientsInstall(t *testing.T) {
+	c := newCluster(t, buildBinary(t), 1)
+	c.start(c.nodes...)
+	repo := shell{t, t.TempDir(), []string{
+		"COORDD_HTTP_URL=" + c.httpURLs(), "PYTHONPATH=", "NODE_PATH=",
+		"PIP_NO_INDEX=1", "PIP_NO_CACHE_DIR=1", "PIP_DISABLE_PIP_VERSION_CHECK=1",
+		"npm_config_offline=true", "npm_config_audit=false", "npm_config_update_notifier=false",
+		"npm_config_cache=" + t.TempDir(), "GIT_CONFIG_GLOBAL=" + os.DevNull,
+	}}
+	repo.copyTree("clients", "package.json", "LICENSE", "README.md", "go.mod")
+	repo.output("git", "init", "-q")
+	repo.output("git", "add", ".")
+	repo.output("git", "-c", "user.name=test", "-c", "user.email=test@example.invalid", "commit", "-qm", "Add clients")
+	gitURL, licence := "git+file://"+repo.dir, repo.read("LICENSE")
+
+	pipInstall := func(s shell, source string) {
+		s.output(systemPython, "-m", "pip", "install", "--no-build-isolation", "--target", ".", source)
+		if s.read("coordd-"+clientVersion+".dist-info/LICENSE") != licence {
+			s.t.Error("the package's licence differs from the repository's")
+		}
+		if metadata := s.read("coordd-*.dist-info/METADATA"); strings.Contains(metadata, "Requires-Dist") {
+			s.t.Errorf("the package has dependencies:\n%s", metadata)
+		}
+		usePython(s)
+	}
+	npmInstall := func(s shell, source string) {
+		s.write("package.json", "{}")
+		s.output("npm", "install", source)
+		checkNodePackage(s, "node_modules/coordd", licence)
+		useJavaScript(s, "coordd", "coordd", "coordd/fencedb")
+		checkTypeScript(s)
+	}
+	for name, install := range map[string]func(shell){
+		"wheel": func(s shell) {
+			s.output(systemPython, "-m", "pip", "wheel", "--no-build-isolation", repo.dir+"/clients/python")
+			pipInstall(s, "coordd-"+clientVersion+"-py3-none-any.whl")
+		},
+		"pip from git": func(s shell) { pipInstall(s, gitURL+"#subdirectory=clients/python") },
+		"Python folder": func(s shell) {
+			s.output("cp", "-r", repo.dir+"/clients/python/coordd", ".")
+			usePython(s)
+		},
+		"npm tarball": func(s shell) {
+			s.output("npm", "pack", repo.dir+"/clients/js")
+			npmInstall(s, "./coordd-"+clientVersion+".tgz")
+		},
+		"npm from git": func(s shell) { npmInstall(s, gitURL) },
+		"JavaScript folder": func(s shell) {
+			s.output("cp", "-r", repo.dir+"/clients/js", "coordd")
+			checkNodePackage(s, "coordd", licence)
+			useJavaScript(s, "./coordd/coordd.mjs", "./coordd/coordd.cjs", "./coordd/fencedb.cjs")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			install(repo.in(t))
+		})
+	}
+}
+
+// usePython acquires a lock with the package in the shell's directory.
+func usePython(s shell) {
+	s.read("coordd/py.typed")
+	s.write("use.py", `import coordd, coordd.fencedb
+with coordd.connect(timeout=60) as client, client.lock("installed") as lock:
+    print(coordd.__version__, lock.fence > 0)
+`)
+	// -S hides site-packages, so only the standard library is available.
+	if got, want := s.output("python3", "-S", "use.py"), clientVersion+" True"; got != want {
+		s.t.Errorf("use.py printed %q, want %q", got, want)
+	}
+}
+
+func checkNodePackage(s shell, dir, licence string) {
+	var manifest struct {
+		Version      string
+		Dependencies map[string]string
+	}
+	testenv.Must(s.t, json.Unmarshal([]byte(s.read(dir+"/package.json")), &manifest))
+	if manifest.Version != clientVersion || len(manifest.Dependencies) > 0 {
+		s.t.Errorf("package.json has %+v, want version %s and no dependencies", manifest, clientVersion)
+	}
+	if s.read(dir+"/LICENSE") != licence {
+		s.t.Error("the package's licence differs from the repository's")
+	}
+}
+
+// useJavaScript acquires a lock from an ES module and from a CommonJS module.
+func useJavaScript(s shell, imported, required, fencedb string) {
+	const use = `
+const client = connect(undefined, { timeout: 60 })
+client.withLock('installed', async (_, lock) => console.log(lock.fence > 0n)).then(() => client.close())
+`
+	s.write("use.mjs", "import { connect } from '"+imported+"'\nimport '"+fencedb+"'"+use)
+	s.write("use.cjs", "const { connect } = require('"+required+"')\nrequire('"+fencedb+"')"+use)
+	for _, program := range []string{"use.mjs", "use.cjs"} {
+		// Node 18 cannot require an ES module; later versions must not hide that.
+		args := []string{program}
+		if s.output("node", "-p", "process.features.require_module") == "true" {
+			args = []string{"--no-experimental-require-module", program}
+		}
+		if got := s.output("node", args...); got != "true" {
+			s.t.Errorf("%s printed %q, want true", program, got)
+		}
+	}
+}
+
+// checkTypeScript verifies that tsc finds the installed types for both module systems.
+func checkTypeScript(s shell) {
+	const use = `import { connect } from 'coordd'
+import 'coordd/fencedb'
+export const fence: Promise<bigint> = connect().lock('a').then(lock => lock.fence)
+// @ts-expect-error a name is a string
+connect().lock(1)
+`
+	s.write("types.mts", use)
+	s.write("types.cts", use)
+	s.output("tsc", "--noEmit", "--strict", "--skipDefaultLibCheck", "--target", "es2022", "--module", "node16",
+		"types.mts", "types.cts")
+}

@@ -1,0 +1,122 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+// clientRelease is the first release with Python and JavaScript clients.
+var clientRelease = releases[1]
+
+// TestClientsReleasedTests runs the release's client tests, changed only by releasedExceptions,
+// against the clients of the working tree.
+func TestClientsReleasedTests(t *testing.T) {
+	released := clientRelease.export(t, "clients")
+	s := shell{t: t, dir: t.TempDir()}
+	s.copyTree("clients/python", "clients/js", ":!clients/python/tests", ":!clients/js/test")
+	for _, dir := range []string{"clients/python/tests", "clients/js/test", "clients/testdata"} {
+		testenv.Must(t, os.Rename(filepath.Join(released, dir), filepath.Join(s.dir, dir)))
+	}
+	for _, e := range releasedExceptions {
+		text := s.read("clients/" + e.file)
+		if n := strings.Count(text, e.old); n != 1 {
+			t.Fatalf("%s contains %q %d times, want once", e.file, e.old, n)
+		}
+		s.write("clients/"+e.file, strings.Replace(text, e.old, e.new, 1))
+		t.Logf("exception in %s, %s: %s", e.file, e.test, e.reason)
+	}
+	s.output("tsc", "--noEmit", "--strict", "--target", "es2022", "--module", "node16", "--lib", "es2022",
+		"clients/js/test/node.d.ts", "clients/js/test/types.mts")
+	runClientSuites(t, s.dir)
+}
+
+// TestClientsReleasedClients runs the release's clients and their unchanged tests against the
+// server of the working tree.
+func TestClientsReleasedClients(t *testing.T) {
+	runClientSuites(t, clientRelease.export(t, "clients"))
+}
+
+// TestClientsReleasedServer runs the clients of the working tree against the release's server,
+// which has no cron schedules.
+func TestClientsReleasedServer(t *testing.T) {
+	c := newCluster(t, clientRelease.binary(t), 3)
+	c.start(c.nodes...)
+	t.Run("locks", func(t *testing.T) {
+		g := startTurns(t, c)
+		g.everybodyHasTurns("at the start")
+		g.end()
+	})
+	runSharedJobs(c).checkDerivedKey(jobOptions{Per: 24 * 60 * 60})
+	runElection(c)
+}
+
+// runClientSuites runs the Python and JavaScript tests below root against the working tree's server.
+func runClientSuites(t *testing.T, root string) {
+	binary := buildBinary(t)
+	for name, script := range map[string]string{
+		"Python":     "python3 -m unittest discover -b clients/python/tests",
+		"JavaScript": "node --test --test-reporter=tap clients/js/test/*.test.mjs",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cmd := exec.CommandContext(t.Context(), "sh", "-c", script)
+			cmd.Dir, cmd.Env = root, append(os.Environ(), "COORDD="+binary)
+			out, err := cmd.CombinedOutput()
+			if err != nil {
+				t.Fatalf("%s: %v\n%s", script, err, out)
+			}
+			tests := 0
+			for line := range strings.Lines(string(out)) {
+				_ = scans(line, "Ran %d tests", &tests) || scans(line, "# pass %d", &tests)
+			}
+			if tests == 0 {
+				t.Fatalf("%s ran no test:\n%s", script, out)
+			}
+			t.Logf("%d tests, no failure", tests)
+		})
+	}
+}
+
+// releasedExceptions lists every change to the release's tests. Each replaces one use of a private
+// name, or one assertion of behavior that has changed on purpose.
+var releasedExceptions = []struct{ file, test, reason, old, new string }{
+	{
+		"js/test/types.mts", "type check", "a duration may be a string",
+		"// @ts-expect-error: a wait is in seconds\n", "",
+	},
+	{
+		"js/test/client.test.mjs", "arguments that are wrong", "a duration may be a string",
+		"{ ttl: '5s' }", "{ ttl: 'five' }",
+	},
+	{
+		"js/test/client.test.mjs", "addresses that are wrong", "the address has a default",
+		"[undefined, '', 'localhost:8411'", "['', 'localhost:8411'",
+	},
+	{
+		"js/test/client.test.mjs", "a closed client", "close reports each held lock as lost",
+		"!held.valid() && !held.lost", "!held.valid() && held.lost",
+	},
+	{
+		"python/tests/test_client.py", "test_whoever_loses_the_lock_is_told", "a private name moved",
+		"lock._headers", "lock._hold.headers",
+	},
+	{
+		"python/tests/test_client.py", "test_a_machine_that_slept", "private names moved",
+		`coordd._clock, coordd._clock.read
+        clock.read = lambda: coordd._Instant(real().mono, real().wall`,
+		`coordd._time._clock, coordd._time._clock.read
+        clock.read = lambda source: coordd._time.Instant(real(source).mono, real(source).wall`,
+	},
+	{
+		"python/tests/test_time.py", "test_the_table_of_all_clients",
+		"skipped: it uses only private names, and the working tree's tests run the same table",
+		"class TimeTest(", "@unittest.skip('private names')\nclass TimeTest(",
+	},
+}
