@@ -98,7 +98,7 @@ LOAD_ELECTION ?= 150ms
 LOAD_REST ?= 1m
 LOAD_FLOOD ?= 2s
 
-.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-console test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
+.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-console test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -151,6 +151,7 @@ test-long: ## the long forms: race and integration tiers, end to end, 10^9 IDs, 
 	$(MAKE) test-integration
 	$(MAKE) test-e2e E2E_DURATION=30m E2E_OTHERS=5m E2E_HAMMER=3m
 	$(MAKE) test-clients E2E_HAMMER=3m
+	$(MAKE) test-clients-released
 	$(MAKE) test-proxies PROXY_FAULTS=40
 	$(MAKE) test-once
 	$(MAKE) test-upgrade UPGRADE_PAIRS=5000
@@ -173,11 +174,21 @@ test-e2e: ## three real processes, clients by NATS and by HTTP, a random node ki
 	$(GO) test -tags e2e -count=1 -run '^TestDocumented' ./pkg/client/fence
 	$(GO) test -tags e2e -count=1 -run '^TestClocks' ./internal/cli
 
-test-clients: build ## clients/: types and tests, ten processes in three languages at one lock, the programs of docs/other-languages.md (needs python3, mypy, node, tsc, sqlite3, gcc)
-	cd clients/python && mypy
+# The suites mostly wait for leases to expire, so two run at a time.
+test-clients: ## lint-clients and the next three targets (needs Debian packages: see .ci/run)
+	$(MAKE) -j2 --output-sync lint-clients test-python test-js test-languages
+
+test-python: build ## the tests of clients/python, also under uWSGI, gunicorn, gevent, eventlet and Celery
 	python3 -m unittest discover -b clients/python/tests
-	cd clients/js && tsc && node --test test/*.test.mjs
-	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestClients' ./internal/e2e -args -e2e.hammer=$(E2E_HAMMER)
+
+test-js: build ## the tests of clients/js, also bundled by esbuild
+	cd clients/js && node --test test/*.test.mjs
+
+test-languages: ## Go, Python and JavaScript share a lock, an election and jobs under faults; installation; docs/other-languages.md
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestClients' -skip '^TestClientsReleased' ./internal/e2e -args -e2e.hammer=$(E2E_HAMMER)
+
+test-clients-released: ## the clients against the tests and the server of release 0.2.0, and that release's clients against this server
+	$(GO) test -tags e2e -count=1 -timeout 30m -v -run '^TestClientsReleased' ./internal/e2e
 
 test-proxies: ## the configurations in deploy/ under nginx and HAProxy: each rule, then HTTP callers while nodes with slow disks are killed (needs nginx, haproxy, strace)
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestProxy' ./internal/e2e -args -proxy.faults=$(PROXY_FAULTS)
@@ -223,7 +234,7 @@ test-console: ## the page at / in Chromium, against real nodes, and the types of
 	tsc -p internal/console/page
 	cd internal/console/browser && $(GO) vet -tags pictures . && $(GO) test -count=1 -timeout 20m .
 
-test-fences: build ## pkg/client/fencedb on servers that the tests start (needs Debian's postgresql, mariadb-server, redis-server, libsqlite3-dev)
+test-fences: build ## pkg/client/fencedb on servers that the tests start (needs Debian's postgresql, mariadb-server, redis-server, libsqlite3-dev, node, sqlite3 and Python drivers: see .ci/run)
 	check=$$($(TOOL) -n staticcheck) && cd pkg/client/fencedb && $(GO) vet -tags libsqlite3 . && "$$check" -tags libsqlite3 .
 	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -parallel 10 .
 
@@ -256,6 +267,13 @@ lint: ## gofmt, vet (all tags), staticcheck, govulncheck, generated code up to d
 	$(TOOL) staticcheck -tags 'integration,e2e,disk,net,load,compose' ./...
 	@out=$$($(TOOL) govulncheck ./... 2>&1); code=$$?; echo "$$out"; \
 	case "$$out" in *'fetching vulnerabilities'*) echo 'govulncheck DID NOT RUN: its database can not be reached from here'; code=0;; esac; exit $$code
+
+# Debian's eslint needs NODE_PATH if Node is not Debian's, and its default formatter needs node-chalk.
+lint-clients: ## flake8 and eslint on the clients, their tests and the end-to-end programs; mypy and tsc on the clients
+	flake8 --config clients/python/.flake8 clients/python internal/e2e/testdata/clients
+	cd clients/python && mypy
+	NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs --no-eslintrc -c clients/js/.eslintrc.json internal/e2e/testdata/clients
+	cd clients/js && NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs . && tsc
 
 lint-modules: ## vet and staticcheck in the nested modules that have tests, and the types of the console (needs gcc, libsqlite3-dev, tsc)
 	tsc -p internal/console/page
