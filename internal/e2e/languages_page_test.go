@@ -20,8 +20,8 @@ var (
 	anyNumber   = regexp.MustCompile(`\d+`)
 )
 
-// TestClientsPage saves the programs of docs/other-languages.md, runs its commands as somebody does who reads it, and compares what they say.
-// Beside a holder each program says who that is, and writes nothing.
+// TestClientsPage saves the programs of docs/other-languages.md, runs its commands and compares their
+// output. While another client holds the lock, each order import names that holder and writes nothing.
 func TestClientsPage(t *testing.T) {
 	page, err := os.ReadFile("../../docs/other-languages.md")
 	if err != nil {
@@ -45,7 +45,7 @@ func TestClientsPage(t *testing.T) {
 	run := func(script string) string {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", here.Replace(script))
-		cmd.Dir = dir
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "COORDD_HTTP_URL="+c.httpURLs())
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Errorf("%v:\n%s\n%s", err, script, out)
@@ -53,14 +53,16 @@ func TestClientsPage(t *testing.T) {
 		return string(out)
 	}
 
-	var programs []string // the commands that start them
+	var programs []string // the commands that start the order imports
 	said := ""
 	for _, b := range pageBlocks.FindAllStringSubmatch(string(page), -1) {
 		switch language, text := b[1], b[2]; language {
 		case "sh":
 			said = run(text)
 			lines := strings.Split(strings.TrimSpace(text), "\n")
-			programs = append(programs, lines[len(lines)-1])
+			if last := lines[len(lines)-1]; strings.Contains(last, "orders") {
+				programs = append(programs, last)
+			}
 		case "text":
 			if masked(said) != masked(text) {
 				t.Errorf("the page says\n%s\nand the program\n%s", text, said)
@@ -93,7 +95,7 @@ func TestClientsPage(t *testing.T) {
 	}
 	for _, p := range programs {
 		if !strings.Contains(p, "orders.sh") { // which doesn't say who it is
-			if said := run(p); said != "somebody else is at work: ann\n" {
+			if said := run(p); said != "locked by ann\n" {
 				t.Errorf("%s beside a holder: %s", p, said)
 			}
 		}
