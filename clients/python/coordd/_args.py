@@ -12,7 +12,6 @@ from fractions import Fraction
 from typing import Awaitable, TypeVar, Union, cast
 
 from ._errors import error
-from ._time import SECOND
 
 T = TypeVar("T")
 Duration = Union[float, datetime.timedelta]
@@ -62,7 +61,10 @@ def format_duration(value: float) -> str:
 
 def parse_duration(value: str) -> int:
     """Converts a duration of a response, such as 12.548s, to nanoseconds."""
-    return int(Fraction(value[:-1]) * SECOND) if value.endswith("s") else 0
+    if not value.endswith("s"):
+        return 0
+    whole, _, fraction = value[:-1].partition(".")
+    return int(f"{whole}{fraction[:9]:0<9}")
 
 
 def path(kind: str, name: str) -> str:

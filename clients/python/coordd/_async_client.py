@@ -11,7 +11,7 @@ from ._aio import Acquisition, AsyncLock, finish_in_thread, in_thread
 from ._args import Duration
 from ._client import Addresses, Client, Sequence, Snowflake
 from ._election import AsyncElection
-from ._ids import Drawn, Range, uuid8
+from ._ids import Drawn, Source, uuid8
 from ._info import LockInfo
 from ._jobs import AsyncJob, JobResult, Once, selector
 from ._mutex import AsyncMutex
@@ -126,12 +126,12 @@ class AsyncClient:
 
     async def new_uuid(self) -> uuid.UUID:
         """Returns a unique UUID of version 8, usually without a request."""
-        return uuid8(await _take(self._client._range("uuid", "UUID")))
+        return uuid8(await _take(self._client._uuids))
 
     async def new_uuid7(self) -> uuid.UUID:
         """Returns a unique UUID of version 7, which sorts by time."""
-        numbers = self._client._range("uuid7", "UUID7")
-        return numbers.uuid7(await _take(numbers))
+        source = self._client._uuid7s
+        return source.uuid7(await _take(source))
 
     def sequence(self, name: str) -> AsyncSequence:
         """Returns a sequence. Its first use creates it if necessary."""
@@ -142,20 +142,20 @@ class AsyncClient:
         return AsyncSnowflake(self._client.snowflake(pool))
 
 
-async def _take(numbers: Range) -> Drawn:
-    drawn = numbers.cached()
-    return await in_thread(lambda _: numbers.take()) if drawn is None else drawn
+async def _take(source: Source) -> Drawn:
+    drawn = source.cached()
+    return await in_thread(lambda _: source.take()) if drawn is None else drawn
 
 
 class AsyncSequence:
     """A Sequence for asyncio."""
 
     def __init__(self, sequence: Sequence) -> None:
-        self.name, self._client = sequence.name, sequence._client
+        self.name, self._source = sequence.name, sequence._source
 
     async def next(self) -> int:
         """Returns the next number."""
-        return (await _take(self._client._range(self.name, "NUMBER")))[0]
+        return (await _take(self._source))[0]
 
 
 class AsyncSnowflake:

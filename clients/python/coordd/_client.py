@@ -12,7 +12,7 @@ from ._acquire import Spec, acquire, make_spec
 from ._args import Duration
 from ._core import Core
 from ._election import Election
-from ._ids import Range, range_of, snowflakes, uuid8
+from ._ids import Range, Source, snowflakes, uuid8
 from ._info import LockInfo, lock_info
 from ._jobs import Job, JobResult, Once, selector
 from ._lock import ASYNC_REMEDY, Lock
@@ -72,6 +72,8 @@ class Client:
         transport = Transport(nodes, headers, common, _args.seconds("timeout", timeout, 0.001))
         self._core = Core(transport, None if owner is None else _args.text("owner", owner),
                           _args.seconds("ttl", ttl, 1))
+        self._uuids = Source(self._core, "uuid", "UUID")
+        self._uuid7s = Source(self._core, "uuid7", "UUID7")
 
     def __enter__(self) -> Client:
         return self
@@ -178,12 +180,12 @@ class Client:
 
     def new_uuid(self) -> uuid.UUID:
         """Returns a unique UUID of version 8, usually without a request."""
-        return uuid8(self._range("uuid", "UUID").take())
+        return uuid8(self._uuids.cached() or self._uuids.take())
 
     def new_uuid7(self) -> uuid.UUID:
         """Returns a unique UUID of version 7, which sorts by time."""
-        numbers = self._range("uuid7", "UUID7")
-        return numbers.uuid7(numbers.take())
+        source = self._uuid7s
+        return source.uuid7(source.cached() or source.take())
 
     def sequence(self, name: str) -> Sequence:
         """Returns a sequence. Its first use creates it if necessary."""
@@ -196,18 +198,19 @@ class Client:
         return Snowflake(self, pool)
 
     def _range(self, name: str, purpose: str) -> Range:
-        return range_of(self._core, name, purpose)
+        """Returns the cache of a sequence, for tests."""
+        return Source(self._core, name, purpose).range()
 
 
 class Sequence:
     """Unique numbers. Clients cache ranges, so the numbers have gaps and interleave."""
 
     def __init__(self, client: Client, name: str) -> None:
-        self.name, self._client = name, client
+        self.name, self._source = name, Source(client._core, name, "NUMBER")
 
     def next(self) -> int:
         """Returns the next number."""
-        return self._client._range(self.name, "NUMBER").take()[0]
+        return self._source.number()
 
 
 class Snowflake:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import atexit
 import contextlib
 import os
@@ -13,7 +14,7 @@ from typing import TYPE_CHECKING, Callable, Iterator, NoReturn, Optional, TypeVa
 
 from ._errors import closed_error
 from ._node import Call, Json
-from ._runtime import POLL, Flag, caller, process, running_loop, sleep, spawn
+from ._runtime import POLL, Flag, caller, can_run, process, running_loop, sleep, spawn
 from ._time import monotonic
 from ._transport import Params, Transport
 
@@ -159,9 +160,13 @@ class Core:
             if hold.lost() and left > 0:
                 hold.free(left)
             state.revoked.discard(hold)
-        _await(lambda: all(by is closer for by in state.pending.copy().values()),
-               state.close_deadline)
-        _await(lambda: all(by is closer for by in state.watchers.copy().values()),
+
+        def proceeds(by: object) -> bool:
+            loop = by.get_loop() if isinstance(by, asyncio.Task) else None
+            return by is not closer and can_run(loop, blocked_loop)
+
+        _await(lambda: not any(map(proceeds, state.pending.copy().values())), state.close_deadline)
+        _await(lambda: not any(map(proceeds, state.watchers.copy().values())),
                monotonic() + 2 * POLL)
         for node in self.transport.nodes:
             node.close()

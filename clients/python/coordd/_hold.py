@@ -13,7 +13,7 @@ from ._args import parse_duration
 from ._core import Core, State
 from ._errors import OUTAGE, CoorddError, LockLost
 from ._node import Call, Json, expect
-from ._runtime import POLL, Flag, caller, log, process, reraise_interrupt, scheduler, spawn
+from ._runtime import POLL, Flag, caller, can_run, log, process, reraise_interrupt, scheduler, spawn
 from ._time import SECOND, Instant, Lease, now
 
 _MIN_RENEWAL_INTERVAL = 0.02
@@ -153,12 +153,12 @@ class Hold:
     def notifying(self, closer: object, blocked_loop: object) -> bool:
         """Reports whether a callback has yet to finish, and can do so while `closer` waits."""
         return self.lost() and any(
-            not item.done and item.runner is not closer and _can_run(item.loop, blocked_loop)
+            not item.done and item.runner is not closer and can_run(item.loop, blocked_loop)
             for item in self.listeners.copy())
 
     def in_use(self, closer: object, blocked_loop: object) -> bool:
         """Reports whether a `with` block is open, and can end while `closer` waits."""
-        return any(by is not closer and _can_run(loop, blocked_loop)
+        return any(by is not closer and can_run(loop, blocked_loop)
                    for by, loop in self.blocks.copy())
 
     def end_by_release(self) -> bool:
@@ -181,7 +181,8 @@ class Hold:
         """Tells the cluster that the hold has ended: within `timeout`, then in the background."""
         try:
             if timeout > 0:
-                self._delete(timeout)
+                with self.state.busy():
+                    self._delete(timeout)
         finally:
             if not (self.freed or self.inherited or self._retrying_release):
                 self.state.background(lambda: self._delete(self.ttl))
@@ -272,10 +273,6 @@ class Hold:
                 self.state.wake_watcher.set()
 
 
-def _can_run(loop: _Loop, blocked_loop: object) -> bool:
-    return loop is None or loop is not blocked_loop and loop.is_running()
-
-
 def _watch(state: State) -> None:
     """Renews and expires the holds of a client, and exits when there are none.
 
@@ -291,5 +288,10 @@ def _watch(state: State) -> None:
                 if not holds:
                     break
                 wake.wait(min(POLL, *(hold.poll() for hold in holds)))
-        finally:
+        except BaseException as err:
+            # Under gevent or eventlet, a signal handler can raise in this greenlet.
             del state.watchers[role]
+            if isinstance(err, (Exception, KeyboardInterrupt, SystemExit)):  # not GreenletExit
+                spawn(functools.partial(_watch, state))
+            raise
+        del state.watchers[role]

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import dataclasses
+import functools
 import itertools
 import math
+import os
 import secrets
 import threading
 import uuid
-from typing import Iterator, NamedTuple, Optional
+from typing import Iterator, Optional
 
 from . import _args
 from ._core import Core
 from ._errors import CoorddError
 from ._node import Json, Mismatch, expect
-from ._runtime import process, reraise_interrupt
+from ._runtime import process, processes, reraise_interrupt
 from ._time import monotonic, wall_ns
 
 _SESSION_USE = 60.0  # how long one session serves allocations
@@ -22,17 +25,8 @@ _MAX_UUID7_RANGE = 1_000_000
 _MAX_SNOWFLAKES = 1000  # in one request
 
 
-def _crc14(octet: int) -> int:
-    rest = octet << 6
-    for _ in range(8):
-        rest = rest << 1 ^ (0x202D if rest & 0x2000 else 0)
-    return rest & 0x3FFF
-
-
-_CRC14 = [_crc14(octet) for octet in range(256)]
-
-
-class _Block(NamedTuple):
+@dataclasses.dataclass(frozen=True)
+class _Block:
     """An allocated range. Advancing `drawn` is atomic, so drawing needs no mutex."""
 
     lo: int
@@ -57,7 +51,6 @@ class Range:
         self.max_size = 0  # 0: the sequence is not known yet
         self.filled = self.opened = -math.inf
         self.session: Json = {}  # with the last `seq`
-        self.millis = 0
         self._gates: dict[object, threading.RLock] = {}
         self._filling = False
 
@@ -169,27 +162,84 @@ class Range:
                     if err.code not in ("SEQ_NOT_FOUND", "SEQ_CONFLICT"):  # created concurrently
                         raise
 
+
+class Source:
+    """Draws from the current process's range. A fork invalidates the range, not the source."""
+
+    def __init__(self, core: Core, name: str, purpose: str) -> None:
+        self._core, self._key = core, (name, purpose)
+        self._range: Optional[Range] = None
+        self._millis = 0
+
+    def range(self) -> Range:
+        ranges, key = self._core.state().ranges, self._key
+        numbers = self._range = ranges.get(key) or ranges.setdefault(key, Range(self._core, *key))
+        return numbers
+
+    def cached(self) -> Optional[Drawn]:
+        numbers = self._range
+        if numbers is None or numbers.process is not processes.get(os.getpid()):
+            numbers = self.range()
+        block = numbers.block  # Range.cached, inlined: this is the path of almost every ID
+        index = next(block.drawn)
+        return (block.lo + index * block.step, block) if index < block.size else None
+
+    def take(self) -> Drawn:
+        return self.range().take()
+
+    def number(self) -> int:
+        """Does what `cached` and `take` do for a plain number, without building a tuple."""
+        numbers = self._range
+        if numbers is not None and numbers.process is processes.get(os.getpid()):
+            block = numbers.block
+            index = next(block.drawn)
+            if index < block.size:
+                return block.lo + index * block.step
+        return self.take()[0]
+
     def uuid7(self, drawn: Drawn) -> uuid.UUID:
         n, block = drawn
-        millis = self.millis = max(self.millis, wall_ns() // 1_000_000)
-        return uuid.UUID(int=millis << 80 | 7 << 76 | (n >> 30 & 0xFFF) << 64 | 2 << 62
-                         | (n & 0x3FFFFFFF) << 32 | n >> 42 << 16 | block.domain)
+        millis = wall_ns() // 1_000_000
+        if millis > self._millis:
+            self._millis = millis
+        return _uuid(self._millis << 80 | 7 << 76 | (n >> 30 & 0xFFF) << 64 | 2 << 62
+                     | (n & 0x3FFFFFFF) << 32 | n >> 42 << 16 | block.domain)
+
+
+def _uuid(bits: int, unknown: object = uuid.SafeUUID.unknown) -> uuid.UUID:
+    """Does what uuid.UUID(int=bits) does, without the argument checks that double its cost."""
+    result = object.__new__(uuid.UUID)
+    object.__setattr__(result, "int", bits)
+    object.__setattr__(result, "is_safe", unknown)
+    return result
+
+
+def _with_crc14(bits: int) -> int:
+    rest = bits << 14
+    while rest >> 14:
+        rest ^= 0x602D << rest.bit_length() - 15
+    return bits << 14 | rest
+
+
+def _number_bits(n: int) -> int:
+    return n >> 16 << 66 | (n >> 4 & 0xFFF) << 50 | (n & 15) << 44
+
+
+# The CRC is linear, so a UUID is the XOR of a part for the number's low byte and one for the rest.
+@functools.lru_cache(maxsize=None)
+def _uuid8_low(octet: int) -> int:
+    return _with_crc14(_number_bits(octet))
+
+
+@functools.lru_cache(maxsize=16)
+def _uuid8_high(high: int, domain: int, sequence: int) -> int:
+    number = _number_bits((high << 8) % (1 << 64))
+    return _with_crc14(number | 8 << 62 | 2 << 48 | domain << 28 | sequence << 4 | 4) ^ 0x3FFF
 
 
 def uuid8(drawn: Drawn) -> uuid.UUID:
-    n, block = drawn[0] % (1 << 64), drawn[1]
-    bits = (n >> 16 << 66 | 8 << 62 | (n >> 4 & 0xFFF) << 50 | 2 << 48 | (n & 15) << 44
-            | block.domain << 28 | block.sequence << 4 | 4)
-    check = 0
-    for octet in bits.to_bytes(15, "big"):
-        check = (check << 8 & 0x3FFF) ^ _CRC14[check >> 6 ^ octet]
-    return uuid.UUID(int=bits << 14 | check ^ 0x3FFF)
-
-
-def range_of(core: Core, name: str, purpose: str) -> Range:
-    """Returns this process's range. Callers must not keep it: a fork invalidates it."""
-    ranges, key = core.state().ranges, (name, purpose)
-    return ranges.get(key) or ranges.setdefault(key, Range(core, name, purpose))
+    n, block = drawn
+    return _uuid(_uuid8_high(n >> 8, block.domain, block.sequence) ^ _uuid8_low(n & 0xFF))
 
 
 def snowflakes(core: Core, pool: str, count: int) -> list[int]:

@@ -30,6 +30,11 @@ class BaseLock:
         """EXCLUSIVE, SHARED or SEMAPHORE."""
         return self._hold.mode
 
+    @property
+    def _headers(self) -> dict[str, str]:
+        """The headers that identify the hold in a request, for tests."""
+        return self._hold.headers
+
     def remaining(self) -> float:
         """Returns how many seconds the lock is certainly held without a renewal, or 0."""
         return self._hold.remaining()

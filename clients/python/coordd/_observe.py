@@ -7,6 +7,7 @@ import contextlib
 import dataclasses
 import http.client
 import json
+import socket
 from typing import Generator, Iterator, Optional
 
 from ._core import Core
@@ -76,7 +77,7 @@ def _states(core: Core, name: str, path: str,
     """Yields states in log order, with duplicates, across any number of connections."""
     transport, warned = core.transport, False
     while True:
-        at, began = transport.current, monotonic()
+        at, began, quiet = transport.current, monotonic(), False
         try:
             yield from _follow(core, path, call, at)
         except CoorddError as err:
@@ -85,8 +86,9 @@ def _states(core: Core, name: str, path: str,
                 raise
         except FAILURES as err:
             reraise_foreign(err)
+            quiet = isinstance(err, socket.timeout)
         call.check()
-        if transport.current == at:
+        if transport.current == at and not quiet:  # the read below detects a stalled node
             transport.current = at + 1
         try:  # this read also classifies the failure: an outage, a wrong address or a denial
             yield read_leader(core, path, call)[1]

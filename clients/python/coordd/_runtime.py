@@ -28,22 +28,27 @@ log = logging.getLogger("coordd")
 # The longest sleep between two checks of a lease. A timer does not count a suspend.
 POLL = 0.2
 
-_processes: dict[int, object] = {}
+processes: dict[int, object] = {}  # the identity of each process ID
 _running: dict[object, int] = {}  # the client's threads, with their native IDs
 _local = threading.local()
 
 if hasattr(os, "register_at_fork"):  # a child can get an ancestor's ID, as in a PID namespace
-    os.register_at_fork(after_in_child=_processes.clear)
+    os.register_at_fork(after_in_child=processes.clear)
 
 
 def process() -> object:
     """Identifies this process, also after a fork that ran no Python hooks, as uWSGI's."""
     pid = os.getpid()
-    return _processes.get(pid) or _processes.setdefault(pid, object())
+    return processes.get(pid) or processes.setdefault(pid, object())
 
 
 def running_loop() -> Optional[asyncio.AbstractEventLoop]:
     return asyncio._get_running_loop()
+
+
+def can_run(loop: Optional[asyncio.AbstractEventLoop], blocked_loop: object) -> bool:
+    """Reports whether work in an event loop, or in a thread if loop is None, can proceed."""
+    return loop is None or loop is not blocked_loop and loop.is_running()
 
 
 def caller() -> object:
@@ -76,7 +81,7 @@ def reraise_interrupt(err: BaseException) -> None:
     Its class does not tell: an alarm handler's TimeoutError is also a socket's timeout.
     """
     frames = [frame for frame, _ in traceback.walk_tb(err.__traceback__)]
-    if len(frames) < 2:
+    if all(frame.f_globals.get("__package__") == __package__ for frame in frames):
         return
     handlers = [getattr(signal.getsignal(n), "__code__", None) for n in range(1, signal.NSIG)]
     for interrupted, frame in zip(frames, frames[1:]):

@@ -105,10 +105,11 @@ class Cluster:
         test.addCleanup(client.close)
         return client
 
-    def api(self, path, method="GET"):
+    def api(self, path, method="GET", headers=()):
         """Sends a request to the first node that responds with success."""
         for address in self.addresses:
-            request = urllib.request.Request(address + "/api/v1" + path, method=method)
+            request = urllib.request.Request(address + "/api/v1" + path, None, dict(headers),
+                                             method=method)
             try:
                 with urllib.request.urlopen(request, timeout=10) as response:
                     return json.load(response)

@@ -81,7 +81,7 @@ class LockTest(ClusterTest):
         losses = []
         with self.assertRaises(coordd.LockLost), self.c.lock(self.name, ttl=3) as lock:
             lock.on_lost(losses.append)
-            self.force_release(lock)
+            self.cluster.api("/locks/" + self.name, "DELETE", lock._headers)
             self.assertTrue(lock.lost.wait(timedelta(seconds=TIMEOUT)))
             self.assert_code("NOT_HELD", lock.check)
             lock.on_lost(losses.append)
