@@ -45,6 +45,10 @@ func checkCommand() *cobra.Command {
 		if n.timeout <= 0 {
 			return usagef("--timeout: %v is not positive", n.timeout)
 		}
+		// The Python and JavaScript clients read a list of all nodes from the same variable.
+		if !onCommandLine(f.Lookup("http-url")) && strings.Contains(n.url, ",") {
+			n.url = ""
+		}
 		var fileErr error
 		if n.url == "" {
 			if fileErr = n.findNode(configPath(cmd.Flags(), os.Getenv)); n.url == "" {
