@@ -13,7 +13,7 @@ declare const process: {
   once(event: string, listener: (...args: any[]) => void): void
   off(event: string, listener: (...args: any[]) => void): void
   prependListener(event: string, listener: (...args: any[]) => void): void
-  listenerCount(event: string): number
+  listeners(event: string): Function[]
   kill(pid: number, signal: NodeJS.Signals): void
   exit(code: number): never
   nextTick(callback: () => void): void

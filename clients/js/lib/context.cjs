@@ -2,10 +2,11 @@
 
 'use strict'
 
-const { clearTimeout, setTimeout } = require('./clock.cjs')
+const { clearTimeout, setTimeout, sleep } = require('./clock.cjs')
 const { CoorddError, isRetryable, warn } = require('./errors.cjs')
-const { closeOnSignals, tolerateUncaught, unwatchExit, watchExit } = require('./lifecycle.cjs')
+const { closeOnSignals, unwatchExit, watchExit } = require('./lifecycle.cjs')
 const { events } = require('./loader.cjs').builtins
+const { detectSignals, tolerateUncaught } = require('./shutdown.cjs')
 
 /** @typedef {import('./hold.cjs').Hold} Hold */
 /** @typedef {import('./transport.cjs').Request} Request */
@@ -21,6 +22,8 @@ class Context {
   /** @type {Promise<void> | undefined} */
   #termination
   #stopListening
+  /** @type {(() => void) | undefined} */
+  #stopDetecting
 
   /** @type {Promise<unknown> | undefined} the releases that `beforeExit` began, while in flight */
   exitReleases
@@ -39,13 +42,15 @@ class Context {
     this.#stopListening = closeOnSignals(signals, (signal, termination) => {
       const reason = new CoorddError(`the client is closed: received ${signal}`, { code: 'CLOSED' })
       this.#termination = termination
-      tolerateUncaught(reason, Boolean(termination))
-      return this.close(reason)
+      return this.#close(reason, termination ? 'termination' : 'signal')
     })
   }
 
   /** @param {AbortSignal} [signal] of the caller @returns {AbortSignal[]} that end a call */
-  signals(signal) { return signal ? [this.#closing.signal, signal] : [this.#closing.signal] }
+  signals(signal) {
+    if (!this.#closed) this.#stopDetecting ??= detectSignals()
+    return signal ? [this.#closing.signal, signal] : [this.#closing.signal]
+  }
 
   /**
    * Sends a request that ends when the client is closed.
@@ -126,15 +131,16 @@ class Context {
     // A program that reacquires each lost lock would otherwise never exit.
     const holds = [...this.#holds].filter(hold => !hold.reacquiredAtExit)
     if (!holds.length) return
-    // Holders react in callbacks and in microtasks. Other `beforeExit` listeners run in between.
-    Promise.resolve().then(() => {
+    const cause = new Error('the process has no work left (beforeExit)')
+    for (const hold of holds) hold.invalidate(cause)
+    // The notification has its own turn of the event loop. That separates the holders' reactions
+    // from new work, which other `beforeExit` listeners start in callbacks and in microtasks.
+    this.exitReleases = this.track(sleep(0).then(async () => {
       this.notifyingExit = true
       process.nextTick(() => { this.notifyingExit = false }) // runs after all microtasks
-    })
-    this.notifyingExit = true
-    const releases = this.#revoke(holds, new Error('the process has no work left (beforeExit)'))
-    this.notifyingExit = false
-    this.exitReleases = releases.then(() => { this.exitReleases = undefined })
+      await this.#revoke(holds, cause)
+      this.exitReleases = undefined
+    }))
   }
 
   /** No request can be sent during `exit`, so the locks expire after their TTL. */
@@ -142,12 +148,21 @@ class Context {
     for (const hold of [...this.#holds]) hold.lose(new Error('the process is exiting'))
   }
 
-  /** @returns {Promise<void>} */
-  close(reason = new CoorddError('the client is closed', { code: 'CLOSED' })) {
+  close() {
+    return this.#close(new CoorddError('the client is closed', { code: 'CLOSED' }), 'call')
+  }
+
+  /**
+   * @param {Error} reason @param {import('./shutdown.cjs').Trigger} trigger
+   * @returns {Promise<void>}
+   */
+  #close(reason, trigger) {
     if (this.#closed) return this.#closed
+    tolerateUncaught(reason, trigger)
     // Assigned first, because a holder's callback may call close again.
     this.#closed = Promise.resolve().then(() => this.#drain())
     this.#stopListening()
+    this.#stopDetecting?.()
     this.#closing.abort(reason)
     this.#revoke([...this.#holds], reason)
     return this.#closed

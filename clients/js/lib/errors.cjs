@@ -59,17 +59,18 @@ const hasCode = (err, ...codes) => err instanceof CoorddError && codes.includes(
 /** @param {unknown} err */
 const isRetryable = err => err instanceof CoorddError && err.retryable
 
+/** @param {any} err @returns {any[]} the error and its chain of causes */
+function causesOf(err) {
+  const chain = new Set()
+  for (; err && !chain.has(err); err = err.cause) chain.add(err)
+  return [...chain]
+}
+
 /**
  * Reports whether `err` is `cause` or wraps it, as Node's AbortError wraps a signal's reason.
- * @param {any} err @param {unknown} cause
+ * @param {unknown} err @param {unknown} cause
  */
-function causedBy(err, cause) {
-  for (const seen = new Set(); err && !seen.has(err); err = err.cause) {
-    if (err === cause) return true
-    seen.add(err)
-  }
-  return false
-}
+const causedBy = (err, cause) => causesOf(err).includes(cause)
 
 /** @param {string} code @param {string} message */
 function warn(code, message) {
@@ -78,5 +79,5 @@ function warn(code, message) {
 
 module.exports = {
   CoorddError, Locked, WaitTimeout, LockLost, Denied, NoLeader,
-  causedBy, hasCode, isRetryable, nameErrors, responseError, warn,
+  causedBy, causesOf, hasCode, isRetryable, nameErrors, responseError, warn,
 }

@@ -47,6 +47,8 @@ class Hold {
   #controller
   /** @type {unknown} */
   #renewalError
+  /** @type {Error | undefined} */
+  #invalidation
   #renewing = false
   #keepsProcessRunning = false
   /** @type {NodeJS.Timeout | undefined} */
@@ -154,10 +156,20 @@ class Hold {
 
   /** Returns the rest of the lease in milliseconds, and ends the hold if the lease has expired. */
   remaining() {
+    if (this.#invalidation && !this.ended) this.lose(this.#invalidation)
     if (this.ended) return 0
     const left = this.#lease.left(now())
     if (!left) this.lose(this.#renewalError, 'its lease expired')
     return left
+  }
+
+  /**
+   * Makes the next check find the hold lost, but runs no callback yet.
+   * @param {Error} cause
+   */
+  invalidate(cause) {
+    this.#invalidation = cause
+    clearTimeout(this.#timer)
   }
 
   /**

@@ -2,8 +2,8 @@
 
 'use strict'
 
-const { causedBy, warn } = require('./errors.cjs')
 const { os } = require('./loader.cjs').builtins
+const { isInternal, markInternal, programListens } = require('./shutdown.cjs')
 
 /** @typedef {{ onBeforeExit(): void, onExit(): void }} Holder a client that holds locks */
 
@@ -50,7 +50,7 @@ async function terminate(signal, closers) {
   /** @type {Promise<void>} */
   const termination = new Promise(resolve => { survive = resolve })
   await Promise.allSettled(closers.map(close => close(signal, termination)))
-  const handled = process.listenerCount(signal) > 0 // by a listener that was added meanwhile
+  const handled = programListens(signal) // by a listener that was added meanwhile
   if (!handled) notifyExit() // death by a signal emits no 'exit'
   process.kill(process.pid, signal)
   // The kernel ignores an unhandled signal to process 1, as in a container.
@@ -64,9 +64,9 @@ function subscribe(signal) {
   const closers = new Set()
   // A `once` listener that runs before this one has already been removed, in the same tick.
   let justRemoved = false
-  /** @param {string} event */
-  const onRemove = event => {
-    if (event !== signal) return
+  /** @param {string} event @param {Function} listener */
+  const onRemove = (event, listener) => {
+    if (event !== signal || isInternal(listener)) return
     justRemoved = true
     Promise.resolve().then(() => { justRemoved = false })
   }
@@ -77,12 +77,12 @@ function subscribe(signal) {
   }
   const onSignal = () => {
     stop() // a second signal has its default effect
-    const handled = justRemoved || process.listenerCount(signal) > 0
+    const handled = justRemoved || programListens(signal)
     if (handled) for (const close of [...closers]) close(signal)
     else terminate(signal, [...closers])
   }
   process.on('removeListener', onRemove)
-  process.prependListener(signal, onSignal)
+  process.prependListener(signal, markInternal(onSignal))
   const subscription = { closers, stop }
   subscriptions().set(signal, subscription)
   return subscription
@@ -103,26 +103,4 @@ function closeOnSignals(signals, close) {
   }
 }
 
-/** @type {{ reason: Error, terminating: boolean }[]} */
-const shutdowns = []
-
-/**
- * Keeps an error that a signal caused from crashing the shutdown if the program does not catch it,
- * as with a top-level `await c.lock(…)`. Every other uncaught error has its usual effect.
- * @param {Error} reason with which the client was closed
- * @param {boolean} terminating whether the signal will end the process
- */
-function tolerateUncaught(reason, terminating) {
-  if (shutdowns.push({ reason, terminating }) > 1) return
-  process.on('uncaughtExceptionMonitor', err => {
-    const shutdown = shutdowns.find(each => causedBy(err, each.reason))
-    if (!shutdown) return
-    process.once('uncaughtException', () => {})
-    if (shutdown.terminating || err === shutdown.reason) return
-    // Work under a lock was interrupted, so the process must not report success.
-    warn('COORDD_SHUTDOWN', `uncaught error during the shutdown: ${err.stack}`)
-    process.exitCode ||= 1
-  })
-}
-
-module.exports = { closeOnSignals, tolerateUncaught, unwatchExit, watchExit }
+module.exports = { closeOnSignals, unwatchExit, watchExit }

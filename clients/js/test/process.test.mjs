@@ -37,7 +37,8 @@ test('the host process', { timeout: 300_000 }, async t => {
   })
 
   await t.test('the client serves invocations after beforeExit', async t => {
-    for (const next of ['() => setImmediate(invoke)', 'invoke']) {
+    const inMicrotask = '() => Promise.resolve().then(invoke)'
+    for (const next of ['() => setImmediate(invoke)', 'invoke', inMicrotask]) {
       const child = program(t, nodes, `
         const c = connect(undefined, { ttl: 600 })
         let invocations = 0
@@ -67,11 +68,13 @@ test('the host process', { timeout: 300_000 }, async t => {
   })
 
   await t.test('a program that reacquires each lost lock still exits', async t => {
-    const child = program(t, nodes, `
-      const c = connect()
-      const lead = async () => (await c.lock('again')).onLost(lead)
-      lead()`)
-    assert.equal(await outputOf(child), '')
+    for (const [i, react] of ['lead', 'async () => { await null; await null; lead() }'].entries()) {
+      const child = program(t, nodes, `
+        const c = connect()
+        const lead = async () => (await c.lock('again${i}')).onLost(${react})
+        lead()`)
+      assert.equal(await outputOf(child), '')
+    }
   })
 
   await t.test('a block keeps the process running, an abandoned observer does not', async t => {
@@ -123,6 +126,67 @@ test('the host process', { timeout: 300_000 }, async t => {
       assert.equal((await c.lockInfo('waiting')).waiting, 0)
     }
     await held.release()
+  })
+
+  await t.test('a waiting process exits cleanly if its own listener closes the client', async t => {
+    const held = await c.lock('own')
+    const wait = "await c.lock('own')"
+    const later = '() => setTimeout(() => c.close(), 50)'
+    for (const source of [
+      `const c = connect(); process.on('SIGTERM', () => c.close()); ${wait}`,
+      `const c = connect(); process.once('SIGTERM', ${later}); ${wait}`,
+      `const c = connect(); await c.withLock('first', () => {}); process.on('SIGTERM', ${later})
+       await c.election('own').run('', () => {})`,
+      `const c = ${onSigterm}; process.prependListener('SIGTERM', () => c.close()); ${wait}`,
+    ]) {
+      const child = program(t, nodes, source)
+      await queued(c, 'own')
+      child.kill('SIGTERM')
+      assert.equal(await outputOf(child), '', source)
+      assert.equal((await c.lockInfo('own')).waiting, 0)
+    }
+    await held.release()
+  })
+
+  await t.test('a leader resigns if its own listener closes the client', async t => {
+    const output = await terminate(t, `
+      const c = connect(undefined, { ttl: 600 })
+      process.on('SIGTERM', () => c.close())
+      await c.election('leader').run('', signal => new Promise(resolve => {
+        signal.onabort = resolve
+        console.log('ready')
+      }))`, 0)
+    assert.deepEqual([output, await state('leader')], [[], 'FREE'])
+  })
+
+  await t.test('without a signal, an uncaught CLOSED error crashes the process', async t => {
+    const child = program(t, nodes, `
+      const c = connect()
+      process.on('SIGTERM', () => {})
+      c.lock('unawaited')
+      c.close()`)
+    assert.match(await outputOf(child, 1), /the client is closed/)
+  })
+
+  await t.test('a signal ends the process after the program has removed its listener', async t => {
+    for (const remove of ['off("SIGTERM", listener)', 'removeAllListeners("SIGTERM")']) {
+      await terminate(t, `
+        const listener = () => {}
+        process.on('SIGTERM', listener)
+        await connect().shared('removed')
+        process.${remove}
+        ${stayAlive}; console.log('ready')`, 'SIGTERM')
+    }
+  })
+
+  await t.test('a listener that defers to other listeners finds none', async t => {
+    await terminate(t, `
+      process.on('SIGTERM', function last() { // as in the package signal-exit
+        if (process.listenerCount('SIGTERM') > 1) process.exit(1)
+        process.off('SIGTERM', last).kill(process.pid, 'SIGTERM')
+      })
+      await connect().shared('removed')
+      ${stayAlive}; console.log('ready')`, 'SIGTERM')
   })
 
   await t.test('interrupted work fails the process, but only after its shutdown', async t => {
