@@ -18,7 +18,8 @@ export type Query = (sql: string) => unknown
 /** A lock, or a fence without its lock, such as one from a request. Semaphores are rejected. */
 export interface Hold {
   readonly name: string
-  readonly fence: bigint | number
+  /** A string is decimal, as in the JSON form of a lock. */
+  readonly fence: bigint | number | string
   readonly mode: 'EXCLUSIVE' | 'SHARED' | 'SEMAPHORE'
 }
 

@@ -47,10 +47,11 @@ class Check {
     if (typeof query !== 'function') {
       throw new TypeError('invalid query: must be a function, such as sql => client.query(sql)')
     }
-    const fence = lock?.fence
+    const given = lock?.fence
+    const fence = typeof given === 'string' && /^\d+$/.test(given) ? BigInt(given) : given
     // A larger number would reject every holder permanently.
     if (!(typeof fence === 'bigint' || Number.isInteger(fence)) || fence < 1 || fence >= 2 ** 53) {
-      throw new TypeError(`invalid fence ${inspect(fence)}: must be an integer from 1 to 2^53 - 1`)
+      throw new TypeError(`invalid fence ${inspect(given)}: must be an integer from 1 to 2^53 - 1`)
     }
     if (lock.mode !== 'EXCLUSIVE' && lock.mode !== 'SHARED') {
       throw new TypeError(

@@ -59,6 +59,12 @@ each('exclusive and shared rules', async (db, t) => {
   assert.equal(await db.transaction(hold(9n), () => 'result'), 'result')
 })
 
+each('a fence may be a decimal string, as in the JSON form of a lock', async db => {
+  await db.write(hold('10'))
+  await assert.rejects(db.write(hold('9')), { name: 'StaleFence', seen: 10n })
+  assert.deepEqual(await db.log(), [10])
+})
+
 each('names and large fences are exact', async db => {
   const names = ['a', 'A', 'a ', 'ä', "'; --\\ %s ? :x $1 🔒", 'x'.repeat(512), 'no such table']
   for (const [i, name] of names.entries()) await db.write(hold(2 ** 53 - 1 - i), { name })
@@ -250,7 +256,8 @@ test('import and require share the classes', () => {
 test('invalid arguments are rejected before any statement', async () => {
   const fences = new FenceTable('sqlite')
   for (const lock of [
-    undefined, 1n, hold(0), hold(1.5), hold('1'), hold(2n ** 53n), { name: 'a', fence: 1 },
+    undefined, 1n, hold(0), hold(1.5), hold(2n ** 53n), { name: 'a', fence: 1 },
+    ...['', '0', '-1', '1.5', '0x1', ' 1', '1x', String(2 ** 53)].map(fence => hold(fence)),
     ...['', 'a\0', 'ä'.repeat(257), '\ud800'].map(name => ({ ...hold(1), name })),
   ]) await assert.rejects(fences.check(assert.fail, lock), TypeError)
   for (const options of [{ isolation: 'none' }, { idleTimeout: 0 }, { idle: 1 }]) {
