@@ -98,9 +98,17 @@ def finished(what: str, result: object) -> None:
     if inspect.iscoroutine(result):
         result.close()
         raise TypeError(f"the function passed to {what} returned a coroutine: "
-                        "pass an `async def` function to an AsyncClient")
+                        "await it in an `async def` function, and pass that to an AsyncClient")
+    # contextlib's context managers keep their generator in `gen`.
+    lazy = getattr(result, "gen", None) if type(result).__module__ == "contextlib" else result
+    if inspect.isasyncgen(lazy) or (inspect.isgenerator(lazy) and lazy.__name__ != "<genexpr>"
+                                    and inspect.getgeneratorstate(lazy) == inspect.GEN_CREATED):
+        raise TypeError(f"the function passed to {what} returned a generator, which would run "
+                        "after the release: consume it in the function")
 
 
-async def awaited(result: Awaitable[T]) -> T:
+async def awaited(what: str, result: Awaitable[T]) -> T:
     """Awaits the result of a function. A plain function has already done its work."""
-    return cast(T, await result if inspect.isawaitable(result) else result)
+    value = await result if inspect.isawaitable(result) else result
+    finished(what, value)
+    return cast(T, value)

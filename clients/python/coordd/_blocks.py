@@ -40,6 +40,9 @@ class Blocks(Generic[T]):
         if site in self._open:
             del self._open[site]
 
+    def callers(self) -> list[object]:
+        return [site.caller for site in self._open.copy()]
+
     def of(self, by: object) -> list[T]:
         """Returns the values of a caller's blocks, the innermost last."""
         return [value for site, value in self._open.copy().items() if site.caller is by]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import builtins
 import contextlib
 import threading
 from typing import AsyncGenerator, Awaitable, Callable, Generator, Mapping, Optional, TypeVar
@@ -107,6 +108,18 @@ class _BaseElection:
             warned, pause = True, _CAMPAIGN_PAUSE
 
 
+def _only_lock_lost(err: BaseException) -> bool:
+    """Also looks into the exception groups that a task group raises."""
+    if isinstance(err, getattr(builtins, "BaseExceptionGroup", ())):  # Python 3.11 and later
+        return all(map(_only_lock_lost, getattr(err, "exceptions")))
+    return isinstance(err, LockLost)
+
+
+def _reports_loss(err: Exception, hold: Hold) -> bool:
+    """A LockLost can also be about another lock."""
+    return _only_lock_lost(err) and hold.lost()
+
+
 class Election(_BaseElection):
     """An election: a lock whose holder publishes a value. Threads may share the object."""
 
@@ -162,10 +175,11 @@ class Election(_BaseElection):
                             result = fn(leadership)
                             _args.finished("run", result)
                     return result
-                except LockLost:
-                    if not leadership._hold.lost():  # the error is about another lock
+                except Exception as err:
+                    if not _reports_loss(err, leadership._hold):
                         raise
                 if stopper.requested():
+                    leadership._hold.free(self._core.timeout)  # the block did not wait for it
                     return result
                 pause = _CAMPAIGN_PAUSE
         return None
@@ -244,15 +258,15 @@ class AsyncElection(_BaseElection):
 
         async def lead(hold: Hold) -> T:
             async with AsyncLeadership(hold, data, cancel_on_loss) as leadership:
-                return await _args.awaited(fn(leadership))
+                return await _args.awaited("run", fn(leadership))
 
         while True:
             hold = await in_thread(lambda call: self._win(spec, call, pause, unwrapped),
                                    discard_hold)
             try:
                 return await _in_child_task(lead(hold))
-            except LockLost:
-                if not hold.lost():  # the error is about another lock
+            except Exception as err:
+                if not _reports_loss(err, hold):
                     raise
             finally:
                 if not hold.blocks:  # the task may have been cancelled before it started
@@ -271,7 +285,7 @@ async def _in_child_task(work: Awaitable[T]) -> T:
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.wait([child])
         failure = None if child.cancelled() else child.exception()
-        if failure is not None and not isinstance(failure, LockLost):
+        if failure is not None and not _only_lock_lost(failure):
             raise failure
         raise
     return child.result()

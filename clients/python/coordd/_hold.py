@@ -78,6 +78,7 @@ class Hold:
         self.loss = Flag()
         self.listeners: dict[Listener, None] = {}  # an ordered set
         self.blocks: list[tuple[object, _Loop]] = []  # the callers of the open `with` blocks
+        self.entered: dict[str, object] = {}  # the first caller to open a block wins
         self.freed = False  # the cluster needs no release
         self._end: dict[str, LockLost] = {}  # the first end wins
         self._call = Call()  # of renewals
@@ -237,10 +238,11 @@ class Hold:
         state.holds.add(self)
         self.core.check_open()  # after the registration, so that close cannot miss the hold
         self.core.close_with_worker(state)
-        if scheduler() in state.watchers:
+        role = scheduler()
+        if role in state.watchers:
             if self.lease.due(now()) < POLL * SECOND:
                 state.wake_watcher.set()
-        elif not spawn(functools.partial(_watch, state)):
+        elif not spawn(functools.partial(_watch, state, role)):
             if threading.main_thread().is_alive():
                 raise RuntimeError(f"cannot start a thread to renew lock {self.name!r}")
             log.warning("lock %r is not renewed: the interpreter is exiting", self.name)
@@ -273,12 +275,12 @@ class Hold:
                 self.state.wake_watcher.set()
 
 
-def _watch(state: State) -> None:
+def _watch(state: State, role: Optional[int]) -> None:
     """Renews and expires the holds of a client, and exits when there are none.
 
     Renewals run in their own threads, so a slow node cannot delay the notice of a loss.
     """
-    me, role = caller(), scheduler()
+    me = caller()
     # The outer loop picks up a hold that was added while this thread still had the role.
     while state.holds and state.process is process() and state.watchers.setdefault(role, me) is me:
         try:
@@ -292,6 +294,6 @@ def _watch(state: State) -> None:
             # Under gevent or eventlet, a signal handler can raise in this greenlet.
             del state.watchers[role]
             if isinstance(err, (Exception, KeyboardInterrupt, SystemExit)):  # not GreenletExit
-                spawn(functools.partial(_watch, state))
+                spawn(functools.partial(_watch, state, role))
             raise
         del state.watchers[role]

@@ -49,6 +49,7 @@ class Range:
         self.block = _Block(0, 0, 1, 0, 0, itertools.count())
         self.size = 1 if purpose == "NUMBER" else 100
         self.max_size = 0  # 0: the sequence is not known yet
+        self.sequence_id = 0  # stays 0 for the cluster's own sequence of UUID7s
         self.filled = self.opened = -math.inf
         self.session: Json = {}  # with the last `seq`
         self._gates: dict[object, threading.RLock] = {}
@@ -114,8 +115,12 @@ class Range:
             count = int(response["count"])
             if not 1 <= count <= size:
                 raise Mismatch(f"the response has {count} numbers, the request asked for {size}")
+            sequence_id = int(response["sequence_id"])
+            if sequence_id != self.sequence_id and self.purpose != "UUID7":
+                self._describe()  # a sequence that was deleted and created again has a new ID
+            expect("sequence ID", sequence_id, self.sequence_id)
             return _Block(int(response["lo"]), count, int(response["step"]),
-                          int(response["domain"]), int(response["sequence_id"]), itertools.count(1))
+                          int(response["domain"]), sequence_id, itertools.count(1))
 
         path = self.path + "/alloc"
         params = {"count": size, "min_count": 1, "purpose": self.purpose}
@@ -151,6 +156,7 @@ class Range:
         def parse(response: Json) -> int:
             info = response["sequence"]
             expect("sequence", info["name"], self.name)
+            self.sequence_id = int(info["sequence_id"])
             return 1 if info["order"] == "STRICT" else int(info["max_range"])
 
         while True:
@@ -169,7 +175,8 @@ class Source:
     def __init__(self, core: Core, name: str, purpose: str) -> None:
         self._core, self._key = core, (name, purpose)
         self._range: Optional[Range] = None
-        self._millis = 0
+        # The bits that consecutive UUID7s share, after the time, number and domain they apply to.
+        self._uuid7_base = (0, 0, 0, 0)
 
     def range(self) -> Range:
         ranges, key = self._core.state().ranges, self._key
@@ -199,18 +206,25 @@ class Source:
 
     def uuid7(self, drawn: Drawn) -> uuid.UUID:
         n, block = drawn
-        millis = wall_ns() // 1_000_000
-        if millis > self._millis:
-            self._millis = millis
-        return _uuid(self._millis << 80 | 7 << 76 | (n >> 30 & 0xFFF) << 64 | 2 << 62
-                     | (n & 0x3FFFFFFF) << 32 | n >> 42 << 16 | block.domain)
+        until, high, domain, bits = self._uuid7_base
+        now = wall_ns()
+        if now >= until or n >> 30 != high or block.domain != domain:
+            millis = max(now, until - 1) // 1_000_000  # ignores a backward step of the clock
+            bits = (millis << 80 | 7 << 76 | (n >> 30 & 0xFFF) << 64 | 2 << 62 | n >> 42 << 16
+                    | block.domain)
+            self._uuid7_base = ((millis + 1) * 1_000_000, n >> 30, block.domain, bits)
+        return _uuid(bits | (n & 0x3FFFFFFF) << 32)
 
 
-def _uuid(bits: int, unknown: object = uuid.SafeUUID.unknown) -> uuid.UUID:
+_set_int, _set_is_safe = vars(uuid.UUID)["int"].__set__, vars(uuid.UUID)["is_safe"].__set__
+
+
+def _uuid(bits: int, kind: type[uuid.UUID] = uuid.UUID,
+          unknown: object = uuid.SafeUUID.unknown) -> uuid.UUID:
     """Does what uuid.UUID(int=bits) does, without the argument checks that double its cost."""
-    result = object.__new__(uuid.UUID)
-    object.__setattr__(result, "int", bits)
-    object.__setattr__(result, "is_safe", unknown)
+    result = object.__new__(kind)
+    _set_int(result, bits)
+    _set_is_safe(result, unknown)
     return result
 
 

@@ -114,7 +114,7 @@ class Once:
             return self._result(False, None, hold)
         job = await AsyncJob(hold, self._key, cancel_on_loss).__aenter__()
         try:
-            value = await _args.awaited(fn(job))
+            value = await _args.awaited("once", fn(job))
         except BaseException as err:
             await job.__aexit__(type(err))
             raise

@@ -57,19 +57,21 @@ class BaseLock:
 
     def _open_block(self) -> None:
         """Registers a `with` block. Blocks on one lock may nest, but must not run concurrently."""
-        blocks, block = self._hold.blocks, None
+        hold, block = self._hold, None
         try:
-            block = (caller(), running_loop())
-            blocks.append(block)
-            self.check()
-            if blocks[0][0] is not block[0]:
+            by = caller()
+            if hold.entered.setdefault("by", by) is not by:  # only that caller changes `blocks`
+                self.check()
                 raise RuntimeError(f"lock {self.name!r} is in use by another thread or task: "
                                    "acquire it for each block, or share client.mutex(name)")
+            block = (by, running_loop())
+            hold.blocks.append(block)
+            self.check()
         except BaseException:
-            if block is not None and block in blocks:
-                blocks.remove(block)
-            if not blocks:
-                self._hold.release(block=False)
+            if hold.blocks and hold.blocks[-1] is block:
+                hold.blocks.pop()
+            if not hold.blocks and hold.entered.get("by", caller()) is caller():
+                hold.release(block=False)
             raise
 
     def _close_block(self) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import inspect
 from typing import TYPE_CHECKING, Any, Callable, Coroutine, Generic, Optional, TypeVar, cast
@@ -16,7 +17,7 @@ from ._errors import Locked, WaitTimeout
 from ._info import lock_info
 from ._lock import ASYNC_REMEDY, BaseLock, Lock
 from ._node import Call
-from ._runtime import caller, reraise_interrupt
+from ._runtime import caller, reraise_interrupt, running_loop
 
 F = TypeVar("F", bound=Callable[..., Any])
 L = TypeVar("L", bound=BaseLock)
@@ -61,17 +62,29 @@ class _BaseMutex(Generic[L]):
             return spec
         return spec._replace(wait=None if timeout == -1 else _args.seconds("timeout", timeout))
 
-    def _reject_deadlock(self, spec: Spec) -> None:
-        if spec.wait is None and self.owned():
+    def _reject_deadlock(self, spec: Spec, by: object) -> None:
+        lock = self._own(by)
+        if spec.wait is None and lock is not None and lock.valid():
             raise RuntimeError(f"lock {self.name!r} is already held by this thread or task, "
                                "and is not reentrant")
 
+    def _reject_blocking_the_holder(self, spec: Spec) -> None:
+        loop = running_loop()
+        if spec.wait is not None or loop is None:
+            return
+        for by in (*self._blocks.callers(), *self._others.copy().values()):
+            lock = self._own(by) if isinstance(by, asyncio.Task) and by.get_loop() is loop else None
+            if lock is not None and lock.valid():
+                raise RuntimeError(f"lock {self.name!r} is held by another task of this event "
+                                   f"loop, which the wait would block: {ASYNC_REMEDY}")
+
     def _acquire(self, spec: Spec) -> Lock:
-        self._reject_deadlock(spec)
+        self._reject_deadlock(spec, caller())
+        self._reject_blocking_the_holder(spec)
         return acquire(self._core, spec, Call(), Lock)
 
-    async def _acquire_async(self, spec: Spec) -> AsyncLock:
-        self._reject_deadlock(spec)
+    async def _acquire_async(self, spec: Spec, by: object = None) -> AsyncLock:
+        self._reject_deadlock(spec, caller() if by is None else by)
         return await acquire_async(self._core, spec,
                                    lambda hold: AsyncLock(hold, self._cancel_on_loss))
 
@@ -108,7 +121,7 @@ class _BaseMutex(Generic[L]):
             async with await self._acquire_async(self._spec) as lock:
                 try:
                     self._others[lock] = caller()
-                    return await function(*args, **kwargs)
+                    return await _args.awaited("a mutex", function(*args, **kwargs))
                 finally:
                     self._others.pop(lock, None)
 
@@ -192,7 +205,7 @@ class AsyncMutex(_BaseMutex[AsyncLock]):
 
     async def _acquire_for(self, by: object, spec: Spec) -> bool:
         try:
-            self._remember(await self._acquire_async(spec), by)
+            self._remember(await self._acquire_async(spec, by), by)
         except (Locked, WaitTimeout):
             return False
         return True

@@ -27,9 +27,11 @@ log = logging.getLogger("coordd")
 
 # The longest sleep between two checks of a lease. A timer does not count a suspend.
 POLL = 0.2
+_DELEGATE_POLL = 0.05
 
 processes: dict[int, object] = {}  # the identity of each process ID
 _running: dict[object, int] = {}  # the client's threads, with their native IDs
+_delegated: dict[object, list[Callable[[], object]]] = {}  # each process's queue for _delegate
 _local = threading.local()
 
 if hasattr(os, "register_at_fork"):  # a child can get an ancestor's ID, as in a PID namespace
@@ -39,7 +41,12 @@ if hasattr(os, "register_at_fork"):  # a child can get an ancestor's ID, as in a
 def process() -> object:
     """Identifies this process, also after a fork that ran no Python hooks, as uWSGI's."""
     pid = os.getpid()
-    return processes.get(pid) or processes.setdefault(pid, object())
+    identity = processes.get(pid)
+    if identity is None:
+        for ancestor in processes.copy().keys() - {pid}:  # a descendant can get that ID again
+            processes.pop(ancestor, None)
+        identity = processes.setdefault(pid, object())
+    return identity
 
 
 def running_loop() -> Optional[asyncio.AbstractEventLoop]:
@@ -97,9 +104,52 @@ def _received(frame: FrameType, interrupted: FrameType) -> bool:
     return False
 
 
+def _native_starter() -> Optional[Callable[..., object]]:
+    """Returns the unpatched start_new_thread if a greenlet of this thread might never run.
+
+    That applies to the native thread pools of gevent and eventlet, which block between jobs.
+    """
+    if type(threading.Lock()).__module__ == "_thread" or sys.platform != "linux":
+        return None
+    native = threading.get_native_id()
+    if native == os.getpid() or native in _running.copy().values():  # the main thread, or our own
+        return None
+    gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
+    start: Optional[Callable[..., object]] = None
+    if gevent is not None and gevent.is_module_patched("threading"):
+        start = gevent.get_original("_thread", "start_new_thread")
+    elif eventlet is not None and eventlet.is_monkey_patched("thread"):
+        start = eventlet.original("_thread").start_new_thread
+    return start
+
+
+def _delegate(target: Callable[[], object], start_native: Callable[..., object]) -> None:
+    """Runs target in a native thread that never exits: each new one would leak an event hub."""
+
+    def serve() -> None:
+        _running[serve] = threading.get_native_id()
+        while True:
+            while targets:
+                spawn(targets.pop(0))
+            sleep(_DELEGATE_POLL)
+
+    new: list[Callable[[], object]] = []
+    targets = _delegated.setdefault(process(), new)
+    targets.append(target)
+    if targets is new:
+        try:
+            start_native(serve, ())
+        except RuntimeError:  # no thread is available: the next call tries again
+            del _delegated[process()]
+            raise
+
+
 def spawn(target: Callable[[], object]) -> bool:
     """Starts a daemon thread, and reports whether the interpreter allowed that."""
-    kind = threading.Lock
+    kind, start_native = threading.Lock, _native_starter()
+    if start_native is not None:
+        _delegate(target, start_native)
+        return True
 
     def run() -> None:
         native = threading.get_native_id()

@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import builtins
 import queue
+import sys
 import threading
 import unittest
 
@@ -111,6 +113,19 @@ class ElectionTest(ClusterTest):
         self.await_free()
         self.assertTrue(terms.empty())
 
+    def test_stopped_run_resigns_before_it_returns(self):
+        stop, returned = threading.Event(), threading.Event()
+
+        def slow_release(request):
+            if request.method == "DELETE":
+                returned.wait(0.5)  # run must wait for the response
+            return request.forward()
+
+        election = self.connect(Proxy(self, slow_release).address).election(self.name)
+        election.run(lambda leadership: stop.set() or leadership.lost.wait(TIMEOUT), stop=stop)
+        self.assertIsNone(self.election.leader())
+        returned.set()
+
     def test_run_outlasts_an_outage_at_its_start(self):
         proxy = Proxy(self, lambda _: None)
         election = self.connect(proxy.address, timeout=0.5).election(self.name)
@@ -156,6 +171,27 @@ class AsyncElectionTest(ClusterTest, unittest.IsolatedAsyncioTestCase):
 
         self.assertEqual(await self.election.run(lead, ttl=3), "result")
         self.assertEqual((events, self.fences()), (["start", "cancelled", "start"], []))
+
+    @unittest.skipIf(sys.version_info < (3, 11), "needs exception groups")
+    async def test_run_recognizes_a_loss_that_a_task_group_reports(self):
+        terms = []
+
+        async def check(leadership):
+            await leadership.lost.wait()
+            leadership.check()
+
+        async def lead(leadership):
+            terms.append(leadership)
+            self.force_release(leadership)
+            async with asyncio.TaskGroup() as group:
+                group.create_task(check(leadership))
+                if len(terms) == 2:
+                    await leadership.lost.wait()
+                    raise KeyError
+
+        with self.assertRaises(builtins.ExceptionGroup) as caught:
+            await self.election.run(lead, ttl=3, cancel_on_loss=False)
+        self.assertTrue(caught.exception.subgroup(KeyError))
 
     async def test_cancellation_stops_run_even_during_a_loss(self):
         async def lead(leadership):

@@ -188,6 +188,21 @@ class NetworkTest(ClusterTest):
             c = self.connect(Proxy(self, scripted(swapped)).address)
             self.assertEqual(c.lock_info(self.name).name, self.name)
 
+    def test_numbers_of_another_sequence_are_rejected(self):
+        self.c.sequence(self.name + "2").next()
+        other = self.cluster.api(f"/sequences/{self.name}2/alloc?count=1", "POST")
+        proxy = Proxy(self, lambda r: (200, other) if r.path.endswith("/alloc") else r.forward())
+        c = self.connect(proxy.address)
+        for call in (c.sequence(self.name).next, c.new_uuid, c.new_uuid7):
+            self.assert_code("NOT_COORDD", call)
+
+    def test_sequence_that_was_deleted_and_created_again_is_accepted(self):
+        numbers, path = self.c.sequence(self.name), f"/sequences/{self.name}"
+        self.assertEqual(numbers.next(), 1)
+        self.assertTrue(self.cluster.api(path, "DELETE"))
+        self.assertTrue(self.cluster.api(path + "?start=500", "POST"))
+        self.assertEqual(numbers.next(), 500)
+
     def test_renewal_of_another_hold_does_not_extend_the_lease(self):
         proxy = Proxy(self, lambda r: (200, {"fence": "0", "expires_in": "600s"})
                       if r.method == "PUT" else r.forward())

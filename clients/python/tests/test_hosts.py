@@ -98,6 +98,20 @@ class HostTest(ClusterTest):
             with self.subTest(case):
                 self.assertEqual(self.output(process)[-1], "CLOSED")
 
+    def test_lock_from_a_native_thread_pool_is_renewed(self):
+        processes = [self.program(patch + """
+lock = in_pool(c.lock, name + sys.argv[1], None, 4)
+notified = []
+lock.on_lost(notified.append)
+print(lock.lost.wait(4.5))
+in_pool(c.close)
+print(len(notified), coordd.connect(timeout=30).lock_info(lock.name).state)
+""", str(i), python=HOST_PYTHON) for i, patch in enumerate((
+            "import gevent.monkey; gevent.monkey.patch_all(ssl=False)\n"
+            "in_pool = lambda *call: gevent.get_hub().threadpool.spawn(*call).get()",
+            "import eventlet.tpool; eventlet.monkey_patch(); in_pool = eventlet.tpool.execute"))]
+        self.assertEqual([self.output(p)[-2:] for p in processes], [["False", "1 FREE"]] * 2)
+
     def test_gevent_timeout_ends_a_wait(self):
         with self.c.lock(self.name):
             self.assertEqual(self.output(self.program("""

@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import functools
 import gc
+import sys
 import threading
 import time
 
@@ -64,6 +66,29 @@ class MutexTest(ClusterTest):
             self.assertFalse(mutex.acquire(blocking=False))
         self.assertFalse(mutex.locked())
 
+    def test_wait_that_would_block_the_holders_event_loop_fails(self):
+        process = self.program("""
+import asyncio
+mutex = c.mutex(name)
+async def work():
+    with mutex:
+        await asyncio.sleep(0)
+async def main():
+    print(*await asyncio.gather(work(), work(), return_exceptions=True))
+signal.alarm(30)
+asyncio.run(main())
+""")
+        self.assertRegex(self.output(process)[0], "^None .*another task.*AsyncClient")
+
+    def test_reentry_through_another_task_fails(self):
+        mutex = coordd.AsyncClient(self.c).mutex(self.name)
+
+        async def reenter():
+            async with mutex:
+                await asyncio.wait_for(asyncio.shield(mutex.acquire()), TIMEOUT)
+
+        self.assertRaisesRegex(RuntimeError, "not reentrant", asyncio.run, reenter())
+
     def test_decorator_locks_each_call(self):
         mutex = self.c.mutex(self.name)
 
@@ -93,7 +118,25 @@ class MutexTest(ClusterTest):
         for function in (generator, async_generator, 7):
             self.assertRaises(TypeError, mutex, function)
         self.assertRaisesRegex(TypeError, "coroutine", mutex(lambda: asyncio.sleep(0)))
+        for function in (lambda: generator(), lambda: async_generator(),
+                         contextlib.contextmanager(generator),
+                         contextlib.asynccontextmanager(async_generator)):
+            self.assertRaisesRegex(TypeError, "generator", mutex(function))
+        self.assertEqual(mutex(functools.wraps(generator)(lambda: list(generator())))(), [None])
+        self.assertEqual(list(mutex(lambda: (n for n in [1]))()), [1])
         self.assertFalse(mutex.locked())
+
+    def test_job_whose_work_has_not_started_is_not_marked(self):
+        def generator():
+            yield
+
+        async def missing_await(_):
+            return asyncio.sleep(0)
+
+        self.assertRaises(TypeError, self.c.once, self.name, lambda _: generator(), "k")
+        self.assertRaisesRegex(TypeError, "coroutine", asyncio.run,
+                               coordd.AsyncClient(self.c).once(self.name, missing_await, "k"))
+        self.assertTrue(self.c.once(self.name, id, "k").ran)
 
 
 class MisuseTest(ClusterTest):
@@ -135,6 +178,26 @@ class MisuseTest(ClusterTest):
             self.assertRaises(TypeError, lock, print)
             self.assertEqual(self.fences(), [lock.fence])
         self.assertEqual(self.fences(), [])
+
+    def test_rejected_block_does_not_prevent_the_release(self):
+        lock, entering, ended = self.c.lock(self.name), threading.Event(), threading.Event()
+
+        def pause_in_check(frame, *_):
+            if frame.f_code.co_name == "check":
+                entering.set()
+                ended.wait(TIMEOUT)
+
+        def enter():
+            sys.settrace(pause_in_check)
+            lock.__enter__()
+
+        with lock:
+            second = background(enter)
+            self.assertTrue(entering.wait(TIMEOUT))
+        ended.set()
+        error = second.exception(TIMEOUT)
+        self.assertEqual(self.fences(), [])
+        self.assertIsInstance(error, coordd.LockLost)
 
     def test_unreferenced_lock_warns_and_stays_held(self):
         with self.assertWarnsRegex(ResourceWarning, self.name):

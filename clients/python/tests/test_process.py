@@ -57,6 +57,17 @@ with c.lock(name, ttl=600) as lock:
 """))
                 self.assertEqual(lines, ["True True", "True", "0 True True"])
 
+    def test_descendant_with_a_reused_process_id_has_none_of_the_numbers(self):
+        self.assertEqual(self.output(self.program("""
+from unittest import mock
+numbers = c.sequence(name)
+c._range(name, "NUMBER").size = 100
+cached = numbers.next() + 1
+with mock.patch("os.getpid", lambda: 0):  # a child, whose own child gets the first ID again
+    c.lock_info(name)
+print(numbers.next() != cached)
+""")), ["True"])
+
     def test_multiprocessing_child_releases_at_exit(self):
         self.assertEqual(self.output(self.program("""
 import multiprocessing
