@@ -169,7 +169,7 @@ test-long: ## the long forms: race and integration tiers, end to end, 10^9 IDs, 
 	$(MAKE) fuzz FUZZTIME=60s
 
 test-e2e: ## three real processes, clients by NATS and by HTTP, a random node killed every 4 s, history checked, on each transport; sqlite3's fences; clocks that are wrong
-	$(GO) test -tags e2e -count=1 -timeout 90m -v -run '^TestEndToEnd($(E2E_RUN))' -skip '$(E2E_SKIP)' ./internal/e2e \
+	$(GO) test -tags e2e -count=1 -timeout 90m -v -run '^TestEndToEnd($(E2E_RUN))' -skip '$(E2E_SKIP)' ./internal/test/e2e \
 	  -args -e2e.duration=$(E2E_DURATION) -e2e.others=$(E2E_OTHERS) -e2e.hammer=$(E2E_HAMMER)
 	$(GO) test -tags e2e -count=1 -run '^TestDocumented' ./pkg/client/fence
 	$(GO) test -tags e2e -count=1 -run '^TestClocks' ./internal/cli
@@ -185,50 +185,50 @@ test-js: build ## the tests of clients/js, also bundled by esbuild
 	cd clients/js && node --test test/*.test.mjs
 
 test-languages: ## Go, Python and JavaScript share a lock, an election and jobs under faults; installation; docs/other-languages.md
-	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestClients' -skip '^TestClientsReleased' ./internal/e2e -args -e2e.hammer=$(E2E_HAMMER)
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestClients' -skip '^TestClientsReleased' ./internal/test/e2e -args -e2e.hammer=$(E2E_HAMMER)
 
 test-clients-released: ## the clients against the tests and the server of release 0.2.0, and that release's clients against this server
-	$(GO) test -tags e2e -count=1 -timeout 30m -v -run '^TestClientsReleased' ./internal/e2e
+	$(GO) test -tags e2e -count=1 -timeout 30m -v -run '^TestClientsReleased' ./internal/test/e2e
 
 test-proxies: ## the configurations in deploy/ under nginx and HAProxy: each rule, then HTTP callers while nodes with slow disks are killed (needs nginx, haproxy, strace)
-	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestProxy' ./internal/e2e -args -proxy.faults=$(PROXY_FAULTS)
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestProxy' ./internal/test/e2e -args -proxy.faults=$(PROXY_FAULTS)
 
 test-once: ## jobs that run once, while workers and nodes are killed: each key is done, none is marked twice or started after its mark
-	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestOnce$$' ./internal/e2e -args -once.processes=$(ONCE_PROCESSES) -once.keys=$(ONCE_KEYS)
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestOnce$$' ./internal/test/e2e -args -once.processes=$(ONCE_PROCESSES) -once.keys=$(ONCE_KEYS)
 
 test-upgrade: ## each release, built from git history, is upgraded node by node under load and rolled back: no operation fails, no lock is lost
-	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestUpgrade' ./internal/e2e -args -upgrade.pairs=$(UPGRADE_PAIRS)
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestUpgrade' ./internal/test/e2e -args -upgrade.pairs=$(UPGRADE_PAIRS)
 
 test-peers: ## TCP and UDP between the nodes side by side, with datagrams lost, repeated, overtaken and damaged; an attacker at their ports
-	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestPeers' ./internal/e2e -args -lossy.time=$(PEERS_TIME) -lossy.kills=$(PEERS_KILLS) \
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestPeers' ./internal/test/e2e -args -lossy.time=$(PEERS_TIME) -lossy.kills=$(PEERS_KILLS) \
 	  -hostile.datagrams=$(HOSTILE_DATAGRAMS) -hostile.rate=$(HOSTILE_RATE) -hostile.connections=$(HOSTILE_CONNECTIONS) -hostile.calm=$(HOSTILE_CALM)
 
 test-ids: ## IDS IDs drawn by eight processes through kills, pauses, lost and repeated messages and stepped clocks: none twice
-	$(GO) test -tags e2e -count=1 -timeout 24h -v -run '^TestIDs' ./internal/e2e \
+	$(GO) test -tags e2e -count=1 -timeout 24h -v -run '^TestIDs' ./internal/test/e2e \
 	  -args -ids.count=$(IDS) -ids.span=$(IDS_SPAN) -ids.dir='$(IDS_DIR)'
 
 test-disk: ## power cuts, damage, a full, a failing and a stalled disk under real nodes (root, mkfs.ext4, strace)
-	internal/e2e/disk.sh $(GO) test -tags disk -count=1 -timeout 180m -v -run '^TestDisk$$' ./internal/e2e \
+	internal/test/e2e/disk.sh $(GO) test -tags disk -count=1 -timeout 180m -v -run '^TestDisk$$' ./internal/test/e2e \
 	  -args -disk.seed=$(DISK_SEED) -disk.cuts=$(DISK_CUTS) -disk.cuts-majority=$(DISK_CUTS_MAJORITY) -disk.cuts-all=$(DISK_CUTS_ALL) \
 	  -disk.corruptions=$(DISK_CORRUPTIONS) -disk.sync-errors=$(DISK_SYNC_ERRORS) -disk.full=$(DISK_FULL) -disk.stall=$(DISK_STALL)
 
 test-net: ## partitions in network namespaces, and a proxy that breaks what it carries (root, ip, nft)
-	$(GO) test -tags net -c -o bin/net.test ./internal/e2e
-	cd internal/e2e && ../../bin/net.test -test.v -test.timeout 170m -test.run '^TestNet' \
+	$(GO) test -tags net -c -o bin/net.test ./internal/test/e2e
+	cd internal/test/e2e && ../../../bin/net.test -test.v -test.timeout 170m -test.run '^TestNet' \
 	  -net.rounds=$(NET_ROUNDS) -net.seed=$(NET_SEED) -net.budget=$(NET_BUDGET)
 
 test-load: ## a large state, a follower far behind, very many commands and sessions, a storm of expiries: figures, and nothing lost
 	$(GO) test -tags load -count=1 -timeout 90m -v -run '^TestLoad' ./internal/service -args -load.sessions=$(LOAD_SESSIONS) \
 	  -load.locks=$(LOAD_LOCKS) -load.rounds=$(LOAD_ROUNDS) -load.behind=$(LOAD_BEHIND) -load.commands=$(LOAD_COMMANDS)
-	$(GO) test -tags load -count=1 -timeout 30m -v -run '^TestLoad' ./internal/e2e -args -load.connections=$(LOAD_CONNECTIONS) \
+	$(GO) test -tags load -count=1 -timeout 30m -v -run '^TestLoad' ./internal/test/e2e -args -load.connections=$(LOAD_CONNECTIONS) \
 	  -load.joined=$(LOAD_JOINED) -load.keep=$(LOAD_KEEP) -load.storm=$(LOAD_STORM) -load.election=$(LOAD_ELECTION) -load.locks=$(LOAD_LOCKS) -load.rest=$(LOAD_REST) -load.flood=$(LOAD_FLOOD)
 
 test-compose: ## the cluster of deploy/compose: containers killed, cut off, paused and replaced under load (needs a Docker engine)
-	MAKE='$(MAKE)' internal/e2e/compose.sh $(GO) test -tags compose -count=1 -timeout 60m -v -run '^TestCompose' ./internal/e2e \
+	MAKE='$(MAKE)' internal/test/e2e/compose.sh $(GO) test -tags compose -count=1 -timeout 60m -v -run '^TestCompose' ./internal/test/e2e \
 	  -args -compose.time=$(COMPOSE_TIME) -compose.healthy=$(COMPOSE_HEALTHY)
 
 test-alerts: ## a real Prometheus scrapes real nodes: each alert fires from its fault, rules and dashboards ask for what there is (root and strace for some)
-	internal/e2e/prometheus.sh $(GO) test -tags e2e -count=1 -timeout 20m -v -run '^TestAlerts' ./internal/e2e -args -alerts.faster=$(ALERTS_FASTER)
+	internal/test/e2e/prometheus.sh $(GO) test -tags e2e -count=1 -timeout 20m -v -run '^TestAlerts' ./internal/test/e2e -args -alerts.faster=$(ALERTS_FASTER)
 
 test-console: ## the page at / in Chromium, against real nodes, and the types of its scripts (needs chromium and tsc: Debian's node-typescript)
 	tsc -p internal/console/page
@@ -252,13 +252,13 @@ canaries: ## test-mutation with a new search for the seeds that kill the mutants
 	$(GO) run ./internal/test/mutation/run -search -record -limit $(CANARY_LIMIT)
 
 sim: ## run SEEDS simulated clusters from SEED on
-	GOGC=400 $(GO) test -count=1 -timeout 90m -v -run '^TestSeeds$$' ./internal/sim -args -sim.seed=$(SEED) -sim.seeds=$(SEEDS)
+	GOGC=400 $(GO) test -count=1 -timeout 90m -v -run '^TestSeeds$$' ./internal/test/sim -args -sim.seed=$(SEED) -sim.seeds=$(SEEDS)
 
 sim-long: ## simulated hours for SIM_MINUTES on one core, from a new seed on
-	GOMAXPROCS=1 GOGC=400 $(GO) test -count=1 -timeout 24h -v -run '^TestLong$$' ./internal/sim -args -sim.minutes=$(SIM_MINUTES) -sim.seed=$$(date +%s)000
+	GOMAXPROCS=1 GOGC=400 $(GO) test -count=1 -timeout 24h -v -run '^TestLong$$' ./internal/test/sim -args -sim.minutes=$(SIM_MINUTES) -sim.seed=$$(date +%s)000
 
 sim-same: ## run SEEDS simulated clusters from SEED on twice: the same seed has to give the same trace
-	$(GO) test -count=1 -timeout 90m -v -run '^TestTheSameSeedIsTheSameRun$$' ./internal/sim -args -sim.seed=$(SEED) -sim.same=$(SEEDS)
+	$(GO) test -count=1 -timeout 90m -v -run '^TestTheSameSeedIsTheSameRun$$' ./internal/test/sim -args -sim.seed=$(SEED) -sim.same=$(SEEDS)
 
 lint: ## gofmt, vet (all tags), staticcheck, govulncheck, generated code up to date
 	@test -z "$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go'))" || { gofmt -l $$(git ls-files -co --exclude-standard '*.go'); echo 'run gofmt'; exit 1; }
@@ -270,9 +270,9 @@ lint: ## gofmt, vet (all tags), staticcheck, govulncheck, generated code up to d
 
 # Debian's eslint needs NODE_PATH if Node is not Debian's, and its default formatter needs node-chalk.
 lint-clients: ## flake8 and eslint on the clients, their tests and the end-to-end programs; mypy and tsc on the clients
-	flake8 --config clients/python/.flake8 clients/python internal/e2e/testdata/clients
+	flake8 --config clients/python/.flake8 clients/python internal/test/e2e/testdata/clients
 	cd clients/python && mypy
-	NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs --no-eslintrc -c clients/js/.eslintrc.json internal/e2e/testdata/clients
+	NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs --no-eslintrc -c clients/js/.eslintrc.json internal/test/e2e/testdata/clients
 	cd clients/js && NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs . && tsc
 
 lint-modules: ## vet and staticcheck in the nested modules that have tests, and the types of the console (needs gcc, libsqlite3-dev, tsc)
@@ -283,7 +283,7 @@ lint-modules: ## vet and staticcheck in the nested modules that have tests, and 
 generate: ## regenerate the protobuf code (needs protoc) and the tables in docs/
 	mkdir -p .tools && $(GO) build -modfile=tools/go.mod -o .tools/protoc-gen-go google.golang.org/protobuf/cmd/protoc-gen-go
 	cd api/coordd/v1 && PATH="$(CURDIR)/.tools:$$PATH" protoc -I . --go_out=. --go_opt=paths=source_relative coordd.proto
-	COORDD_UPDATE_DOCS=1 $(GO) test -count=1 -run 'TestTheGuide|TestProtocolPage' ./api/coordd/v1 ./internal/cli ./internal/gateway ./internal/archtest
+	COORDD_UPDATE_DOCS=1 $(GO) test -count=1 -run 'TestTheGuide|TestProtocolPage' ./api/coordd/v1 ./internal/cli ./internal/gateway ./internal/test/repo
 
 bench: ## the benchmarks of the parts
 	$(GO) test -run '^$$' -bench . -benchmem ./pkg/raft/... ./pkg/transport/... ./internal/machine/... ./pkg/idgen/... ./pkg/client/...
@@ -304,18 +304,18 @@ bench-footprint: build ## size, start and idle memory beside etcd's
 	cd bench/peers && $(GO) run ./cmd/footprint -coordd ../../bin/coordd -etcd ../../bin/etcd
 
 fuzz: ## each fuzz target for FUZZTIME, FUZZJOBS at a time
-	$(GO) run ./internal/fuzzall -time $(FUZZTIME) -jobs $(FUZZJOBS)
+	$(GO) run ./internal/tools/fuzz -time $(FUZZTIME) -jobs $(FUZZJOBS)
 
 dist: build ## static binaries of PLATFORMS in dist/, with archives, SBOMs and checksums: the same bytes for the same commit
 	@rm -rf dist && mkdir -p dist/extra/completions
 	@for p in $(PLATFORMS); do GOOS=$${p%/*} GOARCH=$${p#*/} $(BUILD) -o dist/coordd-$${p%/*}-$${p#*/} ./cmd/coordd || exit 1; done
 	@for s in bash zsh fish; do bin/coordd completion $$s > dist/extra/completions/coordd.$$s || exit 1; done
 	@bin/coordd man dist/extra/man >/dev/null
-	@$(GO) run ./internal/dist -version $(VERSION) -add .=dist/extra $(foreach p,$(PLATFORMS),dist/coordd-$(subst /,-,$(p)))
+	@$(GO) run ./internal/tools/dist -version $(VERSION) -add .=dist/extra $(foreach p,$(PLATFORMS),dist/coordd-$(subst /,-,$(p)))
 	@rm -r dist/extra
 
 test-dist: ## two builds of the last commit for PLATFORMS, in different folders: one hash (FRESH=1: without Go's cache)
-	internal/dist/twice.sh PLATFORMS='$(PLATFORMS)'
+	internal/tools/dist/twice.sh PLATFORMS='$(PLATFORMS)'
 
 test-systemd: build ## the systemd unit: its exposure, and as root its whole life under a systemd in namespaces of its own
 	deploy/systemd/test.sh bin/coordd

@@ -10,8 +10,8 @@ import (
 	"github.com/coordd/coordd/internal/input/lists"
 	"github.com/coordd/coordd/internal/input/natsurl"
 	"github.com/coordd/coordd/internal/input/textfile"
-	"github.com/coordd/coordd/internal/service/access"
-	"github.com/coordd/coordd/internal/service/natsserver"
+	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/internal/natsserver/access"
 )
 
 // leastToken is how short a token of the console's files may be: one that was drawn is longer.

@@ -17,8 +17,8 @@ import (
 	"github.com/coordd/coordd/internal/input/pemfile"
 	"github.com/coordd/coordd/internal/input/textfile"
 	"github.com/coordd/coordd/internal/input/whole"
-	"github.com/coordd/coordd/internal/service/access"
-	"github.com/coordd/coordd/internal/service/natsserver"
+	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/internal/natsserver/access"
 )
 
 // NATSLogin is what a node proves itself with at an outside NATS, and by what it knows that. Secrets are in files, which are

@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/coordd/coordd/internal/service/natsserver"
+	"github.com/coordd/coordd/internal/natsserver"
 )
 
 // Tunables are the settings that can change while a node runs.

@@ -21,8 +21,8 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/service"
-	"github.com/coordd/coordd/internal/service/natsserver"
 )
 
 // params are what a request says besides its path, as the fields of one JSON object.

@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/allocs"
+	"github.com/coordd/coordd/internal/test/testenv/allocs"
 )
 
 // emptyCommands are commands of all kinds, with nothing in them: what a few zeros are read as.

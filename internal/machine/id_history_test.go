@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/journal"
+	"github.com/coordd/coordd/internal/ring"
 )
 
 func allocFor(p Purpose, name string, count int64) Command {
@@ -136,7 +136,7 @@ func TestFullJournalForgetsTheOldest(t *testing.T) {
 		t.Fatal(err)
 	}
 	// One range more than there may be is no journal.
-	longer := journal.New[Origin](journalRanges + 1)
+	longer := ring.New[Origin](journalRanges + 1)
 	m.ranges.All(func(o *Origin) bool { longer.Add(*o); return true })
 	m.ranges = longer
 	m.ranges.Add(Origin{Namespace: "ns", Name: "s", Index: m.index, Lo: 1, Count: 1, Step: 1, SequenceID: 1, Generation: 1})

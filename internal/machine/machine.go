@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"github.com/coordd/coordd/internal/journal"
+	"github.com/coordd/coordd/internal/ring"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/locks"
 )
@@ -46,13 +46,13 @@ type state struct {
 	v7Stamp int64 // the last RangeReply.Stamp, and the term of its entry
 	v7Term  uint64
 
-	timelines timelines               // of locks
-	ranges    journal.Journal[Origin] // that were given out
+	timelines timelines            // of locks
+	ranges    ring.Journal[Origin] // that were given out
 
 	pools      *idgen.Pools
 	clock      idgen.Clock
 	stamps     idgen.Stamps
-	rectangles journal.Journal[Origin] // of workers
+	rectangles ring.Journal[Origin] // of workers
 
 	taken  allTaken
 	recent recent
@@ -118,11 +118,11 @@ func New() *Machine {
 			seqs:     idgen.NewTable(),
 
 			timelines: newTimelines(),
-			ranges:    journal.New[Origin](journalRanges),
+			ranges:    ring.New[Origin](journalRanges),
 			version:   1,
 
 			pools:      idgen.NewPools(),
-			rectangles: journal.New[Origin](journalRectangles),
+			rectangles: ring.New[Origin](journalRectangles),
 
 			taken:  newTaken(),
 			recent: newRecent(),

@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/coordd/coordd/internal/allocs"
+	"github.com/coordd/coordd/internal/test/testenv/allocs"
 	"github.com/coordd/coordd/pkg/idgen"
 )
 

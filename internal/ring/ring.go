@@ -1,4 +1,4 @@
-package journal
+package ring
 
 // chunk is how many records there is room for at once.
 const chunk = 128

@@ -1,4 +1,4 @@
-package journal
+package ring
 
 import (
 	"slices"

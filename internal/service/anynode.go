@@ -11,7 +11,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/service/decide"
+	"github.com/coordd/coordd/internal/service/policy"
 )
 
 // anyVerbs are the reads that one node answers, whether it leads or not.
@@ -35,7 +35,7 @@ type reader struct {
 	wake     chan struct{}
 
 	mu      sync.Mutex
-	waiting decide.Readers[*call]
+	waiting policy.Readers[*call]
 }
 
 func newReader(s *Service) *reader {
@@ -106,7 +106,7 @@ func (r *reader) handle(v *verb, msg *nats.Msg, behind int) {
 	bad := s.read(c, msg, parseSubject)
 	// A node that is yet to learn which cluster it belongs to can't call another one wrong.
 	if bad != nil && bad.Code == coorddv1.CodeWrongCluster && st.ClusterID.IsZero() {
-		s.answers.refuse(c, r.refusal(decide.ReadRecovering))
+		s.answers.refuse(c, r.refusal(policy.ReadRecovering))
 		return
 	}
 	if bad == nil {
@@ -116,7 +116,7 @@ func (r *reader) handle(v *verb, msg *nats.Msg, behind int) {
 		s.answers.refuse(c, bad)
 		return
 	}
-	r.admit(c, decide.Standing{Removed: st.Removed, Recovering: st.Recovering || st.Blank, HasLeader: st.Leader != 0,
+	r.admit(c, policy.Standing{Removed: st.Removed, Recovering: st.Recovering || st.Blank, HasLeader: st.Leader != 0,
 		Silence: st.LeaderContact, Commit: st.Commit, Applied: s.sm.index.Load()})
 }
 
@@ -135,14 +135,14 @@ func (r *reader) count(c *call) *coorddv1.Error {
 	return nil
 }
 
-func (r *reader) admit(c *call, standing decide.Standing) {
+func (r *reader) admit(c *call, standing policy.Standing) {
 	s := r.s
-	switch verdict := decide.AdmitRead(standing, minIndex(c.request), r.patience); verdict {
-	case decide.ReadAnswer:
+	switch verdict := policy.AdmitRead(standing, minIndex(c.request), r.patience); verdict {
+	case policy.ReadAnswer:
 		if !s.node.Inspect(func(uint64) { s.look(c) }) {
 			r.refuse(c, coorddv1.CodeBusy, "has too many reads under way, or is stopping")
 		}
-	case decide.ReadWait:
+	case policy.ReadWait:
 		r.mu.Lock()
 		r.waiting.Put(c, time.Since(s.started))
 		first := r.waiting.Len() == 1 // behind others it is seen to when they are
@@ -179,7 +179,7 @@ func (r *reader) run(done <-chan struct{}) {
 			armed = true
 		}
 		for _, c := range late {
-			r.s.answers.refuse(c, r.refusal(decide.ReadLagging))
+			r.s.answers.refuse(c, r.refusal(policy.ReadLagging))
 		}
 	}
 }
@@ -198,20 +198,20 @@ func (r *reader) barrierEnded(_ uint64, err error) {
 			r.s.look(c)
 			continue
 		}
-		c.failed = r.refusal(decide.ReadCutOff)
+		c.failed = r.refusal(policy.ReadCutOff)
 		r.s.answers.finish(c)
 	}
 }
 
 func (r *reader) refuse(c *call, code, why string) { r.s.answers.refuse(c, r.elsewhere(code, why)) }
 
-func (r *reader) refusal(verdict decide.ReadVerdict) *coorddv1.Error {
+func (r *reader) refusal(verdict policy.ReadVerdict) *coorddv1.Error {
 	switch verdict {
-	case decide.ReadRemoved:
+	case policy.ReadRemoved:
 		return r.elsewhere(coorddv1.CodeNotLeader, "was removed from the cluster")
-	case decide.ReadRecovering:
+	case policy.ReadRecovering:
 		return r.elsewhere(coorddv1.CodeNotLeader, "is recovering its log")
-	case decide.ReadCutOff:
+	case policy.ReadCutOff:
 		return r.elsewhere(coorddv1.CodeNotLeader, "hears no leader")
 	}
 	return r.elsewhere(coorddv1.CodeBusy, fmt.Sprintf("lags: it can't catch up with a leader within %v", r.patience))
@@ -233,7 +233,7 @@ func minIndex(request proto.Message) uint64 {
 
 // reached refuses to read a state that lacks the entry which a request names.
 func reached(v *machine.View, atLeast uint64) *coorddv1.Error {
-	if decide.AfterBarrier(v.Index(), atLeast) == decide.ReadAnswer {
+	if policy.AfterBarrier(v.Index(), atLeast) == policy.ReadAnswer {
 		return nil
 	}
 	return coorddv1.FutureIndex(atLeast, v.Index())

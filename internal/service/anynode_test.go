@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/service/decide"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -42,7 +42,7 @@ func TestANodeSaysWhyItDoesNotRead(t *testing.T) {
 		"is recovering":   func(st *node.Status) { st.Recovering = true },
 		"its log":         func(st *node.Status) { st.Blank = true },
 		"hears no leader": func(st *node.Status) { st.LeaderContact = 2 * time.Hour },
-		"lags":            func(st *node.Status) { st.Commit = 2 * decide.MaxReadLag },
+		"lags":            func(st *node.Status) { st.Commit = 2 * policy.MaxReadLag },
 	} {
 		n.edit.Store(&edit)
 		if e := b.ask("any.lock.get.x", `{}`).Object("error"); !strings.Contains(e.Str("message"), why) || e["retryable"] != true {

@@ -9,19 +9,19 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/service/decide"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
-// joiner proposes queued calls; what goes into which entry is for decide.Joiner to say.
+// joiner proposes queued calls; what goes into which entry is for policy.Joiner to say.
 type joiner struct {
 	r     *leadership
 	looks atomic.Int64 // that propose asked for since one goroutine began; 0: none is at it
 
 	mu    sync.Mutex
-	j     decide.Joiner[*call]
+	j     policy.Joiner[*call]
 	timer *time.Timer
 	armed time.Duration // when it fires
 
@@ -89,7 +89,7 @@ func (j *joiner) next() []*call {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	now := time.Since(s.started)
-	calls, again := j.j.Next(now, decide.Bounds{Commands: l.EntryCommands, Bytes: l.EntryBytes, Entries: l.Entries, Apart: t.EntriesApart, Join: t.KeepaliveJoin})
+	calls, again := j.j.Next(now, policy.Bounds{Commands: l.EntryCommands, Bytes: l.EntryBytes, Entries: l.Entries, Apart: t.EntriesApart, Join: t.KeepaliveJoin})
 	if calls == nil && (j.armed <= now || now+again < j.armed) {
 		j.armed = now + again
 		j.timer.Reset(again)
@@ -171,7 +171,7 @@ func (j *joiner) unencodable(calls []*call, err error) {
 	case known:
 		s.cfg.Logger.Error("a checked command can't be encoded", "verb", c.verb.name, "error", err)
 		c.failed = refuse(coorddv1.CodeInternal, "the command can't be encoded: %s", plainSpaces(err.Error()))
-	case decide.Refuse(raft.ErrBusy, s.node.Lease()) == decide.Busy:
+	case policy.Refuse(raft.ErrBusy, s.node.Lease()) == policy.Busy:
 		c.failed = tooNew(c.verb)
 	default:
 		s.answers.drop(c)
@@ -241,10 +241,10 @@ func (j *joiner) done(calls []*call, res node.Result, err error) {
 // it says what is certain; in doubt it stays silent, and the client asks again.
 func (s *Service) unproposed(calls []*call, err error) {
 	var e *coorddv1.Error
-	switch decide.Refuse(err, s.node.Lease()) {
-	case decide.Busy:
+	switch policy.Refuse(err, s.node.Lease()) {
+	case policy.Busy:
 		e = refuse(coorddv1.CodeBusy, "the leader %s has too much under way", s.cfg.Name)
-	case decide.TooLarge:
+	case policy.TooLarge:
 		e = refuse(coorddv1.CodeTooLarge, "the request is too large for the log")
 	}
 	s.failAll(calls, e)

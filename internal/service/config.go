@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/service/natsserver"
+	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/pkg/client/lease"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"

@@ -6,15 +6,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/internal/journal"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/service/decide"
+	"github.com/coordd/coordd/internal/ring"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
 // noDue stands for "nothing ends".
-const noDue = decide.NoDue
+const noDue = policy.NoDue
 
 // eventsRemembered is how many of the last events are kept.
 const eventsRemembered = 1024
@@ -32,7 +32,7 @@ type StateMachine struct {
 	events []machine.Event // on the leader: of entries whose callers were not answered yet
 
 	// What happened last, on every member: a new leader tells once more what the old one may not have told.
-	recentEvents journal.Journal[machine.Event]
+	recentEvents ring.Journal[machine.Event]
 	history      history
 	activity     *activity
 
@@ -75,7 +75,7 @@ func NewStateMachine(m *machine.Machine) *StateMachine {
 func (sm *StateMachine) begin(m *machine.Machine) {
 	m.EstimateEvictions()
 	sm.machine, sm.events = m, nil
-	sm.recentEvents, sm.history = journal.New[machine.Event](eventsRemembered), newHistory(m.Live().Index())
+	sm.recentEvents, sm.history = ring.New[machine.Event](eventsRemembered), newHistory(m.Live().Index())
 	sm.noteApplied(m.Live().Index())
 }
 

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/journal"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/ring"
 )
 
 // What a member remembers of transitions: so many, in so much memory.
@@ -37,14 +37,14 @@ func (p place) before(o place) bool {
 // history has the last transitions of all locks. A new leader tells those once more that the old one may not have told, and lock.changes
 // is answered from it. A copy stays what it is.
 type history struct {
-	changes journal.Journal[machine.Change]
+	changes ring.Journal[machine.Change]
 	bytes   int
 	gone    place // what is behind it is remembered
 }
 
 // newHistory begins behind an entry.
 func newHistory(index uint64) history {
-	return history{changes: journal.New[machine.Change](historyLength), gone: allOf(index)}
+	return history{changes: ring.New[machine.Change](historyLength), gone: allOf(index)}
 }
 
 func (h *history) add(changes []machine.Change) {

@@ -15,7 +15,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/service/decide"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -91,7 +91,7 @@ func (s *Service) lead(leading context.Context) {
 	wg.Wait()
 	// A leadership that could not be used must not be tried again in a tight loop.
 	if leading.Err() == nil && s.ctx.Err() == nil {
-		s.pause(decide.RetryPause)
+		s.pause(policy.RetryPause)
 	}
 }
 
@@ -285,7 +285,7 @@ func (r *leadership) flush(most time.Duration) {
 func (r *leadership) repeatEvents() {
 	s := r.s
 	s.node.Inspect(func(uint64) {
-		since := s.sm.machine.Live().Now() - int64(decide.EventMemory)
+		since := s.sm.machine.Live().Now() - int64(policy.EventMemory)
 		s.answers.entry(nil, s.sm.lastEvents(since))
 		s.watches.put(s.sm.history.since(since))
 	})
@@ -341,7 +341,7 @@ func (r *leadership) admit(c *call) {
 	}
 	switch {
 	case c.verb == stampsVerb:
-		r.stamps.do(func(t *decide.Stamps[*call]) []*call {
+		r.stamps.do(func(t *policy.Stamps[*call]) []*call {
 			if !t.Put(c) {
 				return []*call{c}
 			}
@@ -367,7 +367,7 @@ func (r *leadership) admit(c *call) {
 // refuseBusy says BUSY if it is certain that nobody else leads, and nothing otherwise: the real leader's answer
 // must win.
 func (r *leadership) refuseBusy(c *call, why string) {
-	if decide.Refuse(raft.ErrBusy, r.s.node.Lease()) == decide.Busy {
+	if policy.Refuse(raft.ErrBusy, r.s.node.Lease()) == policy.Busy {
 		r.s.answers.refuse(c, refuse(coorddv1.CodeBusy, "%s", why))
 		return
 	}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/coordd/coordd/internal/service/decide"
+	"github.com/coordd/coordd/internal/service/policy"
 )
 
 // transferTimeout bounds a hand-over.
@@ -14,7 +14,7 @@ const transferTimeout = 5 * time.Second
 // run does what the course of a leadership asks for, until it is over. An error says why it can't even begin.
 func (r *leadership) run() error {
 	s := r.s
-	var course decide.Course
+	var course policy.Course
 	next := time.NewTimer(0)
 	defer next.Stop()
 	defer s.clockBase.Store(nil)
@@ -30,23 +30,23 @@ func (r *leadership) run() error {
 		carried := s.prober.healthy() || serving && !s.prober.lost()
 		act, pause := course.Next(time.Since(s.started), s.cfg.Timing.NATSLost, carried, serving)
 		switch act {
-		case decide.DrawDomain:
+		case policy.DrawDomain:
 			if err := r.drawDomain(); err != nil {
 				return fmt.Errorf("drawing an ID domain: %w", err)
 			}
-		case decide.Listen:
+		case policy.Listen:
 			if err := r.listen(); err != nil {
 				return err
 			}
-		case decide.Serve:
+		case policy.Serve:
 			r.serve()
-		case decide.Stop:
+		case policy.Stop:
 			s.cfg.Logger.Warn("nats does not carry messages to the other members, nothing expires until it does",
 				"for", s.cfg.Timing.NATSLost)
 			r.stopped = true
 			// If this can't be committed, no later entry of this term is either, and nothing ends.
 			_ = r.setServing(false)
-		case decide.HandOver:
+		case policy.HandOver:
 			r.handOver()
 		}
 		next.Reset(pause)

@@ -14,7 +14,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/service/decide"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -55,7 +55,7 @@ func newProber(s *Service) *prober {
 // targets returns the nodes to probe and how many of them have to answer.
 func (p *prober) targets() (names []string, need int) {
 	st := p.s.node.Status()
-	others, need := decide.Probed(configOf(&st).Members, st.ID)
+	others, need := policy.Probed(configOf(&st).Members, st.ID)
 	if p.s.cfg.ExternalNATS || len(others) == 0 {
 		return []string{p.s.cfg.Name}, 1
 	}
@@ -280,7 +280,7 @@ func (p *prober) reachable(ctx context.Context) bool {
 func (p *prober) healthyMember(ctx context.Context) raft.MemberID {
 	st := p.s.node.Status()
 	since := time.Now().Add(-p.s.cfg.Timing.NATSLost)
-	return decide.Successor(configOf(&st).Members, st.ID, func(m *raft.Member) bool {
+	return policy.Successor(configOf(&st).Members, st.ID, func(m *raft.Member) bool {
 		p.mu.Lock()
 		a, ok := p.answers[m.Name]
 		p.mu.Unlock()

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/journal"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/ring"
 )
 
 // SessionEvents is what a node retains of the events of one session.
@@ -20,7 +20,7 @@ type SessionEvents struct {
 func (s *Service) SessionEvents(ctx context.Context, ns string, session uint64) (SessionEvents, error) {
 	var (
 		found  SessionEvents
-		recent journal.Journal[machine.Event]
+		recent ring.Journal[machine.Event]
 		index  uint64
 	)
 	done := make(chan error, 1)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/service/decide"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
@@ -44,7 +44,7 @@ func (t *ticker) run() {
 		t.due.armed.Store(math.MaxInt64)
 		due := t.r.s.sm.due.Load()
 		now, leading := t.r.s.node.ClusterTime()
-		propose, again := decide.Tick(due, now, leading, t.r.serving.Load(), t.pending.Load())
+		propose, again := policy.Tick(due, now, leading, t.r.serving.Load(), t.pending.Load())
 		if again == 0 {
 			timer.Reset(time.Hour)
 		} else {
@@ -75,7 +75,7 @@ func (t *ticker) propose() {
 		t.pending.Store(false)
 		if err != nil {
 			// Too much under way: what is under way lets time pass as well. Look again a little later.
-			time.AfterFunc(decide.RetryPause, t.kick)
+			time.AfterFunc(policy.RetryPause, t.kick)
 			return
 		}
 		t.kick()

@@ -8,7 +8,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/service/decide"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
@@ -25,7 +25,7 @@ func checkStamps(m proto.Message) *coorddv1.Error {
 	return nil
 }
 
-// Stamps and Stamped implement decide.StampCall.
+// Stamps and Stamped implement policy.StampCall.
 func (c *call) Stamps() int { return int(max(1, c.request.(*coorddv1.TimestampRequest).Count)) }
 
 // Stamped answers the call.
@@ -38,7 +38,7 @@ type stamper struct {
 	r *leadership
 
 	mu sync.Mutex
-	t  decide.Stamps[*call]
+	t  policy.Stamps[*call]
 }
 
 // close ends the oracle and returns the calls that it did not answer.
@@ -49,7 +49,7 @@ func (t *stamper) close() []*call {
 }
 
 // do tells the oracle something, drops the calls that shall have no answer, and goes as far as it can.
-func (t *stamper) do(change func(*decide.Stamps[*call]) (silent []*call)) {
+func (t *stamper) do(change func(*policy.Stamps[*call]) (silent []*call)) {
 	s := t.r.s
 	t.mu.Lock()
 	silent := change(&t.t)
@@ -61,7 +61,7 @@ func (t *stamper) do(change func(*decide.Stamps[*call]) (silent []*call)) {
 	s.answers.entry(next.Given, nil)
 	if next.Prove {
 		s.node.SubmitRead(func(_ uint64, err error) {
-			t.do(func(o *decide.Stamps[*call]) []*call { return o.Proved(err == nil && t.r.ctx.Err() == nil) })
+			t.do(func(o *policy.Stamps[*call]) []*call { return o.Proved(err == nil && t.r.ctx.Err() == nil) })
 		})
 	}
 	if next.Hi != 0 {
@@ -79,7 +79,7 @@ func (t *stamper) propose(hi int64) {
 			t.refused(tooNew(stampsVerb))
 		case err == nil:
 			t.applied(res.Index, res.Value.(*applied))
-		case decide.Refuse(err, s.node.Lease()) != decide.Silence:
+		case policy.Refuse(err, s.node.Lease()) != policy.Silence:
 			t.refused(refuse(coorddv1.CodeBusy, "the leader %s has too much under way", s.cfg.Name))
 		default:
 			t.refused(nil)
@@ -92,7 +92,7 @@ func (t *stamper) applied(index uint64, out *applied) {
 	r := &out.Replies[0]
 	switch r.Code {
 	case machine.OK:
-		t.do(func(o *decide.Stamps[*call]) []*call {
+		t.do(func(o *policy.Stamps[*call]) []*call {
 			o.Reserved(r.Stamps, index, out.reserved)
 			return nil
 		})

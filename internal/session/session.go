@@ -1,6 +1,6 @@
 // Package session has the rules by which a client knows what its session holds and waits for: from answers, events and
 // readings of its clocks. It is pure. The Go client (pkg/client) has its connection, timers and contexts around it, the
-// simulator (internal/sim) its virtual time.
+// simulator (internal/test/sim) its virtual time.
 package session
 
 import (

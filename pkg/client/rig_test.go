@@ -14,8 +14,8 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/service"
-	"github.com/coordd/coordd/internal/service/natsserver"
 	"github.com/coordd/coordd/internal/test/testenv/inproc"
 	"github.com/coordd/coordd/pkg/raft/node"
 )

@@ -22,7 +22,7 @@ import (
 	"github.com/coordd/coordd/internal/input/textfile"
 	"github.com/coordd/coordd/internal/input/whole"
 	"github.com/coordd/coordd/internal/input/yamlfile"
-	"github.com/coordd/coordd/internal/service/natsserver"
+	"github.com/coordd/coordd/internal/natsserver"
 )
 
 // file is what stands in the YAML file. There are users, or an operator with accounts.

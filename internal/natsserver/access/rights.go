@@ -2,8 +2,8 @@ package access
 
 import (
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/service"
-	"github.com/coordd/coordd/internal/service/natsserver"
 )
 
 // discovery is what the nats tool asks services with: it shows the nodes, and no more than their status does.

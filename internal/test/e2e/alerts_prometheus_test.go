@@ -21,7 +21,7 @@ import (
 )
 
 // besidePrometheus is where the files are that a deployment is given.
-const besidePrometheus = "../../deploy/compose/prometheus"
+const besidePrometheus = "../../../deploy/compose/prometheus"
 
 // prometheus is a real server that scrapes the test's nodes with the committed configuration and rules; only the targets are
 // others, and all durations shorter.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/internal/e2e/proxy"
+	"github.com/coordd/coordd/internal/test/e2e/proxy"
 )
 
 // between are proxies at which the nodes find each other, for connections and for datagrams. Of two nodes the one with the

@@ -2,7 +2,7 @@
 # Runs a command with images of its own, and removes these and all containers, networks and volumes that it made from them,
 # in whatever way it ends.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../../.."
 docker version >/dev/null 2>&1 || { echo "this needs a Docker engine, and none answers here: docker version says why"; exit 1; }
 if [ -z "${COMPOSE:-}" ]; then
   if docker compose version >/dev/null 2>&1; then COMPOSE="docker compose"; else COMPOSE=docker-compose; fi

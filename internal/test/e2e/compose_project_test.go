@@ -30,7 +30,7 @@ func newProject(t *testing.T, file string) *project {
 	if own == "" {
 		t.Fatal("this run has no image: make test-compose builds it")
 	}
-	p := &project{cluster: &cluster{t: t}, file: "../../deploy/compose/" + file, name: own + strings.ToLower(t.Name())}
+	p := &project{cluster: &cluster{t: t}, file: "../../../deploy/compose/" + file, name: own + strings.ToLower(t.Name())}
 	ports := freePorts(t, 6)
 	for i := range 3 {
 		p.nodes = append(p.nodes, &node{name: fmt.Sprintf("n%d", i+1),

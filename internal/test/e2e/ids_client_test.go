@@ -14,7 +14,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/e2e/idset"
+	"github.com/coordd/coordd/internal/test/e2e/idset"
 	"github.com/coordd/coordd/pkg/client"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/internal/e2e/idset"
+	"github.com/coordd/coordd/internal/test/e2e/idset"
 )
 
 // idSum is what became of the IDs of a set, in all runs.

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/e2e/idset"
+	"github.com/coordd/coordd/internal/test/e2e/idset"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 

@@ -23,7 +23,7 @@ var (
 // TestClientsPage saves the programs of docs/other-languages.md, runs its commands and compares their
 // output. While another client holds the lock, each order import names that holder and writes nothing.
 func TestClientsPage(t *testing.T) {
-	page, err := os.ReadFile("../../docs/other-languages.md")
+	page, err := os.ReadFile("../../../docs/other-languages.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	clientsFolder = "../../clients"
+	clientsFolder = "../../../clients"
 	turnsTTL      = 2 * time.Second
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/e2e/proxy"
+	"github.com/coordd/coordd/internal/test/e2e/proxy"
 )
 
 // proxies stand before the peer, route and client ports of every node. The nodes know each other by the proxies' addresses alone.

@@ -11,7 +11,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/e2e/models"
+	"github.com/coordd/coordd/internal/test/e2e/models"
 )
 
 // insistAt reads at one node, leader or not. Unlike pkg/client it never turns to the leader, so a node in trouble is asked all the time.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/coordd/coordd/internal/e2e/models"
+	"github.com/coordd/coordd/internal/test/e2e/models"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coordd/coordd/internal/e2e/models"
+	"github.com/coordd/coordd/internal/test/e2e/models"
 	"github.com/coordd/coordd/pkg/client"
 )
 

@@ -9,7 +9,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/coordd/coordd/internal/e2e/models"
+	"github.com/coordd/coordd/internal/test/e2e/models"
 	"github.com/coordd/coordd/pkg/client"
 )
 

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/internal/e2e/models"
+	"github.com/coordd/coordd/internal/test/e2e/models"
 	"github.com/coordd/coordd/pkg/client"
 )
 

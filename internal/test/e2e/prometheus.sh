@@ -3,7 +3,7 @@
 # is only unpacked: an installed one would start a service.
 set -e
 if ! command -v prometheus >/dev/null || ! command -v promtool >/dev/null; then
-  tools=$(cd "$(dirname "$0")/../.." && pwd)/.tools/prometheus
+  tools=$(cd "$(dirname "$0")/../../.." && pwd)/.tools/prometheus
   if ! [ -x "$tools/usr/bin/promtool" ]; then
     if ! command -v apt-get >/dev/null; then
       echo "prometheus and promtool are not in the path; install them from https://prometheus.io/download" >&2

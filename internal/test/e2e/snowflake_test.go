@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/e2e/idset"
+	"github.com/coordd/coordd/internal/test/e2e/idset"
 	"github.com/coordd/coordd/internal/test/mutation"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"

@@ -1,4 +1,4 @@
-package archtest
+package repo
 
 import (
 	"path"

@@ -1,4 +1,4 @@
-package archtest
+package repo
 
 import (
 	"go/ast"
@@ -13,7 +13,7 @@ import (
 )
 
 // top is the module's directory, seen from this package.
-const top = "../.."
+const top = "../../.."
 
 // excerpts are the Go blocks of a text, each with the file that it says it is from.
 var excerpts = regexp.MustCompile("(?ms)^(?:<!-- from (\\S+) -->\n)?```go\n(.*?)^```$")

@@ -1,4 +1,4 @@
-package archtest
+package repo
 
 import (
 	"fmt"
@@ -103,7 +103,7 @@ var limits = []struct {
 		{"floor of `worker confirm` ahead of the clock", "pkg/idgen.maxConfirmAhead", times, "`BAD_REQUEST`"},
 	}},
 	{"Requests and connections", []limit{
-		{"body of a request", "internal/service/natsserver.MaxRequestBytes", bytesOf, "`TOO_LARGE`"},
+		{"body of a request", "internal/natsserver.MaxRequestBytes", bytesOf, "`TOO_LARGE`"},
 		{"commands in a batch", "internal/service.BatchCommands", number, "`TOO_LARGE`"},
 		{"entries on a page of a list", "internal/service.maxPage", number, "the next page has the rest"},
 		{"holders, and waiters, that a lock's answer shows", "internal/service.maxShown", number, "the numbers are those of all"},
@@ -140,7 +140,7 @@ var limits = []struct {
 // others, and the same number a second time, where it is checked earlier.
 var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxResumes|MaxShown\w+)|` +
 	`internal/service\.(?:max(?:Explained|Buckets|Traces|Shares|Watched|ShownBytes|ShownNames|NonceBytes|ReasonBytes|NamespaceBytes)|longest(?:Trace|Header|Window)|shortestWindow)|` +
-	`internal/service/natsserver\.max(?:PayloadBytes|PingsOut|Wrong)|internal/service/access\.longestName|internal/gateway\.maxWrongAddresses|` +
+	`internal/natsserver\.max(?:PayloadBytes|PingsOut|Wrong)|internal/natsserver/access\.longestName|internal/gateway\.maxWrongAddresses|` +
 	`internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:max(?:Limit|Delay|OwnerBytes|MetadataBytes|Timestamps)|longest(?:Window|Period|Keep)|shortestWindow)|` +
 	`pkg/client\.(?:max(?:NameBytes|OwnerBytes|LocksAtOnce|Untaken|Timestamps|Window|Flights|LoneFlights)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
 
@@ -268,7 +268,7 @@ func TestTheGuideListsEveryLimit(t *testing.T) {
 		}
 	}
 	called := regexp.MustCompile(`^(?:[mM]ax|[mM]in|longest|shortest)[A-Z]`)
-	for _, dir := range []string{"internal/machine", "internal/service", "internal/service/natsserver", "internal/service/access", "internal/daemon", "internal/gateway", "internal/cli",
+	for _, dir := range []string{"internal/machine", "internal/service", "internal/natsserver", "internal/natsserver/access", "internal/daemon", "internal/gateway", "internal/cli",
 		"internal/input/whole", "api/coordd/v1/subjects", "pkg/client", "pkg/idgen", "pkg/idgen/alloc"} {
 		for name := range c.in(dir) {
 			if from := dir + "." + name; called.MatchString(name) && !slices.Contains(told, from) && !noLimits.MatchString(from) {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/service/decide"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/pipeline"
@@ -18,7 +18,7 @@ const namespace = "sim"
 const maxOutstanding = 24
 
 // entryBounds fit into the messages of a simulated core.
-var entryBounds = decide.Bounds{Commands: 6, Bytes: 800, Entries: 4, Join: 100 * time.Millisecond}
+var entryBounds = policy.Bounds{Commands: 6, Bytes: 800, Entries: 4, Join: 100 * time.Millisecond}
 
 // leadership is one term of a node as the leader, as its service sees it, from the application of its first entry on.
 type leadership struct {
@@ -28,9 +28,9 @@ type leadership struct {
 	watching   bool // pushes events
 	serving    bool // Serving is the last of Serving and NotServing that was applied
 	stopped    bool // for lack of NATS
-	course     decide.Course
-	joiner     decide.Joiner[*message]
-	stamps     decide.Stamps[*message]
+	course     policy.Course
+	joiner     policy.Joiner[*message]
+	stamps     policy.Stamps[*message]
 	calls      int // commands and requests for timestamps that were taken and not answered
 
 	running, ticking bool          // a look at the joiner is planned; a Tick is under way
@@ -87,10 +87,10 @@ func (r *leadership) next() {
 	act, pause := r.course.Next(n.clock(), natsLost, n.clock()-r.proven < natsLost, r.serving)
 	on := func() { r.later(n.virtual(pause), r.next) }
 	switch {
-	case act == decide.DrawDomain && n.machine.service.Live().Domain() == 0:
+	case act == policy.DrawDomain && n.machine.service.Live().Domain() == 0:
 		domain := uint16(1 + n.rnd.intn(32767))
 		r.control(replicated.Command{Kind: replicated.KindInit, Init: &replicated.Init{Domain: domain}}, on)
-	case act == decide.Listen:
+	case act == policy.Listen:
 		r.watching = true
 		r.later(n.rnd.between(100*time.Microsecond, 2*time.Millisecond), func() {
 			r.subscribed = true
@@ -98,7 +98,7 @@ func (r *leadership) next() {
 			r.repeatEvents()
 			on()
 		})
-	case act == decide.Serve && n.w.carried(n):
+	case act == policy.Serve && n.w.carried(n):
 		if r.stopped {
 			n.w.operated("served again")
 		}
@@ -107,13 +107,13 @@ func (r *leadership) next() {
 			r.tick()
 			on()
 		})
-	case act == decide.Stop:
+	case act == policy.Stop:
 		r.serving, r.stopped = false, true
 		r.control(replicated.Command{Kind: replicated.KindNotServing}, func() {
 			n.w.operated("time stopped without NATS")
 			on()
 		})
-	case act == decide.HandOver:
+	case act == policy.HandOver:
 		r.handOver()
 		on()
 	default:
@@ -129,7 +129,7 @@ func (r *leadership) control(c replicated.Command, then func()) {
 		}
 	})
 	if err != nil {
-		r.later(decide.RetryPause, func() { r.control(c, then) })
+		r.later(policy.RetryPause, func() { r.control(c, then) })
 	}
 }
 
@@ -257,10 +257,10 @@ func (n *node) virtual(d time.Duration) time.Duration {
 
 // refuse says what is certain about requests that were not taken or proposed.
 func (r *leadership) refuse(calls []*message, err error) {
-	switch decide.Refuse(err, r.n.leased()) {
-	case decide.Busy:
+	switch policy.Refuse(err, r.n.leased()) {
+	case policy.Busy:
 		r.answer(calls, &answer{status: busy})
-	case decide.TooLarge:
+	case policy.TooLarge:
 		r.answer(calls, &answer{status: tooLarge})
 	default:
 		r.calls -= len(calls)
@@ -327,13 +327,13 @@ func (r *leadership) tick() {
 	n := r.n
 	due, ok := n.machine.service.NextDue()
 	if !ok {
-		due = decide.NoDue
+		due = policy.NoDue
 	}
-	if due == r.dueAt && due != decide.NoDue {
+	if due == r.dueAt && due != policy.NoDue {
 		return // its timer runs
 	}
 	now, leading := n.core.ClusterTime(n.clock())
-	propose, again := decide.Tick(due, now, leading, r.serving, r.ticking)
+	propose, again := policy.Tick(due, now, leading, r.serving, r.ticking)
 	r.due++ // an earlier timer counts no more
 	r.dueAt = 0
 	switch {
@@ -356,7 +356,7 @@ func (r *leadership) proposeTick() {
 	}
 	err := r.propose([]replicated.Command{{Kind: replicated.KindTick}}, nil, func(*outcome) { over() })
 	if err != nil {
-		r.later(decide.RetryPause, over) // too much under way, which lets time pass as well
+		r.later(policy.RetryPause, over) // too much under way, which lets time pass as well
 		return
 	}
 	r.n.w.operated("tick")
@@ -365,7 +365,7 @@ func (r *leadership) proposeTick() {
 // repeatEvents pushes what was granted or lost lately once more: the old leader may have died before it told.
 func (r *leadership) repeatEvents() {
 	n := r.n
-	since := n.machine.service.Live().Now() - int64(decide.EventMemory)
+	since := n.machine.service.Live().Now() - int64(policy.EventMemory)
 	for i := range n.recent {
 		if n.recent[i].At >= since {
 			n.w.bus.publish(n.w, n, &n.recent[i])

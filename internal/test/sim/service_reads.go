@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/internal/service/decide"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -12,24 +12,24 @@ import (
 const readPatience = electionMax
 
 // refusals name the verdicts after which a client asks another node.
-var refusals = map[decide.ReadVerdict]string{
-	decide.ReadRemoved:    "read refused: removed",
-	decide.ReadRecovering: "read refused: recovering",
-	decide.ReadCutOff:     "read refused: cut off",
-	decide.ReadLagging:    "read refused: lagging",
+var refusals = map[policy.ReadVerdict]string{
+	policy.ReadRemoved:    "read refused: removed",
+	policy.ReadRecovering: "read refused: recovering",
+	policy.ReadCutOff:     "read refused: cut off",
+	policy.ReadLagging:    "read refused: lagging",
 }
 
 // localRead is a read that a node, leader or not, is to answer from its own state.
 type localRead struct {
 	atLeast   uint64 // 0: linearizable
-	done      func(decide.ReadVerdict)
+	done      func(policy.ReadVerdict)
 	came      time.Duration // by the node's clock
 	committed uint64        // anywhere, when it came
 }
 
 // reading is what one life of a node's service keeps for such reads.
 type reading struct {
-	readers decide.Readers[*localRead]
+	readers policy.Readers[*localRead]
 	heard   time.Duration // by the node's clock: the leader's last message
 	timed   bool          // a look for late reads is planned
 	asked   bool          // a barrier is under way
@@ -44,8 +44,8 @@ func (n *node) hear(m *raft.Message) {
 	}
 }
 
-func (n *node) readStanding() decide.Standing {
-	s := decide.Standing{Removed: n.soft.Removed, Recovering: n.soft.Recovering || n.soft.Blank, HasLeader: n.soft.Leader != 0,
+func (n *node) readStanding() policy.Standing {
+	s := policy.Standing{Removed: n.soft.Removed, Recovering: n.soft.Recovering || n.soft.Blank, HasLeader: n.soft.Leader != 0,
 		Commit: n.soft.Commit, Applied: n.machine.applied}
 	if s.HasLeader && n.soft.Role != raft.Leader {
 		s.Silence = n.clock() - n.reading.heard
@@ -55,11 +55,11 @@ func (n *node) readStanding() decide.Standing {
 
 // serveRead answers a client's read, or says why not.
 func (n *node) serveRead(m *message) {
-	n.admitRead(m.read.atLeast, func(v decide.ReadVerdict) {
+	n.admitRead(m.read.atLeast, func(v policy.ReadVerdict) {
 		switch v {
-		case decide.ReadAnswer:
+		case policy.ReadAnswer:
 			n.look(m)
-		case decide.ReadFuture:
+		case policy.ReadFuture:
 			n.w.bus.respond(n.w, n, m, &answer{})
 		default:
 			n.w.bus.respond(n.w, n, m, &answer{status: elsewhere})
@@ -68,13 +68,13 @@ func (n *node) serveRead(m *message) {
 }
 
 // admitRead takes a read, and calls done with the last verdict on it.
-func (n *node) admitRead(atLeast uint64, done func(decide.ReadVerdict)) {
+func (n *node) admitRead(atLeast uint64, done func(policy.ReadVerdict)) {
 	g, s := &n.reading, n.readStanding()
 	r := &localRead{atLeast, done, n.clock(), uint64(len(n.w.truth.committed))}
 	g.open = append(g.open, r)
-	v := decide.AdmitRead(s, atLeast, readPatience)
+	v := policy.AdmitRead(s, atLeast, readPatience)
 	n.checkAdmission(s, v)
-	if v != decide.ReadWait {
+	if v != policy.ReadWait {
 		n.endRead(r, v)
 		return
 	}
@@ -118,9 +118,9 @@ func (n *node) endBarrier(passed bool) {
 		n.w.operated("reads share a barrier")
 	}
 	for _, r := range reads {
-		v := decide.ReadCutOff
+		v := policy.ReadCutOff
 		if passed {
-			v = decide.AfterBarrier(n.machine.applied, r.atLeast)
+			v = policy.AfterBarrier(n.machine.applied, r.atLeast)
 		}
 		n.endRead(r, v)
 	}
@@ -132,7 +132,7 @@ func (n *node) expireReads() {
 	g, now := &n.reading, n.clock()
 	late, again := g.readers.Expire(now, readPatience)
 	for _, r := range late {
-		n.endRead(r, decide.ReadLagging)
+		n.endRead(r, policy.ReadLagging)
 	}
 	if len(g.open) > 0 && (again <= 0 || now+again > g.open[0].came+readPatience) {
 		n.w.fail("node %d lets a read wait for more than %v", n.id, readPatience)
@@ -143,9 +143,9 @@ func (n *node) expireReads() {
 }
 
 // checkAdmission checks that a node which can't vouch for its state says so at once.
-func (n *node) checkAdmission(s decide.Standing, v decide.ReadVerdict) {
+func (n *node) checkAdmission(s policy.Standing, v policy.ReadVerdict) {
 	switch {
-	case s.Removed && v != decide.ReadRemoved:
+	case s.Removed && v != policy.ReadRemoved:
 		n.w.fail("node %d was removed, and does not tell a reader", n.id)
 	case refusals[v] != "":
 	case s.Recovering:
@@ -158,7 +158,7 @@ func (n *node) checkAdmission(s decide.Standing, v decide.ReadVerdict) {
 }
 
 // endRead checks the last verdict on a read against what was committed anywhere, and carries it out.
-func (n *node) endRead(r *localRead, v decide.ReadVerdict) {
+func (n *node) endRead(r *localRead, v policy.ReadVerdict) {
 	w, g, at := n.w, &n.reading, n.machine.applied
 	i := slices.Index(g.open, r)
 	switch {
@@ -166,9 +166,9 @@ func (n *node) endRead(r *localRead, v decide.ReadVerdict) {
 		w.fail("node %d answers a read twice", n.id)
 	case refusals[v] != "":
 		w.operated(refusals[v])
-	case v == decide.ReadFuture && r.atLeast <= r.committed:
+	case v == policy.ReadFuture && r.atLeast <= r.committed:
 		w.fail("node %d calls %d an index of the future, and %d was committed before it was asked", n.id, r.atLeast, r.committed)
-	case v == decide.ReadFuture:
+	case v == policy.ReadFuture:
 		w.operated("read refused: index of the future")
 	case at < r.atLeast:
 		w.fail("node %d reads at %d, and was asked for at least %d", n.id, at, r.atLeast)
@@ -185,10 +185,10 @@ func (n *node) endRead(r *localRead, v decide.ReadVerdict) {
 // never ended would keep a node from that for good.
 func (w *world) readEverywhere() {
 	for _, m := range w.leader().conf().Members {
-		n, last := w.byID[m.ID], decide.ReadWait
-		n.admitRead(0, func(v decide.ReadVerdict) { last = v })
+		n, last := w.byID[m.ID], policy.ReadWait
+		n.admitRead(0, func(v policy.ReadVerdict) { last = v })
 		w.after(idleTime, func() {
-			if last != decide.ReadAnswer {
+			if last != policy.ReadAnswer {
 				w.fail("member %d answers no read, and nothing is wrong (%s); %s", n.id, refusals[last], w.describe())
 			}
 		})

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/service/decide"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -14,7 +14,7 @@ const natsLost = 2 * time.Second
 // carried reports whether a probe through the servers of the other members would come back to a node, from as many as
 // make a majority with it. Who is alone has an outside NATS, and probes itself through that.
 func (w *world) carried(n *node) bool {
-	others, need := decide.Probed(n.conf().Members, n.id)
+	others, need := policy.Probed(n.conf().Members, n.id)
 	for i := range others {
 		if o := w.byID[others[i].ID]; o != nil && o.awake() && w.bus.reaches(o) {
 			need--
@@ -27,7 +27,7 @@ func (w *world) carried(n *node) bool {
 // question.
 func (r *leadership) handOver() {
 	n, w := r.n, r.n.w
-	successor := decide.Successor(n.conf().Members, n.id, func(m *raft.Member) bool {
+	successor := policy.Successor(n.conf().Members, n.id, func(m *raft.Member) bool {
 		to := w.byID[m.ID]
 		return to != nil && to.awake() && !w.net.blocked(n.id, m.ID) && w.carried(to)
 	})

@@ -65,7 +65,7 @@ func (v *Violation) Error() string {
 
 // command is how people run it again.
 func command(args string) string {
-	return "go test ./internal/sim -run '^TestSeeds$' -v -args " + args + " -sim.trace"
+	return "go test ./internal/test/sim -run '^TestSeeds$' -v -args " + args + " -sim.trace"
 }
 
 // args are the arguments of the test that give this run, with all of its decisions.

@@ -24,7 +24,7 @@ func TestPackingARealBinary(t *testing.T) {
 	testenv.Must(t, err)
 	testenv.Must(t, os.WriteFile(binary, program, 0o755))
 	var added files
-	if err := errors.Join(added.Set("LICENSE=../../LICENSE"), added.Set("systemd=../../deploy/systemd/coordd.service")); err != nil {
+	if err := errors.Join(added.Set("LICENSE=../../../LICENSE"), added.Set("systemd=../../../deploy/systemd/coordd.service")); err != nil {
 		t.Fatal(err)
 	}
 	if err := pack("v1.0.0", dir, added, []string{binary}); err != nil {

@@ -14,18 +14,18 @@ func packedFiles(t *testing.T) files {
 	var all files
 	for _, p := range packed {
 		name, from, _ := strings.Cut(p, "=")
-		if err := all.Set(name + "=../../" + from); err != nil {
+		if err := all.Set(name + "=../../../" + from); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for i := range all {
-		all[i].from = strings.TrimPrefix(all[i].from, "../../")
+		all[i].from = strings.TrimPrefix(all[i].from, "../../../")
 	}
 	return all
 }
 
 // Every link in a packed document leads to a packed file or folder, or to one that the repository has. The headings in them are those
-// of the repository, where internal/archtest looks after them.
+// of the repository, where internal/test/repo looks after them.
 func TestLinksLeadSomewhereWithoutAClone(t *testing.T) {
 	t.Parallel()
 	all := relink(packedFiles(t), "")
@@ -51,7 +51,7 @@ func TestLinksLeadSomewhereWithoutAClone(t *testing.T) {
 			outside++
 			to, _, _ := strings.Cut(rest, ")")
 			to, _, _ = strings.Cut(to, "#")
-			if _, err := os.Stat(filepath.Join("../..", to)); err != nil {
+			if _, err := os.Stat(filepath.Join("../../..", to)); err != nil {
 				t.Errorf("%s: %v", f.name, err)
 			}
 		}

@@ -2,7 +2,7 @@
 # Builds and packs the last commit twice, in two folders, and compares every byte that came out. Arguments go to make
 # (PLATFORMS=linux/amd64). With FRESH=1 the second build compiles everything anew instead of taking it from Go's cache.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../../.."
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 git clone -q . "$work/one"

@@ -1,7 +1,7 @@
-// Command fuzzall runs every fuzz target of the module for a while, several at a time, and shows for each how far it came.
+// Command fuzz runs every fuzz target of the module for a while, several at a time, and shows for each how far it came.
 // Run it in the module's root:
 //
-//	go run ./internal/fuzzall [-time 20s] [-jobs 2] [-run REGEXP]
+//	go run ./internal/tools/fuzz [-time 20s] [-jobs 2] [-run REGEXP]
 //
 // It ends with exit code 1 when a target failed. The input that did it is in the package's testdata/fuzz then, where
 // ordinary tests run it from now on. Interesting inputs stay in Go's cache, as with go test -fuzz.

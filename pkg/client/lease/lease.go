@@ -1,5 +1,5 @@
 // Package lease says for how long a client may rely on its session, from the answers to its own messages and two
-// readings of its clocks. It is pure: the client and the simulator (internal/sim) use the same code.
+// readings of its clocks. It is pure: the client and the simulator (internal/test/sim) use the same code.
 package lease
 
 import (

@@ -54,26 +54,26 @@
 // The applier takes a view between two entries when the [CompactionPolicy] says so, or an operator. The snapshotter
 // saves it ([CompactionMode] says what waits meanwhile), tells the core, cuts the log, and removes the snapshots that
 // are of no use: the newest stays, and the one before it while the log reaches it. A core that wants a follower to be
-// given a snapshot says so by a message that the loop takes out (outgoing.go): the newest file goes there as requests of
+// given a snapshot says so by a message that the loop takes out (snapshot_send.go): the newest file goes there as requests of
 // the Messenger, beside the heartbeats, at a bounded rate. The receiver answers each chunk with where it goes on, and hands
-// the core the message when the file is whole and durable (incoming.go). If the core wants it, the log begins anew
+// the core the message when the file is whole and durable (snapshot_receive.go). If the core wants it, the log begins anew
 // behind it, and the applier then restores the machine.
 //
 // # Membership
 //
 // A change is made by the leader, on the loop, one at a time (change.go). A node that joins, and one whose address, version
 // or metadata differ from its record, announces itself until the configuration says so (announce.go); one that knows of no
-// leader looks for the others where its settings say that they are (search.go); what only the leader can do with a member,
-// the member asks of it (order.go). With a [FailureDetectorFactory] the leader removes members
+// leader looks for the others where its settings say that they are (discovery.go); what only the leader can do with a member,
+// the member asks of it (forward.go). With a [FailureDetectorFactory] the leader removes members
 // that have failed (watchdog.go): once a heartbeat it judges those whose answers it heard, but nobody for 100
 // heartbeats after it was elected or after its own loop came a heartbeat too late.
 //
 // # How to read it
 //
 // node.go has the parts and their start, stop.go their end, loop.go one turn. durable.go is where promises become durable:
-// votes and acknowledgements leave there, behind their write. read.go, membership.go, order.go, messages.go and
+// votes and acknowledgements leave there, behind their write. read.go, membership.go, forward.go, messages.go and
 // snapshotter.go have the public verbs; publish.go, status.go and events.go what is told; restore.go is the start from
-// what a directory holds; cut.go and compaction.go decide what goes.
+// what a directory holds; log_compaction.go and compaction.go decide what goes.
 //
 // Sources: Ongaro's dissertation, sections 3.10 (leadership transfer), 4.1 and 4.2 (membership), 5.1 (snapshots), 6.4
 // (reads) and 10.2 (writing in parallel, batching, pipelining); package failure for φ.

@@ -9,13 +9,13 @@
 // connection dials, shakes hands, and writes everything that waits with one call. Nothing that one peer
 // does or fails to do delays a message to another one.
 //
-// Who sends a core's message also writes it, as far as the kernel has room at that moment (eager.go): to wake the
+// Who sends a core's message also writes it, as far as the kernel has room at that moment (inline_write.go): to wake the
 // connection's goroutine for it would be a part of each commit's time. That goroutine writes what is left, in the same
 // order, and everything over TLS, where a record that was begun has to be written whole.
 //
 // A connection begins with a handshake (package wire; the rules are transport.Admit and
 // transport.Confirm), in which both sides also exchange the newest marks that they saw of each other. Of two processes that
-// call themselves the same member the one is refused that is not where the member is on record (twin.go).
+// call themselves the same member the one is refused that is not where the member is on record (duplicate_member.go).
 // A refusal is answered with its kind and a text, counted, and logged once until it changes.
 //
 // With a Carrier each connection is a stream inside another protocol (carrier.go); package http is made so.

@@ -10,7 +10,7 @@
 // it where they dial.
 //
 // Appends keep their order also where a large one goes another way than those around it: the ones behind it follow it, until
-// the peer says that it is there (fence.go). What went before it may be overtaken.
+// the peer says that it is there (ordering.go). What went before it may be overtaken.
 //
 // # Keys
 //

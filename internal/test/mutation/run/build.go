@@ -16,7 +16,7 @@ import (
 
 const (
 	module    = "github.com/coordd/coordd"
-	simulator = "internal/sim"
+	simulator = "internal/test/sim"
 )
 
 // executor runs the test binary of a package as the given mutant, or intact if mutant is empty, and

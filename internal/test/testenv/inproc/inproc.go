@@ -19,8 +19,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/service"
-	"github.com/coordd/coordd/internal/service/natsserver"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"

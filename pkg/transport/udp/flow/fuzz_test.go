@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/allocs"
+	"github.com/coordd/coordd/internal/test/testenv/allocs"
 )
 
 // packets are real ones: of each kind of frame, and several in one.

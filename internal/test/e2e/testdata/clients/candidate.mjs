@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { connect } from '../../../../clients/js/coordd.mjs'
+import { connect } from '../../../../../clients/js/coordd.mjs'
 
 const [addresses, name, owner, directory] = process.argv.slice(2)
 const election = connect(addresses, { owner, ttl: '2s', timeout: '1m' }).election(name)

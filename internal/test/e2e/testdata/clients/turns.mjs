@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { connect } from '../../../../clients/js/coordd.mjs'
+import { connect } from '../../../../../clients/js/coordd.mjs'
 
 const [addresses, name, ledger, owner] = process.argv.slice(2)
 
