@@ -1,0 +1,89 @@
+package verb
+
+import (
+	"strings"
+
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
+)
+
+// BeaconSubject is where leaders on an external NATS announce themselves, so that two clusters
+// detect each other. No node can have this name.
+const BeaconSubject = subjects.NodePrefix + "~leader.probe"
+
+// Subject returns the subject of a request, without the cluster's prefix. name is "" if the verb
+// is not Named.
+func (v *Spec) Subject(namespace, name string) string {
+	if v.ForOperators() {
+		return subjects.Operator(v.Name, namespace, name)
+	}
+	return subjects.Client(namespace, v.Name, name)
+}
+
+// SubjectKind is the purpose of a subject, which determines the users that need it.
+type SubjectKind uint8
+
+// The kinds of subjects. The leader publishes on SubjectEvents, SubjectWatch and SubjectMembers,
+// and clients subscribe. On all others, callers publish requests.
+const (
+	SubjectCommand  SubjectKind = iota + 1 // client writes
+	SubjectRead                            // client reads
+	SubjectEvents                          // session events
+	SubjectWatch                           // lock events
+	SubjectOperator                        // operator requests, in all namespaces
+	SubjectStatus                          // node status
+	SubjectNode                            // between nodes
+	SubjectMembers                         // membership events
+)
+
+// Subject is one row of the table of all subjects of the protocol.
+type Subject struct {
+	Kind SubjectKind
+	Verb *Spec // nil if the subject belongs to no verb
+	// Form is the subject with the placeholders <ns> and <name>. Sessions and nodes count as names.
+	Form string
+	// Whole is set if a permission cannot restrict the request to some names of the namespace,
+	// because the names are in the body or the response shows all of them.
+	Whole bool
+}
+
+// In returns the subject for one name of a namespace.
+func (s Subject) In(ns, name string) string { return s.with(ns, subjects.EncodeName(name)) }
+
+// All returns the pattern that matches all names of a namespace. ns is "*" for all namespaces.
+func (s Subject) All(ns string) string { return s.with(ns, "*") }
+
+func (s Subject) with(ns, token string) string {
+	return strings.NewReplacer("<ns>", ns, "<name>", token).Replace(s.Form)
+}
+
+// Subjects returns all subjects of the protocol.
+func Subjects() []Subject {
+	var all []Subject
+	for _, v := range In(Client, AnyNode, Stale) {
+		s := Subject{Kind: SubjectCommand, Verb: v, Form: v.Subject("<ns>", "")}
+		if v.Access == Read {
+			s.Kind = SubjectRead
+		}
+		if v.Named {
+			s.Form += ".<name>"
+		} else { // timestamps and the caller's own session involve no name
+			s.Whole = v.Session != Opens && v.Session != Controls && v != TSWindow
+		}
+		all = append(all, s)
+	}
+	for _, v := range In(Operator, Admin) {
+		s := Subject{Kind: SubjectOperator, Verb: v, Form: v.Subject("", "")}
+		if v.Named {
+			s.Form += ".<ns>.<name>"
+		}
+		all = append(all, s)
+	}
+	return append(all,
+		Subject{Kind: SubjectEvents, Form: subjects.ClientPrefix + "<ns>.evt.<name>"},
+		Subject{Kind: SubjectWatch, Form: subjects.ClientPrefix + "<ns>.watch.<name>"},
+		Subject{Kind: SubjectStatus, Form: subjects.NodePrefix + "<name>.status"},
+		Subject{Kind: SubjectStatus, Form: subjects.ClusterStatus},
+		Subject{Kind: SubjectMembers, Form: subjects.Members},
+		Subject{Kind: SubjectNode, Form: subjects.NodePrefix + "<name>.probe"},
+		Subject{Kind: SubjectNode, Form: BeaconSubject, Whole: true})
+}

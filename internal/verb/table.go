@@ -1,0 +1,438 @@
+package verb
+
+import pb "github.com/coordd/coordd/api/coordd/v1"
+
+// The order of the rows is the order of the routes in docs/http.md.
+
+// Locks.
+var (
+	LockTake = add(Spec{
+		Name: "lock.take", Access: Write, Named: true, Session: Opens,
+		Request: new(pb.LockTakeRequest), Reply: new(pb.LockTakeReply),
+		Route: NoRoute,
+		Doc:   "Open a session and acquire a lock in one request.",
+	})
+	LockGet = add(Spec{
+		Name: "lock.get", Access: Read, Named: true, Batchable: true,
+		Request: new(pb.LockGetRequest), Reply: new(pb.LockGetReply),
+		Route: "GET /locks/{name}",
+		Doc:   "Show a lock: who holds it, and who waits.",
+	})
+	LockList = add(Spec{
+		Name: "lock.list", Access: Read, Batchable: true,
+		Request: new(pb.LockListRequest), Reply: new(pb.LockListReply),
+		Route: "GET /locks",
+		Doc:   "List locks.",
+	})
+	LockChanges = add(Spec{
+		Name: "lock.changes", Access: Read, Batchable: true,
+		Request: new(pb.LockChangesRequest), Reply: new(pb.LockChangesReply),
+		Route: NoRoute,
+		Doc:   "List recent changes of locks and elections.",
+	})
+	LockWhy = add(Spec{
+		Name: "lock.why", Access: Read, Named: true, Batchable: true,
+		Request: new(pb.LockWhyRequest), Reply: new(pb.LockWhyReply),
+		Route: "GET /locks/{name}/why",
+		Doc:   "Explain why a lock is as it is.",
+	})
+	LockForceRelease = add(Spec{
+		Name: "lock.force-release", Scope: Operator, Access: Write, Named: true,
+		Request: new(pb.LockForceReleaseRequest), Reply: new(pb.LockReleaseReply),
+		Route: "POST /locks/{name}/force-release",
+		Doc:   "Take a lock away from its holder.",
+	})
+)
+
+// Jobs and their completion records (marks).
+var (
+	LockOnce = add(Spec{
+		Name: "lock.once", Access: Read, Named: true, Batchable: true,
+		Request: new(pb.LockOnceRequest), Reply: new(pb.LockOnceReply),
+		Route: "GET /jobs/{name}",
+		Doc:   "Show who did the job of a key, or is at it.",
+	})
+	LockMarks = add(Spec{
+		Name: "lock.marks", Access: Read, Batchable: true,
+		Request: new(pb.LockMarksRequest), Reply: new(pb.LockMarksReply),
+		Route: "GET /marks",
+		Doc:   "List the marks of jobs that are done.",
+	})
+	LockUnmark = add(Spec{
+		Name: "lock.unmark", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Request: new(pb.LockUnmarkRequest), Reply: new(pb.LockUnmarkReply),
+		Route: "DELETE /marks/{name}",
+		Doc:   "Delete the mark of a key, or all of a lock.",
+	})
+)
+
+// Elections.
+var (
+	ElectionObserve = add(Spec{
+		Name: "election.observe", Access: Read, Named: true, Batchable: true,
+		Request: new(pb.ElectionObserveRequest), Reply: new(pb.ElectionObserveReply),
+		Route: "GET /elections/{name}",
+		Doc:   "Show who leads.",
+	})
+)
+
+// IDs, timestamps and sequences.
+var (
+	IDInspect = add(Spec{
+		Name: "id.inspect", Access: Read, Batchable: true,
+		Request: new(pb.IdInspectRequest), Reply: new(pb.IdInspectReply),
+		Route: "GET /ids/{id}",
+		Doc:   "Show what an ID is made of, and who got it.",
+	})
+	TSWindow = add(Spec{
+		Name: "ts.window", Access: Write,
+		Request: new(pb.TimestampRequest), Reply: new(pb.TimestampReply),
+		Route: "POST /timestamps",
+		Doc:   "Draw timestamps, each greater than all before.",
+	})
+	IDList = add(Spec{
+		Name: "id.list", Access: Read, Batchable: true,
+		Request: new(pb.SequenceListRequest), Reply: new(pb.SequenceListReply),
+		Route: "GET /sequences",
+		Doc:   "List sequences.",
+	})
+	IDGet = add(Spec{
+		Name: "id.get", Access: Read, Named: true, Batchable: true,
+		Request: new(pb.SequenceRequest), Reply: new(pb.SequenceReply),
+		Route: "GET /sequences/{name}",
+		Doc:   "Show a sequence.",
+	})
+	IDCreate = add(Spec{
+		Name: "id.create", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Request: new(pb.SequenceCreateRequest), Reply: new(pb.SequenceReply),
+		Route: "POST /sequences/{name}",
+		Doc:   "Make a sequence.",
+	})
+	IDDelete = add(Spec{
+		Name: "id.delete", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Request: new(pb.SequenceRequest), Reply: new(pb.SequenceReply),
+		Route: "DELETE /sequences/{name}",
+		Doc:   "Delete a sequence.",
+	})
+	IDAlloc = add(Spec{
+		Name: "id.alloc", Access: Write, Named: true, Session: Optional, Batchable: true,
+		Request: new(pb.SequenceAllocRequest), Reply: new(pb.SequenceAllocReply),
+		Route: "POST /sequences/{name}/alloc",
+		Doc:   "Take a range of numbers.",
+	})
+	IDNext = add(Spec{
+		Name: "id.next", Access: Write, Named: true, Session: Optional, Batchable: true,
+		Request: new(pb.IdNextRequest), Reply: new(pb.IdNextReply),
+		Route: "POST /sequences/{name}/next",
+		Doc:   "Draw IDs of a sequence.",
+	})
+	IDAdvance = add(Spec{
+		Name: "id.advance", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Request: new(pb.SequenceAdvanceRequest), Reply: new(pb.SequenceReply),
+		Route: "POST /sequences/{name}/advance",
+		Doc:   "Move a sequence forward.",
+	})
+	IDReserve = add(Spec{
+		Name: "id.reserve", Access: Write, Named: true, Session: Required, Batchable: true,
+		Request: new(pb.SequenceReserveRequest), Reply: new(pb.SequenceReserveReply),
+		Route: "POST /sequences/{name}/reserve",
+		Doc:   "Reserve a number of a sequence without gaps, in a session.",
+	})
+	IDConfirm = add(Spec{
+		Name: "id.confirm", Access: Write, Named: true, Session: Required, Batchable: true,
+		Request: new(pb.SequenceConfirmRequest), Reply: new(pb.SequenceConfirmReply),
+		Route: "POST /sequences/{name}/confirm",
+		Doc:   "Confirm a reserved number, or give it back.",
+	})
+	IDWhose = add(Spec{
+		Name: "id.whose", Access: Read, Named: true, Batchable: true,
+		Request: new(pb.IdWhoseRequest), Reply: new(pb.IdWhoseReply),
+		Route: "GET /sequences/{name}/whose",
+		Doc:   "Show who got a number.",
+	})
+)
+
+// Sessions.
+var (
+	SessionList = add(Spec{
+		Name: "session.list", Access: Read, Batchable: true,
+		Request: new(pb.SessionListRequest), Reply: new(pb.SessionListReply),
+		Route: "GET /sessions",
+		Doc:   "List sessions.",
+	})
+	SessionOpen = add(Spec{
+		Name: "session.open", Access: Write, Session: Opens,
+		Request: new(pb.SessionOpenRequest), Reply: new(pb.SessionOpenReply),
+		Route: "POST /sessions",
+		Doc:   "Open a session, for several locks and for commands that are executed once.",
+	})
+	SessionKeepalive = add(Spec{
+		Name: "session.keepalive", Access: Write, Session: Controls, Batchable: true,
+		Request: new(pb.SessionKeepaliveRequest), Reply: new(pb.SessionReply),
+		Route: "PUT /sessions/{session}",
+		Doc:   "Renew a session.",
+	})
+	SessionClose = add(Spec{
+		Name: "session.close", Access: Write, Session: Controls, Batchable: true,
+		Request: new(pb.SessionCloseRequest), Reply: new(pb.SessionCloseReply),
+		Route: "DELETE /sessions/{session}",
+		Doc:   "Close a session, and release all that it holds.",
+	})
+	SessionResume = add(Spec{
+		Name: "session.resume", Access: Write, Session: Controls,
+		Request: new(pb.SessionResumeRequest), Reply: new(pb.SessionReply),
+		Route: "POST /sessions/{session}/resume",
+		Doc:   "Take a session over from another process.",
+	})
+)
+
+// Locks, in a session.
+var (
+	LockAcquire = add(Spec{
+		Name: "lock.acquire", Access: Write, Named: true, Session: Required, Batchable: true,
+		Request: new(pb.LockAcquireRequest), Reply: new(pb.LockAcquireReply),
+		Route: "POST /locks/{name}/acquire",
+		Doc:   "Acquire a lock in a session.",
+	})
+	LockAcquireAll = add(Spec{
+		Name: "lock.acquire-all", Access: Write, Session: Required, Batchable: true,
+		Request: new(pb.LockAcquireAllRequest), Reply: new(pb.LockAcquireReply),
+		Route: "POST /locks",
+		Doc:   "Acquire several locks at once, in a session.",
+	})
+	LockCancel = add(Spec{
+		Name: "lock.cancel", Access: Write, Named: true, Session: Required, Batchable: true,
+		Request: new(pb.LockCancelRequest), Reply: new(pb.LockCancelReply),
+		Route: "POST /locks/{name}/cancel",
+		Doc:   "Leave a queue.",
+	})
+	LockRelease = add(Spec{
+		Name: "lock.release", Access: Write, Named: true, Session: Required, Batchable: true,
+		Request: new(pb.LockReleaseRequest), Reply: new(pb.LockReleaseReply),
+		Route: "POST /locks/{name}/release",
+		Doc:   "Release a lock of a session.",
+	})
+	LockDone = add(Spec{
+		Name: "lock.done", Access: Write, Named: true, Session: Required, Batchable: true,
+		Request: new(pb.LockDoneRequest), Reply: new(pb.LockDoneReply),
+		Route: "POST /locks/{name}/done",
+		Doc:   "Release a lock of a session, and mark a job as done.",
+	})
+	LockHandOver = add(Spec{
+		Name: "lock.hand-over", Access: Write, Named: true, Session: Required, Batchable: true,
+		Request: new(pb.LockHandOverRequest), Reply: new(pb.LockHandOverReply),
+		Route: "POST /locks/{name}/hand-over",
+		Doc:   "Give a lock to one who waits, or ask for it.",
+	})
+	LockResize = add(Spec{
+		Name: "lock.resize", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Request: new(pb.LockResizeRequest), Reply: new(pb.LockResizeReply),
+		Route: "POST /locks/{name}/resize",
+		Doc:   "Give a semaphore another limit.",
+	})
+)
+
+// Elections, in a session.
+var (
+	ElectionCampaign = add(Spec{
+		Name: "election.campaign", Access: Write, Named: true, Session: Required, Batchable: true,
+		Request: new(pb.ElectionCampaignRequest), Reply: new(pb.LockAcquireReply),
+		Route: "POST /elections/{name}/campaign",
+		Doc:   "Campaign in a session.",
+	})
+	ElectionProclaim = add(Spec{
+		Name: "election.proclaim", Access: Write, Named: true, Session: Required, Batchable: true,
+		Request: new(pb.ElectionProclaimRequest), Reply: new(pb.ElectionProclaimReply),
+		Route: "POST /elections/{name}/proclaim",
+		Doc:   "Proclaim another value, in a session.",
+	})
+	ElectionResign = add(Spec{
+		Name: "election.resign", Access: Write, Named: true, Session: Required, Batchable: true,
+		Request: new(pb.LockReleaseRequest), Reply: new(pb.LockReleaseReply),
+		Route: "POST /elections/{name}/resign",
+		Doc:   "Resign, in a session.",
+	})
+	ElectionHandOver = add(Spec{
+		Name: "election.hand-over", Access: Write, Named: true, Session: Required, Batchable: true,
+		Request: new(pb.LockHandOverRequest), Reply: new(pb.LockHandOverReply),
+		Route: "POST /elections/{name}/hand-over",
+		Doc:   "Hand a leadership over, or ask for it.",
+	})
+)
+
+// Barriers and latches.
+var (
+	BarrierWait = add(Spec{
+		Name: "barrier.wait", Access: Write, Named: true, Session: Required, Batchable: true,
+		Request: new(pb.BarrierWaitRequest), Reply: new(pb.LockAcquireReply),
+		Route: "POST /barriers/{name}/wait",
+		Doc:   "Wait at a barrier, in a session.",
+	})
+	LatchWait = add(Spec{
+		Name: "latch.wait", Access: Write, Named: true, Session: Required, Batchable: true,
+		Request: new(pb.LatchWaitRequest), Reply: new(pb.LockAcquireReply),
+		Route: "POST /latches/{name}/wait",
+		Doc:   "Wait for a latch, in a session.",
+	})
+	LatchSet = add(Spec{
+		Name: "latch.set", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Request: new(pb.LatchSetRequest), Reply: new(pb.LatchReply),
+		Route: "POST /latches/{name}/set",
+		Doc:   "Make a latch, or set its count.",
+	})
+	LatchCountDown = add(Spec{
+		Name: "latch.count-down", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Request: new(pb.LatchCountDownRequest), Reply: new(pb.LatchReply),
+		Route: "POST /latches/{name}/count-down",
+		Doc:   "Take from a latch's count.",
+	})
+)
+
+// Worker pools.
+var (
+	WorkerList = add(Spec{
+		Name: "worker.list", Access: Read, Batchable: true,
+		Request: new(pb.WorkerPoolListRequest), Reply: new(pb.WorkerPoolListReply),
+		Route: "GET /workers",
+		Doc:   "List worker pools.",
+	})
+	WorkerGet = add(Spec{
+		Name: "worker.get", Access: Read, Named: true, Batchable: true,
+		Request: new(pb.WorkerPoolRequest), Reply: new(pb.WorkerPoolReply),
+		Route: "GET /workers/{pool}",
+		Doc:   "Show a worker pool.",
+	})
+	WorkerWhose = add(Spec{
+		Name: "worker.whose", Access: Read, Named: true, Batchable: true,
+		Request: new(pb.WorkerWhoseRequest), Reply: new(pb.IdWhoseReply),
+		Route: "GET /workers/{pool}/whose",
+		Doc:   "Show who had a worker at a time.",
+	})
+	WorkerAcquire = add(Spec{
+		Name: "worker.acquire", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Request: new(pb.WorkerAcquireRequest), Reply: new(pb.WorkerReply),
+		Route: "POST /workers/{pool}/acquire",
+		Doc:   "Lease a worker.",
+	})
+	WorkerExtend = add(Spec{
+		Name: "worker.extend", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Request: new(pb.WorkerExtendRequest), Reply: new(pb.WorkerReply),
+		Route: "POST /workers/{pool}/extend",
+		Doc:   "Get the next window of a lease.",
+	})
+	WorkerRelease = add(Spec{
+		Name: "worker.release", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Request: new(pb.WorkerReleaseRequest), Reply: new(pb.WorkerReleaseReply),
+		Route: "POST /workers/{pool}/release",
+		Doc:   "Give a worker back.",
+	})
+	WorkerConfirm = add(Spec{
+		Name: "worker.confirm", Scope: Operator, Access: Write, Named: true,
+		Request: new(pb.WorkerConfirmRequest), Reply: new(pb.WorkerPoolReply),
+		Route: "POST /workers/{pool}/confirm",
+		Doc:   "Let a restored pool lease again.",
+	})
+	WorkerAcceptClock = add(Spec{
+		Name: "worker.accept-clock", Scope: Operator, Access: Write,
+		Request: new(pb.WorkerAcceptClockRequest), Reply: new(pb.WorkerAcceptClockReply),
+		Route: "POST /clock/accept",
+		Doc:   "Say that the leader's clock is right.",
+	})
+)
+
+// Batches.
+var (
+	Batch = add(Spec{
+		Name: "batch", Access: Write,
+		Request: new(pb.BatchRequest), Reply: new(pb.BatchReply),
+		Route: "POST /batch",
+		Doc:   "Execute several commands of a session, in one entry of the log.",
+	})
+)
+
+// Reads that do not need the leader.
+var (
+	AnyLockList = add(Spec{
+		Name: "any.lock.list", Scope: AnyNode, Base: LockList,
+		Route: "GET /any/locks",
+		Doc:   "List locks at any node: linearizably, or as of min_index at least.",
+	})
+	AnyLockGet = add(Spec{
+		Name: "any.lock.get", Scope: AnyNode, Base: LockGet,
+		Route: "GET /any/locks/{name}",
+		Doc:   "Show a lock at any node.",
+	})
+	AnyIDGet = add(Spec{
+		Name: "any.id.get", Scope: AnyNode, Base: IDGet,
+		Route: "GET /any/sequences/{name}",
+		Doc:   "Show a sequence at any node.",
+	})
+	StaleLockList = add(Spec{
+		Name: "stale.lock.list", Scope: Stale, Base: LockList,
+		Route: "GET /stale/locks",
+		Doc:   "List locks as this or another node has them, also without a leader.",
+	})
+	StaleLockGet = add(Spec{
+		Name: "stale.lock.get", Scope: Stale, Base: LockGet,
+		Route: "GET /stale/locks/{name}",
+		Doc:   "Show a lock in the same way.",
+	})
+)
+
+// Cluster administration.
+var (
+	MemberList = add(Spec{
+		Name: "member.list", Scope: Admin, Access: Read,
+		Request: new(pb.MemberListRequest), Reply: new(pb.MemberListReply),
+		Route: "GET /members",
+		Doc:   "List the members.",
+	})
+	MemberState = add(Spec{
+		Name: "member.state", Scope: Admin, Access: Read,
+		Request: new(pb.MemberListRequest), Reply: new(pb.MemberEvent),
+		Route: "GET /members/state",
+		Doc:   "Show who leads, and which members are reachable and ready.",
+	})
+	MemberAdd = add(Spec{
+		Name: "member.add", Scope: Admin, Access: Write,
+		Request: new(pb.MemberAddRequest), Reply: new(pb.MemberReply),
+		Route: "POST /members",
+		Doc:   "Add a member.",
+	})
+	MemberRemove = add(Spec{
+		Name: "member.remove", Scope: Admin, Access: Write,
+		Request: new(pb.MemberRequest), Reply: new(pb.MemberReply),
+		Route: "DELETE /members/{name}",
+		Doc:   "Remove a member.",
+	})
+	MemberReplace = add(Spec{
+		Name: "member.replace", Scope: Admin, Access: Write,
+		Request: new(pb.MemberReplaceRequest), Reply: new(pb.MemberReply),
+		Route: "POST /members/{name}/replace",
+		Doc:   "Let a member come back with an empty data directory.",
+	})
+	MemberPromote = add(Spec{
+		Name: "member.promote", Scope: Admin, Access: Write,
+		Request: new(pb.MemberRequest), Reply: new(pb.MemberReply),
+		Route: "POST /members/{name}/promote",
+		Doc:   "Make a learner a voter.",
+	})
+	MemberStandby = add(Spec{
+		Name: "member.standby", Scope: Admin, Access: Write,
+		Request: new(pb.MemberStandbyRequest), Reply: new(pb.MemberReply),
+		Route: "POST /members/{name}/standby",
+		Doc:   "Keep a member from leading, or let it lead again.",
+	})
+	SnapshotSave = add(Spec{
+		Name: "snapshot.save", Scope: Admin, Access: Read,
+		Request: new(pb.SnapshotSaveRequest), Reply: new(pb.SnapshotSaveReply),
+		Route: NoRoute,
+		Doc:   "Create a snapshot, or fetch its next chunk.",
+	})
+	LeaderTransfer = add(Spec{
+		Name: "leader.transfer", Scope: Admin, Access: Write,
+		Request: new(pb.LeaderTransferRequest), Reply: new(pb.LeaderTransferReply),
+		Route: "POST /leader/transfer",
+		Doc:   "Hand the leadership to another member.",
+	})
+)
