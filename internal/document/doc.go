@@ -1,5 +1,6 @@
-// Package document makes the JSON documents that the command line prints and the HTTP API answers.
+// Package document encodes and decodes the JSON and protobuf bodies that the NATS service, the HTTP
+// API and the command line share.
 //
-// What it promises: a message's document has every field, in the order of the protocol, and no spaces; equal answers
-// of the nodes make equal documents.
+// The JSON document of a message has every field, in protocol order, and no spaces, so equal
+// responses produce equal documents. Decoding rejects unknown and duplicate fields.
 package document

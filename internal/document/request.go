@@ -1,4 +1,4 @@
-package service
+package document
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 	"unicode"
 
@@ -15,38 +16,37 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/document"
 )
 
-// isJSON tells the two formats of a body apart: no message of ours begins with '{' in protobuf (0x7b is
-// field 15 with the wire type "start group").
-func isJSON(body []byte) bool { return len(body) > 0 && body[0] == '{' }
+// IsJSON distinguishes the two body formats. No protobuf message of the protocol begins with '{':
+// 0x7b is field 15 with the wire type "start group".
+func IsJSON(body []byte) bool { return len(body) > 0 && body[0] == '{' }
 
-// plainBody takes from before a JSON object what editors, shells and here-documents leave there: white space and a byte order mark.
-// A line end is also how many protobuf messages begin, whose second byte is then a length: what is whole JSON is meant as that.
-func plainBody(body []byte) []byte {
+// Normalize removes the white space and byte order mark that editors and shells leave before a JSON
+// object. Many protobuf messages also begin with a newline byte, so only valid JSON is trimmed.
+func Normalize(body []byte) []byte {
 	if len(body) == 0 || body[0] == '{' {
 		return body
 	}
-	if plain := AfterSpace(body); isJSON(plain) && json.Valid(plain) {
+	if plain := TrimLeadingSpace(body); IsJSON(plain) && json.Valid(plain) {
 		return plain
 	}
 	return body
 }
 
-// AfterSpace returns a body without the white space and the byte order mark that it begins with.
-func AfterSpace(body []byte) []byte {
+// TrimLeadingSpace removes leading white space and a byte order mark.
+func TrimLeadingSpace(body []byte) []byte {
 	return bytes.TrimLeft(bytes.TrimPrefix(bytes.TrimLeft(body, " \t\r\n"), []byte("\uFEFF")), " \t\r\n")
 }
 
-// decodeBody reads a body into m. What a message does not know is an error in both formats: a field that was
-// silently left out might have been the one that makes a request safe.
-func decodeBody(body []byte, m proto.Message) *coorddv1.Error {
-	if isJSON(body) {
+// Decode parses a JSON or protobuf body into m. An unknown field is an error in both formats: an
+// ignored field might be the one that makes the request safe.
+func Decode(body []byte, m proto.Message) *coorddv1.Error {
+	if IsJSON(body) {
 		return decodeJSON(body, m)
 	}
 	if err := proto.Unmarshal(body, m); err != nil {
-		if plain := AfterSpace(body); isJSON(plain) { // and is not whole, or plainBody would have known it
+		if plain := TrimLeadingSpace(body); IsJSON(plain) { // invalid JSON, which Normalize left unchanged
 			return decodeJSON(plain, m)
 		}
 		return badRequest("the body is neither a JSON object nor the protobuf message %s", m.ProtoReflect().Descriptor().FullName())
@@ -59,7 +59,7 @@ func decodeBody(body []byte, m proto.Message) *coorddv1.Error {
 	return nil
 }
 
-const wrongJSON = "the JSON body is not right: "
+const invalidJSON = "the JSON body is not right: "
 
 var unknownField = regexp.MustCompile(`unknown field "([^"]*)"`)
 
@@ -69,17 +69,17 @@ func decodeJSON(body []byte, m proto.Message) *coorddv1.Error {
 		return checkZeroCount(body, m)
 	}
 	if f := unknownField.FindStringSubmatch(err.Error()); f != nil {
-		return badRequest("unknown field %s", quote(f[1]))
+		return badRequest("unknown field %s", Quote(f[1]))
 	}
-	text := wrongForm(body, m)
+	text := invalidField(body, m)
 	if text == "" {
-		text = plainSpaces(strings.TrimPrefix(plainSpaces(err.Error()), "proto: "))
+		text = SingleLine(strings.TrimPrefix(SingleLine(err.Error()), "proto: "))
 	}
-	return badRequest("%s%s", wrongJSON, text)
+	return badRequest("%s%s", invalidJSON, text)
 }
 
-// wrongForm finds the field whose value is not of its kind, and says how that is written. Empty: it is something else.
-func wrongForm(body []byte, m proto.Message) string {
+// invalidField describes the first field whose value has the wrong type, or returns "".
+func invalidField(body []byte, m proto.Message) string {
 	fields, err := SplitObject(body)
 	if err != nil {
 		return ""
@@ -93,15 +93,15 @@ func wrongForm(body []byte, m proto.Message) string {
 		}
 		alone, _ := json.Marshal(map[string]json.RawMessage{string(f.Name()): v}) // it was just read
 		if protojson.Unmarshal(alone, m.ProtoReflect().New().Interface()) != nil {
-			return rightForm(f, v)
+			return expectedFormat(f, v)
 		}
 	}
 	return ""
 }
 
-// rightForm says how a field is written that has another value.
-func rightForm(f protoreflect.FieldDescriptor, v json.RawMessage) string {
-	got := quote(strings.Trim(string(v), `"`))
+// expectedFormat describes the format that a field requires instead of the value v.
+func expectedFormat(f protoreflect.FieldDescriptor, v json.RawMessage) string {
+	got := Quote(strings.Trim(string(v), `"`))
 	kind := f.Kind().String()
 	switch {
 	case f.IsMap():
@@ -155,9 +155,9 @@ func checkZeroCount(body []byte, m proto.Message) *coorddv1.Error {
 	return nil
 }
 
-// plainSpaces replaces the odd spaces that protobuf puts into its messages on purpose, and anything that does
-// not belong into a header.
-func plainSpaces(s string) string {
+// SingleLine replaces control characters, and the unusual spaces that protobuf deliberately puts
+// into its errors, with plain spaces. The result is safe in a header.
+func SingleLine(s string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsSpace(r) || unicode.IsControl(r) {
 			return ' '
@@ -166,20 +166,20 @@ func plainSpaces(s string) string {
 	}, s)
 }
 
-// encodeBody writes m in the format that was asked for.
-func encodeBody(m proto.Message, asJSON bool) ([]byte, error) {
+// Encode serializes m as JSON or protobuf.
+func Encode(m proto.Message, asJSON bool) ([]byte, error) {
 	if !asJSON {
 		return proto.Marshal(m)
 	}
-	return document.From(m)
+	return From(m)
 }
 
-// DecodeJSON reads a message as the service reads requests, for whoever speaks for others to it. They may not have written JSON, and are
-// told what is wrong without a word of that.
+// DecodeJSON is Decode for JSON that the HTTP gateway assembled. Its errors do not mention JSON,
+// because the caller may have sent query parameters.
 func DecodeJSON(body []byte, m proto.Message) *coorddv1.Error {
 	bad := decodeJSON(body, m)
 	if bad != nil {
-		bad.Message = strings.TrimPrefix(bad.Message, wrongJSON)
+		bad.Message = strings.TrimPrefix(bad.Message, invalidJSON)
 	}
 	return bad
 }
@@ -207,7 +207,7 @@ func SplitObject(body []byte) (map[string]json.RawMessage, error) {
 			return nil, err
 		}
 		if _, ok := fields[key]; ok {
-			return nil, errors.New("the field " + quote(key) + " comes twice")
+			return nil, errors.New("the field " + Quote(key) + " comes twice")
 		}
 		fields[key] = v
 	}
@@ -218,4 +218,17 @@ func SplitObject(body []byte) (map[string]json.RawMessage, error) {
 		return nil, errors.New("something follows the JSON object")
 	}
 	return fields, nil
+}
+
+// Quote formats untrusted text for an error message: ASCII, on one line, and truncated.
+func Quote(s string) string {
+	const longest = 80
+	if len(s) > longest {
+		s = s[:longest] + "…"
+	}
+	return strconv.QuoteToASCII(s)
+}
+
+func badRequest(format string, args ...any) *coorddv1.Error {
+	return coorddv1.NewError(coorddv1.CodeBadRequest, fmt.Sprintf(format, args...))
 }

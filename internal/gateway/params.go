@@ -22,7 +22,6 @@ import (
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/natsserver"
-	"github.com/coordd/coordd/internal/service"
 )
 
 // params are what a request says besides its path, as the fields of one JSON object.
@@ -68,7 +67,7 @@ func readQueryAndBody(w http.ResponseWriter, r *http.Request, at *route) (params
 	case err != nil:
 		return nil, badRequest("the body did not come whole, or not in time: %v", err)
 	}
-	if body = service.AfterSpace(body); len(body) == 0 || isNull(bytes.TrimSpace(body)) {
+	if body = document.TrimLeadingSpace(body); len(body) == 0 || isNull(bytes.TrimSpace(body)) {
 		return p, nil
 	}
 	if body[0] == '{' {
@@ -88,7 +87,7 @@ func (p params) addJSON(body []byte, at *route) error {
 	if !document.ValidUnicode(body) {
 		return badRequest("the JSON body has invalid UTF-8 or an unpaired surrogate")
 	}
-	fields, err := service.SplitObject(body)
+	fields, err := document.SplitObject(body)
 	if err != nil {
 		return badRequest("the JSON body is not right: %v", err)
 	}
@@ -183,7 +182,7 @@ func (k kind) normalize(value json.RawMessage) json.RawMessage {
 			value, _ = json.Marshal(inSeconds(text)) // cannot fail for a string
 		}
 	case k.mapping && bytes.Contains(value, []byte("null")):
-		if entries, err := service.SplitObject(value); err == nil {
+		if entries, err := document.SplitObject(value); err == nil {
 			maps.DeleteFunc(entries, func(_ string, v json.RawMessage) bool { return isNull(v) })
 			value, _ = json.Marshal(entries) // cannot fail for JSON that was just parsed
 		}
@@ -294,5 +293,5 @@ func (p params) into(m proto.Message) error {
 	if err != nil {
 		return badRequest("the JSON body is not right: %v", err)
 	}
-	return wrong(service.DecodeJSON(body, m))
+	return wrong(document.DecodeJSON(body, m))
 }

@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/coordd/coordd/internal/service"
+	"github.com/coordd/coordd/internal/document"
 )
 
 // commandsParam is the list of commands in a batch.
@@ -43,7 +43,7 @@ func (p params) normalizeCommands() error {
 }
 
 func normalizeCommand(raw json.RawMessage) (json.RawMessage, error) {
-	command, err := service.SplitObject(raw)
+	command, err := document.SplitObject(raw)
 	if err != nil {
 		return raw, nil
 	}
@@ -53,7 +53,7 @@ func normalizeCommand(raw json.RawMessage) (json.RawMessage, error) {
 	var verb string
 	_ = json.Unmarshal(command["verb"], &verb) // a malformed verb has no fields
 	fields := requestFields()[verb]
-	if body, err := service.SplitObject(command["body"]); err == nil && fields != nil {
+	if body, err := document.SplitObject(command["body"]); err == nil && fields != nil {
 		if err := params(body).normalizeBody(fields); err != nil {
 			return nil, err
 		}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -85,7 +86,7 @@ func (r *leadership) handleAdmin(v *adminVerb) handler {
 		m := v.request()
 		bad := s.checkBody(msg.Data)
 		if bad == nil {
-			bad = decodeBody(msg.Data, m)
+			bad = document.Decode(msg.Data, m)
 		}
 		if bad == nil {
 			bad = s.wrongCluster(envelopeOf(m).cluster)
@@ -136,7 +137,7 @@ func (s *Service) refusalOf(what string, err error) *coorddv1.Error {
 	case errors.Is(err, context.DeadlineExceeded):
 		return refuse(coorddv1.CodeTimeout, "%s: not committed yet; it may still be", what)
 	}
-	return refuse(coorddv1.CodeInternal, "%s: %s", what, plainSpaces(err.Error()))
+	return refuse(coorddv1.CodeInternal, "%s: %s", what, document.SingleLine(err.Error()))
 }
 
 // transfer hands the leadership over: unsubscribed first, so that clients wait for the next leader instead of
@@ -164,7 +165,7 @@ func (s *Service) transferTarget(name string) (raft.MemberID, *coorddv1.Error) {
 		return 0, bad
 	}
 	if m.Learner || m.Standby {
-		return 0, badRequest("member %s may not lead: it is a %s", quote(name), memberRole(&m))
+		return 0, badRequest("member %s may not lead: it is a %s", document.Quote(name), memberRole(&m))
 	}
 	return m.ID, nil
 }
@@ -172,7 +173,7 @@ func (s *Service) transferTarget(name string) (raft.MemberID, *coorddv1.Error) {
 // whyNotTaken says why a member, or any where none was named, did not take the leadership: as the leader saw it when
 // it was asked.
 func (s *Service) whyNotTaken(st *node.Status, name string, to raft.MemberID, err error) string {
-	who := "member " + quote(name)
+	who := "member " + document.Quote(name)
 	if name == "" {
 		who = "the member that has the most of the log"
 	}
@@ -182,7 +183,7 @@ func (s *Service) whyNotTaken(st *node.Status, name string, to raft.MemberID, er
 	case errors.Is(err, raft.ErrTransferring):
 		return "it is being handed to another member; see `coordd status`"
 	case !errors.Is(err, raft.ErrNoTransferTarget):
-		return plainSpaces(err.Error())
+		return document.SingleLine(err.Error())
 	case name == "":
 		return "no other member can take it: each is a learner, a standby, not reachable or being given a snapshot"
 	}

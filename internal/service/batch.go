@@ -26,15 +26,15 @@ type nested struct {
 // it is the verb's request in raw, in protobuf.
 func decodeBatch(body []byte, maxCommands int) (m *coorddv1.BatchRequest, cmds []nested, bad *coorddv1.Error) {
 	m = new(coorddv1.BatchRequest)
-	if !isJSON(body) {
-		if bad := decodeBody(body, m); bad != nil {
+	if !document.IsJSON(body) {
+		if bad := document.Decode(body, m); bad != nil {
 			return nil, nil, bad
 		}
 		if bad := checkBatchSize(len(m.Commands), maxCommands); bad != nil {
 			return nil, nil, bad
 		}
 		for i, c := range m.Commands {
-			if isJSON(c.Raw) {
+			if document.IsJSON(c.Raw) {
 				return nil, nil, badRequest("command %d: raw is JSON in a protobuf batch", i)
 			}
 			if len(c.ProtoReflect().GetUnknown()) > 0 {
@@ -44,9 +44,9 @@ func decodeBatch(body []byte, maxCommands int) (m *coorddv1.BatchRequest, cmds [
 		}
 		return m, cmds, nil
 	}
-	fields, err := SplitObject(body)
+	fields, err := document.SplitObject(body)
 	if err != nil {
-		return nil, nil, badRequest("the JSON body is not right: %s", plainSpaces(err.Error()))
+		return nil, nil, badRequest("the JSON body is not right: %s", document.SingleLine(err.Error()))
 	}
 	var list []json.RawMessage
 	if raw, ok := fields["commands"]; ok {
@@ -57,9 +57,9 @@ func decodeBatch(body []byte, maxCommands int) (m *coorddv1.BatchRequest, cmds [
 	delete(fields, "commands")
 	rest, err := json.Marshal(fields)
 	if err != nil {
-		return nil, nil, badRequest("the JSON body is not right: %s", plainSpaces(err.Error()))
+		return nil, nil, badRequest("the JSON body is not right: %s", document.SingleLine(err.Error()))
 	}
-	if bad := decodeJSON(rest, m); bad != nil {
+	if bad := document.Decode(rest, m); bad != nil {
 		return nil, nil, bad
 	}
 	if bad := checkBatchSize(len(list), maxCommands); bad != nil {
@@ -87,9 +87,9 @@ func checkBatchSize(n, most int) *coorddv1.Error {
 }
 
 func decodeNested(raw json.RawMessage) (c nested, bad *coorddv1.Error) {
-	fields, err := SplitObject(raw)
+	fields, err := document.SplitObject(raw)
 	if err != nil {
-		return c, badRequest("%s", plainSpaces(err.Error()))
+		return c, badRequest("%s", document.SingleLine(err.Error()))
 	}
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
 		v := fields[key]
@@ -109,7 +109,7 @@ func decodeNested(raw json.RawMessage) (c nested, bad *coorddv1.Error) {
 		case "body":
 			c.body = v
 		default:
-			return c, badRequest("unknown field %s", quote(key))
+			return c, badRequest("unknown field %s", document.Quote(key))
 		}
 		if err != nil {
 			return c, badRequest("%s has a wrong value", key)
@@ -118,7 +118,7 @@ func decodeNested(raw json.RawMessage) (c nested, bad *coorddv1.Error) {
 	if len(c.body) == 0 || string(c.body) == "null" {
 		c.body = []byte("{}")
 	}
-	if !isJSON(c.body) {
+	if !document.IsJSON(c.body) {
 		return c, badRequest("body is not a JSON object")
 	}
 	return c, nil
@@ -149,7 +149,7 @@ func (s *Service) fillItem(c *call, it *item, outer *envelope, n *nested) *coord
 	v, ok := verbByName[n.verb]
 	switch {
 	case !ok:
-		return badRequest("unknown verb %s", quote(n.verb))
+		return badRequest("unknown verb %s", document.Quote(n.verb))
 	case v.alone:
 		return badRequest("%s does not go into a batch: send it alone", v.name)
 	case v.named:
@@ -161,7 +161,7 @@ func (s *Service) fillItem(c *call, it *item, outer *envelope, n *nested) *coord
 	}
 	it.verb, it.name = v, n.name
 	body := v.request()
-	if bad := decodeBody(n.body, body); bad != nil {
+	if bad := document.Decode(n.body, body); bad != nil {
 		return bad
 	}
 	inner := envelopeOf(body)
@@ -256,7 +256,7 @@ func (s *Service) batchBody(c *call) ([]byte, error) {
 			continue
 		}
 		if e != nil {
-			if raw, err = encodeBody(&coorddv1.ErrorReply{Error: e}, true); err != nil {
+			if raw, err = document.Encode(&coorddv1.ErrorReply{Error: e}, true); err != nil {
 				return nil, err
 			}
 		}
@@ -281,7 +281,7 @@ func (s *Service) itemBody(c *call, it *item, room int) (raw []byte, e *coorddv1
 		}
 		return nil, e, nil
 	}
-	raw, err = encodeBody(m, c.asJSON)
+	raw, err = document.Encode(m, c.asJSON)
 	if err != nil || len(raw) <= room {
 		return raw, nil, err
 	}
@@ -296,7 +296,7 @@ func (s *Service) itemBody(c *call, it *item, room int) (raw []byte, e *coorddv1
 	case *coorddv1.SequenceReply:
 		m.Sequence = nil
 	}
-	raw, err = encodeBody(m, c.asJSON)
+	raw, err = document.Encode(m, c.asJSON)
 	return raw, nil, err
 }
 

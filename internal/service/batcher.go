@@ -8,6 +8,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/internal/versiongate"
@@ -170,7 +171,7 @@ func (j *joiner) unencodable(calls []*call, err error) {
 	switch known := !errors.Is(err, machine.ErrVersion); {
 	case known:
 		s.cfg.Logger.Error("a checked command can't be encoded", "verb", c.verb.name, "error", err)
-		c.failed = refuse(coorddv1.CodeInternal, "the command can't be encoded: %s", plainSpaces(err.Error()))
+		c.failed = refuse(coorddv1.CodeInternal, "the command can't be encoded: %s", document.SingleLine(err.Error()))
 	case policy.Refuse(raft.ErrBusy, s.node.Lease()) == policy.Busy:
 		c.failed = tooNew(c.verb)
 	default:

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
@@ -80,7 +81,7 @@ func (b *bench) protobuf(subject string, m, reply proto.Message) {
 
 func (b *bench) lockLoop(name string, n int, asJSON bool) {
 	ask := func(subject string, m, reply proto.Message) {
-		body, err := encodeBody(m, asJSON)
+		body, err := document.Encode(m, asJSON)
 		if err != nil {
 			b.T.Error(err)
 		}
@@ -89,7 +90,7 @@ func (b *bench) lockLoop(name string, n int, asJSON bool) {
 			b.T.Error(err)
 			return
 		}
-		if bad := decodeBody(msg.Data, reply); bad != nil {
+		if bad := document.Decode(msg.Data, reply); bad != nil {
 			b.T.Errorf("%s: %v: %s", subject, bad, msg.Data)
 		}
 	}

@@ -1,9 +1,7 @@
 package service
 
 import (
-	"bytes"
 	"encoding/base64"
-	"encoding/json"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 )
 
@@ -28,7 +27,7 @@ func asCommand(verbName, body string) (machine.Command, *coorddv1.Error) {
 		}
 	}
 	m := v.request()
-	if bad := decodeBody([]byte(body), m); bad != nil {
+	if bad := document.Decode([]byte(body), m); bad != nil {
 		return machine.Command{}, bad
 	}
 	e := envelopeOf(m)
@@ -180,16 +179,6 @@ func TestOtherBadBodies(t *testing.T) {
 	}
 }
 
-func TestUnknownProtobufField(t *testing.T) {
-	t.Parallel()
-	b, err := proto.Marshal(&coorddv1.LockAcquireRequest{Session: 1, Seq: 1, Metadata: map[string]string{"a": "b"}})
-	check(t, err)
-	bad := decodeBody(append(b, 0xf8, 0x3f, 0x01), new(coorddv1.LockAcquireRequest)) // field 1023
-	if code(bad) != "BAD_REQUEST" || !strings.Contains(bad.Message, "1023") {
-		t.Errorf("got %v", bad)
-	}
-}
-
 func TestGoodBodies(t *testing.T) {
 	t.Parallel()
 	secret := hashSecret([]byte("0123456789abcdef"))
@@ -278,11 +267,11 @@ func TestGoodBodies(t *testing.T) {
 
 func TestJSONAnswers(t *testing.T) {
 	t.Parallel()
-	b, err := encodeBody(&coorddv1.LockAcquireReply{Index: 9007199254740993, State: coorddv1.LockAcquireReply_GRANTED, Fence: 7}, true)
+	b, err := document.Encode(&coorddv1.LockAcquireReply{Index: 9007199254740993, State: coorddv1.LockAcquireReply_GRANTED, Fence: 7}, true)
 	if want := `{"index":"9007199254740993","state":"GRANTED","fence":"7","until":"0","position":"0","holders":[],"fences":[]}`; err != nil || string(b) != want {
 		t.Errorf("%s %v\nwant %s", b, err, want)
 	}
-	b, err = encodeBody(&coorddv1.SessionOpenReply{Session: 1, Secret: []byte("0123456789abcdef"), Ttl: durationpb.New(15 * time.Second)}, true)
+	b, err = document.Encode(&coorddv1.SessionOpenReply{Session: 1, Secret: []byte("0123456789abcdef"), Ttl: durationpb.New(15 * time.Second)}, true)
 	if err != nil || !strings.Contains(string(b), `"ttl":"15s"`) || !strings.Contains(string(b), `"secret":"MDEyMzQ1Njc4OWFiY2RlZg=="`) {
 		t.Errorf("%s %v", b, err)
 	}
@@ -309,7 +298,7 @@ func FuzzRequest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, which uint8, body []byte) {
 		v := verbs[int(which)%len(verbs)]
 		m := v.request()
-		if bad := decodeBody(body, m); bad != nil {
+		if bad := document.Decode(body, m); bad != nil {
 			checkRefusal(t, bad)
 			return
 		}
@@ -318,7 +307,7 @@ func FuzzRequest(f *testing.F) {
 			answer, bad := v.read(empty, readQuery{verb: v.name, ns: "default", name: "x", request: m, node: &Service{cfg: Config{WallClock: time.Now}}, maxBytes: 1 << 20})
 			if bad != nil {
 				checkRefusal(t, bad)
-			} else if _, err := encodeBody(answer, true); err != nil {
+			} else if _, err := document.Encode(answer, true); err != nil {
 				t.Fatalf("the answer to an accepted read can't be encoded: %v", err)
 			}
 			return
@@ -375,7 +364,7 @@ func FuzzBatch(f *testing.F) {
 			return
 		}
 		m.Cluster = ""
-		c := &call{verb: batchVerb, ns: "default", asJSON: isJSON(body)}
+		c := &call{verb: batchVerb, ns: "default", asJSON: document.IsJSON(body)}
 		if bad := s.fillBatch(c, m, cmds); bad != nil {
 			checkRefusal(t, bad)
 			return
@@ -462,73 +451,6 @@ func TestBatchItems(t *testing.T) {
 	if len(c.cmds) != 3 || c.cmds[0].NotAfter != 60 || c.cmds[1].NotAfter != 50 || c.cmds[0].Name != "a b" || c.cmds[1].Alloc.Count != 3 || c.cmds[1].Seq != 7 ||
 		c.cmds[2].Kind != machine.KindSessionKeepalive || c.cmds[0].Ack != 1 || c.cmds[0].Secret == (machine.SecretHash{}) {
 		t.Errorf("commands %+v", c.cmds)
-	}
-}
-
-func TestSplitObject(t *testing.T) {
-	t.Parallel()
-	f, err := SplitObject([]byte(`{"a":1,"b":{"c":[1,2]}}`))
-	if err != nil || string(f["b"]) != `{"c":[1,2]}` || len(f) != 2 {
-		t.Errorf("%v %v", f, err)
-	}
-	for _, bad := range []string{``, `[]`, `{"a":1`, `{"a":1,"a":2}`, `{"a":1}{`, `{"a":1} 2`} {
-		if f, err := SplitObject([]byte(bad)); err == nil {
-			t.Errorf("%s: accepted as %v", bad, f)
-		}
-	}
-	if _, err := SplitObject([]byte(`{}`)); err != nil {
-		t.Error(err)
-	}
-	var probe map[string]any
-	if err := json.Unmarshal([]byte(`{}`), &probe); err != nil {
-		t.Error(err)
-	}
-}
-
-// JSON may begin with what editors and here-documents leave before it, also where that looks like a protobuf message.
-func TestJSONMayBeginWithSpace(t *testing.T) {
-	t.Parallel()
-	plain := `{"prefix":"` + strings.Repeat("x", 110) + `"}`
-	for _, before := range []string{"", "\n", " \t", "\uFEFF", "\uFEFF\r\n", "\n\uFEFF"} {
-		for _, body := range []string{plain, plain[:3] + plain[4:], `{}`, `{ }`} {
-			if got := plainBody([]byte(before + body)); body != `{}` && body != `{ }` && json.Valid([]byte(body)) && string(got) != body {
-				t.Errorf("%q became %q", before+body, got)
-			}
-		}
-		m := new(coorddv1.LockListRequest)
-		if bad := decodeBody(plainBody([]byte(before+plain)), m); bad != nil || len(m.Prefix) != 110 {
-			t.Errorf("%q: %v, %v", before, bad, m)
-		}
-		if bad := decodeBody(plainBody([]byte(before+`{"prefix":1}`)), m); bad == nil || !strings.Contains(bad.Message, "field prefix") {
-			t.Errorf("%q: %v", before, bad)
-		}
-	}
-	for _, n := range []int{0, 9, 10, 13, 32, 123} { // lengths that are spaces, and one that is a brace
-		body, err := proto.Marshal(&coorddv1.LockListRequest{Prefix: strings.Repeat("{", n)})
-		check(t, err)
-		if got := plainBody(body); !bytes.Equal(got, body) {
-			t.Errorf("a protobuf message with a text of %d bytes became %q", n, got)
-		}
-	}
-}
-
-func TestTheRightFormIsShown(t *testing.T) {
-	t.Parallel()
-	for body, want := range map[string]string{
-		`{"wait":15}`:       `wait is a duration and has no unit: write "15s" for seconds`,
-		`{"wait":"1.5"}`:    `wait is a duration and has no unit: write "1.5s" for seconds`,
-		`{"mode":"shared"}`: `mode "shared" is none of EXCLUSIVE, SHARED, SEMAPHORE`,
-		`{"wait":"1m"}`:     `wait is a duration, written "15s" or "0.5s", and not "1m"`,
-		`{"count":"-1"}`:    `count is a whole number from 0 on, and not "-1"`,
-		`{"count":1.5}`:     `count is a whole number from 0 on, and not "1.5"`,
-		`{"not_after":"x"}`: `not_after is a whole number, and not "x"`,
-		`{"metadata":"a"}`:  `metadata is an object of texts`,
-		`{"holding":"a"}`:   `holding is a list`,
-		`{"secret":"~"}`:    `secret is not written in base64`,
-	} {
-		if bad := decodeBody([]byte(body), new(coorddv1.LockAcquireRequest)); !strings.Contains(bad.GetMessage(), want) {
-			t.Errorf("%s: %q, want %q", body, bad.GetMessage(), want)
-		}
 	}
 }
 

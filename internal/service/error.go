@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 )
 
 // longestHeader bounds the text in a header; the body has all of it.
@@ -27,7 +28,7 @@ func ascii(s string) string {
 
 // errorHeader makes the headers that NATS's own tools look for. The body has the text as it is.
 func errorHeader(e *coorddv1.Error) nats.Header {
-	text := ascii(e.Code + ": " + plainSpaces(e.Message))
+	text := ascii(e.Code + ": " + document.SingleLine(e.Message))
 	if len(text) > longestHeader {
 		text = text[:longestHeader]
 	}
@@ -66,7 +67,7 @@ func withName(verb, name, code, text string) string {
 	default:
 		return text
 	}
-	which := noun + " " + quote(name)
+	which := noun + " " + document.Quote(name)
 	if text == "no such "+noun {
 		return "there is no " + which
 	}

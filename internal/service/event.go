@@ -5,6 +5,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 )
 
@@ -75,7 +76,7 @@ func (a *answerer) event(e *machine.Event) {
 	if !a.s.heard(subject) {
 		return
 	}
-	body, err := encodeBody(eventMessage(e, a.s.sm.index.Load()), !protobuf)
+	body, err := document.Encode(eventMessage(e, a.s.sm.index.Load()), !protobuf)
 	if err != nil {
 		a.s.cfg.Logger.Error("an event can't be encoded", "session", e.Session, "error", err)
 		return

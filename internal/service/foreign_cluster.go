@@ -11,6 +11,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/document"
 )
 
 const (
@@ -76,7 +77,7 @@ func (n *neighbours) tell() {
 	if !leads || !n.s.Serving() {
 		return
 	}
-	body, err := encodeBody(&coorddv1.NodeStatus{Name: n.s.cfg.Name, Uptime: durationpb.New(time.Duration(age)),
+	body, err := document.Encode(&coorddv1.NodeStatus{Name: n.s.cfg.Name, Uptime: durationpb.New(time.Duration(age)),
 		Cluster: &coorddv1.ClusterInfo{Id: n.s.clusterID(), Name: n.s.cfg.ClusterName}}, false)
 	if err != nil {
 		return
@@ -106,7 +107,7 @@ func (n *neighbours) hear(msg *nats.Msg) {
 		return
 	}
 	other, own := new(coorddv1.NodeStatus), n.s.clusterID()
-	if decodeBody(msg.Data, other) != nil || other.GetCluster().GetId() == "" || own == "" || other.GetCluster().GetId() == own {
+	if document.Decode(msg.Data, other) != nil || other.GetCluster().GetId() == "" || own == "" || other.GetCluster().GetId() == own {
 		return
 	}
 	n.mu.Lock()
@@ -163,10 +164,10 @@ func (n *neighbours) sayLocked(err error) {
 func (n *neighbours) troubleLocked() error {
 	if o := n.other; o != nil && (time.Since(n.heard) < besideFor || n.behindLocked()) {
 		return fmt.Errorf("the leader %s of another cluster, %s (%s), answers requests on the same NATS and the same subjects: give one of the two clusters --subject-prefix, and its clients too, or an account of its own",
-			quote(o.GetName()), quote(o.GetCluster().GetName()), strings.ToValidUTF8(o.GetCluster().GetId(), ""))
+			document.Quote(o.GetName()), document.Quote(o.GetCluster().GetName()), strings.ToValidUTF8(o.GetCluster().GetId(), ""))
 	}
 	if n.stream != "" {
-		return fmt.Errorf("the JetStream stream %s captures coordd's subjects, so that JetStream answers clients before coordd does: take them out of the stream", quote(n.stream))
+		return fmt.Errorf("the JetStream stream %s captures coordd's subjects, so that JetStream answers clients before coordd does: take them out of the stream", document.Quote(n.stream))
 	}
 	return nil
 }

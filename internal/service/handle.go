@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 )
 
@@ -34,8 +35,8 @@ func traceOf(msg *nats.Msg) string {
 }
 
 func (s *Service) newCall(v *verb, msg *nats.Msg) *call {
-	msg.Data = plainBody(msg.Data)
-	c := &call{verb: v, trace: traceOf(msg), asJSON: isJSON(msg.Data), arrived: time.Now()}
+	msg.Data = document.Normalize(msg.Data)
+	c := &call{verb: v, trace: traceOf(msg), asJSON: document.IsJSON(msg.Data), arrived: time.Now()}
 	if s.mayAnswer(msg.Reply) {
 		c.inbox = msg.Reply
 	}
@@ -150,7 +151,7 @@ func (s *Service) decode(c *call, body []byte) *coorddv1.Error {
 	}
 	c.beat = v.kind == machine.KindSessionKeepalive
 	m := v.request()
-	if bad := decodeBody(body, m); bad != nil {
+	if bad := document.Decode(body, m); bad != nil {
 		return bad
 	}
 	e := envelopeOf(m)

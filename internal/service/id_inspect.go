@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/idgen"
 )
@@ -26,7 +27,7 @@ func readParts(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
 	}
 	p, err := idgen.Inspect(r.Id, r.Format)
 	if err != nil {
-		return nil, badRequest("%s", plainSpaces(err.Error()))
+		return nil, badRequest("%s", document.SingleLine(err.Error()))
 	}
 	m := &coorddv1.IdInspectReply{Index: v.Index(), Origin: &coorddv1.IdOrigin{}, Parts: &coorddv1.IdParts{Id: r.Id, Layout: p.Layout,
 		Number: p.Number, Domain: uint32(p.Domain), SequenceId: p.SequenceID, Worker: uint32(p.Worker), Step: uint32(p.Step),

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/idgen"
 )
@@ -57,7 +58,7 @@ func fillNext(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 	case name == idgen.FormatSnowflake, name == idgen.FormatInt53:
 		return badRequest("format %s does not come from a sequence: lease a worker with worker.acquire", name)
 	case !ok:
-		return badRequest("format %s is none of uuid, uuid7, int, base32, base62, reversed; a snowflake comes from a worker pool", quote(name))
+		return badRequest("format %s is none of uuid, uuid7, int, base32, base62, reversed; a snowflake comes from a worker pool", document.Quote(name))
 	case m.Count > MaxTexts:
 		return tooManyTexts(int(m.Count))
 	}
@@ -80,7 +81,7 @@ func composeNext(asked proto.Message, r *machine.Reply) (proto.Message, *coorddv
 			if errors.Is(err, idgen.ErrTimeOverflow) {
 				code = coorddv1.CodeTimeOverflow
 			}
-			return nil, refuse(code, "%s", plainSpaces(strings.TrimPrefix(err.Error(), "idgen: ")))
+			return nil, refuse(code, "%s", document.SingleLine(strings.TrimPrefix(err.Error(), "idgen: ")))
 		}
 		m.Ids = append(m.Ids, id)
 	}

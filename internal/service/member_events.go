@@ -12,6 +12,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/memberevent"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -146,7 +147,7 @@ func (o *roster) publish(e *coorddv1.MemberEvent) {
 	if s.NATSTaken() != nil {
 		return // the listeners are another cluster's
 	}
-	body, err := encodeBody(e, true)
+	body, err := document.Encode(e, true)
 	if err == nil {
 		err = s.own.Publish(s.on(subjects.Members), body)
 	}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -59,7 +60,7 @@ func (s *Service) memberNamed(name string) (raft.Member, *coorddv1.Error) {
 		names = append(names, m.Name)
 	}
 	slices.Sort(names)
-	return raft.Member{}, refuse(coorddv1.CodeNotFound, "there is no member %s; there are %s", quote(name), strings.Join(names, ", "))
+	return raft.Member{}, refuse(coorddv1.CodeNotFound, "there is no member %s; there are %s", document.Quote(name), strings.Join(names, ", "))
 }
 
 // member shows a member as this node sees it.
@@ -107,7 +108,7 @@ func runMemberList(ctx context.Context, r *leadership, _ *coorddv1.MemberListReq
 // outcome answers a change of a member: by what the member is, or by why the node did not make it.
 func (s *Service) outcome(what, name string, err error) (proto.Message, *coorddv1.Error) {
 	if err != nil {
-		return nil, s.refusalOf(what+" "+quote(name), err)
+		return nil, s.refusalOf(what+" "+document.Quote(name), err)
 	}
 	st := s.node.Status()
 	for _, m := range configOf(&st).Members {
@@ -183,10 +184,10 @@ func waitOf(d *durationpb.Duration) (time.Duration, *coorddv1.Error) {
 func checkMemberAddress(address string) *coorddv1.Error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" || strings.ContainsAny(host, " \t\r\n/") {
-		return badRequest("address %s is not host:port", quote(address))
+		return badRequest("address %s is not host:port", document.Quote(address))
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return badRequest("address %s has no port from 1 to 65535", quote(address))
+		return badRequest("address %s has no port from 1 to 65535", document.Quote(address))
 	}
 	return nil
 }
@@ -196,7 +197,7 @@ func (s *Service) freeAddress(name, address string) *coorddv1.Error {
 	st := s.node.Status()
 	for _, m := range configOf(&st).Members {
 		if m.Address == address && m.Name != name {
-			return refuse(coorddv1.CodeMemberExists, "member %s has the address %s", quote(m.Name), quote(address))
+			return refuse(coorddv1.CodeMemberExists, "member %s has the address %s", document.Quote(m.Name), document.Quote(address))
 		}
 	}
 	return nil
@@ -206,7 +207,7 @@ func runMemberAdd(ctx context.Context, r *leadership, m *coorddv1.MemberAddReque
 	s := r.s
 	wait, bad := waitOf(m.Wait)
 	if bad == nil && !plainMember.MatchString(m.Name) {
-		bad = badRequest("name %s is not 1 to 64 of A-Za-z0-9_-", quote(m.Name))
+		bad = badRequest("name %s is not 1 to 64 of A-Za-z0-9_-", document.Quote(m.Name))
 	}
 	if bad == nil {
 		bad = checkMemberAddress(m.Address)
@@ -217,7 +218,7 @@ func runMemberAdd(ctx context.Context, r *leadership, m *coorddv1.MemberAddReque
 	if bad == nil {
 		if old, none := s.memberNamed(m.Name); none == nil {
 			return nil, refuse(coorddv1.CodeMemberExists, "member %s exists already, a %s at %s; member.replace gives it a new data directory",
-				quote(m.Name), memberRole(&old), old.Address)
+				document.Quote(m.Name), memberRole(&old), old.Address)
 		}
 		bad = s.freeAddress(m.Name, m.Address)
 	}
@@ -241,7 +242,7 @@ func runMemberRemove(ctx context.Context, r *leadership, m *coorddv1.MemberReque
 	st := s.node.Status()
 	before := s.member(&st, &old)
 	if err := s.cfg.Members.RemoveMember(ctx, old.ID); err != nil {
-		return nil, s.refusalOf("remove "+quote(m.Name), err)
+		return nil, s.refusalOf("remove "+document.Quote(m.Name), err)
 	}
 	return &coorddv1.MemberReply{Index: s.node.Status().Commit, Member: before}, nil
 }
@@ -259,7 +260,7 @@ func runMemberReplace(ctx context.Context, r *leadership, m *coorddv1.MemberRepl
 		}
 	}
 	if bad == nil && old.ID == s.node.Status().ID {
-		bad = badRequest("member %s leads, on the very directory that would be given up: stop it first, or transfer leadership", quote(m.Name))
+		bad = badRequest("member %s leads, on the very directory that would be given up: stop it first, or transfer leadership", document.Quote(m.Name))
 	}
 	if bad != nil {
 		return nil, bad
@@ -273,7 +274,7 @@ func runMemberReplace(ctx context.Context, r *leadership, m *coorddv1.MemberRepl
 		return runMemberPromote(ctx, r, &coorddv1.MemberRequest{Name: m.Name, Wait: m.Wait})
 	case !replaced && s.cfg.Members.Answers(ctx, old.ID):
 		e := refuse(coorddv1.CodeMemberExists, "member %s answers at %s, with the data directory that would be given up: if a new one is to take its place, "+
-			"stop it first; with force it is replaced while it runs", quote(m.Name), old.Address)
+			"stop it first; with force it is replaced while it runs", document.Quote(m.Name), old.Address)
 		e.Details.Holder = old.Address
 		return nil, e
 	}
@@ -316,7 +317,7 @@ func runMemberStandby(ctx context.Context, r *leadership, m *coorddv1.MemberStan
 	}
 	st := s.node.Status()
 	if !m.Off && !slices.ContainsFunc(configOf(&st).Members, func(o raft.Member) bool { return o.ID != old.ID && !o.Learner && !o.Standby }) {
-		return nil, badRequest("standby %s: nobody else could lead then", quote(m.Name))
+		return nil, badRequest("standby %s: nobody else could lead then", document.Quote(m.Name))
 	}
 	return s.outcome("standby", m.Name, s.cfg.Members.SetMemberStandby(ctx, old.ID, !m.Off))
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/pkg/raft"
 	"google.golang.org/protobuf/proto"
 )
@@ -25,9 +26,9 @@ func (s *Service) AnswerPeer(_ context.Context, _ raft.MemberID, body []byte) ([
 		if st := s.node.Status(); !st.Ready || st.Recovering {
 			says.CatchingUp = proto.Bool(true)
 		}
-		return encodeBody(says, false)
+		return document.Encode(says, false)
 	case string(statusQuestion):
-		return encodeBody(s.Status(), false)
+		return document.Encode(s.Status(), false)
 	}
 	return nil, fmt.Errorf("service: %s does not know this request of %d bytes", s.cfg.Name, len(body))
 }

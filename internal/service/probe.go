@@ -14,6 +14,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -139,7 +140,7 @@ func (p *prober) receive(msg *nats.Msg) {
 		return
 	}
 	var m coorddv1.ProbeReply
-	if decodeBody(msg.Data, &m) != nil {
+	if document.Decode(msg.Data, &m) != nil {
 		return
 	}
 	p.mu.Lock()
@@ -159,7 +160,7 @@ func (p *prober) answer(msg *nats.Msg) {
 		return
 	}
 	reply := &coorddv1.ProbeReply{Name: p.s.cfg.Name, Healthy: p.healthy(), Serving: new(p.s.Serving())}
-	body, err := encodeBody(reply, isJSON(msg.Data))
+	body, err := document.Encode(reply, document.IsJSON(msg.Data))
 	if err != nil {
 		return
 	}
@@ -182,7 +183,7 @@ func (s *Service) probeNode(ctx context.Context, name string) (*coorddv1.ProbeRe
 		if err != nil {
 			return nil, err
 		}
-		if reply := new(coorddv1.ProbeReply); decodeBody(msg.Data, reply) == nil && reply.Name == name {
+		if reply := new(coorddv1.ProbeReply); document.Decode(msg.Data, reply) == nil && reply.Name == name {
 			return reply, nil
 		}
 	}

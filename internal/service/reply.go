@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 )
 
@@ -151,11 +152,11 @@ func (s *Service) errorOf(v *verb, name string, r *machine.Reply) *coorddv1.Erro
 func errorText(v *verb, name string, r *machine.Reply) string {
 	d := r.Detail
 	if r.Code == machine.CodeLocked && d != nil && d.Fence != 0 {
-		who := quote(d.Holder)
+		who := document.Quote(d.Holder)
 		if d.Holder == "" {
 			who = fmt.Sprintf("session %d", d.HolderID)
 		}
-		what, why := "lock "+quote(name), d.Text
+		what, why := "lock "+document.Quote(name), d.Text
 		if which, ok := strings.CutPrefix(why, "the lock is held: "); ok { // of several that were asked for
 			what, why = "lock "+which, ""
 		} else if name == "" {
@@ -163,15 +164,15 @@ func errorText(v *verb, name string, r *machine.Reply) string {
 		}
 		text := fmt.Sprintf("%s is held by %s (fence %d, %.1f s left)", what, who, d.Fence, time.Duration(d.ExpiresIn).Seconds())
 		if why != "" && why != "the lock is held" {
-			text += "; " + plainSpaces(why)
+			text += "; " + document.SingleLine(why)
 		}
 		return text
 	}
 	if d != nil && d.Text != "" {
-		return withName(v.name, name, r.Code.String(), plainSpaces(d.Text))
+		return withName(v.name, name, r.Code.String(), document.SingleLine(d.Text))
 	}
 	if name != "" {
-		return fmt.Sprintf("%s of %s: %s", v.name, quote(name), meaning(r.Code.String()))
+		return fmt.Sprintf("%s of %s: %s", v.name, document.Quote(name), meaning(r.Code.String()))
 	}
 	return fmt.Sprintf("%s: %s", v.name, meaning(r.Code.String()))
 }

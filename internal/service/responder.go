@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 )
 
@@ -269,7 +270,7 @@ func (a *answerer) body(c *call) (body []byte, e *coorddv1.Error, err error) {
 	if c.verb.stale() {
 		setAge(m, c.age)
 	}
-	body, err = encodeBody(m, c.asJSON)
+	body, err = document.Encode(m, c.asJSON)
 	return body, nil, err
 }
 
@@ -302,7 +303,7 @@ func quotaKind(k machine.Kind) string {
 }
 
 func (a *answerer) publishError(c *call, e *coorddv1.Error) {
-	body, err := encodeBody(&coorddv1.ErrorReply{Error: e}, c.asJSON)
+	body, err := document.Encode(&coorddv1.ErrorReply{Error: e}, c.asJSON)
 	if err != nil {
 		a.s.cfg.Logger.Error("an error can't be encoded", "verb", c.verb.name, "code", e.Code, "error", err)
 		return

@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 )
 
@@ -65,7 +66,7 @@ func fillAlloc(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error 
 // checkV7Name keeps a permission on the name of a sequence of one's own from reaching the cluster's counter of version 7.
 func checkV7Name(p machine.Purpose, name string) *coorddv1.Error {
 	if p == machine.ForUUID7s && name != machine.V7Name {
-		return badRequest("UUIDs of version 7 come from one sequence of the cluster: the subject's name is %s, not %s", machine.V7Name, quote(name))
+		return badRequest("UUIDs of version 7 come from one sequence of the cluster: the subject's name is %s, not %s", machine.V7Name, document.Quote(name))
 	}
 	return nil
 }
@@ -133,7 +134,7 @@ func readSequence(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error)
 }
 
 func noSequence(ns, name string) *coorddv1.Error {
-	return refuse(coorddv1.CodeSeqNotFound, "there is no sequence %s in namespace %s", quote(name), ns)
+	return refuse(coorddv1.CodeSeqNotFound, "there is no sequence %s in namespace %s", document.Quote(name), ns)
 }
 
 func readSequences(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/raft"
@@ -191,7 +192,7 @@ func (s *Service) wrongCluster(asked string) *coorddv1.Error {
 		return nil
 	}
 	if id := s.clusterID(); asked != id {
-		return refuse(coorddv1.CodeWrongCluster, "the request is for cluster %s, this is %s (%s)", quote(asked), id, s.cfg.ClusterName)
+		return refuse(coorddv1.CodeWrongCluster, "the request is for cluster %s, this is %s (%s)", document.Quote(asked), id, s.cfg.ClusterName)
 	}
 	return nil
 }

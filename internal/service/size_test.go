@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/natsserver"
 )
@@ -91,7 +92,7 @@ func TestLargeAnswers(t *testing.T) {
 func TestEscapedBytesBoundsJSON(t *testing.T) {
 	t.Parallel()
 	for _, s := range []string{"plain", `"\`, "\x01\x1f\x7f", "größe\u2028", strings.Repeat("\"", 100)} {
-		raw, err := encodeBody(&coorddv1.MemberListRequest{Cluster: s}, true)
+		raw, err := document.Encode(&coorddv1.MemberListRequest{Cluster: s}, true)
 		check(t, err)
 		if max := escapedBytes(s); len(raw)-len(`{"cluster":""}`) > max {
 			t.Errorf("%q takes more than %d bytes: %s", s, max, raw)
@@ -117,7 +118,7 @@ func TestALockWithVeryMuchToShow(t *testing.T) {
 		x.Queue = append(x.Queue, wide)
 	}
 	m := lockMessage(&x, 0)
-	body, err := encodeBody(&coorddv1.LockGetReply{Lock: m}, true)
+	body, err := document.Encode(&coorddv1.LockGetReply{Lock: m}, true)
 	if err != nil || len(body) > natsserver.MaxRequestBytes*2 || m.Holds != 50_000 || m.Waiting != 70_000 || len(m.Holders) == 0 || len(m.Queue) == 0 {
 		t.Errorf("%d bytes, %d holders of %d, %d waiters of %d: %v", len(body), len(m.Holders), m.Holds, len(m.Queue), m.Waiting, err)
 	}

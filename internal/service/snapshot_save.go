@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 )
 
 const (
@@ -140,7 +141,7 @@ func runSnapshotSave(ctx context.Context, r *leadership, m *coorddv1.SnapshotSav
 		m.Snapshot = hex.EncodeToString(b[:])
 	}
 	if !plainMember.MatchString(m.Snapshot) {
-		return nil, badRequest("snapshot %s is not 1 to 64 of A-Za-z0-9_-", quote(m.Snapshot))
+		return nil, badRequest("snapshot %s is not 1 to 64 of A-Za-z0-9_-", document.Quote(m.Snapshot))
 	}
 	snap, err := s.saver.begin(ctx, m.Snapshot, m.Offset == 0)
 	switch {
@@ -150,13 +151,13 @@ func runSnapshotSave(ctx context.Context, r *leadership, m *coorddv1.SnapshotSav
 		return nil, s.refusalOf("save a snapshot", err)
 	case snap == nil:
 		return nil, refuse(coorddv1.CodeNotFound, "there is no snapshot %s at %s: another member leads now, or it was not asked for in %v; begin anew at offset 0",
-			quote(m.Snapshot), s.cfg.Name, saveKept)
+			document.Quote(m.Snapshot), s.cfg.Name, saveKept)
 	case m.Offset > uint64(snap.size):
 		return nil, badRequest("offset %d is beyond the snapshot's %d bytes", m.Offset, snap.size)
 	}
 	data, err := snap.part(m.Offset, min(savePartBytes, (s.answerBytes()-1024)*5/8))
 	if err != nil {
-		return nil, refuse(coorddv1.CodeNotFound, "snapshot %s is not kept any more: begin anew at offset 0", quote(m.Snapshot))
+		return nil, refuse(coorddv1.CodeNotFound, "snapshot %s is not kept any more: begin anew at offset 0", document.Quote(m.Snapshot))
 	}
 	return &coorddv1.SnapshotSaveReply{Index: snap.index, Snapshot: m.Snapshot, Size: uint64(snap.size), Offset: m.Offset, Data: data}, nil
 }

@@ -13,6 +13,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -75,11 +76,11 @@ func (s *Service) answerStatus(msg *nats.Msg) *coorddv1.Error {
 	if !s.mayAnswer(msg.Reply) {
 		return nil
 	}
-	msg.Data = plainBody(msg.Data)
-	asJSON, answer := isJSON(msg.Data), nats.NewMsg(msg.Reply)
+	msg.Data = document.Normalize(msg.Data)
+	asJSON, answer := document.IsJSON(msg.Data), nats.NewMsg(msg.Reply)
 	var m proto.Message
 	var asked coorddv1.StatusRequest
-	bad := decodeBody(msg.Data, &asked)
+	bad := document.Decode(msg.Data, &asked)
 	if bad != nil {
 		m, answer.Header = &coorddv1.ErrorReply{Error: bad}, errorHeader(bad)
 	} else {
@@ -89,7 +90,7 @@ func (s *Service) answerStatus(msg *nats.Msg) *coorddv1.Error {
 		}
 		m = st
 	}
-	body, err := encodeBody(m, asJSON)
+	body, err := document.Encode(m, asJSON)
 	if err != nil {
 		s.cfg.Logger.Error("the status can't be encoded", "error", err)
 		return bad

@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 )
 
 const (
@@ -67,7 +68,7 @@ func (r *relay) answer(msg *nats.Msg) {
 				return
 			}
 			told.ToldBy = r.s.cfg.Name
-			if body, err := encodeBody(told, isJSON(plainBody(msg.Data))); err == nil {
+			if body, err := document.Encode(told, document.IsJSON(document.Normalize(msg.Data))); err == nil {
 				_ = r.s.own.Publish(msg.Reply, body) // fails on a closed connection only
 			}
 		})

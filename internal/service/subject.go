@@ -2,28 +2,19 @@ package service
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/document"
 )
-
-// quote writes a string that came from outside into a message: printable, on one line, and not too long.
-func quote(s string) string {
-	const longest = 80
-	if len(s) > longest {
-		s = s[:longest] + "…"
-	}
-	return strconv.QuoteToASCII(s)
-}
 
 // parseSubject takes the namespace and the name out of the subject of a client's request, v being the verb
 // whose subscription it came by.
 func parseSubject(v *verb, subject string) (ns, name string, e *coorddv1.Error) {
 	rest, ok := strings.CutPrefix(subject, subjects.ClientPrefix)
 	if !ok {
-		return "", "", badName("the subject %s does not begin with %s", quote(subject), subjects.ClientPrefix)
+		return "", "", badName("the subject %s does not begin with %s", document.Quote(subject), subjects.ClientPrefix)
 	}
 	ns, rest, _ = strings.Cut(rest, ".")
 	if e := checkNamespace(ns); e != nil {
@@ -33,7 +24,7 @@ func parseSubject(v *verb, subject string) (ns, name string, e *coorddv1.Error) 
 	token, more := strings.CutPrefix(rest, ".")
 	switch {
 	case !ok:
-		return "", "", badName("the subject %s is not one of %s", quote(subject), v.name)
+		return "", "", badName("the subject %s is not one of %s", document.Quote(subject), v.name)
 	case !v.named && rest == "":
 		return ns, "", nil
 	case !v.named:
@@ -54,7 +45,7 @@ func parseOperators(v *verb, subject string) (ns, name string, e *coorddv1.Error
 	}
 	switch {
 	case !ok || !v.named && rest != "":
-		return "", "", badName("the subject %s is not one of %s", quote(subject), v.name)
+		return "", "", badName("the subject %s is not one of %s", document.Quote(subject), v.name)
 	case !v.named:
 		return "", "", nil
 	}

@@ -8,6 +8,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 )
 
@@ -107,7 +108,7 @@ func (w *watcher) publish(c *machine.Change) {
 	if !w.s.heard(subject) {
 		return
 	}
-	body, err := encodeBody(changeMessage(c), true)
+	body, err := document.Encode(changeMessage(c), true)
 	if err != nil {
 		w.s.cfg.Logger.Error("a transition can't be encoded", "subject", subject, "error", err)
 		return

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 )
 
@@ -34,11 +35,11 @@ func explain(x *machine.LockInfo, past []machine.Transition, now int64) (text []
 	say := func(format string, args ...any) { text = append(text, fmt.Sprintf(format, args...)) }
 	switch {
 	case len(x.Holders) == 0 && x.Waiting == 0:
-		say("%s is free: nobody holds it and nobody waits for it.", quote(x.Name))
+		say("%s is free: nobody holds it and nobody waits for it.", document.Quote(x.Name))
 	case len(x.Holders) == 0:
-		say("%s is free, but its next waiter wants other locks too, and waits for those.", quote(x.Name))
+		say("%s is free, but its next waiter wants other locks too, and waits for those.", document.Quote(x.Name))
 	case x.Limit > 0:
-		say("%d of the %d permits of %s are taken.", x.InUse, x.Limit, quote(x.Name))
+		say("%d of the %d permits of %s are taken.", x.InUse, x.Limit, document.Quote(x.Name))
 	}
 	for i := range x.Holders[:min(len(x.Holders), maxExplained)] {
 		text = append(text, explainHolder(x, &x.Holders[i], now))
@@ -62,7 +63,7 @@ func who(owner string, session uint64) string {
 	if owner == "" {
 		return fmt.Sprintf("session %d", session)
 	}
-	return fmt.Sprintf("%s (session %d)", quote(owner), session)
+	return fmt.Sprintf("%s (session %d)", document.Quote(owner), session)
 }
 
 // seconds writes a time for people.
@@ -83,7 +84,7 @@ func explainHolder(x *machine.LockInfo, h *machine.HolderInfo, now int64) string
 	case h.Count > 1:
 		how = fmt.Sprintf(", entered %d times,", h.Count)
 	}
-	fmt.Fprintf(&b, "%s has held %s%s for %s under fence %d", who(h.Owner, h.Session), quote(x.Name), how, seconds(now-h.Since), h.Fence)
+	fmt.Fprintf(&b, "%s has held %s%s for %s under fence %d", who(h.Owner, h.Session), document.Quote(x.Name), how, seconds(now-h.Since), h.Fence)
 	fmt.Fprintf(&b, "; its session ends in %s unless it is renewed", seconds(h.Deadline-now))
 	if h.Until != 0 {
 		fmt.Fprintf(&b, "; the hold ends in %s in any case", seconds(h.Until-now))
@@ -121,7 +122,7 @@ func names(all []string) string {
 	const most = 5
 	var quoted []string
 	for _, name := range all[:min(len(all), most)] {
-		quoted = append(quoted, quote(name))
+		quoted = append(quoted, document.Quote(name))
 	}
 	list := strings.Join(quoted, ", ")
 	if more := len(all) - most; more > 0 {
@@ -161,7 +162,7 @@ func explainLoss(t *machine.Transition, now int64) string {
 	}
 	text := fmt.Sprintf("The last holder before, %s under fence %d, %s %s ago", who(t.Owner, t.Session), t.Fence, how, seconds(now-t.At))
 	if t.Reason != "" {
-		text += ": " + plainSpaces(t.Reason)
+		text += ": " + document.SingleLine(t.Reason)
 	}
 	return strings.TrimSuffix(text, ".") + "."
 }

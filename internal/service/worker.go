@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/idgen"
 )
@@ -93,7 +94,7 @@ func mainOwners(v *machine.View, ns, name string) string {
 		case slot.Owner == "":
 			held[fmt.Sprintf("session %d", slot.Session)]++
 		default:
-			held[quote(slot.Owner)]++
+			held[document.Quote(slot.Owner)]++
 		}
 	}
 	if len(held) == 0 {
@@ -120,7 +121,7 @@ func pool(x *machine.PoolInfo) *coorddv1.WorkerPool {
 func readPool(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
 	x, ok := v.Pool(q.ns, q.name)
 	if !ok {
-		return nil, refuse(coorddv1.CodeNotFound, "there is no worker pool %s in namespace %s: its first lease makes it", quote(q.name), q.ns)
+		return nil, refuse(coorddv1.CodeNotFound, "there is no worker pool %s in namespace %s: its first lease makes it", document.Quote(q.name), q.ns)
 	}
 	return &coorddv1.WorkerPoolReply{Index: v.Index(), Pool: poolWithSlots(&x, q.maxBytes)}, nil
 }
@@ -166,7 +167,7 @@ func fillAcceptClock(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.
 	}
 	t, err := time.Parse(time.RFC3339Nano, m.Clock)
 	if err != nil || t.Before(time.Unix(0, 0)) || t.Year() >= 2262 {
-		return badRequest("clock %s is not a time as 2006-01-02T15:04:05Z", quote(m.Clock))
+		return badRequest("clock %s is not a time as 2006-01-02T15:04:05Z", document.Quote(m.Clock))
 	}
 	c.AcceptClock = &machine.AcceptClock{Clock: t.UnixNano()}
 	return nil
