@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/internal/daemon"
-	"github.com/coordd/coordd/internal/input/natsurl"
+	"github.com/coordd/coordd/internal/natsconn"
 )
 
 func checkCommand() *cobra.Command {
@@ -118,15 +118,15 @@ func (n *nodeProbe) ask(ctx context.Context) (*checkReport, error) {
 	if !strings.Contains(n.url, "://") {
 		n.url = "http://" + n.url
 	}
-	if err := natsurl.Check(n.url, "http://"+daemon.DefaultHTTPListen, "http", "https"); err != nil {
+	if err := natsconn.CheckURL(n.url, "http://"+daemon.DefaultHTTPListen, "http", "https"); err != nil {
 		return nil, usagef("--http-url: %w", err)
 	}
 	base, err := url.Parse(n.url)
 	if err != nil {
-		return nil, usagef("--http-url: %q is not a URL", natsurl.Redact(n.url))
+		return nil, usagef("--http-url: %q is not a URL", natsconn.Redact(n.url))
 	}
-	n.url = natsurl.Redact(n.url) // from here on it is for messages
-	log.SetOutput(io.Discard)     // net/http logs there what a server says unasked
+	n.url = natsconn.Redact(n.url) // from here on it is for messages
+	log.SetOutput(io.Discard)      // net/http logs there what a server says unasked
 	// No proxy: it would answer for itself.
 	transport := &http.Transport{DisableKeepAlives: true}
 	if base.Scheme == "https" {

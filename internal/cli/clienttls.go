@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"strings"
 
-	"github.com/coordd/coordd/internal/input/pemfile"
+	"github.com/coordd/coordd/internal/files"
 )
 
 // clientTLS loads the files of --tls-ca, --tls-cert and --tls-key. Its errors name the flag.
@@ -19,7 +19,7 @@ func clientTLS(ca, cert, key string) (*tls.Config, error) {
 	if ca != "" {
 		text, err := readInput(ca)
 		if err == nil {
-			cfg.RootCAs, err = pemfile.Pool(text)
+			cfg.RootCAs, err = files.CertPool(text)
 		}
 		if err != nil {
 			return nil, inFile("tls-ca", ca, err)
@@ -36,10 +36,10 @@ func clientTLS(ca, cert, key string) (*tls.Config, error) {
 	if err != nil {
 		return nil, inFile("tls-key", key, err)
 	}
-	_, certErr := pemfile.Certificates(chain)
-	_, keyErr := pemfile.Key(private)
+	_, certErr := files.Certificates(chain)
+	_, keyErr := files.PrivateKey(private)
 	if certErr != nil && keyErr != nil {
-		if _, err := pemfile.Key(chain); err == nil {
+		if _, err := files.PrivateKey(chain); err == nil {
 			return nil, inFile("tls-cert", cert, errors.New("the files of --tls-cert and --tls-key are swapped"))
 		}
 	}
@@ -49,7 +49,7 @@ func clientTLS(ca, cert, key string) (*tls.Config, error) {
 	case keyErr != nil:
 		return nil, inFile("tls-key", key, keyErr)
 	}
-	pair, err := pemfile.Pair(chain, private)
+	pair, err := files.KeyPair(chain, private)
 	if err != nil {
 		return nil, inFile("tls-key", key, err)
 	}

@@ -18,9 +18,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
-	"github.com/coordd/coordd/internal/input/natsdial"
-	"github.com/coordd/coordd/internal/input/natslogin"
-	"github.com/coordd/coordd/internal/input/natsurl"
+	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -83,7 +81,7 @@ func (c *clientFlags) orderOptions() []nats.Option {
 }
 
 // server names the URLs in messages, without what they may hold of secrets.
-func (c *clientFlags) server() string { return natsurl.WithoutUsers(strings.Join(c.servers(), ",")) }
+func (c *clientFlags) server() string { return natsconn.WithoutUsers(strings.Join(c.servers(), ",")) }
 
 // check refuses flags that cannot work.
 func (c *clientFlags) check() error {
@@ -91,9 +89,9 @@ func (c *clientFlags) check() error {
 		return usagef("--timeout: %v is not positive", c.timeout)
 	}
 	var err error
-	if c.urls, err = natsurl.Parse(strings.Join(c.urls, ",")); err != nil {
+	if c.urls, err = natsconn.ParseURLs(strings.Join(c.urls, ",")); err != nil {
 		err = usagef("--nats-url: %w", err)
-		if errors.Is(err, natsurl.ErrUser) {
+		if errors.Is(err, natsconn.ErrUser) {
 			err = usagef("%w; or give them with --user and --password", err)
 		}
 		return err
@@ -122,14 +120,14 @@ func (c *clientFlags) credentials() (opts []nats.Option, err error) {
 		opts = append(opts, nats.UserInfo(c.user, c.password))
 	}
 	if c.creds != "" {
-		o, err := natslogin.Credentials(c.creds, readInput)
+		o, err := natsconn.Credentials(c.creds, readInput)
 		if err != nil {
 			return nil, fmt.Errorf("--creds: %w", err)
 		}
 		opts = append(opts, o)
 	}
 	if c.nkey != "" {
-		o, err := natslogin.NKey(c.nkey, readInput)
+		o, err := natsconn.NKey(c.nkey, readInput)
 		if err != nil {
 			return nil, fmt.Errorf("--nkey: %w", err)
 		}
@@ -261,7 +259,7 @@ func (c *clientFlags) showConnecting() (stop func()) {
 
 // connectFailure says why there is no connection, of each server.
 func (c *clientFlags) connectFailure(err error) error {
-	var why *natsdial.Error
+	var why *natsconn.DialError
 	if !errors.As(err, &why) {
 		return unreachablef("connect to %s: %w", c.server(), err)
 	}
@@ -277,27 +275,27 @@ func (c *clientFlags) connectFailure(err error) error {
 }
 
 // explain says what is in the way at servers, and what can be done.
-func (c *clientFlags) explain(at *natsdial.Fault) *failure {
+func (c *clientFlags) explain(at *natsconn.Fault) *failure {
 	f := &failure{exit: exitUnreachable, code: coorddv1.CodeTimeout}
 	switch at.Kind {
-	case natsdial.Denied:
+	case natsconn.Denied:
 		f.exit, f.code = exitDenied, coorddv1.CodeDenied
 		none := ""
 		if c.user == "" && c.password == "" && c.creds == "" && c.nkey == "" {
 			none = ", of which there are none"
 		}
 		f.err = fmt.Errorf("%s refused the credentials%s (--user, --creds, --nkey): %w", at.URL, none, at.Err)
-	case natsdial.Untrusted:
+	case natsconn.Untrusted:
 		f.err = stranger(at.URL, c.tlsCA, at.Err)
-	case natsdial.Plain:
+	case natsconn.Plain:
 		f.err = fmt.Errorf("%s has no TLS, which --tls-ca, --tls-cert and tls:// ask for: %w", at.URL, at.Err)
-	case natsdial.Absent:
+	case natsconn.Absent:
 		f.err = fmt.Errorf("nobody answers at %s; is coordd running there? (--nats-url, or `coordd dev` for a cluster on this machine)", at.URL)
-	case natsdial.Silent:
+	case natsconn.Silent:
 		f.err = fmt.Errorf("what listens at %s did not speak NATS in time: does the node there hang, or is it another port, such as a node's --http-listen? (--nats-url)", at.URL)
-	case natsdial.Stranger:
+	case natsconn.NotNATS:
 		f.err = fmt.Errorf("what listens at %s does not speak NATS: is it another port, such as a node's --http-listen? (--nats-url)", at.URL)
-	case natsdial.Unknown:
+	case natsconn.Unknown:
 		f.err = fmt.Errorf("there is no host of the name in %s (--nats-url)", at.URL)
 	default:
 		f.err = fmt.Errorf("connect to %s: %s", at.URL, at.Why())

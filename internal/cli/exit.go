@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/fileerr"
+	"github.com/coordd/coordd/internal/files"
 )
 
 // The exit codes of every command.
@@ -103,7 +103,7 @@ func exitCode(err error) int {
 // explainedError is an error about a file with what is enough to mend it.
 type explainedError struct {
 	err error
-	why *fileerr.Error
+	why *files.Error
 }
 
 func (e *explainedError) Error() string { return e.err.Error() + ": " + e.why.Error() }
@@ -112,11 +112,11 @@ func (e *explainedError) Unwrap() error { return e.err }
 
 // explained adds to an error about a file what keeps this process from it, where it does not say so.
 func explained(err error) error {
-	var said *fileerr.Error
+	var said *files.Error
 	if errors.As(err, &said) {
 		return err
 	}
-	if why := fileerr.In("", err); why != nil {
+	if why := files.ExplainIn("", err); why != nil {
 		return &explainedError{err, why}
 	}
 	return err

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/coordd/coordd/internal/input/whole"
+	"github.com/coordd/coordd/internal/files"
 )
 
 // dash stands for standard input or output where a file can be named.
@@ -17,7 +17,7 @@ const dash = "-"
 
 var standardInput = sync.OnceValues(func() ([]byte, error) {
 	defer endBySignal()()
-	return whole.Read(os.Stdin, "standard input")
+	return files.ReadAll(os.Stdin, "standard input")
 })
 
 // readInput reads a file, or what standard input has, which is the same for all who ask for it.
@@ -25,7 +25,7 @@ func readInput(path string) ([]byte, error) {
 	if path == dash {
 		return standardInput()
 	}
-	return whole.ReadFile(path)
+	return files.Read(path)
 }
 
 // spooled returns a file with what path has, for who needs to go back and forth in it. done removes it, if it was made for that:

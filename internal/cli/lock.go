@@ -14,7 +14,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/input/textfile"
+	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -291,7 +291,7 @@ func readSecret(path string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--secret-file: %w", err)
 	}
-	text := strings.Trim(strings.TrimSpace(string(textfile.Decode(b))), `"`)
+	text := strings.Trim(strings.TrimSpace(string(files.DecodeText(b))), `"`)
 	for _, enc := range []*base64.Encoding{base64.StdEncoding, base64.RawStdEncoding, base64.URLEncoding, base64.RawURLEncoding} {
 		if secret, err := enc.DecodeString(text); err == nil && len(secret) > 0 {
 			return secret, nil

@@ -17,7 +17,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
-	"github.com/coordd/coordd/internal/input/lists"
+	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -235,7 +235,7 @@ const envFences = "COORDD_FENCES"
 
 // refuseOwn refuses to queue behind a hold that this very program runs under: it would wait for its own end.
 func (o *lockRunFlags) refuseOwn(ctx context.Context, cl *client.Client, name string) error {
-	own := lists.Split(os.Getenv(envFences))
+	own := natsconn.SplitList(os.Getenv(envFences))
 	if len(own) == 0 || o.wait == "" {
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/input/natsdial"
+	"github.com/coordd/coordd/internal/natsconn"
 	retries "github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -124,8 +124,8 @@ func (e noServer) Unwrap() error { return e.error }
 // serverMayAppear reports whether an error of client.Connect may be an outage. Container platforms
 // remove the host name of a server that is down.
 func serverMayAppear(err error) bool {
-	why, ok := errors.AsType[*natsdial.Error](err)
-	return errors.Is(err, client.ErrNoLeader) || ok && why.Kind() == natsdial.Unknown
+	why, ok := errors.AsType[*natsconn.DialError](err)
+	return errors.Is(err, client.ErrNoLeader) || ok && why.Kind() == natsconn.Unknown
 }
 
 // isOutage reports whether a command that holds nothing should retry after err.

@@ -17,9 +17,8 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/daemon"
-	"github.com/coordd/coordd/internal/input/hostname"
-	"github.com/coordd/coordd/internal/input/pemfile"
-	"github.com/coordd/coordd/internal/input/whole"
+	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )
 
@@ -132,7 +131,7 @@ func pkiIssueCommand() *cobra.Command {
 		for i, h := range *hosts {
 			if ip := strings.Trim(h, "[]"); net.ParseIP(ip) != nil { // an IPv6 address as in a URL
 				(*hosts)[i] = ip
-			} else if !hostName.MatchString(h) || hostname.IsBrokenIP(h) {
+			} else if !hostName.MatchString(h) || natsconn.IsBrokenIP(h) {
 				return usagef("--host: %q is neither the name of a host nor an IP address", h)
 			}
 		}
@@ -179,13 +178,13 @@ var ownMachine = []string{"localhost", "127.0.0.1", "::1"}
 
 // hostsOf returns the names and addresses in a member's certificate, without ownMachine; none if there is no such file.
 func hostsOf(path string) (hosts []string, err error) {
-	text, err := whole.ReadFile(path)
+	text, err := files.Read(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
-	chain, err := pemfile.Certificates(text)
+	chain, err := files.Certificates(text)
 	if err != nil {
 		return nil, mendable(fmt.Errorf("%s is no certificate whose hosts could be kept: give --host (%w)", path, err))
 	}
@@ -245,13 +244,13 @@ func (p *pkiFlags) print(cmd *cobra.Command, made issued, text string) error {
 
 // authority reads what `pki init` made.
 func (p *pkiFlags) authority() (*credentials.Authority, error) {
-	cert, err := whole.ReadFile(p.path(authorityName + ".crt"))
+	cert, err := files.Read(p.path(authorityName + ".crt"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, &failure{exit: exitError, code: coorddv1.CodeNotFound, err: fmt.Errorf("there is no authority in %s: make one with `coordd pki init%s --cluster NAME`", p.dir, p.dirFlag())}
 	} else if err != nil {
 		return nil, err
 	}
-	key, err := whole.ReadFile(p.path(authorityName + ".key"))
+	key, err := files.Read(p.path(authorityName + ".key"))
 	if err != nil {
 		return nil, err
 	}

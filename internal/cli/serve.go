@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/internal/daemon"
-	"github.com/coordd/coordd/internal/input/textfile"
+	"github.com/coordd/coordd/internal/files"
 )
 
 func serveCommand() *cobra.Command {
@@ -237,7 +237,7 @@ func emptyFile(f *pflag.FlagSet) (how []string) {
 	if path == "" {
 		return nil
 	}
-	if text, err := readInput(path); err == nil && len(bytes.TrimSpace(textfile.Decode(text))) == 0 {
+	if text, err := readInput(path); err == nil && len(bytes.TrimSpace(files.DecodeText(text))) == 0 {
 		how = append(how, "the configuration file "+path)
 	}
 	return how

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/coordd/coordd/internal/fileerr"
-	"github.com/coordd/coordd/internal/input/yamlfile"
+	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/yamlfile"
 )
 
 // annotationNoEnv marks flags that are about this one call: neither environment nor file sets them.
@@ -79,10 +79,10 @@ func fillSettings(flags *pflag.FlagSet, path string, getenv func(string) string)
 	if path != "" {
 		var err error
 		if file, err = readSettings(path); err != nil {
-			if e := fileerr.In("", err); e != nil && e.Passes {
+			if e := files.ExplainIn("", err); e != nil && e.Passes {
 				return mendable(err)
 			}
-			if late := fileerr.NotMounted(path); late != nil && errors.Is(err, fs.ErrNotExist) {
+			if late := files.NotMounted(path); late != nil && errors.Is(err, fs.ErrNotExist) {
 				return mendable(fmt.Errorf("read configuration: %w", late))
 			}
 			return &failure{exit: exitUsage, code: "BAD_REQUEST", err: err}

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/internal/input/duration"
-	"github.com/coordd/coordd/internal/input/lists"
+	"github.com/coordd/coordd/internal/duration"
+	"github.com/coordd/coordd/internal/natsconn"
 )
 
 // readStrictly has every flag of a command, and of those below it, read its value in the one way that people mean: whole numbers
@@ -144,7 +144,7 @@ type listValue struct {
 }
 
 func (l *listValue) Set(text string) error {
-	items := lists.Split(text)
+	items := natsconn.SplitList(text)
 	if l.given {
 		items = append(l.GetSlice(), items...)
 	}

@@ -6,10 +6,9 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/internal/gateway"
-	"github.com/coordd/coordd/internal/input/lists"
-	"github.com/coordd/coordd/internal/input/natsurl"
-	"github.com/coordd/coordd/internal/input/textfile"
+	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/natsserver/access"
 )
@@ -52,9 +51,9 @@ func readTokens(setting, path string) (tokens []string, err error) {
 	if err != nil {
 		return nil, bad(setting, "%w", err)
 	}
-	for line := range strings.Lines(string(textfile.Decode(text))) {
+	for line := range strings.Lines(string(files.DecodeText(text))) {
 		line, _, _ = strings.Cut(line, "#")
-		for _, token := range lists.Split(line) {
+		for _, token := range natsconn.SplitList(line) {
 			if len(token) < leastToken {
 				return nil, bad(setting, "%s has a token of %d characters: use %d or more, as `openssl rand -hex 16` makes them", path, len(token), leastToken)
 			}
@@ -100,7 +99,7 @@ func (d *Daemon) connectAs(who gateway.Login, opts ...nats.Option) (*nats.Conn, 
 	if who.Role == gateway.User {
 		// Without the node's certificate, by which a server may know the node, and without a name and password in the URL, which would
 		// go before the caller's own.
-		login, urls = NATSLogin{CAFile: login.CAFile}, natsurl.WithoutUsers(urls)
+		login, urls = NATSLogin{CAFile: login.CAFile}, natsconn.WithoutUsers(urls)
 		if who.User != "" {
 			login.User, login.Password = who.User, who.Password
 		}
@@ -124,7 +123,7 @@ func (d *Daemon) homeOf(user string) string {
 func (c *Config) knowsUsers() bool {
 	l := c.NATSLogin
 	l.CAFile = "" // that is about the server
-	return c.NATSUsers != "" || c.NATSExternal != "" && (!l.none() || natsurl.WithoutUsers(c.NATSExternal) != c.NATSExternal)
+	return c.NATSUsers != "" || c.NATSExternal != "" && (!l.none() || natsconn.WithoutUsers(c.NATSExternal) != c.NATSExternal)
 }
 
 // withAPI serves the API, and everything else by next.

@@ -13,9 +13,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/coordd/coordd/internal/fileerr"
-	"github.com/coordd/coordd/internal/input/hostname"
-	"github.com/coordd/coordd/internal/input/natsurl"
+	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )
@@ -141,7 +140,7 @@ func (e *ConfigError) Unwrap() error { return e.Err }
 
 // Passes reports whether the same settings may do at a later start without anybody's help: a file is not there yet, or the clock is still behind.
 func (e *ConfigError) Passes() bool {
-	f := fileerr.In("", e.Err)
+	f := files.ExplainIn("", e.Err)
 	return f != nil && f.Passes || errors.Is(e.Err, fs.ErrNotExist) || errors.Is(e.Err, credentials.ErrNotYetValid)
 }
 
@@ -191,13 +190,13 @@ func CheckAddress(addr string, listen bool) error {
 	host, port, err := net.SplitHostPort(addr)
 	switch {
 	case strings.Contains(addr, "@"):
-		return fmt.Errorf("bad address %q: it has a user, and takes none", natsurl.Redact(addr))
+		return fmt.Errorf("bad address %q: it has a user, and takes none", natsconn.Redact(addr))
 	case strings.Contains(addr, "://"):
 		scheme, _, _ := strings.Cut(addr, "://")
 		return fmt.Errorf("bad address %q: want host:port, without %s://", addr, scheme)
 	case strings.ContainsAny(addr, ";|"):
 		return fmt.Errorf("bad address %q: a list is separated by commas or spaces, not by ; or |", addr)
-	case hostname.IsBareIPv6(addr):
+	case natsconn.IsBareIPv6(addr):
 		return fmt.Errorf("bad address %q: an IPv6 address stands in brackets, as in [::1]:8410", addr)
 	case err != nil:
 		return fmt.Errorf("bad address %q: want host:port", addr)
@@ -212,7 +211,7 @@ func CheckAddress(addr string, listen bool) error {
 	if strings.ContainsAny(host, " \t\r\n/=") {
 		return fmt.Errorf("bad address %q: %q is not a host", addr, host)
 	}
-	if hostname.IsBrokenIP(host) {
+	if natsconn.IsBrokenIP(host) {
 		return fmt.Errorf("bad address %q: %s is no IP address", addr, host)
 	}
 	return nil
@@ -222,7 +221,7 @@ func CheckAddress(addr string, listen bool) error {
 // is localhost: what others resolve to may change.
 func isLoopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
-	return err == nil && hostname.IsLoopback(host)
+	return err == nil && natsconn.IsLoopback(host)
 }
 
 // Complete fills defaults that depend on other settings and refuses what cannot work.

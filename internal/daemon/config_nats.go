@@ -11,12 +11,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/input/hostname"
-	"github.com/coordd/coordd/internal/input/natslogin"
-	"github.com/coordd/coordd/internal/input/natsurl"
-	"github.com/coordd/coordd/internal/input/pemfile"
-	"github.com/coordd/coordd/internal/input/textfile"
-	"github.com/coordd/coordd/internal/input/whole"
+	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/natsserver/access"
 )
@@ -40,10 +36,10 @@ func (c *Config) completeExternal() error {
 			return bad("nats-external", "an outside NATS excludes --%s", setting)
 		}
 	}
-	servers, err := natsurl.Parse(c.NATSExternal)
+	servers, err := natsconn.ParseURLs(c.NATSExternal)
 	if err != nil {
 		err = bad("nats-external", "%w", err)
-		if errors.Is(err, natsurl.ErrUser) {
+		if errors.Is(err, natsconn.ErrUser) {
 			err = bad("nats-external", "%w; or give them with --nats-user and --nats-password-file", errors.Unwrap(err))
 		}
 		return err
@@ -51,9 +47,9 @@ func (c *Config) completeExternal() error {
 	for _, s := range servers {
 		u, _ := url.Parse(s) // it was checked
 		if u.Scheme != "nats" && u.Scheme != "tls" {
-			return bad("nats-external", "%q is not a URL like nats://host:4222 or tls://host:4222", natsurl.Redact(s))
+			return bad("nats-external", "%q is not a URL like nats://host:4222 or tls://host:4222", natsconn.Redact(s))
 		}
-		if (u.User != nil || c.NATSLogin.User != "") && u.Scheme != "tls" && !hostname.IsLoopback(u.Hostname()) && !c.Insecure {
+		if (u.User != nil || c.NATSLogin.User != "") && u.Scheme != "tls" && !natsconn.IsLoopback(u.Hostname()) && !c.Insecure {
 			return bad("nats-external", "%s would be sent the password in the clear: write tls://%s, or give --insecure if the network is yours alone", u.Host, u.Host)
 		}
 	}
@@ -102,7 +98,7 @@ func (l *NATSLogin) password() string {
 	if err != nil {
 		return "" // it is refused, and read again at the next try
 	}
-	return strings.TrimRight(string(textfile.Decode(b)), "\r\n")
+	return strings.TrimRight(string(files.DecodeText(b)), "\r\n")
 }
 
 // options are those of the connection.
@@ -111,13 +107,13 @@ func (l *NATSLogin) options() (opts []nats.Option, err error) {
 	case l.User != "":
 		opts = append(opts, nats.UserInfoHandler(func() (string, string) { return l.User, l.password() }))
 	case l.NKeyFile != "":
-		o, err := natslogin.NKey(l.NKeyFile, access.ReadSecret)
+		o, err := natsconn.NKey(l.NKeyFile, access.ReadSecret)
 		if err != nil {
 			return nil, fmt.Errorf("--nats-nkey: %w", err)
 		}
 		opts = append(opts, o)
 	case l.CredsFile != "":
-		o, err := natslogin.Credentials(l.CredsFile, access.ReadSecret)
+		o, err := natsconn.Credentials(l.CredsFile, access.ReadSecret)
 		if err != nil {
 			return nil, fmt.Errorf("--nats-creds: %w", err)
 		}
@@ -138,11 +134,11 @@ func (l *NATSLogin) options() (opts []nats.Option, err error) {
 
 // authorities reads the file of --nats-ca, at each connection anew.
 func authorities(path string) (*x509.CertPool, error) {
-	text, err := whole.ReadFile(path)
+	text, err := files.Read(path)
 	if err != nil {
 		return nil, fmt.Errorf("--nats-ca: %w", err)
 	}
-	pool, err := pemfile.Pool(text)
+	pool, err := files.CertPool(text)
 	if err != nil {
 		return nil, fmt.Errorf("--nats-ca %s: %w", path, err)
 	}

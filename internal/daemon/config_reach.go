@@ -7,7 +7,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/coordd/coordd/internal/input/hostname"
+	"github.com/coordd/coordd/internal/natsconn"
 )
 
 // nearby are the addresses that a cluster on one machine takes: where a name leads there, so may those of its other members.
@@ -29,11 +29,11 @@ func (c *Config) checkReachBy(hosts string) error {
 	}
 	for _, l := range c.listens() {
 		host, port, err := net.SplitHostPort(l.addr)
-		if err != nil || hostname.IsLoopback(host) {
+		if err != nil || natsconn.IsLoopback(host) {
 			continue
 		}
-		ip := hostname.InHosts(hosts, host)
-		if !hostname.IsLoopback(ip.String()) || !slices.ContainsFunc(others, func(o string) bool { return isElsewhere(hosts, ip, o) }) {
+		ip := natsconn.InHosts(hosts, host)
+		if !natsconn.IsLoopback(ip.String()) || !slices.ContainsFunc(others, func(o string) bool { return isElsewhere(hosts, ip, o) }) {
 			continue
 		}
 		if l.setting == "nats-listen" || l.setting == "http-listen" { // clients of this machine get there
@@ -61,10 +61,10 @@ func isElsewhere(hosts string, ip netip.Addr, member string) bool {
 	}
 	at, err := netip.ParseAddr(host)
 	switch {
-	case hostname.IsLoopback(host) && err != nil: // localhost
+	case natsconn.IsLoopback(host) && err != nil: // localhost
 		return false
 	case err != nil:
-		at = hostname.InHosts(hosts, host)
+		at = natsconn.InHosts(hosts, host)
 	}
-	return !hostname.IsLoopback(at.String()) || ip.IsValid() && at.Unmap().Is4() && !nearby.Contains(at.Unmap())
+	return !natsconn.IsLoopback(at.String()) || ip.IsValid() && at.Unmap().Is4() && !nearby.Contains(at.Unmap())
 }

@@ -21,10 +21,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/nats-io/nats.go"
 
-	"github.com/coordd/coordd/internal/fileerr"
+	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/internal/gateway"
-	"github.com/coordd/coordd/internal/input/pemfile"
-	"github.com/coordd/coordd/internal/input/whole"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/service"
@@ -240,7 +238,7 @@ func (d *Daemon) openSnapshots() (err error) {
 		d.log.Warn("a snapshot can't be used", "error", damage)
 	}
 	if lost {
-		return fileerr.NotMounted(filepath.Join(d.cfg.DataDir, snapshotsDir))
+		return files.NotMounted(filepath.Join(d.cfg.DataDir, snapshotsDir))
 	}
 	if len(list) > 0 {
 		d.metrics.FoundSnapshot(list[0].Size)
@@ -382,15 +380,15 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 
 // certificate reads the node's certificate, as it is by then.
 func (d *Daemon) certificate() (tls.Certificate, error) {
-	cert, err := whole.ReadFile(d.cfg.NodeTLSCert)
+	cert, err := files.Read(d.cfg.NodeTLSCert)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	key, err := whole.ReadFile(d.cfg.NodeTLSKey)
+	key, err := files.Read(d.cfg.NodeTLSKey)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	return pemfile.Pair(cert, key)
+	return files.KeyPair(cert, key)
 }
 
 func (d *Daemon) startService() error {

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/coordd/coordd/internal/console"
-	"github.com/coordd/coordd/internal/input/natsurl"
+	"github.com/coordd/coordd/internal/natsconn"
 )
 
 // startWeb serves the HTTP address, which is bound already, while the node loads its state: a process that loads for long must not be
@@ -93,5 +93,5 @@ func (d *Daemon) natsURL() string {
 	if d.nats != nil {
 		return d.nats.ClientURL()
 	}
-	return natsurl.WithoutUsers(d.cfg.NATSExternal)
+	return natsconn.WithoutUsers(d.cfg.NATSExternal)
 }

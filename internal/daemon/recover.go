@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/coordd/coordd/internal/fileerr"
+	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
@@ -46,7 +46,7 @@ const (
 // a restore. While a majority of the others answers it refuses, with a [MajorityAnswersError]. What the directory held is kept inside it. Interrupted, it goes on when it is called again.
 func RecoverMember(ctx context.Context, o RecoverOptions) (*Rebirth, error) {
 	r, err := recoverMember(ctx, o)
-	if e := fileerr.In(o.DataDir, err); e != nil { // what is in the directory may be well
+	if e := files.ExplainIn(o.DataDir, err); e != nil { // what is in the directory may be well
 		return nil, fmt.Errorf("data directory %s: %w", o.DataDir, e)
 	}
 	return r, err

@@ -1,7 +1,4 @@
-// Package fileerr explains why the system does not let this process use a file, though nothing need be wrong with what is in it: who it
-// belongs to, a full disk, a mount that is not there. It says what is enough to mend that. It looks at the file and asks nobody else, not
-// even for the names of users.
-package fileerr
+package files
 
 import (
 	"errors"
@@ -31,15 +28,15 @@ func (e *Error) Unwrap() error { return e.Err }
 
 // Explain explains an error of the system, and returns every other one as it is: it may be about the content of a file.
 func Explain(err error) error {
-	if e := In("", err); e != nil {
+	if e := ExplainIn("", err); e != nil {
 		return e
 	}
 	return err
 }
 
-// In explains an error about a file in a directory that belongs to one user as a whole; nil: it may be about the content of files. The error
+// ExplainIn explains an error about a file in a directory that belongs to one user as a whole; nil: it may be about the content of files. The error
 // may be known by its text alone, as libraries wrap them: then the directory is looked through for the file.
-func In(dir string, err error) *Error {
+func ExplainIn(dir string, err error) *Error {
 	var e *Error
 	if err == nil || errors.As(err, &e) && (dir == "" || !e.alone) {
 		return e

@@ -1,4 +1,4 @@
-package fileerr
+package files
 
 import (
 	"errors"
@@ -22,7 +22,7 @@ func TestWhatIsNotAboutTheContentIsExplained(t *testing.T) {
 		known := fmt.Errorf("opening: %w", &fs.PathError{Op: "open", Path: file, Err: no})
 		for _, err := range []error{known, errors.New(known.Error())} { // a library may leave nothing but the text
 			got := Explain(err)
-			if e := In(dir, err); e == nil || !strings.Contains(e.Error(), want) || !errors.Is(e, err) {
+			if e := ExplainIn(dir, err); e == nil || !strings.Contains(e.Error(), want) || !errors.Is(e, err) {
 				t.Errorf("%v: %v", err, e)
 			}
 			if errors.Is(err, no) && !strings.Contains(got.Error(), want) {
@@ -31,7 +31,7 @@ func TestWhatIsNotAboutTheContentIsExplained(t *testing.T) {
 		}
 	}
 	for _, err := range []error{nil, errors.New("bad checksum"), &fs.PathError{Op: "open", Path: file, Err: syscall.ENOENT}} {
-		if e := In(dir, err); e != nil || Explain(err) != err {
+		if e := ExplainIn(dir, err); e != nil || Explain(err) != err {
 			t.Errorf("%v is explained: %v", err, e)
 		}
 	}
@@ -45,7 +45,7 @@ func TestALinkToWhatIsNotMounted(t *testing.T) {
 	}
 	for _, path := range []string{link, filepath.Join(link, "badger", "MANIFEST")} {
 		_, err := os.ReadFile(path)
-		if e := In("", err); e == nil || !e.Passes || !strings.Contains(e.Error(), link+" leads to /nowhere/disk, which is not there") {
+		if e := ExplainIn("", err); e == nil || !e.Passes || !strings.Contains(e.Error(), link+" leads to /nowhere/disk, which is not there") {
 			t.Errorf("%s: %v", path, e)
 		}
 	}

@@ -1,6 +1,6 @@
 //go:build unix
 
-package fileerr
+package files
 
 import (
 	"io/fs"

@@ -1,6 +1,4 @@
-// Package pemfile reads certificates and keys in PEM format as editors, Windows and `cat a b > c` leave them, and names each part
-// that it can't read. crypto/tls and crypto/x509 skip those silently.
-package pemfile
+package files
 
 import (
 	"bytes"
@@ -12,13 +10,11 @@ import (
 	"regexp"
 	"strings"
 	"unicode"
-
-	"github.com/coordd/coordd/internal/input/textfile"
 )
 
 // Certificates returns all certificates of a file; there is one at least.
 func Certificates(text []byte) (list []*x509.Certificate, err error) {
-	blocks, err := read(text, "certificate")
+	blocks, err := pemBlocks(text, "certificate")
 	if err != nil {
 		return nil, err
 	}
@@ -42,8 +38,8 @@ func Certificates(text []byte) (list []*x509.Certificate, err error) {
 	return list, nil
 }
 
-// Pool returns the certificates of a file as authorities.
-func Pool(text []byte) (*x509.CertPool, error) {
+// CertPool returns the certificates of a file as authorities.
+func CertPool(text []byte) (*x509.CertPool, error) {
 	list, err := Certificates(text)
 	if err != nil {
 		return nil, err
@@ -55,9 +51,9 @@ func Pool(text []byte) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// Key returns the private key of a file.
-func Key(text []byte) (*pem.Block, error) {
-	blocks, err := read(text, "private key")
+// PrivateKey returns the private key of a file.
+func PrivateKey(text []byte) (*pem.Block, error) {
+	blocks, err := pemBlocks(text, "private key")
 	if err != nil {
 		return nil, err
 	}
@@ -74,13 +70,13 @@ func Key(text []byte) (*pem.Block, error) {
 	return nil, fmt.Errorf("there is no private key in it, but %s", kinds(blocks))
 }
 
-// Pair makes a certificate of the texts of two files.
-func Pair(cert, private []byte) (tls.Certificate, error) {
+// KeyPair makes a certificate of the texts of two files.
+func KeyPair(cert, private []byte) (tls.Certificate, error) {
 	chain, err := Certificates(cert)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	k, err := Key(private)
+	k, err := PrivateKey(private)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
@@ -93,8 +89,8 @@ func Pair(cert, private []byte) (tls.Certificate, error) {
 
 const begin = "-----BEGIN "
 
-// read returns every block of a file; there is one at least. What stands between them may explain them, and must not be one itself.
-func read(text []byte, what string) (blocks []*pem.Block, err error) {
+// pemBlocks returns every block of a file; there is one at least. What stands between them may explain them, and must not be one itself.
+func pemBlocks(text []byte, what string) (blocks []*pem.Block, err error) {
 	plain := plainText(text)
 	if strings.TrimSpace(plain) == "" {
 		return nil, errors.New("it is empty")
@@ -153,7 +149,7 @@ func plainText(text []byte) string {
 			text = bytes.ReplaceAll(text, []byte(sign), nil)
 		}
 	}
-	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n", "\uFEFF", "").Replace(string(textfile.Decode(text))), "\n")
+	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n", "\uFEFF", "").Replace(string(DecodeText(text))), "\n")
 	for i, line := range lines {
 		lines[i] = strings.Trim(line, " \t\x1A") // DOS ends a file with the last one
 		if strings.HasPrefix(lines[i], "#") {

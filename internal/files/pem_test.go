@@ -1,4 +1,4 @@
-package pemfile
+package files
 
 import (
 	"bytes"
@@ -74,7 +74,7 @@ func TestCertificatesAsTheyAreSaved(t *testing.T) {
 		if err != nil || len(list) != 2 || list[0].Subject.CommonName != "a" || list[1].Subject.CommonName != "b" {
 			t.Errorf("%s: %d certificates, %v", name, len(list), err)
 		}
-		if _, err := Pair(text, join(mark, aKey)); err != nil {
+		if _, err := KeyPair(text, join(mark, aKey)); err != nil {
 			t.Errorf("%s, with its key: %v", name, err)
 		}
 	}
@@ -127,11 +127,11 @@ func TestWhatCannotBeReadIsNamed(t *testing.T) {
 		{"for SSH", block("OPENSSH PRIVATE KEY"), "key for SSH"},
 		{"a certificate", a, "there is no private key in it, but CERTIFICATE"},
 	} {
-		if _, err := Key(test.text); err == nil || !strings.Contains(err.Error(), test.want) {
+		if _, err := PrivateKey(test.text); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: %v, want %q", test.name, err, test.want)
 		}
 	}
-	if _, err := Pair(a, other); err == nil {
+	if _, err := KeyPair(a, other); err == nil {
 		t.Error("a key of another certificate was taken")
 	}
 }

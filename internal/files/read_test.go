@@ -1,4 +1,4 @@
-package whole
+package files
 
 import (
 	"os"
@@ -17,12 +17,12 @@ func TestLargestFile(t *testing.T) {
 		if err := os.Truncate(path, size); err != nil {
 			t.Fatal(err)
 		}
-		b, err := ReadFile(path)
+		b, err := Read(path)
 		if ok && (err != nil || int64(len(b)) != size) || !ok && (err == nil || !strings.Contains(err.Error(), path+" is larger than 4 MiB")) {
 			t.Errorf("a file of %d bytes: read %d, %v", size, len(b), err)
 		}
 	}
-	if _, err := ReadFile("/dev/zero"); err == nil {
+	if _, err := Read("/dev/zero"); err == nil {
 		t.Error("a device without an end was read")
 	}
 }

@@ -1,5 +1,4 @@
-// Package textfile reads text as editors and Windows leave it.
-package textfile
+package files
 
 import (
 	"bytes"
@@ -7,8 +6,8 @@ import (
 	"unicode/utf16"
 )
 
-// Decode returns a file's text in UTF-8 and without a byte order mark.
-func Decode(text []byte) []byte {
+// DecodeText returns a file's text in UTF-8 and without a byte order mark.
+func DecodeText(text []byte) []byte {
 	order := binary.ByteOrder(binary.LittleEndian)
 	switch {
 	case bytes.HasPrefix(text, []byte{0xFE, 0xFF}):

@@ -1,4 +1,4 @@
-package textfile
+package files
 
 import "testing"
 
@@ -11,8 +11,8 @@ func TestDecode(t *testing.T) {
 		"\xFF\xFEs\x00\xE9\x00\n\x00": "sé\n",
 		"\xFE\xFF\x00s\x00\xE9\x00\n": "sé\n",
 	} {
-		if got := string(Decode([]byte(text))); got != want {
-			t.Errorf("Decode(%q) = %q, want %q", text, got, want)
+		if got := string(DecodeText([]byte(text))); got != want {
+			t.Errorf("DecodeText(%q) = %q, want %q", text, got, want)
 		}
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/coordd/coordd/internal/input/duration"
+	"github.com/coordd/coordd/internal/duration"
 )
 
 // inSeconds rewrites a duration such as 500ms or 1d12h in the notation of protobuf JSON, exact to

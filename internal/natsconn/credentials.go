@@ -1,6 +1,4 @@
-// Package natslogin reads the files with which a user of NATS proves who it is, as editors and Windows leave them. They are read again at
-// each connection: somebody may have exchanged them.
-package natslogin
+package natsconn
 
 import (
 	"errors"
@@ -9,7 +7,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
-	"github.com/coordd/coordd/internal/input/textfile"
+	"github.com/coordd/coordd/internal/files"
 )
 
 // Reader returns what a file has.
@@ -27,7 +25,7 @@ func Credentials(path string, read Reader) (nats.Option, error) {
 		if err != nil {
 			return "", err
 		}
-		return nkeys.ParseDecoratedJWT(textfile.Decode(text))
+		return nkeys.ParseDecoratedJWT(files.DecodeText(text))
 	}, signer(path, read)), nil
 }
 
@@ -61,7 +59,7 @@ func key(path string, read Reader) (nkeys.KeyPair, error) {
 	if err != nil {
 		return nil, err
 	}
-	pair, err := nkeys.ParseDecoratedNKey(textfile.Decode(text))
+	pair, err := nkeys.ParseDecoratedNKey(files.DecodeText(text))
 	if err != nil {
 		return nil, fmt.Errorf("%s holds no seed of an nkey: %w", path, err)
 	}

@@ -1,4 +1,4 @@
-package natslogin
+package natsconn
 
 import (
 	"os"

@@ -1,6 +1,4 @@
-// Package natsdial connects to NATS servers. Where that fails it says why, of each server: a client that tries several tells of the last
-// one alone, or of none.
-package natsdial
+package natsconn
 
 import (
 	"context"
@@ -10,8 +8,8 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// Once tries each server of a list, separated by commas, once. nats.Connect knows no context, so it runs beside.
-func Once(ctx context.Context, urls string, options []nats.Option) (*nats.Conn, error) {
+// Dial tries each server of a list, separated by commas, once. nats.Connect knows no context, so it runs beside.
+func Dial(ctx context.Context, urls string, options []nats.Option) (*nats.Conn, error) {
 	type result struct {
 		nc  *nats.Conn
 		err error
@@ -43,19 +41,19 @@ const (
 	busyPeriod = 20 * time.Second
 )
 
-// Judge says whether tries to connect that failed are worth more, and why they fail.
-type Judge struct {
+// Diagnoser says whether tries to connect that failed are worth more, and why they fail.
+type Diagnoser struct {
 	URLs    []string
 	Options []nats.Option
-	next    time.Time // when it looks again
-	seen    *Error    // what it saw last
+	next    time.Time  // when it looks again
+	seen    *DialError // what it saw last
 }
 
 // Final returns why no other try would do better, nil if one may.
-func (j *Judge) Final(ctx context.Context, err error) *Error {
+func (j *Diagnoser) Final(ctx context.Context, err error) *DialError {
 	kind := kindOf(err)
 	if len(j.URLs) == 1 && kind.lasting() {
-		return &Error{[]Fault{{j.URLs[0], kind, err}}}
+		return &DialError{[]Fault{{j.URLs[0], kind, err}}}
 	}
 	// Where nobody listens at the last of several, what the others said is not known. What is slow is not asked for more than a greeting.
 	hidden := len(j.URLs) > 1 && (kind == Absent || kind.lasting())
@@ -78,9 +76,9 @@ func (j *Judge) Final(ctx context.Context, err error) *Error {
 }
 
 // Why returns why the last try failed, when there is no time for more. If ctx has ended, it does not look again.
-func (j *Judge) Why(ctx context.Context, err error) *Error {
+func (j *Diagnoser) Why(ctx context.Context, err error) *DialError {
 	kind := kindOf(err)
-	var e *Error
+	var e *DialError
 	switch {
 	case ctx.Err() != nil, time.Now().Before(j.next.Add(lookPeriod)): // it looked a moment ago
 		e = j.seen
@@ -96,13 +94,13 @@ func (j *Judge) Why(ctx context.Context, err error) *Error {
 }
 
 // look connects to each server by itself, all at once, and returns what is in the way; nil if one of them can be used.
-func look(ctx context.Context, urls []string, options []nats.Option) *Error {
+func look(ctx context.Context, urls []string, options []nats.Option) *DialError {
 	ctx, cancel := context.WithTimeout(ctx, lookPatience)
 	defer cancel()
 	quiet := append(append([]nats.Option{}, options...), nats.Timeout(lookPatience), nats.NoReconnect(), nats.RetryOnFailedConnect(false),
 		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), nats.ClosedHandler(nil), nats.DisconnectErrHandler(nil), nats.ConnectHandler(nil))
 	return each(urls, func(url string) error {
-		nc, err := Once(ctx, url, quiet)
+		nc, err := Dial(ctx, url, quiet)
 		if err == nil {
 			nc.Close()
 		}
@@ -111,12 +109,12 @@ func look(ctx context.Context, urls []string, options []nats.Option) *Error {
 }
 
 // greetings looks at what servers say to whoever connects, where a try ended for want of an answer.
-func greetings(ctx context.Context, urls []string, err error) *Error {
+func greetings(ctx context.Context, urls []string, err error) *DialError {
 	return each(urls, func(string) error { return err }, func(url string, err error) Fault { return heard(ctx, url, err) })
 }
 
 // each asks all servers at once, and puts what is in the way most first.
-func each(urls []string, ask func(url string) error, explain func(url string, err error) Fault) *Error {
+func each(urls []string, ask func(url string) error, explain func(url string, err error) Fault) *DialError {
 	faults := make(chan Fault, len(urls))
 	for _, url := range urls {
 		go func() {

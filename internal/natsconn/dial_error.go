@@ -1,4 +1,4 @@
-package natsdial
+package natsconn
 
 import (
 	"bytes"
@@ -15,8 +15,6 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-
-	"github.com/coordd/coordd/internal/input/natsurl"
 )
 
 // Kind is what is in the way. Of several servers the greatest is told first.
@@ -28,7 +26,7 @@ const (
 	Absent                // nobody listens
 	Closed                // something listens and hangs up
 	Unknown               // no host has the name
-	Stranger              // something listens that does not speak NATS
+	NotNATS               // something listens that does not speak NATS
 	Silent                // something listens and says nothing
 	Busy                  // a NATS server greets, and does not let in
 	Unusable              // it, or what was asked for, can't work, as the error says
@@ -39,7 +37,7 @@ const (
 )
 
 // lasting reports whether a moment later it is the same.
-func (k Kind) lasting() bool { return k >= Unusable || k == Unknown || k == Stranger }
+func (k Kind) lasting() bool { return k >= Unusable || k == Unknown || k == NotNATS }
 
 // Fault is why a server can't be used.
 type Fault struct {
@@ -67,7 +65,7 @@ func kindOf(err error) Kind {
 	case errors.As(err, &dns) && dns.IsNotFound:
 		return Unknown
 	case errors.Is(err, errNotNATS), errors.Is(err, nats.ErrNoInfoReceived):
-		return Stranger
+		return NotNATS
 	case errors.Is(err, nats.ErrNoServers), errors.Is(err, syscall.ECONNREFUSED):
 		return Absent
 	case strings.Contains(text, "authentication timeout"), strings.Contains(text, "expected 'pong', got 'ping'"), strings.Contains(text, "maximum connections exceeded"):
@@ -102,7 +100,7 @@ func heard(ctx context.Context, server string, err error) Fault {
 	case bytes.HasPrefix(greeting, []byte("INFO")):
 		f.Kind = Busy
 	case len(greeting) > 0:
-		f.Kind, f.Err = Stranger, errNotNATS
+		f.Kind, f.Err = NotNATS, errNotNATS
 	}
 	return f
 }
@@ -134,13 +132,13 @@ func greet(ctx context.Context, host string) ([]byte, error) {
 	return nil, nil
 }
 
-// Error says why none of some servers can be used.
-type Error struct {
+// DialError says why none of some servers can be used.
+type DialError struct {
 	Faults []Fault // the gravest first
 }
 
-func newError(urls []string, found map[string]Fault) *Error {
-	e := new(Error)
+func newError(urls []string, found map[string]Fault) *DialError {
+	e := new(DialError)
 	for _, u := range urls {
 		e.Faults = append(e.Faults, found[u])
 	}
@@ -149,17 +147,17 @@ func newError(urls []string, found map[string]Fault) *Error {
 }
 
 // lasting reports whether no other try would do better: all servers will be as they are, or one that is there wants something else of us.
-func (e *Error) lasting() bool {
+func (e *DialError) lasting() bool {
 	return e.Faults[0].Kind >= Unusable || !slices.ContainsFunc(e.Faults, func(f Fault) bool { return !f.Kind.lasting() })
 }
 
 // Kind is the gravest.
-func (e *Error) Kind() Kind { return e.Faults[0].Kind }
+func (e *DialError) Kind() Kind { return e.Faults[0].Kind }
 
 // Groups returns the faults with those of one kind together, their URLs as a list without users.
-func (e *Error) Groups() (groups []Fault) {
+func (e *DialError) Groups() (groups []Fault) {
 	for _, f := range e.Faults {
-		f.URL = natsurl.WithoutUsers(f.URL)
+		f.URL = WithoutUsers(f.URL)
 		if n := len(groups); n > 0 && groups[n-1].Kind == f.Kind && f.Kind != Other {
 			groups[n-1].URL += "," + f.URL
 			continue
@@ -170,7 +168,7 @@ func (e *Error) Groups() (groups []Fault) {
 }
 
 // Error implements error: URLs: why; URLs: why.
-func (e *Error) Error() string {
+func (e *DialError) Error() string {
 	var parts []string
 	for _, g := range e.Groups() {
 		parts = append(parts, g.URL+": "+g.Why())
@@ -190,7 +188,7 @@ func (f *Fault) Why() string {
 		return "what listens there closes each connection; is it a proxy whose server is down?"
 	case Unknown:
 		return "there is no host of that name"
-	case Stranger:
+	case NotNATS:
 		return "what listens there does not speak NATS; is it another port, such as a node's --http-listen?"
 	case Silent:
 		return "nothing there spoke NATS in time: does the node there hang, or is it another port, such as a node's --http-listen?"
@@ -201,7 +199,7 @@ func (f *Fault) Why() string {
 }
 
 // Unwrap returns what was said of each server.
-func (e *Error) Unwrap() (errs []error) {
+func (e *DialError) Unwrap() (errs []error) {
 	for _, f := range e.Faults {
 		errs = append(errs, f.Err)
 	}

@@ -1,6 +1,6 @@
 //go:build integration
 
-package natsdial
+package natsconn
 
 import (
 	"bufio"
@@ -45,8 +45,8 @@ func TestEachServerIsToldOf(t *testing.T) {
 		err   error
 	}{
 		"credentials": {server(t, greets("-ERR 'Authorization Violation'\r\n")), Denied, true, nats.ErrAuthorization},
-		"another":     {server(t, func(c net.Conn) { _, _ = io.WriteString(c, "SSH-2.0-x\r\n"); hangs(c) }), Stranger, false, nil},
-		"a page":      {strings.Replace(page.URL, "http", "nats", 1), Stranger, false, nil},
+		"another":     {server(t, func(c net.Conn) { _, _ = io.WriteString(c, "SSH-2.0-x\r\n"); hangs(c) }), NotNATS, false, nil},
+		"a page":      {strings.Replace(page.URL, "http", "nats", 1), NotNATS, false, nil},
 		"silence":     {server(t, hangs), Silent, false, nil},
 		"no answer":   {server(t, greets("")), Busy, false, nil},
 		"full":        {server(t, greets("-ERR 'maximum connections exceeded'\r\n")), Busy, false, nil},
@@ -56,8 +56,8 @@ func TestEachServerIsToldOf(t *testing.T) {
 			t.Parallel()
 			for _, urls := range [][]string{{tc.url}, {tc.url, down}, {down, tc.url}} {
 				opts := []nats.Option{nats.DontRandomize(), nats.Timeout(time.Second)}
-				j := Judge{URLs: urls, Options: opts}
-				_, err := Once(t.Context(), strings.Join(urls, ","), opts)
+				j := Diagnoser{URLs: urls, Options: opts}
+				_, err := Dial(t.Context(), strings.Join(urls, ","), opts)
 				if err == nil {
 					t.Fatalf("%v: connected", urls)
 				}
@@ -80,7 +80,7 @@ func TestEachServerIsToldOf(t *testing.T) {
 func TestOneThatCanBeUsedIsEnough(t *testing.T) {
 	t.Parallel()
 	urls := []string{server(t, greets("-ERR 'Authorization Violation'\r\n")), server(t, greets("PONG\r\n"))}
-	j := Judge{URLs: urls}
+	j := Diagnoser{URLs: urls}
 	if why := j.Final(t.Context(), nats.ErrAuthorization); why != nil {
 		t.Errorf("no other try: %v", why)
 	}

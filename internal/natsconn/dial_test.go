@@ -1,4 +1,4 @@
-package natsdial
+package natsconn
 
 import (
 	"context"
@@ -41,7 +41,7 @@ func TestAnEndedContextEndsATry(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	url := server(t, func(conn net.Conn) { cancel(); hangs(conn) })
 	// The connection attempt outlasts the test, so only the context can end the call.
-	if _, err := Once(ctx, url, []nats.Option{nats.Timeout(24 * time.Hour)}); !errors.Is(err, nats.ErrTimeout) {
+	if _, err := Dial(ctx, url, []nats.Option{nats.Timeout(24 * time.Hour)}); !errors.Is(err, nats.ErrTimeout) {
 		t.Error(err)
 	}
 }
@@ -59,13 +59,13 @@ func TestJudgeRetriesOnlyTransientErrors(t *testing.T) {
 		{errors.New("x509: certificate signed by unknown authority"), Untrusted, true, "unknown authority"},
 		{nats.ErrSecureConnRequired, Insecure, true, "secure connection required"},
 		{&net.DNSError{IsNotFound: true}, Unknown, true, "no host"},
-		{nats.ErrNoInfoReceived, Stranger, true, "does not speak NATS"},
+		{nats.ErrNoInfoReceived, NotNATS, true, "does not speak NATS"},
 		{syscall.ECONNREFUSED, Absent, false, "does coordd run"},
 		{io.EOF, Closed, false, "closes each connection"},
 		{nats.ErrMaxConnectionsExceeded, Busy, false, "maximum connections"},
 		{nats.ErrStaleConnection, Other, false, "stale connection"},
 	} {
-		j := Judge{URLs: []string{"nats://ann:secret@n1:4222"}}
+		j := Diagnoser{URLs: []string{"nats://ann:secret@n1:4222"}}
 		if final := j.Final(t.Context(), tc.err); (final != nil) != tc.final {
 			t.Errorf("%v: Final returned %v, want final = %v", tc.err, final, tc.final)
 		}

@@ -1,5 +1,4 @@
-// Package hostname tells names of hosts from what was meant to be an address.
-package hostname
+package natsconn
 
 import (
 	"net/netip"

@@ -1,4 +1,4 @@
-package hostname
+package natsconn
 
 import "testing"
 

@@ -1,15 +1,13 @@
-// Package lists reads lists as people type them: of members, addresses, URLs and names of hosts, none of which can hold a space
-// or a comma.
-package lists
+package natsconn
 
 import (
 	"strings"
 	"unicode"
 )
 
-// Split returns the items of a list. They are separated by commas, white space or line ends, as many as there are; quotes around
+// SplitList returns the items of a list. They are separated by commas, white space or line ends, as many as there are; quotes around
 // an item, which an environment file or a shell left there, are no part of it. What is empty is no item.
-func Split(text string) []string {
+func SplitList(text string) []string {
 	var items []string
 	for item := range strings.FieldsFuncSeq(text, separates) {
 		if item = strings.Trim(item, `"'`); item != "" {

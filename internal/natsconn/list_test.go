@@ -1,4 +1,4 @@
-package lists
+package natsconn
 
 import (
 	"slices"
@@ -21,7 +21,7 @@ func TestSplit(t *testing.T) {
 		`'a' "b"`:                       {"a", "b"},
 		"\uFEFFn1=[::1]:8410\u00a0n2=x": {"n1=[::1]:8410", "n2=x"},
 	} {
-		if got := Split(text); !slices.Equal(got, want) {
+		if got := SplitList(text); !slices.Equal(got, want) {
 			t.Errorf("Split(%q) = %q, want %q", text, got, want)
 		}
 	}

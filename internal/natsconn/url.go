@@ -1,5 +1,4 @@
-// Package natsurl reads the URLs of NATS servers as people type them, and shows them without their passwords.
-package natsurl
+package natsconn
 
 import (
 	"errors"
@@ -8,9 +7,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/coordd/coordd/internal/input/hostname"
-	"github.com/coordd/coordd/internal/input/lists"
 )
 
 const example = "nats://host:4222"
@@ -18,9 +14,9 @@ const example = "nats://host:4222"
 // Schemes are those that a client of NATS can speak.
 var Schemes = []string{"nats", "tls", "ws", "wss"}
 
-// Parse returns the URLs of a list. One without a scheme, such as host:4222, gets nats://. No error shows a password.
-func Parse(text string) ([]string, error) {
-	urls := lists.Split(text)
+// ParseURLs returns the URLs of a list. One without a scheme, such as host:4222, gets nats://. No error shows a password.
+func ParseURLs(text string) ([]string, error) {
+	urls := SplitList(text)
 	if len(urls) == 0 {
 		return nil, errors.New("there is no URL in it")
 	}
@@ -33,7 +29,7 @@ func Parse(text string) ([]string, error) {
 		if !strings.Contains(u, "://") {
 			u = "nats://" + u
 		}
-		if err := Check(u, example, Schemes...); err != nil {
+		if err := CheckURL(u, example, Schemes...); err != nil {
 			return nil, err
 		}
 		urls[i] = u
@@ -52,9 +48,9 @@ func user(text string) string {
 // ErrUser says what to do about a user or a password that no URL can hold as it is. url.Parse's own errors quote parts of them.
 var ErrUser = errors.New("holds a user or a password with special characters: write them as % and their code, %7B for {, %40 for @, %2F for /")
 
-// Check says what is wrong with a URL that has to have one of some schemes, and looks like another one. It shows no password, nor what
+// CheckURL says what is wrong with a URL that has to have one of some schemes, and looks like another one. It shows no password, nor what
 // stands where a port belongs: that is a password if the host was forgotten.
-func Check(text, like string, schemes ...string) error {
+func CheckURL(text, like string, schemes ...string) error {
 	scheme, rest, _ := strings.Cut(text, "://")
 	host := rest[len(user(text)):]
 	if end := strings.IndexAny(host, "/?#"); end >= 0 {
@@ -64,14 +60,14 @@ func Check(text, like string, schemes ...string) error {
 	not := func(why string) error { return fmt.Errorf("%q is not a URL like %s: %s", shown, like, why) }
 	server, err := url.Parse("//" + host)
 	name, port, _ := strings.Cut(host, ":")
-	noPort := !strings.HasPrefix(host, "[") && strings.Trim(port, "0123456789") != "" && !hostname.IsBareIPv6(host)
+	noPort := !strings.HasPrefix(host, "[") && strings.Trim(port, "0123456789") != "" && !IsBareIPv6(host)
 	if noPort {
 		shown = scheme + "://" + name + ":…"
 	}
 	switch {
 	case strings.ContainsAny(host, ";|"):
 		return fmt.Errorf("%q has a ; or |: URLs are separated by commas or spaces", shown)
-	case hostname.IsBareIPv6(host):
+	case IsBareIPv6(host):
 		return fmt.Errorf("%q has an IPv6 address without brackets: write %s://[ADDRESS]%s", shown, scheme, like[strings.LastIndexByte(like, ':'):])
 	case !slices.Contains(schemes, strings.ToLower(scheme)):
 		return not("the scheme is none of " + strings.Join(schemes, ", "))
@@ -81,7 +77,7 @@ func Check(text, like string, schemes ...string) error {
 		return not("it has a character that no host has, or an invalid port")
 	case server.Hostname() == "":
 		return not("it has no host")
-	case hostname.IsBrokenIP(server.Hostname()):
+	case IsBrokenIP(server.Hostname()):
 		return not(server.Hostname() + " is no IP address")
 	case server.Port() == "0":
 		return fmt.Errorf("%q has port 0, where nobody can be reached", shown)

@@ -1,4 +1,4 @@
-package natsurl
+package natsconn
 
 import (
 	"slices"
@@ -17,8 +17,8 @@ func TestParse(t *testing.T) {
 		"a,nats://u:p;w@b":                     {"nats://a", "nats://u:p;w@b"},
 		"NATS://u:p%7Bw@a:4222/":               {"NATS://u:p%7Bw@a:4222/"},
 	} {
-		if got, err := Parse(text); err != nil || !slices.Equal(got, want) {
-			t.Errorf("Parse(%q) = %q, %v, want %q", text, got, err, want)
+		if got, err := ParseURLs(text); err != nil || !slices.Equal(got, want) {
+			t.Errorf("ParseURLs(%q) = %q, %v, want %q", text, got, err, want)
 		}
 	}
 }
@@ -54,9 +54,9 @@ func TestNoErrorShowsAPassword(t *testing.T) {
 		"::1:4222":                          "nats://[ADDRESS]:4222",
 		" , ":                               "no URL",
 	} {
-		_, err := Parse(text)
+		_, err := ParseURLs(text)
 		if err == nil || !strings.Contains(err.Error(), says) || strings.Contains(err.Error(), "cret") {
-			t.Errorf("Parse(%q): %v, want one with %q and without the password", text, err, says)
+			t.Errorf("ParseURLs(%q): %v, want one with %q and without the password", text, err, says)
 		}
 	}
 }

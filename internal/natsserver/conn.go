@@ -14,7 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/input/natsurl"
+	"github.com/coordd/coordd/internal/natsconn"
 )
 
 // Observer is told what happens to a node's NATS connection, for metrics. Its methods must be quick.
@@ -70,7 +70,7 @@ func Dial(ctx context.Context, urls string, o ConnOptions) (*nats.Conn, error) {
 	opts = append(opts, o.Options...)
 	nc, err := nats.Connect(urls, opts...)
 	if err != nil {
-		return nil, fmt.Errorf("nats: connect to %s: %w", natsurl.Redact(urls), err)
+		return nil, fmt.Errorf("nats: connect to %s: %w", natsconn.Redact(urls), err)
 	}
 	if nc.IsConnected() {
 		o.connected(nc)
@@ -79,7 +79,7 @@ func Dial(ctx context.Context, urls string, o ConnOptions) (*nats.Conn, error) {
 	select {
 	case <-up:
 	case <-ctx.Done():
-		o.logger().Warn("nats is not reachable yet, trying on", "url", natsurl.Redact(urls))
+		o.logger().Warn("nats is not reachable yet, trying on", "url", natsconn.Redact(urls))
 	}
 	return nc, nil
 }

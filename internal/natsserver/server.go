@@ -18,7 +18,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/input/hostname"
+	"github.com/coordd/coordd/internal/natsconn"
 )
 
 // MaxRequestBytes is the largest request body that the service accepts.
@@ -231,7 +231,7 @@ func options(cfg Config) (*server.Options, error) {
 		told, _, _ = net.SplitHostPort(cfg.Advertise)
 	}
 	opts.Cluster = server.ClusterOpts{
-		NoAdvertise: hostname.IsLoopback(told) && !hostname.IsLoopback(rhost),
+		NoAdvertise: natsconn.IsLoopback(told) && !natsconn.IsLoopback(rhost),
 		Name:        tokenName(cfg.ClusterName),
 		Host:        rhost, Port: rport,
 		Advertise:    cfg.RouteAdvert,

@@ -13,8 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/input/natsdial"
-	"github.com/coordd/coordd/internal/input/natsurl"
+	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -51,7 +50,7 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	servers, err := natsurl.Parse(url)
+	servers, err := natsconn.ParseURLs(url)
 	if err != nil {
 		return nil, localError(coorddv1.CodeBadRequest, "NATS URL %v", err)
 	}
@@ -100,15 +99,15 @@ func dial(ctx context.Context, url string, cfg config, last nats.Option, handler
 	ctx, cancel := clock.WithTimeout(whole, cfg.clock, cfg.timeout, errCallTimeout)
 	defer func() { cancel() }()
 	began := cfg.clock.Now().Mono
-	judge := natsdial.Judge{URLs: strings.Split(url, ","), Options: options}
+	judge := natsconn.Diagnoser{URLs: strings.Split(url, ","), Options: options}
 	for pause, patience := firstPause, dialTimeout; ; pause, patience = min(2*pause, 10*longestPause), min(2*patience, longestDial) {
 		options = append([]nats.Option{nats.Timeout(patience)}, options[1:]...) // an attempt that was given up may still read the old ones
-		nc, err := natsdial.Once(ctx, url, options)
+		nc, err := natsconn.Dial(ctx, url, options)
 		if err == nil {
 			return nc, nil
 		}
 		if why := judge.Final(whole, err); why != nil {
-			if why.Kind() == natsdial.Denied {
+			if why.Kind() == natsconn.Denied {
 				return nil, fmt.Errorf("connect to %w: %w", why, ErrDenied)
 			}
 			return nil, fmt.Errorf("connect to %w", why)

@@ -16,7 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/input/hostname"
+	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -74,7 +74,7 @@ func (f *follower) choose(servers []nats.Server, _ nats.ServerInfo) (*nats.Serve
 
 func isThisMachine(host string) bool {
 	ip := net.ParseIP(host)
-	return hostname.IsLoopback(host) || ip != nil && ip.IsUnspecified()
+	return natsconn.IsLoopback(host) || ip != nil && ip.IsUnspecified()
 }
 
 // countAnswer begins to follow the leader when there are many answers.

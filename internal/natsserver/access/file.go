@@ -18,11 +18,10 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/input/lists"
-	"github.com/coordd/coordd/internal/input/textfile"
-	"github.com/coordd/coordd/internal/input/whole"
-	"github.com/coordd/coordd/internal/input/yamlfile"
+	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/internal/yamlfile"
 )
 
 // file is what stands in the YAML file. There are users, or an operator with accounts.
@@ -52,7 +51,7 @@ type words []string
 // UnmarshalYAML reads both forms.
 func (w *words) UnmarshalYAML(n *yaml.Node) error {
 	if n.Kind == yaml.ScalarNode {
-		*w = lists.Split(n.Value)
+		*w = natsconn.SplitList(n.Value)
 		return nil
 	}
 	return n.Decode((*[]string)(w))
@@ -293,11 +292,11 @@ func (f *file) operator(a *natsserver.Access, dir string) (err error) {
 }
 
 func readJWT(path string) (string, error) {
-	text, err := whole.ReadFile(path)
+	text, err := files.Read(path)
 	if err != nil {
 		return "", err
 	}
-	token, err := jwt.ParseDecoratedJWT(textfile.Decode(text))
+	token, err := jwt.ParseDecoratedJWT(files.DecodeText(text))
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", path, err)
 	}

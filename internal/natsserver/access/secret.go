@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/coordd/coordd/internal/input/whole"
+	"github.com/coordd/coordd/internal/files"
 )
 
 // ReadSecret reads a file that nobody else may read: its mode is 0600 or less, or systemd made it for this service.
@@ -18,7 +18,7 @@ func ReadSecret(path string) ([]byte, error) {
 	if m := info.Mode().Perm(); m&0o077 != 0 && !fromSystemd(path) {
 		return nil, fmt.Errorf("%s has mode %04o, and others can read its secrets: chmod 600 %s", path, m, path)
 	}
-	return whole.ReadFile(path)
+	return files.Read(path)
 }
 
 // fromSystemd reports whether a file is one of the credentials that systemd gives to this service. They are the service's

@@ -45,7 +45,7 @@ var limits = []struct {
 		{"what a `lock.take` seals", "internal/machine.MaxSealedBytes", bytesOf, "`BAD_REQUEST`"},
 		{"prefix of the subjects", "api/coordd/v1/subjects.maxPrefixBytes", bytesOf, "refused at the start"},
 		{"user of the Go client", "pkg/client.maxUserBytes", bytesOf, "an error"},
-		{"file with settings, users, certificates, a key or a secret", "internal/input/whole.MaxBytes", bytesOf, "an error"},
+		{"file with settings, users, certificates, a key or a secret", "internal/files.MaxBytes", bytesOf, "an error"},
 	}},
 	{"Sessions and locks", []limit{
 		{"TTL of a session, at least", "internal/machine.MinTTL", times, "`BAD_REQUEST`"},
@@ -269,7 +269,7 @@ func TestTheGuideListsEveryLimit(t *testing.T) {
 	}
 	called := regexp.MustCompile(`^(?:[mM]ax|[mM]in|longest|shortest)[A-Z]`)
 	for _, dir := range []string{"internal/machine", "internal/service", "internal/natsserver", "internal/natsserver/access", "internal/daemon", "internal/gateway", "internal/cli",
-		"internal/input/whole", "api/coordd/v1/subjects", "pkg/client", "pkg/idgen", "pkg/idgen/alloc"} {
+		"internal/files", "api/coordd/v1/subjects", "pkg/client", "pkg/idgen", "pkg/idgen/alloc"} {
 		for name := range c.in(dir) {
 			if from := dir + "." + name; called.MatchString(name) && !slices.Contains(told, from) && !noLimits.MatchString(from) {
 				t.Errorf("docs/limits.md does not have %s: add it to the limits in this test, or to noLimits, and run `make generate`", from)

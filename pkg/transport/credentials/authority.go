@@ -15,7 +15,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/coordd/coordd/internal/input/pemfile"
+	"github.com/coordd/coordd/internal/files"
 )
 
 // backdated is how long before now a certificate begins to be valid: the clocks of the others may be behind.
@@ -52,11 +52,11 @@ func organization(cluster string) string { return "coordd " + cluster }
 
 // ParseAuthority reads an authority that NewAuthority made.
 func ParseAuthority(p Pair) (*Authority, error) {
-	certs, err := pemfile.Certificates(p.Cert)
+	certs, err := files.Certificates(p.Cert)
 	if err != nil {
 		return nil, err
 	}
-	block, err := pemfile.Key(p.Key)
+	block, err := files.PrivateKey(p.Key)
 	if err != nil {
 		return nil, err
 	}

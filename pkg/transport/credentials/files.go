@@ -11,9 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/internal/fileerr"
-	"github.com/coordd/coordd/internal/input/pemfile"
-	"github.com/coordd/coordd/internal/input/whole"
+	"github.com/coordd/coordd/internal/files"
 )
 
 // FileError says which of the files can't be used, and what to do about it.
@@ -77,7 +75,7 @@ func readFile(path string) ([]byte, error) {
 	if !info.Mode().IsRegular() {
 		return nil, errors.New("it is not a regular file, and is read again while the node runs")
 	}
-	return whole.ReadFile(path)
+	return files.Read(path)
 }
 
 const certificateBegins = "-----BEGIN CERTIFICATE-----"
@@ -89,7 +87,7 @@ func isKey(text []byte) bool {
 
 // unpath strips the file's name, which stands in our message.
 func unpath(err error) error {
-	if e := fileerr.In("", err); e != nil {
+	if e := files.ExplainIn("", err); e != nil {
 		return e
 	}
 	if p := (*fs.PathError)(nil); errors.As(err, &p) {
@@ -108,7 +106,7 @@ type held struct {
 // check makes credentials of what was read, or says what is wrong with it.
 func check(cfg *Config, r read, now time.Time) (*held, error) {
 	h := &held{read: r, roots: x509.NewCertPool()}
-	authorities, err := pemfile.Certificates(r.authority)
+	authorities, err := files.Certificates(r.authority)
 	if err != nil {
 		return nil, &FileError{Authorities, cfg.Authority, err}
 	}
@@ -118,14 +116,14 @@ func check(cfg *Config, r read, now time.Time) (*held, error) {
 		}
 		h.roots.AddCert(a)
 	}
-	chain, err := pemfile.Certificates(r.cert)
+	chain, err := files.Certificates(r.cert)
 	if err != nil {
 		return nil, &FileError{Certificate, cfg.Cert, err}
 	}
-	if _, err := pemfile.Key(r.key); err != nil {
+	if _, err := files.PrivateKey(r.key); err != nil {
 		return nil, &FileError{Key, cfg.Key, err}
 	}
-	if h.cert, err = pemfile.Pair(r.cert, r.key); err != nil {
+	if h.cert, err = files.KeyPair(r.cert, r.key); err != nil {
 		return nil, &FileError{Key, cfg.Key, fmt.Errorf("it does not fit the certificate in %s (%w): give the key that the certificate "+
 			"was made for", cfg.Cert, err)}
 	}

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/coordd/coordd/internal/fileerr"
+	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
 
@@ -20,10 +20,10 @@ var ErrNoDirectory = errors.New("badgerlog: not a member's data directory")
 // Identify reads whose directory dir is, without opening or changing anything in it. It may be in use.
 func Identify(dir string) (Identity, error) {
 	page, err := os.ReadFile(filepath.Join(dir, sidecarName))
-	if late := fileerr.NotMounted(dir); late != nil && errors.Is(err, fs.ErrNotExist) {
+	if late := files.NotMounted(dir); late != nil && errors.Is(err, fs.ErrNotExist) {
 		return Identity{}, fmt.Errorf("reading the sidecar: %w", late)
 	}
-	if errors.Is(err, fs.ErrNotExist) && fileerr.In(dir, err) == nil {
+	if errors.Is(err, fs.ErrNotExist) && files.ExplainIn(dir, err) == nil {
 		return Identity{}, fmt.Errorf("%w: %s has no file %q", ErrNoDirectory, dir, sidecarName)
 	}
 	if err != nil {

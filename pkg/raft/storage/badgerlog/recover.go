@@ -8,7 +8,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
-	"github.com/coordd/coordd/internal/fileerr"
+	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
@@ -20,7 +20,7 @@ func (l *Log) lookAtJournal(slots *ledger.Slots) (at ledger.JournalFile, remake 
 	if used {
 		at = readJournal(l.opt.Dir, &slots.Latest.Owner)
 	}
-	if e := fileerr.In(l.opt.Dir, at.Err); e != nil && !(errors.Is(e, syscall.EIO) && (l.opt.AcceptLoss || slots.Latest.Drained)) {
+	if e := files.ExplainIn(l.opt.Dir, at.Err); e != nil && !(errors.Is(e, syscall.EIO) && (l.opt.AcceptLoss || slots.Latest.Drained)) {
 		return at, false, e // it may be well; only where nothing depends on it is one made in the place of a broken one
 	}
 	if l.opt.AcceptLoss { // as if it had been closed in order: what the journal has still counts
@@ -110,7 +110,7 @@ func (l *Log) recover(slots *ledger.Slots, at ledger.JournalFile, remade bool, w
 
 // refuseUnread refuses damage, and nothing that the system keeps from this process.
 func (l *Log) refuseUnread(err error) error {
-	if e := fileerr.In(l.opt.Dir, err); e != nil {
+	if e := files.ExplainIn(l.opt.Dir, err); e != nil {
 		return e
 	}
 	return ledger.RefuseUnread(l.opt.Dir, err)

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/coordd/coordd/internal/fileerr"
+	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
@@ -114,11 +114,11 @@ func (s *fileSink) discard() {
 func openFile(path string) (*reader, error) {
 	f, err := os.Open(path)
 	var missing *os.PathError
-	if errors.As(err, &missing) && errors.Is(err, os.ErrNotExist) && fileerr.In("", err) == nil {
+	if errors.As(err, &missing) && errors.Is(err, os.ErrNotExist) && files.ExplainIn("", err) == nil {
 		return nil, fmt.Errorf("snapshot %s: %w (%w)", path, storage.ErrNoSnapshot, missing.Err) // without the path again
 	}
 	if err != nil {
-		return nil, fmt.Errorf("opening a snapshot: %w", fileerr.Explain(err))
+		return nil, fmt.Errorf("opening a snapshot: %w", files.Explain(err))
 	}
 	info, err := f.Stat()
 	if err == nil && !info.Mode().IsRegular() {
@@ -149,7 +149,7 @@ func OpenFile(path string) (storage.SnapshotReader, error) {
 func newFile(path string) (*fileSink, error) {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
-		return nil, fmt.Errorf("making a snapshot: %w", fileerr.Explain(err))
+		return nil, fmt.Errorf("making a snapshot: %w", files.Explain(err))
 	}
 	return &fileSink{f: f, temp: f.Name(), path: path, room: &room{dir: filepath.Dir(path), free: disk.FreeBytes}}, nil
 }

@@ -6,7 +6,7 @@ import (
 	"io"
 	"sync"
 
-	"github.com/coordd/coordd/internal/fileerr"
+	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/pkg/raft/storage"
 )
 
@@ -54,7 +54,7 @@ var errDisk = errors.New("reading")
 // judge tells what is wrong with the content from what is wrong with the disk.
 func (r *reader) judge(err error) error {
 	if errors.Is(err, errDisk) {
-		return fmt.Errorf("snapshot %s: %w", r.path, fileerr.Explain(err))
+		return fmt.Errorf("snapshot %s: %w", r.path, files.Explain(err))
 	}
 	return damaged(r.path, err)
 }

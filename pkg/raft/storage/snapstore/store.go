@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/coordd/coordd/internal/fileerr"
+	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
@@ -55,7 +55,7 @@ func Open(opt Options) (*Store, error) {
 	s := &Store{opt: opt, room: room{dir: opt.Dir, reserve: opt.ReserveBytes, free: opt.free}}
 	s.shelf = newShelf(opt.Logger, s.eraseFile)
 	if err := s.load(); err != nil {
-		if e := fileerr.In(filepath.Dir(filepath.Clean(opt.Dir)), err); e != nil { // they belong to the user whose log is beside them
+		if e := files.ExplainIn(filepath.Dir(filepath.Clean(opt.Dir)), err); e != nil { // they belong to the user whose log is beside them
 			err = e
 		}
 		return nil, fmt.Errorf("opening the snapshots in %s: %w", opt.Dir, err)
