@@ -50,11 +50,11 @@ func oldEntries(t *testing.T) (es []raft.Entry, secret []byte) {
 		return c
 	}
 	add(raft.EntryConfig, config.Encode())
-	commands(machine.Command{Kind: machine.KindInit, Init: &machine.Init{Domain: 7}}, machine.Command{Kind: machine.KindServing, Serving: &machine.Serving{}},
-		machine.Command{Kind: machine.KindSessionOpen, Namespace: "default", Secret: hash, Open: &machine.Open{TTL: int64(time.Hour)}})
-	commands(own(machine.Command{Kind: machine.KindLockAcquire, Name: "l", Seq: 1, Acquire: &machine.Acquire{Mode: machine.Exclusive}}))
-	commands(own(machine.Command{Kind: machine.KindSeqCreate, Name: "s", Seq: 2, Create: &machine.SeqCreate{}}),
-		own(machine.Command{Kind: machine.KindSeqAlloc, Name: "s", Seq: 3, Alloc: &machine.SeqAlloc{Count: 10}}))
+	commands(machine.Command{Kind: machine.KindInit, Body: &machine.Init{Domain: 7}}, machine.Command{Kind: machine.KindServing, Body: &machine.Serving{}},
+		machine.Command{Kind: machine.KindSessionOpen, Namespace: "default", Secret: hash, Body: &machine.Open{TTL: int64(time.Hour)}})
+	commands(own(machine.Command{Kind: machine.KindLockAcquire, Name: "l", Seq: 1, Body: &machine.Acquire{Mode: machine.Exclusive}}))
+	commands(own(machine.Command{Kind: machine.KindSeqCreate, Name: "s", Seq: 2, Body: &machine.SeqCreate{}}),
+		own(machine.Command{Kind: machine.KindSeqAlloc, Name: "s", Seq: 3, Body: &machine.SeqAlloc{Count: 10}}))
 	return es, secret
 }
 

@@ -59,12 +59,12 @@ func (a *Acquire) Size() int {
 	return len(a.Value) + 10*len(a.Holding) + metadataSize(a.Metadata)
 }
 
-func (a *Acquire) fields(f *fields, flags byte) {
-	enum(f, &a.Mode)
+func (a *Acquire) fields(f fields, flags byte) fields {
+	enum(&f, &a.Mode)
 	f.int(&a.Wait)
 	f.stringMap(&a.Metadata)
 	if flags&flagExtended == 0 {
-		return
+		return f
 	}
 	f.uint(&a.Count)
 	f.uint(&a.Limit)
@@ -76,15 +76,26 @@ func (a *Acquire) fields(f *fields, flags byte) {
 	if f.reads && !a.extended() {
 		f.r.fail("an empty extension is flagged")
 	}
+	return f
 }
 
-func (a *AcquireAll) fields(f *fields) {
+func (a *AcquireAll) fields(f fields, _ byte) fields {
 	f.strings(&a.Names)
 	f.int(&a.Wait)
 	f.int(&a.Delay)
 	f.int(&a.MaxHold)
 	f.stringMap(&a.Metadata)
 	f.uints(&a.Holding)
+	return f
+}
+
+// Size estimates the bytes of variable length in a log entry.
+func (a *AcquireAll) Size() int {
+	n := a.Acquire.Size()
+	for _, name := range a.Names {
+		n += len(name) + 2
+	}
+	return n
 }
 
 func holdFields(f *fields, h *locks.Hold) {

@@ -36,12 +36,12 @@ func (t *Take) extended() bool {
 // TakeSeq is the seq of a take's acquire in its session, and the number of its ticket.
 const TakeSeq = 1
 
-func (t *Take) fields(f *fields) {
+func (t *Take) fields(f fields, _ byte) fields {
 	f.int(&t.TTL)
 	f.string(&t.Owner)
 	f.bytes(&t.Nonce)
 	f.int(&t.Remember)
-	enum(f, &t.Mode)
+	enum(&f, &t.Mode)
 	f.int(&t.Wait)
 	f.stringMap(&t.Metadata)
 	f.uint(&t.Count)
@@ -49,6 +49,23 @@ func (t *Take) fields(f *fields) {
 	f.int(&t.Delay)
 	f.int(&t.MaxHold)
 	f.bytes(&t.Value)
+	return f
+}
+
+func (t *Take) trailer(f fields, flags byte) fields {
+	f.bytes(&t.Sealed)
+	if flags&flagExtended == 0 {
+		return f
+	}
+	if f.reads {
+		t.Abandon = flags&flagAbandon != 0
+	}
+	f.uint(&t.AfterIndex)
+	f.uint(&t.Fingerprint)
+	if f.int(&t.Linger); !t.extended() {
+		f.r.fail("an empty extension is flagged")
+	}
+	return f
 }
 
 // Check returns what is wrong with a take besides its name and secret, or "". Longest is how long waits and holds may be.
@@ -134,7 +151,7 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 	if r, bad := m.badName(c); bad {
 		return r
 	}
-	t := c.Take
+	t := c.Body.(*Take)
 	if code, bad := t.Check(math.MaxInt64); bad != "" {
 		return m.fail(code, "%s", bad)
 	}
@@ -189,19 +206,19 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 // abandon answers as for a repeat, and restarts the time for which the nonce is remembered. A nonce without a record gets one that has no
 // session, so that a request which is still on its way to a gateway acquires nothing.
 func (m *Machine) abandon(c *Command, id digest, hash uint64) Reply {
-	until := after(m.now, c.Take.Remember)
+	until := after(m.now, c.Body.(*Take).Remember)
 	t, ok := m.taken.by(id)
 	if !ok {
 		in := m.space(c.Namespace)
-		if r, room := m.memory(&session{namespace: c.Namespace, in: in}, c.Take); !room {
+		if r, room := m.memory(&session{namespace: c.Namespace, in: in}, c.Body.(*Take)); !room {
 			m.tidy(in)
 			return r
 		}
-		t = &taken{id: id, hash: hash, namespace: in.name, until: until, terms: takeTerms{fingerprint: c.Take.Fingerprint, remember: c.Take.Remember}}
+		t = &taken{id: id, hash: hash, namespace: in.name, until: until, terms: takeTerms{fingerprint: c.Body.(*Take).Fingerprint, remember: c.Body.(*Take).Remember}}
 		m.addTaken(t)
 		m.due.Set(t.due())
 	}
-	r := m.takenBefore(t, hash, c.Take.Fingerprint)
+	r := m.takenBefore(t, hash, c.Body.(*Take).Fingerprint)
 	if r.Code == OK && t.until != 0 && t.until < until {
 		next := *t
 		next.until = until
@@ -221,8 +238,7 @@ func (a *Acquire) hash(c *Command) uint64 {
 	}
 	f.string(&c.Namespace)
 	f.string(&c.Name)
-	a.fields(&f, flags)
-	return commandHash(KindLockAcquire, f.b)
+	return commandHash(KindLockAcquire, a.fields(f, flags).b)
 }
 
 // memory refuses a take that is to be remembered where too many are.

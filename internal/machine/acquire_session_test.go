@@ -11,14 +11,14 @@ import (
 )
 
 func takeCommand(name string, ttl time.Duration, nonce string) Command {
-	return Command{Kind: KindLockTake, Namespace: "ns", Name: name, Secret: secretOf(name), Take: &Take{TTL: int64(ttl), Nonce: []byte(nonce),
+	return Command{Kind: KindLockTake, Namespace: "ns", Name: name, Secret: secretOf(name), Body: &Take{TTL: int64(ttl), Nonce: []byte(nonce),
 		Acquire: Acquire{Mode: Exclusive}}}
 }
 
 // remembered is a take that is remembered for a while, by an owner whose secret is sealed.
 func remembered(name, owner string, ttl, remember time.Duration) Command {
 	c := takeCommand(name, ttl, "nonce of "+owner)
-	c.Secret, c.Take.Owner, c.Take.Remember, c.Take.Sealed = secretOf(owner), owner, int64(remember), []byte("sealed by "+owner)
+	c.Secret, c.Body.(*Take).Owner, c.Body.(*Take).Remember, c.Body.(*Take).Sealed = secretOf(owner), owner, int64(remember), []byte("sealed by "+owner)
 	return c
 }
 
@@ -29,9 +29,9 @@ func (r *rig) taker(owner string, got Reply) *peer {
 
 // fromOtherNode is the same take with another secret.
 func fromOtherNode(c Command) Command {
-	t := *c.Take
+	t := *c.Body.(*Take)
 	t.Sealed = []byte("sealed by another node")
-	c.Secret, c.Take = secretOf("another node"), &t
+	c.Secret, c.Body = secretOf("another node"), &t
 	return c
 }
 
@@ -48,7 +48,7 @@ func TestATakeOpensASessionThatIsLikeAnyOther(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	c := remembered("x", "a", 10*time.Second, 0)
-	c.Take.Metadata, c.Take.MaxHold, c.Take.Value = map[string]string{"job": "1"}, int64(time.Hour), []byte("v")
+	c.Body.(*Take).Metadata, c.Body.(*Take).MaxHold, c.Body.(*Take).Value = map[string]string{"job": "1"}, int64(time.Hour), []byte("v")
 	got := r.wantTake(r.apply(c), StateGranted, 1, false, false)
 	if s := got.Session; s.TTL != int64(10*time.Second) || s.Now != int64(r.now) || s.Deadline != int64(r.now+10*time.Second) || s.HighestSeq != TakeSeq ||
 		got.Lock.Until != int64(r.now+time.Hour) || got.Take.Sealed != nil {
@@ -60,7 +60,7 @@ func TestATakeOpensASessionThatIsLikeAnyOther(t *testing.T) {
 	}
 	a, b := r.taker("a", got), r.open("b", time.Hour)
 	// The acquire that the take made, sent by itself, has the ticket's state.
-	acquire := Command{Kind: KindLockAcquire, Name: "x", Acquire: &c.Take.Acquire}
+	acquire := Command{Kind: KindLockAcquire, Name: "x", Body: &c.Body.(*Take).Acquire}
 	if again := r.want(r.apply(a.again(TakeSeq, acquire)), OK); again.Lock.Fence != 1 {
 		t.Fatalf("%+v", again.Lock)
 	}
@@ -83,10 +83,10 @@ func TestATakeThatIsRefusedLeavesNothing(t *testing.T) {
 	r.open("b", time.Hour).lock("x")
 	for code, change := range map[Code]func(c *Command){
 		CodeLocked:        func(c *Command) {},
-		CodeLimitMismatch: func(c *Command) { c.Take.Mode, c.Take.Limit = Semaphore, 2 },
+		CodeLimitMismatch: func(c *Command) { c.Body.(*Take).Mode, c.Body.(*Take).Limit = Semaphore, 2 },
 		CodeDeadline:      func(c *Command) { c.NotAfter = 1 },
 		CodeBadName:       func(c *Command) { c.Name = "" },
-		CodeTooLarge:      func(c *Command) { c.Take.Value = make([]byte, MaxValueBytes+1) },
+		CodeTooLarge:      func(c *Command) { c.Body.(*Take).Value = make([]byte, MaxValueBytes+1) },
 	} {
 		c := remembered("x", "a", time.Minute, time.Minute)
 		change(&c)
@@ -94,14 +94,14 @@ func TestATakeThatIsRefusedLeavesNothing(t *testing.T) {
 	}
 	for name, change := range map[string]func(c *Command){
 		"no secret":          func(c *Command) { c.Secret = SecretHash{} },
-		"a short ttl":        func(c *Command) { c.Take.TTL = MinTTL - 1 },
-		"a long memory":      func(c *Command) { c.Take.Remember = MaxRemember + 1 },
-		"a negative memory":  func(c *Command) { c.Take.Remember = -1 },
-		"memory of no nonce": func(c *Command) { c.Take.Nonce = nil },
-		"a long nonce":       func(c *Command) { c.Take.Nonce = make([]byte, MaxNonceBytes+1) },
-		"too much is sealed": func(c *Command) { c.Take.Sealed = make([]byte, MaxSealedBytes+1) },
-		"a long owner":       func(c *Command) { c.Take.Owner = strings.Repeat("o", MaxOwnerBytes+1) },
-		"a strange mode":     func(c *Command) { c.Take.Mode = 9 },
+		"a short ttl":        func(c *Command) { c.Body.(*Take).TTL = MinTTL - 1 },
+		"a long memory":      func(c *Command) { c.Body.(*Take).Remember = MaxRemember + 1 },
+		"a negative memory":  func(c *Command) { c.Body.(*Take).Remember = -1 },
+		"memory of no nonce": func(c *Command) { c.Body.(*Take).Nonce = nil },
+		"a long nonce":       func(c *Command) { c.Body.(*Take).Nonce = make([]byte, MaxNonceBytes+1) },
+		"too much is sealed": func(c *Command) { c.Body.(*Take).Sealed = make([]byte, MaxSealedBytes+1) },
+		"a long owner":       func(c *Command) { c.Body.(*Take).Owner = strings.Repeat("o", MaxOwnerBytes+1) },
+		"a strange mode":     func(c *Command) { c.Body.(*Take).Mode = 9 },
 	} {
 		c := remembered("free", "a", time.Minute, time.Minute)
 		change(&c)
@@ -131,12 +131,12 @@ func TestARepeatedTakeIsAnsweredByTheFirst(t *testing.T) {
 
 	for what, change := range map[string]func(c *Command){
 		"name":     func(c *Command) { c.Name = "y" },
-		"ttl":      func(c *Command) { c.Take.TTL++ },
-		"owner":    func(c *Command) { c.Take.Owner = "b" },
-		"memory":   func(c *Command) { c.Take.Remember++ },
-		"mode":     func(c *Command) { c.Take.Mode = Shared },
-		"wait":     func(c *Command) { c.Take.Wait++ },
-		"metadata": func(c *Command) { c.Take.Metadata = map[string]string{"a": "b"} },
+		"ttl":      func(c *Command) { c.Body.(*Take).TTL++ },
+		"owner":    func(c *Command) { c.Body.(*Take).Owner = "b" },
+		"memory":   func(c *Command) { c.Body.(*Take).Remember++ },
+		"mode":     func(c *Command) { c.Body.(*Take).Mode = Shared },
+		"wait":     func(c *Command) { c.Body.(*Take).Wait++ },
+		"metadata": func(c *Command) { c.Body.(*Take).Metadata = map[string]string{"a": "b"} },
 	} {
 		c := fromOtherNode(first)
 		change(&c)
@@ -148,7 +148,7 @@ func TestARepeatedTakeIsAnsweredByTheFirst(t *testing.T) {
 	other := fromOtherNode(first)
 	other.Namespace = "other"
 	r.wantTake(r.apply(other), StateGranted, 2, false, false)
-	open := openCommand("a", time.Minute, string(first.Take.Nonce))
+	open := openCommand("a", time.Minute, string(first.Body.(*Take).Nonce))
 	if got := r.want(r.apply(open), OK); got.Session.ID == a.id {
 		t.Fatal("an open is answered by a take")
 	}
@@ -175,7 +175,7 @@ func TestWhatBecameOfATakeIsRemembered(t *testing.T) {
 		b := r.open("b", time.Hour)
 		b.lock("x")
 		take := remembered("x", "a", 10*time.Second, time.Minute)
-		take.Take.Wait = NoWaitLimit
+		take.Body.(*Take).Wait = NoWaitLimit
 		a := r.taker("a", r.wantTake(r.apply(take), StateQueued, 0, false, false))
 		r.wantTake(r.apply(fromOtherNode(take)), StateQueued, 0, true, false)
 		b.release("x", 1)
@@ -210,7 +210,7 @@ func TestATakeThatWaitedInVainIsForgotten(t *testing.T) {
 		r := newRig(t)
 		r.open("b", time.Hour).lock("x")
 		take := remembered("x", "a", 10*time.Second, time.Minute)
-		take.Take.Wait = int64(5 * time.Second)
+		take.Body.(*Take).Wait = int64(5 * time.Second)
 		a := r.taker("a", r.wantTake(r.apply(take), StateQueued, 0, false, false))
 		end(r, a)
 		if r.m.taken.Len() != 0 || r.m.taken.remembered != 0 {

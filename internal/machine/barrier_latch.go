@@ -27,7 +27,7 @@ func (m *Machine) barrierWait(s *session, c *Command, hash uint64) (Reply, bool)
 	if r, bad := m.badName(c); bad {
 		return r, false
 	}
-	w := c.BarrierWait
+	w := c.Body.(*BarrierWait)
 	if bad := cmp.Or(CheckParties(w.Parties), checkWait(w.Wait)); bad != "" {
 		return m.fail(CodeBadRequest, "%s", bad), false
 	}
@@ -63,7 +63,7 @@ func (m *Machine) latchWait(s *session, c *Command, hash uint64) (Reply, bool) {
 	if r, bad := m.badName(c); bad {
 		return r, false
 	}
-	if bad := checkWait(c.LatchWait.Wait); bad != "" {
+	if bad := checkWait(c.Body.(*LatchWait).Wait); bad != "" {
 		return m.fail(CodeBadRequest, "%s", bad), false
 	}
 	key := keyOf(c.Namespace, c.Name)
@@ -71,7 +71,7 @@ func (m *Machine) latchWait(s *session, c *Command, hash uint64) (Reply, bool) {
 	switch {
 	case ok && l.Open():
 		return m.passed(), false
-	case c.LatchWait.Wait == 0:
+	case c.Body.(*LatchWait).Wait == 0:
 		return m.fail(CodeWaitTimeout, "the latch is not open"), false
 	case !ok:
 		if r, ok := m.gateRoom(s); !ok {
@@ -81,7 +81,7 @@ func (m *Machine) latchWait(s *session, c *Command, hash uint64) (Reply, bool) {
 	if r, ok := m.room(s, 1); !ok {
 		return r, false
 	}
-	before, until := m.latches.Len(), m.waitEnd(c.LatchWait.Wait)
+	before, until := m.latches.Len(), m.waitEnd(c.Body.(*LatchWait).Wait)
 	arrival, _ := m.latches.Wait(key, locks.Party{Session: s.id, Ticket: c.Seq, Since: m.now, Until: until})
 	s.in.gates += m.latches.Len() - before
 	return m.waitAt(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: key, kind: forLatch, arrival: arrival, until: until}), true
@@ -123,16 +123,16 @@ func (m *Machine) latchSet(s *session, c *Command) Reply {
 		return r
 	}
 	key := keyOf(c.Namespace, c.Name)
-	if _, ok := m.latches.Get(key); !ok && c.LatchSet.Count > 0 {
+	if _, ok := m.latches.Get(key); !ok && c.Body.(*LatchSet).Count > 0 {
 		if r, ok := m.gateRoom(s); !ok {
 			return r
 		}
 	}
 	before := m.latches.Len()
-	passed := m.latches.Set(key, c.LatchSet.Count)
+	passed := m.latches.Set(key, c.Body.(*LatchSet).Count)
 	s.in.gates += m.latches.Len() - before
 	m.pass(passed)
-	return Reply{Index: m.index, Latch: c.LatchSet.Count}
+	return Reply{Index: m.index, Latch: c.Body.(*LatchSet).Count}
 }
 
 // latchCountDown takes from a latch's count.
@@ -140,7 +140,7 @@ func (m *Machine) latchCountDown(c *Command) Reply {
 	if r, bad := m.badName(c); bad {
 		return r
 	}
-	count, passed, ok := m.latches.CountDown(keyOf(c.Namespace, c.Name), max(c.LatchCountDown.N, 1))
+	count, passed, ok := m.latches.CountDown(keyOf(c.Namespace, c.Name), max(c.Body.(*LatchCountDown).N, 1))
 	if !ok {
 		return m.fail(CodeNotFound, "nobody has set latch %q", c.Name)
 	}

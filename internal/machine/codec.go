@@ -83,80 +83,48 @@ func encode(version byte, cs []Command) ([]byte, error) {
 	}
 	f := fields{b: appendUint(append(make([]byte, 0, 96*len(cs)), version), uint64(len(cs)))}
 	for i := range cs {
-		f.parts = 0
-		if f.add(&cs[i]); f.r.err != nil {
-			return nil, fmt.Errorf("%w: command %d: %w", ErrEncode, i, f.r.err)
+		c := &cs[i]
+		switch k := &kinds[c.Kind]; {
+		case k.version == 0:
+			return nil, fmt.Errorf("%w: command %d: kind %d is not known to this version", ErrEncode, i, c.Kind)
+		case !k.body.matches(c.Body):
+			return nil, fmt.Errorf("%w: command %d of kind %d has no body or the body of another kind", ErrEncode, i, c.Kind)
 		}
-		if f.parts != cs[i].bodies() {
-			return nil, fmt.Errorf("%w: command %d of kind %d has the body of another kind", ErrEncode, i, cs[i].Kind)
+		if f.add(c); f.r.err != nil {
+			return nil, fmt.Errorf("%w: command %d: %w", ErrEncode, i, f.r.err)
 		}
 	}
 	return f.b, nil
 }
 
-// bodies is how many bodies a command has.
-func (c *Command) bodies() (n int) {
-	for _, has := range [...]bool{c.Init != nil, c.Serving != nil, c.Open != nil, c.Resume != nil, c.Acquire != nil, c.Cancel != nil,
-		c.Release != nil, c.Force != nil, c.Create != nil, c.Alloc != nil, c.Advance != nil, c.AcquireAll != nil, c.HandOver != nil,
-		c.Proclaim != nil, c.BarrierWait != nil, c.LatchSet != nil, c.LatchCountDown != nil, c.LatchWait != nil,
-		c.Confirm != nil, c.WorkerAcquire != nil, c.Worker != nil, c.AcceptClock != nil, c.WorkerConfirm != nil, c.Timestamps != nil, c.Resize != nil, c.Take != nil,
-		c.Done != nil, c.Unmark != nil} {
-		if has {
-			n++
-		}
-	}
-	return n
+// extensible is a body that gained fields after the first version of its kind.
+type extensible interface {
+	// extended reports whether the body uses any of those fields.
+	extended() bool
+}
+
+// trailed is a body with fields that the command's hash does not cover. They are encoded last.
+type trailed interface {
+	trailer(f fields, flags byte) fields
 }
 
 // versionOf returns the lowest version that knows a command.
 func versionOf(c *Command) byte {
-	switch c.Kind {
-	case KindSessionGuest:
-		return OnceVersion
-	case KindLockDone, KindLockUnmark:
-		return 6
-	case KindLockTake:
-		if c.extended() {
-			return OnceVersion
-		}
-		return 5
-	case KindLockResize:
-		return 4
-	case KindSeqReserve, KindSeqConfirm, KindWorkerAcquire, KindWorkerExtend, KindWorkerRelease, KindWorkerAcceptClock, KindWorkerConfirm, KindTimestampWindow:
-		if c.extended() {
-			return OnceVersion
-		}
-		return 3
-	case KindSeqCreate, KindSeqAlloc:
-		if c.extended() {
-			return 3
-		}
-	case KindLockAcquireAll, KindLockHandOver, KindElectionProclaim, KindBarrierWait, KindLatchSet, KindLatchCountDown, KindLatchWait:
-		return 2
-	case KindLockAcquire:
-		if a := c.Acquire; a != nil && (a.Mode == Shared || a.Mode == Semaphore || a.extended()) {
-			return 2
-		}
+	k := &kinds[c.Kind]
+	if c.extended() {
+		return k.extension
 	}
-	return 1
+	// Version 1 has the mode field, but only exclusive locks.
+	if a := As[*Acquire](c.Body); a != nil && (a.Mode == Shared || a.Mode == Semaphore) {
+		return max(k.version, k.extension)
+	}
+	return max(k.version, 1)
 }
 
 // extended reports whether a command has what the first version of its kind doesn't know.
 func (c *Command) extended() bool {
-	switch c.Kind {
-	case KindLockAcquire:
-		return c.Acquire != nil && c.Acquire.extended()
-	case KindLockTake:
-		return c.Take != nil && c.Take.extended()
-	case KindSeqCreate:
-		return c.Create != nil && c.Create.Dense
-	case KindSeqAlloc:
-		return c.Alloc != nil && (c.Alloc.Purpose != ForNumbers || c.Alloc.Make)
-	case KindWorkerAcquire, KindWorkerRelease:
-		hint := c.workerHint()
-		return hint != nil && *hint != 0
-	}
-	return false
+	k := &kinds[c.Kind]
+	return k.extension != 0 && k.body.matches(c.Body) && c.Body.(extensible).extended()
 }
 
 // Version returns the lowest version that knows a command.
@@ -174,8 +142,8 @@ func DecodeCommands(data []byte) ([]Command, error) {
 // decodeCommands also returns the version, and the hash of each command that can come again under one seq. The lists
 // that it returns take the place of the given empty ones, if these have room; the most frequent bodies go to
 // lists too, if there are any.
-func decodeCommands(data []byte, cs []Command, hashes []uint64, in *bodies) (byte, []Command, []uint64, error) {
-	f := fields{reads: true, r: reader{data: data, bodies: in}}
+func decodeCommands(data []byte, cs []Command, hashes []uint64, pool *bodyPool) (byte, []Command, []uint64, error) {
+	f := fields{reads: true, r: reader{data: data, bodies: pool}}
 	r := &f.r
 	r.version = r.byte()
 	if v := r.version; r.err == nil && (v < 1 || v > CommandVersion) {
@@ -202,24 +170,25 @@ func decodeCommands(data []byte, cs []Command, hashes []uint64, in *bodies) (byt
 	return r.version, cs, hashes, r.done()
 }
 
-// bodies are those of the commands of one entry, of the kinds that nearly all commands have.
-type bodies struct {
+// bodyPool holds the acquire and release bodies of one entry. Nearly all commands have one of these,
+// so the machine reuses their memory. A nil pool allocates each body.
+type bodyPool struct {
 	acquires []Acquire
 	releases []Release
 }
 
-func (b *bodies) acquire() *Acquire {
-	if b == nil {
+func (p *bodyPool) acquire() Body {
+	if p == nil {
 		return new(Acquire)
 	}
-	return placeFor(&b.acquires)
+	return placeFor(&p.acquires)
 }
 
-func (b *bodies) release() *Release {
-	if b == nil {
+func (p *bodyPool) release() Body {
+	if p == nil {
 		return new(Release)
 	}
-	return placeFor(&b.releases)
+	return placeFor(&p.releases)
 }
 
 // placeFor returns a place for one more element. Those that were given out before stay where they are.
@@ -243,7 +212,7 @@ func (f *fields) add(c *Command) {
 	if c.extended() {
 		flags |= flagExtended
 	}
-	if c.Take != nil && c.Take.Abandon {
+	if t := As[*Take](c.Body); t != nil && t.Abandon {
 		flags |= flagAbandon
 	}
 	f.b = append(f.b, byte(c.Kind), flags)
@@ -256,30 +225,28 @@ func (f *fields) add(c *Command) {
 	f.string(&c.Namespace)
 	f.string(&c.Name)
 	c.fields(f, flags)
-	c.rest(f, flags)
+	c.trailer(f, flags)
 }
 
-// rest is what a body has that is not compared.
-func (c *Command) rest(f *fields, flags byte) {
-	if hint := c.workerHint(); hint != nil && flags&flagExtended != 0 {
-		if f.int(hint); *hint == 0 {
-			f.r.fail("an empty extension is flagged")
-		}
-	}
-	t := c.Take
-	if t == nil {
+// fields encodes or decodes the part of the body that the hash covers.
+func (c *Command) fields(f *fields, flags byte) {
+	k := &kinds[c.Kind]
+	if k.version == 0 {
+		f.r.fail(fmt.Sprintf("command kind %d is not known to this version", c.Kind))
 		return
 	}
-	f.bytes(&t.Sealed)
-	if flags&flagExtended != 0 {
-		if f.reads {
-			t.Abandon = flags&flagAbandon != 0
-		}
-		f.uint(&t.AfterIndex)
-		f.uint(&t.Fingerprint)
-		if f.int(&t.Linger); !t.extended() {
-			f.r.fail("an empty extension is flagged")
-		}
+	if f.reads {
+		c.Body = k.body.new(f.r.bodies)
+	}
+	if c.Body != nil {
+		*f = c.Body.fields(*f, flags)
+	}
+}
+
+// trailer encodes or decodes the rest of the body.
+func (c *Command) trailer(f *fields, flags byte) {
+	if b, ok := c.Body.(trailed); ok {
+		*f = b.trailer(*f, flags)
 	}
 }
 
@@ -302,8 +269,7 @@ func (f *fields) command(c *Command) uint64 {
 	c.Kind = Kind(r.byte())
 	flags := r.byte()
 	known := byte(flagSecret | flagEnvelope)
-	if c.Kind == KindLockAcquire && r.version >= 2 || (c.Kind == KindSeqCreate || c.Kind == KindSeqAlloc) && r.version >= 3 ||
-		(c.Kind == KindLockTake || c.Kind == KindWorkerAcquire || c.Kind == KindWorkerRelease) && r.version >= OnceVersion {
+	if since := kinds[c.Kind].extension; since != 0 && r.version >= since {
 		known |= flagExtended
 	}
 	if c.Kind == KindLockTake && flags&known&flagExtended != 0 {
@@ -328,7 +294,7 @@ func (f *fields) command(c *Command) uint64 {
 	c.Name = r.string()
 	c.fields(f, flags)
 	compared = compared[:len(compared)-len(r.data)]
-	c.rest(f, flags)
+	c.trailer(f, flags)
 	if r.err == nil && r.version < versionOf(c) {
 		r.fail(fmt.Sprintf("a command that needs version %d in an entry of version %d", versionOf(c), r.version))
 	}

@@ -30,32 +30,62 @@ func emptyCommands() (cs []Command) {
 
 // written leaves out of a command what its kind has no place for.
 func (c *Command) written() {
-	if a := c.AcquireAll; a != nil {
+	if a := As[*AcquireAll](c.Body); a != nil {
 		a.Acquire = Acquire{Wait: a.Wait, Delay: a.Delay, MaxHold: a.MaxHold, Metadata: a.Metadata, Holding: a.Holding}
 	}
-	if a := c.Take; a != nil {
+	if a := As[*Take](c.Body); a != nil {
 		a.Reentrant, a.Holding = false, nil
 	}
 	if c.Kind == KindWorkerExtend {
-		c.Worker.UnusedFrom = 0
+		c.Body.(*WorkerLease).UnusedFrom = 0
 	}
-	if a := c.Alloc; a != nil {
+	if a := As[*SeqAlloc](c.Body); a != nil {
 		a.Purpose %= ForUUID7s + 1
 	}
 }
 
 // anyCommand draws a command of any kind with any values.
 func anyCommand(t *rapid.T) Command {
-	c, empty := rapid.Make[Command]().Draw(t, "command"), rapid.SampledFrom(emptyCommands()).Draw(t, "kind")
-	to, from := reflect.ValueOf(&c).Elem(), reflect.ValueOf(empty)
-	for i := range to.NumField() { // of the bodies that of its kind alone
-		if body := to.Field(i); body.Kind() == reflect.Pointer && (body.IsNil() || from.Field(i).IsNil()) {
-			body.Set(from.Field(i))
-		}
-	}
-	c.Kind = empty.Kind
+	c := rapid.SampledFrom(emptyCommands()).Draw(t, "kind")
+	drawInto(t, reflect.ValueOf(&c).Elem())
 	c.written()
 	return c
+}
+
+// drawInto draws every field of a command but its kind, and keeps the type of its body.
+func drawInto(t *rapid.T, v reflect.Value) {
+	switch p := v.Addr().Interface().(type) {
+	case *Kind:
+	case *Body:
+		if *p != nil {
+			drawInto(t, reflect.ValueOf(*p).Elem())
+		}
+	case *SecretHash:
+		*p = rapid.Make[SecretHash]().Draw(t, "secret")
+	case *map[string]string:
+		*p = rapid.MapOf(rapid.String(), rapid.String()).Draw(t, "map")
+	default:
+		switch v.Kind() {
+		case reflect.Struct:
+			for i := range v.NumField() {
+				drawInto(t, v.Field(i))
+			}
+		case reflect.Slice:
+			n := rapid.IntRange(0, 20).Draw(t, "length")
+			v.Set(reflect.MakeSlice(v.Type(), n, n))
+			for i := range n {
+				drawInto(t, v.Index(i))
+			}
+		case reflect.String:
+			v.SetString(rapid.String().Draw(t, "string"))
+		case reflect.Bool:
+			v.SetBool(rapid.Bool().Draw(t, "bool"))
+		case reflect.Int64:
+			v.SetInt(rapid.Int64().Draw(t, "int"))
+		default:
+			v.SetUint(rapid.Uint64Max(math.MaxUint64>>(64-v.Type().Bits())).Draw(t, "uint"))
+		}
+	}
 }
 
 func TestCommandsRoundTrip(t *testing.T) {
@@ -97,15 +127,15 @@ func TestCommandHashTellsCommandsApart(t *testing.T) {
 	cs := []Command{want{count: 1}.of("x"), want{limit: 1}.of("x"), want{mode: Shared}.of("x"), want{reentrant: true}.of("x"), want{holding: []uint64{1}}.of("x"),
 		want{value: "v"}.of("x"), want{delay: 1}.of("x"), want{maxHold: 1}.of("x"), allCommand(0, "x"), barrierCommand("x", 1, 0), latchSetCommand("x", 1),
 		countDownCommand("x", 1), latchWaitCommand("x", 1), handOverCommand("x", 1, 2), proclaimCommand("x", 1, "v"), acquireCommand("x", 0), acquireCommand("x", 1), acquireCommand("y", 0), releaseCommand("x", 1), cancelCommand("x", 1),
-		{Kind: KindLockAcquire, Namespace: "n", Name: "x", Acquire: &Acquire{Mode: Exclusive}},
-		{Kind: KindLockAcquire, Name: "x", Acquire: &Acquire{Mode: Exclusive, Metadata: map[string]string{"a": "b"}}},
+		{Kind: KindLockAcquire, Namespace: "n", Name: "x", Body: &Acquire{Mode: Exclusive}},
+		{Kind: KindLockAcquire, Name: "x", Body: &Acquire{Mode: Exclusive, Metadata: map[string]string{"a": "b"}}},
 		{Kind: KindSeqDelete, Name: "x"}, {Kind: KindSessionClose, Name: "x"}, createCommand("x", SeqCreate{}), createCommand("x", SeqCreate{Dense: true}),
-		allocCommand("x", 1, 0), allocFor(ForUUIDs, "x", 1), allocFor(ForUUID7s, "x", 1), {Kind: KindSeqAlloc, Name: "x", Alloc: &SeqAlloc{Count: 1, Make: true}},
+		allocCommand("x", 1, 0), allocFor(ForUUIDs, "x", 1), allocFor(ForUUID7s, "x", 1), {Kind: KindSeqAlloc, Name: "x", Body: &SeqAlloc{Count: 1, Make: true}},
 		reserveCommand("x"), confirmCommand("x", NumberReply{Number: 1, Fence: 1}, false), confirmCommand("x", NumberReply{Number: 1, Fence: 1}, true),
 		confirmCommand("x", NumberReply{Number: 1, Fence: 2}, false), confirmCommand("x", NumberReply{Number: 2, Fence: 1}, false),
-		{Kind: KindWorkerAcquire, Name: "x", WorkerAcquire: &WorkerAcquire{Workers: 1}}, {Kind: KindWorkerAcquire, Name: "x", WorkerAcquire: &WorkerAcquire{Window: 1}},
-		{Kind: KindWorkerExtend, Name: "x", Worker: &WorkerLease{Lease: 1}}, {Kind: KindWorkerRelease, Name: "x", Worker: &WorkerLease{Lease: 1}},
-		{Kind: KindWorkerExtend, Name: "x", Worker: &WorkerLease{Worker: 1}}, takeCommand("x", 1, ""), takeCommand("y", 1, ""), takeCommand("x", 2, ""), takeCommand("x", 1, "n")}
+		{Kind: KindWorkerAcquire, Name: "x", Body: &WorkerAcquire{Workers: 1}}, {Kind: KindWorkerAcquire, Name: "x", Body: &WorkerAcquire{Window: 1}},
+		{Kind: KindWorkerExtend, Name: "x", Body: &WorkerLease{Lease: 1}}, {Kind: KindWorkerRelease, Name: "x", Body: &WorkerLease{Lease: 1}},
+		{Kind: KindWorkerExtend, Name: "x", Body: &WorkerLease{Worker: 1}}, takeCommand("x", 1, ""), takeCommand("y", 1, ""), takeCommand("x", 2, ""), takeCommand("x", 1, "n")}
 	data, err := EncodeCommands(cs)
 	if err != nil {
 		t.Fatal(err)
@@ -125,9 +155,9 @@ func TestEncodeRefusesWrongBodies(t *testing.T) {
 	for name, cs := range map[string][]Command{
 		"nothing":      nil,
 		"no body":      {{Kind: KindLockAcquire}},
-		"another body": {{Kind: KindLockAcquire, Release: &Release{}}},
-		"two bodies":   {{Kind: KindLockAcquire, Acquire: &Acquire{}, Release: &Release{}}},
-		"needless":     {{Kind: KindTick, Release: &Release{}}},
+		"another body": {{Kind: KindLockAcquire, Body: &Release{}}},
+		"nil pointer":  {{Kind: KindLockAcquire, Body: (*Acquire)(nil)}},
+		"needless":     {{Kind: KindTick, Body: &Release{}}},
 		"unknown kind": {{Kind: 99}},
 	} {
 		if _, err := EncodeCommands(cs); !errors.Is(err, ErrEncode) {
@@ -138,7 +168,7 @@ func TestEncodeRefusesWrongBodies(t *testing.T) {
 
 func TestDecodeRefusesEverythingButTheOneEncoding(t *testing.T) {
 	t.Parallel()
-	good, err := EncodeCommands([]Command{{Kind: KindSessionOpen, Namespace: "n", Open: &Open{TTL: 5, Metadata: map[string]string{"a": "1", "b": "2"}}}})
+	good, err := EncodeCommands([]Command{{Kind: KindSessionOpen, Namespace: "n", Body: &Open{TTL: 5, Metadata: map[string]string{"a": "1", "b": "2"}}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -198,23 +228,23 @@ func TestCommandsHaveTheBytesThatTheyAlwaysHad(t *testing.T) {
 	}{
 		{[]Command{{Kind: KindTick}}, "\x01\x01\x02\x00\x00\x00"},
 		{[]Command{{Kind: KindLockAcquire, Namespace: "ns", Name: "x", Session: 5, Generation: 1, Seq: 300, Ack: 299, EventsSeen: 2, NotAfter: 10,
-			Secret: SecretHash{1, 15: 2}, Acquire: &Acquire{Mode: Exclusive, Wait: -1, Metadata: map[string]string{"k": "v"}}}},
+			Secret: SecretHash{1, 15: 2}, Body: &Acquire{Mode: Exclusive, Wait: -1, Metadata: map[string]string{"k": "v"}}}},
 			"\x01\x01\x14\x03\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x02\x05\x01\xac\x02\xab\x02\x02\x14\x02ns\x01x\x01\x01\x01\x01k\x01v"},
-		{[]Command{{Kind: KindSeqCreate, Name: "s", Create: &SeqCreate{Min: -1, Max: 9, Step: 2, Start: 3, HasMin: true, Strict: true, MaxRange: 64}},
+		{[]Command{{Kind: KindSeqCreate, Name: "s", Body: &SeqCreate{Min: -1, Max: 9, Step: 2, Start: 3, HasMin: true, Strict: true, MaxRange: 64}},
 			{Kind: KindSeqDelete, Name: "s"}},
 			"\x01\x02\x1e\x00\x00\x01s\x01\x12\x04\x06\x01\x00\x00\x00\x01\x80\x01!\x00\x00\x01s"},
-		{[]Command{{Kind: KindSeqAlloc, Name: "s", Alloc: &SeqAlloc{Count: 3}}}, "\x01\x01\x1f\x00\x00\x01s\x06\x00"},
-		{[]Command{allocFor(ForUUID7s, V7Name, 3), {Kind: KindSeqAlloc, Name: "s", Alloc: &SeqAlloc{Count: 3, Purpose: ForUUIDs, Make: true}},
+		{[]Command{{Kind: KindSeqAlloc, Name: "s", Body: &SeqAlloc{Count: 3}}}, "\x01\x01\x1f\x00\x00\x01s\x06\x00"},
+		{[]Command{allocFor(ForUUID7s, V7Name, 3), {Kind: KindSeqAlloc, Name: "s", Body: &SeqAlloc{Count: 3, Purpose: ForUUIDs, Make: true}},
 			createCommand("s", SeqCreate{Dense: true}), reserveCommand("s"), confirmCommand("s", NumberReply{Number: -1, Fence: 300}, true)},
 			"\x03\x05\x1f\x04\x00\x05uuid7\x06\x00\x02\x1f\x04\x00\x01s\x06\x00\x81\x1e\x04\x00\x01s\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x01" +
 				"\"\x00\x00\x01s#\x00\x00\x01s\x01\xac\x02\x01"},
-		{[]Command{{Kind: KindWorkerAcquire, Name: "p", WorkerAcquire: &WorkerAcquire{Workers: 64, Window: 5}},
-			{Kind: KindWorkerExtend, Name: "p", Worker: &WorkerLease{Worker: 3, Lease: 300}}, {Kind: KindWorkerRelease, Name: "p", Worker: &WorkerLease{Worker: 3, Lease: 300}},
-			{Kind: KindWorkerAcceptClock, AcceptClock: &AcceptClock{Clock: -1}}, {Kind: KindWorkerConfirm, Name: "p", WorkerConfirm: &WorkerConfirm{Floor: 1}},
-			{Kind: KindTimestampWindow, Timestamps: &TimestampWindow{Hi: 1}}},
+		{[]Command{{Kind: KindWorkerAcquire, Name: "p", Body: &WorkerAcquire{Workers: 64, Window: 5}},
+			{Kind: KindWorkerExtend, Name: "p", Body: &WorkerLease{Worker: 3, Lease: 300}}, {Kind: KindWorkerRelease, Name: "p", Body: &WorkerLease{Worker: 3, Lease: 300}},
+			{Kind: KindWorkerAcceptClock, Body: &AcceptClock{Clock: -1}}, {Kind: KindWorkerConfirm, Name: "p", Body: &WorkerConfirm{Floor: 1}},
+			{Kind: KindTimestampWindow, Body: &TimestampWindow{Hi: 1}}},
 			"\x03\x062\x00\x00\x01p@\n3\x00\x00\x01p\x03\xac\x024\x00\x00\x01p\x03\xac\x025\x00\x00\x00\x016\x00\x00\x01p\x027\x00\x00\x00\x02"},
 		{[]Command{resizeCommand("s", 300)}, "\x04\x01\x1b\x00\x00\x01s\xac\x02"},
-		{[]Command{{Kind: KindLockTake, Namespace: "ns", Name: "s", NotAfter: 1, Secret: SecretHash{1, 15: 2}, Take: &Take{TTL: 5, Owner: "o", Nonce: []byte("n"), Remember: 6,
+		{[]Command{{Kind: KindLockTake, Namespace: "ns", Name: "s", NotAfter: 1, Secret: SecretHash{1, 15: 2}, Body: &Take{TTL: 5, Owner: "o", Nonce: []byte("n"), Remember: 6,
 			Sealed: []byte("sealed"), Acquire: Acquire{Mode: Semaphore, Wait: -1, Metadata: map[string]string{"k": "v"}, Count: 2, Limit: 300, Delay: 7, MaxHold: 8, Value: []byte("w")}}}},
 			"\x05\x01\x1c\x03\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x02\x02ns\x01s\n\x01o\x01n\f" +
 				"\x03\x01\x01\x01k\x01v\x02\xac\x02\x0e\x10\x01w\x06sealed"},
@@ -234,7 +264,7 @@ func TestOlderMembersAreNotSentWhatTheyDoNotKnow(t *testing.T) {
 			allCommand(0, "x"), handOverCommand("x", 1, 2), proclaimCommand("x", 1, ""), barrierCommand("x", 2, 0), latchSetCommand("x", 1),
 			countDownCommand("x", 1), latchWaitCommand("x", 0)},
 		3: {createCommand("x", SeqCreate{Dense: true}), allocFor(ForUUIDs, "x", 1), allocFor(ForUUID7s, V7Name, 1),
-			{Kind: KindSeqAlloc, Name: "x", Alloc: &SeqAlloc{Count: 1, Make: true}}, reserveCommand("x"), confirmCommand("x", NumberReply{}, false),
+			{Kind: KindSeqAlloc, Name: "x", Body: &SeqAlloc{Count: 1, Make: true}}, reserveCommand("x"), confirmCommand("x", NumberReply{}, false),
 			workerCommand("x", 0, 0), extendCommand("x", 0, 0), releaseWorkerCommand("x", 0, 0), acceptCommand(0), confirmPoolCommand("x", 0), windowCommand(0)},
 		4: {resizeCommand("x", 2)},
 		5: {takeCommand("x", 1, "")},
@@ -269,7 +299,7 @@ func TestOlderMembersAreNotSentWhatTheyDoNotKnow(t *testing.T) {
 // fill sets all that a value has: texts of n bytes, and the largest numbers.
 func fill(v reflect.Value, n int) {
 	switch text := strings.Repeat("t", n); v.Kind() {
-	case reflect.Pointer:
+	case reflect.Pointer, reflect.Interface:
 		if !v.IsNil() {
 			fill(v.Elem(), n)
 		}

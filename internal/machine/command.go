@@ -1,61 +1,10 @@
 package machine
 
-// Kind says what a command does.
-type Kind uint8
-
-// The kinds of commands. A number is never used again for something else.
-const (
-	KindInit       Kind = 1 // first command of a cluster: its ID domain; later ones change nothing
-	KindTick       Kind = 2 // lets time pass; everything due ends
-	KindServing    Kind = 3 // the leader can be reached: sessions get their grace, expiry goes on
-	KindNotServing Kind = 4 // the leader lost NATS: expiry stops
-
-	KindSessionOpen      Kind = 10
-	KindSessionKeepalive Kind = 11
-	KindSessionResume    Kind = 12
-	KindSessionClose     Kind = 13
-	KindSessionGuest     Kind = 14 // allocates a guest seq
-
-	KindLockAcquire      Kind = 20
-	KindLockCancel       Kind = 21
-	KindLockRelease      Kind = 22
-	KindLockForceRelease Kind = 23
-	KindLockAcquireAll   Kind = 24 // Name is empty: the names are in AcquireAll
-	KindLockHandOver     Kind = 25
-	KindElectionProclaim Kind = 26
-	KindLockResize       Kind = 27 // of a semaphore
-	KindLockTake         Kind = 28 // opens a session too
-
-	KindSeqCreate  Kind = 30
-	KindSeqAlloc   Kind = 31
-	KindSeqAdvance Kind = 32
-	KindSeqDelete  Kind = 33
-
-	KindSeqReserve Kind = 34 // of a dense sequence
-	KindSeqConfirm Kind = 35
-
-	KindBarrierWait    Kind = 40
-	KindLatchSet       Kind = 41
-	KindLatchCountDown Kind = 42
-	KindLatchWait      Kind = 43
-
-	KindWorkerAcquire     Kind = 50
-	KindWorkerExtend      Kind = 51
-	KindWorkerRelease     Kind = 52
-	KindWorkerAcceptClock Kind = 53 // an operator's
-	KindWorkerConfirm     Kind = 54 // an operator's
-	KindTimestampWindow   Kind = 55 // the leader's
-
-	KindLockDone   Kind = 60 // a release that leaves a mark
-	KindLockUnmark Kind = 61
-)
-
 // SecretHash is the first 16 bytes of SHA-256 over a session's secret. The secret itself is never in the
 // log, a snapshot or a reply cache.
 type SecretHash [16]byte
 
-// Command is one replicated operation. Which of the bodies is used follows from Kind; a kind without a
-// body of its own uses none. All durations and instants are nanoseconds of cluster time.
+// Command is one replicated operation. All durations and instants are nanoseconds of cluster time.
 type Command struct {
 	Kind      Kind
 	Namespace string
@@ -72,37 +21,29 @@ type Command struct {
 	NotAfter   int64  // 0: none
 	EventsSeen uint64
 
-	Init    *Init
-	Serving *Serving
-	Open    *Open
-	Resume  *Resume
-	Acquire *Acquire
-	Take    *Take
-	Cancel  *Cancel
-	Release *Release
-	Done    *Done
-	Unmark  *Unmark
+	Body Body // of the type that the kinds table names for Kind; nil for a kind without a body
+}
 
-	AcquireAll     *AcquireAll
-	HandOver       *HandOver
-	Proclaim       *Proclaim
-	Resize         *LockResize
-	BarrierWait    *BarrierWait
-	LatchSet       *LatchSet
-	LatchCountDown *LatchCountDown
-	LatchWait      *LatchWait
+// Body holds the arguments of a command. It is a pointer to a struct of this package.
+type Body interface {
+	// fields encodes or decodes the fields that the command's hash covers. The codec is passed and
+	// returned by value because a pointer would escape through the interface and cost an allocation.
+	fields(f fields, flags byte) fields
+}
 
-	Force   *Force
-	Create  *SeqCreate
-	Alloc   *SeqAlloc
-	Advance *SeqAdvance
-	Confirm *SeqConfirm
+// As returns b as a B, or nil if b is nil or has another type.
+func As[B Body](b Body) B {
+	body, _ := b.(B)
+	return body
+}
 
-	WorkerAcquire *WorkerAcquire
-	Worker        *WorkerLease // extend, release
-	AcceptClock   *AcceptClock
-	WorkerConfirm *WorkerConfirm
-	Timestamps    *TimestampWindow
+// Size estimates the bytes that a command occupies in a log entry.
+func (c *Command) Size() int {
+	n := 96 + len(c.Namespace) + len(c.Name)
+	if b, ok := c.Body.(interface{ Size() int }); ok {
+		n += b.Size()
+	}
+	return n
 }
 
 // Init carries what the first leader drew at random.

@@ -1,110 +1,151 @@
 package machine
 
-import "fmt"
-
-// fields are those of a command's body. Its flags say what it has that the first version of its kind doesn't know.
-func (c *Command) fields(f *fields, flags byte) {
-	switch c.Kind {
-	case KindTick, KindNotServing, KindSessionKeepalive, KindSessionClose, KindSessionGuest, KindSeqDelete, KindSeqReserve:
-	case KindInit:
-		f.domain(&part(f, &c.Init).Domain)
-	case KindServing:
-		f.int(&part(f, &c.Serving).ElectionTimeout)
-	case KindSessionOpen:
-		o := part(f, &c.Open)
-		f.int(&o.TTL)
-		f.string(&o.Owner)
-		f.stringMap(&o.Metadata)
-		f.bytes(&o.Nonce)
-	case KindSessionResume:
-		f.bytes(&part(f, &c.Resume).Nonce)
-	case KindLockAcquire:
-		if f.reads {
-			c.Acquire = f.r.bodies.acquire()
-		}
-		part(f, &c.Acquire).fields(f, flags)
-	case KindLockAcquireAll:
-		part(f, &c.AcquireAll).fields(f)
-	case KindLockTake:
-		part(f, &c.Take).fields(f)
-	case KindLockHandOver:
-		h := part(f, &c.HandOver)
-		f.uint(&h.Fence)
-		f.uint(&h.To)
-	case KindElectionProclaim:
-		p := part(f, &c.Proclaim)
-		f.uint(&p.Fence)
-		f.bytes(&p.Value)
-	case KindLockResize:
-		f.uint(&part(f, &c.Resize).Limit)
-	case KindLockCancel:
-		f.uint(&part(f, &c.Cancel).Ticket)
-	case KindLockRelease:
-		if f.reads {
-			c.Release = f.r.bodies.release()
-		}
-		f.uint(&part(f, &c.Release).Fence)
-	case KindLockDone:
-		d := part(f, &c.Done)
-		f.uint(&d.Fence)
-		f.string(&d.Key)
-		f.int(&d.Keep)
-	case KindLockUnmark:
-		f.string(&part(f, &c.Unmark).Key)
-	case KindLockForceRelease:
-		r := part(f, &c.Force)
-		f.uint(&r.Fence)
-		f.string(&r.Reason)
-		f.bool(&r.Now)
-	case KindBarrierWait:
-		w := part(f, &c.BarrierWait)
-		f.uint(&w.Parties)
-		f.int(&w.Wait)
-	case KindLatchSet:
-		f.uint(&part(f, &c.LatchSet).Count)
-	case KindLatchCountDown:
-		f.uint(&part(f, &c.LatchCountDown).N)
-	case KindLatchWait:
-		f.int(&part(f, &c.LatchWait).Wait)
-	default:
-		c.idFields(f, flags)
-	}
+func (b *Init) fields(f fields, _ byte) fields {
+	f.domain(&b.Domain)
+	return f
 }
 
-// idFields are those of the commands about IDs.
-func (c *Command) idFields(f *fields, flags byte) {
-	switch c.Kind {
-	case KindSeqCreate:
-		part(f, &c.Create).fields(f, flags)
-	case KindSeqAlloc:
-		part(f, &c.Alloc).fields(f, flags)
-	case KindSeqAdvance:
-		f.int(&part(f, &c.Advance).To)
-	case KindSeqConfirm:
-		n := part(f, &c.Confirm)
-		f.int(&n.Number)
-		f.uint(&n.Fence)
-		f.bool(&n.GiveBack)
-	case KindWorkerAcquire:
-		w := part(f, &c.WorkerAcquire)
-		f.uint32(&w.Workers)
-		f.int(&w.Window)
-	case KindWorkerExtend, KindWorkerRelease:
-		w := part(f, &c.Worker)
-		f.uint32(&w.Worker)
-		f.uint(&w.Lease)
-	case KindWorkerAcceptClock:
-		f.int(&part(f, &c.AcceptClock).Clock)
-	case KindWorkerConfirm:
-		f.int(&part(f, &c.WorkerConfirm).Floor)
-	case KindTimestampWindow:
-		f.int(&part(f, &c.Timestamps).Hi)
-	default:
-		f.r.fail(fmt.Sprintf("command kind %d is not known to this version", c.Kind))
-	}
+func (b *Serving) fields(f fields, _ byte) fields {
+	f.int(&b.ElectionTimeout)
+	return f
 }
 
-func (q *SeqCreate) fields(f *fields, flags byte) {
+func (o *Open) fields(f fields, _ byte) fields {
+	f.int(&o.TTL)
+	f.string(&o.Owner)
+	f.stringMap(&o.Metadata)
+	f.bytes(&o.Nonce)
+	return f
+}
+
+func (b *Resume) fields(f fields, _ byte) fields {
+	f.bytes(&b.Nonce)
+	return f
+}
+
+func (b *HandOver) fields(f fields, _ byte) fields {
+	f.uint(&b.Fence)
+	f.uint(&b.To)
+	return f
+}
+
+func (b *Proclaim) fields(f fields, _ byte) fields {
+	f.uint(&b.Fence)
+	f.bytes(&b.Value)
+	return f
+}
+
+func (b *LockResize) fields(f fields, _ byte) fields {
+	f.uint(&b.Limit)
+	return f
+}
+
+func (b *Cancel) fields(f fields, _ byte) fields {
+	f.uint(&b.Ticket)
+	return f
+}
+
+func (b *Release) fields(f fields, _ byte) fields {
+	f.uint(&b.Fence)
+	return f
+}
+
+func (b *Done) fields(f fields, _ byte) fields {
+	f.uint(&b.Fence)
+	f.string(&b.Key)
+	f.int(&b.Keep)
+	return f
+}
+
+func (b *Unmark) fields(f fields, _ byte) fields {
+	f.string(&b.Key)
+	return f
+}
+
+func (b *Force) fields(f fields, _ byte) fields {
+	f.uint(&b.Fence)
+	f.string(&b.Reason)
+	f.bool(&b.Now)
+	return f
+}
+
+func (b *BarrierWait) fields(f fields, _ byte) fields {
+	f.uint(&b.Parties)
+	f.int(&b.Wait)
+	return f
+}
+
+func (b *LatchSet) fields(f fields, _ byte) fields {
+	f.uint(&b.Count)
+	return f
+}
+
+func (b *LatchCountDown) fields(f fields, _ byte) fields {
+	f.uint(&b.N)
+	return f
+}
+
+func (b *LatchWait) fields(f fields, _ byte) fields {
+	f.int(&b.Wait)
+	return f
+}
+
+func (b *SeqAdvance) fields(f fields, _ byte) fields {
+	f.int(&b.To)
+	return f
+}
+
+func (b *SeqConfirm) fields(f fields, _ byte) fields {
+	f.int(&b.Number)
+	f.uint(&b.Fence)
+	f.bool(&b.GiveBack)
+	return f
+}
+
+func (b *WorkerAcquire) fields(f fields, _ byte) fields {
+	f.uint32(&b.Workers)
+	f.int(&b.Window)
+	return f
+}
+
+func (b *WorkerLease) fields(f fields, _ byte) fields {
+	f.uint32(&b.Worker)
+	f.uint(&b.Lease)
+	return f
+}
+
+func (b *AcceptClock) fields(f fields, _ byte) fields {
+	f.int(&b.Clock)
+	return f
+}
+
+func (b *WorkerConfirm) fields(f fields, _ byte) fields {
+	f.int(&b.Floor)
+	return f
+}
+
+func (b *TimestampWindow) fields(f fields, _ byte) fields {
+	f.int(&b.Hi)
+	return f
+}
+
+// Size estimates the bytes of variable length in a log entry.
+func (b *Proclaim) Size() int { return len(b.Value) }
+
+// Size estimates the bytes of variable length in a log entry.
+func (b *Done) Size() int { return len(b.Key) }
+
+// Size estimates the bytes of variable length in a log entry.
+func (b *Unmark) Size() int { return len(b.Key) }
+
+// Size estimates the bytes of variable length in a log entry.
+func (b *Force) Size() int { return len(b.Reason) }
+
+func (q *SeqCreate) extended() bool { return q.Dense }
+
+func (a *SeqAlloc) extended() bool { return a.Purpose != ForNumbers || a.Make }
+
+func (q *SeqCreate) fields(f fields, flags byte) fields {
 	f.int(&q.Min)
 	f.int(&q.Max)
 	f.int(&q.Step)
@@ -116,29 +157,31 @@ func (q *SeqCreate) fields(f *fields, flags byte) {
 	f.bool(&q.Strict)
 	f.int(&q.MaxRange)
 	if flags&flagExtended == 0 {
-		return
+		return f
 	}
 	if f.bool(&q.Dense); f.reads && !q.Dense { // the hash of a command has no flags
 		f.r.fail("an empty extension is flagged")
 	}
+	return f
 }
 
-func (a *SeqAlloc) fields(f *fields, flags byte) {
+func (a *SeqAlloc) fields(f fields, flags byte) fields {
 	f.int(&a.Count)
 	f.int(&a.MinCount)
 	if flags&flagExtended == 0 {
-		return
+		return f
 	}
 	how := byte(a.Purpose)
 	if a.Make {
 		how |= flagMake
 	}
-	enum(f, &how)
+	enum(&f, &how)
 	if !f.reads {
-		return
+		return f
 	}
 	a.Purpose, a.Make = Purpose(how&^flagMake), how&flagMake != 0
 	if how == 0 || a.Purpose > ForUUID7s {
 		f.r.fail("impossible purpose")
 	}
+	return f
 }

@@ -8,7 +8,7 @@ import (
 func reserveCommand(name string) Command { return Command{Kind: KindSeqReserve, Name: name} }
 
 func confirmCommand(name string, n NumberReply, giveBack bool) Command {
-	return Command{Kind: KindSeqConfirm, Name: name, Confirm: &SeqConfirm{Number: n.Number, Fence: n.Fence, GiveBack: giveBack}}
+	return Command{Kind: KindSeqConfirm, Name: name, Body: &SeqConfirm{Number: n.Number, Fence: n.Fence, GiveBack: giveBack}}
 }
 
 func (p *peer) reserve(name string) NumberReply {
@@ -136,7 +136,7 @@ func TestDenseRefusals(t *testing.T) {
 	r.want(a.do(reserveCommand("plain")), CodeBadRequest)
 	r.want(a.do(confirmCommand("plain", NumberReply{Number: 1, Fence: 1}, false)), CodeBadRequest)
 	for _, purpose := range []Purpose{ForNumbers, ForUUIDs} {
-		r.want(a.do(Command{Kind: KindSeqAlloc, Name: "invoices", Alloc: &SeqAlloc{Count: 1, Purpose: purpose}}), CodeBadRequest)
+		r.want(a.do(Command{Kind: KindSeqAlloc, Name: "invoices", Body: &SeqAlloc{Count: 1, Purpose: purpose}}), CodeBadRequest)
 	}
 	if c := reserveCommand("invoices"); r.apply(Command{Kind: c.Kind, Namespace: "ns", Name: c.Name}).Code != CodeBadRequest {
 		t.Error("a number is reserved for no session")

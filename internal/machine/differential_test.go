@@ -114,7 +114,7 @@ func (x *twins) next() {
 		x.t.Fatal(err)
 	}
 	c, reply := cs[len(cs)-1], res.Replies[len(cs)-1]
-	if c.Kind == KindLockTake && len(c.Take.Nonce) > 0 && reply.Code == OK {
+	if c.Kind == KindLockTake && len(c.Body.(*Take).Nonce) > 0 && reply.Code == OK {
 		x.takeAgain(c, &reply)
 		return
 	}
@@ -145,11 +145,11 @@ func (x *twins) next() {
 // takeAgain sends a take once more, as another node does, which drew another secret: it has what the first one got.
 func (x *twins) takeAgain(c Command, first *Reply) {
 	x.t.Helper()
-	sealed := c.Take.Sealed
+	sealed := c.Body.(*Take).Sealed
 	if first.Take.Repeated {
 		sealed = first.Take.Sealed
 	}
-	c.Secret, c.Take.Sealed = secretOf("another node"), []byte("another node")
+	c.Secret, c.Body.(*Take).Sealed = secretOf("another node"), []byte("another node")
 	data, err := EncodeCommandsAs(x.w.version, []Command{c})
 	if err != nil {
 		x.t.Fatal(err)
@@ -158,13 +158,13 @@ func (x *twins) takeAgain(c Command, first *Reply) {
 	again := x.apply(Entry{Index: x.w.index, Term: x.w.term, Time: x.w.now, Wall: x.w.wall(), Command: true, Data: data}).Replies[0]
 	if first.Session.ID == 0 { // superseded, which is final
 		if again.Code != OK || again.Session.ID != 0 || again.Lock.State != StateCancelled {
-			x.t.Fatalf("%+v was superseded, and its retry got %s %+v", c.Take, again.Code, again.Lock)
+			x.t.Fatalf("%+v was superseded, and its retry got %s %+v", c.Body.(*Take), again.Code, again.Lock)
 		}
 		return
 	}
 	if again.Code != OK || !again.Take.Repeated || !bytes.Equal(again.Take.Sealed, sealed) || again.Session.ID != first.Session.ID ||
 		first.Lock.State == StateGranted && again.Lock.Fence != first.Lock.Fence {
-		x.t.Fatalf("%+v was answered with %+v %+v, and again with %s %+v %+v", c.Take, first.Lock, first.Take, again.Code, again.Lock, again.Take)
+		x.t.Fatalf("%+v was answered with %+v %+v, and again with %s %+v %+v", c.Body.(*Take), first.Lock, first.Take, again.Code, again.Lock, again.Take)
 	}
 }
 

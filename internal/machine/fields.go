@@ -6,7 +6,6 @@ type fields struct {
 	b     []byte
 	r     reader // by value: behind a pointer it would be one more piece of memory for each command
 	reads bool
-	parts int // how many parts were gone over
 }
 
 // has reports whether a version has what comes next. What is written has all.
@@ -71,7 +70,6 @@ func enum[T ~uint8](f *fields, v *T) {
 
 // part is a value behind a pointer, which is made where it is read.
 func part[T any](f *fields, v **T) *T {
-	f.parts++
 	if *v == nil {
 		if !f.reads {
 			f.r.fail("a part is missing")

@@ -11,7 +11,7 @@ import (
 )
 
 func allocFor(p Purpose, name string, count int64) Command {
-	return Command{Kind: KindSeqAlloc, Name: name, Alloc: &SeqAlloc{Count: count, Purpose: p}}
+	return Command{Kind: KindSeqAlloc, Name: name, Body: &SeqAlloc{Count: count, Purpose: p}}
 }
 
 func TestOriginsOfIDs(t *testing.T) {
@@ -159,7 +159,7 @@ func TestJournalBeginsWithVersion3(t *testing.T) {
 			r.index++
 			return r.m.Apply(Entry{Index: r.index, Term: 1, Time: int64(r.now), Command: true, Data: data}).Replies[0]
 		}
-		apply(Command{Kind: KindInit, Init: &Init{Domain: 3}})
+		apply(Command{Kind: KindInit, Body: &Init{Domain: 3}})
 		a := &peer{r: r, owner: "a", id: apply(openCommand("a", time.Hour, "")).Session.ID}
 		r.want(apply(a.fill(createCommand("s", SeqCreate{}))), OK)
 		r.want(apply(a.fill(allocCommand("s", 5, 0))), OK)

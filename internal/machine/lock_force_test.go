@@ -66,11 +66,11 @@ func TestForcedReleaseChecksItsReason(t *testing.T) {
 	r := newRig(t)
 	f := r.open("a", time.Hour).lock("x")
 	c := forceCommand("x", f, true)
-	c.Force.Reason = strings.Repeat("r", MaxReasonBytes+1)
+	c.Body.(*Force).Reason = strings.Repeat("r", MaxReasonBytes+1)
 	r.want(r.apply(c), CodeBadRequest)
-	c.Force.Reason = "\xff"
+	c.Body.(*Force).Reason = "\xff"
 	r.want(r.apply(c), CodeBadRequest)
-	c.Force.Reason = ""
+	c.Body.(*Force).Reason = ""
 	r.want(r.apply(c), OK)
 	if got := r.last.Events[0].Reason; got != "forced" {
 		t.Fatalf("reason %q", got)

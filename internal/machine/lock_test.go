@@ -216,14 +216,14 @@ func TestOtherModesAreRefused(t *testing.T) {
 	a := r.open("a", time.Hour)
 	for _, mode := range []Mode{0, 4, 77} {
 		c := acquireCommand("x", 0)
-		c.Acquire.Mode = mode
+		c.Body.(*Acquire).Mode = mode
 		if got := r.want(a.do(c), CodeBadRequest); !strings.Contains(got.Detail.Text, "is unknown") {
 			t.Fatal(got.Detail.Text)
 		}
 	}
 	r.want(a.do(acquireCommand("x", -2)), CodeBadRequest)
 	c := acquireCommand("x", 0)
-	c.Acquire.Metadata = map[string]string{"k": strings.Repeat("v", MaxMetadataBytes)}
+	c.Body.(*Acquire).Metadata = map[string]string{"k": strings.Repeat("v", MaxMetadataBytes)}
 	r.want(a.do(c), CodeBadRequest)
 }
 

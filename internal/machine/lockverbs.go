@@ -32,16 +32,16 @@ func (m *Machine) acquire(s *session, c *Command, hash uint64) (Reply, bool) {
 	if r, bad := m.badName(c); bad {
 		return r, false
 	}
-	if code, bad := c.Acquire.Check(math.MaxInt64); bad != "" {
+	if code, bad := c.Body.(*Acquire).Check(math.MaxInt64); bad != "" {
 		return m.fail(code, "%s", bad), false
 	}
 	m.asked[0] = keyOf(c.Namespace, c.Name)
-	return m.ask(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: m.asked[0], mode: c.Acquire.Mode}, c.Acquire, m.asked[:])
+	return m.ask(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: m.asked[0], mode: c.Body.(*Acquire).Mode}, c.Body.(*Acquire), m.asked[:])
 }
 
 // acquireAll does the same for several exclusive locks at once.
 func (m *Machine) acquireAll(s *session, c *Command, hash uint64) (Reply, bool) {
-	a := c.AcquireAll
+	a := c.Body.(*AcquireAll)
 	if r, bad := m.badNamespace(c); bad {
 		return r, false
 	}
@@ -140,7 +140,7 @@ func (m *Machine) resize(c *Command) Reply {
 	if r, bad := m.badName(c); bad {
 		return r
 	}
-	limit, key := c.Resize.Limit, keyOf(c.Namespace, c.Name)
+	limit, key := c.Body.(*LockResize).Limit, keyOf(c.Namespace, c.Name)
 	if CheckLimit(limit) != "" {
 		return m.fail(CodeBadRequest, "a semaphore's limit is 1 to %d, not %d", MaxLimit, limit) // the log may have it: all versions say the same
 	}
@@ -213,7 +213,7 @@ func (m *Machine) cancel(s *session, c *Command) Reply {
 	if r, bad := m.badName(c); bad {
 		return r
 	}
-	seq := c.Cancel.Ticket
+	seq := c.Body.(*Cancel).Ticket
 	if seq == 0 || seq == c.Seq {
 		return m.fail(CodeBadRequest, "the ticket to cancel is the seq of an acquire, not %d", seq)
 	}
@@ -265,9 +265,9 @@ func (m *Machine) release(s *session, c *Command) Reply {
 		return r
 	}
 	key := keyOf(c.Namespace, c.Name)
-	h, ok := m.locks.Hold(key, c.Release.Fence)
+	h, ok := m.locks.Hold(key, c.Body.(*Release).Fence)
 	if !ok || h.Session != s.id {
-		return m.notHeld(s, c.Release.Fence)
+		return m.notHeld(s, c.Body.(*Release).Fence)
 	}
 	released := Reply{Index: m.index, Lock: &LockReply{State: StateReleased}}
 	if h.Live() {
@@ -290,7 +290,7 @@ func (m *Machine) forceRelease(c *Command) Reply {
 	if r, bad := m.badName(c); bad {
 		return r
 	}
-	f := c.Force
+	f := c.Body.(*Force)
 	if bad := CheckText("reason", f.Reason, MaxReasonBytes); bad != "" {
 		return m.fail(CodeBadRequest, "%s", bad)
 	}
@@ -345,10 +345,10 @@ func (m *Machine) handOverTo(s *session, c *Command) Reply {
 	if r, bad := m.badName(c); bad {
 		return r
 	}
-	key, to := keyOf(c.Namespace, c.Name), c.HandOver.To
-	h, ok := m.locks.Hold(key, c.HandOver.Fence)
+	key, to := keyOf(c.Namespace, c.Name), c.Body.(*HandOver).To
+	h, ok := m.locks.Hold(key, c.Body.(*HandOver).Fence)
 	if !ok || !h.Live() {
-		return m.notHeld(s, c.HandOver.Fence)
+		return m.notHeld(s, c.Body.(*HandOver).Fence)
 	}
 	if h.Session != s.id {
 		return m.askHolder(s, key, &h, to)
@@ -393,7 +393,7 @@ func (m *Machine) proclaim(s *session, c *Command) Reply {
 	if r, bad := m.badName(c); bad {
 		return r
 	}
-	p := c.Proclaim
+	p := c.Body.(*Proclaim)
 	if bad := CheckValue(p.Value); bad != "" {
 		return m.fail(CodeTooLarge, "%s", bad)
 	}

@@ -19,7 +19,7 @@ func TestLocksInEachOrder(t *testing.T) {
 		name := fmt.Sprintf("%c/%02d", 'a'+random.IntN(2), i)
 		r.pass(time.Duration(random.IntN(2)) * time.Second) // some are of one age
 		if c := acquireCommand(name, 0); i%3 == 0 {
-			c.Acquire.Value = []byte("v")
+			c.Body.(*Acquire).Value = []byte("v")
 			r.want(holder.do(c), OK)
 		} else {
 			holder.lock(name)
@@ -31,7 +31,7 @@ func TestLocksInEachOrder(t *testing.T) {
 	// Nobody holds this one: its waiter wants another lock too.
 	holder.lock("a/zz")
 	both := &AcquireAll{Names: []string{"a/free", "a/zz"}, Acquire: Acquire{Mode: Exclusive, Wait: NoWaitLimit}}
-	r.want(r.open("waiter", time.Hour).do(Command{Kind: KindLockAcquireAll, AcquireAll: both}), OK)
+	r.want(r.open("waiter", time.Hour).do(Command{Kind: KindLockAcquireAll, Body: both}), OK)
 	v := r.m.View()
 	all := v.Locks(LockQuery{Namespace: "ns"})
 	since := func(l LockInfo) int64 {

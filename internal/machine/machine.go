@@ -99,7 +99,7 @@ type Machine struct {
 	mine      []*ticket
 	ending    []due
 	touched   []string // keys of locks whose queues were left
-	bodies    bodies
+	bodies    bodyPool
 	spareSlot *freeSlot // nil: none
 	marked    []byte    // room for the bytes of one transition
 	asked     [1]string
@@ -214,11 +214,11 @@ func (m *Machine) forgetCommands(cs []Command, hashes []uint64) {
 func (m *Machine) execute(c *Command, hash uint64) Reply {
 	switch c.Kind {
 	case KindInit:
-		return m.init(c.Init)
+		return m.init(c.Body.(*Init))
 	case KindTick:
 		return m.ok() // time has passed already
 	case KindServing:
-		return m.serve(c.Serving)
+		return m.serve(c.Body.(*Serving))
 	case KindNotServing:
 		m.serving = false
 		return m.ok()

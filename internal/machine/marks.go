@@ -84,7 +84,7 @@ func (m *Machine) done(s *session, c *Command) Reply {
 	if r, bad := m.badName(c); bad {
 		return r
 	}
-	d := c.Done
+	d := c.Body.(*Done)
 	if bad := cmp.Or(CheckKey(d.Key), CheckKeep(d.Keep)); bad != "" {
 		return m.fail(CodeBadRequest, "%s", bad)
 	}
@@ -116,7 +116,7 @@ func (m *Machine) unmark(c *Command) Reply {
 	if r, bad := m.badName(c); bad {
 		return r
 	}
-	from, all := markID(c.Namespace, c.Name, c.Unmark.Key), c.Unmark.Key == ""
+	from, all := markID(c.Namespace, c.Name, c.Body.(*Unmark).Key), c.Body.(*Unmark).Key == ""
 	var ids []string
 	m.marks.Ascend(from, func(id string, _ *Mark) bool {
 		meant := id == from || all && strings.HasPrefix(id, from)

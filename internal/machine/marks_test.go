@@ -8,11 +8,11 @@ import (
 )
 
 func doneCommand(name, key string, fence uint64, keep time.Duration) Command {
-	return Command{Kind: KindLockDone, Name: name, Done: &Done{Fence: fence, Key: key, Keep: int64(keep)}}
+	return Command{Kind: KindLockDone, Name: name, Body: &Done{Fence: fence, Key: key, Keep: int64(keep)}}
 }
 
 func unmarkCommand(name, key string) Command {
-	return Command{Kind: KindLockUnmark, Name: name, Unmark: &Unmark{Key: key}}
+	return Command{Kind: KindLockUnmark, Name: name, Body: &Unmark{Key: key}}
 }
 
 // job does one, and returns the fence of the mark.
@@ -69,7 +69,7 @@ func TestOnlyWhoIsAloneUnderALockMarks(t *testing.T) {
 	a, b := r.open("a", time.Hour), r.open("b", time.Hour)
 	own, forced, twice := a.lock("own"), a.lock("forced"), a.lock("twice")
 	r.want(r.apply(forceCommand("forced", forced, false)), OK)
-	r.want(a.do(Command{Kind: KindLockAcquire, Name: "twice", Acquire: &Acquire{Mode: Exclusive, Reentrant: true, Holding: []uint64{twice}}}), OK)
+	r.want(a.do(Command{Kind: KindLockAcquire, Name: "twice", Body: &Acquire{Mode: Exclusive, Reentrant: true, Holding: []uint64{twice}}}), OK)
 	for _, c := range []struct {
 		name  string
 		fence uint64
@@ -154,11 +154,11 @@ func TestAtTheQuotaNoJobBeginsAndThoseUnderWayAreMarked(t *testing.T) {
 func (w *workload) markVerb(c *Command, s *session) {
 	key := []string{"", "k1", "k2", "k3"}[w.pick(4)]
 	if w.pick(5) == 0 {
-		c.Kind, c.Unmark = KindLockUnmark, &Unmark{Key: key}
+		c.Kind, c.Body = KindLockUnmark, &Unmark{Key: key}
 		return
 	}
-	c.Kind, c.Done = KindLockDone, &Done{Fence: uint64(w.pick(20)), Key: key, Keep: int64(w.pick(6)) * int64(30*time.Second)}
+	c.Kind, c.Body = KindLockDone, &Done{Fence: uint64(w.pick(20)), Key: key, Keep: int64(w.pick(6)) * int64(30*time.Second)}
 	if s != nil {
-		w.aim(c, s, func(t *ticket) { c.Done.Fence = t.fence })
+		w.aim(c, s, func(t *ticket) { c.Body.(*Done).Fence = t.fence })
 	}
 }

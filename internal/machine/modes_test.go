@@ -28,39 +28,39 @@ func (w want) of(name string) Command {
 	if w.value != "" {
 		a.Value = []byte(w.value)
 	}
-	return Command{Kind: KindLockAcquire, Name: name, Acquire: a}
+	return Command{Kind: KindLockAcquire, Name: name, Body: a}
 }
 
 func allCommand(wait time.Duration, names ...string) Command {
-	return Command{Kind: KindLockAcquireAll, AcquireAll: &AcquireAll{Names: names, Acquire: Acquire{Wait: int64(wait)}}}
+	return Command{Kind: KindLockAcquireAll, Body: &AcquireAll{Names: names, Acquire: Acquire{Wait: int64(wait)}}}
 }
 
 func handOverCommand(name string, fence, to uint64) Command {
-	return Command{Kind: KindLockHandOver, Name: name, HandOver: &HandOver{Fence: fence, To: to}}
+	return Command{Kind: KindLockHandOver, Name: name, Body: &HandOver{Fence: fence, To: to}}
 }
 
 func proclaimCommand(name string, fence uint64, value string) Command {
-	return Command{Kind: KindElectionProclaim, Name: name, Proclaim: &Proclaim{Fence: fence, Value: []byte(value)}}
+	return Command{Kind: KindElectionProclaim, Name: name, Body: &Proclaim{Fence: fence, Value: []byte(value)}}
 }
 
 func resizeCommand(name string, limit uint64) Command {
-	return Command{Kind: KindLockResize, Name: name, Resize: &LockResize{Limit: limit}}
+	return Command{Kind: KindLockResize, Name: name, Body: &LockResize{Limit: limit}}
 }
 
 func barrierCommand(name string, parties uint64, wait time.Duration) Command {
-	return Command{Kind: KindBarrierWait, Name: name, BarrierWait: &BarrierWait{Parties: parties, Wait: int64(wait)}}
+	return Command{Kind: KindBarrierWait, Name: name, Body: &BarrierWait{Parties: parties, Wait: int64(wait)}}
 }
 
 func latchSetCommand(name string, count uint64) Command {
-	return Command{Kind: KindLatchSet, Name: name, LatchSet: &LatchSet{Count: count}}
+	return Command{Kind: KindLatchSet, Name: name, Body: &LatchSet{Count: count}}
 }
 
 func countDownCommand(name string, n uint64) Command {
-	return Command{Kind: KindLatchCountDown, Name: name, LatchCountDown: &LatchCountDown{N: n}}
+	return Command{Kind: KindLatchCountDown, Name: name, Body: &LatchCountDown{N: n}}
 }
 
 func latchWaitCommand(name string, wait time.Duration) Command {
-	return Command{Kind: KindLatchWait, Name: name, LatchWait: &LatchWait{Wait: int64(wait)}}
+	return Command{Kind: KindLatchWait, Name: name, Body: &LatchWait{Wait: int64(wait)}}
 }
 
 // got acquires what is free and returns the fence.
@@ -300,7 +300,7 @@ func TestResumeRenewsEachFenceOfSeveral(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Minute)
-	before := r.want(a.do(Command{Kind: KindLockAcquireAll, AcquireAll: &AcquireAll{Names: []string{"x", "y"}, Acquire: Acquire{MaxHold: int64(30 * time.Second)}}}), OK).Lock.Fences
+	before := r.want(a.do(Command{Kind: KindLockAcquireAll, Body: &AcquireAll{Names: []string{"x", "y"}, Acquire: Acquire{MaxHold: int64(30 * time.Second)}}}), OK).Lock.Fences
 	f := a.got("r", want{reentrant: true})
 	a.got("r", want{reentrant: true, holding: []uint64{f}})
 	s := r.want(r.apply(resumeCommand(a.id, "a", "n")), OK).Session

@@ -13,8 +13,8 @@ func backup(t *testing.T) (r *rig, holder, waiter *peer, data []byte) {
 	holder, waiter = r.open("holder", 15*time.Second), r.open("waiter", 15*time.Second)
 	holder.lock("l")
 	waiter.queue("l", noLimit)
-	r.want(holder.do(Command{Kind: KindSeqCreate, Name: "s", Create: &SeqCreate{}}), OK)
-	r.want(holder.do(Command{Kind: KindSeqAlloc, Name: "s", Alloc: &SeqAlloc{Count: 10}}), OK)
+	r.want(holder.do(Command{Kind: KindSeqCreate, Name: "s", Body: &SeqCreate{}}), OK)
+	r.want(holder.do(Command{Kind: KindSeqAlloc, Name: "s", Body: &SeqAlloc{Count: 10}}), OK)
 	return r, holder, waiter, save(t, r.m.View())
 }
 
@@ -45,7 +45,7 @@ func given(t *testing.T, r *rig, n int) (out []string) {
 		f := p.lock("other")
 		p.release("other", f)
 		out = append(out, fmt.Sprint("fence ", f))
-		got := r.want(p.do(Command{Kind: KindSeqAlloc, Name: "s", Alloc: &SeqAlloc{Count: 1, Purpose: ForUUIDs}}), OK).Range
+		got := r.want(p.do(Command{Kind: KindSeqAlloc, Name: "s", Body: &SeqAlloc{Count: 1, Purpose: ForUUIDs}}), OK).Range
 		out = append(out, fmt.Sprint("id ", got.Domain, "/", got.SequenceID, "/", got.Lo))
 	}
 	return out
@@ -162,7 +162,7 @@ func TestRestoredSequencesRefuseNumbers(t *testing.T) {
 		}
 	}
 	r.want(b.do(allocCommand("s", 1, 0)), CodeRestored)
-	r.want(b.do(Command{Kind: KindSeqAlloc, Name: "s", Alloc: &SeqAlloc{Count: 1, Make: true}}), CodeRestored)
+	r.want(b.do(Command{Kind: KindSeqAlloc, Name: "s", Body: &SeqAlloc{Count: 1, Make: true}}), CodeRestored)
 	r.want(b.do(allocCommand("wheel", 1, 0)), CodeRestored)
 	r.want(b.do(allocCommand("short", 1, 0)), CodeSeqExhausted)
 	r.want(b.do(reserveCommand("d")), CodeRestored)
@@ -204,8 +204,8 @@ func TestSequencesMadeAfterARestoreAreRestoredToo(t *testing.T) {
 	r.want(b.do(allocCommand("new", 1, 0)), CodeRestored)
 	r.want(b.do(createCommand("new", SeqCreate{})), OK)
 	r.want(b.do(allocCommand("new", 1, 0)), CodeRestored)
-	r.want(b.do(Command{Kind: KindSeqAlloc, Name: "on first use", Alloc: &SeqAlloc{Count: 1, Make: true}}), CodeRestored)
-	r.want(b.do(Command{Kind: KindSeqAlloc, Name: "on first use", Alloc: &SeqAlloc{Count: 1, Purpose: ForUUIDs, Make: true}}), OK)
+	r.want(b.do(Command{Kind: KindSeqAlloc, Name: "on first use", Body: &SeqAlloc{Count: 1, Make: true}}), CodeRestored)
+	r.want(b.do(Command{Kind: KindSeqAlloc, Name: "on first use", Body: &SeqAlloc{Count: 1, Purpose: ForUUIDs, Make: true}}), OK)
 	r.want(b.do(advanceCommand("new", 1)), OK)
 	r.want(b.do(allocCommand("new", 1, 0)), OK)
 	// Whoever says where it starts knows.

@@ -206,7 +206,7 @@ func (w *walk) acquireAll(q *peer) {
 	}
 	wait := w.wait(x)
 	c := allCommand(wait, x.keys...)
-	c.AcquireAll.Delay, c.AcquireAll.MaxHold = x.delay, x.maxHold
+	c.Body.(*AcquireAll).Delay, c.Body.(*AcquireAll).MaxHold = x.delay, x.maxHold
 	if got, lives := w.do(q, c); lives {
 		w.check(got, x, wait == 0)
 	}

@@ -58,7 +58,7 @@ func (m *Machine) recordTake(c *Command, nonce digest) (superseded bool) {
 	}
 	// A superseded take stays superseded, and recording it would supersede its sender's next attempt too. A take that is too late is
 	// always recorded: its sender uses it to stop the takes that are still in flight.
-	if i := c.Take.AfterIndex; !m.tooLate(c) && (i >= m.index || r.executedAfter(id, i)) {
+	if i := c.Body.(*Take).AfterIndex; !m.tooLate(c) && (i >= m.index || r.executedAfter(id, i)) {
 		return true
 	}
 	if r.young.Len() >= recentTakes {

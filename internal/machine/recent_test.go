@@ -10,7 +10,7 @@ import (
 // onceTake is a take of "x" that executes at most once, sent by a client that has seen the last entry.
 func (r *rig) onceTake(owner string) Command {
 	c := remembered("x", owner, time.Hour, 0)
-	c.Take.AfterIndex = r.index
+	c.Body.(*Take).AfterIndex = r.index
 	return c
 }
 
@@ -32,19 +32,19 @@ func TestLateCopyOfTakeCannotAcquire(t *testing.T) {
 			holder.release("x", 1)
 		},
 		"timed out": func(r *rig, c *Command, holder *peer) {
-			c.Take.Wait = int64(time.Second)
+			c.Body.(*Take).Wait = int64(time.Second)
 			r.wantTake(r.apply(*c), StateQueued, 0, false, false)
 			r.pass(2 * time.Second)
 			holder.release("x", 1)
 		},
 		"released": func(r *rig, c *Command, holder *peer) {
 			holder.release("x", 1)
-			c.Take.AfterIndex = r.index
+			c.Body.(*Take).AfterIndex = r.index
 			r.want(r.taker("a", r.apply(*c)).do(Command{Kind: KindSessionClose}), OK)
 		},
 		"overtaken by a lookup": func(r *rig, c *Command, holder *peer) {
 			lookup := fromOtherNode(*c)
-			lookup.NotAfter, lookup.Take.AfterIndex = 1, 1
+			lookup.NotAfter, lookup.Body.(*Take).AfterIndex = 1, 1
 			r.want(r.apply(lookup), CodeDeadline)
 			holder.release("x", 1)
 		},
@@ -58,7 +58,7 @@ func TestLateCopyOfTakeCannotAcquire(t *testing.T) {
 			first(r, &c, holder)
 			r.m = restore(t, save(t, r.m.Live()))
 			next := fromOtherNode(c)
-			next.Take.AfterIndex = r.wantSuperseded(c).Index
+			next.Body.(*Take).AfterIndex = r.wantSuperseded(c).Index
 			r.wantSuperseded(c) // a resend must not supersede the next attempt
 			if got := r.want(r.apply(next), OK); got.Lock.State != StateGranted {
 				t.Fatalf("the next attempt: %+v", got.Lock)
@@ -93,7 +93,7 @@ func TestTakeOlderThanTheTableIsSuperseded(t *testing.T) {
 	}
 	r.wantSuperseded(rejected)
 	future := r.onceTake("c")
-	future.Take.AfterIndex += 100
+	future.Body.(*Take).AfterIndex += 100
 	r.wantSuperseded(future)
 	r.wantTake(r.apply(r.onceTake("a")), StateGranted, 2, false, false)
 }
@@ -102,15 +102,15 @@ func TestFingerprintIdentifiesARetry(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	first := r.onceTake("a")
-	first.Take.Fingerprint = 7
+	first.Body.(*Take).Fingerprint = 7
 	r.wantTake(r.apply(first), StateGranted, 1, false, false)
 
 	retry := fromOtherNode(first)
-	retry.Take.Owner = "another address"
-	if got := r.wantTake(r.apply(retry), StateGranted, 1, true, false); !bytes.Equal(got.Take.Sealed, first.Take.Sealed) {
+	retry.Body.(*Take).Owner = "another address"
+	if got := r.wantTake(r.apply(retry), StateGranted, 1, true, false); !bytes.Equal(got.Take.Sealed, first.Body.(*Take).Sealed) {
 		t.Errorf("sealed %q", got.Take.Sealed)
 	}
-	retry.Take.Fingerprint = 8
+	retry.Body.(*Take).Fingerprint = 8
 	r.want(r.apply(retry), CodeRequestReused)
 	r.wantTake(r.apply(remembered("x", "a", time.Hour, 0)), StateGranted, 1, true, false) // version 5, with equal values
 }
@@ -121,7 +121,7 @@ func TestRememberCountsFromTheGrant(t *testing.T) {
 	holder := r.open("b", time.Hour)
 	holder.lock("x")
 	c := r.onceTake("a")
-	c.Take.Wait, c.Take.Remember = NoWaitLimit, int64(2*time.Minute)
+	c.Body.(*Take).Wait, c.Body.(*Take).Remember = NoWaitLimit, int64(2*time.Minute)
 	waiter := r.taker("a", r.apply(c))
 	r.pass(5 * time.Minute)
 	holder.release("x", 1)
@@ -141,7 +141,7 @@ func TestEmptySessionLingers(t *testing.T) {
 	}{
 		"timed out": {end: func(r *rig, _, _ *peer) { r.pass(time.Minute); r.tick() }},
 		"cancelled": {end: func(r *rig, waiter, _ *peer) {
-			r.want(waiter.do(Command{Kind: KindLockCancel, Name: "x", Cancel: &Cancel{Ticket: TakeSeq}}), OK)
+			r.want(waiter.do(Command{Kind: KindLockCancel, Name: "x", Body: &Cancel{Ticket: TakeSeq}}), OK)
 		}},
 		"forced": {end: func(r *rig, _, holder *peer) {
 			holder.release("x", 1)
@@ -155,7 +155,7 @@ func TestEmptySessionLingers(t *testing.T) {
 			holder := r.open("b", time.Hour)
 			holder.lock("x")
 			c := r.onceTake("a")
-			c.Take.Wait, c.Take.Linger = int64(time.Minute), int64(linger)
+			c.Body.(*Take).Wait, c.Body.(*Take).Linger = int64(time.Minute), int64(linger)
 			waiter := r.taker("a", r.apply(c))
 			tc.end(r, waiter, holder)
 			for _, step := range []struct {
@@ -177,7 +177,7 @@ func TestAbandonedNonceAcquiresNothing(t *testing.T) {
 	r := newRig(t)
 	take := func(abandon bool) Command {
 		c := r.onceTake("a")
-		c.Take.Remember, c.Take.Abandon = int64(time.Minute), abandon
+		c.Body.(*Take).Remember, c.Body.(*Take).Abandon = int64(time.Minute), abandon
 		return c
 	}
 	r.wantTake(r.apply(take(true)), StateCancelled, 0, true, true)

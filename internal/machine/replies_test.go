@@ -77,7 +77,7 @@ func FuzzReplies(f *testing.F) {
 			switch kind {
 			case 15:
 				p.ack = 0
-				resumed := p.again(0, Command{Kind: KindSessionResume, Resume: &Resume{Nonce: fmt.Append(nil, r.index)}})
+				resumed := p.again(0, Command{Kind: KindSessionResume, Body: &Resume{Nonce: fmt.Append(nil, r.index)}})
 				m.generation++
 				if got := r.want(r.apply(resumed), OK); got.Session.Generation != m.generation {
 					t.Fatalf("generation %d, want %d", got.Session.Generation, m.generation)

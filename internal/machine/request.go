@@ -52,7 +52,7 @@ func (m *Machine) request(c *Command, hash uint64) Reply {
 	if c.Kind == KindLockCancel {
 		// A tombstone needs a place in the window too. Without one the cancel stays outstanding, or an
 		// acquire that comes later would be granted to nobody.
-		if full, r := m.windowFull(s, c.Cancel.Ticket); full {
+		if full, r := m.windowFull(s, c.Body.(*Cancel).Ticket); full {
 			return r
 		}
 	}

@@ -37,7 +37,7 @@ const electionTimeout = 300 * time.Millisecond
 func newRig(t tb) *rig {
 	r := &rig{t: t, m: New(), now: time.Second, told: map[uint64]uint64{}}
 	r.elect()
-	r.apply(Command{Kind: KindInit, Init: &Init{Domain: 7}})
+	r.apply(Command{Kind: KindInit, Body: &Init{Domain: 7}})
 	r.serve()
 	return r
 }
@@ -73,7 +73,7 @@ func big(t tb, n int) *rig {
 	t.Helper()
 	r := &rig{t: t, m: New(), term: 1, now: 1, told: map[uint64]uint64{}}
 	r.quiet()
-	r.quiet(Command{Kind: KindInit, Init: &Init{Domain: 1}})
+	r.quiet(Command{Kind: KindInit, Body: &Init{Domain: 1}})
 	const each = 1000
 	for done := 0; done < n; done += each {
 		p := r.newcomer(fmt.Sprint("owner-", done))
@@ -132,7 +132,7 @@ func (r *rig) elect() { r.t.Helper(); r.term++; r.entry() }
 
 func (r *rig) serve() {
 	r.t.Helper()
-	r.want(r.apply(Command{Kind: KindServing, Serving: &Serving{ElectionTimeout: int64(electionTimeout)}}), OK)
+	r.want(r.apply(Command{Kind: KindServing, Body: &Serving{ElectionTimeout: int64(electionTimeout)}}), OK)
 }
 
 func (r *rig) tick() Result { r.t.Helper(); return r.entry(Command{Kind: KindTick}) }
@@ -183,9 +183,9 @@ func (r *rig) openIn(ns, owner string) *peer {
 }
 
 func openCommand(owner string, ttl time.Duration, nonce string) Command {
-	c := Command{Kind: KindSessionOpen, Namespace: "ns", Secret: secretOf(owner), Open: &Open{TTL: int64(ttl), Owner: owner}}
+	c := Command{Kind: KindSessionOpen, Namespace: "ns", Secret: secretOf(owner), Body: &Open{TTL: int64(ttl), Owner: owner}}
 	if nonce != "" {
-		c.Open.Nonce = []byte(nonce)
+		c.Body.(*Open).Nonce = []byte(nonce)
 	}
 	return c
 }
@@ -204,19 +204,19 @@ func (p *peer) again(seq uint64, c Command) Command {
 }
 
 func acquireCommand(name string, wait time.Duration) Command {
-	return Command{Kind: KindLockAcquire, Name: name, Acquire: &Acquire{Mode: Exclusive, Wait: int64(wait)}}
+	return Command{Kind: KindLockAcquire, Name: name, Body: &Acquire{Mode: Exclusive, Wait: int64(wait)}}
 }
 
 func cancelCommand(name string, ticket uint64) Command {
-	return Command{Kind: KindLockCancel, Name: name, Cancel: &Cancel{Ticket: ticket}}
+	return Command{Kind: KindLockCancel, Name: name, Body: &Cancel{Ticket: ticket}}
 }
 
 func releaseCommand(name string, fence uint64) Command {
-	return Command{Kind: KindLockRelease, Name: name, Release: &Release{Fence: fence}}
+	return Command{Kind: KindLockRelease, Name: name, Body: &Release{Fence: fence}}
 }
 
 func forceCommand(name string, fence uint64, now bool) Command {
-	return Command{Kind: KindLockForceRelease, Namespace: "ns", Name: name, Force: &Force{Fence: fence, Reason: "ticket 4711", Now: now}}
+	return Command{Kind: KindLockForceRelease, Namespace: "ns", Name: name, Body: &Force{Fence: fence, Reason: "ticket 4711", Now: now}}
 }
 
 const noLimit = time.Duration(NoWaitLimit)

@@ -7,15 +7,15 @@ import (
 )
 
 func createCommand(name string, s SeqCreate) Command {
-	return Command{Kind: KindSeqCreate, Name: name, Create: &s}
+	return Command{Kind: KindSeqCreate, Name: name, Body: &s}
 }
 
 func allocCommand(name string, count, atLeast int64) Command {
-	return Command{Kind: KindSeqAlloc, Name: name, Alloc: &SeqAlloc{Count: count, MinCount: atLeast}}
+	return Command{Kind: KindSeqAlloc, Name: name, Body: &SeqAlloc{Count: count, MinCount: atLeast}}
 }
 
 func advanceCommand(name string, to int64) Command {
-	return Command{Kind: KindSeqAdvance, Name: name, Advance: &SeqAdvance{To: to}}
+	return Command{Kind: KindSeqAdvance, Name: name, Body: &SeqAdvance{To: to}}
 }
 
 func TestSequenceDefaults(t *testing.T) {
@@ -145,13 +145,13 @@ func TestDomainIsSetOnceAndNeededForRanges(t *testing.T) {
 	r := &rig{t: t, m: New(), told: map[uint64]uint64{}}
 	r.elect()
 	for _, d := range []uint16{0, 1 << 15, 1<<16 - 1} {
-		r.want(r.apply(Command{Kind: KindInit, Init: &Init{Domain: d}}), CodeBadRequest)
+		r.want(r.apply(Command{Kind: KindInit, Body: &Init{Domain: d}}), CodeBadRequest)
 	}
 	a := r.open("a", time.Hour)
 	r.want(a.do(createCommand("s", SeqCreate{})), OK)
 	r.want(a.do(allocCommand("s", 1, 0)), CodeInternal)
-	r.want(r.apply(Command{Kind: KindInit, Init: &Init{Domain: 1<<15 - 1}}), OK)
-	r.want(r.apply(Command{Kind: KindInit, Init: &Init{Domain: 5}}), OK)
+	r.want(r.apply(Command{Kind: KindInit, Body: &Init{Domain: 1<<15 - 1}}), OK)
+	r.want(r.apply(Command{Kind: KindInit, Body: &Init{Domain: 5}}), OK)
 	if got := r.want(a.do(allocCommand("s", 1, 0)), OK).Range.Domain; got != 1<<15-1 || r.m.Live().Domain() != got {
 		t.Fatalf("domain %d", got)
 	}
@@ -205,7 +205,7 @@ func TestSequenceMadeOnFirstUse(t *testing.T) {
 	r := newRig(t)
 	a := r.open("a", time.Hour)
 	makes := func(name string, count int64, p Purpose) Command {
-		return Command{Kind: KindSeqAlloc, Name: name, Alloc: &SeqAlloc{Count: count, Purpose: p, Make: true}}
+		return Command{Kind: KindSeqAlloc, Name: name, Body: &SeqAlloc{Count: count, Purpose: p, Make: true}}
 	}
 	r.want(a.do(allocCommand("s", 3, 0)), CodeSeqNotFound)
 	r.want(a.do(makes("s", 0, ForNumbers)), CodeBadRequest)
@@ -239,7 +239,7 @@ func TestStampsOfVersion7(t *testing.T) {
 	r := newRig(t)
 	a := r.open("a", time.Hour)
 	a.ack = 1 // all may be repeated
-	draw := Command{Kind: KindSeqAlloc, Name: V7Name, Alloc: &SeqAlloc{Count: 1, Purpose: ForUUID7s}}
+	draw := Command{Kind: KindSeqAlloc, Name: V7Name, Body: &SeqAlloc{Count: 1, Purpose: ForUUID7s}}
 	at := func(ms int64) int64 {
 		r.m.wall = ms*1e6 + 999_999
 		return r.want(a.do(draw), OK).Range.Stamp

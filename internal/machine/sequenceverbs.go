@@ -17,7 +17,7 @@ func (m *Machine) sequenceVerb(s *session, c *Command) Reply {
 	key := keyOf(c.Namespace, c.Name)
 	switch c.Kind {
 	case KindSeqAlloc:
-		if _, there := m.seqs.Get(key); !there && c.Alloc.Make && c.Alloc.Purpose != ForUUID7s {
+		if _, there := m.seqs.Get(key); !there && c.Body.(*SeqAlloc).Make && c.Body.(*SeqAlloc).Purpose != ForUUID7s {
 			if r := m.makeFor(c, key); r.Code != OK {
 				return r
 			}
@@ -28,9 +28,9 @@ func (m *Machine) sequenceVerb(s *session, c *Command) Reply {
 	case KindSeqConfirm:
 		return m.confirm(s, c, key)
 	case KindSeqCreate:
-		return m.createSequence(c.Namespace, key, c.Create)
+		return m.createSequence(c.Namespace, key, c.Body.(*SeqCreate))
 	case KindSeqAdvance:
-		q, err := m.seqs.Advance(key, c.Advance.To)
+		q, err := m.seqs.Advance(key, c.Body.(*SeqAdvance).To)
 		return m.sequenceReply(key, q, err)
 	case KindSeqDelete:
 		return m.deleteSequence(c.Namespace, key)
@@ -64,7 +64,7 @@ func (m *Machine) makeFor(c *Command, key string) Reply {
 	var in SeqCreate
 	q, err := idgen.NewSequence(in.params(), 1)
 	if err == nil {
-		_, _, err = q.Alloc(c.Alloc.Count, c.Alloc.MinCount)
+		_, _, err = q.Alloc(c.Body.(*SeqAlloc).Count, c.Body.(*SeqAlloc).MinCount)
 	}
 	switch {
 	case err != nil:
@@ -108,7 +108,7 @@ func (m *Machine) alloc(s *session, c *Command, key string) Reply {
 	if m.domain == 0 {
 		return m.noDomain()
 	}
-	in := c.Alloc
+	in := c.Body.(*SeqAlloc)
 	var r idgen.Range
 	var err error
 	if in.Purpose == ForUUID7s {
@@ -185,7 +185,7 @@ func (m *Machine) reserve(s *session, c *Command, key string) Reply {
 
 // confirm ends a reservation.
 func (m *Machine) confirm(s *session, c *Command, key string) Reply {
-	in := c.Confirm
+	in := c.Body.(*SeqConfirm)
 	end := m.seqs.Confirm
 	if in.GiveBack {
 		end = m.seqs.GiveBack

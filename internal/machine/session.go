@@ -118,24 +118,24 @@ func (m *Machine) open(c *Command, hash uint64) Reply {
 	if r, bad := m.badNamespace(c); bad {
 		return r
 	}
-	if bad := c.Open.Check(); bad != "" {
+	if bad := c.Body.(*Open).Check(); bad != "" {
 		return m.fail(CodeBadRequest, "%s", bad)
 	}
 	if c.Secret == (SecretHash{}) {
 		return m.fail(CodeBadRequest, "a session needs a secret")
 	}
 	var nonce digest
-	if len(c.Open.Nonce) > 0 {
+	if len(c.Body.(*Open).Nonce) > 0 {
 		nonce = openDigest(c)
 		if id, ok := m.nonces[nonce]; ok {
 			return m.openedBefore(id, hash)
 		}
 	}
-	s, refused := m.newSession(c, c.Open.Owner, c.Open.TTL)
+	s, refused := m.newSession(c, c.Body.(*Open).Owner, c.Body.(*Open).TTL)
 	if s == nil {
 		return refused
 	}
-	s.nonce, s.openHash, s.metadata = nonce, hash, c.Open.Metadata
+	s.nonce, s.openHash, s.metadata = nonce, hash, c.Body.(*Open).Metadata
 	m.begin(s)
 	return m.sessionReply(s)
 }
@@ -181,7 +181,7 @@ func (m *Machine) openedBefore(id, hash uint64) Reply {
 
 // openDigest names an open: the same nonce under another secret is another one.
 func openDigest(c *Command) digest {
-	return digestOf(appendBytes(append(appendString(nil, c.Namespace), c.Secret[:]...), c.Open.Nonce))
+	return digestOf(appendBytes(append(appendString(nil, c.Namespace), c.Secret[:]...), c.Body.(*Open).Nonce))
 }
 
 func digestOf(b []byte) (d digest) {
@@ -231,12 +231,12 @@ func (m *Machine) resume(c *Command) Reply {
 	if s == nil {
 		return refused
 	}
-	if bad := CheckNonce(c.Resume.Nonce); bad != "" {
+	if bad := CheckNonce(c.Body.(*Resume).Nonce); bad != "" {
 		return m.fail(CodeBadRequest, "%s", bad)
 	}
 	var nonce digest
-	if len(c.Resume.Nonce) > 0 {
-		nonce = digestOf(c.Resume.Nonce)
+	if len(c.Body.(*Resume).Nonce) > 0 {
+		nonce = digestOf(c.Body.(*Resume).Nonce)
 		for _, r := range s.resumes {
 			if r.nonce != nonce {
 				continue

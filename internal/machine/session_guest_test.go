@@ -31,7 +31,7 @@ func TestGuestCommandsExecuteOnce(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	p := r.open("a", time.Hour)
-	r.want(p.do(Command{Kind: KindSeqCreate, Name: "n", Create: &SeqCreate{}}), OK)
+	r.want(p.do(Command{Kind: KindSeqCreate, Name: "n", Body: &SeqCreate{}}), OK)
 	draw := allocCommand("n", 1, 0)
 	var sent []Command
 	var got []Reply

@@ -25,16 +25,18 @@ func TestOpenRefusesWhatIsOutOfBounds(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	for name, change := range map[string]func(c *Command){
-		"ttl too short":     func(c *Command) { c.Open.TTL = int64(time.Second) - 1 },
-		"ttl too long":      func(c *Command) { c.Open.TTL = int64(24*time.Hour) + 1 },
-		"ttl negative":      func(c *Command) { c.Open.TTL = -1 },
-		"no secret":         func(c *Command) { c.Secret = SecretHash{} },
-		"owner too long":    func(c *Command) { c.Open.Owner = strings.Repeat("o", MaxOwnerBytes+1) },
-		"owner not UTF-8":   func(c *Command) { c.Open.Owner = "\xff" },
-		"nonce too long":    func(c *Command) { c.Open.Nonce = make([]byte, MaxNonceBytes+1) },
-		"metadata too long": func(c *Command) { c.Open.Metadata = map[string]string{"k": strings.Repeat("v", MaxMetadataBytes)} },
+		"ttl too short":   func(c *Command) { c.Body.(*Open).TTL = int64(time.Second) - 1 },
+		"ttl too long":    func(c *Command) { c.Body.(*Open).TTL = int64(24*time.Hour) + 1 },
+		"ttl negative":    func(c *Command) { c.Body.(*Open).TTL = -1 },
+		"no secret":       func(c *Command) { c.Secret = SecretHash{} },
+		"owner too long":  func(c *Command) { c.Body.(*Open).Owner = strings.Repeat("o", MaxOwnerBytes+1) },
+		"owner not UTF-8": func(c *Command) { c.Body.(*Open).Owner = "\xff" },
+		"nonce too long":  func(c *Command) { c.Body.(*Open).Nonce = make([]byte, MaxNonceBytes+1) },
+		"metadata too long": func(c *Command) {
+			c.Body.(*Open).Metadata = map[string]string{"k": strings.Repeat("v", MaxMetadataBytes)}
+		},
 		"metadata not UTF-8": func(c *Command) {
-			c.Open.Metadata = map[string]string{"k": "\xc0"}
+			c.Body.(*Open).Metadata = map[string]string{"k": "\xc0"}
 		},
 	} {
 		c := openCommand("a", time.Minute, "")
@@ -125,7 +127,7 @@ func TestWrongSecretOrNamespaceIsDenied(t *testing.T) {
 	deadline := a.keepalive().Deadline
 	r.pass(time.Second)
 	for _, kind := range []Command{acquireCommand("x", 0), {Kind: KindSessionKeepalive}, {Kind: KindSessionClose},
-		{Kind: KindSessionResume, Resume: &Resume{}}} {
+		{Kind: KindSessionResume, Body: &Resume{}}} {
 		c := a.again(1, kind)
 		c.Secret = secretOf("b")
 		r.want(r.apply(c), CodeDenied)
@@ -196,9 +198,9 @@ func TestOnlyOpenKeepaliveAndResumeRenew(t *testing.T) {
 }
 
 func resumeCommand(id uint64, owner, nonce string) Command {
-	c := Command{Kind: KindSessionResume, Namespace: "ns", Session: id, Secret: secretOf(owner), Resume: &Resume{}}
+	c := Command{Kind: KindSessionResume, Namespace: "ns", Session: id, Secret: secretOf(owner), Body: &Resume{}}
 	if nonce != "" {
-		c.Resume.Nonce = []byte(nonce)
+		c.Body.(*Resume).Nonce = []byte(nonce)
 	}
 	return c
 }

@@ -48,12 +48,12 @@ func (w *walk) take(owner string, ttl time.Duration) {
 	c := takeCommand(x.keys[0], ttl, nonce)
 	if x.keys[0] == "s" {
 		x.mode, x.permits = Semaphore, 1+w.pick(refLimit)
-		c.Take.Limit, c.Take.Count = refLimit, uint64(x.permits)
+		c.Body.(*Take).Limit, c.Body.(*Take).Count = refLimit, uint64(x.permits)
 	}
-	c.Secret, c.Take.Sealed = secretOf(owner), []byte{byte(w.pick(256))}
-	c.Take.Wait, c.Take.Mode, c.Take.Delay, c.Take.MaxHold = int64(wait), x.mode, x.delay, x.maxHold
+	c.Secret, c.Body.(*Take).Sealed = secretOf(owner), []byte{byte(w.pick(256))}
+	c.Body.(*Take).Wait, c.Body.(*Take).Mode, c.Body.(*Take).Delay, c.Body.(*Take).MaxHold = int64(wait), x.mode, x.delay, x.maxHold
 	if nonce != "" {
-		c.Take.Remember = int64(w.pick(3)) * int64(8*time.Second)
+		c.Body.(*Take).Remember = int64(w.pick(3)) * int64(8*time.Second)
 	}
 	w.kinds[c.Kind]++
 	got := w.apply(c)
@@ -65,7 +65,7 @@ func (w *walk) take(owner string, ttl time.Duration) {
 	}
 	w.joined(w.taker(owner, got), ttl)
 	if nonce != "" {
-		w.takes[nonce] = &refTake{command: c, session: x.session, sealed: c.Take.Sealed, until: w.p.now + c.Take.Remember}
+		w.takes[nonce] = &refTake{command: c, session: x.session, sealed: c.Body.(*Take).Sealed, until: w.p.now + c.Body.(*Take).Remember}
 	}
 }
 

@@ -89,7 +89,7 @@ func TestGraceIsAtMostTheTTL(t *testing.T) {
 	r := newRig(t)
 	r.open("a", 10*time.Second)
 	r.pass(9 * time.Second).elect()
-	r.apply(Command{Kind: KindServing, Serving: &Serving{ElectionTimeout: int64(time.Hour)}})
+	r.apply(Command{Kind: KindServing, Body: &Serving{ElectionTimeout: int64(time.Hour)}})
 	if d, _ := r.m.NextDue(); d != int64(r.now+10*time.Second) {
 		t.Fatalf("due at %s", time.Duration(d))
 	}
@@ -162,7 +162,7 @@ func TestNotServingStopsExpiry(t *testing.T) {
 func TestServingWithANegativeTimeoutIsRefused(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.want(r.apply(Command{Kind: KindServing, Serving: &Serving{ElectionTimeout: -1}}), CodeBadRequest)
+	r.want(r.apply(Command{Kind: KindServing, Body: &Serving{ElectionTimeout: -1}}), CodeBadRequest)
 }
 
 // Nothing is granted to what has ended, however much of the clean-up is still to be done.

@@ -65,9 +65,9 @@ func appendMap(b []byte, m map[string]string) []byte {
 type reader struct {
 	data    []byte
 	err     error
-	version byte    // of what is read, where that makes a difference
-	bodies  *bodies // of commands
-	noText  bool    // texts are passed over: only numbers are wanted
+	version byte      // of what is read, where that makes a difference
+	bodies  *bodyPool // of commands
+	noText  bool      // texts are passed over: only numbers are wanted
 }
 
 func (r *reader) fail(what string) {

@@ -2,34 +2,48 @@ package machine
 
 import "slices"
 
-// workerHint returns the field that version 7 added to a worker command, or nil. A command is correct without its hint,
-// and only costs the worker more time. The hint is not part of the command's hash, so a retry matches the original
-// request even if the cluster's version changed in between.
-func (c *Command) workerHint() *int64 {
-	switch {
-	case c.Kind == KindWorkerAcquire && c.WorkerAcquire != nil:
-		return &c.WorkerAcquire.First
-	case c.Kind == KindWorkerRelease && c.Worker != nil:
-		return &c.Worker.UnusedFrom
+// Version 7 added a hint to two worker commands: WorkerAcquire.First and WorkerLease.UnusedFrom. A
+// command is correct without its hint, and only costs the worker more time. The hint is not part of
+// the command's hash, so a retry matches the original request even if the cluster's version changed
+// in between.
+
+func (b *WorkerAcquire) extended() bool { return b.First != 0 }
+func (b *WorkerLease) extended() bool   { return b.UnusedFrom != 0 }
+
+func (b *WorkerAcquire) trailer(f fields, flags byte) fields { return hintField(f, flags, &b.First) }
+func (b *WorkerLease) trailer(f fields, flags byte) fields   { return hintField(f, flags, &b.UnusedFrom) }
+
+func hintField(f fields, flags byte, hint *int64) fields {
+	if flags&flagExtended != 0 {
+		if f.int(hint); *hint == 0 {
+			f.r.fail("an empty extension is flagged")
+		}
 	}
-	return nil
+	return f
 }
 
 // withoutWorkerHints returns the commands as members before version 7 read them. It does not modify cs.
 func withoutWorkerHints(cs []Command) []Command {
 	cloned := false
 	for i := range cs {
-		if hint := cs[i].workerHint(); hint == nil || *hint == 0 {
+		var plain Body
+		switch b := cs[i].Body.(type) {
+		case *WorkerAcquire:
+			if cs[i].extended() {
+				plain = &WorkerAcquire{Workers: b.Workers, Window: b.Window}
+			}
+		case *WorkerLease:
+			if cs[i].extended() {
+				plain = &WorkerLease{Worker: b.Worker, Lease: b.Lease}
+			}
+		}
+		if plain == nil {
 			continue
 		}
 		if !cloned {
 			cs, cloned = slices.Clone(cs), true
 		}
-		if c := &cs[i]; c.Kind == KindWorkerAcquire {
-			c.WorkerAcquire = &WorkerAcquire{Workers: c.WorkerAcquire.Workers, Window: c.WorkerAcquire.Window}
-		} else {
-			c.Worker = &WorkerLease{Worker: c.Worker.Worker, Lease: c.Worker.Lease}
-		}
+		cs[i].Body = plain
 	}
 	return cs
 }

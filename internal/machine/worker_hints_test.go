@@ -13,7 +13,7 @@ func TestWorkerHintsAreDroppedForOldMembers(t *testing.T) {
 	t.Parallel()
 	commands := func(hint int64) []Command {
 		cs := []Command{workerCommand("p", 1, 0), releaseWorkerCommand("p", 0, 1)}
-		cs[0].WorkerAcquire.First, cs[1].Worker.UnusedFrom = hint, hint
+		cs[0].Body.(*WorkerAcquire).First, cs[1].Body.(*WorkerLease).UnusedFrom = hint, hint
 		return cs
 	}
 	var hashes [][]uint64
@@ -46,7 +46,7 @@ func TestShortLeaseSurvivesSnapshots(t *testing.T) {
 		}
 	}
 	acquire := workerCommand("p", 1, 0)
-	acquire.WorkerAcquire.First = int64(time.Second)
+	acquire.Body.(*WorkerAcquire).First = int64(time.Second)
 	first := *r.want(a.do(acquire), OK).Worker
 	reload()
 	r.pass(500 * time.Millisecond)
@@ -55,7 +55,7 @@ func TestShortLeaseSurvivesSnapshots(t *testing.T) {
 	}
 	reload()
 	release := releaseWorkerCommand("p", 0, first.Lease)
-	release.Worker.UnusedFrom = first.TsLo + 700
+	release.Body.(*WorkerLease).UnusedFrom = first.TsLo + 700
 	r.want(a.do(release), OK)
 	reload()
 	if next := r.want(a.do(acquire), OK).Worker; next.TsLo != first.TsLo+700 {

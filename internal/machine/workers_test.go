@@ -21,27 +21,27 @@ func newWallRig(t tb) *rig {
 }
 
 func workerCommand(pool string, workers uint32, window time.Duration) Command {
-	return Command{Kind: KindWorkerAcquire, Name: pool, WorkerAcquire: &WorkerAcquire{Workers: workers, Window: int64(window)}}
+	return Command{Kind: KindWorkerAcquire, Name: pool, Body: &WorkerAcquire{Workers: workers, Window: int64(window)}}
 }
 
 func extendCommand(pool string, worker uint32, lease uint64) Command {
-	return Command{Kind: KindWorkerExtend, Name: pool, Worker: &WorkerLease{Worker: worker, Lease: lease}}
+	return Command{Kind: KindWorkerExtend, Name: pool, Body: &WorkerLease{Worker: worker, Lease: lease}}
 }
 
 func releaseWorkerCommand(pool string, worker uint32, lease uint64) Command {
-	return Command{Kind: KindWorkerRelease, Name: pool, Worker: &WorkerLease{Worker: worker, Lease: lease}}
+	return Command{Kind: KindWorkerRelease, Name: pool, Body: &WorkerLease{Worker: worker, Lease: lease}}
 }
 
 func acceptCommand(clock int64) Command {
-	return Command{Kind: KindWorkerAcceptClock, AcceptClock: &AcceptClock{Clock: clock}}
+	return Command{Kind: KindWorkerAcceptClock, Body: &AcceptClock{Clock: clock}}
 }
 
 func confirmPoolCommand(pool string, floor int64) Command {
-	return Command{Kind: KindWorkerConfirm, Namespace: "ns", Name: pool, WorkerConfirm: &WorkerConfirm{Floor: floor}}
+	return Command{Kind: KindWorkerConfirm, Namespace: "ns", Name: pool, Body: &WorkerConfirm{Floor: floor}}
 }
 
 func windowCommand(hi int64) Command {
-	return Command{Kind: KindTimestampWindow, Timestamps: &TimestampWindow{Hi: hi}}
+	return Command{Kind: KindTimestampWindow, Body: &TimestampWindow{Hi: hi}}
 }
 
 func TestWorkersAreLeasedExtendedAndReleased(t *testing.T) {
@@ -142,7 +142,7 @@ func TestWorkerRefusals(t *testing.T) {
 		"a clock of old":         {acceptCommand(math.MinInt64), CodeBadRequest},
 	} {
 		got := Reply{}
-		if c.c.Kind == KindWorkerAcquire || c.c.Worker != nil {
+		if c.c.Kind == KindWorkerAcquire || As[*WorkerLease](c.c.Body) != nil {
 			got = a.do(c.c)
 		} else {
 			got = r.apply(c.c)
@@ -151,7 +151,7 @@ func TestWorkerRefusals(t *testing.T) {
 			t.Errorf("%s: %s %+v, want %s", name, got.Code, got.Detail, c.want)
 		}
 		late := c.c
-		if late.NotAfter = int64(r.now) - 1; late.Session == 0 && c.c.Kind != KindWorkerAcquire && c.c.Worker == nil {
+		if late.NotAfter = int64(r.now) - 1; late.Session == 0 && c.c.Kind != KindWorkerAcquire && As[*WorkerLease](c.c.Body) == nil {
 			r.want(r.apply(late), CodeDeadline)
 		}
 	}
@@ -161,7 +161,7 @@ func TestWorkerRefusals(t *testing.T) {
 	if _, ok := r.m.Live().ClockSeen(); ok {
 		t.Error("a refusal has seen a clock")
 	}
-	data, err := EncodeCommands([]Command{{Kind: KindWorkerAcquire, Namespace: "ns", Name: "p", WorkerAcquire: &WorkerAcquire{}}})
+	data, err := EncodeCommands([]Command{{Kind: KindWorkerAcquire, Namespace: "ns", Name: "p", Body: &WorkerAcquire{}}})
 	if err != nil || data[0] != 3 {
 		t.Fatal(err)
 	}

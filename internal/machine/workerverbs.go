@@ -21,15 +21,15 @@ func (m *Machine) workerVerb(s *session, c *Command) Reply {
 		if r, ok := m.poolRoom(c.Namespace, key); !ok {
 			return r
 		}
-		a := c.WorkerAcquire
+		a := c.Body.(*WorkerAcquire)
 		g, err = m.pools.Acquire(key, idgen.Ask{Workers: a.Workers, Window: a.Window, First: a.First, Holder: by}, &m.clock, m.moment())
 		if m.pools.Len() > before {
 			m.space(c.Namespace).pools++
 		}
 	case KindWorkerExtend:
-		g, err = m.pools.Extend(key, c.Worker.Worker, c.Worker.Lease, by, &m.clock, m.moment())
+		g, err = m.pools.Extend(key, c.Body.(*WorkerLease).Worker, c.Body.(*WorkerLease).Lease, by, &m.clock, m.moment())
 	case KindWorkerRelease:
-		if err = m.pools.ReleaseUnused(key, c.Worker.Worker, c.Worker.Lease, by, c.Worker.UnusedFrom); err == nil {
+		if err = m.pools.ReleaseUnused(key, c.Body.(*WorkerLease).Worker, c.Body.(*WorkerLease).Lease, by, c.Body.(*WorkerLease).UnusedFrom); err == nil {
 			return m.ok()
 		}
 	default:
@@ -67,7 +67,7 @@ func (m *Machine) operatorVerb(c *Command) Reply {
 	switch c.Kind {
 	case KindWorkerAcceptClock:
 		seen := m.clock
-		if err := m.clock.Accept(m.moment(), c.AcceptClock.Clock); err != nil {
+		if err := m.clock.Accept(m.moment(), c.Body.(*AcceptClock).Clock); err != nil {
 			return m.refuse(err)
 		}
 		m.stamps.Accept(seen, m.moment())
@@ -76,12 +76,12 @@ func (m *Machine) operatorVerb(c *Command) Reply {
 		if r, bad := m.badName(c); bad {
 			return r
 		}
-		if err := m.pools.Confirm(keyOf(c.Namespace, c.Name), c.WorkerConfirm.Floor, &m.clock, m.moment()); err != nil {
+		if err := m.pools.Confirm(keyOf(c.Namespace, c.Name), c.Body.(*WorkerConfirm).Floor, &m.clock, m.moment()); err != nil {
 			return m.refuse(err)
 		}
 		return m.ok()
 	case KindTimestampWindow:
-		if err := m.stamps.Reserve(c.Timestamps.Hi, &m.clock, m.moment()); err != nil {
+		if err := m.stamps.Reserve(c.Body.(*TimestampWindow).Hi, &m.clock, m.moment()); err != nil {
 			return m.refuse(err)
 		}
 		r := m.ok()

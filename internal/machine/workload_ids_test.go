@@ -9,18 +9,18 @@ func (w *workload) idVerb(c *Command, s *session) {
 	case 0, 1, 2, 3:
 		c.Kind = KindSeqReserve
 	case 4, 5, 6:
-		c.Kind, c.Confirm = KindSeqConfirm, &SeqConfirm{Number: int64(w.pick(10)), Fence: uint64(w.pick(20)), GiveBack: w.pick(2) == 0}
+		c.Kind, c.Body = KindSeqConfirm, &SeqConfirm{Number: int64(w.pick(10)), Fence: uint64(w.pick(20)), GiveBack: w.pick(2) == 0}
 		if w.aimAtNumber(c, s) && w.pick(8) == 0 {
-			c.Confirm.Fence++
+			c.Body.(*SeqConfirm).Fence++
 		}
 	case 7:
-		c.Kind, c.Create = KindSeqCreate, &SeqCreate{Dense: true, Max: []int64{0, 6}[w.pick(2)], Cycle: w.pick(20) == 0}
+		c.Kind, c.Body = KindSeqCreate, &SeqCreate{Dense: true, Max: []int64{0, 6}[w.pick(2)], Cycle: w.pick(20) == 0}
 		if c.Name == "dense" && w.pick(4) == 0 {
-			c.Create.Step, c.Create.Max = -3, 30
+			c.Body.(*SeqCreate).Step, c.Body.(*SeqCreate).Max = -3, 30
 		}
 	default:
-		c.Kind, c.Alloc = KindSeqAlloc, &SeqAlloc{Count: int64(1 + w.pick(30)), MinCount: int64(w.pick(2)), Purpose: Purpose(w.pick(3)), Make: w.pick(4) == 0}
-		if c.Alloc.Purpose == ForUUID7s && w.pick(10) > 0 {
+		c.Kind, c.Body = KindSeqAlloc, &SeqAlloc{Count: int64(1 + w.pick(30)), MinCount: int64(w.pick(2)), Purpose: Purpose(w.pick(3)), Make: w.pick(4) == 0}
+		if c.Body.(*SeqAlloc).Purpose == ForUUID7s && w.pick(10) > 0 {
 			c.Name = V7Name
 		}
 		if w.pick(6) == 0 {
@@ -42,6 +42,6 @@ func (w *workload) aimAtNumber(c *Command, s *session) bool {
 		return false
 	}
 	o := mine[w.pick(len(mine))]
-	c.Name, c.Confirm.Number, c.Confirm.Fence = keyName(o.Key), o.Number, o.Fence
+	c.Name, c.Body.(*SeqConfirm).Number, c.Body.(*SeqConfirm).Fence = keyName(o.Key), o.Number, o.Fence
 	return true
 }

@@ -81,7 +81,7 @@ func (w *workload) entry() Entry {
 		cs = append(cs, w.command())
 	}
 	if !w.m.serving && w.pick(3) == 0 {
-		cs = append(cs, Command{Kind: KindServing, Serving: &Serving{ElectionTimeout: int64(300 * time.Millisecond)}})
+		cs = append(cs, Command{Kind: KindServing, Body: &Serving{ElectionTimeout: int64(300 * time.Millisecond)}})
 	}
 	data, err := EncodeCommandsAs(w.version, cs)
 	if err != nil {
@@ -117,10 +117,10 @@ func (w *workload) fresh() Command {
 		return Command{Kind: KindNotServing}
 	case 2, 3:
 		c := openCommand("w", time.Duration(1+w.pick(20))*time.Second, []string{"", "n1", "n2"}[w.pick(3)])
-		c.Open.Metadata = map[string]string{"b": "2", "a": "1"}
+		c.Body.(*Open).Metadata = map[string]string{"b": "2", "a": "1"}
 		return c
 	case 4:
-		return Command{Kind: KindInit, Init: &Init{Domain: uint16(w.pick(4))}}
+		return Command{Kind: KindInit, Body: &Init{Domain: uint16(w.pick(4))}}
 	case 5:
 		name := w.name()
 		fence := uint64(w.pick(10))
@@ -149,7 +149,7 @@ func (w *workload) fresh() Command {
 		return c
 	case 2:
 		if w.pick(4) == 0 {
-			c.Kind, c.Resume = KindSessionResume, &Resume{Nonce: []byte{byte('a' + w.pick(4))}}
+			c.Kind, c.Body = KindSessionResume, &Resume{Nonce: []byte{byte('a' + w.pick(4))}}
 			return c
 		}
 	}
@@ -188,26 +188,26 @@ func (w *workload) guest(c Command, s *session) Command {
 // take opens a session with a lock, or sends a take once more.
 func (w *workload) take() Command {
 	if c, ok := w.takes[[]string{"n1", "n2", "n3", "n4"}[w.pick(4)]]; ok && w.pick(3) > 0 {
-		t := *c.Take
-		t.Sealed, c.Take = []byte{byte(w.pick(256))}, &t
+		t := *c.Body.(*Take)
+		t.Sealed, c.Body = []byte{byte(w.pick(256))}, &t
 		return c
 	}
 	c := takeCommand(w.name(), time.Duration(1+w.pick(20))*time.Second, []string{"", "n1", "n2", "n3", "n4"}[w.pick(5)])
-	c.Secret, c.Take.Owner, c.Take.Sealed = secretOf("w"), "w", []byte{byte(w.pick(256))}
-	c.Take.Wait = []int64{0, 0, NoWaitLimit, int64(5 * time.Second)}[w.pick(4)]
-	if len(c.Take.Nonce) > 0 {
-		c.Take.Remember = int64(w.pick(3)) * int64(20*time.Second)
+	c.Secret, c.Body.(*Take).Owner, c.Body.(*Take).Sealed = secretOf("w"), "w", []byte{byte(w.pick(256))}
+	c.Body.(*Take).Wait = []int64{0, 0, NoWaitLimit, int64(5 * time.Second)}[w.pick(4)]
+	if len(c.Body.(*Take).Nonce) > 0 {
+		c.Body.(*Take).Remember = int64(w.pick(3)) * int64(20*time.Second)
 	}
-	if w.version >= OnceVersion && len(c.Take.Nonce) > 0 && w.pick(4) > 0 {
-		c.Take.AfterIndex, c.Take.Fingerprint = w.index-min(w.index-1, uint64(1+w.pick(8))), uint64(w.pick(3))
-		c.Take.Abandon = w.pick(8) == 0
-		c.Take.Linger = int64(w.pick(3)) * int64(2*time.Second)
+	if w.version >= OnceVersion && len(c.Body.(*Take).Nonce) > 0 && w.pick(4) > 0 {
+		c.Body.(*Take).AfterIndex, c.Body.(*Take).Fingerprint = w.index-min(w.index-1, uint64(1+w.pick(8))), uint64(w.pick(3))
+		c.Body.(*Take).Abandon = w.pick(8) == 0
+		c.Body.(*Take).Linger = int64(w.pick(3)) * int64(2*time.Second)
 	}
 	if w.pick(4) == 0 {
-		c.Name, c.Take.Mode, c.Take.Limit = "sem", Semaphore, 3
+		c.Name, c.Body.(*Take).Mode, c.Body.(*Take).Limit = "sem", Semaphore, 3
 	}
-	if len(c.Take.Nonce) > 0 {
-		w.takes[string(c.Take.Nonce)] = c
+	if len(c.Body.(*Take).Nonce) > 0 {
+		w.takes[string(c.Body.(*Take).Nonce)] = c
 	}
 	return c
 }
@@ -219,7 +219,7 @@ func (w *workload) verb(c *Command, s *session) {
 		return
 	}
 	if w.version >= 4 && w.pick(20) == 0 {
-		c.Kind, c.Name, c.Resize = KindLockResize, []string{"sem", "sem", "x"}[w.pick(3)], &LockResize{Limit: uint64(w.pick(6))}
+		c.Kind, c.Name, c.Body = KindLockResize, []string{"sem", "sem", "x"}[w.pick(3)], &LockResize{Limit: uint64(w.pick(6))}
 		return
 	}
 	if w.version >= 3 && w.pick(4) == 0 {
@@ -237,14 +237,14 @@ func (w *workload) verb(c *Command, s *session) {
 	switch w.pick(12) {
 	case 0, 1, 2, 3:
 		wait := []int64{0, NoWaitLimit, int64(time.Second), int64(5 * time.Second), 1}[w.pick(5)]
-		c.Kind, c.Acquire = KindLockAcquire, &Acquire{Mode: Exclusive, Wait: wait}
+		c.Kind, c.Body = KindLockAcquire, &Acquire{Mode: Exclusive, Wait: wait}
 		if w.pick(4) == 0 {
-			c.Acquire.Metadata = map[string]string{"job": "1"}
+			c.Body.(*Acquire).Metadata = map[string]string{"job": "1"}
 		}
 	case 4:
-		c.Kind, c.Cancel = KindLockCancel, &Cancel{Ticket: c.Seq - min(c.Seq-1, uint64(w.pick(4)))}
+		c.Kind, c.Body = KindLockCancel, &Cancel{Ticket: c.Seq - min(c.Seq-1, uint64(w.pick(4)))}
 		if s != nil {
-			w.aim(c, s, func(t *ticket) { c.Cancel.Ticket = t.seq })
+			w.aim(c, s, func(t *ticket) { c.Body.(*Cancel).Ticket = t.seq })
 		}
 	case 5:
 		if w.pick(6) == 0 {
@@ -253,9 +253,9 @@ func (w *workload) verb(c *Command, s *session) {
 		}
 		fallthrough
 	case 6, 7, 8:
-		c.Kind, c.Release = KindLockRelease, &Release{Fence: uint64(w.pick(20))}
+		c.Kind, c.Body = KindLockRelease, &Release{Fence: uint64(w.pick(20))}
 		if s != nil {
-			w.aim(c, s, func(t *ticket) { c.Release.Fence = t.fence })
+			w.aim(c, s, func(t *ticket) { c.Body.(*Release).Fence = t.fence })
 		}
 	default:
 		w.sequenceVerb(c)
@@ -269,45 +269,45 @@ func (w *workload) laterVerb(c *Command, s *session) {
 	maxHold := []int64{0, 0, int64(3 * time.Second)}[w.pick(3)]
 	switch w.pick(12) {
 	case 0, 1, 2, 3:
-		c.Kind, c.Acquire = KindLockAcquire, &Acquire{Mode: Mode(1 + w.pick(3)), Wait: wait, Delay: delay, MaxHold: maxHold, Holding: w.holding(c, s)}
-		switch c.Acquire.Mode {
+		c.Kind, c.Body = KindLockAcquire, &Acquire{Mode: Mode(1 + w.pick(3)), Wait: wait, Delay: delay, MaxHold: maxHold, Holding: w.holding(c, s)}
+		switch c.Body.(*Acquire).Mode {
 		case Semaphore:
-			c.Name, c.Acquire.Limit, c.Acquire.Count = []string{"sem", "sem", "x"}[w.pick(3)], 3, uint64(w.pick(4))
+			c.Name, c.Body.(*Acquire).Limit, c.Body.(*Acquire).Count = []string{"sem", "sem", "x"}[w.pick(3)], 3, uint64(w.pick(4))
 		default:
-			c.Acquire.Reentrant = w.pick(2) == 0
-			c.Acquire.Value = []byte{byte('a' + w.pick(3))}
+			c.Body.(*Acquire).Reentrant = w.pick(2) == 0
+			c.Body.(*Acquire).Value = []byte{byte('a' + w.pick(3))}
 		}
 	case 4, 5:
 		names := []string{"x", "y", "z", "orders/1"}
 		from := w.pick(4)
-		c.Kind, c.AcquireAll, c.Name = KindLockAcquireAll, &AcquireAll{Acquire: Acquire{Wait: wait, Delay: delay, MaxHold: maxHold, Holding: w.holding(c, s)}}, ""
+		c.Kind, c.Body, c.Name = KindLockAcquireAll, &AcquireAll{Acquire: Acquire{Wait: wait, Delay: delay, MaxHold: maxHold, Holding: w.holding(c, s)}}, ""
 		for i := range 1 + w.pick(3) {
-			c.AcquireAll.Names = append(c.AcquireAll.Names, names[(from+i)%4])
+			c.Body.(*AcquireAll).Names = append(c.Body.(*AcquireAll).Names, names[(from+i)%4])
 		}
 	case 6:
 		to, _ := w.someSession()
-		c.Kind, c.HandOver = KindLockHandOver, &HandOver{Fence: uint64(w.pick(20)), To: to}
+		c.Kind, c.Body = KindLockHandOver, &HandOver{Fence: uint64(w.pick(20)), To: to}
 		if l, ok := w.m.locks.Get(keyOf("ns", c.Name)); ok && len(l.Holds) > 0 && w.pick(6) > 0 {
-			c.HandOver.Fence = l.Holds[w.pick(len(l.Holds))].Fence
+			c.Body.(*HandOver).Fence = l.Holds[w.pick(len(l.Holds))].Fence
 			w.m.locks.Queue(l.Key, func(q *locks.Waiter) bool {
-				c.HandOver.To = q.Session
+				c.Body.(*HandOver).To = q.Session
 				return w.pick(2) == 0
 			})
 		}
 	case 7:
-		c.Kind, c.Proclaim = KindElectionProclaim, &Proclaim{Fence: uint64(w.pick(20)), Value: []byte{byte('p' + w.pick(3))}}
+		c.Kind, c.Body = KindElectionProclaim, &Proclaim{Fence: uint64(w.pick(20)), Value: []byte{byte('p' + w.pick(3))}}
 		if s != nil {
-			w.aim(c, s, func(t *ticket) { c.Proclaim.Fence = t.fence })
+			w.aim(c, s, func(t *ticket) { c.Body.(*Proclaim).Fence = t.fence })
 		}
 	case 8, 9:
-		c.Kind, c.BarrierWait = KindBarrierWait, &BarrierWait{Parties: uint64(1 + w.pick(12)/3), Wait: wait}
+		c.Kind, c.Body = KindBarrierWait, &BarrierWait{Parties: uint64(1 + w.pick(12)/3), Wait: wait}
 	case 10:
-		c.Kind, c.LatchWait = KindLatchWait, &LatchWait{Wait: wait}
+		c.Kind, c.Body = KindLatchWait, &LatchWait{Wait: wait}
 	case 11:
 		if w.pick(3) == 0 {
-			c.Kind, c.LatchSet = KindLatchSet, &LatchSet{Count: uint64(w.pick(4))}
+			c.Kind, c.Body = KindLatchSet, &LatchSet{Count: uint64(w.pick(4))}
 		} else {
-			c.Kind, c.LatchCountDown = KindLatchCountDown, &LatchCountDown{N: uint64(w.pick(3))}
+			c.Kind, c.Body = KindLatchCountDown, &LatchCountDown{N: uint64(w.pick(3))}
 		}
 	}
 }
@@ -340,13 +340,13 @@ func (w *workload) aim(c *Command, s *session, set func(*ticket)) {
 func (w *workload) sequenceVerb(c *Command) {
 	switch w.pick(8) {
 	case 0, 1:
-		c.Kind, c.Create = KindSeqCreate, &SeqCreate{Max: []int64{0, 50, math.MaxInt64}[w.pick(3)], Step: int64(w.pick(4) - 1), Cycle: w.pick(2) == 0}
+		c.Kind, c.Body = KindSeqCreate, &SeqCreate{Max: []int64{0, 50, math.MaxInt64}[w.pick(3)], Step: int64(w.pick(4) - 1), Cycle: w.pick(2) == 0}
 	case 2:
-		c.Kind, c.Advance = KindSeqAdvance, &SeqAdvance{To: int64(w.pick(40))}
+		c.Kind, c.Body = KindSeqAdvance, &SeqAdvance{To: int64(w.pick(40))}
 	case 3:
 		c.Kind = KindSeqDelete
 	default:
-		c.Kind, c.Alloc = KindSeqAlloc, &SeqAlloc{Count: int64(1 + w.pick(30)), MinCount: int64(w.pick(2))}
+		c.Kind, c.Body = KindSeqAlloc, &SeqAlloc{Count: int64(1 + w.pick(30)), MinCount: int64(w.pick(2))}
 		if w.pick(4) == 0 {
 			c.Session, c.Seq, c.Ack = 0, 0, 0
 		}

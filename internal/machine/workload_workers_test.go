@@ -24,16 +24,16 @@ func (w *workload) workerVerb(c *Command, s *session) {
 	c.Name = []string{"small", "small", "pool", "x"}[w.pick(4)]
 	switch w.pick(8) {
 	case 0, 1, 2:
-		c.Kind, c.WorkerAcquire = KindWorkerAcquire, &WorkerAcquire{Workers: uint32(w.pick(3) * 2), Window: []int64{0, int64(time.Second), int64(time.Minute), 7}[w.pick(4)]}
+		c.Kind, c.Body = KindWorkerAcquire, &WorkerAcquire{Workers: uint32(w.pick(3) * 2), Window: []int64{0, int64(time.Second), int64(time.Minute), 7}[w.pick(4)]}
 		if w.version >= OnceVersion {
-			c.WorkerAcquire.First = int64(w.pick(2)) * int64(250*time.Millisecond)
+			c.Body.(*WorkerAcquire).First = int64(w.pick(2)) * int64(250*time.Millisecond)
 		}
 	case 3:
-		if c.Kind, c.Worker = KindWorkerRelease, w.lease(c, s); w.version >= OnceVersion {
-			c.Worker.UnusedFrom = int64(w.pick(2)) * (noon + w.now) / 1e6
+		if c.Kind, c.Body = KindWorkerRelease, w.lease(c, s); w.version >= OnceVersion {
+			c.Body.(*WorkerLease).UnusedFrom = int64(w.pick(2)) * (noon + w.now) / 1e6
 		}
 	default:
-		c.Kind, c.Worker = KindWorkerExtend, w.lease(c, s)
+		c.Kind, c.Body = KindWorkerExtend, w.lease(c, s)
 	}
 }
 

@@ -194,7 +194,7 @@ func (s *Service) fillItem(c *call, it *item, outer *envelope, n *nested) *coord
 		it.asked = body
 	}
 	if v == nextVerb {
-		if c.batch.texts += int(cmd.Alloc.Count); c.batch.texts > MaxTexts {
+		if c.batch.texts += int(cmd.Body.(*machine.SeqAlloc).Count); c.batch.texts > MaxTexts {
 			return tooManyTexts(c.batch.texts)
 		}
 	}
@@ -223,7 +223,7 @@ func (e *envelope) agrees(outer *envelope) *coorddv1.Error {
 }
 
 func (c *call) add(cmd machine.Command) {
-	c.bytes += commandBytes(&cmd)
+	c.bytes += cmd.Size()
 	if c.cmds == nil {
 		c.cmds = c.one[:0]
 	}

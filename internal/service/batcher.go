@@ -148,10 +148,10 @@ func (s *Service) withGuests(cmds []machine.Command) {
 // are as good, and whoever draws UUIDs must not wait for the end of a rolling upgrade.
 func withoutPurposes(cmds []machine.Command, version uint32) {
 	for i := range cmds {
-		if a := cmds[i].Alloc; version < 3 && a != nil && a.Purpose == machine.ForUUIDs {
+		if a := machine.As[*machine.SeqAlloc](cmds[i].Body); version < 3 && a != nil && a.Purpose == machine.ForUUIDs {
 			plain := *a
 			plain.Purpose = machine.ForNumbers
-			cmds[i].Alloc = &plain
+			cmds[i].Body = &plain
 		}
 	}
 }

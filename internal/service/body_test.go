@@ -186,76 +186,94 @@ func TestGoodBodies(t *testing.T) {
 		verb, body string
 		check      func(c machine.Command) bool
 	}{
-		{"session.open", `{}`, func(c machine.Command) bool { return c.Open.TTL == int64(15*time.Second) && c.Session == 0 }},
-		{"session.open", `{"ttl":"1s","owner":"me"}`, func(c machine.Command) bool { return c.Open.TTL == 1e9 && c.Open.Owner == "me" }},
-		{"session.open", `{"ttl":"86400s"}`, func(c machine.Command) bool { return c.Open.TTL == int64(24*time.Hour) }},
+		{"session.open", `{}`, func(c machine.Command) bool {
+			return c.Body.(*machine.Open).TTL == int64(15*time.Second) && c.Session == 0
+		}},
+		{"session.open", `{"ttl":"1s","owner":"me"}`, func(c machine.Command) bool {
+			return c.Body.(*machine.Open).TTL == 1e9 && c.Body.(*machine.Open).Owner == "me"
+		}},
+		{"session.open", `{"ttl":"86400s"}`, func(c machine.Command) bool { return c.Body.(*machine.Open).TTL == int64(24*time.Hour) }},
 		{"lock.acquire", `{` + env + `}`, func(c machine.Command) bool {
-			return c.Session == 7 && c.Seq == 3 && c.Secret == secret && c.Acquire.Wait == machine.NoWaitLimit && c.Acquire.Mode == machine.Exclusive
+			return c.Session == 7 && c.Seq == 3 && c.Secret == secret && c.Body.(*machine.Acquire).Wait == machine.NoWaitLimit && c.Body.(*machine.Acquire).Mode == machine.Exclusive
 		}},
 		{"lock.acquire", `{` + env + `,"wait":"0s","ack":"2","not_after":"99","events_seen":4,"generation":1,"mode":"EXCLUSIVE","count":1,"holding":["9007199254740993",5]}`,
 			func(c machine.Command) bool {
-				return c.Acquire.Wait == 0 && c.Ack == 2 && c.NotAfter == 99 && c.EventsSeen == 4 && c.Generation == 1
+				return c.Body.(*machine.Acquire).Wait == 0 && c.Ack == 2 && c.NotAfter == 99 && c.EventsSeen == 4 && c.Generation == 1
 			}},
-		{"lock.acquire", `{` + env + `,"wait":"0.250s"}`, func(c machine.Command) bool { return c.Acquire.Wait == 250e6 }},
+		{"lock.acquire", `{` + env + `,"wait":"0.250s"}`, func(c machine.Command) bool { return c.Body.(*machine.Acquire).Wait == 250e6 }},
 		{"lock.acquire", `{` + env + `,"mode":"SHARED","reentrant":true,"holding":[3],"delay":"2s","max_hold":"60s"}`, func(c machine.Command) bool {
-			a := c.Acquire
+			a := c.Body.(*machine.Acquire)
 			return a.Mode == machine.Shared && a.Reentrant && len(a.Holding) == 1 && a.Holding[0] == 3 && a.Delay == 2e9 && a.MaxHold == 60e9
 		}},
 		{"lock.acquire", `{` + env + `,"mode":"SEMAPHORE","limit":"5","count":"5"}`, func(c machine.Command) bool {
-			return c.Acquire.Mode == machine.Semaphore && c.Acquire.Limit == 5 && c.Acquire.Count == 5
+			return c.Body.(*machine.Acquire).Mode == machine.Semaphore && c.Body.(*machine.Acquire).Limit == 5 && c.Body.(*machine.Acquire).Count == 5
 		}},
 		{"lock.acquire-all", `{` + env + `,"names":["b","a b"],"wait":"0s","max_hold":"1s"}`, func(c machine.Command) bool {
-			a := c.AcquireAll
+			a := c.Body.(*machine.AcquireAll)
 			return len(a.Names) == 2 && a.Names[0] == "b" && a.Names[1] == "a b" && a.Wait == 0 && a.MaxHold == 1e9
 		}},
-		{"lock.hand-over", `{` + env + `,"fence":4,"to":"5"}`, func(c machine.Command) bool { return *c.HandOver == machine.HandOver{Fence: 4, To: 5} }},
+		{"lock.hand-over", `{` + env + `,"fence":4,"to":"5"}`, func(c machine.Command) bool { return *c.Body.(*machine.HandOver) == machine.HandOver{Fence: 4, To: 5} }},
 		{"election.campaign", `{` + env + `,"value":"YWI=","metadata":{"a":"b"}}`, func(c machine.Command) bool {
-			a := c.Acquire
+			a := c.Body.(*machine.Acquire)
 			return c.Kind == machine.KindLockAcquire && a.Mode == machine.Exclusive && string(a.Value) == "ab" && a.Wait == machine.NoWaitLimit && a.Metadata["a"] == "b"
 		}},
-		{"election.proclaim", `{` + env + `,"fence":4,"value":"YWI="}`, func(c machine.Command) bool { return c.Proclaim.Fence == 4 && string(c.Proclaim.Value) == "ab" }},
-		{"election.resign", `{` + env + `,"fence":4}`, func(c machine.Command) bool { return c.Kind == machine.KindLockRelease && c.Release.Fence == 4 }},
-		{"barrier.wait", `{` + env + `,"parties":3,"wait":"1s"}`, func(c machine.Command) bool { return *c.BarrierWait == machine.BarrierWait{Parties: 3, Wait: 1e9} }},
-		{"latch.set", `{` + env + `}`, func(c machine.Command) bool { return c.LatchSet.Count == 0 }},
-		{"latch.count-down", `{` + env + `,"n":2}`, func(c machine.Command) bool { return c.LatchCountDown.N == 2 }},
-		{"latch.wait", `{` + env + `}`, func(c machine.Command) bool { return c.LatchWait.Wait == machine.NoWaitLimit }},
-		{"lock.release", `{` + env + `,"fence":"9007199254740993"}`, func(c machine.Command) bool { return c.Release.Fence == 9007199254740993 }},
-		{"lock.cancel", `{` + env + `,"ticket":2}`, func(c machine.Command) bool { return c.Cancel.Ticket == 2 }},
+		{"election.proclaim", `{` + env + `,"fence":4,"value":"YWI="}`, func(c machine.Command) bool {
+			return c.Body.(*machine.Proclaim).Fence == 4 && string(c.Body.(*machine.Proclaim).Value) == "ab"
+		}},
+		{"election.resign", `{` + env + `,"fence":4}`, func(c machine.Command) bool {
+			return c.Kind == machine.KindLockRelease && c.Body.(*machine.Release).Fence == 4
+		}},
+		{"barrier.wait", `{` + env + `,"parties":3,"wait":"1s"}`, func(c machine.Command) bool {
+			return *c.Body.(*machine.BarrierWait) == machine.BarrierWait{Parties: 3, Wait: 1e9}
+		}},
+		{"latch.set", `{` + env + `}`, func(c machine.Command) bool { return c.Body.(*machine.LatchSet).Count == 0 }},
+		{"latch.count-down", `{` + env + `,"n":2}`, func(c machine.Command) bool { return c.Body.(*machine.LatchCountDown).N == 2 }},
+		{"latch.wait", `{` + env + `}`, func(c machine.Command) bool { return c.Body.(*machine.LatchWait).Wait == machine.NoWaitLimit }},
+		{"lock.release", `{` + env + `,"fence":"9007199254740993"}`, func(c machine.Command) bool { return c.Body.(*machine.Release).Fence == 9007199254740993 }},
+		{"lock.cancel", `{` + env + `,"ticket":2}`, func(c machine.Command) bool { return c.Body.(*machine.Cancel).Ticket == 2 }},
 		{"id.create", `{` + env + `,"min":-5,"start":0,"order":"STRICT","max":"9"}`, func(c machine.Command) bool {
-			s := c.Create
+			s := c.Body.(*machine.SeqCreate)
 			return s.HasMin && s.Min == -5 && s.HasStart && s.Start == 0 && s.Strict && s.Max == 9
 		}},
-		{"id.alloc", `{}`, func(c machine.Command) bool { return c.Alloc.Count == 1 && c.Session == 0 && c.Seq == 0 }},
-		{"id.alloc", `{"count":"10","min_count":3}`, func(c machine.Command) bool { return c.Alloc.Count == 10 && c.Alloc.MinCount == 3 }},
-		{"id.alloc", `{"purpose":"UUID"}`, func(c machine.Command) bool { return c.Alloc.Purpose == machine.ForUUIDs }},
-		{"id.alloc", `{"purpose":"NUMBER"}`, func(c machine.Command) bool { return c.Alloc.Purpose == machine.ForNumbers }},
-		{"id.create", `{` + env + `,"dense":true,"order":"STRICT"}`, func(c machine.Command) bool { return c.Create.Dense && c.Create.Strict }},
+		{"id.alloc", `{}`, func(c machine.Command) bool {
+			return c.Body.(*machine.SeqAlloc).Count == 1 && c.Session == 0 && c.Seq == 0
+		}},
+		{"id.alloc", `{"count":"10","min_count":3}`, func(c machine.Command) bool {
+			return c.Body.(*machine.SeqAlloc).Count == 10 && c.Body.(*machine.SeqAlloc).MinCount == 3
+		}},
+		{"id.alloc", `{"purpose":"UUID"}`, func(c machine.Command) bool { return c.Body.(*machine.SeqAlloc).Purpose == machine.ForUUIDs }},
+		{"id.alloc", `{"purpose":"NUMBER"}`, func(c machine.Command) bool { return c.Body.(*machine.SeqAlloc).Purpose == machine.ForNumbers }},
+		{"id.create", `{` + env + `,"dense":true,"order":"STRICT"}`, func(c machine.Command) bool {
+			return c.Body.(*machine.SeqCreate).Dense && c.Body.(*machine.SeqCreate).Strict
+		}},
 		{"id.reserve", `{` + env + `}`, func(c machine.Command) bool { return c.Kind == machine.KindSeqReserve && c.Seq == 3 }},
 		{"id.confirm", `{` + env + `,"number":"-4","fence":"5","give_back":true}`, func(c machine.Command) bool {
-			return *c.Confirm == machine.SeqConfirm{Number: -4, Fence: 5, GiveBack: true}
+			return *c.Body.(*machine.SeqConfirm) == machine.SeqConfirm{Number: -4, Fence: 5, GiveBack: true}
 		}},
-		{"worker.acquire", `{` + env + `}`, func(c machine.Command) bool { return *c.WorkerAcquire == machine.WorkerAcquire{} }},
+		{"worker.acquire", `{` + env + `}`, func(c machine.Command) bool { return *c.Body.(*machine.WorkerAcquire) == machine.WorkerAcquire{} }},
 		{"worker.acquire", `{` + env + `,"workers":64,"window":"60s"}`, func(c machine.Command) bool {
-			return *c.WorkerAcquire == machine.WorkerAcquire{Workers: 64, Window: int64(time.Minute)}
+			return *c.Body.(*machine.WorkerAcquire) == machine.WorkerAcquire{Workers: 64, Window: int64(time.Minute)}
 		}},
 		{"worker.extend", `{` + env + `,"worker":1023,"lease":"9"}`, func(c machine.Command) bool {
-			return c.Kind == machine.KindWorkerExtend && *c.Worker == machine.WorkerLease{Worker: 1023, Lease: 9}
+			return c.Kind == machine.KindWorkerExtend && *c.Body.(*machine.WorkerLease) == machine.WorkerLease{Worker: 1023, Lease: 9}
 		}},
-		{"worker.release", `{` + env + `,"lease":9}`, func(c machine.Command) bool { return c.Kind == machine.KindWorkerRelease && c.Worker.Lease == 9 }},
+		{"worker.release", `{` + env + `,"lease":9}`, func(c machine.Command) bool {
+			return c.Kind == machine.KindWorkerRelease && c.Body.(*machine.WorkerLease).Lease == 9
+		}},
 		{"id.next", `{}`, func(c machine.Command) bool {
-			return c.Kind == machine.KindSeqAlloc && *c.Alloc == machine.SeqAlloc{Count: 1, Purpose: machine.ForUUIDs, Make: true}
+			return c.Kind == machine.KindSeqAlloc && *c.Body.(*machine.SeqAlloc) == machine.SeqAlloc{Count: 1, Purpose: machine.ForUUIDs, Make: true}
 		}},
 		{"id.next", `{` + env + `,"count":1000,"format":"base62"}`, func(c machine.Command) bool {
-			return c.Seq == 3 && *c.Alloc == machine.SeqAlloc{Count: 1000, Make: true}
+			return c.Seq == 3 && *c.Body.(*machine.SeqAlloc) == machine.SeqAlloc{Count: 1000, Make: true}
 		}},
 		{"worker.accept-clock", `{"clock":"2026-01-01T01:00:00.5+01:00"}`, func(c machine.Command) bool {
-			return c.AcceptClock.Clock == 1767225600_500000000 && c.Session == 0
+			return c.Body.(*machine.AcceptClock).Clock == 1767225600_500000000 && c.Session == 0
 		}},
 		{"worker.confirm", `{"floor":"1767225600000","old_cluster_stopped":true}`, func(c machine.Command) bool {
-			return c.WorkerConfirm.Floor == 1767225600000 && c.Name == "x"
+			return c.Body.(*machine.WorkerConfirm).Floor == 1767225600000 && c.Name == "x"
 		}},
 		{"lock.force-release", `{"fence":3,"reason":"stuck","now":true}`, func(c machine.Command) bool {
-			return c.Force.Fence == 3 && c.Force.Now && c.Name == "x" && c.Namespace == "default"
+			return c.Body.(*machine.Force).Fence == 3 && c.Body.(*machine.Force).Now && c.Name == "x" && c.Namespace == "default"
 		}},
 	} {
 		c, bad := asCommand(tc.verb, tc.body)
@@ -448,7 +466,7 @@ func TestBatchItems(t *testing.T) {
 			t.Errorf("command %d: %q, want %q (%v)", i, got, want, c.batch.items[i].refused)
 		}
 	}
-	if len(c.cmds) != 3 || c.cmds[0].NotAfter != 60 || c.cmds[1].NotAfter != 50 || c.cmds[0].Name != "a b" || c.cmds[1].Alloc.Count != 3 || c.cmds[1].Seq != 7 ||
+	if len(c.cmds) != 3 || c.cmds[0].NotAfter != 60 || c.cmds[1].NotAfter != 50 || c.cmds[0].Name != "a b" || c.cmds[1].Body.(*machine.SeqAlloc).Count != 3 || c.cmds[1].Seq != 7 ||
 		c.cmds[2].Kind != machine.KindSessionKeepalive || c.cmds[0].Ack != 1 || c.cmds[0].Secret == (machine.SecretHash{}) {
 		t.Errorf("commands %+v", c.cmds)
 	}

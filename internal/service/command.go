@@ -106,8 +106,8 @@ func fillOpen(l *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 	case len(m.Nonce) > 0 && len(m.Secret) == 0:
 		return badRequest("nonce needs a secret of the client's own")
 	}
-	c.Open = &machine.Open{TTL: ttl, Owner: m.Owner, Metadata: m.Metadata, Nonce: m.Nonce}
-	if bad := c.Open.Check(); bad != "" {
+	c.Body = &machine.Open{TTL: ttl, Owner: m.Owner, Metadata: m.Metadata, Nonce: m.Nonce}
+	if bad := c.Body.(*machine.Open).Check(); bad != "" {
 		return wrong(bad)
 	}
 	if bad := checkText("owner", m.Owner, machine.MaxOwnerBytes); bad != nil {
@@ -130,7 +130,7 @@ func sessionTTL(l *Limits, m interface {
 
 func fillResume(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 	m := pm.(*coorddv1.SessionResumeRequest)
-	c.Resume = &machine.Resume{Nonce: m.Nonce}
+	c.Body = &machine.Resume{Nonce: m.Nonce}
 	return wrong(machine.CheckNonce(m.Nonce))
 }
 
@@ -178,30 +178,3 @@ func refused(code machine.Code, text string) *coorddv1.Error {
 }
 
 func wrong(text string) *coorddv1.Error { return refused(machine.CodeBadRequest, text) }
-
-// commandBytes estimates what a command takes in a log entry.
-func commandBytes(c *machine.Command) int {
-	n := 96 + len(c.Namespace) + len(c.Name)
-	switch {
-	case c.Acquire != nil:
-		n += c.Acquire.Size()
-	case c.AcquireAll != nil:
-		n += c.AcquireAll.Size()
-		for _, name := range c.AcquireAll.Names {
-			n += len(name) + 2
-		}
-	case c.Proclaim != nil:
-		n += len(c.Proclaim.Value)
-	case c.Open != nil:
-		n += c.Open.Size()
-	case c.Take != nil:
-		n += c.Take.Size()
-	case c.Done != nil:
-		n += len(c.Done.Key)
-	case c.Unmark != nil:
-		n += len(c.Unmark.Key)
-	case c.Force != nil:
-		n += len(c.Force.Reason)
-	}
-	return n
-}

@@ -28,14 +28,14 @@ func feed(t *testing.T, sm *StateMachine, index uint64, cs ...machine.Command) *
 func filled(t *testing.T) *StateMachine {
 	sm := NewStateMachine(machine.New())
 	open := func(who string) machine.Command {
-		return machine.Command{Kind: machine.KindSessionOpen, Namespace: "ns", Secret: hashSecret([]byte(who)), Open: &machine.Open{TTL: int64(15 * time.Second)}}
+		return machine.Command{Kind: machine.KindSessionOpen, Namespace: "ns", Secret: hashSecret([]byte(who)), Body: &machine.Open{TTL: int64(15 * time.Second)}}
 	}
 	acquire := func(session uint64, who string) machine.Command {
 		return machine.Command{Kind: machine.KindLockAcquire, Namespace: "ns", Name: "l", Session: session, Secret: hashSecret([]byte(who)), Seq: 1, Ack: 1,
-			Acquire: &machine.Acquire{Mode: machine.Exclusive, Wait: machine.NoWaitLimit}}
+			Body: &machine.Acquire{Mode: machine.Exclusive, Wait: machine.NoWaitLimit}}
 	}
 	feed(t, sm, 1)
-	feed(t, sm, 2, machine.Command{Kind: machine.KindServing, Serving: &machine.Serving{}}, open("a"), open("b"))
+	feed(t, sm, 2, machine.Command{Kind: machine.KindServing, Body: &machine.Serving{}}, open("a"), open("b"))
 	feed(t, sm, 3, acquire(1, "a"), acquire(2, "b"))
 	return sm
 }
@@ -48,7 +48,7 @@ func TestASnapshotTakesThePlaceOfTheMachine(t *testing.T) {
 	v, err := first.Snapshot()
 	check(t, err)
 	hash := first.Machine().View().Hash()
-	free := machine.Command{Kind: machine.KindLockForceRelease, Namespace: "ns", Name: "l", Force: &machine.Force{Fence: 1, Now: true}}
+	free := machine.Command{Kind: machine.KindLockForceRelease, Namespace: "ns", Name: "l", Body: &machine.Force{Fence: 1, Now: true}}
 	if r := feed(t, first, 4, free); len(r.Events) == 0 {
 		t.Fatal("nothing happened")
 	}

@@ -65,7 +65,7 @@ func fillNext(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 	if bad := checkV7Name(f.purpose, c.Name); bad != nil {
 		return bad
 	}
-	c.Alloc = &machine.SeqAlloc{Count: int64(max(1, m.Count)), Purpose: f.purpose, Make: f.purpose != machine.ForUUID7s}
+	c.Body = &machine.SeqAlloc{Count: int64(max(1, m.Count)), Purpose: f.purpose, Make: f.purpose != machine.ForUUID7s}
 	return nil
 }
 

@@ -129,7 +129,7 @@ func (r *leadership) drawDomain() error {
 	}
 	var b [2]byte
 	_, _ = rand.Read(b[:]) // crypto/rand.Read never fails
-	return r.control(machine.Command{Kind: machine.KindInit, Init: &machine.Init{Domain: machine.NewDomain(binary.BigEndian.Uint16(b[:]))}})
+	return r.control(machine.Command{Kind: machine.KindInit, Body: &machine.Init{Domain: machine.NewDomain(binary.BigEndian.Uint16(b[:]))}})
 }
 
 // control proposes a command of the service's own and waits for it.
@@ -173,7 +173,7 @@ func (s *Service) propose(data []byte, done func(node.Result, error)) {
 func (r *leadership) setServing(on bool) error {
 	c := machine.Command{Kind: machine.KindNotServing}
 	if on {
-		c = machine.Command{Kind: machine.KindServing, Serving: &machine.Serving{ElectionTimeout: int64(r.s.cfg.ElectionTimeoutMax)}}
+		c = machine.Command{Kind: machine.KindServing, Body: &machine.Serving{ElectionTimeout: int64(r.s.cfg.ElectionTimeoutMax)}}
 	} else {
 		r.serving.Store(false)
 	}

@@ -118,7 +118,7 @@ type loadSession struct {
 func (c *loadCluster) openCommand(owner string) machine.Command {
 	sum := sha256.Sum256([]byte(owner))
 	return machine.Command{Kind: machine.KindSessionOpen, Namespace: loadNamespace, Secret: machine.SecretHash(sum[:16]),
-		Open: &machine.Open{TTL: int64(loadTTL), Owner: owner, Nonce: []byte(owner)}}
+		Body: &machine.Open{TTL: int64(loadTTL), Owner: owner, Nonce: []byte(owner)}}
 }
 
 // openSessions opens sessions, many in one entry.
@@ -141,7 +141,7 @@ func (c *loadCluster) openSessions(n int, owner string) (out []*loadSession) {
 // serve lets sessions expire, as a leader with NATS does: what has a deadline is looked at with each entry.
 func (c *loadCluster) serve() {
 	c.t.Helper()
-	_, err := c.execute(machine.Command{Kind: machine.KindServing, Serving: &machine.Serving{ElectionTimeout: int64(300 * time.Millisecond)}})
+	_, err := c.execute(machine.Command{Kind: machine.KindServing, Body: &machine.Serving{ElectionTimeout: int64(300 * time.Millisecond)}})
 	testenv.Must(c.t, err)
 }
 
@@ -153,11 +153,11 @@ func (s *loadSession) fill(c machine.Command) machine.Command {
 }
 
 func (s *loadSession) acquire(name string) machine.Command {
-	return s.fill(machine.Command{Kind: machine.KindLockAcquire, Name: name, Acquire: &machine.Acquire{Mode: machine.Exclusive}})
+	return s.fill(machine.Command{Kind: machine.KindLockAcquire, Name: name, Body: &machine.Acquire{Mode: machine.Exclusive}})
 }
 
 func (s *loadSession) release(name string, fence uint64) machine.Command {
-	return s.fill(machine.Command{Kind: machine.KindLockRelease, Name: name, Release: &machine.Release{Fence: fence}})
+	return s.fill(machine.Command{Kind: machine.KindLockRelease, Name: name, Body: &machine.Release{Fence: fence}})
 }
 
 // work is the load: each proposer locks and unlocks, one command under way, until it is ended or the budget is used up.

@@ -62,8 +62,8 @@ func fillAcquire(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Erro
 	if bad != nil {
 		return bad
 	}
-	c.Acquire = &machine.Acquire{Mode: mode, Count: m.Count, Limit: m.Limit, Reentrant: m.Reentrant}
-	return fillTerms(c.Acquire, m, c.Acquire.Check)
+	c.Body = &machine.Acquire{Mode: mode, Count: m.Count, Limit: m.Limit, Reentrant: m.Reentrant}
+	return fillTerms(c.Body.(*machine.Acquire), m, c.Body.(*machine.Acquire).Check)
 }
 
 func lockMode(mode coorddv1.Mode) (machine.Mode, *coorddv1.Error) {
@@ -95,10 +95,10 @@ func fillTake(l *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 	if bad != nil {
 		return bad
 	}
-	c.Take = &machine.Take{TTL: ttl, Owner: m.Owner, Nonce: m.Nonce, Remember: remember, Sealed: m.Sealed,
+	c.Body = &machine.Take{TTL: ttl, Owner: m.Owner, Nonce: m.Nonce, Remember: remember, Sealed: m.Sealed,
 		AfterIndex: m.AfterIndex, Fingerprint: m.Fingerprint, Linger: linger, Abandon: m.Abandon,
 		Acquire: machine.Acquire{Mode: mode, Count: m.Count, Limit: m.Limit, Value: m.Value}}
-	if bad := fillTerms(&c.Take.Acquire, m, c.Take.Check); bad != nil {
+	if bad := fillTerms(&c.Body.(*machine.Take).Acquire, m, c.Body.(*machine.Take).Check); bad != nil {
 		return bad
 	}
 	return checkText("owner", m.Owner, machine.MaxOwnerBytes)
@@ -106,15 +106,15 @@ func fillTake(l *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 
 func fillAcquireAll(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 	m := pm.(*coorddv1.LockAcquireAllRequest)
-	c.AcquireAll = &machine.AcquireAll{Names: m.Names}
-	return fillTerms(&c.AcquireAll.Acquire, m, c.AcquireAll.Check)
+	c.Body = &machine.AcquireAll{Names: m.Names}
+	return fillTerms(&c.Body.(*machine.AcquireAll).Acquire, m, c.Body.(*machine.AcquireAll).Check)
 }
 
 // fillCampaign makes an acquire of it: an election is a lock whose hold has a value.
 func fillCampaign(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 	m := pm.(*coorddv1.ElectionCampaignRequest)
-	c.Acquire = &machine.Acquire{Mode: machine.Exclusive, Value: m.Value}
-	return fillTerms(c.Acquire, m, c.Acquire.Check)
+	c.Body = &machine.Acquire{Mode: machine.Exclusive, Value: m.Value}
+	return fillTerms(c.Body.(*machine.Acquire), m, c.Body.(*machine.Acquire).Check)
 }
 
 // holder shows a hold.
@@ -128,7 +128,7 @@ func fillCancel(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error
 	if m.Ticket == 0 {
 		return badRequest("ticket is missing: it is the seq of the acquire")
 	}
-	c.Cancel = &machine.Cancel{Ticket: m.Ticket}
+	c.Body = &machine.Cancel{Ticket: m.Ticket}
 	return nil
 }
 
@@ -137,7 +137,7 @@ func fillRelease(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Erro
 	if m.Fence == 0 {
 		return badRequest("fence is missing: it came with the grant")
 	}
-	c.Release = &machine.Release{Fence: m.Fence}
+	c.Body = &machine.Release{Fence: m.Fence}
 	return nil
 }
 
@@ -149,7 +149,7 @@ func fillHandOver(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Err
 	case m.To == 0:
 		return badRequest("to is missing: it is the session of the waiter that shall have the lock")
 	}
-	c.HandOver = &machine.HandOver{Fence: m.Fence, To: m.To}
+	c.Body = &machine.HandOver{Fence: m.Fence, To: m.To}
 	return nil
 }
 
@@ -161,7 +161,7 @@ func fillForce(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error 
 	if bad := checkText("reason", m.Reason, machine.MaxReasonBytes); bad != nil {
 		return bad
 	}
-	c.Force = &machine.Force{Fence: m.Fence, Reason: m.Reason, Now: m.Now}
+	c.Body = &machine.Force{Fence: m.Fence, Reason: m.Reason, Now: m.Now}
 	return nil
 }
 
@@ -170,7 +170,7 @@ func fillProclaim(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Err
 	if m.Fence == 0 {
 		return badRequest("fence is missing: it came with the grant")
 	}
-	c.Proclaim = &machine.Proclaim{Fence: m.Fence, Value: m.Value}
+	c.Body = &machine.Proclaim{Fence: m.Fence, Value: m.Value}
 	return refused(machine.CodeTooLarge, machine.CheckValue(m.Value))
 }
 
@@ -180,7 +180,7 @@ func fillBarrierWait(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.
 	if bad == nil {
 		bad = wrong(machine.CheckParties(m.Parties))
 	}
-	c.BarrierWait = &machine.BarrierWait{Parties: m.Parties, Wait: wait}
+	c.Body = &machine.BarrierWait{Parties: m.Parties, Wait: wait}
 	return bad
 }
 
@@ -194,7 +194,7 @@ func checkLatch(field string, n uint64) *coorddv1.Error {
 
 func fillResize(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 	m := pm.(*coorddv1.LockResizeRequest)
-	c.Resize = &machine.LockResize{Limit: m.Limit}
+	c.Body = &machine.LockResize{Limit: m.Limit}
 	return wrong(machine.CheckLimit(m.Limit))
 }
 
@@ -204,18 +204,18 @@ func composeResize(asked proto.Message, r *machine.Reply) (proto.Message, *coord
 
 func fillLatchSet(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 	m := pm.(*coorddv1.LatchSetRequest)
-	c.LatchSet = &machine.LatchSet{Count: m.Count}
+	c.Body = &machine.LatchSet{Count: m.Count}
 	return checkLatch("count", m.Count)
 }
 
 func fillLatchCountDown(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 	m := pm.(*coorddv1.LatchCountDownRequest)
-	c.LatchCountDown = &machine.LatchCountDown{N: m.N}
+	c.Body = &machine.LatchCountDown{N: m.N}
 	return checkLatch("n", m.N)
 }
 
 func fillLatchWait(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 	wait, bad := lockWait(pm.(*coorddv1.LatchWaitRequest).Wait)
-	c.LatchWait = &machine.LatchWait{Wait: wait}
+	c.Body = &machine.LatchWait{Wait: wait}
 	return bad
 }

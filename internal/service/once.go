@@ -78,7 +78,7 @@ func fillDone(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 	if bad != nil {
 		return bad
 	}
-	c.Done = &machine.Done{Fence: m.Fence, Key: m.Key, Keep: keep}
+	c.Body = &machine.Done{Fence: m.Fence, Key: m.Key, Keep: keep}
 	return wrong(machine.CheckKey(m.Key))
 }
 
@@ -88,7 +88,7 @@ func replyDone(_ *Service, _ *call, r *machine.Reply) proto.Message {
 
 func fillUnmark(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
 	m := pm.(*coorddv1.LockUnmarkRequest)
-	c.Unmark = &machine.Unmark{Key: m.Key}
+	c.Body = &machine.Unmark{Key: m.Key}
 	switch {
 	case !m.All:
 		return wrong(machine.CheckKey(m.Key))

@@ -43,7 +43,7 @@ func TestRefusalsAtTheQuotaOfMarksAreCounted(t *testing.T) {
 	if _, e, _ := b.s.answers.body(&call{verb: full, view: machine.New().Live()}); e.GetCode() != "QUOTA" || b.seen.quota.Load() != 1 {
 		t.Errorf("%v was counted %d times", e, b.seen.quota.Load())
 	}
-	if kind := quotaKind(machine.KindLockDone); kind != "marks" {
+	if kind := machine.KindLockDone.QuotaLabel(); kind != "marks" {
 		t.Errorf("a mark that has no room counts among %s", kind)
 	}
 }

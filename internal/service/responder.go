@@ -283,23 +283,9 @@ func (a *answerer) count(c *call) {
 			a.s.cfg.Observer.DuplicateRequest()
 		}
 		if r.Code == machine.CodeQuota {
-			a.s.cfg.Observer.QuotaRefused(quotaKind(c.cmds[i].Kind))
+			a.s.cfg.Observer.QuotaRefused(c.cmds[i].Kind.QuotaLabel())
 		}
 	}
-}
-
-func quotaKind(k machine.Kind) string {
-	switch k {
-	case machine.KindSessionOpen, machine.KindLockTake:
-		return "sessions"
-	case machine.KindSeqCreate, machine.KindSeqAlloc, machine.KindSeqReserve:
-		return "sequences"
-	case machine.KindWorkerAcquire:
-		return "pools"
-	case machine.KindLockDone:
-		return "marks"
-	}
-	return "locks"
 }
 
 func (a *answerer) publishError(c *call, e *coorddv1.Error) {

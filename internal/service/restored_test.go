@@ -23,12 +23,12 @@ func TestIDsOfARestoredCluster(t *testing.T) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		for _, c := range []machine.Command{
-			{Kind: machine.KindInit, Init: &machine.Init{Domain: 7}},
-			{Kind: machine.KindSessionOpen, Namespace: "default", Secret: hash, Open: &machine.Open{TTL: int64(time.Hour)}},
-			own(1, machine.Command{Kind: machine.KindSeqAlloc, Name: "s", Alloc: &machine.SeqAlloc{Count: 3, Make: true}}),
-			own(2, machine.Command{Kind: machine.KindSeqCreate, Name: "d", Create: &machine.SeqCreate{Dense: true}}),
-			own(3, machine.Command{Kind: machine.KindWorkerAcquire, Name: "p", WorkerAcquire: &machine.WorkerAcquire{}}),
-			{Kind: machine.KindTimestampWindow, Timestamps: &machine.TimestampWindow{Hi: time.Now().Add(time.Second).UnixNano()}},
+			{Kind: machine.KindInit, Body: &machine.Init{Domain: 7}},
+			{Kind: machine.KindSessionOpen, Namespace: "default", Secret: hash, Body: &machine.Open{TTL: int64(time.Hour)}},
+			own(1, machine.Command{Kind: machine.KindSeqAlloc, Name: "s", Body: &machine.SeqAlloc{Count: 3, Make: true}}),
+			own(2, machine.Command{Kind: machine.KindSeqCreate, Name: "d", Body: &machine.SeqCreate{Dense: true}}),
+			own(3, machine.Command{Kind: machine.KindWorkerAcquire, Name: "p", Body: &machine.WorkerAcquire{}}),
+			{Kind: machine.KindTimestampWindow, Body: &machine.TimestampWindow{Hi: time.Now().Add(time.Second).UnixNano()}},
 		} {
 			data, err := machine.EncodeCommands([]machine.Command{c})
 			check(t, err)

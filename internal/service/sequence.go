@@ -30,7 +30,7 @@ func fillCreate(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error
 	}
 	s.Min, s.Max, s.Step = m.GetMin(), m.GetMax(), m.GetStep()
 	s.Start, s.MaxRange = m.GetStart(), m.GetMaxRange()
-	c.Create = s
+	c.Body = s
 	return nil
 }
 
@@ -59,7 +59,7 @@ func fillAlloc(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error 
 	if bad := checkV7Name(a.Purpose, c.Name); bad != nil {
 		return bad
 	}
-	c.Alloc = a
+	c.Body = a
 	return nil
 }
 
@@ -72,7 +72,7 @@ func checkV7Name(p machine.Purpose, name string) *coorddv1.Error {
 }
 
 func fillAdvance(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	c.Advance = &machine.SeqAdvance{To: pm.(*coorddv1.SequenceAdvanceRequest).To}
+	c.Body = &machine.SeqAdvance{To: pm.(*coorddv1.SequenceAdvanceRequest).To}
 	return nil
 }
 
@@ -81,7 +81,7 @@ func fillConfirm(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Erro
 	if m.Fence == 0 {
 		return badRequest("fence is missing: it is that of the reservation")
 	}
-	c.Confirm = &machine.SeqConfirm{Number: m.Number, Fence: m.Fence, GiveBack: m.GiveBack}
+	c.Body = &machine.SeqConfirm{Number: m.Number, Fence: m.Fence, GiveBack: m.GiveBack}
 	return nil
 }
 

@@ -24,7 +24,7 @@ func TestTheFormatOfASessionThatIsOverIsForgotten(t *testing.T) {
 		f.learn(&call{cmds: []machine.Command{c}, replies: r.Replies})
 	}
 	take := machine.Command{Kind: machine.KindLockTake, Namespace: "n", Name: "x", Secret: machine.SecretHash{1},
-		Take: &machine.Take{TTL: machine.MinTTL, Nonce: []byte("n"), Remember: 1, Acquire: machine.Acquire{Mode: machine.Exclusive}}}
+		Body: &machine.Take{TTL: machine.MinTTL, Nonce: []byte("n"), Remember: 1, Acquire: machine.Acquire{Mode: machine.Exclusive}}}
 	ask(1, take)
 	if len(f.protobuf) != 1 {
 		t.Error("its format is not known")

@@ -72,7 +72,7 @@ func (t *stamper) do(change func(*policy.Stamps[*call]) (silent []*call)) {
 // propose reserves the timestamps below hi.
 func (t *stamper) propose(hi int64) {
 	s := t.r.s
-	c := machine.Command{Kind: machine.KindTimestampWindow, Timestamps: &machine.TimestampWindow{Hi: hi}}
+	c := machine.Command{Kind: machine.KindTimestampWindow, Body: &machine.TimestampWindow{Hi: hi}}
 	s.submit(c, func(res node.Result, err error) {
 		switch {
 		case errors.Is(err, machine.ErrVersion):

@@ -99,7 +99,7 @@ func TestNoTimestampBeforeAnOwnWindow(t *testing.T) {
 // reserveBefore has an earlier leader reserve timestamps, d from now on.
 func reserveBefore(t *testing.T, hi int64) func(*fakeNode, *Config) {
 	return func(f *fakeNode, _ *Config) {
-		data, err := machine.EncodeCommands([]machine.Command{{Kind: machine.KindTimestampWindow, Timestamps: &machine.TimestampWindow{Hi: hi}}})
+		data, err := machine.EncodeCommands([]machine.Command{{Kind: machine.KindTimestampWindow, Body: &machine.TimestampWindow{Hi: hi}}})
 		check(t, err)
 		f.mu.Lock()
 		defer f.mu.Unlock()

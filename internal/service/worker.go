@@ -39,7 +39,7 @@ func fillWorkerAcquire(_ *Limits, pm proto.Message, c *machine.Command) *coorddv
 	if most := cmp.Or(window, time.Duration(idgen.DefaultWindow)); m.FirstWindow != nil && (first < time.Millisecond || first > most) {
 		return badRequest("first_window %v is out of range: %v to the window, %v", first, time.Millisecond, most)
 	}
-	c.WorkerAcquire = &machine.WorkerAcquire{Workers: m.Workers, Window: int64(window), First: int64(first)}
+	c.Body = &machine.WorkerAcquire{Workers: m.Workers, Window: int64(window), First: int64(first)}
 	return nil
 }
 
@@ -57,7 +57,7 @@ func fillWorkerRelease(_ *Limits, pm proto.Message, c *machine.Command) *coorddv
 	if bad := fillLease(m.Worker, m.Lease, c); bad != nil {
 		return bad
 	}
-	c.Worker.UnusedFrom = m.UnusedFrom
+	c.Body.(*machine.WorkerLease).UnusedFrom = m.UnusedFrom
 	return nil
 }
 
@@ -68,7 +68,7 @@ func fillLease(worker uint32, lease uint64, c *machine.Command) *coorddv1.Error 
 	case worker >= idgen.MaxWorkers:
 		return badRequest("worker %d is out of range: 0 to %d", worker, idgen.MaxWorkers-1)
 	}
-	c.Worker = &machine.WorkerLease{Worker: worker, Lease: lease}
+	c.Body = &machine.WorkerLease{Worker: worker, Lease: lease}
 	return nil
 }
 
@@ -169,7 +169,7 @@ func fillAcceptClock(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.
 	if err != nil || t.Before(time.Unix(0, 0)) || t.Year() >= 2262 {
 		return badRequest("clock %s is not a time as 2006-01-02T15:04:05Z", document.Quote(m.Clock))
 	}
-	c.AcceptClock = &machine.AcceptClock{Clock: t.UnixNano()}
+	c.Body = &machine.AcceptClock{Clock: t.UnixNano()}
 	return nil
 }
 
@@ -181,7 +181,7 @@ func fillWorkerConfirm(_ *Limits, pm proto.Message, c *machine.Command) *coorddv
 	if m.Floor <= 0 {
 		return badRequest("floor %d is not a time: it is Unix milliseconds, above all that the old cluster leased", m.Floor)
 	}
-	c.WorkerConfirm = &machine.WorkerConfirm{Floor: m.Floor}
+	c.Body = &machine.WorkerConfirm{Floor: m.Floor}
 	return nil
 }
 

@@ -61,10 +61,10 @@ func (s *clientSession) settle(x *reservation, giveBack bool) {
 	c := s.c
 	if c.w.faulty && c.rnd.chance(12) { // under another fence
 		s.execute(what, replicated.Command{Kind: replicated.KindSeqConfirm, Namespace: namespace, Name: x.name,
-			Confirm: &replicated.SeqConfirm{Number: x.Number, Fence: x.Fence - 1, GiveBack: giveBack}}, func(*replicated.Reply) {})
+			Body: &replicated.SeqConfirm{Number: x.Number, Fence: x.Fence - 1, GiveBack: giveBack}}, func(*replicated.Reply) {})
 	}
 	s.execute(what, replicated.Command{Kind: replicated.KindSeqConfirm, Namespace: namespace, Name: x.name,
-		Confirm: &replicated.SeqConfirm{Number: x.Number, Fence: x.Fence, GiveBack: giveBack}}, func(r *replicated.Reply) {
+		Body: &replicated.SeqConfirm{Number: x.Number, Fence: x.Fence, GiveBack: giveBack}}, func(r *replicated.Reply) {
 		if r.Code != replicated.OK || giveBack {
 			return
 		}
@@ -72,6 +72,6 @@ func (s *clientSession) settle(x *reservation, giveBack bool) {
 	})
 	if c.w.faulty && c.rnd.chance(10) { // as a new command: it finds nothing
 		s.execute(what, replicated.Command{Kind: replicated.KindSeqConfirm, Namespace: namespace, Name: x.name,
-			Confirm: &replicated.SeqConfirm{Number: x.Number, Fence: x.Fence, GiveBack: !giveBack}}, func(*replicated.Reply) {})
+			Body: &replicated.SeqConfirm{Number: x.Number, Fence: x.Fence, GiveBack: !giveBack}}, func(*replicated.Reply) {})
 	}
 }

@@ -167,7 +167,7 @@ func (w *world) force() bool {
 		what = "forced release now"
 	}
 	w.tell(what, replicated.Command{Kind: replicated.KindLockForceRelease, Namespace: namespace, Name: lock,
-		Force: &replicated.Force{Fence: fence, Reason: "drill", Now: now}})
+		Body: &replicated.Force{Fence: fence, Reason: "drill", Now: now}})
 	return true
 }
 

@@ -43,7 +43,7 @@ func (s *clientSession) take(g core.Grant, t *ticket, index uint64) {
 		return
 	}
 	h := &hold{Hold: core.Hold{Grant: g}, s: s, ticket: t.Seq, mode: replicated.Exclusive, job: t.job}
-	if a := t.cmd.Acquire; a != nil {
+	if a := replicated.As[*replicated.Acquire](t.cmd.Body); a != nil {
 		h.mode = a.Mode
 	}
 	s.hold(h, index, slices.Contains(t.Holding(), g.Fence))
@@ -127,7 +127,7 @@ func (h *hold) asked() {
 // release gives a hold back by its fence.
 func (s *clientSession) release(lock string, fence uint64) {
 	w := s.c.w
-	cmd := replicated.Command{Kind: replicated.KindLockRelease, Namespace: namespace, Name: lock, Release: &replicated.Release{Fence: fence}}
+	cmd := replicated.Command{Kind: replicated.KindLockRelease, Namespace: namespace, Name: lock, Body: &replicated.Release{Fence: fence}}
 	s.execute("release", cmd, func(r *replicated.Reply) {
 		if r.Code != replicated.OK && r.Code != replicated.CodeNotHeld {
 			w.fail("client %d: the release of fence %d is answered %s", s.c.number, fence, r.Code)
@@ -145,7 +145,9 @@ func (s *clientSession) release(lock string, fence uint64) {
 // mayHoldUnder reports whether the process has an entry of a hold, or has asked for one: one release too many would take it away.
 func (s *clientSession) mayHoldUnder(fence uint64) bool {
 	return slices.ContainsFunc(s.holds(), func(h *hold) bool { return h.Fence == fence }) ||
-		slices.ContainsFunc(s.tickets(), func(t *ticket) bool { return t.Reentrant && slices.Contains(t.cmd.Acquire.Holding, fence) })
+		slices.ContainsFunc(s.tickets(), func(t *ticket) bool {
+			return t.Reentrant && slices.Contains(t.cmd.Body.(*replicated.Acquire).Holding, fence)
+		})
 }
 
 // proclaim says something as the leader of an election.
@@ -156,7 +158,7 @@ func (h *hold) proclaim() {
 	c := h.s.c
 	c.said++
 	h.s.execute("proclaim", replicated.Command{Kind: replicated.KindElectionProclaim, Namespace: namespace, Name: h.Name,
-		Proclaim: &replicated.Proclaim{Fence: h.Fence, Value: c.value()}}, func(r *replicated.Reply) {
+		Body: &replicated.Proclaim{Fence: h.Fence, Value: c.value()}}, func(r *replicated.Reply) {
 		if r.Code != replicated.OK && r.Code != replicated.CodeNotHeld {
 			c.w.fail("client %d: what it proclaims is answered %s", c.number, r.Code)
 		}
@@ -182,7 +184,7 @@ func (h *hold) handOver() bool {
 func (s *clientSession) handOver(lock string, fence, to uint64) {
 	w := s.c.w
 	s.execute("hand over", replicated.Command{Kind: replicated.KindLockHandOver, Namespace: namespace, Name: lock,
-		HandOver: &replicated.HandOver{Fence: fence, To: to}}, func(r *replicated.Reply) {
+		Body: &replicated.HandOver{Fence: fence, To: to}}, func(r *replicated.Reply) {
 		switch r.Code {
 		case replicated.OK, replicated.CodeNotHeld:
 		case replicated.CodeNotFound:

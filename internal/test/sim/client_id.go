@@ -65,7 +65,7 @@ func (w *world) draw(c *client) {
 // allocate takes a range, in the session or without one.
 func (c *client) allocate(name string, want, least int64, purpose replicated.Purpose) {
 	cmd := replicated.Command{Kind: replicated.KindSeqAlloc, Namespace: namespace, Name: name,
-		Alloc: &replicated.SeqAlloc{Count: want, MinCount: least, Purpose: purpose, Make: name == madeOnUse}}
+		Body: &replicated.SeqAlloc{Count: want, MinCount: least, Purpose: purpose, Make: name == madeOnUse}}
 	in := uint64(0)
 	if c.session != nil {
 		in = c.session.id
@@ -145,7 +145,7 @@ func (w *world) sequence(s *clientSession, k replicated.Kind) {
 		s.create(q, w.chance(8))
 		return
 	case replicated.KindSeqAdvance:
-		cmd.Advance = &replicated.SeqAdvance{To: w.seen.ids.ahead(q.name, int64(w.act.intn(50))-2)}
+		cmd.Body = &replicated.SeqAdvance{To: w.seen.ids.ahead(q.name, int64(w.act.intn(50))-2)}
 	case replicated.KindSeqDelete:
 		what = "delete"
 	}
@@ -158,7 +158,7 @@ func (s *clientSession) create(q *made, mistaken bool) {
 	if mistaken {
 		in.Step = 2
 	}
-	s.execute("create", replicated.Command{Kind: replicated.KindSeqCreate, Namespace: namespace, Name: q.name, Create: &in}, func(*replicated.Reply) {})
+	s.execute("create", replicated.Command{Kind: replicated.KindSeqCreate, Namespace: namespace, Name: q.name, Body: &in}, func(*replicated.Reply) {})
 }
 
 // read asks for a lock or a sequence.

@@ -37,7 +37,7 @@ func (w *world) useJobs(s *clientSession) {
 			j.key = "" // all
 		}
 		s.execute("unmark", replicated.Command{Kind: replicated.KindLockUnmark, Namespace: namespace, Name: j.lock,
-			Unmark: &replicated.Unmark{Key: j.key}}, func(*replicated.Reply) {})
+			Body: &replicated.Unmark{Key: j.key}}, func(*replicated.Reply) {})
 	case k < 13:
 		if f := w.seen.holderOf(j.lock); f != 0 && w.seen.fences[f].key.session != s.id {
 			s.done("done under another's fence", j, f, func(*replicated.Reply) {})
@@ -61,7 +61,7 @@ func (w *world) once(s *clientSession, j job) {
 		if seen.found {
 			w.operated("job found done")
 		} else if !w.idle && s.alive() && len(s.tickets()) <= mostTickets {
-			s.ask("acquire for a job", replicated.Command{Kind: replicated.KindLockAcquire, Name: j.lock, Acquire: a}, j.lock).job = &j
+			s.ask("acquire for a job", replicated.Command{Kind: replicated.KindLockAcquire, Name: j.lock, Body: a}, j.lock).job = &j
 		}
 	})
 }
@@ -136,5 +136,5 @@ func (h *hold) doneLate() {
 func (s *clientSession) done(what string, j job, fence uint64, then func(*replicated.Reply)) {
 	keep := replicated.MinKeep + int64(s.c.rnd.between(0, 3*time.Second))
 	s.execute(what, replicated.Command{Kind: replicated.KindLockDone, Namespace: namespace, Name: j.lock,
-		Done: &replicated.Done{Fence: fence, Key: j.key, Keep: keep}}, then)
+		Body: &replicated.Done{Fence: fence, Key: j.key, Keep: keep}}, then)
 }

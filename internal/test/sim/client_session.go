@@ -43,7 +43,7 @@ func (c *client) open() {
 	c.last++
 	nonce := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(c.number)), uint64(c.life)<<32|c.last)
 	cmd := replicated.Command{Kind: replicated.KindSessionOpen, Namespace: namespace, Secret: secret,
-		Open: &replicated.Open{TTL: int64(c.ttl), Owner: "client", Nonce: nonce}}
+		Body: &replicated.Open{TTL: int64(c.ttl), Owner: "client", Nonce: nonce}}
 	begun := c.w.now
 	c.ask("open", 0, func() (message, bool) {
 		if c.w.now-begun > 8*c.ttl {
@@ -262,7 +262,7 @@ func (c *client) resume(of *clientSession) {
 			return message{}, false
 		}
 		return message{cmd: replicated.Command{Kind: replicated.KindSessionResume, Namespace: namespace, Session: of.id, Secret: of.secret,
-			Resume: &replicated.Resume{Nonce: nonce}}}, true
+			Body: &replicated.Resume{Nonce: nonce}}}, true
 	}, func(a *answer, sent lease.Instant) {
 		c.opening = false
 		r := a.reply.Session

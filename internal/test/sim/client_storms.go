@@ -20,7 +20,7 @@ var stormFaults = []fault{
 			w.after(w.between(5*time.Millisecond, 300*time.Millisecond), func() {
 				if !c.paused && s.alive() {
 					s.ask("acquire", replicated.Command{Kind: replicated.KindLockAcquire, Name: next,
-						Acquire: &replicated.Acquire{Mode: replicated.Exclusive, Wait: replicated.NoWaitLimit, Holding: s.fences()}}, next)
+						Body: &replicated.Acquire{Mode: replicated.Exclusive, Wait: replicated.NoWaitLimit, Holding: s.fences()}}, next)
 				}
 			})
 		}
@@ -119,7 +119,7 @@ var stormFaults = []fault{
 				mode = replicated.Shared
 			}
 			c.session.ask("acquire", replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
-				Acquire: &replicated.Acquire{Mode: mode, Wait: replicated.NoWaitLimit}}, name)
+				Body: &replicated.Acquire{Mode: mode, Wait: replicated.NoWaitLimit}}, name)
 		}
 		w.after(w.between(0, 50*time.Millisecond), func() {
 			if l.core != nil && w.faulty {
@@ -138,7 +138,7 @@ var stormFaults = []fault{
 		name := lockName(w.act.intn(len(lockNamed)))
 		own := w.between(60*time.Millisecond, c.session.ttl/2)
 		c.session.ask("acquire", replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
-			Acquire: &replicated.Acquire{Mode: replicated.Exclusive, Wait: replicated.NoWaitLimit, MaxHold: int64(own)}}, name)
+			Body: &replicated.Acquire{Mode: replicated.Exclusive, Wait: replicated.NoWaitLimit, MaxHold: int64(own)}}, name)
 		w.after(w.between(2*time.Millisecond, 50*time.Millisecond), func() {
 			if w.faulty {
 				c.pause(own + 100*time.Millisecond)
@@ -193,7 +193,7 @@ func (w *world) hog(s *clientSession, name string, delay int64) {
 		delay = 0
 	}
 	s.ask("acquire", replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
-		Acquire: &replicated.Acquire{Mode: replicated.Exclusive, Wait: replicated.NoWaitLimit, Delay: delay}}, name)
+		Body: &replicated.Acquire{Mode: replicated.Exclusive, Wait: replicated.NoWaitLimit, Delay: delay}}, name)
 }
 
 // fences are those that a session holds.

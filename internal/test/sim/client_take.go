@@ -24,9 +24,9 @@ func (c *client) takeLock() {
 	nonce := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(c.number)), uint64(c.life)<<32|c.last)
 	name, a := c.wanted()
 	x := &wish{c, replicated.Command{Kind: replicated.KindLockTake, Namespace: namespace, Name: name,
-		Take: &replicated.Take{TTL: int64(c.ttl), Owner: "taker", Nonce: nonce, Acquire: a}}}
+		Body: &replicated.Take{TTL: int64(c.ttl), Owner: "taker", Nonce: nonce, Acquire: a}}}
 	if !c.rnd.chance(3) {
-		x.cmd.Take.Remember = int64(c.rnd.between(time.Millisecond, 3*c.ttl))
+		x.cmd.Body.(*replicated.Take).Remember = int64(c.rnd.between(time.Millisecond, 3*c.ttl))
 	}
 	patience := 8 * c.ttl
 	if c.w.rolling { // maybe not all members know it for long, and there are other ways to open a session
@@ -76,10 +76,10 @@ func (x *wish) ask(what string, patience time.Duration, then func(*answer, *clie
 			then(nil, nil, lease.Instant{})
 			return message{}, false
 		}
-		t, cmd := *x.cmd.Take, x.cmd
+		t, cmd := *x.cmd.Body.(*replicated.Take), x.cmd
 		binary.BigEndian.PutUint64(cmd.Secret[:], c.rnd.next()|1)
 		secrets = append(secrets, cmd.Secret)
-		t.Sealed, cmd.Take = slices.Clone(cmd.Secret[:]), &t
+		t.Sealed, cmd.Body = slices.Clone(cmd.Secret[:]), &t
 		return message{cmd: cmd}, true
 	}, func(a *answer, sent lease.Instant) {
 		if a.reply.Code != replicated.OK {
@@ -112,7 +112,7 @@ func (x *wish) answered(a *answer, s *clientSession, sent lease.Instant) {
 	if c.begin(s, sent, r.Session); s.ended || c.session != s {
 		return
 	}
-	t := s.newTicket(replicated.Command{Kind: replicated.KindLockAcquire, Namespace: namespace, Name: x.cmd.Name, Acquire: &x.cmd.Take.Acquire}, []string{x.cmd.Name})
+	t := s.newTicket(replicated.Command{Kind: replicated.KindLockAcquire, Namespace: namespace, Name: x.cmd.Name, Body: &x.cmd.Body.(*replicated.Take).Acquire}, []string{x.cmd.Name})
 	t.Seq = seq
 	s.core.Track(&t.Ticket)
 	w.seen.answered(s, seq, a)

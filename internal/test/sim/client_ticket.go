@@ -24,7 +24,7 @@ func (s *clientSession) newTicket(cmd replicated.Command, names []string) *ticke
 	}
 	t := &ticket{s: s, cmd: cmd}
 	t.Want, t.Owner = want, t
-	if a := cmd.Acquire; a != nil {
+	if a := replicated.As[*replicated.Acquire](cmd.Body); a != nil {
 		want.Reentrant = a.Reentrant
 		for _, h := range s.holds() {
 			if slices.Contains(a.Holding, h.Fence) {
@@ -110,7 +110,7 @@ func (t *ticket) follow() {
 // cancel ends a wait, and gives back what it may have got.
 func (s *clientSession) cancel(t *ticket) {
 	t.Withdrawn = true
-	cmd := replicated.Command{Kind: replicated.KindLockCancel, Namespace: namespace, Name: t.Place(), Cancel: &replicated.Cancel{Ticket: t.Seq}}
+	cmd := replicated.Command{Kind: replicated.KindLockCancel, Namespace: namespace, Name: t.Place(), Body: &replicated.Cancel{Ticket: t.Seq}}
 	s.execute("cancel", cmd, func(r *replicated.Reply) {
 		if r.Code != replicated.OK {
 			s.c.w.fail("client %d: the cancellation of ticket %d for %s is answered %s: %+v", s.c.number, t.Seq, t.Place(), r.Code, r.Detail)

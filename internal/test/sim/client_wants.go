@@ -48,7 +48,7 @@ func (w *world) want(s *clientSession) {
 		wait, what := w.patience()
 		name := lockName(w.act.intn(len(lockNamed)))
 		s.ask(what, replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
-			Acquire: &replicated.Acquire{Mode: replicated.Exclusive, Wait: wait}}, name)
+			Body: &replicated.Acquire{Mode: replicated.Exclusive, Wait: wait}}, name)
 		return
 	}
 	switch k := w.act.intn(20); {
@@ -103,7 +103,7 @@ func (w *world) lockNamed(s *clientSession, mode replicated.Mode, name string) {
 	}
 	delay, maxHold := w.ends(s)
 	s.ask(what, replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
-		Acquire: &replicated.Acquire{Mode: mode, Wait: wait, Delay: delay, MaxHold: maxHold, Holding: w.holding(s)}}, name)
+		Body: &replicated.Acquire{Mode: mode, Wait: wait, Delay: delay, MaxHold: maxHold, Holding: w.holding(s)}}, name)
 }
 
 // permits asks for some of a semaphore's.
@@ -115,7 +115,7 @@ func (w *world) permits(s *clientSession) {
 	}
 	wait, _ := w.patience()
 	delay, maxHold := w.ends(s)
-	s.ask("acquire permits", replicated.Command{Kind: replicated.KindLockAcquire, Name: name, Acquire: &replicated.Acquire{Mode: replicated.Semaphore,
+	s.ask("acquire permits", replicated.Command{Kind: replicated.KindLockAcquire, Name: name, Body: &replicated.Acquire{Mode: replicated.Semaphore,
 		Wait: wait, Delay: delay, MaxHold: maxHold, Count: uint64(1 + w.act.intn(poolLimit)), Limit: limit}}, name)
 }
 
@@ -128,7 +128,7 @@ func (w *world) several(s *clientSession) {
 	wait, _ := w.patience()
 	delay, maxHold := w.ends(s)
 	s.ask("acquire several", replicated.Command{Kind: replicated.KindLockAcquireAll,
-		AcquireAll: &replicated.AcquireAll{Names: names, Acquire: replicated.Acquire{Wait: wait, Delay: delay, MaxHold: maxHold, Holding: w.holding(s)}}}, names...)
+		Body: &replicated.AcquireAll{Names: names, Acquire: replicated.Acquire{Wait: wait, Delay: delay, MaxHold: maxHold, Holding: w.holding(s)}}}, names...)
 }
 
 // campaign asks for the leadership of an election, or for what its leader holds.
@@ -137,14 +137,14 @@ func (w *world) campaign(s *clientSession) {
 	if slices.ContainsFunc(s.tickets(), func(t *ticket) bool { return t.Name == name && t.State == core.Queued }) {
 		if fence := w.seen.holderOf(name); fence != 0 {
 			s.execute("ask for a hand-over", replicated.Command{Kind: replicated.KindLockHandOver, Namespace: namespace, Name: name,
-				HandOver: &replicated.HandOver{Fence: fence}}, func(*replicated.Reply) {})
+				Body: &replicated.HandOver{Fence: fence}}, func(*replicated.Reply) {})
 		}
 		return
 	}
 	wait, _ := w.patience()
 	s.c.said++
 	s.ask("campaign", replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
-		Acquire: &replicated.Acquire{Mode: replicated.Exclusive, Wait: wait, Value: s.c.value()}}, name)
+		Body: &replicated.Acquire{Mode: replicated.Exclusive, Wait: wait, Value: s.c.value()}}, name)
 }
 
 // value is something that only this client says, once.
@@ -164,7 +164,7 @@ func (w *world) again(s *clientSession) {
 		mode = replicated.Exclusive // of a shared hold that would be an upgrade
 	}
 	s.ask("acquire again", replicated.Command{Kind: replicated.KindLockAcquire, Name: h.Name,
-		Acquire: &replicated.Acquire{Mode: mode, Wait: replicated.NoWaitLimit, Reentrant: !w.chance(4), Holding: []uint64{h.Fence}}}, h.Name)
+		Body: &replicated.Acquire{Mode: mode, Wait: replicated.NoWaitLimit, Reentrant: !w.chance(4), Holding: []uint64{h.Fence}}}, h.Name)
 }
 
 func (w *world) barrier(s *clientSession) {
@@ -178,7 +178,7 @@ func (w *world) barrier(s *clientSession) {
 func (s *clientSession) atBarrier(parties uint64, wait time.Duration) {
 	name := barrierNames[s.c.rnd.intn(len(barrierNames))]
 	s.ask("wait at a barrier", replicated.Command{Kind: replicated.KindBarrierWait, Name: name,
-		BarrierWait: &replicated.BarrierWait{Parties: parties, Wait: int64(wait)}}, name)
+		Body: &replicated.BarrierWait{Parties: parties, Wait: int64(wait)}}, name)
 }
 
 // latch sets a latch, counts it down or waits for it.
@@ -195,15 +195,15 @@ func (w *world) latch(s *clientSession) {
 
 func (s *clientSession) setLatch(count uint64) {
 	s.execute("set a latch", replicated.Command{Kind: replicated.KindLatchSet, Namespace: namespace, Name: latchNames[0],
-		LatchSet: &replicated.LatchSet{Count: count}}, func(*replicated.Reply) {})
+		Body: &replicated.LatchSet{Count: count}}, func(*replicated.Reply) {})
 }
 
 func (s *clientSession) countDown(n uint64) {
 	s.execute("count down", replicated.Command{Kind: replicated.KindLatchCountDown, Namespace: namespace, Name: latchNames[0],
-		LatchCountDown: &replicated.LatchCountDown{N: n}}, func(*replicated.Reply) {})
+		Body: &replicated.LatchCountDown{N: n}}, func(*replicated.Reply) {})
 }
 
 func (s *clientSession) atLatch(wait time.Duration) {
 	s.ask("wait at a latch", replicated.Command{Kind: replicated.KindLatchWait, Name: latchNames[0],
-		LatchWait: &replicated.LatchWait{Wait: int64(wait)}}, latchNames[0])
+		Body: &replicated.LatchWait{Wait: int64(wait)}}, latchNames[0])
 }

@@ -69,7 +69,7 @@ func (c *client) lease() {
 		in.First = int64(c.rnd.between(time.Millisecond, 500*time.Millisecond).Truncate(time.Millisecond))
 	}
 	sent := c.stampClock()
-	s.leases(replicated.Command{Kind: replicated.KindWorkerAcquire, Namespace: namespace, Name: pool.name, WorkerAcquire: in}, "lease a worker", func(r *replicated.Reply) {
+	s.leases(replicated.Command{Kind: replicated.KindWorkerAcquire, Namespace: namespace, Name: pool.name, Body: in}, "lease a worker", func(r *replicated.Reply) {
 		if c.leasing = false; r == nil || r.Code != replicated.OK || c.life != life {
 			return
 		}
@@ -132,7 +132,7 @@ func (k *worker) extend() {
 }
 
 func (k *worker) command(kind replicated.Kind) replicated.Command {
-	return replicated.Command{Kind: kind, Namespace: namespace, Name: k.pool.name, Worker: &replicated.WorkerLease{Worker: k.Worker, Lease: k.Lease}}
+	return replicated.Command{Kind: kind, Namespace: namespace, Name: k.pool.name, Body: &replicated.WorkerLease{Worker: k.Worker, Lease: k.Lease}}
 }
 
 // leases has a command about a worker executed; then gets nil if the session ends before there is an answer.
@@ -184,7 +184,7 @@ func (k *worker) release() {
 	k.drop()
 	cmd := k.command(replicated.KindWorkerRelease)
 	if k.c.w.shortLeases && !k.c.rnd.chance(4) {
-		k.closed, cmd.Worker.UnusedFrom = true, k.last+1
+		k.closed, cmd.Body.(*replicated.WorkerLease).UnusedFrom = true, k.last+1
 	}
 	s.execute("release a worker", cmd, func(*replicated.Reply) {})
 }

@@ -177,7 +177,7 @@ func (w *world) stampInTheCalm() {
 	if w.seen.ids.clockRefused {
 		w.seen.ids.clockRefused = false
 		w.tellFrom(w.clients[0], "accept a clock", replicated.Command{Kind: replicated.KindWorkerAcceptClock,
-			AcceptClock: &replicated.AcceptClock{Clock: wallBegin + int64(w.now)}})
+			Body: &replicated.AcceptClock{Clock: wallBegin + int64(w.now)}})
 	}
 	w.clients[len(w.clients)-1].askStamps(1)
 }

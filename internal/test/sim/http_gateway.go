@@ -171,7 +171,7 @@ func (r *httpRequest) Send(attempt uint64, verb, name string, request, reply pro
 			}
 		}}
 	}
-	if t := m.cmd.Take; t != nil && t.AfterIndex == 0 {
+	if t := replicated.As[*replicated.Take](m.cmd.Body); t != nil && t.AfterIndex == 0 {
 		r.legacy = true
 	}
 	m.respond = func(a *answer) {

@@ -26,7 +26,7 @@ func httpCommand(name string, request proto.Message) replicated.Command {
 	switch m := request.(type) {
 	case *coorddv1.LockTakeRequest:
 		c.Kind, c.NotAfter = replicated.KindLockTake, m.NotAfter
-		c.Take = &replicated.Take{TTL: ns(m.Ttl), Owner: m.Owner, Nonce: m.Nonce, Remember: ns(m.Remember), Sealed: m.Sealed,
+		c.Body = &replicated.Take{TTL: ns(m.Ttl), Owner: m.Owner, Nonce: m.Nonce, Remember: ns(m.Remember), Sealed: m.Sealed,
 			AfterIndex: m.AfterIndex, Fingerprint: m.Fingerprint, Linger: ns(m.Linger), Abandon: m.Abandon,
 			Acquire: replicated.Acquire{Mode: replicated.Mode(m.Mode), Wait: ns(m.Wait), MaxHold: ns(m.MaxHold), Metadata: m.Metadata, Value: m.Value}}
 	case *coorddv1.SessionKeepaliveRequest:
@@ -34,11 +34,11 @@ func httpCommand(name string, request proto.Message) replicated.Command {
 	case *coorddv1.SessionCloseRequest:
 		c.Kind = replicated.KindSessionClose
 	case *coorddv1.LockCancelRequest:
-		c.Kind, c.Seq, c.Ack, c.Cancel = replicated.KindLockCancel, m.Seq, m.Ack, &replicated.Cancel{Ticket: m.Ticket}
+		c.Kind, c.Seq, c.Ack, c.Body = replicated.KindLockCancel, m.Seq, m.Ack, &replicated.Cancel{Ticket: m.Ticket}
 	case *coorddv1.ElectionProclaimRequest:
-		c.Kind, c.Seq, c.Ack, c.Proclaim = replicated.KindElectionProclaim, m.Seq, m.Ack, &replicated.Proclaim{Fence: m.Fence, Value: m.Value}
+		c.Kind, c.Seq, c.Ack, c.Body = replicated.KindElectionProclaim, m.Seq, m.Ack, &replicated.Proclaim{Fence: m.Fence, Value: m.Value}
 	case *coorddv1.LockDoneRequest:
-		c.Kind, c.Seq, c.Ack, c.Done = replicated.KindLockDone, m.Seq, m.Ack, &replicated.Done{Fence: m.Fence, Key: m.Key, Keep: int64(24 * time.Hour)}
+		c.Kind, c.Seq, c.Ack, c.Body = replicated.KindLockDone, m.Seq, m.Ack, &replicated.Done{Fence: m.Fence, Key: m.Key, Keep: int64(24 * time.Hour)}
 	}
 	return c
 }

@@ -103,14 +103,14 @@ func (t *httpTruth) command(r *httpRequest, c *replicated.Command, reply *replic
 	w, index := t.w, t.view.Index()
 	w.show("entry %d: kind %d %q of HTTP request %d, session %d seq %d: %s %+v %+v", index, c.Kind, c.Name, r.id, c.Session, c.Seq, reply.Code, reply.Lock, reply.Take)
 	switch {
-	case reply.Code == replicated.CodeRequestReused && c.Take == nil:
+	case reply.Code == replicated.CodeRequestReused && replicated.As[*replicated.Take](c.Body) == nil:
 		w.operated("HTTP: seq taken")
-	case reply.Code == replicated.CodeRequestReused && c.Take.AfterIndex != 0:
-		if all := t.byKey[httpKey(c.Take.Nonce)]; len(all) == 0 || all[len(all)-1].once {
+	case reply.Code == replicated.CodeRequestReused && c.Body.(*replicated.Take).AfterIndex != 0:
+		if all := t.byKey[httpKey(c.Body.(*replicated.Take).Nonce)]; len(all) == 0 || all[len(all)-1].once {
 			w.fail("entry %d rejects HTTP request %d as another request than the first with its key", index, r.id)
 		}
 	case reply.Code != replicated.OK:
-	case c.Take == nil:
+	case replicated.As[*replicated.Take](c.Body) == nil:
 		if r.executed = true; r.spec.Op != httphold.Acquire && notExecuted(r.result) {
 			w.fail("entry %d executes a command of HTTP request %d, which was answered %s", index, r.id, r.result.Err.Code)
 		}
@@ -126,7 +126,7 @@ func (t *httpTruth) command(r *httpRequest, c *replicated.Command, reply *replic
 		if r.void != "" {
 			w.fail("entry %d opens a session for HTTP request %d, which %s", index, r.id, r.void)
 		}
-		s := &httpSession{id: reply.Session.ID, by: r, opened: index, once: c.Take.AfterIndex != 0, jobKey: c.Take.Metadata[coorddv1.OnceMetadata]}
+		s := &httpSession{id: reply.Session.ID, by: r, opened: index, once: c.Body.(*replicated.Take).AfterIndex != 0, jobKey: c.Body.(*replicated.Take).Metadata[coorddv1.OnceMetadata]}
 		if !s.once {
 			w.operated("HTTP: take of version 5")
 		}

@@ -161,5 +161,5 @@ func (w *world) acceptClock() {
 	if l := w.leader(); l != nil && w.chance(4) {
 		clock = l.wall()
 	}
-	w.tell("accept a clock", replicated.Command{Kind: replicated.KindWorkerAcceptClock, AcceptClock: &replicated.AcceptClock{Clock: clock}})
+	w.tell("accept a clock", replicated.Command{Kind: replicated.KindWorkerAcceptClock, Body: &replicated.AcceptClock{Clock: clock}})
 }

@@ -183,7 +183,7 @@ func (x *restored) apply(c replicated.Command) *replicated.Reply {
 func (x *restored) open() {
 	var secret replicated.SecretHash
 	binary.BigEndian.PutUint64(secret[:], uint64(x.number))
-	r := x.apply(replicated.Command{Kind: replicated.KindSessionOpen, Secret: secret, Open: &replicated.Open{TTL: int64(time.Minute), Owner: "restored"}})
+	r := x.apply(replicated.Command{Kind: replicated.KindSessionOpen, Secret: secret, Body: &replicated.Open{TTL: int64(time.Minute), Owner: "restored"}})
 	if r.Code != replicated.OK {
 		x.w.fail("restored cluster %d opens no session: %s", x.number, r.Code)
 	}
@@ -204,12 +204,12 @@ func (x *restored) act() {
 	name := sequences[rnd.intn(len(sequences))].name
 	switch rnd.intn(10) {
 	case 0, 1, 2, 3:
-		c := replicated.Command{Kind: replicated.KindSeqAlloc, Name: name, Alloc: &replicated.SeqAlloc{Count: int64(1 + rnd.intn(8)), Purpose: replicated.Purpose(rnd.intn(3))}}
-		if c.Alloc.Purpose == replicated.ForUUID7s {
+		c := replicated.Command{Kind: replicated.KindSeqAlloc, Name: name, Body: &replicated.SeqAlloc{Count: int64(1 + rnd.intn(8)), Purpose: replicated.Purpose(rnd.intn(3))}}
+		if c.Body.(*replicated.SeqAlloc).Purpose == replicated.ForUUID7s {
 			c.Name = replicated.V7Name
 		}
 		if r := x.execute(c); r.Code == replicated.OK {
-			g := numbers{*r.Range, c.Alloc.Purpose, 0}
+			g := numbers{*r.Range, c.Body.(*replicated.SeqAlloc).Purpose, 0}
 			for range g.Count {
 				x.client.useNumber(b, &g)
 			}
@@ -219,16 +219,16 @@ func (x *restored) act() {
 		if q := b.current[name]; q != nil && !q.bounded() && q.restored {
 			to += far * int64(x.number) // another place for each
 		}
-		x.execute(replicated.Command{Kind: replicated.KindSeqAdvance, Name: name, Advance: &replicated.SeqAdvance{To: to}})
+		x.execute(replicated.Command{Kind: replicated.KindSeqAdvance, Name: name, Body: &replicated.SeqAdvance{To: to}})
 	case 5:
 		name := denseNames[rnd.intn(len(denseNames))]
 		switch {
 		case rnd.chance(4):
-			x.execute(replicated.Command{Kind: replicated.KindSeqAdvance, Name: name, Advance: &replicated.SeqAdvance{To: b.ahead(name, 0)}})
+			x.execute(replicated.Command{Kind: replicated.KindSeqAdvance, Name: name, Body: &replicated.SeqAdvance{To: b.ahead(name, 0)}})
 		case len(x.held) > 0 && rnd.chance(2):
 			h := x.held[0]
 			x.held = x.held[1:]
-			x.execute(replicated.Command{Kind: replicated.KindSeqConfirm, Name: name, Confirm: &replicated.SeqConfirm{Number: h.Number, Fence: h.Fence, GiveBack: rnd.chance(2)}})
+			x.execute(replicated.Command{Kind: replicated.KindSeqConfirm, Name: name, Body: &replicated.SeqConfirm{Number: h.Number, Fence: h.Fence, GiveBack: rnd.chance(2)}})
 		default:
 			if r := x.execute(replicated.Command{Kind: replicated.KindSeqReserve, Name: name}); r.Code == replicated.OK {
 				x.held = append(x.held, *r.Number)
@@ -236,7 +236,7 @@ func (x *restored) act() {
 		}
 	case 6:
 		p := &workerPools[rnd.intn(len(workerPools))]
-		r := x.execute(replicated.Command{Kind: replicated.KindWorkerAcquire, Name: p.name, WorkerAcquire: &replicated.WorkerAcquire{Workers: p.workers, Window: int64(time.Second)}})
+		r := x.execute(replicated.Command{Kind: replicated.KindWorkerAcquire, Name: p.name, Body: &replicated.WorkerAcquire{Workers: p.workers, Window: int64(time.Second)}})
 		if r.Code == replicated.OK {
 			k := &worker{WorkerReply: *r.Worker, c: x.client, pool: p}
 			b.useSnowflake(k, k.TsLo, 0)
@@ -253,15 +253,15 @@ func (x *restored) act() {
 		if rnd.chance(4) {
 			floor -= int64(1 + rnd.intn(5000))
 		}
-		x.apply(replicated.Command{Kind: replicated.KindWorkerConfirm, Name: p.name, WorkerConfirm: &replicated.WorkerConfirm{Floor: floor}})
+		x.apply(replicated.Command{Kind: replicated.KindWorkerConfirm, Name: p.name, Body: &replicated.WorkerConfirm{Floor: floor}})
 	case 8:
 		hi := max(b.wall, b.stampHi) + int64(3*time.Second)
 		if rnd.chance(3) {
 			hi = b.stampHi - int64(rnd.between(0, time.Second)) // a mistake
 		}
-		x.apply(replicated.Command{Kind: replicated.KindTimestampWindow, Timestamps: &replicated.TimestampWindow{Hi: hi}})
+		x.apply(replicated.Command{Kind: replicated.KindTimestampWindow, Body: &replicated.TimestampWindow{Hi: hi}})
 	case 9:
-		x.apply(replicated.Command{Kind: replicated.KindWorkerAcceptClock, AcceptClock: &replicated.AcceptClock{Clock: wallBegin + int64(x.w.now)}})
+		x.apply(replicated.Command{Kind: replicated.KindWorkerAcceptClock, Body: &replicated.AcceptClock{Clock: wallBegin + int64(x.w.now)}})
 		hi, _ := x.service.Live().Stamps()
 		if hi < b.stampHi {
 			x.w.fail("restored cluster %d reserves timestamps from %d on; %d may have been given", x.number, hi, b.stampHi)

@@ -89,7 +89,7 @@ func (r *leadership) next() {
 	switch {
 	case act == policy.DrawDomain && n.machine.service.Live().Domain() == 0:
 		domain := uint16(1 + n.rnd.intn(32767))
-		r.control(replicated.Command{Kind: replicated.KindInit, Init: &replicated.Init{Domain: domain}}, on)
+		r.control(replicated.Command{Kind: replicated.KindInit, Body: &replicated.Init{Domain: domain}}, on)
 	case act == policy.Listen:
 		r.watching = true
 		r.later(n.rnd.between(100*time.Microsecond, 2*time.Millisecond), func() {
@@ -102,7 +102,7 @@ func (r *leadership) next() {
 		if r.stopped {
 			n.w.operated("served again")
 		}
-		r.control(replicated.Command{Kind: replicated.KindServing, Serving: &replicated.Serving{ElectionTimeout: int64(electionMax)}}, func() {
+		r.control(replicated.Command{Kind: replicated.KindServing, Body: &replicated.Serving{ElectionTimeout: int64(electionMax)}}, func() {
 			r.serving, r.stopped = true, false
 			r.tick()
 			on()

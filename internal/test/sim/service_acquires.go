@@ -45,18 +45,16 @@ func (o *observer) asked(s *seenSession, c *replicated.Command) *acquire {
 	o.acquires++
 	a := &acquire{key: ticketKey{s.id, c.Seq}, number: o.acquires, names: []string{c.Name}, mode: replicated.Exclusive, count: 1}
 	wait := int64(0)
-	switch {
-	case c.Acquire != nil:
-		q := c.Acquire
+	switch q := c.Body.(type) {
+	case *replicated.Acquire:
 		a.mode, a.limit, a.delay, a.maxHold, a.holding, a.reentrant = q.Mode, q.Limit, q.Delay, q.MaxHold, q.Holding, q.Reentrant
 		a.value, a.count, wait = string(q.Value), max(q.Count, 1), q.Wait
-	case c.AcquireAll != nil:
-		q := c.AcquireAll
+	case *replicated.AcquireAll:
 		a.names, a.delay, a.maxHold, a.holding, wait = q.Names, q.Delay, q.MaxHold, q.Holding, q.Wait
-	case c.BarrierWait != nil:
-		a.parties, wait = c.BarrierWait.Parties, c.BarrierWait.Wait
-	case c.LatchWait != nil:
-		wait = c.LatchWait.Wait
+	case *replicated.BarrierWait:
+		a.parties, wait = q.Parties, q.Wait
+	case *replicated.LatchWait:
+		wait = q.Wait
 	}
 	a.fences, a.entries, a.first = make([]uint64, len(a.names)), make([]uint64, len(a.names)), digestOf(a.value)
 	if a.until = o.now + wait; wait == replicated.NoWaitLimit {
@@ -151,7 +149,7 @@ func (o *observer) grants(s *seenSession, a *acquire, r *replicated.Reply) {
 
 // entered takes the answer to an acquire that enters its caller's own hold once more.
 func (o *observer) entered(s *seenSession, c *replicated.Command, r *replicated.Reply) bool {
-	if c.Acquire == nil || !c.Acquire.Reentrant || !slices.Contains(c.Acquire.Holding, r.Lock.Fence) {
+	if q, ok := c.Body.(*replicated.Acquire); !ok || !q.Reentrant || !slices.Contains(q.Holding, r.Lock.Fence) {
 		return false
 	}
 	g, known := o.fences[r.Lock.Fence]
@@ -168,8 +166,8 @@ func (o *observer) entered(s *seenSession, c *replicated.Command, r *replicated.
 // refused checks that an acquire is refused only for a reason.
 func (o *observer) refused(s *seenSession, c *replicated.Command, r *replicated.Reply) {
 	names := []string{c.Name}
-	if c.AcquireAll != nil {
-		names = c.AcquireAll.Names
+	if replicated.As[*replicated.AcquireAll](c.Body) != nil {
+		names = c.Body.(*replicated.AcquireAll).Names
 	}
 	switch r.Code {
 	case replicated.CodeLocked:
@@ -189,7 +187,7 @@ func (o *observer) refused(s *seenSession, c *replicated.Command, r *replicated.
 		}
 	case replicated.CodeLimitMismatch:
 		o.w.operated("another limit refused")
-		if m := o.meeting(c.Name); m == nil && c.Acquire != nil && !o.lock(c.Name).inUse(o) {
+		if m := o.meeting(c.Name); m == nil && replicated.As[*replicated.Acquire](c.Body) != nil && !o.lock(c.Name).inUse(o) {
 			o.w.fail("entry %d refuses %s to session %d for its limit, and nobody uses it with another one", o.index, names[0], s.id)
 		}
 	case replicated.CodeDeadlock:
@@ -309,7 +307,7 @@ func (o *observer) gone(g grant, fence uint64) {
 }
 
 func (o *observer) released(s *seenSession, c *replicated.Command, r *replicated.Reply) {
-	f := c.Release.Fence
+	f := c.Body.(*replicated.Release).Fence
 	g := o.mine(s, "releases", c.Name, f)
 	if r.Lock.Entries > 0 {
 		in := g.inside()
@@ -335,23 +333,23 @@ func (o *observer) handedOver(s *seenSession, c *replicated.Command, r *replicat
 		return
 	}
 	o.w.operated("handed over")
-	g := o.mine(s, "hands over", c.Name, c.HandOver.Fence)
-	o.gone(g, c.HandOver.Fence)
+	g := o.mine(s, "hands over", c.Name, c.Body.(*replicated.HandOver).Fence)
+	o.gone(g, c.Body.(*replicated.HandOver).Fence)
 	o.handed[r.Lock.Fence] = true
 	if !slices.ContainsFunc(o.events, func(ev replicated.Event) bool {
-		return ev.Kind == replicated.EventGranted && ev.Session == c.HandOver.To && ev.Name == c.Name && ev.Fence == r.Lock.Fence
+		return ev.Kind == replicated.EventGranted && ev.Session == c.Body.(*replicated.HandOver).To && ev.Name == c.Name && ev.Fence == r.Lock.Fence
 	}) {
-		o.w.fail("entry %d: %s was to go from session %d to %d, under fence %d; that is not where it went", o.index, c.Name, s.id, c.HandOver.To, r.Lock.Fence)
+		o.w.fail("entry %d: %s was to go from session %d to %d, under fence %d; that is not where it went", o.index, c.Name, s.id, c.Body.(*replicated.HandOver).To, r.Lock.Fence)
 	}
 }
 
 func (o *observer) proclaimed(s *seenSession, c *replicated.Command) {
-	g := o.mine(s, "proclaims for", c.Name, c.Proclaim.Fence)
-	if l := o.lock(c.Name); o.over[c.Proclaim.Fence] || l.find(c.Proclaim.Fence) == nil && !slices.Contains(o.granted, c.Proclaim.Fence) {
-		o.w.fail("entry %d: session %d proclaims for %s under fence %d, which is over", o.index, s.id, c.Name, c.Proclaim.Fence)
+	g := o.mine(s, "proclaims for", c.Name, c.Body.(*replicated.Proclaim).Fence)
+	if l := o.lock(c.Name); o.over[c.Body.(*replicated.Proclaim).Fence] || l.find(c.Body.(*replicated.Proclaim).Fence) == nil && !slices.Contains(o.granted, c.Body.(*replicated.Proclaim).Fence) {
+		o.w.fail("entry %d: session %d proclaims for %s under fence %d, which is over", o.index, s.id, c.Name, c.Body.(*replicated.Proclaim).Fence)
 	}
-	g.value = string(c.Proclaim.Value)
-	o.lock(c.Name).history.add(Op{Kind: OpProclaim, Fence: c.Proclaim.Fence, Value: digestOf(c.Proclaim.Value), Call: o.appended, Return: o.w.now})
+	g.value = string(c.Body.(*replicated.Proclaim).Value)
+	o.lock(c.Name).history.add(Op{Kind: OpProclaim, Fence: c.Body.(*replicated.Proclaim).Fence, Value: digestOf(c.Body.(*replicated.Proclaim).Value), Call: o.appended, Return: o.w.now})
 	o.w.operated("proclaimed")
 }
 
@@ -359,12 +357,12 @@ func (o *observer) forced(c *replicated.Command, r *replicated.Reply) {
 	if r.Code != replicated.OK {
 		return
 	}
-	f := c.Force.Fence
+	f := c.Body.(*replicated.Force).Fence
 	g := o.fences[f]
 	if g.lock != c.Name {
 		o.w.fail("entry %d takes fence %d of %s away, which was for %q", o.index, f, c.Name, g.lock)
 	}
-	if r.Lock.State == replicated.StateReleased && !c.Force.Now {
+	if r.Lock.State == replicated.StateReleased && !c.Body.(*replicated.Force).Now {
 		o.w.fail("entry %d frees %s at once, whose holder may still believe in it (fence %d)", o.index, c.Name, f)
 	}
 	if r.Lock.State == replicated.StateReleased {

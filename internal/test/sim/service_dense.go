@@ -71,7 +71,7 @@ func (b *idBook) reserves(session uint64, c *replicated.Command, r *replicated.R
 
 // confirms checks the answer to a confirmation, or to a number that is given back.
 func (b *idBook) confirms(session uint64, c *replicated.Command, r *replicated.Reply, q *seenSequence) {
-	in := c.Confirm
+	in := c.Body.(*replicated.SeqConfirm)
 	if q.dense == nil {
 		if r.Code == replicated.OK {
 			b.wrong(c, r, "it is no dense sequence")

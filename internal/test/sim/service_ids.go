@@ -70,7 +70,7 @@ func (b *idBook) command(c *replicated.Command, r *replicated.Reply) {
 		b.workers(c, r)
 	case c.Kind == replicated.KindTimestampWindow:
 		b.reservedStamps(c, r)
-	case c.Kind == replicated.KindSeqAlloc && c.Alloc.Purpose == replicated.ForUUID7s:
+	case c.Kind == replicated.KindSeqAlloc && c.Body.(*replicated.SeqAlloc).Purpose == replicated.ForUUID7s:
 		b.allocatedSevens(c, r)
 	case r.Code == replicated.CodeSeqNotFound:
 		if q != nil {
@@ -78,7 +78,7 @@ func (b *idBook) command(c *replicated.Command, r *replicated.Reply) {
 		}
 	case c.Kind == replicated.KindSeqCreate:
 		b.created(c, r, q)
-	case q == nil && c.Kind == replicated.KindSeqAlloc && c.Alloc.Make && r.Code == replicated.OK:
+	case q == nil && c.Kind == replicated.KindSeqAlloc && c.Body.(*replicated.SeqAlloc).Make && r.Code == replicated.OK:
 		b.isNew(c, r, r.Range.SequenceID)
 		b.allocated(c, r, b.sequence(&replicated.SeqInfo{Name: c.Name, SequenceID: r.Range.SequenceID, Min: 1, Max: math.MaxInt64, Step: 1, Start: 1,
 			MaxRange: idgen.DefaultMaxRange, Generation: 1, Next: 1}))
@@ -165,7 +165,7 @@ func (q *seenSequence) behind(number int64) bool {
 }
 
 func (b *idBook) created(c *replicated.Command, r *replicated.Reply, q *seenSequence) {
-	in, x := c.Create, r.Seq
+	in, x := c.Body.(*replicated.SeqCreate), r.Seq
 	switch {
 	case r.Code == replicated.CodeSeqConflict && q != nil && !q.like(in):
 		b.w.operated("create refused")
@@ -213,7 +213,7 @@ func (q *seenSequence) like(in *replicated.SeqCreate) bool {
 
 // allocated checks the answer to a request for a range.
 func (b *idBook) allocated(c *replicated.Command, r *replicated.Reply, q *seenSequence) {
-	in, g := c.Alloc, r.Range
+	in, g := c.Body.(*replicated.SeqAlloc), r.Range
 	least := in.MinCount
 	if least == 0 {
 		least = in.Count
@@ -272,7 +272,7 @@ func (b *idBook) gave(q *seenSequence, last int64) {
 
 // allocatedSevens checks a range for UUIDs of version 7: all of them come from one place.
 func (b *idBook) allocatedSevens(c *replicated.Command, r *replicated.Reply) {
-	in, g := c.Alloc, r.Range
+	in, g := c.Body.(*replicated.SeqAlloc), r.Range
 	if r.Code != replicated.OK {
 		b.wrong(c, r, "there are enough")
 	}
@@ -286,7 +286,7 @@ func (b *idBook) allocatedSevens(c *replicated.Command, r *replicated.Reply) {
 }
 
 func (b *idBook) advanced(c *replicated.Command, r *replicated.Reply, q *seenSequence) {
-	to := c.Advance.To
+	to := c.Body.(*replicated.SeqAdvance).To
 	switch {
 	case r.Code == replicated.OK && (q.behind(to) || r.Seq.Next != to || r.Seq.SequenceID != q.id):
 		b.w.fail("entry %d moves sequence %d to %d, and was asked for %d; it gives %d next", b.index, q.id, r.Seq.Next, to, q.next)

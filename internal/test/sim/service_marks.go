@@ -48,7 +48,7 @@ func (o *observer) endMarks(why string, ends func(*seenMark) bool) (n uint64) {
 func (o *observer) beforeMarks(e *raft.Entry, cmds []replicated.Command) {
 	o.endMarks("mark expired", func(k *seenMark) bool { return k.until <= o.upTo })
 	for i := range cmds {
-		if (cmds[i].Done != nil || cmds[i].Unmark != nil) && e.Data[0] < marksVersion {
+		if (replicated.As[*replicated.Done](cmds[i].Body) != nil || replicated.As[*replicated.Unmark](cmds[i].Body) != nil) && e.Data[0] < marksVersion {
 			o.w.fail("entry %d is about marks, and of version %d, whose members know none", e.Index, e.Data[0])
 		}
 	}
@@ -71,7 +71,7 @@ func (o *observer) mayMark(lock string, fence uint64) (replicated.Code, string) 
 
 // done checks the answer to a done that was carried out for the first time; v is the state behind its entry.
 func (o *observer) done(v *replicated.View, s *seenSession, c *replicated.Command, r *replicated.Reply) {
-	w, j, f := o.w, job{c.Name, c.Done.Key}, c.Done.Fence
+	w, j, f := o.w, job{c.Name, c.Body.(*replicated.Done).Key}, c.Body.(*replicated.Done).Fence
 	due, how := o.mayMark(j.lock, f)
 	if o.fences[f].key.session != s.id {
 		due, how = replicated.CodeNotHeld, "another's"
@@ -84,7 +84,7 @@ func (o *observer) done(v *replicated.View, s *seenSession, c *replicated.Comman
 	}
 	k := o.markAt(j, o.index)
 	if k == nil {
-		k = &seenMark{job: j, session: s.id, fence: f, until: o.now + c.Done.Keep, from: o.index}
+		k = &seenMark{job: j, session: s.id, fence: f, until: o.now + c.Body.(*replicated.Done).Keep, from: o.index}
 		o.marks, o.allMarks = append(o.marks, k), append(o.allMarks, k)
 		if w.rolling {
 			w.operated("marked after an upgrade")
@@ -102,7 +102,7 @@ func (o *observer) done(v *replicated.View, s *seenSession, c *replicated.Comman
 }
 
 func (o *observer) unmarked(c *replicated.Command, r *replicated.Reply) {
-	key := c.Unmark.Key
+	key := c.Body.(*replicated.Unmark).Key
 	n := o.endMarks("mark deleted", func(k *seenMark) bool { return k.lock == c.Name && (key == "" || k.key == key) })
 	if r.Code != replicated.OK || r.Lock.Entries != n {
 		o.w.fail("entry %d is to delete %d marks of %s for the key %q, and answers %s %+v", o.index, n, c.Name, key, r.Code, r.Lock)

@@ -65,13 +65,13 @@ func (o *observer) counted(c *replicated.Command, r *replicated.Reply) {
 	m := o.meeting(c.Name)
 	op := Op{Kind: OpSet, Call: o.appended, Return: o.w.now}
 	if c.Kind == replicated.KindLatchSet {
-		m.set, m.count = true, c.LatchSet.Count
+		m.set, m.count = true, c.Body.(*replicated.LatchSet).Count
 		op.Count = m.count
 	} else {
 		if !m.set {
 			o.w.fail("entry %d counts latch %s down, which nobody has set", o.index, m.name)
 		}
-		n := max(c.LatchCountDown.N, 1)
+		n := max(c.Body.(*replicated.LatchCountDown).N, 1)
 		m.count -= min(n, m.count)
 		op.Kind, op.Count = OpDown, n
 	}

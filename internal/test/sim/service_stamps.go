@@ -54,7 +54,7 @@ func (r *leadership) proveStamps() {
 
 // reserveStamps has the timestamps below hi reserved.
 func (r *leadership) reserveStamps(hi int64) {
-	c := replicated.Command{Kind: replicated.KindTimestampWindow, Timestamps: &replicated.TimestampWindow{Hi: hi}}
+	c := replicated.Command{Kind: replicated.KindTimestampWindow, Body: &replicated.TimestampWindow{Hi: hi}}
 	err := r.propose([]replicated.Command{c}, nil, func(o *outcome) {
 		switch {
 		case o == nil: // and so is the leadership
@@ -92,7 +92,7 @@ func (b *idBook) gaveStamps(n *node, first, count int64) {
 // reservedStamps checks what an entry reserved.
 func (b *idBook) reservedStamps(c *replicated.Command, r *replicated.Reply) {
 	const most, ahead = int64(10 * time.Second), int64(time.Minute)
-	hi := c.Timestamps.Hi
+	hi := c.Body.(*replicated.TimestampWindow).Hi
 	lead := max(b.stampLead, b.wall-b.now)
 	next := hi > b.stampHi && hi <= max(b.wall, b.stampHi)+most
 	switch {

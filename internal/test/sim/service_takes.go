@@ -15,13 +15,13 @@ type seenTake struct {
 
 // took checks the answer to a take, or to its repetition.
 func (o *observer) took(c *replicated.Command, r *replicated.Reply) {
-	nonce := string(c.Take.Nonce)
+	nonce := string(c.Body.(*replicated.Take).Nonce)
 	first := o.takes[nonce]
 	if first != nil && (r.Lock == nil || r.Lock.State == replicated.StateGranted) {
 		o.grantedBefore(first)
 	}
 	request := *c
-	request.Seq, request.Acquire = replicated.TakeSeq, &c.Take.Acquire
+	request.Seq, request.Body = replicated.TakeSeq, &c.Body.(*replicated.Take).Acquire
 	if r.Code == replicated.OK && r.Take.Repeated {
 		o.tookBefore(first, &request, r)
 		return
@@ -39,13 +39,13 @@ func (o *observer) took(c *replicated.Command, r *replicated.Reply) {
 	o.opened(c, r)
 	s := o.sessions[r.Session.ID]
 	o.acquired(s, &request, r)
-	o.takes[nonce] = &seenTake{acquire: s.acquires[replicated.TakeSeq], sealed: c.Take.Sealed, until: o.now + c.Take.Remember}
+	o.takes[nonce] = &seenTake{acquire: s.acquires[replicated.TakeSeq], sealed: c.Body.(*replicated.Take).Sealed, until: o.now + c.Body.(*replicated.Take).Remember}
 }
 
 // tookBefore checks that a repeated take is answered by the first one.
 func (o *observer) tookBefore(first *seenTake, c *replicated.Command, r *replicated.Reply) {
 	if first == nil || r.Session.ID != first.key.session || !bytes.Equal(r.Take.Sealed, first.sealed) {
-		o.w.fail("entry %d answers the take %x with session %d, sealed %x; what was carried out is %+v", o.index, c.Take.Nonce, r.Session.ID, r.Take.Sealed, first)
+		o.w.fail("entry %d answers the take %x with session %d, sealed %x; what was carried out is %+v", o.index, c.Body.(*replicated.Take).Nonce, r.Session.ID, r.Take.Sealed, first)
 	}
 	if !r.Take.Ended {
 		s := o.sessions[first.key.session]

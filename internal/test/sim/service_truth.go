@@ -348,8 +348,8 @@ func (o *observer) touches(c *replicated.Command) {
 	if l := o.lockOrNil(c.Name); l != nil {
 		l.touched = true
 	}
-	if c.AcquireAll != nil {
-		for _, name := range c.AcquireAll.Names {
+	if replicated.As[*replicated.AcquireAll](c.Body) != nil {
+		for _, name := range c.Body.(*replicated.AcquireAll).Names {
 			o.lock(name).touched = true
 		}
 	}
@@ -361,7 +361,7 @@ func (o *observer) executed(s *seenSession, c *replicated.Command, r *replicated
 	case replicated.KindLockRelease:
 		o.released(s, c, r)
 	case replicated.KindLockCancel:
-		if a := s.acquires[c.Cancel.Ticket]; r.Lock.State == replicated.StateCancelled && a != nil && a.phase == phaseQueued {
+		if a := s.acquires[c.Body.(*replicated.Cancel).Ticket]; r.Lock.State == replicated.StateCancelled && a != nil && a.phase == phaseQueued {
 			a.phase = phaseOver
 		}
 	case replicated.KindLockHandOver:

@@ -135,14 +135,17 @@ func (w *world) asEncoded(cmds []replicated.Command, data []byte) {
 		w.fail("an encoded entry cannot be decoded: %v", err)
 	}
 	for i := range encoded {
-		cmds[i].WorkerAcquire, cmds[i].Worker = encoded[i].WorkerAcquire, encoded[i].Worker
+		switch body := encoded[i].Body.(type) {
+		case *replicated.WorkerAcquire, *replicated.WorkerLease:
+			cmds[i].Body = body
+		}
 	}
 }
 
 // returnUnused removes the time that a release returns from the last rectangles, as far as they went to the releasing
 // process under this lease.
 func (b *idBook) returnUnused(c *replicated.Command, s *seenSlot) {
-	from, before := c.Worker.UnusedFrom, s.floor
+	from, before := c.Body.(*replicated.WorkerLease).UnusedFrom, s.floor
 	for i := len(s.given) - 1; from != 0 && i >= 0; i-- {
 		x := &s.given[i]
 		if x.lease != s.lease || !x.of(c) {
@@ -167,7 +170,7 @@ func (p *seenPool) mine(c *replicated.Command) *seenSlot {
 	if p == nil {
 		return nil
 	}
-	if s := p.slots[c.Worker.Worker]; s != nil && s.lease != 0 && s.lease == c.Worker.Lease {
+	if s := p.slots[c.Body.(*replicated.WorkerLease).Worker]; s != nil && s.lease != 0 && s.lease == c.Body.(*replicated.WorkerLease).Lease {
 		return s
 	}
 	return nil
@@ -194,7 +197,7 @@ func (p *seenPool) free(now int64) (floor int64, ok bool) {
 const defaultWorkers = 1024
 
 func (b *idBook) leased(c *replicated.Command, r *replicated.Reply, p *seenPool) {
-	in, x := c.WorkerAcquire, r.Worker
+	in, x := c.Body.(*replicated.WorkerAcquire), r.Worker
 	fresh := p == nil
 	if fresh {
 		if p = (&seenPool{workers: in.Workers, floor: b.poolFloor, restored: b.poolsRestored, slots: map[uint32]*seenSlot{}}); p.workers == 0 {
@@ -280,12 +283,12 @@ func (b *idBook) extended(c *replicated.Command, r *replicated.Reply, p *seenPoo
 			b.wrong(c, r, "the lease is another one's")
 		}
 	case s == nil:
-		b.w.fail("entry %d extends lease %d of worker %d of %q, which is not the one that there is: %+v", b.index, c.Worker.Lease, c.Worker.Worker, c.Name, *x)
+		b.w.fail("entry %d extends lease %d of worker %d of %q, which is not the one that there is: %+v", b.index, c.Body.(*replicated.WorkerLease).Lease, c.Body.(*replicated.WorkerLease).Worker, c.Name, *x)
 	case r.Code == replicated.CodeTimeOverflow && b.overflows(max(idgen.Millis(b.wall), s.floor), s.window):
 		b.refusesClock()
 	case r.Code == replicated.CodePoolFull && s.floor*1e6 > b.limit(p)+int64(time.Hour+time.Minute)-clockSlack:
 		b.w.operated("pool full")
-	case r.Code != replicated.OK || x.Worker != c.Worker.Worker || x.Lease != s.lease:
+	case r.Code != replicated.OK || x.Worker != c.Body.(*replicated.WorkerLease).Worker || x.Lease != s.lease:
 		b.wrong(c, r, "it is this lease")
 	case x.TsHi == s.floor: // the last one, again
 		last := s.given[len(s.given)-1]
@@ -306,7 +309,7 @@ func (b *idBook) extended(c *replicated.Command, r *replicated.Reply, p *seenPoo
 }
 
 func (b *idBook) acceptedClock(c *replicated.Command, r *replicated.Reply) {
-	off := c.AcceptClock.Clock - b.wall
+	off := c.Body.(*replicated.AcceptClock).Clock - b.wall
 	if off < 0 {
 		off = -off
 	}
@@ -331,19 +334,19 @@ func (b *idBook) confirmed(c *replicated.Command, r *replicated.Reply, p *seenPo
 		return
 	}
 	b.poolsRestored = false
-	b.poolFloor = max(b.poolFloor, c.WorkerConfirm.Floor)
+	b.poolFloor = max(b.poolFloor, c.Body.(*replicated.WorkerConfirm).Floor)
 	if p == nil || !p.restored {
 		return
 	}
 	for _, s := range p.slots { // each for itself: the order does not matter
-		if s.floor > c.WorkerConfirm.Floor {
+		if s.floor > c.Body.(*replicated.WorkerConfirm).Floor {
 			b.wrong(c, r, "a worker has a higher floor")
 		}
 	}
 	for _, s := range p.slots { // each for itself: the order does not matter
-		s.floor, s.lease = c.WorkerConfirm.Floor, 0
+		s.floor, s.lease = c.Body.(*replicated.WorkerConfirm).Floor, 0
 	}
-	p.floor, p.restored = c.WorkerConfirm.Floor, false
+	p.floor, p.restored = c.Body.(*replicated.WorkerConfirm).Floor, false
 	b.w.operated("pool confirmed")
 }
 
