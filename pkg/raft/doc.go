@@ -43,12 +43,12 @@
 // # How to read it
 //
 // core.go has the state, step.go the way of a message: admit, then the table of handlers by role and
-// type. election.go and vote.go choose a leader; follow.go is what a follower does with its messages;
+// type. election.go and vote.go choose a leader; follower.go is what a follower does with its messages;
 // propose.go, replicate.go and commit.go are the way of an entry; heartbeat.go, read.go and lease.go prove
-// leadership; transfer.go gives it away; durable.go holds back what vouches for a write until that is durable; output.go hands out what is to be done;
-// log.go, membership.go and clock.go hold the log, the configurations in it and cluster time; snapshot.go
+// leadership; leadership_transfer.go gives it away; durable.go holds back what vouches for a write until that is durable; output.go hands out what is to be done;
+// log.go, membership.go and cluster_time.go hold the log, the configurations in it and cluster time; snapshot.go
 // puts snapshots in the place of the log; learner_catchup.go makes voters of learners, and is where a leader changes the
-// configuration by itself; bootstrap.go and recover.go keep directories that lost something from voting.
+// configuration by itself; bootstrap.go and log_recovery.go keep directories that lost something from voting.
 //
 // # Sources
 //

@@ -61,19 +61,19 @@
 //
 // # Membership
 //
-// A change is made by the leader, on the loop, one at a time (change.go). A node that joins, and one whose address, version
+// A change is made by the leader, on the loop, one at a time (config_change.go). A node that joins, and one whose address, version
 // or metadata differ from its record, announces itself until the configuration says so (announce.go); one that knows of no
 // leader looks for the others where its settings say that they are (discovery.go); what only the leader can do with a member,
 // the member asks of it (forward.go). With a [FailureDetectorFactory] the leader removes members
-// that have failed (watchdog.go): once a heartbeat it judges those whose answers it heard, but nobody for 100
+// that have failed (failed_member_removal.go): once a heartbeat it judges those whose answers it heard, but nobody for 100
 // heartbeats after it was elected or after its own loop came a heartbeat too late.
 //
 // # How to read it
 //
-// node.go has the parts and their start, stop.go their end, loop.go one turn. durable.go is where promises become durable:
+// node.go has the parts and their start, stop.go their end, loop.go one turn. appender.go is where promises become durable:
 // votes and acknowledgements leave there, behind their write. read.go, membership.go, forward.go, messages.go and
-// snapshotter.go have the public verbs; publish.go, status.go and events.go what is told; restore.go is the start from
-// what a directory holds; log_compaction.go and compaction.go decide what goes.
+// snapshotter.go have the public verbs; publish_state.go, status.go and events.go what is told; restore.go is the start from
+// what a directory holds; log_compaction.go and compaction_policy.go decide what goes.
 //
 // Sources: Ongaro's dissertation, sections 3.10 (leadership transfer), 4.1 and 4.2 (membership), 5.1 (snapshots), 6.4
 // (reads) and 10.2 (writing in parallel, batching, pipelining); package failure for φ.
