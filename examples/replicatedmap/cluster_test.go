@@ -243,7 +243,7 @@ func (c *cluster) remove(via, id raft.MemberID) {
 	c.t.Helper()
 	retried := false
 	testenv.Eventually(c.t, "the removal", func() bool {
-		r, err := ask(c.client, "DELETE", fmt.Sprintf("%s/members/%d", c.running[via].url, id), "")
+		r, err := request(c.client, "DELETE", fmt.Sprintf("%s/members/%d", c.running[via].url, id), "")
 		if err != nil || r.transient() {
 			retried = true
 			return false
@@ -291,8 +291,8 @@ func (r reply) transient() bool {
 	return r.code == http.StatusServiceUnavailable || r.code == http.StatusGatewayTimeout
 }
 
-// ask sends one request and follows redirects.
-func ask(client *http.Client, method, url, body string, header ...string) (reply, error) {
+// request sends one request and follows redirects.
+func request(client *http.Client, method, url, body string, header ...string) (reply, error) {
 	r, err := http.NewRequest(method, url, strings.NewReader(body))
 	if err != nil {
 		return reply{}, err
@@ -312,18 +312,18 @@ func ask(client *http.Client, method, url, body string, header ...string) (reply
 // send sends one request to a member.
 func (c *cluster) send(id raft.MemberID, method, path, body string, header ...string) reply {
 	c.t.Helper()
-	r, err := ask(c.client, method, c.running[id].url+path, body, header...)
+	r, err := request(c.client, method, c.running[id].url+path, body, header...)
 	must(c.t, err)
 	return r
 }
 
-// patiently sends one request as a client does that waits through elections, of which a busy machine has some: what was
+// sendWithRetry sends one request as a client does that waits through elections, of which a busy machine has some: what was
 // not done, or is read, is sent again, and so is what nobody knows of, where the repeat changes nothing.
-func (c *cluster) patiently(id raft.MemberID, method, path, body string, header ...string) (r reply) {
+func (c *cluster) sendWithRetry(id raft.MemberID, method, path, body string, header ...string) (r reply) {
 	c.t.Helper()
 	must(c.t, testenv.Poll(fmt.Sprintf("a response to %s %s", method, path), func() (err error) {
 		// A redirect to a former leader can fail, too.
-		r, err = ask(c.client, method, c.running[id].url+path, body, header...)
+		r, err = request(c.client, method, c.running[id].url+path, body, header...)
 		if err == nil && r.transient() {
 			err = fmt.Errorf("status %d: %s", r.code, r.body)
 		}
@@ -335,7 +335,7 @@ func (c *cluster) patiently(id raft.MemberID, method, path, body string, header 
 // want sends one request that has to succeed.
 func (c *cluster) want(id raft.MemberID, method, path, body string, header ...string) string {
 	c.t.Helper()
-	got := c.patiently(id, method, path, body, header...)
+	got := c.sendWithRetry(id, method, path, body, header...)
 	if got.code != http.StatusOK {
 		c.t.Fatalf("%s %s on node %d: %d %s", method, path, id, got.code, got.body)
 	}

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	patience      = 5 * time.Second // with one request
-	maxValueBytes = 64 << 10
+	requestTimeout = 5 * time.Second // with one request
+	maxValueBytes  = 64 << 10
 )
 
 // onLeader are the requests that only the leader carries out.
@@ -76,7 +76,7 @@ var readModes = map[string]node.ReadMode{"": node.Linearizable, "lease": node.Le
 // committed before the request. ?read=lease saves a leader with a lease the round of messages for that; ?read=stale
 // takes what there is and says how old it may be.
 func (m *member) get(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	mode, ok := readModes[r.URL.Query().Get("read")]
 	if !ok {
@@ -113,7 +113,7 @@ func (m *member) delete(w http.ResponseWriter, r *http.Request) {
 
 // write proposes a command and answers with its outcome.
 func (m *member) write(w http.ResponseWriter, r *http.Request, c command) {
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	if c.Client = r.Header.Get("Client"); c.Client != "" {
 		var err error
@@ -137,7 +137,7 @@ func (m *member) write(w http.ResponseWriter, r *http.Request, c command) {
 		http.Error(w, "this Client has written with a higher Sequence", http.StatusConflict)
 		return
 	}
-	answer(w, o)
+	writeJSON(w, o)
 }
 
 // failed tells apart what was certainly not done, and may be sent again, from what may have been done: that may be sent
@@ -158,7 +158,7 @@ func notDone(w http.ResponseWriter, err error) {
 	http.Error(w, err.Error(), http.StatusServiceUnavailable)
 }
 
-func answer(w http.ResponseWriter, v any) {
+func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	json.NewEncoder(w).Encode(v)
 }
@@ -175,7 +175,7 @@ func (m *member) ready(w http.ResponseWriter, r *http.Request) {
 // do has the node do something, and answers when it is done.
 func (m *member) do(what func(*node.Node, context.Context) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), patience)
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
 		if err := what(m.node, ctx); err != nil {
 			failed(w, err)

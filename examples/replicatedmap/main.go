@@ -42,8 +42,8 @@ func main() {
 	}
 }
 
-// line is a command line.
-type line struct {
+// commandLine is a command line.
+type commandLine struct {
 	inMemory bool
 	port     int
 
@@ -57,7 +57,7 @@ type line struct {
 	verbose bool
 }
 
-func parse(args []string) (l line, err error) {
+func parse(args []string) (l commandLine, err error) {
 	flags := pflag.NewFlagSet("replicatedmap", pflag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	flags.IntSliceVar(&l.members, "members", []int{3262, 3263, 3264}, "ports of the static members of a first start")
@@ -70,7 +70,9 @@ func parse(args []string) (l line, err error) {
 	flags.StringVar(&l.key, "tls-key", "", "file with its key")
 	flags.StringVar(&l.authority, "tls-ca", "", "file with the authority of all members' certificates")
 	flags.BoolVarP(&l.verbose, "verbose", "v", false, "print the node's log to stderr")
-	wrong := func(err error) (line, error) { return l, fmt.Errorf("%w\n\n%s\n%s", err, usage, flags.FlagUsages()) }
+	wrong := func(err error) (commandLine, error) {
+		return l, fmt.Errorf("%w\n\n%s\n%s", err, usage, flags.FlagUsages())
+	}
 	if err := flags.Parse(args); err != nil {
 		return wrong(err)
 	}
@@ -153,7 +155,7 @@ func stopAll(running []*member) (err error) {
 }
 
 // open binds the HTTP port of a member, then starts it.
-func (l *line) open(s settings) (*member, error) {
+func (l *commandLine) open(s settings) (*member, error) {
 	port := l.http
 	if port == 0 {
 		port = int(s.id) + httpOffset
@@ -175,7 +177,7 @@ func (l *line) open(s settings) (*member, error) {
 }
 
 // alone is the one member of this process. It is in the static list, or joins.
-func (l *line) alone() settings {
+func (l *commandLine) alone() settings {
 	s := settings{id: raft.MemberID(l.port), address: loopback(l.port), folder: l.folder}
 	for _, p := range l.join {
 		s.join = append(s.join, loopback(p))
@@ -187,7 +189,7 @@ func (l *line) alone() settings {
 }
 
 // inOneProcess is all members of the static list, on a network of this process.
-func (l *line) inOneProcess() (all []settings) {
+func (l *commandLine) inOneProcess() (all []settings) {
 	network := inmem.NewNetwork()
 	for _, m := range static(l.members) {
 		s := settings{id: m.ID, members: static(l.members), address: m.Address,

@@ -109,7 +109,7 @@ func (p *processes) want(port int, method, path, body string) (answer, by string
 	var r reply
 	must(p.t, testenv.Poll(fmt.Sprintf("%s %s on %d", method, path, port), func() (err error) {
 		// Each key is written once, however often the request has to be sent.
-		r, err = ask(p.client, method, fmt.Sprintf("http://127.0.0.1:%d%s", p.http[port], path), body, "Client", path, "Sequence", "1")
+		r, err = request(p.client, method, fmt.Sprintf("http://127.0.0.1:%d%s", p.http[port], path), body, "Client", path, "Sequence", "1")
 		if err == nil && r.code != http.StatusOK {
 			err = fmt.Errorf("status %d: %s", r.code, r.body)
 		}

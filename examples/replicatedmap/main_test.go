@@ -22,7 +22,7 @@ import (
 func TestCommandLines(t *testing.T) {
 	t.Parallel()
 	std := []int{3262, 3263, 3264}
-	for args, want := range map[string]*line{
+	for args, want := range map[string]*commandLine{
 		"tcp 3262":                     {port: 3262, members: std},
 		"tcp 3264 folder":              {port: 3264, folder: "folder", members: std},
 		"tcp 3265 folder --join 3262":  {port: 3265, folder: "folder", members: std, join: []int{3262}},
@@ -129,7 +129,7 @@ func TestRunSingleMemberKeepsStateAcrossRestarts(t *testing.T) {
 				if len(ended) > 0 {
 					t.Fatalf("%s: run returned %v", transport, <-ended)
 				}
-				r, err = ask(client, method, "http://"+loopback(free[1])+path, body)
+				r, err = request(client, method, "http://"+loopback(free[1])+path, body)
 				if err == nil && r.code >= http.StatusInternalServerError {
 					err = fmt.Errorf("status %d: %s", r.code, r.body)
 				}

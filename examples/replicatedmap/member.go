@@ -71,7 +71,7 @@ func start(s settings) (*member, error) {
 			events, _ := n.Events()  // made here it misses none
 			m.printing.Go(func() { m.printer.follow(events) })
 		},
-		OnRequest: m.answer,
+		OnRequest: m.handleRequest,
 		Logger:    s.logger,
 
 		ElectionTimeoutMin: s.electionTimeout,

@@ -30,8 +30,8 @@ type self struct {
 	Keys     int    `json:"keys"`
 }
 
-// answer is called when another member asks with Request. There is one question, so nobody looks at it.
-func (m *member) answer(context.Context, raft.MemberID, []byte) ([]byte, error) {
+// handleRequest is called when another member asks with Request. There is one question, so nobody looks at it.
+func (m *member) handleRequest(context.Context, raft.MemberID, []byte) ([]byte, error) {
 	s := m.node.Status()
 	info := self{Applied: s.Applied, First: s.First, Keys: m.state.Len()}
 	if s.Snapshot != nil {
@@ -42,7 +42,7 @@ func (m *member) answer(context.Context, raft.MemberID, []byte) ([]byte, error) 
 
 // members lists the configuration in effect, and asks each member how far it is.
 func (m *member) members(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), patience/5) // one that is down does not answer
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout/5) // one that is down does not answer
 	defer cancel()
 	s := m.node.Status()
 	var list []*memberInfo
@@ -61,13 +61,13 @@ func (m *member) members(w http.ResponseWriter, r *http.Request) {
 		})
 	}
 	asking.Wait()
-	answer(w, list)
+	writeJSON(w, list)
 }
 
 // change serves a change of one member. It answers when the change is committed.
 func (m *member) change(what func(ctx context.Context, id raft.MemberID) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), patience)
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
 		id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 		if err != nil {

@@ -44,7 +44,7 @@ func TestADuplicateWriteIsExecutedOnce(t *testing.T) {
 }
 
 func TestMembersTellHowFarTheyAre(t *testing.T) {
-	variants(t, inMemory, testMembersTellHowFarTheyAre)
+	variants(t, inMemory, testMembersReportProgress)
 }
 
 func TestOneOfThreeServesStaleReadsAlone(t *testing.T) {

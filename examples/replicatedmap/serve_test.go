@@ -24,7 +24,7 @@ func TestServeInVirtualTime(t *testing.T) {
 		"EachMemberServesTheMap":           testEachMemberServesTheMap,
 		"ARedirectIsFollowed":              testARedirectIsFollowed,
 		"ADuplicateWriteIsExecutedOnce":    testADuplicateWriteIsExecutedOnce,
-		"MembersTellHowFarTheyAre":         testMembersTellHowFarTheyAre,
+		"MembersTellHowFarTheyAre":         testMembersReportProgress,
 		"OneOfThreeServesStaleReadsAlone":  testOneOfThreeServesStaleReadsAlone,
 		"TheLeaderIsKilled":                testTheLeaderIsKilled,
 		"WhatIsInMemoryEndsWithTheProcess": testWhatIsInMemoryEndsWithTheProcess,
@@ -53,7 +53,7 @@ func (c *cluster) fill(id raft.MemberID, count int, value string) {
 	for w := range 16 {
 		writers.Go(func() {
 			for i := w; i < count; i += 16 {
-				if r := c.patiently(id, "PUT", fmt.Sprintf("/map/fill/%d", i), value); r.code != http.StatusOK {
+				if r := c.sendWithRetry(id, "PUT", fmt.Sprintf("/map/fill/%d", i), value); r.code != http.StatusOK {
 					c.t.Errorf("filling: %d %s", r.code, r.body)
 					return
 				}
@@ -75,13 +75,13 @@ func testEachMemberServesTheMap(t *testing.T, c *cluster) {
 		t.Errorf("delete: %+v", o)
 	}
 	for id := range c.running {
-		if r := c.patiently(id, "GET", "/map/dir/1", ""); r.code != http.StatusNotFound {
+		if r := c.sendWithRetry(id, "GET", "/map/dir/1", ""); r.code != http.StatusNotFound {
 			t.Errorf("a deleted key on node %d: %d %q", id, r.code, r.body)
 		}
 	}
 	leader := c.leader()
 	for _, read := range []string{"lease", "stale"} {
-		r := c.patiently(leader, "GET", "/map/dir/2?read="+read, "")
+		r := c.sendWithRetry(leader, "GET", "/map/dir/2?read="+read, "")
 		if r.code != http.StatusOK || r.body != "xxx" {
 			t.Errorf("read=%s on the leader: %d %q", read, r.code, r.body)
 		}
@@ -91,14 +91,14 @@ func testEachMemberServesTheMap(t *testing.T, c *cluster) {
 		t.Errorf("a stale read does not say how old it may be: %v", r.header)
 	}
 	for name, r := range map[string]reply{
-		"no sequence":        c.patiently(1, "PUT", "/map/a", "v", "Client", "x"),
-		"sequence no number": c.patiently(1, "PUT", "/map/a", "v", "Client", "x", "Sequence", "-1"),
-		"too large":          c.patiently(1, "PUT", "/map/a", strings.Repeat("x", maxValueBytes+1)),
-		"no such member":     c.patiently(1, "DELETE", "/members/99", ""),
-		"no member's ID":     c.patiently(1, "DELETE", "/members/x", ""),
-		"no such read":       c.patiently(1, "GET", "/map/dir/2?read=maybe", ""),
-		"doubled slash":      c.patiently(1, "PUT", "/map/dir//0", "v"),
-		"no such path":       c.patiently(1, "GET", "/other", ""),
+		"no sequence":        c.sendWithRetry(1, "PUT", "/map/a", "v", "Client", "x"),
+		"sequence no number": c.sendWithRetry(1, "PUT", "/map/a", "v", "Client", "x", "Sequence", "-1"),
+		"too large":          c.sendWithRetry(1, "PUT", "/map/a", strings.Repeat("x", maxValueBytes+1)),
+		"no such member":     c.sendWithRetry(1, "DELETE", "/members/99", ""),
+		"no member's ID":     c.sendWithRetry(1, "DELETE", "/members/x", ""),
+		"no such read":       c.sendWithRetry(1, "GET", "/map/dir/2?read=maybe", ""),
+		"doubled slash":      c.sendWithRetry(1, "PUT", "/map/dir//0", "v"),
+		"no such path":       c.sendWithRetry(1, "GET", "/other", ""),
 	} {
 		if r.code < 400 || r.code >= 500 {
 			t.Errorf("%s: %d %s", name, r.code, r.body)
@@ -119,7 +119,7 @@ func testARedirectIsFollowed(t *testing.T, c *cluster) {
 		}
 		return nil
 	}))
-	if r := c.patiently(follower, "GET", "/map/a", ""); r.code != http.StatusNotFound {
+	if r := c.sendWithRetry(follower, "GET", "/map/a", ""); r.code != http.StatusNotFound {
 		t.Errorf("a read was sent elsewhere: %d %v", r.code, r.header)
 	}
 	c.client.CheckRedirect = nil
@@ -129,7 +129,7 @@ func testARedirectIsFollowed(t *testing.T, c *cluster) {
 
 func testADuplicateWriteIsExecutedOnce(t *testing.T, c *cluster) {
 	write := func(id raft.MemberID, value, sequence string) reply {
-		return c.patiently(id, "PUT", "/map/k", value, "Client", "me", "Sequence", sequence)
+		return c.sendWithRetry(id, "PUT", "/map/k", value, "Client", "me", "Sequence", sequence)
 	}
 	first := write(1, "a", "1")
 	c.write(2, "PUT", "/map/k", "b")
@@ -162,7 +162,7 @@ func testADuplicateWriteIsExecutedOnce(t *testing.T, c *cluster) {
 	c.everywhere("k", "c")
 }
 
-func testMembersTellHowFarTheyAre(t *testing.T, c *cluster) {
+func testMembersReportProgress(t *testing.T, c *cluster) {
 	c.write(1, "PUT", "/map/a", "v")
 	c.everywhere("a", "v")
 	var leader, gone raft.MemberID

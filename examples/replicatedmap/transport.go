@@ -9,7 +9,7 @@ import (
 )
 
 // connect makes the transport that the command line names. All members need the same one, and TLS at all of them or none.
-func (l *line) connect(s *settings) (transport.Transport, error) {
+func (l *commandLine) connect(s *settings) (transport.Transport, error) {
 	cfg := tcp.Config{Listen: s.address, Logger: s.logger}
 	if l.cert != "" {
 		var err error

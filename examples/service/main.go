@@ -80,7 +80,7 @@ func handler(c *client.Client, all accounts) http.Handler {
 		}
 		balance, err := add(r.Context(), c, all, r.PathValue("id"), amount)
 		if err != nil {
-			status, text := answer(err)
+			status, text := errorResponse(err)
 			log.Println(err)
 			http.Error(w, text, status)
 			return
@@ -108,8 +108,8 @@ func add(ctx context.Context, c *client.Client, all accounts, id string, amount 
 	return 0, err
 }
 
-// answer says what an error means to who asked. The order counts: an error may match several.
-func answer(err error) (status int, text string) {
+// errorResponse says what an error means to who asked. The order counts: an error may match several.
+func errorResponse(err error) (status int, text string) {
 	var refused *client.Error // what the cluster, or the client in its place, said no to
 	switch {
 	case errors.Is(err, errLate):

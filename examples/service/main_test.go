@@ -124,7 +124,7 @@ func TestAnswers(t *testing.T) {
 		errLate: 409, fmt.Errorf("lock: %w", client.ErrSessionExpired): 504, client.ErrForced: 504, client.ErrWaitTimeout: 503, client.ErrNoLeader: 503,
 		fmt.Errorf("%w: %w", client.ErrOutcomeUnknown, client.ErrTimeout): 503, client.ErrDenied: 500, client.ErrQuota: 500, sql.ErrNoRows: 500,
 	} {
-		if status, _ := answer(err); status != want {
+		if status, _ := errorResponse(err); status != want {
 			t.Errorf("%v: %d, want %d", err, status, want)
 		}
 	}

@@ -10,7 +10,7 @@ func (c *Core) append(es []Entry) {
 		}
 		conf, err := DecodeConfiguration(es[i].Data)
 		if err != nil {
-			broken("a configuration at index %d that was checked before: %v", es[i].Index, err)
+			panicInvariant("a configuration at index %d that was checked before: %v", es[i].Index, err)
 		}
 		c.configs.push(es[i].Index, conf)
 		changed = true
@@ -21,12 +21,12 @@ func (c *Core) append(es []Entry) {
 	}
 }
 
-// cut takes the entries above an index out of the log. Writes under way will still complete, but cannot
+// truncate takes the entries above an index out of the log. Writes under way will still complete, but cannot
 // vouch any more for what was cut (rule 9).
-func (c *Core) cut(after uint64) {
-	c.log.cut(after)
-	c.writes.cut(after)
-	if c.configs.cut(after) {
+func (c *Core) truncate(after uint64) {
+	c.log.truncate(after)
+	c.writes.truncate(after)
+	if c.configs.truncate(after) {
 		c.configChanged()
 	}
 	// An append always follows a cut, and sets the clock anew.
@@ -36,22 +36,22 @@ func (c *Core) cut(after uint64) {
 func (c *Core) configChanged() {
 	c.syncPeers()
 	c.contacts++
-	c.lead.untended = true
+	c.lead.autoChangeDue = true
 	if c.role == Leader {
 		return
 	}
-	if resting := c.restingRole(); c.role != PreCandidate && c.role != Candidate {
+	if resting := c.passiveRole(); c.role != PreCandidate && c.role != Candidate {
 		c.role = resting
 	} else if resting != Follower {
 		c.becomeFollower(c.hard.Term, c.leader)
 	}
 }
 
-// giveUp forgets everything that a member's directory said, because the member is replaced: another directory is
+// resetDirectory forgets everything that a member's directory said, because the member is replaced: another directory is
 // to take its place. [Its match would count for a directory that never had it, and the next leader would record it
 // again.]
-func (p *peer) giveUp(c *Core) {
-	p.heard, p.vote, p.isBlank, p.hasLog = Incarnation{}, unanswered, false, false
+func (p *peer) resetDirectory(c *Core) {
+	p.seenIncarnation, p.vote, p.isBlank, p.hasLog = Incarnation{}, votePending, false, false
 	if c.role == Leader {
 		p.pr.Reset(c.log.last, c.newSession(), c.now)
 		p.pr.Unheard = true
@@ -89,18 +89,18 @@ func (c *Core) syncPeers() {
 				p.pr.Reset(c.log.last, c.newSession(), c.now)
 				p.pr.Unheard = true
 			}
-		} else if c.role == Leader && !m.Incarnation.IsZero() && m.Incarnation != p.recorded && m.Incarnation != p.heard {
+		} else if c.role == Leader && !m.Incarnation.IsZero() && m.Incarnation != p.recorded && m.Incarnation != p.seenIncarnation {
 			p.pr.Reset(c.log.last, c.newSession(), c.now) // another directory in the member's place
 		}
 		// Both, what was recorded and that it is given up, may have come at once.
-		if m.Incarnation.IsZero() && (!p.recorded.IsZero() || (!m.Former.IsZero() && p.heard == m.Former)) {
-			p.giveUp(c)
+		if m.Incarnation.IsZero() && (!p.recorded.IsZero() || (!m.Former.IsZero() && p.seenIncarnation == m.Former)) {
+			p.resetDirectory(c)
 		}
 		anew := !p.recorded.IsZero() && m.Incarnation != p.recorded
 		begins := c.role == Leader && m.Promote && (!p.member.Promote || anew)
 		p.voter, p.standby, p.recorded, p.member = !m.Learner, m.Standby, m.Incarnation, *m
 		if begins {
-			c.beginWarmup(p)
+			c.beginCatchup(p)
 		}
 		take(p)
 	}

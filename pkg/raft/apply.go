@@ -6,9 +6,9 @@ import (
 	"github.com/coordd/coordd/pkg/raft/tracker"
 )
 
-// applies is what was handed out to be applied and is not reported as applied.
-type applies struct {
-	under tracker.Inflight
+// applyBacklog is what was handed out to be applied and is not reported as applied.
+type applyBacklog struct {
+	inflight tracker.Inflight
 	// waitingBytes is the size of the entries in memory that are committed and not handed out yet.
 	waitingBytes int
 	// fetched are entries that were read from disk in order to be applied.
@@ -19,19 +19,19 @@ type applies struct {
 }
 
 // full reports whether the backlog, handed out or not, has reached its bound (rule 12).
-func (a *applies) full(maxBytes int) bool { return a.under.Bytes()+a.waitingBytes >= maxBytes }
+func (a *applyBacklog) full(maxBytes int) bool { return a.inflight.Bytes()+a.waitingBytes >= maxBytes }
 
 // nextApply hands out committed entries, in order and without gaps, as far as the backlog's bound allows.
 func (c *Core) nextApply() []Entry {
 	lo, commit := c.log.applying+1, c.log.commit
-	room := c.cfg.MaxApplyBytes - c.applies.under.Bytes()
+	room := c.cfg.MaxApplyBytes - c.applies.inflight.Bytes()
 	if lo > commit || room <= 0 {
 		return nil
 	}
 	var es []Entry
 	var bytes int
 	if lo >= c.log.tailFirst {
-		if es, bytes = c.log.slice(lo, commit+1, room); bytes > room && c.applies.under.Len() > 0 {
+		if es, bytes = c.log.slice(lo, commit+1, room); bytes > room && c.applies.inflight.Len() > 0 {
 			return nil // the first entry alone goes beyond the bound
 		}
 		c.applies.waitingBytes -= bytes
@@ -52,7 +52,7 @@ func (c *Core) nextApply() []Entry {
 		return nil
 	}
 	c.log.applying = es[len(es)-1].Index
-	c.applies.under.Add(c.log.applying, bytes)
+	c.applies.inflight.Add(c.log.applying, bytes)
 	return es
 }
 
@@ -76,7 +76,7 @@ func (c *Core) ApplyDone(index uint64) {
 		return
 	}
 	c.log.applied = index
-	c.applies.under.FreeTo(index)
+	c.applies.inflight.FreeTo(index)
 	c.log.trim(c.cfg.MaxTailBytes)
 	c.valid()
 }

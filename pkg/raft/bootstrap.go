@@ -2,24 +2,24 @@ package raft
 
 import "time"
 
-// blankness is how a member with an empty log comes to take part. [A wiped directory that starts again with
+// bootstrapState is how a member with an empty log comes to take part. [A wiped directory that starts again with
 // the same flags would vote away what it had acknowledged.] It waits until every listed member said that
 // its log is empty too, or until a leader's configuration with its incarnation is in its log.
-type blankness struct {
+type bootstrapState struct {
 	// passed: everybody was empty, at a moment after this process began.
 	passed bool
 	// voted: storage holds a vote, so this directory took part before.
-	voted bool
-	askAt time.Duration
+	voted   bool
+	helloAt time.Duration
 	// nonce marks the answers to the questions of this life of the process.
 	nonce uint64
 }
 
-func (c *Core) restoreBlank(vote MemberID) {
-	c.blank.voted = vote != 0
-	c.blank.askAt = c.now
-	c.blank.nonce = c.cfg.Rand(1<<63) + 1
-	c.checkBlank()
+func (c *Core) restoreBootstrap(vote MemberID) {
+	c.bootstrap.voted = vote != 0
+	c.bootstrap.helloAt = c.now
+	c.bootstrap.nonce = c.cfg.Rand(1<<63) + 1
+	c.checkBootstrap()
 }
 
 // trusted reports whether this member may vote and campaign, as far as the identity of its directory goes. Where the
@@ -38,19 +38,21 @@ func (c *Core) trusted() bool {
 			return false // another directory stands for this member
 		}
 	}
-	return c.blank.passed || c.blank.voted || (at.index == 0 && c.log.last > 0)
+	return c.bootstrap.passed || c.bootstrap.voted || (at.index == 0 && c.log.last > 0)
 }
 
-func (c *Core) askingBlank() bool { return c.log.last == 0 && !c.blank.passed && len(c.peers) > 0 }
+func (c *Core) bootstrapping() bool {
+	return c.log.last == 0 && !c.bootstrap.passed && len(c.peers) > 0
+}
 
-func (c *Core) tickBlank() {
-	if !c.askingBlank() || c.now < c.blank.askAt {
+func (c *Core) tickBootstrap() {
+	if !c.bootstrapping() || c.now < c.bootstrap.helloAt {
 		return
 	}
-	c.blank.askAt = c.now + c.cfg.heartbeatPeriod()
+	c.bootstrap.helloAt = c.now + c.cfg.heartbeatPeriod()
 	for _, p := range c.peers {
 		if !p.isBlank {
-			c.send = append(c.send, Message{Type: MsgHello, From: c.id, To: p.id, Round: c.blank.nonce})
+			c.send = append(c.send, Message{Type: MsgHello, From: c.id, To: p.id, Round: c.bootstrap.nonce})
 		}
 	}
 }
@@ -62,19 +64,19 @@ func onHello(c *Core, p *peer, m *Message) {
 }
 
 func onHelloResp(c *Core, p *peer, m *Message) {
-	if m.Round != c.blank.nonce || !c.askingBlank() {
+	if m.Round != c.bootstrap.nonce || !c.bootstrapping() {
 		c.Stats.Unexpected++
 		return
 	}
 	p.isBlank, p.hasLog = m.Blank, !m.Blank
-	c.checkBlank()
+	c.checkBootstrap()
 }
 
-// checkBlank looks whether everybody listed has answered to be empty. A member without a list waits for a
+// checkBootstrap looks whether everybody listed has answered to be empty. A member without a list waits for a
 // leader.
-func (c *Core) checkBlank() {
+func (c *Core) checkBootstrap() {
 	conf := c.current().conf
-	if _, listed := conf.Member(c.id); !listed || c.log.last > 0 || c.blank.passed {
+	if _, listed := conf.Member(c.id); !listed || c.log.last > 0 || c.bootstrap.passed {
 		return
 	}
 	for _, p := range c.peers {
@@ -82,14 +84,14 @@ func (c *Core) checkBlank() {
 			return
 		}
 	}
-	c.blank.passed = true
+	c.bootstrap.passed = true
 	c.resetElectionTimer()
 }
 
 // awaited lists the members whose word a blank member of a first start waits for. It is nobody where one of them has a
 // log: the cluster has begun then, and its leader has to take this member in.
 func (c *Core) awaited() (members []MemberID) {
-	if conf := c.current(); conf.index > 0 || !c.askingBlank() || c.trusted() {
+	if conf := c.current(); conf.index > 0 || !c.bootstrapping() || c.trusted() {
 		return nil
 	}
 	for _, p := range c.peers {

@@ -11,7 +11,7 @@ func TestBlankStart(t *testing.T) {
 	t.Parallel()
 	nw := newNetwork(t, 3)
 	nw.hosts[2].down = true
-	nw.pass(5 * time.Second)
+	nw.advance(5 * time.Second)
 	for _, h := range nw.hosts[:2] {
 		if h.c.role != Follower || h.c.hard.Term != 0 || !h.state.Blank {
 			t.Fatalf("without the third: %+v", h.c.Status())
@@ -21,7 +21,7 @@ func TestBlankStart(t *testing.T) {
 		}
 	}
 	nw.start(nw.host(3))
-	nw.pass(2 * time.Second)
+	nw.advance(2 * time.Second)
 	l := nw.leader()
 	if l == nil || l.state.Blank {
 		t.Fatal("no leader with all three")
@@ -51,7 +51,7 @@ func TestBlankStartSurvivesACrash(t *testing.T) {
 	h.eager = true
 	h.c.resetElectionTimer()
 	nw.drop = func(m Message) bool { return m.Type == MsgVote }
-	if !nw.passUntil(5*time.Second, func() bool { return h.c.role == Candidate }) {
+	if !nw.advanceUntil(5*time.Second, func() bool { return h.c.role == Candidate }) {
 		t.Fatal("member 1 does not stand")
 	}
 	// The others forget that they passed; member 1 comes back with a vote.
@@ -65,7 +65,7 @@ func TestBlankStartSurvivesACrash(t *testing.T) {
 	if h.hard.Vote != 1 || len(h.log) > 0 {
 		t.Fatalf("disk of 1: %+v", h.hard)
 	}
-	if !nw.passUntil(3*time.Second, func() bool { l := nw.leader(); return l != nil && l.c.ready() }) {
+	if !nw.advanceUntil(3*time.Second, func() bool { l := nw.leader(); return l != nil && l.c.ready() }) {
 		t.Fatal("the cluster never begins")
 	}
 }
@@ -74,10 +74,10 @@ func TestBlankStartSurvivesACrash(t *testing.T) {
 // must not help the third, which lacks what the wiped one had acknowledged, to win.
 func TestWipedVolumeNeitherVotesNorCounts(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.crash(3)
 	i := nw.propose(l, "committed by 1 and 2")
-	nw.pass(200 * time.Millisecond)
+	nw.advance(200 * time.Millisecond)
 	if l.c.log.commit != i {
 		t.Fatal("not committed")
 	}
@@ -89,13 +89,13 @@ func TestWipedVolumeNeitherVotesNorCounts(t *testing.T) {
 	wiped.cfg.Incarnation = wiped.inc
 	nw.start(wiped)
 	nw.start(nw.host(3))
-	nw.pass(5 * time.Second)
+	nw.advance(5 * time.Second)
 	if nw.leader() != nil || wiped.c.hard.Vote != 0 || !wiped.state.Blank {
 		t.Fatalf("a wiped member took part: %+v", wiped.c.Status())
 	}
 	// With member 1 there is a majority that knows the entry; the wiped one stays out until it is replaced.
 	nw.start(l)
-	if !nw.passUntil(3*time.Second, func() bool { return nw.leader() != nil && nw.leader().c.ready() }) {
+	if !nw.advanceUntil(3*time.Second, func() bool { return nw.leader() != nil && nw.leader().c.ready() }) {
 		t.Fatal("the majority does not elect")
 	}
 	if nw.leader() != l || nw.core(1).Stats.WrongIncarnation == 0 {
@@ -103,7 +103,7 @@ func TestWipedVolumeNeitherVotesNorCounts(t *testing.T) {
 	}
 	nw.crash(3)
 	j := nw.propose(l, "x")
-	nw.pass(200 * time.Millisecond)
+	nw.advance(200 * time.Millisecond)
 	if l.c.log.commit >= j {
 		t.Fatal("the wiped member's acknowledgement counted")
 	}
@@ -126,13 +126,13 @@ func TestUnrecordedIncarnationCountsOnceRecorded(t *testing.T) {
 	l := nw.elect(1)
 	nw.crash(2)
 	nw.start(nw.host(3))
-	nw.pass(200 * time.Millisecond)
+	nw.advance(200 * time.Millisecond)
 	got, _ := l.c.Config()
 	if m, _ := got.Member(3); m.Incarnation != nw.host(3).inc || got.ClusterID != conf.ClusterID {
 		t.Fatalf("configuration %+v", got)
 	}
 	i := nw.propose(l, "x")
-	nw.pass(200 * time.Millisecond)
+	nw.advance(200 * time.Millisecond)
 	if l.c.log.commit < i || nw.core(3).log.commit == 0 {
 		t.Fatalf("commit %d of %d", l.c.log.commit, i)
 	}
@@ -143,7 +143,7 @@ func TestNodeWithoutMembersWaits(t *testing.T) {
 	t.Parallel()
 	nw := newNetwork(t, 1, func(c *Config) { c.Members = nil })
 	h := nw.host(1)
-	nw.pass(5 * time.Second)
+	nw.advance(5 * time.Second)
 	if h.c.hard.Term != 0 || h.c.role != Follower || !h.state.Blank {
 		t.Fatalf("alone: %+v", h.c.Status())
 	}
@@ -162,15 +162,15 @@ func TestHelloAnswersOfAnEarlierLifeDoNotCount(t *testing.T) {
 	nw := newNetwork(t, 2)
 	h := nw.host(1)
 	h.c.Step(Message{Type: MsgHelloResp, From: 2, To: 1, Blank: true, Round: 5}, nw.now)
-	if h.c.blank.passed {
+	if h.c.bootstrap.passed {
 		t.Fatal("passed by an answer to another question")
 	}
-	h.c.Step(Message{Type: MsgHelloResp, From: 2, To: 1, Blank: false, Round: h.c.blank.nonce}, nw.now)
-	if h.c.blank.passed {
+	h.c.Step(Message{Type: MsgHelloResp, From: 2, To: 1, Blank: false, Round: h.c.bootstrap.nonce}, nw.now)
+	if h.c.bootstrap.passed {
 		t.Fatal("passed although the other has a log")
 	}
-	h.c.Step(Message{Type: MsgHelloResp, From: 2, To: 1, Blank: true, Round: h.c.blank.nonce}, nw.now)
-	if !h.c.blank.passed {
+	h.c.Step(Message{Type: MsgHelloResp, From: 2, To: 1, Blank: true, Round: h.c.bootstrap.nonce}, nw.now)
+	if !h.c.bootstrap.passed {
 		t.Fatal("not passed")
 	}
 }
@@ -182,9 +182,9 @@ func TestRecoveringMember(t *testing.T) {
 	r := h.restored(9)
 	r.HardState.Commit = 4 // lost
 	r.Recovering = &Mark{LastTerm: 3, Last: 6}
-	y := newTray(t, Config{Members: members(3)}, r)
-	y.pass(5 * time.Second)
-	if y.c.role != Follower || y.c.hard.Term != 5 || len(y.take(MsgPreVote)) > 0 || !y.c.Output().State.Recovering {
+	y := newCoreHarness(t, Config{Members: members(3)}, r)
+	y.advance(5 * time.Second)
+	if y.c.role != Follower || y.c.hard.Term != 5 || len(y.drainSent(MsgPreVote)) > 0 || !y.c.Output().State.Recovering {
 		t.Fatalf("it stood: %+v", y.c.Status())
 	}
 	term := uint64(5)
@@ -195,13 +195,13 @@ func TestRecoveringMember(t *testing.T) {
 		for _, typ := range []MessageType{MsgPreVote, MsgVote} {
 			term++
 			y.step(Message{Type: typ, From: 2, Term: term, Index: tc.index, LogTerm: tc.logTerm})
-			if m := y.answer(typ + 1); len(m) != 1 || m[0].Reject == tc.grant {
+			if m := y.respond(typ + 1); len(m) != 1 || m[0].Reject == tc.grant {
 				t.Fatalf("%v of (%d, %d): %+v", typ, tc.logTerm, tc.index, m)
 			}
 		}
 	}
 	y.step(Message{Type: MsgAppend, From: 2, Term: term, Index: 2, LogTerm: 1, Entries: entries(3, 3, 3)})
-	if m := y.answer(MsgAppendResp); len(m) != 1 || m[0].Index != 4 || y.c.recovering == nil {
+	if m := y.respond(MsgAppendResp); len(m) != 1 || m[0].Index != 4 || y.c.recovering == nil {
 		t.Fatalf("acknowledged %+v", m)
 	}
 	y.step(Message{Type: MsgAppend, From: 2, Term: term, Index: 4, LogTerm: 3, Entries: entries(5, 3, 3)})
@@ -209,7 +209,7 @@ func TestRecoveringMember(t *testing.T) {
 		t.Fatal("still recovering with all it had")
 	}
 	y.writeAll()
-	y.pass(time.Second)
+	y.advance(time.Second)
 	if y.c.role != PreCandidate {
 		t.Fatalf("healed, it does not stand: %+v", y.c.Status())
 	}
@@ -223,7 +223,7 @@ func TestWitnessed(t *testing.T) {
 	if y.c.recovering != nil {
 		t.Fatal("an older mark")
 	}
-	y.pass(time.Second)
+	y.advance(time.Second)
 	y.c.Witnessed(Mark{LastTerm: 2, Last: 3}, y.now)
 	if y.c.recovering == nil || y.c.role != Follower {
 		t.Fatalf("not recovering: %+v", y.c.Status())
@@ -269,7 +269,7 @@ func TestAMemberWithALogIsNotAwaited(t *testing.T) {
 	old.hard, old.log = HardState{Term: 1, Vote: 1, Commit: 1}, []Entry{{Index: 1, Term: 1, Kind: EntryConfig, Data: conf.Encode()}}
 	nw.start(old)
 	nw.host(3).down = true
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if s := nw.core(2).Status(); !s.Blank || s.Awaited != nil {
 		t.Errorf("%+v", s)
 	}

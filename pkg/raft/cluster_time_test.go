@@ -15,12 +15,12 @@ func TestClusterTimeGoesOn(t *testing.T) {
 	for round := range 6 {
 		l := nw.elect(id)
 		for range 20 {
-			nw.pass(10 * time.Millisecond)
+			nw.advance(10 * time.Millisecond)
 			nw.propose(l, "x")
 		}
-		nw.pass(time.Second)
+		nw.advance(time.Second)
 		start, ok := l.c.ClusterTime(nw.now)
-		nw.pass(time.Second)
+		nw.advance(time.Second)
 		end, _ := l.c.ClusterTime(nw.now)
 		if !ok || end-start != int64(time.Second) || start <= before {
 			t.Fatalf("round %d: from %v to %v in a second, before %v", round, start, end, before)
@@ -36,7 +36,7 @@ func TestClusterTimeGoesOn(t *testing.T) {
 			t.Fatalf("round %d: cluster time %v after %v", round, now, end)
 		}
 	}
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	nw.same()
 	last := int64(0)
 	for _, e := range nw.host(1).log {
@@ -54,9 +54,9 @@ func TestClusterTimeGoesOn(t *testing.T) {
 // had it in memory meanwhile.
 func TestClusterTimeDoesNotCountTimeDown(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.propose(l, "x")
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	last := l.log[len(l.log)-1].Time
 	for _, h := range nw.hosts {
 		nw.crash(h.id)
@@ -79,14 +79,14 @@ func TestClusterTimeDoesNotCountTimeDown(t *testing.T) {
 // TestClusterTimeUnderLoad stamps from the entry that was appended last, applied or not.
 func TestClusterTimeUnderLoad(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
-	nw.pass(200 * time.Millisecond) // the others apply the first entries
+	nw, l := newNetworkWithLeader(t, 3)
+	nw.advance(200 * time.Millisecond) // the others apply the first entries
 	nw.host(2).holdApply = true
 	nw.host(2).c.cfg.MaxApplyBytes = 1
 	start := l.c.log.lastEntry().Time
 	at := nw.now
 	for range 100 {
-		nw.pass(5 * time.Millisecond)
+		nw.advance(5 * time.Millisecond)
 		nw.propose(l, "x")
 	}
 	nw.settle()

@@ -27,16 +27,16 @@ func (c *Core) commitTo(index uint64) {
 		return
 	}
 	if index > c.log.last {
-		broken("commit of index %d beyond the last index %d", index, c.log.last)
+		panicInvariant("commit of index %d beyond the last index %d", index, c.log.last)
 	}
 	before := c.log.commit
 	c.log.commit = index
 	if len(c.configs.stack) > 1 {
 		c.noteListed()
 	}
-	if c.configs.forget(index) {
+	if c.configs.dropObsolete(index) {
 		c.contacts++
-		c.lead.untended = true
+		c.lead.autoChangeDue = true
 		if c.removed() {
 			c.hardChanged = true // the commit index is stored, so that it still knows after a restart
 		}

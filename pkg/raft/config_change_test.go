@@ -230,7 +230,7 @@ func TestConfigurationStackAgainstList(t *testing.T) {
 				last = rapid.Uint64Range(commit, last).Draw(t, "after")
 				before := len(list)
 				list = slices.DeleteFunc(list, func(i uint64) bool { return i > last })
-				if s.cut(last) != (len(list) < before) {
+				if s.truncate(last) != (len(list) < before) {
 					t.Fatalf("a cut after %d says wrong whether anything changed", last)
 				}
 			},
@@ -238,7 +238,7 @@ func TestConfigurationStackAgainstList(t *testing.T) {
 				news := rapid.Uint64Range(commit, last).Draw(t, "to")
 				told := slices.ContainsFunc(list, func(i uint64) bool { return i > commit && i <= news })
 				commit = news
-				if s.forget(commit) != told {
+				if s.dropObsolete(commit) != told {
 					t.Fatalf("a commit of %d says wrong whether a configuration was committed", commit)
 				}
 			},

@@ -37,22 +37,22 @@ type Core struct {
 	listed   bool
 	contacts uint64
 
-	election election
-	blank    blankness
+	election  election
+	bootstrap bootstrapState
 	// recovering is the mark that the log must reach first; nil: nothing is missing.
 	recovering *Mark
 	clock      clock
 	writes     writes
-	applies    applies
+	applies    applyBacklog
 	batch      []Entry // memory of Propose
 	reads      reads
 	lead       leadership
 
 	send        []Message // may leave at once
 	onceDurable []Message // vouch for something, and wait for every write up to now (rule 1)
-	answers     []ReadState
+	readStates  []ReadState
 	fetches     []FetchRequest
-	told        SoftState // as of the last Output
+	reported    SoftState // as of the last Output
 }
 
 // peer is what a core knows about one other member.
@@ -63,21 +63,21 @@ type peer struct {
 	standby  bool
 	recorded Incarnation
 	member   Member // as last listed
-	// heard is the incarnation that this member last showed, where none is recorded.
-	heard Incarnation
+	// seenIncarnation is the incarnation that this member last showed, where none is recorded.
+	seenIncarnation Incarnation
 
-	vote    voteAnswer // to the present (pre-)campaign
-	isBlank bool       // it answered our hello: its log is empty
-	hasLog  bool       // it answered our hello: its log is not
+	vote    voteResponse // to the present (pre-)campaign
+	isBlank bool         // it answered our hello: its log is empty
+	hasLog  bool         // it answered our hello: its log is not
 
-	pr       tracker.Progress // while leading
-	warm     warmup           // while leading, of a learner that is to be promoted
-	nudge    bool             // send an empty append: what is on its way seems lost
-	request  readRequest      // its latest read request
-	leaving  bool             // removed by the configuration at leftAt, and told so until leaveBy
-	leftAt   uint64
-	leaveBy  time.Duration
-	tellSoon bool // let it know the commit index with the next Output
+	pr              tracker.Progress // while leading
+	catchup         catchup          // while leading, of a learner that is to be promoted
+	sendEmptyAppend bool             // send an empty append: what is on its way seems lost
+	request         readRequest      // its latest read request
+	leaving         bool             // removed by the configuration at leftAt, and told so until leaveBy
+	leftAt          uint64
+	leaveBy         time.Duration
+	notifyCommit    bool // let it know the commit index with the next Output
 }
 
 // New makes a core from its settings and from what storage found. now is monotonic time since any origin;
@@ -98,7 +98,7 @@ func New(cfg Config, r Restored, now time.Duration) (*Core, error) {
 		return nil, fmt.Errorf("raft: restoring the configuration: %w", err)
 	}
 	c.hard.Commit = 0
-	c.writes.handed = c.log.last
+	c.writes.submitted = c.log.last
 	c.stored = c.hard
 	c.recovering = r.Recovering
 	c.applies.waitingBytes = c.log.bytesBetween(c.log.applied, c.log.commit)
@@ -112,10 +112,10 @@ func New(cfg Config, r Restored, now time.Duration) (*Core, error) {
 	c.election.boundUntil = now + r.HardState.Promise
 	c.noteListed()
 	c.syncPeers()
-	c.restoreBlank(r.HardState.Vote)
-	c.role = c.restingRole()
+	c.restoreBootstrap(r.HardState.Vote)
+	c.role = c.passiveRole()
 	c.resetElectionTimer()
-	if c.alone() {
+	if c.soleVoter() {
 		c.election.at = c.election.boundUntil
 	}
 	c.leaveRecovery()
@@ -123,31 +123,31 @@ func New(cfg Config, r Restored, now time.Duration) (*Core, error) {
 	return c, nil
 }
 
-// advance begins an input.
-func (c *Core) advance(now time.Duration) { c.now = max(c.now, now) }
+// beginInput begins an input.
+func (c *Core) beginInput(now time.Duration) { c.now = max(c.now, now) }
 
-// settle ends an input: what follows from it by itself, and the invariants.
-func (c *Core) settle() {
+// finishInput ends an input: what follows from it by itself, and the invariants.
+func (c *Core) finishInput() {
 	if c.recovering != nil {
 		c.leaveRecovery()
 	}
 	if c.role == Leader {
-		c.tend()
+		c.proposeAutoChange()
 	}
 	c.valid()
 }
 
 // Tick lets the timers act. Call it at least at every NextTick; more often does no harm.
 func (c *Core) Tick(now time.Duration) {
-	c.advance(now)
+	c.beginInput(now)
 	if c.role == Leader {
 		c.tickLeader()
 	} else {
 		c.tickElection()
-		c.tickBlank()
+		c.tickBootstrap()
 		c.tickForwarded()
 	}
-	c.settle()
+	c.finishInput()
 }
 
 // NextTick returns the instant at which Tick has something to do, or an earlier one.
@@ -159,8 +159,8 @@ func (c *Core) NextTick() time.Duration {
 	if c.role == PreCandidate || c.role == Candidate {
 		next = min(next, c.election.resendAt)
 	}
-	if c.askingBlank() {
-		next = min(next, c.blank.askAt)
+	if c.bootstrapping() {
+		next = min(next, c.bootstrap.helloAt)
 	}
 	if len(c.reads.forwarded) > 0 {
 		next = min(next, c.reads.resendAt)
@@ -171,8 +171,8 @@ func (c *Core) NextTick() time.Duration {
 // current is the configuration in effect.
 func (c *Core) current() *configAt { return c.configs.current() }
 
-// alone reports whether this member is the only voter.
-func (c *Core) alone() bool {
+// soleVoter reports whether this member is the only voter.
+func (c *Core) soleVoter() bool {
 	if !c.current().conf.isVoter(c.id) {
 		return false
 	}
@@ -194,9 +194,9 @@ func (c *Core) peer(id MemberID) *peer {
 	return nil
 }
 
-// restingRole is the role of a member that neither leads nor campaigns. A member that the configuration
+// passiveRole is the role of a member that neither leads nor campaigns. A member that the configuration
 // does not list goes on as a standby (rule 7).
-func (c *Core) restingRole() Role {
+func (c *Core) passiveRole() Role {
 	conf := c.current().conf
 	m, listed := conf.Member(c.id)
 	switch {
@@ -217,7 +217,7 @@ func (c *Core) becomeFollower(term uint64, leader MemberID) {
 		c.hardChanged = true
 	}
 	was := c.role
-	c.role = c.restingRole()
+	c.role = c.passiveRole()
 	if was == Leader {
 		c.endLeadership()
 	}
@@ -243,9 +243,9 @@ func (c *Core) setLeader(id MemberID) {
 // StepDown makes a leader a follower of nobody, without a successor in sight. It is for a leader whose
 // disk stalls (rule 13); otherwise TransferLeadership is kinder.
 func (c *Core) StepDown(now time.Duration) {
-	c.advance(now)
+	c.beginInput(now)
 	if c.role == Leader {
 		c.becomeFollower(c.hard.Term, 0)
 	}
-	c.settle()
+	c.finishInput()
 }

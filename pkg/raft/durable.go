@@ -15,14 +15,14 @@ type write struct {
 // writes holds the batches that were handed out and are not known to be durable, oldest first. A batch
 // that is durable makes all before it so.
 type writes struct {
-	queue  []write
-	seq    uint64
-	handed uint64 // last index of the log as of the latest batch, or as it was found
+	queue     []write
+	seq       uint64
+	submitted uint64 // last index of the log as of the latest batch, or as it was found
 }
 
-// cut limits what the batches under way vouch for. [Otherwise a completion for an entry that was cut and
+// truncate limits what the batches under way vouch for. [Otherwise a completion for an entry that was cut and
 // replaced by one of equal index would acknowledge the replacement before it is written.]
-func (w *writes) cut(after uint64) {
+func (w *writes) truncate(after uint64) {
 	for i := range w.queue {
 		w.queue[i].covers = min(w.queue[i].covers, after)
 	}
@@ -30,7 +30,7 @@ func (w *writes) cut(after uint64) {
 
 // nextBatch gathers what has to be written, and the messages that wait for it.
 func (c *Core) nextBatch() *AppendBatch {
-	changes := c.hardChanged || c.log.handed < c.log.last || c.writes.handed > c.log.handed || c.installing != nil
+	changes := c.hardChanged || c.log.submitted < c.log.last || c.writes.submitted > c.log.submitted || c.installing != nil
 	if !changes && len(c.writes.queue) == 0 {
 		// Everything before is durable, so nothing has to wait.
 		c.send = append(c.send, c.onceDurable...)
@@ -43,14 +43,14 @@ func (c *Core) nextBatch() *AppendBatch {
 	hard := c.hard
 	hard.Commit = c.log.commit
 	c.writes.seq++
-	entries, _ := c.log.slice(c.log.handed+1, c.log.last+1, int(^uint(0)>>1))
-	batch := &AppendBatch{Seq: c.writes.seq, HardState: hard, TruncateAfter: c.log.handed, Entries: entries,
+	entries, _ := c.log.slice(c.log.submitted+1, c.log.last+1, int(^uint(0)>>1))
+	batch := &AppendBatch{Seq: c.writes.seq, HardState: hard, TruncateAfter: c.log.submitted, Entries: entries,
 		Snapshot: c.installing, Last: c.log.last, LastTerm: c.log.lastTerm, MustWrite: changes, ThenSend: c.onceDurable}
 	c.installing = nil
 	c.writes.queue = append(c.writes.queue, write{seq: batch.Seq, last: c.log.last, lastTerm: c.log.lastTerm,
 		covers: c.log.last, hard: c.hard, changes: changes, at: c.now})
-	c.writes.handed = c.log.last
-	c.log.handed = c.log.last
+	c.writes.submitted = c.log.last
+	c.log.submitted = c.log.last
 	c.hardChanged = false
 	c.onceDurable = nil
 	return batch
@@ -59,8 +59,8 @@ func (c *Core) nextBatch() *AppendBatch {
 // AppendDone says that batch seq, and all before it, is durable. term and last are the batch's LastTerm
 // and Last; a completion that does not agree in all three is ignored and counted (rule 9).
 func (c *Core) AppendDone(seq, term, last uint64, now time.Duration) {
-	c.advance(now)
-	defer c.settle()
+	c.beginInput(now)
+	defer c.finishInput()
 	n := -1
 	for i := range c.writes.queue {
 		if w := &c.writes.queue[i]; w.seq == seq {

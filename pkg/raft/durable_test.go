@@ -10,23 +10,23 @@ func TestNothingIsSaidBeforeItIsDurable(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 2}, 1)
 	y.step(Message{Type: MsgAppend, From: 2, Term: 2, Index: 1, LogTerm: 1, Entries: entries(2, 2)})
-	if len(y.take(MsgAppendResp)) > 0 {
+	if len(y.drainSent(MsgAppendResp)) > 0 {
 		t.Fatal("acknowledged before it was durable")
 	}
 	y.write()
-	if m := y.take(MsgAppendResp); len(m) != 1 || m[0].Index != 2 {
+	if m := y.drainSent(MsgAppendResp); len(m) != 1 || m[0].Index != 2 {
 		t.Fatalf("answer %+v", m)
 	}
 	y.now += time.Second
 	y.step(Message{Type: MsgVote, From: 3, Term: 3, Index: 2, LogTerm: 2})
-	if len(y.take(MsgVoteResp)) > 0 {
+	if len(y.drainSent(MsgVoteResp)) > 0 {
 		t.Fatal("voted before the vote was durable")
 	}
 	if b := y.batches[0]; b.HardState.Vote != 3 || b.HardState.Term != 3 || !b.MustWrite {
 		t.Fatalf("batch %+v", b)
 	}
 	y.write()
-	if m := y.take(MsgVoteResp); len(m) != 1 || m[0].Reject {
+	if m := y.drainSent(MsgVoteResp); len(m) != 1 || m[0].Reject {
 		t.Fatalf("answer %+v", m)
 	}
 }
@@ -39,7 +39,7 @@ func TestRepeatsWaitForTheStalledWrite(t *testing.T) {
 	m := Message{Type: MsgAppend, From: 2, Term: 2, Index: 1, LogTerm: 1, Entries: entries(2, 2)}
 	y.step(m)
 	y.step(m)
-	if len(y.take(MsgAppendResp)) > 0 || len(y.batches) != 2 {
+	if len(y.drainSent(MsgAppendResp)) > 0 || len(y.batches) != 2 {
 		t.Fatalf("%d batches", len(y.batches))
 	}
 	b := y.batches[1]
@@ -51,12 +51,12 @@ func TestRepeatsWaitForTheStalledWrite(t *testing.T) {
 	ask := Message{Type: MsgVote, From: 3, Term: 3, Index: 2, LogTerm: 2}
 	v.step(ask)
 	v.step(ask)
-	if len(v.take(MsgVoteResp)) > 0 || len(v.batches) != 2 || v.batches[1].MustWrite {
+	if len(v.drainSent(MsgVoteResp)) > 0 || len(v.batches) != 2 || v.batches[1].MustWrite {
 		t.Fatalf("%d batches", len(v.batches))
 	}
 	v.writeAll()
 	v.step(ask)
-	if m := v.take(MsgVoteResp); len(m) != 3 || len(v.batches) > 0 {
+	if m := v.drainSent(MsgVoteResp); len(m) != 3 || len(v.batches) > 0 {
 		t.Fatalf("%d answers", len(m))
 	}
 }
@@ -168,7 +168,7 @@ func TestCrashBetweenVoteAndAnswer(t *testing.T) {
 // TestApplyIsBounded hands out no more than the bound before ApplyDone, and refuses proposals meanwhile.
 func TestApplyIsBounded(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3, func(c *Config) { c.MaxApplyBytes = 1000 })
+	nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.MaxApplyBytes = 1000 })
 	nw.settle()
 	l.holdApply = true
 	before := len(l.applied)
@@ -194,11 +194,11 @@ func TestApplyIsBounded(t *testing.T) {
 // TestRestartAppliesFromDisk loads a short tail and fetches the rest, in order, without a gap.
 func TestRestartAppliesFromDisk(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3, func(c *Config) { c.MaxApplyBytes, c.MaxMessageBytes = 700, 300 })
+	nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.MaxApplyBytes, c.MaxMessageBytes = 700, 300 })
 	for range 200 {
 		nw.propose(l, "x")
 	}
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	for _, h := range nw.hosts {
 		nw.crash(h.id)
 	}
@@ -207,7 +207,7 @@ func TestRestartAppliesFromDisk(t *testing.T) {
 		must(t, err)
 		h.c, h.down, h.applied = c, false, nil
 	}
-	nw.pass(2 * time.Second)
+	nw.advance(2 * time.Second)
 	for _, h := range nw.hosts {
 		if len(h.applied) != len(h.log) || len(h.log) < 200 {
 			t.Fatalf("member %d applied %d of %d", h.id, len(h.applied), len(h.log))
@@ -254,7 +254,7 @@ func TestOwnVoteCountsOnceDurable(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 1}, 1)
 	y.step(Message{Type: MsgAppend, From: 2, Term: 1, Index: 1, LogTerm: 1, Entries: entries(2, 1)})
-	y.pass(DefaultElectionTimeoutMax)
+	y.advance(DefaultElectionTimeoutMax)
 	y.step(Message{Type: MsgPreVoteResp, From: 2, Term: 2})
 	if y.c.role != Candidate || len(y.batches) != 2 {
 		t.Fatalf("role %v with %d writes under way", y.c.role, len(y.batches))

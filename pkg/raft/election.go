@@ -11,19 +11,19 @@ type election struct {
 	at       time.Duration // when this member stands, or stands again
 	resendAt time.Duration // when unanswered requests are repeated
 	// contact is the instant of the last word of a leader; heard is false before the first in this life.
-	contact time.Duration
-	heard   bool
+	contact    time.Duration
+	hasContact bool
 	// boundUntil is when the promises of an earlier life have ended.
 	boundUntil time.Duration
 }
 
-// voteAnswer is a peer's answer to a campaign.
-type voteAnswer uint8
+// voteResponse is a peer's answer to a campaign.
+type voteResponse uint8
 
 const (
-	unanswered voteAnswer = iota
-	granted
-	refused
+	votePending voteResponse = iota
+	voteGranted
+	voteRejected
 )
 
 // resetElectionTimer draws a fresh timeout; no draw is kept.
@@ -34,7 +34,7 @@ func (c *Core) resetElectionTimer() {
 
 // contact notes a sign of life of this term's leader.
 func (c *Core) contact() {
-	c.election.contact, c.election.heard = c.now, true
+	c.election.contact, c.election.hasContact = c.now, true
 	c.resetElectionTimer()
 }
 
@@ -42,7 +42,7 @@ func (c *Core) contact() {
 // sections 4.2.3 and 6.4.1; rule 18).
 func (c *Core) bound() bool {
 	return c.now < c.election.boundUntil ||
-		(c.election.heard && c.now < c.election.contact+c.cfg.ElectionTimeoutMin)
+		(c.election.hasContact && c.now < c.election.contact+c.cfg.ElectionTimeoutMin)
 }
 
 // mayTransfer reports whether a campaign that a leader asked for breaks the promise to that leader, who gave
@@ -57,7 +57,7 @@ func (c *Core) sticky(m *Message) bool {
 		return false
 	}
 	if c.role == Leader {
-		return c.inTouch(c.cfg.ElectionTimeoutMin)
+		return c.hasQuorumContact(c.cfg.ElectionTimeoutMin)
 	}
 	return c.bound()
 }
@@ -90,7 +90,7 @@ func (c *Core) electable() bool {
 // a member that cannot write must not win a term that it cannot serve (rule 13). It ends no
 // leadership; see TransferLeadership and StepDown.
 func (c *Core) SetStandby(standby bool, now time.Duration) {
-	c.advance(now)
+	c.beginInput(now)
 	c.cfg.Standby = standby
 	switch c.role {
 	case Leader:
@@ -99,9 +99,9 @@ func (c *Core) SetStandby(standby bool, now time.Duration) {
 			c.becomeFollower(c.hard.Term, 0)
 		}
 	default:
-		c.role = c.restingRole()
+		c.role = c.passiveRole()
 	}
-	c.settle()
+	c.finishInput()
 }
 
 func (c *Core) tickElection() {
@@ -119,13 +119,13 @@ func (c *Core) tickElection() {
 		return
 	}
 	if (c.role == PreCandidate || c.role == Candidate) && c.now >= c.election.resendAt {
-		c.askForVotes(false)
+		c.requestVotes(false)
 	}
 }
 
 func (c *Core) clearVotes() {
 	for _, p := range c.peers {
-		p.vote = unanswered
+		p.vote = votePending
 	}
 }
 
@@ -136,7 +136,7 @@ func (c *Core) preCampaign() {
 	c.role = PreCandidate
 	c.clearVotes()
 	c.resetElectionTimer()
-	c.askForVotes(false)
+	c.requestVotes(false)
 	c.countVotes()
 }
 
@@ -150,15 +150,15 @@ func (c *Core) campaign(transfer bool) {
 	c.setLeader(0)
 	c.clearVotes()
 	c.resetElectionTimer()
-	c.askForVotes(transfer)
+	c.requestVotes(transfer)
 }
 
-// askForVotes sends the campaign's request to all voters that did not grant it yet. A pre-vote is asked
+// requestVotes sends the campaign's request to all voters that did not grant it yet. A pre-vote is asked
 // for again even of those that refused: they may have been bound to a leader that died.
-func (c *Core) askForVotes(transfer bool) {
+func (c *Core) requestVotes(transfer bool) {
 	c.election.resendAt = c.now + c.cfg.heartbeatPeriod()
 	for _, p := range c.peers {
-		if !p.voter || p.vote == granted {
+		if !p.voter || p.vote == voteGranted {
 			continue
 		}
 		m := Message{From: c.id, To: p.id, Index: c.log.last, LogTerm: c.log.lastTerm}
@@ -166,7 +166,7 @@ func (c *Core) askForVotes(transfer bool) {
 		case c.role == PreCandidate:
 			m.Type, m.Term = MsgPreVote, c.hard.Term+1
 			c.send = append(c.send, m)
-		case p.vote == unanswered:
+		case p.vote == votePending:
 			m.Type, m.Term, m.Transfer = MsgVote, c.hard.Term, transfer
 			c.onceDurable = append(c.onceDurable, m)
 		}
@@ -189,9 +189,9 @@ func (c *Core) countVotes() {
 		}
 		voters++
 		switch p.vote {
-		case granted:
+		case voteGranted:
 			yes++
-		case refused:
+		case voteRejected:
 			no++
 		}
 	}
@@ -212,21 +212,21 @@ func onPreVoteResp(c *Core, p *peer, m *Message) {
 		c.Stats.Unexpected++
 		return
 	case !m.Reject:
-		p.vote = granted
-	case p.vote == unanswered:
-		p.vote = refused
+		p.vote = voteGranted
+	case p.vote == votePending:
+		p.vote = voteRejected
 	}
 	c.countVotes()
 }
 
 func onVoteResp(c *Core, p *peer, m *Message) {
-	if !p.voter || p.vote != unanswered {
+	if !p.voter || p.vote != votePending {
 		c.Stats.Unexpected++
 		return
 	}
-	p.vote = granted
+	p.vote = voteGranted
 	if m.Reject {
-		p.vote = refused
+		p.vote = voteRejected
 	}
 	c.countVotes()
 }

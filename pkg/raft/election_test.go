@@ -14,11 +14,11 @@ func TestElectionInOneRound(t *testing.T) {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			t.Parallel()
 			nw := newNetwork(t, n)
-			if !nw.passUntil(2*time.Second, func() bool { l := nw.leader(); return l != nil && l.c.ready() }) {
+			if !nw.advanceUntil(2*time.Second, func() bool { l := nw.leader(); return l != nil && l.c.ready() }) {
 				t.Fatal("nobody is elected")
 			}
 			l := nw.leader()
-			nw.pass(time.Second)
+			nw.advance(time.Second)
 			if nw.leader() != l || l.c.hard.Term != 1 {
 				t.Fatalf("the first leader does not stay, or is of term %d", l.c.hard.Term)
 			}
@@ -80,7 +80,7 @@ func TestVoteTable(t *testing.T) {
 			t.Parallel()
 			y := one(t, 3, HardState{Term: 2, Vote: tc.vote}, mine...)
 			y.step(Message{Type: MsgVote, From: 2, Term: tc.term, Index: tc.index, LogTerm: tc.logTerm})
-			got := y.answer(MsgVoteResp)
+			got := y.respond(MsgVoteResp)
 			if len(got) != 1 || got[0].Reject == tc.grant || got[0].Term != tc.term {
 				t.Fatalf("answer %+v, want a grant: %v", got, tc.grant)
 			}
@@ -97,7 +97,7 @@ func TestOneVoteATerm(t *testing.T) {
 	y := one(t, 3, HardState{Term: 1}, 1)
 	ask := func(from MemberID) Message {
 		y.step(Message{Type: MsgVote, From: from, Term: 5, Index: 1, LogTerm: 1})
-		return y.answer(MsgVoteResp)[0]
+		return y.respond(MsgVoteResp)[0]
 	}
 	if ask(2).Reject || !ask(3).Reject || ask(2).Reject {
 		t.Fatal("the vote of a term is not one member's")
@@ -108,8 +108,8 @@ func TestOneVoteATerm(t *testing.T) {
 func TestVoteRequestFields(t *testing.T) {
 	t.Parallel()
 	y := one(t, 5, HardState{Term: 4}, 1, 3, 3)
-	y.pass(time.Second)
-	pre := y.take(MsgPreVote)
+	y.advance(time.Second)
+	pre := y.drainSent(MsgPreVote)
 	if len(pre) != 4 || len(y.batches) > 0 || y.c.hard.Term != 4 {
 		t.Fatalf("%d pre-vote requests, %d writes, term %d", len(pre), len(y.batches), y.c.hard.Term)
 	}
@@ -120,10 +120,10 @@ func TestVoteRequestFields(t *testing.T) {
 	}
 	y.step(Message{Type: MsgPreVoteResp, From: 2, Term: 5})
 	y.step(Message{Type: MsgPreVoteResp, From: 3, Term: 5})
-	if len(y.take(MsgVote)) != 0 {
+	if len(y.drainSent(MsgVote)) != 0 {
 		t.Fatal("a vote request left before the vote was durable")
 	}
-	votes := y.answer(MsgVote)
+	votes := y.respond(MsgVote)
 	if len(votes) != 4 {
 		t.Fatalf("%d vote requests", len(votes))
 	}
@@ -141,7 +141,7 @@ func TestCandidateFallsBack(t *testing.T) {
 		for _, typ := range []MessageType{MsgAppend, MsgHeartbeat} {
 			for _, newer := range []uint64{0, 1} {
 				y := one(t, 3, HardState{Term: 1}, 1)
-				y.pass(time.Second)
+				y.advance(time.Second)
 				if role == Candidate {
 					y.step(Message{Type: MsgPreVoteResp, From: 2, Term: 2})
 				}
@@ -165,7 +165,7 @@ func TestCandidateFallsBack(t *testing.T) {
 func TestCandidateLoses(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 1}, 1)
-	y.pass(time.Second)
+	y.advance(time.Second)
 	y.step(Message{Type: MsgPreVoteResp, From: 2, Term: 1, Reject: true})
 	if y.c.role != PreCandidate {
 		t.Fatal("lost before a majority refused")
@@ -205,7 +205,7 @@ func TestTwoElectWhileTheThirdSwallowsEverything(t *testing.T) {
 		for _, h := range nw.hosts {
 			h.rnd = rand.New(rand.NewPCG(seed, uint64(h.id)))
 		}
-		nw.pass(time.Duration(seed) * time.Millisecond) // to another phase of the heartbeats
+		nw.advance(time.Duration(seed) * time.Millisecond) // to another phase of the heartbeats
 		nw.drop = func(m Message) bool { return m.To == 3 || m.From == 3 }
 		for _, h := range nw.hosts {
 			h.c.resetElectionTimer()
@@ -242,15 +242,15 @@ func TestTwoElectWhileTheThirdSwallowsEverything(t *testing.T) {
 // TestPreVoteDisturbsNobody brings back a member that was alone for a long time: no term changes.
 func TestPreVoteDisturbsNobody(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	term := l.c.hard.Term
 	nw.isolate(3)
-	nw.pass(5 * time.Second)
+	nw.advance(5 * time.Second)
 	if nw.core(3).role != PreCandidate || nw.core(3).hard.Term != term {
 		t.Fatalf("alone: %+v", nw.core(3).Status())
 	}
 	nw.heal()
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if nw.leader() != l || l.c.hard.Term != term || nw.core(3).leader != 1 {
 		t.Fatalf("after the return: %+v, %+v", l.c.Status(), nw.core(3).Status())
 	}
@@ -263,10 +263,10 @@ func TestStickyRefusal(t *testing.T) {
 	for _, typ := range []MessageType{MsgPreVote, MsgVote} {
 		y := one(t, 3, HardState{Term: 3}, 1)
 		y.step(Message{Type: MsgHeartbeat, From: 2, Term: 3, Round: 1})
-		y.answer(0)
+		y.respond(0)
 		ask := func() Message {
 			y.step(Message{Type: typ, From: 3, Term: 9, Index: 5, LogTerm: 1})
-			return y.answer(typ + 1)[0]
+			return y.respond(typ + 1)[0]
 		}
 		y.now += DefaultElectionTimeoutMin - 1
 		if m := ask(); !m.Reject || m.Term != 3 || y.c.hard.Term != 3 || y.c.leader != 2 {
@@ -290,7 +290,7 @@ func TestPromiseOutlivesTheTerm(t *testing.T) {
 		t.Fatalf("term %d", y.c.hard.Term)
 	}
 	y.step(Message{Type: MsgVote, From: 3, Term: 4, Index: 5, LogTerm: 1})
-	if m := y.answer(MsgVoteResp); len(m) != 1 || !m[0].Reject || y.c.hard.Vote != 0 {
+	if m := y.respond(MsgVoteResp); len(m) != 1 || !m[0].Reject || y.c.hard.Vote != 0 {
 		t.Fatalf("answer %+v", m)
 	}
 }
@@ -301,12 +301,12 @@ func TestLeaderIsSticky(t *testing.T) {
 	y := one(t, 3, HardState{Term: 1}, 1)
 	y.lead()
 	y.step(Message{Type: MsgVote, From: 3, Term: 7, Index: 9, LogTerm: 6})
-	if m := y.take(MsgVoteResp); len(m) != 1 || !m[0].Reject || y.c.role != Leader {
+	if m := y.drainSent(MsgVoteResp); len(m) != 1 || !m[0].Reject || y.c.role != Leader {
 		t.Fatalf("answer %+v", m)
 	}
 	y.now += DefaultElectionTimeoutMin
 	y.step(Message{Type: MsgVote, From: 3, Term: 7, Index: 9, LogTerm: 6})
-	if m := y.answer(MsgVoteResp); len(m) != 1 || m[0].Reject || y.c.role != Follower {
+	if m := y.respond(MsgVoteResp); len(m) != 1 || m[0].Reject || y.c.role != Follower {
 		t.Fatalf("answer %+v", m)
 	}
 }
@@ -318,9 +318,9 @@ func TestRestartedVoterWaits(t *testing.T) {
 	y := one(t, 3, HardState{Term: 3, Promise: promise}, 1)
 	ask := func() bool {
 		y.step(Message{Type: MsgVote, From: 3, Term: 9, Index: 5, LogTerm: 1})
-		return !y.answer(MsgVoteResp)[0].Reject
+		return !y.respond(MsgVoteResp)[0].Reject
 	}
-	y.pass(promise - 1)
+	y.advance(promise - 1)
 	if y.c.role != Follower || ask() {
 		t.Fatalf("bound by its promise, yet it votes or stands: %+v", y.c.Status())
 	}
@@ -335,20 +335,20 @@ func TestPromiseIsDurableFirst(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.step(Message{Type: MsgHeartbeat, From: 2, Term: 3, Round: 1})
-	if len(y.take(MsgHeartbeatResp)) > 0 {
+	if len(y.drainSent(MsgHeartbeatResp)) > 0 {
 		t.Fatal("promised before the promise was durable")
 	}
 	if b := y.batches[0]; !b.MustWrite || b.HardState.Promise != DefaultElectionTimeoutMin {
 		t.Fatalf("batch %+v", b)
 	}
 	y.write()
-	if m := y.take(MsgHeartbeatResp); len(m) != 1 || m[0].Promise != DefaultElectionTimeoutMin || m[0].Round != 1 {
+	if m := y.drainSent(MsgHeartbeatResp); len(m) != 1 || m[0].Promise != DefaultElectionTimeoutMin || m[0].Round != 1 {
 		t.Fatalf("answer %+v", m)
 	}
 	// From now on a heartbeat waits for nothing, not even behind a stalled write (rule 13).
 	y.step(Message{Type: MsgAppend, From: 2, Term: 3, Index: 1, LogTerm: 1, Entries: entries(2, 3)})
 	y.step(Message{Type: MsgHeartbeat, From: 2, Term: 3, Round: 2})
-	if len(y.take(MsgHeartbeatResp)) != 1 || len(y.batches) != 1 {
+	if len(y.drainSent(MsgHeartbeatResp)) != 1 || len(y.batches) != 1 {
 		t.Fatal("a heartbeat waits for an append")
 	}
 }
@@ -357,7 +357,7 @@ func TestPromiseIsDurableFirst(t *testing.T) {
 func TestHeartbeatsFollowTheThreshold(t *testing.T) {
 	t.Parallel()
 	for threshold, want := range map[float64]int{0.5: 20, 0.2: 50} {
-		nw, _ := led(t, 3, func(c *Config) {
+		nw, _ := newNetworkWithLeader(t, 3, func(c *Config) {
 			c.ElectionTimeoutMin, c.ElectionTimeoutMax, c.HeartbeatThreshold = 200*time.Millisecond, 400*time.Millisecond, threshold
 		})
 		got := 0
@@ -367,7 +367,7 @@ func TestHeartbeatsFollowTheThreshold(t *testing.T) {
 			}
 			return false
 		}
-		if nw.pass(2 * time.Second); got != want {
+		if nw.advance(2 * time.Second); got != want {
 			t.Errorf("threshold %v: %d heartbeats, want %d", threshold, got, want)
 		}
 	}

@@ -2,9 +2,9 @@ package raft
 
 import "time"
 
-// followed makes the sender of an append or heartbeat of this term this member's leader. It reports false
+// acceptLeader makes the sender of an append or heartbeat of this term this member's leader. It reports false
 // where there is another one, which no correct member can bring about.
-func (c *Core) followed(from MemberID) bool {
+func (c *Core) acceptLeader(from MemberID) bool {
 	if c.leader != 0 && c.leader != from {
 		c.Stats.BadMessages++
 		return false
@@ -19,7 +19,7 @@ func (c *Core) followed(from MemberID) bool {
 
 // onAppend takes a leader's entries (dissertation, section 3.5).
 func onAppend(c *Core, p *peer, m *Message) {
-	if !c.followed(m.From) {
+	if !c.acceptLeader(m.From) {
 		return
 	}
 	last := m.Index + uint64(len(m.Entries))
@@ -62,7 +62,7 @@ func (c *Core) accept(es []Entry) bool {
 		}
 	}
 	if es[0].Index <= c.log.last {
-		c.cut(es[0].Index - 1)
+		c.truncate(es[0].Index - 1)
 	}
 	c.append(es)
 	return true
@@ -104,7 +104,7 @@ func (c *Core) promise() time.Duration {
 // onHeartbeat takes a round's heartbeat. The answer speaks of the term and of the promise alone, so it
 // waits for these to be durable and for nothing else: a stalled disk must not end a leadership (rule 13).
 func onHeartbeat(c *Core, p *peer, m *Message) {
-	if !c.followed(m.From) {
+	if !c.acceptLeader(m.From) {
 		return
 	}
 	resp := Message{Type: MsgHeartbeatResp, From: c.id, To: m.From, Term: c.hard.Term, Session: m.Session, Round: m.Round,

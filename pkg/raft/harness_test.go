@@ -74,8 +74,8 @@ func newNetwork(t *testing.T, n int, opts ...option) *network {
 	return nw
 }
 
-// led makes n members that began together, of which the first one leads.
-func led(t *testing.T, n int, opts ...option) (*network, *host) {
+// newNetworkWithLeader makes n members that began together, of which the first one leads.
+func newNetworkWithLeader(t *testing.T, n int, opts ...option) (*network, *host) {
 	t.Helper()
 	nw := newNetwork(t, n, opts...)
 	return nw, nw.elect(1)
@@ -168,8 +168,8 @@ func (nw *network) crash(id MemberID) {
 	nw.queue = slices.DeleteFunc(nw.queue, func(m Message) bool { return m.To == id })
 }
 
-// anew starts a host on an empty directory, told of nobody.
-func (nw *network) anew(h *host) {
+// restartEmpty starts a host on an empty directory, told of nobody.
+func (nw *network) restartEmpty(h *host) {
 	h.inc, h.log, h.hard = Incarnation{33}, nil, HardState{}
 	h.cfg.Incarnation, h.cfg.Members = h.inc, nil
 	nw.start(h)
@@ -293,14 +293,14 @@ func (nw *network) settle() {
 	nw.t.Fatal("the cluster never comes to rest")
 }
 
-// pass lets time pass, with every timer on time.
-func (nw *network) pass(d time.Duration) {
+// advance lets time pass, with every timer on time.
+func (nw *network) advance(d time.Duration) {
 	nw.t.Helper()
-	nw.passUntil(d, func() bool { return false })
+	nw.advanceUntil(d, func() bool { return false })
 }
 
-// passUntil lets time pass until something holds, at most d; it reports whether it does.
-func (nw *network) passUntil(d time.Duration, done func() bool) bool {
+// advanceUntil lets time pass until something holds, at most d; it reports whether it does.
+func (nw *network) advanceUntil(d time.Duration, done func() bool) bool {
 	nw.t.Helper()
 	end := nw.now + d
 	nw.settle()
@@ -348,7 +348,7 @@ func (nw *network) elect(id MemberID) *host {
 			h.c.resetElectionTimer()
 		}
 	}
-	if !nw.passUntil(10*time.Second, func() bool { return nw.core(id).ready() }) {
+	if !nw.advanceUntil(10*time.Second, func() bool { return nw.core(id).ready() }) {
 		nw.t.Fatalf("member %d is not elected: %+v", id, nw.core(id).Status())
 	}
 	for _, h := range nw.hosts {

@@ -33,7 +33,7 @@ func (r *rounds) sent(round uint64) (time.Duration, bool) {
 func (c *Core) startRound() {
 	c.lead.heartbeatAt = c.now + c.cfg.heartbeatPeriod()
 	round := c.lead.rounds.begin(c.now, 2*c.cfg.ElectionTimeoutMax)
-	c.join(round)
+	c.batchReads(round)
 	for _, p := range c.peers {
 		c.sendHeartbeat(p)
 	}
@@ -57,7 +57,7 @@ func onHeartbeatResp(c *Core, p *peer, m *Message) {
 	}
 	p.pr.Answered(c.now)
 	if p.pr.HeartbeatAnswered() {
-		p.nudge = true
+		p.sendEmptyAppend = true
 	}
 	if !p.counts(m) {
 		return

@@ -15,7 +15,7 @@ type leadership struct {
 	uncommittedBytes int
 	sessions         uint64 // last session number given to a peer
 	unrecorded       bool   // a peer showed an incarnation that the configuration does not record
-	untended         bool   // there may be something for tend to do
+	autoChangeDue    bool   // there may be something for tend to do
 
 	heartbeatAt time.Duration
 	rounds      rounds
@@ -36,8 +36,8 @@ func (c *Core) becomeLeader() {
 	c.clock.elect(c.now)
 	for _, p := range c.peers {
 		p.pr.Reset(c.log.last, c.newSession(), c.now)
-		p.nudge, p.request, p.tellSoon = false, readRequest{}, false
-		if p.recorded.IsZero() && !p.heard.IsZero() {
+		p.sendEmptyAppend, p.request, p.notifyCommit = false, readRequest{}, false
+		if p.recorded.IsZero() && !p.seenIncarnation.IsZero() {
 			c.lead.unrecorded = true
 		}
 	}
@@ -50,9 +50,9 @@ func (c *Core) becomeLeader() {
 	}
 	c.appendOwn(EntryNoOp, nil)
 	c.lead.termStart = c.log.last
-	c.lead.untended = true
+	c.lead.autoChangeDue = true
 	for _, p := range c.peers {
-		c.beginWarmup(p)
+		c.beginCatchup(p)
 	}
 	c.startRound()
 }
@@ -83,14 +83,14 @@ func (c *Core) newSession() uint64 {
 func (c *Core) ready() bool { return c.role == Leader && c.log.commit >= c.lead.termStart }
 
 func (c *Core) tickLeader() {
-	if c.checksQuorum() && !c.inTouch(c.cfg.ElectionTimeoutMax) {
+	if c.checksQuorum() && !c.hasQuorumContact(c.cfg.ElectionTimeoutMax) {
 		c.becomeFollower(c.hard.Term, 0)
 		return
 	}
 	c.tickTransfer()
 	if c.now >= c.lead.heartbeatAt {
 		c.startRound()
-		c.letGo()
+		c.dropRemovedPeers()
 		if c.lead.transfer.to != 0 {
 			c.sendTimeoutNow() // the one before may be lost
 		}
@@ -105,7 +105,7 @@ func (c *Core) checksQuorum() bool {
 func (c *Core) nextLeaderTick() time.Duration {
 	next := c.lead.heartbeatAt
 	if c.checksQuorum() {
-		next = min(next, c.touched()+c.cfg.ElectionTimeoutMax)
+		next = min(next, c.lastQuorumContact()+c.cfg.ElectionTimeoutMax)
 	}
 	if c.lead.transfer.to != 0 {
 		next = min(next, c.lead.transfer.until)
@@ -113,8 +113,8 @@ func (c *Core) nextLeaderTick() time.Duration {
 	return next
 }
 
-// touched is the latest instant at which this leader had heard from a majority, itself included.
-func (c *Core) touched() time.Duration {
+// lastQuorumContact is the latest instant at which this leader had heard from a majority, itself included.
+func (c *Core) lastQuorumContact() time.Duration {
 	at := c.lead.instants[:0]
 	if c.current().conf.isVoter(c.id) {
 		at = append(at, c.now)
@@ -128,11 +128,13 @@ func (c *Core) touched() time.Duration {
 	return quorum.Reached(at)
 }
 
-// inTouch reports whether a majority answered within a window.
-func (c *Core) inTouch(window time.Duration) bool { return c.now-c.touched() < window }
+// hasQuorumContact reports whether a majority answered within a window.
+func (c *Core) hasQuorumContact(window time.Duration) bool {
+	return c.now-c.lastQuorumContact() < window
+}
 
-// letGo ends the replication to members that were removed and know it, or had time enough.
-func (c *Core) letGo() {
+// dropRemovedPeers ends the replication to members that were removed and know it, or had time enough.
+func (c *Core) dropRemovedPeers() {
 	kept := c.peers[:0:0]
 	for _, p := range c.peers {
 		if !p.leaving || (p.pr.Commit < p.leftAt && c.now < p.leaveBy) {

@@ -23,7 +23,7 @@ type transfer struct {
 // ErrTransferring. After one election timeout the leader gives up and goes on; it has no lease for the rest
 // of its term. The end shows in Output.State: another leader, or proposals that are accepted again.
 func (c *Core) TransferLeadership(to MemberID, now time.Duration) error {
-	c.advance(now)
+	c.beginInput(now)
 	if c.role != Leader {
 		return ErrNotLeader
 	}
@@ -46,7 +46,7 @@ func (c *Core) TransferLeadership(to MemberID, now time.Duration) error {
 	c.lead.transfer = transfer{to: target.id, until: c.now + c.cfg.ElectionTimeoutMax}
 	c.lead.noLease = true
 	c.sendTimeoutNow()
-	c.settle()
+	c.finishInput()
 	return nil
 }
 

@@ -9,7 +9,7 @@ import (
 func TestTransfer(t *testing.T) {
 	t.Parallel()
 	for _, to := range []MemberID{0, 2, 3} {
-		nw, l := led(t, 3)
+		nw, l := newNetworkWithLeader(t, 3)
 		term := l.c.hard.Term
 		must(t, l.c.TransferLeadership(to, nw.now))
 		nw.settle() // no time passes
@@ -26,7 +26,7 @@ func TestTransfer(t *testing.T) {
 // TestTransferToASlowMember catches it up first; proposals are refused meanwhile.
 func TestTransferToASlowMember(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.drop = func(m Message) bool { return m.To == 3 && m.Type == MsgAppend }
 	for range 100 {
 		nw.propose(l, "x")
@@ -39,23 +39,23 @@ func TestTransferToASlowMember(t *testing.T) {
 	if err := l.c.TransferLeadership(2, nw.now); err != ErrTransferring {
 		t.Fatalf("error %v", err)
 	}
-	nw.pass(50 * time.Millisecond)
+	nw.advance(50 * time.Millisecond)
 	if nw.leader() != l {
 		t.Fatal("handed over to a member that lacks entries")
 	}
 	nw.heal()
-	if !nw.passUntil(250*time.Millisecond, func() bool { return nw.core(3).ready() }) {
+	if !nw.advanceUntil(250*time.Millisecond, func() bool { return nw.core(3).ready() }) {
 		t.Fatalf("not handed over: %+v", l.c.Status())
 	}
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	nw.same()
 }
 
 // TestTransferGivesUp goes on after one election timeout, without a lease for the rest of the term.
 func TestTransferGivesUp(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
-	nw.pass(100 * time.Millisecond)
+	nw, l := newNetworkWithLeader(t, 3)
+	nw.advance(100 * time.Millisecond)
 	if _, ok := l.c.Lease(nw.now); !ok {
 		t.Fatal("no lease before the transfer")
 	}
@@ -64,12 +64,12 @@ func TestTransferGivesUp(t *testing.T) {
 	if _, ok := l.c.Lease(nw.now); ok {
 		t.Fatal("a lease during a transfer")
 	}
-	nw.pass(DefaultElectionTimeoutMax)
+	nw.advance(DefaultElectionTimeoutMax)
 	if l.c.role != Leader {
 		t.Fatalf("it does not go on: %+v", l.c.Status())
 	}
 	i := nw.propose(l, "x")
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if l.c.log.commit < i {
 		t.Fatal("nothing is committed after the transfer")
 	}
@@ -77,7 +77,7 @@ func TestTransferGivesUp(t *testing.T) {
 		t.Fatal("a lease after a transfer was asked for")
 	}
 	nw.heal()
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if nw.leader() != l {
 		t.Fatal("another leader after all")
 	}
@@ -118,9 +118,9 @@ func TestTransferBypassesStickinessOnce(t *testing.T) {
 	}{{4, true}, {5, false}} {
 		y := one(t, 3, HardState{Term: 3}, 1)
 		y.step(Message{Type: MsgHeartbeat, From: 2, Term: 3, Round: 1})
-		y.answer(0)
+		y.respond(0)
 		y.step(Message{Type: MsgVote, From: 3, Term: tc.term, Index: 1, LogTerm: 1, Transfer: true})
-		m := y.answer(MsgVoteResp)
+		m := y.respond(MsgVoteResp)
 		if len(m) != 1 || m[0].Reject == tc.grant {
 			t.Fatalf("term %d: %+v", tc.term, m)
 		}
@@ -128,10 +128,10 @@ func TestTransferBypassesStickinessOnce(t *testing.T) {
 	// Refused for its log in the term after, it does not get through a second time in that term.
 	y := one(t, 3, HardState{Term: 3}, 1, 2)
 	y.step(Message{Type: MsgHeartbeat, From: 2, Term: 3, Round: 1})
-	y.answer(0)
+	y.respond(0)
 	y.step(Message{Type: MsgVote, From: 3, Term: 4, Index: 1, LogTerm: 1, Transfer: true})
 	y.step(Message{Type: MsgVote, From: 3, Term: 4, Index: 5, LogTerm: 2, Transfer: true})
-	m := y.answer(MsgVoteResp)
+	m := y.respond(MsgVoteResp)
 	if len(m) != 2 || !m[0].Reject || !m[1].Reject {
 		t.Fatalf("answers %+v", m)
 	}
@@ -143,7 +143,7 @@ func TestLeaderThatDidNotAskRefusesATransfer(t *testing.T) {
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.lead()
 	y.step(Message{Type: MsgVote, From: 3, Term: 5, Index: 9, LogTerm: 4, Transfer: true})
-	if m := y.take(MsgVoteResp); len(m) != 1 || !m[0].Reject || y.c.role != Leader {
+	if m := y.drainSent(MsgVoteResp); len(m) != 1 || !m[0].Reject || y.c.role != Leader {
 		t.Fatalf("answer %+v", m)
 	}
 }
@@ -161,7 +161,7 @@ func TestTimeoutNowOnlyFromTheLeader(t *testing.T) {
 		}
 	}
 	y.step(Message{Type: MsgTimeoutNow, From: 2, Term: 3})
-	m := y.answer(MsgVote)
+	m := y.respond(MsgVote)
 	if y.c.role != Candidate || len(m) != 2 || !m[0].Transfer || m[0].Term != 4 {
 		t.Fatalf("requests %+v", m)
 	}

@@ -9,7 +9,7 @@ import (
 // join starts a blank member that knows nobody, and has the leader add it as a learner that is to be promoted.
 func (nw *network) join(l *host, id MemberID) *host {
 	nw.t.Helper()
-	h := nw.blank(id)
+	h := nw.startEmpty(id)
 	nw.change(l, func(c *Configuration) {
 		c.Members = append(c.Members, Member{ID: id, Learner: true, Promote: true})
 		slices.SortFunc(c.Members, byID)
@@ -48,7 +48,7 @@ func roles(h *host) (s string) {
 // TestLearnerIsPromoted once it has caught up, and counts from then on.
 func TestLearnerIsPromoted(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 1)
+	nw, l := newNetworkWithLeader(t, 1)
 	for range 10 {
 		nw.propose(l, "x")
 		nw.settle()
@@ -57,7 +57,7 @@ func TestLearnerIsPromoted(t *testing.T) {
 	if roles(l) != "vw" {
 		t.Fatalf("roles %s", roles(l))
 	}
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if roles(l) != "vv" || roles(h) != "vv" || h.lastApplied() != l.lastApplied() || h.c.role != Follower {
 		t.Fatalf("roles %s and %s, applied %d of %d", roles(l), roles(h), h.lastApplied(), l.lastApplied())
 	}
@@ -69,7 +69,7 @@ func TestLearnerIsPromoted(t *testing.T) {
 	}
 	nw.heal()
 	nw.join(l, 3)
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if roles(nw.host(3)) != "vvv" {
 		t.Fatalf("roles %s", roles(nw.host(3)))
 	}
@@ -78,19 +78,19 @@ func TestLearnerIsPromoted(t *testing.T) {
 // TestLearnerStays without a wish to promote it.
 func TestLearnerStays(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 1)
+	nw, l := newNetworkWithLeader(t, 1)
 	nw.isolate(2)
 	h := nw.join(l, 2)
 	nw.settle()
 	nw.change(l, func(c *Configuration) { c.Members[1].Promote = false })
 	nw.settle()
 	nw.heal()
-	nw.pass(5 * time.Second)
+	nw.advance(5 * time.Second)
 	if roles(l) != "vl" || h.c.role != Learner || h.lastApplied() != l.lastApplied() {
 		t.Fatalf("roles %s, %v", roles(l), h.c.role)
 	}
 	nw.change(l, func(c *Configuration) { c.Members[1].Promote = true })
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if roles(l) != "vv" {
 		t.Fatalf("roles %s after it was asked for", roles(l))
 	}
@@ -98,14 +98,14 @@ func TestLearnerStays(t *testing.T) {
 
 // slowLearner makes a leader with a learner whose acknowledgements take longer than a round may, while new
 // entries come.
-func slowLearner(t *testing.T, rounds int) (y *tray, ack func(by Incarnation, index uint64)) {
+func slowLearner(t *testing.T, rounds int) (y *coreHarness, ack func(by Incarnation, index uint64)) {
 	t.Helper()
 	h := &host{id: 1, log: entries(1, 1)}
 	r := h.restored(9)
 	r.HardState = HardState{Term: 1, Commit: 1}
-	y = newTray(t, Config{Members: members(1), WarmupRounds: rounds}, r)
+	y = newCoreHarness(t, Config{Members: members(1), WarmupRounds: rounds}, r)
 	c := y.c
-	y.pass(time.Second)
+	y.advance(time.Second)
 	y.writeAll()
 	if !c.ready() {
 		t.Fatalf("not ready: %+v", c.Status())
@@ -131,7 +131,7 @@ func TestWarmupGivesUp(t *testing.T) {
 		if s := y.c.Status(); s.Peers[0].WarmupRound != round {
 			t.Fatalf("round %d, want %d", s.Peers[0].WarmupRound, round)
 		}
-		y.pass(200 * time.Millisecond)
+		y.advance(200 * time.Millisecond)
 		before := y.c.log.last
 		y.propose()
 		y.out()
@@ -143,7 +143,7 @@ func TestWarmupGivesUp(t *testing.T) {
 		t.Fatalf("after three slow rounds: %+v", m)
 	}
 	ack(Incarnation{2}, y.c.log.last)
-	y.pass(time.Second)
+	y.advance(time.Second)
 	if m, _ := y.c.current().conf.Member(2); !m.Learner {
 		t.Fatal("promoted after it was given up")
 	}
@@ -154,7 +154,7 @@ func TestWarmupGivesUp(t *testing.T) {
 func TestWarmupTakesTheFirstQuickRound(t *testing.T) {
 	t.Parallel()
 	y, ack := slowLearner(t, 10)
-	y.pass(200 * time.Millisecond)
+	y.advance(200 * time.Millisecond)
 	ack(Incarnation{2}, y.c.log.last) // ends the slow round, and with nothing to do the next one too
 	if m, _ := y.c.current().conf.Member(2); m.Learner || m.Promote {
 		t.Fatalf("not promoted: %+v", m)
@@ -202,7 +202,7 @@ func TestLearnerIsPromotedOnceItKnowsItsOwnRecord(t *testing.T) {
 // TestWarmupGoesOnAtTheNextLeader because the wish is in the configuration.
 func TestWarmupGoesOnAtTheNextLeader(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.drop = func(m Message) bool { return m.From == 4 || m.To == 4 }
 	nw.join(l, 4)
 	nw.settle()
@@ -212,7 +212,7 @@ func TestWarmupGoesOnAtTheNextLeader(t *testing.T) {
 		t.Fatalf("roles %s", roles(nw.host(2)))
 	}
 	nw.heal()
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if roles(nw.host(2)) != "vvvv" {
 		t.Fatalf("roles %s under the next leader", roles(nw.host(2)))
 	}
@@ -222,7 +222,7 @@ func TestWarmupGoesOnAtTheNextLeader(t *testing.T) {
 // nothing.
 func TestReplaceMember(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.crash(3)
 	old := nw.host(3).inc
 	nw.change(l, func(c *Configuration) {
@@ -238,8 +238,8 @@ func TestReplaceMember(t *testing.T) {
 		t.Fatalf("the old directory is heard: %+v", m)
 	}
 	for _, h := range nw.hosts[:2] {
-		if p := h.c.peer(3); p.pr.Match != 0 || !p.heard.IsZero() {
-			t.Fatalf("%d still counts on what the old directory said: match %d, heard %v", h.id, p.pr.Match, p.heard)
+		if p := h.c.peer(3); p.pr.Match != 0 || !p.seenIncarnation.IsZero() {
+			t.Fatalf("%d still counts on what the old directory said: match %d, heard %v", h.id, p.pr.Match, p.seenIncarnation)
 		}
 	}
 	i := nw.propose(l, "with two of two")
@@ -248,8 +248,8 @@ func TestReplaceMember(t *testing.T) {
 		t.Fatal("the two that stay do not commit")
 	}
 	h := nw.host(3)
-	nw.anew(h)
-	nw.pass(time.Second)
+	nw.restartEmpty(h)
+	nw.advance(time.Second)
 	if roles(l) != "vvv" || h.lastApplied() != l.lastApplied() {
 		t.Fatalf("roles %s, applied %d of %d", roles(l), h.lastApplied(), l.lastApplied())
 	}
@@ -266,10 +266,10 @@ func TestReplaceMember(t *testing.T) {
 // TestVersionRises when every member has announced it, and never above, nor back (rule 17).
 func TestVersionRises(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	announce := func(i int, version uint32) {
 		nw.change(l, func(c *Configuration) { c.Members[i].Version = version })
-		nw.pass(100 * time.Millisecond)
+		nw.advance(100 * time.Millisecond)
 	}
 	version := func() uint32 { c, _ := nw.core(3).Config(); return c.Version }
 	announce(2, 4)
@@ -296,16 +296,16 @@ func TestVersionRises(t *testing.T) {
 // TestRemovedLeaderHandsOver has another member stand at once, instead of after an election timeout.
 func TestRemovedLeaderHandsOver(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	began := nw.now
 	nw.change(l, func(c *Configuration) { c.Members = c.Members[1:] })
-	if !nw.passUntil(time.Second, func() bool { n := nw.leader(); return n != nil && n != l && n.c.ready() }) {
+	if !nw.advanceUntil(time.Second, func() bool { n := nw.leader(); return n != nil && n != l && n.c.ready() }) {
 		t.Fatal("nobody leads")
 	}
 	if took := nw.now - began; took > 10*time.Millisecond {
 		t.Fatalf("the next leader was ready after %v", took)
 	}
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if l.state.Role != Standby || !l.state.Removed || nw.host(2).state.Removed {
 		t.Fatalf("the removed one: %+v", l.state)
 	}
@@ -314,7 +314,7 @@ func TestRemovedLeaderHandsOver(t *testing.T) {
 // TestContacts keeps in touch with who may come back and with who has to be told, and then no longer.
 func TestContacts(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	contacts := func(h *host) (ids []MemberID) {
 		for _, m := range h.c.Contacts() {
 			ids = append(ids, m.ID)
@@ -329,7 +329,7 @@ func TestContacts(t *testing.T) {
 		t.Fatalf("the leader keeps in touch with %v while 3 does not know", got)
 	}
 	nw.heal()
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	for _, h := range nw.hosts[:2] {
 		if got := contacts(h); slices.Contains(got, 3) {
 			t.Fatalf("%d keeps in touch with %v", h.id, got)
@@ -351,13 +351,13 @@ func TestContacts(t *testing.T) {
 func TestTransferToWhoCantTakeOver(t *testing.T) {
 	t.Parallel()
 	nw, l := behind(t, 0)
-	nw.pass(400 * time.Millisecond)
+	nw.advance(400 * time.Millisecond)
 	if err := l.c.TransferLeadership(3, nw.now); !isErr(err, ErrNoTransferTarget) {
 		t.Fatalf("to a dead member: %v", err)
 	}
 	nw.holdSnapshotDone = true
 	nw.drop = func(m Message) bool { return m.Type == MsgSnapshot }
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if err := l.c.TransferLeadership(3, nw.now); !isErr(err, ErrNoTransferTarget) {
 		t.Fatalf("to one that is given a snapshot: %v", err)
 	}
@@ -367,27 +367,27 @@ func TestTransferToWhoCantTakeOver(t *testing.T) {
 // TestReplacedLearnerBeginsAnew: what the directory before had caught up with says nothing about the new one.
 func TestReplacedLearnerBeginsAnew(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.change(l, func(c *Configuration) { c.Members[2].Learner, c.Members[2].Promote = true, true })
 	nw.drop = func(m Message) bool { return m.From == 3 }
 	nw.settle()
-	begun := l.c.peer(3).warm
+	begun := l.c.peer(3).catchup
 	nw.propose(l, "x")
 	nw.change(l, func(c *Configuration) { *c, _ = c.Replaced(3, "") })
-	if warm := l.c.peer(3).warm; begun.round != 1 || warm.round != 1 || warm.target <= begun.target {
+	if warm := l.c.peer(3).catchup; begun.round != 1 || warm.round != 1 || warm.target <= begun.target {
 		t.Fatalf("warm-up %+v, of the directory before %+v", warm, begun)
 	}
 }
 
 func TestVersionRisesWithoutALearnerThatNeverStarted(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.isolate(3)
 	nw.change(l, func(c *Configuration) {
 		c.Members[0].Version, c.Members[1].Version = 2, 2
 		*c, _ = c.Replaced(3, "")
 	})
-	nw.pass(100 * time.Millisecond)
+	nw.advance(100 * time.Millisecond)
 	if conf, _ := l.c.Config(); conf.Version != 2 {
 		t.Fatalf("version %d, want 2", conf.Version)
 	}

@@ -29,8 +29,8 @@ type raftLog struct {
 	tailFirst uint64 // index of tail[0]; last + 1 where tail is empty
 	tailBytes int
 
-	handed  uint64 // given to storage in a batch
-	durable uint64 // known to be durable, and not cut since
+	submitted uint64 // given to storage in a batch
+	durable   uint64 // known to be durable, and not cut since
 
 	commit   uint64
 	applying uint64 // given out to be applied
@@ -39,7 +39,7 @@ type raftLog struct {
 
 // restoreLog takes over what storage found.
 func restoreLog(r *Restored) (raftLog, error) {
-	l := raftLog{base: r.Base.Last, baseTerm: r.Base.LastTerm, last: r.Last, lastTerm: r.LastTerm, handed: r.Last,
+	l := raftLog{base: r.Base.Last, baseTerm: r.Base.LastTerm, last: r.Last, lastTerm: r.LastTerm, submitted: r.Last,
 		durable: r.Last, tailFirst: r.Last + 1}
 	if err := checkBase(r); err != nil {
 		return l, err
@@ -177,7 +177,7 @@ func (l *raftLog) append(es ...Entry) {
 	for i := range es {
 		e := &es[i]
 		if e.Index != l.last+1 || e.Term < l.lastTerm {
-			broken("append of index %d, term %d behind index %d, term %d", e.Index, e.Term, l.last, l.lastTerm)
+			panicInvariant("append of index %d, term %d behind index %d, term %d", e.Index, e.Term, l.last, l.lastTerm)
 		}
 		l.noteTerm(e.Index, e.Term)
 		l.last, l.lastTerm = e.Index, e.Term
@@ -190,10 +190,10 @@ func (l *raftLog) append(es ...Entry) {
 	l.tail = append(l.tail, es...)
 }
 
-// cut removes the entries above an index. What was handed out stays as it is in its receivers' hands.
-func (l *raftLog) cut(after uint64) {
+// truncate removes the entries above an index. What was handed out stays as it is in its receivers' hands.
+func (l *raftLog) truncate(after uint64) {
 	if after < l.commit {
-		broken("cut after %d below the commit index %d", after, l.commit)
+		panicInvariant("cut after %d below the commit index %d", after, l.commit)
 	}
 	if after >= l.last {
 		return
@@ -213,7 +213,7 @@ func (l *raftLog) cut(after uint64) {
 		l.runs = l.runs[:n-1]
 	}
 	l.last, l.lastTerm = after, lastTerm
-	l.handed = min(l.handed, after)
+	l.submitted = min(l.submitted, after)
 	l.durable = min(l.durable, after)
 }
 
@@ -243,7 +243,7 @@ func (l *raftLog) compact(to uint64) {
 // restart puts a snapshot's end in the place of the whole log.
 func (l *raftLog) restart(m *SnapshotMeta) {
 	*l = raftLog{base: m.Index, baseTerm: m.Term, last: m.Index, lastTerm: m.Term, tailFirst: m.Index + 1,
-		handed: m.Index, commit: m.Index, applying: m.Index, applied: l.applied}
+		submitted: m.Index, commit: m.Index, applying: m.Index, applied: l.applied}
 }
 
 // slice returns entries lo ≤ index < hi from memory: at least one, then as many as fit in maxBytes, and

@@ -9,8 +9,8 @@ import "time"
 // Witnessed says that a peer saw a mark of this member. If the log does not reach it, this member lost
 // what it acknowledged.
 func (c *Core) Witnessed(m Mark, now time.Duration) {
-	c.advance(now)
-	defer c.settle()
+	c.beginInput(now)
+	defer c.finishInput()
 	if !c.end().Before(m) {
 		return
 	}

@@ -51,8 +51,8 @@ func (s *configStack) replace(index uint64, conf Configuration) {
 	s.stack = []configAt{{index, conf}}
 }
 
-// cut takes away the configurations above an index and reports whether there were any.
-func (s *configStack) cut(after uint64) bool {
+// truncate takes away the configurations above an index and reports whether there were any.
+func (s *configStack) truncate(after uint64) bool {
 	n := len(s.stack)
 	for n > 1 && s.stack[n-1].index > after {
 		n--
@@ -62,8 +62,8 @@ func (s *configStack) cut(after uint64) bool {
 	return changed
 }
 
-// forget drops what lies below the last committed configuration, and reports whether there was anything.
-func (s *configStack) forget(commit uint64) bool {
+// dropObsolete drops what lies below the last committed configuration, and reports whether there was anything.
+func (s *configStack) dropObsolete(commit uint64) bool {
 	n := 0
 	for n+1 < len(s.stack) && s.stack[n+1].index <= commit {
 		n++

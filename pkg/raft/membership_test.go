@@ -226,7 +226,7 @@ func TestLearnerDoesNotCount(t *testing.T) {
 	t.Parallel()
 	ms := members(3)
 	ms[2].Learner = true
-	nw, l := led(t, 3, func(c *Config) { c.Members = ms })
+	nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.Members = ms })
 	nw.drop = func(m Message) bool { return m.To == 2 }
 	i := nw.propose(l, "x")
 	nw.settle()
@@ -234,7 +234,7 @@ func TestLearnerDoesNotCount(t *testing.T) {
 		t.Fatalf("commit %d of %d: %+v", l.c.log.commit, i, nw.core(3).Status())
 	}
 	nw.heal()
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	conf, _ := l.c.Config()
 	conf.Members = append(conf.Members, Member{ID: 4, Learner: true}, Member{ID: 5, Learner: true})
 	if _, err := l.c.ProposeConfChange(conf, nw.now); err != nil {
@@ -252,7 +252,7 @@ func TestLearnerDoesNotCount(t *testing.T) {
 // TestLeaderRemovesItself commits the change without counting itself, then goes on as a standby.
 func TestLeaderRemovesItself(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.drop = func(m Message) bool { return m.To == 3 }
 	index := nw.change(l, func(c *Configuration) { c.Members = c.Members[1:] })
 	nw.settle()
@@ -260,7 +260,7 @@ func TestLeaderRemovesItself(t *testing.T) {
 		t.Fatal("it counted itself")
 	}
 	nw.heal()
-	nw.pass(2 * time.Second)
+	nw.advance(2 * time.Second)
 	if l.c.role != Standby || l.c.log.commit < index {
 		t.Fatalf("after its removal: %+v", l.c.Status())
 	}
@@ -272,15 +272,15 @@ func TestLeaderRemovesItself(t *testing.T) {
 // TestRemovedMemberIsTold goes on replicating to it until it knows, then stops.
 func TestRemovedMemberIsTold(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	index := nw.change(l, func(c *Configuration) { c.Members = c.Members[:2] })
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	gone := nw.core(3)
 	if gone.log.commit < index || gone.role != Standby || l.c.peer(3) != nil {
 		t.Fatalf("removed: %+v", gone.Status())
 	}
 	term, stood := l.c.hard.Term, gone.Stats.Elections
-	nw.pass(5 * time.Second)
+	nw.advance(5 * time.Second)
 	if l.c.hard.Term != term || nw.leader() != l || gone.Stats.Elections != stood {
 		t.Fatalf("the removed member disturbed the others: it stood %d times", gone.Stats.Elections-stood)
 	}
@@ -289,7 +289,7 @@ func TestRemovedMemberIsTold(t *testing.T) {
 // TestReturnWithinATerm gives a member that left and came back within a term a new session.
 func TestReturnWithinATerm(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	session := max(l.c.peer(2).pr.Session, l.c.peer(3).pr.Session)
 	conf, _ := l.c.Config()
 	without := conf.Clone()
@@ -303,7 +303,7 @@ func TestReturnWithinATerm(t *testing.T) {
 	if p := l.c.peer(3); p.pr.Session <= session || p.leaving {
 		t.Fatalf("session %d again", session)
 	}
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	nw.same()
 }
 
@@ -319,17 +319,17 @@ func TestWhoIsLeavingStandsUntilThatIsCommitted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			nw, l := led(t, 2)
+			nw, l := newNetworkWithLeader(t, 2)
 			nw.isolate(1)
 			index := nw.change(l, change)
 			nw.settle()
 			nw.crash(1)
 			nw.start(nw.host(1))
 			nw.heal()
-			if !nw.passUntil(5*time.Second, func() bool { return nw.core(2).log.commit >= index }) {
+			if !nw.advanceUntil(5*time.Second, func() bool { return nw.core(2).log.commit >= index }) {
 				t.Fatalf("nobody commits the change: %+v, %+v", nw.core(1).Status(), nw.core(2).Status())
 			}
-			nw.pass(2 * time.Second)
+			nw.advance(2 * time.Second)
 			if nw.core(1).eligible() {
 				t.Fatal("it may still stand though the change is committed")
 			}
@@ -343,30 +343,30 @@ func TestWhoWasAwayFollowsAReplacedLeader(t *testing.T) {
 	t.Parallel()
 	conf := Configuration{Members: members(3)}
 	conf.Members[0].Incarnation, conf.Members[1].Incarnation, conf.Members[2].Incarnation = Incarnation{1}, Incarnation{2}, Incarnation{3}
-	begin := func() *tray {
+	begin := func() *coreHarness {
 		y := one(t, 3, HardState{Term: 1}, 1)
 		y.c.cfg.Incarnation = Incarnation{1}
 		y.step(Message{Type: MsgAppend, From: 3, Term: 2, Index: 1, LogTerm: 1, Commit: 2, Incarnation: Incarnation{3},
 			Entries: []Entry{{Index: 2, Term: 2, Kind: EntryConfig, Data: conf.Encode()}}})
 		y.writeAll()
-		y.pass(time.Second)
-		y.take(MsgAppendResp)
+		y.advance(time.Second)
+		y.drainSent(MsgAppendResp)
 		return y
 	}
 	y := begin()
 	y.step(Message{Type: MsgVote, From: 2, Term: 9, Index: 7, LogTerm: 8, Incarnation: Incarnation{22}})
-	if got := y.answer(MsgVoteResp); len(got) != 1 || got[0].Reject {
+	if got := y.respond(MsgVoteResp); len(got) != 1 || got[0].Reject {
 		t.Fatalf("asked for its vote by a replaced member: %+v", got)
 	}
 	y = begin()
 	y.step(Message{Type: MsgAppend, From: 2, Term: 9, Index: 2, LogTerm: 2, Entries: entries(3, 9), Incarnation: Incarnation{22}})
-	if got := y.answer(MsgAppendResp); len(got) != 1 || got[0].Index != 3 || got[0].Reject {
+	if got := y.respond(MsgAppendResp); len(got) != 1 || got[0].Index != 3 || got[0].Reject {
 		t.Fatalf("sent an entry by a replaced leader: %+v", got)
 	}
 	before := y.c.Stats.WrongIncarnation
 	y.step(Message{Type: MsgHello, From: 2, Round: 4, Incarnation: Incarnation{23}})
 	y.step(Message{Type: MsgPreVoteResp, From: 2, Term: 30, Reject: true, Incarnation: Incarnation{23}})
-	if y.c.Stats.WrongIncarnation != before+2 || y.c.hard.Term != 9 || len(y.take(MsgHelloResp)) != 0 {
+	if y.c.Stats.WrongIncarnation != before+2 || y.c.hard.Term != 9 || len(y.drainSent(MsgHelloResp)) != 0 {
 		t.Fatalf("another directory is heard: %+v, term %d", y.c.Stats, y.c.hard.Term)
 	}
 }
@@ -383,10 +383,10 @@ func TestReplacedMemberIsTwoDirectories(t *testing.T) {
 	must(t, err)
 	announced := replaced.Clone()
 	announced.Members[0].Incarnation = Incarnation{11}
-	begin := func(in Incarnation, conf Configuration) *tray {
+	begin := func(in Incarnation, conf Configuration) *coreHarness {
 		h := &host{id: 1, hard: HardState{Term: 2, Vote: 3}}
 		h.log = []Entry{{Index: 1, Term: 1, Kind: EntryConfig, Data: before.Encode()}, {Index: 2, Term: 2, Kind: EntryConfig, Data: conf.Encode()}}
-		return newTray(t, Config{Members: members(3), CheckQuorum: true, Incarnation: in}, h.restored(9))
+		return newCoreHarness(t, Config{Members: members(3), CheckQuorum: true, Incarnation: in}, h.restored(9))
 	}
 	if y := begin(Incarnation{11}, announced); y.c.eligible() {
 		t.Error("a new directory stands by the right of the one before")
@@ -395,7 +395,7 @@ func TestReplacedMemberIsTwoDirectories(t *testing.T) {
 	if !y.c.eligible() {
 		t.Fatal("the directory before may not stand, though nothing is committed")
 	}
-	y.pass(time.Second)
+	y.advance(time.Second)
 	for _, typ := range []MessageType{MsgPreVoteResp, MsgVoteResp} {
 		for id := MemberID(2); id <= 3; id++ {
 			y.step(Message{Type: typ, From: id, Term: 3, Incarnation: Incarnation{byte(id)}})
@@ -424,12 +424,12 @@ func TestGivenUpAtOnce(t *testing.T) {
 	recorded := Configuration{Members: members(3)}
 	recorded.Members[1].Incarnation = Incarnation{2}
 	replaced, err := recorded.Replaced(2, "")
-	if err != nil || y.c.peer(2).heard != recorded.Members[1].Incarnation {
-		t.Fatalf("heard %v, error %v", y.c.peer(2).heard, err)
+	if err != nil || y.c.peer(2).seenIncarnation != recorded.Members[1].Incarnation {
+		t.Fatalf("heard %v, error %v", y.c.peer(2).seenIncarnation, err)
 	}
 	y.step(Message{Type: MsgAppend, From: 3, Term: 2, Index: 1, LogTerm: 1, Entries: []Entry{
 		{Index: 2, Term: 2, Kind: EntryConfig, Data: recorded.Encode()}, {Index: 3, Term: 2, Kind: EntryConfig, Data: replaced.Encode()}}})
-	if got := y.c.withHeard(y.c.current().conf).Members[1]; !got.Incarnation.IsZero() || got.Former != recorded.Members[1].Incarnation {
+	if got := y.c.withSeenIncarnations(y.c.current().conf).Members[1]; !got.Incarnation.IsZero() || got.Former != recorded.Members[1].Incarnation {
 		t.Fatalf("a leader would record %v, after %v", got.Incarnation, got.Former)
 	}
 }

@@ -5,7 +5,7 @@ package raft
 // must not change the entries either, because they are shared.
 func (c *Core) Output() Output {
 	if c.role == Leader {
-		c.joinReads()
+		c.startReadRound()
 		for _, p := range c.peers {
 			c.replicate(p)
 		}
@@ -16,11 +16,11 @@ func (c *Core) Output() Output {
 	out.Append = c.nextBatch()
 	out.Restore, c.restoring = c.restoring, nil
 	out.Apply = c.nextApply()
-	out.Send, out.Reads, out.Fetch = c.send, c.answers, c.fetches
-	c.send, c.answers, c.fetches = nil, nil, nil
+	out.Send, out.Reads, out.Fetch = c.send, c.readStates, c.fetches
+	c.send, c.readStates, c.fetches = nil, nil, nil
 	out.State = c.softState()
-	out.Changed = out.State != c.told
-	c.told = out.State
+	out.Changed = out.State != c.reported
+	c.reported = out.State
 	c.valid()
 	return out
 }

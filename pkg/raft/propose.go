@@ -11,7 +11,7 @@ import (
 //
 // ErrNotLeader, ErrTransferring, ErrBusy and ErrTooLarge mean that nothing was appended.
 func (c *Core) Propose(ps []Proposal, now time.Duration) (first, term uint64, err error) {
-	c.advance(now)
+	c.beginInput(now)
 	if err := c.mayPropose(); err != nil {
 		return 0, 0, err
 	}
@@ -40,7 +40,7 @@ func (c *Core) Propose(ps []Proposal, now time.Duration) (first, term uint64, er
 	case c.lead.uncommittedBytes+bytes > c.cfg.MaxUncommittedBytes, c.applies.full(c.cfg.MaxApplyBytes):
 		return 0, 0, ErrBusy
 	}
-	defer c.settle()
+	defer c.finishInput()
 	first = c.log.last + 1
 	at := c.clock.at(c.now)
 	c.batch = c.batch[:0]
@@ -97,15 +97,15 @@ func (c *Core) checkConfigProposal(ps []Proposal, i int) error {
 // firstConfiguration is what the first leader of a blank cluster writes: a random identity for good, and
 // the members with the incarnations that they showed.
 func (c *Core) firstConfiguration() Configuration {
-	conf := c.withHeard(c.current().conf)
+	conf := c.withSeenIncarnations(c.current().conf)
 	if conf.ClusterID.IsZero() {
 		conf.ClusterID = c.cfg.NewClusterID
 	}
 	return conf
 }
 
-// withHeard fills in the incarnations that are not recorded and were heard.
-func (c *Core) withHeard(conf Configuration) Configuration {
+// withSeenIncarnations fills in the incarnations that are not recorded and were heard.
+func (c *Core) withSeenIncarnations(conf Configuration) Configuration {
 	conf = conf.Clone()
 	for i := range conf.Members {
 		m := &conf.Members[i]
@@ -115,7 +115,7 @@ func (c *Core) withHeard(conf Configuration) Configuration {
 		if m.ID == c.id {
 			m.Incarnation = c.cfg.Incarnation
 		} else if p := c.peer(m.ID); p != nil {
-			m.Incarnation = p.heard
+			m.Incarnation = p.seenIncarnation
 		}
 	}
 	return conf

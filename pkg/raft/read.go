@@ -13,8 +13,8 @@ type readRequest struct {
 	id   uint64
 }
 
-// joinedReads are reads that wait for one round, with the commit index at which they joined it.
-type joinedReads struct {
+// readBatch are reads that wait for one round, with the commit index at which they joined it.
+type readBatch struct {
 	round uint64
 	index uint64
 	reqs  []readRequest
@@ -23,7 +23,7 @@ type joinedReads struct {
 // reads holds what waits, as leader and as follower.
 type reads struct {
 	waiting []readRequest // leader: for the next round
-	joined  []joinedReads // leader: for an answer of a majority, ascending by round
+	batches []readBatch   // leader: for an answer of a majority, ascending by round
 
 	unsent    []uint64 // follower: for the next request
 	forwarded []uint64 // follower: for the answer to request
@@ -37,15 +37,15 @@ type reads struct {
 // answer, with the same id, comes in Output.Reads: the read may be answered once that index is applied.
 // A leader that has not committed an entry of its term yet lets the read wait.
 func (c *Core) ReadIndex(id uint64, now time.Duration) {
-	c.advance(now)
-	defer c.settle()
+	c.beginInput(now)
+	defer c.finishInput()
 	switch {
 	case c.role == Leader:
 		c.reads.waiting = append(c.reads.waiting, readRequest{id: id})
 	case c.leader != 0:
 		c.reads.unsent = append(c.reads.unsent, id)
 	default:
-		c.answers = append(c.answers, ReadState{ID: id, Err: ErrNotLeader})
+		c.readStates = append(c.readStates, ReadState{ID: id, Err: ErrNotLeader})
 	}
 }
 
@@ -59,12 +59,12 @@ func onReadIndex(c *Core, p *peer, m *Message) {
 	c.reads.waiting = append(c.reads.waiting, p.request)
 }
 
-func refuseReadIndex(c *Core, p *peer, m *Message) { c.refuse(m, MsgReadIndexResp) }
+func rejectReadIndex(c *Core, p *peer, m *Message) { c.rejectRequest(m, MsgReadIndexResp) }
 
-// joinReads begins a round for the reads that wait, unless one for earlier reads is still under way: those
+// startReadRound begins a round for the reads that wait, unless one for earlier reads is still under way: those
 // that arrive meanwhile share the next.
-func (c *Core) joinReads() {
-	if len(c.reads.waiting) > 0 && len(c.reads.joined) == 0 && c.readable() {
+func (c *Core) startReadRound() {
+	if len(c.reads.waiting) > 0 && len(c.reads.batches) == 0 && c.readable() {
 		c.startRound()
 	}
 }
@@ -72,19 +72,19 @@ func (c *Core) joinReads() {
 // readable reports whether what this leader has as committed is all that ever was (dissertation, section 6.4).
 func (c *Core) readable() bool { return c.ready() }
 
-// join lets the reads that wait take part in a round that is about to be sent: it begins after they
+// batchReads lets the reads that wait take part in a round that is about to be sent: it begins after they
 // arrived, and their index is what is committed now (dissertation, section 6.4).
-func (c *Core) join(round uint64) {
+func (c *Core) batchReads(round uint64) {
 	if len(c.reads.waiting) == 0 || !c.readable() {
 		return
 	}
-	c.reads.joined = append(c.reads.joined, joinedReads{round: round, index: c.log.commit, reqs: c.reads.waiting})
+	c.reads.batches = append(c.reads.batches, readBatch{round: round, index: c.log.commit, reqs: c.reads.waiting})
 	c.reads.waiting = nil
 }
 
 // finishReads answers the reads whose round a majority has acknowledged.
 func (c *Core) finishReads() {
-	if len(c.reads.joined) == 0 {
+	if len(c.reads.batches) == 0 {
 		return
 	}
 	acked := c.lead.scratch[:0]
@@ -99,19 +99,19 @@ func (c *Core) finishReads() {
 	c.lead.scratch = acked
 	proved := quorum.Reached(acked)
 	n := 0
-	for n < len(c.reads.joined) && c.reads.joined[n].round <= proved {
-		c.answerReads(&c.reads.joined[n])
+	for n < len(c.reads.batches) && c.reads.batches[n].round <= proved {
+		c.respondToReads(&c.reads.batches[n])
 		n++
 	}
-	if c.reads.joined = c.reads.joined[n:]; len(c.reads.joined) == 0 {
-		c.reads.joined = nil
+	if c.reads.batches = c.reads.batches[n:]; len(c.reads.batches) == 0 {
+		c.reads.batches = nil
 	}
 }
 
-func (c *Core) answerReads(j *joinedReads) {
+func (c *Core) respondToReads(j *readBatch) {
 	for _, r := range j.reqs {
 		if r.from == 0 {
-			c.answers = append(c.answers, ReadState{ID: r.id, Index: j.index})
+			c.readStates = append(c.readStates, ReadState{ID: r.id, Index: j.index})
 			continue
 		}
 		c.send = append(c.send, Message{Type: MsgReadIndexResp, From: c.id, To: r.from, Term: c.hard.Term, Round: r.id, Index: j.index})
@@ -119,7 +119,7 @@ func (c *Core) answerReads(j *joinedReads) {
 			if p.request == r {
 				p.request = readRequest{}
 			}
-			p.tellSoon = true // it has to apply up to the index before it can answer
+			p.notifyCommit = true // it has to apply up to the index before it can answer
 		}
 	}
 }
@@ -129,17 +129,17 @@ func (c *Core) failReads() {
 	fail := func(reqs []readRequest) {
 		for _, r := range reqs {
 			if r.from == 0 {
-				c.answers = append(c.answers, ReadState{ID: r.id, Err: ErrLeadershipLost})
+				c.readStates = append(c.readStates, ReadState{ID: r.id, Err: ErrLeadershipLost})
 				continue
 			}
 			c.send = append(c.send, Message{Type: MsgReadIndexResp, From: c.id, To: r.from, Term: c.hard.Term, Round: r.id, Reject: true})
 		}
 	}
-	for i := range c.reads.joined {
-		fail(c.reads.joined[i].reqs)
+	for i := range c.reads.batches {
+		fail(c.reads.batches[i].reqs)
 	}
 	fail(c.reads.waiting)
-	c.reads.joined, c.reads.waiting = nil, nil
+	c.reads.batches, c.reads.waiting = nil, nil
 }
 
 // forwardReads sends a follower's reads to the leader, one request at a time: reads that arrive while it is
@@ -176,7 +176,7 @@ func onReadIndexResp(c *Core, p *peer, m *Message) {
 		return
 	}
 	for _, id := range c.reads.forwarded {
-		c.answers = append(c.answers, ReadState{ID: id, Index: m.Index})
+		c.readStates = append(c.readStates, ReadState{ID: id, Index: m.Index})
 	}
 	c.reads.forwarded = nil
 }
@@ -184,7 +184,7 @@ func onReadIndexResp(c *Core, p *peer, m *Message) {
 // endForwarded fails the reads whose request is under way.
 func (c *Core) endForwarded(err error) {
 	for _, id := range c.reads.forwarded {
-		c.answers = append(c.answers, ReadState{ID: id, Err: err})
+		c.readStates = append(c.readStates, ReadState{ID: id, Err: err})
 	}
 	c.reads.forwarded = nil
 }
@@ -193,7 +193,7 @@ func (c *Core) endForwarded(err error) {
 func (c *Core) failForwarded(err error) {
 	c.endForwarded(err)
 	for _, id := range c.reads.unsent {
-		c.answers = append(c.answers, ReadState{ID: id, Err: err})
+		c.readStates = append(c.readStates, ReadState{ID: id, Err: err})
 	}
 	c.reads.unsent = nil
 }

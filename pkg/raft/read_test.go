@@ -11,7 +11,7 @@ func isErr(err, target error) bool { return errors.Is(err, target) }
 // TestReadIndexEverywhere reads on leader and follower, and gets an index that covers what was committed.
 func TestReadIndexEverywhere(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	i := nw.propose(l, "x")
 	nw.settle()
 	for _, h := range nw.hosts {
@@ -32,11 +32,11 @@ func TestReadsJoinOnlyLaterRounds(t *testing.T) {
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.lead()
 	y.ack(2, 2)
-	y.pass(80 * time.Millisecond)
-	before := y.take(MsgHeartbeat)[0].Round
+	y.advance(80 * time.Millisecond)
+	before := y.drainSent(MsgHeartbeat)[0].Round
 	y.c.ReadIndex(1, y.now)
 	y.out()
-	after := y.take(MsgHeartbeat)[0].Round
+	after := y.drainSent(MsgHeartbeat)[0].Round
 	y.c.ReadIndex(2, y.now) // arrived after that round was sent
 	y.out()
 	ack := func(round uint64) {
@@ -54,7 +54,7 @@ func TestReadsJoinOnlyLaterRounds(t *testing.T) {
 	if len(y.reads) != 1 {
 		t.Fatalf("answered: %+v", y.reads)
 	}
-	ack(y.take(MsgHeartbeat)[0].Round)
+	ack(y.drainSent(MsgHeartbeat)[0].Round)
 	if len(y.reads) != 2 {
 		t.Fatalf("answered: %+v", y.reads)
 	}
@@ -70,7 +70,7 @@ func TestReadsOfANewLeaderWait(t *testing.T) {
 	y.step(Message{Type: MsgReadIndex, From: 3, Term: 4, Round: 8})
 	y.step(Message{Type: MsgReadIndex, From: 3, Term: 4, Round: 8}) // repeated meanwhile
 	y.promise(2, y.c.lead.rounds.last, 0)
-	y.pass(80 * time.Millisecond) // a round is sent meanwhile
+	y.advance(80 * time.Millisecond) // a round is sent meanwhile
 	y.promise(2, y.c.lead.rounds.last, 0)
 	if len(y.reads) > 0 {
 		t.Fatalf("answered before the first commit of the term: %+v", y.reads)
@@ -80,7 +80,7 @@ func TestReadsOfANewLeaderWait(t *testing.T) {
 	if len(y.reads) != 1 || y.reads[0] != (ReadState{ID: 1, Index: 3}) {
 		t.Fatalf("answers %+v", y.reads)
 	}
-	if m := y.take(MsgReadIndexResp); len(m) != 1 || m[0].Index != 3 || m[0].Round != 8 || m[0].To != 3 {
+	if m := y.drainSent(MsgReadIndexResp); len(m) != 1 || m[0].Index != 3 || m[0].Round != 8 || m[0].To != 3 {
 		t.Fatalf("answers %+v", m)
 	}
 }
@@ -88,10 +88,10 @@ func TestReadsOfANewLeaderWait(t *testing.T) {
 // TestDeposedLeaderAnswersNoRead loses its reads, local and forwarded, with the leadership.
 func TestDeposedLeaderAnswersNoRead(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.isolate(1)
 	l.c.ReadIndex(1, nw.now)
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if len(l.reads) != 1 || l.reads[0].Err != ErrLeadershipLost {
 		t.Fatalf("answers %+v", l.reads)
 	}
@@ -105,19 +105,19 @@ func TestDeposedLeaderAnswersNoRead(t *testing.T) {
 // TestStaleLeaderWithoutCheckQuorumNeverAnswers keeps waiting while another one leads.
 func TestStaleLeaderWithoutCheckQuorumNeverAnswers(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3, func(c *Config) { c.CheckQuorum = false })
+	nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.CheckQuorum = false })
 	nw.isolate(1)
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	other := nw.leader()
 	i := nw.propose(other, "x")
 	nw.settle()
 	l.c.ReadIndex(1, nw.now)
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if l.c.role != Leader || other == l || len(l.reads) > 0 {
 		t.Fatalf("the old leader answered %+v", l.reads)
 	}
 	nw.heal()
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if len(l.reads) != 1 || l.reads[0].Err != ErrLeadershipLost {
 		t.Fatalf("answers %+v", l.reads)
 	}
@@ -146,7 +146,7 @@ func TestForwardedReadsSurviveLoss(t *testing.T) {
 		h.c.ReadIndex(id, nw.now)
 		nw.settle()
 	}
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if len(h.reads) != 5 || lost != 4 {
 		t.Fatalf("%d answers after %d losses", len(h.reads), lost)
 	}
@@ -164,7 +164,7 @@ func TestAnswersToAnEarlierLifeFitNoRequest(t *testing.T) {
 	y.step(Message{Type: MsgHeartbeat, From: 2, Term: 3, Round: 1})
 	y.c.ReadIndex(1, y.now)
 	y.out()
-	req := y.take(MsgReadIndex)
+	req := y.drainSent(MsgReadIndex)
 	if len(req) != 1 || req[0].Round < 1000 {
 		t.Fatalf("request %+v", req)
 	}
@@ -185,7 +185,7 @@ func TestRefusedReadsEnd(t *testing.T) {
 	y.step(Message{Type: MsgHeartbeat, From: 2, Term: 3, Round: 1})
 	y.c.ReadIndex(1, y.now)
 	y.out()
-	round := y.take(MsgReadIndex)[0].Round
+	round := y.drainSent(MsgReadIndex)[0].Round
 	y.step(Message{Type: MsgReadIndexResp, From: 3, Term: 3, Round: round, Index: 1}) // not the leader
 	y.step(Message{Type: MsgReadIndexResp, From: 2, Term: 3, Round: round, Reject: true})
 	if len(y.reads) != 1 || y.reads[0].Err != ErrNotLeader {
@@ -200,7 +200,7 @@ func TestRefusedReadsEnd(t *testing.T) {
 	}
 	z := one(t, 3, HardState{Term: 3}, 1)
 	z.step(Message{Type: MsgReadIndex, From: 2, Term: 3, Round: 5})
-	if m := z.take(MsgReadIndexResp); len(m) != 1 || !m[0].Reject || m[0].Round != 5 {
+	if m := z.drainSent(MsgReadIndexResp); len(m) != 1 || !m[0].Reject || m[0].Round != 5 {
 		t.Fatalf("a follower answers a read request with %+v", m)
 	}
 }
@@ -214,7 +214,7 @@ func TestLeaseCountsFromTheSend(t *testing.T) {
 		y.promise(2, y.c.lead.rounds.last, promise)
 	}
 	sent := y.now
-	y.pass(20 * time.Millisecond) // on its way
+	y.advance(20 * time.Millisecond) // on its way
 	answer(120 * time.Millisecond)
 	if _, ok := y.c.Lease(y.now); ok {
 		t.Fatal("a lease before the first commit of the term")
@@ -228,7 +228,7 @@ func TestLeaseCountsFromTheSend(t *testing.T) {
 		t.Fatal("the lease does not end")
 	}
 	// A shorter promise of a later round does not take back the earlier one, a longer one extends it.
-	y.pass(60 * time.Millisecond)
+	y.advance(60 * time.Millisecond)
 	answer(1)
 	if u, _ := y.c.Lease(y.now); u != until {
 		t.Fatalf("lease until %v, was %v", u, until)
@@ -283,7 +283,7 @@ func TestNoLeaseSurvivesASleep(t *testing.T) {
 	}
 	last := y.c.lead.rounds.last
 	for y.c.lead.rounds.last == last {
-		y.pass(time.Millisecond)
+		y.advance(time.Millisecond)
 	}
 	answer()
 	if _, ok := y.c.Lease(y.now); !ok {
@@ -296,12 +296,12 @@ func TestNoLeaseSurvivesASleep(t *testing.T) {
 func TestLeaseEndsBeforeTheNextLeader(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(50) {
-		nw, l := led(t, 3)
-		nw.pass(time.Duration(seed) * 7 * time.Millisecond)
+		nw, l := newNetworkWithLeader(t, 3)
+		nw.advance(time.Duration(seed) * 7 * time.Millisecond)
 		nw.isolate(1)
 		other := func() bool { return nw.core(2).role == Leader || nw.core(3).role == Leader }
 		for range 10_000 {
-			nw.pass(100 * time.Microsecond)
+			nw.advance(100 * time.Microsecond)
 			if other() {
 				break
 			}
@@ -322,7 +322,7 @@ func TestRollingChangeOfTheTimeout(t *testing.T) {
 	})
 	l := nw.host(1)
 	must(t, nw.elect(2).c.TransferLeadership(1, nw.now))
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	until, ok := l.c.Lease(nw.now)
 	if left := until - nw.now; !ok || left > 137*time.Millisecond {
 		t.Fatalf("lease of %v, but followers wait 150 ms", left)
@@ -342,7 +342,7 @@ func TestAFollowerAsksOnceForManyReaders(t *testing.T) {
 		index uint64
 		reads int
 	}{{5, 1}, {9, 100}} {
-		asked := y.take(MsgReadIndex)
+		asked := y.drainSent(MsgReadIndex)
 		if len(asked) != 1 {
 			t.Fatalf("%d requests under way, want 1", len(asked))
 		}
@@ -359,7 +359,7 @@ func TestAFollowerAsksOnceForManyReaders(t *testing.T) {
 			}
 		}
 	}
-	if asked := y.take(MsgReadIndex); len(asked) > 0 {
+	if asked := y.drainSent(MsgReadIndex); len(asked) > 0 {
 		t.Fatalf("requests for nobody: %+v", asked)
 	}
 }
@@ -367,9 +367,9 @@ func TestAFollowerAsksOnceForManyReaders(t *testing.T) {
 // TestAFollowerOfAStaleLeaderGetsNoIndex cuts a leader and one follower off from the three others, which go on without them.
 func TestAFollowerOfAStaleLeaderGetsNoIndex(t *testing.T) {
 	t.Parallel()
-	nw, old := led(t, 5, func(c *Config) { c.CheckQuorum = false })
+	nw, old := newNetworkWithLeader(t, 5, func(c *Config) { c.CheckQuorum = false })
 	nw.drop = func(m Message) bool { return (m.From <= 2) != (m.To <= 2) }
-	nw.pass(2 * time.Second)
+	nw.advance(2 * time.Second)
 	nw.propose(nw.leader(), "x")
 	nw.settle()
 	h := nw.host(2)
@@ -377,7 +377,7 @@ func TestAFollowerOfAStaleLeaderGetsNoIndex(t *testing.T) {
 		t.Fatalf("%d leads, and 2 follows %d", nw.leader().id, h.c.leader)
 	}
 	h.c.ReadIndex(1, nw.now)
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if len(h.reads) > 0 {
 		t.Fatalf("answered in the minority: %+v", h.reads)
 	}

@@ -11,7 +11,7 @@ func (c *Core) replicate(p *peer) {
 	pr := &p.pr
 	if pr.Next <= c.log.base {
 		c.sendSnapshot(p)
-		c.tell(p)
+		c.sendCommit(p)
 		return
 	}
 	for pr.CanSend(c.cfg.MaxInflightBytes) && pr.Next <= c.log.last {
@@ -30,16 +30,16 @@ func (c *Core) replicate(p *peer) {
 		}
 		c.sendAppend(p, es, bytes)
 	}
-	if p.nudge || (pr.State == tracker.Probe && !pr.Waiting) {
+	if p.sendEmptyAppend || (pr.State == tracker.Probe && !pr.Waiting) {
 		c.sendAppend(p, nil, 0)
 	}
-	c.tell(p)
+	c.sendCommit(p)
 }
 
-// tell lets a peer that waits for it know the commit index.
-func (c *Core) tell(p *peer) {
-	if p.tellSoon {
-		p.tellSoon = false
+// sendCommit lets a peer that waits for it know the commit index.
+func (c *Core) sendCommit(p *peer) {
+	if p.notifyCommit {
+		p.notifyCommit = false
 		if min(p.pr.Match, c.log.commit) > p.pr.Commit {
 			c.sendHeartbeat(p)
 		}
@@ -47,7 +47,7 @@ func (c *Core) tell(p *peer) {
 }
 
 func (c *Core) sendAppend(p *peer, es []Entry, bytes int) {
-	p.nudge = false
+	p.sendEmptyAppend = false
 	prev := p.pr.Next - 1
 	c.send = append(c.send, Message{Type: MsgAppend, From: c.id, To: p.id, Term: c.hard.Term, Session: p.pr.Session,
 		Index: prev, LogTerm: c.log.term(prev), Commit: c.log.commit, Entries: es})
@@ -66,8 +66,8 @@ func (c *Core) fetchFor(p *peer) {
 // Fetched answers a FetchRequest with entries from lo on; none says that they could not be read now. What
 // is no longer wanted is dropped.
 func (c *Core) Fetched(to MemberID, lo uint64, es []Entry, now time.Duration) {
-	c.advance(now)
-	defer c.settle()
+	c.beginInput(now)
+	defer c.finishInput()
 	if to == c.id {
 		c.fetchedToApply(lo, es)
 		return
@@ -121,13 +121,13 @@ func onAppendResp(c *Core, p *peer, m *Message) {
 	}
 	p.pr.Commit = max(p.pr.Commit, m.Commit)
 	if m.Reject {
-		c.rejected(p, m)
+		c.handleRejection(p, m)
 		return
 	}
 	if p.pr.Acked(m.Index) {
 		c.maybeCommit()
 	}
-	c.warmUp(p)
+	c.advanceCatchup(p)
 	if c.role == Leader && c.lead.transfer.to == p.id {
 		c.sendTimeoutNow()
 	}
@@ -139,8 +139,8 @@ func (p *peer) counts(m *Message) bool {
 	return m.Incarnation == p.recorded
 }
 
-// rejected moves to where the logs may agree, a whole term at a time (rule 11).
-func (c *Core) rejected(p *peer, m *Message) {
+// handleRejection moves to where the logs may agree, a whole term at a time (rule 11).
+func (c *Core) handleRejection(p *peer, m *Message) {
 	pr := &p.pr
 	if m.Index == 0 {
 		c.Stats.BadMessages++ // nothing comes before the first entry, so nothing can be missing

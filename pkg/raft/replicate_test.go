@@ -51,7 +51,7 @@ func TestFollowerChecksAppend(t *testing.T) {
 			t.Parallel()
 			y := one(t, 3, HardState{Term: 3}, 1, 2, 2)
 			y.step(Message{Type: MsgAppend, From: 2, Term: 3, Index: tc.index, LogTerm: tc.logTerm, Session: 6})
-			m := y.answer(MsgAppendResp)
+			m := y.respond(MsgAppendResp)
 			if len(m) != 1 || m[0].Reject != tc.reject || m[0].Index != tc.index || m[0].Hint != tc.hint ||
 				m[0].LogTerm != tc.hintTerm || m[0].Session != 6 || y.c.leader != 2 {
 				t.Fatalf("answer %+v", m)
@@ -67,12 +67,12 @@ func TestLateDuplicateDoesNotTruncate(t *testing.T) {
 	es := entries(2, 2, 2, 2)
 	y.step(Message{Type: MsgAppend, From: 2, Term: 2, Index: 1, LogTerm: 1, Entries: es})
 	y.writeAll()
-	y.take(MsgAppendResp)
+	y.drainSent(MsgAppendResp)
 	y.step(Message{Type: MsgAppend, From: 2, Term: 2, Index: 1, LogTerm: 1, Entries: es[:1]})
 	if len(y.batches) > 0 || y.c.log.last != 4 {
 		t.Fatalf("the duplicate changed the log: last %d", y.c.log.last)
 	}
-	if m := y.take(MsgAppendResp); len(m) != 1 || m[0].Index != 2 || m[0].Reject {
+	if m := y.drainSent(MsgAppendResp); len(m) != 1 || m[0].Index != 2 || m[0].Reject {
 		t.Fatalf("answer %+v", m)
 	}
 }
@@ -94,7 +94,7 @@ func TestCommittedEntriesAreNeverCut(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3, Commit: 3}, 1, 2, 2, 2)
 	y.step(Message{Type: MsgAppend, From: 2, Term: 3, Index: 1, LogTerm: 1, Entries: entries(2, 3)})
-	if y.c.log.last != 4 || y.c.Stats.CommitConflicts != 1 || len(y.take(MsgAppendResp)) > 0 {
+	if y.c.log.last != 4 || y.c.Stats.CommitConflicts != 1 || len(y.drainSent(MsgAppendResp)) > 0 {
 		t.Fatalf("last %d, stats %+v", y.c.log.last, y.c.Stats)
 	}
 }
@@ -121,14 +121,14 @@ func TestHeartbeatDoesNotCommitWhatDiffers(t *testing.T) {
 	h := &host{id: 1, log: entries(1, 1, 1, 2, 2, 2), hard: HardState{Term: 3, Commit: 2}}
 	r := h.restored(9)
 	r.Recovering = &Mark{LastTerm: 3, Last: 4}
-	y := newTray(t, Config{Members: members(3)}, r)
+	y := newCoreHarness(t, Config{Members: members(3)}, r)
 	c := y.c
 	y.step(Message{Type: MsgHeartbeat, From: 2, Term: 3, Index: 4, LogTerm: 3, Commit: 4, Round: 1})
 	y.writeAll()
 	if c.log.commit != 2 {
 		t.Fatalf("commit %d: an entry of term 2, where the leader has one of term 3", c.log.commit)
 	}
-	if rejections := y.take(MsgAppendResp); len(rejections) != 1 || !rejections[0].Reject || rejections[0].Index != 4 {
+	if rejections := y.drainSent(MsgAppendResp); len(rejections) != 1 || !rejections[0].Reject || rejections[0].Index != 4 {
 		t.Fatalf("the leader hears %+v", rejections)
 	}
 	// Nor where the leader does not know any more what it had there.
@@ -155,8 +155,8 @@ func TestHeartbeatsSayNothingAboutTheLog(t *testing.T) {
 		t.Fatalf("commit %d", y.c.log.commit)
 	}
 	y.sent = nil
-	y.pass(80 * time.Millisecond)
-	beats := y.take(MsgHeartbeat)
+	y.advance(80 * time.Millisecond)
+	beats := y.drainSent(MsgHeartbeat)
 	if len(beats) != 2 || beats[0].Commit != 2 || beats[0].Index != 2 || beats[1].Commit != 0 || beats[1].Index != 0 {
 		t.Fatalf("heartbeats %+v", beats)
 	}
@@ -193,7 +193,7 @@ func TestRejectionsSkipTerms(t *testing.T) {
 			rejects++
 		}
 	}
-	nw.pass(3 * time.Second)
+	nw.advance(3 * time.Second)
 	nw.same()
 	if rejects == 0 || rejects > 8 {
 		t.Fatalf("%d rejections", rejects)
@@ -211,16 +211,16 @@ func TestProbeThenReplicate(t *testing.T) {
 		y.out()
 	}
 	propose()
-	if len(y.take(MsgAppend)) > 0 || p.pr.State != tracker.Probe {
+	if len(y.drainSent(MsgAppend)) > 0 || p.pr.State != tracker.Probe {
 		t.Fatal("sent ahead while probing")
 	}
 	y.ack(2, 2)
-	if m := y.take(MsgAppend); len(m) != 1 || m[0].Index != 2 || len(m[0].Entries) != 1 {
+	if m := y.drainSent(MsgAppend); len(m) != 1 || m[0].Index != 2 || len(m[0].Entries) != 1 {
 		t.Fatalf("after the answer: %+v", m)
 	}
 	for i := range 3 {
 		propose()
-		if m := y.take(MsgAppend); len(m) != 1 || m[0].Index != uint64(3+i) || len(m[0].Entries) != 1 {
+		if m := y.drainSent(MsgAppend); len(m) != 1 || m[0].Index != uint64(3+i) || len(m[0].Entries) != 1 {
 			t.Fatalf("proposal %d: %+v", i, m)
 		}
 	}
@@ -229,7 +229,7 @@ func TestProbeThenReplicate(t *testing.T) {
 // TestInflightIsBounded stops at the bound of bytes and goes on with the acknowledgements.
 func TestInflightIsBounded(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3, func(c *Config) { c.MaxInflightBytes, c.MaxMessageBytes = 2000, 500 })
+	nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.MaxInflightBytes, c.MaxMessageBytes = 2000, 500 })
 	nw.drop = func(m Message) bool { return m.Type == MsgAppendResp }
 	for range 100 {
 		nw.propose(l, "0123456789012345678901234567890123456789")
@@ -252,7 +252,7 @@ func TestInflightIsBounded(t *testing.T) {
 		t.Fatalf("%d bytes sent without an answer", sent)
 	}
 	nw.heal()
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if l.c.log.commit != l.c.log.last {
 		t.Fatalf("commit %d of %d", l.c.log.commit, l.c.log.last)
 	}
@@ -262,23 +262,23 @@ func TestInflightIsBounded(t *testing.T) {
 // TestLostAppendsAreSentAgain loses every append of an idle moment; heartbeats alone bring them back.
 func TestLostAppendsAreSentAgain(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.drop = func(m Message) bool { return m.Type == MsgAppend }
 	i := nw.propose(l, "x")
 	nw.settle()
 	nw.heal()
-	nw.pass(4 * 75 * time.Millisecond)
+	nw.advance(4 * 75 * time.Millisecond)
 	if l.c.log.commit != i {
 		t.Fatalf("commit %d, want %d", l.c.log.commit, i)
 	}
-	nw.pass(75 * time.Millisecond)
+	nw.advance(75 * time.Millisecond)
 	nw.same()
 }
 
 // TestSlowFollowerIsServedFromDisk trims the leader's memory far beyond what a stopped member lacks.
 func TestSlowFollowerIsServedFromDisk(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3, func(c *Config) { c.MaxTailBytes, c.MaxMessageBytes, c.MaxInflightBytes = 1000, 600, 2000 })
+	nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.MaxTailBytes, c.MaxMessageBytes, c.MaxInflightBytes = 1000, 600, 2000 })
 	nw.crash(3)
 	for i := range 500 {
 		nw.propose(l, fmt.Sprint(i))
@@ -286,12 +286,12 @@ func TestSlowFollowerIsServedFromDisk(t *testing.T) {
 			nw.settle()
 		}
 	}
-	nw.pass(100 * time.Millisecond)
+	nw.advance(100 * time.Millisecond)
 	if l.c.log.tailBytes > 1100 || l.c.log.tailFirst < 400 {
 		t.Fatalf("%d bytes in memory, from index %d on", l.c.log.tailBytes, l.c.log.tailFirst)
 	}
 	nw.start(nw.host(3))
-	nw.pass(2 * time.Second)
+	nw.advance(2 * time.Second)
 	nw.same()
 	if len(nw.host(3).applied) != len(l.applied) {
 		t.Fatalf("%d applied, want %d", len(nw.host(3).applied), len(l.applied))
@@ -301,7 +301,7 @@ func TestSlowFollowerIsServedFromDisk(t *testing.T) {
 // TestFetchThatFailsIsTriedAgain answers the first reads with nothing.
 func TestFetchThatFailsIsTriedAgain(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3, func(c *Config) { c.MaxTailBytes = 1000 })
+	nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.MaxTailBytes = 1000 })
 	nw.isolate(3)
 	for i := range 100 {
 		nw.propose(l, fmt.Sprint(i))
@@ -311,17 +311,17 @@ func TestFetchThatFailsIsTriedAgain(t *testing.T) {
 	l.log = l.log[:0] // the harness answers with nothing
 	fail := true
 	nw.drop = func(m Message) bool { return fail && m.Type == MsgAppend && len(m.Entries) > 0 }
-	nw.pass(300 * time.Millisecond)
+	nw.advance(300 * time.Millisecond)
 	l.log = disk
 	fail = false
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	nw.same()
 }
 
 // TestOneMessageForManyProposals joins what is proposed between two outputs.
 func TestOneMessageForManyProposals(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.settle()
 	for range 100 {
 		nw.propose(l, "x")
@@ -336,7 +336,7 @@ func TestOneMessageForManyProposals(t *testing.T) {
 // term. It is brought up again, even if nothing new is proposed.
 func TestLostLogIsReplicatedAgain(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	for i := range 20 {
 		nw.propose(l, fmt.Sprint(i))
 	}
@@ -347,7 +347,7 @@ func TestLostLogIsReplicatedAgain(t *testing.T) {
 	h.hard.Commit = min(h.hard.Commit, 10)
 	nw.start(h)
 	h.patient = true
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if l.c.Stats.MatchLowered != 1 || nw.leader() != l {
 		t.Fatalf("stats %+v", l.c.Stats)
 	}

@@ -43,15 +43,15 @@ func TestCommitCountsWhatIsHeldNotWhoAnswered(t *testing.T) {
 // while the others have no leader.
 func TestRemovedMemberThatWasNeverToldDisturbsNobody(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.crash(3)
 	nw.change(l, drop(3))
 	nw.committed(l)
-	nw.pass(leaveLimit - time.Second)
+	nw.advance(leaveLimit - time.Second)
 	if p := l.c.peer(3); p == nil || !p.leaving {
 		t.Fatal("it is given up before its time")
 	}
-	nw.pass(2 * time.Second)
+	nw.advance(2 * time.Second)
 	if l.c.peer(3) != nil {
 		t.Fatal("it is told for ever")
 	}
@@ -59,17 +59,17 @@ func TestRemovedMemberThatWasNeverToldDisturbsNobody(t *testing.T) {
 	gone := nw.host(3)
 	nw.start(gone)
 	gone.eager = true
-	nw.pass(5 * time.Second)
+	nw.advance(5 * time.Second)
 	if nw.leader() != l || l.c.hard.Term != term || gone.c.hard.Term != term || gone.c.Stats.Elections < 5 {
 		t.Fatalf("with a leader: %+v, the removed one %+v", l.c.Status(), gone.c.Status())
 	}
 	nw.crash(1)
-	nw.pass(5 * time.Second)
+	nw.advance(5 * time.Second)
 	if nw.leader() != nil || nw.core(2).hard.Term != term || nw.core(2).hard.Vote == 3 {
 		t.Fatalf("without one: %+v", nw.core(2).Status())
 	}
 	nw.start(l)
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if n := nw.leader(); n == nil || n == gone || !n.c.ready() || n.c.hard.Term > term+1 {
 		t.Fatal("the two that stay elect nobody")
 	}
@@ -79,19 +79,19 @@ func TestRemovedMemberThatWasNeverToldDisturbsNobody(t *testing.T) {
 // what its old directory says counts for nothing.
 func TestRemovedMemberReturnsAsANewOne(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.change(l, drop(3))
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	h, old := nw.host(3), nw.host(3).inc
 	if !h.state.Removed || h.state.Role != Standby {
 		t.Fatalf("removed: %+v", h.state)
 	}
 	nw.crash(3)
-	nw.anew(h)
+	nw.restartEmpty(h)
 	nw.change(l, func(c *Configuration) {
 		c.Members = append(c.Members, Member{ID: 3, Incarnation: h.inc, Learner: true, Promote: true})
 	})
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if roles(h) != "vvv" || h.state.Removed || h.c.role != Follower || h.lastApplied() != l.lastApplied() {
 		t.Fatalf("roles %s, its state %+v", roles(h), h.state)
 	}
@@ -107,7 +107,7 @@ func TestRemovedMemberReturnsAsANewOne(t *testing.T) {
 // lacks what the standby acknowledged. It is over as soon as the standby may stand, and nothing is lost.
 func TestOnlyAStandbyHasTheNewestLog(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3, func(c *Config) { c.Standby = c.ID == 3 })
+	nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.Standby = c.ID == 3 })
 	nw.crash(2)
 	i := nw.propose(l, "held by 1 and the standby")
 	nw.settle()
@@ -116,16 +116,16 @@ func TestOnlyAStandbyHasTheNewestLog(t *testing.T) {
 	}
 	nw.crash(1)
 	nw.start(nw.host(2))
-	nw.pass(5 * time.Second)
+	nw.advance(5 * time.Second)
 	if nw.leader() != nil || nw.core(2).Stats.Elections == 0 || nw.core(3).Stats.Elections > 0 {
 		t.Fatalf("2: %+v, the standby: %+v", nw.core(2).Status(), nw.core(3).Status())
 	}
 	nw.core(3).SetStandby(false, nw.now)
 	nw.host(3).cfg.Standby = false
-	if !nw.passUntil(2*time.Second, nw.core(3).ready) || nw.core(3).log.commit < i {
+	if !nw.advanceUntil(2*time.Second, nw.core(3).ready) || nw.core(3).log.commit < i {
 		t.Fatalf("made one that may stand: %+v", nw.core(3).Status())
 	}
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if nw.core(2).log.commit < i {
 		t.Fatal("the entry is lost")
 	}
@@ -135,18 +135,18 @@ func TestOnlyAStandbyHasTheNewestLog(t *testing.T) {
 func TestCheckQuorum(t *testing.T) {
 	t.Parallel()
 	for _, check := range []bool{true, false} {
-		nw, l := led(t, 3, func(c *Config) { c.CheckQuorum = check })
+		nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.CheckQuorum = check })
 		nw.isolate(1)
-		nw.pass(DefaultElectionTimeoutMax + time.Millisecond)
+		nw.advance(DefaultElectionTimeoutMax + time.Millisecond)
 		if (l.c.role == Leader) == check {
 			t.Fatalf("check-quorum %v: role %v", check, l.c.role)
 		}
-		nw.pass(2 * time.Second)
+		nw.advance(2 * time.Second)
 		if other := nw.leader(); other == nil || other == l {
 			t.Fatal("the majority has no leader")
 		}
 		nw.heal()
-		nw.pass(time.Second)
+		nw.advance(time.Second)
 		if l.c.role != Follower || l.c.leader != nw.leader().id {
 			t.Fatalf("after healing: %+v", l.c.Status())
 		}
@@ -161,7 +161,7 @@ func TestSmallerTermIsAnswered(t *testing.T) {
 		for _, from := range []MemberID{2, 99} { // also somebody who was removed
 			y := one(t, 3, HardState{Term: 9}, 1)
 			y.step(Message{Type: typ, From: from, Term: 3, Session: 4})
-			m := y.take(answer)
+			m := y.drainSent(answer)
 			if len(m) != 1 || m[0].Term != 9 || !m[0].Reject || m[0].To != from {
 				t.Fatalf("%v of a lower term: %+v", typ, m)
 			}
@@ -182,16 +182,16 @@ func TestUnknownMembersAreDropped(t *testing.T) {
 	}
 	// A promise to a leader binds against them as against anybody (rule 7), and so does the log.
 	y.step(Message{Type: MsgHeartbeat, From: 2, Term: 2, Round: 1})
-	y.answer(0)
+	y.respond(0)
 	for _, typ := range []MessageType{MsgPreVote, MsgVote} {
 		y.step(Message{Type: typ, From: 99, Term: 8, Index: 1, LogTerm: 1})
-		if m := y.take(typ + 1); len(m) != 1 || !m[0].Reject || m[0].Term != 2 || y.c.hard.Term != 2 || y.c.leader != 2 {
+		if m := y.drainSent(typ + 1); len(m) != 1 || !m[0].Reject || m[0].Term != 2 || y.c.hard.Term != 2 || y.c.leader != 2 {
 			t.Fatalf("%v within the window: %+v, term %d", typ, m, y.c.hard.Term)
 		}
 	}
 	y.now += DefaultElectionTimeoutMin
 	y.step(Message{Type: MsgVote, From: 99, Term: 8, Index: 0, LogTerm: 0})
-	if m := y.take(MsgVoteResp); len(m) != 1 || !m[0].Reject || y.c.hard.Vote != 0 {
+	if m := y.drainSent(MsgVoteResp); len(m) != 1 || !m[0].Reject || y.c.hard.Vote != 0 {
 		t.Fatalf("with an older log: %+v", m)
 	}
 }
@@ -200,7 +200,7 @@ func TestUnknownMembersAreDropped(t *testing.T) {
 func TestStandbyVotesAndNeverStands(t *testing.T) {
 	t.Parallel()
 	nw := newNetwork(t, 3, func(c *Config) { c.Standby = c.ID != 2 })
-	nw.pass(2 * time.Second)
+	nw.advance(2 * time.Second)
 	l := nw.leader()
 	if l == nil || l.id != 2 || nw.core(1).role != Standby {
 		t.Fatalf("leader %v", l)
@@ -211,12 +211,12 @@ func TestStandbyVotesAndNeverStands(t *testing.T) {
 		t.Fatal("standbys do not count")
 	}
 	nw.crash(2)
-	nw.pass(5 * time.Second)
+	nw.advance(5 * time.Second)
 	if nw.leader() != nil || nw.core(1).hard.Term != l.c.hard.Term || nw.core(1).leader != 0 {
 		t.Fatal("a standby stood")
 	}
 	nw.start(l)
-	nw.pass(2 * time.Second)
+	nw.advance(2 * time.Second)
 	if nw.leader() != l {
 		t.Fatal("the only member that may lead does not")
 	}
@@ -230,14 +230,14 @@ func TestNoMajorityNoLeader(t *testing.T) {
 	side := map[MemberID]int{1: 0, 2: 0, 3: 1, 4: 1, 5: 2}
 	nw.drop = func(m Message) bool { return side[m.From] != side[m.To] }
 	term := nw.core(1).hard.Term
-	nw.pass(5 * time.Second)
+	nw.advance(5 * time.Second)
 	for _, h := range nw.hosts {
 		if h.c.role == Leader || h.c.hard.Term != term {
 			t.Fatalf("member %d: %+v", h.id, h.c.Status())
 		}
 	}
 	nw.heal()
-	nw.pass(2 * time.Second)
+	nw.advance(2 * time.Second)
 	l := nw.leader()
 	if l == nil || !l.c.ready() {
 		t.Fatal("no leader after healing")
@@ -247,7 +247,7 @@ func TestNoMajorityNoLeader(t *testing.T) {
 // TestStepDown ends a leadership without a successor, and the cluster finds one.
 func TestStepDown(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	term := l.c.hard.Term
 	nw.core(2).StepDown(nw.now) // no leader: nothing happens
 	l.c.SetStandby(true, nw.now)
@@ -255,7 +255,7 @@ func TestStepDown(t *testing.T) {
 	if l.c.role != Standby || l.c.leader != 0 || l.c.hard.Term != term {
 		t.Fatalf("after stepping down: %+v", l.c.Status())
 	}
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if other := nw.leader(); other == nil || other == l {
 		t.Fatal("no other leader")
 	}
@@ -270,13 +270,13 @@ func TestSlowDiskIsNoCandidate(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 2}, 1)
 	y.step(Message{Type: MsgAppend, From: 2, Term: 2, Index: 1, LogTerm: 1, Entries: entries(2, 2)})
-	y.pass(time.Second)
-	y.pass(time.Second)
+	y.advance(time.Second)
+	y.advance(time.Second)
 	if y.c.role != Follower || y.c.leader != 0 {
 		t.Fatalf("with a stalled disk: %+v", y.c.Status())
 	}
 	y.writeAll()
-	y.pass(time.Second)
+	y.advance(time.Second)
 	if y.c.role != PreCandidate {
 		t.Fatalf("with a good disk: %+v", y.c.Status())
 	}

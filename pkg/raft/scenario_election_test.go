@@ -14,13 +14,13 @@ import (
 func TestScenarioElectionTimeoutsDontClash(t *testing.T) {
 	t.Parallel()
 	const rounds, roundTrip = 300, 5 * time.Millisecond
-	nw, l := led(t, 5)
+	nw, l := newNetworkWithLeader(t, 5)
 	clashes, firsts := 0, map[MemberID]int{}
 	for seed := range uint64(rounds) {
 		for _, h := range nw.hosts {
 			h.rnd = rand.New(rand.NewPCG(seed, uint64(h.id)))
 		}
-		nw.pass(100 * time.Millisecond) // everybody hears a heartbeat of its own
+		nw.advance(100 * time.Millisecond) // everybody hears a heartbeat of its own
 		var at []time.Duration
 		first := nw.host(2)
 		for _, h := range nw.hosts[1:] {
@@ -50,29 +50,29 @@ func TestScenarioElectionTimeoutsDontClash(t *testing.T) {
 // (dissertation, sections 6.2 and 9.6; etcd-io/etcd 8498).
 func TestScenarioPreVoteWithCheckQuorum(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	term := l.c.hard.Term
 	// Only 2 misses the leader; what it sends arrives.
 	nw.drop = func(m Message) bool { return m.From == 1 && m.To == 2 }
-	nw.pass(2 * time.Second)
+	nw.advance(2 * time.Second)
 	if nw.leader() != l || l.c.hard.Term != term || nw.core(2).role != PreCandidate || nw.core(3).leader != 1 {
 		t.Fatalf("one member's fault unseats the leader: %+v", nw.core(2).Status())
 	}
 	// Now 3 misses it too: they elect one of themselves, and the old leader, which hears nobody, gives up.
 	nw.isolate(1)
 	began := nw.now
-	if !nw.passUntil(time.Second, func() bool { return nw.core(2).ready() || nw.core(3).ready() }) {
+	if !nw.advanceUntil(time.Second, func() bool { return nw.core(2).ready() || nw.core(3).ready() }) {
 		t.Fatal("a majority that misses the leader elects nobody")
 	}
 	if took := nw.now - began; took < DefaultElectionTimeoutMin-75*time.Millisecond {
 		t.Fatalf("elected after %v, within the window that 3 promised", took)
 	}
-	nw.pass(DefaultElectionTimeoutMax)
+	nw.advance(DefaultElectionTimeoutMax)
 	if l.c.role == Leader {
 		t.Fatalf("a leader that nobody answers leads on: %+v", l.c.Status())
 	}
 	nw.heal()
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	nw.same()
 }
 
@@ -82,15 +82,15 @@ func TestScenarioPreVoteWithCheckQuorum(t *testing.T) {
 func TestScenarioLivenessAfterATemporaryLossOfQuorum(t *testing.T) {
 	t.Parallel()
 	for away := 100 * time.Millisecond; away < 3*time.Second; away += 170 * time.Millisecond {
-		nw, l := led(t, 2)
+		nw, l := newNetworkWithLeader(t, 2)
 		nw.isolate(2)
 		i := nw.propose(l, "known to 1 alone")
-		nw.pass(away)
+		nw.advance(away)
 		nw.heal()
-		if !nw.passUntil(4*DefaultElectionTimeoutMax, func() bool { return l.c.ready() && nw.core(2).log.commit >= i }) {
+		if !nw.advanceUntil(4*DefaultElectionTimeoutMax, func() bool { return l.c.ready() && nw.core(2).log.commit >= i }) {
 			t.Fatalf("after %v without a majority: %+v and %+v", away, l.c.Status(), nw.core(2).Status())
 		}
-		nw.pass(time.Second)
+		nw.advance(time.Second)
 		nw.same()
 	}
 }
@@ -100,7 +100,7 @@ func TestScenarioLivenessAfterATemporaryLossOfQuorum(t *testing.T) {
 // the stranded member win (the same schedule is in CockroachDB's suite).
 func TestScenarioStrandedPeer(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.crash(3)
 	i := nw.propose(l, "committed without 3")
 	nw.settle()
@@ -109,11 +109,11 @@ func TestScenarioStrandedPeer(t *testing.T) {
 	nw.start(stranded)
 	stranded.eager = true
 	term := stranded.hard.Term
-	if !nw.passUntil(3*time.Second, func() bool { n := nw.leader(); return n != nil && n.c.ready() && n.c.hard.Term > term }) {
+	if !nw.advanceUntil(3*time.Second, func() bool { n := nw.leader(); return n != nil && n.c.ready() && n.c.hard.Term > term }) {
 		t.Fatalf("nobody leads beyond term %d: %+v", term, stranded.c.Status())
 	}
 	n := nw.leader()
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if n.id == 3 || nw.leader() != n || n.c.hard.Term > term+2 || stranded.c.leader != n.id || stranded.c.log.commit < i {
 		t.Fatalf("leader %d of term %d, the stranded member: %+v", n.id, n.c.hard.Term, stranded.c.Status())
 	}
@@ -125,8 +125,8 @@ func TestScenarioStrandedPeer(t *testing.T) {
 // it that its term is over (etcd-io/etcd 5468).
 func TestScenarioStuckCandidate(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3, func(c *Config) { c.CheckQuorum = false })
-	nw.pass(100 * time.Millisecond)
+	nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.CheckQuorum = false })
+	nw.advance(100 * time.Millisecond)
 	nw.crash(2)
 	nw.crash(3)
 	stuck := nw.host(3)
@@ -134,11 +134,11 @@ func TestScenarioStuckCandidate(t *testing.T) {
 	stuck.cfg.Standby = true // it never stands again by itself
 	nw.start(stuck)
 	term := stuck.c.hard.Term
-	if !nw.passUntil(3*time.Second, func() bool { return l.c.ready() && l.c.hard.Term > term }) {
+	if !nw.advanceUntil(3*time.Second, func() bool { return l.c.ready() && l.c.hard.Term > term }) {
 		t.Fatalf("stuck at term %d: %+v and %+v", term, l.c.Status(), stuck.c.Status())
 	}
 	i := nw.propose(l, "x")
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if stuck.c.log.commit < i {
 		t.Fatalf("the freed member: %+v", stuck.c.Status())
 	}
@@ -149,13 +149,13 @@ func TestScenarioStuckCandidate(t *testing.T) {
 // as long as that lasts (etcd-io/etcd 9333).
 func TestScenarioDisruptiveFollower(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
-	nw.pass(100 * time.Millisecond)
+	nw, l := newNetworkWithLeader(t, 3)
+	nw.advance(100 * time.Millisecond)
 	term := l.c.hard.Term
 	nw.host(3).eager = true
 	nw.drop = func(m Message) bool { return m.From == 1 && m.To == 3 }
 	for range 50 {
-		nw.pass(100 * time.Millisecond)
+		nw.advance(100 * time.Millisecond)
 		if nw.leader() != l || l.c.hard.Term != term || nw.core(2).hard.Term != term || nw.core(3).hard.Term != term {
 			t.Fatalf("disturbed: %+v by %+v", l.c.Status(), nw.core(3).Status())
 		}
@@ -165,7 +165,7 @@ func TestScenarioDisruptiveFollower(t *testing.T) {
 	}
 	nw.heal()
 	i := nw.propose(l, "x")
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if nw.leader() != l || l.c.hard.Term != term || nw.core(3).log.commit < i {
 		t.Fatalf("disturbed by the return: %+v", l.c.Status())
 	}
@@ -182,14 +182,14 @@ func TestScenarioNodeWithSmallerTerm(t *testing.T) {
 	nw.host(2).hard.Term = 9
 	nw.start(nw.host(2))
 	h := nw.host(3)
-	if !nw.passUntil(3*time.Second, func() bool { return h.c.ready() && h.c.log.commit >= 4 }) {
+	if !nw.advanceUntil(3*time.Second, func() bool { return h.c.ready() && h.c.log.commit >= 4 }) {
 		t.Fatalf("the only member that can win: %+v, the other: %+v", h.c.Status(), nw.core(2).Status())
 	}
 	if h.c.hard.Term <= 9 {
 		t.Fatalf("it leads term %d", h.c.hard.Term)
 	}
 	nw.start(nw.host(1))
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	nw.same()
 }
 
@@ -203,8 +203,8 @@ func TestScenarioDisjointMajorities(t *testing.T) {
 	for _, guarded := range []bool{true, false} {
 		nw := newNetwork(t, 4)
 		one, two := nw.elect(1), nw.host(2)
-		nw.pass(time.Second)
-		five := nw.blank(5)
+		nw.advance(time.Second)
+		five := nw.startEmpty(5)
 		nw.isolate(1, 5)
 		nw.change(one, func(c *Configuration) { c.Members = append(c.Members, Member{ID: 5, Incarnation: five.inc}) })
 		nw.settle()
@@ -219,7 +219,7 @@ func TestScenarioDisjointMajorities(t *testing.T) {
 		}
 		two.eager = true
 		two.c.resetElectionTimer()
-		if !nw.passUntil(time.Second, func() bool { return two.c.role == Leader }) {
+		if !nw.advanceUntil(time.Second, func() bool { return two.c.role == Leader }) {
 			t.Fatal("2 is not elected")
 		}
 		nw.settle()
@@ -239,7 +239,7 @@ func TestScenarioDisjointMajorities(t *testing.T) {
 			return slices.Contains([]MemberID{2, 3}, m.From) || slices.Contains([]MemberID{2, 3}, m.To)
 		}
 		one.eager = true
-		nw.passUntil(3*time.Second, func() bool { return one.c.hard.Term > 2 && one.c.ready() })
+		nw.advanceUntil(3*time.Second, func() bool { return one.c.hard.Term > 2 && one.c.ready() })
 		split := two.c.log.commit >= fork && one.c.log.commit >= fork && one.at(fork).Term != two.at(fork).Term
 		if split == guarded {
 			t.Fatalf("with the guard %v: split %v; 1 has committed %d, 2 %d, from %d on they differ", guarded, split, one.c.log.commit, two.c.log.commit, fork)
@@ -249,10 +249,10 @@ func TestScenarioDisjointMajorities(t *testing.T) {
 		}
 		// With the guard only one of them can go on, and everybody follows it.
 		nw.heal()
-		if !nw.passUntil(3*time.Second, func() bool { l := nw.leader(); return l != nil && l.c.ready() }) {
+		if !nw.advanceUntil(3*time.Second, func() bool { l := nw.leader(); return l != nil && l.c.ready() }) {
 			t.Fatal("nobody leads")
 		}
-		nw.pass(time.Second)
+		nw.advance(time.Second)
 		for _, h := range nw.hosts[:4] {
 			if !slices.EqualFunc(h.log, nw.leader().log, sameEntry) {
 				t.Fatalf("log of %d: %v", h.id, terms(h.log))

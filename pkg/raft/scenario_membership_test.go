@@ -16,13 +16,13 @@ func drop(id MemberID) func(*Configuration) {
 // committed lets time pass until a leader has committed everything in its log.
 func (nw *network) committed(l *host) {
 	nw.t.Helper()
-	if !nw.passUntil(time.Second, func() bool { return l.c.role == Leader && l.c.log.commit == l.c.log.last }) {
+	if !nw.advanceUntil(time.Second, func() bool { return l.c.role == Leader && l.c.log.commit == l.c.log.last }) {
 		nw.t.Fatalf("leader %d does not commit: %+v", l.id, l.c.Status())
 	}
 }
 
-// blank starts a host that knows of nobody.
-func (nw *network) blank(id MemberID) *host {
+// startEmpty starts a host that knows of nobody.
+func (nw *network) startEmpty(id MemberID) *host {
 	h := &host{id: id, inc: Incarnation{byte(id)}, rnd: nw.hosts[0].rnd}
 	h.cfg = Config{ID: id, CheckQuorum: true, Incarnation: h.inc, Rand: h.draw}
 	nw.hosts = append(nw.hosts, h)
@@ -34,7 +34,7 @@ func (nw *network) blank(id MemberID) *host {
 func (nw *network) voter(l *host, id MemberID) *host {
 	nw.t.Helper()
 	h := nw.join(l, id)
-	if !nw.passUntil(2*time.Second, func() bool { return l.c.current().conf.isVoter(id) && !l.c.configs.pending(l.c.log.commit) }) {
+	if !nw.advanceUntil(2*time.Second, func() bool { return l.c.current().conf.isVoter(id) && !l.c.configs.pending(l.c.log.commit) }) {
 		nw.t.Fatalf("member %d is not promoted: %s", id, roles(l))
 	}
 	return h
@@ -45,7 +45,7 @@ func (nw *network) voter(l *host, id MemberID) *host {
 // two of three voters without a leader for good (etcd-io/etcd 10998, tikv/raft-rs 57).
 func TestScenarioLearnerMustVoteIfAsked(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 2)
+	nw, l := newNetworkWithLeader(t, 2)
 	h := nw.join(l, 3)
 	nw.drop = func(m Message) bool {
 		return m.To == 3 && slices.ContainsFunc(m.Entries, func(e Entry) bool {
@@ -53,14 +53,14 @@ func TestScenarioLearnerMustVoteIfAsked(t *testing.T) {
 			return e.Kind == EntryConfig && err == nil && conf.isVoter(3)
 		})
 	}
-	if !nw.passUntil(2*time.Second, func() bool {
+	if !nw.advanceUntil(2*time.Second, func() bool {
 		active := nw.core(2).configs.active(nw.core(2).log.commit)
 		return active.conf.isVoter(3) && h.c.role == Learner
 	}) {
 		t.Fatalf("the promotion is not committed without the learner: %+v", nw.core(2).Status())
 	}
 	nw.crash(1)
-	if !nw.passUntil(3*time.Second, func() bool { return nw.core(2).ready() || (nw.core(2).role == Leader && h.c.role == Learner) }) {
+	if !nw.advanceUntil(3*time.Second, func() bool { return nw.core(2).ready() || (nw.core(2).role == Leader && h.c.role == Learner) }) {
 		t.Fatalf("stuck: %+v and %+v", nw.core(2).Status(), h.c.Status())
 	}
 	if h.c.hard.Vote != 2 {
@@ -68,7 +68,7 @@ func TestScenarioLearnerMustVoteIfAsked(t *testing.T) {
 	}
 	nw.heal()
 	i := nw.propose(nw.host(2), "x")
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if h.c.role != Follower || h.c.log.commit < i {
 		t.Fatalf("the promoted member: %+v", h.c.Status())
 	}
@@ -79,7 +79,7 @@ func TestScenarioLearnerMustVoteIfAsked(t *testing.T) {
 // configuration that counts (dissertation, section 4.1; RedisLabs/raft 50).
 func TestScenarioCandidateThatAVoterDoesNotListYet(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.crash(3)
 	nw.voter(l, 4)
 	nw.change(l, drop(2))
@@ -87,20 +87,20 @@ func TestScenarioCandidateThatAVoterDoesNotListYet(t *testing.T) {
 	nw.crash(2)
 	nw.voter(l, 5)
 	must(t, l.c.TransferLeadership(4, nw.now))
-	nw.passUntil(time.Second, nw.core(4).ready)
+	nw.advanceUntil(time.Second, nw.core(4).ready)
 	nw.change(nw.host(4), drop(1))
 	nw.committed(nw.host(4))
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	nw.crash(1)
 	nw.crash(4)
 	nw.start(nw.host(3)) // it knows of 1, 2 and 3 alone
 	if conf, _ := nw.core(3).Config(); len(conf.Members) != 3 || nw.core(3).peer(5) != nil {
 		t.Fatalf("member 3 lists %d", len(conf.Members))
 	}
-	if !nw.passUntil(3*time.Second, nw.core(5).ready) {
+	if !nw.advanceUntil(3*time.Second, nw.core(5).ready) {
 		t.Fatalf("two of three voters are up, and nobody leads: %+v and %+v", nw.core(5).Status(), nw.core(3).Status())
 	}
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if nw.core(3).leader != 5 || nw.core(3).log.commit != nw.core(5).log.commit {
 		t.Fatalf("member 3: %+v", nw.core(3).Status())
 	}
@@ -112,7 +112,7 @@ func TestScenarioCandidateThatAVoterDoesNotListYet(t *testing.T) {
 func TestScenarioRemovedLeaderMustStandUntilItIsCommitted(t *testing.T) {
 	t.Parallel()
 	for _, vote := range []MemberID{1, 0} { // 0: it saw a newer term before it crashed
-		nw, l := led(t, 2)
+		nw, l := newNetworkWithLeader(t, 2)
 		nw.isolate(1)
 		nw.change(l, drop(1))
 		nw.settle()
@@ -122,10 +122,10 @@ func TestScenarioRemovedLeaderMustStandUntilItIsCommitted(t *testing.T) {
 		}
 		nw.start(l)
 		nw.heal()
-		if !nw.passUntil(3*time.Second, nw.core(2).ready) {
+		if !nw.advanceUntil(3*time.Second, nw.core(2).ready) {
 			t.Fatalf("nobody leads: %+v and %+v", l.c.Status(), nw.core(2).Status())
 		}
-		nw.pass(time.Second)
+		nw.advance(time.Second)
 		if conf, _ := nw.core(2).Config(); len(conf.Members) != 1 || l.c.role != Standby || !l.state.Removed {
 			t.Fatalf("configuration of %d members, the removed one: %+v", len(conf.Members), l.c.Status())
 		}
@@ -133,7 +133,7 @@ func TestScenarioRemovedLeaderMustStandUntilItIsCommitted(t *testing.T) {
 		nw.crash(2)
 		nw.crash(1)
 		nw.start(l)
-		nw.pass(5 * time.Second)
+		nw.advance(5 * time.Second)
 		if l.c.role != Standby || l.c.Stats.Elections > 0 || !l.state.Removed {
 			t.Fatalf("a removed member stood: %+v", l.c.Status())
 		}
@@ -144,28 +144,28 @@ func TestScenarioRemovedLeaderMustStandUntilItIsCommitted(t *testing.T) {
 // new member leads, and the old one neither counts nor stands.
 func TestScenarioReplaceLeader(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	n := nw.voter(l, 4)
 	i := nw.propose(l, "under the old leader")
 	must(t, l.c.TransferLeadership(4, nw.now))
-	if !nw.passUntil(time.Second, n.c.ready) {
+	if !nw.advanceUntil(time.Second, n.c.ready) {
 		t.Fatalf("not handed over: %+v", l.c.Status())
 	}
 	nw.change(n, drop(1))
 	nw.committed(n)
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if n.c.log.commit < i || roles(n) != "vvv" || n.c.peer(1) != nil || !l.state.Removed || l.c.role != Standby {
 		t.Fatalf("roles %s, the old leader: %+v", roles(n), l.c.Status())
 	}
 	nw.crash(2) // with 1 it would still be three of four
 	j := nw.propose(n, "x")
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if n.c.log.commit < j {
 		t.Fatal("two of three do not commit")
 	}
 	nw.crash(3)
 	j = nw.propose(n, "y")
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if n.c.log.commit >= j || n.c.role == Leader {
 		t.Fatalf("the old leader still counts: %+v", n.c.Status())
 	}
@@ -176,7 +176,7 @@ func TestScenarioReplaceLeader(t *testing.T) {
 // 7625). Here a configuration is in effect at append, so that under way means not committed.
 func TestScenarioConfigurationChangeDroppedIfOneIsUnapplied(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	nw.drop = func(m Message) bool { return m.Type == MsgAppend }
 	nw.change(l, func(c *Configuration) { c.Members = append(c.Members, Member{ID: 7, Learner: true}) })
 	nw.settle()
@@ -204,9 +204,9 @@ func TestScenarioConfigurationChangeDroppedIfOneIsUnapplied(t *testing.T) {
 // then lose to another. The change has to go on both that saw it, on the newcomer back to nothing at all.
 func TestScenarioTruncatedMembershipChangesRollBack(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 4)
+	nw, l := newNetworkWithLeader(t, 4)
 	nw.isolate(1, 5)
-	n := nw.blank(5)
+	n := nw.startEmpty(5)
 	nw.change(l, func(c *Configuration) {
 		c.Members = append(c.Members, Member{ID: 5, Incarnation: n.inc, Learner: true, Promote: true})
 	})
@@ -214,13 +214,13 @@ func TestScenarioTruncatedMembershipChangesRollBack(t *testing.T) {
 	if roles(l) != "vvvvw" || roles(n) != "vvvvw" || n.c.role != Learner || n.state.Removed {
 		t.Fatalf("before: %s and %s, removed: %v", roles(l), roles(n), n.state.Removed)
 	}
-	nw.passUntil(2*time.Second, func() bool { o := nw.leader(); return o != nil && o != l && o.c.ready() })
+	nw.advanceUntil(2*time.Second, func() bool { o := nw.leader(); return o != nil && o != l && o.c.ready() })
 	other := nw.leader()
 	if other == l {
 		t.Fatal("no other leader")
 	}
 	nw.heal()
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if roles(l) != "vvvv" || l.c.peer(5) != nil || other.c.peer(5) != nil {
 		t.Fatalf("after: %s, the newcomer %s", roles(l), roles(n))
 	}
@@ -239,7 +239,7 @@ func TestScenarioTruncatedMembershipChangesRollBack(t *testing.T) {
 	nw.change(other, func(c *Configuration) {
 		c.Members = append(c.Members, Member{ID: 5, Incarnation: n.inc, Learner: true, Promote: true})
 	})
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if roles(n) != "vvvvv" {
 		t.Fatalf("the newcomer in the end: %s", roles(n))
 	}
@@ -249,7 +249,7 @@ func TestScenarioTruncatedMembershipChangesRollBack(t *testing.T) {
 // away: what they hold commits nothing, proves no read, keeps no leader in office and gives no lease.
 func TestScenarioCatchUpDoesNotCountTowardQuorum(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 2)
+	nw, l := newNetworkWithLeader(t, 2)
 	for _, id := range []MemberID{3, 4, 5} {
 		nw.isolate(id)
 		nw.join(l, id)
@@ -258,11 +258,11 @@ func TestScenarioCatchUpDoesNotCountTowardQuorum(t *testing.T) {
 		nw.committed(l)
 	}
 	nw.heal()
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	nw.isolate(2)
 	i := nw.propose(l, "held by 1, 3, 4 and 5")
 	l.c.ReadIndex(9, nw.now)
-	nw.pass(DefaultElectionTimeoutMin)
+	nw.advance(DefaultElectionTimeoutMin)
 	for _, h := range nw.hosts[2:] {
 		if h.c.role != Learner || h.last() < i {
 			t.Fatalf("learner %d: %+v", h.id, h.c.Status())
@@ -271,12 +271,12 @@ func TestScenarioCatchUpDoesNotCountTowardQuorum(t *testing.T) {
 	if _, ok := l.c.Lease(nw.now); l.c.log.commit >= i || len(l.reads) > 0 || ok {
 		t.Fatalf("learners count: commit %d of %d, reads %+v, lease %v", l.c.log.commit, i, l.reads, ok)
 	}
-	nw.pass(DefaultElectionTimeoutMax)
+	nw.advance(DefaultElectionTimeoutMax)
 	if l.c.role == Leader {
 		t.Fatal("learners keep a leader in office")
 	}
 	nw.heal()
-	if !nw.passUntil(2*time.Second, func() bool { o := nw.leader(); return o != nil && o.c.log.commit >= i }) {
+	if !nw.advanceUntil(2*time.Second, func() bool { o := nw.leader(); return o != nil && o.c.log.commit >= i }) {
 		t.Fatal("nothing is committed with both voters")
 	}
 }
@@ -285,7 +285,7 @@ func TestScenarioCatchUpDoesNotCountTowardQuorum(t *testing.T) {
 // when the member was removed makes nobody stand (etcd-io/etcd 11326).
 func TestScenarioTransferToARemovedMember(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
+	nw, l := newNetworkWithLeader(t, 3)
 	term := l.c.hard.Term
 	late := Message{Type: MsgTimeoutNow, From: 1, To: 3, Term: term, Incarnation: l.inc}
 	nw.change(l, drop(3))
@@ -293,10 +293,10 @@ func TestScenarioTransferToARemovedMember(t *testing.T) {
 		t.Fatalf("to a member that is leaving: %v", err)
 	}
 	nw.settle()
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	gone := nw.core(3)
 	gone.Step(late, nw.now)
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if gone.role != Standby || gone.hard.Term != term || nw.leader() != l || l.c.hard.Term != term {
 		t.Fatalf("the removed member: %+v", gone.Status())
 	}
@@ -304,7 +304,7 @@ func TestScenarioTransferToARemovedMember(t *testing.T) {
 		t.Fatalf("to a member that is gone: %v", err)
 	}
 	must(t, l.c.TransferLeadership(0, nw.now))
-	nw.pass(100 * time.Millisecond)
+	nw.advance(100 * time.Millisecond)
 	if n := nw.leader(); n == nil || n.id != 2 {
 		t.Fatal("not handed over to the member that stays")
 	}
@@ -315,12 +315,12 @@ func TestScenarioTransferToARemovedMember(t *testing.T) {
 func TestScenarioTransferToARestartingMember(t *testing.T) {
 	t.Parallel()
 	for _, back := range []bool{true, false} {
-		nw, l := led(t, 3)
-		nw.pass(100 * time.Millisecond)
+		nw, l := newNetworkWithLeader(t, 3)
+		nw.advance(100 * time.Millisecond)
 		nw.crash(2)
 		nw.host(2).hard.Promise = 0 // nothing else makes it wait
 		must(t, l.c.TransferLeadership(2, nw.now))
-		nw.pass(100 * time.Millisecond)
+		nw.advance(100 * time.Millisecond)
 		if _, _, err := l.c.Propose([]Proposal{{Kind: EntryCommand}}, nw.now); err != ErrTransferring {
 			t.Fatalf("during the transfer: %v", err)
 		}
@@ -328,13 +328,13 @@ func TestScenarioTransferToARestartingMember(t *testing.T) {
 			nw.start(nw.host(2))
 			nw.host(2).patient = true
 			nw.core(2).resetElectionTimer()
-			nw.pass(DefaultElectionTimeoutMin)
+			nw.advance(DefaultElectionTimeoutMin)
 			if !nw.core(2).ready() || l.c.role != Follower {
 				t.Fatalf("back in time, it does not take over: %+v", nw.core(2).Status())
 			}
 			continue
 		}
-		nw.pass(DefaultElectionTimeoutMax)
+		nw.advance(DefaultElectionTimeoutMax)
 		i := nw.propose(l, "goes on")
 		nw.settle()
 		if nw.leader() != l || l.c.log.commit < i {

@@ -43,7 +43,7 @@ func TestScenarioProbeAndReplicate(t *testing.T) {
 		t.Fatalf("leader of term %d", l.c.hard.Term)
 	}
 	nw.propose(l, "x")
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	nw.same()
 	for _, p := range l.c.peers {
 		if p.pr.State != tracker.Replicate || p.pr.Match != l.c.log.last || probing[p.id] == 0 {
@@ -59,8 +59,8 @@ func TestScenarioProbeAndReplicate(t *testing.T) {
 // durable and no more, commits come as majorities of writes do, whosever they are, and nothing is applied before.
 func TestScenarioAsyncStorageWrites(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
-	nw.pass(100 * time.Millisecond)
+	nw, l := newNetworkWithLeader(t, 3)
+	nw.advance(100 * time.Millisecond)
 	first := l.c.log.last
 	for _, h := range nw.hosts {
 		h.manual = true
@@ -123,7 +123,7 @@ func TestScenarioHeartbeatResponseRecoversFromProbing(t *testing.T) {
 	}
 	last := l.c.log.last
 	nw.heal()
-	nw.pass(75 * time.Millisecond)
+	nw.advance(75 * time.Millisecond)
 	if p.pr.State != tracker.Replicate || p.pr.Match != last || l.c.log.last != last {
 		t.Fatalf("a heartbeat later: %+v", p.pr)
 	}
@@ -133,8 +133,8 @@ func TestScenarioHeartbeatResponseRecoversFromProbing(t *testing.T) {
 // next heartbeat brings it, and nothing is sent twice (etcd-io/raft 138).
 func TestScenarioLaggingCommit(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3)
-	nw.pass(100 * time.Millisecond)
+	nw, l := newNetworkWithLeader(t, 3)
+	nw.advance(100 * time.Millisecond)
 	before := nw.core(3).log.commit
 	acked := false
 	nw.drop = func(m Message) bool {
@@ -155,7 +155,7 @@ func TestScenarioLaggingCommit(t *testing.T) {
 			sent += len(m.Entries)
 		}
 	}
-	if !nw.passUntil(75*time.Millisecond, func() bool { return nw.core(3).log.commit == l.c.log.commit }) || sent > 0 {
+	if !nw.advanceUntil(75*time.Millisecond, func() bool { return nw.core(3).log.commit == l.c.log.commit }) || sent > 0 {
 		t.Fatalf("a heartbeat later: commit %d of %d, %d entries sent again", nw.core(3).log.commit, l.c.log.commit, sent)
 	}
 	if nw.host(3).lastApplied() != l.c.log.commit {
@@ -167,7 +167,7 @@ func TestScenarioLaggingCommit(t *testing.T) {
 // term changes, nothing is lost, and match and commit never go back.
 func TestScenarioReorderedMessages(t *testing.T) {
 	t.Parallel()
-	nw, l := led(t, 3, func(c *Config) { c.MaxMessageBytes = 300 })
+	nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.MaxMessageBytes = 300 })
 	term := l.c.hard.Term
 	match, commit := map[MemberID]uint64{}, map[MemberID]uint64{}
 	for i := range 400 {
@@ -196,7 +196,7 @@ func TestScenarioReorderedMessages(t *testing.T) {
 			match[p.id] = p.pr.Match
 		}
 	}
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if nw.leader() != l || l.c.hard.Term != term || l.c.log.commit != l.c.log.last || l.c.Stats.MatchLowered > 0 {
 		t.Fatalf("leader %+v, stats %+v", l.c.Status(), l.c.Stats)
 	}
@@ -209,7 +209,7 @@ func TestScenarioReopenSeesOnlyCommitted(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 2, Commit: 3}, 1, 1, 1, 2, 2)
 	y.out()
-	y.pass(time.Second)
+	y.advance(time.Second)
 	if len(y.applied) != 3 || y.c.log.last != 5 || y.c.log.commit != 3 {
 		t.Fatalf("%d applied of %d entries, committed are 3", len(y.applied), y.c.log.last)
 	}
@@ -226,8 +226,8 @@ func TestScenarioReopenSeesOnlyCommitted(t *testing.T) {
 func TestScenarioSlowFollowerAfterCompaction(t *testing.T) {
 	t.Parallel()
 	for _, beyond := range []bool{true, false} {
-		nw, l := led(t, 3, func(c *Config) { c.MaxInflightBytes, c.MaxMessageBytes = 400, 120 })
-		nw.pass(100 * time.Millisecond)
+		nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.MaxInflightBytes, c.MaxMessageBytes = 400, 120 })
+		nw.advance(100 * time.Millisecond)
 		lost := 0
 		nw.drop = func(m Message) bool {
 			if m.To == 3 && m.Type == MsgAppend {
@@ -253,7 +253,7 @@ func TestScenarioSlowFollowerAfterCompaction(t *testing.T) {
 			t.Fatalf("base %d, match %d, next %d", l.c.log.base, p.pr.Match, p.pr.Next)
 		}
 		nw.heal()
-		nw.pass(time.Second)
+		nw.advance(time.Second)
 		h := nw.host(3)
 		if p.pr.State != tracker.Replicate || p.pr.Match != l.c.log.last || h.base.Last != l.snap.Index || h.lastApplied() != l.lastApplied() {
 			t.Fatalf("its progress %+v, base %d, applied %d of %d", p.pr, h.base.Last, h.lastApplied(), l.lastApplied())
@@ -268,7 +268,7 @@ func TestScenarioSnapshotSucceedsViaAppendResponse(t *testing.T) {
 	nw, l := behind(t, 0)
 	nw.holdSnapshotDone = true
 	nw.drop = func(m Message) bool { return m.Type == MsgSnapshot }
-	nw.pass(200 * time.Millisecond)
+	nw.advance(200 * time.Millisecond)
 	p := l.c.peer(3)
 	ack := func(index uint64) {
 		l.c.Step(Message{Type: MsgAppendResp, From: 3, To: 1, Term: l.c.hard.Term, Session: p.pr.Session, Index: index,
@@ -312,7 +312,7 @@ func TestScenarioSnapshotThenLeadershipChange(t *testing.T) {
 		// Of the new leader 3 hears at first that it stands, and not that it won.
 		return m.Type == MsgSnapshot || (deaf && m.From == 2 && m.To == 3 && m.Type != MsgVote)
 	}
-	nw.pass(200 * time.Millisecond)
+	nw.advance(200 * time.Millisecond)
 	deaf = true
 	if len(air) != 1 || air[0].From != 1 {
 		t.Fatalf("under way: %+v", air)
@@ -330,11 +330,11 @@ func TestScenarioSnapshotThenLeadershipChange(t *testing.T) {
 		t.Fatalf("a snapshot of an older term is taken: %+v", h.c.Status())
 	}
 	deaf = false
-	nw.pass(100 * time.Millisecond)
+	nw.advance(100 * time.Millisecond)
 	nw.propose(n, "of the new leader")
 	nw.settle()
 	nw.snapshot(2, 0)
-	nw.pass(100 * time.Millisecond)
+	nw.advance(100 * time.Millisecond)
 	unexpected := l.c.Stats.Unexpected
 	l.c.SnapshotDone(3, air[0].Snapshot.Index, true, nw.now)
 	if l.c.Stats.Unexpected != unexpected+1 || l.c.role != Follower {
@@ -348,7 +348,7 @@ func TestScenarioSnapshotThenLeadershipChange(t *testing.T) {
 	nw.drop = nil
 	h.c.Step(air[i], nw.now)
 	n.c.SnapshotDone(3, p.pr.Pending, true, nw.now)
-	nw.pass(200 * time.Millisecond)
+	nw.advance(200 * time.Millisecond)
 	// Its log was cut again meanwhile, so that takes another one.
 	if p.pr.State != tracker.Replicate || h.lastApplied() != n.lastApplied() || h.base != n.snap.Mark() || n.snap.Index <= air[i].Snapshot.Index {
 		t.Fatalf("its progress %+v, applied %d of %d, base %+v", p.pr, h.lastApplied(), n.lastApplied(), h.base)

@@ -14,10 +14,10 @@ import (
 // SetSnapshot tells the core of a snapshot of this member's own that is durable. Peers that need entries which are
 // gone are given the latest one from now on.
 func (c *Core) SetSnapshot(meta SnapshotMeta, now time.Duration) {
-	c.advance(now)
-	defer c.settle()
+	c.beginInput(now)
+	defer c.finishInput()
 	if meta.Index > c.log.applying {
-		broken("a snapshot at index %d, but only %d was handed out to be applied", meta.Index, c.log.applying)
+		panicInvariant("a snapshot at index %d, but only %d was handed out to be applied", meta.Index, c.log.applying)
 	}
 	if c.snapshot == nil || meta.Index > c.snapshot.Index {
 		c.snapshot = &meta
@@ -27,13 +27,13 @@ func (c *Core) SetSnapshot(meta SnapshotMeta, now time.Duration) {
 // Compacted tells the core that the log begins behind an index now, because a snapshot has what was before. What
 // an install has overtaken meanwhile is no news.
 func (c *Core) Compacted(index uint64, now time.Duration) {
-	c.advance(now)
-	defer c.settle()
+	c.beginInput(now)
+	defer c.finishInput()
 	if index <= c.log.base {
 		return
 	}
 	if c.snapshot == nil || index > c.snapshot.Index || index >= c.log.last {
-		broken("the log of %d entries was cut up to %d", c.log.last, index)
+		panicInvariant("the log of %d entries was cut up to %d", c.log.last, index)
 	}
 	c.log.compact(index)
 }
@@ -41,8 +41,8 @@ func (c *Core) Compacted(index uint64, now time.Duration) {
 // SnapshotDone ends what an outgoing MsgSnapshot began: the snapshot with that index is with the peer and was
 // handed to its core (ok), or it could not be brought there. The caller says one or the other for each.
 func (c *Core) SnapshotDone(to MemberID, index uint64, ok bool, now time.Duration) {
-	c.advance(now)
-	defer c.settle()
+	c.beginInput(now)
+	defer c.finishInput()
 	p := c.peer(to)
 	if c.role != Leader || p == nil || p.pr.State != tracker.Snapshot || p.pr.Pending != index {
 		c.Stats.Unexpected++ // overtaken by an acknowledgement, or of an earlier term
@@ -56,7 +56,7 @@ func (c *Core) sendSnapshot(p *peer) {
 	if p.leaving || p.pr.State == tracker.Snapshot || (p.pr.State == tracker.Probe && p.pr.Waiting) {
 		return
 	}
-	p.nudge = false
+	p.sendEmptyAppend = false
 	meta := *c.snapshot
 	p.pr.ToSnapshot(meta.Index)
 	c.send = append(c.send, Message{Type: MsgSnapshot, From: c.id, To: p.id, Term: c.hard.Term, Session: p.pr.Session, Snapshot: &meta})
@@ -66,7 +66,7 @@ func (c *Core) sendSnapshot(p *peer) {
 // have as committed. Where the log has the snapshot's last entry, nothing of it has to go; otherwise all of it has
 // to (dissertation, section 5.1; rule 8).
 func onSnapshot(c *Core, p *peer, m *Message) {
-	if !c.followed(m.From) {
+	if !c.acceptLeader(m.From) {
 		return
 	}
 	s := m.Snapshot
@@ -87,8 +87,8 @@ func (c *Core) install(s *SnapshotMeta) {
 	meta := *s
 	c.snapshot, c.installing, c.restoring = &meta, &meta, &meta
 	c.log.restart(&meta)
-	c.writes.cut(0) // what is under way vouches for nothing of the new log
-	c.writes.handed = meta.Index
+	c.writes.truncate(0) // what is under way vouches for nothing of the new log
+	c.writes.submitted = meta.Index
 	c.applies.fetched, c.applies.fetching, c.applies.waitingBytes = nil, false, 0
 	c.clock.appended(meta.Time, c.now)
 	c.configs.replace(meta.ConfigIndex, meta.Config.Clone())

@@ -44,7 +44,7 @@ func TestSnapshotBringsBackWhoWasAway(t *testing.T) {
 		}
 	}
 	nw.heal()
-	nw.pass(2 * time.Second)
+	nw.advance(2 * time.Second)
 	h := nw.host(3)
 	if h.lastApplied() != l.lastApplied() || h.base.Last != l.snap.Index || snapshots != 1 || early > 0 {
 		t.Fatalf("applied %d of %d, base %d, %d snapshots, %d appends before it", h.lastApplied(), l.lastApplied(), h.base.Last, snapshots, early)
@@ -58,11 +58,11 @@ func TestSnapshotBringsBackWhoWasAway(t *testing.T) {
 	// It goes on from disk as it went on without a restart, and can lead.
 	nw.crash(3)
 	nw.start(h)
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	must(t, l.c.TransferLeadership(3, nw.now))
-	nw.pass(100 * time.Millisecond)
+	nw.advance(100 * time.Millisecond)
 	nw.propose(h, "y")
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if nw.core(1).log.commit != h.c.log.commit || nw.leader() != h {
 		t.Fatalf("after its election: %+v", h.c.Status())
 	}
@@ -83,7 +83,7 @@ func TestSnapshotIsLost(t *testing.T) {
 		last = nw.now
 		return tries <= 3
 	}
-	nw.pass(2 * time.Second)
+	nw.advance(2 * time.Second)
 	if tries != 4 || nw.host(3).lastApplied() != l.lastApplied() {
 		t.Fatalf("%d tries, applied %d of %d", tries, nw.host(3).lastApplied(), l.lastApplied())
 	}
@@ -95,7 +95,7 @@ func TestSnapshotSilence(t *testing.T) {
 	nw, l := behind(t, 0)
 	nw.holdSnapshotDone = true
 	nw.drop = func(m Message) bool { return m.Type == MsgSnapshot }
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if p := l.c.peer(3); p.pr.State != tracker.Snapshot || p.pr.Pending != l.snap.Index {
 		t.Fatalf("progress %+v", p.pr)
 	}
@@ -109,7 +109,7 @@ func TestSnapshotSilence(t *testing.T) {
 		}
 	}
 	nw.propose(l, "y")
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if heartbeats == 0 || nw.core(3).leader != 1 {
 		t.Fatal("no heartbeats while a snapshot is on its way")
 	}
@@ -124,7 +124,7 @@ func TestSnapshotSilence(t *testing.T) {
 	nw.drop, nw.seen = nil, nil
 	l.c.SnapshotDone(3, l.snap.Index, false, nw.now)
 	nw.holdSnapshotDone = false
-	nw.pass(time.Second)
+	nw.advance(time.Second)
 	if nw.host(3).lastApplied() != l.lastApplied() {
 		t.Fatal("not tried again")
 	}
@@ -137,19 +137,19 @@ func TestSnapshotIsAcknowledgedDurable(t *testing.T) {
 	y := one(t, 3, HardState{Term: 2}, 1, 1, 2)
 	meta := SnapshotMeta{Index: 9, Term: 2, Time: 90, ConfigIndex: 4, Config: Configuration{ClusterID: ClusterID{1}, Members: members(3)}}
 	y.step(Message{Type: MsgSnapshot, From: 2, Term: 3, Session: 7, Snapshot: &meta})
-	if len(y.batches) != 1 || y.batches[0].Snapshot == nil || y.batches[0].TruncateAfter != 9 || len(y.take(MsgAppendResp)) != 0 {
+	if len(y.batches) != 1 || y.batches[0].Snapshot == nil || y.batches[0].TruncateAfter != 9 || len(y.drainSent(MsgAppendResp)) != 0 {
 		t.Fatalf("batches %+v, sent %+v", y.batches, y.sent)
 	}
 	y.c.ApplyDone(9)
-	y.pass(y.c.election.at - y.now) // the disk is not late yet
-	if y.c.role != Follower || len(y.take(MsgPreVote)) > 0 {
+	y.advance(y.c.election.at - y.now) // the disk is not late yet
+	if y.c.role != Follower || len(y.drainSent(MsgPreVote)) > 0 {
 		t.Fatalf("%v with a snapshot pending", y.c.role)
 	}
-	acks := y.answer(MsgAppendResp)
+	acks := y.respond(MsgAppendResp)
 	if len(acks) != 1 || acks[0].Index != 9 || acks[0].Reject || acks[0].Session != 7 {
 		t.Fatalf("answers %+v", acks)
 	}
-	y.pass(time.Hour)
+	y.advance(time.Hour)
 	if y.c.role != PreCandidate {
 		t.Fatalf("%v with the snapshot in place", y.c.role)
 	}
@@ -166,12 +166,12 @@ func TestSnapshotIsRestoredFirst(t *testing.T) {
 		t.Fatalf("output %+v", o)
 	}
 	y.c.AppendDone(o.Append.Seq, o.Append.LastTerm, o.Append.Last, y.now)
-	y.pass(time.Hour)
+	y.advance(time.Hour)
 	if y.c.role != Follower {
 		t.Fatalf("%v before the snapshot is restored", y.c.role)
 	}
 	y.c.ApplyDone(9)
-	y.pass(time.Hour)
+	y.advance(time.Hour)
 	if y.c.role != PreCandidate {
 		t.Fatalf("%v after it", y.c.role)
 	}
@@ -222,10 +222,10 @@ func TestSnapshotOfWhatIsThere(t *testing.T) {
 	if l := &y.c.log; l.base != 0 || l.last != 4 || l.commit != 3 || len(y.applied) != 3 {
 		t.Fatalf("log %+v, %d applied", l, len(y.applied))
 	}
-	y.take(MsgAppendResp)
+	y.drainSent(MsgAppendResp)
 	// One that holds less than what is committed changes nothing and says what is.
 	y.step(Message{Type: MsgSnapshot, From: 2, Term: 2, Snapshot: &SnapshotMeta{Index: 2, Term: 1, Config: conf}})
-	if acks := y.answer(MsgAppendResp); len(acks) != 1 || acks[0].Index != 3 || y.c.log.last != 4 {
+	if acks := y.respond(MsgAppendResp); len(acks) != 1 || acks[0].Index != 3 || y.c.log.last != 4 {
 		t.Fatalf("answers %+v, last %d", acks, y.c.log.last)
 	}
 }
@@ -256,7 +256,7 @@ func TestBadSnapshotMessages(t *testing.T) {
 	}
 	// An older term is told of the newer one.
 	y.step(Message{Type: MsgSnapshot, From: 2, Term: 1, Snapshot: &SnapshotMeta{Index: 9, Term: 1, Config: good.Config}})
-	if refusals := y.take(MsgAppendResp); len(refusals) != 1 || !refusals[0].Reject || refusals[0].Term != 2 {
+	if refusals := y.drainSent(MsgAppendResp); len(refusals) != 1 || !refusals[0].Reject || refusals[0].Term != 2 {
 		t.Errorf("an older term is answered with %+v", refusals)
 	}
 }
@@ -266,10 +266,10 @@ func TestAppendBelowTheBase(t *testing.T) {
 	t.Parallel()
 	nw, l := behind(t, 0)
 	base := l.c.log.base
-	y := &tray{t: t, c: l.c, now: nw.now}
+	y := &coreHarness{t: t, c: l.c, now: nw.now}
 	l.c.StepDown(nw.now)
 	y.out()
-	y.answer(0)
+	y.respond(0)
 	all := append(entries(1, make([]uint64, base)...), l.log...)
 	for i := range all {
 		if all[i].Term == 0 {
@@ -278,12 +278,12 @@ func TestAppendBelowTheBase(t *testing.T) {
 	}
 	last := l.c.log.last
 	y.step(Message{Type: MsgAppend, From: 2, Term: l.c.hard.Term, Index: base - 5, LogTerm: 1, Entries: all[base-5 : base-2], Incarnation: nw.host(2).inc})
-	if acks := y.answer(MsgAppendResp); len(acks) != 1 || acks[0].Reject || acks[0].Index != base || l.c.log.last != last {
+	if acks := y.respond(MsgAppendResp); len(acks) != 1 || acks[0].Reject || acks[0].Index != base || l.c.log.last != last {
 		t.Fatalf("wholly below: %+v", acks)
 	}
 	more := append(slices.Clone(all[base-3:]), Entry{Index: last + 1, Term: l.c.hard.Term})
 	y.step(Message{Type: MsgAppend, From: 2, Term: l.c.hard.Term, Index: base - 3, LogTerm: 1, Entries: more, Incarnation: nw.host(2).inc})
-	if acks := y.answer(MsgAppendResp); len(acks) != 1 || acks[0].Reject || acks[0].Index != last+1 || l.c.log.last != last+1 {
+	if acks := y.respond(MsgAppendResp); len(acks) != 1 || acks[0].Reject || acks[0].Index != last+1 || l.c.log.last != last+1 {
 		t.Fatalf("across: %+v, last %d of %d", acks, l.c.log.last, last)
 	}
 }
@@ -305,7 +305,7 @@ func TestCompactionAgainstList(t *testing.T) {
 			},
 			"cut": func(t *rapid.T) {
 				after := rapid.Uint64Range(l.commit, l.last).Draw(t, "after")
-				l.cut(after)
+				l.truncate(after)
 				terms = terms[:after+1]
 				term++
 			},
@@ -317,7 +317,7 @@ func TestCompactionAgainstList(t *testing.T) {
 				l.compact(rapid.Uint64Range(0, l.commit).Draw(t, "to"))
 			},
 			"trim": func(t *rapid.T) {
-				l.durable, l.handed = l.last, l.last
+				l.durable, l.submitted = l.last, l.last
 				l.trim(rapid.IntRange(0, 500).Draw(t, "bytes"))
 			},
 			"restart": func(t *rapid.T) {
@@ -411,9 +411,9 @@ func TestRestoredSnapshots(t *testing.T) {
 func TestTimeGoesOnBehindASnapshot(t *testing.T) {
 	t.Parallel()
 	snap := &SnapshotMeta{Index: 6, Term: 3, Time: 1_000_000, Config: Configuration{Members: members(1)}}
-	y := newTray(t, Config{}, Restored{HardState: HardState{Term: 3, Commit: 6}, Snapshot: snap, Base: snap.Mark(), First: 7, Last: 6, LastTerm: 3})
+	y := newCoreHarness(t, Config{}, Restored{HardState: HardState{Term: 3, Commit: 6}, Snapshot: snap, Base: snap.Mark(), First: 7, Last: 6, LastTerm: 3})
 	c := y.c
-	y.pass(0)
+	y.advance(0)
 	y.writeAll()
 	if c.role != Leader {
 		t.Fatalf("a lone member is %v", c.role)
@@ -433,7 +433,7 @@ func TestASnapshotBringsItsTime(t *testing.T) {
 	nw, l := behind(t, 0)
 	nw.snapshot(1, 0)
 	nw.heal()
-	nw.pass(2 * time.Second)
+	nw.advance(2 * time.Second)
 	h := nw.host(3)
 	last := l.c.log.lastEntry()
 	if h.base.Last != last.Index || h.c.log.last != last.Index {

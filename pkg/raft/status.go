@@ -101,8 +101,8 @@ func (c *Core) Status() Status {
 		s.Peers = append(s.Peers, PeerStatus{
 			ID: p.id, Match: p.pr.Match, Next: p.pr.Next, State: p.pr.State.String(),
 			InflightBytes: p.pr.Inflight.Bytes(), LastContact: p.pr.Contact, Unheard: p.pr.Unheard,
-			Counted: p.voter && (!p.recorded.IsZero() || p.heard.IsZero()),
-			Leaving: p.leaving, WarmupRound: p.warm.round, SnapshotIndex: p.pr.Pending,
+			Counted: p.voter && (!p.recorded.IsZero() || p.seenIncarnation.IsZero()),
+			Leaving: p.leaving, WarmupRound: p.catchup.round, SnapshotIndex: p.pr.Pending,
 		})
 	}
 	return s

@@ -12,11 +12,11 @@ const numRoles = int(Learner) + 1
 // handlers says what each role does with each type of message. An empty cell has no meaning: the message
 // is late, and it is counted as unexpected.
 var handlers = [numRoles][numMessageTypes]handler{
-	Follower:     resting(onTimeoutNow),
-	Standby:      resting(nil),
-	Learner:      resting(nil),
-	PreCandidate: campaigning(MsgPreVoteResp, onPreVoteResp),
-	Candidate:    campaigning(MsgVoteResp, onVoteResp),
+	Follower:     passiveHandlers(onTimeoutNow),
+	Standby:      passiveHandlers(nil),
+	Learner:      passiveHandlers(nil),
+	PreCandidate: campaignHandlers(MsgPreVoteResp, onPreVoteResp),
+	Candidate:    campaignHandlers(MsgVoteResp, onVoteResp),
 	Leader: {
 		MsgPreVote:       onPreVote,
 		MsgVote:          onVote,
@@ -27,14 +27,14 @@ var handlers = [numRoles][numMessageTypes]handler{
 	},
 }
 
-func resting(timeoutNow handler) [numMessageTypes]handler {
+func passiveHandlers(timeoutNow handler) [numMessageTypes]handler {
 	return [numMessageTypes]handler{
 		MsgPreVote:       onPreVote,
 		MsgVote:          onVote,
 		MsgAppend:        onAppend,
 		MsgHeartbeat:     onHeartbeat,
 		MsgTimeoutNow:    timeoutNow,
-		MsgReadIndex:     refuseReadIndex,
+		MsgReadIndex:     rejectReadIndex,
 		MsgReadIndexResp: onReadIndexResp,
 		MsgHello:         onHello,
 		MsgHelloResp:     onHelloResp,
@@ -42,9 +42,9 @@ func resting(timeoutNow handler) [numMessageTypes]handler {
 	}
 }
 
-// campaigning roles give way to a leader of their own term.
-func campaigning(answer MessageType, h handler) [numMessageTypes]handler {
-	t := resting(nil)
+// campaignHandlers roles give way to a leader of their own term.
+func campaignHandlers(answer MessageType, h handler) [numMessageTypes]handler {
+	t := passiveHandlers(nil)
 	t[answer] = h
 	t[MsgReadIndexResp] = nil
 	return t
@@ -52,7 +52,7 @@ func campaigning(answer MessageType, h handler) [numMessageTypes]handler {
 
 // Step takes one message. It never fails: a bad message is dropped and counted in Stats.
 func (c *Core) Step(m Message, now time.Duration) {
-	c.advance(now)
+	c.beginInput(now)
 	if p, ok := c.admit(&m); ok {
 		if h := handlers[c.role][m.Type]; h != nil {
 			h(c, p, &m)
@@ -60,7 +60,7 @@ func (c *Core) Step(m Message, now time.Duration) {
 			c.Stats.Unexpected++
 		}
 	}
-	c.settle()
+	c.finishInput()
 }
 
 // admit decides whether a message reaches its handler, answers those that a refusal must not leave
@@ -77,7 +77,7 @@ func (c *Core) admit(m *Message) (*peer, bool) {
 	}
 	switch {
 	case p != nil:
-	case m.Term < c.hard.Term && asks(m.Type):
+	case m.Term < c.hard.Term && isRequest(m.Type):
 		// A node that was removed, or that we do not know yet: it learns of the newer term below.
 	case m.Type == MsgAppend || m.Type == MsgHeartbeat || m.Type == MsgSnapshot || m.Type == MsgPreVote || m.Type == MsgVote:
 		// An elected leader, or a candidate, that our configuration does not list yet, or lists with the directory that
@@ -104,8 +104,8 @@ func (c *Core) admit(m *Message) (*peer, bool) {
 	return p, true
 }
 
-// asks reports whether a message of a lower term is answered.
-func asks(t MessageType) bool {
+// isRequest reports whether a message of a lower term is answered.
+func isRequest(t MessageType) bool {
 	switch t {
 	case MsgPreVote, MsgVote, MsgAppend, MsgHeartbeat, MsgReadIndex, MsgSnapshot:
 		return true
@@ -125,7 +125,7 @@ func (c *Core) admitNewer(m *Message) bool {
 		return false
 	case MsgVote:
 		if c.sticky(m) {
-			c.refuse(m, MsgVoteResp)
+			c.rejectRequest(m, MsgVoteResp)
 			c.Stats.StickyRefusals++
 			return false
 		}
@@ -148,15 +148,15 @@ func (c *Core) admitNewer(m *Message) bool {
 func (c *Core) admitOlder(m *Message) bool {
 	switch m.Type {
 	case MsgPreVote:
-		c.refuse(m, MsgPreVoteResp)
+		c.rejectRequest(m, MsgPreVoteResp)
 	case MsgVote:
-		c.refuse(m, MsgVoteResp)
+		c.rejectRequest(m, MsgVoteResp)
 	case MsgAppend, MsgSnapshot:
-		c.refuse(m, MsgAppendResp)
+		c.rejectRequest(m, MsgAppendResp)
 	case MsgHeartbeat:
-		c.refuse(m, MsgHeartbeatResp)
+		c.rejectRequest(m, MsgHeartbeatResp)
 	case MsgReadIndex:
-		c.refuse(m, MsgReadIndexResp)
+		c.rejectRequest(m, MsgReadIndexResp)
 	case MsgPreVoteResp:
 		return m.Reject // refusals carry the refuser's term
 	default:
@@ -165,8 +165,8 @@ func (c *Core) admitOlder(m *Message) bool {
 	return false
 }
 
-// refuse answers with this member's own term. It claims nothing that has to be durable.
-func (c *Core) refuse(m *Message, t MessageType) {
+// rejectRequest answers with this member's own term. It claims nothing that has to be durable.
+func (c *Core) rejectRequest(m *Message, t MessageType) {
 	c.send = append(c.send, Message{Type: t, From: c.id, To: m.From, Term: c.hard.Term, Reject: true, Round: m.Round, Session: m.Session})
 }
 
@@ -220,16 +220,16 @@ func (c *Core) sameIncarnation(p *peer, in Incarnation) bool {
 	if f := p.member.Former; !f.IsZero() && in == f {
 		return false
 	}
-	if in.IsZero() || in == p.heard {
+	if in.IsZero() || in == p.seenIncarnation {
 		return true
 	}
-	if !p.heard.IsZero() {
-		p.vote, p.isBlank, p.hasLog = unanswered, false, false
+	if !p.seenIncarnation.IsZero() {
+		p.vote, p.isBlank, p.hasLog = votePending, false, false
 		if c.role == Leader {
 			p.pr.Reset(c.log.last, c.newSession(), c.now)
 		}
 	}
-	p.heard = in
+	p.seenIncarnation = in
 	if c.role == Leader {
 		c.lead.unrecorded = true
 	}

@@ -5,12 +5,12 @@ package raft
 func onPreVote(c *Core, p *peer, m *Message) {
 	if c.sticky(m) {
 		c.Stats.StickyRefusals++
-		c.refuse(m, MsgPreVoteResp)
+		c.rejectRequest(m, MsgPreVoteResp)
 		return
 	}
 	free := m.Term > c.hard.Term || c.hard.Vote == m.From || (c.hard.Vote == 0 && c.leader == 0)
 	if !free || !c.wouldVote(m) {
-		c.refuse(m, MsgPreVoteResp)
+		c.rejectRequest(m, MsgPreVoteResp)
 		return
 	}
 	c.send = append(c.send, Message{Type: MsgPreVoteResp, From: c.id, To: m.From, Term: m.Term})
@@ -23,7 +23,7 @@ func onVote(c *Core, p *peer, m *Message) {
 	// The promise to a leader outlives its term: this term may have been adopted without a vote.
 	free := c.hard.Vote == 0 && c.leader == 0 && (m.Transfer || !c.bound())
 	if !c.wouldVote(m) || (!repeated && !free) {
-		c.refuse(m, MsgVoteResp)
+		c.rejectRequest(m, MsgVoteResp)
 		return
 	}
 	if !repeated {

@@ -18,8 +18,8 @@ type Refusal struct {
 // Error returns the kind and the text.
 func (r *Refusal) Error() string { return fmt.Sprintf("peer refused (%s): %s", r.Kind, r.Text) }
 
-// refuse makes a Refusal.
-func refuse(kind Rejection, format string, args ...any) *Refusal {
+// reject makes a Refusal.
+func reject(kind Rejection, format string, args ...any) *Refusal {
 	return &Refusal{Kind: kind, Text: fmt.Sprintf(format, args...)}
 }
 
@@ -35,10 +35,10 @@ func Admit(ours, theirs Identity, expected raft.MemberID, peers []Peer) *Refusal
 		return r
 	}
 	if expected != ours.Member {
-		return elsewhere(ours, theirs, expected, peers)
+		return rejectWrongMember(ours, theirs, expected, peers)
 	}
 	if theirs.Member == 0 || theirs.Member == ours.Member {
-		return refuse(RejectMember, "caller claims to be member %s, which cannot call member %s",
+		return reject(RejectMember, "caller claims to be member %s, which cannot call member %s",
 			theirs.Member, ours.Member)
 	}
 	if IsAhead(ours, theirs) {
@@ -52,12 +52,12 @@ func Admit(ours, theirs Identity, expected raft.MemberID, peers []Peer) *Refusal
 	if len(peers) == 0 && ours.Cluster.IsZero() {
 		return nil
 	}
-	return refuse(RejectMember, "member %s is not in the configuration of member %s: it was removed, or never added; to bring it "+
+	return reject(RejectMember, "member %s is not in the configuration of member %s: it was removed, or never added; to bring it "+
 		"in, start it with an empty data directory and --join", label(theirs), label(ours))
 }
 
-// elsewhere refuses who looks for another member. One that moved tells the cluster of that; where there is none yet, settings alone say where it is.
-func elsewhere(ours, theirs Identity, expected raft.MemberID, peers []Peer) *Refusal {
+// rejectWrongMember refuses who looks for another member. One that moved tells the cluster of that; where there is none yet, settings alone say where it is.
+func rejectWrongMember(ours, theirs Identity, expected raft.MemberID, peers []Peer) *Refusal {
 	sought := Peer{ID: expected}
 	if i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == expected }); i >= 0 {
 		sought = peers[i]
@@ -66,7 +66,7 @@ func elsewhere(ours, theirs Identity, expected raft.MemberID, peers []Peer) *Ref
 	if ours.Cluster.IsZero() {
 		how = "give all members the address in --peers at which it is"
 	}
-	return refuse(RejectMember, "%s looks for %s at this address, where %s is: %s", theirs.Label(), sought.Label(), ours.Label(), how)
+	return reject(RejectMember, "%s looks for %s at this address, where %s is: %s", theirs.Label(), sought.Label(), ours.Label(), how)
 }
 
 // IsAhead reports whether a node of the same cluster knows a newer configuration than we do, so that our list says
@@ -86,7 +86,7 @@ func Confirm(ours, theirs Identity, peer Peer) *Refusal {
 		return r
 	}
 	if theirs.Member != peer.ID {
-		return refuse(RejectMember, "address %s belongs to member %s, not to member %s",
+		return reject(RejectMember, "address %s belongs to member %s, not to member %s",
 			peer.Address, label(theirs), peer.ID)
 	}
 	if IsAhead(ours, theirs) {
@@ -104,10 +104,10 @@ func sameCluster(ours, theirs Identity) *Refusal {
 	bothKnow := !ours.Cluster.IsZero() && !theirs.Cluster.IsZero()
 	switch {
 	case bothKnow && ours.Cluster != theirs.Cluster:
-		return refuse(RejectCluster, "member %s is of cluster %s, member %s of cluster %s",
+		return reject(RejectCluster, "member %s is of cluster %s, member %s of cluster %s",
 			label(ours), ours.Cluster, label(theirs), theirs.Cluster)
 	case differ(ours.NameHash, theirs.NameHash):
-		return refuse(RejectCluster, "member %s and member %s were started with different cluster names (--cluster)", label(ours), label(theirs))
+		return reject(RejectCluster, "member %s and member %s were started with different cluster names (--cluster)", label(ours), label(theirs))
 	case differ(ours.ClusterHash, theirs.ClusterHash) && !ours.Cluster.IsZero() && !bothKnow:
 		return hasBegun(ours, theirs)
 	case differ(ours.ClusterHash, theirs.ClusterHash) && !theirs.Cluster.IsZero() && !bothKnow:
@@ -117,7 +117,7 @@ func sameCluster(ours, theirs Identity) *Refusal {
 		if ours.NameHash != theirs.NameHash { // one side does not tell its name
 			what = "cluster names or " + what
 		}
-		return refuse(RejectCluster, "member %s and member %s were started with different %s", label(ours), label(theirs), what)
+		return reject(RejectCluster, "member %s and member %s were started with different %s", label(ours), label(theirs), what)
 	}
 	return sameTransport(ours, theirs)
 }
@@ -128,7 +128,7 @@ const begun = " runs in a cluster already, which began with other --peers than "
 // hasBegun refuses to begin a cluster of two lists where one of them has led to one. [Whoever wants to add a member by naming it in
 // --peers was told to give the longer list to those that run, and to start them again, which adds nobody.]
 func hasBegun(member, other Identity) *Refusal {
-	return refuse(RejectCluster, "%s%s%s has: start that one with --join in their place, if it is to be a member there", member.Label(), begun, other.Label())
+	return reject(RejectCluster, "%s%s%s has: start that one with --join in their place, if it is to be a member there", member.Label(), begun, other.Label())
 }
 
 // HasBegun reports whether a node was refused because the others are a cluster already.
@@ -141,7 +141,7 @@ func sameTransport(ours, theirs Identity) *Refusal {
 	if ours.Transport == "" || theirs.Transport == "" || ours.Transport == theirs.Transport {
 		return nil
 	}
-	return refuse(RejectTransport, "member %s has transport %s, member %s has %s: start all members with the same --peer-transport",
+	return reject(RejectTransport, "member %s has transport %s, member %s has %s: start all members with the same --peer-transport",
 		label(ours), ours.Transport, label(theirs), theirs.Transport)
 }
 
@@ -161,16 +161,16 @@ func SameDirectory(theirs Identity, peer Peer) *Refusal {
 	former := !theirs.Incarnation.IsZero() && theirs.Incarnation == peer.Former
 	switch {
 	case peer.Answers != "" && former:
-		return refuse(RejectIncarnation, "%s was replaced by another machine, which answers at %s: give this one a name of its own, and an empty "+
+		return reject(RejectIncarnation, "%s was replaced by another machine, which answers at %s: give this one a name of its own, and an empty "+
 			"data directory%s", theirs.Label(), peer.Answers, foundAt(theirs, peer))
 	case peer.Answers != "":
-		return refuse(RejectIncarnation, "%s is another machine, which answers at %s: give this one a name of its own%s",
+		return reject(RejectIncarnation, "%s is another machine, which answers at %s: give this one a name of its own%s",
 			theirs.Label(), peer.Answers, foundAt(theirs, peer))
 	case former:
-		return refuse(RejectIncarnation, "member %s was replaced, and incarnation %s is the data directory that it had before: "+
+		return reject(RejectIncarnation, "member %s was replaced, and incarnation %s is the data directory that it had before: "+
 			"start it with an empty data directory and --join", label(theirs), theirs.Incarnation)
 	}
-	return refuse(RejectIncarnation, "member %s has incarnation %s, but the configuration records %s, which does not answer: if "+
+	return reject(RejectIncarnation, "member %s has incarnation %s, but the configuration records %s, which does not answer: if "+
 		"that one is on a disk that is not mounted, or under another --data-dir, start it with that; if its data directory was lost, "+
 		"run `coordd member replace %s` to accept this one", label(theirs), theirs.Incarnation, peer.Incarnation, theirs.Label())
 }

@@ -13,11 +13,11 @@ const (
 )
 
 const (
-	// journalOverheadBytes is what a request costs in a journal beyond its answer.
-	journalOverheadBytes = 160
-	// maxJournalWaiters bounds how many repeats wait for one run; beyond it the first one to come is forgotten, whose
+	// dedupOverheadBytes is what a request costs in a journal beyond its answer.
+	dedupOverheadBytes = 160
+	// maxDedupWaiters bounds how many repeats wait for one run; beyond it the first one to come is forgotten, whose
 	// connection is the least likely to live.
-	maxJournalWaiters = 8
+	maxDedupWaiters = 8
 )
 
 // RequestKey tells requests of different senders apart. Another data directory under the same member ID is another
@@ -58,24 +58,24 @@ const (
 type Journal struct {
 	maxBytes int
 	expiry   time.Duration
-	entries  map[RequestKey]*journalEntry
-	// answered are those that have an answer, oldest first, behind the first head ones.
-	answered []*journalEntry
-	head     int
-	bytes    int // of the answered ones
+	entries  map[RequestKey]*dedupEntry
+	// completed are those that have an answer, oldest first, behind the first head ones.
+	completed []*dedupEntry
+	head      int
+	bytes     int // of the answered ones
 }
 
-// journalEntry is one request.
-type journalEntry struct {
-	key     RequestKey
-	done    bool
-	at      time.Duration // when it was answered
-	answer  Answer
-	waiters []func(Answer)
+// dedupEntry is one request.
+type dedupEntry struct {
+	key      RequestKey
+	done     bool
+	at       time.Duration // when it was answered
+	response Answer
+	waiters  []func(Answer)
 }
 
 // size is what an answered request counts for.
-func (e *journalEntry) size() int { return journalOverheadBytes + len(e.answer.Body) }
+func (e *dedupEntry) size() int { return dedupOverheadBytes + len(e.response.Body) }
 
 // NewJournal makes an empty journal. Values of 0 stand for the defaults.
 func NewJournal(maxBytes int, expiry time.Duration) *Journal {
@@ -85,7 +85,7 @@ func NewJournal(maxBytes int, expiry time.Duration) *Journal {
 	if expiry == 0 {
 		expiry = DefaultJournalExpiry
 	}
-	return &Journal{maxBytes: maxBytes, expiry: expiry, entries: map[RequestKey]*journalEntry{}}
+	return &Journal{maxBytes: maxBytes, expiry: expiry, entries: map[RequestKey]*dedupEntry{}}
 }
 
 // Begin enters a request. The waiter is kept, unless the verdict is Known, until Finish or Abandon returns it.
@@ -94,12 +94,12 @@ func (j *Journal) Begin(key RequestKey, now time.Duration, waiter func(Answer)) 
 	e := j.entries[key]
 	switch {
 	case e == nil:
-		j.entries[key] = &journalEntry{key: key, waiters: []func(Answer){waiter}}
+		j.entries[key] = &dedupEntry{key: key, waiters: []func(Answer){waiter}}
 		return Run, Answer{}
 	case e.done:
-		return Known, e.answer
+		return Known, e.response
 	}
-	if len(e.waiters) == maxJournalWaiters {
+	if len(e.waiters) == maxDedupWaiters {
 		e.waiters = e.waiters[1:]
 	}
 	e.waiters = append(e.waiters, waiter)
@@ -114,12 +114,12 @@ func (j *Journal) Finish(key RequestKey, now time.Duration, answer Answer) (wait
 		return nil
 	}
 	waiters, e.waiters = e.waiters, nil
-	e.done, e.at, e.answer = true, now, answer
+	e.done, e.at, e.response = true, now, answer
 	if e.size() > j.maxBytes { // it would drive out all others and then itself
 		delete(j.entries, key)
 		return waiters
 	}
-	j.answered = append(j.answered, e)
+	j.completed = append(j.completed, e)
 	j.bytes += e.size()
 	j.Evict(now)
 	return waiters
@@ -138,20 +138,20 @@ func (j *Journal) Abandon(key RequestKey) (waiters []func(Answer)) {
 
 // Evict forgets the answers that are too old and, oldest first, those that are too much.
 func (j *Journal) Evict(now time.Duration) {
-	for j.head < len(j.answered) {
-		e := j.answered[j.head]
+	for j.head < len(j.completed) {
+		e := j.completed[j.head]
 		if now-e.at < j.expiry && j.bytes <= j.maxBytes {
 			break
 		}
-		j.answered[j.head] = nil
+		j.completed[j.head] = nil
 		j.head++
 		j.bytes -= e.size()
 		delete(j.entries, e.key)
 	}
-	if j.head > len(j.answered)/2 {
-		n := copy(j.answered, j.answered[j.head:])
-		clear(j.answered[n:])
-		j.answered, j.head = j.answered[:n], 0
+	if j.head > len(j.completed)/2 {
+		n := copy(j.completed, j.completed[j.head:])
+		clear(j.completed[n:])
+		j.completed, j.head = j.completed[:n], 0
 	}
 }
 

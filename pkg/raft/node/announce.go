@@ -39,7 +39,7 @@ var errForeign = errors.New("node: an announcement of another member")
 
 func (n *Node) announcement() announcement {
 	a := announcement{ID: n.cfg.ID, Name: n.cfg.Name, Incarnation: n.found.Incarnation, Address: n.cfg.Address, Version: n.cfg.Version,
-		Standby: n.saysStandby.Load()}
+		Standby: n.announceStandby.Load()}
 	if n.cfg.Metadata != nil {
 		a.Metadata = &n.cfg.Metadata
 	}
@@ -57,7 +57,7 @@ func (n *Node) SetMetadata(metadata map[string]string) {
 		own = map[string]string{}
 	}
 	n.metadata.Store(&own)
-	wake(n.says.ready)
+	notify(n.announcer.ready)
 }
 
 // apply changes a member's record to what the announcement says; false: it is so already.
@@ -86,7 +86,7 @@ func recordedAs(m *raft.Member, in raft.Incarnation) bool {
 // admit has this member, which has to lead, take a node into the configuration as a learner that is to be promoted, or
 // change what is recorded of it. It returns the configuration that says so.
 func (n *Node) admit(ctx context.Context, a *announcement) (raft.Configuration, error) {
-	ctx, cancel := context.WithTimeout(ctx, orderPatience)
+	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
 	record, err := n.gated(a, n.recording(a))
 	if err == nil {
@@ -96,7 +96,7 @@ func (n *Node) admit(ctx context.Context, a *announcement) (raft.Configuration, 
 		n.logTooOld(a, err)
 	}
 	if errors.Is(err, errOtherDirectory) {
-		return raft.Configuration{}, n.otherDirectory(ctx, a)
+		return raft.Configuration{}, n.duplicateMemberError(ctx, a)
 	} else if err != nil {
 		return raft.Configuration{}, err
 	}
@@ -132,8 +132,8 @@ func (a *announcement) record(c raft.Configuration) (raft.Configuration, error) 
 	return next, err
 }
 
-// bring has the leader admit a node, wherever the leader is.
-func (n *Node) bring(ctx context.Context, a *announcement) (raft.Configuration, error) {
+// forwardAnnouncement has the leader admit a node, wherever the leader is.
+func (n *Node) forwardAnnouncement(ctx context.Context, a *announcement) (raft.Configuration, error) {
 	switch leader := n.view.Load().soft.Leader; {
 	case leader == n.cfg.ID:
 		return n.admit(ctx, a)
@@ -142,19 +142,19 @@ func (n *Node) bring(ctx context.Context, a *announcement) (raft.Configuration, 
 	default:
 		brought := *a
 		brought.Brought = true
-		return n.tell(ctx, leader, &brought)
+		return n.sendAnnouncement(ctx, leader, &brought)
 	}
 }
 
-// tell brings an announcement to another member and returns its verdict.
-func (n *Node) tell(ctx context.Context, to raft.MemberID, a *announcement) (raft.Configuration, error) {
-	ctx, cancel := context.WithTimeout(ctx, orderPatience)
+// sendAnnouncement brings an announcement to another member and returns its verdict.
+func (n *Node) sendAnnouncement(ctx context.Context, to raft.MemberID, a *announcement) (raft.Configuration, error) {
+	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
 	b, err := n.request(ctx, to, frameAnnounce, a.encode())
 	if err != nil {
 		return raft.Configuration{}, err
 	}
-	return readVerdict(b)
+	return decodeResult(b)
 }
 
 func (a *announcement) encode() []byte {
@@ -172,13 +172,13 @@ func decodeAnnouncement(b []byte) (a announcement, err error) {
 	return a, nil
 }
 
-// announcedByMember answers what a member says of itself, or brings of another node.
-func (n *Node) announcedByMember(ctx context.Context, body []byte) ([]byte, error) {
+// handleAnnouncement answers what a member says of itself, or brings of another node.
+func (n *Node) handleAnnouncement(ctx context.Context, body []byte) ([]byte, error) {
 	a, err := decodeAnnouncement(body)
 	if err != nil {
 		return nil, err
 	}
-	return verdictOf(n.bring(ctx, &a)), nil
+	return encodeResult(n.forwardAnnouncement(ctx, &a)), nil
 }
 
 // Announced implements transport.MessageHandler: somebody wants to join.
@@ -188,23 +188,23 @@ func (h handler) Announced(ctx context.Context, from transport.Identity, body []
 		return nil, err
 	}
 	if a.ID != from.Member || a.Incarnation != from.Incarnation || a.Name != from.Name {
-		return verdictOf(raft.Configuration{}, errForeign), nil
+		return encodeResult(raft.Configuration{}, errForeign), nil
 	}
 	if a.ID == h.n.cfg.ID && a.Incarnation == h.n.found.Incarnation {
-		return verdictOf(raft.Configuration{}, errItself), nil
+		return encodeResult(raft.Configuration{}, errJoinSelf), nil
 	}
 	a.Brought, from.Address = false, a.Address
-	h.n.sight(&from)
-	conf, err := h.n.bring(ctx, &a)
+	h.n.observeAddress(&from)
+	conf, err := h.n.forwardAnnouncement(ctx, &a)
 	if errors.Is(err, raft.ErrNotLeader) {
-		conf = h.n.whereabouts(&a)
+		conf = h.n.discoveryConfig(&a)
 	}
-	return verdictOf(conf, err), nil
+	return encodeResult(conf, err), nil
 }
 
 // Refused implements transport.MessageHandler.
 func (h handler) Refused(by raft.MemberID, r *transport.Refusal) {
-	if h.n.handshakes.refused(by, r, h.n.clock.now()) {
+	if h.n.rejections.recordOutbound(by, r, h.n.clock.now()) {
 		h.n.cfg.Logger.Error("a peer refuses this node", "peer", by, "kind", string(r.Kind), "reason", r.Text)
 	}
 }
@@ -212,23 +212,23 @@ func (h handler) Refused(by raft.MemberID, r *transport.Refusal) {
 // announcer brings what this node says of itself to the leader: that it wants to join, until it is a member; and later
 // what differs from its record.
 type announcer struct {
-	n     *Node
-	ready chan struct{} // there may be news of leader or configuration
-	join  []string      // addresses to ask; empty: this node does not join
-	next  int           // of join, or of the members
-	told  string        // what was logged last
-	vain  joinTold      // what was logged of join
+	n          *Node
+	ready      chan struct{} // there may be news of leader or configuration
+	join       []string      // addresses to ask; empty: this node does not join
+	next       int           // of join, or of the members
+	lastLogged string        // what was logged last
+	failures   logDedup      // what was logged of join
 }
 
 const (
-	// announcePause is how many election timeouts pass between two attempts at first; each failure doubles it up to
-	// announcePauseMax.
-	announcePause    = 1
-	announcePauseMax = 16
-	// refusedPause is the pause after a refusal: an operator has to do something first.
-	refusedPause = 10 * time.Second
-	// admittedPause is how long an admission may take to show in the configuration before it is asked for again.
-	admittedPause = 5 * time.Second
+	// announceBackoff is how many election timeouts pass between two attempts at first; each failure doubles it up to
+	// announceBackoffMax.
+	announceBackoff    = 1
+	announceBackoffMax = 16
+	// rejectedBackoff is the pause after a refusal: an operator has to do something first.
+	rejectedBackoff = 10 * time.Second
+	// admittedBackoff is how long an admission may take to show in the configuration before it is asked for again.
+	admittedBackoff = 5 * time.Second
 )
 
 func newAnnouncer(n *Node) *announcer {
@@ -243,25 +243,25 @@ func newAnnouncer(n *Node) *announcer {
 func (a *announcer) run() {
 	for failures := 0; ; {
 		err := a.step()
-		pause := a.n.cfg.ElectionTimeoutMax * time.Duration(min(announcePause<<failures, announcePauseMax))
+		pause := a.n.cfg.ElectionTimeoutMax * time.Duration(min(announceBackoff<<failures, announceBackoffMax))
 		switch {
-		case errors.Is(err, errNothingToSay):
+		case errors.Is(err, errNothingToAnnounce):
 			failures, pause = 0, time.Hour
 		case err == nil:
-			failures, pause = 0, admittedPause
-		case isRefusal(err):
-			pause = refusedPause
+			failures, pause = 0, admittedBackoff
+		case isRejection(err):
+			pause = rejectedBackoff
 		default:
-			failures = min(failures+1, announcePauseMax)
+			failures = min(failures+1, announceBackoffMax)
 		}
-		if !a.rest(pause, err) {
+		if !a.wait(pause, err) {
 			return
 		}
 	}
 }
 
-// rest waits for so long, or until there is news that make another look worth while; false: the node ends.
-func (a *announcer) rest(pause time.Duration, err error) bool {
+// wait waits for so long, or until there is news that make another look worth while; false: the node ends.
+func (a *announcer) wait(pause time.Duration, err error) bool {
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
 	for {
@@ -272,7 +272,7 @@ func (a *announcer) rest(pause time.Duration, err error) bool {
 			return true
 		case <-a.ready:
 			switch {
-			case errors.Is(err, errNothingToSay), a.silent(a.n.view.Load()):
+			case errors.Is(err, errNothingToAnnounce), a.upToDate(a.n.view.Load()):
 				return true
 			case errors.Is(err, raft.ErrNotLeader) && a.n.view.Load().soft.Leader != 0:
 				return true
@@ -281,11 +281,11 @@ func (a *announcer) rest(pause time.Duration, err error) bool {
 	}
 }
 
-// errNothingToSay says that this node's record is as it should be, or that it has no part in the cluster any more.
-var errNothingToSay = errors.New("nothing to announce")
+// errNothingToAnnounce says that this node's record is as it should be, or that it has no part in the cluster any more.
+var errNothingToAnnounce = errors.New("nothing to announce")
 
-// isRefusal reports whether a leader, or the other side's transport, refused for a reason that does not go away by itself.
-func isRefusal(err error) bool {
+// isRejection reports whether a leader, or the other side's transport, refused for a reason that does not go away by itself.
+func isRejection(err error) bool {
 	var refusal *transport.Refusal
 	var remote *remoteError
 	switch {
@@ -294,7 +294,7 @@ func isRefusal(err error) bool {
 	case !errors.As(err, &remote):
 		return false
 	}
-	for _, passing := range []error{errItself, raft.ErrNotLeader, raft.ErrChangePending, raft.ErrBusy, raft.ErrLeadershipLost, ErrStopped, context.DeadlineExceeded} {
+	for _, passing := range []error{errJoinSelf, raft.ErrNotLeader, raft.ErrChangePending, raft.ErrBusy, raft.ErrLeadershipLost, ErrStopped, context.DeadlineExceeded} {
 		if errors.Is(err, passing) {
 			return false
 		}
@@ -302,8 +302,8 @@ func isRefusal(err error) bool {
 	return true
 }
 
-// silent reports whether there is nothing to say, as far as a view tells.
-func (a *announcer) silent(v *view) bool {
+// upToDate reports whether there is nothing to say, as far as a view tells.
+func (a *announcer) upToDate(v *view) bool {
 	if !a.recorded(&v.config) {
 		// It does not join again what has taken it in: a removal may be under way, which ends in Removed.
 		return len(a.join) == 0 || v.soft.Removed || a.recorded(&v.active)
@@ -323,45 +323,45 @@ func (a *announcer) recorded(c *raft.Configuration) bool {
 func (a *announcer) step() error {
 	v := a.n.view.Load()
 	switch {
-	case a.silent(v):
-		a.note(nil)
-		return errNothingToSay
+	case a.upToDate(v):
+		a.reportUpdate(nil)
+		return errNothingToAnnounce
 	case !a.recorded(&v.config):
-		return a.ask()
+		return a.requestJoin()
 	}
-	return a.correct(v)
+	return a.updateRecord(v)
 }
 
-// ask announces this node at the next of the addresses to join.
-func (a *announcer) ask() error {
+// requestJoin announces this node at the next of the addresses to join.
+func (a *announcer) requestJoin() error {
 	address := a.join[a.next%len(a.join)]
 	says := a.n.announcement()
-	ctx, cancel := context.WithTimeout(a.n.ctx, orderPatience)
+	ctx, cancel := context.WithTimeout(a.n.ctx, forwardTimeout)
 	defer cancel()
 	b, err := a.n.cfg.Transport.Announce(ctx, address, says.encode())
 	var conf raft.Configuration
 	if err == nil {
-		conf, err = readVerdict(b)
+		conf, err = decodeResult(b)
 	}
 	if err != nil {
 		a.next++
 		if ctx.Err() != nil {
-			err = fmt.Errorf("no answer within %v: %w", orderPatience, ctx.Err())
+			err = fmt.Errorf("no answer within %v: %w", forwardTimeout, ctx.Err())
 		}
 	} else {
-		a.n.in.call(func(time.Duration) { a.n.loop.introduce(conf.Members) })
+		a.n.in.call(func(time.Duration) { a.n.loop.setJoinHosts(conf.Members) })
 	}
-	a.asked(address, err)
+	a.reportJoin(address, err)
 	return err
 }
 
-// correct has the leader change this member's record. Where no leader is known, because nobody reaches this member at
+// updateRecord has the leader change this member's record. Where no leader is known, because nobody reaches this member at
 // the address that is recorded, any member will do.
-func (a *announcer) correct(v *view) error {
+func (a *announcer) updateRecord(v *view) error {
 	says := a.n.announcement()
 	if v.soft.Leader != 0 {
-		_, err := a.n.bring(a.n.ctx, &says)
-		a.note(err)
+		_, err := a.n.forwardAnnouncement(a.n.ctx, &says)
+		a.reportUpdate(err)
 		return err
 	}
 	var others []raft.MemberID
@@ -373,27 +373,27 @@ func (a *announcer) correct(v *view) error {
 	if len(others) == 0 {
 		return &NotLeaderError{}
 	}
-	_, err := a.n.tell(a.n.ctx, others[a.next%len(others)], &says)
+	_, err := a.n.sendAnnouncement(a.n.ctx, others[a.next%len(others)], &says)
 	if err != nil {
 		a.next++
 	}
-	a.note(err)
+	a.reportUpdate(err)
 	return err
 }
 
-// note keeps for Status, and logs once, how it goes with what changed here.
-func (a *announcer) note(err error) {
+// reportUpdate keeps for Status, and logs once, how it goes with what changed here.
+func (a *announcer) reportUpdate(err error) {
 	what := ""
 	if err != nil {
 		what = fmt.Sprintf("announcing what changed here: %v", err)
 	}
 	a.n.joining.Store(&what)
-	if what == a.told {
+	if what == a.lastLogged {
 		return
 	}
-	a.told = what
+	a.lastLogged = what
 	switch {
-	case isRefusal(err):
+	case isRejection(err):
 		a.n.cfg.Logger.Error("the cluster refuses this node", "reason", what)
 	case err != nil:
 		a.n.cfg.Logger.Debug("not announced yet", "reason", what)

@@ -37,7 +37,7 @@ type appender struct {
 	observer Observer
 	now      func() time.Duration
 
-	wrote     bell          // rings after each write
+	wrote     signal        // rings after each write
 	committed atomic.Uint64 // the commit index that the log knows
 }
 
@@ -46,7 +46,7 @@ type appender struct {
 func (a *appender) run() {
 	var spare []pipeline.Item
 	for range a.queue.ready {
-		items, closed := a.queue.take(spare)
+		items, closed := a.queue.drain(spare)
 		for rest := items; len(rest) > 0; {
 			n, err := a.write(rest)
 			if errors.Is(err, errEnded) {
@@ -80,8 +80,8 @@ func (a *appender) write(items []pipeline.Item) (count int, err error) {
 		if err != nil {
 			return count, fmt.Errorf("appending to the log behind index %d: %w", joined.Write.TruncateAfter, err)
 		}
-		raise(&a.committed, joined.Committed())
-		a.wrote.ring()
+		storeMax(&a.committed, joined.Committed())
+		a.wrote.broadcast()
 		a.observer.Appended(took.Seconds(), len(joined.Write.Entries), joined.Bytes)
 	}
 	if len(joined.Send) > 0 {
@@ -113,7 +113,7 @@ func (a *appender) store(b *storage.Batch) (took time.Duration, err error) {
 func (a *appender) endedWithin(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
-	defer wake(a.queue.ready) // for run: what was pushed meanwhile is still there
+	defer notify(a.queue.ready) // for run: what was pushed meanwhile is still there
 	for {
 		if a.queue.isClosed() {
 			return true

@@ -30,7 +30,7 @@ type readGroup struct {
 	done  []func(index uint64, err error)
 }
 
-func (g *readGroup) answer(index uint64, err error) {
+func (g *readGroup) complete(index uint64, err error) {
 	for _, done := range g.done {
 		done(index, err)
 	}
@@ -43,26 +43,26 @@ type applier struct {
 	fail     func(error)
 	halted   <-chan struct{} // closed: apply no more
 	observer Observer
-	taker    taker
+	capturer capturer
 
-	at       pipeline.Position // of the last applied entry
-	applied  atomic.Uint64     // its index
-	watching atomic.Bool       // the loop wants to hear of every advance
-	advanced func()            // tells the loop to look at applied
-	tellAt   int               // bytes applied since the loop was told, at which it is told again
+	at          pipeline.Position // of the last applied entry
+	applied     atomic.Uint64     // its index
+	watching    atomic.Bool       // the loop wants to hear of every advance
+	advanced    func()            // tells the loop to look at applied
+	notifyBytes int               // bytes applied since the loop was told, at which it is told again
 
-	untold  int
-	reads   []*readGroup // wait for their index
-	inspect atomic.Int64 // functions of Inspect that have not run yet
-	open    atomic.Int64 // reads that are not answered yet, wherever they are
-	broken  bool         // Apply failed: the machine must not be looked at any more
+	unreportedBytes int
+	reads           []*readGroup // wait for their index
+	inspect         atomic.Int64 // functions of Inspect that have not run yet
+	open            atomic.Int64 // reads that are not answered yet, wherever they are
+	broken          bool         // Apply failed: the machine must not be looked at any more
 }
 
 // run works until the queue is closed and empty, then gives up what still waits.
 func (a *applier) run() {
 	var spare []job
 	for range a.queue.ready {
-		jobs, closed := a.queue.take(spare)
+		jobs, closed := a.queue.drain(spare)
 		for i := range jobs {
 			a.do(&jobs[i])
 		}
@@ -73,7 +73,7 @@ func (a *applier) run() {
 		}
 	}
 	for _, g := range a.reads {
-		a.answer(g, 0, ErrStopped)
+		a.completeRead(g, 0, ErrStopped)
 	}
 	a.reads = nil
 }
@@ -81,16 +81,16 @@ func (a *applier) run() {
 func (a *applier) do(j *job) {
 	if j.restore != nil {
 		a.restore(j.restore)
-		a.answerReads()
+		a.completeReads()
 	}
 	if len(j.entries) > 0 {
 		a.apply(j.entries, j.waiting)
-		a.answerReads()
-		a.takeIfDue()
+		a.completeReads()
+		a.captureIfDue()
 	}
 	if j.read != nil {
 		if j.read.index <= a.applied.Load() && !a.broken {
-			a.answer(j.read, j.read.index, nil)
+			a.completeRead(j.read, j.read.index, nil)
 		} else {
 			a.reads = append(a.reads, j.read)
 		}
@@ -108,7 +108,7 @@ func (a *applier) do(j *job) {
 		}
 	}
 	if j.snapshot != nil {
-		a.take(j.snapshot)
+		a.capture(j.snapshot)
 	}
 }
 
@@ -150,12 +150,12 @@ func (a *applier) apply(entries []raft.Entry, waiting []pending) {
 		a.observer.Proposals(OutcomeLost, len(waiting))
 	}
 	if count > 0 {
-		a.taker.note(a.at.Index, bytes)
+		a.capturer.recordApplied(a.at.Index, bytes)
 		a.observer.Applied(a.applied.Load(), count)
 	}
-	a.untold += bytes
-	if a.untold >= a.tellAt || a.watching.Load() {
-		a.untold = 0
+	a.unreportedBytes += bytes
+	if a.unreportedBytes >= a.notifyBytes || a.watching.Load() {
+		a.unreportedBytes = 0
 		a.advanced()
 	}
 }
@@ -169,8 +169,8 @@ func (a *applier) isHalted() bool {
 	}
 }
 
-// answerReads answers the reads whose index is applied.
-func (a *applier) answerReads() {
+// completeReads answers the reads whose index is applied.
+func (a *applier) completeReads() {
 	if len(a.reads) == 0 || a.broken {
 		return
 	}
@@ -178,7 +178,7 @@ func (a *applier) answerReads() {
 	kept := a.reads[:0]
 	for _, g := range a.reads {
 		if g.index <= applied {
-			a.answer(g, g.index, nil)
+			a.completeRead(g, g.index, nil)
 		} else {
 			kept = append(kept, g)
 		}
@@ -187,7 +187,7 @@ func (a *applier) answerReads() {
 	a.reads = kept
 }
 
-func (a *applier) answer(g *readGroup, index uint64, err error) {
+func (a *applier) completeRead(g *readGroup, index uint64, err error) {
 	a.open.Add(-int64(len(g.done)))
-	g.answer(index, err)
+	g.complete(index, err)
 }

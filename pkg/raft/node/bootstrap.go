@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	// firstStartPatience is how long a first start waits for its members without a word in the log.
-	firstStartPatience = 3 * time.Second
-	// firstStartReminder is when the log says the same again.
-	firstStartReminder = 10 * time.Minute
-	// callersLimit bounds how many are remembered that this member turned away.
-	callersLimit = 8
+	// bootstrapLogDelay is how long a first start waits for its members without a word in the log.
+	bootstrapLogDelay = 3 * time.Second
+	// bootstrapLogInterval is when the log says the same again.
+	bootstrapLogInterval = 10 * time.Minute
+	// maxInboundRejections bounds how many are remembered that this member turned away.
+	maxInboundRejections = 8
 )
 
 // Awaited is a member that a first start waits for.
@@ -40,15 +40,15 @@ func (s *Status) FirstStart() string {
 			more = append(more, "at "+a.Address+": "+a.Refusal)
 		}
 	}
-	text := "the first start needs every member of --peers once: " + listed(names)
-	for _, why := range append(more, s.strangers...) {
+	text := "the first start needs every member of --peers once: " + describeMissing(names)
+	for _, why := range append(more, s.unknownPeers...) {
 		text += "; " + why
 	}
 	return text
 }
 
-// listed says of names that they are missing.
-func listed(names []string) string {
+// describeMissing says of names that they are missing.
+func describeMissing(names []string) string {
 	last := len(names) - 1
 	if last == 0 {
 		return names[0] + " is missing"
@@ -59,7 +59,7 @@ func listed(names []string) string {
 // explain adds to the members that are waited for what handshakes told of them, and returns who else calls in vain: the
 // missing one, perhaps, under another name or address. It returns nobody where they told that the cluster has begun: then
 // this member's directory is another one than it had, and no start of a member helps.
-func (h *handshakes) explain(awaited []Awaited, now time.Duration) (members []Awaited, strangers []string) {
+func (h *rejectionLog) explain(awaited []Awaited, now time.Duration) (members []Awaited, strangers []string) {
 	if len(awaited) == 0 {
 		return nil, nil
 	}
@@ -68,8 +68,8 @@ func (h *handshakes) explain(awaited []Awaited, now time.Duration) (members []Aw
 	members = slices.Clone(awaited)
 	for i := range members {
 		m := &members[i]
-		call, ok := h.called[m.ID]
-		if !ok || now-call.at >= refusalLasts {
+		call, ok := h.outbound[m.ID]
+		if !ok || now-call.at >= rejectionTTL {
 			continue
 		}
 		if call.HasBegun() {
@@ -77,9 +77,9 @@ func (h *handshakes) explain(awaited []Awaited, now time.Duration) (members []Aw
 		}
 		m.Refusal = call.Text
 	}
-	for _, c := range h.callers {
+	for _, c := range h.inbound {
 		switch {
-		case now-c.at >= refusalLasts:
+		case now-c.at >= rejectionTTL:
 		case !c.Cluster.IsZero():
 			return nil, nil
 		case !slices.ContainsFunc(members, func(m Awaited) bool { return m.Refusal != "" && m.Address == c.Address }):
@@ -100,28 +100,28 @@ func awaitedOf(ids []raft.MemberID, c *raft.Configuration) (out []Awaited) {
 	return out
 }
 
-// firstStart follows what the log was told of a first start.
-type firstStart struct {
-	since time.Duration // the first look at which somebody was missing
-	waits bool
-	told  string
-	at    time.Duration // of what was told
+// bootstrapLog follows what the log was told of a first start.
+type bootstrapLog struct {
+	since      time.Duration // the first look at which somebody was missing
+	waits      bool
+	lastLogged string
+	at         time.Duration // of what was told
 }
 
-// tell logs once who is missing, again when that changes, and when nobody is any more.
-func (f *firstStart) tell(n *Node, s *Status, now time.Duration) {
+// report logs once who is missing, again when that changes, and when nobody is any more.
+func (f *bootstrapLog) report(n *Node, s *Status, now time.Duration) {
 	text := s.FirstStart()
 	switch {
 	case text == "":
-		if f.told != "" {
+		if f.lastLogged != "" {
 			n.cfg.Logger.Info("the first start waits for nobody any more")
 		}
-		*f = firstStart{}
+		*f = bootstrapLog{}
 	case !f.waits:
 		f.waits, f.since = true, now
-	case now-f.since < firstStartPatience, now-f.at < firstStartPatience && f.told != "":
-	case text != f.told || now-f.at >= firstStartReminder:
-		f.told, f.at = text, now
+	case now-f.since < bootstrapLogDelay, now-f.at < bootstrapLogDelay && f.lastLogged != "":
+	case text != f.lastLogged || now-f.at >= bootstrapLogInterval:
+		f.lastLogged, f.at = text, now
 		n.cfg.Logger.Warn(text)
 	}
 }

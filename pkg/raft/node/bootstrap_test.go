@@ -55,7 +55,7 @@ func TestAFirstStartNamesWhoIsMissing(t *testing.T) {
 			}
 		}
 		c.startOne(1)
-		time.Sleep(firstStartPatience + time.Second) // virtual
+		time.Sleep(bootstrapLogDelay + time.Second) // virtual
 		if got, want := awaits(c.nodes[1]), everyMember+"n2 and n3 are missing"; got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
@@ -135,28 +135,28 @@ func TestAFirstStartSaysWhyAMemberIsNotTaken(t *testing.T) {
 
 func TestAMemberThatIsTurnedAwayIsNamed(t *testing.T) {
 	t.Parallel()
-	var h handshakes
+	var h rejectionLog
 	awaited := []Awaited{{ID: 3, Name: "n3", Address: "host3"}}
 	r := &transport.Refusal{Kind: transport.RejectCluster, Text: "different lists"}
 	caller := transport.Identity{Member: 3, Name: "n3", Address: "host9"}
-	h.turnedAway(caller, r, time.Second)
+	h.recordInbound(caller, r, time.Second)
 	members, strangers := h.explain(awaited, 2*time.Second)
-	s := Status{Awaited: members, strangers: strangers}
+	s := Status{Awaited: members, unknownPeers: strangers}
 	if got, want := s.FirstStart(), everyMember+"n3 is missing; n3 calls from host9: different lists"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
-	if _, strangers := h.explain(awaited, time.Second+refusalLasts); strangers != nil {
+	if _, strangers := h.explain(awaited, time.Second+rejectionTTL); strangers != nil {
 		t.Errorf("much later: %q", strangers)
 	}
 	// A caller that knows its cluster's ID: that one has begun, and this member's directory is a new one.
 	caller.Cluster = raft.ClusterID{1}
-	h.turnedAway(caller, r, time.Second)
+	h.recordInbound(caller, r, time.Second)
 	if members, _ := h.explain(awaited, 2*time.Second); members != nil {
 		t.Errorf("%+v are waited for, though the cluster runs", members)
 	} // The same, as whoever is called says it.
-	h = handshakes{}
+	h = rejectionLog{}
 	began := transport.Admit(transport.Identity{Member: 3, Cluster: raft.ClusterID{1}, ClusterHash: [16]byte{1}}, transport.Identity{Member: 1, ClusterHash: [16]byte{2}}, 3, nil)
-	h.refused(3, began, time.Second)
+	h.recordOutbound(3, began, time.Second)
 	if members, _ := h.explain(awaited, 2*time.Second); members != nil {
 		t.Errorf("%+v are waited for, though %v", members, began)
 	}

@@ -39,11 +39,11 @@ func must(t testing.TB, err error) {
 // member is one node of a test's cluster and what it runs on.
 type member struct {
 	*Node
-	id      raft.MemberID
-	log     storage.Log
-	disk    *faultyLog // around log
-	machine *vault
-	courier *courier
+	id        raft.MemberID
+	log       storage.Log
+	disk      *faultyLog // around log
+	machine   *fakeMachine
+	messenger *spyMessenger
 }
 
 // cluster runs nodes in one process, on memory logs and an in-memory network, until its test ends.
@@ -52,12 +52,12 @@ type cluster struct {
 	net     *inmem.Network
 	members []raft.Member
 	nodes   map[raft.MemberID]*member
-	shelves map[raft.MemberID]*snapstore.Memory // snapshots outlive their nodes
+	stores  map[raft.MemberID]*snapstore.Memory // snapshots outlive their nodes
 	change  func(*Config)                       // alters each node's configuration
 }
 
 func newCluster(t testing.TB, size int) *cluster {
-	c := &cluster{t: t, net: inmem.NewNetwork(), nodes: make(map[raft.MemberID]*member), shelves: make(map[raft.MemberID]*snapstore.Memory)}
+	c := &cluster{t: t, net: inmem.NewNetwork(), nodes: make(map[raft.MemberID]*member), stores: make(map[raft.MemberID]*snapstore.Memory)}
 	for i := 1; i <= size; i++ {
 		c.members = append(c.members, raft.Member{ID: raft.MemberID(i), Name: fmt.Sprintf("n%d", i), Address: fmt.Sprintf("host%d", i)})
 	}
@@ -65,8 +65,8 @@ func newCluster(t testing.TB, size int) *cluster {
 	return c
 }
 
-// led starts a cluster and waits for its leader.
-func led(t testing.TB, size int, change ...func(*Config)) (*cluster, *member) {
+// newClusterWithLeader starts a cluster and waits for its leader.
+func newClusterWithLeader(t testing.TB, size int, change ...func(*Config)) (*cluster, *member) {
 	t.Helper()
 	c := newCluster(t, size)
 	for _, change := range change {
@@ -117,23 +117,23 @@ func (c *cluster) startOne(id raft.MemberID) *member {
 	return c.startOn(id, storage.NewMemory())
 }
 
-// revive starts a node again on the log that it left.
-func (c *cluster) revive(m *member) *member {
+// restart starts a node again on the log that it left.
+func (c *cluster) restart(m *member) *member {
 	c.t.Helper()
 	return c.startOn(m.id, m.log.(*storage.Memory).Reopen())
 }
 
 func (c *cluster) startOn(id raft.MemberID, log storage.Log) *member {
 	c.t.Helper()
-	if left := c.shelves[id]; left != nil {
-		c.shelves[id] = left.Reopen()
+	if left := c.stores[id]; left != nil {
+		c.stores[id] = left.Reopen()
 	} else {
-		c.shelves[id] = snapstore.NewMemory()
+		c.stores[id] = snapstore.NewMemory()
 	}
 	way := c.net.New(inmem.Config{Address: fmt.Sprintf("host%d", id)})
-	m := &member{id: id, log: log, disk: &faultyLog{Log: log}, machine: &vault{}, courier: &courier{Transport: way}}
-	cfg := Config{ID: id, Name: fmt.Sprintf("n%d", id), Members: c.members, Log: m.disk, Snapshots: c.shelves[id], StateMachine: m.machine,
-		CheckQuorum: true, Transport: m.courier, Limits: Limits{TrailingEntries: 10, CatchUpEntries: 10}}
+	m := &member{id: id, log: log, disk: &faultyLog{Log: log}, machine: &fakeMachine{}, messenger: &spyMessenger{Transport: way}}
+	cfg := Config{ID: id, Name: fmt.Sprintf("n%d", id), Members: c.members, Log: m.disk, Snapshots: c.stores[id], StateMachine: m.machine,
+		CheckQuorum: true, Transport: m.messenger, Limits: Limits{TrailingEntries: 10, CatchUpEntries: 10}}
 	if testing.Verbose() {
 		cfg.Logger = hclog.New(&hclog.LoggerOptions{Name: cfg.Name, Level: hclog.Debug, Output: testWriter{c.t}})
 	}

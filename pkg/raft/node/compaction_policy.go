@@ -87,8 +87,8 @@ func (s *logSizes) restart(index uint64) {
 	s.samples = append(s.samples[:0], sizeSample{index: index})
 }
 
-// note counts entries up to an index.
-func (s *logSizes) note(index uint64, bytes int) {
+// record counts entries up to an index.
+func (s *logSizes) record(index uint64, bytes int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.index = index
@@ -98,8 +98,8 @@ func (s *logSizes) note(index uint64, bytes int) {
 	}
 }
 
-// behind returns how many bytes were noted behind an index.
-func (s *logSizes) behind(index uint64) int64 {
+// bytesAfter returns how many bytes were noted behind an index.
+func (s *logSizes) bytesAfter(index uint64) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.bytes - s.upTo(index)

@@ -12,10 +12,10 @@ import (
 
 func TestThePolicyKeepsTheLogShort(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		k := keep(t, func(cfg *Config) {
+		k := newSoloNode(t, func(cfg *Config) {
 			short(cfg)
 			cfg.CompactionPolicy = LogSize{Bytes: 1 << 40, Entries: 100}
-			cfg.Observer = &savings{}
+			cfg.Observer = &snapshotObserver{}
 		})
 		for i := range 20 {
 			k.put(t, 100*i, 100*i+100)
@@ -24,26 +24,26 @@ func TestThePolicyKeepsTheLogShort(t *testing.T) {
 		if got := k.Status(); got.Last-got.First > 400 {
 			t.Errorf("the log has entries %d to %d", got.First, got.Last)
 		}
-		if n := len(k.shelf.List()); n > 2 {
+		if n := len(k.snapshots.List()); n > 2 {
 			t.Errorf("%d snapshots are kept", n)
 		}
-		w := k.cfg.Observer.(*savings)
-		if w.saved == 0 || w.cut == 0 {
-			t.Errorf("the observer heard of %d snapshots and %d entries cut", w.saved, w.cut)
+		w := k.cfg.Observer.(*snapshotObserver)
+		if w.saved == 0 || w.compacted == 0 {
+			t.Errorf("the observer heard of %d snapshots and %d entries cut", w.saved, w.compacted)
 		}
-		if _, _, open := k.vault.counts(); open != 0 {
+		if _, _, open := k.machine.counts(); open != 0 {
 			t.Errorf("%d views are not released", open)
 		}
 	})
 }
 
-type savings struct {
+type snapshotObserver struct {
 	NoObserver
-	saved, cut int
+	saved, compacted int
 }
 
-func (s *savings) SnapshotSaved(float64, int64) { s.saved++ }
-func (s *savings) Compacted(_ uint64, n int)    { s.cut += n }
+func (s *snapshotObserver) SnapshotSaved(float64, int64) { s.saved++ }
+func (s *snapshotObserver) Compacted(_ uint64, n int)    { s.compacted += n }
 
 func TestLogSizeWaitsForTheSizeOfTheLastSnapshot(t *testing.T) {
 	t.Parallel()
@@ -74,12 +74,12 @@ func TestLogSizes(t *testing.T) {
 		for range rapid.IntRange(0, 50).Draw(t, "entries") {
 			size := rapid.IntRange(1, 3*sampleBytes).Draw(t, "size")
 			ends = append(ends, ends[len(ends)-1]+int64(size))
-			s.note(start+uint64(len(ends)-1), size)
+			s.record(start+uint64(len(ends)-1), size)
 		}
 		last := len(ends) - 1
 		i := rapid.IntRange(0, last).Draw(t, "index")
 		exact := ends[last] - ends[i]
-		if got := s.behind(start + uint64(i)); got < exact || got > exact+4*sampleBytes {
+		if got := s.bytesAfter(start + uint64(i)); got < exact || got > exact+4*sampleBytes {
 			t.Fatalf("%d bytes behind %d, want %d", got, i, exact)
 		}
 		budget := int64(rapid.IntRange(0, 10*sampleBytes).Draw(t, "budget"))
@@ -98,15 +98,15 @@ func TestWhatWaitsWhileASnapshotIsSaved(t *testing.T) {
 	for mode, waits := range map[CompactionMode]bool{CompactionBackground: false, CompactionForeground: true, CompactionSequential: true} {
 		t.Run(mode.String(), func(t *testing.T) {
 			virtual(t, func(t *testing.T) {
-				k := keep(t, func(cfg *Config) { cfg.Compaction, cfg.CompactionPolicy = mode, every(20) })
+				k := newSoloNode(t, func(cfg *Config) { cfg.Compaction, cfg.CompactionPolicy = mode, every(20) })
 				gate := make(chan struct{})
-				k.vault.gate = gate
+				k.machine.gate = gate
 				done := make(chan error, 100)
 				for i := range 100 {
 					k.Submit(fmt.Appendf(nil, "c%d", i), func(_ Result, err error) { done <- err })
 					synctest.Wait()
 				}
-				if at, _ := k.vault.state(); (at < 25) != waits {
+				if at, _ := k.machine.state(); (at < 25) != waits {
 					t.Errorf("applied up to %d of %d while a snapshot was being saved", at, k.Status().Last)
 				}
 				close(gate)
@@ -120,7 +120,7 @@ func TestWhatWaitsWhileASnapshotIsSaved(t *testing.T) {
 
 func TestConsensusOnlyKeepsTheLogShort(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		k := keep(t, func(cfg *Config) {
+		k := newSoloNode(t, func(cfg *Config) {
 			short(cfg)
 			cfg.StateMachine = ConsensusOnly{}
 			cfg.CompactionPolicy = LogSize{Bytes: 1 << 40, Entries: 100}
@@ -137,12 +137,12 @@ func TestConsensusOnlyKeepsTheLogShort(t *testing.T) {
 
 func TestTwoSnapshotsAreKept(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		k := keep(t, nil) // the log reaches them all
+		k := newSoloNode(t, nil) // the log reaches them all
 		for i := range 5 {
 			k.put(t, 10*i, 10*i+10)
 			must(t, k.Compact(t.Context()))
 		}
-		list := k.shelf.List()
+		list := k.snapshots.List()
 		if len(list) != 2 || list[0].Meta.Index != k.Status().Applied || list[1].Meta.Index != list[0].Meta.Index-10 {
 			t.Errorf("kept: %+v", list)
 		}
@@ -151,18 +151,18 @@ func TestTwoSnapshotsAreKept(t *testing.T) {
 
 func TestASnapshotAheadOfTheStateIsNotPruned(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		k := keep(t, nil)
+		k := newSoloNode(t, nil)
 		k.put(t, 0, 20)
 		must(t, k.Compact(t.Context()))
-		ahead := k.shelf.forge(t, func(m *raft.SnapshotMeta) { m.Index += 5 }) // as one that a leader has just sent
+		ahead := k.snapshots.forge(t, func(m *raft.SnapshotMeta) { m.Index += 5 }) // as one that a leader has just sent
 		k.put(t, 20, 22)
 		must(t, k.Compact(t.Context()))
-		if list := k.shelf.List(); list[0].Meta.Index != ahead {
+		if list := k.snapshots.List(); list[0].Meta.Index != ahead {
 			t.Errorf("left: %+v", list)
 		}
 		k.put(t, 22, 30) // nothing came of it
 		must(t, k.Compact(t.Context()))
-		for _, info := range k.shelf.List() {
+		for _, info := range k.snapshots.List() {
 			if info.Meta.Index == ahead {
 				t.Errorf("it is still there: %+v", info)
 			}

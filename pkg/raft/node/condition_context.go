@@ -5,9 +5,9 @@ import (
 	"sync/atomic"
 )
 
-// lifetime is a condition that comes and goes, published as a context that is live while it holds. The loop
+// conditionContext is a condition that comes and goes, published as a context that is live while it holds. The loop
 // alone begins and ends it.
-type lifetime struct {
+type conditionContext struct {
 	current atomic.Pointer[span]
 }
 
@@ -16,19 +16,19 @@ type span struct {
 	cancel context.CancelCauseFunc
 }
 
-// newLifetime begins with a condition that does not hold, for the cause.
-func newLifetime(cause error) *lifetime {
-	l := &lifetime{}
+// newConditionContext begins with a condition that does not hold, for the cause.
+func newConditionContext(cause error) *conditionContext {
+	l := &conditionContext{}
 	l.begin()
 	l.end(cause)
 	return l
 }
 
-func (l *lifetime) begin() {
+func (l *conditionContext) begin() {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	l.current.Store(&span{ctx, cancel})
 }
 
-func (l *lifetime) end(cause error) { l.current.Load().cancel(cause) }
+func (l *conditionContext) end(cause error) { l.current.Load().cancel(cause) }
 
-func (l *lifetime) context() context.Context { return l.current.Load().ctx }
+func (l *conditionContext) context() context.Context { return l.current.Load().ctx }

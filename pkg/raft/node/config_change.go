@@ -21,13 +21,13 @@ type change struct {
 	edit edit
 	// operator is true for what an operator asked for. A second such change while one is not committed is refused;
 	// the others wait, and an operator's waits for what a leader does by itself.
-	operator bool
-	given    atomic.Bool // its caller waits no more
-	result   chan changed
+	operator  bool
+	abandoned atomic.Bool // its caller waits no more
+	result    chan changeResult
 }
 
-// changed is how a change ended: with the index of its entry, or an error.
-type changed struct {
+// changeResult is how a change ended: with the index of its entry, or an error.
+type changeResult struct {
 	index uint64
 	err   error
 }
@@ -35,7 +35,7 @@ type changed struct {
 // change has the leader, which this member has to be, go to another configuration and returns when that is committed,
 // with the index from which on it is in effect.
 func (n *Node) change(ctx context.Context, operator bool, e edit) (index uint64, err error) {
-	c := &change{edit: e, operator: operator, result: make(chan changed, 1)}
+	c := &change{edit: e, operator: operator, result: make(chan changeResult, 1)}
 	if !n.in.call(func(now time.Duration) { n.loop.change(c, now) }) {
 		return 0, ErrStopped
 	}
@@ -43,7 +43,7 @@ func (n *Node) change(ctx context.Context, operator bool, e edit) (index uint64,
 	case r := <-c.result:
 		return r.index, r.err
 	case <-ctx.Done():
-		c.given.Store(true)
+		c.abandoned.Store(true)
 		return 0, fmt.Errorf("waiting for a configuration change, outcome unknown: %w", ctx.Err())
 	case <-n.halted:
 		return 0, ErrStopped
@@ -51,8 +51,8 @@ func (n *Node) change(ctx context.Context, operator bool, e edit) (index uint64,
 }
 
 func (l *loop) change(c *change, now time.Duration) {
-	if o := l.operated; c.operator && o.term == l.soft.Term && o.index > l.soft.Commit {
-		c.result <- changed{err: raft.ErrChangePending}
+	if o := l.lastOperatorChange; c.operator && o.term == l.soft.Term && o.index > l.soft.Commit {
+		c.result <- changeResult{err: raft.ErrChangePending}
 		return
 	}
 	if !l.tryChange(c, now) {
@@ -63,12 +63,12 @@ func (l *loop) change(c *change, now time.Duration) {
 // tryChange proposes a change, if that is possible now; false: it has to wait for another one to be committed, or for
 // this leader's first entry.
 func (l *loop) tryChange(c *change, now time.Duration) (over bool) {
-	if c.given.Load() {
+	if c.abandoned.Load() {
 		return true
 	}
 	core := l.core.Status()
 	if core.Role != raft.Leader {
-		c.result <- changed{err: l.n.notLeader()}
+		c.result <- changeResult{err: l.n.notLeader()}
 		return true
 	}
 	conf, index := l.core.Config()
@@ -80,18 +80,18 @@ func (l *loop) tryChange(c *change, now time.Duration) (over bool) {
 	case err == nil:
 		l.n.gate.configured(&next) // the next proposals may come before the loop publishes the change
 		if c.operator {
-			l.operated = logPoint{index, core.Term}
+			l.lastOperatorChange = logPoint{index, core.Term}
 		}
-		wake(l.n.in.ready) // the core has something to say
+		notify(l.n.in.ready) // the core has something to say
 		l.awaitCommit(c, logPoint{index, core.Term})
 	case errors.Is(err, errNoChange):
 		l.awaitCommit(c, logPoint{index, core.Term})
 	case errors.Is(err, raft.ErrChangePending):
 		return false
 	case errors.Is(err, raft.ErrTransferring):
-		c.result <- changed{err: errTransferring}
+		c.result <- changeResult{err: errTransferring}
 	default:
-		c.result <- changed{err: err}
+		c.result <- changeResult{err: err}
 	}
 	return true
 }
@@ -106,9 +106,9 @@ func (l *loop) awaitCommit(c *change, at logPoint) {
 		case l.soft.Term < at.term: // the loop has not published this term yet
 			return false
 		case l.soft.Term == at.term && l.soft.Commit >= at.index:
-			c.result <- changed{index: at.index}
+			c.result <- changeResult{index: at.index}
 		case l.soft.Term > at.term || l.soft.Role != raft.Leader:
-			c.result <- changed{err: raft.ErrLeadershipLost}
+			c.result <- changeResult{err: raft.ErrLeadershipLost}
 		default:
 			return false
 		}

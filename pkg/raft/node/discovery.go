@@ -12,34 +12,34 @@ import (
 	"github.com/coordd/coordd/pkg/transport"
 )
 
-// sightings are the addresses at which members have shown themselves where their records say another one. They are tried beside those
+// observedAddresses are the addresses at which members have shown themselves where their records say another one. They are tried beside those
 // of the record, which follows as soon as there is a leader to change it. [When two of three machines got new addresses, nobody found
 // anybody, and so there was no leader to write down where they are.]
-type sightings map[raft.MemberID]string
+type observedAddresses map[raft.MemberID]string
 
-// elsewhere returns where a member has shown itself; empty: nowhere but at the address on record.
-func (n *Node) elsewhere(id raft.MemberID) string {
-	if s := n.sighted.Load(); s != nil {
+// observedAddress returns where a member has shown itself; empty: nowhere but at the address on record.
+func (n *Node) observedAddress(id raft.MemberID) string {
+	if s := n.observed.Load(); s != nil {
 		return (*s)[id]
 	}
 	return ""
 }
 
-// whereabouts is the configuration as a member needs it to find the others while there is no leader; empty for anybody else.
-func (n *Node) whereabouts(a *announcement) raft.Configuration {
+// discoveryConfig is the configuration as a member needs it to find the others while there is no leader; empty for anybody else.
+func (n *Node) discoveryConfig(a *announcement) raft.Configuration {
 	c := n.view.Load().config
 	if m, listed := c.Member(a.ID); !listed || !recordedAs(&m, a.Incarnation) {
 		return raft.Configuration{}
 	}
-	return n.relocated(c)
+	return n.withObservedAddresses(c)
 }
 
-// relocated returns a configuration with the addresses at which its members have shown themselves, and this node's own.
-func (n *Node) relocated(c raft.Configuration) raft.Configuration {
+// withObservedAddresses returns a configuration with the addresses at which its members have shown themselves, and this node's own.
+func (n *Node) withObservedAddresses(c raft.Configuration) raft.Configuration {
 	c = c.Clone()
 	for i := range c.Members {
 		m := &c.Members[i]
-		at := n.elsewhere(m.ID)
+		at := n.observedAddress(m.ID)
 		if m.ID == n.cfg.ID {
 			at = n.cfg.Address
 		}
@@ -56,7 +56,7 @@ func (n *Node) recording(a *announcement) edit {
 		if !errors.Is(err, raft.ErrMemberExists) {
 			return next, err
 		}
-		moved := n.relocated(c)
+		moved := n.withObservedAddresses(c)
 		for i := range moved.Members {
 			if moved.Members[i].ID == a.ID {
 				moved.Members[i].Address = c.Members[i].Address
@@ -66,47 +66,47 @@ func (n *Node) recording(a *announcement) edit {
 	}
 }
 
-// sight notes where a node says that it is, if that is a member with another address on record.
-func (n *Node) sight(peer *transport.Identity) {
+// observeAddress notes where a node says that it is, if that is a member with another address on record.
+func (n *Node) observeAddress(peer *transport.Identity) {
 	v := n.view.Load()
 	if v == nil || peer.Address == "" {
 		return
 	}
-	if m, listed := v.config.Member(peer.Member); listed && recordedAs(&m, peer.Incarnation) && cmp.Or(n.elsewhere(m.ID), m.Address) != peer.Address {
-		n.in.call(func(time.Duration) { n.loop.locate(m.ID, peer.Address) })
+	if m, listed := v.config.Member(peer.Member); listed && recordedAs(&m, peer.Incarnation) && cmp.Or(n.observedAddress(m.ID), m.Address) != peer.Address {
+		n.in.call(func(time.Duration) { n.loop.setObservedAddress(m.ID, peer.Address) })
 	}
 }
 
-// hearsay takes over where others have met members. What a member showed of itself counts for more.
-func (l *loop) hearsay(members []raft.Member) {
+// mergeAddresses takes over where others have met members. What a member showed of itself counts for more.
+func (l *loop) mergeAddresses(members []raft.Member) {
 	for _, m := range members {
-		if is, _ := l.config.Member(m.ID); is.Address != m.Address && l.n.elsewhere(m.ID) == "" {
-			l.locate(m.ID, m.Address)
+		if is, _ := l.config.Member(m.ID); is.Address != m.Address && l.n.observedAddress(m.ID) == "" {
+			l.setObservedAddress(m.ID, m.Address)
 		}
 	}
 }
 
-// locate notes where a member is.
-func (l *loop) locate(id raft.MemberID, address string) {
+// setObservedAddress notes where a member is.
+func (l *loop) setObservedAddress(id raft.MemberID, address string) {
 	m, listed := l.config.Member(id)
-	if !listed || id == l.n.cfg.ID || address == "" || l.n.elsewhere(id) == address {
+	if !listed || id == l.n.cfg.ID || address == "" || l.n.observedAddress(id) == address {
 		return
 	}
-	next := make(sightings)
-	if s := l.n.sighted.Load(); s != nil {
+	next := make(observedAddresses)
+	if s := l.n.observed.Load(); s != nil {
 		next = maps.Clone(*s)
 	}
 	if delete(next, id); m.Address != address {
 		next[id] = address
 		l.n.cfg.Logger.Info("a member is at another address than the one on record, and is tried at both", "peer", nameOf(&m), "address", address, "record", m.Address)
 	}
-	l.n.sighted.Store(&next)
+	l.n.observed.Store(&next)
 	l.setPeers()
 }
 
-// forgetSightings lets go of what the records say by now.
-func (l *loop) forgetSightings() {
-	s := l.n.sighted.Load()
+// pruneObservedAddresses lets go of what the records say by now.
+func (l *loop) pruneObservedAddresses() {
+	s := l.n.observed.Load()
 	if s == nil {
 		return
 	}
@@ -115,19 +115,19 @@ func (l *loop) forgetSightings() {
 		m, listed := l.config.Member(id)
 		return !listed || m.Address == address
 	})
-	l.n.sighted.Store(&next)
+	l.n.observed.Store(&next)
 }
 
-// searcher looks for the other members at the addresses that this node was started with, while it knows of no leader. Whoever answers
+// discoverer looks for the other members at the addresses that this node was started with, while it knows of no leader. Whoever answers
 // there has to prove in the handshake which member it is.
-type searcher struct {
+type discoverer struct {
 	n         *Node
 	addresses []string
-	vain      joinTold // what was logged of them
+	failures  logDedup // what was logged of them
 }
 
-func newSearcher(n *Node) *searcher {
-	s := &searcher{n: n, vain: make(joinTold)}
+func newDiscoverer(n *Node) *discoverer {
+	s := &discoverer{n: n, failures: make(logDedup)}
 	if n.cfg.Transport == nil {
 		return s
 	}
@@ -140,11 +140,11 @@ func newSearcher(n *Node) *searcher {
 	return s
 }
 
-// searchPause is how many election timeouts pass without a leader before a search, and between two: most elections are over by then.
-const searchPause = 4
+// discoveryInterval is how many election timeouts pass without a leader before a search, and between two: most elections are over by then.
+const discoveryInterval = 4
 
 // run works until the node halts.
-func (s *searcher) run() {
+func (s *discoverer) run() {
 	if len(s.addresses) == 0 {
 		return
 	}
@@ -156,7 +156,7 @@ func (s *searcher) run() {
 			return
 		case <-s.n.ConsensusContext().Done():
 		}
-		pause.Reset(searchPause * s.n.cfg.ElectionTimeoutMax)
+		pause.Reset(discoveryInterval * s.n.cfg.ElectionTimeoutMax)
 		select {
 		case <-s.n.halted:
 			return
@@ -166,33 +166,33 @@ func (s *searcher) run() {
 			if v := s.n.view.Load(); v.soft.Leader != 0 || v.soft.Removed || v.config.ClusterID.IsZero() {
 				break // a node without a cluster is for the announcer
 			}
-			s.ask(address)
+			s.probe(address)
 		}
 	}
 }
 
-// ask says at an address who is here, and where. The leader corrects the record; a member that knows none says where it has met others.
-func (s *searcher) ask(address string) {
-	ctx, cancel := context.WithTimeout(s.n.ctx, searchPause*s.n.cfg.ElectionTimeoutMax)
+// probe says at an address who is here, and where. The leader corrects the record; a member that knows none says where it has met others.
+func (s *discoverer) probe(address string) {
+	ctx, cancel := context.WithTimeout(s.n.ctx, discoveryInterval*s.n.cfg.ElectionTimeoutMax)
 	defer cancel()
 	says := s.n.announcement()
 	answer, err := s.n.cfg.Transport.Announce(ctx, address, says.encode())
 	var conf raft.Configuration
 	if err == nil {
-		conf, err = readVerdict(answer)
+		conf, err = decodeResult(answer)
 	}
 	if err != nil && !errors.Is(err, raft.ErrNotLeader) {
-		s.missed(address, err)
+		s.logUnreachable(address, err)
 	}
 	if conf.ClusterID == s.n.clusterID() {
-		s.n.in.call(func(time.Duration) { s.n.loop.hearsay(conf.Members) })
+		s.n.in.call(func(time.Duration) { s.n.loop.mergeAddresses(conf.Members) })
 	}
 }
 
-// missed logs that nobody was found at an address that was given. The transport speaks of those on record.
-func (s *searcher) missed(address string, err error) {
+// logUnreachable logs that nobody was found at an address that was given. The transport speaks of those on record.
+func (s *discoverer) logUnreachable(address string, err error) {
 	recorded := func(m raft.Member) bool { return m.Address == address }
-	if errors.Is(err, errItself) || s.n.ctx.Err() != nil || slices.ContainsFunc(s.n.view.Load().config.Members, recorded) || !s.vain.news(address, cause(err), time.Now()) {
+	if errors.Is(err, errJoinSelf) || s.n.ctx.Err() != nil || slices.ContainsFunc(s.n.view.Load().config.Members, recorded) || !s.failures.shouldLog(address, rootCause(err), time.Now()) {
 		return
 	}
 	s.n.cfg.Logger.Warn("no leader is known, and no member was found at an address that was given, trying on", "address", address, "reason", err)

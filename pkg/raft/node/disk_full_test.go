@@ -17,7 +17,7 @@ import (
 // fillable is a cluster whose leader is known, and what its nodes log.
 func fillable(t *testing.T, size int) (*cluster, *member, *logged) {
 	out := &logged{}
-	c, l := led(t, size, func(cfg *Config) {
+	c, l := newClusterWithLeader(t, size, func(cfg *Config) {
 		cfg.Logger = hclog.New(&hclog.LoggerOptions{Name: cfg.Name, Level: hclog.Info, Output: out})
 	})
 	return c, l, out

@@ -14,16 +14,16 @@ type diskWatch struct {
 	limit      time.Duration
 	unfinished []unfinished // in order of seq
 
-	looked  time.Duration // when watchDisk last ran
-	judgeAt time.Duration // no verdict before: the process itself stood still
-	full    bool          // the appender waits for room
+	checkedAt  time.Duration // when watchDisk last ran
+	graceUntil time.Duration // no verdict before: the process itself stood still
+	full       bool          // the appender waits for room
 
-	stalled  bool
-	forRoom  bool          // the stall is for want of room
-	giveUpAt time.Duration // when a leader that could not hand over steps down
-	gaveUp   bool
-	probing  bool
-	probeAt  time.Duration
+	stalled        bool
+	stalledOnSpace bool          // the stall is for want of room
+	stepDownAt     time.Duration // when a leader that could not hand over steps down
+	steppedDown    bool
+	probing        bool
+	probeAt        time.Duration
 }
 
 type unfinished struct {
@@ -31,7 +31,7 @@ type unfinished struct {
 	at  time.Duration // when it was handed to the appender
 }
 
-func (d *diskWatch) handOut(b *raft.AppendBatch, now time.Duration) {
+func (d *diskWatch) submitted(b *raft.AppendBatch, now time.Duration) {
 	if b.MustWrite {
 		d.unfinished = append(d.unfinished, unfinished{b.Seq, now})
 	}
@@ -45,30 +45,30 @@ func (d *diskWatch) finished(seq uint64) {
 	d.unfinished = d.unfinished[:copy(d.unfinished, d.unfinished[i:])]
 }
 
-// late reports whether the oldest append has passed the limit.
-func (d *diskWatch) late(now time.Duration) bool {
+// overdue reports whether the oldest append has passed the limit.
+func (d *diskWatch) overdue(now time.Duration) bool {
 	return len(d.unfinished) > 0 && now-d.unfinished[0].at >= d.limit
 }
 
 // next is when the watch has something to do that nothing else wakes the loop for.
 func (d *diskWatch) next() (time.Duration, bool) {
 	switch {
-	case d.stalled && !d.gaveUp:
-		return d.giveUpAt, true
+	case d.stalled && !d.steppedDown:
+		return d.stepDownAt, true
 	case !d.stalled && len(d.unfinished) > 0:
 		// Half the limit: so that a whole one between two looks means that the process stood still.
-		return min(max(d.unfinished[0].at+d.limit, d.judgeAt), d.looked+d.limit/2), true
+		return min(max(d.unfinished[0].at+d.limit, d.graceUntil), d.checkedAt+d.limit/2), true
 	}
 	return 0, false
 }
 
-// look notes that the watch is awake. If it has missed a whole limit, the process was stopped or starved, and the
+// tick notes that the watch is awake. If it has missed a whole limit, the process was stopped or starved, and the
 // appender with it: the age of an append then says nothing of the disk until the appender had a moment to finish.
-func (d *diskWatch) look(now time.Duration) {
-	if now-d.looked >= d.limit {
-		d.judgeAt = now + d.limit/8
+func (d *diskWatch) tick(now time.Duration) {
+	if now-d.checkedAt >= d.limit {
+		d.graceUntil = now + d.limit/8
 	}
-	d.looked = now
+	d.checkedAt = now
 }
 
 // feedWritten tells the core what is durable, and ends a stall when a probe came back in time.
@@ -93,10 +93,10 @@ func (l *loop) feedWritten(ws []written) {
 			continue
 		}
 		d.probing = false
-		if took := now - d.probeAt; took < d.limit && !d.late(now) {
+		if took := now - d.probeAt; took < d.limit && !d.overdue(now) {
 			d.stalled = false
 			l.core.SetStandby(l.standby, now)
-			if !d.forRoom {
+			if !d.stalledOnSpace {
 				l.n.cfg.Logger.Info("the disk answers again", "probe", took)
 			}
 			l.n.cfg.Observer.DiskStalled(false)
@@ -113,11 +113,11 @@ func (l *loop) setStandby(on bool, now time.Duration) {
 	}
 }
 
-// giveWay hands leadership over where the configuration says that this member is to stand in no election: the committed
+// transferIfStandby hands leadership over where the configuration says that this member is to stand in no election: the committed
 // one, and the newest in the log as well, since a new leader has what its predecessor committed before it knows so. Where
 // nobody can take over, it leads on and tries again.
-func (l *loop) giveWay(now time.Duration) {
-	if l.soft.Role != raft.Leader || now < l.handover {
+func (l *loop) transferIfStandby(now time.Duration) {
+	if l.soft.Role != raft.Leader || now < l.transferAt {
 		return
 	}
 	committed, _ := l.active.Member(l.n.cfg.ID)
@@ -125,21 +125,21 @@ func (l *loop) giveWay(now time.Duration) {
 	if !committed.Standby || !newest.Standby {
 		return
 	}
-	l.handover = now + 2*l.n.cfg.ElectionTimeoutMax
+	l.transferAt = now + 2*l.n.cfg.ElectionTimeoutMax
 	if err := l.core.TransferLeadership(0, now); err != nil {
 		l.n.cfg.Logger.Warn("a standby leads on: nobody can take over", "error", err)
 	}
-	wake(l.n.in.ready)
+	notify(l.n.in.ready)
 }
 
 // watchDisk acts on the age of the oldest append: a leader hands over, and steps down where that does not work
 // within one election timeout; nobody stands until a probe write was quick.
 func (l *loop) watchDisk(now time.Duration) {
 	d := &l.disk
-	d.look(now)
-	if !d.stalled && d.late(now) && now >= d.judgeAt {
-		d.stalled, d.gaveUp, d.giveUpAt = true, false, now+l.n.cfg.ElectionTimeoutMax
-		if d.forRoom = d.full; !d.full {
+	d.tick(now)
+	if !d.stalled && d.overdue(now) && now >= d.graceUntil {
+		d.stalled, d.steppedDown, d.stepDownAt = true, false, now+l.n.cfg.ElectionTimeoutMax
+		if d.stalledOnSpace = d.full; !d.full {
 			l.n.cfg.Logger.Error("the disk has stalled", "age", now-d.unfinished[0].at, "limit", d.limit)
 		}
 		l.n.cfg.Observer.DiskStalled(true)
@@ -152,11 +152,11 @@ func (l *loop) watchDisk(now time.Duration) {
 	if !d.stalled {
 		return
 	}
-	if !d.gaveUp && now >= d.giveUpAt {
-		d.gaveUp = true
+	if !d.steppedDown && now >= d.stepDownAt {
+		d.steppedDown = true
 		l.core.StepDown(now)
 	}
-	if !d.probing && !d.late(now) {
+	if !d.probing && !d.overdue(now) {
 		d.probing, d.probeAt = true, now
 		l.n.append.queue.push(pipeline.Item{Probe: true})
 	}

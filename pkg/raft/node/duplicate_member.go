@@ -9,8 +9,8 @@ import (
 	"github.com/coordd/coordd/pkg/transport"
 )
 
-// lookPatience is how long a member has to answer when somebody wants to know whether it is there.
-const lookPatience = time.Second
+// probeTimeout is how long a member has to answer when somebody wants to know whether it is there.
+const probeTimeout = time.Second
 
 // Answers asks a member whether it is there, with the data directory that the configuration records, and reports whether it
 // says so within a second. What was heard before does not count: a member that was stopped a moment ago is not there.
@@ -18,15 +18,15 @@ func (n *Node) Answers(ctx context.Context, id raft.MemberID) bool {
 	if id == n.cfg.ID {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookPatience)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	_, err := n.request(ctx, id, frameLook, nil)
+	_, err := n.request(ctx, id, frameProbe, nil)
 	var remote *transport.RemoteError // of a version that does not know the question
 	return err == nil || errors.As(err, &remote)
 }
 
-// otherDirectory looks at the recorded directory of a member that announces itself with another one, and says what to do.
-func (n *Node) otherDirectory(ctx context.Context, a *announcement) error {
+// duplicateMemberError looks at the recorded directory of a member that announces itself with another one, and says what to do.
+func (n *Node) duplicateMemberError(ctx context.Context, a *announcement) error {
 	m, _ := n.view.Load().config.Member(a.ID)
 	peer := transport.Peer{ID: m.ID, Name: m.Name, Incarnation: m.Incarnation, Former: m.Former}
 	if n.Answers(ctx, m.ID) {

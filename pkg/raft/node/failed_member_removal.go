@@ -19,33 +19,33 @@ func PhiDetector(threshold float64) FailureDetectorFactory {
 }
 
 const (
-	// judgingWindow is the number of heartbeats for which nobody is judged after this member became leader, or after its
+	// graceHeartbeats is the number of heartbeats for which nobody is judged after this member became leader, or after its
 	// loop stood still: as many as a detector remembers.
-	judgingWindow = failure.DefaultSamples
-	// leastVoters is how many voters a failure detector leaves in any case.
-	leastVoters = 3
+	graceHeartbeats = failure.DefaultSamples
+	// minVoters is how many voters a failure detector leaves in any case.
+	minVoters = 3
 )
 
-// watchdog has the leader remove members that a failure detector finds to have failed, one at a time. A detector may be
+// failureMonitor has the leader remove members that a failure detector finds to have failed, one at a time. A detector may be
 // wrong, so it never goes below three voters, nor below a majority of the voters that an operator last set, and only on
 // while a majority of those that would remain answers. A member that this leader never heard is not judged.
-type watchdog struct {
-	term      uint64 // of the leadership that the detectors are of
-	detectors map[raft.MemberID]failure.Detector
-	looked    time.Duration // when the last turn was
-	judgeAt   time.Duration // no verdict before
-	nextAt    time.Duration
-	removing  *change // under way; nil: none
-	removed   raft.MemberID
+type failureMonitor struct {
+	term       uint64 // of the leadership that the detectors are of
+	detectors  map[raft.MemberID]failure.Detector
+	checkedAt  time.Duration // when the last turn was
+	graceUntil time.Duration // no verdict before
+	nextAt     time.Duration
+	removing   *change // under way; nil: none
+	removed    raft.MemberID
 }
 
-// heard notes the answer to a heartbeat, if it is of the directory that is recorded.
-func (l *loop) heard(m *raft.Message, now time.Duration) {
+// recordHeartbeat notes the answer to a heartbeat, if it is of the directory that is recorded.
+func (l *loop) recordHeartbeat(m *raft.Message, now time.Duration) {
 	if l.n.cfg.FailureDetector == nil || l.soft.Role != raft.Leader || m.Term != l.soft.Term || m.Reject {
 		return
 	}
-	w := &l.watchdog
-	w.renew(l, now)
+	w := &l.failureMonitor
+	w.reset(l, now)
 	member, ok := l.config.Member(m.From)
 	if !ok || member.Incarnation != m.Incarnation {
 		return
@@ -58,11 +58,11 @@ func (l *loop) heard(m *raft.Message, now time.Duration) {
 	d.Heard(now)
 }
 
-// renew begins anew with each leadership.
-func (w *watchdog) renew(l *loop, now time.Duration) {
+// reset begins anew with each leadership.
+func (w *failureMonitor) reset(l *loop, now time.Duration) {
 	if w.term != l.soft.Term {
 		w.term, w.detectors = l.soft.Term, make(map[raft.MemberID]failure.Detector)
-		w.judgeAt = now + judgingWindow*l.n.heartbeatPeriod()
+		w.graceUntil = now + graceHeartbeats*l.n.heartbeatPeriod()
 	}
 }
 
@@ -71,17 +71,17 @@ func (l *loop) watchMembers(now time.Duration) {
 	if l.n.cfg.FailureDetector == nil {
 		return
 	}
-	w, period := &l.watchdog, l.n.heartbeatPeriod()
+	w, period := &l.failureMonitor, l.n.heartbeatPeriod()
 	// A leader takes a turn at least at every heartbeat. One that comes a heartbeat too late has stood still, and may have
 	// missed what it would now hold against others.
-	if now-w.looked > 2*period {
-		w.judgeAt = max(w.judgeAt, now+judgingWindow*period)
+	if now-w.checkedAt > 2*period {
+		w.graceUntil = max(w.graceUntil, now+graceHeartbeats*period)
 	}
-	w.looked = now
+	w.checkedAt = now
 	if w.removing != nil {
 		select {
 		case r := <-w.removing.result:
-			l.toldOfRemoval(r.err)
+			l.logRemoval(r.err)
 		default:
 			return
 		}
@@ -90,18 +90,18 @@ func (l *loop) watchMembers(now time.Duration) {
 		return
 	}
 	w.nextAt = now + period
-	if w.renew(l, now); now < w.judgeAt {
+	if w.reset(l, now); now < w.graceUntil {
 		return
 	}
 	if id, ok := l.suspect(now); ok {
-		w.removed, w.removing = id, &change{edit: removingFailed(id), result: make(chan changed, 1)}
+		w.removed, w.removing = id, &change{edit: removingFailed(id), result: make(chan changeResult, 1)}
 		l.n.cfg.Logger.Warn("a member has failed and is removed", "member", id, "phi", w.detectors[id].Level(now))
 		l.change(w.removing, now)
 	}
 }
 
-func (l *loop) toldOfRemoval(err error) {
-	w := &l.watchdog
+func (l *loop) logRemoval(err error) {
+	w := &l.failureMonitor
 	w.removing = nil
 	if err != nil {
 		l.n.cfg.Logger.Warn("a failed member was not removed", "member", w.removed, "error", err)
@@ -116,19 +116,19 @@ func (l *loop) suspect(now time.Duration) (worst raft.MemberID, found bool) {
 	level := 0.0
 	for i := range l.config.Members {
 		m := &l.config.Members[i]
-		d := l.watchdog.detectors[m.ID]
-		if m.ID == l.n.cfg.ID || d == nil || !d.Failed(now) || d.Level(now) < level || !mayGo(&l.config, m.ID) {
+		d := l.failureMonitor.detectors[m.ID]
+		if m.ID == l.n.cfg.ID || d == nil || !d.Failed(now) || d.Level(now) < level || !canRemove(&l.config, m.ID) {
 			continue
 		}
-		if l.othersAnswer(m.ID, now) {
+		if l.othersHaveQuorum(m.ID, now) {
 			worst, level, found = m.ID, d.Level(now), true
 		}
 	}
 	return worst, found
 }
 
-// mayGo reports whether enough voters are left without a member.
-func mayGo(c *raft.Configuration, id raft.MemberID) bool {
+// canRemove reports whether enough voters are left without a member.
+func canRemove(c *raft.Configuration, id raft.MemberID) bool {
 	voters, set := 0, int(c.SetVoters)
 	isVoter := false
 	for i := range c.Members {
@@ -140,11 +140,11 @@ func mayGo(c *raft.Configuration, id raft.MemberID) bool {
 	if set == 0 {
 		set = voters // nobody has changed what the cluster began with
 	}
-	return !isVoter || (voters-1 >= leastVoters && voters-1 >= set/2+1)
+	return !isVoter || (voters-1 >= minVoters && voters-1 >= set/2+1)
 }
 
-// othersAnswer reports whether a majority of the voters other than one answered within an election timeout.
-func (l *loop) othersAnswer(than raft.MemberID, now time.Duration) bool {
+// othersHaveQuorum reports whether a majority of the voters other than one answered within an election timeout.
+func (l *loop) othersHaveQuorum(than raft.MemberID, now time.Duration) bool {
 	voters, answer := 0, 0
 	contact := make(map[raft.MemberID]time.Duration)
 	for _, p := range l.core.Status().Peers {
@@ -166,7 +166,7 @@ func (l *loop) othersAnswer(than raft.MemberID, now time.Duration) bool {
 // removingFailed is the edit that removes a member which no operator removed.
 func removingFailed(id raft.MemberID) edit {
 	return func(c raft.Configuration) (raft.Configuration, error) {
-		if !mayGo(&c, id) {
+		if !canRemove(&c, id) {
 			return c, raft.ErrLastVoter
 		}
 		next, err := c.Without(id)
@@ -179,7 +179,7 @@ func removingFailed(id raft.MemberID) edit {
 
 // phi is what is suspected of a member.
 func (l *loop) phi(id raft.MemberID, now time.Duration) float64 {
-	if d := l.watchdog.detectors[id]; d != nil && l.soft.Role == raft.Leader && l.watchdog.term == l.soft.Term {
+	if d := l.failureMonitor.detectors[id]; d != nil && l.soft.Role == raft.Leader && l.failureMonitor.term == l.soft.Term {
 		return d.Level(now)
 	}
 	return 0

@@ -21,7 +21,7 @@ func TestMayGoKeepsTheFloor(t *testing.T) {
 		c.SetVoters = uint32(rapid.IntRange(0, 9).Draw(t, "set"))
 		id := raft.MemberID(rapid.IntRange(1, 10).Draw(t, "id"))
 		m, ok := c.Member(id)
-		if !mayGo(&c, id) {
+		if !canRemove(&c, id) {
 			set := int(c.SetVoters)
 			if set == 0 {
 				set = voters
@@ -50,12 +50,12 @@ func TestMayGoKeepsTheFloor(t *testing.T) {
 
 // watched is a cluster whose leaders remove members.
 func watched(t *testing.T, size int) (*cluster, *member) {
-	c, l := led(t, size, func(cfg *Config) { cfg.FailureDetector = PhiDetector(0) })
+	c, l := newClusterWithLeader(t, size, func(cfg *Config) { cfg.FailureDetector = PhiDetector(0) })
 	c.ready()
 	return c, l
 }
 
-const window = judgingWindow * 75 * time.Millisecond
+const window = graceHeartbeats * 75 * time.Millisecond
 
 func TestThreeVotersStay(t *testing.T) {
 	virtual(t, func(t *testing.T) {
@@ -104,7 +104,7 @@ func TestAMemberNeverHeardIsNotRemoved(t *testing.T) {
 
 func TestNobodyIsRemovedWhileTheRestDoesNotAnswer(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 5, func(cfg *Config) { cfg.FailureDetector, cfg.CheckQuorum = PhiDetector(0), false })
+		c, l := newClusterWithLeader(t, 5, func(cfg *Config) { cfg.FailureDetector, cfg.CheckQuorum = PhiDetector(0), false })
 		time.Sleep(window) // virtual
 		for _, m := range c.others(l)[:3] {
 			c.net.Isolate(m.id)
@@ -119,11 +119,11 @@ func TestNobodyIsRemovedWhileTheRestDoesNotAnswer(t *testing.T) {
 // A leader that stood still must not hold it against the others.
 func TestAGapInTheLeadersOwnLoopIsHeldAgainstNobody(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 5, func(cfg *Config) {
+		c, l := newClusterWithLeader(t, 5, func(cfg *Config) {
 			cfg.FailureDetector = PhiDetector(0)
 			cfg.ElectionTimeoutMin, cfg.HeartbeatThreshold = 400*time.Millisecond, 0.1
 		})
-		window := judgingWindow * l.heartbeatPeriod()
+		window := graceHeartbeats * l.heartbeatPeriod()
 		time.Sleep(2 * window) // virtual
 		f := c.others(l)[0]
 		term := l.Status().Term
@@ -134,7 +134,7 @@ func TestAGapInTheLeadersOwnLoopIsHeldAgainstNobody(t *testing.T) {
 			close(done)
 		})
 		<-done
-		if err := l.await(c.ctx(), func() bool { judgeAt = l.loop.watchdog.judgeAt; return true }); err != nil {
+		if err := l.await(c.ctx(), func() bool { judgeAt = l.loop.failureMonitor.graceUntil; return true }); err != nil {
 			t.Fatal(err)
 		}
 		if now := l.clock.now(); judgeAt < now+window-time.Second || l.Status().Term != term {
@@ -153,17 +153,17 @@ func TestAGapInTheLeadersOwnLoopIsHeldAgainstNobody(t *testing.T) {
 func TestTheOldestAppendIsJudged(t *testing.T) {
 	t.Parallel()
 	d := diskWatch{limit: time.Second}
-	d.handOut(&raft.AppendBatch{Seq: 1}, 0) // nothing to write
-	d.handOut(&raft.AppendBatch{Seq: 2, MustWrite: true}, time.Second)
-	d.handOut(&raft.AppendBatch{Seq: 3, MustWrite: true}, 2*time.Second)
-	if d.late(2*time.Second-1) || !d.late(2*time.Second) {
-		t.Errorf("an append of 1 s: late after 1 s − 1 ns %v, after 1 s %v", d.late(2*time.Second-1), d.late(2*time.Second))
+	d.submitted(&raft.AppendBatch{Seq: 1}, 0) // nothing to write
+	d.submitted(&raft.AppendBatch{Seq: 2, MustWrite: true}, time.Second)
+	d.submitted(&raft.AppendBatch{Seq: 3, MustWrite: true}, 2*time.Second)
+	if d.overdue(2*time.Second-1) || !d.overdue(2*time.Second) {
+		t.Errorf("an append of 1 s: late after 1 s − 1 ns %v, after 1 s %v", d.overdue(2*time.Second-1), d.overdue(2*time.Second))
 	}
 	d.finished(2)
-	if d.late(3*time.Second-1) || !d.late(3*time.Second) {
+	if d.overdue(3*time.Second-1) || !d.overdue(3*time.Second) {
 		t.Error("the next one is judged by another's age")
 	}
-	if d.finished(3); d.late(time.Hour) {
+	if d.finished(3); d.overdue(time.Hour) {
 		t.Error("late with nothing under way")
 	}
 }

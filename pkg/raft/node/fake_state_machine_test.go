@@ -16,9 +16,9 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
 
-// vault is a state machine that keeps the data of all commands, and of which snapshots can be taken. It answers with the
+// fakeMachine is a state machine that keeps the data of all commands, and of which snapshots can be taken. It answers with the
 // number of commands so far.
-type vault struct {
+type fakeMachine struct {
 	mu       sync.Mutex
 	at       uint64
 	kept     [][]byte
@@ -27,12 +27,12 @@ type vault struct {
 	hold     chan struct{} // Apply of a command waits for it; nil: not
 	restored int           // times that it was restored
 	open     int           // views that are not released
-	last     weak.Pointer[vaultView]
+	last     weak.Pointer[fakeView]
 	gate     chan struct{}
 	saveErr  error
 }
 
-func (v *vault) Apply(e raft.Entry) (any, error) {
+func (v *fakeMachine) Apply(e raft.Entry) (any, error) {
 	v.mu.Lock()
 	hold := v.hold
 	v.mu.Unlock()
@@ -56,7 +56,7 @@ func (v *vault) Apply(e raft.Entry) (any, error) {
 }
 
 // pause lets the machine stand still at the next command, until release is called.
-func (v *vault) pause() (release func()) {
+func (v *fakeMachine) pause() (release func()) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	hold := make(chan struct{})
@@ -70,21 +70,21 @@ func (v *vault) pause() (release func()) {
 }
 
 // entries returns those that this process applied.
-func (v *vault) entries() []raft.Entry {
+func (v *fakeMachine) entries() []raft.Entry {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return slices.Clone(v.applied)
 }
 
 // count is the number of commands so far.
-func (v *vault) count() int {
+func (v *fakeMachine) count() int {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return len(v.kept)
 }
 
-type vaultView struct {
-	v    *vault
+type fakeView struct {
+	v    *fakeMachine
 	gate chan struct{}
 	err  error
 	contents
@@ -96,16 +96,16 @@ type contents struct {
 	Kept [][]byte
 }
 
-func (v *vault) Snapshot() (SnapshotView, error) {
+func (v *fakeMachine) Snapshot() (SnapshotView, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.open++
-	view := &vaultView{v, v.gate, v.saveErr, contents{v.at, v.kept[:len(v.kept):len(v.kept)]}}
+	view := &fakeView{v, v.gate, v.saveErr, contents{v.at, v.kept[:len(v.kept):len(v.kept)]}}
 	v.last = weak.Make(view)
 	return view, nil
 }
 
-func (s *vaultView) Save(w io.Writer) error {
+func (s *fakeView) Save(w io.Writer) error {
 	if s.gate != nil {
 		<-s.gate
 	}
@@ -115,13 +115,13 @@ func (s *vaultView) Save(w io.Writer) error {
 	return gob.NewEncoder(w).Encode(s.contents)
 }
 
-func (s *vaultView) Release() {
+func (s *fakeView) Release() {
 	s.v.mu.Lock()
 	defer s.v.mu.Unlock()
 	s.v.open--
 }
 
-func (v *vault) Restore(r io.Reader) error {
+func (v *fakeMachine) Restore(r io.Reader) error {
 	var c contents
 	if err := gob.NewDecoder(r).Decode(&c); err != nil {
 		return err
@@ -134,7 +134,7 @@ func (v *vault) Restore(r io.Reader) error {
 }
 
 // state returns a copy of what is kept and up to which index.
-func (v *vault) state() (at uint64, kept []string) {
+func (v *fakeMachine) state() (at uint64, kept []string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for _, k := range v.kept {
@@ -143,27 +143,27 @@ func (v *vault) state() (at uint64, kept []string) {
 	return v.at, kept
 }
 
-func (v *vault) counts() (applied, restored, open int) {
+func (v *fakeMachine) counts() (applied, restored, open int) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return len(v.applied), v.restored, v.open
 }
 
-// shelf is a directory of snapshots that outlives its node.
-type shelf struct {
+// faultyStore is a directory of snapshots that outlives its node.
+type faultyStore struct {
 	*snapstore.Store
 	dir string
 	err error // of Create
 }
 
-func openShelf(t testing.TB, dir string) *shelf {
+func openFaultyStore(t testing.TB, dir string) *faultyStore {
 	t.Helper()
 	s, err := snapstore.Open(snapstore.Options{Dir: dir})
 	must(t, err)
-	return &shelf{Store: s, dir: dir}
+	return &faultyStore{Store: s, dir: dir}
 }
 
-func (s *shelf) Create(m raft.SnapshotMeta) (storage.SnapshotWriter, error) {
+func (s *faultyStore) Create(m raft.SnapshotMeta) (storage.SnapshotWriter, error) {
 	if s.err != nil {
 		return nil, s.err
 	}
@@ -171,7 +171,7 @@ func (s *shelf) Create(m raft.SnapshotMeta) (storage.SnapshotWriter, error) {
 }
 
 // files lists those that are there, whatever their state.
-func (s *shelf) files(t testing.TB) []string {
+func (s *faultyStore) files(t testing.TB) []string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(s.dir, "*.snap"))
 	must(t, err)
@@ -179,7 +179,7 @@ func (s *shelf) files(t testing.TB) []string {
 }
 
 // flip changes one bit within the newest snapshot.
-func (s *shelf) flip(t testing.TB) {
+func (s *faultyStore) flip(t testing.TB) {
 	t.Helper()
 	newest := s.List()[0].Meta
 	file := filepath.Join(s.dir, fmt.Sprintf("%d-%d.snap", newest.Term, newest.Index))
@@ -190,13 +190,13 @@ func (s *shelf) flip(t testing.TB) {
 }
 
 // forge adds an empty snapshot whose meta is that of the newest one, but for a change.
-func (s *shelf) forge(t testing.TB, change func(*raft.SnapshotMeta)) (index uint64) {
+func (s *faultyStore) forge(t testing.TB, change func(*raft.SnapshotMeta)) (index uint64) {
 	t.Helper()
 	meta := s.List()[0].Meta
 	change(&meta)
 	w, err := s.Create(meta)
 	must(t, err)
-	must(t, (&vaultView{}).Save(w))
+	must(t, (&fakeView{}).Save(w))
 	_, err = w.Commit()
 	must(t, err)
 	return meta.Index

@@ -76,7 +76,7 @@ var errDisk = errors.New("input/output error")
 
 func TestStorageErrorStopsTheNodeWithItsCause(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		c.propose(l, "before")
 		disk := l.disk
 		disk.fail(errDisk)
@@ -117,7 +117,7 @@ func TestStorageErrorStopsTheNodeWithItsCause(t *testing.T) {
 
 func TestApplyErrorStopsTheNode(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		r := c.propose(l, "before")
 		f := c.others(l)[0]
 		f.machine.mu.Lock()
@@ -138,7 +138,7 @@ func TestApplyErrorStopsTheNode(t *testing.T) {
 
 func TestApplyErrorAnswersEverybody(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, n := led(t, 1)
+		c, n := newClusterWithLeader(t, 1)
 		r := c.propose(n, "before")
 		hold := make(chan struct{})
 		n.machine.mu.Lock()
@@ -175,12 +175,12 @@ func TestApplyErrorAnswersEverybody(t *testing.T) {
 
 func TestLeadershipWaitsUntilItsFirstEntryIsApplied(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, n := led(t, 1)
+		c, n := newClusterWithLeader(t, 1)
 		c.propose(n, "x")
 		n.kill()
 		hold := make(chan struct{})
-		c.change = func(cfg *Config) { cfg.StateMachine.(*vault).hold = hold }
-		n = c.revive(n)
+		c.change = func(cfg *Config) { cfg.StateMachine.(*fakeMachine).hold = hold }
+		n = c.restart(n)
 		time.Sleep(2 * time.Second) // virtual: elected long since
 		if s := n.Status(); s.Role != raft.Leader || s.Commit != s.Last || s.Leading || s.Ready || n.LeadershipContext().Err() == nil {
 			t.Errorf("while the replay stands still: %+v", s)
@@ -213,7 +213,7 @@ func TestAFailedLogIsNotWrittenToAgain(t *testing.T) {
 
 func TestStalledDiskHandsOverWhileHeartbeatsGoOn(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, old := led(t, 3)
+		c, old := newClusterWithLeader(t, 3)
 		c.propose(old, "before")
 		term := old.Status().Term
 		resume := old.disk.stall()
@@ -263,7 +263,7 @@ func TestStalledDiskHandsOverWhileHeartbeatsGoOn(t *testing.T) {
 
 func TestStalledDiskWithoutFollowersStepsDown(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, n := led(t, 1)
+		c, n := newClusterWithLeader(t, 1)
 		lead := n.LeadershipContext()
 		resume := n.disk.stall()
 		_, err := n.Propose(c.ctx(), []byte("x"))
@@ -281,7 +281,7 @@ func TestStalledDiskWithoutFollowersStepsDown(t *testing.T) {
 
 func TestASlowDiskIsProbedUntilItIsQuick(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, n := led(t, 1)
+		c, n := newClusterWithLeader(t, 1)
 		disk := n.disk
 		elections := n.Status().Core.Elections
 		resume := disk.stall()
@@ -315,7 +315,7 @@ func TestASlowDiskIsProbedUntilItIsQuick(t *testing.T) {
 
 func TestStopReturnsWhenItsContextEnds(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, n := led(t, 1)
+		c, n := newClusterWithLeader(t, 1)
 		resume := n.disk.stall()
 		answered := n.submit("x")
 		ctx := c.ctx()
@@ -333,7 +333,7 @@ func TestStopReturnsWhenItsContextEnds(t *testing.T) {
 
 func TestNoAcknowledgementBeforeTheWriteIsDurable(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		c.propose(l, "before")
 		c.caughtUp() // a disk that holds back even the new term would cost the leader its majority
 		slow, away := c.others(l)[0], c.others(l)[1]

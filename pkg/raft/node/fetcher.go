@@ -30,7 +30,7 @@ type fetcher struct {
 func (f *fetcher) run() {
 	var spare []raft.FetchRequest
 	for range f.queue.ready {
-		requests, closed := f.queue.take(spare)
+		requests, closed := f.queue.drain(spare)
 		if closed {
 			return // nobody listens any more
 		}

@@ -10,21 +10,21 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-// order is what a member asks the leader to do with it.
-type order string
+// memberOp is what a member asks the leader to do with it.
+type memberOp string
 
 const (
-	orderStandby order = "standby"
-	orderNormal  order = "normal"
-	orderLeave   order = "leave"
-	orderResign  order = "resign" // hand over leadership, whoever asks
+	opStandby memberOp = "standby"
+	opNormal  memberOp = "normal"
+	opLeave   memberOp = "leave"
+	opResign  memberOp = "resign" // hand over leadership, whoever asks
 )
 
-// orderPatience bounds how long a leader works on what another member asked for.
-const orderPatience = 10 * time.Second
+// forwardTimeout bounds how long a leader works on what another member asked for.
+const forwardTimeout = 10 * time.Second
 
-// verdict is the answer to an order or an announcement. An empty code means that it was done.
-type verdict struct {
+// opResult is the answer to an order or an announcement. An empty code means that it was done.
+type opResult struct {
 	Code string `json:"code,omitempty"`
 	Text string `json:"text,omitempty"`
 	// Config is the encoded configuration, for a node that was taken in: it has to know whom to answer before its log
@@ -32,8 +32,8 @@ type verdict struct {
 	Config []byte `json:"config,omitempty"`
 }
 
-// verdictCodes are the errors that keep their meaning on the way from the leader.
-var verdictCodes = []struct {
+// resultCodes are the errors that keep their meaning on the way from the leader.
+var resultCodes = []struct {
 	code string
 	err  error
 }{
@@ -41,17 +41,17 @@ var verdictCodes = []struct {
 	{"last-voter", raft.ErrLastVoter}, {"pending", raft.ErrChangePending}, {"busy", raft.ErrBusy},
 	{"unknown", raft.ErrLeadershipLost}, {"too-large", raft.ErrTooLarge}, {"stopped", ErrStopped},
 	{"directory", errOtherDirectory}, {"no-target", raft.ErrNoTransferTarget},
-	{"late", context.DeadlineExceeded}, {"itself", errItself},
+	{"late", context.DeadlineExceeded}, {"itself", errJoinSelf},
 }
 
-func verdictOf(conf raft.Configuration, err error) []byte {
-	var v verdict
+func encodeResult(conf raft.Configuration, err error) []byte {
+	var v opResult
 	if len(conf.Members) > 0 {
 		v.Config = conf.Encode()
 	}
 	if err != nil {
 		v.Code, v.Text = "failed", err.Error()
-		for _, c := range verdictCodes {
+		for _, c := range resultCodes {
 			if errors.Is(err, c.err) {
 				v.Code = c.code
 				break
@@ -75,9 +75,9 @@ func (e *remoteError) Error() string { return e.text }
 
 func (e *remoteError) Unwrap() error { return e.err }
 
-// readVerdict returns the configuration and the error of a verdict.
-func readVerdict(b []byte) (conf raft.Configuration, err error) {
-	var v verdict
+// decodeResult returns the configuration and the error of a verdict.
+func decodeResult(b []byte) (conf raft.Configuration, err error) {
+	var v opResult
 	if err := json.Unmarshal(b, &v); err != nil {
 		return conf, fmt.Errorf("%w: %w", errFrame, err)
 	}
@@ -90,7 +90,7 @@ func readVerdict(b []byte) (conf raft.Configuration, err error) {
 		return conf, nil
 	}
 	e := &remoteError{text: v.Text}
-	for _, c := range verdictCodes {
+	for _, c := range resultCodes {
 		if c.code == v.Code {
 			e.err = c.err
 		}
@@ -98,60 +98,60 @@ func readVerdict(b []byte) (conf raft.Configuration, err error) {
 	return conf, e
 }
 
-// throughLeader has the leader carry out an order, wherever it is, and tries again while leadership moves. An order whose
+// forwardToLeader has the leader carry out an order, wherever it is, and tries again while leadership moves. An order whose
 // answer did not come is given again, where twice is no more than once.
-func (n *Node) throughLeader(ctx context.Context, o order) error {
+func (n *Node) forwardToLeader(ctx context.Context, o memberOp) error {
 	for unknown := false; ; {
 		leader, err := n.awaitLeader(ctx)
 		if err != nil {
 			return err
 		}
-		attempt, cancel := context.WithTimeout(ctx, orderPatience)
-		err = n.order(attempt, leader, o)
+		attempt, cancel := context.WithTimeout(ctx, forwardTimeout)
+		err = n.sendOp(attempt, leader, o)
 		late := attempt.Err() != nil && ctx.Err() == nil
 		cancel()
 		switch {
-		case o == orderLeave && unknown && errors.Is(err, raft.ErrNoMember):
+		case o == opLeave && unknown && errors.Is(err, raft.ErrNoMember):
 			return nil // it was carried out the first time
 		case errors.Is(err, raft.ErrNotLeader):
-		case late && o != orderResign, errors.Is(err, raft.ErrLeadershipLost) && o != orderResign:
+		case late && o != opResign, errors.Is(err, raft.ErrLeadershipLost) && o != opResign:
 			unknown = true
 		default:
 			return err
 		}
-		if perr := n.pause(ctx); perr != nil {
+		if perr := n.waitHeartbeat(ctx); perr != nil {
 			return errors.Join(err, perr)
 		}
 	}
 }
 
-// order gives an order to a leader.
-func (n *Node) order(ctx context.Context, leader raft.MemberID, o order) error {
+// sendOp gives an order to a leader.
+func (n *Node) sendOp(ctx context.Context, leader raft.MemberID, o memberOp) error {
 	if leader == n.cfg.ID {
-		return n.carryOutOrder(ctx, n.cfg.ID, o)
+		return n.executeOp(ctx, n.cfg.ID, o)
 	}
-	b, err := n.request(ctx, leader, frameOrder, []byte(o))
+	b, err := n.request(ctx, leader, frameMemberOp, []byte(o))
 	if err != nil {
 		return err
 	}
-	_, err = readVerdict(b)
+	_, err = decodeResult(b)
 	return err
 }
 
-// ordered answers an order of another member's.
-func (n *Node) ordered(ctx context.Context, from raft.MemberID, body []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, orderPatience)
+// handleOp answers an order of another member's.
+func (n *Node) handleOp(ctx context.Context, from raft.MemberID, body []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
-	return verdictOf(raft.Configuration{}, n.carryOutOrder(ctx, from, order(body))), nil
+	return encodeResult(raft.Configuration{}, n.executeOp(ctx, from, memberOp(body))), nil
 }
 
-func (n *Node) carryOutOrder(ctx context.Context, from raft.MemberID, o order) error {
+func (n *Node) executeOp(ctx context.Context, from raft.MemberID, o memberOp) error {
 	switch o {
-	case orderStandby, orderNormal:
-		return n.SetMemberStandby(ctx, from, o == orderStandby)
-	case orderLeave:
+	case opStandby, opNormal:
+		return n.SetMemberStandby(ctx, from, o == opStandby)
+	case opLeave:
 		return n.RemoveMember(ctx, from)
-	case orderResign:
+	case opResign:
 		return n.resign(ctx)
 	}
 	return fmt.Errorf("%w: order %q", errFrame, o)
@@ -173,13 +173,13 @@ func (n *Node) standby(ctx context.Context, on bool) error {
 	if n.view.Load().soft.Removed {
 		return ErrRemoved
 	}
-	o := orderNormal
+	o := opNormal
 	if on {
-		o = orderStandby
+		o = opStandby
 	} else if err := n.await(ctx, n.loop.standbyRecorded); err != nil {
 		return err
 	}
-	if err := n.throughLeader(ctx, o); err != nil {
+	if err := n.forwardToLeader(ctx, o); err != nil {
 		return err
 	}
 	if !on {
@@ -197,13 +197,13 @@ func (n *Node) Leave(ctx context.Context) error {
 	if n.view.Load().soft.Removed {
 		return fmt.Errorf("leaving the cluster: %w", ErrRemoved)
 	}
-	return wrapf(n.throughLeader(ctx, orderLeave), "leaving the cluster")
+	return wrapf(n.forwardToLeader(ctx, opLeave), "leaving the cluster")
 }
 
 // Resign has the leader, this member or another one, give up its leadership, to the best of the others or, where none
 // of them may lead, to whoever is elected next. It returns when that one no longer leads in its term.
 func (n *Node) Resign(ctx context.Context) error {
-	return wrapf(n.throughLeader(ctx, orderResign), "resigning")
+	return wrapf(n.forwardToLeader(ctx, opResign), "resigning")
 }
 
 func (n *Node) resign(ctx context.Context) error {

@@ -16,8 +16,8 @@ const (
 	frameUser     frameKind = iota // for OnRequest and OnNotify
 	frameChunk                     // a part of a snapshot
 	frameAnnounce                  // what a member says of itself, to be brought to the leader
-	frameOrder                     // what a member asks of the leader
-	frameLook                      // whether a member is there
+	frameMemberOp                  // what a member asks of the leader
+	frameProbe                     // whether a member is there
 )
 
 // framed puts a kind before a body.
@@ -96,8 +96,8 @@ type progressState byte
 const (
 	progressMore    progressState = iota // send from offset on
 	progressDone                         // the receiver's core has it
-	progressDamaged                      // what came was not whole; it begins anew
-	progressNotNow                       // there is no room, or another snapshot is on its way
+	progressCorrupt                      // what came was not whole; it begins anew
+	progressBusy                         // there is no room, or another snapshot is on its way
 	numProgressStates
 )
 

@@ -10,46 +10,46 @@ import (
 	"github.com/coordd/coordd/pkg/transport"
 )
 
-// refusalLasts is how long a refusal that did not come again is told of. A transport tries more often than that.
-const refusalLasts = 10 * time.Second
+// rejectionTTL is how long a refusal that did not come again is told of. A transport tries more often than that.
+const rejectionTTL = 10 * time.Second
 
-// handshakes remembers those that ended in a refusal.
-type handshakes struct {
-	mu      sync.Mutex
-	called  map[raft.MemberID]refusedCall // by whom this member looked for
-	callers []turnedAway
+// rejectionLog remembers those that ended in a refusal.
+type rejectionLog struct {
+	mu       sync.Mutex
+	outbound map[raft.MemberID]outboundRejection // by whom this member looked for
+	inbound  []inboundRejection
 }
 
-type refusedCall struct {
+type outboundRejection struct {
 	*transport.Refusal
 	at time.Duration
 }
 
-type turnedAway struct {
+type inboundRejection struct {
 	transport.Identity
-	refusedCall
+	outboundRejection
 }
 
-// refused keeps what was said to this node where it looked for a member, and reports whether that is news: it comes again with
+// recordOutbound keeps what was said to this node where it looked for a member, and reports whether that is news: it comes again with
 // every attempt.
-func (h *handshakes) refused(by raft.MemberID, r *transport.Refusal, now time.Duration) (news bool) {
+func (h *rejectionLog) recordOutbound(by raft.MemberID, r *transport.Refusal, now time.Duration) (news bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.called == nil {
-		h.called = make(map[raft.MemberID]refusedCall)
+	if h.outbound == nil {
+		h.outbound = make(map[raft.MemberID]outboundRejection)
 	}
-	last, known := h.called[by]
-	h.called[by] = refusedCall{r, now}
+	last, known := h.outbound[by]
+	h.outbound[by] = outboundRejection{r, now}
 	return !known || last.Text != r.Text
 }
 
-// turnedAway keeps whom this node refused.
-func (h *handshakes) turnedAway(caller transport.Identity, r *transport.Refusal, now time.Duration) {
+// recordInbound keeps whom this node refused.
+func (h *rejectionLog) recordInbound(caller transport.Identity, r *transport.Refusal, now time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.callers = slices.DeleteFunc(h.callers, func(c turnedAway) bool { return c.Address == caller.Address || now-c.at >= refusalLasts })
-	if len(h.callers) < callersLimit {
-		h.callers = append(h.callers, turnedAway{caller, refusedCall{r, now}})
+	h.inbound = slices.DeleteFunc(h.inbound, func(c inboundRejection) bool { return c.Address == caller.Address || now-c.at >= rejectionTTL })
+	if len(h.inbound) < maxInboundRejections {
+		h.inbound = append(h.inbound, inboundRejection{caller, outboundRejection{r, now}})
 	}
 }
 
@@ -59,7 +59,7 @@ func (h *handshakes) turnedAway(caller transport.Identity, r *transport.Refusal,
 // its own to whoever still has its address.]
 func (h handler) TurnedAway(caller transport.Identity, r *transport.Refusal) {
 	n := h.n
-	n.handshakes.turnedAway(caller, r, n.clock.now())
+	n.rejections.recordInbound(caller, r, n.clock.now())
 	if r.Kind != transport.RejectCluster || caller.Cluster.IsZero() || caller.NameHash != n.cfg.NameHash || len(n.cfg.Join) > 0 {
 		return
 	}
@@ -80,12 +80,12 @@ func label(id transport.Identity) string {
 	return id.Name
 }
 
-// refusedBy returns who refused this node of late and why, ordered by member: by its name where a configuration has it.
-func (h *handshakes) refusedBy(now time.Duration, configurations ...*raft.Configuration) (out []string) {
+// rejectedBy returns who refused this node of late and why, ordered by member: by its name where a configuration has it.
+func (h *rejectionLog) rejectedBy(now time.Duration, configurations ...*raft.Configuration) (out []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for id, call := range h.called {
-		if now-call.at >= refusalLasts {
+	for id, call := range h.outbound {
+		if now-call.at >= rejectionTTL {
 			continue
 		}
 		who := id.String()

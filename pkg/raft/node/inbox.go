@@ -13,7 +13,7 @@ type inputs struct {
 	bulk      []raft.Message // entries and their acknowledgements
 	seen      []raft.Mark    // marks of ours, told by peers
 	proposals []proposal
-	refused   []proposal // over the bound: to be answered
+	rejected  []proposal // over the bound: to be answered
 	reads     []func(index uint64, err error)
 	written   []written
 	fetched   []fetched
@@ -37,17 +37,17 @@ type inbox struct {
 	in            inputs
 	proposalBytes int
 	messageBytes  int
-	senders       map[raft.MemberID]share // of the messages that wait
-	refusing      bool                    // no more proposals
-	closed        bool                    // nothing any more
+	senders       map[raft.MemberID]senderUsage // of the messages that wait
+	rejecting     bool                          // no more proposals
+	closed        bool                          // nothing any more
 }
 
-// share is what waits of one member.
-type share struct{ control, bulk, bytes int }
+// senderUsage is what waits of one member.
+type senderUsage struct{ control, bulk, bytes int }
 
 func newInbox(l Limits) *inbox {
-	b := &inbox{ready: make(chan struct{}, 1), limits: l, senders: map[raft.MemberID]share{}}
-	b.urgent = func() { wake(b.ready) }
+	b := &inbox{ready: make(chan struct{}, 1), limits: l, senders: map[raft.MemberID]senderUsage{}}
+	b.urgent = func() { notify(b.ready) }
 	return b
 }
 
@@ -83,12 +83,12 @@ func (b *inbox) receive(m raft.Message) {
 func (b *inbox) propose(p proposal) bool {
 	b.mu.Lock()
 	switch {
-	case b.refusing || b.closed:
+	case b.rejecting || b.closed:
 		b.mu.Unlock()
 		return false
 	case len(b.in.proposals) >= b.limits.Proposals,
 		b.proposalBytes > 0 && b.proposalBytes+len(p.data) > b.limits.ProposalBytes:
-		b.in.refused = append(b.in.refused, p)
+		b.in.rejected = append(b.in.rejected, p)
 	default:
 		b.in.proposals = append(b.in.proposals, p)
 		b.proposalBytes += len(p.data)
@@ -117,7 +117,7 @@ func (b *inbox) put(add func(in *inputs)) bool {
 	}
 	add(&b.in)
 	b.mu.Unlock()
-	wake(b.ready)
+	notify(b.ready)
 	return true
 }
 
@@ -126,10 +126,10 @@ func (b *inbox) call(f func(now time.Duration)) bool {
 	return b.put(func(in *inputs) { in.calls = append(in.calls, f) })
 }
 
-// refuse lets no proposal in any more.
-func (b *inbox) refuse() {
+// rejectProposals lets no proposal in any more.
+func (b *inbox) rejectProposals() {
 	b.mu.Lock()
-	b.refusing = true
+	b.rejecting = true
 	b.mu.Unlock()
 }
 
@@ -140,8 +140,8 @@ func (b *inbox) close() {
 	b.mu.Unlock()
 }
 
-// take swaps what has queued with spare, an emptied set of inputs.
-func (b *inbox) take(spare *inputs) {
+// drain swaps what has queued with spare, an emptied set of inputs.
+func (b *inbox) drain(spare *inputs) {
 	spare.reset()
 	b.mu.Lock()
 	b.in, *spare = *spare, b.in
@@ -156,7 +156,7 @@ func (in *inputs) reset() {
 	in.bulk = emptied(in.bulk)
 	in.seen = emptied(in.seen)
 	in.proposals = emptied(in.proposals)
-	in.refused = emptied(in.refused)
+	in.rejected = emptied(in.rejected)
 	in.reads = emptied(in.reads)
 	in.written = emptied(in.written)
 	in.fetched = emptied(in.fetched)

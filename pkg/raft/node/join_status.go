@@ -8,37 +8,37 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-// joinReminder is when the log says the same again of an address at which this node asks in vain to be taken in.
-const joinReminder = 10 * time.Minute
+// joinLogInterval is when the log says the same again of an address at which this node asks in vain to be taken in.
+const joinLogInterval = 10 * time.Minute
 
-// errItself answers a node that asks itself, as one does that was given the same list of addresses as all others.
-var errItself = errors.New("it is this node's own address")
+// errJoinSelf answers a node that asks itself, as one does that was given the same list of addresses as all others.
+var errJoinSelf = errors.New("it is this node's own address")
 
-// joinTold is what the log was told of addresses to join, and when.
-type joinTold map[[2]string]time.Time
+// logDedup is what the log was told of addresses to join, and when.
+type logDedup map[[2]string]time.Time
 
-// news reports whether something is to be said of an address. What comes and goes is no news each time.
-func (t joinTold) news(address, what string, now time.Time) bool {
+// shouldLog reports whether something is to be said of an address. What comes and goes is no news each time.
+func (t logDedup) shouldLog(address, what string, now time.Time) bool {
 	key := [2]string{address, what}
-	if at, told := t[key]; told && now.Sub(at) < joinReminder {
+	if at, told := t[key]; told && now.Sub(at) < joinLogInterval {
 		return false
 	}
-	if len(t) >= strangersLimit { // others choose some of the texts
+	if len(t) >= maxUnknownPeers { // others choose some of the texts
 		clear(t)
 	}
 	t[key] = now
 	return true
 }
 
-// asked keeps for Status, and logs, what came of asking at an address to be taken in.
-func (a *announcer) asked(address string, err error) {
+// reportJoin keeps for Status, and logs, what came of asking at an address to be taken in.
+func (a *announcer) reportJoin(address string, err error) {
 	what := "announced to " + address
 	if err == nil {
 		a.n.joining.Store(&what)
-		if what != a.told {
+		if what != a.lastLogged {
 			a.n.cfg.Logger.Info("the cluster takes this node in", "how", what)
 		}
-		a.told, a.vain = what, nil
+		a.lastLogged, a.failures = what, nil
 		return
 	}
 	reason := strings.TrimPrefix(err.Error(), "announce to "+address+": ")
@@ -46,22 +46,22 @@ func (a *announcer) asked(address string, err error) {
 		reason = "who answers there knows of no leader"
 	}
 	what += ": " + reason
-	a.told = what
+	a.lastLogged = what
 	a.n.joining.Store(&what)
-	if a.vain == nil {
-		a.vain = make(joinTold)
+	if a.failures == nil {
+		a.failures = make(logDedup)
 	}
-	switch refused := isRefusal(err); {
-	case errors.Is(err, errItself) && len(a.join) > 1:
-	case refused && a.vain.news(address, reason, time.Now()):
+	switch refused := isRejection(err); {
+	case errors.Is(err, errJoinSelf) && len(a.join) > 1:
+	case refused && a.failures.shouldLog(address, reason, time.Now()):
 		a.n.cfg.Logger.Error("the cluster refuses this node", "address", address, "reason", reason)
-	case !refused && a.n.ctx.Err() == nil && a.vain.news(address, cause(err), time.Now()):
+	case !refused && a.n.ctx.Err() == nil && a.failures.shouldLog(address, rootCause(err), time.Now()):
 		a.n.cfg.Logger.Warn("this node can't join at this address, trying on", "address", address, "reason", reason)
 	}
 }
 
-// cause is the innermost error, which is the same each time: what is around it may name a port that is not.
-func cause(err error) string {
+// rootCause is the innermost error, which is the same each time: what is around it may name a port that is not.
+func rootCause(err error) string {
 	for {
 		inner := errors.Unwrap(err)
 		if inner == nil {

@@ -55,7 +55,7 @@ func TestASecondMachineOfANameIsToldToTakeAnother(t *testing.T) {
 	for name, joins := range map[string]bool{"it joins": true, "it has the list": false} {
 		t.Run(name, func(t *testing.T) {
 			virtual(t, func(t *testing.T) {
-				c, l := led(t, 3)
+				c, l := newClusterWithLeader(t, 3)
 				c.voters(l, 3)
 				c.recorded(l)
 				for _, id := range []raft.MemberID{l.id, c.others(l)[0].id} {
@@ -109,12 +109,12 @@ func TestWhatAnAnnouncerHasToSay(t *testing.T) {
 		{"removed", view{config: with(), active: with(), soft: raft.SoftState{Removed: true}}, true},
 		{"another directory is on record", view{config: with(lost), active: with(lost)}, false},
 	} {
-		if got := a.silent(&step.view); got != step.silent {
+		if got := a.upToDate(&step.view); got != step.silent {
 			t.Errorf("%s: silent %v", step.name, got)
 		}
 	}
 	a.join = nil
-	if v := (&view{config: with(), active: with()}); !a.silent(v) {
+	if v := (&view{config: with(), active: with()}); !a.upToDate(v) {
 		t.Error("who was told of nobody to join asks nevertheless")
 	}
 }
@@ -137,7 +137,7 @@ func TestJoiningDoesNotLowerTheVotersThatWereSet(t *testing.T) {
 	if m, ok := c.Member(7); err != nil || !ok || !m.Promote || len(c.Members) != 5 || c.SetVoters != 7 {
 		t.Errorf("with a member that came back: %v, %+v", err, c)
 	}
-	if mayGo(&c, 4) {
+	if canRemove(&c, 4) {
 		t.Error("a fourth voter of seven may go")
 	}
 }
@@ -172,14 +172,14 @@ func (c *cluster) replace(l *member, id raft.MemberID) {
 // other one has taken its place, then when one has.
 func TestAReplacedDirectoryIsToldSo(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		c.recorded(l)
 		gone := c.others(l)[0]
 		gone.kill()
 		c.replace(l, gone.id)
 		told := func(when string) {
 			t.Helper()
-			old := c.revive(gone)
+			old := c.restart(gone)
 			time.Sleep(10 * time.Second) // virtual
 			s := old.Status()
 			if len(s.RefusedBy) != 2 || s.Leader != 0 || s.Ready {
@@ -199,7 +199,7 @@ func TestAReplacedDirectoryIsToldSo(t *testing.T) {
 		c.voters(l, 3)
 		fresh.kill()
 		told("beside another directory")
-		<-c.revive(fresh).Ready()
+		<-c.restart(fresh).Ready()
 		if now := c.leader(); now != l {
 			t.Errorf("%d leads in the place of %d", now.id, l.id)
 		}
@@ -210,7 +210,7 @@ func TestAReplacedDirectoryIsToldSo(t *testing.T) {
 // and end. That member leads from then on, and the former leader's log has to be put right by it.
 func TestAReplacementThatIsNotCommittedRefusesNobody(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		c.recorded(l)
 		rest := c.others(l)
 		next, third := rest[0], rest[1]
@@ -225,7 +225,7 @@ func TestAReplacementThatIsNotCommittedRefusesNobody(t *testing.T) {
 			must(t, third.TransferLeadership(c.ctx(), next.id))
 		}
 		c.propose(c.leader(next), "without the former leader")
-		back := c.revive(l)
+		back := c.restart(l)
 		c.barrier(back)
 		if s := back.Status(); s.Proposed != nil || len(s.Active.Voters()) != 3 {
 			t.Errorf("the former leader has %+v", s)
@@ -248,7 +248,7 @@ func TestAReplacedDirectoryThatAnnouncesItself(t *testing.T) {
 // and the others are not removed until nobody may lead.
 func TestStandbyIsRecorded(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3, func(cfg *Config) {
+		c, l := newClusterWithLeader(t, 3, func(cfg *Config) {
 			if cfg.Standby = cfg.ID == 2; cfg.Standby { // its own list says so too, as the daemon's does
 				cfg.Members = slices.Clone(cfg.Members)
 				cfg.Members[1].Standby = true
@@ -280,7 +280,7 @@ func TestStandbyIsRecorded(t *testing.T) {
 			t.Fatalf("to a member that is no standby any more: %v", err)
 		}
 		c.leader(c.nodes[2])
-		if self, _ := c.nodes[2].Status().Active.Member(2); self.Standby || c.nodes[2].saysStandby.Load() {
+		if self, _ := c.nodes[2].Status().Active.Member(2); self.Standby || c.nodes[2].announceStandby.Load() {
 			t.Errorf("it calls itself a standby again: %+v", self)
 		}
 		time.Sleep(time.Second) // virtual: it leads on

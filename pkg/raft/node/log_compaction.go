@@ -10,17 +10,17 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage"
 )
 
-// cutStep is how many entries go at once where a long log is cut in the background, so that a step is short.
-const cutStep = 65536
+// compactionStep is how many entries go at once where a long log is cut in the background, so that a step is short.
+const compactionStep = 65536
 
-// cut removes what the newest snapshot holds from the log, but for the tail that slow followers are left. The core
+// compactLog removes what the newest snapshot holds from the log, but for the tail that slow followers are left. The core
 // is told first, so that it asks for nothing that is about to go.
-func (s *snapshotter) cut() error {
+func (s *snapshotter) compactLog() error {
 	info := s.newest.Load()
 	if info == nil {
 		return nil
 	}
-	target := s.cutAt(info.Meta.Index)
+	target := s.compactionIndex(info.Meta.Index)
 	base := s.n.base.Load()
 	if target <= base {
 		return nil
@@ -29,7 +29,7 @@ func (s *snapshotter) cut() error {
 		return err
 	}
 	for to := base; to < target; {
-		if to = min(to+cutStep, target); s.n.cfg.Compaction != CompactionBackground {
+		if to = min(to+compactionStep, target); s.n.cfg.Compaction != CompactionBackground {
 			to = target
 		}
 		if err := s.inLoop(func(now time.Duration) { s.n.loop.compacted(to, now) }); err != nil {
@@ -38,7 +38,7 @@ func (s *snapshotter) cut() error {
 		if err := s.n.cfg.Log.Compact(to); err != nil && !errors.Is(err, storage.ErrClosed) {
 			return fmt.Errorf("cutting the log up to index %d: %w", to, err)
 		}
-		raise(&s.n.base, to)
+		storeMax(&s.n.base, to)
 	}
 	s.sizes.forget(target)
 	s.n.cfg.Observer.Compacted(target, int(target-base))
@@ -53,8 +53,8 @@ func (l *loop) compacted(index uint64, now time.Duration) {
 	}
 }
 
-// cutAt is the index up to which the log may go where a snapshot at an index is durable.
-func (s *snapshotter) cutAt(index uint64) uint64 {
+// compactionIndex is the index up to which the log may go where a snapshot at an index is durable.
+func (s *snapshotter) compactionIndex(index uint64) uint64 {
 	lim := &s.n.cfg.Limits
 	tail := pipeline.Tail{Snapshot: index, Commit: s.n.commit.Load(),
 		Trailing: max(pipeline.Behind(index, lim.TrailingEntries), s.sizes.within(index, int64(max(lim.TrailingBytes, 0)))),
@@ -77,7 +77,7 @@ func (n *Node) neededFrom() (index uint64, ok bool) {
 		switch {
 		case p.SnapshotIndex > 0:
 			has = p.SnapshotIndex
-		case p.LastContact < 0 || p.LastContact > awayAfter*n.cfg.ElectionTimeoutMax || has == 0:
+		case p.LastContact < 0 || p.LastContact > unreachableAfter*n.cfg.ElectionTimeoutMax || has == 0:
 			continue // away, or so new that nothing is known of it
 		}
 		if !ok || has < index {
@@ -87,8 +87,8 @@ func (n *Node) neededFrom() (index uint64, ok bool) {
 	return index, ok
 }
 
-// awayAfter is how many election timeouts of silence make a follower one that is away.
-const awayAfter = 10
+// unreachableAfter is how many election timeouts of silence make a follower one that is away.
+const unreachableAfter = 10
 
 // commitDurably waits until the log knows that the entries up to an index are committed: it cuts no others. A commit
 // index that moved on since the last write is written for that.
@@ -118,7 +118,7 @@ func (s *snapshotter) prune() {
 		if info.Meta.Index > s.n.apply.applied.Load() {
 			continue
 		}
-		switch err := belongs(s.n.cfg.Log, &info.Meta); {
+		switch err := checkSnapshotInLog(s.n.cfg.Log, &info.Meta); {
 		case err == nil && kept < 2:
 			kept++
 			continue
@@ -136,9 +136,9 @@ func (s *snapshotter) prune() {
 // errOtherLog says that a snapshot is not of this log.
 var errOtherLog = errors.New("the log has another entry there")
 
-// belongs reports why a snapshot is none that the log goes on from: storage.ErrCompacted, storage.ErrUnavailable (the
+// checkSnapshotInLog reports why a snapshot is none that the log goes on from: storage.ErrCompacted, storage.ErrUnavailable (the
 // log ends before it), or another entry at its index; nil: it is one.
-func belongs(log storage.Log, m *raft.SnapshotMeta) error {
+func checkSnapshotInLog(log storage.Log, m *raft.SnapshotMeta) error {
 	at, err := log.Position(m.Index)
 	switch {
 	case err != nil:

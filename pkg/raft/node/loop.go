@@ -22,38 +22,38 @@ type loop struct {
 	groups   map[uint64]*readGroup                   // reads that the core has not answered
 	lastRead uint64                                  // ID of the last group
 
-	soft        raft.SoftState // as last published
-	config      raft.Configuration
-	configIndex uint64
-	active      raft.Configuration // the last committed one
-	activeIndex uint64
-	hosts       []raft.Member // of a node that joins
-	operated    logPoint      // the last change that an operator asked for
-	standby     bool          // this member stands in no election, whatever the configuration says
-	applied     uint64        // as last told to the core
+	soft               raft.SoftState // as last published
+	config             raft.Configuration
+	configIndex        uint64
+	active             raft.Configuration // the last committed one
+	activeIndex        uint64
+	hosts              []raft.Member // of a node that joins
+	lastOperatorChange logPoint      // the last change that an operator asked for
+	standby            bool          // this member stands in no election, whatever the configuration says
+	applied            uint64        // as last told to the core
 
-	strangers  strangers
-	firstStart firstStart
-	leading    leading
-	readiness  readiness
-	disk       diskWatch
-	watchdog   watchdog
-	handover   time.Duration          // a leader that is to be a standby tries to hand over then
-	away       map[raft.MemberID]bool // members that do not answer this leader
-	contact    contact
-	watches    []func(now time.Duration) (over bool)
-	refreshed  time.Duration // when Status was last published
-	stale      bool          // there was a turn since
+	unknownPeers   unknownPeers
+	bootstrapLog   bootstrapLog
+	leading        leading
+	readiness      readiness
+	disk           diskWatch
+	failureMonitor failureMonitor
+	transferAt     time.Duration          // a leader that is to be a standby tries to hand over then
+	unreachable    map[raft.MemberID]bool // members that do not answer this leader
+	contact        contact
+	watches        []func(now time.Duration) (over bool)
+	refreshed      time.Duration // when Status was last published
+	stale          bool          // there was a turn since
 
-	timer   *time.Timer
-	armed   time.Duration // what the timer is set to; 0: not set
-	scratch []raft.Proposal
-	answers []answer // to be given at the end of the turn
-	counts  map[Outcome]int
+	timer    *time.Timer
+	armed    time.Duration // what the timer is set to; 0: not set
+	scratch  []raft.Proposal
+	failures []failedProposal // to be given at the end of the turn
+	counts   map[Outcome]int
 }
 
-// answer is a refusal or a loss; successes are the applier's.
-type answer struct {
+// failedProposal is a refusal or a loss; successes are the applier's.
+type failedProposal struct {
 	done func(Result, error)
 	err  error
 }
@@ -70,7 +70,7 @@ func newLoop(n *Node, from *restored) (*loop, error) {
 	n.gate.configured(&l.config)
 	l.soft.ConfigIndex = l.configIndex
 	l.standby = n.cfg.Standby
-	n.saysStandby.Store(n.cfg.Standby)
+	n.announceStandby.Store(n.cfg.Standby)
 	l.activate()
 	return l, nil
 }
@@ -96,7 +96,7 @@ func (l *loop) run() {
 			l.armed = 0
 		}
 		l.turn()
-		l.giveAnswers()
+		l.deliverFailures()
 	}
 }
 
@@ -108,34 +108,34 @@ func (l *loop) turnNow() {
 	select {
 	case <-l.free:
 	default:
-		wake(l.n.in.ready)
+		notify(l.n.in.ready)
 		return
 	}
 	defer func() { l.free <- struct{}{} }()
 	if l.pending.Len() > 1 {
-		wake(l.n.in.ready)
+		notify(l.n.in.ready)
 		return
 	}
 	l.turn()
-	if len(l.answers) > 0 {
-		wake(l.n.in.ready)
+	if len(l.failures) > 0 {
+		notify(l.n.in.ready)
 	}
 }
 
 func (l *loop) turn() {
-	if l.n.clock.woke() {
+	if l.n.clock.detectResume() {
 		l.core.Slept()
 	}
-	l.n.in.take(&l.in)
+	l.n.in.drain(&l.in)
 	l.feed()
 	now := l.n.clock.now()
 	if now >= l.core.NextTick() {
 		l.core.Tick(now)
 	}
 	l.watchDisk(now)
-	l.carryOut(now)
+	l.processOutput(now)
 	l.watchMembers(now)
-	l.giveWay(now)
+	l.transferIfStandby(now)
 	l.watchApplied(now)
 	l.setTimer(l.n.clock.now())
 }
@@ -164,8 +164,8 @@ func (l *loop) feed() {
 	if len(in.reads) > 0 {
 		l.read(in.reads)
 	}
-	for i := range in.refused {
-		l.answer(in.refused[i].done, raft.ErrBusy)
+	for i := range in.rejected {
+		l.failProposal(in.rejected[i].done, raft.ErrBusy)
 	}
 	if ps := l.readable(in.proposals); len(ps) > 0 {
 		l.propose(ps)
@@ -187,7 +187,7 @@ func (l *loop) step(m *raft.Message) {
 		l.n.leaderContact.Store(int64(now))
 	}
 	if m.Type == raft.MsgHeartbeatResp {
-		l.heard(m, now)
+		l.recordHeartbeat(m, now)
 	}
 	l.core.Step(*m, now)
 }
@@ -195,10 +195,10 @@ func (l *loop) step(m *raft.Message) {
 // read asks for one index for all reads that have queued: each of them arrived before the round that will
 // prove it is sent.
 func (l *loop) read(done []func(uint64, error)) {
-	l.ask(&readGroup{done: slices.Clone(done)})
+	l.requestReadIndex(&readGroup{done: slices.Clone(done)})
 }
 
-func (l *loop) ask(g *readGroup) {
+func (l *loop) requestReadIndex(g *readGroup) {
 	l.lastRead++
 	l.groups[l.lastRead] = g
 	l.core.ReadIndex(l.lastRead, l.n.clock.now())
@@ -232,21 +232,21 @@ func (l *loop) propose(ps []proposal) {
 		err = errTransferring
 	}
 	for i := range ps {
-		l.answer(ps[i].done, err)
+		l.failProposal(ps[i].done, err)
 	}
 }
 
-// answer notes a failure; the callback runs at the end of the turn, when the output has left.
-func (l *loop) answer(done func(Result, error), err error) {
-	l.answers = append(l.answers, answer{done, err})
+// failProposal notes a failure; the callback runs at the end of the turn, when the output has left.
+func (l *loop) failProposal(done func(Result, error), err error) {
+	l.failures = append(l.failures, failedProposal{done, err})
 	l.counts[outcomeOf(err)]++
 }
 
-func (l *loop) giveAnswers() {
-	for i := range l.answers {
-		l.answers[i].done(Result{}, l.answers[i].err)
+func (l *loop) deliverFailures() {
+	for i := range l.failures {
+		l.failures[i].done(Result{}, l.failures[i].err)
 	}
-	l.answers = emptied(l.answers)
+	l.failures = emptied(l.failures)
 	for outcome, count := range l.counts {
 		l.n.cfg.Observer.Proposals(outcome, count)
 		delete(l.counts, outcome)
@@ -267,10 +267,10 @@ func outcomeOf(err error) Outcome {
 	return OutcomeNotLeader
 }
 
-// carryOut takes one Output and hands each part to whoever does it. What the node says of itself goes first: a
+// processOutput takes one Output and hands each part to whoever does it. What the node says of itself goes first: a
 // lease or a leadership that this turn ended must be seen as ended before a message leaves that lets another
 // member lead.
-func (l *loop) carryOut(now time.Duration) {
+func (l *loop) processOutput(now time.Duration) {
 	out := l.core.Output()
 	l.publishState(&out, now)
 	if out.Send = l.startSnapshots(out.Send); len(out.Send) > 0 {
@@ -279,19 +279,19 @@ func (l *loop) carryOut(now time.Duration) {
 	}
 	if out.Append != nil {
 		l.n.gate.appended(out.Append.Entries)
-		l.disk.handOut(out.Append, now)
+		l.disk.submitted(out.Append, now)
 		l.n.append.queue.push(pipeline.Item{Batch: *out.Append})
 	}
 	if out.Restore != nil {
 		l.n.apply.queue.push(job{restore: out.Restore})
 	}
 	if len(out.Apply) > 0 {
-		l.n.apply.queue.push(job{entries: out.Apply, waiting: l.pending.Match(out.Apply, l.lose)})
+		l.n.apply.queue.push(job{entries: out.Apply, waiting: l.pending.Match(out.Apply, l.failLostProposals)})
 		if out.Apply[len(out.Apply)-1].Index < out.State.Commit {
-			wake(l.n.in.ready) // there may be more to apply or to fetch: a replay must not wait for the timer
+			notify(l.n.in.ready) // there may be more to apply or to fetch: a replay must not wait for the timer
 		}
 	}
-	l.pending.Lose(&out.State, l.lose)
+	l.pending.Lose(&out.State, l.failLostProposals)
 	for _, r := range out.Reads {
 		l.finishRead(r)
 	}
@@ -304,14 +304,16 @@ func (l *loop) carryOut(now time.Duration) {
 func (l *loop) startSnapshots(ms []raft.Message) []raft.Message {
 	return slices.DeleteFunc(ms, func(m raft.Message) bool {
 		if m.Type == raft.MsgSnapshot {
-			l.n.out.start(m)
+			l.n.snapshotSender.start(m)
 		}
 		return m.Type == raft.MsgSnapshot
 	})
 }
 
-// lose tells whoever waits for a proposal that nobody here will learn its outcome.
-func (l *loop) lose(done func(Result, error)) { l.answer(done, raft.ErrLeadershipLost) }
+// failLostProposals tells whoever waits for a proposal that nobody here will learn its outcome.
+func (l *loop) failLostProposals(done func(Result, error)) {
+	l.failProposal(done, raft.ErrLeadershipLost)
+}
 
 func (l *loop) finishRead(r raft.ReadState) {
 	g, ok := l.groups[r.ID]
@@ -321,23 +323,23 @@ func (l *loop) finishRead(r raft.ReadState) {
 	delete(l.groups, r.ID)
 	if r.Err == nil {
 		if g.proof { // nothing has to be applied, nor does the applier have to be free
-			l.answerRead(g, nil)
+			l.completeRead(g, nil)
 			return
 		}
 		g.index = r.Index
 		l.n.apply.queue.push(job{read: g})
 		return
 	}
-	l.answerRead(g, r.Err)
+	l.completeRead(g, r.Err)
 }
 
-// answerRead answers reads without the applier.
-func (l *loop) answerRead(g *readGroup, err error) {
+// completeRead answers reads without the applier.
+func (l *loop) completeRead(g *readGroup, err error) {
 	if errors.Is(err, raft.ErrNotLeader) {
 		err = l.n.notLeader()
 	}
 	l.n.apply.open.Add(-int64(len(g.done)))
-	l.answers = append(l.answers, answer{func(_ Result, err error) { g.answer(0, err) }, err})
+	l.failures = append(l.failures, failedProposal{func(_ Result, err error) { g.complete(0, err) }, err})
 }
 
 // setTimer arms the timer for the next thing that has a time. A timer that is set too early only costs a turn,
@@ -364,20 +366,20 @@ func (l *loop) setTimer(now time.Duration) {
 // what it was not given is certainly not done.
 func (l *loop) finish() {
 	l.n.in.close()
-	l.n.in.take(&l.in)
+	l.n.in.drain(&l.in)
 	for _, p := range l.pending.TakeAll() {
-		l.answer(p.Value, errAbandoned)
+		l.failProposal(p.Value, errAbandoned)
 	}
-	for _, p := range append(l.in.proposals, l.in.refused...) {
-		l.answer(p.done, ErrStopped)
+	for _, p := range append(l.in.proposals, l.in.rejected...) {
+		l.failProposal(p.done, ErrStopped)
 	}
 	if len(l.in.reads) > 0 {
-		l.answerRead(&readGroup{done: l.in.reads}, ErrStopped)
+		l.completeRead(&readGroup{done: l.in.reads}, ErrStopped)
 	}
 	for id, g := range l.groups {
 		delete(l.groups, id)
-		l.answerRead(g, ErrStopped)
+		l.completeRead(g, ErrStopped)
 	}
 	l.publishEnd()
-	l.giveAnswers()
+	l.deliverFailures()
 }

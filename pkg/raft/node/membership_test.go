@@ -38,7 +38,7 @@ func TestAnAddedMemberIsUnheardUntilItAnswers(t *testing.T) {
 
 func TestBadChangesAreRefused(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		f := c.others(l)[0]
 		c.voters(l, 3)
 		before := l.Status().Active
@@ -74,7 +74,7 @@ func TestBadChangesAreRefused(t *testing.T) {
 
 func TestTheLastVoterStays(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 1)
+		c, l := newClusterWithLeader(t, 1)
 		for _, err := range []error{l.RemoveMember(c.ctx(), 1), l.Leave(c.ctx()), l.EnableStandby(c.ctx())} {
 			if !errors.Is(err, raft.ErrLastVoter) {
 				t.Errorf("%v, want %v", err, raft.ErrLastVoter)
@@ -86,7 +86,7 @@ func TestTheLastVoterStays(t *testing.T) {
 
 func TestASecondChangeIsRefusedWhileOneRuns(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		c.voters(l, 3)
 		for _, f := range c.others(l) {
 			c.net.SetDrop(l.id, f.id, func(m raft.Message) bool { return m.Type == raft.MsgAppend })
@@ -216,7 +216,7 @@ func TestAStandbyLeaderHandsOver(t *testing.T) {
 
 func TestANodeStartedOnStandbyCanBeReverted(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3, func(cfg *Config) { cfg.Standby = cfg.ID == 3 })
+		c, l := newClusterWithLeader(t, 3, func(cfg *Config) { cfg.Standby = cfg.ID == 3 })
 		three := c.nodes[3]
 		<-three.Ready()
 		if s := three.Status(); s.Role != raft.Standby {
@@ -299,7 +299,7 @@ func TestRecordsFollowTheSettings(t *testing.T) {
 		for i, id := range []raft.MemberID{1, 2, 3} {
 			m := c.nodes[id]
 			must(t, m.Stop(c.ctx()))
-			m = c.revive(m)
+			m = c.restart(m)
 			want := uint32(1)
 			if i == 2 {
 				want = 2
@@ -319,7 +319,7 @@ func TestAMemberWithAnotherAddressIsFound(t *testing.T) {
 			// The network was asked for host3: this one listens elsewhere.
 			cfg.Transport = c.net.New(inmem.Config{Address: "elsewhere"})
 		}
-		three = c.revive(three)
+		three = c.restart(three)
 		<-three.Ready()
 		c.load(one, 5)
 		c.agree(5)
@@ -389,7 +389,7 @@ func TestTheHooksSeeTheWholeLife(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		var events <-chan Event
 		var stopped atomic.Bool
-		_, l := led(t, 1, func(cfg *Config) {
+		_, l := newClusterWithLeader(t, 1, func(cfg *Config) {
 			cfg.OnStart = func(n *Node, _ map[string]string) { events, _ = n.Events() }
 			cfg.OnStop = func(n *Node) { stopped.Store(n.Status().Role != raft.Leader) }
 		})

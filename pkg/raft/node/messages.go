@@ -102,12 +102,12 @@ func (h handler) Requested(ctx context.Context, from raft.MemberID, body []byte)
 	case frameUser:
 		return h.n.userRequest(ctx, from, body)
 	case frameChunk:
-		return h.n.into.take(from, body)
+		return h.n.snapshotReceiver.handleChunk(from, body)
 	case frameAnnounce:
-		return h.n.announcedByMember(ctx, body)
-	case frameOrder:
-		return h.n.ordered(ctx, from, body)
-	case frameLook:
+		return h.n.handleAnnouncement(ctx, body)
+	case frameMemberOp:
+		return h.n.handleOp(ctx, from, body)
+	case frameProbe:
 		return nil, nil
 	default:
 		return nil, fmt.Errorf("%w: kind %d", errFrame, kind)

@@ -96,7 +96,7 @@ func TestAwaitLeaderIgnoresStaleEventState(t *testing.T) {
 // What another node sends is read with care.
 func TestMalformedFramesAreRefused(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		f := c.others(l)[0]
 		c.barrier(f)
 		good := chunk{term: l.Status().Term, size: 10, meta: raft.SnapshotMeta{Index: 1, Term: 1, Config: l.Status().Active}}
@@ -110,9 +110,9 @@ func TestMalformedFramesAreRefused(t *testing.T) {
 				t.Errorf("taken: %x", b)
 			}
 		}
-		if b, err := (handler{f.Node}).Requested(t.Context(), l.id, []byte{byte(frameOrder), 'x'}); err != nil {
+		if b, err := (handler{f.Node}).Requested(t.Context(), l.id, []byte{byte(frameMemberOp), 'x'}); err != nil {
 			t.Error(err)
-		} else if _, err := readVerdict(b); err == nil {
+		} else if _, err := decodeResult(b); err == nil {
 			t.Error("an unknown order was carried out")
 		}
 		stale := good

@@ -23,39 +23,39 @@ type Result struct {
 
 // Node is one running member. All its methods may be called from any goroutine.
 type Node struct {
-	cfg    Config
-	found  storage.State // at open
-	clock  clock
-	in     *inbox
-	loop   *loop // its fields are for calls that it runs
-	append *appender
-	apply  *applier
-	fetch  *fetcher
-	snaps  *snapshotter // nil: the state machine has no snapshots, or there is nowhere to keep them
-	events eventHub
-	out    *outgoing
-	into   *incoming
-	says   *announcer
-	search *searcher
+	cfg              Config
+	found            storage.State // at open
+	clock            clock
+	in               *inbox
+	loop             *loop // its fields are for calls that it runs
+	append           *appender
+	apply            *applier
+	fetch            *fetcher
+	snaps            *snapshotter // nil: the state machine has no snapshots, or there is nowhere to keep them
+	events           eventHub
+	snapshotSender   *snapshotSender
+	snapshotReceiver *snapshotReceiver
+	announcer        *announcer
+	discovery        *discoverer
 
 	metadata   atomic.Pointer[map[string]string] // as SetMetadata left it; nil: that of cfg
 	gate       versionGate
 	witness    witness
-	handshakes handshakes
-	sighted    atomic.Pointer[sightings] // replaced by the loop alone; nil: none
-	waiters    sync.Pool                 // of *waiter
+	rejections rejectionLog
+	observed   atomic.Pointer[observedAddresses] // replaced by the loop alone; nil: none
+	waiters    sync.Pool                         // of *waiter
 
-	view          atomic.Pointer[view]
-	status        atomic.Pointer[Status]
-	commit        atomic.Uint64
-	last          atomic.Uint64
-	base          atomic.Uint64 // the log begins behind it
-	saysStandby   atomic.Bool   // Config.Standby, until this member's record says so
-	leaderContact atomic.Int64  // monotonic nanoseconds of the leader's last message
-	version       atomic.Uint32 // of commands that may be proposed
-	joining       atomic.Pointer[string]
-	leadership    *lifetime
-	consensus     *lifetime
+	view            atomic.Pointer[view]
+	status          atomic.Pointer[Status]
+	commit          atomic.Uint64
+	last            atomic.Uint64
+	base            atomic.Uint64 // the log begins behind it
+	announceStandby atomic.Bool   // Config.Standby, until this member's record says so
+	leaderContact   atomic.Int64  // monotonic nanoseconds of the leader's last message
+	version         atomic.Uint32 // of commands that may be proposed
+	joining         atomic.Pointer[string]
+	leadership      *conditionContext
+	consensus       *conditionContext
 
 	ready chan struct{}
 
@@ -90,7 +90,7 @@ func Start(cfg Config) (*Node, error) {
 	n := &Node{cfg: cfg, found: cfg.Log.State(), in: newInbox(cfg.Limits), clock: clock{origin: time.Now(), wall: cfg.WallClock},
 		waiters: sync.Pool{New: newWaiter},
 		ready:   make(chan struct{}), halted: make(chan struct{}), done: make(chan struct{}),
-		leadership: newLifetime(raft.ErrNotLeader), consensus: newLifetime(raft.ErrNotLeader)}
+		leadership: newConditionContext(raft.ErrNotLeader), consensus: newConditionContext(raft.ErrNotLeader)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	if err := n.open(); err != nil {
 		n.cancel()
@@ -115,7 +115,7 @@ func (n *Node) open() error {
 	if err != nil {
 		return err
 	}
-	n.furnish(&from)
+	n.initWorkers(&from)
 	n.loop = l
 	n.in.urgent = l.turnNow
 	l.publish(n.clock.now())
@@ -143,25 +143,25 @@ func (n *Node) start() {
 	}
 }
 
-// furnish makes what works behind the loop.
-func (n *Node) furnish(from *restored) {
+// initWorkers makes what works behind the loop.
+func (n *Node) initWorkers(from *restored) {
 	cfg := &n.cfg
 	n.append = &appender{log: cfg.Log, queue: newQueue[pipeline.Item](),
 		writer: pipeline.NewWriter(n.found.HardState, n.found.Last, cfg.Limits.AppendBytes),
 		send:   n.send, report: n.in.wrote, fail: n.halt, observer: cfg.Observer, now: n.clock.now}
 	n.append.committed.Store(n.found.HardState.Commit)
 	n.apply = &applier{machine: cfg.StateMachine, queue: newQueue[job](), fail: n.halt, halted: n.halted, at: from.at,
-		observer: cfg.Observer, advanced: func() { wake(n.in.ready) }, tellAt: cfg.Limits.MaxApplyBytes / 4,
-		taker: taker{mode: cfg.Compaction, settled: n.settled, now: n.clock.now,
-			base: func(index uint64) { raise(&n.base, index) },
+		observer: cfg.Observer, advanced: func() { notify(n.in.ready) }, notifyBytes: cfg.Limits.MaxApplyBytes / 4,
+		capturer: capturer{mode: cfg.Compaction, waitDurable: n.awaitDurable, now: n.clock.now,
+			base: func(index uint64) { storeMax(&n.base, index) },
 			open: func(m *raft.SnapshotMeta) (storage.SnapshotReader, error) { return cfg.Snapshots.Open(m.Index, m.Term) }}}
 	n.apply.applied.Store(from.at.Index)
-	_, n.apply.taker.lagging = cfg.StateMachine.(Durable)
+	_, n.apply.capturer.lagging = cfg.StateMachine.(Durable)
 	if _, ok := cfg.StateMachine.(Snapshotter); ok && cfg.Snapshots != nil {
 		n.snaps = newSnapshotter(n, from.snapshot, from.at.Index)
-		n.apply.taker.snaps, n.apply.taker.policy = n.snaps, cfg.CompactionPolicy
+		n.apply.capturer.snaps, n.apply.capturer.policy = n.snaps, cfg.CompactionPolicy
 	}
-	n.out, n.into, n.says, n.search = newOutgoing(n), &incoming{n: n}, newAnnouncer(n), newSearcher(n)
+	n.snapshotSender, n.snapshotReceiver, n.announcer, n.discovery = newSnapshotSender(n), &snapshotReceiver{n: n}, newAnnouncer(n), newDiscoverer(n)
 	n.fetch = &fetcher{log: cfg.Log, queue: newQueue[raft.FetchRequest](), report: n.fetched, fail: n.halt, logger: cfg.Logger}
 }
 

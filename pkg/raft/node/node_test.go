@@ -55,7 +55,7 @@ func TestAloneWithoutATransport(t *testing.T) {
 
 func TestThreeElectAndCommit(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		c.ready()
 		for range 50 {
 			c.propose(l, "x")
@@ -86,7 +86,7 @@ func TestThreeElectAndCommit(t *testing.T) {
 
 func TestLeaderDiesAndAnotherTakesOver(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, first := led(t, 3)
+		c, first := newClusterWithLeader(t, 3)
 		c.propose(first, "before")
 		lead := first.LeadershipContext()
 		start := time.Now()
@@ -103,7 +103,7 @@ func TestLeaderDiesAndAnotherTakesOver(t *testing.T) {
 			t.Errorf("%d commands, want 2", got)
 		}
 		// The first comes back on its own log and follows.
-		back := c.revive(first)
+		back := c.restart(first)
 		<-back.Ready()
 		c.same()
 		if back.machine.count() != 2 {
@@ -114,7 +114,7 @@ func TestLeaderDiesAndAnotherTakesOver(t *testing.T) {
 
 func TestPartitionedLeaderStepsDown(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, old := led(t, 3)
+		c, old := newClusterWithLeader(t, 3)
 		c.propose(old, "before")
 		lead, consensus := old.LeadershipContext(), old.ConsensusContext()
 		c.net.Isolate(old.id)
@@ -149,7 +149,7 @@ func TestPartitionedLeaderStepsDown(t *testing.T) {
 
 func TestBusyIsRefusedBeforeAppend(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3, func(cfg *Config) { cfg.Limits.MaxUncommittedBytes = 4 << 10 })
+		c, l := newClusterWithLeader(t, 3, func(cfg *Config) { cfg.Limits.MaxUncommittedBytes = 4 << 10 })
 		for _, f := range c.others(l) {
 			c.net.SetDrop(l.id, f.id, func(m raft.Message) bool { return m.Type == raft.MsgAppend && len(m.Entries) > 0 })
 		}
@@ -182,14 +182,14 @@ func TestBusyIsRefusedBeforeAppend(t *testing.T) {
 
 func TestRestartReplaysCommittedEntries(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		for range 500 { // more than one chunk of the tail
 			c.propose(l, "x")
 		}
 		term := l.Status().Term
 		c.stop()
 		for _, m := range c.nodes {
-			c.revive(m)
+			c.restart(m)
 		}
 		l = c.leader()
 		if now := l.Status().Term; now <= term {
@@ -224,7 +224,7 @@ func TestANodeIsAliveWhileItsLoopTurns(t *testing.T) {
 
 func TestStopHandsOver(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, old := led(t, 3)
+		c, old := newClusterWithLeader(t, 3)
 		c.ready()
 		term := old.Status().Term
 		answered := old.submitAll(200, "x")
@@ -256,7 +256,7 @@ func TestStopHandsOver(t *testing.T) {
 
 func TestStopWithoutAMajorityIsBounded(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3, func(cfg *Config) { cfg.CheckQuorum = false })
+		c, l := newClusterWithLeader(t, 3, func(cfg *Config) { cfg.CheckQuorum = false })
 		for _, f := range c.others(l) {
 			f.kill()
 		}
@@ -343,7 +343,7 @@ func TestTransferGoesWhereItIsAsked(t *testing.T) {
 
 func TestTransferToADeadMemberIsGivenUp(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		dead := c.others(l)[0]
 		dead.kill()
 		c.propose(l, "x")

@@ -96,7 +96,7 @@ func TestAMarkThatTheLogLacksMakesTheMemberRecover(t *testing.T) {
 		{"a later slot of another incarnation", 6, raft.Mark{LastTerm: 7, Last: 900}, 1, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c, l := led(t, 3, func(cfg *Config) { cfg.Log = marked{cfg.Log, 5, raft.Mark{LastTerm: 1, Last: 2}} })
+			c, l := newClusterWithLeader(t, 3, func(cfg *Config) { cfg.Log = marked{cfg.Log, 5, raft.Mark{LastTerm: 1, Last: 2}} })
 			f := c.others(l)[0]
 			c.barrier(f)
 			c.net.Isolate(f.id) // nobody may fill its log up again
@@ -115,7 +115,7 @@ func TestWitnessKeepsTheLatestSlotOfAnIncarnation(t *testing.T) {
 	t.Parallel()
 	var w witness
 	say := func(incarnation byte, slot, last uint64) {
-		w.saw(transport.Identity{Member: 2, Incarnation: raft.Incarnation{incarnation}, MarkSlot: slot, Mark: raft.Mark{Last: last}})
+		w.record(transport.Identity{Member: 2, Incarnation: raft.Incarnation{incarnation}, MarkSlot: slot, Mark: raft.Mark{Last: last}})
 	}
 	check := func(incarnation byte, slot, last uint64) {
 		t.Helper()

@@ -16,7 +16,7 @@ import (
 
 func TestAResultIsThatOfTheProposalEvenAfterOthersGaveUp(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		for _, f := range c.others(l) {
 			c.net.SetDelay(l.id, f.id, 3*time.Millisecond)
 		}
@@ -55,7 +55,7 @@ func TestAResultIsThatOfTheProposalEvenAfterOthersGaveUp(t *testing.T) {
 
 func TestASlowStateMachineEndsInBusy(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, n := led(t, 1, func(cfg *Config) { cfg.Limits.MaxApplyBytes, cfg.Limits.MaxUncommittedBytes = 4<<10, 4<<10 })
+		c, n := newClusterWithLeader(t, 1, func(cfg *Config) { cfg.Limits.MaxApplyBytes, cfg.Limits.MaxUncommittedBytes = 4<<10, 4<<10 })
 		<-n.Ready()
 		release := n.machine.pause()
 		answers := make(chan error, 1000)
@@ -84,7 +84,7 @@ func TestASlowStateMachineEndsInBusy(t *testing.T) {
 
 func TestReplayOfALongLogDoesNotWaitForTimers(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, n := led(t, 1, func(cfg *Config) {
+		c, n := newClusterWithLeader(t, 1, func(cfg *Config) {
 			cfg.Limits = Limits{TailBytes: 4 << 10, MaxTailBytes: 32 << 10, MaxInflightBytes: 16 << 10, MaxApplyBytes: 64 << 10}
 		})
 		const commands = 3000
@@ -95,7 +95,7 @@ func TestReplayOfALongLogDoesNotWaitForTimers(t *testing.T) {
 		}
 		must(t, n.Stop(c.ctx()))
 		start := time.Now()
-		n = c.revive(n)
+		n = c.restart(n)
 		<-n.Ready()
 		if took := time.Since(start); took > 2*n.cfg.ElectionTimeoutMax {
 			t.Errorf("ready after %v", took)
@@ -151,7 +151,7 @@ func TestConfigIsChecked(t *testing.T) {
 
 func TestEntriesHaveTheGivenWallClock(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3, func(cfg *Config) {
+		c, l := newClusterWithLeader(t, 3, func(cfg *Config) {
 			ahead := time.Duration(cfg.ID) * time.Hour
 			cfg.WallClock = func() time.Time { return time.Now().Add(ahead) }
 		})
@@ -163,33 +163,33 @@ func TestEntriesHaveTheGivenWallClock(t *testing.T) {
 	})
 }
 
-// asked is what became of one proposal.
-type asked struct {
-	data    string
-	answers []error
-	result  Result
+// submission is what became of one proposal.
+type submission struct {
+	data      string
+	responses []error
+	result    Result
 }
 
-// ledger collects the answers to proposals.
-type ledger struct {
+// submissions collects the answers to proposals.
+type submissions struct {
 	mu  sync.Mutex
-	all []*asked
+	all []*submission
 }
 
-func (l *ledger) submit(m *member) {
+func (l *submissions) submit(m *member) {
 	l.mu.Lock()
-	a := &asked{data: fmt.Sprintf("proposal %d to %d", len(l.all), m.id)}
+	a := &submission{data: fmt.Sprintf("proposal %d to %d", len(l.all), m.id)}
 	l.all = append(l.all, a)
 	l.mu.Unlock()
 	m.Submit([]byte(a.data), func(r Result, err error) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		a.result, a.answers = r, append(a.answers, err)
+		a.result, a.responses = r, append(a.responses, err)
 	})
 }
 
 // check compares the answers with the log that the cluster agreed on.
-func (l *ledger) check(t *testing.T, log []raft.Entry, outcomes map[string]int) {
+func (l *submissions) check(t *testing.T, log []raft.Entry, outcomes map[string]int) {
 	t.Helper()
 	where := make(map[string][]raft.Entry)
 	for _, e := range log {
@@ -198,10 +198,10 @@ func (l *ledger) check(t *testing.T, log []raft.Entry, outcomes map[string]int) 
 		}
 	}
 	for _, a := range l.all {
-		if len(a.answers) != 1 {
-			t.Fatalf("%s: answered %d times: %v", a.data, len(a.answers), a.answers)
+		if len(a.responses) != 1 {
+			t.Fatalf("%s: answered %d times: %v", a.data, len(a.responses), a.responses)
 		}
-		err, found := a.answers[0], where[a.data]
+		err, found := a.responses[0], where[a.data]
 		if len(found) > 1 {
 			t.Fatalf("%s: in the log %d times", a.data, len(found))
 		}
@@ -231,7 +231,7 @@ func TestEveryProposalIsAnsweredOnceAndTruthfully(t *testing.T) {
 	t.Parallel()
 	outcomes := make(map[string]int)
 	for seed := range uint64(12) {
-		synctest.Test(t, func(t *testing.T) { answersUnderFaults(t, seed, outcomes) })
+		synctest.Test(t, func(t *testing.T) { respondsUnderFaults(t, seed, outcomes) })
 	}
 	t.Logf("outcomes: %v", outcomes)
 	for _, kind := range []string{"applied", "lost", "refused"} {
@@ -241,13 +241,13 @@ func TestEveryProposalIsAnsweredOnceAndTruthfully(t *testing.T) {
 	}
 }
 
-func answersUnderFaults(t *testing.T, seed uint64, outcomes map[string]int) {
+func respondsUnderFaults(t *testing.T, seed uint64, outcomes map[string]int) {
 	rnd := rand.New(rand.NewPCG(seed, 7))
 	c := newCluster(t, 3)
 	c.change = func(cfg *Config) { cfg.Limits.MaxUncommittedBytes = 16 << 10 }
 	c.start()
 	c.leader()
-	var book ledger
+	var book submissions
 	var stops sync.WaitGroup
 	for range 60 {
 		for range rnd.IntN(40) {
@@ -273,7 +273,7 @@ func answersUnderFaults(t *testing.T, seed uint64, outcomes map[string]int) {
 			} else if err := m.Stop(c.ctx()); err != nil {
 				t.Errorf("seed %d: stopping %d: %v", seed, m.id, err)
 			}
-			c.revive(m)
+			c.restart(m)
 		}
 		time.Sleep(time.Duration(rnd.IntN(120)) * time.Millisecond) // virtual: the pace of the faults
 	}
@@ -302,26 +302,26 @@ func TestInboxBounds(t *testing.T) {
 		b.propose(proposal{data: make([]byte, 10)})
 	}
 	var in inputs
-	b.take(&in)
+	b.drain(&in)
 	if len(in.bulk) != 2 || len(in.control) != 4 || in.dropped != 8 {
 		t.Errorf("%d bulk, %d control, %d dropped; want 2, 4, 8", len(in.bulk), len(in.control), in.dropped)
 	}
-	if len(in.proposals) != 3 || len(in.refused) != 2 {
-		t.Errorf("%d proposals and %d refused by count, want 3 and 2", len(in.proposals), len(in.refused))
+	if len(in.proposals) != 3 || len(in.rejected) != 2 {
+		t.Errorf("%d proposals and %d refused by count, want 3 and 2", len(in.proposals), len(in.rejected))
 	}
 	for range 3 {
 		b.propose(proposal{data: make([]byte, 600)})
 	}
-	b.take(&in)
-	if len(in.proposals) != 1 || len(in.refused) != 2 {
-		t.Errorf("%d proposals and %d refused by bytes, want 1 and 2", len(in.proposals), len(in.refused))
+	b.drain(&in)
+	if len(in.proposals) != 1 || len(in.rejected) != 2 {
+		t.Errorf("%d proposals and %d refused by bytes, want 1 and 2", len(in.proposals), len(in.rejected))
 	}
 	b.propose(proposal{data: make([]byte, 2000)}) // alone it is the core's to judge
-	b.refuse()
+	b.rejectProposals()
 	if b.propose(proposal{}) {
 		t.Error("a proposal came in after refuse")
 	}
-	b.take(&in)
+	b.drain(&in)
 	if len(in.proposals) != 1 || len(in.bulk)+len(in.control)+in.dropped != 0 {
 		t.Errorf("left: %+v", in)
 	}
@@ -346,7 +346,7 @@ func TestInboxIsShared(t *testing.T) {
 		flood(1)
 		b.receive(raft.Message{Type: raft.MsgVoteResp, From: 2})
 		b.receive(raft.Message{Type: raft.MsgAppendResp, From: 2})
-		b.take(&in)
+		b.drain(&in)
 		if len(in.control) != 51 || in.control[50].From != 2 || len(in.bulk) != 11 || in.bulk[10].From != 2 {
 			t.Errorf("%d control and %d bulk messages wait, want 51 and 11 with those of member 2 last", len(in.control), len(in.bulk))
 		}
@@ -388,7 +388,7 @@ func TestRefusalsComeOnAnotherGoroutine(t *testing.T) {
 // leader is stopped under them: everything is answered once, and the rest agrees.
 func TestTurnsOfManyGoroutines(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, leader := led(t, 3)
+		c, leader := newClusterWithLeader(t, 3)
 		var all sync.WaitGroup
 		var mu sync.Mutex
 		applied, answers := 0, 0

@@ -17,9 +17,9 @@ type leading struct {
 
 // readiness follows the read that proves this member ready.
 type readiness struct {
-	done  bool
-	asked bool
-	retry time.Duration
+	done      bool
+	requested bool
+	retry     time.Duration
 }
 
 // publishState makes the soft state after this turn visible, and tells who wants to be told.
@@ -36,12 +36,12 @@ func (l *loop) publishState(out *raft.Output, now time.Duration) {
 		l.reconfigure()
 	}
 	if l.soft.ConfigIndex != old.ConfigIndex {
-		l.strangers.forget(l.soft.ConfigIndex)
-		l.forgetSightings()
+		l.unknownPeers.forget(l.soft.ConfigIndex)
+		l.pruneObservedAddresses()
 	}
-	unneeded := len(l.strangers.known) > 0 && l.settled(now)
+	unneeded := len(l.unknownPeers.known) > 0 && l.hasStableLeader(now)
 	if unneeded {
-		l.strangers.known = nil
+		l.unknownPeers.known = nil
 	}
 	if l.soft.Contacts != old.Contacts || l.soft.ConfigIndex != old.ConfigIndex || unneeded {
 		l.setPeers()
@@ -50,7 +50,7 @@ func (l *loop) publishState(out *raft.Output, now time.Duration) {
 		l.activate()
 	}
 	if old.Role == raft.Leader && (l.soft.Role != raft.Leader || l.soft.Term != old.Term) {
-		l.n.out.cancelAll()
+		l.n.snapshotSender.cancelAll()
 	}
 	if l.soft.Role == raft.Leader {
 		l.n.leaderContact.Store(int64(now)) // it hears itself
@@ -60,7 +60,7 @@ func (l *loop) publishState(out *raft.Output, now time.Duration) {
 	old.Commit, old.Last = l.soft.Commit, l.soft.Last // they change with every turn and are published alone
 	if l.soft != old {
 		l.publish(now)
-		l.tellChanges(old)
+		l.publishEvents(old)
 	} else if now-l.refreshed >= statusPeriod {
 		l.refreshStatus(now)
 	} else {
@@ -70,7 +70,7 @@ func (l *loop) publishState(out *raft.Output, now time.Duration) {
 
 func (l *loop) stepDownCause() error {
 	switch {
-	case l.disk.stalled && l.disk.forRoom:
+	case l.disk.stalled && l.disk.stalledOnSpace:
 		return errors.Join(raft.ErrLeadershipLost, ErrDiskFull)
 	case l.disk.stalled:
 		return errors.Join(raft.ErrLeadershipLost, ErrDiskStalled)
@@ -82,11 +82,11 @@ func (l *loop) stepDownCause() error {
 func (l *loop) publish(now time.Duration) {
 	l.n.view.Store(&view{soft: l.soft, config: l.config, active: l.active})
 	l.refreshStatus(now)
-	wake(l.n.says.ready)
+	notify(l.n.announcer.ready)
 }
 
-// tellChanges turns the difference of two soft states into events.
-func (l *loop) tellChanges(old raft.SoftState) {
+// publishEvents turns the difference of two soft states into events.
+func (l *loop) publishEvents(old raft.SoftState) {
 	s, v := l.soft, l.n.view.Load()
 	if (s.Leader != 0) != (old.Leader != 0) {
 		if s.Leader != 0 {
@@ -150,7 +150,7 @@ func (l *loop) followStandby(old raft.Configuration, recorded bool) {
 	was.Standby = was.Standby && recorded
 	is, listed := l.config.Member(l.n.cfg.ID)
 	if listed && (was.Standby || is.Standby) {
-		l.n.saysStandby.Store(false)
+		l.n.announceStandby.Store(false)
 	}
 	if listed && was.Standby && !is.Standby {
 		l.setStandby(false, l.n.clock.now())
@@ -161,7 +161,7 @@ func (l *loop) followStandby(old raft.Configuration, recorded bool) {
 // may be on its way to the leader, and would undo what an operator takes back meanwhile.
 func (l *loop) standbyRecorded() bool {
 	m, listed := l.config.Member(l.n.cfg.ID)
-	return !l.n.saysStandby.Load() || !listed || m.Standby && l.configIndex > 0
+	return !l.n.announceStandby.Load() || !listed || m.Standby && l.configIndex > 0
 }
 
 // setPeers tells the transport whom to reach: the members that the core may have to talk to or, while it knows none,
@@ -174,11 +174,11 @@ func (l *loop) setPeers() {
 	if len(members) == 0 {
 		members = l.hosts
 	}
-	l.n.cfg.Transport.SetPeers(l.strangers.among(l.n.peersOf(members, &l.active)))
+	l.n.cfg.Transport.SetPeers(l.unknownPeers.mergeInto(l.n.peersOf(members, &l.active)))
 }
 
-// introduce takes over whom a node that joins has to answer, until its own log tells.
-func (l *loop) introduce(members []raft.Member) {
+// setJoinHosts takes over whom a node that joins has to answer, until its own log tells.
+func (l *loop) setJoinHosts(members []raft.Member) {
 	l.hosts = members
 	l.setPeers()
 }
@@ -222,21 +222,21 @@ func (l *loop) watchReadiness(now time.Duration) {
 		r.done = true
 	default:
 	}
-	if r.done || r.asked || l.soft.Leader == 0 || now < r.retry {
+	if r.done || r.requested || l.soft.Leader == 0 || now < r.retry {
 		return
 	}
 	self, ok := l.active.Member(l.n.cfg.ID)
 	if !ok || !recordedAs(&self, l.n.found.Incarnation) || (self.Learner && self.Promote) {
 		return
 	}
-	r.asked = true
+	r.requested = true
 	l.n.SubmitRead(func(_ uint64, err error) {
 		if err == nil {
 			close(l.n.ready) // once: nothing more is asked for
 			l.n.events.publish(EventReady, func(e *Event) { e.Ready = true })
 			return
 		}
-		l.n.in.call(func(now time.Duration) { r.asked, r.retry = false, now+l.n.cfg.ElectionTimeoutMin })
+		l.n.in.call(func(now time.Duration) { r.requested, r.retry = false, now+l.n.cfg.ElectionTimeoutMin })
 	})
 }
 

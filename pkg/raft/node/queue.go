@@ -15,7 +15,7 @@ type queue[T any] struct {
 
 func newQueue[T any]() *queue[T] { return &queue[T]{ready: make(chan struct{}, 1)} }
 
-func wake(ready chan struct{}) {
+func notify(ready chan struct{}) {
 	select {
 	case ready <- struct{}{}:
 	default: // a token is there already
@@ -31,13 +31,13 @@ func (q *queue[T]) push(item T) bool {
 	}
 	q.items = append(q.items, item)
 	q.mu.Unlock()
-	wake(q.ready)
+	notify(q.ready)
 	return true
 }
 
-// take returns all items in order of push, and whether the queue is closed: then nothing comes any more. spare becomes the
+// drain returns all items in order of push, and whether the queue is closed: then nothing comes any more. spare becomes the
 // queue's next buffer; it has to be cleared, at once when its items are done with, or an idle node keeps what they point to.
-func (q *queue[T]) take(spare []T) (items []T, closed bool) {
+func (q *queue[T]) drain(spare []T) (items []T, closed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	items, q.items = q.items, spare[:0]
@@ -49,17 +49,17 @@ func (q *queue[T]) close() {
 	q.mu.Lock()
 	q.closed = true
 	q.mu.Unlock()
-	wake(q.ready)
+	notify(q.ready)
 }
 
-// bell wakes all who wait for something that they look at themselves: take the channel, look, then wait for it.
-type bell struct {
+// signal wakes all who wait for something that they look at themselves: take the channel, look, then wait for it.
+type signal struct {
 	mu sync.Mutex
 	c  chan struct{} // nil: nobody waits
 }
 
 // wait returns a channel that the next ring closes.
-func (b *bell) wait() <-chan struct{} {
+func (b *signal) wait() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.c == nil {
@@ -68,7 +68,7 @@ func (b *bell) wait() <-chan struct{} {
 	return b.c
 }
 
-func (b *bell) ring() {
+func (b *signal) broadcast() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.c != nil {
@@ -77,8 +77,8 @@ func (b *bell) ring() {
 	}
 }
 
-// raise stores a value if it is larger than what is there.
-func raise(v *atomic.Uint64, to uint64) {
+// storeMax stores a value if it is larger than what is there.
+func storeMax(v *atomic.Uint64, to uint64) {
 	for {
 		old := v.Load()
 		if old >= to || v.CompareAndSwap(old, to) {

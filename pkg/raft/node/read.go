@@ -134,14 +134,14 @@ func (n *Node) EnsureConsistency(ctx context.Context) error {
 		if err == nil || !errors.Is(err, raft.ErrNotLeader) && !errors.Is(err, raft.ErrLeadershipLost) {
 			return wrapf(err, "ensuring consistency")
 		}
-		if err := n.pause(ctx); err != nil {
+		if err := n.waitHeartbeat(ctx); err != nil {
 			return wrapf(err, "ensuring consistency")
 		}
 	}
 }
 
-// pause waits for one period of heartbeats.
-func (n *Node) pause(ctx context.Context) error {
+// waitHeartbeat waits for one period of heartbeats.
+func (n *Node) waitHeartbeat(ctx context.Context) error {
 	timer := time.NewTimer(n.heartbeatPeriod())
 	defer timer.Stop()
 	select {
@@ -163,7 +163,7 @@ func (n *Node) ForceReplication(ctx context.Context) error {
 		n.apply.open.Add(-1)
 		return raft.ErrBusy
 	}
-	if !n.in.call(func(time.Duration) { n.loop.ask(g) }) {
+	if !n.in.call(func(time.Duration) { n.loop.requestReadIndex(g) }) {
 		n.apply.open.Add(-1)
 		return ErrStopped
 	}

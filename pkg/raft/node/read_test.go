@@ -15,7 +15,7 @@ import (
 
 func TestReadsSeeWhatWasAcknowledgedBefore(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		c.ready()
 		// Slow and unequal links, so that a follower is behind when it is asked.
 		for _, f := range c.others(l) {
@@ -65,7 +65,7 @@ func TestReadsSeeWhatWasAcknowledgedBefore(t *testing.T) {
 
 func TestReadsFailWithoutAMajority(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		c.net.Isolate(l.id)
 		start := time.Now()
 		_, err := l.ReadBarrier(c.ctx())
@@ -87,7 +87,7 @@ func TestReadsFailWithoutAMajority(t *testing.T) {
 
 func TestFollowerReadDuringAnElectionIsAnswered(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		c.ready()
 		l.kill()
 		for _, f := range c.others(l) {
@@ -100,7 +100,7 @@ func TestFollowerReadDuringAnElectionIsAnswered(t *testing.T) {
 
 func TestInspectRunsBetweenEntries(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, n := led(t, 1)
+		c, n := newClusterWithLeader(t, 1)
 		r := c.propose(n, "x")
 		got := make(chan uint64, 1)
 		if !n.Inspect(func(applied uint64) { got <- applied }) {
@@ -114,7 +114,7 @@ func TestInspectRunsBetweenEntries(t *testing.T) {
 
 func TestReadsAndInspectionsAreBounded(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, n := led(t, 1, func(cfg *Config) { cfg.Limits.Reads, cfg.Limits.Inspects = 10, 10 })
+		c, n := newClusterWithLeader(t, 1, func(cfg *Config) { cfg.Limits.Reads, cfg.Limits.Inspects = 10, 10 })
 		<-n.Ready()
 		release := n.machine.pause()
 		n.Submit([]byte("x"), func(Result, error) {})
@@ -149,7 +149,7 @@ func TestReadsAndInspectionsAreBounded(t *testing.T) {
 
 func TestLeaseReadsWaitForNoMessage(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		f := c.others(l)[0]
 		r := c.propose(l, "x")
 		for _, o := range c.others(l) {
@@ -183,7 +183,7 @@ func TestLeaseReadsWaitForNoMessage(t *testing.T) {
 // A leader that has committed but not applied must not show the state before: others may have been told.
 func TestALeaseReadWaitsForWhatIsCommitted(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		c.propose(l, "x")
 		release := l.machine.pause()
 		l.Submit([]byte("y"), func(Result, error) {})
@@ -240,7 +240,7 @@ func TestStaleReadsTellTheirAge(t *testing.T) {
 
 func TestWaitAppliedWaits(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		f := c.others(l)[0]
 		c.barrier(f)
 		r := c.propose(l, "x")
@@ -265,7 +265,7 @@ func TestWaitAppliedWaits(t *testing.T) {
 
 func TestForceReplicationNeedsAMajorityAndNoApply(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		f := c.others(l)[0]
 		c.propose(l, "x")
 		c.barrier(f)
@@ -296,7 +296,7 @@ func TestForceReplicationNeedsAMajorityAndNoApply(t *testing.T) {
 
 func TestEnsureConsistencyWaitsForALeaderOfThisTerm(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		c.propose(l, "x")
 		f := c.others(l)[0]
 		l.kill()
@@ -321,7 +321,7 @@ func TestEnsureConsistencyWaitsForALeaderOfThisTerm(t *testing.T) {
 func TestALeaderThatSleptHasNoLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slept atomic.Int64
-		c, l := led(t, 3, func(cfg *Config) {
+		c, l := newClusterWithLeader(t, 3, func(cfg *Config) {
 			cfg.WallClock = func() time.Time { return time.Now().Add(time.Duration(slept.Load())) }
 		})
 		c.propose(l, "old")

@@ -93,7 +93,7 @@ func usableSnapshots(cfg *Config, found *storage.State) (out []storage.SnapshotI
 		if info.Meta.Index < found.Base.Last || info.Meta.Index > found.Last {
 			continue
 		}
-		if err := belongs(cfg.Log, &info.Meta); err != nil {
+		if err := checkSnapshotInLog(cfg.Log, &info.Meta); err != nil {
 			cfg.Logger.Warn("a snapshot is not of this log", "index", info.Meta.Index, "term", info.Meta.Term, "error", err)
 			continue
 		}

@@ -47,7 +47,7 @@ func TestTheColdStartLeaderKilled(t *testing.T) {
 		c.load(l, 10)
 		c.agree(20)
 		// It comes back on its log, which it goes on from: it starts no cluster of its own, whatever it is told.
-		back := c.revive(one)
+		back := c.restart(one)
 		<-back.Ready()
 		c.agree(20)
 		if s := back.Status(); s.Leader != l.id || len(s.Active.Members) != 3 {
@@ -85,7 +85,7 @@ func TestStopAllAndRestart(t *testing.T) {
 			must(t, m.Stop(c.ctx()))
 		}
 		for _, id := range []raft.MemberID{1, 2, 3} {
-			c.revive(c.nodes[id])
+			c.restart(c.nodes[id])
 		}
 		l := c.leader()
 		c.load(l, 10)
@@ -98,7 +98,7 @@ func TestStopAllAndRestart(t *testing.T) {
 
 func TestLeaveAndRejoin(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		c.load(l, 10)
 		gone := c.others(l)[0]
 		<-gone.Ready()
@@ -120,14 +120,14 @@ func TestLeaveAndRejoin(t *testing.T) {
 		c.load(l, 10)
 		// With its old directory it stays out and disturbs nobody.
 		c.joining(l.id)
-		back := c.revive(gone)
+		back := c.restart(gone)
 		term := l.Status().Term
 		time.Sleep(5 * time.Second) // virtual
 		if s := back.Status(); !s.Removed || s.Role != raft.Standby || l.Status().Term != term || !l.Status().Leading {
 			t.Errorf("back with its old directory: %+v, the leader: %+v", s, l.Status())
 		}
 		back.kill()
-		delete(c.shelves, gone.id)
+		delete(c.stores, gone.id)
 		fresh := c.startOne(gone.id)
 		<-fresh.Ready()
 		c.voters(fresh, 3)
@@ -176,7 +176,7 @@ func TestARemovedJoinerDoesNotJoinAgain(t *testing.T) {
 
 func TestResignWithTheOthersOnStandby(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		term := l.Status().Term
 		for _, m := range c.others(l) {
 			must(t, m.EnableStandby(c.ctx()))
@@ -207,7 +207,7 @@ func TestResignWithTheOthersOnStandby(t *testing.T) {
 
 func TestDetectorRemovesAStoppedMember(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 5, func(cfg *Config) { cfg.FailureDetector = PhiDetector(0) })
+		c, l := newClusterWithLeader(t, 5, func(cfg *Config) { cfg.FailureDetector = PhiDetector(0) })
 		c.ready()
 		time.Sleep(10 * time.Second) // virtual: the window after an election
 		c.voters(l, 5)
@@ -225,7 +225,7 @@ func TestDetectorRemovesAStoppedMember(t *testing.T) {
 			t.Errorf("the operator's voters: %d", s.Active.SetVoters)
 		}
 		// A removed member that comes back is told so.
-		back := c.revive(gone[0])
+		back := c.restart(gone[0])
 		if err := back.await(c.ctx(), func() bool { return back.loop.soft.Removed || len(back.Status().RefusedBy) > 0 }); err != nil {
 			t.Errorf("the removed member does not know: %+v", back.Status())
 		}
@@ -296,7 +296,7 @@ func TestAWipedMemberIsToldToBeReplaced(t *testing.T) {
 				if joined {
 					c, l = grown(t, 3, 3)
 				} else {
-					c, l = led(t, 3, func(cfg *Config) { cfg.ClusterHash = [16]byte{1} })
+					c, l = newClusterWithLeader(t, 3, func(cfg *Config) { cfg.ClusterHash = [16]byte{1} })
 					c.voters(l, 3)
 				}
 				c.load(l, 10)

@@ -11,16 +11,16 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage"
 )
 
-// taker is what the applier needs in order to take snapshots of its machine and to restore it from one.
-type taker struct {
+// capturer is what the applier needs in order to take snapshots of its machine and to restore it from one.
+type capturer struct {
 	snaps  *snapshotter     // nil: the machine has no snapshots, or there is nowhere to keep them
 	policy CompactionPolicy // nil: none but those that are asked for
 	mode   CompactionMode
-	// settled waits until the log durably has an entry.
-	settled func(index, term uint64) (raft.Mark, error)
-	open    func(*raft.SnapshotMeta) (storage.SnapshotReader, error)
-	now     func() time.Duration
-	base    func(index uint64) // is told that the log begins behind an index
+	// waitDurable waits until the log durably has an entry.
+	waitDurable func(index, term uint64) (raft.Mark, error)
+	open        func(*raft.SnapshotMeta) (storage.SnapshotReader, error)
+	now         func() time.Duration
+	base        func(index uint64) // is told that the log begins behind an index
 	// lagging is true for a machine that must not be ahead of the log.
 	lagging bool
 	waitFor <-chan struct{} // closed when the snapshot is done for which the next entries wait; nil: none
@@ -28,22 +28,22 @@ type taker struct {
 
 // awaitDurable waits until the log durably has an entry, or begins behind it: a newer snapshot may have taken the
 // place of the log before the machine got there.
-func (t *taker) awaitDurable(index, term uint64) error {
-	if _, err := t.settled(index, term); err != nil && !errors.Is(err, storage.ErrCompacted) {
+func (t *capturer) awaitDurable(index, term uint64) error {
+	if _, err := t.waitDurable(index, term); err != nil && !errors.Is(err, storage.ErrCompacted) {
 		return err
 	}
 	return nil
 }
 
-func (t *taker) note(index uint64, bytes int) {
+func (t *capturer) recordApplied(index uint64, bytes int) {
 	if t.snaps != nil {
-		t.snaps.sizes.note(index, bytes)
+		t.snaps.sizes.record(index, bytes)
 	}
 }
 
 // awaitBefore waits for what has to be done before entries up to last are applied.
 func (a *applier) awaitBefore(last *raft.Entry) {
-	t := &a.taker
+	t := &a.capturer
 	if t.waitFor != nil {
 		a.await(t.waitFor)
 		t.waitFor = nil
@@ -63,15 +63,15 @@ func (a *applier) await(c <-chan struct{}) {
 	}
 }
 
-// takeIfDue takes a snapshot if the policy says so.
-func (a *applier) takeIfDue() {
-	t := &a.taker
-	if t.policy == nil || a.broken || !t.snaps.mayTake() || !t.policy.Due(t.snaps.stats(a.at.Index)) {
+// captureIfDue takes a snapshot if the policy says so.
+func (a *applier) captureIfDue() {
+	t := &a.capturer
+	if t.policy == nil || a.broken || !t.snaps.mayCapture() || !t.policy.Due(t.snaps.stats(a.at.Index)) {
 		return
 	}
 	done := make(chan struct{})
 	t.snaps.saving.Store(true)
-	a.take(func(error) {
+	a.capture(func(error) {
 		t.snaps.saving.Store(false)
 		close(done)
 	})
@@ -84,11 +84,11 @@ func (a *applier) takeIfDue() {
 	}
 }
 
-// take takes a view and hands it to the snapshotter. Where nothing was applied since the newest snapshot, the log is
+// capture takes a view and hands it to the snapshotter. Where nothing was applied since the newest snapshot, the log is
 // cut behind that one.
-func (a *applier) take(done func(error)) {
-	order := taken{meta: a.at.Meta(), done: done}
-	newest := a.taker.snaps.newest.Load()
+func (a *applier) capture(done func(error)) {
+	order := capturedView{meta: a.at.Meta(), done: done}
+	newest := a.capturer.snaps.newest.Load()
 	switch {
 	case a.broken:
 		done(ErrStopped)
@@ -104,7 +104,7 @@ func (a *applier) take(done func(error)) {
 		}
 		order.view = view
 	}
-	if !a.taker.snaps.queue.push(order) {
+	if !a.capturer.snaps.queue.push(order) {
 		if order.view != nil {
 			order.view.Release()
 		}
@@ -118,7 +118,7 @@ func (a *applier) restore(m *raft.SnapshotMeta) {
 	if a.broken || a.isHalted() {
 		return
 	}
-	start := a.taker.now()
+	start := a.capturer.now()
 	size, err := a.restoreFrom(m)
 	if errors.Is(err, errEnded) {
 		return
@@ -130,20 +130,20 @@ func (a *applier) restore(m *raft.SnapshotMeta) {
 	}
 	a.at = pipeline.PositionOf(m)
 	a.applied.Store(m.Index)
-	a.taker.snaps.installed(storage.SnapshotInfo{Meta: *m, Size: size})
-	a.taker.base(m.Index)
-	a.observer.SnapshotInstalled((a.taker.now() - start).Seconds(), size)
+	a.capturer.snaps.installed(storage.SnapshotInfo{Meta: *m, Size: size})
+	a.capturer.base(m.Index)
+	a.observer.SnapshotInstalled((a.capturer.now() - start).Seconds(), size)
 	a.advanced()
 }
 
 func (a *applier) restoreFrom(m *raft.SnapshotMeta) (size int64, err error) {
-	if a.taker.snaps == nil {
+	if a.capturer.snaps == nil {
 		return 0, ErrNoSnapshots
 	}
-	if err := a.taker.awaitDurable(m.Index, m.Term); err != nil {
+	if err := a.capturer.awaitDurable(m.Index, m.Term); err != nil {
 		return 0, err
 	}
-	r, err := a.taker.open(m)
+	r, err := a.capturer.open(m)
 	if err != nil {
 		return 0, err
 	}

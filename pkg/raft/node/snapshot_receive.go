@@ -10,9 +10,9 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage"
 )
 
-// incoming puts a leader's snapshot together and hands it to the core when it is whole and durable. There is one at a
+// snapshotReceiver puts a leader's snapshot together and hands it to the core when it is whole and durable. There is one at a
 // time: of a later term's leader, where two send.
-type incoming struct {
+type snapshotReceiver struct {
 	n *Node
 
 	mu       sync.Mutex
@@ -24,8 +24,8 @@ type incoming struct {
 	unreadable raft.Mark
 }
 
-// take answers one chunk.
-func (in *incoming) take(from raft.MemberID, body []byte) ([]byte, error) {
+// handleChunk answers one chunk.
+func (in *snapshotReceiver) handleChunk(from raft.MemberID, body []byte) ([]byte, error) {
 	c, err := decodeChunk(body)
 	if err != nil {
 		return nil, err
@@ -52,16 +52,16 @@ func (in *incoming) take(from raft.MemberID, body []byte) ([]byte, error) {
 			in.n.cfg.Logger.Error("the leader's snapshot is of a version that this program does not read: it needs to be upgraded", "from", from,
 				"index", c.meta.Index, "error", err)
 		}
-		in.receiver, answer = nil, progress{state: progressNotNow}
+		in.receiver, answer = nil, progress{state: progressBusy}
 	case errors.Is(err, storage.ErrSnapshotDamaged):
 		in.n.cfg.Logger.Warn("a snapshot arrived damaged and begins anew", "from", from, "index", c.meta.Index, "error", err)
-		in.receiver, answer = nil, progress{state: progressDamaged}
+		in.receiver, answer = nil, progress{state: progressCorrupt}
 	case isNoSpace(err):
 		in.n.cfg.Logger.Warn("no room for a snapshot", "from", from, "index", c.meta.Index, "error", err)
-		in.leave()
-		answer = progress{state: progressNotNow}
+		in.suspend()
+		answer = progress{state: progressBusy}
 	default:
-		in.leave()
+		in.suspend()
 		in.n.halt(fmt.Errorf("receiving a snapshot: %w", err))
 		return nil, ErrStopped
 	}
@@ -69,13 +69,13 @@ func (in *incoming) take(from raft.MemberID, body []byte) ([]byte, error) {
 }
 
 // add takes one chunk and says where to go on.
-func (in *incoming) add(from raft.MemberID, c *chunk) (progress, error) {
+func (in *snapshotReceiver) add(from raft.MemberID, c *chunk) (progress, error) {
 	if c.meta.Index <= in.n.commit.Load() || in.has(&c.meta) {
 		in.deliver(from, c, c.meta) // it came already, or what it holds did
 		return progress{state: progressDone}, nil
 	}
 	if in.receiver == nil || in.size != c.size || in.meta.Mark() != c.meta.Mark() {
-		in.leave()
+		in.suspend()
 		r, err := in.n.cfg.Snapshots.Receive(c.meta, c.size)
 		if err != nil {
 			return progress{}, err
@@ -99,7 +99,7 @@ func (in *incoming) add(from raft.MemberID, c *chunk) (progress, error) {
 	return progress{state: progressDone}, nil
 }
 
-func (in *incoming) has(m *raft.SnapshotMeta) bool {
+func (in *snapshotReceiver) has(m *raft.SnapshotMeta) bool {
 	for _, info := range in.n.cfg.Snapshots.List() {
 		if info.Meta.Mark() == m.Mark() {
 			return true
@@ -109,14 +109,14 @@ func (in *incoming) has(m *raft.SnapshotMeta) bool {
 }
 
 // deliver gives the core what the leader's core sent.
-func (in *incoming) deliver(from raft.MemberID, c *chunk, meta raft.SnapshotMeta) {
+func (in *snapshotReceiver) deliver(from raft.MemberID, c *chunk, meta raft.SnapshotMeta) {
 	m := raft.Message{Type: raft.MsgSnapshot, From: from, To: in.n.cfg.ID, Term: c.term, Session: c.session, Snapshot: &meta,
 		Incarnation: c.incarnation}
 	in.n.in.call(func(time.Duration) { in.n.loop.step(&m) })
 }
 
-// leave lets go of what is under way; what came of it is kept for another attempt.
-func (in *incoming) leave() {
+// suspend lets go of what is under way; what came of it is kept for another attempt.
+func (in *snapshotReceiver) suspend() {
 	if in.receiver != nil {
 		if err := in.receiver.Close(); err != nil {
 			in.n.cfg.Logger.Warn("closing a snapshot that was being received", "error", err)
@@ -125,9 +125,9 @@ func (in *incoming) leave() {
 	}
 }
 
-// end lets go for good.
-func (in *incoming) end() {
+// close lets go for good.
+func (in *snapshotReceiver) close() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.leave()
+	in.suspend()
 }

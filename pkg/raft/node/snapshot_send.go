@@ -16,42 +16,42 @@ import (
 const (
 	// chunkBytes is how much of a snapshot is in one message.
 	chunkBytes = 256 << 10
-	// outgoingAtOnce is how many snapshots leave at a time.
-	outgoingAtOnce = 2
-	// chunkPatience is how long one chunk may take, with all the attempts that the Messenger makes; past it the core
+	// maxSnapshotSends is how many snapshots leave at a time.
+	maxSnapshotSends = 2
+	// chunkTimeout is how long one chunk may take, with all the attempts that the Messenger makes; past it the core
 	// is told that the snapshot did not arrive, and begins again once the member gives a sign of life. The receiver
 	// keeps what it has.
-	chunkPatience = 10 * time.Second
-	// damagedLimit is how often a copy that arrived damaged is begun anew.
-	damagedLimit = 3
+	chunkTimeout = 10 * time.Second
+	// maxCorruptRetries is how often a copy that arrived damaged is begun anew.
+	maxCorruptRetries = 3
 )
 
-// outgoing brings snapshots to members that need entries which are gone: what the core asks for by a MsgSnapshot.
-type outgoing struct {
-	n     *Node
-	slots chan struct{} // one for each transfer that runs
-	pace  pace
+// snapshotSender brings snapshots to members that need entries which are gone: what the core asks for by a MsgSnapshot.
+type snapshotSender struct {
+	n       *Node
+	slots   chan struct{} // one for each transfer that runs
+	limiter rateLimiter
 
 	mu        sync.Mutex
-	transfers map[raft.MemberID]*transfer
+	transfers map[raft.MemberID]*snapshotTransfer
 	ended     bool
 	running   sync.WaitGroup
 }
 
-// transfer is one snapshot on its way to one member.
-type transfer struct {
+// snapshotTransfer is one snapshot on its way to one member.
+type snapshotTransfer struct {
 	message    raft.Message
 	cancel     context.CancelFunc
 	sent, size atomic.Int64
 }
 
-func newOutgoing(n *Node) *outgoing {
-	return &outgoing{n: n, slots: make(chan struct{}, outgoingAtOnce), transfers: make(map[raft.MemberID]*transfer),
-		pace: pace{perSecond: float64(n.cfg.Limits.SnapshotBytesPerSecond)}}
+func newSnapshotSender(n *Node) *snapshotSender {
+	return &snapshotSender{n: n, slots: make(chan struct{}, maxSnapshotSends), transfers: make(map[raft.MemberID]*snapshotTransfer),
+		limiter: rateLimiter{perSecond: float64(n.cfg.Limits.SnapshotBytesPerSecond)}}
 }
 
 // start begins what a MsgSnapshot asks for. Another transfer to the same member ends: the core has forgotten it.
-func (o *outgoing) start(m raft.Message) {
+func (o *snapshotSender) start(m raft.Message) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.ended {
@@ -61,12 +61,12 @@ func (o *outgoing) start(m raft.Message) {
 		old.cancel()
 	}
 	ctx, cancel := context.WithCancel(o.n.ctx)
-	t := &transfer{message: m, cancel: cancel}
+	t := &snapshotTransfer{message: m, cancel: cancel}
 	o.transfers[m.To] = t
 	o.running.Go(func() {
 		defer cancel()
 		err := o.run(ctx, t)
-		if !o.over(t) {
+		if !o.remove(t) {
 			return // replaced, or the leadership is over: the core waits for nothing
 		}
 		if err != nil {
@@ -76,8 +76,8 @@ func (o *outgoing) start(m raft.Message) {
 	})
 }
 
-// over takes a transfer out; false: it was out already.
-func (o *outgoing) over(t *transfer) bool {
+// remove takes a transfer out; false: it was out already.
+func (o *snapshotSender) remove(t *snapshotTransfer) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.transfers[t.message.To] != t {
@@ -88,7 +88,7 @@ func (o *outgoing) over(t *transfer) bool {
 }
 
 // cancelAll ends all transfers, because the leadership that began them is over.
-func (o *outgoing) cancelAll() {
+func (o *snapshotSender) cancelAll() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for id, t := range o.transfers {
@@ -97,8 +97,8 @@ func (o *outgoing) cancelAll() {
 	}
 }
 
-// end ends all transfers for good and waits for them.
-func (o *outgoing) end() {
+// close ends all transfers for good and waits for them.
+func (o *snapshotSender) close() {
 	o.mu.Lock()
 	o.ended = true
 	o.mu.Unlock()
@@ -107,7 +107,7 @@ func (o *outgoing) end() {
 }
 
 // sent returns how much of a snapshot a member has, and of how much.
-func (o *outgoing) sent(to raft.MemberID) (sent, size int64) {
+func (o *snapshotSender) sent(to raft.MemberID) (sent, size int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if t := o.transfers[to]; t != nil {
@@ -117,7 +117,7 @@ func (o *outgoing) sent(to raft.MemberID) (sent, size int64) {
 }
 
 // run sends the newest snapshot until the member has a whole one.
-func (o *outgoing) run(ctx context.Context, t *transfer) error {
+func (o *snapshotSender) run(ctx context.Context, t *snapshotTransfer) error {
 	select {
 	case o.slots <- struct{}{}:
 		defer func() { <-o.slots }()
@@ -132,7 +132,7 @@ func (o *outgoing) run(ctx context.Context, t *transfer) error {
 		err = o.stream(ctx, t, r)
 		if errors.Is(err, errDamaged) {
 			// In flight, or is it ours? What is not whole here must not be sent for ever.
-			if damaged++; damaged < damagedLimit {
+			if damaged++; damaged < maxCorruptRetries {
 				err = o.n.verify(r)
 			}
 		}
@@ -162,18 +162,18 @@ func (n *Node) verify(r storage.SnapshotReader) error {
 	}
 	m := r.Info().Meta
 	n.cfg.Logger.Error("this member's own snapshot is damaged; it is replaced", "index", m.Index, "error", err)
-	defer n.snaps.disown(m.Index) // when it is off the list: the new one may be at the same index
+	defer n.snaps.discardCorrupt(m.Index) // when it is off the list: the new one may be at the same index
 	return errors.Join(err, n.cfg.Snapshots.SetAside(m.Index, m.Term, err))
 }
 
 // stream sends one file from where the member says on.
-func (o *outgoing) stream(ctx context.Context, t *transfer, r storage.SnapshotReader) error {
+func (o *snapshotSender) stream(ctx context.Context, t *snapshotTransfer, r storage.SnapshotReader) error {
 	info, m := r.Info(), &t.message
 	t.size.Store(info.Size)
 	c := chunk{term: m.Term, session: m.Session, incarnation: o.n.found.Incarnation, meta: info.Meta, size: info.Size}
 	buffer := make([]byte, chunkBytes)
 	for {
-		answer, err := o.ask(ctx, m.To, &c)
+		answer, err := o.sendChunk(ctx, m.To, &c)
 		if err != nil {
 			return err
 		}
@@ -181,9 +181,9 @@ func (o *outgoing) stream(ctx context.Context, t *transfer, r storage.SnapshotRe
 		case answer.state == progressDone:
 			t.sent.Store(info.Size)
 			return nil
-		case answer.state == progressDamaged:
+		case answer.state == progressCorrupt:
 			return errDamaged
-		case answer.state == progressNotNow:
+		case answer.state == progressBusy:
 			return errNotNow
 		case answer.offset > info.Size || (answer.offset == info.Size && len(c.data) > 0):
 			return fmt.Errorf("the member goes on at byte %d of %d: %w", answer.offset, info.Size, errFrame)
@@ -200,14 +200,14 @@ func (o *outgoing) stream(ctx context.Context, t *transfer, r storage.SnapshotRe
 			return fmt.Errorf("reading the snapshot: %w", err)
 		}
 		c.offset, c.data = answer.offset, buffer[:n]
-		if err := o.pace.spend(ctx, n); err != nil {
+		if err := o.limiter.wait(ctx, n); err != nil {
 			return err
 		}
 	}
 }
 
-func (o *outgoing) ask(ctx context.Context, to raft.MemberID, c *chunk) (progress, error) {
-	ctx, cancel := context.WithTimeout(ctx, chunkPatience)
+func (o *snapshotSender) sendChunk(ctx context.Context, to raft.MemberID, c *chunk) (progress, error) {
+	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
 	defer cancel()
 	b, err := o.n.cfg.Transport.Request(ctx, to, c.encode())
 	if err != nil {
@@ -216,15 +216,15 @@ func (o *outgoing) ask(ctx context.Context, to raft.MemberID, c *chunk) (progres
 	return decodeProgress(b)
 }
 
-// pace spreads bytes over time.
-type pace struct {
+// rateLimiter spreads bytes over time.
+type rateLimiter struct {
 	perSecond float64
 	mu        sync.Mutex
 	free      time.Time // when all that was spent is paid
 }
 
-// spend waits until bytes may leave.
-func (p *pace) spend(ctx context.Context, bytes int) error {
+// wait waits until bytes may leave.
+func (p *rateLimiter) wait(ctx context.Context, bytes int) error {
 	p.mu.Lock()
 	now := time.Now()
 	if p.free.Before(now) {

@@ -17,36 +17,36 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
 
-// keeper is a lone node with a vault, on a log and a shelf that outlive it.
-type keeper struct {
+// soloNode is a lone node with a vault, on a log and a shelf that outlive it.
+type soloNode struct {
 	*Node
-	log   *storage.Memory
-	shelf *shelf
-	vault *vault
+	log       *storage.Memory
+	snapshots *faultyStore
+	machine   *fakeMachine
 }
 
-func keep(t *testing.T, change func(*Config)) *keeper {
-	k := &keeper{log: storage.NewMemory(), shelf: &shelf{dir: t.TempDir()}}
+func newSoloNode(t *testing.T, change func(*Config)) *soloNode {
+	k := &soloNode{log: storage.NewMemory(), snapshots: &faultyStore{dir: t.TempDir()}}
 	t.Cleanup(func() {
 		if k.Node != nil {
 			k.kill()
 		}
 	})
-	k.again(t, change)
+	k.restart(t, change)
 	return k
 }
 
-// again starts a node on the log and the shelf.
-func (k *keeper) again(t *testing.T, change func(*Config)) {
+// restart starts a node on the log and the shelf.
+func (k *soloNode) restart(t *testing.T, change func(*Config)) {
 	t.Helper()
-	must(t, k.try(t, change))
+	must(t, k.tryStart(t, change))
 	<-k.Ready()
 }
 
-func (k *keeper) try(t *testing.T, change func(*Config)) (err error) {
+func (k *soloNode) tryStart(t *testing.T, change func(*Config)) (err error) {
 	t.Helper()
-	k.log, k.shelf, k.vault = k.log.Reopen(), openShelf(t, k.shelf.dir), &vault{}
-	cfg := Config{ID: 1, Name: "n1", Members: []raft.Member{{ID: 1, Name: "n1"}}, Log: k.log, Snapshots: k.shelf, StateMachine: k.vault}
+	k.log, k.snapshots, k.machine = k.log.Reopen(), openFaultyStore(t, k.snapshots.dir), &fakeMachine{}
+	cfg := Config{ID: 1, Name: "n1", Members: []raft.Member{{ID: 1, Name: "n1"}}, Log: k.log, Snapshots: k.snapshots, StateMachine: k.machine}
 	if change != nil {
 		change(&cfg)
 	}
@@ -54,12 +54,12 @@ func (k *keeper) try(t *testing.T, change func(*Config)) (err error) {
 	return err
 }
 
-func (k *keeper) kill() {
+func (k *soloNode) kill() {
 	k.halt(ErrStopped)
 	<-k.Done()
 }
 
-func (k *keeper) put(t *testing.T, from, to int) {
+func (k *soloNode) put(t *testing.T, from, to int) {
 	t.Helper()
 	for i := from; i < to; i++ {
 		if _, err := k.Propose(t.Context(), fmt.Appendf(nil, "c%d", i)); err != nil {
@@ -83,7 +83,7 @@ func TestCompactCutsTheLogAndARestartGoesOnFromTheSnapshot(t *testing.T) {
 		t.Run(mode.String(), func(t *testing.T) {
 			virtual(t, func(t *testing.T) {
 				change := func(cfg *Config) { short(cfg); cfg.Compaction = mode }
-				k := keep(t, change)
+				k := newSoloNode(t, change)
 				k.put(t, 0, 100)
 				must(t, k.Compact(t.Context()))
 				time.Sleep(2 * statusPeriod) // virtual
@@ -97,11 +97,11 @@ func TestCompactCutsTheLogAndARestartGoesOnFromTheSnapshot(t *testing.T) {
 				k.put(t, 100, 120)
 				term := k.Status().Term
 				k.kill()
-				k.again(t, change)
-				if at, kept := k.vault.state(); !slices.Equal(kept, counted(120)) || at <= s.Applied {
+				k.restart(t, change)
+				if at, kept := k.machine.state(); !slices.Equal(kept, counted(120)) || at <= s.Applied {
 					t.Errorf("%d commands at index %d after a restart", len(kept), at)
 				}
-				if applied, restored, _ := k.vault.counts(); restored != 1 || applied > 30 {
+				if applied, restored, _ := k.machine.counts(); restored != 1 || applied > 30 {
 					t.Errorf("restored %d times, %d entries applied after it", restored, applied)
 				}
 				if s := k.Status(); s.Term <= term || s.Snapshot == nil {
@@ -116,31 +116,31 @@ func TestCompactCutsTheLogAndARestartGoesOnFromTheSnapshot(t *testing.T) {
 func TestADamagedSnapshotGivesWayToAnOlderOne(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		long := func(cfg *Config) { cfg.Limits.TrailingEntries = 60 }
-		k := keep(t, long)
+		k := newSoloNode(t, long)
 		k.put(t, 0, 100)
 		must(t, k.Compact(t.Context()))
 		older := k.Status().Snapshot.Index
 		k.put(t, 100, 150)
 		must(t, k.Compact(t.Context()))
-		if n := len(k.shelf.List()); n != 2 {
+		if n := len(k.snapshots.List()); n != 2 {
 			t.Fatalf("%d snapshots, want the newest and the one that the log reaches", n)
 		}
 		k.kill()
-		k.shelf.flip(t)
-		k.again(t, long)
-		if _, kept := k.vault.state(); !slices.Equal(kept, counted(150)) {
+		k.snapshots.flip(t)
+		k.restart(t, long)
+		if _, kept := k.machine.state(); !slices.Equal(kept, counted(150)) {
 			t.Errorf("%d commands from the older snapshot and the log", len(kept))
 		}
 		if s := k.Status(); s.Snapshot.Index != older {
 			t.Errorf("the snapshot at %d was used, want %d", s.Snapshot.Index, older)
 		}
-		if n := len(k.shelf.files(t)); n != 2 {
+		if n := len(k.snapshots.files(t)); n != 2 {
 			t.Errorf("%d files, the damaged one among them, want 2", n)
 		}
 		k.put(t, 150, 200)
 		must(t, k.Compact(t.Context()))
-		if list := k.shelf.List(); len(k.shelf.files(t)) != len(list) || list[0].Meta.Index != k.Status().Snapshot.Index {
-			t.Errorf("%d files and %d listed with a newer snapshot", len(k.shelf.files(t)), len(list))
+		if list := k.snapshots.List(); len(k.snapshots.files(t)) != len(list) || list[0].Meta.Index != k.Status().Snapshot.Index {
+			t.Errorf("%d files and %d listed with a newer snapshot", len(k.snapshots.files(t)), len(list))
 		}
 		k.kill()
 	})
@@ -149,18 +149,18 @@ func TestADamagedSnapshotGivesWayToAnOlderOne(t *testing.T) {
 // The last snapshot that has what the log does not is never removed: somebody may have a copy of it, or mend it.
 func TestARefusedStartLeavesTheDamagedSnapshotAlone(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		k := keep(t, short)
+		k := newSoloNode(t, short)
 		k.put(t, 0, 100)
 		must(t, k.Compact(t.Context()))
 		k.kill()
-		file := k.shelf.files(t)[0]
+		file := k.snapshots.files(t)[0]
 		whole, err := os.ReadFile(file)
 		must(t, err)
 		damaged := slices.Clone(whole)
 		damaged[len(damaged)/2]++
 		must(t, os.WriteFile(file, damaged, 0o600))
 		for range 2 { // the second start finds what the first one did
-			err := k.try(t, short)
+			err := k.tryStart(t, short)
 			if err == nil {
 				t.Fatal("started without its state")
 			}
@@ -177,8 +177,8 @@ func TestARefusedStartLeavesTheDamagedSnapshotAlone(t *testing.T) {
 			}
 		}
 		must(t, os.WriteFile(file, whole, 0o600))
-		k.again(t, short)
-		if _, kept := k.vault.state(); !slices.Equal(kept, counted(100)) {
+		k.restart(t, short)
+		if _, kept := k.machine.state(); !slices.Equal(kept, counted(100)) {
 			t.Errorf("%d commands after the file was put back", len(kept))
 		}
 	})
@@ -194,11 +194,11 @@ func (u unusable) Damaged() []error { return u.damaged }
 
 func TestARefusedStartNamesTheSnapshotsThatCannotBeUsed(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		k := keep(t, short)
+		k := newSoloNode(t, short)
 		k.put(t, 0, 50)
 		must(t, k.Compact(t.Context()))
 		k.kill()
-		err := k.try(t, func(cfg *Config) {
+		err := k.tryStart(t, func(cfg *Config) {
 			cfg.Snapshots = unusable{snapstore.NewMemory(), []error{fmt.Errorf("snapshot 1-50.snap: torn: %w", storage.ErrSnapshotDamaged),
 				fmt.Errorf("snapshot 1-40.snap: %w", storage.ErrSnapshotVersion)}}
 		})
@@ -218,12 +218,12 @@ func TestARefusedStartNamesTheSnapshotsThatCannotBeUsed(t *testing.T) {
 
 func TestASnapshotOfAnotherLogIsNotUsed(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		k := keep(t, short)
+		k := newSoloNode(t, short)
 		k.put(t, 0, 50)
 		must(t, k.Compact(t.Context()))
-		k.shelf.forge(t, func(m *raft.SnapshotMeta) { m.Hash[0]++ })
+		k.snapshots.forge(t, func(m *raft.SnapshotMeta) { m.Hash[0]++ })
 		k.kill()
-		if err := k.try(t, short); err == nil || !strings.Contains(err.Error(), "no snapshot that reaches it") {
+		if err := k.tryStart(t, short); err == nil || !strings.Contains(err.Error(), "no snapshot that reaches it") {
 			t.Errorf("a start on a snapshot with another hash: %v", err)
 		}
 	})
@@ -231,10 +231,10 @@ func TestASnapshotOfAnotherLogIsNotUsed(t *testing.T) {
 
 func TestApplyGoesOnWhileASnapshotIsSaved(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		k := keep(t, short)
+		k := newSoloNode(t, short)
 		k.put(t, 0, 50)
 		gate := make(chan struct{})
-		k.vault.gate = gate
+		k.machine.gate = gate
 		saved := make(chan error, 1)
 		go func() { saved <- k.Compact(t.Context()) }()
 		synctest.Wait()
@@ -245,7 +245,7 @@ func TestApplyGoesOnWhileASnapshotIsSaved(t *testing.T) {
 		close(gate)
 		must(t, <-saved)
 		// The snapshot is that of the moment at which it was taken.
-		fresh := &vault{}
+		fresh := &fakeMachine{}
 		r, err := k.openNewest()
 		if err != nil {
 			t.Fatal(err)
@@ -259,20 +259,20 @@ func TestApplyGoesOnWhileASnapshotIsSaved(t *testing.T) {
 
 func TestNoRoomForASnapshotStopsNothing(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		k := keep(t, func(cfg *Config) { short(cfg); cfg.CompactionPolicy = LogSize{Bytes: 1 << 40, Entries: 50} })
-		k.shelf.err = storage.ErrNoSpace
+		k := newSoloNode(t, func(cfg *Config) { short(cfg); cfg.CompactionPolicy = LogSize{Bytes: 1 << 40, Entries: 50} })
+		k.snapshots.err = storage.ErrNoSpace
 		k.put(t, 0, 200)
 		if err := k.Compact(t.Context()); !errors.Is(err, storage.ErrNoSpace) {
 			t.Errorf("Compact without room: %v", err)
 		}
-		if k.Err() != nil || len(k.shelf.List()) != 0 {
-			t.Fatalf("the node: %v, %d snapshots", k.Err(), len(k.shelf.List()))
+		if k.Err() != nil || len(k.snapshots.List()) != 0 {
+			t.Fatalf("the node: %v, %d snapshots", k.Err(), len(k.snapshots.List()))
 		}
-		k.shelf.err = nil
+		k.snapshots.err = nil
 		time.Sleep(retrySave) // virtual
 		k.put(t, 200, 300)
 		synctest.Wait()
-		if len(k.shelf.List()) == 0 {
+		if len(k.snapshots.List()) == 0 {
 			t.Error("no snapshot was taken once there was room")
 		}
 	})
@@ -280,9 +280,9 @@ func TestNoRoomForASnapshotStopsNothing(t *testing.T) {
 
 func TestAFailedSaveStopsTheNode(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		k := keep(t, short)
+		k := newSoloNode(t, short)
 		k.put(t, 0, 50)
-		k.vault.saveErr = errDisk
+		k.machine.saveErr = errDisk
 		if err := k.Compact(t.Context()); !errors.Is(err, errDisk) {
 			t.Errorf("Compact: %v", err)
 		}
@@ -290,7 +290,7 @@ func TestAFailedSaveStopsTheNode(t *testing.T) {
 		if !errors.Is(k.Err(), errDisk) {
 			t.Errorf("cause %v", k.Err())
 		}
-		if _, _, open := k.vault.counts(); open != 0 {
+		if _, _, open := k.machine.counts(); open != 0 {
 			t.Errorf("%d views are not released", open)
 		}
 	})
@@ -298,7 +298,7 @@ func TestAFailedSaveStopsTheNode(t *testing.T) {
 
 func TestSaveSnapshotGivesTheWholeFile(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		k := keep(t, short)
+		k := newSoloNode(t, short)
 		k.put(t, 0, 50)
 		var file bytes.Buffer
 		info, err := k.SaveSnapshot(t.Context(), &file)
@@ -324,14 +324,14 @@ func TestSaveSnapshotGivesTheWholeFile(t *testing.T) {
 // A view holds the state as it was. A node that has nothing to do must not keep it in memory beside the state as it is.
 func TestAViewIsLetGoOnceItIsSaved(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		k := keep(t, short)
+		k := newSoloNode(t, short)
 		k.put(t, 0, 100)
 		must(t, k.Compact(t.Context()))
 		synctest.Wait()
 		for range 3 { // what a collection has found by chance, the next one doesn't
 			runtime.GC()
 		}
-		if k.vault.last.Value() != nil {
+		if k.machine.last.Value() != nil {
 			t.Error("the view is kept")
 		}
 	})
@@ -339,7 +339,7 @@ func TestAViewIsLetGoOnceItIsSaved(t *testing.T) {
 
 func TestAMachineWithoutSnapshotsHasNone(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 1, func(cfg *Config) { cfg.StateMachine = nothing{} })
+		c, l := newClusterWithLeader(t, 1, func(cfg *Config) { cfg.StateMachine = nothing{} })
 		c.propose(l, "x")
 		if err := l.Compact(c.ctx()); !errors.Is(err, ErrNoSnapshots) {
 			t.Errorf("Compact: %v", err)
@@ -348,23 +348,23 @@ func TestAMachineWithoutSnapshotsHasNone(t *testing.T) {
 }
 
 // A machine that keeps its own state is given what follows what it has.
-type durableVault struct {
-	*vault
+type durableFakeMachine struct {
+	*fakeMachine
 }
 
-func (d durableVault) LastApplied() uint64 { return d.at }
+func (d durableFakeMachine) LastApplied() uint64 { return d.at }
 
 func TestADurableMachineGoesOnBehindWhatItHas(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		own := durableVault{&vault{}}
+		own := durableFakeMachine{&fakeMachine{}}
 		change := func(cfg *Config) { short(cfg); cfg.StateMachine = own }
-		k := keep(t, change)
+		k := newSoloNode(t, change)
 		k.put(t, 0, 50)
 		must(t, k.Compact(t.Context()))
 		k.put(t, 50, 70)
 		k.kill()
 		before, _, _ := own.counts()
-		k.again(t, change)
+		k.restart(t, change)
 		if n, restored, _ := own.counts(); restored != 0 || n-before > 5 {
 			t.Errorf("restored %d times, %d entries applied again", restored, n-before)
 		}
@@ -379,8 +379,8 @@ func TestADurableMachineGoesOnBehindWhatItHas(t *testing.T) {
 		}
 		k.kill()
 		// One that lost its state is restored.
-		own.vault = &vault{}
-		k.again(t, change)
+		own.fakeMachine = &fakeMachine{}
+		k.restart(t, change)
 		if _, restored, _ := own.counts(); restored != 1 {
 			t.Errorf("restored %d times", restored)
 		}
@@ -393,7 +393,7 @@ func TestADurableMachineGoesOnBehindWhatItHas(t *testing.T) {
 // A machine that keeps its own state must not have what the log could lose: after a crash they would not fit.
 func TestADurableMachineIsNotAheadOfTheLog(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3, func(cfg *Config) { cfg.StateMachine = durableVault{cfg.StateMachine.(*vault)} })
+		c, l := newClusterWithLeader(t, 3, func(cfg *Config) { cfg.StateMachine = durableFakeMachine{cfg.StateMachine.(*fakeMachine)} })
 		c.load(l, 10)
 		c.agree(10)
 		resume := l.disk.stall()

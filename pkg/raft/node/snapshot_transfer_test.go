@@ -15,17 +15,17 @@ import (
 	"github.com/coordd/coordd/pkg/transport"
 )
 
-// courier is a transport that lets a test look at, and change, what a node asks others.
-type courier struct {
+// spyMessenger is a transport that lets a test look at, and change, what a node asks others.
+type spyMessenger struct {
 	transport.Transport
-	mu    sync.Mutex
-	asked func(body []byte) []byte // returns what is sent
-	sent  int                      // bytes of snapshots
+	mu       sync.Mutex
+	requests func(body []byte) []byte // returns what is sent
+	sent     int                      // bytes of snapshots
 }
 
 func TestAMemberAwayThroughACompactionReturnsBySnapshot(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		c.load(l, 20)
 		c.agree(20)
 		away := c.others(l)[0]
@@ -36,7 +36,7 @@ func TestAMemberAwayThroughACompactionReturnsBySnapshot(t *testing.T) {
 		if first <= away.Status().Last {
 			t.Fatalf("the log begins at %d, the member has %d entries", first, away.Status().Last)
 		}
-		back := c.revive(away)
+		back := c.restart(away)
 		<-back.Ready()
 		c.agree(320)
 		s := back.Status()
@@ -53,7 +53,7 @@ func TestAMemberAwayThroughACompactionReturnsBySnapshot(t *testing.T) {
 		if found := back.log.(*storage.Memory).Reopen().State(); found.ClusterID != l.Status().ClusterID || found.Base.Last == 0 {
 			t.Errorf("its log: %+v", found)
 		}
-		back = c.revive(back)
+		back = c.restart(back)
 		<-back.Ready()
 		c.agree(330)
 		must(t, l.TransferLeadership(c.ctx(), back.id))
@@ -72,7 +72,7 @@ func TestASnapshotThatANewerOneOvertook(t *testing.T) {
 				c := newCluster(t, 3)
 				c.change = func(cfg *Config) {
 					if durable {
-						cfg.StateMachine = durableVault{cfg.StateMachine.(*vault)}
+						cfg.StateMachine = durableFakeMachine{cfg.StateMachine.(*fakeMachine)}
 					}
 				}
 				c.start()
@@ -87,7 +87,7 @@ func TestASnapshotThatANewerOneOvertook(t *testing.T) {
 				for range 2 {
 					c.net.Isolate(slow.id)
 					c.load(l, 100)
-					time.Sleep((awayAfter + 1) * l.cfg.ElectionTimeoutMax) // virtual: it counts as away
+					time.Sleep((unreachableAfter + 1) * l.cfg.ElectionTimeoutMax) // virtual: it counts as away
 					must(t, l.Compact(c.ctx()))
 					to := l.Status().Snapshot.Index
 					c.net.Rejoin(slow.id)
@@ -108,16 +108,16 @@ func TestASnapshotThatANewerOneOvertook(t *testing.T) {
 }
 
 // count returns how many bytes of snapshots a node has sent.
-func (s *courier) count() int64 {
+func (s *spyMessenger) count() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return int64(s.sent)
 }
 
-func (s *courier) set(f func(body []byte) []byte) {
+func (s *spyMessenger) set(f func(body []byte) []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.asked = f
+	s.requests = f
 }
 
 // behind stops a follower, lets the log go on without it and cuts it.
@@ -126,33 +126,33 @@ func (c *cluster) behind(l *member, commands int) *member {
 	away := c.others(l)[0]
 	away.kill()
 	c.load(l, commands)
-	time.Sleep((awayAfter + 1) * l.cfg.ElectionTimeoutMax) // virtual: it counts as away, and nothing is kept for it
+	time.Sleep((unreachableAfter + 1) * l.cfg.ElectionTimeoutMax) // virtual: it counts as away, and nothing is kept for it
 	must(c.t, l.Compact(c.ctx()))
 	return away
 }
 
 func TestABrokenTransferGoesOnWhereItStopped(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		away := c.behind(l, 1000) // about 2 MB
-		size := c.shelves[l.id].List()[0].Size
+		size := c.stores[l.id].List()[0].Size
 		broken := make(chan struct{})
 		var once sync.Once
-		l.courier.set(func(body []byte) []byte {
+		l.messenger.set(func(body []byte) []byte {
 			if part, err := decodeChunk(body[1:]); err == nil && part.offset > size/2 {
 				once.Do(func() { close(broken); c.net.Isolate(away.id) })
 			}
 			return body
 		})
-		back := c.revive(away)
+		back := c.restart(away)
 		<-broken
 		time.Sleep(time.Minute) // virtual: the transfer is given up
 		back.kill()             // what it has of the snapshot is kept, as a directory would
-		back = c.revive(back)
+		back = c.restart(back)
 		c.net.Rejoin(away.id)
 		<-back.Ready()
 		c.agree(1000)
-		if sent := l.courier.count(); sent > size+3*chunkBytes {
+		if sent := l.messenger.count(); sent > size+3*chunkBytes {
 			t.Errorf("%d bytes were sent of a snapshot of %d", sent, size)
 		}
 	})
@@ -160,11 +160,11 @@ func TestABrokenTransferGoesOnWhereItStopped(t *testing.T) {
 
 func TestAFlippedChunkIsRefusedAndSentAgain(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		away := c.behind(l, 500)
-		size := c.shelves[l.id].List()[0].Size
+		size := c.stores[l.id].List()[0].Size
 		flipped := 0
-		l.courier.set(func(body []byte) []byte {
+		l.messenger.set(func(body []byte) []byte {
 			if c, err := decodeChunk(body[1:]); err == nil && len(c.data) > 100 && flipped == 0 {
 				flipped++
 				body = slices.Clone(body)
@@ -172,10 +172,10 @@ func TestAFlippedChunkIsRefusedAndSentAgain(t *testing.T) {
 			}
 			return body
 		})
-		back := c.revive(away)
+		back := c.restart(away)
 		<-back.Ready()
 		c.agree(500)
-		if sent := l.courier.count(); flipped != 1 || sent <= size {
+		if sent := l.messenger.count(); flipped != 1 || sent <= size {
 			t.Errorf("%d chunks flipped, %d bytes sent of a snapshot of %d", flipped, sent, size)
 		}
 		if _, restored, _ := back.machine.counts(); restored != 1 {
@@ -186,10 +186,10 @@ func TestAFlippedChunkIsRefusedAndSentAgain(t *testing.T) {
 
 func TestADamagedSnapshotOfTheLeaderIsReplaced(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3, func(cfg *Config) { cfg.Snapshots = openShelf(t, t.TempDir()) })
+		c, l := newClusterWithLeader(t, 3, func(cfg *Config) { cfg.Snapshots = openFaultyStore(t, t.TempDir()) })
 		away := c.behind(l, 200)
-		l.cfg.Snapshots.(*shelf).flip(t)
-		back := c.revive(away)
+		l.cfg.Snapshots.(*faultyStore).flip(t)
+		back := c.restart(away)
 		<-back.Ready()
 		c.agree(200)
 	})
@@ -197,10 +197,10 @@ func TestADamagedSnapshotOfTheLeaderIsReplaced(t *testing.T) {
 
 func TestTheRateOfTransfersIsBounded(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3, func(cfg *Config) { cfg.Limits.SnapshotBytesPerSecond = 256 << 10 })
+		c, l := newClusterWithLeader(t, 3, func(cfg *Config) { cfg.Limits.SnapshotBytesPerSecond = 256 << 10 })
 		away := c.behind(l, 1000)
 		start := time.Now()
-		back := c.revive(away)
+		back := c.restart(away)
 		// The progress shows, and the cluster serves meanwhile.
 		time.Sleep(3 * time.Second) // virtual
 		c.propose(l, "x")
@@ -222,21 +222,21 @@ func (e every) Due(s LogStats) bool { return s.Entries >= uint64(e) }
 
 func TestALearnerNeedsNoSecondSnapshotWhileItCatchesUp(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3, func(cfg *Config) {
+		c, l := newClusterWithLeader(t, 3, func(cfg *Config) {
 			cfg.Limits.SnapshotBytesPerSecond = 128 << 10
 			cfg.Limits.CatchUpEntries = 1000
 			cfg.CompactionPolicy = every(50)
 		})
 		away := c.behind(l, 300)
-		size := c.shelves[l.id].List()[0].Size
-		back := c.revive(away)
+		size := c.stores[l.id].List()[0].Size
+		back := c.restart(away)
 		for range 20 { // snapshots are taken, and the log is cut, while one is on its way
 			c.load(l, 10)
 			time.Sleep(250 * time.Millisecond) // virtual
 		}
 		<-back.Ready()
 		c.agree(500)
-		sent := l.courier.count()
+		sent := l.messenger.count()
 		if _, restored, _ := back.machine.counts(); restored != 1 || sent > size {
 			t.Errorf("restored %d times, %d bytes were sent of a snapshot of %d", restored, sent, size)
 		}
@@ -244,9 +244,9 @@ func TestALearnerNeedsNoSecondSnapshotWhileItCatchesUp(t *testing.T) {
 }
 
 // Request implements transport.Messenger.
-func (s *courier) Request(ctx context.Context, to raft.MemberID, body []byte) ([]byte, error) {
+func (s *spyMessenger) Request(ctx context.Context, to raft.MemberID, body []byte) ([]byte, error) {
 	s.mu.Lock()
-	asked := s.asked
+	asked := s.requests
 	if c, err := decodeChunk(body[1:]); frameKind(body[0]) == frameChunk && err == nil {
 		s.sent += len(c.data)
 	}
@@ -261,12 +261,12 @@ func (s *courier) Request(ctx context.Context, to raft.MemberID, body []byte) ([
 // be ahead of the log after a crash.
 func TestASnapshotIsRestoredOnceTheLogBeginsBehindIt(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		away := c.behind(l, 300)
-		back := c.revive(away)
+		back := c.restart(away)
 		resume := back.disk.stall()
 		time.Sleep(500 * time.Millisecond) // virtual: the snapshot is there
-		if n := len(c.shelves[away.id].List()); n != 1 {
+		if n := len(c.stores[away.id].List()); n != 1 {
 			t.Fatalf("%d snapshots arrived", n)
 		}
 		if _, restored, _ := away.machine.counts(); restored != 0 {
@@ -288,14 +288,14 @@ func (newer) Receive(raft.SnapshotMeta, int64) (storage.SnapshotReceiver, error)
 // TestASnapshotOfANewerVersionStopsNothing waits for the upgrade of this member, as in a rolling one.
 func TestASnapshotOfANewerVersionStopsNothing(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, l := led(t, 3)
+		c, l := newClusterWithLeader(t, 3)
 		away := c.behind(l, 200)
 		c.change = func(cfg *Config) { cfg.Snapshots = newer{cfg.Snapshots} }
-		back := c.revive(away)
+		back := c.restart(away)
 		asked := func() bool {
-			back.into.mu.Lock()
-			defer back.into.mu.Unlock()
-			return back.into.unreadable.Last > 0
+			back.snapshotReceiver.mu.Lock()
+			defer back.snapshotReceiver.mu.Unlock()
+			return back.snapshotReceiver.unreadable.Last > 0
 		}
 		if err := back.await(c.ctx(), asked); err != nil {
 			t.Fatalf("no snapshot came: %v", err)

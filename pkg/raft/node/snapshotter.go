@@ -17,12 +17,12 @@ import (
 // retrySave is how long after a save that found no room the next one is tried.
 const retrySave = 10 * time.Second
 
-// errOvertaken says that another member's snapshot took the place of the state that was to be saved.
-var errOvertaken = errors.New("overtaken by a snapshot of the leader's")
+// errSuperseded says that another member's snapshot took the place of the state that was to be saved.
+var errSuperseded = errors.New("overtaken by a snapshot of the leader's")
 
-// taken is a view on its way into a file. Without a view there is nothing new: what the newest snapshot allows to be
+// capturedView is a view on its way into a file. Without a view there is nothing new: what the newest snapshot allows to be
 // cut is cut. done is called once, with what became of it.
-type taken struct {
+type capturedView struct {
 	view SnapshotView
 	meta raft.SnapshotMeta // but for its hash
 	done func(error)
@@ -32,7 +32,7 @@ type taken struct {
 // snapshots that are of no use any more.
 type snapshotter struct {
 	n     *Node
-	queue *queue[taken]
+	queue *queue[capturedView]
 	sizes logSizes
 
 	newest  atomic.Pointer[storage.SnapshotInfo] // nil: none
@@ -41,7 +41,7 @@ type snapshotter struct {
 }
 
 func newSnapshotter(n *Node, newest *storage.SnapshotInfo, applied uint64) *snapshotter {
-	s := &snapshotter{n: n, queue: newQueue[taken]()}
+	s := &snapshotter{n: n, queue: newQueue[capturedView]()}
 	s.newest.Store(newest)
 	s.sizes.restart(applied)
 	return s
@@ -53,20 +53,20 @@ func (s *snapshotter) stats(applied uint64) LogStats {
 	if info := s.newest.Load(); info != nil {
 		index, size = info.Meta.Index, info.Size
 	}
-	return LogStats{Entries: applied - min(index, applied), Bytes: s.sizes.behind(index), SnapshotBytes: size}
+	return LogStats{Entries: applied - min(index, applied), Bytes: s.sizes.bytesAfter(index), SnapshotBytes: size}
 }
 
-// mayTake reports whether the policy may take one now.
-func (s *snapshotter) mayTake() bool {
+// mayCapture reports whether the policy may take one now.
+func (s *snapshotter) mayCapture() bool {
 	return !s.saving.Load() && int64(s.n.clock.now()) >= s.retryAt.Load()
 }
 
 // run works until the queue is closed, then lets go of what was not saved.
 func (s *snapshotter) run() {
 	s.prune()
-	var spare []taken
+	var spare []capturedView
 	for range s.queue.ready {
-		items, closed := s.queue.take(spare)
+		items, closed := s.queue.drain(spare)
 		for i := range items {
 			s.handle(&items[i])
 		}
@@ -80,10 +80,10 @@ func (s *snapshotter) run() {
 
 // handle does one thing. A failure ends the node, but for a want of room: what is not saved now is saved later, and
 // until then the log grows.
-func (s *snapshotter) handle(t *taken) {
-	err := s.keep(t)
+func (s *snapshotter) handle(t *capturedView) {
+	err := s.saveAndCompact(t)
 	switch {
-	case err == nil, errors.Is(err, errOvertaken), errors.Is(err, errEnded):
+	case err == nil, errors.Is(err, errSuperseded), errors.Is(err, errEnded):
 	case isNoSpace(err):
 		s.retryAt.Store(int64(s.n.clock.now() + retrySave))
 		s.n.cfg.Logger.Warn("no room for a snapshot: the log is not cut until there is", "error", err)
@@ -99,13 +99,13 @@ func isNoSpace(err error) bool {
 	return errors.Is(err, storage.ErrNoSpace) || errors.Is(err, syscall.ENOSPC)
 }
 
-func (s *snapshotter) keep(t *taken) error {
+func (s *snapshotter) saveAndCompact(t *capturedView) error {
 	if t.view != nil {
 		if err := s.save(t); err != nil {
 			return err
 		}
 	}
-	if err := s.cut(); err != nil {
+	if err := s.compactLog(); err != nil {
 		return err
 	}
 	s.prune()
@@ -113,12 +113,12 @@ func (s *snapshotter) keep(t *taken) error {
 }
 
 // save makes a durable file of a view and tells the core of it.
-func (s *snapshotter) save(t *taken) error {
+func (s *snapshotter) save(t *capturedView) error {
 	defer t.view.Release()
 	start := s.n.clock.now()
-	mark, err := s.n.settled(t.meta.Index, t.meta.Term)
+	mark, err := s.n.awaitDurable(t.meta.Index, t.meta.Term)
 	if errors.Is(err, storage.ErrCompacted) {
-		return errOvertaken
+		return errSuperseded
 	}
 	if err != nil {
 		return fmt.Errorf("looking for entry %d, up to which a snapshot was taken: %w", t.meta.Index, err)
@@ -135,7 +135,7 @@ func (s *snapshotter) save(t *taken) error {
 	return s.inLoop(func(now time.Duration) { s.n.loop.core.SetSnapshot(info.Meta, now) })
 }
 
-func (s *snapshotter) write(t *taken) (storage.SnapshotInfo, error) {
+func (s *snapshotter) write(t *capturedView) (storage.SnapshotInfo, error) {
 	w, err := s.n.cfg.Snapshots.Create(t.meta)
 	if err != nil {
 		return storage.SnapshotInfo{}, err
@@ -177,9 +177,9 @@ func (s *snapshotter) inLoop(f func(now time.Duration)) error {
 	}
 }
 
-// settled waits until the log durably has the entry at an index with its term, and returns its position. The applier
+// awaitDurable waits until the log durably has the entry at an index with its term, and returns its position. The applier
 // may be ahead of this member's own disk, where the others have made up a quorum.
-func (n *Node) settled(index, term uint64) (raft.Mark, error) {
+func (n *Node) awaitDurable(index, term uint64) (raft.Mark, error) {
 	for {
 		rung := n.append.wrote.wait()
 		mark, err := n.cfg.Log.Position(index)
@@ -224,7 +224,7 @@ func (n *Node) takeSnapshot(ctx context.Context) error {
 // Errors: [ErrNoSnapshots], storage.ErrNoSpace (the node goes on, and tries again later), [ErrStopped] and the
 // context's, after which the compaction goes on.
 func (n *Node) Compact(ctx context.Context) error {
-	if err := n.takeSnapshot(ctx); err != nil && !errors.Is(err, errOvertaken) {
+	if err := n.takeSnapshot(ctx); err != nil && !errors.Is(err, errSuperseded) {
 		return fmt.Errorf("compacting the log: %w", err)
 	}
 	return nil
@@ -234,7 +234,7 @@ func (n *Node) Compact(ctx context.Context) error {
 // what storage.Snapshots of another member can receive. It returns what the file holds. Errors: as of Compact;
 // storage.ErrNoSnapshot where nothing was ever applied; and those of w.
 func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) (storage.SnapshotInfo, error) {
-	if err := n.takeSnapshot(ctx); err != nil && !errors.Is(err, errOvertaken) {
+	if err := n.takeSnapshot(ctx); err != nil && !errors.Is(err, errSuperseded) {
 		return storage.SnapshotInfo{}, fmt.Errorf("saving a snapshot: %w", err)
 	}
 	r, err := n.openNewest()
@@ -269,7 +269,7 @@ func (n *Node) openNewest() (storage.SnapshotReader, error) {
 func (s *snapshotter) installed(info storage.SnapshotInfo) {
 	s.advance(info)
 	s.sizes.restart(info.Meta.Index)
-	s.queue.push(taken{})
+	s.queue.push(capturedView{})
 	s.n.cfg.Logger.Info("snapshot installed", "index", info.Meta.Index, "term", info.Meta.Term, "bytes", info.Size)
 }
 
@@ -283,8 +283,8 @@ func (s *snapshotter) advance(info storage.SnapshotInfo) {
 	}
 }
 
-// disown forgets a snapshot that proved to be damaged and has another one taken.
-func (s *snapshotter) disown(index uint64) {
+// discardCorrupt forgets a snapshot that proved to be damaged and has another one taken.
+func (s *snapshotter) discardCorrupt(index uint64) {
 	if old := s.newest.Load(); old != nil && old.Meta.Index == index {
 		s.newest.CompareAndSwap(old, nil)
 	}

@@ -46,8 +46,8 @@ type Status struct {
 	// RefusedBy lists the members that refused this node's connections in the last 10 s, each as "name: reason".
 	RefusedBy []string
 	// Awaited lists the members of the static list that a first start waits for: FirstStart says it in words.
-	Awaited   []Awaited
-	strangers []string // who else calls meanwhile, and is turned away
+	Awaited      []Awaited
+	unknownPeers []string // who else calls meanwhile, and is turned away
 	// ClusterVersion is the version of commands that may be proposed.
 	ClusterVersion uint32
 	Lease          bool
@@ -114,22 +114,22 @@ func (l *loop) refreshStatus(now time.Duration) {
 			Role: roleOf(&m), WarmupRound: p.WarmupRound, SnapshotIndex: p.SnapshotIndex, Phi: l.phi(p.ID, now)})
 	}
 	n.status.Store(s)
-	if l.firstStart.waits || len(s.Awaited) > 0 {
+	if l.bootstrapLog.waits || len(s.Awaited) > 0 {
 		told := *s
-		told.Awaited, told.strangers = n.handshakes.explain(s.Awaited, now)
-		l.firstStart.tell(n, &told, now)
+		told.Awaited, told.unknownPeers = n.rejections.explain(s.Awaited, now)
+		l.bootstrapLog.report(n, &told, now)
 	}
 }
 
 // reachable tells when a member begins or ceases to answer this leader.
 func (l *loop) reachable(m raft.Member, answers bool) {
-	if l.away[m.ID] == !answers {
+	if l.unreachable[m.ID] == !answers {
 		return
 	}
-	if l.away == nil {
-		l.away = make(map[raft.MemberID]bool)
+	if l.unreachable == nil {
+		l.unreachable = make(map[raft.MemberID]bool)
 	}
-	l.away[m.ID] = !answers
+	l.unreachable[m.ID] = !answers
 	l.n.events.publish(EventStatus, func(e *Event) { e.Member, e.Reachable = m, answers })
 }
 
@@ -151,8 +151,8 @@ func (n *Node) Status() Status {
 	now := n.clock.now()
 	s.ClusterID = n.clusterID()
 	s.ClusterVersion = n.version.Load()
-	s.RefusedBy = n.handshakes.refusedBy(now, &s.Active, s.Proposed)
-	s.Awaited, s.strangers = n.handshakes.explain(s.Awaited, now)
+	s.RefusedBy = n.rejections.rejectedBy(now, &s.Active, s.Proposed)
+	s.Awaited, s.unknownPeers = n.rejections.explain(s.Awaited, now)
 	if what := n.joining.Load(); what != nil {
 		s.Joining = *what
 	}
@@ -176,7 +176,7 @@ func (n *Node) Status() Status {
 		} else {
 			p.LastContact = -1
 		}
-		p.SnapshotSent, p.SnapshotSize = n.out.sent(p.ID)
+		p.SnapshotSent, p.SnapshotSize = n.snapshotSender.sent(p.ID)
 		peers[i] = p
 	}
 	s.Peers = peers

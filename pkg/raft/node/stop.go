@@ -22,10 +22,10 @@ func (n *Node) run(l *loop) {
 	if n.snaps != nil {
 		behind.Go(n.snaps.run)
 	}
-	behind.Go(n.says.run)
-	behind.Go(n.search.run)
+	behind.Go(n.announcer.run)
+	behind.Go(n.discovery.run)
 	l.run()
-	n.out.end()
+	n.snapshotSender.close()
 	n.append.queue.close()
 	n.apply.queue.close()
 	n.fetch.queue.close()
@@ -44,7 +44,7 @@ func (n *Node) run(l *loop) {
 		}
 		cancel()
 	}
-	n.into.end()
+	n.snapshotReceiver.close()
 	if n.cfg.Snapshots != nil {
 		if err := n.cfg.Snapshots.Close(); err != nil {
 			n.cfg.Logger.Warn("closing the snapshots", "error", err)
@@ -75,7 +75,7 @@ func (n *Node) halt(cause error) {
 // be called more than once; the first call's context counts for the handover.
 func (n *Node) Stop(ctx context.Context) error {
 	if n.stopping.CompareAndSwap(false, true) { // another caller waits for this one's work
-		n.in.refuse()
+		n.in.rejectProposals()
 		n.quiesce(ctx)
 		n.halt(ErrStopped)
 	}

@@ -16,7 +16,7 @@ import (
 
 func TestThreeOverTCPOnBadger(t *testing.T) {
 	t.Parallel()
-	c := startReal(t, 3)
+	c := startTCPCluster(t, 3)
 	c.fillTo(20, "x")
 	c.same()
 	first := c.leader()
@@ -49,7 +49,7 @@ func TestThreeOverTCPOnBadger(t *testing.T) {
 
 func TestAnOldCopyOfADirectoryIsFoundOut(t *testing.T) {
 	t.Parallel()
-	c := startReal(t, 3)
+	c := startTCPCluster(t, 3)
 	c.fillTo(1, "x")
 	f := c.others(c.leader())[0]
 	c.barrier(f)
@@ -80,7 +80,7 @@ func TestAnOldCopyOfADirectoryIsFoundOut(t *testing.T) {
 
 func TestSnapshotsOverTCPOnBadger(t *testing.T) {
 	t.Parallel()
-	c := startReal(t, 3)
+	c := startTCPCluster(t, 3)
 	c.fillTo(50, "before")
 	l := c.leader()
 	away := c.others(l)[0]
@@ -120,7 +120,7 @@ func TestSnapshotsOverTCPOnBadger(t *testing.T) {
 }
 
 // fillTo proposes until so many commands are applied, through the elections that a busy machine brings.
-func (r *real) fillTo(want int, data string) {
+func (r *tcpCluster) fillTo(want int, data string) {
 	r.t.Helper()
 	must(r.t, testenv.Poll(fmt.Sprint(want, " commands"), func() error {
 		l := r.leader()
@@ -140,23 +140,23 @@ func (r *real) fillTo(want int, data string) {
 }
 
 // wipe gives a member that does not run an empty directory.
-func (r *real) wipe(id raft.MemberID) { r.dirs[id] = r.t.TempDir() }
+func (r *tcpCluster) wipe(id raft.MemberID) { r.dirs[id] = r.t.TempDir() }
 
-// refuses waits until a node has called another one and did not like its incarnation: by then the one that was
+// expectRejected waits until a node has called another one and did not like its incarnation: by then the one that was
 // called knows whatever its caller has seen of it.
-func (r *real) refuses(by, id raft.MemberID) {
+func (r *tcpCluster) expectRejected(by, id raft.MemberID) {
 	r.t.Helper()
 	must(r.t, testenv.Poll(fmt.Sprintf("node %d to reject node %d", by, id), func() error {
-		if s := r.ways[by].Stats()[id]; !strings.Contains(s.LastError, "its data directory was lost") {
+		if s := r.transports[by].Stats()[id]; !strings.Contains(s.LastError, "its data directory was lost") {
 			return fmt.Errorf("statistics: %+v", s)
 		}
 		return nil
 	}))
 }
 
-// owesNothing checks, in the directory of a member that was killed, that it took no mark for its own that it did
+// expectNoInheritedState checks, in the directory of a member that was killed, that it took no mark for its own that it did
 // not write.
-func (r *real) owesNothing(id raft.MemberID) {
+func (r *tcpCluster) expectNoInheritedState(id raft.MemberID) {
 	r.t.Helper()
 	log, err := badgerlog.Open(badgerlog.Options{Dir: r.dirs[id], ClusterName: "test", Member: id})
 	must(r.t, err)
@@ -167,8 +167,8 @@ func (r *real) owesNothing(id raft.MemberID) {
 }
 
 // ranTwice starts three nodes, each of which has seen a late mark of each other one.
-func ranTwice(t *testing.T) *real {
-	c := startReal(t, 3)
+func ranTwice(t *testing.T) *tcpCluster {
+	c := startTCPCluster(t, 3)
 	c.fillTo(20, "x")
 	c.same()
 	for _, m := range c.members { // marks are told at handshakes
@@ -191,7 +191,7 @@ func TestAWipedMemberOwesNothingOfItsFormerDirectory(t *testing.T) {
 		if slot := m.witness.latest(fresh.id).Slot; slot <= 2 { // both slots of an empty sidecar are written
 			t.Fatalf("node %d has seen slot %d only", m.id, slot)
 		}
-		c.refuses(m.id, fresh.id)
+		c.expectRejected(m.id, fresh.id)
 	}
 	if s := fresh.Status(); s.Recovering {
 		t.Errorf("the wiped member recovers: %+v", s)
@@ -200,7 +200,7 @@ func TestAWipedMemberOwesNothingOfItsFormerDirectory(t *testing.T) {
 		t.Errorf("the wiped member has mark %+v", mark)
 	}
 	fresh.kill()
-	c.owesNothing(fresh.id)
+	c.expectNoInheritedState(fresh.id)
 }
 
 func TestAFreshClusterOwesNothingToAnOldOneThatStillRuns(t *testing.T) {
@@ -212,8 +212,8 @@ func TestAFreshClusterOwesNothingToAnOldOneThatStillRuns(t *testing.T) {
 		c.wipe(id)
 	}
 	one, two := c.startOne(1), c.startOne(2)
-	c.refuses(3, 1)
-	c.refuses(3, 2)
+	c.expectRejected(3, 1)
+	c.expectRejected(3, 2)
 	old.kill()
 	c.wipe(3)
 	c.startOne(3)
@@ -229,6 +229,6 @@ func TestAFreshClusterOwesNothingToAnOldOneThatStillRuns(t *testing.T) {
 	c.fillTo(2, "y")
 	c.stop()
 	for _, m := range c.members {
-		c.owesNothing(m.ID)
+		c.expectNoInheritedState(m.ID)
 	}
 }

@@ -18,32 +18,32 @@ import (
 	"github.com/coordd/coordd/pkg/transport/tcp"
 )
 
-// real is a cluster on Badger logs, snapshot files and TCP.
-type real struct {
+// tcpCluster is a cluster on Badger logs, snapshot files and TCP.
+type tcpCluster struct {
 	*cluster
-	listeners map[raft.MemberID]net.Listener // of first starts
-	dirs      map[raft.MemberID]string
-	ways      map[raft.MemberID]*tcp.Transport
-	logs      *strings.Builder // what nodes that start from now on log; nil: nowhere
+	listeners  map[raft.MemberID]net.Listener // of first starts
+	dirs       map[raft.MemberID]string
+	transports map[raft.MemberID]*tcp.Transport
+	logs       *strings.Builder // what nodes that start from now on log; nil: nowhere
 }
 
-func startReal(tb testing.TB, size int) *real {
+func startTCPCluster(tb testing.TB, size int) *tcpCluster {
 	tb.Helper()
 	dir := tb.TempDir() // removed when the nodes have ended
-	r := &real{newCluster(tb, size), make(map[raft.MemberID]net.Listener), make(map[raft.MemberID]string), make(map[raft.MemberID]*tcp.Transport), nil}
+	r := &tcpCluster{newCluster(tb, size), make(map[raft.MemberID]net.Listener), make(map[raft.MemberID]string), make(map[raft.MemberID]*tcp.Transport), nil}
 	for i := range r.members {
 		l, err := net.Listen("tcp", testenv.Addresses(tb, 1)[0]) // a restart binds it again
 		must(tb, err)
 		m := &r.members[i]
 		r.listeners[m.ID], r.dirs[m.ID], m.Address = l, filepath.Join(dir, m.Name), l.Addr().String()
 	}
-	r.change = r.furnish
+	r.change = r.configure
 	r.start()
 	return r
 }
 
-// furnish gives a node what is real.
-func (r *real) furnish(cfg *Config) {
+// configure gives a node what is real.
+func (r *tcpCluster) configure(cfg *Config) {
 	dir := r.dirs[cfg.ID]
 	log, err := badgerlog.Open(badgerlog.Options{Dir: dir, ClusterName: "test", Member: cfg.ID, MemberName: cfg.Name})
 	must(r.t, err)
@@ -57,7 +57,7 @@ func (r *real) furnish(cfg *Config) {
 	r.listeners[cfg.ID] = nil
 	t, err := tcp.New(way)
 	must(r.t, err)
-	cfg.Log, cfg.Snapshots, cfg.Transport, r.ways[cfg.ID] = log, snapshots, t, t
+	cfg.Log, cfg.Snapshots, cfg.Transport, r.transports[cfg.ID] = log, snapshots, t, t
 	cfg.ClusterHash, cfg.ElectionTimeoutMin = [16]byte{1}, 400*time.Millisecond // these run in real time, maybe beside much else
 	if r.logs != nil {
 		cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: r.logs})
@@ -67,7 +67,7 @@ func (r *real) furnish(cfg *Config) {
 func BenchmarkProposeThreeBadgerTCP(b *testing.B) {
 	for _, proposers := range []int{1, 64, 256} {
 		b.Run(fmt.Sprintf("proposers=%d", proposers), func(b *testing.B) {
-			c := startReal(b, 3)
+			c := startTCPCluster(b, 3)
 			l := c.leader()
 			proposeFrom(b, l.Node, proposers)
 			for _, m := range c.nodes {

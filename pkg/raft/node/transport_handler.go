@@ -26,20 +26,20 @@ func (h handler) Identity() transport.Identity {
 func (h handler) Witness(id raft.MemberID) transport.Witnessed { return h.n.witness.latest(id) }
 
 func (h handler) Seen(peer transport.Identity, ours transport.Witnessed) {
-	if !h.n.view.Load().believes(&peer) {
+	if !h.n.view.Load().trustsMarks(&peer) {
 		return // it comes again until the leader's configuration lists it, or there is no leader
 	}
-	h.n.witness.saw(peer)
-	h.n.sight(&peer)
+	h.n.witness.record(peer)
+	h.n.observeAddress(&peer)
 	if peer.Address != "" && transport.IsAhead(h.Identity(), peer) {
-		h.n.in.call(func(now time.Duration) { h.n.loop.meet(peer, now) })
+		h.n.in.call(func(now time.Duration) { h.n.loop.addUnknownPeer(peer, now) })
 	}
 	// What is taken over here is durable and can't be taken back, so this does not count on the transport alone.
 	ours = ours.Of(h.n.found.Incarnation)
 	slot, mark := h.n.cfg.Log.Mark()
 	if ours.Slot > slot || (ours.Slot == slot && mark.Before(ours.Mark)) {
 		// Somebody remembers a write of this directory that the directory does not.
-		if h.n.witness.news(ours.Slot) {
+		if h.n.witness.shouldLog(ours.Slot) {
 			h.n.cfg.Logger.Warn("a peer has seen more of this log than there is", "peer", peer.Name, "index", ours.Mark.Last, "term", ours.Mark.LastTerm)
 		}
 		h.n.in.put(func(in *inputs) { in.seen = append(in.seen, ours.Mark) })
@@ -52,10 +52,10 @@ func (h handler) Seen(peer transport.Identity, ours transport.Witnessed) {
 	}
 }
 
-// believes reports whether what a node says of marks counts: that of a member as it is on record, and of anybody while there
+// trustsMarks reports whether what a node says of marks counts: that of a member as it is on record, and of anybody while there
 // is no leader whom the configuration lists. [A member that was removed could else claim to have seen more of each log than
 // there is, and have all of them wait for it for good.]
-func (v *view) believes(peer *transport.Identity) bool {
+func (v *view) trustsMarks(peer *transport.Identity) bool {
 	if v == nil {
 		return true // nothing is known yet
 	}
@@ -71,25 +71,25 @@ func (h handler) Unreachable(id raft.MemberID) { h.n.cfg.Observer.SendFailed(id)
 // witness remembers the latest mark that each member showed, so that a member whose directory went back in
 // time can be told. It lives in memory: a double restart forgets.
 type witness struct {
-	mu    sync.Mutex
-	marks map[raft.MemberID]transport.Witnessed
-	told  uint64 // slot of the latest mark of this node's own that was logged as missing
+	mu         sync.Mutex
+	marks      map[raft.MemberID]transport.Witnessed
+	loggedSlot uint64 // slot of the latest mark of this node's own that was logged as missing
 }
 
-// news reports whether a missing mark of this node's own was not logged yet: peers say so again and again.
-func (w *witness) news(slot uint64) bool {
+// shouldLog reports whether a missing mark of this node's own was not logged yet: peers say so again and again.
+func (w *witness) shouldLog(slot uint64) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if slot == w.told {
+	if slot == w.loggedSlot {
 		return false
 	}
-	w.told = slot
+	w.loggedSlot = slot
 	return true
 }
 
-// saw keeps the mark with the highest slot. Another incarnation counts its slots anew: what the one before
+// record keeps the mark with the highest slot. Another incarnation counts its slots anew: what the one before
 // it had is no mark of the new directory.
-func (w *witness) saw(peer transport.Identity) {
+func (w *witness) record(peer transport.Identity) {
 	if peer.MarkSlot == 0 {
 		return
 	}
@@ -119,7 +119,7 @@ func (n *Node) peersOf(members []raft.Member, committed *raft.Configuration) []t
 	for _, m := range members {
 		if m.ID != n.cfg.ID {
 			is, _ := committed.Member(m.ID)
-			peers = append(peers, transport.Peer{ID: m.ID, Name: m.Name, Address: m.Address, Elsewhere: n.elsewhere(m.ID), Incarnation: m.Incarnation, Former: is.Former})
+			peers = append(peers, transport.Peer{ID: m.ID, Name: m.Name, Address: m.Address, Elsewhere: n.observedAddress(m.ID), Incarnation: m.Incarnation, Former: is.Former})
 		}
 	}
 	return peers

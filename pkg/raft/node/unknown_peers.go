@@ -8,36 +8,36 @@ import (
 	"github.com/coordd/coordd/pkg/transport"
 )
 
-// strangersLimit bounds how many nodes are kept that the configuration does not list.
-const strangersLimit = 64
+// maxUnknownPeers bounds how many nodes are kept that the configuration does not list.
+const maxUnknownPeers = 64
 
-// strangers are nodes of this cluster that know a newer configuration than this member does, and are not in its own, or
+// unknownPeers are nodes of this cluster that know a newer configuration than this member does, and are not in its own, or
 // are there with another directory. They are answered until this member has a configuration as new as theirs. [Who was
 // away while the others were replaced knows none of them, and may have the vote that they need.]
-type strangers struct{ known []transport.Identity }
+type unknownPeers struct{ known []transport.Identity }
 
-// settled reports whether this member needs no stranger to learn of the cluster: it leads a majority that answers, or
+// hasStableLeader reports whether this member needs no stranger to learn of the cluster: it leads a majority that answers, or
 // follows a leader that its configuration lists, with the directory that it has. Whatever newer configuration there is
 // comes from there. [A member that comes back behind the replacement of today's leader had it for a moment only, again and
 // again, and took a minute for two thousand entries. Any member that was removed could otherwise claim to know a newer
 // configuration, and be a peer again.]
-func (l *loop) settled(now time.Duration) bool {
+func (l *loop) hasStableLeader(now time.Duration) bool {
 	if l.soft.Role == raft.Leader {
 		_, ok := l.core.Lease(now)
 		return ok
 	}
 	m, listed := l.config.Member(l.soft.Leader)
-	return listed && !l.strangers.replace(&m)
+	return listed && !l.unknownPeers.replace(&m)
 }
 
 // replace reports whether a member is known with another directory than its record says.
-func (s *strangers) replace(m *raft.Member) bool {
+func (s *unknownPeers) replace(m *raft.Member) bool {
 	return slices.ContainsFunc(s.known, func(id transport.Identity) bool { return id.Member == m.ID && id.Incarnation != m.Incarnation })
 }
 
-// meet notes a stranger.
-func (l *loop) meet(id transport.Identity, now time.Duration) {
-	if id.ConfigIndex <= l.soft.ConfigIndex || l.settled(now) || !l.strangers.add(id) {
+// addUnknownPeer notes a stranger.
+func (l *loop) addUnknownPeer(id transport.Identity, now time.Duration) {
+	if id.ConfigIndex <= l.soft.ConfigIndex || l.hasStableLeader(now) || !l.unknownPeers.add(id) {
 		return
 	}
 	l.n.cfg.Logger.Info("a member that is not known here knows of a newer configuration", "peer", id.Name, "id", id.Member.String(), "index", id.ConfigIndex)
@@ -45,7 +45,7 @@ func (l *loop) meet(id transport.Identity, now time.Duration) {
 }
 
 // add reports whether there is anything new.
-func (s *strangers) add(id transport.Identity) bool {
+func (s *unknownPeers) add(id transport.Identity) bool {
 	for i := range s.known {
 		k := &s.known[i]
 		if k.Member != id.Member {
@@ -58,7 +58,7 @@ func (s *strangers) add(id transport.Identity) bool {
 		*k = id
 		return true
 	}
-	if len(s.known) >= strangersLimit {
+	if len(s.known) >= maxUnknownPeers {
 		return false
 	}
 	s.known = append(s.known, id)
@@ -66,12 +66,12 @@ func (s *strangers) add(id transport.Identity) bool {
 }
 
 // forget lets go of those of whom the configuration at an index speaks.
-func (s *strangers) forget(index uint64) {
+func (s *unknownPeers) forget(index uint64) {
 	s.known = slices.DeleteFunc(s.known, func(id transport.Identity) bool { return id.ConfigIndex <= index })
 }
 
-// among returns peers with the strangers among them, in the place of those whom they contradict.
-func (s *strangers) among(peers []transport.Peer) []transport.Peer {
+// mergeInto returns peers with the strangers among them, in the place of those whom they contradict.
+func (s *unknownPeers) mergeInto(peers []transport.Peer) []transport.Peer {
 	for i := range s.known {
 		k := &s.known[i]
 		p := transport.Peer{ID: k.Member, Name: k.Name, Address: k.Address, Incarnation: k.Incarnation}

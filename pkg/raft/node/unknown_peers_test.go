@@ -53,13 +53,13 @@ func TestAMemberThatWasAwayAnswersWhoItDoesNotKnow(t *testing.T) {
 		c.nodes[5].kill()
 		l.kill()
 
-		back := c.revive(away)
-		other := c.revive(l)
+		back := c.restart(away)
+		other := c.restart(l)
 		leader := c.leader(back, other)
 		c.propose(leader, "together")
 		c.barrier(back)
-		if _, ok := back.Status().Active.Member(5); !ok || len(back.loop.strangers.known) != 0 {
-			t.Errorf("the member that was away has %+v and still keeps %v", back.Status().Active, back.loop.strangers.known)
+		if _, ok := back.Status().Active.Member(5); !ok || len(back.loop.unknownPeers.known) != 0 {
+			t.Errorf("the member that was away has %+v and still keeps %v", back.Status().Active, back.loop.unknownPeers.known)
 		}
 	})
 }
@@ -67,7 +67,7 @@ func TestAMemberThatWasAwayAnswersWhoItDoesNotKnow(t *testing.T) {
 // TestWhoHasALeaderHearsNoStrangers has a member that was removed claim to know a newer configuration than anybody.
 func TestWhoHasALeaderHearsNoStrangers(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, leader := led(t, 3)
+		c, leader := newClusterWithLeader(t, 3)
 		c.propose(leader, "together")
 		for _, m := range c.running() {
 			c.barrier(m)
@@ -79,7 +79,7 @@ func TestWhoHasALeaderHearsNoStrangers(t *testing.T) {
 			if s := m.Status(); s.Recovering || m.witness.latest(9).Slot != 0 {
 				t.Errorf("member %s believes a stranger: %+v", m.id, s)
 			}
-			if known := m.loop.strangers.known; len(known) != 0 {
+			if known := m.loop.unknownPeers.known; len(known) != 0 {
 				t.Errorf("member %s, led by %s, hears %+v", m.id, leader.id, known)
 			}
 		}
@@ -92,7 +92,7 @@ func TestWhoHasALeaderHearsNoStrangers(t *testing.T) {
 		id := handler{leader.Node}.Identity()
 		handler{leader.Node}.Seen(transport.Identity{Cluster: id.Cluster, Member: 9, Name: "n9", Address: "host9", ConfigIndex: 1 << 60}, transport.Witnessed{})
 		synctest.Wait()
-		if known := leader.loop.strangers.known; len(known) != 1 {
+		if known := leader.loop.unknownPeers.known; len(known) != 1 {
 			t.Errorf("who is alone hears %+v", known)
 		}
 	})
@@ -102,24 +102,24 @@ func TestWhoHasALeaderHearsNoStrangers(t *testing.T) {
 // one on record. Until its log says so it must not take the leader for the one that it knows, and hang up on it.
 func TestAReplacedLeaderIsHeardUntilItIsOnRecord(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, leader := led(t, 3)
+		c, leader := newClusterWithLeader(t, 3)
 		c.propose(leader, "together")
 		m := c.nodes[leader.id%3+1]
 		c.barrier(m)
 		again := transport.Identity{Member: leader.id, Name: "again", Address: "again", Incarnation: raft.Incarnation{9}, ConfigIndex: 1 << 60}
 		m.in.call(func(now time.Duration) {
 			l := m.loop
-			if !l.settled(now) {
+			if !l.hasStableLeader(now) {
 				t.Error("who follows a leader that is on record looks for others")
 			}
 			l.soft.Leader = 0
-			l.meet(again, now)
+			l.addUnknownPeer(again, now)
 			l.soft.Leader = leader.id
-			if l.settled(now) || len(l.strangers.known) != 1 {
-				t.Errorf("the leader counts as the one on record; known are %+v", l.strangers.known)
+			if l.hasStableLeader(now) || len(l.unknownPeers.known) != 1 {
+				t.Errorf("the leader counts as the one on record; known are %+v", l.unknownPeers.known)
 			}
-			l.strangers.forget(1 << 60)
-			if !l.settled(now) {
+			l.unknownPeers.forget(1 << 60)
+			if !l.hasStableLeader(now) {
 				t.Error("the leader is on record, and others are looked for")
 			}
 			l.setPeers()
@@ -132,23 +132,23 @@ func TestAReplacedLeaderIsHeardUntilItIsOnRecord(t *testing.T) {
 // TestStrangersGiveWay keeps the newest of what each says, within a bound, until it is in the configuration.
 func TestStrangersGiveWay(t *testing.T) {
 	t.Parallel()
-	var s strangers
+	var s unknownPeers
 	one := transport.Identity{Member: 1, Address: "a:1", ConfigIndex: 5, Incarnation: raft.Incarnation{1}}
 	moved := transport.Identity{Member: 1, Address: "b:1", ConfigIndex: 7, Incarnation: raft.Incarnation{1}}
 	if !s.add(one) || s.add(one) || !s.add(moved) || s.add(one) {
 		t.Fatalf("kept %+v", s.known)
 	}
-	got := s.among([]transport.Peer{{ID: 1, Address: "a:1"}, {ID: 2, Address: "c:1"}})
+	got := s.mergeInto([]transport.Peer{{ID: 1, Address: "a:1"}, {ID: 2, Address: "c:1"}})
 	if len(got) != 2 || got[0].Address != "b:1" || got[1].Address != "c:1" {
 		t.Fatalf("peers %+v", got)
 	}
 	for id := raft.MemberID(10); id < 200; id++ {
 		s.add(transport.Identity{Member: id, Address: "d:1", ConfigIndex: 9})
 	}
-	if len(s.known) != strangersLimit {
+	if len(s.known) != maxUnknownPeers {
 		t.Fatalf("%d strangers are kept", len(s.known))
 	}
-	if s.forget(8); len(s.known) != strangersLimit-1 {
+	if s.forget(8); len(s.known) != maxUnknownPeers-1 {
 		t.Fatalf("%d strangers after one is known", len(s.known))
 	}
 	if s.forget(9); len(s.known) != 0 {
@@ -275,20 +275,20 @@ func TestMembersThatMovedFindEachOther(t *testing.T) {
 					}
 				}
 				for _, m := range c.members {
-					c.revive(c.nodes[m.ID])
+					c.restart(c.nodes[m.ID])
 				}
 				c.propose(c.leader(), "after")
 				for _, m := range c.running() {
 					c.barrier(m)
 					if err := m.await(c.ctx(), func() bool {
 						for _, x := range m.loop.active.Members {
-							if x.Address != test.at(x.ID) || m.elsewhere(x.ID) != "" {
+							if x.Address != test.at(x.ID) || m.observedAddress(x.ID) != "" {
 								return false
 							}
 						}
 						return true
 					}); err != nil {
-						t.Errorf("member %d has on record %+v, and saw %v", m.id, m.Status().Active.Members, m.sighted.Load())
+						t.Errorf("member %d has on record %+v, and saw %v", m.id, m.Status().Active.Members, m.observed.Load())
 					}
 				}
 			})
@@ -300,7 +300,7 @@ func TestMembersThatMovedFindEachOther(t *testing.T) {
 // say where they are, and their records are corrected all the same.
 func TestTwoSwapAddressesWhileTheLeaderStays(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c, leader := led(t, 3)
+		c, leader := newClusterWithLeader(t, 3)
 		c.caughtUp()
 		swapped := c.others(leader)
 		for _, m := range swapped {
@@ -313,11 +313,11 @@ func TestTwoSwapAddressesWhileTheLeaderStays(t *testing.T) {
 			cfg.Transport = c.net.New(inmem.Config{Address: cfg.Address})
 		}
 		for _, m := range swapped {
-			c.revive(m)
+			c.restart(m)
 		}
 		for _, m := range c.running() {
 			if err := m.await(c.ctx(), func() bool { return slices.EqualFunc(m.loop.active.Members, c.members, sameAddress) }); err != nil {
-				t.Errorf("member %d has on record %+v, and saw %v", m.id, m.Status().Active.Members, m.sighted.Load())
+				t.Errorf("member %d has on record %+v, and saw %v", m.id, m.Status().Active.Members, m.observed.Load())
 			}
 		}
 	})
@@ -336,7 +336,7 @@ func TestAnAddressWhereNobodyIsFoundIsTold(t *testing.T) {
 			cfg.Members, cfg.Join = nil, []string{"nobody", "host2"}
 			cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Info})
 		}
-		c.revive(c.nodes[1])
+		c.restart(c.nodes[1])
 		time.Sleep(time.Minute) // virtual
 		if n := log.count("no member was found at an address that was given, trying on: address=nobody"); n != 1 || log.count("address=host2 reason") != 0 {
 			t.Errorf("%d lines, want 1:\n%s", n, log.text.String())

@@ -26,7 +26,7 @@ type versionGate struct {
 
 	mu       sync.Mutex
 	snapshot snapshotVersion // of the snapshot that was read last
-	logged   joinTold
+	logged   logDedup
 }
 
 // snapshotVersion is the command version that the snapshot at an index needs.
@@ -42,7 +42,7 @@ func (n *Node) openGate() error {
 		return nil
 	}
 	g := &n.gate
-	g.format, g.logged = m.VersionFormat(), make(joinTold)
+	g.format, g.logged = m.VersionFormat(), make(logDedup)
 	for next := n.found.Base.Last + 1; next <= n.found.Last; {
 		entries, err := n.cfg.Log.Entries(next, n.found.Last+1, 1<<20)
 		if err != nil {
@@ -80,7 +80,7 @@ func (l *loop) readable(ps []proposal) []proposal {
 	kept := ps[:0]
 	for _, p := range ps {
 		if g.format.EntryVersion(p.data) > g.limit {
-			l.answer(p.done, errNewerCommand)
+			l.failProposal(p.done, errNewerCommand)
 		} else {
 			kept = append(kept, p)
 		}
@@ -151,11 +151,11 @@ func (n *Node) readSnapshotVersion() (snapshotVersion, error) {
 	return g.snapshot, nil
 }
 
-// logTooOld logs a rejection, and repeats the message at most once per joinReminder.
+// logTooOld logs a rejection, and repeats the message at most once per joinLogInterval.
 func (n *Node) logTooOld(a *announcement, err error) {
 	n.gate.mu.Lock()
 	defer n.gate.mu.Unlock()
-	if n.gate.logged.news(a.Address, err.Error(), time.Now()) {
+	if n.gate.logged.shouldLog(a.Address, err.Error(), time.Now()) {
 		n.cfg.Logger.Error("rejected a node with an old version", "peer", a.Name, "address", a.Address, "reason", err)
 	}
 }

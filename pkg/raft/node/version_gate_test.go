@@ -19,20 +19,20 @@ const (
 	newCommand             = "needs version 2"
 )
 
-// gatedVault is a vault in which newCommand needs newVersion, in the log and in snapshots.
-type gatedVault struct{ *vault }
+// gatedFakeMachine is a vault in which newCommand needs newVersion, in the log and in snapshots.
+type gatedFakeMachine struct{ *fakeMachine }
 
-func (v gatedVault) VersionFormat() versiongate.Format { return v }
+func (v gatedFakeMachine) VersionFormat() versiongate.Format { return v }
 
-func (gatedVault) EntryVersion(data []byte) uint32 {
+func (gatedFakeMachine) EntryVersion(data []byte) uint32 {
 	if bytes.Contains(data, []byte(newCommand)) {
 		return newVersion
 	}
 	return oldVersion
 }
 
-func (v gatedVault) SnapshotVersion(r io.Reader) (uint32, error) {
-	var restored vault
+func (v gatedFakeMachine) SnapshotVersion(r io.Reader) (uint32, error) {
+	var restored fakeMachine
 	if err := restored.Restore(r); err != nil {
 		return 0, err
 	}
@@ -46,7 +46,7 @@ func (v gatedVault) SnapshotVersion(r io.Reader) (uint32, error) {
 // runs sets the version of the nodes that start next. With addresses, the nodes join there.
 func (c *cluster) runs(version uint32, join ...string) {
 	c.change = func(cfg *Config) {
-		cfg.Version, cfg.Address, cfg.StateMachine = version, fmt.Sprintf("host%d", cfg.ID), gatedVault{cfg.StateMachine.(*vault)}
+		cfg.Version, cfg.Address, cfg.StateMachine = version, fmt.Sprintf("host%d", cfg.ID), gatedFakeMachine{cfg.StateMachine.(*fakeMachine)}
 		if len(join) > 0 {
 			cfg.Members, cfg.Join = nil, join
 		}
@@ -66,7 +66,7 @@ func upgraded(t *testing.T, size int) (*cluster, *member) {
 // expectTooOld checks that the node learns why it is rejected, receives no entry and gets no vote.
 func (c *cluster) expectTooOld(l, old *member) {
 	c.t.Helper()
-	time.Sleep(3 * refusedPause) // virtual: several attempts
+	time.Sleep(3 * rejectedBackoff) // virtual: several attempts
 	st := old.Status()
 	if want := "reads commands up to version 1, but the cluster's log or snapshot needs version 2"; !strings.Contains(st.Joining, want) {
 		c.t.Errorf("the node reports %q, want %q", st.Joining, want)
@@ -83,7 +83,7 @@ func TestOldNodeIsRejectedAtJoin(t *testing.T) {
 		"command in the log of a restarted leader": func(c *cluster, l *member) *member {
 			must(c.t, l.takeSnapshot(c.ctx()))
 			l.kill()
-			return c.leader(c.revive(l))
+			return c.leader(c.restart(l))
 		},
 		"command only in the snapshot": func(c *cluster, l *member) *member {
 			index := l.Status().Last
@@ -161,7 +161,7 @@ func TestAdmissionRacesWithNewerCommand(t *testing.T) {
 				a := &announcement{ID: 4, Name: "n4", Incarnation: raft.Incarnation{4}, Address: "host4", Version: oldVersion}
 				record, err := l.gated(a, l.recording(a))
 				must(t, err)
-				admission, proposed := &change{edit: record, result: make(chan changed, 1)}, make(chan error, 1)
+				admission, proposed := &change{edit: record, result: make(chan changeResult, 1)}, make(chan error, 1)
 				l.in.call(func(now time.Duration) {
 					if !commandFirst {
 						l.loop.change(admission, now)

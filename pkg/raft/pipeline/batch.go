@@ -64,8 +64,8 @@ func (j *Joined) add(b *raft.AppendBatch) error {
 	return nil
 }
 
-// hardState makes sure that something is written, even if it is this hard state alone.
-func (j *Joined) hardState(hs raft.HardState, last uint64) {
+// forceHardState makes sure that something is written, even if it is this hard state alone.
+func (j *Joined) forceHardState(hs raft.HardState, last uint64) {
 	if !j.Any {
 		j.Write, j.Any = storage.Batch{HardState: hs, TruncateAfter: last}, true
 	}

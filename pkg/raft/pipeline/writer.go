@@ -44,13 +44,13 @@ func (w *Writer) Join(items []Item) (j Joined, count int, err error) {
 		count++
 		switch {
 		case items[i].Probe:
-			j.hardState(w.probe(), w.last)
+			j.forceHardState(w.probe(), w.last)
 			j.Probed = true
 			continue
 		case items[i].Commit > 0:
 			if commit := min(items[i].Commit, w.last); commit > w.hardState.Commit {
 				w.hardState.Commit = commit
-				j.hardState(w.hardState, w.last)
+				j.forceHardState(w.hardState, w.last)
 			}
 			continue
 		case b.MustWrite:

@@ -37,13 +37,13 @@ type Config struct {
 
 // Credentials are the member's certificate and the authorities that it believes. They are safe for concurrent use.
 type Credentials struct {
-	cfg  Config
-	held atomic.Pointer[held]
+	cfg     Config
+	current atomic.Pointer[loaded]
 
-	mu      sync.Mutex // one reload at a time
-	faulty  string     // what the last look of Watch found wrong
-	told    string     // what was logged of that
-	expires time.Time  // when the end of the validity was last warned of
+	mu         sync.Mutex // one reload at a time
+	lastFault  string     // what the last look of Watch found wrong
+	lastLogged string     // what was logged of that
+	expires    time.Time  // when the end of the validity was last warned of
 }
 
 // Load reads and checks the files. A *FileError says which of them can't be used and what to do.
@@ -65,7 +65,7 @@ func Load(cfg Config) (*Credentials, error) {
 func (c *Credentials) Cluster() string { return c.cfg.Cluster }
 
 // NotAfter is the end of the certificate's validity.
-func (c *Credentials) NotAfter() time.Time { return c.held.Load().cert.Leaf.NotAfter }
+func (c *Credentials) NotAfter() time.Time { return c.current.Load().cert.Leaf.NotAfter }
 
 // Peers returns the configuration for connections between members, whichever side begins. A handshake that succeeds was
 // made with a member of this cluster; which one, PeerOf tells, and the caller has to compare it. Host names are not looked
@@ -109,7 +109,7 @@ func (c *Credentials) Clients(demand bool) *tls.Config {
 	}
 }
 
-func (c *Credentials) own() *tls.Certificate { return &c.held.Load().cert }
+func (c *Credentials) own() *tls.Certificate { return &c.current.Load().cert }
 
 // PeerOf returns the name of the member at the other end of a connection that was made with Peers; "" before the handshake.
 func PeerOf(s tls.ConnectionState) string {
@@ -132,7 +132,7 @@ func (c *Credentials) nameOf(s tls.ConnectionState) (Name, error) {
 	if err != nil {
 		return Name{}, fmt.Errorf("certificate of %q: %w", s.PeerCertificates[0].Subject, err)
 	}
-	if err := verify(s.PeerCertificates, c.held.Load().roots, time.Now()); err != nil {
+	if err := verify(s.PeerCertificates, c.current.Load().roots, time.Now()); err != nil {
 		return Name{}, fmt.Errorf("certificate that claims to be %s: %w", name, err)
 	}
 	if name.Cluster != c.cfg.Cluster {

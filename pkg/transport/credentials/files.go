@@ -34,27 +34,27 @@ const (
 	Authorities = "authority"
 )
 
-// read is what the three files hold, as bytes.
-type read struct{ cert, key, authority []byte }
+// fileContents is what the three files hold, as bytes.
+type fileContents struct{ cert, key, authority []byte }
 
-func (r read) equal(o read) bool {
+func (r fileContents) equal(o fileContents) bool {
 	return bytes.Equal(r.cert, o.cert) && bytes.Equal(r.key, o.key) && bytes.Equal(r.authority, o.authority)
 }
 
 // readFiles reads the files and looks at who else may read the key.
-func readFiles(cfg *Config) (r read, err error) {
+func readFiles(cfg *Config) (r fileContents, err error) {
 	if r.cert, err = readFile(cfg.Cert); err != nil {
-		return r, &FileError{Certificate, cfg.Cert, unpath(err)}
+		return r, &FileError{Certificate, cfg.Cert, stripPath(err)}
 	}
 	if r.authority, err = readFile(cfg.Authority); err != nil {
-		return r, &FileError{Authorities, cfg.Authority, unpath(err)}
+		return r, &FileError{Authorities, cfg.Authority, stripPath(err)}
 	}
 	info, err := os.Stat(cfg.Key)
 	if err != nil {
-		return r, &FileError{Key, cfg.Key, unpath(err)}
+		return r, &FileError{Key, cfg.Key, stripPath(err)}
 	}
 	if r.key, err = readFile(cfg.Key); err != nil {
-		return r, &FileError{Key, cfg.Key, unpath(err)}
+		return r, &FileError{Key, cfg.Key, stripPath(err)}
 	}
 	if isKey(r.cert) && !isKey(r.key) && bytes.Contains(r.key, []byte(certificateBegins)) { // before what the mode of either may be
 		return r, &FileError{Certificate, cfg.Cert, fmt.Errorf("it holds a key, and %s, given as the key, a certificate: the two are swapped", cfg.Key)}
@@ -85,8 +85,8 @@ func isKey(text []byte) bool {
 	return bytes.Contains(text, []byte("PRIVATE KEY-----")) && !bytes.Contains(text, []byte(certificateBegins))
 }
 
-// unpath strips the file's name, which stands in our message.
-func unpath(err error) error {
+// stripPath strips the file's name, which stands in our message.
+func stripPath(err error) error {
 	if e := files.ExplainIn("", err); e != nil {
 		return e
 	}
@@ -96,16 +96,16 @@ func unpath(err error) error {
 	return err
 }
 
-// held are credentials that passed every check.
-type held struct {
-	read
+// loaded are credentials that passed every check.
+type loaded struct {
+	fileContents
 	cert  tls.Certificate
 	roots *x509.CertPool
 }
 
 // check makes credentials of what was read, or says what is wrong with it.
-func check(cfg *Config, r read, now time.Time) (*held, error) {
-	h := &held{read: r, roots: x509.NewCertPool()}
+func check(cfg *Config, r fileContents, now time.Time) (*loaded, error) {
+	h := &loaded{fileContents: r, roots: x509.NewCertPool()}
 	authorities, err := files.Certificates(r.authority)
 	if err != nil {
 		return nil, &FileError{Authorities, cfg.Authority, err}
@@ -127,7 +127,7 @@ func check(cfg *Config, r read, now time.Time) (*held, error) {
 		return nil, &FileError{Key, cfg.Key, fmt.Errorf("it does not fit the certificate in %s (%w): give the key that the certificate "+
 			"was made for", cfg.Cert, err)}
 	}
-	if err := ours(cfg, h, chain, now); err != nil {
+	if err := verifyOwn(cfg, h, chain, now); err != nil {
 		return nil, &FileError{Certificate, cfg.Cert, err}
 	}
 	return h, nil
@@ -140,8 +140,8 @@ func notYet(what string, cert *x509.Certificate, now time.Time) error {
 	return fmt.Errorf("%w: %s holds from %s on, and by this machine's clock it is %s", ErrNotYetValid, what, cert.NotBefore.Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 }
 
-// ours looks at this member's own certificate with the eyes of the others.
-func ours(cfg *Config, h *held, chain []*x509.Certificate, now time.Time) error {
+// verifyOwn looks at this member's own certificate with the eyes of the others.
+func verifyOwn(cfg *Config, h *loaded, chain []*x509.Certificate, now time.Time) error {
 	leaf := h.cert.Leaf
 	again := fmt.Sprintf("make one with `coordd pki issue --name %s`", cfg.Member)
 	switch name, err := NameOf(leaf); {

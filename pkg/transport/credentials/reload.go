@@ -6,11 +6,11 @@ import (
 )
 
 const (
-	// lookEvery is the pause between two looks at the files.
-	lookEvery = 10 * time.Second
-	// nearEnd is how long before its end a certificate is warned of, once a day; one that is short-lived, when a fifth of its
+	// pollInterval is the pause between two looks at the files.
+	pollInterval = 10 * time.Second
+	// expiryWarning is how long before its end a certificate is warned of, once a day; one that is short-lived, when a fifth of its
 	// time is left.
-	nearEnd = 14 * 24 * time.Hour
+	expiryWarning = 14 * 24 * time.Hour
 )
 
 // Reload reads the files again and takes them over, if they are good; otherwise the error says what is wrong with them, and
@@ -28,15 +28,15 @@ func (c *Credentials) reload() (news bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	old := c.held.Load()
-	if old != nil && old.read.equal(found) {
+	old := c.current.Load()
+	if old != nil && old.fileContents.equal(found) {
 		return false, nil
 	}
 	next, err := check(&c.cfg, found, time.Now())
 	if err != nil {
 		return false, err
 	}
-	c.held.Store(next)
+	c.current.Store(next)
 	c.cfg.Changed(next.cert.Leaf.NotAfter)
 	if old != nil {
 		c.cfg.Logger.Info("certificates were taken over from changed files", "certificate", c.cfg.Cert, "valid_until", next.cert.Leaf.NotAfter)
@@ -46,10 +46,10 @@ func (c *Credentials) reload() (news bool, err error) {
 
 // Watch looks at the files now and then, and takes over what has changed, until ctx ends.
 func (c *Credentials) Watch(ctx context.Context) {
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
-		c.look(time.Now())
+		c.poll(time.Now())
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -58,24 +58,24 @@ func (c *Credentials) Watch(ctx context.Context) {
 	}
 }
 
-// look is one look. What is wrong is logged once, and only when it was so at the look before too: files are replaced one
+// poll is one look. What is wrong is logged once, and only when it was so at the look before too: files are replaced one
 // after the other, and do not fit each other in between.
-func (c *Credentials) look(now time.Time) {
+func (c *Credentials) poll(now time.Time) {
 	_, err := c.reload()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	was := c.faulty
-	if c.faulty = ""; err != nil {
-		c.faulty = err.Error()
+	was := c.lastFault
+	if c.lastFault = ""; err != nil {
+		c.lastFault = err.Error()
 	}
-	if c.faulty != "" && c.faulty == was && c.faulty != c.told {
+	if c.lastFault != "" && c.lastFault == was && c.lastFault != c.lastLogged {
 		c.cfg.Logger.Error("changed certificates can't be used, the old ones stay in use", "error", err)
 	}
-	if c.faulty == was {
-		c.told = c.faulty
+	if c.lastFault == was {
+		c.lastLogged = c.lastFault
 	}
 	leaf := c.own().Leaf
-	if end := leaf.NotAfter; end.Sub(now) < min(nearEnd, end.Sub(leaf.NotBefore)/5) && now.Sub(c.expires) >= 24*time.Hour {
+	if end := leaf.NotAfter; end.Sub(now) < min(expiryWarning, end.Sub(leaf.NotBefore)/5) && now.Sub(c.expires) >= 24*time.Hour {
 		c.expires = now
 		c.cfg.Logger.Warn("the certificate of this member ends soon: make a new one and replace the files, they are read without a restart",
 			"certificate", c.cfg.Cert, "valid_until", end)

@@ -66,8 +66,8 @@ func (c *carrier) Open(ctx context.Context, address string, connect func() (net.
 			err = fmt.Errorf("no answer: the member stands still, or a proxy buffers bodies, which have to be streamed both ways: %w", err)
 		}
 	case err == nil:
-		err = c.judge(response)
-	case own != nil && !own.heard.Load():
+		err = c.checkResponse(response)
+	case own != nil && !own.received.Load():
 		err = fmt.Errorf("%w: %w", tcp.ErrNotCarried, err)
 	}
 	if err != nil {
@@ -118,8 +118,8 @@ func (c *carrier) clientOn(conn *watched, state *tls.ConnectionState) (client *h
 		MaxResponseHeaderBytes: headerBytes}, https
 }
 
-// judge says why a response is not the beginning of a stream.
-func (c *carrier) judge(r *http.Response) error {
+// checkResponse says why a response is not the beginning of a stream.
+func (c *carrier) checkResponse(r *http.Response) error {
 	switch {
 	case r.StatusCode == http.StatusLengthRequired, r.StatusCode == http.StatusRequestEntityTooLarge:
 		return fmt.Errorf("status %d: a proxy limits bodies, and those between members have no end", r.StatusCode)

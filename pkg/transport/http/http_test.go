@@ -68,7 +68,7 @@ func (m *member) calls(other *member) {
 	m.SetPeers([]transport.Peer{m.peer, other.peer})
 }
 
-func (m *member) asks(t *testing.T, other *member, size int) {
+func (m *member) request(t *testing.T, other *member, size int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
@@ -122,7 +122,7 @@ func TestVersionsAndRoundTrippers(t *testing.T) {
 			for _, two := range []*member{start(t, 2, with(c2)),
 				startMounted(t, 3, with(authority.Member(t, "n3")), authority.Member(t, "n3").Clients(false), before(func(r *http.Request) { spoken.Store(int64(r.ProtoMajor)) }))} {
 				one.calls(two)
-				one.asks(t, two, transport.MaxBodyBytes)
+				one.request(t, two, transport.MaxBodyBytes)
 				testenv.Eventually(t, "all streams stand", func() bool { s := one.Stats()[two.peer.ID]; return s.Connected && s.BulkConnected && s.Secure })
 			}
 			if spoken.Load() != test.want {
@@ -143,7 +143,7 @@ func TestConnectionsOfRequests(t *testing.T) {
 		testenv.Eventually(t, "connected", func() bool { s := one.Stats()[2]; return s.Connected && s.BulkConnected })
 		dials.Store(0)
 		for range 10 {
-			one.asks(t, two, 10)
+			one.request(t, two, 10)
 		}
 		if dials.Load() != want || two.handled.Load() != 10 {
 			t.Errorf("connection per request %v: %d connections for %d requests", perRequest, dials.Load(), two.handled.Load())
@@ -155,7 +155,7 @@ func TestKeepAliveEnds(t *testing.T) {
 	one, two := start(t, 1, Config{KeepAlive: time.Millisecond, TCP: tcp.Config{PingInterval: 10 * time.Millisecond, MessagesIdle: time.Hour}}), start(t, 2, Config{})
 	one.calls(two)
 	for range 2 {
-		one.asks(t, two, 10)
+		one.request(t, two, 10)
 		testenv.Eventually(t, "the idle connection ends", func() bool { return !one.Stats()[2].MessagesConnected })
 	}
 }
@@ -186,9 +186,9 @@ func TestMoveToTLS(t *testing.T) {
 	cfg.TCP.Plaintext = true
 	both := start(t, 1, cfg)
 	plain.calls(both)
-	plain.asks(t, both, 10)
+	plain.request(t, both, 10)
 	both.calls(plain)
-	both.asks(t, plain, 10)
+	both.request(t, plain, 10)
 }
 
 // TestOnlyTheCertificateCounts has an application's server and client that believe anybody.

@@ -55,7 +55,7 @@ func TestProxyThatCutsLongBodies(t *testing.T) {
 	})
 	one.calls(two)
 	for range 20 {
-		one.asks(t, two, 30<<10)
+		one.request(t, two, 30<<10)
 	}
 	if two.handled.Load() != 20 || bodies.Load() < 7 {
 		t.Errorf("20 requests ran %d times, in %d bodies", two.handled.Load(), bodies.Load())

@@ -18,8 +18,8 @@ const (
 	// headerBytes bounds the head of a request and of a response, frameBytes a frame of HTTP/2.
 	headerBytes = 8 << 10
 	frameBytes  = 64 << 10
-	// parting is how long the end of a response may take.
-	parting = time.Second
+	// closeTimeout is how long the end of a response may take.
+	closeTimeout = time.Second
 
 	noStreams = "the server, or middleware in front of the member, can't stream both bodies at once"
 )
@@ -62,7 +62,7 @@ func serve(w http.ResponseWriter, r *http.Request, abort func(), take func(*stre
 	past := time.Unix(1, 0)
 	control.SetReadDeadline(past)
 	if s.out.busy.TryLock() {
-		control.SetWriteDeadline(time.Now().Add(parting))
+		control.SetWriteDeadline(time.Now().Add(closeTimeout))
 	} else {
 		control.SetWriteDeadline(past)
 		abort()
@@ -127,22 +127,22 @@ func (a accepted) Finish() {
 	if a.buffered || a.drained.Load() {
 		select {
 		case <-a.gone:
-		case <-time.After(parting):
+		case <-time.After(closeTimeout):
 		}
 	}
 }
 
 // oneConn is a listener that has one connection.
 type oneConn struct {
-	conn  net.Conn
-	taken bool
+	conn     net.Conn
+	accepted bool
 }
 
 func (l *oneConn) Accept() (net.Conn, error) {
-	if l.taken {
+	if l.accepted {
 		return nil, net.ErrClosed
 	}
-	l.taken = true
+	l.accepted = true
 	return l.conn, nil
 }
 

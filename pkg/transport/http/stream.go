@@ -119,14 +119,14 @@ func (a addr) String() string { return string(a) }
 // watched is a connection that was given to net/http, and tells when that is done with it.
 type watched struct {
 	net.Conn
-	closed func() // may be called more than once
-	heard  atomic.Bool
+	closed   func() // may be called more than once
+	received atomic.Bool
 }
 
 func (w *watched) Read(b []byte) (int, error) {
 	n, err := w.Conn.Read(b)
 	if n > 0 {
-		w.heard.Store(true)
+		w.received.Store(true)
 	}
 	return n, err
 }

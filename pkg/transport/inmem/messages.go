@@ -12,8 +12,8 @@ import (
 	"github.com/coordd/coordd/pkg/transport/wire"
 )
 
-// parcelBytes is what a request, an answer or a notification counts for beyond its body.
-const parcelBytes = 32
+// envelopeBytes is what a request, an answer or a notification counts for beyond its body.
+const envelopeBytes = 32
 
 // Request asks a member and waits for its answer.
 func (t *Transport) Request(ctx context.Context, to raft.MemberID, body []byte) ([]byte, error) {
@@ -27,14 +27,14 @@ func (t *Transport) Notify(to raft.MemberID, body []byte) error {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		if r := t.routes[to]; r != nil {
-			r.lose(1)
+			r.countDropped(1)
 		}
 	}
 	return err
 }
 
-// carryAll connects and carries requests and notifications until the context ends.
-func (l *lane) carryAll(ctx context.Context) {
+// forwardAll connects and carries requests and notifications until the context ends.
+func (l *lane) forwardAll(ctx context.Context) {
 	retry := time.NewTimer(0)
 	defer retry.Stop()
 	for {
@@ -42,29 +42,29 @@ func (l *lane) carryAll(ctx context.Context) {
 		case <-ctx.Done():
 			l.connected.Store(false)
 			return
-		case <-l.outbox.Wake():
+		case <-l.outbox.Ready():
 		case <-retry.C:
 		}
 		if l.outbox.Len() == 0 {
 			continue
 		}
 		if !l.ensure() {
-			l.route.lose(l.outbox.DropNotices())
+			l.route.countDropped(l.outbox.DropNotifications())
 			retry.Reset(l.route.t.cfg.RetryInterval)
 			continue
 		}
-		for _, p := range l.outbox.Take(nil, l.route.t.cfg.BulkBytes) {
-			l.carry(ctx, l.session, p)
+		for _, p := range l.outbox.Drain(nil, l.route.t.cfg.BulkBytes) {
+			l.forward(ctx, l.session, p)
 		}
 	}
 }
 
-// carry brings one parcel to the peer, after the delay of the line.
-func (l *lane) carry(ctx context.Context, s session, p exchange.Parcel) {
+// forward brings one parcel to the peer, after the delay of the line.
+func (l *lane) forward(ctx context.Context, s session, p exchange.Envelope) {
 	t := l.route.t
-	way, _ := t.network.way(t.self, l.route.peer.ID)
+	way, _ := t.network.conditions(t.self, l.route.peer.ID)
 	if !way.cut { // otherwise it is swallowed: the sender cannot tell
-		t.after(ctx, way.delay, func() { l.hand(s, p) })
+		t.after(ctx, way.delay, func() { l.dispatch(s, p) })
 	}
 }
 
@@ -82,12 +82,12 @@ func (t *Transport) after(ctx context.Context, delay time.Duration, f func()) {
 	})
 }
 
-// hand gives one parcel to the peer's server. One that has closed is noticed as a broken connection is.
-func (l *lane) hand(s session, p exchange.Parcel) {
+// dispatch gives one parcel to the peer's server. One that has closed is noticed as a broken connection is.
+func (l *lane) dispatch(s session, p exchange.Envelope) {
 	r := l.route
 	if s.target.enter() == nil {
-		if l.outbox.Broken(); !p.Request {
-			r.lose(1)
+		if l.outbox.Requeue(); !p.Request {
+			r.countDropped(1)
 		}
 		return
 	}
@@ -99,13 +99,13 @@ func (l *lane) hand(s session, p exchange.Parcel) {
 		return
 	}
 	s.target.server.Request(s.ours, wire.Request{ID: p.ID, Body: body}, func(reply wire.Reply) {
-		s.target.sendBack(r.t, s.ours, reply, l.outbox)
+		s.target.sendReply(r.t, s.ours, reply, l.outbox)
 	})
 }
 
-// sendBack carries a reply to who asked, after the delay of the line.
-func (t *Transport) sendBack(asker *Transport, caller transport.Identity, reply wire.Reply, outbox *exchange.Outbox) {
-	way, _ := t.network.way(t.self, caller.Member)
+// sendReply carries a reply to who asked, after the delay of the line.
+func (t *Transport) sendReply(asker *Transport, caller transport.Identity, reply wire.Reply, outbox *exchange.Outbox) {
+	way, _ := t.network.conditions(t.self, caller.Member)
 	if way.cut {
 		return
 	}
@@ -118,13 +118,13 @@ func (t *Transport) sendBack(asker *Transport, caller transport.Identity, reply 
 
 // counted has both sides count a body on its way to a peer.
 func (t *Transport) counted(target *Transport, peer transport.Peer, ours transport.Identity, size int) {
-	t.cfg.Observer.PeerSent(peer.Label(), transportLabel, size+parcelBytes)
-	target.cfg.Observer.PeerReceived(ours.Label(), transportLabel, size+parcelBytes)
+	t.cfg.Observer.PeerSent(peer.Label(), transportLabel, size+envelopeBytes)
+	target.cfg.Observer.PeerReceived(ours.Label(), transportLabel, size+envelopeBytes)
 }
 
 // Announce says who this node is to whatever listens at an address.
 func (t *Transport) Announce(ctx context.Context, address string, body []byte) ([]byte, error) {
-	return exchange.Announcing(ctx, address, body, func(ctx context.Context) (wire.Status, []byte, error) {
+	return exchange.RetryAnnounce(ctx, address, body, func(ctx context.Context) (wire.Status, []byte, error) {
 		t.mu.Lock()
 		ready := t.handler != nil && !t.ended
 		t.mu.Unlock()
@@ -161,8 +161,8 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	reachable := func() bool {
-		there, _ := t.network.way(t.self, target.self)
-		back, _ := t.network.way(target.self, t.self)
+		there, _ := t.network.conditions(t.self, target.self)
+		back, _ := t.network.conditions(target.self, t.self)
 		return !there.cut && !back.cut
 	}
 	connected := reachable()

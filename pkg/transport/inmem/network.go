@@ -96,8 +96,8 @@ func (n *Network) fault(from, to raft.MemberID) *fault {
 	return n.faults[p]
 }
 
-// way returns what a message of one direction meets now, and the epoch in which that is so.
-func (n *Network) way(from, to raft.MemberID) (f fault, epoch uint64) {
+// conditions returns what a message of one direction meets now, and the epoch in which that is so.
+func (n *Network) conditions(from, to raft.MemberID) (f fault, epoch uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if p := n.faults[pair{from, to}]; p != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/coordd/coordd/pkg/transport/internal/queue"
 )
 
-// parcel is a message and when it may arrive.
-type parcel struct {
+// envelope is a message and when it may arrive.
+type envelope struct {
 	message raft.Message
 	due     time.Time
 }
@@ -37,10 +37,10 @@ type route struct {
 // queue.
 type lane struct {
 	route     *route
-	queue     *queue.Queue[parcel]
+	queue     *queue.Queue[envelope]
 	outbox    *exchange.Outbox
 	connected atomic.Bool
-	told      atomic.Bool // Unreachable was called for the present failure
+	reported  atomic.Bool // Unreachable was called for the present failure
 	session   session     // of the lane's goroutine alone, as is
 	failed    uint        // how many tries to make one failed
 }
@@ -56,15 +56,15 @@ type session struct {
 func newRoute(t *Transport, peer transport.Peer) *route {
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &route{t: t, peer: peer, cancel: cancel}
-	r.lanes[transport.Control] = &lane{route: r, queue: queue.New[parcel](queue.DropOldest, t.cfg.ControlItems, 0)}
-	r.lanes[transport.Bulk] = &lane{route: r, queue: queue.New[parcel](queue.DropNewest, 0, t.cfg.BulkBytes)}
+	r.lanes[transport.Control] = &lane{route: r, queue: queue.New[envelope](queue.DropOldest, t.cfg.ControlItems, 0)}
+	r.lanes[transport.Bulk] = &lane{route: r, queue: queue.New[envelope](queue.DropNewest, 0, t.cfg.BulkBytes)}
 	for _, l := range r.lanes[:transport.Messages] {
 		t.running.Go(func() { l.run(ctx) })
 	}
 	mail := &lane{route: r, outbox: t.client.Open(peer.ID)}
 	r.lanes[transport.Messages] = mail
-	mail.outbox.Broken() // what was under way to where the peer was before
-	t.running.Go(func() { mail.carryAll(ctx) })
+	mail.outbox.Requeue() // what was under way to where the peer was before
+	t.running.Go(func() { mail.forwardAll(ctx) })
 	return r
 }
 
@@ -73,23 +73,23 @@ func (r *route) end() { r.cancel() }
 
 // send queues a message.
 func (r *route) send(m raft.Message) {
-	way, _ := r.t.network.way(r.t.self, r.peer.ID)
+	way, _ := r.t.network.conditions(r.t.self, r.peer.ID)
 	size := sizeOf(&m)
-	p := parcel{message: m}
+	p := envelope{message: m}
 	if way.delay > 0 {
 		p.due = time.Now().Add(way.delay)
 	}
 	l := r.lanes[transport.ClassOf(m.Type)]
 	if n := l.queue.Push(p, size); n > 0 {
-		r.lose(n)
+		r.countDropped(n)
 		if l.queue == r.lanes[transport.Bulk].queue {
 			l.unreachable()
 		}
 	}
 }
 
-// lose counts messages that were given up.
-func (r *route) lose(n int) {
+// countDropped counts messages that were given up.
+func (r *route) countDropped(n int) {
 	r.dropped.Add(uint64(n))
 	for range n {
 		r.t.cfg.Observer.PeerSendFailed(r.peer.Label(), transportLabel)
@@ -98,8 +98,8 @@ func (r *route) lose(n int) {
 
 // stats tells how the peer is reached.
 func (r *route) stats() transport.PeerStats {
-	there, _ := r.t.network.way(r.t.self, r.peer.ID)
-	back, _ := r.t.network.way(r.peer.ID, r.t.self)
+	there, _ := r.t.network.conditions(r.t.self, r.peer.ID)
+	back, _ := r.t.network.conditions(r.peer.ID, r.t.self)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return transport.PeerStats{
@@ -114,8 +114,8 @@ func (r *route) stats() transport.PeerStats {
 	}
 }
 
-// note keeps the outcome of an attempt to connect.
-func (r *route) note(incarnation raft.Incarnation, problem string) {
+// recordAttempt keeps the outcome of an attempt to connect.
+func (r *route) recordAttempt(incarnation raft.Incarnation, problem string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if problem == "" {
@@ -128,13 +128,13 @@ func (r *route) note(incarnation raft.Incarnation, problem string) {
 func (l *lane) run(ctx context.Context) {
 	retry := time.NewTimer(0)
 	defer retry.Stop()
-	var batch []parcel
+	var batch []envelope
 	for {
 		select {
 		case <-ctx.Done():
 			l.connected.Store(false)
 			return
-		case <-l.queue.Wake():
+		case <-l.queue.Ready():
 		case <-retry.C:
 		}
 		wait := l.route.t.cfg.RetryInterval
@@ -149,12 +149,12 @@ func (l *lane) run(ctx context.Context) {
 				break
 			}
 			if !l.ensure() || !l.deliver(p.message) {
-				l.route.lose(1)
+				l.route.countDropped(1)
 			}
 		}
 		clear(batch)
 		if l.connected.Load() && l.queue.Len() == 0 {
-			l.told.Store(false)
+			l.reported.Store(false)
 		}
 	}
 }
@@ -162,8 +162,8 @@ func (l *lane) run(ctx context.Context) {
 // unreachable tells the handler once for each failure: a core that answers with another message must not
 // turn in circles. It is about the core's messages alone.
 func (l *lane) unreachable() {
-	if l.outbox == nil && l.told.CompareAndSwap(false, true) {
-		l.route.t.outcries.Add(l.route.peer.ID)
+	if l.outbox == nil && l.reported.CompareAndSwap(false, true) {
+		l.route.t.unreachable.Add(l.route.peer.ID)
 	}
 }
 
@@ -186,13 +186,13 @@ func sleepUntil(ctx context.Context, due time.Time) bool {
 // ensure keeps the session or makes a new one; it reports whether there is one.
 func (l *lane) ensure() bool {
 	r := l.route
-	way, epoch := r.t.network.way(r.t.self, r.peer.ID)
+	way, epoch := r.t.network.conditions(r.t.self, r.peer.ID)
 	peer := r.peer.At(l.failed)
 	target := r.t.network.lookup(peer.Address)
 	if s := l.session; s.target != nil && s.target == target && s.epoch == epoch && target.knows(s.ours) {
 		return true
 	}
-	back, _ := r.t.network.way(r.peer.ID, r.t.self)
+	back, _ := r.t.network.conditions(r.peer.ID, r.t.self)
 	had := l.session.target != nil
 	if had && l.session.target == target && !way.cut && back.cut && target.knows(l.session.ours) {
 		return true // a cut of the other direction alone: what was connected goes on one way
@@ -200,16 +200,16 @@ func (l *lane) ensure() bool {
 	l.session = session{}
 	switch {
 	case way.cut || back.cut:
-		r.note(raft.Incarnation{}, "no answer")
+		r.recordAttempt(raft.Incarnation{}, "no answer")
 	case target == nil:
-		r.note(raft.Incarnation{}, "nobody listens at "+peer.Address)
+		r.recordAttempt(raft.Incarnation{}, "nobody listens at "+peer.Address)
 		if had || (l.queue != nil && l.queue.Len() > 0) {
 			l.unreachable()
 		}
 	default:
 		l.session = r.handshake(target, epoch)
 		if l.session.target != nil {
-			l.told.Store(false)
+			l.reported.Store(false)
 		}
 	}
 	if l.session.target == nil {
@@ -226,7 +226,7 @@ func (l *lane) refresh() {
 	if ours.MarkSlot <= s.ours.MarkSlot {
 		return
 	}
-	if way, _ := l.route.t.network.way(l.route.t.self, l.route.peer.ID); way.cut {
+	if way, _ := l.route.t.network.conditions(l.route.t.self, l.route.peer.ID); way.cut {
 		return
 	}
 	if theirHandler := s.target.enter(); theirHandler != nil {
@@ -245,31 +245,31 @@ func (r *route) handshake(target *Transport, epoch uint64) session {
 	defer target.receiving.RUnlock()
 	ours, theirs := r.t.handler.Identity(), theirHandler.Identity()
 	ours.Address, theirs.Address = r.t.Addr(), target.Addr()
-	if refusal := transport.Admit(theirs, ours, r.peer.ID, transport.Looked(target.list(), ours.Member, target.answers)); refusal != nil {
+	if refusal := transport.Admit(theirs, ours, r.peer.ID, transport.Looked(target.list(), ours.Member, target.reachableAt)); refusal != nil {
 		target.reject(ours.Member, refusal)
 		if r.peer.ID == theirs.Member {
 			theirHandler.TurnedAway(ours, refusal)
 		}
 		r.t.handler.Refused(r.peer.ID, refusal)
-		r.note(raft.Incarnation{}, refusal.Error())
+		r.recordAttempt(raft.Incarnation{}, refusal.Error())
 		return session{}
 	}
 	if refusal := transport.Confirm(ours, theirs, r.peer); refusal != nil {
 		r.t.reject(r.peer.ID, refusal)
-		r.note(raft.Incarnation{}, refusal.Error())
+		r.recordAttempt(raft.Incarnation{}, refusal.Error())
 		return session{}
 	}
 	ofTheirs, ofOurs := r.t.handler.Witness(theirs.Member), theirHandler.Witness(ours.Member)
 	theirHandler.Seen(ours, ofTheirs.Of(theirs.Incarnation))
 	r.t.handler.Seen(theirs, ofOurs.Of(ours.Incarnation))
-	r.note(theirs.Incarnation, "")
+	r.recordAttempt(theirs.Incarnation, "")
 	return session{target: target, epoch: epoch, ours: ours}
 }
 
 // deliver hands one message to the peer; it reports whether the peer took it.
 func (l *lane) deliver(m raft.Message) bool {
 	r := l.route
-	way, _ := r.t.network.way(r.t.self, r.peer.ID)
+	way, _ := r.t.network.conditions(r.t.self, r.peer.ID)
 	if way.cut || (way.filter != nil && way.filter(m)) {
 		return true // swallowed: the sender cannot tell
 	}

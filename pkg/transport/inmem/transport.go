@@ -50,22 +50,22 @@ type Transport struct {
 	receiving sync.RWMutex
 	closed    bool
 
-	mu      sync.Mutex
-	handler transport.Handler
-	self    raft.MemberID
-	address string
-	peers   []transport.Peer
-	routes  map[raft.MemberID]*route
-	refused map[raft.MemberID]transport.Rejection // last refusal that was logged, by caller
-	ended   bool
-	running sync.WaitGroup
+	mu       sync.Mutex
+	handler  transport.Handler
+	self     raft.MemberID
+	address  string
+	peers    []transport.Peer
+	routes   map[raft.MemberID]*route
+	rejected map[raft.MemberID]transport.Rejection // last refusal that was logged, by caller
+	ended    bool
+	running  sync.WaitGroup
 
 	client *exchange.Client
 	server *exchange.Server // nil before Start
 
-	outcries *exchange.Outcries
-	alive    context.Context // ends when Close begins
-	end      context.CancelFunc
+	unreachable *exchange.UnreachablePeers
+	alive       context.Context // ends when Close begins
+	end         context.CancelFunc
 }
 
 var (
@@ -94,8 +94,8 @@ func (n *Network) New(cfg Config) *Transport {
 		cfg.ResendInterval = 10 * cfg.RetryInterval
 	}
 	alive, end := context.WithCancel(context.Background())
-	return &Transport{network: n, cfg: cfg, routes: map[raft.MemberID]*route{}, refused: map[raft.MemberID]transport.Rejection{},
-		client: exchange.NewClient(cfg.ResendInterval), outcries: exchange.NewOutcries(), alive: alive, end: end}
+	return &Transport{network: n, cfg: cfg, routes: map[raft.MemberID]*route{}, rejected: map[raft.MemberID]transport.Rejection{},
+		client: exchange.NewClient(cfg.ResendInterval), unreachable: exchange.NewUnreachablePeers(), alive: alive, end: end}
 }
 
 // Start enters the network and begins to call on the peers.
@@ -118,7 +118,7 @@ func (t *Transport) Start(h transport.Handler) error {
 		return err
 	}
 	t.address = address
-	t.running.Go(func() { t.outcries.Run(t.alive, h.Unreachable) })
+	t.running.Go(func() { t.unreachable.Run(t.alive, h.Unreachable) })
 	t.reroute()
 	return nil
 }
@@ -153,7 +153,7 @@ func (t *Transport) reroute() {
 			r.end()
 			delete(t.routes, id)
 			if !ok {
-				t.client.Shut(id)
+				t.client.ClosePeer(id)
 			}
 		}
 	}
@@ -171,7 +171,7 @@ func (t *Transport) Send(ms []raft.Message) {
 	for i := range ms {
 		r := t.routes[ms[i].To]
 		if r != nil && ms[i].Type == raft.MsgSnapshot {
-			r.lose(1)
+			r.countDropped(1)
 			continue
 		}
 		if r == nil {
@@ -243,8 +243,8 @@ func (t *Transport) knows(caller transport.Identity) bool {
 	return !t.ended && exchange.Admits(t.peers, caller)
 }
 
-// answers returns where the recorded directory of a peer answers at the moment; empty: nowhere.
-func (t *Transport) answers(p transport.Peer) string {
+// reachableAt returns where the recorded directory of a peer answers at the moment; empty: nowhere.
+func (t *Transport) reachableAt(p transport.Peer) string {
 	if s := t.Stats()[p.ID]; s.Connected && s.Incarnation == p.Incarnation {
 		return s.Address
 	}
@@ -262,8 +262,8 @@ func (t *Transport) list() []transport.Peer {
 func (t *Transport) reject(caller raft.MemberID, r *transport.Refusal) {
 	t.cfg.Observer.PeerRejected(r.Kind)
 	t.mu.Lock()
-	news := t.refused[caller] != r.Kind
-	t.refused[caller] = r.Kind
+	news := t.rejected[caller] != r.Kind
+	t.rejected[caller] = r.Kind
 	t.mu.Unlock()
 	if news {
 		t.cfg.Logger.Warn("peer refused", "kind", string(r.Kind), "reason", r.Text)

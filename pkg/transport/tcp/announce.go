@@ -18,7 +18,7 @@ func (t *Transport) Announce(ctx context.Context, address string, body []byte) (
 	t.mu.Lock()
 	started := t.handler != nil
 	t.mu.Unlock()
-	return exchange.Announcing(ctx, address, body, func(ctx context.Context) (wire.Status, []byte, error) {
+	return exchange.RetryAnnounce(ctx, address, body, func(ctx context.Context) (wire.Status, []byte, error) {
 		if !started || t.soft.Err() != nil {
 			return 0, nil, ErrClosed
 		}
@@ -35,8 +35,8 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 	if err != nil {
 		return 0, nil, t.orClosed(err)
 	}
-	defer hangUp(conn)
-	defer context.AfterFunc(ctx, func() { hangUp(conn) })()
+	defer closeNow(conn)
+	defer context.AfterFunc(ctx, func() { closeNow(conn) })()
 	tune(conn, &t.cfg)
 	frame := wire.AppendAnnounce(nil, &wire.Announce{MinVersion: wire.MinVersionOf(transport.Messages), MaxVersion: wire.MaxVersion,
 		Self: t.identity(), Address: address, Body: body})
@@ -51,23 +51,23 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 		if isAlert(err) {
 			return 0, nil, &transport.Refusal{Kind: transport.RejectTLS, Text: address + ": " + notAccepted(err)}
 		}
-		if foreign := whoAnswers(err); foreign != nil {
+		if foreign := foreignProtocolError(err); foreign != nil {
 			return 0, nil, foreign
 		}
 		return 0, nil, t.orClosed(fmt.Errorf("wait for the answer: %w", closedBy(err)))
 	}
-	return t.announced(conn, answer, address)
+	return t.checkAnnounceReply(conn, answer, address)
 }
 
-// announced judges the answer to an announcement.
-func (t *Transport) announced(conn net.Conn, frame wire.Frame, address string) (wire.Status, []byte, error) {
+// checkAnnounceReply judges the answer to an announcement.
+func (t *Transport) checkAnnounceReply(conn net.Conn, frame wire.Frame, address string) (wire.Status, []byte, error) {
 	switch frame.Kind {
 	case wire.KindAnnounced:
 		a, err := wire.DecodeAnnounced(owned(frame))
 		if err != nil {
-			return 0, nil, refusalOf(err, address)
+			return 0, nil, rejectionOf(err, address)
 		}
-		r := t.vouched(conn, a.Self)
+		r := t.verifyIdentity(conn, a.Self)
 		if r == nil {
 			r = transport.AdmitStranger(t.identity(), a.Self)
 		}
@@ -80,11 +80,11 @@ func (t *Transport) announced(conn net.Conn, frame wire.Frame, address string) (
 	case wire.KindRefuse:
 		refuse, err := wire.DecodeRefuse(frame.Body)
 		if err != nil {
-			return 0, nil, refusalOf(err, address)
+			return 0, nil, rejectionOf(err, address)
 		}
 		return 0, nil, &transport.Refusal{Kind: refuse.Kind, Text: refuse.Text}
 	}
-	return 0, nil, refusalOf(fmt.Errorf("%w: frame of kind %d answers an announcement", wire.ErrMalformed, frame.Kind), address)
+	return 0, nil, rejectionOf(fmt.Errorf("%w: frame of kind %d answers an announcement", wire.ErrMalformed, frame.Kind), address)
 }
 
 // orClosed returns the error, or the reason for it if that was the transport's end.
@@ -95,26 +95,26 @@ func (t *Transport) orClosed(err error) error {
 	return err
 }
 
-// hear answers a caller that announces itself, on its connection's goroutine.
-func (t *Transport) hear(conn net.Conn, frame wire.Frame, entry *pendingEntry) {
+// handleAnnounce answers a caller that announces itself, on its connection's goroutine.
+func (t *Transport) handleAnnounce(conn net.Conn, frame wire.Frame, entry *pendingEntry) {
 	a, err := wire.DecodeAnnounce(owned(frame))
 	switch {
 	case errors.Is(err, wire.ErrVersion):
-		t.turnAway(conn, 0, &transport.Refusal{Kind: transport.RejectProtocol, Text: err.Error()})
+		t.rejectCaller(conn, 0, &transport.Refusal{Kind: transport.RejectProtocol, Text: err.Error()})
 		return
 	case err != nil:
-		t.refuse(noticeKey(originOf(conn), 0, transport.RejectFrame), refusalOf(err, remoteHost(conn)))
+		t.recordRejection(callerLogKey(originOf(conn), 0, transport.RejectFrame), rejectionOf(err, remoteHost(conn)))
 		return
 	}
-	r := t.vouched(conn, a.Self)
+	r := t.verifyIdentity(conn, a.Self)
 	if r == nil {
 		r = transport.AdmitStranger(t.identity(), a.Self)
 	}
 	if r == nil {
-		r = t.twin(a.Self, remoteHost(conn))
+		r = t.rejectDuplicate(a.Self, remoteHost(conn))
 	}
 	if r != nil {
-		t.turnAway(conn, 0, r)
+		t.rejectCaller(conn, 0, r)
 		return
 	}
 	// It is known what the caller is here for; from here on it counts against the bound on announcements.

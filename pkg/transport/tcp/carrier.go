@@ -57,7 +57,7 @@ func (t *Transport) tlsConfig(caller bool) *tls.Config {
 // open returns what the first frame to an address is written to.
 func (t *Transport) open(ctx context.Context, address string, plaintext bool) (net.Conn, error) {
 	if t.cfg.Carrier == nil || address == "" {
-		return t.reach(ctx, address, plaintext)
+		return t.dialVerified(ctx, address, plaintext)
 	}
 	opening, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -67,7 +67,7 @@ func (t *Transport) open(ctx context.Context, address string, plaintext bool) (n
 	stream, err := t.cfg.Carrier.Open(opening, address, func() (net.Conn, error) {
 		limit.Stop() // names, connections and TLS have deadlines of their own
 		defer limit.Reset(patience)
-		conn, err := t.reach(ctx, address, plaintext)
+		conn, err := t.dialVerified(ctx, address, plaintext)
 		if err == nil {
 			tune(conn, &t.cfg)
 			conn.SetDeadline(time.Time{})
@@ -77,7 +77,7 @@ func (t *Transport) open(ctx context.Context, address string, plaintext bool) (n
 	switch {
 	case errors.Is(err, ErrNotCarried):
 		// A member with another transport does so. It understands bare frames, and answers them with the reason.
-		return t.reach(ctx, address, plaintext)
+		return t.dialVerified(ctx, address, plaintext)
 	case err != nil:
 		return nil, err
 	}
@@ -95,14 +95,14 @@ func (t *Transport) unwrap(conn net.Conn) (net.Conn, error) {
 		return conn, nil
 	}
 	if t.cfg.Carrier == nil {
-		return t.secured(conn)
+		return t.serverHandshake(conn)
 	}
 	deadline := time.Now().Add(t.cfg.HandshakeTimeout)
-	conn, err := t.secured(conn)
+	conn, err := t.serverHandshake(conn)
 	if err != nil {
 		return nil, err
 	}
-	begun := &begunConn{Conn: conn}
+	begun := &peekedConn{Conn: conn}
 	if _, err := io.ReadFull(conn, begun.head[:]); err != nil {
 		return nil, err
 	}
@@ -138,7 +138,7 @@ func (t *Transport) verified(conn net.Conn) *transport.Refusal {
 		return nil
 	}
 	r := &transport.Refusal{Kind: transport.RejectTLS, Text: err.Error()}
-	errors.As(secureFault(err, remoteHost(conn)), &r)
+	errors.As(tlsRejection(err, remoteHost(conn)), &r)
 	return r
 }
 
@@ -148,7 +148,7 @@ func tlsOf(conn net.Conn) *tls.ConnectionState {
 	case *tls.Conn:
 		state := c.ConnectionState()
 		return &state
-	case *begunConn:
+	case *peekedConn:
 		return tlsOf(c.Conn)
 	case Stream:
 		return c.TLS()

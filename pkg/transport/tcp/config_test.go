@@ -52,7 +52,7 @@ func (n *named) Close() error         { n.closed = true; return nil }
 func TestPending(t *testing.T) {
 	t.Parallel()
 	evicted := 0
-	p := newPending(4, 2, func() { evicted++ })
+	p := newPendingHandshakes(4, 2, func() { evicted++ })
 	var entries []*pendingEntry
 	var conns []*named
 	add := func(from string) {
@@ -110,7 +110,7 @@ func TestOrigin(t *testing.T) {
 			t.Errorf("%s counts as %s, want %s", from, got, want)
 		}
 	}
-	p := newPending(4, 2, func() {})
+	p := newPendingHandshakes(4, 2, func() {})
 	first := &named{from: "[2001:db8::1]:1"}
 	p.add(first)
 	p.add(&named{from: "[2001:db8::2]:1"})
@@ -123,7 +123,7 @@ func TestOrigin(t *testing.T) {
 // TestNotices logs once until something changes, for so many and no more.
 func TestNotices(t *testing.T) {
 	t.Parallel()
-	n := newNotices()
+	n := newLogDedup()
 	for i, want := range []bool{true, false, false} {
 		if n.changed("a 1", "x") != want {
 			t.Errorf("call %d", i)
@@ -141,11 +141,11 @@ func TestNotices(t *testing.T) {
 // TestNoticesOfCallers bounds what strangers can have logged: by caller, in all, and also by one who is admitted in between.
 func TestNoticesOfCallers(t *testing.T) {
 	t.Parallel()
-	n, now := newNotices(), time.Unix(1, 0)
+	n, now := newLogDedup(), time.Unix(1, 0)
 	lines := func(callers int) (lines int) {
 		for c := range callers {
-			for i := range 3 * maxRefusals {
-				if n.refusal(fmt.Sprint(callerKey, c), fmt.Sprint("certificate of c", i), now) {
+			for i := range 3 * maxRejections {
+				if n.rejection(fmt.Sprint(callerKey, c), fmt.Sprint("certificate of c", i), now) {
 					lines++
 				}
 				n.forget(callerKey)
@@ -153,17 +153,17 @@ func TestNoticesOfCallers(t *testing.T) {
 		}
 		return lines
 	}
-	if got := lines(1); got != maxRefusals {
-		t.Errorf("%d lines of one caller, want %d", got, maxRefusals)
+	if got := lines(1); got != maxRejections {
+		t.Errorf("%d lines of one caller, want %d", got, maxRejections)
 	}
-	if got, want := lines(2*maxCallers), (maxCallers-1)*maxRefusals; got != want {
+	if got, want := lines(2*maxCallers), (maxCallers-1)*maxRejections; got != want {
 		t.Errorf("%d lines of a crowd, want %d", got, want)
 	}
-	if !n.changed("state 1", "down") || !n.refusal("refused 1", "x", now) {
+	if !n.changed("state 1", "down") || !n.rejection("refused 1", "x", now) {
 		t.Error("a crowd of callers hides what is to be said of peers")
 	}
-	now = now.Add(refusalsSpan)
-	if !n.refusal(callerKey+"new", "x", now) || n.callers != 1 {
+	now = now.Add(rejectionWindow)
+	if !n.rejection(callerKey+"new", "x", now) || n.callers != 1 {
 		t.Errorf("after the span: %d callers are remembered", n.callers)
 	}
 }

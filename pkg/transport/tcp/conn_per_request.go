@@ -7,28 +7,28 @@ import (
 	"github.com/coordd/coordd/pkg/transport/internal/exchange"
 )
 
-// single tells when a connection has served its request (Config.ConnectionPerRequest). Requests that overlap share one,
+// singleUse tells when a connection has served its request (Config.ConnectionPerRequest). Requests that overlap share one,
 // since a peer keeps one connection a class. The zero value is never spent.
-type single struct {
+type singleUse struct {
 	spent chan struct{} // closed at the last answer
 
 	mu      sync.Mutex
 	awaited map[transport.RequestID]bool // nil when spent
 }
 
-func (s *single) begin() { s.spent, s.awaited = make(chan struct{}), map[transport.RequestID]bool{} }
+func (s *singleUse) begin() { s.spent, s.awaited = make(chan struct{}), map[transport.RequestID]bool{} }
 
-// take takes what is to be sent on this connection.
-func (s *single) take(outbox *exchange.Outbox) []exchange.Parcel {
+// track takes what is to be sent on this connection.
+func (s *singleUse) track(outbox *exchange.Outbox) []exchange.Envelope {
 	if s.spent == nil {
-		return outbox.Take(nil, drainBytes)
+		return outbox.Drain(nil, drainBytes)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.awaited == nil {
 		return nil
 	}
-	parcels := outbox.Take(nil, drainBytes)
+	parcels := outbox.Drain(nil, drainBytes)
 	for i := range parcels {
 		if parcels[i].Request {
 			s.awaited[parcels[i].ID] = true
@@ -37,8 +37,8 @@ func (s *single) take(outbox *exchange.Outbox) []exchange.Parcel {
 	return parcels
 }
 
-// answered notes an answer, before whoever waits for it can send the next request.
-func (s *single) answered(id transport.RequestID) {
+// complete notes an answer, before whoever waits for it can send the next request.
+func (s *singleUse) complete(id transport.RequestID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if delete(s.awaited, id); s.awaited != nil && len(s.awaited) == 0 {

@@ -26,7 +26,7 @@ func harness(network string, authority *credentialstest.Authority) transporttest
 		cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := dial(ctx, network, address)
 			if line, ok := conn.(*wires.Line); ok {
-				return eagerLine{line}, nil
+				return tryWriterLine{line}, nil
 			}
 			return nil, err
 		}
@@ -39,16 +39,16 @@ func harness(network string, authority *credentialstest.Authority) transporttest
 	})
 	h.BindsEarly = network == "unix"
 	h.Holes = func(t testing.TB) []string {
-		return []string{"hole.invalid:1", neverAccepts(t, network), neverAnswers(t, network)}
+		return []string{"hole.invalid:1", neverAccepts(t, network), neverResponds(t, network)}
 	}
 	return h
 }
 
-// eagerLine has the contract's tests run with senders that write themselves, as they do on plain sockets.
-type eagerLine struct{ *wires.Line }
+// tryWriterLine has the contract's tests run with senders that write themselves, as they do on plain sockets.
+type tryWriterLine struct{ *wires.Line }
 
-func (l eagerLine) TryWrite(b []byte) (int, error) {
-	if l.Gone() {
+func (l tryWriterLine) TryWrite(b []byte) (int, error) {
+	if l.Blackholed() {
 		return len(b), nil
 	}
 	return tcp.TryWrite(l.Conn, b)
@@ -76,8 +76,8 @@ func neverAccepts(t testing.TB, network string) string {
 	return listener.Addr().String()
 }
 
-// neverAnswers returns an address where everything is read and nothing is said.
-func neverAnswers(t testing.TB, network string) string {
+// neverResponds returns an address where everything is read and nothing is said.
+func neverResponds(t testing.TB, network string) string {
 	listener := listen(t, network, "")
 	done := make(chan struct{})
 	t.Cleanup(func() {

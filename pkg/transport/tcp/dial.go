@@ -21,33 +21,33 @@ func (l *link) connect(ctx context.Context, peer transport.Peer) (*session, erro
 	defer context.AfterFunc(t.soft, cancel)()
 
 	// Whoever can cut a connection could otherwise have a peer called without TLS that has it.
-	conn, err := t.open(dialling, peer.Address, t.cfg.Plaintext && !l.route.proved.Load())
+	conn, err := t.open(dialling, peer.Address, t.cfg.Plaintext && !l.route.authenticated.Load())
 	var refusal *transport.Refusal
 	switch {
 	case errors.As(err, &refusal):
-		return nil, t.refuse("refused "+peer.ID.String(), refusal)
+		return nil, t.recordRejection("refused "+peer.ID.String(), refusal)
 	case err != nil:
 		return nil, fmt.Errorf("dial %s: %w", peer.Address, err)
 	}
 	tune(conn, &t.cfg)
 	l.secure.Store(tlsOf(conn) != nil)
-	release := context.AfterFunc(ctx, func() { hangUp(conn) })
-	abort := context.AfterFunc(t.soft, func() { hangUp(conn) })
-	s, err := l.shake(conn, peer)
+	release := context.AfterFunc(ctx, func() { closeNow(conn) })
+	abort := context.AfterFunc(t.soft, func() { closeNow(conn) })
+	s, err := l.handshake(conn, peer)
 	if !abort() && err == nil {
 		err = ErrClosed
 	}
 	if err != nil {
 		release()
-		hangUp(conn)
+		closeNow(conn)
 		return nil, err
 	}
 	s.release = release
 	return s, nil
 }
 
-// shake says hello and judges the answer.
-func (l *link) shake(conn net.Conn, peer transport.Peer) (*session, error) {
+// handshake says hello and judges the answer.
+func (l *link) handshake(conn net.Conn, peer transport.Peer) (*session, error) {
 	t := l.route.t
 	ours := t.identity()
 	hello := wire.AppendHello(nil, &wire.Hello{
@@ -61,70 +61,70 @@ func (l *link) shake(conn net.Conn, peer transport.Peer) (*session, error) {
 	}
 	frame, err := wire.NewReader(conn, wire.HandshakeLimit).Next()
 	if err == nil {
-		return l.judge(conn, frame, ours, peer)
+		return l.checkHelloReply(conn, frame, ours, peer)
 	}
 	if wire.Broken(err) {
-		t.refuse("refused "+peer.ID.String(), &transport.Refusal{Kind: transport.RejectFrame,
-			Text: fmt.Sprintf("%s does not speak our protocol: %s", peer.Address, cmp.Or(whoAnswers(err), err))})
+		t.recordRejection("refused "+peer.ID.String(), &transport.Refusal{Kind: transport.RejectFrame,
+			Text: fmt.Sprintf("%s does not speak our protocol: %s", peer.Address, cmp.Or(foreignProtocolError(err), err))})
 	}
 	if isAlert(err) {
-		return nil, l.refusedBy(peer, &transport.Refusal{Kind: transport.RejectTLS, Text: notAccepted(err)})
+		return nil, l.rejectedBy(peer, &transport.Refusal{Kind: transport.RejectTLS, Text: notAccepted(err)})
 	}
 	return nil, fmt.Errorf("wait for the answer of %s: %w", peer.Address, err)
 }
 
-// judge takes the answer to a hello.
-func (l *link) judge(conn net.Conn, frame wire.Frame, ours transport.Identity, peer transport.Peer) (*session, error) {
+// checkHelloReply takes the answer to a hello.
+func (l *link) checkHelloReply(conn net.Conn, frame wire.Frame, ours transport.Identity, peer transport.Peer) (*session, error) {
 	t := l.route.t
 	key := "refused " + peer.ID.String()
 	switch frame.Kind {
 	case wire.KindAccept:
 		accept, err := wire.DecodeAccept(frame.Body)
 		if err != nil {
-			return nil, t.refuse(key, refusalOf(err, peer.Address))
+			return nil, t.recordRejection(key, rejectionOf(err, peer.Address))
 		}
-		r := t.vouched(conn, accept.Self)
+		r := t.verifyIdentity(conn, accept.Self)
 		if r == nil {
-			peer.Answers = t.answers(peer)
+			peer.Answers = t.reachableAt(peer)
 			r = transport.Confirm(ours, accept.Self, peer)
 		}
 		if r != nil {
-			return nil, t.refuse(key, r)
+			return nil, t.recordRejection(key, r)
 		}
-		l.route.met(accept.Self, peer.Address)
+		l.route.recordHandshake(accept.Self, peer.Address)
 		if tlsOf(conn) != nil {
-			l.route.proved.Store(true)
+			l.route.authenticated.Store(true)
 		}
 		t.handler.Seen(accept.Self, accept.Witnessed.Of(ours.Incarnation))
 		conn.SetDeadline(time.Time{})
 		s := &session{link: l, conn: conn, peer: accept.Self, version: accept.Version, out: newWriter(conn, &t.cfg),
-			eager: eagerOf(conn)}
+			tryWriter: tryWriterOf(conn)}
 		if l.outbox != nil && t.cfg.ConnectionPerRequest {
-			s.single.begin()
+			s.singleUse.begin()
 		}
 		return s, nil
 	case wire.KindRefuse:
 		refuse, err := wire.DecodeRefuse(frame.Body)
 		if err != nil {
-			return nil, t.refuse(key, refusalOf(err, peer.Address))
+			return nil, t.recordRejection(key, rejectionOf(err, peer.Address))
 		}
-		return nil, l.refusedBy(peer, &transport.Refusal{Kind: refuse.Kind, Text: refuse.Text})
+		return nil, l.rejectedBy(peer, &transport.Refusal{Kind: refuse.Kind, Text: refuse.Text})
 	}
-	return nil, t.refuse(key, refusalOf(fmt.Errorf("%w: frame of kind %d answers a hello", wire.ErrMalformed, frame.Kind), peer.Address))
+	return nil, t.recordRejection(key, rejectionOf(fmt.Errorf("%w: frame of kind %d answers a hello", wire.ErrMalformed, frame.Kind), peer.Address))
 }
 
-// refusedBy tells of a refusal by the other side, which counts it.
-func (l *link) refusedBy(peer transport.Peer, r *transport.Refusal) error {
+// rejectedBy tells of a refusal by the other side, which counts it.
+func (l *link) rejectedBy(peer transport.Peer, r *transport.Refusal) error {
 	t := l.route.t
-	if t.notices.refusal("refused "+peer.ID.String(), string(r.Kind)+" "+r.Text, time.Now()) {
+	if t.logDedup.rejection("refused "+peer.ID.String(), string(r.Kind)+" "+r.Text, time.Now()) {
 		t.cfg.Logger.Error("refused by peer", "peer", peer.Label(), "address", peer.Address, "kind", string(r.Kind), "reason", r.Text)
 	}
 	t.handler.Refused(peer.ID, r)
 	return r
 }
 
-// whoAnswers says what listens where a member was expected; nil: a member, or its first words don't tell.
-func whoAnswers(err error) error {
+// foreignProtocolError says what listens where a member was expected; nil: a member, or its first words don't tell.
+func foreignProtocolError(err error) error {
 	var foreign *wire.ForeignError
 	if !errors.As(err, &foreign) {
 		return nil
@@ -138,8 +138,8 @@ func whoAnswers(err error) error {
 	return fmt.Errorf("no member listens there, but a server that speaks %s", foreign.Protocol)
 }
 
-// refusalOf turns an error of the codec into a refusal.
-func refusalOf(err error, address string) *transport.Refusal {
+// rejectionOf turns an error of the codec into a refusal.
+func rejectionOf(err error, address string) *transport.Refusal {
 	kind := transport.RejectFrame
 	if errors.Is(err, wire.ErrVersion) {
 		kind = transport.RejectProtocol
@@ -147,14 +147,14 @@ func refusalOf(err error, address string) *transport.Refusal {
 	return &transport.Refusal{Kind: kind, Text: fmt.Sprintf("%s: %s", address, err)}
 }
 
-// refuse counts a refusal of ours and logs it once, until another one comes under the same key.
-func (t *Transport) refuse(key string, r *transport.Refusal) error {
+// recordRejection counts a refusal of ours and logs it once, until another one comes under the same key.
+func (t *Transport) recordRejection(key string, r *transport.Refusal) error {
 	t.cfg.Observer.PeerRejected(r.Kind)
 	news := string(r.Kind)
 	if r.Kind != transport.RejectFrame { // what exactly is wrong with garbage differs each time
 		news += " " + r.Text
 	}
-	if t.notices.refusal(key, news, time.Now()) {
+	if t.logDedup.rejection(key, news, time.Now()) {
 		t.cfg.Logger.Error("peer refused", "kind", string(r.Kind), "reason", r.Text)
 	}
 	return r

@@ -9,21 +9,21 @@ import (
 	"github.com/coordd/coordd/pkg/transport"
 )
 
-// twin refuses a caller while another process answers as the same member. With the same data directory one of the two runs on a copy,
+// rejectDuplicate refuses a caller while another process answers as the same member. With the same data directory one of the two runs on a copy,
 // such as that of a machine's disk; with another one, of which there is no record yet, a machine was given the wrong name. [They took
 // each other's connections for as long as both ran, nobody was told, and each of them could vote.] The one that is where the
 // configuration has the member counts as that.
-func (t *Transport) twin(caller transport.Identity, remote string) *transport.Refusal {
+func (t *Transport) rejectDuplicate(caller transport.Identity, remote string) *transport.Refusal {
 	r := (*t.routes.Load())[caller.Member]
-	if r == nil || !r.isTwin(caller) {
+	if r == nil || !r.isDuplicate(caller) {
 		return nil
 	}
 	// A process that has just ended may have left its connection behind, and its successor must not wait for that.
-	r.heard.Store(false)
+	r.responded.Store(false)
 	look, limit := time.NewTicker(t.cfg.PingInterval/8+1), time.NewTimer(t.cfg.IdleTimeout/2)
 	defer look.Stop()
 	defer limit.Stop()
-	for !r.heard.Load() {
+	for !r.responded.Load() {
 		select {
 		case <-look.C:
 		case <-limit.C:
@@ -31,7 +31,7 @@ func (t *Transport) twin(caller transport.Identity, remote string) *transport.Re
 		case <-t.soft.Done():
 			return nil
 		}
-		if !r.isTwin(caller) {
+		if !r.isDuplicate(caller) {
 			return nil
 		}
 	}
@@ -47,8 +47,8 @@ func (t *Transport) twin(caller transport.Identity, remote string) *transport.Re
 		"Stop the copy; if that machine is to be another member, it needs an empty data directory and a name of its own", caller.Name, r.address, cmp.Or(caller.Address, remote))}
 }
 
-// isTwin reports whether the peer that is connected is another process than a caller.
-func (r *route) isTwin(caller transport.Identity) bool {
+// isDuplicate reports whether the peer that is connected is another process than a caller.
+func (r *route) isDuplicate(caller transport.Identity) bool {
 	if !r.links[transport.Control].connected.Load() {
 		return false
 	}

@@ -23,20 +23,20 @@ type inboundKey struct {
 
 // inbound is a connection that a peer dialled and that was admitted.
 type inbound struct {
-	t      *Transport
-	conn   net.Conn
-	caller transport.Identity
-	class  transport.Class
-	slot   uint64 // of the newest mark that the caller told
-	pong   []byte
-	way    Way // beside this connection; nil: none
+	t           *Transport
+	conn        net.Conn
+	caller      transport.Identity
+	class       transport.Class
+	slot        uint64 // of the newest mark that the caller told
+	pong        []byte
+	sideChannel Way // beside this connection; nil: none
 	// replies are whole frames for the caller; only a connection for messages has them.
 	replies *queue.Queue[[]byte]
 	ended   chan struct{} // closed when the connection is not read any more
 }
 
 // end closes the connection; its goroutines go by themselves.
-func (in *inbound) end() { hangUp(in.conn) }
+func (in *inbound) end() { closeNow(in.conn) }
 
 // acceptAll takes connections until the listener is closed.
 func (t *Transport) acceptAll(listener net.Listener) {
@@ -48,7 +48,7 @@ func (t *Transport) acceptAll(listener net.Listener) {
 				return
 			}
 			// Out of file descriptors, as a rule: that passes.
-			if t.notices.changed("accept", err.Error()) {
+			if t.logDedup.changed("accept", err.Error()) {
 				t.cfg.Logger.Error("cannot accept connections of peers, trying on", "error", err)
 			}
 			select {
@@ -61,14 +61,14 @@ func (t *Transport) acceptAll(listener net.Listener) {
 		}
 		pause = 5 * time.Millisecond
 		entry := t.pending.add(conn)
-		t.running.Go(func() { t.welcome(conn, entry) })
+		t.running.Go(func() { t.serveConn(conn, entry) })
 	}
 }
 
-// welcome shakes hands with a caller and, if it is admitted, reads from it until the connection ends.
-func (t *Transport) welcome(conn net.Conn, entry *pendingEntry) {
-	defer hangUp(conn)
-	defer context.AfterFunc(t.hard, func() { hangUp(conn) })()
+// serveConn shakes hands with a caller and, if it is admitted, reads from it until the connection ends.
+func (t *Transport) serveConn(conn net.Conn, entry *pendingEntry) {
+	defer closeNow(conn)
+	defer context.AfterFunc(t.hard, func() { closeNow(conn) })()
 	tune(conn, &t.cfg)
 	conn.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout))
 	in, version := t.admit(conn, entry)
@@ -84,7 +84,7 @@ func (t *Transport) welcome(conn net.Conn, entry *pendingEntry) {
 	}
 	if !t.register(in) {
 		if t.soft.Err() == nil { // not told: its claim to know more was heard, and it may be let in when it calls again
-			t.refuse(noticeKey(originOf(conn), 0, transport.RejectMember), &transport.Refusal{Kind: transport.RejectMember, Text: fmt.Sprintf(
+			t.recordRejection(callerLogKey(originOf(conn), 0, transport.RejectMember), &transport.Refusal{Kind: transport.RejectMember, Text: fmt.Sprintf(
 				"member %s (%s) claims to know a newer configuration, and the present one does not list it so", in.caller.Member, in.caller.Name)})
 		}
 		return
@@ -96,17 +96,17 @@ func (t *Transport) welcome(conn net.Conn, entry *pendingEntry) {
 	if in.class == transport.Messages {
 		in.replies, in.ended = newReplies(), make(chan struct{})
 		defer close(in.ended)
-		t.running.Go(in.answer)
+		t.running.Go(in.writeReplies)
 	}
 	if in.class == transport.Control {
 		// It lives, so it can be dialled now.
 		if r := (*t.routes.Load())[in.caller.Member]; r != nil {
 			for _, l := range r.links {
-				l.poked.Ring()
+				l.redial.Notify()
 			}
 		}
 	}
-	defer in.endWay()
+	defer in.closeSideChannel()
 	in.read()
 }
 
@@ -126,7 +126,7 @@ func (t *Transport) admit(conn net.Conn, entry *pendingEntry) (in *inbound, vers
 		frame, err = wire.NewReader(conn, wire.HandshakeLimit).Next()
 	}
 	if err == nil && frame.Kind == wire.KindAnnounce {
-		t.hear(conn, frame, entry)
+		t.handleAnnounce(conn, frame, entry)
 		return nil, 0
 	}
 	if err == nil && frame.Kind != wire.KindHello {
@@ -140,16 +140,16 @@ func (t *Transport) admit(conn net.Conn, entry *pendingEntry) (in *inbound, vers
 	switch {
 	case err == nil:
 	case errors.As(err, &refusal):
-		t.refuse(noticeKey(origin, 0, refusal.Kind), refusal)
+		t.recordRejection(callerLogKey(origin, 0, refusal.Kind), refusal)
 		return nil, 0
 	case errors.Is(err, wire.ErrVersion):
-		t.turnAway(conn, hello.Self.Member, &transport.Refusal{Kind: transport.RejectProtocol, Text: err.Error()})
+		t.rejectCaller(conn, hello.Self.Member, &transport.Refusal{Kind: transport.RejectProtocol, Text: err.Error()})
 		return nil, 0
 	case wire.Broken(err):
-		t.refuse(noticeKey(origin, 0, transport.RejectFrame), refusalOf(err, remote))
+		t.recordRejection(callerLogKey(origin, 0, transport.RejectFrame), rejectionOf(err, remote))
 		return nil, 0
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		t.refuse(noticeKey(origin, 0, transport.RejectTimeout), &transport.Refusal{Kind: transport.RejectTimeout,
+		t.recordRejection(callerLogKey(origin, 0, transport.RejectTimeout), &transport.Refusal{Kind: transport.RejectTimeout,
 			Text: fmt.Sprintf("%s did not introduce itself within %s", remote, t.cfg.HandshakeTimeout)})
 		return nil, 0
 	default: // it went away, as port scans and health checks do
@@ -158,15 +158,15 @@ func (t *Transport) admit(conn net.Conn, entry *pendingEntry) (in *inbound, vers
 	}
 	ours := t.identity()
 	hello.Self.Address = hello.Address
-	r := t.vouched(conn, hello.Self)
+	r := t.verifyIdentity(conn, hello.Self)
 	if r == nil {
-		r = transport.Admit(ours, hello.Self, hello.Expected, transport.Looked(t.list(), hello.Self.Member, t.answers))
+		r = transport.Admit(ours, hello.Self, hello.Expected, transport.Looked(t.list(), hello.Self.Member, t.reachableAt))
 	}
 	if r == nil {
-		r = t.twin(hello.Self, remote)
+		r = t.rejectDuplicate(hello.Self, remote)
 	}
 	if r != nil {
-		t.turnAway(conn, hello.Self.Member, r)
+		t.rejectCaller(conn, hello.Self.Member, r)
 		if hello.Expected == ours.Member {
 			t.handler.TurnedAway(hello.Self, r)
 		}
@@ -176,27 +176,27 @@ func (t *Transport) admit(conn net.Conn, entry *pendingEntry) (in *inbound, vers
 		return nil, 0 // it only asked whether this member has another transport (open), and calls again
 	}
 	version, _ = wire.Choose(hello.MinVersion, hello.MaxVersion)
-	t.notices.forget(noticeKey(origin, hello.Self.Member, ""))
+	t.logDedup.forget(callerLogKey(origin, hello.Self.Member, ""))
 	in = &inbound{t: t, conn: conn, caller: hello.Self, class: hello.Class, slot: hello.Self.MarkSlot}
 	// Before the answer: once the caller counts on us we must know what it knows of us.
 	t.handler.Seen(hello.Self, hello.Witnessed.Of(ours.Incarnation))
 	return in, version
 }
 
-// turnAway answers a caller with the refusal, and counts and logs it.
-func (t *Transport) turnAway(conn net.Conn, member raft.MemberID, r *transport.Refusal) {
+// rejectCaller answers a caller with the refusal, and counts and logs it.
+func (t *Transport) rejectCaller(conn net.Conn, member raft.MemberID, r *transport.Refusal) {
 	known := raft.MemberID(0) // what strangers claim must not fill the log
 	for _, p := range t.list() {
 		if p.ID == member {
 			known = member
 		}
 	}
-	t.refuse(noticeKey(originOf(conn), known, r.Kind), r)
-	conn.Write(refuseFrame(r))
+	t.recordRejection(callerLogKey(originOf(conn), known, r.Kind), r)
+	conn.Write(rejectionFrame(r))
 }
 
-// refuseFrame is what a caller is told.
-func refuseFrame(r *transport.Refusal) []byte {
+// rejectionFrame is what a caller is told.
+func rejectionFrame(r *transport.Refusal) []byte {
 	return wire.AppendRefuse(nil, &wire.Refuse{MinVersion: wire.MinVersion, MaxVersion: wire.MaxVersion, Kind: r.Kind, Text: r.Text})
 }
 
@@ -241,20 +241,20 @@ func (in *inbound) read() {
 	t := in.t
 	label := in.caller.Label()
 	begin := time.Now()
-	patient := &patientConn{conn: in.conn, patience: t.cfg.IdleTimeout}
+	patient := &idleTimeoutConn{conn: in.conn, timeout: t.cfg.IdleTimeout}
 	reader := wire.NewReader(bufio.NewReaderSize(patient, t.cfg.BlockSize), t.cfg.frameLimit(in.class))
 	for {
 		frame, err := reader.Next()
 		if err == nil {
 			t.cfg.Observer.PeerReceived(label, t.cfg.label(), frame.Bytes())
-			err = in.take(frame)
+			err = in.handleFrame(frame)
 		}
 		if err == nil {
 			continue
 		}
 		var r *transport.Refusal
 		if !errors.As(err, &r) && wire.Broken(err) {
-			r = refusalOf(err, label)
+			r = rejectionOf(err, label)
 		}
 		if r == nil {
 			t.cfg.Logger.Debug("connection of peer ended", "peer", label, "class", in.class.String(), "error", closedBy(err))
@@ -262,15 +262,15 @@ func (in *inbound) read() {
 		}
 		key := "stream " + in.caller.Member.String()
 		if time.Since(begin) >= time.Minute {
-			t.notices.forget(key) // it went well for a while: this is another fault
+			t.logDedup.forget(key) // it went well for a while: this is another fault
 		}
-		t.refuse(key+" "+string(r.Kind), r)
+		t.recordRejection(key+" "+string(r.Kind), r)
 		return
 	}
 }
 
-// take handles one frame.
-func (in *inbound) take(frame wire.Frame) error {
+// handleFrame handles one frame.
+func (in *inbound) handleFrame(frame wire.Frame) error {
 	switch messages := in.class == transport.Messages; {
 	case messages && frame.Kind == wire.KindRequest:
 		return in.request(frame)
@@ -295,7 +295,7 @@ func (in *inbound) take(frame wire.Frame) error {
 		if err != nil {
 			return err
 		}
-		if err := in.answerPing(ping.Stamp); err != nil {
+		if err := in.handlePing(ping.Stamp); err != nil {
 			return fmt.Errorf("answer a ping: %w", err)
 		}
 		if ping.Slot > in.slot {
@@ -309,8 +309,8 @@ func (in *inbound) take(frame wire.Frame) error {
 	return fmt.Errorf("%w: frame of kind %d on the connection of class %s", wire.ErrMalformed, frame.Kind, in.class)
 }
 
-// answerPing answers at once; where replies are sent too, in their order.
-func (in *inbound) answerPing(stamp uint64) error {
+// handlePing answers at once; where replies are sent too, in their order.
+func (in *inbound) handlePing(stamp uint64) error {
 	if in.replies != nil {
 		in.reply(wire.AppendPong(nil, stamp))
 		return nil

@@ -4,9 +4,9 @@ package tcp
 // sender's time.
 const directBytes = 64 << 10
 
-// eager is a connection that can be written to without waiting. It takes as much of b as there is room for, which may be
+// tryWriter is a connection that can be written to without waiting. It takes as much of b as there is room for, which may be
 // nothing. One of TLS is none: a record that was begun has to be written whole, however long that takes.
-type eager interface {
+type tryWriter interface {
 	TryWrite(b []byte) (n int, err error)
 }
 
@@ -36,7 +36,7 @@ func (s *session) writeNow() bool {
 		return true
 	}
 	frames := pieces[0]
-	n, _ := s.eager.TryWrite(frames) // whoever writes the rest learns of the error
+	n, _ := s.tryWriter.TryWrite(frames) // whoever writes the rest learns of the error
 	if n > 0 {
 		l.route.t.cfg.Observer.PeerSent(l.route.peer.Load().Label(), l.route.t.cfg.label(), n)
 	}
@@ -56,19 +56,19 @@ func (s *session) writeRest() error {
 	}
 	err := s.out.write(append(s.out.pieces(), s.rest), s.link.route.peer.Load().Label())
 	if err != nil {
-		s.link.route.lose(s.late)
+		s.link.route.countDropped(s.late)
 	}
 	s.rest, s.late = nil, 0
 	s.frames.Reset(keepBytes)
 	return err
 }
 
-// retire ends the writing of senders. What they had to leave is lost.
-func (s *session) retire() {
+// stopInlineWrites ends the writing of senders. What they had to leave is lost.
+func (s *session) stopInlineWrites() {
 	s.link.live.CompareAndSwap(s, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.over = true
-	s.link.route.lose(s.late)
+	s.link.route.countDropped(s.late)
 	s.rest, s.late = nil, 0
 }

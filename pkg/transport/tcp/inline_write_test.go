@@ -37,7 +37,7 @@ func connectedPair(t *testing.T, cfg Config) (*Member, <-chan raft.Message) {
 func (t *Transport) link(class transport.Class) *link { return (*t.routes.Load())[2].links[class] }
 
 // TryWrite writes to a socket without waiting.
-func TryWrite(conn net.Conn, b []byte) (int, error) { return eagerOf(conn).TryWrite(b) }
+func TryWrite(conn net.Conn, b []byte) (int, error) { return tryWriterOf(conn).TryWrite(b) }
 
 // counted is a connection that counts what its senders wrote.
 type counted struct {
@@ -106,13 +106,13 @@ func TestSenderDoesNotWaitForItsPeer(t *testing.T) {
 	}
 }
 
-// sip is a connection that takes a few bytes of what its senders write, and all of what the link's goroutine does.
-type sip struct {
+// partialWriter is a connection that takes a few bytes of what its senders write, and all of what the link's goroutine does.
+type partialWriter struct {
 	net.Conn
-	takes int
+	limit int
 }
 
-func (c *sip) TryWrite(b []byte) (int, error) { return c.Write(b[:min(len(b), c.takes)]) }
+func (c *partialWriter) TryWrite(b []byte) (int, error) { return c.Write(b[:min(len(b), c.limit)]) }
 
 // TestSendersLeaveTheRest has every write of a sender end inside a frame, with two senders at once as a core's loop and the
 // writer of its log are: the stream stays whole, and each one's messages keep their order.
@@ -121,7 +121,7 @@ func TestSendersLeaveTheRest(t *testing.T) {
 	for _, takes := range []int{0, 1, 13, 200} {
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, network, address)
-			return &sip{conn, takes}, err
+			return &partialWriter{conn, takes}, err
 		}
 		one, heard := connectedPair(t, Config{Dial: dial})
 		const count = 500

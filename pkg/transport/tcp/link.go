@@ -16,12 +16,12 @@ import (
 
 // What waits for a peer that is not connected: the newest of the small messages, and what one probe is.
 const (
-	awayControl = 16
-	awayBytes   = 256 << 10
+	disconnectedControl = 16
+	disconnectedBytes   = 256 << 10
 )
 
-// patience is how long a peer may stay away before that is worth a line in the log.
-const patience = time.Second
+// outageLogDelay is how long a peer may stay away before that is worth a line in the log.
+const outageLogDelay = time.Second
 
 // errIdle ends a connection for messages that has had none for long.
 var errIdle = errors.New("no messages")
@@ -37,15 +37,15 @@ type link struct {
 	queue  *queue.Queue[raft.Message]
 	live   atomic.Pointer[session] // the connection that senders may write to; nil: none
 	outbox *exchange.Outbox
-	poked  queue.Bell // ends the pause before the next dial
+	redial queue.Signal // ends the pause before the next dial
 
 	connected atomic.Bool
 	secure    atomic.Bool // the latest connection was one of TLS
-	// told is set once Unreachable was called for the present failure.
-	told atomic.Bool
+	// reported is set once Unreachable was called for the present failure.
+	reported atomic.Bool
 	// Of the link's goroutine alone: since when the peer cannot be reached, and how many tries failed.
-	away   time.Time
-	failed uint
+	downSince time.Time
+	failed    uint
 
 	mu     sync.Mutex
 	cancel context.CancelCauseFunc // ends the present attempt, or the connection that came of it
@@ -53,12 +53,12 @@ type link struct {
 
 // newLink makes a link that is not connected.
 func newLink(r *route, class transport.Class) *link {
-	l := &link{route: r, class: class, poked: queue.NewBell()}
+	l := &link{route: r, class: class, redial: queue.NewSignal()}
 	switch class {
 	case transport.Control:
-		l.queue = queue.New[raft.Message](queue.DropOldest, awayControl, 0)
+		l.queue = queue.New[raft.Message](queue.DropOldest, disconnectedControl, 0)
 	case transport.Bulk:
-		l.queue = queue.New[raft.Message](queue.DropNewest, 0, awayBytes)
+		l.queue = queue.New[raft.Message](queue.DropNewest, 0, disconnectedBytes)
 	case transport.Messages:
 		l.outbox = r.t.client.Open(r.peer.Load().ID)
 	}
@@ -73,10 +73,10 @@ func (l *link) open() {
 	case transport.Bulk:
 		l.queue.Limit(0, cfg.BulkQueueBytes)
 	}
-	l.told.Store(false)
+	l.reported.Store(false)
 	l.connected.Store(true)
 	select { // a poke from before the connection has nothing to say about its end
-	case <-l.poked:
+	case <-l.redial:
 	default:
 	}
 }
@@ -87,19 +87,19 @@ func (l *link) close() {
 	l.connected.Store(false)
 	switch l.class {
 	case transport.Control:
-		l.route.lose(l.queue.Limit(awayControl, 0))
+		l.route.countDropped(l.queue.Limit(disconnectedControl, 0))
 	case transport.Bulk:
-		l.route.lose(l.queue.Clear())
-		l.queue.Limit(0, awayBytes)
+		l.route.countDropped(l.queue.Clear())
+		l.queue.Limit(0, disconnectedBytes)
 	case transport.Messages:
-		l.outbox.Broken()
+		l.outbox.Requeue()
 	}
 }
 
 // push queues a message, for flush to send.
 func (l *link) push(m *raft.Message, size int) {
 	if n := l.queue.Put(*m, size); n > 0 {
-		l.route.lose(n)
+		l.route.countDropped(n)
 		if l.class == transport.Bulk {
 			l.unreachable()
 		}
@@ -109,16 +109,16 @@ func (l *link) push(m *raft.Message, size int) {
 // flush sends what waits: on the caller's goroutine, which never waits, or else on the link's.
 func (l *link) flush() {
 	if s := l.live.Load(); s == nil || !s.writeNow() {
-		l.queue.Announce()
+		l.queue.Notify()
 	}
 }
 
-// wake receives when something has come to wait.
-func (l *link) wake() <-chan struct{} {
+// ready receives when something has come to wait.
+func (l *link) ready() <-chan struct{} {
 	if l.outbox != nil {
-		return l.outbox.Wake()
+		return l.outbox.Ready()
 	}
-	return l.queue.Wake()
+	return l.queue.Ready()
 }
 
 // waiting returns how much waits.
@@ -132,16 +132,16 @@ func (l *link) waiting() int {
 // drop gives up what waits and nobody will repeat.
 func (l *link) drop() {
 	if l.outbox != nil {
-		l.route.lose(l.outbox.DropNotices())
+		l.route.countDropped(l.outbox.DropNotifications())
 	} else {
-		l.route.lose(l.queue.Clear())
+		l.route.countDropped(l.queue.Clear())
 	}
 }
 
 // unreachable tells the handler once for each failure. It is about the core's messages alone.
 func (l *link) unreachable() {
-	if l.class != transport.Messages && l.told.CompareAndSwap(false, true) {
-		l.route.t.outcries.Add(l.route.peer.Load().ID)
+	if l.class != transport.Messages && l.reported.CompareAndSwap(false, true) {
+		l.route.t.unreachable.Add(l.route.peer.Load().ID)
 	}
 }
 
@@ -159,14 +159,14 @@ func (l *link) run(ctx context.Context) {
 	t := l.route.t
 	pause := t.cfg.BackoffMin
 	for ctx.Err() == nil && t.soft.Err() == nil {
-		if l.outbox != nil && !l.demanded(ctx) {
+		if l.outbox != nil && !l.awaitDemand(ctx) {
 			break
 		}
 		lived := l.attempt(ctx)
 		if lived >= t.cfg.BackoffMax {
 			pause = t.cfg.BackoffMin
 		}
-		if l.pause(ctx, pause) {
+		if l.backoff(ctx, pause) {
 			pause = t.cfg.BackoffMin
 			continue
 		}
@@ -175,11 +175,11 @@ func (l *link) run(ctx context.Context) {
 	l.drop()
 }
 
-// demanded waits until there is something to send; it reports false when the link is to end first.
-func (l *link) demanded(ctx context.Context) bool {
+// awaitDemand waits until there is something to send; it reports false when the link is to end first.
+func (l *link) awaitDemand(ctx context.Context) bool {
 	for l.outbox.Len() == 0 {
 		select {
-		case <-l.outbox.Wake():
+		case <-l.outbox.Ready():
 		case <-ctx.Done():
 			return false
 		case <-l.route.t.soft.Done():
@@ -189,12 +189,12 @@ func (l *link) demanded(ctx context.Context) bool {
 	return true
 }
 
-// pause waits between a half and the whole of d; it reports whether a poke ended it.
-func (l *link) pause(ctx context.Context, d time.Duration) (poked bool) {
+// backoff waits between a half and the whole of d; it reports whether a poke ended it.
+func (l *link) backoff(ctx context.Context, d time.Duration) (poked bool) {
 	timer := time.NewTimer(d/2 + rand.N(d/2+1))
 	defer timer.Stop()
 	select {
-	case <-l.poked:
+	case <-l.redial:
 		return true
 	case <-timer.C:
 	case <-ctx.Done():
@@ -245,9 +245,9 @@ func (l *link) attempt(parent context.Context) (lived time.Duration) {
 // up logs that a peer can be reached again.
 func (l *link) up(peer transport.Peer) {
 	t := l.route.t
-	l.away = time.Time{}
-	t.notices.forget("refused " + peer.ID.String())
-	if l.class == transport.Control && t.notices.changed("state "+peer.ID.String(), "up") {
+	l.downSince = time.Time{}
+	t.logDedup.forget("refused " + peer.ID.String())
+	if l.class == transport.Control && t.logDedup.changed("state "+peer.ID.String(), "up") {
 		t.cfg.Logger.Info("peer connected", "peer", peer.Label(), "address", peer.Address)
 	}
 }
@@ -257,14 +257,14 @@ func (l *link) up(peer transport.Peer) {
 func (l *link) down(peer transport.Peer, err error, was bool) {
 	t := l.route.t
 	l.route.failed(err)
-	if l.away.IsZero() {
-		l.away = time.Now()
+	if l.downSince.IsZero() {
+		l.downSince = time.Now()
 	}
 	var refusal *transport.Refusal
-	if errors.As(err, &refusal) || l.class != transport.Control || !(was || time.Since(l.away) >= patience) {
+	if errors.As(err, &refusal) || l.class != transport.Control || !(was || time.Since(l.downSince) >= outageLogDelay) {
 		return // a refusal has its own line
 	}
-	if t.notices.changed("state "+peer.ID.String(), "down") {
+	if t.logDedup.changed("state "+peer.ID.String(), "down") {
 		t.cfg.Logger.Warn("peer not reachable, dialling on", "peer", peer.Label(), "address", peer.Address, "error", err)
 	}
 }

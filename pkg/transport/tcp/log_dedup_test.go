@@ -17,10 +17,10 @@ import (
 	"github.com/coordd/coordd/pkg/transport/wire"
 )
 
-// manyRefusals is more than may be logged of one caller for one reason.
+// manyRejections is more than may be logged of one caller for one reason.
 const (
-	manyRefusals = 60
-	fewLines     = 16
+	manyRejections = 60
+	fewLines       = 16
 )
 
 // TestStrangersDoNotFillTheLog has somebody come under another name each time.
@@ -53,15 +53,15 @@ func TestStrangersDoNotFillTheLog(t *testing.T) {
 			t.Parallel()
 			one := prove(t, 1, test.credentials, false)
 			one.SetPeers([]transport.Peer{one.Peer})
-			for i := range manyRefusals {
+			for i := range manyRejections {
 				conn, err := test.call(one.Addr(), i)
 				transporttest.Must(t, err)
 				conn.Read(make([]byte, 1)) // until it is refused
 				conn.Close()
 			}
-			testenv.Eventually(t, "all are refused", func() bool { return one.Rejections(test.kind) == manyRefusals })
+			testenv.Eventually(t, "all are refused", func() bool { return one.Rejections(test.kind) == manyRejections })
 			if lines := one.Lines("peer refused"); lines != fewLines {
-				t.Errorf("%d lines for %d strangers, want %d", lines, manyRefusals, fewLines)
+				t.Errorf("%d lines for %d strangers, want %d", lines, manyRejections, fewLines)
 			}
 		})
 	}
@@ -86,8 +86,8 @@ func TestWhoeverRefusesDoesNotFillTheLog(t *testing.T) {
 	}()
 	one := tcp.StartMember(t, 1, tcp.Config{BackoffMin: time.Millisecond, BackoffMax: time.Millisecond})
 	one.SetPeers([]transport.Peer{{ID: 2, Name: "n2", Address: listener.Addr().String()}})
-	testenv.Eventually(t, "many refusals", func() bool { return len(one.Refusals(2)) >= manyRefusals })
+	testenv.Eventually(t, "many refusals", func() bool { return len(one.Refusals(2)) >= manyRejections })
 	if lines := one.Lines("refused by peer"); lines != fewLines {
-		t.Errorf("%d lines for %d refusals, want %d", lines, manyRefusals, fewLines)
+		t.Errorf("%d lines for %d refusals, want %d", lines, manyRejections, fewLines)
 	}
 }

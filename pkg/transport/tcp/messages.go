@@ -26,7 +26,7 @@ func (t *Transport) Notify(to raft.MemberID, body []byte) error {
 	err := t.client.Notify(to, body)
 	if err != nil {
 		if r := (*t.routes.Load())[to]; r != nil {
-			r.lose(1)
+			r.countDropped(1)
 		}
 	}
 	return err
@@ -50,7 +50,7 @@ func (s *session) flushMessages(ping bool) error {
 	if ping {
 		s.buffer = wire.AppendPing(s.buffer, s.ping())
 	}
-	parcels := s.single.take(l.outbox)
+	parcels := s.singleUse.track(l.outbox)
 	if len(parcels) > 0 {
 		s.used = time.Now()
 	}
@@ -68,7 +68,7 @@ func (s *session) flushMessages(ping bool) error {
 	if err != nil {
 		for i := range parcels {
 			if !parcels[i].Request { // requests go again
-				l.route.lose(1)
+				l.route.countDropped(1)
 			}
 		}
 	}
@@ -109,8 +109,8 @@ func (in *inbound) reply(frame []byte) {
 	}
 }
 
-// answer writes what reply queued, until the connection ends.
-func (in *inbound) answer() {
+// writeReplies writes what reply queued, until the connection ends.
+func (in *inbound) writeReplies() {
 	defer in.end()
 	label := in.caller.Label()
 	out := newWriter(in.conn, &in.t.cfg)
@@ -119,7 +119,7 @@ func (in *inbound) answer() {
 		select {
 		case <-in.ended:
 			return
-		case <-in.replies.Wake():
+		case <-in.replies.Ready():
 		}
 		batch = in.replies.Drain(batch[:0], drainBytes)
 		if out.write(batch, label) != nil {

@@ -107,7 +107,7 @@ func TestPeerOfVersionTwo(t *testing.T) {
 				if err != nil {
 					return
 				}
-				go answerAsVersionTwo(conn)
+				go respondAsVersionTwo(conn)
 			}
 		}()
 		one, handler := p.start(t, 1, "one", both...)
@@ -126,8 +126,8 @@ func TestPeerOfVersionTwo(t *testing.T) {
 	})
 }
 
-// answerAsVersionTwo is the listening side of a node that speaks version 2 alone.
-func answerAsVersionTwo(conn net.Conn) {
+// respondAsVersionTwo is the listening side of a node that speaks version 2 alone.
+func respondAsVersionTwo(conn net.Conn) {
 	defer conn.Close()
 	reader := wire.NewReader(conn, 1<<20)
 	frame, err := reader.Next()

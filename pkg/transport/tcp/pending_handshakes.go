@@ -6,10 +6,10 @@ import (
 	"sync"
 )
 
-// pending bounds the connections whose callers are not known yet, in all and by their origin. Over a
+// pendingHandshakes bounds the connections whose callers are not known yet, in all and by their origin. Over a
 // bound the oldest one is closed rather than the newest refused: an honest caller is done within
 // milliseconds, one that only holds the place is not.
-type pending struct {
+type pendingHandshakes struct {
 	evicted func() // called for each that is closed
 
 	mu      sync.Mutex
@@ -26,17 +26,17 @@ type pendingEntry struct {
 	host string
 }
 
-func newPending(total, host int, evicted func()) *pending {
-	return &pending{evicted: evicted, byHost: map[string]int{}, total: total, host: host}
+func newPendingHandshakes(total, host int, evicted func()) *pendingHandshakes {
+	return &pendingHandshakes{evicted: evicted, byHost: map[string]int{}, total: total, host: host}
 }
 
 // add enters a connection and makes room for it.
-func (p *pending) add(conn net.Conn) *pendingEntry {
+func (p *pendingHandshakes) add(conn net.Conn) *pendingEntry {
 	e := &pendingEntry{conn: conn, host: originOf(conn)}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
-		hangUp(conn)
+		closeNow(conn)
 		return e
 	}
 	if p.byHost[e.host] >= p.host {
@@ -50,12 +50,12 @@ func (p *pending) add(conn net.Conn) *pendingEntry {
 }
 
 // remove takes out a connection whose handshake has ended; false: it was closed before.
-func (p *pending) remove(e *pendingEntry) bool {
+func (p *pendingHandshakes) remove(e *pendingEntry) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, w := range p.waiting {
 		if w == e {
-			p.take(i)
+			p.removeAt(i)
 			return true
 		}
 	}
@@ -63,28 +63,28 @@ func (p *pending) remove(e *pendingEntry) bool {
 }
 
 // closeAll closes what waits and what is still to come.
-func (p *pending) closeAll() {
+func (p *pendingHandshakes) closeAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.closed = true
 	for len(p.waiting) > 0 {
-		hangUp(p.take(0).conn)
+		closeNow(p.removeAt(0).conn)
 	}
 }
 
 // evict closes the oldest one of a host, or of all.
-func (p *pending) evict(host string) {
+func (p *pendingHandshakes) evict(host string) {
 	for i, w := range p.waiting {
 		if host == "" || w.host == host {
-			hangUp(p.take(i).conn)
+			closeNow(p.removeAt(i).conn)
 			p.evicted()
 			return
 		}
 	}
 }
 
-// take takes out the i-th one.
-func (p *pending) take(i int) *pendingEntry {
+// removeAt takes out the i-th one.
+func (p *pendingHandshakes) removeAt(i int) *pendingEntry {
 	e := p.waiting[i]
 	p.waiting = append(p.waiting[:i], p.waiting[i+1:]...)
 	if p.byHost[e.host]--; p.byHost[e.host] == 0 {

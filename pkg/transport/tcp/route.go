@@ -20,10 +20,10 @@ type route struct {
 	end   context.CancelFunc
 	links [transport.NumClasses]*link
 
-	roundTrip atomic.Int64 // nanoseconds; 0: not measured
-	dropped   atomic.Uint64
-	heard     atomic.Bool // it has answered a ping since somebody wanted to know
-	proved    atomic.Bool // the peer has proved who it is, with TLS; for as long as this process lists it
+	roundTrip     atomic.Int64 // nanoseconds; 0: not measured
+	dropped       atomic.Uint64
+	responded     atomic.Bool // it has answered a ping since somebody wanted to know
+	authenticated atomic.Bool // the peer has proved who it is, with TLS; for as long as this process lists it
 
 	mu          sync.Mutex
 	incarnation raft.Incarnation // zero: no handshake yet
@@ -62,7 +62,7 @@ func (r *route) update(peer transport.Peer) {
 			l.interrupt()
 		}
 		if moved || replaced || old.Elsewhere != peer.Elsewhere {
-			l.poked.Ring()
+			l.redial.Notify()
 		}
 	}
 }
@@ -76,8 +76,8 @@ func (r *route) push(m *raft.Message) {
 	r.links[transport.ClassOf(m.Type)].push(m, size)
 }
 
-// lose counts messages that were given up.
-func (r *route) lose(n int) {
+// countDropped counts messages that were given up.
+func (r *route) countDropped(n int) {
 	if n == 0 {
 		return
 	}
@@ -91,12 +91,12 @@ func (r *route) lose(n int) {
 // measured keeps a round trip.
 func (r *route) measured(d time.Duration) {
 	r.roundTrip.Store(max(int64(d), 1))
-	r.heard.Store(true)
+	r.responded.Store(true)
 	r.t.cfg.Observer.PeerRoundTrip(r.peer.Load().Label(), r.t.cfg.label(), d.Seconds())
 }
 
-// met keeps what a handshake told.
-func (r *route) met(peer transport.Identity, address string) {
+// recordHandshake keeps what a handshake told.
+func (r *route) recordHandshake(peer transport.Identity, address string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.incarnation, r.process, r.address = peer.Incarnation, peer.Process, address

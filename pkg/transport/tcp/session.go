@@ -29,37 +29,37 @@ const (
 
 // session is one connection that we dialled and whose handshake is done.
 type session struct {
-	link    *link
-	conn    net.Conn
-	release func() bool // undoes the tie between the context and the connection
-	peer    transport.Identity
-	version uint16
-	way     atomic.Pointer[Way] // that was offered and waits for an answer
+	link        *link
+	conn        net.Conn
+	release     func() bool // undoes the tie between the context and the connection
+	peer        transport.Identity
+	version     uint16
+	sideChannel atomic.Pointer[Way] // that was offered and waits for an answer
 
-	mu     sync.Mutex // of all that writes: held by the link's goroutine while it waits for the peer, by senders never so long
-	out    writer
-	eager  eager          // nil: only the link's goroutine writes
-	rest   []byte         // what the kernel had no room for when a sender wrote it; it stands in frames
-	late   int            // messages of which some is in rest
-	over   bool           // nothing is written any more
-	frames wire.Batch     // of cores' messages
-	buffer []byte         // frames of requests and notifications
-	batch  []raft.Message // what was taken out of the queue
+	mu        sync.Mutex // of all that writes: held by the link's goroutine while it waits for the peer, by senders never so long
+	out       writer
+	tryWriter tryWriter      // nil: only the link's goroutine writes
+	rest      []byte         // what the kernel had no room for when a sender wrote it; it stands in frames
+	late      int            // messages of which some is in rest
+	over      bool           // nothing is written any more
+	frames    wire.Batch     // of cores' messages
+	buffer    []byte         // frames of requests and notifications
+	batch     []raft.Message // what was taken out of the queue
 
-	single single
-	used   time.Time     // when a message was last sent or awaited; of the class of messages alone
-	stamp  atomic.Uint64 // of the last ping; 0: its pong has come
+	singleUse singleUse
+	used      time.Time     // when a message was last sent or awaited; of the class of messages alone
+	stamp     atomic.Uint64 // of the last ping; 0: its pong has come
 }
 
 // run sends what is queued until the connection or the context ends, or the transport closes.
 func (s *session) run(ctx context.Context) error {
 	t := s.link.route.t
 	heard := make(chan error, 1)
-	t.running.Go(func() { heard <- s.listen() })
+	t.running.Go(func() { heard <- s.readReplies() })
 	defer func() {
-		s.retire()
+		s.stopInlineWrites()
 		s.release()
-		hangUp(s.conn)
+		closeNow(s.conn)
 		<-heard
 	}()
 	s.used = time.Now()
@@ -73,23 +73,23 @@ func (s *session) run(ctx context.Context) error {
 	if err := s.flush(true); err != nil {
 		return err
 	}
-	if s.eager != nil && s.link.outbox == nil {
+	if s.tryWriter != nil && s.link.outbox == nil {
 		s.link.live.Store(s)
-		s.link.queue.Announce() // for what came meanwhile
+		s.link.queue.Notify() // for what came meanwhile
 	}
 	for {
 		ping := false
 		select {
-		case <-s.link.wake():
+		case <-s.link.ready():
 		case <-ticker.C:
 			ping = true
 			if s.idle() {
-				s.partWith(ctx, heard)
+				s.closeGracefully(ctx, heard)
 				return errIdle
 			}
-		case <-s.single.spent:
-			s.partWith(ctx, heard)
-			s.link.poked.Ring() // nothing has failed: the next request need not wait
+		case <-s.singleUse.spent:
+			s.closeGracefully(ctx, heard)
+			s.link.redial.Notify() // nothing has failed: the next request need not wait
 			return errIdle
 		case err := <-heard:
 			heard <- err
@@ -105,8 +105,8 @@ func (s *session) run(ctx context.Context) error {
 					break
 				}
 			}
-			s.retire()
-			s.partWith(ctx, heard)
+			s.stopInlineWrites()
+			s.closeGracefully(ctx, heard)
 			return ErrClosed
 		}
 		if err := s.flush(ping); err != nil {
@@ -115,9 +115,9 @@ func (s *session) run(ctx context.Context) error {
 	}
 }
 
-// partWith ends our side of the connection and gives the peer a moment to read it to the end and close the other one. A
+// closeGracefully ends our side of the connection and gives the peer a moment to read it to the end and close the other one. A
 // socket that is closed with an answer in it that nobody read resets the connection, and what was sent last is lost.
-func (s *session) partWith(ctx context.Context, heard chan error) {
+func (s *session) closeGracefully(ctx context.Context, heard chan error) {
 	half, ok := s.conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
 		return
@@ -158,13 +158,13 @@ func (s *session) flush(ping bool) error {
 		s.encode(&s.batch[i])
 		if s.frames.Len() >= flushBytes {
 			if err := s.writeFrames(); err != nil {
-				l.route.lose(len(s.batch) - i)
+				l.route.countDropped(len(s.batch) - i)
 				return err
 			}
 		}
 	}
 	if err := s.writeFrames(); err != nil {
-		l.route.lose(len(s.batch))
+		l.route.countDropped(len(s.batch))
 		return err
 	}
 	l.caughtUp()
@@ -180,8 +180,8 @@ func (s *session) encode(m *raft.Message) {
 
 // caughtUp notes when nothing waits any more: the next overflow is another failure.
 func (l *link) caughtUp() {
-	if l.class == transport.Bulk && l.told.Load() && l.queue.Len() == 0 {
-		l.told.Store(false)
+	if l.class == transport.Bulk && l.reported.Load() && l.queue.Len() == 0 {
+		l.reported.Store(false)
 	}
 }
 
@@ -199,9 +199,9 @@ func (s *session) writeFrames() error {
 // tooLarge drops a message that the peer would refuse, which would end the connection.
 func (l *link) tooLarge(m *raft.Message, size int) {
 	t := l.route.t
-	l.route.lose(1)
+	l.route.countDropped(1)
 	l.unreachable()
-	if t.notices.changed("size "+l.route.peer.Load().ID.String(), m.Type.String()) {
+	if t.logDedup.changed("size "+l.route.peer.Load().ID.String(), m.Type.String()) {
 		t.cfg.Logger.Error("message beyond the largest frame was dropped", "peer", l.route.peer.Load().Label(),
 			"type", m.Type.String(), "entries", len(m.Entries), "bytes", size, "limit", t.cfg.frameLimit(l.class))
 	}
@@ -219,11 +219,11 @@ func (s *session) ping() wire.Ping {
 	return p
 }
 
-// listen takes the answers to our pings and requests; nothing else comes on a connection that we dialled.
-func (s *session) listen() error {
-	defer hangUp(s.conn)
+// readReplies takes the answers to our pings and requests; nothing else comes on a connection that we dialled.
+func (s *session) readReplies() error {
+	defer closeNow(s.conn)
 	t := s.link.route.t
-	patient := &patientConn{conn: s.conn, patience: t.cfg.IdleTimeout}
+	patient := &idleTimeoutConn{conn: s.conn, timeout: t.cfg.IdleTimeout}
 	limit := wire.HandshakeLimit
 	if s.link.outbox != nil {
 		limit = wire.BodyLimit
@@ -233,19 +233,19 @@ func (s *session) listen() error {
 		frame, err := reader.Next()
 		if err == nil {
 			t.cfg.Observer.PeerReceived(s.link.route.peer.Load().Label(), t.cfg.label(), frame.Bytes())
-			err = s.take(frame)
+			err = s.handleFrame(frame)
 		}
 		if err != nil {
 			if wire.Broken(err) {
-				t.refuse("refused "+s.link.route.peer.Load().ID.String(), refusalOf(err, s.conn.RemoteAddr().String()))
+				t.recordRejection("refused "+s.link.route.peer.Load().ID.String(), rejectionOf(err, s.conn.RemoteAddr().String()))
 			}
 			return closedBy(err)
 		}
 	}
 }
 
-// take handles one frame that came back.
-func (s *session) take(frame wire.Frame) error {
+// handleFrame handles one frame that came back.
+func (s *session) handleFrame(frame wire.Frame) error {
 	t := s.link.route.t
 	switch {
 	case frame.Kind == wire.KindPong:
@@ -262,7 +262,7 @@ func (s *session) take(frame wire.Frame) error {
 		if err != nil {
 			return err
 		}
-		s.single.answered(reply.ID)
+		s.singleUse.complete(reply.ID)
 		s.link.outbox.Reply(reply)
 		return nil
 	case frame.Kind == wire.KindAgree:
@@ -279,14 +279,14 @@ func closedBy(err error) error {
 	return err
 }
 
-// patientConn reads with a deadline that starts anew whenever something comes.
-type patientConn struct {
-	conn     net.Conn
-	patience time.Duration
+// idleTimeoutConn reads with a deadline that starts anew whenever something comes.
+type idleTimeoutConn struct {
+	conn    net.Conn
+	timeout time.Duration
 }
 
 // Read waits for the next bytes.
-func (p *patientConn) Read(b []byte) (int, error) {
-	p.conn.SetReadDeadline(time.Now().Add(p.patience))
+func (p *idleTimeoutConn) Read(b []byte) (int, error) {
+	p.conn.SetReadDeadline(time.Now().Add(p.timeout))
 	return p.conn.Read(b)
 }

@@ -55,13 +55,13 @@ func (s *session) offer() (end func(), err error) {
 	if way == nil {
 		return func() {}, nil
 	}
-	s.way.Store(&way)
+	s.sideChannel.Store(&way)
 	return way.End, s.write(wire.AppendOffer(nil, wire.KindOffer, offer))
 }
 
 // agreed takes the answer to an offer.
 func (s *session) agreed(answer []byte) error {
-	way := s.way.Swap(nil)
+	way := s.sideChannel.Swap(nil)
 	if way == nil {
 		return fmt.Errorf("%w: an answer to no offer", wire.ErrMalformed)
 	}
@@ -74,7 +74,7 @@ func (s *session) agreed(answer []byte) error {
 // offered takes a caller's offer, one for a connection.
 func (in *inbound) offered(offer []byte) error {
 	b := in.t.cfg.Beside
-	if b == nil || in.way != nil {
+	if b == nil || in.sideChannel != nil {
 		return fmt.Errorf("%w: an offer that nobody asked for", wire.ErrMalformed)
 	}
 	answer, way, err := b.Accept(in.caller, offer)
@@ -84,15 +84,15 @@ func (in *inbound) offered(offer []byte) error {
 	if way == nil {
 		return nil
 	}
-	in.way = way
+	in.sideChannel = way
 	in.conn.SetWriteDeadline(time.Now().Add(in.t.cfg.RequestTimeout))
 	_, err = in.conn.Write(wire.AppendOffer(nil, wire.KindAgree, answer))
 	return err
 }
 
-// endWay ends what was agreed on this connection.
-func (in *inbound) endWay() {
-	if in.way != nil {
-		in.way.End()
+// closeSideChannel ends what was agreed on this connection.
+func (in *inbound) closeSideChannel() {
+	if in.sideChannel != nil {
+		in.sideChannel.End()
 	}
 }

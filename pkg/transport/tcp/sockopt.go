@@ -44,9 +44,9 @@ func bare(conn net.Conn) net.Conn {
 	return conn
 }
 
-// hangUp closes a connection at once. One of TLS would first say so to the other side, and wait for seconds if that does
+// closeNow closes a connection at once. One of TLS would first say so to the other side, and wait for seconds if that does
 // not read; frames say by themselves where they end.
-func hangUp(conn net.Conn) {
+func closeNow(conn net.Conn) {
 	if under := bare(conn); under != conn {
 		under.Close()
 	}

@@ -18,10 +18,10 @@ type socket struct {
 	err error
 }
 
-// eagerOf returns how to write to a connection without waiting; nil: that can't be done.
-func eagerOf(conn net.Conn) eager {
+// tryWriterOf returns how to write to a connection without waiting; nil: that can't be done.
+func tryWriterOf(conn net.Conn) tryWriter {
 	switch c := conn.(type) {
-	case eager:
+	case tryWriter:
 		return c
 	case *net.TCPConn, *net.UnixConn:
 		raw, err := c.(syscall.Conn).SyscallConn()

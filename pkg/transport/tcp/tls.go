@@ -15,22 +15,22 @@ import (
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )
 
-// whatToDo is for the operator of a member that speaks without TLS to one that demands it, or the other way round.
-const whatToDo = "start both with --node-tls-cert, --node-tls-key and --node-tls-ca; while members are moved to TLS one by one, those " +
+// tlsAdvice is for the operator of a member that speaks without TLS to one that demands it, or the other way round.
+const tlsAdvice = "start both with --node-tls-cert, --node-tls-key and --node-tls-ca; while members are moved to TLS one by one, those " +
 	"that have the files take both with --insecure"
 
-// reach dials an address and, with credentials, has the other side prove that it is a member of the cluster. plaintext lets
+// dialVerified dials an address and, with credentials, has the other side prove that it is a member of the cluster. plaintext lets
 // it do without TLS, if it does not go on with it.
-func (t *Transport) reach(ctx context.Context, address string, plaintext bool) (net.Conn, error) {
+func (t *Transport) dialVerified(ctx context.Context, address string, plaintext bool) (net.Conn, error) {
 	conn, err := t.dial(ctx, address)
 	if err != nil || t.cfg.Credentials == nil {
 		return conn, err
 	}
-	secured, err := t.secure(ctx, conn, address)
+	secured, err := t.clientHandshake(ctx, conn, address)
 	if err == nil {
 		return secured, nil
 	}
-	hangUp(conn)
+	closeNow(conn)
 	if plaintext && errors.Is(err, errPlaintext) {
 		return t.dial(ctx, address)
 	}
@@ -40,25 +40,25 @@ func (t *Transport) reach(ctx context.Context, address string, plaintext bool) (
 // errPlaintext: the other side does not go on with TLS, as one does that knows none.
 var errPlaintext = errors.New("it may speak without TLS")
 
-// secure shakes hands as the caller.
-func (t *Transport) secure(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
+// clientHandshake shakes hands as the caller.
+func (t *Transport) clientHandshake(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
 	conn.SetDeadline(time.Now().Add(min(t.cfg.IdleTimeout, t.cfg.HandshakeTimeout)))
 	secured := tls.Client(conn, t.tlsConfig(true))
 	err := secured.HandshakeContext(ctx)
 	var noTLS tls.RecordHeaderError
 	switch {
-	case errors.As(err, &noTLS), isHangUp(err):
-		return nil, fmt.Errorf("TLS handshake with %s: %w: %w: %s", address, errPlaintext, closedBy(err), whatToDo)
+	case errors.As(err, &noTLS), isPeerClosed(err):
+		return nil, fmt.Errorf("TLS handshake with %s: %w: %w: %s", address, errPlaintext, closedBy(err), tlsAdvice)
 	case err != nil:
-		return nil, secureFault(err, address)
+		return nil, tlsRejection(err, address)
 	}
 	return secured, nil
 }
 
-// secured takes a caller's connection up to the first frame. One without TLS is judged by vouched, when it has said who it
+// serverHandshake takes a caller's connection up to the first frame. One without TLS is judged by vouched, when it has said who it
 // is.
-func (t *Transport) secured(conn net.Conn) (net.Conn, error) {
-	begun := &begunConn{Conn: conn}
+func (t *Transport) serverHandshake(conn net.Conn) (net.Conn, error) {
+	begun := &peekedConn{Conn: conn}
 	if _, err := io.ReadFull(conn, begun.head[:]); err != nil {
 		return nil, err
 	}
@@ -67,20 +67,20 @@ func (t *Transport) secured(conn net.Conn) (net.Conn, error) {
 	case !begun.isTLS():
 		return begun, nil
 	case t.cfg.Credentials == nil:
-		r := &transport.Refusal{Kind: transport.RejectTLS, Text: fmt.Sprintf("%s speaks TLS, and this member has no certificate: %s", remote, whatToDo)}
-		conn.Write(refuseFrame(r)) // no TLS: that tells the caller more than an end would
+		r := &transport.Refusal{Kind: transport.RejectTLS, Text: fmt.Sprintf("%s speaks TLS, and this member has no certificate: %s", remote, tlsAdvice)}
+		conn.Write(rejectionFrame(r)) // no TLS: that tells the caller more than an end would
 		return nil, r
 	}
 	secured := tls.Server(begun, t.tlsConfig(false))
 	if err := secured.HandshakeContext(t.hard); err != nil {
-		return nil, secureFault(err, remote)
+		return nil, tlsRejection(err, remote)
 	}
 	return secured, nil
 }
 
-// vouched compares what the other side says of itself with its certificate and with the configuration; nil: they agree, or
+// verifyIdentity compares what the other side says of itself with its certificate and with the configuration; nil: they agree, or
 // nothing has to be proved. It is asked on both sides of each connection.
-func (t *Transport) vouched(conn net.Conn, claimed transport.Identity) *transport.Refusal {
+func (t *Transport) verifyIdentity(conn net.Conn, claimed transport.Identity) *transport.Refusal {
 	if t.cfg.Credentials == nil {
 		return nil
 	}
@@ -96,7 +96,7 @@ func (t *Transport) vouched(conn net.Conn, claimed transport.Identity) *transpor
 		return nil
 	case member == "":
 		return &transport.Refusal{Kind: transport.RejectTLS, Text: fmt.Sprintf(
-			"%s speaks without TLS, and this member only with it: %s", remote, whatToDo)}
+			"%s speaks without TLS, and this member only with it: %s", remote, tlsAdvice)}
 	case member != claimed.Name:
 		return &transport.Refusal{Kind: transport.RejectMember, Text: fmt.Sprintf(
 			"%s says that it is member %q with the certificate of %q", remote, claimed.Name, member)}
@@ -115,11 +115,11 @@ func (t *Transport) named(p *transport.Peer, proved transport.Identity) bool {
 	return t.cfg.Credentials == nil || p.Name == proved.Name
 }
 
-// secureFault makes a refusal of what went wrong in a TLS handshake, unless the other side was slow or just went away.
-func secureFault(err error, remote string) error {
+// tlsRejection makes a refusal of what went wrong in a TLS handshake, unless the other side was slow or just went away.
+func tlsRejection(err error, remote string) error {
 	kind, text := transport.RejectTLS, err.Error()
 	switch {
-	case isHangUp(err), errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.Canceled):
+	case isPeerClosed(err), errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.Canceled):
 		return err
 	case errors.Is(err, credentials.ErrOtherCluster):
 		kind = transport.RejectCluster
@@ -129,8 +129,8 @@ func secureFault(err error, remote string) error {
 	return &transport.Refusal{Kind: kind, Text: remote + ": " + text}
 }
 
-// isHangUp reports whether the other side has closed the connection.
-func isHangUp(err error) bool {
+// isPeerClosed reports whether the other side has closed the connection.
+func isPeerClosed(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, io.ErrClosedPipe) ||
 		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
@@ -147,18 +147,18 @@ func notAccepted(err error) string {
 	return fmt.Sprintf("it does not go on with this member's certificate (%s): its log says why", err)
 }
 
-// begunConn is a connection of which the first bytes were read.
-type begunConn struct {
+// peekedConn is a connection of which the first bytes were read.
+type peekedConn struct {
 	net.Conn
 	head [3]byte
 	used int
 }
 
 // isTLS tells a TLS record of a handshake from a frame: as the length of one, these bytes would be beyond any limit.
-func (c *begunConn) isTLS() bool { return c.head[0] == 0x16 && c.head[1] == 3 && c.head[2] != 0 }
+func (c *peekedConn) isTLS() bool { return c.head[0] == 0x16 && c.head[1] == 3 && c.head[2] != 0 }
 
 // Read gives the first bytes, then what follows.
-func (c *begunConn) Read(b []byte) (int, error) {
+func (c *peekedConn) Read(b []byte) (int, error) {
 	if c.used < len(c.head) {
 		n := copy(b, c.head[c.used:])
 		c.used += n
@@ -168,4 +168,4 @@ func (c *begunConn) Read(b []byte) (int, error) {
 }
 
 // NetConn returns the connection itself.
-func (c *begunConn) NetConn() net.Conn { return c.Conn }
+func (c *peekedConn) NetConn() net.Conn { return c.Conn }

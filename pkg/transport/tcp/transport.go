@@ -43,11 +43,11 @@ type Transport struct {
 	inbound  map[inboundKey]*inbound
 	server   *exchange.Server // nil before Start
 
-	client    *exchange.Client
-	pending   *pending
-	notices   *notices
-	outcries  *exchange.Outcries
-	closeOnce sync.Once
+	client      *exchange.Client
+	pending     *pendingHandshakes
+	logDedup    *logDedup
+	unreachable *exchange.UnreachablePeers
+	closeOnce   sync.Once
 }
 
 var (
@@ -62,8 +62,8 @@ func New(cfg Config) (*Transport, error) {
 		return nil, err
 	}
 	t := &Transport{cfg: cfg, started: time.Now(), process: rand.Uint64() | 1, inbound: map[inboundKey]*inbound{},
-		client: exchange.NewClient(cfg.ResendInterval), notices: newNotices(), outcries: exchange.NewOutcries()}
-	t.pending = newPending(4*cfg.Backlog, 2*cfg.Backlog, func() { cfg.Observer.PeerRejected(transport.RejectTimeout) })
+		client: exchange.NewClient(cfg.ResendInterval), logDedup: newLogDedup(), unreachable: exchange.NewUnreachablePeers()}
+	t.pending = newPendingHandshakes(4*cfg.Backlog, 2*cfg.Backlog, func() { cfg.Observer.PeerRejected(transport.RejectTimeout) })
 	t.hard, t.hardEnd = context.WithCancel(context.Background())
 	t.soft, t.softEnd = context.WithCancel(t.hard)
 	t.routes.Store(&map[raft.MemberID]*route{})
@@ -91,7 +91,7 @@ func (t *Transport) Start(h transport.Handler) error {
 	}
 	t.handler, t.self, t.listener = h, self, listener
 	t.server = exchange.NewServer(h, transport.NewJournal(t.cfg.JournalBytes, t.cfg.JournalExpiry), t.running.Go)
-	t.running.Go(func() { t.outcries.Run(t.hard, h.Unreachable) })
+	t.running.Go(func() { t.unreachable.Run(t.hard, h.Unreachable) })
 	t.running.Go(func() { t.acceptAll(listener) })
 	t.reroute()
 	return nil
@@ -152,7 +152,7 @@ func (t *Transport) reroute() {
 	for id, r := range old {
 		if routes[id] == nil {
 			r.end()
-			t.client.Shut(id)
+			t.client.ClosePeer(id)
 		}
 	}
 }
@@ -163,8 +163,8 @@ func (t *Transport) admits(caller transport.Identity) bool {
 	return exchange.Admits(t.peers, caller) && !slices.ContainsFunc(t.peers, misnamed)
 }
 
-// answers returns where the recorded directory of a peer answers at the moment; empty: nowhere.
-func (t *Transport) answers(p transport.Peer) string {
+// reachableAt returns where the recorded directory of a peer answers at the moment; empty: nowhere.
+func (t *Transport) reachableAt(p transport.Peer) string {
 	if r := (*t.routes.Load())[p.ID]; r != nil {
 		if s := r.stats(); s.Connected && s.Incarnation == p.Incarnation {
 			return s.Address
@@ -190,7 +190,7 @@ func (t *Transport) Send(ms []raft.Message) {
 	routes := *t.routes.Load()
 	for i := range ms {
 		if r := routes[ms[i].To]; r != nil && ms[i].Type == raft.MsgSnapshot {
-			r.lose(1)
+			r.countDropped(1)
 		} else if r != nil {
 			r.push(&ms[i])
 		} // else nobody that has a name: a peer that was removed meanwhile, which is not to be counted as another one

@@ -53,7 +53,7 @@ func (w *writer) write(pieces [][]byte, label string) error {
 			return fmt.Errorf("send: %w", err)
 		}
 		left -= taken
-		pieces = behind(pieces, taken)
+		pieces = skipBytes(pieces, taken)
 	}
 	if total > 0 && label != "" {
 		w.cfg.Observer.PeerSent(label, w.cfg.label(), total)
@@ -82,8 +82,8 @@ func (w *writer) writeBlock(pieces [][]byte) (taken int, err error) {
 	return int(n), err
 }
 
-// behind returns the pieces without their first n bytes, and without empty ones in front.
-func behind(pieces [][]byte, n int) [][]byte {
+// skipBytes returns the pieces without their first n bytes, and without empty ones in front.
+func skipBytes(pieces [][]byte, n int) [][]byte {
 	for len(pieces) > 0 && n >= len(pieces[0]) {
 		n -= len(pieces[0])
 		pieces = pieces[1:]

@@ -69,16 +69,16 @@ func TestWriterOverTCP(t *testing.T) {
 	}
 }
 
-// tired takes at most so many bytes of a write before its deadline passes; every write of a dead one takes none.
-type tired struct {
+// slowWriter takes at most so many bytes of a write before its deadline passes; every write of a dead one takes none.
+type slowWriter struct {
 	net.Conn
-	takes int
+	limit int
 	got   []byte
 }
 
-func (c *tired) SetWriteDeadline(time.Time) error { return nil }
-func (c *tired) Write(b []byte) (int, error) {
-	n := min(len(b), c.takes)
+func (c *slowWriter) SetWriteDeadline(time.Time) error { return nil }
+func (c *slowWriter) Write(b []byte) (int, error) {
+	n := min(len(b), c.limit)
 	c.got = append(c.got, b[:n]...)
 	if n < len(b) {
 		return n, os.ErrDeadlineExceeded
@@ -93,7 +93,7 @@ func TestWriterToSlowPeer(t *testing.T) {
 	cfg := Config{BlockSize: 65535, Observer: transport.NopObserver{}}
 	for _, vectored := range []bool{false, true} {
 		for _, takes := range []int{1 << 10, 4097, 100 << 10} {
-			slow := &tired{takes: takes}
+			slow := &slowWriter{limit: takes}
 			w := writer{conn: slow, cfg: &cfg, vectored: vectored}
 			pieces := someOfEach()
 			want := bytes.Join(pieces, nil)
@@ -101,7 +101,7 @@ func TestWriterToSlowPeer(t *testing.T) {
 				t.Errorf("vectored %v, %d at a time: %d of %d bytes arrived, or they differ: %v", vectored, takes, len(slow.got), len(want), err)
 			}
 		}
-		w := writer{conn: &tired{}, cfg: &cfg, vectored: vectored}
+		w := writer{conn: &slowWriter{}, cfg: &cfg, vectored: vectored}
 		if err := w.write(someOfEach(), ""); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("vectored %v: a write to a dead peer ended with %v", vectored, err)
 		}

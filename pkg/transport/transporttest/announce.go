@@ -60,7 +60,7 @@ func testAnnounce(t *testing.T, h Harness, _ []*node) {
 	}
 	// An announcement makes nobody a member.
 	joining.SetPeers([]transport.Peer{one.peer()})
-	refused(t, transport.RejectMember, one, joining)
+	awaitRejected(t, transport.RejectMember, one, joining)
 	if _, err := joining.Announce(limited(t), "127.0.0.1:1", nil); err == nil {
 		t.Error("announced where nobody listens")
 	}
@@ -93,9 +93,9 @@ func testAnnounceContext(t *testing.T, h Harness, _ []*node) {
 	}
 }
 
-// testFloodOfStrangers has many announce themselves again and again, to a handler that takes its time: the members don't
+// testAnnounceFlood has many announce themselves again and again, to a handler that takes its time: the members don't
 // feel it, few are handled at the same time, and an honest one is heard.
-func testFloodOfStrangers(t *testing.T, h Harness, nodes []*node) {
+func testAnnounceFlood(t *testing.T, h Harness, nodes []*node) {
 	var mu sync.Mutex
 	running, most := 0, 0
 	nodes[0].OnAnnounce(func(_ context.Context, _ transport.Identity, body []byte) ([]byte, error) {
@@ -142,15 +142,15 @@ func testFloodOfStrangers(t *testing.T, h Harness, nodes []*node) {
 	}
 }
 
-// testRefusedIsTold looks at what a member learns that others do not take any more.
-func testRefusedIsTold(t *testing.T, h Harness, nodes []*node) {
+// testRejectionIsReported looks at what a member learns that others do not take any more.
+func testRejectionIsReported(t *testing.T, h Harness, nodes []*node) {
 	before := len(nodes[0].Refusals(3)) + len(nodes[1].Refusals(1)) // by those that did not know their peers yet
 	for _, n := range nodes[:2] {
 		n.SetPeers([]transport.Peer{nodes[0].peer(), nodes[1].peer()})
 	}
 	for _, by := range nodes[:2] {
 		Await(t, "member 3 is told that it was removed", func() bool {
-			nodes[2].say(by.id, raft.MsgHeartbeat, 0)
+			nodes[2].send(by.id, raft.MsgHeartbeat, 0)
 			return len(nodes[2].Refusals(by.id)) > 0
 		})
 		r := nodes[2].Refusals(by.id)[0]
@@ -162,7 +162,7 @@ func testRefusedIsTold(t *testing.T, h Harness, nodes []*node) {
 	recorded.Incarnation = raft.Incarnation{99}
 	nodes[0].SetPeers([]transport.Peer{nodes[0].peer(), nodes[1].peer(), recorded})
 	Await(t, "member 3 is told that its directory is another one", func() bool {
-		nodes[2].say(1, raft.MsgHeartbeat, 0)
+		nodes[2].send(1, raft.MsgHeartbeat, 0)
 		rs := nodes[2].Refusals(1)
 		return rs[len(rs)-1].Kind == transport.RejectIncarnation && strings.Contains(rs[len(rs)-1].Text, "member replace")
 	})

@@ -132,13 +132,13 @@ func BenchmarkHeartbeat(b *testing.B) {
 	})
 }
 
-var heartbeat, answer = []raft.Message{{Type: raft.MsgHeartbeat, From: 1, To: 2}}, []raft.Message{{Type: raft.MsgHeartbeatResp, From: 2, To: 1}}
+var heartbeat, response = []raft.Message{{Type: raft.MsgHeartbeat, From: 1, To: 2}}, []raft.Message{{Type: raft.MsgHeartbeatResp, From: 2, To: 1}}
 
 // beat is a heartbeat and its answer.
 func beat(from, to transport.Transport, asked, answered chan raft.Message) {
 	from.Send(heartbeat)
 	<-asked
-	to.Send(answer)
+	to.Send(response)
 	<-answered
 }
 

@@ -85,14 +85,14 @@ func testSlowPeer(t *testing.T, h Harness, nodes []*node) {
 func testSnapshotThenEntries(t *testing.T, h Harness, nodes []*node) {
 	one, two := nodes[0], nodes[1]
 	// The receiver has recorded the handshake of a class once a message of that class arrives.
-	one.say(2, raft.MsgHeartbeat, 0)
-	one.say(2, raft.MsgAppend, 0)
+	one.send(2, raft.MsgHeartbeat, 0)
+	one.send(2, raft.MsgAppend, 0)
 	Await(t, "a message of each class arrives", func() bool { return two.count(1) == 2 })
 	before := len(two.seen(1))
 	for round := range uint64(3) {
 		for i := range byte(8) {
 			chunk := pattern(256<<10, i)
-			if got := one.asks(t, two, chunk); string(got) != string(chunk) {
+			if got := one.request(t, two, chunk); string(got) != string(chunk) {
 				t.Fatalf("chunk %d changed on its way", i)
 			}
 		}

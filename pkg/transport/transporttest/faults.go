@@ -45,7 +45,7 @@ func testControlPassesBulk(t *testing.T, h Harness, nodes []*node) {
 	Await(t, "an append arrives", func() bool { return len(nodes[1].received(1, raft.MsgAppend)) == 1 })
 	for i := range uint64(20) {
 		within(t, "a heartbeat beside stuck appends", func() {
-			nodes[0].say(2, raft.MsgHeartbeat, i)
+			nodes[0].send(2, raft.MsgHeartbeat, i)
 			Await(t, "heartbeat arrives", func() bool { return len(nodes[1].received(1, raft.MsgHeartbeat)) == int(i)+1 })
 		})
 	}
@@ -70,8 +70,8 @@ func testOverflow(t *testing.T, h Harness, nodes []*node) {
 	within(t, "a message to another peer", func() { nodes[0].reaches(t, nodes[2]) })
 }
 
-// testHole has a third member that answers nothing (rule 19: the other two must not feel it).
-func testHole(t *testing.T, h Harness, _ []*node) {
+// testBlackHole has a third member that answers nothing (rule 19: the other two must not feel it).
+func testBlackHole(t *testing.T, h Harness, _ []*node) {
 	for _, hole := range h.Holes(t) {
 		one, two := newNode(t, h, 1, "", nil).start(t), newNode(t, h, 2, "", nil).start(t)
 		peers := []transport.Peer{one.peer(), two.peer(), {ID: 3, Name: "n3", Address: hole}}
@@ -94,7 +94,7 @@ func testHole(t *testing.T, h Harness, _ []*node) {
 					n.Notify(3, big[0].Data)
 					n.reaches(t, other)
 					if round%20 == 0 {
-						n.asks(t, other, nil)
+						n.request(t, other, nil)
 					}
 				})
 			}
@@ -115,13 +115,13 @@ func testPartition(t *testing.T, h Harness, nodes []*node) {
 	h.Cut(2, 3)
 	Await(t, "members 1 and 3 notice", func() bool {
 		// Something has to be sent for the silence to be noticed by every kind of transport.
-		nodes[0].say(3, raft.MsgHeartbeat, 0)
-		nodes[2].say(1, raft.MsgHeartbeat, 0)
+		nodes[0].send(3, raft.MsgHeartbeat, 0)
+		nodes[2].send(1, raft.MsgHeartbeat, 0)
 		return !nodes[0].Stats()[3].Connected && !nodes[2].Stats()[1].Connected
 	})
 	before := nodes[2].count(1)
 	for range 20 {
-		nodes[0].say(3, raft.MsgHeartbeat, 0)
+		nodes[0].send(3, raft.MsgHeartbeat, 0)
 		within(t, "a message in the majority", func() { nodes[0].reaches(t, nodes[1]) })
 	}
 	if nodes[2].count(1) != before {
@@ -145,7 +145,7 @@ func testRestart(t *testing.T, h Harness, nodes []*node) {
 		address, peers := two.Addr(), []transport.Peer{one.peer(), two.peer()}
 		two.stop(t)
 		Await(t, "member 1 is told that member 2 is gone", func() bool {
-			one.say(2, raft.MsgHeartbeat, 0)
+			one.send(2, raft.MsgHeartbeat, 0)
 			return one.Told(2) > told && !one.Stats()[2].Connected
 		})
 		two = newNode(t, h, 2, address, nil)
@@ -182,8 +182,8 @@ func testMove(t *testing.T, h Harness, nodes []*node) {
 	}
 }
 
-// testElsewhere has members whose addresses on record are those of others, or of nobody, and who have shown themselves elsewhere.
-func testElsewhere(t *testing.T, h Harness, _ []*node) {
+// testObservedAddress has members whose addresses on record are those of others, or of nobody, and who have shown themselves elsewhere.
+func testObservedAddress(t *testing.T, h Harness, _ []*node) {
 	one, two, three := newNode(t, h, 1, "", nil).start(t), newNode(t, h, 2, "", nil).start(t), newNode(t, h, 3, "", nil).start(t)
 	moved := func(n *node, record string) transport.Peer {
 		return transport.Peer{ID: n.id, Name: n.peer().Name, Address: record, Elsewhere: n.Addr()}
@@ -206,12 +206,12 @@ func testRemoved(t *testing.T, h Harness, nodes []*node) {
 		n.SetPeers([]transport.Peer{nodes[0].peer(), nodes[1].peer()})
 	}
 	Await(t, "member 3 is refused", func() bool {
-		nodes[2].say(1, raft.MsgHeartbeat, 0)
+		nodes[2].send(1, raft.MsgHeartbeat, 0)
 		return nodes[0].Rejections(transport.RejectMember) > 0 && !nodes[2].Stats()[1].Connected
 	})
 	for range 20 {
-		nodes[2].say(1, raft.MsgVote, 0)
-		nodes[0].say(3, raft.MsgHeartbeat, 0)
+		nodes[2].send(1, raft.MsgVote, 0)
+		nodes[0].send(3, raft.MsgHeartbeat, 0)
 		nodes[0].reaches(t, nodes[1])
 	}
 	if len(nodes[0].received(3, raft.MsgVote)) != 0 {

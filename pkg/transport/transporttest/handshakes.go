@@ -8,14 +8,14 @@ import (
 	"github.com/coordd/coordd/pkg/transport"
 )
 
-// refused waits until a node has refused others for this reason more than once, and checks that nothing
+// awaitRejected waits until a node has refused others for this reason more than once, and checks that nothing
 // came through and that it was logged once.
-func refused(t *testing.T, kind transport.Rejection, by *node, others ...*node) {
+func awaitRejected(t *testing.T, kind transport.Rejection, by *node, others ...*node) {
 	t.Helper()
 	Await(t, "refused for "+string(kind), func() bool {
 		for _, o := range others {
-			o.say(by.id, raft.MsgHeartbeat, 0)
-			by.say(o.id, raft.MsgHeartbeat, 0)
+			o.send(by.id, raft.MsgHeartbeat, 0)
+			by.send(o.id, raft.MsgHeartbeat, 0)
 		}
 		return by.Rejections(kind) >= 4
 	})
@@ -41,8 +41,8 @@ func pair(t *testing.T, h Harness, first, second func(*transport.Identity)) (one
 
 func testWrongCluster(t *testing.T, h Harness, _ []*node) {
 	one, two := pair(t, h, nil, func(id *transport.Identity) { id.Cluster = raft.ClusterID{2} })
-	refused(t, transport.RejectCluster, one, two)
-	refused(t, transport.RejectCluster, two, one)
+	awaitRejected(t, transport.RejectCluster, one, two)
+	awaitRejected(t, transport.RejectCluster, two, one)
 	Await(t, "each is told whom it turned away", func() bool {
 		return one.TurnedAwayFor(2) == transport.RejectCluster && two.TurnedAwayFor(1) == transport.RejectCluster
 	})
@@ -56,8 +56,8 @@ func testWrongHash(t *testing.T, h Harness, _ []*node) {
 		return func(id *transport.Identity) { id.Cluster, id.ClusterHash = raft.ClusterID{}, [16]byte{hash} }
 	}
 	one, two := pair(t, h, blank(1), blank(2))
-	refused(t, transport.RejectCluster, one, two)
-	refused(t, transport.RejectCluster, two, one)
+	awaitRejected(t, transport.RejectCluster, one, two)
+	awaitRejected(t, transport.RejectCluster, two, one)
 }
 
 func testHalfKnownCluster(t *testing.T, h Harness, _ []*node) {
@@ -67,8 +67,8 @@ func testHalfKnownCluster(t *testing.T, h Harness, _ []*node) {
 	two.reaches(t, one)
 }
 
-// testBlankNode calls on a node that waits to be told its cluster and its peers.
-func testBlankNode(t *testing.T, h Harness, _ []*node) {
+// testUninitializedNode calls on a node that waits to be told its cluster and its peers.
+func testUninitializedNode(t *testing.T, h Harness, _ []*node) {
 	one := newNode(t, h, 1, "", nil).start(t)
 	two := newNode(t, h, 2, "", func(id *transport.Identity) { id.Cluster = raft.ClusterID{} }).start(t)
 	one.SetPeers([]transport.Peer{one.peer(), two.peer()})
@@ -85,14 +85,14 @@ func testWrongMember(t *testing.T, h Harness, _ []*node) {
 	one.SetPeers([]transport.Peer{one.peer(), swapped, {ID: 3, Name: "n3", Address: two.Addr()}})
 	two.SetPeers([]transport.Peer{one.peer()})
 	three.SetPeers([]transport.Peer{one.peer()})
-	refused(t, transport.RejectMember, two, one)
-	refused(t, transport.RejectMember, three, one)
+	awaitRejected(t, transport.RejectMember, two, one)
+	awaitRejected(t, transport.RejectMember, three, one)
 }
 
-func testStranger(t *testing.T, h Harness, nodes []*node) {
+func testUnknownPeer(t *testing.T, h Harness, nodes []*node) {
 	stranger := newNode(t, h, 9, "", nil).start(t)
 	stranger.SetPeers([]transport.Peer{nodes[0].peer(), nodes[1].peer(), stranger.peer()})
-	refused(t, transport.RejectMember, nodes[0], stranger)
+	awaitRejected(t, transport.RejectMember, nodes[0], stranger)
 	nodes[0].reaches(t, nodes[1])
 }
 
@@ -102,7 +102,7 @@ func testWrongIncarnation(t *testing.T, h Harness, _ []*node) {
 	recorded.Incarnation = raft.Incarnation{99}
 	one.SetPeers([]transport.Peer{one.peer(), recorded})
 	two.SetPeers([]transport.Peer{one.peer(), two.peer()})
-	refused(t, transport.RejectIncarnation, one, two)
+	awaitRejected(t, transport.RejectIncarnation, one, two)
 	if one.Lines("coordd member replace") == 0 {
 		t.Fatal("the log does not say what to do")
 	}
@@ -138,8 +138,8 @@ func testReplacedIncarnation(t *testing.T, h Harness, nodes []*node) {
 	two.reaches(t, one)
 }
 
-// testNamesake has a second machine call itself as a member that answers: nobody may say that the member be replaced.
-func testNamesake(t *testing.T, h Harness, nodes []*node) {
+// testDuplicateMember has a second machine call itself as a member that answers: nobody may say that the member be replaced.
+func testDuplicateMember(t *testing.T, h Harness, nodes []*node) {
 	one, two := nodes[0], nodes[1]
 	recorded := two.peer()
 	recorded.Incarnation = raft.Incarnation{2}
@@ -171,12 +171,12 @@ func testLateIncarnation(t *testing.T, h Harness, nodes []*node) {
 	one.reaches(t, two)
 	one.SetPeers([]transport.Peer{one.peer(), wrong})
 	Await(t, "the wrong one is cut off", func() bool {
-		two.say(1, raft.MsgHeartbeat, 0)
+		two.send(1, raft.MsgHeartbeat, 0)
 		return one.Rejections(transport.RejectIncarnation) > 0 && !one.Stats()[2].Connected && !two.Stats()[1].Connected
 	})
 	before := one.count(2)
 	for range 20 {
-		two.say(1, raft.MsgVoteResp, 0)
+		two.send(1, raft.MsgVoteResp, 0)
 		two.Stats()
 	}
 	one.SetPeers([]transport.Peer{one.peer(), right})

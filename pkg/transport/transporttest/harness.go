@@ -83,12 +83,12 @@ func Run(t *testing.T, harness func(t testing.TB) Harness) {
 		{"slow peer", 3, testSlowPeer, 0, untimed},
 		{"control passes stuck appends", 2, testControlPassesBulk, 0, timed},
 		{"overflow is told, nothing blocks", 3, testOverflow, 0, timed},
-		{"address that swallows everything, soon given up", 0, testHole, brief, timed},
-		{"address that swallows everything", 0, testHole, 0, timed},
+		{"address that swallows everything, soon given up", 0, testBlackHole, brief, timed},
+		{"address that swallows everything", 0, testBlackHole, 0, timed},
 		{"partition and heal", 3, testPartition, brief, timed},
 		{"peer restarts at its address", 2, testRestart, 0, timed},
 		{"peer moves to another address", 2, testMove, 0, untimed},
-		{"peer is elsewhere than on record", 0, testElsewhere, 0, untimed},
+		{"peer is elsewhere than on record", 0, testObservedAddress, 0, untimed},
 		{"peer is removed", 3, testRemoved, 0, untimed},
 		{"both sides learn marks", 0, testMarks, 0, untimed},
 		{"one that is called learns marks", 0, testMarksOfCaller, 0, untimed},
@@ -96,30 +96,30 @@ func Run(t *testing.T, harness func(t testing.TB) Harness) {
 		{"wrong cluster", 0, testWrongCluster, 0, untimed},
 		{"wrong static members", 0, testWrongHash, 0, untimed},
 		{"cluster known on one side", 0, testHalfKnownCluster, 0, untimed},
-		{"blank node takes any caller", 0, testBlankNode, 0, untimed},
+		{"blank node takes any caller", 0, testUninitializedNode, 0, untimed},
 		{"wrong member at the address", 0, testWrongMember, 0, untimed},
-		{"caller outside the configuration", 2, testStranger, 0, untimed},
+		{"caller outside the configuration", 2, testUnknownPeer, 0, untimed},
 		{"wrong incarnation", 0, testWrongIncarnation, 0, untimed},
 		{"replaced incarnation", 2, testReplacedIncarnation, 0, untimed},
-		{"second machine with a member's name", 2, testNamesake, 0, untimed},
+		{"second machine with a member's name", 2, testDuplicateMember, 0, untimed},
 		{"incarnation recorded later", 2, testLateIncarnation, 0, untimed},
 		{"sender that is somebody else", 3, testForgedSender, 0, untimed},
 		{"requests and answers", 2, testRequests, 0, untimed},
 		{"requests that fail", 2, testRequestErrors, 0, untimed},
 		{"requests end with their context", 2, testRequestContext, 0, untimed},
-		{"notifications arrive once", 2, testNotices, 0, untimed},
+		{"notifications arrive once", 2, testNotifications, 0, untimed},
 		{"request repeated after a break runs once", 2, testRequestRunsOnce, brief, timed},
 		{"request waits for its peer", 2, testRequestWaitsForPeer, 0, untimed},
 		{"more requests than are handled at a time", 2, testManyRequests, 0, untimed},
 		{"request follows its peer", 2, testRequestFollowsPeer, 0, untimed},
-		{"messages are in nobody's way", 2, testMessagesInNobodysWay, 0, timed},
+		{"messages are in nobody's way", 2, testMessagesDoNotBlockRaft, 0, timed},
 		{"snapshot then entries", 2, testSnapshotThenEntries, 0, untimed},
 		{"snapshot and entries at the same time", 2, testChunksAndEntries, 0, untimed},
 		{"snapshot message is not sent", 2, testSnapshotIsNotSent, 0, untimed},
 		{"announcements", 0, testAnnounce, 0, untimed},
 		{"announcement ends with its context", 0, testAnnounceContext, 0, untimed},
-		{"flood of strangers", 2, testFloodOfStrangers, 0, timed},
-		{"refused is told", 3, testRefusedIsTold, 0, untimed},
+		{"flood of strangers", 2, testAnnounceFlood, 0, timed},
+		{"refused is told", 3, testRejectionIsReported, 0, untimed},
 		{"close amid requests", 2, testCloseAmidRequests, 0, timed},
 		{"close amid traffic", 3, testCloseAmidTraffic, 0, untimed},
 		{"life cycle", 0, testLifeCycle, 0, untimed},
@@ -141,7 +141,7 @@ func Run(t *testing.T, harness func(t testing.TB) Harness) {
 		})
 	}
 	if traits.Raw != nil {
-		runHostile(t, harness)
+		runProtocolViolations(t, harness)
 	}
 }
 
@@ -230,8 +230,8 @@ func (n *node) connected(t testing.TB, id raft.MemberID) {
 	})
 }
 
-// say sends one message of a type; number is its round.
-func (n *node) say(to raft.MemberID, kind raft.MessageType, number uint64) {
+// send sends one message of a type; number is its round.
+func (n *node) send(to raft.MemberID, kind raft.MessageType, number uint64) {
 	n.Send([]raft.Message{{Type: kind, From: n.id, To: to, Term: 1, Round: number}})
 }
 
@@ -240,7 +240,7 @@ func (n *node) reaches(t testing.TB, to *node) {
 	t.Helper()
 	before := to.count(n.id)
 	Await(t, fmt.Sprintf("member %s reaches %s", n.id, to.id), func() bool {
-		n.say(to.id, raft.MsgHeartbeat, 0)
+		n.send(to.id, raft.MsgHeartbeat, 0)
 		return to.count(n.id) > before
 	})
 }

@@ -86,11 +86,11 @@ func testEveryMessage(t *testing.T, h Harness, nodes []*node) {
 // what it received: the next message on the same connection arrives whole.
 func testBatches(t *testing.T, h Harness, _ []*node) {
 	for _, takes := range []string{"all", "the first", "none"} {
-		testBatchesTaken(t, h, takes)
+		testBatchesConsumed(t, h, takes)
 	}
 }
 
-func testBatchesTaken(t *testing.T, h Harness, takes string) {
+func testBatchesConsumed(t *testing.T, h Harness, takes string) {
 	nodes := cluster(t, h, 2)
 	from, to := nodes[0], nodes[1]
 	for _, entries := range []int{0, 1, 2, 64, 1000} {
@@ -119,7 +119,7 @@ func testBatchesTaken(t *testing.T, h Harness, takes string) {
 				clear(got.Entries[i].Data)
 			}
 			to.forget()
-			from.say(to.id, raft.MsgAppend, 7)
+			from.send(to.id, raft.MsgAppend, 7)
 			Await(t, "the next message arrives", func() bool { return len(to.received(from.id)) == 1 })
 			same(t, raft.Message{Type: raft.MsgAppend, From: from.id, To: to.id, Term: 1, Round: 7}, to.received(from.id)[0])
 		}
@@ -186,8 +186,8 @@ func testConcurrentUse(t *testing.T, h Harness, nodes []*node) {
 				for i := range uint64(300) {
 					for _, to := range nodes {
 						if to != n {
-							n.say(to.id, raft.MsgHeartbeat, i)
-							n.say(to.id, raft.MsgAppend, i)
+							n.send(to.id, raft.MsgHeartbeat, i)
+							n.send(to.id, raft.MsgAppend, i)
 						}
 					}
 					n.Stats()

@@ -23,9 +23,9 @@ import (
 // formerMember is the test of a caller that is admitted only where the transport is tcp.
 const formerMember = "honest member of protocol version 2"
 
-// runHostile tests callers that do not keep to the protocol. In each test two members talk before,
+// runProtocolViolations tests callers that do not keep to the protocol. In each test two members talk before,
 // during and after it.
-func runHostile(t *testing.T, harness func(t testing.TB) Harness) {
+func runProtocolViolations(t *testing.T, harness func(t testing.TB) Harness) {
 	tests := []struct {
 		name string
 		kind transport.Rejection // that must be counted; empty: none in particular
@@ -41,16 +41,16 @@ func runHostile(t *testing.T, harness func(t testing.TB) Harness) {
 					b[i] = byte(source.Uint32())
 				}
 				b[3] |= 0x80 // a length beyond any limit
-				turnedOut(t, dial(), b)
+				expectDisconnect(t, dial(), b)
 			}
 		}, 0},
 		{"another protocol", transport.RejectFrame, func(t *testing.T, dial func() net.Conn) {
 			for _, text := range []string{"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03 a TLS hello", "INFO {}\r\n"} {
-				turnedOut(t, dial(), []byte(text))
+				expectDisconnect(t, dial(), []byte(text))
 			}
 		}, 0},
 		{"oversized first frame", transport.RejectFrame, func(t *testing.T, dial func() net.Conn) {
-			turnedOut(t, dial(), claim(wire.HandshakeLimit+1))
+			expectDisconnect(t, dial(), claim(wire.HandshakeLimit+1))
 		}, 0},
 		{"oversized frame of a member", transport.RejectFrame, claims(transport.Control, 1<<31), 0},
 		{"damaged frame of a member", transport.RejectFrame, func(t *testing.T, dial func() net.Conn) {
@@ -58,12 +58,12 @@ func runHostile(t *testing.T, harness func(t testing.TB) Harness) {
 			for _, at := range []int{4, 8, 9, len(frame) - 1} {
 				damaged := bytes.Clone(frame)
 				damaged[at] ^= 0x40
-				turnedOut(t, shaken(t, dial), damaged)
+				expectDisconnect(t, handshake(t, dial), damaged)
 			}
 		}, 0},
 		{"frame that belongs elsewhere", transport.RejectFrame, func(t *testing.T, dial func() net.Conn) {
-			turnedOut(t, shaken(t, dial), wire.AppendPong(nil, 1))
-			turnedOut(t, dial(), wire.AppendPing(nil, wire.Ping{}))
+			expectDisconnect(t, handshake(t, dial), wire.AppendPong(nil, 1))
+			expectDisconnect(t, dial(), wire.AppendPing(nil, wire.Ping{}))
 		}, 0},
 		{formerMember, "", func(t *testing.T, dial func() net.Conn) {
 			conn := dial()
@@ -81,7 +81,7 @@ func runHostile(t *testing.T, harness func(t testing.TB) Harness) {
 			conn := dial()
 			conn.Write(wire.AppendHello(nil, &wire.Hello{MinVersion: wire.MinVersion, MaxVersion: wire.MaxVersion, Class: transport.Control, Expected: 1,
 				Self: transport.Identity{Cluster: raft.ClusterID{1}, Member: 7, Name: "n7", Incarnation: raft.Incarnation{7}, Transport: "pigeons"}}))
-			if r := refusal(t, conn); r.Kind != transport.RejectTransport || !strings.Contains(r.Text, "pigeons") || !strings.Contains(r.Text, "--peer-transport") {
+			if r := readRejection(t, conn); r.Kind != transport.RejectTransport || !strings.Contains(r.Text, "pigeons") || !strings.Contains(r.Text, "--peer-transport") {
 				t.Errorf("refused with %+v", r)
 			}
 			ended(t, conn)
@@ -90,7 +90,7 @@ func runHostile(t *testing.T, harness func(t testing.TB) Harness) {
 			request := wire.AppendRequest(nil, &wire.Request{ID: transport.RequestID{1}, Body: []byte("run me")})
 			for _, class := range []transport.Class{transport.Control, transport.Bulk} {
 				for _, frame := range [][]byte{request, wire.AppendNotify(nil, []byte("hear me"))} {
-					turnedOut(t, shakenAs(t, dial, class), frame)
+					expectDisconnect(t, handshakeAs(t, dial, class), frame)
 				}
 			}
 			for _, frame := range [][]byte{
@@ -98,16 +98,16 @@ func runHostile(t *testing.T, harness func(t testing.TB) Harness) {
 				wire.AppendReply(nil, &wire.Reply{ID: transport.RequestID{1}}),
 				wire.AppendAnnounce(nil, &wire.Announce{MinVersion: wire.MaxVersion, MaxVersion: wire.MaxVersion}),
 			} {
-				turnedOut(t, shakenAs(t, dial, transport.Messages), frame)
+				expectDisconnect(t, handshakeAs(t, dial, transport.Messages), frame)
 			}
-			turnedOut(t, dial(), request) // and none before the handshake
+			expectDisconnect(t, dial(), request) // and none before the handshake
 		}, 0},
 		{"oversized request of a member", transport.RejectFrame, claims(transport.Messages, wire.BodyLimit+1), 0},
 		{"oversized notification of a member", transport.RejectFrame, func(t *testing.T, dial func() net.Conn) {
-			turnedOut(t, shakenAs(t, dial, transport.Messages), wire.AppendNotify(nil, make([]byte, transport.MaxBodyBytes+1)))
+			expectDisconnect(t, handshakeAs(t, dial, transport.Messages), wire.AppendNotify(nil, make([]byte, transport.MaxBodyBytes+1)))
 		}, 0},
 		{"member that repeats a request and takes no answers", "", func(t *testing.T, dial func() net.Conn) {
-			conn := shakenAs(t, dial, transport.Messages)
+			conn := handshakeAs(t, dial, transport.Messages)
 			request := wire.AppendRequest(nil, &wire.Request{ID: transport.RequestID{1}, Body: make([]byte, 256<<10)})
 			conn.SetWriteDeadline(time.Now().Add(waitLimit))
 			for i := 0; ; i++ {
@@ -122,7 +122,7 @@ func runHostile(t *testing.T, harness func(t testing.TB) Harness) {
 		}, brief},
 		{"member that asks for all the room", "", func(t *testing.T, dial func() net.Conn) {
 			// Each request keeps its handler busy and its body in memory; the other member is asked and answered all the same.
-			conn := shakenAs(t, dial, transport.Messages)
+			conn := handshakeAs(t, dial, transport.Messages)
 			conn.SetWriteDeadline(time.Now().Add(waitLimit))
 			for i := range byte(100) {
 				conn.Write(wire.AppendRequest(nil, &wire.Request{ID: transport.RequestID{i}, Body: make([]byte, transport.MaxBodyBytes)}))
@@ -131,32 +131,32 @@ func runHostile(t *testing.T, harness func(t testing.TB) Harness) {
 		{"control message as large as an append", transport.RejectFrame, claims(transport.Control, 64<<10), 0},
 		{"strangers that announce nonsense", transport.RejectFrame, func(t *testing.T, dial func() net.Conn) {
 			whole := wire.AppendAnnounce(nil, &wire.Announce{MinVersion: wire.MaxVersion, MaxVersion: wire.MaxVersion, Body: []byte("join")})
-			turnedOut(t, dial(), wire.EndFrame(bytes.Clone(whole[:len(whole)-2]), 0))
-			turnedOut(t, dial(), wire.AppendAnnounced(nil, &wire.Announced{Version: wire.MaxVersion}))
-			turnedOut(t, dial(), wire.AppendMessageFrame(whole, &raft.Message{Type: raft.MsgHeartbeat, From: 7, To: 1})) // one frame and no more
+			expectDisconnect(t, dial(), wire.EndFrame(bytes.Clone(whole[:len(whole)-2]), 0))
+			expectDisconnect(t, dial(), wire.AppendAnnounced(nil, &wire.Announced{Version: wire.MaxVersion}))
+			expectDisconnect(t, dial(), wire.AppendMessageFrame(whole, &raft.Message{Type: raft.MsgHeartbeat, From: 7, To: 1})) // one frame and no more
 		}, 0},
 		{"version of the future", transport.RejectProtocol, func(t *testing.T, dial func() net.Conn) {
 			conn := dial()
 			conn.Write(wire.AppendHello(nil, &wire.Hello{MinVersion: wire.MaxVersion + 1, MaxVersion: wire.MaxVersion + 9}))
-			refuse := refusal(t, conn)
+			refuse := readRejection(t, conn)
 			if refuse.Kind != transport.RejectProtocol || refuse.MinVersion != wire.MinVersion || refuse.MaxVersion != wire.MaxVersion {
 				t.Errorf("refused with %+v", refuse)
 			}
 			ended(t, conn)
 		}, 0},
 		{"member in another's name", transport.RejectMember, func(t *testing.T, dial func() net.Conn) {
-			turnedOut(t, shaken(t, dial), wire.AppendMessageFrame(nil, &raft.Message{Type: raft.MsgVoteResp, From: 2, To: 1}))
+			expectDisconnect(t, handshake(t, dial), wire.AppendMessageFrame(nil, &raft.Message{Type: raft.MsgVoteResp, From: 2, To: 1}))
 		}, 0},
-		{"member that falls silent", "", func(t *testing.T, dial func() net.Conn) { ended(t, shaken(t, dial)) }, brief},
+		{"member that falls silent", "", func(t *testing.T, dial func() net.Conn) { ended(t, handshake(t, dial)) }, brief},
 		{"half a hello", transport.RejectTimeout, func(t *testing.T, dial func() net.Conn) {
-			turnedOut(t, dial(), hello(7, transport.Control)[:20])
+			expectDisconnect(t, dial(), hello(7, transport.Control)[:20])
 		}, brief},
 		{"many that say nothing", transport.RejectTimeout, func(t *testing.T, dial func() net.Conn) {
 			var conns []net.Conn
 			for range 200 {
 				conns = append(conns, dial())
 			}
-			shaken(t, dial) // an honest caller still gets in
+			handshake(t, dial) // an honest caller still gets in
 			for _, conn := range conns {
 				ended(t, conn)
 			}
@@ -167,8 +167,8 @@ func runHostile(t *testing.T, harness func(t testing.TB) Harness) {
 			}
 		}, 0},
 		{"newer connection of the same member", "", func(t *testing.T, dial func() net.Conn) {
-			older := shaken(t, dial)
-			newer := shaken(t, dial)
+			older := handshake(t, dial)
+			newer := handshake(t, dial)
 			// The older one is not idle, so it can only have been replaced.
 			Await(t, "the older connection ends", func() bool {
 				older.SetDeadline(time.Now().Add(waitLimit))
@@ -209,7 +209,7 @@ func runHostile(t *testing.T, harness func(t testing.TB) Harness) {
 			test.call(t, func() net.Conn { return h.Raw(t, nodes[0].Addr()) })
 			nodes[0].reaches(t, nodes[1])
 			nodes[1].reaches(t, nodes[0])
-			nodes[1].asks(t, nodes[0], make([]byte, 64<<10))
+			nodes[1].request(t, nodes[0], make([]byte, 64<<10))
 			if test.kind != "" {
 				Await(t, "counted as "+string(test.kind), func() bool { return nodes[0].Rejections(test.kind) > 0 })
 				Await(t, "logged", func() bool { return nodes[0].Lines("refused", "kind="+string(test.kind)) > 0 })
@@ -230,14 +230,14 @@ func hello(from raft.MemberID, class transport.Class) []byte {
 		Expected: 1, Self: transport.Identity{Cluster: raft.ClusterID{1}, Member: from, Name: fmt.Sprintf("n%d", from), Incarnation: raft.Incarnation{7}}})
 }
 
-// shaken opens a connection as member 7, up to the end of the handshake.
-func shaken(t *testing.T, dial func() net.Conn) net.Conn {
+// handshake opens a connection as member 7, up to the end of the handshake.
+func handshake(t *testing.T, dial func() net.Conn) net.Conn {
 	t.Helper()
-	return shakenAs(t, dial, transport.Control)
+	return handshakeAs(t, dial, transport.Control)
 }
 
-// shakenAs opens a connection for a class. One that is too slow for the other side, as brief silence has it, calls again.
-func shakenAs(t *testing.T, dial func() net.Conn, class transport.Class) (conn net.Conn) {
+// handshakeAs opens a connection for a class. One that is too slow for the other side, as brief silence has it, calls again.
+func handshakeAs(t *testing.T, dial func() net.Conn, class transport.Class) (conn net.Conn) {
 	t.Helper()
 	var f wire.Frame
 	Await(t, "the hello is answered", func() bool {
@@ -271,8 +271,8 @@ func frame(t *testing.T, conn net.Conn) wire.Frame {
 	return f
 }
 
-// refusal reads a frame that must be a refusal.
-func refusal(t *testing.T, conn net.Conn) wire.Refuse {
+// readRejection reads a frame that must be a refusal.
+func readRejection(t *testing.T, conn net.Conn) wire.Refuse {
 	t.Helper()
 	refuse, err := wire.DecodeRefuse(frame(t, conn).Body)
 	if err != nil {
@@ -281,8 +281,8 @@ func refusal(t *testing.T, conn net.Conn) wire.Refuse {
 	return refuse
 }
 
-// turnedOut says something that costs the caller its connection.
-func turnedOut(t *testing.T, conn net.Conn, said []byte) {
+// expectDisconnect says something that costs the caller its connection.
+func expectDisconnect(t *testing.T, conn net.Conn, said []byte) {
 	t.Helper()
 	conn.Write(said)
 	ended(t, conn)
@@ -291,7 +291,7 @@ func turnedOut(t *testing.T, conn net.Conn, said []byte) {
 // claims is a caller, admitted for a class, who claims that a frame of so many bytes comes.
 func claims(class transport.Class, size uint32) func(*testing.T, func() net.Conn) {
 	return func(t *testing.T, dial func() net.Conn) {
-		turnedOut(t, shakenAs(t, dial, class), claim(size))
+		expectDisconnect(t, handshakeAs(t, dial, class), claim(size))
 	}
 }
 

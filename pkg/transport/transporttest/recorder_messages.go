@@ -11,14 +11,14 @@ import (
 // messengers is the part of a Recorder that takes requests, notifications and announcements. Without a function that
 // says otherwise it answers with what it was sent.
 type messengers struct {
-	requests  [][]byte
-	notices   [][]byte
-	strangers []transport.Identity
-	refusals  map[raft.MemberID][]transport.Refusal
-	turned    map[raft.MemberID]transport.Rejection // who was turned away, and why at last
+	requests        [][]byte
+	notifications   [][]byte
+	announcers      []transport.Identity
+	rejections      map[raft.MemberID][]transport.Refusal
+	rejectedCallers map[raft.MemberID]transport.Rejection // who was turned away, and why at last
 	// Called without the lock.
 	onRequest  func(ctx context.Context, from raft.MemberID, body []byte) ([]byte, error)
-	onNotice   func(from raft.MemberID, body []byte)
+	onNotify   func(from raft.MemberID, body []byte)
 	onAnnounce func(ctx context.Context, from transport.Identity, body []byte) ([]byte, error)
 }
 
@@ -38,9 +38,9 @@ func (r *Recorder) Requested(ctx context.Context, from raft.MemberID, body []byt
 // Notified keeps the body.
 func (r *Recorder) Notified(from raft.MemberID, body []byte) {
 	r.mu.Lock()
-	hook := r.onNotice
+	hook := r.onNotify
 	r.calls++
-	r.notices = append(r.notices, bytes.Clone(body))
+	r.notifications = append(r.notifications, bytes.Clone(body))
 	r.mu.Unlock()
 	if hook != nil {
 		hook(from, body)
@@ -52,7 +52,7 @@ func (r *Recorder) Announced(ctx context.Context, from transport.Identity, body 
 	r.mu.Lock()
 	answer := r.onAnnounce
 	r.calls++
-	r.strangers = append(r.strangers, from)
+	r.announcers = append(r.announcers, from)
 	r.mu.Unlock()
 	if answer == nil {
 		return body, nil
@@ -65,10 +65,10 @@ func (r *Recorder) Refused(by raft.MemberID, refusal *transport.Refusal) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.calls++
-	if r.refusals == nil {
-		r.refusals = map[raft.MemberID][]transport.Refusal{}
+	if r.rejections == nil {
+		r.rejections = map[raft.MemberID][]transport.Refusal{}
 	}
-	r.refusals[by] = append(r.refusals[by], *refusal)
+	r.rejections[by] = append(r.rejections[by], *refusal)
 }
 
 // OnRequest has f answer requests from now on; it may block.
@@ -77,7 +77,7 @@ func (r *Recorder) OnRequest(f func(ctx context.Context, from raft.MemberID, bod
 }
 
 // OnNotice has f called with each notification from now on; it may block.
-func (r *Recorder) OnNotice(f func(from raft.MemberID, body []byte)) { set(r, &r.onNotice, f) }
+func (r *Recorder) OnNotice(f func(from raft.MemberID, body []byte)) { set(r, &r.onNotify, f) }
 
 // OnAnnounce has f answer announcements from now on; it may block.
 func (r *Recorder) OnAnnounce(f func(ctx context.Context, from transport.Identity, body []byte) ([]byte, error)) {
@@ -88,16 +88,16 @@ func (r *Recorder) OnAnnounce(f func(ctx context.Context, from transport.Identit
 func (r *Recorder) Requests() [][]byte { return copied(r, &r.requests) }
 
 // Notices returns the bodies of the notifications, in the order of the calls.
-func (r *Recorder) Notices() [][]byte { return copied(r, &r.notices) }
+func (r *Recorder) Notices() [][]byte { return copied(r, &r.notifications) }
 
 // Strangers returns who announced itself, in the order of the calls.
-func (r *Recorder) Strangers() []transport.Identity { return copied(r, &r.strangers) }
+func (r *Recorder) Strangers() []transport.Identity { return copied(r, &r.announcers) }
 
 // Refusals returns the refusals by a peer.
 func (r *Recorder) Refusals(by raft.MemberID) []transport.Refusal {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return append([]transport.Refusal(nil), r.refusals[by]...)
+	return append([]transport.Refusal(nil), r.rejections[by]...)
 }
 
 // TurnedAway keeps whom this node refused.
@@ -105,15 +105,15 @@ func (r *Recorder) TurnedAway(caller transport.Identity, refusal *transport.Refu
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.calls++
-	if r.turned == nil {
-		r.turned = map[raft.MemberID]transport.Rejection{}
+	if r.rejectedCallers == nil {
+		r.rejectedCallers = map[raft.MemberID]transport.Rejection{}
 	}
-	r.turned[caller.Member] = refusal.Kind
+	r.rejectedCallers[caller.Member] = refusal.Kind
 }
 
 // TurnedAwayFor is why a caller was refused at last; empty: it was not.
 func (r *Recorder) TurnedAwayFor(caller raft.MemberID) transport.Rejection {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.turned[caller]
+	return r.rejectedCallers[caller]
 }

@@ -22,8 +22,8 @@ func limited(t testing.TB) context.Context {
 	return ctx
 }
 
-// asks sends a request that must be answered.
-func (n *node) asks(t testing.TB, to *node, body []byte) []byte {
+// request sends a request that must be answered.
+func (n *node) request(t testing.TB, to *node, body []byte) []byte {
 	t.Helper()
 	answer, err := n.Request(limited(t), to.id, body)
 	if err != nil {
@@ -32,8 +32,8 @@ func (n *node) asks(t testing.TB, to *node, body []byte) []byte {
 	return answer
 }
 
-// asking sends a request beside the test; what it ends with comes when it does.
-func (n *node) asking(t testing.TB, to raft.MemberID, body string) <-chan string {
+// requestAsync sends a request beside the test; what it ends with comes when it does.
+func (n *node) requestAsync(t testing.TB, to raft.MemberID, body string) <-chan string {
 	ended := make(chan string, 1)
 	go func() {
 		answer, err := n.Request(limited(t), to, []byte(body))
@@ -42,8 +42,8 @@ func (n *node) asking(t testing.TB, to raft.MemberID, body string) <-chan string
 	return ended
 }
 
-// untilTheEnd is a handler that has no answer before its context ends.
-func untilTheEnd(ctx context.Context, _ raft.MemberID, _ []byte) ([]byte, error) {
+// blockUntilCanceled is a handler that has no answer before its context ends.
+func blockUntilCanceled(ctx context.Context, _ raft.MemberID, _ []byte) ([]byte, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
@@ -72,7 +72,7 @@ func testRequests(t *testing.T, h Harness, nodes []*node) {
 		})
 		for _, size := range []int{0, 1, 511, 512, 513, 4 << 10, 64 << 10, 256 << 10, transport.MaxBodyBytes} {
 			sent := pattern(size, byte(i))
-			got := from.asks(t, to, sent)
+			got := from.request(t, to, sent)
 			for j := range got {
 				got[j] ^= 0xff
 			}
@@ -158,7 +158,7 @@ func testRequestContext(t *testing.T, h Harness, nodes []*node) {
 	}
 	close(release)
 	nodes[1].OnRequest(nil)
-	if got := nodes[0].asks(t, nodes[1], []byte("next")); string(got) != "next" {
+	if got := nodes[0].request(t, nodes[1], []byte("next")); string(got) != "next" {
 		t.Errorf("the next request was answered with %q", got)
 	}
 	nodes[1].stop(t)
@@ -169,8 +169,8 @@ func testRequestContext(t *testing.T, h Harness, nodes []*node) {
 	}
 }
 
-// testNotices sends notifications, each of which arrives at most once.
-func testNotices(t *testing.T, h Harness, nodes []*node) {
+// testNotifications sends notifications, each of which arrives at most once.
+func testNotifications(t *testing.T, h Harness, nodes []*node) {
 	for i := range 300 {
 		if err := nodes[0].Notify(2, pattern(i*10, byte(i))); err != nil {
 			t.Fatal(err)
@@ -210,10 +210,10 @@ func testRequestRunsOnce(t *testing.T, h Harness, nodes []*node) {
 			return append(body, fmt.Sprint(number)...), nil
 		})
 		want := fmt.Sprint("run ", runs.Load()+1, "<nil>") // before the handler can run
-		answers := one.asking(t, 2, "run ")
+		answers := one.requestAsync(t, 2, "run ")
 		<-began
 		h.Cut(1, 2)
-		Await(t, "the break is noticed", func() bool { one.say(2, raft.MsgHeartbeat, 0); return !one.Stats()[2].Connected })
+		Await(t, "the break is noticed", func() bool { one.send(2, raft.MsgHeartbeat, 0); return !one.Stats()[2].Connected })
 		if answered {
 			close(release)
 			<-left
@@ -236,8 +236,8 @@ func testRequestRunsOnce(t *testing.T, h Harness, nodes []*node) {
 func testRequestWaitsForPeer(t *testing.T, h Harness, nodes []*node) {
 	one, two := nodes[0], nodes[1]
 	address, peers := two.Addr(), []transport.Peer{one.peer(), two.peer()}
-	two.OnRequest(untilTheEnd)
-	answers := one.asking(t, 2, "hello")
+	two.OnRequest(blockUntilCanceled)
+	answers := one.requestAsync(t, 2, "hello")
 	Await(t, "the handler runs", func() bool { return len(two.Requests()) == 1 })
 	two.stop(t) // its handler ends with the context, and that is no answer
 	two = newNode(t, h, 2, address, nil)
@@ -328,8 +328,8 @@ func testManyRequests(t *testing.T, h Harness, nodes []*node) {
 // testRequestFollowsPeer moves a peer, and takes it out of the list, while it is asked.
 func testRequestFollowsPeer(t *testing.T, h Harness, nodes []*node) {
 	one, old := nodes[0], nodes[1]
-	old.OnRequest(untilTheEnd)
-	ended := one.asking(t, 2, "where are you")
+	old.OnRequest(blockUntilCanceled)
+	ended := one.requestAsync(t, 2, "where are you")
 	Await(t, "the old one runs it", func() bool { return len(old.Requests()) == 1 })
 	two := newNode(t, h, 2, "", func(id *transport.Identity) { id.Incarnation = raft.Incarnation{77} }).start(t)
 	moved := two.peer()
@@ -339,8 +339,8 @@ func testRequestFollowsPeer(t *testing.T, h Harness, nodes []*node) {
 	if got := <-ended; got != "where are you<nil>" {
 		t.Fatalf("the request ended with %q", got)
 	}
-	two.OnRequest(untilTheEnd)
-	ended = one.asking(t, 2, "where are you")
+	two.OnRequest(blockUntilCanceled)
+	ended = one.requestAsync(t, 2, "where are you")
 	Await(t, "the new one runs it", func() bool { return len(two.Requests()) == 2 })
 	one.SetPeers([]transport.Peer{one.peer()})
 	if got := <-ended; !strings.Contains(got, transport.ErrUnknownPeer.Error()) {
@@ -348,8 +348,8 @@ func testRequestFollowsPeer(t *testing.T, h Harness, nodes []*node) {
 	}
 }
 
-// testMessagesInNobodysWay stalls everything that is asked and told of a member: its heartbeats and appends go on.
-func testMessagesInNobodysWay(t *testing.T, h Harness, nodes []*node) {
+// testMessagesDoNotBlockRaft stalls everything that is asked and told of a member: its heartbeats and appends go on.
+func testMessagesDoNotBlockRaft(t *testing.T, h Harness, nodes []*node) {
 	release := make(chan struct{})
 	t.Cleanup(func() { close(release) })
 	nodes[1].OnRequest(func(context.Context, raft.MemberID, []byte) ([]byte, error) { <-release; return nil, nil })
@@ -367,8 +367,8 @@ func testMessagesInNobodysWay(t *testing.T, h Harness, nodes []*node) {
 	}
 	for i := range uint64(20) {
 		within(t, "a heartbeat and an append beside stuck requests", func() {
-			nodes[0].say(2, raft.MsgHeartbeat, i)
-			nodes[0].say(2, raft.MsgAppend, i)
+			nodes[0].send(2, raft.MsgHeartbeat, i)
+			nodes[0].send(2, raft.MsgAppend, i)
 			Await(t, "both arrive", func() bool {
 				return len(nodes[1].received(1, raft.MsgHeartbeat)) == int(i)+1 && len(nodes[1].received(1, raft.MsgAppend)) == int(i)+1
 			})

@@ -22,8 +22,8 @@ const (
 	DefaultDatagramSize = MinDatagramSize
 )
 
-// ladder are the sizes that are tried beyond the first one: behind a tunnel, Ethernet, and jumbo frames of two kinds.
-var ladder = []int{1372, 1452, 4052, MaxDatagramSize}
+// probeSizes are the sizes that are tried beyond the first one: behind a tunnel, Ethernet, and jumbo frames of two kinds.
+var probeSizes = []int{1372, 1452, 4052, MaxDatagramSize}
 
 // Config of a transport. The zero value of a field is its default.
 type Config struct {
@@ -77,7 +77,7 @@ func (c Config) withDefaults() (Config, error) {
 // packetSizes returns the sizes of packets that may be tried, the sure one first.
 func (c *Config) packetSizes() []int {
 	sizes := []int{c.DatagramSize - seal.Overhead}
-	for _, size := range ladder {
+	for _, size := range probeSizes {
 		if size > c.DatagramSize && !c.Fragment {
 			sizes = append(sizes, size-seal.Overhead)
 		}

@@ -16,7 +16,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // harness makes transports on sockets; with an authority, they use TLS.
 func harness(authority *credentialstest.Authority) transporttest.Harness {
-	a := newAir()
+	a := newFakeNetwork()
 	h := a.Harness("tcp", authority, func(t testing.TB, o transporttest.Options, cfg tcp.Config) (transporttest.Tested, error) {
 		if o.Address == "" { // some tests restart a member at its address
 			cfg.Listen = testenv.Addresses(t, 1)[0]

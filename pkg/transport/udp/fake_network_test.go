@@ -11,21 +11,21 @@ import (
 	"github.com/coordd/coordd/pkg/transport/udp"
 )
 
-// air is wires for connections, and for datagrams what is between sockets.
-type air struct {
+// fakeNetwork is wires for connections, and for datagrams what is between sockets.
+type fakeNetwork struct {
 	*wires.Wires
 
-	mu   sync.Mutex
-	deaf bool          // datagrams are swallowed, connections are not
-	to   raft.MemberID // whose datagrams are kept
-	kept [][]byte
-	sent map[uint16]int // bytes by destination port
+	mu      sync.Mutex
+	blocked bool          // datagrams are swallowed, connections are not
+	to      raft.MemberID // whose datagrams are kept
+	kept    [][]byte
+	sent    map[uint16]int // bytes by destination port
 }
 
-func newAir() *air { return &air{Wires: wires.New(), sent: map[uint16]int{}} }
+func newFakeNetwork() *fakeNetwork { return &fakeNetwork{Wires: wires.New(), sent: map[uint16]int{}} }
 
 // record keeps the datagrams that are sent to a member from now on; the function returns those so far.
-func (a *air) record(to raft.MemberID) func() [][]byte {
+func (a *fakeNetwork) record(to raft.MemberID) func() [][]byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.to = to
@@ -37,10 +37,10 @@ func (a *air) record(to raft.MemberID) func() [][]byte {
 }
 
 // carries reports whether a datagram gets through to a member, and keeps it if it is to be recorded.
-func (a *air) carries(from, to raft.MemberID, b []byte) bool {
+func (a *fakeNetwork) carries(from, to raft.MemberID, b []byte) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.deaf || a.IsCut(from, to) {
+	if a.blocked || a.IsCut(from, to) {
 		return false
 	}
 	if a.to != 0 && a.to == to {
@@ -49,31 +49,31 @@ func (a *air) carries(from, to raft.MemberID, b []byte) bool {
 	return true
 }
 
-// radio is a socket whose datagrams the air may swallow.
-type radio struct {
+// fakeSocket is a socket whose datagrams the air may swallow.
+type fakeSocket struct {
 	*net.UDPConn
-	self raft.MemberID
-	air  *air
+	self    raft.MemberID
+	network *fakeNetwork
 }
 
-func (r *radio) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error) {
-	r.air.mu.Lock()
-	r.air.sent[to.Port()] += len(b)
-	r.air.mu.Unlock()
-	if !r.air.carries(r.self, r.air.Owner(to.String()), b) {
+func (r *fakeSocket) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error) {
+	r.network.mu.Lock()
+	r.network.sent[to.Port()] += len(b)
+	r.network.mu.Unlock()
+	if !r.network.carries(r.self, r.network.Owner(to.String()), b) {
 		return len(b), nil
 	}
 	return r.UDPConn.WriteToUDPAddrPort(b, to)
 }
 
 // socket is the Socket function of a member.
-func (a *air) socket(self raft.MemberID) func(netip.AddrPort) (udp.Socket, error) {
+func (a *fakeNetwork) socket(self raft.MemberID) func(netip.AddrPort) (udp.Socket, error) {
 	return func(local netip.AddrPort) (udp.Socket, error) {
 		conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(local))
 		if err != nil {
 			return nil, err
 		}
 		conn.SetReadBuffer(4 << 20)
-		return &radio{conn, self, a}, nil
+		return &fakeSocket{conn, self, a}, nil
 	}
 }

@@ -14,18 +14,18 @@ import (
 	"github.com/coordd/coordd/pkg/transport/udp/seal"
 )
 
-// agreeVersion is the first byte of what two nodes say to agree on keys.
-const agreeVersion = 1
+// keyExchangeVersion is the first byte of what two nodes say to agree on keys.
+const keyExchangeVersion = 1
 
-// termsBytes is the size of it.
-const termsBytes = 1 + 8 + 16 + 16 + 8 + 2 + 32
+// keyShareBytes is the size of it.
+const keyShareBytes = 1 + 8 + 16 + 16 + 8 + 2 + 32
 
-// errTerms is of an offer or an answer that cannot be taken.
-var errTerms = errors.New("udp: keys cannot be agreed")
+// errKeyShare is of an offer or an answer that cannot be taken.
+var errKeyShare = errors.New("udp: keys cannot be agreed")
 
-// terms is what each side says to agree on the keys of a session, over a connection on which both know each other: with
+// keyShare is what each side says to agree on the keys of a session, over a connection on which both know each other: with
 // TLS they proved who they are, and so did whoever made the key.
-type terms struct {
+type keyShare struct {
 	member      raft.MemberID
 	incarnation raft.Incarnation
 	cluster     raft.ClusterID
@@ -34,17 +34,17 @@ type terms struct {
 	public      [32]byte // of X25519, made for this session (RFC 7748)
 }
 
-func (t *terms) append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint64(append(dst, agreeVersion), uint64(t.member))
+func (t *keyShare) append(dst []byte) []byte {
+	dst = binary.LittleEndian.AppendUint64(append(dst, keyExchangeVersion), uint64(t.member))
 	dst = append(append(dst, t.incarnation[:]...), t.cluster[:]...)
 	dst = binary.LittleEndian.AppendUint16(append(dst, t.session[:]...), t.port)
 	return append(dst, t.public[:]...)
 }
 
-// termsOf reads what append wrote.
-func termsOf(b []byte) (t terms, err error) {
-	if len(b) != termsBytes || b[0] != agreeVersion {
-		return t, fmt.Errorf("%w: %d bytes", errTerms, len(b))
+// parseKeyShare reads what append wrote.
+func parseKeyShare(b []byte) (t keyShare, err error) {
+	if len(b) != keyShareBytes || b[0] != keyExchangeVersion {
+		return t, fmt.Errorf("%w: %d bytes", errKeyShare, len(b))
 	}
 	t.member = raft.MemberID(binary.LittleEndian.Uint64(b[1:]))
 	copy(t.incarnation[:], b[9:])
@@ -55,35 +55,35 @@ func termsOf(b []byte) (t terms, err error) {
 	return t, nil
 }
 
-// newTerms makes this node's side of an agreement, with a key that is for nothing else.
-func newTerms(self transport.Identity, port uint16) (*ecdh.PrivateKey, terms, error) {
+// newKeyShare makes this node's side of an agreement, with a key that is for nothing else.
+func newKeyShare(self transport.Identity, port uint16) (*ecdh.PrivateKey, keyShare, error) {
 	private, err := ecdh.X25519().GenerateKey(rand.Reader)
 	if err != nil {
-		return nil, terms{}, err
+		return nil, keyShare{}, err
 	}
-	t := terms{member: self.Member, incarnation: self.Incarnation, cluster: self.Cluster, port: port, public: [32]byte(private.PublicKey().Bytes())}
+	t := keyShare{member: self.Member, incarnation: self.Incarnation, cluster: self.Cluster, port: port, public: [32]byte(private.PublicKey().Bytes())}
 	rand.Read(t.session[:])
 	return private, t, nil
 }
 
-// from checks that terms are those of the peer at the other end of the connection.
-func (t *terms) from(peer transport.Identity) error {
+// verify checks that terms are those of the peer at the other end of the connection.
+func (t *keyShare) verify(peer transport.Identity) error {
 	if t.member != peer.Member || t.incarnation != peer.Incarnation {
-		return fmt.Errorf("%w: member %s makes terms as member %s", errTerms, peer.Member, t.member)
+		return fmt.Errorf("%w: member %s makes terms as member %s", errKeyShare, peer.Member, t.member)
 	}
 	return nil
 }
 
 // secrets derives a secret for each direction (RFC 5869): that of who offered, and that of who answered. All that both
 // sides said is bound into them: members, incarnations, cluster and session.
-func secrets(private *ecdh.PrivateKey, offer, answer, theirs *terms) (offerer, answerer []byte, err error) {
+func secrets(private *ecdh.PrivateKey, offer, answer, theirs *keyShare) (offerer, answerer []byte, err error) {
 	public, err := ecdh.X25519().NewPublicKey(theirs.public[:])
 	if err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", errTerms, err)
+		return nil, nil, fmt.Errorf("%w: %w", errKeyShare, err)
 	}
 	shared, err := private.ECDH(public)
 	if err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", errTerms, err)
+		return nil, nil, fmt.Errorf("%w: %w", errKeyShare, err)
 	}
 	said := sha256.Sum256(answer.append(offer.append(nil)))
 	key, err := hkdf.Extract(sha256.New, shared, said[:])

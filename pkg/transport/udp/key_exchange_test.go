@@ -13,18 +13,18 @@ import (
 // TestSecrets has two sides agree; whoever changes a word of what they said makes them disagree.
 func TestSecrets(t *testing.T) {
 	t.Parallel()
-	key1, offer, err1 := newTerms(transport.Identity{Member: 1, Incarnation: raft.Incarnation{1}, Cluster: raft.ClusterID{9}}, 0)
-	key2, answer, err2 := newTerms(transport.Identity{Member: 2, Incarnation: raft.Incarnation{2}, Cluster: raft.ClusterID{9}}, 7)
+	key1, offer, err1 := newKeyShare(transport.Identity{Member: 1, Incarnation: raft.Incarnation{1}, Cluster: raft.ClusterID{9}}, 0)
+	key2, answer, err2 := newKeyShare(transport.Identity{Member: 2, Incarnation: raft.Incarnation{2}, Cluster: raft.ClusterID{9}}, 7)
 	transporttest.Must(t, errors.Join(err1, err2))
 	a1, b1, err1 := secrets(key1, &offer, &answer, &answer)
 	a2, b2, err2 := secrets(key2, &offer, &answer, &offer)
 	if err1 != nil || err2 != nil || !bytes.Equal(a1, a2) || !bytes.Equal(b1, b2) || bytes.Equal(a1, b1) {
 		t.Fatalf("%x %x, %v\n%x %x, %v", a1, b1, err1, a2, b2, err2)
 	}
-	for at := range termsBytes - 32 {
+	for at := range keyShareBytes - 32 {
 		said := offer.append(nil)
 		said[at] ^= 1
-		changed, err := termsOf(said)
+		changed, err := parseKeyShare(said)
 		if err != nil {
 			continue // the version
 		}
@@ -32,35 +32,35 @@ func TestSecrets(t *testing.T) {
 			t.Errorf("the same secrets with byte %d changed, %v", at, err)
 		}
 	}
-	if err := offer.from(transport.Identity{Member: 1, Incarnation: raft.Incarnation{1}}); err != nil {
+	if err := offer.verify(transport.Identity{Member: 1, Incarnation: raft.Incarnation{1}}); err != nil {
 		t.Error(err)
 	}
 	for _, other := range []transport.Identity{{Member: 2, Incarnation: raft.Incarnation{1}}, {Member: 1, Incarnation: raft.Incarnation{2}}} {
-		if err := offer.from(other); !errors.Is(err, errTerms) {
+		if err := offer.verify(other); !errors.Is(err, errKeyShare) {
 			t.Errorf("terms in the name of another one: %v", err)
 		}
 	}
 	zero := offer
 	zero.public = [32]byte{} // has the same secret with everybody
-	if _, _, err := secrets(key2, &zero, &answer, &zero); !errors.Is(err, errTerms) {
+	if _, _, err := secrets(key2, &zero, &answer, &zero); !errors.Is(err, errKeyShare) {
 		t.Errorf("a public key of low order: %v", err)
 	}
 }
 
 // FuzzTerms reads anything as what a peer says to agree on keys.
 func FuzzTerms(f *testing.F) {
-	_, offer, err := newTerms(transport.Identity{Member: 1}, 7)
+	_, offer, err := newKeyShare(transport.Identity{Member: 1}, 7)
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Add(offer.append(nil))
-	f.Add([]byte{agreeVersion})
+	f.Add([]byte{keyExchangeVersion})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		terms, err := termsOf(b)
+		terms, err := parseKeyShare(b)
 		if err == nil && !bytes.Equal(terms.append(nil), b) {
 			t.Fatalf("%x was read as %+v", b, terms)
 		}
-		if err != nil && !errors.Is(err, errTerms) {
+		if err != nil && !errors.Is(err, errKeyShare) {
 			t.Fatal(err)
 		}
 	})

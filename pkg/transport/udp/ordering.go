@@ -11,19 +11,19 @@ import (
 
 // An append that is too large for datagrams goes by TCP, and those behind it must not overtake it: a follower refuses what
 // does not follow its log. So they go by TCP too until the peer says that the large one is there, which it does with a
-// datagram of noteBytes. When it does not, because something was dropped, fencePause is the end of it.
+// datagram of largeAckBytes. When it does not, because something was dropped, barrierTimeout is the end of it.
 
 const (
-	fencePause = 20 * time.Millisecond
-	// noteKind begins a note; messages of cores begin with the version of their layout.
-	noteKind  = 0xff
-	noteBytes = 9
+	barrierTimeout = 20 * time.Millisecond
+	// largeAckKind begins a note; messages of cores begin with the version of their layout.
+	largeAckKind  = 0xff
+	largeAckBytes = 9
 )
 
-// fence counts the large appends of a session that went by TCP.
-type fence struct {
+// orderBarrier counts the large appends of a session that went by TCP.
+type orderBarrier struct {
 	since   time.Duration // when the last one was given to TCP; 0: none is under way
-	given   uint64
+	sent    uint64
 	arrived uint64 // as the peer says
 }
 
@@ -31,22 +31,22 @@ type fence struct {
 func isLarge(m *raft.Message) bool { return encodedBytes(m) > flow.MaxMessage }
 
 // raise takes note of a large append.
-func (f *fence) raise(now time.Duration) {
-	f.given++
+func (f *orderBarrier) raise(now time.Duration) {
+	f.sent++
 	f.since = max(now, 1)
 }
 
 // up reports whether appends have to follow a large one.
-func (f *fence) up(now time.Duration) bool {
-	if f.since > 0 && now-f.since >= fencePause {
-		f.since, f.given = 0, f.arrived
+func (f *orderBarrier) up(now time.Duration) bool {
+	if f.since > 0 && now-f.since >= barrierTimeout {
+		f.since, f.sent = 0, f.arrived
 	}
 	return f.since > 0
 }
 
 // lower takes the peer's word for what arrived.
-func (f *fence) lower(arrived uint64) {
-	if f.arrived = arrived; arrived >= f.given {
+func (f *orderBarrier) lower(arrived uint64) {
+	if f.arrived = arrived; arrived >= f.sent {
 		f.since = 0
 	}
 }
@@ -61,29 +61,29 @@ type tap struct {
 func (h tap) Receive(m raft.Message) {
 	large := isLarge(&m) // the handler owns it afterwards
 	h.Handler.Receive(m)
-	if w := (*h.t.ways.Load())[m.From]; w != nil && large {
-		w.note()
+	if w := (*h.t.sessionsByPeer.Load())[m.From]; w != nil && large {
+		w.sendLargeAck()
 	}
 }
 
-// note tells the peer how many of its large appends have come.
-func (w *way) note() {
+// sendLargeAck tells the peer how many of its large appends have come.
+func (w *session) sendLargeAck() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.large++
 	if w.flow.Room(flow.Control) {
-		w.flow.Push(flow.Control, binary.LittleEndian.AppendUint64(append(w.flow.Buffer(), noteKind), w.large))
-		w.poked.Ring()
+		w.flow.Push(flow.Control, binary.LittleEndian.AppendUint64(append(w.flow.Buffer(), largeAckKind), w.large))
+		w.signal.Notify()
 	}
 }
 
-// noted takes such a note; false: it is something else.
-func (w *way) noted(body []byte) bool {
-	if len(body) != noteBytes || body[0] != noteKind {
+// handleLargeAck takes such a note; false: it is something else.
+func (w *session) handleLargeAck(body []byte) bool {
+	if len(body) != largeAckBytes || body[0] != largeAckKind {
 		return false
 	}
-	w.fenceMu.Lock()
-	defer w.fenceMu.Unlock()
-	w.fence.lower(binary.LittleEndian.Uint64(body[1:]))
+	w.barrierMu.Lock()
+	defer w.barrierMu.Unlock()
+	w.barrier.lower(binary.LittleEndian.Uint64(body[1:]))
 	return true
 }

@@ -16,15 +16,15 @@ import (
 // diversion is a socket from whose datagrams somebody on the way takes some, so that they do not arrive.
 type diversion struct {
 	udp.Socket
-	mu     sync.Mutex
-	active bool
-	taken  [][]byte
+	mu       sync.Mutex
+	active   bool
+	captured [][]byte
 }
 
 func (d *diversion) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error) {
 	d.mu.Lock()
 	if d.active {
-		d.taken = append(d.taken, bytes.Clone(b))
+		d.captured = append(d.captured, bytes.Clone(b))
 		d.mu.Unlock()
 		return len(b), nil
 	}
@@ -32,12 +32,12 @@ func (d *diversion) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error)
 	return d.Socket.WriteToUDPAddrPort(b, to)
 }
 
-// take begins or ends it, and returns what was taken.
-func (d *diversion) take(active bool) [][]byte {
+// drain begins or ends it, and returns what was taken.
+func (d *diversion) drain(active bool) [][]byte {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.active = active
-	return d.taken
+	return d.captured
 }
 
 // A datagram that was lost and comes from somewhere else after all is authentic, and the newest. Who brought it is not the
@@ -59,10 +59,10 @@ func TestWhoBringsALostDatagramIsNotThePeer(t *testing.T) {
 	transporttest.Must(t, err)
 	defer stranger.Close()
 	for round := range uint64(20) {
-		had, heard := len(sockets[0].take(true)), p.recorders[1].Received()
+		had, heard := len(sockets[0].drain(true)), p.recorders[1].Received()
 		p.ends[0].Send([]raft.Message{{Type: raft.MsgHeartbeat, From: 1, To: 2, Round: round}})
 		testenv.Eventually(t, "it arrives after all", func() bool {
-			for _, b := range sockets[0].take(true)[had:] { // the first one may be an acknowledgement
+			for _, b := range sockets[0].drain(true)[had:] { // the first one may be an acknowledgement
 				stranger.Write(b)
 				had++
 			}
@@ -70,7 +70,7 @@ func TestWhoBringsALostDatagramIsNotThePeer(t *testing.T) {
 		})
 		answered := p.recorders[0].Received()
 		p.ends[1].Send([]raft.Message{{Type: raft.MsgHeartbeatResp, From: 2, To: 1, Round: round}})
-		sockets[0].take(false)
+		sockets[0].drain(false)
 		testenv.Eventually(t, "the peer is answered", func() bool { return p.recorders[0].Received() > answered })
 	}
 	if n := p.sentTo(t, stranger.LocalAddr()); n > 0 {

@@ -56,11 +56,11 @@ func (t *Transport) Paths() Paths {
 // Send queues messages for their receivers: by datagrams where these get through, as long as a message is not too large
 // for them, and by connections otherwise.
 func (t *Transport) Send(ms []raft.Message) {
-	ways := *t.ways.Load()
+	ways := *t.sessionsByPeer.Load()
 	var (
 		rest  []raft.Message // what goes by TCP, once something did not
 		split bool
-		w     *way
+		w     *session
 		to    raft.MemberID
 		up    bool
 	)
@@ -105,32 +105,32 @@ func encodedBytes(m *raft.Message) int {
 }
 
 // send queues a message; false: it has to go by TCP.
-func (w *way) send(m *raft.Message) bool {
+func (w *session) send(m *raft.Message) bool {
 	size := encodedBytes(m)
 	bulk := transport.ClassOf(m.Type) == transport.Bulk
-	if m.Type == raft.MsgSnapshot || (!bulk && size > flow.Unit) || (bulk && w.fenced(size > flow.MaxMessage)) {
+	if m.Type == raft.MsgSnapshot || (!bulk && size > flow.Unit) || (bulk && w.needsTCP(size > flow.MaxMessage)) {
 		return false
 	}
 	w.t.count(1, m)
 	if !bulk {
-		w.t.lose(w, w.control.Push(*m, 0))
+		w.t.countDropped(w, w.control.Push(*m, 0))
 		return true
 	}
 	if n := w.bulk.Push(*m, size); n > 0 {
-		w.t.lose(w, n)
-		if w.told.CompareAndSwap(false, true) {
-			w.t.outcries.Add(w.peer.Member)
+		w.t.countDropped(w, n)
+		if w.reported.CompareAndSwap(false, true) {
+			w.t.unreachable.Add(w.peer.Member)
 		}
 	}
 	return true
 }
 
-// fenced reports whether an append has to go by TCP: a large one, or one behind it.
-func (w *way) fenced(large bool) bool {
-	w.fenceMu.Lock()
-	defer w.fenceMu.Unlock()
+// needsTCP reports whether an append has to go by TCP: a large one, or one behind it.
+func (w *session) needsTCP(large bool) bool {
+	w.barrierMu.Lock()
+	defer w.barrierMu.Unlock()
 	if large {
-		w.fence.raise(w.t.now())
+		w.barrier.raise(w.t.now())
 	}
-	return large || (w.fence.since > 0 && w.fence.up(w.t.now()))
+	return large || (w.barrier.since > 0 && w.barrier.up(w.t.now()))
 }

@@ -20,21 +20,21 @@ import (
 const (
 	// batchBytes is how much is sealed before it is written.
 	batchBytes = 64 << 10
-	// lastWords is how long a session goes on when the transport closes, so that what was sent last arrives.
-	lastWords = 100 * time.Millisecond
+	// closeLinger is how long a session goes on when the transport closes, so that what was sent last arrives.
+	closeLinger = 100 * time.Millisecond
 	// never is when a timer fires that nobody waits for.
 	never = time.Duration(1<<63 - 1)
-	// tellPause is the least between two round trips that the observer is told of.
-	tellPause = 100 * time.Millisecond
+	// rttReportInterval is the least between two round trips that the observer is told of.
+	rttReportInterval = 100 * time.Millisecond
 )
 
-// way is a session with a peer: it lives as long as the connection on which its keys were agreed. One goroutine sends,
+// session is a session with a peer: it lives as long as the connection on which its keys were agreed. One goroutine sends,
 // another one hands appends to the handler, and the socket's reader gives it what comes.
-type way struct {
+type session struct {
 	t     *Transport
 	peer  transport.Identity
 	label string
-	mine  terms
+	local keyShare
 	ctx   context.Context
 	end   context.CancelFunc
 
@@ -42,29 +42,29 @@ type way struct {
 
 	control, bulk *queue.Queue[raft.Message] // to the peer
 	inbound       *queue.Queue[raft.Message] // appends of the peer
-	unheard       atomic.Int64               // bytes of them
-	poked         queue.Bell                 // has the sending goroutine look at what there is to do
+	inboundBytes  atomic.Int64               // bytes of them
+	signal        queue.Signal               // has the sending goroutine look at what there is to do
 	timer         *time.Timer
 
 	// up is true while datagrams get through: messages go here, and by TCP otherwise.
-	up    atomic.Bool
-	told  atomic.Bool // the handler knows that appends were dropped
-	began time.Duration
+	up       atomic.Bool
+	reported atomic.Bool // the handler knows that appends were dropped
+	began    time.Duration
 
-	fenceMu sync.Mutex
-	fence   fence
+	barrierMu sync.Mutex
+	barrier   orderBarrier
 
-	mu     sync.Mutex
-	flow   *flow.Conn
-	sealer *seal.Sealer
-	opener *seal.Opener
-	remote netip.AddrPort // invalid: not known yet
-	newest uint64         // number of the newest datagram from there
-	seenAt time.Duration  // when that came
-	armed  time.Duration  // when the timer fires
-	logged bool           // that datagrams do not get through
-	large  uint64         // appends of the peer that came by TCP because of their size
-	toldAt time.Duration  // when the observer was last told of a round trip
+	mu            sync.Mutex
+	flow          *flow.Conn
+	sealer        *seal.Sealer
+	opener        *seal.Opener
+	remote        netip.AddrPort // invalid: not known yet
+	newest        uint64         // number of the newest datagram from there
+	seenAt        time.Duration  // when that came
+	armed         time.Duration  // when the timer fires
+	logged        bool           // that datagrams do not get through
+	large         uint64         // appends of the peer that came by TCP because of their size
+	rttReportedAt time.Duration  // when the observer was last told of a round trip
 
 	// Of the sending goroutine alone.
 	buffer []byte
@@ -72,17 +72,17 @@ type way struct {
 	batch  []raft.Message
 }
 
-// newWay makes a way that does nothing yet.
-func newWay(t *Transport, peer transport.Identity) *way {
-	w := &way{t: t, peer: peer, label: peer.Label(),
+// newSession makes a way that does nothing yet.
+func newSession(t *Transport, peer transport.Identity) *session {
+	w := &session{t: t, peer: peer, label: peer.Label(),
 		control: queue.New[raft.Message](queue.DropOldest, controlQueue, 0), bulk: queue.New[raft.Message](queue.DropNewest, 0, bulkQueueBytes),
-		inbound: queue.New[raft.Message](queue.DropNewest, 0, 0), poked: queue.NewBell(), armed: never}
+		inbound: queue.New[raft.Message](queue.DropNewest, 0, 0), signal: queue.NewSignal(), armed: never}
 	w.ctx, w.end = context.WithCancel(t.ctx)
 	return w
 }
 
 // start begins to send and to receive with the secrets that were agreed.
-func (w *way) start(theirs *terms, ours, others []byte) {
+func (w *session) start(theirs *keyShare, ours, others []byte) {
 	t := w.t
 	w.private = nil
 	w.sealer, w.opener = seal.NewSealer(theirs.session, ours), seal.NewOpener(others)
@@ -91,32 +91,32 @@ func (w *way) start(theirs *terms, ours, others []byte) {
 	w.began = t.now()
 	_, w.logged = t.warned.Load(w.peer.Member)
 	w.timer = time.NewTimer(never)
-	if !t.enter(w) {
+	if !t.register(w) {
 		w.end()
 		return
 	}
-	w.poked.Ring()
+	w.signal.Notify()
 }
 
 // End implements tcp.Way.
-func (w *way) End() {
+func (w *session) End() {
 	w.end()
-	w.t.leave(w)
+	w.t.unregister(w)
 }
 
 // run sends until the session ends or, when the transport closes, until all is sent and known to have arrived, or the
 // time for that is over.
-func (w *way) run() {
+func (w *session) run() {
 	defer w.timer.Stop()
 	closing, last := w.t.soft.Done(), (<-chan time.Time)(nil)
 	for {
 		select {
-		case <-w.control.Wake():
-		case <-w.bulk.Wake():
-		case <-w.poked:
+		case <-w.control.Ready():
+		case <-w.bulk.Ready():
+		case <-w.signal:
 		case <-w.timer.C:
 		case <-closing:
-			closing, last = nil, time.After(min(w.t.cfg.TCP.RequestTimeout, lastWords))
+			closing, last = nil, time.After(min(w.t.cfg.TCP.RequestTimeout, closeLinger))
 		case <-last:
 			return
 		case <-w.ctx.Done():
@@ -130,16 +130,16 @@ func (w *way) run() {
 
 // flush sends a batch of what may be sent now, and returns how many messages are not known to have arrived. What is left
 // waits for the next turn of run, which has other things to look at as well: traffic may never end.
-func (w *way) flush() (left int) {
+func (w *session) flush() (left int) {
 	w.mu.Lock()
 	now := w.t.now()
 	to := w.remote
 	w.buffer, w.ends = w.buffer[:0], w.ends[:0]
 	if to.IsValid() {
-		w.take()
+		w.fillFlow()
 		w.seal(now)
 	}
-	w.judge(now)
+	w.selectPath(now)
 	w.arm(now)
 	left = w.flow.Waiting()
 	w.mu.Unlock()
@@ -152,13 +152,13 @@ func (w *way) flush() (left int) {
 		w.t.cfg.TCP.Observer.PeerSent(w.label, Name, start)
 	}
 	if start >= batchBytes {
-		w.poked.Ring()
+		w.signal.Notify()
 	}
 	return left
 }
 
-// take moves what waits into the flow, as far as that has room; w.mu is held.
-func (w *way) take() {
+// fillFlow moves what waits into the flow, as far as that has room; w.mu is held.
+func (w *session) fillFlow() {
 	for lane, q := range [2]*queue.Queue[raft.Message]{flow.Control: w.control, flow.Bulk: w.bulk} {
 		for q.Len() > 0 && w.flow.Room(flow.Lane(lane)) {
 			w.batch = q.Drain(w.batch[:0], 1) // one
@@ -169,12 +169,12 @@ func (w *way) take() {
 		}
 	}
 	if w.bulk.Len() == 0 {
-		w.told.Store(false)
+		w.reported.Store(false)
 	}
 }
 
 // seal makes datagrams of what the flow has to say; w.mu is held.
-func (w *way) seal(now time.Duration) {
+func (w *session) seal(now time.Duration) {
 	if w.buffer == nil {
 		w.buffer = make([]byte, 0, batchBytes+MaxDatagramSize)
 	}
@@ -190,9 +190,9 @@ func (w *way) seal(now time.Duration) {
 }
 
 // arm has the timer fire in time for the flow; w.mu is held.
-func (w *way) arm(now time.Duration) {
+func (w *session) arm(now time.Duration) {
 	at := w.flow.Deadline()
-	if give := w.began + w.t.patience(); !w.flow.Heard() && !w.logged && (at < 0 || give < at) {
+	if give := w.began + w.t.outageLogDelay(); !w.flow.Heard() && !w.logged && (at < 0 || give < at) {
 		at = give // somebody has to notice that nothing comes
 	}
 	if at >= 0 && (at < w.armed || w.armed <= now) {
@@ -201,14 +201,14 @@ func (w *way) arm(now time.Duration) {
 	}
 }
 
-// judge decides whether messages go by datagrams or by TCP; w.mu is held.
-func (w *way) judge(now time.Duration) {
+// selectPath decides whether messages go by datagrams or by TCP; w.mu is held.
+func (w *session) selectPath(now time.Duration) {
 	silence := w.flow.Unanswered(now)
 	up := w.flow.Heard() && silence < w.t.cfg.TCP.RequestTimeout
 	if up != w.up.Load() {
 		w.up.Store(up)
 		if !up {
-			w.hand()
+			w.fallBackToTCP()
 		}
 	}
 	if !w.flow.Heard() {
@@ -219,7 +219,7 @@ func (w *way) judge(now time.Duration) {
 		w.logged = false
 		w.t.warned.Delete(w.peer.Member)
 		w.t.cfg.TCP.Logger.Info("datagrams get through again", "peer", w.label)
-	case !up && !w.logged && silence >= w.t.patience():
+	case !up && !w.logged && silence >= w.t.outageLogDelay():
 		w.logged = true
 		w.t.warned.Store(w.peer.Member, nil)
 		w.t.cfg.TCP.Logger.Warn("datagrams do not get through, messages go by TCP; is UDP open between the peers' addresses?",
@@ -227,10 +227,10 @@ func (w *way) judge(now time.Duration) {
 	}
 }
 
-// hand gives what waits to TCP. What is in datagrams already may be lost, or come late.
-func (w *way) hand() {
+// fallBackToTCP gives what waits to TCP. What is in datagrams already may be lost, or come late.
+func (w *session) fallBackToTCP() {
 	if w.flow.Waiting() > 0 {
-		w.t.outcries.Add(w.peer.Member)
+		w.t.unreachable.Add(w.peer.Member)
 	}
 	for _, q := range []*queue.Queue[raft.Message]{w.control, w.bulk} {
 		if q.Len() > 0 {
@@ -240,7 +240,7 @@ func (w *way) hand() {
 }
 
 // receive takes a datagram of this session. The socket's reader calls it, and nobody else.
-func (w *way) receive(datagram []byte, from netip.AddrPort) {
+func (w *session) receive(datagram []byte, from netip.AddrPort) {
 	t := w.t
 	w.mu.Lock()
 	number, packet, err := w.opener.Open(datagram)
@@ -257,11 +257,11 @@ func (w *way) receive(datagram []byte, from netip.AddrPort) {
 	if number > w.newest {
 		w.locate(now, number, unmapped(from))
 	}
-	w.flow.Shut(w.unheard.Load() >= int64(t.cfg.BacklogBytes))
+	w.flow.Shut(w.inboundBytes.Load() >= int64(t.cfg.BacklogBytes))
 	messages, err := w.flow.Receive(now, number, packet)
 	t.inbox = t.inbox[:0]
 	for i := range messages {
-		if messages[i].Lane == flow.Control && w.noted(messages[i].Body) {
+		if messages[i].Lane == flow.Control && w.handleLargeAck(messages[i].Body) {
 			continue
 		}
 		m, bad := wire.Frame{Kind: wire.KindMessage, Body: messages[i].Body, Owned: messages[i].Owned}.Message()
@@ -272,12 +272,12 @@ func (w *way) receive(datagram []byte, from netip.AddrPort) {
 		t.inbox = append(t.inbox, m)
 	}
 	trip := w.flow.RoundTrip()
-	tell := trip > 0 && now-w.toldAt >= tellPause
+	tell := trip > 0 && now-w.rttReportedAt >= rttReportInterval
 	if tell {
-		w.toldAt = now
+		w.rttReportedAt = now
 	}
 	if w.flow.Ready(now) || !w.up.Load() || (w.bulk.Len() > 0 && w.flow.Room(flow.Bulk)) {
-		w.poked.Ring()
+		w.signal.Notify()
 	} else {
 		w.arm(now)
 	}
@@ -290,7 +290,7 @@ func (w *way) receive(datagram []byte, from netip.AddrPort) {
 		t.reject(transport.RejectDatagram)
 	}
 	for i := range t.inbox {
-		w.hear(t.inbox[i])
+		w.dispatch(t.inbox[i])
 	}
 	clear(t.inbox)
 }
@@ -298,22 +298,22 @@ func (w *way) receive(datagram []byte, from netip.AddrPort) {
 // locate learns from a newer datagram where the peer is; w.mu is held. Where it was heard to answer it is believed to be until
 // nothing comes from there: whoever is on the way can send a datagram that he kept from arriving, and would get what is for
 // the peer.
-func (w *way) locate(now time.Duration, number uint64, from netip.AddrPort) {
-	if from != w.remote && w.flow.Heard() && now-w.seenAt < w.t.patience() {
+func (w *session) locate(now time.Duration, number uint64, from netip.AddrPort) {
+	if from != w.remote && w.flow.Heard() && now-w.seenAt < w.t.outageLogDelay() {
 		return
 	}
 	w.newest, w.remote, w.seenAt = number, from, now
 }
 
-// hear hands a message to the handler, an append by the goroutine that may wait for it.
-func (w *way) hear(m raft.Message) {
+// dispatch hands a message to the handler, an append by the goroutine that may wait for it.
+func (w *session) dispatch(m raft.Message) {
 	if m.From != w.peer.Member || m.To != w.t.self {
 		w.t.reject(transport.RejectMember)
 		return
 	}
 	m.Incarnation = w.peer.Incarnation
 	if transport.ClassOf(m.Type) == transport.Bulk {
-		w.unheard.Add(int64(encodedBytes(&m)))
+		w.inboundBytes.Add(int64(encodedBytes(&m)))
 		w.inbound.Push(m, 0)
 	} else if w.ctx.Err() == nil {
 		w.t.handler.Receive(m)
@@ -321,11 +321,11 @@ func (w *way) hear(m raft.Message) {
 }
 
 // deliver hands appends to the handler until the session ends.
-func (w *way) deliver() {
+func (w *session) deliver() {
 	var batch []raft.Message
 	for {
 		select {
-		case <-w.inbound.Wake():
+		case <-w.inbound.Ready():
 		case <-w.ctx.Done():
 			return
 		}
@@ -334,7 +334,7 @@ func (w *way) deliver() {
 			if w.ctx.Err() != nil {
 				return
 			}
-			w.unheard.Add(-int64(encodedBytes(&batch[i])))
+			w.inboundBytes.Add(-int64(encodedBytes(&batch[i])))
 			w.t.handler.Receive(batch[i])
 		}
 		clear(batch)

@@ -8,17 +8,17 @@ import (
 	"github.com/coordd/coordd/pkg/transport/tcp"
 )
 
-// beside is what the TCP transport sees of this one: it agrees on a session for each control connection. Of the two
+// sideChannel is what the TCP transport sees of this one: it agrees on a session for each control connection. Of the two
 // connections between two members the one that the lower ID dialled has it, and the session is for both directions.
-type beside struct{ t *Transport }
+type sideChannel struct{ t *Transport }
 
-var _ tcp.Beside = beside{}
+var _ tcp.Beside = sideChannel{}
 
 // Name implements tcp.Beside.
-func (beside) Name() string { return Name }
+func (sideChannel) Name() string { return Name }
 
 // Offer implements tcp.Beside.
-func (b beside) Offer(peer transport.Identity, remote net.Addr) ([]byte, tcp.Way) {
+func (b sideChannel) Offer(peer transport.Identity, remote net.Addr) ([]byte, tcp.Way) {
 	t := b.t
 	t.mu.Lock() // until Start has opened the socket
 	defer t.mu.Unlock()
@@ -27,25 +27,25 @@ func (b beside) Offer(peer transport.Identity, remote net.Addr) ([]byte, tcp.Way
 	if !ok || self.Member >= peer.Member || t.socket == nil {
 		return nil, nil
 	}
-	private, mine, err := newTerms(self, t.port)
+	private, mine, err := newKeyShare(self, t.port)
 	if err != nil {
 		return nil, nil
 	}
-	w := newWay(t, peer)
-	w.private, w.mine, w.remote = private, mine, unmapped(address.AddrPort())
+	w := newSession(t, peer)
+	w.private, w.local, w.remote = private, mine, unmapped(address.AddrPort())
 	return mine.append(nil), w
 }
 
 // Agreed implements tcp.Way.
-func (w *way) Agreed(answer []byte) error {
-	theirs, err := termsOf(answer)
+func (w *session) Agreed(answer []byte) error {
+	theirs, err := parseKeyShare(answer)
 	if err == nil {
-		err = theirs.from(w.peer)
+		err = theirs.verify(w.peer)
 	}
 	if err != nil {
 		return err
 	}
-	ours, others, err := secrets(w.private, &w.mine, &theirs, &theirs)
+	ours, others, err := secrets(w.private, &w.local, &theirs, &theirs)
 	if err != nil {
 		return err
 	}
@@ -57,11 +57,11 @@ func (w *way) Agreed(answer []byte) error {
 }
 
 // Accept implements tcp.Beside.
-func (b beside) Accept(caller transport.Identity, offer []byte) ([]byte, tcp.Way, error) {
+func (b sideChannel) Accept(caller transport.Identity, offer []byte) ([]byte, tcp.Way, error) {
 	t := b.t
-	theirs, err := termsOf(offer)
+	theirs, err := parseKeyShare(offer)
 	if err == nil {
-		err = theirs.from(caller)
+		err = theirs.verify(caller)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -72,7 +72,7 @@ func (b beside) Accept(caller transport.Identity, offer []byte) ([]byte, tcp.Way
 	if !ready {
 		return nil, nil, nil
 	}
-	private, mine, err := newTerms(self, port)
+	private, mine, err := newKeyShare(self, port)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -80,8 +80,8 @@ func (b beside) Accept(caller transport.Identity, offer []byte) ([]byte, tcp.Way
 	if err != nil {
 		return nil, nil, err
 	}
-	w := newWay(t, caller)
-	w.mine = mine // where the caller is, its first datagram tells
+	w := newSession(t, caller)
+	w.local = mine // where the caller is, its first datagram tells
 	w.start(&theirs, ours, others)
 	return mine.append(nil), w, nil
 }

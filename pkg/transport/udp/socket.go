@@ -92,7 +92,7 @@ func (t *Transport) read(socket Socket) {
 			t.reject(transport.RejectDatagram)
 			continue
 		}
-		if w := (*t.sessions.Load())[id]; w != nil {
+		if w := (*t.sessionsByID.Load())[id]; w != nil {
 			w.receive(buffer[:n], from)
 		} else {
 			t.reject(transport.RejectSession)

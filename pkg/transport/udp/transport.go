@@ -40,8 +40,8 @@ type Transport struct {
 	running, sending sync.WaitGroup
 
 	// What Send and the reader look at; each is replaced as a whole.
-	ways     atomic.Pointer[map[raft.MemberID]*way]
-	sessions atomic.Pointer[map[seal.ID]*way]
+	sessionsByPeer atomic.Pointer[map[raft.MemberID]*session]
+	sessionsByID   atomic.Pointer[map[seal.ID]*session]
 
 	mu      sync.Mutex
 	handler transport.Handler // never changes once it is set
@@ -54,8 +54,8 @@ type Transport struct {
 	// warned holds the members whose datagram outage was logged. An outage can outlast a session.
 	warned sync.Map
 
-	outcries *exchange.Outcries
-	paths    paths
+	unreachable *exchange.UnreachablePeers
+	paths       paths
 	// pathObserver is the observer, if it wants to know; nil: it does not.
 	pathObserver transport.PathObserver
 	inbox        []raft.Message // of the reader alone
@@ -78,8 +78,8 @@ func New(cfg Config) (*Transport, error) {
 	if cfg.TCP.Logger == nil {
 		cfg.TCP.Logger = hclog.NewNullLogger()
 	}
-	t := &Transport{started: time.Now(), outcries: exchange.NewOutcries(), since: map[raft.MemberID]time.Duration{}, lost: map[raft.MemberID]*atomic.Uint64{}}
-	cfg.TCP.Beside = beside{t}
+	t := &Transport{started: time.Now(), unreachable: exchange.NewUnreachablePeers(), since: map[raft.MemberID]time.Duration{}, lost: map[raft.MemberID]*atomic.Uint64{}}
+	cfg.TCP.Beside = sideChannel{t}
 	t.pathObserver, _ = cfg.TCP.Observer.(transport.PathObserver)
 	t.cfg, t.sizes = cfg, cfg.packetSizes()
 	if t.tcp, err = tcp.New(cfg.TCP); err != nil {
@@ -87,16 +87,16 @@ func New(cfg Config) (*Transport, error) {
 	}
 	t.ctx, t.ctxEnd = context.WithCancel(context.Background())
 	t.soft, t.softEnd = context.WithCancel(t.ctx)
-	t.ways.Store(&map[raft.MemberID]*way{})
-	t.sessions.Store(&map[seal.ID]*way{})
+	t.sessionsByPeer.Store(&map[raft.MemberID]*session{})
+	t.sessionsByID.Store(&map[seal.ID]*session{})
 	return t, nil
 }
 
 // now is the time of all sessions.
 func (t *Transport) now() time.Duration { return time.Since(t.started) }
 
-// patience is how long datagrams may be lost before that is said. When the peer is dead, its connections end before.
-func (t *Transport) patience() time.Duration { return 2 * t.cfg.TCP.IdleTimeout }
+// outageLogDelay is how long datagrams may be lost before that is said. When the peer is dead, its connections end before.
+func (t *Transport) outageLogDelay() time.Duration { return 2 * t.cfg.TCP.IdleTimeout }
 
 // Start binds listener and socket and begins to dial the peers.
 func (t *Transport) Start(h transport.Handler) error {
@@ -115,7 +115,7 @@ func (t *Transport) Start(h transport.Handler) error {
 		return errors.Join(err, t.tcp.Close(gone))
 	}
 	t.socket = socket
-	t.running.Go(func() { t.outcries.Run(t.ctx, h.Unreachable) })
+	t.running.Go(func() { t.unreachable.Run(t.ctx, h.Unreachable) })
 	t.running.Go(func() { t.read(socket) })
 	return nil
 }
@@ -147,53 +147,53 @@ func (t *Transport) Addr() string { return t.tcp.Addr() }
 // SetPeers replaces the list of peers. Sessions with others end with their connections, at the latest now.
 func (t *Transport) SetPeers(peers []transport.Peer) {
 	t.tcp.SetPeers(peers)
-	for _, w := range *t.ways.Load() {
+	for _, w := range *t.sessionsByPeer.Load() {
 		if !exchange.Admits(peers, w.peer) {
 			w.End()
 		}
 	}
 }
 
-// enter makes a session the one with its peer; false: the transport is closing.
-func (t *Transport) enter(w *way) bool {
+// register makes a session the one with its peer; false: the transport is closing.
+func (t *Transport) register(w *session) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.soft.Err() != nil {
 		return false
 	}
-	ways, sessions := maps.Clone(*t.ways.Load()), maps.Clone(*t.sessions.Load())
+	ways, sessions := maps.Clone(*t.sessionsByPeer.Load()), maps.Clone(*t.sessionsByID.Load())
 	if old := ways[w.peer.Member]; old != nil {
 		old.end()
-		delete(sessions, old.mine.session)
+		delete(sessions, old.local.session)
 	}
-	ways[w.peer.Member], sessions[w.mine.session] = w, w
-	t.ways.Store(&ways)
-	t.sessions.Store(&sessions)
+	ways[w.peer.Member], sessions[w.local.session] = w, w
+	t.sessionsByPeer.Store(&ways)
+	t.sessionsByID.Store(&sessions)
 	delete(t.since, w.peer.Member)
 	t.sending.Go(w.run)
 	t.running.Go(w.deliver)
 	return true
 }
 
-// leave forgets a session. What waits is lost, as on a connection that breaks.
-func (t *Transport) leave(w *way) {
+// unregister forgets a session. What waits is lost, as on a connection that breaks.
+func (t *Transport) unregister(w *session) {
 	t.mu.Lock()
-	if (*t.sessions.Load())[w.mine.session] == w {
-		sessions := maps.Clone(*t.sessions.Load())
-		delete(sessions, w.mine.session)
-		t.sessions.Store(&sessions)
+	if (*t.sessionsByID.Load())[w.local.session] == w {
+		sessions := maps.Clone(*t.sessionsByID.Load())
+		delete(sessions, w.local.session)
+		t.sessionsByID.Store(&sessions)
 	}
-	if (*t.ways.Load())[w.peer.Member] == w {
-		ways := maps.Clone(*t.ways.Load())
+	if (*t.sessionsByPeer.Load())[w.peer.Member] == w {
+		ways := maps.Clone(*t.sessionsByPeer.Load())
 		delete(ways, w.peer.Member)
-		t.ways.Store(&ways)
+		t.sessionsByPeer.Store(&ways)
 	}
 	t.mu.Unlock()
-	t.lose(w, w.control.Clear()+w.bulk.Clear())
+	t.countDropped(w, w.control.Clear()+w.bulk.Clear())
 }
 
-// lose counts messages that were given up.
-func (t *Transport) lose(w *way, n int) {
+// countDropped counts messages that were given up.
+func (t *Transport) countDropped(w *session, n int) {
 	if n == 0 {
 		return
 	}
@@ -213,7 +213,7 @@ func (t *Transport) lose(w *way, n int) {
 // Stats tells how each peer is reached. One that connections reach counts as connected when it is decided whether datagrams
 // do, too.
 func (t *Transport) Stats() map[raft.MemberID]transport.PeerStats {
-	stats, ways, now := t.tcp.Stats(), *t.ways.Load(), t.now()
+	stats, ways, now := t.tcp.Stats(), *t.sessionsByPeer.Load(), t.now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id, s := range stats {
@@ -221,7 +221,7 @@ func (t *Transport) Stats() map[raft.MemberID]transport.PeerStats {
 			s.Dropped += lost.Load()
 		}
 		if w := ways[id]; w != nil {
-			s.Connected = s.Connected && (w.up.Load() || now-w.began >= t.patience())
+			s.Connected = s.Connected && (w.up.Load() || now-w.began >= t.outageLogDelay())
 			w.mu.Lock()
 			if trip := w.flow.RoundTrip(); trip > 0 {
 				s.RoundTrip = trip
@@ -231,7 +231,7 @@ func (t *Transport) Stats() map[raft.MemberID]transport.PeerStats {
 			if t.since[id] == 0 {
 				t.since[id] = now
 			}
-			s.Connected = now-t.since[id] >= t.patience()
+			s.Connected = now-t.since[id] >= t.outageLogDelay()
 		} else {
 			delete(t.since, id)
 		}

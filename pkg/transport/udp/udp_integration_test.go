@@ -87,7 +87,7 @@ func TestWithoutDatagrams(t *testing.T) {
 		sendUntil(what, func() bool { return p.recorders[1].Received() > before+20 })
 	}
 	for range 2 {
-		p.air.swallow(true)
+		p.network.drop(true)
 		sendUntil("both members to log the outage", func() bool { return outages() >= 2 })
 		paths := p.ends[0].Paths()
 		deliver("messages to arrive without datagrams")
@@ -101,15 +101,15 @@ func TestWithoutDatagrams(t *testing.T) {
 		if n := outages(); n != 2 {
 			t.Errorf("%d lines report the outage, want 2", n)
 		}
-		p.air.swallow(false)
+		p.network.drop(false)
 		sendUntil("datagrams to be used again", func() bool { return p.ends[0].Paths().SmallAppendsUDP > paths.SmallAppendsUDP+20 })
 		sendUntil("both members to log the recovery", func() bool { return outages() == 0 })
 	}
 }
 
-// swallow has datagrams lost, or not, and connections work on.
-func (a *air) swallow(all bool) {
+// drop has datagrams lost, or not, and connections work on.
+func (a *fakeNetwork) drop(all bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.deaf = all
+	a.blocked = all
 }

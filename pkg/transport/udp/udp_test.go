@@ -18,7 +18,7 @@ import (
 
 // pair is two members that know each other, with all that watches them.
 type pair struct {
-	air       *air
+	network   *fakeNetwork
 	ends      [2]*udp.Transport
 	recorders [2]*transporttest.Recorder
 	watches   [2]*transporttest.Watch
@@ -27,12 +27,12 @@ type pair struct {
 // newPair starts members 1 and 2. edit may change their configuration.
 func newPair(t testing.TB, edit func(*udp.Config)) *pair {
 	t.Helper()
-	p := &pair{air: newAir()}
+	p := &pair{network: newFakeNetwork()}
 	var peers []transport.Peer
 	for i := range p.ends {
 		id := raft.MemberID(i + 1)
 		p.watches[i] = transporttest.NewWatch()
-		cfg := udp.Config{Socket: p.air.socket(id), TCP: tcp.Config{Listen: "127.0.0.1:0", Observer: p.watches[i], Logger: p.watches[i].Logger()}}
+		cfg := udp.Config{Socket: p.network.socket(id), TCP: tcp.Config{Listen: "127.0.0.1:0", Observer: p.watches[i], Logger: p.watches[i].Logger()}}
 		// A stall must neither end a connection nor move messages to TCP.
 		cfg.TCP.ConnectTimeout, cfg.TCP.HandshakeTimeout, cfg.TCP.RequestTimeout = time.Hour, time.Hour, time.Hour
 		cfg.TCP.IdleTimeout, cfg.TCP.PingInterval = time.Hour, 10*time.Second
@@ -42,7 +42,7 @@ func newPair(t testing.TB, edit func(*udp.Config)) *pair {
 		end, err := udp.New(cfg)
 		transporttest.Must(t, err)
 		p.recorders[i] = transporttest.Start(t, end, transport.Identity{Cluster: raft.ClusterID{1}, Member: id, Incarnation: raft.Incarnation{byte(id)}})
-		p.air.Enter(id, end)
+		p.network.Register(id, end)
 		p.ends[i] = end
 		peers = append(peers, transport.Peer{ID: id, Name: fmt.Sprintf("n%d", id), Address: end.Addr()})
 	}
@@ -67,9 +67,9 @@ func (p *pair) sentTo(t testing.TB, addr net.Addr) int {
 	for _, end := range p.ends {
 		transporttest.Must(t, end.Close(t.Context()))
 	}
-	p.air.mu.Lock()
-	defer p.air.mu.Unlock()
-	return p.air.sent[addr.(*net.UDPAddr).AddrPort().Port()]
+	p.network.mu.Lock()
+	defer p.network.mu.Unlock()
+	return p.network.sent[addr.(*net.UDPAddr).AddrPort().Port()]
 }
 
 // append is one with entries of this size in all.
@@ -83,7 +83,7 @@ func TestStrangersGetNoAnswer(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, nil)
 	p.connected(t)
-	heard := p.air.record(2)
+	heard := p.network.record(2)
 	says := func(round uint64) {
 		t.Helper()
 		before := p.recorders[1].Received()
@@ -133,7 +133,7 @@ func TestBytesAdded(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, nil)
 	p.connected(t)
-	heard := p.air.record(2)
+	heard := p.network.record(2)
 	for _, size := range []int{0, 128, 1000} {
 		m := appendOf(1, 1, size)
 		message, before, least := len(wire.AppendMessage(nil, &m)), len(heard()), 1<<20

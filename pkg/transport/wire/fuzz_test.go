@@ -49,8 +49,8 @@ const (
 	memoryPerByte = 32
 )
 
-// refused checks that an error of a decoder says what it is about and is told from an error of the connection.
-func refused(t *testing.T, err error) {
+// rejected checks that an error of a decoder says what it is about and is told from an error of the connection.
+func rejected(t *testing.T, err error) {
 	t.Helper()
 	if err != nil && (!wire.Broken(err) && !errors.Is(err, wire.ErrVersion) || len(err.Error()) < 16) {
 		t.Fatalf("a refusal that says too little: %q", err)
@@ -73,7 +73,7 @@ func FuzzMessage(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		allocs.Within(t, len(b), someMemory, memoryPerByte, func() {
 			_, err := wire.DecodeMessage(b)
-			refused(t, err)
+			rejected(t, err)
 		})
 		checkCanonical(t, b)
 	})
@@ -160,14 +160,14 @@ func checkFrame(t *testing.T, frame wire.Frame) {
 	t.Helper()
 	for kind, rewrite := range bodies {
 		written, err := rewrite(frame.Body)
-		refused(t, err)
+		rejected(t, err)
 		more := kind == wire.KindPing || kind == wire.KindPong // what later versions may append to them is let pass
 		if kind == frame.Kind && err == nil && !bytes.Equal(written, frame.Body) && (!more || !bytes.HasPrefix(frame.Body, written)) {
 			t.Fatalf("a frame of kind %d with %x became %x", kind, frame.Body, written)
 		}
 	}
 	_, err := frame.Message()
-	refused(t, err)
+	rejected(t, err)
 }
 
 // meansTheSame decodes bytes, in little memory: what can be decoded means the same after another round.
@@ -176,7 +176,7 @@ func meansTheSame[T any](t *testing.T, b []byte, decode func([]byte) (T, error),
 	var v T
 	var err error
 	allocs.Within(t, len(b), someMemory, memoryPerByte, func() { v, err = decode(b) })
-	if refused(t, err); err != nil {
+	if rejected(t, err); err != nil {
 		return
 	}
 	if next, err := decode(encode(nil, &v)[skip:]); err != nil || !reflect.DeepEqual(next, v) {

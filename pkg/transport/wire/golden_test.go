@@ -15,19 +15,19 @@ import (
 	"github.com/coordd/coordd/pkg/transport/wire"
 )
 
-// said is one frame of an earlier version: what it says, how it is read, and how this version writes it to a node of that
+// goldenFrame is one frame of an earlier version: what it says, how it is read, and how this version writes it to a node of that
 // version. What is read and what is written must be the bytes in testdata, which nodes in the field send and expect: a
 // change of them is a new version of the protocol, with a file of its own beside the old ones.
-type said struct {
+type goldenFrame struct {
 	kind   wire.Kind
 	value  any
 	encode func() []byte
 	decode func(wire.Frame) (any, error)
 }
 
-// saying pairs the two directions of a kind of frame.
-func saying[T any](kind wire.Kind, value T, encode func([]byte, *T) []byte, decode func([]byte) (T, error)) said {
-	return said{kind, value, func() []byte { return encode(nil, &value) }, func(f wire.Frame) (any, error) {
+// newGoldenFrame pairs the two directions of a kind of frame.
+func newGoldenFrame[T any](kind wire.Kind, value T, encode func([]byte, *T) []byte, decode func([]byte) (T, error)) goldenFrame {
+	return goldenFrame{kind, value, func() []byte { return encode(nil, &value) }, func(f wire.Frame) (any, error) {
 		v, err := decode(f.Body)
 		return v, err
 	}}
@@ -38,12 +38,12 @@ func byValue[T any](f func([]byte, T) []byte) func([]byte, *T) []byte {
 	return func(dst []byte, v *T) []byte { return f(dst, *v) }
 }
 
-func messageFrame(m raft.Message) said {
-	return saying(wire.KindMessage, m, wire.AppendMessageFrame, wire.DecodeMessage)
+func messageFrame(m raft.Message) goldenFrame {
+	return newGoldenFrame(wire.KindMessage, m, wire.AppendMessageFrame, wire.DecodeMessage)
 }
 
 // everyFrame returns one frame of each kind and of each type of message as a version has them.
-func everyFrame(version uint16) map[string]said {
+func everyFrame(version uint16) map[string]goldenFrame {
 	mark := raft.Mark{LastTerm: 7, Last: 1 << 40, Hash: [16]byte{0xaa, 0xbb}}
 	self := transport.Identity{Cluster: raft.ClusterID{1, 2}, ClusterHash: [16]byte{3, 4}, Member: 0x1122334455667788, Name: "n1",
 		Incarnation: raft.Incarnation{5, 6}, MarkSlot: 9, Mark: mark, Transport: "tcp"} // which they need not say
@@ -51,14 +51,14 @@ func everyFrame(version uint16) map[string]said {
 	if version >= 3 {
 		self.NameHash, self.ConfigIndex = [16]byte{11, 12}, 13
 	}
-	all := map[string]said{
-		"hello": saying(wire.KindHello, wire.Hello{MinVersion: 2, MaxVersion: version, Class: transport.Bulk, Expected: 2, Self: self,
+	all := map[string]goldenFrame{
+		"hello": newGoldenFrame(wire.KindHello, wire.Hello{MinVersion: 2, MaxVersion: version, Class: transport.Bulk, Expected: 2, Self: self,
 			Address: "n1.example:8410", Witnessed: seen}, wire.AppendHello, wire.DecodeHello),
-		"accept": saying(wire.KindAccept, wire.Accept{Version: version, Self: self, Witnessed: seen}, wire.AppendAccept, wire.DecodeAccept),
-		"refuse": saying(wire.KindRefuse, wire.Refuse{MinVersion: 2, MaxVersion: version, Kind: transport.RejectMember, Text: "not a member"},
+		"accept": newGoldenFrame(wire.KindAccept, wire.Accept{Version: version, Self: self, Witnessed: seen}, wire.AppendAccept, wire.DecodeAccept),
+		"refuse": newGoldenFrame(wire.KindRefuse, wire.Refuse{MinVersion: 2, MaxVersion: version, Kind: transport.RejectMember, Text: "not a member"},
 			wire.AppendRefuse, wire.DecodeRefuse),
-		"ping": saying(wire.KindPing, wire.Ping{Stamp: 1 << 50, Slot: 9, Mark: mark}, byValue(wire.AppendPing), wire.DecodePing),
-		"pong": saying(wire.KindPong, uint64(1<<50), byValue(wire.AppendPong), wire.DecodePong),
+		"ping": newGoldenFrame(wire.KindPing, wire.Ping{Stamp: 1 << 50, Slot: 9, Mark: mark}, byValue(wire.AppendPing), wire.DecodePing),
+		"pong": newGoldenFrame(wire.KindPong, uint64(1<<50), byValue(wire.AppendPong), wire.DecodePong),
 	}
 	for kind := raft.MessageType(1); kind < raft.MsgSnapshot; kind++ {
 		m := raft.Message{Type: kind, From: self.Member, To: 2, Term: 300, Index: 10, LogTerm: 299, Commit: 9, Hint: 1, Round: 5, Session: 4,
@@ -73,13 +73,13 @@ func everyFrame(version uint16) map[string]said {
 		return all
 	}
 	id := transport.RequestID{1, 2, 3}
-	all["request"] = saying(wire.KindRequest, wire.Request{ID: id, Body: []byte("ask")}, wire.AppendRequest, wire.DecodeRequest)
-	all["reply"] = saying(wire.KindReply, wire.Reply{ID: id, Body: []byte("answer")}, wire.AppendReply, wire.DecodeReply)
-	all["reply of an error"] = saying(wire.KindReply, wire.Reply{ID: id, Status: wire.StatusFailed, Body: []byte("no")}, wire.AppendReply, wire.DecodeReply)
-	all["notify"] = saying(wire.KindNotify, []byte("hear"), func(dst []byte, b *[]byte) []byte { return wire.AppendNotify(dst, *b) }, wire.DecodeNotify)
-	all["announce"] = saying(wire.KindAnnounce, wire.Announce{MinVersion: 3, MaxVersion: version, Self: self, Address: "n2:1", Body: []byte("join")},
+	all["request"] = newGoldenFrame(wire.KindRequest, wire.Request{ID: id, Body: []byte("ask")}, wire.AppendRequest, wire.DecodeRequest)
+	all["reply"] = newGoldenFrame(wire.KindReply, wire.Reply{ID: id, Body: []byte("answer")}, wire.AppendReply, wire.DecodeReply)
+	all["reply of an error"] = newGoldenFrame(wire.KindReply, wire.Reply{ID: id, Status: wire.StatusFailed, Body: []byte("no")}, wire.AppendReply, wire.DecodeReply)
+	all["notify"] = newGoldenFrame(wire.KindNotify, []byte("hear"), func(dst []byte, b *[]byte) []byte { return wire.AppendNotify(dst, *b) }, wire.DecodeNotify)
+	all["announce"] = newGoldenFrame(wire.KindAnnounce, wire.Announce{MinVersion: 3, MaxVersion: version, Self: self, Address: "n2:1", Body: []byte("join")},
 		wire.AppendAnnounce, wire.DecodeAnnounce)
-	all["announced"] = saying(wire.KindAnnounced, wire.Announced{Version: version, Self: self, Body: []byte("welcome")}, wire.AppendAnnounced, wire.DecodeAnnounced)
+	all["announced"] = newGoldenFrame(wire.KindAnnounced, wire.Announced{Version: version, Self: self, Body: []byte("welcome")}, wire.AppendAnnounced, wire.DecodeAnnounced)
 	return all
 }
 

@@ -143,7 +143,7 @@ func TestFailuresStick(t *testing.T) {
 				if err := l.Append(storage.Batch{HardState: hs(2, 1, 0), TruncateAfter: 2, Entries: es[2:]}); !errors.Is(err, boom) {
 					t.Fatalf("%v, want the failure", err)
 				}
-				l.both = together
+				l.both = runConcurrently
 			}
 			if _, err := l.Entries(1, 2, 1); !errors.Is(err, boom) {
 				t.Fatalf("entries: %v, want the failure", err)
@@ -174,7 +174,7 @@ func TestFailureBeside(t *testing.T) {
 			settled(t, l)
 			l.both = func(slot, write func() error) error {
 				defer fail(l)
-				return together(slot, write)
+				return runConcurrently(slot, write)
 			}
 			storagetest.Append(t, l, hs(1, 1, 0), storagetest.Entry(1, 1, 1))
 			err := <-told

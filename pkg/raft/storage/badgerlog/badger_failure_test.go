@@ -65,7 +65,7 @@ func TestAllThatBadgerSaysIsJudged(t *testing.T) {
 	pkg, err := build.Import("github.com/dgraph-io/badger/v4", ".", 0)
 	must(t, err)
 	unused := []string{"backup.go", "batch.go", "merge.go", "stream.go", "stream_writer.go"}
-	left := maps.Clone(said)
+	left := maps.Clone(knownMessages)
 	for _, name := range pkg.GoFiles {
 		if slices.Contains(unused, name) {
 			continue
@@ -83,7 +83,7 @@ func TestAllThatBadgerSaysIsJudged(t *testing.T) {
 				return true
 			}
 			format := text(call.Args[0])
-			if _, ok := said[format]; !ok && format != "" {
+			if _, ok := knownMessages[format]; !ok && format != "" {
 				t.Errorf("%s: %q is not judged", name, format)
 			}
 			delete(left, format)
@@ -116,15 +116,15 @@ func TestAfterAFailureNothingIsFlushed(t *testing.T) {
 	es := storagetest.Entries(1, 20, 1, 100)
 	storagetest.Append(t, l, hs(1, 1, 0), es...)
 	settled(t, l)
-	l.failBeside(unix.EIO)
+	l.failInBackground(unix.EIO)
 	path := filepath.Join(opt.Dir, badgerDir)
-	logs := files(t, path, "*"+walEnding)
+	logs := files(t, path, "*"+badgerWALSuffix)
 	if err := l.Close(); err != nil {
 		t.Error(err)
 	}
 	tables, err := filepath.Glob(filepath.Join(path, "*.sst"))
 	must(t, err)
-	if now := files(t, path, "*"+walEnding); len(now) != len(logs) || len(tables) > 0 {
+	if now := files(t, path, "*"+badgerWALSuffix); len(now) != len(logs) || len(tables) > 0 {
 		t.Errorf("write-ahead logs %v, then %v and tables %v", logs, now, tables)
 	}
 	opt.Dir = copyDir(t, opt.Dir) // as the next process finds it

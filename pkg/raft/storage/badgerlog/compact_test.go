@@ -53,7 +53,7 @@ func unswept(t testing.TB, change func(l *Log)) Options {
 	storagetest.Append(t, l, hs(2, 1, 30), storagetest.Entries(1, 40, 2, 30)...)
 	settled(t, l)
 	must(t, l.sweeper.end(false))
-	l.sweeper = &sweeper{log: l, wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
+	l.sweeper = &sweeper{log: l, signal: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
 	close(l.sweeper.done) // it has nothing to do any more
 	drained(t, l)
 	change(l)
@@ -115,7 +115,7 @@ func TestVersion1Record(t *testing.T) {
 	es := storagetest.Entries(1, 20, 2, 40)
 	opt := made(t, es)
 	rewriteRecord(t, opt.Dir, recordV1)
-	l := wantWhole(t, opt, es, 20)
+	l := wantIntact(t, opt, es, 20)
 	if s := l.State(); s.HardState.Term != 2 || s.First != 1 {
 		t.Fatalf("state %+v", s)
 	}
@@ -162,7 +162,7 @@ func TestWrongBase(t *testing.T) {
 			t.Parallel()
 			opt, _ := based(t)
 			rewriteRecord(t, opt.Dir, func(r *ledger.Record) []byte { c.f(r); return ledger.AppendRecord(nil, r) })
-			wantRefused(t, opt, c.cause)
+			wantRejected(t, opt, c.cause)
 		})
 	}
 }

@@ -228,7 +228,7 @@ func againstModel(t *testing.T, run func(property func(*rapid.T))) {
 			kind := rapid.SampledFrom([]string{"", "", "", "", "restart", "crash before", "slot only", "transaction only", "crash after", "crash later"}).Draw(rt, "then")
 			dir := ""
 			look := func() { dir = copyDir(t, opt.Dir) }
-			l.both = together
+			l.both = runConcurrently
 			switch kind {
 			case "crash before":
 				look()

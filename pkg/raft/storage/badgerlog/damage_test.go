@@ -33,7 +33,7 @@ func acknowledged(t testing.TB) (Options, []raft.Entry) {
 	}
 	settled(t, l)
 	path := filepath.Join(opt.Dir, badgerDir)
-	testenv.Eventually(t, "full memtables are tables", func() bool { return len(files(t, path, "*"+walEnding)) == 1 })
+	testenv.Eventually(t, "full memtables are tables", func() bool { return len(files(t, path, "*"+badgerWALSuffix)) == 1 })
 	files(t, path, "*.sst")
 	opt.Dir = copyDir(t, opt.Dir)
 	l.Close()
@@ -42,7 +42,7 @@ func acknowledged(t testing.TB) (Options, []raft.Entry) {
 
 // The rule for whatever happens to a file: the directory is refused, or the member knows that it
 // is recovering, or it holds all that it acknowledged; and what it holds is right.
-func wantHonest(t *testing.T, opt Options, es []raft.Entry, what string) string {
+func wantNoSilentLoss(t *testing.T, opt Options, es []raft.Entry, what string) string {
 	t.Helper()
 	opt.Logger = nil
 	l, err := Open(opt)
@@ -70,13 +70,13 @@ func wantHonest(t *testing.T, opt Options, es []raft.Entry, what string) string 
 	return "unharmed"
 }
 
-// harmed is wantHonest for a copy of the directory in which one of Badger's files was harmed.
-func harmed(t *testing.T, opt Options, es []raft.Entry, name string, harm func(path string)) string {
+// corrupted is wantNoSilentLoss for a copy of the directory in which one of Badger's files was harmed.
+func corrupted(t *testing.T, opt Options, es []raft.Entry, name string, harm func(path string)) string {
 	t.Helper()
 	opt.Dir = copyDir(t, opt.Dir)
 	defer os.RemoveAll(opt.Dir)
 	harm(filepath.Join(opt.Dir, badgerDir, name))
-	return wantHonest(t, opt, es, name)
+	return wantNoSilentLoss(t, opt, es, name)
 }
 
 // TestFlippedBytesSample checks every fifth offset of TestFlippedBytes, an integration test.
@@ -110,7 +110,7 @@ func flipBytes(t *testing.T, nth int) {
 		outcomes := map[string]int{}
 		for i := 0; i < len(offs); i += nth {
 			off := offs[i]
-			outcomes[harmed(t, opt, es, info.Name(), func(path string) { flip(t, path, off) })]++
+			outcomes[corrupted(t, opt, es, info.Name(), func(path string) { flip(t, path, off) })]++
 		}
 		t.Logf("%s: %v", info.Name(), outcomes)
 		switch filepath.Ext(path) {
@@ -123,7 +123,7 @@ func flipBytes(t *testing.T, nth int) {
 			if outcomes["unharmed"] == 0 {
 				live++
 			}
-		case walEnding: // Badger drops what stands behind a flip there; the journal still has the latest of it
+		case badgerWALSuffix: // Badger drops what stands behind a flip there; the journal still has the latest of it
 			healed = healed || outcomes["unharmed"] > 0
 		}
 	}
@@ -144,7 +144,7 @@ func TestMissingAndShortFiles(t *testing.T) {
 			"empty": func(p string) error { return os.Truncate(p, 0) },
 			"half":  func(p string) error { return os.Truncate(p, min(info.Size(), disk.UsedBytes(info))/2) },
 		} {
-			t.Logf("%s %s: %s", info.Name(), what, harmed(t, opt, es, info.Name(), func(path string) {
+			t.Logf("%s %s: %s", info.Name(), what, corrupted(t, opt, es, info.Name(), func(path string) {
 				must(t, harm(path))
 			}))
 		}
@@ -156,10 +156,10 @@ func TestEmptiedFilesAreNoDamage(t *testing.T) {
 	t.Parallel()
 	es := storagetest.Entries(1, 20, 2, 40)
 	opt := made(t, es)
-	for _, name := range []string{"00099" + walEnding, "000001.vlog", "000099.vlog"} {
+	for _, name := range []string{"00099" + badgerWALSuffix, "000001.vlog", "000099.vlog"} {
 		must(t, os.WriteFile(filepath.Join(opt.Dir, badgerDir, name), nil, 0o600))
 	}
-	wantWhole(t, opt, es, 20)
+	wantIntact(t, opt, es, 20)
 }
 
 func TestWithoutManifestNothingIsDeleted(t *testing.T) {
@@ -168,12 +168,12 @@ func TestWithoutManifestNothingIsDeleted(t *testing.T) {
 	path := filepath.Join(opt.Dir, badgerDir)
 	tables := files(t, path, "*.sst")
 	must(t, os.Remove(filepath.Join(path, badger.ManifestFilename)))
-	wantRefused(t, opt, ErrLogLost)
+	wantRejected(t, opt, ErrLogLost)
 	if got := files(t, path, "*.sst"); len(got) != len(tables) {
 		t.Errorf("%d tables, there were %d", len(got), len(tables))
 	}
 	must(t, os.RemoveAll(path))
-	wantRefused(t, opt, ErrLogLost)
+	wantRejected(t, opt, ErrLogLost)
 }
 
 // Who accepts a loss loses no more than what can't be read: a journal that was cut is made anew, and what it still had counts.
@@ -187,12 +187,12 @@ func TestAcceptedLossKeepsWhatACutJournalHas(t *testing.T) {
 	}
 	dir := copyDir(t, opt.Dir) // as a crash leaves it
 	l.Close()
-	path := filepath.Join(dir, journalName)
+	path := filepath.Join(dir, walName)
 	info, err := os.Stat(path)
 	must(t, err)
 	must(t, os.Truncate(path, info.Size()/2))
 	opt.Dir = dir
-	wantRefused(t, opt, ledger.ErrJournalLost)
+	wantRejected(t, opt, ledger.ErrJournalLost)
 	opt.AcceptLoss = true
 	// The first try fails where Badger is opened: all that the journal had is there for the next one.
 	table := filepath.Join(dir, badgerDir, badger.ManifestFilename)
@@ -204,9 +204,9 @@ func TestAcceptedLossKeepsWhatACutJournalHas(t *testing.T) {
 		t.Fatal("opened without a manifest")
 	}
 	must(t, os.WriteFile(table, manifest, 0o600))
-	wantWhole(t, opt, es, 9).Close()
+	wantIntact(t, opt, es, 9).Close()
 	opt.AcceptLoss = false
-	wantWhole(t, opt, es, 9)
+	wantIntact(t, opt, es, 9)
 }
 
 // The sidecar's mark follows each batch, however long the pause before it was.
@@ -233,7 +233,7 @@ func TestSidecarDamage(t *testing.T) {
 	for _, off := range []int64{0, 4, 6, 7, 20, 60, 100, 3000} {
 		for slot := range int64(2) {
 			o := harm(func(path string) { flip(t, path, slot*ledger.SlotBytes+off) })
-			if got := wantHonest(t, o, es, "one slot"); got != "unharmed" {
+			if got := wantNoSilentLoss(t, o, es, "one slot"); got != "unharmed" {
 				t.Errorf("slot %d, byte %d flipped: %s", slot, off, got)
 			}
 			// It is whole again after the next writes.
@@ -246,10 +246,10 @@ func TestSidecarDamage(t *testing.T) {
 			}
 		}
 		o := harm(func(path string) { flip(t, path, off); flip(t, path, ledger.SlotBytes+off) })
-		wantRefused(t, o, ErrBadSidecar)
+		wantRejected(t, o, ErrBadSidecar)
 	}
-	wantRefused(t, harm(func(path string) { os.Remove(path) }), ErrNoSidecar)
-	wantRefused(t, harm(func(path string) { os.Truncate(path, 0) }), ErrBadSidecar)
+	wantRejected(t, harm(func(path string) { os.Remove(path) }), ErrNoSidecar)
+	wantRejected(t, harm(func(path string) { os.Truncate(path, 0) }), ErrBadSidecar)
 }
 
 // What is damaged is cut, of a log that begins behind a base down to that if need be: the snapshot has the rest.
@@ -361,7 +361,7 @@ func TestNothingLeft(t *testing.T) {
 			opt := made(t, es)
 			edit(t, opt.Dir, c.key, func([]byte) []byte { return c.left })
 			for range 2 {
-				wantRefused(t, opt, c.cause)
+				wantRejected(t, opt, c.cause)
 			}
 		})
 	}
@@ -379,10 +379,10 @@ func TestNothingLeft(t *testing.T) {
 			})
 		}
 		empty()
-		wantWhole(t, opt, es, 20).Close() // the journal has it from the beginning
+		wantIntact(t, opt, es, 20).Close() // the journal has it from the beginning
 		empty()
-		must(t, os.Remove(filepath.Join(opt.Dir, journalName)))
-		wantRefused(t, opt, ErrLogLost)
+		must(t, os.Remove(filepath.Join(opt.Dir, walName)))
+		wantRejected(t, opt, ErrLogLost)
 	})
 	t.Run("an empty directory is a new member", func(t *testing.T) {
 		t.Parallel()

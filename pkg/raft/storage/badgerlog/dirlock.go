@@ -13,17 +13,17 @@ import (
 
 const lockName = "LOCK"
 
-// owner is the hold of this process on a directory. The lock decides; the process ID in the file is there for
+// dirLock is the hold of this process on a directory. The lock decides; the process ID in the file is there for
 // the message that a second process prints.
-type owner struct {
-	f        *os.File
-	writePID func(*os.File) error
-	signed   bool // the process ID is in the file
+type dirLock struct {
+	f          *os.File
+	writePID   func(*os.File) error
+	pidWritten bool // the process ID is in the file
 }
 
-// takeDirectory takes the lock. On a full disk the process ID may be missing from the file: the ballast, which
+// lockDirectory takes the lock. On a full disk the process ID may be missing from the file: the ballast, which
 // makes room for it, is given back only by who has the lock. Call sign again then.
-func takeDirectory(dir string, writePID func(*os.File) error) (*owner, error) {
+func lockDirectory(dir string, writePID func(*os.File) error) (*dirLock, error) {
 	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("locking the data directory %s: %w", dir, err)
@@ -37,23 +37,23 @@ func takeDirectory(dir string, writePID func(*os.File) error) (*owner, error) {
 		defer f.Close()
 		return nil, inUse(dir, readPID(f.Name()))
 	}
-	o := &owner{f: f, writePID: writePID}
-	if err := o.sign(); err != nil {
+	o := &dirLock{f: f, writePID: writePID}
+	if err := o.recordPID(); err != nil {
 		f.Close()
 		return nil, err
 	}
 	return o, nil
 }
 
-// sign writes the process ID into the file unless it is there. It does without where there is no room.
-func (o *owner) sign() error {
-	if o.signed {
+// recordPID writes the process ID into the file unless it is there. It does without where there is no room.
+func (o *dirLock) recordPID() error {
+	if o.pidWritten {
 		return nil
 	}
 	err := o.writePID(o.f)
 	switch {
 	case err == nil:
-		o.signed = true
+		o.pidWritten = true
 	case isFull(err):
 		err = o.f.Truncate(0) // better no process ID than that of a process that has ended
 	}
@@ -87,7 +87,7 @@ func readPID(path string) int {
 		return 0
 	}
 	pid, err := strconv.Atoi(strings.TrimSpace(string(b)))
-	if err != nil || pid <= 0 || !processLives(pid) {
+	if err != nil || pid <= 0 || !processAlive(pid) {
 		return 0
 	}
 	return pid
@@ -96,7 +96,7 @@ func readPID(path string) int {
 // release empties the file and lets it go; it stays, because a file that is removed and made again can be
 // locked twice. The lock is given up by name: closing leaves it to whoever has a copy of the open file, as a child of
 // this process has between fork and exec.
-func (o *owner) release() error {
+func (o *dirLock) release() error {
 	err := errors.Join(o.f.Truncate(0), unlock(o.f))
 	if closeErr := o.f.Close(); err == nil {
 		err = closeErr

@@ -25,7 +25,7 @@ func TestBadgersLockMayLinger(t *testing.T) {
 		return f
 	}
 	lingers := lock()
-	time.AfterFunc(lingering/10, func() { lingers.Close() })
+	time.AfterFunc(badgerLockTimeout/10, func() { lingers.Close() })
 	l, err := Open(opt)
 	must(t, err)
 	l.Close()

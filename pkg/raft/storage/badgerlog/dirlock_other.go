@@ -9,7 +9,7 @@ func tryLock(*os.File) (bool, error) { return true, nil }
 
 func unlock(*os.File) error { return nil }
 
-func processLives(int) bool { return true }
+func processAlive(int) bool { return true }
 
 func isFull(error) bool { return false }
 

@@ -89,11 +89,11 @@ func TestACopyOfTheFileKeepsNoLock(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l := mustOpen(t, opt)
-	fd, err := syscall.Dup(int(l.owner.f.Fd()))
+	fd, err := syscall.Dup(int(l.dirLock.f.Fd()))
 	must(t, err)
 	defer syscall.Close(fd)
 	must(t, l.Close())
-	o, err := takeDirectory(opt.Dir, writePID)
+	o, err := lockDirectory(opt.Dir, writePID)
 	must(t, err)
 	if err := o.release(); err != nil {
 		t.Error(err)

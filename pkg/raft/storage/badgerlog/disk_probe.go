@@ -26,7 +26,7 @@ func Probe(ctx context.Context, dir string, limit time.Duration, took func(time.
 	if err != nil {
 		return fmt.Errorf("make a file in %s: %w", dir, err)
 	}
-	j := &journal{f: f}
+	j := &wal{f: f}
 	defer func() { err = errors.Join(err, j.close()) }()
 	if again, direct, err := disk.OpenDirect(fmt.Sprintf("/dev/fd/%d", f.Fd())); err == nil {
 		j.f, j.direct = again, direct

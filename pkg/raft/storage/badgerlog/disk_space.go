@@ -21,13 +21,13 @@ type space struct {
 	reserve int64
 	free    func(dir string) (int64, error)
 
-	askAgain time.Duration // what room asks for anew while there is far more than it needs
-	ample    time.Duration // until when it does not, by clock
+	recheckAfter time.Duration // what room asks for anew while there is far more than it needs
+	ample        time.Duration // until when it does not, by clock
 }
 
-// room fails with ErrNoSpace if a write of n bytes would go into the reserve. A batch is written to Badger's
+// check fails with ErrNoSpace if a write of n bytes would go into the reserve. A batch is written to Badger's
 // write-ahead log soon and then to a table, so it counts twice. It is called by the appender alone.
-func (s *space) room(n int) error {
+func (s *space) check(n int) error {
 	now := clock()
 	if now < s.ample {
 		return nil
@@ -40,14 +40,14 @@ func (s *space) room(n int) error {
 		return fmt.Errorf("%w: %d bytes free under %s, %d needed", storage.ErrNoSpace, free, s.dir, need)
 	}
 	if free > 16*s.reserve {
-		s.ample = now + s.askAgain
+		s.ample = now + s.recheckAfter
 	}
 	return nil
 }
 
-// roomToShrink is room for what gives space back: it may go into the reserve, which is there for it, and leaves
+// checkForShrink is room for what gives space back: it may go into the reserve, which is there for it, and leaves
 // half of it to Badger's flushes.
-func (s *space) roomToShrink() error {
+func (s *space) checkForShrink() error {
 	free, err := s.free(s.dir)
 	if err != nil {
 		return fmt.Errorf("asking for the free space: %w", err)

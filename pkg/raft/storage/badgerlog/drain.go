@@ -36,11 +36,11 @@ func (d *drainer) run() {
 		case <-d.stop:
 			last = true
 		case <-d.log.queue.filled:
-			last = d.pause(drainDelay)
+			last = d.wait(drainDelay)
 		}
 		for err := d.drain(); err != nil; err = d.drain() {
 			if !errors.Is(err, storage.ErrNoSpace) {
-				d.log.failBeside(fmt.Errorf("moving entries from the journal: %w", err))
+				d.log.failInBackground(fmt.Errorf("moving entries from the journal: %w", err))
 				d.log.queue.end(d.log.err())
 				return
 			}
@@ -48,19 +48,19 @@ func (d *drainer) run() {
 			if last {
 				return
 			}
-			last = d.pause(spaceRetry)
+			last = d.wait(spaceRetry)
 		}
 	}
 }
 
-// pause waits until it is time to drain, and reports whether it is the last time.
-func (d *drainer) pause(wait time.Duration) (last bool) {
+// wait waits until it is time to drain, and reports whether it is the last time.
+func (d *drainer) wait(wait time.Duration) (last bool) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	select {
 	case <-d.stop:
 		return true
-	case <-d.log.queue.hurry:
+	case <-d.log.queue.urgent:
 	case <-timer.C:
 	}
 	return false
@@ -78,7 +78,7 @@ func (d *drainer) drain() error {
 		if err := d.log.err(); err != nil {
 			return err
 		}
-		if err := d.log.space.roomToShrink(); err != nil {
+		if err := d.log.space.checkForShrink(); err != nil {
 			return err
 		}
 		d.buf.fill(parts)

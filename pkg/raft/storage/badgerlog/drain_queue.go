@@ -12,30 +12,30 @@ const queueBytes = 4 << 20
 
 // part is one step of the log that Badger lacks.
 type part struct {
-	record    ledger.Record // of the log behind it
-	after     uint64        // the entries stand behind this index; what stood there is cut
-	install   bool          // nothing of the log before it stays
-	values    [][]byte      // of the entries
-	bytes     int           // of them, as Badger counts
-	journaled bool          // it is a write of the journal, too
+	record  ledger.Record // of the log behind it
+	after   uint64        // the entries stand behind this index; what stood there is cut
+	install bool          // nothing of the log before it stays
+	values  [][]byte      // of the entries
+	bytes   int           // of them, as Badger counts
+	inWAL   bool          // it is a write of the journal, too
 }
 
 // queue is the end of the log that the journal has made durable and Badger does not have yet. It is what readers see of that
 // end, and it owns its bytes: whoever has read some of them may keep them.
 type queue struct {
 	filled chan struct{} // holds one: there is something in it
-	hurry  chan struct{} // holds one: somebody waits for room, or there is enough for a transaction
+	urgent chan struct{} // holds one: somebody waits for room, or there is enough for a transaction
 
-	mu      sync.Mutex
-	moved   sync.Cond // something was drained, or it ends
-	parts   []part
-	bytes   int
-	ring    ledger.Ring
-	drained uint64
-	added   uint64
-	short   error // why nothing is drained at the moment: the disk is full
-	leaving bool  // nobody waits for room on the disk any more
-	ended   error // nothing is drained any more
+	mu            sync.Mutex
+	moved         sync.Cond // something was drained, or it ends
+	parts         []part
+	bytes         int
+	ring          ledger.Ring
+	drained       uint64
+	added         uint64
+	short         error // why nothing is drained at the moment: the disk is full
+	waitsCanceled bool  // nobody waits for room on the disk any more
+	ended         error // nothing is drained any more
 
 	tail
 }
@@ -46,12 +46,12 @@ type tail struct {
 	record ledger.Record
 	from   uint64
 	values [][]byte
-	// turns is raised whenever something of the log goes, at either end: what was seen of Badger before may not fit.
-	turns uint64
+	// generation is raised whenever something of the log goes, at either end: what was seen of Badger before may not fit.
+	generation uint64
 }
 
 func newQueue(r ledger.Record, g ledger.Ring) *queue {
-	q := &queue{filled: make(chan struct{}, 1), hurry: make(chan struct{}, 1), ring: g, tail: tail{record: r, from: r.End.Last + 1}}
+	q := &queue{filled: make(chan struct{}, 1), urgent: make(chan struct{}, 1), ring: g, tail: tail{record: r, from: r.End.Last + 1}}
 	q.moved.L = &q.mu
 	return q
 }
@@ -63,8 +63,8 @@ func signal(c chan struct{}) {
 	}
 }
 
-// look returns the log as it is. Its values never change.
-func (q *queue) look() tail {
+// view returns the log as it is. Its values never change.
+func (q *queue) view() tail {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	t := q.tail
@@ -83,10 +83,10 @@ func (q *queue) reserve(n int, patient bool) (ledger.Span, error) {
 		if s, ok := q.ring.Place(n); ok && (q.bytes < queueBytes || len(q.parts) == 0) {
 			return s, nil
 		}
-		if err := q.give(patient); err != nil {
+		if err := q.waitError(patient); err != nil {
 			return ledger.Span{}, err
 		}
-		signal(q.hurry)
+		signal(q.urgent)
 		q.moved.Wait()
 	}
 }
@@ -96,7 +96,7 @@ func (q *queue) reserve(n int, patient bool) (ledger.Span, error) {
 func (q *queue) add(p part, s ledger.Span, enough int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if p.journaled {
+	if p.inWAL {
 		q.ring.Take(s)
 	}
 	q.parts = append(q.parts, p)
@@ -104,7 +104,7 @@ func (q *queue) add(p part, s ledger.Span, enough int) {
 	q.added++
 	q.follow(&p)
 	if signal(q.filled); q.bytes >= enough {
-		signal(q.hurry)
+		signal(q.urgent)
 	}
 }
 
@@ -112,7 +112,7 @@ func (q *queue) add(p part, s ledger.Span, enough int) {
 func (q *queue) follow(p *part) {
 	t := &q.tail
 	if p.install || p.after < t.record.End.Last || p.record.Base != t.record.Base {
-		t.turns++
+		t.generation++
 	}
 	t.record = p.record
 	end := t.from + uint64(len(t.values)) // behind the last one
@@ -129,7 +129,7 @@ func (q *queue) follow(p *part) {
 func (q *queue) next(l limits) []part {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	n := l.take(q.parts)
+	n := l.fit(q.parts)
 	return q.parts[:n:n]
 }
 
@@ -139,7 +139,7 @@ func (q *queue) done(n int) {
 	defer q.mu.Unlock()
 	writes := 0
 	for i := range q.parts[:n] {
-		if q.parts[i].journaled {
+		if q.parts[i].inWAL {
 			writes++
 		}
 		q.bytes -= q.parts[i].bytes
@@ -170,12 +170,12 @@ func (q *queue) full(err error) {
 	q.moved.Broadcast()
 }
 
-// give says why a waiter gives up while the disk is full; nil: it waits on.
-func (q *queue) give(patient bool) error {
+// waitError says why a waiter gives up while the disk is full; nil: it waits on.
+func (q *queue) waitError(patient bool) error {
 	switch {
 	case q.short == nil:
 		return nil
-	case q.leaving:
+	case q.waitsCanceled:
 		return storage.ErrClosed
 	case patient:
 		return nil
@@ -183,11 +183,11 @@ func (q *queue) give(patient bool) error {
 	return q.short
 }
 
-// leave has nobody wait for room on the disk any more, not even who is patient.
-func (q *queue) leave() {
+// cancelWaits has nobody wait for room on the disk any more, not even who is patient.
+func (q *queue) cancelWaits() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.leaving = true
+	q.waitsCanceled = true
 	q.moved.Broadcast()
 }
 
@@ -199,10 +199,10 @@ func (q *queue) flush(patient bool) error {
 		if q.ended != nil {
 			return q.ended
 		}
-		if err := q.give(patient); err != nil {
+		if err := q.waitError(patient); err != nil {
 			return err
 		}
-		signal(q.hurry)
+		signal(q.urgent)
 	}
 	return nil
 }

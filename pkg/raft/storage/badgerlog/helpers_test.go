@@ -218,8 +218,8 @@ func (o Options) in(dir string) Options {
 	return o
 }
 
-// wantRefused opens a directory and wants it refused for a cause.
-func wantRefused(t testing.TB, opt Options, cause error) *RefusedError {
+// wantRejected opens a directory and wants it refused for a cause.
+func wantRejected(t testing.TB, opt Options, cause error) *RefusedError {
 	t.Helper()
 	l, err := Open(opt)
 	if err == nil {
@@ -265,8 +265,8 @@ func wantPrefix(t testing.TB, l *Log, es []raft.Entry, n uint64) {
 	storagetest.Want(t, l, es[:n])
 }
 
-// wantWhole opens a log that has the first n of these entries and trusts itself.
-func wantWhole(t testing.TB, opt Options, es []raft.Entry, n uint64) *Log {
+// wantIntact opens a log that has the first n of these entries and trusts itself.
+func wantIntact(t testing.TB, opt Options, es []raft.Entry, n uint64) *Log {
 	t.Helper()
 	l := mustOpen(t, opt)
 	wantPrefix(t, l, es, n)

@@ -14,9 +14,9 @@ import (
 // table with a wrong checksum can be left out, and a compaction that failed runs again at once, and with it a sync of the
 // MANIFEST that has failed.
 type badgerLogger struct {
-	log    hclog.Logger
-	failed atomic.Pointer[func(error)] // nil: at the moment nobody cares (while closing)
-	left   atomic.Bool                 // Badger was left open after a failure: what it says is of no use
+	log       hclog.Logger
+	failed    atomic.Pointer[func(error)] // nil: at the moment nobody cares (while closing)
+	abandoned atomic.Bool                 // Badger was left open after a failure: what it says is of no use
 }
 
 func (l *badgerLogger) onError(f func(error)) {
@@ -27,11 +27,11 @@ func (l *badgerLogger) onError(f func(error)) {
 	l.failed.Store(&f)
 }
 
-func (l *badgerLogger) Errorf(format string, args ...any)   { l.say(l.log.Error, format, args) }
-func (l *badgerLogger) Warningf(format string, args ...any) { l.say(l.log.Warn, format, args) }
+func (l *badgerLogger) Errorf(format string, args ...any)   { l.emit(l.log.Error, format, args) }
+func (l *badgerLogger) Warningf(format string, args ...any) { l.emit(l.log.Warn, format, args) }
 
-func (l *badgerLogger) say(log func(string, ...any), format string, args []any) {
-	if l.left.Load() {
+func (l *badgerLogger) emit(log func(string, ...any), format string, args []any) {
+	if l.abandoned.Load() {
 		return
 	}
 	text := "badger: " + line(format, args)
@@ -42,13 +42,13 @@ func (l *badgerLogger) say(log func(string, ...any), format string, args []any) 
 }
 
 func (l *badgerLogger) Infof(format string, args ...any) {
-	if l.log.IsDebug() && !l.left.Load() {
+	if l.log.IsDebug() && !l.abandoned.Load() {
 		l.log.Debug("badger: " + line(format, args))
 	}
 }
 
 func (l *badgerLogger) Debugf(format string, args ...any) {
-	if l.log.IsTrace() && !l.left.Load() {
+	if l.log.IsTrace() && !l.abandoned.Load() {
 		l.log.Trace("badger: " + line(format, args))
 	}
 }

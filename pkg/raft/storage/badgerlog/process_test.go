@@ -96,7 +96,7 @@ func TestSecondProcess(t *testing.T) {
 	if !lines.Scan() {
 		t.Fatal("the child does not start")
 	}
-	err := wantRefused(t, childOptions(dir), ErrInUse)
+	err := wantRejected(t, childOptions(dir), ErrInUse)
 	for _, part := range []string{dir, fmt.Sprintf("process ID %d", p.PID())} {
 		if !strings.Contains(err.Error(), part) {
 			t.Errorf("%v: it has to name %s", err, part)

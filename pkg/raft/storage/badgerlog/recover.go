@@ -14,11 +14,11 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
 
-// lookAtJournal reads the journal, and reports whether it has to be made.
-func (l *Log) lookAtJournal(slots *ledger.Slots) (at ledger.JournalFile, remake bool, err error) {
+// inspectWAL reads the journal, and reports whether it has to be made.
+func (l *Log) inspectWAL(slots *ledger.Slots) (at ledger.JournalFile, remake bool, err error) {
 	used := slots.Latest.JournalBytes > 0
 	if used {
-		at = readJournal(l.opt.Dir, &slots.Latest.Owner)
+		at = readWAL(l.opt.Dir, &slots.Latest.Owner)
 	}
 	if e := files.ExplainIn(l.opt.Dir, at.Err); e != nil && !(errors.Is(e, syscall.EIO) && (l.opt.AcceptLoss || slots.Latest.Drained)) {
 		return at, false, e // it may be well; only where nothing depends on it is one made in the place of a broken one
@@ -26,7 +26,7 @@ func (l *Log) lookAtJournal(slots *ledger.Slots) (at ledger.JournalFile, remake 
 	if l.opt.AcceptLoss { // as if it had been closed in order: what the journal has still counts
 		slots.Latest.Drained = true
 	}
-	remake, err = ledger.CheckJournal(l.opt.Dir, slots, &at, l.opt.journalBytes())
+	remake, err = ledger.CheckJournal(l.opt.Dir, slots, &at, l.opt.walBytes())
 	if err == nil && remake {
 		if used {
 			l.logger.Warn("the journal is made anew", "dir", l.opt.Dir, "missing", at.Missing, "bytes", at.Bytes, "foreign", at.Foreign, "err", at.Err)
@@ -57,7 +57,7 @@ func (l *Log) recover(slots *ledger.Slots, at ledger.JournalFile, remade bool, w
 	owner := slots.Latest.Owner
 	rec, have, err := l.readRecord(&owner)
 	if err != nil {
-		return l.refuseUnread(err)
+		return l.rejectUnreadable(err)
 	}
 	replay, err := ledger.NewReplay(l.opt.Dir, slots, &rec, at.Found)
 	if err != nil {
@@ -78,7 +78,7 @@ func (l *Log) recover(slots *ledger.Slots, at ledger.JournalFile, remade bool, w
 	}
 	scan, err := walk(l.db, &rec, slots.Latest.Mark, replay)
 	if err != nil {
-		return l.refuseUnread(err)
+		return l.rejectUnreadable(err)
 	}
 	if l.ledger, err = replay.Judge(l.opt.Dir, slots, &rec, have, scan); err != nil {
 		return err
@@ -89,12 +89,12 @@ func (l *Log) recover(slots *ledger.Slots, at ledger.JournalFile, remade bool, w
 			"last", scan.End.Last, "term", scan.End.LastTerm, "mark", r.Last, "mark_term", r.LastTerm, "cause", scan.Broken)
 	}
 	if remade && len(at.Found) > 0 {
-		if err := l.remakeJournal(); err != nil {
+		if err := l.recreateWAL(); err != nil {
 			return err
 		}
 		at.Found = nil
 	}
-	if err := l.settle(at.Found, slots.Latest.JournalBytes == 0); err != nil {
+	if err := l.commitRecovery(at.Found, slots.Latest.JournalBytes == 0); err != nil {
 		return err
 	}
 	swept, err := sweep(l.db, scan.End.Last+1, math.MaxUint64, l.limits.entries/2)
@@ -108,8 +108,8 @@ func (l *Log) recover(slots *ledger.Slots, at ledger.JournalFile, remade bool, w
 	return nil
 }
 
-// refuseUnread refuses damage, and nothing that the system keeps from this process.
-func (l *Log) refuseUnread(err error) error {
+// rejectUnreadable refuses damage, and nothing that the system keeps from this process.
+func (l *Log) rejectUnreadable(err error) error {
 	if e := files.ExplainIn(l.opt.Dir, err); e != nil {
 		return e
 	}
@@ -138,7 +138,7 @@ func (l *Log) replay(writes []ledger.Write, owner *ledger.Identity) error {
 		}
 		p.bytes = costOf(p.values)
 		parts = append(parts, p)
-		if n := l.limits.take(parts); n < len(parts) {
+		if n := l.limits.fit(parts); n < len(parts) {
 			if err := l.store(&t, parts[:n]); err != nil {
 				return err
 			}
@@ -153,42 +153,42 @@ func (l *Log) replay(writes []ledger.Write, owner *ledger.Identity) error {
 }
 
 func (l *Log) store(t *transaction, parts []part) error {
-	if err := l.space.roomToShrink(); err != nil {
+	if err := l.space.checkForShrink(); err != nil {
 		return err
 	}
 	t.fill(parts)
 	return t.commit(l.db)
 }
 
-// settle takes the journal into use and makes durable what was decided. Its first write shows whether the file system takes
+// commitRecovery takes the journal into use and makes durable what was decided. Its first write shows whether the file system takes
 // direct ones, and by it an opening knows the journal again if nothing follows. The sidecar then says what is missing, and
 // that the journal is needed; the log comes last.
-func (l *Log) settle(found []ledger.Write, fresh bool) (err error) {
+func (l *Log) commitRecovery(found []ledger.Write, fresh bool) (err error) {
 	g := l.ledger
 	if fresh {
 		if err := l.replaceSidecar(); err != nil {
 			return err
 		}
 	}
-	if l.journal, err = openJournal(l.opt.Dir); err != nil {
+	if l.wal, err = openWAL(l.opt.Dir); err != nil {
 		return err
 	}
-	l.queue = newQueue(g.Record, ledger.NewRing(l.journal.size, found, g.Record.Journal))
+	l.queue = newQueue(g.Record, ledger.NewRing(l.wal.size, found, g.Record.Journal))
 	hs := g.Record.HardState
 	if _, err := l.write(&storage.Batch{HardState: hs, TruncateAfter: g.Record.End.Last}, g.Record.End, false); err != nil {
 		return err
 	}
 	writes := "direct"
-	if !l.journal.direct {
+	if !l.wal.direct {
 		writes = "through the page cache"
 	}
-	l.logger.Info("opened the journal", "dir", l.opt.Dir, "bytes", l.journal.size, "writes", writes)
-	slot, record := g.TakeJournal(l.journal.size)
+	l.logger.Info("opened the journal", "dir", l.opt.Dir, "bytes", l.wal.size, "writes", writes)
+	slot, record := g.TakeJournal(l.wal.size)
 	if err := l.putAlone(slot); err != nil {
 		return err
 	}
 	if fresh { // whichever slot is damaged, the other one knows of the journal
-		slot, _ = g.TakeJournal(l.journal.size)
+		slot, _ = g.TakeJournal(l.wal.size)
 		if err := l.putAlone(slot); err != nil {
 			return err
 		}

@@ -99,7 +99,7 @@ func TestReleasedDirectories(t *testing.T) {
 			}
 			o := opt
 			o.free = func(string) (int64, error) { step(); return 1 << 40, nil }
-			o.both = func(slot, write func() error) error { step(); defer step(); return together(slot, write) }
+			o.both = func(slot, write func() error) error { step(); defer step(); return runConcurrently(slot, write) }
 			l := mustOpen(t, o)
 			wantReleased(t, l, name)
 			step()
@@ -108,7 +108,7 @@ func TestReleasedDirectories(t *testing.T) {
 			refused := 0
 			for i, dir := range steps {
 				o := opt.in(dir)
-				if refusedByReleased(t, dir) {
+				if rejectedByReleased(t, dir) {
 					refused++
 				} else if v := recordVersionIn(t, copyDir(t, dir)); v > 2 {
 					t.Errorf("step %d: the released version opens it, and does not know records of version %d", i, v)
@@ -120,15 +120,15 @@ func TestReleasedDirectories(t *testing.T) {
 				wantReleased(t, l, name)
 				l.Close()
 			}
-			if refused == 0 || refused == len(steps) || !refusedByReleased(t, opt.Dir) {
+			if refused == 0 || refused == len(steps) || !rejectedByReleased(t, opt.Dir) {
 				t.Errorf("refused by the released version in %d of %d steps", refused, len(steps))
 			}
 		})
 	}
 }
 
-// refusedByReleased reports whether no slot of the sidecar is of the version that the released program reads.
-func refusedByReleased(t *testing.T, dir string) bool {
+// rejectedByReleased reports whether no slot of the sidecar is of the version that the released program reads.
+func rejectedByReleased(t *testing.T, dir string) bool {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(dir, sidecarName))
 	must(t, err)

@@ -14,17 +14,17 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
 )
 
-const walEnding = ".mem"
+const badgerWALSuffix = ".mem"
 
-// settle makes durable what Badger is going to read. After a process was killed, its write-ahead logs may be
+// resync makes durable what Badger is going to read. After a process was killed, its write-ahead logs may be
 // complete in the page cache and not on the disk; after a failed sync the kernel even calls such pages clean,
 // and another sync writes nothing (Rebello et al., 2020). What Open finds is acknowledged later, so each log is
 // written over itself before it counts. A log that was closed in order has none left.
 //
 // Badger empties a log before it removes it, and makes one before it gives it a size. A crash in between leaves
 // an empty file, which Badger then refuses to open; there is nothing in it, so it goes.
-func settle(dir string) error {
-	for _, ending := range []string{walEnding, ".vlog"} {
+func resync(dir string) error {
+	for _, ending := range []string{badgerWALSuffix, ".vlog"} {
 		logs, err := filesIn(dir, ending)
 		if err != nil {
 			return err
@@ -38,7 +38,7 @@ func settle(dir string) error {
 			}
 		}
 	}
-	logs, err := filesIn(dir, walEnding)
+	logs, err := filesIn(dir, badgerWALSuffix)
 	if err != nil {
 		return err
 	}

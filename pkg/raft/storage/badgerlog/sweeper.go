@@ -34,27 +34,27 @@ func clock() time.Duration { return time.Since(processStart) }
 // would make Badger hold up all writes, batches among them. Beyond that it does not spare the disk: a sweeper that is
 // slower than the appender lets the directory grow (docs/decisions/0003).
 type sweeper struct {
-	log  *Log
-	base atomic.Uint64 // index up to which keys go
-	wake chan struct{} // holds one
-	stop chan struct{}
-	done chan struct{}
+	log    *Log
+	base   atomic.Uint64 // index up to which keys go
+	signal chan struct{} // holds one
+	stop   chan struct{}
+	done   chan struct{}
 }
 
 func startSweeper(l *Log) *sweeper {
-	s := &sweeper{log: l, wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
+	s := &sweeper{log: l, signal: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
 	if base := l.ledger.Record.Base.Last; base > 0 {
-		s.kick(base)
+		s.notify(base)
 	}
 	go s.run()
 	return s
 }
 
-// kick says that the base has moved, durably.
-func (s *sweeper) kick(base uint64) {
+// notify says that the base has moved, durably.
+func (s *sweeper) notify(base uint64) {
 	for old := s.base.Load(); base > old && !s.base.CompareAndSwap(old, base); old = s.base.Load() {
 	}
-	signal(s.wake)
+	signal(s.signal)
 }
 
 // end stops the sweeper and waits for it; after a failure not for ever, because Badger may be stuck.
@@ -83,7 +83,7 @@ func (s *sweeper) run() {
 		select {
 		case <-s.stop:
 			return
-		case <-s.wake:
+		case <-s.signal:
 		case <-s.idle(removed):
 			if s.busyFor() > 0 {
 				continue
@@ -96,7 +96,7 @@ func (s *sweeper) run() {
 		removed += n
 		if err != nil {
 			if !errors.Is(err, errStopped) {
-				s.log.failBeside(fmt.Errorf("removing old entries: %w", err))
+				s.log.failInBackground(fmt.Errorf("removing old entries: %w", err))
 			}
 			return
 		}
@@ -159,19 +159,19 @@ func (s *sweeper) mayWrite() error {
 		if levels := s.log.db.Levels(); levels[0].NumTables >= levelZeroStall-1 {
 			wait = 2 * time.Millisecond
 		}
-		if err := s.log.space.roomToShrink(); err != nil {
+		if err := s.log.space.checkForShrink(); err != nil {
 			wait = spaceRetry
 		}
 		if wait == 0 {
 			return nil
 		}
-		if err := s.pause(wait); err != nil {
+		if err := s.sleep(wait); err != nil {
 			return err
 		}
 	}
 }
 
-func (s *sweeper) pause(d time.Duration) error {
+func (s *sweeper) sleep(d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

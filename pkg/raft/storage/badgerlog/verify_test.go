@@ -14,12 +14,12 @@ func TestForeignDirectories(t *testing.T) {
 	opt := made(t, storagetest.Entries(1, 3, 1, 4))
 	other := opt
 	other.ClusterName = "prod"
-	if err := wantRefused(t, other, ErrForeign); !strings.Contains(err.Error(), `"test"`) || !strings.Contains(err.Error(), `"prod"`) {
+	if err := wantRejected(t, other, ErrForeign); !strings.Contains(err.Error(), `"test"`) || !strings.Contains(err.Error(), `"prod"`) {
 		t.Errorf("%v: it has to name both clusters", err)
 	}
 	other = opt
 	other.Member, other.MemberName = 2, "b"
-	if err := wantRefused(t, other, ErrForeign); !strings.Contains(err.Error(), `"a"`) || !strings.Contains(err.Error(), `"b"`) {
+	if err := wantRejected(t, other, ErrForeign); !strings.Contains(err.Error(), `"a"`) || !strings.Contains(err.Error(), `"b"`) {
 		t.Errorf("%v: it has to name both members", err)
 	}
 	other = opt
@@ -29,7 +29,7 @@ func TestForeignDirectories(t *testing.T) {
 	// A log and a sidecar of two directories.
 	second := made(t, storagetest.Entries(1, 3, 1, 4))
 	must(t, copyFile(filepath.Join(second.Dir, sidecarName), filepath.Join(opt.Dir, sidecarName)))
-	wantRefused(t, second, ErrMismatch)
+	wantRejected(t, second, ErrMismatch)
 }
 
 func TestTwoVotesInOneTerm(t *testing.T) {
@@ -45,5 +45,5 @@ func TestTwoVotesInOneTerm(t *testing.T) {
 	s.Vote = 3
 	must(t, sc.write(s))
 	sc.close()
-	wantRefused(t, opt, ErrVoteConflict)
+	wantRejected(t, opt, ErrVoteConflict)
 }

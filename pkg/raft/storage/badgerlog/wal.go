@@ -12,11 +12,11 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
 
-const journalName = "journal"
+const walName = "journal"
 
-// journal is the file that makes batches durable, with one write each. All of its blocks were written before it is used, so
+// wal is the file that makes batches durable, with one write each. All of its blocks were written before it is used, so
 // that a write changes no metadata of the file system.
-type journal struct {
+type wal struct {
 	f      *os.File
 	size   int64
 	direct bool // past the page cache, and durable when the write returns
@@ -24,9 +24,9 @@ type journal struct {
 	buf    []byte
 }
 
-// createJournal makes the file, full of zeros, in a way that leaves either nothing or all of it.
-func createJournal(dir string, size int64) error {
-	f, err := replace(filepath.Join(dir, journalName), func(f *os.File) error { return zeros(f, size) })
+// createWAL makes the file, full of zeros, in a way that leaves either nothing or all of it.
+func createWAL(dir string, size int64) error {
+	f, err := replace(filepath.Join(dir, walName), func(f *os.File) error { return zeros(f, size) })
 	if err == nil {
 		err = f.Close()
 	}
@@ -44,9 +44,9 @@ func zeros(f *os.File, n int64) (err error) {
 	return err
 }
 
-// openJournal opens the file for writing.
-func openJournal(dir string) (*journal, error) {
-	f, direct, err := disk.OpenDirect(filepath.Join(dir, journalName))
+// openWAL opens the file for writing.
+func openWAL(dir string) (*wal, error) {
+	f, direct, err := disk.OpenDirect(filepath.Join(dir, walName))
 	if err != nil {
 		return nil, fmt.Errorf("opening the journal: %w", err)
 	}
@@ -54,11 +54,11 @@ func openJournal(dir string) (*journal, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("opening the journal: %w", err), f.Close())
 	}
-	return &journal{f: f, direct: direct, size: info.Size() / ledger.BlockBytes * ledger.BlockBytes}, nil
+	return &wal{f: f, direct: direct, size: info.Size() / ledger.BlockBytes * ledger.BlockBytes}, nil
 }
 
 // write makes w durable in its place, which is at s.
-func (j *journal) write(w *ledger.Write, s ledger.Span) error {
+func (j *wal) write(w *ledger.Write, s ledger.Span) error {
 	w.Offset = s.From
 	size := int(s.To - s.From)
 	if len(j.buf) < size {
@@ -68,7 +68,7 @@ func (j *journal) write(w *ledger.Write, s ledger.Span) error {
 	clear(j.buf[n:size])
 	err := j.put(j.buf[:size], s.From)
 	if errors.Is(err, syscall.EINVAL) && j.direct && !j.proven {
-		if err = j.throughCache(); err == nil {
+		if err = j.disableDirectIO(); err == nil {
 			err = j.put(j.buf[:size], s.From)
 		}
 	}
@@ -79,7 +79,7 @@ func (j *journal) write(w *ledger.Write, s ledger.Span) error {
 	return nil
 }
 
-func (j *journal) put(b []byte, off int64) error {
+func (j *wal) put(b []byte, off int64) error {
 	_, err := j.f.WriteAt(b, off)
 	if err == nil && !j.direct {
 		err = disk.SyncData(j.f)
@@ -87,8 +87,8 @@ func (j *journal) put(b []byte, off int64) error {
 	return err
 }
 
-// throughCache gives up direct writes, for a file system that said that it takes them and does not.
-func (j *journal) throughCache() error {
+// disableDirectIO gives up direct writes, for a file system that said that it takes them and does not.
+func (j *wal) disableDirectIO() error {
 	f, err := os.OpenFile(j.f.Name(), os.O_RDWR, 0)
 	if err != nil {
 		return err
@@ -98,11 +98,11 @@ func (j *journal) throughCache() error {
 	return old.Close()
 }
 
-func (j *journal) close() error { return j.f.Close() }
+func (j *wal) close() error { return j.f.Close() }
 
-// readJournal looks at the journal and finds the writes that are whole.
-func readJournal(dir string, owner *ledger.Identity) (at ledger.JournalFile) {
-	f, err := os.Open(filepath.Join(dir, journalName))
+// readWAL looks at the journal and finds the writes that are whole.
+func readWAL(dir string, owner *ledger.Identity) (at ledger.JournalFile) {
+	f, err := os.Open(filepath.Join(dir, walName))
 	if err != nil {
 		return ledger.JournalFile{Missing: errors.Is(err, os.ErrNotExist), Err: err}
 	}
@@ -160,7 +160,7 @@ func findWrites(f *os.File, owner *ledger.Identity, at *ledger.JournalFile) erro
 
 // readValues reads the entries of a write that was found.
 func readValues(dir string, w *ledger.Write, owner *ledger.Identity) ([]byte, error) {
-	f, err := os.Open(filepath.Join(dir, journalName))
+	f, err := os.Open(filepath.Join(dir, walName))
 	if err != nil {
 		return nil, err
 	}

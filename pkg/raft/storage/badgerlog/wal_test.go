@@ -18,9 +18,9 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
 
-// journalled makes a log of which Badger has the first ten entries and the journal alone the rest, ten writes of one entry
+// withWAL makes a log of which Badger has the first ten entries and the journal alone the rest, ten writes of one entry
 // each, and returns a copy of the directory as a crash would leave it.
-func journalled(t testing.TB) (Options, []raft.Entry, []ledger.Write) {
+func withWAL(t testing.TB) (Options, []raft.Entry, []ledger.Write) {
 	t.Helper()
 	opt := testOptions(t, t.TempDir())
 	l := mustOpen(t, opt)
@@ -32,7 +32,7 @@ func journalled(t testing.TB) (Options, []raft.Entry, []ledger.Write) {
 		storagetest.Append(t, l, hs(2, 1, 5), es[i])
 	}
 	opt.Dir = copyDir(t, opt.Dir)
-	at := readJournal(opt.Dir, &l.ledger.Slot.Owner)
+	at := readWAL(opt.Dir, &l.ledger.Slot.Owner)
 	if at.Err != nil || len(at.Found) < 12 {
 		t.Fatalf("%d writes in the journal (%v)", len(at.Found), at.Err)
 	}
@@ -54,7 +54,7 @@ func hold(t testing.TB, l *Log) {
 // What only the journal has is there after a crash, whatever comes between the transactions of its replay.
 func TestReplayAfterACrash(t *testing.T) {
 	t.Parallel()
-	opt, es, _ := journalled(t)
+	opt, es, _ := withWAL(t)
 	var mu sync.Mutex
 	var dirs []string
 	o := opt
@@ -64,13 +64,13 @@ func TestReplayAfterACrash(t *testing.T) {
 		dirs = append(dirs, copyDir(t, dir))
 		return 1 << 40, nil
 	}
-	l := wantWhole(t, o, es, 20)
+	l := wantIntact(t, o, es, 20)
 	if s := l.State(); s.HardState.Commit != 5 {
 		t.Fatalf("state %+v", s)
 	}
 	l.Close()
 	for _, dir := range dirs {
-		wantWhole(t, opt.in(dir), es, 20).Close()
+		wantIntact(t, opt.in(dir), es, 20).Close()
 	}
 }
 
@@ -84,7 +84,7 @@ func TestTornWrite(t *testing.T) {
 	hold(t, l)
 	storagetest.Append(t, l, hs(2, 1, 0), es[10:]...)
 	dir := copyDir(t, opt.Dir)
-	at := readJournal(dir, &l.ledger.Slot.Owner)
+	at := readWAL(dir, &l.ledger.Slot.Owner)
 	w := at.Found[len(at.Found)-1]
 	if w.Entries != 3 || w.Blocks() != 3*ledger.BlockBytes {
 		t.Fatalf("write %+v", w)
@@ -96,14 +96,14 @@ func TestTornWrite(t *testing.T) {
 				over(t, o.Dir, w.Offset+int64(block)*ledger.BlockBytes, make([]byte, ledger.BlockBytes))
 			}
 		}
-		wantWhole(t, o, es, 10).Close()
+		wantIntact(t, o, es, 10).Close()
 	}
 }
 
 // over writes over a part of the journal.
 func over(t testing.TB, dir string, off int64, b []byte) {
 	t.Helper()
-	f, err := os.OpenFile(filepath.Join(dir, journalName), os.O_WRONLY, 0)
+	f, err := os.OpenFile(filepath.Join(dir, walName), os.O_WRONLY, 0)
 	if err == nil {
 		_, err = f.WriteAt(b, off)
 		err = errors.Join(err, f.Close())
@@ -114,10 +114,10 @@ func over(t testing.TB, dir string, off int64, b []byte) {
 // Writes come one after the other, so one that can't be read though another follows was damaged: what it had is lost.
 func TestAHoleInTheJournal(t *testing.T) {
 	t.Parallel()
-	opt, es, writes := journalled(t)
+	opt, es, writes := withWAL(t)
 	for i, w := range writes {
 		o := opt.in(copyDir(t, opt.Dir))
-		flip(t, filepath.Join(o.Dir, journalName), w.Offset+int64(w.Bytes)/2)
+		flip(t, filepath.Join(o.Dir, walName), w.Offset+int64(w.Bytes)/2)
 		last, lost := uint64(10+i), i < len(writes)-1
 		for range 2 { // it stays what it is
 			l := mustOpen(t, o)
@@ -131,7 +131,7 @@ func TestAHoleInTheJournal(t *testing.T) {
 		if l := mustOpen(t, o); lost {
 			storagetest.Append(t, l, hs(2, 1, 0), es[last:]...)
 			l.Close()
-			wantWhole(t, o, es, 20)
+			wantIntact(t, o, es, 20)
 		}
 	}
 }
@@ -146,8 +146,8 @@ func TestADamagedVoteIsKept(t *testing.T) {
 	hold(t, l)
 	storagetest.Write(t, l, storage.Batch{HardState: hs(3, 2, 0), TruncateAfter: 3})
 	opt.Dir = copyDir(t, opt.Dir)
-	at := readJournal(opt.Dir, &l.ledger.Slot.Owner)
-	flip(t, filepath.Join(opt.Dir, journalName), at.Found[len(at.Found)-1].Offset+100)
+	at := readWAL(opt.Dir, &l.ledger.Slot.Owner)
+	flip(t, filepath.Join(opt.Dir, walName), at.Found[len(at.Found)-1].Offset+100)
 	if s := mustOpen(t, opt).State(); s.HardState.Term != 3 || s.HardState.Vote != 2 || s.Last != 3 || s.Recovering != nil {
 		t.Fatalf("state %+v", s)
 	}
@@ -198,7 +198,7 @@ func TestLapsOfTheJournal(t *testing.T) {
 		}
 		if last = s.From; i%170 == 169 {
 			o := opt.in(copyDir(t, opt.Dir))
-			wantWhole(t, o, es, uint64(i)+1).Close()
+			wantIntact(t, o, es, uint64(i)+1).Close()
 			os.RemoveAll(o.Dir)
 		}
 	}
@@ -210,25 +210,25 @@ func TestLapsOfTheJournal(t *testing.T) {
 // A journal that may have held what nothing else has is needed. One of a log that was closed in order is not.
 func TestJournalErrors(t *testing.T) {
 	t.Parallel()
-	opt, es, writes := journalled(t)
+	opt, es, writes := withWAL(t)
 	other := made(t, es)
 	old := copyDir(t, opt.Dir)
 	l := mustOpen(t, opt) // so that Badger has what the journal had
 	crashed := copyDir(t, opt.Dir)
 	l.Close()
-	path := func(dir string) string { return filepath.Join(dir, journalName) }
+	path := func(dir string) string { return filepath.Join(dir, walName) }
 	replace := func(from string) func(dir string) error {
 		return func(dir string) error { return errors.Join(os.Remove(path(dir)), copyFile(path(dir), path(from))) }
 	}
 	empty := func(dir string) error {
-		return errors.Join(os.Truncate(path(dir), 0), os.Truncate(path(dir), opt.journalBytes()))
+		return errors.Join(os.Truncate(path(dir), 0), os.Truncate(path(dir), opt.walBytes()))
 	}
 	for name, c := range map[string]struct {
 		harm func(dir string) error
 		says string
 	}{
 		"missing":  {func(dir string) error { return os.Remove(path(dir)) }, "missing"},
-		"shorter":  {func(dir string) error { return os.Truncate(path(dir), 64<<10) }, fmt.Sprintf("65536 bytes, and had %d", opt.journalBytes())},
+		"shorter":  {func(dir string) error { return os.Truncate(path(dir), 64<<10) }, fmt.Sprintf("65536 bytes, and had %d", opt.walBytes())},
 		"empty":    {empty, "ends before write"},
 		"foreign":  {replace(other.Dir), "another directory"},
 		"a folder": {func(dir string) error { return errors.Join(os.Remove(path(dir)), os.Mkdir(path(dir), 0o700)) }, "is a directory"},
@@ -247,7 +247,7 @@ func TestJournalErrors(t *testing.T) {
 			o := opt.in(copyDir(t, crashed))
 			must(t, c.harm(o.Dir))
 			for range 2 {
-				if err := wantRefused(t, o, ledger.ErrJournalLost); !strings.Contains(err.Error(), c.says) {
+				if err := wantRejected(t, o, ledger.ErrJournalLost); !strings.Contains(err.Error(), c.says) {
 					t.Errorf("%v: it has to say %q", err, c.says)
 				}
 			}
@@ -255,12 +255,12 @@ func TestJournalErrors(t *testing.T) {
 				return // nothing makes a journal there
 			}
 			o.AcceptLoss = true // Badger has it all here, and the start that was refused has changed nothing
-			wantWhole(t, o, es, 20).Close()
+			wantIntact(t, o, es, 20).Close()
 			o.AcceptLoss = false
 			o.Dir, o.Logger = copyDir(t, opt.Dir), nil // this one was closed in order
 			must(t, c.harm(o.Dir))
 			for range 2 {
-				wantWhole(t, o, es, 20).Close()
+				wantIntact(t, o, es, 20).Close()
 			}
 		})
 	}
@@ -284,10 +284,10 @@ func TestJournalErrors(t *testing.T) {
 			}
 			over(t, o.Dir, w.Offset, b)
 			if c.newer {
-				wantRefused(t, o, ledger.ErrNewer)
+				wantRejected(t, o, ledger.ErrNewer)
 				return
 			}
-			wantWhole(t, o, es, 20)
+			wantIntact(t, o, es, 20)
 		})
 	}
 }
@@ -319,9 +319,9 @@ func TestNoRoomForTheJournal(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	free := opt.room()
-	free.Store(opt.journalBytes() + opt.ReserveBytes)
+	free.Store(opt.walBytes() + opt.ReserveBytes)
 	_, err := Open(opt)
-	if need := fmt.Sprintf("needs %d", opt.journalBytes()+opt.ReserveBytes+opt.MemTableBytes/4); !errors.Is(err, storage.ErrNoSpace) || !strings.Contains(err.Error(), need) {
+	if need := fmt.Sprintf("needs %d", opt.walBytes()+opt.ReserveBytes+opt.MemTableBytes/4); !errors.Is(err, storage.ErrNoSpace) || !strings.Contains(err.Error(), need) {
 		t.Fatalf("%v, want ErrNoSpace and %q", err, need)
 	}
 	free.Store(ample)
@@ -337,7 +337,7 @@ func TestNoRoomForWhatTheJournalHas(t *testing.T) {
 	es := storagetest.Entries(1, 20, 1, 10_000)
 	storagetest.Write(t, l, storage.Batch{HardState: hs(1, 1, 0), Entries: es})
 	opt.Dir = copyDir(t, opt.Dir) // as a crash leaves it
-	wals, err := sizeOfWALs(filepath.Join(opt.Dir, badgerDir))
+	wals, err := badgerWALBytes(filepath.Join(opt.Dir, badgerDir))
 	must(t, err)
 	free := opt.room()
 	free.Store(wals + opt.MemTableBytes/4 + 200_000) // so that it opens
@@ -345,15 +345,15 @@ func TestNoRoomForWhatTheJournalHas(t *testing.T) {
 		t.Fatalf("%v, want ErrNoSpace", err)
 	}
 	free.Store(ample)
-	wantWhole(t, opt, es, 20)
+	wantIntact(t, opt, es, 20)
 }
 
 // A file system that says that it takes direct writes, and then does not, gets ordinary ones, each synced.
 func TestWithoutDirectWrites(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	must(t, createJournal(dir, 1<<20))
-	j, err := openJournal(dir)
+	must(t, createWAL(dir, 1<<20))
+	j, err := openWAL(dir)
 	must(t, err)
 	defer j.close()
 	j.buf = make([]byte, 4*ledger.BlockBytes+1)[1:] // a direct write from there is EINVAL
@@ -362,7 +362,7 @@ func TestWithoutDirectWrites(t *testing.T) {
 	if err := j.write(&w, ledger.Span{From: 0, To: ledger.BlockBytes}); err != nil || j.direct {
 		t.Fatalf("direct %v: %v", j.direct, err)
 	}
-	if at := readJournal(dir, &owner); at.Err != nil || len(at.Found) != 1 || at.Found[0].Link != w.Link {
+	if at := readWAL(dir, &owner); at.Err != nil || len(at.Found) != 1 || at.Found[0].Link != w.Link {
 		t.Fatalf("%+v", at)
 	}
 }
@@ -375,7 +375,7 @@ func TestNothingIsDrainedToAFullDisk(t *testing.T) {
 	opt.MemTableBytes = minMemTableBytes
 	free := opt.room()
 	l := mustOpen(t, opt)
-	l.space.ample, l.space.askAgain = time.Hour, time.Hour // as if it had filled since it was asked for last
+	l.space.ample, l.space.recheckAfter = time.Hour, time.Hour // as if it had filled since it was asked for last
 	free.Store(opt.ReserveBytes/2 - 1)
 	es := storagetest.Entries(1, 1000, 2, 100)
 	n := 0
@@ -391,7 +391,7 @@ func TestNothingIsDrainedToAFullDisk(t *testing.T) {
 	}
 	l.Close()
 	free.Store(ample)
-	l = wantWhole(t, opt, es, uint64(n))
+	l = wantIntact(t, opt, es, uint64(n))
 	storagetest.Append(t, l, hs(2, 1, 0), es[n:]...)
 	storagetest.Want(t, l, es)
 }

@@ -192,7 +192,7 @@ type decoder struct {
 	err error
 }
 
-func (d *decoder) take(n int) []byte {
+func (d *decoder) next(n int) []byte {
 	if d.err != nil || len(d.b) < n {
 		if d.err == nil {
 			d.err = errShort
@@ -204,11 +204,11 @@ func (d *decoder) take(n int) []byte {
 	return out
 }
 
-func (d *decoder) byte() byte        { return d.take(1)[0] }
-func (d *decoder) uint64() uint64    { return binary.BigEndian.Uint64(d.take(8)) }
-func (d *decoder) bytes16() [16]byte { return [16]byte(d.take(16)) }
-func (d *decoder) uint32() uint32    { return binary.BigEndian.Uint32(d.take(4)) }
-func (d *decoder) string() string    { return string(d.take(int(d.byte()))) }
+func (d *decoder) byte() byte        { return d.next(1)[0] }
+func (d *decoder) uint64() uint64    { return binary.BigEndian.Uint64(d.next(8)) }
+func (d *decoder) bytes16() [16]byte { return [16]byte(d.next(16)) }
+func (d *decoder) uint32() uint32    { return binary.BigEndian.Uint32(d.next(4)) }
+func (d *decoder) string() string    { return string(d.next(int(d.byte()))) }
 
 func (d *decoder) mark() raft.Mark {
 	return raft.Mark{LastTerm: d.uint64(), Last: d.uint64(), Hash: d.bytes16()}

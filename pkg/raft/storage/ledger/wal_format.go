@@ -148,7 +148,7 @@ func ParseWrite(b []byte, offset int64, owner *Identity) (Write, error) {
 	w.Link = Link{Number: d.uint64(), Sum: binary.BigEndian.Uint32(b[n-4:])}
 	w.Prev = d.link()
 	w.Slot = Slot{Number: w.Number, Owner: Identity{Member: member, Incarnation: incarnation}, ClusterID: raft.ClusterID(d.bytes16()), Mark: d.mark()}
-	value := d.take(EncodedRecordBytes)
+	value := d.next(EncodedRecordBytes)
 	w.Entries, w.Values = int(d.uint32()), d.b
 	switch {
 	case d.err != nil:

@@ -8,10 +8,10 @@ type Span struct {
 // Ring says where the journal may be written. Its blocks are used again, but not those of a write that the key space lacks, nor
 // those of the last two that it has, by which an opening knows the journal again.
 type Ring struct {
-	Size int64
-	next int64  // where the last write ends
-	used []Span // in the order of their writes
-	lack int    // so many at their end are lacking in the key space
+	Size      int64
+	next      int64  // where the last write ends
+	used      []Span // in the order of their writes
+	undrained int    // so many at their end are lacking in the key space
 }
 
 // NewRing is that of a journal of which the key space has all. found are its writes, and known the two by which it is known.
@@ -24,7 +24,7 @@ func NewRing(size int64, found []Write, known [2]Link) Ring {
 			}
 		}
 	}
-	r.lack = 0
+	r.undrained = 0
 	return r
 }
 
@@ -49,13 +49,13 @@ func (r *Ring) Place(n int) (Span, bool) {
 // Take notes that a write stands in s.
 func (r *Ring) Take(s Span) {
 	r.used, r.next = append(r.used, s), s.To
-	r.lack++
+	r.undrained++
 }
 
 // Free notes that the key space has the first n writes that it lacked.
 func (r *Ring) Free(n int) {
-	r.lack = max(r.lack-n, 0)
-	if had := len(r.used) - r.lack; had > 2 {
+	r.undrained = max(r.undrained-n, 0)
+	if had := len(r.used) - r.undrained; had > 2 {
 		r.used = append(r.used[:0], r.used[had-2:]...)
 	}
 }

@@ -20,31 +20,31 @@ type part struct {
 // checker takes a file's bytes from front to back and verifies each part as soon as it is whole. It needs memory
 // for one part.
 type checker struct {
-	// take is given each part that is sound, in order.
-	take func(part) error
+	// onPart is given each part that is sound, in order.
+	onPart func(part) error
 
 	buf  []byte // the current part, as far as it is there
 	want int    // bytes of it that are needed to know more
 
-	meta   *raft.SnapshotMeta // nil: no header yet
-	header int                // its size
-	end    *end               // set after the last part
-	blocks uint32
-	bytes  uint64
-	short  bool // the last block was shorter than the others
-	sum    hash.Hash
-	offset int64 // behind the last sound part
+	meta    *raft.SnapshotMeta // nil: no header yet
+	header  int                // its size
+	trailer *trailer           // set after the last part
+	blocks  uint32
+	bytes   uint64
+	short   bool // the last block was shorter than the others
+	sum     hash.Hash
+	offset  int64 // behind the last sound part
 }
 
 func newChecker(take func(part) error) *checker {
-	return &checker{take: take, want: headerFixed, sum: sha256.New()}
+	return &checker{onPart: take, want: headerFixed, sum: sha256.New()}
 }
 
-// give takes bytes, of which some may be left where more than the end is given. After an error the parts before
+// feed takes bytes, of which some may be left where more than the end is given. After an error the parts before
 // offset are sound, and nothing else is known.
-func (c *checker) give(b []byte) error {
+func (c *checker) feed(b []byte) error {
 	for len(b) > 0 {
-		if c.end != nil {
+		if c.trailer != nil {
 			return fmt.Errorf("at byte %d: %d bytes behind the end", c.offset, len(b))
 		}
 		n := min(len(b), c.want-len(c.buf))
@@ -77,16 +77,16 @@ func (c *checker) step() (err error) {
 		c.want, err = headerBytes(c.buf)
 		return err
 	case c.meta == nil:
-		return c.takeHeader()
+		return c.handleHeader()
 	case c.want == 1:
 		return c.begin()
 	case c.buf[0] == kindEnd:
-		return c.takeEnd()
+		return c.handleEnd()
 	case c.want == blockFixed:
 		c.want, err = blockBytes(c.buf, c.blocks)
 		return err
 	}
-	return c.takeBlock()
+	return c.handleBlock()
 }
 
 // begin looks at a part's first byte.
@@ -106,12 +106,12 @@ func (c *checker) begin() error {
 	return nil
 }
 
-func (c *checker) takeHeader() error {
+func (c *checker) handleHeader() error {
 	meta, err := parseHeader(c.buf)
 	if err != nil {
 		return err
 	}
-	if err := c.take(part{raw: c.buf}); err != nil {
+	if err := c.onPart(part{raw: c.buf}); err != nil {
 		return err
 	}
 	c.meta, c.header = &meta, len(c.buf)
@@ -119,12 +119,12 @@ func (c *checker) takeHeader() error {
 	return nil
 }
 
-func (c *checker) takeBlock() error {
+func (c *checker) handleBlock() error {
 	if !sealed(c.buf) {
 		return errChecksum
 	}
 	data := c.buf[blockFixed : len(c.buf)-sumBytes]
-	if err := c.take(part{raw: c.buf, data: data}); err != nil {
+	if err := c.onPart(part{raw: c.buf, data: data}); err != nil {
 		return err
 	}
 	c.blocks, c.bytes, c.short = c.blocks+1, c.bytes+uint64(len(data)), len(data) < BlockBytes
@@ -132,8 +132,8 @@ func (c *checker) takeBlock() error {
 	return nil
 }
 
-func (c *checker) takeEnd() error {
-	e, err := parseEnd(c.buf)
+func (c *checker) handleEnd() error {
+	e, err := parseTrailer(c.buf)
 	switch {
 	case err != nil:
 		return err
@@ -142,10 +142,10 @@ func (c *checker) takeEnd() error {
 	case !bytes.Equal(e.sum[:], c.sum.Sum(nil)):
 		return errors.New("checksum of the whole does not match")
 	}
-	if err := c.take(part{raw: c.buf}); err != nil {
+	if err := c.onPart(part{raw: c.buf}); err != nil {
 		return err
 	}
-	c.end = &e
+	c.trailer = &e
 	c.done()
 	return nil
 }

@@ -41,7 +41,7 @@ func bounds(t testing.TB, raw []byte) (at []int64) {
 		if n := len(at); n == 0 || at[n-1] != c.offset {
 			at = append(at, c.offset)
 		}
-		must(t, c.give(raw[i:i+1]))
+		must(t, c.feed(raw[i:i+1]))
 	}
 	return append(at, int64(len(raw)))
 }
@@ -161,7 +161,7 @@ func TestShortBlocks(t *testing.T) {
 	must(t, err)
 	raw = appendBlock(raw, 0, storagetest.State(100))
 	raw = appendBlock(raw, 1, storagetest.State(200))
-	raw = appendEnd(raw, &end{blocks: 2, bytes: 300, sum: sha256.Sum256(raw)})
+	raw = appendTrailer(raw, &trailer{blocks: 2, bytes: 300, sum: sha256.Sum256(raw)})
 	wantBad(t, raw, storage.ErrSnapshotDamaged, "short blocks")
 	if _, err := ReceiveFile(filepath.Join(t.TempDir(), "copy"), bytes.NewReader(raw)); !errors.Is(err, storage.ErrSnapshotDamaged) {
 		t.Errorf("received: %v, want ErrSnapshotDamaged", err)

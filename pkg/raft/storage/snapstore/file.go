@@ -18,15 +18,15 @@ import (
 // sync at the end would have a whole snapshot to write, and the log's syncs beside it would wait for all of it.
 const portionBytes = 2 << 20
 
-// room watches the space on a disk that others need, too.
-type room struct {
+// spaceCheck watches the space on a disk that others need, too.
+type spaceCheck struct {
 	dir     string
 	reserve int64
 	free    func(string) (int64, error)
 }
 
 // check fails with storage.ErrNoSpace if a write of n bytes would go into the reserve.
-func (r *room) check(n int64) error {
+func (r *spaceCheck) check(n int64) error {
 	free, err := r.free(r.dir)
 	if err != nil {
 		return fmt.Errorf("asking for the free space: %w", err)
@@ -42,7 +42,7 @@ type fileSink struct {
 	f      *os.File
 	temp   string // where it is written
 	path   string // where it goes
-	room   *room
+	space  *spaceCheck
 	at     int64 // end of what was written
 	begun  int64 // up to here the kernel was told to write
 	listed func(storage.SnapshotInfo)
@@ -51,7 +51,7 @@ type fileSink struct {
 // Write implements sink.
 func (s *fileSink) Write(b []byte) (int, error) {
 	if s.at == s.begun { // the first of a portion
-		if err := s.room.check(portionBytes); err != nil {
+		if err := s.space.check(portionBytes); err != nil {
 			return 0, err
 		}
 	}
@@ -151,7 +151,7 @@ func newFile(path string) (*fileSink, error) {
 	if err != nil {
 		return nil, fmt.Errorf("making a snapshot: %w", files.Explain(err))
 	}
-	return &fileSink{f: f, temp: f.Name(), path: path, room: &room{dir: filepath.Dir(path), free: disk.FreeBytes}}, nil
+	return &fileSink{f: f, temp: f.Name(), path: path, space: &spaceCheck{dir: filepath.Dir(path), free: disk.FreeBytes}}, nil
 }
 
 // CreateFile makes a snapshot at a path, outside of any store. A file that is there is replaced by Commit.

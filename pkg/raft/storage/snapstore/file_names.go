@@ -12,22 +12,22 @@ import (
 //	3-1200.snap.new-*  one that is being written
 //	3-1200-88123.part  one that is being received, of 88123 bytes in all
 const (
-	snapEnding = ".snap"
-	newMark    = ".snap.new-"
-	partEnding = ".part"
+	snapSuffix = ".snap"
+	newInfix   = ".snap.new-"
+	partSuffix = ".part"
 )
 
 type id struct{ index, term uint64 }
 
-func (i id) fileName() string { return fmt.Sprintf("%d-%d%s", i.term, i.index, snapEnding) }
+func (i id) fileName() string { return fmt.Sprintf("%d-%d%s", i.term, i.index, snapSuffix) }
 
 func (i id) partName(size int64) string {
-	return fmt.Sprintf("%d-%d-%d%s", i.term, i.index, size, partEnding)
+	return fmt.Sprintf("%d-%d-%d%s", i.term, i.index, size, partSuffix)
 }
 
 // parseName reads a snapshot's name, as it is written and not otherwise.
 func parseName(name string) (id, bool) {
-	base, ok := strings.CutSuffix(name, snapEnding)
+	base, ok := strings.CutSuffix(name, snapSuffix)
 	if !ok {
 		return id{}, false
 	}

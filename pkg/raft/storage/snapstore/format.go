@@ -112,20 +112,20 @@ func blockBytes(b []byte, number uint32) (int, error) {
 	return blockFixed + int(n) + sumBytes, nil
 }
 
-// end is the last part of a file.
-type end struct {
+// trailer is the last part of a file.
+type trailer struct {
 	blocks, bytes uint64
 	sum           [32]byte
 }
 
-func appendEnd(dst []byte, e *end) []byte {
+func appendTrailer(dst []byte, e *trailer) []byte {
 	start := len(dst)
 	dst = binary.BigEndian.AppendUint64(append(dst, kindEnd), e.blocks)
 	dst = binary.BigEndian.AppendUint64(dst, e.bytes)
 	return seal(append(dst, e.sum[:]...), start)
 }
 
-func parseEnd(b []byte) (e end, err error) {
+func parseTrailer(b []byte) (e trailer, err error) {
 	if len(b) != endBytes || b[0] != kindEnd {
 		return e, errors.New("no end")
 	}
@@ -138,7 +138,7 @@ func parseEnd(b []byte) (e end, err error) {
 }
 
 // fileBytes is the size of the file with this end, whose header has so many bytes; false: there is none.
-func (e *end) fileBytes(header int) (int64, bool) {
+func (e *trailer) fileBytes(header int) (int64, bool) {
 	if e.blocks > 1<<32 || e.blocks != (e.bytes+BlockBytes-1)/BlockBytes {
 		return 0, false
 	}

@@ -103,7 +103,7 @@ func FuzzReceive(f *testing.F) {
 		appendBlock(nil, 0, nil), appendBlock(nil, 0, make([]byte, 100))} {
 		f.Add(append(bytes.Clone(header), block...), 1<<20)
 	}
-	f.Add(append(bytes.Clone(header), appendEnd(nil, &end{blocks: 1 << 32, bytes: 1 << 48})...), 1<<20)
+	f.Add(append(bytes.Clone(header), appendTrailer(nil, &trailer{blocks: 1 << 32, bytes: 1 << 48})...), 1<<20)
 	f.Fuzz(func(t *testing.T, raw []byte, piece int) {
 		piece = max(piece, 1+len(raw)/1000)
 		// A receiver takes a block's memory at most, or a description's, before their bytes are there.

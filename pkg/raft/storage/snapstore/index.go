@@ -13,8 +13,8 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage"
 )
 
-// shelf is what a store knows of its snapshots and of what is under way, wherever it keeps their bytes.
-type shelf struct {
+// storeIndex is what a store knows of its snapshots and of what is under way, wherever it keeps their bytes.
+type storeIndex struct {
 	logger hclog.Logger
 	erase  func(id) error // takes the bytes of one away; called under mu
 
@@ -30,14 +30,14 @@ type shelf struct {
 	closed    bool
 }
 
-func newShelf(logger hclog.Logger, erase func(id) error) shelf {
-	return shelf{logger: logger, erase: erase, damaged: map[id]error{}, writers: map[*writer]bool{}}
+func newStoreIndex(logger hclog.Logger, erase func(id) error) storeIndex {
+	return storeIndex{logger: logger, erase: erase, damaged: map[id]error{}, writers: map[*writer]bool{}}
 }
 
 func idOf(info storage.SnapshotInfo) id { return id{info.Meta.Index, info.Meta.Term} }
 
 // insert lists a snapshot, in the place of one with the same name.
-func (s *shelf) insert(info storage.SnapshotInfo) {
+func (s *storeIndex) insert(info storage.SnapshotInfo) {
 	s.unlist(idOf(info))
 	s.list = append(s.list, info)
 	slices.SortFunc(s.list, func(a, b storage.SnapshotInfo) int {
@@ -46,14 +46,14 @@ func (s *shelf) insert(info storage.SnapshotInfo) {
 }
 
 // unlist reports whether the snapshot was listed.
-func (s *shelf) unlist(i id) bool {
+func (s *storeIndex) unlist(i id) bool {
 	had := len(s.list)
 	s.list = slices.DeleteFunc(s.list, func(o storage.SnapshotInfo) bool { return idOf(o) == i })
 	return len(s.list) < had
 }
 
 // add lists a snapshot that is whole. Damaged ones that it is newer than are of no more use.
-func (s *shelf) add(info storage.SnapshotInfo) {
+func (s *storeIndex) add(info storage.SnapshotInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.insert(info)
@@ -68,21 +68,21 @@ func (s *shelf) add(info storage.SnapshotInfo) {
 	}
 }
 
-func (s *shelf) remove(i id) error {
+func (s *storeIndex) remove(i id) error {
 	s.unlist(i)
 	delete(s.damaged, i)
 	return s.erase(i)
 }
 
 // List implements storage.Snapshots.
-func (s *shelf) List() []storage.SnapshotInfo {
+func (s *storeIndex) List() []storage.SnapshotInfo {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.list)
 }
 
 // create begins a snapshot in the sink that begin makes.
-func (s *shelf) create(meta raft.SnapshotMeta, begin func() (sink, error)) (storage.SnapshotWriter, error) {
+func (s *storeIndex) create(meta raft.SnapshotMeta, begin func() (sink, error)) (storage.SnapshotWriter, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -106,7 +106,7 @@ func (s *shelf) create(meta raft.SnapshotMeta, begin func() (sink, error)) (stor
 }
 
 // open opens a snapshot that is listed. name is for the error.
-func (s *shelf) open(i id, name string, open func() (*reader, error)) (storage.SnapshotReader, error) {
+func (s *storeIndex) open(i id, name string, open func() (*reader, error)) (storage.SnapshotReader, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -126,7 +126,7 @@ func (s *shelf) open(i id, name string, open func() (*reader, error)) (storage.S
 }
 
 // receive has begin begin a copy, or go on with it. A receiver that is still there of an earlier call is over.
-func (s *shelf) receive(begin func() (*receiver, error)) (storage.SnapshotReceiver, error) {
+func (s *storeIndex) receive(begin func() (*receiver, error)) (storage.SnapshotReceiver, error) {
 	s.oneReceive.Lock()
 	defer s.oneReceive.Unlock()
 	if err := s.setReceiving(nil); err != nil {
@@ -143,7 +143,7 @@ func (s *shelf) receive(begin func() (*receiver, error)) (storage.SnapshotReceiv
 }
 
 // setReceiving ends the receiver that was there, and the new one where the store is closed.
-func (s *shelf) setReceiving(r *receiver) error {
+func (s *storeIndex) setReceiving(r *receiver) error {
 	s.mu.Lock()
 	closed, old := s.closed, s.receiving
 	s.receiving = r
@@ -165,7 +165,7 @@ func (s *shelf) setReceiving(r *receiver) error {
 }
 
 // SetAside implements storage.Snapshots: the bytes stay where they are.
-func (s *shelf) SetAside(index, term uint64, why error) error {
+func (s *storeIndex) SetAside(index, term uint64, why error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -178,7 +178,7 @@ func (s *shelf) SetAside(index, term uint64, why error) error {
 }
 
 // Remove implements storage.Snapshots.
-func (s *shelf) Remove(index, term uint64) error {
+func (s *storeIndex) Remove(index, term uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -189,7 +189,7 @@ func (s *shelf) Remove(index, term uint64) error {
 
 // Close implements storage.Snapshots: snapshots that are being written are thrown away, one that is being received
 // stays for a later Receive. It is safe to call twice.
-func (s *shelf) Close() error {
+func (s *storeIndex) Close() error {
 	s.mu.Lock()
 	s.closed = true
 	writers := s.writers

@@ -42,7 +42,7 @@ func Verify(path string) (Details, error) {
 }
 
 func (r *reader) details() Details {
-	return Details{SnapshotInfo: r.info, Version: version, Blocks: r.end.blocks, Bytes: r.end.bytes, SHA256: r.end.sum}
+	return Details{SnapshotInfo: r.info, Version: version, Blocks: r.trailer.blocks, Bytes: r.trailer.bytes, SHA256: r.trailer.sum}
 }
 
 func readHeader(src io.ReaderAt, size int64) (*raft.SnapshotMeta, int, error) {
@@ -68,21 +68,21 @@ func readHeader(src io.ReaderAt, size int64) (*raft.SnapshotMeta, int, error) {
 	return &meta, n, nil
 }
 
-// readEnd reads the end and holds it against the size of the header and of the file.
-func readEnd(src io.ReaderAt, size int64, header int) (end, error) {
+// readTrailer reads the end and holds it against the size of the header and of the file.
+func readTrailer(src io.ReaderAt, size int64, header int) (trailer, error) {
 	if size < int64(header)+endBytes {
-		return end{}, fmt.Errorf("no end in a file of %d bytes: %w", size, io.ErrUnexpectedEOF)
+		return trailer{}, fmt.Errorf("no end in a file of %d bytes: %w", size, io.ErrUnexpectedEOF)
 	}
 	b := make([]byte, endBytes)
 	if err := readFull(src, b, size-endBytes); err != nil {
-		return end{}, fmt.Errorf("end: %w", err)
+		return trailer{}, fmt.Errorf("end: %w", err)
 	}
-	e, err := parseEnd(b)
+	e, err := parseTrailer(b)
 	if err != nil {
-		return end{}, fmt.Errorf("end: %w", err)
+		return trailer{}, fmt.Errorf("end: %w", err)
 	}
 	if want, ok := e.fileBytes(header); !ok || want != size {
-		return end{}, fmt.Errorf("%d blocks with %d bytes do not make a file of %d bytes", e.blocks, e.bytes, size)
+		return trailer{}, fmt.Errorf("%d blocks with %d bytes do not make a file of %d bytes", e.blocks, e.bytes, size)
 	}
 	return e, nil
 }

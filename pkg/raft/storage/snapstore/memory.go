@@ -15,7 +15,7 @@ import (
 // Memory is a storage.Snapshots in memory, for tests and for clusters that keep nothing but their consensus. Its
 // snapshots have the bytes that files have, so members may send them to each other whatever they keep them in.
 type Memory struct {
-	shelf
+	storeIndex
 	files map[id][]byte
 	part  *memorySink // of the last receiver, also when it is over
 }
@@ -23,7 +23,7 @@ type Memory struct {
 // NewMemory returns an empty store.
 func NewMemory() *Memory {
 	m := &Memory{files: map[id][]byte{}}
-	m.shelf = newShelf(hclog.NewNullLogger(), func(i id) error { delete(m.files, i); return nil })
+	m.storeIndex = newStoreIndex(hclog.NewNullLogger(), func(i id) error { delete(m.files, i); return nil })
 	return m
 }
 

@@ -18,10 +18,10 @@ type source interface {
 
 // reader is a storage.SnapshotReader.
 type reader struct {
-	src  source
-	path string // for messages
-	info storage.SnapshotInfo
-	end  end
+	src     source
+	path    string // for messages
+	info    storage.SnapshotInfo
+	trailer trailer
 
 	mu      sync.Mutex // guards Read; ReadAt needs no lock
 	checker *checker
@@ -36,10 +36,10 @@ func newReader(src source, size int64, path string) (*reader, error) {
 	meta, header, err := readHeader(src, size)
 	if err == nil {
 		r.info = storage.SnapshotInfo{Meta: *meta, Size: size}
-		r.end, err = readEnd(src, size, header)
+		r.trailer, err = readTrailer(src, size, header)
 	}
 	if err != nil {
-		return nil, r.judge(err)
+		return nil, r.classify(err)
 	}
 	r.checker = newChecker(func(p part) error {
 		r.data = p.data
@@ -51,8 +51,8 @@ func newReader(src source, size int64, path string) (*reader, error) {
 // errDisk marks an error that says nothing about the file's content.
 var errDisk = errors.New("reading")
 
-// judge tells what is wrong with the content from what is wrong with the disk.
-func (r *reader) judge(err error) error {
+// classify tells what is wrong with the content from what is wrong with the disk.
+func (r *reader) classify(err error) error {
 	if errors.Is(err, errDisk) {
 		return fmt.Errorf("snapshot %s: %w", r.path, files.Explain(err))
 	}
@@ -79,12 +79,12 @@ func (r *reader) Read(p []byte) (int, error) {
 		if r.err != nil {
 			return 0, r.err
 		}
-		if r.checker.end != nil {
+		if r.checker.trailer != nil {
 			r.err = io.EOF
 			return 0, r.err
 		}
 		if err := r.step(); err != nil {
-			r.err, r.data = r.judge(err), nil
+			r.err, r.data = r.classify(err), nil
 			return 0, r.err
 		}
 		if len(p) == 0 {
@@ -107,10 +107,10 @@ func (r *reader) step() error {
 	if err := readFull(r.src, raw, c.offset+int64(len(c.buf))); err != nil {
 		return err
 	}
-	if err := c.give(raw); err != nil {
+	if err := c.feed(raw); err != nil {
 		return err
 	}
-	if c.end != nil && c.offset != r.info.Size {
+	if c.trailer != nil && c.offset != r.info.Size {
 		return fmt.Errorf("%d bytes behind the end", r.info.Size-c.offset)
 	}
 	return nil

@@ -32,14 +32,14 @@ func newReceiver(meta *raft.SnapshotMeta, size int64, have io.Reader, path strin
 			return nil, 0, fmt.Errorf("receiving a snapshot of %d bytes: it has at least %d: %w", size, min, storage.ErrSnapshotDamaged)
 		}
 	}
-	r.checker = newChecker(r.take)
+	r.checker = newChecker(r.handlePart)
 	if have == nil {
 		return r, 0, nil
 	}
 	b := make([]byte, maxBlock)
 	for {
 		n, err := have.Read(b)
-		if r.checker.give(b[:n]) != nil || err == io.EOF { // what is not sound is sent again
+		if r.checker.feed(b[:n]) != nil || err == io.EOF { // what is not sound is sent again
 			r.checker.restart()
 			return r, r.checker.offset, nil
 		}
@@ -49,8 +49,8 @@ func newReceiver(meta *raft.SnapshotMeta, size int64, have io.Reader, path strin
 	}
 }
 
-// take passes a part on. Without a sink it is one that was there before.
-func (r *receiver) take(p part) error {
+// handlePart passes a part on. Without a sink it is one that was there before.
+func (r *receiver) handlePart(p part) error {
 	c := r.checker
 	if c.meta == nil && r.meta != nil && !bytes.Equal(p.raw[headerFixed:len(p.raw)-sumBytes], r.meta) {
 		return errors.New("it is not the snapshot that was announced")
@@ -90,7 +90,7 @@ func (r *receiver) Write(p []byte) (int, error) {
 		return 0, err
 	}
 	before := r.checker.offset + int64(len(r.checker.buf))
-	err := r.checker.give(p)
+	err := r.checker.feed(p)
 	if err == nil {
 		return len(p), nil
 	}
@@ -116,7 +116,7 @@ func (r *receiver) Commit() (storage.SnapshotInfo, error) {
 		return storage.SnapshotInfo{}, err
 	}
 	c := r.checker
-	if c.end == nil {
+	if c.trailer == nil {
 		return storage.SnapshotInfo{}, fmt.Errorf("the snapshot ends at byte %d: %w", c.offset+int64(len(c.buf)), io.ErrUnexpectedEOF)
 	}
 	info := storage.SnapshotInfo{Meta: *c.meta, Size: c.offset}

@@ -31,9 +31,9 @@ type Options struct {
 
 // Store is a storage.Snapshots in a directory.
 type Store struct {
-	shelf
-	opt  Options
-	room room
+	storeIndex
+	opt   Options
+	space spaceCheck
 }
 
 // Open opens a store, or makes it. What a crash left of snapshots that were being written is removed; a copy that
@@ -52,8 +52,8 @@ func Open(opt Options) (*Store, error) {
 	if opt.Logger == nil {
 		opt.Logger = hclog.NewNullLogger()
 	}
-	s := &Store{opt: opt, room: room{dir: opt.Dir, reserve: opt.ReserveBytes, free: opt.free}}
-	s.shelf = newShelf(opt.Logger, s.eraseFile)
+	s := &Store{opt: opt, space: spaceCheck{dir: opt.Dir, reserve: opt.ReserveBytes, free: opt.free}}
+	s.storeIndex = newStoreIndex(opt.Logger, s.eraseFile)
 	if err := s.load(); err != nil {
 		if e := files.ExplainIn(filepath.Dir(filepath.Clean(opt.Dir)), err); e != nil { // they belong to the user whose log is beside them
 			err = e
@@ -84,7 +84,7 @@ func (s *Store) load() error {
 
 func (s *Store) loadFile(name string) error {
 	path := filepath.Join(s.opt.Dir, name)
-	if strings.Contains(name, newMark) {
+	if strings.Contains(name, newInfix) {
 		return os.Remove(path)
 	}
 	i, ok := parseName(name)
@@ -122,11 +122,11 @@ func (s *Store) Damaged() (out []error) {
 func (s *Store) Create(meta raft.SnapshotMeta) (storage.SnapshotWriter, error) {
 	return s.create(meta, func() (sink, error) {
 		path := s.path(id{meta.Index, meta.Term}.fileName())
-		f, err := os.CreateTemp(s.opt.Dir, filepath.Base(path)+strings.TrimPrefix(newMark, snapEnding)+"*")
+		f, err := os.CreateTemp(s.opt.Dir, filepath.Base(path)+strings.TrimPrefix(newInfix, snapSuffix)+"*")
 		if err != nil {
 			return nil, fmt.Errorf("making a snapshot: %w", err)
 		}
-		return &fileSink{f: f, temp: f.Name(), path: path, room: &s.room, listed: s.add}, nil
+		return &fileSink{f: f, temp: f.Name(), path: path, space: &s.space, listed: s.add}, nil
 	})
 }
 
@@ -153,7 +153,7 @@ func (s *Store) Receive(meta raft.SnapshotMeta, size int64) (storage.SnapshotRec
 		}
 		r, have, err := newReceiver(&meta, size, f, part)
 		if err == nil {
-			err = s.room.check(size - have)
+			err = s.space.check(size - have)
 		}
 		if err == nil {
 			err = f.Truncate(have)
@@ -162,14 +162,14 @@ func (s *Store) Receive(meta raft.SnapshotMeta, size int64) (storage.SnapshotRec
 			f.Close()
 			return nil, err
 		}
-		r.sink = &fileSink{f: f, temp: part, path: s.path(i.fileName()), room: &s.room, at: have, begun: have, listed: s.add}
+		r.sink = &fileSink{f: f, temp: part, path: s.path(i.fileName()), space: &s.space, at: have, begun: have, listed: s.add}
 		return r, nil
 	})
 }
 
 // removeParts removes all copies that were being received, but for one.
 func (s *Store) removeParts(except string) error {
-	parts, err := filepath.Glob(s.path("*" + partEnding))
+	parts, err := filepath.Glob(s.path("*" + partSuffix))
 	if err != nil {
 		return err
 	}

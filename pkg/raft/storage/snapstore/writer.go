@@ -22,8 +22,8 @@ type sink interface {
 	discard()
 }
 
-// errOver is what a writer says that was committed, aborted, or ended by Close.
-var errOver = errors.New("snapstore: the snapshot is not being written any more")
+// errFinished is what a writer says that was committed, aborted, or ended by Close.
+var errFinished = errors.New("snapstore: the snapshot is not being written any more")
 
 // draft is a snapshot that is not whole yet, whoever its bytes come from.
 type draft struct {
@@ -36,7 +36,7 @@ type draft struct {
 // usable says why the draft takes no more.
 func (d *draft) usable() error {
 	if d.err == nil && d.sink == nil {
-		return errOver
+		return errFinished
 	}
 	return d.err
 }
@@ -84,7 +84,7 @@ type writer struct {
 	data  []byte // of the next block
 	buf   []byte // one part
 	sum   hash.Hash
-	last  end
+	last  trailer
 	bytes int64 // written
 }
 
@@ -165,7 +165,7 @@ func (w *writer) finish() (storage.SnapshotInfo, error) {
 		}
 	}
 	w.last.sum = [32]byte(w.sum.Sum(nil))
-	if err := w.put(appendEnd(w.buf[:0], &w.last)); err != nil {
+	if err := w.put(appendTrailer(w.buf[:0], &w.last)); err != nil {
 		return storage.SnapshotInfo{}, err
 	}
 	info := storage.SnapshotInfo{Meta: w.meta, Size: w.bytes}

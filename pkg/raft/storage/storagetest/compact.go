@@ -9,7 +9,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage"
 )
 
-func positions(l *life) {
+func positions(l *logHarness) {
 	every := func() {
 		l.Helper()
 		base, last := l.model.Base.Last, l.model.Last()
@@ -42,7 +42,7 @@ func positions(l *life) {
 	every()
 }
 
-func bytesCounted(l *life) {
+func bytesCounted(l *logHarness) {
 	if _, ok := l.Log.(storage.Sizer); !ok { // the model asks one after each step
 		l.Fatal("no storage.Sizer: a policy of compaction needs one")
 	}
@@ -57,7 +57,7 @@ func bytesCounted(l *life) {
 
 // snapshotThenEntries is what a follower sees that was away for long: a snapshot, and on the same connection the
 // entries behind it.
-func snapshotThenEntries(l *life) {
+func snapshotThenEntries(l *logHarness) {
 	l.add(hs(1, 1, 3), Entries(1, 5, 1, 9)...)
 	base, cluster := raft.Mark{Last: 1000, LastTerm: 4, Hash: storage.Hash{5}}, raft.ClusterID{6}
 	l.write(storage.Batch{HardState: hs(4, 2, 0), TruncateAfter: 1000, Base: &base, ClusterID: cluster})
@@ -66,7 +66,7 @@ func snapshotThenEntries(l *life) {
 	l.restart()
 }
 
-func installs(l *life) {
+func installs(l *logHarness) {
 	for _, c := range []struct {
 		name   string
 		have   []raft.Entry
@@ -110,10 +110,10 @@ func installs(l *life) {
 	}
 }
 
-func installsRefused(l *life) {
+func installsRejected(l *logHarness) {
 	l.add(hs(3, 0, 5), Entries(1, 9, 2, 8)...)
 	mark := func(last, term uint64) *raft.Mark { return &raft.Mark{Last: last, LastTerm: term} }
-	l.refuses(map[string]storage.Batch{
+	l.rejects(map[string]storage.Batch{
 		"committed entries missing":   {HardState: hs(3, 0, 0), TruncateAfter: 4, Base: mark(4, 3)},
 		"a base of nothing":           {HardState: hs(3, 0, 0), Base: mark(0, 0)},
 		"a base of no term":           {HardState: hs(3, 0, 0), TruncateAfter: 20, Base: mark(20, 0)},
@@ -126,7 +126,7 @@ func installsRefused(l *life) {
 	l.restart()
 }
 
-func compacts(l *life) {
+func compacts(l *logHarness) {
 	l.add(hs(3, 1, 3050), append(Entries(1, 3000, 1, 9), Entries(3001, 3100, 3, 9)...)...)
 	for _, index := range []uint64{1, 1, 0, 2, 2500, 2500, 3000, 2999, 3050} {
 		l.compact(index)
@@ -141,7 +141,7 @@ func compacts(l *life) {
 	l.restart()
 }
 
-func compactsRefused(l *life) {
+func compactsRejected(l *logHarness) {
 	refuses := func(what string, index uint64) {
 		l.Helper()
 		if err := l.Compact(index); !errors.Is(err, storage.ErrBadBatch) {
@@ -153,16 +153,16 @@ func compactsRefused(l *life) {
 	for _, index := range []uint64{6, 9, 10, math.MaxUint64} {
 		refuses("5 is committed", index)
 	}
-	l.cut(hs(2, 0, 9), 9)
+	l.truncate(hs(2, 0, 9), 9)
 	refuses("the last entry", 9)
 	l.compact(7)
-	l.refuses(map[string]storage.Batch{
+	l.rejects(map[string]storage.Batch{
 		"a cut before the base": {HardState: hs(3, 0, 0), TruncateAfter: 5, Entries: Entries(6, 6, 3, 1)},
 		"a cut of all":          {HardState: hs(3, 0, 0)},
 	})
 }
 
-func compactsConfigs(l *life) {
+func compactsConfigs(l *logHarness) {
 	one, two := raft.ClusterID{1}, raft.ClusterID{2}
 	l.add(hs(2, 0, 7), Config(1, 1, one), Entry(2, 1, 3), Config(3, 2, two), Entry(4, 2, 3), Config(5, 2, two), Entry(6, 2, 1), Entry(7, 2, 1))
 	for _, upTo := range []uint64{1, 3, 4, 5, 6} {
@@ -172,8 +172,8 @@ func compactsConfigs(l *life) {
 	}
 }
 
-// compactsBesides: one goroutine appends, one compacts, one reads; what is read is right or refused as compacted.
-func compactsBesides(l *life) {
+// compactsConcurrently: one goroutine appends, one compacts, one reads; what is read is right or refused as compacted.
+func compactsConcurrently(l *logHarness) {
 	const rounds, length = 80, 50
 	Append(l.T, l.Log, hs(1, 0, length), Entries(1, length, 1, 10)...)
 	stop, results := make(chan struct{}), make(chan error, 2)

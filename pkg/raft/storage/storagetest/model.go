@@ -218,7 +218,7 @@ func (m *Model) CheckContent(t testing.TB, l storage.Log) {
 	}
 }
 
-func model(l *life) {
+func model(l *logHarness) {
 	used := Terms{}
 	rapid.Check(l.T, func(t *rapid.T) {
 		// One long life for all runs: a log that has seen much is the better test.

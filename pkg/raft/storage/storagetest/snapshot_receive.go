@@ -12,7 +12,7 @@ import (
 )
 
 // sent makes a snapshot, as another store would, and returns its raw bytes.
-func (s *shelf) sent(meta raft.SnapshotMeta, state []byte) ([]byte, storage.SnapshotInfo) {
+func (s *storeHarness) sent(meta raft.SnapshotMeta, state []byte) ([]byte, storage.SnapshotInfo) {
 	s.Helper()
 	info := Save(s, s, meta, state)
 	raw := WantSnapshot(s, s, info, state)
@@ -21,7 +21,7 @@ func (s *shelf) sent(meta raft.SnapshotMeta, state []byte) ([]byte, storage.Snap
 }
 
 // begins is receive for a copy of which nothing is there.
-func (s *shelf) begins(meta raft.SnapshotMeta, size int64) storage.SnapshotReceiver {
+func (s *storeHarness) begins(meta raft.SnapshotMeta, size int64) storage.SnapshotReceiver {
 	s.Helper()
 	r := s.receive(meta, size)
 	if r.Offset() != 0 {
@@ -31,14 +31,14 @@ func (s *shelf) begins(meta raft.SnapshotMeta, size int64) storage.SnapshotRecei
 }
 
 // arrives commits a copy, which has to be the snapshot that was sent.
-func (s *shelf) arrives(r storage.SnapshotReceiver, want storage.SnapshotInfo) {
+func (s *storeHarness) arrives(r storage.SnapshotReceiver, want storage.SnapshotInfo) {
 	s.Helper()
 	if got, err := r.Commit(); err != nil || !cmp.Equal(got, want) {
 		s.Fatalf("%+v (%v), want %+v", got, err, want)
 	}
 }
 
-func copies(s *shelf) {
+func copies(s *storeHarness) {
 	for _, n := range []int{0, 1, 64 << 10, 333_333} {
 		for _, piece := range []int{1 << 30, 64 << 10, 999} {
 			raw, info := s.sent(Meta(5, 2), State(n))
@@ -67,7 +67,7 @@ func copies(s *shelf) {
 	}
 }
 
-func copyResumes(s *shelf) {
+func copyResumes(s *storeHarness) {
 	state := State(500_000)
 	raw, info := s.sent(Meta(5, 2), state)
 	r := s.begins(info.Meta, info.Size)
@@ -100,7 +100,7 @@ func copyResumes(s *shelf) {
 	WantSnapshot(s, s, info, state)
 }
 
-func copyReplaced(s *shelf) {
+func copyReplaced(s *storeHarness) {
 	raw, info := s.sent(Meta(5, 2), State(500_000))
 	half := func() storage.SnapshotReceiver {
 		s.Helper()
@@ -122,7 +122,7 @@ func copyReplaced(s *shelf) {
 	s.lists()
 }
 
-func copyDamaged(s *shelf) {
+func copyDamaged(s *storeHarness) {
 	raw, info := s.sent(Meta(5, 2), State(200_000))
 	flipped := func(off int) []byte {
 		b := bytes.Clone(raw)

@@ -20,11 +20,11 @@ type SnapshotsOpener func(t testing.TB) storage.Snapshots
 func RunSnapshots(t *testing.T, fresh func(t testing.TB) SnapshotsOpener) {
 	for _, c := range []struct {
 		name string
-		run  func(*shelf)
+		run  func(*storeHarness)
 	}{
 		{"a new store is empty", noSnapshots},
 		{"snapshots of all sizes come back", snapshotSizes},
-		{"nothing is listed before it is whole", snapshotsWhole},
+		{"nothing is listed before it is whole", snapshotsAtomic},
 		{"the newest one is first", snapshotsOrdered},
 		{"one that is set aside goes when a newer one is there", setAside},
 		{"a reader stays good", readerStays},
@@ -38,7 +38,7 @@ func RunSnapshots(t *testing.T, fresh func(t testing.TB) SnapshotsOpener) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			s := &shelf{T: t, open: fresh(t)}
+			s := &storeHarness{T: t, open: fresh(t)}
 			s.Snapshots = s.open(t)
 			t.Cleanup(func() { s.Close() })
 			c.run(s)
@@ -46,14 +46,14 @@ func RunSnapshots(t *testing.T, fresh func(t testing.TB) SnapshotsOpener) {
 	}
 }
 
-// shelf is a store under test, through its restarts. What is begun on it has to begin.
-type shelf struct {
+// storeHarness is a store under test, through its restarts. What is begun on it has to begin.
+type storeHarness struct {
 	*testing.T
 	storage.Snapshots
 	open SnapshotsOpener
 }
 
-func (s *shelf) restart() {
+func (s *storeHarness) restart() {
 	s.Helper()
 	if err := s.Close(); err != nil {
 		s.Fatalf("close: %v", err)
@@ -62,14 +62,14 @@ func (s *shelf) restart() {
 }
 
 // lists wants these snapshots to be there, and no others.
-func (s *shelf) lists(want ...storage.SnapshotInfo) {
+func (s *storeHarness) lists(want ...storage.SnapshotInfo) {
 	s.Helper()
 	if d := cmp.Diff(want, s.List()); len(want)+len(s.List()) > 0 && d != "" {
 		s.Fatalf("list (-want +got):\n%s", d)
 	}
 }
 
-func (s *shelf) create(meta raft.SnapshotMeta) storage.SnapshotWriter {
+func (s *storeHarness) create(meta raft.SnapshotMeta) storage.SnapshotWriter {
 	s.Helper()
 	w, err := s.Create(meta)
 	if err != nil {
@@ -78,7 +78,7 @@ func (s *shelf) create(meta raft.SnapshotMeta) storage.SnapshotWriter {
 	return w
 }
 
-func (s *shelf) receive(meta raft.SnapshotMeta, size int64) storage.SnapshotReceiver {
+func (s *storeHarness) receive(meta raft.SnapshotMeta, size int64) storage.SnapshotReceiver {
 	s.Helper()
 	r, err := s.Receive(meta, size)
 	if err != nil {
@@ -87,7 +87,7 @@ func (s *shelf) receive(meta raft.SnapshotMeta, size int64) storage.SnapshotRece
 	return r
 }
 
-func (s *shelf) reader(index, term uint64) storage.SnapshotReader {
+func (s *storeHarness) reader(index, term uint64) storage.SnapshotReader {
 	s.Helper()
 	r, err := s.Open(index, term)
 	if err != nil {
@@ -98,14 +98,14 @@ func (s *shelf) reader(index, term uint64) storage.SnapshotReader {
 }
 
 // put writes bytes, all of which have to be taken.
-func (s *shelf) put(to io.Writer, b []byte) {
+func (s *storeHarness) put(to io.Writer, b []byte) {
 	s.Helper()
 	if _, err := to.Write(b); err != nil {
 		s.Fatal(err)
 	}
 }
 
-func (s *shelf) remove(index, term uint64) {
+func (s *storeHarness) remove(index, term uint64) {
 	s.Helper()
 	if err := s.Remove(index, term); err != nil {
 		s.Fatalf("remove: %v", err)
@@ -178,7 +178,7 @@ func WantSnapshot(t testing.TB, s storage.Snapshots, info storage.SnapshotInfo, 
 	return raw
 }
 
-func noSnapshots(s *shelf) {
+func noSnapshots(s *storeHarness) {
 	for range 2 {
 		s.lists()
 		if _, err := s.Open(1, 1); !errors.Is(err, storage.ErrNoSnapshot) {
@@ -189,7 +189,7 @@ func noSnapshots(s *shelf) {
 	}
 }
 
-func snapshotSizes(s *shelf) {
+func snapshotSizes(s *storeHarness) {
 	var infos []storage.SnapshotInfo
 	sizes := []int{0, 1, 5000, 64<<10 - 1, 64 << 10, 64<<10 + 1, 1 << 20, 5<<20 + 77}
 	for i, n := range sizes {
@@ -207,7 +207,7 @@ func snapshotSizes(s *shelf) {
 	}
 }
 
-func snapshotsWhole(s *shelf) {
+func snapshotsAtomic(s *storeHarness) {
 	w := s.create(Meta(5, 2))
 	s.put(w, State(200_000))
 	s.lists()
@@ -236,7 +236,7 @@ func snapshotsWhole(s *shelf) {
 	s.lists(info)
 }
 
-func snapshotsOrdered(s *shelf) {
+func snapshotsOrdered(s *storeHarness) {
 	var infos [3]storage.SnapshotInfo
 	for _, i := range []int{1, 2, 0} {
 		infos[i] = Save(s, s, Meta([]uint64{1000, 200, 99}[i], []uint64{7, 9, 9}[i]), State(i*100))
@@ -253,7 +253,7 @@ func snapshotsOrdered(s *shelf) {
 	s.lists(infos[0], infos[2])
 }
 
-func setAside(s *shelf) {
+func setAside(s *storeHarness) {
 	older, bad := Save(s, s, Meta(10, 2), State(100)), Save(s, s, Meta(20, 2), State(200))
 	why := fmt.Errorf("block 3: %w", storage.ErrSnapshotDamaged)
 	aside := func(info storage.SnapshotInfo) {
@@ -282,7 +282,7 @@ func setAside(s *shelf) {
 	s.lists(newer, older)
 }
 
-func readerStays(s *shelf) {
+func readerStays(s *storeHarness) {
 	state := State(300_000)
 	Save(s, s, Meta(5, 2), state)
 	r := s.reader(5, 2)
@@ -301,7 +301,7 @@ func readerStays(s *shelf) {
 	}
 }
 
-func manyReaders(s *shelf) {
+func manyReaders(s *storeHarness) {
 	state := State(400_000)
 	info := Save(s, s, Meta(5, 2), state)
 	raw, r := WantSnapshot(s, s, info, state), s.reader(5, 2)
@@ -326,7 +326,7 @@ func manyReaders(s *shelf) {
 	}
 }
 
-func badMeta(s *shelf) {
+func badMeta(s *storeHarness) {
 	meta := Meta(5, 2)
 	meta.ConfigIndex = 6
 	if _, err := s.Create(meta); err == nil {
@@ -342,7 +342,7 @@ func badMeta(s *shelf) {
 	s.lists()
 }
 
-func snapshotsClosed(s *shelf) {
+func snapshotsClosed(s *storeHarness) {
 	info := Save(s, s, Meta(5, 2), State(10))
 	r, w := s.receive(Meta(6, 2), 1<<20), s.create(Meta(7, 2))
 	for range 2 {

@@ -19,10 +19,10 @@ type Opener func(t testing.TB) storage.Log
 func Run(t *testing.T, fresh func(t testing.TB) Opener) {
 	for _, c := range []struct {
 		name string
-		run  func(*life)
+		run  func(*logHarness)
 	}{
-		{"a new log is empty", (*life).restart},
-		{"entries come back as they were", comeBack},
+		{"a new log is empty", (*logHarness).restart},
+		{"entries come back as they were", survivesReopen},
 		{"every kind of payload, every kind of reader", payloads},
 		{"empty entries", emptyEntries},
 		{"entries larger than a block", largeEntries},
@@ -30,28 +30,28 @@ func Run(t *testing.T, fresh func(t testing.TB) Opener) {
 		{"reopen sees only committed", reopenCommitted},
 		{"the commit index may be stored late", lazyCommit},
 		{"overwrite truncates", truncates},
-		{"cutting alone truncates", cutsAlone},
+		{"cutting alone truncates", truncatesWithoutAppend},
 		{"truncated terms and configurations roll back", rollsBack},
 		{"committed overwrite refused", committed},
-		{"batches that do not follow are refused", refused},
+		{"batches that do not follow are refused", rejected},
 		{"a batch larger than a transaction", large},
 		{"reads are bounded", bounded},
-		{"reads beside appends see one log", besides},
+		{"reads beside appends see one log", concurrentReads},
 		{"closing twice, and using it afterwards", closed},
 		{"positions are the chain", positions},
 		{"bytes are counted", bytesCounted},
 		{"snapshot then entries", snapshotThenEntries},
 		{"a snapshot takes the place of the log", installs},
-		{"snapshots that contradict the log are refused", installsRefused},
+		{"snapshots that contradict the log are refused", installsRejected},
 		{"compacting removes the front", compacts},
-		{"compacting too much is refused", compactsRefused},
+		{"compacting too much is refused", compactsRejected},
 		{"compacting keeps the cluster, not the configurations", compactsConfigs},
-		{"compacting beside appends and reads", compactsBesides},
+		{"compacting beside appends and reads", compactsConcurrently},
 		{"it does what a model does", model},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			l := &life{T: t, open: fresh(t)}
+			l := &logHarness{T: t, open: fresh(t)}
 			l.Log = l.open(t)
 			t.Cleanup(func() { l.Close() })
 			l.model.Check(t, l.Log)
@@ -60,8 +60,8 @@ func Run(t *testing.T, fresh func(t testing.TB) Opener) {
 	}
 }
 
-// life is a log under test, through its restarts, and the model that it is compared with after each step.
-type life struct {
+// logHarness is a log under test, through its restarts, and the model that it is compared with after each step.
+type logHarness struct {
 	*testing.T
 	storage.Log
 	open  Opener
@@ -69,7 +69,7 @@ type life struct {
 }
 
 // write appends a batch, which has to be taken.
-func (l *life) write(b storage.Batch) {
+func (l *logHarness) write(b storage.Batch) {
 	l.Helper()
 	Write(l.T, l.Log, b)
 	l.model.Append(b)
@@ -77,27 +77,27 @@ func (l *life) write(b storage.Batch) {
 }
 
 // add appends entries behind the first one's index less one.
-func (l *life) add(h raft.HardState, es ...raft.Entry) {
+func (l *logHarness) add(h raft.HardState, es ...raft.Entry) {
 	l.Helper()
 	l.write(storage.Batch{HardState: h, TruncateAfter: es[0].Index - 1, Entries: es})
 }
 
-// cut leaves the entries up to an index.
-func (l *life) cut(h raft.HardState, after uint64) {
+// truncate leaves the entries up to an index.
+func (l *logHarness) truncate(h raft.HardState, after uint64) {
 	l.Helper()
 	l.write(storage.Batch{HardState: h, TruncateAfter: after})
 }
 
 // compact removes the entries up to an index, which may go.
-func (l *life) compact(index uint64) {
+func (l *logHarness) compact(index uint64) {
 	l.Helper()
 	Compact(l.T, l.Log, index)
 	l.model.Compact(index)
 	l.model.CheckContent(l.T, l.Log)
 }
 
-// refuses gives the log batches that break a rule: none of them does any harm.
-func (l *life) refuses(bad map[string]storage.Batch) {
+// rejects gives the log batches that break a rule: none of them does any harm.
+func (l *logHarness) rejects(bad map[string]storage.Batch) {
 	l.Helper()
 	for name, b := range bad {
 		if err := l.Append(b); !errors.Is(err, storage.ErrBadBatch) {
@@ -107,7 +107,7 @@ func (l *life) refuses(bad map[string]storage.Batch) {
 	l.model.CheckContent(l.T, l.Log)
 }
 
-func (l *life) restart() {
+func (l *logHarness) restart() {
 	l.Helper()
 	was := l.State().Incarnation
 	if err := l.Close(); err != nil {
@@ -124,7 +124,7 @@ func hs(term uint64, vote raft.MemberID, commit uint64) raft.HardState {
 	return raft.HardState{Term: term, Vote: vote, Commit: commit}
 }
 
-func comeBack(l *life) {
+func survivesReopen(l *logHarness) {
 	es := append(Entries(1, 5, 1, 20), Entries(6, 9, 3, 0)...)
 	es[3].Kind = raft.EntryNoOp
 	es[4].Time, es[4].Wall = math.MaxInt64, -1
@@ -135,7 +135,7 @@ func comeBack(l *life) {
 	l.add(hs(4, 0, 9), Entry(10, 4, 3))
 }
 
-func payloads(l *life) {
+func payloads(l *logHarness) {
 	var es []raft.Entry
 	for _, size := range []int{0, 1, 127, 4096, 5000, 65537} {
 		for range 3 {
@@ -164,7 +164,7 @@ func payloads(l *life) {
 
 // emptyEntries: no data is no entry's end; the kinds tell entries of a leader from those of a client that had nothing
 // to say.
-func emptyEntries(l *life) {
+func emptyEntries(l *logHarness) {
 	var es []raft.Entry
 	for i := uint64(1); i <= 20; i++ {
 		es = append(es, raft.Entry{Index: i, Term: 1 + i/7, Kind: raft.EntryKind(i % 2)})
@@ -180,7 +180,7 @@ func emptyEntries(l *life) {
 }
 
 // largeEntries: whatever a store cuts its files into, an entry may be more than that.
-func largeEntries(l *life) {
+func largeEntries(l *logHarness) {
 	for i, n := range []int{4095, 4096, 4097, 1, 32 << 10, 64 << 10, 100_000, 120_000, 0, 120_000} {
 		l.add(hs(1, 1, 0), Entry(uint64(i)+1, 1, n))
 	}
@@ -189,39 +189,39 @@ func largeEntries(l *life) {
 
 // reopenCommitted: a restart knows nothing as committed that was not stored as such, and what it knows it has and
 // keeps, whatever the next leader makes of the rest.
-func reopenCommitted(l *life) {
+func reopenCommitted(l *logHarness) {
 	l.add(hs(1, 1, 0), Entries(1, 4, 1, 20)...)
 	l.add(hs(1, 1, 3), Entries(5, 10, 1, 20)...)
 	l.restart()
 	l.add(hs(1, 1, 6), Entry(11, 1, 20))
 	for range 2 {
 		l.restart()
-		l.refuses(map[string]storage.Batch{"overwriting entry 6": {HardState: hs(2, 1, 0), TruncateAfter: 5, Entries: Entries(6, 6, 2, 1)}})
+		l.rejects(map[string]storage.Batch{"overwriting entry 6": {HardState: hs(2, 1, 0), TruncateAfter: 5, Entries: Entries(6, 6, 2, 1)}})
 	}
 	// What was not committed is another leader's to overwrite, and then it is gone.
 	l.add(hs(2, 1, 6), Entry(7, 2, 20))
 	l.restart()
 }
 
-func hardState(l *life) {
+func hardState(l *logHarness) {
 	for _, h := range []raft.HardState{{Term: 1}, {Term: 1, Vote: 3}, {Term: 7, Vote: 2, Promise: 300 * time.Millisecond}, {Term: 8, Promise: time.Second}} {
-		l.cut(h, 0)
+		l.truncate(h, 0)
 		l.restart()
 	}
-	l.refuses(map[string]storage.Batch{"lower term": {HardState: raft.HardState{Term: 7}}})
-	l.cut(hs(8, 2, 0), 0)
-	l.refuses(map[string]storage.Batch{"a second vote": {HardState: hs(8, 3, 0)}})
+	l.rejects(map[string]storage.Batch{"lower term": {HardState: raft.HardState{Term: 7}}})
+	l.truncate(hs(8, 2, 0), 0)
+	l.rejects(map[string]storage.Batch{"a second vote": {HardState: hs(8, 3, 0)}})
 }
 
-func lazyCommit(l *life) {
+func lazyCommit(l *logHarness) {
 	l.add(hs(2, 1, 0), Entries(1, 6, 2, 4)...)
-	l.cut(hs(2, 1, 5), 6)
+	l.truncate(hs(2, 1, 5), 6)
 	// Stored or not, it counts from now on, and an orderly end keeps it.
-	l.refuses(map[string]storage.Batch{"cutting committed entries": {HardState: hs(2, 1, 5), TruncateAfter: 3}})
+	l.rejects(map[string]storage.Batch{"cutting committed entries": {HardState: hs(2, 1, 5), TruncateAfter: 3}})
 	l.restart()
 }
 
-func truncates(l *life) {
+func truncates(l *logHarness) {
 	l.add(hs(4, 0, 0), append(Entries(1, 8, 2, 30), Entries(9, 20, 4, 30)...)...)
 	l.add(hs(5, 0, 4), Entries(11, 12, 5, 10)...)
 	l.restart()
@@ -233,28 +233,28 @@ func truncates(l *life) {
 	l.restart()
 }
 
-func cutsAlone(l *life) {
+func truncatesWithoutAppend(l *logHarness) {
 	l.add(hs(1, 0, 0), Entries(1, 8, 1, 8)...)
 	for _, to := range []uint64{5, 5, 0} {
-		l.cut(hs(2, 0, 0), to)
+		l.truncate(hs(2, 0, 0), to)
 		l.restart()
 	}
 	l.add(hs(2, 0, 0), Entry(1, 2, 5))
 }
 
-func rollsBack(l *life) {
+func rollsBack(l *logHarness) {
 	one, two := raft.ClusterID{1}, raft.ClusterID{2}
 	l.add(hs(4, 0, 0), Config(1, 1, one), Entry(2, 1, 3), Config(3, 2, one), Entry(4, 2, 3), Config(5, 4, two))
 	for _, after := range []uint64{5, 4, 2, 0} {
-		l.cut(hs(5, 0, 0), after)
+		l.truncate(hs(5, 0, 0), after)
 		l.restart()
 	}
 }
 
-func committed(l *life) {
+func committed(l *logHarness) {
 	l.add(hs(1, 0, 4), Entries(1, 6, 1, 8)...)
 	for range 2 {
-		l.refuses(map[string]storage.Batch{
+		l.rejects(map[string]storage.Batch{
 			"overwriting 3": {HardState: hs(2, 0, 4), TruncateAfter: 2, Entries: Entries(3, 3, 2, 8)},
 			"overwriting 4": {HardState: hs(2, 0, 4), TruncateAfter: 3, Entries: Entries(4, 4, 2, 8)},
 		})
@@ -263,9 +263,9 @@ func committed(l *life) {
 	l.add(hs(2, 0, 4), Entry(5, 2, 8))
 }
 
-func refused(l *life) {
+func rejected(l *logHarness) {
 	l.add(hs(2, 0, 0), Entries(1, 3, 2, 8)...)
-	l.refuses(map[string]storage.Batch{
+	l.rejects(map[string]storage.Batch{
 		"a gap":                   {HardState: hs(2, 0, 0), TruncateAfter: 4, Entries: Entries(5, 5, 2, 1)},
 		"a wrong index":           {HardState: hs(2, 0, 0), TruncateAfter: 3, Entries: Entries(5, 5, 2, 1)},
 		"a gap inside":            {HardState: hs(2, 0, 0), TruncateAfter: 3, Entries: []raft.Entry{Entry(4, 2, 1), Entry(6, 2, 1)}},
@@ -276,14 +276,14 @@ func refused(l *life) {
 	l.add(hs(2, 0, 0), Entry(4, 2, 8))
 }
 
-func large(l *life) {
+func large(l *logHarness) {
 	l.add(hs(2, 1, 0), append(Entries(1, 12000, 1, 3), Entries(12001, 12020, 2, 64<<10)...)...)
 	l.restart()
 	l.add(hs(3, 1, 9), Entries(11001, 24000, 3, 5)...)
 	l.restart()
 }
 
-func bounded(l *life) {
+func bounded(l *logHarness) {
 	es := Entries(1, 50, 1, 52) // 100 bytes each, with what an entry counts beyond its data
 	l.add(hs(1, 0, 0), es...)
 	for _, c := range []struct {
@@ -303,9 +303,9 @@ func bounded(l *life) {
 	}
 }
 
-// besides: the appender writes generations of the same indexes, each in its own term; a reader never sees two
+// concurrentReads: the appender writes generations of the same indexes, each in its own term; a reader never sees two
 // generations whose order is wrong, nor a gap.
-func besides(l *life) {
+func concurrentReads(l *logHarness) {
 	const generations, length = 60, 40
 	Append(l.T, l.Log, hs(1, 0, 0), Entries(1, length, 1, 10)...)
 	stop, result := make(chan struct{}), make(chan error, 1)
@@ -346,7 +346,7 @@ func besides(l *life) {
 	}
 }
 
-func closed(l *life) {
+func closed(l *logHarness) {
 	l.add(hs(1, 0, 0), Entry(1, 1, 1))
 	for range 2 {
 		if err := l.Close(); err != nil {

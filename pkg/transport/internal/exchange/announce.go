@@ -12,16 +12,16 @@ import (
 
 // The bounds on announcements. A join needs one.
 const (
-	maxStrangers     = 8   // handled at the same time
-	strangersAtOnce  = 20  // from one address, after a while without any
-	strangersASecond = 10  // from one address, in the long run
-	maxAddresses     = 256 // that are remembered; when there are more, all are forgotten
-	// announceLimit bounds how long a handler may take for somebody who might be gone without a word.
-	announceLimit = time.Minute
+	maxAnnounces       = 8   // handled at the same time
+	announceBurst      = 20  // from one address, after a while without any
+	announcesPerSecond = 10  // from one address, in the long run
+	maxAddresses       = 256 // that are remembered; when there are more, all are forgotten
+	// announceTimeout bounds how long a handler may take for somebody who might be gone without a word.
+	announceTimeout = time.Minute
 )
 
-// strangers counts who announces itself.
-type strangers struct {
+// announceLimiter counts who announces itself.
+type announceLimiter struct {
 	mu      sync.Mutex
 	running int
 	buckets map[string]*bucket // by address, as the transport counts them
@@ -34,7 +34,7 @@ type bucket struct {
 }
 
 // admit takes room for an announcement, if the address may have it.
-func (s *strangers) admit(address string, now time.Duration) bool {
+func (s *announceLimiter) admit(address string, now time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := s.buckets[address]
@@ -42,12 +42,12 @@ func (s *strangers) admit(address string, now time.Duration) bool {
 		if s.buckets == nil || len(s.buckets) >= maxAddresses {
 			s.buckets = map[string]*bucket{}
 		}
-		b = &bucket{tokens: strangersAtOnce, at: now}
+		b = &bucket{tokens: announceBurst, at: now}
 		s.buckets[address] = b
 	}
-	b.tokens = min(strangersAtOnce, b.tokens+strangersASecond*(now-b.at).Seconds())
+	b.tokens = min(announceBurst, b.tokens+announcesPerSecond*(now-b.at).Seconds())
 	b.at = now
-	if b.tokens < 1 || s.running >= maxStrangers {
+	if b.tokens < 1 || s.running >= maxAnnounces {
 		return false
 	}
 	b.tokens--
@@ -55,8 +55,8 @@ func (s *strangers) admit(address string, now time.Duration) bool {
 	return true
 }
 
-// leave gives the room back.
-func (s *strangers) leave() {
+// release gives the room back.
+func (s *announceLimiter) release() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running--
@@ -65,11 +65,11 @@ func (s *strangers) leave() {
 // Announce answers an announcement on the calling goroutine, which the transport waits for. Callers with the same
 // address share the bounds on them; the context ends when the caller has gone. false: there is nothing to answer.
 func (s *Server) Announce(ctx context.Context, address string, from transport.Identity, body []byte) (status wire.Status, answer []byte, ok bool) {
-	if !s.strangers.admit(address, s.now()) {
+	if !s.announces.admit(address, s.now()) {
 		return wire.StatusBusy, nil, s.ctx.Err() == nil
 	}
-	defer s.strangers.leave()
-	ctx, cancel := context.WithTimeout(ctx, announceLimit)
+	defer s.announces.release()
+	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
 	if s.ctx.Err() != nil {
@@ -79,13 +79,13 @@ func (s *Server) Announce(ctx context.Context, address string, from transport.Id
 	if ctx.Err() != nil {
 		return 0, nil, false
 	}
-	a := answerOf(result, err)
+	a := responseOf(result, err)
 	return wire.ReplyOf(transport.RequestID{}, a).Status, a.Body, true
 }
 
-// Announcing repeats an announcement until the other side has room to begin with it. attempt is one connection.
-func Announcing(ctx context.Context, address string, body []byte, attempt func(context.Context) (wire.Status, []byte, error)) ([]byte, error) {
-	status, answer, err := announcing(ctx, body, attempt)
+// RetryAnnounce repeats an announcement until the other side has room to begin with it. attempt is one connection.
+func RetryAnnounce(ctx context.Context, address string, body []byte, attempt func(context.Context) (wire.Status, []byte, error)) ([]byte, error) {
+	status, answer, err := retryAnnounce(ctx, body, attempt)
 	if err != nil {
 		return nil, fmt.Errorf("announce to %s: %w", address, err)
 	}
@@ -95,11 +95,11 @@ func Announcing(ctx context.Context, address string, body []byte, attempt func(c
 	return answer, nil
 }
 
-func announcing(ctx context.Context, body []byte, attempt func(context.Context) (wire.Status, []byte, error)) (wire.Status, []byte, error) {
+func retryAnnounce(ctx context.Context, body []byte, attempt func(context.Context) (wire.Status, []byte, error)) (wire.Status, []byte, error) {
 	if len(body) > transport.MaxAnnounceBytes {
 		return 0, nil, transport.ErrTooLarge
 	}
-	for pause := busyPause; ; pause = min(2*pause, maxBusyPause) {
+	for pause := busyBackoff; ; pause = min(2*pause, maxBusyBackoff) {
 		status, answer, err := attempt(ctx)
 		if err != nil && ctx.Err() != nil {
 			err = context.Cause(ctx)

@@ -17,18 +17,18 @@ import (
 
 // The pauses before a request that was sent back as one too many goes again.
 const (
-	busyPause    = 5 * time.Millisecond
-	maxBusyPause = 250 * time.Millisecond
+	busyBackoff    = 5 * time.Millisecond
+	maxBusyBackoff = 250 * time.Millisecond
 )
 
-// maxSilences bounds how far the pause between two repeats grows, as a multiple of the first one.
-const maxSilences = 16
+// maxResendFactor bounds how far the pause between two repeats grows, as a multiple of the first one.
+const maxResendFactor = 16
 
 // Client is the asking side: an Outbox for each peer. It is safe for concurrent use.
 type Client struct {
-	silence time.Duration
-	run     [8]byte // random: another run of the same node must not use this one's IDs again
-	counter atomic.Uint64
+	resendInterval time.Duration
+	run            [8]byte // random: another run of the same node must not use this one's IDs again
+	counter        atomic.Uint64
 
 	mu     sync.Mutex
 	peers  map[raft.MemberID]*Outbox
@@ -37,7 +37,7 @@ type Client struct {
 
 // NewClient makes a client. A request that has no answer after silence goes again.
 func NewClient(silence time.Duration) *Client {
-	c := &Client{silence: silence, peers: map[raft.MemberID]*Outbox{}}
+	c := &Client{resendInterval: silence, peers: map[raft.MemberID]*Outbox{}}
 	rand.Read(c.run[:])
 	return c
 }
@@ -57,8 +57,8 @@ func (c *Client) Open(id raft.MemberID) *Outbox {
 	return o
 }
 
-// Shut ends the requests to a peer that is none any more.
-func (c *Client) Shut(id raft.MemberID) {
+// ClosePeer ends the requests to a peer that is none any more.
+func (c *Client) ClosePeer(id raft.MemberID) {
 	c.mu.Lock()
 	o := c.peers[id]
 	delete(c.peers, id)
@@ -125,7 +125,7 @@ func (c *Client) Request(ctx context.Context, to raft.MemberID, body []byte) ([]
 
 // await has a request repeated until it is answered or nobody waits for it any more.
 func (c *Client) await(ctx context.Context, o *Outbox, k *call) ([]byte, error) {
-	silence, pause := c.silence, busyPause
+	silence, pause := c.resendInterval, busyBackoff
 	again := time.NewTimer(silence)
 	defer again.Stop()
 	for {
@@ -138,10 +138,10 @@ func (c *Client) await(ctx context.Context, o *Outbox, k *call) ([]byte, error) 
 				return nil, &transport.RemoteError{Text: string(r.Body)}
 			}
 			again.Reset(pause)
-			pause = min(2*pause, maxBusyPause)
+			pause = min(2*pause, maxBusyBackoff)
 		case <-again.C:
-			o.again(k)
-			silence = min(2*silence, maxSilences*c.silence)
+			o.retry(k)
+			silence = min(2*silence, maxResendFactor*c.resendInterval)
 			again.Reset(silence)
 		case <-o.ended:
 			return nil, o.cause

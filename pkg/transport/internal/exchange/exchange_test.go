@@ -20,7 +20,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // bodies takes everything that waits.
 func bodies(o *Outbox) (out []string) {
-	for _, p := range o.Take(nil, 1<<20) {
+	for _, p := range o.Drain(nil, 1<<20) {
 		out = append(out, string(p.Body))
 	}
 	return out
@@ -48,20 +48,20 @@ func TestOutboxOrder(t *testing.T) {
 	o.finish(calls["a"]) // answered
 	begin("d")
 	o.finish(calls["d"]) // given up while it waits
-	o.again(calls["c"])  // waits already
-	o.Broken()
-	o.Broken()
+	o.retry(calls["c"])  // waits already
+	o.Requeue()
+	o.Requeue()
 	expect("after a break", "b", "c")
-	o.again(calls["b"])
+	o.retry(calls["b"])
 	begin("e")
 	o.notify([]byte("lost"))
-	if n := o.DropNotices(); n != 1 || o.Len() != 2 {
+	if n := o.DropNotifications(); n != 1 || o.Len() != 2 {
 		t.Errorf("%d notifications were dropped, %d parcels wait", n, o.Len())
 	}
-	if got := o.Take(nil, 0); len(got) != 1 || string(got[0].Body) != "b" {
+	if got := o.Drain(nil, 0); len(got) != 1 || string(got[0].Body) != "b" {
 		t.Errorf("with no room at all: %v", got)
 	}
-	<-o.Wake()
+	<-o.Ready()
 	expect("the rest", "e")
 	o.Reply(wire.Reply{ID: calls["a"].ID}) // nobody waits
 	for range 3 {
@@ -84,7 +84,7 @@ func TestOutboxWindow(t *testing.T) {
 		o.notify([]byte("passes"))
 		takes := func(what string, n int) {
 			t.Helper()
-			if got := o.Take(nil, 1<<30); len(got) != n {
+			if got := o.Drain(nil, 1<<30); len(got) != n {
 				t.Errorf("%d bytes each, %s: %d go, want %d", size, what, len(got), n)
 			}
 		}
@@ -93,13 +93,13 @@ func TestOutboxWindow(t *testing.T) {
 		o.Reply(wire.Reply{ID: calls[0].ID, Status: wire.StatusBusy})
 		o.finish(calls[1])
 		takes("one was sent back, one given up", 2)
-		o.again(calls[2]) // goes behind the others
+		o.retry(calls[2]) // goes behind the others
 		takes("one goes again", 1)
-		o.Broken()
+		o.Requeue()
 		takes("after a break", want)
 		o.end(transport.ErrClosed)
-		o.Broken()
-		o.again(calls[3])
+		o.Requeue()
+		o.retry(calls[3])
 		o.finish(calls[4])
 		o.begin(transport.RequestID{}, nil)
 		if takes("ended", 0); o.Len() != 0 {
@@ -116,7 +116,7 @@ func TestOutboxBounds(t *testing.T) {
 		for o.notify(make([]byte, size)) == nil {
 			n++
 		}
-		if want := min(maxNotices, maxNoticeBytes/max(size, 1)); n != want {
+		if want := min(maxNotifications, maxNotificationBytes/max(size, 1)); n != want {
 			t.Errorf("%d notifications of %d bytes wait, want %d", n, size, want)
 		}
 		if bodies(o); o.notify(nil) != nil {
@@ -213,20 +213,20 @@ func TestServerStop(t *testing.T) {
 // TestStrangers fills the room for announcements and goes through the rate of one address.
 func TestStrangers(t *testing.T) {
 	t.Parallel()
-	var s strangers
+	var s announceLimiter
 	taken := 0
 	for taken < 100 && s.admit("a", 0) {
 		taken++
 	}
-	if taken != maxStrangers || s.admit("b", 0) {
+	if taken != maxAnnounces || s.admit("b", 0) {
 		t.Errorf("%d run at the same time", taken)
 	}
 	for range taken {
-		s.leave()
+		s.release()
 	}
 	burst := func(address string, now time.Duration) (n int) {
 		for n < 100 && s.admit(address, now) {
-			s.leave()
+			s.release()
 			n++
 		}
 		return n
@@ -236,8 +236,8 @@ func TestStrangers(t *testing.T) {
 		at      time.Duration
 		want    int
 	}{
-		{"a", 0, strangersAtOnce - maxStrangers}, {"b", 0, strangersAtOnce}, {"b", time.Second, strangersASecond},
-		{"a", time.Hour, strangersAtOnce}, {"a", time.Hour + 50*time.Millisecond, 0},
+		{"a", 0, announceBurst - maxAnnounces}, {"b", 0, announceBurst}, {"b", time.Second, announcesPerSecond},
+		{"a", time.Hour, announceBurst}, {"a", time.Hour + 50*time.Millisecond, 0},
 	} {
 		if n := burst(test.address, test.at); n != test.want {
 			t.Errorf("step %d: %d of %s were admitted, want %d", i, n, test.address, test.want)
@@ -259,7 +259,7 @@ func TestAnnounceLimit(t *testing.T) {
 		h := &handler{announced: func(ctx context.Context) ([]byte, error) { <-ctx.Done(); return nil, ctx.Err() }}
 		s := NewServer(h, transport.NewJournal(0, 0), nil)
 		begin := time.Now()
-		if _, _, ok := s.Announce(context.Background(), "a", transport.Identity{}, nil); ok || time.Since(begin) != announceLimit {
+		if _, _, ok := s.Announce(context.Background(), "a", transport.Identity{}, nil); ok || time.Since(begin) != announceTimeout {
 			t.Errorf("answered: %v, after %s", ok, time.Since(begin))
 		}
 	})
@@ -287,10 +287,10 @@ func TestRequestPauses(t *testing.T) {
 				var at []time.Duration
 				for ctx.Err() == nil {
 					select {
-					case <-o.Wake():
+					case <-o.Ready():
 					case <-ctx.Done():
 					}
-					for _, p := range o.Take(nil, 1<<20) {
+					for _, p := range o.Drain(nil, 1<<20) {
 						at = append(at, time.Since(begin)/test.unit)
 						if test.busy {
 							o.Reply(wire.Reply{ID: p.ID, Status: wire.StatusBusy})

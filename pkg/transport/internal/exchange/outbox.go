@@ -13,8 +13,8 @@ import (
 
 // The bounds on notifications that wait for one peer. Requests need none: each holds its caller.
 const (
-	maxNotices     = 1024
-	maxNoticeBytes = 4 << 20
+	maxNotifications     = 1024
+	maxNotificationBytes = 4 << 20
 )
 
 // The window: how many requests, and bytes of them, may be with one peer and not answered. The others wait here rather
@@ -24,8 +24,8 @@ const (
 	windowBytes = 4 << 20
 )
 
-// Parcel is a request, or a notification, which has no ID.
-type Parcel struct {
+// Envelope is a request, or a notification, which has no ID.
+type Envelope struct {
 	ID      transport.RequestID
 	Request bool
 	Body    []byte
@@ -33,37 +33,37 @@ type Parcel struct {
 
 // call is a request that is not answered.
 type call struct {
-	Parcel
-	number  uint64
-	place   *list.Element // among those that wait; nil: it does not
-	taken   bool          // it is with the peer, or on the way
-	replies chan wire.Reply
+	Envelope
+	number   uint64
+	place    *list.Element // among those that wait; nil: it does not
+	inFlight bool          // it is with the peer, or on the way
+	replies  chan wire.Reply
 }
 
 // Outbox is what goes to one peer: a queue of requests and notifications that wait, and the requests that were taken
 // from it and are not answered yet. It is safe for concurrent use.
 type Outbox struct {
-	wake  queue.Bell
-	ended chan struct{} // closed when the peer or the transport has gone
-	cause error         // why; set before ended is closed
+	signal queue.Signal
+	ended  chan struct{} // closed when the peer or the transport has gone
+	cause  error         // why; set before ended is closed
 
-	mu      sync.Mutex
-	waiting *list.List // of *call, and of Parcel for a notification
-	calls   map[transport.RequestID]*call
-	number  uint64
-	notices int
-	bytes   int // of the notices
-	taken   int // requests
-	takenB  int // bytes of them
-	over    bool
+	mu            sync.Mutex
+	waiting       *list.List // of *call, and of Parcel for a notification
+	calls         map[transport.RequestID]*call
+	number        uint64
+	notifications int
+	bytes         int // of the notices
+	inFlight      int // requests
+	inFlightBytes int // bytes of them
+	closed        bool
 }
 
 func newOutbox() *Outbox {
-	return &Outbox{wake: queue.NewBell(), ended: make(chan struct{}), waiting: list.New(), calls: map[transport.RequestID]*call{}}
+	return &Outbox{signal: queue.NewSignal(), ended: make(chan struct{}), waiting: list.New(), calls: map[transport.RequestID]*call{}}
 }
 
-// Wake receives when something has come to wait; several may give one.
-func (o *Outbox) Wake() <-chan struct{} { return o.wake }
+// Ready receives when something has come to wait; several may give one.
+func (o *Outbox) Ready() <-chan struct{} { return o.signal }
 
 // Len returns how many parcels wait.
 func (o *Outbox) Len() int {
@@ -79,30 +79,30 @@ func (o *Outbox) Busy() bool {
 	return o.waiting.Len() > 0 || len(o.calls) > 0
 }
 
-// Take moves what waits to dst, in order: as much as maxBytes and, of requests, the window allow, and at least one if any
+// Drain moves what waits to dst, in order: as much as maxBytes and, of requests, the window allow, and at least one if any
 // may go. What is left is announced on Wake when it may go.
-func (o *Outbox) Take(dst []Parcel, maxBytes int) []Parcel {
+func (o *Outbox) Drain(dst []Envelope, maxBytes int) []Envelope {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	bytes := 0
 	for e := o.waiting.Front(); e != nil; {
 		this := e
 		e = e.Next()
-		p := parcelOf(this)
-		if p.Request && o.taken > 0 && (o.taken >= window || o.takenB+len(p.Body) > windowBytes) {
+		p := envelopeOf(this)
+		if p.Request && o.inFlight > 0 && (o.inFlight >= window || o.inFlightBytes+len(p.Body) > windowBytes) {
 			continue // a notification behind it need not wait
 		}
 		if bytes += len(p.Body); bytes > maxBytes && len(dst) > 0 {
-			o.wake.Ring()
+			o.signal.Notify()
 			break
 		}
 		o.waiting.Remove(this)
 		if k, ok := this.Value.(*call); ok {
-			k.place, k.taken = nil, true
-			o.taken++
-			o.takenB += len(p.Body)
+			k.place, k.inFlight = nil, true
+			o.inFlight++
+			o.inFlightBytes += len(p.Body)
 		} else {
-			o.notices--
+			o.notifications--
 			o.bytes -= len(p.Body)
 		}
 		dst = append(dst, p)
@@ -110,40 +110,40 @@ func (o *Outbox) Take(dst []Parcel, maxBytes int) []Parcel {
 	return dst
 }
 
-// parcelOf is what an element of the queue stands for.
-func parcelOf(e *list.Element) Parcel {
+// envelopeOf is what an element of the queue stands for.
+func envelopeOf(e *list.Element) Envelope {
 	if k, ok := e.Value.(*call); ok {
-		return k.Parcel
+		return k.Envelope
 	}
-	return e.Value.(Parcel)
+	return e.Value.(Envelope)
 }
 
 // release gives back the room in the window that a request has; o.mu is held.
 func (o *Outbox) release(k *call) {
-	if !k.taken {
+	if !k.inFlight {
 		return
 	}
-	k.taken = false
-	o.taken--
-	o.takenB -= len(k.Body)
+	k.inFlight = false
+	o.inFlight--
+	o.inFlightBytes -= len(k.Body)
 	if o.waiting.Len() > 0 {
-		o.wake.Ring()
+		o.signal.Notify()
 	}
 }
 
-// Broken has the requests that were taken and are not answered wait again, in the order in which they were made and
+// Requeue has the requests that were taken and are not answered wait again, in the order in which they were made and
 // before those that came later.
-func (o *Outbox) Broken() {
+func (o *Outbox) Requeue() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	var lost []*call
 	for _, k := range o.calls {
-		if k.taken {
+		if k.inFlight {
 			o.release(k)
 			lost = append(lost, k)
 		}
 	}
-	if o.over {
+	if o.closed {
 		return
 	}
 	slices.SortFunc(lost, func(a, b *call) int { return cmp.Compare(b.number, a.number) })
@@ -151,23 +151,23 @@ func (o *Outbox) Broken() {
 		k.place = o.waiting.PushFront(k)
 	}
 	if len(lost) > 0 {
-		o.wake.Ring()
+		o.signal.Notify()
 	}
 }
 
-// DropNotices drops the notifications that wait, because the peer is away, and returns how many those were.
-func (o *Outbox) DropNotices() (dropped int) {
+// DropNotifications drops the notifications that wait, because the peer is away, and returns how many those were.
+func (o *Outbox) DropNotifications() (dropped int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for e := o.waiting.Front(); e != nil; {
 		next := e.Next()
-		if _, notice := e.Value.(Parcel); notice {
+		if _, notice := e.Value.(Envelope); notice {
 			o.waiting.Remove(e)
 			dropped++
 		}
 		e = next
 	}
-	o.notices, o.bytes = 0, 0
+	o.notifications, o.bytes = 0, 0
 	return dropped
 }
 
@@ -191,14 +191,14 @@ func (o *Outbox) begin(id transport.RequestID, body []byte) *call {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.number++
-	k := &call{Parcel: Parcel{ID: id, Request: true, Body: body}, number: o.number, replies: make(chan wire.Reply, 1)}
+	k := &call{Envelope: Envelope{ID: id, Request: true, Body: body}, number: o.number, replies: make(chan wire.Reply, 1)}
 	o.calls[id] = k
 	o.enqueue(k)
 	return k
 }
 
-// again has a request wait once more, unless it does.
-func (o *Outbox) again(k *call) {
+// retry has a request wait once more, unless it does.
+func (o *Outbox) retry(k *call) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.release(k)
@@ -207,9 +207,9 @@ func (o *Outbox) again(k *call) {
 
 // enqueue has a request wait, unless it does or the outbox has ended; o.mu is held.
 func (o *Outbox) enqueue(k *call) {
-	if k.place == nil && !o.over {
+	if k.place == nil && !o.closed {
 		k.place = o.waiting.PushBack(k)
-		o.wake.Ring()
+		o.signal.Notify()
 	}
 }
 
@@ -229,16 +229,16 @@ func (o *Outbox) finish(k *call) {
 func (o *Outbox) notify(body []byte) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.over {
+	if o.closed {
 		return o.cause
 	}
-	if o.notices > 0 && (o.notices >= maxNotices || o.bytes+len(body) > maxNoticeBytes) {
+	if o.notifications > 0 && (o.notifications >= maxNotifications || o.bytes+len(body) > maxNotificationBytes) {
 		return transport.ErrBusy
 	}
-	o.waiting.PushBack(Parcel{Body: body})
-	o.notices++
+	o.waiting.PushBack(Envelope{Body: body})
+	o.notifications++
 	o.bytes += len(body)
-	o.wake.Ring()
+	o.signal.Notify()
 	return nil
 }
 
@@ -246,10 +246,10 @@ func (o *Outbox) notify(body []byte) error {
 func (o *Outbox) end(cause error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.over {
+	if o.closed {
 		return
 	}
-	o.over, o.cause = true, cause
+	o.closed, o.cause = true, cause
 	close(o.ended)
 	for _, k := range o.calls {
 		if k.place != nil {

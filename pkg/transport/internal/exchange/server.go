@@ -29,11 +29,11 @@ type Server struct {
 	started time.Time
 
 	mu      sync.Mutex
-	journal *transport.Journal
+	dedup   *transport.Journal
 	running map[raft.MemberID]load
 	load    // of all peers
 
-	strangers strangers
+	announces announceLimiter
 }
 
 // load is how many handlers run, and the bytes of the bodies that they were given.
@@ -46,7 +46,7 @@ func (l load) fits(size, maxCount, maxBytes int) bool {
 
 // NewServer makes a server. The handlers' context ends with Stop.
 func NewServer(h transport.MessageHandler, journal *transport.Journal, spawn func(func())) *Server {
-	s := &Server{handler: h, spawn: spawn, started: time.Now(), journal: journal, running: map[raft.MemberID]load{}}
+	s := &Server{handler: h, spawn: spawn, started: time.Now(), dedup: journal, running: map[raft.MemberID]load{}}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	return s
 }
@@ -67,9 +67,9 @@ func (s *Server) Request(caller transport.Identity, r wire.Request, answer func(
 	key := transport.RequestKey{Member: caller.Member, Incarnation: caller.Incarnation, ID: r.ID}
 	reply := func(a transport.Answer) { answer(wire.ReplyOf(r.ID, a)) }
 	s.mu.Lock()
-	verdict, known := s.journal.Begin(key, s.now(), reply)
+	verdict, known := s.dedup.Begin(key, s.now(), reply)
 	if verdict == transport.Run && !s.admit(caller.Member, len(r.Body)) {
-		s.journal.Abandon(key)
+		s.dedup.Abandon(key)
 		s.mu.Unlock()
 		answer(wire.Reply{ID: r.ID, Status: wire.StatusBusy})
 		return
@@ -87,23 +87,23 @@ func (s *Server) Request(caller transport.Identity, r wire.Request, answer func(
 func (s *Server) run(from raft.MemberID, key transport.RequestKey, body []byte) {
 	size := len(body)
 	result, err := s.handler.Requested(s.ctx, from, body)
-	answer := answerOf(result, err)
+	answer := responseOf(result, err)
 	s.mu.Lock()
-	s.leave(from, size)
+	s.release(from, size)
 	if s.ctx.Err() != nil {
-		s.journal.Abandon(key)
+		s.dedup.Abandon(key)
 		s.mu.Unlock()
 		return
 	}
-	waiters := s.journal.Finish(key, s.now(), answer)
+	waiters := s.dedup.Finish(key, s.now(), answer)
 	s.mu.Unlock()
 	for _, reply := range waiters {
 		reply(answer)
 	}
 }
 
-// answerOf is what is sent back for what a handler returned.
-func answerOf(body []byte, err error) transport.Answer {
+// responseOf is what is sent back for what a handler returned.
+func responseOf(body []byte, err error) transport.Answer {
 	if err == nil && len(body) > transport.MaxBodyBytes {
 		err = fmt.Errorf("answer of %d bytes: %w", len(body), transport.ErrTooLarge)
 	}
@@ -128,7 +128,7 @@ func (s *Server) Notify(from raft.MemberID, body []byte) bool {
 	s.spawn(func() {
 		s.handler.Notified(from, body)
 		s.mu.Lock()
-		s.leave(from, size)
+		s.release(from, size)
 		s.mu.Unlock()
 	})
 	return true
@@ -145,8 +145,8 @@ func (s *Server) admit(from raft.MemberID, size int) bool {
 	return true
 }
 
-// leave gives the room back; s.mu is held.
-func (s *Server) leave(from raft.MemberID, size int) {
+// release gives the room back; s.mu is held.
+func (s *Server) release(from raft.MemberID, size int) {
 	own := s.running[from]
 	if s.running[from] = (load{own.count - 1, own.bytes - size}); own.count == 1 {
 		delete(s.running, from)

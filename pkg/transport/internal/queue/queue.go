@@ -22,7 +22,7 @@ type item[T any] struct {
 // Queue is a first-in-first-out queue with bounds on items and bytes. It is safe for concurrent use.
 type Queue[T any] struct {
 	policy Policy
-	wake   Bell
+	signal Signal
 
 	mu       sync.Mutex
 	ring     []item[T]
@@ -35,7 +35,7 @@ type Queue[T any] struct {
 
 // New makes a queue with bounds; see Limit.
 func New[T any](policy Policy, maxItems, maxBytes int) *Queue[T] {
-	return &Queue[T]{policy: policy, wake: NewBell(), maxItems: maxItems, maxBytes: maxBytes}
+	return &Queue[T]{policy: policy, signal: NewSignal(), maxItems: maxItems, maxBytes: maxBytes}
 }
 
 // Limit changes the bounds. A bound of 0 means none. A single item larger than maxBytes still fits into
@@ -56,12 +56,12 @@ func (q *Queue[T]) Limit(maxItems, maxBytes int) (dropped int) {
 // were dropped for it, itself included.
 func (q *Queue[T]) Push(value T, bytes int) (dropped int) {
 	dropped = q.Put(value, bytes)
-	q.Announce()
+	q.Notify()
 	return dropped
 }
 
-// Announce wakes the taker.
-func (q *Queue[T]) Announce() { q.wake.Ring() }
+// Notify wakes the taker.
+func (q *Queue[T]) Notify() { q.signal.Notify() }
 
 // Put is Push for who takes the value out again itself, or calls Announce.
 func (q *Queue[T]) Put(value T, bytes int) (dropped int) {
@@ -83,8 +83,8 @@ func (q *Queue[T]) Put(value T, bytes int) (dropped int) {
 	return dropped
 }
 
-// Wake receives after a Push; several pushes may give one.
-func (q *Queue[T]) Wake() <-chan struct{} { return q.wake }
+// Ready receives after a Push; several pushes may give one.
+func (q *Queue[T]) Ready() <-chan struct{} { return q.signal }
 
 // Drain moves waiting values to dst, oldest first: as many as maxBytes allows, and at least one if any
 // waits. What is left is announced on Wake again.
@@ -100,7 +100,7 @@ func (q *Queue[T]) Drain(dst []T, maxBytes int) []T {
 	left := q.count
 	q.mu.Unlock()
 	if left > 0 {
-		q.Announce()
+		q.Notify()
 	}
 	return dst
 }

@@ -99,7 +99,7 @@ func TestWake(t *testing.T) {
 		})
 	}
 	for got := 0; got < pushers*each; {
-		<-q.Wake()
+		<-q.Ready()
 		got += len(q.Drain(nil, 10))
 	}
 	group.Wait()

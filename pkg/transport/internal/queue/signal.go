@@ -1,13 +1,13 @@
 package queue
 
-// Bell wakes the goroutine that receives from it. It is heard later, too, and once however often it was rung.
-type Bell chan struct{}
+// Signal wakes the goroutine that receives from it. It is heard later, too, and once however often it was rung.
+type Signal chan struct{}
 
-// NewBell was not rung.
-func NewBell() Bell { return make(Bell, 1) }
+// NewSignal was not rung.
+func NewSignal() Signal { return make(Signal, 1) }
 
-// Ring never blocks.
-func (b Bell) Ring() {
+// Notify never blocks.
+func (b Signal) Notify() {
 	select {
 	case b <- struct{}{}:
 	default: // it will be heard for this one, too

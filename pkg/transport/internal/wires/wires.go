@@ -35,8 +35,8 @@ func New() *Wires {
 	return &Wires{cuts: map[[2]raft.MemberID]bool{}, owners: map[transport.Transport]raft.MemberID{}}
 }
 
-// Enter says whose a transport is.
-func (w *Wires) Enter(id raft.MemberID, t transport.Transport) {
+// Register says whose a transport is.
+func (w *Wires) Register(id raft.MemberID, t transport.Transport) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.owners[t] = id
@@ -96,8 +96,8 @@ type Line struct {
 	dead atomic.Bool
 }
 
-// Gone reports whether what is written is swallowed.
-func (c *Line) Gone() bool {
+// Blackholed reports whether what is written is swallowed.
+func (c *Line) Blackholed() bool {
 	if c.cut() {
 		c.dead.Store(true)
 	}
@@ -106,7 +106,7 @@ func (c *Line) Gone() bool {
 
 // Write implements net.Conn.
 func (c *Line) Write(b []byte) (int, error) {
-	if c.Gone() {
+	if c.Blackholed() {
 		return len(b), nil
 	}
 	return c.Conn.Write(b)
@@ -116,7 +116,7 @@ func (c *Line) Write(b []byte) (int, error) {
 func (c *Line) Read(b []byte) (int, error) {
 	for {
 		n, err := c.Conn.Read(b)
-		if err != nil || !c.Gone() {
+		if err != nil || !c.Blackholed() {
 			return n, err
 		}
 	}
@@ -139,7 +139,7 @@ func (w *Wires) Harness(network string, authority *credentialstest.Authority, cr
 			if err != nil {
 				t.Fatal(err)
 			}
-			w.Enter(o.Member, tr)
+			w.Register(o.Member, tr)
 			return tr
 		},
 		Holes: func(testing.TB) []string { return []string{"hole.invalid:1"} },

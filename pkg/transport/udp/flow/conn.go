@@ -39,19 +39,19 @@ const MinPacket = Unit + frameHead + 16
 // Conn is one end of a flow of messages between two nodes, both ways. It is for one goroutine at a time.
 type Conn struct {
 	// What is sent.
-	lanes     [lanes]outLane
-	sent      ring[packet]
-	free      [][]byte // buffers of messages that arrived
-	pingDue   bool
-	extra     int // packets that may go beyond the congestion window
-	size      int
-	path      path
-	recovery  recovery
-	unheard   time.Duration // since when something waits for an acknowledgement; < 0: nothing does
-	heardEver bool
+	lanes        [lanes]outLane
+	sent         ring[packet]
+	free         [][]byte // buffers of messages that arrived
+	pingDue      bool
+	extra        int // packets that may go beyond the congestion window
+	size         int
+	path         path
+	recovery     recovery
+	unackedSince time.Duration // since when something waits for an acknowledgement; < 0: nothing does
+	everAcked    bool
 
 	// What is received.
-	came inbox
+	received inbox
 }
 
 // outLane are the messages of a lane that are not acknowledged.
@@ -86,12 +86,12 @@ type part struct {
 
 // New makes one end. Both begin with packet 1.
 func New(cfg Config) *Conn {
-	c := &Conn{size: cfg.Sizes[0], path: path{sizes: cfg.Sizes}, unheard: -1}
+	c := &Conn{size: cfg.Sizes[0], path: path{sizes: cfg.Sizes}, unackedSince: -1}
 	c.sent.first = 1
 	for i := range c.lanes {
 		c.lanes[i].messages.first, c.lanes[i].from = 1, 1
 	}
-	c.came.next = 1
+	c.received.next = 1
 	c.recovery = newRecovery(c.size, cfg.RoundTrip)
 	return c
 }
@@ -130,14 +130,14 @@ func (c *Conn) Ping() { c.pingDue = true }
 
 // Unanswered returns for how long packets have been sent and none was acknowledged.
 func (c *Conn) Unanswered(now time.Duration) time.Duration {
-	if c.unheard < 0 {
+	if c.unackedSince < 0 {
 		return 0
 	}
-	return now - c.unheard
+	return now - c.unackedSince
 }
 
 // Heard reports whether any packet was ever acknowledged: the path carries packets both ways.
-func (c *Conn) Heard() bool { return c.heardEver }
+func (c *Conn) Heard() bool { return c.everAcked }
 
 // RoundTrip returns the smoothed round trip; 0: none was measured.
 func (c *Conn) RoundTrip() time.Duration { return c.recovery.smoothed }
@@ -151,8 +151,8 @@ func (c *Conn) Waiting() int { return c.lanes[Control].messages.count + c.lanes[
 // Ready reports whether Next has a packet to send now.
 func (c *Conn) Ready(now time.Duration) bool {
 	c.expire(now)
-	at := c.path.at(c.heardEver)
-	return c.hasUnsent(Control) || (c.open() && c.hasUnsent(Bulk)) || c.pingDue || c.came.ackDue(now) || (at >= 0 && now >= at)
+	at := c.path.at(c.everAcked)
+	return c.hasUnsent(Control) || (c.open() && c.hasUnsent(Bulk)) || c.pingDue || c.received.ackDue(now) || (at >= 0 && now >= at)
 }
 
 // open reports whether the congestion window lets another packet go.
@@ -166,14 +166,14 @@ func (c *Conn) Next(now time.Duration, dst []byte) (number uint64, out []byte) {
 		return 0, dst
 	}
 	start := len(dst)
-	if p := c.path.due(now, c.heardEver); p > 0 {
+	if p := c.path.due(now, c.everAcked); p > 0 {
 		dst = append(dst, kindPing)
 		dst = append(dst, make([]byte, p-1)...)
 		return c.record(now, dst, start, p), dst
 	}
 	control, bulk := c.hasUnsent(Control), c.open() && c.hasUnsent(Bulk)
-	if c.came.unacknowledged > 0 {
-		dst = appendAck(dst, c.came.acknowledge(now))
+	if c.received.unacknowledged > 0 {
+		dst = appendAck(dst, c.received.acknowledge(now))
 	}
 	p := c.sent.extend()
 	p.parts = p.parts[:0]
@@ -212,9 +212,9 @@ func (c *Conn) record(now time.Duration, dst []byte, start, probe int) uint64 {
 		c.extra = max(0, c.extra-1)
 	}
 	c.recovery.outstanding++
-	c.recovery.asked = now
-	if c.unheard < 0 {
-		c.unheard = now
+	c.recovery.lastSentAt = now
+	if c.unackedSince < 0 {
+		c.unackedSince = now
 	}
 	return n
 }
@@ -270,10 +270,10 @@ func (c *Conn) Deadline() time.Duration {
 			at = t
 		}
 	}
-	if c.came.unacknowledged > 0 {
-		earlier(c.came.ackAt)
+	if c.received.unacknowledged > 0 {
+		earlier(c.received.ackAt)
 	}
 	earlier(c.recovery.deadline())
-	earlier(c.path.at(c.heardEver))
+	earlier(c.path.at(c.everAcked))
 	return at
 }

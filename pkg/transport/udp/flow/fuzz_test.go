@@ -83,8 +83,8 @@ func FuzzReceive(f *testing.F) {
 				}
 			}
 		})
-		if c.came.held > MaxHeld+MaxMessage || c.recovery.inFlight < 0 || c.recovery.outstanding < 0 {
-			t.Fatalf("%d bytes are held, %d in flight in %d packets", c.came.held, c.recovery.inFlight, c.recovery.outstanding)
+		if c.received.held > MaxHeld+MaxMessage || c.recovery.inFlight < 0 || c.recovery.outstanding < 0 {
+			t.Fatalf("%d bytes are held, %d in flight in %d packets", c.received.held, c.recovery.inFlight, c.recovery.outstanding)
 		}
 		for range 20 {
 			now += time.Millisecond

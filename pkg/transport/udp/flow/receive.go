@@ -17,7 +17,7 @@ type Message struct {
 // inbox is the receiving side of a Conn.
 type inbox struct {
 	packets        window.Window
-	whole          uint64 // every number from this one to the highest came
+	contiguousFrom uint64 // every number from this one to the highest came
 	highestAt      time.Duration
 	unacknowledged int           // packets that ask for an acknowledgement
 	ackAt          time.Duration // when it has to go
@@ -39,12 +39,12 @@ type incoming struct {
 
 // Shut has bulk messages refused, or taken again: their receiver has enough to do. What is refused is not acknowledged,
 // and so comes again.
-func (c *Conn) Shut(shut bool) { c.came.shut = shut }
+func (c *Conn) Shut(shut bool) { c.received.shut = shut }
 
 // Receive takes an authentic packet and returns the messages that can be handed out now; they are valid until the next
 // call. A packet that comes twice does nothing. With an error, what stands before the damage was taken.
 func (c *Conn) Receive(now time.Duration, number uint64, payload []byte) ([]Message, error) {
-	in := &c.came
+	in := &c.received
 	clear(in.out)
 	in.out = in.out[:0]
 	if !in.packets.Fresh(number) {
@@ -76,7 +76,7 @@ func (c *Conn) Receive(now time.Duration, number uint64, payload []byte) ([]Mess
 		}
 	}
 	if taken {
-		in.note(now, number, asks)
+		in.record(now, number, asks)
 	}
 	return in.out, nil
 }
@@ -128,19 +128,19 @@ func (in *inbox) release() {
 	}
 }
 
-// note enters a packet that was taken whole. It is acknowledged at once where something is missing before it, and with
+// record enters a packet that was taken whole. It is acknowledged at once where something is missing before it, and with
 // every second one (RFC 9000, section 13.2).
-func (in *inbox) note(now time.Duration, number uint64, asks bool) {
+func (in *inbox) record(now time.Duration, number uint64, asks bool) {
 	highest := in.packets.Highest()
 	in.packets.Add(number)
 	if number > highest {
 		in.highestAt = now
 		if number != highest+1 || highest == 0 {
-			in.whole = number
+			in.contiguousFrom = number
 		}
 	}
-	for in.whole > 1 && in.packets.Has(in.whole-1) {
-		in.whole--
+	for in.contiguousFrom > 1 && in.packets.Has(in.contiguousFrom-1) {
+		in.contiguousFrom--
 	}
 	if !asks {
 		return
@@ -161,7 +161,7 @@ func (in *inbox) ackDue(now time.Duration) bool { return in.unacknowledged > 0 &
 func (in *inbox) acknowledge(now time.Duration) ack {
 	in.unacknowledged = 0
 	highest := in.packets.Highest()
-	lowest := max(in.whole, 1)
+	lowest := max(in.contiguousFrom, 1)
 	if highest >= window.Size { // of what is older nothing is known
 		lowest = max(lowest, highest-window.Size+1)
 	}

@@ -8,13 +8,13 @@ import (
 
 // The constants of RFC 9002, section 6 and appendix A.2, as far as they are not its own: this is for short ways.
 const (
-	packetThreshold = 3
-	granularity     = time.Millisecond
-	maxAckDelay     = 5 * time.Millisecond
-	maxSlack        = 20 * time.Millisecond  // for packets that overtake each other
-	maxLate         = 100 * time.Millisecond // for how long a packet that counts as lost is remembered
-	maxProbePause   = 500 * time.Millisecond // so that a healed way is found soon
-	defaultGuess    = 10 * time.Millisecond
+	packetThreshold   = 3
+	granularity       = time.Millisecond
+	maxAckDelay       = 5 * time.Millisecond
+	maxSlack          = 20 * time.Millisecond  // for packets that overtake each other
+	maxLate           = 100 * time.Millisecond // for how long a packet that counts as lost is remembered
+	maxProbeTimeout   = 500 * time.Millisecond // so that a healed way is found soon
+	defaultInitialRTT = 10 * time.Millisecond
 
 	minWindowPackets = 2
 	maxWindow        = 128 << 10 // bytes; a socket's default buffer has room for it
@@ -22,14 +22,14 @@ const (
 
 // recovery is what RFC 9002 keeps for loss detection and congestion control.
 type recovery struct {
-	guess              time.Duration
+	initialRTT         time.Duration
 	smoothed, variance time.Duration // smoothed is 0 until a round trip was measured
 	latest             time.Duration
 
 	outstanding int           // packets that ask for an acknowledgement and have none
-	asked       time.Duration // when the last of them was sent
+	lastSentAt  time.Duration // when the last of them was sent
 	lossAt      time.Duration // when one of them counts as lost; < 0: nobody knows of a gap
-	silences    int           // probe timeouts in a row
+	timeouts    int           // probe timeouts in a row
 
 	highest   uint64 // acknowledged
 	inFlight  int    // bytes
@@ -45,18 +45,18 @@ type recovery struct {
 
 func newRecovery(size int, guess time.Duration) recovery {
 	if guess <= 0 {
-		guess = defaultGuess
+		guess = defaultInitialRTT
 	}
-	return recovery{guess: guess, lossAt: -1, reducedAt: -1, window: 10 * size, threshold: maxWindow}
+	return recovery{initialRTT: guess, lossAt: -1, reducedAt: -1, window: 10 * size, threshold: maxWindow}
 }
 
-// probePause is how long an acknowledgement may take (section 6.2.1).
-func (r *recovery) probePause() time.Duration {
-	pause := 3 * r.guess
+// probeTimeout is how long an acknowledgement may take (section 6.2.1).
+func (r *recovery) probeTimeout() time.Duration {
+	pause := 3 * r.initialRTT
 	if r.smoothed > 0 {
 		pause = r.smoothed + max(4*r.variance, granularity)
 	}
-	return min((pause+maxAckDelay)<<min(r.silences, 10), maxProbePause)
+	return min((pause+maxAckDelay)<<min(r.timeouts, 10), maxProbeTimeout)
 }
 
 // deadline is when expire has something to do; < 0: never.
@@ -65,7 +65,7 @@ func (r *recovery) deadline() time.Duration {
 	case r.lossAt >= 0:
 		return r.lossAt
 	case r.outstanding > 0:
-		return r.asked + r.probePause()
+		return r.lastSentAt + r.probeTimeout()
 	}
 	return -1
 }
@@ -93,17 +93,17 @@ func (c *Conn) expire(now time.Duration) {
 		return
 	}
 	// Section 6.2.4: two packets go whatever the window says, with the oldest of what is missing.
-	r.silences++
-	r.asked = now
+	r.timeouts++
+	r.lastSentAt = now
 	c.extra, c.pingDue = 2, true
 	left := 2
 	for n := c.sent.first; n < c.sent.end() && left > 0; n++ {
 		if p := c.sent.at(n); p.bytes > 0 && p.probe == 0 {
-			c.again(p)
+			c.retransmit(p)
 			left--
 		}
 	}
-	switch r.silences {
+	switch r.timeouts {
 	case 2:
 		r.window = minWindowPackets * c.size
 	case 3:
@@ -132,12 +132,12 @@ func (c *Conn) acknowledged(now time.Duration, a ack) error {
 	if !news {
 		return nil
 	}
-	c.recovery.silences, c.heardEver = 0, true
+	c.recovery.timeouts, c.everAcked = 0, true
 	c.detectLoss(now)
 	c.release()
-	c.unheard = -1
+	c.unackedSince = -1
 	if c.recovery.outstanding > 0 {
-		c.unheard = now
+		c.unackedSince = now
 	}
 	return nil
 }
@@ -148,7 +148,7 @@ func (c *Conn) arrived(now time.Duration, n uint64) bool {
 	if p == nil || p.bytes == 0 {
 		if p != nil && p.lost {
 			p.lost = false
-			c.recovery.mistaken(now-p.at, p.at)
+			c.recovery.undoSpuriousLoss(now-p.at, p.at)
 		}
 		return false
 	}
@@ -170,8 +170,8 @@ func (c *Conn) arrived(now time.Duration, n uint64) bool {
 	return true
 }
 
-// mistaken takes back what was made of a loss that was none (RFC 4015).
-func (r *recovery) mistaken(took, sent time.Duration) {
+// undoSpuriousLoss takes back what was made of a loss that was none (RFC 4015).
+func (r *recovery) undoSpuriousLoss(took, sent time.Duration) {
 	r.slack = min(max(2*r.slack, took-r.smoothed, granularity), maxSlack)
 	if sent <= r.reducedAt {
 		r.window, r.former = max(r.window, r.former), 0
@@ -237,7 +237,7 @@ func (c *Conn) lost(now time.Duration, p *packet) {
 	if r.slack -= r.slack / 16; r.slack < granularity {
 		r.slack = 0
 	}
-	c.again(p)
+	c.retransmit(p)
 	if p.at > r.reducedAt {
 		r.reducedAt, r.former = now, r.window
 		r.threshold = max(r.window/2, minWindowPackets*c.size)
@@ -245,8 +245,8 @@ func (c *Conn) lost(now time.Duration, p *packet) {
 	}
 }
 
-// again has what a packet carried sent once more, as far as it is still missing.
-func (c *Conn) again(p *packet) {
+// retransmit has what a packet carried sent once more, as far as it is still missing.
+func (c *Conn) retransmit(p *packet) {
 	for _, part := range p.parts {
 		l := &c.lanes[part.lane]
 		if m := l.messages.at(part.seq); m != nil && m.missing&part.units != 0 {
