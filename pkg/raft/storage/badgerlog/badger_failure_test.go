@@ -118,13 +118,13 @@ func TestAfterAFailureNothingIsFlushed(t *testing.T) {
 	settled(t, l)
 	l.failInBackground(unix.EIO)
 	path := filepath.Join(opt.Dir, badgerDir)
-	logs := files(t, path, "*"+badgerWALSuffix)
+	logs := globFiles(t, path, "*"+badgerWALSuffix)
 	if err := l.Close(); err != nil {
 		t.Error(err)
 	}
 	tables, err := filepath.Glob(filepath.Join(path, "*.sst"))
 	must(t, err)
-	if now := files(t, path, "*"+badgerWALSuffix); len(now) != len(logs) || len(tables) > 0 {
+	if now := globFiles(t, path, "*"+badgerWALSuffix); len(now) != len(logs) || len(tables) > 0 {
 		t.Errorf("write-ahead logs %v, then %v and tables %v", logs, now, tables)
 	}
 	opt.Dir = copyDir(t, opt.Dir) // as the next process finds it

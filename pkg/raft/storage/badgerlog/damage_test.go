@@ -33,8 +33,8 @@ func acknowledged(t testing.TB) (Options, []raft.Entry) {
 	}
 	settled(t, l)
 	path := filepath.Join(opt.Dir, badgerDir)
-	testenv.Eventually(t, "full memtables are tables", func() bool { return len(files(t, path, "*"+badgerWALSuffix)) == 1 })
-	files(t, path, "*.sst")
+	testenv.Eventually(t, "full memtables are tables", func() bool { return len(globFiles(t, path, "*"+badgerWALSuffix)) == 1 })
+	globFiles(t, path, "*.sst")
 	opt.Dir = copyDir(t, opt.Dir)
 	l.Close()
 	return opt, es
@@ -89,7 +89,7 @@ func TestFlippedBytesSample(t *testing.T) {
 func flipBytes(t *testing.T, nth int) {
 	opt, es := acknowledged(t)
 	live, healed := 0, false
-	for _, path := range files(t, filepath.Join(opt.Dir, badgerDir), "*") {
+	for _, path := range globFiles(t, filepath.Join(opt.Dir, badgerDir), "*") {
 		info, err := os.Stat(path)
 		must(t, err)
 		if info.Name() == "LOCK" {
@@ -136,7 +136,7 @@ func flipBytes(t *testing.T, nth int) {
 func TestMissingAndShortFiles(t *testing.T) {
 	t.Parallel()
 	opt, es := acknowledged(t)
-	for _, path := range files(t, filepath.Join(opt.Dir, badgerDir), "*") {
+	for _, path := range globFiles(t, filepath.Join(opt.Dir, badgerDir), "*") {
 		info, err := os.Stat(path)
 		must(t, err)
 		for what, harm := range map[string]func(string) error{
@@ -166,10 +166,10 @@ func TestWithoutManifestNothingIsDeleted(t *testing.T) {
 	t.Parallel()
 	opt, _ := acknowledged(t)
 	path := filepath.Join(opt.Dir, badgerDir)
-	tables := files(t, path, "*.sst")
+	tables := globFiles(t, path, "*.sst")
 	must(t, os.Remove(filepath.Join(path, badger.ManifestFilename)))
 	wantRejected(t, opt, ErrLogLost)
-	if got := files(t, path, "*.sst"); len(got) != len(tables) {
+	if got := globFiles(t, path, "*.sst"); len(got) != len(tables) {
 		t.Errorf("%d tables, there were %d", len(got), len(tables))
 	}
 	must(t, os.RemoveAll(path))

@@ -109,8 +109,8 @@ func copyFile(to, from string) error {
 	}
 }
 
-// files lists the files of a directory that match a pattern, at least one.
-func files(t testing.TB, dir, pattern string) []string {
+// globFiles lists the files of a directory that match a pattern, at least one.
+func globFiles(t testing.TB, dir, pattern string) []string {
 	t.Helper()
 	list, err := filepath.Glob(filepath.Join(dir, pattern))
 	if err != nil || len(list) == 0 {
