@@ -3,107 +3,43 @@
 package e2e
 
 import (
-	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
-	"syscall"
+	"flag"
+	"math/rand/v2"
 	"testing"
-	"unsafe"
-
-	"golang.org/x/sys/unix"
 )
 
-// disk is an ext4 file system in a file, mounted over a loop device.
-type disk struct {
-	image, mount string
-	mounted      bool
-}
-
-// newDisk makes a disk of so many MiB in a directory, which may be on another such disk. The image is sparse.
-func newDisk(t *testing.T, dir, name string, mib int64) *disk {
-	t.Helper()
-	d := &disk{image: filepath.Join(dir, name+".img"), mount: filepath.Join(dir, name)}
-	if err := os.Mkdir(d.mount, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	f, err := os.Create(d.image)
-	if err != nil {
-		t.Fatal(err)
-	}
-	err = errors.Join(f.Truncate(mib<<20), f.Close())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := system("mkfs.ext4", "-q", "-F", "-m", "0", d.image); err != nil {
-		t.Fatal(err)
-	}
-	if err := d.up(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := d.down(); err != nil {
-			t.Error(err)
-		}
-		if err := os.Remove(d.image); err != nil {
-			t.Error(err)
-		}
-	})
-	return d
-}
-
-func (d *disk) up() error {
-	if err := system("mount", "-o", "loop", d.image, d.mount); err != nil {
-		return err
-	}
-	d.mounted = true
-	return nil
-}
-
-func (d *disk) down() error {
-	if !d.mounted {
-		return nil
-	}
-	if err := system("umount", d.mount); err != nil {
-		return err
-	}
-	d.mounted = false
-	return nil
-}
-
-// readOnly makes the file system refuse writes, or take them again.
-func (d *disk) readOnly(on bool) error {
-	mode := "rw"
-	if on {
-		mode = "ro"
-	}
-	return system("mount", "-o", "remount,"+mode, d.mount)
-}
-
-// The ioctls of ext4 and of every file system; x/sys/unix does not name them.
-const (
-	ext4Shutdown = 0x8004587d // EXT4_IOC_SHUTDOWN, _IOR('X', 125, __u32)
-	noFlush      = 2          // not even the journal is written
-	fiFreeze     = 0xc0045877 // FIFREEZE, _IOWR('X', 119, int)
-	fiThaw       = 0xc0045878 // FITHAW, _IOWR('X', 120, int)
+var (
+	flagCuts         = flag.Int("disk.cuts", 3, "power cuts of one node")
+	flagCutsMajority = flag.Int("disk.cuts-majority", 1, "power cuts of two of three nodes at once")
+	flagCutsAll      = flag.Int("disk.cuts-all", 1, "power cuts of all nodes at once")
+	flagCorruptions  = flag.Int("disk.corruptions", 12, "corruptions of a stopped node's directory")
+	flagSyncErrors   = flag.Int("disk.sync-errors", 3, "failed syncs")
+	flagFull         = flag.Bool("disk.full", true, "fill a disk")
+	flagStall        = flag.Bool("disk.stall", true, "stall a disk")
+	flagDiskSeed     = flag.Uint64("disk.seed", 0, "seed of what is done to the disks; 0: a random one")
 )
 
-func (d *disk) ioctl(what string, request uintptr, arg uint32) error {
-	f, err := os.Open(d.mount)
-	if err != nil {
-		return err
+// TestDisk maltreats the disks of real nodes under load. After each fault a node is whole, or recovers through its
+// peers, or refuses to serve and says what to do; and nothing that was acknowledged is lost.
+func TestDisk(t *testing.T) {
+	seed := *flagDiskSeed
+	if seed == 0 {
+		seed = rand.Uint64()
 	}
-	defer f.Close()
-	if _, _, errno := unix.Syscall(syscall.SYS_IOCTL, f.Fd(), request, uintptr(unsafe.Pointer(&arg))); errno != 0 {
-		return fmt.Errorf("%s of %s: %w", what, d.mount, errno)
+	t.Logf("seed: %d (-disk.seed, DISK_SEED)", seed)
+	for _, part := range []struct {
+		name   string
+		wanted bool
+		run    func(*testing.T)
+	}{
+		{"PowerCuts", *flagCuts+*flagCutsMajority+*flagCutsAll > 0, func(t *testing.T) { testPowerCuts(t, seed, *flagCuts, *flagCutsMajority, *flagCutsAll) }},
+		{"Corruptions", *flagCorruptions > 0, func(t *testing.T) { testCorruptions(t, seed, *flagCorruptions) }},
+		{"Full", *flagFull, testFullDisk},
+		{"SyncErrors", *flagSyncErrors > 0, func(t *testing.T) { testSyncErrors(t, seed, *flagSyncErrors) }},
+		{"Stalls", *flagStall, testStalls},
+	} {
+		if part.wanted {
+			t.Run(part.name, part.run)
+		}
 	}
-	return nil
 }
-
-// cut takes the power away: whatever was not synced is gone.
-func (d *disk) cut() error { return d.ioctl("power cut", ext4Shutdown, noFlush) }
-
-// freeze has every write to the file system wait until it is thawed.
-func (d *disk) freeze() error { return d.ioctl("freeze", fiFreeze, 0) }
-
-func (d *disk) thaw() error { return d.ioctl("thaw", fiThaw, 0) }
