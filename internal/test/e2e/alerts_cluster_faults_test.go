@@ -23,13 +23,13 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-// pressure are clients that work whatever happens: a few all the time, and many where a fault needs entries.
-type pressure struct {
+// backgroundLoad runs a few clients throughout, and many when a fault needs log entries.
+type backgroundLoad struct {
 	urls string
 	many atomic.Bool
 }
 
-func (l *pressure) run(ctx context.Context) {
+func (l *backgroundLoad) run(ctx context.Context) {
 	var all sync.WaitGroup
 	all.Go(func() { l.lock(ctx) })
 	for i := range 40 {
@@ -39,7 +39,7 @@ func (l *pressure) run(ctx context.Context) {
 }
 
 // lock takes and gives back a lock.
-func (l *pressure) lock(ctx context.Context) {
+func (l *backgroundLoad) lock(ctx context.Context) {
 	c, err := client.Connect(ctx, l.urls)
 	if err != nil {
 		return // the test ended
@@ -54,7 +54,7 @@ func (l *pressure) lock(ctx context.Context) {
 }
 
 // draw takes numbers, each by an entry of its own; extra ones only while there shall be many.
-func (l *pressure) draw(ctx context.Context, extra bool) {
+func (l *backgroundLoad) draw(ctx context.Context, extra bool) {
 	nc, err := nats.Connect(l.urls, nats.MaxReconnects(-1), nats.RetryOnFailedConnect(true))
 	if err != nil {
 		return
@@ -74,18 +74,18 @@ func (l *pressure) draw(ctx context.Context, extra bool) {
 	}
 }
 
-// trouble is what happens to the three nodes, one fault after the other.
-type trouble struct {
-	w       *watchman
+// clusterFaults injects faults into the three nodes, one at a time.
+type clusterFaults struct {
+	w       *alertMonitor
 	c       *cluster
-	between *between
-	load    *pressure
+	proxies *peerProxies
+	load    *backgroundLoad
 }
 
 const job = "coordd"
 
-func (x *trouble) all() {
-	victim := x.called()
+func (x *clusterFaults) all() {
+	victim := x.calledNode()
 	x.delay(victim)
 	x.cut(victim)
 	x.forget(victim)
@@ -98,8 +98,8 @@ func (x *trouble) all() {
 	}, "CoorddNoMajority")()
 }
 
-// called returns the node that all others call, so that all it hears and says goes through its proxy.
-func (x *trouble) called() (victim *node) {
+// calledNode returns the node that all others dial, so all its traffic passes through its proxy.
+func (x *clusterFaults) calledNode() (victim *node) {
 	var st struct {
 		Nodes []struct{ Name, ID string }
 	}
@@ -111,12 +111,12 @@ func (x *trouble) called() (victim *node) {
 	return x.c.nodes[slices.IndexFunc(x.c.nodes, func(nd *node) bool { return nd.name == highest.Name })]
 }
 
-func (x *trouble) proxyOf(nd *node) *proxy.Proxy {
-	return x.between.streams[slices.Index(x.c.nodes, nd)]
+func (x *clusterFaults) proxyOf(nd *node) *proxy.Proxy {
+	return x.proxies.streams[slices.Index(x.c.nodes, nd)]
 }
 
 // delay has a round trip take a quarter of the shortest election timeout.
-func (x *trouble) delay(victim *node) {
+func (x *clusterFaults) delay(victim *node) {
 	way := x.proxyOf(victim)
 	late := proxy.Stream{Delay: 60 * time.Millisecond}
 	x.w.fault("what is sent to a member and back takes 60 ms each way", job, func() { way.Set(proxy.Fault{Up: late, Down: late}) }, "CoorddSlowRoundTrips")()
@@ -124,7 +124,7 @@ func (x *trouble) delay(victim *node) {
 }
 
 // cut breaks a member's connections again and again, and then lets none stand.
-func (x *trouble) cut(victim *node) {
+func (x *clusterFaults) cut(victim *node) {
 	way := x.proxyOf(victim)
 	ctx, flapping := context.WithCancel(x.c.t.Context())
 	var done sync.WaitGroup
@@ -152,12 +152,12 @@ func (x *trouble) cut(victim *node) {
 
 // forget kills a member and gives it back an older log, and a journal that lacks what followed, while nobody can bring it what it
 // lost.
-func (x *trouble) forget(victim *node) {
+func (x *clusterFaults) forget(victim *node) {
 	t := x.c.t
 	log, old := filepath.Join(victim.dataDir, "badger"), filepath.Join(t.TempDir(), "badger")
-	journal := filepath.Join(victim.dataDir, "journal")
+	wal := filepath.Join(victim.dataDir, "journal")
 	victim.terminate(t)
-	before, err := os.ReadFile(journal)
+	before, err := os.ReadFile(wal)
 	if err := errors.Join(err, os.CopyFS(old, os.DirFS(log))); err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func (x *trouble) forget(victim *node) {
 	x.w.fault("a node is killed", job, victim.kill, "CoorddNodeDown")()
 	x.w.fault("a node's log is an older copy, a block of its journal is gone, and the others can't be reached", job, func() {
 		x.proxyOf(victim).Set(proxy.Fault{Refuse: true})
-		if err := errors.Join(os.RemoveAll(log), os.CopyFS(log, os.DirFS(old)), zeroNewBlock(journal, before), victim.start(x.c.bin)); err != nil {
+		if err := errors.Join(os.RemoveAll(log), os.CopyFS(log, os.DirFS(old)), zeroNewBlock(wal, before), victim.start(x.c.bin)); err != nil {
 			t.Error(err)
 		}
 	}, "CoorddRecovering")()
@@ -190,7 +190,7 @@ func zeroNewBlock(path string, before []byte) error {
 }
 
 // freeze stops both followers for longer than a leader waits for them, again and again.
-func (x *trouble) freeze() {
+func (x *clusterFaults) freeze() {
 	t := x.c.t
 	ctx, cancel := context.WithCancel(t.Context())
 	var done sync.WaitGroup
@@ -219,7 +219,7 @@ func (x *trouble) freeze() {
 }
 
 // leaveToStandby has a standby be the only one left with the newest log, until who else has it comes back.
-func (x *trouble) leaveToStandby(victim *node) {
+func (x *clusterFaults) leaveToStandby(victim *node) {
 	t := x.c.t
 	others := x.c.others(victim)
 	standby, leader := others[0], others[1]

@@ -20,8 +20,8 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// besidePrometheus is where the files are that a deployment is given.
-const besidePrometheus = "../../../deploy/compose/prometheus"
+// prometheusConfigDir contains the deployment files for Prometheus.
+const prometheusConfigDir = "../../../deploy/compose/prometheus"
 
 // prometheus is a real server that scrapes the test's nodes with the committed configuration and rules; only the targets are
 // others, and all durations shorter.
@@ -70,14 +70,14 @@ func read(t *testing.T, path string) string {
 func startPrometheus(t *testing.T, three []*node, alone map[string]string, by float64) *prometheus {
 	t.Helper()
 	dir := t.TempDir()
-	config := strings.ReplaceAll(read(t, filepath.Join(besidePrometheus, "prometheus.yml")), "_interval: 15s", "_interval: 1s")
+	config := strings.ReplaceAll(read(t, filepath.Join(prometheusConfigDir, "prometheus.yml")), "_interval: 15s", "_interval: 1s")
 	for i, nd := range three {
 		config = strings.Replace(config, fmt.Sprintf("n%d:8411", i+1), nd.httpAddr, 1)
 	}
 	for job, addr := range alone {
 		config += fmt.Sprintf("  - job_name: %s\n    static_configs: [{targets: ['%s']}]\n", job, addr)
 	}
-	for name, text := range map[string]string{"prometheus.yml": config, "alerts.yml": shortened(read(t, filepath.Join(besidePrometheus, "alerts.yml")), by)} {
+	for name, text := range map[string]string{"prometheus.yml": config, "alerts.yml": shortened(read(t, filepath.Join(prometheusConfigDir, "alerts.yml")), by)} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -102,8 +102,8 @@ type sample struct {
 	value  float64
 }
 
-// ask runs a query as of now.
-func (p *prometheus) ask(expr string) ([]sample, error) {
+// query runs a query as of now.
+func (p *prometheus) query(expr string) ([]sample, error) {
 	ctx, cancel := context.WithTimeout(p.t.Context(), 30*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.url+"/api/v1/query?query="+url.QueryEscape(expr), nil)
@@ -144,7 +144,7 @@ func (p *prometheus) ask(expr string) ([]sample, error) {
 
 // alerts is the state of each alert that is not silent, "pending" or "firing", by "Alert cluster".
 func (p *prometheus) alerts() map[string]string {
-	got, err := p.ask("ALERTS")
+	got, err := p.query("ALERTS")
 	if err != nil {
 		if p.t.Context().Err() == nil {
 			p.t.Error(err)

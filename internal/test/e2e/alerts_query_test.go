@@ -27,7 +27,7 @@ func rules(t *testing.T) (all []rule) {
 			Rules []rule `yaml:"rules"`
 		} `yaml:"groups"`
 	}
-	if err := yaml.Unmarshal([]byte(read(t, filepath.Join(besidePrometheus, "alerts.yml"))), &file); err != nil {
+	if err := yaml.Unmarshal([]byte(read(t, filepath.Join(prometheusConfigDir, "alerts.yml"))), &file); err != nil {
 		t.Fatal(err)
 	}
 	for _, g := range file.Groups {
@@ -41,7 +41,7 @@ type drawn struct{ where, expr, legend string }
 
 func dashboards(t *testing.T) (all []drawn) {
 	t.Helper()
-	files, err := filepath.Glob(besidePrometheus + "/../grafana/dashboards/*.json")
+	files, err := filepath.Glob(prometheusConfigDir + "/../grafana/dashboards/*.json")
 	if err != nil || len(files) == 0 {
 		t.Fatal("there are no dashboards", err)
 	}
@@ -80,7 +80,7 @@ func (p *prometheus) series(selector string) (all []map[string]string) {
 	if known, ok := p.selected[selector]; ok {
 		return known
 	}
-	got, err := p.ask(selector)
+	got, err := p.query(selector)
 	if err != nil {
 		p.t.Error(err)
 	}
@@ -94,7 +94,7 @@ func (p *prometheus) series(selector string) (all []map[string]string) {
 // unknown returns the parts of a query that select or group by what no node exposes: names, labels, values of labels. The
 // server itself parses and answers it.
 func (p *prometheus) unknown(expr string) (wrong []string) {
-	if _, err := p.ask(expr); err != nil {
+	if _, err := p.query(expr); err != nil {
 		return []string{err.Error()}
 	}
 	found := selectors.FindAllString(expr, -1)
@@ -139,7 +139,7 @@ func (p *prometheus) checkQueries() {
 			p.t.Errorf("%s asks for what no node has: %q", q.where, wrong)
 			continue
 		}
-		got, err := p.ask(expr)
+		got, err := p.query(expr)
 		if err != nil || len(got) == 0 {
 			p.t.Errorf("%s shows nothing (%v): %s", q.where, err, expr)
 			continue
@@ -160,7 +160,7 @@ func (p *prometheus) checkQueries() {
 func TestAlertsFiles(t *testing.T) {
 	for _, args := range [][]string{{"check", "config", "prometheus.yml"}, {"check", "rules", "alerts.yml"}, {"test", "rules", "alerts_test.yml"}} {
 		cmd := exec.Command("promtool", args...)
-		cmd.Dir = besidePrometheus
+		cmd.Dir = prometheusConfigDir
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
 		}

@@ -20,24 +20,24 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// loneNode is a cluster of one node that is given faults of its own while the others have theirs.
-type loneNode struct {
+// singleNode is a cluster of one node that is given faults of its own while the others have theirs.
+type singleNode struct {
 	job    string
 	nd     *node
-	faults []loneFault
+	faults []singleNodeFault
 }
 
-type loneFault struct {
+type singleNodeFault struct {
 	what   string
 	cause  func(ctx context.Context) // goes on until it ends
 	alerts []string
 }
 
-// startLone starts a node for each group of faults that this machine allows, and says in missing what it does not.
-func startLone(t *testing.T, bin string, missing map[string]string) (all []*loneNode) {
+// startSingleNode starts a node for each group of faults that this machine allows, and says in missing what it does not.
+func startSingleNode(t *testing.T, bin string, missing map[string]string) (all []*singleNode) {
 	t.Helper()
 	dir, by := t.TempDir(), &cluster{t: t, bin: bin}
-	add := func(job string, change func(nd *node), faults ...loneFault) *node {
+	add := func(job string, change func(nd *node), faults ...singleNodeFault) *node {
 		nd := newCluster(t, bin, 1).nodes[0]
 		nd.without("--peers", "--nats-routes")
 		if change != nil {
@@ -46,18 +46,18 @@ func startLone(t *testing.T, bin string, missing map[string]string) (all []*lone
 		if err := nd.start(bin); err != nil {
 			t.Fatal(err)
 		}
-		all = append(all, &loneNode{job, nd, faults})
+		all = append(all, &singleNode{job, nd, faults})
 		return nd
 	}
 
 	var wall *atomic.Int64
-	clients := &guests{t: t}
-	clients.nd = add("coordd-clients", func(nd *node) { wall = giveWall(t, nd, filepath.Join(dir, "wall")) },
-		loneFault{"a session that holds 30 locks is not renewed", clients.vanish, []string{"CoorddLocksExpire"}},
-		loneFault{"more and more requests wait for locks that stay held", clients.queue, []string{"CoorddWaitersGrow"}},
-		loneFault{"950 of a sequence's 1,000 numbers are drawn", clients.draw, []string{"CoorddSequenceNearEnd"}},
-		loneFault{"a client sends requests of 300 KB", clients.shout, []string{"CoorddRefusals"}},
-		loneFault{"the wall clock is set an hour ahead", func(context.Context) { wall.Store(int64(time.Hour)) }, []string{"CoorddClockJumped"}})
+	clients := &faultyClients{t: t}
+	clients.nd = add("coordd-clients", func(nd *node) { wall = useClockFile(t, nd, filepath.Join(dir, "wall")) },
+		singleNodeFault{"a session that holds 30 locks is not renewed", clients.vanish, []string{"CoorddLocksExpire"}},
+		singleNodeFault{"more and more requests wait for locks that stay held", clients.queue, []string{"CoorddWaitersGrow"}},
+		singleNodeFault{"950 of a sequence's 1,000 numbers are drawn", clients.draw, []string{"CoorddSequenceNearEnd"}},
+		singleNodeFault{"a client sends requests of 300 KB", clients.flood, []string{"CoorddRefusals"}},
+		singleNodeFault{"the wall clock is set an hour ahead", func(context.Context) { wall.Store(int64(time.Hour)) }, []string{"CoorddClockJumped"}})
 
 	pki := filepath.Join(dir, "pki")
 	by.must(by.coordd("pki", "init", "--cluster", "e2e", "--dir", pki))
@@ -65,7 +65,7 @@ func startLone(t *testing.T, bin string, missing map[string]string) (all []*lone
 	var secure *node
 	secure = add("coordd-tls", func(nd *node) {
 		nd.args = append(nd.args, "--node-tls-cert", pki+"/n1.crt", "--node-tls-key", pki+"/n1.key", "--node-tls-ca", pki+"/ca.crt")
-	}, loneFault{"the node is given a certificate for two days", func(context.Context) {
+	}, singleNodeFault{"the node is given a certificate for two days", func(context.Context) {
 		by.must(by.coordd("pki", "issue", "--name", "n1", "--valid-for", "48h", "--force", "--dir", pki))
 		if err := secure.signal(syscall.SIGHUP); err != nil {
 			t.Error(err)
@@ -81,16 +81,16 @@ func startLone(t *testing.T, bin string, missing map[string]string) (all []*lone
 	add("coordd-outside", func(nd *node) {
 		nd.without("--nats-listen", "--nats-cluster-listen")
 		nd.args = append(nd.args, "--nats-external", outside.ClientURL())
-	}, loneFault{"the outside NATS server ends", func(context.Context) { outside.Shutdown() }, []string{"CoorddNATSLost", "CoorddLeaderWithoutNATS"}})
+	}, singleNodeFault{"the outside NATS server ends", func(context.Context) { outside.Shutdown() }, []string{"CoorddNATSLost", "CoorddLeaderWithoutNATS"}})
 
 	if err := exec.Command("strace", "-qq", "-o", "/dev/null", "true").Run(); err != nil {
 		missing["CoorddDiskSlow"], missing["CoorddSlowRequests"] = "it needs strace", "it needs strace"
 	} else {
-		slow := &guests{t: t}
+		slow := &faultyClients{t: t}
 		patient := func(nd *node) { // or it would take the disk for one that hangs
 			nd.args = append(nd.args, "--election-timeout-min", "1s", "--election-timeout-max", "2s")
 		}
-		slow.nd = add("coordd-slow", patient, loneFault{"each write and sync of the disk takes 0.15 s longer", func(ctx context.Context) {
+		slow.nd = add("coordd-slow", patient, singleNodeFault{"each write and sync of the disk takes 0.15 s longer", func(ctx context.Context) {
 			cmd := exec.Command("strace", "-f", "-qq", "-o", "/dev/null", "-e", "trace=pwrite64,fdatasync,fsync,msync",
 				"-e", "inject=pwrite64,fdatasync,fsync,msync:delay_enter=150000", "-p", fmt.Sprint(slow.nd.pid()))
 			tracer, err := testenv.Launch(cmd, os.DevNull)
@@ -109,14 +109,14 @@ func startLone(t *testing.T, bin string, missing map[string]string) (all []*lone
 	if err := exec.Command("unshare", "-m", "true").Run(); err != nil {
 		missing["CoorddDiskNearlyFull"], missing["CoorddDiskStalled"] = "it needs root", "it needs root"
 	} else {
-		full := &guests{t: t}
+		full := &faultyClients{t: t}
 		full.nd = add("coordd-full", func(nd *node) {
 			if err := os.MkdirAll(nd.dataDir, 0o700); err != nil {
 				t.Fatal(err)
 			}
 			// The mount is the process's own, and ends with it.
 			nd.wrap = []string{"unshare", "-m", "sh", "-c", "mount -t tmpfs -o size=800m coordd " + nd.dataDir + ` && exec "$@"`, "sh"}
-		}, loneFault{"something else fills the disk of the data directory", full.fill, []string{"CoorddDiskNearlyFull", "CoorddDiskStalled"}})
+		}, singleNodeFault{"something else fills the disk of the data directory", full.fill, []string{"CoorddDiskNearlyFull", "CoorddDiskStalled"}})
 	}
 	for _, l := range all {
 		if err := testenv.WaitReady(l.nd.httpAddr, l.nd.proc.Load()); err != nil {
@@ -126,14 +126,14 @@ func startLone(t *testing.T, bin string, missing map[string]string) (all []*lone
 	return all
 }
 
-// guests are clients of a lone node that misbehave.
-type guests struct {
+// faultyClients are misbehaving clients of a single node.
+type faultyClients struct {
 	t  *testing.T
 	nd *node
 }
 
-// visit makes a client, and has it do something.
-func (g *guests) visit(ctx context.Context, do func(c *client.Client) error, opts ...client.Option) {
+// withClient makes a client, and has it do something.
+func (g *faultyClients) withClient(ctx context.Context, do func(c *client.Client) error, opts ...client.Option) {
 	c, err := client.Connect(ctx, g.nd.natsURL, append(opts, client.WithTimeout(time.Minute))...)
 	if err == nil {
 		defer c.Close()
@@ -144,9 +144,9 @@ func (g *guests) visit(ctx context.Context, do func(c *client.Client) error, opt
 	}
 }
 
-func (g *guests) vanish(ctx context.Context) {
-	way := &wire{}
-	g.visit(ctx, func(c *client.Client) error {
+func (g *faultyClients) vanish(ctx context.Context) {
+	way := &clientLink{}
+	g.withClient(ctx, func(c *client.Client) error {
 		defer way.cut()
 		for i := range 30 {
 			if _, err := c.Lock(ctx, fmt.Sprintf("lost-%d", i)); err != nil {
@@ -157,8 +157,8 @@ func (g *guests) vanish(ctx context.Context) {
 	}, client.WithTTL(5*time.Second), client.WithNATSOptions(way.option()))
 }
 
-func (g *guests) queue(ctx context.Context) {
-	g.visit(ctx, func(holder *client.Client) error {
+func (g *faultyClients) queue(ctx context.Context) {
+	g.withClient(ctx, func(holder *client.Client) error {
 		waiter, err := holder.NewSession(ctx)
 		for i := 0; err == nil && ctx.Err() == nil; i++ {
 			name := fmt.Sprintf("busy-%d", i)
@@ -171,8 +171,8 @@ func (g *guests) queue(ctx context.Context) {
 	})
 }
 
-func (g *guests) draw(ctx context.Context) {
-	g.visit(ctx, func(c *client.Client) error {
+func (g *faultyClients) draw(ctx context.Context) {
+	g.withClient(ctx, func(c *client.Client) error {
 		seq, err := c.Sequence(ctx, "tickets", client.Max(1000))
 		if err == nil {
 			_, err = seq.NextN(ctx, 950)
@@ -181,7 +181,7 @@ func (g *guests) draw(ctx context.Context) {
 	})
 }
 
-func (g *guests) shout(ctx context.Context) {
+func (g *faultyClients) flood(ctx context.Context) {
 	nc, err := nats.Connect(g.nd.natsURL)
 	if err != nil {
 		g.t.Error(err)
@@ -198,10 +198,12 @@ func (g *guests) shout(ctx context.Context) {
 }
 
 // work draws numbers until the end; what fails belongs to the fault.
-func (g *guests) work(ctx context.Context) { (&pressure{urls: g.nd.natsURL}).draw(ctx, false) }
+func (g *faultyClients) work(ctx context.Context) {
+	(&backgroundLoad{urls: g.nd.natsURL}).draw(ctx, false)
+}
 
 // fill leaves 8 MiB of the node's file system, which only its process sees, and has it write.
-func (g *guests) fill(ctx context.Context) {
+func (g *faultyClients) fill(ctx context.Context) {
 	if _, err := fillUp(fmt.Sprintf("/proc/%d/root%s", g.nd.pid(), g.nd.dataDir), 8); err != nil {
 		g.t.Error(err)
 	}

@@ -25,27 +25,27 @@ var notCaused = map[string]string{
 	"CoorddMarksNearQuota": "it takes 80,000 completed jobs",
 }
 
-// bell is an alert that a fault caused.
-type bell struct {
+// firedAlert is an alert that a fault caused.
+type firedAlert struct {
 	alert, cluster, fault string
 	begun                 time.Time
 	after                 time.Duration // until it fired; 0: not yet
 }
 
-// watchman looks at what fires, and keeps when each alert did first after its fault.
-type watchman struct {
+// alertMonitor records when each alert first fires after its fault.
+type alertMonitor struct {
 	p *prometheus
 
 	mu    sync.Mutex
-	bells []*bell
+	fired []*firedAlert
 }
 
 // watch looks until the test ends.
-func (w *watchman) watch(ctx context.Context) {
+func (w *alertMonitor) watch(ctx context.Context) {
 	for ctx.Err() == nil {
 		now := w.p.alerts()
 		w.mu.Lock()
-		for _, b := range w.bells {
+		for _, b := range w.fired {
 			if b.after == 0 && now[b.alert+" "+b.cluster] == "firing" {
 				b.after = time.Since(b.begun)
 			}
@@ -55,8 +55,8 @@ func (w *watchman) watch(ctx context.Context) {
 	}
 }
 
-// silent waits until none of some alerts fires or is about to.
-func (w *watchman) silent(cluster string, alerts ...string) {
+// waitInactive waits until none of some alerts fires or is about to.
+func (w *alertMonitor) waitInactive(cluster string, alerts ...string) {
 	w.p.t.Helper()
 	testenv.Eventually(w.p.t, strings.Join(alerts, ", ")+" to resolve on "+cluster, func() bool {
 		now := w.p.alerts()
@@ -65,43 +65,43 @@ func (w *watchman) silent(cluster string, alerts ...string) {
 }
 
 // fault causes a fault, before which the alerts that it should raise are silent, and returns a wait for them.
-func (w *watchman) fault(what, cluster string, cause func(), alerts ...string) (fired func()) {
+func (w *alertMonitor) fault(what, cluster string, cause func(), alerts ...string) (fired func()) {
 	t := w.p.t
 	t.Helper()
-	w.silent(cluster, alerts...)
-	var own []*bell
+	w.waitInactive(cluster, alerts...)
+	var own []*firedAlert
 	for _, a := range alerts {
-		own = append(own, &bell{alert: a, cluster: cluster, fault: what, begun: time.Now()})
+		own = append(own, &firedAlert{alert: a, cluster: cluster, fault: what, begun: time.Now()})
 	}
 	w.mu.Lock()
-	w.bells = append(w.bells, own...)
+	w.fired = append(w.fired, own...)
 	w.mu.Unlock()
 	cause()
 	return func() {
 		t.Helper()
 		for _, b := range own {
-			testenv.Eventually(t, b.alert+" to fire on "+cluster+": "+what, func() bool { return w.took(b) > 0 })
+			testenv.Eventually(t, b.alert+" to fire on "+cluster+": "+what, func() bool { return w.faultDuration(b) > 0 })
 		}
 	}
 }
 
-func (w *watchman) took(b *bell) time.Duration {
+func (w *alertMonitor) faultDuration(b *firedAlert) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return b.after
 }
 
 // report prints what rang, and has every alert of the file be there.
-func (w *watchman) report(missing map[string]string) {
+func (w *alertMonitor) report(missing map[string]string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var b strings.Builder
 	fmt.Fprintf(&b, "durations divided by %v\n%-28s %-80s %s", *flagAlertsFaster, "ALERT", "FAULT", "SECONDS UNTIL IT FIRED")
 	for _, r := range rules(w.p.t) {
-		i := slices.IndexFunc(w.bells, func(b *bell) bool { return b.alert == r.Alert })
+		i := slices.IndexFunc(w.fired, func(b *firedAlert) bool { return b.alert == r.Alert })
 		switch why, excused := missing[r.Alert]; {
 		case i >= 0:
-			fmt.Fprintf(&b, "\n%-28s %-80s %.1f", r.Alert, w.bells[i].fault, w.bells[i].after.Seconds())
+			fmt.Fprintf(&b, "\n%-28s %-80s %.1f", r.Alert, w.fired[i].fault, w.fired[i].after.Seconds())
 		case excused:
 			fmt.Fprintf(&b, "\n%-28s NOT CAUSED: %s", r.Alert, why)
 		default:
@@ -119,7 +119,7 @@ func TestAlerts(t *testing.T) {
 	c.configure("--election-timeout-min", "500ms", "--election-timeout-max", "1s") // this machine may do much else
 	c.start(c.nodes...)
 	missing := maps.Clone(notCaused)
-	lone := startLone(t, bin, missing)
+	lone := startSingleNode(t, bin, missing)
 	addresses := map[string]string{}
 	for _, l := range lone {
 		addresses[l.job] = l.nd.httpAddr
@@ -128,16 +128,16 @@ func TestAlerts(t *testing.T) {
 	checkExposition(t, c.nodes[0])
 
 	ctx, cancel := context.WithCancel(t.Context())
-	w := &watchman{p: p}
+	w := &alertMonitor{p: p}
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
 	running.Go(func() { w.watch(ctx) })
-	load := &pressure{urls: c.urls()}
+	load := &backgroundLoad{urls: c.urls()}
 	running.Go(func() { load.run(ctx) })
 
 	testenv.Eventually(t, "scrapes that cover the range of most rules", func() bool {
-		got, err := p.ask(fmt.Sprintf("count(sum_over_time(up[1m]) >= 8) == %d", 3+len(lone)))
+		got, err := p.query(fmt.Sprintf("count(sum_over_time(up[1m]) >= 8) == %d", 3+len(lone)))
 		return err == nil && len(got) == 1
 	})
 	testenv.Eventually(t, "all alerts to resolve without a fault", func() bool {
@@ -157,7 +157,7 @@ func TestAlerts(t *testing.T) {
 			})
 		}
 	}
-	(&trouble{w: w, c: c, between: between, load: load}).all()
+	(&clusterFaults{w: w, c: c, proxies: between, load: load}).all()
 	loneFired.Wait()
 	w.report(missing)
 }

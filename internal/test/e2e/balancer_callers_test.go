@@ -65,7 +65,7 @@ func newProxied(c *cluster, b *balancer) *proxied {
 }
 
 func (p *proxied) client(h *http.Client) *httpClient {
-	return &httpClient{http: h, nodes: p.proxy, repeats: new(atomic.Int64)}
+	return &httpClient{http: h, nodes: p.proxy, retries: new(atomic.Int64)}
 }
 
 func (p *proxied) update(f func()) {
@@ -140,7 +140,7 @@ func (a *acquisition) kind() string {
 }
 
 func (a *acquisition) post(ctx context.Context, into *httpHeld) error {
-	return a.try(ctx, testenv.Timeout, http.MethodPost, a.path+"?"+a.params.Encode(), a.header, into)
+	return a.attempt(ctx, testenv.Timeout, http.MethodPost, a.path+"?"+a.params.Encode(), a.header, into)
 }
 
 // call runs one caller until load ends. The last acquisition runs to its end.
@@ -173,7 +173,7 @@ func (p *proxied) acquire(ctx context.Context, a *acquisition) error {
 	err := a.post(ctx, &held)
 	if a.keyed && outcomeUnknown(err) {
 		p.count("retried with key")
-		sent, err = a.ask(ctx, time.Minute, http.MethodPost, a.path, a.params, a.header, &held)
+		sent, err = a.request(ctx, time.Minute, http.MethodPost, a.path, a.params, a.header, &held)
 	}
 	var e *httpError
 	switch {
@@ -202,7 +202,7 @@ func (p *proxied) use(ctx context.Context, a *acquisition, h *httpHold, call int
 	if a.hist == p.elections {
 		hold.Value = a.owner
 	}
-	a.hist.took(a.name, a.id, models.Op{Holds: []models.Hold{hold}}, call)
+	a.hist.recordGrant(a.name, a.id, models.Op{Holds: []models.Hold{hold}}, call)
 	var err error
 	if a.hist == p.elections {
 		for i := 0; i < 2 && err == nil; i++ {
@@ -237,7 +237,7 @@ func (p *proxied) proclaim(ctx context.Context, a *acquisition, h *httpHold, hol
 		op, call := models.Op{Kind: models.Proclaim, Holds: []models.Hold{hold}}, a.hist.Now()
 		var renewed httpHeld
 		sent := time.Now()
-		switch err := a.try(ctx, testenv.Timeout, http.MethodPut, path, h.header(), &renewed); {
+		switch err := a.attempt(ctx, testenv.Timeout, http.MethodPut, path, h.header(), &renewed); {
 		case err == nil:
 			a.hist.Add(a.name, a.id, op, call, a.hist.Now())
 			p.count("proclaimed")
@@ -255,7 +255,7 @@ func (p *proxied) proclaim(ctx context.Context, a *acquisition, h *httpHold, hol
 // read adds a linearizable read of the lock or election to its history.
 func (p *proxied) read(ctx context.Context, a *acquisition) error {
 	began, call := time.Now(), a.hist.Now()
-	l, err := a.look(ctx, a.name)
+	l, err := a.getLock(ctx, a.name)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", a.name, err)
 	}
@@ -268,7 +268,7 @@ func (p *proxied) read(ctx context.Context, a *acquisition) error {
 				Value []byte `json:"value"`
 			} `json:"leader"`
 		}
-		if _, err := a.ask(ctx, 0, http.MethodGet, a.path, nil, nil, &e); err != nil {
+		if _, err := a.request(ctx, 0, http.MethodGet, a.path, nil, nil, &e); err != nil {
 			return fmt.Errorf("read %s: %w", a.name, err)
 		}
 		if op.Holds = nil; e.Leader != nil {
@@ -292,7 +292,7 @@ func (p *proxied) disconnect(ctx context.Context, a *acquisition) error {
 		hangUp()
 	}()
 	for reader := p.client(p.reusing); waiting.Err() == nil; pause(waiting, 100*time.Millisecond) {
-		if l, err := reader.look(waiting, a.name); err == nil && l.has(a.owner) {
+		if l, err := reader.getLock(waiting, a.name); err == nil && l.has(a.owner) {
 			hangUp()
 		}
 	}
@@ -310,7 +310,7 @@ func (p *proxied) disconnect(ctx context.Context, a *acquisition) error {
 		p.update(func() { p.orphans[a.owner] = !a.calm })
 		return nil
 	}
-	if _, err := a.ask(ctx, 0, http.MethodDelete, a.path, a.params, a.header, new(struct{})); err != nil {
+	if _, err := a.request(ctx, 0, http.MethodDelete, a.path, a.params, a.header, new(struct{})); err != nil {
 		return fmt.Errorf("cancel the wait of %s: %w", a.owner, err)
 	}
 	p.count("canceled by key")
@@ -331,7 +331,7 @@ func (p *proxied) saw(began time.Time, l *httpLock) {
 // holdersAndWaiters returns the lock of each owner that holds or waits.
 func (p *proxied) holdersAndWaiters(ctx context.Context) (map[string]string, error) {
 	var list struct{ Locks []httpLockState }
-	began, err := p.client(p.reusing).ask(ctx, 0, http.MethodGet, "/locks", url.Values{"limit": {"1000"}}, nil, &list)
+	began, err := p.client(p.reusing).request(ctx, 0, http.MethodGet, "/locks", url.Values{"limit": {"1000"}}, nil, &list)
 	all := map[string]string{}
 	for _, state := range list.Locks {
 		l := &httpLock{Lock: state}
@@ -370,7 +370,7 @@ func (p *proxied) expectNothingLeft(blocker *httpHold) {
 		all, err := p.holdersAndWaiters(ctx)
 		var list struct{ Sessions []struct{ Owner, TTL string } }
 		if err == nil {
-			_, err = p.client(p.reusing).ask(ctx, 0, http.MethodGet, "/sessions", url.Values{"limit": {"1000"}}, nil, &list)
+			_, err = p.client(p.reusing).request(ctx, 0, http.MethodGet, "/sessions", url.Values{"limit": {"1000"}}, nil, &list)
 		}
 		for _, s := range list.Sessions {
 			all[s.Owner] += fmt.Sprintf(" (session with TTL %s; rejection: %v)", s.TTL, p.rejected[s.Owner].err)

@@ -48,7 +48,7 @@ func TestChildProcess(t *testing.T) {
 	}
 	map[string]func(*testing.T){
 		"hammer": k.hammer, "holder": k.holdForever, "ids": k.drawIDs, "flake": k.drawFlakes, "jobs": k.doJobs,
-		"turns": k.takeTurns, "client-candidate": k.runCandidate, "client-jobs": k.runJobCalls,
+		"turns": k.runTurns, "client-candidate": k.runCandidate, "client-jobs": k.runJobCalls,
 	}[k.Role](t)
 }
 

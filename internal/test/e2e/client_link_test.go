@@ -11,18 +11,18 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// wire is how one client reaches NATS. It can be cut for good.
-type wire struct {
+// clientLink is how one client reaches NATS. It can be cut for good.
+type clientLink struct {
 	mu    sync.Mutex
 	isCut bool
 	conns []net.Conn
 }
 
 // option has a client's connection go this way.
-func (w *wire) option() nats.Option { return nats.SetCustomDialer(w) }
+func (w *clientLink) option() nats.Option { return nats.SetCustomDialer(w) }
 
 // Dial is called by the NATS client.
-func (w *wire) Dial(network, address string) (net.Conn, error) {
+func (w *clientLink) Dial(network, address string) (net.Conn, error) {
 	c, err := (&net.Dialer{Timeout: time.Second}).Dial(network, address)
 	if err != nil {
 		return nil, err
@@ -38,7 +38,7 @@ func (w *wire) Dial(network, address string) (net.Conn, error) {
 }
 
 // cut ends every connection, and lets no other one come.
-func (w *wire) cut() {
+func (w *clientLink) cut() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.isCut = true

@@ -234,8 +234,8 @@ func (c *cluster) must(out []byte, err error) []byte {
 	return out
 }
 
-// ask sends a JSON request as any NATS client can, until it has a good answer.
-func (c *cluster) ask(subject, body string, into any) {
+// request sends a JSON request as any NATS client can, until it has a good answer.
+func (c *cluster) request(subject, body string, into any) {
 	c.t.Helper()
 	nc, err := nats.Connect(c.urls())
 	if err != nil {
@@ -350,8 +350,8 @@ func (nd *node) metric(name string) (v float64) {
 // resident is the node's memory, in MiB.
 func (nd *node) resident() int { return int(nd.metric("process_resident_memory_bytes")) >> 20 }
 
-// said is what the node has written since its last start.
-func (nd *node) said() string {
+// logOutput is what the node has written since its last start.
+func (nd *node) logOutput() string {
 	if p := nd.proc.Load(); p != nil {
 		return p.Output()
 	}

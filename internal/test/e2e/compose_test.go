@@ -122,7 +122,7 @@ func (p *project) downAndUp() {
 	ours := p.env
 	p.env = append(slices.Clone(ours), "COORDD_CLUSTER=other")
 	p.compose("up", "-d", "n1")
-	p.says("n1", `it is of cluster "coordd", this is cluster "other"`)
+	p.waitForLog("n1", `it is of cluster "coordd", this is cluster "other"`)
 	p.compose("down")
 	p.env = ours
 
@@ -145,7 +145,7 @@ func (p *project) nextNumber() int64 {
 	var reply struct {
 		IDs []string `json:"ids"`
 	}
-	p.ask("coord.v1.default.id.next.e2e-ids", `{"count":1,"format":"int"}`, &reply)
+	p.request("coord.v1.default.id.next.e2e-ids", `{"count":1,"format":"int"}`, &reply)
 	if len(reply.IDs) != 1 {
 		p.t.Fatalf("got the numbers %q, not one", reply.IDs)
 	}
@@ -156,8 +156,8 @@ func (p *project) nextNumber() int64 {
 	return n
 }
 
-// says waits until a service has logged a text.
-func (p *project) says(service, text string) {
+// waitForLog waits until a service has logged a text.
+func (p *project) waitForLog(service, text string) {
 	p.t.Helper()
 	testenv.Eventually(p.t, service+" to log "+text, func() bool {
 		out, err := p.try("logs", "--no-color", service)

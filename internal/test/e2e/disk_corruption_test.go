@@ -30,7 +30,7 @@ var wholeDir = []string{oldCopy, emptied, inUse, notWriter}
 type trial struct {
 	number int
 	kind   string // "injury: file kind", or one of wholeDir
-	injury *injury
+	fault  *fileFault
 	files  fileKind
 	nd     *node
 	rnd    *rand.Rand
@@ -46,8 +46,8 @@ func plan(seed uint64, n int) (trials []trial) {
 	for len(trials) < n {
 		var round []trial
 		for _, files := range fileKinds {
-			for i := range injuries {
-				round = append(round, trial{kind: injuries[i].name + ": " + files.name, injury: &injuries[i], files: files})
+			for i := range fileFaults {
+				round = append(round, trial{kind: fileFaults[i].name + ": " + files.name, fault: &fileFaults[i], files: files})
 			}
 		}
 		for range 2 {
@@ -63,7 +63,7 @@ func plan(seed uint64, n int) (trials []trial) {
 		tr := &trials[i]
 		tr.number = i + 1
 		tr.rnd = rand.New(rand.NewPCG(seed, 1000+uint64(i)))
-		tr.needed = tr.rnd.IntN(3) == 0 && (tr.injury != nil || tr.kind == emptied)
+		tr.needed = tr.rnd.IntN(3) == 0 && (tr.fault != nil || tr.kind == emptied)
 		tr.orderly = tr.rnd.IntN(2) == 0 && tr.files.name != "memtable log" // an orderly stop leaves none of these
 	}
 	return trials
@@ -81,34 +81,34 @@ func testCorruptions(t *testing.T, seed uint64, n int) {
 			d.load(6)
 		}
 		tr.nd = d.nodes[tr.rnd.IntN(len(d.nodes))]
-		v, what, err := d.try(&tr)
+		v, what, err := d.runTrial(&tr)
 		if err != nil {
 			t.Errorf("corruption %d, %s of %s (%s): %v", tr.number, tr.kind, tr.nd.name, what, err)
-			d.keep(fmt.Sprintf("corruption-%d", tr.number), d.aside())
+			d.keep(fmt.Sprintf("corruption-%d", tr.number), d.evidenceDir())
 			if failures++; failures == 5 {
 				t.Fatal("too many failures")
 			}
 			v.outcome = "FAILED"
 		}
-		t.Logf("corruption %d of %d, %s of %s (%s): %s after %v%s", tr.number, n, tr.kind, tr.nd.name, what, v.outcome, v.took.Round(time.Millisecond), lastWords(&v))
+		t.Logf("corruption %d of %d, %s of %s (%s): %s after %v%s", tr.number, n, tr.kind, tr.nd.name, what, v.outcome, v.elapsed.Round(time.Millisecond), finalOutput(&v))
 		d.repair(&tr, v.outcome)
 	}
 	d.end()
 }
 
-func lastWords(v *verdict) string {
-	if v.outcome != refused {
+func finalOutput(v *startResult) string {
+	if v.outcome != rejectedStart {
 		return ""
 	}
-	lines := strings.Split(strings.TrimSpace(v.says), "\n")
+	lines := strings.Split(strings.TrimSpace(v.message), "\n")
 	return ": " + lines[len(lines)-1]
 }
 
-// aside is where a copy of the damaged directory is kept until its node is judged.
-func (d *drill) aside() string { return filepath.Join(os.TempDir(), "aside") }
+// evidenceDir is where a copy of the damaged directory is kept until its node is judged.
+func (d *drill) evidenceDir() string { return filepath.Join(os.TempDir(), "aside") }
 
-// try stops a node, damages its directory, starts it and judges it. The nodes are as they are then; repair follows.
-func (d *drill) try(tr *trial) (v verdict, what string, err error) {
+// runTrial stops a node, damages its directory, starts it and judges it. The nodes are as they are then; repair follows.
+func (d *drill) runTrial(tr *trial) (v startResult, what string, err error) {
 	others := d.others(tr.nd)
 	tr.rnd.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	switch tr.kind {
@@ -117,11 +117,11 @@ func (d *drill) try(tr *trial) (v verdict, what string, err error) {
 	case notWriter:
 		return d.tryReadOnly(tr)
 	case oldCopy:
-		if err := d.takeOldCopy(tr); err != nil {
+		if err := d.copyDirectory(tr); err != nil {
 			return v, "", err
 		}
 	}
-	if tr.injury != nil && tr.files.name == "snapshot" {
+	if tr.fault != nil && tr.files.name == "snapshot" {
 		if err := d.giveSnapshot(tr.nd); err != nil {
 			return v, "", err
 		}
@@ -162,7 +162,7 @@ func (d *drill) try(tr *trial) (v verdict, what string, err error) {
 		}
 		what += "; needed"
 	}
-	v, err = d.judge(tr.nd, began)
+	v, err = d.classifyStart(tr.nd, began)
 	return v, what, err
 }
 
@@ -186,11 +186,11 @@ func (d *drill) damage(tr *trial, healthy string) (what string, err error) {
 	switch tr.kind {
 	case oldCopy:
 		err = errors.Join(os.RemoveAll(dir), system("cp", "-a", "--sparse=always", dir+".old", dir), os.RemoveAll(dir+".old"))
-		return "restored", errors.Join(err, d.putAside(dir))
+		return "restored", errors.Join(err, d.saveEvidence(dir))
 	case emptied:
-		return "emptied", errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700), d.putAside(dir))
+		return "emptied", errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700), d.saveEvidence(dir))
 	}
-	p := &patient{dir: dir, healthy: healthy, rnd: tr.rnd}
+	p := &faultTarget{dir: dir, healthy: healthy, rnd: tr.rnd}
 	for _, kind := range append([]fileKind{tr.files}, fileKinds...) {
 		files, err := filepath.Glob(filepath.Join(dir, kind.pattern))
 		if err != nil {
@@ -198,27 +198,27 @@ func (d *drill) damage(tr *trial, healthy string) (what string, err error) {
 		}
 		p.rnd.Shuffle(len(files), func(i, j int) { files[i], files[j] = files[j], files[i] })
 		for _, file := range files {
-			what, err = tr.injury.do(p, file)
+			what, err = tr.fault.do(p, file)
 			if err != nil {
 				return what, err
 			}
 			if what != "" {
-				tr.kind = tr.injury.name + ": " + kind.name
-				return filepath.Base(file) + ": " + what, d.putAside(dir)
+				tr.kind = tr.fault.name + ": " + kind.name
+				return filepath.Base(file) + ": " + what, d.saveEvidence(dir)
 			}
 		}
 	}
-	return "", fmt.Errorf("no file that could be %s", tr.injury.name)
+	return "", fmt.Errorf("no file that could be %s", tr.fault.name)
 }
 
-// putAside keeps a copy of the damaged directory as evidence, but for the ballast.
-func (d *drill) putAside(dir string) error {
-	aside := d.aside()
+// saveEvidence keeps a copy of the damaged directory as evidence, but for the ballast.
+func (d *drill) saveEvidence(dir string) error {
+	aside := d.evidenceDir()
 	return errors.Join(os.RemoveAll(aside), system("cp", "-a", "--sparse=always", dir, aside))
 }
 
-// takeOldCopy copies a node's directory and lets the node go on.
-func (d *drill) takeOldCopy(tr *trial) error {
+// copyDirectory copies a node's directory and lets the node go on.
+func (d *drill) copyDirectory(tr *trial) error {
 	tr.nd.kill()
 	dir := tr.nd.dataDir
 	if err := system("cp", "-a", "--sparse=always", dir, dir+".old"); err != nil {
@@ -241,25 +241,25 @@ func (d *drill) giveSnapshot(nd *node) error {
 }
 
 // tryInUse starts a second process on a directory that is in use.
-func (d *drill) tryInUse(tr *trial) (v verdict, what string, err error) {
+func (d *drill) tryInUse(tr *trial) (v startResult, what string, err error) {
 	second := &node{name: tr.nd.name, args: tr.nd.args, dataDir: tr.nd.dataDir, logPath: tr.nd.logPath + ".second", httpAddr: "127.0.0.1:0"}
 	began := time.Now()
 	if err := second.start(d.bin); err != nil {
 		return v, "", err
 	}
 	defer second.kill()
-	v, err = d.judge(second, began)
-	if owner := fmt.Sprintf("process ID %d", tr.nd.pid()); err == nil && !strings.Contains(v.says, owner) {
-		err = fmt.Errorf("the refusal does not name the owner, %s: %s", owner, v.says)
+	v, err = d.classifyStart(second, began)
+	if owner := fmt.Sprintf("process ID %d", tr.nd.pid()); err == nil && !strings.Contains(v.message, owner) {
+		err = fmt.Errorf("the refusal does not name the owner, %s: %s", owner, v.message)
 	}
-	if v.outcome != refused && err == nil {
+	if v.outcome != rejectedStart && err == nil {
 		err = fmt.Errorf("a second process on the directory is %s", v.outcome)
 	}
 	return v, "second process", err
 }
 
 // tryReadOnly starts a node on a disk that takes no writes.
-func (d *drill) tryReadOnly(tr *trial) (v verdict, what string, err error) {
+func (d *drill) tryReadOnly(tr *trial) (v startResult, what string, err error) {
 	tr.nd.kill()
 	disk := d.disks[slices.Index(d.nodes, tr.nd)]
 	if err := disk.readOnly(true); err != nil {
@@ -269,8 +269,8 @@ func (d *drill) tryReadOnly(tr *trial) (v verdict, what string, err error) {
 	if err := tr.nd.start(d.bin); err != nil {
 		return v, "", err
 	}
-	v, err = d.judge(tr.nd, began)
-	if v.outcome != refused && err == nil {
+	v, err = d.classifyStart(tr.nd, began)
+	if v.outcome != rejectedStart && err == nil {
 		err = fmt.Errorf("a node on a read-only disk is %s", v.outcome)
 	}
 	tr.nd.kill()
@@ -281,15 +281,15 @@ func (d *drill) tryReadOnly(tr *trial) (v verdict, what string, err error) {
 func (d *drill) repair(tr *trial, outcome string) {
 	d.t.Helper()
 	switch {
-	case outcome == whole || outcome == recovered || tr.kind == inUse && outcome == refused:
-	case tr.kind == notWriter && outcome == refused:
+	case outcome == intact || outcome == recovered || tr.kind == inUse && outcome == rejectedStart:
+	case tr.kind == notWriter && outcome == rejectedStart:
 		d.start(tr.nd)
 	default:
 		d.replace(tr.nd)
 	}
 	d.waitReady(d.nodes...)
 	for _, nd := range d.nodes {
-		if err := checkTrace(nd.said()); err != nil {
+		if err := checkTrace(nd.logOutput()); err != nil {
 			d.t.Errorf("after corruption %d, %s: %v", tr.number, tr.kind, err)
 		}
 	}

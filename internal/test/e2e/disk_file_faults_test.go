@@ -31,24 +31,24 @@ var fileKinds = []fileKind{
 	{"ballast", "ballast"},
 }
 
-// injury is what is done to one file. It returns what exactly was done; "" if it can't be done to this file.
-type injury struct {
+// fileFault is what is done to one file. It returns what exactly was done; "" if it can't be done to this file.
+type fileFault struct {
 	name string
-	do   func(p *patient, path string) (string, error)
+	do   func(p *faultTarget, path string) (string, error)
 }
 
-// patient is a stopped directory, the directory of a healthy node beside it, and where chance comes from.
-type patient struct {
+// faultTarget is a stopped directory, the directory of a healthy node beside it, and where chance comes from.
+type faultTarget struct {
 	dir, healthy string
 	rnd          *rand.Rand
 }
 
-var injuries = []injury{
+var fileFaults = []fileFault{
 	{"flipped bit", flipBit},
 	{"torn tail", tearTail},
 	{"zeroed page", zeroPage},
 	{"deleted", deleteFile},
-	{"another node's", takeOthers},
+	{"another node's", copyFromPeer},
 	{"swapped", swapFiles},
 }
 
@@ -59,7 +59,7 @@ func used(path string) (int64, error) {
 }
 
 // place is a random place in a file: mostly where it is used, at times anywhere.
-func (p *patient) place(path string) (int64, error) {
+func (p *faultTarget) place(path string) (int64, error) {
 	n, err := used(path)
 	if err != nil {
 		return 0, err
@@ -77,7 +77,7 @@ func (p *patient) place(path string) (int64, error) {
 	return p.rnd.Int64N(n), nil
 }
 
-func flipBit(p *patient, path string) (string, error) {
+func flipBit(p *faultTarget, path string) (string, error) {
 	at, err := p.place(path)
 	if err != nil || at < 0 {
 		return "", err
@@ -104,7 +104,7 @@ func patch(path string, at int64, change func([]byte), n int) error {
 	return err
 }
 
-func tearTail(p *patient, path string) (string, error) {
+func tearTail(p *faultTarget, path string) (string, error) {
 	n, err := used(path)
 	if err != nil || n == 0 {
 		return "", err
@@ -115,7 +115,7 @@ func tearTail(p *patient, path string) (string, error) {
 
 const pageBytes = 4096
 
-func zeroPage(p *patient, path string) (string, error) {
+func zeroPage(p *faultTarget, path string) (string, error) {
 	at, err := p.place(path)
 	if err != nil || at < 0 {
 		return "", err
@@ -124,10 +124,10 @@ func zeroPage(p *patient, path string) (string, error) {
 	return fmt.Sprintf("page at %d", at), patch(path, at, func(b []byte) { clear(b) }, pageBytes)
 }
 
-func deleteFile(_ *patient, path string) (string, error) { return "gone", os.Remove(path) }
+func deleteFile(_ *faultTarget, path string) (string, error) { return "gone", os.Remove(path) }
 
-// takeOthers puts a healthy node's file of the same kind in the place of this one.
-func takeOthers(p *patient, path string) (string, error) {
+// copyFromPeer puts a healthy node's file of the same kind in the place of this one.
+func copyFromPeer(p *faultTarget, path string) (string, error) {
 	rel, err := filepath.Rel(p.dir, path)
 	if err != nil {
 		return "", err
@@ -152,7 +152,7 @@ func takeOthers(p *patient, path string) (string, error) {
 }
 
 // swapFiles exchanges the content of a file and of another one of the same directory.
-func swapFiles(p *patient, path string) (string, error) {
+func swapFiles(p *faultTarget, path string) (string, error) {
 	list, err := filepath.Glob(filepath.Join(filepath.Dir(path), "*"))
 	if err != nil {
 		return "", err

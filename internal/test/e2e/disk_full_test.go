@@ -12,16 +12,16 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// readsOn shows that the others go on, and that a client which is connected to a node that can't write reads what they
+// checkReadsContinue shows that the others go on, and that a client which is connected to a node that can't write reads what they
 // acknowledge.
-func (d *drill) readsOn(nd *node) {
+func (d *drill) checkReadsContinue(nd *node) {
 	d.t.Helper()
 	d.waitFor(100)
 	if _, err := nd.status(); err != nil {
 		d.t.Errorf("%s does not answer: %v", nd.name, err)
 	}
 	var reply json.RawMessage
-	(&cluster{t: d.t, nodes: []*node{nd}}).ask("coord.v1.default.id.get.e2e-ids", "{}", &reply)
+	(&cluster{t: d.t, nodes: []*node{nd}}).request("coord.v1.default.id.get.e2e-ids", "{}", &reply)
 }
 
 // testFullDisk fills the disk of the leader: with a foreign file, and with its own log. Each time the leader has to hand
@@ -36,11 +36,11 @@ func testFullDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.gaveWay(small, "foreign file")
+	d.checkLeaderTransferred(small, "foreign file")
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	d.takesPart(small)
+	d.checkCanLead(small)
 
 	// So much room that it is the log that takes the last of it.
 	if file, err = fillUp(disk.mount, 30); err != nil {
@@ -48,19 +48,19 @@ func testFullDisk(t *testing.T) {
 	}
 	d.lead(small)
 	testenv.Eventually(t, "the log to fill the disk", func() bool {
-		return strings.Count(small.said(), "the disk is full") > 1
+		return strings.Count(small.logOutput(), "the disk is full") > 1
 	})
-	d.gaveWay(small, "log")
+	d.checkLeaderTransferred(small, "log")
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	d.takesPart(small)
+	d.checkCanLead(small)
 
 	// Full again, and it starts on the full disk: the ballast is given back, and it serves.
 	if file, err = fillUp(disk.mount, 1); err != nil {
 		t.Fatal(err)
 	}
-	testenv.Eventually(t, small.name+" to report the full disk", func() bool { return strings.Count(small.said(), "the disk is full") > 2 })
+	testenv.Eventually(t, small.name+" to report the full disk", func() bool { return strings.Count(small.logOutput(), "the disk is full") > 2 })
 	small.kill()
 	if err := small.start(d.bin); err != nil {
 		t.Fatal(err)
@@ -70,13 +70,13 @@ func testFullDisk(t *testing.T) {
 		return small.pid() == 0 || err == nil
 	})
 	if small.pid() == 0 {
-		if err := checkRefusal(small, small.said()); err != nil {
-			_, stack, _ := strings.Cut(small.said(), "[running]:")
+		if err := checkRejection(small, small.logOutput()); err != nil {
+			_, stack, _ := strings.Cut(small.logOutput(), "[running]:")
 			t.Errorf("%v\n%s", err, stack[:min(len(stack), 3000)])
 		}
-		t.Logf("a start on a disk with 1 MiB: %s", lastWords(&verdict{outcome: refused, says: small.said()}))
+		t.Logf("a start on a disk with 1 MiB: %s", finalOutput(&startResult{outcome: rejectedStart, message: small.logOutput()}))
 	} else {
-		d.readsOn(small)
+		d.checkReadsContinue(small)
 		t.Log("a start on a disk with 1 MiB: answers and reads")
 	}
 	if err := os.Remove(file); err != nil {
@@ -88,36 +88,36 @@ func testFullDisk(t *testing.T) {
 		}
 	}
 	d.waitReady(small)
-	if err := checkTrace(small.said()); err != nil {
+	if err := checkTrace(small.logOutput()); err != nil {
 		t.Error(err)
 	}
 	d.end()
 }
 
-// gaveWay shows what a leader with a full disk does.
-func (d *drill) gaveWay(nd *node, by string) {
+// checkLeaderTransferred checks the behaviour of a leader with a full disk.
+func (d *drill) checkLeaderTransferred(nd *node, by string) {
 	d.t.Helper()
 	began := time.Now()
 	d.waitLeader(nd)
 	handed := time.Since(began)
-	d.readsOn(nd)
+	d.checkReadsContinue(nd)
 	if code, body := nd.get("/readyz?verbose"); code == 200 || !strings.Contains(body, "writes are refused") && !strings.Contains(body, "waits for room") {
 		d.t.Errorf("%s with a full disk says of itself: %d %s", nd.name, code, body)
 	}
-	said := nd.said()
+	output := nd.logOutput()
 	for _, never := range []string{"the disk has stalled", "coordd: data directory"} {
-		if strings.Contains(said, never) {
+		if strings.Contains(output, never) {
 			d.t.Errorf("%s with a full disk says %q", nd.name, never)
 		}
 	}
-	if err := checkTrace(said); err != nil {
+	if err := checkTrace(output); err != nil {
 		d.t.Error(err)
 	}
 	d.t.Logf("disk of the leader full by a %s: another one leads after %v", by, handed.Round(time.Millisecond))
 }
 
-// takesPart shows that a node with room again is a whole member: it can lead.
-func (d *drill) takesPart(nd *node) {
+// checkCanLead checks that a node can lead again once it has disk space.
+func (d *drill) checkCanLead(nd *node) {
 	d.t.Helper()
 	began := time.Now()
 	d.waitReady(nd)

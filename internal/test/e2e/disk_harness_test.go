@@ -93,35 +93,35 @@ func (d *drill) end() {
 
 // The ways in which a node comes out of a fault.
 const (
-	whole     = "whole"      // it had all that it ever acknowledged
-	recovered = "recovering" // it knew that it had not, and got it back from its peers
-	refused   = "refused"    // it said what is wrong and what to do
+	intact        = "whole"      // it had all that it ever acknowledged
+	recovered     = "recovering" // it knew that it had not, and got it back from its peers
+	rejectedStart = "refused"    // it said what is wrong and what to do
 )
 
-// verdict is how a start ended.
-type verdict struct {
+// startResult is how a start ended.
+type startResult struct {
 	outcome string
-	says    string // of a refusal
-	took    time.Duration
+	message string // of a refusal
+	elapsed time.Duration
 }
 
-// judge waits until a node serves, ends, or is turned away by its peers. What is none of that, or is not said
+// classifyStart waits until a node serves, ends, or is turned away by its peers. What is none of that, or is not said
 // as it should be, is an error.
-func (d *drill) judge(nd *node, began time.Time) (v verdict, err error) {
+func (d *drill) classifyStart(nd *node, began time.Time) (v startResult, err error) {
 	testenv.Eventually(d.t, nd.name+" to serve, exit or be rejected", func() bool {
 		code, body := nd.get("/readyz?verbose")
-		said := nd.said()
-		v.took = time.Since(began)
+		output := nd.logOutput()
+		v.elapsed = time.Since(began)
 		switch {
 		case nd.pid() == 0:
-			v.outcome, v.says, err = refused, said, checkRefusal(nd, said)
+			v.outcome, v.message, err = rejectedStart, output, checkRejection(nd, output)
 		case code == http.StatusOK:
-			v.outcome, err = whole, checkTrace(said)
-			if strings.Contains(said, "once acknowledged: recovering") || strings.Contains(said, "has seen more of this log") {
+			v.outcome, err = intact, checkTrace(output)
+			if strings.Contains(output, "once acknowledged: recovering") || strings.Contains(output, "has seen more of this log") {
 				v.outcome = recovered
 			}
-		case (strings.Contains(body, "refused by") || strings.Contains(body, "earlier data directory")) && strings.Contains(body+said, "member replace"):
-			v.outcome, v.says, err = refused, body, checkTrace(said)
+		case (strings.Contains(body, "refused by") || strings.Contains(body, "earlier data directory")) && strings.Contains(body+output, "member replace"):
+			v.outcome, v.message, err = rejectedStart, body, checkTrace(output)
 		default:
 			return false
 		}
@@ -134,8 +134,8 @@ func (d *drill) judge(nd *node, began time.Time) (v verdict, err error) {
 // trace is what a Go program that crashes leaves.
 var trace = regexp.MustCompile(`(?m)^panic:|^goroutine \d+|SIGSEGV|SIGBUS|^fatal error:|unexpected fault address`)
 
-func checkTrace(said string) error {
-	if found := trace.FindString(said); found != "" {
+func checkTrace(output string) error {
+	if found := trace.FindString(output); found != "" {
 		return fmt.Errorf("a crash instead of an error (%q)", found)
 	}
 	return nil
@@ -144,14 +144,14 @@ func checkTrace(said string) error {
 // advice is what a refusal says to do, in one of the ways that there are.
 var advice = regexp.MustCompile("coordd member replace|coordd member recover|put the (file|whole directory)|put (it|them) back|stop that process|another --data-dir|make room|start (it|this) again|chown|chmod|dmesg")
 
-// checkRefusal checks the last words of a process: the exit code of an error, the place, the cause, what to do, and no
+// checkRejection checks the last words of a process: the exit code of an error, the place, the cause, what to do, and no
 // trace of a crash.
-func checkRefusal(nd *node, said string) error {
-	if err := checkTrace(said); err != nil {
+func checkRejection(nd *node, output string) error {
+	if err := checkTrace(output); err != nil {
 		return err
 	}
 	code := nd.exitCode()
-	lines := strings.Split(strings.TrimSpace(said), "\n")
+	lines := strings.Split(strings.TrimSpace(output), "\n")
 	last := lines[len(lines)-1]
 	switch {
 	case code != 1:

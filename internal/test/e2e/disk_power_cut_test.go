@@ -56,12 +56,12 @@ func testPowerCuts(t *testing.T, seed uint64, one, majority, all int) {
 		text := ""
 		for _, k := range victims {
 			nd := d.nodes[k]
-			v, err := d.judge(nd, began)
+			v, err := d.classifyStart(nd, began)
 			if err != nil {
 				t.Errorf("%s after a power cut: %v", nd.name, err)
 				d.keep(fmt.Sprintf("cut-%d", i+1), nd.dataDir)
 			}
-			if v.outcome == refused || err != nil {
+			if v.outcome == rejectedStart || err != nil {
 				d.replace(nd)
 			}
 			text += fmt.Sprintf(", %s %s", nd.name, v.outcome)

@@ -46,7 +46,7 @@ func (d *drill) stall(nd *node, frozen *disk, what string) {
 	d.waitLeader(nd)
 	took := time.Since(began)
 	d.waitFor(100)
-	stalled := func() bool { return strings.Contains(nd.said(), "the disk has stalled") }
+	stalled := func() bool { return strings.Contains(nd.logOutput(), "the disk has stalled") }
 	if what == "device" { // an election for another reason may have come first
 		testenv.Eventually(d.t, nd.name+" to report its stalled device", stalled)
 	}
@@ -57,7 +57,7 @@ func (d *drill) stall(nd *node, frozen *disk, what string) {
 	d.waitReady(nd)
 	d.t.Logf("%s of the leader's disk frozen: another one leads after %v, because it noticed: %v; meanwhile it answers: %v; ready %v after the thaw",
 		what, took.Round(time.Millisecond), noticed, err == nil, time.Since(back).Round(time.Millisecond))
-	if err := checkTrace(nd.said()); err != nil {
+	if err := checkTrace(nd.logOutput()); err != nil {
 		d.t.Error(err)
 	}
 	if what == "device" && err != nil {

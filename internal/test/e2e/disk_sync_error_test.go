@@ -42,8 +42,8 @@ func testSyncErrors(t *testing.T, seed uint64, n int) {
 			t.Fatal(err)
 		}
 		testenv.Eventually(d.t, nd.name+" to exit after a failed "+call, func() bool { return nd.pid() == 0 })
-		said := nd.said()
-		if err := errors.Join(checkTrace(said), checkSyncError(nd, said), checkNoRetry(record)); err != nil {
+		output := nd.logOutput()
+		if err := errors.Join(checkTrace(output), checkSyncError(nd, output), checkNoRetry(record)); err != nil {
 			t.Errorf("%s, %d. %s failed: %v", nd.name, when, call, err)
 			d.keep(fmt.Sprintf("sync-%d", i+1), record)
 		}
@@ -51,24 +51,24 @@ func testSyncErrors(t *testing.T, seed uint64, n int) {
 		if err := nd.start(d.bin); err != nil {
 			t.Fatal(err)
 		}
-		v, err := d.judge(nd, began)
+		v, err := d.classifyStart(nd, began)
 		if err != nil {
 			t.Errorf("%s after a failed %s: %v", nd.name, call, err)
 		}
-		if err != nil || v.outcome == refused {
+		if err != nil || v.outcome == rejectedStart {
 			d.replace(nd)
 		}
 		t.Logf("sync error %d of %d, %d. %s of a thread of %s: ended%s; then %s after %v", i+1, n, when, call, nd.name,
-			lastWords(&verdict{outcome: refused, says: said}), v.outcome+lastWords(&v), v.took.Round(time.Millisecond))
+			finalOutput(&startResult{outcome: rejectedStart, message: output}), v.outcome+finalOutput(&v), v.elapsed.Round(time.Millisecond))
 		d.waitReady(d.nodes...)
 	}
 	d.end()
 }
 
 // checkSyncError checks the end of a process whose disk failed: an error's exit code, and the cause.
-func checkSyncError(nd *node, said string) error {
+func checkSyncError(nd *node, output string) error {
 	code := nd.exitCode()
-	last := lastWords(&verdict{outcome: refused, says: said})
+	last := finalOutput(&startResult{outcome: rejectedStart, message: output})
 	if code != 1 || !strings.Contains(last, "coordd: ") || !strings.Contains(last, syscall.EIO.Error()) {
 		return fmt.Errorf("it ended with exit code %d%s", code, last)
 	}

@@ -1,8 +1,10 @@
-// Package e2e holds the runs with real processes: three or five `coordd serve`, clients, and faults. They have
-// build tags and make targets of their own (test-e2e, test-disk, test-net), because they take minutes, and the disk
-// and network runs need root.
+// Package e2e tests clusters of three or five real `coordd serve` processes under client load and
+// faults. The suites have their own build tags and make targets (test-e2e, test-disk, test-net and
+// others) because they take minutes, and the disk and network suites need root. The files of a
+// suite share a prefix, such as disk_, net_, ids_ or upgrade_.
 //
-// All runs have one harness: cluster starts nodes, asks them and breaks them; workload has clients at work meanwhile, and checks what they
-// saw. What a run shows: the history of each lock is linearizable (porcupine), each fence and each ID is given once, what is held through the
-// run stays held, and nothing acknowledged is lost.
+// All suites share one harness: cluster starts, queries and breaks nodes; workload runs clients
+// and checks their observations. The history of each lock must be linearizable (porcupine), each
+// fence and ID must be unique, locks held throughout the run must stay held, and no acknowledged
+// write may be lost.
 package e2e

@@ -41,7 +41,7 @@ func TestEndToEnd(t *testing.T) { endToEnd(t, buildBinary(t), *flagTransport, *f
 func endToEnd(t *testing.T, bin, transport string, duration time.Duration) {
 	rnd := seeded(t, *flagSeed, "-e2e.seed")
 	c := newCluster(t, bin, 3)
-	c.speak(transport)
+	c.useTransport(transport)
 	c.start(c.nodes...)
 	w := newWorkload(c, locks)
 	ps, hw := newPrimitives(w), newHTTPWork(w)

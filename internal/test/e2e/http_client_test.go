@@ -19,8 +19,8 @@ import (
 	"github.com/coordd/coordd/internal/test/e2e/models"
 )
 
-// httpTry bounds one request, besides the time for which it waits.
-const httpTry = 10 * time.Second
+// httpAttemptTimeout bounds one request, besides the time for which it waits.
+const httpAttemptTimeout = 10 * time.Second
 
 // httpClient asks the HTTP API as a careful program does that has nothing but net/http: the node that answered last, and where that has
 // no answer the next one. It is for one goroutine.
@@ -28,7 +28,7 @@ type httpClient struct {
 	http    *http.Client
 	nodes   []*node
 	at      int
-	repeats *atomic.Int64
+	retries *atomic.Int64
 	retried func(error) // receives each error that ask retries; may be nil
 }
 
@@ -47,29 +47,29 @@ type httpError struct {
 
 func (e *httpError) Error() string { return e.Code + ": " + e.Message }
 
-// ask sends a request until it has an answer to it. Every request here may be repeated: it has a key, a token, or changes nothing. The
+// request sends a request until it has an answer to it. Every request here may be repeated: it has a key, a token, or changes nothing. The
 // time is that before the answered one was sent, from which the answer's expires_in counts.
-func (c *httpClient) ask(ctx context.Context, wait time.Duration, method, path string, params url.Values, header http.Header, into any) (time.Time, error) {
+func (c *httpClient) request(ctx context.Context, wait time.Duration, method, path string, params url.Values, header http.Header, into any) (time.Time, error) {
 	for {
 		sent := time.Now()
-		err := c.try(ctx, wait+httpTry, method, path+"?"+params.Encode(), header, into)
+		err := c.attempt(ctx, wait+httpAttemptTimeout, method, path+"?"+params.Encode(), header, into)
 		if err == nil {
 			return sent, nil
 		}
-		var told *httpError
-		if ctx.Err() != nil || errors.As(err, &told) && !told.Retryable && told.Code != "OUTCOME_UNKNOWN" {
+		var reported *httpError
+		if ctx.Err() != nil || errors.As(err, &reported) && !reported.Retryable && reported.Code != "OUTCOME_UNKNOWN" {
 			return sent, err
 		}
 		if c.retried != nil {
 			c.retried(err)
 		}
-		c.repeats.Add(1)
+		c.retries.Add(1)
 		c.at = (c.at + 1) % len(c.nodes)
 		pause(ctx, 20*time.Millisecond)
 	}
 }
 
-func (c *httpClient) try(ctx context.Context, limit time.Duration, method, path string, header http.Header, into any) error {
+func (c *httpClient) attempt(ctx context.Context, limit time.Duration, method, path string, header http.Header, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.nodes[c.at].httpAddr+"/api/v1"+path, nil)
@@ -87,12 +87,12 @@ func (c *httpClient) try(ctx context.Context, limit time.Duration, method, path 
 		return err
 	}
 	if resp.StatusCode != http.StatusOK {
-		var told struct{ Error httpError }
-		if err := json.Unmarshal(body, &told); err != nil {
+		var reported struct{ Error httpError }
+		if err := json.Unmarshal(body, &reported); err != nil {
 			return fmt.Errorf("status %d with %q: %w", resp.StatusCode, body, err)
 		}
-		told.Error.status = resp.StatusCode
-		return &told.Error
+		reported.Error.status = resp.StatusCode
+		return &reported.Error
 	}
 	return json.Unmarshal(body, into)
 }
@@ -120,7 +120,7 @@ func (c *httpClient) lock(ctx context.Context, name, owner string, ttl, wait tim
 	h := &httpHold{c: c, path: lockPath(name)}
 	params := url.Values{"ttl": {ttl.String()}, "wait": {wait.String()}, "owner": {owner}}
 	var r httpHeld
-	sent, err := c.ask(ctx, wait, http.MethodPost, h.path, params, http.Header{"Idempotency-Key": {rand.Text()}}, &r)
+	sent, err := c.request(ctx, wait, http.MethodPost, h.path, params, http.Header{"Idempotency-Key": {rand.Text()}}, &r)
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func (h *httpHold) header() http.Header { return http.Header{"Coordd-Token": {h.
 // renew renews the hold, at any node.
 func (h *httpHold) renew(ctx context.Context) error {
 	var r httpHeld
-	sent, err := h.c.ask(ctx, 0, http.MethodPut, h.path, nil, h.header(), &r)
+	sent, err := h.c.request(ctx, 0, http.MethodPut, h.path, nil, h.header(), &r)
 	if err != nil {
 		return err
 	}
@@ -171,7 +171,7 @@ func (h *httpHold) Valid() error {
 
 // Unlock implements holding.
 func (h *httpHold) Unlock(ctx context.Context) error {
-	_, err := h.c.ask(ctx, 0, http.MethodDelete, h.path, nil, h.header(), new(struct{}))
+	_, err := h.c.request(ctx, 0, http.MethodDelete, h.path, nil, h.header(), new(struct{}))
 	return err
 }
 
@@ -192,8 +192,8 @@ type httpLockState struct {
 	} `json:"queue"`
 }
 
-func (c *httpClient) look(ctx context.Context, name string) (l httpLock, err error) {
-	_, err = c.ask(ctx, 0, http.MethodGet, lockPath(name), nil, nil, &l)
+func (c *httpClient) getLock(ctx context.Context, name string) (l httpLock, err error) {
+	_, err = c.request(ctx, 0, http.MethodGet, lockPath(name), nil, nil, &l)
 	return l, err
 }
 
@@ -227,7 +227,7 @@ func (c *httpClient) draw(ctx context.Context, seq, format string, count int, ke
 		header.Set("Idempotency-Key", rand.Text())
 	}
 	var r struct{ IDs []string }
-	_, err := c.ask(ctx, 0, http.MethodPost, "/ids", url.Values{"seq": {seq}, "format": {format}, "count": {fmt.Sprint(count)}}, header, &r)
+	_, err := c.request(ctx, 0, http.MethodPost, "/ids", url.Values{"seq": {seq}, "format": {format}, "count": {fmt.Sprint(count)}}, header, &r)
 	if err == nil && len(r.IDs) != count {
 		err = fmt.Errorf("%d IDs came, not %d", len(r.IDs), count)
 	}

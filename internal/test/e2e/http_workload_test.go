@@ -39,7 +39,7 @@ type httpWork struct {
 	*workload
 	transport *http.Transport
 
-	locked, renewed, drawn, repeats atomic.Int64
+	locked, renewed, drawn, retries atomic.Int64
 	number                          atomic.Int64 // keeps owners apart
 	inherited                       atomic.Bool  // the next one had httpLeft
 	gone                            sync.WaitGroup
@@ -52,7 +52,7 @@ func newHTTPWork(w *workload) *httpWork { return &httpWork{workload: w, transpor
 
 // client returns a client that begins at any node.
 func (hw *httpWork) client() *httpClient {
-	return &httpClient{http: &http.Client{Transport: hw.transport}, nodes: hw.nodes, at: rand.IntN(len(hw.nodes)), repeats: &hw.repeats}
+	return &httpClient{http: &http.Client{Transport: hw.transport}, nodes: hw.nodes, at: rand.IntN(len(hw.nodes)), retries: &hw.retries}
 }
 
 // run has all clients work until ctx ends. One of them holds a lock through the whole run.
@@ -105,8 +105,8 @@ func (hw *httpWork) lock(ctx context.Context, c *httpClient, id int) {
 		return
 	}
 	h := models.Hold{Name: name, Fence: l.fence, Count: 1}
-	sure := hw.hist.took(name, id, models.Op{Holds: []models.Hold{h}}, call)
-	hw.gotOne(id, asked)
+	sure := hw.hist.recordGrant(name, id, models.Op{Holds: []models.Hold{h}}, call)
+	hw.recordGrant(id, asked)
 	if l.Valid() != nil { // it waited, or the answer is a late one
 		sure = hw.hist.Now()
 		if err := l.renew(bounded); err != nil || l.Valid() != nil {
@@ -135,11 +135,11 @@ func (hw *httpWork) lock(ctx context.Context, c *httpClient, id int) {
 		}
 	case 3, 4, 5, 6:
 		call := hw.hist.Now()
-		if seen, err := c.look(bounded, name); err == nil {
+		if seen, err := c.getLock(bounded, name); err == nil {
 			hw.hist.Add(name, id, seen.read(name), call, hw.hist.Now())
 		}
 	}
-	hw.hist.letGo(bounded, name, id, l, sure, models.Release, h)
+	hw.hist.release(bounded, name, id, l, sure, models.Release, h)
 	hw.locked.Add(1)
 	hw.ops.Add(1)
 }
@@ -187,7 +187,7 @@ func (hw *httpWork) vanished(name, owner string) {
 		c := hw.client()
 		var left, last int64
 		for {
-			seen, err := c.look(ctx, name)
+			seen, err := c.getLock(ctx, name)
 			if err != nil {
 				hw.t.Errorf("%s, which %s left behind: %v", name, owner, err)
 				return
@@ -236,7 +236,7 @@ func (hw *httpWork) draw(c *httpClient) {
 			continue
 		}
 		for _, id := range ids {
-			hw.given(id)
+			hw.recordID(id)
 			if n, err := strconv.ParseInt(id, 10, 64); err == nil {
 				hw.workload.mu.Lock()
 				hw.top = max(hw.top, n)
@@ -250,7 +250,7 @@ func (hw *httpWork) draw(c *httpClient) {
 // check prints what the clients saw, and fails where somebody waited in vain, or where a hold outlived its holder.
 func (hw *httpWork) check() {
 	hw.t.Helper()
-	hw.t.Logf("by HTTP: %d times locked and unlocked, %d renewals, %d IDs; %d requests were sent again", hw.locked.Load(), hw.renewed.Load(), hw.drawn.Load(), hw.repeats.Load())
+	hw.t.Logf("by HTTP: %d times locked and unlocked, %d renewals, %d IDs; %d requests were sent again", hw.locked.Load(), hw.renewed.Load(), hw.drawn.Load(), hw.retries.Load())
 	var free []time.Duration
 	for _, idle := range hw.hist.Idles() {
 		if idle.Client >= httpFirst {

@@ -31,7 +31,7 @@ const (
 // idClient is a client process of the ID run.
 type idClient struct {
 	k    task
-	g    *idGround
+	g    *idSharedState
 	sets map[string]*idset.Set
 }
 
@@ -53,7 +53,7 @@ type idDrawer struct {
 func (k task) drawIDs(t *testing.T) {
 	p := &idClient{k: k, sets: map[string]*idset.Set{}}
 	var err error
-	if p.g, err = share[idGround](filepath.Join(k.File, idGroundFile)); err != nil {
+	if p.g, err = share[idSharedState](filepath.Join(k.File, idSharedStateFile)); err != nil {
 		t.Fatal(err)
 	}
 	for _, s := range idLayouts {
@@ -79,7 +79,7 @@ func (p *idClient) oneClient() {
 		return
 	}
 	me.opened.Add(1)
-	until := time.Now().Add(p.k.life())
+	until := time.Now().Add(p.k.clientLifetime())
 	var wg sync.WaitGroup
 	drawers := map[string]*idDrawer{}
 	for i, s := range idSources {
@@ -96,8 +96,8 @@ func (p *idClient) oneClient() {
 	}
 }
 
-// life is how long a process has one client.
-func (k task) life() time.Duration {
+// clientLifetime is how long a process has one client.
+func (k task) clientLifetime() time.Duration {
 	d := time.Duration(k.Millis) * time.Millisecond
 	return d/2 + rand.N(d)
 }
@@ -109,7 +109,7 @@ var troubles = []string{coorddv1.CodeNotLeader, coorddv1.CodeTimeout, coorddv1.C
 
 func (p *idClient) failed(err error) {
 	if e := (*client.Error)(nil); errors.As(err, &e) && !slices.Contains(troubles, e.Code) {
-		p.g.say("process %d: %v", p.k.Number, err)
+		p.g.reportViolation("process %d: %v", p.k.Number, err)
 	}
 	p.g.clients[p.k.Number].errors.Add(1)
 }
@@ -166,28 +166,28 @@ func (d *idDrawer) due(s idSource) int {
 	return int(min(max(allowed-drawn, 0), idGulp))
 }
 
-// ask counts IDs that are asked for now.
-func (d *idDrawer) ask(n int64) { d.count.asked.Store(d.count.asked.Load() + n) }
+// countRequested counts the IDs of a new request.
+func (d *idDrawer) countRequested(n int64) { d.count.requested.Store(d.count.requested.Load() + n) }
 
-// refused says that what was asked for and not marked was not returned.
-func (d *idDrawer) refused() { d.count.asked.Store(d.count.drawn.Load()) }
+// countRejected records that the requested but unmarked IDs were not returned.
+func (d *idDrawer) countRejected() { d.count.requested.Store(d.count.drawn.Load()) }
 
-// unsure says that what was asked for and not marked may have been given.
-func (d *idDrawer) unsure() {
-	d.count.lost.Add(d.count.asked.Load() - d.count.drawn.Load())
-	d.refused()
+// countUnknown records that the requested but unmarked IDs may have been issued.
+func (d *idDrawer) countUnknown() {
+	d.count.lost.Add(d.count.requested.Load() - d.count.drawn.Load())
+	d.countRejected()
 }
 
 // mark puts an ID that the API returned into the set.
 func (d *idDrawer) mark(n int64) {
 	fresh, err := d.cursor.Add(n)
 	if err != nil {
-		d.g.say("%s: %d: %v", d.name, n, err)
+		d.g.reportViolation("%s: %d: %v", d.name, n, err)
 		return
 	}
 	if !fresh {
 		if d.count.twice.Add(1) == 1 {
-			d.g.say("%s: process %d was given %d, which somebody had been given before", d.name, d.k.Number, n)
+			d.g.reportViolation("%s: process %d was given %d, which somebody had been given before", d.name, d.k.Number, n)
 		}
 	}
 	d.count.drawn.Store(d.count.drawn.Load() + 1)
@@ -197,7 +197,7 @@ var errWrongID = errors.New("an ID is not what it should be")
 
 // wrong notes an ID that is not what it should be, and ends the source.
 func (d *idDrawer) wrong(err error) error {
-	d.g.say("%s: process %d: %v", d.name, d.k.Number, err)
+	d.g.reportViolation("%s: process %d: %v", d.name, d.k.Number, err)
 	return errWrongID
 }
 

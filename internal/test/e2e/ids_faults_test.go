@@ -183,7 +183,7 @@ func (p *idProcess) waitForDraw(limit time.Duration) bool {
 	for deadline := time.Now().Add(limit); time.Now().Before(deadline); {
 		for i, s := range idSources {
 			before := c.sources[i].drawn.Load()
-			if s.share > 0 && c.sources[i].asked.Load() != before && c.sources[i].drawn.Load() != before {
+			if s.share > 0 && c.sources[i].requested.Load() != before && c.sources[i].drawn.Load() != before {
 				return true
 			}
 		}
@@ -210,8 +210,8 @@ func (p *idProcess) finish() {
 	p.settle()
 }
 
-// giveWall has a node, which must be built with the tag e2e, take its wall clock from a file: what is in it is by how much it is ahead.
-func giveWall(t *testing.T, nd *node, path string) (ahead *atomic.Int64) {
+// useClockFile has a node, which must be built with the tag e2e, take its wall clock from a file: what is in it is by how much it is ahead.
+func useClockFile(t *testing.T, nd *node, path string) (ahead *atomic.Int64) {
 	t.Helper()
 	ahead, err := share[atomic.Int64](path)
 	if err != nil {

@@ -52,10 +52,10 @@ func openSealed(_ context.Context, d *idDrawer, c *client.Client) (func(context.
 func (d *idDrawer) uuids(next func(context.Context) (idgen.UUID, error), mark func(idgen.UUID) error) func(context.Context, int) error {
 	return func(ctx context.Context, n int) error {
 		for i := range n {
-			d.ask(1)
+			d.countRequested(1)
 			u, err := next(ctx)
 			if err != nil {
-				d.refused()
+				d.countRejected()
 				return err
 			}
 			if i == 0 {
@@ -114,10 +114,10 @@ func openDense(ctx context.Context, d *idDrawer, c *client.Client) (func(context
 	}
 	fences := d.siblings["Reservation.Fence"]
 	return func(ctx context.Context, _ int) error {
-		fences.ask(1)
+		fences.countRequested(1)
 		r, err := seq.Reserve(ctx)
 		if err != nil {
-			fences.refused()
+			fences.countRejected()
 			return err
 		}
 		fences.mark(int64(r.Fence()))
@@ -127,16 +127,16 @@ func openDense(ctx context.Context, d *idDrawer, c *client.Client) (func(context
 		case 1, 2:
 			return r.GiveBack(ctx)
 		}
-		d.ask(1)
+		d.countRequested(1)
 		switch err := r.Confirm(ctx); {
 		case err == nil:
 			d.mark(r.Number())
 			return nil
 		case errors.Is(err, client.ErrOutcomeUnknown):
-			d.unsure()
+			d.countUnknown()
 			return err
 		default:
-			d.refused()
+			d.countRejected()
 			return err
 		}
 	}, nil
@@ -157,10 +157,10 @@ func (d *idDrawer) inOrder(next func(context.Context) ([]int64, error), n int64)
 	return func(ctx context.Context, _ int) error {
 		top := &d.g.top[d.source]
 		last := top.Load()
-		d.ask(n)
+		d.countRequested(n)
 		all, err := next(ctx)
 		if err != nil {
-			d.refused()
+			d.countRejected()
 			return err
 		}
 		for _, v := range all {
@@ -213,7 +213,7 @@ func openJSON(_ context.Context, d *idDrawer, c *client.Client) (func(context.Co
 	plain := d.siblings["id.next in base 62"]
 	return func(ctx context.Context, _ int) error {
 		if rand.IntN(2) == 0 {
-			return d.askJSON(nc, "uuid7", "uuid7", func(text string) error {
+			return d.requestJSON(nc, "uuid7", "uuid7", func(text string) error {
 				u, err := idgen.Parse(text)
 				if err != nil {
 					return d.wrong(fmt.Errorf("%q: %w", text, err))
@@ -221,7 +221,7 @@ func openJSON(_ context.Context, d *idDrawer, c *client.Client) (func(context.Co
 				return d.markV7(u, nil)
 			})
 		}
-		return plain.askJSON(nc, "ids-plain", "base62", func(text string) error {
+		return plain.requestJSON(nc, "ids-plain", "base62", func(text string) error {
 			n, err := idgen.ParseBase62(text)
 			if err != nil {
 				return d.wrong(fmt.Errorf("%q: %w", text, err))
@@ -232,15 +232,15 @@ func openJSON(_ context.Context, d *idDrawer, c *client.Client) (func(context.Co
 	}, nil
 }
 
-func (d *idDrawer) askJSON(nc *nats.Conn, name, format string, mark func(string) error) error {
+func (d *idDrawer) requestJSON(nc *nats.Conn, name, format string, mark func(string) error) error {
 	n := 1 + rand.IntN(100)
-	d.ask(int64(n))
+	d.countRequested(int64(n))
 	msg, err := nc.Request("coord.v1.default.id.next."+name, fmt.Appendf(nil, `{"count":%d,"format":%q}`, n, format), time.Second)
 	if err == nil && msg.Header.Get("Nats-Service-Error-Code") != "" {
 		err = fmt.Errorf("id.next: %s", msg.Header.Get("Nats-Service-Error-Code"))
 	}
 	if err != nil {
-		d.refused()
+		d.countRejected()
 		return err
 	}
 	var reply struct {

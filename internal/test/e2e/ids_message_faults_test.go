@@ -55,7 +55,7 @@ func (f *faultyNATS) Dial(network, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &faultyConn{Conn: c, f: f, asked: map[string]string{}}, nil
+	return &faultyConn{Conn: c, f: f, requests: map[string]string{}}, nil
 }
 
 type faultyConn struct {
@@ -70,8 +70,8 @@ type faultyConn struct {
 
 	half []byte // of the writer: not a whole frame yet
 
-	mu    sync.Mutex
-	asked map[string]string // subject of a request for numbers or a worker by that of its answer
+	mu       sync.Mutex
+	requests map[string]string // subject of a request for numbers or a worker by that of its answer
 }
 
 func (f *faultyNATS) happens(kind int) bool {
@@ -198,15 +198,15 @@ func (c *faultyConn) remember(fields []string) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.asked[fields[2]] = fields[1]
+	c.requests[fields[2]] = fields[1]
 }
 
 // forge puts an older answer in the place of a client's first one: what would happen if an answer were installed twice. The
 // first answer of all is kept, for all clients that come later, in whatever process.
 func (c *faultyConn) forge(whole []byte, fields []string) []byte {
 	c.mu.Lock()
-	request := c.asked[fields[1]]
-	delete(c.asked, fields[1])
+	request := c.requests[fields[1]]
+	delete(c.requests, fields[1])
 	c.mu.Unlock()
 	if request == "" || fields[0] != "MSG" {
 		return whole

@@ -51,7 +51,7 @@ func (r *idRun) report() {
 
 // check fails the run for what must not be.
 func (r *idRun) check() {
-	for _, text := range r.g.said() {
+	for _, text := range r.g.violations() {
 		r.t.Error(text)
 	}
 	sums := r.sums()
@@ -76,7 +76,7 @@ func (r *idRun) check() {
 					Returned int64 `json:"returned,string"`
 				} `json:"sequence"`
 			}
-			r.c.ask("coord.v1.default.id.get."+s.next, "{}", &reply)
+			r.c.request("coord.v1.default.id.get."+s.next, "{}", &reply)
 			if reply.Sequence.Next <= sum.Max {
 				r.t.Errorf("%s: the sequence goes on at %d, but %d was given", s.name, reply.Sequence.Next, sum.Max)
 			}

@@ -14,9 +14,9 @@ const (
 	noteBytes   = 504
 )
 
-// idGround is memory that the run and its clients share, and that a later run goes on with. What a client process wrote is
+// idSharedState is memory that the run and its clients share, and that a later run goes on with. What a client process wrote is
 // there when it was killed.
-type idGround struct {
+type idSharedState struct {
 	began    atomic.Int64 // of this run, Unix nanoseconds
 	span     atomic.Int64 // nanoseconds over which each quota is drawn
 	odds     atomic.Int64 // that something happens to a message of a client, in a million
@@ -45,22 +45,22 @@ const maxIDSources = 24
 // idCounter is what one source of one client process counts. asked counts IDs before they are asked for, and drawn after they
 // are in the set: what lies between them when the process is killed may have been returned, and is not in the set.
 type idCounter struct {
-	asked, drawn atomic.Int64
-	target       atomic.Int64 // of drawn, in this run
-	base         atomic.Int64 // drawn before this run
-	twice        atomic.Int64
-	lost         atomic.Int64 // of killed processes: asked − drawn
-	_            [16]byte
+	requested, drawn atomic.Int64
+	target           atomic.Int64 // of drawn, in this run
+	base             atomic.Int64 // drawn before this run
+	twice            atomic.Int64
+	lost             atomic.Int64 // of killed processes: asked − drawn
+	_                [16]byte
 }
 
 // settle is called when the counter's process is gone.
 func (c *idCounter) settle() {
-	c.lost.Add(c.asked.Load() - c.drawn.Load())
-	c.asked.Store(c.drawn.Load())
+	c.lost.Add(c.requested.Load() - c.drawn.Load())
+	c.requested.Store(c.drawn.Load())
 }
 
-// say notes what must not be; the run fails by it.
-func (g *idGround) say(format string, args ...any) {
+// reportViolation records a violation, which fails the run.
+func (g *idSharedState) reportViolation(format string, args ...any) {
 	i := g.noted.Add(1) - 1
 	if i >= notes {
 		return
@@ -69,8 +69,8 @@ func (g *idGround) say(format string, args ...any) {
 	n.size.Store(int64(copy(n.text[:], fmt.Sprintf(format, args...))))
 }
 
-// said returns what was noted.
-func (g *idGround) said() (texts []string) {
+// violations returns the recorded violations.
+func (g *idSharedState) violations() (texts []string) {
 	for i := range min(g.noted.Load(), notes) {
 		n := &g.note[i]
 		texts = append(texts, string(n.text[:n.size.Load()]))
@@ -82,13 +82,13 @@ func (g *idGround) said() (texts []string) {
 }
 
 // constantIs says whether a value of a source is what all of its other values were.
-func (g *idGround) constantIs(source int, v int64) bool {
+func (g *idSharedState) constantIs(source int, v int64) bool {
 	c := &g.constant[source]
 	return c.Load() == v || c.CompareAndSwap(0, v)
 }
 
 // clockWas notes a time that was in an ID: by it the stepping of clocks is seen to work.
-func (g *idGround) clockWas(t time.Time) {
+func (g *idSharedState) clockWas(t time.Time) {
 	raise(&g.ahead, int64(time.Until(t)))
 	raise(&g.behind, int64(time.Since(t)))
 }

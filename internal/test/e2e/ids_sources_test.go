@@ -94,20 +94,20 @@ func openNextN(ctx context.Context, d *idDrawer, c *client.Client) (func(context
 		for n > 0 {
 			some := min(n, 1+rand.IntN(1000))
 			n -= some
-			d.ask(int64(some))
+			d.countRequested(int64(some))
 			ns, err := seq.NextN(ctx, some)
 			if err != nil {
-				d.refused()
+				d.countRejected()
 				return err
 			}
 			for _, v := range ns {
 				d.mark(v)
 			}
-			d.ask(1)
+			d.countRequested(1)
 			if v, ok := seq.TryNext(); ok {
 				d.mark(v)
 			} else {
-				d.refused()
+				d.countRejected()
 			}
 		}
 		return nil
@@ -134,10 +134,10 @@ func openStrict(ctx context.Context, d *idDrawer, c *client.Client) (func(contex
 func (d *idDrawer) numbers(next func(context.Context) (int64, error)) func(context.Context, int) error {
 	return func(ctx context.Context, n int) error {
 		for range n {
-			d.ask(1)
+			d.countRequested(1)
 			v, err := next(ctx)
 			if err != nil {
-				d.refused()
+				d.countRejected()
 				return err
 			}
 			d.mark(v)

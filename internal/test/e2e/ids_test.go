@@ -28,9 +28,9 @@ var (
 )
 
 const (
-	idGroundFile = "ground"
-	idSetSuffix  = ".idset"
-	idStateFile  = "state.json"
+	idSharedStateFile = "ground"
+	idSetSuffix       = ".idset"
+	idStateFile       = "state.json"
 	// idWireOdds is that of each fault of a message.
 	idWireOdds = 0.02
 )
@@ -61,7 +61,7 @@ type idRun struct {
 	t     *testing.T
 	cfg   idConfig
 	c     *cluster
-	g     *idGround
+	g     *idSharedState
 	walls []*atomic.Int64 // by which the nodes' clocks are ahead
 	sets  map[string]*idset.Set
 	state idState
@@ -123,7 +123,7 @@ func newIDRun(t *testing.T, cfg idConfig) *idRun {
 	r.save()
 	t.Logf("run %d in %s, seed of the faults: %d (-ids.seed)", r.state.Runs, cfg.dir, r.state.Seed)
 	var err error
-	if r.g, err = share[idGround](filepath.Join(cfg.dir, idGroundFile)); err != nil {
+	if r.g, err = share[idSharedState](filepath.Join(cfg.dir, idSharedStateFile)); err != nil {
 		t.Fatal(err)
 	}
 	for _, s := range idLayouts {
@@ -174,7 +174,7 @@ func (r *idRun) layOut() {
 	}
 	r.c = layOut(r.t, r.cfg.bin, below(r.cfg.dir, 3), logs, r.state.Ports)
 	for _, nd := range r.c.nodes {
-		r.walls = append(r.walls, giveWall(r.t, nd, filepath.Join(r.cfg.dir, nd.name+".wall")))
+		r.walls = append(r.walls, useClockFile(r.t, nd, filepath.Join(r.cfg.dir, nd.name+".wall")))
 	}
 }
 
@@ -235,7 +235,7 @@ func (r *idRun) setTargets(began time.Time) {
 
 // waitForTargets returns when all IDs are drawn and each kind of fault has happened.
 func (r *idRun) waitForTargets(began time.Time) {
-	told := began
+	reported := began
 	for deadline := began.Add(r.cfg.span + 5*testenv.Timeout); ; pause(r.t.Context(), 50*time.Millisecond) {
 		done, all := r.progress()
 		missing := r.missingFaults()
@@ -248,8 +248,8 @@ func (r *idRun) waitForTargets(began time.Time) {
 		case time.Now().After(deadline):
 			r.t.Errorf("%d of %d IDs are drawn after %v, and these faults did not happen: %v", done, all, time.Since(began).Round(time.Second), missing)
 			return
-		case time.Since(told) > 20*time.Second:
-			told = time.Now()
+		case time.Since(reported) > 20*time.Second:
+			reported = time.Now()
 			r.t.Logf("after %v: %d of %d IDs", time.Since(began).Round(time.Second), done, all)
 			r.save()
 		}

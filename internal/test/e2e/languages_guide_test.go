@@ -54,18 +54,18 @@ func TestClientsPage(t *testing.T) {
 	}
 
 	var programs []string // the commands that start the order imports
-	said := ""
+	output := ""
 	for _, b := range pageBlocks.FindAllStringSubmatch(string(page), -1) {
 		switch language, text := b[1], b[2]; language {
 		case "sh":
-			said = run(text)
+			output = run(text)
 			lines := strings.Split(strings.TrimSpace(text), "\n")
 			if last := lines[len(lines)-1]; strings.Contains(last, "orders") {
 				programs = append(programs, last)
 			}
 		case "text":
-			if masked(said) != masked(text) {
-				t.Errorf("the page says\n%s\nand the program\n%s", text, said)
+			if masked(output) != masked(text) {
+				t.Errorf("the page says\n%s\nand the program\n%s", text, output)
 			}
 		default:
 			name := programName.FindStringSubmatch(text)
@@ -95,8 +95,8 @@ func TestClientsPage(t *testing.T) {
 	}
 	for _, p := range programs {
 		if !strings.Contains(p, "orders.sh") { // which doesn't say who it is
-			if said := run(p); said != "locked by ann\n" {
-				t.Errorf("%s beside a holder: %s", p, said)
+			if output := run(p); output != "locked by ann\n" {
+				t.Errorf("%s beside a holder: %s", p, output)
 			}
 		}
 	}

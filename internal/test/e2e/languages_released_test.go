@@ -50,7 +50,7 @@ func TestClientsReleasedServer(t *testing.T) {
 	c.start(c.nodes...)
 	t.Run("locks", func(t *testing.T) {
 		g := startTurns(t, c)
-		g.everybodyHasTurns("at the start")
+		g.waitForAllTurns("at the start")
 		g.end()
 	})
 	runSharedJobs(c).checkDerivedKey(jobOptions{Per: 24 * 60 * 60})

@@ -53,18 +53,18 @@ func TestClients(t *testing.T) {
 	c := newCluster(t, buildBinary(t), 3)
 	c.start(c.nodes...)
 	g := startTurns(t, c)
-	g.everybodyHasTurns("at the start")
+	g.waitForAllTurns("at the start")
 	pause(t.Context(), *flagHammer/2)
 	t.Logf("the leader is killed; another one leads after %v", c.changeLeader(true))
-	g.everybodyHasTurns("under another leader")
+	g.waitForAllTurns("under another leader")
 	for _, language := range []string{"Go", "Python", "JavaScript"} {
 		stops := 0
-		for ; !g.refused(language); stops++ {
+		for ; !g.hasRejectedWrite(language); stops++ {
 			g.stopHolder(language)
 		}
 		t.Logf("%s: after %d stops a late write was refused", language, stops)
 	}
-	g.everybodyHasTurns("after the pauses")
+	g.waitForAllTurns("after the pauses")
 	pause(t.Context(), *flagHammer/2)
 	g.end()
 }
@@ -99,13 +99,13 @@ func startTurns(t *testing.T, c *cluster) *game {
 			p.child = startProcess(t, exec.Command("node", append([]string{"testdata/clients/turns.mjs"}, args...)...))
 		}
 		g.players = append(g.players, p)
-		g.working.Go(func() { g.attend(p) })
+		g.working.Go(func() { g.drive(p) })
 	}
 	return g
 }
 
-// attend asks a player for one turn after the other until the game is over.
-func (g *game) attend(p *player) {
+// drive asks a player for one turn after the other until the game is over.
+func (g *game) drive(p *player) {
 	for {
 		select {
 		case <-g.over:
@@ -119,7 +119,7 @@ func (g *game) attend(p *player) {
 			g.t.Errorf("%s has ended: %v", p.owner, err)
 			return
 		}
-		for told := false; !told && p.out.Scan(); {
+		for reported := false; !reported && p.out.Scan(); {
 			var u turn
 			var write string
 			if n, _ := fmt.Sscanf(p.out.Text(), "inside %d", &u.fence); n == 1 {
@@ -131,7 +131,7 @@ func (g *game) attend(p *player) {
 			if n, _ := fmt.Sscan(p.out.Text(), &u.fence, &u.first, &u.last, &write); n != 4 {
 				continue // of the testing package
 			}
-			told, u.written = true, write == "written"
+			reported, u.written = true, write == "written"
 			p.mu.Lock()
 			p.inside, p.turns = 0, append(p.turns, u)
 			p.mu.Unlock()
@@ -145,7 +145,7 @@ func (p *player) count() int {
 	return len(p.turns)
 }
 
-func (g *game) everybodyHasTurns(when string) {
+func (g *game) waitForAllTurns(when string) {
 	g.t.Helper()
 	var begun []int
 	for _, p := range g.players {
@@ -156,8 +156,8 @@ func (g *game) everybodyHasTurns(when string) {
 	}
 }
 
-// refused reports whether a process of this language had a write refused that came after another one's.
-func (g *game) refused(language string) bool {
+// hasRejectedWrite reports whether a process of this language had a write refused that came after another one's.
+func (g *game) hasRejectedWrite(language string) bool {
 	return slices.ContainsFunc(g.players, func(p *player) bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -237,8 +237,8 @@ func inLedger(ledger, statement string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// takeTurns is what the processes in Go do; testdata/clients/turns.py says what that is.
-func (k task) takeTurns(t *testing.T) {
+// runTurns is what the processes in Go do; testdata/clients/turns.py says what that is.
+func (k task) runTurns(t *testing.T) {
 	ctx := context.Background()
 	c, err := client.Connect(ctx, k.URLs, client.WithOwner(k.Owner), client.WithTTL(turnsTTL), client.WithTimeout(time.Minute))
 	if err != nil {

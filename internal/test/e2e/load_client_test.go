@@ -21,9 +21,9 @@ import (
 
 const (
 	loadTTL = 15 * time.Second
-	// loadAsk is what a client waits for one answer before it asks again: a leader that is gone answers nothing, and a
+	// loadRequestTimeout is what a client waits for one answer before it asks again: a leader that is gone answers nothing, and a
 	// session has to be renewed in time.
-	loadAsk = 2 * time.Second
+	loadRequestTimeout = 2 * time.Second
 )
 
 var loadSecret = []byte("0123456789abcdef")
@@ -34,7 +34,7 @@ type loadConn struct {
 	nc       *nats.Conn
 	sessions []uint64
 
-	renewed, refused atomic.Int64 // keepalives
+	renewed, rejected atomic.Int64 // keepalives
 }
 
 func dialLoad(t *testing.T, c *cluster) *loadConn {
@@ -47,15 +47,15 @@ func dialLoad(t *testing.T, c *cluster) *loadConn {
 	return &loadConn{t: t, nc: nc}
 }
 
-// ask sends a request again until it has an answer, which has to be a good one.
-func (l *loadConn) ask(subject string, request, reply proto.Message) {
+// request sends a request again until it has an answer, which has to be a good one.
+func (l *loadConn) request(subject string, request, reply proto.Message) {
 	body, err := proto.Marshal(request)
 	if err != nil {
 		l.t.Error(err)
 	}
 	var msg *nats.Msg
 	if err := testenv.Poll("a reply to "+subject, func() (err error) {
-		msg, err = l.nc.Request("coord.v1.default."+subject, body, loadAsk)
+		msg, err = l.nc.Request("coord.v1.default."+subject, body, loadRequestTimeout)
 		return err
 	}); err != nil {
 		l.t.Error(err)
@@ -78,7 +78,7 @@ func (l *loadConn) batch(session, seq uint64, verb string, n int, command func(i
 		m.Commands = append(m.Commands, &coorddv1.BatchCommand{Seq: seq + uint64(i), Verb: verb, Name: name, Raw: raw})
 	}
 	var reply coorddv1.BatchReply
-	l.ask("batch", m, &reply)
+	l.request("batch", m, &reply)
 	return reply.Results
 }
 
@@ -102,7 +102,7 @@ func (l *loadConn) open(n int, ttl time.Duration) {
 	l.sessions = make([]uint64, n)
 	parallel(n, func(i int) {
 		var r coorddv1.SessionOpenReply
-		l.ask("session.open", &coorddv1.SessionOpenRequest{Ttl: durationpb.New(ttl), Secret: loadSecret, Owner: "load"}, &r)
+		l.request("session.open", &coorddv1.SessionOpenRequest{Ttl: durationpb.New(ttl), Secret: loadSecret, Owner: "load"}, &r)
 		l.sessions[i] = r.Session
 	})
 	if l.t.Failed() {
@@ -121,11 +121,11 @@ func (l *loadConn) renew() {
 		m.Commands = append(m.Commands, &coorddv1.BatchCommand{Verb: "session.keepalive", Raw: raw})
 	}
 	var reply coorddv1.BatchReply
-	l.ask("batch", m, &reply)
+	l.request("batch", m, &reply)
 	for _, r := range reply.Results {
 		if r.Error == nil {
 			l.renewed.Add(1)
-		} else if l.refused.Add(1) == 1 {
+		} else if l.rejected.Add(1) == 1 {
 			l.t.Errorf("a keepalive was refused: %s: %s", r.Error.Code, r.Error.Message)
 		}
 	}
@@ -145,8 +145,8 @@ func (w *workload) latencies(from, to time.Time) string {
 	defer w.mu.Unlock()
 	var took []time.Duration
 	for _, g := range w.served {
-		if g.at.After(from) && g.asked.Before(to) {
-			took = append(took, g.at.Sub(g.asked))
+		if g.at.After(from) && g.requested.Before(to) {
+			took = append(took, g.at.Sub(g.requested))
 		}
 	}
 	if len(took) == 0 {

@@ -93,7 +93,7 @@ func TestLoadStorm(t *testing.T) {
 	events, n := dialLoad(t, c), *flagStorm
 	var expired atomic.Int64
 	sub, err := events.nc.Subscribe("coord.v1.default.evt.>", func(m *nats.Msg) {
-		if tellsOfTheEnd(m.Data) {
+		if isSessionEnd(m.Data) {
 			expired.Add(1)
 		}
 	})
@@ -125,9 +125,9 @@ func TestLoadStorm(t *testing.T) {
 	})
 }
 
-// tellsOfTheEnd says whether an event is that of a session's end. A leader that is new does not know yet who speaks
+// isSessionEnd says whether an event is that of a session's end. A leader that is new does not know yet who speaks
 // protobuf.
-func tellsOfTheEnd(event []byte) bool {
+func isSessionEnd(event []byte) bool {
 	if strings.HasPrefix(string(event), "{") {
 		return strings.Contains(string(event), `"SESSION_EXPIRED"`)
 	}
@@ -153,8 +153,8 @@ func TestLoadFlood(t *testing.T) {
 		measure("nothing", func(end time.Time) int { pause(ctx, time.Until(end)); return 0 })
 		for _, verb := range []string{"lock.get", "lock.list", "id.next", "lock.acquire"} {
 			leader := c.waitLeader(nil)
-			measure(verb+", leader's server", func(end time.Time) int { return sendUnasked(t, leader, verb, end) })
-			measure(verb+", another's", func(end time.Time) int { return sendUnasked(t, c.others(leader)[0], verb, end) })
+			measure(verb+", leader's server", func(end time.Time) int { return floodRequests(t, leader, verb, end) })
+			measure(verb+", another's", func(end time.Time) int { return floodRequests(t, c.others(leader)[0], verb, end) })
 		}
 	})
 	t.Logf("the largest node has %d MiB", max(c.nodes[0].resident(), c.nodes[1].resident(), c.nodes[2].resident()))
@@ -168,8 +168,8 @@ func (c *cluster) term() (term uint64) {
 	return term
 }
 
-// sendUnasked sends one kind of request to a node's server until end, and returns how many.
-func sendUnasked(t *testing.T, to *node, verb string, end time.Time) (sent int) {
+// floodRequests sends one kind of request to a node's server until end, and returns how many.
+func floodRequests(t *testing.T, to *node, verb string, end time.Time) (sent int) {
 	l := dialLoad(t, &cluster{t: t, nodes: []*node{to}})
 	defer l.nc.Close()
 	l.open(1, loadTTL)

@@ -61,7 +61,7 @@ func testFairness(t *testing.T, c *cluster) {
 			return err == nil && info.Waiting == i+1
 		})
 	}
-	heard := listen(t, c)
+	received := listen(t, c)
 
 	if err := first.Unlock(ctx); err != nil {
 		t.Error(err)
@@ -79,7 +79,7 @@ func testFairness(t *testing.T, c *cluster) {
 		t.Logf("another node leads after %v", c.changeLeader(kill))
 	}
 	serve(queueLength)
-	sent := heard()
+	sent := received()
 	close(goOn[order[len(order)-1]])
 	wg.Wait()
 
@@ -98,7 +98,7 @@ func testFairness(t *testing.T, c *cluster) {
 }
 
 // listen counts from now on what clients ask of a cluster, by verb, until the function is called that it returns.
-func listen(t *testing.T, c *cluster) (heard func() map[string]int) {
+func listen(t *testing.T, c *cluster) (received func() map[string]int) {
 	t.Helper()
 	nc, err := nats.Connect(c.urls(), nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond))
 	if err != nil {

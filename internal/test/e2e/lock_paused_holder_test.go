@@ -56,11 +56,11 @@ func stopHolders(t *testing.T, c *cluster, next *client.Client, round int) []tim
 	for i := range pausedHolders {
 		h := &pausedHolder{t: t, name: fmt.Sprintf("paused/%d-%d", round, i)}
 		h.child = startChild(t, task{Role: "holder", URLs: c.urls(), Name: h.name})
-		attending.Go(h.attend)
+		attending.Go(h.serveWrites)
 		all = append(all, h)
 	}
 	for _, h := range all {
-		testenv.Eventually(t, h.name+" to write", h.locked(func() bool { return h.letIn > 10 }))
+		testenv.Eventually(t, h.name+" to write", h.locked(func() bool { return h.admitted > 10 }))
 	}
 	delays := make([]time.Duration, pausedHolders)
 	for i, h := range all {
@@ -69,7 +69,7 @@ func stopHolders(t *testing.T, c *cluster, next *client.Client, round int) []tim
 	waiting.Wait()
 	for _, h := range all {
 		testenv.Eventually(t, h.name+" to resume and be rejected",
-			h.locked(func() bool { return h.late >= 3 && h.refused >= 3 }))
+			h.locked(func() bool { return h.late >= 3 && h.rejected >= 3 }))
 		_ = h.child.in.Close() // that ends it
 	}
 	attending.Wait()
@@ -83,11 +83,11 @@ type pausedHolder struct {
 	child *child
 	gate  fence.Gate
 
-	mu      sync.Mutex
-	woken   time.Time // SIGCONT; until then the next holder has not been at the gate
-	letIn   int       // writes before that
-	refused int       // writes after it
-	late    int       // looks after it
+	mu       sync.Mutex
+	woken    time.Time // SIGCONT; until then the next holder has not been at the gate
+	admitted int       // writes before that
+	rejected int       // writes after it
+	late     int       // looks after it
 }
 
 // takeOver stops the process, takes its lock, wakes it, and returns how long the lock took to come.
@@ -118,8 +118,8 @@ func (h *pausedHolder) locked(cond func() bool) func() bool {
 	}
 }
 
-// attend is the resource: it takes what the process writes, and what it saw of its lock before.
-func (h *pausedHolder) attend() {
+// serveWrites is the resource: it takes what the process writes, and what it saw of its lock before.
+func (h *pausedHolder) serveWrites() {
 	for h.child.out.Scan() {
 		var at int64
 		var number uint64
@@ -147,9 +147,9 @@ func (h *pausedHolder) write(at time.Time, saw string, number uint64) {
 	var stale *fence.StaleError
 	switch {
 	case h.woken.IsZero() && err == nil:
-		h.letIn++
+		h.admitted++
 	case !h.woken.IsZero() && errors.As(err, &stale):
-		h.refused++
+		h.rejected++
 	default:
 		h.t.Errorf("%s: a write with fence %d, after the next holder's: %v, got %v", h.name, number, !h.woken.IsZero(), err)
 	}
@@ -167,10 +167,10 @@ func (k task) holdForever(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for answers := bufio.NewScanner(os.Stdin); ; {
+	for responses := bufio.NewScanner(os.Stdin); ; {
 		at, saw := time.Now().UnixNano(), context.Cause(l.Context())
 		fmt.Printf("look %d write %d saw %v\n", at, l.Fence(), saw)
-		if !answers.Scan() {
+		if !responses.Scan() {
 			return
 		}
 	}

@@ -24,9 +24,9 @@ const (
 	oneWriter = 1 << 16
 )
 
-// ground is memory that all processes share. Nothing in it is guarded by anything but the locks under test, besides what is atomic: the
+// sharedCounters is memory that all processes share. Nothing in it is guarded by anything but the locks under test, besides what is atomic: the
 // numbers of those who are inside, and of those who were.
-type ground struct {
+type sharedCounters struct {
 	started atomic.Int64 // processes that are at work
 
 	mutexInside, mutexLocks atomic.Int64
@@ -41,7 +41,7 @@ type ground struct {
 // sync.RWMutex, in the middle of which the leader is killed. Never is anybody beside a writer, and no addition to a plain counter gets lost.
 func testHammer(t *testing.T, c *cluster) {
 	path := filepath.Join(t.TempDir(), "ground")
-	g, err := share[ground](path)
+	g, err := share[sharedCounters](path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func testHammer(t *testing.T, c *cluster) {
 
 // hammer is one of the processes.
 func (k task) hammer(t *testing.T) {
-	g, err := share[ground](k.File)
+	g, err := share[sharedCounters](k.File)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +106,7 @@ func (k task) hammer(t *testing.T) {
 }
 
 // mutex is one turn at the mutex.
-func (g *ground) mutex(t *testing.T, m sync.Locker) {
+func (g *sharedCounters) mutex(t *testing.T, m sync.Locker) {
 	m.Lock()
 	defer m.Unlock()
 	if n := g.mutexInside.Add(1); n != 1 {
@@ -118,7 +118,7 @@ func (g *ground) mutex(t *testing.T, m sync.Locker) {
 }
 
 // rwMutex is one turn at the other lock: most are reads, some of either are only tried.
-func (g *ground) rwMutex(t *testing.T, rw *client.RWLocker, turn int) {
+func (g *sharedCounters) rwMutex(t *testing.T, rw *client.RWLocker, turn int) {
 	lock, try, unlock, inside := rw.RLock, rw.TryRLock, rw.RUnlock, g.read
 	if turn%4 == 0 {
 		lock, try, unlock, inside = rw.Lock, rw.TryLock, rw.Unlock, g.write
@@ -132,7 +132,7 @@ func (g *ground) rwMutex(t *testing.T, rw *client.RWLocker, turn int) {
 	unlock()
 }
 
-func (g *ground) write(t *testing.T) {
+func (g *sharedCounters) write(t *testing.T) {
 	if n := g.rwInside.Add(oneWriter); n != oneWriter {
 		t.Errorf("a writer with %d writers and %d readers inside", n/oneWriter, n%oneWriter)
 	}
@@ -142,7 +142,7 @@ func (g *ground) write(t *testing.T) {
 	g.rwInside.Add(-oneWriter)
 }
 
-func (g *ground) read(t *testing.T) {
+func (g *sharedCounters) read(t *testing.T) {
 	n := g.rwInside.Add(1)
 	if n >= oneWriter {
 		t.Errorf("a reader beside %d writers", n/oneWriter)

@@ -86,21 +86,21 @@ func TestNetOutside(t *testing.T) {
 	var servers []*natsHost
 	var routes []string
 	for _, h := range f.hosts[3:] {
-		routes = append(routes, f.at(h, portOutside))
+		routes = append(routes, f.at(h, portExternalNATS))
 	}
 	for _, h := range f.hosts[3:] {
-		s := &natsHost{t: t, host: h, line: fmt.Sprintf("%s %s %s %s", h, f.at(h, portNATS), f.at(h, portOutside), strings.Join(routes, ","))}
+		s := &natsHost{t: t, host: h, line: fmt.Sprintf("%s %s %s %s", h, f.at(h, portNATS), f.at(h, portExternalNATS), strings.Join(routes, ","))}
 		s.start()
 		t.Cleanup(s.kill)
 		servers = append(servers, s)
 	}
 	r := newRun(t, f, 3, true, nil, 6)
-	r.runAll(outsideShapes(servers), *flagNetFor/4)
+	r.runAll(externalNATSShapes(servers), *flagNetFor/4)
 	r.finish()
 }
 
-func outsideShapes(servers []*natsHost) []shape {
-	fromNATS := func(x *strike, nodes ...*node) (cs []cut) {
+func externalNATSShapes(servers []*natsHost) []shape {
+	fromNATS := func(x *activeFault, nodes ...*node) (cs []cut) {
 		for _, nd := range nodes {
 			for _, s := range servers {
 				cs = append(cs, both(nd.name, s.host)...)
@@ -108,17 +108,17 @@ func outsideShapes(servers []*natsHost) []shape {
 		}
 		return cs
 	}
-	restart := func(x *strike, which ...*natsHost) {
+	restart := func(x *activeFault, which ...*natsHost) {
 		for _, s := range which {
 			s.kill()
 			x.undo = append(x.undo, s.start)
 		}
 	}
 	return []shape{
-		{"outside NATS: one server killed, started again", held, true, func(x *strike) { restart(x, servers[x.rnd.IntN(3)]) }},
-		{"outside NATS: all servers killed, started again", 2 * held, false, func(x *strike) { restart(x, servers...) }},
-		{"outside NATS: a server frozen (SIGSTOP)", held, true, func(x *strike) { x.freeze(servers[x.rnd.IntN(3)].proc.PID()) }},
-		{"outside NATS: a server's address swallows everything", held, true, func(x *strike) {
+		{"outside NATS: one server killed, started again", held, true, func(x *activeFault) { restart(x, servers[x.rnd.IntN(3)]) }},
+		{"outside NATS: all servers killed, started again", 2 * held, false, func(x *activeFault) { restart(x, servers...) }},
+		{"outside NATS: a server frozen (SIGSTOP)", held, true, func(x *activeFault) { x.freeze(servers[x.rnd.IntN(3)].proc.PID()) }},
+		{"outside NATS: a server's address swallows everything", held, true, func(x *activeFault) {
 			s := servers[x.rnd.IntN(3)].host
 			cs := both(clientsHost, s)
 			for _, h := range x.f.hosts {
@@ -128,14 +128,14 @@ func outsideShapes(servers []*natsHost) []shape {
 			}
 			x.f.cuts(cs...)
 		}},
-		{"outside NATS: the servers cut from each other", 2 * held, true, func(x *strike) {
+		{"outside NATS: the servers cut from each other", 2 * held, true, func(x *activeFault) {
 			x.f.cuts(append(append(both("s1", "s2"), both("s2", "s3")...), both("s1", "s3")...)...)
 		}},
-		{"outside NATS: leader cut from NATS only", 2 * held, true, func(x *strike) { x.f.cuts(fromNATS(x, x.leader)...) }},
-		{"outside NATS: a follower cut from NATS only", held, true, func(x *strike) { x.f.cuts(fromNATS(x, x.rest[0])...) }},
-		{"outside NATS: all nodes cut from NATS", 2 * held, false, func(x *strike) { x.f.cuts(fromNATS(x, x.nodes...)...) }},
-		{"outside NATS: leader cut from the other nodes, not from NATS", held, true, func(x *strike) { x.f.cuts(apart(x.a(), x.rest)...) }},
-		{"outside NATS: one way, what the leader sends to NATS is lost", 2 * held, true, func(x *strike) {
+		{"outside NATS: leader cut from NATS only", 2 * held, true, func(x *activeFault) { x.f.cuts(fromNATS(x, x.leader)...) }},
+		{"outside NATS: a follower cut from NATS only", held, true, func(x *activeFault) { x.f.cuts(fromNATS(x, x.rest[0])...) }},
+		{"outside NATS: all nodes cut from NATS", 2 * held, false, func(x *activeFault) { x.f.cuts(fromNATS(x, x.nodes...)...) }},
+		{"outside NATS: leader cut from the other nodes, not from NATS", held, true, func(x *activeFault) { x.f.cuts(partition(x.a(), x.rest)...) }},
+		{"outside NATS: one way, what the leader sends to NATS is lost", 2 * held, true, func(x *activeFault) {
 			var cs []cut
 			for _, s := range servers {
 				cs = append(cs, cut{from: x.leader.name, to: s.host})

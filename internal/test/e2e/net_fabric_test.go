@@ -13,7 +13,7 @@ import (
 // The ports are the same on every host: each has a network of its own.
 const (
 	portPeer, portNATS, portRoutes, portHTTP = 8410, 4222, 6222, 8411
-	portOutside                              = 5222 // routes of outside NATS servers
+	portExternalNATS                         = 5222 // routes of outside NATS servers
 )
 
 // fabric is a router, which is the process's own network, and hosts around it, each in a namespace behind a pair of veth devices.

@@ -42,23 +42,23 @@ func hostileShapes() (shapes []shape) {
 		{"nothing at all", func(*rand.Rand) []byte { return nil }},
 	}
 	for _, p := range ports {
-		shapes = append(shapes, shape{"hostile: garbage to the " + p.name + " port", held / 2, true, func(x *strike) {
+		shapes = append(shapes, shape{"hostile: garbage to the " + p.name + " port", held / 2, true, func(x *activeFault) {
 			for _, nd := range x.nodes {
 				for _, g := range garbage {
 					for range 5 {
-						x.throw(x.f.at(nd.name, p.port), g.bytes(x.rnd))
+						x.sendBytes(x.f.at(nd.name, p.port), g.bytes(x.rnd))
 					}
 				}
 			}
-		}}, shape{fmt.Sprintf("hostile: %d connections to the %s port", flood, p.name), held, true, func(x *strike) {
+		}}, shape{fmt.Sprintf("hostile: %d connections to the %s port", flood, p.name), held, true, func(x *activeFault) {
 			x.flood(x.f.at(x.nodes[x.rnd.IntN(len(x.nodes))].name, p.port))
 		}})
 	}
 	return shapes
 }
 
-// throw sends bytes to an address and keeps the connection until the fault ends, or the other side ends it.
-func (x *strike) throw(addr string, b []byte) {
+// sendBytes sends bytes to an address and keeps the connection until the fault ends, or the other side ends it.
+func (x *activeFault) sendBytes(addr string, b []byte) {
 	x.t.Helper()
 	c, err := net.DialTimeout("tcp", addr, testenv.Timeout)
 	if err != nil {
@@ -75,7 +75,7 @@ func (x *strike) throw(addr string, b []byte) {
 }
 
 // flood opens many connections that say nothing.
-func (x *strike) flood(addr string) {
+func (x *activeFault) flood(addr string) {
 	for range flood {
 		c, err := net.DialTimeout("tcp", addr, time.Second)
 		if err != nil {

@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 	case os.Getenv(envNATS) != "":
 		err = serveNATS(os.Getenv(envNATS))
 	case os.Getenv(envInside) == "":
-		code, err = goInside()
+		code, err = reexecInNamespaces()
 	default:
 		if err = enter(); err == nil {
 			code = m.Run()
@@ -59,9 +59,9 @@ func needs() error {
 	return nil
 }
 
-// goInside runs this program again in new namespaces. goInside cleans up also when it is
+// reexecInNamespaces runs this program again in new namespaces. reexecInNamespaces cleans up also when it is
 // interrupted; the inner process and the nodes die with their parents.
-func goInside() (int, error) {
+func reexecInNamespaces() (int, error) {
 	if err := needs(); err != nil {
 		return 1, err
 	}

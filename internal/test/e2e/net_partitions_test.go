@@ -26,8 +26,8 @@ func TestNetFive(t *testing.T) {
 	r.finish()
 }
 
-// apart cuts two sets of nodes from each other, both ways.
-func apart(a, b []*node, ports ...int) (cs []cut) {
+// partition cuts two sets of nodes from each other, both ways.
+func partition(a, b []*node, ports ...int) (cs []cut) {
 	for _, x := range a {
 		for _, y := range b {
 			cs = append(cs, both(x.name, y.name, ports...)...)
@@ -46,8 +46,8 @@ func oneWay(a, b []*node) (cs []cut) {
 	return cs
 }
 
-// alone cuts a node from all others, and from the clients.
-func (x *strike) alone(nd *node, ports ...int) []cut {
+// isolate cuts a node from all others, and from the clients.
+func (x *activeFault) isolate(nd *node, ports ...int) []cut {
 	cs := both(clientsHost, nd.name, ports...)
 	for _, other := range x.nodes {
 		if other != nd {
@@ -57,65 +57,65 @@ func (x *strike) alone(nd *node, ports ...int) []cut {
 	return cs
 }
 
-func (x *strike) a() []*node { return []*node{x.leader} }
+func (x *activeFault) a() []*node { return []*node{x.leader} }
 
 // threeShapes are faults of three nodes, A the leader, B and C the followers. Unless something else is said, the clients reach
 // all three.
 func threeShapes() []shape {
 	return []shape{
-		{"3 nodes: leader in the minority", held, true, func(x *strike) { x.f.cuts(apart(x.a(), x.rest)...) }},
-		{"3 nodes: follower cut off", held, true, func(x *strike) { x.f.cuts(apart(x.rest[:1], append(x.a(), x.rest[1]))...) }},
-		{"3 nodes: every node by itself", held, false, func(x *strike) {
-			x.f.cuts(append(apart(x.a(), x.rest), apart(x.rest[:1], x.rest[1:])...)...)
+		{"3 nodes: leader in the minority", held, true, func(x *activeFault) { x.f.cuts(partition(x.a(), x.rest)...) }},
+		{"3 nodes: follower cut off", held, true, func(x *activeFault) { x.f.cuts(partition(x.rest[:1], append(x.a(), x.rest[1]))...) }},
+		{"3 nodes: every node by itself", held, false, func(x *activeFault) {
+			x.f.cuts(append(partition(x.a(), x.rest), partition(x.rest[:1], x.rest[1:])...)...)
 		}},
-		{"3 nodes: one way, what the leader sends is lost", held, true, func(x *strike) { x.f.cuts(oneWay(x.a(), x.rest)...) }},
-		{"3 nodes: one way, what is sent to the leader is lost", held, true, func(x *strike) { x.f.cuts(oneWay(x.rest, x.a())...) }},
-		{"3 nodes: one way, leader to one follower", held, true, func(x *strike) { x.f.cuts(oneWay(x.a(), x.rest[:1])...) }},
-		{"3 nodes: one way, one follower to the leader", held, true, func(x *strike) { x.f.cuts(oneWay(x.rest[:1], x.a())...) }},
-		{"3 nodes: one way, what one follower sends is lost", held, true, func(x *strike) {
+		{"3 nodes: one way, what the leader sends is lost", held, true, func(x *activeFault) { x.f.cuts(oneWay(x.a(), x.rest)...) }},
+		{"3 nodes: one way, what is sent to the leader is lost", held, true, func(x *activeFault) { x.f.cuts(oneWay(x.rest, x.a())...) }},
+		{"3 nodes: one way, leader to one follower", held, true, func(x *activeFault) { x.f.cuts(oneWay(x.a(), x.rest[:1])...) }},
+		{"3 nodes: one way, one follower to the leader", held, true, func(x *activeFault) { x.f.cuts(oneWay(x.rest[:1], x.a())...) }},
+		{"3 nodes: one way, what one follower sends is lost", held, true, func(x *activeFault) {
 			x.f.cuts(oneWay(x.rest[:1], append(x.a(), x.rest[1]))...)
 		}},
-		{"3 nodes: partial, leader and one follower, both reach the third", held, true, func(x *strike) { x.f.cuts(apart(x.a(), x.rest[:1])...) }},
-		{"3 nodes: partial, the followers, both reach the leader", held, true, func(x *strike) { x.f.cuts(apart(x.rest[:1], x.rest[1:])...) }},
-		{"3 nodes: leader cut from NATS only (clients and routes)", 2 * held, true, func(x *strike) { x.f.cuts(x.alone(x.leader, portNATS, portRoutes)...) }},
-		{"3 nodes: leader cut from NATS routes only", 2 * held, true, func(x *strike) { x.f.cuts(apart(x.a(), x.rest, portRoutes)...) }},
-		{"3 nodes: all NATS routes cut, peers connected", 2 * held, true, func(x *strike) {
-			x.f.cuts(append(apart(x.a(), x.rest, portRoutes), apart(x.rest[:1], x.rest[1:], portRoutes)...)...)
+		{"3 nodes: partial, leader and one follower, both reach the third", held, true, func(x *activeFault) { x.f.cuts(partition(x.a(), x.rest[:1])...) }},
+		{"3 nodes: partial, the followers, both reach the leader", held, true, func(x *activeFault) { x.f.cuts(partition(x.rest[:1], x.rest[1:])...) }},
+		{"3 nodes: leader cut from NATS only (clients and routes)", 2 * held, true, func(x *activeFault) { x.f.cuts(x.isolate(x.leader, portNATS, portRoutes)...) }},
+		{"3 nodes: leader cut from NATS routes only", 2 * held, true, func(x *activeFault) { x.f.cuts(partition(x.a(), x.rest, portRoutes)...) }},
+		{"3 nodes: all NATS routes cut, peers connected", 2 * held, true, func(x *activeFault) {
+			x.f.cuts(append(partition(x.a(), x.rest, portRoutes), partition(x.rest[:1], x.rest[1:], portRoutes)...)...)
 		}},
-		{"3 nodes: follower cut from peers only", held, true, func(x *strike) {
-			x.f.cuts(apart(x.rest[:1], append(x.a(), x.rest[1]), portPeer)...)
+		{"3 nodes: follower cut from peers only", held, true, func(x *activeFault) {
+			x.f.cuts(partition(x.rest[:1], append(x.a(), x.rest[1]), portPeer)...)
 		}},
-		{"3 nodes: leader cut from peers only", held, true, func(x *strike) { x.f.cuts(apart(x.a(), x.rest, portPeer)...) }},
-		{"3 nodes: follower cut from NATS only", held, true, func(x *strike) { x.f.cuts(x.alone(x.rest[0], portNATS, portRoutes)...) }},
-		{"3 nodes: the leader's address swallows everything", held, true, func(x *strike) { x.f.cuts(x.alone(x.leader)...) }},
-		{"3 nodes: a follower's address swallows everything", held, true, func(x *strike) { x.f.cuts(x.alone(x.rest[0])...) }},
-		{"3 nodes: one swallows everything, then the leader is killed", held, false, func(x *strike) {
-			x.f.cuts(x.alone(x.rest[0])...)
+		{"3 nodes: leader cut from peers only", held, true, func(x *activeFault) { x.f.cuts(partition(x.a(), x.rest, portPeer)...) }},
+		{"3 nodes: follower cut from NATS only", held, true, func(x *activeFault) { x.f.cuts(x.isolate(x.rest[0], portNATS, portRoutes)...) }},
+		{"3 nodes: the leader's address swallows everything", held, true, func(x *activeFault) { x.f.cuts(x.isolate(x.leader)...) }},
+		{"3 nodes: a follower's address swallows everything", held, true, func(x *activeFault) { x.f.cuts(x.isolate(x.rest[0])...) }},
+		{"3 nodes: one swallows everything, then the leader is killed", held, false, func(x *activeFault) {
+			x.f.cuts(x.isolate(x.rest[0])...)
 			x.kill(x.leader)
 		}},
-		{"3 nodes: leader has no route to the others (blackhole)", held, true, func(x *strike) {
+		{"3 nodes: leader has no route to the others (blackhole)", held, true, func(x *activeFault) {
 			for _, o := range x.rest {
 				x.f.blackhole(x.leader.name, o.name)
 			}
 		}},
-		{"3 nodes: leader's link down", held, true, func(x *strike) { x.f.unplug(x.leader.name) }},
-		{"3 nodes: a follower's link down", held, true, func(x *strike) { x.f.unplug(x.rest[0].name) }},
-		{"3 nodes: leader's link flaps", 2 * held, false, func(x *strike) { x.flap(x.leader) }},
-		{"3 nodes: a follower's link flaps", 2 * held, true, func(x *strike) { x.flap(x.rest[0]) }},
-		{"3 nodes: leader's connections are reset", 300 * time.Millisecond, false, func(x *strike) { x.f.cuts(rejected(x.alone(x.leader))...) }},
-		{"3 nodes: all connections are reset", 300 * time.Millisecond, false, func(x *strike) {
+		{"3 nodes: leader's link down", held, true, func(x *activeFault) { x.f.unplug(x.leader.name) }},
+		{"3 nodes: a follower's link down", held, true, func(x *activeFault) { x.f.unplug(x.rest[0].name) }},
+		{"3 nodes: leader's link flaps", 2 * held, false, func(x *activeFault) { x.flap(x.leader) }},
+		{"3 nodes: a follower's link flaps", 2 * held, true, func(x *activeFault) { x.flap(x.rest[0]) }},
+		{"3 nodes: leader's connections are reset", 300 * time.Millisecond, false, func(x *activeFault) { x.f.cuts(rejected(x.isolate(x.leader))...) }},
+		{"3 nodes: all connections are reset", 300 * time.Millisecond, false, func(x *activeFault) {
 			var cs []cut
 			for _, nd := range x.nodes {
-				cs = append(cs, x.alone(nd)...)
+				cs = append(cs, x.isolate(nd)...)
 			}
 			x.f.cuts(rejected(cs)...)
 		}},
-		{"3 nodes: leader killed with its NATS, started again", held, true, func(x *strike) { x.kill(x.leader) }},
-		{"3 nodes: leader stopped in order with its NATS, started again", held, true, func(x *strike) {
+		{"3 nodes: leader killed with its NATS, started again", held, true, func(x *activeFault) { x.kill(x.leader) }},
+		{"3 nodes: leader stopped in order with its NATS, started again", held, true, func(x *activeFault) {
 			x.leader.terminate(x.t)
 			x.restartAfter(x.leader)
 		}},
-		{"3 nodes: leader frozen (SIGSTOP) with its NATS", held, true, func(x *strike) {
+		{"3 nodes: leader frozen (SIGSTOP) with its NATS", held, true, func(x *activeFault) {
 			x.freeze(x.leader.pid())
 		}},
 	}
@@ -124,10 +124,10 @@ func threeShapes() []shape {
 // gentleShapes leave everything connected, but badly.
 func gentleShapes() []shape {
 	return []shape{
-		{"3 nodes: a slow third, 200 kbit/s towards it", 2 * held, true, func(x *strike) { x.f.slow(x.rest[0].name, 200) }},
-		{"3 nodes: a slow leader, 500 kbit/s towards it", 2 * held, true, func(x *strike) { x.f.slow(x.leader.name, 500) }},
-		{"3 nodes: MTU of one lowered to 576", 2 * held, true, func(x *strike) { x.f.mtu(x.rest[0].name, 576) }},
-		{"3 nodes: long packets to a follower are lost (MTU black hole)", 2 * held, true, func(x *strike) {
+		{"3 nodes: a slow third, 200 kbit/s towards it", 2 * held, true, func(x *activeFault) { x.f.slow(x.rest[0].name, 200) }},
+		{"3 nodes: a slow leader, 500 kbit/s towards it", 2 * held, true, func(x *activeFault) { x.f.slow(x.leader.name, 500) }},
+		{"3 nodes: MTU of one lowered to 576", 2 * held, true, func(x *activeFault) { x.f.mtu(x.rest[0].name, 576) }},
+		{"3 nodes: long packets to a follower are lost (MTU black hole)", 2 * held, true, func(x *activeFault) {
 			var cs []cut
 			for _, c := range oneWay(append(x.a(), x.rest[1]), x.rest[:1]) {
 				c.above = 576
@@ -135,22 +135,22 @@ func gentleShapes() []shape {
 			}
 			x.f.cuts(cs...)
 		}},
-		{"3 nodes: 10 % of the packets between nodes are lost", 2 * held, true, func(x *strike) { x.f.cuts(x.lossy(10)...) }},
-		{"3 nodes: 40 % of the packets between nodes are lost", 2 * held, false, func(x *strike) { x.f.cuts(x.lossy(40)...) }},
+		{"3 nodes: 10 % of the packets between nodes are lost", 2 * held, true, func(x *activeFault) { x.f.cuts(x.lossy(10)...) }},
+		{"3 nodes: 40 % of the packets between nodes are lost", 2 * held, false, func(x *activeFault) { x.f.cuts(x.lossy(40)...) }},
 	}
 }
 
 // fiveShapes are faults of five nodes.
 func fiveShapes() []shape {
 	return []shape{
-		{"5 nodes: leader and one more in the minority", held, true, func(x *strike) {
-			x.f.cuts(apart(append(x.a(), x.rest[0]), x.rest[1:])...)
+		{"5 nodes: leader and one more in the minority", held, true, func(x *activeFault) {
+			x.f.cuts(partition(append(x.a(), x.rest[0]), x.rest[1:])...)
 		}},
-		{"5 nodes: leader by itself", held, true, func(x *strike) { x.f.cuts(apart(x.a(), x.rest)...) }},
-		{"5 nodes: two followers cut off", held, true, func(x *strike) {
-			x.f.cuts(apart(x.rest[:2], append(x.a(), x.rest[2:]...))...)
+		{"5 nodes: leader by itself", held, true, func(x *activeFault) { x.f.cuts(partition(x.a(), x.rest)...) }},
+		{"5 nodes: two followers cut off", held, true, func(x *activeFault) {
+			x.f.cuts(partition(x.rest[:2], append(x.a(), x.rest[2:]...))...)
 		}},
-		{"5 nodes: ring, each reaches its two neighbours only", 2 * held, true, func(x *strike) {
+		{"5 nodes: ring, each reaches its two neighbours only", 2 * held, true, func(x *activeFault) {
 			ring := append(x.a(), x.rest...)
 			var cs []cut
 			for i := range ring {
@@ -160,29 +160,29 @@ func fiveShapes() []shape {
 			}
 			x.f.cuts(cs...)
 		}},
-		{"5 nodes: bridge, two halves reach one follower only", 2 * held, true, func(x *strike) {
-			x.f.cuts(apart(append(x.a(), x.rest[0]), x.rest[1:3])...)
+		{"5 nodes: bridge, two halves reach one follower only", 2 * held, true, func(x *activeFault) {
+			x.f.cuts(partition(append(x.a(), x.rest[0]), x.rest[1:3])...)
 		}},
-		{"5 nodes: bridge, two halves reach the leader only", 2 * held, true, func(x *strike) { x.f.cuts(apart(x.rest[:2], x.rest[2:])...) }},
-		{"5 nodes: one way, what the leader sends to three is lost", held, true, func(x *strike) { x.f.cuts(oneWay(x.a(), x.rest[:3])...) }},
-		{"5 nodes: one way, what three send to the leader is lost", held, true, func(x *strike) { x.f.cuts(oneWay(x.rest[:3], x.a())...) }},
-		{"5 nodes: leader and one follower swallow everything", held, true, func(x *strike) {
-			x.f.cuts(append(x.alone(x.leader), x.alone(x.rest[0])...)...)
+		{"5 nodes: bridge, two halves reach the leader only", 2 * held, true, func(x *activeFault) { x.f.cuts(partition(x.rest[:2], x.rest[2:])...) }},
+		{"5 nodes: one way, what the leader sends to three is lost", held, true, func(x *activeFault) { x.f.cuts(oneWay(x.a(), x.rest[:3])...) }},
+		{"5 nodes: one way, what three send to the leader is lost", held, true, func(x *activeFault) { x.f.cuts(oneWay(x.rest[:3], x.a())...) }},
+		{"5 nodes: leader and one follower swallow everything", held, true, func(x *activeFault) {
+			x.f.cuts(append(x.isolate(x.leader), x.isolate(x.rest[0])...)...)
 		}},
-		{"5 nodes: leader cut from NATS only", 2 * held, true, func(x *strike) { x.f.cuts(x.alone(x.leader, portNATS, portRoutes)...) }},
-		{"5 nodes: leader's and one follower's link down", held, true, func(x *strike) {
+		{"5 nodes: leader cut from NATS only", 2 * held, true, func(x *activeFault) { x.f.cuts(x.isolate(x.leader, portNATS, portRoutes)...) }},
+		{"5 nodes: leader's and one follower's link down", held, true, func(x *activeFault) {
 			x.f.unplug(x.leader.name)
 			x.f.unplug(x.rest[0].name)
 		}},
-		{"5 nodes: leader killed while one follower is cut off", held, true, func(x *strike) {
-			x.f.cuts(apart(x.rest[:1], append(x.a(), x.rest[1:]...))...)
+		{"5 nodes: leader killed while one follower is cut off", held, true, func(x *activeFault) {
+			x.f.cuts(partition(x.rest[:1], append(x.a(), x.rest[1:]...))...)
 			x.kill(x.leader)
 		}},
 	}
 }
 
 // lossy loses some of the packets between all nodes.
-func (x *strike) lossy(percent int) (cs []cut) {
+func (x *activeFault) lossy(percent int) (cs []cut) {
 	for i, a := range x.nodes {
 		for _, b := range x.nodes[i+1:] {
 			for _, c := range both(a.name, b.name) {
@@ -202,7 +202,7 @@ func rejected(cs []cut) []cut {
 }
 
 // flap takes a node's link down and up again until the fault ends.
-func (x *strike) flap(nd *node) {
+func (x *activeFault) flap(nd *node) {
 	x.f.unplug(nd.name)
 	x.during.Go(func() {
 		for up := true; x.ctx.Err() == nil; up = !up {
@@ -215,12 +215,12 @@ func (x *strike) flap(nd *node) {
 }
 
 // kill ends a node without warning, and starts it again when the fault ends.
-func (x *strike) kill(nd *node) {
+func (x *activeFault) kill(nd *node) {
 	nd.kill()
 	x.restartAfter(nd)
 }
 
-func (x *strike) restartAfter(nd *node) {
+func (x *activeFault) restartAfter(nd *node) {
 	x.undo = append(x.undo, func() {
 		if err := nd.start(x.bin); err != nil {
 			x.t.Error(err)
@@ -229,7 +229,7 @@ func (x *strike) restartAfter(nd *node) {
 }
 
 // freeze stops a process, and lets it go on when the fault ends.
-func (x *strike) freeze(pid int) {
+func (x *activeFault) freeze(pid int) {
 	signal := func(s syscall.Signal) {
 		if err := syscall.Kill(pid, s); err != nil {
 			x.t.Error(fmt.Errorf("signal %s to %d: %w", s, pid, err))

@@ -160,13 +160,13 @@ func proxyShapes() (shapes []shape) {
 	}
 	for _, k := range kinds {
 		for _, e := range everywhere {
-			shapes = append(shapes, shape{fmt.Sprintf("proxy: %s, %s", k.name, e.name), held, true, func(x *strike) {
+			shapes = append(shapes, shape{fmt.Sprintf("proxy: %s, %s", k.name, e.name), held, true, func(x *activeFault) {
 				x.proxied(func() { x.px.set(k.port, e.f) })
 			}})
 		}
 		for _, e := range ofOne {
 			for _, who := range []string{"leader", "follower"} {
-				shapes = append(shapes, shape{fmt.Sprintf("proxy: %s of a %s, %s", k.name, who, e.name), held, true, func(x *strike) {
+				shapes = append(shapes, shape{fmt.Sprintf("proxy: %s of a %s, %s", k.name, who, e.name), held, true, func(x *activeFault) {
 					x.proxied(func() {
 						nd := x.leader
 						if who == "follower" {
@@ -183,11 +183,11 @@ func proxyShapes() (shapes []shape) {
 		}
 	}
 	for _, d := range damage {
-		shapes = append(shapes, shape{"proxy: peers, " + d.name, held, true, func(x *strike) {
+		shapes = append(shapes, shape{"proxy: peers, " + d.name, held, true, func(x *activeFault) {
 			x.proxied(func() { x.px.set(portPeer, proxy.Both(d.s)) })
 		}})
 	}
-	return append(shapes, shape{"proxy: peers, routes and clients, a random mix", 2 * held, false, func(x *strike) {
+	return append(shapes, shape{"proxy: peers, routes and clients, a random mix", 2 * held, false, func(x *activeFault) {
 		x.proxied(func() {
 			pick := func(from []proxy.Fault) proxy.Fault { return from[x.rnd.IntN(len(from))] }
 			var streams, whole []proxy.Fault
@@ -206,7 +206,7 @@ func proxyShapes() (shapes []shape) {
 }
 
 // proxied does something to the proxies until the fault ends.
-func (x *strike) proxied(do func()) {
+func (x *activeFault) proxied(do func()) {
 	do()
 	x.undo = append(x.undo, x.px.clear)
 }

@@ -14,15 +14,15 @@ import (
 	"github.com/coordd/coordd/internal/test/e2e/models"
 )
 
-// insistAt reads at one node, leader or not. Unlike pkg/client it never turns to the leader, so a node in trouble is asked all the time.
-func (r *netRun) insistAt(ctx context.Context, nd *node, id int) {
+// pollReadsAt reads at one node, leader or not. Unlike pkg/client it never turns to the leader, so a node in trouble is asked all the time.
+func (r *netRun) pollReadsAt(ctx context.Context, nd *node, id int) {
 	nc, err := nats.Connect(nd.natsURL, nats.IgnoreDiscoveredServers(), nats.MaxReconnects(-1), nats.ReconnectWait(netPace), nats.RetryOnFailedConnect(true))
 	if err != nil {
 		r.t.Error(err)
 		return
 	}
 	defer nc.Close()
-	answered, refused := 0, 0
+	served, rejected := 0, 0
 	for ; ctx.Err() == nil; pause(ctx, netPace) {
 		name, call := r.pick(), r.hist.Now()
 		msg, err := nc.Request(subjects.Client("default", "any.lock.get", name), []byte("{}"), time.Second)
@@ -30,7 +30,7 @@ func (r *netRun) insistAt(ctx context.Context, nd *node, id int) {
 			continue
 		}
 		if msg.Header.Get(coorddv1.ErrorCodeHeader) != "" {
-			refused++
+			rejected++
 			continue
 		}
 		var reply coorddv1.LockGetReply
@@ -43,10 +43,10 @@ func (r *netRun) insistAt(ctx context.Context, nd *node, id int) {
 			op.Holds = append(op.Holds, models.Hold{Name: name, Fence: h.GetFence(), Count: int(h.GetCount())})
 		}
 		r.hist.Add(name, id, op, call, r.hist.Now())
-		answered++
+		served++
 	}
-	r.t.Logf("reads of any node through %s: %d answered, %d refused", nd.name, answered, refused)
-	if answered == 0 {
+	r.t.Logf("reads of any node through %s: %d answered, %d refused", nd.name, served, rejected)
+	if served == 0 {
 		r.t.Errorf("no reads at %s prove nothing", nd.name)
 	}
 }

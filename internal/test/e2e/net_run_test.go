@@ -45,11 +45,11 @@ var netSeed = sync.OnceValue(func() uint64 {
 // netRun is a cluster on a fabric, with clients at work, and what was done to it.
 type netRun struct {
 	*workload
-	ps      *primitives
-	f       *fabric
-	px      *proxies
-	rnd     *rand.Rand
-	strikes int
+	ps       *primitives
+	f        *fabric
+	px       *proxies
+	rnd      *rand.Rand
+	injected int
 
 	stop    func()   // ends the clients and waits for them
 	release func()   // of the locks that are held through the run
@@ -61,11 +61,11 @@ type shape struct {
 	name   string
 	hold   time.Duration // at the least
 	serves bool          // a majority is connected, and clients reach it: service must come back before the fault ends
-	do     func(x *strike)
+	do     func(x *activeFault)
 }
 
-// strike is one fault that is done now.
-type strike struct {
+// activeFault is one fault that is done now.
+type activeFault struct {
 	*netRun
 	leader *node
 	rest   []*node // in random order
@@ -130,7 +130,7 @@ func newRun(t *testing.T, f *fabric, n int, outside bool, px *proxies, salt uint
 	for i, nd := range r.nodes {
 		wg.Go(func() { r.readAt(ctx, nd, netClients+3*i) })
 		wg.Go(func() { r.readAt(ctx, nd, netClients+3*i+1, client.WithFollowerReads()) })
-		wg.Go(func() { r.insistAt(ctx, nd, netClients+3*i+2) })
+		wg.Go(func() { r.pollReadsAt(ctx, nd, netClients+3*i+2) })
 	}
 	r.stop = func() { cancel(); wg.Wait() }
 	t.Cleanup(r.stop)
@@ -192,12 +192,12 @@ func (r *netRun) finish() {
 		if name == "" {
 			continue
 		}
-		if r.ask("coord.v1.default.id.get."+name, "{}", &reply); reply.Sequence.Next != firstMark(i) {
+		if r.request("coord.v1.default.id.get."+name, "{}", &reply); reply.Sequence.Next != firstMark(i) {
 			r.t.Errorf("%s was made to begin at %d, and is at %d", name, firstMark(i), reply.Sequence.Next)
 		}
 	}
-	r.t.Logf("%d faults; %d writes that were acknowledged meanwhile were looked for", r.strikes, len(r.marks))
-	if r.strikes == 0 && *flagShape == "" {
+	r.t.Logf("%d faults; %d writes that were acknowledged meanwhile were looked for", r.injected, len(r.marks))
+	if r.injected == 0 && *flagShape == "" {
 		r.t.Error("no faults prove nothing")
 	}
 }
@@ -211,17 +211,17 @@ func (r *netRun) settled() *node {
 	return r.waitLeader(nil)
 }
 
-// strike does one fault, shows that it does to service what it may, heals it, and measures how long it takes until all is well.
-func (r *netRun) strike(s shape) {
+// injectFault does one fault, shows that it does to service what it may, heals it, and measures how long it takes until all is well.
+func (r *netRun) injectFault(s shape) {
 	r.t.Helper()
 	leader := r.settled()
-	r.strikes++
+	r.injected++
 	r.rename()
 	rest := r.others(leader)
 	r.rnd.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	x := &strike{netRun: r, leader: leader, rest: rest, ctx: ctx}
+	x := &activeFault{netRun: r, leader: leader, rest: rest, ctx: ctx}
 	s.do(x)
 	began := time.Now() // what was asked for before this may have got through
 	if s.serves {
@@ -260,11 +260,11 @@ func (r *netRun) runAll(shapes []shape, budget time.Duration) {
 			if !strings.Contains(shapes[i].name, *flagShape) {
 				continue
 			}
-			if budget > 0 && time.Since(begin) > budget && r.strikes > 0 {
-				r.t.Logf("the time for this part is over: %d faults done, in round %d", r.strikes, round+1)
+			if budget > 0 && time.Since(begin) > budget && r.injected > 0 {
+				r.t.Logf("the time for this part is over: %d faults done, in round %d", r.injected, round+1)
 				return
 			}
-			r.strike(shapes[i])
+			r.injectFault(shapes[i])
 		}
 	}
 }

@@ -13,18 +13,18 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// envAlone is set in a process that has a network of its own.
-const envAlone = "COORDD_E2E_ALONE"
+// envNetns is set in a process that has a network of its own.
+const envNetns = "COORDD_E2E_ALONE"
 
-// alone runs a test again in a process with a network of its own, where packets can be lost on the loopback and nobody else
+// runInNetns runs a test again in a process with a network of its own, where packets can be lost on the loopback and nobody else
 // feels it. Network and rules end with the process. False: that takes root and nft, or this is that process.
-func alone(t *testing.T) bool {
+func runInNetns(t *testing.T) bool {
 	t.Helper()
-	if _, err := exec.LookPath("nft"); err != nil || os.Geteuid() != 0 || os.Getenv(envAlone) != "" {
+	if _, err := exec.LookPath("nft"); err != nil || os.Geteuid() != 0 || os.Getenv(envNetns) != "" {
 		return false
 	}
 	cmd := exec.Command("/proc/self/exe", append(os.Args[1:], "-test.run", "^"+t.Name()+"$")...)
-	cmd.Env = append(os.Environ(), envAlone+"=yes")
+	cmd.Env = append(os.Environ(), envNetns+"=yes")
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 	p, err := testenv.Launch(cmd, os.DevNull)
@@ -39,18 +39,18 @@ func alone(t *testing.T) bool {
 	return true
 }
 
-// isAlone reports whether this process has a network of its own, and has its loopback work.
-func isAlone(t *testing.T) bool {
+// inNetns reports whether this process has a network of its own, and has its loopback work.
+func inNetns(t *testing.T) bool {
 	t.Helper()
-	if os.Getenv(envAlone) == "" {
+	if os.Getenv(envNetns) == "" {
 		return false
 	}
 	must(t, "ip", "link", "set", "lo", "up")
 	return true
 }
 
-// lose has the kernel lose so many of a hundred packets to and from the nodes' ports for each other, until the test ends.
-func (c *cluster) lose(percent int) {
+// dropPackets has the kernel lose so many of a hundred packets to and from the nodes' ports for each other, until the test ends.
+func (c *cluster) dropPackets(percent int) {
 	c.t.Helper()
 	var ports []string
 	for _, nd := range c.nodes {

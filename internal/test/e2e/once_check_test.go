@@ -18,21 +18,21 @@ const (
 	jobMarked      = "marked"
 	jobMarkedBlind = "marked, and its worker never learned that"
 	jobFound       = "not run: found the mark"
-	jobUnanswered  = "not run: an error, or killed while it asked"
+	jobNoResponse  = "not run: an error, or killed while it asked"
 	jobFailed      = "again: the job failed"
 	jobKilled      = "again: killed in the middle"
 	jobKilledLate  = "again: ended well, killed before the mark"
 	jobLost        = "again: ended well, lock lost or mark not made"
 )
 
-func (try *jobTry) outcome(mark client.Mark) string {
+func (try *jobAttempt) outcome(mark client.Mark) string {
 	switch {
 	case try.found.Load() != 0:
 		return jobFound
 	case try.marked.Load() != 0:
 		return jobMarked
 	case try.started.Load() == 0:
-		return jobUnanswered
+		return jobNoResponse
 	case try.failed.Load() != 0:
 		return jobFailed
 	case try.succeeded.Load() == 0:
@@ -64,7 +64,7 @@ func (r *onceRun) marks() map[string]client.Mark {
 
 // check holds all that the workers noted against the marks and against the model, and says how many jobs ran again, and why.
 func (r *onceRun) check(keys int) {
-	t, b, marks := r.t, r.book, r.marks()
+	t, b, marks := r.t, r.state, r.marks()
 	if len(marks) != keys {
 		t.Errorf("%d keys have %d marks", keys, len(marks))
 	}
@@ -72,14 +72,14 @@ func (r *onceRun) check(keys int) {
 	for _, nd := range r.nodes { // the list is the leader's alone
 		testenv.Eventually(t, nd.name+" to report all marks", func() bool { return int(nd.metric("coordd_marks")) == len(marks) })
 	}
-	byKey := make([][]*jobTry, keys)
+	byKey := make([][]*jobAttempt, keys)
 	for i := range b.used.Load() {
-		if try := &b.tries[i]; try.asked.Load() != 0 {
+		if try := &b.attempts[i]; try.requested.Load() != 0 {
 			byKey[try.key] = append(byKey[try.key], try)
 		}
 	}
 	hist, end := models.NewHistory(models.Once()), b.clock.Add(1)
-	outcomes := map[string][jobWays]int{}
+	outcomes := map[string][jobInterfaces]int{}
 	var runs, again, wellAgain int
 	for key, tries := range byKey {
 		mark := marks[strconv.Itoa(key)]
@@ -88,7 +88,7 @@ func (r *onceRun) check(keys int) {
 		for _, try := range tries {
 			try.addTo(hist)
 			n := outcomes[try.outcome(mark)]
-			n[try.way]++
+			n[try.via]++
 			outcomes[try.outcome(mark)] = n
 		}
 		hist.Add(strconv.Itoa(key), 0, jobOp(models.Found, mark.Owner, mark.Fence, false), end, end)
@@ -100,11 +100,11 @@ func (r *onceRun) check(keys int) {
 		t.Logf(row, what, outcomes[what][byGo], outcomes[what][byCommand], outcomes[what][byHTTP])
 	}
 	for _, what := range []string{jobMarked, jobFound, jobFailed, jobKilled, jobKilledLate} {
-		if outcomes[what] == [jobWays]int{} {
+		if outcomes[what] == [jobInterfaces]int{} {
 			t.Errorf("no call ended as %q", what)
 		}
 	}
-	for way := range jobWays {
+	for way := range jobInterfaces {
 		if outcomes[jobMarked][way] == 0 {
 			t.Errorf("%v: no job was marked", way)
 		}
@@ -118,25 +118,25 @@ func (r *onceRun) check(keys int) {
 
 // checkKey checks the promises for one key, and returns how often its job ran, and ended well. Fences give the order: a mark ends its
 // hold, so a higher fence was granted after it.
-func (r *onceRun) checkKey(key int, tries []*jobTry, mark client.Mark) (ran, well int) {
+func (r *onceRun) checkKey(key int, tries []*jobAttempt, mark client.Mark) (ran, well int) {
 	done := false
 	for _, try := range tries {
 		if try.marked.Load() != 0 && try.fence != mark.Fence {
-			r.t.Errorf("key %d was marked twice: under fence %d (%v), and its mark has %d", key, try.fence, try.way, mark.Fence)
+			r.t.Errorf("key %d was marked twice: under fence %d (%v), and its mark has %d", key, try.fence, try.via, mark.Fence)
 		}
 		if try.started.Load() == 0 {
 			continue
 		}
 		ran++
 		if try.fence > mark.Fence {
-			r.t.Errorf("key %d was started under fence %d (%v), after its mark under %d", key, try.fence, try.way, mark.Fence)
+			r.t.Errorf("key %d was started under fence %d (%v), after its mark under %d", key, try.fence, try.via, mark.Fence)
 		}
 		if try.succeeded.Load() != 0 {
 			well++
 			done = done || try.fence == mark.Fence
 		}
 	}
-	if !done || mark.Name != r.book.lockOf(key) {
+	if !done || mark.Name != r.state.lockOf(key) {
 		r.t.Errorf("key %d has no mark of a job that ended well: %+v", key, mark)
 	}
 	return ran, well
@@ -147,8 +147,8 @@ func jobOp(kind models.Kind, owner string, fence uint64, maybe bool) models.Op {
 }
 
 // addTo adds what is known of a try to the history of its key.
-func (try *jobTry) addTo(h *models.History) {
-	key, asked, succeeded := strconv.Itoa(try.key), try.asked.Load(), try.succeeded.Load()
+func (try *jobAttempt) addTo(h *models.History) {
+	key, asked, succeeded := strconv.Itoa(try.key), try.requested.Load(), try.succeeded.Load()
 	if found := try.found.Load(); found != 0 {
 		h.Add(key, int(try.owner), jobOp(models.Found, fmt.Sprint(try.foundOwner), try.foundFence, false), asked, found)
 	}

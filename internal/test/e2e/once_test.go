@@ -27,7 +27,7 @@ const keysOfRound = 250
 // onceRun is a cluster, and the processes that do jobs at it.
 type onceRun struct {
 	*cluster
-	book    *jobBook
+	state   *sharedJobState
 	task    task
 	workers []*jobProcess
 	killed  int // workers
@@ -43,8 +43,8 @@ type jobProcess struct {
 // workers and nodes are killed. No key is marked twice, no job starts after its mark, and each key is done.
 func TestOnce(t *testing.T) {
 	keys, lanes := *flagOnceKeys, *flagOnceProcesses/len(crew)
-	if lanes < 1 || *flagOnceProcesses%len(crew) != 0 || keys < max(50, 10*lanes) || keys > mostKeys {
-		t.Fatalf("processes come in fives; keys are 50 to %d, and at least two for each process", mostKeys)
+	if lanes < 1 || *flagOnceProcesses%len(crew) != 0 || keys < max(50, 10*lanes) || keys > maxKeys {
+		t.Fatalf("processes come in fives; keys are 50 to %d, and at least two for each process", maxKeys)
 	}
 	rnd := seeded(t, *flagSeed, "-e2e.seed")
 	c := newCluster(t, buildBinary(t), 3)
@@ -54,19 +54,19 @@ func TestOnce(t *testing.T) {
 		r.task.HTTP = append(r.task.HTTP, nd.httpAddr)
 	}
 	var err error
-	if r.book, err = share[jobBook](r.task.File); err != nil {
+	if r.state, err = share[sharedJobState](r.task.File); err != nil {
 		t.Fatal(err)
 	}
-	r.book.lanes = lanes
+	r.state.lanes = lanes
 	for i := range *flagOnceProcesses {
-		r.workers = append(r.workers, r.hire(i))
+		r.workers = append(r.workers, r.startWorker(i))
 	}
 
 	// Faults go by progress, not by time, so that a fast machine has as many of them as a slow one.
 	began, faults, rounds := time.Now(), r.faults(rnd), max(1, keys/keysOfRound)
 	stages := rounds*len(faults) + 1
 	for s := 1; s < stages; s++ {
-		r.book.open.Store(int64(keys * (s + 1) / stages))
+		r.state.open.Store(int64(keys * (s + 1) / stages))
 		r.workUntil(keys * s / stages)
 		faults[(s-1)%len(faults)]()
 	}
@@ -116,8 +116,8 @@ func (r *onceRun) crash(workers []*jobProcess, nodes ...*node) {
 	r.start(nodes...)
 }
 
-// hire starts the worker of a place.
-func (r *onceRun) hire(place int) *jobProcess {
+// startWorker starts the worker of a place.
+func (r *onceRun) startWorker(place int) *jobProcess {
 	r.task.Number = place
 	p := &jobProcess{child: startChild(r.t, r.task)}
 	go func() {
@@ -140,11 +140,11 @@ func (r *onceRun) workUntil(keys int) {
 				r.t.Fatalf("worker %d ended by itself (%v): %s", i, err, p.err)
 			}
 			r.killed++
-			r.workers[i] = r.hire(i)
+			r.workers[i] = r.startWorker(i)
 		}
 		done := 0
-		for key := range r.book.open.Load() {
-			if r.book.done[key].Load() {
+		for key := range r.state.open.Load() {
+			if r.state.done[key].Load() {
 				done++
 			}
 		}

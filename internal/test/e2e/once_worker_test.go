@@ -23,64 +23,64 @@ import (
 )
 
 const (
-	mostKeys  = 10_000
-	mostTries = 50 * mostKeys
+	maxKeys     = 10_000
+	maxAttempts = 50 * maxKeys
 	// jobTTL is for how long a killed worker keeps the others from their lock.
 	jobTTL  = 3 * time.Second
 	jobWait = 20 * time.Second
 )
 
-// jobWay is how a worker asks.
-type jobWay int
+// jobInterface is the interface that a worker calls: Go client, CLI or HTTP.
+type jobInterface int
 
 const (
-	byGo jobWay = iota
+	byGo jobInterface = iota
 	byCommand
 	byHTTP
-	jobWays
+	jobInterfaces
 )
 
-func (w jobWay) String() string { return [...]string{"Go client", "lock run --once", "HTTP"}[w] }
+func (w jobInterface) String() string { return [...]string{"Go client", "lock run --once", "HTTP"}[w] }
 
 // crew are the workers of one lock.
-var crew = [...]jobWay{byGo, byGo, byGo, byCommand, byHTTP}
+var crew = [...]jobInterface{byGo, byGo, byGo, byCommand, byHTTP}
 
-// jobBook is memory that all workers share, so that a killed one takes nothing with it. It picks the keys that they ask for, and has
+// sharedJobState is memory that all workers share, so that a killed one takes nothing with it. It picks the keys that they ask for, and has
 // no say in whether a job runs.
-type jobBook struct {
+type sharedJobState struct {
 	lanes       int          // locks; key n is under lock n mod lanes
 	open        atomic.Int64 // keys from here on are not due yet
-	begun, done [mostKeys]atomic.Bool
-	runs        [jobWays]atomic.Int64
+	begun, done [maxKeys]atomic.Bool
+	runs        [jobInterfaces]atomic.Int64
 
 	clock, owners, used atomic.Int64
-	tries               [mostTries]jobTry
+	attempts            [maxAttempts]jobAttempt
 }
 
-// jobTry is one call. Its moments are ticks of the book's clock, 0 for what it never came to; each is written after what it vouches for.
-type jobTry struct {
-	way        jobWay
+// jobAttempt is one call. Its moments are ticks of the book's clock, 0 for what it never came to; each is written after what it vouches for.
+type jobAttempt struct {
+	via        jobInterface
 	key        int
 	owner      int64
 	fence      uint64 // under which its job ran
 	foundOwner int64
 	foundFence uint64 // 0: it was not told
 
-	asked, started    atomic.Int64
-	failed, succeeded atomic.Int64
-	held              atomic.Bool // the lock was seen to be valid after the job's end
-	marked, found     atomic.Int64
-	returned          atomic.Int64
+	requested, started atomic.Int64
+	failed, succeeded  atomic.Int64
+	held               atomic.Bool // the lock was seen to be valid after the job's end
+	marked, found      atomic.Int64
+	returned           atomic.Int64
 }
 
-func (b *jobBook) note(moment *atomic.Int64) { moment.Store(b.clock.Add(1)) }
+func (b *sharedJobState) note(moment *atomic.Int64) { moment.Store(b.clock.Add(1)) }
 
-func (b *jobBook) lockOf(key int) string { return fmt.Sprint("job-", key%b.lanes) }
+func (b *sharedJobState) lockOf(key int) string { return fmt.Sprint("job-", key%b.lanes) }
 
 // jobWorker is one of the processes.
 type jobWorker struct {
 	task
-	*jobBook
+	*sharedJobState
 	t      *testing.T
 	owner  string
 	client *client.Client
@@ -89,27 +89,27 @@ type jobWorker struct {
 
 // doJobs asks for jobs until it is killed.
 func (k task) doJobs(t *testing.T) {
-	b, err := share[jobBook](k.File)
+	b, err := share[sharedJobState](k.File)
 	if err != nil {
 		t.Fatal(err)
 	}
 	owner, way := b.owners.Add(1), crew[k.Number%len(crew)]
-	w := &jobWorker{task: k, jobBook: b, t: t, owner: fmt.Sprint(owner),
-		web: &httpClient{http: &http.Client{Transport: newHTTPTransport()}, at: rand.IntN(len(k.HTTP)), repeats: new(atomic.Int64)}}
+	w := &jobWorker{task: k, sharedJobState: b, t: t, owner: fmt.Sprint(owner),
+		web: &httpClient{http: &http.Client{Transport: newHTTPTransport()}, at: rand.IntN(len(k.HTTP)), retries: new(atomic.Int64)}}
 	for _, addr := range k.HTTP {
 		w.web.nodes = append(w.web.nodes, &node{httpAddr: addr})
 	}
-	ask := [...]func(context.Context, *jobTry, string, string){w.askGo, w.askCommand, w.askHTTP}[way]
+	callJob := [...]func(context.Context, *jobAttempt, string, string){w.callGo, w.callCommand, w.callHTTP}[way]
 	for ; ; pause(t.Context(), rand.N(20*time.Millisecond)) {
 		key, due := w.pick(way)
 		if !due {
 			continue
 		}
-		try := &b.tries[b.used.Add(1)-1]
-		try.way, try.key, try.owner = way, key, owner
-		b.note(&try.asked)
+		try := &b.attempts[b.used.Add(1)-1]
+		try.via, try.key, try.owner = way, key, owner
+		b.note(&try.requested)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*jobWait)
-		ask(ctx, try, b.lockOf(key), strconv.Itoa(key))
+		callJob(ctx, try, b.lockOf(key), strconv.Itoa(key))
 		cancel()
 		b.note(&try.returned)
 		if try.marked.Load() != 0 || try.found.Load() != 0 {
@@ -119,7 +119,7 @@ func (k task) doJobs(t *testing.T) {
 }
 
 // pick returns the first key of the worker's lock that is not known to be done; at times the next one, or an old one of any lock.
-func (w *jobWorker) pick(way jobWay) (key int, due bool) {
+func (w *jobWorker) pick(way jobInterface) (key int, due bool) {
 	open := int(w.open.Load())
 	// Some keys are left to the slower ways until they have begun them: they would seldom come first.
 	may := func(key int) bool {
@@ -143,12 +143,12 @@ func (w *jobWorker) pick(way jobWay) (key int, due bool) {
 
 // job is the work, and reports whether it went well. Of the runs of each way one in 10 fails, one in 50 is killed in the middle, and
 // one in 50 between its good end and its mark.
-func (w *jobWorker) job(try *jobTry, fence uint64) bool {
+func (w *jobWorker) job(try *jobAttempt, fence uint64) bool {
 	try.fence = fence
 	w.note(&try.started)
 	w.begun[try.key].Store(true)
 	pause(w.t.Context(), rand.N(40*time.Millisecond))
-	n := w.runs[try.way].Add(1)
+	n := w.runs[try.via].Add(1)
 	if n%10 == 1 {
 		w.note(&try.failed)
 		return false
@@ -165,16 +165,16 @@ func dieIf(so bool) {
 	}
 }
 
-func (w *jobWorker) foundMark(try *jobTry, owner string, fence uint64) {
+func (w *jobWorker) foundMark(try *jobAttempt, owner string, fence uint64) {
 	n, err := strconv.ParseInt(owner, 10, 64)
 	if err != nil {
-		w.t.Fatalf("%v: key %d is said to be done by %q, who is no worker", try.way, try.key, owner)
+		w.t.Fatalf("%v: key %d is said to be done by %q, who is no worker", try.via, try.key, owner)
 	}
 	try.foundOwner, try.foundFence = n, fence
 	w.note(&try.found)
 }
 
-func (w *jobWorker) askGo(ctx context.Context, try *jobTry, name, key string) {
+func (w *jobWorker) callGo(ctx context.Context, try *jobAttempt, name, key string) {
 	if w.client == nil {
 		c, err := client.Connect(ctx, w.URLs, client.WithOwner(w.owner), client.WithTTL(jobTTL))
 		if err != nil {
@@ -198,9 +198,9 @@ func (w *jobWorker) askGo(ctx context.Context, try *jobTry, name, key string) {
 	}
 }
 
-// askCommand runs a shell under the lock that tells its fence, and lasts and ends as this process's job does. coordd is killed with
+// callCommand runs a shell under the lock that tells its fence, and lasts and ends as this process's job does. coordd is killed with
 // this process.
-func (w *jobWorker) askCommand(_ context.Context, try *jobTry, name, key string) {
+func (w *jobWorker) callCommand(_ context.Context, try *jobAttempt, name, key string) {
 	const failure = 42
 	p := startProcess(w.t, exec.Command(w.Binary, "lock", "run", name, "--once", key, "--owner", w.owner, "--ttl", jobTTL.String(),
 		"--wait", jobWait.String(), "--nats-url", w.URLs, "--", "sh", "-c", `echo $COORDD_FENCE; read code && exit $code`))
@@ -222,8 +222,8 @@ func (w *jobWorker) askCommand(_ context.Context, try *jobTry, name, key string)
 	case ran:
 		w.note(&try.marked)
 	default:
-		_, rest, said := strings.Cut(p.err.String(), "done by ")
-		if !said {
+		_, rest, output := strings.Cut(p.err.String(), "done by ")
+		if !output {
 			w.t.Fatalf("key %s: lock run ran nothing, ended with 0 and said %q", key, p.err)
 		}
 		owner, _, _ := strings.Cut(rest, " ")
@@ -231,7 +231,7 @@ func (w *jobWorker) askCommand(_ context.Context, try *jobTry, name, key string)
 	}
 }
 
-func (w *jobWorker) askHTTP(ctx context.Context, try *jobTry, name, key string) {
+func (w *jobWorker) callHTTP(ctx context.Context, try *jobAttempt, name, key string) {
 	var r struct {
 		httpHeld
 		State string
@@ -242,7 +242,7 @@ func (w *jobWorker) askHTTP(ctx context.Context, try *jobTry, name, key string) 
 	}
 	path := "/jobs/" + name
 	params := url.Values{"key": {key}, "ttl": {jobTTL.String()}, "wait": {jobWait.String()}, "owner": {w.owner}}
-	sent, err := w.web.ask(ctx, jobWait, http.MethodPost, path, params, http.Header{"Idempotency-Key": {cryptorand.Text()}}, &r)
+	sent, err := w.web.request(ctx, jobWait, http.MethodPost, path, params, http.Header{"Idempotency-Key": {cryptorand.Text()}}, &r)
 	if err != nil {
 		return
 	}
@@ -261,7 +261,7 @@ func (w *jobWorker) askHTTP(ctx context.Context, try *jobTry, name, key string) 
 	try.held.Store(h.Valid() == nil)
 	if !well {
 		_ = h.Unlock(ctx) // or its TTL does it
-	} else if _, err := w.web.ask(ctx, 0, http.MethodPost, path+"/done", url.Values{"key": {key}}, h.header(), &r); err == nil {
+	} else if _, err := w.web.request(ctx, 0, http.MethodPost, path+"/done", url.Values{"key": {key}}, h.header(), &r); err == nil {
 		w.note(&try.marked)
 	}
 }

@@ -80,13 +80,13 @@ func (r *recording) beginning() []byte {
 
 // attacker reaches the ports on which the nodes talk, and has listened to what went to the first of them.
 type attacker struct {
-	t     *testing.T
-	ports []string // host:port
-	heard *recording
-	rnd   *rand.Rand // of flood alone
+	t        *testing.T
+	ports    []string // host:port
+	recorded *recording
+	rnd      *rand.Rand // of flood alone
 
-	answers atomic.Int64 // bytes that came back to who never said who he is
-	opened  atomic.Int64 // connections
+	responses atomic.Int64 // bytes that came back to who never said who he is
+	opened    atomic.Int64 // connections
 }
 
 // flood sends n datagrams at a rate and listens whether anything comes back. It returns how many went
@@ -106,7 +106,7 @@ func (a *attacker) flood(n, perSecond int) float64 {
 			if err != nil {
 				return
 			}
-			a.answers.Add(int64(k))
+			a.responses.Add(int64(k))
 		}
 	}()
 	var to []*net.UDPAddr
@@ -144,7 +144,7 @@ func (a *attacker) hostileDatagram(i int) (b []byte, port int) {
 	if i%100 == 0 {
 		size = 65_000
 	}
-	known := a.heard.one(a.rnd)
+	known := a.recorded.one(a.rnd)
 	switch {
 	case known != nil && i%4 < 2:
 		return known, 0
@@ -161,7 +161,7 @@ func (a *attacker) hostileDatagram(i int) (b []byte, port int) {
 
 // halfOpen makes n connections on which nobody ever comes to the end of saying who he is.
 func (a *attacker) halfOpen(n int) {
-	hello := a.heard.beginning()
+	hello := a.recorded.beginning()
 	beginnings := [][]byte{nil, {0x16}, {0x16, 3, 1, 2, 0}, hello[:min(len(hello), 100)], {200, 0, 0, 0, 1, 2, 3, 4, 1}}
 	var all sync.WaitGroup
 	places := make(chan struct{}, openAtOnce)
@@ -169,7 +169,7 @@ func (a *attacker) halfOpen(n int) {
 		places <- struct{}{}
 		all.Go(func() {
 			defer func() { <-places }()
-			a.answers.Add(a.linger(a.ports[i%len(a.ports)], func(c net.Conn) {
+			a.responses.Add(a.linger(a.ports[i%len(a.ports)], func(c net.Conn) {
 				_, _ = c.Write(beginnings[i%len(beginnings)]) // it may be over already
 			}))
 		})
@@ -178,24 +178,24 @@ func (a *attacker) halfOpen(n int) {
 }
 
 // linger says something and then nothing until the node ends the connection, as it has to, and returns how many bytes came back.
-func (a *attacker) linger(port string, say func(c net.Conn)) (answer int64) {
+func (a *attacker) linger(port string, send func(c net.Conn)) (response int64) {
 	c := a.dial(port)
 	if c == nil {
 		return 0
 	}
 	defer c.Close()
-	say(c)
+	send(c)
 	_ = c.SetReadDeadline(time.Now().Add(hangUpLimit))
-	answer, err := io.Copy(io.Discard, c)
+	response, err := io.Copy(io.Discard, c)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		a.t.Errorf("a connection without a handshake is still open after %v", hangUpLimit)
 	}
-	return answer
+	return response
 }
 
 // slow says a whole handshake, byte by byte.
 func (a *attacker) slow(c net.Conn) {
-	for _, b := range a.heard.beginning() {
+	for _, b := range a.recorded.beginning() {
 		if _, err := c.Write([]byte{b}); err != nil {
 			return
 		}
@@ -215,7 +215,7 @@ func (a *attacker) dial(port string) net.Conn {
 
 // claim sends bytes and returns the node's answer; an error where it ends the connection without one. With a certificate it
 // speaks TLS, and believes whatever the node shows.
-func (a *attacker) claim(port string, shown *credentials.Pair, said []byte) (peerwire.Frame, error) {
+func (a *attacker) claim(port string, shown *credentials.Pair, payload []byte) (peerwire.Frame, error) {
 	c := a.dial(port)
 	if c == nil {
 		return peerwire.Frame{}, net.ErrClosed
@@ -230,48 +230,48 @@ func (a *attacker) claim(port string, shown *credentials.Pair, said []byte) (pee
 		c = tls.Client(c, &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true,
 			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }})
 	}
-	if _, err := c.Write(said); err != nil {
+	if _, err := c.Write(payload); err != nil {
 		return peerwire.Frame{}, fmt.Errorf("ended before all was said: %w", err)
 	}
 	return peerwire.NewReader(c, peerwire.HandshakeLimit).Next()
 }
 
-// former is what a member that was removed still has and knows.
-type former struct {
+// removedMember is what a member that was removed still has and knows.
+type removedMember struct {
 	certificate credentials.Pair
 	self        transport.Identity
 	members     []raft.MemberID // by the attacker's ports
 }
 
-// everything attacks in all ways at once and returns how many datagrams went out a second.
-func (a *attacker) everything(f former) (rate float64) {
+// runAll attacks in all ways at once and returns how many datagrams went out a second.
+func (a *attacker) runAll(f removedMember) (rate float64) {
 	var all sync.WaitGroup
 	all.Go(func() { rate = a.flood(*flagHostileDatagrams, *flagHostileRate) })
 	all.Go(func() { a.halfOpen(*flagHostileConnections) })
 	for i := range claims {
 		port := a.ports[i%len(a.ports)]
-		all.Go(func() { a.answers.Add(a.linger(port, a.slow)) })
+		all.Go(func() { a.responses.Add(a.linger(port, a.slow)) })
 	}
 	all.Go(func() {
 		other := credentialstest.New(a.t, "other")
-		strangers := []credentials.Pair{other.Pair(a.t, credentials.Name{Cluster: "other", Member: "n1"}, time.Hour),
+		foreign := []credentials.Pair{other.Pair(a.t, credentials.Name{Cluster: "other", Member: "n1"}, time.Hour),
 			authority(a.t).Pair(a.t, credentials.Name{Cluster: "other", Member: "n1"}, time.Hour)}
 		for i := range claims {
 			k := i % len(a.ports)
-			for j := range strangers {
-				a.refused("a certificate of another cluster", a.ports[k], &strangers[j], f.hello(k, f.self))
+			for j := range foreign {
+				a.expectRejection("a certificate of another cluster", a.ports[k], &foreign[j], f.hello(k, f.self))
 			}
 			impostor, ahead := f.self, f.self
 			impostor.Member, impostor.Name = f.members[(k+1)%3], "n1"
 			ahead.ConfigIndex = 1 << 40
-			a.refused("a removed member", a.ports[k], &f.certificate, f.hello(k, f.self))
-			a.refused("a removed member that claims to be another one", a.ports[k], &f.certificate, f.hello(k, impostor))
-			a.refused("a removed member that claims to know more", a.ports[k], &f.certificate, f.hello(k, ahead))
+			a.expectRejection("a removed member", a.ports[k], &f.certificate, f.hello(k, f.self))
+			a.expectRejection("a removed member that claims to be another one", a.ports[k], &f.certificate, f.hello(k, impostor))
+			a.expectRejection("a removed member that claims to know more", a.ports[k], &f.certificate, f.hello(k, ahead))
 			endless := []byte{0xff, 0xff, 0xff, 0xff, 1, 2, 3, 4, byte(peerwire.KindHello)}
-			a.refused("a frame of 4 GiB", a.ports[k], nil, endless)
-			a.refused("a frame of 4 GiB of a removed member", a.ports[k], &f.certificate, endless)
+			a.expectRejection("a frame of 4 GiB", a.ports[k], nil, endless)
+			a.expectRejection("a frame of 4 GiB of a removed member", a.ports[k], &f.certificate, endless)
 			// What comes back on recorded bytes is the node's half of a handshake, which the recording can't end.
-			a.linger(a.ports[0], func(c net.Conn) { _, _ = c.Write(a.heard.beginning()) })
+			a.linger(a.ports[0], func(c net.Conn) { _, _ = c.Write(a.recorded.beginning()) })
 		}
 	})
 	all.Wait()
@@ -279,14 +279,14 @@ func (a *attacker) everything(f former) (rate float64) {
 }
 
 // hello is what a member says first on a connection to the k-th port.
-func (f *former) hello(k int, self transport.Identity) []byte {
+func (f *removedMember) hello(k int, self transport.Identity) []byte {
 	return peerwire.AppendHello(nil, &peerwire.Hello{MinVersion: peerwire.MinVersion, MaxVersion: peerwire.MaxVersion, Class: transport.Control,
 		Expected: f.members[k], Self: self, Address: "127.0.0.1:1"})
 }
 
-// refused fails unless the node turns a claim down.
-func (a *attacker) refused(who, port string, shown *credentials.Pair, said []byte) {
-	if answer, err := a.claim(port, shown, said); err == nil && answer.Kind != peerwire.KindRefuse {
-		a.t.Errorf("%s was answered with a frame of kind %d", who, answer.Kind)
+// expectRejection fails unless the node turns a claim down.
+func (a *attacker) expectRejection(who, port string, shown *credentials.Pair, payload []byte) {
+	if response, err := a.claim(port, shown, payload); err == nil && response.Kind != peerwire.KindRefuse {
+		a.t.Errorf("%s was answered with a frame of kind %d", who, response.Kind)
 	}
 }

@@ -45,12 +45,12 @@ func TestPeersHostile(t *testing.T) {
 
 func hostile(t *testing.T, bin, kind string) {
 	c := newCluster(t, bin, 4)
-	c.speak(kind)
-	heard := &recording{}
-	c.interpose(1, heard, c.nodes[2]) // n3 has the highest ID of those that stay: both others call it to agree on keys
+	c.useTransport(kind)
+	received := &recording{}
+	c.interpose(1, received, c.nodes[2]) // n3 has the highest ID of those that stay: both others call it to agree on keys
 	c.start(c.nodes...)
-	former := c.dismiss(c.nodes[3])
-	a := &attacker{t: t, heard: heard, rnd: rand.New(rand.NewPCG(1, 1))}
+	former := c.removeAndKeepCredentials(c.nodes[3])
+	a := &attacker{t: t, recorded: received, rnd: rand.New(rand.NewPCG(1, 1))}
 	for _, i := range []int{2, 0, 1} {
 		a.ports = append(a.ports, c.nodes[i].flag("--peer-listen"))
 	}
@@ -60,7 +60,7 @@ func hostile(t *testing.T, bin, kind string) {
 		calm := c.memory(func() { pause(ctx, *flagHostileCalm) })
 		before := c.rejections()
 		var rate float64
-		attacked := c.memory(func() { rate = a.everything(former) })
+		attacked := c.memory(func() { rate = a.runAll(former) })
 		t.Logf("%d datagrams at %.0f a second, %d connections", *flagHostileDatagrams, rate, a.opened.Load())
 		a.checkCounted(c, strings.HasPrefix(kind, "udp"), before)
 		for i, nd := range c.nodes {
@@ -70,7 +70,7 @@ func hostile(t *testing.T, bin, kind string) {
 			}
 		}
 	})
-	if n := a.answers.Load(); n > 0 {
+	if n := a.responses.Load(); n > 0 {
 		t.Errorf("strangers were answered with %d bytes", n)
 	}
 }
@@ -93,8 +93,8 @@ func (c *cluster) memory(do func()) []int {
 	return most
 }
 
-// dismiss removes a member and returns what is left to it.
-func (c *cluster) dismiss(nd *node) (f former) {
+// removeAndKeepCredentials removes a member and returns what is left to it.
+func (c *cluster) removeAndKeepCredentials(nd *node) (f removedMember) {
 	c.t.Helper()
 	c.remove(nd, "--tls-ca", nd.flag("--node-tls-ca"))
 	for file, into := range map[string]*[]byte{"--node-tls-cert": &f.certificate.Cert, "--node-tls-key": &f.certificate.Key} {

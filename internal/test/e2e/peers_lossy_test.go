@@ -23,8 +23,8 @@ var (
 // smallShare is how many of the appends of 8 KiB or less have to go by datagrams where none is lost.
 const smallShare = .95
 
-// road is what a run's nodes have between them.
-type road struct {
+// peerPath describes the network between the nodes of a run.
+type peerPath struct {
 	name      string
 	transport string
 	loss      int  // packets of a hundred that the kernel loses
@@ -34,8 +34,8 @@ type road struct {
 	timeouts  [2]string // of elections; none: the defaults
 }
 
-// roads are what is compared. The kernel can lose packets only in a network of the test's own (alone).
-var roads = []road{
+// peerPaths are the variants to compare. Kernel packet loss requires runInNetns.
+var peerPaths = []peerPath{
 	{name: "tcp", transport: "tcp"},
 	{name: "tcp, 5 % of packets lost", transport: "tcp", loss: 5},
 	{name: "tcp, proxies: 1 % of chunks corrupted", transport: "tcp", through: true, stream: proxy.Stream{Corrupt: .01}},
@@ -51,30 +51,30 @@ var roads = []road{
 // TestPeersLossy has clients work on the same cluster over each road, while leaders are killed in the second half of the time,
 // and prints what that did to throughput and to the time without service.
 func TestPeersLossy(t *testing.T) {
-	if alone(t) {
+	if runInNetns(t) {
 		return
 	}
-	canLose := isAlone(t)
+	canLose := inNetns(t)
 	bin := buildBinary(t)
-	for _, r := range roads {
+	for _, r := range peerPaths {
 		if r.loss > 0 && !canLose {
 			t.Logf("%s: NOT RUN, it needs root and nft", r.name)
 			continue
 		}
-		t.Run(r.name, func(t *testing.T) { r.travel(t, bin) })
+		t.Run(r.name, func(t *testing.T) { r.run(t, bin) })
 	}
 }
 
-func (r road) travel(t *testing.T, bin string) {
+func (r peerPath) run(t *testing.T, bin string) {
 	c := newCluster(t, bin, 3)
-	c.speak(r.transport)
+	c.useTransport(r.transport)
 	if r.timeouts[0] != "" {
 		c.configure("--election-timeout-min", r.timeouts[0], "--election-timeout-max", r.timeouts[1])
 	}
 	if r.loss > 0 {
-		c.lose(r.loss)
+		c.dropPackets(r.loss)
 	}
-	var b *between
+	var b *peerProxies
 	if r.through {
 		b = c.interpose(1, nil, c.nodes...)
 		b.disturb(r.stream, r.datagrams)

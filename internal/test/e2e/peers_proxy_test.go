@@ -11,32 +11,32 @@ import (
 	"github.com/coordd/coordd/internal/test/e2e/proxy"
 )
 
-// between are proxies at which the nodes find each other, for connections and for datagrams. Of two nodes the one with the
+// peerProxies are proxies at which the nodes find each other, for connections and for datagrams. Of two nodes the one with the
 // lower ID calls, so all that the two say goes through the other one's.
-type between struct {
+type peerProxies struct {
 	streams   []*proxy.Proxy
 	datagrams []*proxy.DatagramProxy
 }
 
 // interpose puts proxies before some of the nodes, which have not begun yet; heard, if given, keeps
 // some of what goes to them.
-func (c *cluster) interpose(seed uint64, heard *recording, nodes ...*node) *between {
+func (c *cluster) interpose(seed uint64, received *recording, nodes ...*node) *peerProxies {
 	c.t.Helper()
-	b := &between{}
+	b := &peerProxies{}
 	peers := c.nodes[0].flag("--peers")
 	for i, port := range freePorts(c.t, len(nodes)) {
 		real := nodes[i].flag("--peer-listen")
 		cfg := proxy.Config{Listen: fmt.Sprintf("127.0.0.1:%d", port), Target: real, Seed: seed + uint64(i)}
-		if heard != nil {
-			cfg.Tap = heard.chunk
+		if received != nil {
+			cfg.Tap = received.chunk
 		}
 		stream, err := proxy.Start(cfg)
 		if err != nil {
 			c.t.Fatal(err)
 		}
 		c.t.Cleanup(func() { closed(c.t, stream.Close) })
-		if heard != nil {
-			cfg.Tap = heard.datagram
+		if received != nil {
+			cfg.Tap = received.datagram
 		}
 		datagram, err := proxy.StartDatagrams(cfg)
 		if err != nil {
@@ -60,7 +60,7 @@ func closed(t *testing.T, close func() error) {
 }
 
 // disturb does the same to all that is carried, in both directions.
-func (b *between) disturb(s proxy.Stream, d proxy.Datagrams) {
+func (b *peerProxies) disturb(s proxy.Stream, d proxy.Datagrams) {
 	for i := range b.streams {
 		b.streams[i].Set(proxy.Both(s))
 		b.datagrams[i].Set(d, d)
@@ -68,7 +68,7 @@ func (b *between) disturb(s proxy.Stream, d proxy.Datagrams) {
 }
 
 // fired is how often each fault happened, and how many datagrams there were.
-func (b *between) fired() map[string]uint64 {
+func (b *peerProxies) fired() map[string]uint64 {
 	all := map[string]uint64{}
 	add := func(fired map[string]uint64) {
 		for kind, n := range maps.All(fired) {

@@ -72,13 +72,13 @@ func (k *worker) term(name string) {
 	l, err := election.Campaign(ctx, []byte(value))
 	k.elections.leave(name, k.s.ID())
 	if err != nil {
-		k.asked("campaign", err)
+		k.recordFailure("campaign", err)
 		k.hist.Add(name, k.id, models.Op{Kind: models.Lost, To: k.s.ID()}, call, models.Never)
 		return
 	}
 	k.elections.has(l.Fence(), value)
 	h := models.Hold{Name: name, Fence: l.Fence(), Count: 1, Value: value}
-	k.took(name, call, h)
+	k.recordGrant(name, call, h)
 	sure := k.hist.Now()
 	for range rand.IntN(3) {
 		if l.Valid() != nil {
@@ -107,7 +107,7 @@ func (k *worker) proclaim(ctx context.Context, name string, l *client.Leadership
 	op := models.Op{Kind: models.Proclaim, Holds: []models.Hold{h}}
 	call := k.hist.Now()
 	if err := l.Proclaim(ctx, []byte(h.Value)); err != nil {
-		k.asked("proclaim", err)
+		k.recordFailure("proclaim", err)
 		op.Maybe = true
 		k.hist.Add(name, k.id, op, call, models.Never)
 		return old
@@ -132,7 +132,7 @@ func (k *worker) handOver(ctx context.Context, name string, l *client.Leadership
 		k.hist.Add(name, k.id, op, call, ret)
 	default: // handed over, or released, or lost with its session
 		if err != nil {
-			k.asked("hand over", err)
+			k.recordFailure("hand over", err)
 		}
 		op.Maybe = true
 		k.hist.Add(name, k.id, op, call, models.Never)

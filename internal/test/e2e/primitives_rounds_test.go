@@ -32,16 +32,16 @@ func (k *worker) readOrWrite(name string) {
 	call := k.hist.Now()
 	l, err := take(ctx, name)
 	if err != nil {
-		k.asked("lock", err)
+		k.recordFailure("lock", err)
 		return
 	}
 	h := models.Hold{Name: name, Fence: l.Fence(), Shared: shared, Count: 1}
-	k.took(name, call, h)
+	k.recordGrant(name, call, h)
 	k.hold(ctx, name, l, models.Release, h)
 }
 
-// takePermits takes one or two of three permits, or tries to.
-func (k *worker) takePermits(name string) {
+// acquirePermits takes one or two of three permits, or tries to.
+func (k *worker) acquirePermits(name string) {
 	ctx, cancel := bounded()
 	defer cancel()
 	sem, n := k.s.Semaphore(name, permits), 1+rand.IntN(2)
@@ -55,11 +55,11 @@ func (k *worker) takePermits(name string) {
 		return
 	}
 	if err != nil {
-		k.asked("acquire", err)
+		k.recordFailure("acquire", err)
 		return
 	}
 	h := models.Hold{Name: name, Fence: l.Fence(), Count: n}
-	k.took(name, call, h)
+	k.recordGrant(name, call, h)
 	k.hold(ctx, name, l, models.Release, h)
 }
 
@@ -70,11 +70,11 @@ func (k *worker) enterTwice(name string) {
 	call := k.hist.Now()
 	outer, err := k.s.Lock(ctx, name, client.Reentrant())
 	if err != nil {
-		k.asked("lock", err)
+		k.recordFailure("lock", err)
 		return
 	}
 	h := models.Hold{Name: name, Fence: outer.Fence(), Count: 1}
-	k.took(name, call, h)
+	k.recordGrant(name, call, h)
 	if rand.IntN(3) > 0 {
 		k.enter(name, outer, h)
 	}
@@ -90,7 +90,7 @@ func (k *worker) enter(name string, outer *client.Lock, h models.Hold) {
 	inner, err := k.s.Lock(ctx, name, client.Reentrant())
 	if err != nil {
 		// It may have entered, and then gives that entry back by itself.
-		k.asked("enter", err)
+		k.recordFailure("enter", err)
 		in.Maybe, out.Maybe = true, true
 		k.hist.Add(name, k.id, in, call, models.Never)
 		k.hist.Add(name, k.id, out, call, models.Never)
@@ -103,7 +103,7 @@ func (k *worker) enter(name string, outer *client.Lock, h models.Hold) {
 	pause(ctx, time.Duration(rand.Int64N(int64(10*time.Millisecond)))) // for readers to see both entries
 	call = k.hist.Now()
 	if err := inner.Unlock(context.WithoutCancel(ctx)); err != nil {
-		k.asked("leave", err)
+		k.recordFailure("leave", err)
 		out.Maybe = true
 		k.hist.Add(name, k.id, out, call, models.Never)
 		return
@@ -116,8 +116,8 @@ func parts(instance string) []string {
 	return []string{instance + "/a", instance + "/b", instance + "/c"}
 }
 
-// takeSeveral takes two or three locks at once, in any order, or one of them alone.
-func (k *worker) takeSeveral(instance string) {
+// acquireSeveral takes two or three locks at once, in any order, or one of them alone.
+func (k *worker) acquireSeveral(instance string) {
 	ctx, cancel := bounded()
 	defer cancel()
 	names := parts(instance)
@@ -127,29 +127,29 @@ func (k *worker) takeSeveral(instance string) {
 	if len(names) == 1 {
 		l, err := k.s.Lock(ctx, names[0])
 		if err != nil {
-			k.asked("lock", err)
+			k.recordFailure("lock", err)
 			return
 		}
 		h := models.Hold{Name: names[0], Fence: l.Fence(), Count: 1}
-		k.took(instance, call, h)
+		k.recordGrant(instance, call, h)
 		k.hold(ctx, instance, l, models.Release, h)
 		return
 	}
 	set, err := k.s.LockAll(ctx, names...)
 	if err != nil {
-		k.asked("lock all", err)
+		k.recordFailure("lock all", err)
 		return
 	}
 	var holds []models.Hold
 	for _, name := range names {
 		holds = append(holds, models.Hold{Name: name, Fence: set.Fence(name), Count: 1})
 	}
-	k.took(instance, call, holds...)
+	k.recordGrant(instance, call, holds...)
 	k.hold(ctx, instance, set, models.Release, holds...)
 }
 
-// meet waits at a barrier for one other.
-func (k *worker) meet(name string) {
+// waitAtBarrier waits at a barrier for one other.
+func (k *worker) waitAtBarrier(name string) {
 	ctx, cancel := context.WithTimeout(context.Background(), meets)
 	defer cancel()
 	me := k.number.Add(1)
@@ -160,7 +160,7 @@ func (k *worker) meet(name string) {
 	if err != nil {
 		// It may have been let through at the last moment.
 		end.Kind, end.Maybe, ret = models.Leave, true, models.Never
-		k.asked("wait", err)
+		k.recordFailure("wait", err)
 	}
 	k.hist.Add(name, k.id, arrive, call, ret)
 	k.hist.Add(name, k.id, end, call, ret)
@@ -175,7 +175,7 @@ func (k *worker) countOrWait(name string) {
 	switch {
 	case k.first(name):
 		if err := latch.Set(ctx, counts); err != nil {
-			k.asked("set", err)
+			k.recordFailure("set", err)
 			k.hist.Add(name, k.id, models.Op{Kind: models.Set, Count: counts, Maybe: true}, call, models.Never)
 			return
 		}
@@ -187,7 +187,7 @@ func (k *worker) countOrWait(name string) {
 		case err == nil:
 			k.hist.Add(name, k.id, op, call, k.hist.Now())
 		case !isNotSet(err):
-			k.asked("count down", err)
+			k.recordFailure("count down", err)
 			op.Maybe = true
 			k.hist.Add(name, k.id, op, call, models.Never)
 		}
@@ -195,7 +195,7 @@ func (k *worker) countOrWait(name string) {
 		ctx, cancel := context.WithTimeout(ctx, meets)
 		defer cancel()
 		if err := latch.Wait(ctx); err != nil {
-			k.asked("wait", err)
+			k.recordFailure("wait", err)
 			return
 		}
 		k.hist.Add(name, k.id, models.Op{Kind: models.Open}, call, k.hist.Now())

@@ -21,8 +21,8 @@ const (
 	roundsAnInstance = 24
 	// shortTTL is what the sessions of half of the workers live for without renewal: some end in a fault.
 	shortTTL = 3 * time.Second
-	// walksAway is how many rounds one in which a worker is cut off in the middle and never seen again.
-	walksAway = 80
+	// disconnectOdds means that a worker disconnects permanently in one of this many rounds.
+	disconnectOdds = 80
 )
 
 // primitives is the work on every primitive besides the exclusive lock, each with a history of its own.
@@ -55,7 +55,7 @@ type worker struct {
 	id   int
 	c    *client.Client
 	s    *client.Session
-	wire *wire
+	link *clientLink
 }
 
 func newPrimitives(w *workload) *primitives {
@@ -64,11 +64,11 @@ func newPrimitives(w *workload) *primitives {
 		ps.all = append(ps.all, &primitive{primitives: ps, name: name, hist: w.history(m), workers: workers, round: round, extra: extra})
 	}
 	add("rw", models.RWLock(), 4, (*worker).readOrWrite, readLocks)
-	add("sem", models.Semaphore(permits), 4, (*worker).takePermits, readLocks)
+	add("sem", models.Semaphore(permits), 4, (*worker).acquirePermits, readLocks)
 	add("re", models.Reentrant(), 3, (*worker).enterTwice, readLocks)
-	add("all", models.AcquireAll(), 3, (*worker).takeSeveral, readParts)
+	add("all", models.AcquireAll(), 3, (*worker).acquireSeveral, readParts)
 	add("elect", models.Election(), 3, (*worker).term, observe)
-	add("barrier", models.Barrier(parties), 3, (*worker).meet, nil)
+	add("barrier", models.Barrier(parties), 3, (*worker).waitAtBarrier, nil)
 	add("latch", models.Latch(), 3, (*worker).countOrWait, nil)
 	return ps
 }
@@ -126,8 +126,8 @@ func (k *worker) connect(ctx context.Context) error {
 		ttl = client.WithTTL(shortTTL)
 	}
 	for {
-		k.wire = &wire{}
-		c, err := k.workload.connect(ctx, fmt.Sprintf("%s-%d", k.name, k.id), ttl, client.WithNATSOptions(k.wire.option()))
+		k.link = &clientLink{}
+		c, err := k.workload.connect(ctx, fmt.Sprintf("%s-%d", k.name, k.id), ttl, client.WithNATSOptions(k.link.option()))
 		if err == nil {
 			if k.s, err = c.NewSession(ctx); err == nil {
 				k.c = c
@@ -150,13 +150,13 @@ func (k *worker) leave() {
 	}
 }
 
-// walkAway cuts the worker off, now and then; it keeps what it holds until its session ends.
-func (k *worker) walkAway() bool {
-	if k.id%2 == 0 || rand.IntN(walksAway) != 0 {
+// maybeDisconnect cuts the worker off, now and then; it keeps what it holds until its session ends.
+func (k *worker) maybeDisconnect() bool {
+	if k.id%2 == 0 || rand.IntN(disconnectOdds) != 0 {
 		return false
 	}
 	k.away.Add(1)
-	k.wire.cut()
+	k.link.cut()
 	return true
 }
 
@@ -168,8 +168,8 @@ func (k *worker) hold(ctx context.Context, instance string, l holding, end model
 		return
 	}
 	pause(ctx, time.Duration(rand.Int64N(int64(2*time.Millisecond))))
-	if !k.walkAway() {
-		k.hist.letGo(ctx, instance, k.id, l, sure, end, holds...)
+	if !k.maybeDisconnect() {
+		k.hist.release(ctx, instance, k.id, l, sure, end, holds...)
 		return
 	}
 	for now := sure; l.Valid() == nil; pause(context.Background(), 20*time.Millisecond) { // by its own clock, as nothing reaches it
@@ -178,13 +178,13 @@ func (k *worker) hold(ctx context.Context, instance string, l holding, end model
 	k.hist.ended(instance, k.id, sure, holds)
 }
 
-// took notes a grant.
-func (k *worker) took(instance string, call int64, holds ...models.Hold) {
-	k.hist.took(instance, k.id, models.Op{Holds: holds, By: k.s.ID()}, call)
+// recordGrant notes a grant.
+func (k *worker) recordGrant(instance string, call int64, holds ...models.Hold) {
+	k.hist.recordGrant(instance, k.id, models.Op{Holds: holds, By: k.s.ID()}, call)
 }
 
-// asked counts what did not come about. Waits that ended are no errors.
-func (k *worker) asked(what string, err error) {
+// recordFailure counts what did not come about. Waits that ended are no errors.
+func (k *worker) recordFailure(what string, err error) {
 	if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, client.ErrOutcomeUnknown) {
 		k.fail(k.name+" "+what, err)
 	}

@@ -55,20 +55,20 @@ func TestEndToEndRestoredBesideTheOld(t *testing.T) {
 	next.start(next.nodes...)
 	b := newDomainless(ctx, t, next, "the restored cluster")
 	b.later = true
-	drawBeside(ctx, t, a, b)
-	b.refusesAll(ctx)
+	drawConcurrently(ctx, t, a, b)
+	b.expectAllRejected(ctx)
 	next.nodes[0].kill()
 	next.start(next.nodes...)
 	b = newDomainless(ctx, t, next, "the restored cluster after a kill")
 	b.later = true
-	b.refusesAll(ctx)
+	b.expectAllRejected(ctx)
 
 	a.close()
 	marks := a.marks()
 	for _, nd := range old.nodes {
 		nd.terminate(t)
 	}
-	b.tell(marks)
+	b.setFloors(marks)
 	b.close()
 	next.nodes[0].kill()
 	next.start(next.nodes...)
@@ -79,13 +79,13 @@ func TestEndToEndRestoredBesideTheOld(t *testing.T) {
 	b.isAbove(a)
 }
 
-// drawBeside has both clusters draw at the same time.
-func drawBeside(ctx context.Context, t *testing.T, a, b *domainless) {
+// drawConcurrently has both clusters draw at the same time.
+func drawConcurrently(ctx context.Context, t *testing.T, a, b *domainless) {
 	t.Helper()
 	var wg sync.WaitGroup
 	for _, d := range []*domainless{a, b} {
 		wg.Go(func() { d.drawWithDomain(ctx, restoredDraws) })
-		wg.Go(func() { d.takeLocks(ctx) })
+		wg.Go(func() { d.acquireLocks(ctx) })
 	}
 	wg.Wait()
 	common, sameNumber := 0, 0
@@ -232,8 +232,8 @@ func (d *domainless) drawAll(ctx context.Context) {
 	}
 }
 
-// refusesAll shows that nothing without a domain is given, by any way, nor from what the backup does not have.
-func (d *domainless) refusesAll(ctx context.Context) {
+// expectAllRejected shows that nothing without a domain is given, by any way, nor from what the backup does not have.
+func (d *domainless) expectAllRejected(ctx context.Context) {
 	d.t.Helper()
 	for kind, next := range d.kinds() {
 		n, err := next(ctx)
@@ -278,7 +278,7 @@ func (d *domainless) drawWithDomain(ctx context.Context, n int) {
 	}
 }
 
-func (d *domainless) takeLocks(ctx context.Context) {
+func (d *domainless) acquireLocks(ctx context.Context) {
 	for i := range restoredFences {
 		l, err := d.cl.Lock(ctx, fmt.Sprintf("restored/%d", i%10))
 		if err != nil {
@@ -301,14 +301,14 @@ func (d *domainless) fence(f uint64) {
 	d.fences[f] = true
 }
 
-// given is what an operator reads in the old cluster before it is stopped.
-type given struct {
+// highWaterMarks is what an operator reads in the old cluster before it is stopped.
+type highWaterMarks struct {
 	next  map[string]int64 // number of each sequence
 	floor int64            // the highest of all pools, Unix milliseconds
 }
 
-func (d *domainless) marks() given {
-	marks := given{next: map[string]int64{}}
+func (d *domainless) marks() highWaterMarks {
+	marks := highWaterMarks{next: map[string]int64{}}
 	for _, name := range []string{"numbers", "strict", "dense", "default", "later"} {
 		var reply struct {
 			Sequence struct {
@@ -338,8 +338,8 @@ func (d *domainless) marks() given {
 	return marks
 }
 
-// tell says where to go on.
-func (d *domainless) tell(marks given) {
+// setFloors sets the values from which the restored cluster continues.
+func (d *domainless) setFloors(marks highWaterMarks) {
 	for name, next := range marks.next {
 		d.c.must(d.c.operate("seq", "advance", name, "--to", strconv.FormatInt(next, 10)))
 	}

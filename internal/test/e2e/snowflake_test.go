@@ -52,7 +52,7 @@ type flakes struct {
 	dir   string
 	c     *cluster
 	walls []*atomic.Int64
-	g     *idGround
+	g     *idSharedState
 	set   *idset.Set
 }
 
@@ -64,10 +64,10 @@ func newFlakes(t *testing.T, bin string) *flakes {
 	f := &flakes{t: t, dir: t.TempDir()}
 	f.c = newCluster(t, bin, 3)
 	for _, nd := range f.c.nodes {
-		f.walls = append(f.walls, giveWall(t, nd, filepath.Join(f.dir, nd.name+".wall")))
+		f.walls = append(f.walls, useClockFile(t, nd, filepath.Join(f.dir, nd.name+".wall")))
 	}
 	var err error
-	if f.g, err = share[idGround](filepath.Join(f.dir, idGroundFile)); err != nil {
+	if f.g, err = share[idSharedState](filepath.Join(f.dir, idSharedStateFile)); err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join(f.dir, flakeSet+idSetSuffix)
@@ -92,7 +92,7 @@ func (f *flakes) takeOver(floors bool) (drawn, twice int64) {
 	t := f.t
 	f.c.start(f.c.nodes...)
 	first := f.start(0)
-	testenv.Eventually(t, "the first process to draw for most of its window", func() bool { return f.lasted() > flakeWindow*3/4 })
+	testenv.Eventually(t, "the first process to draw for most of its window", func() bool { return f.span() > flakeWindow*3/4 })
 	f.clocks(flakeAhead)
 	testenv.Eventually(t, "the first process to use the advanced clock", func() bool { return time.Duration(f.g.ahead.Load()) > flakeAhead-time.Minute })
 
@@ -100,18 +100,18 @@ func (f *flakes) takeOver(floors bool) (drawn, twice int64) {
 	if err := first.child.proc.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	back := f.standStill(idgen.Snowflake(f.set.Summary().Min).Time())
+	back := f.freezeClocks(idgen.Snowflake(f.set.Summary().Min).Time())
 	t.Logf("after %v another node led, whose clock was an hour behind the one before", f.c.changeLeader(false))
 	testenv.Eventually(t, "the pause to outlast the window", func() bool { return time.Since(stopped) > 3*flakeWindow })
 	second := f.start(1)
 	second.draws(flakeMany)
 	back()
-	before, refusals := first.count.drawn.Load(), first.errors.Load()
+	before, rejections := first.count.drawn.Load(), first.errors.Load()
 	if err := first.child.proc.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 	paused := time.Since(stopped).Round(time.Millisecond)
-	testenv.Eventually(t, "the first process to detect the loss of its worker", func() bool { return first.errors.Load() > refusals })
+	testenv.Eventually(t, "the first process to detect the loss of its worker", func() bool { return first.errors.Load() > rejections })
 	woken := first.count.drawn.Load() - before
 	second.draws(second.count.drawn.Load() + flakeSome)
 	second.child.kill()
@@ -134,8 +134,8 @@ func (f *flakes) takeOver(floors bool) (drawn, twice int64) {
 	return drawn, twice
 }
 
-// lasted is how much time lies between the first ID and the last.
-func (f *flakes) lasted() time.Duration {
+// span is how much time lies between the first ID and the last.
+func (f *flakes) span() time.Duration {
 	sum := f.set.Summary()
 	if sum.Count == 0 {
 		return 0
@@ -143,9 +143,9 @@ func (f *flakes) lasted() time.Duration {
 	return idgen.Snowflake(sum.Max).Time().Sub(idgen.Snowflake(sum.Min).Time())
 }
 
-// standStill keeps the clocks of all nodes at a time, so that nothing depends on how long it takes until somebody reads them. The function
+// freezeClocks keeps the clocks of all nodes at a time, so that nothing depends on how long it takes until somebody reads them. The function
 // that it returns lets them go on.
-func (f *flakes) standStill(at time.Time) (goOn func()) {
+func (f *flakes) freezeClocks(at time.Time) (goOn func()) {
 	ctx, cancel := context.WithCancel(f.t.Context())
 	done := make(chan struct{})
 	f.clocks(time.Until(at))
@@ -180,7 +180,7 @@ func (p *flake) draws(n int64) {
 
 // drawFlakes is the body of the processes: they draw as fast as they can, whatever they are told.
 func (k task) drawFlakes(t *testing.T) {
-	g, err := share[idGround](filepath.Join(k.File, idGroundFile))
+	g, err := share[idSharedState](filepath.Join(k.File, idSharedStateFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -207,7 +207,7 @@ func (k task) drawFlakes(t *testing.T) {
 			d.failed(err)
 		}
 		if n := d.last; n < last {
-			g.say("Snowflake: process %d drew %d after %d", k.Number, n, last)
+			g.reportViolation("Snowflake: process %d drew %d after %d", k.Number, n, last)
 		} else {
 			last = n
 			g.clockWas(idgen.Snowflake(n).Time())

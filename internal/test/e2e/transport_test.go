@@ -37,8 +37,8 @@ func TestEndToEndTransports(t *testing.T) {
 	}
 }
 
-// speak has the nodes talk by one of the transports. With TLS they have certificates, and their clients need it too.
-func (c *cluster) speak(kind string) {
+// useTransport has the nodes talk by one of the transports. With TLS they have certificates, and their clients need it too.
+func (c *cluster) useTransport(kind string) {
 	c.t.Helper()
 	if !slices.Contains(transports, kind) {
 		c.t.Fatalf("the transport %q is none of %s", kind, strings.Join(transports, ", "))

@@ -33,7 +33,7 @@ type httpRenewals struct{ hold *httpHold }
 func newHTTPRenewals(ctx context.Context, w *workload) feature {
 	transport := newHTTPTransport()
 	w.t.Cleanup(transport.CloseIdleConnections)
-	web := &httpClient{http: &http.Client{Transport: transport}, nodes: w.nodes, repeats: new(atomic.Int64)}
+	web := &httpClient{http: &http.Client{Transport: transport}, nodes: w.nodes, retries: new(atomic.Int64)}
 	hold, err := web.lock(ctx, "kept/http", "http-holder", time.Hour, 0) // NATS clients keep their locks under "held/"
 	testenv.Must(w.t, err)
 	return &httpRenewals{hold}

@@ -24,7 +24,7 @@ func TestUpgradeRejectsOldNodes(t *testing.T) {
 	rest := c.others(lost)
 	transport := newHTTPTransport()
 	defer transport.CloseIdleConnections()
-	web := &httpClient{http: &http.Client{Transport: transport}, nodes: rest, repeats: new(atomic.Int64)}
+	web := &httpClient{http: &http.Client{Transport: transport}, nodes: rest, retries: new(atomic.Int64)}
 	acquire := func() (form int32) {
 		ctx, cancel := bounded()
 		defer cancel()
@@ -48,7 +48,7 @@ func TestUpgradeRejectsOldNodes(t *testing.T) {
 	for _, r := range releases {
 		for _, lost.args = range [][]string{withPeers, withJoin} {
 			testenv.Must(t, errors.Join(os.RemoveAll(lost.dataDir), lost.start(r.binary(t))))
-			testenv.Eventually(t, r.version+" to log the reason", func() bool { return strings.Contains(lost.said(), reason) })
+			testenv.Eventually(t, r.version+" to log the reason", func() bool { return strings.Contains(lost.logOutput(), reason) })
 			if form := acquire(); form != newTokenForm {
 				t.Errorf("beside a rejected %s, a token has form %d", r.version, form)
 			}
@@ -59,7 +59,7 @@ func TestUpgradeRejectsOldNodes(t *testing.T) {
 			lost.terminate(t)
 		}
 	}
-	if !strings.Contains(rest[0].said()+rest[1].said(), reason) {
+	if !strings.Contains(rest[0].logOutput()+rest[1].logOutput(), reason) {
 		t.Error("the leader did not log the reason")
 	}
 

@@ -144,7 +144,7 @@ func (u *httpUpgrade) stage(leader *node) {
 
 // client returns a client of the nodes. An upgrade excuses a missing leader and an unknown outcome, but no other error, such as BUSY.
 func (u *httpUpgrade) client(nodes ...*node) *httpClient {
-	return &httpClient{http: u.http, nodes: nodes, at: rand.IntN(len(nodes)), repeats: new(atomic.Int64), retried: func(err error) {
+	return &httpClient{http: u.http, nodes: nodes, at: rand.IntN(len(nodes)), retries: new(atomic.Int64), retried: func(err error) {
 		if !outcomeUnknown(err) && statusOf(err) != http.StatusServiceUnavailable {
 			u.fail("HTTP request", err)
 		}
@@ -175,7 +175,7 @@ func (u *httpUpgrade) checkForm(token string, want int32) error {
 func (u *httpUpgrade) acquireKept(ctx context.Context, nd *node, name string) (*httpHold, error) {
 	c := u.client(nd)
 	var held httpHeld
-	_, err := c.ask(ctx, 0, http.MethodPost, lockPath(name), url.Values{"ttl": {"1h"}}, http.Header{"Idempotency-Key": {name}}, &held)
+	_, err := c.request(ctx, 0, http.MethodPost, lockPath(name), url.Values{"ttl": {"1h"}}, http.Header{"Idempotency-Key": {name}}, &held)
 	return &httpHold{c: c, path: lockPath(name), token: held.Token, fence: held.Fence}, err
 }
 
@@ -231,11 +231,11 @@ func (f *httpCaller) operate(ctx context.Context) error {
 		return fmt.Errorf("acquire over HTTP: %w", err)
 	}
 	hold := models.Hold{Name: name, Fence: h.fence, Count: 1}
-	sure := u.hist.took(name, f.id, models.Op{Holds: []models.Hold{hold}}, call)
+	sure := u.hist.recordGrant(name, f.id, models.Op{Holds: []models.Hold{hold}}, call)
 	c.at = rand.IntN(len(c.nodes))
 	err = errors.Join(u.checkForm(h.token, form), h.renew(ctx))
 	c.at = rand.IntN(len(c.nodes))
-	u.hist.letGo(ctx, name, f.id, h, sure, models.Release, hold)
+	u.hist.release(ctx, name, f.id, h, sure, models.Release, hold)
 	return err
 }
 
@@ -248,7 +248,7 @@ func (f *httpCaller) acquire(ctx context.Context, c *httpClient) (name string, h
 	for ; ctx.Err() == nil; pause(ctx, f.u.pace) {
 		var held httpHeld
 		name = f.u.newName("unkeyed")
-		err = c.try(ctx, httpTry, http.MethodPost, lockPath(name)+"?ttl="+upgradeTTL.String(), nil, &held)
+		err = c.attempt(ctx, httpAttemptTimeout, http.MethodPost, lockPath(name)+"?ttl="+upgradeTTL.String(), nil, &held)
 		if err == nil {
 			return name, &httpHold{c: c, path: lockPath(name), token: held.Token, fence: held.Fence}, nil
 		}

@@ -88,7 +88,7 @@ func testUpgrade(t *testing.T, from release) {
 	u.verify(c, "after the upgrade")
 	u.reopen()
 	u.restore(t.TempDir())
-	u.underLoad(u.back)
+	u.underLoad(u.downgrade)
 	u.verify(c, "after the downgrade")
 
 	unlock()
@@ -102,7 +102,7 @@ func (u *upgrade) finish() {
 		u.t.Errorf("operations failed: %v", u.errs)
 	}
 	for _, nd := range u.nodes {
-		u.missedNothing(nd)
+		u.checkNoLogLoss(nd)
 	}
 }
 
@@ -173,7 +173,7 @@ func (u *upgrade) expectRejection(nd *node, want string, read func(t *testing.T,
 	before := read(u.t, nd.dataDir)
 	testenv.Must(u.t, nd.start(u.old))
 	testenv.Eventually(u.t, "the release to reject the directory", func() bool { return nd.pid() == 0 })
-	if code, out := nd.exitCode(), nd.said(); code != 1 || !strings.Contains(out, want) {
+	if code, out := nd.exitCode(), nd.logOutput(); code != 1 || !strings.Contains(out, want) {
 		u.t.Errorf("%s: want exit code 1 and %q, got exit code %d and\n%s", nd.name, want, code, out)
 	}
 	if after := read(u.t, nd.dataDir); !maps.Equal(before, after) {
@@ -216,9 +216,9 @@ func (u *upgrade) restore(dir string) {
 	next.nodes[0].terminate(u.t)
 }
 
-// back downgrades one node at a time. A release that rejects upgraded directories replaces each
+// downgrade downgrades one node at a time. A release that rejects upgraded directories replaces each
 // member with an empty one. Any other release replaces one member and restarts the others in place.
-func (u *upgrade) back() {
+func (u *upgrade) downgrade() {
 	u.bin = u.old
 	for i, nd := range u.nodes {
 		if u.from.rejection != "" || i == 0 {
@@ -278,8 +278,8 @@ func (u *upgrade) serveUnder(nd *node) {
 	}
 }
 
-// missedNothing shows that a node never lacked anything of its log, by its own word or by that of a peer.
-func (u *upgrade) missedNothing(nd *node) {
+// checkNoLogLoss shows that a node never lacked anything of its log, by its own word or by that of a peer.
+func (u *upgrade) checkNoLogLoss(nd *node) {
 	b, err := os.ReadFile(nd.logPath)
 	if err != nil {
 		u.t.Error(err)
@@ -319,7 +319,7 @@ func (u *upgrade) drawStrict(ctx context.Context, id int) {
 			u.fail("strict ID", err)
 			continue
 		}
-		u.given(fmt.Sprint("strict ", n))
+		u.recordID(fmt.Sprint("strict ", n))
 		if seen(n); n <= before {
 			u.t.Errorf("the strict ID %d came after %d", n, before)
 		}

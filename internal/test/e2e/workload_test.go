@@ -46,8 +46,8 @@ type workload struct {
 
 // grant is one lock that a client got.
 type grant struct {
-	client    int
-	asked, at time.Time
+	client        int
+	requested, at time.Time
 }
 
 func newWorkload(c *cluster, locks int) *workload {
@@ -139,8 +139,8 @@ func (w *workload) lock(c *client.Client, id int) {
 		return
 	}
 	h := models.Hold{Name: name, Fence: l.Fence(), Count: 1}
-	sure := w.hist.took(name, id, models.Op{Holds: []models.Hold{h}}, call)
-	w.gotOne(id, asked)
+	sure := w.hist.recordGrant(name, id, models.Op{Holds: []models.Hold{h}}, call)
+	w.recordGrant(id, asked)
 	if rand.IntN(8) == 0 {
 		call := w.hist.Now()
 		if err := l.Verify(ctx); err != nil {
@@ -149,12 +149,12 @@ func (w *workload) lock(c *client.Client, id int) {
 			w.hist.Add(name, id, models.Op{Kind: models.Read, Name: name, Holds: []models.Hold{h}}, call, w.hist.Now())
 		}
 	}
-	w.hist.letGo(ctx, name, id, l, sure, models.Release, h)
+	w.hist.release(ctx, name, id, l, sure, models.Release, h)
 	w.ops.Add(1)
 }
 
-// gotOne notes that a client got a lock that it had asked for.
-func (w *workload) gotOne(client int, asked time.Time) {
+// recordGrant notes that a client got a lock that it had asked for.
+func (w *workload) recordGrant(client int, asked time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.served = append(w.served, grant{client, asked, time.Now()})
@@ -169,7 +169,7 @@ func (w *workload) draw(c *client.Client, seq *client.Sequence) {
 		w.fail("id", err)
 		return
 	}
-	w.given(fmt.Sprint(n))
+	w.recordID(fmt.Sprint(n))
 	w.mu.Lock()
 	w.top = max(w.top, n)
 	w.mu.Unlock()
@@ -178,11 +178,11 @@ func (w *workload) draw(c *client.Client, seq *client.Sequence) {
 		w.fail("id", err)
 		return
 	}
-	w.given(u.String())
+	w.recordID(u.String())
 }
 
-// given notes an ID, which nobody else may ever have been given.
-func (w *workload) given(id string) {
+// recordID notes an ID, which nobody else may ever have been given.
+func (w *workload) recordID(id string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.ids[id] {
@@ -205,7 +205,7 @@ func (w *workload) servedSince(t time.Time) int {
 	defer w.mu.Unlock()
 	clients := map[int]bool{}
 	for _, g := range w.served {
-		if g.asked.After(t) {
+		if g.requested.After(t) {
 			clients[g.client] = true
 		}
 	}
@@ -299,7 +299,7 @@ func (w *workload) nothingLost() {
 			Next int64 `json:"next,string"`
 		} `json:"sequence"`
 	}
-	w.ask("coord.v1.default.id.get.e2e-ids", "{}", &reply)
+	w.request("coord.v1.default.id.get.e2e-ids", "{}", &reply)
 	if reply.Sequence.Next <= w.top {
 		w.t.Errorf("the sequence goes on at %d, but %d was given", reply.Sequence.Next, w.top)
 	}
@@ -402,8 +402,8 @@ type holding interface {
 	Unlock(context.Context) error
 }
 
-// took notes a grant, whose fences nobody else may ever have been given. It returns a moment at which the hold was surely there.
-func (h *history) took(instance string, client int, op models.Op, call int64) (sure int64) {
+// recordGrant notes a grant, whose fences nobody else may ever have been given. It returns a moment at which the hold was surely there.
+func (h *history) recordGrant(instance string, client int, op models.Op, call int64) (sure int64) {
 	ret := h.Now()
 	h.w.mu.Lock()
 	defer h.w.mu.Unlock()
@@ -418,9 +418,9 @@ func (h *history) took(instance string, client int, op models.Op, call int64) (s
 	return ret
 }
 
-// letGo releases a hold that was sure at a moment, and notes its end as it is known: by the answer; or some time after the last moment
+// release releases a hold that was sure at a moment, and notes its end as it is known: by the answer; or some time after the last moment
 // at which it was surely there.
-func (h *history) letGo(ctx context.Context, instance string, client int, l holding, sure int64, end models.Kind, holds ...models.Hold) {
+func (h *history) release(ctx context.Context, instance string, client int, l holding, sure int64, end models.Kind, holds ...models.Hold) {
 	call := h.Now()
 	err := l.Valid()
 	if err == nil {

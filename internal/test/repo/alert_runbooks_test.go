@@ -24,8 +24,8 @@ var (
 	parts = []string{"**Means:**", "**Users notice:**", "**Look:**", "**Do:**", "**Don't**"}
 )
 
-// apart returns how rules and their runbooks differ.
-func apart(rules []alert, text string) (wrong []string) {
+// runbookMismatches returns how rules and their runbooks differ.
+func runbookMismatches(rules []alert, text string) (wrong []string) {
 	var ruled []string
 	for _, r := range rules {
 		ruled = append(ruled, r.Alert)
@@ -36,14 +36,14 @@ func apart(rules []alert, text string) (wrong []string) {
 			wrong = append(wrong, r.Alert+" has the runbook "+r.Notes["runbook_url"])
 		}
 	}
-	var told []string
+	var documented []string
 	at := sections.FindAllStringSubmatchIndex(text, -1)
 	for i, m := range at {
 		name, end := text[m[2]:m[3]], len(text)
 		if i+1 < len(at) {
 			end = at[i+1][0]
 		}
-		told = append(told, name)
+		documented = append(documented, name)
 		for _, p := range parts {
 			if strings.Count(text[m[1]:end], p) != 1 {
 				wrong = append(wrong, "the section "+name+" does not have one "+p)
@@ -51,11 +51,11 @@ func apart(rules []alert, text string) (wrong []string) {
 		}
 	}
 	for _, name := range ruled {
-		if !slices.Contains(told, name) {
+		if !slices.Contains(documented, name) {
 			wrong = append(wrong, name+" has no section")
 		}
 	}
-	for _, name := range told {
+	for _, name := range documented {
 		if !slices.Contains(ruled, name) {
 			wrong = append(wrong, "the section "+name+" has no alert")
 		}
@@ -88,10 +88,10 @@ func TestEachAlertHasItsRunbook(t *testing.T) {
 	if len(rules) < 20 {
 		t.Errorf("only %d rules", len(rules))
 	}
-	for _, w := range apart(rules, text) {
+	for _, w := range runbookMismatches(rules, text) {
 		t.Error(w)
 	}
-	if w := apart(append(rules[1:], alert{Alert: "New"}), strings.Replace(text, "**Look:**", "", 1)); len(w) != 5 {
+	if w := runbookMismatches(append(rules[1:], alert{Alert: "New"}), strings.Replace(text, "**Look:**", "", 1)); len(w) != 5 {
 		t.Errorf("differences are not noticed: %q", w)
 	}
 }

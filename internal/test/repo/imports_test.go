@@ -12,9 +12,9 @@ import (
 
 const module = "github.com/coordd/coordd"
 
-// arrows lists, for each room, the rooms that its code (tests aside) may import besides itself. A package
-// belongs to the room with the longest matching path.
-var arrows = map[string][]string{
+// allowedImports lists the other layers that each layer may import (tests excepted). A package
+// belongs to the layer with the longest matching path.
+var allowedImports = map[string][]string{
 	"cmd/coordd":                   {"internal/cli"},
 	"internal/cli":                 {"internal/verb", "internal/retry", "internal/versiongate", "internal/document", "internal/latency", "internal/ports", "internal/daemon", "pkg/transport/credentials", "pkg/client", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen", "internal/duration", "internal/files", "internal/natsconn", "internal/yamlfile"},
 	"internal/daemon":              {"internal/natsserver", "internal/service", "internal/gateway", "internal/console", "internal/machine", "pkg/raft/node", "pkg/raft", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials", "pkg/metrics", "api/coordd/v1", "api/coordd/v1/subjects", "internal/files", "internal/natsconn"},
@@ -76,12 +76,12 @@ var arrows = map[string][]string{
 	"examples/service":        {"pkg/client", "pkg/client/fence"},
 }
 
-type listed struct {
+type listedPackage struct {
 	ImportPath, Dir  string
 	GoFiles, Imports []string
 }
 
-func packages(t *testing.T) []listed {
+func packages(t *testing.T) []listedPackage {
 	t.Helper()
 	cmd := exec.Command("go", "list", "-json=ImportPath,Dir,GoFiles,Imports", module+"/...")
 	out, err := cmd.Output()
@@ -92,9 +92,9 @@ func packages(t *testing.T) []listed {
 		}
 		t.Fatalf("go list: %v", err)
 	}
-	var all []listed
+	var all []listedPackage
 	for d := json.NewDecoder(strings.NewReader(string(out))); ; {
-		var p listed
+		var p listedPackage
 		if err := d.Decode(&p); errors.Is(err, io.EOF) {
 			return all
 		} else if err != nil {
@@ -104,11 +104,11 @@ func packages(t *testing.T) []listed {
 	}
 }
 
-// room returns the room that a package of the project stands in, "" for none.
-func room(path string) string {
+// layerOf returns the layer of a project package, or "" if the package has none.
+func layerOf(path string) string {
 	path = strings.TrimPrefix(path, module+"/")
 	best := ""
-	for r := range arrows {
+	for r := range allowedImports {
 		if (path == r || strings.HasPrefix(path, r+"/")) && len(r) > len(best) {
 			best = r
 		}
@@ -116,10 +116,10 @@ func room(path string) string {
 	return best
 }
 
-// wrongArrows returns every import that the rules forbid, as "from → to".
-func wrongArrows(pkgs []listed) (wrong []string) {
+// forbiddenImports returns every import that the rules forbid, as "from → to".
+func forbiddenImports(pkgs []listedPackage) (wrong []string) {
 	for _, p := range pkgs {
-		from := room(p.ImportPath)
+		from := layerOf(p.ImportPath)
 		if from == "" {
 			wrong = append(wrong, p.ImportPath+" stands in no room")
 			continue
@@ -128,8 +128,8 @@ func wrongArrows(pkgs []listed) (wrong []string) {
 			if !strings.HasPrefix(imp, module+"/") {
 				continue
 			}
-			to := room(imp)
-			if to != from && !slices.Contains(arrows[from], to) {
+			to := layerOf(imp)
+			if to != from && !slices.Contains(allowedImports[from], to) {
 				wrong = append(wrong, p.ImportPath+" → "+imp)
 			}
 		}
@@ -143,26 +143,26 @@ func TestArrowsPointDownward(t *testing.T) {
 	if len(pkgs) < 15 {
 		t.Fatalf("only %d packages listed", len(pkgs))
 	}
-	for _, w := range wrongArrows(pkgs) {
+	for _, w := range forbiddenImports(pkgs) {
 		t.Errorf("wrong arrow: %s", w)
 	}
 }
 
 func TestAWrongArrowIsFound(t *testing.T) {
 	t.Parallel()
-	for _, p := range []listed{
+	for _, p := range []listedPackage{
 		{ImportPath: module + "/pkg/raft", Imports: []string{module + "/pkg/raft/node"}},
 		{ImportPath: module + "/pkg/locks", Imports: []string{module + "/pkg/idgen"}},
 		{ImportPath: module + "/pkg/client", Imports: []string{module + "/internal/machine"}},
 		{ImportPath: module + "/pkg/transport/tcp", Imports: []string{module + "/pkg/raft/node"}},
 		{ImportPath: module + "/elsewhere"},
 	} {
-		if got := wrongArrows([]listed{p}); len(got) != 1 {
+		if got := forbiddenImports([]listedPackage{p}); len(got) != 1 {
 			t.Errorf("%v: found %v, want one wrong arrow", p, got)
 		}
 	}
-	ok := listed{ImportPath: module + "/pkg/raft/storage/badgerlog", Imports: []string{module + "/pkg/raft", module + "/pkg/raft/storage", "os"}}
-	if got := wrongArrows([]listed{ok}); len(got) != 0 {
+	ok := listedPackage{ImportPath: module + "/pkg/raft/storage/badgerlog", Imports: []string{module + "/pkg/raft", module + "/pkg/raft/storage", "os"}}
+	if got := forbiddenImports([]listedPackage{ok}); len(got) != 0 {
 		t.Errorf("a right arrow is called wrong: %v", got)
 	}
 }

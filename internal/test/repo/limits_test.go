@@ -17,7 +17,7 @@ import (
 
 // limit is a row of docs/limits.md: what is bounded, the constant or default that bounds it, what its number counts, and what who asks
 // for more is told.
-type limit struct{ what, from, unit, answer string }
+type limit struct{ what, from, unit, response string }
 
 const (
 	bytesOf = "bytes"
@@ -255,7 +255,7 @@ func TestTheGuideListsEveryLimit(t *testing.T) {
 	t.Parallel()
 	c := &constants{t, make(map[string]map[string]ast.Expr)}
 	var b strings.Builder
-	var told []string
+	var documented []string
 	for _, part := range limits {
 		fmt.Fprintf(&b, "\n## %s\n\n| | limit | beyond it |\n|---|---|---|\n", part.heading)
 		for _, l := range part.rows {
@@ -263,15 +263,15 @@ func TestTheGuideListsEveryLimit(t *testing.T) {
 			if c.in(dir)[name] == nil {
 				t.Fatalf("there is no %s: correct the row %q in this test", l.from, l.what)
 			}
-			told = append(told, l.from)
-			fmt.Fprintf(&b, "| %s | %s | %s |\n", l.what, show(c.value(dir, c.in(dir)[name]), l.unit), l.answer)
+			documented = append(documented, l.from)
+			fmt.Fprintf(&b, "| %s | %s | %s |\n", l.what, show(c.value(dir, c.in(dir)[name]), l.unit), l.response)
 		}
 	}
 	called := regexp.MustCompile(`^(?:[mM]ax|[mM]in|longest|shortest)[A-Z]`)
 	for _, dir := range []string{"internal/machine", "internal/service", "internal/natsserver", "internal/natsserver/access", "internal/daemon", "internal/gateway", "internal/cli",
 		"internal/files", "api/coordd/v1/subjects", "pkg/client", "pkg/idgen", "pkg/idgen/alloc"} {
 		for name := range c.in(dir) {
-			if from := dir + "." + name; called.MatchString(name) && !slices.Contains(told, from) && !noLimits.MatchString(from) {
+			if from := dir + "." + name; called.MatchString(name) && !slices.Contains(documented, from) && !noLimits.MatchString(from) {
 				t.Errorf("docs/limits.md does not have %s: add it to the limits in this test, or to noLimits, and run `make generate`", from)
 			}
 		}

@@ -36,8 +36,8 @@ func (h *History) Add(instance string, client int, op Op, call, ret int64) {
 	h.ops[instance] = append(h.ops[instance], porcupine.Operation{ClientId: client, Input: op, Call: call, Return: ret})
 }
 
-// Verdict is what became of a history.
-type Verdict struct {
+// Result is the outcome of checking a history.
+type Result struct {
 	Primitive  string
 	Instances  int
 	Operations int
@@ -49,10 +49,10 @@ type Verdict struct {
 }
 
 // OK reports whether every instance was decided and is linearizable, and there was anything to decide.
-func (v Verdict) OK() bool { return v.Operations > 0 && len(v.Illegal) == 0 && len(v.Undecided) == 0 }
+func (v Result) OK() bool { return v.Operations > 0 && len(v.Illegal) == 0 && len(v.Undecided) == 0 }
 
 // String is one line for the run's report.
-func (v Verdict) String() string {
+func (v Result) String() string {
 	verdict := "linearizable"
 	switch {
 	case len(v.Illegal) > 0:
@@ -84,10 +84,10 @@ func some(names []string) string {
 
 // Check decides the history of each instance, each within limit. The first illegal one is drawn in a page in folder, if that
 // is not empty.
-func (h *History) Check(limit time.Duration, folder string) Verdict {
+func (h *History) Check(limit time.Duration, folder string) Result {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	v := Verdict{Primitive: h.Model.Name, Instances: len(h.ops), ByKind: map[Kind]int{}}
+	v := Result{Primitive: h.Model.Name, Instances: len(h.ops), ByKind: map[Kind]int{}}
 	for _, name := range slices.Sorted(maps.Keys(h.ops)) {
 		ops := knownOnly(h.ops[name])
 		v.Operations += len(ops)

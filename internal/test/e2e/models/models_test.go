@@ -156,7 +156,7 @@ func TestVerdict(t *testing.T) {
 	if v.OK() || len(v.Illegal) != 1 || v.Illegal[0] != "bad" || v.Drawing == "" || v.Instances != 2 || v.Operations != 3 || v.ByKind[Acquire] != 3 {
 		t.Errorf("%+v", v)
 	}
-	if v := (Verdict{Operations: 1, Undecided: []string{"x"}}); v.OK() || !strings.Contains(v.String(), "UNDECIDED") {
+	if v := (Result{Operations: 1, Undecided: []string{"x"}}); v.OK() || !strings.Contains(v.String(), "UNDECIDED") {
 		t.Errorf("an undecided history: %s", v)
 	}
 }

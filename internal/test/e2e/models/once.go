@@ -15,20 +15,20 @@ func Once() Model {
 }
 
 func (j job) step(op Op) (job, bool) {
-	h, nobody := op.Holds[0], Hold{}
+	h, none := op.Holds[0], Hold{}
 	switch op.Kind {
 	case Begin:
-		return job{running: h, fence: h.Fence}, j.running == nobody && j.mark == nobody && h.Fence > j.fence
+		return job{running: h, fence: h.Fence}, j.running == none && j.mark == none && h.Fence > j.fence
 	case Mark, Release:
 		if j.running != h {
 			return j, op.Maybe
 		}
-		if j.running = nobody; op.Kind == Mark {
+		if j.running = none; op.Kind == Mark {
 			j.mark = h
 		}
 		return j, true
 	case Found:
-		return j, j.mark != nobody && h.Value == j.mark.Value && (h.Fence == 0 || h.Fence == j.mark.Fence)
+		return j, j.mark != none && h.Value == j.mark.Value && (h.Fence == 0 || h.Fence == j.mark.Fence)
 	}
 	return j, false
 }

@@ -34,7 +34,7 @@ func TestFaultsSilenceAnOpenConnection(t *testing.T) {
 			t.Parallel()
 			p := start(t)
 			c := dial(t, p)
-			ask(t, c, "x", "x")
+			roundTrip(t, c, "x", "x")
 			p.Set(fault)
 			if fault.HalfOpen {
 				p.Clear() // the connection stays half open
@@ -64,9 +64,9 @@ func TestFaultsSlowTheStream(t *testing.T) {
 			c := dial(t, p)
 			p.Set(Fault{Up: tc.up})
 			begin := time.Now()
-			ask(t, c, "0123456789", "0123456789")
+			roundTrip(t, c, "0123456789", "0123456789")
 			if tc.up.BytesPerSecond > 0 {
-				ask(t, c, "0", "0") // a rate limit delays the next chunk
+				roundTrip(t, c, "0", "0") // a rate limit delays the next chunk
 			}
 			if took := time.Since(begin); took < tc.want {
 				t.Errorf("the echo took %v, want at least %v", took, tc.want)

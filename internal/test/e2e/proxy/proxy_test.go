@@ -61,8 +61,8 @@ func dial(t *testing.T, p *Proxy) net.Conn {
 	return c
 }
 
-// ask sends b and reads as many bytes as want has, which it compares.
-func ask(t *testing.T, c net.Conn, b, want string) {
+// roundTrip sends b and reads as many bytes as want has, which it compares.
+func roundTrip(t *testing.T, c net.Conn, b, want string) {
 	t.Helper()
 	if _, err := c.Write([]byte(b)); err != nil {
 		t.Fatal(err)
@@ -93,7 +93,7 @@ func fired(t *testing.T, p *Proxy, kind string) {
 func TestWithoutAFaultEverythingPasses(t *testing.T) {
 	p := start(t)
 	c := dial(t, p)
-	ask(t, c, "one", "one")
+	roundTrip(t, c, "one", "one")
 	big := bytes.Repeat([]byte("0123456789"), 100_000)
 	go c.Write(big) // what is read below shows whether it went
 	got := make([]byte, len(big))
@@ -112,7 +112,7 @@ func TestWithoutAFaultEverythingPasses(t *testing.T) {
 func TestRefusedHeldAndHalfOpen(t *testing.T) {
 	p := start(t)
 	c := dial(t, p)
-	ask(t, c, "a", "a")
+	roundTrip(t, c, "a", "a")
 	p.Set(Fault{Refuse: true})
 	ended(t, c)
 	if late, err := net.Dial("tcp", p.Addr()); err == nil { // the reset may come while Dial looks whether it is connected
@@ -123,7 +123,7 @@ func TestRefusedHeldAndHalfOpen(t *testing.T) {
 	p.Clear()
 
 	c = dial(t, p)
-	ask(t, c, "b", "b")
+	roundTrip(t, c, "b", "b")
 	p.Set(Fault{Hold: true})
 	if _, err := c.Write([]byte("late")); err != nil {
 		t.Fatal(err)
@@ -134,8 +134,8 @@ func TestRefusedHeldAndHalfOpen(t *testing.T) {
 	}
 	fired(t, p, "held")
 	p.Clear()
-	ask(t, c, "", "late")
-	ask(t, d, "", "late too")
+	roundTrip(t, c, "", "late")
+	roundTrip(t, d, "", "late too")
 
 	p.Set(Fault{HalfOpen: true})
 	p.Clear()
@@ -146,14 +146,14 @@ func TestRefusedHeldAndHalfOpen(t *testing.T) {
 	if rest := ended(t, c); len(rest) > 0 {
 		t.Errorf("a half-open connection returned %q", rest)
 	}
-	ask(t, dial(t, p), "new", "new")
+	roundTrip(t, dial(t, p), "new", "new")
 	fired(t, p, "half open")
 }
 
 func TestOneDirectionIsLost(t *testing.T) {
 	p := start(t)
 	c := dial(t, p)
-	ask(t, c, "a", "a")
+	roundTrip(t, c, "a", "a")
 	p.Set(Fault{Down: Stream{Drop: true}}, "127.0.0.1")
 	if _, err := c.Write([]byte("gone")); err != nil {
 		t.Fatal(err)
@@ -164,24 +164,24 @@ func TestOneDirectionIsLost(t *testing.T) {
 		t.Errorf("%q came after a loss", rest)
 	}
 	p.Set(Fault{Refuse: true}, "192.0.2.1")
-	ask(t, dial(t, p), "not me", "not me")
+	roundTrip(t, dial(t, p), "not me", "not me")
 }
 
 func TestDelayKeepsTheOrder(t *testing.T) {
 	p := start(t)
 	c := dial(t, p)
-	ask(t, c, "x", "x")
+	roundTrip(t, c, "x", "x")
 	p.Set(Fault{Up: Stream{Delay: 100 * time.Millisecond, Jitter: 50 * time.Millisecond}})
 	for _, s := range []string{"1", "2", "3"} {
 		if _, err := c.Write([]byte(s)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	ask(t, c, "", "123")
+	roundTrip(t, c, "", "123")
 	fired(t, p, "delayed")
 	p.Set(Fault{Up: Stream{BytesPerSecond: 100}})
-	ask(t, c, "0123456789", "0123456789")
-	ask(t, c, "0", "0")
+	roundTrip(t, c, "0123456789", "0123456789")
+	roundTrip(t, c, "0", "0")
 	fired(t, p, "throttled")
 }
 
@@ -189,7 +189,7 @@ func TestConnectionsEndInTheMiddle(t *testing.T) {
 	for kind, s := range map[string]Stream{"reset": {Reset: 1}, "cut": {Cut: 1}} {
 		p := start(t)
 		c := dial(t, p)
-		ask(t, c, "x", "x")
+		roundTrip(t, c, "x", "x")
 		p.Set(Fault{Up: s})
 		if _, err := c.Write([]byte("0123456789")); err != nil {
 			t.Fatal(err)
@@ -202,7 +202,7 @@ func TestConnectionsEndInTheMiddle(t *testing.T) {
 	p := start(t)
 	c := dial(t, p)
 	p.Set(Fault{Up: Stream{Stall: 1, StallFor: 100 * time.Millisecond}})
-	ask(t, c, "0123456789", "0123456789")
+	roundTrip(t, c, "0123456789", "0123456789")
 	fired(t, p, "stalled")
 }
 
@@ -231,11 +231,11 @@ func TestDamage(t *testing.T) {
 	}
 	p := start(t)
 	c := dial(t, p)
-	ask(t, c, "x", "x")
+	roundTrip(t, c, "x", "x")
 	p.Set(Fault{Up: Stream{Swap: 1}})
 	if _, err := c.Write([]byte("first")); err != nil {
 		t.Fatal(err)
 	}
 	fired(t, p, "swapped") // else both may come to the proxy as one
-	ask(t, c, "second", "secondfirst")
+	roundTrip(t, c, "second", "secondfirst")
 }
