@@ -9,7 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/coordd/coordd/internal/service"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 )
@@ -68,17 +68,17 @@ func (g *guest) answered(subject string) bool {
 // checkNamespaces looks at every subject of the protocol: a has the namespace a, and operator the operators' verbs.
 func checkNamespaces(t *testing.T, a, operator *guest) {
 	t.Helper()
-	seen := map[service.SubjectKind]int{}
-	for _, s := range service.Subjects() {
+	seen := map[verb.SubjectKind]int{}
+	for _, s := range verb.Subjects() {
 		seen[s.Kind]++
 		ours, theirs := s.In("a", "x"), s.In("b", "x")
-		hears := s.Kind == service.SubjectEvents || s.Kind == service.SubjectWatch
+		hears := s.Kind == verb.SubjectEvents || s.Kind == verb.SubjectWatch
 		switch s.Kind {
-		case service.SubjectCommand, service.SubjectRead:
+		case verb.SubjectCommand, verb.SubjectRead:
 			if !a.answered(ours) {
 				t.Errorf("%s is not answered", ours)
 			}
-		case service.SubjectOperator, service.SubjectStatus:
+		case verb.SubjectOperator, verb.SubjectStatus:
 			if name := strings.ReplaceAll(ours, ".x.status", ".n1.status"); !operator.answered(name) {
 				t.Errorf("%s is not answered to an operator", name)
 			}
@@ -100,7 +100,7 @@ func checkNamespaces(t *testing.T, a, operator *guest) {
 			}
 		}
 	}
-	if seen[service.SubjectCommand] < 25 || seen[service.SubjectRead] < 12 || seen[service.SubjectOperator] < 10 || len(seen) != 8 {
+	if seen[verb.SubjectCommand] < 25 || seen[verb.SubjectRead] < 12 || seen[verb.SubjectOperator] < 10 || len(seen) != 8 {
 		t.Errorf("subjects by kind: %v", seen)
 	}
 	if members := "coord.cluster.v1.members"; !operator.mayHear(members) || operator.mayPublish(members) {

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"net/http"
 	"strings"
 
@@ -26,11 +27,16 @@ func (d *Daemon) startAPI() error {
 		MaxLong: d.webConns.most * maxLong / maxWebConns, CutOff: d.svc.CutOff, Cluster: d.svc.Cluster,
 		Applied:  d.svc.Applied,
 		NoQuorum: d.watchQuorum(), CheckSession: d.svc.CheckSession, Timeout: d.clusterTimeout(),
-		SessionEvents: d.svc.SessionEvents, Version: Version, Logger: d.log.Named("api"), Observer: d.metrics.HTTP()})
+		SessionEvents: d.sessionEvents, Version: Version, Logger: d.log.Named("api"), Observer: d.metrics.HTTP()})
 	api.SetTokens(tokens)
 	d.api.Store(api)
 	d.metrics.KnowRoutes(gateway.Routes())
 	return nil
+}
+
+func (d *Daemon) sessionEvents(ctx context.Context, ns string, session uint64) (gateway.SessionEvents, error) {
+	found, err := d.svc.SessionEvents(ctx, ns, session)
+	return gateway.SessionEvents(found), err
 }
 
 // loadTokens reads the files of tokens: one on each line, behind # nothing counts.

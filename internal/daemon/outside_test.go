@@ -13,7 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
-	"github.com/coordd/coordd/internal/service"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 )
 
@@ -114,7 +114,7 @@ var wildcards = regexp.MustCompile(`(\.[*>])+$`)
 func checkTable(t *testing.T, s *server.Server) {
 	t.Helper()
 	known := map[string]bool{}
-	for _, row := range service.Subjects() {
+	for _, row := range verb.Subjects() {
 		known[wildcards.ReplaceAllString(row.All("*"), "")] = true
 		known[row.In("*", "n1")], known[row.In("*", "n2")], known[row.In("*", "n3")] = true, true, true
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 const (
@@ -35,7 +35,7 @@ func batch(c *call) error {
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, cmp.Or(c.g.cfg.Timeout, batchLimit))
 	defer cancel()
-	subject := c.g.prefix + subjects.Client(c.ns, "batch", "")
+	subject := c.g.prefix + verb.Batch.Subject(c.ns, "")
 	unanswered := false // an earlier attempt may have been executed
 	for timeout := batchTry; ; {
 		response, err := tryBatch(ctx, c.x, subject, body, timeout)
@@ -95,7 +95,10 @@ func drawsWithoutSession(body []byte) bool {
 	if b.Session != "" && b.Session != "0" {
 		return false
 	}
-	return slices.ContainsFunc(b.Commands, func(c struct{ Verb string }) bool { return c.Verb == "id.alloc" || c.Verb == "id.next" })
+	return slices.ContainsFunc(b.Commands, func(c struct{ Verb string }) bool {
+		v := verb.Lookup(c.Verb)
+		return v != nil && v.Session == verb.Optional
+	})
 }
 
 func tryBatch(ctx context.Context, x *caller, subject string, body []byte, timeout time.Duration) ([]byte, error) {

@@ -46,12 +46,7 @@ type callerTable struct {
 
 // upkeep reports whether a route renews or releases what a caller holds.
 func (r *route) upkeep() bool {
-	switch r.verb {
-	case "session.keepalive", "session.close", "session.resume", "lock.release", "lock.cancel", "lock.done",
-		"election.resign", "id.confirm", "worker.extend", "worker.release":
-		return true
-	}
-	return slices.Contains(r.headers, tokenHeader)
+	return r.verb != nil && r.verb.Upkeep || slices.Contains(r.headers, tokenHeader)
 }
 
 // connect authenticates the request and returns its caller. Call done after use.

@@ -11,6 +11,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 const (
@@ -38,7 +39,7 @@ func lockEvents(c *call) error {
 	var readAt time.Time
 	return c.streamTransitions(subjects.Watch(c.ns, c.name()), func(ctx context.Context, cluster string, after *position) (update, error) {
 		var r coorddv1.LockWhyReply
-		if err := c.op.Ask(ctx, "lock.why", c.name(), &coorddv1.LockWhyRequest{Cluster: cluster}, &r); err != nil {
+		if err := c.op.Ask(ctx, verb.LockWhy.Name, c.name(), &coorddv1.LockWhyRequest{Cluster: cluster}, &r); err != nil {
 			return update{}, err
 		}
 		got := timelineUpdate(&r, c.name(), after)
@@ -107,7 +108,7 @@ func allEvents(c *call) error {
 			m.AfterIndex, m.AfterOrdinal = after.index, uint32(min(after.number, math.MaxUint32))
 		}
 		var r coorddv1.LockChangesReply
-		if err := c.op.Ask(ctx, "lock.changes", "", m, &r); err != nil {
+		if err := c.op.Ask(ctx, verb.LockChanges.Name, "", m, &r); err != nil {
 			return got, err
 		}
 		got.gap, got.more, got.next = after != nil && !r.GetComplete(), r.GetMore(), position{index: r.GetIndex()}

@@ -13,7 +13,6 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/service"
 )
 
 // Base is what all routes begin with.
@@ -43,7 +42,7 @@ type Config struct {
 	Applied func() uint64
 	// SessionEvents reads the events of a session from this node's replica. nil: a session's stream
 	// has only the events that NATS delivers.
-	SessionEvents func(ctx context.Context, namespace string, session uint64) (service.SessionEvents, error)
+	SessionEvents func(ctx context.Context, namespace string, session uint64) (SessionEvents, error)
 	// Origins are the web pages that may use the API besides the node's own, as https://host:port.
 	Origins []string
 	// MaxLong bounds the requests that wait or stream; 0: 4,096. Callers that have few of them

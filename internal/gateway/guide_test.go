@@ -3,12 +3,13 @@ package gateway
 import (
 	"fmt"
 	"maps"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/internal/service"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // envelope are the parameters that all commands of a session have. The guide has one word for them.
@@ -68,12 +69,16 @@ func TestTheGuideListsEveryRoute(t *testing.T) {
 	}
 }
 
-// TestEachVerbHasARoute, so that who has nothing but HTTP can do what there is.
+// TestEachVerbHasARoute checks that a request to each row's Route reaches that verb.
 func TestEachVerbHasARoute(t *testing.T) {
 	t.Parallel()
-	for _, verb := range service.Verbs() {
-		if !slices.ContainsFunc(routes, func(r *route) bool { return r.verb == verb }) {
-			t.Errorf("no route is for %s", verb)
+	for _, v := range verb.All() {
+		if v.Route == verb.NoRoute {
+			continue
+		}
+		method, path, _ := strings.Cut(v.Route, " ")
+		if r, _, err := find(method, &url.URL{Path: Base + path}); err != nil || r.verb != v {
+			t.Errorf("%s: route %q leads to %v, error %v", v, v.Route, r, err)
 		}
 	}
 }

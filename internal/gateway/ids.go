@@ -6,7 +6,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/service"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -71,9 +71,9 @@ func drawIDs(c *call) error {
 	}
 	out := new(coorddv1.IdNextReply)
 	if key != nil {
-		err = c.once(key, "id.next", seq, m, out)
+		err = c.once(key, verb.IDNext, seq, m, out)
 	} else {
-		err = c.op.Ask(c.ctx, "id.next", seq, m, out)
+		err = c.op.Ask(c.ctx, verb.IDNext.Name, seq, m, out)
 	}
 	if err != nil {
 		return err
@@ -91,8 +91,8 @@ type flakes struct {
 
 // snowflakes draws IDs of a pool. Its worker stays leased while the caller's connection is kept and somebody draws.
 func (c *call) snowflakes(pool string, n int) ([]string, error) {
-	if n = max(n, 1); n > service.MaxTexts {
-		return nil, refuse(coorddv1.CodeCountTooLarge, "%d IDs are asked for, at most %d are given at once", n, service.MaxTexts)
+	if n = max(n, 1); n > verb.MaxIDTexts {
+		return nil, refuse(coorddv1.CodeCountTooLarge, "%d IDs are asked for, at most %d are given at once", n, verb.MaxIDTexts)
 	}
 	source, err := c.source(pool)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/hold"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 const (
@@ -38,7 +39,7 @@ type renewed struct {
 // triesOnce reports whether a request is for a lock that it does not wait for.
 func (c *call) triesOnce() bool {
 	wait := string(c.params["wait"])
-	return c.route.verb == "lock.take" && (wait == "" || wait == `"0s"`)
+	return c.route.verb == verb.LockTake && (wait == "" || wait == `"0s"`)
 }
 
 // acquireSpec reads the parameters of a POST, or of a DELETE that repeats them.

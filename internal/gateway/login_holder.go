@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // sessionCheckTimeout bounds the wait for this node's state to show a new session.
@@ -131,7 +131,7 @@ func (p *callers) verify(a *attempt, proof *coorddv1.SessionKeepaliveRequest) er
 		return err
 	}
 	defer nc.Close()
-	subject := p.g.prefix + subjects.Client(a.holder.ns, "session.keepalive", "")
+	subject := p.g.prefix + verb.SessionKeepalive.Subject(a.holder.ns, "")
 	if nc.Publish(subject, body) != nil || nc.FlushTimeout(connectTimeout) != nil || nc.LastError() != nil {
 		return errWrongLogin
 	}

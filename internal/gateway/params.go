@@ -21,7 +21,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
-	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // params are what a request says besides its path, as the fields of one JSON object.
@@ -59,7 +59,7 @@ func readQueryAndBody(w http.ResponseWriter, r *http.Request, at *route) (params
 	if r.Body == http.NoBody {
 		return p, nil
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, natsserver.MaxRequestBytes))
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, verb.MaxRequestBytes))
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large):

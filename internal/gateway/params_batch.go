@@ -2,26 +2,15 @@ package gateway
 
 import (
 	"encoding/json"
-	"sync"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // commandsParam is the list of commands in a batch.
 const commandsParam = "commands"
-
-// requestFields returns the fields of each verb's request.
-var requestFields = sync.OnceValue(func() map[string]protoreflect.FieldDescriptors {
-	all := make(map[string]protoreflect.FieldDescriptors)
-	for _, r := range routes {
-		if r.verb != "" && r.in != nil {
-			all[r.verb] = r.in.ProtoReflect().Descriptor().Fields()
-		}
-	}
-	return all
-})
 
 // normalizeCommands applies the rules for JSON parameters to the commands of a batch. The gateway
 // does this so that the rules also hold with a leader of an older release. Malformed commands
@@ -50,11 +39,11 @@ func normalizeCommand(raw json.RawMessage) (json.RawMessage, error) {
 	if isNull(command["seq"]) { // older leaders reject null here
 		delete(command, "seq")
 	}
-	var verb string
-	_ = json.Unmarshal(command["verb"], &verb) // a malformed verb has no fields
-	fields := requestFields()[verb]
-	if body, err := document.SplitObject(command["body"]); err == nil && fields != nil {
-		if err := params(body).normalizeBody(fields); err != nil {
+	var name string
+	_ = json.Unmarshal(command["verb"], &name) // the service reports a malformed verb
+	v := verb.Lookup(name)
+	if body, err := document.SplitObject(command["body"]); err == nil && v != nil {
+		if err := params(body).normalizeBody(v.Request.ProtoReflect().Descriptor().Fields()); err != nil {
 			return nil, err
 		}
 		if command["body"], err = json.Marshal(body); err != nil {

@@ -2,11 +2,10 @@ package gateway
 
 import (
 	"context"
-	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // errNoQuorum is the response to a request that was not executed because this node has no quorum.
@@ -37,7 +36,7 @@ func (r *route) needsLeader() bool {
 	switch {
 	case r.public, r.answers == "text/event-stream":
 		return false
-	case strings.HasPrefix(r.verb, "stale."), strings.HasPrefix(r.verb, subjects.AnyNode):
+	case r.inScope(verb.Stale), r.inScope(verb.AnyNode):
 		return false
 	}
 	return r.path != "/status" && r.path != "/activity" && r.path != "/nodes/{name}/status"

@@ -10,16 +10,15 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/service"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // route is one thing that can be asked for: a method and a path, and what is done then.
 type route struct {
 	method, path string // below Base; a segment in braces is any one
 	about        string // for the description
-	// verb is the one of NATS that it stands for, "" for none. in and out are its messages, from which the parameters come.
-	verb    string
+	// verb is the NATS verb behind the route, or nil. in defines the parameters, out the response.
+	verb    *verb.Spec
 	in, out proto.Message
 	only    []string          // the parameters among in's fields; nil: all
 	named   map[string]string // those that are called otherwise here, by the name of the field
@@ -36,12 +35,8 @@ type route struct {
 	all     map[string]kind // the parameters
 }
 
-// operators reports whether a route's verb is one of operators.
-func (r *route) operators() bool {
-	return slices.ContainsFunc(service.Subjects(), func(s service.Subject) bool {
-		return s.Kind == service.SubjectOperator && strings.HasPrefix(s.Form+".", subjects.Operator(r.verb, "", "")+".")
-	})
-}
+// inScope reports whether the route has a verb of the given scope.
+func (r *route) inScope(s verb.Scope) bool { return r.verb != nil && r.verb.Scope == s }
 
 // allows reports whether a route is for a role. What users may do NATS knows; a token stands for the node itself where NATS does not know
 // the console's users.
@@ -49,14 +44,12 @@ func (r *route) allows(role Role) bool {
 	switch {
 	case role == User:
 		return true
-	case r.verb != memberList && r.verb != memberState && r.operators():
+	case r.verb == verb.MemberList, r.verb == verb.MemberState: // change nothing and reveal no secret
+	case r.verb != nil && r.verb.ForOperators():
 		return role == Operator
 	}
 	return r.method == get
 }
-
-// The verbs of operators that change nothing and tell no secret.
-const memberList, memberState = "member.list", "member.state"
 
 // String is the route as it is counted and described.
 func (r *route) String() string { return r.method + " " + Base + r.path }
@@ -71,7 +64,7 @@ func (r *route) params() map[string]kind {
 			if r.only != nil && !slices.Contains(r.only, name) || strings.Contains(r.path, "{"+name+"}") {
 				continue
 			}
-			if name == "min_index" && !strings.HasPrefix(r.verb, subjects.AnyNode) {
+			if name == "min_index" && !r.inScope(verb.AnyNode) {
 				continue
 			}
 			if other := r.named[name]; other != "" {

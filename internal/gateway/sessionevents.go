@@ -11,8 +11,14 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/service"
 )
+
+// SessionEvents is what a node retains of the events of one session.
+type SessionEvents struct {
+	Recent []*coorddv1.Event // the latest events, oldest first; none if all were evicted
+	Last   uint64            // event_seq of the last event; 0 if the session ended and Recent is empty
+	Ended  bool
+}
 
 // pushedEvents is how many events of a session are buffered for a slow client.
 const pushedEvents = 256
@@ -22,7 +28,7 @@ var errUnconfirmed = refuse(coorddv1.CodeNotLeader, "NATS has not confirmed the 
 // sessionFeed delivers the events that the leader pushes to a session, and completes them from
 // this node's replica. The number of a position is the event_seq of the last event.
 type sessionFeed struct {
-	replica func(context.Context) (service.SessionEvents, error)
+	replica func(context.Context) (SessionEvents, error)
 	pushed  chan *coorddv1.Event
 	checked bool // the position was compared with the replica
 	ended   bool // the session has no further events
@@ -36,7 +42,7 @@ func sessionEvents(c *call) error {
 	}
 	subject := c.g.prefix + subjects.Events(c.ns, session)
 	f := &sessionFeed{pushed: make(chan *coorddv1.Event, pushedEvents)}
-	f.replica = func(ctx context.Context) (none service.SessionEvents, err error) {
+	f.replica = func(ctx context.Context) (none SessionEvents, err error) {
 		// The replica is read without NATS, so NATS must first confirm the caller's permission.
 		stop, confirmed, err := c.listen(subject, func(*nats.Msg) {})
 		if err != nil {
@@ -94,7 +100,7 @@ func (f *sessionFeed) read(ctx context.Context, _ string, after *position) (upda
 }
 
 // complete merges the pushed events with those of the replica.
-func (f *sessionFeed) complete(after *position, pushed []*coorddv1.Event, found service.SessionEvents) update {
+func (f *sessionFeed) complete(after *position, pushed []*coorddv1.Event, found SessionEvents) update {
 	f.checked = true
 	all := slices.Concat(pushed, found.Recent)
 	forgotten := found.Ended && len(found.Recent) == 0 // the number of the last event is unknown too

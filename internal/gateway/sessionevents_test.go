@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/service"
 )
 
 func TestSessionFeed(t *testing.T) {
@@ -21,7 +20,7 @@ func TestSessionFeed(t *testing.T) {
 		}
 		return list
 	}
-	type replica = service.SessionEvents
+	type replica = SessionEvents
 	type read struct {
 		pushed  []*coorddv1.Event
 		replica *replica // nil: unavailable

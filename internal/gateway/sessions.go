@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -34,10 +35,10 @@ func openSession(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.asked(func(ctx context.Context, op *client.Operator, verb, _ string, in, out proto.Message) error {
+	return c.forward(func(ctx context.Context, op *client.Operator, v *verb.Spec, _ string, in, out proto.Message) error {
 		m, s := in.(*coorddv1.SessionOpenRequest), out.(*coorddv1.SessionOpenReply)
 		if key == nil && len(m.Nonce) > 0 {
-			return op.Repeat(ctx, verb, "", m, s)
+			return op.Repeat(ctx, v.Name, "", m, s)
 		}
 		nonce, secret := newSecret(), newSecret()
 		if key != nil { // not key.secret itself, which must never reach a caller
@@ -54,7 +55,7 @@ func openSession(c *call) error {
 		if key == nil {
 			return c.openUnkeyed(m, s)
 		}
-		return op.Repeat(ctx, verb, "", m, s)
+		return op.Repeat(ctx, v.Name, "", m, s)
 	})
 }
 
@@ -65,7 +66,7 @@ func resumeSession(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.asked(func(ctx context.Context, op *client.Operator, verb, _ string, in, out proto.Message) error {
+	return c.forward(func(ctx context.Context, op *client.Operator, v *verb.Spec, _ string, in, out proto.Message) error {
 		m := in.(*coorddv1.SessionResumeRequest)
 		switch {
 		case len(m.Nonce) > 0:
@@ -74,13 +75,13 @@ func resumeSession(c *call) error {
 		default:
 			m.Nonce = newSecret()
 		}
-		return op.Repeat(ctx, verb, "", m, out)
+		return op.Repeat(ctx, v.Name, "", m, out)
 	})
 }
 
 // once executes a command in a session of its own. With an Idempotency-Key, a retry at any node
 // finds the same session and the stored response. Without one, once closes the session afterwards.
-func (c *call) once(key *repeatable, verb, name string, in, out proto.Message) error {
+func (c *call) once(key *repeatable, v *verb.Spec, name string, in, out proto.Message) error {
 	open, s := &coorddv1.SessionOpenRequest{Owner: onceOwner}, new(coorddv1.SessionOpenReply)
 	var err error
 	if key != nil {
@@ -101,20 +102,20 @@ func (c *call) once(key *repeatable, verb, name string, in, out proto.Message) e
 	r.Set(field(in, "session"), protoreflect.ValueOfUint64(s.GetSession()))
 	r.Set(field(in, "secret"), protoreflect.ValueOfBytes(open.GetSecret()))
 	r.Set(field(in, "seq"), protoreflect.ValueOfUint64(1))
-	return c.op.Repeat(c.ctx, verb, name, in, out)
+	return c.op.Repeat(c.ctx, v.Name, name, in, out)
 }
 
 // openKeyed opens or finds the session of an Idempotency-Key, with about onceTTL left. The request
 // that opened the session may have failed long ago, before it sent the command.
 func (c *call) openKeyed(open *coorddv1.SessionOpenRequest, s *coorddv1.SessionOpenReply) error {
-	err := c.op.Repeat(c.ctx, "session.open", "", open, s)
+	err := c.op.Repeat(c.ctx, verb.SessionOpen.Name, "", open, s)
 	if err != nil || time.Duration(s.GetDeadline()-s.GetNow()) >= onceTTL-onceSlack {
 		return err
 	}
 	renew := &coorddv1.SessionKeepaliveRequest{Session: s.GetSession(), Secret: open.GetSecret()}
-	err = c.op.Repeat(c.ctx, "session.keepalive", "", renew, new(coorddv1.SessionReply))
+	err = c.op.Repeat(c.ctx, verb.SessionKeepalive.Name, "", renew, new(coorddv1.SessionReply))
 	if codeOf(err) == coorddv1.CodeSessionExpired { // just now, and the key with it
-		return c.op.Repeat(c.ctx, "session.open", "", open, s)
+		return c.op.Repeat(c.ctx, verb.SessionOpen.Name, "", open, s)
 	}
 	return err
 }
@@ -122,7 +123,7 @@ func (c *call) openKeyed(open *coorddv1.SessionOpenRequest, s *coorddv1.SessionO
 // openUnkeyed opens a session whose nonce only this request knows. If the response is lost, no
 // retry can find the session, so openUnkeyed has it closed.
 func (c *call) openUnkeyed(open *coorddv1.SessionOpenRequest, s *coorddv1.SessionOpenReply) error {
-	err := c.op.Repeat(c.ctx, "session.open", "", open, s)
+	err := c.op.Repeat(c.ctx, verb.SessionOpen.Name, "", open, s)
 	if errors.Is(err, client.ErrOutcomeUnknown) {
 		c.discard(open, 0)
 	}
@@ -135,20 +136,20 @@ func (c *call) discard(open *coorddv1.SessionOpenRequest, session uint64) {
 	c.later(discardLimit, func(ctx context.Context) {
 		if session == 0 {
 			var s coorddv1.SessionOpenReply
-			if c.persist(ctx, "session.open", open, &s) != nil {
+			if c.persist(ctx, verb.SessionOpen, open, &s) != nil {
 				return
 			}
 			session = s.GetSession()
 		}
 		m := &coorddv1.SessionCloseRequest{Session: session, Secret: open.GetSecret()}
-		_ = c.persist(ctx, "session.close", m, new(coorddv1.SessionCloseReply)) // else the TTL ends the session
+		_ = c.persist(ctx, verb.SessionClose, m, new(coorddv1.SessionCloseReply)) // else the TTL ends the session
 	})
 }
 
 // persist retries an idempotent request until its outcome is known or ctx ends.
-func (c *call) persist(ctx context.Context, verb string, in, out proto.Message) error {
+func (c *call) persist(ctx context.Context, v *verb.Spec, in, out proto.Message) error {
 	for {
-		err := c.op.Repeat(ctx, verb, "", in, out)
+		err := c.op.Repeat(ctx, v.Name, "", in, out)
 		if !transient(err) {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -55,14 +56,17 @@ func field(m proto.Message, name string) protoreflect.FieldDescriptor {
 	return m.ProtoReflect().Descriptor().Fields().ByName(protoreflect.Name(name))
 }
 
-// asked has a verb done, and answers with what came of it.
-func (c *call) asked(do func(ctx context.Context, op *client.Operator, verb, name string, in, out proto.Message) error) error {
+// sender sends one request to the cluster and decodes the reply into out.
+type sender func(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error
+
+// forward builds the route's request from the parameters, sends it, and writes the reply.
+func (c *call) forward(send sender) error {
 	in, name, err := c.message()
 	if err != nil {
 		return err
 	}
 	out := c.route.out.ProtoReflect().New().Interface()
-	if err := do(c.ctx, c.op, c.route.verb, name, in, out); err != nil {
+	if err := send(c.ctx, c.op, c.route.verb, name, in, out); err != nil {
 		return err
 	}
 	return c.answerMessage(out)
@@ -70,8 +74,8 @@ func (c *call) asked(do func(ctx context.Context, op *client.Operator, verb, nam
 
 // read asks for what needs no session.
 func read(c *call) error {
-	return c.asked(func(ctx context.Context, op *client.Operator, verb, name string, in, out proto.Message) error {
-		return op.Ask(ctx, verb, name, in, out)
+	return c.forward(func(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
+		return op.Ask(ctx, v.Name, name, in, out)
 	})
 }
 
@@ -94,25 +98,9 @@ func readHere(c *call) error {
 
 // inSession sends a request of the caller's own session, which may be sent again as it is.
 func inSession(c *call) error {
-	return c.asked(func(ctx context.Context, op *client.Operator, verb, name string, in, out proto.Message) error {
-		return op.Repeat(ctx, verb, name, in, out)
+	return c.forward(func(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
+		return op.Repeat(ctx, v.Name, name, in, out)
 	})
-}
-
-// operate has an operator's verb done.
-func operate[In proto.Message, Out proto.Message](do func(op *client.Operator, ctx context.Context, name string, in In) (Out, error)) func(*call) error {
-	return func(c *call) error {
-		if c.r.Header.Get(keyHeader) != "" {
-			return badRequest("operators' verbs take no %s", keyHeader)
-		}
-		return c.asked(func(ctx context.Context, op *client.Operator, _, name string, in, out proto.Message) error {
-			r, err := do(op, c.g.failFast(ctx), name, in.(In))
-			if err == nil {
-				proto.Merge(out, r)
-			}
-			return err
-		})
-	}
 }
 
 // command has a command executed once, in the caller's own session if the request names one.
@@ -121,11 +109,11 @@ func command(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.asked(func(ctx context.Context, op *client.Operator, verb, name string, in, out proto.Message) error {
+	return c.forward(func(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
 		if s := in.(interface{ GetSession() uint64 }); s.GetSession() != 0 {
-			return op.Repeat(ctx, verb, name, in, out)
+			return op.Repeat(ctx, v.Name, name, in, out)
 		}
-		return c.once(key, verb, name, in, out)
+		return c.once(key, v, name, in, out)
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 const (
@@ -37,7 +38,7 @@ func (r *Request) acquire() {
 
 func (r *Request) take(afterIndex uint64, try int) {
 	request := func() proto.Message { return r.takeRequest(afterIndex) }
-	r.call(&exchange{verb: "lock.take", name: r.Name, effect: acquires, request: request, reply: new(coorddv1.LockTakeReply), then: func(res response) {
+	r.call(&exchange{verb: verb.LockTake, name: r.Name, effect: acquires, request: request, then: func(res response) {
 		reply, _ := res.reply.(*coorddv1.LockTakeReply)
 		switch {
 		case res.err != nil:

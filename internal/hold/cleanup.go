@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // withdraw ends what a failed acquire holds or waits for. The caller gets err if that is confirmed in time.
@@ -46,7 +47,7 @@ func (r *Request) lookUp(timeout time.Duration, then func(*coorddv1.Error)) {
 		m.NotAfter, m.Abandon = 1, r.Op == Release && m.AfterIndex != 0 // 1 is long past
 		return m
 	}
-	r.call(&exchange{verb: "lock.take", name: r.Name, request: request, reply: new(coorddv1.LockTakeReply), deadline: r.env.Now() + timeout,
+	r.call(&exchange{verb: verb.LockTake, name: r.Name, request: request, deadline: r.env.Now() + timeout,
 		then: func(res response) {
 			switch reply, _ := res.reply.(*coorddv1.LockTakeReply); {
 			case reply.GetSession() != 0:
@@ -73,7 +74,7 @@ func (r *Request) closeSession(then func(closed bool)) {
 
 func (r *Request) close(timeout time.Duration, then func(response)) {
 	m := &coorddv1.SessionCloseRequest{Session: r.session.Session, Secret: r.session.Secret, Cluster: r.session.Cluster}
-	r.call(&exchange{verb: "session.close", effect: writes, request: fixed(m), reply: new(coorddv1.SessionCloseReply), deadline: r.env.Now() + timeout, then: then})
+	r.call(&exchange{verb: verb.SessionClose, effect: writes, request: fixed(m), deadline: r.env.Now() + timeout, then: then})
 }
 
 // leaveQueue cancels the wait of a request with a key whose caller disconnected. A hold stays, since a retry may have received it.
@@ -81,7 +82,7 @@ func (r *Request) leaveQueue() {
 	cancel := func() {
 		// Every request sends the same cancel. If its seq is taken, the holder has used it, so there is no wait.
 		m := &coorddv1.LockCancelRequest{Session: r.session.Session, Secret: r.session.Secret, Seq: TakeSeq + 1, Ack: TakeSeq, Ticket: TakeSeq}
-		r.call(&exchange{verb: "lock.cancel", name: r.Name, effect: writes, request: fixed(m), reply: new(coorddv1.LockCancelReply),
+		r.call(&exchange{verb: verb.LockCancel, name: r.Name, effect: writes, request: fixed(m),
 			deadline: r.env.Now() + CleanupTimeout, then: func(response) {}})
 	}
 	if r.session.Session != 0 {

@@ -8,6 +8,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // settleTimeout is how long the rejection of a take waits for the responses to attempts that could still be granted.
@@ -24,11 +25,11 @@ const (
 
 // exchange is one command, resent until it has a final response.
 type exchange struct {
-	verb, name string
-	effect     effect
-	request    func() proto.Message // built for each attempt
-	reply      proto.Message        // an empty one of its type
-	then       func(response)
+	verb    *verb.Spec
+	name    string
+	effect  effect
+	request func() proto.Message // built for each attempt
+	then    func(response)
 
 	tries              session.Tries
 	resendAt, deadline time.Duration
@@ -84,13 +85,13 @@ func (r *Request) finish(x *exchange, res response) {
 func (r *Request) send(x *exchange) {
 	r.attempts++
 	request := x.request()
-	a := attempt{id: r.attempts, of: x, sent: r.env.Now(), reply: x.reply.ProtoReflect().New().Interface()}
+	a := attempt{id: r.attempts, of: x, sent: r.env.Now(), reply: x.verb.NewReply()}
 	if take, ok := request.(*coorddv1.LockTakeRequest); ok {
 		a.once = take.GetAfterIndex() != 0
 	}
 	x.latest, x.backoff, x.resendAt = a.id, false, a.sent+x.tries.Wait
 	r.open = append(r.open, a)
-	if err := r.env.Send(a.id, x.verb, x.name, request, a.reply); err != nil {
+	if err := r.env.Send(a.id, x.verb.Name, x.name, request, a.reply); err != nil {
 		r.Receive(a.id, err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // readJob reads the job's state; with a fence, the leader also checks that the holder may begin. The first read fixes the key.
@@ -15,7 +16,7 @@ func (r *Request) readJob(fence uint64, then func(*coorddv1.LockOnceReply, *coor
 	if m.Fence, m.Cluster = fence, r.Token.Cluster; r.jobKey != "" {
 		m = &coorddv1.LockOnceRequest{Key: r.jobKey, Fence: fence, Keep: m.Keep, Cluster: m.Cluster}
 	}
-	r.call(&exchange{verb: "lock.once", name: r.Name, request: fixed(m), reply: new(coorddv1.LockOnceReply), then: func(res response) {
+	r.call(&exchange{verb: verb.LockOnce, name: r.Name, request: fixed(m), then: func(res response) {
 		reply, _ := res.reply.(*coorddv1.LockOnceReply)
 		if res.err == nil {
 			r.jobKey, r.jobWarning = reply.GetKey(), cmp.Or(r.jobWarning, reply.GetWarning())
@@ -143,13 +144,13 @@ func (r *Request) finishJob() {
 			// The leader delays keepalives to batch them, so the first try skips the keepalive and uses the seq that is usually free. A
 			// stored success can only be that of this very done. A stored rejection may be outdated.
 			r.fence = job.GetRunning().GetFence()
-			first := &exchange{verb: "lock.done", name: r.Name, effect: writes, request: fixed(done(TakeSeq+1, TakeSeq)), reply: new(coorddv1.LockDoneReply)}
+			first := &exchange{verb: verb.LockDone, name: r.Name, effect: writes, request: fixed(done(TakeSeq+1, TakeSeq))}
 			first.then = func(res response) {
 				if res.err == nil || res.err.GetRetryable() || sessionGone(res.err) {
 					conclude(res.err)
 					return
 				}
-				r.command("lock.done", done, new(coorddv1.LockDoneReply), conclude)
+				r.command(verb.LockDone, done, conclude)
 			}
 			r.call(first)
 		}

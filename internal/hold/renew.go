@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // keptReplies is how many replies a hold's session keeps for resends of concurrent requests.
@@ -14,7 +15,7 @@ const keptReplies = 64
 // keepalive renews the session, and sets fence to that of its hold, or to 0.
 func (r *Request) keepalive(then func(*coorddv1.SessionReply, *coorddv1.Error)) {
 	m := &coorddv1.SessionKeepaliveRequest{Session: r.session.Session, Secret: r.session.Secret, Cluster: r.session.Cluster}
-	r.call(&exchange{verb: "session.keepalive", effect: writes, request: fixed(m), reply: new(coorddv1.SessionReply), then: func(res response) {
+	r.call(&exchange{verb: verb.SessionKeepalive, effect: writes, request: fixed(m), then: func(res response) {
 		if res.err != nil {
 			then(nil, res.err)
 			return
@@ -48,7 +49,7 @@ func (r *Request) held(then func(*coorddv1.SessionReply, *coorddv1.Error)) {
 // command executes a command once in the session of a token. Requests at several nodes share that session, so each one reads the highest
 // seq and uses the next. If another request was faster, the seq is rejected and the request starts over. If the other request sent the
 // same command, it was executed after this one began, and serves both.
-func (r *Request) command(verb string, build func(seq, ack uint64) proto.Message, reply proto.Message, then func(*coorddv1.Error)) {
+func (r *Request) command(v *verb.Spec, build func(seq, ack uint64) proto.Message, then func(*coorddv1.Error)) {
 	r.held(func(session *coorddv1.SessionReply, err *coorddv1.Error) {
 		if err != nil {
 			then(err)
@@ -56,10 +57,10 @@ func (r *Request) command(verb string, build func(seq, ack uint64) proto.Message
 		}
 		seq := session.GetHighestSeq() + 1
 		m := build(seq, max(seq, keptReplies+1)-keptReplies)
-		r.call(&exchange{verb: verb, name: r.Name, effect: writes, request: fixed(m), reply: reply, then: func(res response) {
+		r.call(&exchange{verb: v, name: r.Name, effect: writes, request: fixed(m), then: func(res response) {
 			switch code := res.err.GetCode(); {
 			case code == coorddv1.CodeRequestReused && r.env.Now() < r.began+r.Timeout:
-				r.command(verb, build, reply, then)
+				r.command(v, build, then)
 			case code == coorddv1.CodeRequestReused || code == coorddv1.CodeRequestStale:
 				then(errorf(coorddv1.CodeTimeout, "too many concurrent requests use the token of %q", r.Name))
 			default:
@@ -82,10 +83,10 @@ func (r *Request) renew() {
 		r.held(func(_ *coorddv1.SessionReply, err *coorddv1.Error) { then(err) })
 		return
 	}
-	r.command("election.proclaim", func(seq, ack uint64) proto.Message {
+	r.command(verb.ElectionProclaim, func(seq, ack uint64) proto.Message {
 		t := r.Token
 		return &coorddv1.ElectionProclaimRequest{Session: t.Session, Secret: t.Secret, Cluster: t.Cluster, Seq: seq, Ack: ack, Fence: r.fence, Value: r.Proclaim.GetValue()}
-	}, new(coorddv1.ElectionProclaimReply), then)
+	}, then)
 }
 
 // notHeld translates an error about a session into one about the lock.
@@ -151,7 +152,7 @@ func (r *Request) releaseSession() {
 // reportLoss responds to a release that freed nothing: with NOT_HELD if the lock's timeline still shows that the session lost the lock.
 func (r *Request) reportLoss() {
 	m := &coorddv1.LockWhyRequest{Cluster: r.session.Cluster}
-	r.call(&exchange{verb: "lock.why", name: r.Name, request: fixed(m), reply: new(coorddv1.LockWhyReply), then: func(res response) {
+	r.call(&exchange{verb: verb.LockWhy, name: r.Name, request: fixed(m), then: func(res response) {
 		reply, _ := res.reply.(*coorddv1.LockWhyReply)
 		var result Result
 		if slices.ContainsFunc(reply.GetTimeline(), func(t *coorddv1.Transition) bool {

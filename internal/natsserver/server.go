@@ -19,10 +19,11 @@ import (
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // MaxRequestBytes is the largest request body that the service accepts.
-const MaxRequestBytes = 256 << 10
+const MaxRequestBytes = verb.MaxRequestBytes
 
 // maxPayloadBytes is the server's limit. The margin lets a request that is over MaxRequestBytes reach the
 // service, which then says so, and lets an answer be somewhat larger than its request.

@@ -51,6 +51,7 @@ type Spec struct {
 	Named     bool // the subject ends with a name
 	Session   Session
 	Batchable bool // allowed inside a batch
+	Upkeep    bool // renews or releases; the gateway keeps such requests apart from all others
 
 	// Base is the leader read that an AnyNode or Stale verb mirrors. Such a row inherits Access,
 	// Named, Request and Reply.

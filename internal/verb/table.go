@@ -139,7 +139,8 @@ var (
 		Doc:   "Reserve a number of a sequence without gaps, in a session.",
 	})
 	IDConfirm = add(Spec{
-		Name: "id.confirm", Access: Write, Named: true, Session: Required, Batchable: true,
+		Name: "id.confirm", Access: Write, Named: true, Session: Required,
+		Batchable: true, Upkeep: true,
 		Request: new(pb.SequenceConfirmRequest), Reply: new(pb.SequenceConfirmReply),
 		Route: "POST /sequences/{name}/confirm",
 		Doc:   "Confirm a reserved number, or give it back.",
@@ -167,19 +168,21 @@ var (
 		Doc:   "Open a session, for several locks and for commands that are executed once.",
 	})
 	SessionKeepalive = add(Spec{
-		Name: "session.keepalive", Access: Write, Session: Controls, Batchable: true,
+		Name: "session.keepalive", Access: Write, Session: Controls,
+		Batchable: true, Upkeep: true,
 		Request: new(pb.SessionKeepaliveRequest), Reply: new(pb.SessionReply),
 		Route: "PUT /sessions/{session}",
 		Doc:   "Renew a session.",
 	})
 	SessionClose = add(Spec{
-		Name: "session.close", Access: Write, Session: Controls, Batchable: true,
+		Name: "session.close", Access: Write, Session: Controls,
+		Batchable: true, Upkeep: true,
 		Request: new(pb.SessionCloseRequest), Reply: new(pb.SessionCloseReply),
 		Route: "DELETE /sessions/{session}",
 		Doc:   "Close a session, and release all that it holds.",
 	})
 	SessionResume = add(Spec{
-		Name: "session.resume", Access: Write, Session: Controls,
+		Name: "session.resume", Access: Write, Session: Controls, Upkeep: true,
 		Request: new(pb.SessionResumeRequest), Reply: new(pb.SessionReply),
 		Route: "POST /sessions/{session}/resume",
 		Doc:   "Take a session over from another process.",
@@ -201,19 +204,22 @@ var (
 		Doc:   "Acquire several locks at once, in a session.",
 	})
 	LockCancel = add(Spec{
-		Name: "lock.cancel", Access: Write, Named: true, Session: Required, Batchable: true,
+		Name: "lock.cancel", Access: Write, Named: true, Session: Required,
+		Batchable: true, Upkeep: true,
 		Request: new(pb.LockCancelRequest), Reply: new(pb.LockCancelReply),
 		Route: "POST /locks/{name}/cancel",
 		Doc:   "Leave a queue.",
 	})
 	LockRelease = add(Spec{
-		Name: "lock.release", Access: Write, Named: true, Session: Required, Batchable: true,
+		Name: "lock.release", Access: Write, Named: true, Session: Required,
+		Batchable: true, Upkeep: true,
 		Request: new(pb.LockReleaseRequest), Reply: new(pb.LockReleaseReply),
 		Route: "POST /locks/{name}/release",
 		Doc:   "Release a lock of a session.",
 	})
 	LockDone = add(Spec{
-		Name: "lock.done", Access: Write, Named: true, Session: Required, Batchable: true,
+		Name: "lock.done", Access: Write, Named: true, Session: Required,
+		Batchable: true, Upkeep: true,
 		Request: new(pb.LockDoneRequest), Reply: new(pb.LockDoneReply),
 		Route: "POST /locks/{name}/done",
 		Doc:   "Release a lock of a session, and mark a job as done.",
@@ -247,7 +253,8 @@ var (
 		Doc:   "Proclaim another value, in a session.",
 	})
 	ElectionResign = add(Spec{
-		Name: "election.resign", Access: Write, Named: true, Session: Required, Batchable: true,
+		Name: "election.resign", Access: Write, Named: true, Session: Required,
+		Batchable: true, Upkeep: true,
 		Request: new(pb.LockReleaseRequest), Reply: new(pb.LockReleaseReply),
 		Route: "POST /elections/{name}/resign",
 		Doc:   "Resign, in a session.",
@@ -315,13 +322,15 @@ var (
 		Doc:   "Lease a worker.",
 	})
 	WorkerExtend = add(Spec{
-		Name: "worker.extend", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Name: "worker.extend", Access: Write, Named: true, Session: Temporary,
+		Batchable: true, Upkeep: true,
 		Request: new(pb.WorkerExtendRequest), Reply: new(pb.WorkerReply),
 		Route: "POST /workers/{pool}/extend",
 		Doc:   "Get the next window of a lease.",
 	})
 	WorkerRelease = add(Spec{
-		Name: "worker.release", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Name: "worker.release", Access: Write, Named: true, Session: Temporary,
+		Batchable: true, Upkeep: true,
 		Request: new(pb.WorkerReleaseRequest), Reply: new(pb.WorkerReleaseReply),
 		Route: "POST /workers/{pool}/release",
 		Doc:   "Give a worker back.",

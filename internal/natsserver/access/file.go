@@ -17,10 +17,10 @@ import (
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/internal/yamlfile"
 )
 
@@ -176,7 +176,7 @@ func console() (list []natsserver.User) {
 		{User: natsserver.OperatorUser, Namespaces: words{"*"}, ReadOnly: true, Admin: true},
 	} {
 		publish, subscribe := u.rights()
-		publish = append(publish, subjects.Operator("member.list", "", ""))
+		publish = append(publish, verb.MemberList.Subject("", ""))
 		list = append(list, natsserver.User{Name: u.User, Inside: true, Publish: publish, Subscribe: subscribe})
 	}
 	return list

@@ -1,9 +1,8 @@
 package access
 
 import (
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/natsserver"
-	"github.com/coordd/coordd/internal/service"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // discovery is what the nats tool asks services with: it shows the nodes, and no more than their status does.
@@ -12,45 +11,45 @@ const discovery = "$SRV.>"
 // rights lists what a user may publish and subscribe to.
 func (u *user) rights() (publish, subscribe []string) {
 	subscribe = []string{natsserver.InboxPrefix(u.id()) + ".>"}
-	for _, s := range service.Subjects() {
+	for _, s := range verb.Subjects() {
 		switch s.Kind {
-		case service.SubjectCommand, service.SubjectRead:
+		case verb.SubjectCommand, verb.SubjectRead:
 			switch {
-			case s.Kind == service.SubjectRead && u.Admin: // who takes a lock away has to see whose it is
+			case s.Kind == verb.SubjectRead && u.Admin: // who takes a lock away has to see whose it is
 				publish = append(publish, s.All("*"))
-			case s.Kind == service.SubjectRead || !u.ReadOnly:
+			case s.Kind == verb.SubjectRead || !u.ReadOnly:
 				publish = append(publish, u.subjects(s)...)
 			}
-		case service.SubjectEvents:
+		case verb.SubjectEvents:
 			if u.ReadOnly {
 				continue
 			}
 			for _, ns := range u.Namespaces { // sessions have no names that could be known before
 				subscribe = append(subscribe, listen(s.All(ns)))
 			}
-		case service.SubjectWatch:
+		case verb.SubjectWatch:
 			if u.Admin { // who may ask what happened anywhere
 				subscribe = append(subscribe, listen(s.All("*")))
 			}
 			for _, subject := range u.subjects(s) {
 				subscribe = append(subscribe, listen(subject))
 			}
-		case service.SubjectOperator:
+		case verb.SubjectOperator:
 			if u.Admin {
 				publish = append(publish, s.All("*"))
 			}
-		case service.SubjectStatus:
+		case verb.SubjectStatus:
 			if u.Admin || u.Status {
 				publish = append(publish, s.All("*"))
 			}
-		case service.SubjectMembers:
+		case verb.SubjectMembers:
 			if u.Admin || u.Status {
 				subscribe = append(subscribe, s.Form)
 			}
 			if u.Status && !u.Admin { // a watch begins with it, and it shows no more than the status does
-				publish = append(publish, subjects.Operator("member.state", "", ""))
+				publish = append(publish, verb.MemberState.Subject("", ""))
 			}
-		case service.SubjectNode:
+		case verb.SubjectNode:
 		}
 	}
 	if u.Admin || u.Status {
@@ -60,7 +59,7 @@ func (u *user) rights() (publish, subscribe []string) {
 }
 
 // subjects are those of a row that are about the user's namespaces and names.
-func (u *user) subjects(s service.Subject) (list []string) {
+func (u *user) subjects(s verb.Subject) (list []string) {
 	for _, ns := range u.Namespaces {
 		switch {
 		case len(u.Names) == 0, s.All(ns) == s.In(ns, "x") && !s.Whole: // all names, or a verb that has none

@@ -103,7 +103,7 @@ var limits = []struct {
 		{"floor of `worker confirm` ahead of the clock", "pkg/idgen.maxConfirmAhead", times, "`BAD_REQUEST`"},
 	}},
 	{"Requests and connections", []limit{
-		{"body of a request", "internal/natsserver.MaxRequestBytes", bytesOf, "`TOO_LARGE`"},
+		{"body of a request", "internal/verb.MaxRequestBytes", bytesOf, "`TOO_LARGE`"},
 		{"commands in a batch", "internal/service.BatchCommands", number, "`TOO_LARGE`"},
 		{"entries on a page of a list", "internal/service.maxPage", number, "the next page has the rest"},
 		{"holders, and waiters, that a lock's answer shows", "internal/service.maxShown", number, "the numbers are those of all"},

@@ -22,6 +22,7 @@ import (
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/service"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 	"github.com/coordd/coordd/pkg/raft/storage"
@@ -119,7 +120,7 @@ func (c *Cluster) start(cfg Config) (err error) {
 
 func (m *Member) startInProcess() error {
 	s, err := server.NewServer(&server.Options{ServerName: m.Name, DontListen: true, NoLog: true, NoSigs: true,
-		MaxPayload: 2 * natsserver.MaxRequestBytes, NoFastProducerStall: true})
+		MaxPayload: 2 * verb.MaxRequestBytes, NoFastProducerStall: true})
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,55 @@
+package gateway
+
+import (
+	"strings"
+
+	"github.com/coordd/coordd/internal/verb"
+)
+
+// overrides has the fields in which a verb's route differs from what passThrough derives.
+var overrides = map[*verb.Spec]*route{
+	verb.IDGet:    {only: []string{clusterParam}},
+	verb.AnyIDGet: {only: []string{clusterParam, "min_index"}},
+	verb.TSWindow: {serve: drawTimestamps},
+	verb.Batch:    {serve: batch},
+
+	verb.SessionOpen:   {serve: openSession, headers: []string{keyHeader}},
+	verb.SessionResume: {serve: resumeSession, headers: []string{keyHeader}},
+
+	verb.MemberList:     {serve: operate(members), only: nothing},
+	verb.MemberState:    {serve: operate(stateOfMembers), only: nothing},
+	verb.MemberAdd:      {serve: operate(addMember), long: true},
+	verb.MemberRemove:   {serve: operate(removeMember), only: nothing},
+	verb.MemberReplace:  {serve: operate(replaceMember), long: true},
+	verb.MemberPromote:  {long: true},
+	verb.LeaderTransfer: {serve: operate(transfer)},
+}
+
+// passThrough returns the route that forwards a request to one verb.
+func passThrough(v *verb.Spec) *route {
+	r := overrides[v]
+	if r == nil {
+		r = new(route)
+	}
+	r.method, r.path, _ = strings.Cut(v.Route, " ")
+	r.about, r.verb, r.in, r.out = v.Doc, v, v.Request, v.Reply
+	if field(v.Request, "page_token") != nil {
+		r.named = paged
+	}
+	switch {
+	case r.serve != nil:
+	case v.ForOperators():
+		r.serve = operatorRequest
+	case v.Scope == verb.AnyNode:
+		r.serve = readHere
+	case v.Access == verb.Read:
+		r.serve = read
+	case v.Session == verb.Temporary:
+		r.serve, r.headers = command, []string{keyHeader}
+	case v.Session == verb.Optional:
+		r.serve, r.headers = draw, []string{keyHeader}
+	default:
+		r.serve = inSession
+	}
+	return r
+}
