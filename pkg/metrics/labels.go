@@ -2,30 +2,29 @@ package metrics
 
 import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/service"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/raft/node"
 	"github.com/coordd/coordd/pkg/transport"
 )
 
 var (
 	// codesAt has each code once, at a verb that answers with it.
-	codesAt = map[string][]string{
-		"session.keepalive": {coorddv1.CodeSessionUnknown, coorddv1.CodeSessionExpired, coorddv1.CodeWrongCluster},
-		"lock.acquire": {coorddv1.CodeBadRequest, coorddv1.CodeBadName, coorddv1.CodeDenied, coorddv1.CodeWaitTimeout, coorddv1.CodeDeadlineExceeded,
+	codesAt = map[*verb.Spec][]string{
+		verb.SessionKeepalive: {coorddv1.CodeSessionUnknown, coorddv1.CodeSessionExpired, coorddv1.CodeWrongCluster},
+		verb.LockAcquire: {coorddv1.CodeBadRequest, coorddv1.CodeBadName, coorddv1.CodeDenied, coorddv1.CodeWaitTimeout, coorddv1.CodeDeadlineExceeded,
 			coorddv1.CodeRequestStale, coorddv1.CodeRequestReused, coorddv1.CodeLimitMismatch, coorddv1.CodeDeadlock, coorddv1.CodeTooLarge,
 			coorddv1.CodeNotLeader, coorddv1.CodeLocked, coorddv1.CodeBusy, coorddv1.CodeWindowFull, coorddv1.CodeQuota, coorddv1.CodeInternal,
 			coorddv1.CodeOutcomeUnknown, coorddv1.CodeTimeout},
-		"lock.release":   {coorddv1.CodeNotHeld},
-		"lock.hand-over": {coorddv1.CodeNotFound},
-		"id.create":      {coorddv1.CodeSeqConflict},
-		"id.alloc":       {coorddv1.CodeSeqNotFound, coorddv1.CodeSeqExhausted, coorddv1.CodeCountTooLarge, coorddv1.CodeRestored},
-		"id.advance":     {coorddv1.CodeSeqBackward},
-		"worker.acquire": {coorddv1.CodePoolFull, coorddv1.CodeTimeOverflow},
-		"worker.extend":  {coorddv1.CodeLeaseLost},
-		"member.add":     {coorddv1.CodeMemberExists, coorddv1.CodeChangeInProgress},
-		"member.remove":  {coorddv1.CodeLastVoter},
+		verb.LockRelease:   {coorddv1.CodeNotHeld},
+		verb.LockHandOver:  {coorddv1.CodeNotFound},
+		verb.IDCreate:      {coorddv1.CodeSeqConflict},
+		verb.IDAlloc:       {coorddv1.CodeSeqNotFound, coorddv1.CodeSeqExhausted, coorddv1.CodeCountTooLarge, coorddv1.CodeRestored},
+		verb.IDAdvance:     {coorddv1.CodeSeqBackward},
+		verb.WorkerAcquire: {coorddv1.CodePoolFull, coorddv1.CodeTimeOverflow},
+		verb.WorkerExtend:  {coorddv1.CodeLeaseLost},
+		verb.MemberAdd:     {coorddv1.CodeMemberExists, coorddv1.CodeChangeInProgress},
+		verb.MemberRemove:  {coorddv1.CodeLastVoter},
 	}
-	quotaKinds     = []string{"sessions", "locks", "sequences", "pools", "marks", "payload", "rate"}
 	rejectionKinds = []transport.Rejection{transport.RejectProtocol, transport.RejectCluster, transport.RejectMember,
 		transport.RejectIncarnation, transport.RejectFrame, transport.RejectTimeout, transport.RejectTransport, transport.RejectTLS,
 		transport.RejectDatagram, transport.RejectSession, transport.RejectForged, transport.RejectReplay}
@@ -39,14 +38,14 @@ func (m *Metrics) fillKnownLabels() {
 		node.OutcomeLost, node.OutcomeStopped} {
 		m.proposals.WithLabelValues(string(o))
 	}
-	for _, op := range service.Verbs() {
-		m.requests.WithLabelValues(op, "OK")
-		for _, code := range codesAt[op] {
-			m.requests.WithLabelValues(op, code)
+	for _, v := range verb.All() {
+		m.requests.WithLabelValues(v.Name, "OK")
+		for _, code := range codesAt[v] {
+			m.requests.WithLabelValues(v.Name, code)
 		}
 	}
 	m.httpRequests.WithLabelValues("none", coorddv1.CodeNotFound) // there is no such route
-	for _, k := range quotaKinds {
+	for _, k := range verb.Quotas() {
 		m.quotaRefusals.WithLabelValues(k)
 	}
 	for _, k := range rejectionKinds {

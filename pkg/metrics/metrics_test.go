@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/service"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/raft/node"
 	"github.com/coordd/coordd/pkg/transport"
 )
@@ -124,14 +124,19 @@ func TestKnownLabelValuesStandAtZero(t *testing.T) {
 			return true
 		})
 	}
-	for _, op := range service.Verbs() {
-		if !has("coordd_request_duration_seconds", map[string]string{"op": op, "code": "OK"}) {
-			t.Errorf("no series for %s", op)
+	for _, v := range verb.All() {
+		if !has("coordd_request_duration_seconds", map[string]string{"op": v.Name, "code": "OK"}) {
+			t.Errorf("no series for %s", v)
+		}
+	}
+	for _, kind := range verb.Quotas() {
+		if !has("coordd_quota_refusals_total", map[string]string{"kind": kind}) {
+			t.Errorf("no series for the quota %s", kind)
 		}
 	}
 	for _, c := range coorddv1.Codes() {
-		if !slices.ContainsFunc(service.Verbs(), func(op string) bool {
-			return has("coordd_request_duration_seconds", map[string]string{"op": op, "code": c.Code})
+		if !slices.ContainsFunc(verb.All(), func(v *verb.Spec) bool {
+			return has("coordd_request_duration_seconds", map[string]string{"op": v.Name, "code": c.Code})
 		}) {
 			t.Errorf("no series for answers with %s", c.Code)
 		}

@@ -3,7 +3,6 @@ package metrics
 import (
 	"time"
 
-	"github.com/coordd/coordd/internal/service"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 	"github.com/coordd/coordd/pkg/raft/storage"
@@ -37,9 +36,6 @@ var (
 
 	_ node.Observer    = NodeObserver{}
 	_ storage.Observer = StorageObserver{}
-	_ service.Observer = ServiceObserver{}
-
-	_ service.ApplyObserver = ApplyObserver{}
 )
 
 // Transport returns the observer for the peer transport.
