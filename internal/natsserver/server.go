@@ -22,12 +22,9 @@ import (
 	"github.com/coordd/coordd/internal/verb"
 )
 
-// MaxRequestBytes is the largest request body that the service accepts.
-const MaxRequestBytes = verb.MaxRequestBytes
-
-// maxPayloadBytes is the server's limit. The margin lets a request that is over MaxRequestBytes reach the
-// service, which then says so, and lets an answer be somewhat larger than its request.
-const maxPayloadBytes = 2 * MaxRequestBytes
+// maxPayloadBytes is the server's limit. The margin lets an oversized request reach the service,
+// which rejects it with a clear error, and lets a response be larger than its request.
+const maxPayloadBytes = 2 * verb.MaxRequestBytes
 
 const (
 	pingInterval = 5 * time.Second

@@ -13,6 +13,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/natsserver"
+	verbtable "github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/lease"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -145,7 +146,7 @@ func orDefault[T comparable](v *T, def T) {
 }
 
 func (l Limits) withDefaults() Limits {
-	orDefault(&l.BodyBytes, natsserver.MaxRequestBytes)
+	orDefault(&l.BodyBytes, verbtable.MaxRequestBytes)
 	orDefault(&l.BatchCommands, 1024)
 	orDefault(&l.TTLDefault, 15*time.Second)
 	orDefault(&l.Outstanding, 32768)

@@ -8,7 +8,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/natsserver"
+	verbtable "github.com/coordd/coordd/internal/verb"
 )
 
 // acquires are n acquires for a batch.
@@ -119,7 +119,7 @@ func TestALockWithVeryMuchToShow(t *testing.T) {
 	}
 	m := lockMessage(&x, 0)
 	body, err := document.Encode(&coorddv1.LockGetReply{Lock: m}, true)
-	if err != nil || len(body) > natsserver.MaxRequestBytes*2 || m.Holds != 50_000 || m.Waiting != 70_000 || len(m.Holders) == 0 || len(m.Queue) == 0 {
+	if err != nil || len(body) > verbtable.MaxRequestBytes*2 || m.Holds != 50_000 || m.Waiting != 70_000 || len(m.Holders) == 0 || len(m.Queue) == 0 {
 		t.Errorf("%d bytes, %d holders of %d, %d waiters of %d: %v", len(body), len(m.Holders), m.Holds, len(m.Queue), m.Waiting, err)
 	}
 	few := machine.LockInfo{Name: "l", Holds: 150}
