@@ -21,6 +21,18 @@ func (m *Machine) gate(kind ticketKind) gate {
 	return &m.latches
 }
 
+// BarrierWait waits until Parties tickets wait at the barrier.
+type BarrierWait struct {
+	Parties uint64
+	Wait    int64
+}
+
+func (b *BarrierWait) fields(f fields, _ byte) fields {
+	f.uint(&b.Parties)
+	f.int(&b.Wait)
+	return f
+}
+
 // barrierWait brings a ticket to a barrier; the last one lets all of them pass. It reports whether a ticket was made:
 // one that passes at once needs none, since it holds nothing.
 func (m *Machine) barrierWait(s *session, c *Command, hash uint64) (Reply, bool) {
@@ -56,6 +68,16 @@ func (m *Machine) barrierWait(s *session, c *Command, hash uint64) (Reply, bool)
 		return m.passed(), false
 	}
 	return m.waitAt(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: key, kind: forBarrier, arrival: arrival, until: until}), true
+}
+
+// LatchWait waits for a latch to be open.
+type LatchWait struct {
+	Wait int64
+}
+
+func (b *LatchWait) fields(f fields, _ byte) fields {
+	f.int(&b.Wait)
+	return f
 }
 
 // latchWait brings a ticket to a latch.
@@ -117,6 +139,16 @@ func (m *Machine) pass(ps []*locks.Party) {
 	}
 }
 
+// LatchSet makes a latch or sets its count; 0 opens and forgets it.
+type LatchSet struct {
+	Count uint64
+}
+
+func (b *LatchSet) fields(f fields, _ byte) fields {
+	f.uint(&b.Count)
+	return f
+}
+
 // latchSet makes a latch, or sets its count.
 func (m *Machine) latchSet(s *session, c *Command) Reply {
 	if r, bad := m.badName(c); bad {
@@ -133,6 +165,16 @@ func (m *Machine) latchSet(s *session, c *Command) Reply {
 	s.in.gates += m.latches.Len() - before
 	m.pass(passed)
 	return Reply{Index: m.index, Latch: c.Body.(*LatchSet).Count}
+}
+
+// LatchCountDown takes N from a latch's count; 0: 1.
+type LatchCountDown struct {
+	N uint64
+}
+
+func (b *LatchCountDown) fields(f fields, _ byte) fields {
+	f.uint(&b.N)
+	return f
 }
 
 // latchCountDown takes from a latch's count.

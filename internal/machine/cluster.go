@@ -1,5 +1,28 @@
 package machine
 
+import "math"
+
+// Init carries what the first leader drew at random.
+type Init struct {
+	Domain uint16 // 1 to 32,767; see NewDomain
+}
+
+func (b *Init) fields(f fields, _ byte) fields {
+	f.domain(&b.Domain)
+	return f
+}
+
+// init sets the cluster's ID domain, once.
+func (m *Machine) init(in *Init) Reply {
+	if in.Domain == 0 || in.Domain > math.MaxInt16 {
+		return m.fail(CodeBadRequest, "domain %d is not in 1 to %d", in.Domain, math.MaxInt16)
+	}
+	if m.domain == 0 {
+		m.domain = in.Domain
+	}
+	return m.ok()
+}
+
 // lowestPortableDomain is the lowest ID domain whose UUIDs all fit MariaDB's UUID type. MariaDB rejects a version 8 UUID
 // whose octet 8 is 0x80. That octet holds the variant, the number's low four bits and the domain's top two bits, so a
 // lower domain produces it for every 16th number.
@@ -7,3 +30,40 @@ const lowestPortableDomain = 1 << 14
 
 // NewDomain maps a random number to the domain of a new cluster: 16,384 to 32,767. Higher domains are left to restores.
 func NewDomain(random uint16) uint16 { return lowestPortableDomain + random%lowestPortableDomain }
+
+// Serving tells how long clients need to find a new leader.
+type Serving struct {
+	ElectionTimeout int64
+}
+
+func (b *Serving) fields(f fields, _ byte) fields {
+	f.int(&b.ElectionTimeout)
+	return f
+}
+
+// serve lets expiry go on, after each session that hasn't ended got time to find the leader: its grace
+// from now on, but no more than two TTLs from its last renewal.
+func (m *Machine) serve(in *Serving) Reply {
+	if in.ElectionTimeout < 0 {
+		return m.fail(CodeBadRequest, "election timeout %d is negative", in.ElectionTimeout)
+	}
+	var late []*session
+	m.sessions.Scan(func(_ uint64, s *session) bool {
+		if m.graceDeadline(s, in.ElectionTimeout) > s.deadline {
+			late = append(late, s)
+		}
+		return true
+	})
+	for _, s := range late {
+		s = m.edit(s)
+		m.setDeadline(s, m.graceDeadline(s, in.ElectionTimeout))
+	}
+	m.serving = true
+	m.endDue()
+	return m.ok()
+}
+
+func (m *Machine) graceDeadline(s *session, electionTimeout int64) int64 {
+	grace := min(s.ttl, after(after(electionTimeout, electionTimeout), s.ttl/keepalivesPerTTL))
+	return min(after(m.now, grace), after(s.renewed, 2*s.ttl))
+}

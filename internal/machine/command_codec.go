@@ -1,187 +1,271 @@
 package machine
 
-func (b *Init) fields(f fields, _ byte) fields {
-	f.domain(&b.Domain)
-	return f
-}
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+)
 
-func (b *Serving) fields(f fields, _ byte) fields {
-	f.int(&b.ElectionTimeout)
-	return f
-}
+// An entry's data is: version (1 byte), number of commands, commands. A command is: kind (1 byte), flags
+// (1 byte), the secret's hash if flagged, the envelope if flagged, and what is compared when a seq comes
+// again: namespace, name and body. A command has the same bytes in each version that knows it.
 
-func (o *Open) fields(f fields, _ byte) fields {
-	f.int(&o.TTL)
-	f.string(&o.Owner)
-	f.stringMap(&o.Metadata)
-	f.bytes(&o.Nonce)
-	return f
-}
+const (
+	flagSecret   = 1 << 0
+	flagEnvelope = 1 << 1
+	flagExtended = 1 << 2 // an acquire, take, create, alloc, or worker acquire or release with what the first version of its kind doesn't know behind the rest
+	flagAbandon  = 1 << 3 // Take.Abandon
+)
 
-func (b *Resume) fields(f fields, _ byte) fields {
-	f.bytes(&b.Nonce)
-	return f
-}
+// ErrEncode is wrapped by what EncodeCommands refuses: a command whose body is not that of its kind.
+var ErrEncode = errors.New("machine: command can't be encoded")
 
-func (b *HandOver) fields(f fields, _ byte) fields {
-	f.uint(&b.Fence)
-	f.uint(&b.To)
-	return f
-}
+// ErrVersion is wrapped by what EncodeCommandsAs refuses because the version doesn't know it yet.
+var ErrVersion = errors.New("machine: the command needs a later version than all members have")
 
-func (b *Proclaim) fields(f fields, _ byte) fields {
-	f.uint(&b.Fence)
-	f.bytes(&b.Value)
-	return f
-}
-
-func (b *LockResize) fields(f fields, _ byte) fields {
-	f.uint(&b.Limit)
-	return f
-}
-
-func (b *Cancel) fields(f fields, _ byte) fields {
-	f.uint(&b.Ticket)
-	return f
-}
-
-func (b *Release) fields(f fields, _ byte) fields {
-	f.uint(&b.Fence)
-	return f
-}
-
-func (b *Done) fields(f fields, _ byte) fields {
-	f.uint(&b.Fence)
-	f.string(&b.Key)
-	f.int(&b.Keep)
-	return f
-}
-
-func (b *Unmark) fields(f fields, _ byte) fields {
-	f.string(&b.Key)
-	return f
-}
-
-func (b *Force) fields(f fields, _ byte) fields {
-	f.uint(&b.Fence)
-	f.string(&b.Reason)
-	f.bool(&b.Now)
-	return f
-}
-
-func (b *BarrierWait) fields(f fields, _ byte) fields {
-	f.uint(&b.Parties)
-	f.int(&b.Wait)
-	return f
-}
-
-func (b *LatchSet) fields(f fields, _ byte) fields {
-	f.uint(&b.Count)
-	return f
-}
-
-func (b *LatchCountDown) fields(f fields, _ byte) fields {
-	f.uint(&b.N)
-	return f
-}
-
-func (b *LatchWait) fields(f fields, _ byte) fields {
-	f.int(&b.Wait)
-	return f
-}
-
-func (b *SeqAdvance) fields(f fields, _ byte) fields {
-	f.int(&b.To)
-	return f
-}
-
-func (b *SeqConfirm) fields(f fields, _ byte) fields {
-	f.int(&b.Number)
-	f.uint(&b.Fence)
-	f.bool(&b.GiveBack)
-	return f
-}
-
-func (b *WorkerAcquire) fields(f fields, _ byte) fields {
-	f.uint32(&b.Workers)
-	f.int(&b.Window)
-	return f
-}
-
-func (b *WorkerLease) fields(f fields, _ byte) fields {
-	f.uint32(&b.Worker)
-	f.uint(&b.Lease)
-	return f
-}
-
-func (b *AcceptClock) fields(f fields, _ byte) fields {
-	f.int(&b.Clock)
-	return f
-}
-
-func (b *WorkerConfirm) fields(f fields, _ byte) fields {
-	f.int(&b.Floor)
-	return f
-}
-
-func (b *TimestampWindow) fields(f fields, _ byte) fields {
-	f.int(&b.Hi)
-	return f
-}
-
-// Size estimates the bytes of variable length in a log entry.
-func (b *Proclaim) Size() int { return len(b.Value) }
-
-// Size estimates the bytes of variable length in a log entry.
-func (b *Done) Size() int { return len(b.Key) }
-
-// Size estimates the bytes of variable length in a log entry.
-func (b *Unmark) Size() int { return len(b.Key) }
-
-// Size estimates the bytes of variable length in a log entry.
-func (b *Force) Size() int { return len(b.Reason) }
-
-func (q *SeqCreate) extended() bool { return q.Dense }
-
-func (a *SeqAlloc) extended() bool { return a.Purpose != ForNumbers || a.Make }
-
-func (q *SeqCreate) fields(f fields, flags byte) fields {
-	f.int(&q.Min)
-	f.int(&q.Max)
-	f.int(&q.Step)
-	f.int(&q.Start)
-	f.bool(&q.HasMin)
-	f.bool(&q.HasMax)
-	f.bool(&q.HasStart)
-	f.bool(&q.Cycle)
-	f.bool(&q.Strict)
-	f.int(&q.MaxRange)
-	if flags&flagExtended == 0 {
-		return f
+// EncodeCommands encodes the data of one log entry, one command or more, in the lowest version that knows all of
+// them. Equal commands give equal bytes.
+func EncodeCommands(cs []Command) ([]byte, error) {
+	version := byte(1)
+	for i := range cs {
+		version = max(version, versionOf(&cs[i]))
 	}
-	if f.bool(&q.Dense); f.reads && !q.Dense { // the hash of a command has no flags
-		f.r.fail("an empty extension is flagged")
-	}
-	return f
+	return encode(version, cs)
 }
 
-func (a *SeqAlloc) fields(f fields, flags byte) fields {
-	f.int(&a.Count)
-	f.int(&a.MinCount)
-	if flags&flagExtended == 0 {
-		return f
+// EncodeCommandsAs encodes the data of one log entry in the version that all members read (0 counts as 1), but in no later one than
+// usual unless a command needs it. ErrVersion: a command needs a higher one than all members read, and may be proposed later.
+func EncodeCommandsAs(members uint32, cs []Command) ([]byte, error) {
+	most := byte(min(max(members, 1), CommandVersion))
+	version := min(most, usualVersion)
+	if most < OnceVersion {
+		cs = withoutWorkerHints(cs)
 	}
-	how := byte(a.Purpose)
-	if a.Make {
-		how |= flagMake
+	for i := range cs {
+		need := versionOf(&cs[i])
+		if need > most {
+			return nil, fmt.Errorf("%w: command %d of kind %d needs version %d, all members have %d", ErrVersion, i, cs[i].Kind, need, most)
+		}
+		if need > usualVersion {
+			version = max(version, need)
+		}
 	}
-	enum(&f, &how)
-	if !f.reads {
-		return f
+	return encode(version, cs)
+}
+
+func encode(version byte, cs []Command) ([]byte, error) {
+	if len(cs) == 0 {
+		return nil, fmt.Errorf("%w: no command", ErrEncode)
 	}
-	a.Purpose, a.Make = Purpose(how&^flagMake), how&flagMake != 0
-	if how == 0 || a.Purpose > ForUUID7s {
-		f.r.fail("impossible purpose")
+	f := fields{b: appendUint(append(make([]byte, 0, 96*len(cs)), version), uint64(len(cs)))}
+	for i := range cs {
+		c := &cs[i]
+		switch k := &kinds[c.Kind]; {
+		case k.version == 0:
+			return nil, fmt.Errorf("%w: command %d: kind %d is not known to this version", ErrEncode, i, c.Kind)
+		case !k.body.matches(c.Body):
+			return nil, fmt.Errorf("%w: command %d of kind %d has no body or the body of another kind", ErrEncode, i, c.Kind)
+		}
+		if f.add(c); f.r.err != nil {
+			return nil, fmt.Errorf("%w: command %d: %w", ErrEncode, i, f.r.err)
+		}
 	}
-	return f
+	return f.b, nil
+}
+
+// extensible is a body that gained fields after the first version of its kind.
+type extensible interface {
+	// extended reports whether the body uses any of those fields.
+	extended() bool
+}
+
+// trailed is a body with fields that the command's hash does not cover. They are encoded last.
+type trailed interface {
+	trailer(f fields, flags byte) fields
+}
+
+// extended reports whether a command has what the first version of its kind doesn't know.
+func (c *Command) extended() bool {
+	k := &kinds[c.Kind]
+	return k.extension != 0 && k.body.matches(c.Body) && c.Body.(extensible).extended()
+}
+
+// DecodeCommands is the reverse of EncodeCommandsAs. Of the commands of an entry it accepts no other bytes than these.
+func DecodeCommands(data []byte) ([]Command, error) {
+	_, cs, _, err := decodeCommands(data, nil, nil, nil)
+	return cs, err
+}
+
+// decodeCommands also returns the version, and the hash of each command that can come again under one seq. The lists
+// that it returns take the place of the given empty ones, if these have room; the most frequent bodies go to
+// lists too, if there are any.
+func decodeCommands(data []byte, cs []Command, hashes []uint64, pool *bodyPool) (byte, []Command, []uint64, error) {
+	f := fields{reads: true, r: reader{data: data, bodies: pool}}
+	r := &f.r
+	r.version = r.byte()
+	if v := r.version; r.err == nil && (v < 1 || v > CommandVersion) {
+		return 0, nil, nil, fmt.Errorf("%w: commands of version %d, this program reads up to %d", errWire, v, CommandVersion)
+	}
+	n := r.uint()
+	const least = 4 // bytes of a command: kind, flags, two lengths
+	if r.err == nil && (n == 0 || n > uint64(len(r.data)/least)) {
+		r.fail("impossible number of commands")
+	}
+	if r.err != nil {
+		return 0, nil, nil, r.err
+	}
+	if n > uint64(cap(cs)) || n > uint64(cap(hashes)) {
+		cs, hashes = make([]Command, n), make([]uint64, n)
+	}
+	cs, hashes = cs[:n], hashes[:n]
+	for i := range cs {
+		hashes[i] = f.command(&cs[i])
+		if r.err != nil {
+			return 0, nil, nil, fmt.Errorf("command %d: %w", i, r.err)
+		}
+	}
+	return r.version, cs, hashes, r.done()
+}
+
+// bodyPool holds the acquire and release bodies of one entry. Nearly all commands have one of these,
+// so the machine reuses their memory. A nil pool allocates each body.
+type bodyPool struct {
+	acquires []Acquire
+	releases []Release
+}
+
+func (p *bodyPool) acquire() Body {
+	if p == nil {
+		return new(Acquire)
+	}
+	return placeFor(&p.acquires)
+}
+
+func (p *bodyPool) release() Body {
+	if p == nil {
+		return new(Release)
+	}
+	return placeFor(&p.releases)
+}
+
+// placeFor returns a place for one more element. Those that were given out before stay where they are.
+func placeFor[T any](list *[]T) *T {
+	if len(*list) == cap(*list) {
+		*list = make([]T, 0, max(1, min(2*cap(*list), scratchKept)))
+	}
+	*list = (*list)[:len(*list)+1]
+	return &(*list)[len(*list)-1]
+}
+
+// add writes one command.
+func (f *fields) add(c *Command) {
+	flags := byte(0)
+	if c.Secret != (SecretHash{}) {
+		flags |= flagSecret
+	}
+	if c.hasEnvelope() {
+		flags |= flagEnvelope
+	}
+	if c.extended() {
+		flags |= flagExtended
+	}
+	if t := As[*Take](c.Body); t != nil && t.Abandon {
+		flags |= flagAbandon
+	}
+	f.b = append(f.b, byte(c.Kind), flags)
+	if flags&flagSecret != 0 {
+		f.b = append(f.b, c.Secret[:]...)
+	}
+	if flags&flagEnvelope != 0 {
+		c.envelope(f)
+	}
+	f.string(&c.Namespace)
+	f.string(&c.Name)
+	c.fields(f, flags)
+	c.trailer(f, flags)
+}
+
+// fields encodes or decodes the part of the body that the hash covers.
+func (c *Command) fields(f *fields, flags byte) {
+	k := &kinds[c.Kind]
+	if k.version == 0 {
+		f.r.fail(fmt.Sprintf("command kind %d is not known to this version", c.Kind))
+		return
+	}
+	if f.reads {
+		c.Body = k.body.new(f.r.bodies)
+	}
+	if c.Body != nil {
+		*f = c.Body.fields(*f, flags)
+	}
+}
+
+// trailer encodes or decodes the rest of the body.
+func (c *Command) trailer(f *fields, flags byte) {
+	if b, ok := c.Body.(trailed); ok {
+		*f = b.trailer(*f, flags)
+	}
+}
+
+func (c *Command) hasEnvelope() bool {
+	return c.Session|c.Generation|c.Seq|c.Ack|c.EventsSeen != 0 || c.NotAfter != 0
+}
+
+func (c *Command) envelope(f *fields) {
+	f.uint(&c.Session)
+	f.uint(&c.Generation)
+	f.uint(&c.Seq)
+	f.uint(&c.Ack)
+	f.uint(&c.EventsSeen)
+	f.int(&c.NotAfter)
+}
+
+// command reads one command and returns its hash.
+func (f *fields) command(c *Command) uint64 {
+	r := &f.r
+	c.Kind = Kind(r.byte())
+	flags := r.byte()
+	known := byte(flagSecret | flagEnvelope)
+	if since := kinds[c.Kind].extension; since != 0 && r.version >= since {
+		known |= flagExtended
+	}
+	if c.Kind == KindLockTake && flags&known&flagExtended != 0 {
+		known |= flagAbandon
+	}
+	if flags&^known != 0 {
+		r.fail("unknown flags")
+	}
+	if flags&flagSecret != 0 {
+		copy(c.Secret[:], r.take(uint64(len(c.Secret))))
+		if c.Secret == (SecretHash{}) {
+			r.fail("an empty secret is flagged")
+		}
+	}
+	if flags&flagEnvelope != 0 {
+		if c.envelope(f); !c.hasEnvelope() {
+			r.fail("an empty envelope is flagged")
+		}
+	}
+	compared := r.data
+	c.Namespace = r.string()
+	c.Name = r.string()
+	c.fields(f, flags)
+	compared = compared[:len(compared)-len(r.data)]
+	c.trailer(f, flags)
+	if r.err == nil && r.version < versionOf(c) {
+		r.fail(fmt.Sprintf("a command that needs version %d in an entry of version %d", versionOf(c), r.version))
+	}
+	if r.err != nil {
+		return 0
+	}
+	return commandHash(c.Kind, compared)
+}
+
+// commandHash identifies a command by what it asks for: not by who asks, when, and with which ack. 64 bits
+// do, since it only tells a client's own requests under one seq apart.
+func commandHash(k Kind, compared []byte) uint64 {
+	var small [128]byte
+	sum := sha256.Sum256(append(append(small[:0], byte(k)), compared...))
+	return binary.BigEndian.Uint64(sum[:8])
 }

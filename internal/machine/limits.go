@@ -1,7 +1,6 @@
 package machine
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -109,17 +108,6 @@ func CheckNonce(nonce []byte) string {
 	return ""
 }
 
-// Check returns what is wrong with a request to open a session.
-func (o *Open) Check() string {
-	if o.TTL < MinTTL || o.TTL > MaxTTL {
-		return fmt.Sprintf("ttl %v is out of range: %v to %v", time.Duration(o.TTL), time.Duration(MinTTL), time.Duration(MaxTTL))
-	}
-	return cmp.Or(CheckNonce(o.Nonce), CheckText("owner", o.Owner, MaxOwnerBytes), CheckMetadata(o.Metadata))
-}
-
-// Size estimates what an open takes in a log entry besides its namespace.
-func (o *Open) Size() int { return len(o.Owner) + len(o.Nonce) + metadataSize(o.Metadata) }
-
 func metadataSize(md map[string]string) (n int) {
 	for k, v := range md {
 		n += len(k) + len(v) + 8
@@ -140,22 +128,6 @@ func checkWait(wait int64) string {
 		return ""
 	}
 	return CheckWait(wait, math.MaxInt64)
-}
-
-// CheckLimit returns what is wrong with a semaphore's limit.
-func CheckLimit(limit uint64) string {
-	if limit == 0 || limit > MaxLimit {
-		return fmt.Sprintf("limit %d is out of range: a semaphore has 1 to %d permits", limit, MaxLimit)
-	}
-	return ""
-}
-
-// CheckValue returns what is wrong with the value of a candidate or a leader. It is TOO_LARGE.
-func CheckValue(value []byte) string {
-	if len(value) > MaxValueBytes {
-		return tooLarge("value", len(value), MaxValueBytes)
-	}
-	return ""
 }
 
 // CheckParties returns what is wrong with the number of tickets that open a barrier.

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
@@ -98,42 +99,6 @@ func (a *AcquireAll) Size() int {
 	return n
 }
 
-func holdFields(f *fields, h *locks.Hold) {
-	f.uint(&h.Session)
-	f.uint(&h.Ticket)
-	f.uint(&h.Fence)
-	f.int(&h.Since)
-	f.int(&h.DelayedUntil)
-	f.stringMap(&h.Metadata)
-	if f.has(2) {
-		enum(f, &h.Mode)
-		f.uint(&h.Permits)
-		f.uint(&h.Entries)
-		f.int(&h.Until)
-		f.int(&h.Delay)
-		f.bytes(&h.Value)
-	}
-}
-
-// waiterFields has last whether it waits for several locks; which ones they are its ticket says.
-func waiterFields(f *fields, w *locks.Waiter, several *bool) {
-	f.uint(&w.Arrival)
-	f.uint(&w.Session)
-	f.uint(&w.Ticket)
-	f.int(&w.Since)
-	f.int(&w.Until)
-	f.stringMap(&w.Metadata)
-	if f.has(2) {
-		enum(f, &w.Mode)
-		f.uint(&w.Permits)
-		f.int(&w.Delay)
-		f.int(&w.MaxHold)
-		f.bytes(&w.Value)
-		f.uints(&w.Holding)
-		f.bool(several)
-	}
-}
-
 // Check returns what is wrong with an acquire besides its name, or "". Longest is how long waits and holds may be.
 func (a *Acquire) Check(longest int64) (Code, string) {
 	mode := [...]string{Exclusive: "EXCLUSIVE", Shared: "SHARED", Semaphore: "SEMAPHORE"}
@@ -192,33 +157,202 @@ func (a *Acquire) checkTerms(longest int64) string {
 	return CheckMetadata(a.Metadata)
 }
 
-// HolderInfo is one hold as others see it. Since and Deadline are cluster times.
-type HolderInfo struct {
-	Session  uint64
-	Owner    string
-	Fence    uint64
-	Mode     Mode
-	Count    uint64 // permits of a semaphore, entries of a lock
-	Since    int64
-	Deadline int64 // of its session, or of the delay
-	Delayed  bool
-	Until    int64 // end of its max-hold; 0: none
-	Metadata map[string]string
-	Value    []byte // of an election
+// acquire grants, queues or refuses. It reports whether a ticket was made.
+func (m *Machine) acquire(s *session, c *Command, hash uint64) (Reply, bool) {
+	if r, bad := m.badName(c); bad {
+		return r, false
+	}
+	if code, bad := c.Body.(*Acquire).Check(math.MaxInt64); bad != "" {
+		return m.fail(code, "%s", bad), false
+	}
+	m.asked[0] = keyOf(c.Namespace, c.Name)
+	return m.ask(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: m.asked[0], mode: c.Body.(*Acquire).Mode}, c.Body.(*Acquire), m.asked[:])
 }
 
-// holderInfo shows a hold. A delayed one may outlive its session; then its owner's name is gone with it.
-func (s *state) holderInfo(h *locks.Hold) HolderInfo {
-	info := HolderInfo{Session: h.Session, Fence: h.Fence, Mode: h.Mode, Count: h.Permits, Since: h.Since, Deadline: h.DelayedUntil,
-		Delayed: !h.Live(), Until: h.Until, Metadata: h.Metadata, Value: h.Value}
-	if h.Mode != Semaphore {
-		info.Count = h.Entries
+// acquireAll does the same for several exclusive locks at once.
+func (m *Machine) acquireAll(s *session, c *Command, hash uint64) (Reply, bool) {
+	a := c.Body.(*AcquireAll)
+	if r, bad := m.badNamespace(c); bad {
+		return r, false
 	}
-	if owner, ok := s.sessions.Get(h.Session); ok {
-		info.Owner = owner.owner
-		if h.Live() {
-			info.Deadline = owner.deadline
+	if code, bad := a.Check(math.MaxInt64); bad != "" {
+		return m.fail(code, "%s", bad), false
+	}
+	keys := make([]string, len(a.Names))
+	for i, name := range a.Names {
+		keys[i] = keyOf(c.Namespace, name)
+	}
+	a.Mode = Exclusive
+	t := &ticket{session: s.id, seq: c.Seq, hash: hash, key: keys[0], mode: a.Mode, kind: forAll, several: &several{keys: keys}}
+	return m.ask(s, t, &a.Acquire, keys)
+}
+
+// ask brings a request for one lock or several to the lock table, and completes its ticket by what became of it.
+func (m *Machine) ask(s *session, t *ticket, a *Acquire, keys []string) (Reply, bool) {
+	if r, ok := m.room(s, len(keys)); !ok {
+		return r, false
+	}
+	q, until := a.request(keys), m.waitEnd(a.Wait)
+	q.Session, q.Ticket, q.Now, q.Try, q.Until = s.id, t.seq, m.now, a.Wait == 0, until
+	o := m.locks.Acquire(q)
+	t.count = uint32(q.Permits)
+	switch o.State {
+	case locks.Granted:
+		m.granted(s, t, q.Keys, o.Holds, q.Value)
+	case locks.Queued:
+		t.state, t.arrival, t.until = TicketQueued, o.Arrival, until
+		s.queued(len(q.Keys))
+		if until != locks.Forever {
+			m.due.Set(due{at: until, kind: dueWait, a: s.id, b: t.seq})
 		}
+		for _, key := range q.Keys {
+			m.note(key, ofTicket(TransitionQueued, s, t, ""), nil)
+		}
+	case locks.Reentered:
+		h := o.Holds[0]
+		e := ofHold(TransitionReentered, s.owner, h, "")
+		e.Ticket, e.Count = t.seq, h.Entries
+		m.note(q.Keys[0], e, nil)
+		return Reply{Index: m.index, Lock: &LockReply{State: StateGranted, Fence: h.Fence, Until: h.Until}}, false
+	default:
+		return m.notQueued(&o, &q), false
 	}
-	return info
+	m.tickets.Set(t)
+	return m.ticketReply(t), true
+}
+
+// granted completes a ticket that got its holds, and counts and notes them.
+func (m *Machine) granted(s *session, t *ticket, keys []string, holds []*locks.Hold, value []byte) {
+	t.state, t.arrival, t.fence, t.until = TicketGranted, 0, holds[0].Fence, holds[0].Until
+	if t.several != nil {
+		t.several = &several{keys: t.several.keys, fences: make([]uint64, len(holds))}
+	}
+	s.took(len(holds))
+	for i, h := range holds {
+		if t.several != nil {
+			t.several.fences[i] = h.Fence
+		}
+		m.hasEnd(keys[i], h)
+		m.totals.grants++
+		m.note(keys[i], ofHold(TransitionGranted, s.owner, h, ""), value)
+		m.waited = append(m.waited, 0)
+	}
+}
+
+// notQueued tells why a request was neither granted nor queued.
+func (m *Machine) notQueued(o *locks.Outcome, q *locks.Request) Reply {
+	switch o.State {
+	case locks.NoFences:
+		return m.fail(CodeInternal, "the fence counter is at its end")
+	case locks.Refused:
+		return m.locked(o.Key, q)
+	case locks.Upgrade:
+		return m.fail(CodeBadRequest, "a shared lock can't be upgraded: release it first")
+	case locks.Mismatch:
+		l, _ := m.locks.Get(o.Key)
+		switch {
+		case l.Limit == 0:
+			return m.fail(CodeLimitMismatch, "%q is held or waited for as a lock, not as a semaphore", keyName(o.Key))
+		case q.Limit == 0:
+			return m.fail(CodeLimitMismatch, "%q is a semaphore with a limit of %d, not a lock", keyName(o.Key), l.Limit)
+		}
+		return m.fail(CodeLimitMismatch, "the limit of semaphore %q is %d, not %d", keyName(o.Key), l.Limit, q.Limit)
+	}
+	r := m.fail(CodeDeadlock, "the wait would never end: the request waits for what waits for it")
+	for i := range o.Cycle {
+		r.Detail.Cycle = append(r.Detail.Cycle, m.sentence(&o.Cycle[i]))
+	}
+	return r
+}
+
+// sentence says one link of a cycle.
+func (m *Machine) sentence(l *locks.Link) string {
+	who := m.owner(l.Session)
+	if who == "" {
+		who = fmt.Sprintf("session %d", l.Session)
+	}
+	if l.Fence == 0 {
+		return fmt.Sprintf("%s waits for %q before the next one", who, keyName(l.Wants))
+	}
+	return fmt.Sprintf("%s holds %q under fence %d and waits for %q", who, keyName(l.Holds), l.Fence, keyName(l.Wants))
+}
+
+// locked tells who is in the way.
+func (m *Machine) locked(key string, q *locks.Request) Reply {
+	r := m.fail(CodeLocked, "the lock is held")
+	l, _ := m.locks.Get(key)
+	r.Detail.Queue = uint64(l.Waiters)
+	switch {
+	case q.Limit > 0:
+		r.Detail.Text = fmt.Sprintf("%d of the semaphore's %d permits are taken, and %d tickets wait", l.InUse, l.Limit, l.Waiters)
+	case len(l.Holds) == 0 || q.Mode == Shared && l.Holds[0].Mode == Shared:
+		r.Detail.Text = "others wait for the lock already"
+	case !l.Holds[0].Live() && l.Holds[0].Delay > 0:
+		r.Detail.Text = "the lock was taken away and is delayed"
+	case !l.Holds[0].Live():
+		r.Detail.Text = "the lock was taken away by force and is delayed"
+	}
+	if len(q.Keys) > 1 {
+		r.Detail.Text += fmt.Sprintf(": %q", keyName(key))
+	}
+	if len(l.Holds) > 0 {
+		h := l.Holds[0]
+		info := m.holderInfo(h)
+		r.Detail.Holder, r.Detail.HolderID, r.Detail.Fence = info.Owner, h.Session, h.Fence
+		r.Detail.ExpiresIn = max(0, info.Deadline-m.now)
+	}
+	return r
+}
+
+// Cancel ends the wait of the ticket that the acquire with seq Ticket made.
+type Cancel struct {
+	Ticket uint64
+}
+
+func (b *Cancel) fields(f fields, _ byte) fields {
+	f.uint(&b.Ticket)
+	return f
+}
+
+// cancel ends the wait of a ticket, or makes sure that a request which hasn't come yet is never executed.
+func (m *Machine) cancel(s *session, c *Command) Reply {
+	if r, bad := m.badName(c); bad {
+		return r
+	}
+	seq := c.Body.(*Cancel).Ticket
+	if seq == 0 || seq == c.Seq {
+		return m.fail(CodeBadRequest, "the ticket to cancel is the seq of an acquire, not %d", seq)
+	}
+	cancelled := Reply{Index: m.index, Lock: &LockReply{State: StateCancelled}}
+	if t, ok := m.ticket(s.id, seq); ok {
+		// Of several locks the one that is named may have been lost by now.
+		if t.kind != forAll && !t.isFor(keyOf(c.Namespace, c.Name)) {
+			return m.fail(CodeBadRequest, "ticket %d is for another lock", seq)
+		}
+		switch t.state {
+		case TicketGranted:
+			return Reply{Index: m.index, Lock: &LockReply{State: StateAlreadyGranted, Fence: t.fence}}
+		case TicketQueued:
+			m.leave(s, t, "cancelled")
+			m.endTicket(s, t, TicketCancelled, "cancelled", c.Seq, 0)
+			m.settleTouched()
+		}
+		return cancelled // whatever its end was, it holds nothing
+	}
+	if old := s.cacheOf(seq).find(seq); old != nil {
+		if !waits(old.kind) {
+			return m.fail(CodeBadRequest, "seq %d is not an acquire", seq)
+		}
+		if l := old.reply.Lock; old.reply.Code == OK && l != nil && l.State == StateGranted {
+			// It entered a hold once more, or passed at once.
+			return Reply{Index: m.index, Lock: &LockReply{State: StateAlreadyGranted, Fence: l.Fence}}
+		}
+		return cancelled // it was refused
+	}
+	if s.stale(seq) {
+		return cancelled // a repeat of it would be stale, and it holds nothing
+	}
+	s.use(seq)
+	s.store(&stored{seq: seq, kind: KindLockAcquire, tombstone: true, reply: cancelled})
+	return cancelled
 }

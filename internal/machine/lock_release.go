@@ -1,8 +1,188 @@
 package machine
 
 import (
+	"fmt"
+	"strings"
+
 	"github.com/coordd/coordd/pkg/locks"
 )
+
+// Release gives a hold back.
+type Release struct {
+	Fence uint64
+}
+
+func (b *Release) fields(f fields, _ byte) fields {
+	f.uint(&b.Fence)
+	return f
+}
+
+// release gives a hold back, or one entry of a hold that was entered more than once. A delayed hold may still be given
+// back by the session that it was taken from: then nobody believes in it any more.
+func (m *Machine) release(s *session, c *Command) Reply {
+	if r, bad := m.badName(c); bad {
+		return r
+	}
+	key := keyOf(c.Namespace, c.Name)
+	h, ok := m.locks.Hold(key, c.Body.(*Release).Fence)
+	if !ok || h.Session != s.id {
+		return m.notHeld(s, c.Body.(*Release).Fence)
+	}
+	released := Reply{Index: m.index, Lock: &LockReply{State: StateReleased}}
+	if h.Live() {
+		if left, more := m.locks.Exit(key, h.Fence); more {
+			released.Lock.Entries = left
+			return released
+		}
+		m.endHold(s, key, &h, "released", c.Seq, 0)
+	} else {
+		m.due.Delete(due{at: h.DelayedUntil, kind: dueDelay, a: h.Fence})
+	}
+	m.totals.releases++
+	m.note(key, ofHold(TransitionReleased, s.owner, &h, ""), nil)
+	m.free(s.in, key, &h)
+	return released
+}
+
+// notHeld refuses what only the holder may ask for.
+func (m *Machine) notHeld(s *session, fence uint64) Reply {
+	r := m.fail(CodeNotHeld, "session %d doesn't hold this lock under fence %d", s.id, fence)
+	r.Detail.Fence = fence
+	return r
+}
+
+// Force takes a hold away. With Now the lock is free at once, and only its fence protects; without, it
+// stays delayed until the holder's session would have ended.
+type Force struct {
+	Fence  uint64
+	Reason string
+	Now    bool
+}
+
+func (b *Force) fields(f fields, _ byte) fields {
+	f.uint(&b.Fence)
+	f.string(&b.Reason)
+	f.bool(&b.Now)
+	return f
+}
+
+// Size estimates the bytes of variable length in a log entry.
+func (b *Force) Size() int { return len(b.Reason) }
+
+// forceRelease takes a hold away at an operator's wish.
+func (m *Machine) forceRelease(c *Command) Reply {
+	if r, bad := m.badName(c); bad {
+		return r
+	}
+	f := c.Body.(*Force)
+	if bad := CheckText("reason", f.Reason, MaxReasonBytes); bad != "" {
+		return m.fail(CodeBadRequest, "%s", bad)
+	}
+	if m.tooLate(c) {
+		return m.deadlineExceeded()
+	}
+	key := keyOf(c.Namespace, c.Name)
+	h, ok := m.locks.Hold(key, f.Fence)
+	if !ok {
+		r := m.fail(CodeNotHeld, "nobody holds this lock under fence %d", f.Fence)
+		r.Detail.Fence = f.Fence
+		return r
+	}
+	now := f.Now
+	reason := ReasonForced
+	if f.Reason != "" {
+		reason += ": " + f.Reason
+	}
+	if h.Live() || now {
+		m.note(key, ofHold(TransitionForced, m.owner(h.Session), &h, reason), nil)
+	}
+	if h.Live() {
+		m.totals.forced++
+		old, _ := m.sessions.Get(h.Session)
+		s := m.edit(old)
+		until := s.deadline
+		if h.Delay > 0 {
+			until = max(until, after(m.now, h.Delay))
+		}
+		// The holder may believe in its hold until the last deadline that it was told.
+		e := Event{Kind: EventLost, Name: keyName(key), Ticket: h.Ticket, Generation: s.generation, Fence: h.Fence, Reason: reason}
+		if !f.Now {
+			e.Until = s.deadline
+		}
+		m.endHold(s, key, &h, reason, 0, m.emit(s, e))
+		if !now {
+			h = m.delay(key, &h, until)
+		}
+	} else if now {
+		m.due.Delete(due{at: h.DelayedUntil, kind: dueDelay, a: h.Fence})
+	}
+	if !now {
+		return Reply{Index: m.index, Lock: &LockReply{State: StateDelayed, Fence: h.Fence, Until: h.DelayedUntil}}
+	}
+	m.free(m.space(keyNamespace(key)), key, &h)
+	return Reply{Index: m.index, Lock: &LockReply{State: StateReleased, Fence: h.Fence}}
+}
+
+// HandOver gives the hold with Fence to the waiter of session To, out of turn. Sent by a session that doesn't hold it
+// but waits, it asks the holder for that.
+type HandOver struct {
+	Fence, To uint64
+}
+
+func (b *HandOver) fields(f fields, _ byte) fields {
+	f.uint(&b.Fence)
+	f.uint(&b.To)
+	return f
+}
+
+// handOverTo gives a hold to a session that waits for the lock, out of turn; asked by a waiter, it tells the holder of
+// that wish.
+func (m *Machine) handOverTo(s *session, c *Command) Reply {
+	if r, bad := m.badName(c); bad {
+		return r
+	}
+	key, to := keyOf(c.Namespace, c.Name), c.Body.(*HandOver).To
+	h, ok := m.locks.Hold(key, c.Body.(*HandOver).Fence)
+	if !ok || !h.Live() {
+		return m.notHeld(s, c.Body.(*HandOver).Fence)
+	}
+	if h.Session != s.id {
+		return m.askHolder(s, key, &h, to)
+	}
+	gone, grants, ok := m.locks.HandOver(key, h.Fence, to, m.now, m.grants[:0])
+	if !ok {
+		return m.fail(CodeNotFound, "session %d does not wait here for an exclusive lock that is held exclusively", to)
+	}
+	m.endHold(s, key, &gone, "handed over", c.Seq, 0)
+	m.totals.releases++
+	m.held = append(m.held, m.now-gone.Since)
+	s.in.holds--
+	m.note(key, ofHold(TransitionHandedOver, s.owner, &gone, ""), nil)
+	fence := grants[0].Hold.Fence
+	m.handOver(grants)
+	return Reply{Index: m.index, Lock: &LockReply{State: StateHandedOver, Fence: fence}}
+}
+
+// askHolder tells a holder that a waiter wants its lock.
+func (m *Machine) askHolder(s *session, key string, h *locks.Hold, to uint64) Reply {
+	waits := false
+	m.mine = m.ticketsOf(s.id, m.mine[:0])
+	for _, t := range m.mine {
+		waits = waits || t.state == TicketQueued && !t.isGate() && t.isFor(key)
+	}
+	m.forgetMine()
+	if !waits {
+		return m.notHeld(s, h.Fence)
+	}
+	if to != 0 && to != s.id {
+		return m.fail(CodeBadRequest, "a waiter asks for itself, not for session %d", to)
+	}
+	old, _ := m.sessions.Get(h.Session)
+	holder := m.edit(old)
+	m.emit(holder, Event{Kind: EventHandOverAsked, Name: keyName(key), Ticket: h.Ticket, Generation: holder.generation, Fence: h.Fence,
+		Reason: strings.TrimSpace(fmt.Sprintf("session %d asks for it: %s", s.id, s.owner))})
+	return Reply{Index: m.index, Lock: &LockReply{State: StateAsked, Fence: h.Fence}}
+}
 
 // free takes a hold that is there, and belongs to no ticket any more, out of its lock, and hands the lock on.
 func (m *Machine) free(sp *space, key string, h *locks.Hold) {

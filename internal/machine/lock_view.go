@@ -100,3 +100,34 @@ func (v *View) Locks(q LockQuery) []LockInfo {
 	}
 	return found
 }
+
+// HolderInfo is one hold as others see it. Since and Deadline are cluster times.
+type HolderInfo struct {
+	Session  uint64
+	Owner    string
+	Fence    uint64
+	Mode     Mode
+	Count    uint64 // permits of a semaphore, entries of a lock
+	Since    int64
+	Deadline int64 // of its session, or of the delay
+	Delayed  bool
+	Until    int64 // end of its max-hold; 0: none
+	Metadata map[string]string
+	Value    []byte // of an election
+}
+
+// holderInfo shows a hold. A delayed one may outlive its session; then its owner's name is gone with it.
+func (s *state) holderInfo(h *locks.Hold) HolderInfo {
+	info := HolderInfo{Session: h.Session, Fence: h.Fence, Mode: h.Mode, Count: h.Permits, Since: h.Since, Deadline: h.DelayedUntil,
+		Delayed: !h.Live(), Until: h.Until, Metadata: h.Metadata, Value: h.Value}
+	if h.Mode != Semaphore {
+		info.Count = h.Entries
+	}
+	if owner, ok := s.sessions.Get(h.Session); ok {
+		info.Owner = owner.owner
+		if h.Live() {
+			info.Deadline = owner.deadline
+		}
+	}
+	return info
+}

@@ -247,44 +247,6 @@ func (m *Machine) execute(c *Command, hash uint64) Reply {
 	return m.request(c, hash)
 }
 
-// init sets the cluster's ID domain, once.
-func (m *Machine) init(in *Init) Reply {
-	if in.Domain == 0 || in.Domain > math.MaxInt16 {
-		return m.fail(CodeBadRequest, "domain %d is not in 1 to %d", in.Domain, math.MaxInt16)
-	}
-	if m.domain == 0 {
-		m.domain = in.Domain
-	}
-	return m.ok()
-}
-
-// serve lets expiry go on, after each session that hasn't ended got time to find the leader: its grace
-// from now on, but no more than two TTLs from its last renewal.
-func (m *Machine) serve(in *Serving) Reply {
-	if in.ElectionTimeout < 0 {
-		return m.fail(CodeBadRequest, "election timeout %d is negative", in.ElectionTimeout)
-	}
-	var late []*session
-	m.sessions.Scan(func(_ uint64, s *session) bool {
-		if m.graceDeadline(s, in.ElectionTimeout) > s.deadline {
-			late = append(late, s)
-		}
-		return true
-	})
-	for _, s := range late {
-		s = m.edit(s)
-		m.setDeadline(s, m.graceDeadline(s, in.ElectionTimeout))
-	}
-	m.serving = true
-	m.endDue()
-	return m.ok()
-}
-
-func (m *Machine) graceDeadline(s *session, electionTimeout int64) int64 {
-	grace := min(s.ttl, after(after(electionTimeout, electionTimeout), s.ttl/keepalivesPerTTL))
-	return min(after(m.now, grace), after(s.renewed, 2*s.ttl))
-}
-
 // NextDue returns the earliest instant of cluster time at which something ends; false while nothing
 // does, or expiry stands still.
 func (m *Machine) NextDue() (int64, bool) {

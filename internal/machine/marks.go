@@ -16,10 +16,28 @@ type Done struct {
 	Keep  int64
 }
 
+func (b *Done) fields(f fields, _ byte) fields {
+	f.uint(&b.Fence)
+	f.string(&b.Key)
+	f.int(&b.Keep)
+	return f
+}
+
+// Size estimates the bytes of variable length in a log entry.
+func (b *Done) Size() int { return len(b.Key) }
+
 // Unmark deletes the mark of a lock's key; without a key all marks of the lock.
 type Unmark struct {
 	Key string
 }
+
+func (b *Unmark) fields(f fields, _ byte) fields {
+	f.string(&b.Key)
+	return f
+}
+
+// Size estimates the bytes of variable length in a log entry.
+func (b *Unmark) Size() int { return len(b.Key) }
 
 // Mark says that the job of a key was done under a lock. It is never changed.
 type Mark struct {
@@ -174,6 +192,17 @@ func (v *View) MayBegin(ns, name string, fence uint64) (Code, string) {
 		return CodeQuota, full + ", which is the limit, so no job begins: delete old ones with `coordd lock unmark`"
 	}
 	return OK, ""
+}
+
+// MarkQuotaUsed returns the used share of the fullest quota of marks: the cluster's or a namespace's.
+// At 1, no job begins there.
+func (v *View) MarkQuotaUsed() float64 {
+	most := 0
+	v.s.marksIn.Ascend("", func(_ string, n int) bool {
+		most = max(most, n)
+		return true
+	})
+	return max(float64(most)/MaxMarksPerNamespace, float64(v.s.marks.Len())/MaxMarks)
 }
 
 func (k *Mark) fields(f *fields, ns *string) {

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -160,5 +161,19 @@ func (w *workload) markVerb(c *Command, s *session) {
 	c.Kind, c.Body = KindLockDone, &Done{Fence: uint64(w.pick(20)), Key: key, Keep: int64(w.pick(6)) * int64(30*time.Second)}
 	if s != nil {
 		w.aim(c, s, func(t *ticket) { c.Body.(*Done).Fence = t.fence })
+	}
+}
+
+func TestMarkQuotaUsedIsThatOfTheFullestNamespace(t *testing.T) {
+	t.Parallel()
+	m := New()
+	for ns, marks := range map[string]int{"a": 10, "b": MaxMarksPerNamespace / 100, "c": 20} {
+		for n := range marks {
+			k := &Mark{Name: "x", Key: strconv.Itoa(n), Fence: uint64(n + 1), Until: MaxKeep}
+			m.addMark(markID(ns, k.Name, k.Key), k)
+		}
+	}
+	if got := m.Live().MarkQuotaUsed(); got != 0.01 {
+		t.Errorf("got %v, want 0.01", got)
 	}
 }

@@ -2,6 +2,8 @@ package machine
 
 import (
 	"sort"
+
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
 )
 
 // request carries out a command that has a seq, at most once.
@@ -131,6 +133,33 @@ func (m *Machine) acknowledge(s *session, c *Command) {
 	s.eventsSeen = max(s.eventsSeen, min(c.EventsSeen, s.eventSeq))
 	s.replies = s.replies.from(s.floor)
 	m.forgetEnded(s)
+}
+
+// badName returns the refusal of a lock's, sequence's, barrier's or latch's name, if there is one.
+func (m *Machine) badName(c *Command) (Reply, bool) {
+	if r, bad := m.badNamespace(c); bad {
+		return r, true
+	}
+	if err := subjects.CheckName(c.Name); err != nil {
+		return m.fail(CodeBadName, "the name %v", err), true
+	}
+	return Reply{}, false
+}
+
+func (m *Machine) badNamespace(c *Command) (Reply, bool) {
+	if err := subjects.CheckNamespace(c.Namespace); err != nil {
+		return m.fail(CodeBadName, "the namespace %v", err), true
+	}
+	return Reply{}, false
+}
+
+// waits reports whether requests of a kind make tickets.
+func waits(k Kind) bool {
+	switch k {
+	case KindLockAcquire, KindLockAcquireAll, KindBarrierWait, KindLatchWait:
+		return true
+	}
+	return false
 }
 
 // stored is one reply that a repeat gets. It is never changed.

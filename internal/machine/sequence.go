@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/pkg/idgen"
-	"github.com/coordd/coordd/pkg/locks"
 )
 
 // sequenceVerb carries out a command about a named sequence.
@@ -38,45 +37,39 @@ func (m *Machine) sequenceVerb(s *session, c *Command) Reply {
 	return m.fail(CodeInternal, "command kind %d is no verb of sequences", c.Kind)
 }
 
-func (m *Machine) createSequence(ns, key string, in *SeqCreate) Reply {
-	if _, there := m.seqs.Get(key); !there {
-		if sp, ok := m.spaces[ns]; ok && sp.seqs >= MaxSequencesPerNamespace {
-			return m.fail(CodeQuota, "namespace %s has %d sequences", ns, MaxSequencesPerNamespace)
-		}
-		if m.seqs.Len() >= MaxSequences {
-			return m.fail(CodeQuota, "the cluster has %d sequences", MaxSequences)
-		}
-	}
-	before := m.seqs.Len()
-	s, err := m.seqs.Create(key, in.params())
-	if m.seqs.Len() > before {
-		m.space(ns).seqs++
-		if m.seqs.Renewed() && !in.HasStart && in.Start == 0 {
-			s = m.seqs.Doubt(key)
-		}
-	}
-	return m.sequenceReply(key, s, err)
+// SeqCreate makes a sequence. Zero values stand for: Min 1, Max 2^63 − 1, Step 1, Start Min (with a negative
+// Step: Max), MaxRange 1,000,000.
+type SeqCreate struct {
+	Min, Max, Step, Start int64
+	HasMin, HasStart      bool // Min or Start was given (0 is a value)
+	HasMax                bool // Max was given; needed only where it is 0
+	Cycle                 bool
+	Strict                bool
+	MaxRange              int64
+	Dense                 bool
 }
 
-// makeFor makes the sequence that a range is asked from, unless none of its values would give the range: what is refused
-// leaves nothing behind.
-func (m *Machine) makeFor(c *Command, key string) Reply {
-	var in SeqCreate
-	q, err := idgen.NewSequence(in.params(), 1)
-	if err == nil {
-		_, _, err = q.Alloc(c.Body.(*SeqAlloc).Count, c.Body.(*SeqAlloc).MinCount)
+func (q *SeqCreate) fields(f fields, flags byte) fields {
+	f.int(&q.Min)
+	f.int(&q.Max)
+	f.int(&q.Step)
+	f.int(&q.Start)
+	f.bool(&q.HasMin)
+	f.bool(&q.HasMax)
+	f.bool(&q.HasStart)
+	f.bool(&q.Cycle)
+	f.bool(&q.Strict)
+	f.int(&q.MaxRange)
+	if flags&flagExtended == 0 {
+		return f
 	}
-	switch {
-	case err != nil:
-		return m.refuse(err)
-	case m.domain == 0:
-		return m.noDomain()
+	if f.bool(&q.Dense); f.reads && !q.Dense { // the hash of a command has no flags
+		f.r.fail("an empty extension is flagged")
 	}
-	return m.createSequence(c.Namespace, key, &in)
+	return f
 }
 
-// noDomain refuses what would be good for IDs that another cluster makes too.
-func (m *Machine) noDomain() Reply { return m.fail(CodeInternal, "the cluster has no ID domain yet") }
+func (q *SeqCreate) extended() bool { return q.Dense }
 
 // params fills in what was left out.
 func (in *SeqCreate) params() idgen.Params {
@@ -103,6 +96,72 @@ func (in *SeqCreate) params() idgen.Params {
 	}
 	return p
 }
+
+func (m *Machine) createSequence(ns, key string, in *SeqCreate) Reply {
+	if _, there := m.seqs.Get(key); !there {
+		if sp, ok := m.spaces[ns]; ok && sp.seqs >= MaxSequencesPerNamespace {
+			return m.fail(CodeQuota, "namespace %s has %d sequences", ns, MaxSequencesPerNamespace)
+		}
+		if m.seqs.Len() >= MaxSequences {
+			return m.fail(CodeQuota, "the cluster has %d sequences", MaxSequences)
+		}
+	}
+	before := m.seqs.Len()
+	s, err := m.seqs.Create(key, in.params())
+	if m.seqs.Len() > before {
+		m.space(ns).seqs++
+		if m.seqs.Renewed() && !in.HasStart && in.Start == 0 {
+			s = m.seqs.Doubt(key)
+		}
+	}
+	return m.sequenceReply(key, s, err)
+}
+
+// Purpose says what a range is good for.
+type Purpose uint8
+
+// The purposes of ranges.
+const (
+	ForNumbers Purpose = 0 // bare numbers and layouts without a domain
+	ForUUIDs   Purpose = 1 // UUIDs of version 8
+	ForUUID7s  Purpose = 2 // UUIDs of version 7: from the cluster's one sequence for them, whose Name is V7Name
+)
+
+// V7Name is the name under which ranges for UUIDs of version 7 are asked for, in any namespace.
+const V7Name = "uuid7"
+
+// flagMake stands beside the purpose of a range whose sequence is to be made.
+const flagMake = 1 << 7
+
+// SeqAlloc takes a range of Count numbers, or of at least MinCount (0: exactly Count).
+type SeqAlloc struct {
+	Count, MinCount int64
+	Purpose         Purpose
+	Make            bool // the sequence is made with the default values if there is none
+}
+
+func (a *SeqAlloc) fields(f fields, flags byte) fields {
+	f.int(&a.Count)
+	f.int(&a.MinCount)
+	if flags&flagExtended == 0 {
+		return f
+	}
+	how := byte(a.Purpose)
+	if a.Make {
+		how |= flagMake
+	}
+	enum(&f, &how)
+	if !f.reads {
+		return f
+	}
+	a.Purpose, a.Make = Purpose(how&^flagMake), how&flagMake != 0
+	if how == 0 || a.Purpose > ForUUID7s {
+		f.r.fail("impossible purpose")
+	}
+	return f
+}
+
+func (a *SeqAlloc) extended() bool { return a.Purpose != ForNumbers || a.Make }
 
 func (m *Machine) alloc(s *session, c *Command, key string) Reply {
 	if m.domain == 0 {
@@ -132,6 +191,26 @@ func (m *Machine) alloc(s *session, c *Command, key string) Reply {
 	return Reply{Index: m.index, Range: out}
 }
 
+// makeFor makes the sequence that a range is asked from, unless none of its values would give the range: what is refused
+// leaves nothing behind.
+func (m *Machine) makeFor(c *Command, key string) Reply {
+	var in SeqCreate
+	q, err := idgen.NewSequence(in.params(), 1)
+	if err == nil {
+		_, _, err = q.Alloc(c.Body.(*SeqAlloc).Count, c.Body.(*SeqAlloc).MinCount)
+	}
+	switch {
+	case err != nil:
+		return m.refuse(err)
+	case m.domain == 0:
+		return m.noDomain()
+	}
+	return m.createSequence(c.Namespace, key, &in)
+}
+
+// noDomain refuses what would be good for IDs that another cluster makes too.
+func (m *Machine) noDomain() Reply { return m.fail(CodeInternal, "the cluster has no ID domain yet") }
+
 // stampV7 returns the entry's wall clock in milliseconds, or the last stamp of the term if the clock was set back. A new
 // term begins with its leader's clock: one that ran far ahead does not leave its mark for good.
 func (m *Machine) stampV7() int64 {
@@ -156,65 +235,14 @@ func (m *Machine) record(s *session, c *Command, p Purpose, r idgen.Range) {
 	}
 }
 
-// reserve gives a session one number of a dense sequence, under a fence of its own: the reservation is a grant.
-func (m *Machine) reserve(s *session, c *Command, key string) Reply {
-	if m.domain == 0 {
-		return m.noDomain()
-	}
-	if s.has() >= MaxTicketsPerSession {
-		return m.tooMany(s)
-	}
-	fence := m.locks.Fence() + 1
-	if fence > locks.FenceLimit {
-		return m.fail(CodeInternal, "the fence counter is at its end")
-	}
-	before, _ := m.seqs.Get(key)
-	r, q, err := m.seqs.Reserve(key, s.id, fence)
-	if err != nil {
-		return m.refuse(err)
-	}
-	m.locks.SetCounters(fence, m.locks.Arrivals())
-	s.numbers++
-	m.totals.idRanges++
-	if q.Next != before.Next || q.Exhausted != before.Exhausted {
-		m.totals.idsAllocated++ // for the first time
-	}
-	m.record(s, c, ForNumbers, idgen.Range{Lo: r.Number, Count: 1, Step: q.Step, SequenceID: q.ID, Generation: q.Generation})
-	return Reply{Index: m.index, Number: &NumberReply{Number: r.Number, Fence: fence, SequenceID: uint64(q.ID), Generation: q.Generation}}
+// SeqAdvance moves a sequence forward; To is the next number that it gives.
+type SeqAdvance struct {
+	To int64
 }
 
-// confirm ends a reservation.
-func (m *Machine) confirm(s *session, c *Command, key string) Reply {
-	in := c.Body.(*SeqConfirm)
-	end := m.seqs.Confirm
-	if in.GiveBack {
-		end = m.seqs.GiveBack
-	}
-	q, err := end(key, in.Number, s.id, in.Fence)
-	if err != nil {
-		return m.refuse(err)
-	}
-	s.numbers--
-	return Reply{Index: m.index, Number: &NumberReply{Number: in.Number, Fence: in.Fence, SequenceID: uint64(q.ID), Generation: q.Generation, GivenBack: in.GiveBack}}
-}
-
-// giveNumbersBack gives back what a session has reserved: it has ended, or another process has it now. The record must be
-// the caller's to change.
-func (m *Machine) giveNumbersBack(s *session) {
-	if s.numbers > 0 {
-		m.seqs.GiveBackAll(s.id)
-		s.numbers = 0
-	}
-}
-
-// forgetNumbers takes what they have reserved from all sessions.
-func (m *Machine) forgetNumbers() {
-	m.sessions.Copy().Scan(func(_ uint64, s *session) bool {
-		if s.numbers > 0 {
-			m.edit(s).numbers = 0
-		}
-		return true
-	})
+func (b *SeqAdvance) fields(f fields, _ byte) fields {
+	f.int(&b.To)
+	return f
 }
 
 // deleteSequence removes a sequence, and what was reserved of it.

@@ -1,10 +1,13 @@
 package machine
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"crypto/subtle"
+	"fmt"
 	"math"
 	"strings"
+	"time"
 
 	"github.com/coordd/coordd/pkg/locks"
 )
@@ -112,6 +115,33 @@ func (m *Machine) tooLate(c *Command) bool {
 func (m *Machine) deadlineExceeded() Reply {
 	return m.fail(CodeDeadline, "the request's not_after was over when it was to be executed")
 }
+
+// Open opens a session. Its secret's hash is in Command.Secret.
+type Open struct {
+	TTL      int64
+	Owner    string
+	Metadata map[string]string
+	Nonce    []byte // empty, or up to 64 bytes: a repeat with the same nonce and secret answers the same session
+}
+
+func (o *Open) fields(f fields, _ byte) fields {
+	f.int(&o.TTL)
+	f.string(&o.Owner)
+	f.stringMap(&o.Metadata)
+	f.bytes(&o.Nonce)
+	return f
+}
+
+// Check returns what is wrong with a request to open a session.
+func (o *Open) Check() string {
+	if o.TTL < MinTTL || o.TTL > MaxTTL {
+		return fmt.Sprintf("ttl %v is out of range: %v to %v", time.Duration(o.TTL), time.Duration(MinTTL), time.Duration(MaxTTL))
+	}
+	return cmp.Or(CheckNonce(o.Nonce), CheckText("owner", o.Owner, MaxOwnerBytes), CheckMetadata(o.Metadata))
+}
+
+// Size estimates what an open takes in a log entry besides its namespace.
+func (o *Open) Size() int { return len(o.Owner) + len(o.Nonce) + metadataSize(o.Metadata) }
 
 // open makes a session, or answers for the one that the same nonce and secret made before.
 func (m *Machine) open(c *Command, hash uint64) Reply {
@@ -222,6 +252,16 @@ func (m *Machine) renew(s *session) {
 	if d := after(m.now, s.ttl); d > s.deadline {
 		m.setDeadline(s, d)
 	}
+}
+
+// Resume raises a session's generation. Nonce makes a repeat safe.
+type Resume struct {
+	Nonce []byte
+}
+
+func (b *Resume) fields(f fields, _ byte) fields {
+	f.bytes(&b.Nonce)
+	return f
 }
 
 // resume hands a session to another process: the generation goes up, and each hold gets a new fence, so
@@ -369,4 +409,14 @@ func (m *Machine) removeSession(s *session) {
 	}
 	s.in.sessions--
 	m.tidy(s.in)
+}
+
+// ProvesSession reports whether a live session of a namespace has the given ID and secret. future
+// is true if this state has not issued the ID yet, so that a later state may have the session.
+func (v *View) ProvesSession(ns string, id uint64, secret SecretHash) (live, future bool) {
+	s, ok := v.s.sessions.Get(id)
+	if !ok {
+		return false, id > v.s.lastSession
+	}
+	return subtle.ConstantTimeCompare(s.secret[:], secret[:]) == 1 && s.namespace == ns, false
 }

@@ -56,6 +56,42 @@ func (s *session) fields(f *fields) {
 	f.uint(&s.eventsSeen)
 }
 
+func holdFields(f *fields, h *locks.Hold) {
+	f.uint(&h.Session)
+	f.uint(&h.Ticket)
+	f.uint(&h.Fence)
+	f.int(&h.Since)
+	f.int(&h.DelayedUntil)
+	f.stringMap(&h.Metadata)
+	if f.has(2) {
+		enum(f, &h.Mode)
+		f.uint(&h.Permits)
+		f.uint(&h.Entries)
+		f.int(&h.Until)
+		f.int(&h.Delay)
+		f.bytes(&h.Value)
+	}
+}
+
+// waiterFields has last whether it waits for several locks; which ones they are its ticket says.
+func waiterFields(f *fields, w *locks.Waiter, several *bool) {
+	f.uint(&w.Arrival)
+	f.uint(&w.Session)
+	f.uint(&w.Ticket)
+	f.int(&w.Since)
+	f.int(&w.Until)
+	f.stringMap(&w.Metadata)
+	if f.has(2) {
+		enum(f, &w.Mode)
+		f.uint(&w.Permits)
+		f.int(&w.Delay)
+		f.int(&w.MaxHold)
+		f.bytes(&w.Value)
+		f.uints(&w.Holding)
+		f.bool(several)
+	}
+}
+
 func partyFields(f *fields, p *locks.Party) {
 	f.uint(&p.Arrival)
 	f.uint(&p.Session)

@@ -7,6 +7,45 @@ import (
 	"github.com/coordd/coordd/pkg/locks"
 )
 
+// CommandVersion is the highest version of an entry's data that this program writes and reads. It reads all lower
+// ones too. Version 1 knows exclusive locks, sessions and sequences; version 2 all kinds of locks, elections, barriers and
+// latches; version 3 dense sequences, purposes of ranges, worker pools and timestamps; version 4 other limits for semaphores in use; version 5 takes;
+// version 6 marks; version 7 takes that execute at most once, guest seqs, and workers with short or returned rectangles.
+const CommandVersion = 7
+
+// OnceVersion is the first command version after release 0.2.0.
+const OnceVersion = 7
+
+// usualVersion is what entries are written in that need no later one: whoever goes back to the program before this one can read them.
+const usualVersion = 3
+
+// SnapshotVersion is the highest version of snapshots that this program writes. It reads version 1 too, which had exclusive
+// locks alone, version 2, which had no dense sequences, worker pools, timestamps and journal, version 3, which had no takes, version 4,
+// which had no marks, and version 5, which had nothing of command version 7.
+const SnapshotVersion = 6
+
+// usualSnapshot is what snapshots without takes and marks are written in, for the same reason.
+const usualSnapshot = 3
+
+// versionOf returns the lowest version that knows a command.
+func versionOf(c *Command) byte {
+	k := &kinds[c.Kind]
+	if c.extended() {
+		return k.extension
+	}
+	// Version 1 has the mode field, but only exclusive locks.
+	if a := As[*Acquire](c.Body); a != nil && (a.Mode == Shared || a.Mode == Semaphore) {
+		return max(k.version, k.extension)
+	}
+	return max(k.version, 1)
+}
+
+// Version returns the lowest version that knows a command.
+func (c *Command) Version() uint32 { return uint32(versionOf(c)) }
+
+// IsNew reports whether a command needs a later version than the one that entries usually have.
+func (c *Command) IsNew() bool { return versionOf(c) > usualVersion }
+
 // EntryVersion returns the command version that a program needs to apply the data of a log entry.
 func EntryVersion(data []byte) uint32 {
 	if len(data) == 0 {

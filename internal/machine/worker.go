@@ -5,6 +5,34 @@ import "github.com/coordd/coordd/pkg/idgen"
 // moment is when the present entry is applied. Its wall clock is that of the last entry that had one.
 func (m *Machine) moment() idgen.Moment { return idgen.Moment{Now: m.now, Wall: m.wall} }
 
+// WorkerAcquire leases a worker of a pool with Workers of them (0: as it is, or 1,024) for a window of nanoseconds (0:
+// 10 s).
+type WorkerAcquire struct {
+	Workers uint32
+	Window  int64
+	First   int64 `json:",omitzero"` // length of the first rectangle; 0: Window
+}
+
+func (b *WorkerAcquire) fields(f fields, _ byte) fields {
+	f.uint32(&b.Workers)
+	f.int(&b.Window)
+	return f
+}
+
+// WorkerLease names a lease that is to be extended or released.
+type WorkerLease struct {
+	Worker uint32
+	Lease  uint64
+	// UnusedFrom is the first millisecond that a release returns to the pool; 0: none.
+	UnusedFrom int64 `json:",omitzero"`
+}
+
+func (b *WorkerLease) fields(f fields, _ byte) fields {
+	f.uint32(&b.Worker)
+	f.uint(&b.Lease)
+	return f
+}
+
 // workerVerb carries out a session's command about a worker pool. The session is what makes it happen once; the lease that
 // it gets outlives it.
 func (m *Machine) workerVerb(s *session, c *Command) Reply {
@@ -59,34 +87,12 @@ func (m *Machine) poolRoom(ns, key string) (Reply, bool) {
 	return Reply{}, true
 }
 
-// operatorVerb carries out a command about IDs that needs no session: those of operators, and the leader's own.
-func (m *Machine) operatorVerb(c *Command) Reply {
-	if m.tooLate(c) {
-		return m.deadlineExceeded()
-	}
-	switch c.Kind {
-	case KindWorkerAcceptClock:
-		seen := m.clock
-		if err := m.clock.Accept(m.moment(), c.Body.(*AcceptClock).Clock); err != nil {
-			return m.refuse(err)
-		}
-		m.stamps.Accept(seen, m.moment())
-		return m.ok()
-	case KindWorkerConfirm:
-		if r, bad := m.badName(c); bad {
-			return r
-		}
-		if err := m.pools.Confirm(keyOf(c.Namespace, c.Name), c.Body.(*WorkerConfirm).Floor, &m.clock, m.moment()); err != nil {
-			return m.refuse(err)
-		}
-		return m.ok()
-	case KindTimestampWindow:
-		if err := m.stamps.Reserve(c.Body.(*TimestampWindow).Hi, &m.clock, m.moment()); err != nil {
-			return m.refuse(err)
-		}
-		r := m.ok()
-		r.Stamps = m.stamps.Hi
-		return r
-	}
-	return m.fail(CodeInternal, "command kind %d is decoded and not handled", c.Kind)
+// WorkerConfirm lets a restored pool lease again, above Floor (Unix milliseconds).
+type WorkerConfirm struct {
+	Floor int64
+}
+
+func (b *WorkerConfirm) fields(f fields, _ byte) fields {
+	f.int(&b.Floor)
+	return f
 }

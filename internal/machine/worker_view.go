@@ -37,6 +37,9 @@ func (s *state) poolInfo(key string, q idgen.Pool, slots bool) PoolInfo {
 // since, in Unix nanoseconds; false if there is none yet.
 func (v *View) ClockSeen() (wall int64, ok bool) { return v.s.clock.Wall, v.s.clock.Seen() }
 
+// Clock returns the wall clock of [View.ClockSeen] with the cluster time at which it was seen.
+func (v *View) Clock() idgen.Clock { return v.s.clock }
+
 // Stamps returns where the timestamps end that are reserved, in Unix nanoseconds: a new leader begins there. Restored ones
 // wait for an operator.
 func (v *View) Stamps() (hi int64, restored bool) { return v.s.stamps.Hi, v.s.stamps.Restored }

@@ -1,0 +1,81 @@
+package machine
+
+import (
+	"github.com/coordd/coordd/pkg/idgen"
+	"github.com/coordd/coordd/pkg/locks"
+)
+
+// reserve gives a session one number of a dense sequence, under a fence of its own: the reservation is a grant.
+func (m *Machine) reserve(s *session, c *Command, key string) Reply {
+	if m.domain == 0 {
+		return m.noDomain()
+	}
+	if s.has() >= MaxTicketsPerSession {
+		return m.tooMany(s)
+	}
+	fence := m.locks.Fence() + 1
+	if fence > locks.FenceLimit {
+		return m.fail(CodeInternal, "the fence counter is at its end")
+	}
+	before, _ := m.seqs.Get(key)
+	r, q, err := m.seqs.Reserve(key, s.id, fence)
+	if err != nil {
+		return m.refuse(err)
+	}
+	m.locks.SetCounters(fence, m.locks.Arrivals())
+	s.numbers++
+	m.totals.idRanges++
+	if q.Next != before.Next || q.Exhausted != before.Exhausted {
+		m.totals.idsAllocated++ // for the first time
+	}
+	m.record(s, c, ForNumbers, idgen.Range{Lo: r.Number, Count: 1, Step: q.Step, SequenceID: q.ID, Generation: q.Generation})
+	return Reply{Index: m.index, Number: &NumberReply{Number: r.Number, Fence: fence, SequenceID: uint64(q.ID), Generation: q.Generation}}
+}
+
+// SeqConfirm ends the reservation of a dense sequence's Number under Fence: it is used for good, or comes back.
+type SeqConfirm struct {
+	Number   int64
+	Fence    uint64
+	GiveBack bool
+}
+
+func (b *SeqConfirm) fields(f fields, _ byte) fields {
+	f.int(&b.Number)
+	f.uint(&b.Fence)
+	f.bool(&b.GiveBack)
+	return f
+}
+
+// confirm ends a reservation.
+func (m *Machine) confirm(s *session, c *Command, key string) Reply {
+	in := c.Body.(*SeqConfirm)
+	end := m.seqs.Confirm
+	if in.GiveBack {
+		end = m.seqs.GiveBack
+	}
+	q, err := end(key, in.Number, s.id, in.Fence)
+	if err != nil {
+		return m.refuse(err)
+	}
+	s.numbers--
+	return Reply{Index: m.index, Number: &NumberReply{Number: in.Number, Fence: in.Fence, SequenceID: uint64(q.ID), Generation: q.Generation, GivenBack: in.GiveBack}}
+}
+
+// giveNumbersBack gives back what a session has reserved: it has ended, or another process has it now. The record must be
+// the caller's to change.
+func (m *Machine) giveNumbersBack(s *session) {
+	if s.numbers > 0 {
+		m.seqs.GiveBackAll(s.id)
+		s.numbers = 0
+	}
+}
+
+// forgetNumbers takes what they have reserved from all sessions.
+func (m *Machine) forgetNumbers() {
+	m.sessions.Copy().Scan(func(_ uint64, s *session) bool {
+		if s.numbers > 0 {
+			m.edit(s).numbers = 0
+		}
+		return true
+	})
+}
