@@ -206,19 +206,20 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 // abandon answers as for a repeat, and restarts the time for which the nonce is remembered. A nonce without a record gets one that has no
 // session, so that a request which is still on its way to a gateway acquires nothing.
 func (m *Machine) abandon(c *Command, id digest, hash uint64) Reply {
-	until := after(m.now, c.Body.(*Take).Remember)
+	body := c.Body.(*Take)
+	until := after(m.now, body.Remember)
 	t, ok := m.taken.by(id)
 	if !ok {
 		in := m.space(c.Namespace)
-		if r, room := m.memory(&session{namespace: c.Namespace, in: in}, c.Body.(*Take)); !room {
+		if r, room := m.memory(&session{namespace: c.Namespace, in: in}, body); !room {
 			m.tidy(in)
 			return r
 		}
-		t = &taken{id: id, hash: hash, namespace: in.name, until: until, terms: takeTerms{fingerprint: c.Body.(*Take).Fingerprint, remember: c.Body.(*Take).Remember}}
+		t = &taken{id: id, hash: hash, namespace: in.name, until: until, terms: takeTerms{fingerprint: body.Fingerprint, remember: body.Remember}}
 		m.addTaken(t)
 		m.due.Set(t.due())
 	}
-	r := m.takenBefore(t, hash, c.Body.(*Take).Fingerprint)
+	r := m.takenBefore(t, hash, body.Fingerprint)
 	if r.Code == OK && t.until != 0 && t.until < until {
 		next := *t
 		next.until = until

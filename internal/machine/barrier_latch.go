@@ -85,7 +85,8 @@ func (m *Machine) latchWait(s *session, c *Command, hash uint64) (Reply, bool) {
 	if r, bad := m.badName(c); bad {
 		return r, false
 	}
-	if bad := checkWait(c.Body.(*LatchWait).Wait); bad != "" {
+	w := c.Body.(*LatchWait)
+	if bad := checkWait(w.Wait); bad != "" {
 		return m.fail(CodeBadRequest, "%s", bad), false
 	}
 	key := keyOf(c.Namespace, c.Name)
@@ -93,7 +94,7 @@ func (m *Machine) latchWait(s *session, c *Command, hash uint64) (Reply, bool) {
 	switch {
 	case ok && l.Open():
 		return m.passed(), false
-	case c.Body.(*LatchWait).Wait == 0:
+	case w.Wait == 0:
 		return m.fail(CodeWaitTimeout, "the latch is not open"), false
 	case !ok:
 		if r, ok := m.gateRoom(s); !ok {
@@ -103,7 +104,7 @@ func (m *Machine) latchWait(s *session, c *Command, hash uint64) (Reply, bool) {
 	if r, ok := m.room(s, 1); !ok {
 		return r, false
 	}
-	before, until := m.latches.Len(), m.waitEnd(c.Body.(*LatchWait).Wait)
+	before, until := m.latches.Len(), m.waitEnd(w.Wait)
 	arrival, _ := m.latches.Wait(key, locks.Party{Session: s.id, Ticket: c.Seq, Since: m.now, Until: until})
 	s.in.gates += m.latches.Len() - before
 	return m.waitAt(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: key, kind: forLatch, arrival: arrival, until: until}), true
@@ -155,16 +156,17 @@ func (m *Machine) latchSet(s *session, c *Command) Reply {
 		return r
 	}
 	key := keyOf(c.Namespace, c.Name)
-	if _, ok := m.latches.Get(key); !ok && c.Body.(*LatchSet).Count > 0 {
+	in := c.Body.(*LatchSet)
+	if _, ok := m.latches.Get(key); !ok && in.Count > 0 {
 		if r, ok := m.gateRoom(s); !ok {
 			return r
 		}
 	}
 	before := m.latches.Len()
-	passed := m.latches.Set(key, c.Body.(*LatchSet).Count)
+	passed := m.latches.Set(key, in.Count)
 	s.in.gates += m.latches.Len() - before
 	m.pass(passed)
-	return Reply{Index: m.index, Latch: c.Body.(*LatchSet).Count}
+	return Reply{Index: m.index, Latch: in.Count}
 }
 
 // LatchCountDown takes N from a latch's count; 0: 1.
@@ -178,7 +180,7 @@ func (b *LatchCountDown) fields(f fields, _ byte) fields {
 }
 
 // latchCountDown takes from a latch's count.
-func (m *Machine) latchCountDown(c *Command) Reply {
+func (m *Machine) latchCountDown(_ *session, c *Command) Reply {
 	if r, bad := m.badName(c); bad {
 		return r
 	}

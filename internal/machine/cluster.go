@@ -13,7 +13,8 @@ func (b *Init) fields(f fields, _ byte) fields {
 }
 
 // init sets the cluster's ID domain, once.
-func (m *Machine) init(in *Init) Reply {
+func (m *Machine) init(c *Command, _ uint64) Reply {
+	in := c.Body.(*Init)
 	if in.Domain == 0 || in.Domain > math.MaxInt16 {
 		return m.fail(CodeBadRequest, "domain %d is not in 1 to %d", in.Domain, math.MaxInt16)
 	}
@@ -43,7 +44,8 @@ func (b *Serving) fields(f fields, _ byte) fields {
 
 // serve lets expiry go on, after each session that hasn't ended got time to find the leader: its grace
 // from now on, but no more than two TTLs from its last renewal.
-func (m *Machine) serve(in *Serving) Reply {
+func (m *Machine) serve(c *Command, _ uint64) Reply {
+	in := c.Body.(*Serving)
 	if in.ElectionTimeout < 0 {
 		return m.fail(CodeBadRequest, "election timeout %d is negative", in.ElectionTimeout)
 	}
@@ -67,3 +69,12 @@ func (m *Machine) graceDeadline(s *session, electionTimeout int64) int64 {
 	grace := min(s.ttl, after(after(electionTimeout, electionTimeout), s.ttl/keepalivesPerTTL))
 	return min(after(m.now, grace), after(s.renewed, 2*s.ttl))
 }
+
+// stopServing stops expiry.
+func (m *Machine) stopServing(*Command, uint64) Reply {
+	m.serving = false
+	return m.ok()
+}
+
+// tick has nothing left to do: Apply has already advanced the time.
+func (m *Machine) tick(*Command, uint64) Reply { return m.ok() }

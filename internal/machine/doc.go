@@ -2,6 +2,13 @@
 // caches, and the dispatch of commands to the tables of locks, barriers and latches (pkg/locks) and the sequences
 // (pkg/idgen).
 //
+// # Commands
+//
+// The table in kinds.go has one row for each kind of command: version, body, quota label and apply
+// function. A new command needs a Kind and a row there, and in its primitive's file a body type with
+// a fields method (its codec) and the apply function. A new kind also needs a new CommandVersion
+// (version.go), and new state needs snapshot records (snapshot.go).
+//
 // # What it promises
 //
 // Equal logs give equal machines: Apply reads nothing but the entry and the state. No clock, no random
@@ -28,7 +35,7 @@
 //
 // A take opens a session and makes its first request, which is an acquire, in one. With a nonce it is executed once too, whoever sends
 // it again: what became of it is kept beside the session, and beyond its end where that was asked for.
-// With AfterIndex a rejection or an ended wait is final too: no late copy of that take opens a session (recent.go).
+// With AfterIndex a rejection or an ended wait is final too: no late copy of that take opens a session (recent_nonces.go).
 //
 // A done is the release of an exclusive hold that leaves a mark for a key. A mark is never replaced; it ends by its time, or is deleted.
 //

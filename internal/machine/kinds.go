@@ -58,52 +58,78 @@ type kindSpec struct {
 	extension byte // first version with the body's later fields (see extensible); 0: it has none
 	body      bodyType
 	quota     string // metric label of its QUOTA rejections; "": "locks"
+
+	// A row has one apply function. Only a kind whose session is optional has two: direct for
+	// commands without a session, and request for the others.
+
+	// direct applies a command without a seq. The function checks session and deadline itself.
+	direct func(m *Machine, c *Command, hash uint64) Reply
+	// request applies a session's command at most once, after Machine.request has authorized the
+	// command and checked its deadline. Retries get the stored reply.
+	request func(m *Machine, s *session, c *Command) Reply
+	// wait is like request, but may create a ticket, which then supplies the reply to retries.
+	wait func(m *Machine, s *session, c *Command, hash uint64) (r Reply, ticketed bool)
 }
 
-// kinds has one row for each kind of command.
-var kinds = [256]kindSpec{
-	KindInit:       {version: 1, body: bodyOf[Init]()},
-	KindTick:       {version: 1, body: noBody},
-	KindServing:    {version: 1, body: bodyOf[Serving]()},
-	KindNotServing: {version: 1, body: noBody},
+// kinds has one row for each kind of command. The body type, its codec and the apply function are
+// in the file of the command's primitive.
+var kinds [256]kindSpec
 
-	KindSessionOpen:      {version: 1, body: bodyOf[Open](), quota: "sessions"},
-	KindSessionKeepalive: {version: 1, body: noBody},
-	KindSessionResume:    {version: 1, body: bodyOf[Resume]()},
-	KindSessionClose:     {version: 1, body: noBody},
-	KindSessionGuest:     {version: 7, body: noBody},
+// An initializer on the variable would be a cycle, because apply functions read the table.
+func init() {
+	kinds = [256]kindSpec{
+		KindInit:       {version: 1, body: bodyOf[Init](), direct: (*Machine).init},
+		KindTick:       {version: 1, body: noBody, direct: (*Machine).tick},
+		KindServing:    {version: 1, body: bodyOf[Serving](), direct: (*Machine).serve},
+		KindNotServing: {version: 1, body: noBody, direct: (*Machine).stopServing},
 
-	KindLockAcquire:      {version: 1, extension: 2, body: pooledBody[Acquire]((*bodyPool).acquire)},
-	KindLockCancel:       {version: 1, body: bodyOf[Cancel]()},
-	KindLockRelease:      {version: 1, body: pooledBody[Release]((*bodyPool).release)},
-	KindLockForceRelease: {version: 1, body: bodyOf[Force]()},
-	KindLockAcquireAll:   {version: 2, body: bodyOf[AcquireAll]()},
-	KindLockHandOver:     {version: 2, body: bodyOf[HandOver]()},
-	KindElectionProclaim: {version: 2, body: bodyOf[Proclaim]()},
-	KindLockResize:       {version: 4, body: bodyOf[LockResize]()},
-	KindLockTake:         {version: 5, extension: 7, body: bodyOf[Take](), quota: "sessions"},
+		KindSessionOpen:      {version: 1, body: bodyOf[Open](), direct: (*Machine).open, quota: "sessions"},
+		KindSessionKeepalive: {version: 1, body: noBody, direct: (*Machine).keepalive},
+		KindSessionResume:    {version: 1, body: bodyOf[Resume](), direct: (*Machine).resume},
+		KindSessionClose:     {version: 1, body: noBody, request: (*Machine).close},
+		KindSessionGuest:     {version: 7, body: noBody, direct: (*Machine).allocateGuest},
 
-	KindSeqCreate:  {version: 1, extension: 3, body: bodyOf[SeqCreate](), quota: "sequences"},
-	KindSeqAlloc:   {version: 1, extension: 3, body: bodyOf[SeqAlloc](), quota: "sequences"},
-	KindSeqAdvance: {version: 1, body: bodyOf[SeqAdvance]()},
-	KindSeqDelete:  {version: 1, body: noBody},
-	KindSeqReserve: {version: 3, body: noBody, quota: "sequences"},
-	KindSeqConfirm: {version: 3, body: bodyOf[SeqConfirm]()},
+		KindLockAcquire: {version: 1, extension: 2, body: pooledBody[Acquire]((*bodyPool).acquire),
+			wait: (*Machine).acquire},
+		KindLockCancel: {version: 1, body: bodyOf[Cancel](), request: (*Machine).cancel},
+		KindLockRelease: {version: 1, body: pooledBody[Release]((*bodyPool).release),
+			request: (*Machine).release},
+		KindLockForceRelease: {version: 1, body: bodyOf[Force](), direct: (*Machine).forceRelease},
+		KindLockAcquireAll:   {version: 2, body: bodyOf[AcquireAll](), wait: (*Machine).acquireAll},
+		KindLockHandOver:     {version: 2, body: bodyOf[HandOver](), request: (*Machine).handOverTo},
+		KindElectionProclaim: {version: 2, body: bodyOf[Proclaim](), request: (*Machine).proclaim},
+		KindLockResize:       {version: 4, body: bodyOf[LockResize](), request: (*Machine).resize},
+		KindLockTake: {version: 5, extension: 7, body: bodyOf[Take](),
+			direct: (*Machine).take, quota: "sessions"},
 
-	KindBarrierWait:    {version: 2, body: bodyOf[BarrierWait]()},
-	KindLatchSet:       {version: 2, body: bodyOf[LatchSet]()},
-	KindLatchCountDown: {version: 2, body: bodyOf[LatchCountDown]()},
-	KindLatchWait:      {version: 2, body: bodyOf[LatchWait]()},
+		KindSeqCreate: {version: 1, extension: 3, body: bodyOf[SeqCreate](),
+			request: (*Machine).create, quota: "sequences"},
+		KindSeqAlloc: {version: 1, extension: 3, body: bodyOf[SeqAlloc](),
+			request: (*Machine).alloc, direct: (*Machine).allocWithoutSession, quota: "sequences"},
+		KindSeqAdvance: {version: 1, body: bodyOf[SeqAdvance](), request: (*Machine).advance},
+		KindSeqDelete:  {version: 1, body: noBody, request: (*Machine).deleteSequence},
+		KindSeqReserve: {version: 3, body: noBody, request: (*Machine).reserve, quota: "sequences"},
+		KindSeqConfirm: {version: 3, body: bodyOf[SeqConfirm](), request: (*Machine).confirm},
 
-	KindWorkerAcquire:     {version: 3, extension: 7, body: bodyOf[WorkerAcquire](), quota: "pools"},
-	KindWorkerExtend:      {version: 3, body: bodyOf[WorkerLease]()},
-	KindWorkerRelease:     {version: 3, extension: 7, body: bodyOf[WorkerLease]()},
-	KindWorkerAcceptClock: {version: 3, body: bodyOf[AcceptClock]()},
-	KindWorkerConfirm:     {version: 3, body: bodyOf[WorkerConfirm]()},
-	KindTimestampWindow:   {version: 3, body: bodyOf[TimestampWindow]()},
+		KindBarrierWait: {version: 2, body: bodyOf[BarrierWait](), wait: (*Machine).barrierWait},
+		KindLatchSet:    {version: 2, body: bodyOf[LatchSet](), request: (*Machine).latchSet},
+		KindLatchCountDown: {version: 2, body: bodyOf[LatchCountDown](),
+			request: (*Machine).latchCountDown},
+		KindLatchWait: {version: 2, body: bodyOf[LatchWait](), wait: (*Machine).latchWait},
 
-	KindLockDone:   {version: 6, body: bodyOf[Done](), quota: "marks"},
-	KindLockUnmark: {version: 6, body: bodyOf[Unmark]()},
+		KindWorkerAcquire: {version: 3, extension: 7, body: bodyOf[WorkerAcquire](),
+			request: (*Machine).acquireWorker, quota: "pools"},
+		KindWorkerExtend: {version: 3, body: bodyOf[WorkerLease](), request: (*Machine).extendWorker},
+		KindWorkerRelease: {version: 3, extension: 7, body: bodyOf[WorkerLease](),
+			request: (*Machine).releaseWorker},
+		KindWorkerAcceptClock: {version: 3, body: bodyOf[AcceptClock](), direct: (*Machine).acceptClock},
+		KindWorkerConfirm:     {version: 3, body: bodyOf[WorkerConfirm](), direct: (*Machine).confirmPool},
+		KindTimestampWindow: {version: 3, body: bodyOf[TimestampWindow](),
+			direct: (*Machine).reserveTimestamps},
+
+		KindLockDone:   {version: 6, body: bodyOf[Done](), request: (*Machine).done, quota: "marks"},
+		KindLockUnmark: {version: 6, body: bodyOf[Unmark](), request: (*Machine).unmark},
+	}
 }
 
 // QuotaLabel returns the metric label under which QUOTA rejections of this kind are counted.

@@ -162,11 +162,12 @@ func (m *Machine) acquire(s *session, c *Command, hash uint64) (Reply, bool) {
 	if r, bad := m.badName(c); bad {
 		return r, false
 	}
-	if code, bad := c.Body.(*Acquire).Check(math.MaxInt64); bad != "" {
+	a := c.Body.(*Acquire)
+	if code, bad := a.Check(math.MaxInt64); bad != "" {
 		return m.fail(code, "%s", bad), false
 	}
 	m.asked[0] = keyOf(c.Namespace, c.Name)
-	return m.ask(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: m.asked[0], mode: c.Body.(*Acquire).Mode}, c.Body.(*Acquire), m.asked[:])
+	return m.ask(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: m.asked[0], mode: a.Mode}, a, m.asked[:])
 }
 
 // acquireAll does the same for several exclusive locks at once.

@@ -70,7 +70,7 @@ func (b *Force) fields(f fields, _ byte) fields {
 func (b *Force) Size() int { return len(b.Reason) }
 
 // forceRelease takes a hold away at an operator's wish.
-func (m *Machine) forceRelease(c *Command) Reply {
+func (m *Machine) forceRelease(c *Command, _ uint64) Reply {
 	if r, bad := m.badName(c); bad {
 		return r
 	}
@@ -141,10 +141,11 @@ func (m *Machine) handOverTo(s *session, c *Command) Reply {
 	if r, bad := m.badName(c); bad {
 		return r
 	}
-	key, to := keyOf(c.Namespace, c.Name), c.Body.(*HandOver).To
-	h, ok := m.locks.Hold(key, c.Body.(*HandOver).Fence)
+	in := c.Body.(*HandOver)
+	key, to := keyOf(c.Namespace, c.Name), in.To
+	h, ok := m.locks.Hold(key, in.Fence)
 	if !ok || !h.Live() {
-		return m.notHeld(s, c.Body.(*HandOver).Fence)
+		return m.notHeld(s, in.Fence)
 	}
 	if h.Session != s.id {
 		return m.askHolder(s, key, &h, to)

@@ -210,39 +210,10 @@ func (m *Machine) forgetCommands(cs []Command, hashes []uint64) {
 	m.bodies.acquires, m.bodies.releases = emptied(m.bodies.acquires), emptied(m.bodies.releases)
 }
 
-// execute carries out one command. Every kind that decodes is handled here.
+// execute applies one command through its row of the kinds table.
 func (m *Machine) execute(c *Command, hash uint64) Reply {
-	switch c.Kind {
-	case KindInit:
-		return m.init(c.Body.(*Init))
-	case KindTick:
-		return m.ok() // time has passed already
-	case KindServing:
-		return m.serve(c.Body.(*Serving))
-	case KindNotServing:
-		m.serving = false
-		return m.ok()
-	case KindLockForceRelease:
-		return m.forceRelease(c)
-	case KindSessionOpen:
-		return m.open(c, hash)
-	case KindLockTake:
-		return m.take(c, hash)
-	case KindSessionKeepalive:
-		return m.keepalive(c)
-	case KindSessionResume:
-		return m.resume(c)
-	case KindSessionGuest:
-		return m.allocateGuest(c)
-	case KindWorkerAcceptClock, KindWorkerConfirm, KindTimestampWindow:
-		return m.operatorVerb(c)
-	case KindSeqAlloc:
-		if c.Session == 0 { // a repeat would be a new range
-			if m.tooLate(c) {
-				return m.deadlineExceeded()
-			}
-			return m.sequenceVerb(nil, c)
-		}
+	if k := &kinds[c.Kind]; k.direct != nil && (k.request == nil || c.Session == 0) {
+		return k.direct(m, c, hash)
 	}
 	return m.request(c, hash)
 }

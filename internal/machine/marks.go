@@ -130,11 +130,12 @@ func (m *Machine) done(s *session, c *Command) Reply {
 }
 
 // unmark lets jobs be done again.
-func (m *Machine) unmark(c *Command) Reply {
+func (m *Machine) unmark(_ *session, c *Command) Reply {
 	if r, bad := m.badName(c); bad {
 		return r
 	}
-	from, all := markID(c.Namespace, c.Name, c.Body.(*Unmark).Key), c.Body.(*Unmark).Key == ""
+	u := c.Body.(*Unmark)
+	from, all := markID(c.Namespace, c.Name, u.Key), u.Key == ""
 	var ids []string
 	m.marks.Ascend(from, func(id string, _ *Mark) bool {
 		meant := id == from || all && strings.HasPrefix(id, from)

@@ -62,6 +62,9 @@ const (
 
 // Reply is what a command's sender gets. Which of the parts is set follows from the command's kind; an
 // error has Code ≠ OK and Detail at most.
+//
+// The golden hashes in testdata cover the JSON of Reply, Event and Change. Before you rename a field
+// of these types or of their parts, pin its old name with a JSON tag.
 type Reply struct {
 	Code  Code
 	Index uint64 // log index at which the command was executed (for a stored reply: the first time)

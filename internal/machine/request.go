@@ -14,10 +14,8 @@ func (m *Machine) request(c *Command, hash uint64) Reply {
 	}
 	if c.Seq == 0 {
 		if c.Kind == KindSessionClose { // can't be executed twice anyway
-			if m.tooLate(c) {
-				return m.deadlineExceeded()
-			}
-			return m.close(s)
+			r, _ := m.verb(s, c, hash)
+			return r
 		}
 		return m.fail(CodeBadRequest, "the request has no seq")
 	}
@@ -60,12 +58,12 @@ func (m *Machine) request(c *Command, hash uint64) Reply {
 	}
 	s.use(c.Seq)
 
-	if c.Kind == KindSessionClose && !m.tooLate(c) {
-		return m.close(s)
-	}
 	r, ticketed := m.verb(s, c, hash)
 	if ticketed {
 		return r // the ticket is what answers a repeat
+	}
+	if c.Kind == KindSessionClose && !m.tooLate(c) {
+		return r // the session and its reply cache are gone
 	}
 	s.store(&stored{seq: c.Seq, hash: hash, kind: c.Kind, reply: r})
 	return r
@@ -76,39 +74,11 @@ func (m *Machine) verb(s *session, c *Command, hash uint64) (r Reply, ticketed b
 	if m.tooLate(c) {
 		return m.deadlineExceeded(), false
 	}
-	switch c.Kind {
-	case KindLockAcquire:
-		return m.acquire(s, c, hash)
-	case KindLockAcquireAll:
-		return m.acquireAll(s, c, hash)
-	case KindBarrierWait:
-		return m.barrierWait(s, c, hash)
-	case KindLatchWait:
-		return m.latchWait(s, c, hash)
-	case KindLockCancel:
-		r = m.cancel(s, c)
-	case KindLockRelease:
-		r = m.release(s, c)
-	case KindLockDone:
-		r = m.done(s, c)
-	case KindLockUnmark:
-		r = m.unmark(c)
-	case KindLockHandOver:
-		r = m.handOverTo(s, c)
-	case KindElectionProclaim:
-		r = m.proclaim(s, c)
-	case KindLockResize:
-		r = m.resize(c)
-	case KindLatchSet:
-		r = m.latchSet(s, c)
-	case KindLatchCountDown:
-		r = m.latchCountDown(c)
-	case KindWorkerAcquire, KindWorkerExtend, KindWorkerRelease:
-		r = m.workerVerb(s, c)
-	default:
-		r = m.sequenceVerb(s, c)
+	k := &kinds[c.Kind]
+	if k.wait != nil {
+		return k.wait(m, s, c, hash)
 	}
-	return r, false
+	return k.request(m, s, c), false
 }
 
 // windowFull refuses a seq that is too far above the floor; the refusal is not stored.
@@ -154,13 +124,7 @@ func (m *Machine) badNamespace(c *Command) (Reply, bool) {
 }
 
 // waits reports whether requests of a kind make tickets.
-func waits(k Kind) bool {
-	switch k {
-	case KindLockAcquire, KindLockAcquireAll, KindBarrierWait, KindLatchWait:
-		return true
-	}
-	return false
-}
+func waits(k Kind) bool { return kinds[k].wait != nil }
 
 // stored is one reply that a repeat gets. It is never changed.
 type stored struct {

@@ -25,7 +25,7 @@ func CheckLimit(limit uint64) string {
 }
 
 // resize gives a semaphore another limit.
-func (m *Machine) resize(c *Command) Reply {
+func (m *Machine) resize(_ *session, c *Command) Reply {
 	if r, bad := m.badName(c); bad {
 		return r
 	}

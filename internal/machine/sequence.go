@@ -8,35 +8,6 @@ import (
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
-// sequenceVerb carries out a command about a named sequence.
-func (m *Machine) sequenceVerb(s *session, c *Command) Reply {
-	if r, bad := m.badName(c); bad {
-		return r
-	}
-	key := keyOf(c.Namespace, c.Name)
-	switch c.Kind {
-	case KindSeqAlloc:
-		if _, there := m.seqs.Get(key); !there && c.Body.(*SeqAlloc).Make && c.Body.(*SeqAlloc).Purpose != ForUUID7s {
-			if r := m.makeFor(c, key); r.Code != OK {
-				return r
-			}
-		}
-		return m.alloc(s, c, key)
-	case KindSeqReserve:
-		return m.reserve(s, c, key)
-	case KindSeqConfirm:
-		return m.confirm(s, c, key)
-	case KindSeqCreate:
-		return m.createSequence(c.Namespace, key, c.Body.(*SeqCreate))
-	case KindSeqAdvance:
-		q, err := m.seqs.Advance(key, c.Body.(*SeqAdvance).To)
-		return m.sequenceReply(key, q, err)
-	case KindSeqDelete:
-		return m.deleteSequence(c.Namespace, key)
-	}
-	return m.fail(CodeInternal, "command kind %d is no verb of sequences", c.Kind)
-}
-
 // SeqCreate makes a sequence. Zero values stand for: Min 1, Max 2^63 − 1, Step 1, Start Min (with a negative
 // Step: Max), MaxRange 1,000,000.
 type SeqCreate struct {
@@ -95,6 +66,13 @@ func (in *SeqCreate) params() idgen.Params {
 		p.MaxRange = idgen.DefaultMaxRange
 	}
 	return p
+}
+
+func (m *Machine) create(_ *session, c *Command) Reply {
+	if r, bad := m.badName(c); bad {
+		return r
+	}
+	return m.createSequence(c.Namespace, keyOf(c.Namespace, c.Name), c.Body.(*SeqCreate))
 }
 
 func (m *Machine) createSequence(ns, key string, in *SeqCreate) Reply {
@@ -163,11 +141,28 @@ func (a *SeqAlloc) fields(f fields, flags byte) fields {
 
 func (a *SeqAlloc) extended() bool { return a.Purpose != ForNumbers || a.Make }
 
-func (m *Machine) alloc(s *session, c *Command, key string) Reply {
+// allocWithoutSession is not deduplicated: a retry gets a new range.
+func (m *Machine) allocWithoutSession(c *Command, _ uint64) Reply {
+	if m.tooLate(c) {
+		return m.deadlineExceeded()
+	}
+	return m.alloc(nil, c)
+}
+
+// alloc allocates a range. The session may be nil.
+func (m *Machine) alloc(s *session, c *Command) Reply {
+	if r, bad := m.badName(c); bad {
+		return r
+	}
+	key, in := keyOf(c.Namespace, c.Name), c.Body.(*SeqAlloc)
+	if _, there := m.seqs.Get(key); !there && in.Make && in.Purpose != ForUUID7s {
+		if r := m.makeFor(c, key); r.Code != OK {
+			return r
+		}
+	}
 	if m.domain == 0 {
 		return m.noDomain()
 	}
-	in := c.Body.(*SeqAlloc)
 	var r idgen.Range
 	var err error
 	if in.Purpose == ForUUID7s {
@@ -197,7 +192,8 @@ func (m *Machine) makeFor(c *Command, key string) Reply {
 	var in SeqCreate
 	q, err := idgen.NewSequence(in.params(), 1)
 	if err == nil {
-		_, _, err = q.Alloc(c.Body.(*SeqAlloc).Count, c.Body.(*SeqAlloc).MinCount)
+		a := c.Body.(*SeqAlloc)
+		_, _, err = q.Alloc(a.Count, a.MinCount)
 	}
 	switch {
 	case err != nil:
@@ -245,8 +241,21 @@ func (b *SeqAdvance) fields(f fields, _ byte) fields {
 	return f
 }
 
+func (m *Machine) advance(_ *session, c *Command) Reply {
+	if r, bad := m.badName(c); bad {
+		return r
+	}
+	key := keyOf(c.Namespace, c.Name)
+	q, err := m.seqs.Advance(key, c.Body.(*SeqAdvance).To)
+	return m.sequenceReply(key, q, err)
+}
+
 // deleteSequence removes a sequence, and what was reserved of it.
-func (m *Machine) deleteSequence(ns, key string) Reply {
+func (m *Machine) deleteSequence(_ *session, c *Command) Reply {
+	if r, bad := m.badName(c); bad {
+		return r
+	}
+	key := keyOf(c.Namespace, c.Name)
 	m.seqs.OpenOf(key, func(o idgen.OpenNumber) bool {
 		if o.Session != 0 {
 			old, _ := m.sessions.Get(o.Session)
@@ -256,7 +265,7 @@ func (m *Machine) deleteSequence(ns, key string) Reply {
 	})
 	q, err := m.seqs.Delete(key)
 	if err == nil {
-		sp := m.space(ns)
+		sp := m.space(c.Namespace)
 		sp.seqs--
 		m.tidy(sp)
 	}

@@ -6,7 +6,11 @@ import (
 )
 
 // reserve gives a session one number of a dense sequence, under a fence of its own: the reservation is a grant.
-func (m *Machine) reserve(s *session, c *Command, key string) Reply {
+func (m *Machine) reserve(s *session, c *Command) Reply {
+	if r, bad := m.badName(c); bad {
+		return r
+	}
+	key := keyOf(c.Namespace, c.Name)
 	if m.domain == 0 {
 		return m.noDomain()
 	}
@@ -47,7 +51,11 @@ func (b *SeqConfirm) fields(f fields, _ byte) fields {
 }
 
 // confirm ends a reservation.
-func (m *Machine) confirm(s *session, c *Command, key string) Reply {
+func (m *Machine) confirm(s *session, c *Command) Reply {
+	if r, bad := m.badName(c); bad {
+		return r
+	}
+	key := keyOf(c.Namespace, c.Name)
 	in := c.Body.(*SeqConfirm)
 	end := m.seqs.Confirm
 	if in.GiveBack {

@@ -148,24 +148,25 @@ func (m *Machine) open(c *Command, hash uint64) Reply {
 	if r, bad := m.badNamespace(c); bad {
 		return r
 	}
-	if bad := c.Body.(*Open).Check(); bad != "" {
+	o := c.Body.(*Open)
+	if bad := o.Check(); bad != "" {
 		return m.fail(CodeBadRequest, "%s", bad)
 	}
 	if c.Secret == (SecretHash{}) {
 		return m.fail(CodeBadRequest, "a session needs a secret")
 	}
 	var nonce digest
-	if len(c.Body.(*Open).Nonce) > 0 {
+	if len(o.Nonce) > 0 {
 		nonce = openDigest(c)
 		if id, ok := m.nonces[nonce]; ok {
 			return m.openedBefore(id, hash)
 		}
 	}
-	s, refused := m.newSession(c, c.Body.(*Open).Owner, c.Body.(*Open).TTL)
+	s, refused := m.newSession(c, o.Owner, o.TTL)
 	if s == nil {
 		return refused
 	}
-	s.nonce, s.openHash, s.metadata = nonce, hash, c.Body.(*Open).Metadata
+	s.nonce, s.openHash, s.metadata = nonce, hash, o.Metadata
 	m.begin(s)
 	return m.sessionReply(s)
 }
@@ -232,7 +233,7 @@ func (m *Machine) addSession(s *session) {
 }
 
 // keepalive renews a session.
-func (m *Machine) keepalive(c *Command) Reply {
+func (m *Machine) keepalive(c *Command, _ uint64) Reply {
 	s, refused := m.authorize(c)
 	if s == nil {
 		return refused
@@ -266,17 +267,18 @@ func (b *Resume) fields(f fields, _ byte) fields {
 
 // resume hands a session to another process: the generation goes up, and each hold gets a new fence, so
 // that the process that had it before is refused everywhere.
-func (m *Machine) resume(c *Command) Reply {
+func (m *Machine) resume(c *Command, _ uint64) Reply {
 	s, refused := m.authorize(c)
 	if s == nil {
 		return refused
 	}
-	if bad := CheckNonce(c.Body.(*Resume).Nonce); bad != "" {
+	in := c.Body.(*Resume)
+	if bad := CheckNonce(in.Nonce); bad != "" {
 		return m.fail(CodeBadRequest, "%s", bad)
 	}
 	var nonce digest
-	if len(c.Body.(*Resume).Nonce) > 0 {
-		nonce = digestOf(c.Body.(*Resume).Nonce)
+	if len(in.Nonce) > 0 {
+		nonce = digestOf(in.Nonce)
 		for _, r := range s.resumes {
 			if r.nonce != nonce {
 				continue
@@ -372,7 +374,7 @@ func (m *Machine) sessionReply(s *session) Reply {
 }
 
 // close ends a session at its own wish.
-func (m *Machine) close(s *session) Reply {
+func (m *Machine) close(s *session, _ *Command) Reply {
 	s = m.edit(s)
 	// Whoever closes it knows; another process that has it too, or an operator's victim, does not.
 	if m.version >= 2 {

@@ -20,7 +20,7 @@ func (c *Command) GuestRequest() Command {
 }
 
 // allocateGuest allocates the next guest seq. A resent request only wastes one.
-func (m *Machine) allocateGuest(c *Command) Reply {
+func (m *Machine) allocateGuest(c *Command, _ uint64) Reply {
 	s, refused := m.authorize(c)
 	switch {
 	case s == nil:

@@ -33,36 +33,51 @@ func (b *WorkerLease) fields(f fields, _ byte) fields {
 	return f
 }
 
-// workerVerb carries out a session's command about a worker pool. The session is what makes it happen once; the lease that
-// it gets outlives it.
-func (m *Machine) workerVerb(s *session, c *Command) Reply {
+// leaseHolder identifies the process that holds a worker lease. The session only deduplicates the
+// commands; the lease outlives the session.
+func (s *session) leaseHolder() idgen.Holder {
+	return idgen.Holder{Session: s.id, Generation: s.generation, Owner: s.owner}
+}
+
+func (m *Machine) acquireWorker(s *session, c *Command) Reply {
 	if r, bad := m.badName(c); bad {
 		return r
 	}
-	key := keyOf(c.Namespace, c.Name)
-	by := idgen.Holder{Session: s.id, Generation: s.generation, Owner: s.owner}
-	var g idgen.Rectangle
-	var err error
-	switch c.Kind {
-	case KindWorkerAcquire:
-		before := m.pools.Len()
-		if r, ok := m.poolRoom(c.Namespace, key); !ok {
-			return r
-		}
-		a := c.Body.(*WorkerAcquire)
-		g, err = m.pools.Acquire(key, idgen.Ask{Workers: a.Workers, Window: a.Window, First: a.First, Holder: by}, &m.clock, m.moment())
-		if m.pools.Len() > before {
-			m.space(c.Namespace).pools++
-		}
-	case KindWorkerExtend:
-		g, err = m.pools.Extend(key, c.Body.(*WorkerLease).Worker, c.Body.(*WorkerLease).Lease, by, &m.clock, m.moment())
-	case KindWorkerRelease:
-		if err = m.pools.ReleaseUnused(key, c.Body.(*WorkerLease).Worker, c.Body.(*WorkerLease).Lease, by, c.Body.(*WorkerLease).UnusedFrom); err == nil {
-			return m.ok()
-		}
-	default:
-		return m.fail(CodeInternal, "command kind %d is no verb of worker pools", c.Kind)
+	key, a := keyOf(c.Namespace, c.Name), c.Body.(*WorkerAcquire)
+	before := m.pools.Len()
+	if r, ok := m.poolRoom(c.Namespace, key); !ok {
+		return r
 	}
+	request := idgen.Ask{Workers: a.Workers, Window: a.Window, First: a.First, Holder: s.leaseHolder()}
+	g, err := m.pools.Acquire(key, request, &m.clock, m.moment())
+	if m.pools.Len() > before {
+		m.space(c.Namespace).pools++
+	}
+	return m.rectangleReply(s, c, g, err)
+}
+
+func (m *Machine) extendWorker(s *session, c *Command) Reply {
+	if r, bad := m.badName(c); bad {
+		return r
+	}
+	key, l := keyOf(c.Namespace, c.Name), c.Body.(*WorkerLease)
+	g, err := m.pools.Extend(key, l.Worker, l.Lease, s.leaseHolder(), &m.clock, m.moment())
+	return m.rectangleReply(s, c, g, err)
+}
+
+func (m *Machine) releaseWorker(s *session, c *Command) Reply {
+	if r, bad := m.badName(c); bad {
+		return r
+	}
+	key, l := keyOf(c.Namespace, c.Name), c.Body.(*WorkerLease)
+	if err := m.pools.ReleaseUnused(key, l.Worker, l.Lease, s.leaseHolder(), l.UnusedFrom); err != nil {
+		return m.refuse(err)
+	}
+	return m.ok()
+}
+
+// rectangleReply records a new rectangle in the allocation history, and builds the reply.
+func (m *Machine) rectangleReply(s *session, c *Command, g idgen.Rectangle, err error) Reply {
 	if err != nil {
 		return m.refuse(err)
 	}
@@ -95,4 +110,18 @@ type WorkerConfirm struct {
 func (b *WorkerConfirm) fields(f fields, _ byte) fields {
 	f.int(&b.Floor)
 	return f
+}
+
+func (m *Machine) confirmPool(c *Command, _ uint64) Reply {
+	if m.tooLate(c) {
+		return m.deadlineExceeded()
+	}
+	if r, bad := m.badName(c); bad {
+		return r
+	}
+	floor := c.Body.(*WorkerConfirm).Floor
+	if err := m.pools.Confirm(keyOf(c.Namespace, c.Name), floor, &m.clock, m.moment()); err != nil {
+		return m.refuse(err)
+	}
+	return m.ok()
 }
