@@ -63,7 +63,7 @@ func benchCommand() *cobra.Command {
 	var o benchFlags
 	cmd.Flags().IntVar(&o.clients, "clients", 64, "number of clients, 1 to 4096")
 	cmd.Flags().StringVar(&o.workload, "workload", "lock", "lock, contend, id or read")
-	offer(cmd, "workload", "lock", "contend", "id", "read")
+	completeValues(cmd, "workload", "lock", "contend", "id", "read")
 	cmd.Flags().DurationVar(&o.duration, "duration", 5*time.Second, "how long to measure")
 	cmd.Flags().DurationVar(&o.warmUp, "warm-up", 500*time.Millisecond, "how long to run before that")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

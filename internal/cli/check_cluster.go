@@ -53,7 +53,7 @@ func checkClusterCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			report := judgeCluster(st, c.clockOffsets(cmd.Context(), cl, st), time.Now())
+			report := checkCluster(st, c.clockOffsets(cmd.Context(), cl, st), time.Now())
 			return report.print(cmd, *c.format, report)
 		})
 	}
@@ -73,7 +73,7 @@ func (c *clientFlags) settledStatus(ctx context.Context, cl *client.Client) (st 
 			err = nErr
 			return false, nErr
 		}
-		if (st.node(st.leader()).GetReachable() || !st.led() && !st.outage().passing) && !st.routesToCome() {
+		if (st.node(st.leader()).GetReachable() || !st.led() && !st.outage().transient) && !st.routesPending() {
 			return false, nil
 		}
 		return true, errUnsettled
@@ -83,8 +83,8 @@ func (c *clientFlags) settledStatus(ctx context.Context, cl *client.Client) (st 
 
 var errUnsettled = errors.New("something is about to change")
 
-// routesToCome reports whether a NATS server of a node that was started just now lacks the way to another one.
-func (st *clusterStatus) routesToCome() bool {
+// routesPending reports whether a NATS server of a node that was started just now lacks the way to another one.
+func (st *clusterStatus) routesPending() bool {
 	const soon = 5 * time.Second
 	return slices.ContainsFunc(st.Nodes, func(n *coorddv1.NodeStatus) bool {
 		return n.GetReachable() && n.GetUptime().AsDuration() < soon && slices.ContainsFunc(st.Nodes, func(other *coorddv1.NodeStatus) bool { return lacksRoute(n, other) || lacksRoute(other, n) })
@@ -107,12 +107,12 @@ func (c *clientFlags) clockOffsets(ctx context.Context, cl *client.Client, st *c
 			continue
 		}
 		sent := time.Now()
-		answer, err := cl.Operator().Node(ctx, n.GetName())
+		response, err := cl.Operator().Node(ctx, n.GetName())
 		got := time.Now()
-		if err != nil || answer.GetWallClock() == nil {
+		if err != nil || response.GetWallClock() == nil {
 			continue // whether it answers is another check's business
 		}
-		there := answer.GetWallClock().AsTime()
+		there := response.GetWallClock().AsTime()
 		switch {
 		case there.Before(sent):
 			offsets[n.GetName()] = there.Sub(sent)
@@ -125,16 +125,16 @@ func (c *clientFlags) clockOffsets(ctx context.Context, cl *client.Client, st *c
 	return offsets
 }
 
-// clusterJudge goes through the answers of all nodes.
-type clusterJudge struct {
+// clusterChecker goes through the answers of all nodes.
+type clusterChecker struct {
 	checkReport
 	st     *clusterStatus
 	up     []*coorddv1.NodeStatus // those that answered
 	leader *coorddv1.NodeStatus
 }
 
-func judgeCluster(st *clusterStatus, clocks map[string]time.Duration, now time.Time) *checkReport {
-	j := &clusterJudge{st: st}
+func checkCluster(st *clusterStatus, clocks map[string]time.Duration, now time.Time) *checkReport {
+	j := &clusterChecker{st: st}
 	for _, n := range st.Nodes {
 		if n.GetReachable() && st.node(n.GetName()) == n { // a machine with a member's name is the first check's alone
 			j.up = append(j.up, n)
@@ -161,7 +161,7 @@ func judgeCluster(st *clusterStatus, clocks map[string]time.Duration, now time.T
 }
 
 // finding adds a check from the troubles that were found; without any it is well, and what says how.
-func (j *clusterJudge) finding(name string, result checkResult, troubles []string, what, advice string) {
+func (j *clusterChecker) finding(name string, result checkResult, troubles []string, what, advice string) {
 	if len(troubles) == 0 {
 		j.add(name, checkOK, what, "")
 		return
@@ -169,17 +169,17 @@ func (j *clusterJudge) finding(name string, result checkResult, troubles []strin
 	j.add(name, result, strings.Join(troubles, "; "), advice)
 }
 
-func (j *clusterJudge) members() {
+func (j *clusterChecker) members() {
 	var troubles, silent []string
 	result := checkWarn
 	for _, n := range j.st.Nodes {
 		switch {
 		case !n.GetReachable():
-			how, runs := j.st.unreached(n.GetName())
+			how, runs := j.st.linkProblem(n.GetName())
 			if !runs {
 				silent = append(silent, n.GetName())
 			}
-			troubles, result = append(troubles, joined(n.GetName()+" does not answer", how)), checkFail
+			troubles, result = append(troubles, withReason(n.GetName()+" does not answer", how)), checkFail
 		case n.GetRemoved():
 			troubles = append(troubles, n.GetName()+" was removed and still runs")
 		case n.GetFirstStart() != "": // the check of the leader says what it waits for
@@ -189,12 +189,12 @@ func (j *clusterJudge) members() {
 			troubles = append(troubles, n.GetName()+" is getting back a part of its log")
 		case n.GetJoining() != "" && j.st.led(): // else nobody could take it in
 			troubles = append(troubles, n.GetName()+": "+n.GetJoining())
-			if !j.heard(n) {
+			if !j.leaderReaches(n) {
 				result = checkFail
 			}
-		case !j.heard(n):
-			how, _ := j.st.unreached(n.GetName())
-			troubles, result = append(troubles, joined(n.GetName()+" runs, and the leader does not hear it", how)), checkFail
+		case !j.leaderReaches(n):
+			how, _ := j.st.linkProblem(n.GetName())
+			troubles, result = append(troubles, withReason(n.GetName()+" runs, and the leader does not hear it", how)), checkFail
 		}
 	}
 	advice := "`coordd check` and the log on that machine say why"
@@ -204,12 +204,12 @@ func (j *clusterJudge) members() {
 	j.finding("members", result, troubles, strings.Join(j.st.Active, ", "), advice)
 }
 
-// joined adds why, where that is known.
-func joined(what, why string) string { return strings.TrimSuffix(what+"; "+why, "; ") }
+// withReason adds why, where that is known.
+func withReason(what, why string) string { return strings.TrimSuffix(what+"; "+why, "; ") }
 
-// heard reports whether the leader, if there is one, hears a member of its configuration. [One that was cut off from the
+// leaderReaches reports whether the leader, if there is one, hears a member of its configuration. [One that was cut off from the
 // others was counted among those that could be lost.]
-func (j *clusterJudge) heard(n *coorddv1.NodeStatus) bool {
+func (j *clusterChecker) leaderReaches(n *coorddv1.NodeStatus) bool {
 	if j.leader == nil || n == j.leader || n.GetLeader() == j.leader.GetName() {
 		return true
 	}
@@ -221,7 +221,7 @@ func (j *clusterJudge) heard(n *coorddv1.NodeStatus) bool {
 	return true
 }
 
-func (j *clusterJudge) leadership() {
+func (j *clusterChecker) leadership() {
 	if name := j.st.leader(); j.leader == nil && name != "" {
 		j.add("leader", checkFail, name+" leads, as others say, and does not answer", "see whether it runs, with `coordd check` on its machine; the others elect another one if it is down")
 		return
@@ -241,14 +241,14 @@ func (j *clusterJudge) leadership() {
 		"an election may be under way; if it stays so, look at the network between the members")
 }
 
-func (j *clusterJudge) tolerance() {
+func (j *clusterChecker) tolerance() {
 	voters, up := 0, 0
 	for _, m := range j.st.Members {
 		if m.GetRole() == "learner" {
 			continue
 		}
 		voters++
-		if n := j.st.node(m.GetName()); n.GetReachable() && j.heard(n) {
+		if n := j.st.node(m.GetName()); n.GetReachable() && j.leaderReaches(n) {
 			up++
 		}
 	}
@@ -257,7 +257,7 @@ func (j *clusterJudge) tolerance() {
 	switch {
 	case more < 0:
 		j.add("tolerance", checkFail, fmt.Sprintf("%d of %d voters answer, which is no majority", up, voters), "")
-	case j.st.firstStart().what != "":
+	case j.st.bootstrapOutage().what != "":
 		j.add("tolerance", checkFail, fmt.Sprintf("%d of %d voters answer, and the first start needs all", up, voters), "")
 	case !j.st.led():
 		j.add("tolerance", checkWarn, fmt.Sprintf("%d of %d voters answer, and nobody leads", up, voters), "")
@@ -271,7 +271,7 @@ func (j *clusterJudge) tolerance() {
 }
 
 // equal compares values that all nodes should share. Nodes that say nothing, as earlier versions do, are left out.
-func (j *clusterJudge) equal(name, advice string, values func(*coorddv1.NodeStatus) map[string]string) {
+func (j *clusterChecker) equal(name, advice string, values func(*coorddv1.NodeStatus) map[string]string) {
 	found := make(map[string]map[string][]string) // key, value, nodes
 	for _, n := range j.up {
 		for k, v := range values(n) {
@@ -299,7 +299,7 @@ func (j *clusterJudge) equal(name, advice string, values func(*coorddv1.NodeStat
 	j.finding(name, checkWarn, troubles, same, advice)
 }
 
-func (j *clusterJudge) clocks(offsets map[string]time.Duration) {
+func (j *clusterChecker) clocks(offsets map[string]time.Duration) {
 	if len(offsets) == 0 {
 		j.add("clocks", checkWarn, "no node said what time it is", "")
 		return
@@ -319,7 +319,7 @@ func (j *clusterJudge) clocks(offsets map[string]time.Duration) {
 	}
 }
 
-func (j *clusterJudge) lag() {
+func (j *clusterChecker) lag() {
 	var troubles []string
 	most := uint64(0)
 	for _, n := range j.up {
@@ -330,8 +330,8 @@ func (j *clusterJudge) lag() {
 	j.finding("lag", checkWarn, troubles, fmt.Sprintf("%d entries at most", most), "it is well if the number falls; else look at that machine's disk and processor")
 }
 
-func (j *clusterJudge) nats() {
-	if j.st.firstStart().what != "" {
+func (j *clusterChecker) nats() {
+	if j.st.bootstrapOutage().what != "" {
 		j.add("nats", checkWarn, "the members' NATS servers are connected once the cluster has begun", "")
 		return
 	}
@@ -340,7 +340,7 @@ func (j *clusterJudge) nats() {
 	if !slices.ContainsFunc(j.up, func(n *coorddv1.NodeStatus) bool { return n.GetLeader() != "" }) {
 		// Where only the ports of NATS are closed, there is a leader; what there is to do without one stands beside it.
 		advice = ""
-		if e := j.st.electorate(); len(e.able) < e.need {
+		if e := j.st.electorate(); len(e.eligible) < e.need {
 			advice = "bring up a majority of the members first"
 		}
 	}
@@ -360,7 +360,7 @@ func (j *clusterJudge) nats() {
 	j.finding("nats", result, troubles, "all connected", advice)
 }
 
-func (j *clusterJudge) disk() {
+func (j *clusterChecker) disk() {
 	var troubles []string
 	result, least := checkWarn, uint64(1<<63)
 	for _, n := range j.up {
@@ -377,7 +377,7 @@ func (j *clusterJudge) disk() {
 	j.finding("disk", result, troubles, bytesText(least)+" free at least", "make room, or see with `coordd check disk` how quick the disk is; a node refuses writes before its disk is full")
 }
 
-func (j *clusterJudge) certificates(now time.Time) {
+func (j *clusterChecker) certificates(now time.Time) {
 	var troubles []string
 	var first time.Time
 	result := checkWarn
@@ -402,7 +402,7 @@ func (j *clusterJudge) certificates(now time.Time) {
 	j.finding("certificates", result, troubles, what, "replace the files (`coordd pki issue --name NAME --force` for an authority of coordd's); nodes take them without a restart")
 }
 
-func (j *clusterJudge) roundTrips() {
+func (j *clusterChecker) roundTrips() {
 	timeout, err := time.ParseDuration(j.leader.GetSettings()["election-timeout-min"])
 	if err != nil {
 		err = errors.New("no leader says what it measured")

@@ -18,7 +18,7 @@ func domainProblem(domain uint32) string {
 }
 
 // domain never fails: a cluster cannot change its domain, and is healthy with any.
-func (j *clusterJudge) domain() {
+func (j *clusterChecker) domain() {
 	domain := j.st.Cluster.GetDomain()
 	switch problem := domainProblem(domain); {
 	case domain == 0: // no node reported one

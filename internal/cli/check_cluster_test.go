@@ -137,7 +137,7 @@ func TestJudgeCluster(t *testing.T) {
 			clocks["n3"] += test.ahead
 			st := assembled(nodes)
 			var lines []string
-			r := judgeCluster(st, clocks, now)
+			r := checkCluster(st, clocks, now)
 			worst := checkOK
 			for _, c := range r.Checks {
 				lines = append(lines, c.Name+" "+string(c.Result)+" "+c.Message)
@@ -183,7 +183,7 @@ func TestAdviceOnNATS(t *testing.T) {
 		nodes := healthy(now)[:test.up]
 		nodes[0].NatsConnected, nodes[0].Leader = false, test.leader
 		st := assembled(nodes)
-		for _, c := range judgeCluster(st, nil, now).Checks {
+		for _, c := range checkCluster(st, nil, now).Checks {
 			if c.Name == "nats" && (c.Result != checkFail || !strings.Contains(c.Advice, test.want)) {
 				t.Errorf("%s: %+v, want the advice %q", name, c, test.want)
 			}

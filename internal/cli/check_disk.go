@@ -83,15 +83,15 @@ func checkDiskCommand() *cobra.Command {
 			return usagef("--election-timeout-min and --duration must be positive")
 		}
 		if info, err := os.Stat(dir); err != nil {
-			return mendable(fmt.Errorf("%w; name a directory on the disk where the data will be", err))
+			return localFailure(fmt.Errorf("%w; name a directory on the disk where the data will be", err))
 		} else if !info.IsDir() {
-			return mendable(fmt.Errorf("%s is a file; name a directory on the disk where the data will be", dir))
+			return localFailure(fmt.Errorf("%s is a file; name a directory on the disk where the data will be", dir))
 		}
 		r := &diskReport{Dir: dir, TimeoutMin: timeoutMin.String()}
 		if err := r.measure(cmd, dir, *duration, *format); err != nil {
 			return err
 		}
-		r.judge(*timeoutMin)
+		r.evaluate(*timeoutMin)
 		if *format == outputText {
 			fmt.Fprintf(cmd.OutOrStdout(), "%s (%s, %s free): %d writes, p50 %v, p99 %v, max %v\n\n", dir, orText(r.FileSystem, "unknown file system"),
 				bytesText(r.FreeBytes), r.Writes, r.p50, r.p99, r.worst)
@@ -129,7 +129,7 @@ func (r *diskReport) measure(cmd *cobra.Command, dir string, d time.Duration, fo
 		err = cmd.Context().Err() // interrupted: what was measured is no answer
 	}
 	if err != nil {
-		return mendable(err)
+		return localFailure(err)
 	}
 	slices.Sort(took)
 	r.Writes, r.p50, r.p99, r.worst = len(took), took[len(took)/2], took[len(took)*99/100], took[len(took)-1]
@@ -145,12 +145,12 @@ func roomToProbe(dir string, free uint64) error {
 	if free >= daemon.ProbeSpace {
 		return nil
 	}
-	return mendable(fmt.Errorf("%s has %s free: to measure takes some of it for a moment, in which a node there could refuse writes; make room first",
+	return localFailure(fmt.Errorf("%s has %s free: to measure takes some of it for a moment, in which a node there could refuse writes; make room first",
 		dir, bytesText(free)))
 }
 
-// judge compares what was measured with what the election timeout needs.
-func (r *diskReport) judge(timeout time.Duration) {
+// evaluate compares what was measured with what the election timeout needs.
+func (r *diskReport) evaluate(timeout time.Duration) {
 	right := advisedTimeout(r.p99, r.worst)
 	r.AdvisedMin, r.AdvisedMax = right.String(), (2 * right).String()
 	advice := fmt.Sprintf("give all members --election-timeout-min %v --election-timeout-max %v, or a quicker disk", right, 2*right)

@@ -24,7 +24,7 @@ func TestJudgeDisk(t *testing.T) {
 		{51 * ms, 51 * ms, 0, "xfs", checkFail, checkFail, checkOK},
 	} {
 		r := &diskReport{p99: test.p99, worst: test.worst, FreeBytes: test.free, FileSystem: test.fs}
-		r.judge(timeout)
+		r.evaluate(timeout)
 		got := make(map[string]checkResult)
 		for _, c := range r.Checks {
 			got[c.Name] = c.Result

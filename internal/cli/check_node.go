@@ -55,7 +55,7 @@ func checkCommand() *cobra.Command {
 				return fileErr
 			}
 		}
-		report, err := n.ask(cmd.Context())
+		report, err := n.fetch(cmd.Context())
 		if err != nil && fileErr != nil {
 			// A file that was changed since is no reason to call a running node unhealthy, but may be why it isn't found.
 			return unreachablef("%w; its address may be in the configuration, and that can't be read: %w", err, fileErr)
@@ -112,8 +112,8 @@ func (n *nodeProbe) findNode(path string) error {
 	return err
 }
 
-// ask returns what the node says of itself.
-func (n *nodeProbe) ask(ctx context.Context) (*checkReport, error) {
+// fetch returns what the node says of itself.
+func (n *nodeProbe) fetch(ctx context.Context) (*checkReport, error) {
 	n.url = strings.TrimSpace(n.url)
 	if !strings.Contains(n.url, "://") {
 		n.url = "http://" + n.url
@@ -142,12 +142,12 @@ func (n *nodeProbe) ask(ctx context.Context) (*checkReport, error) {
 	}
 	resp, err := (&http.Client{Transport: transport}).Do(req)
 	if err != nil {
-		return nil, n.noAnswer(err)
+		return nil, n.explainNoResponse(err)
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
 	if err != nil {
-		return nil, n.noAnswer(err)
+		return nil, n.explainNoResponse(err)
 	}
 	report, whole := readReadiness(string(body))
 	if !whole || resp.StatusCode != map[checkResult]int{checkOK: http.StatusOK, checkFail: http.StatusServiceUnavailable}[report.Result] {
@@ -156,15 +156,15 @@ func (n *nodeProbe) ask(ctx context.Context) (*checkReport, error) {
 	return report, nil
 }
 
-// noAnswer says why there is none, without the URL that Go's HTTP client puts before each error.
-func (n *nodeProbe) noAnswer(err error) error {
+// explainNoResponse says why there is none, without the URL that Go's HTTP client puts before each error.
+func (n *nodeProbe) explainNoResponse(err error) error {
 	var u *url.Error
 	if errors.As(err, &u) {
 		err = u.Err
 	}
 	switch {
-	case isStranger(err):
-		return stranger(n.url, n.tlsCA, err)
+	case isUntrustedServer(err):
+		return untrustedServerAdvice(n.url, n.tlsCA, err)
 	case errors.Is(err, context.DeadlineExceeded):
 		return unreachablef("%s did not answer within %v", n.url, n.timeout)
 	case errors.Is(err, http.ErrSchemeMismatch):
@@ -190,14 +190,14 @@ func readReadiness(body string) (r *checkReport, whole bool) {
 			r.add(columnText(name), checkOK, "", "")
 		} else if failed, ok := strings.CutPrefix(line, "[-]"); ok {
 			name, why, _ := strings.Cut(failed, " failed: ")
-			r.add(columnText(name), checkFail, visible(why), "")
+			r.add(columnText(name), checkFail, escapeControls(why), "")
 		}
 	}
 	return r, strings.HasSuffix(body, "\nreadyz check passed\n") || strings.HasSuffix(body, "\nreadyz check failed\n")
 }
 
-// visible writes what can't be seen, such as a terminal's escapes, as Go does between quotes.
-func visible(s string) string {
+// escapeControls writes what can't be seen, such as a terminal's escapes, as Go does between quotes.
+func escapeControls(s string) string {
 	var b strings.Builder
 	for _, r := range s {
 		if strconv.IsPrint(r) {

@@ -52,12 +52,12 @@ func (c *clientFlags) failureOf(ctx context.Context, cl *client.Client, err erro
 	case err == nil:
 		return nil
 	case errors.As(err, &e):
-		f := refusal(err, e)
+		f := rejection(err, e)
 		if errors.As(err, &locked) {
 			f.message = lockedText(locked)
 		}
 		if f.exit == exitUnreachable {
-			return c.noAnswer(ctx, cl, err)
+			return c.explainNoResponse(ctx, cl, err)
 		}
 		return f
 	case errors.Is(err, client.ErrDenied):
@@ -65,7 +65,7 @@ func (c *clientFlags) failureOf(ctx context.Context, cl *client.Client, err erro
 	case errors.Is(err, client.ErrWaitTimeout):
 		return &failure{exit: exitConflict, code: coorddv1.CodeWaitTimeout, err: err}
 	case errors.Is(err, client.ErrNoLeader), errors.Is(err, client.ErrTimeout), errors.Is(err, context.DeadlineExceeded):
-		return c.noAnswer(ctx, cl, err)
+		return c.explainNoResponse(ctx, cl, err)
 	}
 	return err
 }
@@ -86,12 +86,12 @@ func codeOf(err error) string {
 // codeSuffix is the end of a message for people that names the code.
 func codeSuffix(code string) string { return " (" + code + ")" }
 
-// advised are the codes whose message says what is wrong with a sequence or a pool, and not what to do about it.
-var advised = map[string]bool{coorddv1.CodeSeqExhausted: true, coorddv1.CodeSeqConflict: true, coorddv1.CodeSeqBackward: true, coorddv1.CodePoolFull: true,
+// codesWithAdvice are the codes whose message says what is wrong with a sequence or a pool, and not what to do about it.
+var codesWithAdvice = map[string]bool{coorddv1.CodeSeqExhausted: true, coorddv1.CodeSeqConflict: true, coorddv1.CodeSeqBackward: true, coorddv1.CodePoolFull: true,
 	coorddv1.CodeTimeOverflow: true}
 
-// refusal is an error that the service answered, e, with what to do about it.
-func refusal(err error, e *client.Error) *failure {
+// rejection is an error that the service answered, e, with what to do about it.
+func rejection(err error, e *client.Error) *failure {
 	info, _ := coorddv1.LookupCode(e.Code)
 	f := &failure{exit: cmp.Or(info.Exit, exitError), err: err, body: &errorBody{Code: e.Code, Number: e.Number, Retryable: e.Retryable, Leader: e.Leader}}
 	if e.Details != nil {
@@ -99,7 +99,7 @@ func refusal(err error, e *client.Error) *failure {
 	}
 	text := strings.TrimSuffix(err.Error(), codeSuffix(e.Code))
 	text = strings.Replace(text, "ask for that permission, or use other credentials", "ask for the permission, or give other credentials (--user, --creds, --nkey)", 1)
-	if advised[e.Code] && !strings.Contains(text, "coordd ") {
+	if codesWithAdvice[e.Code] && !strings.Contains(text, "coordd ") {
 		text += "; " + strings.ToLower(info.Action[:1]) + strings.TrimSuffix(info.Action[1:], ".")
 	}
 	if e.Code == coorddv1.CodeSeqNotFound {
@@ -112,8 +112,8 @@ func refusal(err error, e *client.Error) *failure {
 	return f
 }
 
-// noAnswer finds out why nobody answered: no connection, a permission, somebody else's NATS, or no leader.
-func (c *clientFlags) noAnswer(ctx context.Context, cl *client.Client, cause error) error {
+// explainNoResponse finds out why nobody answered: no connection, a permission, somebody else's NATS, or no leader.
+func (c *clientFlags) explainNoResponse(ctx context.Context, cl *client.Client, cause error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	nodes, err := cl.Operator().Nodes(ctx)
@@ -122,7 +122,7 @@ func (c *clientFlags) noAnswer(ctx context.Context, cl *client.Client, cause err
 	}
 	st := c.assemble(nodes)
 	if leader := st.leader(); leader != "" {
-		return unreachablef("%s", st.unheard(leader, c.timeout))
+		return unreachablef("%s", st.explainTimeout(leader, c.timeout))
 	}
 	return &failure{exit: exitUnreachable, code: coorddv1.CodeNotLeader, err: fmt.Errorf("no leader for %v: %s", c.timeout, st.outage())}
 }
@@ -132,7 +132,7 @@ func (c *clientFlags) noNode(err, cause error) error {
 	var denied *client.Error
 	switch {
 	case errors.As(cause, &denied) && denied.Code == coorddv1.CodeDenied:
-		return refusal(cause, denied)
+		return rejection(cause, denied)
 	case errors.Is(err, client.ErrDenied):
 		return unreachablef("no answer from %s within %v, and this user may not ask for the nodes' status: %w", c.server(), c.timeout, cause)
 	case errors.Is(err, nats.ErrDisconnected):

@@ -60,13 +60,13 @@ func clientTLS(ca, cert, key string) (*tls.Config, error) {
 // inFile is an error of a file that a flag names.
 func inFile(flag, path string, err error) error {
 	if p := (*fs.PathError)(nil); errors.As(err, &p) {
-		return mendable(fmt.Errorf("--%s: %w", flag, err)) // it names the file
+		return localFailure(fmt.Errorf("--%s: %w", flag, err)) // it names the file
 	}
-	return mendable(fmt.Errorf("--%s %s: %w", flag, path, err))
+	return localFailure(fmt.Errorf("--%s %s: %w", flag, path, err))
 }
 
-// stranger says what to do about a server whose certificate nobody here believes.
-func stranger(server, ca string, err error) error {
+// untrustedServerAdvice says what to do about a server whose certificate nobody here believes.
+func untrustedServerAdvice(server, ca string, err error) error {
 	hint := "give its authority with --tls-ca (the ca.crt of `coordd pki`)"
 	if ca != "" {
 		hint = "it was signed by another authority than that in " + ca + " (--tls-ca)"
@@ -74,6 +74,6 @@ func stranger(server, ca string, err error) error {
 	return unreachablef("the certificate of %s is not believed: %w; %s", server, err, hint)
 }
 
-func isStranger(err error) bool {
+func isUntrustedServer(err error) bool {
 	return strings.Contains(err.Error(), "unknown authority") // the type is lost on the way through NATS's client
 }

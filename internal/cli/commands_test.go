@@ -75,7 +75,7 @@ func TestScriptsShowEveryCommand(t *testing.T) {
 var (
 	// scriptRuns finds coordd in a line: run by itself, by a shell, or beside the script.
 	scriptRuns   = regexp.MustCompile(`^(?:exec|exits (\d+)|within \S+ (\d+)|start (?:-type )?(\S+)) (?:sh -c '.*?)?coordd (.*)`)
-	scriptLooks  = regexp.MustCompile(`^(?:! )?(?:(stdout|keep|cmp stdout)|stderr) `)
+	scriptChecks = regexp.MustCompile(`^(?:! )?(?:(stdout|keep|cmp stdout)|stderr) `)
 	scriptFormat = regexp.MustCompile(`(?:-o|--output)[ =]?(json|yaml)\b`)
 	scriptFiles  = regexp.MustCompile(`(?m)^-- .* --$`)
 )
@@ -97,7 +97,7 @@ func readScript(root *cobra.Command, script string, shows func(cmd *cobra.Comman
 		}
 		stdout, stderr := name != "" && regexp.MustCompile(`\b`+name+`\.(out|err)\b`).MatchString(script), false // a log is an answer too
 		for _, next := range lines[i+1:] {
-			l := scriptLooks.FindStringSubmatch(next)
+			l := scriptChecks.FindStringSubmatch(next)
 			if l == nil {
 				break
 			}
@@ -129,7 +129,7 @@ func commandOf(cmd *cobra.Command, call string) *cobra.Command {
 
 // runCoordd is the program itself, which in these tests also ends with notJSON if it was asked for JSON and wrote something else.
 func runCoordd() int {
-	if !asksForJSON(append([]string{"coordd"}, os.Args[1:]...)) {
+	if !requestsJSON(append([]string{"coordd"}, os.Args[1:]...)) {
 		return Main(os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
 	}
 	var out jsonLines
@@ -160,8 +160,8 @@ func (j *jsonLines) Write(b []byte) (int, error) {
 	}
 }
 
-// asksForJSON reports whether a script's words call coordd with -o json, for an answer of its own.
-func asksForJSON(words []string) bool {
+// requestsJSON reports whether a script's words call coordd with -o json, for an answer of its own.
+func requestsJSON(words []string) bool {
 	return words[0] == "coordd" && !slices.Contains(words, "--") && scriptFormat.MatchString(strings.Join(words, " ")) &&
 		scriptFormat.FindStringSubmatch(strings.Join(words, " "))[1] == "json"
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-// offer has the shell complete a flag's value with words, which are taken in capitals too.
-func offer(cmd *cobra.Command, flag string, words ...string) {
+// completeValues has the shell complete a flag's value with words, which are taken in capitals too.
+func completeValues(cmd *cobra.Command, flag string, words ...string) {
 	f := cmd.Flag(flag)
 	f.Value = wordValue{f.Value, words}
 	err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
@@ -64,8 +64,8 @@ func (c *clientFlags) completeFlag(list nameList) cobra.CompletionFunc {
 	}
 }
 
-// offerNames has the shell complete a flag's value with what the cluster has.
-func (c *clientFlags) offerNames(cmd *cobra.Command, flag string, list nameList) {
+// completeNameFlags has the shell complete a flag's value with what the cluster has.
+func (c *clientFlags) completeNameFlags(cmd *cobra.Command, flag string, list nameList) {
 	if err := cmd.RegisterFlagCompletionFunc(flag, c.completeFlag(list)); err != nil {
 		panic(err) // no such flag, or twice: a mistake in this program
 	}

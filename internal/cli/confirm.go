@@ -10,8 +10,8 @@ import (
 	"golang.org/x/term"
 )
 
-// canAsk reports whether somebody sits there who can be asked: standard input and standard error are a terminal.
-func canAsk(cmd *cobra.Command) bool {
+// isInteractive reports whether somebody sits there who can be asked: standard input and standard error are a terminal.
+func isInteractive(cmd *cobra.Command) bool {
 	in, ok := cmd.InOrStdin().(*os.File)
 	return ok && term.IsTerminal(int(in.Fd())) && isTerminal(cmd.ErrOrStderr())
 }
@@ -19,10 +19,10 @@ func canAsk(cmd *cobra.Command) bool {
 // confirmed asks whether to go on. Anything but a yes is a no.
 func confirmed(cmd *cobra.Command, question string) bool {
 	fmt.Fprint(cmd.ErrOrStderr(), question+" [y/N] ")
-	answer, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
+	response, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 	if err != nil {
 		fmt.Fprintln(cmd.ErrOrStderr()) // the prompt's line has no end yet
 	}
-	answer = strings.ToLower(strings.TrimSpace(answer))
-	return answer == "y" || answer == "yes"
+	response = strings.ToLower(strings.TrimSpace(response))
+	return response == "y" || response == "yes"
 }

@@ -213,8 +213,8 @@ func (c *clientFlags) connectedBy(cmd *cobra.Command, connect func(context.Conte
 	return c.clientFailure(ctx, cl, err)
 }
 
-// ask connects, asks, and writes the answer: as a text, or as the contract's document without some of its fields.
-func ask[R proto.Message](c *clientFlags, cmd *cobra.Command, ask func(context.Context, *client.Operator) (R, error), text func(R) error, without ...string) error {
+// runRequest connects, asks, and writes the answer: as a text, or as the contract's document without some of its fields.
+func runRequest[R proto.Message](c *clientFlags, cmd *cobra.Command, ask func(context.Context, *client.Operator) (R, error), text func(R) error, without ...string) error {
 	return c.connected(cmd, func(cl *client.Client) error {
 		m, err := ask(cmd.Context(), cl.Operator())
 		if err != nil {
@@ -232,8 +232,8 @@ func ask[R proto.Message](c *clientFlags, cmd *cobra.Command, ask func(context.C
 }
 
 // read asks for something, and fills the answer in.
-func read[R proto.Message](ctx context.Context, o *client.Operator, verb, name string, req proto.Message, answer R) (R, error) {
-	return answer, o.Ask(ctx, verb, name, req, answer)
+func read[R proto.Message](ctx context.Context, o *client.Operator, verb, name string, req proto.Message, response R) (R, error) {
+	return response, o.Ask(ctx, verb, name, req, response)
 }
 
 // closeSoon closes a client whose sessions hold nothing that matters any more. They end by themselves where nobody answers.
@@ -286,7 +286,7 @@ func (c *clientFlags) explain(at *natsconn.Fault) *failure {
 		}
 		f.err = fmt.Errorf("%s refused the credentials%s (--user, --creds, --nkey): %w", at.URL, none, at.Err)
 	case natsconn.Untrusted:
-		f.err = stranger(at.URL, c.tlsCA, at.Err)
+		f.err = untrustedServerAdvice(at.URL, c.tlsCA, at.Err)
 	case natsconn.Plain:
 		f.err = fmt.Errorf("%s has no TLS, which --tls-ca, --tls-cert and tls:// ask for: %w", at.URL, at.Err)
 	case natsconn.Absent:
@@ -305,7 +305,7 @@ func (c *clientFlags) explain(at *natsconn.Fault) *failure {
 
 // retry calls f until it is done, must not be called again, or ctx ends, with a pause that grows to 100 ms.
 func retry(ctx context.Context, f func() (again bool, err error)) error {
-	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
+	for backoff := 5 * time.Millisecond; ; backoff = min(2*backoff, 100*time.Millisecond) {
 		again, err := f()
 		if err == nil || !again {
 			return err
@@ -313,7 +313,7 @@ func retry(ctx context.Context, f func() (again bool, err error)) error {
 		select {
 		case <-ctx.Done():
 			return err
-		case <-time.After(pause):
+		case <-time.After(backoff):
 		}
 	}
 }

@@ -20,10 +20,10 @@ func TestAMutePort(t *testing.T) {
 	if err == nil {
 		t.Fatal("connected although no server is listening")
 	}
-	said := err.Error()
+	reported := err.Error()
 	for _, want := range []string{"does the node there hang", "is it another port"} {
-		if !strings.Contains(said, want) {
-			t.Errorf("no %q in: %s", want, said)
+		if !strings.Contains(reported, want) {
+			t.Errorf("no %q in: %s", want, reported)
 		}
 	}
 }

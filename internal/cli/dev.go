@@ -29,15 +29,15 @@ const (
 
 // devOptions are the flags of `dev`.
 type devOptions struct {
-	nodes     int
-	dataDir   string
-	natsPort  int
-	httpPort  int
-	natsAsked bool // the port was given: it may not be another one
-	httpAsked bool
-	noRestart bool
-	logLevel  string
-	transport string // of the nodes among each other
+	Nodes         int
+	DataDir       string
+	NATSPort      int
+	HTTPPort      int
+	NATSPortFixed bool // the port was given: it may not be another one
+	HTTPPortFixed bool
+	NoRestart     bool
+	LogLevel      string
+	Transport     string // of the nodes among each other
 }
 
 func devCommand() *cobra.Command {
@@ -54,26 +54,26 @@ func devCommand() *cobra.Command {
 	}
 	var o devOptions
 	f := cmd.Flags()
-	f.IntVar(&o.nodes, "nodes", 3, "number of nodes, 1 to 9")
-	f.StringVar(&o.dataDir, "data-dir", "", "keep the data here (default a temporary directory, removed at the end)")
-	f.IntVar(&o.natsPort, "nats-port", devNATSPort, "NATS port of the first node; the others follow")
-	f.IntVar(&o.httpPort, "http-port", devHTTPPort, "HTTP port of the first node; the others follow")
-	f.BoolVar(&o.noRestart, "no-restart", false, "leave a node that died alone")
-	f.StringVar(&o.logLevel, "log-level", "info", "of the nodes")
-	f.StringVar(&o.transport, "peer-transport", "tcp", "what the nodes talk by: tcp, udp or http")
-	offer(cmd, "peer-transport", daemon.PeerTransports...)
-	offer(cmd, "log-level", logLevels...)
+	f.IntVar(&o.Nodes, "nodes", 3, "number of nodes, 1 to 9")
+	f.StringVar(&o.DataDir, "data-dir", "", "keep the data here (default a temporary directory, removed at the end)")
+	f.IntVar(&o.NATSPort, "nats-port", devNATSPort, "NATS port of the first node; the others follow")
+	f.IntVar(&o.HTTPPort, "http-port", devHTTPPort, "HTTP port of the first node; the others follow")
+	f.BoolVar(&o.NoRestart, "no-restart", false, "leave a node that died alone")
+	f.StringVar(&o.LogLevel, "log-level", "info", "of the nodes")
+	f.StringVar(&o.Transport, "peer-transport", "tcp", "what the nodes talk by: tcp, udp or http")
+	completeValues(cmd, "peer-transport", daemon.PeerTransports...)
+	completeValues(cmd, "log-level", logLevels...)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if !slices.Contains(daemon.PeerTransports, o.transport) {
-			return usagef("--peer-transport: %q is none of tcp, udp and http", o.transport)
+		if !slices.Contains(daemon.PeerTransports, o.Transport) {
+			return usagef("--peer-transport: %q is none of tcp, udp and http", o.Transport)
 		}
-		o.natsAsked, o.httpAsked = f.Changed("nats-port"), f.Changed("http-port")
-		if o.nodes < 1 || o.nodes > 9 {
-			return usagef("--nodes: %d is not between 1 and 9", o.nodes)
+		o.NATSPortFixed, o.HTTPPortFixed = f.Changed("nats-port"), f.Changed("http-port")
+		if o.Nodes < 1 || o.Nodes > 9 {
+			return usagef("--nodes: %d is not between 1 and 9", o.Nodes)
 		}
-		if overlap(o.natsPort, o.httpPort, o.nodes) {
+		if Overlap(o.NATSPort, o.HTTPPort, o.Nodes) {
 			return usagef("--nats-port %d and --http-port %d: each of the %d nodes takes the next port, so they must be %d apart at least",
-				o.natsPort, o.httpPort, o.nodes, o.nodes)
+				o.NATSPort, o.HTTPPort, o.Nodes, o.Nodes)
 		}
 		ctx, stop := devSignals(cmd.Context())
 		defer stop()
@@ -88,7 +88,7 @@ func devCommand() *cobra.Command {
 func devSignals(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	sigs := make(chan os.Signal, 4)
-	signal.Notify(sigs, heeded(os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)...)
+	signal.Notify(sigs, NotIgnored(os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)...)
 	// A reader that went away (dev | head) must not end us before the nodes are stopped.
 	pipe := make(chan os.Signal, 1)
 	signal.Notify(pipe, syscall.SIGPIPE)
@@ -100,11 +100,11 @@ func devSignals(ctx context.Context) (context.Context, func()) {
 	}
 	done := make(chan struct{})
 	go func() {
-		for w := (wish{}); ; {
+		for w := (StopRequest{}); ; {
 			select {
 			case s := <-sigs:
-				if w.repeated() {
-					exitBy(s)
+				if w.Repeated() {
+					ExitBy(s)
 				}
 				cancel(context.Canceled)
 			case <-orphaned:
@@ -128,7 +128,7 @@ func devSignals(ctx context.Context) (context.Context, func()) {
 
 // runDev starts the nodes and keeps them running until ctx ends.
 func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
-	dir, cleanUp, err := devDirectory(o.dataDir)
+	dir, cleanUp, err := devDirectory(o.DataDir)
 	if err != nil {
 		return err
 	}
@@ -149,8 +149,8 @@ func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
 		return err
 	}
 	roles := devRoles(ctx, plan)
-	sup.announce(func() { printDev(out, plan, sup.pids(), roles, o.dataDir == "") })
-	return sup.keep(ctx)
+	sup.announce(func() { printDev(out, plan, sup.pids(), roles, o.DataDir == "") })
+	return sup.supervise(ctx)
 }
 
 // devDirectory prepares the data directory and locks it. The returned function unlocks it, and removes it
@@ -193,12 +193,12 @@ func printDev(out io.Writer, plan *devPlan, pids map[string]int, roles map[strin
 	fmt.Fprintf(out, "\n%d %s ready, data in %s\n\n", len(plan.Nodes), plural(len(plan.Nodes), "node is", "nodes are"), where)
 	var rows [][]string
 	for _, n := range plan.Nodes {
-		rows = append(rows, []string{n.Name, fmt.Sprint(pids[n.Name]), roles[n.Name], n.natsURL(), n.httpURL() + "/"})
+		rows = append(rows, []string{n.Name, fmt.Sprint(pids[n.Name]), roles[n.Name], n.NATSURL(), n.HTTPURL() + "/"})
 	}
 	_ = table(out, []string{"NAME", "PID", "ROLE", "NATS", "CONSOLE"}, rows) // nobody reads any more: go on
 	fmt.Fprintln(out)
 	if plan.Nodes[0].NATSPort != devNATSPort {
-		fmt.Fprintf(out, "Port %d is not this cluster's. For commands that are to reach it:\n\nexport COORDD_NATS_URL=%s\n\n", devNATSPort, plan.natsURLs())
+		fmt.Fprintf(out, "Port %d is not this cluster's. For commands that are to reach it:\n\nexport COORDD_NATS_URL=%s\n\n", devNATSPort, plan.NATSURLs())
 	}
 	fmt.Fprintf(out, "Try:\n\n")
 	self := invocation()

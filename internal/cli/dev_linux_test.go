@@ -159,7 +159,7 @@ func TestDevPortsThatOverlap(t *testing.T) {
 	check(t, err)
 	defer l.Close()
 	port := l.Addr().(*net.TCPAddr).Port
-	if got, err := portBlock("nats-port", port, 2, false, port+3, io.Discard); err == nil && overlap(got, port+3, 2) {
+	if got, err := portBlock("nats-port", port, 2, false, port+3, io.Discard); err == nil && Overlap(got, port+3, 2) {
 		t.Errorf("block %d of 2 for one flag, %d for the other", got, port+3)
 	}
 }

@@ -26,8 +26,8 @@ type devNode struct {
 	HTTPPort int    `json:"-"`
 }
 
-func (n *devNode) natsURL() string { return "nats://127.0.0.1:" + strconv.Itoa(n.NATSPort) }
-func (n *devNode) httpURL() string { return "http://127.0.0.1:" + strconv.Itoa(n.HTTPPort) }
+func (n *devNode) NATSURL() string { return "nats://127.0.0.1:" + strconv.Itoa(n.NATSPort) }
+func (n *devNode) HTTPURL() string { return "http://127.0.0.1:" + strconv.Itoa(n.HTTPPort) }
 
 // devPlan is where each node of a development cluster stands.
 type devPlan struct {
@@ -41,10 +41,10 @@ const devCluster = "dev"
 func (p *devPlan) dataDir(n *devNode) string { return filepath.Join(p.dir, n.Name) }
 func (p *devPlan) logPath(n *devNode) string { return filepath.Join(p.dir, n.Name+".log") }
 
-func (p *devPlan) natsURLs() string {
+func (p *devPlan) NATSURLs() string {
 	var urls []string
 	for _, n := range p.Nodes {
-		urls = append(urls, n.natsURL())
+		urls = append(urls, n.NATSURL())
 	}
 	return strings.Join(urls, ",")
 }
@@ -59,7 +59,7 @@ func planDev(o devOptions, dir string, out io.Writer) (*devPlan, error) {
 		if err := json.Unmarshal(b, p); err != nil {
 			return nil, fmt.Errorf("read %s: %w", path, err)
 		}
-		if len(p.Nodes) != o.nodes {
+		if len(p.Nodes) != o.Nodes {
 			return nil, usagef("%s holds a cluster of %d nodes: give --nodes %d, or another directory", dir, len(p.Nodes), len(p.Nodes))
 		}
 		for _, n := range p.Nodes {
@@ -70,11 +70,11 @@ func planDev(o devOptions, dir string, out io.Writer) (*devPlan, error) {
 			}
 		}
 	case errors.Is(err, os.ErrNotExist):
-		addrs, err := ports.Addresses(2 * o.nodes)
+		addrs, err := ports.Addresses(2 * o.Nodes)
 		if err != nil {
 			return nil, err
 		}
-		for i := range o.nodes {
+		for i := range o.Nodes {
 			p.Nodes = append(p.Nodes, &devNode{Name: fmt.Sprintf("n%d", i+1), Peer: addrs[2*i], Route: addrs[2*i+1]})
 		}
 		if b, err = json.Marshal(p); err != nil {
@@ -86,11 +86,11 @@ func planDev(o devOptions, dir string, out io.Writer) (*devPlan, error) {
 	default:
 		return nil, fmt.Errorf("read %s: %w", path, err)
 	}
-	nats, err := portBlock("nats-port", o.natsPort, o.nodes, o.natsAsked, o.httpPort, out)
+	nats, err := portBlock("nats-port", o.NATSPort, o.Nodes, o.NATSPortFixed, o.HTTPPort, out)
 	if err != nil {
 		return nil, err
 	}
-	http, err := portBlock("http-port", o.httpPort, o.nodes, o.httpAsked, nats, out)
+	http, err := portBlock("http-port", o.HTTPPort, o.Nodes, o.HTTPPortFixed, nats, out)
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func portBlock(flag string, first, n int, asked bool, other int, out io.Writer) 
 	if first < 1 || first+n-1 > 65535 {
 		return 0, usagef("--%s: ports %d to %d are not between 1 and 65535", flag, first, first+n-1)
 	}
-	taken := firstTaken(first, n)
+	taken := firstInUse(first, n)
 	if taken == 0 {
 		return first, nil
 	}
@@ -114,7 +114,7 @@ func portBlock(flag string, first, n int, asked bool, other int, out io.Writer) 
 		return 0, fmt.Errorf("--%s %d: port %d is in use", flag, first, taken)
 	}
 	for block := first + n; block+n-1 <= 65535; block += n {
-		if !overlap(block, other, n) && firstTaken(block, n) == 0 {
+		if !Overlap(block, other, n) && firstInUse(block, n) == 0 {
 			fmt.Fprintf(out, "port %d is in use: taking %d to %d for --%s\n", taken, block, block+n-1, flag)
 			return block, nil
 		}
@@ -122,11 +122,11 @@ func portBlock(flag string, first, n int, asked bool, other int, out io.Writer) 
 	return 0, fmt.Errorf("--%s: no %d free ports in a row from %d on", flag, n, first)
 }
 
-// overlap reports whether two blocks of n ports have one in common.
-func overlap(a, b, n int) bool { return a < b+n && b < a+n }
+// Overlap reports whether two blocks of n ports have one in common.
+func Overlap(a, b, n int) bool { return a < b+n && b < a+n }
 
-// firstTaken returns the first of n ports that is in use, 0 if none is.
-func firstTaken(first, n int) int {
+// firstInUse returns the first of n ports that is in use, 0 if none is.
+func firstInUse(first, n int) int {
 	for port := first; port < first+n; port++ {
 		if !isFree(net.JoinHostPort("127.0.0.1", strconv.Itoa(port))) {
 			return port

@@ -46,12 +46,12 @@ type supervisor struct {
 
 // devChild is one run of a node.
 type devChild struct {
-	node   *devNode
-	cmd    *exec.Cmd
-	exited chan struct{}
-	err    error // after exited
-	tries  int   // starts in a row without having been ready
-	ready  bool  // under supervisor.mu
+	node     *devNode
+	cmd      *exec.Cmd
+	exited   chan struct{}
+	err      error // after exited
+	attempts int   // starts in a row without having been ready
+	ready    bool  // under supervisor.mu
 }
 
 func newSupervisor(plan *devPlan, o devOptions, out io.Writer) (*supervisor, error) {
@@ -72,7 +72,7 @@ func newSupervisor(plan *devPlan, o devOptions, out io.Writer) (*supervisor, err
 	return s, nil
 }
 
-func (s *supervisor) say(format string, args ...any) {
+func (s *supervisor) logf(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	fmt.Fprintf(s.out, format+"\n", args...)
@@ -98,10 +98,10 @@ func (s *supervisor) start(ctx context.Context) error {
 	for !s.allReady(ctx) {
 		select {
 		case c := <-s.ended:
-			if taken := s.takenAddress(c); taken != "" {
+			if taken := s.addressInUse(c); taken != "" {
 				return fmt.Errorf("%s can't start: %s", c.node.Name, taken)
 			}
-			if c.tries >= devStarts || s.o.noRestart {
+			if c.attempts >= devStarts || s.o.NoRestart {
 				return fmt.Errorf("%s ended before it was ready (%v); the end of %s:\n%s", c.node.Name, c.err, s.plan.logPath(c.node), s.logTail(c.node))
 			}
 			s.restart(ctx, c)
@@ -116,15 +116,15 @@ func (s *supervisor) start(ctx context.Context) error {
 	return nil
 }
 
-// keep restarts nodes that end until ctx does.
-func (s *supervisor) keep(ctx context.Context) error {
+// supervise restarts nodes that end until ctx does.
+func (s *supervisor) supervise(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case c := <-s.ended:
-			if s.o.noRestart {
-				s.say("%s (pid %d) ended: %v; it stays down (--no-restart)", c.node.Name, c.cmd.Process.Pid, c.err)
+			if s.o.NoRestart {
+				s.logf("%s (pid %d) ended: %v; it stays down (--no-restart)", c.node.Name, c.cmd.Process.Pid, c.err)
 				continue
 			}
 			s.restart(ctx, c)
@@ -134,11 +134,11 @@ func (s *supervisor) keep(ctx context.Context) error {
 
 // restart starts a node again after a while, without holding up the others.
 func (s *supervisor) restart(ctx context.Context, c *devChild) {
-	s.say("%s (pid %d) ended: %s; starting it again in %v", c.node.Name, c.cmd.Process.Pid, orText(s.takenAddress(c), c.err.Error()), devRestartDelay)
-	tries := c.tries + 1
+	s.logf("%s (pid %d) ended: %s; starting it again in %v", c.node.Name, c.cmd.Process.Pid, orText(s.addressInUse(c), c.err.Error()), devRestartDelay)
+	attempts := c.attempts + 1
 	s.mu.Lock()
 	if c.ready {
-		tries = 1
+		attempts = 1
 	}
 	s.mu.Unlock()
 	s.wg.Add(1)
@@ -149,8 +149,8 @@ func (s *supervisor) restart(ctx context.Context, c *devChild) {
 			return
 		case <-time.After(devRestartDelay):
 		}
-		if err := s.launch(c.node, tries); err != nil {
-			s.say("%s could not be started: %v", c.node.Name, err)
+		if err := s.launch(c.node, attempts); err != nil {
+			s.logf("%s could not be started: %v", c.node.Name, err)
 			return
 		}
 		s.mu.Lock()
@@ -160,7 +160,7 @@ func (s *supervisor) restart(ctx context.Context, c *devChild) {
 			return
 		}
 		if err := s.writeState(); err != nil {
-			s.say("dev.json: %v", err)
+			s.logf("dev.json: %v", err)
 		}
 		for !s.isReady(ctx, again) {
 			select {
@@ -171,27 +171,27 @@ func (s *supervisor) restart(ctx context.Context, c *devChild) {
 			case <-time.After(devPoll):
 			}
 		}
-		s.say("%s is back (pid %d)", c.node.Name, again.cmd.Process.Pid)
+		s.logf("%s is back (pid %d)", c.node.Name, again.cmd.Process.Pid)
 	}()
 }
 
 // launch starts the process of a node.
-func (s *supervisor) launch(n *devNode, tries int) error {
+func (s *supervisor) launch(n *devNode, attempts int) error {
 	log, err := os.OpenFile(s.plan.logPath(n), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
-	cmd, err := selfCommand(s.arguments(n)...)
+	cmd, err := SelfCommand(s.arguments(n)...)
 	if err != nil {
 		return err
 	}
 	cmd.Env = childEnv()
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.ExtraFiles = []*os.File{s.pipeR}
-	cmd.SysProcAttr = childAttributes()
+	cmd.SysProcAttr = ChildAttributes()
 	cmd.SysProcAttr.Setpgid = true
-	c := &devChild{node: n, cmd: cmd, exited: make(chan struct{}), tries: tries}
+	c := &devChild{node: n, cmd: cmd, exited: make(chan struct{}), attempts: attempts}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -220,7 +220,7 @@ func (s *supervisor) launch(n *devNode, tries int) error {
 func (s *supervisor) arguments(n *devNode) []string {
 	args := []string{"serve", "--parent-fd", "3", "--name", n.Name, "--cluster", s.plan.Cluster, "--data-dir", s.plan.dataDir(n),
 		"--peer-listen", n.Peer, "--nats-listen", fmt.Sprintf("127.0.0.1:%d", n.NATSPort),
-		"--http-listen", fmt.Sprintf("127.0.0.1:%d", n.HTTPPort), "--log-level", s.o.logLevel, "--peer-transport", s.o.transport}
+		"--http-listen", fmt.Sprintf("127.0.0.1:%d", n.HTTPPort), "--log-level", s.o.LogLevel, "--peer-transport", s.o.Transport}
 	if len(s.plan.Nodes) == 1 {
 		return args
 	}
@@ -264,7 +264,7 @@ func (s *supervisor) isReady(ctx context.Context, c *devChild) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.node.httpURL()+"/readyz", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.node.HTTPURL()+"/readyz", nil)
 	if err != nil {
 		return false
 	}
@@ -289,7 +289,7 @@ func (s *supervisor) isReady(ctx context.Context, c *devChild) bool {
 
 // pidBehind asks for the process that answers where a node should.
 func pidBehind(ctx context.Context, n *devNode) (int, error) {
-	cl, err := client.Connect(ctx, n.natsURL(), client.WithTimeout(time.Second))
+	cl, err := client.Connect(ctx, n.NATSURL(), client.WithTimeout(time.Second))
 	if err != nil {
 		return 0, err
 	}
@@ -323,10 +323,10 @@ func (s *supervisor) writeState() error {
 		Cluster string `json:"cluster"`
 		NATSURL string `json:"nats_url"`
 		Nodes   []node `json:"nodes"`
-	}{Cluster: s.plan.Cluster, NATSURL: s.plan.natsURLs()}
+	}{Cluster: s.plan.Cluster, NATSURL: s.plan.NATSURLs()}
 	pids := s.pids()
 	for _, n := range s.plan.Nodes {
-		doc.Nodes = append(doc.Nodes, node{n.Name, pids[n.Name], n.natsURL(), n.httpURL(), n.Peer, s.plan.dataDir(n), s.plan.logPath(n)})
+		doc.Nodes = append(doc.Nodes, node{n.Name, pids[n.Name], n.NATSURL(), n.HTTPURL(), n.Peer, s.plan.dataDir(n), s.plan.logPath(n)})
 	}
 	b, err := json.MarshalIndent(doc, "", "  ")
 	if err != nil {
@@ -335,8 +335,8 @@ func (s *supervisor) writeState() error {
 	return writeFileAtomically(filepath.Join(s.plan.dir, "dev.json"), append(b, '\n'))
 }
 
-// takenAddress returns what a node that ended said of an address that it could not have, "" if it did not end for that.
-func (s *supervisor) takenAddress(c *devChild) string {
+// addressInUse returns what a node that ended said of an address that it could not have, "" if it did not end for that.
+func (s *supervisor) addressInUse(c *devChild) string {
 	tail := s.logTail(c.node)
 	last := tail[strings.LastIndexByte(tail, '\n')+1:]
 	if !strings.Contains(last, syscall.EADDRINUSE.Error()) {

@@ -12,8 +12,8 @@ import (
 // outage is why nobody leads, as far as the nodes' answers tell, and what to do about it.
 type outage struct {
 	what, advice string
-	// passing is true where nothing is in the way of a leader: one is being elected.
-	passing bool
+	// transient is true where nothing is in the way of a leader: one is being elected.
+	transient bool
 }
 
 func (o outage) String() string {
@@ -40,8 +40,8 @@ func (st *clusterStatus) leader() (name string) {
 
 func (st *clusterStatus) led() bool { return st.leader() != "" }
 
-// unheard says why a command was not answered though there is a leader.
-func (st *clusterStatus) unheard(leader string, limit time.Duration) string {
+// explainTimeout says why a command was not answered though there is a leader.
+func (st *clusterStatus) explainTimeout(leader string, limit time.Duration) string {
 	switch n := st.node(leader); {
 	case !n.GetReachable():
 		return fmt.Sprintf("%s leads, as others say, and did not answer within %v; another member takes over if it is down", leader, limit)
@@ -54,13 +54,13 @@ func (st *clusterStatus) unheard(leader string, limit time.Duration) string {
 
 // electorate is who could elect a leader.
 type electorate struct {
-	st       *clusterStatus
-	voters   int
-	need     int
-	standbys []string
-	silent   []string // voters that do not answer
-	blank    []string // voters that answer, and have lost their data directory
-	able     []*coorddv1.NodeStatus
+	st            *clusterStatus
+	voters        int
+	need          int
+	standbys      []string
+	unreachable   []string // voters that do not answer
+	uninitialized []string // voters that answer, and have lost their data directory
+	eligible      []*coorddv1.NodeStatus
 }
 
 func (st *clusterStatus) electorate() *electorate {
@@ -76,11 +76,11 @@ func (st *clusterStatus) electorate() *electorate {
 		e.voters++
 		switch {
 		case !n.GetReachable():
-			e.silent = append(e.silent, name)
+			e.unreachable = append(e.unreachable, name)
 		case n.GetBlank():
-			e.blank = append(e.blank, name)
+			e.uninitialized = append(e.uninitialized, name)
 		default:
-			e.able = append(e.able, n)
+			e.eligible = append(e.eligible, n)
 		}
 	}
 	e.need = e.voters/2 + 1
@@ -99,28 +99,28 @@ func (st *clusterStatus) node(name string) *coorddv1.NodeStatus {
 
 // outage finds out why nobody leads. It says only to start what does not answer.
 func (st *clusterStatus) outage() outage {
-	if o := st.firstStart(); o.what != "" {
+	if o := st.bootstrapOutage(); o.what != "" {
 		return o
 	}
 	e := st.electorate()
 	switch {
-	case len(e.able) == 0 && e.turnedAway().what != "":
-		return e.turnedAway()
+	case len(e.eligible) == 0 && e.rejectedOutage().what != "":
+		return e.rejectedOutage()
 	case e.voters == 0:
 		return outage{what: "no node that answers knows the members yet: none of them was taken in by a cluster"}
-	case len(e.able) < e.need:
-		return e.tooFew()
+	case len(e.eligible) < e.need:
+		return e.noQuorumOutage()
 	}
-	candidates := slices.DeleteFunc(slices.Clone(e.able), func(n *coorddv1.NodeStatus) bool {
+	candidates := slices.DeleteFunc(slices.Clone(e.eligible), func(n *coorddv1.NodeStatus) bool {
 		return slices.Contains(e.standbys, n.GetName()) || n.GetDiskStalled() || n.GetRecovering()
 	})
 	if len(candidates) == 0 {
-		return e.nobodyStands()
+		return e.noCandidateOutage()
 	}
 	reached, elected := 0, 0
 	for _, c := range candidates {
 		hears, votes := 1, 1
-		for _, v := range e.able {
+		for _, v := range e.eligible {
 			if v != c && linked(c, v) && linked(v, c) {
 				hears++
 				if v.GetLastIndex() <= c.GetLastIndex() {
@@ -132,16 +132,16 @@ func (st *clusterStatus) outage() outage {
 	}
 	switch {
 	case reached < e.need:
-		return e.cutOff()
+		return e.partitionOutage()
 	case elected < e.need && len(e.standbys) > 0:
 		return e.standbyIsAhead(candidates)
 	}
-	return outage{passing: true, what: "a leader is being elected: " + enumerate(namesIn(e.able), "and") + " answer and reach each other",
+	return outage{transient: true, what: "a leader is being elected: " + enumerate(namesIn(e.eligible), "and") + " answer and reach each other",
 		advice: "if that lasts, and the terms in `coordd status` rise, the election timeouts are too short for the machines or the network"}
 }
 
-// firstStart speaks for nodes that wait for the others for the first time; else it is empty.
-func (st *clusterStatus) firstStart() (o outage) {
+// bootstrapOutage speaks for nodes that wait for the others for the first time; else it is empty.
+func (st *clusterStatus) bootstrapOutage() (o outage) {
 	var by *coorddv1.NodeStatus
 	for _, n := range st.Nodes { // who misses the fewest knows most
 		if n.GetFirstStart() != "" && (by == nil || len(n.GetMissing()) < len(by.GetMissing())) {
@@ -155,27 +155,27 @@ func (st *clusterStatus) firstStart() (o outage) {
 	if strings.Contains(o.what, "(--") { // a handshake told what differs
 		o.advice = "give every member the same --peers and --cluster, and start it again"
 	}
-	told := func(name string) bool { return strings.Contains(o.what, "; at "+linkTo(by, name).GetAddress()+": ") }
-	if explained := slices.ContainsFunc(by.GetMissing(), told); explained && !strings.Contains(o.what, "(--") {
+	reported := func(name string) bool { return strings.Contains(o.what, "; at "+linkTo(by, name).GetAddress()+": ") }
+	if explained := slices.ContainsFunc(by.GetMissing(), reported); explained && !strings.Contains(o.what, "(--") {
 		o.advice = "" // each refusal says what to do
-		if absent := slices.DeleteFunc(slices.Clone(by.GetMissing()), func(name string) bool { return told(name) || st.node(name).GetReachable() }); len(absent) > 0 {
+		if absent := slices.DeleteFunc(slices.Clone(by.GetMissing()), func(name string) bool { return reported(name) || st.node(name).GetReachable() }); len(absent) > 0 {
 			o.advice = "start " + enumerate(absent, "and") + ", if that does not run"
 		}
 		return o
 	}
 	for _, name := range by.GetMissing() {
 		l := linkTo(by, name)
-		if !st.node(name).GetReachable() || told(name) {
+		if !st.node(name).GetReachable() || reported(name) {
 			continue
 		}
-		o.what += fmt.Sprintf("; %s runs, and %s does not reach it at %s%s", name, by.GetName(), l.GetAddress(), because(l))
+		o.what += fmt.Sprintf("; %s runs, and %s does not reach it at %s%s", name, by.GetName(), l.GetAddress(), linkDownReason(l))
 		o.advice = "open the port of --peer-listen between the members"
 	}
 	return o
 }
 
-// turnedAway speaks for a node that others refuse, where it alone is asked: they may have a leader, and don't want to be started.
-func (e *electorate) turnedAway() (o outage) {
+// rejectedOutage speaks for a node that others refuse, where it alone is asked: they may have a leader, and don't want to be started.
+func (e *electorate) rejectedOutage() (o outage) {
 	for _, n := range e.st.Nodes {
 		if n.GetReachable() && len(n.GetRefusedBy()) > 0 {
 			o.what = "as far as is seen from " + n.GetName() + ", which is refused by " + n.GetRefusedBy()[0]
@@ -184,18 +184,18 @@ func (e *electorate) turnedAway() (o outage) {
 	return o
 }
 
-// tooFew is the outage where less than a majority could vote.
-func (e *electorate) tooFew() outage {
+// noQuorumOutage is the outage where less than a majority could vote.
+func (e *electorate) noQuorumOutage() outage {
 	var why []string
-	if len(e.silent) > 0 {
-		why = append(why, enumerate(e.silent, "and")+plural(len(e.silent), " does", " do")+" not answer")
+	if len(e.unreachable) > 0 {
+		why = append(why, enumerate(e.unreachable, "and")+plural(len(e.unreachable), " does", " do")+" not answer")
 	}
-	for _, name := range e.blank {
+	for _, name := range e.uninitialized {
 		why = append(why, name+" has an empty data directory and may not vote")
 	}
 	there := 0
-	for _, name := range e.silent {
-		how, refused := e.st.unreached(name)
+	for _, name := range e.unreachable {
+		how, refused := e.st.linkProblem(name)
 		if how != "" {
 			why = append(why, how)
 		}
@@ -204,24 +204,24 @@ func (e *electorate) tooFew() outage {
 		}
 	}
 	o := outage{what: fmt.Sprintf("%d of %d voters are needed, and %s", e.need, e.voters, strings.Join(why, "; "))}
-	switch lacking := e.need - len(e.able); {
-	case there > 0 && there >= min(lacking, len(e.silent)):
+	switch lacking := e.need - len(e.eligible); {
+	case there > 0 && there >= min(lacking, len(e.unreachable)):
 		o.advice = "the refusals say what to do"
-	case len(e.silent) > lacking:
+	case len(e.unreachable) > lacking:
 		o.advice = fmt.Sprintf("start %d of them, or mend the network to them if they run; give all their new addresses in --peers if they have moved", lacking)
-	case len(e.silent) > 0:
-		o.advice = "start " + enumerate(e.silent, "and") + ", or mend the network there if it runs; give all the new addresses in --peers if members have moved"
+	case len(e.unreachable) > 0:
+		o.advice = "start " + enumerate(e.unreachable, "and") + ", or mend the network there if it runs; give all the new addresses in --peers if members have moved"
 	}
-	if lacking := e.need - len(e.able); len(e.silent) < lacking {
-		o.advice = strings.TrimPrefix(o.advice+"; bring the former data directory of "+enumerate(e.blank, "and")+" back", "; ")
+	if lacking := e.need - len(e.eligible); len(e.unreachable) < lacking {
+		o.advice = strings.TrimPrefix(o.advice+"; bring the former data directory of "+enumerate(e.uninitialized, "and")+" back", "; ")
 	}
 	return o
 }
 
-// nobodyStands is the outage where a majority answers, of which none may lead.
-func (e *electorate) nobodyStands() outage {
+// noCandidateOutage is the outage where a majority answers, of which none may lead.
+func (e *electorate) noCandidateOutage() outage {
 	var why []string
-	for _, n := range e.able {
+	for _, n := range e.eligible {
 		switch {
 		case slices.Contains(e.standbys, n.GetName()):
 			why = append(why, n.GetName()+" is a standby")
@@ -242,13 +242,13 @@ func (e *electorate) nobodyStands() outage {
 
 // mayLead lists the voters that do not answer and are no standbys.
 func (e *electorate) mayLead() []string {
-	return slices.DeleteFunc(slices.Clone(e.silent), func(name string) bool { return slices.Contains(e.standbys, name) })
+	return slices.DeleteFunc(slices.Clone(e.unreachable), func(name string) bool { return slices.Contains(e.standbys, name) })
 }
 
-// cutOff is the outage where a majority runs whose members do not reach each other.
-func (e *electorate) cutOff() outage {
+// partitionOutage is the outage where a majority runs whose members do not reach each other.
+func (e *electorate) partitionOutage() outage {
 	var why []string
-	for _, n := range e.able {
+	for _, n := range e.eligible {
 		for _, by := range n.GetRefusedBy() {
 			why = append(why, n.GetName()+" is refused by "+by)
 		}
@@ -256,8 +256,8 @@ func (e *electorate) cutOff() outage {
 	o := outage{advice: "the refusals say what to do"}
 	if len(why) == 0 {
 		o.advice = "open the port of --peer-listen between the members; start a member that has moved with its new --peer-listen"
-		for i, a := range e.able {
-			for _, b := range e.able[i+1:] {
+		for i, a := range e.eligible {
+			for _, b := range e.eligible[i+1:] {
 				if linked(a, b) {
 					a, b = b, a // one way is enough to say
 				}
@@ -267,7 +267,7 @@ func (e *electorate) cutOff() outage {
 			}
 		}
 	}
-	o.what = enumerate(namesIn(e.able), "and") + " run, and do not take part together: " + strings.Join(why, "; ")
+	o.what = enumerate(namesIn(e.eligible), "and") + " run, and do not take part together: " + strings.Join(why, "; ")
 	return o
 }
 
@@ -295,9 +295,9 @@ func linkTo(from *coorddv1.NodeStatus, name string) *coorddv1.PeerLink {
 	return nil
 }
 
-// unreached is what the first node that looks for a member says of its way there; empty: nobody does, or it is open. A member with which a
+// linkProblem is what the first node that looks for a member says of its way there; empty: nobody does, or it is open. A member with which a
 // handshake failed runs.
-func (st *clusterStatus) unreached(name string) (how string, runs bool) {
+func (st *clusterStatus) linkProblem(name string) (how string, runs bool) {
 	for _, n := range st.Nodes {
 		if l := linkTo(n, name); l.GetError() != "" && !l.GetConnected() {
 			return missed(n, l), strings.HasPrefix(l.GetError(), "peer refused") || strings.Contains(l.GetError(), "TLS handshake with ")
@@ -307,11 +307,11 @@ func (st *clusterStatus) unreached(name string) (how string, runs bool) {
 }
 
 func missed(from *coorddv1.NodeStatus, l *coorddv1.PeerLink) string {
-	return fmt.Sprintf("%s does not reach %s at %s%s", from.GetName(), l.GetName(), l.GetAddress(), because(l))
+	return fmt.Sprintf("%s does not reach %s at %s%s", from.GetName(), l.GetName(), l.GetAddress(), linkDownReason(l))
 }
 
-// because is why a link is down, without the address, which was said.
-func because(l *coorddv1.PeerLink) string {
+// linkDownReason is why a link is down, without the address, which was said.
+func linkDownReason(l *coorddv1.PeerLink) string {
 	why := l.GetError()
 	if i := strings.LastIndex(why, l.GetAddress()+": "); i >= 0 {
 		why = why[i+len(l.GetAddress())+2:]

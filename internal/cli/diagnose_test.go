@@ -146,14 +146,14 @@ func TestWhyNobodyLeads(t *testing.T) {
 			t.Parallel()
 			st := assembled(test.change(leaderless()))
 			o := st.outage()
-			if !strings.Contains(o.what, test.what) || !strings.Contains(o.advice, test.advice) || (test.advice == "") != (o.advice == "") || o.passing != test.passing {
+			if !strings.Contains(o.what, test.what) || !strings.Contains(o.advice, test.advice) || (test.advice == "") != (o.advice == "") || o.transient != test.passing {
 				t.Errorf("%+v\nwant %q, %q, %t", o, test.what, test.advice, test.passing)
 			}
-			for _, c := range judgeCluster(st, nil, time.Now()).Checks {
+			for _, c := range checkCluster(st, nil, time.Now()).Checks {
 				if strings.Contains(c.Advice, "recover") {
 					t.Errorf("%s: %s", c.Name, c.Advice)
 				}
-				if len(st.electorate().able) > 1 && strings.Contains(c.Advice, "bring up") {
+				if len(st.electorate().eligible) > 1 && strings.Contains(c.Advice, "bring up") {
 					t.Errorf("%s: a majority is up, and is told %q", c.Name, c.Advice)
 				}
 			}
@@ -167,11 +167,11 @@ func TestALeaderThatIsNotReached(t *testing.T) {
 	nodes := healthy(time.Now())
 	nodes[0].ToldBy = "n2"
 	st := assembled(nodes)
-	if got := st.unheard(st.leader(), time.Second); !strings.Contains(got, "leader n1 runs, as n2 says, and NATS does not reach it from here") {
+	if got := st.explainTimeout(st.leader(), time.Second); !strings.Contains(got, "leader n1 runs, as n2 says, and NATS does not reach it from here") {
 		t.Error(got)
 	}
 	st = assembled(nodes[1:])
-	if got := st.unheard(st.leader(), time.Second); !strings.Contains(got, "n1 leads, as others say, and did not answer") {
+	if got := st.explainTimeout(st.leader(), time.Second); !strings.Contains(got, "n1 leads, as others say, and did not answer") {
 		t.Error(got)
 	}
 }
@@ -182,7 +182,7 @@ func TestAMemberThatTheLeaderDoesNotHear(t *testing.T) {
 	nodes := healthy(time.Now())
 	nodes[2].Leader, nodes[0].Peers[1].Connected = "", false
 	st := assembled(nodes)
-	for _, c := range judgeCluster(st, nil, time.Now()).Checks {
+	for _, c := range checkCluster(st, nil, time.Now()).Checks {
 		switch c.Name {
 		case "members":
 			if c.Result != checkFail || c.Message != "n3 runs, and the leader does not hear it" {
@@ -203,7 +203,7 @@ func TestAMemberThatIsRefusedIsNotGivenUp(t *testing.T) {
 		nodes := healthy(time.Now())[:2]
 		nodes[0].Links = []*coorddv1.PeerLink{{Name: "n3", Address: "n3:8410", Error: why}}
 		st := assembled(nodes)
-		c := judgeCluster(st, nil, time.Now()).Checks[0]
+		c := checkCluster(st, nil, time.Now()).Checks[0]
 		if !strings.HasPrefix(c.Message, "n3 does not answer; n1 does not reach n3 at n3:8410 (") || strings.Contains(c.Advice, "member replace") != gone {
 			t.Errorf("%s: %+v", why, c)
 		}

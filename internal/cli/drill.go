@@ -131,7 +131,7 @@ func (d *drill) run(ctx context.Context, cl *client.Client) error {
 	if err != nil {
 		return err
 	}
-	d.began, d.report.Lock = time.Now(), "drill/"+newRunID()
+	d.began, d.report.Lock = time.Now(), "drill/"+NewRunID()
 	if d.resource.Path == "" {
 		if d.resource.file, err = namelessFile(); err != nil {
 			return err
@@ -143,33 +143,33 @@ func (d *drill) run(ctx context.Context, cl *client.Client) error {
 		return err
 	}
 	defer a.end()
-	d.say("a", "locked", a.fence, "(process %d) holds %s with fence %d, and is about to write", a.cmd.Process.Pid, d.report.Lock, a.fence)
+	d.reportStep("a", "locked", a.fence, "(process %d) holds %s with fence %d, and is about to write", a.cmd.Process.Pid, d.report.Lock, a.fence)
 	if err := a.stop(); err != nil {
 		return err
 	}
-	d.say("a", "stopped", a.fence, "is stopped (SIGSTOP): nothing renews its lease of %v", d.ttl)
+	d.reportStep("a", "stopped", a.fence, "is stopped (SIGSTOP): nothing renews its lease of %v", d.ttl)
 
 	if ok, err := d.writeInTime(ctx, s, "b", "a's lease is over"); !ok {
 		return err
 	}
-	d.say("a", "woken", a.fence, "is woken (SIGCONT), and goes on where it was")
-	late, err := a.wake(ctx)
+	d.reportStep("a", "woken", a.fence, "is woken (SIGCONT), and goes on where it was")
+	late, err := a.resume(ctx)
 	if err != nil {
 		return err
 	}
-	d.say("a", late.Outcome, a.fence, "writes late with fence %d: %s", a.fence, late.Detail)
+	d.reportStep("a", late.Outcome, a.fence, "writes late with fence %d: %s", a.fence, late.Detail)
 	switch late.Outcome {
 	case drillAccepted:
-		d.judge(drillAccepted, "a wrote after b, without the lock. "+d.resource.advice())
-	case drillRefused:
+		d.evaluate(drillAccepted, "a wrote after b, without the lock. "+d.resource.advice())
+	case drillRejected:
 		if d.resource.Path != "" { // a command that broke meanwhile ends like one that was refused
 			if ok, err := d.writeInTime(ctx, s, "c", "does the command still work?"); !ok {
 				return err
 			}
 		}
-		d.judge(drillRefused, "the lock could not keep a from writing late; the fence did.")
+		d.evaluate(drillRejected, "the lock could not keep a from writing late; the fence did.")
 	default:
-		d.judge(drillInconclusive, "the late write was neither made nor refused: "+late.Detail+".")
+		d.evaluate(drillInconclusive, "the late write was neither made nor refused: "+late.Detail+".")
 	}
 	return nil
 }
@@ -181,35 +181,37 @@ func (d *drill) writeInTime(ctx context.Context, s *client.Session, who, why str
 	if err != nil {
 		return false, err
 	}
-	d.say(who, "locked", l.Fence(), "holds the lock with fence %d: %s", l.Fence(), why)
+	d.reportStep(who, "locked", l.Fence(), "holds the lock with fence %d: %s", l.Fence(), why)
 	w, err := d.resource.write(ctx, who, d.flags.namespace, &holding{session: s, lock: l})
 	if err != nil {
 		return false, err
 	}
 	if w.Outcome != drillAccepted {
-		d.say(who, drillFailed, l.Fence(), "writes with fence %d: %s", l.Fence(), w.Detail)
-		d.judge(drillInconclusive, "the write failed for "+who+", which had the newest fence, so its failures say nothing about fences. "+
+		d.reportStep(who, drillFailed, l.Fence(), "writes with fence %d: %s", l.Fence(), w.Detail)
+		d.evaluate(drillInconclusive, "the write failed for "+who+", which had the newest fence, so its failures say nothing about fences. "+
 			"Make it work each time under `coordd lock run` first.")
 		return false, nil
 	}
-	d.say(who, drillAccepted, l.Fence(), "writes with fence %d: %s", l.Fence(), w.Detail)
+	d.reportStep(who, drillAccepted, l.Fence(), "writes with fence %d: %s", l.Fence(), w.Detail)
 	return true, l.Unlock(ctx)
 }
 
-// say tells a step as it happens, and keeps it for the report.
-func (d *drill) say(who, event string, fence uint64, format string, args ...any) {
+// reportStep tells a step as it happens, and keeps it for the report.
+func (d *drill) reportStep(who, event string, fence uint64, format string, args ...any) {
 	at, text := time.Since(d.began).Seconds(), who+" "+fmt.Sprintf(format, args...)
 	d.report.Steps = append(d.report.Steps, drillStep{At: fmt.Sprintf("%.3fs", at), Holder: who, Event: event, Fence: fence, Message: text})
 	fmt.Fprintf(d.out, "%4.1f s  %s\n", at, text)
 }
 
-func (d *drill) judge(verdict, message string) { d.report.Verdict, d.report.Message = verdict, message }
+func (d *drill) evaluate(result, message string) {
+	d.report.Verdict, d.report.Message = result, message
+}
 
 // conclude writes the verdict and returns its exit code.
 func (d *drill) conclude(out io.Writer) error {
 	word, code, colour := d.report.Verdict, exitError, colourYellow
 	switch word {
-	case drillRefused:
+	case drillRejected:
 		code, colour = exitOK, colourGreen
 	case drillAccepted:
 		code, colour = d.acceptedCode, colourRed
@@ -228,7 +230,7 @@ func (d *drill) conclude(out io.Writer) error {
 		word = coloured(word, colour)
 	}
 	text := fmt.Sprintf("\n%s: %s\n", word, d.report.Message)
-	if d.report.Verdict == drillRefused && d.resource.Path == "" {
+	if d.report.Verdict == drillRejected && d.resource.Path == "" {
 		text += "`coordd drill --no-check` shows the damage without it; `coordd drill -- COMMAND` tries your own write.\n"
 	}
 	if _, err := io.WriteString(out, text); err != nil {

@@ -30,7 +30,7 @@ type drillPlan struct {
 	Resource                    drillResource
 }
 
-type drillAnswer struct {
+type drillResponse struct {
 	Fence uint64
 	Write drillWrite
 	Error *errorBody
@@ -51,13 +51,13 @@ func (p *drillPlan) clientFlags() *clientFlags {
 
 // drillHolder is the process that is stopped, as the drill sees it.
 type drillHolder struct {
-	cmd     *exec.Cmd
-	guard   *guardPipe
-	in      io.WriteCloser
-	out     io.ReadCloser
-	orders  *gob.Encoder
-	answers *gob.Decoder
-	fence   uint64
+	cmd       *exec.Cmd
+	watchdog  *Watchdog
+	in        io.WriteCloser
+	out       io.ReadCloser
+	requests  *gob.Encoder
+	responses *gob.Decoder
+	fence     uint64
 }
 
 var errDrillHolderGone = errors.New("the drill's first holder ended before its time: did somebody kill it?")
@@ -65,7 +65,7 @@ var errDrillHolderGone = errors.New("the drill's first holder ended before its t
 // startDrillHolder returns when the process holds the lock.
 func startDrillHolder(ctx context.Context, plan drillPlan) (h *drillHolder, err error) {
 	h = &drillHolder{}
-	if h.cmd, err = selfCommand("drill-holder"); err != nil {
+	if h.cmd, err = SelfCommand("drill-holder"); err != nil {
 		return nil, err
 	}
 	h.cmd.Stderr = os.Stderr
@@ -78,11 +78,11 @@ func startDrillHolder(ctx context.Context, plan drillPlan) (h *drillHolder, err 
 	if h.out, err = h.cmd.StdoutPipe(); err != nil {
 		return nil, err
 	}
-	if h.guard, err = startGuarded(h.cmd, newRunID()); err != nil {
+	if h.watchdog, err = StartWatched(h.cmd, NewRunID()); err != nil {
 		return nil, fmt.Errorf("start the drill's first holder: %w", err)
 	}
-	h.orders, h.answers = gob.NewEncoder(h.in), gob.NewDecoder(h.out)
-	a, err := h.ask(ctx, plan)
+	h.requests, h.responses = gob.NewEncoder(h.in), gob.NewDecoder(h.out)
+	a, err := h.request(ctx, plan)
 	if err != nil {
 		h.end()
 		return nil, err
@@ -91,9 +91,9 @@ func startDrillHolder(ctx context.Context, plan drillPlan) (h *drillHolder, err 
 	return h, nil
 }
 
-func (h *drillHolder) ask(ctx context.Context, order any) (a drillAnswer, err error) {
+func (h *drillHolder) request(ctx context.Context, order any) (a drillResponse, err error) {
 	defer context.AfterFunc(ctx, func() { _ = h.out.Close() })() // which ends the reading
-	if h.orders.Encode(order) != nil || h.answers.Decode(&a) != nil {
+	if h.requests.Encode(order) != nil || h.responses.Decode(&a) != nil {
 		return a, errDrillHolderGone
 	}
 	if a.Error != nil {
@@ -105,12 +105,12 @@ func (h *drillHolder) ask(ctx context.Context, order any) (a drillAnswer, err er
 // stop needs no proof that the process stands still: the next holder gets the lock only if it does.
 func (h *drillHolder) stop() error { return h.cmd.Process.Signal(syscall.SIGSTOP) }
 
-// wake lets the process go on, and returns how its write ended.
-func (h *drillHolder) wake(ctx context.Context) (drillWrite, error) {
+// resume lets the process go on, and returns how its write ended.
+func (h *drillHolder) resume(ctx context.Context) (drillWrite, error) {
 	if h.cmd.Process.Signal(syscall.SIGCONT) != nil {
 		return drillWrite{}, errDrillHolderGone
 	}
-	a, err := h.ask(ctx, true)
+	a, err := h.request(ctx, true)
 	return a.Write, err
 }
 
@@ -120,25 +120,25 @@ func (h *drillHolder) end() {
 	_ = h.cmd.Process.Signal(syscall.SIGCONT)
 	defer time.AfterFunc(2*time.Second, func() { _ = h.cmd.Process.Kill() }).Stop()
 	_ = h.cmd.Wait()
-	h.guard.done()
+	h.watchdog.Release()
 }
 
 // drillHolderCommand is the hidden command that the process runs.
 func drillHolderCommand() *cobra.Command {
 	return &cobra.Command{Use: "drill-holder", Hidden: true, Args: exactly(0), PersistentPreRun: withoutSettings,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			answers := gob.NewEncoder(cmd.OutOrStdout())
-			err := holdAndWriteLate(cmd.Context(), gob.NewDecoder(cmd.InOrStdin()), answers)
+			responses := gob.NewEncoder(cmd.OutOrStdout())
+			err := holdAndWriteLate(cmd.Context(), gob.NewDecoder(cmd.InOrStdin()), responses)
 			if err == nil {
 				return nil
 			}
 			body := bodyOf(err)
-			return answers.Encode(drillAnswer{Error: &body, Exit: exitCode(err)})
+			return responses.Encode(drillResponse{Error: &body, Exit: exitCode(err)})
 		}}
 }
 
 // holdAndWriteLate is the life of the process. The end of the orders ends it, without a write if it was not its turn yet.
-func holdAndWriteLate(ctx context.Context, orders *gob.Decoder, answers *gob.Encoder) error {
+func holdAndWriteLate(ctx context.Context, orders *gob.Decoder, responses *gob.Encoder) error {
 	var p drillPlan
 	if err := orders.Decode(&p); err != nil {
 		return err
@@ -156,13 +156,13 @@ func holdAndWriteLate(ctx context.Context, orders *gob.Decoder, answers *gob.Enc
 			_ = orders.Decode(new(bool)) // nothing more comes but the end
 		}
 	}()
-	h, err := p.obtain(ctx)
+	h, err := p.acquire(ctx)
 	if err != nil {
 		return err
 	}
 	defer closeSoon(h.client)
-	h.lock = believedHold{h.lock, p.TTL}
-	if err := answers.Encode(drillAnswer{Fence: h.lock.Fence()}); err != nil {
+	h.lock = frozenHold{h.lock, p.TTL}
+	if err := responses.Encode(drillResponse{Fence: h.lock.Fence()}); err != nil {
 		return err
 	}
 	select {
@@ -174,25 +174,25 @@ func holdAndWriteLate(ctx context.Context, orders *gob.Decoder, answers *gob.Enc
 	if err != nil {
 		return err
 	}
-	return answers.Encode(drillAnswer{Write: w})
+	return responses.Encode(drillResponse{Write: w})
 }
 
-// obtain takes the lock. On a busy machine a lease as short as a drill's can be over before the grant is there.
-func (p *drillPlan) obtain(ctx context.Context) (h *holding, err error) {
+// acquire takes the lock. On a busy machine a lease as short as a drill's can be over before the grant is there.
+func (p *drillPlan) acquire(ctx context.Context) (h *holding, err error) {
 	o := &lockRunFlags{ttl: p.TTL, waitForever: true, conflictCode: exitConflict, unreachableCode: exitUnreachable, deniedCode: exitDenied}
 	for range 10 {
-		if h, err = p.clientFlags().obtain(ctx, p.Lock, o); !errors.Is(err, client.ErrSessionExpired) {
+		if h, err = p.clientFlags().acquire(ctx, p.Lock, o); !errors.Is(err, client.ErrSessionExpired) {
 			return h, err
 		}
 	}
 	return nil, fmt.Errorf("%w; give the drill a longer --ttl", err)
 }
 
-// believedHold is a hold for which no time has passed. The drill stands for a pause after the writer's last look at the clock:
+// frozenHold is a hold for which no time has passed. The drill stands for a pause after the writer's last look at the clock:
 // a command must not pass because it finds its COORDD_DEADLINE over.
-type believedHold struct {
+type frozenHold struct {
 	client.Hold
 	left time.Duration
 }
 
-func (b believedHold) Remaining() time.Duration { return b.left }
+func (b frozenHold) Remaining() time.Duration { return b.left }

@@ -71,14 +71,14 @@ func TestDrillLeavesNothing(t *testing.T) {
 			t.Run(fmt.Sprint(sig, " while ", when), func(t *testing.T) {
 				t.Parallel()
 				// The file has keys that the drill knows and the processes below it do not.
-				tmp, run, config := t.TempDir(), newRunID(), filepath.Join(t.TempDir(), "drill.yaml")
+				tmp, run, config := t.TempDir(), NewRunID(), filepath.Join(t.TempDir(), "drill.yaml")
 				check(t, os.WriteFile(config, []byte("ttl: 1s\ncommand-timeout: 5m\n"), 0o600))
 				cmd := exec.Command("coordd", append([]string{"drill"}, args...)...)
-				cmd.Env = append(slices.Clip(env), "TMPDIR="+tmp, envRun+"="+run, "COORDD_CONFIG="+config)
+				cmd.Env = append(slices.Clip(env), "TMPDIR="+tmp, EnvRun+"="+run, "COORDD_CONFIG="+config)
 				p := testenv.Start(t, cmd)
-				t.Cleanup(func() { endRun(0, -1, run) })
+				t.Cleanup(func() { killRun(0, -1, run) })
 				testenv.Eventually(t, "a process is stopped", func() bool {
-					return slices.ContainsFunc(carrying(run), func(pid int) bool {
+					return slices.ContainsFunc(Processes(run), func(pid int) bool {
 						stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 						return strings.Contains(string(stat), ") T ") && strings.Contains(string(stat), "(coordd)") == (when == "stopped")
 					})
@@ -87,7 +87,7 @@ func TestDrillLeavesNothing(t *testing.T) {
 				if got := exitCodeOf(t, p); got != code {
 					t.Errorf("code %d, want %d", got, code)
 				}
-				testenv.Eventually(t, "all processes have ended", func() bool { return len(carrying(run)) == 0 })
+				testenv.Eventually(t, "all processes have ended", func() bool { return len(Processes(run)) == 0 })
 				if left, err := os.ReadDir(tmp); err != nil || len(left) > 0 {
 					t.Errorf("left behind: %v, %v", left, err)
 				}

@@ -18,21 +18,21 @@ import (
 // How a write of a drill ends, and the drill itself.
 const (
 	drillAccepted     = "accepted"
-	drillRefused      = "refused"
+	drillRejected     = "refused"
 	drillFailed       = "failed"       // of a write
 	drillInconclusive = "inconclusive" // of the drill
 )
 
-// lastRefusal is the highest exit code that is a command's own word. With those above it `timeout` and shells tell of a
+// maxRejectionCode is the highest exit code that is a command's own word. With those above it `timeout` and shells tell of a
 // program that hung, was not there or was killed.
-const lastRefusal = 123
+const maxRejectionCode = 123
 
 // drillResource is what the holders of a drill write to: the user's command, or without a Path a file.
 type drillResource struct {
 	Path        string
 	Argv        []string
 	Timeout     time.Duration
-	RefusedCode int // 0: any up to lastRefusal
+	RefusedCode int // 0: any up to maxRejectionCode
 
 	NoCheck bool
 	file    *os.File
@@ -73,7 +73,7 @@ func (r *drillResource) writeFile(value string, number uint64) (drillWrite, erro
 	if !r.NoCheck {
 		var stale *fence.StaleError
 		if err := content.Gate.Check(fence.Exclusive(number)); errors.As(err, &stale) {
-			return drillWrite{drillRefused, fmt.Sprintf("the file has seen fence %d, refuses, and keeps %q", stale.Seen, content.Value)}, nil
+			return drillWrite{drillRejected, fmt.Sprintf("the file has seen fence %d, refuses, and keeps %q", stale.Seen, content.Value)}, nil
 		} else if err != nil {
 			return drillWrite{}, err
 		}
@@ -90,15 +90,15 @@ func (r *drillResource) writeFile(value string, number uint64) (drillWrite, erro
 func (r *drillResource) runCommand(ctx context.Context, namespace string, h *holding) (drillWrite, error) {
 	limited, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
-	run := newRunID()
+	run := NewRunID()
 	cmd := exec.CommandContext(limited, r.Path)
 	cmd.Args, cmd.Env = r.Argv, runEnv(h.lock.Name(), namespace, h, run)
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr // stdout is the drill's answer
-	guard, err := startGuarded(cmd, run)
+	watchdog, err := StartWatched(cmd, run)
 	if err == nil {
 		err = cmd.Wait()
-		endRun(cmd.Process.Pid, -1, run)
-		guard.done()
+		killRun(cmd.Process.Pid, -1, run)
+		watchdog.Release()
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -120,8 +120,8 @@ func (r *drillResource) outcome(status syscall.WaitStatus) drillWrite {
 		return drillWrite{drillFailed, fmt.Sprintf("the command was ended by signal %d (%v)", status.Signal(), status.Signal())}
 	case code == 0:
 		return drillWrite{drillAccepted, detail}
-	case code == r.RefusedCode, r.RefusedCode == 0 && code <= lastRefusal:
-		return drillWrite{drillRefused, detail}
+	case code == r.RefusedCode, r.RefusedCode == 0 && code <= maxRejectionCode:
+		return drillWrite{drillRejected, detail}
 	}
 	return drillWrite{drillFailed, detail + ", which is no refusal (--refused-code)"}
 }
@@ -135,23 +135,23 @@ func (r *drillResource) advice() string {
 		"and the command end with 1 then (an UPDATE that changes no row is a success to most SQL clients)."
 }
 
-// startGuarded starts a process that does not outlive this one, even if it is stopped and this one is killed. It has a
+// StartWatched starts a process that does not outlive this one, even if it is stopped and this one is killed. It has a
 // session of its own, so that a terminal neither wakes nor stops it.
-func startGuarded(cmd *exec.Cmd, run string) (*guardPipe, error) {
-	self, err := selfCommand("lock", "guard", run)
+func StartWatched(cmd *exec.Cmd, run string) (*Watchdog, error) {
+	self, err := SelfCommand("lock", "guard", run)
 	if err != nil {
 		return nil, err
 	}
-	guard, err := startGuard(self)
+	watchdog, err := startWatchdog(self)
 	if err != nil {
 		return nil, err
 	}
-	cmd.SysProcAttr = childAttributes()
+	cmd.SysProcAttr = ChildAttributes()
 	cmd.SysProcAttr.Setsid = true
 	if err := cmd.Start(); err != nil {
-		guard.done()
+		watchdog.Release()
 		return nil, err
 	}
-	guard.watch(cmd.Process.Pid, false)
-	return guard, nil
+	watchdog.watch(cmd.Process.Pid, false)
+	return watchdog, nil
 }

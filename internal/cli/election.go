@@ -75,11 +75,11 @@ func electionCampaignCommand(c *clientFlags) *cobra.Command {
 // campaign leads until a signal comes or the leadership ends.
 func (c *clientFlags) campaign(name string, o *lockRunFlags, out, errOut io.Writer) error {
 	sigs := make(chan os.Signal, 8)
-	signal.Notify(sigs, heeded(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)...)
+	signal.Notify(sigs, NotIgnored(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)...)
 	defer signal.Stop(sigs)
 	wait := newInterruptible(sigs)
 	defer wait.stop()
-	h, err := c.obtain(wait.ctx, name, o)
+	h, err := c.acquire(wait.ctx, name, o)
 	if err != nil {
 		return wait.explain(err)
 	}
@@ -99,12 +99,12 @@ func (c *clientFlags) campaign(name string, o *lockRunFlags, out, errOut io.Writ
 	}
 	lost := h.lock.Context().Err() != nil
 	if lost {
-		yield(h, c.timeout)
+		acknowledgeForcedRelease(h, c.timeout)
 	}
-	err = closeInTime(h.client, h.session, sigs)
+	err = closeBeforeExpiry(h.client, h.session, sigs)
 	switch {
 	case lost:
-		return &failure{exit: o.lostCode, code: coorddv1.CodeNotHeld, err: fmt.Errorf("the leadership of %q is lost: %s", name, reason(h.lock.Context(), h.told()))}
+		return &failure{exit: o.lostCode, code: coorddv1.CodeNotHeld, err: fmt.Errorf("the leadership of %q is lost: %s", name, LossCause(h.lock.Context(), h.lossReason()))}
 	case err != nil:
 		fmt.Fprintf(errOut, "coordd: that election %q is resigned is not confirmed (%v); it frees itself within %v\n", name, err, o.ttl)
 	}
@@ -225,7 +225,7 @@ func electionProclaimCommand(c *clientFlags) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.ElectionProclaimReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.ElectionProclaimReply, error) {
 			r := &coorddv1.ElectionProclaimReply{}
 			return r, o.ExecuteIn(ctx, session, "election.proclaim", args[0], &coorddv1.ElectionProclaimRequest{Fence: h.fence, Value: []byte(value)}, r)
 		}, func(*coorddv1.ElectionProclaimReply) error {
@@ -252,7 +252,7 @@ func electionResignCommand(c *clientFlags) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockReleaseReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockReleaseReply, error) {
 			r := &coorddv1.LockReleaseReply{}
 			return r, o.ExecuteIn(ctx, session, "election.resign", args[0], &coorddv1.LockReleaseRequest{Fence: h.fence}, r)
 		}, func(*coorddv1.LockReleaseReply) error {
@@ -288,7 +288,7 @@ func electionHandOverCommand(c *clientFlags) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockHandOverReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockHandOverReply, error) {
 			r := &coorddv1.LockHandOverReply{}
 			return r, o.ExecuteIn(ctx, session, "election.hand-over", args[0], &coorddv1.LockHandOverRequest{Fence: h.fence, To: to}, r)
 		}, func(r *coorddv1.LockHandOverReply) error {

@@ -57,8 +57,8 @@ func usagef(format string, args ...any) error {
 	return &failure{exit: exitUsage, code: "BAD_REQUEST", err: fmt.Errorf(format, args...)}
 }
 
-// mendable is an error about what is on this machine: the caller can do something about it, and no node's log says more.
-func mendable(err error) error {
+// localFailure is an error about what is on this machine: the caller can do something about it, and no node's log says more.
+func localFailure(err error) error {
 	var f *failure
 	if err == nil || errors.As(err, &f) {
 		return err
@@ -112,8 +112,8 @@ func (e *explainedError) Unwrap() error { return e.err }
 
 // explained adds to an error about a file what keeps this process from it, where it does not say so.
 func explained(err error) error {
-	var said *files.Error
-	if errors.As(err, &said) {
+	var reported *files.Error
+	if errors.As(err, &reported) {
 		return err
 	}
 	if why := files.ExplainIn("", err); why != nil {

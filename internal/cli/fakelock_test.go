@@ -59,31 +59,31 @@ func runFakeLock() {
 		}()
 	}
 	sigs := make(chan os.Signal, 16)
-	signal.Notify(sigs, forwarded()...)
+	signal.Notify(sigs, ForwardedSignals()...)
 	path, err := exec.LookPath(os.Args[1])
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(127)
 	}
-	o := runOptions{path: path, argv: os.Args[1:], env: os.Environ(), grace: d("FAKE_GRACE", 100*time.Millisecond),
-		keepOnLost: os.Getenv("FAKE_KEEP") != "", keepDaemons: os.Getenv("FAKE_DAEMONS") != "", warn: func(f string, a ...any) { fmt.Fprintf(os.Stderr, f+"\n", a...) }}
+	o := Options{Path: path, Argv: os.Args[1:], Env: os.Environ(), Grace: d("FAKE_GRACE", 100*time.Millisecond),
+		KeepOnLost: os.Getenv("FAKE_KEEP") != "", KeepDaemons: os.Getenv("FAKE_DAEMONS") != "", Warn: func(f string, a ...any) { fmt.Fprintf(os.Stderr, f+"\n", a...) }}
 	if other := os.Getenv("FAKE_OTHER"); other != "" {
 		o.kill = func(pid int, s syscall.Signal) error { return killOwn(pid, s, other) }
 	}
 	if os.Getenv("FAKE_GUARD") != "" {
-		run := newRunID()
-		o.env = append(o.env, envRun+"="+run)
-		o.guard = exec.Command("coordd", "lock", "guard", run)
+		run := NewRunID()
+		o.Env = append(o.Env, EnvRun+"="+run)
+		o.Watchdog = exec.Command("coordd", "lock", "guard", run)
 	}
-	end, err := runUnderLock(l, o, sigs)
+	end, err := Run(l, o, sigs)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(126)
 	}
-	if end.lost {
+	if end.Lost {
 		fmt.Fprintln(os.Stderr, "lost")
 	}
-	os.Exit(end.code)
+	os.Exit(end.Code)
 }
 
 // killOwn is kill(2) where the processes of one name are another user's.

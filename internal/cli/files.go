@@ -16,7 +16,7 @@ import (
 const dash = "-"
 
 var standardInput = sync.OnceValues(func() ([]byte, error) {
-	defer endBySignal()()
+	defer ExitOnSignal()()
 	return files.ReadAll(os.Stdin, "standard input")
 })
 
@@ -59,8 +59,8 @@ func spooled(ctx context.Context, path string, in io.Reader) (file string, done 
 	return f.Name(), done, nil
 }
 
-// refuseTerminal keeps what is not for people from a terminal.
-func refuseTerminal(out io.Writer, what string) error {
+// rejectTerminal keeps what is not for people from a terminal.
+func rejectTerminal(out io.Writer, what string) error {
 	if f, ok := out.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		return usagef("%s is not written to a terminal: send it into a file or another program", what)
 	}

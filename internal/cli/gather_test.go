@@ -41,8 +41,8 @@ func TestStatusWaitsForTheMembersAndNotForRemovedNodes(t *testing.T) {
 	t.Parallel()
 	leader := nodeStatus("n1", "leader", 4, "n1")
 	leader.Cluster.Leader = "n1"
-	told := nodeStatus("n2", "follower", 4, "n1")
-	told.Removed = true
+	reported := nodeStatus("n2", "follower", 4, "n1")
+	reported.Removed = true
 	told2 := nodeStatus("n3", "follower", 4, "n1")
 	told2.Removed = true
 	old := nodeStatus("n3", "follower", 3, "n1", "n2", "n3") // does not know that it was removed
@@ -51,15 +51,15 @@ func TestStatusWaitsForTheMembersAndNotForRemovedNodes(t *testing.T) {
 		name  string
 		nodes []*coorddv1.NodeStatus
 	}{
-		{"removed first", []*coorddv1.NodeStatus{told, told2, leader}},
-		{"removed last", []*coorddv1.NodeStatus{leader, told, told2}},
-		{"one has an old term", []*coorddv1.NodeStatus{old, told, leader}},
-		{"one has an old configuration", []*coorddv1.NodeStatus{told, ahead, leader}},
-		{"it is of the leader's term", []*coorddv1.NodeStatus{ahead, leader, told}},
+		{"removed first", []*coorddv1.NodeStatus{reported, told2, leader}},
+		{"removed last", []*coorddv1.NodeStatus{leader, reported, told2}},
+		{"one has an old term", []*coorddv1.NodeStatus{old, reported, leader}},
+		{"one has an old configuration", []*coorddv1.NodeStatus{reported, ahead, leader}},
+		{"it is of the leader's term", []*coorddv1.NodeStatus{ahead, leader, reported}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			st := statusAt(t, answering(t, tt.nodes...))
+			st := statusAt(t, connectToFakeNodes(t, tt.nodes...))
 			if st.Cluster.GetLeader() != "n1" || !slices.Equal(st.Active, []string{"n1"}) {
 				t.Errorf("leader %q, active %v, want n1 and n1", st.Cluster.GetLeader(), st.Active)
 			}
@@ -83,7 +83,7 @@ func TestStatusWaitsForProposedMembers(t *testing.T) {
 	t.Parallel()
 	leader := nodeStatus("n1", "leader", 2, "n1")
 	leader.Proposed = []string{"n1", "n2", "n3"}
-	st := statusAt(t, answering(t, nodeStatus("gone", "follower", 1, "gone"), leader, nodeStatus("n2", "follower", 2, "n1")))
+	st := statusAt(t, connectToFakeNodes(t, nodeStatus("gone", "follower", 1, "gone"), leader, nodeStatus("n2", "follower", 2, "n1")))
 	if got := namesOf(st.Nodes); got != "gone n1 n2 n3" {
 		t.Fatalf("nodes %q", got)
 	}
@@ -104,15 +104,15 @@ func TestStatusShowsAMemberAndItsCopy(t *testing.T) {
 	for _, n := range []*coorddv1.NodeStatus{leader, member, other} {
 		n.NatsConnected, n.NatsEmbedded, n.NatsRoutes = true, true, map[string][]string{"n1": {"n2"}, "n2": {"n1"}}[n.GetName()]
 	}
-	for _, answers := range [][]*coorddv1.NodeStatus{{leader, member, other}, {other, member, leader}} {
-		st := statusAt(t, answering(t, answers...))
+	for _, responses := range [][]*coorddv1.NodeStatus{{leader, member, other}, {other, member, leader}} {
+		st := statusAt(t, connectToFakeNodes(t, responses...))
 		if len(st.Nodes) != 3 || st.node("n2").GetPid() != 1 || st.Nodes[2].GetPid() != 2 {
 			t.Errorf("%v", st.Nodes)
 		}
-		if checks := judgeCluster(st, nil, time.Now()).Checks; strings.Contains(fmt.Sprint(checks), "no route") {
+		if checks := checkCluster(st, nil, time.Now()).Checks; strings.Contains(fmt.Sprint(checks), "no route") {
 			t.Errorf("%+v", checks)
 		}
-		if c := judgeCluster(st, nil, time.Now()).Checks[0]; c.Result != checkFail || !strings.Contains(c.Message, "n2 is refused by n1: n2 runs twice") {
+		if c := checkCluster(st, nil, time.Now()).Checks[0]; c.Result != checkFail || !strings.Contains(c.Message, "n2 is refused by n1: n2 runs twice") {
 			t.Errorf("%+v", c)
 		}
 	}

@@ -19,14 +19,14 @@ func TestWhatTheHTTPPageSays(t *testing.T) {
 	text, err := os.ReadFile("../../docs/http.md")
 	check(t, err)
 	const mark = "--- end of block"
-	script, said := new(strings.Builder), []string(nil)
+	script, reported := new(strings.Builder), []string(nil)
 	for _, b := range fenced.FindAllStringSubmatch(string(text), -1) {
 		switch b[1] {
 		case "sh":
 			fmt.Fprintf(script, "%s\necho '%s'\n", b[2], mark)
-			said = append(said, "")
+			reported = append(reported, "")
 		case "text":
-			said[len(said)-1] = b[2]
+			reported[len(reported)-1] = b[2]
 		}
 	}
 	// A stream ends by its limit, so that begins short. Others are sent once: a lock that a try took would refuse the next one.
@@ -36,17 +36,17 @@ func TestWhatTheHTTPPageSays(t *testing.T) {
 	for _, r := range alone {
 		fmt.Fprintln(script, "request", r[1])
 	}
-	if len(said) < 6 || len(alone) < 3 {
-		t.Fatalf("only %d blocks and %d requests beside", len(said), len(alone))
+	if len(reported) < 6 || len(alone) < 3 {
+		t.Fatalf("only %d blocks and %d requests beside", len(reported), len(alone))
 	}
-	_, here := patientNodes(t)
+	_, here := startTolerantNodes(t)
 	out, err := exec.CommandContext(t.Context(), "sh", "-ec", here.Replace(script.String())).CombinedOutput()
 	if err != nil {
 		t.Errorf("%v:\n%s", err, out)
 	}
 	for i, real := range strings.Split(string(out), mark+"\n") {
-		if i < len(said) {
-			if missing := saidBy(real, said[i]); len(missing) > 0 {
+		if i < len(reported) {
+			if missing := missingOutput(real, reported[i]); len(missing) > 0 {
 				t.Errorf("%q are not in what was said:\n%s", missing, real)
 			}
 		}

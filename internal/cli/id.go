@@ -94,9 +94,9 @@ func idNextCommand(c *clientFlags) *cobra.Command {
 	f.StringVar(&pool, "pool", "", "worker pool of a snowflake (default \"default\") or int53 (default \"default-int53\"), made on first use")
 	f.Int64Var(&count, "count", 1, "how many, 1 to 10,000,000")
 	f.StringVar(&format, "format", idgen.FormatUUID, strings.Join(idgen.Formats(), ", "))
-	offer(cmd, "format", idgen.Formats()...)
-	c.offerNames(cmd, "seq", sequenceNames)
-	c.offerNames(cmd, "pool", poolNames)
+	completeValues(cmd, "format", idgen.Formats()...)
+	c.completeNameFlags(cmd, "seq", sequenceNames)
+	c.completeNameFlags(cmd, "pool", poolNames)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		i := slices.IndexFunc(idFormats, func(f idFormat) bool { return f.name == format })
 		timed := format == idgen.FormatSnowflake || format == idgen.FormatInt53

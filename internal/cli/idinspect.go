@@ -19,9 +19,9 @@ import (
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
-// inspectPatience is how long `id inspect` looks for a cluster, unless --timeout says otherwise: most of its answer needs
+// inspectTimeout is how long `id inspect` looks for a cluster, unless --timeout says otherwise: most of its answer needs
 // none.
-const inspectPatience = time.Second
+const inspectTimeout = time.Second
 
 func idInspectCommand(c *clientFlags) *cobra.Command {
 	cmd := &cobra.Command{
@@ -40,15 +40,15 @@ func idInspectCommand(c *clientFlags) *cobra.Command {
 			"  coordd id inspect 6917529027641081856 --format reversed --offline",
 		Args: exactly(1), ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	var q idQuestion
+	var q idQuery
 	f := cmd.Flags()
 	f.StringVar(&q.seq, "seq", "", "sequence that a number comes from")
 	f.StringVar(&q.pool, "pool", "", "worker pool that a snowflake or int53 comes from")
 	f.StringVar(&q.format, "format", "", "what the ID is: "+strings.Join(idgen.Formats(), ", ")+" (default what it looks like)")
 	f.BoolVar(&q.offline, "offline", false, "ask no cluster")
-	offer(cmd, "format", idgen.Formats()...)
-	c.offerNames(cmd, "seq", sequenceNames)
-	c.offerNames(cmd, "pool", poolNames)
+	completeValues(cmd, "format", idgen.Formats()...)
+	c.completeNameFlags(cmd, "seq", sequenceNames)
+	c.completeNameFlags(cmd, "pool", poolNames)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		parts, err := q.read(args[0], f.Changed)
 		if err != nil {
@@ -58,7 +58,7 @@ func idInspectCommand(c *clientFlags) *cobra.Command {
 			return err
 		}
 		if !f.Changed("timeout") {
-			c.timeout = min(c.timeout, inspectPatience)
+			c.timeout = min(c.timeout, inspectTimeout)
 		}
 		r := &coorddv1.IdInspectReply{Parts: parts}
 		why, err := c.inspect(cmd.Context(), &q, r)
@@ -93,8 +93,8 @@ func inspectDocument(r *coorddv1.IdInspectReply) (json.RawMessage, error) {
 	return document.Object(append(fields, document.Field{Key: "origin", Value: json.RawMessage("null")}))
 }
 
-// idQuestion is what `id inspect` is asked beside the ID.
-type idQuestion struct {
+// idQuery is what `id inspect` is asked beside the ID.
+type idQuery struct {
 	seq, pool, format string
 	offline           bool
 }
@@ -108,7 +108,7 @@ func poolFormat(text string) string {
 }
 
 // read takes the ID apart, without a cluster.
-func (q *idQuestion) read(text string, given func(flag string) bool) (*coorddv1.IdParts, error) {
+func (q *idQuery) read(text string, given func(flag string) bool) (*coorddv1.IdParts, error) {
 	switch {
 	case given("seq") && given("pool"):
 		return nil, usagef("an ID comes from a sequence (--seq) or from a pool (--pool), not both")
@@ -153,8 +153,8 @@ func (q *idQuestion) read(text string, given func(flag string) bool) (*coorddv1.
 
 // inspect asks the cluster where an ID comes from. why says what kept it from that; it is an error only where the
 // question is wrong.
-func (c *clientFlags) inspect(ctx context.Context, q *idQuestion, r *coorddv1.IdInspectReply) (why string, err error) {
-	ask := q.ask(r)
+func (c *clientFlags) inspect(ctx context.Context, q *idQuery, r *coorddv1.IdInspectReply) (why string, err error) {
+	ask := q.originRequest(r)
 	switch {
 	case q.offline:
 		return "", nil
@@ -174,27 +174,27 @@ func (c *clientFlags) inspect(ctx context.Context, q *idQuestion, r *coorddv1.Id
 	return "", err
 }
 
-// ask returns how to ask for the origin of an ID, nil if it is not known where.
-func (q *idQuestion) ask(r *coorddv1.IdInspectReply) func(context.Context, *client.Operator) error {
+// originRequest returns how to ask for the origin of an ID, nil if it is not known where.
+func (q *idQuery) originRequest(r *coorddv1.IdInspectReply) func(context.Context, *client.Operator) error {
 	p := r.GetParts()
 	whose := func(verb, name string, req proto.Message) func(context.Context, *client.Operator) error {
 		return func(ctx context.Context, o *client.Operator) error {
-			var answer coorddv1.IdWhoseReply
-			if err := o.Ask(ctx, verb, name, req, &answer); err != nil {
+			var response coorddv1.IdWhoseReply
+			if err := o.Ask(ctx, verb, name, req, &response); err != nil {
 				return err
 			}
-			r.Index, r.Origin = answer.GetIndex(), answer.GetOrigin()
+			r.Index, r.Origin = response.GetIndex(), response.GetOrigin()
 			return nil
 		}
 	}
 	switch {
 	case p.GetLayout() == idgen.LayoutUUID8 || p.GetLayout() == idgen.FormatUUID7:
 		return func(ctx context.Context, o *client.Operator) error {
-			var answer coorddv1.IdInspectReply
-			if err := o.Ask(ctx, "id.inspect", "", &coorddv1.IdInspectRequest{Id: p.GetId(), Format: q.format}, &answer); err != nil {
+			var response coorddv1.IdInspectReply
+			if err := o.Ask(ctx, "id.inspect", "", &coorddv1.IdInspectRequest{Id: p.GetId(), Format: q.format}, &response); err != nil {
 				return err
 			}
-			r.Index, r.Origin, p.OwnDomain = answer.GetIndex(), answer.GetOrigin(), answer.GetParts().GetOwnDomain()
+			r.Index, r.Origin, p.OwnDomain = response.GetIndex(), response.GetOrigin(), response.GetParts().GetOwnDomain()
 			return nil
 		}
 	case q.seq != "":
@@ -284,7 +284,7 @@ func originRows(p *coorddv1.IdParts, o *coorddv1.IdOrigin) [][]string {
 // explainSequence says of an error that a sequence is missing what to do.
 func (c *clientFlags) explainSequence(err error, name, flags string) error {
 	if e := (*client.Error)(nil); errors.As(err, &e) && e.Code == coorddv1.CodeSeqNotFound {
-		f := refusal(err, e)
+		f := rejection(err, e)
 		f.message = fmt.Sprintf("there is no sequence %q in namespace %q; make it with `coordd seq create %s%s`", name, c.namespace, shellQuote(name), flags)
 		return f
 	}

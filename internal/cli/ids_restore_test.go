@@ -52,7 +52,7 @@ stopnode
 func TestCheckClusterWarnsOfLowDomains(t *testing.T) {
 	t.Parallel()
 	for domain, want := range map[uint32]checkResult{1: checkWarn, 16383: checkWarn, 16384: checkOK, 32768: checkOK, 65535: checkOK} {
-		j := &clusterJudge{st: &clusterStatus{&document.Status{Cluster: &coorddv1.ClusterInfo{Domain: domain}}}}
+		j := &clusterChecker{st: &clusterStatus{&document.Status{Cluster: &coorddv1.ClusterInfo{Domain: domain}}}}
 		if j.domain(); j.Result != want || strings.Contains(j.Checks[0].Advice, "uuid7") != (want == checkWarn) {
 			t.Errorf("domain %d: %+v, want %s", domain, j.checkReport, want)
 		}

@@ -11,7 +11,7 @@ import (
 // runLateDev starts one node in a directory with a NATS and an HTTP port, as dev does once it has looked at them.
 func runLateDev() {
 	var o devOptions
-	o.nodes, o.logLevel, o.transport = 1, "info", "tcp"
+	o.Nodes, o.LogLevel, o.Transport = 1, "info", "tcp"
 	err := func() error {
 		addrs, err := ports.Addresses(1)
 		if err != nil {

@@ -28,7 +28,7 @@ func leaderTransferCommand() *cobra.Command {
 	c := addClientFlags(cmd)
 	cmd.ValidArgsFunction = completeMember(c)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LeaderTransferReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LeaderTransferReply, error) {
 			return o.TransferLeadership(ctx, strings.Join(args, ""))
 		}, func(r *coorddv1.LeaderTransferReply) error {
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s leads in term %d\n", r.GetLeader(), r.GetTerm())

@@ -45,12 +45,12 @@ type lister[R listReply] func(ctx context.Context, o *client.Operator, prefix st
 
 // listing is a list that is written page by page: there may be a million of what it shows.
 type listing[R listReply] struct {
-	field  string // of the reply, that has the list
-	prefix string // of what is listed
-	header []string
-	ask    lister[R]
-	rows   func(R) [][]string
-	end    func(last R) // of a table; nil: nothing to say
+	field   string // of the reply, that has the list
+	prefix  string // of what is listed
+	header  []string
+	request lister[R]
+	rows    func(R) [][]string
+	end     func(last R) // of a table; nil: nothing to say
 }
 
 // list writes one page, or all of them as if they were one.
@@ -64,7 +64,7 @@ func list[R listReply](c *clientFlags, cmd *cobra.Command, p *pageFlags, l *list
 		out := bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10)
 		doc, tab := documentList{out: out, format: *c.format, field: l.field}, streamWriter{out: out, format: outputText}
 		for found := 0; ; {
-			page, err := l.ask(cmd.Context(), cl.Operator(), l.prefix, size, token)
+			page, err := l.request(cmd.Context(), cl.Operator(), l.prefix, size, token)
 			if err != nil {
 				return err
 			}
@@ -87,7 +87,7 @@ func list[R listReply](c *clientFlags, cmd *cobra.Command, p *pageFlags, l *list
 				continue
 			}
 			if *c.format == outputText {
-				tellList(cmd.ErrOrStderr(), token, l.prefix, found)
+				reportListEnd(cmd.ErrOrStderr(), token, l.prefix, found)
 				if l.end != nil {
 					l.end(page)
 				}
@@ -97,8 +97,8 @@ func list[R listReply](c *clientFlags, cmd *cobra.Command, p *pageFlags, l *list
 	})
 }
 
-// tellList says how a list that was shown as text goes on, and why it may be empty.
-func tellList(w io.Writer, next, prefix string, found int) {
+// reportListEnd says how a list that was shown as text goes on, and why it may be empty.
+func reportListEnd(w io.Writer, next, prefix string, found int) {
 	if next != "" {
 		fmt.Fprintf(w, "coordd: there are more: --page-token %s\n", shellQuote(next))
 	}

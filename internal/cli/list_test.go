@@ -21,7 +21,7 @@ import (
 // listed has a service of so many locks list them, as `lock ls` writes them.
 func listed(t testing.TB, out io.Writer, locks, page int, format string) {
 	t.Helper()
-	nc := answering(t)
+	nc := connectToFakeNodes(t)
 	all := make([]*coorddv1.Lock, locks)
 	for i := range all {
 		all[i] = &coorddv1.Lock{Name: fmt.Sprintf("locks/%07d", i), State: coorddv1.Lock_HELD,
@@ -54,9 +54,9 @@ func listed(t testing.TB, out io.Writer, locks, page int, format string) {
 	if b, ok := t.(*testing.B); ok {
 		b.ResetTimer()
 	}
-	var told strings.Builder
-	if code := Main([]string{"lock", "ls", "--nats-url", nc.ConnectedUrl(), "--timeout", testenv.Timeout.String(), "-o", format}, strings.NewReader(""), out, &told); code != 0 {
-		t.Fatalf("exit code %d: %s", code, &told)
+	var reported strings.Builder
+	if code := Main([]string{"lock", "ls", "--nats-url", nc.ConnectedUrl(), "--timeout", testenv.Timeout.String(), "-o", format}, strings.NewReader(""), out, &reported); code != 0 {
+		t.Fatalf("exit code %d: %s", code, &reported)
 	}
 }
 
@@ -88,9 +88,9 @@ func BenchmarkList(b *testing.B) {
 	}
 }
 
-// answering connects to a NATS server of the test's own on which the nodes answer to a request for their status, in
+// connectToFakeNodes connects to a NATS server of the test's own on which the nodes answer to a request for their status, in
 // the given order.
-func answering(t testing.TB, nodes ...*coorddv1.NodeStatus) *nats.Conn {
+func connectToFakeNodes(t testing.TB, nodes ...*coorddv1.NodeStatus) *nats.Conn {
 	t.Helper()
 	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: -1, NoSigs: true, NoLog: true})
 	check(t, err)

@@ -23,7 +23,7 @@ func lockCommand() *cobra.Command {
 	parentCommand(cmd)
 	c := addClientFlags(cmd)
 	cmd.AddCommand(lockRunCommand(c), lockListCommand(c), lockGetCommand(c), lockWatchCommand(c), lockWhyCommand(c), lockReleaseCommand(c), lockResizeCommand(c),
-		lockMarksCommand(c), lockUnmarkCommand(c), guardCommand())
+		lockMarksCommand(c), lockUnmarkCommand(c), lockGuardCommand())
 	return cmd
 }
 
@@ -42,7 +42,7 @@ func lockListCommand(c *clientFlags) *cobra.Command {
 	from.addWithStale(cmd)
 	order := "name"
 	cmd.Flags().StringVar(&order, "order", order, "what comes first: name; waiting: the most waiters; age: held for the longest time")
-	offer(cmd, "order", "name", "waiting", "age")
+	completeValues(cmd, "order", "name", "waiting", "age")
 	forThisCall(cmd.Flags(), "order")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := from.check(); err != nil {
@@ -57,14 +57,14 @@ func lockListCommand(c *clientFlags) *cobra.Command {
 		}
 		return list(c, cmd, &p, &listing[*coorddv1.LockListReply]{
 			field: "locks", prefix: strings.Join(args, ""), header: []string{"NAME", "STATE", "OWNER", "FENCE", "EXPIRES", "QUEUE", "MODE", "IN-USE", "VALUE"},
-			ask: listLocks(from, coorddv1.LockListRequest_Order(by)),
+			request: listLocks(from, coorddv1.LockListRequest_Order(by)),
 			rows: func(r *coorddv1.LockListReply) (rows [][]string) {
 				for _, l := range r.GetLocks() {
 					rows = append(rows, lockRow(l))
 				}
 				return rows
 			},
-			end: func(r *coorddv1.LockListReply) { tellAge(cmd, r.GetIndex(), r.GetAge()) },
+			end: func(r *coorddv1.LockListReply) { reportAge(cmd, r.GetIndex(), r.GetAge()) },
 		})
 	}
 	return cmd
@@ -104,8 +104,8 @@ func columnText(s string) string {
 
 func seconds(d time.Duration) string { return fmt.Sprintf("%.1fs", d.Seconds()) }
 
-// tellAge says how old a stale answer may be.
-func tellAge(cmd *cobra.Command, index uint64, age *durationpb.Duration) {
+// reportAge says how old a stale answer may be.
+func reportAge(cmd *cobra.Command, index uint64, age *durationpb.Duration) {
 	if age != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "coordd: as of entry %d, by a node that heard from a leader %s ago\n", index, seconds(age.AsDuration()))
 	}
@@ -123,10 +123,10 @@ func lockGetCommand(c *clientFlags) *cobra.Command {
 			if err := from.check(); err != nil {
 				return err
 			}
-			return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockGetReply, error) {
+			return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockGetReply, error) {
 				return read(ctx, o, from.verb("lock.get"), args[0], &coorddv1.LockGetRequest{MinIndex: from.minIndex}, &coorddv1.LockGetReply{})
 			}, func(r *coorddv1.LockGetReply) error {
-				tellAge(cmd, r.GetIndex(), r.GetAge())
+				reportAge(cmd, r.GetIndex(), r.GetAge())
 				return printLock(cmd, r.GetLock())
 			})
 		},
@@ -235,7 +235,7 @@ func lockReleaseCommand(c *clientFlags) *cobra.Command {
 				return o.ReleaseIn(ctx, session, name, h.fence)
 			}
 		}
-		return ask(c, cmd, do, func(r *coorddv1.LockReleaseReply) error {
+		return runRequest(c, cmd, do, func(r *coorddv1.LockReleaseReply) error {
 			text := "is released"
 			if r.GetState() == coorddv1.LockReleaseReply_DELAYED {
 				text = "is taken away; it stays closed until its holder has let go, or its session would have ended"
@@ -263,7 +263,7 @@ func lockResizeCommand(c *clientFlags) *cobra.Command {
 		if limit < 1 || limit > maxLimit {
 			return usagef("resize needs --limit, from 1 to %d", maxLimit)
 		}
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockResizeReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockResizeReply, error) {
 			r := &coorddv1.LockResizeReply{}
 			err := o.Execute(ctx, "lock.resize", args[0], &coorddv1.LockResizeRequest{Limit: limit}, r)
 			if codeOf(err) == coorddv1.CodeNotFound { // there is nothing to change

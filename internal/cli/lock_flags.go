@@ -59,8 +59,8 @@ func (o *lockRunFlags) add(cmd *cobra.Command) {
 	f.StringVar(&o.wait, "wait", o.wait, "how long to wait, outages included, or forever (without it: try once)")
 	f.DurationVar(&o.grace, "grace", 0, "between TERM and KILL (default a fifth of --ttl and of --max-hold, at most 5s)")
 	f.StringVar(&o.onLost, "on-lost", "term", "term: end the command when the lock is lost; ignore: let it go on")
-	offer(cmd, "on-lost", "term", "ignore")
-	offer(cmd, "wait", "forever", "10s")
+	completeValues(cmd, "on-lost", "term", "ignore")
+	completeValues(cmd, "wait", "forever", "10s")
 	f.StringVar(&o.owner, "owner", "", "who others see as the holder (default this program, process and host)")
 	f.DurationVar(&o.delay, "delay", 0, "how long others are kept out after the hold was lost")
 	f.DurationVar(&o.maxHold, "max-hold", 0, "end the hold, and the command with it, after so long (default: no end)")
@@ -76,8 +76,8 @@ const (
 	maxMetadataBytes = 4 << 10
 )
 
-// checkShown refuses what others would see of a session or a hold, where it is longer than the service takes.
-func checkShown(owner string, metadata map[string]string) error {
+// checkOwnerAndMetadata refuses what others would see of a session or a hold, where it is longer than the service takes.
+func checkOwnerAndMetadata(owner string, metadata map[string]string) error {
 	size := 0
 	for k, v := range metadata {
 		size += len(k) + len(v)
@@ -119,7 +119,7 @@ func (o *lockRunFlags) check() error {
 	case o.maxHold > 0 && o.holdAtLeast > o.maxHold:
 		return usagef("--hold-at-least: %v is more than --max-hold (%v)", o.holdAtLeast, o.maxHold)
 	}
-	if err := checkShown(o.owner, o.metadata); err != nil {
+	if err := checkOwnerAndMetadata(o.owner, o.metadata); err != nil {
 		return err
 	}
 	for flag, code := range map[string]int{"conflict-code": o.conflictCode, "lost-code": o.lostCode, "unreachable-code": o.unreachableCode, "denied-code": o.deniedCode} {
@@ -175,9 +175,9 @@ type holding struct {
 	lock    client.Hold
 }
 
-// obtain opens a session and acquires the lock in it. With --wait it outlasts outages, and reports
+// acquire opens a session and acquires the lock in it. With --wait it outlasts outages, and reports
 // the first one on stderr.
-func (c *clientFlags) obtain(ctx context.Context, name string, o *lockRunFlags) (*holding, error) {
+func (c *clientFlags) acquire(ctx context.Context, name string, o *lockRunFlags) (*holding, error) {
 	opts := []client.Option{client.WithTTL(o.ttl), client.WithLogger(newBoundaryLogger(os.Stderr))}
 	if o.owner != "" {
 		opts = append(opts, client.WithOwner(o.owner))
@@ -185,10 +185,10 @@ func (c *clientFlags) obtain(ctx context.Context, name string, o *lockRunFlags) 
 	w := newOutageWait(os.Stderr, o.waitForever, o.waitFor)
 	cl, err := w.connect(ctx, c, opts...)
 	if err != nil {
-		return nil, o.moved(err)
+		return nil, o.remapExitCode(err)
 	}
 	h := &holding{client: cl}
-	err = w.persist(ctx, func(ctx context.Context) error { return o.attempt(ctx, w, h, name) })
+	err = w.retry(ctx, func(ctx context.Context) error { return o.attempt(ctx, w, h, name) })
 	if err == nil {
 		return h, nil
 	}
@@ -196,10 +196,10 @@ func (c *clientFlags) obtain(ctx context.Context, name string, o *lockRunFlags) 
 	if _, own := errors.AsType[*failure](err); own || ctx.Err() != nil { // an interrupt needs no diagnosis
 		return nil, err
 	}
-	if late := o.once.late(name, err); late != nil {
+	if late := o.once.skipped(name, err); late != nil {
 		return nil, late
 	}
-	return nil, o.notObtained(ctx, cl, name, c.clientFailure(ctx, cl, err), err)
+	return nil, o.notAcquired(ctx, cl, name, c.clientFailure(ctx, cl, err), err)
 }
 
 // attempt acquires the lock in a new session, after closing that of the previous attempt.
@@ -214,15 +214,15 @@ func (o *lockRunFlags) attempt(ctx context.Context, w *outageWait, h *holding, n
 	if h.session, err = h.client.NewSession(opening); err != nil {
 		return err
 	}
-	if err := o.refuseOwn(ctx, h.client, name); err != nil {
+	if err := o.rejectSelfDeadlock(ctx, h.client, name); err != nil {
 		return err
 	}
-	h.lock, err = o.take(ctx, h.session, name, w.remainder())
+	h.lock, err = o.acquire(ctx, h.session, name, w.remainder())
 	return err
 }
 
-// gaveUp says why nothing was obtained, and closes the client.
-func (c *clientFlags) gaveUp(ctx context.Context, cl *client.Client, err error) error {
+// acquireFailure says why nothing was obtained, and closes the client.
+func (c *clientFlags) acquireFailure(ctx context.Context, cl *client.Client, err error) error {
 	defer closeSoon(cl)
 	if ctx.Err() != nil { // somebody asked for the end, and nobody for a reason
 		return err
@@ -233,8 +233,8 @@ func (c *clientFlags) gaveUp(ctx context.Context, cl *client.Client, err error) 
 // envFences are the fences of all holds that a command runs under, the outermost first.
 const envFences = "COORDD_FENCES"
 
-// refuseOwn refuses to queue behind a hold that this very program runs under: it would wait for its own end.
-func (o *lockRunFlags) refuseOwn(ctx context.Context, cl *client.Client, name string) error {
+// rejectSelfDeadlock refuses to queue behind a hold that this very program runs under: it would wait for its own end.
+func (o *lockRunFlags) rejectSelfDeadlock(ctx context.Context, cl *client.Client, name string) error {
 	own := natsconn.SplitList(os.Getenv(envFences))
 	if len(own) == 0 || o.wait == "" {
 		return nil
@@ -261,8 +261,8 @@ func (o *lockRunFlags) refuseOwn(ctx context.Context, cl *client.Client, name st
 	return nil
 }
 
-// take takes what the flags ask for.
-func (o *lockRunFlags) take(ctx context.Context, s *client.Session, name string, wait time.Duration) (client.Hold, error) {
+// acquire takes what the flags ask for.
+func (o *lockRunFlags) acquire(ctx context.Context, s *client.Session, name string, wait time.Duration) (client.Hold, error) {
 	var opts []client.LockOption
 	if !o.waitForever {
 		opts = append(opts, client.Wait(wait)) // 0: try once
@@ -300,8 +300,8 @@ func (o *lockRunFlags) take(ctx context.Context, s *client.Session, name string,
 	return l, nil
 }
 
-// moved gives an error of the cluster the code that --unreachable-code or --denied-code says.
-func (o *lockRunFlags) moved(err error) error {
+// remapExitCode gives an error of the cluster the code that --unreachable-code or --denied-code says.
+func (o *lockRunFlags) remapExitCode(err error) error {
 	code := exitCode(err)
 	switch code {
 	case exitUnreachable:
@@ -317,8 +317,8 @@ func (o *lockRunFlags) moved(err error) error {
 	return &failure{exit: code, err: err}
 }
 
-// notObtained adds to the error of a lock that somebody else has who that is and what the user can do, and sets the code.
-func (o *lockRunFlags) notObtained(ctx context.Context, cl *client.Client, name string, err, cause error) error {
+// notAcquired adds to the error of a lock that somebody else has who that is and what the user can do, and sets the code.
+func (o *lockRunFlags) notAcquired(ctx context.Context, cl *client.Client, name string, err, cause error) error {
 	var f *failure
 	if codeOf(err) == coorddv1.CodeLimitMismatch && o.limit > 0 && errors.As(err, &f) {
 		if info, iErr := cl.LockInfo(ctx, name); iErr == nil && info.Limit > 0 {
@@ -326,7 +326,7 @@ func (o *lockRunFlags) notObtained(ctx context.Context, cl *client.Client, name 
 		}
 	}
 	if !errors.As(err, &f) || f.exit != exitConflict {
-		return o.moved(err)
+		return o.remapExitCode(err)
 	}
 	f.exit = o.conflictCode
 	var locked *client.LockedError
@@ -337,7 +337,7 @@ func (o *lockRunFlags) notObtained(ctx context.Context, cl *client.Client, name 
 		// The end of a wait says nothing of who was in the way: only a look at the lock does.
 		info, iErr := cl.LockInfo(ctx, name)
 		if iErr == nil {
-			o.waited(f, info)
+			o.waitTimeoutError(f, info)
 		}
 	}
 	return f
@@ -360,8 +360,8 @@ func otherLimit(l client.LockInfo, limit int) string {
 		l.Name, l.Limit, limit, strings.Join(who, ", "), shellQuote(l.Name), limit, codeSuffix(coorddv1.CodeLimitMismatch))
 }
 
-// waited says of a wait that ran out who has what was waited for.
-func (o *lockRunFlags) waited(f *failure, l client.LockInfo) {
+// waitTimeoutError says of a wait that ran out who has what was waited for.
+func (o *lockRunFlags) waitTimeoutError(f *failure, l client.LockInfo) {
 	code, _ := coorddv1.LookupCode(coorddv1.CodeWaitTimeout)
 	if f.body == nil {
 		f.body = &errorBody{Code: code.Code, Number: int(code.Number), Retryable: code.Retryable}

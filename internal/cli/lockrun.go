@@ -111,7 +111,7 @@ func (c *clientFlags) beforeRun(cmd *cobra.Command, args []string, what string, 
 func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags, errOut io.Writer) error {
 	warn := func(format string, args ...any) { fmt.Fprintf(errOut, "coordd: "+format+"\n", args...) }
 	sigs := make(chan os.Signal, 64)
-	signal.Notify(sigs, forwarded()...)
+	signal.Notify(sigs, ForwardedSignals()...)
 	defer signal.Stop(sigs)
 
 	if warning := o.once.zoneWarning(); warning != "" {
@@ -119,8 +119,8 @@ func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags,
 	}
 	wait := newInterruptible(sigs)
 	defer wait.stop()
-	h, err := c.obtain(wait.ctx, name, o)
-	if late, ok := errors.AsType[latecomer](err); ok {
+	h, err := c.acquire(wait.ctx, name, o)
+	if late, ok := errors.AsType[jobSkipped](err); ok {
 		if !o.once.quiet {
 			warn("%v", late)
 		}
@@ -134,50 +134,50 @@ func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags,
 	}
 	defer o.dropSecret()
 
-	run := newRunID()
-	guard, err := selfCommand("lock", "guard", run)
+	run := NewRunID()
+	watchdog, err := SelfCommand("lock", "guard", run)
 	if err != nil {
 		return errors.Join(err, h.client.Close())
 	}
-	opts := runOptions{path: path, argv: argv, grace: o.grace, keepOnLost: o.onLost == "ignore", keepDaemons: o.keepDaemons, warn: warn, guard: guard,
-		ownEnd: func() bool { return o.maxHold > 0 && h.session.Remaining()-h.lock.Remaining() > 10*time.Millisecond }, // not read at one moment
-		told:   h.told,
-		env:    runEnv(name, c.namespace, h, run)}
-	var end ending
+	opts := Options{Path: path, Argv: argv, Grace: o.grace, KeepOnLost: o.onLost == "ignore", KeepDaemons: o.keepDaemons, Warn: warn, Watchdog: watchdog,
+		MaxHoldReached: func() bool { return o.maxHold > 0 && h.session.Remaining()-h.lock.Remaining() > 10*time.Millisecond }, // not read at one moment
+		LossReason:     h.lossReason,
+		Env:            runEnv(name, c.namespace, h, run)}
+	var end Result
 	began := time.Now()
 	if stopped != nil { // a signal came when the lock did: nothing is started any more
 		err = exitStatus(128 + int(stopped.(syscall.Signal)))
 	} else {
-		end, err = runUnderLock(h.lock, opts, sigs)
+		end, err = Run(h.lock, opts, sigs)
 	}
-	if job, ok := h.lock.(*client.Job); ok && err == nil && !end.lost && end.code == 0 {
+	if job, ok := h.lock.(*client.Job); ok && err == nil && !end.Lost && end.Code == 0 {
 		if err := markJob(job, end, sigs); err != nil {
 			warn("the command ended with 0, but the job may run again: %v", err)
-			end.code = o.lostCode
+			end.Code = o.lostCode
 		}
 	}
-	if end.lost {
-		yield(h, c.timeout)
-	} else if err == nil && !end.asked {
-		holdOn(h.lock, o.holdAtLeast-time.Since(began), sigs)
+	if end.Lost {
+		acknowledgeForcedRelease(h, c.timeout)
+	} else if err == nil && !end.Interrupted {
+		extendHold(h.lock, o.holdAtLeast-time.Since(began), sigs)
 	}
-	if cErr := closeInTime(h.client, h.session, sigs); cErr != nil && !end.lost {
+	if cErr := closeBeforeExpiry(h.client, h.session, sigs); cErr != nil && !end.Lost {
 		warn("the release of %s %q is not confirmed (%v); it frees itself within %v", o.noun(), name, cErr, o.ttl)
 	}
 	switch {
-	case errors.Is(err, errChildNotStarted):
+	case errors.Is(err, ErrNotStarted):
 		return notStarted(argv[0], err)
 	case err != nil:
 		return err
-	case end.lost && !opts.keepOnLost:
+	case end.Lost && !opts.KeepOnLost:
 		return exitStatus(o.lostCode)
 	}
-	return exitStatus(end.code)
+	return exitStatus(end.Code)
 }
 
-// holdOn keeps a lock whose command has ended, until its time is over, it is lost, or somebody asks for the end. [The clocks of two machines
+// extendHold keeps a lock whose command has ended, until its time is over, it is lost, or somebody asks for the end. [The clocks of two machines
 // are a second apart, and a short job that both start at two o'clock would run on each.]
-func holdOn(l client.Hold, left time.Duration, sigs <-chan os.Signal) {
+func extendHold(l client.Hold, left time.Duration, sigs <-chan os.Signal) {
 	over := time.NewTimer(left)
 	defer over.Stop()
 	for {
@@ -187,26 +187,26 @@ func holdOn(l client.Hold, left time.Duration, sigs <-chan os.Signal) {
 		case <-l.Context().Done():
 			return
 		case s := <-sigs:
-			if asksForEnd(s) {
+			if IsStopSignal(s) {
 				return
 			}
 		}
 	}
 }
 
-// closeInTime ends the session, and with it what it holds. When its time is over nobody needs the answer any more; whoever asks for the end
+// closeBeforeExpiry ends the session, and with it what it holds. When its time is over nobody needs the answer any more; whoever asks for the end
 // while it lasts does not want it.
-func closeInTime(c *client.Client, s *client.Session, sigs <-chan os.Signal) error {
+func closeBeforeExpiry(c *client.Client, s *client.Session, sigs <-chan os.Signal) error {
 	over := time.NewTimer(s.Remaining()) // before Close, which ends the session here at once
 	defer over.Stop()
 	closed := make(chan error, 1)
-	go func() { closed <- c.Close() }()         // it ends with this process at the latest
-	for asked := (wish{since: time.Now()}); ; { // the signal that led here may have company
+	go func() { closed <- c.Close() }()                // it ends with this process at the latest
+	for asked := (StopRequest{since: time.Now()}); ; { // the signal that led here may have company
 		select {
 		case err := <-closed:
 			return err
 		case s := <-sigs:
-			if asksForEnd(s) && asked.repeated() {
+			if IsStopSignal(s) && asked.Repeated() {
 				return errors.New("a second signal came first")
 			}
 		case <-over.C:
@@ -215,8 +215,8 @@ func closeInTime(c *client.Client, s *client.Session, sigs <-chan os.Signal) err
 	}
 }
 
-// told returns what the service gave as the reason of the loss of the hold, "" if it told of none. It empties the session's events.
-func (h *holding) told() (why string) {
+// lossReason returns what the service gave as the reason of the loss of the hold, "" if it told of none. It empties the session's events.
+func (h *holding) lossReason() (why string) {
 	for {
 		select {
 		case e, open := <-h.session.Events():
@@ -232,21 +232,21 @@ func (h *holding) told() (why string) {
 	}
 }
 
-// reason says why a hold ended: the cause of its context's end, and what the service told beside it.
-func reason(ctx context.Context, told string) string {
+// LossCause says why a hold ended: the cause of its context's end, and what the service told beside it.
+func LossCause(ctx context.Context, reported string) string {
 	err := context.Cause(ctx)
 	switch {
 	case err == nil:
 		return "unknown reason"
-	case told == "":
+	case reported == "":
 		return err.Error()
 	}
-	return fmt.Sprintf("%v (%s)", err, told)
+	return fmt.Sprintf("%v (%s)", err, reported)
 }
 
-// yield tells the service that nothing works any more under a lock that an operator took away; until then it keeps others
+// acknowledgeForcedRelease tells the service that nothing works any more under a lock that an operator took away; until then it keeps others
 // out. It returns when that is seen to be done, or after limit: then the service waits for the end of the session.
-func yield(h *holding, limit time.Duration) {
+func acknowledgeForcedRelease(h *holding, limit time.Duration) {
 	if !errors.Is(context.Cause(h.lock.Context()), client.ErrForced) {
 		return
 	}
@@ -277,15 +277,15 @@ func newInterruptible(sigs <-chan os.Signal) *interruptible {
 	i.ctx, i.cancel = context.WithCancel(context.Background())
 	go func() {
 		defer close(i.ended)
-		for asked := (wish{}); ; {
+		for asked := (StopRequest{}); ; {
 			select {
 			case s := <-sigs:
 				switch {
 				case s == syscall.SIGTSTP: // nothing runs yet that could be stopped but we
 					_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
-				case !asksForEnd(s):
-				case asked.repeated():
-					exitBy(s)
+				case !IsStopSignal(s):
+				case asked.Repeated():
+					ExitBy(s)
 				case i.got == nil:
 					i.got = s
 					i.cancel()
@@ -318,10 +318,10 @@ func (i *interruptible) explain(err error) error {
 	return err
 }
 
-// forwarded are the signals that a command under a lock gets from this process. On a terminal SIGTSTP stops this process itself, as its shell expects (Ctrl-Z
+// ForwardedSignals are the signals that a command under a lock gets from this process. On a terminal SIGTSTP stops this process itself, as its shell expects (Ctrl-Z
 // goes to the command, see stoppedBy); without one nobody would see that, and the command is meant.
-func forwarded() []os.Signal {
-	all := heeded(syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGCONT,
+func ForwardedSignals() []os.Signal {
+	all := NotIgnored(syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGCONT,
 		syscall.SIGWINCH, syscall.SIGALRM)
 	if tty := openTerminal(); tty != nil {
 		tty.close()
@@ -362,20 +362,20 @@ func runEnv(name, namespace string, h *holding, run string) []string {
 	if job, ok := h.lock.(*client.Job); ok {
 		set["COORDD_ONCE_KEY"] = job.Key()
 	}
-	return replaceEnv(run, set)
+	return Environ(run, set)
 }
 
 // deadlineText is when a hold ends if nothing renews it, in Unix milliseconds.
-func deadlineText(l held) string {
+func deadlineText(l Hold) string {
 	return strconv.FormatInt(time.Now().Add(l.Remaining()).UnixMilli(), 10)
 }
 
-// replaceEnv is this process's environment with some of it replaced, and the mark of a run.
-func replaceEnv(run string, set map[string]string) (env []string) {
-	if outer := os.Getenv(envRun); outer != "" {
+// Environ is this process's environment with some of it replaced, and the mark of a run.
+func Environ(run string, set map[string]string) (env []string) {
+	if outer := os.Getenv(EnvRun); outer != "" {
 		run = outer + ":" + run // the outer one finds them too
 	}
-	set[envRun] = run
+	set[EnvRun] = run
 	for _, e := range os.Environ() {
 		k, _, _ := strings.Cut(e, "=")
 		if _, replaced := set[k]; !replaced {

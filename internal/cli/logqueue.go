@@ -51,14 +51,14 @@ func (q *logQueue) run() {
 	defer close(q.ended)
 	for line := range q.lines {
 		_, _ = q.out.Write(line) // there is nobody to tell
-		if n := q.takeLost(); n > 0 {
+		if n := q.drainLost(); n > 0 {
 			_, _ = fmt.Fprintf(q.out, "%d lines of the log are missing here: they were not read in time\n", n)
 		}
 	}
 }
 
-// takeLost returns how many lines were lost, once all that came before them is written.
-func (q *logQueue) takeLost() int {
+// drainLost returns how many lines were lost, once all that came before them is written.
+func (q *logQueue) drainLost() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.lines) > 0 {

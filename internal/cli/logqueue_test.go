@@ -8,21 +8,21 @@ import (
 	"testing/synctest"
 )
 
-// stuck takes nothing until it is let go, as a pipe that nobody reads.
-type stuck struct {
+// blockedWriter takes nothing until it is let go, as a pipe that nobody reads.
+type blockedWriter struct {
 	gate chan struct{}
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (s *stuck) Write(b []byte) (int, error) {
+func (s *blockedWriter) Write(b []byte) (int, error) {
 	<-s.gate
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.text.Write(b)
 }
 
-func (s *stuck) said() string {
+func (s *blockedWriter) written() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.text.String()
@@ -31,7 +31,7 @@ func (s *stuck) said() string {
 func TestALogThatNobodyReadsHoldsNobodyUp(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) { // a Write that waited would be a deadlock
-		out := &stuck{gate: make(chan struct{})}
+		out := &blockedWriter{gate: make(chan struct{})}
 		q := newLogQueue(out)
 		const more = 10
 		fmt.Fprintln(q, "first")
@@ -42,13 +42,13 @@ func TestALogThatNobodyReadsHoldsNobodyUp(t *testing.T) {
 		close(out.gate)
 		synctest.Wait()
 		want := fmt.Sprintf("line %d\n%d lines of the log are missing here: they were not read in time\n", queuedLines-1, more)
-		if got := out.said(); !strings.HasPrefix(got, "first\nline 0\nline 1\n") || !strings.HasSuffix(got, want) {
+		if got := out.written(); !strings.HasPrefix(got, "first\nline 0\nline 1\n") || !strings.HasSuffix(got, want) {
 			t.Errorf("it begins %.30q and ends %q", got, got[max(0, len(got)-120):])
 		}
 		fmt.Fprintln(q, "last")
 		q.Close()
 		fmt.Fprintln(q, "too late")
-		if got := out.said(); !strings.HasSuffix(got, "\nlast\n") {
+		if got := out.written(); !strings.HasSuffix(got, "\nlast\n") {
 			t.Errorf("after the end: %q", got[max(0, len(got)-40):])
 		}
 	})
@@ -57,12 +57,12 @@ func TestALogThatNobodyReadsHoldsNobodyUp(t *testing.T) {
 func TestTheEndDoesNotWaitForAReaderForLong(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		out := &stuck{gate: make(chan struct{})}
+		out := &blockedWriter{gate: make(chan struct{})}
 		q := newLogQueue(out)
 		fmt.Fprintln(q, "stopping")
 		q.Close()
 		q.Close()
-		if out.said() != "" {
+		if out.written() != "" {
 			t.Error("somebody read it")
 		}
 		close(out.gate) // the test may end

@@ -67,7 +67,7 @@ func newNode(t *testing.T) (testNode, []string) {
 	return n, clientEnv(n.NATSURL())
 }
 
-// clientEnv returns an environment in which commands connect to natsURL, with a request timeout
+// clientEnv returns an environment in which commands connect to NATSURL, with a request timeout
 // that does not expire on a busy machine.
 func clientEnv(natsURL string) []string {
 	return append(os.Environ(), "COORDD_NATS_URL="+natsURL, "COORDD_TIMEOUT="+testenv.Timeout.String())

@@ -24,10 +24,10 @@ func manCommand() *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
-				return mendable(err)
+				return localFailure(err)
 			}
 			if err := writeManuals(cmd.Root(), args[0]); err != nil {
-				return mendable(err)
+				return localFailure(err)
 			}
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "the manual pages are in %s\n", args[0])
 			return err

@@ -40,7 +40,7 @@ func memberListCommand() *cobra.Command {
 	}
 	c := addClientFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.MemberListReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.MemberListReply, error) {
 			return o.Members(ctx)
 		},
 			func(r *coorddv1.MemberListReply) error { return memberTable(cmd, r.GetMembers()) }, "index")
@@ -154,7 +154,7 @@ func printChange(cmd *cobra.Command, format string, votesLater bool) func(*coord
 // checkMemberAddress explains what the service would only refuse, and refuses what it can't tell from a name.
 func checkMemberAddress(address string) error {
 	if err := daemon.CheckAddress(address, false); err != nil {
-		return mendable(fmt.Errorf("--address: %w", err))
+		return localFailure(fmt.Errorf("--address: %w", err))
 	}
 	return nil
 }
@@ -183,7 +183,7 @@ func memberAddCommand() *cobra.Command {
 		if err := checkMemberAddress(req.Address); err != nil {
 			return err
 		}
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.MemberReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.MemberReply, error) {
 			r, err := o.AddMember(ctx, req)
 			if req.Learner {
 				return r, err
@@ -204,7 +204,7 @@ func memberRemoveCommand() *cobra.Command {
 	c := addClientFlags(cmd)
 	cmd.ValidArgsFunction = completeMember(c)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.MemberReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.MemberReply, error) {
 			return o.RemoveMember(ctx, args[0])
 		}, printChange(cmd, "member %s is removed; it was a %s at %s", false))
 	}
@@ -234,10 +234,10 @@ func memberReplaceCommand() *cobra.Command {
 				return err
 			}
 		}
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.MemberReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.MemberReply, error) {
 			r, err := o.ReplaceMember(ctx, req)
-			if at := answersAt(err); at != "" {
-				if err := giveUpHealthy(cmd, req.Name, at); err != nil {
+			if at := reachableAddress(err); at != "" {
+				if err := confirmReplaceHealthy(cmd, req.Name, at); err != nil {
 					return nil, err
 				}
 				req.Force = true
@@ -249,17 +249,17 @@ func memberReplaceCommand() *cobra.Command {
 	return cmd
 }
 
-// answersAt returns where a member answers that is not replaced for that reason; empty: err says something else.
-func answersAt(err error) string {
+// reachableAddress returns where a member answers that is not replaced for that reason; empty: err says something else.
+func reachableAddress(err error) string {
 	if e := (*client.Error)(nil); errors.As(err, &e) && e.Code == coorddv1.CodeMemberExists {
 		return e.Details.GetHolder()
 	}
 	return ""
 }
 
-// giveUpHealthy asks whether a member that answers is to be replaced; nil: it is.
-func giveUpHealthy(cmd *cobra.Command, name, at string) error {
-	if canAsk(cmd) && confirmed(cmd, fmt.Sprintf("%s answers at %s. Its data directory would be given up for good: are you sure?", name, at)) {
+// confirmReplaceHealthy asks whether a member that answers is to be replaced; nil: it is.
+func confirmReplaceHealthy(cmd *cobra.Command, name, at string) error {
+	if isInteractive(cmd) && confirmed(cmd, fmt.Sprintf("%s answers at %s. Its data directory would be given up for good: are you sure?", name, at)) {
 		return nil
 	}
 	return usagef("%s answers at %s and is not replaced: if it is to get a new data directory, stop it first, or say --force; "+
@@ -274,7 +274,7 @@ func memberPromoteCommand() *cobra.Command {
 	c := addClientFlags(cmd)
 	cmd.ValidArgsFunction = completeMember(c)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.MemberReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.MemberReply, error) {
 			r, err := o.PromoteMember(ctx, args[0])
 			return c.awaitVoter(ctx, cmd, o, r, err)
 		}, printChange(cmd, "member %s is a %s at %s", true))
@@ -294,7 +294,7 @@ func memberStandbyCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&off, "off", false, "let it lead again")
 	forThisCall(cmd.Flags(), "off")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.MemberReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.MemberReply, error) {
 			return o.SetStandby(ctx, args[0], !off)
 		}, printChange(cmd, "member %s is a %s at %s", true))
 	}

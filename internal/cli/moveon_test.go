@@ -16,8 +16,8 @@ import (
 // The first of two servers is that of a node that the others have not taken in: it has no routes to theirs.
 func TestCommandsMoveOnFromANodeThatWasNotTakenIn(t *testing.T) {
 	t.Parallel()
-	alone := answering(t, &coorddv1.NodeStatus{Name: "n3", Role: "follower", Reachable: true})
-	member := answering(t, nodeStatus("n1", "leader", 4, "n1", "n3"))
+	alone := connectToFakeNodes(t, &coorddv1.NodeStatus{Name: "n3", Role: "follower", Reachable: true})
+	member := connectToFakeNodes(t, nodeStatus("n1", "leader", 4, "n1", "n3"))
 	_, err := member.Subscribe("coord.admin.v1.member.list", func(msg *nats.Msg) {
 		b, err := proto.Marshal(&coorddv1.MemberListReply{})
 		if err == nil {

@@ -129,34 +129,34 @@ func (l boundaryLogger) Warn(message string, _ ...any) {
 	}
 }
 
-// latecomer says that there is nothing to do, and why. It is no failure.
-type latecomer string
+// jobSkipped says that there is nothing to do, and why. It is no failure.
+type jobSkipped string
 
-func (l latecomer) Error() string { return string(l) }
+func (l jobSkipped) Error() string { return string(l) }
 
-// late returns a latecomer if that is why a job was not begun, and nil otherwise.
-func (o *onceFlags) late(name string, err error) error {
+// skipped returns a latecomer if that is why a job was not begun, and nil otherwise.
+func (o *onceFlags) skipped(name string, err error) error {
 	job := columnText(name) + " " + columnText(o.key)
 	if done, ok := errors.AsType[*client.DoneError](err); ok {
 		at, layout := done.Mark.DoneAt.Local(), time.TimeOnly
 		if at.Format(time.DateOnly) != time.Now().Format(time.DateOnly) {
 			layout += " on " + time.DateOnly
 		}
-		return latecomer(fmt.Sprintf("%s: done by %s at %s", job, columnText(cmp.Or(done.Mark.Owner, "somebody")), at.Format(layout)))
+		return jobSkipped(fmt.Sprintf("%s: done by %s at %s", job, columnText(cmp.Or(done.Mark.Owner, "somebody")), at.Format(layout)))
 	}
 	if locked, ok := errors.AsType[*client.LockedError](err); ok && errors.Is(err, client.ErrRunning) && !o.conflicts {
-		return latecomer(fmt.Sprintf("%s: %s is at it (fence %d); with --wait this call would take over if that fails", job,
+		return jobSkipped(fmt.Sprintf("%s: %s is at it (fence %d); with --wait this call would take over if that fails", job,
 			columnText(cmp.Or(locked.Holder, "somebody")), locked.Fence))
 	}
 	return nil
 }
 
 // markJob marks the job of a command that ended with 0 under its lock.
-func markJob(j *client.Job, end ending, sigs <-chan os.Signal) error {
-	if end.asked { // many programs end with 0 when they are told to, wherever they are
+func markJob(j *client.Job, end Result, sigs <-chan os.Signal) error {
+	if end.Interrupted { // many programs end with 0 when they are told to, wherever they are
 		return errors.New("a signal asked for the command's end")
 	}
-	if end.cutShort {
+	if end.KilledOrphans {
 		return errors.New("it left processes running that had to be killed; make the command wait for them, or use --keep-daemons")
 	}
 	wait := newInterruptible(sigs) // only a second signal cuts it short
@@ -172,7 +172,7 @@ func lockMarksCommand(c *clientFlags) *cobra.Command {
 	p.add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return list(c, cmd, &p, &listing[*coorddv1.LockMarksReply]{
-			field: "marks", prefix: strings.Join(args, ""), header: []string{"NAME", "KEY", "OWNER", "FENCE", "DONE", "EXPIRES"}, ask: listMarks,
+			field: "marks", prefix: strings.Join(args, ""), header: []string{"NAME", "KEY", "OWNER", "FENCE", "DONE", "EXPIRES"}, request: listMarks,
 			rows: func(r *coorddv1.LockMarksReply) (rows [][]string) {
 				for _, k := range r.GetMarks() {
 					rows = append(rows, []string{columnText(k.GetName()), columnText(k.GetKey()), columnText(k.GetOwner()), strconv.FormatUint(k.GetFence(), 10),
@@ -214,7 +214,7 @@ func lockUnmarkCommand(c *clientFlags) *cobra.Command {
 		if err := subjects.CheckName(key); err != nil && !*all {
 			return usagef("the key %w", err)
 		}
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockUnmarkReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockUnmarkReply, error) {
 			r := &coorddv1.LockUnmarkReply{}
 			return r, o.Execute(ctx, "lock.unmark", name, &coorddv1.LockUnmarkRequest{Key: key, All: *all}, r)
 		}, func(r *coorddv1.LockUnmarkReply) error {

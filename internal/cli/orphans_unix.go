@@ -14,31 +14,31 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sweep ends what the command left behind, and says what it can't end: nothing is under the lock any more once that is released.
-func (r *run) sweep() {
+// cleanUpOrphans ends what the command left behind, and says what it can't end: nothing is under the lock any more once that is released.
+func (r *runner) cleanUpOrphans() {
 	switch {
-	case r.killed || (r.lost && !r.o.keepOnLost):
+	case r.killed || (r.lost && !r.o.KeepOnLost):
 		r.p.killAll()
-	case r.o.keepDaemons || r.p.endsByItself():
+	case r.o.KeepDaemons || r.p.orphansExit():
 		return
 	default:
-		r.endLeft()
+		r.terminateOrphans()
 	}
-	r.tellRest()
+	r.reportSurvivors()
 }
 
-// endLeft ends what the command left behind while the lock is still held, with time to do it well.
-func (r *run) endLeft() {
+// terminateOrphans ends what the command left behind while the lock is still held, with time to do it well.
+func (r *runner) terminateOrphans() {
 	if !r.p.anyLeft() {
 		return
 	}
-	r.o.warn("the command has ended and left %s running, which the %s's end ends too; --keep-daemons lets such processes go on without the %[2]s",
-		processNames(r.p.mine()), r.o.what())
-	r.cutShort = true
+	r.o.Warn("the command has ended and left %s running, which the %s's end ends too; --keep-daemons lets such processes go on without the %[2]s",
+		processNames(r.p.killable()), r.o.noun())
+	r.killedOrphans = true
 	r.p.signalAll(unix.SIGTERM)
-	limit := time.Now().Add(r.o.grace)
+	limit := time.Now().Add(r.o.Grace)
 	for r.p.anyLeft() {
-		if time.Now().After(limit) || (!r.o.keepOnLost && r.held.Remaining() <= 0) {
+		if time.Now().After(limit) || (!r.o.KeepOnLost && r.hold.Remaining() <= 0) {
 			r.p.killAll()
 			return
 		}
@@ -46,60 +46,60 @@ func (r *run) endLeft() {
 	}
 }
 
-// endsByItself waits a moment for what the command left, which may be the other end of a pipe, and reports whether it has ended.
-func (p *group) endsByItself() bool {
+// orphansExit waits a moment for what the command left, which may be the other end of a pipe, and reports whether it has ended.
+func (p *group) orphansExit() bool {
 	for soon := time.Now().Add(100 * time.Millisecond); time.Now().Before(soon); time.Sleep(2 * time.Millisecond) {
-		if len(p.left()) == 0 && errors.Is(p.kill(-p.pid, 0), unix.ESRCH) {
+		if len(p.remaining()) == 0 && errors.Is(p.kill(-p.pid, 0), unix.ESRCH) {
 			return true
 		}
 	}
 	return false
 }
 
-// lookForStrangers says, now and again, that there are processes which this user may not end, such as what sudo started.
-func (r *run) lookForStrangers() {
+// scanForeign says, now and again, that there are processes which this user may not end, such as what sudo started.
+func (r *runner) scanForeign() {
 	now := time.Now()
-	if now.Before(r.look) {
+	if now.Before(r.nextScan) {
 		return
 	}
-	r.lookAfter = min(max(2*r.lookAfter, pollLock), time.Minute)
-	r.look = now.Add(r.lookAfter)
+	r.scanInterval = min(max(2*r.scanInterval, pollInterval), time.Minute)
+	r.nextScan = now.Add(r.scanInterval)
 	if r.killed {
-		r.rest = "" // again
-		r.tellRest()
+		r.lastSurvivors = "" // again
+		r.reportSurvivors()
 		return
 	}
-	if strangers := r.p.strangers(); len(strangers) > 0 && !r.told {
-		r.told = true
-		r.o.warn("%s runs as another user: coordd can't end it if the %s is lost. Put sudo before coordd, not behind it", processNames(strangers), r.o.what())
+	if foreign := r.p.foreign(); len(foreign) > 0 && !r.warnedForeign {
+		r.warnedForeign = true
+		r.o.Warn("%s runs as another user: coordd can't end it if the %s is lost. Put sudo before coordd, not behind it", processNames(foreign), r.o.noun())
 	}
 }
 
-// tellRest says what goes on without the lock, because this user may not end it or because it was to be kept, unless that was said last.
-func (r *run) tellRest() {
+// reportSurvivors says what goes on without the lock, because this user may not end it or because it was to be kept, unless that was said last.
+func (r *runner) reportSurvivors() {
 	var rest []string
-	if strangers := r.p.strangers(); len(strangers) > 0 {
+	if foreign := r.p.foreign(); len(foreign) > 0 {
 		rest = append(rest, fmt.Sprintf("%s can't be ended by this user, and GOES ON WITHOUT THE %s: end it as its own user, or as root (kill %s)",
-			processNames(strangers), strings.ToUpper(r.o.what()), strings.Replace(strconv.Itoa(strangers[0]), "-", "-- -", 1)))
+			processNames(foreign), strings.ToUpper(r.o.noun()), strings.Replace(strconv.Itoa(foreign[0]), "-", "-- -", 1)))
 	}
 	if kept := r.p.kept(); len(kept) > 0 {
-		rest = append(rest, fmt.Sprintf("%s goes on without the %s (--keep-daemons)", processNames(kept), r.o.what()))
+		rest = append(rest, fmt.Sprintf("%s goes on without the %s (--keep-daemons)", processNames(kept), r.o.noun()))
 	}
-	if text := strings.Join(rest, "; "); text != "" && text != r.rest {
-		r.rest = text
-		r.o.warn("%s", text)
+	if text := strings.Join(rest, "; "); text != "" && text != r.lastSurvivors {
+		r.lastSurvivors = text
+		r.o.Warn("%s", text)
 	}
 }
 
-// tellUnreached says which processes a signal was not passed on to, because this user may not.
-func (r *run) tellUnreached(s os.Signal) {
+// reportUndelivered says which processes a signal was not passed on to, because this user may not.
+func (r *runner) reportUndelivered(s os.Signal) {
 	sig, ok := s.(unix.Signal)
 	if !ok || sig == unix.SIGWINCH || sig == unix.SIGCONT { // the one asks for nothing, the other may be sent to anybody in the session
 		return
 	}
-	if strangers := r.p.strangers(); len(strangers) > 0 {
+	if foreign := r.p.foreign(); len(foreign) > 0 {
 		name := strings.TrimPrefix(unix.SignalName(sig), "SIG")
-		r.o.warn("%s can't be passed on to %s, which runs as another user: send it as that user, or as root (kill -%s %d)", name, processNames(strangers), name, strangers[0])
+		r.o.Warn("%s can't be passed on to %s, which runs as another user: send it as that user, or as root (kill -%s %d)", name, processNames(foreign), name, foreign[0])
 	}
 }
 
@@ -120,18 +120,18 @@ func processNames(pids []int) string {
 	return strings.Join(out, ", ")
 }
 
-// left returns the living processes of the command that end with it, where they are known.
-func (p *group) left() []int {
-	return slices.DeleteFunc(descendants(p.guardPID), func(pid int) bool { return !in(pid, p.session) })
+// remaining returns the living processes of the command that end with it, where they are known.
+func (p *group) remaining() []int {
+	return slices.DeleteFunc(descendants(p.watchdogPID), func(pid int) bool { return !inSession(pid, p.session) })
 }
 
 // kept returns those that go on when it is ended, because they made a session of their own and may.
 func (p *group) kept() []int {
-	return slices.DeleteFunc(descendants(p.guardPID), func(pid int) bool { return in(pid, p.session) })
+	return slices.DeleteFunc(descendants(p.watchdogPID), func(pid int) bool { return inSession(pid, p.session) })
 }
 
-// in reports whether a process is in a session; -1 is any.
-func in(pid, session int) bool {
+// inSession reports whether a process is in a session; -1 is any.
+func inSession(pid, session int) bool {
 	if session < 0 {
 		return true
 	}
@@ -139,15 +139,15 @@ func in(pid, session int) bool {
 	return err == nil && sid == session
 }
 
-// mine are those of left that this user may end.
-func (p *group) mine() []int {
-	return slices.DeleteFunc(p.left(), func(pid int) bool { return p.kill(pid, 0) != nil })
+// killable are those of left that this user may end.
+func (p *group) killable() []int {
+	return slices.DeleteFunc(p.remaining(), func(pid int) bool { return p.kill(pid, 0) != nil })
 }
 
-// strangers are the processes of the command that this user may not end. Where they can't be seen (on other systems than Linux, or if
+// foreign are the processes of the command that this user may not end. Where they can't be seen (on other systems than Linux, or if
 // /proc hides them) it is the command's group, as a negative number, once nobody else is in it.
-func (p *group) strangers() []int {
-	all := p.left()
+func (p *group) foreign() []int {
+	all := p.remaining()
 	if len(all) == 0 {
 		all = []int{-p.pid}
 	}
@@ -159,5 +159,5 @@ func (p *group) anyLeft() bool {
 	if !descendantsKnown {
 		return p.kill(-p.pid, 0) == nil
 	}
-	return len(p.mine()) > 0
+	return len(p.killable()) > 0
 }

@@ -61,8 +61,8 @@ func (w *outageWait) reporting(ctx context.Context) context.Context {
 	return retries.WithNotice(ctx, w.report)
 }
 
-// persist calls attempt until it succeeds, fails for a reason other than an outage, or the wait ends.
-func (w *outageWait) persist(ctx context.Context, attempt func(context.Context) error) error {
+// retry calls attempt until it succeeds, fails for a reason other than an outage, or the wait ends.
+func (w *outageWait) retry(ctx context.Context, attempt func(context.Context) error) error {
 	for ctx = w.reporting(ctx); ; {
 		next := time.After(attemptSpacing)
 		w.rejected.Store(false)
@@ -92,7 +92,7 @@ func (w *outageWait) persist(ctx context.Context, attempt func(context.Context) 
 func (w *outageWait) connect(ctx context.Context, c *clientFlags, opts ...client.Option) (cl *client.Client, err error) {
 	opts = append(opts, client.WithNATSOptions(w.recordRejections))
 	var last error
-	err = w.persist(ctx, func(ctx context.Context) error {
+	err = w.retry(ctx, func(ctx context.Context) error {
 		bounded, cancel := w.bound(ctx)
 		defer cancel()
 		var err error

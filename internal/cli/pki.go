@@ -186,7 +186,7 @@ func hostsOf(path string) (hosts []string, err error) {
 	}
 	chain, err := files.Certificates(text)
 	if err != nil {
-		return nil, mendable(fmt.Errorf("%s is no certificate whose hosts could be kept: give --host (%w)", path, err))
+		return nil, localFailure(fmt.Errorf("%s is no certificate whose hosts could be kept: give --host (%w)", path, err))
 	}
 	hosts = chain[0].DNSNames
 	for _, ip := range chain[0].IPAddresses {
@@ -256,7 +256,7 @@ func (p *pkiFlags) authority() (*credentials.Authority, error) {
 	}
 	a, err := credentials.ParseAuthority(credentials.Pair{Cert: cert, Key: key})
 	if err != nil {
-		return nil, mendable(fmt.Errorf("authority in %s: %w", p.dir, err))
+		return nil, localFailure(fmt.Errorf("authority in %s: %w", p.dir, err))
 	}
 	return a, nil
 }
@@ -267,7 +267,7 @@ func (p *pkiFlags) write(made *issued, name string, pair credentials.Pair) error
 	if !p.force {
 		for _, path := range []string{made.Key, made.Certificate} {
 			if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
-				return mendable(fmt.Errorf("%s is there already: give --force to replace it, or another --dir", path))
+				return localFailure(fmt.Errorf("%s is there already: give --force to replace it, or another --dir", path))
 			}
 		}
 	}

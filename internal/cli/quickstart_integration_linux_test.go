@@ -18,9 +18,9 @@ import (
 // fenced are the blocks of a document: language and text.
 var fenced = regexp.MustCompile("(?ms)^```(\\w+)\n(.*?)^```$")
 
-// patientNodes starts what `coordd dev` does, with election timeouts that a busy machine keeps. It returns the NATS URLs, and what puts
+// startTolerantNodes starts what `coordd dev` does, with election timeouts that a busy machine keeps. It returns the NATS URLs, and what puts
 // the addresses of these nodes into a text in place of the usual ones.
-func patientNodes(t *testing.T) (urls string, here *strings.Replacer) {
+func startTolerantNodes(t *testing.T) (urls string, here *strings.Replacer) {
 	t.Helper()
 	const nodes = 3
 	addrs, err := ports.Addresses(4 * nodes)
@@ -71,10 +71,10 @@ func TestWhatTheFirstPagesSay(t *testing.T) {
 	}
 	hello := "```sh\n" + request[1] + "\n```\n```text\n" + `{"name":"invoices","mode":"EXCLUSIVE","fence":"1","token":"1","expires_in":"1s"}` + "\n```\n" + fenced.FindString(readme) + "\n```sh\ngo run hello.go\n```\n```text\nalone here, with fence and a new ID:\n```\n"
 
-	urls, here := patientNodes(t)
+	urls, here := startTolerantNodes(t)
 	dir, programs := t.TempDir(), 0
 	env := append(os.Environ(), "COORDD_NATS_URL="+urls, "COORDD_TIMEOUT="+testenv.Timeout.String(), "GOFLAGS="+goFlags())
-	said := ""
+	reported := ""
 	for _, b := range fenced.FindAllStringSubmatch(hello+steps, -1) {
 		switch b[1] {
 		case "go":
@@ -99,10 +99,10 @@ func TestWhatTheFirstPagesSay(t *testing.T) {
 			if err != nil {
 				t.Errorf("%v:\n%s\n%s", err, b[2], out)
 			}
-			said = string(out)
+			reported = string(out)
 		case "text":
-			if missing := saidBy(said, b[2]); len(missing) > 0 {
-				t.Errorf("%q are not in what was said:\n%s", missing, said)
+			if missing := missingOutput(reported, b[2]); len(missing) > 0 {
+				t.Errorf("%q are not in what was said:\n%s", missing, reported)
 			}
 		}
 	}

@@ -8,16 +8,16 @@ import (
 	"testing"
 )
 
-// answers are lines of JSON. curl may write of its progress before one.
-var answers = regexp.MustCompile(`(?m)\{".*\}$`)
+// jsonResponses are lines of JSON. curl may write of its progress before one.
+var jsonResponses = regexp.MustCompile(`(?m)\{".*\}$`)
 
 const digits = "0123456789"
 
-// saidBy returns the words and the lines of JSON of a documented output that a real one lacks. What has a digit differs from run to run.
-func saidBy(real, documented string) (missing []string) {
-	told := answers.FindAllString(real, -1)
-	for i, a := range answers.FindAllString(documented, -1) {
-		if i >= len(told) || !sameAnswer(told[i], a) {
+// missingOutput returns the words and the lines of JSON of a documented output that a real one lacks. What has a digit differs from run to run.
+func missingOutput(real, documented string) (missing []string) {
+	reported := jsonResponses.FindAllString(real, -1)
+	for i, a := range jsonResponses.FindAllString(documented, -1) {
+		if i >= len(reported) || !sameResponse(reported[i], a) {
 			missing = append(missing, a)
 		}
 	}
@@ -25,7 +25,7 @@ func saidBy(real, documented string) (missing []string) {
 	for _, w := range strings.Fields(real) {
 		all[w] = true
 	}
-	for _, w := range strings.Fields(answers.ReplaceAllString(documented, "")) {
+	for _, w := range strings.Fields(jsonResponses.ReplaceAllString(documented, "")) {
 		if !strings.ContainsAny(w, digits) && !all[w] {
 			missing = append(missing, w)
 		}
@@ -33,7 +33,7 @@ func saidBy(real, documented string) (missing []string) {
 	return missing
 }
 
-func sameAnswer(real, documented string) bool {
+func sameResponse(real, documented string) bool {
 	var a, b any
 	return json.Unmarshal([]byte(real), &a) == nil && json.Unmarshal([]byte(documented), &b) == nil && alike(a, b)
 }
@@ -79,7 +79,7 @@ func TestAWrongAnswerIsFound(t *testing.T) {
 		"and less":                1,
 		real + "\n" + `{"a":"b"}`: 1,
 	} {
-		if got := saidBy(real, documented); len(got) != missing {
+		if got := missingOutput(real, documented); len(got) != missing {
 			t.Errorf("%s: %q", documented, got)
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// selfCommand returns a command that runs this very program again.
-func selfCommand(args ...string) (*exec.Cmd, error) {
+// SelfCommand returns a command that runs this very program again.
+func SelfCommand(args ...string) (*exec.Cmd, error) {
 	path, err := os.Executable()
 	if err != nil {
 		return nil, err

@@ -23,7 +23,7 @@ func Main(args []string, in io.Reader, out, errOut io.Writer) int {
 	root.SetOut(out)
 	root.SetErr(errOut)
 	cmd, err := withoutDashes(root, args)
-	ctx, stop := interrupted(cmd.Annotations[annotationInterrupt] != "")
+	ctx, stop := InterruptContext(cmd.Annotations[annotationInterrupt] != "")
 	defer stop()
 	if err == nil {
 		cmd, err = root.ExecuteContextC(ctx)
@@ -33,7 +33,7 @@ func Main(args []string, in io.Reader, out, errOut io.Writer) int {
 	}
 	if ctx.Err() != nil && exitCode(err) == exitError && cmd.Annotations[annotationInterrupt] == "" {
 		sig := syscall.SIGINT
-		if s, ok := context.Cause(ctx).(signalError); ok {
+		if s, ok := context.Cause(ctx).(SignalError); ok {
 			sig = syscall.Signal(s)
 		}
 		err = exitStatus(128 + int(sig)) // the user knows
@@ -65,7 +65,7 @@ func withoutDashes(root *cobra.Command, args []string) (*cobra.Command, error) {
 			return cmd, usagef("%s takes one name before --, not %d", strings.TrimPrefix(cmd.CommandPath(), root.Name()+" "), len(words))
 		case word == "--":
 			return cmd, nil
-		case len(word) > 1 && word[0] == '-', i > 0 && takesNext(cmd.Flags(), rest[i-1]):
+		case len(word) > 1 && word[0] == '-', i > 0 && expectsValue(cmd.Flags(), rest[i-1]):
 		default:
 			words = append(words, word)
 		}
@@ -76,8 +76,8 @@ func withoutDashes(root *cobra.Command, args []string) (*cobra.Command, error) {
 	return cmd, usagef("put -- before the command: %s %s -- %s …", cmd.CommandPath(), shellQuote(words[0]), shellQuote(words[1]))
 }
 
-// takesNext reports whether the word after this one is a flag's value.
-func takesNext(flags *pflag.FlagSet, word string) bool {
+// expectsValue reports whether the word after this one is a flag's value.
+func expectsValue(flags *pflag.FlagSet, word string) bool {
 	var f *pflag.Flag
 	if long, ok := strings.CutPrefix(word, "--"); ok {
 		f = flags.Lookup(long) // none with the value behind a =
@@ -210,6 +210,6 @@ func formatOf(cmd *cobra.Command, args []string) outputFormat {
 func outputFlag(cmd *cobra.Command, flags *pflag.FlagSet) *outputFormat {
 	o := outputText
 	flags.VarP(&o, "output", "o", "how the answer is written")
-	offer(cmd, "output", string(outputText), string(outputJSON), string(outputYAML))
+	completeValues(cmd, "output", string(outputText), string(outputJSON), string(outputYAML))
 	return &o
 }

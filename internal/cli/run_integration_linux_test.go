@@ -136,7 +136,7 @@ func TestASecondSignalEndsANodeThatHangs(t *testing.T) {
 	if code := p.ExitCode(); code != 128+int(syscall.SIGINT) {
 		t.Errorf("code %d", code)
 	}
-	if took := time.Since(begin); took < oneWish {
+	if took := time.Since(begin); took < SignalWindow {
 		t.Errorf("it ended after %v by signals that are one wish", took)
 	}
 }

@@ -15,13 +15,13 @@ import (
 // descendantsKnown is true where descendants finds every process, whatever group or session it made.
 const descendantsKnown = true
 
-// childAttributes lets a child die with this process.
-func childAttributes() *syscall.SysProcAttr {
+// ChildAttributes lets a child die with this process.
+func ChildAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }
 
 // sinceBoot is the time since the machine's start, its sleep included: the same in all processes.
-func sinceBoot() time.Duration { return clock(unix.CLOCK_BOOTTIME) }
+func sinceBoot() time.Duration { return readClock(unix.CLOCK_BOOTTIME) }
 
 // becomeSubreaper makes orphans of the command children of this process instead of init's, so that they
 // are found when the command has to end.
@@ -106,9 +106,9 @@ func readProcess(pid int) (process, bool) {
 	return process{pid: pid, parent: parent, name: string(b[begin+1 : end]), zombie: state == 'Z' || state == 'X'}, true
 }
 
-// carrying returns the processes, except this one, that were started in the run with this identifier: it is
+// Processes returns the processes, except this one, that were started in the run with this identifier: it is
 // one of those in their variable COORDD_RUN.
-func carrying(run string) []int {
+func Processes(run string) []int {
 	var out []int
 	for _, p := range processes() {
 		if p.pid == os.Getpid() || p.zombie {
@@ -125,7 +125,7 @@ func carrying(run string) []int {
 // startedIn looks for a run's identifier in an environment as /proc shows it.
 func startedIn(env []byte, run string) bool {
 	for v := range bytes.SplitSeq(env, []byte{0}) {
-		if runs, ok := bytes.CutPrefix(v, []byte(envRun+"=")); ok {
+		if runs, ok := bytes.CutPrefix(v, []byte(EnvRun+"=")); ok {
 			return slices.Contains(strings.Split(string(runs), ":"), run)
 		}
 	}

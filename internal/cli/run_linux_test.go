@@ -192,9 +192,9 @@ func TestKillingTheRunnerLeavesNothing(t *testing.T) {
 
 func TestTheGuardEndsItsOwnRunAlone(t *testing.T) {
 	t.Parallel()
-	outer, run, other := newRunID(), newRunID(), newRunID()
+	outer, run, other := NewRunID(), NewRunID(), NewRunID()
 	sleeper := exec.Command("sleep", "1000")
-	sleeper.Env = []string{envRun + "=" + outer + ":" + run, "X=" + other}
+	sleeper.Env = []string{EnvRun + "=" + outer + ":" + run, "X=" + other}
 	pid := testenv.Start(t, sleeper).PID()
 	gone := exec.Command("true") // a group that has ended
 	gone.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -204,13 +204,13 @@ func TestTheGuardEndsItsOwnRunAlone(t *testing.T) {
 		"a goodbye":            {watch + "done\n", run},
 		"no group":             {"watch x\n", other},
 		"group 1":              {"watch 1\n", other},
-		"another run":          {watch, newRunID()},
+		"another run":          {watch, NewRunID()},
 		"in another variable":  {watch, other},
 		"a part of the number": {watch, run[:15]},
 		"nothing":              {watch, ""},
 		"a word":               {watch, "sleep"},
 	} {
-		err := keepWatch(strings.NewReader(tc.said), tc.run)
+		err := RunWatchdog(strings.NewReader(tc.said), tc.run)
 		if bad := len(tc.run) != 16; bad != (err != nil) {
 			t.Errorf("%s: error %v", name, err)
 		}
@@ -218,6 +218,6 @@ func TestTheGuardEndsItsOwnRunAlone(t *testing.T) {
 			t.Fatalf("%s: a process of another run was ended", name)
 		}
 	}
-	check(t, keepWatch(strings.NewReader(watch), run))
+	check(t, RunWatchdog(strings.NewReader(watch), run))
 	testenv.Eventually(t, "the process of the run ends", func() bool { return !alive(pid) })
 }

@@ -86,12 +86,12 @@ func scriptSend(ts *testscript.TestScript, _ bool, args []string) {
 		ts.Check(r.Signal(sig))
 		if again {
 			ts.Check(testenv.Poll(args[0]+" to exit", func() error {
-				// Signals within oneWish count as one. A signal that arrives after the command has
+				// Signals within SignalWindow count as one. A signal that arrives after the command has
 				// removed its handlers would replace the exit code, so send no more than necessary.
 				select {
 				case <-r.Done():
 					return nil
-				case <-time.After(2 * oneWish):
+				case <-time.After(2 * SignalWindow):
 					_ = r.Signal(sig) // the process may have exited
 					return errors.New("the process is running")
 				}

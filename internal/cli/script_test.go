@@ -76,7 +76,7 @@ func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("exit code %d, want %d", got, want)
 	}
 	failedCheck := got == exitError && strings.HasPrefix(ts.ReadFile("stdout"), `{"result":"fail",`) // which is the answer, and no error
-	if got != 0 && asksForJSON(args[1:]) && !failedCheck {
+	if got != 0 && requestsJSON(args[1:]) && !failedCheck {
 		ts.Check(checkErrorDocument(ts.ReadFile("stdout"), ts.ReadFile("stderr"), got))
 	}
 }

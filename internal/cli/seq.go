@@ -41,7 +41,7 @@ func seqCreateCommand(c *clientFlags) *cobra.Command {
 	f.Int64Var(&o.start, "start", 0, "first number (default --min; of a descending sequence --max)")
 	f.BoolVar(&o.cycle, "cycle", false, "begin again at the end; such a sequence gives no UUIDs")
 	f.StringVar(&o.order, "order", "cached", "cached: clients draw ranges ahead; strict: every number is asked for")
-	offer(cmd, "order", "cached", "strict")
+	completeValues(cmd, "order", "cached", "strict")
 	f.Int64Var(&o.maxRange, "max-range", 1_000_000, "most numbers given at once")
 	f.BoolVar(&o.dense, "dense", false, "without gaps: numbers are reserved and confirmed one by one, and never drawn in ranges")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -52,7 +52,7 @@ func seqCreateCommand(c *clientFlags) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return ask(c, cmd, changeSequence("id.create", args[0], req), printSequence(cmd))
+		return runRequest(c, cmd, changeSequence("id.create", args[0], req), printSequence(cmd))
 	}
 	return cmd
 }
@@ -122,7 +122,7 @@ func changeSequence(verb, name string, req proto.Message) func(context.Context, 
 // changeAndWarn advances or deletes a sequence, and warns that the change does not reach cached ranges. The warning goes to
 // standard error, so that standard output stays a table or a document.
 func changeAndWarn(c *clientFlags, cmd *cobra.Command, verb, name string, req proto.Message, show func(*coorddv1.SequenceReply) error) error {
-	if err := ask(c, cmd, changeSequence(verb, name, req), show); err != nil {
+	if err := runRequest(c, cmd, changeSequence(verb, name, req), show); err != nil {
 		return err
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "coordd: running clients keep their cached ranges of sequence %q and continue to issue numbers from them; restart the clients to discard the ranges\n", name)
@@ -162,7 +162,7 @@ func seqGetCommand(c *clientFlags, parent string) *cobra.Command {
 			if err := checkName("sequence", args[0]); err != nil {
 				return err
 			}
-			return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SequenceReply, error) {
+			return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SequenceReply, error) {
 				return read(ctx, o, from.verb("id.get"), args[0], &coorddv1.SequenceRequest{MinIndex: from.minIndex}, &coorddv1.SequenceReply{})
 			}, printSequence(cmd))
 		},
@@ -183,8 +183,8 @@ func seqListCommand(c *clientFlags) *cobra.Command {
 		prefix := strings.Join(args, "")
 		return list(c, cmd, &p, &listing[*coorddv1.SequenceListReply]{
 			field: "sequences", prefix: prefix, header: sequenceHeader,
-			ask:  listSequences,
-			rows: func(r *coorddv1.SequenceListReply) [][]string { return sequenceRows(r.GetSequences()) },
+			request: listSequences,
+			rows:    func(r *coorddv1.SequenceListReply) [][]string { return sequenceRows(r.GetSequences()) },
 		})
 	}
 	return cmd

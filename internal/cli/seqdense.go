@@ -36,7 +36,7 @@ func seqReserveCommand(c *clientFlags) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SequenceReserveReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SequenceReserveReply, error) {
 			r, err := o.ReserveIn(ctx, session, args[0])
 			return r, c.explainSequence(err, args[0], " --dense")
 		}, func(r *coorddv1.SequenceReserveReply) error {
@@ -59,11 +59,11 @@ func seqConfirmCommand(c *clientFlags) *cobra.Command {
 	var h holdFlags
 	h.addSession(cmd)
 	var number int64
-	var giveBack bool
+	var release bool
 	f := cmd.Flags()
 	f.Uint64Var(&h.fence, "fence", 0, "fence of the reservation")
 	f.Int64Var(&number, "number", 0, "the number")
-	f.BoolVar(&giveBack, "give-back", false, "it was not used: let somebody else have it")
+	f.BoolVar(&release, "give-back", false, "it was not used: let somebody else have it")
 	forThisCall(f, "fence", "number", "give-back")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkName("sequence", args[0]); err != nil {
@@ -76,9 +76,9 @@ func seqConfirmCommand(c *clientFlags) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SequenceConfirmReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SequenceConfirmReply, error) {
 			r := &coorddv1.SequenceConfirmReply{}
-			return r, o.ExecuteIn(ctx, session, "id.confirm", args[0], &coorddv1.SequenceConfirmRequest{Number: number, Fence: h.fence, GiveBack: giveBack}, r)
+			return r, o.ExecuteIn(ctx, session, "id.confirm", args[0], &coorddv1.SequenceConfirmRequest{Number: number, Fence: h.fence, GiveBack: release}, r)
 		}, func(r *coorddv1.SequenceConfirmReply) error {
 			text := strings.ToLower(strings.ReplaceAll(r.GetState().String(), "_", " "))
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "number %d of sequence %q is %s\n", number, args[0], text)

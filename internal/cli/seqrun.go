@@ -53,34 +53,34 @@ func seqRunCommand(c *clientFlags) *cobra.Command {
 func (c *clientFlags) seqRun(name, path string, argv []string, o *lockRunFlags, errOut io.Writer) error {
 	warn := func(format string, args ...any) { fmt.Fprintf(errOut, "coordd: "+format+"\n", args...) }
 	sigs := make(chan os.Signal, 64)
-	signal.Notify(sigs, forwarded()...)
+	signal.Notify(sigs, ForwardedSignals()...)
 	defer signal.Stop(sigs)
 
 	wait := newInterruptible(sigs)
 	defer wait.stop()
-	r, err := c.obtainNumber(wait.ctx, name, o)
+	r, err := c.reserveNumber(wait.ctx, name, o)
 	if err != nil {
-		return wait.explain(o.moved(err))
+		return wait.explain(o.remapExitCode(err))
 	}
 	// What is not confirmed when the session closes comes back.
-	giveBack := func() {
-		if err := closeInTime(r.client, r.session, sigs); err != nil {
+	release := func() {
+		if err := closeBeforeExpiry(r.client, r.session, sigs); err != nil {
 			warn("that number %d of sequence %q goes back is not confirmed (%v); it does within %v", r.number.Number(), name, err, o.ttl)
 		}
 	}
-	run := newRunID()
-	guard, err := selfCommand("lock", "guard", run)
+	run := NewRunID()
+	watchdog, err := SelfCommand("lock", "guard", run)
 	if err != nil {
-		giveBack()
+		release()
 		return err
 	}
 	if s := wait.stop(); s != nil { // a signal came when the number did: nothing is started any more
-		giveBack()
+		release()
 		return exitStatus(128 + int(s.(syscall.Signal)))
 	}
 	l := holdOf(r.session)
-	end, err := runUnderLock(l, runOptions{noun: "reservation", path: path, argv: argv, grace: o.grace, keepDaemons: o.keepDaemons, warn: warn, guard: guard,
-		env: replaceEnv(run, map[string]string{
+	end, err := Run(l, Options{Noun: "reservation", Path: path, Argv: argv, Grace: o.grace, KeepDaemons: o.keepDaemons, Warn: warn, Watchdog: watchdog,
+		Env: Environ(run, map[string]string{
 			"COORDD_NUMBER":    strconv.FormatInt(r.number.Number(), 10),
 			"COORDD_FENCE":     strconv.FormatUint(r.number.Fence(), 10),
 			"COORDD_SEQUENCE":  name,
@@ -89,28 +89,28 @@ func (c *clientFlags) seqRun(name, path string, argv []string, o *lockRunFlags, 
 			"COORDD_DEADLINE":  deadlineText(l),
 		})}, sigs)
 	switch {
-	case end.lost:
-		_ = closeInTime(r.client, r.session, sigs) // it ends by itself, if it has not yet
+	case end.Lost:
+		_ = closeBeforeExpiry(r.client, r.session, sigs) // it ends by itself, if it has not yet
 		return exitStatus(o.lostCode)
-	case err == nil && end.code == 0:
+	case err == nil && end.Code == 0:
 		err = c.confirmNumber(name, r, o)
 		_ = r.client.Close()
 		if err != nil {
-			err = o.moved(err)
+			err = o.remapExitCode(err)
 			if exitCode(err) == exitOK { // nothing else would say what became of the command's work
 				warn("%v", err)
 			}
 		}
 		return err
 	}
-	giveBack()
+	release()
 	switch {
-	case errors.Is(err, errChildNotStarted):
+	case errors.Is(err, ErrNotStarted):
 		return notStarted(argv[0], err)
 	case err != nil:
 		return err
 	}
-	return exitStatus(end.code)
+	return exitStatus(end.Code)
 }
 
 // confirmNumber says that the number is used for good. As long as the session lives it may be tried again.
@@ -139,8 +139,8 @@ type numbered struct {
 	number  *client.Reservation
 }
 
-// obtainNumber opens a session and reserves a number in it.
-func (c *clientFlags) obtainNumber(ctx context.Context, name string, o *lockRunFlags) (*numbered, error) {
+// reserveNumber opens a session and reserves a number in it.
+func (c *clientFlags) reserveNumber(ctx context.Context, name string, o *lockRunFlags) (*numbered, error) {
 	opts := []client.Option{client.WithTTL(o.ttl)}
 	if o.owner != "" {
 		opts = append(opts, client.WithOwner(o.owner))
@@ -150,7 +150,7 @@ func (c *clientFlags) obtainNumber(ctx context.Context, name string, o *lockRunF
 		return nil, err
 	}
 	n := &numbered{client: cl}
-	if err = c.demandSequence(ctx, cl.Operator(), name); err == nil {
+	if err = c.requireSequence(ctx, cl.Operator(), name); err == nil {
 		n.session, err = cl.NewSession(ctx)
 	}
 	if err == nil {
@@ -160,14 +160,14 @@ func (c *clientFlags) obtainNumber(ctx context.Context, name string, o *lockRunF
 		}
 	}
 	if err != nil {
-		return nil, c.gaveUp(ctx, cl, err)
+		return nil, c.acquireFailure(ctx, cl, err)
 	}
 	return n, nil
 }
 
-// demandSequence refuses a name of which there is no sequence: the library would make one, and number 1 of a name that was
+// requireSequence refuses a name of which there is no sequence: the library would make one, and number 1 of a name that was
 // mistyped is not what anybody wants.
-func (c *clientFlags) demandSequence(ctx context.Context, o *client.Operator, name string) error {
+func (c *clientFlags) requireSequence(ctx context.Context, o *client.Operator, name string) error {
 	r, err := getSequence(ctx, o, name)
 	if err == nil && !r.GetSequence().GetDense() {
 		err = &failure{exit: exitError, code: coorddv1.CodeBadRequest,

@@ -110,10 +110,10 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 	if err := f.MarkHidden("parent-fd"); err != nil {
 		panic(err) // the flag stands above
 	}
-	offer(cmd, "failure-detector", "off", "phi")
-	offer(cmd, "compaction", "background", "foreground", "sequential")
-	offer(cmd, "log-level", logLevels...)
-	offer(cmd, "log-format", "text", "json")
+	completeValues(cmd, "failure-detector", "off", "phi")
+	completeValues(cmd, "compaction", "background", "foreground", "sequential")
+	completeValues(cmd, "log-level", logLevels...)
+	completeValues(cmd, "log-format", "text", "json")
 	addPeerTransportFlags(cmd, cfg)
 	readStrictly(cmd)
 	f.VisitAll(func(f *pflag.Flag) { // none of them has a meaning with spaces around it, which editors and Windows leave
@@ -124,7 +124,7 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 
 	// complete checks the settings all together, before anything begins.
 	complete = func() error {
-		if err := refuseZeros(f); err != nil {
+		if err := rejectZeros(f); err != nil {
 			return err
 		}
 		for _, name := range []string{"nats-users", "nats-password-file", "nats-nkey", "nats-creds", "nats-ca", "node-tls-cert", "node-tls-key", "node-tls-ca"} {
@@ -166,7 +166,7 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 		if err := complete(); err != nil {
 			return err
 		}
-		shed(cmd, cfg.Pprof)
+		releaseStartupMemory(cmd, cfg.Pprof)
 		log := newLogQueue(cmd.ErrOrStderr())
 		defer log.Close()
 		d := daemon.New(*cfg, log)
@@ -186,9 +186,9 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 	return cmd, cfg, complete
 }
 
-// shed lets go of what a node would carry all its life for nothing: the other commands, and a profile of its
+// releaseStartupMemory lets go of what a node would carry all its life for nothing: the other commands, and a profile of its
 // allocations that nobody can ask for.
-func shed(serve *cobra.Command, profiled bool) {
+func releaseStartupMemory(serve *cobra.Command, profiled bool) {
 	root := serve.Root()
 	for _, other := range slices.Clone(root.Commands()) {
 		if other != serve {
@@ -245,8 +245,8 @@ func emptyFile(f *pflag.FlagSet) (how []string) {
 
 var logLevels = []string{"trace", "debug", "info", "warn", "error", "off"}
 
-// refuseZeros refuses a 0 where it means to the daemon that nothing was said.
-func refuseZeros(f *pflag.FlagSet) error {
+// rejectZeros refuses a 0 where it means to the daemon that nothing was said.
+func rejectZeros(f *pflag.FlagSet) error {
 	for _, name := range []string{"election-timeout-min", "election-timeout-max", "heartbeat-threshold", "clock-drift-bound", "warmup-rounds", "http-keepalive"} {
 		if v := f.Lookup(name).Value.String(); f.Changed(name) && (v == "0" || v == "0s") {
 			return usagef("--%s: 0 is not a value for it", name)
@@ -261,7 +261,7 @@ func configFailure(err error) error {
 	if errors.As(err, &c) && !c.Passes() {
 		return usagef("%w", err)
 	}
-	return mendable(err)
+	return localFailure(err)
 }
 
 // endWithParent ends this process when the pipe's other end is closed, in whatever way that came about.

@@ -19,6 +19,6 @@ func addPeerTransportFlags(cmd *cobra.Command, cfg *daemon.Config) {
 	f.StringVar(&cfg.HTTPVersion, "http-version", "auto", "in which this member calls others over http: 1, 2, or auto, which is 2 with TLS and 1 without")
 	f.DurationVar(&cfg.HTTPKeepAlive, "http-keepalive", 2*time.Minute, "how long an idle connection for requests to a member stays open, over http")
 	f.BoolVar(&cfg.HTTPConnectionPerRequest, "http-connection-per-request", false, "close the connection for requests to a member at each answer, over http")
-	offer(cmd, "http-version", "auto", "1", "2")
-	offer(cmd, "peer-transport", daemon.PeerTransports...)
+	completeValues(cmd, "http-version", "auto", "1", "2")
+	completeValues(cmd, "peer-transport", daemon.PeerTransports...)
 }

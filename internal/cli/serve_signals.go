@@ -19,7 +19,7 @@ import (
 // and not the node.
 func catchSignals() (signals chan os.Signal, forget func()) {
 	signals = make(chan os.Signal, 4)
-	signal.Notify(signals, append(heeded(os.Interrupt, syscall.SIGTERM), syscall.SIGHUP)...) // a hangup is a wish to read the settings again
+	signal.Notify(signals, append(NotIgnored(os.Interrupt, syscall.SIGTERM), syscall.SIGHUP)...) // a hangup is a wish to read the settings again
 	signal.Ignore(syscall.SIGPIPE)
 	return signals, func() { signal.Stop(signals); signal.Reset(syscall.SIGPIPE) }
 }
@@ -41,7 +41,7 @@ func serveSignals(ctx context.Context, signals <-chan os.Signal, d *daemon.Daemo
 		}
 	}()
 	go func() {
-		for w := (wish{}); ; {
+		for w := (StopRequest{}); ; {
 			select {
 			case <-done:
 				return
@@ -53,10 +53,10 @@ func serveSignals(ctx context.Context, signals <-chan os.Signal, d *daemon.Daemo
 					}
 					continue
 				}
-				if w.repeated() {
+				if w.Repeated() {
 					d.Logger().Error("stopped at once by a second signal", "signal", s)
 					flush()
-					exitBy(s)
+					ExitBy(s)
 				}
 				if ctx.Err() == nil {
 					d.Logger().Info("stopping", "signal", s)

@@ -26,18 +26,18 @@ func runHanging() {
 func TestACommandGetsOneSignalOfTwo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var r run
+		var r runner
 		for i, step := range []struct {
 			signal os.Signal
 			passed bool
 		}{{syscall.SIGTERM, false}, {syscall.SIGTERM, true}, {syscall.SIGINT, false}, {syscall.SIGINT, true}, {syscall.SIGHUP, false}, {syscall.SIGHUP, false},
 			{syscall.SIGUSR1, false}, {syscall.SIGUSR1, false}} {
-			if got := r.passedOn(step.signal); got != step.passed {
+			if got := r.isDuplicate(step.signal); got != step.passed {
 				t.Errorf("signal %d, %v: passed on before: %v", i, step.signal, got)
 			}
 		}
-		r.passedAt = r.passedAt.Add(-oneWish)
-		if r.passedOn(syscall.SIGINT) {
+		r.lastSignalAt = r.lastSignalAt.Add(-SignalWindow)
+		if r.isDuplicate(syscall.SIGINT) {
 			t.Error("a later signal is kept from the command")
 		}
 	})

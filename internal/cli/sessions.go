@@ -36,7 +36,7 @@ func sessionListCommand(c *clientFlags) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return list(c, cmd, &p, &listing[*coorddv1.SessionListReply]{
 			field: "sessions", prefix: owner, header: []string{"SESSION", "OWNER", "TTL", "EXPIRES", "GENERATION", "HOLDS", "WAITS", "METADATA"},
-			ask: listSessions,
+			request: listSessions,
 			rows: func(r *coorddv1.SessionListReply) (rows [][]string) {
 				for _, s := range r.GetSessions() {
 					rows = append(rows, []string{strconv.FormatUint(s.GetSession(), 10), columnText(s.GetOwner()), seconds(s.GetTtl().AsDuration()),
@@ -86,10 +86,10 @@ func sessionOpenCommand(c *clientFlags) *cobra.Command {
 		case owner == "":
 			owner = cliOwner()
 		}
-		if err := checkShown(owner, metadata); err != nil {
+		if err := checkOwnerAndMetadata(owner, metadata); err != nil {
 			return err
 		}
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SessionOpenReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SessionOpenReply, error) {
 			req := &coorddv1.SessionOpenRequest{Ttl: durationpb.New(ttl), Owner: owner, Metadata: metadata, Nonce: randomBytes(16), Secret: randomBytes(16)}
 			if err := writeSecret(secretFile, req.Secret); err != nil {
 				return nil, err
@@ -132,7 +132,7 @@ func sessionCloseCommand(c *clientFlags) *cobra.Command {
 			return err
 		}
 		ended := false
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SessionCloseReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SessionCloseReply, error) {
 			// Without a seq no request of its owner is in the way.
 			req := &coorddv1.SessionCloseRequest{Session: id, Secret: secret, Generation: generation}
 			r, err := read(ctx, o, "session.close", "", req, &coorddv1.SessionCloseReply{})

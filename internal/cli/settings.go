@@ -80,10 +80,10 @@ func fillSettings(flags *pflag.FlagSet, path string, getenv func(string) string)
 		var err error
 		if file, err = readSettings(path); err != nil {
 			if e := files.ExplainIn("", err); e != nil && e.Passes {
-				return mendable(err)
+				return localFailure(err)
 			}
 			if late := files.NotMounted(path); late != nil && errors.Is(err, fs.ErrNotExist) {
-				return mendable(fmt.Errorf("read configuration: %w", late))
+				return localFailure(fmt.Errorf("read configuration: %w", late))
 			}
 			return &failure{exit: exitUsage, code: "BAD_REQUEST", err: err}
 		}

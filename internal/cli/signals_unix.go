@@ -23,7 +23,7 @@ var ignoredAtStart = func() (list []os.Signal) {
 	return list
 }()
 
-// heeded leaves out of signals those that were ignored at the start.
-func heeded(signals ...os.Signal) []os.Signal {
+// NotIgnored leaves out of signals those that were ignored at the start.
+func NotIgnored(signals ...os.Signal) []os.Signal {
 	return slices.DeleteFunc(signals, func(s os.Signal) bool { return slices.Contains(ignoredAtStart, s) })
 }

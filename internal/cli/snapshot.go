@@ -47,7 +47,7 @@ func snapshotSaveCommand() *cobra.Command {
 		}
 		file := args[0]
 		if file == dash {
-			if err := refuseTerminal(cmd.OutOrStdout(), "a snapshot"); err != nil {
+			if err := rejectTerminal(cmd.OutOrStdout(), "a snapshot"); err != nil {
 				return err
 			}
 			dir, err := os.MkdirTemp("", "coordd-*")
@@ -99,7 +99,7 @@ func snapshotSaveCommand() *cobra.Command {
 func replaceable(path string) error {
 	info, err := os.Stat(path)
 	if err == nil && !info.Mode().IsRegular() {
-		return mendable(fmt.Errorf("%s is there and is no regular file: name another one, or - for standard output", path))
+		return localFailure(fmt.Errorf("%s is there and is no regular file: name another one, or - for standard output", path))
 	}
 	return nil // what else is wrong with it shows when it is written
 }
@@ -121,13 +121,13 @@ func syncDir(dir string) error {
 }
 
 // fetchSnapshot gets a snapshot from the leader, and returns when it is on the disk.
-func fetchSnapshot(ctx context.Context, o *client.Operator, path string, told daemon.Progress) error {
+func fetchSnapshot(ctx context.Context, o *client.Operator, path string, reported daemon.Progress) error {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	size, err := o.SaveSnapshot(ctx, f, func(got, size int64) { told("receiving", got, size) })
+	size, err := o.SaveSnapshot(ctx, f, func(got, size int64) { reported("receiving", got, size) })
 	if err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func snapshotInspectCommand() *cobra.Command {
 		bar.end()
 		done()
 		if err != nil {
-			return mendable(err)
+			return localFailure(err)
 		}
 		s.File = args[0]
 		return printSnapshot(cmd.OutOrStdout(), *format, s)
@@ -244,13 +244,13 @@ func snapshotRestoreCommand() *cobra.Command {
 		if err != nil {
 			return configFailure(err)
 		}
-		return printRebirth(cmd, *format, r)
+		return printNewCluster(cmd, *format, r)
 	}
 	return cmd
 }
 
-// printRebirth says what a restore or a recovery made.
-func printRebirth(cmd *cobra.Command, format outputFormat, r *daemon.Rebirth) error {
+// printNewCluster says what a restore or a recovery made.
+func printNewCluster(cmd *cobra.Command, format outputFormat, r *daemon.Rebirth) error {
 	if format != outputText {
 		b, err := json.Marshal(r)
 		if err != nil {
@@ -319,7 +319,7 @@ func memberRecoverCommand() *cobra.Command {
 		if err != nil {
 			return configFailure(err)
 		}
-		return printRebirth(cmd, *format, r)
+		return printNewCluster(cmd, *format, r)
 	}
 	return cmd
 }

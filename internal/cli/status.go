@@ -98,7 +98,7 @@ func (st *clusterStatus) print(cmd *cobra.Command) error {
 	if err := table(out, []string{"NAME", "ROLE", "PID", "TERM", "COMMIT", "APPLIED", "LAG", "ROUNDTRIP", "LOG", "SNAPSHOT", "VERSION", "DB/FREE", "NATS", "UPTIME"}, rows); err != nil {
 		return err
 	}
-	return st.printTroubles(out)
+	return st.printProblems(out)
 }
 
 // list names members with what they are, if they are no ordinary voters.
@@ -145,8 +145,8 @@ func snapshotText(n *coorddv1.NodeStatus) string {
 	return fmt.Sprintf("%d/%s", n.GetSnapshotIndex(), n.GetSnapshotAge().AsDuration().Round(time.Second))
 }
 
-// printTroubles says what does not fit into a line of the table.
-func (st *clusterStatus) printTroubles(out io.Writer) error {
+// printProblems says what does not fit into a line of the table.
+func (st *clusterStatus) printProblems(out io.Writer) error {
 	if !st.led() {
 		if _, err := fmt.Fprintf(out, "\nno leader: %s\n", st.outage()); err != nil {
 			return err
@@ -249,7 +249,7 @@ func devRoles(ctx context.Context, plan *devPlan) map[string]string {
 	roles := make(map[string]string)
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	cl, err := client.Connect(ctx, plan.natsURLs(), client.WithTimeout(time.Second))
+	cl, err := client.Connect(ctx, plan.NATSURLs(), client.WithTimeout(time.Second))
 	if err != nil {
 		return roles
 	}

@@ -24,7 +24,7 @@ func TestStatusSaysWhyANodeIsNotTakenIn(t *testing.T) {
 	nodes[2].Joining = "announced to 10.0.0.1:8410" // and was taken in
 	st := assembled(nodes)
 	var out strings.Builder
-	check(t, st.printTroubles(&out))
+	check(t, st.printProblems(&out))
 	if want := "\nn2 is not taken in: announced to 10.0.0.1:8410: another directory\n"; out.String() != want {
 		t.Errorf("%q, want %q", out.String(), want)
 	}
@@ -33,7 +33,7 @@ func TestStatusSaysWhyANodeIsNotTakenIn(t *testing.T) {
 func TestStatusSaysThatTheLeaderIsSilent(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
-	check(t, assembled(healthy(time.Now())[1:]).printTroubles(&out))
+	check(t, assembled(healthy(time.Now())[1:]).printProblems(&out))
 	if !strings.Contains(out.String(), "n1 led when the others answered, and is silent itself") {
 		t.Errorf("%q", out.String())
 	}
@@ -49,7 +49,7 @@ func TestStatusAdvisesAnElectionTimeout(t *testing.T) {
 		nodes := healthy(time.Now())
 		nodes[0].Peers[1].RoundTrip = durationpb.New(trip)
 		var out strings.Builder
-		check(t, assembled(nodes).printTroubles(&out))
+		check(t, assembled(nodes).printProblems(&out))
 		if out.String() != want {
 			t.Errorf("%q, want %q", out.String(), want)
 		}
@@ -63,7 +63,7 @@ func TestStatusForgetsTheRoundTripOfWhoIsGone(t *testing.T) {
 	st := assembled(nodes)
 	var out strings.Builder
 	check(t, st.printTimeoutAdvice(&out))
-	if said := out.String() + st.roundTrip("n3"); said != "" {
-		t.Error(said)
+	if reported := out.String() + st.roundTrip("n3"); reported != "" {
+		t.Error(reported)
 	}
 }

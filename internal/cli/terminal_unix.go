@@ -12,9 +12,9 @@ import (
 
 // terminal is the controlling terminal of this process. A nil terminal does nothing.
 type terminal struct {
-	file *os.File
-	ours int // our process group
-	away bool
+	file       *os.File
+	ours       int // our process group
+	handedOver bool
 }
 
 // openTerminal returns the controlling terminal, nil where there is none.
@@ -42,7 +42,7 @@ func (t *terminal) shouldHandOver() bool {
 	if t == nil || t.foreground() != t.ours || !term.IsTerminal(int(os.Stdin.Fd())) || !term.IsTerminal(int(os.Stdout.Fd())) {
 		return false
 	}
-	t.away = true
+	t.handedOver = true
 	return true
 }
 
@@ -51,16 +51,16 @@ func (t *terminal) handOver(pgrp int) bool {
 	if t == nil || t.foreground() != t.ours {
 		return false
 	}
-	t.away = unix.IoctlSetPointerInt(t.fd(), unix.TIOCSPGRP, pgrp) == nil
-	return t.away
+	t.handedOver = unix.IoctlSetPointerInt(t.fd(), unix.TIOCSPGRP, pgrp) == nil
+	return t.handedOver
 }
 
-// takeBack puts our own group into the foreground if the command had it.
-func (t *terminal) takeBack() bool {
-	if t == nil || !t.away {
+// reclaim puts our own group into the foreground if the command had it.
+func (t *terminal) reclaim() bool {
+	if t == nil || !t.handedOver {
 		return false
 	}
-	t.away = false
+	t.handedOver = false
 	return unix.IoctlSetPointerInt(t.fd(), unix.TIOCSPGRP, t.ours) == nil
 }
 
@@ -77,9 +77,9 @@ func (t *terminal) close() {
 	}
 }
 
-// shellWaits reports whether a shell with job control started our process group: an ancestor in the same
+// hasJobControlShell reports whether a shell with job control started our process group: an ancestor in the same
 // session and another group. A group without one is orphaned (POSIX, XBD 3.261), and the kernel doesn't stop it.
-func shellWaits() bool {
+func hasJobControlShell() bool {
 	ours := unix.Getpgrp()
 	session, err := unix.Getsid(0)
 	if err != nil {

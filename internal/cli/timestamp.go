@@ -27,7 +27,7 @@ func idTimestampCommand(c *clientFlags) *cobra.Command {
 		if count < 1 || count > maxTimestamps {
 			return usagef("--count: %d is not between 1 and %d", count, maxTimestamps)
 		}
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.TimestampReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.TimestampReply, error) {
 			return read(ctx, o, "ts.window", "", &coorddv1.TimestampRequest{Count: uint32(count)}, &coorddv1.TimestampReply{})
 		}, func(r *coorddv1.TimestampReply) error {
 			out := bufio.NewWriter(cmd.OutOrStdout())

@@ -101,7 +101,7 @@ func lockWhyCommand(c *clientFlags) *cobra.Command {
 			if err := checkName("lock", args[0]); err != nil {
 				return err
 			}
-			return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockWhyReply, error) {
+			return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockWhyReply, error) {
 				return read(ctx, o, "lock.why", args[0], &coorddv1.LockWhyRequest{}, &coorddv1.LockWhyReply{})
 			}, func(r *coorddv1.LockWhyReply) error {
 				out := cmd.OutOrStdout()

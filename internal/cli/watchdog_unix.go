@@ -19,23 +19,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// envRun marks every process of one `lock run` with its identifier, so that they are found when it was
+// EnvRun marks every process of one `lock run` with its identifier, so that they are found when it was
 // killed. Nested runs append theirs.
-const envRun = "COORDD_RUN"
+const EnvRun = "COORDD_RUN"
 
-// guardPipe is this end of the pipe to a guard. A nil one does nothing.
+// Watchdog is this end of the pipe to a guard. A nil one does nothing.
 //
 // The guard is a small process in a session of its own that reads a pipe and looks at the clock. When `lock run`
 // is killed with SIGKILL, the kernel ends the command (parent-death signal) but not what the command
 // started; the guard sees the pipe's end without a goodbye and ends the rest. When `lock run` is stopped
 // (SIGSTOP) it can't end anything in time; the guard knows until when the lock lasts and does it.
-type guardPipe struct {
+type Watchdog struct {
 	pid   int
 	w     *os.File
 	until time.Duration // as it was last told
 }
 
-func startGuard(cmd *exec.Cmd) (*guardPipe, error) {
+func startWatchdog(cmd *exec.Cmd) (*Watchdog, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("start guard: %w", err)
@@ -47,11 +47,11 @@ func startGuard(cmd *exec.Cmd) (*guardPipe, error) {
 		_ = w.Close()
 		return nil, fmt.Errorf("start guard: %w", err)
 	}
-	g := &guardPipe{pid: cmd.Process.Pid, w: w}
+	g := &Watchdog{pid: cmd.Process.Pid, w: w}
 	return g, cmd.Process.Release() // whoever waits for all children collects it
 }
 
-func (g *guardPipe) watch(pgid int, keepDaemons bool) {
+func (g *Watchdog) watch(pgid int, keepDaemons bool) {
 	if g == nil {
 		return
 	}
@@ -61,13 +61,13 @@ func (g *guardPipe) watch(pgid int, keepDaemons bool) {
 	fmt.Fprintf(g.w, "watch %d\n", pgid)
 }
 
-// lasts tells the guard that the lock's time is over in left, unless it hears of another end until then.
-func (g *guardPipe) lasts(left time.Duration) {
+// setRemaining tells the guard that the lock's time is over in left, unless it hears of another end until then.
+func (g *Watchdog) setRemaining(left time.Duration) {
 	if g == nil {
 		return
 	}
 	until := sinceBoot() + left
-	if moved := until - g.until; g.until != 0 && moved.Abs() < guardPrecision {
+	if moved := until - g.until; g.until != 0 && moved.Abs() < watchdogPrecision {
 		return
 	}
 	// The pipe is full only if the guard itself was stopped; it must not stop us too.
@@ -77,11 +77,11 @@ func (g *guardPipe) lasts(left time.Duration) {
 	}
 }
 
-// guardPrecision is by how much the lock's end must move to be worth a line to the guard. What [held.Remaining]
+// watchdogPrecision is by how much the lock's end must move to be worth a line to the guard. What [Hold.Remaining]
 // keeps back before the deadline is more.
-const guardPrecision = 5 * time.Millisecond
+const watchdogPrecision = 5 * time.Millisecond
 
-func (g *guardPipe) done() {
+func (g *Watchdog) Release() {
 	if g != nil {
 		_ = g.w.SetWriteDeadline(time.Now().Add(10 * time.Millisecond))
 		fmt.Fprintln(g.w, "done")
@@ -93,19 +93,19 @@ func (g *guardPipe) done() {
 // mistake in a call can match processes that are not ours.
 var runID = regexp.MustCompile(`^[0-9a-f]{16}$`)
 
-// newRunID returns the identifier of a new run.
-func newRunID() string { return fmt.Sprintf("%x", randomBytes(8)) }
+// NewRunID returns the identifier of a new run.
+func NewRunID() string { return fmt.Sprintf("%x", randomBytes(8)) }
 
-// guardCommand is the hidden `coordd lock guard RUN`.
-func guardCommand() *cobra.Command {
+// lockGuardCommand is the hidden `coordd lock guard RUN`.
+func lockGuardCommand() *cobra.Command {
 	return &cobra.Command{Use: "guard RUN", Hidden: true, Args: exactly(1), PersistentPreRun: withoutSettings, RunE: func(cmd *cobra.Command, args []string) error {
-		return keepWatch(cmd.InOrStdin(), args[0])
+		return RunWatchdog(cmd.InOrStdin(), args[0])
 	}}
 }
 
-// keepWatch reads from r until it ends. If that comes without a goodbye, or when the time is over that it was told
+// RunWatchdog reads from r until it ends. If that comes without a goodbye, or when the time is over that it was told
 // last, it ends the group that was named and every process of the run.
-func keepWatch(r io.Reader, run string) error {
+func RunWatchdog(r io.Reader, run string) error {
 	if !runID.MatchString(run) {
 		return usagef("%q is not the identifier of a run", run)
 	}
@@ -117,21 +117,21 @@ func keepWatch(r io.Reader, run string) error {
 		}
 	}()
 	pgid, session, until := 0, -1, time.Duration(0)
-	look := time.NewTicker(pollLock) // a timer for the end itself would stand still while the machine is suspended
+	look := time.NewTicker(pollInterval) // a timer for the end itself would stand still while the machine is suspended
 	defer look.Stop()
 	for {
-		wait := pollLock
+		wait := pollInterval
 		if until != 0 {
 			if wait = min(wait, until-sinceBoot()); wait <= 0 {
-				endRun(pgid, session, run)
-				until, wait = 0, pollLock
+				killRun(pgid, session, run)
+				until, wait = 0, pollInterval
 			}
 		}
 		look.Reset(wait)
 		select {
 		case line, ok := <-lines:
 			if !ok {
-				endRun(pgid, session, run)
+				killRun(pgid, session, run)
 				return nil
 			}
 			what, n, _ := strings.Cut(line, " ")
@@ -154,13 +154,13 @@ func keepWatch(r io.Reader, run string) error {
 	}
 }
 
-// endRun kills a process group (0: none) and every process of a run that is in a session; -1 is any.
-func endRun(pgid, session int, run string) {
+// killRun kills a process group (0: none) and every process of a run that is in a session; -1 is any.
+func killRun(pgid, session int, run string) {
 	for limit := time.Now().Add(killLimit); ; time.Sleep(2 * time.Millisecond) {
 		if pgid > 1 {
 			_ = unix.Kill(-pgid, unix.SIGKILL) // ended meanwhile
 		}
-		left := slices.DeleteFunc(carrying(run), func(pid int) bool { return !in(pid, session) })
+		left := slices.DeleteFunc(Processes(run), func(pid int) bool { return !inSession(pid, session) })
 		for _, pid := range left {
 			_ = unix.Kill(pid, unix.SIGKILL) // ended meanwhile
 		}

@@ -38,7 +38,7 @@ func workerListCommand(c *clientFlags) *cobra.Command {
 		prefix := strings.Join(args, "")
 		return list(c, cmd, &p, &listing[*coorddv1.WorkerPoolListReply]{
 			field: "pools", prefix: prefix, header: []string{"NAME", "WORKERS", "LEASED", "RESTORED"},
-			ask: listPools,
+			request: listPools,
 			rows: func(r *coorddv1.WorkerPoolListReply) (rows [][]string) {
 				for _, w := range r.GetPools() {
 					rows = append(rows, []string{columnText(w.GetName()), fmt.Sprint(w.GetWorkers()), fmt.Sprint(w.GetLeased()), strconv.FormatBool(w.GetRestored())})
@@ -75,7 +75,7 @@ func workerGetCommand(c *clientFlags) *cobra.Command {
 			if err := checkName("pool", args[0]); err != nil {
 				return err
 			}
-			return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.WorkerPoolReply, error) {
+			return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.WorkerPoolReply, error) {
 				return read(ctx, o, "worker.get", args[0], &coorddv1.WorkerPoolRequest{}, &coorddv1.WorkerPoolReply{})
 			}, func(r *coorddv1.WorkerPoolReply) error { return printPool(cmd, r.GetPool()) })
 		},
@@ -135,7 +135,7 @@ func workerAcceptClockCommand(c *clientFlags) *cobra.Command {
 			"lets `lock run --once-per` continue after the leader's clock has jumped.",
 		Example: "  coordd worker accept-clock",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.WorkerAcceptClockReply, error) {
+			return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.WorkerAcceptClockReply, error) {
 				return o.AcceptClock(ctx, time.Now())
 			}, func(r *coorddv1.WorkerAcceptClockReply) error {
 				_, err := fmt.Fprintf(cmd.OutOrStdout(), "the highest clock seen is now %s\n", r.GetClockSeen())
@@ -179,7 +179,7 @@ func workerConfirmCommand(c *clientFlags) *cobra.Command {
 		if !stopped {
 			return usagef("confirm needs --old-cluster-stopped: while it runs it leases the same workers. Nothing was changed")
 		}
-		return ask(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.WorkerPoolReply, error) {
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.WorkerPoolReply, error) {
 			return o.ConfirmPool(ctx, args[0], time.UnixMilli(ms))
 		}, func(*coorddv1.WorkerPoolReply) error {
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "pool %q leases workers again, from %s on\n", args[0], milliText(ms))
