@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
 
 // TestCheckAsksAStranger shows that what is no node is called that, and can't write to the terminal as it likes.
@@ -31,12 +32,12 @@ func TestCheckAsksAStranger(t *testing.T) {
 			fmt.Fprint(w, test.body)
 		}))
 		defer s.Close()
-		out, errOut, code := coordd(t, os.Environ(), "check", "--timeout", testenv.Timeout.String(), "--http-url", s.URL)
+		out, errOut, code := clitest.Coordd(t, os.Environ(), "check", "--timeout", testenv.Timeout.String(), "--http-url", s.URL)
 		if code != test.code || !strings.Contains(out+errOut, test.want) || strings.ContainsAny(out+errOut, "\x1b\a") {
 			t.Errorf("%.40q: code %d: %q", test.body, code, out+errOut)
 		}
 	}
-	out, errOut, code := coordd(t, append(os.Environ(), "COORDD_HTTP_LISTEN=junk"), "check")
+	out, errOut, code := clitest.Coordd(t, append(os.Environ(), "COORDD_HTTP_LISTEN=junk"), "check")
 	if code != exitUsage || !strings.Contains(errOut, `"junk": want host:port`) {
 		t.Errorf("an address that is none: code %d: %s%s", code, out, errOut)
 	}
@@ -49,7 +50,7 @@ func TestCheckNamesACertificateThatDoesNotHold(t *testing.T) {
 	defer s.Close()
 	ca := filepath.Join(t.TempDir(), "ca.crt")
 	check(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}), 0o600))
-	_, errOut, code := coordd(t, os.Environ(), "check", "--timeout", testenv.Timeout.String(), "--tls-ca", ca,
+	_, errOut, code := clitest.Coordd(t, os.Environ(), "check", "--timeout", testenv.Timeout.String(), "--tls-ca", ca,
 		"--http-url", strings.Replace(s.URL, "127.0.0.1", "localhost", 1))
 	if code != exitUnreachable || !strings.Contains(errOut, "answers, and its certificate does not hold: x509: certificate is valid for") || strings.Contains(errOut, "does it run") {
 		t.Errorf("code %d: %s", code, errOut)

@@ -7,38 +7,22 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/internal/cli/devcluster"
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/daemon"
+	"github.com/coordd/coordd/pkg/client"
 )
 
 const (
 	devNATSPort = 4222
 	devHTTPPort = 8411
-	// devReadyLimit is how long the first start may take; it takes a second.
-	devReadyLimit = 60 * time.Second
-	// devStopLimit is how long the nodes get for an orderly stop.
-	devStopLimit = 10 * time.Second
 )
-
-// devOptions are the flags of `dev`.
-type devOptions struct {
-	Nodes         int
-	DataDir       string
-	NATSPort      int
-	HTTPPort      int
-	NATSPortFixed bool // the port was given: it may not be another one
-	HTTPPortFixed bool
-	NoRestart     bool
-	LogLevel      string
-	Transport     string // of the nodes among each other
-}
 
 func devCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -52,7 +36,7 @@ func devCommand() *cobra.Command {
 		Args:        exactly(0),
 		Annotations: map[string]string{annotationInterrupt: "own"},
 	}
-	var o devOptions
+	var o devcluster.Options
 	f := cmd.Flags()
 	f.IntVar(&o.Nodes, "nodes", 3, "number of nodes, 1 to 9")
 	f.StringVar(&o.DataDir, "data-dir", "", "keep the data here (default a temporary directory, removed at the end)")
@@ -71,24 +55,31 @@ func devCommand() *cobra.Command {
 		if o.Nodes < 1 || o.Nodes > 9 {
 			return usagef("--nodes: %d is not between 1 and 9", o.Nodes)
 		}
-		if Overlap(o.NATSPort, o.HTTPPort, o.Nodes) {
+		if devcluster.Overlap(o.NATSPort, o.HTTPPort, o.Nodes) {
 			return usagef("--nats-port %d and --http-port %d: each of the %d nodes takes the next port, so they must be %d apart at least",
 				o.NATSPort, o.HTTPPort, o.Nodes, o.Nodes)
 		}
 		ctx, stop := devSignals(cmd.Context())
 		defer stop()
-		return runDev(ctx, o, cmd.OutOrStdout())
+		out := cmd.OutOrStdout()
+		err := devcluster.Run(ctx, o, out, func(plan *devcluster.Plan, pids map[string]int) {
+			printDev(out, plan, pids, devRoles(ctx, plan), o.DataDir == "")
+		})
+		if _, ok := errors.AsType[devcluster.UsageError](err); ok {
+			return usagef("%w", err)
+		}
+		return err
 	}
 	return cmd
 }
 
 // devSignals ends the context at the first signal that ends a process, or, under `go run`, when the go
-// command has ended (it does not pass signals on). A second wish ends the process: the nodes hold a pipe
+// command has ended (it does not pass signals on). A second request ends the process: the nodes hold a pipe
 // from it and end with it.
 func devSignals(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	sigs := make(chan os.Signal, 4)
-	signal.Notify(sigs, NotIgnored(os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)...)
+	signal.Notify(sigs, supervise.NotIgnored(os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)...)
 	// A reader that went away (dev | head) must not end us before the nodes are stopped.
 	pipe := make(chan os.Signal, 1)
 	signal.Notify(pipe, syscall.SIGPIPE)
@@ -100,11 +91,11 @@ func devSignals(ctx context.Context) (context.Context, func()) {
 	}
 	done := make(chan struct{})
 	go func() {
-		for w := (StopRequest{}); ; {
+		for w := (supervise.StopRequest{}); ; {
 			select {
 			case s := <-sigs:
 				if w.Repeated() {
-					ExitBy(s)
+					supervise.ExitBy(s)
 				}
 				cancel(context.Canceled)
 			case <-orphaned:
@@ -126,67 +117,9 @@ func devSignals(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-// runDev starts the nodes and keeps them running until ctx ends.
-func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
-	dir, cleanUp, err := devDirectory(o.DataDir)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, cleanUp()) }()
-	plan, err := planDev(o, dir, out)
-	if err != nil {
-		return err
-	}
-	sup, err := newSupervisor(plan, o, out)
-	if err != nil {
-		return err
-	}
-	defer sup.stop(devStopLimit)
-	if err := sup.start(ctx); err != nil || ctx.Err() != nil {
-		return err
-	}
-	if err := sup.writeState(); err != nil {
-		return err
-	}
-	roles := devRoles(ctx, plan)
-	sup.announce(func() { printDev(out, plan, sup.pids(), roles, o.DataDir == "") })
-	return sup.supervise(ctx)
-}
-
-// devDirectory prepares the data directory and locks it. The returned function unlocks it, and removes it
-// if it is temporary.
-func devDirectory(asked string) (dir string, cleanUp func() error, err error) {
-	if asked == "" {
-		sweepTemporary()
-		if dir, err = os.MkdirTemp("", devTempPattern); err != nil {
-			return "", nil, fmt.Errorf("make temporary data directory: %w", err)
-		}
-	} else {
-		if dir, err = filepath.Abs(asked); err != nil {
-			return "", nil, fmt.Errorf("data directory: %w", err)
-		}
-		if err = os.MkdirAll(dir, 0o700); err != nil {
-			return "", nil, fmt.Errorf("make data directory: %w", err)
-		}
-	}
-	lock, err := lockDirectory(dir)
-	if err != nil {
-		return "", nil, err
-	}
-	return dir, func() error {
-		var errs []error
-		if asked == "" {
-			errs = append(errs, os.RemoveAll(dir))
-		} else if err := os.Remove(filepath.Join(dir, "dev.json")); err != nil && !errors.Is(err, os.ErrNotExist) {
-			errs = append(errs, err)
-		}
-		return errors.Join(append(errs, lock.Close())...)
-	}, nil
-}
-
 // printDev tells what runs where and what to try.
-func printDev(out io.Writer, plan *devPlan, pids map[string]int, roles map[string]string, temporary bool) {
-	where := plan.dir
+func printDev(out io.Writer, plan *devcluster.Plan, pids map[string]int, roles map[string]string, temporary bool) {
+	where := plan.Dir
 	if temporary {
 		where += " (temporary)"
 	}
@@ -208,20 +141,26 @@ func printDev(out io.Writer, plan *devPlan, pids map[string]int, roles map[strin
 	fmt.Fprintf(out, "\nCtrl-C stops all.\n")
 }
 
-func plural(n int, one, many string) string {
-	if n == 1 {
-		return one
+// devRoles asks the nodes of a development cluster for their roles; a node that does not answer has none.
+func devRoles(ctx context.Context, plan *devcluster.Plan) map[string]string {
+	roles := make(map[string]string)
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	cl, err := client.Connect(ctx, plan.NATSURLs(), client.WithTimeout(time.Second))
+	if err != nil {
+		return roles
 	}
-	return many
-}
-
-// childEnv is the environment of the nodes: nothing that this program's own settings say is meant for them.
-func childEnv() []string {
-	var env []string
-	for _, e := range os.Environ() {
-		if !strings.HasPrefix(e, "COORDD_") {
-			env = append(env, e)
+	defer closeSoon(cl)
+	// A node's subscriptions reach the other servers a moment after it is ready.
+	_ = retry(ctx, func() (again bool, err error) { // what is not known by then stays blank
+		nodes, err := cl.Operator().Nodes(ctx)
+		for _, n := range nodes {
+			roles[n.GetName()] = n.GetRole()
 		}
-	}
-	return env
+		if err == nil && len(roles) < len(plan.Nodes) {
+			err = errors.New("not all have answered")
+		}
+		return true, err
+	})
+	return roles
 }

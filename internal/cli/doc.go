@@ -1,4 +1,5 @@
-// Package cli is the command line of coordd: one file a command.
+// Package cli is the command line of coordd. Files are named after their command (lock_run.go is
+// `lock run`); conn*.go, flags*.go and output*.go are shared by all commands.
 //
 // What it promises, to people and to scripts alike:
 //
@@ -11,7 +12,8 @@
 //   - stdout carries the answer alone; everything said to a person goes to stderr. With -o json the answer
 //     is one JSON document, and an error is the contract's error object on stderr with stdout empty.
 //   - Nothing that a command started outlives it: the command under `lock run` with all that it started,
-//     and the nodes of `dev`, end with their parent in whatever way that ends (lockrun*.go, dev*.go).
+//     and the nodes of `dev`, end with their parent in whatever way that ends (packages supervise and
+//     devcluster).
 //
 // The shapes are those of the design's interfaces and contract pages; the process handling of `lock run`
 // follows what POSIX says of job control (XBD 11.1, "General Terminal Interface") and answers the requests

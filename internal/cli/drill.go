@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -131,7 +132,7 @@ func (d *drill) run(ctx context.Context, cl *client.Client) error {
 	if err != nil {
 		return err
 	}
-	d.began, d.report.Lock = time.Now(), "drill/"+NewRunID()
+	d.began, d.report.Lock = time.Now(), "drill/"+supervise.NewRunID()
 	if d.resource.Path == "" {
 		if d.resource.file, err = namelessFile(); err != nil {
 			return err

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -52,7 +53,7 @@ func (p *drillPlan) clientFlags() *clientFlags {
 // drillHolder is the process that is stopped, as the drill sees it.
 type drillHolder struct {
 	cmd       *exec.Cmd
-	watchdog  *Watchdog
+	watchdog  *supervise.Watchdog
 	in        io.WriteCloser
 	out       io.ReadCloser
 	requests  *gob.Encoder
@@ -65,7 +66,7 @@ var errDrillHolderGone = errors.New("the drill's first holder ended before its t
 // startDrillHolder returns when the process holds the lock.
 func startDrillHolder(ctx context.Context, plan drillPlan) (h *drillHolder, err error) {
 	h = &drillHolder{}
-	if h.cmd, err = SelfCommand("drill-holder"); err != nil {
+	if h.cmd, err = supervise.SelfCommand("drill-holder"); err != nil {
 		return nil, err
 	}
 	h.cmd.Stderr = os.Stderr
@@ -78,7 +79,7 @@ func startDrillHolder(ctx context.Context, plan drillPlan) (h *drillHolder, err 
 	if h.out, err = h.cmd.StdoutPipe(); err != nil {
 		return nil, err
 	}
-	if h.watchdog, err = StartWatched(h.cmd, NewRunID()); err != nil {
+	if h.watchdog, err = supervise.StartWatched(h.cmd, supervise.NewRunID()); err != nil {
 		return nil, fmt.Errorf("start the drill's first holder: %w", err)
 	}
 	h.requests, h.responses = gob.NewEncoder(h.in), gob.NewDecoder(h.out)

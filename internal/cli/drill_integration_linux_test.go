@@ -15,7 +15,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
 
 // whenLate is a write that does something else where its fence is below one that was seen.
@@ -43,7 +45,7 @@ func TestDrillVerdicts(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			out, errOut, code := coordd(t, append(slices.Clip(env), "TMPDIR="+t.TempDir()), append([]string{"drill", "--ttl", "1s", "-o", "json"}, c.args...)...)
+			out, errOut, code := clitest.Coordd(t, append(slices.Clip(env), "TMPDIR="+t.TempDir()), append([]string{"drill", "--ttl", "1s", "-o", "json"}, c.args...)...)
 			var r drillReport
 			if err := json.Unmarshal([]byte(out), &r); err != nil || code != c.code || r.Verdict != c.verdict ||
 				!regexp.MustCompile(c.last).MatchString(r.Steps[len(r.Steps)-1].Message) {
@@ -53,7 +55,7 @@ func TestDrillVerdicts(t *testing.T) {
 	}
 	t.Run("as the guide shows it", func(t *testing.T) {
 		t.Parallel()
-		out, errOut, code := coordd(t, env, "drill")
+		out, errOut, code := clitest.Coordd(t, env, "drill")
 		guide, err := os.ReadFile("../../docs/locks.md")
 		check(t, err)
 		varies := regexp.MustCompile(`drill/\w+|[\d\s]+`)
@@ -71,23 +73,23 @@ func TestDrillLeavesNothing(t *testing.T) {
 			t.Run(fmt.Sprint(sig, " while ", when), func(t *testing.T) {
 				t.Parallel()
 				// The file has keys that the drill knows and the processes below it do not.
-				tmp, run, config := t.TempDir(), NewRunID(), filepath.Join(t.TempDir(), "drill.yaml")
+				tmp, run, config := t.TempDir(), supervise.NewRunID(), filepath.Join(t.TempDir(), "drill.yaml")
 				check(t, os.WriteFile(config, []byte("ttl: 1s\ncommand-timeout: 5m\n"), 0o600))
 				cmd := exec.Command("coordd", append([]string{"drill"}, args...)...)
-				cmd.Env = append(slices.Clip(env), "TMPDIR="+tmp, EnvRun+"="+run, "COORDD_CONFIG="+config)
+				cmd.Env = append(slices.Clip(env), "TMPDIR="+tmp, supervise.EnvRun+"="+run, "COORDD_CONFIG="+config)
 				p := testenv.Start(t, cmd)
-				t.Cleanup(func() { killRun(0, -1, run) })
+				t.Cleanup(func() { supervise.KillRun(0, run) })
 				testenv.Eventually(t, "a process is stopped", func() bool {
-					return slices.ContainsFunc(Processes(run), func(pid int) bool {
+					return slices.ContainsFunc(supervise.Processes(run), func(pid int) bool {
 						stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 						return strings.Contains(string(stat), ") T ") && strings.Contains(string(stat), "(coordd)") == (when == "stopped")
 					})
 				})
 				check(t, p.Signal(sig))
-				if got := exitCodeOf(t, p); got != code {
+				if got := clitest.ExitCode(t, p); got != code {
 					t.Errorf("code %d, want %d", got, code)
 				}
-				testenv.Eventually(t, "all processes have ended", func() bool { return len(Processes(run)) == 0 })
+				testenv.Eventually(t, "all processes have ended", func() bool { return len(supervise.Processes(run)) == 0 })
 				if left, err := os.ReadDir(tmp); err != nil || len(left) > 0 {
 					t.Errorf("left behind: %v, %v", left, err)
 				}

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/pkg/client/fence"
 )
 
@@ -90,14 +91,14 @@ func (r *drillResource) writeFile(value string, number uint64) (drillWrite, erro
 func (r *drillResource) runCommand(ctx context.Context, namespace string, h *holding) (drillWrite, error) {
 	limited, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
-	run := NewRunID()
+	run := supervise.NewRunID()
 	cmd := exec.CommandContext(limited, r.Path)
 	cmd.Args, cmd.Env = r.Argv, runEnv(h.lock.Name(), namespace, h, run)
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr // stdout is the drill's answer
-	watchdog, err := StartWatched(cmd, run)
+	watchdog, err := supervise.StartWatched(cmd, run)
 	if err == nil {
 		err = cmd.Wait()
-		killRun(cmd.Process.Pid, -1, run)
+		supervise.KillRun(cmd.Process.Pid, run)
 		watchdog.Release()
 	}
 	switch {
@@ -133,25 +134,4 @@ func (r *drillResource) advice() string {
 	}
 	return "Have the resource keep the greatest COORDD_FENCE that it has seen and refuse a smaller one, " +
 		"and the command end with 1 then (an UPDATE that changes no row is a success to most SQL clients)."
-}
-
-// StartWatched starts a process that does not outlive this one, even if it is stopped and this one is killed. It has a
-// session of its own, so that a terminal neither wakes nor stops it.
-func StartWatched(cmd *exec.Cmd, run string) (*Watchdog, error) {
-	self, err := SelfCommand("lock", "guard", run)
-	if err != nil {
-		return nil, err
-	}
-	watchdog, err := startWatchdog(self)
-	if err != nil {
-		return nil, err
-	}
-	cmd.SysProcAttr = ChildAttributes()
-	cmd.SysProcAttr.Setsid = true
-	if err := cmd.Start(); err != nil {
-		watchdog.Release()
-		return nil, err
-	}
-	watchdog.watch(cmd.Process.Pid, false)
-	return watchdog, nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -75,7 +76,7 @@ func electionCampaignCommand(c *clientFlags) *cobra.Command {
 // campaign leads until a signal comes or the leadership ends.
 func (c *clientFlags) campaign(name string, o *lockRunFlags, out, errOut io.Writer) error {
 	sigs := make(chan os.Signal, 8)
-	signal.Notify(sigs, NotIgnored(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)...)
+	signal.Notify(sigs, supervise.NotIgnored(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)...)
 	defer signal.Stop(sigs)
 	wait := newInterruptible(sigs)
 	defer wait.stop()
@@ -104,7 +105,7 @@ func (c *clientFlags) campaign(name string, o *lockRunFlags, out, errOut io.Writ
 	err = closeBeforeExpiry(h.client, h.session, sigs)
 	switch {
 	case lost:
-		return &failure{exit: o.lostCode, code: coorddv1.CodeNotHeld, err: fmt.Errorf("the leadership of %q is lost: %s", name, LossCause(h.lock.Context(), h.lossReason()))}
+		return &failure{exit: o.lostCode, code: coorddv1.CodeNotHeld, err: fmt.Errorf("the leadership of %q is lost: %s", name, supervise.LossCause(h.lock.Context(), h.lossReason()))}
 	case err != nil:
 		fmt.Fprintf(errOut, "coordd: that election %q is resigned is not confirmed (%v); it frees itself within %v\n", name, err, o.ttl)
 	}

@@ -3,30 +3,11 @@ package cli
 import (
 	"bytes"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
-
-	"github.com/spf13/cobra"
 )
-
-// SelfCommand returns a command that runs this very program again.
-func SelfCommand(args ...string) (*exec.Cmd, error) {
-	path, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
-	if _, err := os.Stat(path); err != nil {
-		path = "/proc/self/exe" // replaced or removed while we run
-	}
-	return &exec.Cmd{Path: path, Args: append([]string{os.Args[0]}, args...)}, nil
-}
-
-// withoutSettings keeps a command that this program starts for itself from reading $COORDD_CONFIG. That file is meant for
-// the user's command, and a key that only that one knows would end this one.
-func withoutSettings(*cobra.Command, []string) {}
 
 // startedByGoRun reports whether the go command built and runs this program.
 func startedByGoRun() bool {

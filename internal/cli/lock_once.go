@@ -18,6 +18,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -152,7 +153,7 @@ func (o *onceFlags) skipped(name string, err error) error {
 }
 
 // markJob marks the job of a command that ended with 0 under its lock.
-func markJob(j *client.Job, end Result, sigs <-chan os.Signal) error {
+func markJob(j *client.Job, end supervise.Result, sigs <-chan os.Signal) error {
 	if end.Interrupted { // many programs end with 0 when they are told to, wherever they are
 		return errors.New("a signal asked for the command's end")
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -111,7 +112,7 @@ func (c *clientFlags) beforeRun(cmd *cobra.Command, args []string, what string, 
 func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags, errOut io.Writer) error {
 	warn := func(format string, args ...any) { fmt.Fprintf(errOut, "coordd: "+format+"\n", args...) }
 	sigs := make(chan os.Signal, 64)
-	signal.Notify(sigs, ForwardedSignals()...)
+	signal.Notify(sigs, supervise.ForwardedSignals()...)
 	defer signal.Stop(sigs)
 
 	if warning := o.once.zoneWarning(); warning != "" {
@@ -134,21 +135,21 @@ func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags,
 	}
 	defer o.dropSecret()
 
-	run := NewRunID()
-	watchdog, err := SelfCommand("lock", "guard", run)
+	run := supervise.NewRunID()
+	watchdog, err := supervise.WatchdogCommand(run)
 	if err != nil {
 		return errors.Join(err, h.client.Close())
 	}
-	opts := Options{Path: path, Argv: argv, Grace: o.grace, KeepOnLost: o.onLost == "ignore", KeepDaemons: o.keepDaemons, Warn: warn, Watchdog: watchdog,
+	opts := supervise.Options{Path: path, Argv: argv, Grace: o.grace, KeepOnLost: o.onLost == "ignore", KeepDaemons: o.keepDaemons, Warn: warn, Watchdog: watchdog,
 		MaxHoldReached: func() bool { return o.maxHold > 0 && h.session.Remaining()-h.lock.Remaining() > 10*time.Millisecond }, // not read at one moment
 		LossReason:     h.lossReason,
 		Env:            runEnv(name, c.namespace, h, run)}
-	var end Result
+	var end supervise.Result
 	began := time.Now()
 	if stopped != nil { // a signal came when the lock did: nothing is started any more
 		err = exitStatus(128 + int(stopped.(syscall.Signal)))
 	} else {
-		end, err = Run(h.lock, opts, sigs)
+		end, err = supervise.Run(h.lock, opts, sigs)
 	}
 	if job, ok := h.lock.(*client.Job); ok && err == nil && !end.Lost && end.Code == 0 {
 		if err := markJob(job, end, sigs); err != nil {
@@ -165,7 +166,7 @@ func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags,
 		warn("the release of %s %q is not confirmed (%v); it frees itself within %v", o.noun(), name, cErr, o.ttl)
 	}
 	switch {
-	case errors.Is(err, ErrNotStarted):
+	case errors.Is(err, supervise.ErrNotStarted):
 		return notStarted(argv[0], err)
 	case err != nil:
 		return err
@@ -187,7 +188,7 @@ func extendHold(l client.Hold, left time.Duration, sigs <-chan os.Signal) {
 		case <-l.Context().Done():
 			return
 		case s := <-sigs:
-			if IsStopSignal(s) {
+			if supervise.IsStopSignal(s) {
 				return
 			}
 		}
@@ -200,13 +201,15 @@ func closeBeforeExpiry(c *client.Client, s *client.Session, sigs <-chan os.Signa
 	over := time.NewTimer(s.Remaining()) // before Close, which ends the session here at once
 	defer over.Stop()
 	closed := make(chan error, 1)
-	go func() { closed <- c.Close() }()                // it ends with this process at the latest
-	for asked := (StopRequest{since: time.Now()}); ; { // the signal that led here may have company
+	go func() { closed <- c.Close() }() // it ends with this process at the latest
+	var stop supervise.StopRequest
+	stop.Repeated() // a duplicate of the signal that led here is not a second request
+	for {
 		select {
 		case err := <-closed:
 			return err
 		case s := <-sigs:
-			if IsStopSignal(s) && asked.Repeated() {
+			if supervise.IsStopSignal(s) && stop.Repeated() {
 				return errors.New("a second signal came first")
 			}
 		case <-over.C:
@@ -230,18 +233,6 @@ func (h *holding) lossReason() (why string) {
 			return why
 		}
 	}
-}
-
-// LossCause says why a hold ended: the cause of its context's end, and what the service told beside it.
-func LossCause(ctx context.Context, reported string) string {
-	err := context.Cause(ctx)
-	switch {
-	case err == nil:
-		return "unknown reason"
-	case reported == "":
-		return err.Error()
-	}
-	return fmt.Sprintf("%v (%s)", err, reported)
 }
 
 // acknowledgeForcedRelease tells the service that nothing works any more under a lock that an operator took away; until then it keeps others
@@ -277,15 +268,15 @@ func newInterruptible(sigs <-chan os.Signal) *interruptible {
 	i.ctx, i.cancel = context.WithCancel(context.Background())
 	go func() {
 		defer close(i.ended)
-		for asked := (StopRequest{}); ; {
+		for stop := (supervise.StopRequest{}); ; {
 			select {
 			case s := <-sigs:
 				switch {
 				case s == syscall.SIGTSTP: // nothing runs yet that could be stopped but we
 					_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
-				case !IsStopSignal(s):
-				case asked.Repeated():
-					ExitBy(s)
+				case !supervise.IsStopSignal(s):
+				case stop.Repeated():
+					supervise.ExitBy(s)
 				case i.got == nil:
 					i.got = s
 					i.cancel()
@@ -316,19 +307,6 @@ func (i *interruptible) explain(err error) error {
 		return exitStatus(128 + int(s.(syscall.Signal)))
 	}
 	return err
-}
-
-// ForwardedSignals are the signals that a command under a lock gets from this process. On a terminal SIGTSTP stops this process itself, as its shell expects (Ctrl-Z
-// goes to the command, see stoppedBy); without one nobody would see that, and the command is meant.
-func ForwardedSignals() []os.Signal {
-	all := NotIgnored(syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGCONT,
-		syscall.SIGWINCH, syscall.SIGALRM)
-	if tty := openTerminal(); tty != nil {
-		tty.close()
-	} else if !signal.Ignored(syscall.SIGTSTP) {
-		all = append(all, syscall.SIGTSTP)
-	}
-	return all
 }
 
 // notStarted says that the command is not there (127) or is no command (126).
@@ -362,28 +340,20 @@ func runEnv(name, namespace string, h *holding, run string) []string {
 	if job, ok := h.lock.(*client.Job); ok {
 		set["COORDD_ONCE_KEY"] = job.Key()
 	}
-	return Environ(run, set)
+	return supervise.Environ(run, set)
 }
 
 // deadlineText is when a hold ends if nothing renews it, in Unix milliseconds.
-func deadlineText(l Hold) string {
+func deadlineText(l supervise.Hold) string {
 	return strconv.FormatInt(time.Now().Add(l.Remaining()).UnixMilli(), 10)
 }
 
-// Environ is this process's environment with some of it replaced, and the mark of a run.
-func Environ(run string, set map[string]string) (env []string) {
-	if outer := os.Getenv(EnvRun); outer != "" {
-		run = outer + ":" + run // the outer one finds them too
-	}
-	set[EnvRun] = run
-	for _, e := range os.Environ() {
-		k, _, _ := strings.Cut(e, "=")
-		if _, replaced := set[k]; !replaced {
-			env = append(env, e)
+// lockGuardCommand is the hidden `coordd lock guard RUN`, which runs the watchdog.
+func lockGuardCommand() *cobra.Command {
+	return &cobra.Command{Use: "guard RUN", Hidden: true, Args: exactly(1), PersistentPreRun: withoutSettings, RunE: func(cmd *cobra.Command, args []string) error {
+		if err := supervise.RunWatchdog(cmd.InOrStdin(), args[0]); err != nil {
+			return usagef("%w", err)
 		}
-	}
-	for k, v := range set {
-		env = append(env, k+"="+v)
-	}
-	return env
+		return nil
+	}}
 }

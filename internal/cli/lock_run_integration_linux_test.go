@@ -14,42 +14,21 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
-
-func TestASilentLockSendsTermInTimeAndKillBeforeItsEnd(t *testing.T) {
-	t.Parallel()
-	r := underLock(t, stubborn, "FAKE_LEFT=6s", "FAKE_GRACE=2s")
-	if code := r.code(); code != 137 || !r.lost() {
-		t.Errorf("code %d, lost %v, want 137 and lost:\n%s", code, r.lost(), r.Output())
-	}
-	if _, err := os.Stat(filepath.Join(r.dir, "term")); err != nil {
-		t.Error("the command never got TERM")
-	}
-	if !strings.Contains(r.Output(), "no renewal of the lock for too long: ending the command") {
-		t.Errorf("stderr: %s", r.Output())
-	}
-	r.allEnded(r.pids())
-}
-
-func TestACommandThatObeysTermEndsEarly(t *testing.T) {
-	t.Parallel()
-	r := underLock(t, `trap 'exit 3' TERM; while :; do sleep 0.02; done`, "FAKE_LEFT=604s", "FAKE_GRACE=10m")
-	if code := r.code(); code != 3 || !r.lost() {
-		t.Errorf("code %d, lost %v, want the command's own code and lost:\n%s", code, r.lost(), r.Output())
-	}
-}
 
 func TestKillingLockRunEndsTheCommandAndTheLockAfterItsTTL(t *testing.T) {
 	t.Parallel()
 	_, env := newNode(t)
-	r := startLocked(t, env, "coordd", "lock", "run", "demo", "--ttl", "3s", "--", "sh", "-c", leaves+`echo $$ >> pids; while :; do sleep 0.02; done`)
-	pids := r.waitPIDs(4)
+	r := clitest.StartJob(t, env, "coordd", "lock", "run", "demo", "--ttl", "3s", "--", "sh", "-c", clitest.Leaves+`echo $$ >> pids; while :; do sleep 0.02; done`)
+	pids := r.WaitPIDs(4)
 	check(t, r.Signal(os.Kill))
 	for _, pid := range pids {
-		testenv.Eventually(t, "the command's processes end", func() bool { return !alive(pid) })
+		testenv.Eventually(t, "the command's processes end", func() bool { return !clitest.Alive(pid) })
 	}
-	out, errOut, code := coordd(t, env, "lock", "run", "demo", "--wait", "2m", "--", "sh", "-c", "echo mine")
+	out, errOut, code := clitest.Coordd(t, env, "lock", "run", "demo", "--wait", "2m", "--", "sh", "-c", "echo mine")
 	if code != 0 || out != "mine\n" {
 		t.Errorf("code %d: %s%s", code, out, errOut)
 	}
@@ -58,20 +37,20 @@ func TestKillingLockRunEndsTheCommandAndTheLockAfterItsTTL(t *testing.T) {
 func TestLockRunOutlivesSilenceAndEndsInTime(t *testing.T) {
 	t.Parallel()
 	n, env := newNode(t)
-	r := startLocked(t, env, "coordd", "lock", "run", "demo", "--ttl", "8s", "--grace", "1s", "--timeout", "5s", "--", "sh", "-c", stubborn)
-	pids := r.waitPIDs(1)
+	r := clitest.StartJob(t, env, "coordd", "lock", "run", "demo", "--ttl", "8s", "--grace", "1s", "--timeout", "5s", "--", "sh", "-c", clitest.Stubborn)
+	pids := r.WaitPIDs(1)
 	check(t, n.Signal(syscall.SIGSTOP))
 	silent := time.Now()
-	code := r.code()
+	code := r.Code()
 	took := time.Since(silent)
 	check(t, n.Signal(syscall.SIGCONT))
 	if code != exitLost {
 		t.Errorf("code %d, want 4:\n%s", code, r.Output())
 	}
-	if _, err := os.Stat(filepath.Join(r.dir, "term")); err != nil {
+	if _, err := os.Stat(filepath.Join(r.Dir, "term")); err != nil {
 		t.Errorf("the command never got TERM:\n%s", r.Output())
 	}
-	r.allEnded(pids)
+	r.AllEnded(pids)
 	// The release can't be confirmed while the node is stopped, which takes --timeout more.
 	if took < time.Second || took > testenv.Timeout {
 		t.Errorf("it ended %v after the silence began", took)
@@ -81,19 +60,19 @@ func TestLockRunOutlivesSilenceAndEndsInTime(t *testing.T) {
 func TestAWaiterThatIsInterruptedHoldsNothing(t *testing.T) {
 	t.Parallel()
 	_, env := newNode(t)
-	holder := startLocked(t, env, "coordd", "lock", "run", "demo", "--", "sh", "-c", `echo $$ > pids; exec sleep 1000`)
-	holder.waitPIDs(1)
-	waiter := startLocked(t, env, "coordd", "lock", "run", "demo", "--wait", "forever", "--", "sh", "-c", "echo never")
+	holder := clitest.StartJob(t, env, "coordd", "lock", "run", "demo", "--", "sh", "-c", `echo $$ > pids; exec sleep 1000`)
+	holder.WaitPIDs(1)
+	waiter := clitest.StartJob(t, env, "coordd", "lock", "run", "demo", "--wait", "forever", "--", "sh", "-c", "echo never")
 	testenv.Eventually(t, "the waiter is in the queue", func() bool {
-		out, _, _ := coordd(t, env, "lock", "ls")
+		out, _, _ := clitest.Coordd(t, env, "lock", "ls")
 		return strings.Contains(strings.Join(strings.Fields(out), " "), "s 1 EXCLUSIVE")
 	})
 	check(t, waiter.Signal(syscall.SIGTERM))
-	if code := waiter.code(); code != 143 || waiter.stdout() != "" {
-		t.Errorf("code %d, want 143; stdout %q", code, waiter.stdout())
+	if code := waiter.Code(); code != 143 || waiter.Stdout() != "" {
+		t.Errorf("code %d, want 143; stdout %q", code, waiter.Stdout())
 	}
 	check(t, holder.Signal(syscall.SIGTERM))
-	holder.code()
+	holder.Code()
 	if s := lockState(t, env, "demo"); s != "FREE" {
 		t.Errorf("the lock is %s afterwards", s)
 	}
@@ -109,13 +88,13 @@ func TestSomebodyElsesNATSIsCalledThat(t *testing.T) {
 		t.Fatal("the NATS server is not ready")
 	}
 	env := append(os.Environ(), "COORDD_NATS_URL="+s.ClientURL(), "COORDD_TIMEOUT=3s")
-	runs := make(map[string]*lockedRun) // concurrent, because each command waits for its timeout
+	runs := make(map[string]*clitest.Job) // concurrent, because each command waits for its timeout
 	for _, args := range []string{"lock get x", "lock run x -- true", "id next", "status", "seq create s", "bench --clients 1"} {
-		runs[args] = startLocked(t, env, strings.Fields("coordd "+args)...)
+		runs[args] = clitest.StartJob(t, env, strings.Fields("coordd "+args)...)
 	}
 	for args, r := range runs {
-		if code := r.code(); code != exitUnreachable || r.stdout() != "" || !strings.Contains(r.Output(), "no coordd is behind it") {
-			t.Errorf("%s: code %d, stdout %q: %s", args, code, r.stdout(), r.Output())
+		if code := r.Code(); code != exitUnreachable || r.Stdout() != "" || !strings.Contains(r.Output(), "no coordd is behind it") {
+			t.Errorf("%s: code %d, stdout %q: %s", args, code, r.Stdout(), r.Output())
 		}
 	}
 }
@@ -136,7 +115,7 @@ func TestASecondSignalEndsANodeThatHangs(t *testing.T) {
 	if code := p.ExitCode(); code != 128+int(syscall.SIGINT) {
 		t.Errorf("code %d", code)
 	}
-	if took := time.Since(begin); took < SignalWindow {
+	if took := time.Since(begin); took < supervise.SignalWindow {
 		t.Errorf("it ended after %v by signals that are one wish", took)
 	}
 }

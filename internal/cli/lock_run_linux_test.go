@@ -1,13 +1,10 @@
 package cli
 
 import (
-	"bytes"
-	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -15,27 +12,13 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
-
-// coordd runs a command to its end and returns what it said.
-func coordd(t *testing.T, env []string, args ...string) (stdout, stderr string, code int) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "coordd", args...)
-	cmd.Env = env
-	var out, errOut bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errOut
-	if err := cmd.Run(); err != nil && cmd.ProcessState == nil {
-		t.Fatal(err)
-	}
-	return out.String(), errOut.String(), cmd.ProcessState.ExitCode()
-}
 
 // lockState is what `lock get` says.
 func lockState(t *testing.T, env []string, name string) string {
 	t.Helper()
-	out, errOut, code := coordd(t, env, "lock", "get", name, "-o", "json")
+	out, errOut, code := clitest.Coordd(t, env, "lock", "get", name, "-o", "json")
 	var doc struct {
 		Lock struct{ State string }
 	}
@@ -48,17 +31,17 @@ func lockState(t *testing.T, env []string, name string) string {
 func TestCtrlCInLockRunReleasesAndEndsEverything(t *testing.T) {
 	t.Parallel()
 	_, env := newNode(t)
-	r := startLocked(t, env, "coordd", "lock", "run", "demo", "--ttl", "10m", "--grace", "100ms", "--",
-		"sh", "-c", leaves+`echo $$ >> pids; while :; do sleep 0.02; done`)
-	pids := r.waitPIDs(4)
+	r := clitest.StartJob(t, env, "coordd", "lock", "run", "demo", "--ttl", "10m", "--grace", "100ms", "--",
+		"sh", "-c", clitest.Leaves+`echo $$ >> pids; while :; do sleep 0.02; done`)
+	pids := r.WaitPIDs(4)
 	if s := lockState(t, env, "demo"); s != "HELD" {
 		t.Errorf("the lock is %s while the command runs", s)
 	}
 	check(t, r.Signal(os.Interrupt))
-	if code := r.code(); code != 130 {
+	if code := r.Code(); code != 130 {
 		t.Errorf("code %d, want 130:\n%s", code, r.Output())
 	}
-	r.allEnded(pids)
+	r.AllEnded(pids)
 	if s := lockState(t, env, "demo"); s != "FREE" {
 		t.Errorf("the lock is %s afterwards", s)
 	}
@@ -98,11 +81,11 @@ func TestReleaseOfASessionThatSomebodyElseUses(t *testing.T) {
 	for _, seq := range []string{"1", "700", "1500"} {
 		got := ask("coord.v1.default.lock.acquire.demo", `{"session":"`+session+`","secret":"`+secret+`","seq":"`+seq+`"}`)
 		fence := got["fence"].(string)
-		_, errOut, code := coordd(t, env, "lock", "release", "demo", "--session", session, "--secret-file", file, "--fence", "999999")
+		_, errOut, code := clitest.Coordd(t, env, "lock", "release", "demo", "--session", session, "--secret-file", file, "--fence", "999999")
 		if code != exitError || !strings.Contains(errOut, "NOT_HELD") {
 			t.Errorf("a wrong fence: code %d: %s", code, errOut)
 		}
-		out, errOut, code := coordd(t, env, "lock", "release", "demo", "--session", session, "--secret-file", file, "--fence", fence, "-o", "json")
+		out, errOut, code := clitest.Coordd(t, env, "lock", "release", "demo", "--session", session, "--secret-file", file, "--fence", fence, "-o", "json")
 		if code != 0 || !strings.Contains(out, `"state":"RELEASED"`) {
 			t.Errorf("seq %s: code %d: %s%s", seq, code, out, errOut)
 		}
@@ -110,7 +93,7 @@ func TestReleaseOfASessionThatSomebodyElseUses(t *testing.T) {
 	// The session's own next request still works.
 	ask("coord.v1.default.lock.acquire.demo", `{"session":"`+session+`","secret":"`+secret+`","seq":"1501"}`)
 	check(t, os.WriteFile(file, []byte(base64.StdEncoding.EncodeToString([]byte("a wrong secret..")))[:24], 0o600))
-	_, errOut, code := coordd(t, env, "lock", "release", "demo", "--session", session, "--secret-file", file, "--fence", "1")
+	_, errOut, code := clitest.Coordd(t, env, "lock", "release", "demo", "--session", session, "--secret-file", file, "--fence", "1")
 	if code != exitDenied {
 		t.Errorf("a wrong secret: code %d: %s", code, errOut)
 	}

@@ -102,3 +102,10 @@ func orDash(s string) string {
 	}
 	return s
 }
+
+func plural(n int, one, many string) string {
+	if n == 1 {
+		return one
+	}
+	return many
+}

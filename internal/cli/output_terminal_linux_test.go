@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
 
 // TestATerminalSeesColoursAndProgress looks at what only people get: on a terminal, and unless they want none.
@@ -16,36 +17,36 @@ func TestATerminalSeesColoursAndProgress(t *testing.T) {
 	t.Parallel()
 	n, _ := newNode(t)
 	status := []string{"coordd", "status", "--nats-url", n.NATSURL(), "--timeout", testenv.Timeout.String()}
-	p := onTerminal(t, t.TempDir(), append([]string{"env", "TERM=xterm", "NO_COLOR="}, status...)...)
-	if code := p.code(); code != 0 {
-		t.Fatalf("code %d: %s", code, p.text())
+	p := clitest.OnTerminal(t, t.TempDir(), append([]string{"env", "TERM=xterm", "NO_COLOR="}, status...)...)
+	if code := p.Code(); code != 0 {
+		t.Fatalf("code %d: %s", code, p.Text())
 	}
-	p.expect("\x1b[32mleader\x1b[0m ")
+	p.Expect("\x1b[32mleader\x1b[0m ")
 	for _, env := range []string{"NO_COLOR=1", "TERM=dumb"} {
-		p = onTerminal(t, t.TempDir(), append([]string{"env", env}, status...)...)
-		p.code()
-		p.expect(" leader ")
-		if strings.Contains(p.text(), "\x1b") {
-			t.Errorf("with %s: %q", env, p.text())
+		p = clitest.OnTerminal(t, t.TempDir(), append([]string{"env", env}, status...)...)
+		p.Code()
+		p.Expect(" leader ")
+		if strings.Contains(p.Text(), "\x1b") {
+			t.Errorf("with %s: %q", env, p.Text())
 		}
 	}
 	bench := []string{"coordd", "bench", "--clients", "1", "--duration", "1s", "--nats-url", n.NATSURL(), "--timeout", testenv.Timeout.String()}
-	p = onTerminal(t, t.TempDir(), append([]string{"env", "TERM=xterm"}, bench...)...)
-	p.expect("\rmeasuring [")
-	if code := p.code(); code != 0 {
-		t.Errorf("code %d: %s", code, p.text())
+	p = clitest.OnTerminal(t, t.TempDir(), append([]string{"env", "TERM=xterm"}, bench...)...)
+	p.Expect("\rmeasuring [")
+	if code := p.Code(); code != 0 {
+		t.Errorf("code %d: %s", code, p.Text())
 	}
-	p.expect("\r\x1b[KWORKLOAD") // the line is gone when the answer comes
-	p = onTerminal(t, t.TempDir(), "env", "TERM=xterm", "coordd", "member", "add", "n9", "--address", testenv.Addresses(t, 1)[0],
+	p.Expect("\r\x1b[KWORKLOAD") // the line is gone when the answer comes
+	p = clitest.OnTerminal(t, t.TempDir(), "env", "TERM=xterm", "coordd", "member", "add", "n9", "--address", testenv.Addresses(t, 1)[0],
 		"--nats-url", n.NATSURL(), "--timeout", testenv.Timeout.String())
-	p.expect("\rn9 catches up ")
-	p.typeIn("\x03")
-	p.code()
-	p = onTerminal(t, t.TempDir(), append(bench, "-o", "json")...)
-	p.code()
-	p.expect(`"workload":"lock"`)
-	if strings.Contains(p.text(), "measuring") {
-		t.Errorf("a program is shown %q", p.text())
+	p.Expect("\rn9 catches up ")
+	p.Type("\x03")
+	p.Code()
+	p = clitest.OnTerminal(t, t.TempDir(), append(bench, "-o", "json")...)
+	p.Code()
+	p.Expect(`"workload":"lock"`)
+	if strings.Contains(p.Text(), "measuring") {
+		t.Errorf("a program is shown %q", p.Text())
 	}
 }
 
@@ -62,16 +63,16 @@ func TestAConnectionThatTakesLongIsShown(t *testing.T) {
 			if name == "library" {
 				args = append(args, "--", "true")
 			}
-			p := onTerminal(t, t.TempDir(), args...)
-			p.expect("connecting to nats://" + ln.Addr().String() + ", ")
-			p.typeIn("\x03")
-			if code := p.code(); code != 130 {
+			p := clitest.OnTerminal(t, t.TempDir(), args...)
+			p.Expect("connecting to nats://" + ln.Addr().String() + ", ")
+			p.Type("\x03")
+			if code := p.Code(); code != 130 {
 				t.Errorf("code %d", code)
 			}
-			testenv.Eventually(t, "the line is taken away", func() bool { return strings.HasSuffix(p.text(), "\r\x1b[K") })
+			testenv.Eventually(t, "the line is taken away", func() bool { return strings.HasSuffix(p.Text(), "\r\x1b[K") })
 		})
 	}
-	_, errOut, code := coordd(t, os.Environ(), "lock", "ls", "--nats-url", ln.Addr().String(), "--timeout", "1500ms")
+	_, errOut, code := clitest.Coordd(t, os.Environ(), "lock", "ls", "--nats-url", ln.Addr().String(), "--timeout", "1500ms")
 	if code != exitUnreachable || !strings.HasPrefix(errOut, "coordd: what listens at") || strings.Count(errOut, "\n") != 1 {
 		t.Errorf("code %d: %q", code, errOut)
 	}

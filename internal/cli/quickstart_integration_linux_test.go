@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/internal/ports"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
 
 // fenced are the blocks of a document: language and text.
@@ -89,7 +90,7 @@ func TestWhatTheFirstPagesSay(t *testing.T) {
 		case "sh":
 			if strings.Contains(b[2], `"leader"`) { // on a busy machine there may be none for a moment
 				testenv.Eventually(t, "a leader", func() bool {
-					out, _, _ := coordd(t, env, "status")
+					out, _, _ := clitest.Coordd(t, env, "status")
 					return strings.Contains(out, " leader ")
 				})
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/daemon"
 )
 
@@ -23,7 +24,7 @@ func Main(args []string, in io.Reader, out, errOut io.Writer) int {
 	root.SetOut(out)
 	root.SetErr(errOut)
 	cmd, err := withoutDashes(root, args)
-	ctx, stop := InterruptContext(cmd.Annotations[annotationInterrupt] != "")
+	ctx, stop := supervise.InterruptContext(cmd.Annotations[annotationInterrupt] != "")
 	defer stop()
 	if err == nil {
 		cmd, err = root.ExecuteContextC(ctx)
@@ -33,7 +34,7 @@ func Main(args []string, in io.Reader, out, errOut io.Writer) int {
 	}
 	if ctx.Err() != nil && exitCode(err) == exitError && cmd.Annotations[annotationInterrupt] == "" {
 		sig := syscall.SIGINT
-		if s, ok := context.Cause(ctx).(SignalError); ok {
+		if s, ok := context.Cause(ctx).(supervise.SignalError); ok {
 			sig = syscall.Signal(s)
 		}
 		err = exitStatus(128 + int(sig)) // the user knows
@@ -213,3 +214,7 @@ func outputFlag(cmd *cobra.Command, flags *pflag.FlagSet) *outputFormat {
 	completeValues(cmd, "output", string(outputText), string(outputJSON), string(outputYAML))
 	return &o
 }
+
+// withoutSettings keeps a command that this program starts for itself from reading $COORDD_CONFIG. That file is meant for
+// the user's command, and a key that only that one knows would end this one.
+func withoutSettings(*cobra.Command, []string) {}

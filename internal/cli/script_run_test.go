@@ -14,7 +14,9 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/sys/unix"
 
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
 
 // runningCommand is a command that a script started and that goes on beside it.
@@ -91,7 +93,7 @@ func scriptSend(ts *testscript.TestScript, _ bool, args []string) {
 				select {
 				case <-r.Done():
 					return nil
-				case <-time.After(2 * SignalWindow):
+				case <-time.After(2 * supervise.SignalWindow):
 					_ = r.Signal(sig) // the process may have exited
 					return errors.New("the process is running")
 				}
@@ -157,7 +159,7 @@ func livingIn(file string) (left []int, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if alive(pid) {
+		if clitest.Alive(pid) {
 			left = append(left, pid)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -53,7 +54,7 @@ func seqRunCommand(c *clientFlags) *cobra.Command {
 func (c *clientFlags) seqRun(name, path string, argv []string, o *lockRunFlags, errOut io.Writer) error {
 	warn := func(format string, args ...any) { fmt.Fprintf(errOut, "coordd: "+format+"\n", args...) }
 	sigs := make(chan os.Signal, 64)
-	signal.Notify(sigs, ForwardedSignals()...)
+	signal.Notify(sigs, supervise.ForwardedSignals()...)
 	defer signal.Stop(sigs)
 
 	wait := newInterruptible(sigs)
@@ -68,8 +69,8 @@ func (c *clientFlags) seqRun(name, path string, argv []string, o *lockRunFlags, 
 			warn("that number %d of sequence %q goes back is not confirmed (%v); it does within %v", r.number.Number(), name, err, o.ttl)
 		}
 	}
-	run := NewRunID()
-	watchdog, err := SelfCommand("lock", "guard", run)
+	run := supervise.NewRunID()
+	watchdog, err := supervise.WatchdogCommand(run)
 	if err != nil {
 		release()
 		return err
@@ -79,8 +80,8 @@ func (c *clientFlags) seqRun(name, path string, argv []string, o *lockRunFlags, 
 		return exitStatus(128 + int(s.(syscall.Signal)))
 	}
 	l := holdOf(r.session)
-	end, err := Run(l, Options{Noun: "reservation", Path: path, Argv: argv, Grace: o.grace, KeepDaemons: o.keepDaemons, Warn: warn, Watchdog: watchdog,
-		Env: Environ(run, map[string]string{
+	end, err := supervise.Run(l, supervise.Options{Noun: "reservation", Path: path, Argv: argv, Grace: o.grace, KeepDaemons: o.keepDaemons, Warn: warn, Watchdog: watchdog,
+		Env: supervise.Environ(run, map[string]string{
 			"COORDD_NUMBER":    strconv.FormatInt(r.number.Number(), 10),
 			"COORDD_FENCE":     strconv.FormatUint(r.number.Fence(), 10),
 			"COORDD_SEQUENCE":  name,
@@ -105,7 +106,7 @@ func (c *clientFlags) seqRun(name, path string, argv []string, o *lockRunFlags, 
 	}
 	release()
 	switch {
-	case errors.Is(err, ErrNotStarted):
+	case errors.Is(err, supervise.ErrNotStarted):
 		return notStarted(argv[0], err)
 	case err != nil:
 		return err

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
 
 func TestSIGHUPReadsTheFileAgain(t *testing.T) {
@@ -45,14 +46,14 @@ func TestSIGHUPReadsTheFileAgain(t *testing.T) {
 	write("log-level: debug\nmetadata:\n  zone: b\n  rack: 7\nphi-threshold: 8\n")
 	hup()
 	testenv.Eventually(t, "the new metadata", func() bool {
-		out, _, _ := coordd(t, clientEnv(n.NATSURL()), "member", "ls", "-o", "json")
+		out, _, _ := clitest.Coordd(t, clitest.ClientEnv(n.NATSURL()), "member", "ls", "-o", "json")
 		return strings.Contains(out, `"metadata":{"rack":"7","zone":"b"}`)
 	})
 	testenv.Eventually(t, "the new φ threshold", func() bool { return strings.Contains(log(), "phi_threshold=8") })
 	write("log-level: debug\nelection-timeout-min: 2s\n")
 	hup()
 	testenv.Eventually(t, "metadata that was taken out", func() bool {
-		out, _, _ := coordd(t, clientEnv(n.NATSURL()), "member", "ls", "-o", "json")
+		out, _, _ := clitest.Coordd(t, clitest.ClientEnv(n.NATSURL()), "member", "ls", "-o", "json")
 		return strings.Contains(out, `"metadata":{}`)
 	})
 	testenv.Eventually(t, "what waits for a restart", func() bool {
@@ -101,7 +102,7 @@ func TestSIGHUPReadsCertificatesAndUsers(t *testing.T) {
 	pki := filepath.Join(dir, "pki")
 	run := func(args ...string) {
 		t.Helper()
-		if _, errOut, code := coordd(t, os.Environ(), args...); code != 0 {
+		if _, errOut, code := clitest.Coordd(t, os.Environ(), args...); code != 0 {
 			t.Fatalf("%v: code %d: %s", args, code, errOut)
 		}
 	}
@@ -123,7 +124,7 @@ func TestSIGHUPReadsCertificatesAndUsers(t *testing.T) {
 	n := startNode(t, "--node-tls-cert", cert, "--node-tls-key", key, "--node-tls-ca", ca, "--nats-users", users)
 	get := func(user string) int {
 		t.Helper()
-		_, _, code := coordd(t, clientEnv(n.NATSURL()),
+		_, _, code := clitest.Coordd(t, clitest.ClientEnv(n.NATSURL()),
 			"lock", "get", "x", "--tls-ca", ca, "--user", user, "--password", "p"+user)
 		return code
 	}
@@ -175,8 +176,8 @@ func TestANodeEndsWithItsParentsPipe(t *testing.T) {
 	p := testenv.Start(t, cmd)
 	check(t, testenv.WaitReady(n.HTTP, p))
 	check(t, w.Close())
-	exitCodeOf(t, p)
-	_, errOut, code := coordd(t, os.Environ(), "serve", "--parent-fd", "99")
+	clitest.ExitCode(t, p)
+	_, errOut, code := clitest.Coordd(t, os.Environ(), "serve", "--parent-fd", "99")
 	if code != exitUsage || !strings.Contains(errOut, "99 is not an open file") {
 		t.Errorf("code %d: %s", code, errOut)
 	}

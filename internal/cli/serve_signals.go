@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/daemon"
 )
 
@@ -19,7 +20,7 @@ import (
 // and not the node.
 func catchSignals() (signals chan os.Signal, forget func()) {
 	signals = make(chan os.Signal, 4)
-	signal.Notify(signals, append(NotIgnored(os.Interrupt, syscall.SIGTERM), syscall.SIGHUP)...) // a hangup is a wish to read the settings again
+	signal.Notify(signals, append(supervise.NotIgnored(os.Interrupt, syscall.SIGTERM), syscall.SIGHUP)...) // a hangup is a wish to read the settings again
 	signal.Ignore(syscall.SIGPIPE)
 	return signals, func() { signal.Stop(signals); signal.Reset(syscall.SIGPIPE) }
 }
@@ -41,7 +42,7 @@ func serveSignals(ctx context.Context, signals <-chan os.Signal, d *daemon.Daemo
 		}
 	}()
 	go func() {
-		for w := (StopRequest{}); ; {
+		for w := (supervise.StopRequest{}); ; {
 			select {
 			case <-done:
 				return
@@ -56,7 +57,7 @@ func serveSignals(ctx context.Context, signals <-chan os.Signal, d *daemon.Daemo
 				if w.Repeated() {
 					d.Logger().Error("stopped at once by a second signal", "signal", s)
 					flush()
-					ExitBy(s)
+					supervise.ExitBy(s)
 				}
 				if ctx.Err() == nil {
 					d.Logger().Info("stopping", "signal", s)

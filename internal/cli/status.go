@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -242,28 +241,4 @@ func bytesText(n uint64) string {
 		return fmt.Sprintf("%d%s", n, units[i])
 	}
 	return fmt.Sprintf("%.1f%s", v, units[i])
-}
-
-// devRoles asks the nodes of a development cluster for their roles; a node that does not answer has none.
-func devRoles(ctx context.Context, plan *devPlan) map[string]string {
-	roles := make(map[string]string)
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	cl, err := client.Connect(ctx, plan.NATSURLs(), client.WithTimeout(time.Second))
-	if err != nil {
-		return roles
-	}
-	defer closeSoon(cl)
-	// A node's subscriptions reach the other servers a moment after it is ready.
-	_ = retry(ctx, func() (again bool, err error) { // what is not known by then stays blank
-		nodes, err := cl.Operator().Nodes(ctx)
-		for _, n := range nodes {
-			roles[n.GetName()] = n.GetRole()
-		}
-		if err == nil && len(roles) < len(plan.Nodes) {
-			err = errors.New("not all have answered")
-		}
-		return true, err
-	})
-	return roles
 }

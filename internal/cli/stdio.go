@@ -1,14 +1,18 @@
 package cli
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync"
 
+	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/files"
 )
 
@@ -16,7 +20,7 @@ import (
 const dash = "-"
 
 var standardInput = sync.OnceValues(func() ([]byte, error) {
-	defer ExitOnSignal()()
+	defer supervise.ExitOnSignal()()
 	return files.ReadAll(os.Stdin, "standard input")
 })
 
@@ -65,4 +69,21 @@ func rejectTerminal(out io.Writer, what string) error {
 		return usagef("%s is not written to a terminal: send it into a file or another program", what)
 	}
 	return nil
+}
+
+// isInteractive reports whether somebody sits there who can be asked: standard input and standard error are a terminal.
+func isInteractive(cmd *cobra.Command) bool {
+	in, ok := cmd.InOrStdin().(*os.File)
+	return ok && term.IsTerminal(int(in.Fd())) && isTerminal(cmd.ErrOrStderr())
+}
+
+// confirmed asks whether to go on. Anything but a yes is a no.
+func confirmed(cmd *cobra.Command, question string) bool {
+	fmt.Fprint(cmd.ErrOrStderr(), question+" [y/N] ")
+	response, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
+	if err != nil {
+		fmt.Fprintln(cmd.ErrOrStderr()) // the prompt's line has no end yet
+	}
+	response = strings.ToLower(strings.TrimSpace(response))
+	return response == "y" || response == "yes"
 }

@@ -1,6 +1,6 @@
 //go:build integration
 
-package cli
+package devcluster
 
 import (
 	"encoding/json"
@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
 
 func (d devState) pids() (pids []int) {
@@ -30,7 +31,7 @@ func TestDevServesRestartsAndEndsCleanly(t *testing.T) {
 	if len(st.Nodes) != 3 || st.Cluster != "dev" || len(strings.Split(st.NATSURL, ",")) != 3 {
 		t.Fatalf("dev.json: %+v", st)
 	}
-	env := clientEnv(st.NATSURL)
+	env := clitest.ClientEnv(st.NATSURL)
 	testenv.Eventually(t, "three lines to paste", func() bool { return strings.Contains(d.Output(), "Ctrl-C stops all.") })
 	for _, want := range []string{"export COORDD_NATS_URL=" + st.NATSURL, "coordd lock run demo -- sh -c 'echo $COORDD_FENCE'",
 		"coordd id next --count 3 --format uuid", "coordd status", "leader"} {
@@ -38,13 +39,13 @@ func TestDevServesRestartsAndEndsCleanly(t *testing.T) {
 			t.Errorf("dev did not print %q:\n%s", want, d.Output())
 		}
 	}
-	if out, errOut, code := coordd(t, env, "lock", "run", "demo", "--", "sh", "-c", "echo $COORDD_FENCE"); code != 0 || out != "1\n" {
+	if out, errOut, code := clitest.Coordd(t, env, "lock", "run", "demo", "--", "sh", "-c", "echo $COORDD_FENCE"); code != 0 || out != "1\n" {
 		t.Fatalf("code %d: %s%s", code, out, errOut)
 	}
 
 	leader := leaderOf(t, env)
 	check(t, syscall.Kill(leader, syscall.SIGKILL))
-	if out, errOut, code := coordd(t, env, "lock", "run", "demo", "--", "sh", "-c", "echo $COORDD_FENCE"); code != 0 || out != "2\n" {
+	if out, errOut, code := clitest.Coordd(t, env, "lock", "run", "demo", "--", "sh", "-c", "echo $COORDD_FENCE"); code != 0 || out != "2\n" {
 		t.Errorf("after the leader's death: code %d: %s%s", code, out, errOut)
 	}
 	testenv.Eventually(t, "the node is started again and reported", func() bool { return strings.Contains(d.Output(), " is back (pid ") })
@@ -54,17 +55,17 @@ func TestDevServesRestartsAndEndsCleanly(t *testing.T) {
 	again := d.state()
 	pids := again.pids()
 	for _, pid := range pids {
-		if pid == leader || !alive(pid) {
+		if pid == leader || !clitest.Alive(pid) {
 			t.Errorf("dev.json still names %d", pid)
 		}
 	}
 
 	check(t, d.Signal(os.Interrupt))
-	if code := exitCodeOf(t, d.Process); code != 0 {
+	if code := clitest.ExitCode(t, d.Process); code != 0 {
 		t.Errorf("code %d:\n%s", code, d.Output())
 	}
 	for _, pid := range pids {
-		if alive(pid) {
+		if clitest.Alive(pid) {
 			t.Errorf("node %d is left", pid)
 		}
 	}
@@ -77,7 +78,7 @@ func TestDevServesRestartsAndEndsCleanly(t *testing.T) {
 func leaderOf(t *testing.T, env []string) (pid int) {
 	t.Helper()
 	check(t, testenv.Poll("a leader", func() error {
-		out, errOut, _ := coordd(t, env, "status", "-o", "json")
+		out, errOut, _ := clitest.Coordd(t, env, "status", "-o", "json")
 		var doc struct {
 			Nodes []struct{ Role, PID string }
 		}
@@ -102,6 +103,6 @@ func TestKillingDevLeavesNoNode(t *testing.T) {
 	pids := d.state().pids()
 	check(t, d.Signal(os.Kill))
 	for _, pid := range pids {
-		testenv.Eventually(t, "the nodes end with dev", func() bool { return !alive(pid) })
+		testenv.Eventually(t, "the nodes end with dev", func() bool { return !clitest.Alive(pid) })
 	}
 }

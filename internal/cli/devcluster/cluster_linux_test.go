@@ -1,4 +1,4 @@
-package cli
+package devcluster
 
 import (
 	"encoding/json"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/coordd/coordd/internal/ports"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
 
 // devState is dev.json.
@@ -93,17 +94,17 @@ func TestDevKeepsItsData(t *testing.T) {
 	for range 2 {
 		d := startDev(t, t.TempDir(), dir, append([]string{"--nodes", "1"}, ports...)...)
 		st := d.state()
-		out, errOut, code := coordd(t, clientEnv(st.NATSURL), "lock", "run", "demo", "--ttl", "10m", "--", "sh", "-c", "echo $COORDD_FENCE")
+		out, errOut, code := clitest.Coordd(t, clitest.ClientEnv(st.NATSURL), "lock", "run", "demo", "--ttl", "10m", "--", "sh", "-c", "echo $COORDD_FENCE")
 		if code != 0 {
 			t.Fatalf("code %d: %s", code, errOut)
 		}
 		fences = append(fences, out)
 		second := startDev(t, t.TempDir(), dir, "--nodes", "1")
-		if code := exitCodeOf(t, second.Process); code != exitError || !strings.Contains(second.Output(), dir+" is in use by another coordd dev (process "+strconv.Itoa(d.PID())+")") {
+		if code := clitest.ExitCode(t, second.Process); code != 1 || !strings.Contains(second.Output(), dir+" is in use by another coordd dev (process "+strconv.Itoa(d.PID())+")") {
 			t.Errorf("a second dev: code %d: %s", code, second.Output())
 		}
 		check(t, d.Signal(syscall.SIGTERM))
-		if code := exitCodeOf(t, d.Process); code != 0 {
+		if code := clitest.ExitCode(t, d.Process); code != 0 {
 			t.Errorf("code %d:\n%s", code, d.Output())
 		}
 		if _, err := os.Stat(filepath.Join(dir, "dev.json")); err == nil {
@@ -114,7 +115,7 @@ func TestDevKeepsItsData(t *testing.T) {
 		t.Errorf("fences %q: the second run forgot the first", fences)
 	}
 	other := startDev(t, t.TempDir(), dir, "--nodes", "3")
-	if code := exitCodeOf(t, other.Process); code != exitUsage || !strings.Contains(other.Output(), "holds a cluster of 1 nodes") {
+	if code := clitest.ExitCode(t, other.Process); code != 2 || !strings.Contains(other.Output(), "holds a cluster of 1 nodes") {
 		t.Errorf("another number of nodes: code %d: %s", code, other.Output())
 	}
 }
@@ -125,7 +126,7 @@ func TestDevPorts(t *testing.T) {
 	first := startDev(t, t.TempDir(), t.TempDir(), append([]string{"--nodes", "1", "--no-restart"}, ports...)...)
 	st := first.state()
 	asked := startDev(t, t.TempDir(), t.TempDir(), append([]string{"--nodes", "1"}, ports...)...)
-	if code := exitCodeOf(t, asked.Process); code != exitError || !strings.Contains(asked.Output(), "--nats-port "+ports[1]+": port "+ports[1]+" is in use") {
+	if code := clitest.ExitCode(t, asked.Process); code != 1 || !strings.Contains(asked.Output(), "--nats-port "+ports[1]+": port "+ports[1]+" is in use") {
 		t.Errorf("a port that was asked for: code %d: %s", code, asked.Output())
 	}
 	check(t, syscall.Kill(st.Nodes[0].PID, syscall.SIGKILL))
@@ -149,8 +150,8 @@ func TestDevPortsThatOverlap(t *testing.T) {
 		{"--nats-port", "31322", "--http-port", "31323"}, {"--nats-port", "31324", "--http-port", "31322"},
 		{"--nodes", "1", "--nats-port", "31322", "--http-port", "31322"},
 	} {
-		_, errOut, code := coordd(t, os.Environ(), append([]string{"dev"}, args...)...)
-		if code != exitUsage || !strings.Contains(errOut, "apart at least") {
+		_, errOut, code := clitest.Coordd(t, os.Environ(), append([]string{"dev"}, args...)...)
+		if code != 2 || !strings.Contains(errOut, "apart at least") {
 			t.Errorf("%v: code %d: %s", args, code, errOut)
 		}
 	}
@@ -182,7 +183,7 @@ func TestSweepTemporaryTakesOnlyWhatNobodyUses(t *testing.T) {
 			t.Fatal(err)
 		}
 		if name != "coordd-dev-young" {
-			check(t, os.Chtimes(filepath.Join(dir, devLockName), old, old))
+			check(t, os.Chtimes(filepath.Join(dir, lockName), old, old))
 		}
 	}
 	sweepTemporary()

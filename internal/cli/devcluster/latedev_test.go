@@ -1,36 +1,44 @@
-package cli
+package devcluster
 
 import (
 	"context"
 	"fmt"
 	"os"
+	"testing"
 
 	"github.com/coordd/coordd/internal/ports"
 )
 
-// runLateDev starts one node in a directory with a NATS and an HTTP port, as dev does once it has looked at them.
-func runLateDev() {
-	var o devOptions
+// RunLateDev starts one node in a directory with a NATS and an HTTP port, as dev does once it has looked at them.
+func RunLateDev() {
+	var o Options
 	o.Nodes, o.LogLevel, o.Transport = 1, "info", "tcp"
 	err := func() error {
 		addrs, err := ports.Addresses(1)
 		if err != nil {
 			return err
 		}
-		n := &devNode{Name: "n1", Peer: addrs[0]}
+		n := &Node{Name: "n1", Peer: addrs[0]}
 		if _, err := fmt.Sscan(os.Args[2]+" "+os.Args[3], &n.NATSPort, &n.HTTPPort); err != nil {
 			return err
 		}
-		sup, err := newSupervisor(&devPlan{Cluster: devCluster, Nodes: []*devNode{n}, dir: os.Args[1]}, o, os.Stdout)
+		sup, err := newSupervisor(&Plan{Cluster: clusterName, Nodes: []*Node{n}, Dir: os.Args[1]}, o, os.Stdout)
 		if err != nil {
 			return err
 		}
-		defer sup.stop(devStopLimit)
+		defer sup.stop(stopLimit)
 		os.Args[0] = "coordd" // what the node is
 		return sup.start(context.Background())
 	}()
 	if err != nil {
 		fmt.Println(err)
-		os.Exit(exitError)
+		os.Exit(1)
+	}
+}
+
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -1,4 +1,4 @@
-package cli
+package devcluster
 
 import (
 	"encoding/json"
@@ -10,15 +10,12 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/coordd/coordd/internal/ports"
 )
 
-// devNode is one node of a development cluster.
-type devNode struct {
+// Node is one node of a development cluster.
+type Node struct {
 	Name     string `json:"name"`
 	Peer     string `json:"peer"`  // where its peers reach it; kept, because the log remembers it
 	Route    string `json:"route"` // of its NATS server
@@ -26,22 +23,26 @@ type devNode struct {
 	HTTPPort int    `json:"-"`
 }
 
-func (n *devNode) NATSURL() string { return "nats://127.0.0.1:" + strconv.Itoa(n.NATSPort) }
-func (n *devNode) HTTPURL() string { return "http://127.0.0.1:" + strconv.Itoa(n.HTTPPort) }
+// NATSURL returns the URL of the node's NATS server.
+func (n *Node) NATSURL() string { return "nats://127.0.0.1:" + strconv.Itoa(n.NATSPort) }
 
-// devPlan is where each node of a development cluster stands.
-type devPlan struct {
-	Cluster string     `json:"cluster"`
-	Nodes   []*devNode `json:"nodes"`
-	dir     string
+// HTTPURL returns the URL of the node's HTTP API and console.
+func (n *Node) HTTPURL() string { return "http://127.0.0.1:" + strconv.Itoa(n.HTTPPort) }
+
+// Plan has the addresses and directories of the nodes.
+type Plan struct {
+	Cluster string  `json:"cluster"`
+	Nodes   []*Node `json:"nodes"`
+	Dir     string  `json:"-"`
 }
 
-const devCluster = "dev"
+const clusterName = "dev"
 
-func (p *devPlan) dataDir(n *devNode) string { return filepath.Join(p.dir, n.Name) }
-func (p *devPlan) logPath(n *devNode) string { return filepath.Join(p.dir, n.Name+".log") }
+func (p *Plan) dataDir(n *Node) string { return filepath.Join(p.Dir, n.Name) }
+func (p *Plan) logPath(n *Node) string { return filepath.Join(p.Dir, n.Name+".log") }
 
-func (p *devPlan) NATSURLs() string {
+// NATSURLs returns the NATS URLs of all nodes, separated by commas.
+func (p *Plan) NATSURLs() string {
 	var urls []string
 	for _, n := range p.Nodes {
 		urls = append(urls, n.NATSURL())
@@ -49,10 +50,10 @@ func (p *devPlan) NATSURLs() string {
 	return strings.Join(urls, ",")
 }
 
-// planDev finds ports for the nodes. A directory that held a cluster before keeps its peer addresses.
-func planDev(o devOptions, dir string, out io.Writer) (*devPlan, error) {
+// newPlan finds ports for the nodes. A directory that held a cluster before keeps its peer addresses.
+func newPlan(o Options, dir string, out io.Writer) (*Plan, error) {
 	path := filepath.Join(dir, "layout.json")
-	p := &devPlan{Cluster: devCluster, dir: dir}
+	p := &Plan{Cluster: clusterName, Dir: dir}
 	b, err := os.ReadFile(path)
 	switch {
 	case err == nil:
@@ -75,7 +76,7 @@ func planDev(o devOptions, dir string, out io.Writer) (*devPlan, error) {
 			return nil, err
 		}
 		for i := range o.Nodes {
-			p.Nodes = append(p.Nodes, &devNode{Name: fmt.Sprintf("n%d", i+1), Peer: addrs[2*i], Route: addrs[2*i+1]})
+			p.Nodes = append(p.Nodes, &Node{Name: fmt.Sprintf("n%d", i+1), Peer: addrs[2*i], Route: addrs[2*i+1]})
 		}
 		if b, err = json.Marshal(p); err != nil {
 			return nil, err
@@ -102,7 +103,7 @@ func planDev(o devOptions, dir string, out io.Writer) (*devPlan, error) {
 
 // portBlock returns the first of n ports in a row that are free: the one given, or, unless it was asked
 // for, the next block. The n ports from other on are to be somebody else's.
-func portBlock(flag string, first, n int, asked bool, other int, out io.Writer) (int, error) {
+func portBlock(flag string, first, n int, fixed bool, other int, out io.Writer) (int, error) {
 	if first < 1 || first+n-1 > 65535 {
 		return 0, usagef("--%s: ports %d to %d are not between 1 and 65535", flag, first, first+n-1)
 	}
@@ -110,7 +111,7 @@ func portBlock(flag string, first, n int, asked bool, other int, out io.Writer) 
 	if taken == 0 {
 		return first, nil
 	}
-	if asked {
+	if fixed {
 		return 0, fmt.Errorf("--%s %d: port %d is in use", flag, first, taken)
 	}
 	for block := first + n; block+n-1 <= 65535; block += n {
@@ -141,61 +142,4 @@ func isFree(addr string) bool {
 		return false
 	}
 	return l.Close() == nil
-}
-
-// writeFileAtomically writes a file so that a reader sees it whole or not at all.
-func writeFileAtomically(path string, b []byte) error {
-	tmp := path + ".tmp"
-	if err := os.WriteFile(tmp, b, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(tmp, path)
-}
-
-const (
-	devTempPattern = "coordd-dev-*"
-	devLockName    = "dev.lock"
-)
-
-// lockDirectory keeps a second dev out of a directory. The lock ends with the process.
-func lockDirectory(dir string) (*os.File, error) {
-	path := filepath.Join(dir, devLockName)
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("lock data directory: %w", err)
-	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		owner, _ := os.ReadFile(path) // only for the message
-		_ = f.Close()
-		return nil, fmt.Errorf("%s is in use by another coordd dev (process %s)", dir, orDash(strings.TrimSpace(string(owner))))
-	}
-	if err := f.Truncate(0); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	if _, err := fmt.Fprintln(f, os.Getpid()); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
-}
-
-// sweepTemporary removes the temporary directories of runs that were killed.
-func sweepTemporary() {
-	dirs, err := filepath.Glob(filepath.Join(os.TempDir(), devTempPattern))
-	if err != nil {
-		return
-	}
-	for _, dir := range dirs {
-		info, err := os.Lstat(filepath.Join(dir, devLockName))
-		if err != nil || time.Since(info.ModTime()) < time.Minute {
-			continue // not one of ours, or one that is just being made
-		}
-		f, err := os.OpenFile(filepath.Join(dir, devLockName), os.O_RDWR, 0)
-		if err != nil {
-			continue
-		}
-		if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
-			_ = os.RemoveAll(dir) // what stays is only space
-		}
-		_ = f.Close()
-	}
 }

@@ -1,7 +1,8 @@
-package cli
+package devcluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,36 +18,37 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/pkg/client"
 )
 
 const (
-	devRestartDelay = 2 * time.Second
-	devPoll         = 20 * time.Millisecond
-	// devStarts is how often a node may end before it was ever ready.
-	devStarts = 3
+	restartDelay = 2 * time.Second
+	pollInterval = 20 * time.Millisecond
+	// maxAttempts is how often a node may end before it was ever ready.
+	maxAttempts = 3
 )
 
 // supervisor runs the nodes of a plan as child processes.
 type supervisor struct {
-	plan *devPlan
-	o    devOptions
+	plan *Plan
+	o    Options
 	out  io.Writer // under mu
 
 	pipeR, pipeW *os.File          // the nodes end when pipeW does
 	forks        chan func() error // carried out on one thread that lives as long as this process
-	ended        chan *devChild
+	ended        chan *child
 	wg           sync.WaitGroup
 
 	mu        sync.Mutex
-	children  map[string]*devChild
+	children  map[string]*child
 	stopping  bool
 	announced bool
 }
 
-// devChild is one run of a node.
-type devChild struct {
-	node     *devNode
+// child is one run of a node.
+type child struct {
+	node     *Node
 	cmd      *exec.Cmd
 	exited   chan struct{}
 	err      error // after exited
@@ -54,13 +56,13 @@ type devChild struct {
 	ready    bool  // under supervisor.mu
 }
 
-func newSupervisor(plan *devPlan, o devOptions, out io.Writer) (*supervisor, error) {
+func newSupervisor(plan *Plan, o Options, out io.Writer) (*supervisor, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
 	s := &supervisor{plan: plan, o: o, out: out, pipeR: r, pipeW: w, forks: make(chan func() error),
-		ended: make(chan *devChild, len(plan.Nodes)), children: make(map[string]*devChild)}
+		ended: make(chan *child, len(plan.Nodes)), children: make(map[string]*child)}
 	// The parent-death signal goes out when the thread ends that started the child, so all are started on
 	// one thread that stays.
 	go func() {
@@ -93,7 +95,7 @@ func (s *supervisor) start(ctx context.Context) error {
 			return err
 		}
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, devReadyLimit, fmt.Errorf("the nodes are not ready after %v", devReadyLimit))
+	ctx, cancel := context.WithTimeoutCause(ctx, readyLimit, fmt.Errorf("the nodes are not ready after %v", readyLimit))
 	defer cancel()
 	for !s.allReady(ctx) {
 		select {
@@ -101,7 +103,7 @@ func (s *supervisor) start(ctx context.Context) error {
 			if taken := s.addressInUse(c); taken != "" {
 				return fmt.Errorf("%s can't start: %s", c.node.Name, taken)
 			}
-			if c.attempts >= devStarts || s.o.NoRestart {
+			if c.attempts >= maxAttempts || s.o.NoRestart {
 				return fmt.Errorf("%s ended before it was ready (%v); the end of %s:\n%s", c.node.Name, c.err, s.plan.logPath(c.node), s.logTail(c.node))
 			}
 			s.restart(ctx, c)
@@ -110,7 +112,7 @@ func (s *supervisor) start(ctx context.Context) error {
 				return context.Cause(ctx)
 			}
 			return nil
-		case <-time.After(devPoll):
+		case <-time.After(pollInterval):
 		}
 	}
 	return nil
@@ -133,8 +135,8 @@ func (s *supervisor) supervise(ctx context.Context) error {
 }
 
 // restart starts a node again after a while, without holding up the others.
-func (s *supervisor) restart(ctx context.Context, c *devChild) {
-	s.logf("%s (pid %d) ended: %s; starting it again in %v", c.node.Name, c.cmd.Process.Pid, orText(s.addressInUse(c), c.err.Error()), devRestartDelay)
+func (s *supervisor) restart(ctx context.Context, c *child) {
+	s.logf("%s (pid %d) ended: %s; starting it again in %v", c.node.Name, c.cmd.Process.Pid, cmp.Or(s.addressInUse(c), c.err.Error()), restartDelay)
 	attempts := c.attempts + 1
 	s.mu.Lock()
 	if c.ready {
@@ -147,7 +149,7 @@ func (s *supervisor) restart(ctx context.Context, c *devChild) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(devRestartDelay):
+		case <-time.After(restartDelay):
 		}
 		if err := s.launch(c.node, attempts); err != nil {
 			s.logf("%s could not be started: %v", c.node.Name, err)
@@ -168,7 +170,7 @@ func (s *supervisor) restart(ctx context.Context, c *devChild) {
 				return
 			case <-again.exited:
 				return // reported by itself
-			case <-time.After(devPoll):
+			case <-time.After(pollInterval):
 			}
 		}
 		s.logf("%s is back (pid %d)", c.node.Name, again.cmd.Process.Pid)
@@ -176,22 +178,22 @@ func (s *supervisor) restart(ctx context.Context, c *devChild) {
 }
 
 // launch starts the process of a node.
-func (s *supervisor) launch(n *devNode, attempts int) error {
+func (s *supervisor) launch(n *Node, attempts int) error {
 	log, err := os.OpenFile(s.plan.logPath(n), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
-	cmd, err := SelfCommand(s.arguments(n)...)
+	cmd, err := supervise.SelfCommand(s.arguments(n)...)
 	if err != nil {
 		return err
 	}
 	cmd.Env = childEnv()
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.ExtraFiles = []*os.File{s.pipeR}
-	cmd.SysProcAttr = ChildAttributes()
+	cmd.SysProcAttr = supervise.ChildAttributes()
 	cmd.SysProcAttr.Setpgid = true
-	c := &devChild{node: n, cmd: cmd, exited: make(chan struct{}), attempts: attempts}
+	c := &child{node: n, cmd: cmd, exited: make(chan struct{}), attempts: attempts}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -217,7 +219,7 @@ func (s *supervisor) launch(n *devNode, attempts int) error {
 }
 
 // arguments are those of `coordd serve` for a node. The pipe is the first file after stderr.
-func (s *supervisor) arguments(n *devNode) []string {
+func (s *supervisor) arguments(n *Node) []string {
 	args := []string{"serve", "--parent-fd", "3", "--name", n.Name, "--cluster", s.plan.Cluster, "--data-dir", s.plan.dataDir(n),
 		"--peer-listen", n.Peer, "--nats-listen", fmt.Sprintf("127.0.0.1:%d", n.NATSPort),
 		"--http-listen", fmt.Sprintf("127.0.0.1:%d", n.HTTPPort), "--log-level", s.o.LogLevel, "--peer-transport", s.o.Transport}
@@ -236,7 +238,7 @@ func (s *supervisor) arguments(n *devNode) []string {
 
 func (s *supervisor) allReady(ctx context.Context) bool {
 	s.mu.Lock()
-	children := make([]*devChild, 0, len(s.children))
+	children := make([]*child, 0, len(s.children))
 	for _, c := range s.children {
 		children = append(children, c)
 	}
@@ -250,7 +252,7 @@ func (s *supervisor) allReady(ctx context.Context) bool {
 }
 
 // isReady asks a node whether it is ready, until it once was.
-func (s *supervisor) isReady(ctx context.Context, c *devChild) bool {
+func (s *supervisor) isReady(ctx context.Context, c *child) bool {
 	s.mu.Lock()
 	ready := c.ready
 	s.mu.Unlock()
@@ -288,12 +290,12 @@ func (s *supervisor) isReady(ctx context.Context, c *devChild) bool {
 }
 
 // pidBehind asks for the process that answers where a node should.
-func pidBehind(ctx context.Context, n *devNode) (int, error) {
+func pidBehind(ctx context.Context, n *Node) (int, error) {
 	cl, err := client.Connect(ctx, n.NATSURL(), client.WithTimeout(time.Second))
 	if err != nil {
 		return 0, err
 	}
-	defer closeSoon(cl)
+	defer func() { go cl.Close() }() // a node that hangs must not stall the caller
 	st, err := cl.Operator().Node(ctx, n.Name)
 	return int(st.GetPid()), err
 }
@@ -332,11 +334,11 @@ func (s *supervisor) writeState() error {
 	if err != nil {
 		return err
 	}
-	return writeFileAtomically(filepath.Join(s.plan.dir, "dev.json"), append(b, '\n'))
+	return writeFileAtomically(filepath.Join(s.plan.Dir, "dev.json"), append(b, '\n'))
 }
 
 // addressInUse returns what a node that ended said of an address that it could not have, "" if it did not end for that.
-func (s *supervisor) addressInUse(c *devChild) string {
+func (s *supervisor) addressInUse(c *child) string {
 	tail := s.logTail(c.node)
 	last := tail[strings.LastIndexByte(tail, '\n')+1:]
 	if !strings.Contains(last, syscall.EADDRINUSE.Error()) {
@@ -346,7 +348,7 @@ func (s *supervisor) addressInUse(c *devChild) string {
 }
 
 // logTail returns the last lines of a node's log.
-func (s *supervisor) logTail(n *devNode) string {
+func (s *supervisor) logTail(n *Node) string {
 	b, err := os.ReadFile(s.plan.logPath(n))
 	if err != nil {
 		return err.Error()
@@ -359,7 +361,7 @@ func (s *supervisor) logTail(n *devNode) string {
 func (s *supervisor) stop(limit time.Duration) {
 	s.mu.Lock()
 	s.stopping = true
-	children := make([]*devChild, 0, len(s.children))
+	children := make([]*child, 0, len(s.children))
 	for _, c := range s.children {
 		children = append(children, c)
 	}
@@ -395,3 +397,14 @@ var closedTime = func() <-chan time.Time {
 	close(c)
 	return c
 }()
+
+// childEnv is the environment of the nodes: nothing that this program's own settings say is meant for them.
+func childEnv() []string {
+	var env []string
+	for _, e := range os.Environ() {
+		if !strings.HasPrefix(e, "COORDD_") {
+			env = append(env, e)
+		}
+	}
+	return env
+}

@@ -1,4 +1,4 @@
-package cli
+package supervise
 
 import (
 	"context"
@@ -35,7 +35,7 @@ func (f *fakeLock) Remaining() time.Duration {
 //	FAKE_LOST   file whose coming says that the service has given it to somebody else (none)
 //	FAKE_GRACE  between TERM and KILL (100ms)
 //	FAKE_KEEP   set: the command goes on when the lock is lost
-//	FAKE_GUARD  set: with a guard
+//	FAKE_WATCHDOG  set: with a watchdog
 //	FAKE_OTHER  processes of this name are another user's
 //	FAKE_DAEMONS  set: with --keep-daemons
 //
@@ -70,10 +70,10 @@ func runFakeLock() {
 	if other := os.Getenv("FAKE_OTHER"); other != "" {
 		o.kill = func(pid int, s syscall.Signal) error { return killOwn(pid, s, other) }
 	}
-	if os.Getenv("FAKE_GUARD") != "" {
+	if os.Getenv("FAKE_WATCHDOG") != "" {
 		run := NewRunID()
 		o.Env = append(o.Env, EnvRun+"="+run)
-		o.Watchdog = exec.Command("coordd", "lock", "guard", run)
+		o.Watchdog = exec.Command("watchdog", run)
 	}
 	end, err := Run(l, o, sigs)
 	if err != nil {

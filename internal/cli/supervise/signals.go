@@ -1,4 +1,4 @@
-package cli
+package supervise
 
 import (
 	"context"
@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// SignalWindow is how long signals that ask for an end count as one. `timeout`, supervisors and terminals send one to the process and another one
-// to its group.
+// SignalWindow is how long stop signals count as one request. `timeout`, supervisors and terminals
+// send one to the process and another to its group.
 const SignalWindow = time.Second
 
-// StopRequest tells whoever asks again for an end from who asked once, by several signals.
+// StopRequest distinguishes a second request to stop from one request sent as several signals.
 type StopRequest struct{ since time.Time }
 
-// Repeated is told of each signal, and reports whether it is another wish than the first.
+// Repeated records a stop signal and reports whether it is a second request.
 func (w *StopRequest) Repeated() bool {
 	if w.since.IsZero() {
 		w.since = time.Now()
@@ -24,7 +24,7 @@ func (w *StopRequest) Repeated() bool {
 	return time.Since(w.since) >= SignalWindow
 }
 
-// IsStopSignal tells the signals that ask a process to end from those that tell it something.
+// IsStopSignal reports whether s requests the termination of a process.
 func IsStopSignal(s os.Signal) bool {
 	return s == syscall.SIGINT || s == syscall.SIGTERM || s == syscall.SIGHUP || s == syscall.SIGQUIT
 }
@@ -37,8 +37,8 @@ type SignalError syscall.Signal
 
 func (s SignalError) Error() string { return syscall.Signal(s).String() }
 
-// InterruptContext returns a context that the first INT or TERM ends. A second wish ends the process, which may hang in what knows no context,
-// unless the command deals with signals itself.
+// InterruptContext returns a context that the first INT or TERM cancels. A second request ends the
+// process, which may be blocked outside any context, unless own is set: the caller handles signals.
 func InterruptContext(own bool) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	sigs, done := make(chan os.Signal, 4), make(chan struct{})
@@ -63,8 +63,8 @@ func InterruptContext(own bool) (context.Context, func()) {
 	}
 }
 
-// ExitOnSignal has the first INT or TERM end the process until the returned function is called: while it waits for what somebody types, when
-// nothing has begun yet.
+// ExitOnSignal makes the first INT or TERM end the process, until stop is called. Use it while
+// waiting for input, before any work has begun.
 func ExitOnSignal() (stop func()) {
 	sigs, done := make(chan os.Signal, 1), make(chan struct{})
 	signal.Notify(sigs, NotIgnored(os.Interrupt, syscall.SIGTERM)...)

@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package supervise
 
 import (
 	"os"
@@ -26,4 +26,17 @@ var ignoredAtStart = func() (list []os.Signal) {
 // NotIgnored leaves out of signals those that were ignored at the start.
 func NotIgnored(signals ...os.Signal) []os.Signal {
 	return slices.DeleteFunc(signals, func(s os.Signal) bool { return slices.Contains(ignoredAtStart, s) })
+}
+
+// ForwardedSignals are the signals that a command under a lock gets from this process. On a terminal SIGTSTP stops this process itself, as its shell expects (Ctrl-Z
+// goes to the command, see stoppedBy); without one nobody would see that, and the command is meant.
+func ForwardedSignals() []os.Signal {
+	all := NotIgnored(syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGCONT,
+		syscall.SIGWINCH, syscall.SIGALRM)
+	if tty := openTerminal(); tty != nil {
+		tty.close()
+	} else if !signal.Ignored(syscall.SIGTSTP) {
+		all = append(all, syscall.SIGTSTP)
+	}
+	return all
 }

@@ -1,9 +1,10 @@
 //go:build unix
 
-package cli
+package supervise
 
 import (
 	"bufio"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"os"
@@ -15,7 +16,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 )
 
@@ -23,16 +23,16 @@ import (
 // killed. Nested runs append theirs.
 const EnvRun = "COORDD_RUN"
 
-// Watchdog is this end of the pipe to a guard. A nil one does nothing.
+// Watchdog is the pipe to a watchdog process. A nil Watchdog does nothing.
 //
-// The guard is a small process in a session of its own that reads a pipe and looks at the clock. When `lock run`
-// is killed with SIGKILL, the kernel ends the command (parent-death signal) but not what the command
-// started; the guard sees the pipe's end without a goodbye and ends the rest. When `lock run` is stopped
-// (SIGSTOP) it can't end anything in time; the guard knows until when the lock lasts and does it.
+// The watchdog runs in its own session. If `lock run` is killed with SIGKILL, the parent-death
+// signal ends the command but not its descendants; the watchdog sees the pipe close without "done"
+// and kills them. If `lock run` is stopped with SIGSTOP, the watchdog kills the command when the
+// lock expires.
 type Watchdog struct {
 	pid   int
-	w     *os.File
-	until time.Duration // as it was last told
+	pipe  *os.File
+	until time.Duration // the last deadline sent
 }
 
 func startWatchdog(cmd *exec.Cmd) (*Watchdog, error) {
@@ -47,45 +47,46 @@ func startWatchdog(cmd *exec.Cmd) (*Watchdog, error) {
 		_ = w.Close()
 		return nil, fmt.Errorf("start guard: %w", err)
 	}
-	g := &Watchdog{pid: cmd.Process.Pid, w: w}
-	return g, cmd.Process.Release() // whoever waits for all children collects it
+	dog := &Watchdog{pid: cmd.Process.Pid, pipe: w}
+	return dog, cmd.Process.Release() // whoever waits for all children collects it
 }
 
-func (g *Watchdog) watch(pgid int, keepDaemons bool) {
-	if g == nil {
+func (w *Watchdog) watch(pgid int, keepDaemons bool) {
+	if w == nil {
 		return
 	}
 	if keepDaemons {
-		fmt.Fprintf(g.w, "session %d\n", pgid)
+		fmt.Fprintf(w.pipe, "session %d\n", pgid)
 	}
-	fmt.Fprintf(g.w, "watch %d\n", pgid)
+	fmt.Fprintf(w.pipe, "watch %d\n", pgid)
 }
 
-// setRemaining tells the guard that the lock's time is over in left, unless it hears of another end until then.
-func (g *Watchdog) setRemaining(left time.Duration) {
-	if g == nil {
+// setRemaining notifies the watchdog that the lock expires in left, unless renewed before then.
+func (w *Watchdog) setRemaining(left time.Duration) {
+	if w == nil {
 		return
 	}
 	until := sinceBoot() + left
-	if moved := until - g.until; g.until != 0 && moved.Abs() < watchdogPrecision {
+	if moved := until - w.until; w.until != 0 && moved.Abs() < watchdogPrecision {
 		return
 	}
-	// The pipe is full only if the guard itself was stopped; it must not stop us too.
-	_ = g.w.SetWriteDeadline(time.Now().Add(10 * time.Millisecond))
-	if _, err := fmt.Fprintf(g.w, "until %d\n", until); err == nil {
-		g.until = until
+	// The pipe is full only if the watchdog itself was stopped; it must not stop us too.
+	_ = w.pipe.SetWriteDeadline(time.Now().Add(10 * time.Millisecond))
+	if _, err := fmt.Fprintf(w.pipe, "until %d\n", until); err == nil {
+		w.until = until
 	}
 }
 
-// watchdogPrecision is by how much the lock's end must move to be worth a line to the guard. What [Hold.Remaining]
-// keeps back before the deadline is more.
+// watchdogPrecision is the smallest change of the deadline that is sent to the watchdog. The safety
+// margin of [Hold.Remaining] is larger.
 const watchdogPrecision = 5 * time.Millisecond
 
-func (g *Watchdog) Release() {
-	if g != nil {
-		_ = g.w.SetWriteDeadline(time.Now().Add(10 * time.Millisecond))
-		fmt.Fprintln(g.w, "done")
-		_ = g.w.Close() // the guard ends with it
+// Release lets the watchdog exit without killing anything.
+func (w *Watchdog) Release() {
+	if w != nil {
+		_ = w.pipe.SetWriteDeadline(time.Now().Add(10 * time.Millisecond))
+		fmt.Fprintln(w.pipe, "done")
+		_ = w.pipe.Close() // the watchdog ends with it
 	}
 }
 
@@ -94,20 +95,17 @@ func (g *Watchdog) Release() {
 var runID = regexp.MustCompile(`^[0-9a-f]{16}$`)
 
 // NewRunID returns the identifier of a new run.
-func NewRunID() string { return fmt.Sprintf("%x", randomBytes(8)) }
-
-// lockGuardCommand is the hidden `coordd lock guard RUN`.
-func lockGuardCommand() *cobra.Command {
-	return &cobra.Command{Use: "guard RUN", Hidden: true, Args: exactly(1), PersistentPreRun: withoutSettings, RunE: func(cmd *cobra.Command, args []string) error {
-		return RunWatchdog(cmd.InOrStdin(), args[0])
-	}}
+func NewRunID() string {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // never fails (crypto/rand)
+	return fmt.Sprintf("%x", b)
 }
 
-// RunWatchdog reads from r until it ends. If that comes without a goodbye, or when the time is over that it was told
-// last, it ends the group that was named and every process of the run.
+// RunWatchdog is the watchdog process. It kills the watched group and every process of the run if r
+// ends without "done" or the last deadline passes. It fails only if run is not a run ID.
 func RunWatchdog(r io.Reader, run string) error {
 	if !runID.MatchString(run) {
-		return usagef("%q is not the identifier of a run", run)
+		return fmt.Errorf("%q is not the identifier of a run", run)
 	}
 	lines := make(chan string)
 	go func() {
@@ -117,8 +115,8 @@ func RunWatchdog(r io.Reader, run string) error {
 		}
 	}()
 	pgid, session, until := 0, -1, time.Duration(0)
-	look := time.NewTicker(pollInterval) // a timer for the end itself would stand still while the machine is suspended
-	defer look.Stop()
+	poll := time.NewTicker(pollInterval) // a timer for the end itself would stand still while the machine is suspended
+	defer poll.Stop()
 	for {
 		wait := pollInterval
 		if until != 0 {
@@ -127,7 +125,7 @@ func RunWatchdog(r io.Reader, run string) error {
 				until, wait = 0, pollInterval
 			}
 		}
-		look.Reset(wait)
+		poll.Reset(wait)
 		select {
 		case line, ok := <-lines:
 			if !ok {
@@ -149,7 +147,7 @@ func RunWatchdog(r io.Reader, run string) error {
 				ns, _ := strconv.ParseInt(n, 10, 64) // 0: no end
 				until = time.Duration(ns)
 			}
-		case <-look.C:
+		case <-poll.C:
 		}
 	}
 }
@@ -168,4 +166,58 @@ func killRun(pgid, session int, run string) {
 			return
 		}
 	}
+}
+
+// KillRun kills a process group (0: none) and every process of a run.
+func KillRun(pgid int, run string) { killRun(pgid, -1, run) }
+
+// WatchdogCommand returns the command that starts this program as the watchdog of a run.
+func WatchdogCommand(run string) (*exec.Cmd, error) { return SelfCommand("lock", "guard", run) }
+
+// StartWatched starts a process that does not outlive this one, even if it is stopped and this one is killed. It has a
+// session of its own, so that a terminal neither wakes nor stops it.
+func StartWatched(cmd *exec.Cmd, run string) (*Watchdog, error) {
+	self, err := WatchdogCommand(run)
+	if err != nil {
+		return nil, err
+	}
+	watchdog, err := startWatchdog(self)
+	if err != nil {
+		return nil, err
+	}
+	cmd.SysProcAttr = ChildAttributes()
+	cmd.SysProcAttr.Setsid = true
+	if err := cmd.Start(); err != nil {
+		watchdog.Release()
+		return nil, err
+	}
+	watchdog.watch(cmd.Process.Pid, false)
+	return watchdog, nil
+}
+
+// Environ is this process's environment with some of it replaced, and the mark of a run.
+func Environ(run string, set map[string]string) (env []string) {
+	if outer := os.Getenv(EnvRun); outer != "" {
+		run = outer + ":" + run // the outer one finds them too
+	}
+	set[EnvRun] = run
+	for _, e := range os.Environ() {
+		k, _, _ := strings.Cut(e, "=")
+		if _, replaced := set[k]; !replaced {
+			env = append(env, e)
+		}
+	}
+	for k, v := range set {
+		env = append(env, k+"="+v)
+	}
+	return env
+}
+
+// readClock reads one of the machine's clocks.
+func readClock(id int32) time.Duration {
+	var ts unix.Timespec
+	if err := unix.ClockGettime(id, &ts); err != nil {
+		return 0 // cannot happen: every kernel has these
+	}
+	return time.Duration(ts.Nano())
 }

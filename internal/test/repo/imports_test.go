@@ -16,7 +16,9 @@ const module = "github.com/coordd/coordd"
 // belongs to the layer with the longest matching path.
 var allowedImports = map[string][]string{
 	"cmd/coordd":                   {"internal/cli"},
-	"internal/cli":                 {"internal/verb", "internal/retry", "internal/versiongate", "internal/document", "internal/latency", "internal/ports", "internal/daemon", "pkg/transport/credentials", "pkg/client", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen", "internal/duration", "internal/files", "internal/natsconn", "internal/yamlfile"},
+	"internal/cli/supervise":       {},
+	"internal/cli/devcluster":      {"internal/cli/supervise", "internal/ports", "pkg/client"},
+	"internal/cli":                 {"internal/cli/supervise", "internal/cli/devcluster", "internal/verb", "internal/retry", "internal/versiongate", "internal/document", "internal/latency", "internal/ports", "internal/daemon", "pkg/transport/credentials", "pkg/client", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen", "internal/duration", "internal/files", "internal/natsconn", "internal/yamlfile"},
 	"internal/daemon":              {"internal/natsserver", "internal/service", "internal/gateway", "internal/console", "internal/machine", "pkg/raft/node", "pkg/raft", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials", "pkg/metrics", "api/coordd/v1", "api/coordd/v1/subjects", "internal/files", "internal/natsconn"},
 	"internal/natsserver":          {"internal/verb", "api/coordd/v1", "api/coordd/v1/subjects", "internal/files", "internal/natsconn", "internal/yamlfile"},
 	"internal/hold":                {"internal/verb", "internal/session", "pkg/client/lease", "api/coordd/v1"},

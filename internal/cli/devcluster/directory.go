@@ -1,0 +1,101 @@
+package devcluster
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	tempPattern = "coordd-dev-*"
+	lockName    = "dev.lock"
+)
+
+// openDirectory prepares the data directory and locks it. The returned function unlocks it, and removes it
+// if it is temporary.
+func openDirectory(dataDir string) (dir string, cleanUp func() error, err error) {
+	if dataDir == "" {
+		sweepTemporary()
+		if dir, err = os.MkdirTemp("", tempPattern); err != nil {
+			return "", nil, fmt.Errorf("make temporary data directory: %w", err)
+		}
+	} else {
+		if dir, err = filepath.Abs(dataDir); err != nil {
+			return "", nil, fmt.Errorf("data directory: %w", err)
+		}
+		if err = os.MkdirAll(dir, 0o700); err != nil {
+			return "", nil, fmt.Errorf("make data directory: %w", err)
+		}
+	}
+	lock, err := lockDirectory(dir)
+	if err != nil {
+		return "", nil, err
+	}
+	return dir, func() error {
+		var errs []error
+		if dataDir == "" {
+			errs = append(errs, os.RemoveAll(dir))
+		} else if err := os.Remove(filepath.Join(dir, "dev.json")); err != nil && !errors.Is(err, os.ErrNotExist) {
+			errs = append(errs, err)
+		}
+		return errors.Join(append(errs, lock.Close())...)
+	}, nil
+}
+
+// lockDirectory keeps a second dev out of a directory. The lock ends with the process.
+func lockDirectory(dir string) (*os.File, error) {
+	path := filepath.Join(dir, lockName)
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("lock data directory: %w", err)
+	}
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		owner, _ := os.ReadFile(path) // only for the message
+		_ = f.Close()
+		return nil, fmt.Errorf("%s is in use by another coordd dev (process %s)", dir, cmp.Or(strings.TrimSpace(string(owner)), "-"))
+	}
+	if err := f.Truncate(0); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	if _, err := fmt.Fprintln(f, os.Getpid()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// sweepTemporary removes the temporary directories of runs that were killed.
+func sweepTemporary() {
+	dirs, err := filepath.Glob(filepath.Join(os.TempDir(), tempPattern))
+	if err != nil {
+		return
+	}
+	for _, dir := range dirs {
+		info, err := os.Lstat(filepath.Join(dir, lockName))
+		if err != nil || time.Since(info.ModTime()) < time.Minute {
+			continue // not one of ours, or one that is just being made
+		}
+		f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_RDWR, 0)
+		if err != nil {
+			continue
+		}
+		if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
+			_ = os.RemoveAll(dir) // what stays is only space
+		}
+		_ = f.Close()
+	}
+}
+
+// writeFileAtomically writes a file so that a reader sees it whole or not at all.
+func writeFileAtomically(path string, b []byte) error {
+	tmp := path + ".tmp"
+	if err := os.WriteFile(tmp, b, 0o600); err != nil {
+		return err
+	}
+	return os.Rename(tmp, path)
+}

@@ -1,0 +1,18 @@
+package devcluster_test
+
+import (
+	"os"
+	"testing"
+
+	"github.com/coordd/coordd/internal/cli"
+	"github.com/coordd/coordd/internal/cli/devcluster"
+	"github.com/coordd/coordd/internal/test/testenv/clitest"
+)
+
+// The nodes of a cluster are the running program itself, so the tests need the whole command line.
+func TestMain(m *testing.M) {
+	clitest.Main(m, map[string]func(){
+		"coordd":  func() { os.Exit(cli.Main(os.Args[1:], os.Stdin, os.Stdout, os.Stderr)) },
+		"latedev": devcluster.RunLateDev,
+	})
+}

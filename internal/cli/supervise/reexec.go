@@ -1,0 +1,18 @@
+package supervise
+
+import (
+	"os"
+	"os/exec"
+)
+
+// SelfCommand returns a command that runs this very program again.
+func SelfCommand(args ...string) (*exec.Cmd, error) {
+	path, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := os.Stat(path); err != nil {
+		path = "/proc/self/exe" // replaced or removed while we run
+	}
+	return &exec.Cmd{Path: path, Args: append([]string{os.Args[0]}, args...)}, nil
+}

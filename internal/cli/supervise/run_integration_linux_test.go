@@ -1,0 +1,35 @@
+//go:build integration
+
+package supervise
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv/clitest"
+)
+
+func TestASilentLockSendsTermInTimeAndKillBeforeItsEnd(t *testing.T) {
+	t.Parallel()
+	r := underLock(t, clitest.Stubborn, "FAKE_LEFT=6s", "FAKE_GRACE=2s")
+	if code := r.Code(); code != 137 || !lost(r) {
+		t.Errorf("code %d, lost %v, want 137 and lost:\n%s", code, lost(r), r.Output())
+	}
+	if _, err := os.Stat(filepath.Join(r.Dir, "term")); err != nil {
+		t.Error("the command never got TERM")
+	}
+	if !strings.Contains(r.Output(), "no renewal of the lock for too long: ending the command") {
+		t.Errorf("stderr: %s", r.Output())
+	}
+	r.AllEnded(r.PIDs())
+}
+
+func TestACommandThatObeysTermEndsEarly(t *testing.T) {
+	t.Parallel()
+	r := underLock(t, `trap 'exit 3' TERM; while :; do sleep 0.02; done`, "FAKE_LEFT=604s", "FAKE_GRACE=10m")
+	if code := r.Code(); code != 3 || !lost(r) {
+		t.Errorf("code %d, lost %v, want the command's own code and lost:\n%s", code, lost(r), r.Output())
+	}
+}

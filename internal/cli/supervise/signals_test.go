@@ -1,0 +1,29 @@
+package supervise
+
+import (
+	"os"
+	"syscall"
+	"testing"
+	"testing/synctest"
+)
+
+// TestACommandGetsOneSignalOfTwo gives a run what `timeout` sends: one to the process, one to its group.
+func TestACommandGetsOneSignalOfTwo(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var r runner
+		for i, step := range []struct {
+			signal os.Signal
+			passed bool
+		}{{syscall.SIGTERM, false}, {syscall.SIGTERM, true}, {syscall.SIGINT, false}, {syscall.SIGINT, true}, {syscall.SIGHUP, false}, {syscall.SIGHUP, false},
+			{syscall.SIGUSR1, false}, {syscall.SIGUSR1, false}} {
+			if got := r.isDuplicate(step.signal); got != step.passed {
+				t.Errorf("signal %d, %v: passed on before: %v", i, step.signal, got)
+			}
+		}
+		r.lastSignalAt = r.lastSignalAt.Add(-SignalWindow)
+		if r.isDuplicate(syscall.SIGINT) {
+			t.Error("a later signal is kept from the command")
+		}
+	})
+}
