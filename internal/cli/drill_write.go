@@ -24,16 +24,16 @@ const (
 	drillInconclusive = "inconclusive" // of the drill
 )
 
-// maxRejectionCode is the highest exit code that is a command's own word. With those above it `timeout` and shells tell of a
+// highestRejectionCode is the highest exit code that is a command's own word. With those above it `timeout` and shells tell of a
 // program that hung, was not there or was killed.
-const maxRejectionCode = 123
+const highestRejectionCode = 123
 
 // drillResource is what the holders of a drill write to: the user's command, or without a Path a file.
 type drillResource struct {
 	Path        string
 	Argv        []string
 	Timeout     time.Duration
-	RefusedCode int // 0: any up to maxRejectionCode
+	RefusedCode int // 0: any up to highestRejectionCode
 
 	NoCheck bool
 	file    *os.File
@@ -121,7 +121,7 @@ func (r *drillResource) outcome(status syscall.WaitStatus) drillWrite {
 		return drillWrite{drillFailed, fmt.Sprintf("the command was ended by signal %d (%v)", status.Signal(), status.Signal())}
 	case code == 0:
 		return drillWrite{drillAccepted, detail}
-	case code == r.RefusedCode, r.RefusedCode == 0 && code <= maxRejectionCode:
+	case code == r.RefusedCode, r.RefusedCode == 0 && code <= highestRejectionCode:
 		return drillWrite{drillRejected, detail}
 	}
 	return drillWrite{drillFailed, detail + ", which is no refusal (--refused-code)"}
