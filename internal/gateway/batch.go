@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// batchTry is the timeout of the first attempt; it doubles after each unanswered one.
-	batchTry = time.Second
-	// batchLimit bounds all attempts together, unless Config.Timeout is set.
-	batchLimit = 5 * time.Second
-	batchPause = 50 * time.Millisecond
+	// batchAttemptTimeout is the timeout of the first attempt; it doubles after each unanswered one.
+	batchAttemptTimeout = time.Second
+	// batchTimeout bounds all attempts together, unless Config.Timeout is set.
+	batchTimeout = 5 * time.Second
+	batchBackoff = 50 * time.Millisecond
 )
 
 // batch forwards a batch unchanged, because no message describes the JSON of its commands and
@@ -33,17 +33,17 @@ func batch(c *call) error {
 	if len(c.r.Header.Values(keyHeader)) > 0 && drawsWithoutSession(body) {
 		return badRequest("a batch that draws numbers without a session takes no %s: send the commands in a session", keyHeader)
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, cmp.Or(c.g.cfg.Timeout, batchLimit))
+	ctx, cancel := context.WithTimeout(c.ctx, cmp.Or(c.g.cfg.Timeout, batchTimeout))
 	defer cancel()
 	subject := c.g.prefix + verb.Batch.Subject(c.ns, "")
 	unanswered := false // an earlier attempt may have been executed
-	for timeout := batchTry; ; {
-		response, err := tryBatch(ctx, c.x, subject, body, timeout)
+	for timeout := batchAttemptTimeout; ; {
+		response, err := attemptBatch(ctx, c.x, subject, body, timeout)
 		switch {
 		case err == nil && unanswered && !resultsHold(response):
 			return errBatchUnknown
 		case err == nil:
-			return c.answerEncoded(response, c.route.out)
+			return c.respondEncoded(response, c.route.out)
 		case !retry.NotExecuted(codeOf(err)):
 			unanswered, timeout = true, 2*timeout
 		case !unanswered && codeOf(err) == coorddv1.CodeNotLeader && c.g.futile():
@@ -52,21 +52,21 @@ func batch(c *call) error {
 		if errorOf(err).GetRetryable() && !c.x.nc.IsClosed() {
 			select {
 			case <-ctx.Done():
-			case <-time.After(batchPause):
+			case <-time.After(batchBackoff):
 			}
 			// An attempt that has no time for its response would turn a known outcome into an unknown one.
-			if end, _ := ctx.Deadline(); ctx.Err() == nil && time.Until(end) > batchPause {
+			if end, _ := ctx.Deadline(); ctx.Err() == nil && time.Until(end) > batchBackoff {
 				continue
 			}
 		}
 		if unanswered {
-			return refuse(coorddv1.CodeTimeout, "the batch may have been executed: an attempt got no response, and the last one failed: %v", err)
+			return reject(coorddv1.CodeTimeout, "the batch may have been executed: an attempt got no response, and the last one failed: %v", err)
 		}
 		return err
 	}
 }
 
-var errBatchUnknown = refuse(coorddv1.CodeOutcomeUnknown,
+var errBatchUnknown = reject(coorddv1.CodeOutcomeUnknown,
 	"the batch may have been executed: one attempt got no response, and commands of another were rejected")
 
 // resultsHold reports whether the results of one attempt also hold for an unanswered one.
@@ -101,7 +101,7 @@ func drawsWithoutSession(body []byte) bool {
 	})
 }
 
-func tryBatch(ctx context.Context, x *caller, subject string, body []byte, timeout time.Duration) ([]byte, error) {
+func attemptBatch(ctx context.Context, x *caller, subject string, body []byte, timeout time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	ctx, deny := context.WithCancelCause(ctx)
@@ -126,13 +126,13 @@ func tryBatch(ctx context.Context, x *caller, subject string, body []byte, timeo
 	case err == nil && noResponders(msg):
 		return nil, errNoLeader
 	case errors.Is(err, nats.ErrReconnectBufExceeded): // there is no buffer, so nothing was sent
-		return nil, refuse(coorddv1.CodeNotLeader, "this node is not connected to NATS")
+		return nil, reject(coorddv1.CodeNotLeader, "this node is not connected to NATS")
 	case errors.Is(err, nats.ErrMaxPayload):
-		return nil, refuse(coorddv1.CodeTooLarge, "the batch has %d bytes, more than the NATS server accepts", len(body))
+		return nil, reject(coorddv1.CodeTooLarge, "the batch has %d bytes, more than the NATS server accepts", len(body))
 	case err != nil && context.Cause(ctx) == nats.ErrPermissionViolation:
-		return nil, refuse(coorddv1.CodeDenied, "NATS does not let this user publish to %s", subject)
+		return nil, reject(coorddv1.CodeDenied, "NATS does not let this user publish to %s", subject)
 	case err != nil:
-		return nil, refuse(coorddv1.CodeTimeout, "no answer came in time: %v", err)
+		return nil, reject(coorddv1.CodeTimeout, "no answer came in time: %v", err)
 	case msg.Header.Get(coorddv1.ErrorCodeHeader) == "":
 		return msg.Data, nil
 	}
@@ -140,5 +140,5 @@ func tryBatch(ctx context.Context, x *caller, subject string, body []byte, timeo
 	if err := readMessage(msg.Data, &r); err != nil {
 		return nil, err
 	}
-	return nil, wrong(r.GetError())
+	return nil, asError(r.GetError())
 }

@@ -80,7 +80,7 @@ func (c *call) serve() (err error) {
 		}
 		defer c.g.callers.done(c.x)
 		if !c.route.allows(c.login.Role) {
-			return refuse(coorddv1.CodeDenied, "this token may not do that: log in with the name and password of a NATS user who may")
+			return reject(coorddv1.CodeDenied, "this token may not do that: log in with the name and password of a NATS user who may")
 		}
 	}
 	if err := c.readInput(); err != nil {
@@ -107,7 +107,7 @@ func (c *call) serve() (err error) {
 		}
 		defer end()
 	}
-	return c.inItsWords(c.route.serve(c))
+	return c.inHTTPTerms(c.route.serve(c))
 }
 
 // readInput reads the parameters and the namespace, unless the login check has already done so.
@@ -122,8 +122,8 @@ func (c *call) readInput() (err error) {
 	return err
 }
 
-// later does something that must not end with the request, within limit. The caller's connection stays for it.
-func (c *call) later(limit time.Duration, do func(context.Context)) {
+// inBackground does something that must not end with the request, within limit. The caller's connection stays for it.
+func (c *call) inBackground(limit time.Duration, do func(context.Context)) {
 	c.g.keep(c.x)
 	c.g.wg.Go(func() {
 		defer c.g.callers.done(c.x)
@@ -134,10 +134,10 @@ func (c *call) later(limit time.Duration, do func(context.Context)) {
 }
 
 // errStopping ends waits and streams when the node stops.
-var errStopping = refuse(coorddv1.CodeNotLeader, "this node is stopping: ask another one")
+var errStopping = reject(coorddv1.CodeNotLeader, "this node is stopping: ask another one")
 
 // errStopped ends the short requests that are still in flight at the close limit.
-var errStopped = refuse(coorddv1.CodeTimeout, "this node stopped before the response arrived")
+var errStopped = reject(coorddv1.CodeTimeout, "this node stopped before the response arrived")
 
 // enter counts a request, unless the gateway is closed.
 func (g *Gateway) enter() bool {
@@ -149,10 +149,10 @@ func (g *Gateway) enter() bool {
 	return !g.closed
 }
 
-// closeLimit is how long Close waits for short requests and for cleanup in the background.
-const closeLimit = 2 * time.Second
+// closeTimeout is how long Close waits for short requests and for cleanup in the background.
+const closeTimeout = 2 * time.Second
 
-// Close ends all waits and streams at once, lets short requests finish within closeLimit, and
+// Close ends all waits and streams at once, lets short requests finish within closeTimeout, and
 // closes the NATS connections. The HTTP server deals with callers that do not read their response.
 func (g *Gateway) Close() {
 	g.mu.Lock()
@@ -166,7 +166,7 @@ func (g *Gateway) Close() {
 	}()
 	select {
 	case <-done:
-	case <-time.After(closeLimit): // what they would have released ends with its TTL
+	case <-time.After(closeTimeout): // what they would have released ends with its TTL
 	}
 	g.endDrain(errStopped)
 	g.callers.close()

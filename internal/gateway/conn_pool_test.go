@@ -130,10 +130,10 @@ func TestGuessesThatReachNATS(t *testing.T) {
 		what func(i int) string
 		want int64
 	}{
-		"no session":      {func(int) string { return "GET /locks" }, maxWrong},
-		"one session":     {func(int) string { return keepaliveOf("a", 1) }, maxWrong + maxWrongOfSession},
-		"many sessions":   {func(i int) string { return keepaliveOf("a", i+1) }, maxWrong + maxWrongOfNamespace},
-		"many namespaces": {func(i int) string { return keepaliveOf(fmt.Sprint("n", i), i+1) }, maxWrong + maxWrongOfHolders},
+		"no session":      {func(int) string { return "GET /locks" }, maxFailures},
+		"one session":     {func(int) string { return keepaliveOf("a", 1) }, maxFailures + maxSessionFailures},
+		"many sessions":   {func(i int) string { return keepaliveOf("a", i+1) }, maxFailures + maxNamespaceFailures},
+		"many namespaces": {func(i int) string { return keepaliveOf(fmt.Sprint("n", i), i+1) }, maxFailures + maxHolderFailures},
 	} {
 		r := newTenantRig(t, Config{})
 		var wg sync.WaitGroup

@@ -33,9 +33,9 @@ const (
 
 var (
 	errWrongLogin    = errors.New("NATS rejects the login")
-	errTooManyLogins = refuse(coorddv1.CodeBusy, "this node already serves %d logins and accepts no more", maxLogins)
-	errLoginRevoked  = refuse(coorddv1.CodeDenied, "the user was removed, or its password was changed")
-	errConnClosed    = refuse(coorddv1.CodeNotLeader, "this node lost its NATS connection: retry at another node")
+	errTooManyLogins = reject(coorddv1.CodeBusy, "this node already serves %d logins and accepts no more", maxLogins)
+	errLoginRevoked  = reject(coorddv1.CodeDenied, "the user was removed, or its password was changed")
+	errConnClosed    = reject(coorddv1.CodeNotLeader, "this node lost its NATS connection: retry at another node")
 )
 
 // loginKey identifies a login without revealing its password.
@@ -58,8 +58,8 @@ type loginConn struct {
 	since      time.Time               // idle since
 	gone       bool                    // removed from the table; closed after its last use
 
-	table  callerTable
-	flakes flakes
+	table      callerTable
+	snowflakes snowflakeSources
 }
 
 // callers keeps one connection per login for a while, so that NATS compares a password with its
@@ -134,7 +134,7 @@ func (p *callers) acquire(ctx context.Context, a *attempt) (*loginConn, error) {
 }
 
 func addBounded[K comparable](set map[K]struct{}, key K) {
-	if len(set) >= maxWrongAddresses {
+	if len(set) >= maxFailingAddresses {
 		clear(set)
 	}
 	set[key] = struct{}{}
@@ -190,7 +190,7 @@ func (p *callers) lockInTurn(ctx context.Context, a *attempt) error {
 	for {
 		p.mu.Lock()
 		pending := p.pending[a.from]
-		if len(pending) == 0 || p.all[a.key].knows(a.from) || p.failures.of(a.from, time.Now()).total()+len(pending) < maxWrong {
+		if len(pending) == 0 || p.all[a.key].knows(a.from) || p.failures.of(a.from, time.Now()).total()+len(pending) < maxFailures {
 			return nil
 		}
 		checked := pending[0].ready
@@ -262,7 +262,7 @@ func (p *callers) dial(login Login, opts ...nats.Option) (*nats.Conn, error) {
 	case rejectsLogin(err):
 		return nil, errWrongLogin
 	case err != nil:
-		return nil, refuse(coorddv1.CodeNotLeader, "this node does not reach NATS: %v", err)
+		return nil, reject(coorddv1.CodeNotLeader, "this node does not reach NATS: %v", err)
 	}
 	return nc, nil
 }
@@ -357,7 +357,7 @@ func (p *callers) end(x *loginConn) {
 	if <-x.ready; x.err != nil {
 		return
 	}
-	for _, cl := range x.flakes.clients {
+	for _, cl := range x.snowflakes.clients {
 		_ = cl.Close() // what it cannot release in time ends with its lease
 	}
 	p.closeCallers(&x.table)

@@ -11,5 +11,8 @@
 //   - Package hold decides what a request about a hold sends and responds; the simulator runs the same code.
 //   - Waits and streams are bounded, and leave the rest of the node's HTTP address room to answer.
 //
-// What it asks of its caller: a way to connect to NATS as somebody ([Config].Connect).
+// Most routes derive from the rows of package verb (routes_passthrough.go). The routes for holds,
+// jobs, streams and status combine several requests and are hand-written (routes.go).
+//
+// The caller must provide a function that connects to NATS as a given user ([Config].Connect).
 package gateway

@@ -62,13 +62,13 @@ func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 			d.request.Undelivered()
 		}
 	} else if err == nil {
-		err = wrong(d.result.Err)
+		err = asError(d.result.Err)
 	}
 	if d.request.Done() {
 		d.close()
 		return err
 	}
-	c.later(2*hold.CleanupTimeout, func(context.Context) {
+	c.inBackground(2*hold.CleanupTimeout, func(context.Context) {
 		defer d.close()
 		for !d.request.Done() && d.step(c.x.closed) {
 		}
@@ -118,7 +118,7 @@ func decodeResponse(m *nats.Msg, reply proto.Message) *coorddv1.Error {
 	failure := new(coorddv1.ErrorReply)
 	switch {
 	case noResponders(m):
-		return errNoLeader.told
+		return errNoLeader.reason
 	case m.Header.Get(coorddv1.ErrorCodeHeader) != "":
 		reply = failure
 	}
@@ -139,23 +139,23 @@ func (d *driver) close() {
 func (d *driver) Send(attempt uint64, verb, name string, request, reply proto.Message) *coorddv1.Error {
 	body, err := proto.Marshal(request)
 	if err != nil {
-		return badRequest("the request cannot be encoded: %v", err).told
+		return badRequest("the request cannot be encoded: %v", err).reason
 	}
 	x, subject := d.c.x, d.c.g.prefix+subjects.Client(d.c.ns, verb, name)
 	d.unwatch()
 	d.unwatch = x.onDenial(`"`+subject+`"`, func() {
-		deliver(d.inputs, input{attempt: attempt, err: refuse(coorddv1.CodeDenied, "NATS does not let this user publish to %s", subject).told})
+		deliver(d.inputs, input{attempt: attempt, err: reject(coorddv1.CodeDenied, "NATS does not let this user publish to %s", subject).reason})
 	})
 	d.replies[attempt] = reply
 	switch err := x.nc.PublishRequest(subject, d.prefix+strconv.FormatUint(attempt, 36), body); {
 	case err == nil:
 		return nil
 	case errors.Is(err, nats.ErrMaxPayload):
-		return refuse(coorddv1.CodeTooLarge, "the request has %d bytes, more than the NATS server accepts", len(body)).told
+		return reject(coorddv1.CodeTooLarge, "the request has %d bytes, more than the NATS server accepts", len(body)).reason
 	case errors.Is(err, nats.ErrReconnectBufExceeded), errors.Is(err, nats.ErrConnectionClosed):
-		return refuse(coorddv1.CodeNotLeader, "this node is not connected to NATS").told
+		return reject(coorddv1.CodeNotLeader, "this node is not connected to NATS").reason
 	default: // a part of the buffer may have been written
-		return refuse(coorddv1.CodeOutcomeUnknown, "sending to NATS failed: %v", err).told
+		return reject(coorddv1.CodeOutcomeUnknown, "sending to NATS failed: %v", err).reason
 	}
 }
 

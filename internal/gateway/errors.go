@@ -22,48 +22,48 @@ const (
 	codeCanceled = "CANCELED"
 )
 
-// refusal is an error of the contract that the gateway gives itself.
-type refusal struct {
-	told   *coorddv1.Error
-	status int    // 0: as the code says
-	allow  string // methods, with status 405
-	after  int    // seconds until it is worth a try; 0: 1
+// rejection is an error of the contract that the gateway gives itself.
+type rejection struct {
+	reason     *coorddv1.Error
+	status     int    // 0: as the code says
+	allow      string // methods, with status 405
+	retryAfter int    // seconds until it is worth a try; 0: 1
 }
 
 // Error implements error.
-func (r *refusal) Error() string { return r.told.GetMessage() }
+func (r *rejection) Error() string { return r.reason.GetMessage() }
 
-func refuse(code, format string, args ...any) *refusal {
-	return &refusal{told: coorddv1.NewError(code, fmt.Sprintf(format, args...))}
+func reject(code, format string, args ...any) *rejection {
+	return &rejection{reason: coorddv1.NewError(code, fmt.Sprintf(format, args...))}
 }
 
-func badRequest(format string, args ...any) *refusal {
-	return refuse(coorddv1.CodeBadRequest, format, args...)
+func badRequest(format string, args ...any) *rejection {
+	return reject(coorddv1.CodeBadRequest, format, args...)
 }
 
-// wrong turns what a check of the service says into an error; nil stays nil.
-func wrong(e *coorddv1.Error) error {
+// asError turns what a check of the service says into an error; nil stays nil.
+func asError(e *coorddv1.Error) error {
 	if e == nil {
 		return nil
 	}
-	return &refusal{told: e}
+	return &rejection{reason: e}
 }
 
 // errorOf turns any error into the contract's.
 func errorOf(err error) *coorddv1.Error {
-	var told *client.Error
-	fromClient := errors.As(err, &told)
+	var clientErr *client.Error
+	fromClient := errors.As(err, &clientErr)
 	// The client reports an unknown outcome together with the last failure, which may be a rejection
 	// of one attempt or errStopping. Neither holds for the whole request.
-	if errors.Is(err, client.ErrOutcomeUnknown) && (!fromClient || told.Code != coorddv1.CodeOutcomeUnknown) {
+	if errors.Is(err, client.ErrOutcomeUnknown) && (!fromClient || clientErr.Code != coorddv1.CodeOutcomeUnknown) {
 		return coorddv1.NewError(coorddv1.CodeTimeout, err.Error())
 	}
-	var own *refusal
+	var own *rejection
 	if errors.As(err, &own) {
-		return own.told
+		return own.reason
 	}
 	if fromClient {
-		e := &coorddv1.Error{Code: told.Code, Number: int32(told.Number), Message: told.Message, Retryable: told.Retryable, Leader: told.Leader, Details: told.Details}
+		e := &coorddv1.Error{Code: clientErr.Code, Number: int32(clientErr.Number), Message: clientErr.Message, Retryable: clientErr.Retryable, Leader: clientErr.Leader, Details: clientErr.Details}
 		if e.Details == nil {
 			e.Details = &coorddv1.ErrorDetails{ExpiresIn: &durationpb.Duration{}}
 		}
@@ -83,14 +83,14 @@ func errorOf(err error) *coorddv1.Error {
 	return coorddv1.NewError(coorddv1.CodeInternal, err.Error())
 }
 
-// inItsWords has an error speak of what the caller sent: the service knows no keys, and has other names for some parameters.
-func (c *call) inItsWords(err error) error {
+// inHTTPTerms has an error speak of what the caller sent: the service knows no keys, and has other names for some parameters.
+func (c *call) inHTTPTerms(err error) error {
 	if err == nil || c.wrote {
 		return err
 	}
 	e := errorOf(err)
 	message := e.GetMessage()
-	for field, name := range c.route.named {
+	for field, name := range c.route.renamed {
 		message = strings.ReplaceAll(message, field, name)
 	}
 	if e.GetCode() == coorddv1.CodeRequestReused && c.r.Header.Get(keyHeader) != "" && c.params["session"] == nil {
@@ -101,7 +101,7 @@ func (c *call) inItsWords(err error) error {
 	}
 	e = proto.CloneOf(e)
 	e.Message = message
-	return &refusal{told: e}
+	return &rejection{reason: e}
 }
 
 // codeOf is the code of an error, "" for none.
@@ -136,8 +136,8 @@ func statusOf(e *coorddv1.Error) int {
 func writeError(w http.ResponseWriter, err error) {
 	e := errorOf(err)
 	status := statusOf(e)
-	var own *refusal
-	if errors.As(err, &own) && own.told == e {
+	var own *rejection
+	if errors.As(err, &own) && own.reason == e {
 		if own.status != 0 {
 			status = own.status
 		}
@@ -152,8 +152,8 @@ func writeError(w http.ResponseWriter, err error) {
 	}
 	if status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests && e.GetRetryable() {
 		after := 1
-		if own != nil && own.after != 0 {
-			after = own.after
+		if own != nil && own.retryAfter != 0 {
+			after = own.retryAfter
 		}
 		w.Header().Set("Retry-After", strconv.Itoa(after))
 	}

@@ -99,7 +99,7 @@ func pollBeforeEviction(r *coorddv1.LockWhyReply, previous uint64, elapsed time.
 // number of a position is a transition's ordinal, or 0 for the whole entry.
 func allEvents(c *call) error {
 	m := &coorddv1.LockChangesRequest{PageSize: eventsPage}
-	if err := c.params.take("prefix", &m.Prefix); err != nil {
+	if err := c.params.extract("prefix", &m.Prefix); err != nil {
 		return err
 	}
 	return c.streamTransitions(subjects.Client(c.ns, "watch", "")+".>", func(ctx context.Context, cluster string, after *position) (got update, err error) {

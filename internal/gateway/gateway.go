@@ -115,12 +115,12 @@ func Routes() (list []string) {
 // Loading answers in the place of a gateway that is not there yet.
 func Loading(w http.ResponseWriter, r *http.Request, origins []string) {
 	g := &Gateway{cfg: Config{Origins: origins}}
-	g.unavailable(w, r, refuse(coorddv1.CodeNotLeader, "this node is still loading its state"))
+	g.unavailable(w, r, reject(coorddv1.CodeNotLeader, "this node is still loading its state"))
 }
 
 // Misdirected answers a request for a host that this node is not.
 func Misdirected(w http.ResponseWriter, text string) {
-	e := refuse(coorddv1.CodeDenied, "%s", text)
+	e := reject(coorddv1.CodeDenied, "%s", text)
 	e.status = http.StatusMisdirectedRequest
 	writeError(w, e)
 }

@@ -34,7 +34,7 @@ func (r *route) row() string {
 	if secret {
 		takes = append(takes, "*session*")
 	}
-	return fmt.Sprintf("| `%s %s` | %s | %s |\n", r.method, r.path, strings.TrimSuffix(r.about, "."), strings.Join(takes, ", "))
+	return fmt.Sprintf("| `%s %s` | %s | %s |\n", r.method, r.path, strings.TrimSuffix(r.summary, "."), strings.Join(takes, ", "))
 }
 
 // TestTheGuideListsEveryRoute compares the table of docs/http.md with the routes. With COORDD_UPDATE_DOCS=1 it writes it instead.

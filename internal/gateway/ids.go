@@ -15,7 +15,7 @@ const (
 	formatSnowflake = "snowflake"
 	formatUUID7     = "uuid7"
 
-	mostPools = 16 // whose workers one caller's connection leases
+	maxPools = 16 // whose workers one caller's connection leases
 )
 
 // drawn is the answer to POST /ids.
@@ -26,10 +26,10 @@ type drawn struct {
 // drawIDs draws IDs of a sequence, or of a worker pool.
 func drawIDs(c *call) error {
 	seq, pool := "", ""
-	if err := c.params.take("seq", &seq); err != nil {
+	if err := c.params.extract("seq", &seq); err != nil {
 		return err
 	}
-	if err := c.params.take("pool", &pool); err != nil {
+	if err := c.params.extract("pool", &pool); err != nil {
 		return err
 	}
 	key, err := c.key()
@@ -56,7 +56,7 @@ func drawIDs(c *call) error {
 	}
 	for _, name := range []string{seq, pool} {
 		if err := subjects.CheckName(name); err != nil {
-			return refuse(coorddv1.CodeBadName, "the name %v", err)
+			return reject(coorddv1.CodeBadName, "the name %v", err)
 		}
 	}
 	if flake {
@@ -67,7 +67,7 @@ func drawIDs(c *call) error {
 		if err != nil {
 			return err
 		}
-		return c.answer(&drawn{ids})
+		return c.respond(&drawn{ids})
 	}
 	out := new(coorddv1.IdNextReply)
 	if key != nil {
@@ -78,11 +78,11 @@ func drawIDs(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.answer(&drawn{out.GetIds()})
+	return c.respond(&drawn{out.GetIds()})
 }
 
-// flakes are the sources of snowflakes that a caller has used.
-type flakes struct {
+// snowflakeSources are the sources of snowflakes that a caller has used.
+type snowflakeSources struct {
 	mu    sync.Mutex
 	pools map[string]*client.Snowflake // by namespace and name
 
@@ -92,7 +92,7 @@ type flakes struct {
 // snowflakes draws IDs of a pool. Its worker stays leased while the caller's connection is kept and somebody draws.
 func (c *call) snowflakes(pool string, n int) ([]string, error) {
 	if n = max(n, 1); n > verb.MaxIDTexts {
-		return nil, refuse(coorddv1.CodeCountTooLarge, "%d IDs are asked for, at most %d are given at once", n, verb.MaxIDTexts)
+		return nil, reject(coorddv1.CodeCountTooLarge, "%d IDs are asked for, at most %d are given at once", n, verb.MaxIDTexts)
 	}
 	source, err := c.source(pool)
 	if err != nil {
@@ -111,14 +111,14 @@ func (c *call) snowflakes(pool string, n int) ([]string, error) {
 
 // source returns the source of a pool's snowflakes, which has a client of its own: one is for one namespace.
 func (c *call) source(pool string) (*client.Snowflake, error) {
-	f, key := &c.x.flakes, c.ns+"."+pool
+	f, key := &c.x.snowflakes, c.ns+"."+pool
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if s := f.pools[key]; s != nil {
 		return s, nil
 	}
-	if len(f.pools) >= mostPools {
-		return nil, refuse(coorddv1.CodeBusy, "IDs of %d pools are drawn, and no more at a time; try again in a minute", mostPools)
+	if len(f.pools) >= maxPools {
+		return nil, reject(coorddv1.CodeBusy, "IDs of %d pools are drawn, and no more at a time; try again in a minute", maxPools)
 	}
 	cl, err := c.g.newClient(c.x.nc, client.WithNamespace(c.ns), client.WithOwner("HTTP "+c.login.User))
 	if err != nil {

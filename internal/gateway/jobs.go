@@ -10,7 +10,7 @@ import (
 
 // Parameters of a job, those of its hold and the others.
 var (
-	jobTerms  = []string{"ttl", "wait", "owner", "delay", "max_hold", "metadata"}
+	jobFields = []string{"ttl", "wait", "owner", "delay", "max_hold", "metadata"}
 	jobParams = map[string]kind{"key": {}, "per": {duration: true}, "cron": {}, "timezone": {}, "time": {timestamp: true}, "keep_place": {flag: true}}
 )
 
@@ -49,7 +49,7 @@ func beginJob(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.run(spec, c.answerJob)
+	return c.run(spec, c.respondJob)
 }
 
 // finishJob marks the job of a token as done, and releases its lock. It may be retried.
@@ -62,27 +62,27 @@ func finishJob(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.run(hold.Spec{Op: hold.Finish, Token: t, Job: job}, c.answerJob)
+	return c.run(hold.Spec{Op: hold.Finish, Token: t, Job: job}, c.respondJob)
 }
 
 // abandonJob releases the lock of a job without a mark, or gives up the wait for it.
 func abandonJob(c *call) error { return c.release(c.jobSpec) }
 
-func (c *call) answerJob(r *hold.Result) error {
-	answer := object{"state": "DONE", "name": c.name(), "key": r.JobKey}
+func (c *call) respondJob(r *hold.Result) error {
+	response := object{"state": "DONE", "name": c.name(), "key": r.JobKey}
 	if r.Warning != "" {
-		answer["warning"] = r.Warning
+		response["warning"] = r.Warning
 	}
 	if !r.JobDone {
-		answer["state"], answer["fence"], answer["token"], answer["expires_in"] = "RUN", fenceOf(r), c.tokenText(r.Token), expiresIn(r)
-		return c.answerGrant(answer)
+		response["state"], response["fence"], response["token"], response["expires_in"] = "RUN", fenceOf(r), c.tokenText(r.Token), expiresIn(r)
+		return c.respondGrant(response)
 	}
 	if r.Mark != nil {
 		mark, err := document.From(r.Mark)
 		if err != nil {
 			return err
 		}
-		answer["mark"] = json.RawMessage(mark)
+		response["mark"] = json.RawMessage(mark)
 	}
-	return c.answer(answer)
+	return c.respond(response)
 }

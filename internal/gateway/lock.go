@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// longestWait bounds how long a request may wait for a lock.
-	longestWait = time.Hour
+	// maxWait bounds how long a request may wait for a lock.
+	maxWait = time.Hour
 	// resetTimeout is how long a closed connection takes to reject the header of a response.
 	resetTimeout = 50 * time.Millisecond
 )
@@ -45,7 +45,7 @@ func (c *call) triesOnce() bool {
 // acquireSpec reads the parameters of a POST, or of a DELETE that repeats them.
 func (c *call) acquireSpec() (spec hold.Spec, err error) {
 	shared := false
-	if err := cmp.Or(c.params.take("shared", &shared), c.params.take("keep_place", &spec.KeepPlace)); err != nil {
+	if err := cmp.Or(c.params.extract("shared", &shared), c.params.extract("keep_place", &spec.KeepPlace)); err != nil {
 		return spec, err
 	}
 	if _, ok := c.params["wait"]; !ok {
@@ -62,9 +62,9 @@ func (c *call) acquireSpec() (spec hold.Spec, err error) {
 	case spec.KeepPlace && key == nil:
 		return spec, badRequest("keep_place needs an %s, by which the place is found again", keyHeader)
 	case m.GetWait().AsDuration() < 0:
-		return spec, badRequest("wait is negative: it is 0s (try once) to %v", longestWait)
-	case m.GetWait().AsDuration() > longestWait:
-		return spec, badRequest("wait is at most %v: ask again for more", longestWait)
+		return spec, badRequest("wait is negative: it is 0s (try once) to %v", maxWait)
+	case m.GetWait().AsDuration() > maxWait:
+		return spec, badRequest("wait is at most %v: ask again for more", maxWait)
 	case shared && m.GetLimit() > 0:
 		return spec, badRequest("a lock is shared, or it has a limit")
 	case shared:
@@ -83,14 +83,14 @@ func (c *call) acquireSpec() (spec hold.Spec, err error) {
 	return spec, nil
 }
 
-// take acquires a lock, or waits for it: POST.
-func take(c *call) error {
+// acquireHold acquires a lock, or waits for it: POST.
+func acquireHold(c *call) error {
 	spec, err := c.acquireSpec()
 	if err != nil {
 		return err
 	}
 	return c.run(spec, func(r *hold.Result) error {
-		return c.answerGrant(&held{Name: c.name(), Mode: spec.Take.GetMode().String(), Fence: fenceOf(r), Token: c.tokenText(r.Token), ExpiresIn: expiresIn(r)})
+		return c.respondGrant(&held{Name: c.name(), Mode: spec.Take.GetMode().String(), Fence: fenceOf(r), Token: c.tokenText(r.Token), ExpiresIn: expiresIn(r)})
 	})
 }
 
@@ -107,7 +107,7 @@ func renewHold(c *call) error {
 			return err
 		}
 	}
-	return c.run(spec, func(r *hold.Result) error { return c.answer(&renewed{Fence: fenceOf(r), ExpiresIn: expiresIn(r)}) })
+	return c.run(spec, func(r *hold.Result) error { return c.respond(&renewed{Fence: fenceOf(r), ExpiresIn: expiresIn(r)}) })
 }
 
 // releaseHold releases a hold: DELETE.
@@ -129,7 +129,7 @@ func (c *call) release(post func() (hold.Spec, error)) error {
 	}
 	spec.Op = hold.Release
 	return c.run(spec, func(*hold.Result) error {
-		return c.answer(map[string]string{"name": c.name(), "state": coorddv1.LockReleaseReply_RELEASED.String()})
+		return c.respond(map[string]string{"name": c.name(), "state": coorddv1.LockReleaseReply_RELEASED.String()})
 	})
 }
 
@@ -139,8 +139,8 @@ func expiresIn(r *hold.Result) string {
 	return fmt.Sprintf("%d.%03ds", r.ExpiresIn/time.Second, r.ExpiresIn%time.Second/time.Millisecond)
 }
 
-// answer writes a response that is no message of the protocol.
-func (c *call) answer(v any) error {
+// respond writes a response that is no message of the protocol.
+func (c *call) respond(v any) error {
 	body, err := json.Marshal(v)
 	if err != nil {
 		return err
@@ -150,11 +150,11 @@ func (c *call) answer(v any) error {
 	return nil
 }
 
-// answerGrant is answer, but fails if the caller certainly did not get the token. After the end of its input, a connection is either
+// respondGrant is answer, but fails if the caller certainly did not get the token. After the end of its input, a connection is either
 // closed or half closed. Only a write tells which: a closed one resets on the header, and then the body fails.
-func (c *call) answerGrant(v any) error {
+func (c *call) respondGrant(v any) error {
 	if c.r.Context().Err() == nil {
-		return c.answer(v)
+		return c.respond(v)
 	}
 	body, err := json.Marshal(v)
 	if err != nil {

@@ -67,7 +67,7 @@ func (c *call) unauthorized(format string, args ...any) error {
 	if !fromPageScript(c.r.Header) {
 		c.w.Header().Set("WWW-Authenticate", `Basic realm="coordd", charset="UTF-8"`)
 	}
-	e := refuse(coorddv1.CodeDenied, format, args...)
+	e := reject(coorddv1.CodeDenied, format, args...)
 	e.status = http.StatusUnauthorized
 	return e
 }

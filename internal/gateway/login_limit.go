@@ -10,20 +10,20 @@ import (
 )
 
 const (
-	// An address may fail with maxWrong different logins in wrongPeriod. Then it is blocked: only
+	// An address may fail with maxFailures different logins in failurePeriod. Then it is blocked: only
 	// logins that it already uses, and holders, are accepted.
-	maxWrong, wrongPeriod = 10, time.Minute
+	maxFailures, failurePeriod = 10, time.Minute
 	// Holders at a blocked address may fail so often in a period: with one session, in one
 	// namespace, and in all. These failures are charged to the next period of the address, so that
-	// the sustained rate of guesses stays at maxWrong.
-	maxWrongOfSession, maxWrongOfNamespace, maxWrongOfHolders = 2, 3, maxWrong
-	// maxWrongAddresses bounds the addresses whose failures are counted.
-	maxWrongAddresses = 10_000
+	// the sustained rate of guesses stays at maxFailures.
+	maxSessionFailures, maxNamespaceFailures, maxHolderFailures = 2, 3, maxFailures
+	// maxFailingAddresses bounds the addresses whose failures are counted.
+	maxFailingAddresses = 10_000
 )
 
-var errTooManyFailures = func() *refusal {
-	e := refuse(coorddv1.CodeBusy, "too many failed logins from this address: retry in a minute")
-	e.after = int(wrongPeriod / time.Second)
+var errTooManyFailures = func() *rejection {
+	e := reject(coorddv1.CodeBusy, "too many failed logins from this address: retry in a minute")
+	e.retryAfter = int(failurePeriod / time.Second)
 	return e
 }()
 
@@ -48,8 +48,8 @@ type failure struct {
 // of returns the current failures of an address, or nil.
 func (l loginLimit) of(from netip.Addr, now time.Time) *failures {
 	f := l[from]
-	for f != nil && f.count > 0 && now.Sub(f.since) > wrongPeriod {
-		f.since, f.count, f.logins = f.since.Add(wrongPeriod), max(0, f.count-maxWrong), nil
+	for f != nil && f.count > 0 && now.Sub(f.since) > failurePeriod {
+		f.since, f.count, f.logins = f.since.Add(failurePeriod), max(0, f.count-maxFailures), nil
 	}
 	return f
 }
@@ -58,7 +58,7 @@ func (l loginLimit) of(from netip.Addr, now time.Time) *failures {
 func (l loginLimit) add(from netip.Addr, key loginKey, h *holder, now time.Time) {
 	f := l.of(from, now)
 	if f == nil {
-		if len(l) >= maxWrongAddresses {
+		if len(l) >= maxFailingAddresses {
 			clear(l)
 		}
 		f = &failures{turn: make(chan struct{}, 1)}
@@ -90,7 +90,7 @@ func (f *failures) total() int {
 	return f.count
 }
 
-func (f *failures) blocked() bool { return f.total() >= maxWrong }
+func (f *failures) blocked() bool { return f.total() >= maxFailures }
 
 func (f *failures) matching(match func(*failure) bool) (n int) {
 	if f != nil {
@@ -109,13 +109,13 @@ func (f *failures) justRejected(key loginKey, now time.Time) bool {
 }
 
 func (f *failures) sessionMayTry(h *holder) bool {
-	return f.matching(func(x *failure) bool { return x.holder != nil && *x.holder == *h }) < maxWrongOfSession
+	return f.matching(func(x *failure) bool { return x.holder != nil && *x.holder == *h }) < maxSessionFailures
 }
 
 // holderMayTry reports whether NATS may check a holder's login although the address is blocked.
 func (f *failures) holderMayTry(h *holder) bool {
-	return f.total() < maxWrong+maxWrongOfHolders && f.sessionMayTry(h) &&
-		f.matching(func(x *failure) bool { return x.holder != nil && x.holder.ns == h.ns }) < maxWrongOfNamespace
+	return f.total() < maxFailures+maxHolderFailures && f.sessionMayTry(h) &&
+		f.matching(func(x *failure) bool { return x.holder != nil && x.holder.ns == h.ns }) < maxNamespaceFailures
 }
 
 // wrongToken counts a wrong console token. It returns false if the address is blocked.

@@ -11,7 +11,7 @@ import (
 func TestLoginLimitKeepsTheSustainedRate(t *testing.T) {
 	t.Parallel()
 	const minutes = 60
-	for namespaces, extra := range map[int]int{0: 0, 1: maxWrongOfNamespace, 100: maxWrongOfHolders} {
+	for namespaces, extra := range map[int]int{0: 0, 1: maxNamespaceFailures, 100: maxHolderFailures} {
 		l, from, start, guesses := make(loginLimit), netip.MustParseAddr("192.0.2.1"), time.Unix(0, 0), 0
 		guess := func(h *holder, now time.Time) {
 			guesses++
@@ -27,7 +27,7 @@ func TestLoginLimitKeepsTheSustainedRate(t *testing.T) {
 				}
 			}
 		}
-		if want := minutes*maxWrong + extra; guesses > want || guesses < want-maxWrong {
+		if want := minutes*maxFailures + extra; guesses > want || guesses < want-maxFailures {
 			t.Errorf("with sessions in %d namespaces: %d guesses in %d minutes, want up to %d", namespaces, guesses, minutes, want)
 		}
 		if n := l.of(from, start.Add((minutes+3)*time.Minute)).total(); n != 0 {
@@ -39,7 +39,7 @@ func TestLoginLimitKeepsTheSustainedRate(t *testing.T) {
 func TestLoginLimitCountsARepeatedLoginOnce(t *testing.T) {
 	t.Parallel()
 	l, from, now := make(loginLimit), netip.MustParseAddr("192.0.2.1"), time.Unix(0, 0)
-	for range 2 * maxWrong {
+	for range 2 * maxFailures {
 		l.add(from, loginKey{1}, nil, now)
 	}
 	f := l.of(from, now)

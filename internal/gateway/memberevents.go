@@ -10,7 +10,7 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-func stateOfMembers(op *client.Operator, ctx context.Context, _ string, _ *coorddv1.MemberListRequest) (*coorddv1.MemberEvent, error) {
+func memberState(op *client.Operator, ctx context.Context, _ string, _ *coorddv1.MemberListRequest) (*coorddv1.MemberEvent, error) {
 	return op.MemberState(ctx)
 }
 
@@ -18,7 +18,7 @@ func stateOfMembers(op *client.Operator, ctx context.Context, _ string, _ *coord
 // connection starts with the whole state.
 func memberEvents(c *call) error {
 	var pinned string
-	if err := c.params.take(clusterParam, &pinned); err != nil {
+	if err := c.params.extract(clusterParam, &pinned); err != nil {
 		return err
 	}
 	var watching sync.WaitGroup

@@ -72,7 +72,7 @@ func (s schemas) operation(r *route, failure object) object {
 		}
 	}
 	good := object{"description": "Done."}
-	if kind := r.answers; kind != "" {
+	if kind := r.mediaType; kind != "" {
 		good["content"] = object{kind: object{"schema": object{"type": "string"}}}
 	} else if r.out != nil {
 		good["content"] = object{"application/json": object{"schema": s.response(r.out)}}
@@ -80,7 +80,7 @@ func (s schemas) operation(r *route, failure object) object {
 		good["content"] = object{"application/json": object{"schema": s.ofExample(r.example)}}
 	}
 	id := strings.NewReplacer("/", "-", "{", "", "}", "", ".", "-").Replace(strings.ToLower(r.method) + r.path)
-	op := object{"summary": r.about, "operationId": id, "parameters": params, "responses": object{"200": good, "default": failure}}
+	op := object{"summary": r.summary, "operationId": id, "parameters": params, "responses": object{"200": good, "default": failure}}
 	if len(body) > 0 {
 		op["requestBody"] = object{"content": object{"application/json": object{"schema": object{"type": "object", "properties": body}}}}
 	}
@@ -102,7 +102,7 @@ func withDescription(o object, text string) object {
 	return o
 }
 
-// response describes a message that is a whole response, as answerMessage writes it.
+// response describes a message that is a whole response, as respondMessage writes it.
 func (s schemas) response(m proto.Message) object {
 	ref := s.of(m)
 	if d := m.ProtoReflect().Descriptor(); needsCluster(d) {

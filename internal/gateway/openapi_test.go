@@ -140,8 +140,8 @@ func TestTheDescriptionKnowsKinds(t *testing.T) {
 	if body := schema("BatchCommand", "properties", "body"); body == nil {
 		t.Errorf("a batch's commands have no body: %v", schema("BatchCommand"))
 	}
-	answer := at("paths", "/api/v1/status", "get", "responses", "200", "content", "application/json", "schema", "properties").(map[string]any)
-	if got, want := fmt.Sprint(answer["nodes"]), "map[items:map[$ref:#/components/schemas/NodeStatus] type:array]"; got != want {
+	response := at("paths", "/api/v1/status", "get", "responses", "200", "content", "application/json", "schema", "properties").(map[string]any)
+	if got, want := fmt.Sprint(response["nodes"]), "map[items:map[$ref:#/components/schemas/NodeStatus] type:array]"; got != want {
 		t.Errorf("the nodes of a status are %s, want %s", got, want)
 	}
 	for _, r := range routes {

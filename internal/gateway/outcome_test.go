@@ -24,7 +24,7 @@ import (
 // Steps of a stubLeader besides error codes and JSON bodies.
 const (
 	stepOK       = "ok"
-	stepSlow     = "slow" // stepOK after half of closeLimit
+	stepSlow     = "slow" // stepOK after half of closeTimeout
 	stepLost     = "lost"
 	stepNoLeader = "no responders"
 )
@@ -90,7 +90,7 @@ func (l *stubLeader) respond(m *nats.Msg) {
 	case step == stepLost:
 		return
 	case step == stepSlow:
-		time.AfterFunc(closeLimit/2, func() { _ = l.nc.PublishMsg(r) })
+		time.AfterFunc(closeTimeout/2, func() { _ = l.nc.PublishMsg(r) })
 		return
 	case step == stepNoLeader:
 		r.Header = nats.Header{"Status": {"503"}}
@@ -183,7 +183,7 @@ func TestConclusiveRejectionAfterUnansweredAttempt(t *testing.T) {
 func TestCloseReportsOutcomeOfRequestsInFlight(t *testing.T) {
 	for verb, route := range commandRoutes {
 		for step, status := range map[string]int{stepSlow: 200, stepLost: 504, stepNoLeader: 503} {
-			if verb == "batch" && step == stepSlow { // the response would race with batchTry
+			if verb == "batch" && step == stepSlow { // the response would race with batchAttemptTimeout
 				continue
 			}
 			t.Run(verb+"/"+step, func(t *testing.T) {
@@ -191,7 +191,7 @@ func TestCloseReportsOutcomeOfRequestsInFlight(t *testing.T) {
 					response, began := l.start(t.Context(), route), time.Now()
 					l.g.Close()
 					wantStatus(t, response(), status)
-					if took := time.Since(began); took > closeLimit {
+					if took := time.Since(began); took > closeTimeout {
 						t.Errorf("the response took %v", took)
 					}
 				})

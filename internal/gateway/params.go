@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"mime"
@@ -21,6 +22,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/duration"
 	"github.com/coordd/coordd/internal/verb"
 )
 
@@ -63,7 +65,7 @@ func readQueryAndBody(w http.ResponseWriter, r *http.Request, at *route) (params
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large):
-		return nil, refuse(coorddv1.CodeTooLarge, "the body has more than %d bytes", large.Limit)
+		return nil, reject(coorddv1.CodeTooLarge, "the body has more than %d bytes", large.Limit)
 	case err != nil:
 		return nil, badRequest("the body did not come whole, or not in time: %v", err)
 	}
@@ -250,7 +252,7 @@ var asBase64 = strings.NewReplacer(" ", "+", "-", "+", "_", "/", "=", "")
 // namespace takes the namespace out. It is checked before it becomes part of a subject.
 func (c *call) namespace() (string, error) {
 	ns := ""
-	if err := c.params.take(namespaceParam, &ns); err != nil {
+	if err := c.params.extract(namespaceParam, &ns); err != nil {
 		return "", err
 	}
 	if ns == "" && c.g.cfg.Home != nil {
@@ -258,13 +260,13 @@ func (c *call) namespace() (string, error) {
 	}
 	ns = cmp.Or(ns, defaultNamespace)
 	if err := subjects.CheckNamespace(ns); err != nil {
-		return "", refuse(coorddv1.CodeBadName, "the namespace %v", err)
+		return "", reject(coorddv1.CodeBadName, "the namespace %v", err)
 	}
 	return ns, nil
 }
 
-// take reads a parameter into a value, if it is there, and takes it out.
-func (p params) take(name string, to any) error {
+// extract reads a parameter into a value, if it is there, and takes it out.
+func (p params) extract(name string, to any) error {
 	value := p[name]
 	delete(p, name)
 	if value == nil {
@@ -293,5 +295,20 @@ func (p params) into(m proto.Message) error {
 	if err != nil {
 		return badRequest("the JSON body is not right: %v", err)
 	}
-	return wrong(document.DecodeJSON(body, m))
+	return asError(document.DecodeJSON(body, m))
+}
+
+// inSeconds rewrites a duration such as 500ms or 1d12h in the notation of protobuf JSON, exact to
+// the nanosecond. Any other text is returned unchanged, so that decoding reports the error.
+func inSeconds(text string) string {
+	d, err := duration.Parse(text)
+	if err != nil {
+		return text
+	}
+	ns, sign := uint64(d), ""
+	if d < 0 {
+		ns, sign = -ns, "-"
+	}
+	seconds := strings.TrimRight(fmt.Sprintf("%s%d.%09d", sign, ns/1e9, ns%1e9), "0")
+	return strings.TrimSuffix(seconds, ".") + "s"
 }

@@ -16,10 +16,10 @@ var overrides = map[*verb.Spec]*route{
 	verb.SessionOpen:   {serve: openSession, headers: []string{keyHeader}},
 	verb.SessionResume: {serve: resumeSession, headers: []string{keyHeader}},
 
-	verb.MemberList:     {serve: operate(members), only: nothing},
-	verb.MemberState:    {serve: operate(stateOfMembers), only: nothing},
+	verb.MemberList:     {serve: operate(members), only: noParams},
+	verb.MemberState:    {serve: operate(memberState), only: noParams},
 	verb.MemberAdd:      {serve: operate(addMember), long: true},
-	verb.MemberRemove:   {serve: operate(removeMember), only: nothing},
+	verb.MemberRemove:   {serve: operate(removeMember), only: noParams},
 	verb.MemberReplace:  {serve: operate(replaceMember), long: true},
 	verb.MemberPromote:  {long: true},
 	verb.LeaderTransfer: {serve: operate(transfer)},
@@ -32,16 +32,16 @@ func passThrough(v *verb.Spec) *route {
 		r = new(route)
 	}
 	r.method, r.path, _ = strings.Cut(v.Route, " ")
-	r.about, r.verb, r.in, r.out = v.Doc, v, v.Request, v.Reply
+	r.summary, r.verb, r.in, r.out = v.Doc, v, v.Request, v.Reply
 	if field(v.Request, "page_token") != nil {
-		r.named = paged
+		r.renamed = paged
 	}
 	switch {
 	case r.serve != nil:
 	case v.ForOperators():
 		r.serve = operatorRequest
 	case v.Scope == verb.AnyNode:
-		r.serve = readHere
+		r.serve = readAtAnyNode
 	case v.Access == verb.Read:
 		r.serve = read
 	case v.Session == verb.Temporary:

@@ -9,7 +9,7 @@ import (
 )
 
 // errNoQuorum is the response to a request that was not executed because this node has no quorum.
-var errNoQuorum = refuse(coorddv1.CodeNotLeader, "this node has no quorum: retry later, or at another node")
+var errNoQuorum = reject(coorddv1.CodeNotLeader, "this node has no quorum: retry later, or at another node")
 
 // noQuorum reports whether this node has known no leader for clearly longer than an election takes.
 func (g *Gateway) noQuorum() bool { return g.cfg.NoQuorum != nil && g.cfg.NoQuorum() }
@@ -34,7 +34,7 @@ func (c *call) requireQuorum() error {
 // needsLeader reports whether a route cannot succeed without a leader. Event streams wait for one.
 func (r *route) needsLeader() bool {
 	switch {
-	case r.public, r.answers == "text/event-stream":
+	case r.public, r.mediaType == "text/event-stream":
 		return false
 	case r.inScope(verb.Stale), r.inScope(verb.AnyNode):
 		return false

@@ -13,18 +13,18 @@ import (
 	"github.com/coordd/coordd/internal/document"
 )
 
-// answerMessage responds with a message of the contract.
-func (c *call) answerMessage(m proto.Message) error {
+// respondMessage responds with a message of the contract.
+func (c *call) respondMessage(m proto.Message) error {
 	body, err := document.From(m)
 	if err != nil {
 		return err
 	}
-	return c.answerEncoded(body, m)
+	return c.respondEncoded(body, m)
 }
 
-// answerEncoded responds with body, the compact JSON of a message of m's type, and adds the fields
+// respondEncoded responds with body, the compact JSON of a message of m's type, and adds the fields
 // that only HTTP has: text and cluster.
-func (c *call) answerEncoded(body []byte, m proto.Message) error {
+func (c *call) respondEncoded(body []byte, m proto.Message) error {
 	body = withText(body)
 	if needsCluster(m.ProtoReflect().Descriptor()) {
 		id, _ := c.g.cfg.Cluster()

@@ -18,7 +18,7 @@ func respond(t *testing.T, cluster string, m proto.Message) []byte {
 	t.Helper()
 	w := httptest.NewRecorder()
 	c := &call{w: w, g: &Gateway{cfg: Config{Cluster: func() (string, bool) { return cluster, true }}}}
-	if err := c.answerMessage(m); err != nil || !json.Valid(w.Body.Bytes()) {
+	if err := c.respondMessage(m); err != nil || !json.Valid(w.Body.Bytes()) {
 		t.Fatalf("%v: %s", err, w.Body)
 	}
 	return w.Body.Bytes()

@@ -16,19 +16,19 @@ import (
 // route is one thing that can be asked for: a method and a path, and what is done then.
 type route struct {
 	method, path string // below Base; a segment in braces is any one
-	about        string // for the description
+	summary      string // for the description
 	// verb is the NATS verb behind the route, or nil. in defines the parameters, out the response.
-	verb    *verb.Spec
-	in, out proto.Message
-	only    []string          // the parameters among in's fields; nil: all
-	named   map[string]string // those that are called otherwise here, by the name of the field
-	also    map[string]kind   // those that are no fields of in
-	headers []string          // that it reads
-	long    bool              // it may wait or stream
-	public  bool              // anybody may ask
-	answers string            // the media type of an answer that is no JSON object
-	example any               // an answer that is no message of the contract
-	serve   func(*call) error
+	verb      *verb.Spec
+	in, out   proto.Message
+	only      []string          // the parameters among in's fields; nil: all
+	renamed   map[string]string // those that are called otherwise here, by the name of the field
+	extra     map[string]kind   // those that are no fields of in
+	headers   []string          // that it reads
+	long      bool              // it may wait or stream
+	public    bool              // anybody may ask
+	mediaType string            // the media type of an answer that is no JSON object
+	example   any               // an answer that is no message of the contract
+	serve     func(*call) error
 
 	pattern []string // of the path's segments
 	once    sync.Once
@@ -67,13 +67,13 @@ func (r *route) params() map[string]kind {
 			if name == "min_index" && !r.inScope(verb.AnyNode) {
 				continue
 			}
-			if other := r.named[name]; other != "" {
+			if other := r.renamed[name]; other != "" {
 				name = other
 			}
 			all[name] = kindOf(fields.Get(i))
 		}
 	}
-	for name, k := range r.also {
+	for name, k := range r.extra {
 		all[name] = k
 	}
 	if _, ok := all[valueParam]; ok {
@@ -96,8 +96,8 @@ func (r *route) param(name string) (kind, error) {
 	return kind{}, badRequest("unknown parameter %.100q", name)
 }
 
-// fits reports whether a path is the route's.
-func (r *route) fits(path []string) bool {
+// matches reports whether a path is the route's.
+func (r *route) matches(path []string) bool {
 	return slices.EqualFunc(r.pattern, path, func(want, got string) bool { return want == got || strings.HasPrefix(want, "{") })
 }
 
@@ -124,7 +124,7 @@ func find(method string, u *url.URL) (*route, map[string]string, error) {
 	var allowed []string
 	for _, r := range routes {
 		switch {
-		case !r.fits(path) || slices.Contains(allowed, r.method):
+		case !r.matches(path) || slices.Contains(allowed, r.method):
 		case r.method == method:
 			return r, r.segments(path), nil
 		case r.method == get:
@@ -134,7 +134,7 @@ func find(method string, u *url.URL) (*route, map[string]string, error) {
 		}
 	}
 	if allowed == nil {
-		return nil, nil, refuse(coorddv1.CodeNotFound, "there is no route %s; %s/openapi.json lists all. Write a slash in a name as %%2F, and check that no proxy decodes it", rawPath(u), Base)
+		return nil, nil, reject(coorddv1.CodeNotFound, "there is no route %s; %s/openapi.json lists all. Write a slash in a name as %%2F, and check that no proxy decodes it", rawPath(u), Base)
 	}
 	e := badRequest("%s is not one of the methods here: %s", method, strings.Join(allowed, ", "))
 	e.status, e.allow = http.StatusMethodNotAllowed, strings.Join(allowed, ", ")

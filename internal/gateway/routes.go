@@ -20,11 +20,11 @@ var paged = map[string]string{"page_size": "limit", "page_token": "page"}
 
 // Parameters of a hold of its own.
 var (
-	lockTerms     = []string{"ttl", "wait", "owner", "limit", "count", "delay", "max_hold", "metadata"}
-	campaignTerms = []string{"ttl", "wait", "owner", "value", "delay", "max_hold", "metadata"}
-	lockFlags     = map[string]kind{"shared": {flag: true}, "keep_place": {flag: true}}
-	waitFlags     = map[string]kind{"keep_place": {flag: true}}
-	nothing       = []string{}
+	lockFields     = []string{"ttl", "wait", "owner", "limit", "count", "delay", "max_hold", "metadata"}
+	campaignFields = []string{"ttl", "wait", "owner", "value", "delay", "max_hold", "metadata"}
+	lockFlags      = map[string]kind{"shared": {flag: true}, "keep_place": {flag: true}}
+	waitFlags      = map[string]kind{"keep_place": {flag: true}}
+	noParams       = []string{}
 )
 
 // streamParams are the parameters of streams that have no request message.
@@ -41,7 +41,7 @@ func init() {
 		}
 	}
 	routes = append(routes, &route{method: get, path: "/openapi.json", serve: describe,
-		about: "This description.", public: true, example: object{"openapi": "3.0.3"}})
+		summary: "This description.", public: true, example: object{"openapi": "3.0.3"}})
 	for _, r := range routes {
 		r.pattern = strings.Split(r.path[1:], "/")
 	}
@@ -51,101 +51,101 @@ func init() {
 // determines the order: each group precedes the route of that verb.
 var compositeRoutes = map[*verb.Spec][]*route{
 	verb.LockTake: {
-		{method: post, path: "/locks/{name}", serve: take,
-			about: "Take a lock, or wait for it.",
-			verb:  verb.LockTake, in: new(coorddv1.LockTakeRequest), only: lockTerms,
-			also: lockFlags, headers: []string{keyHeader}, long: true, example: new(held)},
+		{method: post, path: "/locks/{name}", serve: acquireHold,
+			summary: "Take a lock, or wait for it.",
+			verb:    verb.LockTake, in: new(coorddv1.LockTakeRequest), only: lockFields,
+			extra: lockFlags, headers: []string{keyHeader}, long: true, example: new(held)},
 		{method: put, path: "/locks/{name}", serve: renewHold,
-			about:   "Renew a lock.",
+			summary: "Renew a lock.",
 			headers: []string{tokenHeader}, example: new(renewed)},
 		{method: remove, path: "/locks/{name}", serve: releaseHold,
-			about: "Release a lock, or give up what the POST with the same key and parameters has or waits for.",
-			in:    new(coorddv1.LockTakeRequest), only: lockTerms, also: lockFlags,
+			summary: "Release a lock, or give up what the POST with the same key and parameters has or waits for.",
+			in:      new(coorddv1.LockTakeRequest), only: lockFields, extra: lockFlags,
 			headers: []string{tokenHeader, keyHeader}, example: object{"name": "", "state": ""}},
 	},
 	verb.LockChanges: {
 		{method: get, path: "/locks/{name}/events", serve: lockEvents,
-			about:   "Stream what happens to a lock or an election.",
-			headers: []string{lastEventHeader}, long: true, answers: "text/event-stream",
-			also: streamParams},
+			summary: "Stream what happens to a lock or an election.",
+			headers: []string{lastEventHeader}, long: true, mediaType: "text/event-stream",
+			extra: streamParams},
 		{method: get, path: "/events", serve: allEvents,
-			about: "Stream what happens to the locks and elections whose names begin with a prefix.",
-			verb:  verb.LockChanges, in: new(coorddv1.LockChangesRequest),
+			summary: "Stream what happens to the locks and elections whose names begin with a prefix.",
+			verb:    verb.LockChanges, in: new(coorddv1.LockChangesRequest),
 			only: []string{"prefix", "cluster"}, headers: []string{lastEventHeader}, long: true,
-			answers: "text/event-stream"},
+			mediaType: "text/event-stream"},
 	},
 	verb.LockOnce: {
 		{method: post, path: "/jobs/{name}", serve: beginJob,
-			about: "Take the lock for the job of a key, unless that is done.",
-			verb:  verb.LockTake, in: new(coorddv1.LockTakeRequest), only: jobTerms,
-			also: jobParams, headers: []string{keyHeader}, long: true, example: jobBegun},
+			summary: "Take the lock for the job of a key, unless that is done.",
+			verb:    verb.LockTake, in: new(coorddv1.LockTakeRequest), only: jobFields,
+			extra: jobParams, headers: []string{keyHeader}, long: true, example: jobBegun},
 		{method: put, path: "/jobs/{name}", serve: renewHold,
-			about:   "Renew the lock of a job.",
+			summary: "Renew the lock of a job.",
 			headers: []string{tokenHeader}, example: new(renewed)},
 		{method: post, path: "/jobs/{name}/done", serve: finishJob,
-			about: "Mark a job as done, and release its lock.",
-			in:    new(coorddv1.LockDoneRequest), only: []string{"key", "keep"},
+			summary: "Mark a job as done, and release its lock.",
+			in:      new(coorddv1.LockDoneRequest), only: []string{"key", "keep"},
 			headers: []string{tokenHeader}, example: jobDone},
 		{method: remove, path: "/jobs/{name}", serve: abandonJob,
-			about: "Release the lock of a job that failed, or give up the POST with the same key and parameters.",
-			in:    new(coorddv1.LockTakeRequest), only: jobTerms, also: jobParams,
+			summary: "Release the lock of a job that failed, or give up the POST with the same key and parameters.",
+			in:      new(coorddv1.LockTakeRequest), only: jobFields, extra: jobParams,
 			headers: []string{tokenHeader, keyHeader}, example: object{"name": "", "state": ""}},
 	},
 	verb.ElectionObserve: {
-		{method: post, path: "/elections/{name}", serve: take,
-			about: "Campaign for a leadership.",
-			verb:  verb.LockTake, in: new(coorddv1.LockTakeRequest), only: campaignTerms,
-			also: waitFlags, headers: []string{keyHeader}, long: true, example: new(held)},
+		{method: post, path: "/elections/{name}", serve: acquireHold,
+			summary: "Campaign for a leadership.",
+			verb:    verb.LockTake, in: new(coorddv1.LockTakeRequest), only: campaignFields,
+			extra: waitFlags, headers: []string{keyHeader}, long: true, example: new(held)},
 		{method: put, path: "/elections/{name}", serve: renewHold,
-			about: "Renew a leadership, and proclaim another value.",
-			in:    new(coorddv1.ElectionProclaimRequest), only: []string{"value"},
+			summary: "Renew a leadership, and proclaim another value.",
+			in:      new(coorddv1.ElectionProclaimRequest), only: []string{"value"},
 			headers: []string{tokenHeader}, example: new(renewed)},
 		{method: remove, path: "/elections/{name}", serve: releaseHold,
-			about: "Resign, or give up the campaign with the same key and parameters.",
-			in:    new(coorddv1.LockTakeRequest), only: campaignTerms, also: waitFlags,
+			summary: "Resign, or give up the campaign with the same key and parameters.",
+			in:      new(coorddv1.LockTakeRequest), only: campaignFields, extra: waitFlags,
 			headers: []string{tokenHeader, keyHeader}, example: object{"name": "", "state": ""}},
 		{method: get, path: "/elections", serve: elections,
-			about: "List elections.",
-			verb:  verb.LockList, in: new(coorddv1.LockListRequest),
+			summary: "List elections.",
+			verb:    verb.LockList, in: new(coorddv1.LockListRequest),
 			only: []string{"prefix", "page_size", "page_token", "order", "cluster"},
-			out:  new(coorddv1.LockListReply), named: paged},
+			out:  new(coorddv1.LockListReply), renamed: paged},
 		{method: get, path: "/elections/{name}/events", serve: lockEvents,
-			about:   "Stream what happens to an election.",
-			headers: []string{lastEventHeader}, long: true, answers: "text/event-stream",
-			also: streamParams},
+			summary: "Stream what happens to an election.",
+			headers: []string{lastEventHeader}, long: true, mediaType: "text/event-stream",
+			extra: streamParams},
 	},
 	verb.IDInspect: {
 		{method: post, path: "/ids", serve: drawIDs,
-			about: "Draw IDs.",
-			verb:  verb.IDNext, in: new(coorddv1.IdNextRequest), only: []string{"count", "format"},
-			also: map[string]kind{"seq": {}, "pool": {}}, headers: []string{keyHeader},
+			summary: "Draw IDs.",
+			verb:    verb.IDNext, in: new(coorddv1.IdNextRequest), only: []string{"count", "format"},
+			extra: map[string]kind{"seq": {}, "pool": {}}, headers: []string{keyHeader},
 			example: &drawn{IDs: []string{""}}},
 	},
 	verb.SessionResume: {
 		{method: get, path: "/sessions/{session}/events", serve: sessionEvents,
-			about: "Stream the events of a session: grants, losses and ended waits.",
-			long:  true, answers: "text/event-stream", headers: []string{lastEventHeader},
-			also: streamParams},
+			summary: "Stream the events of a session: grants, losses and ended waits.",
+			long:    true, mediaType: "text/event-stream", headers: []string{lastEventHeader},
+			extra: streamParams},
 	},
 	verb.MemberList: {
 		{method: get, path: "/status", serve: clusterStatus,
-			about:   "Show every node, as coordd status does.",
+			summary: "Show every node, as coordd status does.",
 			example: object{"cluster": new(coorddv1.ClusterInfo), "nodes": []any{new(coorddv1.NodeStatus)}, "active": []any{""}, "proposed": []string(nil)}},
 		{method: get, path: "/activity", serve: activity,
-			about: "Show locks a second and commit times of the last minutes.",
-			out:   new(coorddv1.Activity)},
+			summary: "Show locks a second and commit times of the last minutes.",
+			out:     new(coorddv1.Activity)},
 		{method: get, path: "/nodes/{name}/status", serve: operate(nodeStatus),
-			about: "Show one node.",
-			in:    new(coorddv1.StatusRequest), only: nothing, out: new(coorddv1.NodeStatus)},
+			summary: "Show one node.",
+			in:      new(coorddv1.StatusRequest), only: noParams, out: new(coorddv1.NodeStatus)},
 	},
 	verb.MemberAdd: {
 		{method: get, path: "/members/events", serve: memberEvents,
-			about: "Stream who leads, joins, leaves and becomes ready.",
-			long:  true, answers: "text/event-stream", also: streamParams},
+			summary: "Stream who leads, joins, leaves and becomes ready.",
+			long:    true, mediaType: "text/event-stream", extra: streamParams},
 	},
 	verb.SnapshotSave: {
 		{method: get, path: "/snapshot", serve: saveSnapshot,
-			about: "Download a snapshot as of now, for coordd snapshot restore.",
-			verb:  verb.SnapshotSave, long: true, answers: "application/octet-stream"},
+			summary: "Download a snapshot as of now, for coordd snapshot restore.",
+			verb:    verb.SnapshotSave, long: true, mediaType: "application/octet-stream"},
 	},
 }

@@ -65,14 +65,14 @@ func (s *scripted) check(err error) {
 
 // wait asks for a lock with a key, until ctx ends.
 func (s *scripted) wait(ctx context.Context) <-chan *httptest.ResponseRecorder {
-	answer := make(chan *httptest.ResponseRecorder, 1)
+	response := make(chan *httptest.ResponseRecorder, 1)
 	go func() {
 		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "POST", Base+"/locks/x?wait=1h", nil)
 		r.Header.Set(keyHeader, "k")
 		s.g.ServeHTTP(w, r)
-		answer <- w
+		response <- w
 	}()
-	return answer
+	return response
 }
 
 // expect returns the next request with a verb. Those before it may only be tries of the last one, whose answer took too long.
@@ -93,8 +93,8 @@ func (s *scripted) expect(verb string, into proto.Message) *nats.Msg {
 	}
 }
 
-// nothingFollows waits for the end of what the gateway does after its requests, which it has if it asks nothing more.
-func (s *scripted) nothingFollows() {
+// expectSilence waits for the end of what the gateway does after its requests, which it has if it asks nothing more.
+func (s *scripted) expectSilence() {
 	s.t.Helper()
 	s.g.wg.Wait()
 	for waiting, _, _ := s.leader.Pending(); waiting > 0; waiting-- {
@@ -123,13 +123,13 @@ func TestAWaitWhoseSessionEndsWithoutNews(t *testing.T) {
 	for ttl, want := range map[time.Duration]string{time.Hour: coorddv1.CodeNotHeld, time.Nanosecond: `"fence":"9"`} {
 		s := script(t)
 		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
-		answer := s.wait(ctx)
+		response := s.wait(ctx)
 		s.reply(s.expect("lock.take", new(coorddv1.LockTakeRequest)), queuedFor(ttl))
 		s.reply(s.expect("session.keepalive", new(coorddv1.SessionKeepaliveRequest)), &coorddv1.ErrorReply{Error: &coorddv1.Error{Code: coorddv1.CodeSessionExpired}})
 		if ttl == time.Nanosecond {
 			s.reply(s.expect("lock.take", new(coorddv1.LockTakeRequest)), &coorddv1.LockTakeReply{State: coorddv1.LockAcquireReply_GRANTED, Session: 8, Fence: 9})
 		}
-		if w := <-answer; !strings.Contains(w.Body.String(), want) {
+		if w := <-response; !strings.Contains(w.Body.String(), want) {
 			t.Errorf("with a TTL of %v: %d %s, want %s", ttl, w.Code, w.Body, want)
 		}
 		cancel()
@@ -142,14 +142,14 @@ func TestWhoHangsUpBeforeTheLeaderAnswers(t *testing.T) {
 	for _, repeatFirst := range []bool{false, true} {
 		s := script(t)
 		ctx, hangUp := context.WithCancel(t.Context())
-		answer := s.wait(ctx)
+		response := s.wait(ctx)
 		var first, again coorddv1.LockTakeRequest
 		s.expect("lock.take", &first)
 		hangUp()
-		<-answer
-		var asked *nats.Msg
+		<-response
+		var request *nats.Msg
 		for again.GetNotAfter() == 0 { // which makes no session where there is none
-			asked = s.expect("lock.take", &again)
+			request = s.expect("lock.take", &again)
 		}
 		r := queuedFor(time.Hour)
 		r.Repeated, r.Sealed = true, first.GetSealed()
@@ -157,11 +157,11 @@ func TestWhoHangsUpBeforeTheLeaderAnswers(t *testing.T) {
 			key, err := (&call{r: &http.Request{Header: http.Header{keyHeader: {"k"}}}, ns: "default"}).key()
 			s.check(err)
 			r.Sealed = key.Seal(newSecret()) // of another request with this key
-			s.reply(asked, r)
-			s.nothingFollows()
+			s.reply(request, r)
+			s.expectSilence()
 			continue
 		}
-		s.reply(asked, r)
+		s.reply(request, r)
 		var leave coorddv1.LockCancelRequest
 		s.reply(s.expect("lock.cancel", &leave), new(coorddv1.LockCancelReply))
 		if leave.GetSession() != r.GetSession() || string(leave.GetSecret()) != string(first.GetSecret()) || leave.GetTicket() != hold.TakeSeq {

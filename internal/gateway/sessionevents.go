@@ -23,7 +23,7 @@ type SessionEvents struct {
 // pushedEvents is how many events of a session are buffered for a slow client.
 const pushedEvents = 256
 
-var errUnconfirmed = refuse(coorddv1.CodeNotLeader, "NATS has not confirmed the subscription")
+var errUnconfirmed = reject(coorddv1.CodeNotLeader, "NATS has not confirmed the subscription")
 
 // sessionFeed delivers the events that the leader pushes to a session, and completes them from
 // this node's replica. The number of a position is the event_seq of the last event.
@@ -53,7 +53,7 @@ func sessionEvents(c *call) error {
 		}
 		found, err := c.g.cfg.SessionEvents(ctx, c.ns, session)
 		if err != nil {
-			return none, refuse(coorddv1.CodeNotLeader, "this node cannot read the session: %v", err)
+			return none, reject(coorddv1.CodeNotLeader, "this node cannot read the session: %v", err)
 		}
 		return found, nil
 	}

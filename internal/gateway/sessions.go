@@ -23,9 +23,9 @@ const (
 	// onceSlack is how much of onceTTL may have passed before a retry renews the session.
 	onceSlack = time.Second
 
-	// discardLimit bounds the attempts to close an unused session. After that, its TTL ends it.
-	discardLimit = 30 * time.Second
-	discardPause = 100 * time.Millisecond
+	// discardTimeout bounds the attempts to close an unused session. After that, its TTL ends it.
+	discardTimeout = 30 * time.Second
+	discardBackoff = 100 * time.Millisecond
 )
 
 // openSession opens a session for the caller. The request always carries a nonce, so that a resend
@@ -81,7 +81,7 @@ func resumeSession(c *call) error {
 
 // once executes a command in a session of its own. With an Idempotency-Key, a retry at any node
 // finds the same session and the stored response. Without one, once closes the session afterwards.
-func (c *call) once(key *repeatable, v *verb.Spec, name string, in, out proto.Message) error {
+func (c *call) once(key *idempotencyKey, v *verb.Spec, name string, in, out proto.Message) error {
 	open, s := &coorddv1.SessionOpenRequest{Owner: onceOwner}, new(coorddv1.SessionOpenReply)
 	var err error
 	if key != nil {
@@ -94,7 +94,7 @@ func (c *call) once(key *repeatable, v *verb.Spec, name string, in, out proto.Me
 		}
 	}
 	if errors.Is(err, client.ErrOutcomeUnknown) { // of the open: the command itself was never sent
-		return refuse(coorddv1.CodeNotLeader, "the command was not executed, because no leader confirmed a session for it: retry")
+		return reject(coorddv1.CodeNotLeader, "the command was not executed, because no leader confirmed a session for it: retry")
 	} else if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (c *call) openUnkeyed(open *coorddv1.SessionOpenRequest, s *coorddv1.Sessio
 // discard closes the session of an open request in the background. If the session's ID is unknown
 // (0), discard resends the open request to learn it.
 func (c *call) discard(open *coorddv1.SessionOpenRequest, session uint64) {
-	c.later(discardLimit, func(ctx context.Context) {
+	c.inBackground(discardTimeout, func(ctx context.Context) {
 		if session == 0 {
 			var s coorddv1.SessionOpenReply
 			if c.persist(ctx, verb.SessionOpen, open, &s) != nil {
@@ -156,7 +156,7 @@ func (c *call) persist(ctx context.Context, v *verb.Spec, in, out proto.Message)
 		select {
 		case <-ctx.Done():
 			return err
-		case <-time.After(discardPause):
+		case <-time.After(discardBackoff):
 		}
 	}
 }

@@ -25,7 +25,7 @@ type download struct {
 	err  error // of the last write to the caller
 }
 
-var errSnapshotRestarted = refuse(coorddv1.CodeNotLeader, "the leader changed during the download: retry")
+var errSnapshotRestarted = reject(coorddv1.CodeNotLeader, "the leader changed during the download: retry")
 
 // WriteAt implements io.WriterAt.
 func (d *download) WriteAt(b []byte, at int64) (int, error) {

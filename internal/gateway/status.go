@@ -27,15 +27,15 @@ func clusterStatus(c *call) error {
 	return nil
 }
 
-// nodeLimit is how long one node may take to tell of itself.
-const nodeLimit = 2 * time.Second
+// nodeTimeout is how long one node may take to tell of itself.
+const nodeTimeout = 2 * time.Second
 
 func nodeStatus(op *client.Operator, ctx context.Context, name string, _ *coorddv1.StatusRequest) (*coorddv1.NodeStatus, error) {
-	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	st, err := op.Node(ctx, name)
 	if errors.Is(err, client.ErrNoLeader) {
-		return nil, refuse(coorddv1.CodeNotFound, "no node %q answers", name)
+		return nil, reject(coorddv1.CodeNotFound, "no node %q answers", name)
 	}
 	return st, err
 }
@@ -46,7 +46,7 @@ func activity(c *call) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, nodeLimit) // the others may be down
+	ctx, cancel := context.WithTimeout(c.ctx, nodeTimeout) // the others may be down
 	defer cancel()
 	all := make([]*coorddv1.Activity, len(own.GetActive()))
 	var wg sync.WaitGroup
@@ -60,7 +60,7 @@ func activity(c *call) error {
 		}
 	}
 	wg.Wait()
-	return c.answerMessage(mergeActivity(own.GetActivity(), all))
+	return c.respondMessage(mergeActivity(own.GetActivity(), all))
 }
 
 // mergeActivity puts into one node's steps what others know better.

@@ -20,11 +20,11 @@ const (
 	readBackoff = 250 * time.Millisecond
 	// idInterval is the shortest time between two IDs that are sent without an event.
 	idInterval = time.Second
-	// listenLimit is how long NATS has to accept or reject a subscription.
-	listenLimit = 3 * time.Second
+	// listenTimeout is how long NATS has to accept or reject a subscription.
+	listenTimeout = 3 * time.Second
 )
 
-var errClusterUnknown = refuse(coorddv1.CodeNotLeader, "this node has not joined a cluster yet")
+var errClusterUnknown = reject(coorddv1.CodeNotLeader, "this node has not joined a cluster yet")
 
 // feed is the source of a resumable stream. Notifications trigger reads, and each read continues
 // from a position, so no event is repeated or silently skipped, whichever node leads.
@@ -71,7 +71,7 @@ func checkCluster(named, own string) error {
 	case own == "":
 		return errClusterUnknown
 	}
-	return refuse(coorddv1.CodeWrongCluster, "the request is for cluster %.100q, this is %s", named, own)
+	return reject(coorddv1.CodeWrongCluster, "the request is for cluster %.100q, this is %s", named, own)
 }
 
 // follower sends a feed to one client.
@@ -91,7 +91,7 @@ func (c *call) stream(source feed) (err error) {
 	if f.cursor, err = parseEventID(f.lastID, f.indexed); err != nil {
 		return err
 	}
-	if err := c.params.take(clusterParam, &f.pinned); err != nil {
+	if err := c.params.extract(clusterParam, &f.pinned); err != nil {
 		return err
 	}
 	notified := make(chan struct{}, 1)
@@ -173,7 +173,7 @@ func (f *follower) advance(ctx context.Context) (got update, err error) {
 		}
 	}
 	if codeOf(err) == coorddv1.CodeWrongCluster {
-		return got, refuse(coorddv1.CodeNotLeader, "the leader of another cluster responded")
+		return got, reject(coorddv1.CodeNotLeader, "the leader of another cluster responded")
 	} else if err != nil {
 		return got, err
 	}
@@ -238,15 +238,15 @@ func (c *call) listen(subject string, handler nats.MsgHandler) (stop func(), con
 	before, reconnects := nc.LastError(), nc.Stats().Reconnects
 	sub, err := nc.Subscribe(subject, handler)
 	if err != nil {
-		return nil, false, refuse(coorddv1.CodeNotLeader, "this node cannot subscribe to %s: %v", subject, err)
+		return nil, false, reject(coorddv1.CodeNotLeader, "this node cannot subscribe to %s: %v", subject, err)
 	}
 	stop = func() { _ = sub.Unsubscribe() } // fails on a closed connection only
-	flushed := nc.IsConnected() && nc.FlushTimeout(listenLimit) == nil
+	flushed := nc.IsConnected() && nc.FlushTimeout(listenTimeout) == nil
 	// The connection is shared and keeps only its last error: another error may hide a denial.
 	last := nc.LastError()
 	if last != before && denies(last, subject) {
 		stop()
-		return nil, false, refuse(coorddv1.CodeDenied, "NATS does not let this user subscribe to %s", subject)
+		return nil, false, reject(coorddv1.CodeDenied, "NATS does not let this user subscribe to %s", subject)
 	}
 	return stop, flushed && last == before && nc.IsConnected() && nc.Stats().Reconnects == reconnects, nil
 }

@@ -30,7 +30,7 @@ func (g *Gateway) unavailable(w http.ResponseWriter, r *http.Request, err error)
 // reject responds with err. An EventSource closes permanently on any status but 200, so after a
 // temporary error a stream request gets an empty stream that makes the client reconnect.
 func (c *call) reject(err error) {
-	stream := c.route != nil && c.route.answers == eventStream
+	stream := c.route != nil && c.route.mediaType == eventStream
 	eventSource := strings.Contains(c.r.Header.Get("Accept"), eventStream)
 	if !stream || !transient(err) && !errors.Is(err, client.ErrClosed) || codeOf(err) == coorddv1.CodeBusy && !eventSource {
 		writeError(c.w, err)

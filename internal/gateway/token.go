@@ -19,8 +19,8 @@ const (
 	tokenHeader = "Coordd-Token"
 	keyHeader   = "Idempotency-Key"
 
-	markBytes  = 8
-	longestKey = 255
+	markBytes   = 8
+	maxKeyBytes = 255
 
 	// A token is its form, the hold's session and secret, and a mark of the lock. So any node can renew and release the hold without
 	// any state of its own. Form 2 appends the cluster's ID; nodes issue it once all members accept it.
@@ -59,13 +59,13 @@ func (c *call) readToken() (hold.Token, error) {
 		return hold.Token{}, badRequest("the header %s has no token of this API", tokenHeader)
 	}
 	if [markBytes]byte(b[tokenBytes-markBytes:]) != markOf(c.ns, c.name()) {
-		return hold.Token{}, refuse(coorddv1.CodeNotHeld, "the token is not one of %q", c.name())
+		return hold.Token{}, reject(coorddv1.CodeNotHeld, "the token is not one of %q", c.name())
 	}
 	return hold.Token{Session: binary.BigEndian.Uint64(b[1:]), Secret: b[9 : 9+hold.SecretBytes], Cluster: hex.EncodeToString(b[tokenBytes:])}, nil
 }
 
-// repeatable is what a request with an Idempotency-Key is known by, at every node.
-type repeatable struct {
+// idempotencyKey is what a request with an Idempotency-Key is known by, at every node.
+type idempotencyKey struct {
 	nonce  []byte // names it
 	secret []byte // of a session that nobody but the gateways uses
 	seal   cipher.AEAD
@@ -73,7 +73,7 @@ type repeatable struct {
 
 // key reads the Idempotency-Key; nil: there is none. All that is made of it depends on who asks, password included: whoever knows
 // somebody's key alone gets nothing by it.
-func (c *call) key() (*repeatable, error) {
+func (c *call) key() (*idempotencyKey, error) {
 	given := c.r.Header.Values(keyHeader)
 	if len(given) == 0 {
 		return nil, nil
@@ -82,8 +82,8 @@ func (c *call) key() (*repeatable, error) {
 	if text == "" { // whoever sends it relies on it
 		return nil, badRequest("the %s is empty", keyHeader)
 	}
-	if len(text) > longestKey {
-		return nil, badRequest("the %s has %d bytes, at most %d are allowed", keyHeader, len(text), longestKey)
+	if len(text) > maxKeyBytes {
+		return nil, badRequest("the %s has %d bytes, at most %d are allowed", keyHeader, len(text), maxKeyBytes)
 	}
 	sum := func(what string) []byte {
 		s := sha256.Sum256(fmt.Appendf(nil, "%s %d %q %q %q %q", what, c.login.Role, c.login.User, c.login.Password, c.ns, text))
@@ -94,15 +94,15 @@ func (c *call) key() (*repeatable, error) {
 		return nil, err
 	}
 	seal, err := cipher.NewGCMWithRandomNonce(block)
-	return &repeatable{nonce: sum("nonce"), secret: sum("secret"), seal: seal}, err
+	return &idempotencyKey{nonce: sum("nonce"), secret: sum("secret"), seal: seal}, err
 }
 
 // Nonce implements hold.Key, like Seal and Open.
-func (k *repeatable) Nonce() []byte { return k.nonce }
+func (k *idempotencyKey) Nonce() []byte { return k.nonce }
 
-func (k *repeatable) Seal(plain []byte) []byte { return k.seal.Seal(nil, nil, plain, nil) }
+func (k *idempotencyKey) Seal(plain []byte) []byte { return k.seal.Seal(nil, nil, plain, nil) }
 
-func (k *repeatable) Open(sealed []byte) ([]byte, bool) {
+func (k *idempotencyKey) Open(sealed []byte) ([]byte, bool) {
 	plain, err := k.seal.Open(nil, nil, sealed, nil)
 	return plain, err == nil
 }

@@ -27,7 +27,7 @@ func (c *call) checkName() error {
 	for _, what := range []string{"name", "pool"} {
 		if name, ok := c.segment[what]; ok {
 			if err := subjects.CheckName(name); err != nil {
-				return refuse(coorddv1.CodeBadName, "the name %v", err)
+				return reject(coorddv1.CodeBadName, "the name %v", err)
 			}
 		}
 	}
@@ -37,7 +37,7 @@ func (c *call) checkName() error {
 // message reads the parameters into the message that the route's verb takes, with what stands in the path, if it has a field for that.
 // subject is then the name that the subject ends with.
 func (c *call) message() (m proto.Message, subject string, err error) {
-	for field, name := range c.route.named {
+	for field, name := range c.route.renamed {
 		c.params.rename(name, field)
 	}
 	m, subject = c.route.in.ProtoReflect().New().Interface(), c.name()
@@ -69,7 +69,7 @@ func (c *call) forward(send sender) error {
 	if err := send(c.ctx, c.op, c.route.verb, name, in, out); err != nil {
 		return err
 	}
-	return c.answerMessage(out)
+	return c.respondMessage(out)
 }
 
 // read asks for what needs no session.
@@ -79,21 +79,21 @@ func read(c *call) error {
 	})
 }
 
-// cutOffPatience is enough for a node to answer a read by itself, which it may while only NATS is cut.
-const cutOffPatience = 400 * time.Millisecond
+// cutOffTimeout is enough for a node to answer a read by itself, which it may while only NATS is cut.
+const cutOffTimeout = 400 * time.Millisecond
 
-// readHere is read for what any node answers. One that is cut off does not keep its caller waiting for a leader: others can answer.
-func readHere(c *call) error {
+// readAtAnyNode is read for what any node answers. One that is cut off does not keep its caller waiting for a leader: others can answer.
+func readAtAnyNode(c *call) error {
 	if c.g.cfg.CutOff == nil || !c.g.cfg.CutOff() {
 		return read(c)
 	}
 	var cancel context.CancelFunc
-	c.ctx, cancel = context.WithTimeout(c.ctx, cutOffPatience)
+	c.ctx, cancel = context.WithTimeout(c.ctx, cutOffTimeout)
 	defer cancel()
 	if err := read(c); !transient(err) {
 		return err
 	}
-	return refuse(coorddv1.CodeNotLeader, "this node is cut off from the others: ask another one")
+	return reject(coorddv1.CodeNotLeader, "this node is cut off from the others: ask another one")
 }
 
 // inSession sends a request of the caller's own session, which may be sent again as it is.

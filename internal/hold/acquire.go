@@ -19,8 +19,8 @@ const (
 	TakeSeq = 1
 	// SecretBytes is the length of a session's secret.
 	SecretBytes = 16
-	// supersededTries bounds how often a take is sent with a newer index. One retry is usual after an idle time.
-	supersededTries = 16
+	// supersededAttempts bounds how often a take is sent with a newer index. One retry is usual after an idle time.
+	supersededAttempts = 16
 )
 
 // acquire sends a new take.
@@ -33,10 +33,10 @@ func (r *Request) acquire() {
 	if r.lastWait > 0 && r.attempts > 0 {
 		r.lastWait = max(time.Millisecond, r.waitEnd()-r.env.Now())
 	}
-	r.take(r.env.Index(), 1)
+	r.sendTake(r.env.Index(), 1)
 }
 
-func (r *Request) take(afterIndex uint64, try int) {
+func (r *Request) sendTake(afterIndex uint64, attempt int) {
 	request := func() proto.Message { return r.takeRequest(afterIndex) }
 	r.call(&exchange{verb: verb.LockTake, name: r.Name, effect: acquires, request: request, then: func(res response) {
 		reply, _ := res.reply.(*coorddv1.LockTakeReply)
@@ -44,13 +44,13 @@ func (r *Request) take(afterIndex uint64, try int) {
 		case res.err != nil:
 			r.fail(res.err)
 		case reply.GetState() != coorddv1.LockAcquireReply_CANCELLED:
-			r.taken(reply, res.sent)
+			r.handleTakeReply(reply, res.sent)
 		case reply.GetEnded():
-			r.givenUp()
+			r.releasedByOther()
 		case r.Key != nil && r.env.Disconnected(): // its retry may have been rejected meanwhile
 			r.fail(errorf(coorddv1.CodeBusy, "another request superseded this one"))
-		case try < supersededTries:
-			r.take(reply.GetIndex(), try+1)
+		case attempt < supersededAttempts:
+			r.sendTake(reply.GetIndex(), attempt+1)
 		default:
 			r.fail(errorf(coorddv1.CodeBusy, "other requests kept superseding this one"))
 		}
@@ -119,15 +119,15 @@ func (r *Request) adopt(reply *coorddv1.LockTakeReply) *coorddv1.Error {
 	return nil
 }
 
-// taken handles the reply to a take that was granted or queued.
-func (r *Request) taken(reply *coorddv1.LockTakeReply, sent time.Duration) {
+// handleTakeReply handles the reply to a take that was granted or queued.
+func (r *Request) handleTakeReply(reply *coorddv1.LockTakeReply, sent time.Duration) {
 	if err := r.adopt(reply); err != nil {
 		r.fail(err)
 		return
 	}
 	r.ttl = reply.GetTtl().AsDuration()
 	if !reply.GetEnded() {
-		r.trust(sent, reply.GetNow(), reply.GetDeadline(), reply.GetUntil())
+		r.extendSafe(sent, reply.GetNow(), reply.GetDeadline(), reply.GetUntil())
 	}
 	if reply.GetState() == coorddv1.LockAcquireReply_GRANTED {
 		r.granted(reply.GetFence())

@@ -35,7 +35,7 @@ type exchange struct {
 	resendAt, deadline time.Duration
 	latest             uint64          // attempt
 	backoff            bool            // the latest attempt was turned away
-	trouble            *coorddv1.Error // why an attempt was turned away
+	lastErr            *coorddv1.Error // why an attempt was turned away
 	rejection          *coorddv1.Error // final, but waiting for other attempts
 }
 
@@ -111,7 +111,7 @@ func (r *Request) unanswered(x *exchange) bool {
 
 // expire ends an exchange without a final response.
 func (r *Request) expire(x *exchange) {
-	err := x.trouble
+	err := x.lastErr
 	switch {
 	case x.rejection != nil:
 		err = x.rejection
@@ -141,15 +141,15 @@ func (r *Request) Receive(id uint64, err *coorddv1.Error) {
 	case err == nil:
 		r.finish(x, response{reply: a.reply, sent: a.sent})
 	case err.GetRetryable() && x.rejection == nil:
-		r.turnedAway(x, id, err)
+		r.notExecuted(x, id, err)
 	default:
 		r.rejected(x, err)
 	}
 }
 
-// turnedAway handles an attempt that was certainly not executed.
-func (r *Request) turnedAway(x *exchange, id uint64, err *coorddv1.Error) {
-	x.trouble = err
+// notExecuted handles an attempt that was certainly not executed.
+func (r *Request) notExecuted(x *exchange, id uint64, err *coorddv1.Error) {
+	x.lastErr = err
 	if id == x.latest {
 		x.backoff, x.resendAt = true, r.env.Now()+r.env.Jitter(x.tries.Refused())
 	}

@@ -27,7 +27,7 @@ func (r *Request) keepalive(then func(*coorddv1.SessionReply, *coorddv1.Error)) 
 				r.fence, until = h.GetFence(), h.GetUntil()
 			}
 		}
-		r.trust(res.sent, reply.GetNow(), reply.GetDeadline(), until)
+		r.extendSafe(res.sent, reply.GetNow(), reply.GetDeadline(), until)
 		then(reply, nil)
 	}})
 }

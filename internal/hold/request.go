@@ -259,8 +259,8 @@ func errorf(code, format string, args ...any) *coorddv1.Error {
 	return coorddv1.NewError(code, fmt.Sprintf(format, args...))
 }
 
-// trust extends safe by a response to an attempt that was sent at sent. until is the end of a hold with max_hold, 0 for none.
-func (r *Request) trust(sent time.Duration, now, deadline, until int64) {
+// extendSafe extends safe by a response to an attempt that was sent at sent. until is the end of a hold with max_hold, 0 for none.
+func (r *Request) extendSafe(sent time.Duration, now, deadline, until int64) {
 	if until != 0 && until < deadline {
 		deadline, r.safe = until, 0
 	}

@@ -34,10 +34,10 @@ func (r *Request) poll() {
 		case err == nil:
 			r.polled(reply)
 		case sessionGone(err) && r.Key != nil && now < min(r.safe, r.waitEnd()): // too early to have expired
-			r.givenUp()
+			r.releasedByOther()
 		case sessionGone(err):
 			r.session = Token{}
-			r.again()
+			r.reacquire()
 		case err.GetRetryable():
 			r.pollAt = now + pollSoon
 		default:
@@ -64,7 +64,7 @@ func (r *Request) polled(reply *coorddv1.SessionReply) {
 	case coorddv1.Wait_TIMED_OUT:
 		r.timedOut()
 	default:
-		r.again()
+		r.reacquire()
 	}
 }
 
@@ -84,10 +84,10 @@ func (r *Request) Event(session uint64, e *coorddv1.Event) {
 	}
 	switch kind := e.GetKind(); {
 	case kind == coorddv1.Event_SESSION_EXPIRED && e.GetReason() == "closed":
-		r.givenUp()
+		r.releasedByOther()
 	case kind == coorddv1.Event_SESSION_EXPIRED:
 		r.session = Token{}
-		r.again()
+		r.reacquire()
 	case e.GetTicket() != TakeSeq:
 	case kind == coorddv1.Event_GRANTED && e.GetUntil() != 0: // only a keepalive relates max_hold to this node's clock
 		r.poll()
@@ -96,7 +96,7 @@ func (r *Request) Event(session uint64, e *coorddv1.Event) {
 	case kind == coorddv1.Event_TIMED_OUT:
 		r.timedOut()
 	case kind == coorddv1.Event_LOST:
-		r.again()
+		r.reacquire()
 	}
 }
 
@@ -111,16 +111,16 @@ func (r *Request) timedOut() {
 	r.fail(r.errTimedOut())
 }
 
-// givenUp handles a key that another request has released.
-func (r *Request) givenUp() {
+// releasedByOther handles a key that another request has released.
+func (r *Request) releasedByOther() {
 	r.stop()
 	r.session = Token{}
 	r.fail(errorf(coorddv1.CodeNotHeld, "another request with the same key gave up the acquire of %q", r.Name))
 }
 
-// again handles a ticket that ended early: its session expired, another request cancelled it, or the grant is lost already. The session
+// reacquire handles a ticket that ended early: its session expired, another request cancelled it, or the grant is lost already. The session
 // is left to linger, since a close would tell the other requests with this key that their caller gave up.
-func (r *Request) again() {
+func (r *Request) reacquire() {
 	if r.env.Now() >= r.waitEnd() {
 		r.timedOut()
 		return

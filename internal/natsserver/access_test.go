@@ -51,7 +51,7 @@ func TestUsersOverTLS(t *testing.T) {
 		check(t, s.SetRoutes([]string{all[1-i].RouteAddr()}))
 	}
 	ready(t, 1, all...)
-	answer(t, inside(t, all[0]), "ask", func(m *nats.Msg) []byte { return []byte("told") })
+	respond(t, inside(t, all[0]), "ask", func(m *nats.Msg) []byte { return []byte("told") })
 	trust := nats.Secure(&tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS13})
 	nc := client(t, all[1], trust, nats.UserInfo("u", "p"), nats.CustomInboxPrefix(InboxPrefix("u")))
 	testenv.Eventually(t, "the way over the route", func() bool { return all[1].Interest("ask") })

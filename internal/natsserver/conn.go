@@ -38,7 +38,7 @@ type ConnOptions struct {
 // Connect connects the node to its own embedded server, inside the process.
 func (s *Server) Connect(o ConnOptions) (*nats.Conn, error) {
 	if o.Unwanted != nil {
-		return s.connect(sievedServer{s.srv, o.Unwanted}, o)
+		return s.connect(filteredServer{s.srv, o.Unwanted}, o)
 	}
 	return s.connect(s.srv, o)
 }
@@ -128,7 +128,7 @@ func (o ConnOptions) natsOptions() []nats.Option {
 			log.Warn("nats connection lost", "error", err)
 		}),
 		nats.ReconnectErrHandler(func(_ *nats.Conn, err error) {
-			if said := failed.Swap(err.Error()); said != err.Error() {
+			if previous := failed.Swap(err.Error()); previous != err.Error() {
 				log.Warn("nats can't be connected to, trying on", "error", err)
 			}
 		}),
@@ -156,10 +156,10 @@ func (o ConnOptions) natsOptions() []nats.Option {
 				return
 			}
 			if errors.Is(err, nats.ErrPermissionViolation) {
-				loud.say(log.Error, "nats does not let this node do its work: its user needs the permissions that docs/security.md lists", "error", err)
+				loud.log(log.Error, "nats does not let this node do its work: its user needs the permissions that docs/security.md lists", "error", err)
 				return
 			}
-			loud.say(log.Warn, "nats reports an error", "subject", subject, "error", err)
+			loud.log(log.Warn, "nats reports an error", "subject", subject, "error", err)
 		}),
 	}
 }

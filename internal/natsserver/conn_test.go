@@ -12,30 +12,30 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// standstill is a server in a process that stands still for some seconds, on a machine that swaps or does too much.
-type standstill struct {
+// stalledServer is a server in a process that stands still for some seconds, on a machine that swaps or does too much.
+type stalledServer struct {
 	nats.InProcessConnProvider
 	inRead, inWrite atomic.Bool // the next one
 }
 
-type stillConn struct {
+type stalledConn struct {
 	net.Conn
-	*standstill
+	*stalledServer
 }
 
-func (s *standstill) InProcessConn() (net.Conn, error) {
+func (s *stalledServer) InProcessConn() (net.Conn, error) {
 	c, err := s.InProcessConnProvider.InProcessConn()
-	return stillConn{c, s}, err
+	return stalledConn{c, s}, err
 }
 
-func (c stillConn) Read(b []byte) (int, error) {
+func (c stalledConn) Read(b []byte) (int, error) {
 	if c.inRead.Swap(false) {
 		time.Sleep(dialTimeout + 100*time.Millisecond)
 	}
 	return c.Conn.Read(b)
 }
 
-func (c stillConn) Write(b []byte) (int, error) {
+func (c stalledConn) Write(b []byte) (int, error) {
 	if c.inWrite.Swap(false) {
 		return 0, os.ErrDeadlineExceeded
 	}
@@ -46,7 +46,7 @@ func (c stillConn) Write(b []byte) (int, error) {
 func TestASubscriptionOutlivesAWriteThatTimesOut(t *testing.T) {
 	t.Parallel()
 	s := start(t, Config{Name: "n1"})
-	still := &standstill{InProcessConnProvider: s.srv}
+	still := &stalledServer{InProcessConnProvider: s.srv}
 	nc, err := s.connect(still, ConnOptions{})
 	check(t, err)
 	defer nc.Close()

@@ -10,6 +10,6 @@
 // It asks of its caller: one cluster name for all members, Stop exactly when the node has left NATS, and the
 // closing of connections that it was given.
 //
-// The settings follow the measurements in the project's NATS notes: pings every 5 s with two missed notice a
-// stalled process, on routes as on clients; listeners alone do not make a server ready, routes do.
+// The server pings routes and clients every 5 s, and two missed pings detect a stalled process.
+// Bound listeners alone do not make a server ready; routes do.
 package natsserver

@@ -8,10 +8,10 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// sieve takes messages that nobody wants out of what a NATS server sends, before a client of it spends anything on them: to make
+// ingressFilter takes messages that nobody wants out of what a NATS server sends, before a client of it spends anything on them: to make
 // a message of a request costs several times what the server's part does, so that in a flood they would pile up between the two,
 // with everybody's behind them.
-type sieve struct {
+type ingressFilter struct {
 	net.Conn
 	unwanted func(reply []byte) bool // asked for each message with a reply subject
 
@@ -20,23 +20,23 @@ type sieve struct {
 	drop bool   // that body
 }
 
-// sievedServer makes such connections to a server in this process.
-type sievedServer struct {
+// filteredServer makes such connections to a server in this process.
+type filteredServer struct {
 	*server.Server
 	unwanted func(reply []byte) bool
 }
 
 // InProcessConn implements nats.InProcessConnProvider.
-func (s sievedServer) InProcessConn() (net.Conn, error) {
+func (s filteredServer) InProcessConn() (net.Conn, error) {
 	conn, err := s.Server.InProcessConn()
 	if err != nil {
 		return nil, err
 	}
-	return &sieve{Conn: conn, unwanted: s.unwanted}, nil
+	return &ingressFilter{Conn: conn, unwanted: s.unwanted}, nil
 }
 
 // Read implements net.Conn.
-func (s *sieve) Read(b []byte) (int, error) {
+func (s *ingressFilter) Read(b []byte) (int, error) {
 	for {
 		k := copy(b, s.line)
 		if k == len(b) { // no line is that long
@@ -45,14 +45,14 @@ func (s *sieve) Read(b []byte) (int, error) {
 		}
 		s.line = s.line[:0]
 		n, err := s.Conn.Read(b[k:])
-		if n = s.strain(b[:k+n]); n > 0 || err != nil {
+		if n = s.filter(b[:k+n]); n > 0 || err != nil {
 			return n, err
 		}
 	}
 }
 
-// strain moves together what is wanted of b and returns how much that is.
-func (s *sieve) strain(b []byte) (n int) {
+// filter moves together what is wanted of b and returns how much that is.
+func (s *ingressFilter) filter(b []byte) (n int) {
 	for rest := b; len(rest) > 0; {
 		size := min(s.left, len(rest))
 		if s.left > 0 {

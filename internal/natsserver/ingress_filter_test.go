@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// pieces is a connection that brings a text in pieces of one size.
-type pieces struct {
+// chunkReader is a connection that brings a text in pieces of one size.
+type chunkReader struct {
 	net.Conn
 	rest []byte
 	size int
 }
 
-func (p *pieces) Read(b []byte) (int, error) {
+func (p *chunkReader) Read(b []byte) (int, error) {
 	if len(p.rest) == 0 {
 		return 0, io.EOF
 	}
@@ -49,7 +49,7 @@ func TestTheSieveTakesOutWholeMessages(t *testing.T) {
 		}
 	}
 	for _, size := range []int{1, 2, 3, 7, 16, 61, 1000, 32 << 10, 1 << 20} {
-		s := &sieve{Conn: &pieces{rest: []byte(all), size: size}, unwanted: func(reply []byte) bool { return string(reply) == flood }}
+		s := &ingressFilter{Conn: &chunkReader{rest: []byte(all), size: size}, unwanted: func(reply []byte) bool { return string(reply) == flood }}
 		var got bytes.Buffer
 		if _, err := io.CopyBuffer(struct{ io.Writer }{&got}, struct{ io.Reader }{s}, make([]byte, 4<<10)); err != nil {
 			t.Fatal(err)

@@ -7,28 +7,28 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// guests makes connections to a server in this process for clients that it may refuse.
-type guests struct{ *server.Server }
+// loginConnProvider makes connections to a server in this process for clients that it may refuse.
+type loginConnProvider struct{ *server.Server }
 
 // InProcessConn implements nats.InProcessConnProvider.
-func (g guests) InProcessConn() (net.Conn, error) {
+func (g loginConnProvider) InProcessConn() (net.Conn, error) {
 	conn, err := g.Server.InProcessConn()
 	if err != nil {
 		return nil, err
 	}
-	return &guest{Conn: conn}, nil
+	return &loginConn{Conn: conn}, nil
 }
 
-// guest is the client's end of a pipe that holds nothing. A client writes its login and a PING, and reads then; a server that refuses the
+// loginConn is the client's end of a pipe that holds nothing. A client writes its login and a PING, and reads then; a server that refuses the
 // login writes that, and takes no PING any more: each would wait for the other. So the second write goes on by itself.
-type guest struct {
+type loginConn struct {
 	net.Conn
 	writes int
 	second chan struct{} // closed when it is done
 }
 
 // Write implements net.Conn.
-func (g *guest) Write(b []byte) (int, error) {
+func (g *loginConn) Write(b []byte) (int, error) {
 	switch g.writes++; g.writes {
 	case 2:
 		ping := bytes.Clone(b)

@@ -14,12 +14,12 @@ import (
 // logBridge writes nats-server's log lines to an hclog.Logger. What nats-server calls notice is debug here: a
 // start prints a dozen of them.
 type logBridge struct {
-	out   hclog.Logger
-	debug bool
-	fatal chan string // the first fatal report; nats-server expects the process to end there, we return an error
-	loud  limiter
+	out     hclog.Logger
+	debug   bool
+	fatal   chan string // the first fatal report; nats-server expects the process to end there, we return an error
+	limiter limiter
 
-	refused lastText // of routes
+	lastRouteError deduplicator // of routes
 }
 
 // linesPerWindow is how many warnings and errors are logged in a window: whoever reaches a port can cause one
@@ -53,8 +53,8 @@ func (l *limiter) allow(now time.Time) (ok bool, suppressed int) {
 	return true, suppressed
 }
 
-// say logs a line that others can cause, unless there were too many of them lately.
-func (l *limiter) say(log func(string, ...any), msg string, args ...any) {
+// log logs a line that others can cause, unless there were too many of them lately.
+func (l *limiter) log(log func(string, ...any), msg string, args ...any) {
 	ok, suppressed := l.allow(time.Now())
 	if !ok {
 		return
@@ -75,65 +75,65 @@ func newLogBridge(out hclog.Logger) *logBridge {
 func (l *logBridge) Noticef(format string, v ...any) { l.out.Debug(fmt.Sprintf(format, v...)) }
 
 func (l *logBridge) Warnf(format string, v ...any) {
-	if strings.HasPrefix(format, ownCheck) || format == plainPasswords {
+	if strings.HasPrefix(format, msgRouteCertUnverified) || format == msgPlainPasswords {
 		return
 	}
-	if strings.HasPrefix(format, longRead) {
+	if strings.HasPrefix(format, msgSlowRead) {
 		l.out.Debug(fmt.Sprintf(format, v...))
 		return
 	}
-	l.loud.say(l.out.Warn, fmt.Sprintf(format, v...))
+	l.limiter.log(l.out.Warn, fmt.Sprintf(format, v...))
 }
 
-// ownCheck begins what nats-server says of routes whose certificates it leaves to us to verify (Config.RouteTLS).
-const ownCheck = "TLS certificate chain and hostname of solicited routes will not be verified"
+// msgRouteCertUnverified begins what nats-server says of routes whose certificates it leaves to us to verify (Config.RouteTLS).
+const msgRouteCertUnverified = "TLS certificate chain and hostname of solicited routes will not be verified"
 
-// longRead begins what it says of a client that waited in the line of those whose passwords are compared.
-const longRead = "Readloop processing time"
+// msgSlowRead begins what it says of a client that waited in the line of those whose passwords are compared.
+const msgSlowRead = "Readloop processing time"
 
-// plainPasswords is what it says of any, and the node's own always is one.
-const plainPasswords = "Plaintext passwords detected, use nkeys or bcrypt"
+// msgPlainPasswords is what it says of any, and the node's own always is one.
+const msgPlainPasswords = "Plaintext passwords detected, use nkeys or bcrypt"
 
 func (l *logBridge) Errorf(format string, v ...any) {
 	msg := fmt.Sprintf(format, v...)
-	if strings.Contains(msg, notLetIn) || strings.Contains(msg, " - rid:") && strings.Contains(msg, refusedRoute) {
-		l.loud.say(l.out.Info, "A route is not let in: a server has not heard yet of which cluster it is, or it is of another one; it is tried again", "nats", msg)
+	if strings.Contains(msg, msgRouteRejectedByPeer) || strings.Contains(msg, " - rid:") && strings.Contains(msg, msgRouteRejected) {
+		l.limiter.log(l.out.Info, "A route is not let in: a server has not heard yet of which cluster it is, or it is of another one; it is tried again", "nats", msg)
 		return
 	}
-	if at := strings.Index(msg, routeHandshake); at >= 0 && l.refused.again(msg[at:], time.Now()) {
+	if at := strings.Index(msg, msgRouteHandshake); at >= 0 && l.lastRouteError.seenRecently(msg[at:], time.Now()) {
 		return
 	}
-	if strings.HasSuffix(msg, onlyLooked) {
+	if strings.HasSuffix(msg, msgHandshakeEOF) {
 		l.out.Debug("A connection ended with the greeting", "nats", msg)
 		return
 	}
-	if strings.Contains(msg, asksWhoLeads) {
+	if strings.Contains(msg, msgStatusDenied) {
 		l.out.Debug("A client that found no leader may not ask the nodes about it", "nats", msg)
 		return
 	}
 	if strings.Contains(msg, " Violation - ") || strings.Contains(msg, "authentication error") {
-		l.loud.say(l.out.Warn, "A client was refused what it has no permission for", "nats", msg)
+		l.limiter.log(l.out.Warn, "A client was refused what it has no permission for", "nats", msg)
 		return
 	}
-	l.loud.say(l.out.Error, msg)
+	l.limiter.log(l.out.Error, msg)
 }
 
-// onlyLooked ends what it says of a connection that wanted no more than the greeting: from a client that looks for the leader's
+// msgHandshakeEOF ends what it says of a connection that wanted no more than the greeting: from a client that looks for the leader's
 // server, or a load balancer that looks whether somebody is there.
-const onlyLooked = "TLS handshake error: EOF"
+const msgHandshakeEOF = "TLS handshake error: EOF"
 
-// routeHandshake begins what nats-server says of a route that TLS keeps out, at each attempt of the other side.
-const routeHandshake = "TLS route handshake error"
+// msgRouteHandshake begins what nats-server says of a route that TLS keeps out, at each attempt of the other side.
+const msgRouteHandshake = "TLS route handshake error"
 
-// lastText remembers what was logged last.
-type lastText struct {
+// deduplicator remembers what was logged last.
+type deduplicator struct {
 	mu   sync.Mutex
 	text string
 	at   time.Time
 }
 
-// again reports whether the text was logged within the last minute, and none since.
-func (l *lastText) again(text string, now time.Time) bool {
+// seenRecently reports whether the text was logged within the last minute, and none since.
+func (l *deduplicator) seenRecently(text string, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if text == l.text && now.Sub(l.at) < time.Minute {
@@ -143,15 +143,15 @@ func (l *lastText) again(text string, now time.Time) bool {
 	return false
 }
 
-// asksWhoLeads is in what nats-server says of a user without the right to see the status who asks for it. Clients do so by
+// msgStatusDenied is in what nats-server says of a user without the right to see the status who asks for it. Clients do so by
 // themselves when nobody answers them: it is no attempt at anything, and would come in a flood while there is no leader.
-const asksWhoLeads = `Subject "` + subjects.ClusterStatus + `"`
+const msgStatusDenied = `Subject "` + subjects.ClusterStatus + `"`
 
-// notLetIn is what nats-server says when the other side's gate is shut, as it is for a moment at each first start.
-const notLetIn = "Route Error 'Authorization Violation'"
+// msgRouteRejectedByPeer is what nats-server says when the other side's gate is shut, as it is for a moment at each first start.
+const msgRouteRejectedByPeer = "Route Error 'Authorization Violation'"
 
-// refusedRoute is what it says of the same on this side of the gate.
-const refusedRoute = `authentication error - User "` + routeUser + `"`
+// msgRouteRejected is what it says of the same on this side of the gate.
+const msgRouteRejected = `authentication error - User "` + routeUser + `"`
 
 func (l *logBridge) Debugf(format string, v ...any) { l.out.Trace(fmt.Sprintf(format, v...)) }
 func (l *logBridge) Tracef(format string, v ...any) { l.out.Trace(fmt.Sprintf(format, v...)) }

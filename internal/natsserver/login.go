@@ -27,17 +27,17 @@ type logins struct {
 	// passwords of NATS clients must not delay their renewals.
 	inProcess chan struct{}
 
-	mu     sync.RWMutex
-	users  map[string]login   // by name or public nkey
-	proven map[string]proof   // by name: what fits
-	wrong  map[proof]struct{} // what does not, of the last tries: clients go on trying
+	mu       sync.RWMutex
+	users    map[string]login            // by name or public nkey
+	accepted map[string]passwordDigest   // by name: what fits
+	rejected map[passwordDigest]struct{} // what does not, of the last tries: clients go on trying
 }
 
-// proof stands for a hash and a password that was compared with it.
-type proof [sha256.Size]byte
+// passwordDigest stands for a hash and a password that was compared with it.
+type passwordDigest [sha256.Size]byte
 
-// maxWrong bounds what strangers can have remembered by trying passwords.
-const maxWrong = 10_000
+// maxCachedFailures bounds what strangers can have remembered by trying passwords.
+const maxCachedFailures = 10_000
 
 type login struct {
 	server.User        // of one with an nkey: without a name
@@ -48,7 +48,7 @@ type login struct {
 func newLogins() *logins {
 	key := make([]byte, sha256.Size)
 	_, _ = rand.Read(key) // crypto/rand.Read never fails
-	return &logins{key: key, proven: make(map[string]proof), wrong: make(map[proof]struct{}),
+	return &logins{key: key, accepted: make(map[string]passwordDigest), rejected: make(map[passwordDigest]struct{}),
 		slot: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), inProcess: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/4))}
 }
 
@@ -64,7 +64,7 @@ func (l *logins) set(opts *server.Options) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.users = users
-	maps.DeleteFunc(l.proven, func(name string, _ proof) bool { _, known := users[name]; return !known })
+	maps.DeleteFunc(l.accepted, func(name string, _ passwordDigest) bool { _, known := users[name]; return !known })
 }
 
 // Check implements server.Authentication. The server also asks when its options change, about everybody who is connected.
@@ -112,7 +112,7 @@ func (l *logins) matches(u *server.User, password string, slot chan struct{}) bo
 	}
 	mac := hmac.New(sha256.New, l.key)
 	_, _ = mac.Write([]byte(u.Password + "\x00" + password)) // a hash takes everything
-	p := proof(mac.Sum(nil))
+	p := passwordDigest(mac.Sum(nil))
 	if fits, known := l.compared(u.Username, p); known {
 		return fits
 	}
@@ -125,21 +125,21 @@ func (l *logins) matches(u *server.User, password string, slot chan struct{}) bo
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if fits {
-		l.proven[u.Username] = p
+		l.accepted[u.Username] = p
 		return true
 	}
-	if len(l.wrong) >= maxWrong {
-		clear(l.wrong)
+	if len(l.rejected) >= maxCachedFailures {
+		clear(l.rejected)
 	}
-	l.wrong[p] = struct{}{}
+	l.rejected[p] = struct{}{}
 	return false
 }
 
-func (l *logins) compared(name string, p proof) (fits, known bool) {
+func (l *logins) compared(name string, p passwordDigest) (fits, known bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	right, fits := l.proven[name]
+	right, fits := l.accepted[name]
 	fits = fits && hmac.Equal(right[:], p[:])
-	_, wrong := l.wrong[p]
+	_, wrong := l.rejected[p]
 	return fits, fits || wrong
 }

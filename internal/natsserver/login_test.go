@@ -63,17 +63,17 @@ func TestInProcessLoginsDoNotQueueBehindNATSClients(t *testing.T) {
 func TestWhoIsRefusedInsideIsTold(t *testing.T) {
 	t.Parallel()
 	s := start(t, Config{Name: "n1", Access: &Access{Users: []User{{Name: "u", Password: "p", Publish: []string{"x"}, Subscribe: []string{InboxPrefix("u") + ".>"}}}}})
-	patient := nats.FlusherTimeout(testenv.Timeout)
+	flushTimeout := nats.FlusherTimeout(testenv.Timeout)
 	for _, password := range []string{"q", ""} {
 		user := "u"
 		if password == "" {
 			user = ""
 		}
-		if nc, err := s.ConnectAs(user, password, "", patient); !errors.Is(err, nats.ErrAuthorization) {
+		if nc, err := s.ConnectAs(user, password, "", flushTimeout); !errors.Is(err, nats.ErrAuthorization) {
 			t.Errorf("%q with password %q: %v, %v", user, password, nc, err)
 		}
 	}
-	nc, err := s.ConnectAs("u", "p", "", patient)
+	nc, err := s.ConnectAs("u", "p", "", flushTimeout)
 	check(t, err)
 	defer nc.Close()
 	for range 3 {
@@ -94,7 +94,7 @@ func TestUsersChange(t *testing.T) {
 	p, q := hashed(t, "p"), hashed(t, "q")
 	s := start(t, Config{Name: "n1", Access: &Access{Users: []User{user("stays", p, "a"), user("goes", p, "a"), user("changes", p, "a")}}})
 	connect := func(o ...nats.Option) *nats.Conn { return client(t, s, append(o, nats.NoReconnect())...) }
-	answer(t, inside(t, s), "*", func(m *nats.Msg) []byte { return []byte(m.Subject) })
+	respond(t, inside(t, s), "*", func(m *nats.Msg) []byte { return []byte(m.Subject) })
 	stays, goes, changes := connect(nats.UserInfo("stays", "p"), nats.CustomInboxPrefix(InboxPrefix("stays"))), connect(nats.UserInfo("goes", "p")), connect(nats.UserInfo("changes", "p"))
 	check(t, s.SetAccess(&Access{Users: []User{user("stays", p, "a", "b"), user("changes", q, "a"), {NKey: public, Publish: []string{"a"}, Subscribe: []string{"_INBOX.>"}}}}))
 	testenv.Eventually(t, "the others to be cut", func() bool { return goes.IsClosed() && changes.IsClosed() })

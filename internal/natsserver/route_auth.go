@@ -14,15 +14,15 @@ import (
 // routeUser is the name beside which a server says the ID of its cluster.
 const routeUser = "coordd"
 
-// routeGate lets in the servers of one cluster alone.
-type routeGate struct {
+// routeAuth lets in the servers of one cluster alone.
+type routeAuth struct {
 	id      atomic.Pointer[string]
 	tls     atomic.Pointer[tls.Config] // whose VerifyConnection says who may still stay; nil: no TLS
 	founder bool
 	early   sync.Map // server ID → cluster of those that were let in before ours was known
 }
 
-func (g *routeGate) cluster() string {
+func (g *routeAuth) cluster() string {
 	if id := g.id.Load(); id != nil {
 		return *id
 	}
@@ -32,7 +32,7 @@ func (g *routeGate) cluster() string {
 // Check implements server.Authentication. A server that does not know its cluster yet is called by members that list it,
 // and is to be reached through them; but one that may found another cluster lets nobody in before it knows: who was turned
 // away tries again within a second.
-func (g *routeGate) Check(c server.ClientAuthentication) bool {
+func (g *routeAuth) Check(c server.ClientAuthentication) bool {
 	if cfg, state := g.tls.Load(), c.GetTLSConnectionState(); cfg != nil && state != nil && cfg.VerifyConnection(*state) != nil {
 		return false // it was a member when the route was made
 	}
@@ -49,21 +49,21 @@ func (g *routeGate) Check(c server.ClientAuthentication) bool {
 func (s *Server) SetCluster(id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.gate.cluster() == id {
+	if s.routeAuth.cluster() == id {
 		return nil
 	}
-	s.gate.id.Store(&id)
+	s.routeAuth.id.Store(&id)
 	if err := s.setRoutesLocked(s.cfg.Routes); err != nil {
 		return err
 	}
 	var strangers []string
-	s.gate.early.Range(func(server, cluster any) bool {
+	s.routeAuth.early.Range(func(server, cluster any) bool {
 		if cluster != id && cluster != "" {
 			strangers = append(strangers, server.(string))
 		}
 		return true
 	})
-	s.gate.early.Clear()
+	s.routeAuth.early.Clear()
 	if len(strangers) > 0 {
 		s.endRoutesTo(strangers, 50*time.Millisecond)
 	}

@@ -45,7 +45,7 @@ func TestRoutesOfOneCluster(t *testing.T) {
 		check(t, s.Ready(ctx, want))
 	}
 	awaitNone(t, "other", one, two, founder) // and nothing passes, as follows
-	answer(t, inside(t, other), "here", func(m *nats.Msg) []byte { return []byte("from another cluster") })
+	respond(t, inside(t, other), "here", func(m *nats.Msg) []byte { return []byte("from another cluster") })
 	if m, err := inside(t, one).Request("here", nil, 300*time.Millisecond); err == nil {
 		t.Errorf("a request was answered %s", m.Data)
 	}
@@ -69,7 +69,7 @@ func TestASilentRouteEnds(t *testing.T) {
 	defer c.Close()
 	check(t, c.SetReadDeadline(time.Now().Add(time.Minute)))
 	// Its own pings would end it too, after fifteen seconds.
-	if said, err := io.ReadAll(c); err != nil || !strings.Contains(string(said), "Authentication Timeout") {
-		t.Errorf("the connection ended with %v; what was said: %q", err, said)
+	if output, err := io.ReadAll(c); err != nil || !strings.Contains(string(output), "Authentication Timeout") {
+		t.Errorf("the connection ended with %v; what was said: %q", err, output)
 	}
 }

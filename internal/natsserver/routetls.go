@@ -12,7 +12,7 @@ const routeTLSSeconds = 5
 // secureRoutes has the options and the gate ask for TLS on routes; nil: for none.
 func (s *Server) secureRoutes(opts *server.Options, cfg *tls.Config) {
 	opts.Cluster.TLSConfig, opts.Cluster.TLSTimeout = cfg, routeTLSSeconds
-	s.gate.tls.Store(cfg)
+	s.routeAuth.tls.Store(cfg)
 }
 
 // SetRouteTLS has routes that are made from now on use TLS, or none with nil. Those that stand live on. nats-server takes
@@ -28,4 +28,4 @@ func (s *Server) SetRouteTLS(cfg *tls.Config) error {
 }
 
 // RouteTLS reports whether routes that are made now use TLS.
-func (s *Server) RouteTLS() bool { return s.gate.tls.Load() != nil }
+func (s *Server) RouteTLS() bool { return s.routeAuth.tls.Load() != nil }

@@ -80,7 +80,7 @@ type Server struct {
 	srv *server.Server
 	log *logBridge
 
-	gate routeGate
+	routeAuth routeAuth
 
 	secret string // password of NodeUser
 	logins *logins
@@ -99,7 +99,7 @@ func Start(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, gate: routeGate{founder: cfg.Founder}, secret: newSecret(), logins: newLogins()}
+	s := &Server{cfg: cfg, routeAuth: routeAuth{founder: cfg.Founder}, secret: newSecret(), logins: newLogins()}
 	s.secureRoutes(opts, cfg.RouteTLS)
 	if cfg.Access != nil {
 		if err := cfg.Access.apply(opts, s.secret); err != nil {
@@ -107,7 +107,7 @@ func Start(cfg Config) (*Server, error) {
 		}
 	}
 	if cfg.Identified {
-		opts.CustomRouterAuthentication = &s.gate
+		opts.CustomRouterAuthentication = &s.routeAuth
 	}
 	// nats-server reports a failed listen only to its logger, from a goroutine of its own. Looking first gives
 	// an error that names the cause; the logger's report is still caught for whoever takes the port in between.
@@ -224,12 +224,12 @@ func options(cfg Config) (*server.Options, error) {
 	}
 	// Clients learn from each server where the others are. The loopback of this machine is another one for them, or somebody else's
 	// server, which would be given their passwords.
-	told := host
+	advertised := host
 	if cfg.Advertise != "" {
-		told, _, _ = net.SplitHostPort(cfg.Advertise)
+		advertised, _, _ = net.SplitHostPort(cfg.Advertise)
 	}
 	opts.Cluster = server.ClusterOpts{
-		NoAdvertise: natsconn.IsLoopback(told) && !natsconn.IsLoopback(rhost),
+		NoAdvertise: natsconn.IsLoopback(advertised) && !natsconn.IsLoopback(rhost),
 		Name:        tokenName(cfg.ClusterName),
 		Host:        rhost, Port: rport,
 		Advertise:    cfg.RouteAdvert,
@@ -314,7 +314,7 @@ func (s *Server) setRoutesLocked(addrs []string) error {
 	}
 	cfg := s.cfg
 	cfg.Routes = slices.Clone(addrs)
-	urls, err := routeURLs(cfg, s.gate.cluster())
+	urls, err := routeURLs(cfg, s.routeAuth.cluster())
 	if err != nil {
 		return err
 	}

@@ -79,8 +79,8 @@ func client(t *testing.T, s *Server, o ...nats.Option) *nats.Conn {
 	return nc
 }
 
-// answer has a connection answer what comes on a subject.
-func answer(t *testing.T, nc *nats.Conn, subject string, with func(*nats.Msg) []byte) {
+// respond has a connection answer what comes on a subject.
+func respond(t *testing.T, nc *nats.Conn, subject string, with func(*nats.Msg) []byte) {
 	t.Helper()
 	_, err := nc.Subscribe(subject, func(m *nats.Msg) { _ = m.Respond(with(m)) })
 	check(t, errors.Join(err, nc.FlushTimeout(testenv.Timeout)))
@@ -101,16 +101,16 @@ func TestPortInUse(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
 	defer l.Close()
-	taken := l.Addr().String()
+	inUse := l.Addr().String()
 	for what, cfg := range map[string]Config{
-		"clients": {Name: "n1", ClusterName: "test", Listen: taken},
-		"routes":  {Name: "n1", ClusterName: "test", Listen: "127.0.0.1:0", RouteListen: taken},
+		"clients": {Name: "n1", ClusterName: "test", Listen: inUse},
+		"routes":  {Name: "n1", ClusterName: "test", Listen: "127.0.0.1:0", RouteListen: inUse},
 	} {
 		s, err := Start(cfg)
 		if s != nil {
 			stop(t, s)
 		}
-		if !errors.Is(err, ErrPortInUse) || !strings.Contains(err.Error(), taken) || !strings.Contains(err.Error(), what) {
+		if !errors.Is(err, ErrPortInUse) || !strings.Contains(err.Error(), inUse) || !strings.Contains(err.Error(), what) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -169,7 +169,7 @@ func TestRoutes(t *testing.T) {
 	}
 
 	a := inside(t, all[0])
-	answer(t, inside(t, all[1]), "echo", func(m *nats.Msg) []byte { return m.Data })
+	respond(t, inside(t, all[1]), "echo", func(m *nats.Msg) []byte { return m.Data })
 	var got *nats.Msg
 	check(t, testenv.Poll("an echo over a route", func() (err error) {
 		got, err = a.Request("echo", []byte("hello"), time.Second)

@@ -14,7 +14,7 @@ import (
 func TestANodeThatStandsStillWhileItConnects(t *testing.T) {
 	t.Parallel()
 	s := start(t, Config{Name: "n1"})
-	still := &standstill{InProcessConnProvider: s.srv}
+	still := &stalledServer{InProcessConnProvider: s.srv}
 	still.inRead.Store(true)
 	nc, err := s.connect(still, ConnOptions{})
 	check(t, err)

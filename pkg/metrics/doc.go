@@ -13,6 +13,8 @@
 // storage, service). Everything that is a property of the present state (indexes, roles, tables) is read
 // once for each scrape from one State, so that the numbers of a scrape belong together.
 //
+// The verb and quota labels come from the verb table, so a new verb or quota needs no change here.
+//
 // Histograms are classic (100 µs doubled 16 times) and native at once: a server that knows native ones
 // gets their resolution, any other gets the buckets.
 package metrics

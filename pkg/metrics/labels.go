@@ -8,8 +8,8 @@ import (
 )
 
 var (
-	// codesAt has each code once, at a verb that answers with it.
-	codesAt = map[*verb.Spec][]string{
+	// codesByVerb has each code once, at a verb that answers with it.
+	codesByVerb = map[*verb.Spec][]string{
 		verb.SessionKeepalive: {coorddv1.CodeSessionUnknown, coorddv1.CodeSessionExpired, coorddv1.CodeWrongCluster},
 		verb.LockAcquire: {coorddv1.CodeBadRequest, coorddv1.CodeBadName, coorddv1.CodeDenied, coorddv1.CodeWaitTimeout, coorddv1.CodeDeadlineExceeded,
 			coorddv1.CodeRequestStale, coorddv1.CodeRequestReused, coorddv1.CodeLimitMismatch, coorddv1.CodeDeadlock, coorddv1.CodeTooLarge,
@@ -40,7 +40,7 @@ func (m *Metrics) fillKnownLabels() {
 	}
 	for _, v := range verb.All() {
 		m.requests.WithLabelValues(v.Name, "OK")
-		for _, code := range codesAt[v] {
+		for _, code := range codesByVerb[v] {
 			m.requests.WithLabelValues(v.Name, code)
 		}
 	}

@@ -79,9 +79,9 @@ func newStateCollector() *stateCollector {
 		c.metrics[len(c.metrics)-1].total = true
 	}
 
-	gauge("has_leader", "1 if this node knows a leader.", func(s *State) float64 { return truth(s.HasLeader) })
+	gauge("has_leader", "1 if this node knows a leader.", func(s *State) float64 { return boolToFloat(s.HasLeader) })
 	gauge("is_leader", "1 if this node leads, its first entry is committed and a majority answered within an election timeout.",
-		func(s *State) float64 { return truth(s.IsLeader) })
+		func(s *State) float64 { return boolToFloat(s.IsLeader) })
 	gauge("term", "The Raft term.", func(s *State) float64 { return float64(s.Term) })
 	gauge("commit_index", "Highest index known to be committed.", func(s *State) float64 { return float64(s.CommitIndex) })
 	gauge("applied_index", "Highest index applied to the state machine.", func(s *State) float64 { return float64(s.AppliedIndex) })
@@ -95,14 +95,14 @@ func newStateCollector() *stateCollector {
 	count("leader_changes_total", "Times that this node came to know a leader.", func(s *State) float64 { return float64(s.LeaderChanges) })
 	count("standby_refusals_total", "Votes that this node, a standby, refused to a candidate that lacks what its own log has.",
 		func(s *State) float64 { return float64(s.StandbyRefusals) })
-	gauge("recovering", "1 while the log is behind what this node once acknowledged.", func(s *State) float64 { return truth(s.Recovering) })
+	gauge("recovering", "1 while the log is behind what this node once acknowledged.", func(s *State) float64 { return boolToFloat(s.Recovering) })
 	gauge("db_size_bytes", "Size of the log's files.", func(s *State) float64 { return float64(s.DBBytes) })
 	gauge("disk_free_bytes", "Space that is left where the data directory is.", func(s *State) float64 { return float64(s.DiskFreeBytes) })
-	gauge("disk_stalled", "1 while a write of the log has been under way for too long, or waits for room.", func(s *State) float64 { return truth(s.DiskStalled) })
+	gauge("disk_stalled", "1 while a write of the log has been under way for too long, or waits for room.", func(s *State) float64 { return boolToFloat(s.DiskStalled) })
 	gauge("log_entries", "Entries in the log.", func(s *State) float64 { return float64(s.LogEntries) })
 	gauge("snapshot_size_bytes", "Size of the latest snapshot; 0 without one.", func(s *State) float64 { return float64(s.SnapshotBytes) })
-	gauge("nats_connected", "1 while the node's NATS connection is up and carries messages to a majority of the members.", func(s *State) float64 { return truth(s.NATSConnected) })
-	gauge("nats_shared", "1 while another cluster's leader, or a JetStream stream, answers this cluster's clients on an outside NATS.", func(s *State) float64 { return truth(s.NATSShared) })
+	gauge("nats_connected", "1 while the node's NATS connection is up and carries messages to a majority of the members.", func(s *State) float64 { return boolToFloat(s.NATSConnected) })
+	gauge("nats_shared", "1 while another cluster's leader, or a JetStream stream, answers this cluster's clients on an outside NATS.", func(s *State) float64 { return boolToFloat(s.NATSShared) })
 	gauge("locks_held", "Locks that are held or waited for. Equal on all nodes: use max.", func(s *State) float64 { return float64(s.LocksHeld) })
 	gauge("marks", "Marks of jobs that are done. Equal on all nodes: use max.", func(s *State) float64 { return float64(s.Marks) })
 	gauge("mark_quota_used_ratio", "Used share of the fullest quota of completion records, of the cluster or a namespace; at 1 jobs are rejected. Equal on all nodes: use max.",
@@ -146,7 +146,7 @@ func (c *stateCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-func truth(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

@@ -5,6 +5,12 @@ import (
 	"encoding/json"
 )
 
+// ReasonForced is what the reason of a LOST event begins with if an operator took the lock away.
+const ReasonForced = "forced"
+
+// OnceMetadata is the entry in a hold's metadata that has the key of the job which is done under it.
+const OnceMetadata = "once"
+
 // CapturedBy returns the name of the JetStream stream that a message is from; "": from none. A stream that captures a subject answers
 // each request on it, beside whom the request is for.
 func CapturedBy(body []byte) string {

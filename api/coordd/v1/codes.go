@@ -1,6 +1,7 @@
 package coorddv1
 
 import (
+	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -134,4 +135,9 @@ func NewError(code, message string) *Error {
 		message = info.Meaning
 	}
 	return &Error{Code: info.Code, Number: info.Number, Message: message, Retryable: info.Retryable, Details: &ErrorDetails{ExpiresIn: &durationpb.Duration{}}}
+}
+
+// FutureIndex is the error of a read whose min_index is beyond index, which a linearizable read has shown.
+func FutureIndex(minIndex, index uint64) *Error {
+	return NewError(CodeBadRequest, fmt.Sprintf("index %d is in the future: the cluster is at %d; name the index of one of its answers", minIndex, index))
 }

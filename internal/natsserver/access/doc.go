@@ -1,8 +1,8 @@
 // Package access reads who may use the embedded NATS server, and for what: the file of `coordd serve --nats-users`.
 //
-// It promises: a user may publish and subscribe to exactly what the service's own table of subjects says that its file
-// entry needs, and to its private inboxes; a file that is wrong, or that others can read, is refused with an error that
-// says what to do. What is left out is not permitted.
+// It promises: a user may publish and subscribe to exactly the rows of verb.Subjects that the
+// user's entry requires, and to private inboxes. Everything else is denied. Load rejects a file that
+// is invalid or readable by other users, with an error that names the remedy.
 //
 // It asks of its caller to give all members the same users: a client may connect to any of them.
 //

@@ -35,21 +35,21 @@ type file struct {
 
 // user is one entry. It may do nothing that does not stand in it.
 type user struct {
-	User       string   `yaml:"user"`
-	Password   string   `yaml:"password"` // plain or bcrypt
-	NKey       string   `yaml:"nkey"`     // public key, instead of the two
-	Namespaces words    `yaml:"namespaces"`
-	Names      []string `yaml:"names"` // only these names in the namespaces; empty: all
-	ReadOnly   bool     `yaml:"read_only"`
-	Status     bool     `yaml:"status"`
-	Admin      bool     `yaml:"admin"`
+	User       string     `yaml:"user"`
+	Password   string     `yaml:"password"` // plain or bcrypt
+	NKey       string     `yaml:"nkey"`     // public key, instead of the two
+	Namespaces stringList `yaml:"namespaces"`
+	Names      []string   `yaml:"names"` // only these names in the namespaces; empty: all
+	ReadOnly   bool       `yaml:"read_only"`
+	Status     bool       `yaml:"status"`
+	Admin      bool       `yaml:"admin"`
 }
 
-// words are a list that may be written as one text, since no item has a space or a comma.
-type words []string
+// stringList are a list that may be written as one text, since no item has a space or a comma.
+type stringList []string
 
 // UnmarshalYAML reads both forms.
-func (w *words) UnmarshalYAML(n *yaml.Node) error {
+func (w *stringList) UnmarshalYAML(n *yaml.Node) error {
 	if n.Kind == yaml.ScalarNode {
 		*w = natsconn.SplitList(n.Value)
 		return nil
@@ -77,7 +77,7 @@ var (
 	namespace = regexp.MustCompile(`^([A-Za-z0-9_-]{1,64}|\*)$`)
 )
 
-const longestName = 512
+const maxUserNameBytes = 512
 
 // Load reads the file. Paths in it are relative to its own directory.
 func Load(path string) (*natsserver.Access, error) {
@@ -102,7 +102,7 @@ func Load(path string) (*natsserver.Access, error) {
 	dec := yaml.NewDecoder(bytes.NewReader(text))
 	dec.KnownFields(true)
 	if err := dec.Decode(&f); err != nil && !errors.Is(err, io.EOF) {
-		return nil, whatIsWrong(path, err)
+		return nil, describeError(path, err)
 	}
 	a := &natsserver.Access{}
 	switch {
@@ -129,9 +129,9 @@ var (
 		"access.user": "a mapping like {user: NAME, password: …}", "access.file": "a mapping that begins with users:"}
 )
 
-// whatIsWrong tells the first thing that the file has and can't have, in words of the file and not of this program. It shows no
+// describeError tells the first thing that the file has and can't have, in words of the file and not of this program. It shows no
 // value, which may be a password.
-func whatIsWrong(path string, err error) error {
+func describeError(path string, err error) error {
 	var wrong *yaml.TypeError
 	if !errors.As(err, &wrong) || len(wrong.Errors) == 0 {
 		return fmt.Errorf("%s: %w", path, err)
@@ -163,7 +163,7 @@ func (f *file) users() (list []natsserver.User, err error) {
 			return nil, fmt.Errorf("user %s is listed twice", u.id())
 		}
 		seen[u.id()] = true
-		publish, subscribe := u.rights()
+		publish, subscribe := u.permissions()
 		list = append(list, natsserver.User{Name: u.User, Password: u.Password, NKey: u.NKey, Publish: publish, Subscribe: subscribe, Home: u.home()})
 	}
 	return append(list, console()...), nil
@@ -172,10 +172,10 @@ func (f *file) users() (list []natsserver.User, err error) {
 // console are the users that the console's tokens stand for.
 func console() (list []natsserver.User) {
 	for _, u := range []user{
-		{User: natsserver.ReaderUser, Namespaces: words{"*"}, ReadOnly: true, Status: true},
-		{User: natsserver.OperatorUser, Namespaces: words{"*"}, ReadOnly: true, Admin: true},
+		{User: natsserver.ReaderUser, Namespaces: stringList{"*"}, ReadOnly: true, Status: true},
+		{User: natsserver.OperatorUser, Namespaces: stringList{"*"}, ReadOnly: true, Admin: true},
 	} {
-		publish, subscribe := u.rights()
+		publish, subscribe := u.permissions()
 		publish = append(publish, verb.MemberList.Subject("", ""))
 		list = append(list, natsserver.User{Name: u.User, Inside: true, Publish: publish, Subscribe: subscribe})
 	}
@@ -200,8 +200,8 @@ func (u *user) check() error {
 			return fmt.Errorf("namespace %q is not 1 to 64 of A-Za-z0-9_-, or \"*\" for all", ns)
 		}
 	}
-	if slices.ContainsFunc(u.Names, func(name string) bool { return name == "" || len(name) > longestName }) {
-		return fmt.Errorf("a name is empty or longer than %d bytes", longestName)
+	if slices.ContainsFunc(u.Names, func(name string) bool { return name == "" || len(name) > maxUserNameBytes }) {
+		return fmt.Errorf("a name is empty or longer than %d bytes", maxUserNameBytes)
 	}
 	switch {
 	case len(u.Namespaces) == 0 && (len(u.Names) > 0 || u.ReadOnly):

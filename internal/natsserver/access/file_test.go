@@ -117,7 +117,7 @@ func TestRightsOfAUser(t *testing.T) {
 		"looking": {user{User: "u", Status: true}, []string{"coord.cluster.v1.status", "coord.admin.v1.member.state"},
 			[]string{"coord.admin.v1.member.list", "coord.cluster.v1.members"}, []string{"coord.cluster.v1.members"}, nil},
 	} {
-		publish, subscribe := c.u.rights()
+		publish, subscribe := c.u.permissions()
 		for _, list := range []struct {
 			in, subjects []string
 			want         bool

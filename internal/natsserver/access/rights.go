@@ -8,8 +8,8 @@ import (
 // discovery is what the nats tool asks services with: it shows the nodes, and no more than their status does.
 const discovery = "$SRV.>"
 
-// rights lists what a user may publish and subscribe to.
-func (u *user) rights() (publish, subscribe []string) {
+// permissions lists what a user may publish and subscribe to.
+func (u *user) permissions() (publish, subscribe []string) {
 	subscribe = []string{natsserver.InboxPrefix(u.id()) + ".>"}
 	for _, s := range verb.Subjects() {
 		switch s.Kind {
@@ -25,14 +25,14 @@ func (u *user) rights() (publish, subscribe []string) {
 				continue
 			}
 			for _, ns := range u.Namespaces { // sessions have no names that could be known before
-				subscribe = append(subscribe, listen(s.All(ns)))
+				subscribe = append(subscribe, subscribePattern(s.All(ns)))
 			}
 		case verb.SubjectWatch:
 			if u.Admin { // who may ask what happened anywhere
-				subscribe = append(subscribe, listen(s.All("*")))
+				subscribe = append(subscribe, subscribePattern(s.All("*")))
 			}
 			for _, subject := range u.subjects(s) {
-				subscribe = append(subscribe, listen(subject))
+				subscribe = append(subscribe, subscribePattern(subject))
 			}
 		case verb.SubjectOperator:
 			if u.Admin {
@@ -73,8 +73,8 @@ func (u *user) subjects(s verb.Subject) (list []string) {
 	return list
 }
 
-// listen lets somebody who may hear all subjects of a pattern subscribe to them with > as well.
-func listen(pattern string) string {
+// subscribePattern lets somebody who may hear all subjects of a pattern subscribe to them with > as well.
+func subscribePattern(pattern string) string {
 	if n := len(pattern) - 1; pattern[n] == '*' {
 		return pattern[:n] + ">"
 	}

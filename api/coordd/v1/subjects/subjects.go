@@ -21,6 +21,9 @@ const (
 // Members is the subject on which the leader tells what happens to the members.
 const Members = "coord.cluster.v1.members"
 
+// AnyNode goes before lock.get, lock.list and id.get to have one node answer, whether it leads or not.
+const AnyNode = "any."
+
 // Client returns the subject of a client's verb in a namespace. name is "" for verbs that have none.
 func Client(namespace, verb, name string) string {
 	if name == "" {
