@@ -140,7 +140,7 @@ var limits = []struct {
 // others, and the same number a second time, where it is checked earlier.
 var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxResumes|MaxShown\w+)|` +
 	`internal/service\.(?:max(?:Explained|Buckets|Traces|Shares|Watched|ShownBytes|ShownNames|NonceBytes|ReasonBytes|NamespaceBytes)|longest(?:Trace|Header|Window)|shortestWindow)|` +
-	`internal/natsserver\.max(?:PayloadBytes|PingsOut|Wrong)|internal/natsserver/access\.longestName|internal/gateway\.maxWrongAddresses|` +
+	`internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/gateway\.maxFailingAddresses|` +
 	`internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:max(?:Limit|Delay|OwnerBytes|MetadataBytes|Timestamps)|longest(?:Window|Period|Keep)|shortestWindow)|` +
 	`pkg/client\.(?:max(?:NameBytes|OwnerBytes|LocksAtOnce|Untaken|Timestamps|Window|Flights|LoneFlights)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
 
