@@ -125,3 +125,12 @@ func withSafeHeaders(next http.Handler) http.Handler {
 		next.ServeHTTP(w, r)
 	})
 }
+
+// Serves reports whether a request is for the page or one of its files, which say nothing of the cluster.
+func Serves(r *http.Request) bool {
+	if r.URL.Path == "/" {
+		return true
+	}
+	_, err := fs.Stat(page, "page/"+path.Base(r.URL.Path))
+	return err == nil && r.URL.Path == "/"+path.Base(r.URL.Path)
+}

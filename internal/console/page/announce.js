@@ -7,10 +7,10 @@ import { show } from './dom.js'
 let timer
 
 /**
- * say tells something.
+ * announce shows a message for ten seconds.
  * @param {string} text
  */
-export function say(text) {
+export function announce(text) {
   const said = /** @type {HTMLElement} */ (document.getElementById('said'))
   show(said, text)
   clearTimeout(timer)

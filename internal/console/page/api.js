@@ -1,9 +1,9 @@
 // Questions to the API of the node that this page comes from.
 
-import { authorization } from './login.js'
+import { authorization } from './credentials.js'
 
-/** Refused is what the API says in place of an answer, or what is said for it where it can't be reached: then the code is "CUT_OFF". */
-export class Refused extends Error {
+/** APIError is an error response. Its code is "CUT_OFF" if the node is unreachable. */
+export class APIError extends Error {
   /** @param {string} code @param {string} message @param {number} status of HTTP; 0: none */
   constructor(code, message, status) {
     super(message)
@@ -36,31 +36,31 @@ export function reached(ok) {
 export const address = (path, params = {}) => `api/v1${path}?${new URLSearchParams(Object.entries(params).flatMap(([k, v]) => v === '' ? [] : [[k, String(v)]]))}`.replace(/\?$/, '')
 
 /**
- * ask asks for something, or has it done if there is a body.
+ * request sends a GET, or a POST if there is a body.
  * @param {string} path below /api/v1
  * @param {Record<string, string | number>} [params] those that are "" are left out
  * @param {{body?: object, signal?: AbortSignal}} options
  * @returns {Promise<any>}
  */
-export async function ask(path, params, { body, signal } = {}) {
+export async function request(path, params, { body, signal } = {}) {
   const limit = new AbortController()
   const stop = () => limit.abort()
   signal?.addEventListener('abort', stop)
   const timer = setTimeout(stop, 15_000)
   try {
-    const answer = await fetch(address(path, params), {
+    const response = await fetch(address(path, params), {
       method: body ? 'POST' : 'GET', body: body && JSON.stringify(body), signal: limit.signal,
       headers: { ...authorization(), ...body && { 'Content-Type': 'application/json' } },
     })
-    const text = await answer.text()
-    if (fromProxy(answer)) throw new Error(`HTTP status ${answer.status}`)
+    const text = await response.text()
+    if (fromProxy(response)) throw new Error(`HTTP status ${response.status}`)
     reached(true)
-    if (!answer.ok) throw refusal(answer.status, text)
+    if (!response.ok) throw parseError(response.status, text)
     return JSON.parse(text)
   } catch (err) {
-    if (err instanceof Refused || signal?.aborted) throw err
+    if (err instanceof APIError || signal?.aborted) throw err
     reached(false)
-    throw new Refused('CUT_OFF', 'this node does not answer', 0)
+    throw new APIError('CUT_OFF', 'this node does not answer', 0)
   } finally {
     clearTimeout(timer)
     signal?.removeEventListener('abort', stop)
@@ -74,15 +74,15 @@ export async function ask(path, params, { body, signal } = {}) {
 const fromProxy = response => response.status >= 502 && response.status <= 504 && !response.headers.get('Content-Type')?.startsWith('application/json')
 
 /**
- * refusal reads an error object.
+ * parseError reads an error object.
  * @param {number} status @param {string} text
  */
-export function refusal(status, text) {
+export function parseError(status, text) {
   try {
     const { code, message } = JSON.parse(text).error
-    return new Refused(code, message, status)
+    return new APIError(code, message, status)
   } catch {
-    return new Refused('INTERNAL', text.trim() || `HTTP status ${status}`, status)
+    return new APIError('INTERNAL', text.trim() || `HTTP status ${status}`, status)
   }
 }
 

@@ -3,10 +3,10 @@
 import { chart } from './chart.js'
 import { el, show } from './dom.js'
 import { bytes, count, quick, seconds, span, timeOfDay } from './format.js'
-import { judge, roleOf, roundTrip, siteOf } from './health.js'
+import { assess, roleOf, roundTrip, siteOf } from './health.js'
 
 /**
- * @typedef {import('./pane.js').View} View
+ * @typedef {import('./view_loader.js').View} View
  * @typedef {import('./types').Status} Status
  * @typedef {import('./types').Activity} Activity
  */
@@ -17,14 +17,14 @@ import { judge, roleOf, roundTrip, siteOf } from './health.js'
  */
 export const members = seen => ({
   title: '',
-  load: ask => ask('/status', {}),
+  load: request => request('/status', {}),
   every: () => 5,
-  refused: (err, { title }) => err.status === 403
+  drawError: (err, { title }) => err.status === 403
     ? [el('h1.verdict', null, 'How the cluster is, you may not see'), el('p.hint', null, 'A user with ', el('code', null, 'status: true'), ' may.')]
     : [el('h1.verdict.warn', null, err.status === 401 ? 'Log in to see how the cluster is' : title)],
   draw(/** @type {Status} */ st) {
     seen(st)
-    const { verdict, spare, led, troubles } = judge(st)
+    const { verdict, spare, led, troubles } = assess(st)
     return [
       el(`h1.verdict${led && spare > 0 && troubles.length === 0 ? '' : led && spare > 0 ? '.warn' : '.bad'}`, null, verdict),
       troubles.length > 0 && el('ul.troubles', null, ...troubles.map(t => el('li', null, t.text, t.run && ' ', t.run && el('code', null, t.run)))),
@@ -86,9 +86,9 @@ export function activity() {
   }
   return {
     title: '',
-    load: ask => ask('/activity', {}),
+    load: request => request('/activity', {}),
     every: () => 5,
-    refused: () => [], // the members' part says why
+    drawError: () => [], // the members' part says why
     draw(answer) {
       last = answer
       return draw()

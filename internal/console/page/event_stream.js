@@ -1,7 +1,7 @@
 // Server-sent events, read with fetch: EventSource can't say who asks.
 
 import { address, reached } from './api.js'
-import { authorization } from './login.js'
+import { authorization } from './credentials.js'
 
 const silence = 40_000 // milliseconds: of a stream that is alive at least a comment would have come
 
@@ -22,13 +22,13 @@ export async function follow(path, params, event, live, signal) {
     signal.addEventListener('abort', stop)
     let timer = setTimeout(stop, silence)
     try {
-      const answer = await fetch(address(path, params), { signal: attempt.signal, headers: { ...authorization(), ...last && { 'Last-Event-ID': last } } })
-      if (answer.status < 500) reached(true) // a proxy may have sent any other status
-      if (answer.status >= 400 && answer.status < 500 && answer.status !== 429) return
-      if (answer.ok && answer.body) {
+      const response = await fetch(address(path, params), { signal: attempt.signal, headers: { ...authorization(), ...last && { 'Last-Event-ID': last } } })
+      if (response.status < 500) reached(true) // a proxy may have sent any other status
+      if (response.status >= 400 && response.status < 500 && response.status !== 429) return
+      if (response.ok && response.body) {
         live(true)
         if (!last) event() // what happened before the stream began is not known
-        for await (const line of lines(answer.body)) {
+        for await (const line of lines(response.body)) {
           clearTimeout(timer)
           timer = setTimeout(stop, silence)
           wait = 250

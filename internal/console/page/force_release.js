@@ -1,22 +1,23 @@
 // Taking a lock away from its holder, after having seen whom it hits.
 
-import { ask, Refused } from './api.js'
-import { left, since } from './clock.js'
+import { announce } from './announce.js'
+import { APIError, request } from './api.js'
+import { login } from './credentials.js'
 import { el, show } from './dom.js'
 import { between, plural, seconds } from './format.js'
-import { logIn, login } from './login.js'
-import { say } from './say.js'
+import { left, since } from './live_times.js'
+import { logIn } from './login_dialog.js'
 
 /**
- * force asks for a reason, and takes the lock away from this holder alone: another fence is refused by the cluster.
- * @param {import('./place.js').Place} place
+ * forceRelease asks for a reason, and takes the lock away from this holder alone: another fence is refused by the cluster.
+ * @param {import('./route.js').Place} place
  * @param {import('./types').Why} why
  * @param {import('./types').Holder} h
  */
-export function force(place, { lock, now }, h) {
+export function forceRelease(place, { lock, now }, h) {
   const who = h.owner || `session ${h.session}`
   const [next] = lock.queue
-  const refused = el('p.refused', { role: 'alert' })
+  const errorBox = el('p.refused', { role: 'alert' })
   const choice = (/** @type {string} */ value, /** @type {string} */ title, /** @type {string} */ text) => el('label.choice', null,
     el('input', { type: 'radio', name: 'now', value, checked: value === '' }), el('span', null, el('b', null, title), ' ', text))
   const dialog = /** @type {HTMLDialogElement} */ (el('dialog', { 'aria-labelledby': 'force-title', onclose: () => dialog.remove() },
@@ -31,7 +32,7 @@ export function force(place, { lock, now }, h) {
       el('fieldset', null, el('legend', null, 'Others may have it'),
         choice('', 'when the holder’s session would have ended.', 'Until then a holder that is only cut off learns of the loss, and stops.'),
         choice('now', 'at once.', 'For a holder that is surely dead. If it lives, it may go on for a while beside the next one, and only a resource that checks fences is safe.')),
-      refused,
+      errorBox,
       el('p.actions', null, el('button', { type: 'button', onclick: () => dialog.close() }, 'Leave it'), el('button.danger.main', null, 'Take it away')))))
 
   /** @param {SubmitEvent} event */
@@ -39,16 +40,16 @@ export function force(place, { lock, now }, h) {
     event.preventDefault()
     const form = new FormData(/** @type {HTMLFormElement} */ (event.target))
     try {
-      const { state } = await ask(`/locks/${encodeURIComponent(lock.name)}/force-release`, { namespace: place.namespace },
+      const { state } = await request(`/locks/${encodeURIComponent(lock.name)}/force-release`, { namespace: place.namespace },
         { body: { fence: h.fence, reason: String(form.get('reason')), now: form.get('now') === 'now' } })
-      say(`${lock.name} was taken from ${who}${state === 'DELAYED' ? '. Others get it when its session would have ended' : ''}.`)
+      announce(`${lock.name} was taken from ${who}${state === 'DELAYED' ? '. Others get it when its session would have ended' : ''}.`)
       dialog.close()
     } catch (err) {
-      if (!(err instanceof Refused)) throw err
+      if (!(err instanceof APIError)) throw err
       const needsLogin = err.status === 401 || err.status === 403 && !err.message.includes('--http-origins')
-      const advice = needsLogin ? el('button', { type: 'button', onclick: () => logIn(() => show(refused, `Logged in as ${login()?.name}. Try again.`)) }, 'Log in as an operator')
+      const advice = needsLogin ? el('button', { type: 'button', onclick: () => logIn(() => show(errorBox, `Logged in as ${login()?.name}. Try again.`)) }, 'Log in as an operator')
         : err.code === 'NOT_HELD' && 'This hold is over: close this and look who has the lock.'
-      show(refused, err.message, '. ', advice)
+      show(errorBox, err.message, '. ', advice)
     }
   }
 

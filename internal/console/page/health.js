@@ -12,10 +12,10 @@ import { plural, quote, seconds, span } from './format.js'
 const list = names => names.length < 2 ? names.join('') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`
 
 /**
- * judge looks at all of them.
+ * assess summarizes the health of all members.
  * @param {Status} st
  */
-export function judge(st) {
+export function assess(st) {
   const voters = st.nodes.filter(n => st.active.includes(n.name) && n.role !== 'learner')
   const able = voters.filter(n => n.reachable && !n.blank && !n.removed)
   const spare = able.length - Math.floor(voters.length / 2) - 1
@@ -52,18 +52,18 @@ function about(n) {
   if (!n.reachable) return []
   /** @type {Trouble[]} */
   const all = []
-  const say = (/** @type {unknown} */ is, /** @type {string} */ text, /** @type {string} */ run = '') => is && all.push({ text: `${n.name} ${text}`, run })
-  say(n.disk_stalled, 'waits for its disk, which is full or answers no more. It does not lead until that is over. On its machine:', 'df -h; coordd check disk')
-  say(n.recovering, 'is recovering: its log had lost its end. It is an ordinary member again when it has caught up.')
-  say(n.blank && !n.first_start, 'has an empty data directory, and may not vote until a leader has taken it in.')
-  say(n.removed, 'was removed from the cluster. It can come back with an empty data directory and --join.')
-  say(n.told_by, `runs, as ${n.told_by} says, and NATS does not reach it from here.`)
-  say(!n.nats_connected, 'has lost its connection to NATS.')
-  for (const why of n.refused_by) say(!n.first_start, `is refused by ${why}.`)
+  const report = (/** @type {unknown} */ is, /** @type {string} */ text, /** @type {string} */ run = '') => is && all.push({ text: `${n.name} ${text}`, run })
+  report(n.disk_stalled, 'waits for its disk, which is full or answers no more. It does not lead until that is over. On its machine:', 'df -h; coordd check disk')
+  report(n.recovering, 'is recovering: its log had lost its end. It is an ordinary member again when it has caught up.')
+  report(n.blank && !n.first_start, 'has an empty data directory, and may not vote until a leader has taken it in.')
+  report(n.removed, 'was removed from the cluster. It can come back with an empty data directory and --join.')
+  report(n.told_by, `runs, as ${n.told_by} says, and NATS does not reach it from here.`)
+  report(!n.nats_connected, 'has lost its connection to NATS.')
+  for (const why of n.refused_by) report(!n.first_start, `is refused by ${why}.`)
   const peers = n.peers.filter(p => !p.connected).map(p => p.name)
-  say(n.role === 'leader' && peers.length > 0, `does not reach ${list(peers)}.`)
+  report(n.role === 'leader' && peers.length > 0, `does not reach ${list(peers)}.`)
   const ends = n.certificate_end ? (Date.parse(n.certificate_end) - Date.now()) / 1000 : Infinity
-  say(ends < 14 * 86400, ends < 0 ? 'has a certificate that has ended.' : `has a certificate that ends in ${span(ends)}. Make a new one:`, `coordd pki issue --name ${quote(n.name)} --host ADDRESS`)
+  report(ends < 14 * 86400, ends < 0 ? 'has a certificate that has ended.' : `has a certificate that ends in ${span(ends)}. Make a new one:`, `coordd pki issue --name ${quote(n.name)} --host ADDRESS`)
   return all
 }
 

@@ -1,12 +1,12 @@
 // The lists: locks, elections, sessions and sequences, a page at a time, as the cluster orders them.
 
-import { left, since } from './clock.js'
 import { el } from './dom.js'
 import { about, between, count, quote, readable, seconds } from './format.js'
-import { link } from './place.js'
+import { left, since } from './live_times.js'
+import { link } from './route.js'
 
 /**
- * @typedef {import('./place.js').Place} Place
+ * @typedef {import('./route.js').Place} Place
  * @typedef {import('./dom.js').Children} Children
  * @typedef {import('./types').Lock} Lock
  */
@@ -114,7 +114,7 @@ function share(s) {
 /**
  * listView shows a page of the list that a place names.
  * @param {Place} place
- * @returns {import('./pane.js').View}
+ * @returns {import('./view_loader.js').View}
  */
 export function listView(place) {
   const list = lists(place)[place.view]
@@ -123,7 +123,7 @@ export function listView(place) {
   const params = { namespace: place.namespace, [list.by]: place.find }
   return {
     title: place.view[0].toUpperCase() + place.view.slice(1),
-    load: ask => ask(list.path, { ...params, ...list.params, ...ordered && { order }, limit: 100, page: place.page }),
+    load: request => request(list.path, { ...params, ...list.params, ...ordered && { order }, limit: 100, page: place.page }),
     events: list.events ? { path: '/events', params } : undefined,
     every: () => list.events ? Infinity : 5,
     draw(page) {

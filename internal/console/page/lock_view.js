@@ -1,13 +1,13 @@
 // One lock or election: who has it, who is next, and what happened to it.
 
-import { bar, left, since } from './clock.js'
 import { el } from './dom.js'
-import { force } from './force.js'
+import { forceRelease } from './force_release.js'
 import { between, count, plural, readable, seconds } from './format.js'
-import { link } from './place.js'
+import { bar, left, since } from './live_times.js'
+import { link } from './route.js'
 
 /**
- * @typedef {import('./place.js').Place} Place
+ * @typedef {import('./route.js').Place} Place
  * @typedef {import('./types').Why} Why
  * @typedef {import('./types').Lock} Lock
  * @typedef {import('./types').Holder} Holder
@@ -17,7 +17,7 @@ import { link } from './place.js'
 /**
  * lockView shows the lock that a place names.
  * @param {Place} place
- * @returns {import('./pane.js').View}
+ * @returns {import('./view_loader.js').View}
  */
 export function lockView(place) {
   const params = { namespace: place.namespace }
@@ -26,7 +26,7 @@ export function lockView(place) {
   const leases = new Map() // the most that each session was seen to have left
   return {
     title: place.name,
-    load: ask => ask(`${path}/why`, params),
+    load: request => request(`${path}/why`, params),
     events: { path: `${path}/events`, params },
     // Renewals are no events. A session that lives is renewed when a third of its time is over.
     every: (/** @type {Why} */ { lock }) => lock.holders.length > 0 ? Math.max(1, Math.min(15, seconds(lock.holders[0].expires_in) / 3)) : 15,
@@ -71,7 +71,7 @@ function holder(h, why, lease, place) {
       h.value && pair('Says', readable(h.value)),
       ...Object.entries(h.metadata).map(([k, v]) => pair(k, v))),
     h.delayed ? el('p.hint', null, 'It was taken away, and keeps others out until its session would have ended.')
-      : el('p', null, el('button.danger', { onclick: () => force(place, why, h) }, 'Force a release…')))
+      : el('p', null, el('button.danger', { onclick: () => forceRelease(place, why, h) }, 'Force a release…')))
 }
 
 /** @param {string} name @param {import('./dom.js').Children} value */

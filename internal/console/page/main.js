@@ -1,17 +1,18 @@
 // The page: what stands around the views, and which one is shown.
 
+import { announce } from './announce.js'
 import { reach } from './api.js'
-import { tick } from './clock.js'
-import { activity, members } from './cluster.js'
+import { activity, members } from './cluster_view.js'
+import { login, logOut } from './credentials.js'
 import { el, show } from './dom.js'
 import { timeOfDay } from './format.js'
-import { judge, siteOf } from './health.js'
-import { listView } from './lists.js'
-import { lockView } from './lock.js'
-import { logIn, login, logOut } from './login.js'
-import { keep } from './pane.js'
-import { link, parse, views } from './place.js'
-import { say } from './say.js'
+import { assess, siteOf } from './health.js'
+import { listView } from './list_view.js'
+import { tick } from './live_times.js'
+import { lockView } from './lock_view.js'
+import { logIn } from './login_dialog.js'
+import { link, parse, views } from './route.js'
+import { showView } from './view_loader.js'
 
 const part = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id))
 const find = /** @type {HTMLInputElement} */ (part('find')), namespace = /** @type {HTMLInputElement} */ (part('namespace'))
@@ -33,7 +34,7 @@ function open() {
   const shown = place.name ? lockView(place) : listView(place)
   title = shown.title
   frame()
-  reload = keep(part('view'), shown, view.signal)
+  reload = showView(part('view'), shown, view.signal)
   if (last.view !== place.view || last.name !== place.name) window.scrollTo({ top: Math.min(scrollY, part('places').offsetTop) })
 }
 
@@ -64,16 +65,16 @@ function start() {
   glance = new AbortController()
   open()
   if (document.hidden) return
-  keep(part('members'), members(seen), glance.signal)
-  keep(part('activity'), activity(), glance.signal)
+  showView(part('members'), members(seen), glance.signal)
+  showView(part('activity'), activity(), glance.signal)
 }
 
 /** @param {import('./types').Status} st */
 function seen(st) {
   const now = st.nodes.find(n => n.role === 'leader')?.name ?? ''
-  const is = judge(st).verdict
+  const is = assess(st).verdict
   const news = [verdict && is !== verdict && `${is}.`, leader && now && now !== leader && `${now} leads the cluster.`].filter(Boolean)
-  if (news.length > 0) say(news.join(' '))
+  if (news.length > 0) announce(news.join(' '))
   if (verdict && is !== verdict) reload() // no event tells a list that its leader is gone
   verdict = is
   leader = now || leader
@@ -90,7 +91,7 @@ reach.changed = () => {
   if (!reach.lost) start()
 }
 
-/** @param {Partial<import('./place.js').Place>} change */
+/** @param {Partial<import('./route.js').Place>} change */
 const go = change => location.replace(link({ ...place, page: '', skipped: 0, ...change }))
 
 /** @type {ReturnType<typeof setTimeout> | undefined} */

@@ -1,22 +1,22 @@
 // The part of the page that shows what the place in the URL names, and keeps it up to date.
 
-import { address, ask, notReady, Refused } from './api.js'
+import { address, APIError, notReady, request } from './api.js'
 import { el, show } from './dom.js'
+import { follow } from './event_stream.js'
 import { timeOfDay } from './format.js'
-import { follow } from './stream.js'
 
 /**
  * @typedef {import('./dom.js').Child[]} Drawn
  * @typedef {object} View
  * @property {string} title of the page
- * @property {(ask: (path: string, params: Record<string, string | number>) => Promise<any>) => Promise<any>} load
+ * @property {(request: (path: string, params: Record<string, string | number>) => Promise<any>) => Promise<any>} load
  * @property {(data: any) => Drawn} draw
- * @property {(err: Refused, why: {title: string, more: Drawn}) => Drawn} [refused] draws what is wrong; else it is told at length
+ * @property {(err: APIError, why: {title: string, more: Drawn}) => Drawn} [drawError] draws what is wrong; else it is told at length
  * @property {{path: string, params: Record<string, string>}} [events] after each of which it is loaded again
  * @property {(data: any) => number} [every] after how many seconds it is loaded again, for what has no events; 5 where the others don't come
  */
 
-/** @type {NonNullable<View['refused']>} */
+/** @type {NonNullable<View['drawError']>} */
 const box = (_, { title, more }) => [el('div.empty', null, el('h2', null, title), ...more)]
 
 /**
@@ -28,10 +28,10 @@ const last = new WeakMap()
 const often = 700 // milliseconds between two loads, at least, however many events come
 
 /**
- * keep shows a view in a part of the page, until signal ends it. It returns what loads it anew.
+ * showView shows a view in a part of the page, until signal ends it. It returns what loads it anew.
  * @param {Element} part @param {View} view @param {AbortSignal} signal
  */
-export function keep(part, view, signal) {
+export function showView(part, view, signal) {
   const place = view.title && `${view.title} ${location.hash}`
   let loading = false, again = false, live = false, notBefore = 0
   /** @type {ReturnType<typeof setTimeout> | undefined} */
@@ -50,21 +50,21 @@ export function keep(part, view, signal) {
     loading = true
     again = false
     try {
-      const data = await view.load((path, params) => ask(path, params, { signal }))
+      const data = await view.load((path, params) => request(path, params, { signal }))
       if (signal.aborted) return
       show(part, ...view.draw(data))
       last.set(part, { place, data, at: new Date() })
       next = 1000 * Math.min(view.every?.(data) ?? Infinity, live ? Infinity : 5)
     } catch (err) {
       if (signal.aborted) return
-      if (!(err instanceof Refused)) throw err
+      if (!(err instanceof APIError)) throw err
       next = 2000
       const seen = last.get(part)
       if (seen?.place === place && place && err.status > 500) {
         show(part, el('p.old', null, `No leader answers. What you see is of ${timeOfDay(seen.at)}; the page goes on by itself.`), ...view.draw(seen.data))
       } else if (seen?.place !== place || err.code !== 'CUT_OFF') {
         last.delete(part)
-        show(part, ...(view.refused ?? box)(err, await problem(err)))
+        show(part, ...(view.drawError ?? box)(err, await problem(err)))
       }
     } finally {
       loading = false
@@ -86,7 +86,7 @@ export function keep(part, view, signal) {
 
 /**
  * problem says what is wrong, and what to do.
- * @param {Refused} err
+ * @param {APIError} err
  * @returns {Promise<{title: string, more: Drawn}>}
  */
 async function problem(err) {
