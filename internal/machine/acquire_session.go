@@ -95,9 +95,10 @@ func (t *Take) Check(longest int64) (Code, string) {
 // Size estimates what a take takes in a log entry besides its names.
 func (t *Take) Size() int { return len(t.Owner) + len(t.Nonce) + len(t.Sealed) + t.Acquire.Size() }
 
-// taken is a take that had a nonce: what a repeat is answered by. It is there as long as its session, and for as long as it is to be
-// remembered if the lock was ever held. It is never changed in place.
-type taken struct {
+// takeRecord records a take that had a nonce, and supplies the reply to retries. The record lasts
+// as long as its session and, if the lock was ever held, until Remember has passed. A record is
+// never changed in place.
+type takeRecord struct {
 	id        digest // of namespace and nonce
 	hash      uint64 // of the take
 	namespace string
@@ -114,34 +115,34 @@ type takeTerms struct {
 	remember, linger int64
 }
 
-func takenOrder(a, b *taken) bool { return bytes.Compare(a.id[:], b.id[:]) < 0 }
+func takeOrder(a, b *takeRecord) bool { return bytes.Compare(a.id[:], b.id[:]) < 0 }
 
-// allTaken are the takes that had a nonce.
-type allTaken struct {
-	*btree.BTreeG[*taken]
+// takeTable holds the records of the takes that had a nonce.
+type takeTable struct {
+	*btree.BTreeG[*takeRecord]
 	remembered int // those that are to be remembered
 	withTerms  int
 }
 
-func newTaken() allTaken {
-	return allTaken{BTreeG: btree.NewBTreeGOptions(takenOrder, btree.Options{NoLocks: true})}
+func newTakeTable() takeTable {
+	return takeTable{BTreeG: btree.NewBTreeGOptions(takeOrder, btree.Options{NoLocks: true})}
 }
 
-func (a *allTaken) copied() allTaken { return allTaken{a.Copy(), a.remembered, a.withTerms} }
+func (a *takeTable) copied() takeTable { return takeTable{a.Copy(), a.remembered, a.withTerms} }
 
-func (a *allTaken) by(id digest) (*taken, bool) { return a.Get(&taken{id: id}) }
+func (a *takeTable) find(id digest) (*takeRecord, bool) { return a.Get(&takeRecord{id: id}) }
 
 // due is the end of what is remembered beyond its session.
-func (t *taken) due() due {
-	return due{at: t.until, kind: dueTaken, a: binary.BigEndian.Uint64(t.id[:]), b: binary.BigEndian.Uint64(t.id[8:])}
+func (t *takeRecord) due() due {
+	return due{at: t.until, kind: dueTake, a: binary.BigEndian.Uint64(t.id[:]), b: binary.BigEndian.Uint64(t.id[8:])}
 }
 
-// takenAt is the take whose memory ends.
-func (m *Machine) takenAt(d *due) *taken {
+// dueTakeRecord returns the record that expires at d.
+func (m *Machine) dueTakeRecord(d *due) *takeRecord {
 	var id digest
 	binary.BigEndian.PutUint64(id[:], d.a)
 	binary.BigEndian.PutUint64(id[8:], d.b)
-	t, _ := m.taken.by(id)
+	t, _ := m.takes.find(id)
 	return t
 }
 
@@ -165,26 +166,26 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 		if t.Abandon {
 			return m.abandon(c, id, hash)
 		}
-		if before, ok := m.taken.by(id); ok {
-			return m.takenBefore(before, hash, t.Fingerprint)
+		if before, ok := m.takes.find(id); ok {
+			return m.repeatedTake(before, hash, t.Fingerprint)
 		}
 		if superseded {
 			return Reply{Index: m.index, Lock: &LockReply{State: StateCancelled}, Session: &SessionReply{Now: m.now}, Take: &TakeReply{}}
 		}
 	}
-	s, refused := m.newSession(c, t.Owner, t.TTL)
+	s, rejection := m.newSession(c, t.Owner, t.TTL)
 	if s == nil {
-		return refused
+		return rejection
 	}
 	s.in = m.space(s.namespace)
 	s.take, s.highest = id, TakeSeq
-	r, ok := m.memory(s, t)
+	r, ok := m.rememberQuota(s, t)
 	if ok {
-		m.asked[0] = keyOf(c.Namespace, c.Name)
-		r, ok = m.ask(s, &ticket{session: s.id, seq: TakeSeq, hash: t.Acquire.hash(c), key: m.asked[0], mode: t.Mode}, &t.Acquire, m.asked[:])
+		m.singleKey[0] = keyOf(c.Namespace, c.Name)
+		r, ok = m.acquireKeys(s, &ticket{session: s.id, seq: TakeSeq, hash: t.Acquire.hash(c), key: m.singleKey[0], mode: t.Mode}, &t.Acquire, m.singleKey[:])
 	}
 	if !ok {
-		m.tidy(s.in)
+		m.dropIfEmpty(s.in)
 		return r
 	}
 	m.begin(s)
@@ -193,11 +194,11 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 		if t.Remember > 0 {
 			until = after(m.now, t.Remember)
 		}
-		record := &taken{id: id, hash: hash, namespace: s.namespace, session: s.id, until: until, sealed: t.Sealed}
+		record := &takeRecord{id: id, hash: hash, namespace: s.namespace, session: s.id, until: until, sealed: t.Sealed}
 		if t.extended() {
 			record.terms = takeTerms{fingerprint: t.Fingerprint, remember: t.Remember, linger: t.Linger}
 		}
-		m.addTaken(record)
+		m.addTakeRecord(record)
 	}
 	r.Session, r.Take = m.clockOf(s), &TakeReply{}
 	return r
@@ -208,22 +209,22 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 func (m *Machine) abandon(c *Command, id digest, hash uint64) Reply {
 	body := c.Body.(*Take)
 	until := after(m.now, body.Remember)
-	t, ok := m.taken.by(id)
+	t, ok := m.takes.find(id)
 	if !ok {
 		in := m.space(c.Namespace)
-		if r, room := m.memory(&session{namespace: c.Namespace, in: in}, body); !room {
-			m.tidy(in)
+		if r, room := m.rememberQuota(&session{namespace: c.Namespace, in: in}, body); !room {
+			m.dropIfEmpty(in)
 			return r
 		}
-		t = &taken{id: id, hash: hash, namespace: in.name, until: until, terms: takeTerms{fingerprint: body.Fingerprint, remember: body.Remember}}
-		m.addTaken(t)
+		t = &takeRecord{id: id, hash: hash, namespace: in.name, until: until, terms: takeTerms{fingerprint: body.Fingerprint, remember: body.Remember}}
+		m.addTakeRecord(t)
 		m.due.Set(t.due())
 	}
-	r := m.takenBefore(t, hash, body.Fingerprint)
+	r := m.repeatedTake(t, hash, body.Fingerprint)
 	if r.Code == OK && t.until != 0 && t.until < until {
 		next := *t
 		next.until = until
-		m.taken.Set(&next)
+		m.takes.Set(&next)
 		if _, outlived := m.due.Delete(t.due()); outlived {
 			m.due.Set(next.due())
 		}
@@ -242,20 +243,20 @@ func (a *Acquire) hash(c *Command) uint64 {
 	return commandHash(KindLockAcquire, a.fields(f, flags).b)
 }
 
-// memory refuses a take that is to be remembered where too many are.
-func (m *Machine) memory(s *session, t *Take) (Reply, bool) {
+// rememberQuota rejects a take with Remember if too many takes are already remembered.
+func (m *Machine) rememberQuota(s *session, t *Take) (Reply, bool) {
 	switch {
 	case t.Remember == 0:
 	case s.in.remembered >= MaxRememberedPerNamespace:
 		return m.fail(CodeQuota, "namespace %s has %d takes that are remembered", s.namespace, s.in.remembered), false
-	case m.taken.remembered >= MaxRemembered:
-		return m.fail(CodeQuota, "the cluster has %d takes that are remembered", m.taken.remembered), false
+	case m.takes.remembered >= MaxRemembered:
+		return m.fail(CodeQuota, "the cluster has %d takes that are remembered", m.takes.remembered), false
 	}
 	return Reply{}, true
 }
 
-// takenBefore answers a repeated take. It renews nothing: the sender may be long gone.
-func (m *Machine) takenBefore(t *taken, hash, fingerprint uint64) Reply {
+// repeatedTake replies to a retried take. The retry renews nothing: the sender may be long gone.
+func (m *Machine) repeatedTake(t *takeRecord, hash, fingerprint uint64) Reply {
 	m.totals.duplicates++
 	if t.hash != hash && (fingerprint == 0 || fingerprint != t.terms.fingerprint) {
 		return m.fail(CodeRequestReused, "this nonce took a lock with other values")
@@ -275,43 +276,43 @@ func (m *Machine) takenBefore(t *taken, hash, fingerprint uint64) Reply {
 	return r
 }
 
-// addTaken puts a new or restored record into the table.
-func (m *Machine) addTaken(t *taken) {
-	m.taken.Set(t)
+// addTakeRecord puts a new or restored record into the table.
+func (m *Machine) addTakeRecord(t *takeRecord) {
+	m.takes.Set(t)
 	if t.terms != (takeTerms{}) {
-		m.taken.withTerms++
+		m.takes.withTerms++
 	}
 	if t.until != 0 {
-		m.taken.remembered++
+		m.takes.remembered++
 		m.space(t.namespace).remembered++
 	}
 }
 
-func (m *Machine) forgetTaken(t *taken) {
-	m.taken.Delete(t)
+func (m *Machine) deleteTakeRecord(t *takeRecord) {
+	m.takes.Delete(t)
 	if t.terms != (takeTerms{}) {
-		m.taken.withTerms--
+		m.takes.withTerms--
 	}
 	if t.until != 0 {
-		m.taken.remembered--
+		m.takes.remembered--
 		in := m.space(t.namespace)
 		in.remembered--
-		m.tidy(in)
+		m.dropIfEmpty(in)
 	}
 }
 
 // takeGranted starts the time for which a take that waited is remembered.
 func (m *Machine) takeGranted(s *session) {
-	if t, _ := m.taken.by(s.take); t.terms.remember > 0 {
+	if t, _ := m.takes.find(s.take); t.terms.remember > 0 {
 		next := *t
 		next.until = after(m.now, t.terms.remember)
-		m.taken.Set(&next)
+		m.takes.Set(&next)
 	}
 }
 
 // linger shortens the life of a session whose take has just ended, unless the session has anything else.
 func (m *Machine) linger(s *session) {
-	t, _ := m.taken.by(s.take)
+	t, _ := m.takes.find(s.take)
 	if t.terms.linger == 0 || s.holds+s.waits+s.numbers > 0 {
 		return
 	}
@@ -325,34 +326,35 @@ func (m *Machine) linger(s *session) {
 // takeEnded notes the end of the ticket that a take made, which is given as it was before. Who never had the lock is forgotten: the next
 // take with this nonce is a new one.
 func (m *Machine) takeEnded(s *session, was *ticket) {
-	t, _ := m.taken.by(s.take)
+	t, _ := m.takes.find(s.take)
 	if was.state != TicketGranted {
 		s.take = digest{}
-		m.forgetTaken(t)
+		m.deleteTakeRecord(t)
 		return
 	}
 	next := *t
 	next.fence = was.fence
-	m.taken.Set(&next)
+	m.takes.Set(&next)
 }
 
-// takeOutlives leaves of a session that ends what is to be remembered of its take. Its tickets are still there.
-func (m *Machine) takeOutlives(s *session) {
-	if t, _ := m.taken.by(s.take); t.fence == 0 {
+// retainTakeRecord keeps the take record of an ending session until Remember has passed. The
+// session's tickets must still exist.
+func (m *Machine) retainTakeRecord(s *session) {
+	if t, _ := m.takes.find(s.take); t.fence == 0 {
 		was, _ := m.ticket(s.id, TakeSeq)
 		m.takeEnded(s, was)
 	}
-	t, ok := m.taken.by(s.take)
+	t, ok := m.takes.find(s.take)
 	switch {
 	case !ok:
 	case t.until > m.now:
 		m.due.Set(t.due())
 	default:
-		m.forgetTaken(t)
+		m.deleteTakeRecord(t)
 	}
 }
 
-func (t *taken) fields(f *fields) {
+func (t *takeRecord) fields(f *fields) {
 	f.digest(&t.id)
 	f.uint(&t.hash)
 	f.string(&t.namespace)
@@ -362,9 +364,9 @@ func (t *taken) fields(f *fields) {
 	f.bytes(&t.sealed)
 }
 
-func (s *state) takenRecords(r *recorder) {
-	s.taken.Scan(func(t *taken) bool {
-		rec := r.begin(recTaken)
+func (s *state) takeRecords(r *recorder) {
+	s.takes.Scan(func(t *takeRecord) bool {
+		rec := r.begin(recTake)
 		t.fields(&rec)
 		return r.end(rec)
 	})
@@ -378,7 +380,7 @@ func (t *takeTerms) fields(f *fields) {
 
 // termsRecords follow the marks, so that the records of earlier versions keep their bytes and their order.
 func (s *state) termsRecords(r *recorder) {
-	s.taken.Scan(func(t *taken) bool {
+	s.takes.Scan(func(t *takeRecord) bool {
 		if t.terms == (takeTerms{}) {
 			return true
 		}
@@ -394,24 +396,24 @@ func (l *loader) putTerms(f *fields) {
 	var terms takeTerms
 	f.digest(&id)
 	terms.fields(f)
-	t, ok := l.m.taken.by(id)
-	if !ok || terms == (takeTerms{}) || l.termsOf != nil && !takenOrder(l.termsOf, t) {
+	t, ok := l.m.takes.find(id)
+	if !ok || terms == (takeTerms{}) || l.termsOf != nil && !takeOrder(l.termsOf, t) {
 		f.r.fail("the terms of a take are out of order")
 		return
 	}
 	t.terms, l.termsOf = terms, t
-	l.m.taken.withTerms++
+	l.m.takes.withTerms++
 }
 
-// putTaken adds a take to its session, or to what outlived it.
-func (l *loader) putTaken(f *fields) error {
-	m, r, t := l.m, &f.r, &taken{}
+// putTakeRecord adds a take to its session, or to what outlived it.
+func (l *loader) putTakeRecord(f *fields) error {
+	m, r, t := l.m, &f.r, &takeRecord{}
 	t.fields(f)
-	last, any := m.taken.Max()
+	last, any := m.takes.Max()
 	switch {
 	case r.err != nil:
 		return r.err
-	case any && !takenOrder(last, t):
+	case any && !takeOrder(last, t):
 		r.fail("takes are out of order")
 		return r.err
 	}
@@ -420,7 +422,7 @@ func (l *loader) putTaken(f *fields) error {
 	} else {
 		m.due.Set(t.due())
 	}
-	m.addTaken(t)
+	m.addTakeRecord(t)
 	return nil
 }
 
@@ -430,13 +432,13 @@ func (c *checker) takes() {
 	m.sessions.Scan(func(id uint64, s *session) bool {
 		if s.take != (digest{}) {
 			sessions++
-			if t, ok := m.taken.by(s.take); !ok || t.session != id || t.namespace != s.namespace {
+			if t, ok := m.takes.find(s.take); !ok || t.session != id || t.namespace != s.namespace {
 				c.fail("session %d was opened by a take, which is %+v", id, t)
 			}
 		}
 		return c.err == nil
 	})
-	m.taken.Scan(func(t *taken) bool {
+	m.takes.Scan(func(t *takeRecord) bool {
 		s, lives := m.sessions.Get(t.session)
 		was, _ := m.ticket(t.session, TakeSeq)
 		switch {
@@ -466,7 +468,7 @@ func (c *checker) takes() {
 		}
 		return c.err == nil
 	})
-	if c.err == nil && (sessions != 0 || remembered != m.taken.remembered || remembered > MaxRemembered) {
-		c.fail("%d takes are remembered, %d are counted; %d sessions have no take of their own", remembered, m.taken.remembered, sessions)
+	if c.err == nil && (sessions != 0 || remembered != m.takes.remembered || remembered > MaxRemembered) {
+		c.fail("%d takes are remembered, %d are counted; %d sessions have no take of their own", remembered, m.takes.remembered, sessions)
 	}
 }

@@ -61,10 +61,10 @@ func TestATakeOpensASessionThatIsLikeAnyOther(t *testing.T) {
 	a, b := r.taker("a", got), r.open("b", time.Hour)
 	// The acquire that the take made, sent by itself, has the ticket's state.
 	acquire := Command{Kind: KindLockAcquire, Name: "x", Body: &c.Body.(*Take).Acquire}
-	if again := r.want(r.apply(a.again(TakeSeq, acquire)), OK); again.Lock.Fence != 1 {
+	if again := r.want(r.apply(a.withSeq(TakeSeq, acquire)), OK); again.Lock.Fence != 1 {
 		t.Fatalf("%+v", again.Lock)
 	}
-	r.want(r.apply(a.again(TakeSeq, acquireCommand("x", 0))), CodeRequestReused)
+	r.want(r.apply(a.withSeq(TakeSeq, acquireCommand("x", 0))), CodeRequestReused)
 	if alive := a.keepalive(); len(alive.Holds) != 1 || alive.Holds[0].Ticket != TakeSeq {
 		t.Fatalf("%+v", alive)
 	}
@@ -109,8 +109,8 @@ func TestATakeThatIsRefusedLeavesNothing(t *testing.T) {
 			t.Errorf("%s: %s", name, got.Code)
 		}
 	}
-	if n := r.m.Live().Counts(); n.Sessions != 1 || n.SessionsOpened != 1 || r.m.lastSession != 1 || r.m.taken.Len() != 0 {
-		t.Fatalf("%+v, last session %d, %d takes", n, r.m.lastSession, r.m.taken.Len())
+	if n := r.m.Live().Counts(); n.Sessions != 1 || n.SessionsOpened != 1 || r.m.lastSession != 1 || r.m.takes.Len() != 0 {
+		t.Fatalf("%+v, last session %d, %d takes", n, r.m.lastSession, r.m.takes.Len())
 	}
 }
 
@@ -125,9 +125,9 @@ func TestARepeatedTakeIsAnsweredByTheFirst(t *testing.T) {
 		t.Fatalf("%+v %+v", second.Take, second.Session)
 	}
 	// Neither the new secret nor one that was sealed with it is good for anything.
-	stranger := *a
-	stranger.owner = "another node"
-	r.want(r.apply(stranger.keepaliveCommand()), CodeDenied)
+	outsider := *a
+	outsider.owner = "another node"
+	r.want(r.apply(outsider.keepaliveCommand()), CodeDenied)
 
 	for what, change := range map[string]func(c *Command){
 		"name":     func(c *Command) { c.Name = "y" },
@@ -191,7 +191,7 @@ func TestWhatBecameOfATakeIsRemembered(t *testing.T) {
 			t.Fatalf("%s: %+v %+v", name, got.Take, got.Session)
 		}
 		r.pass(time.Minute).tick()
-		if r.m.taken.Len() != 0 {
+		if r.m.takes.Len() != 0 {
 			t.Fatalf("%s: it is remembered for too long", name)
 		}
 		r.wantTake(r.apply(fromOtherNode(take)), StateQueued, 0, false, false)
@@ -213,8 +213,8 @@ func TestATakeThatWaitedInVainIsForgotten(t *testing.T) {
 		take.Body.(*Take).Wait = int64(5 * time.Second)
 		a := r.taker("a", r.wantTake(r.apply(take), StateQueued, 0, false, false))
 		end(r, a)
-		if r.m.taken.Len() != 0 || r.m.taken.remembered != 0 {
-			t.Fatalf("%s: %d takes", name, r.m.taken.Len())
+		if r.m.takes.Len() != 0 || r.m.takes.remembered != 0 {
+			t.Fatalf("%s: %d takes", name, r.m.takes.Len())
 		}
 		if again := r.wantTake(r.apply(take), StateQueued, 0, false, false); again.Session.ID == a.id {
 			t.Fatalf("%s: it is the old session", name)
@@ -232,15 +232,15 @@ func TestATakeThatIsNotRememberedEndsWithItsSession(t *testing.T) {
 	r.wantTake(r.apply(take), StateGranted, 1, true, true)
 	r.pass(10 * time.Second).tick()
 	r.wantTake(r.apply(take), StateGranted, 2, false, false)
-	if r.m.taken.remembered != 0 {
-		t.Fatalf("%d are remembered", r.m.taken.remembered)
+	if r.m.takes.remembered != 0 {
+		t.Fatalf("%d are remembered", r.m.takes.remembered)
 	}
 	for fence := range uint64(2) { // without a nonce each one is new
 		r.wantTake(r.apply(takeCommand("y", time.Second, "")), StateGranted, 3+fence, false, false)
 		r.pass(time.Second)
 	}
-	if r.m.taken.Len() != 1 {
-		t.Fatalf("%d takes", r.m.taken.Len())
+	if r.m.takes.Len() != 1 {
+		t.Fatalf("%d takes", r.m.takes.Len())
 	}
 }
 
@@ -248,7 +248,7 @@ func TestTakeQuotas(t *testing.T) {
 	t.Parallel()
 	for ns, fill := range map[string]func(r *rig, by int){
 		"ns":    func(r *rig, by int) { r.m.space("ns").remembered += by * MaxRememberedPerNamespace },
-		"other": func(r *rig, by int) { r.m.taken.remembered += by * MaxRemembered },
+		"other": func(r *rig, by int) { r.m.takes.remembered += by * MaxRemembered },
 	} {
 		r := newRig(t)
 		fill(r, 1)
@@ -258,7 +258,7 @@ func TestTakeQuotas(t *testing.T) {
 		r.want(r.quiet(remembered("x", "a", time.Minute, 0)).Replies[0], OK) // costs nothing
 		fill(r, -1)
 		r.want(r.apply(remembered("y", "b", time.Minute, time.Minute)), OK)
-		if n := r.m.Live().Counts(); n.QuotaRefusals != 1 || n.Sessions != 2 {
+		if n := r.m.Live().Counts(); n.QuotaRejections != 1 || n.Sessions != 2 {
 			t.Fatalf("%s: %+v", ns, n)
 		}
 	}
@@ -296,40 +296,40 @@ func TestSnapshotsWithoutTakesHaveTheUsualVersion(t *testing.T) {
 
 func TestSnapshotsWithImpossibleTakesAreRefused(t *testing.T) {
 	t.Parallel()
-	over := func(change func(x *taken)) func(m *Machine) { // one that outlived its session
+	over := func(change func(x *takeRecord)) func(m *Machine) { // one that outlived its session
 		return func(m *Machine) {
-			x := &taken{id: digest{1}, namespace: "ns", session: 2, fence: 1, until: m.now + 1}
+			x := &takeRecord{id: digest{1}, namespace: "ns", session: 2, fence: 1, until: m.now + 1}
 			change(x)
-			m.addTaken(x)
+			m.addTakeRecord(x)
 		}
 	}
-	live := func(change func(x *taken)) func(m *Machine) {
+	live := func(change func(x *takeRecord)) func(m *Machine) {
 		return func(m *Machine) {
-			first, _ := m.taken.Min()
+			first, _ := m.takes.Min()
 			x := *first
 			change(&x)
-			m.taken.Set(&x)
+			m.takes.Set(&x)
 		}
 	}
 	for name, spoil := range map[string]func(m *Machine){
 		"none":                                    func(m *Machine) {},
-		"remembered":                              over(func(x *taken) {}),
-		"of a session to come":                    over(func(x *taken) { x.session = 3 }),
-		"of no session":                           over(func(x *taken) { x.session = 0 }),
-		"with a fence to come":                    over(func(x *taken) { x.fence = 99 }),
-		"over without ever having held":           over(func(x *taken) { x.fence = 0 }),
-		"remembered for too long":                 over(func(x *taken) { x.until = 1 }),
-		"over and not remembered":                 over(func(x *taken) { x.until = 0 }),
-		"of a namespace with an impossible name":  over(func(x *taken) { x.namespace = "" }),
-		"with too much sealed":                    over(func(x *taken) { x.sealed = make([]byte, MaxSealedBytes+1) }),
-		"the second of one session":               over(func(x *taken) { x.session = 1 }),
-		"over, and its ticket holds":              live(func(x *taken) { x.fence = 1 }),
-		"of another namespace than their session": live(func(x *taken) { x.namespace = "other" }),
+		"remembered":                              over(func(x *takeRecord) {}),
+		"of a session to come":                    over(func(x *takeRecord) { x.session = 3 }),
+		"of no session":                           over(func(x *takeRecord) { x.session = 0 }),
+		"with a fence to come":                    over(func(x *takeRecord) { x.fence = 99 }),
+		"over without ever having held":           over(func(x *takeRecord) { x.fence = 0 }),
+		"remembered for too long":                 over(func(x *takeRecord) { x.until = 1 }),
+		"over and not remembered":                 over(func(x *takeRecord) { x.until = 0 }),
+		"of a namespace with an impossible name":  over(func(x *takeRecord) { x.namespace = "" }),
+		"with too much sealed":                    over(func(x *takeRecord) { x.sealed = make([]byte, MaxSealedBytes+1) }),
+		"the second of one session":               over(func(x *takeRecord) { x.session = 1 }),
+		"over, and its ticket holds":              live(func(x *takeRecord) { x.fence = 1 }),
+		"of another namespace than their session": live(func(x *takeRecord) { x.namespace = "other" }),
 		"without a ticket": func(m *Machine) {
-			x := &taken{id: digest{1}, namespace: "other", session: 2, until: m.now + 1}
+			x := &takeRecord{id: digest{1}, namespace: "other", session: 2, until: m.now + 1}
 			s := &session{stamp: m.stamp, id: 2, namespace: "other", take: x.id, ttl: MinTTL, deadline: m.now + 1, floor: 1}
 			m.addSession(s)
-			m.addTaken(x)
+			m.addTakeRecord(x)
 		},
 	} {
 		r := newRig(t)

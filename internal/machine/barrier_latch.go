@@ -48,10 +48,10 @@ func (m *Machine) barrierWait(s *session, c *Command, hash uint64) (Reply, bool)
 	b, ok := m.barriers.Get(key)
 	if ok {
 		there = uint64(b.Waiting)
-	} else if r, ok := m.gateRoom(s); !ok {
+	} else if r, ok := m.gateQuota(s); !ok {
 		return r, false
 	}
-	if r, ok := m.room(s, 1); !ok {
+	if r, ok := m.ticketQuota(s, 1); !ok {
 		return r, false
 	}
 	if w.Wait == 0 && there+1 < w.Parties && (!ok || b.Parties == w.Parties) {
@@ -97,11 +97,11 @@ func (m *Machine) latchWait(s *session, c *Command, hash uint64) (Reply, bool) {
 	case w.Wait == 0:
 		return m.fail(CodeWaitTimeout, "the latch is not open"), false
 	case !ok:
-		if r, ok := m.gateRoom(s); !ok {
+		if r, ok := m.gateQuota(s); !ok {
 			return r, false
 		}
 	}
-	if r, ok := m.room(s, 1); !ok {
+	if r, ok := m.ticketQuota(s, 1); !ok {
 		return r, false
 	}
 	before, until := m.latches.Len(), m.waitEnd(w.Wait)
@@ -113,7 +113,7 @@ func (m *Machine) latchWait(s *session, c *Command, hash uint64) (Reply, bool) {
 // waitAt completes the ticket of who waits at a barrier or a latch.
 func (m *Machine) waitAt(s *session, t *ticket) Reply {
 	t.state = TicketQueued
-	s.queued(1)
+	s.addWaits(1)
 	if t.until != locks.Forever {
 		m.due.Set(due{at: t.until, kind: dueWait, a: t.session, b: t.seq})
 	}
@@ -135,8 +135,8 @@ func (m *Machine) pass(ps []*locks.Party) {
 		}
 		old, _ := m.sessions.Get(p.Session)
 		s := m.edit(old)
-		told := m.emit(s, Event{Kind: EventGranted, Name: t.name(), Ticket: t.seq, Generation: s.generation})
-		m.endTicket(s, t, TicketGranted, "", 0, told)
+		eventSeq := m.emit(s, Event{Kind: EventGranted, Name: t.name(), Ticket: t.seq, Generation: s.generation})
+		m.endTicket(s, t, TicketGranted, "", 0, eventSeq)
 	}
 }
 
@@ -158,7 +158,7 @@ func (m *Machine) latchSet(s *session, c *Command) Reply {
 	key := keyOf(c.Namespace, c.Name)
 	in := c.Body.(*LatchSet)
 	if _, ok := m.latches.Get(key); !ok && in.Count > 0 {
-		if r, ok := m.gateRoom(s); !ok {
+		if r, ok := m.gateQuota(s); !ok {
 			return r
 		}
 	}

@@ -53,7 +53,7 @@ func TestMaxHoldEndsAHold(t *testing.T) {
 	if e := r.last.Events[1]; e.Until != int64(r.now+2*time.Second) { // from its grant on
 		t.Fatalf("%+v", e)
 	}
-	if got := r.want(r.apply(a.again(1, want{maxHold: 3 * time.Second}.of("x"))), CodeNotHeld); !strings.Contains(got.Detail.Text, "max_hold") {
+	if got := r.want(r.apply(a.withSeq(1, want{maxHold: 3 * time.Second}.of("x"))), CodeNotHeld); !strings.Contains(got.Detail.Text, "max_hold") {
 		t.Fatal(got.Detail.Text)
 	}
 	r.pass(2 * time.Second).tick() // and the lock-delay comes after it
@@ -89,7 +89,7 @@ func TestHandOverOutOfTurn(t *testing.T) {
 	if l, _ := r.m.Live().Lock("ns", "x"); string(l.Holders[0].Value) != "c" || l.Waiting != 1 {
 		t.Fatalf("%+v", l)
 	}
-	if again := r.apply(a.again(a.seq, handOverCommand("x", f, c.id))); !reflect.DeepEqual(again, got) {
+	if again := r.apply(a.withSeq(a.seq, handOverCommand("x", f, c.id))); !reflect.DeepEqual(again, got) {
 		t.Fatalf("%+v", again)
 	}
 	r.pass(10 * time.Second).tick() // the queue goes on as before
@@ -137,7 +137,7 @@ func TestBarrierLetsAllPassAtOnce(t *testing.T) {
 		}
 	}
 	for p, seq := range map[*peer]uint64{a: first, b: second, c: last} {
-		if got := r.want(r.apply(p.again(seq, barrierCommand("x", 3, map[bool]time.Duration{true: 0, false: noLimit}[p == c]))), OK); got.Lock.State != StateGranted {
+		if got := r.want(r.apply(p.withSeq(seq, barrierCommand("x", 3, map[bool]time.Duration{true: 0, false: noLimit}[p == c]))), OK); got.Lock.State != StateGranted {
 			t.Fatalf("%+v", got.Lock)
 		}
 		if got := r.want(p.do(cancelCommand("x", seq)), OK); got.Lock.State != StateAlreadyGranted || got.Lock.Fence != 0 {
@@ -148,7 +148,7 @@ func TestBarrierLetsAllPassAtOnce(t *testing.T) {
 	if k := a.keepalive(); len(k.Holds) != 1 || len(k.Waits) != 1 || k.Waits[0].State != TicketGranted || k.Waits[0].Seq != first {
 		t.Fatalf("%+v %+v", k.Holds, k.Waits)
 	}
-	a.events, a.ack = r.told[a.id], a.seq+1
+	a.events, a.ack = r.lastEventSeq[a.id], a.seq+1
 	if k := a.keepalive(); len(k.Waits) != 0 {
 		t.Fatalf("%+v", k.Waits)
 	}
@@ -179,7 +179,7 @@ func TestTheDeadDoNotCountAtABarrier(t *testing.T) {
 	ticket := c.seq
 	r.pass(10 * time.Second).tick()
 	r.wantEvents("2:timed-out:x")
-	if got := r.want(r.apply(b.again(1, barrierCommand("x", 3, 20*time.Second))), CodeWaitTimeout); !strings.Contains(got.Detail.Text, "barrier") {
+	if got := r.want(r.apply(b.withSeq(1, barrierCommand("x", 3, 20*time.Second))), CodeWaitTimeout); !strings.Contains(got.Detail.Text, "barrier") {
 		t.Fatal(got.Detail.Text)
 	}
 	if got := r.want(c.do(cancelCommand("x", ticket)), OK); got.Lock.State != StateCancelled {
@@ -205,7 +205,7 @@ func TestLatchOpensAtZero(t *testing.T) {
 	if got := r.want(a.do(countDownCommand("l", 0)), OK); got.Latch != 2 {
 		t.Fatalf("%+v", got)
 	}
-	if again := r.want(r.apply(a.again(a.seq, countDownCommand("l", 0))), OK); again.Latch != 2 {
+	if again := r.want(r.apply(a.withSeq(a.seq, countDownCommand("l", 0))), OK); again.Latch != 2 {
 		t.Fatalf("%+v", again)
 	}
 	r.pass(10 * time.Second) // ends c

@@ -2,7 +2,7 @@ package machine
 
 import "testing"
 
-// BenchmarkAlloc measures one range, an entry, encoding included; the journal is full.
+// BenchmarkAlloc measures one range, an entry, encoding included; the history is full.
 func BenchmarkAlloc(b *testing.B) {
 	bm := newBench(b, 0)
 	bm.each(bm.fill(createCommand("orders/invoices", SeqCreate{})))
@@ -35,16 +35,16 @@ func BenchmarkAllocBatchOf64(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/64, "ns/range")
 }
 
-// BenchmarkFullJournal measures what a journal with all of its ranges costs those who look: a search that finds nothing,
+// BenchmarkFullIDHistory measures what a history with all of its ranges costs those who look: a search that finds nothing,
 // the digest of the state, and a snapshot.
-func BenchmarkFullJournal(b *testing.B) {
+func BenchmarkFullIDHistory(b *testing.B) {
 	bm := newBench(b, 0)
 	bm.each(bm.fill(createCommand("orders/invoices", SeqCreate{})))
 	before := &countingWriter{}
 	if err := bm.r.m.Live().Save(before); err != nil {
 		b.Fatal(err)
 	}
-	for range journalRanges {
+	for range historyRanges {
 		bm.each(bm.fill(allocCommand("orders/invoices", 100, 1)))
 	}
 	v := bm.r.m.Live()

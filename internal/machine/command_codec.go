@@ -139,18 +139,18 @@ func (p *bodyPool) acquire() Body {
 	if p == nil {
 		return new(Acquire)
 	}
-	return placeFor(&p.acquires)
+	return nextSlot(&p.acquires)
 }
 
 func (p *bodyPool) release() Body {
 	if p == nil {
 		return new(Release)
 	}
-	return placeFor(&p.releases)
+	return nextSlot(&p.releases)
 }
 
-// placeFor returns a place for one more element. Those that were given out before stay where they are.
-func placeFor[T any](list *[]T) *T {
+// nextSlot returns a pointer to one more element. Pointers returned earlier stay valid.
+func nextSlot[T any](list *[]T) *T {
 	if len(*list) == cap(*list) {
 		*list = make([]T, 0, max(1, min(2*cap(*list), scratchKept)))
 	}
@@ -237,7 +237,7 @@ func (f *fields) command(c *Command) uint64 {
 		r.fail("unknown flags")
 	}
 	if flags&flagSecret != 0 {
-		copy(c.Secret[:], r.take(uint64(len(c.Secret))))
+		copy(c.Secret[:], r.next(uint64(len(c.Secret))))
 		if c.Secret == (SecretHash{}) {
 			r.fail("an empty secret is flagged")
 		}

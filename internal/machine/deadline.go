@@ -7,7 +7,7 @@ const (
 	dueDelay   uint8 = 2 // a: fence of the delayed hold; key: its lock
 	dueHold    uint8 = 3 // a: fence of a hold with a max-hold; key: its lock
 	dueWait    uint8 = 4 // a: session, b: seq of the ticket
-	dueTaken   uint8 = 5 // a, b: the halves of its digest
+	dueTake    uint8 = 5 // a, b: the halves of its digest
 	dueMark    uint8 = 6 // a: fence of the hold that made it; key: its ID
 	dueRecent  uint8 = 7 // the table of recent takes
 )
@@ -54,9 +54,9 @@ func (m *Machine) endDue() {
 	for i := range m.ending {
 		switch d := &m.ending[i]; d.kind {
 		case dueSession:
-			m.mine = m.ticketsOf(d.a, m.mine[:0])
+			m.ownTickets = m.ticketsOf(d.a, m.ownTickets[:0])
 			old, _ := m.sessions.Get(d.a)
-			m.leaveQueues(m.edit(old), m.mine, "session expired")
+			m.leaveQueues(m.edit(old), m.ownTickets, "session expired")
 		case dueWait:
 			m.timeOut(d.a, d.b)
 		}
@@ -69,8 +69,8 @@ func (m *Machine) endDue() {
 			m.endDelay(d.key, d.a)
 		case dueHold:
 			m.endMaxHold(d.key, d.a)
-		case dueTaken:
-			m.forgetTaken(m.takenAt(d))
+		case dueTake:
+			m.deleteTakeRecord(m.dueTakeRecord(d))
 		case dueMark:
 			m.forgetMark(d.key)
 		case dueRecent:
@@ -78,7 +78,7 @@ func (m *Machine) endDue() {
 		}
 	}
 	m.settleTouched()
-	m.forgetMine()
+	m.clearOwnTickets()
 	clear(m.ending)
 	m.ending = m.ending[:0]
 }
@@ -92,8 +92,8 @@ func (m *Machine) timeOut(session, seq uint64) {
 		return
 	}
 	m.totals.timeouts++
-	told := m.emit(s, Event{Kind: EventTimedOut, Name: t.name(), Ticket: t.seq, Generation: s.generation, Reason: "the wait ended"})
-	m.endTicket(s, t, TicketTimedOut, "the wait ended", 0, told)
+	eventSeq := m.emit(s, Event{Kind: EventTimedOut, Name: t.name(), Ticket: t.seq, Generation: s.generation, Reason: "the wait ended"})
+	m.endTicket(s, t, TicketTimedOut, "the wait ended", 0, eventSeq)
 }
 
 // expire ends a session that nobody renewed; its waiters have left their queues already.
@@ -102,7 +102,7 @@ func (m *Machine) expire(id uint64) {
 	s := m.edit(old)
 	m.totals.expiredSessions++
 	m.emit(s, Event{Kind: EventSessionExpired, Generation: s.generation, Reason: "expired"})
-	m.mine = m.ticketsOf(id, m.mine[:0])
-	m.totals.expiredHolds += m.releaseAll(s, m.mine, s.deadline)
+	m.ownTickets = m.ticketsOf(id, m.ownTickets[:0])
+	m.totals.expiredHolds += m.releaseAll(s, m.ownTickets, s.deadline)
 	m.removeSession(s)
 }

@@ -16,20 +16,20 @@ const (
 	differentialSnapshots = 5
 )
 
-// twins are machines that are fed the same entries, with what is to hold from one entry to the next.
-type twins struct {
-	t     *testing.T
-	w     *workload
-	ms    []*Machine
-	fence uint64            // highest ever given
-	told  map[uint64]uint64 // the last event of each session
+// replicas are machines that are fed the same entries, with what is to hold from one entry to the next.
+type replicas struct {
+	t            *testing.T
+	w            *workload
+	ms           []*Machine
+	fence        uint64            // highest ever given
+	lastEventSeq map[uint64]uint64 // the last event of each session
 	// floors are where the last rectangle of each worker ends, by pool and worker; stamps where the timestamps end.
 	floors map[string]int64
 	stamps int64
 }
 
 // apply gives an entry to all machines, and compares what they do.
-func (x *twins) apply(e Entry) Result {
+func (x *replicas) apply(e Entry) Result {
 	x.t.Helper()
 	first := x.ms[0].Apply(e)
 	if first.Err != nil {
@@ -48,7 +48,7 @@ func (x *twins) apply(e Entry) Result {
 }
 
 // progress: fences are given out once and grow by what is given, events have no gaps, and what has ended is gone.
-func (x *twins) progress(r *Result) {
+func (x *replicas) progress(r *Result) {
 	x.t.Helper()
 	fence := x.ms[0].Live().Fence()
 	for _, reply := range r.Replies {
@@ -62,10 +62,10 @@ func (x *twins) progress(r *Result) {
 	x.rectangles()
 	granted := uint64(0)
 	for _, e := range r.Events {
-		if e.Seq != x.told[e.Session]+1 {
-			x.t.Fatalf("event %d of session %d comes after %d", e.Seq, e.Session, x.told[e.Session])
+		if e.Seq != x.lastEventSeq[e.Session]+1 {
+			x.t.Fatalf("event %d of session %d comes after %d", e.Seq, e.Session, x.lastEventSeq[e.Session])
 		}
-		x.told[e.Session] = e.Seq
+		x.lastEventSeq[e.Session] = e.Seq
 		if e.Kind == EventGranted {
 			granted++
 		}
@@ -79,7 +79,7 @@ func (x *twins) progress(r *Result) {
 }
 
 // rectangles: those of the last entry begin where the last ones of their workers end, or later; and timestamps grow.
-func (x *twins) rectangles() {
+func (x *replicas) rectangles() {
 	x.t.Helper()
 	m := x.ms[0]
 	m.rectangles.All(func(o *Origin) bool {
@@ -102,7 +102,7 @@ func (x *twins) rectangles() {
 
 // next applies the workload's next entry. It repeats the entry's last command at once, as a client does whose answer
 // was lost, and sends another command under its seq: the first gets the same answer, and the second none.
-func (x *twins) next() {
+func (x *replicas) next() {
 	x.t.Helper()
 	e := x.w.entry()
 	res := x.apply(e)
@@ -115,7 +115,7 @@ func (x *twins) next() {
 	}
 	c, reply := cs[len(cs)-1], res.Replies[len(cs)-1]
 	if c.Kind == KindLockTake && len(c.Body.(*Take).Nonce) > 0 && reply.Code == OK {
-		x.takeAgain(c, &reply)
+		x.retryTake(c, &reply)
 		return
 	}
 	if c.Session == 0 || c.Seq == 0 || c.Kind == KindSessionClose || reply.Code != OK || x.w.pick(2) == 0 {
@@ -142,8 +142,8 @@ func (x *twins) next() {
 	}
 }
 
-// takeAgain sends a take once more, as another node does, which drew another secret: it has what the first one got.
-func (x *twins) takeAgain(c Command, first *Reply) {
+// retryTake sends a take once more, as another node does, which drew another secret: it has what the first one got.
+func (x *replicas) retryTake(c Command, first *Reply) {
 	x.t.Helper()
 	sealed := c.Body.(*Take).Sealed
 	if first.Take.Repeated {
@@ -187,7 +187,7 @@ func FuzzDifferential(f *testing.F) {
 		other, own := m, New()
 		left := len(picks)
 		next := bytesPick(picks)
-		x := &twins{t: t, told: map[uint64]uint64{}, floors: map[string]int64{}, w: newWorkload(m, func(n int) int { left--; return next(n) })}
+		x := &replicas{t: t, lastEventSeq: map[uint64]uint64{}, floors: map[string]int64{}, w: newWorkload(m, func(n int) int { left--; return next(n) })}
 		entries := 0
 		for round := 0; ; round++ {
 			x.ms = []*Machine{m, own}

@@ -38,6 +38,6 @@ func (m *Machine) proclaim(s *session, c *Command) Reply {
 		return m.notHeld(s, p.Fence)
 	}
 	h, _ = m.locks.SetValue(key, h.Fence, p.Value)
-	m.note(key, ofHold(TransitionProclaimed, s.owner, &h, ""), p.Value)
+	m.recordTransition(key, ofHold(TransitionProclaimed, s.owner, &h, ""), p.Value)
 	return m.ok()
 }

@@ -10,13 +10,13 @@ import (
 // rig feeds a machine as a log does, and looks after each entry for what must never happen: an
 // inconsistent state, a fence that doesn't grow, a gap in a session's events.
 type rig struct {
-	t     tb
-	m     *Machine
-	index uint64
-	term  uint64
-	now   time.Duration // cluster time
-	fence uint64        // highest ever granted
-	told  map[uint64]uint64
+	t            tb
+	m            *Machine
+	index        uint64
+	term         uint64
+	now          time.Duration // cluster time
+	fence        uint64        // highest ever granted
+	lastEventSeq map[uint64]uint64
 	// born is the true wall clock at cluster time 0, Unix nanoseconds; 0: entries have none. drift is how far the leader's
 	// is from it.
 	born, drift int64
@@ -35,7 +35,7 @@ const electionTimeout = 300 * time.Millisecond
 
 // newRig returns a rig in term 1 that is serving, at 1 s of cluster time, with domain 7.
 func newRig(t tb) *rig {
-	r := &rig{t: t, m: New(), now: time.Second, told: map[uint64]uint64{}}
+	r := &rig{t: t, m: New(), now: time.Second, lastEventSeq: map[uint64]uint64{}}
 	r.elect()
 	r.apply(Command{Kind: KindInit, Body: &Init{Domain: 7}})
 	r.serve()
@@ -71,7 +71,7 @@ func (r *rig) quiet(cs ...Command) Result {
 // big returns a rig in which each of n locks is held, by sessions of 1,000 locks each. Nothing ends in it.
 func big(t tb, n int) *rig {
 	t.Helper()
-	r := &rig{t: t, m: New(), term: 1, now: 1, told: map[uint64]uint64{}}
+	r := &rig{t: t, m: New(), term: 1, now: 1, lastEventSeq: map[uint64]uint64{}}
 	r.quiet()
 	r.quiet(Command{Kind: KindInit, Body: &Init{Domain: 1}})
 	const each = 1000
@@ -107,10 +107,10 @@ func (r *rig) verify() {
 		r.t.Fatalf("after entry %d: %v", r.index, err)
 	}
 	for _, ev := range r.last.Events {
-		if ev.Seq != r.told[ev.Session]+1 {
-			r.t.Fatalf("event %d of session %d comes after %d", ev.Seq, ev.Session, r.told[ev.Session])
+		if ev.Seq != r.lastEventSeq[ev.Session]+1 {
+			r.t.Fatalf("event %d of session %d comes after %d", ev.Seq, ev.Session, r.lastEventSeq[ev.Session])
 		}
-		r.told[ev.Session] = ev.Seq
+		r.lastEventSeq[ev.Session] = ev.Seq
 	}
 	if f := r.m.Live().Fence(); f < r.fence {
 		r.t.Fatalf("fence counter went from %d to %d", r.fence, f)
@@ -151,8 +151,8 @@ func (r *rig) want(got Reply, code Code) Reply {
 	return got
 }
 
-func secretOf(who string) (h SecretHash) {
-	sum := sha256.Sum256([]byte(who))
+func secretOf(owner string) (h SecretHash) {
+	sum := sha256.Sum256([]byte(owner))
 	copy(h[:], sum[:])
 	return h
 }
@@ -193,11 +193,11 @@ func openCommand(owner string, ttl time.Duration, nonce string) Command {
 // fill sets the envelope of the next request.
 func (p *peer) fill(c Command) Command {
 	p.seq++
-	return p.again(p.seq, c)
+	return p.withSeq(p.seq, c)
 }
 
-// again sets the envelope of a request with a given seq.
-func (p *peer) again(seq uint64, c Command) Command {
+// withSeq sets the envelope of a request with a given seq.
+func (p *peer) withSeq(seq uint64, c Command) Command {
 	c.Namespace, c.Session, c.Secret, c.Generation = cmp.Or(p.ns, "ns"), p.id, secretOf(p.owner), p.generation
 	c.Seq, c.Ack, c.EventsSeen = seq, p.ack, p.events
 	return c
@@ -249,7 +249,7 @@ func (p *peer) release(name string, fence uint64) {
 }
 
 func (p *peer) keepaliveCommand() Command {
-	c := p.again(0, Command{Kind: KindSessionKeepalive})
+	c := p.withSeq(0, Command{Kind: KindSessionKeepalive})
 	return c
 }
 

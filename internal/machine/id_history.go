@@ -1,9 +1,9 @@
 package machine
 
-// The journal of what was given out has this many records at the most.
+// The allocation history has this many records at the most.
 const (
-	journalRanges     = 16_384
-	journalRectangles = 4_096
+	historyRanges     = 16_384
+	historyRectangles = 4_096
 )
 
 // Whose returns the newest range with this number of a namespace's sequence. Sequence ID 0 stands for the sequence of

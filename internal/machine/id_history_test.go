@@ -98,7 +98,7 @@ func TestFullJournalForgetsTheOldest(t *testing.T) {
 		}
 		r.quiet(cs...)
 	}
-	for range journalRanges / 256 {
+	for range historyRanges / 256 {
 		apply(256)
 	}
 	before := r.m.View()
@@ -107,7 +107,7 @@ func TestFullJournalForgetsTheOldest(t *testing.T) {
 	}
 	apply(300)
 	v := r.m.View()
-	for number, want := range map[int64]bool{1: false, 300: false, 301: true, journalRanges + 300: true} {
+	for number, want := range map[int64]bool{1: false, 300: false, 301: true, historyRanges + 300: true} {
 		if _, ok := v.Whose("ns", "s", 0, 0, number); ok != want {
 			t.Errorf("number %d is there: %t", number, ok)
 		}
@@ -115,7 +115,7 @@ func TestFullJournalForgetsTheOldest(t *testing.T) {
 	if _, ok := before.Whose("ns", "s", 0, 0, 1); !ok {
 		t.Error("a view forgets")
 	}
-	if r.m.ranges.Len() != journalRanges {
+	if r.m.ranges.Len() != historyRanges {
 		t.Errorf("%d ranges", r.m.ranges.Len())
 	}
 	// A machine from a snapshot forgets the same ranges from here on.
@@ -135,8 +135,8 @@ func TestFullJournalForgetsTheOldest(t *testing.T) {
 	if err := second.check(); err != nil {
 		t.Fatal(err)
 	}
-	// One range more than there may be is no journal.
-	longer := ring.New[Origin](journalRanges + 1)
+	// One range more than there may be is no history.
+	longer := ring.New[Origin](historyRanges + 1)
 	m.ranges.All(func(o *Origin) bool { longer.Add(*o); return true })
 	m.ranges = longer
 	m.ranges.Add(Origin{Namespace: "ns", Name: "s", Index: m.index, Lo: 1, Count: 1, Step: 1, SequenceID: 1, Generation: 1})
@@ -145,11 +145,11 @@ func TestFullJournalForgetsTheOldest(t *testing.T) {
 	}
 }
 
-// Members that know version 2 have no journal, and all members must have the same state.
+// Members that know version 2 have no history, and all members must have the same state.
 func TestJournalBeginsWithVersion3(t *testing.T) {
 	t.Parallel()
 	for version, want := range map[uint32]int{1: 0, 2: 0, 3: 1} {
-		r := &rig{t: t, m: New(), now: time.Second, told: map[uint64]uint64{}}
+		r := &rig{t: t, m: New(), now: time.Second, lastEventSeq: map[uint64]uint64{}}
 		r.elect()
 		apply := func(c Command) Reply {
 			data, err := EncodeCommandsAs(version, []Command{c})

@@ -43,7 +43,7 @@ func (m *Machine) check() error {
 	c.timelines()
 	c.sequences()
 	c.numbers()
-	c.journal()
+	c.rangeHistory()
 	c.workers()
 	c.takes()
 	c.recent()
@@ -161,8 +161,8 @@ func (c *checker) tickets() {
 			c.fail("ticket %d of session %d for %q", t.seq, t.session, t.key)
 			return false
 		}
-		if t.kind > forLatch || (t.kind == forAll && !t.ended()) != (t.several != nil) {
-			c.fail("ticket %d of session %d has kind %d and several locks: %t", t.seq, t.session, t.kind, t.several != nil)
+		if t.kind > forLatch || (t.kind == forAll && !t.ended()) != (t.lockSet != nil) {
+			c.fail("ticket %d of session %d has kind %d and several locks: %t", t.seq, t.session, t.kind, t.lockSet != nil)
 			return false
 		}
 		switch {
@@ -183,7 +183,7 @@ func (c *checker) tickets() {
 		return c.err == nil
 	})
 	m.sessions.Scan(func(id uint64, s *session) bool {
-		if s.holds != holds[id] || s.waits != waits[id] || len(s.ended) != ended[id] || s.has() > MaxTicketsPerSession {
+		if s.holds != holds[id] || s.waits != waits[id] || len(s.ended) != ended[id] || s.quotaUsed() > MaxTicketsPerSession {
 			c.fail("session %d counts %d holds, %d waits and %d ended tickets and has %d, %d and %d", id, s.holds, s.waits, len(s.ended),
 				holds[id], waits[id], ended[id])
 		}
@@ -197,8 +197,8 @@ func (c *checker) tickets() {
 
 // holdsOf compares a granted ticket with its holds.
 func (c *checker) holdsOf(t *ticket) {
-	if t.several != nil && (len(t.several.keys) == 0 || len(t.several.fences) != len(t.several.keys)) {
-		c.fail("ticket %d of session %d has %d locks and %d fences", t.seq, t.session, len(t.several.keys), len(t.several.fences))
+	if t.lockSet != nil && (len(t.lockSet.keys) == 0 || len(t.lockSet.fences) != len(t.lockSet.keys)) {
+		c.fail("ticket %d of session %d has %d locks and %d fences", t.seq, t.session, len(t.lockSet.keys), len(t.lockSet.fences))
 		return
 	}
 	if key, fence := t.place(0); key != t.key || fence != t.fence || t.arrival != 0 || t.reason != "" {
@@ -215,7 +215,7 @@ func (c *checker) holdsOf(t *ticket) {
 
 // placesOf compares a waiting ticket with its places.
 func (c *checker) placesOf(t *ticket) {
-	if t.fence != 0 || t.reason != "" || t.several != nil && (len(t.several.keys) == 0 || t.several.keys[0] != t.key || t.several.fences != nil) {
+	if t.fence != 0 || t.reason != "" || t.lockSet != nil && (len(t.lockSet.keys) == 0 || t.lockSet.keys[0] != t.key || t.lockSet.fences != nil) {
 		c.fail("ticket %d of session %d waits and has fence %d", t.seq, t.session, t.fence)
 		return
 	}

@@ -30,8 +30,8 @@ func (c *checker) numbers() {
 	})
 }
 
-// journal: what is written there was given out, one after the other.
-func (c *checker) journal() {
+// rangeHistory checks that the recorded ranges are valid and in log order.
+func (c *checker) rangeHistory() {
 	m := c.m
 	last := uint64(0)
 	m.ranges.All(func(o *Origin) bool {
@@ -47,12 +47,12 @@ func (c *checker) journal() {
 		return c.err == nil
 	})
 	reserved, returned := m.seqs.OpenNumbers()
-	if m.ranges.Len() > journalRanges || m.version < 3 && m.ranges.Len()+reserved+returned > 0 {
+	if m.ranges.Len() > historyRanges || m.version < 3 && m.ranges.Len()+reserved+returned > 0 {
 		c.fail("%d ranges are in the journal, %d numbers reserved and %d returned, version %d", m.ranges.Len(), reserved, returned, m.version)
 	}
 }
 
-// workers: pools, clock and timestamps are possible, and so is what the journal has about them.
+// workers: pools, clock and timestamps are possible, and so is what the history has about them.
 func (c *checker) workers() {
 	m := c.m
 	for _, err := range []error{m.pools.Check(m.now), m.clock.Check(m.now), m.stamps.Check()} {
@@ -85,7 +85,7 @@ func (c *checker) workers() {
 		last = o.Index
 		return c.err == nil
 	})
-	if m.rectangles.Len() > journalRectangles || m.pools.Len() > MaxPools || m.version < 3 && (m.rectangles.Len()+m.pools.Len() > 0 || m.clock.Seen() || m.stamps.Hi > 0) {
+	if m.rectangles.Len() > historyRectangles || m.pools.Len() > MaxPools || m.version < 3 && (m.rectangles.Len()+m.pools.Len() > 0 || m.clock.Seen() || m.stamps.Hi > 0) {
 		c.fail("%d rectangles are in the journal, %d pools are there, version %d", m.rectangles.Len(), m.pools.Len(), m.version)
 	}
 }

@@ -166,8 +166,8 @@ func (m *Machine) acquire(s *session, c *Command, hash uint64) (Reply, bool) {
 	if code, bad := a.Check(math.MaxInt64); bad != "" {
 		return m.fail(code, "%s", bad), false
 	}
-	m.asked[0] = keyOf(c.Namespace, c.Name)
-	return m.ask(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: m.asked[0], mode: a.Mode}, a, m.asked[:])
+	m.singleKey[0] = keyOf(c.Namespace, c.Name)
+	return m.acquireKeys(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: m.singleKey[0], mode: a.Mode}, a, m.singleKey[:])
 }
 
 // acquireAll does the same for several exclusive locks at once.
@@ -184,13 +184,14 @@ func (m *Machine) acquireAll(s *session, c *Command, hash uint64) (Reply, bool) 
 		keys[i] = keyOf(c.Namespace, name)
 	}
 	a.Mode = Exclusive
-	t := &ticket{session: s.id, seq: c.Seq, hash: hash, key: keys[0], mode: a.Mode, kind: forAll, several: &several{keys: keys}}
-	return m.ask(s, t, &a.Acquire, keys)
+	t := &ticket{session: s.id, seq: c.Seq, hash: hash, key: keys[0], mode: a.Mode, kind: forAll, lockSet: &lockSet{keys: keys}}
+	return m.acquireKeys(s, t, &a.Acquire, keys)
 }
 
-// ask brings a request for one lock or several to the lock table, and completes its ticket by what became of it.
-func (m *Machine) ask(s *session, t *ticket, a *Acquire, keys []string) (Reply, bool) {
-	if r, ok := m.room(s, len(keys)); !ok {
+// acquireKeys submits a request for one or more locks to the lock table, and completes the ticket
+// from the outcome.
+func (m *Machine) acquireKeys(s *session, t *ticket, a *Acquire, keys []string) (Reply, bool) {
+	if r, ok := m.ticketQuota(s, len(keys)); !ok {
 		return r, false
 	}
 	q, until := a.request(keys), m.waitEnd(a.Wait)
@@ -202,18 +203,18 @@ func (m *Machine) ask(s *session, t *ticket, a *Acquire, keys []string) (Reply, 
 		m.granted(s, t, q.Keys, o.Holds, q.Value)
 	case locks.Queued:
 		t.state, t.arrival, t.until = TicketQueued, o.Arrival, until
-		s.queued(len(q.Keys))
+		s.addWaits(len(q.Keys))
 		if until != locks.Forever {
 			m.due.Set(due{at: until, kind: dueWait, a: s.id, b: t.seq})
 		}
 		for _, key := range q.Keys {
-			m.note(key, ofTicket(TransitionQueued, s, t, ""), nil)
+			m.recordTransition(key, ofTicket(TransitionQueued, s, t, ""), nil)
 		}
 	case locks.Reentered:
 		h := o.Holds[0]
 		e := ofHold(TransitionReentered, s.owner, h, "")
 		e.Ticket, e.Count = t.seq, h.Entries
-		m.note(q.Keys[0], e, nil)
+		m.recordTransition(q.Keys[0], e, nil)
 		return Reply{Index: m.index, Lock: &LockReply{State: StateGranted, Fence: h.Fence, Until: h.Until}}, false
 	default:
 		return m.notQueued(&o, &q), false
@@ -225,17 +226,17 @@ func (m *Machine) ask(s *session, t *ticket, a *Acquire, keys []string) (Reply, 
 // granted completes a ticket that got its holds, and counts and notes them.
 func (m *Machine) granted(s *session, t *ticket, keys []string, holds []*locks.Hold, value []byte) {
 	t.state, t.arrival, t.fence, t.until = TicketGranted, 0, holds[0].Fence, holds[0].Until
-	if t.several != nil {
-		t.several = &several{keys: t.several.keys, fences: make([]uint64, len(holds))}
+	if t.lockSet != nil {
+		t.lockSet = &lockSet{keys: t.lockSet.keys, fences: make([]uint64, len(holds))}
 	}
-	s.took(len(holds))
+	s.addHolds(len(holds))
 	for i, h := range holds {
-		if t.several != nil {
-			t.several.fences[i] = h.Fence
+		if t.lockSet != nil {
+			t.lockSet.fences[i] = h.Fence
 		}
-		m.hasEnd(keys[i], h)
+		m.scheduleHoldEnd(keys[i], h)
 		m.totals.grants++
-		m.note(keys[i], ofHold(TransitionGranted, s.owner, h, ""), value)
+		m.recordTransition(keys[i], ofHold(TransitionGranted, s.owner, h, ""), value)
 		m.waited = append(m.waited, 0)
 	}
 }
@@ -261,21 +262,21 @@ func (m *Machine) notQueued(o *locks.Outcome, q *locks.Request) Reply {
 	}
 	r := m.fail(CodeDeadlock, "the wait would never end: the request waits for what waits for it")
 	for i := range o.Cycle {
-		r.Detail.Cycle = append(r.Detail.Cycle, m.sentence(&o.Cycle[i]))
+		r.Detail.Cycle = append(r.Detail.Cycle, m.describeLink(&o.Cycle[i]))
 	}
 	return r
 }
 
-// sentence says one link of a cycle.
-func (m *Machine) sentence(l *locks.Link) string {
-	who := m.owner(l.Session)
-	if who == "" {
-		who = fmt.Sprintf("session %d", l.Session)
+// describeLink describes one link of a deadlock cycle.
+func (m *Machine) describeLink(l *locks.Link) string {
+	owner := m.owner(l.Session)
+	if owner == "" {
+		owner = fmt.Sprintf("session %d", l.Session)
 	}
 	if l.Fence == 0 {
-		return fmt.Sprintf("%s waits for %q before the next one", who, keyName(l.Wants))
+		return fmt.Sprintf("%s waits for %q before the next one", owner, keyName(l.Wants))
 	}
-	return fmt.Sprintf("%s holds %q under fence %d and waits for %q", who, keyName(l.Holds), l.Fence, keyName(l.Wants))
+	return fmt.Sprintf("%s holds %q under fence %d and waits for %q", owner, keyName(l.Holds), l.Fence, keyName(l.Wants))
 }
 
 // locked tells who is in the way.
@@ -354,6 +355,6 @@ func (m *Machine) cancel(s *session, c *Command) Reply {
 		return cancelled // a repeat of it would be stale, and it holds nothing
 	}
 	s.use(seq)
-	s.store(&stored{seq: seq, kind: KindLockAcquire, tombstone: true, reply: cancelled})
+	s.store(&storedReply{seq: seq, kind: KindLockAcquire, tombstone: true, reply: cancelled})
 	return cancelled
 }

@@ -266,7 +266,7 @@ func TestSeveralLocksAreGrantedAtOnce(t *testing.T) {
 	}
 	a.release("y", fy)
 	r.wantEvents("2:granted:z", "2:granted:y", "2:granted:x")
-	again := r.want(r.apply(b.again(ticket, allCommand(noLimit, "z", "y", "x"))), OK)
+	again := r.want(r.apply(b.withSeq(ticket, allCommand(noLimit, "z", "y", "x"))), OK)
 	var fences []uint64
 	for i, f := range again.Lock.Fences {
 		if f.Name != []string{"z", "y", "x"}[i] || f.Fence != r.wantHolder(f.Name, b) {
@@ -339,7 +339,7 @@ func TestReentrantHoldsAreEnteredAndLeft(t *testing.T) {
 			t.Fatalf("entered twice, and shown as %+v", l.Holders)
 		}
 		seq := a.seq
-		if got := r.want(r.apply(a.again(seq, once.of("x"))), OK); got.Lock.State != StateGranted || got.Lock.Fence != f {
+		if got := r.want(r.apply(a.withSeq(seq, once.of("x"))), OK); got.Lock.State != StateGranted || got.Lock.Fence != f {
 			t.Fatalf("%+v", got.Lock)
 		}
 		if got := r.want(a.do(cancelCommand("x", seq-1)), OK); got.Lock.State != StateAlreadyGranted {
@@ -387,7 +387,7 @@ func TestDeadlockAnswersWithTheCycle(t *testing.T) {
 	if !slices.Equal(got.Detail.Cycle, cycle) {
 		t.Fatalf("%q, want %q", got.Detail.Cycle, cycle)
 	}
-	if again := r.apply(b.again(b.seq, want{wait: noLimit, holding: []uint64{fb}}.of("a"))); !reflect.DeepEqual(again, got) {
+	if again := r.apply(b.withSeq(b.seq, want{wait: noLimit, holding: []uint64{fb}}.of("a"))); !reflect.DeepEqual(again, got) {
 		t.Fatalf("%+v, then %+v", got, again)
 	}
 	// What the session holds besides does not count: another goroutine may hold it.

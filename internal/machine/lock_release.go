@@ -39,7 +39,7 @@ func (m *Machine) release(s *session, c *Command) Reply {
 		m.due.Delete(due{at: h.DelayedUntil, kind: dueDelay, a: h.Fence})
 	}
 	m.totals.releases++
-	m.note(key, ofHold(TransitionReleased, s.owner, &h, ""), nil)
+	m.recordTransition(key, ofHold(TransitionReleased, s.owner, &h, ""), nil)
 	m.free(s.in, key, &h)
 	return released
 }
@@ -94,7 +94,7 @@ func (m *Machine) forceRelease(c *Command, _ uint64) Reply {
 		reason += ": " + f.Reason
 	}
 	if h.Live() || now {
-		m.note(key, ofHold(TransitionForced, m.owner(h.Session), &h, reason), nil)
+		m.recordTransition(key, ofHold(TransitionForced, m.owner(h.Session), &h, reason), nil)
 	}
 	if h.Live() {
 		m.totals.forced++
@@ -148,7 +148,7 @@ func (m *Machine) handOverTo(s *session, c *Command) Reply {
 		return m.notHeld(s, in.Fence)
 	}
 	if h.Session != s.id {
-		return m.askHolder(s, key, &h, to)
+		return m.requestHandOver(s, key, &h, to)
 	}
 	gone, grants, ok := m.locks.HandOver(key, h.Fence, to, m.now, m.grants[:0])
 	if !ok {
@@ -158,20 +158,20 @@ func (m *Machine) handOverTo(s *session, c *Command) Reply {
 	m.totals.releases++
 	m.held = append(m.held, m.now-gone.Since)
 	s.in.holds--
-	m.note(key, ofHold(TransitionHandedOver, s.owner, &gone, ""), nil)
+	m.recordTransition(key, ofHold(TransitionHandedOver, s.owner, &gone, ""), nil)
 	fence := grants[0].Hold.Fence
 	m.handOver(grants)
 	return Reply{Index: m.index, Lock: &LockReply{State: StateHandedOver, Fence: fence}}
 }
 
-// askHolder tells a holder that a waiter wants its lock.
-func (m *Machine) askHolder(s *session, key string, h *locks.Hold, to uint64) Reply {
+// requestHandOver notifies a holder that a waiter wants its lock.
+func (m *Machine) requestHandOver(s *session, key string, h *locks.Hold, to uint64) Reply {
 	waits := false
-	m.mine = m.ticketsOf(s.id, m.mine[:0])
-	for _, t := range m.mine {
+	m.ownTickets = m.ticketsOf(s.id, m.ownTickets[:0])
+	for _, t := range m.ownTickets {
 		waits = waits || t.state == TicketQueued && !t.isGate() && t.isFor(key)
 	}
-	m.forgetMine()
+	m.clearOwnTickets()
 	if !waits {
 		return m.notHeld(s, h.Fence)
 	}
@@ -189,7 +189,7 @@ func (m *Machine) askHolder(s *session, key string, h *locks.Hold, to uint64) Re
 func (m *Machine) free(sp *space, key string, h *locks.Hold) {
 	m.held = append(m.held, m.now-h.Since)
 	if sp.holds--; sp.sessions == 0 {
-		m.tidy(sp)
+		m.dropIfEmpty(sp)
 	}
 	before := m.locks.Len()
 	_, grants, _ := m.locks.Release(key, h.Fence, m.now, m.grants[:0])
@@ -206,12 +206,12 @@ func (m *Machine) delay(key string, h *locks.Hold, until int64) locks.Hold {
 	m.due.Set(due{at: until, kind: dueDelay, a: h.Fence, key: key})
 	k := ofHold(TransitionDelayed, m.owner(h.Session), h, "")
 	k.Until = until
-	m.note(key, k, nil)
+	m.recordTransition(key, k, nil)
 	return delayed
 }
 
-// hasEnd notes the end of a hold that has one of its own.
-func (m *Machine) hasEnd(key string, h *locks.Hold) {
+// scheduleHoldEnd schedules the end of a hold that has a max-hold.
+func (m *Machine) scheduleHoldEnd(key string, h *locks.Hold) {
 	if h.Until != 0 {
 		m.due.Set(due{at: h.Until, kind: dueHold, a: h.Fence, key: key})
 	}
@@ -236,22 +236,22 @@ func (m *Machine) grantTo(grants []locks.Grant) {
 	m.forgetWait(t)
 	old, _ := m.sessions.Get(t.session)
 	s := m.edit(old)
-	s.left(len(grants))
-	s.took(len(grants))
+	s.removeWaits(len(grants))
+	s.addHolds(len(grants))
 	next := &ticket{session: t.session, seq: t.seq, hash: t.hash, state: TicketGranted, key: t.key, fence: grants[0].Hold.Fence,
 		until: grants[0].Hold.Until, kind: t.kind, mode: t.mode, count: t.count}
-	if t.several != nil {
-		next.several = &several{keys: t.several.keys, fences: make([]uint64, len(grants))}
+	if t.lockSet != nil {
+		next.lockSet = &lockSet{keys: t.lockSet.keys, fences: make([]uint64, len(grants))}
 	}
 	for i := range grants {
 		g := &grants[i]
-		if next.several != nil {
-			next.several.fences[i] = g.Hold.Fence
+		if next.lockSet != nil {
+			next.lockSet.fences[i] = g.Hold.Fence
 		}
 		m.totals.grants++
 		m.waited = append(m.waited, m.now-w.Since)
-		m.hasEnd(g.Key, g.Hold)
-		m.note(g.Key, ofHold(TransitionGranted, s.owner, g.Hold, ""), w.Value)
+		m.scheduleHoldEnd(g.Key, g.Hold)
+		m.recordTransition(g.Key, ofHold(TransitionGranted, s.owner, g.Hold, ""), w.Value)
 		m.emit(s, Event{Kind: EventGranted, Name: keyName(g.Key), Ticket: t.seq, Generation: s.generation, Fence: g.Hold.Fence, Until: g.Hold.Until})
 	}
 	m.tickets.Set(next)
@@ -275,7 +275,7 @@ func (m *Machine) leave(s *session, t *ticket, why string) bool {
 	}
 	for i := range t.places() {
 		key, _ := t.place(i)
-		m.note(key, ofTicket(TransitionLeft, s, t, why), nil)
+		m.recordTransition(key, ofTicket(TransitionLeft, s, t, why), nil)
 		m.touched = append(m.touched, key)
 	}
 	return true
@@ -302,7 +302,7 @@ func (m *Machine) leaveQueues(s *session, ts []*ticket, why string) {
 		}
 		m.leave(s, t, why)
 		m.forgetWait(t)
-		s.left(t.places())
+		s.removeWaits(t.places())
 	}
 }
 
@@ -325,11 +325,11 @@ func (m *Machine) releaseAll(s *session, ts []*ticket, expired int64) uint64 {
 			s.holds--
 			n++
 			if expired == 0 {
-				m.note(key, ofHold(TransitionReleased, s.owner, &h, "session closed"), nil)
+				m.recordTransition(key, ofHold(TransitionReleased, s.owner, &h, "session closed"), nil)
 				m.free(s.in, key, &h)
 				continue
 			}
-			m.note(key, ofHold(TransitionExpired, s.owner, &h, "session expired"), nil)
+			m.recordTransition(key, ofHold(TransitionExpired, s.owner, &h, "session expired"), nil)
 			m.afterDelay(s.in, key, &h, expired)
 		}
 	}
@@ -349,7 +349,7 @@ func (m *Machine) afterDelay(sp *space, key string, h *locks.Hold, ended int64) 
 // endDelay frees a hold that was in the way for long enough.
 func (m *Machine) endDelay(key string, fence uint64) {
 	h, _ := m.locks.Hold(key, fence)
-	m.note(key, ofHold(TransitionReleased, m.owner(h.Session), &h, "its delay ended"), nil)
+	m.recordTransition(key, ofHold(TransitionReleased, m.owner(h.Session), &h, "its delay ended"), nil)
 	m.free(m.space(keyNamespace(key)), key, &h)
 }
 
@@ -369,9 +369,9 @@ func (m *Machine) endMaxHold(key string, fence uint64) {
 	old, _ := m.sessions.Get(h.Session)
 	s := m.edit(old)
 	m.totals.expiredHolds++
-	told := m.emit(s, Event{Kind: EventLost, Name: keyName(key), Ticket: h.Ticket, Generation: s.generation, Fence: fence, Until: h.Until,
+	eventSeq := m.emit(s, Event{Kind: EventLost, Name: keyName(key), Ticket: h.Ticket, Generation: s.generation, Fence: fence, Until: h.Until,
 		Reason: reasonMaxHold})
-	m.endHold(s, key, &h, reasonMaxHold, 0, told)
-	m.note(key, ofHold(TransitionExpired, s.owner, &h, reasonMaxHold), nil)
+	m.endHold(s, key, &h, reasonMaxHold, 0, eventSeq)
+	m.recordTransition(key, ofHold(TransitionExpired, s.owner, &h, reasonMaxHold), nil)
 	m.afterDelay(s.in, key, &h, h.Until)
 }

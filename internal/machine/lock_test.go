@@ -122,7 +122,7 @@ func TestCancelTakesATicketOutOfTheQueue(t *testing.T) {
 	if got.Lock.State != StateCancelled {
 		t.Fatalf("%+v", got.Lock)
 	}
-	if again := r.want(r.apply(b.again(ticket, acquireCommand("x", time.Minute))), OK); again.Lock.State != StateCancelled {
+	if again := r.want(r.apply(b.withSeq(ticket, acquireCommand("x", time.Minute))), OK); again.Lock.State != StateCancelled {
 		t.Fatalf("%+v", again.Lock)
 	}
 	if got := r.want(b.do(cancelCommand("x", ticket)), OK); got.Lock.State != StateCancelled {
@@ -140,19 +140,19 @@ func TestCancelOfASeqThatWasNotExecutedYet(t *testing.T) {
 	r := newRig(t)
 	a := r.open("a", time.Hour)
 	a.ack = 1
-	if got := r.want(r.apply(a.again(2, cancelCommand("x", 1))), OK); got.Lock.State != StateCancelled {
+	if got := r.want(r.apply(a.withSeq(2, cancelCommand("x", 1))), OK); got.Lock.State != StateCancelled {
 		t.Fatalf("%+v", got.Lock)
 	}
-	late := r.want(r.apply(a.again(1, acquireCommand("x", noLimit))), OK)
+	late := r.want(r.apply(a.withSeq(1, acquireCommand("x", noLimit))), OK)
 	if late.Lock.State != StateCancelled {
 		t.Fatalf("%+v", late.Lock)
 	}
 	r.wantHolder("x", nil)
-	r.want(r.apply(a.again(1, releaseCommand("x", 1))), CodeRequestReused)
+	r.want(r.apply(a.withSeq(1, releaseCommand("x", 1))), CodeRequestReused)
 	// A seq beyond the window can't be marked, so the cancel stays outstanding.
-	r.want(r.apply(a.again(3, cancelCommand("x", 1+Window))), CodeWindowFull)
+	r.want(r.apply(a.withSeq(3, cancelCommand("x", 1+Window))), CodeWindowFull)
 	a.ack = 3
-	if got := r.want(r.apply(a.again(3, cancelCommand("x", 1+Window))), OK); got.Lock.State != StateCancelled {
+	if got := r.want(r.apply(a.withSeq(3, cancelCommand("x", 1+Window))), OK); got.Lock.State != StateCancelled {
 		t.Fatalf("%+v", got.Lock)
 	}
 }

@@ -46,15 +46,15 @@ type state struct {
 	v7Stamp int64 // the last RangeReply.Stamp, and the term of its entry
 	v7Term  uint64
 
-	timelines timelines            // of locks
-	ranges    ring.Journal[Origin] // that were given out
+	timelines timelines           // of locks
+	ranges    ring.Buffer[Origin] // that were given out
 
 	pools      *idgen.Pools
 	clock      idgen.Clock
 	stamps     idgen.Stamps
-	rectangles ring.Journal[Origin] // of workers
+	rectangles ring.Buffer[Origin] // of workers
 
-	taken  allTaken
+	takes  takeTable
 	recent recent
 
 	marks   *btree.Map[string, *Mark] // by markID
@@ -67,7 +67,7 @@ type state struct {
 type totals struct {
 	grants, releases, expiredHolds, expiredSessions, timeouts, forced uint64
 	idsAllocated, idRanges                                            uint64
-	duplicates, quotaRefusals, sessionsOpened                         uint64
+	duplicates, quotaRejections, sessionsOpened                       uint64
 }
 
 // Machine is the replicated state machine. Call New or Restore.
@@ -86,24 +86,24 @@ type Machine struct {
 	live   View
 
 	// The effects of the entry that is being applied. The arrays of all but the events are used for the next one again.
-	events       []Event
-	changes      []Change
-	waited, held []int64
-	noted        *timeline // that of the last transition, and the key of its lock
-	notedKey     string
+	events          []Event
+	changes         []Change
+	waited, held    []int64
+	lastTimeline    *timeline // that of the last transition, and the key of its lock
+	lastTimelineKey string
 
 	// Scratch, empty between uses.
-	commands  []Command
-	hashes    []uint64
-	grants    []locks.Grant
-	mine      []*ticket
-	ending    []due
-	touched   []string // keys of locks whose queues were left
-	bodies    bodyPool
-	spareSlot *freeSlot // nil: none
-	marked    []byte    // room for the bytes of one transition
-	asked     [1]string
-	pivot     ticket
+	commands      []Command
+	hashes        []uint64
+	grants        []locks.Grant
+	ownTickets    []*ticket
+	ending        []due
+	touched       []string // keys of locks whose queues were left
+	bodies        bodyPool
+	spareSlot     *freeSlot // nil: none
+	transitionBuf []byte    // room for the bytes of one transition
+	singleKey     [1]string
+	pivot         ticket
 }
 
 // New returns the machine of an empty log.
@@ -118,13 +118,13 @@ func New() *Machine {
 			seqs:     idgen.NewTable(),
 
 			timelines: newTimelines(),
-			ranges:    ring.New[Origin](journalRanges),
+			ranges:    ring.New[Origin](historyRanges),
 			version:   1,
 
 			pools:      idgen.NewPools(),
-			rectangles: ring.New[Origin](journalRectangles),
+			rectangles: ring.New[Origin](historyRectangles),
 
-			taken:  newTaken(),
+			takes:  newTakeTable(),
 			recent: newRecent(),
 
 			marks:   btree.NewMap[string, *Mark](0),
@@ -160,7 +160,7 @@ func (m *Machine) Apply(e Entry) Result {
 	}
 
 	m.events, m.changes, m.waited, m.held = nil, emptied(m.changes), emptied(m.waited), emptied(m.held)
-	m.noted, m.notedKey = nil, ""
+	m.lastTimeline, m.lastTimelineKey = nil, ""
 	m.index = e.Index
 	m.version = max(m.version, version)
 	m.now = max(m.now, e.Time)
@@ -238,7 +238,7 @@ func (m *Machine) fail(code Code, format string, args ...any) Reply {
 		text = fmt.Sprintf(format, args...)
 	}
 	if code == CodeQuota {
-		m.totals.quotaRefusals++
+		m.totals.quotaRejections++
 	}
 	return Reply{Code: code, Index: m.index, Detail: &Detail{Text: text}}
 }

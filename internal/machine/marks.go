@@ -85,8 +85,8 @@ func (s *state) mayMark(ns, name string, fence uint64) (Code, string) {
 	return OK, ""
 }
 
-// markRoom says which quota of marks is used up, with that many beyond it, or "".
-func (s *state) markRoom(ns string, spare int) string {
+// markQuota says which quota of marks is used up, with that many beyond it, or "".
+func (s *state) markQuota(ns string, spare int) string {
 	if n, _ := s.marksIn.Get(ns); n >= MaxMarksPerNamespace+spare {
 		return fmt.Sprintf("namespace %s has %d marks of jobs that are done", ns, n)
 	}
@@ -116,7 +116,7 @@ func (m *Machine) done(s *session, c *Command) Reply {
 	}
 	k, marked := m.marks.Get(id)
 	if !marked {
-		if full := m.markRoom(c.Namespace, SpareMarks); full != "" {
+		if full := m.markQuota(c.Namespace, SpareMarks); full != "" {
 			return m.fail(CodeQuota, "%s", full)
 		}
 		k = &Mark{Name: c.Name, Key: d.Key, Owner: s.owner, Session: s.id, Fence: h.Fence, Wall: m.wall, Until: after(m.now, d.Keep)}
@@ -124,7 +124,7 @@ func (m *Machine) done(s *session, c *Command) Reply {
 	}
 	m.endHold(s, key, &h, "released", c.Seq, 0)
 	m.totals.releases++
-	m.note(key, ofHold(TransitionReleased, s.owner, &h, "done: "+d.Key), nil)
+	m.recordTransition(key, ofHold(TransitionReleased, s.owner, &h, "done: "+d.Key), nil)
 	m.free(s.in, key, &h)
 	return Reply{Index: m.index, Lock: &LockReply{State: StateReleased, Fence: k.Fence}}
 }
@@ -189,7 +189,7 @@ func (v *View) MayBegin(ns, name string, fence uint64) (Code, string) {
 	if code, bad := v.s.mayMark(ns, name, fence); bad != "" {
 		return code, bad
 	}
-	if full := v.s.markRoom(ns, 0); full != "" {
+	if full := v.s.markQuota(ns, 0); full != "" {
 		return CodeQuota, full + ", which is the limit, so no job begins: delete old ones with `coordd lock unmark`"
 	}
 	return OK, ""

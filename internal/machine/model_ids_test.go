@@ -12,7 +12,7 @@ type refIDs struct {
 	lastID       uint64
 	next         int64 // of the plain sequence
 	nextV7       int64
-	given        []refRange
+	issued       []refRange
 }
 
 // refNumber is a number that a session has reserved.
@@ -65,7 +65,7 @@ func (w *walk) ids(q *peer) {
 				w.t.Fatalf("%+v, want %d under fence %d", got.Number, lowest, w.p.fence)
 			}
 			x.held = append(x.held, refNumber{lowest, w.p.fence, q.id})
-			x.given = append(x.given, refRange{"dense", q.id, lowest, 1, x.id, ForNumbers})
+			x.issued = append(x.issued, refRange{"dense", q.id, lowest, 1, x.id, ForNumbers})
 		}
 	case 5, 6, 7:
 		w.endNumber(q)
@@ -73,7 +73,7 @@ func (w *walk) ids(q *peer) {
 		count := int64(1 + w.pick(5))
 		got, lives := w.do(q, allocFor(ForUUID7s, V7Name, count))
 		if lives {
-			w.given(q, got, V7Name, &x.nextV7, count, ForUUID7s)
+			w.checkRange(q, got, V7Name, &x.nextV7, count, ForUUID7s)
 		}
 	default:
 		count, purpose := int64(1+w.pick(5)), Purpose(w.pick(2))
@@ -83,18 +83,18 @@ func (w *walk) ids(q *peer) {
 		case !x.plain:
 			w.want(got, CodeSeqNotFound)
 		default:
-			w.given(q, got, "plain", &x.next, count, purpose)
+			w.checkRange(q, got, "plain", &x.next, count, purpose)
 		}
 	}
 }
 
-// given checks a range of count numbers.
-func (w *walk) given(q *peer, got Reply, name string, next *int64, count int64, purpose Purpose) {
+// checkRange checks a range of count numbers.
+func (w *walk) checkRange(q *peer, got Reply, name string, next *int64, count int64, purpose Purpose) {
 	w.want(got, OK)
 	if got.Range.Lo != *next+1 || got.Range.Count != count {
 		w.t.Fatalf("%+v, want %d numbers from %d on", got.Range, count, *next+1)
 	}
-	w.p.ids.given = append(w.p.ids.given, refRange{name, q.id, got.Range.Lo, count, got.Range.SequenceID, purpose})
+	w.p.ids.issued = append(w.p.ids.issued, refRange{name, q.id, got.Range.Lo, count, got.Range.SequenceID, purpose})
 	*next += count
 }
 
@@ -182,11 +182,11 @@ func (w *walk) compareIDs() {
 	if s, ok := v.Sequence("ns", "dense"); ok != x.dense || ok && (s.Reserved != uint64(len(x.held)) || s.Returned+s.Remaining != uint64(len(x.toCome))) {
 		w.t.Fatalf("entry %d: %d are reserved, %d came back and %d are left, want %d and %d", w.index, s.Reserved, s.Returned, s.Remaining, len(x.held), len(x.toCome))
 	}
-	if len(x.given) == 0 {
+	if len(x.issued) == 0 {
 		return
 	}
-	g := x.given[w.pick(len(x.given))]
-	for _, o := range x.given { // a number that came back belongs to the last one who got it
+	g := x.issued[w.pick(len(x.issued))]
+	for _, o := range x.issued { // a number that came back belongs to the last one who got it
 		if o.name == "dense" && o.id == g.id && o.lo == g.lo {
 			g = o
 		}

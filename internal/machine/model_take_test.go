@@ -18,29 +18,29 @@ type refTake struct {
 	ended   bool
 }
 
-// join opens a session, every other time by taking a lock.
-func (w *walk) join() {
+// openSession opens a session, every other time by taking a lock.
+func (w *walk) openSession() {
 	w.t.Helper()
 	ttl := time.Duration(2+w.pick(12)) * time.Second
 	owner := fmt.Sprint("p", w.pick(3))
 	if w.pick(2) == 0 {
-		w.take(owner, ttl)
+		w.lockTake(owner, ttl)
 		return
 	}
-	w.joined(w.open(owner, ttl), ttl)
+	w.addSession(w.open(owner, ttl), ttl)
 }
 
-func (w *walk) joined(q *peer, ttl time.Duration) {
+func (w *walk) addSession(q *peer, ttl time.Duration) {
 	w.p.sessions[q.id] = &refSession{ttl: int64(ttl), deadline: int64(w.now + ttl)}
 	w.peers = append(w.peers, q)
 }
 
-// take takes a lock, or asks for what became of an earlier take with the same nonce.
-func (w *walk) take(owner string, ttl time.Duration) {
+// lockTake takes a lock, or asks for what became of an earlier take with the same nonce.
+func (w *walk) lockTake(owner string, ttl time.Duration) {
 	w.t.Helper()
 	nonce := []string{"", "1", "2", "3", "4"}[w.pick(5)]
 	if w.takes[nonce] != nil {
-		w.takeAgain(nonce)
+		w.retryTake(nonce)
 		return
 	}
 	x := &refWait{session: w.m.lastSession + 1, ticket: TakeSeq, keys: []string{walkKeys[w.pick(4)]}, mode: Mode(1 + w.pick(2)), permits: 1}
@@ -63,23 +63,23 @@ func (w *walk) take(owner string, ttl time.Duration) {
 	if got.Take.Repeated || got.Session.ID != x.session || got.Session.Deadline != int64(w.now+ttl) {
 		w.t.Fatalf("%+v %+v, want session %d", got.Take, got.Session, x.session)
 	}
-	w.joined(w.taker(owner, got), ttl)
+	w.addSession(w.taker(owner, got), ttl)
 	if nonce != "" {
 		w.takes[nonce] = &refTake{command: c, session: x.session, sealed: c.Body.(*Take).Sealed, until: w.p.now + c.Body.(*Take).Remember}
 	}
 }
 
-// again repeats some take that the model knows of.
-func (w *walk) again() {
+// retryAnyTake repeats some take that the model knows of.
+func (w *walk) retryAnyTake() {
 	w.t.Helper()
 	if all := slices.Sorted(maps.Keys(w.takes)); len(all) > 0 {
-		w.takeAgain(all[w.pick(len(all))])
+		w.retryTake(all[w.pick(len(all))])
 		return
 	}
 	w.tick()
 }
 
-func (w *walk) takeAgain(nonce string) {
+func (w *walk) retryTake(nonce string) {
 	w.t.Helper()
 	t := w.takes[nonce]
 	got := w.want(w.apply(fromOtherNode(t.command)), OK)

@@ -46,7 +46,7 @@ type refWait struct {
 
 const refLimit, refParties = 3, 3
 
-func (p *primitives) say(session uint64, what EventKind, name string) {
+func (p *primitives) emit(session uint64, what EventKind, name string) {
 	p.events = append(p.events, fmt.Sprintf("%d:%d:%s", session, what, name))
 }
 
@@ -95,8 +95,8 @@ func (p *primitives) lowest(key string) (fence uint64) {
 	return fence
 }
 
-// take grants a ticket all of its locks.
-func (p *primitives) take(w *refWait) {
+// grant grants a ticket all of its locks.
+func (p *primitives) grant(w *refWait) {
 	for _, key := range w.keys {
 		p.fence++
 		h := &refHold{key: key, session: w.session, ticket: w.ticket, fence: p.fence, mode: w.mode, permits: w.permits, entries: 1, delay: w.delay}
@@ -109,9 +109,9 @@ func (p *primitives) take(w *refWait) {
 
 func (p *primitives) serve(w *refWait) {
 	p.leave(w)
-	p.take(w)
+	p.grant(w)
 	for _, key := range w.keys {
-		p.say(w.session, EventGranted, key)
+		p.emit(w.session, EventGranted, key)
 	}
 }
 
@@ -222,7 +222,7 @@ func (p *primitives) at(now int64) {
 			touched = append(touched, p.leaveAll(e.a)...)
 		case e.kind == 4 && slices.Contains(p.waits, e.waits):
 			p.leave(e.waits)
-			p.say(e.a, EventTimedOut, e.waits.keys[0])
+			p.emit(e.a, EventTimedOut, e.waits.keys[0])
 			if e.waits.kind == forLock || e.waits.kind == forAll {
 				touched = append(touched, e.waits.keys...)
 			}
@@ -231,7 +231,7 @@ func (p *primitives) at(now int64) {
 	for _, e := range ends { // then what they held is handed on
 		switch {
 		case e.kind == 1:
-			p.say(e.a, EventSessionExpired, "")
+			p.emit(e.a, EventSessionExpired, "")
 			hs := p.of(e.a)
 			delete(p.sessions, e.a)
 			p.ids.drop(e.a)
@@ -241,7 +241,7 @@ func (p *primitives) at(now int64) {
 		case e.kind == 2:
 			p.free(e.hold)
 		case e.kind == 3 && e.hold.delayedUpTo == 0 && slices.Contains(p.holds, e.hold):
-			p.say(e.hold.session, EventLost, e.hold.key)
+			p.emit(e.hold.session, EventLost, e.hold.key)
 			p.ended(e.hold, e.at)
 		}
 	}
@@ -259,7 +259,7 @@ func (p *primitives) acquire(w *refWait, try bool) (granted bool, code Code) {
 			return false, OK
 		}
 	}
-	p.take(w)
+	p.grant(w)
 	return true, OK
 }
 
@@ -268,7 +268,7 @@ func (p *primitives) pass(what ticketKind) {
 	for _, w := range slices.Clone(p.waits) {
 		if w.kind == what {
 			p.leave(w)
-			p.say(w.session, EventGranted, w.keys[0])
+			p.emit(w.session, EventGranted, w.keys[0])
 		}
 	}
 }

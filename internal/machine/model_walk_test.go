@@ -36,7 +36,7 @@ func (w *walk) step() {
 	w.p.at(int64(w.now))
 	w.follow()
 	if len(w.peers) < 4 || w.pick(40) == 0 && len(w.p.sessions) < 10 {
-		w.join()
+		w.openSession()
 		w.compare()
 		return
 	}
@@ -66,7 +66,7 @@ func (w *walk) step() {
 	case 15:
 		w.latch(q)
 	case 16:
-		w.again()
+		w.retryAnyTake()
 	default:
 		w.ids(q)
 	}
@@ -93,7 +93,7 @@ func (w *walk) renew(q *peer) {
 	s.deadline = w.p.now + s.ttl
 	if c.Kind == KindSessionResume {
 		q.generation++
-		w.p.say(q.id, EventSessionExpired, "")
+		w.p.emit(q.id, EventSessionExpired, "")
 		for _, h := range w.p.of(q.id) {
 			w.p.fence++
 			h.fence = w.p.fence
@@ -116,7 +116,7 @@ func (w *walk) close(q *peer) {
 	if !lives {
 		return
 	}
-	w.p.say(q.id, EventSessionExpired, "")
+	w.p.emit(q.id, EventSessionExpired, "")
 	touched := w.p.leaveAll(q.id)
 	hs := w.p.of(q.id)
 	delete(w.p.sessions, q.id)
@@ -146,15 +146,15 @@ func (w *walk) acquire(q *peer) {
 	x := &refWait{session: q.id, keys: []string{key}, mode: Mode(1 + w.pick(2)), permits: 1}
 	wait := w.wait(x)
 	c := want{wait: wait, delay: time.Duration(x.delay), maxHold: time.Duration(x.maxHold)}
-	var mine *refHold
+	var own *refHold
 	if key == "s" {
 		x.mode, x.permits = Semaphore, 1+w.pick(refLimit)
 		c.limit, c.count = refLimit, uint64(x.permits)
 	} else {
 		c.reentrant = w.pick(2) == 0
 		for _, h := range w.p.of(q.id) {
-			if h.key == key && c.reentrant && mine == nil {
-				mine = h
+			if h.key == key && c.reentrant && own == nil {
+				own = h
 				c.holding = []uint64{uint64(h.fence)}
 			}
 		}
@@ -165,13 +165,13 @@ func (w *walk) acquire(q *peer) {
 	switch {
 	case !lives:
 		return
-	case mine != nil && mine.mode == Shared && x.mode == Exclusive:
+	case own != nil && own.mode == Shared && x.mode == Exclusive:
 		w.want(got, CodeBadRequest)
 		return
-	case mine != nil:
-		mine.entries++
-		if w.want(got, OK); got.Lock.State != StateGranted || got.Lock.Fence != uint64(mine.fence) {
-			w.t.Fatalf("%+v, want fence %d again", got.Lock, mine.fence)
+	case own != nil:
+		own.entries++
+		if w.want(got, OK); got.Lock.State != StateGranted || got.Lock.Fence != uint64(own.fence) {
+			w.t.Fatalf("%+v, want fence %d again", got.Lock, own.fence)
 		}
 		return
 	}
@@ -240,23 +240,23 @@ func (w *walk) release(q *peer) {
 }
 
 func (w *walk) cancel(q *peer) {
-	var mine []*refWait
+	var own []*refWait
 	for _, x := range w.p.waits {
 		if x.session == q.id {
-			mine = append(mine, x)
+			own = append(own, x)
 		}
 	}
-	if hs := w.p.of(q.id); len(mine) == 0 && len(hs) > 0 { // what was granted stays
+	if hs := w.p.of(q.id); len(own) == 0 && len(hs) > 0 { // what was granted stays
 		if got, lives := w.do(q, cancelCommand(hs[0].key, hs[0].ticket)); lives && (got.Code != OK || got.Lock.State != StateAlreadyGranted || got.Lock.Fence != uint64(hs[0].fence)) {
 			w.t.Fatalf("%+v, want fence %d", got, hs[0].fence)
 		}
 		return
 	}
-	if len(mine) == 0 {
+	if len(own) == 0 {
 		w.tick()
 		return
 	}
-	x := mine[w.pick(len(mine))]
+	x := own[w.pick(len(own))]
 	got, lives := w.do(q, cancelCommand(x.keys[w.pick(len(x.keys))], x.ticket))
 	if !lives {
 		return
@@ -279,7 +279,7 @@ func (w *walk) force() {
 	w.kinds[KindLockForceRelease]++
 	got := w.want(w.apply(forceCommand(h.key, uint64(h.fence), now)), OK).Lock
 	if h.delayedUpTo == 0 {
-		w.p.say(h.session, EventLost, h.key)
+		w.p.emit(h.session, EventLost, h.key)
 		if h.delayedUpTo = w.p.sessions[h.session].deadline; h.delay > 0 {
 			h.delayedUpTo = max(h.delayedUpTo, w.p.now+h.delay)
 		}
@@ -318,17 +318,17 @@ func (w *walk) handOver(q *peer) {
 		return
 	}
 	if h.session != q.id {
-		asks := slices.ContainsFunc(w.p.waits, func(x *refWait) bool {
+		requested := slices.ContainsFunc(w.p.waits, func(x *refWait) bool {
 			return x.session == q.id && (x.kind == forLock || x.kind == forAll) && slices.Contains(x.keys, key)
 		})
 		switch {
-		case !asks:
+		case !requested:
 			w.want(got, CodeNotHeld)
 		case to != 0 && to != q.id:
 			w.want(got, CodeBadRequest)
 		default:
 			w.want(got, OK)
-			w.p.say(h.session, EventHandOverAsked, key)
+			w.p.emit(h.session, EventHandOverAsked, key)
 		}
 		return
 	}
@@ -413,12 +413,12 @@ func (w *walk) latch(q *peer) {
 func (w *walk) compare() {
 	w.t.Helper()
 	w.follow()
-	var told []string
+	var eventSeq []string
 	for _, e := range w.last.Events {
-		told = append(told, fmt.Sprintf("%d:%d:%s", e.Session, e.Kind, e.Name))
+		eventSeq = append(eventSeq, fmt.Sprintf("%d:%d:%s", e.Session, e.Kind, e.Name))
 	}
-	if !slices.Equal(told, w.p.events) {
-		w.t.Fatalf("entry %d: events %v, want %v", w.index, told, w.p.events)
+	if !slices.Equal(eventSeq, w.p.events) {
+		w.t.Fatalf("entry %d: events %v, want %v", w.index, eventSeq, w.p.events)
 	}
 	v := w.m.Live()
 	if v.Fence() != uint64(w.p.fence) || v.Counts().Sessions != uint64(len(w.p.sessions)) {

@@ -29,16 +29,16 @@ func renewed(t *testing.T, old *rig, data []byte, n Renewal) *rig {
 		t.Fatal("a renewed state serves before anybody leads")
 	}
 	again := restore(t, save(t, m.View())) // a renewed state is one that can be stored
-	r := &rig{t: t, m: again, index: m.Live().Index(), term: m.Live().Term(), now: time.Duration(m.Live().Now()), fence: again.Live().Fence(), told: map[uint64]uint64{}}
-	for id, seq := range old.told {
-		r.told[id] = seq
+	r := &rig{t: t, m: again, index: m.Live().Index(), term: m.Live().Term(), now: time.Duration(m.Live().Now()), fence: again.Live().Fence(), lastEventSeq: map[uint64]uint64{}}
+	for id, seq := range old.lastEventSeq {
+		r.lastEventSeq[id] = seq
 	}
 	r.elect()
 	return r
 }
 
-// given lists what a cluster gives out: the fences of n grants, and n numbers of a sequence with their domain.
-func given(t *testing.T, r *rig, n int) (out []string) {
+// issued lists what a cluster gives out: the fences of n grants, and n numbers of a sequence with their domain.
+func issued(t *testing.T, r *rig, n int) (out []string) {
 	t.Helper()
 	p := r.open("another", time.Minute)
 	for range n {
@@ -57,14 +57,14 @@ func TestRestoringOneBackupTwiceRepeatsNothing(t *testing.T) {
 	t.Parallel()
 	old, _, _, data := backup(t)
 	seen := map[string]string{}
-	note := func(who string, r *rig) {
+	note := func(owner string, r *rig) {
 		t.Helper()
 		r.serve()
-		for _, x := range given(t, r, 50) {
+		for _, x := range issued(t, r, 50) {
 			if first := seen[x]; first != "" {
-				t.Errorf("%s gave %s, which %s gave", who, x, first)
+				t.Errorf("%s gave %s, which %s gave", owner, x, first)
 			}
-			seen[x] = who
+			seen[x] = owner
 		}
 	}
 	const second = 60 * 365 * 86400 / 2 // thirty years after 2025

@@ -22,8 +22,8 @@ func (m *Machine) space(ns string) *space {
 	return sp
 }
 
-// tidy forgets a namespace that has nothing any more.
-func (m *Machine) tidy(sp *space) {
+// dropIfEmpty removes the counters of an empty namespace.
+func (m *Machine) dropIfEmpty(sp *space) {
 	if *sp == (space{name: sp.name}) {
 		delete(m.spaces, sp.name)
 	}
@@ -42,12 +42,12 @@ func (s *state) places() int {
 	return s.locks.Holds() + s.locks.Waiting() + s.barriers.Waiting() + s.latches.Waiting()
 }
 
-// room refuses a request of a session for n more holds or places in queues where there is no room for them. The quotas
-// of namespaces hold for entries of version 2 and later: members that knew version 1 only had none.
-func (m *Machine) room(s *session, n int) (Reply, bool) {
+// ticketQuota rejects a session's request for n more holds or queue positions that exceeds a quota.
+// Namespace quotas apply to entries of version 2 and later: version 1 had none.
+func (m *Machine) ticketQuota(s *session, n int) (Reply, bool) {
 	switch {
-	case s.has()+n > MaxTicketsPerSession:
-		return m.tooMany(s), false
+	case s.quotaUsed()+n > MaxTicketsPerSession:
+		return m.sessionQuotaExceeded(s), false
 	case m.places()+n > MaxTickets:
 		return m.fail(CodeQuota, "the cluster has %d holds and waiters", MaxTickets), false
 	case m.version < 2:
@@ -59,29 +59,29 @@ func (m *Machine) room(s *session, n int) (Reply, bool) {
 	return Reply{}, true
 }
 
-// has is how many holds, waiting tickets and reserved numbers a session has.
-func (s *session) has() int { return s.holds + s.waits + s.numbers }
+// quotaUsed is how many holds, waiting tickets and reserved numbers a session has.
+func (s *session) quotaUsed() int { return s.holds + s.waits + s.numbers }
 
-func (m *Machine) tooMany(s *session) Reply {
+func (m *Machine) sessionQuotaExceeded(s *session) Reply {
 	if s.numbers > 0 {
 		return m.fail(CodeQuota, "the session has %d holds and waiters, and %d reserved numbers", s.holds+s.waits, s.numbers)
 	}
 	return m.fail(CodeQuota, "the session has %d holds and waiters", s.holds+s.waits)
 }
 
-// gateRoom refuses one more barrier or latch.
-func (m *Machine) gateRoom(s *session) (Reply, bool) {
+// gateQuota rejects one more barrier or latch beyond the quota.
+func (m *Machine) gateQuota(s *session) (Reply, bool) {
 	if s.in.gates >= MaxGatesPerNamespace {
 		return m.fail(CodeQuota, "namespace %s has %d barriers and latches", s.namespace, s.in.gates), false
 	}
 	return Reply{}, true
 }
 
-// queued counts a ticket's n places.
-func (s *session) queued(n int) { s.waits += n; s.in.waiters += n }
+// addWaits counts n queue positions.
+func (s *session) addWaits(n int) { s.waits += n; s.in.waiters += n }
 
-// left takes n places of a ticket back.
-func (s *session) left(n int) { s.waits -= n; s.in.waiters -= n }
+// removeWaits reverses addWaits.
+func (s *session) removeWaits(n int) { s.waits -= n; s.in.waiters -= n }
 
-// took counts n holds.
-func (s *session) took(n int) { s.holds += n; s.in.holds += n }
+// addHolds counts n holds.
+func (s *session) addHolds(n int) { s.holds += n; s.in.holds += n }

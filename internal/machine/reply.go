@@ -297,7 +297,7 @@ type SlotInfo struct {
 	Until   int64
 }
 
-// Origin is what the allocation journal has about a range of a sequence, or about a window of a worker.
+// Origin is what the allocation history has about a range of a sequence, or about a window of a worker.
 type Origin struct {
 	Namespace, Name string
 	Index           uint64

@@ -77,7 +77,7 @@ func FuzzReplies(f *testing.F) {
 			switch kind {
 			case 15:
 				p.ack = 0
-				resumed := p.again(0, Command{Kind: KindSessionResume, Body: &Resume{Nonce: fmt.Append(nil, r.index)}})
+				resumed := p.withSeq(0, Command{Kind: KindSessionResume, Body: &Resume{Nonce: fmt.Append(nil, r.index)}})
 				m.generation++
 				if got := r.want(r.apply(resumed), OK); got.Session.Generation != m.generation {
 					t.Fatalf("generation %d, want %d", got.Session.Generation, m.generation)
@@ -122,7 +122,7 @@ func FuzzReplies(f *testing.F) {
 			p.ack = ack
 			count := int64(kind%2) + 1
 			code, stored := m.expect(p.generation, seq, ack, count)
-			got := r.want(r.apply(p.again(seq, allocCommand("s", count, 0))), code)
+			got := r.want(r.apply(p.withSeq(seq, allocCommand("s", count, 0))), code)
 			if code == OK && stored != nil && !reflect.DeepEqual(got, *stored) {
 				t.Fatalf("seq %d was answered with %+v, the first time with %+v", seq, got, *stored)
 			}

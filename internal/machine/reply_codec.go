@@ -34,7 +34,7 @@ func (r *reader) knownParts() byte {
 	return known
 }
 
-func (st *stored) fields(f *fields) {
+func (st *storedReply) fields(f *fields) {
 	f.uint(&st.seq)
 	f.uint(&st.hash)
 	enum(f, &st.kind)

@@ -8,13 +8,13 @@ import (
 
 // request carries out a command that has a seq, at most once.
 func (m *Machine) request(c *Command, hash uint64) Reply {
-	s, refused := m.authorize(c)
+	s, rejection := m.authorize(c)
 	if s == nil {
-		return refused
+		return rejection
 	}
 	if c.Seq == 0 {
 		if c.Kind == KindSessionClose { // can't be executed twice anyway
-			r, _ := m.verb(s, c, hash)
+			r, _ := m.applyRequest(s, c, hash)
 			return r
 		}
 		return m.fail(CodeBadRequest, "the request has no seq")
@@ -58,19 +58,19 @@ func (m *Machine) request(c *Command, hash uint64) Reply {
 	}
 	s.use(c.Seq)
 
-	r, ticketed := m.verb(s, c, hash)
+	r, ticketed := m.applyRequest(s, c, hash)
 	if ticketed {
 		return r // the ticket is what answers a repeat
 	}
 	if c.Kind == KindSessionClose && !m.tooLate(c) {
 		return r // the session and its reply cache are gone
 	}
-	s.store(&stored{seq: c.Seq, hash: hash, kind: c.Kind, reply: r})
+	s.store(&storedReply{seq: c.Seq, hash: hash, kind: c.Kind, reply: r})
 	return r
 }
 
-// verb carries out a request for the first time. It reports whether a ticket was made.
-func (m *Machine) verb(s *session, c *Command, hash uint64) (r Reply, ticketed bool) {
+// applyRequest applies a request for the first time, and reports whether a ticket was created.
+func (m *Machine) applyRequest(s *session, c *Command, hash uint64) (r Reply, ticketed bool) {
 	if m.tooLate(c) {
 		return m.deadlineExceeded(), false
 	}
@@ -126,8 +126,8 @@ func (m *Machine) badNamespace(c *Command) (Reply, bool) {
 // waits reports whether requests of a kind make tickets.
 func waits(k Kind) bool { return kinds[k].wait != nil }
 
-// stored is one reply that a repeat gets. It is never changed.
-type stored struct {
+// storedReply is the reply to retries of one request. It is never changed.
+type storedReply struct {
 	seq       uint64
 	hash      uint64
 	kind      Kind
@@ -138,11 +138,11 @@ type stored struct {
 // replyCache are the stored replies of one session from its floor on, ordered by seq. Its methods return
 // the changed cache, and never write where an older one can see it: from moves the front, and
 // with writes behind the end, or into a new array. That holds as long as each cache is changed once.
-type replyCache []*stored
+type replyCache []*storedReply
 
-// leastReplies is the capacity that a cache starts with: enough to allocate rarely, little enough for a
+// initialReplyCapacity is large enough that a reply cache rarely grows, and small enough for a
 // hundred thousand sessions.
-const leastReplies = 4
+const initialReplyCapacity = 4
 
 func (rc replyCache) place(seq uint64) int {
 	if n := len(rc); n == 0 || rc[n-1].seq < seq {
@@ -151,7 +151,7 @@ func (rc replyCache) place(seq uint64) int {
 	return sort.Search(len(rc), func(i int) bool { return rc[i].seq >= seq })
 }
 
-func (rc replyCache) find(seq uint64) *stored {
+func (rc replyCache) find(seq uint64) *storedReply {
 	if i := rc.place(seq); i < len(rc) && rc[i].seq == seq {
 		return rc[i]
 	}
@@ -167,11 +167,11 @@ func (rc replyCache) from(floor uint64) replyCache {
 }
 
 // with adds a reply whose seq is not there yet.
-func (rc replyCache) with(st *stored) replyCache {
+func (rc replyCache) with(st *storedReply) replyCache {
 	i := rc.place(st.seq)
 	if i == len(rc) && len(rc) < cap(rc) {
 		return append(rc, st)
 	}
-	next := make(replyCache, 0, max(leastReplies, 2*len(rc)))
+	next := make(replyCache, 0, max(initialReplyCapacity, 2*len(rc)))
 	return append(append(append(next, rc[:i]...), st), rc[i:]...)
 }

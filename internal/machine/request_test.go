@@ -16,7 +16,7 @@ func TestRepeatGetsTheStoredReply(t *testing.T) {
 	first := a.do(releaseCommand("x", f))
 	r.open("b", time.Minute).lock("x")
 	for range 3 {
-		again := r.want(r.apply(a.again(a.seq, releaseCommand("x", f))), OK)
+		again := r.want(r.apply(a.withSeq(a.seq, releaseCommand("x", f))), OK)
 		if again.Lock.State != StateReleased || again.Index != first.Index {
 			t.Fatalf("%+v, first %+v", again, first)
 		}
@@ -26,7 +26,7 @@ func TestRepeatGetsTheStoredReply(t *testing.T) {
 	}
 	// Refusals are stored as well.
 	r.want(a.do(releaseCommand("x", f)), CodeNotHeld)
-	index := r.want(r.apply(a.again(a.seq, releaseCommand("x", f))), CodeNotHeld).Index
+	index := r.want(r.apply(a.withSeq(a.seq, releaseCommand("x", f))), CodeNotHeld).Index
 	if index != r.index-1 {
 		t.Fatalf("index %d", index)
 	}
@@ -41,18 +41,18 @@ func TestOnlyTheCommandIsComparedWithAStoredOne(t *testing.T) {
 	a := r.open("a", time.Minute)
 	a.ack = 1
 	r.want(a.do(releaseCommand("x", 99)), CodeNotHeld)
-	c := a.again(1, releaseCommand("x", 99))
+	c := a.withSeq(1, releaseCommand("x", 99))
 	c.NotAfter, c.EventsSeen, c.Ack = 1, 5, 0 // late by now, and yet answered: it was executed in time
 	r.want(r.apply(c), CodeNotHeld)
-	r.want(r.apply(a.again(1, releaseCommand("x", 98))), CodeRequestReused)
-	r.want(r.apply(a.again(1, releaseCommand("y", 99))), CodeRequestReused)
-	r.want(r.apply(a.again(1, cancelCommand("x", 99))), CodeRequestReused)
-	r.want(r.apply(a.again(1, Command{Kind: KindSessionClose})), CodeRequestReused)
+	r.want(r.apply(a.withSeq(1, releaseCommand("x", 98))), CodeRequestReused)
+	r.want(r.apply(a.withSeq(1, releaseCommand("y", 99))), CodeRequestReused)
+	r.want(r.apply(a.withSeq(1, cancelCommand("x", 99))), CodeRequestReused)
+	r.want(r.apply(a.withSeq(1, Command{Kind: KindSessionClose})), CodeRequestReused)
 	// A ticket is compared just so.
 	a.lock("x")
-	r.want(r.apply(a.again(2, acquireCommand("y", 0))), CodeRequestReused)
-	r.want(r.apply(a.again(2, acquireCommand("x", time.Second))), CodeRequestReused)
-	r.want(r.apply(a.again(2, acquireCommand("x", 0))), OK)
+	r.want(r.apply(a.withSeq(2, acquireCommand("y", 0))), CodeRequestReused)
+	r.want(r.apply(a.withSeq(2, acquireCommand("x", time.Second))), CodeRequestReused)
+	r.want(r.apply(a.withSeq(2, acquireCommand("x", 0))), OK)
 }
 
 func TestBelowTheFloorIsStale(t *testing.T) {
@@ -61,14 +61,14 @@ func TestBelowTheFloorIsStale(t *testing.T) {
 	a := r.open("a", time.Minute)
 	r.want(a.do(releaseCommand("x", 1)), CodeNotHeld)
 	r.want(a.do(releaseCommand("x", 1)), CodeNotHeld) // without an ack, seq 2 acknowledges seq 1
-	r.want(r.apply(a.again(1, releaseCommand("x", 1))), CodeRequestStale)
+	r.want(r.apply(a.withSeq(1, releaseCommand("x", 1))), CodeRequestStale)
 	// A keepalive's ack counts too.
 	a.ack = 3
 	a.keepalive()
-	r.want(r.apply(a.again(2, releaseCommand("x", 1))), CodeRequestStale)
+	r.want(r.apply(a.withSeq(2, releaseCommand("x", 1))), CodeRequestStale)
 	// An older ack that comes late moves nothing back.
 	a.ack = 1
-	r.want(r.apply(a.again(2, releaseCommand("x", 1))), CodeRequestStale)
+	r.want(r.apply(a.withSeq(2, releaseCommand("x", 1))), CodeRequestStale)
 	r.want(a.do(releaseCommand("x", 1)), CodeNotHeld)
 }
 
@@ -77,11 +77,11 @@ func TestWindowIsFullAtFloorPlus1024(t *testing.T) {
 	r := newRig(t)
 	a := r.open("a", time.Hour)
 	a.ack = 5
-	r.want(r.apply(a.again(5+Window-1, releaseCommand("x", 1))), CodeNotHeld)
-	r.want(r.apply(a.again(5+Window, releaseCommand("x", 1))), CodeWindowFull)
-	r.want(r.apply(a.again(1<<63, releaseCommand("x", 1))), CodeWindowFull)
+	r.want(r.apply(a.withSeq(5+Window-1, releaseCommand("x", 1))), CodeNotHeld)
+	r.want(r.apply(a.withSeq(5+Window, releaseCommand("x", 1))), CodeWindowFull)
+	r.want(r.apply(a.withSeq(1<<63, releaseCommand("x", 1))), CodeWindowFull)
 	a.ack = 6
-	r.want(r.apply(a.again(5+Window, releaseCommand("x", 1))), CodeNotHeld) // the refusal wasn't stored
+	r.want(r.apply(a.withSeq(5+Window, releaseCommand("x", 1))), CodeNotHeld) // the refusal wasn't stored
 }
 
 func TestSeqsComeInAnyOrderInTheWindow(t *testing.T) {
@@ -91,16 +91,16 @@ func TestSeqsComeInAnyOrderInTheWindow(t *testing.T) {
 	a.ack = 1
 	order := []uint64{7, 3, 1024, 1, 2, 500, 6, 5, 4}
 	for _, seq := range order {
-		r.want(r.apply(a.again(seq, releaseCommand("x", seq))), CodeNotHeld)
+		r.want(r.apply(a.withSeq(seq, releaseCommand("x", seq))), CodeNotHeld)
 	}
 	for _, seq := range order {
-		r.want(r.apply(a.again(seq, releaseCommand("x", seq))), CodeNotHeld)
-		r.want(r.apply(a.again(seq, releaseCommand("x", seq+1))), CodeRequestReused)
+		r.want(r.apply(a.withSeq(seq, releaseCommand("x", seq))), CodeNotHeld)
+		r.want(r.apply(a.withSeq(seq, releaseCommand("x", seq+1))), CodeRequestReused)
 	}
 	a.ack = 5
 	a.keepalive()
-	r.want(r.apply(a.again(4, releaseCommand("x", 4))), CodeRequestStale)
-	r.want(r.apply(a.again(5, releaseCommand("x", 6))), CodeRequestReused)
+	r.want(r.apply(a.withSeq(4, releaseCommand("x", 4))), CodeRequestStale)
+	r.want(r.apply(a.withSeq(5, releaseCommand("x", 6))), CodeRequestReused)
 }
 
 func TestRequestsNeedASeq(t *testing.T) {
@@ -108,7 +108,7 @@ func TestRequestsNeedASeq(t *testing.T) {
 	r := newRig(t)
 	a := r.open("a", time.Hour)
 	for _, c := range []Command{acquireCommand("x", 0), releaseCommand("x", 1), cancelCommand("x", 1), createCommand("s", SeqCreate{})} {
-		r.want(r.apply(a.again(0, c)), CodeBadRequest)
+		r.want(r.apply(a.withSeq(0, c)), CodeBadRequest)
 	}
 }
 
@@ -127,7 +127,7 @@ func TestNotAfterIsCheckedAtApplyAndStored(t *testing.T) {
 	c.NotAfter = int64(r.now) // not past it
 	r.want(r.apply(c), OK)
 	for _, c := range []Command{openCommand("b", time.Minute, ""), a.keepaliveCommand(), resumeCommand(a.id, "a", "r"),
-		a.again(0, Command{Kind: KindSessionClose}), forceCommand("x", 1, true), allocCommand("s", 1, 0)} {
+		a.withSeq(0, Command{Kind: KindSessionClose}), forceCommand("x", 1, true), allocCommand("s", 1, 0)} {
 		c.NotAfter, c.Namespace = 1, "ns"
 		r.want(r.apply(c), CodeDeadline)
 	}
@@ -139,10 +139,10 @@ func TestRefusedRequestsChangeNothing(t *testing.T) {
 	a := r.open("a", time.Hour)
 	a.ack = 1
 	r.want(a.do(releaseCommand("x", 1)), CodeNotHeld)
-	c := a.again(2, acquireCommand("x", 0))
+	c := a.withSeq(2, acquireCommand("x", 0))
 	c.Generation, c.Ack = 9, 2
 	r.want(r.apply(c), CodeSessionExpired)
-	r.want(r.apply(a.again(1, releaseCommand("x", 1))), CodeNotHeld) // its ack didn't count
+	r.want(r.apply(a.withSeq(1, releaseCommand("x", 1))), CodeNotHeld) // its ack didn't count
 }
 
 // One goroutine that waits an hour must not block its whole process.
@@ -156,16 +156,16 @@ func TestTicketLivesOutsideTheReplyCache(t *testing.T) {
 		b.seq++
 	}
 	b.lock("y") // the window has moved on, acknowledging QUEUED
-	got := r.want(r.apply(b.again(ticket, acquireCommand("x", noLimit))), OK)
+	got := r.want(r.apply(b.withSeq(ticket, acquireCommand("x", noLimit))), OK)
 	if got.Lock.State != StateQueued || got.Lock.Position != 1 {
 		t.Fatalf("%+v", got.Lock)
 	}
 	a.release("x", f)
-	got = r.want(r.apply(b.again(ticket, acquireCommand("x", noLimit))), OK)
+	got = r.want(r.apply(b.withSeq(ticket, acquireCommand("x", noLimit))), OK)
 	if got.Lock.State != StateGranted || got.Lock.Fence != r.wantHolder("x", b) {
 		t.Fatalf("%+v", got.Lock)
 	}
-	r.want(r.apply(b.again(ticket, acquireCommand("y", noLimit))), CodeRequestReused)
+	r.want(r.apply(b.withSeq(ticket, acquireCommand("y", noLimit))), CodeRequestReused)
 }
 
 func TestTicketShowsItsEndUntilThatIsAcknowledged(t *testing.T) {
@@ -175,30 +175,30 @@ func TestTicketShowsItsEndUntilThatIsAcknowledged(t *testing.T) {
 	f := a.lock("x")
 	a.ack = a.seq + 1 // the acquire is acknowledged, the release below isn't
 	a.release("x", f)
-	got := r.want(r.apply(a.again(1, acquireCommand("x", 0))), CodeNotHeld)
+	got := r.want(r.apply(a.withSeq(1, acquireCommand("x", 0))), CodeNotHeld)
 	if got.Detail.Fence != f {
 		t.Fatalf("%+v", got.Detail)
 	}
 	a.ack = 0
 	b.lock("x")
 	r.want(a.do(acquireCommand("x", 0)), CodeLocked) // acknowledges the release
-	r.want(r.apply(a.again(1, acquireCommand("x", 0))), CodeRequestStale)
+	r.want(r.apply(a.withSeq(1, acquireCommand("x", 0))), CodeRequestStale)
 
 	// A wait that ends by itself is acknowledged by its event.
 	ticket := a.queue("x", time.Second)
 	r.pass(time.Second).tick()
 	r.wantEvents("1:timed-out:x")
-	told := r.last.Events[0].Seq
+	eventSeq := r.last.Events[0].Seq
 	r.want(a.do(acquireCommand("x", 0)), CodeLocked)
-	r.want(r.apply(a.again(ticket, acquireCommand("x", time.Second))), CodeWaitTimeout)
+	r.want(r.apply(a.withSeq(ticket, acquireCommand("x", time.Second))), CodeWaitTimeout)
 	if w := a.keepalive().Waits; !cmp.Equal(w, []Wait{{Name: "x", Seq: ticket, State: TicketTimedOut}}) {
 		t.Fatalf("waits %+v", w)
 	}
-	a.events = told
+	a.events = eventSeq
 	if w := a.keepalive().Waits; len(w) != 0 {
 		t.Fatalf("waits %+v", w)
 	}
-	r.want(r.apply(a.again(ticket, acquireCommand("x", time.Second))), CodeRequestStale)
+	r.want(r.apply(a.withSeq(ticket, acquireCommand("x", time.Second))), CodeRequestStale)
 }
 
 // An event may be seen before the answer of the acquire: then the ticket must outlive its event, or a
@@ -214,7 +214,7 @@ func TestTicketIsNotForgottenAboveTheFloor(t *testing.T) {
 	b.events = r.last.Events[0].Seq
 	b.keepalive()
 	a.release("x", f)
-	r.want(r.apply(b.again(ticket, acquireCommand("x", time.Second))), CodeWaitTimeout)
+	r.want(r.apply(b.withSeq(ticket, acquireCommand("x", time.Second))), CodeWaitTimeout)
 	r.wantHolder("x", nil)
 }
 
@@ -229,7 +229,7 @@ func TestEventsSeenBeyondTheLastEventCountForNothingLater(t *testing.T) {
 	b.keepalive()
 	b.events = 0
 	r.pass(time.Second).tick()
-	r.want(r.apply(b.again(ticket, acquireCommand("x", time.Second))), CodeWaitTimeout)
+	r.want(r.apply(b.withSeq(ticket, acquireCommand("x", time.Second))), CodeWaitTimeout)
 }
 
 func TestEndsThatNobodyAcknowledgesAreBounded(t *testing.T) {
@@ -241,15 +241,15 @@ func TestEndsThatNobodyAcknowledgesAreBounded(t *testing.T) {
 	for range MaxEndedTickets + n {
 		r.pass(1).quiet(b.fill(acquireCommand("x", 1)))
 	}
-	r.told[b.id] = MaxEndedTickets + n - 1 // the last one is told by the next entry
+	r.lastEventSeq[b.id] = MaxEndedTickets + n - 1 // the last one is told by the next entry
 	r.pass(1).tick()
 	if got := len(b.keepalive().Waits); got != MaxEndedTickets {
 		t.Fatalf("%d ends are kept", got)
 	}
 	b.ack = b.seq + 1
 	b.keepalive()
-	r.want(r.apply(b.again(n, acquireCommand("x", 1))), CodeRequestStale)
-	r.want(r.apply(b.again(n+1, acquireCommand("x", 1))), CodeWaitTimeout)
+	r.want(r.apply(b.withSeq(n, acquireCommand("x", 1))), CodeRequestStale)
+	r.want(r.apply(b.withSeq(n+1, acquireCommand("x", 1))), CodeWaitTimeout)
 }
 
 func TestOneFailureInABatchStopsNothing(t *testing.T) {
@@ -280,7 +280,7 @@ func TestReplyCacheSharesNothingThatChanges(t *testing.T) {
 	for i := uint64(1); i < 400; i++ {
 		seq := i*2 + 2*(i%3)*(i%2) // not quite in order
 		if rc.find(seq) == nil && seq >= floor {
-			rc = rc.with(&stored{seq: seq})
+			rc = rc.with(&storedReply{seq: seq})
 		}
 		if i%5 == 0 {
 			floor = i

@@ -156,7 +156,7 @@ func (m *Machine) alloc(s *session, c *Command) Reply {
 	}
 	key, in := keyOf(c.Namespace, c.Name), c.Body.(*SeqAlloc)
 	if _, there := m.seqs.Get(key); !there && in.Make && in.Purpose != ForUUID7s {
-		if r := m.makeFor(c, key); r.Code != OK {
+		if r := m.createOnUse(c, key); r.Code != OK {
 			return r
 		}
 	}
@@ -174,11 +174,11 @@ func (m *Machine) alloc(s *session, c *Command) Reply {
 		r, err = m.seqs.Alloc(key, idgen.Purpose(in.Purpose), in.Count, in.MinCount)
 	}
 	if err != nil {
-		return m.refuse(err)
+		return m.reject(err)
 	}
 	m.totals.idRanges++
 	m.totals.idsAllocated += uint64(r.Count)
-	m.record(s, c, in.Purpose, r)
+	m.recordRange(s, c, in.Purpose, r)
 	out := &RangeReply{Lo: r.Lo, Count: r.Count, Step: r.Step, SequenceID: uint64(r.SequenceID), Generation: r.Generation, Domain: m.domain}
 	if in.Purpose == ForUUID7s {
 		out.Stamp = m.stampV7()
@@ -186,9 +186,9 @@ func (m *Machine) alloc(s *session, c *Command) Reply {
 	return Reply{Index: m.index, Range: out}
 }
 
-// makeFor makes the sequence that a range is asked from, unless none of its values would give the range: what is refused
-// leaves nothing behind.
-func (m *Machine) makeFor(c *Command, key string) Reply {
+// createOnUse creates the missing sequence of an allocation, unless the allocation would fail: a
+// rejected command must leave nothing behind.
+func (m *Machine) createOnUse(c *Command, key string) Reply {
 	var in SeqCreate
 	q, err := idgen.NewSequence(in.params(), 1)
 	if err == nil {
@@ -197,7 +197,7 @@ func (m *Machine) makeFor(c *Command, key string) Reply {
 	}
 	switch {
 	case err != nil:
-		return m.refuse(err)
+		return m.reject(err)
 	case m.domain == 0:
 		return m.noDomain()
 	}
@@ -218,8 +218,8 @@ func (m *Machine) stampV7() int64 {
 	return ms
 }
 
-// record writes a range into the journal. Members that know version 2 only have none.
-func (m *Machine) record(s *session, c *Command, p Purpose, r idgen.Range) {
+// recordRange adds a range to the allocation history, which version 2 did not have.
+func (m *Machine) recordRange(s *session, c *Command, p Purpose, r idgen.Range) {
 	if m.version < 3 {
 		return
 	}
@@ -267,21 +267,21 @@ func (m *Machine) deleteSequence(_ *session, c *Command) Reply {
 	if err == nil {
 		sp := m.space(c.Namespace)
 		sp.seqs--
-		m.tidy(sp)
+		m.dropIfEmpty(sp)
 	}
 	return m.sequenceReply(key, q, err)
 }
 
 func (m *Machine) sequenceReply(key string, s idgen.Sequence, err error) Reply {
 	if err != nil {
-		return m.refuse(err)
+		return m.reject(err)
 	}
 	info := sequenceInfo(key, s)
 	return Reply{Index: m.index, Seq: &info}
 }
 
-// refusals are the codes of what pkg/idgen refuses.
-var refusals = []struct {
+// rejectionCodes maps the errors of pkg/idgen to reply codes.
+var rejectionCodes = []struct {
 	err  error
 	code Code
 }{
@@ -298,10 +298,10 @@ var refusals = []struct {
 	{idgen.ErrClocksDiffer, CodeBadRequest},
 }
 
-// refuse answers what a sequence, a pool or the timestamps have refused.
-func (m *Machine) refuse(err error) Reply {
+// reject converts an error of pkg/idgen to a reply.
+func (m *Machine) reject(err error) Reply {
 	code := CodeInternal
-	for _, r := range refusals {
+	for _, r := range rejectionCodes {
 		if errors.Is(err, r.err) {
 			code = r.code
 			break

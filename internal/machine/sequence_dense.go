@@ -14,8 +14,8 @@ func (m *Machine) reserve(s *session, c *Command) Reply {
 	if m.domain == 0 {
 		return m.noDomain()
 	}
-	if s.has() >= MaxTicketsPerSession {
-		return m.tooMany(s)
+	if s.quotaUsed() >= MaxTicketsPerSession {
+		return m.sessionQuotaExceeded(s)
 	}
 	fence := m.locks.Fence() + 1
 	if fence > locks.FenceLimit {
@@ -24,7 +24,7 @@ func (m *Machine) reserve(s *session, c *Command) Reply {
 	before, _ := m.seqs.Get(key)
 	r, q, err := m.seqs.Reserve(key, s.id, fence)
 	if err != nil {
-		return m.refuse(err)
+		return m.reject(err)
 	}
 	m.locks.SetCounters(fence, m.locks.Arrivals())
 	s.numbers++
@@ -32,7 +32,7 @@ func (m *Machine) reserve(s *session, c *Command) Reply {
 	if q.Next != before.Next || q.Exhausted != before.Exhausted {
 		m.totals.idsAllocated++ // for the first time
 	}
-	m.record(s, c, ForNumbers, idgen.Range{Lo: r.Number, Count: 1, Step: q.Step, SequenceID: q.ID, Generation: q.Generation})
+	m.recordRange(s, c, ForNumbers, idgen.Range{Lo: r.Number, Count: 1, Step: q.Step, SequenceID: q.ID, Generation: q.Generation})
 	return Reply{Index: m.index, Number: &NumberReply{Number: r.Number, Fence: fence, SequenceID: uint64(q.ID), Generation: q.Generation}}
 }
 
@@ -63,15 +63,15 @@ func (m *Machine) confirm(s *session, c *Command) Reply {
 	}
 	q, err := end(key, in.Number, s.id, in.Fence)
 	if err != nil {
-		return m.refuse(err)
+		return m.reject(err)
 	}
 	s.numbers--
 	return Reply{Index: m.index, Number: &NumberReply{Number: in.Number, Fence: in.Fence, SequenceID: uint64(q.ID), Generation: q.Generation, GivenBack: in.GiveBack}}
 }
 
-// giveNumbersBack gives back what a session has reserved: it has ended, or another process has it now. The record must be
+// releaseNumbers gives back what a session has reserved: it has ended, or another process has it now. The record must be
 // the caller's to change.
-func (m *Machine) giveNumbersBack(s *session) {
+func (m *Machine) releaseNumbers(s *session) {
 	if s.numbers > 0 {
 		m.seqs.GiveBackAll(s.id)
 		s.numbers = 0

@@ -42,14 +42,14 @@ func TestRepeatedReservationGetsTheSameNumber(t *testing.T) {
 	r, a, _ := dense(t)
 	first := r.want(a.do(reserveCommand("invoices")), OK)
 	r.m = restore(t, save(t, r.m.View()))
-	again := r.want(r.apply(a.again(a.seq, reserveCommand("invoices"))), OK)
+	again := r.want(r.apply(a.withSeq(a.seq, reserveCommand("invoices"))), OK)
 	if *again.Number != *first.Number || again.Index != first.Index {
 		t.Fatalf("%+v, the first time %+v", again.Number, first.Number)
 	}
-	r.want(r.apply(a.again(a.seq, reserveCommand("other"))), CodeRequestReused)
+	r.want(r.apply(a.withSeq(a.seq, reserveCommand("other"))), CodeRequestReused)
 	r.wantOpen("invoices", 1, 0)
 	a.ack = a.seq + 1
-	r.want(r.apply(a.again(a.seq, reserveCommand("invoices"))), CodeRequestStale)
+	r.want(r.apply(a.withSeq(a.seq, reserveCommand("invoices"))), CodeRequestStale)
 }
 
 func TestReservationsComeBackWithTheirSession(t *testing.T) {

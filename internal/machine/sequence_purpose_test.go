@@ -21,7 +21,7 @@ func TestUUID7sComeFromOneCounter(t *testing.T) {
 	if two.Lo != 11 || two.SequenceID != 0 {
 		t.Fatalf("%+v", two)
 	}
-	if again := r.want(r.apply(a.again(a.seq, allocFor(ForUUID7s, V7Name, 10))), OK).Range; *again != *one {
+	if again := r.want(r.apply(a.withSeq(a.seq, allocFor(ForUUID7s, V7Name, 10))), OK).Range; *again != *one {
 		t.Fatalf("a repeat got %+v", again)
 	}
 	without := allocFor(ForUUID7s, V7Name, 1)

@@ -77,11 +77,11 @@ func TestAllocGivesDisjointRanges(t *testing.T) {
 	if *x.Range != (RangeReply{Lo: 1, Count: 100, Step: 1, SequenceID: 1, Generation: 1, Domain: 7}) || y.Range.Lo != 101 || y.Range.Count != 50 {
 		t.Fatalf("%+v %+v", x.Range, y.Range)
 	}
-	again := r.want(r.apply(a.again(a.seq, allocCommand("s", 100, 10))), OK)
+	again := r.want(r.apply(a.withSeq(a.seq, allocCommand("s", 100, 10))), OK)
 	if *again.Range != *x.Range || again.Index != x.Index {
 		t.Fatalf("a repeat got %+v", again.Range)
 	}
-	r.want(r.apply(a.again(a.seq, allocCommand("s", 101, 10))), CodeRequestReused)
+	r.want(r.apply(a.withSeq(a.seq, allocCommand("s", 101, 10))), CodeRequestReused)
 	if c := r.m.Live().Counts(); c.IDsAllocated != 150 || c.IDRanges != 2 || c.Sequences != 1 {
 		t.Fatalf("%+v", c)
 	}
@@ -142,7 +142,7 @@ func TestAdvanceOnlyGoesForward(t *testing.T) {
 
 func TestDomainIsSetOnceAndNeededForRanges(t *testing.T) {
 	t.Parallel()
-	r := &rig{t: t, m: New(), told: map[uint64]uint64{}}
+	r := &rig{t: t, m: New(), lastEventSeq: map[uint64]uint64{}}
 	r.elect()
 	for _, d := range []uint16{0, 1 << 15, 1<<16 - 1} {
 		r.want(r.apply(Command{Kind: KindInit, Body: &Init{Domain: d}}), CodeBadRequest)
@@ -216,7 +216,7 @@ func TestSequenceMadeOnFirstUse(t *testing.T) {
 	if got := r.want(a.do(makes("s", 3, ForNumbers)), OK).Range; got.Lo != 1 || got.Count != 3 || got.SequenceID != 1 {
 		t.Fatalf("%+v", got)
 	}
-	if got := r.want(r.apply(a.again(a.seq, makes("s", 3, ForNumbers))), OK).Range; got.Lo != 1 {
+	if got := r.want(r.apply(a.withSeq(a.seq, makes("s", 3, ForNumbers))), OK).Range; got.Lo != 1 {
 		t.Fatalf("a repeat: %+v", got)
 	}
 	if got := r.want(a.do(makes("s", 1, ForUUIDs)), OK).Range; got.Lo != 4 || got.SequenceID != 1 {
@@ -255,11 +255,11 @@ func TestStampsOfVersion7(t *testing.T) {
 		t.Errorf("in a new term: %d", got)
 	}
 	r.m.wall = 500e6
-	if again := r.want(r.apply(a.again(first, draw)), OK).Range.Stamp; again != 101 {
+	if again := r.want(r.apply(a.withSeq(first, draw)), OK).Range.Stamp; again != 101 {
 		t.Errorf("a repeat is stamped %d", again)
 	}
 	r.m = restore(t, save(t, r.m.View()))
-	if again := r.want(r.apply(a.again(first, draw)), OK).Range.Stamp; again != 101 {
+	if again := r.want(r.apply(a.withSeq(first, draw)), OK).Range.Stamp; again != 101 {
 		t.Errorf("a repeat after a restore is stamped %d", again)
 	}
 	if got := at(10); got != 60 {

@@ -162,9 +162,9 @@ func (m *Machine) open(c *Command, hash uint64) Reply {
 			return m.openedBefore(id, hash)
 		}
 	}
-	s, refused := m.newSession(c, o.Owner, o.TTL)
+	s, rejection := m.newSession(c, o.Owner, o.TTL)
 	if s == nil {
-		return refused
+		return rejection
 	}
 	s.nonce, s.openHash, s.metadata = nonce, hash, o.Metadata
 	m.begin(s)
@@ -234,9 +234,9 @@ func (m *Machine) addSession(s *session) {
 
 // keepalive renews a session.
 func (m *Machine) keepalive(c *Command, _ uint64) Reply {
-	s, refused := m.authorize(c)
+	s, rejection := m.authorize(c)
 	if s == nil {
-		return refused
+		return rejection
 	}
 	s = m.edit(s)
 	m.acknowledge(s, c)
@@ -268,9 +268,9 @@ func (b *Resume) fields(f fields, _ byte) fields {
 // resume hands a session to another process: the generation goes up, and each hold gets a new fence, so
 // that the process that had it before is refused everywhere.
 func (m *Machine) resume(c *Command, _ uint64) Reply {
-	s, refused := m.authorize(c)
+	s, rejection := m.authorize(c)
 	if s == nil {
-		return refused
+		return rejection
 	}
 	in := c.Body.(*Resume)
 	if bad := CheckNonce(in.Nonce); bad != "" {
@@ -293,8 +293,8 @@ func (m *Machine) resume(c *Command, _ uint64) Reply {
 	if m.tooLate(c) {
 		return m.deadlineExceeded()
 	}
-	m.mine = m.ticketsOf(s.id, m.mine[:0])
-	defer m.forgetMine()
+	m.ownTickets = m.ticketsOf(s.id, m.ownTickets[:0])
+	defer m.clearOwnTickets()
 	if m.locks.Fence()+uint64(s.holds) > locks.FenceLimit {
 		return m.fail(CodeInternal, "the fence counter is at its end")
 	}
@@ -307,12 +307,12 @@ func (m *Machine) resume(c *Command, _ uint64) Reply {
 		kept := s.resumes[max(0, len(s.resumes)-maxResumes+1):]
 		s.resumes = append(append(make([]resumed, 0, len(kept)+1), kept...), resumed{nonce, s.generation})
 	}
-	for _, t := range m.mine {
+	for _, t := range m.ownTickets {
 		if t.holds() {
 			m.refence(s, t)
 		}
 	}
-	m.giveNumbersBack(s)
+	m.releaseNumbers(s)
 	m.renew(s)
 	return m.sessionReply(s)
 }
@@ -320,19 +320,19 @@ func (m *Machine) resume(c *Command, _ uint64) Reply {
 // refence gives each hold of a ticket a new fence.
 func (m *Machine) refence(s *session, t *ticket) {
 	next := *t
-	if t.several != nil {
-		next.several = &several{keys: t.several.keys, fences: make([]uint64, len(t.several.keys))}
+	if t.lockSet != nil {
+		next.lockSet = &lockSet{keys: t.lockSet.keys, fences: make([]uint64, len(t.lockSet.keys))}
 	}
 	for i := range t.places() {
 		key, fence := t.place(i)
 		h, _ := m.locks.Refence(key, fence)
 		if h.Until != 0 {
 			m.due.Delete(due{at: h.Until, kind: dueHold, a: fence})
-			m.hasEnd(key, &h)
+			m.scheduleHoldEnd(key, &h)
 		}
-		m.note(key, ofHold(TransitionRefenced, s.owner, &h, "session resumed"), nil)
-		if t.several != nil {
-			next.several.fences[i] = h.Fence
+		m.recordTransition(key, ofHold(TransitionRefenced, s.owner, &h, "session resumed"), nil)
+		if t.lockSet != nil {
+			next.lockSet.fences[i] = h.Fence
 		}
 		if i == 0 {
 			next.fence = h.Fence
@@ -350,8 +350,8 @@ func (m *Machine) clockOf(s *session) *SessionReply {
 // sessionReply tells a session's clock, holds and tickets as they are now.
 func (m *Machine) sessionReply(s *session) Reply {
 	r := m.clockOf(s)
-	m.mine = m.ticketsOf(s.id, m.mine[:0])
-	for _, t := range m.mine {
+	m.ownTickets = m.ticketsOf(s.id, m.ownTickets[:0])
+	for _, t := range m.ownTickets {
 		if t.holds() {
 			for i := range t.places() {
 				key, fence := t.place(i)
@@ -369,7 +369,7 @@ func (m *Machine) sessionReply(s *session) Reply {
 		}
 		r.Waits = append(r.Waits, w)
 	}
-	m.forgetMine()
+	m.clearOwnTickets()
 	return Reply{Index: m.index, Session: r}
 }
 
@@ -380,11 +380,11 @@ func (m *Machine) close(s *session, _ *Command) Reply {
 	if m.version >= 2 {
 		m.emit(s, Event{Kind: EventSessionExpired, Generation: s.generation, Reason: "closed"})
 	}
-	m.mine = m.ticketsOf(s.id, m.mine[:0])
-	m.leaveQueues(s, m.mine, "session closed")
-	released := m.releaseAll(s, m.mine, 0)
+	m.ownTickets = m.ticketsOf(s.id, m.ownTickets[:0])
+	m.leaveQueues(s, m.ownTickets, "session closed")
+	released := m.releaseAll(s, m.ownTickets, 0)
 	m.totals.releases += released
-	m.forgetMine()
+	m.clearOwnTickets()
 	m.settleTouched()
 	m.removeSession(s)
 	r := m.ok()
@@ -396,21 +396,21 @@ func (m *Machine) close(s *session, _ *Command) Reply {
 // tables. The nonce goes too: opening again makes a new session.
 func (m *Machine) removeSession(s *session) {
 	if s.take != (digest{}) {
-		m.takeOutlives(s)
+		m.retainTakeRecord(s)
 	}
-	m.mine = m.ticketsOf(s.id, m.mine[:0])
-	for _, t := range m.mine {
+	m.ownTickets = m.ticketsOf(s.id, m.ownTickets[:0])
+	for _, t := range m.ownTickets {
 		m.tickets.Delete(t)
 	}
-	m.forgetMine()
-	m.giveNumbersBack(s)
+	m.clearOwnTickets()
+	m.releaseNumbers(s)
 	m.due.Delete(due{at: s.deadline, kind: dueSession, a: s.id})
 	m.sessions.Delete(s.id)
 	if s.nonce != (digest{}) {
 		delete(m.nonces, s.nonce)
 	}
 	s.in.sessions--
-	m.tidy(s.in)
+	m.dropIfEmpty(s.in)
 }
 
 // ProvesSession reports whether a live session of a namespace has the given ID and secret. future

@@ -21,10 +21,10 @@ func (c *Command) GuestRequest() Command {
 
 // allocateGuest allocates the next guest seq. A resent request only wastes one.
 func (m *Machine) allocateGuest(c *Command, _ uint64) Reply {
-	s, refused := m.authorize(c)
+	s, rejection := m.authorize(c)
 	switch {
 	case s == nil:
-		return refused
+		return rejection
 	case s.floor > GuestSeq-Window || s.guests == math.MaxUint64-GuestSeq:
 		return m.fail(CodeRequestStale, "session %d has no guest seqs: the lowest outstanding seq is %d", s.id, s.floor)
 	}
@@ -62,7 +62,7 @@ func (s *session) cacheOf(seq uint64) *replyCache {
 }
 
 // store keeps a reply for retries. The record must be the caller's to change.
-func (s *session) store(st *stored) {
+func (s *session) store(st *storedReply) {
 	cache := s.cacheOf(st.seq)
 	*cache = cache.with(st)
 }
@@ -74,8 +74,8 @@ func (s *session) use(seq uint64) {
 	}
 }
 
-// hosts returns the sessions that have had a guest, by ID.
-func (s *state) hosts() (hosts []*session) {
+// sessionsWithGuests returns the sessions that have had a guest, by ID.
+func (s *state) sessionsWithGuests() (hosts []*session) {
 	s.sessions.Scan(func(_ uint64, ss *session) bool {
 		if ss.guests > 0 {
 			hosts = append(hosts, ss)
@@ -87,7 +87,7 @@ func (s *state) hosts() (hosts []*session) {
 
 // guestRecords writes all guest counters, then all guest replies.
 func (s *state) guestRecords(r *recorder) {
-	hosts := s.hosts()
+	hosts := s.sessionsWithGuests()
 	for _, ss := range hosts {
 		rec := r.begin(recGuests)
 		rec.uint(&ss.id)
@@ -119,7 +119,7 @@ func (l *loader) putGuests(kind byte, f *fields) {
 		l.host = s.id
 		return
 	}
-	st := &stored{}
+	st := &storedReply{}
 	if st.fields(f); r.err != nil {
 		return
 	}

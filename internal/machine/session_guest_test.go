@@ -13,7 +13,7 @@ import (
 // guestSeq has a guest seq allocated in the peer's session.
 func (p *peer) guestSeq() uint64 {
 	p.r.t.Helper()
-	c := p.again(GuestSeq, Command{})
+	c := p.withSeq(GuestSeq, Command{})
 	text := p.r.want(p.r.apply(c.GuestRequest()), CodeWindowFull).Detail.Text
 	seq, err := strconv.ParseUint(text[strings.LastIndexByte(text, ' ')+1:], 10, 64)
 	if err != nil || seq <= GuestSeq {
@@ -36,7 +36,7 @@ func TestGuestCommandsExecuteOnce(t *testing.T) {
 	var sent []Command
 	var got []Reply
 	for i := range Window + 10 {
-		c := p.again(p.guestSeq(), draw)
+		c := p.withSeq(p.guestSeq(), draw)
 		sent, got = append(sent, c), append(got, r.want(r.apply(c), OK))
 		if lo := got[i].Range.Lo; lo != int64(i+1) {
 			t.Fatalf("guest %d drew %d", i, lo)
@@ -53,7 +53,7 @@ func TestGuestCommandsExecuteOnce(t *testing.T) {
 		t.Errorf("%d guest replies are stored", n)
 	}
 	p.ack = 1
-	r.want(r.apply(p.again(GuestSeq+Window+11, draw)), CodeWindowFull) // not allocated
+	r.want(r.apply(p.withSeq(GuestSeq+Window+11, draw)), CodeWindowFull) // not allocated
 }
 
 func TestGuestsLeaveOwnerWindowAlone(t *testing.T) {
@@ -62,8 +62,8 @@ func TestGuestsLeaveOwnerWindowAlone(t *testing.T) {
 	p := r.open("a", time.Hour)
 	fence := p.lock("x")
 	p.ack = 0 // which acknowledges everything below the seq of an owner's command
-	r.want(r.apply(p.again(p.guestSeq(), releaseCommand("x", fence))), OK)
-	r.want(r.apply(p.again(p.guestSeq(), cancelCommand("x", p.guestSeq()))), OK)
+	r.want(r.apply(p.withSeq(p.guestSeq(), releaseCommand("x", fence))), OK)
+	r.want(r.apply(p.withSeq(p.guestSeq(), cancelCommand("x", p.guestSeq()))), OK)
 	if s := p.session(); s.floor != 1 || s.highest != 1 || len(s.replies) != 0 {
 		t.Errorf("floor %d, highest %d, %d replies", s.floor, s.highest, len(s.replies))
 	}
@@ -77,9 +77,9 @@ func TestGuestTicketsAreForgotten(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	p := r.open("a", time.Hour)
-	acquire := p.again(p.guestSeq(), acquireCommand("x", 0))
+	acquire := p.withSeq(p.guestSeq(), acquireCommand("x", 0))
 	fence := r.want(r.apply(acquire), OK).Lock.Fence
-	r.want(r.apply(p.again(p.guestSeq(), releaseCommand("x", fence))), OK)
+	r.want(r.apply(p.withSeq(p.guestSeq(), releaseCommand("x", fence))), OK)
 	r.want(r.apply(acquire), CodeNotHeld)
 	for range Window {
 		p.guestSeq()
@@ -92,14 +92,14 @@ func TestGuestsNeedNewFormats(t *testing.T) {
 	r := newRig(t)
 	p := r.open("a", time.Hour)
 	p.ack = 1
-	c := p.again(GuestSeq, releaseCommand("x", 1))
+	c := p.withSeq(GuestSeq, releaseCommand("x", 1))
 	if text := r.want(r.apply(c), CodeWindowFull).Detail.Text; !c.RequestsGuestSeq() || !strings.HasSuffix(text, " 1") || r.m.snapshotVersion() != usualSnapshot {
 		t.Errorf("in an old entry: %q, snapshot version %d", text, r.m.snapshotVersion())
 	}
 	if _, err := EncodeCommandsAs(OnceVersion-1, []Command{c.GuestRequest()}); !errors.Is(err, ErrVersion) {
 		t.Errorf("encoded for old members: %v", err)
 	}
-	r.want(r.apply(p.again(p.guestSeq(), releaseCommand("x", 1))), CodeNotHeld)
+	r.want(r.apply(p.withSeq(p.guestSeq(), releaseCommand("x", 1))), CodeNotHeld)
 	var b bytes.Buffer
 	if err := r.m.Live().Save(&b); err != nil {
 		t.Fatal(err)

@@ -128,13 +128,13 @@ func TestWrongSecretOrNamespaceIsDenied(t *testing.T) {
 	r.pass(time.Second)
 	for _, kind := range []Command{acquireCommand("x", 0), {Kind: KindSessionKeepalive}, {Kind: KindSessionClose},
 		{Kind: KindSessionResume, Body: &Resume{}}} {
-		c := a.again(1, kind)
+		c := a.withSeq(1, kind)
 		c.Secret = secretOf("b")
 		r.want(r.apply(c), CodeDenied)
-		c = a.again(1, kind)
+		c = a.withSeq(1, kind)
 		c.Secret = SecretHash{}
 		r.want(r.apply(c), CodeDenied)
-		c = a.again(1, kind)
+		c = a.withSeq(1, kind)
 		c.Namespace = "other"
 		r.want(r.apply(c), CodeDenied)
 	}
@@ -299,7 +299,7 @@ func TestCloseReleasesEverythingInOneEntry(t *testing.T) {
 	if l, _ := r.m.Live().Lock("ns", "z"); len(l.Queue) != 0 {
 		t.Fatalf("a closed session waits: %+v", l.Queue)
 	}
-	r.want(r.apply(a.again(a.seq, Command{Kind: KindSessionClose})), CodeSessionExpired)
+	r.want(r.apply(a.withSeq(a.seq, Command{Kind: KindSessionClose})), CodeSessionExpired)
 	if c := r.m.Live().Counts(); c.Sessions != 1 || c.Expirations != 0 || c.Releases != 2 {
 		t.Fatalf("%+v", c)
 	}
@@ -310,7 +310,7 @@ func TestCloseWithoutASeq(t *testing.T) {
 	r := newRig(t)
 	a := r.open("a", time.Minute)
 	a.lock("x")
-	r.want(r.apply(a.again(0, Command{Kind: KindSessionClose})), OK)
+	r.want(r.apply(a.withSeq(0, Command{Kind: KindSessionClose})), OK)
 	r.wantHolder("x", nil)
 }
 
@@ -318,7 +318,7 @@ func TestSessionQuotaPerNamespace(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.m.space("ns").sessions = MaxSessionsPerNamespace
-	if r.want(r.quiet(openCommand("a", time.Minute, "")).Replies[0], CodeQuota); r.m.Live().Counts().QuotaRefusals != 1 {
+	if r.want(r.quiet(openCommand("a", time.Minute, "")).Replies[0], CodeQuota); r.m.Live().Counts().QuotaRejections != 1 {
 		t.Fatalf("%+v", r.m.Live().Counts())
 	}
 }

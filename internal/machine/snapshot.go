@@ -10,8 +10,8 @@ import (
 
 // The kinds of records. They come in this order: one header; sequences by key; sessions by ID, each followed by its
 // replies and its tickets by seq; locks by key, each followed by its queue; barriers by key, and then latches by key, each
-// followed by the tickets that wait there; timelines by key; open numbers of dense sequences; the journal's ranges; worker pools by
-// key, each followed by its workers; the journal's rectangles; takes; marks; the terms of takes; the table of recent takes and its nonces; one end.
+// followed by the tickets that wait there; timelines by key; open numbers of dense sequences; the history's ranges; worker pools by
+// key, each followed by its workers; the history's rectangles; takes; marks; the terms of takes; the table of recent takes and its nonces; one end.
 const (
 	recHeader   byte = 1
 	recSequence byte = 2
@@ -26,14 +26,14 @@ const (
 	recLatch    byte = 11
 	recTimeline byte = 12
 	recOpen     byte = 13 // a number of a dense sequence that is reserved or came back
-	recRange    byte = 14 // of the journal
+	recRange    byte = 14 // of the history
 
 	recPool      byte = 16
 	recSlot      byte = 17 // a worker of the pool before it that was leased
-	recRectangle byte = 18 // of the journal
+	recRectangle byte = 18 // of the history
 
-	recTaken byte = 19
-	recMark  byte = 20
+	recTake byte = 19
+	recMark byte = 20
 
 	recTakeTerms  byte = 21
 	recRecent     byte = 22
@@ -58,11 +58,11 @@ func (v *View) Save(w io.Writer) error {
 // snapshotVersion is the lowest one that has all that there is.
 func (s *state) snapshotVersion() uint16 {
 	switch {
-	case s.taken.withTerms > 0 || s.recent.until != 0 || len(s.hosts()) > 0 || s.hasSlotSince():
+	case s.takes.withTerms > 0 || s.recent.until != 0 || len(s.sessionsWithGuests()) > 0 || s.hasSlotSince():
 		return 6
 	case s.marks.Len() > 0:
 		return 5
-	case s.taken.Len() > 0:
+	case s.takes.Len() > 0:
 		return 4
 	}
 	return usualSnapshot
@@ -132,7 +132,7 @@ func (s *state) records(f func(rec []byte) bool) {
 	})
 	s.idRecords(r)
 	s.workerRecords(r)
-	s.takenRecords(r)
+	s.takeRecords(r)
 	s.markRecords(r)
 	s.termsRecords(r)
 	s.recentRecords(r)
@@ -254,7 +254,7 @@ func (s *state) idHeaderFields(f *fields) {
 // all lists the figures in the order in which snapshots hold them.
 func (t *totals) all() []*uint64 {
 	return []*uint64{&t.grants, &t.releases, &t.expiredHolds, &t.expiredSessions, &t.timeouts, &t.forced, &t.idsAllocated,
-		&t.idRanges, &t.duplicates, &t.quotaRefusals, &t.sessionsOpened}
+		&t.idRanges, &t.duplicates, &t.quotaRejections, &t.sessionsOpened}
 }
 
 func (t *ticket) write(f *fields, e endedTicket) {
@@ -272,12 +272,12 @@ func (t *ticket) write(f *fields, e endedTicket) {
 	enum(f, &t.kind)
 	enum(f, &t.mode)
 	f.uint(&count)
-	if t.several == nil {
+	if t.lockSet == nil {
 		f.b = appendUint(f.b, 0)
 		return
 	}
-	f.b = appendUint(f.b, uint64(len(t.several.keys)))
-	for i := range t.several.keys {
+	f.b = appendUint(f.b, uint64(len(t.lockSet.keys)))
+	for i := range t.lockSet.keys {
 		key, fence := t.place(i)
 		f.b = appendUint(appendString(f.b, keyName(key)), fence)
 	}

@@ -81,7 +81,7 @@ type blockReader struct {
 func newBlockReader(r io.Reader) (*blockReader, error) {
 	var head [len(snapshotMagic) + 2]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return nil, cut(err)
+		return nil, truncatedError(err)
 	}
 	if string(head[:len(snapshotMagic)]) != snapshotMagic {
 		return nil, fmt.Errorf("%w: it is not a snapshot", ErrSnapshot)
@@ -97,7 +97,7 @@ func newBlockReader(r io.Reader) (*blockReader, error) {
 func (b *blockReader) next() ([]byte, error) {
 	var head [blockHeader]byte
 	if _, err := io.ReadFull(b.r, head[:]); err != nil {
-		return nil, cut(err)
+		return nil, truncatedError(err)
 	}
 	n := binary.BigEndian.Uint32(head[0:])
 	if n > blockLimit || binary.BigEndian.Uint32(head[4:]) != b.number {
@@ -108,7 +108,7 @@ func (b *blockReader) next() ([]byte, error) {
 	}
 	payload := b.buf[:n]
 	if _, err := io.ReadFull(b.r, payload); err != nil {
-		return nil, cut(err)
+		return nil, truncatedError(err)
 	}
 	if blockSum(head[:], payload) != binary.BigEndian.Uint32(head[8:]) {
 		return nil, fmt.Errorf("%w: checksum of block %d", ErrSnapshot, b.number)
@@ -117,8 +117,9 @@ func (b *blockReader) next() ([]byte, error) {
 	return payload, nil
 }
 
-// cut turns the end of a stream in the middle of a snapshot into a refusal; other errors are the reader's.
-func cut(err error) error {
+// truncatedError converts an unexpected end of the stream to ErrSnapshot, and returns other errors
+// as they are.
+func truncatedError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: it ends early", ErrSnapshot)
 	}

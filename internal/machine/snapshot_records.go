@@ -127,8 +127,8 @@ func openFields(f *fields, o *idgen.OpenNumber) {
 	f.uint(&o.Fence)
 }
 
-// whose are the fields of the journal that say who got something, and when.
-func (o *Origin) whose(f *fields) {
+// ownerFields encodes or decodes the recipient and the time of an allocation.
+func (o *Origin) ownerFields(f *fields) {
 	f.string(&o.Namespace)
 	f.string(&o.Name)
 	f.uint(&o.Index)
@@ -139,7 +139,7 @@ func (o *Origin) whose(f *fields) {
 }
 
 func (o *Origin) rangeFields(f *fields) {
-	o.whose(f)
+	o.ownerFields(f)
 	f.int(&o.Lo)
 	f.int(&o.Count)
 	f.int(&o.Step)
@@ -149,7 +149,7 @@ func (o *Origin) rangeFields(f *fields) {
 }
 
 func (o *Origin) rectangleFields(f *fields) {
-	o.whose(f)
+	o.ownerFields(f)
 	f.uint32(&o.Worker)
 	f.int(&o.TsLo)
 	f.int(&o.TsHi)

@@ -54,14 +54,14 @@ type loader struct {
 	isLatch bool
 	slots   []*freeSlot // of free locks, in the order of their keys
 	open    string      // key of the sequence whose open numbers are coming
-	termsOf *taken      // the last take that got its terms
+	termsOf *takeRecord // the last take that got its terms
 	one     [1]locks.Hold
 
 	host, replyHost uint64 // the sessions of the last guest counter and the last guest reply
 }
 
 // lastKind is the highest kind of record of each earlier version.
-var lastKind = [SnapshotVersion]byte{1: recEnd, 2: recTimeline, 3: recRectangle, 4: recTaken, 5: recMark}
+var lastKind = [SnapshotVersion]byte{1: recEnd, 2: recTimeline, 3: recRectangle, 4: recTake, 5: recMark}
 
 func (l *loader) block(data []byte) error {
 	f := &fields{reads: true, r: reader{data: data, version: l.version}}
@@ -134,7 +134,7 @@ func (l *loader) record(kind byte, f *fields) error {
 			m.addSession(s)
 		}
 	case recReply:
-		st := &stored{}
+		st := &storedReply{}
 		st.fields(f)
 		if r.err == nil && (l.session == nil || l.session.replies.place(st.seq) != len(l.session.replies)) {
 			r.fail("a reply is out of order")
@@ -181,15 +181,15 @@ func (l *loader) record(kind byte, f *fields) error {
 		switch o.rangeFields(f); {
 		case r.err == nil && (o.Purpose > ForUUID7s || o.Count < 1 || o.Step == 0):
 			r.fail("an impossible range in the journal")
-		case r.err == nil && m.ranges.Len() == journalRanges:
+		case r.err == nil && m.ranges.Len() == historyRanges:
 			r.fail("the journal has too many ranges")
 		default:
 			m.ranges.Add(o)
 		}
 	case recPool, recSlot, recSlotSince, recRectangle:
 		return l.workers(kind, f)
-	case recTaken:
-		return l.putTaken(f)
+	case recTake:
+		return l.putTakeRecord(f)
 	case recMark:
 		return l.putMark(f)
 	case recTakeTerms:
@@ -231,13 +231,13 @@ func (l *loader) ticket(r *reader) {
 		return
 	}
 	if n > 0 {
-		t.several = &several{}
+		t.lockSet = &lockSet{}
 		for range n {
-			t.several.keys = append(t.several.keys, keyOf(s.namespace, r.string()))
-			t.several.fences = append(t.several.fences, r.uint())
+			t.lockSet.keys = append(t.lockSet.keys, keyOf(s.namespace, r.string()))
+			t.lockSet.fences = append(t.lockSet.fences, r.uint())
 		}
 		if t.state == TicketQueued {
-			t.several.fences = nil
+			t.lockSet.fences = nil
 		}
 	}
 	t.session, t.key = s.id, keyOf(s.namespace, name)
@@ -257,7 +257,7 @@ func (l *loader) ticket(r *reader) {
 		s.holds += t.places() // those of the namespace come with the locks
 		return
 	}
-	s.queued(t.places())
+	s.addWaits(t.places())
 	if t.until != locks.Forever {
 		l.m.due.Set(due{at: t.until, kind: dueWait, a: t.session, b: t.seq})
 	}
@@ -293,11 +293,11 @@ func (l *loader) putWaiter(f *fields) error {
 	w, several := &locks.Waiter{Key: l.lock, Mode: Exclusive, Permits: 1}, false
 	if waiterFields(f, w, &several); several {
 		t, ok := l.m.ticket(w.Session, w.Ticket)
-		if !ok || t.several == nil || t.state != TicketQueued {
+		if !ok || t.lockSet == nil || t.state != TicketQueued {
 			r.fail("a place of several without a ticket that waits for them")
 			return r.err
 		}
-		w.Keys = t.several.keys
+		w.Keys = t.lockSet.keys
 	}
 	if r.err != nil {
 		return r.err
@@ -321,7 +321,7 @@ func (l *loader) timeline(r *reader) {
 	t := &timeline{stamp: l.m.stamp, number: last, length: uint8(n)}
 	before := r.data
 	for range n {
-		body := r.take(r.uint())
+		body := r.next(r.uint())
 		one := fields{reads: true, r: reader{data: body, noText: true}}
 		var k Transition
 		k.fields(&one)
@@ -332,7 +332,7 @@ func (l *loader) timeline(r *reader) {
 	if r.err != nil {
 		return
 	}
-	t.marks = append([]byte(nil), before[:len(before)-len(r.data)]...)
+	t.encoded = append([]byte(nil), before[:len(before)-len(r.data)]...)
 	if freed > 0 {
 		t.slot = &freeSlot{number: freed, key: key}
 		l.slots = append(l.slots, t.slot)
@@ -370,7 +370,7 @@ func (r *reader) key(key string) {
 }
 
 func (r *reader) digest() (d digest) {
-	copy(d[:], r.take(uint64(len(d))))
+	copy(d[:], r.next(uint64(len(d))))
 	return d
 }
 

@@ -140,7 +140,7 @@ func TestWorkloadReachesEverything(t *testing.T) {
 		if hi, _ := m.Live().Stamps(); hi > 0 {
 			numbers["reserved as timestamps"]++
 		}
-		m.taken.Scan(func(x *taken) bool {
+		m.takes.Scan(func(x *takeRecord) bool {
 			if !m.Live().HasSession(x.session) {
 				takes["remembered beyond their session"]++
 			}

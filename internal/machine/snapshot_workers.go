@@ -66,7 +66,7 @@ func (l *loader) workers(kind byte, f *fields) error {
 		}
 	case recRectangle:
 		var o Origin
-		if o.rectangleFields(f); r.err == nil && m.rectangles.Len() == journalRectangles {
+		if o.rectangleFields(f); r.err == nil && m.rectangles.Len() == historyRectangles {
 			r.fail("the journal has too many rectangles")
 		} else {
 			m.rectangles.Add(o)

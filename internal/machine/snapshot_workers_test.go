@@ -82,7 +82,7 @@ func TestInconsistentWorkersAreRefused(t *testing.T) {
 	}
 }
 
-// The journal of a snapshot is no longer than that of a machine, and its records stand where they belong.
+// The history of a snapshot is no longer than that of a machine, and its records stand where they belong.
 func TestRecordsOfWorkersStandInTheirPlace(t *testing.T) {
 	t.Parallel()
 	r := newWallRig(t)
@@ -131,10 +131,10 @@ func TestRecordsOfWorkersStandInTheirPlace(t *testing.T) {
 		}
 	}
 	many := bytes.Join(recs[:rectangles[0]], nil)
-	for range journalRectangles + 1 {
+	for range historyRectangles + 1 {
 		many = append(many, recs[rectangles[0]]...)
 	}
-	many = append(many, appendUint([]byte{end[0]}, uint64(rectangles[0]+journalRectangles+1))...)
+	many = append(many, appendUint([]byte{end[0]}, uint64(rectangles[0]+historyRectangles+1))...)
 	if _, err := Restore(bytes.NewReader(seal(many))); !errors.Is(err, ErrSnapshot) {
 		t.Errorf("too many rectangles: %v", err)
 	}

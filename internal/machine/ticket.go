@@ -26,15 +26,15 @@ type ticket struct {
 	arrival      uint64 // queued: place
 	until        int64  // queued: end of the wait. granted: end of the hold, 0 for none
 	reason       string // ended: why
-	several      *several
+	lockSet      *lockSet
 	count        uint32 // permits
 	state        TicketState
 	kind         ticketKind
 	mode         Mode
 }
 
-// several are the locks of an acquire-all. It is never changed.
-type several struct {
+// lockSet holds the locks of an acquire-all. It is never changed.
+type lockSet struct {
 	keys   []string // queued: all, in the order of the request. granted: those that are held
 	fences []uint64 // granted: of the holds
 }
@@ -55,10 +55,10 @@ func (t *ticket) name() string { return keyName(t.key) }
 
 // names are those of an acquire-all, nil for any other ticket.
 func (t *ticket) names() []string {
-	if t.several == nil {
+	if t.lockSet == nil {
 		return nil
 	}
-	return namesOf(t.several.keys)
+	return namesOf(t.lockSet.keys)
 }
 
 func namesOf(keys []string) []string {
@@ -83,8 +83,8 @@ func (t *ticket) ended() bool { return t.state != TicketQueued && !t.holds() }
 
 // places is how many holds or places in queues a live ticket has.
 func (t *ticket) places() int {
-	if t.several != nil {
-		return len(t.several.keys)
+	if t.lockSet != nil {
+		return len(t.lockSet.keys)
 	}
 	return 1
 }
@@ -92,12 +92,12 @@ func (t *ticket) places() int {
 // place returns one of the locks of a ticket, and the fence under which it is held, if it is.
 func (t *ticket) place(i int) (key string, fence uint64) {
 	switch {
-	case t.several == nil:
+	case t.lockSet == nil:
 		return t.key, t.fence
-	case t.several.fences == nil:
-		return t.several.keys[i], 0
+	case t.lockSet.fences == nil:
+		return t.lockSet.keys[i], 0
 	}
-	return t.several.keys[i], t.several.fences[i]
+	return t.lockSet.keys[i], t.lockSet.fences[i]
 }
 
 // isFor reports whether a ticket is for a lock, barrier or latch.
@@ -145,10 +145,10 @@ func (m *Machine) ticketsOf(session uint64, to []*ticket) []*ticket {
 	return to
 }
 
-// forgetMine empties the scratch list, so that it keeps nothing alive.
-func (m *Machine) forgetMine() {
-	clear(m.mine)
-	m.mine = m.mine[:0]
+// clearOwnTickets empties the scratch list, so that it keeps nothing alive.
+func (m *Machine) clearOwnTickets() {
+	clear(m.ownTickets)
+	m.ownTickets = m.ownTickets[:0]
 }
 
 // ticketReply answers a request by what its ticket is now.
@@ -182,12 +182,12 @@ func (m *Machine) ticketReply(t *ticket) Reply {
 
 // fences are the holds of a granted acquire-all that are still there.
 func (t *ticket) fences() []NamedFence {
-	if t.several == nil {
+	if t.lockSet == nil {
 		return nil
 	}
-	fs := make([]NamedFence, len(t.several.keys))
-	for i, key := range t.several.keys {
-		fs[i] = NamedFence{Name: keyName(key), Fence: t.several.fences[i], Until: t.until}
+	fs := make([]NamedFence, len(t.lockSet.keys))
+	for i, key := range t.lockSet.keys {
+		fs[i] = NamedFence{Name: keyName(key), Fence: t.lockSet.fences[i], Until: t.until}
 	}
 	return fs
 }
@@ -199,7 +199,7 @@ func (m *Machine) endTicket(s *session, t *ticket, end TicketState, reason strin
 		mode: t.mode, count: t.count})
 	if t.state == TicketQueued {
 		m.forgetWait(t)
-		s.left(t.places())
+		s.removeWaits(t.places())
 	} else {
 		s.holds--
 	}
@@ -238,14 +238,14 @@ func (m *Machine) endHold(s *session, key string, h *locks.Hold, reason string, 
 		m.endTicket(s, t, TicketEnded, reason, bySeq, byEvent)
 		return
 	}
-	rest := &several{}
-	for i, k := range t.several.keys {
+	rest := &lockSet{}
+	for i, k := range t.lockSet.keys {
 		if k != key {
-			rest.keys, rest.fences = append(rest.keys, k), append(rest.fences, t.several.fences[i])
+			rest.keys, rest.fences = append(rest.keys, k), append(rest.fences, t.lockSet.fences[i])
 		}
 	}
 	next := *t
-	next.several, next.key, next.fence = rest, rest.keys[0], rest.fences[0]
+	next.lockSet, next.key, next.fence = rest, rest.keys[0], rest.fences[0]
 	m.tickets.Set(&next)
 	s.holds--
 }

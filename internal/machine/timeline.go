@@ -10,12 +10,12 @@ import (
 // every command: so they are kept as bytes, which cost little memory and nothing to the garbage collector. A record
 // is changed in place until the next View, and its bytes only ever grow behind what a view sees, or are replaced.
 type timeline struct {
-	stamp  uint64 // Machine.stamp when this record was made
-	marks  []byte // the transitions, oldest first, each behind its length
-	number uint64 // of the last one
-	slot   *freeSlot
-	length uint8 // how many there are
-	shared bool  // an older record, which a view may have, may have the same array
+	stamp   uint64 // Machine.stamp when this record was made
+	encoded []byte // the transitions, oldest first, each behind its length
+	number  uint64 // of the last one
+	slot    *freeSlot
+	length  uint8 // how many there are
+	shared  bool  // an older record, which a view may have, may have the same array
 }
 
 // firstTimeline is a new timeline with room for its first transition: many locks are granted once and held.
@@ -31,15 +31,15 @@ const longTimeline = 2 * Transitions
 // add puts a transition behind the others. It returns the buffer, which is used again.
 func (t *timeline) add(k *Transition, buf []byte) []byte {
 	if t.length == longTimeline {
-		last, to := t.last(Transitions-1), t.marks[:0]
+		last, to := t.last(Transitions-1), t.encoded[:0]
 		if t.shared {
-			to, t.shared = make([]byte, 0, cap(t.marks)), false
+			to, t.shared = make([]byte, 0, cap(t.encoded)), false
 		}
-		t.marks, t.length = append(to, last...), Transitions-1
+		t.encoded, t.length = append(to, last...), Transitions-1
 	}
 	f := fields{b: buf[:0]}
 	k.fields(&f)
-	t.marks = append(appendUint(t.marks, uint64(len(f.b))), f.b...)
+	t.encoded = append(appendUint(t.encoded, uint64(len(f.b))), f.b...)
 	t.length++
 	t.number++
 	return f.b
@@ -47,9 +47,9 @@ func (t *timeline) add(k *Transition, buf []byte) []byte {
 
 // last returns the bytes of the last n transitions.
 func (t *timeline) last(n uint8) []byte {
-	r := reader{data: t.marks}
+	r := reader{data: t.encoded}
 	for range t.length - min(n, t.length) {
-		r.take(r.uint())
+		r.next(r.uint())
 	}
 	return r.data
 }
@@ -149,17 +149,17 @@ func (l *freeList) remove(s *freeSlot) {
 	l.n--
 }
 
-// note puts a transition into the timeline of its lock, and tells it to those who watch. The caller has filled in what
+// recordTransition puts a transition into the timeline of its lock, and tells it to those who watch. The caller has filled in what
 // happened; when, and the transition's number are set here. Entries of version 1 leave no timelines: members that
 // knew only those had none, and all members have to have the same.
-func (m *Machine) note(key string, k Transition, value []byte) {
+func (m *Machine) recordTransition(key string, k Transition, value []byte) {
 	k.At, k.Index = m.now, m.index
 	if m.version >= 2 {
 		t := m.timelineOf(key)
 		if t.slot != nil {
 			m.dropSlot(t)
 		}
-		m.marked = t.add(&k, m.marked)
+		m.transitionBuf = t.add(&k, m.transitionBuf)
 		k.Number = t.number
 	}
 	ns := keyNamespace(key)
@@ -178,8 +178,8 @@ func (m *Machine) dropSlot(t *timeline) {
 
 // timelineOf returns the record of a lock that may be changed in place until the next View.
 func (m *Machine) timelineOf(key string) *timeline {
-	if m.noted != nil && m.notedKey == key {
-		return m.noted
+	if m.lastTimeline != nil && m.lastTimelineKey == key {
+		return m.lastTimeline
 	}
 	t, ok := m.timelines.all.Get(key)
 	if !ok || t.stamp != m.stamp {
@@ -191,13 +191,13 @@ func (m *Machine) timelineOf(key string) *timeline {
 		} else {
 			first := &firstTimeline{}
 			next = &first.timeline
-			next.marks = first.room[:0]
+			next.encoded = first.room[:0]
 		}
 		next.stamp = m.stamp
 		m.timelines.all.Set(key, next)
 		t = next
 	}
-	m.noted, m.notedKey = t, key
+	m.lastTimeline, m.lastTimelineKey = t, key
 	return t
 }
 

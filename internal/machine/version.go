@@ -20,7 +20,7 @@ const OnceVersion = 7
 const usualVersion = 3
 
 // SnapshotVersion is the highest version of snapshots that this program writes. It reads version 1 too, which had exclusive
-// locks alone, version 2, which had no dense sequences, worker pools, timestamps and journal, version 3, which had no takes, version 4,
+// locks alone, version 2, which had no dense sequences, worker pools, timestamps and history, version 3, which had no takes, version 4,
 // which had no marks, and version 5, which had nothing of command version 7.
 const SnapshotVersion = 6
 

@@ -42,7 +42,7 @@ type Counts struct {
 	IDsAllocated    uint64
 	IDRanges        uint64
 	Duplicates      uint64 // requests that were executed before, or were stale
-	QuotaRefusals   uint64
+	QuotaRejections uint64
 }
 
 // Live returns a window on the live tables. It is good only on the goroutine that applies, and only until
@@ -64,7 +64,7 @@ func (m *Machine) View() *View {
 	s.timelines = m.timelines.copied()
 	s.seqs = m.seqs.Copy()
 	s.pools = m.pools.Copy()
-	s.taken, s.recent = m.taken.copied(), m.recent.copied()
+	s.takes, s.recent = m.takes.copied(), m.recent.copied()
 	s.marks, s.marksIn = m.marks.Copy(), m.marksIn.Copy()
 	m.stamp++ // from now on session records are copied before they are changed
 	p.view.s = s
@@ -104,7 +104,7 @@ func (v *View) Counts() Counts {
 		Barriers: uint64(s.barriers.Len()), Latches: uint64(s.latches.Len()), Sessions: uint64(s.sessions.Len()),
 		Sequences: uint64(s.seqs.Len()), Reserved: uint64(reserved), Pools: uint64(s.pools.Len()), Grants: t.grants, Releases: t.releases, Expirations: t.expiredHolds,
 		SessionsExpired: t.expiredSessions, SessionsOpened: t.sessionsOpened, Timeouts: t.timeouts, Forced: t.forced,
-		IDsAllocated: t.idsAllocated, IDRanges: t.idRanges, Duplicates: t.duplicates, QuotaRefusals: t.quotaRefusals, Marks: uint64(s.marks.Len()),
+		IDsAllocated: t.idsAllocated, IDRanges: t.idRanges, Duplicates: t.duplicates, QuotaRejections: t.quotaRejections, Marks: uint64(s.marks.Len()),
 	}
 }
 

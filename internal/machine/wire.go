@@ -117,8 +117,8 @@ func (r *reader) bool() bool {
 	return false
 }
 
-// take returns the next n bytes; they alias data.
-func (r *reader) take(n uint64) []byte {
+// next returns the next n bytes; they alias data.
+func (r *reader) next(n uint64) []byte {
 	if n > uint64(len(r.data)) {
 		r.fail("a length is beyond the end")
 		return nil
@@ -129,7 +129,7 @@ func (r *reader) take(n uint64) []byte {
 }
 
 func (r *reader) string() string {
-	if b := r.take(r.uint()); !r.noText {
+	if b := r.next(r.uint()); !r.noText {
 		return string(b)
 	}
 	return ""
@@ -137,7 +137,7 @@ func (r *reader) string() string {
 
 // bytes returns a copy, nil for none.
 func (r *reader) bytes() []byte {
-	if v := r.take(r.uint()); len(v) > 0 {
+	if v := r.next(r.uint()); len(v) > 0 {
 		return slices.Clone(v)
 	}
 	return nil

@@ -45,7 +45,7 @@ func (m *Machine) acquireWorker(s *session, c *Command) Reply {
 	}
 	key, a := keyOf(c.Namespace, c.Name), c.Body.(*WorkerAcquire)
 	before := m.pools.Len()
-	if r, ok := m.poolRoom(c.Namespace, key); !ok {
+	if r, ok := m.poolQuota(c.Namespace, key); !ok {
 		return r
 	}
 	request := idgen.Ask{Workers: a.Workers, Window: a.Window, First: a.First, Holder: s.leaseHolder()}
@@ -71,7 +71,7 @@ func (m *Machine) releaseWorker(s *session, c *Command) Reply {
 	}
 	key, l := keyOf(c.Namespace, c.Name), c.Body.(*WorkerLease)
 	if err := m.pools.ReleaseUnused(key, l.Worker, l.Lease, s.leaseHolder(), l.UnusedFrom); err != nil {
-		return m.refuse(err)
+		return m.reject(err)
 	}
 	return m.ok()
 }
@@ -79,7 +79,7 @@ func (m *Machine) releaseWorker(s *session, c *Command) Reply {
 // rectangleReply records a new rectangle in the allocation history, and builds the reply.
 func (m *Machine) rectangleReply(s *session, c *Command, g idgen.Rectangle, err error) Reply {
 	if err != nil {
-		return m.refuse(err)
+		return m.reject(err)
 	}
 	if !g.Again {
 		m.rectangles.Add(Origin{Namespace: c.Namespace, Name: c.Name, Index: m.index, Session: s.id, Owner: s.owner, At: m.now, Wall: m.wall,
@@ -88,8 +88,8 @@ func (m *Machine) rectangleReply(s *session, c *Command, g idgen.Rectangle, err 
 	return Reply{Index: m.index, Worker: &WorkerReply{Worker: g.Worker, TsLo: g.Lo, TsHi: g.Hi, Lease: g.Lease, Until: g.Until, Workers: g.Workers}}
 }
 
-// poolRoom refuses to make one more pool where there are too many.
-func (m *Machine) poolRoom(ns, key string) (Reply, bool) {
+// poolQuota rejects a new pool beyond the quota.
+func (m *Machine) poolQuota(ns, key string) (Reply, bool) {
 	if _, there := m.pools.Get(key); there {
 		return Reply{}, true
 	}
@@ -121,7 +121,7 @@ func (m *Machine) confirmPool(c *Command, _ uint64) Reply {
 	}
 	floor := c.Body.(*WorkerConfirm).Floor
 	if err := m.pools.Confirm(keyOf(c.Namespace, c.Name), floor, &m.clock, m.moment()); err != nil {
-		return m.refuse(err)
+		return m.reject(err)
 	}
 	return m.ok()
 }

@@ -17,7 +17,7 @@ func (m *Machine) acceptClock(c *Command, _ uint64) Reply {
 	}
 	seen := m.clock
 	if err := m.clock.Accept(m.moment(), c.Body.(*AcceptClock).Clock); err != nil {
-		return m.refuse(err)
+		return m.reject(err)
 	}
 	m.stamps.Accept(seen, m.moment())
 	return m.ok()
@@ -38,7 +38,7 @@ func (m *Machine) reserveTimestamps(c *Command, _ uint64) Reply {
 		return m.deadlineExceeded()
 	}
 	if err := m.stamps.Reserve(c.Body.(*TimestampWindow).Hi, &m.clock, m.moment()); err != nil {
-		return m.refuse(err)
+		return m.reject(err)
 	}
 	return Reply{Index: m.index, Stamps: m.stamps.Hi}
 }

@@ -57,10 +57,10 @@ func TestWorkersAreLeasedExtendedAndReleased(t *testing.T) {
 	// A repeat gets the same rectangle, whatever the time is and through a snapshot.
 	r.pass(3 * time.Second)
 	r.m = restore(t, save(t, r.m.View()))
-	if again := r.want(r.apply(a.again(a.seq, workerCommand("p", 2, 0))), OK); !reflect.DeepEqual(again, got) {
+	if again := r.want(r.apply(a.withSeq(a.seq, workerCommand("p", 2, 0))), OK); !reflect.DeepEqual(again, got) {
 		t.Fatalf("%+v, then %+v", got, again)
 	}
-	r.want(r.apply(a.again(a.seq, workerCommand("p", 2, time.Second))), CodeRequestReused)
+	r.want(r.apply(a.withSeq(a.seq, workerCommand("p", 2, time.Second))), CodeRequestReused)
 	// Too early: the same once more.
 	if early := r.want(a.do(extendCommand("p", 0, 1)), OK).Worker; *early != want {
 		t.Fatalf("%+v", early)
@@ -227,16 +227,16 @@ func TestLeadersWithWrongClocks(t *testing.T) {
 	}
 }
 
-// flaker is a client that makes an ID in each millisecond of its own clock, as long as it may.
-type flaker struct {
-	p       *peer
-	w       WorkerReply
-	next    WorkerReply // the rectangle after w; Lease 0: none
-	began   time.Duration
-	last    int64
-	refused int
-	made    *bitmap
-	count   int
+// snowflakeClient is a client that makes an ID in each millisecond of its own clock, as long as it may.
+type snowflakeClient struct {
+	p        *peer
+	w        WorkerReply
+	next     WorkerReply // the rectangle after w; Lease 0: none
+	began    time.Duration
+	last     int64
+	rejected int
+	made     *bitmap
+	count    int
 }
 
 // bitmap notes which IDs were made: of one worker, one in a millisecond.
@@ -256,15 +256,15 @@ func (b *bitmap) note(ms int64) {
 
 // runs makes IDs while its clock goes from one instant to another. It stamps max(last + 1, lo + its own time since it
 // asked), and nothing at hi or later.
-func (f *flaker) runs(from, to time.Duration) {
-	for mine := from; mine < to; mine += time.Millisecond {
-		ms := max(f.last+1, f.w.TsLo+int64((mine-f.began)/time.Millisecond))
+func (f *snowflakeClient) runs(from, to time.Duration) {
+	for own := from; own < to; own += time.Millisecond {
+		ms := max(f.last+1, f.w.TsLo+int64((own-f.began)/time.Millisecond))
 		if ms >= f.w.TsHi && f.next.Lease != 0 {
-			f.w, f.next, f.began = f.next, WorkerReply{}, mine
+			f.w, f.next, f.began = f.next, WorkerReply{}, own
 			ms = max(f.last+1, f.w.TsLo)
 		}
 		if ms >= f.w.TsHi {
-			f.refused++
+			f.rejected++
 			continue
 		}
 		f.last = ms
@@ -273,13 +273,13 @@ func (f *flaker) runs(from, to time.Duration) {
 	}
 }
 
-func (f *flaker) acquire() {
+func (f *snowflakeClient) acquire() {
 	r := f.p.r
 	f.w, f.next, f.began = *r.want(f.p.do(workerCommand("p", 1, 10*time.Second)), OK).Worker, WorkerReply{}, r.now
 }
 
 // works makes IDs for a while, and asks for the next rectangle at the middle of each.
-func (f *flaker) works(for_ time.Duration) {
+func (f *snowflakeClient) works(for_ time.Duration) {
 	r := f.p.r
 	for end := r.now + for_; r.now < end; {
 		if f.next.Lease == 0 {
@@ -302,12 +302,12 @@ func TestAPausedHolderAndAClockAnHourBehind(t *testing.T) {
 			t.Parallel()
 			r := newWallRig(t)
 			made := &bitmap{from: noon/1e6 - 7_200_000, bits: make([]uint64, 6*3_600_000/64)}
-			a := &flaker{p: r.open("a", 24*time.Hour), made: made}
-			b := &flaker{p: r.open("b", 24*time.Hour), made: made}
+			a := &snowflakeClient{p: r.open("a", 24*time.Hour), made: made}
+			b := &snowflakeClient{p: r.open("b", 24*time.Hour), made: made}
 			a.acquire()
 			a.works(70 * time.Minute)
-			if a.refused > 0 || a.count != 70*60*1000 {
-				t.Fatalf("in an hour and ten minutes %d IDs were made, and %d refused", a.count, a.refused)
+			if a.rejected > 0 || a.count != 70*60*1000 {
+				t.Fatalf("in an hour and ten minutes %d IDs were made, and %d refused", a.count, a.rejected)
 			}
 			paused := r.now // it has the next rectangle already
 			r.pass(25 * time.Second)
@@ -434,7 +434,7 @@ func TestPoolQuotas(t *testing.T) {
 	}
 }
 
-// The journal tells whose a worker was at an instant, for the last rectangles, and only to its namespace.
+// The history tells whose a worker was at an instant, for the last rectangles, and only to its namespace.
 func TestWhoseWorker(t *testing.T) {
 	t.Parallel()
 	r := newWallRig(t)
@@ -462,7 +462,7 @@ func TestWhoseWorker(t *testing.T) {
 	}
 	early := r.m.View()
 	m := r.m
-	for range journalRectangles {
+	for range historyRectangles {
 		r.want(r.pass(time.Second).quiet(a.fill(extendCommand("p", 0, w.Lease))).Replies[0], OK)
 	}
 	if _, ok := m.Live().WhoseWorker("ns", "p", 0, w.TsLo); ok {

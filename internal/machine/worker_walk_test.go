@@ -33,24 +33,24 @@ type heldLease struct {
 // grants note who got which rectangle, from whatever cluster.
 type grants map[string]map[[2]int64]string
 
-// takes lets a client have a rectangle. Others must have no millisecond of it, and itself none but in the very same one.
-func (g grants) takes(t tb, client, pool string, w *WorkerReply) {
+// claim lets a client have a rectangle. Others must have no millisecond of it, and itself none but in the very same one.
+func (g grants) claim(t tb, client, pool string, w *WorkerReply) {
 	t.Helper()
 	at := fmt.Sprint(pool, "/", w.Worker)
 	if g[at] == nil {
 		g[at] = map[[2]int64]string{}
 	}
-	mine := [2]int64{w.TsLo, w.TsHi}
-	for span, who := range g[at] { // any of them may collide: the order doesn't matter
-		if span[0] < w.TsHi && w.TsLo < span[1] && (who != client || span != mine) {
-			t.Fatalf("%s is given %s from %d to %d, and %s has %d to %d", client, at, w.TsLo, w.TsHi, who, span[0], span[1])
+	own := [2]int64{w.TsLo, w.TsHi}
+	for span, owner := range g[at] { // any of them may collide: the order doesn't matter
+		if span[0] < w.TsHi && w.TsLo < span[1] && (owner != client || span != own) {
+			t.Fatalf("%s is given %s from %d to %d, and %s has %d to %d", client, at, w.TsLo, w.TsHi, owner, span[0], span[1])
 		}
 	}
-	g[at][mine] = client
+	g[at][own] = client
 }
 
-// ask sends a client's next request. Its answer may be lost; then it asks again later, or never.
-func (x *workerWalk) ask(t *rapid.T, g grants, c *walker, cmd Command, pool string) {
+// request sends a client's next request. Its answer may be lost; then it asks again later, or never.
+func (x *workerWalk) request(t *rapid.T, g grants, c *walker, cmd Command, pool string) {
 	cmd = c.p.fill(cmd)
 	got := x.r.apply(cmd)
 	if rapid.IntRange(0, 5).Draw(t, "the answer is lost") == 0 {
@@ -58,10 +58,10 @@ func (x *workerWalk) ask(t *rapid.T, g grants, c *walker, cmd Command, pool stri
 		c.p.ack = c.lost[0].Seq
 		return
 	}
-	x.answer(t, g, c, cmd, pool, got)
+	x.receive(t, g, c, cmd, pool, got)
 }
 
-func (x *workerWalk) answer(t *rapid.T, g grants, c *walker, cmd Command, pool string, got Reply) {
+func (x *workerWalk) receive(t *rapid.T, g grants, c *walker, cmd Command, pool string, got Reply) {
 	switch got.Code {
 	case OK:
 	case CodePoolFull, CodeLeaseLost, CodeTimeOverflow, CodeRestored, CodeSessionExpired, CodeRequestStale, CodeSessionUnknown, CodeDenied:
@@ -72,7 +72,7 @@ func (x *workerWalk) answer(t *rapid.T, g grants, c *walker, cmd Command, pool s
 	if got.Worker == nil {
 		return
 	}
-	g.takes(t, c.name, pool, got.Worker)
+	g.claim(t, c.name, pool, got.Worker)
 	if cmd.Kind == KindWorkerAcquire {
 		c.leases = append(c.leases, heldLease{pool, got.Worker.Worker, got.Worker.Lease})
 	}
@@ -88,16 +88,16 @@ func (x *workerWalk) step(t *rapid.T, g grants) {
 	pool := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "pool")
 	switch rapid.IntRange(0, 9).Draw(t, "step") {
 	case 0, 1:
-		x.ask(t, g, c, workerCommand(pool, 2, time.Duration(rapid.SampledFrom([]int{0, 1, 60}).Draw(t, "window"))*time.Second), pool)
+		x.request(t, g, c, workerCommand(pool, 2, time.Duration(rapid.SampledFrom([]int{0, 1, 60}).Draw(t, "window"))*time.Second), pool)
 	case 2, 3, 4:
 		if len(c.leases) > 0 {
 			l := c.leases[rapid.IntRange(0, len(c.leases)-1).Draw(t, "lease")]
-			x.ask(t, g, c, extendCommand(l.pool, l.worker, l.lease), l.pool)
+			x.request(t, g, c, extendCommand(l.pool, l.worker, l.lease), l.pool)
 		}
 	case 5:
 		if n := len(c.leases); n > 0 {
 			l := c.leases[rapid.IntRange(0, n-1).Draw(t, "released")]
-			x.ask(t, g, c, releaseWorkerCommand(l.pool, l.worker, l.lease), l.pool)
+			x.request(t, g, c, releaseWorkerCommand(l.pool, l.worker, l.lease), l.pool)
 		}
 	case 6:
 		if n := len(c.lost); n > 0 {
@@ -109,7 +109,7 @@ func (x *workerWalk) step(t *rapid.T, g grants) {
 			if len(c.lost) > 0 {
 				c.p.ack = c.lost[0].Seq
 			}
-			x.answer(t, g, c, cmd, cmd.Name, r.apply(cmd))
+			x.receive(t, g, c, cmd, cmd.Name, r.apply(cmd))
 		}
 	case 7:
 		r.pass(time.Duration(rapid.SampledFrom([]int{1, 500, 5000, 11_000, 120_000}).Draw(t, "passed")) * time.Millisecond)
@@ -160,11 +160,11 @@ func TestWorkersAreOneClients(t *testing.T) {
 		if err := m.Renew(Renewal{Domain: m.domain + 1, Second: 1}); err != nil {
 			rt.Fatal(err)
 		}
-		r := &rig{t: rt, m: m, index: at, term: m.term, now: now, fence: m.Live().Fence(), told: map[uint64]uint64{}, born: old.r.born + int64(old.r.now-now)}
-		for id, s := range old.r.told {
-			r.told[id] = s
+		r := &rig{t: rt, m: m, index: at, term: m.term, now: now, fence: m.Live().Fence(), lastEventSeq: map[uint64]uint64{}, born: old.r.born + int64(old.r.now-now)}
+		for id, s := range old.r.lastEventSeq {
+			r.lastEventSeq[id] = s
 		}
-		m.sessions.Scan(func(id uint64, s *session) bool { r.told[id] = s.eventSeq; return true })
+		m.sessions.Scan(func(id uint64, s *session) bool { r.lastEventSeq[id] = s.eventSeq; return true })
 		r.elect()
 		r.serve()
 		x := &workerWalk{r: r}

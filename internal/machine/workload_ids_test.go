@@ -31,17 +31,17 @@ func (w *workload) idVerb(c *Command, s *session) {
 
 // aimAtNumber makes a confirmation one of a number that the session has reserved, if there is one.
 func (w *workload) aimAtNumber(c *Command, s *session) bool {
-	var mine []idgen.OpenNumber
+	var own []idgen.OpenNumber
 	w.m.seqs.Open(func(o idgen.OpenNumber) bool {
 		if s != nil && o.Session == s.id {
-			mine = append(mine, o)
+			own = append(own, o)
 		}
 		return true
 	})
-	if len(mine) == 0 || w.pick(6) == 0 {
+	if len(own) == 0 || w.pick(6) == 0 {
 		return false
 	}
-	o := mine[w.pick(len(mine))]
+	o := own[w.pick(len(own))]
 	c.Name, c.Body.(*SeqConfirm).Number, c.Body.(*SeqConfirm).Fence = keyName(o.Key), o.Number, o.Fence
 	return true
 }

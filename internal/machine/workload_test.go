@@ -108,7 +108,7 @@ func (w *workload) fresh() Command {
 		return w.operatorVerb()
 	}
 	if w.version >= 5 && w.pick(20) == 0 {
-		return w.take()
+		return w.lockTake()
 	}
 	switch w.pick(24) {
 	case 0:
@@ -185,8 +185,8 @@ func (w *workload) guest(c Command, s *session) Command {
 	return c
 }
 
-// take opens a session with a lock, or sends a take once more.
-func (w *workload) take() Command {
+// lockTake opens a session with a lock, or sends a take once more.
+func (w *workload) lockTake() Command {
 	if c, ok := w.takes[[]string{"n1", "n2", "n3", "n4"}[w.pick(4)]]; ok && w.pick(3) > 0 {
 		t := *c.Body.(*Take)
 		t.Sealed, c.Body = []byte{byte(w.pick(256))}, &t

@@ -39,17 +39,17 @@ func (w *workload) workerVerb(c *Command, s *session) {
 
 // lease names one of the pool, of this session if it can.
 func (w *workload) lease(c *Command, s *session) *WorkerLease {
-	var mine, all []WorkerLease
+	var own, all []WorkerLease
 	w.m.pools.Slots(keyOf("ns", c.Name), func(worker uint32, l idgen.Slot) bool {
 		lease := WorkerLease{Worker: worker, Lease: l.Lease}
 		if all = append(all, lease); s != nil && l.Session == s.id {
-			mine = append(mine, lease)
+			own = append(own, lease)
 		}
 		return true
 	})
 	switch {
-	case len(mine) > 0 && w.pick(5) > 0:
-		return &mine[w.pick(len(mine))]
+	case len(own) > 0 && w.pick(5) > 0:
+		return &own[w.pick(len(own))]
 	case len(all) > 0 && w.pick(3) > 0:
 		return &all[w.pick(len(all))]
 	}

@@ -1,4 +1,5 @@
-// Package ring remembers the last records of many, for who asks about them later.
+// Package ring provides a copy-on-write ring buffer.
 //
-// What it promises: it grows with use only; a copy is made in no time, and stays what it was while the original goes on.
+// A buffer allocates memory only as records arrive. Copying a buffer takes constant time, and later
+// writes to the original do not affect the copy.
 package ring

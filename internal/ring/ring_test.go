@@ -7,28 +7,28 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A journal is the last records that were added, and a copy of it what it was when it was made.
+// A buffer is the last records that were added, and a copy of it what it was when it was made.
 func TestJournalIsItsLastRecords(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		most := rapid.SampledFrom([]int{1, 5, chunk - 1, chunk, 3*chunk + 7}).Draw(t, "most")
+		capacity := rapid.SampledFrom([]int{1, 5, chunk - 1, chunk, 3*chunk + 7}).Draw(t, "most")
 		type picture struct {
-			j    Journal[int]
+			j    Buffer[int]
 			want []int
 		}
 		var pictures []picture
-		all := func(j *Journal[int]) (list []int) {
+		all := func(j *Buffer[int]) (list []int) {
 			j.All(func(r *int) bool { list = append(list, *r); return true })
 			return list
 		}
-		j, want := New[int](most), []int(nil)
+		j, want := New[int](capacity), []int(nil)
 		for i := range rapid.IntRange(1, 1500).Draw(t, "n") {
 			j.Add(i)
-			if want = append(want, i); len(want) > most {
+			if want = append(want, i); len(want) > capacity {
 				want = want[1:]
 			}
 			if i%31 == 0 && len(want) > 1 {
-				j.Forget()
+				j.DropOldest()
 				want = want[1:]
 			}
 			if i%97 == 0 {
@@ -46,8 +46,8 @@ func TestJournalIsItsLastRecords(t *testing.T) {
 				t.Fatalf("record %d is %d, want %d", i, *j.At(i), want[i])
 			}
 		}
-		if room := len(j.chunks) * chunk; room > most+2*chunk {
-			t.Fatalf("room for %d records, of %d", room, most)
+		if room := len(j.chunks) * chunk; room > capacity+2*chunk {
+			t.Fatalf("room for %d records, of %d", room, capacity)
 		}
 		seek := rapid.IntRange(-1, 1600).Draw(t, "seek")
 		got, ok := j.Last(func(r *int) bool { return *r <= seek && *r%3 == 0 })

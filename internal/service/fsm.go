@@ -32,7 +32,7 @@ type StateMachine struct {
 	events []machine.Event // on the leader: of entries whose callers were not answered yet
 
 	// What happened last, on every member: a new leader tells once more what the old one may not have told.
-	recentEvents ring.Journal[machine.Event]
+	recentEvents ring.Buffer[machine.Event]
 	history      history
 	activity     *activity
 

@@ -37,7 +37,7 @@ func (p place) before(o place) bool {
 // history has the last transitions of all locks. A new leader tells those once more that the old one may not have told, and lock.changes
 // is answered from it. A copy stays what it is.
 type history struct {
-	changes ring.Journal[machine.Change]
+	changes ring.Buffer[machine.Change]
 	bytes   int
 	gone    place // what is behind it is remembered
 }
@@ -55,7 +55,7 @@ func (h *history) add(changes []machine.Change) {
 			oldest := h.changes.At(0)
 			h.gone = placeOf(oldest)
 			h.bytes -= changeBytes(oldest)
-			h.changes.Forget()
+			h.changes.DropOldest()
 		}
 		h.changes.Add(*c)
 	}

@@ -20,7 +20,7 @@ type SessionEvents struct {
 func (s *Service) SessionEvents(ctx context.Context, ns string, session uint64) (SessionEvents, error) {
 	var (
 		found  SessionEvents
-		recent ring.Journal[machine.Event]
+		recent ring.Buffer[machine.Event]
 		index  uint64
 	)
 	done := make(chan error, 1)

@@ -313,7 +313,7 @@ func (t *Table) checkDense() (err error) {
 			switch {
 			case seen[n.place]:
 				return fail("number %d of %q is open twice", s.at(n.place), key)
-			case !s.gave(n.place):
+			case !s.issued(n.place):
 				return fail("number %d of %q is open and was never given", s.at(n.place), key)
 			case n.session == 0:
 				returned++
@@ -344,8 +344,8 @@ func (t *Table) checkDense() (err error) {
 	return err
 }
 
-// gave reports whether a place lies before where the sequence stands.
-func (s *Sequence) gave(place uint64) bool {
+// issued reports whether a place precedes the sequence's current position.
+func (s *Sequence) issued(place uint64) bool {
 	if s.Exhausted {
 		return place <= s.place(s.Next)
 	}

@@ -31,8 +31,9 @@ var (
 // millisecond, or past its last one. It is TIME_OVERFLOW in the protocol.
 var ErrTimeOverflow = errors.New("time is outside of what the layout can express")
 
-// refuse returns the error of a text s that is no ID: what it is not, the reason, and the particulars.
-func refuse(what, reason error, s, format string, args ...any) error {
+// parseError returns the error for a text s that is not an ID: the expected format, the reason and
+// details.
+func parseError(what, reason error, s, format string, args ...any) error {
 	return fmt.Errorf("%w: %q: %w: %s", what, clip(s), reason, fmt.Sprintf(format, args...))
 }
 

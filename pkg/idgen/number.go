@@ -48,22 +48,22 @@ func parseDecimal(s, what string, lo, hi int64) (int64, error) {
 		digits = s[1:]
 	}
 	if digits == "" {
-		return 0, refuse(ErrNotID, ErrTooShort, s, "it is empty")
+		return 0, parseError(ErrNotID, ErrTooShort, s, "it is empty")
 	}
 	for i := range len(digits) {
 		if digits[i] < '0' || digits[i] > '9' {
-			return 0, refuse(ErrNotID, ErrAlphabet, s, "%s is written with decimal digits", what)
+			return 0, parseError(ErrNotID, ErrAlphabet, s, "%s is written with decimal digits", what)
 		}
 	}
 	if digits[0] == '0' && len(s) > 1 {
-		return 0, refuse(ErrNotID, ErrAlphabet, s, "%s has no leading zeros", what)
+		return 0, parseError(ErrNotID, ErrAlphabet, s, "%s has no leading zeros", what)
 	}
 	if len(s) > maxDecimal {
-		return 0, refuse(ErrNotID, ErrTooLong, s, "%d characters, %s has at most %d", len(s), what, maxDecimal)
+		return 0, parseError(ErrNotID, ErrTooLong, s, "%d characters, %s has at most %d", len(s), what, maxDecimal)
 	}
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || n < lo || n > hi {
-		return 0, refuse(ErrNotID, ErrOverflow, s, "%s is at most %d", what, hi)
+		return 0, parseError(ErrNotID, ErrOverflow, s, "%s is at most %d", what, hi)
 	}
 	return n, nil
 }

@@ -78,16 +78,16 @@ type poolModel struct {
 	floor    int64
 	restored bool
 
-	given map[string][]span // by pool and worker; also what a cluster before a restore gave
-	kept  *Pools            // a copy and what it held
-	was   []string
+	issued map[string][]span // by pool and worker; also what a cluster before a restore gave
+	kept   *Pools            // a copy and what it held
+	was    []string
 }
 
 type span struct{ lo, hi int64 }
 
 func newPoolModel(t *rapid.T) *poolModel {
 	p := NewPools()
-	return &poolModel{t: t, p: p, born: Epoch*1e6 + int64(rapid.IntRange(0, 1<<40).Draw(t, "born"))*1e6 + 77, ref: map[string]*refPool{}, given: map[string][]span{},
+	return &poolModel{t: t, p: p, born: Epoch*1e6 + int64(rapid.IntRange(0, 1<<40).Draw(t, "born"))*1e6 + 77, ref: map[string]*refPool{}, issued: map[string][]span{},
 		kept: p.Copy(), was: dump(p)}
 }
 
@@ -118,12 +118,12 @@ func (m *poolModel) est(t Moment) int64 {
 
 func (m *poolModel) note(key string, r Rectangle, t Moment) {
 	at := fmt.Sprintf("%s/%d", key, r.Worker)
-	for _, s := range m.given[at] {
+	for _, s := range m.issued[at] {
 		if r.Lo < s.hi && s.lo < r.Hi {
 			m.t.Fatalf("worker %s is given %d to %d, and was given %d to %d", at, r.Lo, r.Hi, s.lo, s.hi)
 		}
 	}
-	m.given[at] = append(m.given[at], span{r.Lo, r.Hi})
+	m.issued[at] = append(m.issued[at], span{r.Lo, r.Hi})
 	if r.Lo < Epoch || r.Hi > LastMilli+1 {
 		m.t.Fatalf("%+v is outside of the layout", r)
 	}
@@ -132,8 +132,8 @@ func (m *poolModel) note(key string, r Rectangle, t Moment) {
 	}
 }
 
-// refused checks what came of something that must be refused (or told again), and leave everything as it was.
-func (m *poolModel) refused(err, want error, before []string, c Clock) {
+// checkRejected checks what came of something that must be refused (or told again), and leave everything as it was.
+func (m *poolModel) checkRejected(err, want error, before []string, c Clock) {
 	m.t.Helper()
 	if !errors.Is(err, want) {
 		m.t.Fatalf("got %v, want %v", err, want)
@@ -151,19 +151,19 @@ func (m *poolModel) acquire(t *rapid.T, key string) {
 	q := m.ref[key]
 	switch {
 	case size > 1024:
-		m.refused(err, ErrBadPool, before, c)
+		m.checkRejected(err, ErrBadPool, before, c)
 		return
 	case window < 0 || window > 0 && window < 1e9 || window > 60e9:
-		m.refused(err, ErrBadWindow, before, c)
+		m.checkRejected(err, ErrBadWindow, before, c)
 		return
 	case q != nil && size != 0 && size != q.size:
-		m.refused(err, ErrPoolSize, before, c)
+		m.checkRejected(err, ErrPoolSize, before, c)
 		return
 	case q != nil && q.restored || q == nil && m.restored:
-		m.refused(err, ErrUnconfirmed, before, c)
+		m.checkRejected(err, ErrUnconfirmed, before, c)
 		return
 	case m.clockError(at) != nil:
-		m.refused(err, m.clockError(at), before, c)
+		m.checkRejected(err, m.clockError(at), before, c)
 		return
 	}
 	if window == 0 {
@@ -188,7 +188,7 @@ func (m *poolModel) acquire(t *rapid.T, key string) {
 		}
 	}
 	if best < 0 {
-		m.refused(err, ErrPoolFull, before, c)
+		m.checkRejected(err, ErrPoolFull, before, c)
 		return
 	}
 	s := refSlot{floor: q.floor}
@@ -199,10 +199,10 @@ func (m *poolModel) acquire(t *rapid.T, key string) {
 	hi := lo + window/1e6
 	switch {
 	case lo > (max(m.est(at), q.floor*1e6)+int64(time.Hour))/1e6:
-		m.refused(err, ErrPoolFull, before, c)
+		m.checkRejected(err, ErrPoolFull, before, c)
 		return
 	case hi > LastMilli+1:
-		m.refused(err, ErrTimeOverflow, before, c)
+		m.checkRejected(err, ErrTimeOverflow, before, c)
 		return
 	case err != nil:
 		t.Fatalf("refused: %v", err)
@@ -249,12 +249,12 @@ func (m *poolModel) extendLease(key string, worker uint32, lease uint64, s *refS
 	before, c, at := dump(m.p), m.c, m.moment()
 	r, err := m.p.Extend(key, worker, lease, Holder{Session: 5}, &m.c, at)
 	if !lives {
-		m.refused(err, ErrLeaseLost, before, c)
+		m.checkRejected(err, ErrLeaseLost, before, c)
 		return
 	}
 	q := m.ref[key]
 	if m.now < s.at+s.window/2 || s.until > m.now+s.window {
-		m.refused(err, nil, before, c)
+		m.checkRejected(err, nil, before, c)
 		if want := (Rectangle{Worker: worker, Workers: q.size, Lo: s.lo, Hi: s.hi, Lease: lease, Until: s.until, Again: true}); r != want {
 			t.Fatalf("%+v, want %+v", r, want)
 		}
@@ -264,13 +264,13 @@ func (m *poolModel) extendLease(key string, worker uint32, lease uint64, s *refS
 	hi := lo + s.window/1e6
 	switch {
 	case m.clockError(at) != nil:
-		m.refused(err, m.clockError(at), before, c)
+		m.checkRejected(err, m.clockError(at), before, c)
 		return
 	case lo > (max(m.est(at), q.floor*1e6)+int64(61*time.Minute))/1e6:
-		m.refused(err, ErrPoolFull, before, c)
+		m.checkRejected(err, ErrPoolFull, before, c)
 		return
 	case hi > LastMilli+1:
-		m.refused(err, ErrTimeOverflow, before, c)
+		m.checkRejected(err, ErrTimeOverflow, before, c)
 		return
 	case err != nil:
 		t.Fatalf("refused: %v", err)
@@ -288,7 +288,7 @@ func (m *poolModel) release(t *rapid.T, key string) {
 	before, c := dump(m.p), m.c
 	err := m.p.Release(key, worker, lease)
 	if !lives {
-		m.refused(err, ErrLeaseLost, before, c)
+		m.checkRejected(err, ErrLeaseLost, before, c)
 		return
 	}
 	if err != nil {
@@ -327,7 +327,7 @@ func (m *poolModel) renew(t *rapid.T) {
 }
 
 func (m *poolModel) highest(key string) (floor int64) {
-	for at, spans := range m.given {
+	for at, spans := range m.issued {
 		for _, s := range spans {
 			if at[:1] == key {
 				floor = max(floor, s.hi)
@@ -353,25 +353,25 @@ func (m *poolModel) confirm(t *rapid.T, key string) {
 	}
 	switch {
 	case q != nil && !q.restored && floor == q.floor, q == nil && !m.restored && floor == m.floor && floor != 0:
-		m.refused(err, nil, before, c)
+		m.checkRejected(err, nil, before, c)
 		return
 	case q != nil && !q.restored:
-		m.refused(err, ErrBadPool, before, c)
+		m.checkRejected(err, ErrBadPool, before, c)
 		return
 	case q == nil && !m.restored:
-		m.refused(err, ErrNoPool, before, c)
+		m.checkRejected(err, ErrNoPool, before, c)
 		return
 	case m.clockError(at) != nil:
-		m.refused(err, m.clockError(at), before, c)
+		m.checkRejected(err, m.clockError(at), before, c)
 		return
 	case floor < lowest:
-		m.refused(err, ErrLower, before, c)
+		m.checkRejected(err, ErrLower, before, c)
 		return
 	case floor < Epoch || floor > LastMilli:
-		m.refused(err, ErrTimeOverflow, before, c)
+		m.checkRejected(err, ErrTimeOverflow, before, c)
 		return
 	case floor > max(lowest, (m.est(at)+int64(2*time.Hour)+999_999)/1e6):
-		m.refused(err, ErrBadFloor, before, c)
+		m.checkRejected(err, ErrBadFloor, before, c)
 		return
 	case err != nil:
 		t.Fatal(err)
@@ -384,7 +384,7 @@ func (m *poolModel) confirm(t *rapid.T, key string) {
 		}
 	}
 	if floor < all { // the operator overlooked what the old cluster gave: the rest of the run is not worth anything
-		m.given = map[string][]span{}
+		m.issued = map[string][]span{}
 	}
 }
 
@@ -427,11 +427,11 @@ func TestPoolsAreTheReference(t *testing.T) {
 				at, c := m.moment(), m.c
 				err := m.c.Accept(at, at.Wall+own)
 				if at.Wall < Epoch*1e6-999_999 {
-					m.refused(err, ErrTimeOverflow, dump(m.p), c)
+					m.checkRejected(err, ErrTimeOverflow, dump(m.p), c)
 					return
 				}
 				if own == -int64(time.Hour) {
-					m.refused(err, ErrClocksDiffer, dump(m.p), c)
+					m.checkRejected(err, ErrClocksDiffer, dump(m.p), c)
 					return
 				}
 				if err != nil {

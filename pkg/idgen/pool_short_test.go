@@ -44,15 +44,15 @@ func TestReleaseReturnsOnlyTheHoldersOwnTime(t *testing.T) {
 			return r
 		}
 		const ms, start = time.Millisecond, int64(noon / 1e6)
-		ask := Ask{Workers: 1, First: int64(100 * ms), Holder: a}
-		must(p.Acquire("p", ask, c, at(0)))
-		lease := must(p.Acquire("p", ask, c, at(100*ms))).Lease
+		request := Ask{Workers: 1, First: int64(100 * ms), Holder: a}
+		must(p.Acquire("p", request, c, at(0)))
+		lease := must(p.Acquire("p", request, c, at(100*ms))).Lease
 		must(p.Extend("p", 0, lease, test.second, c, at(150*ms)))
 		must(p.Extend("p", 0, lease, a, c, at(300*ms)))
 		must(Rectangle{}, p.ReleaseUnused("p", 0, lease, test.releaser, start+test.from))
 		must(Rectangle{}, p.Check(int64(300*ms)))
 		// The clock went back, so only the floor decides.
-		if got := must(p.Acquire("p", ask, c, Moment{Now: int64(300 * ms), Wall: noon})).Lo - start; got != test.want {
+		if got := must(p.Acquire("p", request, c, Moment{Now: int64(300 * ms), Wall: noon})).Lo - start; got != test.want {
 			t.Errorf("%s: the next lease begins at %d ms, want %d", name, got, test.want)
 		}
 	}

@@ -116,12 +116,12 @@ func TestAHolderWithAFastClockIsServed(t *testing.T) {
 	t.Parallel()
 	p, c := NewPools(), &Clock{}
 	r := mustAcquire(t, p, 1, c, at(0))
-	mine, asked := time.Duration(0), time.Duration(0) // its clock, and when it asked
-	for end := 10 * time.Second; mine < time.Hour; end += 10 * time.Second {
-		mine = end - 5*time.Second
+	own, requestedAt := time.Duration(0), time.Duration(0) // its clock, and when it asked
+	for end := 10 * time.Second; own < time.Hour; end += 10 * time.Second {
+		own = end - 5*time.Second
 		for {
-			asked = mine - mine/20_000 + 300*time.Millisecond // true time at the service: 50 ppm less, and the way there
-			next, err := p.Extend("p", 0, r.Lease, Holder{}, c, at(asked))
+			requestedAt = own - own/20_000 + 300*time.Millisecond // true time at the service: 50 ppm less, and the way there
+			next, err := p.Extend("p", 0, r.Lease, Holder{}, c, at(requestedAt))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -129,7 +129,7 @@ func TestAHolderWithAFastClockIsServed(t *testing.T) {
 				r = next
 				break
 			}
-			if mine += 500 * time.Millisecond; mine >= end {
+			if own += 500 * time.Millisecond; own >= end {
 				t.Fatalf("its rectangle ended at %s, and it had no other", end)
 			}
 		}
@@ -142,11 +142,11 @@ func TestFloorsRunAnHourAheadAtMost(t *testing.T) {
 	t.Parallel()
 	p, c := NewPools(), &Clock{}
 	held := mustAcquire(t, p, 4, c, at(0))
-	var refused *FullError
+	var rejected *FullError
 	n := 0
 	for ; n < 1000; n++ {
 		r, err := p.Acquire("p", Ask{Window: MaxWindow}, c, at(time.Second))
-		if errors.As(err, &refused) {
+		if errors.As(err, &rejected) {
 			break
 		}
 		if err != nil || r.Worker == held.Worker || r.Lo > noon/1e6+3_601_000 {
@@ -156,14 +156,14 @@ func TestFloorsRunAnHourAheadAtMost(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n != 3*61 || refused == nil || refused.Wait <= 0 || refused.Wait > MaxWindow || !strings.Contains(refused.Error(), "ahead") {
-		t.Fatalf("refused after %d: %+v", n, refused)
+	if n != 3*61 || rejected == nil || rejected.Wait <= 0 || rejected.Wait > MaxWindow || !strings.Contains(rejected.Error(), "ahead") {
+		t.Fatalf("refused after %d: %+v", n, rejected)
 	}
 	if r, err := p.Extend("p", held.Worker, held.Lease, Holder{}, c, at(6*time.Second)); err != nil || r.Lo != held.Hi {
 		t.Fatalf("the holder: %+v %v", r, err)
 	}
 	// As long as it says, then there is one again, and who has it can go on with it.
-	later := time.Second + time.Duration(refused.Wait)
+	later := time.Second + time.Duration(rejected.Wait)
 	if r := mustAcquire(t, p, 0, c, at(later)); r.Worker != held.Worker { // nobody has it any more, and its floor is the lowest
 		t.Fatalf("%+v", r)
 	}

@@ -32,7 +32,7 @@ type Int53 int64
 func NewSnowflake(millis int64, worker, step int) (Snowflake, error) {
 	t := uint64(millis - Epoch)
 	if t>>41 != 0 || uint(worker) >= SnowflakeWorkers || uint(step) >= SnowflakeSteps {
-		return 0, refuseTimed("snowflake", millis, worker, SnowflakeWorkers, step)
+		return 0, timedRangeError("snowflake", millis, worker, SnowflakeWorkers, step)
 	}
 	return Snowflake(t<<(snowflakeWorkerBits+snowflakeStepBits) | uint64(worker)<<snowflakeStepBits | uint64(step)), nil
 }
@@ -41,12 +41,12 @@ func NewSnowflake(millis int64, worker, step int) (Snowflake, error) {
 func NewInt53(millis int64, worker, step int) (Int53, error) {
 	t := uint64(millis - Epoch)
 	if t>>41 != 0 || uint(worker) >= Int53Workers || uint(step) >= Int53Steps {
-		return 0, refuseTimed("int53", millis, worker, Int53Workers, step)
+		return 0, timedRangeError("int53", millis, worker, Int53Workers, step)
 	}
 	return Int53(t<<(int53WorkerBits+int53StepBits) | uint64(worker)<<int53StepBits | uint64(step)), nil
 }
 
-func refuseTimed(layout string, millis int64, worker, workers, step int) error {
+func timedRangeError(layout string, millis int64, worker, workers, step int) error {
 	switch {
 	case uint64(millis-Epoch)>>41 != 0:
 		return fmt.Errorf("%s: %s is not between %s and %s: %w", layout, stamp(millis), stamp(Epoch), stamp(LastMilli), ErrTimeOverflow)

@@ -155,7 +155,7 @@ func (r *oracleRun) apply() {
 // lost, and after a restore that an operator confirmed.
 func TestTimestampsGrow(t *testing.T) {
 	t.Parallel()
-	given := 0
+	issued := 0
 	rapid.Check(t, func(rt *rapid.T) {
 		r := &oracleRun{o: NewOracle(0), born: noon}
 		rt.Repeat(map[string]func(*rapid.T){
@@ -169,7 +169,7 @@ func TestTimestampsGrow(t *testing.T) {
 					t.Fatalf("%d from %d on after %d, reserved up to %d", n, lo, r.last, r.s.Hi)
 				}
 				r.last = lo + int64(n) - 1
-				given++
+				issued++
 			},
 			"propose": func(t *rapid.T) {
 				if hi, due := r.o.Window(r.moment().Wall); due || rapid.Bool().Draw(t, "early") {
@@ -219,7 +219,7 @@ func TestTimestampsGrow(t *testing.T) {
 			},
 		})
 	})
-	if given == 0 {
+	if issued == 0 {
 		t.Error("no timestamps were given at all")
 	}
 }

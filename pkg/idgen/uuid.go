@@ -80,21 +80,21 @@ func Parse(s string) (UUID, error) {
 		if len(text) < uuidTextLen {
 			reason = ErrTooShort
 		}
-		return u, refuse(ErrNotUUID, reason, s, "%d characters, not %d", len(s), uuidTextLen)
+		return u, parseError(ErrNotUUID, reason, s, "%d characters, not %d", len(s), uuidTextLen)
 	}
 	n := 0
 	for i := 0; i < uuidTextLen; {
 		switch i {
 		case dash1, dash2, dash3, dash4:
 			if text[i] != '-' {
-				return UUID{}, refuse(ErrNotUUID, ErrAlphabet, s, "at %d, where a dash has to be", i)
+				return UUID{}, parseError(ErrNotUUID, ErrAlphabet, s, "at %d, where a dash has to be", i)
 			}
 			i++
 			continue
 		}
 		hi, lo := unhex(text[i]), unhex(text[i+1])
 		if hi > 15 || lo > 15 {
-			return UUID{}, refuse(ErrNotUUID, ErrAlphabet, s, "near %d, where hexadecimal digits have to be", i)
+			return UUID{}, parseError(ErrNotUUID, ErrAlphabet, s, "near %d, where hexadecimal digits have to be", i)
 		}
 		u[n] = hi<<4 | lo
 		n, i = n+1, i+2

@@ -37,14 +37,14 @@ func V7(millis int64, number uint64, domain uint16) (u UUID, err error) {
 // returns it as a value copies it.
 func (u *UUID) PutV7(millis int64, number uint64, domain uint16) error {
 	if uint64(millis) > MaxV7Millis || number > MaxV7Number {
-		return refuseV7(millis, number)
+		return v7RangeError(millis, number)
 	}
 	binary.BigEndian.PutUint64(u[0:], uint64(millis)<<16|7<<12|number>>30&0xfff)
 	binary.BigEndian.PutUint64(u[8:], 0b10<<62|number&(1<<30-1)<<32|number>>42<<16|uint64(domain))
 	return nil
 }
 
-func refuseV7(millis int64, number uint64) error {
+func v7RangeError(millis int64, number uint64) error {
 	if number > MaxV7Number {
 		return fmt.Errorf("UUID of version 7: number %d: %w", number, ErrOverflow)
 	}

@@ -23,47 +23,47 @@ func byArrival(a, b *Party) bool {
 	return a.Arrival < b.Arrival
 }
 
-// crowd are the tickets that wait at the barriers, or at the latches.
-type crowd struct {
+// partySet holds the tickets that wait at the barriers, or at the latches.
+type partySet struct {
 	parties *btree.BTreeG[*Party] // by (key, arrival)
 	arrival uint64                // last one given
 }
 
-func newCrowd() crowd {
-	return crowd{parties: btree.NewBTreeGOptions(byArrival, btree.Options{NoLocks: true})}
+func newPartySet() partySet {
+	return partySet{parties: btree.NewBTreeGOptions(byArrival, btree.Options{NoLocks: true})}
 }
 
-// nobody is what copies of empty crowds have: most clusters have neither barriers nor latches.
-var nobody = newCrowd().parties
+// noParties is shared by copies of empty sets: most clusters have neither barriers nor latches.
+var noParties = newPartySet().parties
 
-func (c *crowd) copied() crowd {
+func (c *partySet) copied() partySet {
 	if c.parties.Len() == 0 {
-		return crowd{parties: nobody, arrival: c.arrival}
+		return partySet{parties: noParties, arrival: c.arrival}
 	}
-	return crowd{parties: c.parties.Copy(), arrival: c.arrival}
+	return partySet{parties: c.parties.Copy(), arrival: c.arrival}
 }
 
 // Waiting returns the number of tickets that wait.
-func (c *crowd) Waiting() int { return c.parties.Len() }
+func (c *partySet) Waiting() int { return c.parties.Len() }
 
 // Arrivals returns the last arrival number that was given.
-func (c *crowd) Arrivals() uint64 { return c.arrival }
+func (c *partySet) Arrivals() uint64 { return c.arrival }
 
 // SetArrivals restores the counter of a snapshot.
-func (c *crowd) SetArrivals(n uint64) { c.arrival = n }
+func (c *partySet) SetArrivals(n uint64) { c.arrival = n }
 
 // Party returns the ticket with this arrival number.
-func (c *crowd) Party(key string, arrival uint64) (*Party, bool) {
+func (c *partySet) Party(key string, arrival uint64) (*Party, bool) {
 	return c.parties.Get(&Party{Key: key, Arrival: arrival})
 }
 
 // Parties calls f for each ticket that waits there, first one first, until f returns false.
-func (c *crowd) Parties(key string, f func(*Party) bool) {
+func (c *partySet) Parties(key string, f func(*Party) bool) {
 	c.parties.Ascend(&Party{Key: key}, func(p *Party) bool { return p.Key == key && f(p) })
 }
 
-// join adds a ticket, under the next arrival number.
-func (c *crowd) join(key string, p Party) uint64 {
+// add adds a ticket, under the next arrival number.
+func (c *partySet) add(key string, p Party) uint64 {
 	c.arrival++
 	p.Key, p.Arrival = key, c.arrival
 	c.parties.Set(&p)
@@ -71,12 +71,12 @@ func (c *crowd) join(key string, p Party) uint64 {
 }
 
 // leave takes one ticket out.
-func (c *crowd) leave(key string, arrival uint64) (*Party, bool) {
+func (c *partySet) leave(key string, arrival uint64) (*Party, bool) {
 	return c.parties.Delete(&Party{Key: key, Arrival: arrival})
 }
 
 // pass takes all tickets out that wait there, and returns them in the order of their arrival.
-func (c *crowd) pass(key string) (passed []*Party) {
+func (c *partySet) pass(key string) (passed []*Party) {
 	c.Parties(key, func(p *Party) bool {
 		passed = append(passed, p)
 		return true
@@ -88,7 +88,7 @@ func (c *crowd) pass(key string) (passed []*Party) {
 }
 
 // put adds a ticket of a snapshot; they come in order.
-func (c *crowd) put(p *Party) error {
+func (c *partySet) put(p *Party) error {
 	if last, ok := c.parties.Max(); ok && !byArrival(last, p) {
 		return fmt.Errorf("%w: a ticket at %q is out of order", ErrCorrupt, p.Key)
 	}
@@ -97,7 +97,7 @@ func (c *crowd) put(p *Party) error {
 }
 
 // check counts the tickets at a place, and verifies their arrival numbers.
-func (c *crowd) check(key string, waiting int) error {
+func (c *partySet) check(key string, waiting int) error {
 	n, err := 0, error(nil)
 	c.Parties(key, func(p *Party) bool {
 		n++
@@ -122,21 +122,21 @@ type Barrier struct {
 // Barriers is the set of all barriers at which somebody waits: the others leave nothing behind. The zero value is not
 // usable; call NewBarriers. Its rules for copies and goroutines are those of Table.
 type Barriers struct {
-	crowd
+	partySet
 	all *btree.Map[string, *Barrier]
 }
 
 // NewBarriers returns an empty set.
 func NewBarriers() *Barriers {
-	return &Barriers{crowd: newCrowd(), all: btree.NewMap[string, *Barrier](0)}
+	return &Barriers{partySet: newPartySet(), all: btree.NewMap[string, *Barrier](0)}
 }
 
 // Copy returns an immutable picture of the set in O(1).
 func (b *Barriers) Copy() Barriers {
 	if b.all.Len() == 0 {
-		return Barriers{crowd: b.copied(), all: noBarriers}
+		return Barriers{partySet: b.copied(), all: noBarriers}
 	}
-	return Barriers{crowd: b.copied(), all: b.all.Copy()}
+	return Barriers{partySet: b.copied(), all: b.all.Copy()}
 }
 
 var noBarriers = btree.NewMap[string, *Barrier](0)
@@ -178,7 +178,7 @@ func (b *Barriers) Wait(key string, parties uint64, p Party) (state BarrierState
 		return BarrierPassed, 0, b.pass(key)
 	}
 	b.all.Set(x.Key, &Barrier{Key: x.Key, Parties: parties, Waiting: x.Waiting + 1})
-	return BarrierWaits, b.join(x.Key, p), nil
+	return BarrierWaits, b.add(x.Key, p), nil
 }
 
 // Leave takes a ticket away from its barrier: cancelled, timed out, or its session died. It does not count any more.

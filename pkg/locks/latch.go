@@ -20,21 +20,21 @@ func (l *Latch) Open() bool { return l.IsSet && l.Count == 0 }
 // Latches is the set of all latches. The zero value is not usable; call NewLatches. Its rules for copies and goroutines
 // are those of Table.
 type Latches struct {
-	crowd
+	partySet
 	all *btree.Map[string, *Latch]
 }
 
 // NewLatches returns an empty set.
 func NewLatches() *Latches {
-	return &Latches{crowd: newCrowd(), all: btree.NewMap[string, *Latch](0)}
+	return &Latches{partySet: newPartySet(), all: btree.NewMap[string, *Latch](0)}
 }
 
 // Copy returns an immutable picture of the set in O(1).
 func (t *Latches) Copy() Latches {
 	if t.all.Len() == 0 {
-		return Latches{crowd: t.copied(), all: noLatches}
+		return Latches{partySet: t.copied(), all: noLatches}
 	}
-	return Latches{crowd: t.copied(), all: t.all.Copy()}
+	return Latches{partySet: t.copied(), all: t.all.Copy()}
 }
 
 var noLatches = btree.NewMap[string, *Latch](0)
@@ -93,7 +93,7 @@ func (t *Latches) Wait(key string, p Party) (arrival uint64, passed bool) {
 	}
 	next.Waiting++
 	t.all.Set(next.Key, &next)
-	return t.join(next.Key, p), false
+	return t.add(next.Key, p), false
 }
 
 // Leave takes a ticket away from its latch: cancelled, timed out, or its session died.

@@ -28,8 +28,8 @@ func (t *Table) Queue(key string, f func(*Waiter) bool) {
 	t.queue.Ascend(&Waiter{Key: key}, func(w *Waiter) bool { return w.Key == key && f(w) })
 }
 
-// nearby is up to which queue length a ticket's position is counted by walking.
-const nearby = 32
+// maxWalkedQueue is the longest queue in which a ticket's position is counted by iterating.
+const maxWalkedQueue = 32
 
 // Position returns the place of a ticket in its queue, 1 being next; 0 if there is no such ticket. It
 // costs O(log² n) in the number of all tickets, so that a session with a ticket at the end of a long queue can
@@ -39,7 +39,7 @@ func (t *Table) Position(key string, arrival uint64) uint64 {
 	if !ok || l.Waiters == 0 {
 		return 0
 	}
-	if l.Waiters <= nearby {
+	if l.Waiters <= maxWalkedQueue {
 		var n, found uint64
 		t.Queue(key, func(w *Waiter) bool {
 			n++

@@ -73,7 +73,7 @@ func (t *Table) Acquire(r Request) Outcome {
 			return Outcome{State: Mismatch, Key: key}
 		}
 		if len(r.Holding) > 0 {
-			if o, decided := t.mine(l, r.Session, r.Mode, r.Reentrant, r.Holding); decided {
+			if o, decided := t.reenter(l, r.Session, r.Mode, r.Reentrant, r.Holding); decided {
 				return o
 			}
 		}
@@ -89,9 +89,9 @@ func (t *Table) Acquire(r Request) Outcome {
 		return Outcome{State: NoFences}
 	case free:
 		h := w.hold(r.Now)
-		o := Outcome{State: Granted, Holds: t.take(r.Keys[0], r.Limit, &h)}
+		o := Outcome{State: Granted, Holds: t.grant(r.Keys[0], r.Limit, &h)}
 		for _, key := range r.Keys[1:] {
-			o.Holds = append(o.Holds[:len(o.Holds):len(o.Holds)], t.take(key, r.Limit, &h)...)
+			o.Holds = append(o.Holds[:len(o.Holds):len(o.Holds)], t.grant(key, r.Limit, &h)...)
 		}
 		return o
 	}
@@ -120,8 +120,8 @@ func (t *Table) Acquire(r Request) Outcome {
 	return Outcome{State: Queued, Arrival: w.Arrival}
 }
 
-// mine decides about a request for a lock of which its caller has a hold already.
-func (t *Table) mine(l *Lock, session uint64, mode Mode, reentrant bool, holding []uint64) (Outcome, bool) {
+// reenter decides a request for a lock that its caller already holds.
+func (t *Table) reenter(l *Lock, session uint64, mode Mode, reentrant bool, holding []uint64) (Outcome, bool) {
 	for _, h := range l.Holds {
 		if h.Session != session || !h.Live() || h.Mode == Semaphore || !contains(holding, h.Fence) {
 			continue
@@ -137,15 +137,15 @@ func (t *Table) mine(l *Lock, session uint64, mode Mode, reentrant bool, holding
 	return Outcome{}, false
 }
 
-// take adds a copy of a hold to a lock, under the next fence, and returns a list of that one.
-func (t *Table) take(key string, limit uint64, h *Hold) []*Hold {
+// grant adds a copy of a hold to a lock, under the next fence, and returns a list of that one.
+func (t *Table) grant(key string, limit uint64, h *Hold) []*Hold {
 	t.fence++
 	t.holds++
 	h.Fence, h.Entries = t.fence, 1
-	permits := h.taken()
+	permits := h.permitsUsed()
 	l, ok := t.locks.Get(key)
 	if ok && len(l.Holds) > 0 {
-		return t.join(l, permits, *h)
+		return t.addHold(l, permits, *h)
 	}
 	waiters := 0
 	if ok {
@@ -156,8 +156,8 @@ func (t *Table) take(key string, limit uint64, h *Hold) []*Hold {
 	return l.Holds
 }
 
-// join adds a hold beside others.
-func (t *Table) join(l *Lock, permits uint64, h Hold) []*Hold {
+// addHold adds a hold to a lock that has others.
+func (t *Table) addHold(l *Lock, permits uint64, h Hold) []*Hold {
 	next := *l
 	next.InUse += permits
 	// The array may be shared with older records: they end before the place that is written now, and only the newest
@@ -239,10 +239,10 @@ func (t *Table) admit(w *Waiter, now int64, grants []Grant) []Grant {
 	t.leave(w)
 	h := w.hold(now)
 	if w.Keys == nil {
-		return append(grants, Grant{Key: w.Key, Hold: t.take(w.Key, limit, &h)[0], Waiter: w})
+		return append(grants, Grant{Key: w.Key, Hold: t.grant(w.Key, limit, &h)[0], Waiter: w})
 	}
 	for _, key := range w.Keys {
-		grants = append(grants, Grant{Key: key, Hold: t.take(key, limit, &h)[0], Waiter: w})
+		grants = append(grants, Grant{Key: key, Hold: t.grant(key, limit, &h)[0], Waiter: w})
 	}
 	return grants
 }
@@ -267,7 +267,7 @@ func (t *Table) Release(key string, fence uint64, now int64, grants []Grant) (Ho
 	}
 	if len(l.Holds) == 1 && l.Waiters > 0 {
 		if w := t.first(key); w.Keys == nil {
-			gone, grants := t.pass(l, w, now, grants)
+			gone, grants := t.passOn(l, w, now, grants)
 			if w.Mode == Exclusive {
 				return gone, grants, true
 			}
@@ -291,14 +291,14 @@ func (t *Table) Resize(key string, limit uint64, now int64, grants []Grant) []Gr
 	return t.Settle(key, now, grants)
 }
 
-// pass puts a ticket that waits for this lock alone in the place of its only hold, in one step. Alone it always fits.
-func (t *Table) pass(l *Lock, w *Waiter, now int64, grants []Grant) (Hold, []Grant) {
+// passOn puts a ticket that waits for this lock alone in the place of its only hold, in one step. Alone it always fits.
+func (t *Table) passOn(l *Lock, w *Waiter, now int64, grants []Grant) (Hold, []Grant) {
 	t.undeclare(w)
 	t.queue.Delete(w)
 	t.fence++
 	h := w.hold(now)
 	h.Fence, h.Entries = t.fence, 1
-	next := lockWith(l.Key, l.Limit, h.taken(), &h, l.Waiters-1)
+	next := lockWith(l.Key, l.Limit, h.permitsUsed(), &h, l.Waiters-1)
 	t.locks.Set(l.Key, next)
 	return *l.Holds[0], append(grants, Grant{Key: l.Key, Hold: next.Holds[0], Waiter: w})
 }
@@ -313,7 +313,7 @@ func (t *Table) drop(l *Lock, i int) Hold {
 	}
 	next := *l
 	next.Holds = without(l.Holds, i)
-	next.InUse -= gone.taken()
+	next.InUse -= gone.permitsUsed()
 	t.locks.Set(next.Key, &next)
 	return gone
 }

@@ -75,7 +75,7 @@ func TestPositionInLongQueues(t *testing.T) {
 	t.Parallel()
 	tab := New()
 	places := map[string][]uint64{}
-	for i := range uint64(3 * 4 * nearby) { // interleaved, so that places of one queue are not neighbours in number
+	for i := range uint64(3 * 4 * maxWalkedQueue) { // interleaved, so that places of one queue are not neighbours in number
 		key := string(rune('a' + i%3))
 		if o := acquire(tab, key, i+1, 1); o.State == Queued {
 			places[key] = append(places[key], o.Arrival)
@@ -93,7 +93,7 @@ func TestPositionInLongQueues(t *testing.T) {
 	}
 	check()
 	for key := range places {
-		for len(places[key]) > nearby/2 {
+		for len(places[key]) > maxWalkedQueue/2 {
 			i := len(places[key]) / 2
 			gone := places[key][i]
 			tab.Leave(key, gone)

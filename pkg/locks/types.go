@@ -45,8 +45,8 @@ type Hold struct {
 // Live reports whether the hold still belongs to its session.
 func (h *Hold) Live() bool { return h.DelayedUntil == 0 }
 
-// taken is how many permits of a semaphore the hold has.
-func (h *Hold) taken() uint64 {
+// permitsUsed is how many permits of a semaphore the hold has.
+func (h *Hold) permitsUsed() uint64 {
 	if h.Mode == Semaphore {
 		return h.Permits
 	}
@@ -96,15 +96,15 @@ type Lock struct {
 	Waiters int     // tickets in its queue
 }
 
-// single is a lock with one hold, in one piece of memory.
-type single struct {
+// singleHoldLock is a lock with one hold, in one piece of memory.
+type singleHoldLock struct {
 	lock  Lock
 	hold  Hold
 	holds [1]*Hold
 }
 
 func lockWith(key string, limit, inUse uint64, h *Hold, waiters int) *Lock {
-	s := &single{hold: *h}
+	s := &singleHoldLock{hold: *h}
 	s.holds[0] = &s.hold
 	s.lock = Lock{Key: key, Limit: limit, InUse: inUse, Holds: s.holds[:], Waiters: waiters}
 	return &s.lock

@@ -35,10 +35,10 @@ func (h *hold) remaining() time.Duration {
 	return left
 }
 
-func (h *hold) believes() bool { return h.remaining() > 0 }
+func (h *hold) isAssumedHeld() bool { return h.remaining() > 0 }
 
-// take begins to believe in a hold that a ticket got, as told in the answer of a log index, or by an event: 0.
-func (s *clientSession) take(g core.Grant, t *ticket, index uint64) {
+// addHold begins to believe in a hold that a ticket got, as told in the answer of a log index, or by an event: 0.
+func (s *clientSession) addHold(g core.Grant, t *ticket, index uint64) {
 	if !s.alive() {
 		return
 	}
@@ -115,8 +115,8 @@ func (h *hold) unlock() {
 	}
 }
 
-// asked takes the news that a waiter asks for the lock.
-func (h *hold) asked() {
+// handOverRequested takes the news that a waiter asks for the lock.
+func (h *hold) handOverRequested() {
 	c := h.s.c
 	c.w.operated("told that a waiter asks")
 	if c.rnd.chance(2) {
@@ -156,7 +156,7 @@ func (h *hold) proclaim() {
 		return
 	}
 	c := h.s.c
-	c.said++
+	c.proclaimed++
 	h.s.execute("proclaim", replicated.Command{Kind: replicated.KindElectionProclaim, Namespace: namespace, Name: h.Name,
 		Body: &replicated.Proclaim{Fence: h.Fence, Value: c.value()}}, func(r *replicated.Reply) {
 		if r.Code != replicated.OK && r.Code != replicated.CodeNotHeld {

@@ -75,7 +75,7 @@ func (c *client) allocate(name string, want, least int64, purpose replicated.Pur
 		case r.Code == replicated.OK:
 			c.ranges = append(c.ranges, numbers{*r.Range, purpose, 0})
 			c.useNumbers(2)
-			if !c.w.rolling { // members that know less have no journal
+			if !c.w.rolling { // members that know less have no allocation history
 				c.inspect(from(name, in, r, purpose), r.Range.Lo+int64(c.rnd.below(uint64(r.Range.Count)))*r.Range.Step)
 			}
 		case r.Code == replicated.CodeSeqNotFound && c.session != nil && c.session.alive() && i >= 0:
@@ -86,11 +86,11 @@ func (c *client) allocate(name string, want, least int64, purpose replicated.Pur
 		s.execute("allocate", cmd, install)
 		return
 	}
-	tries := 0
-	c.ask("allocate without a session", 0, func() (message, bool) {
-		tries++ // each that is executed takes a range of its own
-		return message{cmd: cmd}, tries <= 3
-	}, func(a *answer, _ lease.Instant) { install(&a.reply) })
+	attempts := 0
+	c.request("allocate without a session", 0, func() (message, bool) {
+		attempts++ // each that is executed takes a range of its own
+		return message{cmd: cmd}, attempts <= 3
+	}, func(a *response, _ lease.Instant) { install(&a.reply) })
 }
 
 // useNumbers uses the next of what is at hand. A range outlives its session.
@@ -109,7 +109,7 @@ func (c *client) wallMillis() int64 {
 }
 
 // useNumber uses the next number of a range for what it was drawn for.
-func (c *client) useNumber(b *idBook, g *numbers) {
+func (c *client) useNumber(b *idObserver, g *numbers) {
 	i := g.Lo + g.used*g.Step
 	g.used++
 	switch g.purpose {
@@ -172,14 +172,27 @@ func (c *client) read(q query) {
 	case q.origin != nil:
 		what = "ask where a number came from"
 	}
-	tries := 0
+	attempts := 0
 	begun := c.w.now
-	c.ask(what, 0, func() (message, bool) {
-		tries++
+	c.request(what, 0, func() (message, bool) {
+		attempts++
 		try := q
-		try.floor = c.w.truth.highestAck
-		return message{read: &try}, tries <= 5
-	}, func(a *answer, _ lease.Instant) {
+		try.floor = c.w.oracle.highestAck
+		return message{read: &try}, attempts <= 5
+	}, func(a *response, _ lease.Instant) {
 		c.w.seen.read(c, &q, a, begun)
+	})
+}
+
+// requestTimestamps asks for timestamps.
+func (c *client) requestTimestamps(n int64) {
+	attempts := 0
+	c.request("timestamps", 0, func() (message, bool) {
+		attempts++
+		return message{count: n, floor: c.w.seen.ids.made.stamped}, attempts <= 5
+	}, func(a *response, _ lease.Instant) {
+		if a.stamps != nil {
+			c.w.seen.ids.stamped(c, a.stamps)
+		}
 	})
 }

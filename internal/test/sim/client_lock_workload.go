@@ -12,12 +12,12 @@ import (
 
 // The names of what clients want.
 var (
-	lockNamed     = []string{"lock/0", "lock/1", "lock/2"}
+	lockNames     = []string{"lock/0", "lock/1", "lock/2"}
 	poolNames     = []string{"pool/0"} // semaphores
 	electionNames = []string{"election/0"}
 	barrierNames  = []string{"barrier/0"}
 	latchNames    = []string{"latch/0"}
-	allLocks      = slices.Concat(lockNamed, poolNames, electionNames)
+	allLocks      = slices.Concat(lockNames, poolNames, electionNames)
 )
 
 const (
@@ -26,13 +26,13 @@ const (
 	mostTickets = 3 // that a session waits for or holds at once
 )
 
-func lockName(k int) string { return lockNamed[k] }
+func lockName(k int) string { return lockNames[k] }
 func isElection(name string) bool {
 	return strings.HasPrefix(name, "election/")
 }
 
-// patience draws how long somebody waits.
-func (w *world) patience() (wait int64, what string) {
+// drawWait draws how long somebody waits.
+func (w *world) drawWait() (wait int64, what string) {
 	switch w.act.intn(4) {
 	case 0:
 		return 0, "try"
@@ -42,12 +42,12 @@ func (w *world) patience() (wait int64, what string) {
 	return replicated.NoWaitLimit, "acquire"
 }
 
-// want has a session ask for something that it may have to wait for.
-func (w *world) want(s *clientSession) {
+// startWait has a session ask for something that it may have to wait for.
+func (w *world) startWait(s *clientSession) {
 	if w.rolling && !w.chance(8) { // of what old members know
-		wait, what := w.patience()
-		name := lockName(w.act.intn(len(lockNamed)))
-		s.ask(what, replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
+		wait, what := w.drawWait()
+		name := lockName(w.act.intn(len(lockNames)))
+		s.requestTicket(what, replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
 			Body: &replicated.Acquire{Mode: replicated.Exclusive, Wait: wait}}, name)
 		return
 	}
@@ -59,11 +59,11 @@ func (w *world) want(s *clientSession) {
 	case k < 13:
 		w.permits(s)
 	case k < 15:
-		w.several(s)
+		w.acquireAll(s)
 	case k < 17:
 		w.campaign(s)
 	case k < 18:
-		w.again(s)
+		w.reenter(s)
 	case k < 19:
 		w.barrier(s)
 	default:
@@ -93,16 +93,16 @@ func (w *world) holding(s *clientSession) (fences []uint64) {
 }
 
 func (w *world) lock(s *clientSession, mode replicated.Mode) {
-	w.lockNamed(s, mode, lockName(w.act.intn(len(lockNamed))))
+	w.lockNamed(s, mode, lockName(w.act.intn(len(lockNames))))
 }
 
 func (w *world) lockNamed(s *clientSession, mode replicated.Mode, name string) {
-	wait, what := w.patience()
+	wait, what := w.drawWait()
 	if mode == replicated.Shared {
 		what = "acquire shared"
 	}
 	delay, maxHold := w.ends(s)
-	s.ask(what, replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
+	s.requestTicket(what, replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
 		Body: &replicated.Acquire{Mode: mode, Wait: wait, Delay: delay, MaxHold: maxHold, Holding: w.holding(s)}}, name)
 }
 
@@ -113,21 +113,21 @@ func (w *world) permits(s *clientSession) {
 	if w.chance(15) {
 		limit = otherLimit
 	}
-	wait, _ := w.patience()
+	wait, _ := w.drawWait()
 	delay, maxHold := w.ends(s)
-	s.ask("acquire permits", replicated.Command{Kind: replicated.KindLockAcquire, Name: name, Body: &replicated.Acquire{Mode: replicated.Semaphore,
+	s.requestTicket("acquire permits", replicated.Command{Kind: replicated.KindLockAcquire, Name: name, Body: &replicated.Acquire{Mode: replicated.Semaphore,
 		Wait: wait, Delay: delay, MaxHold: maxHold, Count: uint64(1 + w.act.intn(poolLimit)), Limit: limit}}, name)
 }
 
-// several asks for some locks at once.
-func (w *world) several(s *clientSession) {
-	names := slices.Clone(lockNamed)
+// acquireAll asks for some locks at once.
+func (w *world) acquireAll(s *clientSession) {
+	names := slices.Clone(lockNames)
 	first := w.act.intn(len(names))
 	names[0], names[first] = names[first], names[0]
 	names = names[:2+w.act.intn(2)]
-	wait, _ := w.patience()
+	wait, _ := w.drawWait()
 	delay, maxHold := w.ends(s)
-	s.ask("acquire several", replicated.Command{Kind: replicated.KindLockAcquireAll,
+	s.requestTicket("acquire several", replicated.Command{Kind: replicated.KindLockAcquireAll,
 		Body: &replicated.AcquireAll{Names: names, Acquire: replicated.Acquire{Wait: wait, Delay: delay, MaxHold: maxHold, Holding: w.holding(s)}}}, names...)
 }
 
@@ -141,19 +141,19 @@ func (w *world) campaign(s *clientSession) {
 		}
 		return
 	}
-	wait, _ := w.patience()
-	s.c.said++
-	s.ask("campaign", replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
+	wait, _ := w.drawWait()
+	s.c.proclaimed++
+	s.requestTicket("campaign", replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
 		Body: &replicated.Acquire{Mode: replicated.Exclusive, Wait: wait, Value: s.c.value()}}, name)
 }
 
 // value is something that only this client says, once.
-func (c *client) value() []byte { return fmt.Appendf(nil, "%d of client %d", c.said, c.number) }
+func (c *client) value() []byte { return fmt.Appendf(nil, "%d of client %d", c.proclaimed, c.number) }
 
-// again enters a lock that the session holds, or asks for it as if it might.
-func (w *world) again(s *clientSession) {
+// reenter enters a lock that the session holds, or asks for it as if it might.
+func (w *world) reenter(s *clientSession) {
 	all := s.holds()
-	i := slices.IndexFunc(all, func(h *hold) bool { return slices.Contains(lockNamed, h.Name) })
+	i := slices.IndexFunc(all, func(h *hold) bool { return slices.Contains(lockNames, h.Name) })
 	if i < 0 {
 		w.lock(s, replicated.Exclusive)
 		return
@@ -163,7 +163,7 @@ func (w *world) again(s *clientSession) {
 	if w.chance(4) {
 		mode = replicated.Exclusive // of a shared hold that would be an upgrade
 	}
-	s.ask("acquire again", replicated.Command{Kind: replicated.KindLockAcquire, Name: h.Name,
+	s.requestTicket("acquire again", replicated.Command{Kind: replicated.KindLockAcquire, Name: h.Name,
 		Body: &replicated.Acquire{Mode: mode, Wait: replicated.NoWaitLimit, Reentrant: !w.chance(4), Holding: []uint64{h.Fence}}}, h.Name)
 }
 
@@ -177,7 +177,7 @@ func (w *world) barrier(s *clientSession) {
 
 func (s *clientSession) atBarrier(parties uint64, wait time.Duration) {
 	name := barrierNames[s.c.rnd.intn(len(barrierNames))]
-	s.ask("wait at a barrier", replicated.Command{Kind: replicated.KindBarrierWait, Name: name,
+	s.requestTicket("wait at a barrier", replicated.Command{Kind: replicated.KindBarrierWait, Name: name,
 		Body: &replicated.BarrierWait{Parties: parties, Wait: int64(wait)}}, name)
 }
 
@@ -204,6 +204,6 @@ func (s *clientSession) countDown(n uint64) {
 }
 
 func (s *clientSession) atLatch(wait time.Duration) {
-	s.ask("wait at a latch", replicated.Command{Kind: replicated.KindLatchWait, Name: latchNames[0],
+	s.requestTicket("wait at a latch", replicated.Command{Kind: replicated.KindLatchWait, Name: latchNames[0],
 		Body: &replicated.LatchWait{Wait: int64(wait)}}, latchNames[0])
 }

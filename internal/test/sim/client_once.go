@@ -26,7 +26,7 @@ type job struct{ lock, key string }
 func (w *world) useJobs(s *clientSession) {
 	j := job{jobLock, jobKeys[w.act.intn(len(jobKeys))]}
 	if w.chance(4) {
-		j.lock = lockName(w.act.intn(len(lockNamed)))
+		j.lock = lockName(w.act.intn(len(lockNames)))
 	}
 	switch k := w.act.intn(16); {
 	case k < 10:
@@ -43,40 +43,40 @@ func (w *world) useJobs(s *clientSession) {
 			s.done("done under another's fence", j, f, func(*replicated.Reply) {})
 		}
 	default:
-		w.again(s) // what is entered twice can't end with a mark
+		w.reenter(s) // what is entered twice can't end with a mark
 	}
 }
 
 // once asks for the lock of a job that has no mark.
 func (w *world) once(s *clientSession, j job) {
 	a := &replicated.Acquire{Mode: replicated.Exclusive}
-	a.Wait, _ = w.patience()
+	a.Wait, _ = w.drawWait()
 	if a.Delay, a.MaxHold = w.ends(s); a.MaxHold > 0 {
 		a.MaxHold = int64(w.between(10*time.Millisecond, 100*time.Millisecond)) // it often ends in the middle
 	}
 	if w.chance(12) {
 		a.Mode = replicated.Shared // by mistake
 	}
-	s.lookAtJob(j, 0, func(seen *sight) {
+	s.checkJob(j, 0, func(seen *readResult) {
 		if seen.found {
 			w.operated("job found done")
 		} else if !w.idle && s.alive() && len(s.tickets()) <= mostTickets {
-			s.ask("acquire for a job", replicated.Command{Kind: replicated.KindLockAcquire, Name: j.lock, Body: a}, j.lock).job = &j
+			s.requestTicket("acquire for a job", replicated.Command{Kind: replicated.KindLockAcquire, Name: j.lock, Body: a}, j.lock).job = &j
 		}
 	})
 }
 
-// lookAtJob asks whether a job is done and, with a fence, whether it may begin.
-func (s *clientSession) lookAtJob(j job, fence uint64, then func(*sight)) {
-	s.c.ask("look at a job", 0, func() (message, bool) {
-		return message{read: &query{job: &j, fence: fence, floor: s.c.w.truth.highestAck}}, s.alive()
-	}, func(a *answer, _ lease.Instant) { then(a.seen) })
+// checkJob asks whether a job is done and, with a fence, whether it may begin.
+func (s *clientSession) checkJob(j job, fence uint64, then func(*readResult)) {
+	s.c.request("look at a job", 0, func() (message, bool) {
+		return message{read: &query{job: &j, fence: fence, floor: s.c.w.oracle.highestAck}}, s.alive()
+	}, func(a *response, _ lease.Instant) { then(a.seen) })
 }
 
 // beginJob looks once more, under the lock, and does the job if nobody has.
 func (h *hold) beginJob() {
 	c, w := h.s.c, h.s.c.w
-	h.s.lookAtJob(*h.job, h.Fence, func(seen *sight) {
+	h.s.checkJob(*h.job, h.Fence, func(seen *readResult) {
 		switch {
 		case seen.found:
 			w.operated("job found done under its lock")

@@ -19,30 +19,30 @@ type client struct {
 	lag    time.Duration // for which its monotonic clock stood still while the machine slept
 	sleeps bool          // its machine may be suspended; that of another one may have its wall clock set: not both
 
-	life     int // raised by each crash
-	down     bool
-	paused   bool
-	slept    time.Duration // virtual, since when the machine is suspended; -1: it is not
-	stands   time.Duration // since when its hypervisor pauses it; -1: it does not
-	misled   bool          // it did, and no renewal that was sent since was answered
-	wokeAt   time.Duration // monotonic, when that ended
-	deferred []deferral
-	cut      bool // from NATS
-	session  *clientSession
-	opening  bool
-	ranges   []numbers // of sequences
-	millis   int64     // that UUIDs of version 7 show, never back
-	worker   *worker   // nil: it has none
-	leasing  bool
+	life         int // raised by each crash
+	down         bool
+	paused       bool
+	slept        time.Duration // virtual, since when the machine is suspended; -1: it is not
+	pausedSince  time.Duration // since when its hypervisor pauses it; -1: it does not
+	misled       bool          // it did, and no renewal that was sent since was answered
+	wokeAt       time.Duration // monotonic, when that ended
+	deferred     []deferral
+	disconnected bool // from NATS
+	session      *clientSession
+	opening      bool
+	ranges       []numbers // of sequences
+	millis       int64     // that UUIDs of version 7 show, never back
+	worker       *worker   // nil: it has none
+	leasing      bool
 	// stampJump is by how much the clock is wrong that stamps go by.
-	stampJump time.Duration
-	last      uint64        // nonces so far
-	index     uint64        // the highest that an answer had
-	said      int           // in elections
-	answered  time.Duration // virtual, when anything was answered last
+	stampJump      time.Duration
+	last           uint64        // nonces so far
+	index          uint64        // the highest that an answer had
+	proclaimed     int           // in elections
+	lastResponseAt time.Duration // virtual, when anything was answered last
 
 	// How many of the next messages go wrong, in which way.
-	loseRequests, lateRequests, repeatRequests, loseAnswers, lateAnswers, twiceAnswers, loseEvents, loseBeats int
+	loseRequests, lateRequests, duplicateRequests, loseResponses, lateResponses, duplicateResponses, loseEvents, loseBeats int
 }
 
 // deferral is what waits for a paused process.
@@ -72,8 +72,8 @@ func (c *client) later(d time.Duration, f func()) {
 func (c *client) instant() lease.Instant { return c.instantAt(c.w.now) }
 
 func (c *client) instantAt(t time.Duration) lease.Instant {
-	if c.stands >= 0 {
-		t = c.stands
+	if c.pausedSince >= 0 {
+		t = c.pausedSince
 	}
 	wall := c.origin + time.Duration(float64(t)*c.rate)
 	mono := wall - c.lag
@@ -106,9 +106,9 @@ func (c *client) wake() {
 		c.lag += time.Duration(float64(c.w.now-c.slept) * c.rate)
 		c.slept = -1
 	}
-	if c.stands >= 0 {
-		c.origin -= time.Duration(float64(c.w.now-c.stands) * c.rate)
-		c.stands = -1
+	if c.pausedSince >= 0 {
+		c.origin -= time.Duration(float64(c.w.now-c.pausedSince) * c.rate)
+		c.pausedSince = -1
 		c.misled, c.wokeAt = true, c.instant().Mono
 	}
 	late := c.deferred
@@ -124,7 +124,7 @@ func (c *client) crash() {
 		return
 	}
 	c.life++
-	c.down, c.paused, c.deferred, c.slept, c.stands, c.misled = true, false, nil, -1, -1, false
+	c.down, c.paused, c.deferred, c.slept, c.pausedSince, c.misled = true, false, nil, -1, -1, false
 	if c.worker != nil {
 		c.worker.drop()
 	}
@@ -139,26 +139,26 @@ func (c *client) start() { c.down = c.w.silent }
 
 // exchange is one question, which is sent again until it is answered.
 type exchange struct {
-	c       *client
-	what    string
-	build   func() (message, bool) // for each attempt, so that ack and events_seen are fresh; false: the request is abandoned
-	done    func(a *answer, sent lease.Instant)
-	tries   core.Tries
-	sent    []lease.Instant
-	replied int // the attempt that got the reply; two attempts may be sent at the same instant
-	timer   int
-	over    bool
+	c        *client
+	what     string
+	build    func() (message, bool) // for each attempt, so that ack and events_seen are fresh; false: the request is abandoned
+	done     func(a *response, sent lease.Instant)
+	attempts core.Tries
+	sent     []lease.Instant
+	replied  int // the attempt that got the reply; two attempts may be sent at the same instant
+	timer    int
+	over     bool
 }
 
-// ask begins an exchange.
-func (c *client) ask(what string, patience time.Duration, build func() (message, bool), done func(*answer, lease.Instant)) *exchange {
-	x := &exchange{c: c, what: what, build: build, done: done, tries: core.NewTries(patience)}
-	x.try()
+// request begins an exchange.
+func (c *client) request(what string, timeout time.Duration, build func() (message, bool), done func(*response, lease.Instant)) *exchange {
+	x := &exchange{c: c, what: what, build: build, done: done, attempts: core.NewTries(timeout)}
+	x.attempt()
 	return x
 }
 
-// try sends the question once more.
-func (x *exchange) try() {
+// attempt sends the question once more.
+func (x *exchange) attempt() {
 	c := x.c
 	if x.over {
 		return
@@ -174,9 +174,9 @@ func (x *exchange) try() {
 		c.w.operated("repeated request")
 	}
 	x.transmit(&m)
-	x.arm(x.tries.Wait, func() {
-		x.tries.Unanswered()
-		x.try()
+	x.arm(x.attempts.Wait, func() {
+		x.attempts.Unanswered()
+		x.attempt()
 	})
 }
 
@@ -185,11 +185,11 @@ func (x *exchange) transmit(m *message) {
 	c, w := x.c, x.c.w
 	leave := func() {
 		if m.read != nil && m.read.at != nil {
-			w.bus.ask(w, m, m.read.at)
+			w.bus.readAt(w, m, m.read.at)
 			return
 		}
 		if m.read != nil && (m.read.stale || w.opt.unproven) {
-			w.bus.ask(w, m, w.nodes[c.rnd.intn(len(w.nodes))])
+			w.bus.readAt(w, m, w.nodes[c.rnd.intn(len(w.nodes))])
 			return
 		}
 		w.bus.request(w, m)
@@ -207,8 +207,8 @@ func (x *exchange) transmit(m *message) {
 		c.lateRequests--
 		w.happened("late request") // maybe after the end of its session
 		w.after(c.rnd.between(500*time.Millisecond, 3*c.ttl), leave)
-	case c.repeatRequests > 0:
-		c.repeatRequests--
+	case c.duplicateRequests > 0:
+		c.duplicateRequests--
 		w.happened("repeated request")
 		leave()
 		w.after(c.rnd.between(0, 2*time.Second), leave)
@@ -229,7 +229,7 @@ func (x *exchange) arm(d time.Duration, f func()) {
 }
 
 // receive takes an answer to one of the tries; a late answer to an earlier one counts as well.
-func (x *exchange) receive(try int, a *answer) {
+func (x *exchange) receive(try int, a *response) {
 	c := x.c
 	if x.over {
 		c.w.operated("answer that comes too late")
@@ -237,7 +237,7 @@ func (x *exchange) receive(try int, a *answer) {
 	}
 	if a.status == replied {
 		x.over = true
-		c.answered, c.index = c.w.now, max(c.index, a.index)
+		c.lastResponseAt, c.index = c.w.now, max(c.index, a.index)
 		c.w.served(x.what)
 		x.replied = try
 		x.done(a, x.sent[try])
@@ -250,8 +250,8 @@ func (x *exchange) receive(try int, a *answer) {
 		c.w.operated("BUSY")
 	}
 	if try == len(x.sent)-1 {
-		pause := x.tries.Refused()
-		x.arm(pause/2+c.rnd.between(0, pause), x.try)
+		pause := x.attempts.Refused()
+		x.arm(pause/2+c.rnd.between(0, pause), x.attempt)
 	}
 }
 

@@ -28,15 +28,15 @@ func (w *world) readAnywhere() {
 			case 0:
 				q.atLeast = c.index // its own writes
 			case 1, 2:
-				q.atLeast = w.truth.highestAck // those of another client, which passed the index on
+				q.atLeast = w.oracle.highestAck // those of another client, which passed the index on
 			case 3:
-				q.atLeast = w.truth.highestAck + ahead
+				q.atLeast = w.oracle.highestAck + ahead
 			}
 			c.readAt(q)
 		})
 	}
 	// The service has one barrier under way at a time. Whoever else uses the node may ask beside it.
-	n.later(w.between(0, 10*time.Millisecond), func() { n.prove(pendingRead{floor: uint64(len(w.truth.committed))}) })
+	n.later(w.between(0, 10*time.Millisecond), func() { n.prove(pendingRead{floor: uint64(len(w.oracle.committed))}) })
 }
 
 // readAt asks the node of the query, and others where that one refuses or is silent.
@@ -45,13 +45,13 @@ func (c *client) readAt(q query) {
 	if q.stale = q.atLeast != 0; q.stale {
 		what = "read at least at an index"
 	}
-	tries, begun := 0, w.now
-	c.ask(what, 0, func() (message, bool) {
+	attempts, begun := 0, w.now
+	c.request(what, 0, func() (message, bool) {
 		try := q
-		try.floor = w.truth.highestAck
-		if tries++; tries > 1 {
+		try.floor = w.oracle.highestAck
+		if attempts++; attempts > 1 {
 			try.at = w.nodes[c.rnd.intn(len(w.nodes))]
 		}
-		return message{read: &try}, tries <= 3
-	}, func(a *answer, _ lease.Instant) { w.seen.read(c, &q, a, begun) })
+		return message{read: &try}, attempts <= 3
+	}, func(a *response, _ lease.Instant) { w.seen.read(c, &q, a, begun) })
 }

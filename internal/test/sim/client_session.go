@@ -20,12 +20,12 @@ type clientSession struct {
 	ended  bool
 	open   int // commands that are not answered
 	// reservations are numbers of dense sequences; onEnd is what follows when the session ends.
-	reservations []*reservation
-	onEnd        []func()
-	asked        time.Duration // by the monotonic clock, when the keepalive was sent that was answered last
-	beats        int           // the timer that counts
-	renewing     bool
-	again        bool // another renewal was asked for meanwhile
+	reservations    []*reservation
+	onEnd           []func()
+	keepaliveSentAt time.Duration // by the monotonic clock, when the keepalive was sent that was answered last
+	beats           int           // the timer that counts
+	renewing        bool
+	again           bool // another renewal was asked for meanwhile
 }
 
 // open asks for a session, as often as it takes.
@@ -33,8 +33,8 @@ func (c *client) open() {
 	if c.session != nil || c.opening || c.down {
 		return
 	}
-	if c.w.takers && !c.w.idle && c.rnd.chance(2) && (!c.w.rolling || c.w.faulty && c.rnd.chance(8)) {
-		c.takeLock()
+	if c.w.useLockTake && !c.w.idle && c.rnd.chance(2) && (!c.w.rolling || c.w.faulty && c.rnd.chance(8)) {
+		c.lockTake()
 		return
 	}
 	c.opening = true
@@ -45,13 +45,13 @@ func (c *client) open() {
 	cmd := replicated.Command{Kind: replicated.KindSessionOpen, Namespace: namespace, Secret: secret,
 		Body: &replicated.Open{TTL: int64(c.ttl), Owner: "client", Nonce: nonce}}
 	begun := c.w.now
-	c.ask("open", 0, func() (message, bool) {
+	c.request("open", 0, func() (message, bool) {
 		if c.w.now-begun > 8*c.ttl {
 			c.opening = false // whatever came of it ends by itself
 			return message{}, false
 		}
 		return message{cmd: cmd}, true
-	}, func(a *answer, sent lease.Instant) {
+	}, func(a *response, sent lease.Instant) {
 		c.opening = false
 		r := a.reply.Session
 		if a.reply.Code != replicated.OK {
@@ -64,9 +64,9 @@ func (c *client) open() {
 
 // begin uses a session that was opened or taken over.
 func (c *client) begin(s *clientSession, sent lease.Instant, r *replicated.SessionReply) {
-	c.w.seen.told(s, r)
+	c.w.seen.checkNotification(s, r)
 	if s.renew(sent, r); s.remaining() <= 0 {
-		s.farewell() // the answer came after its end
+		s.closeAbandoned() // the answer came after its end
 		return
 	}
 	c.session = s
@@ -118,7 +118,7 @@ func (s *clientSession) end(gone bool) {
 		s.c.session = nil
 	}
 	if !gone {
-		s.farewell()
+		s.closeAbandoned()
 	}
 }
 
@@ -133,21 +133,21 @@ func (s *clientSession) forget() {
 	s.onEnd = nil
 }
 
-// farewell tells the service that a session may end which nobody will use again.
-func (s *clientSession) farewell() {
+// closeAbandoned tells the service that a session may end which nobody will use again.
+func (s *clientSession) closeAbandoned() {
 	s.ended = true
 	begun := s.c.w.now
-	s.c.ask("farewell", 0, func() (message, bool) {
+	s.c.request("farewell", 0, func() (message, bool) {
 		return message{cmd: s.command(replicated.KindSessionClose, "", 0)}, s.c.w.now-begun < 2*s.ttl
-	}, func(*answer, lease.Instant) {})
+	}, func(*response, lease.Instant) {})
 }
 
 // close gives everything back.
 func (s *clientSession) close() {
 	s.end(true)
-	s.c.ask("close", 0, func() (message, bool) {
+	s.c.request("close", 0, func() (message, bool) {
 		return message{cmd: s.command(replicated.KindSessionClose, "", 0)}, true
-	}, func(a *answer, _ lease.Instant) {})
+	}, func(a *response, _ lease.Instant) {})
 }
 
 // command is a command without a body as of now.
@@ -180,12 +180,12 @@ func (s *clientSession) keepalive() {
 		return
 	}
 	s.renewing, s.again = true, false
-	s.c.ask("keepalive", core.Patience(s.ttl), func() (message, bool) {
+	s.c.request("keepalive", core.Patience(s.ttl), func() (message, bool) {
 		if !s.alive() {
 			return message{}, false
 		}
 		return message{cmd: s.command(replicated.KindSessionKeepalive, "", 0)}, true
-	}, func(a *answer, sent lease.Instant) {
+	}, func(a *response, sent lease.Instant) {
 		s.renewing = false
 		defer func() { s.c.misled = s.c.misled && sent.Mono <= s.c.wokeAt }()
 		if s.ended {
@@ -198,13 +198,13 @@ func (s *clientSession) keepalive() {
 		if a.reply.Code != replicated.OK {
 			s.c.w.fail("client %d: a keepalive is answered %s", s.c.number, a.reply.Code)
 		}
-		s.c.w.seen.told(s, r)
+		s.c.w.seen.checkNotification(s, r)
 		if s.renew(sent, r); !s.alive() {
 			return
 		}
 		n := s.core.Reconcile(sessionReply(&a.reply), sent, s.c.instant())
 		s.follow(&n)
-		s.asked = sent.Mono
+		s.keepaliveSentAt = sent.Mono
 		if s.again {
 			s.keepalive()
 			return
@@ -230,16 +230,16 @@ func (s *clientSession) gone(r *replicated.Reply) bool {
 func (s *clientSession) execute(what string, cmd replicated.Command, then func(*replicated.Reply)) uint64 {
 	seq := s.core.Seqs.Begin()
 	s.open++
-	s.c.ask(what, 0, func() (message, bool) {
+	s.c.request(what, 0, func() (message, bool) {
 		if !s.alive() {
 			return message{}, false
 		}
 		return message{cmd: s.enveloped(cmd, seq)}, true
-	}, func(a *answer, _ lease.Instant) {
+	}, func(a *response, _ lease.Instant) {
 		if s.ended || s.gone(&a.reply) {
 			return
 		}
-		s.c.w.seen.answered(s, seq, a)
+		s.c.w.seen.checkResponse(s, seq, a)
 		s.core.Seqs.End(seq)
 		s.open--
 		then(&a.reply)
@@ -256,14 +256,14 @@ func (c *client) resume(of *clientSession) {
 	c.last++
 	nonce := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(c.number)), uint64(c.life)<<32|c.last|1<<31)
 	begun := c.w.now
-	c.ask("resume", 0, func() (message, bool) {
+	c.request("resume", 0, func() (message, bool) {
 		if c.w.now-begun > 2*of.ttl {
 			c.opening = false
 			return message{}, false
 		}
 		return message{cmd: replicated.Command{Kind: replicated.KindSessionResume, Namespace: namespace, Session: of.id, Secret: of.secret,
 			Body: &replicated.Resume{Nonce: nonce}}}, true
-	}, func(a *answer, sent lease.Instant) {
+	}, func(a *response, sent lease.Instant) {
 		c.opening = false
 		r := a.reply.Session
 		if a.reply.Code != replicated.OK {
@@ -286,7 +286,7 @@ func (c *client) resume(of *clientSession) {
 			}
 		}
 		for _, w := range waits {
-			t := &ticket{s: s, told: w.State, Ticket: w}
+			t := &ticket{s: s, handled: w.State, Ticket: w}
 			t.Owner = t
 			s.cancel(t)
 		}

@@ -11,10 +11,10 @@ import (
 // ticket is one acquire, or one wait at a barrier or a latch, from its sending to its grant or end.
 type ticket struct {
 	core.Ticket
-	s    *clientSession
-	cmd  replicated.Command // kind, name and body: what is asked again
-	told core.State         // what the process has acted upon
-	job  *job               // that the lock is for; nil: none
+	s       *clientSession
+	cmd     replicated.Command // kind, name and body: what is asked again
+	handled core.State         // what the process has acted upon
+	job     *job               // that the lock is for; nil: none
 }
 
 func (s *clientSession) newTicket(cmd replicated.Command, names []string) *ticket {
@@ -35,11 +35,11 @@ func (s *clientSession) newTicket(cmd replicated.Command, names []string) *ticke
 	return t
 }
 
-// ask sends what makes a ticket, and takes the answer.
-func (s *clientSession) ask(what string, cmd replicated.Command, names ...string) *ticket {
+// requestTicket sends what makes a ticket, and takes the answer.
+func (s *clientSession) requestTicket(what string, cmd replicated.Command, names ...string) *ticket {
 	cmd.Namespace = namespace
 	t := s.newTicket(cmd, names)
-	t.Seq = s.execute(what, cmd, t.take)
+	t.Seq = s.execute(what, cmd, t.handleReply)
 	s.core.Track(&t.Ticket)
 	return t
 }
@@ -52,8 +52,8 @@ func (s *clientSession) tickets() (all []*ticket) {
 	return all
 }
 
-// take takes the answer to the acquire, or to its repetition.
-func (t *ticket) take(r *replicated.Reply) {
+// handleReply takes the answer to the acquire, or to its repetition.
+func (t *ticket) handleReply(r *replicated.Reply) {
 	s := t.s
 	switch w := s.c.w; r.Code {
 	case replicated.OK:
@@ -75,8 +75,8 @@ func (t *ticket) take(r *replicated.Reply) {
 
 // follow acts upon what has become of the ticket.
 func (t *ticket) follow() {
-	before, s, w := t.told, t.s, t.s.c.w
-	if t.told = t.State; t.State == before {
+	before, s, w := t.handled, t.s, t.s.c.w
+	if t.handled = t.State; t.State == before {
 		return
 	}
 	switch {
@@ -99,7 +99,7 @@ func (t *ticket) follow() {
 		w.operated("granted to one who left")
 	default:
 		for _, g := range t.Got {
-			s.take(g, t, t.Index)
+			s.addHold(g, t, t.Index)
 		}
 		if len(t.Got) > 1 {
 			w.operated("several locks at once")
@@ -151,7 +151,7 @@ func (s *clientSession) event(e *replicated.Event) {
 	}
 	n.Lost = nil
 	if i := slices.IndexFunc(s.holds(), func(h *hold) bool { return h.Fence == e.Fence }); i >= 0 && e.Kind == replicated.EventHandOverAsked {
-		s.holds()[i].asked()
+		s.holds()[i].handOverRequested()
 	}
 	if n.Soon {
 		w.operated("gap in the events")
@@ -173,7 +173,7 @@ func (s *clientSession) follow(n *core.News) {
 		s.c.w.operated("hold missing in an answer")
 	}
 	for _, t := range n.Ask {
-		t.Owner.(*ticket).askAgain()
+		t.Owner.(*ticket).retry()
 	}
 	for _, g := range n.Back {
 		s.release(g.Name, g.Fence)
@@ -183,15 +183,15 @@ func (s *clientSession) follow(n *core.News) {
 	}
 }
 
-// askAgain repeats the acquire of a ticket that the service did not mention: the answer is its present state.
-func (t *ticket) askAgain() {
+// retry repeats the acquire of a ticket that the service did not mention: the answer is its present state.
+func (t *ticket) retry() {
 	s := t.s
 	s.c.w.operated("asked for a ticket again")
-	s.c.ask("acquire", 0, func() (message, bool) {
+	s.c.request("acquire", 0, func() (message, bool) {
 		return message{cmd: s.enveloped(t.cmd, t.Seq)}, t.State < core.Granted && s.alive()
-	}, func(a *answer, _ lease.Instant) {
+	}, func(a *response, _ lease.Instant) {
 		if !s.ended && !s.gone(&a.reply) {
-			t.take(&a.reply)
+			t.handleReply(&a.reply)
 		}
 	})
 }

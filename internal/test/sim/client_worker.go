@@ -118,7 +118,7 @@ func (k *worker) extend() {
 		case k.gone:
 		case r == nil: // the session ended before the answer
 			k.extend()
-		case r.Code == replicated.OK && k.take(r.Worker):
+		case r.Code == replicated.OK && k.addRectangle(r.Worker):
 			c.inspect(k.origin(r), r.Worker.TsHi-1)
 			k.plan(k.window)
 		case r.Code == replicated.OK:
@@ -137,21 +137,21 @@ func (k *worker) command(kind replicated.Kind) replicated.Command {
 
 // leases has a command about a worker executed; then gets nil if the session ends before there is an answer.
 func (s *clientSession) leases(cmd replicated.Command, what string, then func(*replicated.Reply)) {
-	answered := false
+	responded := false
 	s.onEnd = append(s.onEnd, func() {
-		if !answered {
-			answered = true
+		if !responded {
+			responded = true
 			then(nil)
 		}
 	})
 	s.execute(what, cmd, func(r *replicated.Reply) {
-		answered = true
+		responded = true
 		then(r)
 	})
 }
 
-// take takes the time that follows. It is false for the answer to a question that was asked too early: the time that is known.
-func (k *worker) take(r *replicated.WorkerReply) bool {
+// addRectangle takes the time that follows. It is false for the answer to a question that was asked too early: the time that is known.
+func (k *worker) addRectangle(r *replicated.WorkerReply) bool {
 	if r.TsLo <= k.TsLo || k.next != nil && r.TsLo <= k.next.TsLo {
 		return false
 	}
@@ -163,7 +163,7 @@ func (k *worker) take(r *replicated.WorkerReply) bool {
 	return true
 }
 
-// origin is what the journal has to say of a time; by which entry it was given the client may not know.
+// origin is what the allocation history has to say of a time; by which entry it was given the client may not know.
 func (k *worker) origin(r *replicated.Reply) replicated.Origin {
 	return replicated.Origin{Name: k.pool.name, Worker: k.Worker, TsLo: r.Worker.TsLo, TsHi: r.Worker.TsHi}
 }

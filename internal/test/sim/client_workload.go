@@ -57,17 +57,17 @@ func (w *world) serve() {
 	w.rolling = rnd.chance(6)
 	w.parties = uint64(2 + rnd.intn(2))
 	takes := newStream(w.opt.Seed, "takes", 0) // of its own, so that the other seeds are as they are
-	w.takers = takes.chance(3)
+	w.useLockTake = takes.chance(3)
 	w.shortLeases = w.opt.Seed >= firstShortLeaseSeed && w.opt.Seed%shortLeaseCycle == firstShortLeaseSeed%shortLeaseCycle
 	if w.gated = isVersionSeed(w.opt.Seed); w.gated {
-		w.rolling, w.takers, w.versions = true, true, map[position]uint32{}
+		w.rolling, w.useLockTake, w.versions = true, true, map[position]uint32{}
 	}
 	count := 5 + rnd.intn(16)
 	if w.opt.Pace == Long {
 		count = 3 + rnd.intn(4)
 	}
 	for i := range count {
-		c := &client{w: w, number: i + 1, rnd: newStream(w.opt.Seed, "client", uint64(i)), slept: -1, stands: -1}
+		c := &client{w: w, number: i + 1, rnd: newStream(w.opt.Seed, "client", uint64(i)), slept: -1, pausedSince: -1}
 		c.rate = 1 + w.drift*(2*c.rnd.float()-1)
 		if !w.timely {
 			c.rate = 1 + 0.2*(2*c.rnd.float()-1)
@@ -116,7 +116,7 @@ func (w *world) use() {
 	switch k := w.act.intn(52); {
 	case k < 14:
 		if len(s.tickets())+len(s.holds()) < mostTickets {
-			w.want(s)
+			w.startWait(s)
 		}
 	case k < 17:
 		if all := s.tickets(); len(all) > 0 {
@@ -163,7 +163,7 @@ func (w *world) use() {
 		}
 		c.lease()
 	default:
-		c.askStamps(int64(1 + w.act.intn(5)))
+		c.requestTimestamps(int64(1 + w.act.intn(5)))
 	}
 }
 
@@ -174,7 +174,7 @@ func (w *world) knows() bool { return !w.rolling || w.chance(8) }
 func (w *world) healClients() {
 	w.bus.calm()
 	for _, c := range w.clients {
-		c.cut = false
+		c.disconnected = false
 		c.wake()
 		c.start()
 	}
@@ -187,8 +187,8 @@ func (w *world) checkClients() {
 		if c.session != nil {
 			ttl = c.session.ttl // another client's, maybe, which it took over
 		}
-		if most := ttl/3 + 2*time.Second; c.answered < w.now-most {
-			w.fail("client %d, with a TTL of %v, was answered last at %v", c.number, ttl, c.answered)
+		if most := ttl/3 + 2*time.Second; c.lastResponseAt < w.now-most {
+			w.fail("client %d, with a TTL of %v, was answered last at %v", c.number, ttl, c.lastResponseAt)
 		}
 	}
 	w.seen.atEnd()

@@ -9,8 +9,8 @@ import (
 	"github.com/coordd/coordd/pkg/transport/udp/seal"
 )
 
-// stray is a datagram that comes again.
-type stray struct {
+// replayedDatagram is a datagram that comes again.
+type replayedDatagram struct {
 	from, to raft.MemberID
 	bytes    []byte
 }
@@ -27,10 +27,10 @@ func (d *datagrams) buffer() []byte {
 
 func (d *datagrams) release(b []byte) { d.free = append(d.free, b) }
 
-// throw puts a datagram on its way. Whatever happens to messages in other seeds happens to datagrams.
-func (w *world) throw(from, to raft.MemberID, b []byte) {
+// sendDatagram puts a datagram on its way. Whatever happens to messages in other seeds happens to datagrams.
+func (w *world) sendDatagram(from, to raft.MemberID, b []byte) {
 	w.report.Datagrams++
-	l := &w.net.ways[from][to]
+	l := &w.net.routes[from][to]
 	copies, rnd := 1, &l.rnd
 	switch {
 	case w.net.loss > 0 && rnd.chance(w.net.loss), l.loss > 0 && rnd.chance(l.loss),
@@ -41,20 +41,20 @@ func (w *world) throw(from, to raft.MemberID, b []byte) {
 		copies = 2
 	}
 	if w.faulty && rnd.chance(8) {
-		w.udp.keep(rnd, stray{from, to, slices.Clone(b)})
+		w.udp.keep(rnd, replayedDatagram{from, to, slices.Clone(b)})
 	}
 	for ; copies > 1; copies-- {
-		w.fly(from, to, append(w.udp.buffer(), b...), w.delay(l), false)
+		w.delayDatagram(from, to, append(w.udp.buffer(), b...), w.delay(l), false)
 	}
 	altered := l.corrupt > 0 && rnd.chance(l.corrupt)
 	if altered {
 		b[rnd.intn(len(b))] ^= 1 << rnd.intn(8)
 	}
-	w.fly(from, to, b, w.delay(l), altered)
+	w.delayDatagram(from, to, b, w.delay(l), altered)
 }
 
 // keep remembers a datagram for a late repeat.
-func (d *datagrams) keep(rnd *stream, s stray) {
+func (d *datagrams) keep(rnd *stream, s replayedDatagram) {
 	if len(d.old) < oldDatagrams {
 		d.old = append(d.old, s)
 		return
@@ -62,17 +62,17 @@ func (d *datagrams) keep(rnd *stream, s stray) {
 	d.old[rnd.intn(oldDatagrams)] = s
 }
 
-// fly lets a datagram arrive after a while.
-func (w *world) fly(from, to raft.MemberID, b []byte, d time.Duration, altered bool) {
-	w.after(d, func() { w.land(from, to, b, altered) })
+// delayDatagram lets a datagram arrive after a while.
+func (w *world) delayDatagram(from, to raft.MemberID, b []byte, d time.Duration, altered bool) {
+	w.after(d, func() { w.deliverDatagram(from, to, b, altered) })
 }
 
-// land gives a datagram to its receiver, if its way is free now. The socket keeps it for a process that is frozen.
-func (w *world) land(from, to raft.MemberID, b []byte, altered bool) {
-	l, n := &w.net.ways[from][to], w.byID[to]
+// deliverDatagram gives a datagram to its receiver, if its way is free now. The socket keeps it for a process that is frozen.
+func (w *world) deliverDatagram(from, to raft.MemberID, b []byte, altered bool) {
+	l, n := &w.net.routes[from][to], w.byID[to]
 	switch {
 	case l.clogged:
-		l.held = append(l.held, func() { w.land(from, to, b, altered) })
+		l.held = append(l.held, func() { w.deliverDatagram(from, to, b, altered) })
 	case n == nil || l.cuts > 0:
 	case n.awake():
 		w.receive(from, n, b, altered)
@@ -84,23 +84,23 @@ func (w *world) land(from, to raft.MemberID, b []byte, altered bool) {
 // datagramFaults are of the seeds that have datagrams.
 var datagramFaults = []fault{
 	{"altered datagrams", 6, func(w *world, n *node) bool {
-		return w.spoil(n, w.aWhile(), func(l *way) { l.corrupt = 1 + w.act.intn(10) }, func(l *way) { l.corrupt = 0 })
+		return w.impairRoute(n, w.aWhile(), func(l *route) { l.corrupt = 1 + w.act.intn(10) }, func(l *route) { l.corrupt = 0 })
 	}},
 	{"narrower path", 6, func(w *world, n *node) bool {
-		return w.spoil(n, w.aWhile(), func(l *way) { l.narrow = 1200 + w.act.intn(300) }, func(l *way) { l.narrow = 0 })
+		return w.impairRoute(n, w.aWhile(), func(l *route) { l.narrow = 1200 + w.act.intn(300) }, func(l *route) { l.narrow = 0 })
 	}},
 	{"datagrams swallowed", 6, func(w *world, n *node) bool {
-		return w.spoil(n, w.aWhile(), func(l *way) { l.swallows = true }, func(l *way) { l.swallows = false })
+		return w.impairRoute(n, w.aWhile(), func(l *route) { l.swallows = true }, func(l *route) { l.swallows = false })
 	}},
 	{"appends refused", 6, func(w *world, n *node) bool {
-		w.sate(n, true)
-		w.healLater(w.between(10*time.Millisecond, 400*time.Millisecond), func() { w.sate(n, false) })
+		w.blockAppends(n, true)
+		w.healLater(w.between(10*time.Millisecond, 400*time.Millisecond), func() { w.blockAppends(n, false) })
 		return true
 	}},
 	{"replay of datagrams", 8, func(w *world, _ *node) bool {
 		for range min(len(w.udp.old), 1+w.act.intn(20)) {
 			s := w.udp.old[w.act.intn(len(w.udp.old))]
-			w.fly(s.from, s.to, slices.Clone(s.bytes), w.between(0, 100*time.Millisecond), false)
+			w.delayDatagram(s.from, s.to, slices.Clone(s.bytes), w.between(0, 100*time.Millisecond), false)
 		}
 		return len(w.udp.old) > 0
 	}},
@@ -110,27 +110,27 @@ var datagramFaults = []fault{
 			b := slices.Clone(s.bytes)
 			number := b[len(seal.ID{}):seal.HeadBytes] // another one than it was sealed with, far ahead as a rule
 			binary.LittleEndian.PutUint64(number, binary.LittleEndian.Uint64(number)+1+w.act.next()>>w.act.intn(64))
-			w.fly(s.from, s.to, b, w.between(0, 100*time.Millisecond), true)
+			w.delayDatagram(s.from, s.to, b, w.between(0, 100*time.Millisecond), true)
 		}
 		return len(w.udp.old) > 0
 	}},
 }
 
-// spoil does something to a way that leads from a node or to it, and ends it after a while.
-func (w *world) spoil(n *node, d time.Duration, begin, end func(l *way)) bool {
+// impairRoute does something to a way that leads from a node or to it, and ends it after a while.
+func (w *world) impairRoute(n *node, d time.Duration, begin, end func(l *route)) bool {
 	o := w.anyNode()
-	l := &w.net.ways[n.id][o.id]
+	l := &w.net.routes[n.id][o.id]
 	if w.chance(2) {
-		l = &w.net.ways[o.id][n.id]
+		l = &w.net.routes[o.id][n.id]
 	}
 	begin(l)
 	w.healLater(d, func() { end(l) })
 	return o != n
 }
 
-// sate has a member take no appends that come in datagrams, or take them again: its handler is stuck.
-func (w *world) sate(n *node, sated bool) {
-	for i := range w.net.ways {
-		w.net.ways[i][n.id].sated = sated
+// blockAppends has a member take no appends that come in datagrams, or take them again: its handler is stuck.
+func (w *world) blockAppends(n *node, sated bool) {
+	for i := range w.net.routes {
+		w.net.routes[i][n.id].appendsBlocked = sated
 	}
 }

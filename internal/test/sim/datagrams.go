@@ -23,13 +23,13 @@ type datagrams struct {
 	ends    [maxID + 1][maxID + 1]*end // at the first member, towards the second
 	begun   uint64                     // sessions so far
 	largest int                        // datagram that gets through while nothing is wrong, in bytes
-	old     []stray                    // datagrams that were sent, for a late repeat
+	old     []replayedDatagram         // datagrams that were sent, for a late repeat
 	free    [][]byte
 }
 
 const (
-	// givenUp is how long a peer acknowledges nothing until messages go by connections, as in package udp.
-	givenUp = 75 * time.Millisecond
+	// abandonAfter is how long a peer acknowledges nothing until messages go by connections, as in package udp.
+	abandonAfter = 75 * time.Millisecond
 	// oldDatagrams is how many are kept for a late repeat.
 	oldDatagrams = 64
 )
@@ -39,22 +39,22 @@ var packetSizes = []int{1200 - seal.Overhead, 1372 - seal.Overhead, 1452 - seal.
 
 // end is one side of a session.
 type end struct {
-	node   *node
-	life   int // of the node's process
-	other  *end
-	number uint64 // of the session
-	begins time.Duration
-	over   bool
-	up     bool // datagrams get through, so that messages go by them
-	id     seal.ID
-	sealer *seal.Sealer
-	opener *seal.Opener
-	flow   *flow.Conn
-	armed  time.Duration // when the timer fires; 0: it doesn't
-	fire   func()
-	inbox  []raft.Message
-	owed   owed  // of what this end sends
-	taken  taken // of what it receives
+	node        *node
+	life        int // of the node's process
+	other       *end
+	number      uint64 // of the session
+	begins      time.Duration
+	over        bool
+	up          bool // datagrams get through, so that messages go by them
+	id          seal.ID
+	sealer      *seal.Sealer
+	opener      *seal.Opener
+	flow        *flow.Conn
+	armed       time.Duration // when the timer fires; 0: it doesn't
+	fire        func()
+	inbox       []raft.Message
+	undelivered pendingMessages // of what this end sends
+	received    receivedSet     // of what it receives
 }
 
 // chooseNetwork draws whether this seed has datagrams, from a stream of its own: the other seeds stay what they are.
@@ -140,7 +140,7 @@ func (w *world) post(from *node, m *raft.Message) bool {
 		w.operated("too large for datagrams")
 		return false
 	}
-	e.owed.add(w.now, lane, body)
+	e.undelivered.add(w.now, lane, body)
 	e.flow.Push(lane, body)
 	return true
 }
@@ -160,20 +160,20 @@ func (n *node) flushAll() {
 func (e *end) flush() {
 	w := e.node.w
 	at := w.now
-	for looks := 0; at >= 0 && at <= w.now; looks++ { // what was due may leave something else that is (RFC 9002, appendix A.9)
-		if looks > 3 {
+	for polls := 0; at >= 0 && at <= w.now; polls++ { // what was due may leave something else that is (RFC 9002, appendix A.9)
+		if polls > 3 {
 			w.fail("node %d has sent all that it may to node %d, and is to go on at once", e.node.id, e.other.node.id)
 		}
 		for e.flow.Ready(w.now) {
 			number, b := e.flow.Next(w.now, w.udp.buffer()[:seal.HeadBytes])
-			w.throw(e.node.id, e.other.node.id, e.sealer.Seal(number, b))
+			w.sendDatagram(e.node.id, e.other.node.id, e.sealer.Seal(number, b))
 		}
 		at = e.flow.Deadline()
 	}
-	if left, known := e.owed.count(), e.flow.Waiting(); left > known {
+	if left, known := e.undelivered.count(), e.flow.Waiting(); left > known {
 		w.fail("node %d takes messages to node %d for arrived: %d are on their way, and it waits for %d", e.node.id, e.other.node.id, left, known)
 	}
-	if up := e.flow.Heard() && e.flow.Unanswered(w.now) < givenUp; up != e.up {
+	if up := e.flow.Heard() && e.flow.Unanswered(w.now) < abandonAfter; up != e.up {
 		if e.up = up; !up {
 			w.operated("datagrams do not get through")
 		}
@@ -212,14 +212,14 @@ func (w *world) receive(from raft.MemberID, to *node, b []byte, altered bool) {
 	if !ok {
 		return
 	}
-	e.flow.Shut(w.net.ways[from][to.id].sated)
+	e.flow.Shut(w.net.routes[from][to.id].appendsBlocked)
 	messages, err := e.flow.Receive(w.now, number, packet)
 	if err != nil {
 		w.fail("node %d cannot read datagram %d of node %d: %v", to.id, number, from, err)
 	}
 	e.inbox = e.inbox[:0]
 	for i := range messages {
-		if wrong := e.other.owed.settle(messages[i].Lane, messages[i].Body); wrong != "" {
+		if wrong := e.other.undelivered.settle(messages[i].Lane, messages[i].Body); wrong != "" {
 			w.fail("node %d is handed a message of node %d: %s", to.id, from, wrong)
 		}
 		m, err := wire.Frame{Kind: wire.KindMessage, Body: messages[i].Body, Owned: messages[i].Owned}.Message()
@@ -231,7 +231,7 @@ func (w *world) receive(from raft.MemberID, to *node, b []byte, altered bool) {
 	}
 	for i := 0; i < len(e.inbox) && e.lives(); i++ {
 		w.report.Sealed++
-		w.hand(e.other.node, to, e.inbox[i])
+		w.receiveMessage(e.other.node, to, e.inbox[i])
 	}
 	if e.lives() {
 		e.flush()
@@ -242,7 +242,7 @@ func (w *world) receive(from raft.MemberID, to *node, b []byte, altered bool) {
 func (e *end) open(b []byte, altered bool) (number uint64, packet []byte, ok bool) {
 	w, to, from := e.node.w, e.node.id, e.other.node.id
 	claimed := claimedNumber(b)
-	fresh := e.taken.fresh(claimed)
+	fresh := e.received.fresh(claimed)
 	number, packet, err := e.opener.Open(b)
 	w.hash = w.hash.word(uint64(w.now)).word(number)
 	switch {
@@ -263,6 +263,6 @@ func (e *end) open(b []byte, altered bool) (number uint64, packet []byte, ok boo
 	case !fresh:
 		w.fail("node %d takes datagram %d of node %d a second time", to, number, from)
 	}
-	e.taken.add(number)
+	e.received.add(number)
 	return number, packet, true
 }

@@ -8,16 +8,16 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
 
-// directory is what is durable of a member's log, journal and sidecar, as package badgerlog leaves it on real files. Values that
+// directory is what is durable of a member's log, WAL and sidecar, as package badgerlog leaves it on real files. Values that
 // no fault has touched are kept decoded, and are encoded when somebody looks.
 type directory struct {
 	owner    ledger.Identity // whom it is made for, when it is opened first
 	sidecar  bool            // the file is there
 	pages    [2]page         // its slots, by number mod 2
 	manifest bool            // the file without which the key space opens empty is there
-	journal  journal
-	stored   keySpace // as it is on disk: behind what the journal has
-	keySpace          // the log as it is, with what the journal has
+	wal      wal
+	stored   keySpace // as it is on disk: behind what the WAL has
+	keySpace          // the log as it is, with what the WAL has
 }
 
 // keySpace is a record, and entries by their index.
@@ -150,7 +150,7 @@ func (d *keySpace) commit(r *ledger.Record, items []*item) {
 // copied is the directory as it is now, to come back later.
 func (d *directory) copied() directory {
 	c := *d
-	c.keySpace, c.stored, c.journal = d.keySpace.clone(), d.stored.clone(), d.journal.clone()
+	c.keySpace, c.stored, c.wal = d.keySpace.clone(), d.stored.clone(), d.wal.clone()
 	return c
 }
 
@@ -196,8 +196,8 @@ func (d *directory) open(whole bool) (*ledger.Ledger, storage.State, error) {
 		}
 	}
 	d.owner = slots.Latest.Owner
-	file := d.journal.read(&d.owner)
-	remake, err := ledger.CheckJournal(dir, &slots, &file, d.journal.size)
+	file := d.wal.read(&d.owner)
+	remake, err := ledger.CheckJournal(dir, &slots, &file, d.wal.size)
 	if err != nil {
 		return nil, none, err
 	}
@@ -205,7 +205,7 @@ func (d *directory) open(whole bool) (*ledger.Ledger, storage.State, error) {
 		return nil, none, err
 	}
 	if remake {
-		d.journal.writes, d.journal.there, file.Found = nil, true, nil
+		d.wal.writes, d.wal.there, file.Found = nil, true, nil
 	}
 	k := &d.stored
 	if !d.manifest {
@@ -221,7 +221,7 @@ func (d *directory) open(whole bool) (*ledger.Ledger, storage.State, error) {
 	}
 	for i := range replay.Next {
 		w := &replay.Next[i]
-		k.commit(&w.Record, d.journal.at(w.Offset).items)
+		k.commit(&w.Record, d.wal.at(w.Offset).items)
 		rec = w.Record
 	}
 	scan, err := k.scan(&rec, slots.Latest.Mark, replay, whole)
@@ -232,14 +232,14 @@ func (d *directory) open(whole bool) (*ledger.Ledger, storage.State, error) {
 	if err != nil {
 		return nil, none, err
 	}
-	d.journal.ring = ledger.NewRing(d.journal.size, file.Found, g.Record.Journal)
+	d.wal.ring = ledger.NewRing(d.wal.size, file.Found, g.Record.Journal)
 	d.settle(g)
 	k.removeAbove(scan.End.Last)
 	d.keySpace = k.clone()
 	return g, g.State(scan), nil
 }
 
-// settle takes the journal into use and stores what was decided, in the order of badgerlog.
+// settle takes the WAL into use and stores what was decided, in the order of badgerlog.
 func (d *directory) settle(g *ledger.Ledger) {
 	if g.Slot.JournalBytes == 0 {
 		for range 2 {
@@ -250,13 +250,13 @@ func (d *directory) settle(g *ledger.Ledger) {
 	}
 	end := g.Record.End
 	p := g.Plan(&storage.Batch{HardState: g.Record.HardState, TruncateAfter: end.Last}, end, end)
-	w, at, ok := d.journal.place(&p, nil)
+	w, at, ok := d.wal.place(&p, nil)
 	if !ok {
 		panic("no room in a journal of which all is stored")
 	}
-	d.journal.add(&w, nil, at)
+	d.wal.add(&w, nil, at)
 	g.Journaled(&p, &w, nil)
-	slot, putRecord := g.TakeJournal(d.journal.size)
+	slot, putRecord := g.TakeJournal(d.wal.size)
 	d.put(slot)
 	g.WroteSlot(slot)
 	if putRecord {

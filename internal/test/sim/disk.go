@@ -19,23 +19,23 @@ type disk struct {
 	// What the checker knows: what is durable, by the last transaction.
 	hard raft.HardState
 	segment
-	snap     *snapshot   // the newest that the log goes on from; nil: none
-	broken   bool        // snap's file is damaged
-	received []*snapshot // brought here by leaders, and not installed
-	machine  *machine    // of a state machine that keeps its own state; nil: none, or lost
-	mark     *raft.Mark  // what was durable once and is lost; nil: nothing
-	unaware  bool        // this is an old copy, and nobody has told it of the mark yet
-	harm     *harm       // what was done to it since it was opened last; nil: nothing
-	lost     []held      // all that was durable once and is not any more
-	peak     uint64      // the highest index that was ever durable
-	backup   *backup     // an old copy, which may come back
-	uncut    *directory  // before the last batch that cut the log; nil: there was none
+	snap             *snapshot     // the newest that the log goes on from; nil: none
+	broken           bool          // snap's file is damaged
+	received         []*snapshot   // brought here by leaders, and not installed
+	machine          *machine      // of a state machine that keeps its own state; nil: none, or lost
+	mark             *raft.Mark    // what was durable once and is lost; nil: nothing
+	unaware          bool          // this is an old copy, and nobody has told it of the mark yet
+	damage           *damageEffect // what was done to it since it was opened last; nil: nothing
+	lost             []held        // all that was durable once and is not any more
+	peak             uint64        // the highest index that was ever durable
+	backup           *backup       // an old copy, which may come back
+	beforeTruncation *directory    // before the last batch that cut the log; nil: there was none
 
 	waiting  []pipeline.Item  // for the writer
 	writing  *pipeline.Joined // under way; nil: none
 	markAt   time.Duration    // when the mark of the last write follows it; 0: it has
 	part     int              // entries that fit into one transaction
-	draining bool             // the key space is about to follow the journal
+	draining bool             // the key space is about to follow the WAL
 	slow     int              // the disk takes so many times as long; 0: it does not
 	stalled  bool
 	full     bool
@@ -58,7 +58,7 @@ const (
 	allThere = slotThere | writeThere
 )
 
-// drainDelay is how long the key space is behind the journal at most: a tenth of what it is in package badgerlog, so that blocks are
+// drainDelay is how long the key space is behind the WAL at most: a tenth of what it is in package badgerlog, so that blocks are
 // used again often.
 const drainDelay = 50 * time.Millisecond
 
@@ -82,11 +82,11 @@ func (n *node) store(b storage.Batch, until func(p *ledger.Plan, cut, more bool)
 		}
 		cut, install := b.Base == nil && base.Last < d.segment.last(), b.Base != nil
 		p := g.Plan(&part, base, next)
-		made, at, ok := d.journal.place(&p, items)
+		made, at, ok := d.wal.place(&p, items)
 		if !ok { // the log waits for room
 			d.drainAll()
-			if made, at, ok = d.journal.place(&p, items); !ok {
-				w.fail("node %d: a write of %d bytes finds no room in a journal of %d", n.id, made.Bytes, d.journal.size)
+			if made, at, ok = d.wal.place(&p, items); !ok {
+				w.fail("node %d: a write of %d bytes finds no room in a journal of %d", n.id, made.Bytes, d.wal.size)
 			}
 			w.happened("journal full")
 		}
@@ -101,14 +101,14 @@ func (n *node) store(b storage.Batch, until func(p *ledger.Plan, cut, more bool)
 		case far&writeThere != 0:
 			if cut {
 				before := d.directory.copied()
-				d.uncut = &before
+				d.beforeTruncation = &before
 			}
-			d.journal.add(&made, items, at)
+			d.wal.add(&made, items, at)
 			d.keySpace.commit(&p.Record, items)
 			d.follow(n, &part, items)
 			n.checkDurable()
 		case far&writeTorn != 0:
-			d.journal.tear(&d.rnd, made, items, at)
+			d.wal.tear(&d.rnd, made, items, at)
 		}
 		if far&writeThere == 0 || p.Beside && far&slotThere == 0 {
 			return false
@@ -131,7 +131,7 @@ func (d *disk) follow(n *node, b *storage.Batch, items []*item) {
 	if b.Base != nil {
 		d.install(n.w, b.Base)
 	}
-	d.segment.cut(b.TruncateAfter)
+	d.segment.truncate(b.TruncateAfter)
 	for _, it := range items {
 		d.refs = append(d.refs, it.ref)
 	}
@@ -143,19 +143,19 @@ func (d *disk) follow(n *node, b *storage.Batch, items []*item) {
 
 // install puts a snapshot that was received in the place of the log. The keys that it replaces are removed later.
 func (d *disk) install(w *world, base *raft.Mark) {
-	s := d.take(base)
+	s := d.receivedSnapshot(base)
 	if s == nil {
 		w.fail("a batch installs the snapshot at %d/%d, which was not received", base.Last, base.LastTerm)
 	}
 	d.snap, d.broken = s, false
 	d.received = slices.DeleteFunc(d.received, func(o *snapshot) bool { return o.meta.Index <= base.Last })
-	d.segment = segment{base: base.Last, baseRef: w.truth.committed[base.Last-1].ref}
+	d.segment = segment{base: base.Last, baseRef: w.oracle.committed[base.Last-1].ref}
 	d.hard.Commit = max(d.hard.Commit, base.Last)
 	w.operated("snapshot installed")
 }
 
-// take returns a received snapshot.
-func (d *disk) take(at *raft.Mark) *snapshot {
+// receivedSnapshot returns a received snapshot.
+func (d *disk) receivedSnapshot(at *raft.Mark) *snapshot {
 	is := func(s *snapshot) bool { return s.meta.Index == at.Last && s.meta.Term == at.LastTerm }
 	if d.snap != nil && is(d.snap) {
 		return d.snap
@@ -240,25 +240,25 @@ func (n *node) startWrite() {
 		return
 	}
 	d.settle(n.w.now)
-	joined, count, err := n.writer.Join(d.waiting)
+	batch, count, err := n.writer.Join(d.waiting)
 	if err != nil {
 		n.w.fail("node %d: %v", n.id, err)
 	}
 	d.waiting = d.waiting[:copy(d.waiting, d.waiting[count:])]
-	d.writing = &joined
+	d.writing = &batch
 	took := time.Duration(0)
-	if joined.Any {
+	if batch.Any {
 		took = d.rnd.between(100*time.Microsecond, 3*time.Millisecond) * time.Duration(max(d.slow, 1))
-		if joined.Write.Base == nil && joined.Write.TruncateAfter < d.segment.last() {
-			n.crashInCut(took)
+		if batch.Write.Base == nil && batch.Write.TruncateAfter < d.segment.last() {
+			n.crashInTruncation(took)
 		}
 	}
 	epoch := d.epoch
 	n.w.after(took, func() { n.finishWrite(epoch) })
 }
 
-// crashInCut crashes the node now and then while it writes a batch that cuts its log.
-func (n *node) crashInCut(took time.Duration) {
+// crashInTruncation crashes the node now and then while it writes a batch that cuts its log.
+func (n *node) crashInTruncation(took time.Duration) {
 	d, w := &n.disk, n.w
 	if !w.faulty || !d.rnd.chance(2) {
 		return
@@ -316,7 +316,7 @@ func (n *node) written() {
 	}
 }
 
-// drainLater has the key space follow the journal after a while, in which other writes come.
+// drainLater has the key space follow the WAL after a while, in which other writes come.
 func (n *node) drainLater() {
 	d := &n.disk
 	if d.draining {
@@ -365,11 +365,11 @@ func (n *node) crash() {
 	if d.recorded && d.from < d.record.First && d.key(d.from) != nil {
 		w.happened("crash before old entries are removed")
 	}
-	if lacks := len(d.journal.parts); lacks > 0 { // one transaction after the other
+	if lacks := len(d.wal.parts); lacks > 0 { // one transaction after the other
 		w.happened("crash before the log has what the journal has")
 		d.drain(d.rnd.intn(lacks + 1))
 	}
-	d.journal.parts, d.draining = nil, false
+	d.wal.parts, d.draining = nil, false
 	d.waiting, d.writing, d.stalled, d.full, d.failing, d.slow = d.waiting[:0], nil, false, false, false, 0
 	d.markAt, d.ledger = 0, nil
 	d.epoch++

@@ -45,7 +45,7 @@ func (n *node) open() (st storage.State, ok bool) {
 		err = d.checkSnapshot(&st)
 	}
 	if err != nil {
-		n.refuse(err)
+		n.rejectDirectory(err)
 		return st, false
 	}
 	d.ledger, d.markAt = g, w.now+markDelay
@@ -53,7 +53,7 @@ func (n *node) open() (st storage.State, ok bool) {
 	d.hard = st.HardState
 	d.segment = segment{base: st.Base.Last}
 	if st.Base.Last > 0 {
-		d.baseRef = w.truth.committed[st.Base.Last-1].ref
+		d.baseRef = w.oracle.committed[st.Base.Last-1].ref
 	}
 	for i := st.First; i <= st.Last; i++ {
 		d.refs = append(d.refs, d.key(i).ref)
@@ -61,11 +61,11 @@ func (n *node) open() (st storage.State, ok bool) {
 	if d.mark != nil && !d.end().Before(*d.mark) {
 		d.mark, d.unaware = nil, false
 	}
-	if st.Recovering != nil && d.harm != nil {
+	if st.Recovering != nil && d.damage != nil {
 		w.operated("recovering")
 		n.crashAgain()
 	}
-	d.harm = nil
+	d.damage = nil
 	if d.backup == nil || d.rnd.chance(4) {
 		d.backUp()
 	}
@@ -109,8 +109,8 @@ func (d *disk) hashAt(st *storage.State, index uint64) storage.Hash {
 	return d.key(index).hash
 }
 
-// refuse leaves the node down.
-func (n *node) refuse(err error) {
+// rejectDirectory leaves the node down.
+func (n *node) rejectDirectory(err error) {
 	d, w := &n.disk, n.w
 	cause := -1
 	for i := range causes {
@@ -121,12 +121,12 @@ func (n *node) refuse(err error) {
 	if cause < 0 {
 		w.fail("node %d does not open its directory, without a clear cause: %v", n.id, err)
 	}
-	if d.harm == nil || !d.harm.allows(causes[cause].err) {
-		w.fail("node %d refuses its directory, which %s: %v", n.id, d.harm, err)
+	if d.damage == nil || !d.damage.allows(causes[cause].err) {
+		w.fail("node %d refuses its directory, which %s: %v", n.id, d.damage, err)
 	}
 	w.operated(causes[cause].name)
 	w.note("node %d refuses its directory: %v", n.id, err)
-	n.refused = err
+	n.openErr = err
 	n.soft = raft.SoftState{}
 }
 
@@ -146,17 +146,17 @@ func (n *node) checkOpened(st *storage.State) {
 	case r != nil && r.Before(*d.mark) && !d.unaware:
 		w.fail("node %d lost what it had up to %d/%d and is content with %d/%d", n.id, d.mark.Last, d.mark.LastTerm, r.Last, r.LastTerm)
 	case r == nil && lacks && !d.unaware:
-		w.fail("node %d opens as whole up to %d/%d, and had acknowledged up to %d/%d; it %s", n.id, end.Last, end.LastTerm, d.mark.Last, d.mark.LastTerm, d.harm)
-	case d.harm != nil && r == nil && !d.harm.whole:
-		w.fail("node %d opens as whole up to %d/%d, though it %s", n.id, end.Last, end.LastTerm, d.harm)
-	case d.harm != nil && r != nil && !d.harm.recovering:
-		w.fail("node %d is recovering up to %d/%d, though it only %s", n.id, r.Last, r.LastTerm, d.harm)
+		w.fail("node %d opens as whole up to %d/%d, and had acknowledged up to %d/%d; it %s", n.id, end.Last, end.LastTerm, d.mark.Last, d.mark.LastTerm, d.damage)
+	case d.damage != nil && r == nil && !d.damage.intact:
+		w.fail("node %d opens as whole up to %d/%d, though it %s", n.id, end.Last, end.LastTerm, d.damage)
+	case d.damage != nil && r != nil && !d.damage.recovering:
+		w.fail("node %d is recovering up to %d/%d, though it only %s", n.id, r.Last, r.LastTerm, d.damage)
 	case st.HardState.Term < d.hard.Term && !d.unaware,
 		st.HardState.Term == d.hard.Term && d.hard.Vote != 0 && st.HardState.Vote != d.hard.Vote && !d.unaware,
 		st.HardState.Promise < d.hard.Promise && !d.unaware:
 		w.fail("node %d forgot %+v: it opens with %+v", n.id, d.hard, st.HardState)
 	}
-	if d.harm == nil && (st.Base.Last != d.base || st.Last != d.segment.last()) {
+	if d.damage == nil && (st.Base.Last != d.base || st.Last != d.segment.last()) {
 		w.fail("node %d opens with the entries %d to %d; durable are %d to %d", n.id, st.First, st.Last, d.base+1, d.segment.last())
 	}
 	for i := st.First; i <= st.Last; i++ {
@@ -164,13 +164,13 @@ func (n *node) checkOpened(st *storage.State) {
 		if it == nil || it.raw != nil || it.entry.Index != i {
 			w.fail("node %d opens with an entry %d that is not there", n.id, i)
 		}
-		if at, known := d.segment.at(i); known && at != it.ref && (d.harm == nil || !d.harm.older) {
-			w.fail("node %d opens with another entry %d than it had; it %s", n.id, i, d.harm)
+		if at, known := d.segment.at(i); known && at != it.ref && (d.damage == nil || !d.damage.older) {
+			w.fail("node %d opens with another entry %d than it had; it %s", n.id, i, d.damage)
 		}
 	}
 }
 
-// checkAcknowledged checks, before anything is said on the strength of a write, that the journal has it, and the sidecar the
+// checkAcknowledged checks, before anything is said on the strength of a write, that the WAL has it, and the sidecar the
 // vote.
 func (n *node) checkAcknowledged() {
 	d := &n.disk
@@ -179,7 +179,7 @@ func (n *node) checkAcknowledged() {
 	if s := d.latest(); s.Term != hs.Term || s.Vote != hs.Vote || s.Promise != hs.Promise {
 		n.w.fail("node %d acknowledges a write while the slot %d of the sidecar says %d/%s; it is in %d/%s", n.id, s.Number, s.Term, s.Vote, hs.Term, hs.Vote)
 	}
-	if w := d.journal.writes[len(d.journal.writes)-1]; w.raw != nil || w.Record.End.Last != d.segment.last() || w.Record.HardState.Term != hs.Term {
+	if w := d.wal.writes[len(d.wal.writes)-1]; w.raw != nil || w.Record.End.Last != d.segment.last() || w.Record.HardState.Term != hs.Term {
 		n.w.fail("node %d acknowledges a write of which the journal has %+v", n.id, w.Record)
 	}
 	if d.record.End.Last != d.segment.last() {

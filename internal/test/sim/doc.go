@@ -27,7 +27,7 @@
 //
 // From [FirstHTTPSeed] on, HTTP callers acquire, wait, renew, proclaim and release through a gateway at each node, which runs package
 // hold. Their requests and the gateways' commands are lost, late and duplicated; callers disconnect, and gateways restart. The promises
-// that package hold lists are checked against the log at each response and each entry (http_truth.go).
+// that package hold lists are checked against the log at each response and each entry (http_observer.go).
 //
 // In one seed of four the network carries datagrams, and both ends of each pair of nodes have the protocol and the cipher of
 // the UDP transport. Datagrams are also altered, forged, swallowed, and brought again; each message still has to arrive at most
@@ -55,5 +55,9 @@
 //
 // The same seed gives the same run, event by event; a failing run says how to see it again, and shrinks to the few
 // decisions that it needs ([Shrink]). The core, the machine, what decides about writes and answers (package pipeline) and about a
-// node's service (package decide), the rules of a client's session (package session) and of an HTTP request (package hold) are those of the product: nothing in them knows that it is simulated.
+// node's service (package policy), the rules of a client's session (package session) and of an HTTP request (package hold) are those of the product: nothing in them knows that it is simulated.
+//
+// Files named faults_* inject faults, client_* are the service's clients, service* is a node's service
+// and observer* checks what the service does. raft_oracle.go and *_invariants.go check Raft and the
+// datagram transport.
 package sim

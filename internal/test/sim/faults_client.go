@@ -53,16 +53,16 @@ var clientFaults = []fault{
 	}},
 	{"lost requests", 2, func(w *world, _ *node) bool { w.anyClient().loseRequests += 1 + w.act.intn(4); return true }},
 	{"late requests", 2, func(w *world, _ *node) bool { w.anyClient().lateRequests += 1 + w.act.intn(2); return true }},
-	{"repeated requests", 2, func(w *world, _ *node) bool { w.anyClient().repeatRequests += 1 + w.act.intn(4); return true }},
-	{"lost replies", 2, func(w *world, _ *node) bool { w.anyClient().loseAnswers += 1 + w.act.intn(4); return true }},
-	{"late replies", 4, func(w *world, _ *node) bool { w.anyClient().lateAnswers += 1 + w.act.intn(3); return true }},
-	{"replies delivered twice", 2, func(w *world, _ *node) bool { w.anyClient().twiceAnswers += 1 + w.act.intn(4); return true }},
+	{"repeated requests", 2, func(w *world, _ *node) bool { w.anyClient().duplicateRequests += 1 + w.act.intn(4); return true }},
+	{"lost replies", 2, func(w *world, _ *node) bool { w.anyClient().loseResponses += 1 + w.act.intn(4); return true }},
+	{"late replies", 4, func(w *world, _ *node) bool { w.anyClient().lateResponses += 1 + w.act.intn(3); return true }},
+	{"replies delivered twice", 2, func(w *world, _ *node) bool { w.anyClient().duplicateResponses += 1 + w.act.intn(4); return true }},
 	{"lost events", 2, func(w *world, _ *node) bool { w.anyClient().loseEvents += 1 + w.act.intn(6); return true }},
 	{"keepalives lost for long", 1, func(w *world, _ *node) bool { w.holder().loseBeats += 3 + w.act.intn(12); return true }},
 	{"client cut from NATS", 1, func(w *world, _ *node) bool {
 		c := w.holder()
-		c.cut = true
-		w.after(w.between(100*time.Millisecond, 2*c.ttl), func() { c.cut = false })
+		c.disconnected = true
+		w.after(w.between(100*time.Millisecond, 2*c.ttl), func() { c.disconnected = false })
 		return true
 	}},
 	{"forced release", 4, func(w *world, _ *node) bool { return w.force() }},
@@ -166,18 +166,20 @@ func (w *world) force() bool {
 	if now {
 		what = "forced release now"
 	}
-	w.tell(what, replicated.Command{Kind: replicated.KindLockForceRelease, Namespace: namespace, Name: lock,
+	w.sendAsOperator(what, replicated.Command{Kind: replicated.KindLockForceRelease, Namespace: namespace, Name: lock,
 		Body: &replicated.Force{Fence: fence, Reason: "drill", Now: now}})
 	return true
 }
 
-// tell has an operator send a command, some times if it has to be.
-func (w *world) tell(what string, cmd replicated.Command) { w.tellFrom(w.anyClient(), what, cmd) }
+// sendAsOperator has an operator send a command, some times if it has to be.
+func (w *world) sendAsOperator(what string, cmd replicated.Command) {
+	w.sendFrom(w.anyClient(), what, cmd)
+}
 
-func (w *world) tellFrom(c *client, what string, cmd replicated.Command) {
-	tries := 0
-	c.ask(what, 0, func() (message, bool) {
-		tries++
-		return message{cmd: cmd}, tries < 6
-	}, func(*answer, lease.Instant) {})
+func (w *world) sendFrom(c *client, what string, cmd replicated.Command) {
+	attempts := 0
+	c.request(what, 0, func() (message, bool) {
+		attempts++
+		return message{cmd: cmd}, attempts < 6
+	}, func(*response, lease.Instant) {})
 }

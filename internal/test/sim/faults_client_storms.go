@@ -10,16 +10,16 @@ import (
 // stormFaults are what several clients do to each other at once.
 var stormFaults = []fault{
 	{"storm of deadlocking acquires", 3, func(w *world, _ *node) bool {
-		cs := w.ready(len(lockNamed))
+		cs := w.ready(len(lockNames))
 		if len(cs) < 2 {
 			return false
 		}
 		for i, c := range cs {
 			s, next := c.session, lockName((i+1)%len(cs))
-			w.hog(s, lockName(i), 0)
+			w.acquireEagerly(s, lockName(i), 0)
 			w.after(w.between(5*time.Millisecond, 300*time.Millisecond), func() {
 				if !c.paused && s.alive() {
-					s.ask("acquire", replicated.Command{Kind: replicated.KindLockAcquire, Name: next,
+					s.requestTicket("acquire", replicated.Command{Kind: replicated.KindLockAcquire, Name: next,
 						Body: &replicated.Acquire{Mode: replicated.Exclusive, Wait: replicated.NoWaitLimit, Holding: s.fences()}}, next)
 				}
 			})
@@ -33,9 +33,9 @@ var stormFaults = []fault{
 		}
 		for _, c := range cs {
 			s := c.session
-			w.hog(s, allLocks[w.act.intn(len(lockNamed))], int64(w.between(50*time.Millisecond, s.ttl)))
-			w.after(w.between(10*time.Millisecond, 100*time.Millisecond), func() { c.cut = w.faulty })
-			w.after(2*s.ttl+time.Second, func() { c.cut = false })
+			w.acquireEagerly(s, allLocks[w.act.intn(len(lockNames))], int64(w.between(50*time.Millisecond, s.ttl)))
+			w.after(w.between(10*time.Millisecond, 100*time.Millisecond), func() { c.disconnected = w.faulty })
+			w.after(2*s.ttl+time.Second, func() { c.disconnected = false })
 		}
 		return true
 	}},
@@ -112,13 +112,13 @@ var stormFaults = []fault{
 		if len(cs) < 3 || l == nil {
 			return false
 		}
-		name := lockName(w.act.intn(len(lockNamed)))
+		name := lockName(w.act.intn(len(lockNames)))
 		for i, c := range cs {
 			mode := replicated.Exclusive
 			if i%3 > 0 && !w.rolling {
 				mode = replicated.Shared
 			}
-			c.session.ask("acquire", replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
+			c.session.requestTicket("acquire", replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
 				Body: &replicated.Acquire{Mode: mode, Wait: replicated.NoWaitLimit}}, name)
 		}
 		w.after(w.between(0, 50*time.Millisecond), func() {
@@ -135,9 +135,9 @@ var stormFaults = []fault{
 			return false
 		}
 		c := cs[0]
-		name := lockName(w.act.intn(len(lockNamed)))
+		name := lockName(w.act.intn(len(lockNames)))
 		own := w.between(60*time.Millisecond, c.session.ttl/2)
-		c.session.ask("acquire", replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
+		c.session.requestTicket("acquire", replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
 			Body: &replicated.Acquire{Mode: replicated.Exclusive, Wait: replicated.NoWaitLimit, MaxHold: int64(own)}}, name)
 		w.after(w.between(2*time.Millisecond, 50*time.Millisecond), func() {
 			if w.faulty {
@@ -187,12 +187,12 @@ func (w *world) die(c *client) {
 	}
 }
 
-// hog takes a lock as soon as it can be had.
-func (w *world) hog(s *clientSession, name string, delay int64) {
+// acquireEagerly takes a lock as soon as it can be had.
+func (w *world) acquireEagerly(s *clientSession, name string, delay int64) {
 	if w.rolling {
 		delay = 0
 	}
-	s.ask("acquire", replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
+	s.requestTicket("acquire", replicated.Command{Kind: replicated.KindLockAcquire, Name: name,
 		Body: &replicated.Acquire{Mode: replicated.Exclusive, Wait: replicated.NoWaitLimit, Delay: delay}}, name)
 }
 

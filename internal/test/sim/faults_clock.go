@@ -64,15 +64,15 @@ func (n *node) rearm() {
 // pauses sees nothing: all of its clocks stand still. What a leader's lease or a client's belief is worth then ends there; everything
 // else holds.
 var sleepFaults = []fault{
-	{"machine of a leader suspended", 4, func(w *world, n *node) bool { return w.leaderOr(n).standStill(true) }},
-	{"machine of a leader paused by its hypervisor", 4, func(w *world, n *node) bool { return w.leaderOr(n).standStill(false) }},
+	{"machine of a leader suspended", 4, func(w *world, n *node) bool { return w.leaderOr(n).suspendClocks(true) }},
+	{"machine of a leader paused by its hypervisor", 4, func(w *world, n *node) bool { return w.leaderOr(n).suspendClocks(false) }},
 	{"machine of a client paused by its hypervisor", 3, func(w *world, _ *node) bool {
 		c := w.holder()
 		if c.down || c.paused {
 			return false
 		}
 		c.pause(w.between(50*time.Millisecond, 2*c.ttl))
-		c.stands = w.now
+		c.pausedSince = w.now
 		return true
 	}},
 }
@@ -88,8 +88,8 @@ func (w *world) leaderOr(n *node) *node {
 // blindness is for how long after a pause that it can't see a leader may trust a lease that is over: no promise is longer.
 const blindness = 5 * time.Second
 
-// standStill suspends a node, and stops the wall clock too unless the machine sees it.
-func (n *node) standStill(seen bool) bool {
+// suspendClocks suspends a node, and stops the wall clock too unless the machine sees it.
+func (n *node) suspendClocks(seen bool) bool {
 	w := n.w
 	return n.suspend(4*time.Second, func(d time.Duration) {
 		switch {
@@ -125,6 +125,6 @@ func (n *node) suspend(most time.Duration, woken func(d time.Duration)) bool {
 // blind says whether a node may trust a lease that is over.
 func (n *node) blind() bool { return n.w.wildClocks || n.w.now < n.blindUntil }
 
-// deceived says whether only fences protect from what a client believes: its clocks do not tell how much time passed, and no answer
+// clockUnreliable says whether only fences protect from what a client believes: its clocks do not tell how much time passed, and no answer
 // has told it yet.
-func (c *client) deceived() bool { return !c.w.timely || c.misled || c.stands >= 0 }
+func (c *client) clockUnreliable() bool { return !c.w.timely || c.misled || c.pausedSince >= 0 }

@@ -9,66 +9,68 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
 
-// harm is what was done to a directory, and what its next opening may find.
-type harm struct {
-	kind              string
-	whole, recovering bool
-	refused           []error
-	older             bool // what is there now was there before, and may have been cut since
-	before            *backup
+// damageEffect is what was done to a directory, and what its next opening may find.
+type damageEffect struct {
+	kind               string
+	intact, recovering bool
+	rejected           []error
+	older              bool // what is there now was there before, and may have been cut since
+	before             *backup
 }
 
-func (h *harm) String() string {
+func (h *damageEffect) String() string {
 	if h == nil {
 		return "was not harmed"
 	}
 	return "suffered a " + h.kind
 }
 
-func (h *harm) allows(cause error) bool { return h != nil && slices.Contains(h.refused, cause) }
+func (h *damageEffect) allows(cause error) bool {
+	return h != nil && slices.Contains(h.rejected, cause)
+}
 
-// hurt is one kind of damage: what it does to a directory that is closed and whole, and what may come of it. It is false
+// damageKind is one kind of damage: what it does to a directory that is closed and whole, and what may come of it. It is false
 // where there is nothing that could be damaged so.
-type hurt func(w *world, n *node, h *harm) bool
+type damageKind func(w *world, n *node, h *damageEffect) bool
 
 // damages are all kinds.
 var damages = []fault{
 	damaging("bit flip in an entry", flipEntry),
 	damaging("bit flip in the hard state", flipRecord),
-	sparing("bit flip in a slot", flipSlot),
+	harmless("bit flip in a slot", flipSlot),
 	damaging("both slots unreadable", flipSlots),
-	sparing("slot missing", loseSlot),
+	harmless("slot missing", loseSlot),
 	damaging("sidecar deleted", deleteSidecar),
 	damaging("manifest deleted", deleteManifest),
 	damaging("log deleted", deleteLog),
 	{oldCopy, 4, (*world).restoreCopy},
 	where(hasOlder, damaging("old log beside the sidecar", restoreLog)),
-	sparing("old sidecar beside the log", restoreSidecar),
+	harmless("old sidecar beside the log", restoreSidecar),
 	damaging("another member's directory", swapDirectory),
 	damaging("another member's log", swapLog),
-	damaging("journal deleted", loseJournal),
-	damaging("another member's journal", swapJournal),
-	damaging("old journal beside the log", restoreJournal),
-	sparing("bit flip in the journal", flipJournal),
-	{holedJournal, 3, (*world).holeJournal},
+	damaging("journal deleted", loseWAL),
+	damaging("another member's journal", swapWAL),
+	damaging("old journal beside the log", restoreWAL),
+	harmless("bit flip in the journal", flipWAL),
+	{walHole, 3, (*world).makeWALHole},
 	damaging("sidecar of a copy that voted", otherVote),
 	damaging("lost suffix", loseSuffix),
 	damaging("lost middle", loseMiddle),
-	where(hasCut, damaging("batch that cuts the log undone", undoCut)),
+	where(hasTruncation, damaging("batch that cuts the log undone", undoTruncation)),
 	where(hasStale, damaging("old version of an entry", staleEntry)),
 	damaging("other content at the end", otherEnd),
-	sparing("deleted entries behind the end back", resurrect),
-	damaging("snapshot damaged", hurtSnapshot(func(d *disk) { d.broken = true })),
-	damaging("snapshot missing", hurtSnapshot(func(d *disk) { d.snap = nil })),
+	harmless("deleted entries behind the end back", resurrect),
+	damaging("snapshot damaged", damageSnapshot(func(d *disk) { d.broken = true })),
+	damaging("snapshot missing", damageSnapshot(func(d *disk) { d.snap = nil })),
 }
 
 // damaging is a fault that costs a node what it acknowledged, so the cluster has to bear its loss.
-func damaging(kind string, do hurt) fault {
+func damaging(kind string, do damageKind) fault {
 	return fault{kind, 1, func(w *world, n *node) bool { return w.damage(n, kind, do, true) }}
 }
 
-// sparing is one after which everything is there.
-func sparing(kind string, do hurt) fault {
+// harmless is one after which everything is there.
+func harmless(kind string, do damageKind) fault {
 	return fault{kind, 1, func(w *world, n *node) bool { return w.damage(n, kind, do, false) }}
 }
 
@@ -76,7 +78,7 @@ func sparing(kind string, do hurt) fault {
 func where(can func(w *world, d *disk) bool, f fault) fault {
 	return fault{f.kind, 3 * f.weight, func(w *world, n *node) bool {
 		for _, o := range append([]*node{n}, w.nodes...) {
-			if o.disk.harm == nil && can(w, &o.disk) && f.do(w, o) {
+			if o.disk.damage == nil && can(w, &o.disk) && f.do(w, o) {
 				return true
 			}
 		}
@@ -85,14 +87,16 @@ func where(can func(w *world, d *disk) bool, f fault) fault {
 }
 
 func hasOlder(_ *world, d *disk) bool { return d.backup != nil && d.backup.end.Before(d.end()) }
-func hasCut(_ *world, d *disk) bool   { return d.uncut != nil && d.uncut.record.End.Before(d.end()) }
+func hasTruncation(_ *world, d *disk) bool {
+	return d.beforeTruncation != nil && d.beforeTruncation.record.End.Before(d.end())
+}
 func hasStale(w *world, d *disk) bool { return d.stale(w) != nil }
 
 // damage stops a node, damages its directory, and starts it again. The last mark has followed by then: damage within
 // the 5 ms before that is the double fault that nothing here defends against (docs/guarantees.md).
-func (w *world) damage(n *node, kind string, do hurt, costs bool) bool {
+func (w *world) damage(n *node, kind string, do damageKind, costs bool) bool {
 	d := &n.disk
-	if n.gone || n.refused != nil || d.mark != nil || d.harm != nil || !d.recorded || d.segment.last() == 0 || costs && !w.mayLose(n) {
+	if n.gone || n.openErr != nil || d.mark != nil || d.damage != nil || !d.recorded || d.segment.last() == 0 || costs && !w.mayLose(n) {
 		return false
 	}
 	after := w.between(20*time.Millisecond, time.Second)
@@ -102,11 +106,11 @@ func (w *world) damage(n *node, kind string, do hurt, costs bool) bool {
 	}
 	d.ledger, d.markAt = nil, 0
 	n.restoreConfigs()
-	h := &harm{kind: kind, before: d.copy()}
+	h := &damageEffect{kind: kind, before: d.copy()}
 	done := do(w, n, h)
 	if done {
 		d.stored = d.keySpace.clone()
-		d.harm = h
+		d.damage = h
 		if costs {
 			d.lose()
 		}
@@ -126,12 +130,12 @@ func (d *disk) lose() {
 // putBack is an operator who has what was damaged, and undoes the damage.
 func (n *node) putBack() {
 	d := &n.disk
-	if n.refused == nil || n.gone || d.harm == nil {
+	if n.openErr == nil || n.gone || d.damage == nil {
 		return
 	}
-	b := d.harm.before
+	b := d.damage.before
 	d.directory, d.snap, d.broken = b.directory, b.snap, false
-	d.mark, d.harm, n.refused = nil, nil, nil
+	d.mark, d.damage, n.openErr = nil, nil, nil
 	n.w.operated("damage undone")
 	n.start()
 }
@@ -148,8 +152,10 @@ func (w *world) anyIndex(d *disk) uint64 {
 	return d.base + 1 + w.act.below(n)
 }
 
-// cutShort is what comes of a log that ends too early.
-func (h *harm) cutShort() { h.recovering, h.refused = true, []error{ledger.ErrLogLost, errLostState} }
+// truncated is what comes of a log that ends too early.
+func (h *damageEffect) truncated() {
+	h.recovering, h.rejected = true, []error{ledger.ErrLogLost, errLostState}
+}
 
 func flip(w *world, b []byte, below int) []byte {
 	b = slices.Clone(b)
@@ -157,13 +163,13 @@ func flip(w *world, b []byte, below int) []byte {
 	return b
 }
 
-func flipEntry(w *world, n *node, h *harm) bool {
+func flipEntry(w *world, n *node, h *damageEffect) bool {
 	d := &n.disk
 	i := w.anyIndex(d)
 	if i == 0 {
 		return false
 	}
-	h.cutShort()
+	h.truncated()
 	it := *d.key(i)
 	it.raw = it.value()
 	it.raw = flip(w, it.raw, len(it.raw))
@@ -171,8 +177,8 @@ func flipEntry(w *world, n *node, h *harm) bool {
 	return true
 }
 
-func flipRecord(w *world, n *node, h *harm) bool {
-	h.refused = []error{ledger.ErrDamaged}
+func flipRecord(w *world, n *node, h *damageEffect) bool {
+	h.rejected = []error{ledger.ErrDamaged}
 	n.disk.rawRec = flip(w, ledger.AppendRecord(nil, &n.disk.record), ledger.EncodedRecordBytes)
 	return true
 }
@@ -180,11 +186,11 @@ func flipRecord(w *world, n *node, h *harm) bool {
 // readable reports whether both slots can be read: after a crash that tore one, the other is all there is.
 func (d *directory) readable() bool { return d.pages[0].raw == nil && d.pages[1].raw == nil }
 
-func flipSlot(w *world, n *node, h *harm) bool {
+func flipSlot(w *world, n *node, h *damageEffect) bool {
 	if !n.disk.readable() {
 		return false
 	}
-	h.whole = true
+	h.intact = true
 	p := &n.disk.pages[w.act.intn(2)]
 	below := 120 // what the slot says
 	if w.chance(4) {
@@ -194,11 +200,11 @@ func flipSlot(w *world, n *node, h *harm) bool {
 	return true
 }
 
-func flipSlots(w *world, n *node, h *harm) bool {
+func flipSlots(w *world, n *node, h *damageEffect) bool {
 	if !n.disk.readable() {
 		return false
 	}
-	h.refused = []error{ledger.ErrBadSidecar}
+	h.rejected = []error{ledger.ErrBadSidecar}
 	for i := range n.disk.pages {
 		p := &n.disk.pages[i]
 		p.raw = flip(w, p.bytes(), 120)
@@ -206,85 +212,85 @@ func flipSlots(w *world, n *node, h *harm) bool {
 	return true
 }
 
-func loseSlot(w *world, n *node, h *harm) bool {
+func loseSlot(w *world, n *node, h *damageEffect) bool {
 	if !n.disk.readable() {
 		return false
 	}
-	h.whole = true
+	h.intact = true
 	n.disk.pages[w.act.intn(2)].raw = []byte{}
 	return true
 }
 
-func deleteSidecar(w *world, n *node, h *harm) bool {
-	h.refused = []error{ledger.ErrNoSidecar}
+func deleteSidecar(w *world, n *node, h *damageEffect) bool {
+	h.rejected = []error{ledger.ErrNoSidecar}
 	n.disk.sidecar = false
 	return true
 }
 
-func deleteManifest(w *world, n *node, h *harm) bool {
-	h.refused = []error{ledger.ErrLogLost}
+func deleteManifest(w *world, n *node, h *damageEffect) bool {
+	h.rejected = []error{ledger.ErrLogLost}
 	n.disk.manifest = false
 	return true
 }
 
-func deleteLog(w *world, n *node, h *harm) bool {
-	h.refused = []error{ledger.ErrLogLost}
+func deleteLog(w *world, n *node, h *damageEffect) bool {
+	h.rejected = []error{ledger.ErrLogLost}
 	d := &n.disk
 	d.manifest, d.recorded, d.keys = false, false, nil
 	return true
 }
 
-func restoreLog(w *world, n *node, h *harm) bool {
+func restoreLog(w *world, n *node, h *damageEffect) bool {
 	d, b := &n.disk, n.disk.backup
 	if b == nil || !b.end.Before(d.end()) {
 		return false
 	}
-	h.cutShort()
-	h.older, h.whole = true, true // the journal may have what came since
-	if at, ws := b.record.Journal[0], d.journal.writes; len(ws) == 0 || ws[len(ws)-1].Number <= at.Number && ws[len(ws)-1].Link != at {
-		h.refused = []error{ledger.ErrJournalLost} // it lost its end since the copy was made
+	h.truncated()
+	h.older, h.intact = true, true // the WAL may have what came since
+	if at, ws := b.record.Journal[0], d.wal.writes; len(ws) == 0 || ws[len(ws)-1].Number <= at.Number && ws[len(ws)-1].Link != at {
+		h.rejected = []error{ledger.ErrJournalLost} // it lost its end since the copy was made
 	}
 	d.record, d.rawRec, d.from, d.keys = b.record, nil, b.from, slices.Clone(b.keys)
 	return true
 }
 
-func restoreSidecar(w *world, n *node, h *harm) bool {
+func restoreSidecar(w *world, n *node, h *damageEffect) bool {
 	if n.disk.backup == nil {
 		return false
 	}
-	h.whole = true
+	h.intact = true
 	n.disk.pages = n.disk.backup.pages
 	return true
 }
 
-func swapDirectory(w *world, n *node, h *harm) bool {
+func swapDirectory(w *world, n *node, h *damageEffect) bool {
 	o := w.anyNode()
-	if o == n || o.disk.harm != nil || !o.disk.sidecar {
+	if o == n || o.disk.damage != nil || !o.disk.sidecar {
 		return false
 	}
-	h.refused = []error{ledger.ErrForeign}
+	h.rejected = []error{ledger.ErrForeign}
 	n.disk.directory = o.disk.directory.copied()
 	return true
 }
 
-func swapLog(w *world, n *node, h *harm) bool {
+func swapLog(w *world, n *node, h *damageEffect) bool {
 	o := w.anyNode()
-	if o == n || o.disk.harm != nil || !o.disk.recorded {
+	if o == n || o.disk.damage != nil || !o.disk.recorded {
 		return false
 	}
-	h.refused = []error{ledger.ErrMismatch}
+	h.rejected = []error{ledger.ErrMismatch}
 	c, d := o.disk.directory.copied(), &n.disk
 	d.record, d.rawRec, d.from, d.keys = c.record, c.rawRec, c.from, c.keys
 	return true
 }
 
 // otherVote is the sidecar of a copy of this directory that ran elsewhere for a while, and voted there.
-func otherVote(w *world, n *node, h *harm) bool {
+func otherVote(w *world, n *node, h *damageEffect) bool {
 	d := &n.disk
 	if d.record.HardState.Vote == 0 {
 		return false
 	}
-	h.refused = []error{ledger.ErrVoteConflict}
+	h.rejected = []error{ledger.ErrVoteConflict}
 	s := d.latest()
 	s.Number++
 	s.Term, s.Vote = d.record.HardState.Term, d.record.HardState.Vote%maxID+1
@@ -293,13 +299,13 @@ func otherVote(w *world, n *node, h *harm) bool {
 }
 
 // loseSuffix is what Badger makes of one flipped byte in the file that it wrote last: it drops every transaction behind.
-func loseSuffix(w *world, n *node, h *harm) bool {
+func loseSuffix(w *world, n *node, h *damageEffect) bool {
 	d := &n.disk
 	i := w.anyIndex(d)
 	if i == 0 {
 		return false
 	}
-	h.cutShort()
+	h.truncated()
 	r := &d.record
 	r.End = r.Base
 	if i > r.First {
@@ -313,24 +319,24 @@ func loseSuffix(w *world, n *node, h *harm) bool {
 	return true
 }
 
-func loseMiddle(w *world, n *node, h *harm) bool {
+func loseMiddle(w *world, n *node, h *damageEffect) bool {
 	i := w.anyIndex(&n.disk)
 	if i == 0 {
 		return false
 	}
-	h.cutShort()
+	h.truncated()
 	n.disk.set(i, nil)
 	return true
 }
 
-// undoCut drops a batch that cut the log, and what came after it: what was cut is there again.
-func undoCut(w *world, n *node, h *harm) bool {
-	d, u := &n.disk, n.disk.uncut
+// undoTruncation drops a batch that cut the log, and what came after it: what was cut is there again.
+func undoTruncation(w *world, n *node, h *damageEffect) bool {
+	d, u := &n.disk, n.disk.beforeTruncation
 	if u == nil || !u.record.End.Before(d.end()) {
 		return false
 	}
-	h.cutShort()
-	h.older, h.whole = true, true // the journal may have what came since
+	h.truncated()
+	h.older, h.intact = true, true // the WAL may have what came since
 	d.record, d.rawRec, d.from, d.keys = u.record, nil, u.from, slices.Clone(u.keys)
 	return true
 }
@@ -356,24 +362,24 @@ func (d *disk) firstTerm(index uint64) uint64 {
 }
 
 // staleEntry is a whole value of another time: what once stood at an index, and was cut, is there again.
-func staleEntry(w *world, n *node, h *harm) bool {
+func staleEntry(w *world, n *node, h *damageEffect) bool {
 	it := n.disk.stale(w)
 	if it == nil {
 		return false
 	}
-	h.cutShort()
+	h.truncated()
 	h.older = true
 	n.disk.set(it.entry.Index, it)
 	return true
 }
 
 // otherEnd is a last entry that has changed before it was written, checksum and all.
-func otherEnd(w *world, n *node, h *harm) bool {
+func otherEnd(w *world, n *node, h *damageEffect) bool {
 	d := &n.disk
 	if d.segment.last() == d.base {
 		return false
 	}
-	h.cutShort()
+	h.truncated()
 	it := *d.key(d.segment.last())
 	it.entry.Kind, it.entry.Data = raft.EntryCommand, append(slices.Clone(it.entry.Data), 0)
 	it.hash = storage.HashLink(storage.AppendLink(nil, it.prev, &it.entry))
@@ -383,14 +389,14 @@ func otherEnd(w *world, n *node, h *harm) bool {
 }
 
 // resurrect brings keys back that were removed behind the end of the log.
-func resurrect(w *world, n *node, h *harm) bool {
+func resurrect(w *world, n *node, h *damageEffect) bool {
 	d := &n.disk
 	last := d.record.End.Last
 	it := d.key(last)
 	if it == nil {
 		return false
 	}
-	h.whole = true
+	h.intact = true
 	for i := range uint64(1 + w.act.intn(5)) {
 		back := *it
 		back.entry.Index = last + 1 + i
@@ -399,12 +405,12 @@ func resurrect(w *world, n *node, h *harm) bool {
 	return true
 }
 
-func hurtSnapshot(how func(d *disk)) hurt {
-	return func(_ *world, n *node, h *harm) bool {
+func damageSnapshot(how func(d *disk)) damageKind {
+	return func(_ *world, n *node, h *damageEffect) bool {
 		if n.disk.snap == nil {
 			return false
 		}
-		h.whole, h.refused = n.disk.base == 0, []error{errLostState}
+		h.intact, h.rejected = n.disk.base == 0, []error{errLostState}
 		how(&n.disk)
 		return true
 	}

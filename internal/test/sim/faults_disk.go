@@ -24,8 +24,8 @@ var diskFaults = slices.Concat([]fault{
 			return false
 		}
 		n.disk.full = true
-		n.standAside(w.between(0, 50*time.Millisecond))
-		w.after(w.between(100*time.Millisecond, 3*time.Second), n.standAgain)
+		n.suspendCampaigns(w.between(0, 50*time.Millisecond))
+		w.after(w.between(100*time.Millisecond, 3*time.Second), n.resumeCampaigns)
 		return true
 	}},
 	{"sync error", 1, func(w *world, n *node) bool {
@@ -50,21 +50,21 @@ func (n *node) stall(aside bool) bool {
 	w := n.w
 	n.disk.stalled = true
 	if aside {
-		n.standAside(w.between(0, 200*time.Millisecond))
+		n.suspendCampaigns(w.between(0, 200*time.Millisecond))
 	}
-	w.after(w.between(20*time.Millisecond, time.Second), n.standAgain)
+	w.after(w.between(20*time.Millisecond, time.Second), n.resumeCampaigns)
 	return true
 }
 
-// standAside is what the daemon does when it sees that its disk stalls, or is full: a leader steps down, and does not
+// suspendCampaigns is what the daemon does when it sees that its disk stalls, or is full: a leader steps down, and does not
 // stand until the disk is well again (rule 13).
-func (n *node) standAside(after time.Duration) {
+func (n *node) suspendCampaigns(after time.Duration) {
 	n.later(after, func() {
 		if !n.disk.stalled && !n.disk.full {
 			return
 		}
 		n.w.operated("stand aside")
-		n.aside = true
+		n.campaignsSuspended = true
 		n.core.SetStandby(true, n.clock())
 		n.turn()
 		if n.soft.Role == raft.Leader {
@@ -75,14 +75,14 @@ func (n *node) standAside(after time.Duration) {
 	})
 }
 
-func (n *node) standAgain() {
+func (n *node) resumeCampaigns() {
 	if n.held {
 		return
 	}
 	n.disk.stalled, n.disk.full = false, false
 	n.whenAwake(func() {
-		if n.aside {
-			n.aside = false
+		if n.campaignsSuspended {
+			n.campaignsSuspended = false
 			n.core.SetStandby(false, n.clock())
 			n.turn()
 		}

@@ -94,7 +94,7 @@ var idFaults = []fault{
 			case i%3 == 1:
 				c.allocate(replicated.V7Name, 5, 1, replicated.ForUUID7s)
 			default:
-				c.askStamps(3)
+				c.requestTimestamps(3)
 			}
 		}
 		w.after(w.between(0, 20*time.Millisecond), func() {
@@ -111,7 +111,7 @@ var idFaults = []fault{
 			return false
 		}
 		// It may hear of nobody until another one leads, and then of clients alone.
-		w.cutWays(func(a, b raft.MemberID) bool { return a == l.id || b == l.id }, w.between(time.Second, 4*time.Second))
+		w.cutRoutes(func(a, b raft.MemberID) bool { return a == l.id || b == l.id }, w.between(time.Second, 4*time.Second))
 		if w.chance(2) {
 			w.bus.cut[l.id] = true
 			w.after(w.between(500*time.Millisecond, 2*time.Second), func() { w.bus.cut[l.id] = false })
@@ -121,7 +121,7 @@ var idFaults = []fault{
 			c, n := w.anyClient(), int64(1+w.act.intn(4))
 			w.after(at, func() {
 				if !c.down && !c.paused && w.faulty {
-					c.askStamps(n)
+					c.requestTimestamps(n)
 				}
 			})
 			at += w.between(10*time.Millisecond, 150*time.Millisecond)
@@ -161,5 +161,5 @@ func (w *world) acceptClock() {
 	if l := w.leader(); l != nil && w.chance(4) {
 		clock = l.wall()
 	}
-	w.tell("accept a clock", replicated.Command{Kind: replicated.KindWorkerAcceptClock, Body: &replicated.AcceptClock{Clock: clock}})
+	w.sendAsOperator("accept a clock", replicated.Command{Kind: replicated.KindWorkerAcceptClock, Body: &replicated.AcceptClock{Clock: clock}})
 }

@@ -15,16 +15,16 @@ var networkFaults = []fault{
 	{"isolation of the leader", 2, func(w *world, _ *node) bool { return w.isolate(w.leader()) }},
 	{"one-way cut", 1, func(w *world, n *node) bool {
 		o := w.anyNode()
-		w.cutWays(func(a, b raft.MemberID) bool { return a == n.id && b == o.id }, w.aWhile())
+		w.cutRoutes(func(a, b raft.MemberID) bool { return a == n.id && b == o.id }, w.aWhile())
 		return o != n
 	}},
 	{"swallowing address", 1, func(w *world, n *node) bool {
-		w.cutWays(func(_, b raft.MemberID) bool { return b == n.id }, w.aWhile())
+		w.cutRoutes(func(_, b raft.MemberID) bool { return b == n.id }, w.aWhile())
 		return true
 	}},
 	{"partial partition", 2, func(w *world, n *node) bool {
 		o := w.anyNode()
-		w.cutWays(between(n, o), w.aWhile())
+		w.cutRoutes(between(n, o), w.aWhile())
 		return o != n
 	}},
 	{"ring", 1, func(w *world, _ *node) bool {
@@ -32,12 +32,12 @@ var networkFaults = []fault{
 		for i, n := range w.nodes {
 			next[n.id] = w.nodes[(i+1)%len(w.nodes)].id
 		}
-		w.cutWays(func(a, b raft.MemberID) bool { return next[a] != b && next[b] != a }, w.aWhile())
+		w.cutRoutes(func(a, b raft.MemberID) bool { return next[a] != b && next[b] != a }, w.aWhile())
 		return len(w.nodes) > 3
 	}},
 	{"bridge", 1, func(w *world, n *node) bool {
 		side := w.sides()
-		w.cutWays(func(a, b raft.MemberID) bool { return side[a] != side[b] && a != n.id && b != n.id }, w.aWhile())
+		w.cutRoutes(func(a, b raft.MemberID) bool { return side[a] != side[b] && a != n.id && b != n.id }, w.aWhile())
 		return len(w.nodes) > 2
 	}},
 	{"flapping link", 1, func(w *world, n *node) bool {
@@ -46,13 +46,13 @@ var networkFaults = []fault{
 		for range 3 + w.act.intn(8) {
 			at += w.between(20*time.Millisecond, 400*time.Millisecond)
 			down := w.between(10*time.Millisecond, 300*time.Millisecond)
-			w.healLater(at, func() { w.cutWays(between(n, o), down) })
+			w.healLater(at, func() { w.cutRoutes(between(n, o), down) })
 		}
 		return o != n
 	}},
 	{"clogged link", 2, func(w *world, n *node) bool {
 		o := w.anyNode()
-		l := &w.net.ways[n.id][o.id]
+		l := &w.net.routes[n.id][o.id]
 		if o == n || l.clogged {
 			return false
 		}
@@ -82,7 +82,7 @@ var networkFaults = []fault{
 	}},
 	{"lossy link", 1, func(w *world, n *node) bool {
 		o := w.anyNode()
-		l := &w.net.ways[n.id][o.id]
+		l := &w.net.routes[n.id][o.id]
 		l.loss = 1 + w.act.intn(4)
 		w.healLater(w.aWhile(), func() { l.loss = 0 })
 		return o != n
@@ -95,15 +95,15 @@ var networkFaults = []fault{
 	{"replay of old messages", 2, (*world).replay},
 	{"corruption", 1, func(w *world, n *node) bool {
 		o := w.anyNode()
-		l := &w.net.ways[n.id][o.id]
+		l := &w.net.routes[n.id][o.id]
 		l.corrupt = 1 + w.act.intn(20)
 		w.healLater(w.aWhile(), func() { l.corrupt = 0 })
 		return o != n
 	}},
 	{"connection reset", 2, func(w *world, n *node) bool {
 		o := w.anyNode()
-		w.net.ways[n.id][o.id].resets++
-		w.net.ways[o.id][n.id].resets++
+		w.net.routes[n.id][o.id].resets++
+		w.net.routes[o.id][n.id].resets++
 		w.hangUp(n.id, o.id)
 		return o != n
 	}},
@@ -127,14 +127,14 @@ func (w *world) healLater(d time.Duration, end func()) {
 	})
 }
 
-// cutWays cuts the ways that the function names for a while. Cuts may overlap.
-func (w *world) cutWays(is func(from, to raft.MemberID) bool, d time.Duration) {
-	var cut []*way
-	for i := range w.net.ways {
-		for j := range w.net.ways[i] {
+// cutRoutes cuts the ways that the function names for a while. Cuts may overlap.
+func (w *world) cutRoutes(is func(from, to raft.MemberID) bool, d time.Duration) {
+	var cut []*route
+	for i := range w.net.routes {
+		for j := range w.net.routes[i] {
 			if is(raft.MemberID(i), raft.MemberID(j)) {
-				w.net.ways[i][j].cuts++
-				cut = append(cut, &w.net.ways[i][j])
+				w.net.routes[i][j].cuts++
+				cut = append(cut, &w.net.routes[i][j])
 			}
 		}
 	}
@@ -156,7 +156,7 @@ func (w *world) sides() (side [maxID + 1]bool) {
 }
 
 func (w *world) split(side [maxID + 1]bool) bool {
-	w.cutWays(func(i, j raft.MemberID) bool { return side[i] != side[j] }, w.aWhile())
+	w.cutRoutes(func(i, j raft.MemberID) bool { return side[i] != side[j] }, w.aWhile())
 	return true
 }
 
@@ -184,15 +184,15 @@ func (w *world) isolate(n *node) bool {
 	if n == nil {
 		return false
 	}
-	w.cutWays(func(i, j raft.MemberID) bool { return i == n.id || j == n.id }, w.aWhile())
+	w.cutRoutes(func(i, j raft.MemberID) bool { return i == n.id || j == n.id }, w.aWhile())
 	return true
 }
 
 // slowPeer makes all ways of a member slow ones; 0: good ones.
 func (w *world) slowPeer(n *node, slow time.Duration) {
-	for i := range w.net.ways {
-		w.net.ways[i][n.id].slow = slow
-		w.net.ways[n.id][i].slow = slow
+	for i := range w.net.routes {
+		w.net.routes[i][n.id].slow = slow
+		w.net.routes[n.id][i].slow = slow
 	}
 }
 

@@ -54,8 +54,8 @@ func (w *world) restoreCopy(n *node) bool {
 func (w *world) mayGoBack(n *node) bool {
 	d := &n.disk
 	b := d.backup
-	return !n.gone && n.refused == nil && d.mark == nil && d.harm == nil && b != nil && b.end.Before(d.end()) && b.hard.Promise == d.hard.Promise &&
-		w.mayLose(n) && w.needless(n) && w.survives(w.confOf(n, b), n)
+	return !n.gone && n.openErr == nil && d.mark == nil && d.damage == nil && b != nil && b.end.Before(d.end()) && b.hard.Promise == d.hard.Promise &&
+		w.mayLose(n) && w.isRedundant(n) && w.survives(w.confOf(n, b), n)
 }
 
 // confOf is the configuration in effect in a copy. [Who is a majority by it, or makes one with others that lost something,
@@ -63,23 +63,23 @@ func (w *world) mayGoBack(n *node) bool {
 func (w *world) confOf(n *node, b *backup) *raft.Configuration {
 	for i := len(b.keys) - 1; i >= 0; i-- {
 		if it := b.keys[i]; it != nil && it.entry.Kind == raft.EntryConfig { // nil: cut off, and not gone yet
-			return &w.truth.configs[position{it.entry.Index, it.entry.Term}].conf
+			return &w.oracle.configs[position{it.entry.Index, it.entry.Term}].conf
 		}
 	}
 	if b.snap != nil {
-		return &w.truth.configAt(b.snap.meta.ConfigIndex).conf
+		return &w.oracle.configAt(b.snap.meta.ConfigIndex).conf
 	}
 	return &raft.Configuration{Members: n.flags}
 }
 
 func (n *node) goBack() {
 	d, w, b := &n.disk, n.w, n.disk.backup
-	if _, ok := n.open(); !ok || !b.end.Before(d.end()) || !w.needless(n) || !w.survives(w.confOf(n, b), n) {
+	if _, ok := n.open(); !ok || !b.end.Before(d.end()) || !w.isRedundant(n) || !w.survives(w.confOf(n, b), n) {
 		return
 	}
 	d.ledger, d.markAt = nil, 0
 	n.restoreConfigs()
-	d.harm = &harm{kind: oldCopy, whole: true, older: true, before: d.copy()}
+	d.damage = &damageEffect{kind: oldCopy, intact: true, older: true, before: d.copy()}
 	d.lose()
 	d.unaware = true
 	d.directory, d.snap = b.directory.copied(), b.snap
@@ -87,13 +87,13 @@ func (n *node) goBack() {
 	w.note("node %d goes back to a copy up to %d/%d", n.id, b.end.Last, b.end.LastTerm)
 }
 
-// needless reports whether all that a node has is held by a majority without it, and everybody else is at least in its
+// isRedundant reports whether all that a node has is held by a majority without it, and everybody else is at least in its
 // term.
-func (w *world) needless(n *node) bool {
+func (w *world) isRedundant(n *node) bool {
 	d := &n.disk
 	end := d.end()
 	at, _ := d.segment.at(end.Last)
-	for _, c := range append(slices.Clone(w.truth.open), w.truth.active()) {
+	for _, c := range append(slices.Clone(w.oracle.open), w.oracle.active()) {
 		hold, voters := 0, 0
 		for i := range c.conf.Members {
 			m := &c.conf.Members[i]

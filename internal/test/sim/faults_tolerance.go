@@ -8,12 +8,12 @@ func (w *world) mayLose(n *node) bool {
 	if w.lastOfTheFirst(n) {
 		return false
 	}
-	for _, c := range w.truth.open {
+	for _, c := range w.oracle.open {
 		if !w.survives(&c.conf, n) {
 			return false
 		}
 	}
-	return w.survives(&w.truth.active().conf, n)
+	return w.survives(&w.oracle.active().conf, n)
 }
 
 // lastOfTheFirst reports whether a node is the only one of the static members that has anything. Without it the others, all
@@ -41,7 +41,7 @@ func (w *world) survives(c *raft.Configuration, without *node) bool {
 			continue
 		}
 		voters++
-		if !lost && !m.Standby && !w.blank(m) {
+		if !lost && !m.Standby && !w.uninitialized(m) {
 			sound++
 		}
 	}
@@ -51,11 +51,11 @@ func (w *world) survives(c *raft.Configuration, without *node) bool {
 // lost reports whether what a member acknowledged may be gone.
 func (w *world) lost(m *raft.Member) bool {
 	n := w.byID[m.ID]
-	return n == nil || n.disk.mark != nil || n.refused != nil || n.incarnation == m.Former || (!m.Incarnation.IsZero() && m.Incarnation != n.incarnation)
+	return n == nil || n.disk.mark != nil || n.openErr != nil || n.incarnation == m.Former || (!m.Incarnation.IsZero() && m.Incarnation != n.incarnation)
 }
 
-// blank reports whether a member has nothing yet: it may not vote before a leader gave it something.
-func (w *world) blank(m *raft.Member) bool {
+// uninitialized reports whether a member has nothing yet: it may not vote before a leader gave it something.
+func (w *world) uninitialized(m *raft.Member) bool {
 	n := w.byID[m.ID]
 	return n == nil || n.disk.peak == 0
 }

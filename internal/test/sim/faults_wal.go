@@ -7,61 +7,61 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
 
-// A journal is needed unless it was closed in order, when the key space had all of it; then it may be missing.
-func (h *harm) journalGone(w *world, d *disk) {
+// A WAL is needed unless it was closed in order, when the key space had all of it; then it may be missing.
+func (h *damageEffect) walGone(w *world, d *disk) {
 	all := true
-	for i := range d.journal.writes {
-		all = all && d.journal.writes[i].Number <= d.stored.record.Journal[0].Number
+	for i := range d.wal.writes {
+		all = all && d.wal.writes[i].Number <= d.stored.record.Journal[0].Number
 	}
 	if w.chance(2) && all {
-		h.whole = true
+		h.intact = true
 		s := d.latest()
 		s.Number, s.Drained = s.Number+1, true
 		d.put(s)
 		return
 	}
-	h.refused = []error{ledger.ErrJournalLost}
+	h.rejected = []error{ledger.ErrJournalLost}
 }
 
-func loseJournal(w *world, n *node, h *harm) bool {
-	h.journalGone(w, &n.disk)
-	n.disk.journal.there = false
+func loseWAL(w *world, n *node, h *damageEffect) bool {
+	h.walGone(w, &n.disk)
+	n.disk.wal.there = false
 	return true
 }
 
-func swapJournal(w *world, n *node, h *harm) bool {
+func swapWAL(w *world, n *node, h *damageEffect) bool {
 	o := w.anyNode()
-	// One that was given this node's journal before may have writes that are this node's, and not its last ones.
-	mine := func(w written) bool { return w.Record.Incarnation == n.incarnation }
-	if o == n || len(o.disk.journal.writes) == 0 || o.incarnation == n.incarnation || slices.ContainsFunc(o.disk.journal.writes, mine) {
+	// One that was given this node's WAL before may have writes that are this node's, and not its last ones.
+	own := func(w walWrite) bool { return w.Record.Incarnation == n.incarnation }
+	if o == n || len(o.disk.wal.writes) == 0 || o.incarnation == n.incarnation || slices.ContainsFunc(o.disk.wal.writes, own) {
 		return false
 	}
-	h.journalGone(w, &n.disk)
-	n.disk.journal.writes = slices.Clone(o.disk.journal.writes)
+	h.walGone(w, &n.disk)
+	n.disk.wal.writes = slices.Clone(o.disk.wal.writes)
 	return true
 }
 
-// restoreJournal brings back a journal of before: one that ends before what the log knows of it, or it is as good as today's.
-func restoreJournal(w *world, n *node, h *harm) bool {
+// restoreWAL brings back a WAL of before: one that ends before what the log knows of it, or it is as good as today's.
+func restoreWAL(w *world, n *node, h *damageEffect) bool {
 	b := n.disk.backup
-	if b == nil || len(b.journal.writes) == 0 {
+	if b == nil || len(b.wal.writes) == 0 {
 		return false
 	}
-	h.whole, h.refused = true, []error{ledger.ErrJournalLost}
-	n.disk.journal.writes = slices.Clone(b.journal.writes)
+	h.intact, h.rejected = true, []error{ledger.ErrJournalLost}
+	n.disk.wal.writes = slices.Clone(b.wal.writes)
 	return true
 }
 
-// flipJournal flips a bit of a write that the log has, or of the last one, with which nothing came.
-func flipJournal(w *world, n *node, h *harm) bool {
-	h.whole = true
-	j := &n.disk.journal
+// flipWAL flips a bit of a write that the log has, or of the last one, with which nothing came.
+func flipWAL(w *world, n *node, h *damageEffect) bool {
+	h.intact = true
+	j := &n.disk.wal
 	i := w.act.intn(len(j.writes))
 	j.writes[i].damage(w)
 	return true
 }
 
-func (wr *written) damage(w *world) {
+func (wr *walWrite) damage(w *world) {
 	c := wr.Write
 	c.Values = nil
 	for _, it := range wr.items {
@@ -71,21 +71,21 @@ func (wr *written) damage(w *world) {
 	wr.raw = flip(w, raw, len(raw))
 }
 
-// holedJournal is a write that can't be read, though others came after it, before the log had it.
-const holedJournal = "hole in the journal"
+// walHole is a write that can't be read, though others came after it, before the log had it.
+const walHole = "hole in the journal"
 
-func (w *world) holeJournal(n *node) bool {
+func (w *world) makeWALHole(n *node) bool {
 	d := &n.disk
-	if n.gone || n.refused != nil || d.mark != nil || d.harm != nil || d.ledger == nil || !w.mayLose(n) {
+	if n.gone || n.openErr != nil || d.mark != nil || d.damage != nil || d.ledger == nil || !w.mayLose(n) {
 		return false
 	}
-	if len(d.journal.parts) < 3 {
+	if len(d.wal.parts) < 3 {
 		return false
 	}
 	n.stop()
 	var at []int // what the log may lack
-	for i := range d.journal.writes {
-		if wr := &d.journal.writes[i]; wr.raw == nil && wr.Number > d.stored.record.Journal[0].Number {
+	for i := range d.wal.writes {
+		if wr := &d.wal.writes[i]; wr.raw == nil && wr.Number > d.stored.record.Journal[0].Number {
 			at = append(at, i)
 		}
 	}
@@ -93,12 +93,12 @@ func (w *world) holeJournal(n *node) bool {
 		w.after(w.between(20*time.Millisecond, time.Second), n.start)
 		return false
 	}
-	d.harm = &harm{kind: holedJournal, whole: true, recovering: true, refused: []error{ledger.ErrLogLost, errLostState}, older: true}
-	d.harm.before = d.copy()
-	d.journal.writes[at[w.act.intn(len(at)-1)]].damage(w)
+	d.damage = &damageEffect{kind: walHole, intact: true, recovering: true, rejected: []error{ledger.ErrLogLost, errLostState}, older: true}
+	d.damage.before = d.copy()
+	d.wal.writes[at[w.act.intn(len(at)-1)]].damage(w)
 	d.lose()
-	w.happened(holedJournal)
-	w.note("node %d: %s", n.id, holedJournal)
+	w.happened(walHole)
+	w.note("node %d: %s", n.id, walHole)
 	w.after(w.between(20*time.Millisecond, time.Second), n.start)
 	return true
 }

@@ -17,13 +17,13 @@ const (
 var wallFaults = []fault{
 	{"wall clock jumps", 1, func(w *world, n *node) bool {
 		d := w.between(0, 48*time.Hour) - 24*time.Hour
-		return w.misset(n, func(n *node) { n.wallOff += d })
+		return w.skewWallClock(n, func(n *node) { n.wallOff += d })
 	}},
 	{"wall clock an hour behind", 1, func(w *world, n *node) bool {
-		return w.misset(n, func(n *node) { n.wallOff = -time.Hour })
+		return w.skewWallClock(n, func(n *node) { n.wallOff = -time.Hour })
 	}},
 	{"wall clock two hours ahead", 1, func(w *world, n *node) bool {
-		return w.misset(n, func(n *node) { n.wallOff = 2 * time.Hour })
+		return w.skewWallClock(n, func(n *node) { n.wallOff = 2 * time.Hour })
 	}},
 	{"wall clock steps back and forth", 1, func(w *world, n *node) bool {
 		at, act := time.Duration(0), *w.act
@@ -39,16 +39,16 @@ var wallFaults = []fault{
 		return true
 	}},
 	{"wall clock at zero", 1, func(w *world, n *node) bool {
-		return w.misset(n, func(n *node) { n.wallUnset = true })
+		return w.skewWallClock(n, func(n *node) { n.wallUnset = true })
 	}},
 	{"wall clock beyond the layouts' end", 1, func(w *world, n *node) bool {
 		beyond := time.Duration(layoutsEnd - wallBegin)
-		return w.misset(n, func(n *node) { n.wallOff = beyond })
+		return w.skewWallClock(n, func(n *node) { n.wallOff = beyond })
 	}},
 }
 
-// misset sets a wall clock wrong.
-func (w *world) misset(n *node, set func(n *node)) bool {
+// skewWallClock sets a wall clock wrong.
+func (w *world) skewWallClock(n *node, set func(n *node)) bool {
 	if l := w.leader(); l != nil && w.chance(2) {
 		n = l
 	}

@@ -13,28 +13,28 @@ import (
 // majorityTime is how long a majority is whole while one member stays bad: time to elect, and to commit.
 const majorityTime = 5 * time.Second
 
-// ills are what the one bad member suffers from while the others are whole.
-var ills = []struct {
+// lastingFaults are what the one bad member suffers from while the others are whole.
+var lastingFaults = []struct {
 	name  string
 	begin func(w *world, n *node)
 }{
 	{"one stays crashed", func(w *world, n *node) { n.stop() }},
 	{"one stays frozen", func(w *world, n *node) { n.freeze() }},
 	{"one stays cut", func(w *world, n *node) {
-		for i := range w.net.ways {
-			w.net.ways[i][n.id].cuts++
-			w.net.ways[n.id][i].cuts++
+		for i := range w.net.routes {
+			w.net.routes[i][n.id].cuts++
+			w.net.routes[n.id][i].cuts++
 		}
 	}},
 	{"one stays deaf", func(w *world, n *node) {
-		for i := range w.net.ways {
-			w.net.ways[i][n.id].cuts++
+		for i := range w.net.routes {
+			w.net.routes[i][n.id].cuts++
 		}
 	}},
 	{"one stays slow", func(w *world, n *node) { w.slowPeer(n, 400*time.Millisecond) }},
 	{"one disk stays stalled", func(w *world, n *node) {
 		n.disk.stalled = true
-		n.standAside(0) // as the daemon does
+		n.suspendCampaigns(0) // as the daemon does
 	}},
 }
 
@@ -44,16 +44,16 @@ func (w *world) liveWithout(until time.Duration) {
 	rnd := newStream(w.opt.Seed, "majority", 0)
 	var bad *node
 	for i, first := 0, rnd.intn(len(w.nodes)); i < len(w.nodes) && bad == nil; i++ {
-		if n := w.nodes[(first+i)%len(w.nodes)]; memberOf(&w.truth.active().conf, n.id).ID != 0 && w.mayLose(n) {
+		if n := w.nodes[(first+i)%len(w.nodes)]; memberOf(&w.oracle.active().conf, n.id).ID != 0 && w.mayLose(n) {
 			bad = n
 		}
 	}
 	if bad == nil {
 		return
 	}
-	ill := ills[rnd.intn(len(ills))]
+	ill := lastingFaults[rnd.intn(len(lastingFaults))]
 	if ill.name == "one stays deaf" && !w.checkQuorum {
-		ill = ills[0] // a leader that hears nobody would stay one: that is what check-quorum is for
+		ill = lastingFaults[0] // a leader that hears nobody would stay one: that is what check-quorum is for
 	}
 	w.note("everything heals but node %d: %s", bad.id, ill.name)
 	w.healAll()
@@ -98,7 +98,7 @@ func (w *world) keepProposing(until time.Duration) {
 func (n *node) heal() {
 	n.held = false
 	n.upgrade()
-	n.standAgain()
+	n.resumeCampaigns()
 	n.disk.slow, n.disk.failing = 0, false
 	n.thaw()
 	n.lag = 0
@@ -141,7 +141,7 @@ func (w *world) repair() {
 	conf, _ := l.core.Config()
 	for _, m := range conf.Members {
 		n := w.byID[m.ID]
-		if n == nil || n.gone || n.refused != nil || n.incarnation == m.Former {
+		if n == nil || n.gone || n.openErr != nil || n.incarnation == m.Former {
 			n = w.newNode(m.ID, nil)
 		}
 		n.start()
@@ -155,9 +155,9 @@ func (w *world) repair() {
 	}
 }
 
-// calmDown begins the last part of a run: from now on nobody may stand for election, also none of those that were
+// beginQuietPhase begins the last part of a run: from now on nobody may stand for election, also none of those that were
 // removed and go on running.
-func (w *world) calmDown() {
+func (w *world) beginQuietPhase() {
 	w.note("the calm begins")
 	w.calm = true
 	l := w.leader()
@@ -165,21 +165,21 @@ func (w *world) calmDown() {
 		w.fail("no leader %v after everything healed; %s", w.opt.Heal-quiet, w.describe())
 	}
 	w.calmTerm, w.calmFrom = l.soft.Term, w.now
-	w.stampInTheCalm()
+	w.stampInQuietPhase()
 }
 
-// stampInTheCalm has clients ask for timestamps. An operator sees to it that the leader's clock, which is right, is believed.
-func (w *world) stampInTheCalm() {
+// stampInQuietPhase has clients ask for timestamps. An operator sees to it that the leader's clock, which is right, is believed.
+func (w *world) stampInQuietPhase() {
 	if w.idle || w.rolling {
 		return
 	}
-	w.after(200*time.Millisecond, w.stampInTheCalm)
-	if w.seen.ids.clockRefused {
-		w.seen.ids.clockRefused = false
-		w.tellFrom(w.clients[0], "accept a clock", replicated.Command{Kind: replicated.KindWorkerAcceptClock,
+	w.after(200*time.Millisecond, w.stampInQuietPhase)
+	if w.seen.ids.clockRejected {
+		w.seen.ids.clockRejected = false
+		w.sendFrom(w.clients[0], "accept a clock", replicated.Command{Kind: replicated.KindWorkerAcceptClock,
 			Body: &replicated.AcceptClock{Clock: wallBegin + int64(w.now)}})
 	}
-	w.clients[len(w.clients)-1].askStamps(1)
+	w.clients[len(w.clients)-1].requestTimestamps(1)
 }
 
 // checkServing is the end of the liveness phase: there is one leader, since long; what operators began is finished;
@@ -214,13 +214,13 @@ func (w *world) checkServing() {
 		}
 	}
 	w.checkDatagrams()
-	w.truth.checkAcked(w)
+	w.oracle.checkAcked(w)
 	w.checkClients()
 }
 
 func (w *world) describe() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "committed %s ", describe(&w.truth.active().conf))
+	fmt.Fprintf(&b, "committed %s ", describe(&w.oracle.active().conf))
 	for _, n := range w.nodes {
 		fmt.Fprintf(&b, "\n[node %d up %v %s term %d leader %d base %d commit %d last %d applied %d recovering %v blank %v removed %v conf %d %s] ",
 			n.id, n.core != nil, n.soft.Role, n.soft.Term, n.soft.Leader, n.log.base, n.soft.Commit, n.soft.Last, n.machine.applied,
@@ -267,21 +267,21 @@ func (o *observer) knownToHolders(since time.Duration) {
 				continue
 			}
 			s := c.session
-			if s.core.Generation != o.sessions[s.id].generation || s.asked <= c.instantAt(since).Mono || s.open > 0 {
+			if s.core.Generation != o.sessions[s.id].generation || s.keepaliveSentAt <= c.instantAt(since).Mono || s.open > 0 {
 				continue
 			}
-			mine := 0
+			own := 0
 			for _, m := range s.holds() {
 				if m.Fence == h.fence {
-					mine++
+					own++
 				}
 			}
 			waits := slices.ContainsFunc(s.tickets(), func(t *ticket) bool { return t.Seq == h.of.key.seq })
 			switch {
-			case mine == 0 && !waits:
+			case own == 0 && !waits:
 				o.w.fail("%s is held by session %d under fence %d, of which client %d knows nothing", l.name, s.id, h.fence, c.number)
-			case mine > 0 && mine != int(*o.fences[h.fence].inside()):
-				o.w.fail("client %d has entered %s %d times; the service counts %d (fence %d)", c.number, l.name, mine, *o.fences[h.fence].inside(), h.fence)
+			case own > 0 && own != int(*o.fences[h.fence].inside()):
+				o.w.fail("client %d has entered %s %d times; the service counts %d (fence %d)", c.number, l.name, own, *o.fences[h.fence].inside(), h.fence)
 			}
 		}
 	}
@@ -312,7 +312,7 @@ func (o *observer) endedInTime() {
 			}
 		}
 	}
-	for _, m := range o.meetings {
+	for _, m := range o.seenGates {
 		for _, a := range m.waiting {
 			if late(a.until) {
 				w.fail("session %d was to wait at %s until %v, and waits at %v", a.key.session, m.name, time.Duration(a.until), time.Duration(now))

@@ -78,9 +78,9 @@ func (o Op) String() string {
 // observer knows the state; nothing reaches over them. A read that would is not in any window: it was compared with the
 // state at its index.
 type Window struct {
-	Lock    string
-	Meeting bool // a barrier or a latch
-	Ops     []Op
+	Lock string
+	Gate bool // a barrier or a latch
+	Ops  []Op
 }
 
 // windowOps is about how many operations a window has.
@@ -88,12 +88,12 @@ const windowOps = 48
 
 // recorder makes the windows of one lock, barrier or latch.
 type recorder struct {
-	w     *world
-	name  string
-	meets bool // not a lock
-	ops   []Op
-	since time.Duration
-	open  map[uint64]int // acquires that their clients do not know of yet, by fence
+	w      *world
+	name   string
+	isGate bool // not a lock
+	ops    []Op
+	since  time.Duration
+	open   map[uint64]int // acquires that their clients do not know of yet, by fence
 }
 
 // never is the return of an operation that goes on.
@@ -128,8 +128,8 @@ func (r *recorder) read(c *client, held string, begun time.Duration) {
 	}
 }
 
-// cut ends the window now, in a state that is known, and begins the next one.
-func (r *recorder) cut(state Op) {
+// endWindow ends the window now, in a state that is known, and begins the next one.
+func (r *recorder) endWindow(state Op) {
 	now := r.w.now
 	for _, i := range r.open { // each for itself: the order does not matter
 		r.ops[i].Return = now
@@ -138,7 +138,7 @@ func (r *recorder) cut(state Op) {
 	r.ops = append(r.ops, state)
 	r.w.report.Windows++
 	r.w.report.WindowOps += len(r.ops)
-	if err := r.w.opt.History(Window{r.name, r.meets, r.ops}); err != nil {
+	if err := r.w.opt.History(Window{r.name, r.isGate, r.ops}); err != nil {
 		r.w.fail("%v", err)
 	}
 	state.Kind, state.Call, state.Return = OpBegin, 0, 0
@@ -181,7 +181,7 @@ func (l *seenLock) record(o *observer, before []seenHold) {
 		}
 	}
 	if len(r.ops) >= windowOps {
-		r.cut(l.state())
+		r.endWindow(l.state())
 	}
 }
 
@@ -192,12 +192,12 @@ func (l *seenLock) state() Op { return Op{Old: l.highest, Held: l.heldBy()} }
 func (o *observer) endHistories() {
 	for _, l := range o.locks {
 		if r := &l.history; r.w.opt.History != nil && len(r.ops) > 1 {
-			r.cut(l.state())
+			r.endWindow(l.state())
 		}
 	}
-	for _, m := range o.meetings {
+	for _, m := range o.seenGates {
 		if r := &m.history; r.w.opt.History != nil && len(r.ops) > 1 {
-			r.cut(m.state())
+			r.endWindow(m.state())
 		}
 	}
 }

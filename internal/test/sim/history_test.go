@@ -54,14 +54,14 @@ var lockModel = porcupine.Model{
 
 // roomIn reports whether the holds of a lock leave room for one more.
 func roomIn(held string, op Op) bool {
-	taken := op.Count
+	permits := op.Count
 	for _, h := range HeldIn(held) {
 		if h.Mode == byte(replicated.Exclusive) || op.Mode == byte(replicated.Exclusive) {
 			return false
 		}
-		taken += uint64(h.Count)
+		permits += uint64(h.Count)
 	}
-	return op.Limit == 0 || taken <= op.Limit
+	return op.Limit == 0 || permits <= op.Limit
 }
 
 // change takes a hold out, or changes it; then it is the last one, if its fence is new.
@@ -86,26 +86,26 @@ func change(held string, fence uint64, to func(*Held)) (string, bool) {
 	return string(append(rest, last...)), found
 }
 
-// meetingState is what a barrier or a latch is in the model.
-type meetingState struct {
+// gateState is what a barrier or a latch is in the model.
+type gateState struct {
 	known         bool
 	waiting, free string // those who wait, and those who were let through and don't know it yet
 	set           bool
 	count         uint64
 }
 
-// meetingModel is a barrier, at which those of one party are let through when the last one comes, or a latch, which lets
+// gateModel is a barrier, at which those of one party are let through when the last one comes, or a latch, which lets
 // through whoever waits when it opens.
-var meetingModel = porcupine.Model{
-	Init: func() any { return meetingState{} },
+var gateModel = porcupine.Model{
+	Init: func() any { return gateState{} },
 	Step: func(s, in, _ any) (bool, any) {
-		st, op := s.(meetingState), in.(Op)
+		st, op := s.(gateState), in.(Op)
 		if st.known == (op.Kind == OpBegin) {
 			return false, st
 		}
 		switch op.Kind {
 		case OpBegin:
-			return true, meetingState{known: true, waiting: op.Held, set: op.Old == 1, count: op.Count}
+			return true, gateState{known: true, waiting: op.Held, set: op.Old == 1, count: op.Count}
 		case OpArrive:
 			st.waiting = string(Held{Fence: op.Fence}.add([]byte(st.waiting)))
 			if parties := int(op.Count); parties > 0 && len(HeldIn(st.waiting)) == parties || parties == 0 && st.set && st.count == 0 {
@@ -142,27 +142,27 @@ var meetingModel = porcupine.Model{
 	Equal: func(a, b any) bool { return a == b },
 }
 
-func (st meetingState) open() meetingState {
+func (st gateState) open() gateState {
 	st.free, st.waiting = st.free+st.waiting, ""
 	return st
 }
 
-// judge decides a window.
-func judge(w Window) porcupine.CheckResult {
+// validateWindow decides a window.
+func validateWindow(w Window) porcupine.CheckResult {
 	ops := make([]porcupine.Operation, len(w.Ops))
 	for i, op := range w.Ops {
 		ops[i] = porcupine.Operation{ClientId: op.Client, Input: op, Call: int64(op.Call), Return: int64(op.Return)}
 	}
 	model := lockModel
-	if w.Meeting {
-		model = meetingModel
+	if w.Gate {
+		model = gateModel
 	}
 	return porcupine.CheckOperationsTimeout(model, ops, 10*time.Second)
 }
 
 // linearizable judges the windows of a run as they come. One that stays undecided proves nothing, and so is a failure.
 func linearizable(w Window) error {
-	switch judge(w) {
+	switch validateWindow(w) {
 	case porcupine.Ok:
 		return nil
 	case porcupine.Unknown:
@@ -229,8 +229,8 @@ func TestHistoriesThatAreWrongAreFound(t *testing.T) {
 		return Op{Kind: OpEnd, Old: highest, Held: list(hs...), Call: call, Return: ret}
 	}
 	held := func(fence uint64, mode byte, count byte) Held { return Held{Fence: fence, Mode: mode, Count: count} }
-	parties := func(n, who uint64, call, ret time.Duration) Op {
-		return Op{Kind: OpArrive, Fence: who, Count: n, Call: call, Return: ret}
+	parties := func(n, client uint64, call, ret time.Duration) Op {
+		return Op{Kind: OpArrive, Fence: client, Count: n, Call: call, Return: ret}
 	}
 	count := func(k OpKind, n, left uint64, call, ret time.Duration) Op {
 		return Op{Kind: k, Count: n, Old: left, Call: call, Return: ret}
@@ -273,7 +273,7 @@ func TestHistoriesThatAreWrongAreFound(t *testing.T) {
 		{"a latch that keeps somebody", true, []Op{none, count(OpSet, 1, 1, 1, 2), parties(0, 1, 3, 4), count(OpDown, 1, 0, 5, 6),
 			{Kind: OpEnd, Old: 1, Held: list(Held{Fence: 1}), Call: 10, Return: 11}}, porcupine.Illegal},
 	} {
-		if got := judge(Window{"lock", c.meets, c.ops}); got != c.want {
+		if got := validateWindow(Window{"lock", c.meets, c.ops}); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}

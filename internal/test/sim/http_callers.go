@@ -31,7 +31,7 @@ var httpOps = []string{"HTTP: gateway restarted", "HTTP: caller disconnected", "
 // httpWorld has the HTTP callers of a run, and the gateways that they call.
 type httpWorld struct {
 	w                  *world
-	truth              httpTruth
+	observer           httpObserver
 	gateways           map[nodeLife]*gateway
 	lossRate, lateRate int // one of so many messages
 	callers, requests  int // so far
@@ -48,7 +48,7 @@ func newHTTPWorld(w *world) *httpWorld {
 		return nil
 	}
 	rnd := newStream(seed, "http", 0)
-	return &httpWorld{w: w, truth: newHTTPTruth(w), gateways: map[nodeLife]*gateway{}, lossRate: 4 << rnd.intn(6), lateRate: 4 << rnd.intn(5)}
+	return &httpWorld{w: w, observer: newHTTPObserver(w), gateways: map[nodeLife]*gateway{}, lossRate: 4 << rnd.intn(6), lateRate: 4 << rnd.intn(5)}
 }
 
 // act starts a caller, or restarts a gateway.
@@ -149,11 +149,11 @@ func (c *httpCaller) send(spec httphold.Spec, then func(*httphold.Result)) {
 	default:
 		w.after(rnd.between(0, time.Millisecond), arrive)
 	}
-	patience := spec.Take.GetWait().AsDuration() + 3*callerTimeout
+	timeout := spec.Take.GetWait().AsDuration() + 3*callerTimeout
 	if rnd.chance(5) {
-		patience = rnd.between(0, callerTimeout>>rnd.intn(10))
+		timeout = rnd.between(0, callerTimeout>>rnd.intn(10))
 	}
-	w.after(patience, func() {
+	w.after(timeout, func() {
 		if end(nil); r != nil {
 			r.disconnect()
 		}

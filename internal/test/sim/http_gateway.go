@@ -41,7 +41,7 @@ type httpRequest struct {
 	gone    bool // the caller has disconnected
 	over    bool
 
-	requestTruth
+	requestRecord
 }
 
 // waits reports whether the request ends with its connection.
@@ -60,7 +60,7 @@ func (h *httpWorld) accept(n *node, spec httphold.Spec, rnd stream, reply func(*
 	r := &httpRequest{h: h, id: h.requests, n: n, life: n.life, g: g, rnd: rnd, spec: spec, reply: reply}
 	r.core = httphold.New(r, spec)
 	g.requests = append(g.requests, r)
-	h.truth.began(r)
+	h.observer.began(r)
 	r.step(r.core.Start)
 	return r
 }
@@ -127,7 +127,7 @@ func (r *httpRequest) step(f func()) {
 		r.timer++
 		if r.over = r.core.Done(); r.over {
 			r.g.requests = slices.DeleteFunc(r.g.requests, func(o *httpRequest) bool { return o == r })
-			r.h.truth.finished(r)
+			r.h.observer.finished(r)
 			return
 		}
 		timer, wait := r.timer, r.core.Deadline()-r.Now()
@@ -162,10 +162,10 @@ func (r *httpRequest) Send(attempt uint64, verb, name string, request, reply pro
 	w := r.h.w
 	m := &message{http: r, cmd: httpCommand(name, request)}
 	var readErr *coorddv1.Error
-	answered := false // two nodes may believe that they lead; the driver takes the first response
+	responded := false // two nodes may believe that they lead; the driver takes the first response
 	if m.cmd.Kind == 0 {
-		m.read = &query{floor: w.truth.highestAck, view: func(v *replicated.View) {
-			if !answered {
+		m.read = &query{floor: w.oracle.highestAck, view: func(v *replicated.View) {
+			if !responded {
 				proto.Reset(reply)
 				readErr = w.httpRead(v, name, request, reply)
 			}
@@ -174,11 +174,11 @@ func (r *httpRequest) Send(attempt uint64, verb, name string, request, reply pro
 	if t := replicated.As[*replicated.Take](m.cmd.Body); t != nil && t.AfterIndex == 0 {
 		r.legacy = true
 	}
-	m.respond = func(a *answer) {
-		if answered {
+	m.respond = func(a *response) {
+		if responded {
 			return
 		}
-		answered = true
+		responded = true
 		err := readErr
 		if m.read == nil || a.status != replied {
 			err = httpReply(a, reply)
@@ -190,7 +190,7 @@ func (r *httpRequest) Send(attempt uint64, verb, name string, request, reply pro
 	w.show("HTTP request %d sends attempt %d: %s %s", r.id, attempt, verb, name)
 	r.travel("command", func() {
 		if !w.bus.toLeaders(w, m) {
-			m.respond(&answer{status: noResponders})
+			m.respond(&response{status: noResponders})
 		}
 	})
 	return nil
@@ -210,7 +210,7 @@ func (h *httpWorld) publish(e *replicated.Event) {
 
 func (r *httpRequest) Respond(result httphold.Result) {
 	r.h.w.note("HTTP request %d: %s, session %d, fence %d", r.id, result.Err.GetCode(), result.Token.Session, result.Fence)
-	r.h.truth.responded(r, &result)
+	r.h.observer.responded(r, &result)
 	if !r.gone {
 		r.reply(&result)
 	}

@@ -44,7 +44,7 @@ func httpCommand(name string, request proto.Message) replicated.Command {
 }
 
 // httpReply fills in the reply to a command, or returns its error.
-func httpReply(a *answer, reply proto.Message) *coorddv1.Error {
+func httpReply(a *response, reply proto.Message) *coorddv1.Error {
 	r := &a.reply
 	switch {
 	case a.status == noResponders:

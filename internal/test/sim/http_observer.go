@@ -10,9 +10,9 @@ import (
 	replicated "github.com/coordd/coordd/internal/machine"
 )
 
-// httpTruth checks the responses of gateways against what the log did. It sees each entry when the first node applies it, so every read
+// httpObserver checks the responses of gateways against what the log did. It sees each entry when the first node applies it, so every read
 // that begins later shows at least as much.
-type httpTruth struct {
+type httpObserver struct {
 	w        *world
 	proposed map[position][]*message
 	view     *replicated.View
@@ -45,8 +45,8 @@ type proclaimed struct {
 	value []byte
 }
 
-// requestTruth is what the log and the response say about one request.
-type requestTruth struct {
+// requestRecord is what the log and the response say about one request.
+type requestRecord struct {
 	began       uint64 // the last index that was applied by then
 	beganAt     int64  // its cluster time
 	result      *httphold.Result
@@ -59,13 +59,13 @@ type requestTruth struct {
 	undelivered bool
 }
 
-func newHTTPTruth(w *world) httpTruth {
-	return httpTruth{w: w, proposed: map[position][]*message{}, view: replicated.New().View(), sessions: map[uint64]*httpSession{}, byKey: map[httpKey][]*httpSession{},
+func newHTTPObserver(w *world) httpObserver {
+	return httpObserver{w: w, proposed: map[position][]*message{}, view: replicated.New().View(), sessions: map[uint64]*httpSession{}, byKey: map[httpKey][]*httpSession{},
 		blocked: map[httpKey]int64{}}
 }
 
 // observe checks an entry, and returns what remains of it for the observer of the other clients.
-func (t *httpTruth) observe(n *node, at position, cmds []replicated.Command, res *replicated.Result) ([]replicated.Command, *replicated.Result) {
+func (t *httpObserver) observe(n *node, at position, cmds []replicated.Command, res *replicated.Result) ([]replicated.Command, *replicated.Result) {
 	t.view = n.machine.service.View()
 	calls := t.proposed[at]
 	delete(t.proposed, at)
@@ -99,7 +99,7 @@ func (t *httpTruth) observe(n *node, at position, cmds []replicated.Command, res
 	return others, rest
 }
 
-func (t *httpTruth) command(r *httpRequest, c *replicated.Command, reply *replicated.Reply) {
+func (t *httpObserver) command(r *httpRequest, c *replicated.Command, reply *replicated.Reply) {
 	w, index := t.w, t.view.Index()
 	w.show("entry %d: kind %d %q of HTTP request %d, session %d seq %d: %s %+v %+v", index, c.Kind, c.Name, r.id, c.Session, c.Seq, reply.Code, reply.Lock, reply.Take)
 	switch {
@@ -141,7 +141,7 @@ func (t *httpTruth) command(r *httpRequest, c *replicated.Command, reply *replic
 }
 
 // followSessions notes what each session holds now, and checks that none outlives its purpose.
-func (t *httpTruth) followSessions() {
+func (t *httpObserver) followSessions() {
 	if len(t.live) == 0 {
 		return
 	}
@@ -172,10 +172,10 @@ func notExecuted(r *httphold.Result) bool {
 	return r != nil && (r.Err.GetCode() == coorddv1.CodeNotLeader || r.Err.GetCode() == coorddv1.CodeBusy)
 }
 
-func (t *httpTruth) began(r *httpRequest) { r.began, r.beganAt = t.view.Index(), t.view.Now() }
+func (t *httpObserver) began(r *httpRequest) { r.began, r.beganAt = t.view.Index(), t.view.Now() }
 
 // responded checks a response at the moment at which it leaves.
-func (t *httpTruth) responded(r *httpRequest, result *httphold.Result) {
+func (t *httpObserver) responded(r *httpRequest, result *httphold.Result) {
 	if r.result != nil {
 		t.w.fail("HTTP request %d responds twice", r.id)
 	}
@@ -200,7 +200,7 @@ func (t *httpTruth) responded(r *httpRequest, result *httphold.Result) {
 }
 
 // empty checks that a request holds nothing and waits for nothing, now and later.
-func (t *httpTruth) empty(r *httpRequest, why string) {
+func (t *httpObserver) empty(r *httpRequest, why string) {
 	r.void = why
 	for _, s := range r.opened {
 		if s.holds || s.waiting {
@@ -210,7 +210,7 @@ func (t *httpTruth) empty(r *httpRequest, why string) {
 }
 
 // visible checks that the log has the effect of a successful request.
-func (t *httpTruth) visible(r *httpRequest) {
+func (t *httpObserver) visible(r *httpRequest) {
 	w, result, spec := t.w, r.result, &r.spec
 	s := t.sessions[max(result.Token.Session, spec.Token.Session)]
 	switch {
@@ -242,7 +242,7 @@ func (t *httpTruth) visible(r *httpRequest) {
 }
 
 // releasedByKey checks that nothing is left of the key. In version 5, later requests may still acquire.
-func (t *httpTruth) releasedByKey(r *httpRequest) {
+func (t *httpObserver) releasedByKey(r *httpRequest) {
 	t.w.operated("HTTP: released by key")
 	key := r.spec.Key.(httpKey)
 	if !r.legacy {
@@ -256,7 +256,7 @@ func (t *httpTruth) releasedByKey(r *httpRequest) {
 }
 
 // sameGrant checks that a retry with a key gets the grant that was made before it began.
-func (t *httpTruth) sameGrant(r *httpRequest) {
+func (t *httpObserver) sameGrant(r *httpRequest) {
 	key, keyed := r.spec.Key.(httpKey)
 	if !keyed || r.spec.Op != httphold.Acquire || r.legacy || notExecuted(r.result) || r.result.JobDone {
 		return
@@ -277,7 +277,7 @@ func (t *httpTruth) sameGrant(r *httpRequest) {
 }
 
 // finished checks the cleanup of a request, unless that timed out. Takes of version 5 that are still in flight cannot be stopped.
-func (t *httpTruth) finished(r *httpRequest) {
+func (t *httpObserver) finished(r *httpRequest) {
 	if r.spec.Op != httphold.Acquire || r.legacy || r.Now()-r.respondedAt >= httphold.CleanupTimeout-2*time.Second {
 		return
 	}

@@ -28,7 +28,7 @@ func newIssued() *issued {
 }
 
 // use checks that a client uses a number of a range that was given, and that nobody used it before.
-func (b *idBook) use(c *client, g *replicated.RangeReply, n int64) {
+func (b *idObserver) use(c *client, g *replicated.RangeReply, n int64) {
 	q := b.sequences[g.SequenceID]
 	if q == nil || g.Generation > q.generation || g.Generation == q.generation && !q.behind(n) {
 		b.w.fail("client %d uses %d of sequence %d, generation %d, which was given to nobody", c.number, n, g.SequenceID, g.Generation)
@@ -37,7 +37,7 @@ func (b *idBook) use(c *client, g *replicated.RangeReply, n int64) {
 }
 
 // useDense checks that a client uses a number that it confirmed.
-func (b *idBook) useDense(c *client, x *replicated.NumberReply) {
+func (b *idObserver) useDense(c *client, x *replicated.NumberReply) {
 	q := b.sequences[x.SequenceID]
 	key := number{b.home(q), x.SequenceID, x.Generation, x.Number}
 	if !b.made.confirmed[key] {
@@ -46,7 +46,7 @@ func (b *idBook) useDense(c *client, x *replicated.NumberReply) {
 	b.only(c, key)
 }
 
-func (b *idBook) only(c *client, n number) {
+func (b *idObserver) only(c *client, n number) {
 	if other, twice := b.made.numbers[n]; twice {
 		b.w.fail("clients %d and %d both use %d of sequence %d, generation %d", other, c.number, n.number, n.sequence, n.generation)
 	}
@@ -54,7 +54,7 @@ func (b *idBook) only(c *client, n number) {
 }
 
 // useUUID checks that nobody made a UUID before.
-func (b *idBook) useUUID(c *client, u idgen.UUID) {
+func (b *idObserver) useUUID(c *client, u idgen.UUID) {
 	if other, twice := b.made.uuids[u]; twice {
 		b.w.fail("clients %d and %d both make %s", other, c.number, u)
 	}

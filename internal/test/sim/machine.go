@@ -47,7 +47,7 @@ func (m *machine) apply(e *raft.Entry, conf *configEntry) replicated.Result {
 func (n *node) applyOne(e *raft.Entry) {
 	var conf *configEntry
 	if e.Kind == raft.EntryConfig {
-		conf = n.w.truth.configs[position{e.Index, e.Term}]
+		conf = n.w.oracle.configs[position{e.Index, e.Term}]
 	}
 	n.reserved, _ = n.machine.service.Live().Stamps()
 	res := n.machine.apply(e, conf)
@@ -66,7 +66,7 @@ func (n *node) applyOne(e *raft.Entry) {
 	if n.leadership != nil {
 		n.leadership.after(&res)
 	}
-	n.lookAll()
+	n.serveIndexedReads()
 }
 
 // hashEvery is how many entries lie between two whole comparisons of the service's state; in between its figures are
@@ -76,7 +76,7 @@ const hashEvery = 128
 // checkService checks that an entry does to the service's state on this node what it did on the first one that applied
 // it.
 func (n *node) checkService(e *raft.Entry, res *replicated.Result) {
-	c := &n.w.truth.committed[e.Index-1]
+	c := &n.w.oracle.committed[e.Index-1]
 	figures := n.machine.figures(res)
 	if c.figures == 0 {
 		c.figures = figures
@@ -147,7 +147,7 @@ func replyDigest(r *replicated.Reply) uint64 {
 
 // checkHash compares the whole state of the service at an index, wherever it comes from.
 func (n *node) checkHash() {
-	m, t := &n.machine, n.w.truth
+	m, t := &n.machine, n.w.oracle
 	sum := m.service.Live().Hash()
 	if first, known := t.hashes[m.applied]; !known {
 		t.hashes[m.applied] = sum
@@ -209,8 +209,8 @@ func (s *segment) at(index uint64) (ref, bool) {
 	return s.refs[index-s.base-1], true
 }
 
-// cut removes what is above an index, which is not below base.
-func (s *segment) cut(after uint64) { s.refs = s.refs[:after-s.base] }
+// truncate removes what is above an index, which is not below base.
+func (s *segment) truncate(after uint64) { s.refs = s.refs[:after-s.base] }
 
 // compact forgets what is at or below an index, which is in the segment.
 func (s *segment) compact(to uint64) {

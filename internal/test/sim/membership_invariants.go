@@ -17,7 +17,7 @@ type configEntry struct {
 
 // restoreConfigs lists the configurations that a directory holds, that of its snapshot or its flags first.
 func (n *node) restoreConfigs() {
-	d, t := &n.disk, n.w.truth
+	d, t := &n.disk, n.w.oracle
 	n.configs = []*configEntry{{conf: raft.Configuration{Members: n.flags}}}
 	if d.snap != nil {
 		n.configs[0] = t.configAt(d.snap.meta.ConfigIndex)
@@ -35,7 +35,7 @@ func (n *node) inEffect() *configEntry { return n.configs[len(n.configs)-1] }
 func (n *node) conf() *raft.Configuration { return &n.inEffect().conf }
 
 // configAt is the committed configuration of an entry, which a snapshot names.
-func (t *truth) configAt(index uint64) *configEntry {
+func (t *oracle) configAt(index uint64) *configEntry {
 	if index == 0 || index > uint64(len(t.committed)) {
 		return t.static
 	}
@@ -46,10 +46,10 @@ func (t *truth) configAt(index uint64) *configEntry {
 }
 
 // active is the last committed configuration.
-func (t *truth) active() *configEntry { return t.history[len(t.history)-1] }
+func (t *oracle) active() *configEntry { return t.history[len(t.history)-1] }
 
 // activeAt is the one that was the last committed at an index.
-func (t *truth) activeAt(index uint64) *configEntry {
+func (t *oracle) activeAt(index uint64) *configEntry {
 	for i := len(t.history) - 1; i > 0; i-- {
 		if t.history[i].index <= index {
 			return t.history[i]
@@ -59,7 +59,7 @@ func (t *truth) activeAt(index uint64) *configEntry {
 }
 
 // configured notes a configuration at the moment at which a leader appends it.
-func (t *truth) configured(w *world, n *node, e *raft.Entry) {
+func (t *oracle) configured(w *world, n *node, e *raft.Entry) {
 	conf, err := raft.DecodeConfiguration(e.Data)
 	if err != nil {
 		w.fail("node %d appends a configuration at %d/%d that can't be read: %v", n.id, e.Index, e.Term, err)
@@ -74,7 +74,7 @@ func (t *truth) configured(w *world, n *node, e *raft.Entry) {
 // checkChange checks a configuration that a leader appended, by what it knew to be committed then: one change at a
 // time, each one step (dissertation, section 4.1), and none of the voters before the leader has committed anything in
 // its term (raft-dev, 2015).
-func (t *truth) checkChange(w *world, n *node, c *configEntry) {
+func (t *oracle) checkChange(w *world, n *node, c *configEntry) {
 	before, conf, index, term := c.before, &c.conf, c.index, c.term
 	if before.index > uint64(len(t.committed)) || (before.index > 0 && t.committed[before.index-1].term != before.term) {
 		w.fail("node %d appends a configuration at %d/%d, and that at %d/%d is not committed", n.id, index, term, before.index, before.term)
@@ -122,7 +122,7 @@ func (t *truth) checkChange(w *world, n *node, c *configEntry) {
 func votes(m raft.Member) bool { return m.ID != 0 && !m.Learner }
 
 // promoted checks that a learner became a voter because it had caught up, and as the directory that is recorded.
-func (t *truth) promoted(w *world, n *node, c, before *configEntry, m raft.Member) {
+func (t *oracle) promoted(w *world, n *node, c, before *configEntry, m raft.Member) {
 	w.operated("learner promoted")
 	since := before.since[m.ID]
 	if since == 0 || m.Incarnation.IsZero() {
@@ -141,8 +141,8 @@ func (w *world) peak(id raft.MemberID, in raft.Incarnation) (peak uint64) {
 	if n := w.byID[id]; n != nil && n.incarnation == in {
 		peak = n.disk.peak
 	}
-	for i := range w.ghosts[id] {
-		if h := &w.ghosts[id][i]; h.incarnation == in {
+	for i := range w.lostLogs[id] {
+		if h := &w.lostLogs[id][i]; h.incarnation == in {
 			peak = max(peak, h.log.last())
 		}
 	}
@@ -154,8 +154,8 @@ func (w *world) holds(m *raft.Member, index uint64, r ref) bool {
 	if n := w.byID[m.ID]; n != nil && n.incarnation == m.Incarnation && n.disk.had(index, r) {
 		return true
 	}
-	for i := range w.ghosts[m.ID] {
-		if h := &w.ghosts[m.ID][i]; h.incarnation == m.Incarnation && h.has(index, r) {
+	for i := range w.lostLogs[m.ID] {
+		if h := &w.lostLogs[m.ID][i]; h.incarnation == m.Incarnation && h.has(index, r) {
 			return true
 		}
 	}

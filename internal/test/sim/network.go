@@ -9,18 +9,18 @@ import (
 
 // network says who can reach whom and how badly.
 type network struct {
-	loss  int           // one message of so many is lost; 0: none
-	twice int           // one of so many comes twice; 0: none
-	slow  time.Duration // a message takes up to so long
-	ways  [maxID + 1][maxID + 1]way
-	cut   int      // cuts that there are now
-	old   []letter // messages that were sent, for a late repeat
+	loss   int           // one message of so many is lost; 0: none
+	twice  int           // one of so many comes twice; 0: none
+	slow   time.Duration // a message takes up to so long
+	routes [maxID + 1][maxID + 1]route
+	cut    int        // cuts that there are now
+	old    []envelope // messages that were sent, for a late repeat
 	// epoch is raised when everything heals, so that the end of an old fault does not touch what came later.
 	epoch int
 }
 
-// way is what lies between two members, in one direction.
-type way struct {
+// route is what lies between two members, in one direction.
+type route struct {
 	rnd     stream
 	cuts    int           // faults that cut it now
 	loss    int           // one message of so many is lost here; 0: none
@@ -30,28 +30,28 @@ type way struct {
 	clogged bool          // nothing arrives, and nothing is lost
 	held    []func()      // what arrives when the clog is gone
 	// Of datagrams alone.
-	swallows bool // none gets through, though connections do
-	narrow   int  // larger ones do not get through, in bytes; 0: all do
-	sated    bool // the receiver takes no appends
+	swallows       bool // none gets through, though connections do
+	narrow         int  // larger ones do not get through, in bytes; 0: all do
+	appendsBlocked bool // the receiver takes no appends
 }
 
-// letter is a message with its sender.
-type letter struct {
+// envelope is a message with its sender.
+type envelope struct {
 	from *node
 	m    raft.Message
 }
 
-// oldLetters is how many messages are kept for a late repeat.
-const oldLetters = 256
+// oldEnvelopes is how many messages are kept for a late repeat.
+const oldEnvelopes = 256
 
 // goodNetwork is how long a message takes at most while nothing is wrong.
 const goodNetwork = 2 * time.Millisecond
 
 // begin gives each way its random stream.
 func (n *network) begin(seed uint64) {
-	for i := range n.ways {
-		for j := range n.ways[i] {
-			n.ways[i][j].rnd = newStream(seed, "way", uint64(i)<<8|uint64(j))
+	for i := range n.routes {
+		for j := range n.routes[i] {
+			n.routes[i][j].rnd = newStream(seed, "way", uint64(i)<<8|uint64(j))
 		}
 	}
 }
@@ -60,16 +60,16 @@ func (n *network) begin(seed uint64) {
 func (n *network) calm() {
 	n.loss, n.twice, n.slow, n.cut, n.old = 0, 0, goodNetwork, 0, nil
 	n.epoch++
-	for i := range n.ways {
-		for j := range n.ways[i] {
-			n.ways[i][j] = way{rnd: n.ways[i][j].rnd}
+	for i := range n.routes {
+		for j := range n.routes[i] {
+			n.routes[i][j] = route{rnd: n.routes[i][j].rnd}
 		}
 	}
 }
 
 // blocked reports whether nothing gets from one member to another.
 func (n *network) blocked(from, to raft.MemberID) bool {
-	l := &n.ways[from][to]
+	l := &n.routes[from][to]
 	return l.cuts > 0 || l.clogged
 }
 
@@ -99,7 +99,7 @@ func (w *world) send(from *node, m raft.Message) {
 	if w.udp.on && w.post(from, &m) {
 		return
 	}
-	l := &w.net.ways[m.From][m.To]
+	l := &w.net.routes[m.From][m.To]
 	copies, rnd := 1, &l.rnd
 	switch {
 	case w.net.loss > 0 && rnd.chance(w.net.loss), l.loss > 0 && rnd.chance(l.loss):
@@ -115,15 +115,15 @@ func (w *world) send(from *node, m raft.Message) {
 	}
 	m.Incarnation = from.incarnation
 	if w.faulty && rnd.chance(8) {
-		w.net.keep(rnd, letter{from, m})
+		w.net.keep(rnd, envelope{from, m})
 	}
 	for range copies {
-		w.travel(letter{from, m}, w.delay(l))
+		w.travel(envelope{from, m}, w.delay(l))
 	}
 }
 
 // delay draws how long something takes on a way.
-func (w *world) delay(l *way) time.Duration {
+func (w *world) delay(l *route) time.Duration {
 	d := l.rnd.between(50*time.Microsecond, w.net.slow)
 	if w.faulty && l.rnd.chance(50) {
 		d = l.rnd.between(w.net.slow, 20*w.net.slow)
@@ -135,17 +135,17 @@ func (w *world) delay(l *way) time.Duration {
 }
 
 // keep remembers a message for a late repeat.
-func (n *network) keep(rnd *stream, l letter) {
-	if len(n.old) < oldLetters {
+func (n *network) keep(rnd *stream, l envelope) {
+	if len(n.old) < oldEnvelopes {
 		n.old = append(n.old, l)
 		return
 	}
-	n.old[rnd.intn(oldLetters)] = l
+	n.old[rnd.intn(oldEnvelopes)] = l
 }
 
 // travel lets a message arrive after a while, unless its connection ends before.
-func (w *world) travel(t letter, d time.Duration) {
-	l := &w.net.ways[t.m.From][t.m.To]
+func (w *world) travel(t envelope, d time.Duration) {
+	l := &w.net.routes[t.m.From][t.m.To]
 	resets := l.resets
 	w.after(d, func() {
 		switch {
@@ -159,7 +159,7 @@ func (w *world) travel(t letter, d time.Duration) {
 }
 
 // unclog lets everything arrive at once, in order.
-func (w *world) unclog(l *way) {
+func (w *world) unclog(l *route) {
 	held := l.held
 	l.clogged, l.held = false, nil
 	for _, arrive := range held {
@@ -170,18 +170,18 @@ func (w *world) unclog(l *way) {
 // deliver hands a message over, if its way is free now.
 func (w *world) deliver(from *node, m raft.Message) {
 	to := w.byID[m.To]
-	if to == nil || to.core == nil || w.net.ways[m.From][m.To].cuts > 0 || !w.linked(from, to) {
+	if to == nil || to.core == nil || w.net.routes[m.From][m.To].cuts > 0 || !w.linked(from, to) {
 		return
 	}
 	to.whenAwake(func() {
-		w.hand(from, to, m)
+		w.receiveMessage(from, to, m)
 		w.agree(from, to)
 	})
 }
 
-// hand gives a message to its receiver, which is awake.
-func (w *world) hand(from, to *node, m raft.Message) {
-	w.meet(from, to)
+// receiveMessage gives a message to its receiver, which is awake.
+func (w *world) receiveMessage(from, to *node, m raft.Message) {
+	w.handshake(from, to)
 	w.hash = w.hash.message(w.now, &m)
 	if w.opt.Trace != nil {
 		w.show("%d→%d %s term %d index %d/%d commit %d entries %d reject %v", m.From, m.To, m.Type, m.Term, m.Index, m.LogTerm, m.Commit, len(m.Entries), m.Reject)
@@ -198,18 +198,18 @@ func (n *node) step(m raft.Message) {
 		return
 	}
 	if m.Type == raft.MsgVote {
-		n.asked[m.From] = ask{m.Term, raft.Mark{LastTerm: m.LogTerm, Last: m.Index}}
+		n.voteRequests[m.From] = voteRequest{m.Term, raft.Mark{LastTerm: m.LogTerm, Last: m.Index}}
 	}
 	term, conf := n.soft.Term, n.conf()
 	n.core.Step(m, n.clock())
 	n.turn()
-	n.hear(&m)
+	n.recordLeaderMessage(&m)
 	if n.core == nil || n.soft.Term == term {
 		return
 	}
 	_, me := conf.Member(n.id)
 	_, listed := conf.Member(m.From)
-	if !me || listed || n.w.truth.leaders[m.Term] == m.From {
+	if !me || listed || n.w.oracle.leaders[m.Term] == m.From {
 		return
 	}
 	n.w.operated("term raised by a node that is no member")

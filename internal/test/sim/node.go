@@ -15,23 +15,23 @@ import (
 // node is one directory and the process on it: a real core, when it is up, on a simulated disk and clock. A member
 // that is replaced gets another node.
 type node struct {
-	w              *world
-	id             raft.MemberID
-	flags          []raft.Member // the members that it is started with; nil: it joins
-	incarnation    raft.Incarnation
-	rnd            stream        // of the process: its core, its clock, what it does by itself
-	rate           float64       // of its clock against virtual time
-	shown, shownAt time.Duration // what its clock showed at a moment
-	wallOff        time.Duration // by how much its wall clock is wrong
-	wallUnset      bool          // it has none
-	lag            time.Duration // by which its timers are late
-	patience       uint64        // entries after which it takes a snapshot
-	rounds         int           // of warm-up, that it gives as a leader
-	keepsState     bool          // its state machine is a durable one
-	gone           bool          // this directory never comes back
-	refused        error         // why the directory is not opened; it stays down until an operator does something
-	held           bool          // it stays as bad as it is, whatever was planned
-	aside          bool          // it does not stand because its disk stalls
+	w                  *world
+	id                 raft.MemberID
+	flags              []raft.Member // the members that it is started with; nil: it joins
+	incarnation        raft.Incarnation
+	rnd                stream        // of the process: its core, its clock, what it does by itself
+	rate               float64       // of its clock against virtual time
+	shown, shownAt     time.Duration // what its clock showed at a moment
+	wallOff            time.Duration // by how much its wall clock is wrong
+	wallUnset          bool          // it has none
+	lag                time.Duration // by which its timers are late
+	snapshotEvery      uint64        // entries after which it takes a snapshot
+	rounds             int           // of warm-up, that it gives as a leader
+	keepsState         bool          // its state machine is a durable one
+	gone               bool          // this directory never comes back
+	openErr            error         // why the directory is not opened; it stays down until an operator does something
+	held               bool          // it stays as bad as it is, whatever was planned
+	campaignsSuspended bool          // it does not stand because its disk stalls
 
 	core     *raft.Core    // nil: down
 	timeout  time.Duration // the lowest election timeout that it was started with
@@ -53,21 +53,21 @@ type node struct {
 	deferred   []func()
 	tick       uint64 // number of the timer that counts
 
-	asked      [maxID + 1]ask
-	sessions   [maxID + 1]session
-	pending    pipeline.Proposals[proposal]
-	deciding   []pipeline.Proposal[proposal] // those that the entries decide which are being applied
-	marks      [maxID + 1]seen               // what it saw of its peers
-	met        [maxID + 1]int                // life of a peer at the last handshake
-	reads      []pendingRead
-	lookers    []looker
-	reading    reading
-	program    program
-	leadership *leadership        // nil: it does not lead, as far as its service knows
-	recent     []replicated.Event // the last ones
-	reserved   int64              // end of the timestamps that were reserved before the entry that was applied last
-	readID     uint64
-	lastAckAt  time.Duration
+	voteRequests [maxID + 1]voteRequest
+	sessions     [maxID + 1]session
+	pending      pipeline.Proposals[proposal]
+	deciding     []pipeline.Proposal[proposal] // those that the entries decide which are being applied
+	marks        [maxID + 1]peerMark           // what it saw of its peers
+	met          [maxID + 1]int                // life of a peer at the last handshake
+	reads        []pendingRead
+	indexedReads []indexedRead
+	reading      reading
+	program      program
+	leadership   *leadership        // nil: it does not lead, as far as its service knows
+	recent       []replicated.Event // the last ones
+	reserved     int64              // end of the timestamps that were reserved before the entry that was applied last
+	readID       uint64
+	lastAckAt    time.Duration
 }
 
 // newNode makes an empty directory for a member, in the place of the one that there is. It is not started.
@@ -77,7 +77,7 @@ func (w *world) newNode(id raft.MemberID, flags []raft.Member) *node {
 		old.gone = true
 		old.disk.keepForTheRecord(raft.Incarnation{})
 		for _, h := range old.disk.lost {
-			w.ghosts[id] = append(w.ghosts[id], held{old.incarnation, h.log})
+			w.lostLogs[id] = append(w.lostLogs[id], held{old.incarnation, h.log})
 		}
 	}
 	w.born[id]++
@@ -85,11 +85,11 @@ func (w *world) newNode(id raft.MemberID, flags []raft.Member) *node {
 	n := &node{w: w, id: id, flags: flags, rnd: newStream(w.opt.Seed, "node", which)}
 	n.disk.rnd = newStream(w.opt.Seed, "disk", which)
 	n.disk.part = 2 + n.disk.rnd.intn(20)
-	n.disk.journal.size = int64(16+n.disk.rnd.intn(48)) * ledger.BlockBytes
+	n.disk.wal.size = int64(16+n.disk.rnd.intn(48)) * ledger.BlockBytes
 	n.rate = n.drawRate(&n.rnd)
 	n.shown, n.shownAt = n.rnd.between(0, time.Hour), w.now
 	n.setWallRight()
-	n.patience = 20 + n.rnd.below(300)
+	n.snapshotEvery = 20 + n.rnd.below(300)
 	n.rounds, n.keepsState = 1+n.rnd.intn(10), n.rnd.chance(3)
 	binary.BigEndian.PutUint64(n.incarnation[:], uint64(id))
 	binary.BigEndian.PutUint64(n.incarnation[8:], n.rnd.next()|1)
@@ -133,7 +133,7 @@ func (n *node) later(d time.Duration, f func()) {
 }
 
 func (n *node) start() {
-	if n.core != nil || n.gone || n.held || n.refused != nil {
+	if n.core != nil || n.gone || n.held || n.openErr != nil {
 		return
 	}
 	n.life++
@@ -162,10 +162,10 @@ func (n *node) start() {
 	n.core, n.frozen, n.deferred, n.timeout = core, false, nil, w.timeout
 	n.writer = pipeline.NewWriter(d.hard, r.Last, 256<<n.rnd.intn(9))
 	n.soft = raft.SoftState{Term: d.hard.Term, Commit: 0, Last: r.Last}
-	n.applyAt, n.saving, n.aside = w.now, false, false
-	n.pending, n.deciding, n.reads, n.lookers = pipeline.Proposals[proposal]{}, nil, nil, nil
+	n.applyAt, n.saving, n.campaignsSuspended = w.now, false, false
+	n.pending, n.deciding, n.reads, n.indexedReads = pipeline.Proposals[proposal]{}, nil, nil, nil
 	n.reading = reading{}
-	n.marks, n.met = [maxID + 1]seen{}, [maxID + 1]int{}
+	n.marks, n.met = [maxID + 1]peerMark{}, [maxID + 1]int{}
 	n.log = segment{d.base, d.baseRef, slices.Clone(d.refs)}
 	n.restoreConfigs()
 	n.noteContacts()
@@ -286,8 +286,8 @@ func (n *node) append(b *raft.AppendBatch) {
 	w := n.w
 	if b.Snapshot != nil {
 		n.checkInstall(b)
-		n.log = segment{base: b.Snapshot.Index, baseRef: w.truth.committed[b.Snapshot.Index-1].ref}
-		n.configs = []*configEntry{w.truth.configAt(b.Snapshot.ConfigIndex)}
+		n.log = segment{base: b.Snapshot.Index, baseRef: w.oracle.committed[b.Snapshot.Index-1].ref}
+		n.configs = []*configEntry{w.oracle.configAt(b.Snapshot.ConfigIndex)}
 	}
 	switch last := n.log.last(); {
 	case !b.MustWrite && (len(b.Entries) > 0 || b.TruncateAfter != last || b.Snapshot != nil):
@@ -297,7 +297,7 @@ func (n *node) append(b *raft.AppendBatch) {
 	case b.TruncateAfter < n.soft.Commit && b.TruncateAfter < last:
 		w.fail("node %d cuts its log after %d, but %d is committed", n.id, b.TruncateAfter, n.soft.Commit)
 	}
-	n.log.cut(b.TruncateAfter)
+	n.log.truncate(b.TruncateAfter)
 	n.noteVersions(b.Entries)
 	for k := len(n.configs); k > 1 && n.configs[k-1].index > b.TruncateAfter; k-- {
 		n.configs = n.configs[:k-1]
@@ -309,10 +309,10 @@ func (n *node) append(b *raft.AppendBatch) {
 		}
 		prev, _ := n.log.at(n.log.last())
 		self := ref{e.Term, digest(e)}
-		w.truth.appended(w, n, e, self, prev)
+		w.oracle.appended(w, n, e, self, prev)
 		n.log.refs = append(n.log.refs, self)
 		if e.Kind == raft.EntryConfig {
-			n.configs = append(n.configs, w.truth.configs[position{e.Index, e.Term}])
+			n.configs = append(n.configs, w.oracle.configs[position{e.Index, e.Term}])
 		}
 	}
 	if at := b.TruncateAfter + uint64(len(b.Entries)); b.Last != at {

@@ -12,21 +12,21 @@ import (
 // against it. It looks at each entry once, on the first node that applies it.
 type observer struct {
 	w        *world
-	ids      *idBook
+	ids      *idObserver
 	proposed map[position][]replicated.Command
 	applied  uint64
 
-	sessions map[uint64]*seenSession
-	live     []*seenSession // those that have not ended, by ID
-	locks    []*seenLock
-	meetings []*meeting // barriers and latches
-	fences   map[uint64]grant
-	acquires int // so far
-	maxFence uint64
-	gates    map[string]*gate
-	takes    map[string]*seenTake // by nonce
-	marks    []*seenMark          // those that stand
-	allMarks []*seenMark          // in the order in which they were made
+	sessions  map[uint64]*seenSession
+	live      []*seenSession // those that have not ended, by ID
+	locks     []*seenLock
+	seenGates []*seenGate // barriers and latches
+	fences    map[uint64]grant
+	acquires  int // so far
+	maxFence  uint64
+	gates     map[string]*gate
+	takes     map[string]*seenTake // by nonce
+	marks     []*seenMark          // those that stand
+	allMarks  []*seenMark          // in the order in which they were made
 
 	// Of the entry that is looked at.
 	index    uint64
@@ -73,7 +73,7 @@ func newObserver(w *world) *observer {
 		gates: map[string]*gate{}, takes: map[string]*seenTake{},
 		over: map[uint64]bool{}, dead: map[uint64]bool{}, closed: map[uint64]bool{}, handed: map[uint64]bool{}, lost: map[uint64]bool{},
 		delayed: map[uint64]int64{}, noted: map[uint64]kinds{}, renewals: map[uint64]uint64{}}
-	o.ids = newIDBook(w, newIssued(), o.numbered)
+	o.ids = newIDObserver(w, newIssued(), o.numbered)
 	for _, name := range allLocks {
 		o.locks = append(o.locks, newSeenLock(o, name))
 	}
@@ -81,7 +81,7 @@ func newObserver(w *world) *observer {
 		o.locks = append(o.locks, newSeenLock(o, jobLock))
 	}
 	for _, name := range slices.Concat(barrierNames, latchNames) {
-		o.meetings = append(o.meetings, &meeting{name: name, latch: slices.Contains(latchNames, name), history: recorder{w: w, name: name, meets: true}})
+		o.seenGates = append(o.seenGates, &seenGate{name: name, latch: slices.Contains(latchNames, name), history: recorder{w: w, name: name, isGate: true}})
 	}
 	return o
 }
@@ -100,7 +100,7 @@ func (o *observer) observe(n *node, e *raft.Entry, res *replicated.Result) {
 		o.w.fail("entry %d has %d commands and %d replies", e.Index, len(cmds), len(res.Replies))
 	}
 	if h := o.w.http; h != nil {
-		cmds, res = h.truth.observe(n, at, cmds, res)
+		cmds, res = h.observer.observe(n, at, cmds, res)
 	}
 	o.upTo = v.EndedUpTo()
 	o.beforeMarks(e, cmds)
@@ -116,7 +116,7 @@ func (o *observer) entry(v *replicated.View, e *raft.Entry, cmds []replicated.Co
 	if len(cmds)+len(res.Events) == 0 && !o.ending {
 		return
 	}
-	o.index, o.now, o.floor, o.appended = e.Index, v.Now(), o.maxFence, o.w.truth.entries[position{e.Index, e.Term}].at
+	o.index, o.now, o.floor, o.appended = e.Index, v.Now(), o.maxFence, o.w.oracle.entries[position{e.Index, e.Term}].at
 	o.granted, o.events = o.granted[:0], res.Events
 	for _, set := range []map[uint64]bool{o.over, o.dead, o.closed, o.handed, o.lost} {
 		clear(set)
@@ -145,9 +145,9 @@ func (o *observer) entry(v *replicated.View, e *raft.Entry, cmds []replicated.Co
 	o.state(v, res)
 }
 
-// lookEvery is how many entries lie between two looks at all locks. In between those are looked at that something says was
+// fullCheckEvery is how many entries lie between two looks at all locks. In between those are looked at that something says was
 // touched: a command, an answer, an event or a transition.
-const lookEvery = 8
+const fullCheckEvery = 8
 
 // state compares what locks are now with what the entry says that it did.
 func (o *observer) state(v *replicated.View, res *replicated.Result) {
@@ -161,11 +161,11 @@ func (o *observer) state(v *replicated.View, res *replicated.Result) {
 		}
 	}
 	o.ending = false
-	whole := len(o.dead) > 0 || o.index%lookEvery == 0
+	whole := len(o.dead) > 0 || o.index%fullCheckEvery == 0
 	for _, l := range o.locks {
 		if whole || l.touched || l.ending() {
 			info, _ := v.Lock(namespace, l.name)
-			l.look(o, &info)
+			l.verify(o, &info)
 		}
 		l.touched = false
 		o.ending = o.ending || l.ending()
@@ -173,15 +173,15 @@ func (o *observer) state(v *replicated.View, res *replicated.Result) {
 	for _, l := range o.locks {
 		l.served(o)
 	}
-	for _, m := range o.meetings {
-		m.look(o)
+	for _, m := range o.seenGates {
+		m.verify(o)
 	}
-	o.circles()
-	o.ids.look(v)
+	o.checkNoCycles()
+	o.ids.compare(v)
 	for id := range o.dead { // each for itself: the order does not matter
 		o.sessions[id].acquires = nil
 	}
-	if f := v.Fence(); f != o.maxFence && (o.w.http == nil || f != o.w.http.truth.fence) {
+	if f := v.Fence(); f != o.maxFence && (o.w.http == nil || f != o.w.http.observer.fence) {
 		o.w.fail("entry %d: the last fence is %d, the last one that anybody was told %d", o.index, f, o.maxFence)
 	}
 }
@@ -223,8 +223,8 @@ func (o *observer) expired(ev *replicated.Event) {
 		w.fail("entry %d ends session %d at %v; it lives until %v", o.index, s.id, time.Duration(o.now), time.Duration(s.deadline))
 	}
 	for _, c := range w.clients {
-		if mine := c.session; !c.deceived() && mine != nil && mine.id == s.id && !c.down && mine.remainingAt(w.now) > 0 {
-			w.fail("entry %d ends session %d %v before client %d ceases to believe in it", o.index, s.id, mine.remainingAt(w.now), c.number)
+		if own := c.session; !c.clockUnreliable() && own != nil && own.id == s.id && !c.down && own.remainingAt(w.now) > 0 {
+			w.fail("entry %d ends session %d %v before client %d ceases to believe in it", o.index, s.id, own.remainingAt(w.now), c.number)
 		}
 	}
 	o.end(s)
@@ -275,7 +275,7 @@ func (o *observer) command(v *replicated.View, c *replicated.Command, r *replica
 		return
 	case replicated.KindLockTake:
 		o.touches(c)
-		o.took(c, r)
+		o.checkTake(c, r)
 		return
 	case replicated.KindLockForceRelease:
 		o.touches(c)

@@ -40,8 +40,8 @@ const (
 	phaseOver
 )
 
-// asked makes what is known of an acquire from its command.
-func (o *observer) asked(s *seenSession, c *replicated.Command) *acquire {
+// newAcquire makes what is known of an acquire from its command.
+func (o *observer) newAcquire(s *seenSession, c *replicated.Command) *acquire {
 	o.acquires++
 	a := &acquire{key: ticketKey{s.id, c.Seq}, number: o.acquires, names: []string{c.Name}, mode: replicated.Exclusive, count: 1}
 	wait := int64(0)
@@ -63,8 +63,8 @@ func (o *observer) asked(s *seenSession, c *replicated.Command) *acquire {
 	return a
 }
 
-// meets reports whether it waits at a barrier or a latch.
-func (o *observer) meets(a *acquire) *meeting { return o.meeting(a.names[0]) }
+// waitsAtGate reports whether it waits at a barrier or a latch.
+func (o *observer) waitsAtGate(a *acquire) *seenGate { return o.gate(a.names[0]) }
 
 // ends is the instant at which a hold ends by itself; 0: never.
 func (a *acquire) ends() int64 {
@@ -93,11 +93,11 @@ func (o *observer) acquired(s *seenSession, c *replicated.Command, r *replicated
 		}
 		if !granted && !queued {
 			if !o.repeated(s, c.Seq, r) {
-				o.refused(s, c, r)
+				o.checkRejection(s, c, r)
 			}
 			return
 		}
-		a = o.asked(s, c)
+		a = o.newAcquire(s, c)
 		s.acquires[c.Seq] = a
 		o.enqueue(a)
 	}
@@ -114,7 +114,7 @@ func (o *observer) acquired(s *seenSession, c *replicated.Command, r *replicated
 
 // enqueue puts an acquire at the end of each queue that it is for; who is granted at once leaves them in the same entry.
 func (o *observer) enqueue(a *acquire) {
-	if m := o.meets(a); m != nil {
+	if m := o.waitsAtGate(a); m != nil {
 		m.arrives(o, a)
 		return
 	}
@@ -126,7 +126,7 @@ func (o *observer) enqueue(a *acquire) {
 
 // grants takes the fences that an answer gives.
 func (o *observer) grants(s *seenSession, a *acquire, r *replicated.Reply) {
-	if m := o.meets(a); m != nil {
+	if m := o.waitsAtGate(a); m != nil {
 		m.passes(o, a)
 		return
 	}
@@ -163,8 +163,8 @@ func (o *observer) entered(s *seenSession, c *replicated.Command, r *replicated.
 	return true
 }
 
-// refused checks that an acquire is refused only for a reason.
-func (o *observer) refused(s *seenSession, c *replicated.Command, r *replicated.Reply) {
+// checkRejection checks that an acquire is refused only for a reason.
+func (o *observer) checkRejection(s *seenSession, c *replicated.Command, r *replicated.Reply) {
 	names := []string{c.Name}
 	if replicated.As[*replicated.AcquireAll](c.Body) != nil {
 		names = c.Body.(*replicated.AcquireAll).Names
@@ -172,13 +172,13 @@ func (o *observer) refused(s *seenSession, c *replicated.Command, r *replicated.
 	switch r.Code {
 	case replicated.CodeLocked:
 		for _, name := range names {
-			if m := o.meeting(name); m != nil || o.lock(name).inUse(o) {
+			if m := o.gate(name); m != nil || o.lock(name).inUse(o) {
 				return
 			}
 		}
 		o.w.fail("entry %d refuses %s to session %d, which nobody holds or waits for", o.index, names[0], s.id)
 	case replicated.CodeBadRequest:
-		a := o.asked(s, c)
+		a := o.newAcquire(s, c)
 		if !slices.ContainsFunc(a.holding, func(f uint64) bool {
 			g := o.fences[f]
 			return g.acquire != nil && g.key.session == s.id && g.mode == replicated.Shared && a.mode == replicated.Exclusive && slices.Contains(names, g.lock)
@@ -187,12 +187,12 @@ func (o *observer) refused(s *seenSession, c *replicated.Command, r *replicated.
 		}
 	case replicated.CodeLimitMismatch:
 		o.w.operated("another limit refused")
-		if m := o.meeting(c.Name); m == nil && replicated.As[*replicated.Acquire](c.Body) != nil && !o.lock(c.Name).inUse(o) {
+		if m := o.gate(c.Name); m == nil && replicated.As[*replicated.Acquire](c.Body) != nil && !o.lock(c.Name).inUse(o) {
 			o.w.fail("entry %d refuses %s to session %d for its limit, and nobody uses it with another one", o.index, names[0], s.id)
 		}
 	case replicated.CodeDeadlock:
 		o.w.operated("deadlock refused")
-		if a := o.asked(s, c); !o.circle(a) {
+		if a := o.newAcquire(s, c); !o.inCycle(a) {
 			o.w.fail("entry %d: session %d, which says that it holds %v, waits for %v, and is refused for a deadlock: there is no cycle; %v", o.index, s.id, a.holding, names, r.Detail.Cycle)
 		}
 		if r.Detail == nil || len(r.Detail.Cycle) == 0 {
@@ -207,7 +207,7 @@ func (o *observer) granting(s *seenSession, ev *replicated.Event) {
 	if a == nil || !slices.Contains(a.names, ev.Name) {
 		o.w.fail("entry %d grants %s to ticket %d of session %d, which never asked for it", o.index, ev.Name, ev.Ticket, ev.Session)
 	}
-	if m := o.meets(a); m != nil {
+	if m := o.waitsAtGate(a); m != nil {
 		m.passes(o, a)
 	} else {
 		o.grant(s, a, ev.Name, ev.Fence)
@@ -233,11 +233,11 @@ func (o *observer) grant(s *seenSession, a *acquire, lock string, fence uint64) 
 	if a.at == 0 {
 		a.at = o.now
 	}
-	o.gives(a, i, fence, 0)
+	o.recordFence(a, i, fence, 0)
 }
 
-// gives notes a new fence.
-func (o *observer) gives(a *acquire, i int, fence, old uint64) {
+// recordFence notes a new fence.
+func (o *observer) recordFence(a *acquire, i int, fence, old uint64) {
 	if fence <= o.floor {
 		o.w.fail("entry %d: fence %d of %s is not above %d, which was given before", o.index, fence, a.names[i], o.floor)
 	}
@@ -275,7 +275,7 @@ func (o *observer) renewedHold(s *seenSession, h *replicated.Hold) {
 	}
 	o.over[old] = true
 	o.renewals[old] = h.Fence
-	o.gives(a, i, h.Fence, old)
+	o.recordFence(a, i, h.Fence, old)
 }
 
 func (o *observer) timedOut(s *seenSession, seq uint64) {
@@ -289,8 +289,8 @@ func (o *observer) timedOut(s *seenSession, seq uint64) {
 // inside is how often a hold was entered.
 func (g grant) inside() *uint64 { return &g.entries[slices.Index(g.names, g.lock)] }
 
-// mine is what is known of a fence, which must be one of this session's for this lock.
-func (o *observer) mine(s *seenSession, what, lock string, fence uint64) grant {
+// ownGrant is what is known of a fence, which must be one of this session's for this lock.
+func (o *observer) ownGrant(s *seenSession, what, lock string, fence uint64) grant {
 	g, known := o.fences[fence]
 	if !known || g.key.session != s.id || g.lock != lock {
 		o.w.fail("entry %d: session %d %s %s under fence %d, which it never had", o.index, s.id, what, lock, fence)
@@ -301,14 +301,14 @@ func (o *observer) mine(s *seenSession, what, lock string, fence uint64) grant {
 // gone notes that a hold is over: its acquire is, once all of its holds are.
 func (o *observer) gone(g grant, fence uint64) {
 	o.over[fence] = true
-	if !slices.ContainsFunc(g.fences, func(f uint64) bool { return f != fence && !o.over[f] && o.stands(f) }) {
+	if !slices.ContainsFunc(g.fences, func(f uint64) bool { return f != fence && !o.over[f] && o.holdExists(f) }) {
 		g.phase = phaseOver
 	}
 }
 
 func (o *observer) released(s *seenSession, c *replicated.Command, r *replicated.Reply) {
 	f := c.Body.(*replicated.Release).Fence
-	g := o.mine(s, "releases", c.Name, f)
+	g := o.ownGrant(s, "releases", c.Name, f)
 	if r.Lock.Entries > 0 {
 		in := g.inside()
 		if *in--; *in != r.Lock.Entries {
@@ -333,7 +333,7 @@ func (o *observer) handedOver(s *seenSession, c *replicated.Command, r *replicat
 		return
 	}
 	o.w.operated("handed over")
-	g := o.mine(s, "hands over", c.Name, c.Body.(*replicated.HandOver).Fence)
+	g := o.ownGrant(s, "hands over", c.Name, c.Body.(*replicated.HandOver).Fence)
 	o.gone(g, c.Body.(*replicated.HandOver).Fence)
 	o.handed[r.Lock.Fence] = true
 	if !slices.ContainsFunc(o.events, func(ev replicated.Event) bool {
@@ -344,7 +344,7 @@ func (o *observer) handedOver(s *seenSession, c *replicated.Command, r *replicat
 }
 
 func (o *observer) proclaimed(s *seenSession, c *replicated.Command) {
-	g := o.mine(s, "proclaims for", c.Name, c.Body.(*replicated.Proclaim).Fence)
+	g := o.ownGrant(s, "proclaims for", c.Name, c.Body.(*replicated.Proclaim).Fence)
 	if l := o.lock(c.Name); o.over[c.Body.(*replicated.Proclaim).Fence] || l.find(c.Body.(*replicated.Proclaim).Fence) == nil && !slices.Contains(o.granted, c.Body.(*replicated.Proclaim).Fence) {
 		o.w.fail("entry %d: session %d proclaims for %s under fence %d, which is over", o.index, s.id, c.Name, c.Body.(*replicated.Proclaim).Fence)
 	}

@@ -6,8 +6,8 @@ import (
 	replicated "github.com/coordd/coordd/internal/machine"
 )
 
-// meeting is a barrier or a latch as entries made it.
-type meeting struct {
+// seenGate is a barrier or a latch as entries made it.
+type seenGate struct {
 	name    string
 	waiting []*acquire // those that wait, in the order in which they came
 	passed  []*acquire // those that pass in the entry that is looked at
@@ -18,9 +18,9 @@ type meeting struct {
 	history recorder
 }
 
-// meeting is the barrier or latch of a name, nil if it is neither.
-func (o *observer) meeting(name string) *meeting {
-	for _, m := range o.meetings {
+// gate is the barrier or latch of a name, nil if it is neither.
+func (o *observer) gate(name string) *seenGate {
+	for _, m := range o.seenGates {
 		if m.name == name {
 			return m
 		}
@@ -28,10 +28,10 @@ func (o *observer) meeting(name string) *meeting {
 	return nil
 }
 
-func (m *meeting) open() bool { return m.set && m.count == 0 }
+func (m *seenGate) open() bool { return m.set && m.count == 0 }
 
 // arrives notes that somebody came; at an open latch nobody waits.
-func (m *meeting) arrives(o *observer, a *acquire) {
+func (m *seenGate) arrives(o *observer, a *acquire) {
 	m.waiting = append(m.waiting, a)
 	if m.latch && m.open() {
 		m.let(a)
@@ -40,7 +40,7 @@ func (m *meeting) arrives(o *observer, a *acquire) {
 }
 
 // let notes that somebody has to pass in this entry.
-func (m *meeting) let(a *acquire) {
+func (m *seenGate) let(a *acquire) {
 	if m.may == nil {
 		m.may = map[*acquire]bool{}
 	}
@@ -48,7 +48,7 @@ func (m *meeting) let(a *acquire) {
 }
 
 // passes notes that somebody was let through.
-func (m *meeting) passes(o *observer, a *acquire) {
+func (m *seenGate) passes(o *observer, a *acquire) {
 	if a.at != 0 {
 		return // told again
 	}
@@ -62,7 +62,7 @@ func (m *meeting) passes(o *observer, a *acquire) {
 
 // counted follows the count of a latch: whoever waits passes when it comes to 0.
 func (o *observer) counted(c *replicated.Command, r *replicated.Reply) {
-	m := o.meeting(c.Name)
+	m := o.gate(c.Name)
 	op := Op{Kind: OpSet, Call: o.appended, Return: o.w.now}
 	if c.Kind == replicated.KindLatchSet {
 		m.set, m.count = true, c.Body.(*replicated.LatchSet).Count
@@ -94,8 +94,8 @@ func (o *observer) counted(c *replicated.Command, r *replicated.Reply) {
 	o.w.operated("latch opened")
 }
 
-// look checks that those who passed could, that they did so together, and that nobody was left behind.
-func (m *meeting) look(o *observer) {
+// verify checks that those who passed could, that they did so together, and that nobody was left behind.
+func (m *seenGate) verify(o *observer) {
 	m.waiting = slices.DeleteFunc(m.waiting, func(a *acquire) bool {
 		if a.phase != phaseQueued && a.at == 0 {
 			m.history.add(Op{Kind: OpLeave, Fence: uint64(a.number), Call: o.appended, Return: o.w.now})
@@ -115,12 +115,12 @@ func (m *meeting) look(o *observer) {
 	}
 	m.passed, m.may = m.passed[:0], nil
 	if r := &m.history; len(r.ops) >= windowOps {
-		r.cut(m.state())
+		r.endWindow(m.state())
 	}
 }
 
 // inParties checks that a barrier lets its parties through all at once, when all of them are there.
-func (m *meeting) inParties(o *observer) {
+func (m *seenGate) inParties(o *observer) {
 	w := o.w
 	if n := len(m.passed); n > 0 {
 		parties := m.passed[0].parties
@@ -143,7 +143,7 @@ func (m *meeting) inParties(o *observer) {
 }
 
 // state is what the model of the history needs to go on: whoever waits, or the count.
-func (m *meeting) state() Op {
+func (m *seenGate) state() Op {
 	op := Op{Count: m.count}
 	if m.set {
 		op.Old = 1
@@ -156,7 +156,7 @@ func (m *meeting) state() Op {
 
 // knows notes that a client knows that it passed.
 func (o *observer) knows(s *clientSession, t *ticket) {
-	m := o.meeting(t.Name)
+	m := o.gate(t.Name)
 	seen := o.sessions[s.id]
 	if seen.ended {
 		return

@@ -8,30 +8,30 @@ import (
 	"github.com/coordd/coordd/pkg/client/fence"
 )
 
-// told checks what a client is told about its session: it must be what an entry did.
-func (o *observer) told(s *clientSession, r *replicated.SessionReply) {
+// checkNotification checks what a client is told about its session: it must be what an entry did.
+func (o *observer) checkNotification(s *clientSession, r *replicated.SessionReply) {
 	if seen := o.sessions[r.ID]; seen == nil || !seen.ended && r.Deadline > seen.deadline {
 		o.w.fail("client %d is told that session %d lives until %v, which no entry says", s.c.number, r.ID, time.Duration(r.Deadline))
 	}
 }
 
-// answered checks a client's answer: it must be what an entry did, and not what somebody thought of doing.
-func (o *observer) answered(mine *clientSession, seq uint64, a *answer) {
-	s := o.sessions[mine.id]
+// checkResponse checks a client's answer: it must be what an entry did, and not what somebody thought of doing.
+func (o *observer) checkResponse(own *clientSession, seq uint64, a *response) {
+	s := o.sessions[own.id]
 	if a.index > o.applied || s == nil {
-		o.w.fail("client %d is answered from entry %d, which nobody applied", mine.c.number, a.index)
+		o.w.fail("client %d is answered from entry %d, which nobody applied", own.c.number, a.index)
 	}
 	if s.ended {
 		return
 	}
 	if l := a.reply.Lock; l != nil && l.State == replicated.StateGranted {
-		mine.grantedRightly(o, s, seq, l)
+		own.grantedRightly(o, s, seq, l)
 		return
 	}
 	if first, known := s.replies[seq]; known && first != replyDigest(&a.reply) {
-		o.w.fail("client %d gets another answer to seq %d of session %d than the one that is stored", mine.c.number, seq, mine.id)
+		o.w.fail("client %d gets another answer to seq %d of session %d than the one that is stored", own.c.number, seq, own.id)
 	} else if !known && s.acquires[seq] == nil && seq >= s.ack {
-		o.w.fail("client %d gets an answer to seq %d of session %d, which was never executed", mine.c.number, seq, mine.id)
+		o.w.fail("client %d gets an answer to seq %d of session %d, which was never executed", own.c.number, seq, own.id)
 	}
 }
 
@@ -45,7 +45,7 @@ func (s *clientSession) grantedRightly(o *observer, seen *seenSession, seq uint6
 	for _, f := range fences {
 		g := o.fences[f]
 		switch {
-		case f == 0 && a != nil && a.at != 0 && o.meets(a) != nil:
+		case f == 0 && a != nil && a.at != 0 && o.waitsAtGate(a) != nil:
 		case g.acquire != nil && (g.acquire == a || a == nil && g.reentrantFor(s.id)):
 		default:
 			o.w.fail("client %d is granted fence %d for seq %d of session %d, which no entry says", s.c.number, f, seq, s.id)
@@ -69,8 +69,8 @@ func (o *observer) believed(h *hold) {
 	o.lock(h.Name).history.learned(h.Fence)
 }
 
-// looked checks what a read saw against the state at its index, and a proven read against what was acknowledged before.
-func (o *observer) looked(n *node, q *query, s *sight) {
+// checkRead checks what a read saw against the state at its index, and a proven read against what was acknowledged before.
+func (o *observer) checkRead(n *node, q *query, s *readResult) {
 	at := n.machine.applied
 	if !q.stale && at < q.floor && !o.w.opt.unproven {
 		o.w.fail("node %d reads at %d, and %d was acknowledged before it was asked", n.id, at, q.floor)
@@ -90,7 +90,7 @@ func (o *observer) looked(n *node, q *query, s *sight) {
 }
 
 // read takes the answer to a read.
-func (o *observer) read(c *client, q *query, a *answer, begun time.Duration) {
+func (o *observer) read(c *client, q *query, a *response, begun time.Duration) {
 	if q.lock != "" && !q.stale {
 		o.lock(q.lock).history.read(c, a.seen.held, begun)
 	}
@@ -169,7 +169,7 @@ func (o *observer) atEnd() {
 		for _, h := range c.session.holds() {
 			info, _ := v.Lock(namespace, h.Name)
 			listed := slices.ContainsFunc(info.Holders, func(i replicated.HolderInfo) bool { return i.Fence == h.Fence })
-			if h.believes() && !o.excused(h) && !listed {
+			if h.isAssumedHeld() && !o.excused(h) && !listed {
 				o.w.fail("client %d believes to hold %s under fence %d; the leader has %+v", c.number, h.Name, h.Fence, info.Holders)
 			}
 		}

@@ -36,7 +36,7 @@ func (d *seenDense) comesBack(n int64) {
 }
 
 // reserves checks the answer to a reservation.
-func (b *idBook) reserves(session uint64, c *replicated.Command, r *replicated.Reply, q *seenSequence) {
+func (b *idObserver) reserves(session uint64, c *replicated.Command, r *replicated.Reply, q *seenSequence) {
 	switch {
 	case q.dense == nil && r.Code == replicated.CodeBadRequest:
 		return
@@ -63,14 +63,14 @@ func (b *idBook) reserves(session uint64, c *replicated.Command, r *replicated.R
 		d.returned = d.returned[1:]
 		b.w.operated("number given once more")
 	} else {
-		b.gave(q, n)
+		b.recordIssued(q, n)
 	}
 	b.alone(q, session, n)
 	d.reserved = append(d.reserved, reserved{n, x.Fence, session})
 }
 
 // confirms checks the answer to a confirmation, or to a number that is given back.
-func (b *idBook) confirms(session uint64, c *replicated.Command, r *replicated.Reply, q *seenSequence) {
+func (b *idObserver) confirms(session uint64, c *replicated.Command, r *replicated.Reply, q *seenSequence) {
 	in := c.Body.(*replicated.SeqConfirm)
 	if q.dense == nil {
 		if r.Code == replicated.OK {
@@ -105,7 +105,7 @@ func (b *idBook) confirms(session uint64, c *replicated.Command, r *replicated.R
 }
 
 // sessionOver brings back what a session had reserved: it ended, or another process took it over.
-func (b *idBook) sessionOver(session uint64) {
+func (b *idObserver) sessionOver(session uint64) {
 	for _, q := range b.current { // each for itself: the order does not matter
 		if q.dense == nil {
 			continue
@@ -122,13 +122,13 @@ func (b *idBook) sessionOver(session uint64) {
 }
 
 // alone checks that no other process takes a number for its own that is given.
-func (b *idBook) alone(q *seenSequence, session uint64, n int64) {
+func (b *idObserver) alone(q *seenSequence, session uint64, n int64) {
 	if b.cluster != 0 {
 		return
 	}
 	for _, c := range b.w.clients {
 		s := c.session
-		if s == nil || c.down || c.deceived() || s.id == session || b.w.seen.sessions[s.id].generation > s.core.Generation || s.remainingAt(b.w.now) <= 0 {
+		if s == nil || c.down || c.clockUnreliable() || s.id == session || b.w.seen.sessions[s.id].generation > s.core.Generation || s.remainingAt(b.w.now) <= 0 {
 			continue
 		}
 		for _, r := range s.reservations {
@@ -139,8 +139,8 @@ func (b *idBook) alone(q *seenSequence, session uint64, n int64) {
 	}
 }
 
-// look compares the dense sequences that an entry touched with what they are now.
-func (b *idBook) look(v *replicated.View) {
+// compare compares the dense sequences that an entry touched with what they are now.
+func (b *idObserver) compare(v *replicated.View) {
 	for i := range denseNames {
 		q := b.current[denseNames[i]]
 		if q == nil || q.dense == nil || !q.touched {
@@ -154,7 +154,7 @@ func (b *idBook) look(v *replicated.View) {
 
 // counts compares the figures of a dense sequence with what became of its numbers. Whatever is below its next number was
 // confirmed, is reserved or came back, or was jumped over by whoever moved the sequence on.
-func (b *idBook) counts(q *seenSequence, info *replicated.SeqInfo) {
+func (b *idObserver) counts(q *seenSequence, info *replicated.SeqInfo) {
 	d := q.dense
 	if info.Reserved != uint64(len(d.reserved)) || info.Returned != uint64(len(d.returned)) || info.Next != q.next {
 		b.w.fail("entry %d: of sequence %d %d are reserved, %d came back, and %d is next; it is %d, %d, %d", b.index, q.id, info.Reserved, info.Returned,

@@ -4,14 +4,14 @@ import (
 	replicated "github.com/coordd/coordd/internal/machine"
 )
 
-// origin asks where a number, or a time of a worker, came from: the journal has to say what its entry did.
+// origin asks where a number, or a time of a worker, came from: the allocation history has to say what its entry did.
 type origin struct {
 	want  replicated.Origin // what the client was given, and by which entry
 	which int64             // the number, or Unix milliseconds
 }
 
-// whose looks into the journal of a state.
-func (q *origin) whose(v *replicated.View) (replicated.Origin, bool) {
+// lookup looks into the allocation history of a state.
+func (q *origin) lookup(v *replicated.View) (replicated.Origin, bool) {
 	o := &q.want
 	switch {
 	case o.TsHi != 0:
@@ -24,8 +24,8 @@ func (q *origin) whose(v *replicated.View) (replicated.Origin, bool) {
 	return v.Whose(namespace, o.Name, o.SequenceID, o.Generation, q.which)
 }
 
-// originTold checks what the journal says at an index. It reaches back further than any run goes.
-func (o *observer) originTold(n *node, q *origin, got replicated.Origin, found bool) {
+// checkOrigin checks what the allocation history says at an index. It reaches back further than any run goes.
+func (o *observer) checkOrigin(n *node, q *origin, got replicated.Origin, found bool) {
 	want, at := q.want, n.machine.applied
 	if want.TsHi != 0 {
 		// Returned time is leased again: the newest rectangle that the node has applied counts.
@@ -54,7 +54,7 @@ func (c *client) inspect(want replicated.Origin, which int64) {
 	}
 }
 
-// from is what the journal has to say of a range.
+// from is what the allocation history has to say of a range.
 func from(name string, session uint64, r *replicated.Reply, purpose replicated.Purpose) replicated.Origin {
 	g := r.Range
 	return replicated.Origin{Name: name, Index: r.Index, Session: session, Lo: g.Lo, Count: g.Count, Step: g.Step, SequenceID: g.SequenceID,

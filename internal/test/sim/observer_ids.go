@@ -9,8 +9,8 @@ import (
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
-// idBook is what the entries of a cluster did to whatever IDs are drawn from. It goes by commands and answers alone.
-type idBook struct {
+// idObserver is what the entries of a cluster did to whatever IDs are drawn from. It goes by commands and answers alone.
+type idObserver struct {
 	w          *world
 	cluster    int // 0: the one that is simulated; another number: one that goes on from a snapshot of it
 	made       *issued
@@ -33,17 +33,17 @@ type idBook struct {
 	// stampsRestored: no timestamps are reserved until an operator accepts a clock. poolsRestored: no pool is made until one confirms
 	// some pool.
 	stampsRestored, poolsRestored bool
-	clockRefused                  bool
+	clockRejected                 bool
 	stampedAt                     time.Duration // virtual: when a client was answered timestamps last
 }
 
-func newIDBook(w *world, made *issued, newFence func(uint64)) *idBook {
-	return &idBook{w: w, made: made, newFence: newFence, sequences: map[uint64]*seenSequence{}, current: map[string]*seenSequence{},
+func newIDObserver(w *world, made *issued, newFence func(uint64)) *idObserver {
+	return &idObserver{w: w, made: made, newFence: newFence, sequences: map[uint64]*seenSequence{}, current: map[string]*seenSequence{},
 		pools: map[string]*seenPool{}}
 }
 
 // entry begins to look at an entry.
-func (b *idBook) entry(index, term uint64, now, wall int64) {
+func (b *idObserver) entry(index, term uint64, now, wall int64) {
 	if b.term != term {
 		b.term, b.sevenStamp = term, 0
 	}
@@ -59,7 +59,7 @@ func isID(k replicated.Kind) bool {
 }
 
 // command checks the answer to a command that was executed for the first time.
-func (b *idBook) command(c *replicated.Command, r *replicated.Reply) {
+func (b *idObserver) command(c *replicated.Command, r *replicated.Reply) {
 	q := b.current[c.Name]
 	if q != nil {
 		q.touched = true
@@ -101,7 +101,7 @@ func (b *idBook) command(c *replicated.Command, r *replicated.Reply) {
 }
 
 // wrong is an answer that the commands so far do not lead to.
-func (b *idBook) wrong(c *replicated.Command, r *replicated.Reply, why string) {
+func (b *idObserver) wrong(c *replicated.Command, r *replicated.Reply, why string) {
 	b.w.fail("entry %d: command kind %d about %q is answered %s: %+v; but %s", b.index, c.Kind, c.Name, r.Code, r.Detail, why)
 }
 
@@ -164,7 +164,7 @@ func (q *seenSequence) behind(number int64) bool {
 	return q.exhausted || q.step > 0 && number < q.next || q.step < 0 && number > q.next
 }
 
-func (b *idBook) created(c *replicated.Command, r *replicated.Reply, q *seenSequence) {
+func (b *idObserver) created(c *replicated.Command, r *replicated.Reply, q *seenSequence) {
 	in, x := c.Body.(*replicated.SeqCreate), r.Seq
 	switch {
 	case r.Code == replicated.CodeSeqConflict && q != nil && !q.like(in):
@@ -183,7 +183,7 @@ func (b *idBook) created(c *replicated.Command, r *replicated.Reply, q *seenSequ
 }
 
 // isNew checks that a sequence ID was never given before.
-func (b *idBook) isNew(c *replicated.Command, r *replicated.Reply, id uint64) {
+func (b *idObserver) isNew(c *replicated.Command, r *replicated.Reply, id uint64) {
 	if id <= b.lastID {
 		b.wrong(c, r, "its sequence ID was another one's")
 	}
@@ -191,7 +191,7 @@ func (b *idBook) isNew(c *replicated.Command, r *replicated.Reply, id uint64) {
 }
 
 // sequence notes one that was not there before.
-func (b *idBook) sequence(x *replicated.SeqInfo) *seenSequence {
+func (b *idObserver) sequence(x *replicated.SeqInfo) *seenSequence {
 	q := &seenSequence{id: x.SequenceID, min: x.Min, max: x.Max, step: x.Step, start: x.Start, maxRange: x.MaxRange, cycle: x.Cycle,
 		generation: x.Generation, exhausted: x.IsExhausted, restored: x.Restored, home: b.cluster}
 	if x.Dense {
@@ -204,7 +204,7 @@ func (b *idBook) sequence(x *replicated.SeqInfo) *seenSequence {
 
 // home is where a sequence's bare numbers are compared with those of others: a cluster that goes on from a snapshot has those of the
 // old one's sequences, and others that happen to have the numbers of the old one's later ones.
-func (b *idBook) home(q *seenSequence) int { return q.home }
+func (b *idObserver) home(q *seenSequence) int { return q.home }
 
 // like reports whether a sequence is the one that is asked for.
 func (q *seenSequence) like(in *replicated.SeqCreate) bool {
@@ -212,7 +212,7 @@ func (q *seenSequence) like(in *replicated.SeqCreate) bool {
 }
 
 // allocated checks the answer to a request for a range.
-func (b *idBook) allocated(c *replicated.Command, r *replicated.Reply, q *seenSequence) {
+func (b *idObserver) allocated(c *replicated.Command, r *replicated.Reply, q *seenSequence) {
 	in, g := c.Body.(*replicated.SeqAlloc), r.Range
 	least := in.MinCount
 	if least == 0 {
@@ -258,11 +258,11 @@ func (b *idBook) allocated(c *replicated.Command, r *replicated.Reply, q *seenSe
 			g.Lo, g.Generation, q.next, q.generation)
 	}
 	q.generation = g.Generation
-	b.gave(q, g.Lo+(g.Count-1)*g.Step)
+	b.recordIssued(q, g.Lo+(g.Count-1)*g.Step)
 }
 
-// gave notes the last number that a sequence gave.
-func (b *idBook) gave(q *seenSequence, last int64) {
+// recordIssued notes the last number that a sequence gave.
+func (b *idObserver) recordIssued(q *seenSequence, last int64) {
 	if q.exhausted = q.left(last, 2) < 2; q.exhausted {
 		q.moved(b.index, last)
 	} else {
@@ -271,7 +271,7 @@ func (b *idBook) gave(q *seenSequence, last int64) {
 }
 
 // allocatedSevens checks a range for UUIDs of version 7: all of them come from one place.
-func (b *idBook) allocatedSevens(c *replicated.Command, r *replicated.Reply) {
+func (b *idObserver) allocatedSevens(c *replicated.Command, r *replicated.Reply) {
 	in, g := c.Body.(*replicated.SeqAlloc), r.Range
 	if r.Code != replicated.OK {
 		b.wrong(c, r, "there are enough")
@@ -285,7 +285,7 @@ func (b *idBook) allocatedSevens(c *replicated.Command, r *replicated.Reply) {
 	b.seven, b.sevenStamp = g.Lo+g.Count-1, g.Stamp
 }
 
-func (b *idBook) advanced(c *replicated.Command, r *replicated.Reply, q *seenSequence) {
+func (b *idObserver) advanced(c *replicated.Command, r *replicated.Reply, q *seenSequence) {
 	to := c.Body.(*replicated.SeqAdvance).To
 	switch {
 	case r.Code == replicated.OK && (q.behind(to) || r.Seq.Next != to || r.Seq.SequenceID != q.id):
@@ -303,7 +303,7 @@ func (b *idBook) advanced(c *replicated.Command, r *replicated.Reply, q *seenSeq
 }
 
 // ahead is a number that a sequence has not given yet, and gives some numbers later.
-func (b *idBook) ahead(name string, by int64) int64 {
+func (b *idObserver) ahead(name string, by int64) int64 {
 	q := b.current[name]
 	if q == nil {
 		return by

@@ -64,8 +64,8 @@ func (l *seenLock) inUse(o *observer) bool {
 	return len(l.holds)+len(l.queue) > 0 || slices.ContainsFunc(o.granted, func(f uint64) bool { return o.fences[f].lock == l.name })
 }
 
-// stands reports whether the hold of a fence was there before the entry, or came with it.
-func (o *observer) stands(fence uint64) bool {
+// holdExists reports whether the hold of a fence was there before the entry, or came with it.
+func (o *observer) holdExists(fence uint64) bool {
 	if fence == 0 {
 		return false
 	}
@@ -74,20 +74,20 @@ func (o *observer) stands(fence uint64) bool {
 
 // fits reports whether a lock's holds leave room for another one.
 func (l *seenLock) fits(a *acquire) bool {
-	taken := uint64(0)
+	permits := uint64(0)
 	for i := range l.holds {
 		of := l.holds[i].of
 		if a.mode == replicated.Exclusive || of.mode == replicated.Exclusive {
 			return false
 		}
-		taken += of.count
+		permits += of.count
 	}
-	return a.limit == 0 || taken+a.count <= a.limit
+	return a.limit == 0 || permits+a.count <= a.limit
 }
 
-// look compares a lock with what was known of it, and with what the entry says that it did: whoever held it holds it, or
+// verify compares a lock with what was known of it, and with what the entry says that it did: whoever held it holds it, or
 // there is a reason why not; whoever holds it now was next; and those who wait are those who asked, in their order.
-func (l *seenLock) look(o *observer, info *replicated.LockInfo) {
+func (l *seenLock) verify(o *observer, info *replicated.LockInfo) {
 	l.queue = slices.DeleteFunc(l.queue, func(a *acquire) bool { return a.phase != phaseQueued })
 	touched := slices.ContainsFunc(o.granted, func(f uint64) bool { return o.fences[f].lock == l.name })
 	if len(info.Holders)+len(info.Queue)+len(l.holds)+len(l.queue) == 0 && !touched {
@@ -100,7 +100,7 @@ func (l *seenLock) look(o *observer, info *replicated.LockInfo) {
 	}
 	for i := range l.holds {
 		if h := &l.holds[i]; !slices.ContainsFunc(before, func(b seenHold) bool { return b.fence == h.fence }) {
-			l.handed(o, h)
+			l.checkSuccessor(o, h)
 		}
 	}
 	for _, f := range o.granted {
@@ -110,7 +110,7 @@ func (l *seenLock) look(o *observer, info *replicated.LockInfo) {
 	}
 	l.together(o)
 	l.waiting(o, info)
-	m := moment{o.index, l.heldBy(), sightOf(info)}
+	m := moment{o.index, l.heldBy(), readResultOf(info)}
 	if last := l.line[len(l.line)-1]; last.digest != m.digest {
 		l.line = append(l.line, m)
 	}
@@ -229,8 +229,8 @@ func (l *seenLock) endOf(o *observer, a *acquire) int64 {
 	return end
 }
 
-// handed checks that a new holder was the next one, and that nobody else still believes to hold the lock.
-func (l *seenLock) handed(o *observer, h *seenHold) {
+// checkSuccessor checks that a new holder was the next one, and that nobody else still believes to hold the lock.
+func (l *seenLock) checkSuccessor(o *observer, h *seenHold) {
 	a := h.of
 	if !slices.Contains(o.granted, h.fence) {
 		o.w.fail("entry %d: session %d holds %s under fence %d, which is an older one", o.index, a.key.session, l.name, h.fence)
@@ -247,13 +247,13 @@ func (l *seenLock) handed(o *observer, h *seenHold) {
 // together checks that those who hold a lock may do so beside each other, and that one request has all of its locks.
 func (l *seenLock) together(o *observer) {
 	var modes [4]uint64
-	taken := uint64(0)
+	permits := uint64(0)
 	for i := range l.holds {
 		h := &l.holds[i]
 		modes[h.of.mode]++
-		taken += h.of.count
-		if h.of.mode == replicated.Semaphore && taken > h.of.limit {
-			o.w.fail("entry %d: %d permits of %s are taken; its limit is %d", o.index, taken, l.name, h.of.limit)
+		permits += h.of.count
+		if h.of.mode == replicated.Semaphore && permits > h.of.limit {
+			o.w.fail("entry %d: %d permits of %s are taken; its limit is %d", o.index, permits, l.name, h.of.limit)
 		}
 		if slices.Contains(h.of.fences, 0) {
 			o.w.fail("entry %d: session %d is granted a part of the locks that it asked for, %s among them", o.index, h.of.key.session, l.name)
@@ -305,7 +305,7 @@ func (l *seenLock) served(o *observer) {
 // alone checks that nobody but a session believes to hold a lock now, by the clocks of the believers, in a way that a new
 // hold must not be beside.
 func (o *observer) alone(lock string, a *acquire) {
-	taken := a.count
+	permits := a.count
 	for _, c := range o.w.clients {
 		s := c.session
 		if s == nil || c.down || s.id == a.key.session {
@@ -313,11 +313,11 @@ func (o *observer) alone(lock string, a *acquire) {
 		}
 		for _, h := range s.holds() {
 			of := o.fences[h.Fence].acquire
-			if h.Name != lock || !h.believes() || o.excused(h) || of == nil {
+			if h.Name != lock || !h.isAssumedHeld() || o.excused(h) || of == nil {
 				continue
 			}
-			taken += of.count
-			if a.mode == replicated.Shared && of.mode == replicated.Shared || a.mode == replicated.Semaphore && taken <= a.limit {
+			permits += of.count
+			if a.mode == replicated.Shared && of.mode == replicated.Shared || a.mode == replicated.Semaphore && permits <= a.limit {
 				continue
 			}
 			o.w.fail("session %d holds %s, and client %d believes for %v more that its session %d does (fence %d)", a.key.session, lock, c.number,
@@ -330,7 +330,7 @@ func (o *observer) alone(lock string, a *acquire) {
 // another process took its session over, or its clocks deceive it.
 func (o *observer) excused(h *hold) bool {
 	of := o.fences[h.Fence].acquire
-	return h.s.c.deceived() || of != nil && of.exempt || o.sessions[h.s.id].generation > h.s.core.Generation
+	return h.s.c.clockUnreliable() || of != nil && of.exempt || o.sessions[h.s.id].generation > h.s.core.Generation
 }
 
 // at is the state of the lock at an index.
@@ -367,8 +367,8 @@ func seenHeld(info *replicated.LockInfo) string {
 	return string(b)
 }
 
-// sightOf is what a read of a lock sees, of all that clients act on.
-func sightOf(info *replicated.LockInfo) fnv {
+// readResultOf is what a read of a lock sees, of all that clients act on.
+func readResultOf(info *replicated.LockInfo) fnv {
 	d := fnvBegin
 	for i := range info.Holders {
 		h := &info.Holders[i]

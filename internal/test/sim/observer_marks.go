@@ -19,12 +19,12 @@ type seenMark struct {
 	from, to       uint64 // the entries that made and ended it; 0: none has yet
 }
 
-func (k *seenMark) standsAt(index uint64) bool { return k.from <= index && (k.to == 0 || index < k.to) }
+func (k *seenMark) existsAt(index uint64) bool { return k.from <= index && (k.to == 0 || index < k.to) }
 
 // markAt is the mark that a job has at an index; nil: none.
 func (o *observer) markAt(j job, index uint64) *seenMark {
 	for _, k := range slices.Backward(o.allMarks) {
-		if k.job == j && k.standsAt(index) {
+		if k.job == j && k.existsAt(index) {
 			return k
 		}
 	}
@@ -57,7 +57,7 @@ func (o *observer) beforeMarks(e *raft.Entry, cmds []replicated.Command) {
 // mayMark is the answer that is due to who wants a hold to end with a mark, and how that hold is.
 func (o *observer) mayMark(lock string, fence uint64) (replicated.Code, string) {
 	switch g := o.fences[fence]; {
-	case g.lock != lock || !o.stands(fence) || o.over[fence]:
+	case g.lock != lock || !o.holdExists(fence) || o.over[fence]:
 		return replicated.CodeNotHeld, "over"
 	case o.lock(lock).isDelayed(fence) || o.delayed[fence] != 0 || g.maxHold > 0 && g.ends() <= o.upTo:
 		return replicated.CodeNotHeld, "lost"
@@ -116,7 +116,7 @@ func (o *observer) sameMarks(what string, v *replicated.View, index uint64) {
 		known = o.allMarks
 	}
 	for _, k := range known {
-		if !k.standsAt(index) {
+		if !k.existsAt(index) {
 			continue
 		}
 		n++
@@ -129,22 +129,22 @@ func (o *observer) sameMarks(what string, v *replicated.View, index uint64) {
 	}
 }
 
-// lookAtJob answers how a job stands, as the service does.
-func (n *node) lookAtJob(q *query, s *sight) {
+// readJob answers how a job stands, as the service does.
+func (n *node) readJob(q *query, s *readResult) {
 	v := n.machine.service.Live()
 	if _, s.found = v.Mark(namespace, q.job.lock, q.job.key); !s.found && q.fence != 0 {
 		_, bad := v.MayBegin(namespace, q.job.lock, q.fence)
 		s.mayBegin = bad == ""
 	}
-	n.w.seen.lookedAtJob(n, q, s)
+	n.w.seen.checkJobRead(n, q, s)
 	if s.mayBegin && n.commandVersion() < marksVersion {
 		n.w.operated("job that not all members could mark")
 		s.mayBegin = false
 	}
 }
 
-// lookedAtJob checks that a read saw the mark of its index, and allows just those jobs that could be marked.
-func (o *observer) lookedAtJob(n *node, q *query, s *sight) {
+// checkJobRead checks that a read saw the mark of its index, and allows just those jobs that could be marked.
+func (o *observer) checkJobRead(n *node, q *query, s *readResult) {
 	at := n.machine.applied
 	if k := o.markAt(*q.job, at); s.found != (k != nil) {
 		o.w.fail("node %d reads at %d that %v is done: %v; its mark is %+v", n.id, at, *q.job, s.found, k)

@@ -13,8 +13,8 @@ type seenTake struct {
 	until  int64 // it is remembered up to here
 }
 
-// took checks the answer to a take, or to its repetition.
-func (o *observer) took(c *replicated.Command, r *replicated.Reply) {
+// checkTake checks the answer to a take, or to its repetition.
+func (o *observer) checkTake(c *replicated.Command, r *replicated.Reply) {
 	nonce := string(c.Body.(*replicated.Take).Nonce)
 	first := o.takes[nonce]
 	if first != nil && (r.Lock == nil || r.Lock.State == replicated.StateGranted) {
@@ -23,14 +23,14 @@ func (o *observer) took(c *replicated.Command, r *replicated.Reply) {
 	request := *c
 	request.Seq, request.Body = replicated.TakeSeq, &c.Body.(*replicated.Take).Acquire
 	if r.Code == replicated.OK && r.Take.Repeated {
-		o.tookBefore(first, &request, r)
+		o.checkRepeatedTake(first, &request, r)
 		return
 	}
 	if first != nil && o.remembers(first) {
 		o.w.fail("entry %d carries out the take %x once more (%s), which session %d has made, under fence %d", o.index, nonce, r.Code, first.key.session, first.fences[0])
 	}
 	if r.Code != replicated.OK {
-		o.refused(&seenSession{}, &request, r)
+		o.checkRejection(&seenSession{}, &request, r)
 		return
 	}
 	if o.sessions[r.Session.ID] != nil {
@@ -42,8 +42,8 @@ func (o *observer) took(c *replicated.Command, r *replicated.Reply) {
 	o.takes[nonce] = &seenTake{acquire: s.acquires[replicated.TakeSeq], sealed: c.Body.(*replicated.Take).Sealed, until: o.now + c.Body.(*replicated.Take).Remember}
 }
 
-// tookBefore checks that a repeated take is answered by the first one.
-func (o *observer) tookBefore(first *seenTake, c *replicated.Command, r *replicated.Reply) {
+// checkRepeatedTake checks that a repeated take is answered by the first one.
+func (o *observer) checkRepeatedTake(first *seenTake, c *replicated.Command, r *replicated.Reply) {
 	if first == nil || r.Session.ID != first.key.session || !bytes.Equal(r.Take.Sealed, first.sealed) {
 		o.w.fail("entry %d answers the take %x with session %d, sealed %x; what was carried out is %+v", o.index, c.Body.(*replicated.Take).Nonce, r.Session.ID, r.Take.Sealed, first)
 	}

@@ -26,7 +26,7 @@ type seenSlot struct {
 	returned int64
 	floor    int64     // Unix milliseconds: the end of its last rectangle
 	at       int64     // cluster time at which that was given
-	given    []stretch // all of them, without the time that was returned
+	issued   []stretch // all of them, without the time that was returned
 	granted  []stretch // all of them, as they were granted
 }
 
@@ -53,7 +53,7 @@ type seenClock struct {
 const clockSlack = int64(2 * time.Millisecond)
 
 // goingOn is what the highest clock shows now, in Unix nanoseconds, if it went on with cluster time.
-func (b *idBook) goingOn() int64 {
+func (b *idObserver) goingOn() int64 {
 	if !b.clock.known {
 		return b.wall
 	}
@@ -61,22 +61,22 @@ func (b *idBook) goingOn() int64 {
 }
 
 // estimate is about what a right clock shows.
-func (b *idBook) estimate() int64 { return max(b.wall, b.goingOn()) }
+func (b *idObserver) estimate() int64 { return max(b.wall, b.goingOn()) }
 
 // limit is what no rectangle begins more than an hour after. An operator may have said that more is right.
-func (b *idBook) limit(p *seenPool) int64 { return max(b.estimate(), p.floor*1e6) }
+func (b *idObserver) limit(p *seenPool) int64 { return max(b.estimate(), p.floor*1e6) }
 
 // tooFarAhead is by how much the clock of the entry is beyond what is accepted.
-func (b *idBook) tooFarAhead() int64 { return b.wall - b.goingOn() - int64(time.Hour) }
+func (b *idObserver) tooFarAhead() int64 { return b.wall - b.goingOn() - int64(time.Hour) }
 
 // noClock reports whether the clock of the entry is none that snowflakes could carry.
-func (b *idBook) noClock() bool {
+func (b *idObserver) noClock() bool {
 	ms := idgen.Millis(b.wall)
 	return b.wall == 0 || ms < idgen.Epoch || ms > idgen.LastMilli
 }
 
 // accepted checks that the clock of an entry with which something was given may be believed, and notes it.
-func (b *idBook) accepted(c *replicated.Command, r *replicated.Reply) {
+func (b *idObserver) accepted(c *replicated.Command, r *replicated.Reply) {
 	if b.noClock() || b.tooFarAhead() > clockSlack {
 		b.wrong(c, r, "its clock is too far ahead, or there is none")
 	}
@@ -86,7 +86,7 @@ func (b *idBook) accepted(c *replicated.Command, r *replicated.Reply) {
 }
 
 // overflows reports whether there is a reason why no time is given that begins at lo.
-func (b *idBook) overflows(lo, window int64) bool {
+func (b *idObserver) overflows(lo, window int64) bool {
 	return b.noClock() || b.tooFarAhead() > -clockSlack || lo+window/1e6 > idgen.LastMilli
 }
 
@@ -95,14 +95,14 @@ func isWorker(k replicated.Kind) bool {
 	return k >= replicated.KindWorkerAcquire && k <= replicated.KindWorkerConfirm
 }
 
-// refusesClock notes that the leader's clock is not believed: an operator may look at his own.
-func (b *idBook) refusesClock() {
+// rejectsClock notes that the leader's clock is not believed: an operator may look at his own.
+func (b *idObserver) rejectsClock() {
 	b.w.operated("clock refused")
-	b.clockRefused = true
+	b.clockRejected = true
 }
 
 // workers checks the answer to a command about workers that was executed for the first time.
-func (b *idBook) workers(c *replicated.Command, r *replicated.Reply) {
+func (b *idObserver) workers(c *replicated.Command, r *replicated.Reply) {
 	p := b.pools[c.Name]
 	switch c.Kind {
 	case replicated.KindWorkerAcquire:
@@ -110,7 +110,7 @@ func (b *idBook) workers(c *replicated.Command, r *replicated.Reply) {
 	case replicated.KindWorkerExtend:
 		b.extended(c, r, p)
 	case replicated.KindWorkerRelease:
-		s := p.mine(c)
+		s := p.leasedSlot(c)
 		if (r.Code == replicated.OK) != (s != nil) || r.Code != replicated.OK && r.Code != replicated.CodeLeaseLost && p != nil {
 			b.wrong(c, r, "that is not who has it")
 		}
@@ -144,16 +144,16 @@ func (w *world) asEncoded(cmds []replicated.Command, data []byte) {
 
 // returnUnused removes the time that a release returns from the last rectangles, as far as they went to the releasing
 // process under this lease.
-func (b *idBook) returnUnused(c *replicated.Command, s *seenSlot) {
+func (b *idObserver) returnUnused(c *replicated.Command, s *seenSlot) {
 	from, before := c.Body.(*replicated.WorkerLease).UnusedFrom, s.floor
-	for i := len(s.given) - 1; from != 0 && i >= 0; i-- {
-		x := &s.given[i]
+	for i := len(s.issued) - 1; from != 0 && i >= 0; i-- {
+		x := &s.issued[i]
 		if x.lease != s.lease || !x.of(c) {
 			break
 		}
 		s.floor = min(s.floor, max(from, x.lo))
 		if x.hi = min(x.hi, s.floor); x.hi == x.lo {
-			s.given = s.given[:i]
+			s.issued = s.issued[:i]
 		}
 		if !s.short {
 			break
@@ -165,8 +165,8 @@ func (b *idBook) returnUnused(c *replicated.Command, s *seenSlot) {
 	}
 }
 
-// mine is the slot of the lease that a command names, if that is the one that there is.
-func (p *seenPool) mine(c *replicated.Command) *seenSlot {
+// leasedSlot is the slot of the lease that a command names, if that is the one that there is.
+func (p *seenPool) leasedSlot(c *replicated.Command) *seenSlot {
 	if p == nil {
 		return nil
 	}
@@ -196,7 +196,7 @@ func (p *seenPool) free(now int64) (floor int64, ok bool) {
 // defaultWorkers is the size of a pool that names none.
 const defaultWorkers = 1024
 
-func (b *idBook) leased(c *replicated.Command, r *replicated.Reply, p *seenPool) {
+func (b *idObserver) leased(c *replicated.Command, r *replicated.Reply, p *seenPool) {
 	in, x := c.Body.(*replicated.WorkerAcquire), r.Worker
 	fresh := p == nil
 	if fresh {
@@ -218,7 +218,7 @@ func (b *idBook) leased(c *replicated.Command, r *replicated.Reply, p *seenPool)
 	case r.Code == replicated.CodePoolFull && (!free || lo*1e6 > b.limit(p)+int64(time.Hour)-clockSlack):
 		b.w.operated("pool full")
 	case r.Code == replicated.CodeTimeOverflow && b.overflows(lo, window):
-		b.refusesClock()
+		b.rejectsClock()
 	case r.Code != replicated.OK || p.restored || !free || in.Workers != 0 && in.Workers != p.workers:
 		b.wrong(c, r, "there is a worker to be leased, or none")
 	default:
@@ -249,9 +249,9 @@ func (b *idBook) leased(c *replicated.Command, r *replicated.Reply, p *seenPool)
 }
 
 // rectangle checks the time that a worker is given: no other one has any of it, whenever that was.
-func (b *idBook) rectangle(c *replicated.Command, r *replicated.Reply, p *seenPool, s *seenSlot, more time.Duration) {
+func (b *idObserver) rectangle(c *replicated.Command, r *replicated.Reply, p *seenPool, s *seenSlot, more time.Duration) {
 	x := r.Worker
-	for _, old := range s.given {
+	for _, old := range s.issued {
 		if x.TsLo < old.hi && old.lo < x.TsHi {
 			b.w.fail("entry %d gives worker %d of %q the time from %d to %d (lease %d), of which a part was given before, from %d to %d (lease %d)", b.index,
 				x.Worker, c.Name, x.TsLo, x.TsHi, x.Lease, old.lo, old.hi, old.lease)
@@ -263,16 +263,16 @@ func (b *idBook) rectangle(c *replicated.Command, r *replicated.Reply, p *seenPo
 		b.w.fail("entry %d at %v gives worker %d of %q %+v; its floor is %d, its window %v", b.index, time.Duration(b.now), x.Worker, c.Name, *x, s.floor,
 			time.Duration(s.window))
 	}
-	s.given = append(s.given, stretch{x.Lease, x.TsLo, x.TsHi, b.index, c.Session, c.Generation})
-	s.granted = append(s.granted, s.given[len(s.given)-1])
+	s.issued = append(s.issued, stretch{x.Lease, x.TsLo, x.TsHi, b.index, c.Session, c.Generation})
+	s.granted = append(s.granted, s.issued[len(s.issued)-1])
 	if x.TsLo < s.returned {
 		b.w.operated("returned time leased again")
 	}
 	s.floor, s.until, s.at, s.returned = x.TsHi, x.Until, b.now, 0
 }
 
-func (b *idBook) extended(c *replicated.Command, r *replicated.Reply, p *seenPool) {
-	s, x := p.mine(c), r.Worker
+func (b *idObserver) extended(c *replicated.Command, r *replicated.Reply, p *seenPool) {
+	s, x := p.leasedSlot(c), r.Worker
 	switch {
 	case r.Code == replicated.CodeLeaseLost && s == nil:
 		b.w.operated("lease lost")
@@ -285,13 +285,13 @@ func (b *idBook) extended(c *replicated.Command, r *replicated.Reply, p *seenPoo
 	case s == nil:
 		b.w.fail("entry %d extends lease %d of worker %d of %q, which is not the one that there is: %+v", b.index, c.Body.(*replicated.WorkerLease).Lease, c.Body.(*replicated.WorkerLease).Worker, c.Name, *x)
 	case r.Code == replicated.CodeTimeOverflow && b.overflows(max(idgen.Millis(b.wall), s.floor), s.window):
-		b.refusesClock()
+		b.rejectsClock()
 	case r.Code == replicated.CodePoolFull && s.floor*1e6 > b.limit(p)+int64(time.Hour+time.Minute)-clockSlack:
 		b.w.operated("pool full")
 	case r.Code != replicated.OK || x.Worker != c.Body.(*replicated.WorkerLease).Worker || x.Lease != s.lease:
 		b.wrong(c, r, "it is this lease")
 	case x.TsHi == s.floor: // the last one, again
-		last := s.given[len(s.given)-1]
+		last := s.issued[len(s.issued)-1]
 		early := b.now-s.at <= s.span/2 || s.until-b.now >= s.span
 		if last.lo != x.TsLo || last.lease != x.Lease || x.Until != s.until || !early || !last.of(c) {
 			b.w.fail("entry %d answers lease %d of worker %d of %q with %+v, given at %v, at %v", b.index, s.lease, x.Worker, c.Name, *x, time.Duration(s.at),
@@ -299,7 +299,7 @@ func (b *idBook) extended(c *replicated.Command, r *replicated.Reply, p *seenPoo
 		}
 		b.w.operated("rectangle told again")
 	default:
-		if s.until-b.now > s.span && s.given[len(s.given)-1].of(c) {
+		if s.until-b.now > s.span && s.issued[len(s.issued)-1].of(c) {
 			b.w.fail("entry %d extends lease %d of worker %d of %q, which reaches until %v at %v, by more", b.index, s.lease, x.Worker, c.Name,
 				time.Duration(s.until), time.Duration(b.now))
 		}
@@ -308,7 +308,7 @@ func (b *idBook) extended(c *replicated.Command, r *replicated.Reply, p *seenPoo
 	}
 }
 
-func (b *idBook) acceptedClock(c *replicated.Command, r *replicated.Reply) {
+func (b *idObserver) acceptedClock(c *replicated.Command, r *replicated.Reply) {
 	off := c.Body.(*replicated.AcceptClock).Clock - b.wall
 	if off < 0 {
 		off = -off
@@ -329,7 +329,7 @@ func (b *idBook) acceptedClock(c *replicated.Command, r *replicated.Reply) {
 	}
 }
 
-func (b *idBook) confirmed(c *replicated.Command, r *replicated.Reply, p *seenPool) {
+func (b *idObserver) confirmed(c *replicated.Command, r *replicated.Reply, p *seenPool) {
 	if r.Code != replicated.OK {
 		return
 	}
@@ -358,14 +358,14 @@ type snowflake struct {
 }
 
 // useSnowflake checks that a client composes an ID in a time that it was given, and one that nobody composed before.
-func (b *idBook) useSnowflake(k *worker, at int64, step int) {
-	given := false
+func (b *idObserver) useSnowflake(k *worker, at int64, step int) {
+	issued := false
 	if p := b.pools[k.pool.name]; p != nil && p.slots[k.Worker] != nil {
-		for _, s := range p.slots[k.Worker].given {
-			given = given || s.lease == k.Lease && s.lo <= at && at < s.hi
+		for _, s := range p.slots[k.Worker].issued {
+			issued = issued || s.lease == k.Lease && s.lo <= at && at < s.hi
 		}
 	}
-	if !given {
+	if !issued {
 		b.w.fail("client %d stamps %d with worker %d of %q, lease %d, which was not given that time", k.c.number, at, k.Worker, k.pool.name, k.Lease)
 	}
 	id, err := k.pool.compose(at, int(k.Worker), step)

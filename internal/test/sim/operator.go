@@ -34,8 +34,8 @@ func (w *world) operate() {
 	if !w.decide(operatorChain, w.opt.Pace.Operate, w.operate) {
 		return
 	}
-	if (w.seen.ids.clockRefused || w.chance(30)) && w.chance(3) && w.knows() {
-		w.seen.ids.clockRefused = false
+	if (w.seen.ids.clockRejected || w.chance(30)) && w.chance(3) && w.knows() {
+		w.seen.ids.clockRejected = false
 		w.acceptClock()
 		return
 	}
@@ -247,7 +247,7 @@ func (w *world) replace(n *node, conf *raft.Configuration, m raft.Member) {
 	what := "replace"
 	switch {
 	case lost:
-		if what = "replace what is lost"; old == nil || old.gone || old.refused != nil || old.incarnation == m.Former || w.chance(3) {
+		if what = "replace what is lost"; old == nil || old.gone || old.openErr != nil || old.incarnation == m.Former || w.chance(3) {
 			fresh()
 		}
 	case w.chance(3):
@@ -371,7 +371,7 @@ func (w *world) retire(n *node) {
 		return
 	}
 	w.after(n.rnd.between(500*time.Millisecond, 4*time.Second), func() {
-		if m := memberOf(&w.truth.active().conf, n.id); m.ID != 0 || n.gone || !w.mayLose(n) {
+		if m := memberOf(&w.oracle.active().conf, n.id); m.ID != 0 || n.gone || !w.mayLose(n) {
 			return
 		}
 		w.operated("removed node stops")

@@ -2,16 +2,16 @@ package sim
 
 import "github.com/coordd/coordd/pkg/raft"
 
-// seen is the latest mark that a node saw of a peer; it is in memory alone.
-type seen struct {
+// peerMark is the latest mark that a node saw of a peer; it is in memory alone.
+type peerMark struct {
 	incarnation raft.Incarnation
 	slot        uint64
 	mark        raft.Mark
 }
 
-// meet is the handshake of two processes that have a connection again: each shows its latest mark, and is told the latest
+// handshake is the handshake of two processes that have a connection again: each shows its latest mark, and is told the latest
 // that the other one saw of it. Connections end and are made again also where both processes live.
-func (w *world) meet(from, to *node) {
+func (w *world) handshake(from, to *node) {
 	if from.core == nil || to.met[from.id] == from.life && !to.rnd.chance(w.reconnect) {
 		return
 	}
@@ -21,20 +21,20 @@ func (w *world) meet(from, to *node) {
 	to.disk.settle(w.now)
 	from.sees(to)
 	to.sees(from)
-	from.told(to.marks[from.id])
-	to.told(from.marks[to.id])
+	from.handlePeerMark(to.marks[from.id])
+	to.handlePeerMark(from.marks[to.id])
 }
 
 // sees keeps a peer's mark, if it is later than what is known of that directory.
 func (n *node) sees(peer *node) {
 	s := peer.disk.ledger.Slot
 	if old := &n.marks[peer.id]; old.incarnation != peer.incarnation || old.slot < s.Number {
-		*old = seen{peer.incarnation, s.Number, s.Mark}
+		*old = peerMark{peer.incarnation, s.Number, s.Mark}
 	}
 }
 
-// told is what a node makes of what a peer saw of it, as the handler of package node does.
-func (n *node) told(s seen) {
+// handlePeerMark is what a node makes of what a peer saw of it, as the handler of package node does.
+func (n *node) handlePeerMark(s peerMark) {
 	d, w := &n.disk, n.w
 	if s.incarnation != n.incarnation || s.slot <= d.ledger.Slot.Number {
 		return

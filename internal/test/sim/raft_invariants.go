@@ -27,11 +27,11 @@ func (n *node) checkState(s raft.SoftState) {
 		n.noteContacts()
 	}
 	if s.Role == raft.Leader && (old.Role != raft.Leader || old.Term != s.Term) {
-		w.truth.elected(w, n, n.electedBy(), old.Commit)
+		w.oracle.elected(w, n, n.electedBy(), old.Commit)
 	}
-	w.truth.commitTo(w, n, old.Commit, s.Commit)
+	w.oracle.commitTo(w, n, old.Commit, s.Commit)
 	for _, c := range n.unchecked {
-		w.truth.checkChange(w, n, c)
+		w.oracle.checkChange(w, n, c)
 	}
 	n.unchecked = nil
 	if s.Role == raft.Leader && n.inEffect().index <= s.Commit && !votes(memberOf(n.conf(), n.id)) {
@@ -53,9 +53,9 @@ func (n *node) electedBy() *configEntry {
 }
 
 func (n *node) uncommittedConfigs() (count int) {
-	known := uint64(len(n.w.truth.committed))
+	known := uint64(len(n.w.oracle.committed))
 	for _, c := range n.configs {
-		if c.index > known || (c.index > 0 && n.w.truth.committed[c.index-1].term != c.term) {
+		if c.index > known || (c.index > 0 && n.w.oracle.committed[c.index-1].term != c.term) {
 			count++
 		}
 	}
@@ -64,7 +64,7 @@ func (n *node) uncommittedConfigs() (count int) {
 
 // checkMachine checks that what is applied up to an index gives the state that it gives everywhere.
 func (n *node) checkMachine() {
-	m, t := &n.machine, n.w.truth
+	m, t := &n.machine, n.w.oracle
 	if m.applied > uint64(len(t.committed)) || t.committed[m.applied-1].term != m.term || t.committed[m.applied-1].state != m.state {
 		n.w.fail("node %d applies %d/%d: that is not what is committed there, or the state is another one", n.id, m.applied, m.term)
 	}
@@ -74,14 +74,14 @@ func (n *node) checkMachine() {
 func (n *node) checkInstall(b *raft.AppendBatch) {
 	w, s := n.w, b.Snapshot
 	switch {
-	case s.Index > uint64(len(w.truth.committed)) || w.truth.committed[s.Index-1].term != s.Term:
+	case s.Index > uint64(len(w.oracle.committed)) || w.oracle.committed[s.Index-1].term != s.Term:
 		w.fail("node %d installs a snapshot at %d/%d, which is not committed", n.id, s.Index, s.Term)
 	case s.Index <= n.soft.Commit:
 		w.fail("node %d installs a snapshot at %d and has committed %d", n.id, s.Index, n.soft.Commit)
 	case b.TruncateAfter != s.Index:
 		w.fail("node %d: batch %d installs a snapshot at %d and truncates after %d", n.id, b.Seq, s.Index, b.TruncateAfter)
-	case s.ConfigIndex != w.truth.activeAt(s.Index).index:
-		w.fail("node %d installs a snapshot at %d with the configuration at %d; it is at %d", n.id, s.Index, s.ConfigIndex, w.truth.activeAt(s.Index).index)
+	case s.ConfigIndex != w.oracle.activeAt(s.Index).index:
+		w.fail("node %d installs a snapshot at %d with the configuration at %d; it is at %d", n.id, s.Index, s.ConfigIndex, w.oracle.activeAt(s.Index).index)
 	}
 }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-// truth is what an observer who sees everything knows; the invariants are checked against it.
-type truth struct {
+// oracle is what an observer who sees everything knows; the invariants are checked against it.
+type oracle struct {
 	leaders     map[uint64]raft.MemberID // by term
 	entries     map[position]birth
 	committed   []commit        // index i is at i − 1
@@ -44,14 +44,14 @@ type birth struct {
 	time       int64         // cluster time
 }
 
-func newTruth(static []raft.Member) *truth {
+func newOracle(static []raft.Member) *oracle {
 	c := &configEntry{conf: raft.Configuration{Members: static}}
-	return &truth{leaders: map[uint64]raft.MemberID{}, entries: map[position]birth{}, committedIn: map[uint64]bool{},
+	return &oracle{leaders: map[uint64]raft.MemberID{}, entries: map[position]birth{}, committedIn: map[uint64]bool{},
 		static: c, configs: map[position]*configEntry{}, history: []*configEntry{c}, hashes: map[uint64][32]byte{}, nextCommand: 1}
 }
 
 // appended checks log matching (one entry at an index and term, with one predecessor) and entry times.
-func (t *truth) appended(w *world, n *node, e *raft.Entry, self, prev ref) {
+func (t *oracle) appended(w *world, n *node, e *raft.Entry, self, prev ref) {
 	p := position{e.Index, e.Term}
 	if b, known := t.entries[p]; known {
 		if b.self != self {
@@ -81,31 +81,31 @@ func (t *truth) appended(w *world, n *node, e *raft.Entry, self, prev ref) {
 // commitTo checks entries that a node takes for committed: the same on every node, and, when nobody knew of
 // it before, durable on a majority of the configuration that is in effect there. What a snapshot put in the place of
 // entries was committed before, and ends with the same entry.
-func (t *truth) commitTo(w *world, n *node, from, to uint64) {
+func (t *oracle) commitTo(w *world, n *node, from, to uint64) {
 	for i := max(from+1, n.log.base); i > 0 && i <= to; i++ {
-		mine, _ := n.log.at(i)
+		own, _ := n.log.at(i)
 		if i <= uint64(len(t.committed)) {
-			if t.committed[i-1].ref != mine {
-				w.fail("node %d has committed %d/%d, another one %d/%d", n.id, i, mine.term, i, t.committed[i-1].term)
+			if t.committed[i-1].ref != own {
+				w.fail("node %d has committed %d/%d, another one %d/%d", n.id, i, own.term, i, t.committed[i-1].term)
 			}
 			continue
 		}
-		durable, voters := w.heldByMajority(n.conf(), i, mine)
+		durable, voters := w.heldByMajority(n.conf(), i, own)
 		if durable <= voters/2 && len(n.unchecked) > 0 {
 			// The configuration was appended in this turn, maybe on the strength of this commit.
-			durable, voters = w.heldByMajority(&n.unchecked[0].before.conf, i, mine)
+			durable, voters = w.heldByMajority(&n.unchecked[0].before.conf, i, own)
 		}
 		if durable <= voters/2 {
-			w.fail("node %d has committed %d/%d, which is durable on %d of the %d voters: %s", n.id, i, mine.term, durable, voters, describe(n.conf()))
+			w.fail("node %d has committed %d/%d, which is durable on %d of the %d voters: %s", n.id, i, own.term, durable, voters, describe(n.conf()))
 		}
 		if newest, _ := n.log.at(to); newest.term != n.soft.Term {
 			w.fail("node %d commits %d/%d in term %d (figure 3.7)", n.id, to, newest.term, n.soft.Term)
 		}
-		t.commitOne(w, n, i, mine)
+		t.commitOne(w, n, i, own)
 	}
 }
 
-func (t *truth) commitOne(w *world, n *node, index uint64, r ref) {
+func (t *oracle) commitOne(w *world, n *node, index uint64, r ref) {
 	state := fnv(0)
 	if index > 1 {
 		state = t.committed[index-2].state
@@ -120,13 +120,13 @@ func (t *truth) commitOne(w *world, n *node, index uint64, r ref) {
 	t.open = slices.DeleteFunc(t.open, func(c *configEntry) bool { return c.index <= index })
 }
 
-// stands reports whether a member may lead.
-func stands(m *raft.Member) bool { return m.ID != 0 && !m.Learner && !m.Standby }
+// mayLead reports whether a member may lead.
+func mayLead(m *raft.Member) bool { return m.ID != 0 && !m.Learner && !m.Standby }
 
 // elected checks that a term has one leader, that it may lead by the configuration in effect there, and that it has
 // everything that leaders of earlier terms committed (figure 3.2: leader completeness; a leader whose election took
 // long may lack what one of a later term committed meanwhile).
-func (t *truth) elected(w *world, n *node, before *configEntry, committed uint64) {
+func (t *oracle) elected(w *world, n *node, before *configEntry, committed uint64) {
 	term := n.soft.Term
 	if other, known := t.leaders[term]; known {
 		if other != n.id {
@@ -137,15 +137,15 @@ func (t *truth) elected(w *world, n *node, before *configEntry, committed uint64
 	t.leaders[term] = n.id
 	w.note("node %d leads term %d", n.id, term)
 	m := memberOf(&before.conf, n.id)
-	if was := before.before; !stands(&m) && before.index > committed && was != nil {
+	if was := before.before; !mayLead(&m) && before.index > committed && was != nil {
 		m = memberOf(&was.conf, n.id) // what is not committed does not keep it (dissertation, section 4.2.2)
 	}
 	switch {
-	case !stands(&m):
+	case !mayLead(&m):
 		w.fail("node %d leads term %d as %+v of %s", n.id, term, m, describe(&before.conf))
 	case !m.Incarnation.IsZero() && m.Incarnation != n.incarnation:
 		w.fail("node %d leads term %d with another directory than the one that is recorded", n.id, term)
-	case n.aside:
+	case n.campaignsSuspended:
 		w.fail("node %d leads term %d though it stood aside", n.id, term)
 	case n.disk.mark != nil && !n.disk.unaware:
 		w.fail("node %d leads term %d without what it lost up to %v", n.id, term, *n.disk.mark)
@@ -166,7 +166,7 @@ func (t *truth) elected(w *world, n *node, before *configEntry, committed uint64
 }
 
 // checkAcked checks that every acknowledged command stands where it was said to stand, and once.
-func (t *truth) checkAcked(w *world) {
+func (t *oracle) checkAcked(w *world) {
 	for _, p := range t.acked {
 		if p.index > uint64(len(t.committed)) || t.committed[p.index-1].term != p.term {
 			w.fail("the acknowledged command %d at %d/%d is lost", p.command, p.index, p.term)

@@ -67,7 +67,7 @@ func (w *world) propose() {
 
 func (n *node) propose(burst int) {
 	var ps []raft.Proposal
-	first := n.w.truth.nextCommand
+	first := n.w.oracle.nextCommand
 	for i := range burst {
 		data := make([]byte, 8+n.w.act.intn(120))
 		binary.BigEndian.PutUint64(data, first+uint64(i))
@@ -75,7 +75,7 @@ func (n *node) propose(burst int) {
 	}
 	index, term, err := n.core.Propose(ps, n.clock())
 	if err == nil {
-		n.w.truth.nextCommand += uint64(burst)
+		n.w.oracle.nextCommand += uint64(burst)
 		n.w.report.Proposals += burst
 		for i := range burst {
 			n.pending.Push(pipeline.Proposal[proposal]{Index: index + uint64(i), Term: term, Value: proposal{command: first + uint64(i)}})
@@ -105,8 +105,8 @@ func (n *node) acknowledge(e *raft.Entry, res *replicated.Result) {
 	} else {
 		n.w.report.Acked++
 	}
-	n.w.truth.acked = append(n.w.truth.acked, acked{e.Index, e.Term, p.command})
-	n.w.truth.highestAck = max(n.w.truth.highestAck, e.Index)
+	n.w.oracle.acked = append(n.w.oracle.acked, acked{e.Index, e.Term, p.command})
+	n.w.oracle.highestAck = max(n.w.oracle.highestAck, e.Index)
 	n.lastAckAt = n.w.now
 }
 
@@ -117,7 +117,7 @@ func lost(p proposal) {
 	}
 }
 
-func (n *node) read() { n.prove(pendingRead{floor: n.w.truth.highestAck}) }
+func (n *node) read() { n.prove(pendingRead{floor: n.w.oracle.highestAck}) }
 
 // prove has the core prove that this node leads.
 func (n *node) prove(r pendingRead) {
@@ -135,8 +135,8 @@ func (n *node) leaseRead() {
 		return
 	}
 	n.w.operated("lease read")
-	if !n.blind() && n.soft.Commit < n.w.truth.highestAck {
-		n.w.fail("stale lease on node %d: it has committed %d, and %d was acknowledged", n.id, n.soft.Commit, n.w.truth.highestAck)
+	if !n.blind() && n.soft.Commit < n.w.oracle.highestAck {
+		n.w.fail("stale lease on node %d: it has committed %d, and %d was acknowledged", n.id, n.soft.Commit, n.w.oracle.highestAck)
 	}
 }
 

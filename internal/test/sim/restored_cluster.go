@@ -19,7 +19,7 @@ type restored struct {
 	number  int // from 1 on
 	rnd     stream
 	service *replicated.Machine
-	book    *idBook
+	ids     *idObserver
 	client  *client
 	began   time.Duration
 	base    int64 // cluster time of the snapshot
@@ -57,7 +57,7 @@ func (w *world) restore() bool {
 	}
 	w.seen.sameMarks("the cluster that is restored", m.service.Live(), m.applied)
 	x.fence = m.service.Live().Fence()
-	x.book = w.seen.ids.restored(x)
+	x.ids = w.seen.ids.restored(x)
 	w.restored = append(w.restored, x)
 	w.note("a cluster is restored from node %d at %d, under domain %d", n.id, m.applied, r.Domain)
 	x.open()
@@ -66,37 +66,37 @@ func (w *world) restore() bool {
 }
 
 // restored is what is known of the IDs of a cluster that goes on from here.
-func (b *idBook) restored(x *restored) *idBook {
+func (b *idObserver) restored(x *restored) *idObserver {
 	next := *b
 	next.cluster, next.newFence, next.stampsRestored = x.number, x.newFence, true
 	next.sequences, next.current, next.pools = maps.Clone(b.sequences), maps.Clone(b.current), maps.Clone(b.pools)
 	for id, q := range b.sequences { // each for itself: the order does not matter
-		mine := *q
-		mine.restored, mine.line = true, slices.Clone(q.line)
+		own := *q
+		own.restored, own.line = true, slices.Clone(q.line)
 		if d := q.dense; d != nil { // what was open may have been confirmed since
-			mine.dense = &seenDense{confirmed: d.confirmed}
-			mine.jumped += int64(len(d.reserved) + len(d.returned))
+			own.dense = &seenDense{confirmed: d.confirmed}
+			own.jumped += int64(len(d.reserved) + len(d.returned))
 		}
-		if mine.exhausted && mine.cycle {
-			mine.generation, mine.exhausted = mine.generation+1, false
-			mine.moved(b.index, mine.begin())
+		if own.exhausted && own.cycle {
+			own.generation, own.exhausted = own.generation+1, false
+			own.moved(b.index, own.begin())
 		}
-		if mine.bounded() || q.dense != nil {
-			mine.home = x.number // nobody could move it on far enough
+		if own.bounded() || q.dense != nil {
+			own.home = x.number // nobody could move it on far enough
 		}
-		next.sequences[id] = &mine
+		next.sequences[id] = &own
 	}
 	for name, q := range b.current { // each for itself: the order does not matter
 		next.current[name] = next.sequences[q.id]
 	}
 	for name, p := range b.pools { // each for itself: the order does not matter
-		mine := &seenPool{p.workers, p.floor, true, map[uint32]*seenSlot{}}
+		own := &seenPool{p.workers, p.floor, true, map[uint32]*seenSlot{}}
 		for i, s := range p.slots {
 			slot := *s
-			slot.lease, slot.given, slot.granted = 0, slices.Clone(s.given), slices.Clone(s.granted)
-			mine.slots[i] = &slot
+			slot.lease, slot.issued, slot.granted = 0, slices.Clone(s.issued), slices.Clone(s.granted)
+			own.slots[i] = &slot
 		}
-		next.pools[name] = mine
+		next.pools[name] = own
 	}
 	next.poolsRestored = true
 	return &next
@@ -171,11 +171,11 @@ func (x *restored) apply(c replicated.Command) *replicated.Reply {
 	}
 	r := &res.Replies[0]
 	w.show("restored cluster %d: kind %d %q: %s %+v %+v", x.number, c.Kind, c.Name, r.Code, r.Range, r.Detail)
-	x.book.entry(v.Index(), v.Term(), v.Now(), wall)
+	x.ids.entry(v.Index(), v.Term(), v.Now(), wall)
 	if isID(c.Kind) {
-		x.book.command(&c, r)
+		x.ids.command(&c, r)
 	}
-	x.book.look(v)
+	x.ids.compare(v)
 	return r
 }
 
@@ -200,7 +200,7 @@ func (x *restored) execute(c replicated.Command) *replicated.Reply {
 
 // act does one thing, and uses what comes of it at once.
 func (x *restored) act() {
-	rnd, b := &x.rnd, x.book
+	rnd, b := &x.rnd, x.ids
 	name := sequences[rnd.intn(len(sequences))].name
 	switch rnd.intn(10) {
 	case 0, 1, 2, 3:

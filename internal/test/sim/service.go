@@ -95,7 +95,7 @@ func (r *leadership) next() {
 		r.later(n.rnd.between(100*time.Microsecond, 2*time.Millisecond), func() {
 			r.subscribed = true
 			n.w.note("node %d takes commands in term %d", n.id, r.term)
-			r.repeatEvents()
+			r.resendEvents()
 			on()
 		})
 	case act == policy.Serve && n.w.carried(n):
@@ -147,7 +147,7 @@ func (r *leadership) propose(cmds []replicated.Command, calls []*message, done f
 	index, term, err := n.core.Propose([]raft.Proposal{{Kind: raft.EntryCommand, Wall: n.wall(), Data: data}}, n.clock())
 	if err == nil {
 		if w.seen.proposed[position{index, term}] = cmds; w.http != nil {
-			w.http.truth.proposed[position{index, term}] = calls
+			w.http.observer.proposed[position{index, term}] = calls
 		}
 		n.pending.Push(pipeline.Proposal[proposal]{Index: index, Term: term, Value: proposal{leadership: r, calls: calls, done: done}})
 	}
@@ -164,7 +164,7 @@ func (r *leadership) handle(m *message) {
 	r.calls++
 	switch {
 	case r.calls > maxOutstanding:
-		r.refuse([]*message{m}, raft.ErrBusy)
+		r.reject([]*message{m}, raft.ErrBusy)
 	case m.count > 0:
 		one := *m // it may come twice, and to several leaders
 		r.stamps.Put(&one)
@@ -223,7 +223,7 @@ func (r *leadership) entry(calls []*message) {
 	}
 	if err != nil {
 		r.joiner.Left()
-		r.refuse(calls, err)
+		r.reject(calls, err)
 	}
 }
 
@@ -255,20 +255,20 @@ func (n *node) virtual(d time.Duration) time.Duration {
 	return time.Duration(float64(d)/n.rate) + time.Microsecond
 }
 
-// refuse says what is certain about requests that were not taken or proposed.
-func (r *leadership) refuse(calls []*message, err error) {
+// reject says what is certain about requests that were not taken or proposed.
+func (r *leadership) reject(calls []*message, err error) {
 	switch policy.Refuse(err, r.n.leased()) {
 	case policy.Busy:
-		r.answer(calls, &answer{status: busy})
+		r.respond(calls, &response{status: busy})
 	case policy.TooLarge:
-		r.answer(calls, &answer{status: tooLarge})
+		r.respond(calls, &response{status: tooLarge})
 	default:
 		r.calls -= len(calls)
 	}
 }
 
-// answer gives all calls the same answer.
-func (r *leadership) answer(calls []*message, a *answer) {
+// respond gives all calls the same answer.
+func (r *leadership) respond(calls []*message, a *response) {
 	r.calls -= len(calls)
 	for _, m := range calls {
 		r.n.w.bus.respond(r.n.w, r.n, m, a)
@@ -287,7 +287,7 @@ func (r *leadership) applied(p *proposal, e *raft.Entry, res *replicated.Result)
 	n, w := r.n, r.n.w
 	r.left(p)
 	for i, m := range p.calls {
-		w.bus.respond(w, n, m, &answer{reply: res.Replies[i], index: e.Index})
+		w.bus.respond(w, n, m, &response{reply: res.Replies[i], index: e.Index})
 	}
 	if p.done != nil {
 		o := &outcome{&res.Replies[0], e.Index, n.reserved}
@@ -362,8 +362,8 @@ func (r *leadership) proposeTick() {
 	r.n.w.operated("tick")
 }
 
-// repeatEvents pushes what was granted or lost lately once more: the old leader may have died before it told.
-func (r *leadership) repeatEvents() {
+// resendEvents pushes what was granted or lost lately once more: the old leader may have died before it told.
+func (r *leadership) resendEvents() {
 	n := r.n
 	since := n.machine.service.Live().Now() - int64(policy.EventMemory)
 	for i := range n.recent {

@@ -35,7 +35,7 @@ type message struct {
 	stamps       *stamps // that it was given
 	// Of a gateway, in place of from.
 	http    *httpRequest
-	respond func(*answer)
+	respond func(*response)
 }
 
 // Commands and Bytes implement decide.Call.
@@ -55,12 +55,12 @@ const (
 	elsewhere // this node answers no read now
 )
 
-// answer is what comes back for one try.
-type answer struct {
+// response is what comes back for one try.
+type response struct {
 	status status
 	reply  replicated.Reply
-	index  uint64 // of the entry at which this very answer was made, or of the state that was read
-	seen   *sight // of a read; nil: its index is of the future
+	index  uint64      // of the entry at which this very answer was made, or of the state that was read
+	seen   *readResult // of a read; nil: its index is of the future
 	stamps *stamps
 }
 
@@ -81,12 +81,12 @@ func (b *bus) travel(w *world, rnd *stream, arrive func()) {
 // there is none NATS says so at once.
 func (b *bus) request(w *world, m *message) {
 	c := m.from.c
-	if b.down || c.cut {
+	if b.down || c.disconnected {
 		return // the connection is there, nothing moves on it
 	}
 	b.travel(w, &c.rnd, func() {
 		if !b.toLeaders(w, m) {
-			b.toClient(w, m, &answer{status: noResponders})
+			b.toClient(w, m, &response{status: noResponders})
 		}
 	})
 }
@@ -112,10 +112,10 @@ func (b *bus) toLeaders(w *world, m *message) bool {
 	return heard
 }
 
-// ask takes a read to one node, which answers from what it has applied.
-func (b *bus) ask(w *world, m *message, n *node) {
+// readAt takes a read to one node, which answers from what it has applied.
+func (b *bus) readAt(w *world, m *message, n *node) {
 	c := m.from.c
-	if b.down || c.cut || !b.reaches(n) {
+	if b.down || c.disconnected || !b.reaches(n) {
 		return
 	}
 	b.travel(w, &c.rnd, func() {
@@ -123,40 +123,40 @@ func (b *bus) ask(w *world, m *message, n *node) {
 			if m.read.at != nil {
 				n.serveRead(m)
 			} else {
-				n.look(m)
+				n.serveQuery(m)
 			}
 		})
 	})
 }
 
 // respond takes an answer from a node to whoever asked.
-func (b *bus) respond(w *world, n *node, m *message, a *answer) {
+func (b *bus) respond(w *world, n *node, m *message, a *response) {
 	if b.reaches(n) {
 		b.toClient(w, m, a)
 	}
 }
 
-func (b *bus) toClient(w *world, m *message, a *answer) {
+func (b *bus) toClient(w *world, m *message, a *response) {
 	if m.respond != nil {
 		m.respond(a)
 		return
 	}
 	c := m.from.c
-	if b.down || c.cut {
+	if b.down || c.disconnected {
 		return
 	}
 	life := c.life
 	arrive := func() { c.whenAwake(life, func() { m.from.receive(m.try, a) }) }
 	switch {
-	case w.faulty && c.loseAnswers > 0 && a.status == replied:
-		c.loseAnswers--
+	case w.faulty && c.loseResponses > 0 && a.status == replied:
+		c.loseResponses--
 		w.happened("lost reply")
-	case w.faulty && c.lateAnswers > 0 && a.status == replied:
-		c.lateAnswers--
+	case w.faulty && c.lateResponses > 0 && a.status == replied:
+		c.lateResponses--
 		w.happened("late reply")
 		w.after(c.rnd.between(200*time.Millisecond, 4*time.Second), arrive)
-	case w.faulty && c.twiceAnswers > 0 && a.status == replied:
-		c.twiceAnswers--
+	case w.faulty && c.duplicateResponses > 0 && a.status == replied:
+		c.duplicateResponses--
 		w.happened("reply delivered twice")
 		b.travel(w, &c.rnd, arrive)
 		w.after(c.rnd.between(time.Millisecond, time.Second), arrive)
@@ -177,7 +177,7 @@ func (b *bus) publish(w *world, n *node, e *replicated.Event) {
 	ev := *e
 	for _, c := range w.clients {
 		s := c.session
-		if s == nil || s.id != ev.Session || c.cut {
+		if s == nil || s.id != ev.Session || c.disconnected {
 			continue
 		}
 		if w.faulty && c.loseEvents > 0 {

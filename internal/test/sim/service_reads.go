@@ -8,11 +8,11 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-// readPatience is how long a node lets a read wait, and its leader be silent.
-const readPatience = electionMax
+// readTimeout is how long a node lets a read wait, and its leader be silent.
+const readTimeout = electionMax
 
-// refusals name the verdicts after which a client asks another node.
-var refusals = map[policy.ReadVerdict]string{
+// rejections name the verdicts after which a client asks another node.
+var rejections = map[policy.ReadVerdict]string{
 	policy.ReadRemoved:    "read refused: removed",
 	policy.ReadRecovering: "read refused: recovering",
 	policy.ReadCutOff:     "read refused: cut off",
@@ -29,16 +29,16 @@ type localRead struct {
 
 // reading is what one life of a node's service keeps for such reads.
 type reading struct {
-	readers policy.Readers[*localRead]
-	heard   time.Duration // by the node's clock: the leader's last message
-	timed   bool          // a look for late reads is planned
-	asked   bool          // a barrier is under way
-	index   uint64        // that it waits to see applied; 0: not known yet
-	open    []*localRead  // the checker's own list of those without a verdict, oldest first
+	readers        policy.Readers[*localRead]
+	heard          time.Duration // by the node's clock: the leader's last message
+	timed          bool          // a look for late reads is planned
+	barrierPending bool          // a barrier is under way
+	index          uint64        // that it waits to see applied; 0: not known yet
+	open           []*localRead  // the checker's own list of those without a verdict, oldest first
 }
 
-// hear notes a message that the core has taken.
-func (n *node) hear(m *raft.Message) {
+// recordLeaderMessage notes a message that the core has taken.
+func (n *node) recordLeaderMessage(m *raft.Message) {
 	if m.From == n.soft.Leader && (m.Type == raft.MsgAppend || m.Type == raft.MsgHeartbeat) {
 		n.reading.heard = n.clock()
 	}
@@ -58,11 +58,11 @@ func (n *node) serveRead(m *message) {
 	n.admitRead(m.read.atLeast, func(v policy.ReadVerdict) {
 		switch v {
 		case policy.ReadAnswer:
-			n.look(m)
+			n.serveQuery(m)
 		case policy.ReadFuture:
-			n.w.bus.respond(n.w, n, m, &answer{})
+			n.w.bus.respond(n.w, n, m, &response{})
 		default:
-			n.w.bus.respond(n.w, n, m, &answer{status: elsewhere})
+			n.w.bus.respond(n.w, n, m, &response{status: elsewhere})
 		}
 	})
 }
@@ -70,9 +70,9 @@ func (n *node) serveRead(m *message) {
 // admitRead takes a read, and calls done with the last verdict on it.
 func (n *node) admitRead(atLeast uint64, done func(policy.ReadVerdict)) {
 	g, s := &n.reading, n.readStanding()
-	r := &localRead{atLeast, done, n.clock(), uint64(len(n.w.truth.committed))}
+	r := &localRead{atLeast, done, n.clock(), uint64(len(n.w.oracle.committed))}
 	g.open = append(g.open, r)
-	v := policy.AdmitRead(s, atLeast, readPatience)
+	v := policy.AdmitRead(s, atLeast, readTimeout)
 	n.checkAdmission(s, v)
 	if v != policy.ReadWait {
 		n.endRead(r, v)
@@ -91,11 +91,11 @@ func (n *node) beginBarrier() {
 	if !g.readers.Begin() {
 		return
 	}
-	if g.asked {
+	if g.barrierPending {
 		n.w.fail("node %d asks for a second barrier while one is under way", n.id)
 	}
-	g.asked = true
-	n.prove(pendingRead{floor: uint64(len(n.w.truth.committed)), failed: func() { n.endBarrier(false) }, done: func(r raft.ReadState) {
+	g.barrierPending = true
+	n.prove(pendingRead{floor: uint64(len(n.w.oracle.committed)), failed: func() { n.endBarrier(false) }, done: func(r raft.ReadState) {
 		if g.index = r.Index; g.index > n.machine.applied {
 			n.w.operated("barrier waits for entries")
 		}
@@ -112,7 +112,7 @@ func (n *node) passBarrier() {
 
 func (n *node) endBarrier(passed bool) {
 	g := &n.reading
-	g.asked, g.index = false, 0
+	g.barrierPending, g.index = false, 0
 	reads := g.readers.End()
 	if passed && len(reads) > 1 {
 		n.w.operated("reads share a barrier")
@@ -130,12 +130,12 @@ func (n *node) endBarrier(passed bool) {
 // expireReads refuses the reads that have waited too long, and plans the next look.
 func (n *node) expireReads() {
 	g, now := &n.reading, n.clock()
-	late, again := g.readers.Expire(now, readPatience)
+	late, again := g.readers.Expire(now, readTimeout)
 	for _, r := range late {
 		n.endRead(r, policy.ReadLagging)
 	}
-	if len(g.open) > 0 && (again <= 0 || now+again > g.open[0].came+readPatience) {
-		n.w.fail("node %d lets a read wait for more than %v", n.id, readPatience)
+	if len(g.open) > 0 && (again <= 0 || now+again > g.open[0].came+readTimeout) {
+		n.w.fail("node %d lets a read wait for more than %v", n.id, readTimeout)
 	}
 	if g.timed = again > 0; g.timed {
 		n.later(n.virtual(again), n.expireReads)
@@ -147,12 +147,12 @@ func (n *node) checkAdmission(s policy.Standing, v policy.ReadVerdict) {
 	switch {
 	case s.Removed && v != policy.ReadRemoved:
 		n.w.fail("node %d was removed, and does not tell a reader", n.id)
-	case refusals[v] != "":
+	case rejections[v] != "":
 	case s.Recovering:
 		n.w.fail("node %d takes a read while it gets its log back", n.id)
 	case !s.HasLeader:
 		n.w.fail("node %d takes a read, and knows no leader", n.id)
-	case s.Silence > readPatience:
+	case s.Silence > readTimeout:
 		n.w.fail("node %d takes a read, and has not heard its leader for %v", n.id, s.Silence)
 	}
 }
@@ -164,8 +164,8 @@ func (n *node) endRead(r *localRead, v policy.ReadVerdict) {
 	switch {
 	case i < 0:
 		w.fail("node %d answers a read twice", n.id)
-	case refusals[v] != "":
-		w.operated(refusals[v])
+	case rejections[v] != "":
+		w.operated(rejections[v])
 	case v == policy.ReadFuture && r.atLeast <= r.committed:
 		w.fail("node %d calls %d an index of the future, and %d was committed before it was asked", n.id, r.atLeast, r.committed)
 	case v == policy.ReadFuture:
@@ -189,7 +189,7 @@ func (w *world) readEverywhere() {
 		n.admitRead(0, func(v policy.ReadVerdict) { last = v })
 		w.after(idleTime, func() {
 			if last != policy.ReadAnswer {
-				w.fail("member %d answers no read, and nothing is wrong (%s); %s", n.id, refusals[last], w.describe())
+				w.fail("member %d answers no read, and nothing is wrong (%s); %s", n.id, rejections[last], w.describe())
 			}
 		})
 	}

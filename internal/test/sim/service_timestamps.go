@@ -26,8 +26,8 @@ func (r *leadership) stamp() {
 	reserved, _ := n.machine.service.Live().Stamps()
 	next := r.stamps.Next(wall, reserved)
 	for _, m := range next.Given {
-		n.w.seen.ids.gaveStamps(n, m.stamps.first, m.count)
-		r.answer([]*message{m}, &answer{stamps: m.stamps})
+		n.w.seen.ids.checkTimestamps(n, m.stamps.first, m.count)
+		r.respond([]*message{m}, &response{stamps: m.stamps})
 	}
 	if next.Prove {
 		r.proveStamps()
@@ -49,7 +49,7 @@ func (r *leadership) proveStamps() {
 		r.calls -= len(r.stamps.Proved(proven))
 		r.soon(r.stamp)
 	}
-	r.n.prove(pendingRead{floor: r.n.w.truth.highestAck, done: func(raft.ReadState) { over(true) }, failed: func() { over(false) }})
+	r.n.prove(pendingRead{floor: r.n.w.oracle.highestAck, done: func(raft.ReadState) { over(true) }, failed: func() { over(false) }})
 }
 
 // reserveStamps has the timestamps below hi reserved.
@@ -62,11 +62,11 @@ func (r *leadership) reserveStamps(hi int64) {
 			r.stamps.Reserved(o.reply.Stamps, o.index, o.reserved)
 			r.stamp()
 		default: // the machine does not believe this node's clock, or what is reserved has moved
-			r.answer(r.stamps.Refused(), &answer{reply: *o.reply})
+			r.respond(r.stamps.Refused(), &response{reply: *o.reply})
 		}
 	})
 	if err != nil {
-		r.refuse(r.stamps.Refused(), err)
+		r.reject(r.stamps.Refused(), err)
 	}
 }
 
@@ -76,8 +76,8 @@ type stamps struct {
 	floor        int64
 }
 
-// gaveStamps checks that timestamps are given once.
-func (b *idBook) gaveStamps(n *node, first, count int64) {
+// checkTimestamps checks that timestamps are given once.
+func (b *idObserver) checkTimestamps(n *node, first, count int64) {
 	for at := first; at < first+count; at++ {
 		if b.made.stamps[at] {
 			b.w.fail("node %d gives the timestamp %d, which was given before", n.id, at)
@@ -90,7 +90,7 @@ func (b *idBook) gaveStamps(n *node, first, count int64) {
 }
 
 // reservedStamps checks what an entry reserved.
-func (b *idBook) reservedStamps(c *replicated.Command, r *replicated.Reply) {
+func (b *idObserver) reservedStamps(c *replicated.Command, r *replicated.Reply) {
 	const most, ahead = int64(10 * time.Second), int64(time.Minute)
 	hi := c.Body.(*replicated.TimestampWindow).Hi
 	lead := max(b.stampLead, b.wall-b.now)
@@ -105,7 +105,7 @@ func (b *idBook) reservedStamps(c *replicated.Command, r *replicated.Reply) {
 		return
 	case r.Code == replicated.CodeRestored && b.stampsRestored:
 	case r.Code == replicated.CodeTimeOverflow && (b.noClock() || b.tooFarAhead() > -clockSlack || hi > b.now+lead+ahead):
-		b.refusesClock()
+		b.rejectsClock()
 	case !next && r.Code != replicated.CodeRestored: // an earlier leader's comes late
 	default:
 		b.wrong(c, r, "it can be reserved")
@@ -114,7 +114,7 @@ func (b *idBook) reservedStamps(c *replicated.Command, r *replicated.Reply) {
 }
 
 // stamped checks timestamps that a client was answered: each is above all that anybody had been answered when it asked.
-func (b *idBook) stamped(c *client, s *stamps) {
+func (b *idObserver) stamped(c *client, s *stamps) {
 	if s.first <= s.floor {
 		b.w.fail("client %d is answered the timestamp %d; %d was answered before it asked", c.number, s.first, s.floor)
 	}

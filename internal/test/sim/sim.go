@@ -122,12 +122,12 @@ type world struct {
 	byID       [maxID + 1]*node   // nil: there is none
 	items      map[position]*item // entries as they are stored
 	link       []byte             // memory for one of them
-	ghosts     [maxID + 1][]held  // what directories that are gone had
+	lostLogs   [maxID + 1][]held  // what directories that are gone had
 	net        network
 	udp        datagrams
 	// messageBytes is how large appends become, and reconnect that a connection was made anew before one of so many messages.
 	messageBytes, reconnect int
-	truth                   *truth
+	oracle                  *oracle
 	bus                     bus
 	clients                 []*client
 	seen                    *observer
@@ -140,7 +140,7 @@ type world struct {
 	jobs        bool   // clients do jobs once
 	readers     bool   // clients read at any node
 	shortLeases bool   // workers begin with short rectangles and return unused time
-	takers      bool   // clients open sessions by taking locks
+	useLockTake bool   // clients open sessions by taking locks
 	restored    []*restored
 	domain      uint16              // the greatest one of a cluster that was restored
 	rolling     bool                // members begin with an earlier version of commands, and are upgraded one after the other
@@ -192,8 +192,8 @@ func Run(opt Options) (rep Report, err error) {
 			// An assertion of the core is a violation like any other.
 			err = &Violation{opt.Seed, w.now, fmt.Sprintf("panic: %v\n%s", p, stack()), opt.args()}
 		}
-		w.report.Virtual, w.report.Hash, w.report.Leaders = w.now, uint64(w.hash), len(w.truth.leaders)
-		w.report.Entries = len(w.truth.committed)
+		w.report.Virtual, w.report.Hash, w.report.Leaders = w.now, uint64(w.hash), len(w.oracle.leaders)
+		w.report.Entries = len(w.oracle.committed)
 		w.report.Decided = w.decided
 		rep = w.report
 	}()
@@ -206,7 +206,7 @@ func Run(opt Options) (rep Report, err error) {
 	healed := w.now
 	w.heal()
 	w.runUntil(healed + opt.Heal - quiet)
-	w.calmDown()
+	w.beginQuietPhase()
 	w.keepProposing(healed + opt.Heal - electionMax)
 	w.runUntil(healed + opt.Heal)
 	w.checkServing()
@@ -258,7 +258,7 @@ func (w *world) build() {
 	for i := range w.opt.Nodes {
 		w.static = append(w.static, raft.Member{ID: raft.MemberID(i + 1), Name: fmt.Sprintf("n%d", i+1), Address: fmt.Sprintf("sim:%d", i+1)})
 	}
-	w.truth = newTruth(w.static)
+	w.oracle = newOracle(w.static)
 	w.net.begin(w.opt.Seed)
 	w.net.calm()
 	w.chooseNetwork()

@@ -13,7 +13,7 @@ func (n *node) considerSnapshot() {
 	if n.disk.snap != nil {
 		has = n.disk.snap.meta.Index
 	}
-	if n.saving || n.machine.applied < has+n.patience || !n.rnd.chance(4) {
+	if n.saving || n.machine.applied < has+n.snapshotEvery || !n.rnd.chance(4) {
 		return
 	}
 	n.saving = true
@@ -50,23 +50,23 @@ func (n *node) save(s *snapshot) {
 	}
 	n.core.SetSnapshot(s.meta, n.clock())
 	n.turn()
-	n.later(n.rnd.between(0, 5*time.Millisecond), func() { n.cut(s.meta.Index) })
+	n.later(n.rnd.between(0, 5*time.Millisecond), func() { n.compactLog(s.meta.Index) })
 }
 
-// cut lets the log begin later; a random tail stays. The core is told first, so that it asks for nothing that is about to
+// compactLog lets the log begin later; a random tail stays. The core is told first, so that it asks for nothing that is about to
 // go, and the log has to know that what goes is committed.
-func (n *node) cut(index uint64) {
-	n.cutTo(pipeline.Tail{Snapshot: index, Commit: n.soft.Commit, Trailing: pipeline.Behind(index, n.rnd.intn(60))}.CutAt())
+func (n *node) compactLog(index uint64) {
+	n.compactLogTo(pipeline.Tail{Snapshot: index, Commit: n.soft.Commit, Trailing: pipeline.Behind(index, n.rnd.intn(60))}.CutAt())
 }
 
-func (n *node) cutTo(to uint64) {
+func (n *node) compactLogTo(to uint64) {
 	w := n.w
 	if to <= n.log.base {
 		return
 	}
 	if n.disk.hard.Commit < to {
 		n.write(pipeline.Item{Commit: to})
-		n.later(10*time.Millisecond, func() { n.cutTo(to) })
+		n.later(10*time.Millisecond, func() { n.compactLogTo(to) })
 		return
 	}
 	n.core.Compacted(to, n.clock())
@@ -81,7 +81,7 @@ func (n *node) cutTo(to uint64) {
 func (n *node) carry(m raft.Message) {
 	w, d := n.w, &n.disk
 	at := m.Snapshot.Mark()
-	s := d.take(&at)
+	s := d.receivedSnapshot(&at)
 	if s == nil {
 		w.fail("node %d sends the snapshot at %d/%d, which it does not have", n.id, m.Snapshot.Index, m.Snapshot.Term)
 	}
@@ -93,7 +93,7 @@ func (n *node) carry(m raft.Message) {
 		w.happened("slow snapshot")
 		took = n.rnd.between(100*time.Millisecond, 2500*time.Millisecond)
 	}
-	told := func(ok bool) {
+	report := func(ok bool) {
 		n.later(n.rnd.between(50*time.Microsecond, 5*time.Millisecond), func() {
 			n.core.SnapshotDone(m.To, s.meta.Index, ok, n.clock())
 			n.turn()
@@ -103,23 +103,23 @@ func (n *node) carry(m raft.Message) {
 		to := w.byID[m.To]
 		switch {
 		case to == nil || !to.awake() || w.net.blocked(m.From, m.To) || !w.linked(n, to):
-			told(false)
+			report(false)
 			return
 		case w.faulty && n.rnd.chance(6):
 			w.happened("snapshot lost")
-			told(false)
+			report(false)
 			return
 		}
-		to.receive(s, m, told)
+		to.receive(s, m, report)
 	})
 }
 
 // receive makes a snapshot durable and hands it to the core, once or more.
-func (n *node) receive(s *snapshot, m raft.Message, told func(ok bool)) {
+func (n *node) receive(s *snapshot, m raft.Message, report func(ok bool)) {
 	w := n.w
 	if w.faulty && n.disk.rnd.chance(12) {
 		w.happened("torn snapshot") // its checksum says so, and the sender is told
-		told(false)
+		report(false)
 		return
 	}
 	n.disk.received = append(n.disk.received, s)
@@ -142,14 +142,14 @@ func (n *node) receive(s *snapshot, m raft.Message, told func(ok bool)) {
 		w.happened("snapshot repeated")
 		n.later(n.rnd.between(time.Millisecond, 1500*time.Millisecond), hand)
 	}
-	w.after(3*time.Millisecond, func() { told(n.life == life && n.core != nil) })
+	w.after(3*time.Millisecond, func() { report(n.life == life && n.core != nil) })
 }
 
 // restore puts a leader's snapshot in the place of the state machine's state, in its turn among what is applied.
 func (n *node) restore(meta *raft.SnapshotMeta) {
 	w := n.w
 	at := meta.Mark()
-	s := n.disk.take(&at)
+	s := n.disk.receivedSnapshot(&at)
 	if s == nil {
 		w.fail("node %d is to restore the snapshot at %d/%d, which it does not have", n.id, meta.Index, meta.Term)
 	}
@@ -161,7 +161,7 @@ func (n *node) restore(meta *raft.SnapshotMeta) {
 	n.later(n.applyAt-w.now, func() {
 		n.machine = s.load(w)
 		n.checkHash()
-		n.lookAll()
+		n.serveIndexedReads()
 		n.checkMachine()
 		n.core.ApplyDone(meta.Index)
 		n.turn()

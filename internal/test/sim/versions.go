@@ -203,7 +203,7 @@ func (n *node) checkReadable(e *raft.Entry) {
 	if !n.w.gated || e.Kind != raft.EntryCommand || uint32(e.Data[0]) <= n.program.version {
 		return
 	}
-	if m := memberOf(&n.w.truth.active().conf, n.id); m.Incarnation == n.incarnation && (m.Version != 0 || !m.Learner) {
+	if m := memberOf(&n.w.oracle.active().conf, n.id); m.Incarnation == n.incarnation && (m.Version != 0 || !m.Learner) {
 		n.w.fail("member %d reads version %d and must apply entry %d/%d of version %d", n.id, n.program.version, e.Index, e.Term, e.Data[0])
 	}
 }

@@ -2,8 +2,8 @@ package sim
 
 import "github.com/coordd/coordd/pkg/raft"
 
-// ask is the latest request for a vote that reached a node from another one.
-type ask struct {
+// voteRequest is the latest request for a vote that reached a node from another one.
+type voteRequest struct {
 	term uint64
 	end  raft.Mark // of the log that the candidate claims
 }
@@ -29,8 +29,8 @@ func (n *node) checkPromise(m *raft.Message) {
 		if !m.Reject && (d.hard.Term < m.Term || (d.hard.Term == m.Term && d.hard.Vote != m.To)) {
 			w.fail("node %d grants its vote of term %d to %d before that is durable", n.id, m.Term, m.To)
 		}
-		if ask := n.asked[m.To]; !m.Reject && d.mark != nil && !d.unaware && ask.term == m.Term && ask.end.Before(*d.mark) {
-			w.fail("node %d, which lost what it had up to %v, votes in term %d for %d with a log up to %v", n.id, *d.mark, m.Term, m.To, ask.end)
+		if request := n.voteRequests[m.To]; !m.Reject && d.mark != nil && !d.unaware && request.term == m.Term && request.end.Before(*d.mark) {
+			w.fail("node %d, which lost what it had up to %v, votes in term %d for %d with a log up to %v", n.id, *d.mark, m.Term, m.To, request.end)
 		}
 	case raft.MsgAppend, raft.MsgHeartbeat, raft.MsgSnapshot:
 		n.checkSession(m)
@@ -40,9 +40,9 @@ func (n *node) checkPromise(m *raft.Message) {
 		}
 		at, known := d.segment.at(m.Index)
 		wrong := false
-		if known && m.Index <= uint64(len(w.truth.committed)) {
+		if known && m.Index <= uint64(len(w.oracle.committed)) {
 			// What was committed by then is in that leader's log, and so must be here.
-			c := &w.truth.committed[m.Index-1]
+			c := &w.oracle.committed[m.Index-1]
 			wrong = c.in <= m.Term && c.ref != at
 		}
 		if d.segment.last() < m.Index || wrong {

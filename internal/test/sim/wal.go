@@ -8,17 +8,17 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
 
-// journal is the file that makes writes durable, and the key space follows it.
-type journal struct {
+// wal is the file that makes writes durable, and the key space follows it.
+type wal struct {
 	there  bool
 	size   int64
-	writes []written // that stand in it, in the order in which they were made
+	writes []walWrite // that stand in it, in the order in which they were made
 	ring   ledger.Ring
 	parts  []part // that the key space lacks, of the process that runs
 }
 
-// written is a write of the journal.
-type written struct {
+// walWrite is a write of the WAL.
+type walWrite struct {
 	ledger.Write
 	items []*item
 	raw   []byte // what stands there where it is not the write; nil: the write, encoded
@@ -26,18 +26,18 @@ type written struct {
 
 // part is one step of the log that the key space lacks.
 type part struct {
-	record    ledger.Record
-	items     []*item
-	journaled bool
+	record ledger.Record
+	items  []*item
+	inWAL  bool
 }
 
-func (j *journal) clone() journal {
+func (j *wal) clone() wal {
 	c := *j
 	c.writes, c.parts = slices.Clone(j.writes), nil
 	return c
 }
 
-func (j *journal) at(offset int64) *written {
+func (j *wal) at(offset int64) *walWrite {
 	for i := range j.writes {
 		if j.writes[i].Offset == offset {
 			return &j.writes[i]
@@ -46,8 +46,8 @@ func (j *journal) at(offset int64) *written {
 	return nil
 }
 
-// read is what an opening sees of the journal.
-func (j *journal) read(owner *ledger.Identity) ledger.JournalFile {
+// read is what an opening sees of the WAL.
+func (j *wal) read(owner *ledger.Identity) ledger.JournalFile {
 	f := ledger.JournalFile{Missing: !j.there, Bytes: j.size}
 	for i := range j.writes {
 		w := &j.writes[i]
@@ -81,7 +81,7 @@ func itemsOf(values []byte) (items []*item) {
 }
 
 // place makes the write of a plan and finds room for it.
-func (j *journal) place(p *ledger.Plan, items []*item) (ledger.Write, ledger.Span, bool) {
+func (j *wal) place(p *ledger.Plan, items []*item) (ledger.Write, ledger.Span, bool) {
 	w := p.Write()
 	w.Bytes = ledger.WriteExtraBytes
 	for _, it := range items {
@@ -95,22 +95,22 @@ func (j *journal) place(p *ledger.Plan, items []*item) (ledger.Write, ledger.Spa
 }
 
 // over removes what stood where a write is made.
-func (j *journal) over(s ledger.Span) {
-	j.writes = slices.DeleteFunc(j.writes, func(w written) bool { return w.Offset < s.To && w.Offset+w.Blocks() > s.From })
+func (j *wal) over(s ledger.Span) {
+	j.writes = slices.DeleteFunc(j.writes, func(w walWrite) bool { return w.Offset < s.To && w.Offset+w.Blocks() > s.From })
 }
 
 // add makes a write durable.
-func (j *journal) add(w *ledger.Write, items []*item, s ledger.Span) {
+func (j *wal) add(w *ledger.Write, items []*item, s ledger.Span) {
 	j.over(s)
-	j.writes = append(j.writes, written{Write: *w, items: items})
+	j.writes = append(j.writes, walWrite{Write: *w, items: items})
 	j.ring.Take(s)
 	r := w.Record
 	r.Journal = [2]ledger.Link{w.Link, w.Prev}
-	j.parts = append(j.parts, part{record: r, items: items, journaled: true})
+	j.parts = append(j.parts, part{record: r, items: items, inWAL: true})
 }
 
 // tear leaves a write of which some blocks, or the end of one, did not come to the disk.
-func (j *journal) tear(rnd *stream, w ledger.Write, items []*item, s ledger.Span) {
+func (j *wal) tear(rnd *stream, w ledger.Write, items []*item, s ledger.Span) {
 	w.Values = nil
 	for _, it := range items {
 		w.Values, _, _ = ledger.AppendValue(w.Values, it.prev, &it.entry)
@@ -128,28 +128,28 @@ func (j *journal) tear(rnd *stream, w ledger.Write, items []*item, s ledger.Span
 		return // and what stood there stays
 	}
 	j.over(s)
-	j.writes = append(j.writes, written{Write: w, items: items, raw: raw})
+	j.writes = append(j.writes, walWrite{Write: w, items: items, raw: raw})
 }
 
 // drain gives the key space the first n parts that it lacks.
 func (d *directory) drain(n int) {
-	j, journaled := &d.journal, 0
+	j, inWAL := &d.wal, 0
 	for i := range j.parts[:n] {
 		p := &j.parts[i]
 		d.stored.commit(&p.record, p.items)
-		if p.journaled {
-			journaled++
+		if p.inWAL {
+			inWAL++
 		}
 	}
 	j.parts = append(j.parts[:0:0], j.parts[n:]...)
-	j.ring.Free(journaled)
+	j.ring.Free(inWAL)
 }
 
-func (d *directory) drainAll() { d.drain(len(d.journal.parts)) }
+func (d *directory) drainAll() { d.drain(len(d.wal.parts)) }
 
 // compacted stores a base that has moved, with all that came before.
 func (d *directory) compacted(r *ledger.Record) {
-	d.journal.parts = append(d.journal.parts, part{record: *r})
+	d.wal.parts = append(d.wal.parts, part{record: *r})
 	d.drainAll()
 	d.keySpace.record = *r
 }
