@@ -43,7 +43,7 @@ func paused(ctx context.Context, out io.Writer) error {
 	}
 	fmt.Fprintf(out, "%2.0f s  a holds the lock with fence %d; balance %d\n", s.Now().Seconds(), first.Fence(), acc.balance)
 
-	wake := s.Pause(a) // a garbage collection, a moved virtual machine, a closed lid
+	resume := s.Pause(a) // a garbage collection, a moved virtual machine, a closed lid
 	fmt.Fprintf(out, "%2.0f s  a is stopped\n", s.Now().Seconds())
 	s.Advance(20 * time.Second)
 
@@ -57,7 +57,7 @@ func paused(ctx context.Context, out io.Writer) error {
 	fmt.Fprintf(out, "%2.0f s  a's lease is over; b holds the lock with fence %d; balance %d\n", s.Now().Seconds(), second.Fence(), acc.balance)
 
 	fmt.Fprintf(out, "%2.0f s  a, which has checked its lock just before it was stopped, writes: %v\n", s.Now().Seconds(), acc.set(first, 80))
-	wake()
+	resume()
 	fmt.Fprintf(out, "%2.0f s  a looks at its lock: %v\n", s.Now().Seconds(), first.Valid())
 	fmt.Fprintf(out, "%2.0f s  balance %d\n", s.Now().Seconds(), acc.balance)
 	return nil

@@ -77,9 +77,9 @@ func must(t *testing.T, err error) {
 }
 
 func newClient(t *testing.T) *http.Client {
-	way := http.DefaultTransport.(*http.Transport).Clone()
-	t.Cleanup(way.CloseIdleConnections)
-	return &http.Client{Transport: way, Timeout: testenv.Timeout}
+	httpTransport := http.DefaultTransport.(*http.Transport).Clone()
+	t.Cleanup(httpTransport.CloseIdleConnections)
+	return &http.Client{Transport: httpTransport, Timeout: testenv.Timeout}
 }
 
 func listen(t *testing.T, address string) net.Listener {

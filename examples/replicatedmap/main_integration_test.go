@@ -104,7 +104,7 @@ func (p *processes) end(port int, how os.Signal) error {
 }
 
 // want asks until the answer is 200, and returns it with the port of who gave it in the end.
-func (p *processes) want(port int, method, path, body string) (answer, by string) {
+func (p *processes) want(port int, method, path, body string) (response, by string) {
 	p.t.Helper()
 	var r reply
 	must(p.t, testenv.Poll(fmt.Sprintf("%s %s on %d", method, path, port), func() (err error) {

@@ -46,11 +46,11 @@ func (m *member) members(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	s := m.node.Status()
 	var list []*memberInfo
-	var asking sync.WaitGroup
+	var requests sync.WaitGroup
 	for _, o := range inEffect(&s).Members {
 		info := &memberInfo{ID: o.ID, Name: o.Name, Address: o.Address, HTTP: o.Metadata["http"], Learner: o.Learner, Leader: o.ID == s.Leader}
 		list = append(list, info)
-		asking.Go(func() {
+		requests.Go(func() {
 			body, err := m.node.Request(ctx, o.ID, nil)
 			if err == nil {
 				err = json.Unmarshal(body, &info.self)
@@ -60,7 +60,7 @@ func (m *member) members(w http.ResponseWriter, r *http.Request) {
 			}
 		})
 	}
-	asking.Wait()
+	requests.Wait()
 	writeJSON(w, list)
 }
 

@@ -110,7 +110,7 @@ func add(ctx context.Context, c *client.Client, all accounts, id string, amount 
 
 // errorResponse says what an error means to who asked. The order counts: an error may match several.
 func errorResponse(err error) (status int, text string) {
-	var refused *client.Error // what the cluster, or the client in its place, said no to
+	var rejected *client.Error // what the cluster, or the client in its place, said no to
 	switch {
 	case errors.Is(err, errLate):
 		return http.StatusConflict, "not done: somebody newer works on the account"
@@ -119,7 +119,7 @@ func errorResponse(err error) (status int, text string) {
 	case errors.Is(err, client.ErrWaitTimeout), errors.Is(err, client.ErrBusy), errors.Is(err, client.ErrNoLeader), errors.Is(err, client.ErrTimeout),
 		errors.Is(err, client.ErrOutcomeUnknown):
 		return http.StatusServiceUnavailable, "not done: try again later" // the lock was not to be had
-	case errors.As(err, &refused) && refused.Number == http.StatusBadRequest: // the numbers are those of HTTP
+	case errors.As(err, &rejected) && rejected.Number == http.StatusBadRequest: // the numbers are those of HTTP
 		return http.StatusBadRequest, "not done: no account can be called so"
 	}
 	return http.StatusInternalServerError, "not done" // ErrDenied or ErrQuota, say: somebody has to see to it

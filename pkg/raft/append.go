@@ -51,7 +51,7 @@ func (c *Core) configChanged() {
 // to take its place. [Its match would count for a directory that never had it, and the next leader would record it
 // again.]
 func (p *peer) resetDirectory(c *Core) {
-	p.seenIncarnation, p.vote, p.isBlank, p.hasLog = Incarnation{}, votePending, false, false
+	p.seenIncarnation, p.vote, p.logEmpty, p.hasLog = Incarnation{}, votePending, false, false
 	if c.role == Leader {
 		p.pr.Reset(c.log.last, c.newSession(), c.now)
 		p.pr.Unheard = true
@@ -65,7 +65,7 @@ func (c *Core) syncPeers() {
 	conf := c.current()
 	old := c.peers
 	c.peers = make([]*peer, 0, len(conf.conf.Members))
-	take := func(p *peer) { // keeps the order by ID
+	insert := func(p *peer) { // keeps the order by ID
 		i := len(c.peers)
 		c.peers = append(c.peers, p)
 		for ; i > 0 && c.peers[i-1].id > p.id; i-- {
@@ -102,7 +102,7 @@ func (c *Core) syncPeers() {
 		if begins {
 			c.beginCatchup(p)
 		}
-		take(p)
+		insert(p)
 	}
 	if c.role != Leader {
 		return
@@ -114,6 +114,6 @@ func (c *Core) syncPeers() {
 		if !o.leaving {
 			o.leaving, o.voter, o.leftAt, o.leaveBy = true, false, conf.index, c.now+leaveLimit
 		}
-		take(o)
+		insert(o)
 	}
 }

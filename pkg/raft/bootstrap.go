@@ -51,7 +51,7 @@ func (c *Core) tickBootstrap() {
 	}
 	c.bootstrap.helloAt = c.now + c.cfg.heartbeatPeriod()
 	for _, p := range c.peers {
-		if !p.isBlank {
+		if !p.logEmpty {
 			c.send = append(c.send, Message{Type: MsgHello, From: c.id, To: p.id, Round: c.bootstrap.nonce})
 		}
 	}
@@ -68,7 +68,7 @@ func onHelloResp(c *Core, p *peer, m *Message) {
 		c.Stats.Unexpected++
 		return
 	}
-	p.isBlank, p.hasLog = m.Blank, !m.Blank
+	p.logEmpty, p.hasLog = m.Blank, !m.Blank
 	c.checkBootstrap()
 }
 
@@ -80,7 +80,7 @@ func (c *Core) checkBootstrap() {
 		return
 	}
 	for _, p := range c.peers {
-		if !p.isBlank {
+		if !p.logEmpty {
 			return
 		}
 	}
@@ -98,7 +98,7 @@ func (c *Core) awaited() (members []MemberID) {
 		switch {
 		case p.hasLog:
 			return nil
-		case !p.isBlank:
+		case !p.logEmpty:
 			members = append(members, p.id)
 		}
 	}

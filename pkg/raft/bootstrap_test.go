@@ -48,7 +48,7 @@ func TestBlankStartSurvivesACrash(t *testing.T) {
 	t.Parallel()
 	nw := newNetwork(t, 3)
 	h := nw.host(1)
-	h.eager = true
+	h.shortestTimeout = true
 	h.c.resetElectionTimer()
 	nw.drop = func(m Message) bool { return m.Type == MsgVote }
 	if !nw.advanceUntil(5*time.Second, func() bool { return h.c.role == Candidate }) {

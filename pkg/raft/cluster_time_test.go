@@ -90,10 +90,10 @@ func TestClusterTimeUnderLoad(t *testing.T) {
 		nw.propose(l, "x")
 	}
 	nw.settle()
-	took := nw.now - at
+	elapsed := nw.now - at
 	nw.isolate(1)
 	next := nw.elect(2)
-	if now, _ := next.c.ClusterTime(nw.now); now-start < int64(took) {
-		t.Fatalf("%v of load count as %v", took, time.Duration(now-start))
+	if now, _ := next.c.ClusterTime(nw.now); now-start < int64(elapsed) {
+		t.Fatalf("%v of load count as %v", elapsed, time.Duration(now-start))
 	}
 }

@@ -169,7 +169,7 @@ func TestChangesOverAllPairs(t *testing.T) {
 			split[a][b] = disjoint(a, b)
 		}
 	}
-	var allowed, refused, splits int
+	var allowed, rejected, splits int
 	bySize := map[int]bool{} // numbers of voters from which a change of two is seen to split
 	for a := range codes {
 		if voters[a] == 0 {
@@ -187,7 +187,7 @@ func TestChangesOverAllPairs(t *testing.T) {
 			case ok:
 				allowed++
 			default:
-				refused++
+				rejected++
 				if apart && voters[b] != 0 {
 					splits++
 					if changed == 2 {
@@ -202,8 +202,8 @@ func TestChangesOverAllPairs(t *testing.T) {
 			t.Errorf("from %d voters a change of two may split: %v", size, bySize[size])
 		}
 	}
-	if allowed == 0 || splits == 0 || allowed+refused != (codes-1<<members)*codes {
-		t.Fatalf("%d allowed, %d refused, of which %d would split", allowed, refused, splits)
+	if allowed == 0 || splits == 0 || allowed+rejected != (codes-1<<members)*codes {
+		t.Fatalf("%d allowed, %d refused, of which %d would split", allowed, rejected, splits)
 	}
 }
 
@@ -236,9 +236,9 @@ func TestConfigurationStackAgainstList(t *testing.T) {
 			},
 			"commit": func(t *rapid.T) {
 				news := rapid.Uint64Range(commit, last).Draw(t, "to")
-				told := slices.ContainsFunc(list, func(i uint64) bool { return i > commit && i <= news })
+				notified := slices.ContainsFunc(list, func(i uint64) bool { return i > commit && i <= news })
 				commit = news
-				if s.dropObsolete(commit) != told {
+				if s.dropObsolete(commit) != notified {
 					t.Fatalf("a commit of %d says wrong whether a configuration was committed", commit)
 				}
 			},

@@ -66,9 +66,9 @@ type peer struct {
 	// seenIncarnation is the incarnation that this member last showed, where none is recorded.
 	seenIncarnation Incarnation
 
-	vote    voteResponse // to the present (pre-)campaign
-	isBlank bool         // it answered our hello: its log is empty
-	hasLog  bool         // it answered our hello: its log is not
+	vote     voteResponse // to the present (pre-)campaign
+	logEmpty bool         // it answered our hello: its log is empty
+	hasLog   bool         // it answered our hello: its log is not
 
 	pr              tracker.Progress // while leading
 	catchup         catchup          // while leading, of a learner that is to be promoted

@@ -48,14 +48,14 @@ func TestRepeatsWaitForTheStalledWrite(t *testing.T) {
 	}
 	// The same for a vote that is asked for twice.
 	v := one(t, 3, HardState{Term: 2}, 1)
-	ask := Message{Type: MsgVote, From: 3, Term: 3, Index: 2, LogTerm: 2}
-	v.step(ask)
-	v.step(ask)
+	request := Message{Type: MsgVote, From: 3, Term: 3, Index: 2, LogTerm: 2}
+	v.step(request)
+	v.step(request)
 	if len(v.drainSent(MsgVoteResp)) > 0 || len(v.batches) != 2 || v.batches[1].MustWrite {
 		t.Fatalf("%d batches", len(v.batches))
 	}
 	v.writeAll()
-	v.step(ask)
+	v.step(request)
 	if m := v.drainSent(MsgVoteResp); len(m) != 3 || len(v.batches) > 0 {
 		t.Fatalf("%d answers", len(m))
 	}
@@ -278,7 +278,7 @@ func TestFailedReadsForApplyAreTriedAgain(t *testing.T) {
 	c, err := New(Config{ID: 1, Members: members(3), Rand: middle}, h.restored(1), 0)
 	must(t, err)
 	now := time.Duration(0)
-	for attempt, answer := range [][]Entry{nil, entries(1, 2, 2), entries(1, 1, 1, 1)} {
+	for attempt, respond := range [][]Entry{nil, entries(1, 2, 2), entries(1, 1, 1, 1)} {
 		out := c.Output()
 		if len(out.Fetch) != 1 || out.Fetch[0].Lo != 1 || out.Fetch[0].Hi != 4 || out.Fetch[0].To != 1 || len(out.Apply) > 0 {
 			t.Fatalf("attempt %d: %+v", attempt, out)
@@ -286,7 +286,7 @@ func TestFailedReadsForApplyAreTriedAgain(t *testing.T) {
 		if out := c.Output(); len(out.Fetch) > 0 {
 			t.Fatalf("attempt %d: asked twice at once", attempt)
 		}
-		c.Fetched(1, 1, answer, now)
+		c.Fetched(1, 1, respond, now)
 		if out := c.Output(); len(out.Fetch) > 0 || len(out.Apply) != 3*(attempt/2) {
 			t.Fatalf("attempt %d: %+v", attempt, out)
 		}

@@ -95,11 +95,11 @@ func TestVoteTable(t *testing.T) {
 func TestOneVoteATerm(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 1}, 1)
-	ask := func(from MemberID) Message {
+	request := func(from MemberID) Message {
 		y.step(Message{Type: MsgVote, From: from, Term: 5, Index: 1, LogTerm: 1})
 		return y.respond(MsgVoteResp)[0]
 	}
-	if ask(2).Reject || !ask(3).Reject || ask(2).Reject {
+	if request(2).Reject || !request(3).Reject || request(2).Reject {
 		t.Fatal("the vote of a term is not one member's")
 	}
 }
@@ -215,7 +215,7 @@ func TestTwoElectWhileTheThirdSwallowsEverything(t *testing.T) {
 			m  Message
 			at time.Duration
 		}
-		var air []late
+		var inFlight []late
 		two := nw.hosts[:2]
 		done := func() bool { return two[0].c.ready() || two[1].c.ready() }
 		for !done() {
@@ -225,12 +225,12 @@ func TestTwoElectWhileTheThirdSwallowsEverything(t *testing.T) {
 				nw.turn(h)
 			}
 			for _, m := range nw.queue {
-				air = append(air, late{m, nw.now + time.Millisecond})
+				inFlight = append(inFlight, late{m, nw.now + time.Millisecond})
 			}
 			nw.queue = nil
-			for len(air) > 0 && air[0].at <= nw.now {
-				nw.core(air[0].m.To).Step(air[0].m, nw.now)
-				air = air[1:]
+			for len(inFlight) > 0 && inFlight[0].at <= nw.now {
+				nw.core(inFlight[0].m.To).Step(inFlight[0].m, nw.now)
+				inFlight = inFlight[1:]
 			}
 			if nw.now-at > 2*DefaultElectionTimeoutMax {
 				t.Fatalf("seed %d: nobody leads %v after the leader was gone", seed, nw.now-at)
@@ -264,16 +264,16 @@ func TestStickyRefusal(t *testing.T) {
 		y := one(t, 3, HardState{Term: 3}, 1)
 		y.step(Message{Type: MsgHeartbeat, From: 2, Term: 3, Round: 1})
 		y.respond(0)
-		ask := func() Message {
+		request := func() Message {
 			y.step(Message{Type: typ, From: 3, Term: 9, Index: 5, LogTerm: 1})
 			return y.respond(typ + 1)[0]
 		}
 		y.now += DefaultElectionTimeoutMin - 1
-		if m := ask(); !m.Reject || m.Term != 3 || y.c.hard.Term != 3 || y.c.leader != 2 {
+		if m := request(); !m.Reject || m.Term != 3 || y.c.hard.Term != 3 || y.c.leader != 2 {
 			t.Fatalf("%v within the window: %+v, term %d", typ, m, y.c.hard.Term)
 		}
 		y.now++
-		if m := ask(); m.Reject || m.Term != 9 {
+		if m := request(); m.Reject || m.Term != 9 {
 			t.Fatalf("%v after the window: %+v", typ, m)
 		}
 	}
@@ -316,16 +316,16 @@ func TestRestartedVoterWaits(t *testing.T) {
 	t.Parallel()
 	const promise = 700 * time.Millisecond
 	y := one(t, 3, HardState{Term: 3, Promise: promise}, 1)
-	ask := func() bool {
+	request := func() bool {
 		y.step(Message{Type: MsgVote, From: 3, Term: 9, Index: 5, LogTerm: 1})
 		return !y.respond(MsgVoteResp)[0].Reject
 	}
 	y.advance(promise - 1)
-	if y.c.role != Follower || ask() {
+	if y.c.role != Follower || request() {
 		t.Fatalf("bound by its promise, yet it votes or stands: %+v", y.c.Status())
 	}
 	y.now++
-	if !ask() {
+	if !request() {
 		t.Fatal("no vote after the promise ended")
 	}
 }

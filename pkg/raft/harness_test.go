@@ -10,13 +10,13 @@ import (
 
 // host runs one core with a disk and a state machine in memory.
 type host struct {
-	c       *Core
-	id      MemberID
-	cfg     Config
-	inc     Incarnation
-	rnd     *rand.Rand
-	patient bool // always draws the longest election timeout
-	eager   bool // always draws the shortest
+	c               *Core
+	id              MemberID
+	cfg             Config
+	inc             Incarnation
+	rnd             *rand.Rand
+	longestTimeout  bool // always draws the longest election timeout
+	shortestTimeout bool // always draws the shortest
 
 	// The disk: what is durable, and the batches that wait while manual is set.
 	hard    HardState
@@ -94,9 +94,9 @@ func must(t interface {
 
 func (h *host) draw(n uint64) uint64 {
 	switch {
-	case h.patient:
+	case h.longestTimeout:
 		return n - 1
-	case h.eager:
+	case h.shortestTimeout:
 		return 0
 	}
 	return h.rnd.Uint64N(n)
@@ -154,11 +154,11 @@ func (nw *network) snapshot(id MemberID, keep uint64) {
 	if index <= keep || index-keep <= h.base.Last {
 		return
 	}
-	cut := min(index-keep, h.last()-1)
-	mark := Mark{LastTerm: h.at(cut).Term, Last: cut}
-	h.log = slices.Clone(h.log[cut-h.base.Last:])
+	compactTo := min(index-keep, h.last()-1)
+	mark := Mark{LastTerm: h.at(compactTo).Term, Last: compactTo}
+	h.log = slices.Clone(h.log[compactTo-h.base.Last:])
 	h.base = mark
-	h.c.Compacted(cut, nw.now)
+	h.c.Compacted(compactTo, nw.now)
 }
 
 // crash ends a life: what is not durable is lost.
@@ -343,7 +343,7 @@ func (nw *network) leader() *host {
 func (nw *network) elect(id MemberID) *host {
 	nw.t.Helper()
 	for _, h := range nw.hosts {
-		h.eager, h.patient = h.id == id, h.id != id
+		h.shortestTimeout, h.longestTimeout = h.id == id, h.id != id
 		if h.c != nil {
 			h.c.resetElectionTimer()
 		}
@@ -352,7 +352,7 @@ func (nw *network) elect(id MemberID) *host {
 		nw.t.Fatalf("member %d is not elected: %+v", id, nw.core(id).Status())
 	}
 	for _, h := range nw.hosts {
-		h.eager, h.patient = false, false
+		h.shortestTimeout, h.longestTimeout = false, false
 	}
 	return nw.host(id)
 }

@@ -302,8 +302,8 @@ func TestRemovedLeaderHandsOver(t *testing.T) {
 	if !nw.advanceUntil(time.Second, func() bool { n := nw.leader(); return n != nil && n != l && n.c.ready() }) {
 		t.Fatal("nobody leads")
 	}
-	if took := nw.now - began; took > 10*time.Millisecond {
-		t.Fatalf("the next leader was ready after %v", took)
+	if elapsed := nw.now - began; elapsed > 10*time.Millisecond {
+		t.Fatalf("the next leader was ready after %v", elapsed)
 	}
 	nw.advance(time.Second)
 	if l.state.Role != Standby || !l.state.Removed || nw.host(2).state.Removed {
@@ -374,8 +374,8 @@ func TestReplacedLearnerBeginsAnew(t *testing.T) {
 	begun := l.c.peer(3).catchup
 	nw.propose(l, "x")
 	nw.change(l, func(c *Configuration) { *c, _ = c.Replaced(3, "") })
-	if warm := l.c.peer(3).catchup; begun.round != 1 || warm.round != 1 || warm.target <= begun.target {
-		t.Fatalf("warm-up %+v, of the directory before %+v", warm, begun)
+	if progress := l.c.peer(3).catchup; begun.round != 1 || progress.round != 1 || progress.target <= begun.target {
+		t.Fatalf("warm-up %+v, of the directory before %+v", progress, begun)
 	}
 }
 

@@ -210,12 +210,12 @@ func TestLeaseCountsFromTheSend(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.lead()
-	answer := func(promise time.Duration) {
+	respond := func(promise time.Duration) {
 		y.promise(2, y.c.lead.rounds.last, promise)
 	}
 	sent := y.now
 	y.advance(20 * time.Millisecond) // on its way
-	answer(120 * time.Millisecond)
+	respond(120 * time.Millisecond)
 	if _, ok := y.c.Lease(y.now); ok {
 		t.Fatal("a lease before the first commit of the term")
 	}
@@ -229,7 +229,7 @@ func TestLeaseCountsFromTheSend(t *testing.T) {
 	}
 	// A shorter promise of a later round does not take back the earlier one, a longer one extends it.
 	y.advance(60 * time.Millisecond)
-	answer(1)
+	respond(1)
 	if u, _ := y.c.Lease(y.now); u != until {
 		t.Fatalf("lease until %v, was %v", u, until)
 	}
@@ -265,10 +265,10 @@ func TestNoLeaseSurvivesASleep(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.lead()
-	answer := func() {
+	respond := func() {
 		y.promise(2, y.c.lead.rounds.last, DefaultElectionTimeoutMin)
 	}
-	answer()
+	respond()
 	y.ack(2, 2)
 	if _, ok := y.c.Lease(y.now); !ok {
 		t.Fatal("no lease before the sleep")
@@ -277,7 +277,7 @@ func TestNoLeaseSurvivesASleep(t *testing.T) {
 	if _, ok := y.c.Lease(y.now); ok {
 		t.Error("the lease is still there")
 	}
-	answer()
+	respond()
 	if _, ok := y.c.Lease(y.now); ok {
 		t.Error("an answer to a question from before the sleep gives a lease")
 	}
@@ -285,7 +285,7 @@ func TestNoLeaseSurvivesASleep(t *testing.T) {
 	for y.c.lead.rounds.last == last {
 		y.advance(time.Millisecond)
 	}
-	answer()
+	respond()
 	if _, ok := y.c.Lease(y.now); !ok {
 		t.Error("no lease after the next round")
 	}
@@ -342,13 +342,13 @@ func TestAFollowerAsksOnceForManyReaders(t *testing.T) {
 		index uint64
 		reads int
 	}{{5, 1}, {9, 100}} {
-		asked := y.drainSent(MsgReadIndex)
-		if len(asked) != 1 {
-			t.Fatalf("%d requests under way, want 1", len(asked))
+		requested := y.drainSent(MsgReadIndex)
+		if len(requested) != 1 {
+			t.Fatalf("%d requests under way, want 1", len(requested))
 		}
 		y.reads = nil
 		for range 2 { // the repeat must not pass for the answer to the next
-			y.step(Message{Type: MsgReadIndexResp, From: 2, Term: 3, Round: asked[0].Round, Index: want.index})
+			y.step(Message{Type: MsgReadIndexResp, From: 2, Term: 3, Round: requested[0].Round, Index: want.index})
 		}
 		if len(y.reads) != want.reads {
 			t.Fatalf("%d reads are answered with %d, want %d", len(y.reads), want.index, want.reads)
@@ -359,8 +359,8 @@ func TestAFollowerAsksOnceForManyReaders(t *testing.T) {
 			}
 		}
 	}
-	if asked := y.drainSent(MsgReadIndex); len(asked) > 0 {
-		t.Fatalf("requests for nobody: %+v", asked)
+	if requested := y.drainSent(MsgReadIndex); len(requested) > 0 {
+		t.Fatalf("requests for nobody: %+v", requested)
 	}
 }
 

@@ -346,7 +346,7 @@ func TestLostLogIsReplicatedAgain(t *testing.T) {
 	h.log = h.log[:10]
 	h.hard.Commit = min(h.hard.Commit, 10)
 	nw.start(h)
-	h.patient = true
+	h.longestTimeout = true
 	nw.advance(time.Second)
 	if l.c.Stats.MatchLowered != 1 || nw.leader() != l {
 		t.Fatalf("stats %+v", l.c.Stats)

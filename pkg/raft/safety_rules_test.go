@@ -58,7 +58,7 @@ func TestRemovedMemberThatWasNeverToldDisturbsNobody(t *testing.T) {
 	term := l.c.hard.Term
 	gone := nw.host(3)
 	nw.start(gone)
-	gone.eager = true
+	gone.shortestTimeout = true
 	nw.advance(5 * time.Second)
 	if nw.leader() != l || l.c.hard.Term != term || gone.c.hard.Term != term || gone.c.Stats.Elections < 5 {
 		t.Fatalf("with a leader: %+v, the removed one %+v", l.c.Status(), gone.c.Status())
@@ -156,12 +156,12 @@ func TestCheckQuorum(t *testing.T) {
 // TestSmallerTermIsAnswered answers each kind of lower-term request with the newer term.
 func TestSmallerTermIsAnswered(t *testing.T) {
 	t.Parallel()
-	for typ, answer := range map[MessageType]MessageType{MsgPreVote: MsgPreVoteResp, MsgVote: MsgVoteResp,
+	for typ, respond := range map[MessageType]MessageType{MsgPreVote: MsgPreVoteResp, MsgVote: MsgVoteResp,
 		MsgAppend: MsgAppendResp, MsgHeartbeat: MsgHeartbeatResp, MsgReadIndex: MsgReadIndexResp} {
 		for _, from := range []MemberID{2, 99} { // also somebody who was removed
 			y := one(t, 3, HardState{Term: 9}, 1)
 			y.step(Message{Type: typ, From: from, Term: 3, Session: 4})
-			m := y.drainSent(answer)
+			m := y.drainSent(respond)
 			if len(m) != 1 || m[0].Term != 9 || !m[0].Reject || m[0].To != from {
 				t.Fatalf("%v of a lower term: %+v", typ, m)
 			}

@@ -64,8 +64,8 @@ func TestScenarioPreVoteWithCheckQuorum(t *testing.T) {
 	if !nw.advanceUntil(time.Second, func() bool { return nw.core(2).ready() || nw.core(3).ready() }) {
 		t.Fatal("a majority that misses the leader elects nobody")
 	}
-	if took := nw.now - began; took < DefaultElectionTimeoutMin-75*time.Millisecond {
-		t.Fatalf("elected after %v, within the window that 3 promised", took)
+	if elapsed := nw.now - began; elapsed < DefaultElectionTimeoutMin-75*time.Millisecond {
+		t.Fatalf("elected after %v, within the window that 3 promised", elapsed)
 	}
 	nw.advance(DefaultElectionTimeoutMax)
 	if l.c.role == Leader {
@@ -107,7 +107,7 @@ func TestScenarioStrandedPeer(t *testing.T) {
 	stranded := nw.host(3)
 	stranded.hard.Term, stranded.hard.Vote = stranded.hard.Term+10, 3
 	nw.start(stranded)
-	stranded.eager = true
+	stranded.shortestTimeout = true
 	term := stranded.hard.Term
 	if !nw.advanceUntil(3*time.Second, func() bool { n := nw.leader(); return n != nil && n.c.ready() && n.c.hard.Term > term }) {
 		t.Fatalf("nobody leads beyond term %d: %+v", term, stranded.c.Status())
@@ -152,7 +152,7 @@ func TestScenarioDisruptiveFollower(t *testing.T) {
 	nw, l := newNetworkWithLeader(t, 3)
 	nw.advance(100 * time.Millisecond)
 	term := l.c.hard.Term
-	nw.host(3).eager = true
+	nw.host(3).shortestTimeout = true
 	nw.drop = func(m Message) bool { return m.From == 1 && m.To == 3 }
 	for range 50 {
 		nw.advance(100 * time.Millisecond)
@@ -217,7 +217,7 @@ func TestScenarioDisjointMajorities(t *testing.T) {
 		nw.drop = func(m Message) bool {
 			return m.From == 1 || m.To == 1 || m.From == 5 || m.To == 5 || (m.To == 4 && m.Type != MsgPreVote && m.Type != MsgVote)
 		}
-		two.eager = true
+		two.shortestTimeout = true
 		two.c.resetElectionTimer()
 		if !nw.advanceUntil(time.Second, func() bool { return two.c.role == Leader }) {
 			t.Fatal("2 is not elected")
@@ -238,7 +238,7 @@ func TestScenarioDisjointMajorities(t *testing.T) {
 		nw.drop = func(m Message) bool {
 			return slices.Contains([]MemberID{2, 3}, m.From) || slices.Contains([]MemberID{2, 3}, m.To)
 		}
-		one.eager = true
+		one.shortestTimeout = true
 		nw.advanceUntil(3*time.Second, func() bool { return one.c.hard.Term > 2 && one.c.ready() })
 		split := two.c.log.commit >= fork && one.c.log.commit >= fork && one.at(fork).Term != two.at(fork).Term
 		if split == guarded {

@@ -326,7 +326,7 @@ func TestScenarioTransferToARestartingMember(t *testing.T) {
 		}
 		if back {
 			nw.start(nw.host(2))
-			nw.host(2).patient = true
+			nw.host(2).longestTimeout = true
 			nw.core(2).resetElectionTimer()
 			nw.advance(DefaultElectionTimeoutMin)
 			if !nw.core(2).ready() || l.c.role != Follower {

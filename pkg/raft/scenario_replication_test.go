@@ -302,20 +302,20 @@ func TestScenarioSnapshotThenLeadershipChange(t *testing.T) {
 	t.Parallel()
 	nw, l := behind(t, 0)
 	nw.holdSnapshotDone = true
-	var air []Message
+	var inFlight []Message
 	var deaf bool
 	nw.drop = func(m Message) bool {
 		if m.Type == MsgSnapshot {
 			m.Incarnation = nw.host(m.From).inc
-			air = append(air, m)
+			inFlight = append(inFlight, m)
 		}
 		// Of the new leader 3 hears at first that it stands, and not that it won.
 		return m.Type == MsgSnapshot || (deaf && m.From == 2 && m.To == 3 && m.Type != MsgVote)
 	}
 	nw.advance(200 * time.Millisecond)
 	deaf = true
-	if len(air) != 1 || air[0].From != 1 {
-		t.Fatalf("under way: %+v", air)
+	if len(inFlight) != 1 || inFlight[0].From != 1 {
+		t.Fatalf("under way: %+v", inFlight)
 	}
 	must(t, l.c.TransferLeadership(2, nw.now))
 	nw.settle()
@@ -324,7 +324,7 @@ func TestScenarioSnapshotThenLeadershipChange(t *testing.T) {
 		t.Fatalf("the new leader: %+v, the other: %+v", n.c.Status(), h.c.Status())
 	}
 	before := h.lastApplied()
-	h.c.Step(air[0], nw.now)
+	h.c.Step(inFlight[0], nw.now)
 	nw.settle()
 	if h.lastApplied() != before || h.c.log.base != 0 || h.c.leader != 0 {
 		t.Fatalf("a snapshot of an older term is taken: %+v", h.c.Status())
@@ -336,21 +336,21 @@ func TestScenarioSnapshotThenLeadershipChange(t *testing.T) {
 	nw.snapshot(2, 0)
 	nw.advance(100 * time.Millisecond)
 	unexpected := l.c.Stats.Unexpected
-	l.c.SnapshotDone(3, air[0].Snapshot.Index, true, nw.now)
+	l.c.SnapshotDone(3, inFlight[0].Snapshot.Index, true, nw.now)
 	if l.c.Stats.Unexpected != unexpected+1 || l.c.role != Follower {
 		t.Fatalf("the old leader: %+v", l.c.Status())
 	}
-	i := slices.IndexFunc(air, func(m Message) bool { return m.From == 2 })
+	i := slices.IndexFunc(inFlight, func(m Message) bool { return m.From == 2 })
 	p := n.c.peer(3)
-	if i < 0 || p.pr.State != tracker.Snapshot || p.pr.Pending != air[i].Snapshot.Index {
+	if i < 0 || p.pr.State != tracker.Snapshot || p.pr.Pending != inFlight[i].Snapshot.Index {
 		t.Fatalf("the new leader sends none: %+v", p.pr)
 	}
 	nw.drop = nil
-	h.c.Step(air[i], nw.now)
+	h.c.Step(inFlight[i], nw.now)
 	n.c.SnapshotDone(3, p.pr.Pending, true, nw.now)
 	nw.advance(200 * time.Millisecond)
 	// Its log was cut again meanwhile, so that takes another one.
-	if p.pr.State != tracker.Replicate || h.lastApplied() != n.lastApplied() || h.base != n.snap.Mark() || n.snap.Index <= air[i].Snapshot.Index {
+	if p.pr.State != tracker.Replicate || h.lastApplied() != n.lastApplied() || h.base != n.snap.Mark() || n.snap.Index <= inFlight[i].Snapshot.Index {
 		t.Fatalf("its progress %+v, applied %d of %d, base %+v", p.pr, h.lastApplied(), n.lastApplied(), h.base)
 	}
 	// And who came by a snapshot can lead.

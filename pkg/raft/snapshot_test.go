@@ -256,8 +256,8 @@ func TestBadSnapshotMessages(t *testing.T) {
 	}
 	// An older term is told of the newer one.
 	y.step(Message{Type: MsgSnapshot, From: 2, Term: 1, Snapshot: &SnapshotMeta{Index: 9, Term: 1, Config: good.Config}})
-	if refusals := y.drainSent(MsgAppendResp); len(refusals) != 1 || !refusals[0].Reject || refusals[0].Term != 2 {
-		t.Errorf("an older term is answered with %+v", refusals)
+	if rejections := y.drainSent(MsgAppendResp); len(rejections) != 1 || !rejections[0].Reject || rejections[0].Term != 2 {
+		t.Errorf("an older term is answered with %+v", rejections)
 	}
 }
 
@@ -348,12 +348,12 @@ func TestCompactionAgainstList(t *testing.T) {
 				if l.base > 0 && l.matches(l.base-1, terms[l.base-1]) {
 					t.Fatal("what is gone is said to match")
 				}
-				asked, upTo := rapid.Uint64Range(0, term+1).Draw(t, "term"), rapid.Uint64Range(0, l.last+2).Draw(t, "up to")
+				requested, upTo := rapid.Uint64Range(0, term+1).Draw(t, "term"), rapid.Uint64Range(0, l.last+2).Draw(t, "up to")
 				want := min(upTo, l.last)
-				for want > l.base && terms[want] > asked {
+				for want > l.base && terms[want] > requested {
 					want--
 				}
-				if got, at := l.mayMatch(upTo, asked); got != want || at != l.term(want) {
+				if got, at := l.mayMatch(upTo, requested); got != want || at != l.term(want) {
 					t.Fatalf("may match at %d of term %d, want %d", got, at, want)
 				}
 			},

@@ -43,9 +43,9 @@ func passiveHandlers(timeoutNow handler) [numMessageTypes]handler {
 }
 
 // campaignHandlers roles give way to a leader of their own term.
-func campaignHandlers(answer MessageType, h handler) [numMessageTypes]handler {
+func campaignHandlers(response MessageType, h handler) [numMessageTypes]handler {
 	t := passiveHandlers(nil)
-	t[answer] = h
+	t[response] = h
 	t[MsgReadIndexResp] = nil
 	return t
 }
@@ -71,8 +71,8 @@ func (c *Core) admit(m *Message) (*peer, bool) {
 		return nil, false
 	}
 	p := c.peer(m.From)
-	stranger := p != nil && !c.sameIncarnation(p, m.Incarnation)
-	if stranger {
+	wrongIncarnation := p != nil && !c.sameIncarnation(p, m.Incarnation)
+	if wrongIncarnation {
 		p = nil // it is not the one that is listed
 	}
 	switch {
@@ -85,7 +85,7 @@ func (c *Core) admit(m *Message) (*peer, bool) {
 		// the others were replaced may have the vote that they need.] A wiped directory neither leads nor stands.
 	case m.From == c.leader && m.Term == c.hard.Term:
 		// The leader whose own removal is in our log already.
-	case stranger:
+	case wrongIncarnation:
 		c.Stats.WrongIncarnation++
 		return nil, false
 	default:
@@ -224,7 +224,7 @@ func (c *Core) sameIncarnation(p *peer, in Incarnation) bool {
 		return true
 	}
 	if !p.seenIncarnation.IsZero() {
-		p.vote, p.isBlank, p.hasLog = votePending, false, false
+		p.vote, p.logEmpty, p.hasLog = votePending, false, false
 		if c.role == Leader {
 			p.pr.Reset(c.log.last, c.newSession(), c.now)
 		}

@@ -243,26 +243,26 @@ func newAnnouncer(n *Node) *announcer {
 func (a *announcer) run() {
 	for failures := 0; ; {
 		err := a.step()
-		pause := a.n.cfg.ElectionTimeoutMax * time.Duration(min(announceBackoff<<failures, announceBackoffMax))
+		backoff := a.n.cfg.ElectionTimeoutMax * time.Duration(min(announceBackoff<<failures, announceBackoffMax))
 		switch {
 		case errors.Is(err, errNothingToAnnounce):
-			failures, pause = 0, time.Hour
+			failures, backoff = 0, time.Hour
 		case err == nil:
-			failures, pause = 0, admittedBackoff
+			failures, backoff = 0, admittedBackoff
 		case isRejection(err):
-			pause = rejectedBackoff
+			backoff = rejectedBackoff
 		default:
 			failures = min(failures+1, announceBackoffMax)
 		}
-		if !a.wait(pause, err) {
+		if !a.wait(backoff, err) {
 			return
 		}
 	}
 }
 
 // wait waits for so long, or until there is news that make another look worth while; false: the node ends.
-func (a *announcer) wait(pause time.Duration, err error) bool {
-	timer := time.NewTimer(pause)
+func (a *announcer) wait(backoff time.Duration, err error) bool {
+	timer := time.NewTimer(backoff)
 	defer timer.Stop()
 	for {
 		select {
@@ -286,10 +286,10 @@ var errNothingToAnnounce = errors.New("nothing to announce")
 
 // isRejection reports whether a leader, or the other side's transport, refused for a reason that does not go away by itself.
 func isRejection(err error) bool {
-	var refusal *transport.Refusal
+	var rejection *transport.Refusal
 	var remote *remoteError
 	switch {
-	case errors.As(err, &refusal):
+	case errors.As(err, &rejection):
 		return true
 	case !errors.As(err, &remote):
 		return false
@@ -309,8 +309,8 @@ func (a *announcer) upToDate(v *view) bool {
 		return len(a.join) == 0 || v.soft.Removed || a.recorded(&v.active)
 	}
 	self, _ := v.config.Member(a.n.cfg.ID)
-	says := a.n.announcement()
-	return !says.apply(&self)
+	own := a.n.announcement()
+	return !own.apply(&self)
 }
 
 // recorded reports whether a configuration has this node.
@@ -335,10 +335,10 @@ func (a *announcer) step() error {
 // requestJoin announces this node at the next of the addresses to join.
 func (a *announcer) requestJoin() error {
 	address := a.join[a.next%len(a.join)]
-	says := a.n.announcement()
+	own := a.n.announcement()
 	ctx, cancel := context.WithTimeout(a.n.ctx, forwardTimeout)
 	defer cancel()
-	b, err := a.n.cfg.Transport.Announce(ctx, address, says.encode())
+	b, err := a.n.cfg.Transport.Announce(ctx, address, own.encode())
 	var conf raft.Configuration
 	if err == nil {
 		conf, err = decodeResult(b)
@@ -358,9 +358,9 @@ func (a *announcer) requestJoin() error {
 // updateRecord has the leader change this member's record. Where no leader is known, because nobody reaches this member at
 // the address that is recorded, any member will do.
 func (a *announcer) updateRecord(v *view) error {
-	says := a.n.announcement()
+	own := a.n.announcement()
 	if v.soft.Leader != 0 {
-		_, err := a.n.forwardAnnouncement(a.n.ctx, &says)
+		_, err := a.n.forwardAnnouncement(a.n.ctx, &own)
 		a.reportUpdate(err)
 		return err
 	}
@@ -373,7 +373,7 @@ func (a *announcer) updateRecord(v *view) error {
 	if len(others) == 0 {
 		return &NotLeaderError{}
 	}
-	_, err := a.n.sendAnnouncement(a.n.ctx, others[a.next%len(others)], &says)
+	_, err := a.n.sendAnnouncement(a.n.ctx, others[a.next%len(others)], &own)
 	if err != nil {
 		a.next++
 	}

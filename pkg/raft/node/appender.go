@@ -76,13 +76,13 @@ func (a *appender) write(items []pipeline.Item) (count int, err error) {
 		return count, err
 	}
 	if joined.Any {
-		took, err := a.store(&joined.Write)
+		elapsed, err := a.store(&joined.Write)
 		if err != nil {
 			return count, fmt.Errorf("appending to the log behind index %d: %w", joined.Write.TruncateAfter, err)
 		}
 		storeMax(&a.committed, joined.Committed())
 		a.wrote.broadcast()
-		a.observer.Appended(took.Seconds(), len(joined.Write.Entries), joined.Bytes)
+		a.observer.Appended(elapsed.Seconds(), len(joined.Write.Entries), joined.Bytes)
 	}
 	if len(joined.Send) > 0 {
 		a.send(joined.Send)
@@ -93,7 +93,7 @@ func (a *appender) write(items []pipeline.Item) (count int, err error) {
 
 // store writes one batch and returns how long that took. Without room on the disk it waits for room, so that the
 // node goes on with what needs no disk, and what waits for the write stays unsaid.
-func (a *appender) store(b *storage.Batch) (took time.Duration, err error) {
+func (a *appender) store(b *storage.Batch) (elapsed time.Duration, err error) {
 	for waited := false; ; waited = true {
 		start := a.now()
 		err := a.log.Append(*b)

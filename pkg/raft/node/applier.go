@@ -115,7 +115,7 @@ func (a *applier) do(j *job) {
 // apply executes entries and answers the proposals among them. When the node has failed or stops, it leaves
 // the rest of the entries alone; the outcome of their proposals is then unknown to those who wait.
 func (a *applier) apply(entries []raft.Entry, waiting []pending) {
-	count, answered, bytes := 0, 0, 0
+	count, completed, bytes := 0, 0, 0
 	a.awaitBefore(&entries[len(entries)-1])
 	for i := range entries {
 		if a.broken || a.isHalted() {
@@ -137,14 +137,14 @@ func (a *applier) apply(entries []raft.Entry, waiting []pending) {
 		if rest, is := pipeline.Decided(e, waiting); is {
 			waiting[0].Value(Result{Index: e.Index, Term: e.Term, Value: value}, nil)
 			waiting = rest
-			answered++
+			completed++
 		}
 	}
 	for _, p := range waiting {
 		p.Value(Result{}, errAbandoned)
 	}
-	if answered > 0 {
-		a.observer.Proposals(OutcomeApplied, answered)
+	if completed > 0 {
+		a.observer.Proposals(OutcomeApplied, completed)
 	}
 	if len(waiting) > 0 {
 		a.observer.Proposals(OutcomeLost, len(waiting))

@@ -166,7 +166,7 @@ func (v cellsView) Release() {}
 // BenchmarkStallWhileASnapshotIsTaken applies at full speed while a snapshot of a million cells is saved to a disk, and
 // reports the longest pause between two entries, and what the view alone took; "none" is what the machine does without.
 func BenchmarkStallWhileASnapshotIsTaken(b *testing.B) {
-	for _, way := range []struct {
+	for _, variant := range []struct {
 		name    string
 		mode    CompactionMode
 		entries uint64
@@ -174,12 +174,12 @@ func BenchmarkStallWhileASnapshotIsTaken(b *testing.B) {
 		{"none", CompactionBackground, 1 << 60}, {"background", CompactionBackground, 20_000},
 		{"foreground", CompactionForeground, 20_000}, {"sequential", CompactionSequential, 20_000},
 	} {
-		b.Run(way.name, func(b *testing.B) {
+		b.Run(variant.name, func(b *testing.B) {
 			machine := newCells(1_000_000)
 			store, err := snapstore.Open(snapstore.Options{Dir: b.TempDir()})
 			must(b, err)
 			n, err := Start(Config{ID: 1, Name: "n1", Members: []raft.Member{{ID: 1, Name: "n1"}}, Log: storage.NewMemory(), Snapshots: store,
-				StateMachine: machine, Compaction: way.mode, CompactionPolicy: LogSize{Bytes: 1 << 40, Entries: way.entries}})
+				StateMachine: machine, Compaction: variant.mode, CompactionPolicy: LogSize{Bytes: 1 << 40, Entries: variant.entries}})
 			must(b, err)
 			<-n.Ready()
 			proposeFrom(b, n, 64)

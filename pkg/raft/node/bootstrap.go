@@ -59,7 +59,7 @@ func describeMissing(names []string) string {
 // explain adds to the members that are waited for what handshakes told of them, and returns who else calls in vain: the
 // missing one, perhaps, under another name or address. It returns nobody where they told that the cluster has begun: then
 // this member's directory is another one than it had, and no start of a member helps.
-func (h *rejectionLog) explain(awaited []Awaited, now time.Duration) (members []Awaited, strangers []string) {
+func (h *rejectionLog) explain(awaited []Awaited, now time.Duration) (members []Awaited, unknown []string) {
 	if len(awaited) == 0 {
 		return nil, nil
 	}
@@ -83,11 +83,11 @@ func (h *rejectionLog) explain(awaited []Awaited, now time.Duration) (members []
 		case !c.Cluster.IsZero():
 			return nil, nil
 		case !slices.ContainsFunc(members, func(m Awaited) bool { return m.Refusal != "" && m.Address == c.Address }):
-			strangers = append(strangers, label(c.Identity)+" calls from "+c.Address+": "+c.Text)
+			unknown = append(unknown, label(c.Identity)+" calls from "+c.Address+": "+c.Text)
 		}
 	}
-	slices.Sort(strangers)
-	return members, strangers
+	slices.Sort(unknown)
+	return members, unknown
 }
 
 // awaitedOf lists members of a configuration.

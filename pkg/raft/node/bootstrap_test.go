@@ -140,13 +140,13 @@ func TestAMemberThatIsTurnedAwayIsNamed(t *testing.T) {
 	r := &transport.Refusal{Kind: transport.RejectCluster, Text: "different lists"}
 	caller := transport.Identity{Member: 3, Name: "n3", Address: "host9"}
 	h.recordInbound(caller, r, time.Second)
-	members, strangers := h.explain(awaited, 2*time.Second)
-	s := Status{Awaited: members, unknownPeers: strangers}
+	members, unknown := h.explain(awaited, 2*time.Second)
+	s := Status{Awaited: members, unknownPeers: unknown}
 	if got, want := s.FirstStart(), everyMember+"n3 is missing; n3 calls from host9: different lists"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
-	if _, strangers := h.explain(awaited, time.Second+rejectionTTL); strangers != nil {
-		t.Errorf("much later: %q", strangers)
+	if _, unknown := h.explain(awaited, time.Second+rejectionTTL); unknown != nil {
+		t.Errorf("much later: %q", unknown)
 	}
 	// A caller that knows its cluster's ID: that one has begun, and this member's directory is a new one.
 	caller.Cluster = raft.ClusterID{1}

@@ -130,8 +130,8 @@ func (c *cluster) startOn(id raft.MemberID, log storage.Log) *member {
 	} else {
 		c.stores[id] = snapstore.NewMemory()
 	}
-	way := c.net.New(inmem.Config{Address: fmt.Sprintf("host%d", id)})
-	m := &member{id: id, log: log, disk: &faultyLog{Log: log}, machine: &fakeMachine{}, messenger: &spyMessenger{Transport: way}}
+	link := c.net.New(inmem.Config{Address: fmt.Sprintf("host%d", id)})
+	m := &member{id: id, log: log, disk: &faultyLog{Log: log}, machine: &fakeMachine{}, messenger: &spyMessenger{Transport: link}}
 	cfg := Config{ID: id, Name: fmt.Sprintf("n%d", id), Members: c.members, Log: m.disk, Snapshots: c.stores[id], StateMachine: m.machine,
 		CheckQuorum: true, Transport: m.messenger, Limits: Limits{TrailingEntries: 10, CatchUpEntries: 10}}
 	if testing.Verbose() {
@@ -331,11 +331,11 @@ func (m *member) submit(data string) <-chan error { return m.submitAll(1, data) 
 
 // submitAll proposes a command so many times.
 func (m *member) submitAll(times int, data string) <-chan error {
-	answered := make(chan error, times)
+	completed := make(chan error, times)
 	for range times {
-		m.Submit([]byte(data), func(_ Result, err error) { answered <- err })
+		m.Submit([]byte(data), func(_ Result, err error) { completed <- err })
 	}
-	return answered
+	return completed
 }
 
 // peer is what a leader tells of another member.

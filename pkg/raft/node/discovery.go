@@ -148,19 +148,19 @@ func (s *discoverer) run() {
 	if len(s.addresses) == 0 {
 		return
 	}
-	pause := time.NewTimer(0)
-	defer pause.Stop()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
 	for {
 		select {
 		case <-s.n.halted:
 			return
 		case <-s.n.ConsensusContext().Done():
 		}
-		pause.Reset(discoveryInterval * s.n.cfg.ElectionTimeoutMax)
+		timer.Reset(discoveryInterval * s.n.cfg.ElectionTimeoutMax)
 		select {
 		case <-s.n.halted:
 			return
-		case <-pause.C:
+		case <-timer.C:
 		}
 		for _, address := range s.addresses {
 			if v := s.n.view.Load(); v.soft.Leader != 0 || v.soft.Removed || v.config.ClusterID.IsZero() {
@@ -175,11 +175,11 @@ func (s *discoverer) run() {
 func (s *discoverer) probe(address string) {
 	ctx, cancel := context.WithTimeout(s.n.ctx, discoveryInterval*s.n.cfg.ElectionTimeoutMax)
 	defer cancel()
-	says := s.n.announcement()
-	answer, err := s.n.cfg.Transport.Announce(ctx, address, says.encode())
+	own := s.n.announcement()
+	response, err := s.n.cfg.Transport.Announce(ctx, address, own.encode())
 	var conf raft.Configuration
 	if err == nil {
-		conf, err = decodeResult(answer)
+		conf, err = decodeResult(response)
 	}
 	if err != nil && !errors.Is(err, raft.ErrNotLeader) {
 		s.logUnreachable(address, err)

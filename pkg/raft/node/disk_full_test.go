@@ -191,15 +191,15 @@ func TestStopDoesNotWaitForRoom(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, n, _ := fillable(t, 1)
 		fill(n)
-		answered := n.submit("x")
+		completed := n.submit("x")
 		start := time.Now()
 		if err := n.Stop(c.ctx()); err != nil {
 			t.Error(err)
 		}
-		if took := time.Since(start); took > 2*n.cfg.ElectionTimeoutMax+retryFull {
-			t.Errorf("Stop took %v", took)
+		if elapsed := time.Since(start); elapsed > 2*n.cfg.ElectionTimeoutMax+retryFull {
+			t.Errorf("Stop took %v", elapsed)
 		}
-		if err := <-answered; !errors.Is(err, raft.ErrLeadershipLost) {
+		if err := <-completed; !errors.Is(err, raft.ErrLeadershipLost) {
 			t.Errorf("a proposal on a full disk: %v", err)
 		}
 	})
@@ -210,13 +210,13 @@ func TestAProcessThatStoodStillDoesNotBlameTheDisk(t *testing.T) {
 		_, n, out := fillable(t, 1)
 		// Both the loop and the disk stand still, and go on at once, the loop first: it sees an append of that age.
 		resume := n.disk.stall()
-		answered := n.submit("x")
+		completed := n.submit("x")
 		synctest.Wait()
 		n.in.call(func(time.Duration) { time.Sleep(4 * n.cfg.AppendStallLimit) })
 		time.Sleep(4*n.cfg.AppendStallLimit + time.Millisecond) // virtual
 		synctest.Wait()
 		resume()
-		if err := <-answered; err != nil {
+		if err := <-completed; err != nil {
 			t.Errorf("the proposal: %v", err)
 		}
 		if got := out.count(n.logs(), "stalled"); got != 0 || n.Status().Stalled {
@@ -227,8 +227,8 @@ func TestAProcessThatStoodStillDoesNotBlameTheDisk(t *testing.T) {
 		start, lead := time.Now(), n.LeadershipContext()
 		n.Submit([]byte("y"), func(Result, error) {})
 		<-lead.Done()
-		if took := time.Since(start); took < n.cfg.AppendStallLimit || took > n.cfg.AppendStallLimit+10*time.Millisecond {
-			t.Errorf("the stall was acted on after %v", took)
+		if elapsed := time.Since(start); elapsed < n.cfg.AppendStallLimit || elapsed > n.cfg.AppendStallLimit+10*time.Millisecond {
+			t.Errorf("the stall was acted on after %v", elapsed)
 		}
 		resume()
 	})

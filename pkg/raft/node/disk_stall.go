@@ -93,11 +93,11 @@ func (l *loop) feedWritten(ws []written) {
 			continue
 		}
 		d.probing = false
-		if took := now - d.probeAt; took < d.limit && !d.overdue(now) {
+		if elapsed := now - d.probeAt; elapsed < d.limit && !d.overdue(now) {
 			d.stalled = false
 			l.core.SetStandby(l.standby, now)
 			if !d.stalledOnSpace {
-				l.n.cfg.Logger.Info("the disk answers again", "probe", took)
+				l.n.cfg.Logger.Info("the disk answers again", "probe", elapsed)
 			}
 			l.n.cfg.Observer.DiskStalled(false)
 			l.refreshed = -statusPeriod

@@ -226,9 +226,9 @@ func ExampleNode_RequestLeader() {
 		nodes = append(nodes, n)
 	}
 	for _, n := range nodes {
-		answer, err := n.RequestLeader(context.Background(), []byte("hello"))
+		response, err := n.RequestLeader(context.Background(), []byte("hello"))
 		must(err)
-		fmt.Println(string(answer))
+		fmt.Println(string(response))
 	}
 	stop(nodes...)
 	// Prints:

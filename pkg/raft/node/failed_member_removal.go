@@ -145,7 +145,7 @@ func canRemove(c *raft.Configuration, id raft.MemberID) bool {
 
 // othersHaveQuorum reports whether a majority of the voters other than one answered within an election timeout.
 func (l *loop) othersHaveQuorum(than raft.MemberID, now time.Duration) bool {
-	voters, answer := 0, 0
+	voters, responsive := 0, 0
 	contact := make(map[raft.MemberID]time.Duration)
 	for _, p := range l.core.Status().Peers {
 		contact[p.ID] = p.LastContact
@@ -157,10 +157,10 @@ func (l *loop) othersHaveQuorum(than raft.MemberID, now time.Duration) bool {
 		}
 		voters++
 		if at := contact[m.ID]; m.ID == l.n.cfg.ID || (at > 0 && now-at <= l.n.cfg.ElectionTimeoutMax) {
-			answer++
+			responsive++
 		}
 	}
-	return answer >= voters/2+1
+	return responsive >= voters/2+1
 }
 
 // removingFailed is the edit that removes a member which no operator removed.

@@ -127,24 +127,24 @@ func TestAGapInTheLeadersOwnLoopIsHeldAgainstNobody(t *testing.T) {
 		time.Sleep(2 * window) // virtual
 		f := c.others(l)[0]
 		term := l.Status().Term
-		var judgeAt time.Duration
+		var graceUntil time.Duration
 		done := make(chan struct{})
 		l.in.call(func(now time.Duration) {
 			time.Sleep(150 * time.Millisecond) // virtual: the loop stands still, for less than it would take to lose leadership
 			close(done)
 		})
 		<-done
-		if err := l.await(c.ctx(), func() bool { judgeAt = l.loop.failureMonitor.graceUntil; return true }); err != nil {
+		if err := l.await(c.ctx(), func() bool { graceUntil = l.loop.failureMonitor.graceUntil; return true }); err != nil {
 			t.Fatal(err)
 		}
-		if now := l.clock.now(); judgeAt < now+window-time.Second || l.Status().Term != term {
-			t.Fatalf("the next verdict is due in %v, in term %d", judgeAt-now, l.Status().Term)
+		if now := l.clock.now(); graceUntil < now+window-time.Second || l.Status().Term != term {
+			t.Fatalf("the next verdict is due in %v, in term %d", graceUntil-now, l.Status().Term)
 		}
 		f.kill()
 		begun := time.Now()
 		c.voters(l, 4)
-		if took := time.Since(begun); took < window-time.Second {
-			t.Errorf("removed after %v", took)
+		if elapsed := time.Since(begun); elapsed < window-time.Second {
+			t.Errorf("removed after %v", elapsed)
 		}
 	})
 }

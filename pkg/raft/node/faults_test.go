@@ -82,7 +82,7 @@ func TestStorageErrorStopsTheNodeWithItsCause(t *testing.T) {
 		disk.fail(errDisk)
 		lead := l.LeadershipContext()
 		resume := disk.stall()
-		answered := l.submitAll(10, "x")
+		completed := l.submitAll(10, "x")
 		synctest.Wait() // the core has them all
 		resume()
 		<-l.Done()
@@ -93,9 +93,9 @@ func TestStorageErrorStopsTheNodeWithItsCause(t *testing.T) {
 		if err := l.Stop(t.Context()); !errors.Is(err, errDisk) {
 			t.Errorf("Stop of a failed node gave %v", err)
 		}
-		for range cap(answered) {
+		for range cap(completed) {
 			// The followers may have committed it: a success or an unknown outcome, never a certain no.
-			if err := <-answered; err != nil && !errors.Is(err, raft.ErrLeadershipLost) {
+			if err := <-completed; err != nil && !errors.Is(err, raft.ErrLeadershipLost) {
 				t.Errorf("a proposal before the failure: %v", err)
 			}
 		}
@@ -144,14 +144,14 @@ func TestApplyErrorAnswersEverybody(t *testing.T) {
 		n.machine.mu.Lock()
 		n.machine.hold, n.machine.failAt = hold, r.Index+3
 		n.machine.mu.Unlock()
-		var answers []error // by the applier and, for the last, by the loop
+		var responses []error // by the applier and, for the last, by the loop
 		var mu sync.Mutex
 		submit := func(count int) {
 			for range count {
 				n.Submit([]byte("x"), func(_ Result, err error) {
 					mu.Lock()
 					defer mu.Unlock()
-					answers = append(answers, err)
+					responses = append(responses, err)
 				})
 			}
 			synctest.Wait()
@@ -162,10 +162,10 @@ func TestApplyErrorAnswersEverybody(t *testing.T) {
 		inspected := n.Inspect(func(uint64) { t.Error("a machine that failed is looked at") })
 		close(hold)
 		<-n.Done()
-		if len(answers) != 11 || !inspected {
-			t.Fatalf("%d answers to 11 proposals", len(answers))
+		if len(responses) != 11 || !inspected {
+			t.Fatalf("%d answers to 11 proposals", len(responses))
 		}
-		for i, err := range answers {
+		for i, err := range responses {
 			if i < 2 && err != nil || i >= 2 && !errors.Is(err, raft.ErrLeadershipLost) {
 				t.Errorf("answer %d: %v", i, err)
 			}
@@ -232,8 +232,8 @@ func TestStalledDiskHandsOverWhileHeartbeatsGoOn(t *testing.T) {
 		}
 		start := time.Now()
 		next := c.leader(c.others(old)...)
-		if took := time.Since(start); took > 100*time.Millisecond {
-			t.Errorf("the handover took %v: it was an election by time-out", took)
+		if elapsed := time.Since(start); elapsed > 100*time.Millisecond {
+			t.Errorf("the handover took %v: it was an election by time-out", elapsed)
 		}
 		if got := next.Status().Term; got != term+1 {
 			t.Errorf("term %d, want %d", got, term+1)
@@ -317,13 +317,13 @@ func TestStopReturnsWhenItsContextEnds(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, n := newClusterWithLeader(t, 1)
 		resume := n.disk.stall()
-		answered := n.submit("x")
+		completed := n.submit("x")
 		ctx := c.ctx()
 		err := n.Stop(ctx)
 		if !errors.Is(err, ctx.Err()) || err == nil {
 			t.Errorf("Stop with a held disk: %v", err)
 		}
-		if err := <-answered; !errors.Is(err, raft.ErrLeadershipLost) {
+		if err := <-completed; !errors.Is(err, raft.ErrLeadershipLost) {
 			t.Errorf("a proposal on a held disk: %v", err)
 		}
 		resume()
@@ -339,10 +339,10 @@ func TestNoAcknowledgementBeforeTheWriteIsDurable(t *testing.T) {
 		slow, away := c.others(l)[0], c.others(l)[1]
 		c.net.Isolate(away.id)
 		resume := slow.disk.stall()
-		answered := l.submit("x")
+		completed := l.submit("x")
 		time.Sleep(slow.cfg.AppendStallLimit / 2) // virtual: heartbeats and retransmits go on meanwhile
 		select {
-		case err := <-answered:
+		case err := <-completed:
 			t.Fatalf("a proposal that is durable on one of three was answered: %v", err)
 		default:
 		}
@@ -350,7 +350,7 @@ func TestNoAcknowledgementBeforeTheWriteIsDurable(t *testing.T) {
 			t.Error("heartbeats wait for the disk")
 		}
 		resume()
-		if err := <-answered; err != nil {
+		if err := <-completed; err != nil {
 			t.Error(err)
 		}
 	})

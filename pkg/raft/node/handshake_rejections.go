@@ -88,16 +88,16 @@ func (h *rejectionLog) rejectedBy(now time.Duration, configurations ...*raft.Con
 		if now-call.at >= rejectionTTL {
 			continue
 		}
-		who := id.String()
+		name := id.String()
 		for _, c := range configurations {
 			if c == nil {
 				continue
 			}
 			if m, ok := c.Member(id); ok && m.Name != "" {
-				who = m.Name
+				name = m.Name
 			}
 		}
-		out = append(out, who+": "+call.Text)
+		out = append(out, name+": "+call.Text)
 	}
 	slices.Sort(out)
 	return out

@@ -20,7 +20,7 @@ type logDedup map[[2]string]time.Time
 // shouldLog reports whether something is to be said of an address. What comes and goes is no news each time.
 func (t logDedup) shouldLog(address, what string, now time.Time) bool {
 	key := [2]string{address, what}
-	if at, told := t[key]; told && now.Sub(at) < joinLogInterval {
+	if at, logged := t[key]; logged && now.Sub(at) < joinLogInterval {
 		return false
 	}
 	if len(t) >= maxUnknownPeers { // others choose some of the texts
@@ -51,11 +51,11 @@ func (a *announcer) reportJoin(address string, err error) {
 	if a.failures == nil {
 		a.failures = make(logDedup)
 	}
-	switch refused := isRejection(err); {
+	switch rejected := isRejection(err); {
 	case errors.Is(err, errJoinSelf) && len(a.join) > 1:
-	case refused && a.failures.shouldLog(address, reason, time.Now()):
+	case rejected && a.failures.shouldLog(address, reason, time.Now()):
 		a.n.cfg.Logger.Error("the cluster refuses this node", "address", address, "reason", reason)
-	case !refused && a.n.ctx.Err() == nil && a.failures.shouldLog(address, rootCause(err), time.Now()):
+	case !rejected && a.n.ctx.Err() == nil && a.failures.shouldLog(address, rootCause(err), time.Now()):
 		a.n.cfg.Logger.Warn("this node can't join at this address, trying on", "address", address, "reason", reason)
 	}
 }

@@ -71,9 +71,9 @@ func TestASecondMachineOfANameIsToldToTakeAnother(t *testing.T) {
 					c.nodes[id] = well
 					time.Sleep(20 * time.Second) // virtual
 					s := second.Status()
-					said := s.Joining + strings.Join(s.RefusedBy, " ")
-					if want := "is another machine, which answers at " + l.Status().Active.Members[id-1].Address + ": give this one a name of its own"; !strings.Contains(said, want) || strings.Contains(said, "member replace") {
-						t.Errorf("the second machine with the name of %d is told %q", id, said)
+					reported := s.Joining + strings.Join(s.RefusedBy, " ")
+					if want := "is another machine, which answers at " + l.Status().Active.Members[id-1].Address + ": give this one a name of its own"; !strings.Contains(reported, want) || strings.Contains(reported, "member replace") {
+						t.Errorf("the second machine with the name of %d is told %q", id, reported)
 					}
 					second.kill()
 				}
@@ -177,7 +177,7 @@ func TestAReplacedDirectoryIsToldSo(t *testing.T) {
 		gone := c.others(l)[0]
 		gone.kill()
 		c.replace(l, gone.id)
-		told := func(when string) {
+		reported := func(when string) {
 			t.Helper()
 			old := c.restart(gone)
 			time.Sleep(10 * time.Second) // virtual
@@ -193,12 +193,12 @@ func TestAReplacedDirectoryIsToldSo(t *testing.T) {
 			old.kill()
 			gone = old
 		}
-		told("before there is another directory")
+		reported("before there is another directory")
 		fresh := c.startOne(gone.id)
 		<-fresh.Ready()
 		c.voters(l, 3)
 		fresh.kill()
-		told("beside another directory")
+		reported("beside another directory")
 		<-c.restart(fresh).Ready()
 		if now := c.leader(); now != l {
 			t.Errorf("%d leads in the place of %d", now.id, l.id)

@@ -260,14 +260,14 @@ func TestRecordsFollowTheSettings(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		version := uint32(1)
 		c := newCluster(t, 3)
-		var told atomic.Uint32
+		var reported atomic.Uint32
 		zone := "a"
 		c.change = func(cfg *Config) {
 			cfg.Version = version
 			cfg.Address = fmt.Sprintf("host%d", cfg.ID)
 			cfg.Metadata = map[string]string{"zone": zone}
 			cfg.OnStart = func(n *Node, metadata map[string]string) { metadata["name"] = n.cfg.Name }
-			cfg.OnVersion = told.Store
+			cfg.OnVersion = reported.Store
 		}
 		c.start()
 		reached := func(m *member, version uint32, zones int) {
@@ -291,8 +291,8 @@ func TestRecordsFollowTheSettings(t *testing.T) {
 				t.Errorf("node %d allows version %d", m.id, m.ClusterVersion())
 			}
 		}
-		if told.Load() != 1 {
-			t.Errorf("told of version %d", told.Load())
+		if reported.Load() != 1 {
+			t.Errorf("told of version %d", reported.Load())
 		}
 		// A rolling upgrade: the version rises when the last one has come back.
 		version, zone = 2, "b"

@@ -18,11 +18,11 @@ var errNoTransport = fmt.Errorf("node: no transport: %w", transport.ErrUnknownPe
 // transport.ErrUnknownPeer.
 func (n *Node) Request(ctx context.Context, to raft.MemberID, body []byte) ([]byte, error) {
 	if to == n.cfg.ID {
-		answer, err := n.userRequest(ctx, to, body)
+		response, err := n.userRequest(ctx, to, body)
 		if err != nil {
 			return nil, &transport.RemoteError{Text: err.Error()}
 		}
-		return answer, nil
+		return response, nil
 	}
 	return n.request(ctx, to, frameUser, body)
 }

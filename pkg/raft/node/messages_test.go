@@ -34,15 +34,15 @@ func TestMembersTalk(t *testing.T) {
 		f := c.others(l)[0]
 		c.barrier(f)
 		for _, q := range []struct {
-			ask  func() ([]byte, error)
-			want string
+			request func() ([]byte, error)
+			want    string
 		}{
 			{func() ([]byte, error) { return f.Request(c.ctx(), l.id, []byte("a")) }, fmt.Sprintf("%d to %d: a", f.id, l.id)},
 			{func() ([]byte, error) { return f.Request(c.ctx(), f.id, []byte("b")) }, fmt.Sprintf("%d to %d: b", f.id, f.id)},
 			{func() ([]byte, error) { return f.RequestLeader(c.ctx(), []byte("c")) }, fmt.Sprintf("%d to %d: c", f.id, l.id)},
 			{func() ([]byte, error) { return l.RequestLeader(c.ctx(), nil) }, fmt.Sprintf("%d to %d: ", l.id, l.id)},
 		} {
-			if got, err := q.ask(); err != nil || string(got) != q.want {
+			if got, err := q.request(); err != nil || string(got) != q.want {
 				t.Errorf("%q, %v, want %q", got, err, q.want)
 			}
 		}

@@ -95,8 +95,8 @@ func TestLeaderDiesAndAnotherTakesOver(t *testing.T) {
 			t.Errorf("leadership ended with %v", cause)
 		}
 		second := c.leader()
-		if took := time.Since(start); took > 2*300*time.Millisecond {
-			t.Errorf("a new leader after %v", took)
+		if elapsed := time.Since(start); elapsed > 2*300*time.Millisecond {
+			t.Errorf("a new leader after %v", elapsed)
 		}
 		c.propose(second, "after")
 		if got := second.machine.count(); got != 2 {
@@ -227,20 +227,20 @@ func TestStopHandsOver(t *testing.T) {
 		c, old := newClusterWithLeader(t, 3)
 		c.ready()
 		term := old.Status().Term
-		answered := old.submitAll(200, "x")
+		completed := old.submitAll(200, "x")
 		start := time.Now()
 		must(t, old.Stop(c.ctx()))
-		if took := time.Since(start); took > 100*time.Millisecond {
-			t.Errorf("Stop took %v", took)
+		if elapsed := time.Since(start); elapsed > 100*time.Millisecond {
+			t.Errorf("Stop took %v", elapsed)
 		}
-		for range cap(answered) {
-			if err := <-answered; err != nil {
+		for range cap(completed) {
+			if err := <-completed; err != nil {
 				t.Errorf("a proposal before Stop: %v", err)
 			}
 		}
 		next := c.leader()
-		if took := time.Since(start); took > 100*time.Millisecond {
-			t.Errorf("the next leader came after %v: by an election time-out", took)
+		if elapsed := time.Since(start); elapsed > 100*time.Millisecond {
+			t.Errorf("the next leader came after %v: by an election time-out", elapsed)
 		}
 		if got := next.Status().Term; got != term+1 {
 			t.Errorf("term %d, want %d", got, term+1)
@@ -248,8 +248,8 @@ func TestStopHandsOver(t *testing.T) {
 		if _, err := old.Propose(c.ctx(), []byte("late")); !errors.Is(err, ErrStopped) {
 			t.Errorf("a proposal after Stop: %v", err)
 		}
-		if r := c.propose(next, "y"); r.Value != cap(answered)+1 {
-			t.Errorf("%v commands, want %d", r.Value, cap(answered)+1)
+		if r := c.propose(next, "y"); r.Value != cap(completed)+1 {
+			t.Errorf("%v commands, want %d", r.Value, cap(completed)+1)
 		}
 	})
 }
@@ -260,13 +260,13 @@ func TestStopWithoutAMajorityIsBounded(t *testing.T) {
 		for _, f := range c.others(l) {
 			f.kill()
 		}
-		answered := l.submit("x")
+		completed := l.submit("x")
 		start := time.Now()
 		must(t, l.Stop(c.ctx()))
-		if took := time.Since(start); took > 2*l.cfg.ElectionTimeoutMax+closeTimeout {
-			t.Errorf("Stop took %v", took)
+		if elapsed := time.Since(start); elapsed > 2*l.cfg.ElectionTimeoutMax+closeTimeout {
+			t.Errorf("Stop took %v", elapsed)
 		}
-		if err := <-answered; !errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, ErrStopped) {
+		if err := <-completed; !errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, ErrStopped) {
 			t.Errorf("a proposal of unknown outcome: %v", err)
 		}
 	})
@@ -311,10 +311,10 @@ func TestTransferGoesWhereItIsAsked(t *testing.T) {
 			if !l.Lease() {
 				t.Error("no lease before the transfer")
 			}
-			asked := false
+			requested := false
 			spies[l.id].set(func(m raft.Message) {
 				if m.Type == raft.MsgTimeoutNow {
-					if asked = true; l.Lease() {
+					if requested = true; l.Lease() {
 						t.Error("the lease is still seen when another member is told to stand")
 					}
 				}
@@ -323,12 +323,12 @@ func TestTransferGoesWhereItIsAsked(t *testing.T) {
 			if err := l.TransferLeadership(c.ctx(), f.id); err != nil {
 				t.Fatalf("to %d: %v", f.id, err)
 			}
-			if took := time.Since(start); took > 100*time.Millisecond {
-				t.Errorf("the transfer took %v", took)
+			if elapsed := time.Since(start); elapsed > 100*time.Millisecond {
+				t.Errorf("the transfer took %v", elapsed)
 			}
 			spies[l.id].set(func(raft.Message) {})
-			if l.Lease() || !asked {
-				t.Errorf("after the transfer: lease %v, asked %v", l.Lease(), asked)
+			if l.Lease() || !requested {
+				t.Errorf("after the transfer: lease %v, asked %v", l.Lease(), requested)
 			}
 			c.leader(f)
 			var not *NotLeaderError

@@ -114,7 +114,7 @@ func TestAMarkThatTheLogLacksMakesTheMemberRecover(t *testing.T) {
 func TestWitnessKeepsTheLatestSlotOfAnIncarnation(t *testing.T) {
 	t.Parallel()
 	var w witness
-	say := func(incarnation byte, slot, last uint64) {
+	report := func(incarnation byte, slot, last uint64) {
 		w.record(transport.Identity{Member: 2, Incarnation: raft.Incarnation{incarnation}, MarkSlot: slot, Mark: raft.Mark{Last: last}})
 	}
 	check := func(incarnation byte, slot, last uint64) {
@@ -125,14 +125,14 @@ func TestWitnessKeepsTheLatestSlotOfAnIncarnation(t *testing.T) {
 		}
 	}
 	check(0, 0, 0)
-	say(1, 0, 0)
+	report(1, 0, 0)
 	check(0, 0, 0)
-	say(1, 7, 70)
-	say(1, 5, 90) // an older one, told late or by a directory that went back
+	report(1, 7, 70)
+	report(1, 5, 90) // an older one, told late or by a directory that went back
 	check(1, 7, 70)
-	say(1, 8, 60) // a truncation takes the mark back
+	report(1, 8, 60) // a truncation takes the mark back
 	check(1, 8, 60)
-	say(2, 1, 3) // another directory counts anew
+	report(2, 1, 3) // another directory counts anew
 	check(2, 1, 3)
 }
 

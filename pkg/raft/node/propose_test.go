@@ -58,23 +58,23 @@ func TestASlowStateMachineEndsInBusy(t *testing.T) {
 		c, n := newClusterWithLeader(t, 1, func(cfg *Config) { cfg.Limits.MaxApplyBytes, cfg.Limits.MaxUncommittedBytes = 4<<10, 4<<10 })
 		<-n.Ready()
 		release := n.machine.pause()
-		answers := make(chan error, 1000)
-		for range cap(answers) {
-			n.Submit(make([]byte, 100), func(_ Result, err error) { answers <- err })
+		responses := make(chan error, 1000)
+		for range cap(responses) {
+			n.Submit(make([]byte, 100), func(_ Result, err error) { responses <- err })
 			synctest.Wait()
 		}
-		busy := len(answers)
+		busy := len(responses)
 		for range busy {
-			if err := <-answers; !errors.Is(err, raft.ErrBusy) {
+			if err := <-responses; !errors.Is(err, raft.ErrBusy) {
 				t.Fatalf("while the machine stands still: %v", err)
 			}
 		}
-		if taken := cap(answers) - busy; taken < 20 || taken > 100 {
+		if taken := cap(responses) - busy; taken < 20 || taken > 100 {
 			t.Errorf("%d proposals of 148 bytes were taken, with bounds of 4 KiB", taken)
 		}
 		release()
-		for range cap(answers) - busy {
-			if err := <-answers; err != nil {
+		for range cap(responses) - busy {
+			if err := <-responses; err != nil {
 				t.Errorf("a proposal that was taken: %v", err)
 			}
 		}
@@ -97,8 +97,8 @@ func TestReplayOfALongLogDoesNotWaitForTimers(t *testing.T) {
 		start := time.Now()
 		n = c.restart(n)
 		<-n.Ready()
-		if took := time.Since(start); took > 2*n.cfg.ElectionTimeoutMax {
-			t.Errorf("ready after %v", took)
+		if elapsed := time.Since(start); elapsed > 2*n.cfg.ElectionTimeoutMax {
+			t.Errorf("ready after %v", elapsed)
 		}
 		if got := n.machine.count(); got != commands {
 			t.Errorf("%d commands replayed, want %d", got, commands)
@@ -360,7 +360,7 @@ func TestRefusalsComeOnAnotherGoroutine(t *testing.T) {
 		c := newCluster(t, 3).start()
 		follower := c.others(c.leader())[0]
 		var mu sync.Mutex
-		refused := func(want error) {
+		rejected := func(want error) {
 			t.Helper()
 			var all sync.WaitGroup
 			for range 100 {
@@ -378,9 +378,9 @@ func TestRefusalsComeOnAnotherGoroutine(t *testing.T) {
 			}
 			all.Wait()
 		}
-		refused(raft.ErrNotLeader)
+		rejected(raft.ErrNotLeader)
 		follower.kill()
-		refused(ErrStopped)
+		rejected(ErrStopped)
 	})
 }
 
@@ -391,7 +391,7 @@ func TestTurnsOfManyGoroutines(t *testing.T) {
 		c, leader := newClusterWithLeader(t, 3)
 		var all sync.WaitGroup
 		var mu sync.Mutex
-		applied, answers := 0, 0
+		applied, responses := 0, 0
 		const each, goroutines = 100, 8
 		for g := range goroutines {
 			all.Go(func() {
@@ -404,7 +404,7 @@ func TestTurnsOfManyGoroutines(t *testing.T) {
 					}
 					err := <-done
 					mu.Lock()
-					answers++
+					responses++
 					if err == nil && i%4 != 0 {
 						applied++
 					}
@@ -419,8 +419,8 @@ func TestTurnsOfManyGoroutines(t *testing.T) {
 		<-leader.Done()
 		c.leader()
 		c.same()
-		if got := c.running()[0].machine.count(); got < applied || answers != each*goroutines {
-			t.Errorf("%d commands are there, %d were answered for; %d answers", got, applied, answers)
+		if got := c.running()[0].machine.count(); got < applied || responses != each*goroutines {
+			t.Errorf("%d commands are there, %d were answered for; %d answers", got, applied, responses)
 		}
 	})
 }

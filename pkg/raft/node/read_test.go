@@ -72,8 +72,8 @@ func TestReadsFailWithoutAMajority(t *testing.T) {
 		if !errors.Is(err, raft.ErrNotLeader) && !errors.Is(err, raft.ErrLeadershipLost) {
 			t.Errorf("a read without a majority gave %v", err)
 		}
-		if took := time.Since(start); took > time.Second {
-			t.Errorf("after %v", took)
+		if elapsed := time.Since(start); elapsed > time.Second {
+			t.Errorf("after %v", elapsed)
 		}
 		next := c.leader(c.others(l)...)
 		c.propose(next, "x")
@@ -120,16 +120,16 @@ func TestReadsAndInspectionsAreBounded(t *testing.T) {
 		n.Submit([]byte("x"), func(Result, error) {})
 		synctest.Wait() // the applier holds the entry
 		results := make(chan error, 30)
-		refused := 0
+		rejected := 0
 		for range 30 {
 			n.SubmitRead(func(_ uint64, err error) { results <- err })
 			if !n.Inspect(func(uint64) {}) {
-				refused++
+				rejected++
 			}
 		}
 		synctest.Wait()
-		if len(results) != 20 || refused != 20 {
-			t.Errorf("%d reads and %d inspections were refused, want 20", len(results), refused)
+		if len(results) != 20 || rejected != 20 {
+			t.Errorf("%d reads and %d inspections were refused, want 20", len(results), rejected)
 		}
 		for range 20 {
 			if err := <-results; !errors.Is(err, raft.ErrBusy) {
@@ -158,8 +158,8 @@ func TestLeaseReadsWaitForNoMessage(t *testing.T) {
 		time.Sleep(200 * time.Millisecond) // virtual: some rounds
 		start := time.Now()
 		got, err := l.Read(c.ctx(), Lease)
-		if took := time.Since(start); err != nil || got.Index < r.Index || took > 0 {
-			t.Errorf("a lease read on the leader: %+v, %v after %v", got, err, took)
+		if elapsed := time.Since(start); err != nil || got.Index < r.Index || elapsed > 0 {
+			t.Errorf("a lease read on the leader: %+v, %v after %v", got, err, elapsed)
 		}
 		start = time.Now()
 		if got, err = l.Read(c.ctx(), Linearizable); err != nil || got.Index < r.Index || time.Since(start) < 20*time.Millisecond {

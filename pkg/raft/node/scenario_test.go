@@ -305,7 +305,7 @@ func TestAWipedMemberIsToldToBeReplaced(t *testing.T) {
 				fresh := c.startOne(gone)
 				time.Sleep(10 * time.Second) // virtual
 				s := fresh.Status()
-				if told := s.Joining + strings.Join(s.RefusedBy, " "); !strings.Contains(told, "member replace") || s.Term > l.Status().Term || !s.Blank {
+				if reported := s.Joining + strings.Join(s.RefusedBy, " "); !strings.Contains(reported, "member replace") || s.Term > l.Status().Term || !s.Blank {
 					t.Fatalf("a wiped member: %+v", s)
 				}
 				if text := s.FirstStart(); text != "" {

@@ -42,7 +42,7 @@ func (in *snapshotReceiver) handleChunk(from raft.MemberID, body []byte) ([]byte
 		return nil, fmt.Errorf("a snapshot of term %d, which is over", c.term)
 	}
 	in.term = c.term
-	answer, err := in.add(from, &c)
+	response, err := in.add(from, &c)
 	switch {
 	case err == nil:
 	case errors.Is(err, storage.ErrSnapshotVersion):
@@ -52,20 +52,20 @@ func (in *snapshotReceiver) handleChunk(from raft.MemberID, body []byte) ([]byte
 			in.n.cfg.Logger.Error("the leader's snapshot is of a version that this program does not read: it needs to be upgraded", "from", from,
 				"index", c.meta.Index, "error", err)
 		}
-		in.receiver, answer = nil, progress{state: progressBusy}
+		in.receiver, response = nil, progress{state: progressBusy}
 	case errors.Is(err, storage.ErrSnapshotDamaged):
 		in.n.cfg.Logger.Warn("a snapshot arrived damaged and begins anew", "from", from, "index", c.meta.Index, "error", err)
-		in.receiver, answer = nil, progress{state: progressCorrupt}
+		in.receiver, response = nil, progress{state: progressCorrupt}
 	case isNoSpace(err):
 		in.n.cfg.Logger.Warn("no room for a snapshot", "from", from, "index", c.meta.Index, "error", err)
 		in.suspend()
-		answer = progress{state: progressBusy}
+		response = progress{state: progressBusy}
 	default:
 		in.suspend()
 		in.n.halt(fmt.Errorf("receiving a snapshot: %w", err))
 		return nil, ErrStopped
 	}
-	return answer.encode(), nil
+	return response.encode(), nil
 }
 
 // add takes one chunk and says where to go on.

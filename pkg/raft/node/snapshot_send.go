@@ -173,33 +173,33 @@ func (o *snapshotSender) stream(ctx context.Context, t *snapshotTransfer, r stor
 	c := chunk{term: m.Term, session: m.Session, incarnation: o.n.found.Incarnation, meta: info.Meta, size: info.Size}
 	buffer := make([]byte, chunkBytes)
 	for {
-		answer, err := o.sendChunk(ctx, m.To, &c)
+		response, err := o.sendChunk(ctx, m.To, &c)
 		if err != nil {
 			return err
 		}
 		switch {
-		case answer.state == progressDone:
+		case response.state == progressDone:
 			t.sent.Store(info.Size)
 			return nil
-		case answer.state == progressCorrupt:
+		case response.state == progressCorrupt:
 			return errDamaged
-		case answer.state == progressBusy:
+		case response.state == progressBusy:
 			return errNotNow
-		case answer.offset > info.Size || (answer.offset == info.Size && len(c.data) > 0):
-			return fmt.Errorf("the member goes on at byte %d of %d: %w", answer.offset, info.Size, errFrame)
+		case response.offset > info.Size || (response.offset == info.Size && len(c.data) > 0):
+			return fmt.Errorf("the member goes on at byte %d of %d: %w", response.offset, info.Size, errFrame)
 		}
-		if taken := answer.offset - c.offset; len(c.data) > 0 && taken > 0 {
-			o.n.cfg.Observer.SnapshotSent(m.To, int(taken))
+		if accepted := response.offset - c.offset; len(c.data) > 0 && accepted > 0 {
+			o.n.cfg.Observer.SnapshotSent(m.To, int(accepted))
 		}
-		t.sent.Store(answer.offset)
+		t.sent.Store(response.offset)
 		if newest := o.n.snaps.newest.Load(); newest != nil && newest.Meta.Index > info.Meta.Index && o.n.base.Load() > info.Meta.Index {
 			return errNewer // what follows this one is gone already
 		}
-		n, err := r.ReadAt(buffer[:min(chunkBytes, info.Size-answer.offset)], answer.offset)
-		if err != nil && (!errors.Is(err, io.EOF) || answer.offset+int64(n) != info.Size) {
+		n, err := r.ReadAt(buffer[:min(chunkBytes, info.Size-response.offset)], response.offset)
+		if err != nil && (!errors.Is(err, io.EOF) || response.offset+int64(n) != info.Size) {
 			return fmt.Errorf("reading the snapshot: %w", err)
 		}
-		c.offset, c.data = answer.offset, buffer[:n]
+		c.offset, c.data = response.offset, buffer[:n]
 		if err := o.limiter.wait(ctx, n); err != nil {
 			return err
 		}

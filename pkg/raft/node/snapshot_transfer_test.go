@@ -209,8 +209,8 @@ func TestTheRateOfTransfersIsBounded(t *testing.T) {
 		}
 		<-back.Ready()
 		c.agree(1001)
-		if took := time.Since(start); took < 6*time.Second || took > 20*time.Second { // 2 MB
-			t.Errorf("the transfer took %v", took)
+		if elapsed := time.Since(start); elapsed < 6*time.Second || elapsed > 20*time.Second { // 2 MB
+			t.Errorf("the transfer took %v", elapsed)
 		}
 	})
 }
@@ -246,13 +246,13 @@ func TestALearnerNeedsNoSecondSnapshotWhileItCatchesUp(t *testing.T) {
 // Request implements transport.Messenger.
 func (s *spyMessenger) Request(ctx context.Context, to raft.MemberID, body []byte) ([]byte, error) {
 	s.mu.Lock()
-	asked := s.requests
+	requested := s.requests
 	if c, err := decodeChunk(body[1:]); frameKind(body[0]) == frameChunk && err == nil {
 		s.sent += len(c.data)
 	}
 	s.mu.Unlock()
-	if asked != nil {
-		body = asked(body)
+	if requested != nil {
+		body = requested(body)
 	}
 	return s.Transport.Request(ctx, to, body)
 }
@@ -292,12 +292,12 @@ func TestASnapshotOfANewerVersionStopsNothing(t *testing.T) {
 		away := c.behind(l, 200)
 		c.change = func(cfg *Config) { cfg.Snapshots = newer{cfg.Snapshots} }
 		back := c.restart(away)
-		asked := func() bool {
+		requested := func() bool {
 			back.snapshotReceiver.mu.Lock()
 			defer back.snapshotReceiver.mu.Unlock()
 			return back.snapshotReceiver.unreadable.Last > 0
 		}
-		if err := back.await(c.ctx(), asked); err != nil {
+		if err := back.await(c.ctx(), requested); err != nil {
 			t.Fatalf("no snapshot came: %v", err)
 		}
 		if err := back.Err(); err != nil {

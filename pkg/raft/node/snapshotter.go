@@ -128,10 +128,10 @@ func (s *snapshotter) save(t *capturedView) error {
 	if err != nil {
 		return fmt.Errorf("saving a snapshot at index %d: %w", t.meta.Index, err)
 	}
-	took := s.n.clock.now() - start
+	elapsed := s.n.clock.now() - start
 	s.advance(info)
-	s.n.cfg.Observer.SnapshotSaved(took.Seconds(), info.Size)
-	s.n.cfg.Logger.Info("snapshot saved", "index", info.Meta.Index, "term", info.Meta.Term, "bytes", info.Size, "took", took)
+	s.n.cfg.Observer.SnapshotSaved(elapsed.Seconds(), info.Size)
+	s.n.cfg.Logger.Info("snapshot saved", "index", info.Meta.Index, "term", info.Meta.Term, "bytes", info.Size, "took", elapsed)
 	return s.inLoop(func(now time.Duration) { s.n.loop.core.SetSnapshot(info.Meta, now) })
 }
 

@@ -115,22 +115,22 @@ func (l *loop) refreshStatus(now time.Duration) {
 	}
 	n.status.Store(s)
 	if l.bootstrapLog.waits || len(s.Awaited) > 0 {
-		told := *s
-		told.Awaited, told.unknownPeers = n.rejections.explain(s.Awaited, now)
-		l.bootstrapLog.report(n, &told, now)
+		status := *s
+		status.Awaited, status.unknownPeers = n.rejections.explain(s.Awaited, now)
+		l.bootstrapLog.report(n, &status, now)
 	}
 }
 
 // reachable tells when a member begins or ceases to answer this leader.
-func (l *loop) reachable(m raft.Member, answers bool) {
-	if l.unreachable[m.ID] == !answers {
+func (l *loop) reachable(m raft.Member, responsive bool) {
+	if l.unreachable[m.ID] == !responsive {
 		return
 	}
 	if l.unreachable == nil {
 		l.unreachable = make(map[raft.MemberID]bool)
 	}
-	l.unreachable[m.ID] = !answers
-	l.n.events.publish(EventStatus, func(e *Event) { e.Member, e.Reachable = m, answers })
+	l.unreachable[m.ID] = !responsive
+	l.n.events.publish(EventStatus, func(e *Event) { e.Member, e.Reachable = m, responsive })
 }
 
 // roleOf is what a member is by the configuration, whatever it does at the moment.

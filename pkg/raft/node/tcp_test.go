@@ -50,12 +50,12 @@ func (r *tcpCluster) configure(cfg *Config) {
 	snapshots, err := snapstore.Open(snapstore.Options{Dir: filepath.Join(dir, "snapshots")})
 	must(r.t, err)
 	// The default timeouts drop connections on a busy machine.
-	way := tcp.Config{Listener: r.listeners[cfg.ID], ConnectTimeout: 10 * time.Second, IdleTimeout: 10 * time.Second}
-	if way.Listener == nil {
-		way.Listen = r.members[cfg.ID-1].Address
+	tcpConfig := tcp.Config{Listener: r.listeners[cfg.ID], ConnectTimeout: 10 * time.Second, IdleTimeout: 10 * time.Second}
+	if tcpConfig.Listener == nil {
+		tcpConfig.Listen = r.members[cfg.ID-1].Address
 	}
 	r.listeners[cfg.ID] = nil
-	t, err := tcp.New(way)
+	t, err := tcp.New(tcpConfig)
 	must(r.t, err)
 	cfg.Log, cfg.Snapshots, cfg.Transport, r.transports[cfg.ID] = log, snapshots, t, t
 	cfg.ClusterHash, cfg.ElectionTimeoutMin = [16]byte{1}, 400*time.Millisecond // these run in real time, maybe beside much else

@@ -184,21 +184,21 @@ func TestWhoStaysBesideAnotherCluster(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		_, one := grown(t, 1, 1)
 		caller := transport.Identity{Member: 2, Cluster: raft.ClusterID{9}}
-		refusal := &transport.Refusal{Kind: transport.RejectCluster}
+		rejection := &transport.Refusal{Kind: transport.RejectCluster}
 		other := caller
 		other.NameHash = [16]byte{1}
-		blank := caller
-		blank.Cluster = raft.ClusterID{}
-		handler{one.Node}.TurnedAway(other, refusal)
-		handler{one.Node}.TurnedAway(blank, refusal)
+		uninitialized := caller
+		uninitialized.Cluster = raft.ClusterID{}
+		handler{one.Node}.TurnedAway(other, rejection)
+		handler{one.Node}.TurnedAway(uninitialized, rejection)
 		handler{one.Node}.TurnedAway(caller, &transport.Refusal{Kind: transport.RejectMember})
 		one.base.Store(1) // as after a restore
-		handler{one.Node}.TurnedAway(caller, refusal)
+		handler{one.Node}.TurnedAway(caller, rejection)
 		if err := one.Err(); err != nil {
 			t.Fatalf("it ended: %v", err)
 		}
 		one.base.Store(0)
-		handler{one.Node}.TurnedAway(caller, refusal)
+		handler{one.Node}.TurnedAway(caller, rejection)
 		if err := one.Err(); !errors.Is(err, ErrOtherCluster) {
 			t.Fatalf("it stays: %v", err)
 		}

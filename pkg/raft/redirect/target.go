@@ -56,8 +56,8 @@ func sameServer(base *url.URL, r *http.Request) bool {
 	if r.TLS != nil {
 		scheme = "https"
 	}
-	asked := &url.URL{Scheme: scheme, Host: r.Host}
-	return strings.EqualFold(base.Hostname(), asked.Hostname()) && portOf(base) == portOf(asked)
+	requested := &url.URL{Scheme: scheme, Host: r.Host}
+	return strings.EqualFold(base.Hostname(), requested.Hostname()) && portOf(base) == portOf(requested)
 }
 
 func portOf(u *url.URL) string {

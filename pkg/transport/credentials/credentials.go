@@ -91,14 +91,14 @@ func (c *Credentials) Peers() *tls.Config {
 // Clients returns the configuration for a listener that serves clients. One that shows a certificate must show a good one:
 // of a client or a member of this cluster. With demand, none is refused.
 func (c *Credentials) Clients(demand bool) *tls.Config {
-	asked := tls.RequestClientCert
+	clientAuth := tls.RequestClientCert
 	if demand {
-		asked = tls.RequireAnyClientCert
+		clientAuth = tls.RequireAnyClientCert
 	}
 	return &tls.Config{
 		MinVersion:     tls.VersionTLS13,
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.own(), nil },
-		ClientAuth:     asked,
+		ClientAuth:     clientAuth,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if len(s.PeerCertificates) == 0 && !demand {
 				return nil

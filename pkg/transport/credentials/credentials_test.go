@@ -25,7 +25,7 @@ func must(t testing.TB, err error) {
 // TestLoadRefuses looks at what an operator is told of files that can't work.
 func TestLoadRefuses(t *testing.T) {
 	t.Parallel()
-	ours, stranger := credentialstest.New(t, "prod"), credentialstest.New(t, "prod")
+	ours, foreign := credentialstest.New(t, "prod"), credentialstest.New(t, "prod")
 	itself, root, err := credentials.NewAuthority("prod", time.Now(), time.Hour)
 	if err != nil || itself.Cluster() != "prod" {
 		t.Fatal(itself, err)
@@ -55,7 +55,7 @@ func TestLoadRefuses(t *testing.T) {
 		"another cluster": {ours.Pair(t, credentials.Name{Cluster: "test", Member: "n1"}, time.Hour), ours.Cert, 0o600, `it is for cluster "test", and this is cluster "prod"`},
 		"a client":        {ours.Pair(t, credentials.Name{Cluster: "prod", Client: "n1"}, time.Hour), ours.Cert, 0o600, `it is for the client "n1", not for a member`},
 		"another key":     {credentials.Pair{Cert: good.Cert, Key: ours.Pair(t, n1, time.Hour).Key}, ours.Cert, 0o600, "it does not fit the certificate in "},
-		"other authority": {good, stranger.Cert, 0o600, "give the authority that signed it in "},
+		"other authority": {good, foreign.Cert, 0o600, "give the authority that signed it in "},
 		"no authority":    {good, good.Cert, 0o600, "is no authority's certificate"},
 		"empty":           {good, nil, 0o600, "it is empty"},
 		"swapped":         {credentials.Pair{Cert: good.Key, Key: good.Cert}, ours.Cert, 0o644, "given as the key, a certificate: the two are swapped"},
@@ -124,7 +124,7 @@ func TestHandshakes(t *testing.T) {
 	}
 	old := pool.Clone()
 	old.MinVersion, old.MaxVersion = tls.VersionTLS12, tls.VersionTLS12
-	stranger := theirs.Member(t, "n2")
+	foreign := theirs.Member(t, "n2")
 	prod := func(member, client string) credentials.Name {
 		return credentials.Name{Cluster: "prod", Member: member, Client: client}
 	}
@@ -139,7 +139,7 @@ func TestHandshakes(t *testing.T) {
 		"of another authority": {show(theirs, prod("n2", ""), time.Hour), "unknown authority", "unknown authority", "unknown authority"},
 		"of another cluster":   {show(ours, credentials.Name{Cluster: "test", Member: "n2"}, time.Hour), "certificate of another cluster", "certificate of another cluster", "certificate of another cluster"},
 		"TLS 1.2":              {old, "unsupported versions", "unsupported versions", "unsupported versions"},
-		"member that doubts":   {stranger.Peers(), "bad certificate", "bad certificate", "bad certificate"},
+		"member that doubts":   {foreign.Peers(), "bad certificate", "bad certificate", "bad certificate"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -180,8 +180,8 @@ func TestRotation(t *testing.T) {
 			if err := c.Reload(); err != nil {
 				t.Fatalf("%s on %s: %v", step.what, name, err)
 			}
-			for _, way := range [][2]string{{"n1", "n2"}, {"n2", "n1"}} {
-				if accepted, dialled := shake(t, nodes[way[0]].Peers(), nodes[way[1]].Peers()); accepted != nil || dialled != nil {
+			for _, direction := range [][2]string{{"n1", "n2"}, {"n2", "n1"}} {
+				if accepted, dialled := shake(t, nodes[direction[0]].Peers(), nodes[direction[1]].Peers()); accepted != nil || dialled != nil {
 					t.Errorf("%s, when %s has them: %v; %v", step.what, name, accepted, dialled)
 				}
 			}

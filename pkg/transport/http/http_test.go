@@ -73,8 +73,8 @@ func (m *member) request(t *testing.T, other *member, size int) {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	body := bytes.Repeat([]byte{'x'}, size)
-	if answer, err := m.Request(ctx, other.peer.ID, body); err != nil || !bytes.Equal(answer, body) {
-		t.Fatalf("%d bytes were answered with %d, %v; %+v", size, len(answer), err, m.Stats())
+	if response, err := m.Request(ctx, other.peer.ID, body); err != nil || !bytes.Equal(response, body) {
+		t.Fatalf("%d bytes were answered with %d, %v; %+v", size, len(response), err, m.Stats())
 	}
 }
 
@@ -94,10 +94,10 @@ func (m *member) fails(t *testing.T, other *member, reason string) {
 func with(c *credentials.Credentials) Config { return Config{TCP: tcp.Config{Credentials: c}} }
 
 // before is middleware that looks at each request.
-func before(look func(*http.Request)) func(http.Handler) http.Handler {
+func before(inspect func(*http.Request)) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			look(r)
+			inspect(r)
 			next.ServeHTTP(w, r)
 		})
 	}

@@ -30,14 +30,14 @@ func (m *member) behindProxy(t *testing.T, pass func(http.ResponseWriter, *http.
 }
 
 func TestProxyThatDoesNotStream(t *testing.T) {
-	for reason, answer := range map[string]http.HandlerFunc{
+	for reason, response := range map[string]http.HandlerFunc{
 		"a proxy buffers bodies": func(_ http.ResponseWriter, r *http.Request) { io.ReadAll(r.Body) },
 		"a proxy limits bodies":  func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusLengthRequired) },
 		"no member at this path": func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "welcome") },
 	} {
 		one, two := start(t, 1, Config{TCP: tcp.Config{IdleTimeout: 500 * time.Millisecond}}), start(t, 2, Config{})
 		two.behindProxy(t, func(w http.ResponseWriter, r *http.Request) bool {
-			answer(w, r)
+			response(w, r)
 			return false
 		})
 		one.calls(two)

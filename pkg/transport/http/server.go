@@ -25,7 +25,7 @@ const (
 )
 
 // serve makes a stream of a request, hands it on, and returns when it has ended. abort ends a write that waits.
-func serve(w http.ResponseWriter, r *http.Request, abort func(), take func(*stream) bool) {
+func serve(w http.ResponseWriter, r *http.Request, abort func(), accept func(*stream) bool) {
 	if r.ProtoMajor == 1 {
 		w.Header().Set("Connection", "close") // or the answer would wait for the end of the request's body
 	}
@@ -56,7 +56,7 @@ func serve(w http.ResponseWriter, r *http.Request, abort func(), take func(*stre
 		return len(b), control.Flush()
 	}
 	s.interrupt = func() {} // this goroutine does it: nobody may touch w after it has returned
-	if take(s) {
+	if accept(s) {
 		<-s.ended
 	}
 	past := time.Unix(1, 0)

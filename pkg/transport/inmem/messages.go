@@ -62,9 +62,9 @@ func (l *lane) forwardAll(ctx context.Context) {
 // forward brings one parcel to the peer, after the delay of the line.
 func (l *lane) forward(ctx context.Context, s session, p exchange.Envelope) {
 	t := l.route.t
-	way, _ := t.network.conditions(t.self, l.route.peer.ID)
-	if !way.cut { // otherwise it is swallowed: the sender cannot tell
-		t.after(ctx, way.delay, func() { l.dispatch(s, p) })
+	link, _ := t.network.conditions(t.self, l.route.peer.ID)
+	if !link.cut { // otherwise it is swallowed: the sender cannot tell
+		t.after(ctx, link.delay, func() { l.dispatch(s, p) })
 	}
 }
 
@@ -105,11 +105,11 @@ func (l *lane) dispatch(s session, p exchange.Envelope) {
 
 // sendReply carries a reply to who asked, after the delay of the line.
 func (t *Transport) sendReply(asker *Transport, caller transport.Identity, reply wire.Reply, outbox *exchange.Outbox) {
-	way, _ := t.network.conditions(t.self, caller.Member)
-	if way.cut {
+	link, _ := t.network.conditions(t.self, caller.Member)
+	if link.cut {
 		return
 	}
-	t.after(t.alive, way.delay, func() {
+	t.after(t.alive, link.delay, func() {
 		reply.Body = bytes.Clone(reply.Body)
 		t.counted(asker, transport.Peer{ID: caller.Member, Name: caller.Name}, t.handler.Identity(), len(reply.Body))
 		outbox.Reply(reply)
@@ -153,10 +153,10 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 		return 0, nil, errors.New("nobody listens")
 	}
 	ours, theirs, result := t.handler.Identity(), theirHandler.Identity(), make(chan announced, 1)
-	if refusal := transport.AdmitStranger(theirs, ours); refusal != nil {
+	if rejection := transport.AdmitStranger(theirs, ours); rejection != nil {
 		target.receiving.RUnlock()
-		target.reject(ours.Member, refusal)
-		return 0, nil, refusal
+		target.reject(ours.Member, rejection)
+		return 0, nil, rejection
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -168,19 +168,19 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 	connected := reachable()
 	if connected {
 		target.running.Go(func() {
-			status, answer, ok := target.server.Announce(ctx, t.Addr(), ours, body)
+			status, response, ok := target.server.Announce(ctx, t.Addr(), ours, body)
 			if reachable() { // otherwise the answer is swallowed
-				result <- announced{status, bytes.Clone(answer), ok}
+				result <- announced{status, bytes.Clone(response), ok}
 			}
 		})
 	}
 	target.receiving.RUnlock()
-	var patience <-chan time.Time // a connection that is not made is given up, one that stands is the context's matter
+	var timeout <-chan time.Time // a connection that is not made is given up, one that stands is the context's matter
 	if !connected {
-		patience = time.After(10 * t.cfg.RetryInterval)
+		timeout = time.After(10 * t.cfg.RetryInterval)
 	}
 	select {
-	case <-patience:
+	case <-timeout:
 		return 0, nil, errors.New("no answer")
 	case r := <-result:
 		if !r.ok {

@@ -73,11 +73,11 @@ func (r *route) end() { r.cancel() }
 
 // send queues a message.
 func (r *route) send(m raft.Message) {
-	way, _ := r.t.network.conditions(r.t.self, r.peer.ID)
+	link, _ := r.t.network.conditions(r.t.self, r.peer.ID)
 	size := sizeOf(&m)
 	p := envelope{message: m}
-	if way.delay > 0 {
-		p.due = time.Now().Add(way.delay)
+	if link.delay > 0 {
+		p.due = time.Now().Add(link.delay)
 	}
 	l := r.lanes[transport.ClassOf(m.Type)]
 	if n := l.queue.Push(p, size); n > 0 {
@@ -186,7 +186,7 @@ func sleepUntil(ctx context.Context, due time.Time) bool {
 // ensure keeps the session or makes a new one; it reports whether there is one.
 func (l *lane) ensure() bool {
 	r := l.route
-	way, epoch := r.t.network.conditions(r.t.self, r.peer.ID)
+	link, epoch := r.t.network.conditions(r.t.self, r.peer.ID)
 	peer := r.peer.At(l.failed)
 	target := r.t.network.lookup(peer.Address)
 	if s := l.session; s.target != nil && s.target == target && s.epoch == epoch && target.knows(s.ours) {
@@ -194,12 +194,12 @@ func (l *lane) ensure() bool {
 	}
 	back, _ := r.t.network.conditions(r.peer.ID, r.t.self)
 	had := l.session.target != nil
-	if had && l.session.target == target && !way.cut && back.cut && target.knows(l.session.ours) {
+	if had && l.session.target == target && !link.cut && back.cut && target.knows(l.session.ours) {
 		return true // a cut of the other direction alone: what was connected goes on one way
 	}
 	l.session = session{}
 	switch {
-	case way.cut || back.cut:
+	case link.cut || back.cut:
 		r.recordAttempt(raft.Incarnation{}, "no answer")
 	case target == nil:
 		r.recordAttempt(raft.Incarnation{}, "nobody listens at "+peer.Address)
@@ -226,7 +226,7 @@ func (l *lane) refresh() {
 	if ours.MarkSlot <= s.ours.MarkSlot {
 		return
 	}
-	if way, _ := l.route.t.network.conditions(l.route.t.self, l.route.peer.ID); way.cut {
+	if link, _ := l.route.t.network.conditions(l.route.t.self, l.route.peer.ID); link.cut {
 		return
 	}
 	if theirHandler := s.target.enter(); theirHandler != nil {
@@ -245,18 +245,18 @@ func (r *route) handshake(target *Transport, epoch uint64) session {
 	defer target.receiving.RUnlock()
 	ours, theirs := r.t.handler.Identity(), theirHandler.Identity()
 	ours.Address, theirs.Address = r.t.Addr(), target.Addr()
-	if refusal := transport.Admit(theirs, ours, r.peer.ID, transport.Looked(target.list(), ours.Member, target.reachableAt)); refusal != nil {
-		target.reject(ours.Member, refusal)
+	if rejection := transport.Admit(theirs, ours, r.peer.ID, transport.Looked(target.list(), ours.Member, target.reachableAt)); rejection != nil {
+		target.reject(ours.Member, rejection)
 		if r.peer.ID == theirs.Member {
-			theirHandler.TurnedAway(ours, refusal)
+			theirHandler.TurnedAway(ours, rejection)
 		}
-		r.t.handler.Refused(r.peer.ID, refusal)
-		r.recordAttempt(raft.Incarnation{}, refusal.Error())
+		r.t.handler.Refused(r.peer.ID, rejection)
+		r.recordAttempt(raft.Incarnation{}, rejection.Error())
 		return session{}
 	}
-	if refusal := transport.Confirm(ours, theirs, r.peer); refusal != nil {
-		r.t.reject(r.peer.ID, refusal)
-		r.recordAttempt(raft.Incarnation{}, refusal.Error())
+	if rejection := transport.Confirm(ours, theirs, r.peer); rejection != nil {
+		r.t.reject(r.peer.ID, rejection)
+		r.recordAttempt(raft.Incarnation{}, rejection.Error())
 		return session{}
 	}
 	ofTheirs, ofOurs := r.t.handler.Witness(theirs.Member), theirHandler.Witness(ours.Member)
@@ -269,8 +269,8 @@ func (r *route) handshake(target *Transport, epoch uint64) session {
 // deliver hands one message to the peer; it reports whether the peer took it.
 func (l *lane) deliver(m raft.Message) bool {
 	r := l.route
-	way, _ := r.t.network.conditions(r.t.self, r.peer.ID)
-	if way.cut || (way.filter != nil && way.filter(m)) {
+	link, _ := r.t.network.conditions(r.t.self, r.peer.ID)
+	if link.cut || (link.filter != nil && link.filter(m)) {
 		return true // swallowed: the sender cannot tell
 	}
 	if m.From != r.t.self {

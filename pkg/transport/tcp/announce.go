@@ -46,7 +46,7 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 		return 0, nil, t.orClosed(fmt.Errorf("say who is here: %w", err))
 	}
 	conn.SetDeadline(time.Time{}) // how long the handler there needs is for the caller's context to bound
-	answer, err := wire.NewReader(conn, wire.AnnouncedLimit).Next()
+	response, err := wire.NewReader(conn, wire.AnnouncedLimit).Next()
 	if err != nil {
 		if isAlert(err) {
 			return 0, nil, &transport.Refusal{Kind: transport.RejectTLS, Text: address + ": " + notAccepted(err)}
@@ -56,7 +56,7 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 		}
 		return 0, nil, t.orClosed(fmt.Errorf("wait for the answer: %w", closedBy(err)))
 	}
-	return t.checkAnnounceReply(conn, answer, address)
+	return t.checkAnnounceReply(conn, response, address)
 }
 
 // checkAnnounceReply judges the answer to an announcement.
@@ -78,11 +78,11 @@ func (t *Transport) checkAnnounceReply(conn net.Conn, frame wire.Frame, address 
 		t.handler.Seen(a.Self, transport.Witnessed{})
 		return a.Status, a.Body, nil
 	case wire.KindRefuse:
-		refuse, err := wire.DecodeRefuse(frame.Body)
+		rejected, err := wire.DecodeRefuse(frame.Body)
 		if err != nil {
 			return 0, nil, rejectionOf(err, address)
 		}
-		return 0, nil, &transport.Refusal{Kind: refuse.Kind, Text: refuse.Text}
+		return 0, nil, &transport.Refusal{Kind: rejected.Kind, Text: rejected.Text}
 	}
 	return 0, nil, rejectionOf(fmt.Errorf("%w: frame of kind %d answers an announcement", wire.ErrMalformed, frame.Kind), address)
 }
@@ -133,7 +133,7 @@ func (t *Transport) handleAnnounce(conn net.Conn, frame wire.Frame, entry *pendi
 	if !ok {
 		return
 	}
-	answer := wire.AppendAnnounced(nil, &wire.Announced{Version: version, Self: t.identity(), Status: status, Body: body})
+	response := wire.AppendAnnounced(nil, &wire.Announced{Version: version, Self: t.identity(), Status: status, Body: body})
 	out := newWriter(conn, &t.cfg)
-	out.write([][]byte{answer}, "") // nobody repeats it: the caller announces itself again
+	out.write([][]byte{response}, "") // nobody repeats it: the caller announces itself again
 }

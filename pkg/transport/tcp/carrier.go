@@ -61,12 +61,12 @@ func (t *Transport) open(ctx context.Context, address string, plaintext bool) (n
 	}
 	opening, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	patience := min(t.cfg.IdleTimeout, t.cfg.HandshakeTimeout)
-	limit := time.AfterFunc(patience, func() { cancel(os.ErrDeadlineExceeded) })
+	timeout := min(t.cfg.IdleTimeout, t.cfg.HandshakeTimeout)
+	limit := time.AfterFunc(timeout, func() { cancel(os.ErrDeadlineExceeded) })
 	defer limit.Stop()
 	stream, err := t.cfg.Carrier.Open(opening, address, func() (net.Conn, error) {
 		limit.Stop() // names, connections and TLS have deadlines of their own
-		defer limit.Reset(patience)
+		defer limit.Reset(timeout)
 		conn, err := t.dialVerified(ctx, address, plaintext)
 		if err == nil {
 			tune(conn, &t.cfg)

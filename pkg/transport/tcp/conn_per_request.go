@@ -28,13 +28,13 @@ func (s *singleUse) track(outbox *exchange.Outbox) []exchange.Envelope {
 	if s.awaited == nil {
 		return nil
 	}
-	parcels := outbox.Drain(nil, drainBytes)
-	for i := range parcels {
-		if parcels[i].Request {
-			s.awaited[parcels[i].ID] = true
+	envelopes := outbox.Drain(nil, drainBytes)
+	for i := range envelopes {
+		if envelopes[i].Request {
+			s.awaited[envelopes[i].ID] = true
 		}
 	}
-	return parcels
+	return envelopes
 }
 
 // complete notes an answer, before whoever waits for it can send the next request.

@@ -22,10 +22,10 @@ func (l *link) connect(ctx context.Context, peer transport.Peer) (*session, erro
 
 	// Whoever can cut a connection could otherwise have a peer called without TLS that has it.
 	conn, err := t.open(dialling, peer.Address, t.cfg.Plaintext && !l.route.authenticated.Load())
-	var refusal *transport.Refusal
+	var rejection *transport.Refusal
 	switch {
-	case errors.As(err, &refusal):
-		return nil, t.recordRejection("refused "+peer.ID.String(), refusal)
+	case errors.As(err, &rejection):
+		return nil, t.recordRejection("refused "+peer.ID.String(), rejection)
 	case err != nil:
 		return nil, fmt.Errorf("dial %s: %w", peer.Address, err)
 	}
@@ -104,11 +104,11 @@ func (l *link) checkHelloReply(conn net.Conn, frame wire.Frame, ours transport.I
 		}
 		return s, nil
 	case wire.KindRefuse:
-		refuse, err := wire.DecodeRefuse(frame.Body)
+		rejected, err := wire.DecodeRefuse(frame.Body)
 		if err != nil {
 			return nil, t.recordRejection(key, rejectionOf(err, peer.Address))
 		}
-		return nil, l.rejectedBy(peer, &transport.Refusal{Kind: refuse.Kind, Text: refuse.Text})
+		return nil, l.rejectedBy(peer, &transport.Refusal{Kind: rejected.Kind, Text: rejected.Text})
 	}
 	return nil, t.recordRejection(key, rejectionOf(fmt.Errorf("%w: frame of kind %d answers a hello", wire.ErrMalformed, frame.Kind), peer.Address))
 }

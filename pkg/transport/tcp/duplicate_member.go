@@ -20,12 +20,12 @@ func (t *Transport) rejectDuplicate(caller transport.Identity, remote string) *t
 	}
 	// A process that has just ended may have left its connection behind, and its successor must not wait for that.
 	r.responded.Store(false)
-	look, limit := time.NewTicker(t.cfg.PingInterval/8+1), time.NewTimer(t.cfg.IdleTimeout/2)
-	defer look.Stop()
+	poll, limit := time.NewTicker(t.cfg.PingInterval/8+1), time.NewTimer(t.cfg.IdleTimeout/2)
+	defer poll.Stop()
 	defer limit.Stop()
 	for !r.responded.Load() {
 		select {
-		case <-look.C:
+		case <-poll.C:
 		case <-limit.C:
 			return nil
 		case <-t.soft.Done():

@@ -40,10 +40,10 @@ func TestACopyOfADirectoryIsRefusedWhileItsMemberAnswers(t *testing.T) {
 		one.SetPeers([]transport.Peer{one.Peer, two.Peer})
 		wrong, err := tcp.New(at("wrong:1"))
 		transporttest.Must(t, err)
-		told := transporttest.Start(t, wrong, transport.Identity{Cluster: raft.ClusterID{1}, Member: 2, Name: "n2", Incarnation: raft.Incarnation{9}})
+		recorder := transporttest.Start(t, wrong, transport.Identity{Cluster: raft.ClusterID{1}, Member: 2, Name: "n2", Incarnation: raft.Incarnation{9}})
 		wrong.SetPeers([]transport.Peer{one.Peer, two.Peer})
-		testenv.Eventually(t, "another machine with the name is refused", func() bool { return len(told.Refusals(1)) > 0 })
-		if r := told.Refusals(1)[0]; !strings.Contains(r.Text, "n2 is another machine, which answers at "+two.Addr()+": give this one a name of its own") {
+		testenv.Eventually(t, "another machine with the name is refused", func() bool { return len(recorder.Refusals(1)) > 0 })
+		if r := recorder.Refusals(1)[0]; !strings.Contains(r.Text, "n2 is another machine, which answers at "+two.Addr()+": give this one a name of its own") {
 			t.Errorf("it is told %+v", r)
 		}
 		transporttest.Must(t, wrong.Close(context.Background()))

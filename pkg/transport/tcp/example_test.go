@@ -54,7 +54,7 @@ func Example_unixSockets() {
 	for _, t := range members {
 		t.SetPeers(peers)
 	}
-	answer, err := members[0].Request(context.Background(), 2, []byte("hello"))
-	fmt.Printf("%s %v\n", answer, err)
+	response, err := members[0].Request(context.Background(), 2, []byte("hello"))
+	fmt.Printf("%s %v\n", response, err)
 	// Output: hello <nil>
 }

@@ -23,8 +23,8 @@ func Ask(ctx context.Context, address string) (transport.Identity, error) {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	question := wire.AppendAnnounce(nil, &wire.Announce{MinVersion: wire.MinVersionOf(transport.Messages), MaxVersion: wire.MaxVersion, Address: address})
-	if _, err := conn.Write(question); err != nil {
+	request := wire.AppendAnnounce(nil, &wire.Announce{MinVersion: wire.MinVersionOf(transport.Messages), MaxVersion: wire.MaxVersion, Address: address})
+	if _, err := conn.Write(request); err != nil {
 		return transport.Identity{}, fmt.Errorf("%w: %w", ErrNobody, err)
 	}
 	frame, err := wire.NewReader(conn, wire.AnnouncedLimit).Next()
@@ -37,9 +37,9 @@ func Ask(ctx context.Context, address string) (transport.Identity, error) {
 		}
 		return transport.Identity{}, nil
 	}
-	answer, err := wire.DecodeAnnounced(frame.Body)
+	response, err := wire.DecodeAnnounced(frame.Body)
 	if frame.Kind != wire.KindAnnounced || err != nil {
 		return transport.Identity{}, fmt.Errorf("%w: what answers speaks otherwise", ErrNobody)
 	}
-	return answer.Self, nil
+	return response.Self, nil
 }

@@ -26,11 +26,11 @@ func TestAsk(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
-	if who, err := tcp.Ask(ctx, tcp.StartMember(t, 1, tcp.Config{}).Addr()); err != nil || who.Member != 1 || who.Cluster != (raft.ClusterID{1}) {
-		t.Errorf("a member says that it is %+v, %v", who, err)
+	if identity, err := tcp.Ask(ctx, tcp.StartMember(t, 1, tcp.Config{}).Addr()); err != nil || identity.Member != 1 || identity.Cluster != (raft.ClusterID{1}) {
+		t.Errorf("a member says that it is %+v, %v", identity, err)
 	}
-	if who, err := tcp.Ask(ctx, prove(t, 1, credentialstest.New(t, "x").Member(t, "n1"), false).Addr()); err != nil || who.Member != 0 {
-		t.Errorf("a member that speaks TLS alone says that it is %+v, %v", who, err)
+	if identity, err := tcp.Ask(ctx, prove(t, 1, credentialstest.New(t, "x").Member(t, "n1"), false).Addr()); err != nil || identity.Member != 0 {
+		t.Errorf("a member that speaks TLS alone says that it is %+v, %v", identity, err)
 	}
 	other := listen()
 	go func() {

@@ -40,7 +40,7 @@ func (in *inbound) end() { closeNow(in.conn) }
 
 // acceptAll takes connections until the listener is closed.
 func (t *Transport) acceptAll(listener net.Listener) {
-	pause := 5 * time.Millisecond
+	backoff := 5 * time.Millisecond
 	for {
 		conn, err := listener.Accept()
 		if err != nil {
@@ -52,14 +52,14 @@ func (t *Transport) acceptAll(listener net.Listener) {
 				t.cfg.Logger.Error("cannot accept connections of peers, trying on", "error", err)
 			}
 			select {
-			case <-time.After(pause):
+			case <-time.After(backoff):
 			case <-t.soft.Done():
 				return
 			}
-			pause = min(2*pause, time.Second)
+			backoff = min(2*backoff, time.Second)
 			continue
 		}
-		pause = 5 * time.Millisecond
+		backoff = 5 * time.Millisecond
 		entry := t.pending.add(conn)
 		t.running.Go(func() { t.serveConn(conn, entry) })
 	}
@@ -136,11 +136,11 @@ func (t *Transport) admit(conn net.Conn, entry *pendingEntry) (in *inbound, vers
 	if err == nil {
 		hello, err = wire.DecodeHello(frame.Body)
 	}
-	var refusal *transport.Refusal
+	var rejection *transport.Refusal
 	switch {
 	case err == nil:
-	case errors.As(err, &refusal):
-		t.recordRejection(callerLogKey(origin, 0, refusal.Kind), refusal)
+	case errors.As(err, &rejection):
+		t.recordRejection(callerLogKey(origin, 0, rejection.Kind), rejection)
 		return nil, 0
 	case errors.Is(err, wire.ErrVersion):
 		t.rejectCaller(conn, hello.Self.Member, &transport.Refusal{Kind: transport.RejectProtocol, Text: err.Error()})
@@ -202,9 +202,9 @@ func rejectionFrame(r *transport.Refusal) []byte {
 
 // accept answers the hello.
 func (in *inbound) accept(version uint16) bool {
-	answer := wire.AppendAccept(nil, &wire.Accept{Version: version, Self: in.t.identity(),
+	response := wire.AppendAccept(nil, &wire.Accept{Version: version, Self: in.t.identity(),
 		Witnessed: in.t.handler.Witness(in.caller.Member)})
-	if _, err := in.conn.Write(answer); err != nil {
+	if _, err := in.conn.Write(response); err != nil {
 		return false
 	}
 	in.conn.SetDeadline(time.Time{})
@@ -241,8 +241,8 @@ func (in *inbound) read() {
 	t := in.t
 	label := in.caller.Label()
 	begin := time.Now()
-	patient := &idleTimeoutConn{conn: in.conn, timeout: t.cfg.IdleTimeout}
-	reader := wire.NewReader(bufio.NewReaderSize(patient, t.cfg.BlockSize), t.cfg.frameLimit(in.class))
+	timed := &idleTimeoutConn{conn: in.conn, timeout: t.cfg.IdleTimeout}
+	reader := wire.NewReader(bufio.NewReaderSize(timed, t.cfg.BlockSize), t.cfg.frameLimit(in.class))
 	for {
 		frame, err := reader.Next()
 		if err == nil {

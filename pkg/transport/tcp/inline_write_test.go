@@ -118,10 +118,10 @@ func (c *partialWriter) TryWrite(b []byte) (int, error) { return c.Write(b[:min(
 // writer of its log are: the stream stays whole, and each one's messages keep their order.
 func TestSendersLeaveTheRest(t *testing.T) {
 	t.Parallel()
-	for _, takes := range []int{0, 1, 13, 200} {
+	for _, limit := range []int{0, 1, 13, 200} {
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, network, address)
-			return &partialWriter{conn, takes}, err
+			return &partialWriter{conn, limit}, err
 		}
 		one, heard := connectedPair(t, Config{Dial: dial})
 		const count = 500
@@ -136,7 +136,7 @@ func TestSendersLeaveTheRest(t *testing.T) {
 		for range 2 * count {
 			m := <-heard
 			if m.Round != next[m.Term] {
-				t.Fatalf("takes %d: message %d of sender %d came in place of %d", takes, m.Round, m.Term, next[m.Term])
+				t.Fatalf("takes %d: message %d of sender %d came in place of %d", limit, m.Round, m.Term, next[m.Term])
 			}
 			next[m.Term]++
 		}

@@ -157,20 +157,20 @@ func (l *link) interrupt() {
 // run connects and sends, again and again, until the context ends or the transport begins to close.
 func (l *link) run(ctx context.Context) {
 	t := l.route.t
-	pause := t.cfg.BackoffMin
+	backoff := t.cfg.BackoffMin
 	for ctx.Err() == nil && t.soft.Err() == nil {
 		if l.outbox != nil && !l.awaitDemand(ctx) {
 			break
 		}
 		lived := l.attempt(ctx)
 		if lived >= t.cfg.BackoffMax {
-			pause = t.cfg.BackoffMin
+			backoff = t.cfg.BackoffMin
 		}
-		if l.backoff(ctx, pause) {
-			pause = t.cfg.BackoffMin
+		if l.backoff(ctx, backoff) {
+			backoff = t.cfg.BackoffMin
 			continue
 		}
-		pause = min(2*pause, t.cfg.BackoffMax)
+		backoff = min(2*backoff, t.cfg.BackoffMax)
 	}
 	l.drop()
 }
@@ -260,8 +260,8 @@ func (l *link) down(peer transport.Peer, err error, was bool) {
 	if l.downSince.IsZero() {
 		l.downSince = time.Now()
 	}
-	var refusal *transport.Refusal
-	if errors.As(err, &refusal) || l.class != transport.Control || !(was || time.Since(l.downSince) >= outageLogDelay) {
+	var rejection *transport.Refusal
+	if errors.As(err, &rejection) || l.class != transport.Control || !(was || time.Since(l.downSince) >= outageLogDelay) {
 		return // a refusal has its own line
 	}
 	if t.logDedup.changed("state "+peer.ID.String(), "down") {

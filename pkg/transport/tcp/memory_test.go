@@ -76,12 +76,12 @@ func TestMemoryOfOnePeer(t *testing.T) {
 		conn := call(transport.Messages)
 		for range 64 {
 			id++
-			ask := wire.Request{Body: large}
-			binary.LittleEndian.PutUint64(ask.ID[:], id)
-			conn.Write(wire.AppendRequest(nil, &ask))
+			request := wire.Request{Body: large}
+			binary.LittleEndian.PutUint64(request.ID[:], id)
+			conn.Write(wire.AppendRequest(nil, &request))
 			conn.Write(wire.AppendNotify(nil, large))
-			ask.Body, ask.ID[15] = nil, 1
-			conn.Write(wire.AppendRequest(nil, &ask))
+			request.Body, request.ID[15] = nil, 1
+			conn.Write(wire.AppendRequest(nil, &request))
 		}
 	}
 	grown := heapBytes() - before

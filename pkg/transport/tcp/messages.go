@@ -50,12 +50,12 @@ func (s *session) flushMessages(ping bool) error {
 	if ping {
 		s.buffer = wire.AppendPing(s.buffer, s.ping())
 	}
-	parcels := s.singleUse.track(l.outbox)
-	if len(parcels) > 0 {
+	envelopes := s.singleUse.track(l.outbox)
+	if len(envelopes) > 0 {
 		s.used = time.Now()
 	}
-	for i := range parcels {
-		if p := &parcels[i]; p.Request {
+	for i := range envelopes {
+		if p := &envelopes[i]; p.Request {
 			s.buffer = wire.AppendRequest(s.buffer, &wire.Request{ID: p.ID, Body: p.Body})
 		} else {
 			s.buffer = wire.AppendNotify(s.buffer, p.Body)
@@ -66,8 +66,8 @@ func (s *session) flushMessages(ping bool) error {
 		s.buffer = nil
 	}
 	if err != nil {
-		for i := range parcels {
-			if !parcels[i].Request { // requests go again
+		for i := range envelopes {
+			if !envelopes[i].Request { // requests go again
 				l.route.countDropped(1)
 			}
 		}

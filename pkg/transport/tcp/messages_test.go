@@ -28,13 +28,13 @@ func TestMessagesConnectOnDemand(t *testing.T) {
 		if s := one.Stats()[2]; s.MessagesConnected || !s.Connected {
 			t.Errorf("before the first request: %+v", s)
 		}
-		ask := func() {
-			if answer, err := one.Request(context.Background(), 2, []byte("x")); err != nil || string(answer) != "x" {
-				t.Errorf("%q, %v", answer, err)
+		request := func() {
+			if response, err := one.Request(context.Background(), 2, []byte("x")); err != nil || string(response) != "x" {
+				t.Errorf("%q, %v", response, err)
 			}
 		}
 		for range 10 {
-			ask()
+			request()
 			time.Sleep(20 * time.Second) // less than MessagesIdle
 		}
 		if n := dials(); n != before+1 || !one.Stats()[2].MessagesConnected {
@@ -44,14 +44,14 @@ func TestMessagesConnectOnDemand(t *testing.T) {
 			time.Sleep(time.Hour)
 			return body, nil
 		})
-		ask() // one that is waited for is not idle
+		request() // one that is waited for is not idle
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if s := one.Stats()[2]; s.MessagesConnected || !s.Connected || s.LastError != "" || handler.Told(2) != 0 || dials() != before+1 {
 			t.Errorf("long after the last request: %+v, %d dials, told %d times", s, dials()-before, handler.Told(2))
 		}
 		two.OnRequest(nil)
-		ask()
+		request()
 		if n := len(two.Requests()); n != 12 || dials() != before+2 {
 			t.Errorf("12 requests ran %d times, after %d dials", n, dials()-before)
 		}
@@ -164,8 +164,8 @@ func TestBreakOfMessagesIsNoOutcry(t *testing.T) {
 			return body, nil
 		})
 		time.AfterFunc(500*time.Millisecond, func() { last.Close() })
-		if answer, err := one.Request(context.Background(), 2, []byte("x")); err != nil || string(answer) != "x" {
-			t.Errorf("%q, %v", answer, err)
+		if response, err := one.Request(context.Background(), 2, []byte("x")); err != nil || string(response) != "x" {
+			t.Errorf("%q, %v", response, err)
 		}
 		if n := len(two.Requests()); n != 1 || handler.Told(2) != 0 {
 			t.Errorf("ran %d times, told %d times", n, handler.Told(2))

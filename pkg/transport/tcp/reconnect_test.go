@@ -21,8 +21,8 @@ type pipes struct {
 	hosts map[string]*pipeHost
 	dials map[string][]time.Time
 
-	taken  func(net.Conn) net.Conn // what the listener's end of each connection is made; nil: it stays as it is
-	onDial func(net.Conn)          // given the dialler's end of each connection, under the lock; nil: nothing is done
+	wrapAccepted func(net.Conn) net.Conn // what the listener's end of each connection is made; nil: it stays as it is
+	onDial       func(net.Conn)          // given the dialler's end of each connection, under the lock; nil: nothing is done
 }
 
 // pipeHost is a listener of pipes.
@@ -59,8 +59,8 @@ func (p *pipes) dial(ctx context.Context, _, address string) (net.Conn, error) {
 		return nil, errors.New("connection refused")
 	}
 	here, there := net.Pipe()
-	if p.taken != nil {
-		there = p.taken(there)
+	if p.wrapAccepted != nil {
+		there = p.wrapAccepted(there)
 	}
 	select {
 	case host.calls <- there:

@@ -223,12 +223,12 @@ func (s *session) ping() wire.Ping {
 func (s *session) readReplies() error {
 	defer closeNow(s.conn)
 	t := s.link.route.t
-	patient := &idleTimeoutConn{conn: s.conn, timeout: t.cfg.IdleTimeout}
+	timed := &idleTimeoutConn{conn: s.conn, timeout: t.cfg.IdleTimeout}
 	limit := wire.HandshakeLimit
 	if s.link.outbox != nil {
 		limit = wire.BodyLimit
 	}
-	reader := wire.NewReader(bufio.NewReaderSize(patient, 1<<10), limit)
+	reader := wire.NewReader(bufio.NewReaderSize(timed, 1<<10), limit)
 	for {
 		frame, err := reader.Next()
 		if err == nil {

@@ -51,21 +51,21 @@ func (s *session) offer() (end func(), err error) {
 	if b == nil || s.link.class != transport.Control || s.version < wire.NamedVersion {
 		return func() {}, nil
 	}
-	offer, way := b.Offer(s.peer, s.conn.RemoteAddr())
-	if way == nil {
+	offer, channel := b.Offer(s.peer, s.conn.RemoteAddr())
+	if channel == nil {
 		return func() {}, nil
 	}
-	s.sideChannel.Store(&way)
-	return way.End, s.write(wire.AppendOffer(nil, wire.KindOffer, offer))
+	s.sideChannel.Store(&channel)
+	return channel.End, s.write(wire.AppendOffer(nil, wire.KindOffer, offer))
 }
 
 // agreed takes the answer to an offer.
-func (s *session) agreed(answer []byte) error {
-	way := s.sideChannel.Swap(nil)
-	if way == nil {
+func (s *session) agreed(response []byte) error {
+	channel := s.sideChannel.Swap(nil)
+	if channel == nil {
 		return fmt.Errorf("%w: an answer to no offer", wire.ErrMalformed)
 	}
-	if err := (*way).Agreed(answer); err != nil {
+	if err := (*channel).Agreed(response); err != nil {
 		return fmt.Errorf("%w: %w", wire.ErrMalformed, err)
 	}
 	return nil
@@ -77,16 +77,16 @@ func (in *inbound) offered(offer []byte) error {
 	if b == nil || in.sideChannel != nil {
 		return fmt.Errorf("%w: an offer that nobody asked for", wire.ErrMalformed)
 	}
-	answer, way, err := b.Accept(in.caller, offer)
+	response, channel, err := b.Accept(in.caller, offer)
 	if err != nil {
 		return fmt.Errorf("%w: %w", wire.ErrMalformed, err)
 	}
-	if way == nil {
+	if channel == nil {
 		return nil
 	}
-	in.sideChannel = way
+	in.sideChannel = channel
 	in.conn.SetWriteDeadline(time.Now().Add(in.t.cfg.RequestTimeout))
-	_, err = in.conn.Write(wire.AppendOffer(nil, wire.KindAgree, answer))
+	_, err = in.conn.Write(wire.AppendOffer(nil, wire.KindAgree, response))
 	return err
 }
 

@@ -20,7 +20,7 @@ func (c slowConn) Read(b []byte) (int, error) {
 // something all the time.
 func TestASlowPeerGetsAnAppend(t *testing.T) {
 	virtual(t, func(t *testing.T, p *pipes) {
-		p.taken = func(c net.Conn) net.Conn { return slowConn{c} }
+		p.wrapAccepted = func(c net.Conn) net.Conn { return slowConn{c} }
 		one, handler := p.start(t, 1, "one", both...)
 		_, two := p.start(t, 2, "two", both...)
 		time.Sleep(time.Second) // virtual: they are connected

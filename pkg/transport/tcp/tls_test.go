@@ -75,8 +75,8 @@ func TestOutsideTheConfiguration(t *testing.T) {
 	testenv.Eventually(t, "told so", func() bool {
 		return two.Lines("it was removed, or never added") > 0 && !two.Stats()[1].Connected
 	})
-	if answer, err := two.Announce(context.Background(), one.Addr(), []byte("x")); err != nil || string(answer) != "x" {
-		t.Errorf("%q, %v", answer, err)
+	if response, err := two.Announce(context.Background(), one.Addr(), []byte("x")); err != nil || string(response) != "x" {
+		t.Errorf("%q, %v", response, err)
 	}
 	liar := prove(t, 3, ours.Member(t, "n2"), false)
 	if _, err := liar.Announce(context.Background(), one.Addr(), []byte("x")); err == nil || !strings.Contains(err.Error(), `"n3" with the certificate of "n2"`) {

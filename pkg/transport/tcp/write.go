@@ -48,12 +48,12 @@ func (w *writer) write(pieces [][]byte, label string) error {
 	}
 	for left := total; left > 0; {
 		w.conn.SetWriteDeadline(time.Now().Add(w.cfg.RequestTimeout))
-		taken, err := w.writeBlock(pieces)
-		if err != nil && (taken == 0 || !errors.Is(err, os.ErrDeadlineExceeded)) {
+		written, err := w.writeBlock(pieces)
+		if err != nil && (written == 0 || !errors.Is(err, os.ErrDeadlineExceeded)) {
 			return fmt.Errorf("send: %w", err)
 		}
-		left -= taken
-		pieces = skipBytes(pieces, taken)
+		left -= written
+		pieces = skipBytes(pieces, written)
 	}
 	if total > 0 && label != "" {
 		w.cfg.Observer.PeerSent(label, w.cfg.label(), total)
@@ -62,7 +62,7 @@ func (w *writer) write(pieces [][]byte, label string) error {
 }
 
 // writeBlock writes the first BlockSize bytes of the pieces, or as many as are taken in time.
-func (w *writer) writeBlock(pieces [][]byte) (taken int, err error) {
+func (w *writer) writeBlock(pieces [][]byte) (written int, err error) {
 	room := w.cfg.BlockSize
 	first := pieces[0][:min(len(pieces[0]), room)]
 	if !w.vectored || len(first) == room || len(pieces) == 1 {

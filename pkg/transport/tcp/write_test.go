@@ -92,13 +92,13 @@ func TestWriterToSlowPeer(t *testing.T) {
 	t.Parallel()
 	cfg := Config{BlockSize: 65535, Observer: transport.NopObserver{}}
 	for _, vectored := range []bool{false, true} {
-		for _, takes := range []int{1 << 10, 4097, 100 << 10} {
-			slow := &slowWriter{limit: takes}
+		for _, limit := range []int{1 << 10, 4097, 100 << 10} {
+			slow := &slowWriter{limit: limit}
 			w := writer{conn: slow, cfg: &cfg, vectored: vectored}
 			pieces := someOfEach()
 			want := bytes.Join(pieces, nil)
 			if err := w.write(pieces, ""); err != nil || !bytes.Equal(slow.got, want) {
-				t.Errorf("vectored %v, %d at a time: %d of %d bytes arrived, or they differ: %v", vectored, takes, len(slow.got), len(want), err)
+				t.Errorf("vectored %v, %d at a time: %d of %d bytes arrived, or they differ: %v", vectored, limit, len(slow.got), len(want), err)
 			}
 		}
 		w := writer{conn: &slowWriter{}, cfg: &cfg, vectored: vectored}

@@ -23,10 +23,10 @@ func testAnnounce(t *testing.T, h Harness, _ []*node) {
 		}
 		return append([]byte("welcome "), body...), nil
 	})
-	blank := func(hash [16]byte) func(*transport.Identity) {
+	uninitialized := func(hash [16]byte) func(*transport.Identity) {
 		return func(id *transport.Identity) { id.Cluster, id.NameHash = raft.ClusterID{}, hash }
 	}
-	joining := newNode(t, h, 7, "", blank(name)).start(t)
+	joining := newNode(t, h, 7, "", uninitialized(name)).start(t)
 	if got, err := joining.Announce(limited(t), one.Addr(), []byte("n7")); err != nil || string(got) != "welcome n7" {
 		t.Errorf("announced: %q, %v", got, err)
 	}
@@ -41,16 +41,16 @@ func testAnnounce(t *testing.T, h Harness, _ []*node) {
 		t.Errorf("a member of the cluster: %q, %v", got, err)
 	}
 	var remote *transport.RemoteError
-	if _, err := newNode(t, h, 8, "", blank(name)).start(t).Announce(limited(t), one.Addr(), nil); !errors.As(err, &remote) || remote.Text != "a change of the membership is under way" {
+	if _, err := newNode(t, h, 8, "", uninitialized(name)).start(t).Announce(limited(t), one.Addr(), nil); !errors.As(err, &remote) || remote.Text != "a change of the membership is under way" {
 		t.Errorf("the handler's error arrives as %v", err)
 	}
 	heard := len(one.Strangers())
-	for what, stranger := range map[string]*node{
+	for what, unknown := range map[string]*node{
 		"cluster": newNode(t, h, 9, "", func(id *transport.Identity) { id.Cluster, id.NameHash = raft.ClusterID{9}, name }),
-		"name":    newNode(t, h, 10, "", blank(other)),
+		"name":    newNode(t, h, 10, "", uninitialized(other)),
 	} {
 		var refusal *transport.Refusal
-		_, err := stranger.start(t).Announce(limited(t), one.Addr(), nil)
+		_, err := unknown.start(t).Announce(limited(t), one.Addr(), nil)
 		if !errors.As(err, &refusal) || refusal.Kind != transport.RejectCluster || !strings.Contains(refusal.Text, what) {
 			t.Errorf("one of another %s: %v", what, err)
 		}
@@ -114,11 +114,11 @@ func testAnnounceFlood(t *testing.T, h Harness, nodes []*node) {
 	t.Cleanup(group.Wait)
 	t.Cleanup(cancel)
 	for id := range raft.MemberID(20) {
-		stranger := newNode(t, h, 100+id, "", nil).start(t)
+		unknown := newNode(t, h, 100+id, "", nil).start(t)
 		for range 2 {
 			group.Go(func() {
 				for ctx.Err() == nil {
-					stranger.Announce(ctx, nodes[0].Addr(), make([]byte, transport.MaxAnnounceBytes))
+					unknown.Announce(ctx, nodes[0].Addr(), make([]byte, transport.MaxAnnounceBytes))
 				}
 			})
 		}

@@ -61,7 +61,7 @@ func (e *end) Seen(transport.Identity, transport.Witnessed) {}
 func (e *end) Unreachable(raft.MemberID)                    {}
 
 // overEach runs a benchmark for each transport, between two members that are connected.
-func overEach(b *testing.B, run func(b *testing.B, from, to transport.Transport, asked, answered chan raft.Message)) {
+func overEach(b *testing.B, run func(b *testing.B, from, to transport.Transport, requests, responses chan raft.Message)) {
 	authority := credentialstest.New(b, "bench")
 	for _, row := range rows {
 		b.Run(row.name, func(b *testing.B) {
@@ -125,9 +125,9 @@ func BenchmarkHeartbeat(b *testing.B) {
 			}
 		}
 	})
-	overEach(b, func(b *testing.B, from, to transport.Transport, asked, answered chan raft.Message) {
+	overEach(b, func(b *testing.B, from, to transport.Transport, requests, responses chan raft.Message) {
 		for b.Loop() {
-			beat(from, to, asked, answered)
+			beat(from, to, requests, responses)
 		}
 	})
 }
@@ -135,15 +135,15 @@ func BenchmarkHeartbeat(b *testing.B) {
 var heartbeat, response = []raft.Message{{Type: raft.MsgHeartbeat, From: 1, To: 2}}, []raft.Message{{Type: raft.MsgHeartbeatResp, From: 2, To: 1}}
 
 // beat is a heartbeat and its answer.
-func beat(from, to transport.Transport, asked, answered chan raft.Message) {
+func beat(from, to transport.Transport, requests, responses chan raft.Message) {
 	from.Send(heartbeat)
-	<-asked
+	<-requests
 	to.Send(response)
-	<-answered
+	<-responses
 }
 
 // stream sends an append again and again, so many under way.
-func stream(b *testing.B, from transport.Transport, heard chan raft.Message, entries, size, underWay int) {
+func stream(b *testing.B, from transport.Transport, heard chan raft.Message, entries, size, inFlight int) {
 	m := raft.Message{Type: raft.MsgAppend, From: 1, To: 2}
 	for i := range uint64(entries) {
 		m.Entries = append(m.Entries, raft.Entry{Index: i + 1, Term: 1, Data: make([]byte, size)})
@@ -152,7 +152,7 @@ func stream(b *testing.B, from transport.Transport, heard chan raft.Message, ent
 	b.SetBytes(int64(entries * size))
 	sent, begin := 0, used()
 	for b.Loop() {
-		if sent >= underWay {
+		if sent >= inFlight {
 			<-heard
 		}
 		from.Send([]raft.Message{m})
@@ -163,8 +163,8 @@ func stream(b *testing.B, from transport.Transport, heard chan raft.Message, ent
 
 // BenchmarkThroughput is a stream of appends of 32 entries with 128 bytes each, eight under way.
 func BenchmarkThroughput(b *testing.B) {
-	overEach(b, func(b *testing.B, from, _ transport.Transport, asked, _ chan raft.Message) {
-		stream(b, from, asked, 32, 128, 8)
+	overEach(b, func(b *testing.B, from, _ transport.Transport, requests, _ chan raft.Message) {
+		stream(b, from, requests, 32, 128, 8)
 	})
 }
 
@@ -174,8 +174,8 @@ func BenchmarkEntries(b *testing.B) {
 		for _, entries := range []int{1, 256 << 10 / (size + 48)} {
 			if entries > 0 {
 				b.Run(fmt.Sprintf("entries=%d/bytes=%d", entries, size), func(b *testing.B) {
-					overEach(b, func(b *testing.B, from, _ transport.Transport, asked, _ chan raft.Message) {
-						stream(b, from, asked, entries, size, 4)
+					overEach(b, func(b *testing.B, from, _ transport.Transport, requests, _ chan raft.Message) {
+						stream(b, from, requests, entries, size, 4)
 					})
 				})
 			}
@@ -206,7 +206,7 @@ func BenchmarkRequest(b *testing.B) {
 func BenchmarkChunks(b *testing.B) {
 	for _, workers := range []int{0, 4} {
 		b.Run(fmt.Sprintf("underway=%d", workers), func(b *testing.B) {
-			overEach(b, func(b *testing.B, from, to transport.Transport, asked, answered chan raft.Message) {
+			overEach(b, func(b *testing.B, from, to transport.Transport, requests, responses chan raft.Message) {
 				ctx, cancel := context.WithCancel(context.Background())
 				var group sync.WaitGroup
 				var carried atomic.Int64
@@ -227,14 +227,14 @@ func BenchmarkChunks(b *testing.B) {
 				for b.Loop() {
 					<-tick.C
 					at := time.Now()
-					beat(from, to, asked, answered)
+					beat(from, to, requests, responses)
 					delays = append(delays, time.Since(at))
 				}
-				took := time.Since(begin)
+				elapsed := time.Since(begin)
 				cancel()
 				group.Wait()
 				slices.Sort(delays)
-				b.ReportMetric(float64(carried.Load())/1e6/took.Seconds(), "chunk-MB/s")
+				b.ReportMetric(float64(carried.Load())/1e6/elapsed.Seconds(), "chunk-MB/s")
 				b.ReportMetric(float64(delays[len(delays)/2].Microseconds()), "p50-µs")
 				b.ReportMetric(float64(delays[len(delays)*99/100].Microseconds()), "p99-µs")
 			})

@@ -19,8 +19,8 @@ func within(t *testing.T, what string, f func()) {
 	t.Helper()
 	begin := time.Now()
 	f()
-	if took := time.Since(begin); took > promptly {
-		t.Fatalf("%s took %s", what, took)
+	if elapsed := time.Since(begin); elapsed > promptly {
+		t.Fatalf("%s took %s", what, elapsed)
 	}
 }
 
@@ -64,8 +64,8 @@ func testOverflow(t *testing.T, h Harness, nodes []*node) {
 	if nodes[0].Stats()[2].Dropped == 0 {
 		t.Fatal("nothing was dropped")
 	}
-	if told := nodes[0].Told(2); told > 50 {
-		t.Fatalf("told %d times of one failure", told)
+	if reported := nodes[0].Told(2); reported > 50 {
+		t.Fatalf("told %d times of one failure", reported)
 	}
 	within(t, "a message to another peer", func() { nodes[0].reaches(t, nodes[2]) })
 }
@@ -132,8 +132,8 @@ func testPartition(t *testing.T, h Harness, nodes []*node) {
 	begin := time.Now()
 	nodes[0].reaches(t, nodes[2])
 	nodes[2].reaches(t, nodes[1])
-	if took := time.Since(begin); took > promptly {
-		t.Fatalf("it took %s to heal", took)
+	if elapsed := time.Since(begin); elapsed > promptly {
+		t.Fatalf("it took %s to heal", elapsed)
 	}
 }
 
@@ -141,12 +141,12 @@ func testPartition(t *testing.T, h Harness, nodes []*node) {
 func testRestart(t *testing.T, h Harness, nodes []*node) {
 	one, two := nodes[0], nodes[1]
 	for range 3 {
-		told := one.Told(2)
+		reported := one.Told(2)
 		address, peers := two.Addr(), []transport.Peer{one.peer(), two.peer()}
 		two.stop(t)
 		Await(t, "member 1 is told that member 2 is gone", func() bool {
 			one.send(2, raft.MsgHeartbeat, 0)
-			return one.Told(2) > told && !one.Stats()[2].Connected
+			return one.Told(2) > reported && !one.Stats()[2].Connected
 		})
 		two = newNode(t, h, 2, address, nil)
 		two.SetPeers(peers)
@@ -155,8 +155,8 @@ func testRestart(t *testing.T, h Harness, nodes []*node) {
 		one.reaches(t, two)
 		two.reaches(t, one)
 		one.connected(t, 2)
-		if took := time.Since(begin); took > promptly {
-			t.Fatalf("it took %s to be in touch again", took)
+		if elapsed := time.Since(begin); elapsed > promptly {
+			t.Fatalf("it took %s to be in touch again", elapsed)
 		}
 		if s := one.Stats()[2]; s.LastError != "" {
 			t.Fatalf("connected, yet the last error is %q", s.LastError)

@@ -52,10 +52,10 @@ func testWrongCluster(t *testing.T, h Harness, _ []*node) {
 }
 
 func testWrongHash(t *testing.T, h Harness, _ []*node) {
-	blank := func(hash byte) func(*transport.Identity) {
+	uninitialized := func(hash byte) func(*transport.Identity) {
 		return func(id *transport.Identity) { id.Cluster, id.ClusterHash = raft.ClusterID{}, [16]byte{hash} }
 	}
-	one, two := pair(t, h, blank(1), blank(2))
+	one, two := pair(t, h, uninitialized(1), uninitialized(2))
 	awaitRejected(t, transport.RejectCluster, one, two)
 	awaitRejected(t, transport.RejectCluster, two, one)
 }
@@ -90,9 +90,9 @@ func testWrongMember(t *testing.T, h Harness, _ []*node) {
 }
 
 func testUnknownPeer(t *testing.T, h Harness, nodes []*node) {
-	stranger := newNode(t, h, 9, "", nil).start(t)
-	stranger.SetPeers([]transport.Peer{nodes[0].peer(), nodes[1].peer(), stranger.peer()})
-	awaitRejected(t, transport.RejectMember, nodes[0], stranger)
+	unknown := newNode(t, h, 9, "", nil).start(t)
+	unknown.SetPeers([]transport.Peer{nodes[0].peer(), nodes[1].peer(), unknown.peer()})
+	awaitRejected(t, transport.RejectMember, nodes[0], unknown)
 	nodes[0].reaches(t, nodes[1])
 }
 

@@ -85,12 +85,12 @@ func testEveryMessage(t *testing.T, h Harness, nodes []*node) {
 // testBatches sends entries × payload sizes to a receiver that looks at all entries, at the first, or at none, and spoils
 // what it received: the next message on the same connection arrives whole.
 func testBatches(t *testing.T, h Harness, _ []*node) {
-	for _, takes := range []string{"all", "the first", "none"} {
-		testBatchesConsumed(t, h, takes)
+	for _, consumes := range []string{"all", "the first", "none"} {
+		testBatchesConsumed(t, h, consumes)
 	}
 }
 
-func testBatchesConsumed(t *testing.T, h Harness, takes string) {
+func testBatchesConsumed(t *testing.T, h Harness, consumes string) {
 	nodes := cluster(t, h, 2)
 	from, to := nodes[0], nodes[1]
 	for _, entries := range []int{0, 1, 2, 64, 1000} {
@@ -107,7 +107,7 @@ func testBatchesConsumed(t *testing.T, h Harness, takes string) {
 			from.Send([]raft.Message{sent})
 			Await(t, fmt.Sprintf("%d entries of %d bytes arrive", entries, size), func() bool { return len(to.received(from.id)) == 1 })
 			got := to.received(from.id)[0]
-			switch takes {
+			switch consumes {
 			case "all":
 				same(t, sent, got)
 			case "the first":

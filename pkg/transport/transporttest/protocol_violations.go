@@ -138,9 +138,9 @@ func runProtocolViolations(t *testing.T, harness func(t testing.TB) Harness) {
 		{"version of the future", transport.RejectProtocol, func(t *testing.T, dial func() net.Conn) {
 			conn := dial()
 			conn.Write(wire.AppendHello(nil, &wire.Hello{MinVersion: wire.MaxVersion + 1, MaxVersion: wire.MaxVersion + 9}))
-			refuse := readRejection(t, conn)
-			if refuse.Kind != transport.RejectProtocol || refuse.MinVersion != wire.MinVersion || refuse.MaxVersion != wire.MaxVersion {
-				t.Errorf("refused with %+v", refuse)
+			rejection := readRejection(t, conn)
+			if rejection.Kind != transport.RejectProtocol || rejection.MinVersion != wire.MinVersion || rejection.MaxVersion != wire.MaxVersion {
+				t.Errorf("refused with %+v", rejection)
 			}
 			ended(t, conn)
 		}, 0},
@@ -274,17 +274,17 @@ func frame(t *testing.T, conn net.Conn) wire.Frame {
 // readRejection reads a frame that must be a refusal.
 func readRejection(t *testing.T, conn net.Conn) wire.Refuse {
 	t.Helper()
-	refuse, err := wire.DecodeRefuse(frame(t, conn).Body)
+	rejection, err := wire.DecodeRefuse(frame(t, conn).Body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return refuse
+	return rejection
 }
 
 // expectDisconnect says something that costs the caller its connection.
-func expectDisconnect(t *testing.T, conn net.Conn, said []byte) {
+func expectDisconnect(t *testing.T, conn net.Conn, sent []byte) {
 	t.Helper()
-	conn.Write(said)
+	conn.Write(sent)
 	ended(t, conn)
 }
 

@@ -25,14 +25,14 @@ type messengers struct {
 // Requested keeps the body and answers.
 func (r *Recorder) Requested(ctx context.Context, from raft.MemberID, body []byte) ([]byte, error) {
 	r.mu.Lock()
-	answer := r.onRequest
+	handle := r.onRequest
 	r.calls++
 	r.requests = append(r.requests, bytes.Clone(body))
 	r.mu.Unlock()
-	if answer == nil {
+	if handle == nil {
 		return body, nil
 	}
-	return answer(ctx, from, body)
+	return handle(ctx, from, body)
 }
 
 // Notified keeps the body.
@@ -50,14 +50,14 @@ func (r *Recorder) Notified(from raft.MemberID, body []byte) {
 // Announced keeps who it was and answers.
 func (r *Recorder) Announced(ctx context.Context, from transport.Identity, body []byte) ([]byte, error) {
 	r.mu.Lock()
-	answer := r.onAnnounce
+	handle := r.onAnnounce
 	r.calls++
 	r.announcers = append(r.announcers, from)
 	r.mu.Unlock()
-	if answer == nil {
+	if handle == nil {
 		return body, nil
 	}
-	return answer(ctx, from, body)
+	return handle(ctx, from, body)
 }
 
 // Refused keeps the refusal.

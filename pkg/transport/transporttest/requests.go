@@ -25,19 +25,19 @@ func limited(t testing.TB) context.Context {
 // request sends a request that must be answered.
 func (n *node) request(t testing.TB, to *node, body []byte) []byte {
 	t.Helper()
-	answer, err := n.Request(limited(t), to.id, body)
+	response, err := n.Request(limited(t), to.id, body)
 	if err != nil {
 		t.Fatalf("member %s asks %s: %v", n.id, to.id, err)
 	}
-	return answer
+	return response
 }
 
 // requestAsync sends a request beside the test; what it ends with comes when it does.
 func (n *node) requestAsync(t testing.TB, to raft.MemberID, body string) <-chan string {
 	ended := make(chan string, 1)
 	go func() {
-		answer, err := n.Request(limited(t), to, []byte(body))
-		ended <- fmt.Sprint(string(answer), err)
+		response, err := n.Request(limited(t), to, []byte(body))
+		ended <- fmt.Sprint(string(response), err)
 	}()
 	return ended
 }
@@ -61,9 +61,9 @@ func pattern(size int, seed byte) []byte {
 func testRequests(t *testing.T, h Harness, nodes []*node) {
 	for i, from := range nodes {
 		to := nodes[1-i]
-		to.OnRequest(func(_ context.Context, who raft.MemberID, body []byte) ([]byte, error) {
-			if who != from.id {
-				return nil, fmt.Errorf("a request of member %s", who)
+		to.OnRequest(func(_ context.Context, sender raft.MemberID, body []byte) ([]byte, error) {
+			if sender != from.id {
+				return nil, fmt.Errorf("a request of member %s", sender)
 			}
 			for i := range body { // the body is the handler's
 				body[i] ^= 0xff
@@ -114,12 +114,12 @@ func testRequestErrors(t *testing.T, h Harness, nodes []*node) {
 	if _, err := one.Request(limited(t), 2, []byte("large")); !errors.As(err, &remote) || !strings.Contains(remote.Text, "too large") {
 		t.Errorf("an answer beyond the bound arrives as %v", err)
 	}
-	for _, nobody := range []raft.MemberID{1, 9} {
-		if _, err := one.Request(limited(t), nobody, nil); !errors.Is(err, transport.ErrUnknownPeer) {
-			t.Errorf("request to member %s: %v", nobody, err)
+	for _, unknown := range []raft.MemberID{1, 9} {
+		if _, err := one.Request(limited(t), unknown, nil); !errors.Is(err, transport.ErrUnknownPeer) {
+			t.Errorf("request to member %s: %v", unknown, err)
 		}
-		if err := one.Notify(nobody, nil); !errors.Is(err, transport.ErrUnknownPeer) {
-			t.Errorf("notification to member %s: %v", nobody, err)
+		if err := one.Notify(unknown, nil); !errors.Is(err, transport.ErrUnknownPeer) {
+			t.Errorf("notification to member %s: %v", unknown, err)
 		}
 	}
 	beyond := make([]byte, transport.MaxBodyBytes+1)
@@ -200,7 +200,7 @@ func testNotifications(t *testing.T, h Harness, nodes []*node) {
 func testRequestRunsOnce(t *testing.T, h Harness, nodes []*node) {
 	one, two := nodes[0], nodes[1]
 	var runs atomic.Int64
-	for _, answered := range []bool{false, true} {
+	for _, responded := range []bool{false, true} {
 		began, release, left := make(chan struct{}, 9), make(chan struct{}), make(chan struct{}, 9)
 		two.OnRequest(func(_ context.Context, _ raft.MemberID, body []byte) ([]byte, error) {
 			number := runs.Add(1)
@@ -210,20 +210,20 @@ func testRequestRunsOnce(t *testing.T, h Harness, nodes []*node) {
 			return append(body, fmt.Sprint(number)...), nil
 		})
 		want := fmt.Sprint("run ", runs.Load()+1, "<nil>") // before the handler can run
-		answers := one.requestAsync(t, 2, "run ")
+		responses := one.requestAsync(t, 2, "run ")
 		<-began
 		h.Cut(1, 2)
 		Await(t, "the break is noticed", func() bool { one.send(2, raft.MsgHeartbeat, 0); return !one.Stats()[2].Connected })
-		if answered {
+		if responded {
 			close(release)
 			<-left
 		}
 		h.Heal(1, 2)
 		one.reaches(t, two)
-		if !answered {
+		if !responded {
 			close(release)
 		}
-		if got := <-answers; got != want {
+		if got := <-responses; got != want {
 			t.Fatalf("the answer is %q, want %q", got, want)
 		}
 	}
@@ -237,13 +237,13 @@ func testRequestWaitsForPeer(t *testing.T, h Harness, nodes []*node) {
 	one, two := nodes[0], nodes[1]
 	address, peers := two.Addr(), []transport.Peer{one.peer(), two.peer()}
 	two.OnRequest(blockUntilCanceled)
-	answers := one.requestAsync(t, 2, "hello")
+	responses := one.requestAsync(t, 2, "hello")
 	Await(t, "the handler runs", func() bool { return len(two.Requests()) == 1 })
 	two.stop(t) // its handler ends with the context, and that is no answer
 	two = newNode(t, h, 2, address, nil)
 	two.SetPeers(peers)
 	two.start(t)
-	if got := <-answers; got != "hello<nil>" {
+	if got := <-responses; got != "hello<nil>" {
 		t.Fatalf("the request ended with %q", got)
 	}
 }

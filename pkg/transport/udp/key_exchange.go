@@ -76,7 +76,7 @@ func (t *keyShare) verify(peer transport.Identity) error {
 
 // secrets derives a secret for each direction (RFC 5869): that of who offered, and that of who answered. All that both
 // sides said is bound into them: members, incarnations, cluster and session.
-func secrets(private *ecdh.PrivateKey, offer, answer, theirs *keyShare) (offerer, answerer []byte, err error) {
+func secrets(private *ecdh.PrivateKey, offer, response, theirs *keyShare) (offerer, responder []byte, err error) {
 	public, err := ecdh.X25519().NewPublicKey(theirs.public[:])
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", errKeyShare, err)
@@ -85,14 +85,14 @@ func secrets(private *ecdh.PrivateKey, offer, answer, theirs *keyShare) (offerer
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", errKeyShare, err)
 	}
-	said := sha256.Sum256(answer.append(offer.append(nil)))
-	key, err := hkdf.Extract(sha256.New, shared, said[:])
+	transcript := sha256.Sum256(response.append(offer.append(nil)))
+	key, err := hkdf.Extract(sha256.New, shared, transcript[:])
 	if err != nil {
 		return nil, nil, err
 	}
 	if offerer, err = hkdf.Expand(sha256.New, key, "coordd udp offerer", seal.SecretBytes); err != nil {
 		return nil, nil, err
 	}
-	answerer, err = hkdf.Expand(sha256.New, key, "coordd udp answerer", seal.SecretBytes)
-	return offerer, answerer, err
+	responder, err = hkdf.Expand(sha256.New, key, "coordd udp answerer", seal.SecretBytes)
+	return offerer, responder, err
 }

@@ -14,21 +14,21 @@ import (
 func TestSecrets(t *testing.T) {
 	t.Parallel()
 	key1, offer, err1 := newKeyShare(transport.Identity{Member: 1, Incarnation: raft.Incarnation{1}, Cluster: raft.ClusterID{9}}, 0)
-	key2, answer, err2 := newKeyShare(transport.Identity{Member: 2, Incarnation: raft.Incarnation{2}, Cluster: raft.ClusterID{9}}, 7)
+	key2, response, err2 := newKeyShare(transport.Identity{Member: 2, Incarnation: raft.Incarnation{2}, Cluster: raft.ClusterID{9}}, 7)
 	transporttest.Must(t, errors.Join(err1, err2))
-	a1, b1, err1 := secrets(key1, &offer, &answer, &answer)
-	a2, b2, err2 := secrets(key2, &offer, &answer, &offer)
+	a1, b1, err1 := secrets(key1, &offer, &response, &response)
+	a2, b2, err2 := secrets(key2, &offer, &response, &offer)
 	if err1 != nil || err2 != nil || !bytes.Equal(a1, a2) || !bytes.Equal(b1, b2) || bytes.Equal(a1, b1) {
 		t.Fatalf("%x %x, %v\n%x %x, %v", a1, b1, err1, a2, b2, err2)
 	}
 	for at := range keyShareBytes - 32 {
-		said := offer.append(nil)
-		said[at] ^= 1
-		changed, err := parseKeyShare(said)
+		encoded := offer.append(nil)
+		encoded[at] ^= 1
+		changed, err := parseKeyShare(encoded)
 		if err != nil {
 			continue // the version
 		}
-		if a, b, err := secrets(key2, &changed, &answer, &changed); err != nil || bytes.Equal(a, a1) || bytes.Equal(b, b1) {
+		if a, b, err := secrets(key2, &changed, &response, &changed); err != nil || bytes.Equal(a, a1) || bytes.Equal(b, b1) {
 			t.Errorf("the same secrets with byte %d changed, %v", at, err)
 		}
 	}
@@ -42,7 +42,7 @@ func TestSecrets(t *testing.T) {
 	}
 	zero := offer
 	zero.public = [32]byte{} // has the same secret with everybody
-	if _, _, err := secrets(key2, &zero, &answer, &zero); !errors.Is(err, errKeyShare) {
+	if _, _, err := secrets(key2, &zero, &response, &zero); !errors.Is(err, errKeyShare) {
 		t.Errorf("a public key of low order: %v", err)
 	}
 }
@@ -56,9 +56,9 @@ func FuzzTerms(f *testing.F) {
 	f.Add(offer.append(nil))
 	f.Add([]byte{keyExchangeVersion})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		terms, err := parseKeyShare(b)
-		if err == nil && !bytes.Equal(terms.append(nil), b) {
-			t.Fatalf("%x was read as %+v", b, terms)
+		share, err := parseKeyShare(b)
+		if err == nil && !bytes.Equal(share.append(nil), b) {
+			t.Fatalf("%x was read as %+v", b, share)
 		}
 		if err != nil && !errors.Is(err, errKeyShare) {
 			t.Fatal(err)

@@ -55,25 +55,25 @@ func TestWhoBringsALostDatagramIsNotThePeer(t *testing.T) {
 		}
 	})
 	p.connected(t)
-	stranger, err := net.Dial("udp", p.ends[1].Addr())
+	outsider, err := net.Dial("udp", p.ends[1].Addr())
 	transporttest.Must(t, err)
-	defer stranger.Close()
+	defer outsider.Close()
 	for round := range uint64(20) {
 		had, heard := len(sockets[0].drain(true)), p.recorders[1].Received()
 		p.ends[0].Send([]raft.Message{{Type: raft.MsgHeartbeat, From: 1, To: 2, Round: round}})
 		testenv.Eventually(t, "it arrives after all", func() bool {
 			for _, b := range sockets[0].drain(true)[had:] { // the first one may be an acknowledgement
-				stranger.Write(b)
+				outsider.Write(b)
 				had++
 			}
 			return p.recorders[1].Received() > heard
 		})
-		answered := p.recorders[0].Received()
+		responses := p.recorders[0].Received()
 		p.ends[1].Send([]raft.Message{{Type: raft.MsgHeartbeatResp, From: 2, To: 1, Round: round}})
 		sockets[0].drain(false)
-		testenv.Eventually(t, "the peer is answered", func() bool { return p.recorders[0].Received() > answered })
+		testenv.Eventually(t, "the peer is answered", func() bool { return p.recorders[0].Received() > responses })
 	}
-	if n := p.sentTo(t, stranger.LocalAddr()); n > 0 {
+	if n := p.sentTo(t, outsider.LocalAddr()); n > 0 {
 		t.Errorf("a stranger was sent %d bytes that are for a peer", n)
 	}
 }

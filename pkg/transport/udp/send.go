@@ -56,7 +56,7 @@ func (t *Transport) Paths() Paths {
 // Send queues messages for their receivers: by datagrams where these get through, as long as a message is not too large
 // for them, and by connections otherwise.
 func (t *Transport) Send(ms []raft.Message) {
-	ways := *t.sessionsByPeer.Load()
+	byPeer := *t.sessionsByPeer.Load()
 	var (
 		rest  []raft.Message // what goes by TCP, once something did not
 		split bool
@@ -67,7 +67,7 @@ func (t *Transport) Send(ms []raft.Message) {
 	for i := range ms {
 		m := &ms[i]
 		if m.To != to || i == 0 { // one decision for all in a row, or they would overtake each other
-			to, w = m.To, ways[m.To]
+			to, w = m.To, byPeer[m.To]
 			up = w != nil && w.up.Load()
 		}
 		if up && w.send(m) {

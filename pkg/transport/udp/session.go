@@ -272,8 +272,8 @@ func (w *session) receive(datagram []byte, from netip.AddrPort) {
 		t.inbox = append(t.inbox, m)
 	}
 	trip := w.flow.RoundTrip()
-	tell := trip > 0 && now-w.rttReportedAt >= rttReportInterval
-	if tell {
+	report := trip > 0 && now-w.rttReportedAt >= rttReportInterval
+	if report {
 		w.rttReportedAt = now
 	}
 	if w.flow.Ready(now) || !w.up.Load() || (w.bulk.Len() > 0 && w.flow.Room(flow.Bulk)) {
@@ -283,7 +283,7 @@ func (w *session) receive(datagram []byte, from netip.AddrPort) {
 	}
 	w.mu.Unlock()
 	t.cfg.TCP.Observer.PeerReceived(w.label, Name, len(datagram))
-	if tell {
+	if report {
 		t.cfg.TCP.Observer.PeerRoundTrip(w.label, Name, trip.Seconds())
 	}
 	if err != nil {

@@ -37,8 +37,8 @@ func (b sideChannel) Offer(peer transport.Identity, remote net.Addr) ([]byte, tc
 }
 
 // Agreed implements tcp.Way.
-func (w *session) Agreed(answer []byte) error {
-	theirs, err := parseKeyShare(answer)
+func (w *session) Agreed(response []byte) error {
+	theirs, err := parseKeyShare(response)
 	if err == nil {
 		err = theirs.verify(w.peer)
 	}

@@ -28,14 +28,14 @@ func (t *Transport) local(listener netip.AddrPort) netip.AddrPort {
 	if t.cfg.Local == "" {
 		return listener
 	}
-	asked := netip.MustParseAddrPort(t.cfg.Local) // it was checked
+	configured := netip.MustParseAddrPort(t.cfg.Local) // it was checked
 	switch {
-	case asked.Port() != 0:
-		return asked
-	case asked.Addr().IsUnspecified():
+	case configured.Port() != 0:
+		return configured
+	case configured.Addr().IsUnspecified():
 		return listener
 	}
-	return netip.AddrPortFrom(asked.Addr(), listener.Port())
+	return netip.AddrPortFrom(configured.Addr(), listener.Port())
 }
 
 // anyPort reports whether an address leaves the port to the system.

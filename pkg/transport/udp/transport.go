@@ -161,14 +161,14 @@ func (t *Transport) register(w *session) bool {
 	if t.soft.Err() != nil {
 		return false
 	}
-	ways, sessions := maps.Clone(*t.sessionsByPeer.Load()), maps.Clone(*t.sessionsByID.Load())
-	if old := ways[w.peer.Member]; old != nil {
+	byPeer, byID := maps.Clone(*t.sessionsByPeer.Load()), maps.Clone(*t.sessionsByID.Load())
+	if old := byPeer[w.peer.Member]; old != nil {
 		old.end()
-		delete(sessions, old.local.session)
+		delete(byID, old.local.session)
 	}
-	ways[w.peer.Member], sessions[w.local.session] = w, w
-	t.sessionsByPeer.Store(&ways)
-	t.sessionsByID.Store(&sessions)
+	byPeer[w.peer.Member], byID[w.local.session] = w, w
+	t.sessionsByPeer.Store(&byPeer)
+	t.sessionsByID.Store(&byID)
 	delete(t.since, w.peer.Member)
 	t.sending.Go(w.run)
 	t.running.Go(w.deliver)
@@ -184,9 +184,9 @@ func (t *Transport) unregister(w *session) {
 		t.sessionsByID.Store(&sessions)
 	}
 	if (*t.sessionsByPeer.Load())[w.peer.Member] == w {
-		ways := maps.Clone(*t.sessionsByPeer.Load())
-		delete(ways, w.peer.Member)
-		t.sessionsByPeer.Store(&ways)
+		byPeer := maps.Clone(*t.sessionsByPeer.Load())
+		delete(byPeer, w.peer.Member)
+		t.sessionsByPeer.Store(&byPeer)
 	}
 	t.mu.Unlock()
 	t.countDropped(w, w.control.Clear()+w.bulk.Clear())
@@ -213,14 +213,14 @@ func (t *Transport) countDropped(w *session, n int) {
 // Stats tells how each peer is reached. One that connections reach counts as connected when it is decided whether datagrams
 // do, too.
 func (t *Transport) Stats() map[raft.MemberID]transport.PeerStats {
-	stats, ways, now := t.tcp.Stats(), *t.sessionsByPeer.Load(), t.now()
+	stats, byPeer, now := t.tcp.Stats(), *t.sessionsByPeer.Load(), t.now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id, s := range stats {
 		if lost := t.lost[id]; lost != nil {
 			s.Dropped += lost.Load()
 		}
-		if w := ways[id]; w != nil {
+		if w := byPeer[id]; w != nil {
 			s.Connected = s.Connected && (w.up.Load() || now-w.began >= t.outageLogDelay())
 			w.mu.Lock()
 			if trip := w.flow.RoundTrip(); trip > 0 {

@@ -84,24 +84,24 @@ func TestStrangersGetNoAnswer(t *testing.T) {
 	p := newPair(t, nil)
 	p.connected(t)
 	heard := p.network.record(2)
-	says := func(round uint64) {
+	send := func(round uint64) {
 		t.Helper()
 		before := p.recorders[1].Received()
 		p.ends[0].Send([]raft.Message{{Type: raft.MsgHeartbeat, From: 1, To: 2, Round: round}})
 		testenv.Eventually(t, "a heartbeat arrives", func() bool { return p.recorders[1].Received() > before })
 	}
 	for round := range uint64(50) {
-		says(round)
+		send(round)
 	}
-	stranger, err := net.Dial("udp", p.ends[1].Addr())
+	outsider, err := net.Dial("udp", p.ends[1].Addr())
 	transporttest.Must(t, err)
-	defer stranger.Close()
+	defer outsider.Close()
 	recorded := heard()
 	counted := func(kind transport.Rejection, datagrams [][]byte) {
 		t.Helper()
 		before := p.watches[1].Rejections(kind)
 		for i, b := range datagrams {
-			stranger.Write(b)
+			outsider.Write(b)
 			testenv.Eventually(t, "a datagram is counted as "+string(kind), func() bool { return p.watches[1].Rejections(kind) == before+i+1 })
 		}
 	}
@@ -122,8 +122,8 @@ func TestStrangersGetNoAnswer(t *testing.T) {
 	if n := p.recorders[1].Received(); n != received {
 		t.Errorf("%d messages of a stranger were taken", n-received)
 	}
-	says(99)
-	if n := p.sentTo(t, stranger.LocalAddr()); n > 0 {
+	send(99)
+	if n := p.sentTo(t, outsider.LocalAddr()); n > 0 {
 		t.Errorf("a stranger was answered with %d bytes", n)
 	}
 }

@@ -12,7 +12,7 @@ import (
 // TestOtherProtocolsAreCalledByName reads what servers say that are no members.
 func TestOtherProtocolsAreCalledByName(t *testing.T) {
 	t.Parallel()
-	for said, want := range map[string]string{
+	for input, want := range map[string]string{
 		"HTTP/1.1 400 Bad Request\r\n\r\n":     "HTTP",
 		"GET /metrics HTTP/1.1\r\n":            "HTTP",
 		"INFO {\"server_id\":\"N\"} \r\n":      "NATS",
@@ -20,13 +20,13 @@ func TestOtherProtocolsAreCalledByName(t *testing.T) {
 		"SSH-2.0-OpenSSH_9.2\r\n":              "",
 	} {
 		for _, limit := range []int{wire.HandshakeLimit, wire.AnnouncedLimit} {
-			_, err := wire.NewReader(strings.NewReader(said), limit).Next()
+			_, err := wire.NewReader(strings.NewReader(input), limit).Next()
 			var foreign *wire.ForeignError
 			if errors.As(err, &foreign) != (want != "") || want != "" && foreign.Protocol != want {
-				t.Errorf("%q: %v", said, err)
+				t.Errorf("%q: %v", input, err)
 			}
 			if !wire.Broken(err) && !errors.Is(err, io.ErrUnexpectedEOF) {
-				t.Errorf("%q is taken for a frame: %v", said, err)
+				t.Errorf("%q is taken for a frame: %v", input, err)
 			}
 		}
 	}

@@ -168,8 +168,8 @@ func TestFailureBeside(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			opt := testOptions(t, t.TempDir())
-			told := make(chan error, 2)
-			opt.Fatal = func(err error) { told <- err }
+			reported := make(chan error, 2)
+			opt.Fatal = func(err error) { reported <- err }
 			l := mustOpen(t, opt)
 			settled(t, l)
 			l.both = func(slot, write func() error) error {
@@ -177,12 +177,12 @@ func TestFailureBeside(t *testing.T) {
 				return runConcurrently(slot, write)
 			}
 			storagetest.Append(t, l, hs(1, 1, 0), storagetest.Entry(1, 1, 1))
-			err := <-told
+			err := <-reported
 			if again := l.Append(storage.Batch{HardState: hs(2, 1, 0), TruncateAfter: 1}); again == nil || again.Error() != err.Error() {
 				t.Fatalf("append: %v, told was %v", again, err)
 			}
 			l.Close()
-			if len(told) > 0 {
+			if len(reported) > 0 {
 				t.Error("told twice")
 			}
 		})

@@ -25,7 +25,7 @@ func TestAFailedCompactionIsAFailure(t *testing.T) {
 	t.Parallel()
 	noRoom := fmt.Errorf("while creating table: 7.sst err: %+v", unix.ENOSPC) // as Badger wraps errors
 	for _, c := range []struct {
-		say    func(*badgerLogger)
+		emit   func(*badgerLogger)
 		failed bool
 	}{
 		{func(l *badgerLogger) { l.Warningf("While running doCompact: %v\n", unix.EIO) }, true},
@@ -53,7 +53,7 @@ func TestAFailedCompactionIsAFailure(t *testing.T) {
 		var got error
 		l := &badgerLogger{log: hclog.NewNullLogger()}
 		l.onError(func(err error) { got = err })
-		if c.say(l); (got != nil) != c.failed {
+		if c.emit(l); (got != nil) != c.failed {
 			t.Errorf("told of %v, want a failure: %v", got, c.failed)
 		}
 	}

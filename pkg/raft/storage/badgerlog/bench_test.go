@@ -44,11 +44,11 @@ func (f *feeder) append(b *testing.B) time.Duration {
 }
 
 // reportLongest reports how long the longest of the batches took.
-func reportLongest(b *testing.B, took []time.Duration) {
-	slices.Sort(took)
-	b.ReportMetric(took[len(took)-1].Seconds()*1e3, "ms-longest")
-	b.ReportMetric(took[len(took)*999/1000].Seconds()*1e3, "ms-p99.9")
-	b.ReportMetric(took[len(took)*99/100].Seconds()*1e3, "ms-p99")
+func reportLongest(b *testing.B, durations []time.Duration) {
+	slices.Sort(durations)
+	b.ReportMetric(durations[len(durations)-1].Seconds()*1e3, "ms-longest")
+	b.ReportMetric(durations[len(durations)*999/1000].Seconds()*1e3, "ms-p99.9")
+	b.ReportMetric(durations[len(durations)*99/100].Seconds()*1e3, "ms-p99")
 }
 
 func BenchmarkAppend(b *testing.B) {
@@ -126,11 +126,11 @@ func BenchmarkCompact(b *testing.B) {
 				}
 				done <- err
 			}()
-			var took []time.Duration
+			var durations []time.Duration
 			var most int64
 			compacted := uint64(0)
 			for b.Loop() {
-				took = append(took, l.append(b))
+				durations = append(durations, l.append(b))
 				if compact && l.last-compacted > 70_000 {
 					select {
 					case upTo <- l.last - 20_000:
@@ -138,7 +138,7 @@ func BenchmarkCompact(b *testing.B) {
 					default: // it is still at the one before
 					}
 				}
-				if len(took)%100 == 0 {
+				if len(durations)%100 == 0 {
 					most = max(most, diskUse(b, l.Log))
 				}
 			}
@@ -148,7 +148,7 @@ func BenchmarkCompact(b *testing.B) {
 			}
 			b.StopTimer()
 			b.ReportMetric(float64(l.last)/b.Elapsed().Seconds(), "entries/s")
-			reportLongest(b, took)
+			reportLongest(b, durations)
 			b.ReportMetric(float64(most)/1e6, "MB-most")
 			if compact {
 				b.ReportMetric(float64(atRest(b, l.Log))/1e6, "MB-rest")
@@ -212,16 +212,16 @@ func BenchmarkBesideSnapshot(b *testing.B) {
 				}
 				done <- nil
 			}()
-			var took []time.Duration
+			var durations []time.Duration
 			for b.Loop() {
-				took = append(took, l.append(b))
+				durations = append(durations, l.append(b))
 			}
 			close(stop)
 			b.StopTimer()
 			if err := <-done; err != nil {
 				b.Fatal(err)
 			}
-			reportLongest(b, took)
+			reportLongest(b, durations)
 			b.ReportMetric(float64(saved), "snapshots")
 		})
 	}

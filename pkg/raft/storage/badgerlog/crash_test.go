@@ -227,13 +227,13 @@ func againstModel(t *testing.T, run func(property func(*rapid.T))) {
 			}
 			kind := rapid.SampledFrom([]string{"", "", "", "", "restart", "crash before", "slot only", "transaction only", "crash after", "crash later"}).Draw(rt, "then")
 			dir := ""
-			look := func() { dir = copyDir(t, opt.Dir) }
+			capture := func() { dir = copyDir(t, opt.Dir) }
 			l.both = runConcurrently
 			switch kind {
 			case "crash before":
-				look()
+				capture()
 			case "slot only", "transaction only":
-				l.both = inTurn(kind == "slot only", look)
+				l.both = inTurn(kind == "slot only", capture)
 			}
 			if err := l.Append(b); err != nil {
 				rt.Fatalf("append: %v", err)
@@ -242,7 +242,7 @@ func againstModel(t *testing.T, run func(property func(*rapid.T))) {
 				settled(t, l)
 			}
 			if kind == "crash after" || kind == "crash later" {
-				look()
+				capture()
 			}
 			switch {
 			case kind == "":

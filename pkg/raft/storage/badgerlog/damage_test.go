@@ -47,11 +47,11 @@ func wantNoSilentLoss(t *testing.T, opt Options, es []raft.Entry, what string) s
 	opt.Logger = nil
 	l, err := Open(opt)
 	if err != nil {
-		var refused *RefusedError
-		if !errors.As(err, &refused) || refused.Advice == "" {
+		var rejected *RefusedError
+		if !errors.As(err, &rejected) || rejected.Advice == "" {
 			t.Errorf("%s: %v: not a refusal that says what to do", what, err)
 		}
-		return "refused: " + refused.Cause.Error()
+		return "refused: " + rejected.Cause.Error()
 	}
 	defer l.Close()
 	s := l.State()

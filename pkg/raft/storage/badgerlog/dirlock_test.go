@@ -54,8 +54,8 @@ func TestADirectoryThatCannotBeWrittenIsRefused(t *testing.T) {
 	for _, cause := range []error{syscall.EROFS, syscall.EACCES, syscall.EPERM} {
 		opt := testOptions(t, t.TempDir())
 		_, err := open(opt, func(f *os.File) error { return &os.PathError{Op: "write", Path: f.Name(), Err: cause} })
-		var refused *RefusedError
-		if !errors.As(err, &refused) || !errors.Is(err, ErrNotWritable) || refused.Dir != opt.Dir || refused.Advice == "" {
+		var rejected *RefusedError
+		if !errors.As(err, &rejected) || !errors.Is(err, ErrNotWritable) || rejected.Dir != opt.Dir || rejected.Advice == "" {
 			t.Errorf("%v: %v: not a refusal that says what to do", cause, err)
 			continue
 		}

@@ -73,7 +73,7 @@ func (q *queue) view() tail {
 
 // reserve waits until there is room for a write of n bytes in the journal, and for what it holds in memory. ErrNoSpace: that
 // waits for room on the disk, and the caller is not patient.
-func (q *queue) reserve(n int, patient bool) (ledger.Span, error) {
+func (q *queue) reserve(n int, waitForSpace bool) (ledger.Span, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for {
@@ -83,7 +83,7 @@ func (q *queue) reserve(n int, patient bool) (ledger.Span, error) {
 		if s, ok := q.ring.Place(n); ok && (q.bytes < queueBytes || len(q.parts) == 0) {
 			return s, nil
 		}
-		if err := q.waitError(patient); err != nil {
+		if err := q.waitError(waitForSpace); err != nil {
 			return ledger.Span{}, err
 		}
 		signal(q.urgent)
@@ -171,13 +171,13 @@ func (q *queue) full(err error) {
 }
 
 // waitError says why a waiter gives up while the disk is full; nil: it waits on.
-func (q *queue) waitError(patient bool) error {
+func (q *queue) waitError(waitForSpace bool) error {
 	switch {
 	case q.short == nil:
 		return nil
 	case q.waitsCanceled:
 		return storage.ErrClosed
-	case patient:
+	case waitForSpace:
 		return nil
 	}
 	return q.short
@@ -192,14 +192,14 @@ func (q *queue) cancelWaits() {
 }
 
 // flush waits until Badger has all that is in the queue now; patient: also for room on the disk.
-func (q *queue) flush(patient bool) error {
+func (q *queue) flush(waitForSpace bool) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for all := q.added; q.drained < all; q.moved.Wait() {
 		if q.ended != nil {
 			return q.ended
 		}
-		if err := q.waitError(patient); err != nil {
+		if err := q.waitError(waitForSpace); err != nil {
 			return err
 		}
 		signal(q.urgent)

@@ -226,17 +226,17 @@ func wantRejected(t testing.TB, opt Options, cause error) *RefusedError {
 		l.Close()
 		t.Fatalf("opened, want %v; state %+v", cause, l.State())
 	}
-	var refused *RefusedError
-	if !errors.As(err, &refused) || !errors.Is(err, cause) {
+	var rejected *RefusedError
+	if !errors.As(err, &rejected) || !errors.Is(err, cause) {
 		t.Fatalf("%v, want %v", err, cause)
 	}
-	if refused.Dir != opt.Dir || refused.Advice == "" {
+	if rejected.Dir != opt.Dir || rejected.Advice == "" {
 		t.Errorf("%v: it has to name the directory and say what to do", err)
 	}
 	if strings.ContainsAny(err.Error(), "\r\n") {
 		t.Errorf("%q: a log and a shell want one line", err)
 	}
-	return refused
+	return rejected
 }
 
 func hs(term uint64, vote raft.MemberID, commit uint64) raft.HardState {

@@ -69,11 +69,11 @@ func TestWhatBelongsToAnotherUserIsNoDamage(t *testing.T) {
 				t.Errorf("%s: opened", path)
 				return
 			}
-			said := err.Error()
-			if !errors.Is(err, ErrNotWritable) || !strings.Contains(said, strings.TrimSuffix(path, "/")+",") || !strings.Contains(said, " "+opt.Dir+")") && !strings.Contains(said, " "+opt.Dir+";") || !strings.Contains(said, "runs as user") {
+			logged := err.Error()
+			if !errors.Is(err, ErrNotWritable) || !strings.Contains(logged, strings.TrimSuffix(path, "/")+",") || !strings.Contains(logged, " "+opt.Dir+")") && !strings.Contains(logged, " "+opt.Dir+";") || !strings.Contains(logged, "runs as user") {
 				t.Errorf("%s: %v", path, err)
 			}
-			if strings.Contains(said, "replace") || strings.Contains(said, "loss") || strings.Contains(said, "empty") {
+			if strings.Contains(logged, "replace") || strings.Contains(logged, "loss") || strings.Contains(logged, "empty") {
 				t.Errorf("%s: the member is given up: %v", path, err)
 			}
 		}
@@ -89,10 +89,10 @@ func TestWhatBelongsToAnotherUserIsNoDamage(t *testing.T) {
 // Badger leaves nothing of an error but its text.
 func TestWhatTheSystemRefusesIsNoDamage(t *testing.T) {
 	t.Parallel()
-	for no, says := range map[syscall.Errno]string{syscall.EMFILE: "LimitNOFILE", syscall.EIO: "dmesg", syscall.ENOMEM: "memory", syscall.ENOSPC: "make room"} {
+	for no, want := range map[syscall.Errno]string{syscall.EMFILE: "LimitNOFILE", syscall.EIO: "dmesg", syscall.ENOMEM: "memory", syscall.ENOSPC: "make room"} {
 		err := explain("/data", errors.New("During db.vlog.open err: open /data/badger/000001.vlog: "+no.Error()))
-		var refused *RefusedError
-		if errors.As(err, &refused) || !strings.Contains(err.Error(), says) {
+		var rejected *RefusedError
+		if errors.As(err, &rejected) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: %v", no, err)
 		}
 	}

@@ -105,11 +105,11 @@ func TestReleasedDirectories(t *testing.T) {
 			step()
 			l.Close()
 			step()
-			refused := 0
+			rejected := 0
 			for i, dir := range steps {
 				o := opt.in(dir)
 				if rejectedByReleased(t, dir) {
-					refused++
+					rejected++
 				} else if v := recordVersionIn(t, copyDir(t, dir)); v > 2 {
 					t.Errorf("step %d: the released version opens it, and does not know records of version %d", i, v)
 				}
@@ -120,8 +120,8 @@ func TestReleasedDirectories(t *testing.T) {
 				wantReleased(t, l, name)
 				l.Close()
 			}
-			if refused == 0 || refused == len(steps) || !rejectedByReleased(t, opt.Dir) {
-				t.Errorf("refused by the released version in %d of %d steps", refused, len(steps))
+			if rejected == 0 || rejected == len(steps) || !rejectedByReleased(t, opt.Dir) {
+				t.Errorf("refused by the released version in %d of %d steps", rejected, len(steps))
 			}
 		})
 	}

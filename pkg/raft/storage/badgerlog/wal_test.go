@@ -225,7 +225,7 @@ func TestJournalErrors(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		harm func(dir string) error
-		says string
+		want string
 	}{
 		"missing":  {func(dir string) error { return os.Remove(path(dir)) }, "missing"},
 		"shorter":  {func(dir string) error { return os.Truncate(path(dir), 64<<10) }, fmt.Sprintf("65536 bytes, and had %d", opt.walBytes())},
@@ -247,8 +247,8 @@ func TestJournalErrors(t *testing.T) {
 			o := opt.in(copyDir(t, crashed))
 			must(t, c.harm(o.Dir))
 			for range 2 {
-				if err := wantRejected(t, o, ledger.ErrJournalLost); !strings.Contains(err.Error(), c.says) {
-					t.Errorf("%v: it has to say %q", err, c.says)
+				if err := wantRejected(t, o, ledger.ErrJournalLost); !strings.Contains(err.Error(), c.want) {
+					t.Errorf("%v: it has to say %q", err, c.want)
 				}
 			}
 			if name == "a folder" {

@@ -18,9 +18,9 @@ func TestWhatIsSeenBeforeOpening(t *testing.T) {
 	}
 	acknowledged := raft.Mark{LastTerm: 1, Last: 2}
 	for _, c := range []struct {
-		files   Files
-		mark    raft.Mark
-		refused bool
+		files    Files
+		mark     raft.Mark
+		rejected bool
 	}{
 		{Files{}, raft.Mark{}, false}, // never written
 		{Files{Index: true, Data: 3, All: 4}, acknowledged, false},
@@ -29,7 +29,7 @@ func TestWhatIsSeenBeforeOpening(t *testing.T) {
 		{Files{Data: 3, All: 3}, acknowledged, true}, // so would this
 		{Files{All: 1}, raft.Mark{}, false},          // a crash while it was made
 	} {
-		if err := CheckFiles("dir", "MANIFEST", c.files, c.mark); errors.Is(err, ErrLogLost) != c.refused {
+		if err := CheckFiles("dir", "MANIFEST", c.files, c.mark); errors.Is(err, ErrLogLost) != c.rejected {
 			t.Errorf("%+v beside %+v: %v", c.files, c.mark, err)
 		}
 	}

@@ -107,7 +107,7 @@ func (g *Ledger) Reaches(m raft.Mark) error {
 // with the batch's hard state, and where it has a Base, that and nothing before it.
 func (g *Ledger) Plan(b *storage.Batch, base, next raft.Mark) Plan {
 	r := &g.Record
-	before, cut, was := r.End, b.Base != nil || base.Last < r.End.Last, r.HardState
+	before, truncated, was := r.End, b.Base != nil || base.Last < r.End.Last, r.HardState
 	if b.Base != nil {
 		r.Base, r.First, r.Cluster = *b.Base, b.Base.Last+1, b.ClusterID
 		g.configs = nil
@@ -115,7 +115,7 @@ func (g *Ledger) Plan(b *storage.Batch, base, next raft.Mark) Plan {
 	r.HardState, r.End = b.HardState, next
 	p := Plan{base: base, next: next}
 	p.Beside = r.HardState.Term != was.Term || r.HardState.Vote != was.Vote || r.HardState.Promise != was.Promise
-	s := g.nextSlot(g.markBehind(before, cut))
+	s := g.nextSlot(g.markBehind(before, truncated))
 	if p.Beside {
 		s.Number = g.free(s.Number)
 	}
@@ -170,8 +170,8 @@ func (g *Ledger) follow(base raft.Mark, es []raft.Entry) {
 }
 
 // markBehind is the mark for a slot, where the log ended at before and ends at Record.End now.
-func (g *Ledger) markBehind(before raft.Mark, cut bool) raft.Mark {
-	return slotMark(before, g.Record.End, cut, g.Recovering)
+func (g *Ledger) markBehind(before raft.Mark, truncated bool) raft.Mark {
+	return slotMark(before, g.Record.End, truncated, g.Recovering)
 }
 
 // nextSlot is the one to be written with this mark and everything else as it is now.

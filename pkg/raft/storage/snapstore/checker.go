@@ -36,8 +36,8 @@ type checker struct {
 	offset  int64 // behind the last sound part
 }
 
-func newChecker(take func(part) error) *checker {
-	return &checker{onPart: take, want: headerFixed, sum: sha256.New()}
+func newChecker(onPart func(part) error) *checker {
+	return &checker{onPart: onPart, want: headerFixed, sum: sha256.New()}
 }
 
 // feed takes bytes, of which some may be left where more than the end is given. After an error the parts before

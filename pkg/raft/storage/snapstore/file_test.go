@@ -18,8 +18,8 @@ func TestStandaloneFiles(t *testing.T) {
 	t.Parallel()
 	state := storagetest.State(150_000)
 	path, raw := file(t, state)
-	for name, look := range map[string]func(string) (Details, error){"Inspect": Inspect, "Verify": Verify} {
-		d, err := look(path)
+	for name, inspect := range map[string]func(string) (Details, error){"Inspect": Inspect, "Verify": Verify} {
+		d, err := inspect(path)
 		if err != nil || d.Bytes != 150_000 || d.Blocks != 3 || d.Size != int64(len(raw)) || d.Meta.Index != 70 || d.Version != 1 {
 			t.Errorf("%s: %+v, %v", name, d, err)
 		}

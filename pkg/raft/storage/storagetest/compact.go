@@ -142,19 +142,19 @@ func compacts(l *logHarness) {
 }
 
 func compactsRejected(l *logHarness) {
-	refuses := func(what string, index uint64) {
+	rejects := func(what string, index uint64) {
 		l.Helper()
 		if err := l.Compact(index); !errors.Is(err, storage.ErrBadBatch) {
 			l.Errorf("%s, up to %d: %v, want ErrBadBatch", what, index, err)
 		}
 	}
-	refuses("an empty log", 1)
+	rejects("an empty log", 1)
 	l.add(hs(2, 0, 5), Entries(1, 9, 2, 8)...)
 	for _, index := range []uint64{6, 9, 10, math.MaxUint64} {
-		refuses("5 is committed", index)
+		rejects("5 is committed", index)
 	}
 	l.truncate(hs(2, 0, 9), 9)
-	refuses("the last entry", 9)
+	rejects("the last entry", 9)
 	l.compact(7)
 	l.rejects(map[string]storage.Batch{
 		"a cut before the base": {HardState: hs(3, 0, 0), TruncateAfter: 5, Entries: Entries(6, 6, 3, 1)},

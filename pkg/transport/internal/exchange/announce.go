@@ -64,7 +64,7 @@ func (s *announceLimiter) release() {
 
 // Announce answers an announcement on the calling goroutine, which the transport waits for. Callers with the same
 // address share the bounds on them; the context ends when the caller has gone. false: there is nothing to answer.
-func (s *Server) Announce(ctx context.Context, address string, from transport.Identity, body []byte) (status wire.Status, answer []byte, ok bool) {
+func (s *Server) Announce(ctx context.Context, address string, from transport.Identity, body []byte) (status wire.Status, response []byte, ok bool) {
 	if !s.announces.admit(address, s.now()) {
 		return wire.StatusBusy, nil, s.ctx.Err() == nil
 	}
@@ -85,29 +85,29 @@ func (s *Server) Announce(ctx context.Context, address string, from transport.Id
 
 // RetryAnnounce repeats an announcement until the other side has room to begin with it. attempt is one connection.
 func RetryAnnounce(ctx context.Context, address string, body []byte, attempt func(context.Context) (wire.Status, []byte, error)) ([]byte, error) {
-	status, answer, err := retryAnnounce(ctx, body, attempt)
+	status, response, err := retryAnnounce(ctx, body, attempt)
 	if err != nil {
 		return nil, fmt.Errorf("announce to %s: %w", address, err)
 	}
 	if status == wire.StatusFailed {
-		return nil, &transport.RemoteError{Text: string(answer)}
+		return nil, &transport.RemoteError{Text: string(response)}
 	}
-	return answer, nil
+	return response, nil
 }
 
 func retryAnnounce(ctx context.Context, body []byte, attempt func(context.Context) (wire.Status, []byte, error)) (wire.Status, []byte, error) {
 	if len(body) > transport.MaxAnnounceBytes {
 		return 0, nil, transport.ErrTooLarge
 	}
-	for pause := busyBackoff; ; pause = min(2*pause, maxBusyBackoff) {
-		status, answer, err := attempt(ctx)
+	for backoff := busyBackoff; ; backoff = min(2*backoff, maxBusyBackoff) {
+		status, response, err := attempt(ctx)
 		if err != nil && ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
 		if err != nil || status != wire.StatusBusy {
-			return status, answer, err
+			return status, response, err
 		}
-		timer := time.NewTimer(pause)
+		timer := time.NewTimer(backoff)
 		select {
 		case <-timer.C:
 		case <-ctx.Done():

@@ -36,8 +36,8 @@ type Client struct {
 }
 
 // NewClient makes a client. A request that has no answer after silence goes again.
-func NewClient(silence time.Duration) *Client {
-	c := &Client{resendInterval: silence, peers: map[raft.MemberID]*Outbox{}}
+func NewClient(resendInterval time.Duration) *Client {
+	c := &Client{resendInterval: resendInterval, peers: map[raft.MemberID]*Outbox{}}
 	rand.Read(c.run[:])
 	return c
 }
@@ -113,20 +113,20 @@ func (c *Client) Request(ctx context.Context, to raft.MemberID, body []byte) ([]
 	}
 	k := o.begin(c.id(), bytes.Clone(body))
 	defer o.finish(k)
-	answer, err := c.await(ctx, o, k)
+	response, err := c.await(ctx, o, k)
 	if err != nil {
 		if _, remote := err.(*transport.RemoteError); remote {
 			return nil, err
 		}
 		return nil, fmt.Errorf("request to member %s: %w", to, err)
 	}
-	return answer, nil
+	return response, nil
 }
 
 // await has a request repeated until it is answered or nobody waits for it any more.
 func (c *Client) await(ctx context.Context, o *Outbox, k *call) ([]byte, error) {
-	silence, pause := c.resendInterval, busyBackoff
-	again := time.NewTimer(silence)
+	resendAfter, backoff := c.resendInterval, busyBackoff
+	again := time.NewTimer(resendAfter)
 	defer again.Stop()
 	for {
 		select {
@@ -137,12 +137,12 @@ func (c *Client) await(ctx context.Context, o *Outbox, k *call) ([]byte, error) 
 			case wire.StatusFailed:
 				return nil, &transport.RemoteError{Text: string(r.Body)}
 			}
-			again.Reset(pause)
-			pause = min(2*pause, maxBusyBackoff)
+			again.Reset(backoff)
+			backoff = min(2*backoff, maxBusyBackoff)
 		case <-again.C:
 			o.retry(k)
-			silence = min(2*silence, maxResendFactor*c.resendInterval)
-			again.Reset(silence)
+			resendAfter = min(2*resendAfter, maxResendFactor*c.resendInterval)
+			again.Reset(resendAfter)
 		case <-o.ended:
 			return nil, o.cause
 		case <-ctx.Done():

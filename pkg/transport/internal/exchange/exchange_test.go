@@ -82,27 +82,27 @@ func TestOutboxWindow(t *testing.T) {
 			calls = append(calls, o.begin(transport.RequestID{byte(i), byte(i >> 8)}, make([]byte, size)))
 		}
 		o.notify([]byte("passes"))
-		takes := func(what string, n int) {
+		drains := func(what string, n int) {
 			t.Helper()
 			if got := o.Drain(nil, 1<<30); len(got) != n {
 				t.Errorf("%d bytes each, %s: %d go, want %d", size, what, len(got), n)
 			}
 		}
-		takes("first", want+1)
-		takes("without room", 0)
+		drains("first", want+1)
+		drains("without room", 0)
 		o.Reply(wire.Reply{ID: calls[0].ID, Status: wire.StatusBusy})
 		o.finish(calls[1])
-		takes("one was sent back, one given up", 2)
+		drains("one was sent back, one given up", 2)
 		o.retry(calls[2]) // goes behind the others
-		takes("one goes again", 1)
+		drains("one goes again", 1)
 		o.Requeue()
-		takes("after a break", want)
+		drains("after a break", want)
 		o.end(transport.ErrClosed)
 		o.Requeue()
 		o.retry(calls[3])
 		o.finish(calls[4])
 		o.begin(transport.RequestID{}, nil)
-		if takes("ended", 0); o.Len() != 0 {
+		if drains("ended", 0); o.Len() != 0 {
 			t.Errorf("%d wait at the end", o.Len())
 		}
 	}
@@ -157,7 +157,7 @@ func TestServerBounds(t *testing.T) {
 			s := NewServer(h, transport.NewJournal(0, 0), running.Go)
 			var mu sync.Mutex
 			replies := map[wire.Status]int{}
-			ask := func(i int) {
+			request := func(i int) {
 				body := make([]byte, test.size)
 				from := transport.Identity{Member: raft.MemberID(i%test.peers + 1)}
 				s.Request(from, wire.Request{ID: transport.RequestID{byte(i), byte(i >> 8)}, Body: body}, func(r wire.Reply) {
@@ -167,7 +167,7 @@ func TestServerBounds(t *testing.T) {
 				})
 			}
 			for i := range 1000 {
-				ask(i)
+				request(i)
 			}
 			synctest.Wait()
 			if busy := replies[wire.StatusBusy]; busy != 1000-test.want {
@@ -179,7 +179,7 @@ func TestServerBounds(t *testing.T) {
 			close(release)
 			running.Wait()
 			for i := 999; i >= 1000-test.want; i-- { // what was busy can come again, and what has run is known
-				ask(i)
+				request(i)
 			}
 			running.Wait()
 			if done := replies[wire.StatusDone]; done != 2*test.want || s.load != (load{}) || len(s.running) != 0 {
@@ -196,12 +196,12 @@ func TestServerStop(t *testing.T) {
 	began := make(chan struct{})
 	h := &handler{requested: func(ctx context.Context, _ []byte) ([]byte, error) { close(began); <-ctx.Done(); return nil, ctx.Err() }}
 	s := NewServer(h, transport.NewJournal(0, 0), running.Go)
-	answer := func(wire.Reply) { t.Error("answered") }
-	s.Request(transport.Identity{Member: 1}, wire.Request{}, answer)
+	response := func(wire.Reply) { t.Error("answered") }
+	s.Request(transport.Identity{Member: 1}, wire.Request{}, response)
 	<-began
 	s.Stop()
 	running.Wait()
-	s.Request(transport.Identity{Member: 1}, wire.Request{}, answer)
+	s.Request(transport.Identity{Member: 1}, wire.Request{}, response)
 	if s.Notify(1, nil) {
 		t.Error("a notification was taken after the stop")
 	}

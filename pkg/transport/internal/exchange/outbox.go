@@ -161,7 +161,7 @@ func (o *Outbox) DropNotifications() (dropped int) {
 	defer o.mu.Unlock()
 	for e := o.waiting.Front(); e != nil; {
 		next := e.Next()
-		if _, notice := e.Value.(Envelope); notice {
+		if _, notification := e.Value.(Envelope); notification {
 			o.waiting.Remove(e)
 			dropped++
 		}

@@ -45,8 +45,8 @@ func (l load) fits(size, maxCount, maxBytes int) bool {
 }
 
 // NewServer makes a server. The handlers' context ends with Stop.
-func NewServer(h transport.MessageHandler, journal *transport.Journal, spawn func(func())) *Server {
-	s := &Server{handler: h, spawn: spawn, started: time.Now(), dedup: journal, running: map[raft.MemberID]load{}}
+func NewServer(h transport.MessageHandler, dedup *transport.Journal, spawn func(func())) *Server {
+	s := &Server{handler: h, spawn: spawn, started: time.Now(), dedup: dedup, running: map[raft.MemberID]load{}}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	return s
 }
@@ -60,22 +60,22 @@ func (s *Server) now() time.Duration { return time.Since(s.started) }
 
 // Request takes a request from a caller, or a repeat of one. answer is called at most once, on this goroutine or on
 // another one, and must not block; the body is the server's.
-func (s *Server) Request(caller transport.Identity, r wire.Request, answer func(wire.Reply)) {
+func (s *Server) Request(caller transport.Identity, r wire.Request, respond func(wire.Reply)) {
 	if s.ctx.Err() != nil {
 		return
 	}
 	key := transport.RequestKey{Member: caller.Member, Incarnation: caller.Incarnation, ID: r.ID}
-	reply := func(a transport.Answer) { answer(wire.ReplyOf(r.ID, a)) }
+	reply := func(a transport.Answer) { respond(wire.ReplyOf(r.ID, a)) }
 	s.mu.Lock()
-	verdict, known := s.dedup.Begin(key, s.now(), reply)
-	if verdict == transport.Run && !s.admit(caller.Member, len(r.Body)) {
+	state, known := s.dedup.Begin(key, s.now(), reply)
+	if state == transport.Run && !s.admit(caller.Member, len(r.Body)) {
 		s.dedup.Abandon(key)
 		s.mu.Unlock()
-		answer(wire.Reply{ID: r.ID, Status: wire.StatusBusy})
+		respond(wire.Reply{ID: r.ID, Status: wire.StatusBusy})
 		return
 	}
 	s.mu.Unlock()
-	switch verdict {
+	switch state {
 	case transport.Run:
 		s.spawn(func() { s.run(caller.Member, key, r.Body) })
 	case transport.Known:
@@ -87,7 +87,7 @@ func (s *Server) Request(caller transport.Identity, r wire.Request, answer func(
 func (s *Server) run(from raft.MemberID, key transport.RequestKey, body []byte) {
 	size := len(body)
 	result, err := s.handler.Requested(s.ctx, from, body)
-	answer := responseOf(result, err)
+	response := responseOf(result, err)
 	s.mu.Lock()
 	s.release(from, size)
 	if s.ctx.Err() != nil {
@@ -95,10 +95,10 @@ func (s *Server) run(from raft.MemberID, key transport.RequestKey, body []byte) 
 		s.mu.Unlock()
 		return
 	}
-	waiters := s.dedup.Finish(key, s.now(), answer)
+	waiters := s.dedup.Finish(key, s.now(), response)
 	s.mu.Unlock()
 	for _, reply := range waiters {
-		reply(answer)
+		reply(response)
 	}
 }
 

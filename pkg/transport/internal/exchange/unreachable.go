@@ -31,7 +31,7 @@ func (o *UnreachablePeers) Add(id raft.MemberID) {
 }
 
 // Run calls tell for each member that was added, until the context ends.
-func (o *UnreachablePeers) Run(ctx context.Context, tell func(raft.MemberID)) {
+func (o *UnreachablePeers) Run(ctx context.Context, report func(raft.MemberID)) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -39,11 +39,11 @@ func (o *UnreachablePeers) Run(ctx context.Context, tell func(raft.MemberID)) {
 		case <-o.signal:
 		}
 		o.mu.Lock()
-		who := o.members
+		members := o.members
 		o.members = map[raft.MemberID]bool{}
 		o.mu.Unlock()
-		for id := range who {
-			tell(id)
+		for id := range members {
+			report(id)
 		}
 	}
 }

@@ -90,9 +90,9 @@ func (q *Queue[T]) Ready() <-chan struct{} { return q.signal }
 // waits. What is left is announced on Wake again.
 func (q *Queue[T]) Drain(dst []T, maxBytes int) []T {
 	q.mu.Lock()
-	for taken, first := 0, true; q.count > 0; first = false {
-		taken += q.ring[q.head].bytes
-		if !first && taken > maxBytes {
+	for drained, first := 0, true; q.count > 0; first = false {
+		drained += q.ring[q.head].bytes
+		if !first && drained > maxBytes {
 			break
 		}
 		dst = append(dst, q.pop())

@@ -50,7 +50,7 @@ func (c *Conn) Receive(now time.Duration, number uint64, payload []byte) ([]Mess
 	if !in.packets.Fresh(number) {
 		return nil, nil
 	}
-	asks, taken := false, true
+	ackEliciting, accepted := false, true
 	for len(payload) > 0 {
 		f, rest, err := next(payload)
 		if err != nil {
@@ -63,20 +63,20 @@ func (c *Conn) Receive(now time.Duration, number uint64, payload []byte) ([]Mess
 				return in.out, err
 			}
 		case kindPing:
-			asks = true
+			ackEliciting = true
 		case kindControl:
-			asks = true
+			ackEliciting = true
 			if in.control.Fresh(f.seq) {
 				in.control.Add(f.seq)
 				in.out = append(in.out, Message{Lane: Control, Body: f.body})
 			}
 		case kindBulk, kindFragment:
-			asks = true
-			taken = in.bulk(&f) && taken
+			ackEliciting = true
+			accepted = in.bulk(&f) && accepted
 		}
 	}
-	if taken {
-		in.record(now, number, asks)
+	if accepted {
+		in.record(now, number, ackEliciting)
 	}
 	return in.out, nil
 }
@@ -130,7 +130,7 @@ func (in *inbox) release() {
 
 // record enters a packet that was taken whole. It is acknowledged at once where something is missing before it, and with
 // every second one (RFC 9000, section 13.2).
-func (in *inbox) record(now time.Duration, number uint64, asks bool) {
+func (in *inbox) record(now time.Duration, number uint64, ackEliciting bool) {
 	highest := in.packets.Highest()
 	in.packets.Add(number)
 	if number > highest {
@@ -142,7 +142,7 @@ func (in *inbox) record(now time.Duration, number uint64, asks bool) {
 	for in.contiguousFrom > 1 && in.packets.Has(in.contiguousFrom-1) {
 		in.contiguousFrom--
 	}
-	if !asks {
+	if !ackEliciting {
 		return
 	}
 	in.unacknowledged++

@@ -52,11 +52,11 @@ func newRecovery(size int, guess time.Duration) recovery {
 
 // probeTimeout is how long an acknowledgement may take (section 6.2.1).
 func (r *recovery) probeTimeout() time.Duration {
-	pause := 3 * r.initialRTT
+	timeout := 3 * r.initialRTT
 	if r.smoothed > 0 {
-		pause = r.smoothed + max(4*r.variance, granularity)
+		timeout = r.smoothed + max(4*r.variance, granularity)
 	}
-	return min((pause+maxAckDelay)<<min(r.timeouts, 10), maxProbeTimeout)
+	return min((timeout+maxAckDelay)<<min(r.timeouts, 10), maxProbeTimeout)
 }
 
 // deadline is when expire has something to do; < 0: never.
@@ -171,8 +171,8 @@ func (c *Conn) arrived(now time.Duration, n uint64) bool {
 }
 
 // undoSpuriousLoss takes back what was made of a loss that was none (RFC 4015).
-func (r *recovery) undoSpuriousLoss(took, sent time.Duration) {
-	r.slack = min(max(2*r.slack, took-r.smoothed, granularity), maxSlack)
+func (r *recovery) undoSpuriousLoss(elapsed, sent time.Duration) {
+	r.slack = min(max(2*r.slack, elapsed-r.smoothed, granularity), maxSlack)
 	if sent <= r.reducedAt {
 		r.window, r.former = max(r.window, r.former), 0
 	}
@@ -209,15 +209,15 @@ func (c *Conn) release() {
 func (c *Conn) detectLoss(now time.Duration) {
 	r := &c.recovery
 	r.lossAt = -1
-	patience := max(9*max(r.latest, r.smoothed)/8, granularity) + r.slack
+	lossDelay := max(9*max(r.latest, r.smoothed)/8, granularity) + r.slack
 	for n := c.sent.first; n < min(r.highest, c.sent.end()); n++ {
 		p := c.sent.at(n)
 		switch {
 		case p.bytes == 0:
-		case (r.highest-n >= packetThreshold && r.slack == 0) || now >= p.at+patience:
+		case (r.highest-n >= packetThreshold && r.slack == 0) || now >= p.at+lossDelay:
 			c.lost(now, p)
-		case r.lossAt < 0 || p.at+patience < r.lossAt:
-			r.lossAt = p.at + patience
+		case r.lossAt < 0 || p.at+lossDelay < r.lossAt:
+			r.lossAt = p.at + lossDelay
 		}
 	}
 	c.trim(now)
