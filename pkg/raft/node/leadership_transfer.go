@@ -1,0 +1,60 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/coordd/coordd/pkg/raft"
+)
+
+// TransferLeadership hands leadership to a member, 0 for the one that has the most of the log, and waits until
+// it leads (dissertation, section 3.10). Errors: [NotLeaderError]; what the core refuses (raft.ErrTransferring,
+// raft.ErrNoTransferTarget); [ErrTransferFailed] when the transfer was given up or somebody else was elected;
+// [ErrStopped]; and the context's.
+func (n *Node) TransferLeadership(ctx context.Context, to raft.MemberID) error {
+	result := make(chan error, 1)
+	if !n.in.call(func(now time.Duration) { n.loop.transfer(to, now, result) }) {
+		return ErrStopped
+	}
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("handing over leadership: %w", ctx.Err())
+	case <-n.halted:
+		return ErrStopped
+	}
+}
+
+// transfer starts a transfer and watches how it ends.
+func (l *loop) transfer(to raft.MemberID, now time.Duration, result chan<- error) {
+	if err := l.core.TransferLeadership(to, now); err != nil {
+		if errors.Is(err, raft.ErrNotLeader) {
+			err = l.n.notLeader()
+		}
+		result <- fmt.Errorf("handing over leadership: %w", err)
+		return
+	}
+	if to == l.n.cfg.ID {
+		result <- nil
+		return
+	}
+	term := l.soft.Term
+	giveUp := now + 2*l.n.cfg.ElectionTimeoutMax // the core gives up after one election timeout
+	l.watch(func(now time.Duration) bool {
+		s := l.soft
+		switch {
+		case s.Leader != 0 && s.Leader != l.n.cfg.ID && (to == 0 || s.Leader == to):
+			result <- nil
+		case s.Term > term && s.Leader != 0:
+			result <- fmt.Errorf("member %s leads: %w", s.Leader, ErrTransferFailed)
+		case s.Role == raft.Leader && s.Term == term && l.core.Status().Transferee == 0, now >= giveUp:
+			result <- fmt.Errorf("given up: %w", ErrTransferFailed)
+		default:
+			return false
+		}
+		return true
+	})
+}
