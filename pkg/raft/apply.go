@@ -6,7 +6,8 @@ import (
 	"github.com/coordd/coordd/pkg/raft/tracker"
 )
 
-// applyBacklog is what was handed out to be applied and is not reported as applied.
+// applyBacklog tracks the entries that the core has output for applying and the caller has not yet
+// reported as applied.
 type applyBacklog struct {
 	inflight tracker.Inflight
 	// waitingBytes is the size of the entries in memory that are committed and not handed out yet.

@@ -42,13 +42,19 @@
 //
 // # How to read it
 //
-// core.go has the state, step.go the way of a message: admit, then the table of handlers by role and
-// type. election.go and vote.go choose a leader; follower.go is what a follower does with its messages;
-// propose.go, replicate.go and commit.go are the way of an entry; heartbeat.go, read.go and lease.go prove
-// leadership; leadership_transfer.go gives it away; durable.go holds back what vouches for a write until that is durable; output.go hands out what is to be done;
-// log.go, membership.go and cluster_time.go hold the log, the configurations in it and cluster time; snapshot.go
-// puts snapshots in the place of the log; learner_catchup.go makes voters of learners, and is where a leader changes the
-// configuration by itself; bootstrap.go and log_recovery.go keep directories that lost something from voting.
+//   - State and dispatch: core.go holds the state. step.go admits a message and selects the handler
+//     by role and type. output.go returns the work for the caller.
+//   - Elections: election.go and vote.go elect a leader. leadership_transfer.go hands leadership
+//     over.
+//   - Replication: propose.go, replicate.go and commit.go on the leader; follower.go on a follower.
+//     durable.go holds a message back until the write that it depends on is durable.
+//   - Reads: heartbeat.go, read.go and lease.go prove leadership.
+//   - Log: log.go holds the entries, membership.go their configurations, and cluster_time.go the
+//     cluster time. snapshot.go replaces the log with a snapshot.
+//   - Membership: config_change.go builds the next configuration. learner_catchup.go promotes
+//     learners and makes the leader's other automatic changes.
+//   - Data loss: bootstrap.go and log_recovery.go keep a member that may have lost data from
+//     voting.
 //
 // # Sources
 //

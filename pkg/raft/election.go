@@ -17,7 +17,7 @@ type election struct {
 	boundUntil time.Duration
 }
 
-// voteResponse is a peer's answer to a campaign.
+// voteResponse is a peer's response to a vote or pre-vote request.
 type voteResponse uint8
 
 const (

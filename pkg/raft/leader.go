@@ -15,7 +15,7 @@ type leadership struct {
 	uncommittedBytes int
 	sessions         uint64 // last session number given to a peer
 	unrecorded       bool   // a peer showed an incarnation that the configuration does not record
-	autoChangeDue    bool   // there may be something for tend to do
+	autoChangeDue    bool   // proposeAutoChange may have work
 
 	heartbeatAt time.Duration
 	rounds      rounds

@@ -12,7 +12,7 @@ type catchup struct {
 	result catchupResult
 }
 
-// catchupResult is how a warm-up ended.
+// catchupResult is the outcome of a learner's catch-up.
 type catchupResult uint8
 
 const (

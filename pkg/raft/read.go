@@ -13,7 +13,8 @@ type readRequest struct {
 	id   uint64
 }
 
-// readBatch are reads that wait for one round, with the commit index at which they joined it.
+// readBatch holds the reads that wait for one heartbeat round, and the commit index at which the
+// round started.
 type readBatch struct {
 	round uint64
 	index uint64

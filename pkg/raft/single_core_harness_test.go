@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// one makes a single core of a cluster of n, with a hand-made log, and an outgoing tray.
+// one returns a harness for one core of a cluster of n, with a hand-made log.
 func one(t *testing.T, n int, hard HardState, ts ...uint64) *coreHarness {
 	t.Helper()
 	h := &host{id: 1, log: entries(1, ts...), hard: hard}

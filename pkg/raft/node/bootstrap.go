@@ -100,7 +100,7 @@ func awaitedOf(ids []raft.MemberID, c *raft.Configuration) (out []Awaited) {
 	return out
 }
 
-// bootstrapLog follows what the log was told of a first start.
+// bootstrapLog tracks what the node has logged about members that are missing during bootstrap.
 type bootstrapLog struct {
 	since      time.Duration // the first look at which somebody was missing
 	waits      bool

@@ -41,7 +41,7 @@
 //	                                           ├──→ applier  → StateMachine.Apply → answers, reads
 //	                                           │       └→ snapshotter: view → file → Log.Compact
 //	                                           ├──→ fetcher  → Log.Entries
-//	                                           └──→ outgoing: file → chunks → incoming of a follower → its loop
+//	                                           └──→ snapshotSender → follower's snapshotReceiver
 //
 // The loop takes everything that has queued, feeds the core, takes one Output and carries it out; it never
 // waits for a disk, a peer or a callback. So whoever brings a message, a proposal or word of a write takes the loop's turn
@@ -70,10 +70,18 @@
 //
 // # How to read it
 //
-// node.go has the parts and their start, stop.go their end, loop.go one turn. appender.go is where promises become durable:
-// votes and acknowledgements leave there, behind their write. read.go, membership.go, forward.go, messages.go and
-// snapshotter.go have the public verbs; publish_state.go, status.go and events.go what is told; restore.go is the start from
-// what a directory holds; log_compaction.go and compaction_policy.go decide what goes.
+//   - Life cycle: node.go and restore.go start a node, loop.go runs one turn, and stop.go ends the
+//     node.
+//   - Writes: appender.go writes the log, and then sends the votes and acknowledgements that waited
+//     for the write. applier.go runs the state machine.
+//   - Leadership: leadership_transfer.go hands leadership over. disk_stall.go starts a transfer
+//     when the disk stalls.
+//   - Compaction: compaction_policy.go decides when to take a snapshot, snapshot_capture.go and
+//     snapshotter.go take and save the snapshot, and log_compaction.go removes the old entries.
+//   - Membership: membership.go and forward.go have the public methods. announce.go admits a node,
+//     and duplicate_member.go rejects a second node that claims to be an existing member.
+//   - Reads and messages: read.go and messages.go.
+//   - Reporting: publish_state.go, status.go and events.go.
 //
 // Sources: Ongaro's dissertation, sections 3.10 (leadership transfer), 4.1 and 4.2 (membership), 5.1 (snapshots), 6.4
 // (reads) and 10.2 (writing in parallel, batching, pipelining); package failure for φ.

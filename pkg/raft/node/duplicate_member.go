@@ -9,7 +9,7 @@ import (
 	"github.com/coordd/coordd/pkg/transport"
 )
 
-// probeTimeout is how long a member has to answer when somebody wants to know whether it is there.
+// probeTimeout limits how long a member may take to respond to a liveness probe.
 const probeTimeout = time.Second
 
 // Answers asks a member whether it is there, with the data directory that the configuration records, and reports whether it
@@ -25,7 +25,8 @@ func (n *Node) Answers(ctx context.Context, id raft.MemberID) bool {
 	return err == nil || errors.As(err, &remote)
 }
 
-// duplicateMemberError looks at the recorded directory of a member that announces itself with another one, and says what to do.
+// duplicateMemberError rejects a node that announces an existing member with a different data
+// directory. The advice depends on whether the recorded member responds to a probe.
 func (n *Node) duplicateMemberError(ctx context.Context, a *announcement) error {
 	m, _ := n.view.Load().config.Member(a.ID)
 	peer := transport.Peer{ID: m.ID, Name: m.Name, Incarnation: m.Incarnation, Former: m.Former}

@@ -10,7 +10,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-// memberOp is what a member asks the leader to do with it.
+// memberOp is an operation that a member forwards to the leader.
 type memberOp string
 
 const (
@@ -23,7 +23,7 @@ const (
 // forwardTimeout bounds how long a leader works on what another member asked for.
 const forwardTimeout = 10 * time.Second
 
-// opResult is the answer to an order or an announcement. An empty code means that it was done.
+// opResult is the response to a memberOp or an announcement. An empty code means success.
 type opResult struct {
 	Code string `json:"code,omitempty"`
 	Text string `json:"text,omitempty"`

@@ -13,7 +13,7 @@ import (
 // rejectionTTL is how long a refusal that did not come again is told of. A transport tries more often than that.
 const rejectionTTL = 10 * time.Second
 
-// rejectionLog remembers those that ended in a refusal.
+// rejectionLog records rejected handshakes in both directions.
 type rejectionLog struct {
 	mu       sync.Mutex
 	outbound map[raft.MemberID]outboundRejection // by whom this member looked for

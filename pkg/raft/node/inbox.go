@@ -42,7 +42,7 @@ type inbox struct {
 	closed        bool                          // nothing any more
 }
 
-// senderUsage is what waits of one member.
+// senderUsage counts the queued messages of one member.
 type senderUsage struct{ control, bulk, bytes int }
 
 func newInbox(l Limits) *inbox {

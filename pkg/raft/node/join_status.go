@@ -14,7 +14,7 @@ const joinLogInterval = 10 * time.Minute
 // errJoinSelf answers a node that asks itself, as one does that was given the same list of addresses as all others.
 var errJoinSelf = errors.New("it is this node's own address")
 
-// logDedup is what the log was told of addresses to join, and when.
+// logDedup records when each message was last logged, so that retries do not flood the log.
 type logDedup map[[2]string]time.Time
 
 // shouldLog reports whether something is to be said of an address. What comes and goes is no news each time.

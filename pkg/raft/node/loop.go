@@ -52,7 +52,7 @@ type loop struct {
 	counts   map[Outcome]int
 }
 
-// failedProposal is a refusal or a loss; successes are the applier's.
+// failedProposal is a rejected or lost proposal. The applier completes successful proposals.
 type failedProposal struct {
 	done func(Result, error)
 	err  error

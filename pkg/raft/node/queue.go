@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 )
 
-// queue joins two goroutines: many push, one takes everything at once. The taker sleeps on ready.
+// queue connects many producers to one consumer, which waits on ready and drains all items at once.
 type queue[T any] struct {
 	mu     sync.Mutex
 	items  []T
@@ -44,7 +44,7 @@ func (q *queue[T]) drain(spare []T) (items []T, closed bool) {
 	return items, q.closed
 }
 
-// close lets the taker end once it took what is left.
+// close lets the consumer exit after draining the remaining items.
 func (q *queue[T]) close() {
 	q.mu.Lock()
 	q.closed = true
@@ -52,7 +52,8 @@ func (q *queue[T]) close() {
 	notify(q.ready)
 }
 
-// signal wakes all who wait for something that they look at themselves: take the channel, look, then wait for it.
+// signal wakes all goroutines that wait for a condition. A waiter gets the channel, checks the
+// condition, and then waits on the channel.
 type signal struct {
 	mu sync.Mutex
 	c  chan struct{} // nil: nobody waits

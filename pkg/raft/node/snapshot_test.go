@@ -17,7 +17,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
 
-// soloNode is a lone node with a vault, on a log and a shelf that outlive it.
+// soloNode is a single node with a fakeMachine. Its log and snapshot store survive restarts.
 type soloNode struct {
 	*Node
 	log       *storage.Memory
@@ -36,7 +36,7 @@ func newSoloNode(t *testing.T, change func(*Config)) *soloNode {
 	return k
 }
 
-// restart starts a node on the log and the shelf.
+// restart starts a node on the existing log and snapshot store.
 func (k *soloNode) restart(t *testing.T, change func(*Config)) {
 	t.Helper()
 	must(t, k.tryStart(t, change))

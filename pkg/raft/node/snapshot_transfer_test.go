@@ -15,7 +15,7 @@ import (
 	"github.com/coordd/coordd/pkg/transport"
 )
 
-// spyMessenger is a transport that lets a test look at, and change, what a node asks others.
+// spyMessenger is a transport that lets a test inspect and change a node's requests.
 type spyMessenger struct {
 	transport.Transport
 	mu       sync.Mutex

@@ -42,7 +42,7 @@ func startTCPCluster(tb testing.TB, size int) *tcpCluster {
 	return r
 }
 
-// configure gives a node what is real.
+// configure gives a node its Badger log, snapshot directory and TCP transport.
 func (r *tcpCluster) configure(cfg *Config) {
 	dir := r.dirs[cfg.ID]
 	log, err := badgerlog.Open(badgerlog.Options{Dir: dir, ClusterName: "test", Member: cfg.ID, MemberName: cfg.Name})

@@ -19,7 +19,8 @@ const (
 	newCommand             = "needs version 2"
 )
 
-// gatedFakeMachine is a vault in which newCommand needs newVersion, in the log and in snapshots.
+// gatedFakeMachine is a fakeMachine in which newCommand needs newVersion, in the log and in
+// snapshots.
 type gatedFakeMachine struct{ *fakeMachine }
 
 func (v gatedFakeMachine) VersionFormat() versiongate.Format { return v }

@@ -40,7 +40,7 @@ func tryWriterOf(conn net.Conn) tryWriter {
 	return nil
 }
 
-// TryWrite implements eager. RawConn.Write would wait for another writer, and heed a deadline that is over.
+// TryWrite implements tryWriter. RawConn.Write would wait for another writer, and heed a deadline that is over.
 func (s *socket) TryWrite(b []byte) (n int, err error) {
 	s.b, s.n, s.err = b, 0, nil
 	closed := s.raw.Control(s.write)

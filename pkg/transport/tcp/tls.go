@@ -55,8 +55,8 @@ func (t *Transport) clientHandshake(ctx context.Context, conn net.Conn, address 
 	return secured, nil
 }
 
-// serverHandshake takes a caller's connection up to the first frame. One without TLS is judged by vouched, when it has said who it
-// is.
+// serverHandshake prepares an accepted connection for the first frame. verifyIdentity checks a
+// plaintext connection later, after the caller has identified itself.
 func (t *Transport) serverHandshake(conn net.Conn) (net.Conn, error) {
 	begun := &peekedConn{Conn: conn}
 	if _, err := io.ReadFull(conn, begun.head[:]); err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/coordd/coordd/pkg/transport/udp"
 )
 
-// fakeNetwork is wires for connections, and for datagrams what is between sockets.
+// fakeNetwork carries the TCP connections and the datagrams of a test.
 type fakeNetwork struct {
 	*wires.Wires
 
@@ -49,7 +49,7 @@ func (a *fakeNetwork) carries(from, to raft.MemberID, b []byte) bool {
 	return true
 }
 
-// fakeSocket is a socket whose datagrams the air may swallow.
+// fakeSocket is a socket whose datagrams the fakeNetwork may drop.
 type fakeSocket struct {
 	*net.UDPConn
 	self    raft.MemberID

@@ -15,7 +15,7 @@ import (
 
 const (
 	barrierTimeout = 20 * time.Millisecond
-	// largeAckKind begins a note; messages of cores begin with the version of their layout.
+	// largeAckKind is the first byte of that datagram; Raft messages begin with their version.
 	largeAckKind  = 0xff
 	largeAckBytes = 9
 )

@@ -28,8 +28,9 @@ const (
 	rttReportInterval = 100 * time.Millisecond
 )
 
-// session is a session with a peer: it lives as long as the connection on which its keys were agreed. One goroutine sends,
-// another one hands appends to the handler, and the socket's reader gives it what comes.
+// session is the UDP state for one peer. A session lives as long as the TCP connection that carried
+// its key exchange. One goroutine sends, another passes appends to the handler, and the socket's
+// reader delivers incoming datagrams.
 type session struct {
 	t     *Transport
 	peer  transport.Identity

@@ -6,7 +6,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// severity is what a message of Badger's means for the log.
+// severity classifies a Badger log message by its effect on the Raft log.
 type severity int
 
 const (

@@ -45,8 +45,8 @@ func (s *space) check(n int) error {
 	return nil
 }
 
-// checkForShrink is room for what gives space back: it may go into the reserve, which is there for it, and leaves
-// half of it to Badger's flushes.
+// checkForShrink is check for a write that frees space. Such a write may use the reserve, but
+// leaves half of it to Badger.
 func (s *space) checkForShrink() error {
 	free, err := s.free(s.dir)
 	if err != nil {

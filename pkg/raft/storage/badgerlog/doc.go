@@ -1,5 +1,6 @@
-// Package badgerlog is a member's log on disk: a journal that makes entries and hard state durable, Badger v4, from which they
-// are read, and a small file, the sidecar, that remembers what was once acknowledged.
+// Package badgerlog stores a member's log on disk. A write-ahead log (WAL) makes entries and hard
+// state durable, Badger v4 serves reads, and a small file, the sidecar, records what the member has
+// acknowledged. The WAL's file and the exported names call the WAL "journal".
 //
 // # The directory
 //

@@ -72,7 +72,7 @@ func (q *queue) view() tail {
 }
 
 // reserve waits until there is room for a write of n bytes in the journal, and for what it holds in memory. ErrNoSpace: that
-// waits for room on the disk, and the caller is not patient.
+// waits for room on the disk, and waitForSpace is false.
 func (q *queue) reserve(n int, waitForSpace bool) (ledger.Span, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -183,7 +183,7 @@ func (q *queue) waitError(waitForSpace bool) error {
 	return q.short
 }
 
-// cancelWaits has nobody wait for room on the disk any more, not even who is patient.
+// cancelWaits ends all waits for disk space, including those of callers that set waitForSpace.
 func (q *queue) cancelWaits() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -191,7 +191,8 @@ func (q *queue) cancelWaits() {
 	q.moved.Broadcast()
 }
 
-// flush waits until Badger has all that is in the queue now; patient: also for room on the disk.
+// flush waits until Badger has stored all parts that are queued now. With waitForSpace, flush also
+// waits for disk space.
 func (q *queue) flush(waitForSpace bool) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()

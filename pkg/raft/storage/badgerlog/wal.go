@@ -14,8 +14,8 @@ import (
 
 const walName = "journal"
 
-// wal is the file that makes batches durable, with one write each. All of its blocks were written before it is used, so
-// that a write changes no metadata of the file system.
+// wal is the write-ahead log: the file named "journal", which makes each batch durable with one
+// write. All blocks are written before first use, so that a write changes no file system metadata.
 type wal struct {
 	f      *os.File
 	size   int64

@@ -20,7 +20,7 @@ const (
 	announceTimeout = time.Minute
 )
 
-// announceLimiter counts who announces itself.
+// announceLimiter limits the rate and concurrency of announcements from unknown peers.
 type announceLimiter struct {
 	mu      sync.Mutex
 	running int

@@ -48,7 +48,7 @@ type Outbox struct {
 	cause  error         // why; set before ended is closed
 
 	mu            sync.Mutex
-	waiting       *list.List // of *call, and of Parcel for a notification
+	waiting       *list.List // of *call, and of Envelope for a notification
 	calls         map[transport.RequestID]*call
 	number        uint64
 	notifications int
@@ -80,7 +80,7 @@ func (o *Outbox) Busy() bool {
 }
 
 // Drain moves what waits to dst, in order: as much as maxBytes and, of requests, the window allow, and at least one if any
-// may go. What is left is announced on Wake when it may go.
+// may go. What is left is signaled on Ready when it may go.
 func (o *Outbox) Drain(dst []Envelope, maxBytes int) []Envelope {
 	o.mu.Lock()
 	defer o.mu.Unlock()

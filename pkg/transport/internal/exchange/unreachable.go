@@ -8,9 +8,9 @@ import (
 	"github.com/coordd/coordd/pkg/transport/internal/queue"
 )
 
-// UnreachablePeers collects members that cannot be reached until the handler is told of them, on a goroutine of its own: the failure
-// may be found within Send, whose caller holds who knows what. A member that is added twice in between is told of once. It is
-// safe for concurrent use.
+// UnreachablePeers collects unreachable members and reports them to the handler on a separate
+// goroutine, because Send may detect the failure while its caller holds locks. A member that is
+// added twice before the report is reported once. UnreachablePeers is safe for concurrent use.
 type UnreachablePeers struct {
 	signal  queue.Signal
 	mu      sync.Mutex
@@ -22,7 +22,7 @@ func NewUnreachablePeers() *UnreachablePeers {
 	return &UnreachablePeers{signal: queue.NewSignal(), members: map[raft.MemberID]bool{}}
 }
 
-// Add has a member told of.
+// Add queues a member for reporting.
 func (o *UnreachablePeers) Add(id raft.MemberID) {
 	o.mu.Lock()
 	o.members[id] = true
@@ -30,7 +30,7 @@ func (o *UnreachablePeers) Add(id raft.MemberID) {
 	o.signal.Notify()
 }
 
-// Run calls tell for each member that was added, until the context ends.
+// Run calls report for each added member, until the context ends.
 func (o *UnreachablePeers) Run(ctx context.Context, report func(raft.MemberID)) {
 	for {
 		select {

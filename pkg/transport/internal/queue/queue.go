@@ -60,10 +60,10 @@ func (q *Queue[T]) Push(value T, bytes int) (dropped int) {
 	return dropped
 }
 
-// Notify wakes the taker.
+// Notify wakes the consumer.
 func (q *Queue[T]) Notify() { q.signal.Notify() }
 
-// Put is Push for who takes the value out again itself, or calls Announce.
+// Put is Push without the notification. The caller must drain the queue itself or call Notify.
 func (q *Queue[T]) Put(value T, bytes int) (dropped int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -87,7 +87,7 @@ func (q *Queue[T]) Put(value T, bytes int) (dropped int) {
 func (q *Queue[T]) Ready() <-chan struct{} { return q.signal }
 
 // Drain moves waiting values to dst, oldest first: as many as maxBytes allows, and at least one if any
-// waits. What is left is announced on Wake again.
+// waits. What is left is signaled on Ready again.
 func (q *Queue[T]) Drain(dst []T, maxBytes int) []T {
 	q.mu.Lock()
 	for drained, first := 0, true; q.count > 0; first = false {

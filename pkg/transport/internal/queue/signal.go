@@ -1,9 +1,10 @@
 package queue
 
-// Signal wakes the goroutine that receives from it. It is heard later, too, and once however often it was rung.
+// Signal wakes the goroutine that receives from it. A notification stays pending until received,
+// and repeated notifications coalesce.
 type Signal chan struct{}
 
-// NewSignal was not rung.
+// NewSignal returns a Signal with no pending notification.
 func NewSignal() Signal { return make(Signal, 1) }
 
 // Notify never blocks.
