@@ -257,7 +257,7 @@ func rejectZeros(f *pflag.FlagSet) error {
 
 // configFailure is a mistake in how the node was called, unless it passes by itself: who starts it again then gets on.
 func configFailure(err error) error {
-	var c *daemon.ConfigError
+	var c *daemon.Error
 	if errors.As(err, &c) && !c.Passes() {
 		return usagef("%w", err)
 	}

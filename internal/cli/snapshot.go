@@ -66,7 +66,7 @@ func snapshotSaveCommand() *cobra.Command {
 		if err := c.connected(cmd, func(cl *client.Client) error { return fetchSnapshot(cmd.Context(), cl.Operator(), part, bar.bytes) }); err != nil {
 			return errors.Join(err, removeIfThere(part))
 		}
-		s, err := daemon.InspectSnapshot(part, bar.bytes)
+		s, err := daemon.Inspect(part, bar.bytes)
 		bar.end()
 		if err == nil {
 			err = os.Rename(part, file)
@@ -151,7 +151,7 @@ func snapshotInspectCommand() *cobra.Command {
 			return err
 		}
 		bar := newProgress(cmd, *format)
-		s, err := daemon.InspectSnapshot(file, bar.bytes)
+		s, err := daemon.Inspect(file, bar.bytes)
 		bar.end()
 		done()
 		if err != nil {
@@ -237,8 +237,8 @@ func snapshotRestoreCommand() *cobra.Command {
 		}
 		o.File = file
 		bar := newProgress(cmd, *format)
-		o.Told = bar.bytes
-		r, err := daemon.RestoreSnapshot(cmd.Context(), o)
+		o.Progress = bar.bytes
+		r, err := daemon.Restore(cmd.Context(), o)
 		bar.end()
 		done()
 		if err != nil {
@@ -250,7 +250,7 @@ func snapshotRestoreCommand() *cobra.Command {
 }
 
 // printNewCluster says what a restore or a recovery made.
-func printNewCluster(cmd *cobra.Command, format outputFormat, r *daemon.Rebirth) error {
+func printNewCluster(cmd *cobra.Command, format outputFormat, r *daemon.NewCluster) error {
 	if format != outputText {
 		b, err := json.Marshal(r)
 		if err != nil {
@@ -315,7 +315,7 @@ func memberRecoverCommand() *cobra.Command {
 		if !o.AcceptLoss {
 			return usagef("member recover gives up whatever only the other members have; if they are lost for good, say so with --accept-loss. Nothing was changed")
 		}
-		r, err := daemon.RecoverMember(cmd.Context(), o)
+		r, err := daemon.Recover(cmd.Context(), o)
 		if err != nil {
 			return configFailure(err)
 		}

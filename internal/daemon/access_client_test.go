@@ -20,7 +20,7 @@ import (
 // connect returns a client of a namespace.
 func connect(t *testing.T, url, ns string, opts ...nats.Option) *client.Client {
 	t.Helper()
-	c, err := client.Connect(t.Context(), url, client.WithNamespace(ns), client.WithTimeout(askLimit), client.WithTTL(time.Hour),
+	c, err := client.Connect(t.Context(), url, client.WithNamespace(ns), client.WithTimeout(RequestTimeout), client.WithTTL(time.Hour),
 		client.WithNATSOptions(opts...))
 	if err != nil {
 		t.Fatal(err)
@@ -121,7 +121,7 @@ func denied(t *testing.T, what string, call func() error) {
 
 func TestUsersOfOneNode(t *testing.T) {
 	t.Parallel()
-	checkUsers(t, []Config{testConfig(t, "n1")}, denied)
+	checkUsers(t, []Config{SingleConfig(t, "n1")}, denied)
 }
 
 // checkUsers has users of each kind work, spread over the nodes.
@@ -139,7 +139,7 @@ func checkUsers(t *testing.T, cfgs []Config, denied denialCheck) {
 		t.Fatal(err)
 	}
 	for i := range cfgs {
-		cfgs[i].NATSUsers = usersFile(t, fmt.Sprintf(`
+		cfgs[i].NATSUsers = UsersFile(t, fmt.Sprintf(`
 users:
   - {user: hashed, password: "%s", namespaces: [a]}
   - {nkey: %s, namespaces: [a, b]}
@@ -147,8 +147,8 @@ users:
   - {user: reader, password: p, namespaces: [a], read_only: true}
 `, hash, public))
 	}
-	nodes := runAll(t, cfgs)
-	leaderOf(nodes)
+	nodes := StartAll(t, cfgs)
+	WaitLeader(nodes)
 	var urls []string
 	for i := range 3 {
 		urls = append(urls, "nats://"+nodes[i%len(nodes)].d.cfg.NATSListen)

@@ -17,13 +17,13 @@ import (
 // TestUsersAreReadAgain changes the file while clients are connected: who may stay does, on the same connection.
 func TestUsersAreReadAgain(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t, "n1")
-	cfg.NATSUsers = usersFile(t, threeUsers)
-	r := run(t, cfg)
-	leaderOf([]*running{r})
+	cfg := SingleConfig(t, "n1")
+	cfg.NATSUsers = UsersFile(t, threeUsers)
+	r := Start(t, cfg)
+	WaitLeader([]*Node{r})
 	url := "nats://" + r.d.cfg.NATSListen
-	a, b := visit(t, url, nats.UserInfo("a", "pa"), nats.NoReconnect()), visit(t, url, nats.UserInfo("b", "pb"), nats.NoReconnect())
-	if !a.answered("coord.v1.a.lock.get.x") || !b.answered("coord.v1.b.lock.get.x") || a.mayPublish("coord.v1.c.lock.get.x") {
+	a, b := dialNATS(t, url, nats.UserInfo("a", "pa"), nats.NoReconnect()), dialNATS(t, url, nats.UserInfo("b", "pb"), nats.NoReconnect())
+	if !a.responds("coord.v1.a.lock.get.x") || !b.responds("coord.v1.b.lock.get.x") || a.mayPublish("coord.v1.c.lock.get.x") {
 		t.Fatal("the first file is not in force")
 	}
 	again := func(text string) error {
@@ -37,17 +37,17 @@ func TestUsersAreReadAgain(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if !b.answered("coord.v1.b.lock.get.x") {
+	if !b.responds("coord.v1.b.lock.get.x") {
 		t.Error("a file that was refused cut a client")
 	}
 	if err := again(`users: [{user: a, password: pa, namespaces: [a, c]}, {user: new, password: pn, namespaces: [b]}]`); err != nil {
 		t.Fatal(err)
 	}
 	testenv.Eventually(t, "b is cut", b.nc.IsClosed)
-	if !a.nc.IsConnected() || !a.answered("coord.v1.a.lock.get.x") || !a.answered("coord.v1.c.lock.get.x") {
+	if !a.nc.IsConnected() || !a.responds("coord.v1.a.lock.get.x") || !a.responds("coord.v1.c.lock.get.x") {
 		t.Error("a was cut, or has not what it may do now")
 	}
-	if !visit(t, url, nats.UserInfo("new", "pn")).answered("coord.v1.b.lock.get.x") {
+	if !dialNATS(t, url, nats.UserInfo("new", "pn")).responds("coord.v1.b.lock.get.x") {
 		t.Error("the new user has no answer")
 	}
 }
@@ -134,16 +134,16 @@ func TestCredentials(t *testing.T) {
 	t.Parallel()
 	x := newAuthority(t)
 	x.user("node", "")
-	cfg := testConfig(t, "n1")
-	cfg.NATSClusterListen = freeAddr(t)
+	cfg := SingleConfig(t, "n1")
+	cfg.NATSClusterListen = FreeAddr(t)
 	cfg.NATSUsers = x.write("users.yaml", "operator: operator.jwt\naccounts: [coordd.jwt]\nnode_credentials: node.creds\n")
-	r := run(t, cfg)
-	leaderOf([]*running{r})
+	r := Start(t, cfg)
+	WaitLeader([]*Node{r})
 	url := "nats://" + r.d.cfg.NATSListen
 	creds := nats.UserCredentials(x.user("a", "a"))
 	useAll(t, connect(t, url, "a", creds))
 	denied(t, "a lock of b", func() error { _, err := connect(t, url, "b", creds).TryLock(t.Context(), "x"); return err })
-	checkNamespaces(t, visit(t, url, creds), visit(t, url, nats.UserCredentials(x.user("ops", ""))))
+	checkNamespaces(t, dialNATS(t, url, creds), dialNATS(t, url, nats.UserCredentials(x.user("ops", ""))))
 	if nc, err := nats.Connect(url, nats.UserCredentials(newAuthority(t).user("a", "a"))); err == nil {
 		nc.Close()
 		t.Error("credentials of another authority were taken")

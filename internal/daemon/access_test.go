@@ -14,59 +14,59 @@ import (
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 )
 
-// guest is a connection that remembers what NATS refused it.
-type guest struct {
+// natsClient is a connection that remembers what NATS refused it.
+type natsClient struct {
 	t  *testing.T
 	nc *nats.Conn
 }
 
-func visit(t *testing.T, url string, opts ...nats.Option) *guest {
+func dialNATS(t *testing.T, url string, opts ...nats.Option) *natsClient {
 	t.Helper()
-	nc, err := nats.Connect(url, append(opts, nats.Timeout(askLimit), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), client.PrivateInbox)...)
+	nc, err := nats.Connect(url, append(opts, nats.Timeout(RequestTimeout), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), client.PrivateInbox)...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(nc.Close)
-	return &guest{t, nc}
+	return &natsClient{t, nc}
 }
 
-// refused reports whether the server refuses what was sent last. It answers in order, so that a refusal comes before the
+// rejected reports whether the server refuses what was sent last. It answers in order, so that a refusal comes before the
 // answer to the flush.
-func (g *guest) refused(what, subject string) bool {
+func (g *natsClient) rejected(what, subject string) bool {
 	g.t.Helper()
-	if err := g.nc.FlushTimeout(askLimit); err != nil {
+	if err := g.nc.FlushTimeout(RequestTimeout); err != nil {
 		g.t.Fatal(err)
 	}
 	err := g.nc.LastError()
 	return err != nil && strings.Contains(err.Error(), fmt.Sprintf("%s to %q", what, subject))
 }
 
-func (g *guest) mayPublish(subject string) bool {
+func (g *natsClient) mayPublish(subject string) bool {
 	g.t.Helper()
 	if err := g.nc.Publish(subject, []byte(`{"nonsense":1}`)); err != nil {
 		g.t.Fatal(err)
 	}
-	return !g.refused("Publish", subject)
+	return !g.rejected("Publish", subject)
 }
 
-func (g *guest) mayHear(subject string) bool {
+func (g *natsClient) maySubscribe(subject string) bool {
 	g.t.Helper()
 	sub, err := g.nc.SubscribeSync(subject)
 	if err != nil {
 		g.t.Fatal(err)
 	}
 	defer func() { _ = sub.Unsubscribe() }()
-	return !g.refused("Subscription", subject)
+	return !g.rejected("Subscription", subject)
 }
 
-// answered reports whether coordd answers on a subject. The request is one that every verb refuses, so that nothing is done.
-func (g *guest) answered(subject string) bool {
+// responds reports whether coordd answers on a subject. The request is one that every verb refuses, so that nothing is done.
+func (g *natsClient) responds(subject string) bool {
 	g.t.Helper()
-	return strings.Contains(string(request(g.t, g.nc, subject, `{"nonsense":1}`).Data), "BAD_REQUEST")
+	return strings.Contains(string(Request(g.t, g.nc, subject, `{"nonsense":1}`).Data), "BAD_REQUEST")
 }
 
 // checkNamespaces looks at every subject of the protocol: a has the namespace a, and operator the operators' verbs.
-func checkNamespaces(t *testing.T, a, operator *guest) {
+func checkNamespaces(t *testing.T, a, operator *natsClient) {
 	t.Helper()
 	seen := map[verb.SubjectKind]int{}
 	for _, s := range verb.Subjects() {
@@ -75,11 +75,11 @@ func checkNamespaces(t *testing.T, a, operator *guest) {
 		hears := s.Kind == verb.SubjectEvents || s.Kind == verb.SubjectWatch
 		switch s.Kind {
 		case verb.SubjectCommand, verb.SubjectRead:
-			if !a.answered(ours) {
+			if !a.responds(ours) {
 				t.Errorf("%s is not answered", ours)
 			}
 		case verb.SubjectOperator, verb.SubjectStatus:
-			if name := strings.ReplaceAll(ours, ".x.status", ".n1.status"); !operator.answered(name) {
+			if name := strings.ReplaceAll(ours, ".x.status", ".n1.status"); !operator.responds(name) {
 				t.Errorf("%s is not answered to an operator", name)
 			}
 			fallthrough
@@ -95,7 +95,7 @@ func checkNamespaces(t *testing.T, a, operator *guest) {
 			if theirs == ours {
 				may = false
 			}
-			if a.mayHear(subject) != may {
+			if a.maySubscribe(subject) != may {
 				t.Errorf("a client of a may listen on %s: %v", subject, !may)
 			}
 		}
@@ -103,12 +103,12 @@ func checkNamespaces(t *testing.T, a, operator *guest) {
 	if seen[verb.SubjectCommand] < 25 || seen[verb.SubjectRead] < 12 || seen[verb.SubjectOperator] < 10 || len(seen) != 8 {
 		t.Errorf("subjects by kind: %v", seen)
 	}
-	if members := "coord.cluster.v1.members"; !operator.mayHear(members) || operator.mayPublish(members) {
+	if members := "coord.cluster.v1.members"; !operator.maySubscribe(members) || operator.mayPublish(members) {
 		t.Errorf("an operator has to hear %s, and not to publish there", members)
 	}
 	for _, subject := range []string{">", "*.>", "coord.>", "coord.v1.>", "coord.v1.*.evt.>", "coord.v1.*.watch.>", "coord.v1.a.>", "$SRV.>", "_INBOX.>", "_INBOX.b.>",
 		"_INBOX.coordd.>", "_INBOX.*"} {
-		if a.mayHear(subject) {
+		if a.maySubscribe(subject) {
 			t.Errorf("a client of a may listen on %s", subject)
 		}
 	}
@@ -121,16 +121,16 @@ func checkNamespaces(t *testing.T, a, operator *guest) {
 
 // checkForgery has a client ask for an answer on the subject of another namespace's events, and of its own, and an operator,
 // who may ask for the nodes' status and has no namespace, on both.
-func checkForgery(t *testing.T, a, b, operator *guest) {
+func checkForgery(t *testing.T, a, b, operator *natsClient) {
 	t.Helper()
 	var subs []*nats.Subscription
-	for g, subject := range map[*guest]string{a: "coord.v1.a.evt.1", b: "coord.v1.b.evt.1"} {
+	for g, subject := range map[*natsClient]string{a: "coord.v1.a.evt.1", b: "coord.v1.b.evt.1"} {
 		sub, err := g.nc.SubscribeSync(subject)
 		if err != nil {
 			t.Fatal(err)
 		}
 		subs = append(subs, sub)
-		if g.refused("Subscription", subject) {
+		if g.rejected("Subscription", subject) {
 			t.Fatalf("can't listen on %s", subject)
 		}
 		if err := a.nc.PublishRequest("coord.v1.a.lock.get.x", subject, []byte(`{}`)); err != nil {
@@ -140,13 +140,13 @@ func checkForgery(t *testing.T, a, b, operator *guest) {
 			if err := operator.nc.PublishRequest(status, subject, nil); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := operator.nc.Request(status, nil, askLimit); err != nil { // it comes after the answer to the other one
+			if _, err := operator.nc.Request(status, nil, RequestTimeout); err != nil { // it comes after the answer to the other one
 				t.Errorf("%s: %v", status, err)
 			}
 		}
 	}
 	for range 3 { // answers are in order
-		if !a.answered("coord.v1.a.lock.get.x") || !b.answered("coord.v1.b.lock.get.x") {
+		if !a.responds("coord.v1.a.lock.get.x") || !b.responds("coord.v1.b.lock.get.x") {
 			t.Fatal("no answer")
 		}
 	}
@@ -157,8 +157,8 @@ func checkForgery(t *testing.T, a, b, operator *guest) {
 	}
 }
 
-// usersFile writes a file of users that nobody else can read.
-func usersFile(t *testing.T, text string) string {
+// UsersFile writes a file of users that nobody else can read.
+func UsersFile(t *testing.T, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "users.yaml")
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -177,14 +177,14 @@ users:
 // TestAClientIsBoundToItsNamespace goes through every subject that there is.
 func TestAClientIsBoundToItsNamespace(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t, "n1")
-	cfg.NATSUsers = usersFile(t, threeUsers)
-	r := run(t, cfg)
-	leaderOf([]*running{r})
+	cfg := SingleConfig(t, "n1")
+	cfg.NATSUsers = UsersFile(t, threeUsers)
+	r := Start(t, cfg)
+	WaitLeader([]*Node{r})
 	url := "nats://" + r.d.cfg.NATSListen
-	a, b := visit(t, url, nats.UserInfo("a", "pa")), visit(t, url, nats.UserInfo("b", "pb"))
-	checkNamespaces(t, a, visit(t, url, nats.UserInfo("ops", "po")))
-	checkForgery(t, a, b, visit(t, url, nats.UserInfo("ops", "po")))
+	a, b := dialNATS(t, url, nats.UserInfo("a", "pa")), dialNATS(t, url, nats.UserInfo("b", "pb"))
+	checkNamespaces(t, a, dialNATS(t, url, nats.UserInfo("ops", "po")))
+	checkForgery(t, a, b, dialNATS(t, url, nats.UserInfo("ops", "po")))
 	for _, opts := range [][]nats.Option{nil, {nats.UserInfo("a", "pb")}, {nats.UserInfo("coordd", "")}} {
 		if nc, err := nats.Connect(url, opts...); err == nil {
 			nc.Close()
@@ -197,7 +197,7 @@ func TestAClientIsBoundToItsNamespace(t *testing.T) {
 func TestAPublicAddressNeedsUsers(t *testing.T) {
 	t.Parallel()
 	files := credentialstest.New(t, "coordd").Files(t, t.TempDir(), "n1")
-	users := usersFile(t, threeUsers)
+	users := UsersFile(t, threeUsers)
 	for what, c := range map[string]struct{ tls, users, ok bool }{"nothing": {}, "TLS": {tls: true}, "users": {users: true}, "both": {true, true, true}} {
 		cfg := valid(func(cfg *Config) {
 			cfg.NATSListen = "0.0.0.0:4222"

@@ -14,17 +14,17 @@ import (
 	"github.com/coordd/coordd/internal/natsserver/access"
 )
 
-// leastToken is how short a token of the console's files may be: one that was drawn is longer.
-const leastToken = 16
+// requiredTokenLength is how short a token of the console's files may be: one that was drawn is longer.
+const requiredTokenLength = 16
 
 // startAPI makes the gateway of the HTTP API. It connects to nothing before somebody asks.
 func (d *Daemon) startAPI() error {
-	tokens, err := d.cfg.loadTokens()
+	tokens, err := d.cfg.LoadTokens()
 	if err != nil {
 		return err
 	}
-	api := gateway.New(gateway.Config{Connect: d.connectAs, Node: d.cfg.Name, Home: d.homeOf, SubjectPrefix: d.cfg.SubjectPrefix, Origins: d.cfg.HTTPOrigins,
-		MaxLong: d.webConns.most * maxLong / maxWebConns, CutOff: d.svc.CutOff, Cluster: d.svc.Cluster,
+	api := gateway.New(gateway.Config{Connect: d.ConnectAs, Node: d.cfg.Name, Home: d.defaultNamespace, SubjectPrefix: d.cfg.SubjectPrefix, Origins: d.cfg.HTTPOrigins,
+		MaxLong: d.httpConns.limit * maxLong / maxHTTPConns, CutOff: d.svc.CutOff, Cluster: d.svc.Cluster,
 		Applied:  d.svc.Applied,
 		NoQuorum: d.watchQuorum(), CheckSession: d.svc.CheckSession, Timeout: d.clusterTimeout(),
 		SessionEvents: d.sessionEvents, Version: Version, Logger: d.log.Named("api"), Observer: d.metrics.HTTP()})
@@ -39,8 +39,8 @@ func (d *Daemon) sessionEvents(ctx context.Context, ns string, session uint64) (
 	return gateway.SessionEvents(found), err
 }
 
-// loadTokens reads the files of tokens: one on each line, behind # nothing counts.
-func (c *Config) loadTokens() (*gateway.Tokens, error) {
+// LoadTokens reads the files of tokens: one on each line, behind # nothing counts.
+func (c *Config) LoadTokens() (*gateway.Tokens, error) {
 	readers, err := readTokens("console-token-file", c.ConsoleTokenFile)
 	if err != nil {
 		return nil, err
@@ -55,19 +55,19 @@ func readTokens(setting, path string) (tokens []string, err error) {
 	}
 	text, err := access.ReadSecret(path)
 	if err != nil {
-		return nil, bad(setting, "%w", err)
+		return nil, Errorf(setting, "%w", err)
 	}
 	for line := range strings.Lines(string(files.DecodeText(text))) {
 		line, _, _ = strings.Cut(line, "#")
 		for _, token := range natsconn.SplitList(line) {
-			if len(token) < leastToken {
-				return nil, bad(setting, "%s has a token of %d characters: use %d or more, as `openssl rand -hex 16` makes them", path, len(token), leastToken)
+			if len(token) < requiredTokenLength {
+				return nil, Errorf(setting, "%s has a token of %d characters: use %d or more, as `openssl rand -hex 16` makes them", path, len(token), requiredTokenLength)
 			}
 			tokens = append(tokens, token)
 		}
 	}
 	if len(tokens) == 0 {
-		return nil, bad(setting, "%s has no token", path)
+		return nil, Errorf(setting, "%s has no token", path)
 	}
 	return tokens, nil
 }
@@ -77,20 +77,20 @@ func (c *Config) completeAPI() error {
 	for i, origin := range c.HTTPOrigins {
 		origin = strings.ToLower(strings.TrimSuffix(strings.TrimSpace(origin), "/"))
 		if !gateway.CheckOrigin(origin) {
-			return bad("http-origins", "%q is not the origin of a page, such as https://ops.example.org", c.HTTPOrigins[i])
+			return Errorf("http-origins", "%q is not the origin of a page, such as https://ops.example.org", c.HTTPOrigins[i])
 		}
 		c.HTTPOrigins[i] = origin
 	}
-	if _, err := parseTrustedProxies(c.HTTPTrustedProxies); err != nil {
+	if _, err := ParseTrustedProxies(c.HTTPTrustedProxies); err != nil {
 		return err
 	}
-	_, err := c.loadTokens()
+	_, err := c.LoadTokens()
 	return err
 }
 
-// connectAs connects to NATS as somebody who came by HTTP: NATS says who it is and what it may do. Holders of the console's tokens are
+// ConnectAs connects to NATS as somebody who came by HTTP: NATS says who it is and what it may do. Holders of the console's tokens are
 // users of their own at the embedded server, and the node itself at any other.
-func (d *Daemon) connectAs(who gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
+func (d *Daemon) ConnectAs(who gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
 	if d.nats != nil {
 		inner := ""
 		switch who.Role {
@@ -110,31 +110,31 @@ func (d *Daemon) connectAs(who gateway.Login, opts ...nats.Option) (*nats.Conn, 
 			login.User, login.Password = who.User, who.Password
 		}
 	}
-	own, err := login.options()
+	own, err := login.Options()
 	if err != nil {
 		return nil, err
 	}
 	return nats.Connect(urls, append(own, opts...)...)
 }
 
-// homeOf is the namespace that a user means who names none.
-func (d *Daemon) homeOf(user string) string {
+// defaultNamespace is the namespace that a user means who names none.
+func (d *Daemon) defaultNamespace(user string) string {
 	if d.nats == nil {
 		return ""
 	}
 	return d.nats.Home(user)
 }
 
-// knowsUsers reports whether NATS asks clients who they are. Then the API needs no certificate beside.
-func (c *Config) knowsUsers() bool {
+// RequiresLogin reports whether NATS asks clients who they are. Then the API needs no certificate beside.
+func (c *Config) RequiresLogin() bool {
 	l := c.NATSLogin
 	l.CAFile = "" // that is about the server
-	return c.NATSUsers != "" || c.NATSExternal != "" && (!l.none() || natsconn.WithoutUsers(c.NATSExternal) != c.NATSExternal)
+	return c.NATSUsers != "" || c.NATSExternal != "" && (!l.isZero() || natsconn.WithoutUsers(c.NATSExternal) != c.NATSExternal)
 }
 
 // withAPI serves the API, and everything else by next.
 func (d *Daemon) withAPI(next http.Handler) http.Handler {
-	proxies, _ := parseTrustedProxies(d.cfg.HTTPTrustedProxies) // completeAPI has validated them
+	proxies, _ := ParseTrustedProxies(d.cfg.HTTPTrustedProxies) // completeAPI has validated them
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		api := d.api.Load()
 		switch {

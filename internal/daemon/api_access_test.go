@@ -27,11 +27,11 @@ const (
 
 func login(user string) []string { return basic(user, "password-of-"+user) }
 
-// tellsNoSecret looks for passwords and tokens in a node's log, in the end.
-func tellsNoSecret(t *testing.T, r *running, more ...string) {
+// checkNoSecretLogged looks for passwords and tokens in a node's log, in the end.
+func checkNoSecretLogged(t *testing.T, r *Node, more ...string) {
 	t.Helper()
 	t.Cleanup(func() {
-		log := r.log.String()
+		log := r.Log.String()
 		if !strings.Contains(log, "[TRACE]") {
 			t.Error("the log has not all that there could be")
 		}
@@ -59,7 +59,7 @@ func tokenFile(t *testing.T, text string) string {
 // withUsers has a node ask who comes.
 func withUsers(t *testing.T, cfg Config) Config {
 	t.Helper()
-	cfg.NATSUsers = usersFile(t, apiUsers)
+	cfg.NATSUsers = UsersFile(t, apiUsers)
 	cfg.ConsoleTokenFile, cfg.ConsoleOperatorTokenFile = tokenFile(t, "# of the console\n"+readerToken+"\n"), tokenFile(t, operatorToken)
 	cfg.HTTPOrigins, cfg.LogLevel = []string{friend}, "trace"
 	return cfg
@@ -130,15 +130,15 @@ func fillIn(t *testing.T, route, name string) (what string, of need) {
 // TestWhoMayAskWhat asks by every route, as everybody.
 func TestWhoMayAskWhat(t *testing.T) {
 	t.Parallel()
-	r := run(t, withUsers(t, testConfig(t, "n1")))
-	leaderOf([]*running{r})
-	a := r.as(login("a")...)
+	r := Start(t, withUsers(t, SingleConfig(t, "n1")))
+	WaitLeader([]*Node{r})
+	a := r.As(login("a")...)
 	tokens := map[string]string{}
 	for _, kind := range []string{"locks", "elections"} {
-		made := a.ask("POST /"+kind+"/there-"+kind+"?ttl=1h&owner=hidden&metadata=what=hidden,once=k").want(t, "take", 200, "")
-		tokens[kind] = made.text("token")
+		made := a.Do("POST /"+kind+"/there-"+kind+"?ttl=1h&owner=hidden&metadata=what=hidden,once=k").Want(t, "take", 200, "")
+		tokens[kind] = made.Text("token")
 	}
-	tellsNoSecret(t, r, tokens["locks"], tokens["elections"])
+	checkNoSecretLogged(t, r, tokens["locks"], tokens["elections"])
 	const ok, unknown, refused = 0, 401, 403
 	for who, v := range map[string]struct {
 		header []string
@@ -160,10 +160,10 @@ func TestWhoMayAskWhat(t *testing.T) {
 	} {
 		t.Run(who, func(t *testing.T) {
 			t.Parallel()
-			c := r.as(v.header...)
+			c := r.As(v.header...)
 			for i, route := range gateway.Routes() {
 				if strings.HasPrefix(who, "a wrong") {
-					c.from = fmt.Sprintf("127.0.1.%d", i+1) // each is allowed some tries
+					c.From = fmt.Sprintf("127.0.1.%d", i+1) // each is allowed some tries
 				}
 				what, of := fillIn(t, route, "there-locks")
 				if v.want[of] == ok {
@@ -171,9 +171,9 @@ func TestWhoMayAskWhat(t *testing.T) {
 						what, _ = fillIn(t, route, "spare")
 					}
 					what = strings.Replace(what, "/nodes/spare/", "/nodes/n1/", 1) // an unknown node costs a timeout
-					var got told
-					testenv.Eventually(t, "an answer to "+what, func() bool { got = c.ask(what); return got.status < 500 }) // a busy machine may take too long
-					if got.status == unknown || got.status == refused {
+					var got Response
+					testenv.Eventually(t, "an answer to "+what, func() bool { got = c.Do(what); return got.Status < 500 }) // a busy machine may take too long
+					if got.Status == unknown || got.Status == refused {
 						t.Errorf("%s is refused: %v", what, got)
 					}
 					continue
@@ -183,15 +183,15 @@ func TestWhoMayAskWhat(t *testing.T) {
 					kind = "elections"
 					what = strings.Replace(what, "there-locks", "there-elections", 1)
 				}
-				got := c.ask(what, tokenHeader, tokens[kind]).want(t, what, v.want[of], "DENIED")
-				if strings.Contains(got.body, "hidden") {
+				got := c.Do(what, tokenHeader, tokens[kind]).Want(t, what, v.want[of], "DENIED")
+				if strings.Contains(got.Body, "hidden") {
 					t.Errorf("%s tells what is there: %v", what, got)
 				}
 				// What there is not is refused in the same words.
 				other, _ := fillIn(t, route, "missing")
 				if strings.HasPrefix(route, "GET ") && strings.Contains(what, "there-") {
-					missing := c.ask(other)
-					if missing.status != got.status || strings.ReplaceAll(missing.body, "missing", "there-"+kind) != got.body {
+					missing := c.Do(other)
+					if missing.Status != got.Status || strings.ReplaceAll(missing.Body, "missing", "there-"+kind) != got.Body {
 						t.Errorf("%s: %v, of what there is not: %v", what, got, missing)
 					}
 				}

@@ -16,10 +16,10 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-func readyNode(t *testing.T) *running {
+func readyNode(t *testing.T) *Node {
 	t.Helper()
-	r := run(t, testConfig(t, "n1"))
-	r.waitReady()
+	r := Start(t, SingleConfig(t, "n1"))
+	r.WaitReady()
 	return r
 }
 
@@ -31,12 +31,12 @@ func TestEveryProclaimIsVisible(t *testing.T) {
 	defer wg.Wait()
 	for n := range 32 { // the leader batches their keepalives
 		path := fmt.Sprint("/elections/e", n)
-		token := take(t, r, path+"?ttl=1h")
+		token := acquire(t, r, path+"?ttl=1h")
 		wg.Go(func() {
 			for i := range 16 {
 				value := []string{"ready", "draining"}[i%2]
-				r.as().ask("PUT "+path+"?text="+value, tokenHeader, token).want(t, "the proclaim", 200, "")
-				if got := r.as().ask("GET " + path); !strings.Contains(got.body, `"text":"`+value+`"`) {
+				r.As().Do("PUT "+path+"?text="+value, tokenHeader, token).Want(t, "the proclaim", 200, "")
+				if got := r.As().Do("GET " + path); !strings.Contains(got.Body, `"text":"`+value+`"`) {
 					t.Errorf("after proclaim %d of %q: %v", i, value, got)
 				}
 			}
@@ -47,58 +47,58 @@ func TestEveryProclaimIsVisible(t *testing.T) {
 func TestRetryWithKeyIgnoresDefaults(t *testing.T) {
 	t.Parallel()
 	r := readyNode(t)
-	here, there := caller{r: r, from: "127.0.0.1"}, caller{r: r, from: "127.0.0.2"}
+	here, there := Caller{r: r, From: "127.0.0.1"}, Caller{r: r, From: "127.0.0.2"}
 	for name, path := range map[string]string{"x": "/locks/x?ttl=1h", "j": "/jobs/j?ttl=1h&per=1s"} {
-		first := here.ask("POST "+path, keyHeader, name).want(t, path, 200, "")
+		first := here.Do("POST "+path, keyHeader, name).Want(t, path, 200, "")
 		if name == "j" {
-			testenv.Eventually(t, "the next period", func() bool { return here.ask("GET /jobs/j?per=1s").text("key") != first.text("key") })
+			testenv.Eventually(t, "the next period", func() bool { return here.Do("GET /jobs/j?per=1s").Text("key") != first.Text("key") })
 		}
-		retry := there.ask("POST "+path, keyHeader, name).want(t, "the retry of "+path, 200, "")
+		retry := there.Do("POST "+path, keyHeader, name).Want(t, "the retry of "+path, 200, "")
 		for _, field := range []string{"fence", "token", "key"} {
-			if retry.text(field) != first.text(field) {
+			if retry.Text(field) != first.Text(field) {
 				t.Errorf("%s: %v, and then %v", field, first, retry)
 			}
 		}
-		there.ask("POST "+path+"&owner=another", keyHeader, name).want(t, "another request", 409, "REQUEST_REUSED")
-		there.ask("DELETE "+path, keyHeader, name).want(t, "the release by key", 200, "")
-		free(r, name)
+		there.Do("POST "+path+"&owner=another", keyHeader, name).Want(t, "another request", 409, "REQUEST_REUSED")
+		there.Do("DELETE "+path, keyHeader, name).Want(t, "the release by key", 200, "")
+		waitFree(r, name)
 	}
 }
 
 func TestTimedOutWaitLeavesNoSession(t *testing.T) {
 	t.Parallel()
 	r := readyNode(t)
-	take(t, r, "/locks/x?ttl=1h&owner=holder")
+	acquire(t, r, "/locks/x?ttl=1h&owner=holder")
 	for range 2 { // the caller's own retry is a new attempt
-		r.as().ask("POST /locks/x?ttl=24h&wait=1ms&owner=poller", keyHeader, "k").want(t, "the wait", 409, "WAIT_TIMEOUT")
+		r.As().Do("POST /locks/x?ttl=24h&wait=1ms&owner=poller", keyHeader, "k").Want(t, "the wait", 409, "WAIT_TIMEOUT")
 	}
-	testenv.Eventually(t, "the sessions to end", func() bool { return !strings.Contains(r.as().ask("GET /sessions").body, "poller") })
+	testenv.Eventually(t, "the sessions to end", func() bool { return !strings.Contains(r.As().Do("GET /sessions").Body, "poller") })
 }
 
 func TestTokenNamesItsCluster(t *testing.T) {
 	t.Parallel()
 	old := readyNode(t)
-	token, job := take(t, old, "/locks/x?ttl=1h"), take(t, old, "/jobs/j?key=k&ttl=1h")
+	token, job := acquire(t, old, "/locks/x?ttl=1h"), acquire(t, old, "/jobs/j?key=k&ttl=1h")
 	backup := filepath.Join(t.TempDir(), "backup")
-	resp, err := old.as().open(t.Context(), http.DefaultClient, "GET /snapshot", "Connection", "close")
+	resp, err := old.As().Open(t.Context(), http.DefaultClient, "GET /snapshot", "Connection", "close")
 	testenv.Must(t, err)
 	defer resp.Body.Close()
 	data, err := io.ReadAll(resp.Body)
 	testenv.Must(t, err)
 	testenv.Must(t, os.WriteFile(backup, data, 0o600))
-	restored, err := RestoreSnapshot(t.Context(), RestoreOptions{File: backup, DataDir: filepath.Join(t.TempDir(), "data"), Name: "n1", Cluster: "c", Domain: 65535})
+	restored, err := Restore(t.Context(), RestoreOptions{File: backup, DataDir: filepath.Join(t.TempDir(), "data"), Name: "n1", Cluster: "c", Domain: 65535})
 	testenv.Must(t, err)
 	r := restored.serves(t)
 	for _, what := range []string{"PUT /locks/x", "PUT /elections/x?text=v", "DELETE /locks/x"} {
-		r.as().ask(what, tokenHeader, token).want(t, what, 409, "WRONG_CLUSTER")
+		r.As().Do(what, tokenHeader, token).Want(t, what, 409, "WRONG_CLUSTER")
 	}
-	r.as().ask("POST /jobs/j/done?key=k", tokenHeader, job).want(t, "done", 409, "WRONG_CLUSTER")
+	r.As().Do("POST /jobs/j/done?key=k", tokenHeader, job).Want(t, "done", 409, "WRONG_CLUSTER")
 
 	// Release 0.2.0 issued the same token without the cluster.
 	b, err := base64.RawURLEncoding.DecodeString(token)
 	testenv.Must(t, err)
 	b[0] = 1
-	old.as().ask("PUT /locks/x", tokenHeader, base64.RawURLEncoding.EncodeToString(b[:len(b)-16])).want(t, "a token of 0.2.0", 200, "")
+	old.As().Do("PUT /locks/x", tokenHeader, base64.RawURLEncoding.EncodeToString(b[:len(b)-16])).Want(t, "a token of 0.2.0", 200, "")
 }
 
 // A node cannot tell a closed connection from a half-closed one until it writes. Either way no grant may be left without a token.
@@ -118,12 +118,12 @@ func TestGrantToAClosedConnectionIsReleased(t *testing.T) {
 	if response, err := io.ReadAll(half); err != nil || !strings.Contains(string(response), `"token"`) {
 		t.Errorf("a half-closed connection gets %q, %v", response, err)
 	}
-	r.as().ask("POST /locks/half").want(t, "its lock", 423, "LOCKED")
+	r.As().Do("POST /locks/half").Want(t, "its lock", 423, "LOCKED")
 
 	// If the node responds before it notices the close, the lock stays. Then the test tries another one.
 	tries, name := 0, ""
 	testenv.Eventually(t, "a release", func() bool {
-		if name != "" && strings.Contains(r.as().ask("GET /locks/"+name+"/why").body, "RELEASED") {
+		if name != "" && strings.Contains(r.As().Do("GET /locks/"+name+"/why").Body, "RELEASED") {
 			return true
 		}
 		if tries++; tries%100 == 1 {
@@ -138,19 +138,19 @@ func TestLateAcquireAfterReleaseByKey(t *testing.T) {
 	t.Parallel()
 	r := readyNode(t)
 	for _, path := range []string{"/locks/x?ttl=1h", "/elections/x?ttl=1h&wait=1h", "/jobs/x?ttl=1h&key=k"} {
-		r.as().ask("DELETE "+path, keyHeader, path).want(t, "the release", 200, "")
-		r.as().ask("POST "+path, keyHeader, path).want(t, "the late acquire", 409, "NOT_HELD")
+		r.As().Do("DELETE "+path, keyHeader, path).Want(t, "the release", 200, "")
+		r.As().Do("POST "+path, keyHeader, path).Want(t, "the late acquire", 409, "NOT_HELD")
 	}
-	free(r, "x")
+	waitFree(r, "x")
 }
 
 func TestJobRetryGetsTheGrantThatIsOver(t *testing.T) {
 	t.Parallel()
 	r := readyNode(t)
 	const post = "POST /jobs/j?key=k&ttl=1h"
-	first := r.as().ask(post, keyHeader, "k").want(t, "the job", 200, "")
-	r.as().ask("DELETE /jobs/j", tokenHeader, first.text("token")).want(t, "its failure", 200, "")
-	if retry := r.as().ask(post, keyHeader, "k"); retry.text("fence") != first.text("fence") || retry.text("expires_in") != "0.000s" {
+	first := r.As().Do(post, keyHeader, "k").Want(t, "the job", 200, "")
+	r.As().Do("DELETE /jobs/j", tokenHeader, first.Text("token")).Want(t, "its failure", 200, "")
+	if retry := r.As().Do(post, keyHeader, "k"); retry.Text("fence") != first.Text("fence") || retry.Text("expires_in") != "0.000s" {
 		t.Errorf("%v, and then %v", first, retry)
 	}
 }

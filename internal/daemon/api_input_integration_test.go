@@ -11,8 +11,8 @@ import (
 
 func TestFollowersRejectAnotherClustersIndex(t *testing.T) {
 	t.Parallel()
-	nodes := runAll(t, staticConfigs(t, 3))
-	written := leaderOf(nodes).as().retry("POST /sequences/s", "", keyHeader, "create")
+	nodes := StartAll(t, ClusterConfigs(t, 3))
+	written := WaitLeader(nodes).As().Retry("POST /sequences/s", "", keyHeader, "create")
 	for _, r := range nodes {
 		err := testenv.Poll("the cluster ID", func() error {
 			if id, _ := r.d.svc.Cluster(); id == "" {

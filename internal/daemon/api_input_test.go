@@ -14,11 +14,11 @@ import (
 // TestBadRequests are refused with what is wrong in them, and change nothing.
 func TestBadRequests(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	leaderOf([]*running{r})
-	old := take(t, r, "/locks/x?ttl=1h")
-	r.ask("DELETE /locks/x", tokenHeader, old)
-	token, other := take(t, r, "/locks/x?ttl=1h"), take(t, r, "/locks/y?ttl=1h")
+	r := Start(t, SingleConfig(t, "n1"))
+	WaitLeader([]*Node{r})
+	old := acquire(t, r, "/locks/x?ttl=1h")
+	r.Do("DELETE /locks/x", tokenHeader, old)
+	token, other := acquire(t, r, "/locks/x?ttl=1h"), acquire(t, r, "/locks/y?ttl=1h")
 	forged := "A" + strings.Repeat("B", len(token)-1)
 	changed, secret := []byte(token), len(token)/2
 	changed[secret] = map[bool]byte{true: 'B', false: 'A'}[token[secret] == 'A']
@@ -85,25 +85,25 @@ func TestBadRequests(t *testing.T) {
 		} {
 			t.Run(what, func(t *testing.T) {
 				t.Parallel()
-				if a := r.as().send(c.ask, c.body, c.header...).want(t, c.ask[:min(80, len(c.ask))], c.status, c.code); !strings.Contains(a.text("message"), c.say) {
-					t.Errorf("%q does not say %q", a.text("message"), c.say)
+				if a := r.As().Send(c.ask, c.body, c.header...).Want(t, c.ask[:min(80, len(c.ask))], c.status, c.code); !strings.Contains(a.Text("message"), c.say) {
+					t.Errorf("%q does not say %q", a.Text("message"), c.say)
 				}
 			})
 		}
 		t.Run("methods", func(t *testing.T) {
 			t.Parallel()
 			for what, allow := range map[string]string{"PATCH /locks/x": "POST, PUT, DELETE, GET, HEAD", "POST /members/x": "DELETE", "GET /ids": "POST", "OPTIONS /status": "GET, HEAD"} {
-				if a := r.ask(what).want(t, what, 405, "BAD_REQUEST"); a.header.Get("Allow") != allow {
-					t.Errorf("%s: allowed is %q, want %q", what, a.header.Get("Allow"), allow)
+				if a := r.Do(what).Want(t, what, 405, "BAD_REQUEST"); a.Header.Get("Allow") != allow {
+					t.Errorf("%s: allowed is %q, want %q", what, a.Header.Get("Allow"), allow)
 				}
 			}
-			if a := r.ask("HEAD /locks/x"); a.status != 200 || a.body != "" {
+			if a := r.Do("HEAD /locks/x"); a.Status != 200 || a.Body != "" {
 				t.Errorf("HEAD: %v", a)
 			}
 		})
 	})
-	r.ask("PUT /locks/x", tokenHeader, token).want(t, "the lock as before", 200, "")
-	if a := r.ask("GET /locks/z"); !strings.Contains(a.body, `"FREE"`) {
+	r.Do("PUT /locks/x", tokenHeader, token).Want(t, "the lock as before", 200, "")
+	if a := r.Do("GET /locks/z"); !strings.Contains(a.Body, `"FREE"`) {
 		t.Errorf("something was taken: %v", a)
 	}
 }
@@ -111,28 +111,28 @@ func TestBadRequests(t *testing.T) {
 // TestNames takes locks with names that paths, subjects and pages could mistake.
 func TestNames(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	leaderOf([]*running{r})
+	r := Start(t, SingleConfig(t, "n1"))
+	WaitLeader([]*Node{r})
 	for _, name := range []string{"a/b/c", "..", ".", "a.b", "100%", "%2F", "a b", " ", "ö/日本", "*", ">", "~x", "+", "?q=1", "#", "a&b=c", "<script>", `"`, `\`, "events", "why", strings.Repeat("n", 512)} {
 		path := "/locks/" + strings.ReplaceAll(url.PathEscape(name), ".", "%2E") // which clients would take for a way
-		a := r.ask("POST "+path+"?ttl=1h").want(t, name, 200, "")
-		if a.text("name") != name {
-			t.Errorf("%q became %q", name, a.text("name"))
+		a := r.Do("POST "+path+"?ttl=1h").Want(t, name, 200, "")
+		if a.Text("name") != name {
+			t.Errorf("%q became %q", name, a.Text("name"))
 		}
-		lock, _ := r.ask("GET " + path).fields["lock"].(map[string]any)
+		lock, _ := r.Do("GET " + path).Fields["lock"].(map[string]any)
 		if lock["name"] != name || lock["state"] != "HELD" {
 			t.Errorf("%q: %v", name, lock)
 		}
-		r.ask("GET "+path+"/why").want(t, "why "+name, 200, "")
-		r.ask("DELETE "+path, tokenHeader, a.text("token")).want(t, "release "+name, 200, "")
+		r.Do("GET "+path+"/why").Want(t, "why "+name, 200, "")
+		r.Do("DELETE "+path, tokenHeader, a.Text("token")).Want(t, "release "+name, 200, "")
 	}
 }
 
 // TestWaysToWriteParameters are the query, a form and JSON.
 func TestWaysToWriteParameters(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	leaderOf([]*running{r})
+	r := Start(t, SingleConfig(t, "n1"))
+	WaitLeader([]*Node{r})
 	const form = "application/x-www-form-urlencoded"
 	for i, c := range []struct{ query, body, kind string }{
 		{"?ttl=500s&limit=3&count=2&metadata=job=nightly,host=h1&owner=me", "", ""},
@@ -141,8 +141,8 @@ func TestWaysToWriteParameters(t *testing.T) {
 		{"?owner=me&limit=3", `{"ttl":"8m20s","count":"2","metadata":{"job":"nightly","host":"h1"}}`, form}, // curl -d says so
 	} {
 		name := fmt.Sprint("/locks/s", i)
-		r.as().send("POST "+name+c.query, c.body, "Content-Type", c.kind).want(t, c.query+c.body, 200, "")
-		lock, _ := r.ask("GET " + name).fields["lock"].(map[string]any)
+		r.As().Send("POST "+name+c.query, c.body, "Content-Type", c.kind).Want(t, c.query+c.body, 200, "")
+		lock, _ := r.Do("GET " + name).Fields["lock"].(map[string]any)
 		holders, _ := lock["holders"].([]any)
 		if len(holders) != 1 {
 			t.Fatalf("%v: %v", c, lock)
@@ -159,19 +159,19 @@ func TestWaysToWriteParameters(t *testing.T) {
 // TestLargeNumbers come and go as texts: JavaScript would round them.
 func TestLargeNumbers(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	leaderOf([]*running{r})
+	r := Start(t, SingleConfig(t, "n1"))
+	WaitLeader([]*Node{r})
 	const large, next = "9007199254740993", "9007199254740994" // 2^53 + 1
-	r.ask("POST /sequences/big?min="+large).want(t, "make it", 200, "")
-	if a := r.ask("POST /ids?seq=big&count=2&format=int").want(t, "draw", 200, ""); fmt.Sprint(a.fields["ids"]) != "["+large+" "+next+"]" {
+	r.Do("POST /sequences/big?min="+large).Want(t, "make it", 200, "")
+	if a := r.Do("POST /ids?seq=big&count=2&format=int").Want(t, "draw", 200, ""); fmt.Sprint(a.Fields["ids"]) != "["+large+" "+next+"]" {
 		t.Errorf("drawn: %v", a)
 	}
-	a := r.as().send("POST /sequences/big/alloc", `{"count":1}`).want(t, "take a range", 200, "")
-	if a.text("lo") != "9007199254740995" {
+	a := r.As().Send("POST /sequences/big/alloc", `{"count":1}`).Want(t, "take a range", 200, "")
+	if a.Text("lo") != "9007199254740995" {
 		t.Errorf("range: %v", a)
 	}
-	flake := r.ask("POST /ids?format=snowflake").want(t, "a snowflake", 200, "")
-	ids, _ := flake.fields["ids"].([]any)
+	flake := r.Do("POST /ids?format=snowflake").Want(t, "a snowflake", 200, "")
+	ids, _ := flake.Fields["ids"].([]any)
 	if len(ids) != 1 {
 		t.Fatalf("snowflakes: %v", flake)
 	}
@@ -183,9 +183,9 @@ func TestLargeNumbers(t *testing.T) {
 // TestAPIPathsAreNeverRedirected spells one lock's path in ways that a ServeMux would redirect.
 func TestAPIPathsAreNeverRedirected(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	leaderOf([]*running{r})
-	take(t, r, "/locks/eu%7Corders%2F42?ttl=1h")
+	r := Start(t, SingleConfig(t, "n1"))
+	WaitLeader([]*Node{r})
+	acquire(t, r, "/locks/eu%7Corders%2F42?ttl=1h")
 	for target, want := range map[string]int{
 		"/api/v1/locks/eu|orders%2F42":                  423,
 		"//api/v1/locks/eu%7Corders%2F42":               423,
@@ -196,7 +196,7 @@ func TestAPIPathsAreNeverRedirected(t *testing.T) {
 	} {
 		w, req := httptest.NewRecorder(), httptest.NewRequest("POST", target, nil)
 		req.Host = "localhost"
-		if r.d.web.Handler.ServeHTTP(w, req); w.Code != want {
+		if r.d.httpServer.Handler.ServeHTTP(w, req); w.Code != want {
 			t.Errorf("%s: %d %s, want %d", target, w.Code, w.Body, want)
 		}
 	}
@@ -204,12 +204,12 @@ func TestAPIPathsAreNeverRedirected(t *testing.T) {
 
 func TestElectionValueAsText(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	leaderOf([]*running{r})
-	token := take(t, r, "/elections/e?ttl=1h&wait=1.14s&text=node-1")
-	r.as().send("PUT /elections/e", `{"value":null,"text":null}`, tokenHeader, token).want(t, "renew", 200, "")
+	r := Start(t, SingleConfig(t, "n1"))
+	WaitLeader([]*Node{r})
+	token := acquire(t, r, "/elections/e?ttl=1h&wait=1.14s&text=node-1")
+	r.As().Send("PUT /elections/e", `{"value":null,"text":null}`, tokenHeader, token).Want(t, "renew", 200, "")
 	for _, path := range []string{"/elections/e", "/elections", "/locks/e"} {
-		if a := r.ask("GET " + path); !strings.Contains(a.body, `"value":"bm9kZS0x","text":"node-1"`) {
+		if a := r.Do("GET " + path); !strings.Contains(a.Body, `"value":"bm9kZS0x","text":"node-1"`) {
 			t.Errorf("%s: %v", path, a)
 		}
 	}
@@ -217,30 +217,30 @@ func TestElectionValueAsText(t *testing.T) {
 
 func TestBatchCommandsFollowParameterRules(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	leaderOf([]*running{r})
-	s := r.ask("POST /sessions?ttl=1h").want(t, "open", 200, "")
-	a := r.as().send("POST /batch", fmt.Sprintf(`{"session":%q,"secret":%q,"atomic":null,"commands":[
+	r := Start(t, SingleConfig(t, "n1"))
+	WaitLeader([]*Node{r})
+	s := r.Do("POST /sessions?ttl=1h").Want(t, "open", 200, "")
+	a := r.As().Send("POST /batch", fmt.Sprintf(`{"session":%q,"secret":%q,"atomic":null,"commands":[
 		{"seq":1,"verb":"election.campaign","name":"e","body":{"wait":"1m","text":"node-1","value":null}},
-		{"seq":null,"verb":"election.observe","name":"e","body":null}]}`, s.text("session"), s.text("secret"))).want(t, "batch", 200, "")
-	if !strings.Contains(a.body, `"GRANTED"`) || !strings.Contains(a.body, `"value":"bm9kZS0x","text":"node-1"`) || a.text("cluster") != s.text("cluster") {
+		{"seq":null,"verb":"election.observe","name":"e","body":null}]}`, s.Text("session"), s.Text("secret"))).Want(t, "batch", 200, "")
+	if !strings.Contains(a.Body, `"GRANTED"`) || !strings.Contains(a.Body, `"value":"bm9kZS0x","text":"node-1"`) || a.Text("cluster") != s.Text("cluster") {
 		t.Errorf("batch: %v", a)
 	}
 }
 
 // checkIndexCluster reads at one node with an index and the right or a wrong cluster.
-func checkIndexCluster(t *testing.T, r *running, written told) {
+func checkIndexCluster(t *testing.T, r *Node, written Response) {
 	t.Helper()
 	cluster, _ := r.d.svc.Cluster()
-	if cluster == "" || written.text("cluster") != cluster {
+	if cluster == "" || written.Text("cluster") != cluster {
 		t.Fatalf("%v does not name cluster %q", written, cluster)
 	}
 	for _, path := range []string{"/any/locks", "/any/locks/x", "/any/sequences/s"} {
-		if a := r.ask("GET "+path+"?min_index="+written.text("index")+"&cluster="+cluster).want(t, path, 200, ""); a.text("cluster") != cluster {
+		if a := r.Do("GET "+path+"?min_index="+written.Text("index")+"&cluster="+cluster).Want(t, path, 200, ""); a.Text("cluster") != cluster {
 			t.Errorf("%s: %v does not name the cluster", path, a)
 		}
 		for _, index := range []string{"1", "999999999"} {
-			if a := r.ask("GET " + path + "?cluster=0123&min_index=" + index); a.text("code") != "WRONG_CLUSTER" {
+			if a := r.Do("GET " + path + "?cluster=0123&min_index=" + index); a.Text("code") != "WRONG_CLUSTER" {
 				t.Errorf("%s at index %s of another cluster: %v", path, index, a)
 			}
 		}
@@ -249,11 +249,11 @@ func checkIndexCluster(t *testing.T, r *running, written told) {
 
 func TestClusterParameterIsChecked(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	leaderOf([]*running{r})
-	checkIndexCluster(t, r, r.ask("POST /sequences/s"))
+	r := Start(t, SingleConfig(t, "n1"))
+	WaitLeader([]*Node{r})
+	checkIndexCluster(t, r, r.Do("POST /sequences/s"))
 	for _, what := range []string{"GET /locks", "GET /stale/locks", "POST /members/n1/promote", "POST /members/n1/standby", "POST /leader/transfer"} {
-		if a := r.ask(what + "?cluster=0123"); a.text("code") != "WRONG_CLUSTER" {
+		if a := r.Do(what + "?cluster=0123"); a.Text("code") != "WRONG_CLUSTER" {
 			t.Errorf("%s: %v", what, a)
 		}
 	}

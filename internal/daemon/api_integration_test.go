@@ -21,8 +21,8 @@ import (
 // leader changes.
 func TestLocksByHTTP(t *testing.T) {
 	t.Parallel()
-	nodes := runAll(t, staticConfigs(t, 3))
-	leaderOf(nodes)
+	nodes := StartAll(t, ClusterConfigs(t, 3))
+	WaitLeader(nodes)
 	t.Run("group", func(t *testing.T) {
 		for name, test := range lockScenarios {
 			t.Run(name, func(t *testing.T) {
@@ -33,63 +33,63 @@ func TestLocksByHTTP(t *testing.T) {
 		t.Run("no early expiry", func(t *testing.T) {
 			t.Parallel()
 			start := time.Now()
-			take(t, nodes[0], "/locks/early?ttl=2s")
-			free(nodes[1], "early")
+			acquire(t, nodes[0], "/locks/early?ttl=2s")
+			waitFree(nodes[1], "early")
 			if took := time.Since(start); took < 2*time.Second {
 				t.Errorf("a hold of 2s ended after %v", took)
 			}
 		})
 	})
-	t.Run("change of leader", func(t *testing.T) { changeOfLeader(t, nodes, leaderOf(nodes)) })
+	t.Run("change of leader", func(t *testing.T) { changeOfLeader(t, nodes, WaitLeader(nodes)) })
 }
 
 // changeOfLeader keeps holds, keys and waits, when the leader hands over and when it is killed, and the node is gone that answered.
-func changeOfLeader(t *testing.T, nodes []*running, leader *running) {
+func changeOfLeader(t *testing.T, nodes []*Node, leader *Node) {
 	const kept, keyed = "/locks/kept?ttl=2h", "/locks/keyed?ttl=2h"
-	rest := without(nodes, leader)
-	first := rest[0].ask("POST "+kept).want(t, "take", 200, "")
-	key := rest[0].ask("POST "+keyed, keyHeader, "k").want(t, "take", 200, "")
-	check := func(when string, r *running) {
+	rest := Without(nodes, leader)
+	first := rest[0].Do("POST "+kept).Want(t, "take", 200, "")
+	key := rest[0].Do("POST "+keyed, keyHeader, "k").Want(t, "take", 200, "")
+	check := func(when string, r *Node) {
 		t.Helper()
-		if a := r.ask("PUT /locks/kept", tokenHeader, first.text("token")).want(t, "renew after "+when, 200, ""); a.text("fence") != first.text("fence") {
+		if a := r.Do("PUT /locks/kept", tokenHeader, first.Text("token")).Want(t, "renew after "+when, 200, ""); a.Text("fence") != first.Text("fence") {
 			t.Errorf("after %s another fence: %v", when, a)
 		}
-		if a := r.ask("POST "+keyed, keyHeader, "k").want(t, "repeat after "+when, 200, ""); a.text("token") != key.text("token") {
+		if a := r.Do("POST "+keyed, keyHeader, "k").Want(t, "repeat after "+when, 200, ""); a.Text("token") != key.Text("token") {
 			t.Errorf("after %s another answer: %v", when, a)
 		}
 	}
-	lead(rest[0])
+	MakeLeader(rest[0])
 	check("a transfer", rest[1])
 
-	wait := func(r *running, key string) <-chan told {
-		answer := make(chan told, 1)
-		go func() { answer <- r.ask("POST /locks/kept?ttl=1h&wait=1h", keyHeader, key) }()
+	wait := func(r *Node, key string) <-chan Response {
+		answer := make(chan Response, 1)
+		go func() { answer <- r.Do("POST /locks/kept?ttl=1h&wait=1h", keyHeader, key) }()
 		return answer
 	}
 	moved := wait(rest[0], "moved")
-	queued(rest[1], "kept", 1)
+	waitQueued(rest[1], "kept", 1)
 	waited := wait(rest[1], "stays")
-	queued(rest[1], "kept", 2)
-	lead(rest[0]).d.fail(errors.New("killed by the test")) // it hands nothing over
-	(<-moved).want(t, "a wait that keeps its place at a node that stops", 504, "TIMEOUT")
-	_ = rest[0].end()
+	waitQueued(rest[1], "kept", 2)
+	MakeLeader(rest[0]).d.Fail(errors.New("killed by the test")) // it hands nothing over
+	(<-moved).Want(t, "a wait that keeps its place at a node that stops", 504, "TIMEOUT")
+	_ = rest[0].Wait()
 	check("a leader's death", rest[1])
 	moved = wait(leader, "moved")
-	leader.ask("DELETE /locks/kept", tokenHeader, first.text("token")).want(t, "release", 200, "")
-	for _, answer := range []<-chan told{moved, waited} {
-		a := (<-answer).want(t, "a wait that outlived two leaders", 200, "")
-		leader.ask("DELETE /locks/kept", tokenHeader, a.text("token")).want(t, "release", 200, "")
+	leader.Do("DELETE /locks/kept", tokenHeader, first.Text("token")).Want(t, "release", 200, "")
+	for _, answer := range []<-chan Response{moved, waited} {
+		a := (<-answer).Want(t, "a wait that outlived two leaders", 200, "")
+		leader.Do("DELETE /locks/kept", tokenHeader, a.Text("token")).Want(t, "release", 200, "")
 	}
-	leader.halt()
+	leader.Stop()
 	withoutLeader(t, rest[1])
 }
 
 // withoutLeader says so in a few seconds, and shows what the node has.
-func withoutLeader(t *testing.T, r *running) {
+func withoutLeader(t *testing.T, r *Node) {
 	t.Helper()
 	// Until a leader steps down it accepts commands, whose outcome is then unknown.
 	testenv.Eventually(t, "no leader", func() bool {
-		code, _ := r.get("/readyz")
+		code, _ := r.Get("/readyz")
 		return code == 503 && r.d.node.Status().Leader == 0 && !r.d.svc.Serving()
 	})
 	// The bound is that of the default timeout, which the harness has raised.
@@ -101,47 +101,47 @@ func withoutLeader(t *testing.T, r *running) {
 	for _, what := range []string{"GET /locks/kept", "POST /locks/new", "POST /ids", "GET /members"} {
 		wg.Go(func() {
 			start := time.Now()
-			a := r.as().once(what, "").want(t, what+" without a leader", 503, "NOT_LEADER")
-			if took := time.Since(start); took > soon || a.header.Get("Retry-After") == "" {
+			a := r.As().Once(what, "").Want(t, what+" without a leader", 503, "NOT_LEADER")
+			if took := time.Since(start); took > soon || a.Header.Get("Retry-After") == "" {
 				t.Errorf("%s without a leader: %v after %v", what, a, took)
 			}
 		})
 	}
 	wg.Wait()
 	testenv.Eventually(t, "a rejection before anything is sent", func() bool {
-		return strings.Contains(r.as().once("POST /ids", "").body, "has no quorum")
+		return strings.Contains(r.As().Once("POST /ids", "").Body, "has no quorum")
 	})
 	testenv.Eventually(t, "it to know that it is cut off", r.d.svc.CutOff)
-	if a := r.as().once("GET /any/locks/kept", "").want(t, "a read at any node", 503, "NOT_LEADER"); !strings.Contains(a.body, "cut off from the others") {
+	if a := r.As().Once("GET /any/locks/kept", "").Want(t, "a read at any node", 503, "NOT_LEADER"); !strings.Contains(a.Body, "cut off from the others") {
 		t.Errorf("it waited for a leader: %v", a)
 	}
-	if a := r.ask("GET /stale/locks?prefix=key").want(t, "a stale look", 200, ""); !strings.Contains(a.body, `"keyed"`) {
+	if a := r.Do("GET /stale/locks?prefix=key").Want(t, "a stale look", 200, ""); !strings.Contains(a.Body, `"keyed"`) {
 		t.Errorf("what the node has: %v", a)
 	}
-	r.ask("GET /status").want(t, "the status without a leader", 200, "")
+	r.Do("GET /status").Want(t, "the status without a leader", 200, "")
 }
 
 // TestStreamsGoOn checks that a stream resumes at another node and delivers each transition once.
 func TestStreamsGoOn(t *testing.T) {
 	t.Parallel()
-	nodes := runAll(t, staticConfigs(t, 3))
-	leaderOf(nodes)
-	one, all := &reader{path: "/locks/e1/events"}, &reader{path: "/events?prefix=e"}
-	streams := []*reader{one, all}
-	follow := func(r *running) (ended chan error) {
+	nodes := StartAll(t, ClusterConfigs(t, 3))
+	WaitLeader(nodes)
+	one, all := &EventReader{Path: "/locks/e1/events"}, &EventReader{Path: "/events?prefix=e"}
+	streams := []*EventReader{one, all}
+	follow := func(r *Node) (ended chan error) {
 		ended = make(chan error, len(streams))
 		for _, s := range streams {
 			began := make(chan struct{})
-			go func() { ended <- s.read(r, began) }()
+			go func() { ended <- s.Follow(r, began) }()
 			<-began
 		}
 		return ended
 	}
-	change := func(r *running, times int) { // two transitions of each
+	change := func(r *Node, times int) { // two transitions of each
 		for range times {
 			for _, name := range []string{"e1", "e2", "other"} {
-				token := take(t, r, "/locks/"+name+"?ttl=1h")
-				r.ask("DELETE /locks/"+name, tokenHeader, token).want(t, "release", 200, "")
+				token := acquire(t, r, "/locks/"+name+"?ttl=1h")
+				r.Do("DELETE /locks/"+name, tokenHeader, token).Want(t, "release", 200, "")
 			}
 		}
 	}
@@ -149,10 +149,10 @@ func TestStreamsGoOn(t *testing.T) {
 	ended := follow(nodes[0])
 	change(nodes[1], times)
 	heard := func(n int) func() bool {
-		return func() bool { a, _ := one.last(); b, _ := all.last(); return a >= n && b >= 2*n }
+		return func() bool { a, _ := one.Last(); b, _ := all.Last(); return a >= n && b >= 2*n }
 	}
 	testenv.Eventually(t, "the first events", heard(2*times))
-	nodes[0].halt()
+	nodes[0].Stop()
 	for range streams {
 		if err := <-ended; err != nil { // it is ended in order, before the connection is cut
 			t.Errorf("a stream of a node that stops ended with %v", err)
@@ -166,12 +166,12 @@ func TestStreamsGoOn(t *testing.T) {
 	for _, s := range streams {
 		seen := map[string]int{}
 		for _, e := range s.got {
-			if seen[e.t.Name]++; e.t.Number != fmt.Sprint(seen[e.t.Name]) || e.id == "" {
-				t.Fatalf("%s told %+v as number %d of its lock", s.path, e, seen[e.t.Name])
+			if seen[e.Data.Name]++; e.Data.Number != fmt.Sprint(seen[e.Data.Name]) || e.ID == "" {
+				t.Fatalf("%s told %+v as number %d of its lock", s.Path, e, seen[e.Data.Name])
 			}
 		}
 		if seen["e1"] != 6*times || seen["other"] != 0 || s == all && seen["e2"] != 6*times {
-			t.Errorf("%s told %v", s.path, seen)
+			t.Errorf("%s told %v", s.Path, seen)
 		}
 	}
 }
@@ -179,9 +179,9 @@ func TestStreamsGoOn(t *testing.T) {
 // TestSlowRequests are given up when their bodies don't come, and not when they wait.
 func TestSlowRequests(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	leaderOf([]*running{r})
-	if got := r.d.web.ReadTimeout; got <= 0 || got > 10*time.Second {
+	r := Start(t, SingleConfig(t, "n1"))
+	WaitLeader([]*Node{r})
+	if got := r.d.httpServer.ReadTimeout; got <= 0 || got > 10*time.Second {
 		t.Errorf("a request may take %v", got)
 	}
 	server := httptest.NewUnstartedServer(r.d.api.Load())
@@ -211,7 +211,7 @@ func TestSlowRequests(t *testing.T) {
 	if resp := ask("slow", 20); resp.StatusCode != 400 || !resp.Close {
 		t.Errorf("%s, closed: %v", resp.Status, resp.Close)
 	}
-	take(t, r, "/locks/long?ttl=4s")
+	acquire(t, r, "/locks/long?ttl=4s")
 	if resp := ask("long?wait=1h", 2); resp.StatusCode != 200 {
 		t.Errorf("a wait for longer than a request may take to come: %s", resp.Status)
 	}
@@ -221,11 +221,11 @@ func TestSlowRequests(t *testing.T) {
 // parallel: its load would starve the clusters of other tests.
 func TestThousandsWait(t *testing.T) {
 	const waits, quick = 2000, 2 * time.Second
-	withWaits(t, waits, func(r *running) {
+	withWaits(t, waits, func(r *Node) {
 		for _, path := range pagesBesideWaits {
 			testenv.Must(t, testenv.Poll(fmt.Sprintf("a quick %s beside %d waits", path, waits), func() error {
 				start := time.Now()
-				code, body := r.get(path)
+				code, body := r.Get(path)
 				if took := time.Since(start); code != 200 || took > quick {
 					return fmt.Errorf("%d %.200s after %v", code, body, took)
 				}

@@ -19,9 +19,9 @@ import (
 // TestWrongPasswords lets an address try some, and nobody else suffer for it.
 func TestWrongPasswords(t *testing.T) {
 	t.Parallel()
-	r := run(t, withUsers(t, testConfig(t, "n1")))
-	leaderOf([]*running{r})
-	tellsNoSecret(t, r)
+	r := Start(t, withUsers(t, SingleConfig(t, "n1")))
+	WaitLeader([]*Node{r})
+	checkNoSecretLogged(t, r)
 	const here, elsewhere, tries = "127.0.0.2", "127.0.0.3", 10
 	for what, v := range map[string]struct {
 		from         string
@@ -33,22 +33,22 @@ func TestWrongPasswords(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			ask := func(header []string, from string) told {
-				return caller{r: r, header: header, from: from}.ask("GET /locks/x?namespace=a")
+			ask := func(header []string, from string) Response {
+				return Caller{r: r, header: header, From: from}.Do("GET /locks/x?namespace=a")
 			}
-			ask(v.known, v.from).want(t, "a right one", 200, "")
-			ask(v.fresh, elsewhere).want(t, "a right one elsewhere", 200, "")
+			ask(v.known, v.from).Want(t, "a right one", 200, "")
+			ask(v.fresh, elsewhere).Want(t, "a right one elsewhere", 200, "")
 			for i := range tries {
-				ask(v.wrong(fmt.Sprint("wrong-", i)), v.from).want(t, "a wrong one", 401, "DENIED")
+				ask(v.wrong(fmt.Sprint("wrong-", i)), v.from).Want(t, "a wrong one", 401, "DENIED")
 			}
-			if a := ask(v.wrong("wrong"), v.from).want(t, "one too many", 429, "BUSY"); a.header.Get("Retry-After") != "60" {
+			if a := ask(v.wrong("wrong"), v.from).Want(t, "one too many", 429, "BUSY"); a.Header.Get("Retry-After") != "60" {
 				t.Error("it does not say when to try again")
 			}
-			ask(v.fresh, v.from).want(t, "a right one that is new there", 429, "BUSY")
-			ask(v.known, v.from).want(t, "one that was right before", 200, "")
-			ask(v.fresh, elsewhere).want(t, "from elsewhere", 200, "")
-			ask(v.known, here).want(t, "from another place", 200, "")
-			ask(nil, v.from).want(t, "a stranger", 401, "DENIED")
+			ask(v.fresh, v.from).Want(t, "a right one that is new there", 429, "BUSY")
+			ask(v.known, v.from).Want(t, "one that was right before", 200, "")
+			ask(v.fresh, elsewhere).Want(t, "from elsewhere", 200, "")
+			ask(v.known, here).Want(t, "from another place", 200, "")
+			ask(nil, v.from).Want(t, "a stranger", 401, "DENIED")
 		})
 	}
 }
@@ -56,12 +56,12 @@ func TestWrongPasswords(t *testing.T) {
 // TestWrongPasswordsTogether are no more than those that come one by one.
 func TestWrongPasswordsTogether(t *testing.T) {
 	t.Parallel()
-	r := run(t, withUsers(t, testConfig(t, "n1")))
-	leaderOf([]*running{r})
+	r := Start(t, withUsers(t, SingleConfig(t, "n1")))
+	WaitLeader([]*Node{r})
 	const n = 60
 	answers, seen := make(chan int, n), map[int]int{}
 	for i := range n {
-		go func() { answers <- r.ask("GET /locks/x", basic("a", strings.Repeat("x", i+1))...).status }()
+		go func() { answers <- r.Do("GET /locks/x", basic("a", strings.Repeat("x", i+1))...).Status }()
 	}
 	for range n {
 		seen[<-answers]++
@@ -74,35 +74,35 @@ func TestWrongPasswordsTogether(t *testing.T) {
 // TestFriendlyPages may use the API from a browser.
 func TestFriendlyPages(t *testing.T) {
 	t.Parallel()
-	r := run(t, withUsers(t, testConfig(t, "n1")))
-	leaderOf([]*running{r})
+	r := Start(t, withUsers(t, SingleConfig(t, "n1")))
+	WaitLeader([]*Node{r})
 	ask := []string{"Access-Control-Request-Method", "POST", "Access-Control-Request-Headers", "authorization,coordd-token"}
-	a := r.ask("OPTIONS /locks/x", append(ask, "Origin", friend)...)
-	if h := a.header; a.status != 204 || h.Get("Access-Control-Allow-Origin") != friend || !strings.Contains(h.Get("Access-Control-Allow-Methods"), "POST") ||
+	a := r.Do("OPTIONS /locks/x", append(ask, "Origin", friend)...)
+	if h := a.Header; a.Status != 204 || h.Get("Access-Control-Allow-Origin") != friend || !strings.Contains(h.Get("Access-Control-Allow-Methods"), "POST") ||
 		!strings.Contains(h.Get("Access-Control-Allow-Headers"), "Authorization") || !strings.Contains(h.Get("Access-Control-Allow-Headers"), tokenHeader) || !slices.Contains(h.Values("Vary"), "Origin") {
 		t.Errorf("asked before: %v %v", a, h)
 	}
 	for _, other := range []string{"https://evil.example", "null", friend + ".evil.example", "http://ops.example.org"} {
-		if a := r.ask("OPTIONS /locks/x", append(ask, "Origin", other)...).want(t, other, 403, "DENIED"); a.header.Get("Access-Control-Allow-Origin") != "" {
-			t.Errorf("%s: %v", other, a.header)
+		if a := r.Do("OPTIONS /locks/x", append(ask, "Origin", other)...).Want(t, other, 403, "DENIED"); a.Header.Get("Access-Control-Allow-Origin") != "" {
+			t.Errorf("%s: %v", other, a.Header)
 		}
 	}
 	// What is refused can be read by the page too, and the browser asks nobody for a password.
-	a = r.ask("GET /locks/x?namespace=a", "Origin", friend, "Sec-Fetch-Mode", "cors", "Sec-Fetch-Site", "cross-site").want(t, "without a login", 401, "DENIED")
-	if a.header.Get("Access-Control-Allow-Origin") != friend || a.header.Get("WWW-Authenticate") != "" {
-		t.Errorf("refused: %v", a.header)
+	a = r.Do("GET /locks/x?namespace=a", "Origin", friend, "Sec-Fetch-Mode", "cors", "Sec-Fetch-Site", "cross-site").Want(t, "without a login", 401, "DENIED")
+	if a.Header.Get("Access-Control-Allow-Origin") != friend || a.Header.Get("WWW-Authenticate") != "" {
+		t.Errorf("refused: %v", a.Header)
 	}
-	if a := r.ask("GET /locks/x?namespace=a"); !strings.HasPrefix(a.header.Get("WWW-Authenticate"), "Basic ") {
-		t.Errorf("curl is not told how to log in: %v", a.header)
+	if a := r.Do("GET /locks/x?namespace=a"); !strings.HasPrefix(a.Header.Get("WWW-Authenticate"), "Basic ") {
+		t.Errorf("curl is not told how to log in: %v", a.Header)
 	}
-	r.ask("GET /locks/x?namespace=a", append(login("a"), "Origin", "http://"+r.d.cfg.HTTPListen)...).want(t, "the node's own page", 200, "")
+	r.Do("GET /locks/x?namespace=a", append(login("a"), "Origin", "http://"+r.d.cfg.HTTPListen)...).Want(t, "the node's own page", 200, "")
 }
 
 // TestChallengeIsOmittedOnlyForPageScripts: a browser would open its own login dialog.
 func TestChallengeIsOmittedOnlyForPageScripts(t *testing.T) {
 	t.Parallel()
-	r := run(t, withUsers(t, testConfig(t, "n1")))
-	leaderOf([]*running{r})
+	r := Start(t, withUsers(t, SingleConfig(t, "n1")))
+	WaitLeader([]*Node{r})
 	const browser = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36"
 	for name, c := range map[string]struct {
 		header []string
@@ -115,8 +115,8 @@ func TestChallengeIsOmittedOnlyForPageScripts(t *testing.T) {
 		"console":                {[]string{"Sec-Fetch-Mode", "cors", "Sec-Fetch-Site", "same-origin", "User-Agent", browser}, false},
 		"console, plaintext":     {[]string{"Accept", "*/*", "User-Agent", browser}, false},
 	} {
-		a := r.ask("GET /locks", c.header...).want(t, name, 401, "DENIED")
-		if got := a.header.Get("WWW-Authenticate"); (got != "") != c.want {
+		a := r.Do("GET /locks", c.header...).Want(t, name, 401, "DENIED")
+		if got := a.Header.Get("WWW-Authenticate"); (got != "") != c.want {
 			t.Errorf("%s: WWW-Authenticate is %q", name, got)
 		}
 	}
@@ -125,12 +125,12 @@ func TestChallengeIsOmittedOnlyForPageScripts(t *testing.T) {
 // TestLoginsAreReadAgain changes users and tokens while they are in use.
 func TestLoginsAreReadAgain(t *testing.T) {
 	t.Parallel()
-	cfg := withUsers(t, testConfig(t, "n1"))
-	r := run(t, cfg)
-	leaderOf([]*running{r})
+	cfg := withUsers(t, SingleConfig(t, "n1"))
+	r := Start(t, cfg)
+	WaitLeader([]*Node{r})
 	const what, newToken = "GET /locks/x?namespace=a", "another-token-0123456789"
 	for _, header := range [][]string{login("a"), login("b"), bearer(readerToken), bearer(operatorToken)} {
-		r.ask(what, header...)
+		r.Do(what, header...)
 	}
 	write := func(path, text string) {
 		t.Helper()
@@ -142,33 +142,33 @@ func TestLoginsAreReadAgain(t *testing.T) {
 	if err := r.d.Tune(Tunables{LogLevel: "trace", PhiThreshold: 16}); err == nil || !strings.Contains(err.Error(), "console-token-file") || strings.Contains(err.Error(), "short") {
 		t.Errorf("a token that is too short: %v", err)
 	}
-	r.ask(what, bearer(readerToken)...).want(t, "the old token, while the file is wrong", 200, "")
+	r.Do(what, bearer(readerToken)...).Want(t, "the old token, while the file is wrong", 200, "")
 	write(cfg.ConsoleTokenFile, newToken)
 	write(cfg.NATSUsers, strings.ReplaceAll(apiUsers, "password-of-a", "another"))
 	if err := r.d.Tune(Tunables{LogLevel: "trace", PhiThreshold: 16}); err != nil {
 		t.Fatal(err)
 	}
-	r.ask(what, bearer(readerToken)...).want(t, "a token that was taken out", 401, "DENIED")
-	r.ask(what, bearer(newToken)...).want(t, "the new token", 200, "")
-	r.ask(what, bearer(operatorToken)...).want(t, "the operator's, as before", 200, "")
-	testenv.Eventually(t, "the old password to be refused", func() bool { return r.ask(what, login("a")...).status == 401 })
-	r.ask(what, basic("a", "another")...).want(t, "the new password", 200, "")
+	r.Do(what, bearer(readerToken)...).Want(t, "a token that was taken out", 401, "DENIED")
+	r.Do(what, bearer(newToken)...).Want(t, "the new token", 200, "")
+	r.Do(what, bearer(operatorToken)...).Want(t, "the operator's, as before", 200, "")
+	testenv.Eventually(t, "the old password to be refused", func() bool { return r.Do(what, login("a")...).Status == 401 })
+	r.Do(what, basic("a", "another")...).Want(t, "the new password", 200, "")
 }
 
 // TestACallersConnectionEnds when nobody asked for a while.
 func TestACallersConnectionEnds(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	leaderOf([]*running{r})
+	r := Start(t, SingleConfig(t, "n1"))
+	WaitLeader([]*Node{r})
 	made := make(chan *nats.Conn, 1)
-	g := gateway.New(gateway.Config{KeepCaller: 20 * time.Millisecond, Timeout: askLimit, Connect: func(who gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
-		nc, err := r.d.connectAs(who, opts...)
+	g := gateway.New(gateway.Config{KeepCaller: 20 * time.Millisecond, Timeout: RequestTimeout, Connect: func(who gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
+		nc, err := r.d.ConnectAs(who, opts...)
 		made <- nc
 		return nc, err
 	}})
 	defer g.Close()
 	for range 2 {
-		askGateway(t, g, "GET", "/locks/x", 200)
+		wantGatewayStatus(t, g, "GET", "/locks/x", 200)
 		testenv.Eventually(t, "the connection to end", (<-made).IsClosed)
 	}
 }
@@ -177,41 +177,41 @@ func TestACallersConnectionEnds(t *testing.T) {
 func TestAPIOnAnOutsideNATS(t *testing.T) {
 	t.Parallel()
 	may := &server.Permissions{Publish: &server.SubjectPermission{Allow: []string{"team.coord.v1.a.>"}}, Subscribe: &server.SubjectPermission{Allow: []string{"team.coord.v1.a.>", "_INBOX.a.>"}}}
-	url := startOutside(t, freeAddr(t), server.Options{Users: []*server.User{{Username: "node", Password: "password-of-node"}, {Username: "a", Password: "password-of-a", Permissions: may}}}).ClientURL()
-	cfg := onOutside(t, "n1", strings.Replace(url, "nats://", "nats://node:password-of-node@", 1), "team")
+	url := StartExternalNATS(t, FreeAddr(t), server.Options{Users: []*server.User{{Username: "node", Password: "password-of-node"}, {Username: "a", Password: "password-of-a", Permissions: may}}}).ClientURL()
+	cfg := ExternalConfig(t, "n1", strings.Replace(url, "nats://", "nats://node:password-of-node@", 1), "team")
 	cfg.ConsoleTokenFile, cfg.ConsoleOperatorTokenFile = tokenFile(t, readerToken), tokenFile(t, operatorToken)
 	cfg.LogLevel = "trace"
-	r := run(t, cfg)
-	r.waitReady()
-	leaderOf([]*running{r})
-	tellsNoSecret(t, r)
-	a := r.as(login("a")...)
-	token := a.ask("POST /locks/x?namespace=a&ttl=1h").want(t, "a lock", 200, "").text("token")
-	if _, err := tryLock(t, url, client.WithNATSOptions(nats.UserInfo("a", "password-of-a")), client.WithNamespace("a"), client.WithSubjectPrefix("team")); err != nil {
+	r := Start(t, cfg)
+	r.WaitReady()
+	WaitLeader([]*Node{r})
+	checkNoSecretLogged(t, r)
+	a := r.As(login("a")...)
+	token := a.Do("POST /locks/x?namespace=a&ttl=1h").Want(t, "a lock", 200, "").Text("token")
+	if _, err := TryLock(t, url, client.WithNATSOptions(nats.UserInfo("a", "password-of-a")), client.WithNamespace("a"), client.WithSubjectPrefix("team")); err != nil {
 		t.Errorf("another lock by NATS: %v", err)
 	}
-	a.ask("POST /locks/x?namespace=b").want(t, "another namespace", 403, "DENIED")
-	if got := a.ask("GET /locks/x/events?namespace=a"); got.status != 200 {
+	a.Do("POST /locks/x?namespace=b").Want(t, "another namespace", 403, "DENIED")
+	if got := a.Do("GET /locks/x/events?namespace=a"); got.Status != 200 {
 		t.Errorf("events: %v", got)
 	}
 	for what, header := range map[string][]string{"nobody": nil, "a wrong password": basic("a", "wrong"), "the node without its password": basic("node", "")} {
-		r.ask("GET /locks/x?namespace=a", header...).want(t, what, 401, "DENIED")
+		r.Do("GET /locks/x?namespace=a", header...).Want(t, what, 401, "DENIED")
 	}
-	if why := r.ask("GET /locks/x?namespace=a").text("message"); !strings.Contains(why, "nkey") || !strings.Contains(why, "-u NAME:PASSWORD") {
+	if why := r.Do("GET /locks/x?namespace=a").Text("message"); !strings.Contains(why, "nkey") || !strings.Contains(why, "-u NAME:PASSWORD") {
 		t.Errorf("users with an nkey are told %q", why)
 	}
 	// Holders of tokens come as the node there, which may do everything; they may not.
-	reader, operator := r.as(bearer(readerToken)...), r.as(bearer(operatorToken)...)
-	for _, c := range []caller{reader, operator} {
-		c.ask("GET /locks/x?namespace=a").want(t, "a look", 200, "")
-		c.ask("GET /members").want(t, "the members", 200, "")
-		c.ask("POST /locks/y?namespace=a").want(t, "a lock by a token", 403, "DENIED")
-		c.ask("DELETE /locks/x?namespace=a", tokenHeader, token).want(t, "a release by a token", 403, "DENIED")
+	reader, operator := r.As(bearer(readerToken)...), r.As(bearer(operatorToken)...)
+	for _, c := range []Caller{reader, operator} {
+		c.Do("GET /locks/x?namespace=a").Want(t, "a look", 200, "")
+		c.Do("GET /members").Want(t, "the members", 200, "")
+		c.Do("POST /locks/y?namespace=a").Want(t, "a lock by a token", 403, "DENIED")
+		c.Do("DELETE /locks/x?namespace=a", tokenHeader, token).Want(t, "a release by a token", 403, "DENIED")
 	}
-	fence := a.ask("PUT /locks/x?namespace=a", tokenHeader, token).text("fence")
+	fence := a.Do("PUT /locks/x?namespace=a", tokenHeader, token).Text("fence")
 	const force = "POST /locks/x/force-release?namespace=a&reason=test&now=true&fence="
-	reader.ask(force+fence).want(t, "a forced release by a reader", 403, "DENIED")
-	operator.ask(force+fence).want(t, "a forced release by an operator", 200, "")
+	reader.Do(force+fence).Want(t, "a forced release by a reader", 403, "DENIED")
+	operator.Do(force+fence).Want(t, "a forced release by an operator", 200, "")
 }
 
 // TestWhereNATSKnowsUsers: there the API needs no certificate besides.
@@ -229,7 +229,7 @@ func TestWhereNATSKnowsUsers(t *testing.T) {
 		"an outside one, by a key":        {Config{NATSExternal: url, NATSLogin: NATSLogin{NKeyFile: "node.nk"}}, true},
 		"an outside one, by name and URL": {Config{NATSExternal: "nats://node:secret@nats.example:4222"}, true},
 	} {
-		if got := c.cfg.knowsUsers(); got != c.want {
+		if got := c.cfg.RequiresLogin(); got != c.want {
 			t.Errorf("%s: %v", what, got)
 		}
 	}

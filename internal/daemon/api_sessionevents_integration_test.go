@@ -13,7 +13,7 @@ import (
 // TestSessionStreamEndsWithItsPermission matters because the node reads the events without NATS.
 func TestSessionStreamEndsWithItsPermission(t *testing.T) {
 	t.Parallel()
-	cfg := withUsers(t, testConfig(t, "n1"))
+	cfg := withUsers(t, SingleConfig(t, "n1"))
 	r := runReady(t, cfg)
 	s := r.stream("/sessions/1/events?namespace=a", "", login("a")...).position()
 	users := strings.Replace(apiUsers, "password-of-a", "password-of-a, read_only: true", 1)

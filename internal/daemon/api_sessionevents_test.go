@@ -8,13 +8,13 @@ import (
 
 func TestSessionStreamResumes(t *testing.T) {
 	t.Parallel()
-	r := runReady(t, testConfig(t, "n1"))
-	opened := r.as().retry("POST /sessions?ttl=1h", "").want(t, "open", 200, "")
-	session, secret := opened.text("session"), opened.text("secret")
+	r := runReady(t, SingleConfig(t, "n1"))
+	opened := r.As().Retry("POST /sessions?ttl=1h", "").Want(t, "open", 200, "")
+	session, secret := opened.Text("session"), opened.Text("secret")
 	grant := func(seq int, name string) {
-		token := take(t, r, "/locks/"+name+"?ttl=1h")
-		r.as().retry("POST /locks/"+name+"/acquire", fmt.Sprintf(`{"session":%q,"secret":%q,"seq":%d,"wait":"1h"}`, session, secret, seq)).want(t, "queue", 200, "")
-		r.ask("DELETE /locks/"+name, tokenHeader, token).want(t, "release", 200, "")
+		token := acquire(t, r, "/locks/"+name+"?ttl=1h")
+		r.As().Retry("POST /locks/"+name+"/acquire", fmt.Sprintf(`{"session":%q,"secret":%q,"seq":%d,"wait":"1h"}`, session, secret, seq)).Want(t, "queue", 200, "")
+		r.Do("DELETE /locks/"+name, tokenHeader, token).Want(t, "release", 200, "")
 	}
 	path := "/sessions/" + session + "/events"
 	s := r.stream(path, "").position()
@@ -27,7 +27,7 @@ func TestSessionStreamResumes(t *testing.T) {
 		r.stream(path, "7").expect("GAP"),
 		r.stream(path, "1."+strings.Repeat("0", 32)).expect("GAP"),
 	}
-	r.as().retry("DELETE /sessions/"+session, fmt.Sprintf(`{"secret":%q}`, secret))
+	r.As().Retry("DELETE /sessions/"+session, fmt.Sprintf(`{"secret":%q}`, secret))
 	for _, s := range streams {
 		s.expect("SESSION_EXPIRED")
 	}
@@ -37,10 +37,10 @@ func TestSessionStreamResumes(t *testing.T) {
 
 func TestStreamsCheckTheClusterParameter(t *testing.T) {
 	t.Parallel()
-	r := runReady(t, testConfig(t, "n1"))
+	r := runReady(t, SingleConfig(t, "n1"))
 	cluster, _ := r.d.svc.Cluster()
 	for _, path := range []string{"/locks/a/events", "/elections/a/events", "/events", "/sessions/1/events", "/members/events"} {
-		if got := r.ask("GET " + path + "?cluster=c0ffee"); got.text("code") != "WRONG_CLUSTER" {
+		if got := r.Do("GET " + path + "?cluster=c0ffee"); got.Text("code") != "WRONG_CLUSTER" {
 			t.Errorf("%s: %v", path, got)
 		}
 		if kind, open := r.stream(path+"?cluster="+cluster, "").next(); !open || kind == "ERROR" {

@@ -11,33 +11,33 @@ import (
 
 func TestIdempotencyKeyIsHonoredOrRejected(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	r.waitReady()
-	post := func(path, key string) told {
+	r := Start(t, SingleConfig(t, "n1"))
+	r.WaitReady()
+	post := func(path, key string) Response {
 		t.Helper()
-		return r.as().retry("POST "+path, "", keyHeader, key).want(t, path, 200, "")
+		return r.As().Retry("POST "+path, "", keyHeader, key).Want(t, path, 200, "")
 	}
 	first, again, other := post("/sessions?ttl=1h", "a"), post("/sessions?ttl=1h", "a"), post("/sessions?ttl=1h", "b")
-	if again.text("session") != first.text("session") || again.text("secret") != first.text("secret") {
+	if again.Text("session") != first.Text("session") || again.Text("secret") != first.Text("secret") {
 		t.Errorf("a retry got %v, want %v", again, first)
 	}
-	if other.text("session") == first.text("session") || other.text("secret") == first.text("secret") {
+	if other.Text("session") == first.Text("session") || other.Text("secret") == first.Text("secret") {
 		t.Errorf("another key got %v", other)
 	}
-	r.ask("POST /sessions?ttl=2h", keyHeader, "a").want(t, "the key with another TTL", 409, "REQUEST_REUSED")
+	r.Do("POST /sessions?ttl=2h", keyHeader, "a").Want(t, "the key with another TTL", 409, "REQUEST_REUSED")
 
-	unkeyed := r.as().retry("POST /sessions?ttl=1h", "").want(t, "open without a key", 200, "")
-	for _, s := range []told{first, unkeyed} {
-		resume := "/sessions/" + s.text("session") + "/resume?secret=" + url.QueryEscape(s.text("secret"))
+	unkeyed := r.As().Retry("POST /sessions?ttl=1h", "").Want(t, "open without a key", 200, "")
+	for _, s := range []Response{first, unkeyed} {
+		resume := "/sessions/" + s.Text("session") + "/resume?secret=" + url.QueryEscape(s.Text("secret"))
 		for _, step := range [][2]string{{"c", "1"}, {"c", "1"}, {"d", "2"}} {
-			if a := post(resume, step[0]); a.text("generation") != step[1] {
+			if a := post(resume, step[0]); a.Text("generation") != step[1] {
 				t.Errorf("resume with key %s: %v, want generation %s", step[0], a, step[1])
 			}
 		}
 	}
 
-	r.ask("POST /timestamps", keyHeader, "e").want(t, "timestamps", 400, "BAD_REQUEST")
-	r.as().send("POST /batch", `{"commands":[{"verb":"id.next","name":"default"}]}`, keyHeader, "e").want(t, "a draw in a batch", 400, "BAD_REQUEST")
+	r.Do("POST /timestamps", keyHeader, "e").Want(t, "timestamps", 400, "BAD_REQUEST")
+	r.As().Send("POST /batch", `{"commands":[{"verb":"id.next","name":"default"}]}`, keyHeader, "e").Want(t, "a draw in a batch", 400, "BAD_REQUEST")
 }
 
 func TestQuorumWatchMeasuresTimeWithoutLeader(t *testing.T) {

@@ -11,9 +11,9 @@ import (
 // TestStreamsWaitForAQuorum restarts all nodes and connects to the first one while it is alone.
 func TestStreamsWaitForAQuorum(t *testing.T) {
 	t.Parallel()
-	cfgs := staticConfigs(t, 3)
-	nodes := runAll(t, cfgs)
-	leaderOf(nodes)
+	cfgs := ClusterConfigs(t, 3)
+	nodes := StartAll(t, cfgs)
+	WaitLeader(nodes)
 	paths := []string{"/locks/a/events", "/events?prefix=a"}
 	var ids []string
 	for _, path := range paths {
@@ -24,9 +24,9 @@ func TestStreamsWaitForAQuorum(t *testing.T) {
 		ids = append(ids, s.lastID)
 	}
 	for _, r := range nodes {
-		r.halt()
+		r.Stop()
 	}
-	first := runWith(t, cfgs[0], func(d *Daemon) { d.apiTimeout = 0 })
+	first := StartWith(t, cfgs[0], func(d *Daemon) { d.apiTimeout = 0 })
 	testenv.Eventually(t, "the API", func() bool { return first.d.api.Load() != nil })
 	var resumed, fresh []*eventSource
 	for i, path := range paths {
@@ -34,12 +34,12 @@ func TestStreamsWaitForAQuorum(t *testing.T) {
 	}
 	members := first.stream("/members/events", "")
 	first.stream("/sessions/1/events", "")
-	leaderOf([]*running{first, run(t, cfgs[1]), run(t, cfgs[2])})
+	WaitLeader([]*Node{first, Start(t, cfgs[1]), Start(t, cfgs[2])})
 	members.expect("STATE")
 	for _, s := range fresh {
 		s.expect("GAP")
 	}
-	take(t, first, "/locks/a?ttl=1h")
+	acquire(t, first, "/locks/a?ttl=1h")
 	for _, s := range append(resumed, fresh...) {
 		s.expect("GRANTED")
 	}

@@ -45,9 +45,9 @@ func openStream(t *testing.T, address, path, lastID string, header ...string) *e
 	return &eventSource{t: t, path: path, lastID: lastID, lines: bufio.NewScanner(resp.Body), close: cancel}
 }
 
-func (r *running) stream(path, lastID string, header ...string) *eventSource {
-	r.t.Helper()
-	return openStream(r.t, r.d.cfg.HTTPListen, path, lastID, header...)
+func (r *Node) stream(path, lastID string, header ...string) *eventSource {
+	r.T.Helper()
+	return openStream(r.T, r.d.cfg.HTTPListen, path, lastID, header...)
 }
 
 // next returns the kind of the next event, or false at the end of the stream. The kind of an ID
@@ -89,22 +89,22 @@ func (s *eventSource) expect(kinds ...string) *eventSource {
 	return s
 }
 
-func runReady(t *testing.T, cfg Config) *running {
+func runReady(t *testing.T, cfg Config) *Node {
 	t.Helper()
-	r := run(t, cfg)
-	r.waitReady()
-	testenv.Eventually(t, "the cluster to be upgraded", func() bool { _, upgraded := leaderOf([]*running{r}).d.svc.Cluster(); return upgraded })
+	r := Start(t, cfg)
+	r.WaitReady()
+	testenv.Eventually(t, "the cluster to be upgraded", func() bool { _, upgraded := WaitLeader([]*Node{r}).d.svc.Cluster(); return upgraded })
 	return r
 }
 
-func cycle(t *testing.T, r *running, name string) {
+func cycle(t *testing.T, r *Node, name string) {
 	t.Helper()
-	r.ask("DELETE /locks/"+name, tokenHeader, take(t, r, "/locks/"+name+"?ttl=1h")).want(t, "release", 200, "")
+	r.Do("DELETE /locks/"+name, tokenHeader, acquire(t, r, "/locks/"+name+"?ttl=1h")).Want(t, "release", 200, "")
 }
 
 func TestStreamsReportAnotherCluster(t *testing.T) {
 	t.Parallel()
-	old, fresh := runReady(t, testConfig(t, "n1")), runReady(t, testConfig(t, "n1"))
+	old, fresh := runReady(t, SingleConfig(t, "n1")), runReady(t, SingleConfig(t, "n1"))
 	oldID, _ := old.d.svc.Cluster()
 	// Nothing but the cluster tells these positions from valid ones: the new log is longer.
 	var streams []*eventSource
@@ -120,19 +120,19 @@ func TestStreamsReportAnotherCluster(t *testing.T) {
 	for _, path := range []string{"/locks/a/events", "/events?prefix=a"} {
 		streams = append(streams, fresh.stream(path, "1000000.1").expect("GAP").position())
 	}
-	take(t, fresh, "/locks/a?ttl=1h")
+	acquire(t, fresh, "/locks/a?ttl=1h")
 	for _, s := range streams {
 		fresh.stream(s.path, s.lastID).expect("GRANTED")
 		s.expect("GRANTED")
 	}
-	if got := fresh.ask("GET /events?cluster=" + oldID); got.text("code") != "WRONG_CLUSTER" {
+	if got := fresh.Do("GET /events?cluster=" + oldID); got.Text("code") != "WRONG_CLUSTER" {
 		t.Errorf("a stream for the old cluster: %v", got)
 	}
 }
 
 func TestLockStreamReportsAnEvictedTimeline(t *testing.T) {
 	t.Parallel()
-	r := runReady(t, testConfig(t, "n1"))
+	r := runReady(t, SingleConfig(t, "n1"))
 	const path = "/locks/a/events"
 	s := r.stream(path, "").position()
 	unused := s.lastID
@@ -140,25 +140,25 @@ func TestLockStreamReportsAnEvictedTimeline(t *testing.T) {
 	granted := s.expect("GRANTED").lastID
 	s.close()
 	for round := range machine.MaxFreeTimelines/256 + 1 {
-		opened := r.as().retry("POST /sessions?ttl=1h", "").want(t, "open", 200, "")
+		opened := r.As().Retry("POST /sessions?ttl=1h", "").Want(t, "open", 200, "")
 		names := make([]string, 256)
 		for i := range names {
 			names[i] = fmt.Sprintf(`"o%d-%d"`, round, i)
 		}
-		owner := fmt.Sprintf(`"secret":%q`, opened.text("secret"))
-		r.as().retry("POST /locks", fmt.Sprintf(`{"session":%q,%s,"seq":1,"names":[%s]}`, opened.text("session"), owner, strings.Join(names, ","))).want(t, "acquire", 200, "")
-		r.as().retry("DELETE /sessions/"+opened.text("session"), "{"+owner+"}")
+		owner := fmt.Sprintf(`"secret":%q`, opened.Text("secret"))
+		r.As().Retry("POST /locks", fmt.Sprintf(`{"session":%q,%s,"seq":1,"names":[%s]}`, opened.Text("session"), owner, strings.Join(names, ","))).Want(t, "acquire", 200, "")
+		r.As().Retry("DELETE /sessions/"+opened.Text("session"), "{"+owner+"}")
 	}
 	r.stream(path, unused).expect("GAP")
 	current := r.stream(path, granted).expect("GAP").position().lastID
-	take(t, r, "/locks/a?ttl=1h")
+	acquire(t, r, "/locks/a?ttl=1h")
 	r.stream(path, granted).expect("GAP", "GRANTED")
 	r.stream(path, current).expect("GRANTED")
 }
 
 func TestStreamsResumeAfterARestartWithoutGap(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t, "n1")
+	cfg := SingleConfig(t, "n1")
 	r := runReady(t, cfg)
 	streams := []*eventSource{r.stream("/locks/a/events", "").position(), r.stream("/events?prefix=a", "").position()}
 	cycle(t, r, "a")
@@ -166,9 +166,9 @@ func TestStreamsResumeAfterARestartWithoutGap(t *testing.T) {
 		s.expect("GRANTED", "RELEASED")
 	}
 	cycle(t, r, "other")
-	r.halt()
+	r.Stop()
 	r = runReady(t, cfg)
-	take(t, r, "/locks/a?ttl=1h")
+	acquire(t, r, "/locks/a?ttl=1h")
 	for _, s := range streams {
 		for kind, open := s.next(); open; kind, open = s.next() {
 			if kind != "" {
@@ -182,9 +182,9 @@ func TestStreamsResumeAfterARestartWithoutGap(t *testing.T) {
 // TestEventIDsBeforeTheUpgrade checks that a node of release 0.2.0 could parse every ID.
 func TestEventIDsBeforeTheUpgrade(t *testing.T) {
 	t.Parallel()
-	r := runReady(t, testConfig(t, "n1"))
+	r := runReady(t, SingleConfig(t, "n1"))
 	cluster, _ := r.d.svc.Cluster()
-	g := gateway.New(gateway.Config{Connect: r.d.connectAs, Timeout: askLimit, Cluster: func() (string, bool) { return cluster, false }})
+	g := gateway.New(gateway.Config{Connect: r.d.ConnectAs, Timeout: RequestTimeout, Cluster: func() (string, bool) { return cluster, false }})
 	server := httptest.NewServer(g)
 	defer server.Close()
 	defer g.Close()
@@ -206,8 +206,8 @@ func TestEventIDsBeforeTheUpgrade(t *testing.T) {
 // which the client considered the stream open.
 func TestEventSourceRetriesWhenStreamsAreExhausted(t *testing.T) {
 	t.Parallel()
-	r := runReady(t, testConfig(t, "n1"))
-	g := gateway.New(gateway.Config{Connect: r.d.connectAs, Timeout: askLimit, MaxLong: 1})
+	r := runReady(t, SingleConfig(t, "n1"))
+	g := gateway.New(gateway.Config{Connect: r.d.ConnectAs, Timeout: RequestTimeout, MaxLong: 1})
 	server := httptest.NewServer(g)
 	defer server.Close()
 	defer g.Close()
@@ -216,6 +216,6 @@ func TestEventSourceRetriesWhenStreamsAreExhausted(t *testing.T) {
 	if kind, open := s.next(); open {
 		t.Errorf("the second stream is open and got %q", kind)
 	}
-	askGateway(t, g, "GET", "/events", 429)
+	wantGatewayStatus(t, g, "GET", "/events", 429)
 	r.stream(s.path, s.lastID).expect("GAP")
 }

@@ -23,76 +23,76 @@ const tenantUsers = apiUsers + "  - {user: a2, password: password-of-a2, namespa
 func withTenants(t *testing.T, cfg Config) Config {
 	t.Helper()
 	cfg = withUsers(t, cfg)
-	cfg.NATSUsers = usersFile(t, tenantUsers)
+	cfg.NATSUsers = UsersFile(t, tenantUsers)
 	return cfg
 }
 
 // behind returns a caller at an address that several tenants share.
-func (r *running) behind(proxy string, header []string) caller {
-	return caller{r: r, header: header, from: proxy}
+func (r *Node) behind(proxy string, header []string) Caller {
+	return Caller{r: r, header: header, From: proxy}
 }
 
 // block exhausts the failed logins of an address.
-func block(t *testing.T, r *running, proxy string, wrong func(guess string) []string) {
+func block(t *testing.T, r *Node, proxy string, wrong func(guess string) []string) {
 	t.Helper()
 	for i := range 10 {
-		r.behind(proxy, wrong(fmt.Sprint("guess-", i))).ask("GET /locks").want(t, "a guess", 401, "DENIED")
+		r.behind(proxy, wrong(fmt.Sprint("guess-", i))).Do("GET /locks").Want(t, "a guess", 401, "DENIED")
 	}
-	r.behind(proxy, wrong("guess")).ask("GET /locks").want(t, "a guess beyond the limit", 429, "BUSY")
+	r.behind(proxy, wrong("guess")).Do("GET /locks").Want(t, "a guess beyond the limit", 429, "BUSY")
 }
 
 func guessing(user string) func(string) []string {
 	return func(guess string) []string { return basic(user, guess) }
 }
 
-func holdAs(t *testing.T, r *running, user, name string) (token string) {
+func holdAs(t *testing.T, r *Node, user, name string) (token string) {
 	t.Helper()
-	return r.as(login(user)...).ask("POST /locks/"+name+"?ttl=1h&namespace="+user[:1]).want(t, "the acquire", 200, "").text("token")
+	return r.As(login(user)...).Do("POST /locks/"+name+"?ttl=1h&namespace="+user[:1]).Want(t, "the acquire", 200, "").Text("token")
 }
 
 func TestStalePasswordDoesNotBlockItsAddress(t *testing.T) {
 	t.Parallel()
-	cfg := withTenants(t, testConfig(t, "n1"))
-	r := run(t, cfg)
-	leaderOf([]*running{r})
+	cfg := withTenants(t, SingleConfig(t, "n1"))
+	r := Start(t, cfg)
+	WaitLeader([]*Node{r})
 	for range 25 {
-		r.ask("GET /locks", basic("b", "next")...).want(t, "a stale password", 401, "DENIED")
-		r.ask("GET /locks", bearer("stale-token-0123456789")...).want(t, "a stale token", 401, "DENIED")
+		r.Do("GET /locks", basic("b", "next")...).Want(t, "a stale password", 401, "DENIED")
+		r.Do("GET /locks", bearer("stale-token-0123456789")...).Want(t, "a stale token", 401, "DENIED")
 	}
 	holdAs(t, r, "a", "x")
 	testenv.Must(t, os.WriteFile(cfg.NATSUsers, []byte(strings.Replace(tenantUsers, "password-of-b", "next", 1)), 0o600))
 	testenv.Must(t, r.d.Tune(Tunables{LogLevel: "trace", PhiThreshold: 16}))
-	r.ask("GET /locks", basic("b", "next")...).want(t, "the password after a reload made it right", 200, "")
+	r.Do("GET /locks", basic("b", "next")...).Want(t, "the password after a reload made it right", 200, "")
 }
 
 // The node restarts, so that it has seen none of the logins, and each kind of guess blocks an
 // address of its own.
 func TestHoldersRenewAtABlockedAddress(t *testing.T) {
 	t.Parallel()
-	cfg := withTenants(t, testConfig(t, "n1"))
-	r := run(t, cfg)
-	leaderOf([]*running{r})
+	cfg := withTenants(t, SingleConfig(t, "n1"))
+	r := Start(t, cfg)
+	WaitLeader([]*Node{r})
 	guesses := []func(string) []string{guessing("b"), guessing("a"), func(s string) []string { return basic(s, "spray") }, bearer}
 	var tokens []string
-	var sessions []told
+	var sessions []Response
 	for i := range guesses {
 		tokens = append(tokens, holdAs(t, r, "a", fmt.Sprint("x", i)))
-		sessions = append(sessions, r.ask("POST /sessions?ttl=1h", login("a")...).want(t, "a session", 200, ""))
+		sessions = append(sessions, r.Do("POST /sessions?ttl=1h", login("a")...).Want(t, "a session", 200, ""))
 	}
-	r.cancel()
-	testenv.Must(t, r.end())
-	r = run(t, cfg)
-	leaderOf([]*running{r})
+	r.Cancel()
+	testenv.Must(t, r.Wait())
+	r = Start(t, cfg)
+	WaitLeader([]*Node{r})
 	for i, wrong := range guesses {
 		proxy, lock := fmt.Sprint("127.0.0.", i+2), fmt.Sprint(" /locks/x", i)
 		block(t, r, proxy, wrong)
 		holder := r.behind(proxy, login("a"))
-		holder.retry("PUT"+lock, "", tokenHeader, tokens[i]).want(t, "the renewal", 200, "")
-		holder.ask("GET /locks").want(t, "the same login without a session", 429, "BUSY")
-		holder.ask("DELETE"+lock, tokenHeader, tokens[i]).want(t, "the release", 200, "")
-		session, secret := " /sessions/"+sessions[i].text("session"), sessions[i].text("secret")
-		holder.send("PUT"+session, `{"secret":"`+secret+`"}`).want(t, "the keepalive", 200, "")
-		holder.ask("DELETE"+session+"?secret="+url.QueryEscape(secret)).want(t, "closing the session", 200, "")
+		holder.Retry("PUT"+lock, "", tokenHeader, tokens[i]).Want(t, "the renewal", 200, "")
+		holder.Do("GET /locks").Want(t, "the same login without a session", 429, "BUSY")
+		holder.Do("DELETE"+lock, tokenHeader, tokens[i]).Want(t, "the release", 200, "")
+		session, secret := " /sessions/"+sessions[i].Text("session"), sessions[i].Text("secret")
+		holder.Send("PUT"+session, `{"secret":"`+secret+`"}`).Want(t, "the keepalive", 200, "")
+		holder.Do("DELETE"+session+"?secret="+url.QueryEscape(secret)).Want(t, "closing the session", 200, "")
 	}
 }
 
@@ -104,67 +104,67 @@ func TestHolderRenewsAtABlockedAddressOnExternalNATS(t *testing.T) {
 		users = append(users, &server.User{Username: name, Password: "password-of-" + name, Permissions: &server.Permissions{
 			Publish: &server.SubjectPermission{Allow: []string{own}}, Subscribe: &server.SubjectPermission{Allow: []string{own, "_INBOX." + name + ".>"}}}})
 	}
-	external := startOutside(t, freeAddr(t), server.Options{Users: users}).ClientURL()
-	r := run(t, onOutside(t, "n1", strings.Replace(external, "nats://", "nats://node:password-of-node@", 1), "team"))
-	r.waitReady()
-	leaderOf([]*running{r})
+	external := StartExternalNATS(t, FreeAddr(t), server.Options{Users: users}).ClientURL()
+	r := Start(t, ExternalConfig(t, "n1", strings.Replace(external, "nats://", "nats://node:password-of-node@", 1), "team"))
+	r.WaitReady()
+	WaitLeader([]*Node{r})
 	const proxy, renew = "127.0.0.2", "PUT /locks/x?namespace=a"
 	token := holdAs(t, r, "a", "x")
 	block(t, r, proxy, guessing("b"))
-	r.behind(proxy, login("b")).ask(renew, tokenHeader, token).want(t, "a user of another namespace", 429, "BUSY")
-	r.behind(proxy, login("a")).ask(renew, tokenHeader, token).want(t, "the holder", 200, "")
+	r.behind(proxy, login("b")).Do(renew, tokenHeader, token).Want(t, "a user of another namespace", 429, "BUSY")
+	r.behind(proxy, login("a")).Do(renew, tokenHeader, token).Want(t, "the holder", 200, "")
 }
 
 // At a blocked address, each of these requests has a right password, and gets the response that a
 // wrong one gets.
 func TestHoldTokenDoesNotRevealPasswords(t *testing.T) {
 	t.Parallel()
-	r := run(t, withTenants(t, testConfig(t, "n1")))
-	leaderOf([]*running{r})
+	r := Start(t, withTenants(t, SingleConfig(t, "n1")))
+	WaitLeader([]*Node{r})
 	var ofA []string
 	for i := range 8 {
 		ofA = append(ofA, holdAs(t, r, "a", fmt.Sprint("x", i)))
 	}
 	ofB, released := holdAs(t, r, "b", "x0"), holdAs(t, r, "a", "gone")
-	r.as(login("a")...).ask("DELETE /locks/gone", tokenHeader, released).want(t, "the release", 200, "")
-	session := r.ask("POST /sessions?ttl=1h", login("a")...).text("session")
+	r.As(login("a")...).Do("DELETE /locks/gone", tokenHeader, released).Want(t, "the release", 200, "")
+	session := r.Do("POST /sessions?ttl=1h", login("a")...).Text("session")
 	proxy, addresses := "", 1
-	renew := func(header []string, i int) told {
-		return r.behind(proxy, header).ask(fmt.Sprint("PUT /locks/x", i, "?namespace=a"), tokenHeader, ofA[i])
+	renew := func(header []string, i int) Response {
+		return r.behind(proxy, header).Do(fmt.Sprint("PUT /locks/x", i, "?namespace=a"), tokenHeader, ofA[i])
 	}
-	var wrong told
+	var wrong Response
 	newProxy := func() {
 		addresses++
 		proxy = fmt.Sprint("127.0.0.", addresses)
 		block(t, r, proxy, guessing("a2"))
-		wrong = r.behind(proxy, basic("a2", "wrong")).ask("GET /locks")
+		wrong = r.behind(proxy, basic("a2", "wrong")).Do("GET /locks")
 	}
-	hidden := func(what string, a told) {
+	hidden := func(what string, a Response) {
 		t.Helper()
-		if a.status != 429 || a.body != wrong.body || a.header.Get("Retry-After") != wrong.header.Get("Retry-After") {
+		if a.Status != 429 || a.Body != wrong.Body || a.Header.Get("Retry-After") != wrong.Header.Get("Retry-After") {
 			t.Errorf("%s: %v, want %v", what, a, wrong)
 		}
 	}
 
 	newProxy()
 	a2 := r.behind(proxy, login("a2"))
-	hidden("no token", a2.ask("PUT /locks/x0"))
-	hidden("a malformed token", a2.ask("PUT /locks/x0", tokenHeader, "nonsense"))
-	hidden("a released token", a2.ask("PUT /locks/gone", tokenHeader, released))
-	hidden("a wrong secret", a2.ask("PUT /sessions/"+session+"?secret=AAAAAAAAAAAAAAAAAAAAAAAA"))
-	hidden("a session that never existed", a2.ask("PUT /sessions/999999?secret=AAAAAAAAAAAAAAAAAAAAAAAA"))
-	hidden("a token of another namespace", a2.ask("PUT /locks/x0?namespace=a", tokenHeader, ofB))
-	hidden("a user of another namespace", a2.ask("PUT /locks/x0?namespace=b", tokenHeader, ofB))
-	hidden("an operator", r.behind(proxy, login("ops")).ask("PUT /locks/x0?namespace=b", tokenHeader, ofB))
+	hidden("no token", a2.Do("PUT /locks/x0"))
+	hidden("a malformed token", a2.Do("PUT /locks/x0", tokenHeader, "nonsense"))
+	hidden("a released token", a2.Do("PUT /locks/gone", tokenHeader, released))
+	hidden("a wrong secret", a2.Do("PUT /sessions/"+session+"?secret=AAAAAAAAAAAAAAAAAAAAAAAA"))
+	hidden("a session that never existed", a2.Do("PUT /sessions/999999?secret=AAAAAAAAAAAAAAAAAAAAAAAA"))
+	hidden("a token of another namespace", a2.Do("PUT /locks/x0?namespace=a", tokenHeader, ofB))
+	hidden("a user of another namespace", a2.Do("PUT /locks/x0?namespace=b", tokenHeader, ofB))
+	hidden("an operator", r.behind(proxy, login("ops")).Do("PUT /locks/x0?namespace=b", tokenHeader, ofB))
 	hidden("a reader", renew(login("ro"), 0))
-	renew(login("a"), 1).want(t, "the holder, after another namespace's guesses", 200, "")
+	renew(login("a"), 1).Want(t, "the holder, after another namespace's guesses", 200, "")
 
 	newProxy()
 	for i := range 20 {
 		hidden("a wrong password with a token", renew(basic("a", fmt.Sprint("again-", i)), 0))
 	}
 	hidden("a token that was used for guessing", renew(login("a"), 0))
-	renew(login("a2"), 1).want(t, "the holder of another token", 200, "")
+	renew(login("a2"), 1).Want(t, "the holder of another token", 200, "")
 
 	newProxy()
 	var wg sync.WaitGroup
@@ -172,18 +172,18 @@ func TestHoldTokenDoesNotRevealPasswords(t *testing.T) {
 		wg.Go(func() { hidden("concurrent guesses", renew(basic("a", fmt.Sprint("again-", i)), i)) })
 	}
 	wg.Wait()
-	r.behind(proxy, login("b")).ask("PUT /locks/x0", tokenHeader, ofB).want(t, "a holder of another namespace", 200, "")
+	r.behind(proxy, login("b")).Do("PUT /locks/x0", tokenHeader, ofB).Want(t, "a holder of another namespace", 200, "")
 }
 
 func TestTrustedProxySeparatesLoginLimits(t *testing.T) {
 	t.Parallel()
-	cfg := withTenants(t, testConfig(t, "n1"))
+	cfg := withTenants(t, SingleConfig(t, "n1"))
 	cfg.HTTPTrustedProxies = []string{"127.0.0.2"}
-	r := run(t, cfg)
-	leaderOf([]*running{r})
+	r := Start(t, cfg)
+	WaitLeader([]*Node{r})
 	for proxy, want := range map[string]int{"127.0.0.2": 200, "127.0.0.3": 429} {
 		block(t, r, proxy, func(guess string) []string { return append(basic("b", guess), "X-Forwarded-For", "192.0.2.1") })
-		if a := r.behind(proxy, login("a")).ask("GET /locks", "X-Forwarded-For", "192.0.2.2"); a.status != want {
+		if a := r.behind(proxy, login("a")).Do("GET /locks", "X-Forwarded-For", "192.0.2.2"); a.Status != want {
 			t.Errorf("another client behind %s: %v, want %d", proxy, a, want)
 		}
 	}
@@ -192,29 +192,29 @@ func TestTrustedProxySeparatesLoginLimits(t *testing.T) {
 // At this rate the leader accepts one request of each client, and rejects all later ones.
 func TestPollingExhaustsOnlyItsOwnShare(t *testing.T) {
 	t.Parallel()
-	cfg := withTenants(t, testConfig(t, "n1"))
+	cfg := withTenants(t, SingleConfig(t, "n1"))
 	cfg.ClientRate = 1e-6
-	r := run(t, cfg)
-	r.waitReady()
+	r := Start(t, cfg)
+	r.WaitReady()
 	const proxy = "127.0.0.2"
 	token := holdAs(t, r, "a", "x")
 	a := r.behind(proxy, login("a"))
-	a.ask("GET /locks/x").want(t, "the first poll", 200, "")
+	a.Do("GET /locks/x").Want(t, "the first poll", 200, "")
 	ctx, cancel := context.WithCancel(t.Context())
-	polled := make(chan told, 1)
+	polled := make(chan Response, 1)
 	go func() {
-		got, _ := a.try(ctx, "GET /locks/x", "") // the test cancels it
+		got, _ := a.Try(ctx, "GET /locks/x", "") // the test cancels it
 		polled <- got
 	}()
 	testenv.Eventually(t, "the leader to reject the second poll", func() bool {
-		_, metrics := r.get("/metrics")
+		_, metrics := r.Get("/metrics")
 		return regexp.MustCompile(`quota\w*\{kind="client"\} [1-9]`).MatchString(metrics)
 	})
-	r.behind("127.0.0.3", login("a")).ask("GET /locks/x").want(t, "another address", 200, "")
-	r.behind(proxy, login("a2")).ask("POST /locks/y").want(t, "another login", 200, "")
-	a.ask("PUT /locks/x", tokenHeader, token).want(t, "a renewal with the poller's login and address", 200, "")
-	a.ask("DELETE /locks/x", tokenHeader, token).want(t, "a release with the poller's login and address", 200, "")
-	if cancel(); (<-polled).status == 200 {
+	r.behind("127.0.0.3", login("a")).Do("GET /locks/x").Want(t, "another address", 200, "")
+	r.behind(proxy, login("a2")).Do("POST /locks/y").Want(t, "another login", 200, "")
+	a.Do("PUT /locks/x", tokenHeader, token).Want(t, "a renewal with the poller's login and address", 200, "")
+	a.Do("DELETE /locks/x", tokenHeader, token).Want(t, "a release with the poller's login and address", 200, "")
+	if cancel(); (<-polled).Status == 200 {
 		t.Error("the poller exceeded --client-rate")
 	}
 }
@@ -222,15 +222,15 @@ func TestPollingExhaustsOnlyItsOwnShare(t *testing.T) {
 func TestRevokedLoginsLoseTheirStreamsAndWaits(t *testing.T) {
 	t.Parallel()
 	const stays, demoted = "staying-token-0123456789", "demoted-token-0123456789"
-	cfg := withTenants(t, testConfig(t, "n1"))
+	cfg := withTenants(t, SingleConfig(t, "n1"))
 	cfg.ConsoleTokenFile, cfg.ConsoleOperatorTokenFile = tokenFile(t, readerToken+"\n"+stays), tokenFile(t, operatorToken+"\n"+demoted)
-	r := run(t, cfg)
-	leaderOf([]*running{r})
+	r := Start(t, cfg)
+	WaitLeader([]*Node{r})
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	open := func(header []string, path string) io.Reader {
 		t.Helper()
-		resp, err := r.as(header...).open(ctx, http.DefaultClient, "GET "+path)
+		resp, err := r.As(header...).Open(ctx, http.DefaultClient, "GET "+path)
 		if err != nil || resp.StatusCode != 200 {
 			t.Fatalf("%s: %v, %v", path, resp, err)
 		}
@@ -238,7 +238,7 @@ func TestRevokedLoginsLoseTheirStreamsAndWaits(t *testing.T) {
 		return resp.Body
 	}
 	holdAs(t, r, "a", "x")
-	session := r.ask("POST /sessions?ttl=1h", login("a")...).text("session")
+	session := r.Do("POST /sessions?ttl=1h", login("a")...).Text("session")
 	ending := map[string]io.Reader{
 		"a removed token":    open(bearer(readerToken), "/events?namespace=b"),
 		"a demoted token":    open(bearer(demoted), "/members/events"),
@@ -246,9 +246,9 @@ func TestRevokedLoginsLoseTheirStreamsAndWaits(t *testing.T) {
 		"a removed user":     open(login("ro"), "/locks/x/events"),
 	}
 	staying := []io.Reader{open(bearer(stays), "/events?namespace=b"), open(bearer(operatorToken), "/events?namespace=b"), open(login("b"), "/events")}
-	wait := make(chan told, 1)
-	go func() { wait <- r.ask("POST /locks/x?wait=1h&ttl=1h", login("a")...) }()
-	testenv.Eventually(t, "the wait to be queued", func() bool { return strings.Contains(r.ask("GET /locks/x", login("a2")...).body, `"ticket"`) })
+	wait := make(chan Response, 1)
+	go func() { wait <- r.Do("POST /locks/x?wait=1h&ttl=1h", login("a")...) }()
+	testenv.Eventually(t, "the wait to be queued", func() bool { return strings.Contains(r.Do("GET /locks/x", login("a2")...).Body, `"ticket"`) })
 
 	users := strings.NewReplacer("password-of-a,", "another,", "user: ro,", "user: other,").Replace(tenantUsers)
 	for path, text := range map[string]string{cfg.NATSUsers: users, cfg.ConsoleTokenFile: stays + "\n" + demoted, cfg.ConsoleOperatorTokenFile: operatorToken} {
@@ -260,7 +260,7 @@ func TestRevokedLoginsLoseTheirStreamsAndWaits(t *testing.T) {
 			t.Errorf("the stream of %s did not end: %v", what, err)
 		}
 	}
-	if a := <-wait; a.status < 400 {
+	if a := <-wait; a.Status < 400 {
 		t.Errorf("the wait of a changed password: %v", a)
 	}
 	holdAs(t, r, "b", "afterwards")

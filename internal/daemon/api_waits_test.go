@@ -17,9 +17,9 @@ import (
 
 func TestPendingWaitsEndWhenNodeStops(t *testing.T) {
 	t.Parallel()
-	withWaits(t, 20, func(r *running) {
+	withWaits(t, 20, func(r *Node) {
 		for _, path := range pagesBesideWaits {
-			r.expectPage(path, 200)
+			r.ExpectPage(path, 200)
 		}
 	})
 }
@@ -30,26 +30,26 @@ var pagesBesideWaits = []string{"/livez", "/readyz", "/metrics", "/api/v1/locks/
 // withWaits calls during while requests wait for a lock at one node. It then requires that a release
 // grants one of them, and that stopping the node ends the others: with 503, or with 504 if the leader is
 // slow to confirm that the wait is withdrawn.
-func withWaits(t *testing.T, waits int, during func(*running)) {
-	r := run(t, testConfig(t, "n1"))
-	leaderOf([]*running{r})
-	if most := r.d.webConns.most * 3 / 4; most < waits {
+func withWaits(t *testing.T, waits int, during func(*Node)) {
+	r := Start(t, SingleConfig(t, "n1"))
+	WaitLeader([]*Node{r})
+	if most := r.d.httpConns.limit * 3 / 4; most < waits {
 		t.Fatalf("with the files that this process may open only %d may wait", most)
 	}
-	token := take(t, r, "/locks/busy?ttl=1h")
+	token := acquire(t, r, "/locks/busy?ttl=1h")
 	ended := make(chan int, waits)
 	var waiting atomic.Bool
 	wait := func() {
 		for t.Context().Err() == nil {
-			a, err := r.as().try(t.Context(), "POST /locks/busy?wait=1h&ttl=1h", "")
+			a, err := r.As().Try(t.Context(), "POST /locks/busy?wait=1h&ttl=1h", "")
 			// An overloaded node returns BUSY or TIMEOUT, or closes a connection that it could not read in time.
-			if !waiting.Load() && (err != nil || a.status >= 429) {
+			if !waiting.Load() && (err != nil || a.Status >= 429) {
 				continue
 			}
 			if err != nil && t.Context().Err() == nil {
 				t.Error(err)
 			}
-			ended <- a.status
+			ended <- a.Status
 			return
 		}
 	}
@@ -59,19 +59,19 @@ func withWaits(t *testing.T, waits int, during func(*running)) {
 			go wait()
 		}
 		testenv.Eventually(t, fmt.Sprint(started, " requests to wait"), func() bool {
-			lock, _ := r.ask("GET /locks/busy").fields["lock"].(map[string]any)
+			lock, _ := r.Do("GET /locks/busy").Fields["lock"].(map[string]any)
 			return lock["waiting"] == fmt.Sprint(started)
 		})
 	}
 	waiting.Store(true)
 	during(r)
-	r.ask("DELETE /locks/busy", tokenHeader, token).want(t, "release", 200, "")
+	r.Do("DELETE /locks/busy", tokenHeader, token).Want(t, "release", 200, "")
 	if status := <-ended; status != 200 {
 		t.Errorf("the next one: %d", status)
 	}
-	r.halt()
+	r.Stop()
 	for range waits - 1 {
-		if status := <-ended; !unavailable(status) {
+		if status := <-ended; !Unavailable(status) {
 			t.Fatalf("a wait at a node that stops: %d", status)
 		}
 	}
@@ -80,16 +80,16 @@ func withWaits(t *testing.T, waits int, during func(*running)) {
 // TestWhoHangsUpIsNoTimeOut in the metrics, where those say that the cluster is slow.
 func TestWhoHangsUpIsNoTimeOut(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	leaderOf([]*running{r})
-	take(t, r, "/locks/left?ttl=1h")
+	r := Start(t, SingleConfig(t, "n1"))
+	WaitLeader([]*Node{r})
+	acquire(t, r, "/locks/left?ttl=1h")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	go func() { _, _ = r.as().try(ctx, "POST /locks/left?wait=1h&ttl=1h", "") }() // it ends with the context
-	queued(r, "left", 1)
+	go func() { _, _ = r.As().Try(ctx, "POST /locks/left?wait=1h&ttl=1h", "") }() // it ends with the context
+	waitQueued(r, "left", 1)
 	cancel()
 	testenv.Eventually(t, "it to be counted", func() bool {
-		_, body := r.get("/metrics")
+		_, body := r.Get("/metrics")
 		return strings.Contains(body, `coordd_http_requests_total{code="CANCELED",op="POST /api/v1/locks/{name}"} 1`)
 	})
 }
@@ -97,10 +97,10 @@ func TestWhoHangsUpIsNoTimeOut(t *testing.T) {
 // TestMoreThanMayWait are refused at once, and others go on.
 func TestMoreThanMayWait(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	leaderOf([]*running{r})
+	r := Start(t, SingleConfig(t, "n1"))
+	WaitLeader([]*Node{r})
 	const most = 3
-	g := gateway.New(gateway.Config{Connect: r.d.connectAs, MaxLong: most, Timeout: askLimit})
+	g := gateway.New(gateway.Config{Connect: r.d.ConnectAs, MaxLong: most, Timeout: RequestTimeout})
 	server := httptest.NewServer(g)
 	defer server.Close()
 	defer g.Close()
@@ -108,7 +108,7 @@ func TestMoreThanMayWait(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	token := take(t, r, "/locks/few?ttl=1h")
+	token := acquire(t, r, "/locks/few?ttl=1h")
 	ask := func(ctx context.Context, method, path string) int {
 		req, err := http.NewRequestWithContext(ctx, method, server.URL+gateway.Base+path, http.NoBody)
 		if err != nil {
@@ -126,7 +126,7 @@ func TestMoreThanMayWait(t *testing.T) {
 	for range most {
 		wg.Go(func() { ask(ctx, "POST", "/locks/few?wait=1h&ttl=1h") })
 	}
-	queued(r, "few", most)
+	waitQueued(r, "few", most)
 	for what, want := range map[string]int{"POST /locks/few?wait=1h": 429, "GET /locks/few/events": 429, "GET /locks/few": 200,
 		"POST /locks/free": 200, "POST /locks/few?wait=0ms": 423} {
 		method, path, _ := strings.Cut(what, " ")
@@ -135,8 +135,8 @@ func TestMoreThanMayWait(t *testing.T) {
 		}
 	}
 	cancel()
-	queued(r, "few", 0)
-	r.ask("DELETE /locks/few", tokenHeader, token).want(t, "release", 200, "")
+	waitQueued(r, "few", 0)
+	r.Do("DELETE /locks/few", tokenHeader, token).Want(t, "release", 200, "")
 	var got int
 	testenv.Eventually(t, "the canceled requests to return", func() bool {
 		got = ask(t.Context(), "POST", "/locks/few?wait=1h&ttl=1h")

@@ -23,25 +23,25 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-// admin asks the leader, through any node, and returns the answer.
-func admin(r *running, verb, body string) (answer map[string]any) {
-	r.t.Helper()
-	testenv.Must(r.t, json.Unmarshal([]byte(ask(r.t, r, "coord.admin.v1."+verb, body)), &answer))
+// Admin asks the leader, through any node, and returns the answer.
+func Admin(r *Node, verb, body string) (answer map[string]any) {
+	r.T.Helper()
+	testenv.Must(r.T, json.Unmarshal([]byte(Call(r.T, r, "coord.admin.v1."+verb, body)), &answer))
 	return answer
 }
 
-// lead transfers the leadership to r, and waits until r serves clients.
-func lead(r *running) *running {
-	r.t.Helper()
-	testenv.Eventually(r.t, r.d.cfg.Name+" to lead", func() bool {
-		admin(r, "leader.transfer", fmt.Sprintf(`{"to":%q}`, r.d.cfg.Name))
+// MakeLeader transfers the leadership to r, and waits until r serves clients.
+func MakeLeader(r *Node) *Node {
+	r.T.Helper()
+	testenv.Eventually(r.T, r.d.cfg.Name+" to lead", func() bool {
+		Admin(r, "leader.transfer", fmt.Sprintf(`{"to":%q}`, r.d.cfg.Name))
 		return r.d.svc.Serving()
 	})
 	return r
 }
 
 // term returns the highest term among the nodes. A higher one later means that there was an election.
-func term(nodes []*running) (highest uint64) {
+func term(nodes []*Node) (highest uint64) {
 	for _, r := range nodes {
 		highest = max(highest, r.d.node.Status().Term)
 	}
@@ -49,20 +49,20 @@ func term(nodes []*running) (highest uint64) {
 }
 
 // removeMember removes a member through the current leader.
-func removeMember(nodes []*running, id raft.MemberID) {
-	t := nodes[0].t
+func removeMember(nodes []*Node, id raft.MemberID) {
+	t := nodes[0].T
 	t.Helper()
 	testenv.Must(t, testenv.Poll("the removal", func() error {
-		ctx, cancel := context.WithTimeout(t.Context(), askLimit)
+		ctx, cancel := context.WithTimeout(t.Context(), RequestTimeout)
 		defer cancel()
-		if err := leaderOf(nodes).d.node.RemoveMember(ctx, id); !errors.Is(err, raft.ErrNoMember) {
+		if err := WaitLeader(nodes).d.node.RemoveMember(ctx, id); !errors.Is(err, raft.ErrNoMember) {
 			return err
 		}
 		return nil
 	}))
 }
 
-func without(rs []*running, out *running) (left []*running) {
+func Without(rs []*Node, out *Node) (left []*Node) {
 	for _, r := range rs {
 		if r != out {
 			left = append(left, r)
@@ -72,9 +72,9 @@ func without(rs []*running, out *running) (left []*running) {
 }
 
 // rows lists the members as name, role and address.
-func rows(r *running) (out []string) {
-	r.t.Helper()
-	list, _ := admin(r, "member.list", "{}")["members"].([]any)
+func rows(r *Node) (out []string) {
+	r.T.Helper()
+	list, _ := Admin(r, "member.list", "{}")["members"].([]any)
 	for _, m := range list {
 		m := m.(map[string]any)
 		out = append(out, fmt.Sprint(m["name"], " ", m["role"], " ", m["address"]))
@@ -86,9 +86,9 @@ func rows(r *running) (out []string) {
 // over to one that NATS reaches.
 func TestALeaderThatLostNATSAloneHandsOver(t *testing.T) {
 	t.Parallel()
-	nodes := runAll(t, staticConfigs(t, 3))
-	old := leaderOf(nodes)
-	rest := without(nodes, old)
+	nodes := StartAll(t, ClusterConfigs(t, 3))
+	old := WaitLeader(nodes)
+	rest := Without(nodes, old)
 	cut := time.Now()
 	if err := old.d.nats.SetRoutes(nil); err != nil {
 		t.Fatal(err)
@@ -98,22 +98,22 @@ func TestALeaderThatLostNATSAloneHandsOver(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	next := leaderOf(rest)
+	next := WaitLeader(rest)
 	t.Logf("%s serves %v after %s was cut from NATS", next.d.cfg.Name, time.Since(cut).Round(10*time.Millisecond), old.d.cfg.Name)
 	testenv.Eventually(t, "the old leader to step down", func() bool { return !old.d.node.Status().Leading })
-	ask(t, next, "coord.v1.default.session.open", `{"ttl":"5s"}`)
+	Call(t, next, "coord.v1.default.session.open", `{"ttl":"5s"}`)
 }
 
 // Members that were started with different lists refuse each other, say why, and elect nobody.
 func TestAStaticStartWithDifferentListsServesNobody(t *testing.T) {
 	t.Parallel()
-	cfgs := staticConfigs(t, 2)
-	cfgs[1].Peers = append(slices.Clone(cfgs[1].Peers), Peer{Name: "n3", Address: freeAddr(t)})
+	cfgs := ClusterConfigs(t, 2)
+	cfgs[1].Peers = append(slices.Clone(cfgs[1].Peers), Peer{Name: "n3", Address: FreeAddr(t)})
 	for _, cfg := range cfgs {
-		r := run(t, cfg)
+		r := Start(t, cfg)
 		defer func() {
 			testenv.Eventually(t, "the reason on "+cfg.Name, func() bool {
-				code, body := r.get("/readyz")
+				code, body := r.Get("/readyz")
 				return code == 503 && strings.Contains(body, "[-]member failed: the first start needs every member of --peers once: ") && strings.Contains(body, "different lists of members (--peers)")
 			})
 			if st := r.d.node.Status(); st.Leader != 0 {
@@ -127,27 +127,27 @@ func TestAStaticStartWithDifferentListsServesNobody(t *testing.T) {
 // others serve all the time.
 func TestAWipedVolumeIsRefusedUntilItIsReplaced(t *testing.T) {
 	t.Parallel()
-	cfgs := staticConfigs(t, 3)
-	nodes := runAll(t, cfgs)
-	leader := leaderOf(nodes)
-	lost := without(nodes, leader)[0]
+	cfgs := ClusterConfigs(t, 3)
+	nodes := StartAll(t, cfgs)
+	leader := WaitLeader(nodes)
+	lost := Without(nodes, leader)[0]
 	cfg := cfgs[slices.Index(nodes, lost)]
-	lost.halt()
+	lost.Stop()
 	if err := os.RemoveAll(cfg.DataDir); err != nil {
 		t.Fatal(err)
 	}
-	again := run(t, cfg)
+	again := Start(t, cfg)
 	testenv.Eventually(t, "what to do", func() bool {
-		code, body := again.get("/readyz")
+		code, body := again.Get("/readyz")
 		return code == 503 && strings.Contains(body, "[-]member failed") && strings.Contains(body, "coordd member replace")
 	})
 	if st := again.d.node.Status(); st.Last != 0 || st.Role.String() != "follower" {
 		t.Errorf("the refused node has %d entries and is %s", st.Last, st.Role)
 	}
-	ask(t, leader, "coord.v1.default.session.open", `{"ttl":"5s"}`)
-	rest := without(nodes, lost)
+	Call(t, leader, "coord.v1.default.session.open", `{"ttl":"5s"}`)
+	rest := Without(nodes, lost)
 	before := term(rest)
-	o := admin(leader, "member.replace", fmt.Sprintf(`{"name":%q,"wait":"20s"}`, cfg.Name))
+	o := Admin(leader, "member.replace", fmt.Sprintf(`{"name":%q,"wait":"20s"}`, cfg.Name))
 	// After an election the response may be that of a retry, which finds the member replaced.
 	if m, _ := o["member"].(map[string]any); m["role"] != "voter" && term(rest) == before {
 		t.Fatalf("replaced: %v", o)
@@ -155,41 +155,41 @@ func TestAWipedVolumeIsRefusedUntilItIsReplaced(t *testing.T) {
 	testenv.Eventually(t, "the member to vote again", func() bool {
 		return slices.ContainsFunc(rows(leader), func(row string) bool { return strings.HasPrefix(row, cfg.Name+" voter ") })
 	})
-	again.waitReady()
+	again.WaitReady()
 }
 
 // A member that was replaced and starts on the directory that it had before is refused, and everybody says why.
 func TestTheFormerDirectoryOfAReplacedMemberIsRefused(t *testing.T) {
 	t.Parallel()
-	cfgs := staticConfigs(t, 3)
-	nodes := runAll(t, cfgs)
-	leader := leaderOf(nodes)
-	gone := without(nodes, leader)[0]
+	cfgs := ClusterConfigs(t, 3)
+	nodes := StartAll(t, cfgs)
+	leader := WaitLeader(nodes)
+	gone := Without(nodes, leader)[0]
 	cfg := cfgs[slices.Index(nodes, gone)]
 	testenv.Eventually(t, "the record of its directory", func() bool {
 		m, ok := leader.d.node.Status().Active.Member(gone.d.node.Status().ID)
 		return ok && !m.Incarnation.IsZero()
 	})
-	gone.halt()
+	gone.Stop()
 	testenv.Must(t, testenv.Poll("the replacement", func() error {
 		// The leader rejects the request while it still counts the member as reachable.
-		if o := admin(leader, "member.replace", fmt.Sprintf(`{"name":%q}`, cfg.Name)); o["error"] != nil {
+		if o := Admin(leader, "member.replace", fmt.Sprintf(`{"name":%q}`, cfg.Name)); o["error"] != nil {
 			return fmt.Errorf("%v", o)
 		}
 		return nil
 	}))
-	again := run(t, cfg)
+	again := Start(t, cfg)
 	const what = "empty data directory and --join"
 	testenv.Eventually(t, "what to do", func() bool {
-		code, body := again.get("/readyz")
+		code, body := again.Get("/readyz")
 		return code == 503 && strings.Contains(body, "[-]member failed: refused by ") && strings.Contains(body, what)
 	})
-	if s := again.log.String(); !strings.Contains(s, "a peer refuses this node") || !strings.Contains(s, what) {
+	if s := again.Log.String(); !strings.Contains(s, "a peer refuses this node") || !strings.Contains(s, what) {
 		t.Errorf("its log does not say why:\n%s", s)
 	}
 	rejected := regexp.MustCompile(`(?m)^coordd_peer_rejected_total\{kind="incarnation"\} [1-9]`)
 	testenv.Eventually(t, "the leader to count a rejection", func() bool {
-		_, body := leaderOf(without(nodes, gone)).get("/metrics")
+		_, body := WaitLeader(Without(nodes, gone)).Get("/metrics")
 		return rejected.MatchString(body)
 	})
 }
@@ -197,17 +197,17 @@ func TestTheFormerDirectoryOfAReplacedMemberIsRefused(t *testing.T) {
 // A member that is given another address tells the others of it at its start.
 func TestAMemberMoves(t *testing.T) {
 	t.Parallel()
-	cfgs := staticConfigs(t, 3)
-	nodes := runAll(t, cfgs)
-	leader := leaderOf(nodes)
-	moved := without(nodes, leader)[0]
+	cfgs := ClusterConfigs(t, 3)
+	nodes := StartAll(t, cfgs)
+	leader := WaitLeader(nodes)
+	moved := Without(nodes, leader)[0]
 	i := slices.Index(nodes, moved)
-	moved.halt()
+	moved.Stop()
 	cfg := cfgs[i]
-	cfg.Peers, cfg.PeerListen = nil, freeAddr(t) // what is stored counts, not how it began
+	cfg.Peers, cfg.PeerListen = nil, FreeAddr(t) // what is stored counts, not how it began
 	cfg.Metadata = map[string]string{"rack": "7"}
-	again := run(t, cfg)
-	again.waitReady()
+	again := Start(t, cfg)
+	again.WaitReady()
 	want := cfg.Name + " voter " + cfg.PeerListen
 	testenv.Eventually(t, "the new address", func() bool { return slices.Contains(rows(leader), want) })
 	inRack := func(rack string) func() bool {
@@ -225,36 +225,36 @@ func TestAMemberMoves(t *testing.T) {
 
 func TestAMemberLeavesWhenItStops(t *testing.T) {
 	t.Parallel()
-	cfgs := staticConfigs(t, 3)
+	cfgs := ClusterConfigs(t, 3)
 	for i := range cfgs {
 		cfgs[i].LeaveOnStop = true
 	}
-	nodes := runAll(t, cfgs)
+	nodes := StartAll(t, cfgs)
 	// The leader leaves, then one of two; the last one can't.
 	for len(nodes) > 1 {
 		before := term(nodes)
-		leader := leaderOf(nodes)
-		leader.halt()
-		rest := without(nodes, leader)
+		leader := WaitLeader(nodes)
+		leader.Stop()
+		rest := Without(nodes, leader)
 		// An election can interrupt the removal. The member then returns, and the next leader tries.
-		if strings.Contains(leader.log.String(), "did not leave the cluster") && term(nodes) > before {
-			again := run(t, leader.d.cfg)
+		if strings.Contains(leader.Log.String(), "did not leave the cluster") && term(nodes) > before {
+			again := Start(t, leader.d.cfg)
 			all := append(slices.Clone(rest), again)
-			if len(rows(leaderOf(all))) == len(all) {
-				again.waitReady()
+			if len(rows(WaitLeader(all))) == len(all) {
+				again.WaitReady()
 				nodes = all
 				continue
 			}
-			again.halt()
+			again.Stop()
 		}
 		nodes = rest
-		next := leaderOf(nodes)
+		next := WaitLeader(nodes)
 		testenv.Eventually(t, "one member less", func() bool { return len(rows(next)) == len(nodes) })
 	}
 	last := nodes[0]
-	last.halt()
-	again := run(t, last.d.cfg)
-	again.waitReady()
+	last.Stop()
+	again := Start(t, last.d.cfg)
+	again.WaitReady()
 	if got := rows(again); len(got) != 1 {
 		t.Errorf("members %v", got)
 	}
@@ -263,34 +263,34 @@ func TestAMemberLeavesWhenItStops(t *testing.T) {
 // Who belongs to another cluster is not taken in, and a directory that has members of its own asks nobody.
 func TestAJoinOfTheWrongCluster(t *testing.T) {
 	t.Parallel()
-	mine := withElections(testConfig(t, "n1"))
-	mine.PeerListen = freeAddr(t)
-	host := run(t, mine)
-	host.waitReady()
-	guest := withElections(testConfig(t, "n2"))
-	guest.PeerListen, guest.Cluster, guest.Join = freeAddr(t), "other", []string{mine.PeerListen}
-	other := run(t, guest)
+	mine := WithElections(SingleConfig(t, "n1"))
+	mine.PeerListen = FreeAddr(t)
+	host := Start(t, mine)
+	host.WaitReady()
+	guest := WithElections(SingleConfig(t, "n2"))
+	guest.PeerListen, guest.Cluster, guest.Join = FreeAddr(t), "other", []string{mine.PeerListen}
+	other := Start(t, guest)
 	testenv.Eventually(t, "the refusal", func() bool {
-		code, body := other.get("/readyz")
+		code, body := other.Get("/readyz")
 		return code == 503 && strings.Contains(body, "[-]member failed: not a member yet: announced to "+mine.PeerListen) && strings.Contains(body, "different cluster names")
 	})
 	if got := rows(host); len(got) != 1 {
 		t.Errorf("members %v", got)
 	}
 
-	alone := withElections(testConfig(t, "n3"))
-	alone.PeerListen = freeAddr(t)
-	third := run(t, alone)
-	third.waitReady()
+	alone := WithElections(SingleConfig(t, "n3"))
+	alone.PeerListen = FreeAddr(t)
+	third := Start(t, alone)
+	third.WaitReady()
 	id := third.d.node.Status().ClusterID
-	third.halt()
+	third.Stop()
 	alone.Join = []string{mine.PeerListen}
-	third = run(t, alone)
-	third.waitReady()
+	third = Start(t, alone)
+	third.WaitReady()
 	if third.d.node.Status().ClusterID != id || len(third.d.cfg.NATSRoutes) > 0 || len(rows(host)) != 1 {
 		t.Errorf("a member of another cluster was taken in: %v, routes %v", rows(host), third.d.cfg.NATSRoutes)
 	}
-	if !strings.Contains(third.log.String(), "--join is not used") {
+	if !strings.Contains(third.Log.String(), "--join is not used") {
 		t.Error("nothing says that --join is not used")
 	}
 }
@@ -299,9 +299,9 @@ func TestAJoinOfTheWrongCluster(t *testing.T) {
 // its parts: then it begins anew.
 func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	t.Parallel()
-	nodes := runAll(t, staticConfigs(t, 3))
-	leader := leaderOf(nodes)
-	nc, err := nats.Connect("nats://"+leader.d.cfg.NATSListen, nats.Timeout(askLimit))
+	nodes := StartAll(t, ClusterConfigs(t, 3))
+	leader := WaitLeader(nodes)
+	nc, err := nats.Connect("nats://"+leader.d.cfg.NATSListen, nats.Timeout(RequestTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -310,7 +310,7 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	padding := strings.Repeat("x", 4000)
 	open := func() {
 		t.Helper()
-		msg := request(t, nc, "coord.v1.default.session.open", `{"ttl":"3600s","metadata":{"padding":"`+padding+`"}}`)
+		msg := Request(t, nc, "coord.v1.default.session.open", `{"ttl":"3600s","metadata":{"padding":"`+padding+`"}}`)
 		if msg.Header.Get("Nats-Service-Error") != "" {
 			t.Fatalf("a session is not opened: %s", msg.Data)
 		}
@@ -322,7 +322,7 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	var file []byte
 	restarts, before := 0, term(nodes)
 	for size, parts, moved := -1, 0, false; size < 0 || len(file) < size; {
-		o := admin(leader, "snapshot.save", fmt.Sprintf(`{"snapshot":"mine","offset":%d}`, len(file)))
+		o := Admin(leader, "snapshot.save", fmt.Sprintf(`{"snapshot":"mine","offset":%d}`, len(file)))
 		if e, _ := o["error"].(map[string]any); e != nil {
 			if e["code"] != "NOT_FOUND" || term(nodes) == before || len(file) == 0 {
 				t.Fatalf("at %d: %v", len(file), e)
@@ -338,14 +338,14 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 		file = append(file, data...)
 		open()
 		if parts++; parts >= 2 && !moved && len(file) < size {
-			lead(without(nodes, leaderOf(nodes))[0])
+			MakeLeader(Without(nodes, WaitLeader(nodes))[0])
 			moved = true
 		}
 	}
 	if err := os.WriteFile(path, file, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s, err := InspectSnapshot(path, nil)
+	s, err := Inspect(path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -354,19 +354,19 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	}
 	// The leader that served the backup has a snapshot of its own, and reports it.
 	testenv.Eventually(t, "a node with a snapshot", func() bool {
-		i := slices.IndexFunc(nodes, func(r *running) bool {
-			return status(t, "nats://"+r.d.cfg.NATSListen, r.d.cfg.Name).GetSnapshotIndex() > 0 && r.d.metrics.SnapshotBytes() > 0
+		i := slices.IndexFunc(nodes, func(r *Node) bool {
+			return Status(t, "nats://"+r.d.cfg.NATSListen, r.d.cfg.Name).GetSnapshotIndex() > 0 && r.d.metrics.SnapshotBytes() > 0
 		})
 		leader = nodes[max(i, 0)]
 		return i >= 0
 	})
-	_, metrics := leader.get("/metrics")
+	_, metrics := leader.Get("/metrics")
 	for _, want := range []string{`coordd_snapshot_save_duration_seconds_count [1-9]`, `coordd_snapshot_size_bytes [1-9]`, `coordd_log_entries [1-9]`} {
 		if !regexp.MustCompile(`(?m)^` + want).MatchString(metrics) {
 			t.Errorf("no %s in the metrics", want)
 		}
 	}
-	st := status(t, "nats://"+leader.d.cfg.NATSListen, leader.d.cfg.Name)
+	st := Status(t, "nats://"+leader.d.cfg.NATSListen, leader.d.cfg.Name)
 	if st.GetSnapshotIndex() == 0 || st.GetSnapshotBytes() < sessions*4000 || st.GetLogEntries() == 0 || st.GetSnapshotAge() == nil {
 		t.Errorf("status: snapshot %d, %d bytes, age %v, %d entries", st.GetSnapshotIndex(), st.GetSnapshotBytes(), st.GetSnapshotAge(), st.GetLogEntries())
 	}
@@ -374,15 +374,15 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 
 func TestThreeNodesFindEachOtherAndHandOver(t *testing.T) {
 	t.Parallel()
-	nodes := runAll(t, staticConfigs(t, 3))
+	nodes := StartAll(t, ClusterConfigs(t, 3))
 	testenv.Eventually(t, "the leader to tolerate one failure", func() bool {
-		_, body := leaderOf(nodes).get("/metrics")
+		_, body := WaitLeader(nodes).Get("/metrics")
 		return strings.Contains(body, "\ncoordd_is_leader 1\n") && strings.Contains(body, "\ncoordd_failure_tolerance 1\n") &&
 			strings.Contains(body, `coordd_peer_sent_bytes_total{peer="n`)
 	})
 	testenv.Eventually(t, "the round trips to both others", func() bool {
-		cfg := &leaderOf(nodes).d.cfg
-		st := status(t, "nats://"+cfg.NATSListen, cfg.Name)
+		cfg := &WaitLeader(nodes).d.cfg
+		st := Status(t, "nats://"+cfg.NATSListen, cfg.Name)
 		measured := 0
 		for _, p := range st.GetPeers() {
 			if p.GetRoundTrip().AsDuration() > 0 {
@@ -391,32 +391,32 @@ func TestThreeNodesFindEachOtherAndHandOver(t *testing.T) {
 		}
 		return measured == 2 && slices.IsSorted(st.GetActive()) && len(st.GetActive()) == 3
 	})
-	var first *running
+	var first *Node
 	for attempt := 1; ; attempt++ { // a transfer times out if the successor is starved
-		first = leaderOf(nodes)
-		first.halt()
-		if !strings.Contains(first.log.String(), "not handed over") {
+		first = WaitLeader(nodes)
+		first.Stop()
+		if !strings.Contains(first.Log.String(), "not handed over") {
 			break
 		}
 		if attempt == 3 {
-			t.Fatalf("leadership was not handed over:\n%s", first.log)
+			t.Fatalf("leadership was not handed over:\n%s", first.Log)
 		}
-		nodes = append(without(nodes, first), runAll(t, []Config{first.d.cfg})...)
+		nodes = append(Without(nodes, first), StartAll(t, []Config{first.d.cfg})...)
 	}
-	nodes = without(nodes, first)
+	nodes = Without(nodes, first)
 	testenv.Eventually(t, "another leader", func() bool {
-		_, body := leaderOf(nodes).get("/metrics")
+		_, body := WaitLeader(nodes).Get("/metrics")
 		return strings.Contains(body, "\ncoordd_is_leader 1\n")
 	})
 
 	// The last one alone lives, and is not ready.
-	nodes[1].halt()
+	nodes[1].Stop()
 	last := nodes[0]
 	testenv.Eventually(t, "not ready without a majority", func() bool {
-		code, body := last.get("/readyz")
+		code, body := last.Get("/readyz")
 		return code == 503 && strings.Contains(body, "[-]read failed")
 	})
-	if code, _ := last.get("/livez"); code != 200 {
+	if code, _ := last.Get("/livez"); code != 200 {
 		t.Errorf("/livez without a majority: %d", code)
 	}
 }
@@ -424,7 +424,7 @@ func TestThreeNodesFindEachOtherAndHandOver(t *testing.T) {
 // TestUsersOfACluster has users work through any of three nodes, whose servers forward the requests.
 func TestUsersOfACluster(t *testing.T) {
 	t.Parallel()
-	checkUsers(t, staticConfigs(t, 3), deniedPromptly)
+	checkUsers(t, ClusterConfigs(t, 3), deniedPromptly)
 }
 
 // deniedPromptly is denied, and also requires that the call returns long before the client's timeout.
@@ -432,7 +432,7 @@ func deniedPromptly(t *testing.T, what string, call func() error) {
 	t.Helper()
 	start := time.Now()
 	denied(t, what, call)
-	if took := time.Since(start); took > askLimit/2 {
+	if took := time.Since(start); took > RequestTimeout/2 {
 		t.Errorf("%s was denied after %v", what, took)
 	}
 }

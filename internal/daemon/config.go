@@ -103,10 +103,10 @@ type Config struct {
 	LogLevel  string
 	LogFormat string // text or json
 
-	adopted        string   // the host's name, where the directory has another member and no name was given
-	doubts         []string // what the settings may not mean, for the log
-	routesFollow   bool     // the routes are those of the members of the configuration
-	routesOptional bool     // NATSClusterListen was not asked for
+	AdoptedOnHost       string   // the host's name, where the directory has another member and no name was given
+	Warnings            []string // what the settings may not mean, for the log
+	RoutesFollowMembers bool     // the routes are those of the members of the configuration
+	RoutesOptional      bool     // NATSClusterListen was not asked for
 }
 
 // DefaultCluster is the name of a cluster that was given none.
@@ -123,33 +123,33 @@ const (
 // told otherwise: NATS itself keeps clients (4222) and routes (6222) that far apart.
 const routePortOffset = 2000
 
-// ConfigError says which setting cannot work.
-type ConfigError struct {
+// Error says which setting cannot work.
+type Error struct {
 	Setting string // flag name without dashes; "" where several are to blame
 	Err     error
 }
 
-func (e *ConfigError) Error() string {
+func (e *Error) Error() string {
 	if e.Setting == "" {
 		return e.Err.Error()
 	}
 	return "--" + e.Setting + ": " + e.Err.Error()
 }
 
-func (e *ConfigError) Unwrap() error { return e.Err }
+func (e *Error) Unwrap() error { return e.Err }
 
 // Passes reports whether the same settings may do at a later start without anybody's help: a file is not there yet, or the clock is still behind.
-func (e *ConfigError) Passes() bool {
+func (e *Error) Passes() bool {
 	f := files.ExplainIn("", e.Err)
 	return f != nil && f.Passes || errors.Is(e.Err, fs.ErrNotExist) || errors.Is(e.Err, credentials.ErrNotYetValid)
 }
 
-func bad(setting, format string, args ...any) error {
-	return &ConfigError{Setting: setting, Err: fmt.Errorf(format, args...)}
+func Errorf(setting, format string, args ...any) error {
+	return &Error{Setting: setting, Err: fmt.Errorf(format, args...)}
 }
 
-// memberName is what a name may be: it is a token of NATS subjects.
-var memberName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
+// validName is what a name may be: it is a token of NATS subjects.
+var validName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
 
 // ParsePeers reads n1=host:port elements.
 func ParsePeers(list []string) ([]Peer, error) {
@@ -159,17 +159,17 @@ func ParsePeers(list []string) ([]Peer, error) {
 		addr = lowerHost(addr)
 		switch {
 		case !ok:
-			return nil, bad("peers", "%q is not name=host:port", s)
-		case !memberName.MatchString(name):
-			return nil, bad("peers", "%q is not a member's name (1 to 64 of A-Z a-z 0-9 _ -)", name)
+			return nil, Errorf("peers", "%q is not name=host:port", s)
+		case !validName.MatchString(name):
+			return nil, Errorf("peers", "%q is not a member's name (1 to 64 of A-Z a-z 0-9 _ -)", name)
 		case slices.ContainsFunc(peers, func(p Peer) bool { return p.Name == name }):
-			return nil, bad("peers", "member %q is listed twice", name)
+			return nil, Errorf("peers", "member %q is listed twice", name)
 		}
 		if err := CheckAddress(addr, false); err != nil {
-			return nil, bad("peers", "address of %q: %w", name, err)
+			return nil, Errorf("peers", "address of %q: %w", name, err)
 		}
 		if i := slices.IndexFunc(peers, func(p Peer) bool { return p.Address == addr }); i >= 0 {
-			return nil, bad("peers", "members %q and %q have the same address %s", peers[i].Name, name, addr)
+			return nil, Errorf("peers", "members %q and %q have the same address %s", peers[i].Name, name, addr)
 		}
 		peers = append(peers, Peer{Name: name, Address: addr})
 	}
@@ -229,7 +229,7 @@ func (c *Config) Complete() error {
 	if err := c.completeIdentity(); err != nil {
 		return err
 	}
-	if err := c.completeTLS(); err != nil {
+	if err := c.CheckTLS(); err != nil {
 		return err
 	}
 	if err := c.completeTiming(); err != nil {
@@ -242,10 +242,10 @@ func (c *Config) Complete() error {
 		return err
 	}
 	if hclog.LevelFromString(c.LogLevel) == hclog.NoLevel {
-		return bad("log-level", "%q is none of trace, debug, info, warn, error, off", c.LogLevel)
+		return Errorf("log-level", "%q is none of trace, debug, info, warn, error, off", c.LogLevel)
 	}
 	if c.LogFormat != "text" && c.LogFormat != "json" {
-		return bad("log-format", "must be text or json, not %q", c.LogFormat)
+		return Errorf("log-format", "must be text or json, not %q", c.LogFormat)
 	}
 	return nil
 }
@@ -262,31 +262,31 @@ func (c *Config) completeTiming() error {
 	orDefault(&c.GracefulStopTimeout, c.ElectionTimeoutMin)
 	switch {
 	case c.ElectionTimeoutMin < 10*time.Millisecond || c.ElectionTimeoutMin > time.Minute:
-		return bad("election-timeout-min", "%v is not between 10ms and 1m", c.ElectionTimeoutMin)
+		return Errorf("election-timeout-min", "%v is not between 10ms and 1m", c.ElectionTimeoutMin)
 	case c.ElectionTimeoutMax <= c.ElectionTimeoutMin || c.ElectionTimeoutMax > 2*time.Minute:
-		return bad("election-timeout-max", "%v is not above --election-timeout-min (%v) and at most 2m", c.ElectionTimeoutMax, c.ElectionTimeoutMin)
+		return Errorf("election-timeout-max", "%v is not above --election-timeout-min (%v) and at most 2m", c.ElectionTimeoutMax, c.ElectionTimeoutMin)
 	case !(c.HeartbeatThreshold > 0 && c.HeartbeatThreshold < 1):
-		return bad("heartbeat-threshold", "%v is not between 0 and 1", c.HeartbeatThreshold)
+		return Errorf("heartbeat-threshold", "%v is not between 0 and 1", c.HeartbeatThreshold)
 	case !(c.ClientRate >= 0):
-		return bad("client-rate", "%v is not a number from 0 on", c.ClientRate)
+		return Errorf("client-rate", "%v is not a number from 0 on", c.ClientRate)
 	case !(c.ClockDriftBound >= 1 && c.ClockDriftBound <= 10):
-		return bad("clock-drift-bound", "%v is not between 1 and 10", c.ClockDriftBound)
+		return Errorf("clock-drift-bound", "%v is not between 1 and 10", c.ClockDriftBound)
 	case !requestGiven && c.ConnectTimeout > c.ElectionTimeoutMin:
-		return bad("connect-timeout", "%v is not between 0 and --election-timeout-min (%v)", c.ConnectTimeout, c.ElectionTimeoutMin)
+		return Errorf("connect-timeout", "%v is not between 0 and --election-timeout-min (%v)", c.ConnectTimeout, c.ElectionTimeoutMin)
 	case c.RequestTimeout <= 0 || c.RequestTimeout > c.ElectionTimeoutMin:
-		return bad("request-timeout", "%v is not between 0 and --election-timeout-min (%v)", c.RequestTimeout, c.ElectionTimeoutMin)
+		return Errorf("request-timeout", "%v is not between 0 and --election-timeout-min (%v)", c.RequestTimeout, c.ElectionTimeoutMin)
 	case c.ConnectTimeout <= 0 || c.ConnectTimeout > c.RequestTimeout:
-		return bad("connect-timeout", "%v is not between 0 and --request-timeout (%v)", c.ConnectTimeout, c.RequestTimeout)
+		return Errorf("connect-timeout", "%v is not between 0 and --request-timeout (%v)", c.ConnectTimeout, c.RequestTimeout)
 	case c.TCPLinger < 0 || c.TCPLinger > time.Minute:
-		return bad("tcp-linger", "%v is not between 0 and 1m", c.TCPLinger)
+		return Errorf("tcp-linger", "%v is not between 0 and 1m", c.TCPLinger)
 	case c.TCPBlockSize != 0 && (c.TCPBlockSize < 512 || c.TCPBlockSize > 16<<20):
-		return bad("tcp-block-size", "%d is not between 512 and 16777216", c.TCPBlockSize)
+		return Errorf("tcp-block-size", "%d is not between 512 and 16777216", c.TCPBlockSize)
 	case c.PeerBacklog < 1 || c.PeerBacklog > 1024:
-		return bad("peer-backlog", "%d is not between 1 and 1024", c.PeerBacklog)
+		return Errorf("peer-backlog", "%d is not between 1 and 1024", c.PeerBacklog)
 	case c.PeerIPTTL < 0 || c.PeerIPTTL > 255:
-		return bad("peer-ip-ttl", "%d is not between 1 and 255", c.PeerIPTTL)
+		return Errorf("peer-ip-ttl", "%d is not between 1 and 255", c.PeerIPTTL)
 	case c.GracefulStopTimeout <= 0:
-		return bad("graceful-stop-timeout", "%v is not positive", c.GracefulStopTimeout)
+		return Errorf("graceful-stop-timeout", "%v is not positive", c.GracefulStopTimeout)
 	}
 	return nil
 }
@@ -299,11 +299,11 @@ func orDefault[T comparable](v *T, def T) {
 }
 
 func (c *Config) completeAddresses() error {
-	if me := c.peer(c.Name); me != nil {
+	if me := c.Peer(c.Name); me != nil {
 		orDefault(&c.PeerListen, me.Address)
 		orDefault(&c.PeerAdvertise, me.Address)
 		if c.PeerAdvertise != me.Address {
-			return bad("peer-advertise", "%s differs from the address of %q in --peers, %s", c.PeerAdvertise, c.Name, me.Address)
+			return Errorf("peer-advertise", "%s differs from the address of %q in --peers, %s", c.PeerAdvertise, c.Name, me.Address)
 		}
 	}
 	orDefault(&c.PeerListen, DefaultPeerListen)
@@ -313,14 +313,14 @@ func (c *Config) completeAddresses() error {
 			return err
 		}
 	} else {
-		if !c.NATSLogin.none() {
-			return bad("nats-external", "is missing: --nats-user, --nats-nkey, --nats-creds and --nats-ca are for an outside NATS")
+		if !c.NATSLogin.isZero() {
+			return Errorf("nats-external", "is missing: --nats-user, --nats-nkey, --nats-creds and --nats-ca are for an outside NATS")
 		}
-		if _, err := c.loadAccess(); err != nil {
+		if _, err := c.LoadAccess(); err != nil {
 			return err
 		}
 		if c.SubjectPrefix != "" {
-			return bad("subject-prefix", "is for clusters that share an outside NATS (--nats-external); in the embedded one there is one cluster")
+			return Errorf("subject-prefix", "is for clusters that share an outside NATS (--nats-external); in the embedded one there is one cluster")
 		}
 		orDefault(&c.NATSListen, DefaultNATSListen)
 		if err := c.completeRoutes(); err != nil {
@@ -336,10 +336,10 @@ func (c *Config) completeAddresses() error {
 	}
 	for _, l := range c.listens() {
 		if err := CheckAddress(l.addr, true); err != nil {
-			return bad(l.setting, "%w", err)
+			return Errorf(l.setting, "%w", err)
 		}
 	}
-	if err := c.checkReach(); err != nil {
+	if err := c.checkReachable(); err != nil {
 		return err
 	}
 	for _, l := range c.listens() {
@@ -348,14 +348,14 @@ func (c *Config) completeAddresses() error {
 		}
 	}
 	if host, _, err := net.SplitHostPort(c.NATSAdvertise); err == nil && (strings.Contains(host, "*") || net.ParseIP(host) != nil && net.ParseIP(host).IsUnspecified()) {
-		return bad("nats-advertise", "%s is nowhere that a client could go", c.NATSAdvertise)
+		return Errorf("nats-advertise", "%s is nowhere that a client could go", c.NATSAdvertise)
 	}
 	for setting, addr := range map[string]string{"peer-advertise": c.PeerAdvertise, "http-advertise": c.HTTPAdvertise, "nats-advertise": c.NATSAdvertise} {
 		if addr == "" {
 			continue
 		}
 		if err := CheckAddress(addr, setting == "peer-advertise" && addr == c.PeerListen); err != nil {
-			return bad(setting, "%w", err)
+			return Errorf(setting, "%w", err)
 		}
 	}
 	return c.checkDistinct()
@@ -382,7 +382,7 @@ func (c *Config) checkDistinct() error {
 			continue
 		}
 		if other := seen[l.addr]; other != "" {
-			return bad(l.setting, "%s is the address of --%s too", l.addr, other)
+			return Errorf(l.setting, "%s is the address of --%s too", l.addr, other)
 		}
 		seen[l.addr] = l.setting
 	}
@@ -393,13 +393,13 @@ func (c *Config) checkDistinct() error {
 // is expected at its peer's host and the peer's port + 2000, and this one listens there; later on the members of the
 // configuration take the place of those in --peers or --join.
 func (c *Config) completeRoutes() error {
-	c.routesFollow = len(c.NATSRoutes) == 0
+	c.RoutesFollowMembers = len(c.NATSRoutes) == 0
 	if len(c.Peers) == 0 && len(c.Join) == 0 {
 		switch {
 		case c.NATSClusterListen == "" && len(c.NATSRoutes) > 0:
-			return bad("nats-routes", "needs --nats-cluster-listen where there are no --peers")
+			return Errorf("nats-routes", "needs --nats-cluster-listen where there are no --peers")
 		case c.NATSClusterListen == "":
-			c.completeAlone()
+			c.completeSingleNode()
 			return nil
 		}
 		return c.checkRoutes()
@@ -415,7 +415,7 @@ func (c *Config) completeRoutes() error {
 			c.NATSClusterListen = net.JoinHostPort(host, port)
 		}
 	}
-	if c.routesFollow {
+	if c.RoutesFollowMembers {
 		others := slices.Clone(c.Join)
 		for _, p := range c.Peers {
 			if p.Name != c.Name {
@@ -423,7 +423,7 @@ func (c *Config) completeRoutes() error {
 			}
 		}
 		var err error
-		if c.NATSRoutes, err = routesTo(others); err != nil {
+		if c.NATSRoutes, err = RoutesTo(others); err != nil {
 			return err
 		}
 	}
@@ -432,7 +432,7 @@ func (c *Config) completeRoutes() error {
 
 func (c *Config) checkRoutes() error {
 	if strings.Contains(strings.Join(c.NATSRoutes, ""), "@") { // a password may be in several items
-		return bad("nats-routes", "the routes of the members have no users: write host:port,…")
+		return Errorf("nats-routes", "the routes of the members have no users: write host:port,…")
 	}
 	c.NATSRoutes = slices.Clone(c.NATSRoutes) // the list may be that of other nodes too
 	for i, r := range c.NATSRoutes {
@@ -441,7 +441,7 @@ func (c *Config) checkRoutes() error {
 			r = strings.TrimPrefix(r, scheme)
 		}
 		if err := CheckAddress(strings.TrimSuffix(r, "/"), false); err != nil {
-			return bad("nats-routes", "%w", err)
+			return Errorf("nats-routes", "%w", err)
 		}
 		c.NATSRoutes[i] = strings.TrimSuffix(r, "/")
 	}
@@ -452,11 +452,11 @@ func (c *Config) checkRoutes() error {
 func routeAddress(addr string) (string, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		return "", bad("peers", "bad address %q", addr)
+		return "", Errorf("peers", "bad address %q", addr)
 	}
 	n, err := strconv.Atoi(port)
 	if err != nil {
-		return "", bad("peers", "bad address %q", addr)
+		return "", Errorf("peers", "bad address %q", addr)
 	}
 	if n += routePortOffset; n > 65535 {
 		n -= 2 * routePortOffset
@@ -464,7 +464,7 @@ func routeAddress(addr string) (string, error) {
 	return net.JoinHostPort(host, strconv.Itoa(n)), nil
 }
 
-func (c *Config) peer(name string) *Peer {
+func (c *Config) Peer(name string) *Peer {
 	for i := range c.Peers {
 		if c.Peers[i].Name == name {
 			return &c.Peers[i]

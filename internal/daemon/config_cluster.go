@@ -23,27 +23,27 @@ func (c *Config) completeCluster() error {
 	orDefault(&c.JournalExpiry, 10*time.Second)
 	switch {
 	case len(c.Join) > 0 && len(c.Peers) > 0:
-		return bad("join", "excludes --peers: a node is one of a first start, or it joins a cluster that runs")
+		return Errorf("join", "excludes --peers: a node is one of a first start, or it joins a cluster that runs")
 	case c.WarmupRounds < 1 || c.WarmupRounds > 1000:
-		return bad("warmup-rounds", "%d is not between 1 and 1000", c.WarmupRounds)
+		return Errorf("warmup-rounds", "%d is not between 1 and 1000", c.WarmupRounds)
 	case c.FailureDetector != "off" && c.FailureDetector != "phi":
-		return bad("failure-detector", "%q is neither off nor phi", c.FailureDetector)
+		return Errorf("failure-detector", "%q is neither off nor phi", c.FailureDetector)
 	case c.JournalMemory < 64<<10 || c.JournalMemory > 1<<30:
-		return bad("journal-memory", "%d bytes are not between 64KiB and 1GiB", c.JournalMemory)
+		return Errorf("journal-memory", "%d bytes are not between 64KiB and 1GiB", c.JournalMemory)
 	case c.JournalExpiry < 100*time.Millisecond || c.JournalExpiry > time.Hour:
-		return bad("journal-expiry", "%v is not between 100ms and 1h", c.JournalExpiry)
+		return Errorf("journal-expiry", "%v is not between 100ms and 1h", c.JournalExpiry)
 	}
 	for i, addr := range c.Join {
 		addr = lowerHost(addr)
 		c.Join[i] = addr
 		if err := CheckAddress(addr, false); err != nil {
-			return bad("join", "%w", err)
+			return Errorf("join", "%w", err)
 		}
 		if slices.Contains(c.Join[:i], addr) {
-			return bad("join", "%s is listed twice", addr)
+			return Errorf("join", "%s is listed twice", addr)
 		}
 	}
-	if _, err := compactionMode(c.Compaction); err != nil {
+	if _, err := CompactionMode(c.Compaction); err != nil {
 		return err
 	}
 	if err := checkPhi(c.PhiThreshold); err != nil {
@@ -54,7 +54,7 @@ func (c *Config) completeCluster() error {
 
 func checkPhi(threshold float64) error {
 	if !(threshold >= 1 && threshold <= 300) {
-		return bad("phi-threshold", "%v is not between 1 and 300", threshold)
+		return Errorf("phi-threshold", "%v is not between 1 and 300", threshold)
 	}
 	return nil
 }
@@ -63,28 +63,28 @@ func checkMetadata(md map[string]string) error {
 	n := 0
 	for _, k := range slices.Sorted(maps.Keys(md)) {
 		if k == "" {
-			return bad("metadata", "a key is empty")
+			return Errorf("metadata", "a key is empty")
 		}
 		n += len(k) + len(md[k])
 	}
 	if n > MaxMetadataBytes {
-		return bad("metadata", "%d bytes of keys and values are more than %d", n, MaxMetadataBytes)
+		return Errorf("metadata", "%d bytes of keys and values are more than %d", n, MaxMetadataBytes)
 	}
 	return nil
 }
 
-func compactionMode(name string) (node.CompactionMode, error) {
+func CompactionMode(name string) (node.CompactionMode, error) {
 	for _, m := range []node.CompactionMode{node.CompactionBackground, node.CompactionForeground, node.CompactionSequential} {
 		if m.String() == name {
 			return m, nil
 		}
 	}
-	return 0, bad("compaction", "%q is none of background, foreground, sequential", name)
+	return 0, Errorf("compaction", "%q is none of background, foreground, sequential", name)
 }
 
-// completeAlone lets the servers of members that join later find this one's, by the same convention as with --peers.
+// completeSingleNode lets the servers of members that join later find this one's, by the same convention as with --peers.
 // It was not asked for, so it gives way to whatever else is at that address.
-func (c *Config) completeAlone() {
+func (c *Config) completeSingleNode() {
 	addr, err := routeAddress(c.PeerListen)
 	if err != nil {
 		return // it is refused later on
@@ -97,11 +97,11 @@ func (c *Config) completeAlone() {
 			return
 		}
 	}
-	c.NATSClusterListen, c.routesOptional = addr, true
+	c.NATSClusterListen, c.RoutesOptional = addr, true
 }
 
-// routesTo lists where the NATS servers of members at these peer addresses take routes, by convention.
-func routesTo(addresses []string) (routes []string, err error) {
+// RoutesTo lists where the NATS servers of members at these peer addresses take routes, by convention.
+func RoutesTo(addresses []string) (routes []string, err error) {
 	for _, a := range addresses {
 		r, err := routeAddress(a)
 		if err != nil {

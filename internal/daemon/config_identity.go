@@ -11,8 +11,8 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 )
 
-// dataEnding follows the member's name in that of its data directory, where none was given.
-const dataEnding = ".coordd"
+// dataDirSuffix follows the member's name in that of its data directory, where none was given.
+const dataDirSuffix = ".coordd"
 
 // completeIdentity finds out who this node is. What was not said the data directory knows, if it holds a member: a host may have another name
 // than at the last start, as each container has.
@@ -20,56 +20,56 @@ func (c *Config) completeIdentity() error {
 	host, err := os.Hostname()
 	host, _, _ = strings.Cut(host, ".")
 	if c.Name == "" && c.DataDir == "" {
-		if err := refuseBeside(host); err != nil {
+		if err := checkRenamedHost(host); err != nil {
 			return err
 		}
-		c.DataDir = host + dataEnding
+		c.DataDir = host + dataDirSuffix
 	}
 	if c.DataDir == "" {
-		c.DataDir = c.Name + dataEnding
+		c.DataDir = c.Name + dataDirSuffix
 	}
 	if id, err := badgerlog.Identify(c.DataDir); err == nil { // otherwise the start says why
 		if c.Name == "" && id.MemberName != host {
-			c.adopted = host
+			c.AdoptedOnHost = host
 		}
 		orDefault(&c.Name, id.MemberName)
 		orDefault(&c.Cluster, id.ClusterName)
 	}
 	if c.Name == "" && err != nil {
-		return bad("name", "not given, and the host has none: %w", err)
+		return Errorf("name", "not given, and the host has none: %w", err)
 	}
 	orDefault(&c.Name, host)
 	orDefault(&c.Cluster, DefaultCluster)
-	if !memberName.MatchString(c.Name) {
-		return bad("name", "%q is not a member's name (1 to 64 of A-Z a-z 0-9 _ -)", c.Name)
+	if !validName.MatchString(c.Name) {
+		return Errorf("name", "%q is not a member's name (1 to 64 of A-Z a-z 0-9 _ -)", c.Name)
 	}
-	if !memberName.MatchString(c.Cluster) {
-		return bad("cluster", "%q is not a cluster's name (1 to 64 of A-Z a-z 0-9 _ -)", c.Cluster)
+	if !validName.MatchString(c.Cluster) {
+		return Errorf("cluster", "%q is not a cluster's name (1 to 64 of A-Z a-z 0-9 _ -)", c.Cluster)
 	}
-	if len(c.Peers) > 0 && c.peer(c.Name) == nil {
-		return bad("name", "%q is not one of --peers (%s)", c.Name, strings.Join(c.peerNames(), ", "))
+	if len(c.Peers) > 0 && c.Peer(c.Name) == nil {
+		return Errorf("name", "%q is not one of --peers (%s)", c.Name, strings.Join(c.peerNames(), ", "))
 	}
 	if c.Standby && len(c.Peers) == 0 && len(c.Join) == 0 {
-		return bad("standby", "a node by itself has nobody else to lead")
+		return Errorf("standby", "a node by itself has nobody else to lead")
 	}
 	return nil
 }
 
-// refuseBeside keeps a host that has a new name, and nothing else that says who it is, from beginning an empty member beside the one that it was.
-func refuseBeside(host string) error {
-	if _, err := badgerlog.Identify(host + dataEnding); !errors.Is(err, badgerlog.ErrNoDirectory) {
+// checkRenamedHost keeps a host that has a new name, and nothing else that says who it is, from beginning an empty member beside the one that it was.
+func checkRenamedHost(host string) error {
+	if _, err := badgerlog.Identify(host + dataDirSuffix); !errors.Is(err, badgerlog.ErrNoDirectory) {
 		return nil
 	}
-	dirs, _ := filepath.Glob("*" + dataEnding) // the pattern is good
-	var ways []string
+	dirs, _ := filepath.Glob("*" + dataDirSuffix) // the pattern is good
+	var options []string
 	for _, dir := range dirs {
-		if id, err := badgerlog.Identify(dir); err == nil && id.MemberName+dataEnding == dir {
-			ways = append(ways, fmt.Sprintf("--name %s goes on with the member in %s", id.MemberName, dir))
+		if id, err := badgerlog.Identify(dir); err == nil && id.MemberName+dataDirSuffix == dir {
+			options = append(options, fmt.Sprintf("--name %s goes on with the member in %s", id.MemberName, dir))
 		}
 	}
-	if len(ways) == 0 {
+	if len(options) == 0 {
 		return nil
 	}
-	slices.Sort(ways)
-	return bad("name", "not given, and nothing is here of a member %q, as this host is called: %s; --name %s begins a new, empty one", host, strings.Join(ways, ", "), host)
+	slices.Sort(options)
+	return Errorf("name", "not given, and nothing is here of a member %q, as this host is called: %s; --name %s begins a new, empty one", host, strings.Join(options, ", "), host)
 }

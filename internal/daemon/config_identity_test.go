@@ -11,7 +11,7 @@ import (
 
 func beginMember(t *testing.T, dir, cluster, name string) {
 	t.Helper()
-	l, err := badgerlog.Open(badgerlog.Options{Dir: dir, ClusterName: cluster, Member: memberID(cluster, name), MemberName: name, BallastBytes: -1})
+	l, err := badgerlog.Open(badgerlog.Options{Dir: dir, ClusterName: cluster, Member: MemberID(cluster, name), MemberName: name, BallastBytes: -1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,11 +24,11 @@ func TestTheDirectoryKnowsWhoseItIs(t *testing.T) {
 	t.Chdir(t.TempDir())
 	beginMember(t, "vol", "prod", "old-host")
 	c := Config{DataDir: "vol"}
-	if err := c.completeIdentity(); err != nil || c.Name != "old-host" || c.Cluster != "prod" || c.adopted == "" {
+	if err := c.completeIdentity(); err != nil || c.Name != "old-host" || c.Cluster != "prod" || c.AdoptedOnHost == "" {
 		t.Errorf("%+v, %v", c, err)
 	}
 	c = Config{DataDir: "vol", Name: "n1", Cluster: "dev"} // it is refused later on
-	if err := c.completeIdentity(); err != nil || c.Name != "n1" || c.Cluster != "dev" || c.adopted != "" {
+	if err := c.completeIdentity(); err != nil || c.Name != "n1" || c.Cluster != "dev" || c.AdoptedOnHost != "" {
 		t.Errorf("%+v, %v", c, err)
 	}
 	host, err := os.Hostname()
@@ -45,7 +45,7 @@ func TestTheDirectoryKnowsWhoseItIs(t *testing.T) {
 func TestNoMemberBeginsBesideAnother(t *testing.T) {
 	t.Chdir(t.TempDir())
 	beginMember(t, "old-host.coordd", "coordd", "old-host")
-	var refused *ConfigError
+	var refused *Error
 	err := (&Config{}).completeIdentity()
 	if !errors.As(err, &refused) || refused.Passes() || !strings.Contains(err.Error(), "--name old-host goes on with the member in old-host.coordd") ||
 		!strings.Contains(err.Error(), "begins a new") {

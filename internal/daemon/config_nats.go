@@ -33,60 +33,60 @@ func (c *Config) completeExternal() error {
 	for setting, given := range map[string]bool{"nats-listen": c.NATSListen != "", "nats-cluster-listen": c.NATSClusterListen != "",
 		"nats-routes": len(c.NATSRoutes) > 0, "nats-users": c.NATSUsers != "", "nats-advertise": c.NATSAdvertise != ""} {
 		if given {
-			return bad("nats-external", "an outside NATS excludes --%s", setting)
+			return Errorf("nats-external", "an outside NATS excludes --%s", setting)
 		}
 	}
 	servers, err := natsconn.ParseURLs(c.NATSExternal)
 	if err != nil {
-		err = bad("nats-external", "%w", err)
+		err = Errorf("nats-external", "%w", err)
 		if errors.Is(err, natsconn.ErrUser) {
-			err = bad("nats-external", "%w; or give them with --nats-user and --nats-password-file", errors.Unwrap(err))
+			err = Errorf("nats-external", "%w; or give them with --nats-user and --nats-password-file", errors.Unwrap(err))
 		}
 		return err
 	}
 	for _, s := range servers {
 		u, _ := url.Parse(s) // it was checked
 		if u.Scheme != "nats" && u.Scheme != "tls" {
-			return bad("nats-external", "%q is not a URL like nats://host:4222 or tls://host:4222", natsconn.Redact(s))
+			return Errorf("nats-external", "%q is not a URL like nats://host:4222 or tls://host:4222", natsconn.Redact(s))
 		}
 		if (u.User != nil || c.NATSLogin.User != "") && u.Scheme != "tls" && !natsconn.IsLoopback(u.Hostname()) && !c.Insecure {
-			return bad("nats-external", "%s would be sent the password in the clear: write tls://%s, or give --insecure if the network is yours alone", u.Host, u.Host)
+			return Errorf("nats-external", "%s would be sent the password in the clear: write tls://%s, or give --insecure if the network is yours alone", u.Host, u.Host)
 		}
 	}
 	c.NATSExternal = strings.Join(servers, ",")
 	if err := subjects.CheckPrefix(c.SubjectPrefix); err != nil {
-		return bad("subject-prefix", "%w", err)
+		return Errorf("subject-prefix", "%w", err)
 	}
 	return c.NATSLogin.check()
 }
 
 // check refuses what can't be a login, before anybody is asked.
 func (l *NATSLogin) check() error {
-	ways := slices.DeleteFunc([]string{l.User, l.NKeyFile, l.CredsFile}, func(s string) bool { return s == "" })
+	methods := slices.DeleteFunc([]string{l.User, l.NKeyFile, l.CredsFile}, func(s string) bool { return s == "" })
 	switch {
-	case len(ways) > 1:
-		return bad("nats-external", "one of --nats-user, --nats-nkey and --nats-creds is enough")
+	case len(methods) > 1:
+		return Errorf("nats-external", "one of --nats-user, --nats-nkey and --nats-creds is enough")
 	case l.User == "" && l.PasswordFile != "":
-		return bad("nats-password-file", "needs --nats-user")
+		return Errorf("nats-password-file", "needs --nats-user")
 	case l.User != "" && l.PasswordFile == "" && l.Password == "":
-		return bad("nats-user", "needs --nats-password-file, or the password in $COORDD_NATS_PASSWORD")
+		return Errorf("nats-user", "needs --nats-password-file, or the password in $COORDD_NATS_PASSWORD")
 	}
 	for setting, path := range map[string]string{"nats-password-file": l.PasswordFile, "nats-nkey": l.NKeyFile, "nats-creds": l.CredsFile} {
 		if path == "" {
 			continue
 		}
 		if _, err := access.ReadSecret(path); err != nil {
-			return bad(setting, "%w", err)
+			return Errorf(setting, "%w", err)
 		}
 	}
-	if _, err := l.options(); err != nil {
-		return bad("nats-external", "%w", err)
+	if _, err := l.Options(); err != nil {
+		return Errorf("nats-external", "%w", err)
 	}
 	return nil
 }
 
-// none reports whether nothing was said.
-func (l *NATSLogin) none() bool {
+// isZero reports whether nothing was said.
+func (l *NATSLogin) isZero() bool {
 	return l.User == "" && l.PasswordFile == "" && l.NKeyFile == "" && l.CredsFile == "" && l.CAFile == ""
 }
 
@@ -101,8 +101,8 @@ func (l *NATSLogin) password() string {
 	return strings.TrimRight(string(files.DecodeText(b)), "\r\n")
 }
 
-// options are those of the connection.
-func (l *NATSLogin) options() (opts []nats.Option, err error) {
+// Options are those of the connection.
+func (l *NATSLogin) Options() (opts []nats.Option, err error) {
 	switch {
 	case l.User != "":
 		opts = append(opts, nats.UserInfoHandler(func() (string, string) { return l.User, l.password() }))
@@ -120,7 +120,7 @@ func (l *NATSLogin) options() (opts []nats.Option, err error) {
 		opts = append(opts, o)
 	}
 	if l.CAFile != "" {
-		pool := func() (*x509.CertPool, error) { return authorities(l.CAFile) }
+		pool := func() (*x509.CertPool, error) { return loadCAs(l.CAFile) }
 		if _, err := pool(); err != nil {
 			return nil, err
 		}
@@ -132,8 +132,8 @@ func (l *NATSLogin) options() (opts []nats.Option, err error) {
 	return opts, nil
 }
 
-// authorities reads the file of --nats-ca, at each connection anew.
-func authorities(path string) (*x509.CertPool, error) {
+// loadCAs reads the file of --nats-ca, at each connection anew.
+func loadCAs(path string) (*x509.CertPool, error) {
 	text, err := files.Read(path)
 	if err != nil {
 		return nil, fmt.Errorf("--nats-ca: %w", err)
@@ -145,14 +145,14 @@ func authorities(path string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// loadAccess reads who may use the embedded server; nil: anybody.
-func (c *Config) loadAccess() (*natsserver.Access, error) {
+// LoadAccess reads who may use the embedded server; nil: anybody.
+func (c *Config) LoadAccess() (*natsserver.Access, error) {
 	if c.NATSUsers == "" {
 		return nil, nil
 	}
 	a, err := access.Load(c.NATSUsers)
 	if err != nil {
-		return nil, bad("nats-users", "%w", err)
+		return nil, Errorf("nats-users", "%w", err)
 	}
 	return a, nil
 }

@@ -10,17 +10,17 @@ import (
 	"github.com/coordd/coordd/internal/natsconn"
 )
 
-// nearby are the addresses that a cluster on one machine takes: where a name leads there, so may those of its other members.
-var nearby = netip.MustParsePrefix("127.0.0.0/16")
+// localClusterPrefix are the addresses that a cluster on one machine takes: where a name leads there, so may those of its other members.
+var localClusterPrefix = netip.MustParsePrefix("127.0.0.0/16")
 
-// checkReach refuses to have other members look for this one where it can't be. Debian and others give a host's own name an address of the
+// checkReachable refuses to have other members look for this one where it can't be. Debian and others give a host's own name an address of the
 // loopback in /etc/hosts, which no other machine reaches. An address that was written out is meant, as for a tunnel.
-func (c *Config) checkReach() error {
+func (c *Config) checkReachable() error {
 	hosts, _ := os.ReadFile("/etc/hosts") // without it no name is ours to judge
-	return c.checkReachBy(string(hosts))
+	return c.checkReachableWith(string(hosts))
 }
 
-func (c *Config) checkReachBy(hosts string) error {
+func (c *Config) checkReachableWith(hosts string) error {
 	others := slices.Clone(c.Join)
 	for _, p := range c.Peers {
 		if p.Name != c.Name {
@@ -33,28 +33,28 @@ func (c *Config) checkReachBy(hosts string) error {
 			continue
 		}
 		ip := natsconn.InHosts(hosts, host)
-		if !natsconn.IsLoopback(ip.String()) || !slices.ContainsFunc(others, func(o string) bool { return isElsewhere(hosts, ip, o) }) {
+		if !natsconn.IsLoopback(ip.String()) || !slices.ContainsFunc(others, func(o string) bool { return isRemote(hosts, ip, o) }) {
 			continue
 		}
 		if l.setting == "nats-listen" || l.setting == "http-listen" { // clients of this machine get there
-			c.doubts = append(c.doubts, fmt.Sprintf("%s is %s in this machine's /etc/hosts, where no other machine reaches --%s: give an address, or correct /etc/hosts", host, ip, l.setting))
+			c.Warnings = append(c.Warnings, fmt.Sprintf("%s is %s in this machine's /etc/hosts, where no other machine reaches --%s: give an address, or correct /etc/hosts", host, ip, l.setting))
 			continue
 		}
-		return &ConfigError{Err: fmt.Errorf("%s is %s in this machine's /etc/hosts, where no other member reaches it: --%s 0.0.0.0:%s, or correct /etc/hosts", host, ip, l.setting, port)}
+		return &Error{Err: fmt.Errorf("%s is %s in this machine's /etc/hosts, where no other member reaches it: --%s 0.0.0.0:%s, or correct /etc/hosts", host, ip, l.setting, port)}
 	}
-	if !slices.ContainsFunc(others, func(o string) bool { return isElsewhere(hosts, netip.Addr{}, o) }) {
+	if !slices.ContainsFunc(others, func(o string) bool { return isRemote(hosts, netip.Addr{}, o) }) {
 		return nil
 	}
-	for _, told := range []listen{{"peer-advertise", c.PeerAdvertise}, {"nats-advertise", c.NATSAdvertise}, {"http-advertise", c.HTTPAdvertise}} {
-		if isLoopback(told.addr) {
-			c.doubts = append(c.doubts, fmt.Sprintf("others are told that this member is at %s, where each machine reaches itself: give --%s an address that they reach", told.addr, told.setting))
+	for _, advertised := range []listen{{"peer-advertise", c.PeerAdvertise}, {"nats-advertise", c.NATSAdvertise}, {"http-advertise", c.HTTPAdvertise}} {
+		if isLoopback(advertised.addr) {
+			c.Warnings = append(c.Warnings, fmt.Sprintf("others are told that this member is at %s, where each machine reaches itself: give --%s an address that they reach", advertised.addr, advertised.setting))
 		}
 	}
 	return nil
 }
 
-// isElsewhere reports whether a member is on another machine than one whose own name leads to ip.
-func isElsewhere(hosts string, ip netip.Addr, member string) bool {
+// isRemote reports whether a member is on another machine than one whose own name leads to ip.
+func isRemote(hosts string, ip netip.Addr, member string) bool {
 	host, _, err := net.SplitHostPort(member)
 	if err != nil {
 		return false
@@ -66,5 +66,5 @@ func isElsewhere(hosts string, ip netip.Addr, member string) bool {
 	case err != nil:
 		at = natsconn.InHosts(hosts, host)
 	}
-	return !natsconn.IsLoopback(at.String()) || ip.IsValid() && at.Unmap().Is4() && !nearby.Contains(at.Unmap())
+	return !natsconn.IsLoopback(at.String()) || ip.IsValid() && at.Unmap().Is4() && !localClusterPrefix.Contains(at.Unmap())
 }

@@ -35,8 +35,8 @@ func TestANodeThatNobodyReachesIsRefused(t *testing.T) {
 		}
 		orDefault(&c.cfg.PeerListen, DefaultPeerListen)
 		orDefault(&c.cfg.PeerAdvertise, c.cfg.PeerListen)
-		err := c.cfg.checkReachBy(c.hosts)
-		said := "?" + strings.Join(c.cfg.doubts, "\n")
+		err := c.cfg.checkReachableWith(c.hosts)
+		said := "?" + strings.Join(c.cfg.Warnings, "\n")
 		if err != nil {
 			said = err.Error()
 		}

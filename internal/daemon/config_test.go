@@ -122,7 +122,7 @@ func TestRefusalsNameTheSetting(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			err := valid(tc.change).Complete()
-			var ce *ConfigError
+			var ce *Error
 			if !errors.As(err, &ce) || ce.Setting != tc.setting {
 				t.Errorf("got %v, want a refusal of %s", err, tc.setting)
 			}
@@ -188,30 +188,30 @@ func TestLoopback(t *testing.T) {
 func TestIdentitiesAreStableAndApart(t *testing.T) {
 	t.Parallel()
 	// These numbers are in data directories: they never change.
-	if id := memberID("coordd", "n1"); id != 0x88355bf83e15788c {
+	if id := MemberID("coordd", "n1"); id != 0x88355bf83e15788c {
 		t.Errorf("member ID %s", id)
 	}
-	if memberID("a", "bn1") == memberID("ab", "n1") || memberID("coordd", "n1") == memberID("coordd", "n2") {
+	if MemberID("a", "bn1") == MemberID("ab", "n1") || MemberID("coordd", "n1") == MemberID("coordd", "n2") {
 		t.Error("two members have one ID")
 	}
 	a, b := valid(func(c *Config) { c.Peers = threePeers(t) }), valid(func(c *Config) { c.Name = "n2"; c.Peers = threePeers(t) })
 	if err := errors.Join(a.Complete(), b.Complete()); err != nil {
 		t.Fatal(err)
 	}
-	if clusterHash(a) != clusterHash(b) {
+	if ClusterHash(a) != ClusterHash(b) {
 		t.Error("two members of one cluster have different hashes")
 	}
 	b.Peers[0].Address = net.JoinHostPort("127.0.0.1", "7009")
-	if clusterHash(a) == clusterHash(b) {
+	if ClusterHash(a) == ClusterHash(b) {
 		t.Error("other members, the same hash")
 	}
-	ms := members(a, "x")
+	ms := StaticMembers(a, "x")
 	for i := range ms[1:] {
 		if ms[i].ID >= ms[i+1].ID {
 			t.Errorf("members out of order: %v", ms)
 		}
 	}
-	if ms := members(valid(nil), "127.0.0.1:1"); len(ms) != 1 || ms[0].Address != "127.0.0.1:1" || ms[0].ID == raft.MemberID(0) {
+	if ms := StaticMembers(valid(nil), "127.0.0.1:1"); len(ms) != 1 || ms[0].Address != "127.0.0.1:1" || ms[0].ID == raft.MemberID(0) {
 		t.Errorf("alone: %v", ms)
 	}
 }
@@ -220,7 +220,7 @@ func TestIdentitiesAreStableAndApart(t *testing.T) {
 func TestCompletingLeavesTheCallersListsAlone(t *testing.T) {
 	t.Parallel()
 	routes := []string{" nats-route://127.0.0.1:1234/ "}
-	cfg := testConfig(t, "n1")
+	cfg := SingleConfig(t, "n1")
 	cfg.NATSClusterListen, cfg.NATSRoutes = "127.0.0.1:1235", routes
 	if err := cfg.Complete(); err != nil {
 		t.Fatal(err)

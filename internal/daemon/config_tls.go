@@ -6,53 +6,53 @@ import (
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )
 
-// howToBePublic is what an address needs that other machines reach.
-const howToBePublic = "give --node-tls-cert, --node-tls-key and --node-tls-ca (`coordd pki` makes the files), listen on 127.0.0.1, or give " +
+// publicAddressAdvice is what an address needs that other machines reach.
+const publicAddressAdvice = "give --node-tls-cert, --node-tls-key and --node-tls-ca (`coordd pki` makes the files), listen on 127.0.0.1, or give " +
 	"--insecure if the network is yours alone"
 
-// completeTLS looks at the certificate as the other members will, before anything is opened.
-func (c *Config) completeTLS() error {
+// CheckTLS looks at the certificate as the other members will, before anything is opened.
+func (c *Config) CheckTLS() error {
 	given := c.NodeTLSCert != "" || c.NodeTLSKey != "" || c.NodeTLSCA != ""
 	for _, s := range []struct{ setting, file string }{{"node-tls-cert", c.NodeTLSCert}, {"node-tls-key", c.NodeTLSKey}, {"node-tls-ca", c.NodeTLSCA}} {
 		if given && s.file == "" {
-			return bad(s.setting, "is missing: certificate, key and authority go together")
+			return Errorf(s.setting, "is missing: certificate, key and authority go together")
 		}
 	}
 	if !given {
 		return nil
 	}
-	_, err := credentials.Load(c.credentials())
-	return tlsFault(err)
+	_, err := credentials.Load(c.Credentials())
+	return TLSError(err)
 }
 
-// credentials names the files for package credentials.
-func (c *Config) credentials() credentials.Config {
+// Credentials names the files for package credentials.
+func (c *Config) Credentials() credentials.Config {
 	return credentials.Config{Cert: c.NodeTLSCert, Key: c.NodeTLSKey, Authority: c.NodeTLSCA, Cluster: c.Cluster, Member: c.Name}
 }
 
-// tlsFault names the setting of the file that is at fault.
-func tlsFault(err error) error {
+// TLSError names the setting of the file that is at fault.
+func TLSError(err error) error {
 	var file *credentials.FileError
 	if !errors.As(err, &file) {
 		return err
 	}
-	return &ConfigError{Setting: map[string]string{credentials.Certificate: "node-tls-cert", credentials.Key: "node-tls-key",
+	return &Error{Setting: map[string]string{credentials.Certificate: "node-tls-cert", credentials.Key: "node-tls-key",
 		credentials.Authorities: "node-tls-ca"}[file.What], Err: err}
 }
 
-// hasTLS reports whether the node has a certificate, and onlyTLS whether nobody on another machine is spoken to without.
-func (c *Config) hasTLS() bool  { return c.NodeTLSCert != "" }
-func (c *Config) onlyTLS() bool { return c.hasTLS() && !c.Insecure }
+// HasTLS reports whether the node has a certificate, and OnlyTLS whether nobody on another machine is spoken to without.
+func (c *Config) HasTLS() bool  { return c.NodeTLSCert != "" }
+func (c *Config) OnlyTLS() bool { return c.HasTLS() && !c.Insecure }
 
 // checkPublic refuses an address that others can reach where they need not say who they are.
 func (c *Config) checkPublic(l listen) error {
 	switch {
 	case isLoopback(l.addr) || c.Insecure:
 		return nil
-	case !c.hasTLS():
-		return bad(l.setting, "%s can be reached from other machines, and anybody there could take part: %s", l.addr, howToBePublic)
+	case !c.HasTLS():
+		return Errorf(l.setting, "%s can be reached from other machines, and anybody there could take part: %s", l.addr, publicAddressAdvice)
 	case l.setting == "nats-listen" && c.NATSUsers == "":
-		return bad(l.setting, "%s can be reached from other machines, and clients need not say who they are: list them in a file and give it "+
+		return Errorf(l.setting, "%s can be reached from other machines, and clients need not say who they are: list them in a file and give it "+
 			"with --nats-users, listen on 127.0.0.1, or give --insecure if the network is yours alone", l.addr)
 	}
 	return nil

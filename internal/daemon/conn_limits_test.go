@@ -15,10 +15,10 @@ import (
 func TestSilentHTTPConnectionsAreBounded(t *testing.T) {
 	t.Parallel()
 	const most = 8
-	w := newWebConns(most)
+	w := newConnLimiter(most)
 	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) { rw.WriteHeader(http.StatusNoContent) }))
 	defer srv.Close()
-	srv.Config.ConnState = w.changed // httptest adds its own
+	srv.Config.ConnState = w.onStateChange // httptest adds its own
 	srv.Start()
 	var conns []net.Conn
 	for range 3 * most {
@@ -44,14 +44,14 @@ func TestSilentHTTPConnectionsAreBounded(t *testing.T) {
 
 func TestTheHTTPServerIsBounded(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	r.waitReady()
+	r := Start(t, SingleConfig(t, "n1"))
+	r.WaitReady()
 	c, err := net.Dial("tcp", r.d.cfg.HTTPListen)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	testenv.Eventually(t, "the connection is counted", func() bool { return r.d.webConns.len() > 0 })
+	testenv.Eventually(t, "the connection is counted", func() bool { return r.d.httpConns.len() > 0 })
 }
 
 func isTimeout(err error) bool {
@@ -68,24 +68,24 @@ func TestTheOldestQuietConnectionGoes(t *testing.T) {
 		_, err := c.Read(make([]byte, 1))
 		return !isTimeout(err)
 	}
-	w := newWebConns(2)
+	w := newConnLimiter(2)
 	a, b, c, d := conns(), conns(), conns(), conns()
-	w.changed(a, http.StateNew)
-	w.changed(a, http.StateActive)
-	w.changed(b, http.StateNew)
-	w.changed(c, http.StateNew)
+	w.onStateChange(a, http.StateNew)
+	w.onStateChange(a, http.StateActive)
+	w.onStateChange(b, http.StateNew)
+	w.onStateChange(c, http.StateNew)
 	if closed(a) || !closed(b) || closed(c) {
 		t.Errorf("a busy one closed: %v; the oldest quiet one: %v; the new one: %v", closed(a), closed(b), closed(c))
 	}
-	w.changed(b, http.StateClosed)
-	w.changed(c, http.StateActive)
-	w.changed(d, http.StateNew)
+	w.onStateChange(b, http.StateClosed)
+	w.onStateChange(c, http.StateActive)
+	w.onStateChange(d, http.StateNew)
 	if closed(a) || closed(c) || !closed(d) {
 		t.Error("with busy ones only, the new one goes")
 	}
-	w.changed(d, http.StateClosed)
-	w.changed(a, http.StateClosed)
-	w.changed(c, http.StateIdle)
+	w.onStateChange(d, http.StateClosed)
+	w.onStateChange(a, http.StateClosed)
+	w.onStateChange(c, http.StateIdle)
 	if w.len() != 1 || closed(c) {
 		t.Errorf("%d connections", w.len())
 	}

@@ -39,12 +39,12 @@ import (
 )
 
 const (
-	// stopLimit bounds a whole orderly stop; past it the process ends as it is, which loses nothing.
-	stopLimit = 10 * time.Second
-	// dialLimit is how long a start waits for an outside NATS before it goes on without.
-	dialLimit = 5 * time.Second
-	// leaveLimit bounds what --leave-on-stop waits for the cluster's consent.
-	leaveLimit = 5 * time.Second
+	// stopTimeout bounds a whole orderly stop; past it the process ends as it is, which loses nothing.
+	stopTimeout = 10 * time.Second
+	// dialTimeout is how long a start waits for an outside NATS before it goes on without.
+	dialTimeout = 5 * time.Second
+	// leaveTimeout bounds what --leave-on-stop waits for the cluster's consent.
+	leaveTimeout = 5 * time.Second
 )
 
 // Daemon is one node.
@@ -53,35 +53,35 @@ type Daemon struct {
 	log     hclog.Logger
 	metrics *metrics.Metrics
 	started time.Time
-	manager managed
+	manager managerState
 	fatal   chan error // the first failure of a part that has no other way to say so
 
 	apiTimeout time.Duration // gateway.Config.Timeout; only tests set it
 
 	// What is running, in the order of its start; nil: not yet.
-	store    *badgerlog.Log
-	snaps    *snapstore.Store
-	peers    peerTransport
-	node     *node.Node
-	nats     *natsserver.Server
-	conn     *nats.Conn
-	sm       *service.StateMachine
-	svc      *service.Service
-	web      *http.Server
-	webAt    net.Listener
-	pages    atomic.Pointer[http.Handler] // what it serves now
-	webOK    chan struct{}                // closed: the server has ended
-	webConns *webConns
-	api      atomic.Pointer[gateway.Gateway] // nil: not yet
-	state    stateSource
+	store        *badgerlog.Log
+	snaps        *snapstore.Store
+	peers        peerTransport
+	node         *node.Node
+	nats         *natsserver.Server
+	conn         *nats.Conn
+	sm           *service.StateMachine
+	svc          *service.Service
+	httpServer   *http.Server
+	httpListener net.Listener
+	pages        atomic.Pointer[http.Handler] // what it serves now
+	httpDone     chan struct{}                // closed: the server has ended
+	httpConns    *connLimiter
+	api          atomic.Pointer[gateway.Gateway] // nil: not yet
+	state        stateSource
 
-	service   atomic.Pointer[service.Service] // svc, for whoever asks before it is there
-	phi       atomic.Uint64                   // the φ threshold's bits
-	following func()                          // ends what follows the members; nil: nothing does
+	service    atomic.Pointer[service.Service] // svc, for whoever asks before it is there
+	phi        atomic.Uint64                   // the φ threshold's bits
+	stopRoutes func()                          // ends what follows the members; nil: nothing does
 
-	creds    atomic.Pointer[credentials.Credentials] // nil: no TLS
-	watching func()                                  // ends the look at their files; nil: there are none
-	listed   atomic.Pointer[node.Node]               // node, for whoever asks who is a member before it is there
+	creds         atomic.Pointer[credentials.Credentials] // nil: no TLS
+	stopCertWatch func()                                  // ends the look at their files; nil: there are none
+	listed        atomic.Pointer[node.Node]               // node, for whoever asks who is a member before it is there
 }
 
 // New makes a daemon from a configuration that Complete accepted. It logs to out.
@@ -111,19 +111,19 @@ func (d *Daemon) Run(ctx context.Context) error {
 		"peer", d.peers.Addr(), "nats", d.natsURL(), "http", d.httpURL())
 	clock := watchClock(d.metrics.ClockJumped, d.log)
 	defer clock()
-	defer returnMemory()()
-	defer d.inform()()
+	defer releaseMemory()()
+	defer d.startNotifying()()
 	var err error
 	select {
 	case <-ctx.Done():
-		d.tellStopping()
-		d.handOver()
+		d.notifyStopping()
+		d.transferLeadership()
 	case <-d.node.Done():
 		err = fmt.Errorf("the node stopped: %w", d.node.Err())
 	case err = <-d.fatal:
 	}
 	if err != nil {
-		d.tellStopping()
+		d.notifyStopping()
 		d.log.Error("stopping because of a failure", "error", err)
 	}
 	stopErr := d.stop()
@@ -137,8 +137,8 @@ func (d *Daemon) Run(ctx context.Context) error {
 	return err
 }
 
-// fail reports the failure of a background part; the first one counts.
-func (d *Daemon) fail(err error) {
+// Fail reports the failure of a background part; the first one counts.
+func (d *Daemon) Fail(err error) {
 	select {
 	case d.fatal <- err:
 	default:
@@ -147,37 +147,37 @@ func (d *Daemon) fail(err error) {
 
 // start brings the parts up from the disk outwards. What was started is in d even if it fails.
 func (d *Daemon) start(ctx context.Context) error {
-	if err := refuseUnfinished(d.cfg.DataDir); err != nil {
+	if err := CheckFinished(d.cfg.DataDir); err != nil {
 		return err
 	}
 	if _, err := badgerlog.Identify(d.cfg.DataDir); errors.Is(err, badgerlog.ErrNoDirectory) {
-		if err := d.refuseEmpty(); err != nil { // before anything is made
+		if err := d.rejectEmptySettings(); err != nil { // before anything is made
 			return err
 		}
 	}
 	if err := d.startTLS(); err != nil {
 		return err
 	}
-	id := memberID(d.cfg.Cluster, d.cfg.Name)
+	id := MemberID(d.cfg.Cluster, d.cfg.Name)
 	var err error
 	d.store, err = badgerlog.Open(badgerlog.Options{Dir: d.cfg.DataDir, ClusterName: d.cfg.Cluster, Member: id, MemberName: d.cfg.Name,
-		Logger: d.log.Named("log"), Observer: d.metrics.Storage(), Fatal: func(err error) { d.fail(fmt.Errorf("log: %w", err)) }})
+		Logger: d.log.Named("log"), Observer: d.metrics.Storage(), Fatal: func(err error) { d.Fail(fmt.Errorf("log: %w", err)) }})
 	if err != nil {
-		return d.lookAround(ctx, err)
+		return d.explainOpenError(ctx, err)
 	}
 	if err := d.openSnapshots(); err != nil {
 		return err
 	}
-	if err := d.lookAtMembers(); err != nil {
+	if err := d.checkMemberSettings(); err != nil {
 		return err
 	}
-	if d.webAt, err = listenOn("http-listen", d.cfg.HTTPListen); err != nil {
+	if d.httpListener, err = listenOn("http-listen", d.cfg.HTTPListen); err != nil {
 		return err
 	}
 	if err := checkListen("peer-listen", d.cfg.PeerListen); err != nil { // before what follows from it: the one for routes is at the same host
 		return err
 	}
-	d.startWeb()
+	d.startHTTP()
 	if err := d.startNATS(ctx); err != nil {
 		return err
 	}
@@ -194,29 +194,29 @@ func (d *Daemon) start(ctx context.Context) error {
 	return nil
 }
 
-// refuseEmpty refuses what was given empty.
-func (d *Daemon) refuseEmpty() error {
+// rejectEmptySettings refuses what was given empty.
+func (d *Daemon) rejectEmptySettings() error {
 	if len(d.cfg.GivenEmpty) == 0 {
 		return nil
 	}
 	return fmt.Errorf("%s: %w", strings.Join(d.cfg.GivenEmpty, ", "), ErrGivenEmpty)
 }
 
-// lookAtMembers says what a start without --peers and --join comes to. A directory that knows its members needs neither.
-func (d *Daemon) lookAtMembers() error {
+// checkMemberSettings says what a start without --peers and --join comes to. A directory that knows its members needs neither.
+func (d *Daemon) checkMemberSettings() error {
 	_, known := d.storedConfig()
-	for _, doubt := range d.cfg.doubts {
+	for _, doubt := range d.cfg.Warnings {
 		d.log.Warn(doubt)
 	}
-	if d.cfg.adopted != "" {
-		d.log.Info("no --name was given: going on as the member whose directory this is", "host", d.cfg.adopted, "data_dir", d.cfg.DataDir)
+	if d.cfg.AdoptedOnHost != "" {
+		d.log.Info("no --name was given: going on as the member whose directory this is", "host", d.cfg.AdoptedOnHost, "data_dir", d.cfg.DataDir)
 	}
 	switch {
 	case known && len(d.cfg.GivenEmpty) > 0:
 		d.log.Warn("settings are given but empty, and taken for left out; a new member would not start with them", "settings", strings.Join(d.cfg.GivenEmpty, ", "))
 	case known:
 	case len(d.cfg.GivenEmpty) > 0:
-		return d.refuseEmpty()
+		return d.rejectEmptySettings()
 	case len(d.cfg.Peers) <= 1 && len(d.cfg.Join) == 0: // the one is this node
 		d.log.Info("alone: this is a new cluster of one member; others come to it with --join")
 	}
@@ -225,7 +225,7 @@ func (d *Daemon) lookAtMembers() error {
 
 // openSnapshots opens the snapshots beside the log, and says which of them can't be used.
 func (d *Daemon) openSnapshots() (err error) {
-	d.snaps, err = snapstore.Open(snapstore.Options{Dir: filepath.Join(d.cfg.DataDir, snapshotsDir), Logger: d.log.Named("snapshots")})
+	d.snaps, err = snapstore.Open(snapstore.Options{Dir: filepath.Join(d.cfg.DataDir, SnapshotsDir), Logger: d.log.Named("snapshots")})
 	if err != nil {
 		return err
 	}
@@ -238,7 +238,7 @@ func (d *Daemon) openSnapshots() (err error) {
 		d.log.Warn("a snapshot can't be used", "error", damage)
 	}
 	if lost {
-		return files.NotMounted(filepath.Join(d.cfg.DataDir, snapshotsDir))
+		return files.NotMounted(filepath.Join(d.cfg.DataDir, SnapshotsDir))
 	}
 	if len(list) > 0 {
 		d.metrics.FoundSnapshot(list[0].Size)
@@ -270,20 +270,20 @@ func (d *Daemon) startNode() error {
 	d.sm = service.NewStateMachine(machine.New())
 	d.state.found = d.store.State().Last
 	d.sm.SetObserver(d.metrics.Apply(), d.state.found)
-	static := members(&d.cfg, d.cfg.PeerAdvertise)
+	static := StaticMembers(&d.cfg, d.cfg.PeerAdvertise)
 	d.warnOfOtherMembers(static)
-	compaction, err := compactionMode(d.cfg.Compaction)
+	compaction, err := CompactionMode(d.cfg.Compaction)
 	if err != nil {
 		return err
 	}
 	started, err := node.Start(node.Config{
-		ID: memberID(d.cfg.Cluster, d.cfg.Name), Name: d.cfg.Name, Members: static, Standby: d.cfg.Standby,
+		ID: MemberID(d.cfg.Cluster, d.cfg.Name), Name: d.cfg.Name, Members: static, Standby: d.cfg.Standby,
 		Join: d.cfg.Join, Address: d.cfg.PeerAdvertise, Version: machine.CommandVersion, Metadata: d.cfg.Metadata,
 		WallClock: wallClock, Log: d.store, Snapshots: d.snaps, Transport: d.peers, StateMachine: d.sm, Compaction: compaction,
-		WarmupRounds: d.cfg.WarmupRounds, FailureDetector: d.failureDetector(), OnRequest: d.answerPeer,
+		WarmupRounds: d.cfg.WarmupRounds, FailureDetector: d.failureDetector(), OnRequest: d.handlePeerRequest,
 		ElectionTimeoutMin: d.cfg.ElectionTimeoutMin, ElectionTimeoutMax: d.cfg.ElectionTimeoutMax,
 		HeartbeatThreshold: d.cfg.HeartbeatThreshold, CheckQuorum: d.cfg.CheckQuorum, DriftBound: d.cfg.ClockDriftBound,
-		ClusterHash: clusterHash(&d.cfg), NameHash: transport.NameHash(d.cfg.Cluster), Logger: d.log.Named("raft"), Observer: d.metrics.Node()})
+		ClusterHash: ClusterHash(&d.cfg), NameHash: transport.NameHash(d.cfg.Cluster), Logger: d.log.Named("raft"), Observer: d.metrics.Node()})
 	if err != nil {
 		return fmt.Errorf("starting the member of data directory %s: %w", d.cfg.DataDir, err)
 	}
@@ -313,8 +313,8 @@ func (p *tunedPhi) Failed(now time.Duration) bool {
 	return p.Level(now) >= math.Float64frombits(p.threshold.Load())
 }
 
-// answerPeer answers a request of another member.
-func (d *Daemon) answerPeer(ctx context.Context, from raft.MemberID, body []byte) ([]byte, error) {
+// handlePeerRequest answers a request of another member.
+func (d *Daemon) handlePeerRequest(ctx context.Context, from raft.MemberID, body []byte) ([]byte, error) {
 	svc := d.service.Load()
 	if svc == nil {
 		return nil, errors.New("still starting")
@@ -326,12 +326,12 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 	opts := natsserver.ConnOptions{Name: "coordd " + d.cfg.Name, Logger: d.log.Named("nats"), Observer: d.metrics.Service()}
 	var err error
 	if d.cfg.NATSExternal != "" {
-		ctx, cancel := context.WithTimeout(ctx, dialLimit)
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
-		if opts.Options, err = d.cfg.NATSLogin.options(); err != nil {
+		if opts.Options, err = d.cfg.NATSLogin.Options(); err != nil {
 			return err
 		}
-		if d.cfg.hasTLS() { // for a server that asks for one
+		if d.cfg.HasTLS() { // for a server that asks for one
 			opts.Options = append(opts.Options, func(o *nats.Options) error {
 				o.Secure, o.TLSCertCB = true, d.certificate
 				return nil
@@ -340,13 +340,13 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 		d.conn, err = natsserver.Dial(ctx, d.cfg.NATSExternal, opts)
 		return err
 	}
-	if stored, ok := d.storedConfig(); ok && d.cfg.routesFollow {
+	if stored, ok := d.storedConfig(); ok && d.cfg.RoutesFollowMembers {
 		// The members that this directory knows, not those of another cluster that the settings may name.
-		if d.cfg.NATSRoutes, err = routesOf(stored.Members, memberID(d.cfg.Cluster, d.cfg.Name)); err != nil {
+		if d.cfg.NATSRoutes, err = routesOf(stored.Members, MemberID(d.cfg.Cluster, d.cfg.Name)); err != nil {
 			return err
 		}
 	}
-	if d.cfg.routesOptional {
+	if d.cfg.RoutesOptional {
 		if err := checkListen("nats-cluster-listen", d.cfg.NATSClusterListen); err != nil {
 			d.log.Warn("the NATS servers of members that join later won't find this one's; give --nats-cluster-listen", "error", err)
 			d.cfg.NATSClusterListen = ""
@@ -357,17 +357,17 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 			return err
 		}
 	}
-	access, err := d.cfg.loadAccess()
+	access, err := d.cfg.LoadAccess()
 	if err != nil {
 		return err
 	}
 	cfg := natsserver.Config{Name: d.cfg.Name, ClusterName: d.cfg.Cluster, Listen: d.cfg.NATSListen, Advertise: d.cfg.NATSAdvertise,
-		Access: access, MaxClients: clientConnections(descriptorLimit() - uint64(d.webConns.most)),
+		Access: access, MaxClients: clientConnections(descriptorLimit() - uint64(d.httpConns.limit)),
 		RouteListen: d.cfg.NATSClusterListen, Routes: d.cfg.NATSRoutes, Identified: true, Founder: len(d.cfg.Peers) == 0 && len(d.cfg.Join) == 0, Logger: d.log.Named("nats")}
 	if creds := d.creds.Load(); creds != nil {
 		cfg.ClientTLS, cfg.ClientPlaintext = creds.Clients(false), d.cfg.Insecure
 	}
-	if d.cfg.onlyTLS() {
+	if d.cfg.OnlyTLS() {
 		cfg.RouteTLS = d.routeTLS()
 	}
 	d.nats, err = natsserver.Start(cfg)
@@ -402,7 +402,7 @@ func (d *Daemon) startService() error {
 	var err error
 	d.svc, err = service.New(service.Config{Node: d.node, StateMachine: d.sm, Conn: d.conn, Connect: connect, Name: d.cfg.Name, ClusterName: d.cfg.Cluster,
 		ExternalNATS: d.cfg.NATSExternal != "", SubjectPrefix: subjects.Begin(d.cfg.SubjectPrefix), ElectionTimeoutMax: d.cfg.ElectionTimeoutMax, Version: Version,
-		Members: d.node, MemberID: func(name string) raft.MemberID { return memberID(d.cfg.Cluster, name) },
+		Members: d.node, MemberID: func(name string) raft.MemberID { return MemberID(d.cfg.Cluster, name) },
 		SaveSnapshot: d.saveSnapshot, Scratch: d.scratch, AskPeer: d.node.Request,
 		Logger: d.log.Named("service"), Observer: d.metrics.Service(), Describe: d.describe, Limits: service.Limits{ClientRate: d.cfg.ClientRate}, Interest: interest, WallClock: wallClock})
 	if err != nil {
@@ -415,14 +415,14 @@ func (d *Daemon) startService() error {
 		return err
 	}
 	if d.nats != nil && d.cfg.NATSClusterListen != "" {
-		d.following = inBackground(d.keepRoutes)
+		d.stopRoutes = inBackground(d.keepRoutes)
 	}
 	return nil
 }
 
-// handOver gives the leadership away before anything else of an orderly stop, so that clients wait for an
+// transferLeadership gives the leadership away before anything else of an orderly stop, so that clients wait for an
 // answer and not for an election.
-func (d *Daemon) handOver() {
+func (d *Daemon) transferLeadership() {
 	st := d.node.Status()
 	if len(st.Active.Members) < 2 || d.cfg.LeaveOnStop && d.leave() || !st.Leading {
 		return
@@ -436,7 +436,7 @@ func (d *Daemon) handOver() {
 
 // leave takes this member out of the cluster and reports whether it is out. A leader hands over by that.
 func (d *Daemon) leave() bool {
-	ctx, cancel := context.WithTimeout(context.Background(), leaveLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	if err := d.node.Leave(ctx); err != nil {
 		d.log.Warn("this member did not leave the cluster; `coordd member remove` takes it out", "error", err)
@@ -448,7 +448,7 @@ func (d *Daemon) leave() bool {
 
 // stop takes down what runs, from the clients inwards.
 func (d *Daemon) stop() error {
-	ctx, cancel := context.WithTimeout(context.Background(), stopLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	var errs []error
 	note := func(what string, err error) {
@@ -456,8 +456,8 @@ func (d *Daemon) stop() error {
 			errs = append(errs, fmt.Errorf("%s: %w", what, err))
 		}
 	}
-	if d.following != nil {
-		d.following()
+	if d.stopRoutes != nil {
+		d.stopRoutes()
 	}
 	if api := d.api.Load(); api != nil {
 		api.Close() // what waits is answered before the service goes
@@ -465,7 +465,7 @@ func (d *Daemon) stop() error {
 	if d.svc != nil {
 		note("service", d.svc.Stop(ctx))
 	}
-	note("http", d.stopWeb(ctx))
+	note("http", d.stopHTTP(ctx))
 	if d.conn != nil {
 		d.conn.Close()
 	}
@@ -486,8 +486,8 @@ func (d *Daemon) stop() error {
 	if d.snaps != nil {
 		note("snapshots", d.snaps.Close())
 	}
-	if d.watching != nil {
-		d.watching()
+	if d.stopCertWatch != nil {
+		d.stopCertWatch()
 	}
 	return errors.Join(errs...)
 }

@@ -28,66 +28,66 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
 }
 
-// lines collects a log.
-type lines struct {
+// LogBuffer collects a log.
+type LogBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *LogBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.Write(p)
 }
 
-func (l *lines) String() string {
+func (l *LogBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.String()
 }
 
-// running is a daemon that a test runs.
-type running struct {
-	t      *testing.T
+// Node is a daemon that a test runs.
+type Node struct {
+	T      *testing.T
 	d      *Daemon
-	log    *lines
-	cancel context.CancelFunc
+	Log    *LogBuffer
+	Cancel context.CancelFunc
 	done   chan error
 }
 
-func freeAddr(t *testing.T) string {
+func FreeAddr(t *testing.T) string {
 	t.Helper()
 	return testenv.Addresses(t, 1)[0]
 }
 
-// testConfig returns the settings of a single node that a busy machine does not disturb. A sole
+// SingleConfig returns the settings of a single node that a busy machine does not disturb. A sole
 // voter campaigns at once, so the long election timeout only raises the limit for a stalled disk.
-func testConfig(t *testing.T, name string) Config {
+func SingleConfig(t *testing.T, name string) Config {
 	t.Helper()
-	return Config{Name: name, DataDir: t.TempDir(), CheckQuorum: true, PeerListen: "127.0.0.1:0", NATSListen: freeAddr(t), HTTPListen: freeAddr(t),
-		LogLevel: "debug", LogFormat: "text", ElectionTimeoutMax: askLimit, GracefulStopTimeout: askLimit}
+	return Config{Name: name, DataDir: t.TempDir(), CheckQuorum: true, PeerListen: "127.0.0.1:0", NATSListen: FreeAddr(t), HTTPListen: FreeAddr(t),
+		LogLevel: "debug", LogFormat: "text", ElectionTimeoutMax: RequestTimeout, GracefulStopTimeout: RequestTimeout}
 }
 
-// askLimit bounds one request, and leaves time for retries within testenv.Timeout.
-const askLimit = testenv.Timeout / 4
+// RequestTimeout bounds one request, and leaves time for retries within testenv.Timeout.
+const RequestTimeout = testenv.Timeout / 4
 
-func run(t *testing.T, cfg Config) *running {
+func Start(t *testing.T, cfg Config) *Node {
 	t.Helper()
-	return runWith(t, cfg, func(*Daemon) {})
+	return StartWith(t, cfg, func(*Daemon) {})
 }
 
-// runWith runs a daemon that was changed before its start.
-func runWith(t *testing.T, cfg Config, change func(*Daemon)) *running {
+// StartWith runs a daemon that was changed before its start.
+func StartWith(t *testing.T, cfg Config, change func(*Daemon)) *Node {
 	t.Helper()
 	if err := cfg.Complete(); err != nil {
 		t.Fatal(err)
 	}
-	r := &running{t: t, log: &lines{}, done: make(chan error, 1)}
-	r.d = New(cfg, r.log)
-	r.d.apiTimeout = askLimit
+	r := &Node{T: t, Log: &LogBuffer{}, done: make(chan error, 1)}
+	r.d = New(cfg, r.Log)
+	r.d.apiTimeout = RequestTimeout
 	change(r.d)
 	ctx, cancel := context.WithCancel(context.Background())
-	r.cancel = cancel
+	r.Cancel = cancel
 	go func() { r.done <- r.d.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
@@ -98,34 +98,34 @@ func runWith(t *testing.T, cfg Config, change func(*Daemon)) *running {
 			t.Error("the daemon did not stop")
 		}
 		if t.Failed() {
-			t.Logf("log of %s, which ended with %v:\n%s", cfg.Name, ended, r.log)
+			t.Logf("log of %s, which ended with %v:\n%s", cfg.Name, ended, r.Log)
 		}
 	})
 	return r
 }
 
-// end waits for Run and leaves its result for Cleanup.
-func (r *running) end() error {
-	r.t.Helper()
+// Wait waits for Run and leaves its result for Cleanup.
+func (r *Node) Wait() error {
+	r.T.Helper()
 	select {
 	case err := <-r.done:
 		r.done <- err
 		return err
 	case <-time.After(testenv.Timeout):
-		r.t.Fatalf("the daemon did not stop:\n%s", r.log)
+		r.T.Fatalf("the daemon did not stop:\n%s", r.Log)
 		return nil
 	}
 }
 
-func (r *running) get(path string) (int, string) {
+func (r *Node) Get(path string) (int, string) {
 	return testenv.Get("http://" + r.d.cfg.HTTPListen + path)
 }
 
-// expectPage polls path until the response has the status code and contains every text.
-func (r *running) expectPage(path string, code int, texts ...string) {
-	r.t.Helper()
-	testenv.Must(r.t, testenv.Poll(fmt.Sprintf("%s of %s to be %d with %q", path, r.d.cfg.Name, code, texts), func() error {
-		got, body := r.get(path)
+// ExpectPage polls path until the response has the status code and contains every text.
+func (r *Node) ExpectPage(path string, code int, texts ...string) {
+	r.T.Helper()
+	testenv.Must(r.T, testenv.Poll(fmt.Sprintf("%s of %s to be %d with %q", path, r.d.cfg.Name, code, texts), func() error {
+		got, body := r.Get(path)
 		if got != code || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(body, text) }) {
 			return fmt.Errorf("%d %.2000s", got, body)
 		}
@@ -133,28 +133,28 @@ func (r *running) expectPage(path string, code int, texts ...string) {
 	}))
 }
 
-func (r *running) waitReady() {
-	r.t.Helper()
-	testenv.Must(r.t, testenv.WaitReady(r.d.cfg.HTTPListen, nil))
+func (r *Node) WaitReady() {
+	r.T.Helper()
+	testenv.Must(r.T, testenv.WaitReady(r.d.cfg.HTTPListen, nil))
 }
 
-func (r *running) halt() {
-	r.t.Helper()
-	r.cancel()
-	if err := r.end(); err != nil {
-		r.t.Error(err)
+func (r *Node) Stop() {
+	r.T.Helper()
+	r.Cancel()
+	if err := r.Wait(); err != nil {
+		r.T.Error(err)
 	}
 }
 
-// staticConfigs are the settings of a static start of n members.
-func staticConfigs(t *testing.T, n int) (cfgs []Config) {
+// ClusterConfigs are the settings of a static start of n members.
+func ClusterConfigs(t *testing.T, n int) (cfgs []Config) {
 	t.Helper()
 	var peers []string
 	for i := range n {
-		peers = append(peers, fmt.Sprintf("n%d=%s", i+1, freeAddr(t)))
+		peers = append(peers, fmt.Sprintf("n%d=%s", i+1, FreeAddr(t)))
 	}
 	for i := range n {
-		cfg := withElections(testConfig(t, fmt.Sprintf("n%d", i+1)))
+		cfg := WithElections(SingleConfig(t, fmt.Sprintf("n%d", i+1)))
 		cfg.PeerListen = ""
 		var err error
 		if cfg.Peers, err = ParsePeers(peers); err != nil {
@@ -165,10 +165,10 @@ func staticConfigs(t *testing.T, n int) (cfgs []Config) {
 	return cfgs
 }
 
-// leaderOf waits until one of the nodes serves clients.
-func leaderOf(nodes []*running) (leader *running) {
-	testenv.Eventually(nodes[0].t, "a leader that serves", func() bool {
-		i := slices.IndexFunc(nodes, func(r *running) bool {
+// WaitLeader waits until one of the nodes serves clients.
+func WaitLeader(nodes []*Node) (leader *Node) {
+	testenv.Eventually(nodes[0].T, "a leader that serves", func() bool {
+		i := slices.IndexFunc(nodes, func(r *Node) bool {
 			svc := r.d.service.Load()
 			return svc != nil && svc.Serving() && r.d.api.Load() != nil
 		})
@@ -180,18 +180,18 @@ func leaderOf(nodes []*running) (leader *running) {
 	return leader
 }
 
-// withElections sets timeouts for a node that has peers. On a busy machine, votes take longer than
+// WithElections sets timeouts for a node that has peers. On a busy machine, votes take longer than
 // shorter ones allow, and no election completes.
-func withElections(cfg Config) Config {
+func WithElections(cfg Config) Config {
 	cfg.ElectionTimeoutMin, cfg.ElectionTimeoutMax, cfg.GracefulStopTimeout = time.Second, 2*time.Second, 0
 	return cfg
 }
 
-// request sends a JSON request over NATS, and retries until a leader has processed it.
-func request(t *testing.T, nc *nats.Conn, subject, body string) (msg *nats.Msg) {
+// Request sends a JSON request over NATS, and retries until a leader has processed it.
+func Request(t *testing.T, nc *nats.Conn, subject, body string) (msg *nats.Msg) {
 	t.Helper()
 	testenv.Must(t, testenv.Poll("a response to "+subject, func() (err error) {
-		if msg, err = nc.Request(subject, []byte(body), askLimit); errors.Is(err, nats.ErrNoResponders) || errors.Is(err, nats.ErrTimeout) {
+		if msg, err = nc.Request(subject, []byte(body), RequestTimeout); errors.Is(err, nats.ErrNoResponders) || errors.Is(err, nats.ErrTimeout) {
 			return err
 		}
 		testenv.Must(t, err)
@@ -206,55 +206,55 @@ func request(t *testing.T, nc *nats.Conn, subject, body string) (msg *nats.Msg) 
 	return msg
 }
 
-// ask sends a JSON request and returns the answer.
-func ask(t *testing.T, d *running, subject, body string) string {
+// Call sends a JSON request and returns the answer.
+func Call(t *testing.T, d *Node, subject, body string) string {
 	t.Helper()
-	nc, err := nats.Connect("nats://"+d.d.cfg.NATSListen, nats.Timeout(askLimit))
+	nc, err := nats.Connect("nats://"+d.d.cfg.NATSListen, nats.Timeout(RequestTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer nc.Close()
-	return string(request(t, nc, subject, body).Data)
+	return string(Request(t, nc, subject, body).Data)
 }
 
-// overlap starts a subtest that mostly waits for the clock. Unlike a parallel subtest, it occupies
+// Overlap starts a subtest that mostly waits for the clock. Unlike a parallel subtest, it occupies
 // none of the slots of -parallel. The parent must wait for wg.
-func overlap(t *testing.T, wg *sync.WaitGroup, name string, test func(*testing.T)) {
+func Overlap(t *testing.T, wg *sync.WaitGroup, name string, test func(*testing.T)) {
 	wg.Go(func() { t.Run(name, test) })
 }
 
 func TestANodeAloneServesAndStopsWithoutATrace(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	r.waitReady()
-	if code, body := r.get("/livez"); code != 200 || body != "ok" {
+	r := Start(t, SingleConfig(t, "n1"))
+	r.WaitReady()
+	if code, body := r.Get("/livez"); code != 200 || body != "ok" {
 		t.Errorf("/livez: %d %s", code, body)
 	}
-	r.expectPage("/readyz?verbose", 200, "[+]member ok\n[+]applied ok\n[+]read ok\n[+]nats ok\n[+]disk ok\n")
-	r.expectPage("/metrics", 200, "\ncoordd_is_leader 1\n", "\ncoordd_nats_connected 1\n", "\ncoordd_failure_tolerance 0\n")
-	r.expectPage("/", 200, `src="main.js"`)
-	r.expectPage("/api/v1/status", 200, `"role":"leader"`)
-	st := status(t, "nats://"+r.d.cfg.NATSListen, "n1")
+	r.ExpectPage("/readyz?verbose", 200, "[+]member ok\n[+]applied ok\n[+]read ok\n[+]nats ok\n[+]disk ok\n")
+	r.ExpectPage("/metrics", 200, "\ncoordd_is_leader 1\n", "\ncoordd_nats_connected 1\n", "\ncoordd_failure_tolerance 0\n")
+	r.ExpectPage("/", 200, `src="main.js"`)
+	r.ExpectPage("/api/v1/status", 200, `"role":"leader"`)
+	st := Status(t, "nats://"+r.d.cfg.NATSListen, "n1")
 	if st.GetPid() != int64(os.Getpid()) || st.GetHttpUrl() != "http://"+r.d.cfg.HTTPListen || st.GetNatsUrl() != "nats://"+r.d.cfg.NATSListen || st.GetDiskFreeBytes() == 0 {
 		t.Errorf("status: %v", st)
 	}
-	r.cancel()
-	if err := r.end(); err != nil {
+	r.Cancel()
+	if err := r.Wait(); err != nil {
 		t.Errorf("an orderly stop: %v", err)
 	}
-	if !strings.Contains(r.log.String(), "stopped") || strings.Contains(r.log.String(), "not orderly") {
-		t.Errorf("log:\n%s", r.log)
+	if !strings.Contains(r.Log.String(), "stopped") || strings.Contains(r.Log.String(), "not orderly") {
+		t.Errorf("log:\n%s", r.Log)
 	}
 }
 
-func status(t *testing.T, url, name string) *coorddv1.NodeStatus {
+func Status(t *testing.T, url, name string) *coorddv1.NodeStatus {
 	t.Helper()
-	nc, err := nats.Connect(url, nats.Timeout(askLimit))
+	nc, err := nats.Connect(url, nats.Timeout(RequestTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer nc.Close()
-	msg, err := nc.Request("coord.node.v1."+name+".status", nil, askLimit)
+	msg, err := nc.Request("coord.node.v1."+name+".status", nil, RequestTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -267,11 +267,11 @@ func status(t *testing.T, url, name string) *coorddv1.NodeStatus {
 
 func TestAFailureOfAnyPartStopsTheNodeWithItsCause(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	r.waitReady()
+	r := Start(t, SingleConfig(t, "n1"))
+	r.WaitReady()
 	cause := errors.New("the disk said no")
-	r.d.fail(fmt.Errorf("log: %w", cause))
-	if err := r.end(); !errors.Is(err, cause) {
+	r.d.Fail(fmt.Errorf("log: %w", cause))
+	if err := r.Wait(); !errors.Is(err, cause) {
 		t.Errorf("got %v", err)
 	}
 	if conn, err := net.Dial("tcp", r.d.cfg.NATSListen); err == nil {
@@ -282,12 +282,12 @@ func TestAFailureOfAnyPartStopsTheNodeWithItsCause(t *testing.T) {
 
 func TestANodeThatStoppedByItselfIsAFailure(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, "n1"))
-	r.waitReady()
+	r := Start(t, SingleConfig(t, "n1"))
+	r.WaitReady()
 	if err := r.d.node.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.end(); err == nil || !strings.Contains(err.Error(), "the node stopped") {
+	if err := r.Wait(); err == nil || !strings.Contains(err.Error(), "the node stopped") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -308,17 +308,17 @@ func TestAStartThatFailsGivesEverythingBack(t *testing.T) {
 		},
 	} {
 		t.Run(setting, func(t *testing.T) {
-			cfg := testConfig(t, "n1")
+			cfg := SingleConfig(t, "n1")
 			good := cfg
 			change(&cfg)
-			r := run(t, cfg)
-			if err := r.end(); err == nil || !strings.Contains(err.Error(), setting) || !strings.Contains(err.Error(), taken.Addr().String()) || !strings.Contains(err.Error(), "in use") {
+			r := Start(t, cfg)
+			if err := r.Wait(); err == nil || !strings.Contains(err.Error(), setting) || !strings.Contains(err.Error(), taken.Addr().String()) || !strings.Contains(err.Error(), "in use") {
 				t.Errorf("got %v", err)
 			}
 			// The directory and the other addresses are free again.
-			again := run(t, good)
-			again.waitReady()
-			again.halt()
+			again := Start(t, good)
+			again.WaitReady()
+			again.Stop()
 		})
 	}
 }
@@ -326,49 +326,49 @@ func TestAStartThatFailsGivesEverythingBack(t *testing.T) {
 // TestAnAddressThatIsNotHere: it was given for --peer-listen, or in --peers, and nobody gave --nats-cluster-listen, which follows from it.
 func TestAnAddressThatIsNotHere(t *testing.T) {
 	t.Parallel()
-	cfg := staticConfigs(t, 3)[0]
+	cfg := ClusterConfigs(t, 3)[0]
 	cfg.Peers = slices.Clone(cfg.Peers)
 	cfg.Peers[0].Address, cfg.Insecure = "192.0.2.1:8410", true // an address for documents, which no machine has
-	if err := run(t, cfg).end(); err == nil || !strings.HasPrefix(err.Error(), "--peer-listen 192.0.2.1:8410: this machine does not have the address") {
+	if err := Start(t, cfg).Wait(); err == nil || !strings.HasPrefix(err.Error(), "--peer-listen 192.0.2.1:8410: this machine does not have the address") {
 		t.Errorf("got %v", err)
 	}
 }
 
 func TestALogWithOtherMembersThanThePeersIsReported(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t, "n1")
-	alone := run(t, cfg)
-	alone.waitReady()
-	alone.halt()
-	again := run(t, cfg)
-	again.waitReady()
+	cfg := SingleConfig(t, "n1")
+	alone := Start(t, cfg)
+	alone.WaitReady()
+	alone.Stop()
+	again := Start(t, cfg)
+	again.WaitReady()
 	// It has another address now, and says so to its leader, which is itself.
 	address := again.d.peers.Addr()
 	testenv.Eventually(t, "the new address in the configuration", func() bool {
 		st := again.d.node.Status()
 		return st.Proposed == nil && len(st.Active.Members) == 1 && st.Active.Members[0].Address == address
 	})
-	again.halt()
+	again.Stop()
 	const warning = "the log holds another configuration than --peers says; the log's counts"
-	if strings.Contains(again.log.String(), warning) {
-		t.Errorf("a restart with the same settings warns:\n%s", again.log)
+	if strings.Contains(again.Log.String(), warning) {
+		t.Errorf("a restart with the same settings warns:\n%s", again.Log)
 	}
 	var err error
-	peer, route := freeAddr(t), freeAddr(t)
-	if cfg.Peers, err = ParsePeers([]string{"n1=" + peer, "n2=" + freeAddr(t), "n3=" + freeAddr(t)}); err != nil {
+	peer, route := FreeAddr(t), FreeAddr(t)
+	if cfg.Peers, err = ParsePeers([]string{"n1=" + peer, "n2=" + FreeAddr(t), "n3=" + FreeAddr(t)}); err != nil {
 		t.Fatal(err)
 	}
 	cfg.PeerListen, cfg.NATSClusterListen, cfg.NATSRoutes = "", route, []string{route}
-	three := run(t, cfg)
+	three := Start(t, cfg)
 	testenv.Eventually(t, "a warning with both lists", func() bool {
-		s := three.log.String()
+		s := three.Log.String()
 		return strings.Count(s, warning) == 1 && strings.Contains(s, "n1="+address) && strings.Contains(s, "n1="+peer+",n2=")
 	})
 }
 
 func TestWhatCanBeChangedWhileANodeRuns(t *testing.T) {
 	t.Parallel()
-	out := &lines{}
+	out := &LogBuffer{}
 	d := New(Config{Name: "n1", LogLevel: "error", LogFormat: "json"}, out)
 	d.Logger().Info("quiet")
 	if err := d.Tune(Tunables{LogLevel: "debug", PhiThreshold: 8}); err != nil {
@@ -377,7 +377,7 @@ func TestWhatCanBeChangedWhileANodeRuns(t *testing.T) {
 	d.Logger().Debug("spoken")
 	for setting, bad := range map[string]Tunables{"log-level": {LogLevel: "loud", PhiThreshold: 9}, "phi-threshold": {LogLevel: "info"},
 		"metadata": {LogLevel: "info", PhiThreshold: 9, Metadata: map[string]string{"": "x"}}} {
-		var c *ConfigError
+		var c *Error
 		if err := d.Tune(bad); !errors.As(err, &c) || c.Setting != setting {
 			t.Errorf("%+v was taken, or refused as %v", bad, err)
 		}
@@ -393,13 +393,13 @@ func TestWhatCanBeChangedWhileANodeRuns(t *testing.T) {
 	}
 }
 
-func runAll(t *testing.T, cfgs []Config) (nodes []*running) {
+func StartAll(t *testing.T, cfgs []Config) (nodes []*Node) {
 	t.Helper()
 	for _, cfg := range cfgs {
-		nodes = append(nodes, run(t, cfg))
+		nodes = append(nodes, Start(t, cfg))
 	}
 	for _, r := range nodes {
-		r.waitReady()
+		r.WaitReady()
 	}
 	return nodes
 }

@@ -18,21 +18,21 @@ const (
 	sidecarFile = "sidecar"
 )
 
-// refuseUnfinished keeps a node from starting on what a restore or a recovery left half done.
-func refuseUnfinished(dir string) error {
+// CheckFinished keeps a node from starting on what a restore or a recovery left half done.
+func CheckFinished(dir string) error {
 	for name, what := range map[string]string{
 		unfinishedRestore: "`coordd snapshot restore` was interrupted: remove the directory and repeat it",
 		unfinishedRecover: "`coordd member recover` was interrupted: run it again, it goes on where it ended",
 	} {
 		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
-			return bad("data-dir", "%s holds %s: %s", dir, name, what)
+			return Errorf("data-dir", "%s holds %s: %s", dir, name, what)
 		}
 	}
 	return nil
 }
 
-// names lists what is in a directory, besides what keep says.
-func names(dir string, keep func(string) bool) (out []string, err error) {
+// listDir lists what is in a directory, besides what keep says.
+func listDir(dir string, keep func(string) bool) (out []string, err error) {
 	found, err := os.ReadDir(dir)
 	for _, f := range found {
 		if keep == nil || !keep(f.Name()) {
@@ -44,25 +44,25 @@ func names(dir string, keep func(string) bool) (out []string, err error) {
 
 // moveIn moves all of a made directory to where it belongs, the sidecar last: a crash leaves nothing that opens.
 func moveIn(from, to string) error {
-	list, err := names(from, nil)
+	list, err := listDir(from, nil)
 	if err != nil {
 		return err
 	}
-	slices.SortFunc(list, func(a, b string) int { return last(a) - last(b) })
+	slices.SortFunc(list, func(a, b string) int { return sidecarRank(a) - sidecarRank(b) })
 	return move(list, from, to)
 }
 
 // moveOut moves what a directory held into a backup inside it, the sidecar first.
 func moveOut(dir, backup string) error {
-	list, err := names(dir, func(n string) bool { return n == unfinishedRecover || strings.HasPrefix(n, backupPrefix) })
+	list, err := listDir(dir, func(n string) bool { return n == unfinishedRecover || strings.HasPrefix(n, backupPrefix) })
 	if err != nil {
 		return err
 	}
-	slices.SortFunc(list, func(a, b string) int { return last(b) - last(a) })
+	slices.SortFunc(list, func(a, b string) int { return sidecarRank(b) - sidecarRank(a) })
 	return move(list, dir, backup)
 }
 
-func last(name string) int {
+func sidecarRank(name string) int {
 	if name == sidecarFile {
 		return 1
 	}

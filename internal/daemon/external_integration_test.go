@@ -16,62 +16,62 @@ import (
 
 func TestAnOutsideNATS(t *testing.T) {
 	t.Parallel()
-	outside := freeAddr(t)
-	cfg := testConfig(t, "n1")
+	outside := FreeAddr(t)
+	cfg := SingleConfig(t, "n1")
 	cfg.NATSListen, cfg.NATSExternal = "", "nats://user:secret@"+outside
 	// The node starts without it, and is ready when it is there.
-	r := run(t, cfg)
+	r := Start(t, cfg)
 	testenv.Eventually(t, "it says that NATS is missing", func() bool {
-		code, body := r.get("/readyz")
+		code, body := r.Get("/readyz")
 		return code == 503 && strings.Contains(body, "[-]nats failed: the connection to NATS is down")
 	})
-	startOutside(t, outside, server.Options{Username: "user", Password: "secret"})
-	r.waitReady()
-	st := status(t, "nats://user:secret@"+outside, "n1")
+	StartExternalNATS(t, outside, server.Options{Username: "user", Password: "secret"})
+	r.WaitReady()
+	st := Status(t, "nats://user:secret@"+outside, "n1")
 	if st.GetRole() != "leader" || !st.GetNatsConnected() || st.GetNatsUrl() != "nats://"+outside {
 		t.Errorf("status: %v", st)
 	}
-	if strings.Contains(r.log.String(), "secret") {
-		t.Errorf("the password is in the log:\n%s", r.log)
+	if strings.Contains(r.Log.String(), "secret") {
+		t.Errorf("the password is in the log:\n%s", r.Log)
 	}
-	r.halt()
+	r.Stop()
 }
 
 // Of two clusters on the same NATS subjects, the first keeps serving and the second reports the conflict.
 // With a prefix of its own it serves as well.
 func TestTwoClustersOnOneNATS(t *testing.T) {
 	t.Parallel()
-	url := startOutside(t, freeAddr(t), server.Options{}).ClientURL()
-	blue := run(t, onOutside(t, "blue", url, ""))
-	blue.waitReady()
+	url := StartExternalNATS(t, FreeAddr(t), server.Options{}).ClientURL()
+	blue := Start(t, ExternalConfig(t, "blue", url, ""))
+	blue.WaitReady()
 	testenv.Eventually(t, "blue to tell of itself", func() bool { return blue.d.service.Load().Serving() })
 	testenv.Eventually(t, "blue to be clearly the older one", func() bool {
 		age, leads := blue.d.node.ClusterTime()
 		return leads && age > int64(time.Second)
 	})
-	cfg := onOutside(t, "green", url, "")
-	green := run(t, cfg)
+	cfg := ExternalConfig(t, "green", url, "")
+	green := Start(t, cfg)
 	testenv.Eventually(t, "green to give way", func() bool {
-		_, why := green.get("/readyz?verbose")
+		_, why := green.Get("/readyz?verbose")
 		return strings.Contains(why, `the leader "blue" of another cluster, "blue"`) && strings.Contains(why, "--subject-prefix")
 	})
-	if _, metrics := green.get("/metrics"); !strings.Contains(metrics, "\ncoordd_nats_shared 1\n") {
+	if _, metrics := green.Get("/metrics"); !strings.Contains(metrics, "\ncoordd_nats_shared 1\n") {
 		t.Error("the metric does not tell of it")
 	}
-	blue.waitReady()
-	if _, err := tryLock(t, url, client.WithOwner("first")); err != nil {
+	blue.WaitReady()
+	if _, err := TryLock(t, url, client.WithOwner("first")); err != nil {
 		t.Fatal(err)
 	}
 	for range 10 {
-		if _, err := tryLock(t, url, client.WithOwner("second")); err == nil || !strings.Contains(err.Error(), "held by first") {
+		if _, err := TryLock(t, url, client.WithOwner("second")); err == nil || !strings.Contains(err.Error(), "held by first") {
 			t.Fatalf("a second client: %v", err)
 		}
 	}
-	green.halt()
-	cfg.SubjectPrefix, cfg.DataDir, cfg.HTTPListen = "team.green", t.TempDir(), freeAddr(t)
-	green = run(t, cfg)
-	green.waitReady()
-	l, err := tryLock(t, url, client.WithSubjectPrefix("team.green"))
+	green.Stop()
+	cfg.SubjectPrefix, cfg.DataDir, cfg.HTTPListen = "team.green", t.TempDir(), FreeAddr(t)
+	green = Start(t, cfg)
+	green.WaitReady()
+	l, err := TryLock(t, url, client.WithSubjectPrefix("team.green"))
 	if err != nil {
 		t.Fatalf("with a prefix: %v", err)
 	}
@@ -79,7 +79,7 @@ func TestTwoClustersOnOneNATS(t *testing.T) {
 		t.Error(err)
 	}
 	useAll(t, connect(t, url, "other")) // events and transitions too
-	if _, why := blue.get("/readyz?verbose"); strings.Contains(why, "another cluster") {
+	if _, why := blue.Get("/readyz?verbose"); strings.Contains(why, "another cluster") {
 		t.Errorf("blue hears of green: %s", why)
 	}
 }
@@ -87,8 +87,8 @@ func TestTwoClustersOnOneNATS(t *testing.T) {
 // JetStream answers each request on a subject that a stream captures. A client waits for coordd's answer, and the node says what is wrong.
 func TestAStreamThatCapturesTheSubjects(t *testing.T) {
 	t.Parallel()
-	url := startOutside(t, freeAddr(t), server.Options{JetStream: true, StoreDir: t.TempDir()}).ClientURL()
-	nc, err := nats.Connect(url, nats.Timeout(askLimit))
+	url := StartExternalNATS(t, FreeAddr(t), server.Options{JetStream: true, StoreDir: t.TempDir()}).ClientURL()
+	nc, err := nats.Connect(url, nats.Timeout(RequestTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,13 +100,13 @@ func TestAStreamThatCapturesTheSubjects(t *testing.T) {
 	if _, err := js.AddStream(&nats.StreamConfig{Name: "AUDIT", Subjects: []string{"coord.v1.>"}, Storage: nats.MemoryStorage}); err != nil {
 		t.Fatal(err)
 	}
-	r := run(t, onOutside(t, "n1", url, ""))
-	r.waitReady()
+	r := Start(t, ExternalConfig(t, "n1", url, ""))
+	r.WaitReady()
 	user := connect(t, url, "default")
 	useAll(t, user)
 	testenv.Must(t, user.Close()) // without the node, the stream would make Close wait for its timeout
-	testenv.Eventually(t, "the log to name the stream", func() bool { return strings.Contains(r.log.String(), `the JetStream stream \"AUDIT\" captures`) })
-	r.halt()
+	testenv.Eventually(t, "the log to name the stream", func() bool { return strings.Contains(r.Log.String(), `the JetStream stream \"AUDIT\" captures`) })
+	r.Stop()
 	c, err := client.Connect(t.Context(), url, client.WithTimeout(2*time.Second))
 	if err != nil {
 		t.Fatal(err)
@@ -119,5 +119,5 @@ func TestAStreamThatCapturesTheSubjects(t *testing.T) {
 
 // TestTheReadyConfiguration also covers the subjects of followers, and those between nodes.
 func TestTheReadyConfiguration(t *testing.T) {
-	checkReadyConfiguration(t, staticConfigs(t, 3), deniedPromptly)
+	checkReadyConfiguration(t, ClusterConfigs(t, 3), deniedPromptly)
 }

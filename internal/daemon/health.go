@@ -188,6 +188,6 @@ func (c *Config) Shared() map[string]string {
 		"election-timeout-min": c.ElectionTimeoutMin.String(), "election-timeout-max": c.ElectionTimeoutMax.String(),
 		"heartbeat-threshold": fmt.Sprint(c.HeartbeatThreshold), "clock-drift-bound": fmt.Sprint(c.ClockDriftBound),
 		"check-quorum": fmt.Sprint(c.CheckQuorum), "failure-detector": c.FailureDetector, "peer-transport": c.PeerTransport,
-		"tls": fmt.Sprint(c.hasTLS()), "nats-users": fmt.Sprint(c.NATSUsers != ""),
+		"tls": fmt.Sprint(c.HasTLS()), "nats-users": fmt.Sprint(c.NATSUsers != ""),
 	}
 }

@@ -14,28 +14,28 @@ import (
 	"github.com/coordd/coordd/internal/natsconn"
 )
 
-// startWeb serves the HTTP address, which is bound already, while the node loads its state: a process that loads for long must not be
+// startHTTP serves the HTTP address, which is bound already, while the node loads its state: a process that loads for long must not be
 // restarted for that.
-func (d *Daemon) startWeb() {
+func (d *Daemon) startHTTP() {
 	loading := func(context.Context) error { return errors.New("loading") }
 	d.servePages(&console.Config{Live: console.Check{Name: "process", Run: func(context.Context) error { return nil }},
 		Ready: []console.Check{{Name: "state", Run: loading}},
 		Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "loading", http.StatusServiceUnavailable)
 		})})
-	d.web = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { (*d.pages.Load()).ServeHTTP(w, r) }), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
+	d.httpServer = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { (*d.pages.Load()).ServeHTTP(w, r) }), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
 		MaxHeaderBytes: 16 << 10, ErrorLog: d.log.Named("http").StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug})}
-	d.webConns = newWebConns(webConnections(descriptorLimit()))
-	d.web.ConnState, d.web.ConnContext = d.webConns.changed, withWebConn
-	listener := d.webAt
+	d.httpConns = newConnLimiter(httpConnections(descriptorLimit()))
+	d.httpServer.ConnState, d.httpServer.ConnContext = d.httpConns.onStateChange, withConn
+	listener := d.httpListener
 	if creds := d.creds.Load(); creds != nil {
-		listener = webListener{listener, creds.Clients(false)}
+		listener = optionalTLSListener{listener, creds.Clients(false)}
 	}
-	d.webOK = make(chan struct{})
+	d.httpDone = make(chan struct{})
 	go func() {
-		defer close(d.webOK)
-		if err := d.web.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			d.fail(fmt.Errorf("http: %w", err))
+		defer close(d.httpDone)
+		if err := d.httpServer.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+			d.Fail(fmt.Errorf("http: %w", err))
 		}
 	}()
 }
@@ -50,42 +50,42 @@ func (d *Daemon) servePages(cfg *console.Config) {
 	cfg.Pprof = d.cfg.Pprof
 	handler := d.withAPI(console.Handler(*cfg))
 	if isLoopback(d.cfg.HTTPListen) { // elsewhere others may ask by any name, and whoever reaches it may ask
-		handler = forHosts(handler, d.cfg.HTTPListen, d.cfg.HTTPAdvertise)
+		handler = checkHost(handler, d.cfg.HTTPListen, d.cfg.HTTPAdvertise)
 	}
-	if d.cfg.onlyTLS() {
-		handler = guarded(handler, d.cfg.knowsUsers())
+	if d.cfg.OnlyTLS() {
+		handler = requireTLS(handler, d.cfg.RequiresLogin())
 	}
 	d.pages.Store(&handler)
 }
 
-// stopWeb ends the HTTP server; what is under way gets the time for open connections.
-func (d *Daemon) stopWeb(ctx context.Context) error {
-	if d.web == nil {
-		if d.webAt == nil {
+// stopHTTP ends the HTTP server; what is under way gets the time for open connections.
+func (d *Daemon) stopHTTP(ctx context.Context) error {
+	if d.httpServer == nil {
+		if d.httpListener == nil {
 			return nil
 		}
-		return d.webAt.Close()
+		return d.httpListener.Close()
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.cfg.GracefulStopTimeout)
 	defer cancel()
-	err := d.web.Shutdown(ctx)
+	err := d.httpServer.Shutdown(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = d.web.Close() // a client that keeps its connection open is no reason to wait
+		err = d.httpServer.Close() // a client that keeps its connection open is no reason to wait
 	}
-	<-d.webOK
+	<-d.httpDone
 	return err
 }
 
 // httpURL is where others reach the HTTP address.
 func (d *Daemon) httpURL() string {
 	scheme := "http://"
-	if d.cfg.onlyTLS() {
+	if d.cfg.OnlyTLS() {
 		scheme = "https://"
 	}
 	if d.cfg.HTTPAdvertise != "" {
 		return scheme + d.cfg.HTTPAdvertise
 	}
-	return scheme + d.webAt.Addr().String()
+	return scheme + d.httpListener.Addr().String()
 }
 
 // natsURL is where clients reach NATS.

@@ -10,7 +10,7 @@ import (
 // trustedProxies are the networks of --http-trusted-proxies.
 type trustedProxies []netip.Prefix
 
-func parseTrustedProxies(list []string) (proxies trustedProxies, err error) {
+func ParseTrustedProxies(list []string) (proxies trustedProxies, err error) {
 	for _, text := range list {
 		text = strings.TrimSpace(text)
 		network, err := netip.ParsePrefix(text)
@@ -18,7 +18,7 @@ func parseTrustedProxies(list []string) (proxies trustedProxies, err error) {
 			network, err = addr.Prefix(addr.BitLen())
 		}
 		if err != nil {
-			return nil, bad("http-trusted-proxies", "%q is neither an IP address nor a network such as 10.0.0.0/24", text)
+			return nil, Errorf("http-trusted-proxies", "%q is neither an IP address nor a network such as 10.0.0.0/24", text)
 		}
 		if addr := network.Addr(); addr.Is4In6() && network.Bits() >= 96 {
 			network = netip.PrefixFrom(addr.Unmap(), network.Bits()-96)

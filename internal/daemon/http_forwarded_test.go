@@ -9,7 +9,7 @@ import (
 
 func TestTrustedProxiesResolveTheClientAddress(t *testing.T) {
 	t.Parallel()
-	proxies, err := parseTrustedProxies([]string{"10.0.0.0/24", " 2001:db8::1", "::ffff:10.1.0.1"})
+	proxies, err := ParseTrustedProxies([]string{"10.0.0.0/24", " 2001:db8::1", "::ffff:10.1.0.1"})
 	if err != nil {
 		t.Fatal(err)
 	}

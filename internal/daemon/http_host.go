@@ -13,10 +13,10 @@ import (
 	"github.com/coordd/coordd/internal/gateway"
 )
 
-// forHosts refuses requests for a host name that is not among the addresses. A page in somebody's browser can have its own
+// checkHost refuses requests for a host name that is not among the addresses. A page in somebody's browser can have its own
 // name resolved to this node (DNS rebinding), and would read what it says as if it were its own. With TLS the certificate
 // keeps that from happening, and without a host it was no browser. Whether the node lives and is ready everybody may ask.
-func forHosts(next http.Handler, addresses ...string) http.Handler {
+func checkHost(next http.Handler, addresses ...string) http.Handler {
 	names := []string{"", "localhost"}
 	for _, a := range addresses {
 		names = append(names, hostName(a))
@@ -24,7 +24,7 @@ func forHosts(next http.Handler, addresses ...string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := hostName(r.Host)
 		_, err := netip.ParseAddr(host)
-		c, _ := r.Context().Value(webConnKey{}).(*webConn)
+		c, _ := r.Context().Value(connKey{}).(*optionalTLSConn)
 		secure := c != nil && c.secure.Load() != nil
 		if err == nil || secure || slices.Contains(names, host) || r.URL.Path == "/livez" || r.URL.Path == "/readyz" {
 			next.ServeHTTP(w, r)

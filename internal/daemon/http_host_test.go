@@ -11,10 +11,10 @@ import (
 // TestHTTPUnderAForeignName asks as a page does that had its own name resolved to this node.
 func TestHTTPUnderAForeignName(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t, "n1")
+	cfg := SingleConfig(t, "n1")
 	cfg.HTTPAdvertise, cfg.Pprof = "n1.example.org:8411", true
-	r := run(t, cfg)
-	r.waitReady()
+	r := Start(t, cfg)
+	r.WaitReady()
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	ask := func(host, path string) (int, string) {
 		req, err := http.NewRequest(http.MethodGet, "http://"+r.d.cfg.HTTPListen+path, nil)
@@ -60,7 +60,7 @@ func TestMisdirectedAdviceWorks(t *testing.T) {
 	ask := func(host, advertised string) *httptest.ResponseRecorder {
 		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
 		r.Host = host
-		forHosts(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), advertised).ServeHTTP(w, r)
+		checkHost(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), advertised).ServeHTTP(w, r)
 		return w
 	}
 	for _, host := range []string{"locks.example.org", "Locks.Example.org.", "locks.example.org:8443", "locks.example.org:", "coordd_nodes"} {
@@ -80,14 +80,14 @@ func TestMisdirectedAdviceWorks(t *testing.T) {
 // Nothing but the HTTP address is there while a large state is loaded: the process lives, and is not ready.
 func TestHTTPWhileTheStateIsLoaded(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t, "n1")
+	cfg := SingleConfig(t, "n1")
 	d := New(cfg, io.Discard)
 	var err error
-	if d.webAt, err = listenOn("http-listen", cfg.HTTPListen); err != nil {
+	if d.httpListener, err = listenOn("http-listen", cfg.HTTPListen); err != nil {
 		t.Fatal(err)
 	}
-	d.startWeb()
-	defer d.stopWeb(t.Context())
+	d.startHTTP()
+	defer d.stopHTTP(t.Context())
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for path, want := range map[string]struct {
 		code int

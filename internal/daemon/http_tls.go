@@ -12,25 +12,25 @@ import (
 	"github.com/coordd/coordd/internal/gateway"
 )
 
-// webListener gives connections that may begin with TLS or without: probes on this machine need neither a certificate nor
+// optionalTLSListener gives connections that may begin with TLS or without: probes on this machine need neither a certificate nor
 // an authority. Who may ask for what, guarded says.
-type webListener struct {
+type optionalTLSListener struct {
 	net.Listener
 	tls *tls.Config
 }
 
 // Accept returns the next connection, of which nothing was read.
-func (l webListener) Accept() (net.Conn, error) {
+func (l optionalTLSListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &webConn{Conn: conn, config: l.tls}, nil
+	return &optionalTLSConn{Conn: conn, config: l.tls}, nil
 }
 
-// webConn finds out at its first byte whether the other side speaks TLS; no request begins with that of a TLS record. All
+// optionalTLSConn finds out at its first byte whether the other side speaks TLS; no request begins with that of a TLS record. All
 // deadlines of the HTTP server hold for the handshake too.
-type webConn struct {
+type optionalTLSConn struct {
 	net.Conn
 	config *tls.Config
 	begun  bool                     // of the reader alone
@@ -40,7 +40,7 @@ type webConn struct {
 const tlsHandshakeRecord = 0x16
 
 // Read reads what the other side means, as soon as it is known how it speaks.
-func (c *webConn) Read(b []byte) (int, error) {
+func (c *optionalTLSConn) Read(b []byte) (int, error) {
 	if s := c.secure.Load(); s != nil {
 		return s.Read(b)
 	}
@@ -55,13 +55,13 @@ func (c *webConn) Read(b []byte) (int, error) {
 	if b[0] != tlsHandshakeRecord {
 		return n, err
 	}
-	s := tls.Server(&rewound{c.Conn, true}, c.config)
+	s := tls.Server(&replayConn{c.Conn, true}, c.config)
 	c.secure.Store(s)
 	return s.Read(b)
 }
 
 // Write writes as the other side speaks.
-func (c *webConn) Write(b []byte) (int, error) {
+func (c *optionalTLSConn) Write(b []byte) (int, error) {
 	if s := c.secure.Load(); s != nil {
 		return s.Write(b)
 	}
@@ -69,7 +69,7 @@ func (c *webConn) Write(b []byte) (int, error) {
 }
 
 // Close says so to who speaks TLS, but does not wait for one that takes nothing.
-func (c *webConn) Close() error {
+func (c *optionalTLSConn) Close() error {
 	if s := c.secure.Load(); s != nil {
 		_ = c.Conn.SetWriteDeadline(time.Now().Add(100 * time.Millisecond))
 		_ = s.CloseWrite() // an error means that nobody is there
@@ -77,13 +77,13 @@ func (c *webConn) Close() error {
 	return c.Conn.Close()
 }
 
-// rewound gives the first byte of a TLS record again.
-type rewound struct {
+// replayConn gives the first byte of a TLS record again.
+type replayConn struct {
 	net.Conn
 	back bool
 }
 
-func (r *rewound) Read(b []byte) (int, error) {
+func (r *replayConn) Read(b []byte) (int, error) {
 	if r.back && len(b) > 0 {
 		b[0], r.back = tlsHandshakeRecord, false
 		return 1, nil
@@ -91,26 +91,26 @@ func (r *rewound) Read(b []byte) (int, error) {
 	return r.Conn.Read(b)
 }
 
-// webConnKey is where a request's context has its connection.
-type webConnKey struct{}
+// connKey is where a request's context has its connection.
+type connKey struct{}
 
-func withWebConn(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(ctx, webConnKey{}, c)
+func withConn(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, c)
 }
 
-// guarded holds callers from other machines to the rules of all other listeners: TLS, and a certificate of this cluster.
+// requireTLS holds callers from other machines to the rules of all other listeners: TLS, and a certificate of this cluster.
 // Only whether the node lives and is ready everybody may ask who speaks TLS, since probes have no certificates. Where NATS asks clients
 // who they are, the API does too, and a certificate is not needed for it, nor for the page that uses it.
-func guarded(next http.Handler, knowsUsers bool) http.Handler {
+func requireTLS(next http.Handler, requiresLogin bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c, _ := r.Context().Value(webConnKey{}).(*webConn)
+		c, _ := r.Context().Value(connKey{}).(*optionalTLSConn)
 		switch secure := c.secure.Load(); {
 		case isLoopback(r.RemoteAddr):
 		case secure == nil:
 			http.Error(w, "this address speaks HTTPS", http.StatusBadRequest)
 			return
 		case len(secure.ConnectionState().PeerCertificates) > 0, r.URL.Path == "/livez", r.URL.Path == "/readyz",
-			knowsUsers && (gateway.Serves(r) || console.Serves(r)):
+			requiresLogin && (gateway.Serves(r) || console.Serves(r)):
 		default:
 			http.Error(w, "show a certificate of this cluster: `coordd pki issue --client NAME` makes one", http.StatusForbidden)
 			return

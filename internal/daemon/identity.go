@@ -9,9 +9,9 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-// memberID returns the numeric ID of a member: a hash of cluster and member name, so that every node
+// MemberID returns the numeric ID of a member: a hash of cluster and member name, so that every node
 // derives the same IDs from the same --peers. It is never 0.
-func memberID(cluster, member string) raft.MemberID {
+func MemberID(cluster, member string) raft.MemberID {
 	h := sha256.New()
 	writePart(h, "coordd member")
 	writePart(h, cluster)
@@ -22,10 +22,10 @@ func memberID(cluster, member string) raft.MemberID {
 	return 1 // one name in 2^64
 }
 
-// clusterHash names a static start until the first leader draws a random cluster ID: a hash of the
+// ClusterHash names a static start until the first leader draws a random cluster ID: a hash of the
 // cluster's name and its members as they stand in --peers. Alone: the member itself without an address,
 // which may change. Zero, so that it is compared with nothing, for a node that joins: it knows no list.
-func clusterHash(c *Config) (h [16]byte) {
+func ClusterHash(c *Config) (h [16]byte) {
 	if len(c.Join) > 0 {
 		return h
 	}
@@ -102,17 +102,17 @@ func memberList(ms []raft.Member, withAddress bool) string {
 	return strings.Join(out, ",")
 }
 
-// members returns the static configuration of a first start, ordered by ID; none for a node that joins.
-func members(c *Config, self string) []raft.Member {
+// StaticMembers returns the static configuration of a first start, ordered by ID; none for a node that joins.
+func StaticMembers(c *Config, self string) []raft.Member {
 	if len(c.Join) > 0 {
 		return nil
 	}
 	if len(c.Peers) == 0 {
-		return []raft.Member{{ID: memberID(c.Cluster, c.Name), Name: c.Name, Address: self, Standby: c.Standby}}
+		return []raft.Member{{ID: MemberID(c.Cluster, c.Name), Name: c.Name, Address: self, Standby: c.Standby}}
 	}
 	var ms []raft.Member
 	for _, p := range c.Peers {
-		ms = append(ms, raft.Member{ID: memberID(c.Cluster, p.Name), Name: p.Name, Address: p.Address, Standby: p.Name == c.Name && c.Standby})
+		ms = append(ms, raft.Member{ID: MemberID(c.Cluster, p.Name), Name: p.Name, Address: p.Address, Standby: p.Name == c.Name && c.Standby})
 	}
 	slices.SortFunc(ms, func(a, b raft.Member) int {
 		if a.ID < b.ID {

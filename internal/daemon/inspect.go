@@ -45,11 +45,11 @@ type SnapshotSummary struct {
 	Members   []SnapshotMember `json:"members"`
 }
 
-// InspectSnapshot checks a whole snapshot file, its checksums and the state in it, and tells what it holds. A damaged
+// Inspect checks a whole snapshot file, its checksums and the state in it, and tells what it holds. A damaged
 // one is storage.ErrSnapshotDamaged or machine.ErrSnapshot, one that another version wrote storage.ErrSnapshotVersion. told
 // may be nil.
-func InspectSnapshot(path string, told Progress) (*SnapshotSummary, error) {
-	info, m, err := readSnapshot(path, told)
+func Inspect(path string, progress Progress) (*SnapshotSummary, error) {
+	info, m, err := readSnapshot(path, progress)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func InspectSnapshot(path string, told Progress) (*SnapshotSummary, error) {
 func wallText(ns int64) string { return time.Unix(0, ns).UTC().Format(time.RFC3339Nano) }
 
 // readSnapshot reads a snapshot file anywhere.
-func readSnapshot(path string, told Progress) (info storage.SnapshotInfo, m *machine.Machine, err error) {
+func readSnapshot(path string, progress Progress) (info storage.SnapshotInfo, m *machine.Machine, err error) {
 	r, err := snapstore.OpenFile(path)
 	if err != nil && isCompressed(path) {
 		return info, nil, fmt.Errorf("snapshot %s: it is compressed: unpack it first, or give - for the file, as in `zcat FILE.gz | coordd snapshot inspect -`", path)
@@ -91,7 +91,7 @@ func readSnapshot(path string, told Progress) (info storage.SnapshotInfo, m *mac
 		return info, nil, err // names the file
 	}
 	defer r.Close()
-	if m, err = restoreMachine(r, told); err != nil {
+	if m, err = restoreMachine(r, progress); err != nil {
 		var named *snapstore.FileError
 		if !errors.As(err, &named) {
 			err = fmt.Errorf("snapshot %s: %w", path, err)
@@ -117,8 +117,8 @@ func isCompressed(path string) bool {
 
 // restoreMachine reads the state in a snapshot to its very end, and makes sure that it is of the entry that the
 // header says.
-func restoreMachine(r storage.SnapshotReader, told Progress) (*machine.Machine, error) {
-	m, err := machine.Restore(&countedReader{r, counter{told: told, doing: "reading", of: r.Info().Size}})
+func restoreMachine(r storage.SnapshotReader, progress Progress) (*machine.Machine, error) {
+	m, err := machine.Restore(&countedReader{r, counter{progress: progress, phase: "reading", total: r.Info().Size}})
 	if err != nil {
 		return nil, err
 	}

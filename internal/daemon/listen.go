@@ -12,7 +12,7 @@ import (
 func listenOn(setting, addr string) (net.Listener, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
-		return nil, fmt.Errorf("--%s %s: %w", setting, addr, rootOf(err))
+		return nil, fmt.Errorf("--%s %s: %w", setting, addr, listenCause(err))
 	}
 	return l, nil
 }
@@ -30,8 +30,8 @@ func checkListen(setting, addr string) error {
 	return l.Close()
 }
 
-// rootOf strips what package net puts around the cause: operation and address are in our message.
-func rootOf(err error) error {
+// listenCause strips what package net puts around the cause: operation and address are in our message.
+func listenCause(err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) {
 		err = op.Err

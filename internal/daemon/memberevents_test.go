@@ -24,8 +24,8 @@ func eventLine(e *coorddv1.MemberEvent) []byte {
 }
 
 // watchMembers notes a client's events until the test ends. It returns when the first has come.
-func watchMembers(r *running, c *client.Client) *lines {
-	t, seen, ended := r.t, &lines{}, make(chan struct{})
+func watchMembers(r *Node, c *client.Client) *LogBuffer {
+	t, seen, ended := r.T, &LogBuffer{}, make(chan struct{})
 	go func() {
 		defer close(ended)
 		for seen.String() == "" && t.Context().Err() == nil { // a busy machine may miss a short time-out
@@ -43,12 +43,12 @@ func watchMembers(r *running, c *client.Client) *lines {
 	return seen
 }
 
-// tells does something, and waits for these events after it, in this order.
-func (r *running) tells(seen *lines, do func(), events ...string) {
-	r.t.Helper()
+// expectEvents does something, and waits for these events after it, in this order.
+func (r *Node) expectEvents(seen *LogBuffer, do func(), events ...string) {
+	r.T.Helper()
 	from := len(seen.String())
 	do()
-	testenv.Eventually(r.t, strings.Join(events, ", "), func() (found bool) {
+	testenv.Eventually(r.T, strings.Join(events, ", "), func() (found bool) {
 		rest := seen.String()[from:]
 		for _, e := range events {
 			if _, rest, found = strings.Cut(rest, " "+e+";"); !found {
@@ -60,9 +60,9 @@ func (r *running) tells(seen *lines, do func(), events ...string) {
 }
 
 // succeed sends an operator's verb until it is not refused as busy, which it is while another change is under way.
-func succeed(r *running, verb, body string) {
-	testenv.Eventually(r.t, verb, func() bool {
-		e, _ := admin(r, verb, body)["error"].(map[string]any)
+func succeed(r *Node, verb, body string) {
+	testenv.Eventually(r.T, verb, func() bool {
+		e, _ := Admin(r, verb, body)["error"].(map[string]any)
 		return e == nil || e["code"] == coorddv1.CodeNotFound || e["code"] == coorddv1.CodeMemberExists // of a repeat
 	})
 }
@@ -70,17 +70,17 @@ func succeed(r *running, verb, body string) {
 // TestEventsOfMembers follows a cluster by the Go client and over HTTP, while members come and go and the leader changes.
 func TestEventsOfMembers(t *testing.T) {
 	t.Parallel()
-	cfgs := staticConfigs(t, 3)
-	nodes := runAll(t, cfgs)
-	old := leaderOf(nodes)
-	here, name := without(nodes, old)[0], old.d.cfg.Name
-	testenv.Eventually(t, "all are ready", func() bool { return strings.Contains(here.ask("GET /members/state").body, `"ready":["n1","n2","n3"]`) })
+	cfgs := ClusterConfigs(t, 3)
+	nodes := StartAll(t, cfgs)
+	old := WaitLeader(nodes)
+	here, name := Without(nodes, old)[0], old.d.cfg.Name
+	testenv.Eventually(t, "all are ready", func() bool { return strings.Contains(here.Do("GET /members/state").Body, `"ready":["n1","n2","n3"]`) })
 	seen := watchMembers(here, connect(t, "nats://"+here.d.cfg.NATSListen, "default"))
-	stream, ended := &reader{path: "/members/events"}, make(chan struct{})
+	stream, ended := &EventReader{Path: "/members/events"}, make(chan struct{})
 	go func() {
 		defer close(ended)
-		for n := 0; n == 0 && t.Context().Err() == nil; n, _ = stream.last() {
-			_ = stream.read(here, make(chan struct{})) // it ends with the test
+		for n := 0; n == 0 && t.Context().Err() == nil; n, _ = stream.Last() {
+			_ = stream.Follow(here, make(chan struct{})) // it ends with the test
 		}
 	}()
 	t.Cleanup(func() { <-ended })
@@ -88,32 +88,32 @@ func TestEventsOfMembers(t *testing.T) {
 		testenv.Eventually(t, kind+" over HTTP", func() bool {
 			stream.mu.Lock()
 			defer stream.mu.Unlock()
-			return slices.ContainsFunc(stream.got, func(e streamed) bool { return e.kind == kind && e.t.Name == name })
+			return slices.ContainsFunc(stream.got, func(e Event) bool { return e.Kind == kind && e.Data.Name == name })
 		})
 	}
 	sent("STATE", "")
 
-	old.halt()
+	old.Stop()
 	testenv.Eventually(t, "its silence", func() bool {
 		all := seen.String()
 		return strings.LastIndex(all, " UNREACHABLE "+name) > strings.LastIndex(all, " REACHABLE "+name)
 	})
 	sent("UNREACHABLE", name)
-	here.tells(seen, func() { run(t, cfgs[slices.Index(nodes, old)]) }, "REACHABLE "+name, "READY "+name)
+	here.expectEvents(seen, func() { Start(t, cfgs[slices.Index(nodes, old)]) }, "REACHABLE "+name, "READY "+name)
 
-	cfg := withElections(testConfig(t, "n4"))
-	cfg.PeerListen, cfg.Join = freeAddr(t), []string{here.d.cfg.PeerListen}
-	var n4 *running
-	here.tells(seen, func() { n4 = run(t, cfg) }, "JOINED n4", "READY n4")
+	cfg := WithElections(SingleConfig(t, "n4"))
+	cfg.PeerListen, cfg.Join = FreeAddr(t), []string{here.d.cfg.PeerListen}
+	var n4 *Node
+	here.expectEvents(seen, func() { n4 = Start(t, cfg) }, "JOINED n4", "READY n4")
 	if !n4.d.node.Status().Ready {
 		t.Error("n4 was called ready before it was")
 	}
 	sent("READY", "n4")
 	testenv.Eventually(t, "n4 leads", func() bool {
-		admin(here, "leader.transfer", `{"to":"n4"}`)
+		Admin(here, "leader.transfer", `{"to":"n4"}`)
 		return strings.Contains(seen.String(), " LEADER n4;")
 	})
-	here.tells(seen, func() { succeed(here, "member.remove", `{"name":"n4"}`) }, "LEFT n4") // which it can't tell itself
+	here.expectEvents(seen, func() { succeed(here, "member.remove", `{"name":"n4"}`) }, "LEFT n4") // which it can't tell itself
 	sent("LEFT", "n4")
 	if all := seen.String(); strings.Count(all, " JOINED ") != 1 || strings.Count(all, " LEFT ") != 1 {
 		t.Errorf("something was told twice:%s", all)
@@ -123,8 +123,8 @@ func TestEventsOfMembers(t *testing.T) {
 // TestTheSubjectOfMembers listens without asking, to a leader that nobody can depose.
 func TestTheSubjectOfMembers(t *testing.T) {
 	t.Parallel()
-	url := startOutside(t, freeAddr(t), server.Options{}).ClientURL()
-	nc, seen := visit(t, url).nc, &lines{}
+	url := StartExternalNATS(t, FreeAddr(t), server.Options{}).ClientURL()
+	nc, seen := dialNATS(t, url).nc, &LogBuffer{}
 	_, err := nc.Subscribe("blue.coord.cluster.v1.members", func(m *nats.Msg) {
 		if e := new(coorddv1.MemberEvent); protojson.Unmarshal(m.Data, e) == nil {
 			_, _ = seen.Write(eventLine(e))
@@ -133,54 +133,54 @@ func TestTheSubjectOfMembers(t *testing.T) {
 	if err = errors.Join(err, nc.Flush()); err != nil {
 		t.Fatal(err)
 	}
-	first, second := withElections(onOutside(t, "n1", url, "blue")), withElections(onOutside(t, "n2", url, "blue"))
-	first.PeerListen, second.PeerListen = freeAddr(t), freeAddr(t)
+	first, second := WithElections(ExternalConfig(t, "n1", url, "blue")), WithElections(ExternalConfig(t, "n2", url, "blue"))
+	first.PeerListen, second.PeerListen = FreeAddr(t), FreeAddr(t)
 	second.Cluster, second.Join = first.Cluster, []string{first.PeerListen}
-	r := run(t, first)
-	r.waitReady()
+	r := Start(t, first)
+	r.WaitReady()
 	testenv.Eventually(t, "the leader", func() bool { return strings.HasPrefix(seen.String(), " LEADER n1;") })
 	change := func(what string, done int) func() {
 		return func() {
-			testenv.Eventually(t, what, func() bool { s := r.ask(what).status; return s == 200 || s == done })
+			testenv.Eventually(t, what, func() bool { s := r.Do(what).Status; return s == 200 || s == done })
 		}
 	}
-	r.tells(seen, change("POST /members?name=n2&learner=true&address="+second.PeerListen, 409), "JOINED n2")
-	var n2 *running
-	r.tells(seen, func() { n2 = run(t, second) }, "REACHABLE n2", "READY n2")
-	n2.halt()
+	r.expectEvents(seen, change("POST /members?name=n2&learner=true&address="+second.PeerListen, 409), "JOINED n2")
+	var n2 *Node
+	r.expectEvents(seen, func() { n2 = Start(t, second) }, "REACHABLE n2", "READY n2")
+	n2.Stop()
 	testenv.Eventually(t, "its silence", func() bool { return strings.HasSuffix(seen.String(), " UNREACHABLE n2;") })
-	r.tells(seen, change("DELETE /members/n2", 404), "LEFT n2")
+	r.expectEvents(seen, change("DELETE /members/n2", 404), "LEFT n2")
 }
 
 // TestMembersAreWatchedWithoutTheirSubject has a NATS that lets nobody use it, so that every event is lost.
 func TestMembersAreWatchedWithoutTheirSubject(t *testing.T) {
 	t.Parallel()
 	deny := &server.SubjectPermission{Deny: []string{"coord.cluster.v1.members"}}
-	url := startOutside(t, freeAddr(t), server.Options{NoAuthUser: "all",
+	url := StartExternalNATS(t, FreeAddr(t), server.Options{NoAuthUser: "all",
 		Users: []*server.User{{Username: "all", Permissions: &server.Permissions{Publish: deny, Subscribe: deny}}}}).ClientURL()
-	cfg := withElections(onOutside(t, "n1", url, ""))
-	cfg.PeerListen = freeAddr(t)
-	r := run(t, cfg)
-	r.waitReady()
-	hasty, err := client.New(visit(t, url).nc, client.WithTimeout(time.Second))
+	cfg := WithElections(ExternalConfig(t, "n1", url, ""))
+	cfg.PeerListen = FreeAddr(t)
+	r := Start(t, cfg)
+	r.WaitReady()
+	hasty, err := client.New(dialNATS(t, url).nc, client.WithTimeout(time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = hasty.Close() })
 	seen, c := watchMembers(r, hasty), connect(t, url, "default")
-	r.tells(seen, func() {
-		if _, err := c.Operator().AddMember(t.Context(), &coorddv1.MemberAddRequest{Name: "n2", Address: freeAddr(t), Learner: true}); err != nil {
+	r.expectEvents(seen, func() {
+		if _, err := c.Operator().AddMember(t.Context(), &coorddv1.MemberAddRequest{Name: "n2", Address: FreeAddr(t), Learner: true}); err != nil {
 			t.Fatal(err)
 		}
 	}, "JOINED n2")
 	useAll(t, c)
 	_ = c.Close()
-	testenv.Eventually(t, "a word of it", func() bool { return strings.Contains(r.log.String(), "lacks that permission") })
-	if log := r.log.String(); strings.Count(log, "lacks that permission") != 1 || strings.Contains(log, "does not let this node") {
+	testenv.Eventually(t, "a word of it", func() bool { return strings.Contains(r.Log.String(), "lacks that permission") })
+	if log := r.Log.String(); strings.Count(log, "lacks that permission") != 1 || strings.Contains(log, "does not let this node") {
 		t.Error("the node makes much of it")
 	}
-	r.halt()
+	r.Stop()
 	testenv.Eventually(t, "no leader", func() bool { return strings.HasSuffix(seen.String(), " NO_LEADER ;") })
-	run(t, cfg)
+	Start(t, cfg)
 	testenv.Eventually(t, "the leader", func() bool { return strings.HasSuffix(seen.String(), " LEADER n1;") })
 }

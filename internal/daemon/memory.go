@@ -22,31 +22,31 @@ func boundMemory() {
 }
 
 const (
-	memoryLook = 10 * time.Second
-	quietBytes = 10 << 20 // allocated between two looks: there is little to do
-	spentBytes = 64 << 20 // allocated since memory was given back last: it may be worth another time
+	memoryCheckInterval = 10 * time.Second
+	idleBytes           = 10 << 20 // allocated between two looks: there is little to do
+	releaseBytes        = 64 << 20 // allocated since memory was given back last: it may be worth another time
 )
 
-// spent decides when garbage is worth a collection of its own. The collector waits until the heap has grown by a share of it, which
+// releasePolicy decides when garbage is worth a collection of its own. The collector waits until the heap has grown by a share of it, which
 // takes an idle node minutes, and what it frees goes back to the system slowly.
-type spent struct{ last, returned uint64 }
+type releasePolicy struct{ last, returned uint64 }
 
 // due takes what was allocated since the process began, at each look.
-func (s *spent) due(allocated uint64) bool {
-	quiet := allocated-s.last < quietBytes
-	if s.last = allocated; !quiet || allocated-s.returned < spentBytes {
+func (s *releasePolicy) due(allocated uint64) bool {
+	quiet := allocated-s.last < idleBytes
+	if s.last = allocated; !quiet || allocated-s.returned < releaseBytes {
 		return false
 	}
 	s.returned = allocated
 	return true
 }
 
-// returnMemory gives back to the system what a burst of work has left, once it is over.
-func returnMemory() (stop func()) {
-	var s spent
+// releaseMemory gives back to the system what a burst of work has left, once it is over.
+func releaseMemory() (stop func()) {
+	var s releasePolicy
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	return inBackground(func(ctx context.Context) {
-		every(ctx, memoryLook, func() bool {
+		every(ctx, memoryCheckInterval, func() bool {
 			if metrics.Read(sample); s.due(sample[0].Value.Uint64()) {
 				debug.FreeOSMemory()
 			}
@@ -56,7 +56,7 @@ func returnMemory() (stop func()) {
 }
 
 const (
-	clockLook = time.Second
+	clockCheckInterval = time.Second
 	// clockJump is how far wall and monotonic time may move apart between two looks.
 	clockJump = time.Second
 )
@@ -66,7 +66,7 @@ const (
 func watchClock(jumped func(), log hclog.Logger) (stop func()) {
 	last, lastWall := time.Now(), wallClock().Round(0)
 	return inBackground(func(ctx context.Context) {
-		every(ctx, clockLook, func() bool {
+		every(ctx, clockCheckInterval, func() bool {
 			now, wall := time.Now(), wallClock().Round(0)
 			if apart := wall.Sub(lastWall) - now.Sub(last); apart > clockJump || apart < -clockJump {
 				jumped()

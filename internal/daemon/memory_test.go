@@ -5,7 +5,7 @@ import "testing"
 // A node gives memory back once a burst is over, and not while it works, nor again for nothing.
 func TestWhenMemoryIsGivenBack(t *testing.T) {
 	t.Parallel()
-	var s spent
+	var s releasePolicy
 	for i, look := range []struct {
 		allocated uint64 // since the look before
 		due       bool

@@ -16,14 +16,14 @@ func TestAllMembersMove(t *testing.T) {
 	for name, joins := range map[string]bool{"by --peers": false, "by --join": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cfgs := staticConfigs(t, 3)
-			nodes := runAll(t, cfgs)
+			cfgs := ClusterConfigs(t, 3)
+			nodes := StartAll(t, cfgs)
 			id := nodes[0].d.node.Status().ClusterID
 			for _, r := range nodes {
-				r.halt()
+				r.Stop()
 			}
 			want := []string{}
-			for i, moved := range staticConfigs(t, 3) {
+			for i, moved := range ClusterConfigs(t, 3) {
 				cfgs[i].Peers = moved.Peers
 				want = append(want, moved.Name+" voter "+moved.Peers[i].Address)
 				if joins {
@@ -33,7 +33,7 @@ func TestAllMembersMove(t *testing.T) {
 			if joins { // who is asked by all others has nobody to ask
 				cfgs[0].Join = nil
 			}
-			nodes = runAll(t, cfgs)
+			nodes = StartAll(t, cfgs)
 			for _, r := range nodes {
 				if got := r.d.node.Status().ClusterID; got != id {
 					t.Errorf("%s is of cluster %s, and was of %s", r.d.cfg.Name, got, id)

@@ -16,8 +16,8 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
 
-// Rebirth is what a restore or a recovery made: the first member of a new cluster.
-type Rebirth struct {
+// NewCluster is what a restore or a recovery made: the first member of a new cluster.
+type NewCluster struct {
 	DataDir   string `json:"data_dir"`
 	Name      string `json:"name"`
 	Cluster   string `json:"cluster"`
@@ -33,8 +33,8 @@ type Rebirth struct {
 	Pools     uint64 `json:"pools,string"`
 }
 
-// snapshotsDir is where a member's snapshots are, in its data directory.
-const snapshotsDir = "snapshots"
+// SnapshotsDir is where a member's snapshots are, in its data directory.
+const SnapshotsDir = "snapshots"
 
 // epoch is the beginning of the seconds in fences.
 var epoch = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -56,26 +56,26 @@ func nextSecond(ctx context.Context) (int64, error) {
 
 // seed is what the data directory of a new cluster's first member is made of.
 type seed struct {
-	cluster string // name
-	member  raft.Member
-	domain  uint16
-	meta    raft.SnapshotMeta // as of the old cluster
-	machine *machine.Machine
-	told    Progress
-	size    int64 // about what the state takes in a file
+	cluster  string // name
+	member   raft.Member
+	domain   uint16
+	meta     raft.SnapshotMeta // as of the old cluster
+	machine  *machine.Machine
+	progress Progress
+	size     int64 // about what the state takes in a file
 }
 
 // domainError turns the machine's refusal of a domain into one of a setting.
 func domainError(err error) error {
 	if errors.Is(err, machine.ErrDomainNotGreater) || errors.Is(err, machine.ErrBadDomain) || errors.Is(err, machine.ErrNoDomains) {
-		return &ConfigError{Setting: "domain", Err: err}
+		return &Error{Setting: "domain", Err: err}
 	}
 	return err
 }
 
-// grow makes a whole data directory in dir, which is not there yet: a snapshot of the renewed state, and an empty log
+// create makes a whole data directory in dir, which is not there yet: a snapshot of the renewed state, and an empty log
 // behind it in a new term, of a configuration with one member under a new cluster ID and a new incarnation.
-func (s *seed) grow(ctx context.Context, dir string) (*Rebirth, error) {
+func (s *seed) create(ctx context.Context, dir string) (*NewCluster, error) {
 	second, err := nextSecond(ctx)
 	if err != nil {
 		return nil, err
@@ -94,7 +94,7 @@ func (s *seed) grow(ctx context.Context, dir string) (*Rebirth, error) {
 	}
 	config.Members[0].Incarnation = log.State().Incarnation
 	s.meta.Config, s.meta.ConfigIndex = config, s.meta.Index
-	if err := s.save(filepath.Join(dir, snapshotsDir)); err != nil {
+	if err := s.save(filepath.Join(dir, SnapshotsDir)); err != nil {
 		return nil, err
 	}
 	base := s.meta.Mark()
@@ -107,7 +107,7 @@ func (s *seed) grow(ctx context.Context, dir string) (*Rebirth, error) {
 		return nil, fmt.Errorf("closing the log: %w", err)
 	}
 	counts := s.machine.Live().Counts()
-	return &Rebirth{Name: s.member.Name, Cluster: s.cluster, ClusterID: config.ClusterID.String(), Address: s.member.Address,
+	return &NewCluster{Name: s.member.Name, Cluster: s.cluster, ClusterID: config.ClusterID.String(), Address: s.member.Address,
 		Index: s.meta.Index, Term: s.meta.Term, Domain: s.domain, Fence: s.machine.Live().Fence(),
 		Sequences: counts.Sequences, Pools: counts.Pools}, nil
 }
@@ -124,7 +124,7 @@ func (s *seed) save(dir string) error {
 		return err
 	}
 	defer w.Abort()
-	if err := s.machine.Live().Save(&countedWriter{w, counter{told: s.told, doing: "writing", of: s.size}}); err != nil {
+	if err := s.machine.Live().Save(&countedWriter{w, counter{progress: s.progress, phase: "writing", total: s.size}}); err != nil {
 		return fmt.Errorf("writing the snapshot: %w", err)
 	}
 	if _, err := w.Commit(); err != nil {

@@ -30,8 +30,8 @@ func oldEntries(t *testing.T) (es []raft.Entry, secret []byte) {
 	copy(hash[:], sum[:])
 	// Of an earlier version: what is made of it begins with this one.
 	config := raft.Configuration{ClusterID: raft.ClusterID{1, 2, 3}, Version: machine.CommandVersion - 1, Members: []raft.Member{
-		{ID: memberID("c", "n1"), Name: "n1", Address: "127.0.0.1:7001", Incarnation: raft.Incarnation{1}, Metadata: map[string]string{"zone": "a"}},
-		{ID: memberID("c", "n2"), Name: "n2", Address: freeAddr(t), Incarnation: raft.Incarnation{2}}}}
+		{ID: MemberID("c", "n1"), Name: "n1", Address: "127.0.0.1:7001", Incarnation: raft.Incarnation{1}, Metadata: map[string]string{"zone": "a"}},
+		{ID: MemberID("c", "n2"), Name: "n2", Address: FreeAddr(t), Incarnation: raft.Incarnation{2}}}}
 	if config.Members[0].ID > config.Members[1].ID {
 		config.Members[0], config.Members[1] = config.Members[1], config.Members[0]
 	}
@@ -118,10 +118,10 @@ func tree(t *testing.T, dir string) string {
 }
 
 // serves starts a node and checks that it is what it should be.
-func (r *Rebirth) serves(t *testing.T) *running {
+func (r *NewCluster) serves(t *testing.T) *Node {
 	t.Helper()
 	d := r.start(t)
-	st := status(t, "nats://"+d.d.cfg.NATSListen, r.Name)
+	st := Status(t, "nats://"+d.d.cfg.NATSListen, r.Name)
 	if c := st.GetCluster(); c.GetId() != r.ClusterID || c.GetDomain() != uint32(r.Domain) || c.GetFence() != r.Fence || st.GetTerm() <= r.Term ||
 		fmt.Sprint(st.GetActive()) != "["+r.Name+"]" {
 		t.Errorf("made %+v, it serves %v in term %d, active %v", r, c, st.GetTerm(), st.GetActive())
@@ -129,15 +129,15 @@ func (r *Rebirth) serves(t *testing.T) *running {
 	return d
 }
 
-// givesOnlyWhatIsNew checks what a restored cluster gives of the sequence s: UUIDs of its own domain, and no bare
+// checkIDsAreNew checks what a restored cluster gives of the sequence s: UUIDs of its own domain, and no bare
 // numbers.
-func (d *running) givesOnlyWhatIsNew(t *testing.T) {
+func (d *Node) checkIDsAreNew(t *testing.T) {
 	t.Helper()
-	domain := status(t, "nats://"+d.d.cfg.NATSListen, d.d.cfg.Name).GetCluster().GetDomain()
-	if ids := ask(t, d, "coord.v1.default.id.alloc.s", `{"purpose":"UUID"}`); !strings.Contains(ids, `"lo":"11"`) || !strings.Contains(ids, fmt.Sprintf(`"domain":%d`, domain)) {
+	domain := Status(t, "nats://"+d.d.cfg.NATSListen, d.d.cfg.Name).GetCluster().GetDomain()
+	if ids := Call(t, d, "coord.v1.default.id.alloc.s", `{"purpose":"UUID"}`); !strings.Contains(ids, `"lo":"11"`) || !strings.Contains(ids, fmt.Sprintf(`"domain":%d`, domain)) {
 		t.Errorf("the next range for UUIDs: %s", ids)
 	}
-	if ids := ask(t, d, "coord.v1.default.id.alloc.s", "{}"); !strings.Contains(ids, `"RESTORED"`) {
+	if ids := Call(t, d, "coord.v1.default.id.alloc.s", "{}"); !strings.Contains(ids, `"RESTORED"`) {
 		t.Errorf("the next numbers: %s", ids)
 	}
 }
@@ -178,7 +178,7 @@ func TestABackupRestoredTwiceServesAndRepeatsNothing(t *testing.T) {
 		}
 		told[doing] = done
 	}
-	s, err := InspectSnapshot(file, progress)
+	s, err := Inspect(file, progress)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,7 +190,7 @@ func TestABackupRestoredTwiceServesAndRepeatsNothing(t *testing.T) {
 	seen := map[string]bool{}
 	for i, name := range []string{"n1", "n9"} {
 		clear(told)
-		r, err := RestoreSnapshot(t.Context(), RestoreOptions{File: file, DataDir: filepath.Join(t.TempDir(), "data"), Name: name, Cluster: "c", Domain: uint16(8 + i), Told: progress})
+		r, err := Restore(t.Context(), RestoreOptions{File: file, DataDir: filepath.Join(t.TempDir(), "data"), Name: name, Cluster: "c", Domain: uint16(8 + i), Progress: progress})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -198,18 +198,18 @@ func TestABackupRestoredTwiceServesAndRepeatsNothing(t *testing.T) {
 			t.Errorf("restored %+v", r)
 		}
 		d := r.serves(t)
-		held := ask(t, d, "coord.v1.default.lock.get.l", "{}")
+		held := Call(t, d, "coord.v1.default.lock.get.l", "{}")
 		if !strings.Contains(held, `"state":"HELD"`) || !strings.Contains(held, `"fence":"1"`) {
 			t.Errorf("the lock: %s", held)
 		}
-		d.givesOnlyWhatIsNew(t)
+		d.checkIDsAreNew(t)
 		for _, x := range []string{r.ClusterID, fmt.Sprint(r.Fence), fmt.Sprint(r.Domain)} {
 			if seen[x] {
 				t.Errorf("%s comes twice", x)
 			}
 			seen[x] = true
 		}
-		d.halt()
+		d.Stop()
 		if again := r.start(t); again.d.node.Status().ClusterID.String() != r.ClusterID {
 			t.Error("another cluster after a restart")
 		}
@@ -220,12 +220,12 @@ func TestABackupRestoredTwiceServesAndRepeatsNothing(t *testing.T) {
 }
 
 // start runs a node on a directory that was restored or recovered, and waits until it is ready.
-func (r *Rebirth) start(t *testing.T) *running {
+func (r *NewCluster) start(t *testing.T) *Node {
 	t.Helper()
-	cfg := testConfig(t, r.Name)
+	cfg := SingleConfig(t, r.Name)
 	cfg.DataDir, cfg.Cluster = r.DataDir, r.Cluster
-	d := run(t, cfg)
-	d.waitReady()
+	d := Start(t, cfg)
+	d.WaitReady()
 	return d
 }
 
@@ -278,7 +278,7 @@ func TestARestoreIsRefusedAndLeavesNothingBehind(t *testing.T) {
 			orDefault(&o.Name, "n1")
 			orDefault(&o.Domain, 8)
 			before := tree(t, full)
-			_, err := RestoreSnapshot(t.Context(), o)
+			_, err := Restore(t.Context(), o)
 			if err == nil || c.want != nil && !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.text) {
 				t.Errorf("got %v, want %v with %q", err, c.want, c.text)
 			}
@@ -297,7 +297,7 @@ func TestARestoreIsRefusedAndLeavesNothingBehind(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	empty := t.TempDir()
-	if _, err := RestoreSnapshot(ctx, RestoreOptions{File: file, DataDir: empty, Name: "n1", Domain: 8}); !errors.Is(err, context.Canceled) {
+	if _, err := Restore(ctx, RestoreOptions{File: file, DataDir: empty, Name: "n1", Domain: 8}); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}
 	if list, err := os.ReadDir(empty); err != nil || len(list) > 0 {
@@ -310,14 +310,14 @@ func member(t *testing.T, inSnapshot int) string {
 	t.Helper()
 	es, _ := oldEntries(t)
 	dir := filepath.Join(t.TempDir(), "n1")
-	log, err := badgerlog.Open(badgerlog.Options{Dir: dir, ClusterName: "c", Member: memberID("c", "n1"), MemberName: "n1"})
+	log, err := badgerlog.Open(badgerlog.Options{Dir: dir, ClusterName: "c", Member: MemberID("c", "n1"), MemberName: "n1"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer log.Close()
 	batch := storage.Batch{HardState: raft.HardState{Term: 3, Commit: uint64(inSnapshot)}, TruncateAfter: uint64(inSnapshot), Entries: es[inSnapshot:]}
 	if inSnapshot > 0 {
-		snaps, err := snapstore.Open(snapstore.Options{Dir: filepath.Join(dir, snapshotsDir)})
+		snaps, err := snapstore.Open(snapstore.Options{Dir: filepath.Join(dir, SnapshotsDir)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -353,12 +353,12 @@ func TestRecoverGoesOnAloneWithEverything(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for _, inSnapshot := range []int{0, 2, 4} {
-		overlap(t, &wg, fmt.Sprint(inSnapshot, " entries in the snapshot"), func(t *testing.T) {
+		Overlap(t, &wg, fmt.Sprint(inSnapshot, " entries in the snapshot"), func(t *testing.T) {
 			dir := member(t, inSnapshot)
-			if _, err := RecoverMember(t.Context(), RecoverOptions{DataDir: dir}); !errors.Is(err, ErrLossNotAccepted) {
+			if _, err := Recover(t.Context(), RecoverOptions{DataDir: dir}); !errors.Is(err, ErrLossNotAccepted) {
 				t.Fatalf("without consent: %v", err)
 			}
-			r, err := RecoverMember(t.Context(), RecoverOptions{DataDir: dir, AcceptLoss: true})
+			r, err := Recover(t.Context(), RecoverOptions{DataDir: dir, AcceptLoss: true})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -374,10 +374,10 @@ func TestRecoverGoesOnAloneWithEverything(t *testing.T) {
 				t.Errorf("the new cluster begins with version %d of commands", v)
 			}
 			d := r.serves(t)
-			if held := ask(t, d, "coord.v1.default.lock.get.l", "{}"); !strings.Contains(held, `"fence":"1"`) {
+			if held := Call(t, d, "coord.v1.default.lock.get.l", "{}"); !strings.Contains(held, `"fence":"1"`) {
 				t.Errorf("the lock: %s", held)
 			}
-			d.givesOnlyWhatIsNew(t)
+			d.checkIDsAreNew(t)
 		})
 	}
 }
@@ -385,7 +385,7 @@ func TestRecoverGoesOnAloneWithEverything(t *testing.T) {
 // configVersion returns the version of commands that the newest snapshot in a data directory allows.
 func configVersion(t *testing.T, dir string) uint32 {
 	t.Helper()
-	snaps, err := snapstore.Open(snapstore.Options{Dir: filepath.Join(dir, snapshotsDir)})
+	snaps, err := snapstore.Open(snapstore.Options{Dir: filepath.Join(dir, SnapshotsDir)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -399,7 +399,7 @@ func TestAnInterruptedRecoveryIsTakenUpAgain(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for _, at := range []string{"before anything moved", "half of the old moved out", "all of the old moved out", "half of the new moved in"} {
-		overlap(t, &wg, at, func(t *testing.T) {
+		Overlap(t, &wg, at, func(t *testing.T) {
 			dir := member(t, 2)
 			work := filepath.Join(dir, unfinishedRecover)
 			first, err := beginRecovery(t.Context(), RecoverOptions{AcceptLoss: true}, dir, work)
@@ -423,14 +423,14 @@ func TestAnInterruptedRecoveryIsTakenUpAgain(t *testing.T) {
 			if strings.HasSuffix(at, "moved in") {
 				must(os.Rename(filepath.Join(work, recoverMade, "badger"), filepath.Join(dir, "badger")))
 			}
-			cfg := testConfig(t, "n1")
+			cfg := SingleConfig(t, "n1")
 			cfg.DataDir, cfg.Cluster = dir, "c"
 			must(cfg.Complete())
-			var refused *ConfigError
-			if err := New(cfg, &lines{}).Run(t.Context()); !errors.As(err, &refused) || !strings.Contains(err.Error(), "run it again") {
+			var refused *Error
+			if err := New(cfg, &LogBuffer{}).Run(t.Context()); !errors.As(err, &refused) || !strings.Contains(err.Error(), "run it again") {
 				t.Fatalf("a node on half a recovery: %v", err)
 			}
-			r, err := RecoverMember(t.Context(), RecoverOptions{DataDir: dir, AcceptLoss: true})
+			r, err := Recover(t.Context(), RecoverOptions{DataDir: dir, AcceptLoss: true})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -447,7 +447,7 @@ func TestRecoverRefusesWhatIsNoMembers(t *testing.T) {
 	try := func(dir string) error {
 		t.Helper()
 		before := tree(t, dir)
-		_, err := RecoverMember(t.Context(), RecoverOptions{DataDir: dir, AcceptLoss: true})
+		_, err := Recover(t.Context(), RecoverOptions{DataDir: dir, AcceptLoss: true})
 		if after := tree(t, dir); after != before {
 			t.Errorf("changed:\n%s\n\n%s", before, after)
 		}
@@ -457,25 +457,25 @@ func TestRecoverRefusesWhatIsNoMembers(t *testing.T) {
 		t.Errorf("an empty directory: %v", err)
 	}
 	dir := member(t, 0)
-	if _, err := RecoverMember(t.Context(), RecoverOptions{DataDir: dir, AcceptLoss: true, Domain: 7}); !errors.Is(err, machine.ErrDomainNotGreater) {
+	if _, err := Recover(t.Context(), RecoverOptions{DataDir: dir, AcceptLoss: true, Domain: 7}); !errors.Is(err, machine.ErrDomainNotGreater) {
 		t.Errorf("the same domain: %v", err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, unfinishedRecover)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("left behind: %v", err)
 	}
-	log, err := badgerlog.Open(badgerlog.Options{Dir: dir, ClusterName: "c", Member: memberID("c", "n1"), MemberName: "n1"})
+	log, err := badgerlog.Open(badgerlog.Options{Dir: dir, ClusterName: "c", Member: MemberID("c", "n1"), MemberName: "n1"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	if _, err := RecoverMember(t.Context(), RecoverOptions{DataDir: dir, AcceptLoss: true}); err == nil || !strings.Contains(err.Error(), fmt.Sprint(os.Getpid())) {
+	if _, err := Recover(t.Context(), RecoverOptions{DataDir: dir, AcceptLoss: true}); err == nil || !strings.Contains(err.Error(), fmt.Sprint(os.Getpid())) {
 		t.Errorf("a directory in use: %v", err)
 	}
 	cut := member(t, 2)
-	if err := os.RemoveAll(filepath.Join(cut, snapshotsDir)); err != nil {
+	if err := os.RemoveAll(filepath.Join(cut, SnapshotsDir)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := RecoverMember(t.Context(), RecoverOptions{DataDir: cut, AcceptLoss: true}); err == nil || !strings.Contains(err.Error(), "begins behind entry 2") {
+	if _, err := Recover(t.Context(), RecoverOptions{DataDir: cut, AcceptLoss: true}); err == nil || !strings.Contains(err.Error(), "begins behind entry 2") {
 		t.Errorf("a log without its snapshot: %v", err)
 	}
 }

@@ -62,7 +62,7 @@ func readyConfiguration(t *testing.T) (s *server.Server, ca string, seeds []stri
 		t.Fatal(err)
 	}
 	opts.Cluster.Host, opts.Cluster.Port = "127.0.0.1", server.RANDOM_PORT
-	return startOutside(t, freeAddr(t), *opts), files.Authority, seeds
+	return StartExternalNATS(t, FreeAddr(t), *opts), files.Authority, seeds
 }
 
 func keyed(t *testing.T, seed string) nats.Option {
@@ -76,7 +76,7 @@ func keyed(t *testing.T, seed string) nats.Option {
 
 // TestDeployedNATSConfigurationOnOneNode is TestTheReadyConfiguration without peers.
 func TestDeployedNATSConfigurationOnOneNode(t *testing.T) {
-	checkReadyConfiguration(t, []Config{testConfig(t, "n1")}, denied)
+	checkReadyConfiguration(t, []Config{SingleConfig(t, "n1")}, denied)
 }
 
 // checkReadyConfiguration runs nodes and clients against a server with the file of deploy/nats, its
@@ -88,10 +88,10 @@ func checkReadyConfiguration(t *testing.T, cfgs []Config, denied denialCheck) {
 		cfgs[i].NATSListen, cfgs[i].NATSExternal = "", url
 		cfgs[i].NATSLogin = NATSLogin{NKeyFile: seeds[0], CAFile: ca}
 	}
-	nodes := runAll(t, cfgs)
-	leaderOf(nodes)
+	nodes := StartAll(t, cfgs)
+	WaitLeader(nodes)
 	trust := nats.RootCAs(ca)
-	a, operator := visit(t, url, trust, keyed(t, seeds[1])), visit(t, url, trust, keyed(t, seeds[2]))
+	a, operator := dialNATS(t, url, trust, keyed(t, seeds[1])), dialNATS(t, url, trust, keyed(t, seeds[2]))
 	checkNamespaces(t, a, operator)
 	checkTable(t, outside) // before clients listen to their own
 	useAll(t, connect(t, url, "a", trust, keyed(t, seeds[1])))
@@ -100,8 +100,8 @@ func checkReadyConfiguration(t *testing.T, cfgs []Config, denied denialCheck) {
 		return err
 	})
 	for _, r := range nodes {
-		if strings.Contains(r.log.String(), "does not let this node") || strings.Contains(r.log.String(), "lacks that permission") {
-			t.Errorf("a node lacks a permission:\n%s", r.log)
+		if strings.Contains(r.Log.String(), "does not let this node") || strings.Contains(r.Log.String(), "lacks that permission") {
+			t.Errorf("a node lacks a permission:\n%s", r.Log)
 		}
 	}
 }

@@ -14,12 +14,12 @@ import (
 	"github.com/coordd/coordd/pkg/transport/tcp"
 )
 
-// lookLimit bounds a look at other members: each of them has this long to answer.
-const lookLimit = 2 * time.Second
+// probeTimeout bounds a look at other members: each of them has this long to answer.
+const probeTimeout = 2 * time.Second
 
-// answering returns which of some members answer at their addresses, in their order. It is for advice: who answers has not proved who it is.
-func answering(ctx context.Context, cluster raft.ClusterID, members []raft.Member) (out []raft.Member) {
-	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+// reachableMembers returns which of some members answer at their addresses, in their order. It is for advice: who answers has not proved who it is.
+func reachableMembers(ctx context.Context, cluster raft.ClusterID, members []raft.Member) (out []raft.Member) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	there := make([]bool, len(members))
 	var all sync.WaitGroup
@@ -42,19 +42,19 @@ func answering(ctx context.Context, cluster raft.ClusterID, members []raft.Membe
 	return out
 }
 
-// MajorityAnswersError says that nothing was recovered, because the cluster can go on without that.
-type MajorityAnswersError struct {
+// MajorityReachableError says that nothing was recovered, because the cluster can go on without that.
+type MajorityReachableError struct {
 	Name      string   // of the member whose directory it is
-	Answering []string // the names of the others
+	Reachable []string // the names of the others
 }
 
-func (e *MajorityAnswersError) Error() string {
+func (e *MajorityReachableError) Error() string {
 	return fmt.Sprintf("%s answer, and are a majority of the members: what they have would be given up. To bring %s back, run `coordd member replace %s` "+
-		"and start it with an empty directory and --join", strings.Join(e.Answering, " and "), e.Name, e.Name)
+		"and start it with an empty directory and --join", strings.Join(e.Reachable, " and "), e.Name, e.Name)
 }
 
-// refuseLiving refuses to make another cluster of one member's data while a majority of the old one answers without it.
-func refuseLiving(ctx context.Context, c *raft.Configuration, self *raft.Member) error {
+// rejectIfMajorityReachable refuses to make another cluster of one member's data while a majority of the old one answers without it.
+func rejectIfMajorityReachable(ctx context.Context, c *raft.Configuration, self *raft.Member) error {
 	var others []raft.Member
 	voters := c.Voters()
 	for _, m := range c.Members {
@@ -62,8 +62,8 @@ func refuseLiving(ctx context.Context, c *raft.Configuration, self *raft.Member)
 			others = append(others, m)
 		}
 	}
-	if there := answering(ctx, c.ClusterID, others); len(there) > len(voters)/2 {
-		return &MajorityAnswersError{Name: self.Name, Answering: namesOf(there)}
+	if there := reachableMembers(ctx, c.ClusterID, others); len(there) > len(voters)/2 {
+		return &MajorityReachableError{Name: self.Name, Reachable: namesOf(there)}
 	}
 	return nil
 }
@@ -75,54 +75,54 @@ func namesOf(members []raft.Member) (names []string) {
 	return names
 }
 
-// lookAround has the refusal of a damaged directory say what the others can do without it, as far as the settings say who they are, and that
+// explainOpenError has the refusal of a damaged directory say what the others can do without it, as far as the settings say who they are, and that
 // of another member's directory where that one is.
-func (d *Daemon) lookAround(ctx context.Context, err error) error {
+func (d *Daemon) explainOpenError(ctx context.Context, err error) error {
 	var refused *badgerlog.RefusedError
 	if !errors.As(err, &refused) || len(d.cfg.Peers) < 2 {
 		return err
 	}
 	if errors.Is(err, badgerlog.ErrForeign) {
-		return d.lookForOwner(ctx, refused)
+		return d.explainForeignDir(ctx, refused)
 	}
 	before, givesUp := strings.CutSuffix(refused.Advice, badgerlog.AdviceReplace)
 	if !givesUp {
 		return err
 	}
 	var others []raft.Member
-	for _, m := range members(&d.cfg, d.cfg.PeerAdvertise) {
+	for _, m := range StaticMembers(&d.cfg, d.cfg.PeerAdvertise) {
 		if m.Name != d.cfg.Name {
 			others = append(others, m)
 		}
 	}
-	told := *refused
-	switch there := answering(ctx, raft.ClusterID{}, others); {
+	explained := *refused
+	switch there := reachableMembers(ctx, raft.ClusterID{}, others); {
 	case len(there) > len(d.cfg.Peers)/2:
-		told.Advice = fmt.Sprintf("%s%s answer and have its data: keep the directory aside, run `coordd member replace %s`, and start this member with an empty one and --join",
+		explained.Advice = fmt.Sprintf("%s%s answer and have its data: keep the directory aside, run `coordd member replace %s`, and start this member with an empty one and --join",
 			before, strings.Join(namesOf(there), " and "), d.cfg.Name)
 	case len(there) > 0:
-		told.Advice = fmt.Sprintf("%s%s answers alone, which is no majority: %s", before, strings.Join(namesOf(there), " and "), adviceKeep)
+		explained.Advice = fmt.Sprintf("%s%s answers alone, which is no majority: %s", before, strings.Join(namesOf(there), " and "), adviceKeep)
 	default:
-		told.Advice = fmt.Sprintf("%snone of the others answers: %s", before, adviceKeep)
+		explained.Advice = fmt.Sprintf("%snone of the others answers: %s", before, adviceKeep)
 	}
-	return &told
+	return &explained
 }
 
-// lookForOwner has the refusal of another member's directory say so where --peers has that member on another machine. [Who was told to take
+// explainForeignDir has the refusal of another member's directory say so where --peers has that member on another machine. [Who was told to take
 // its name, on machines made of one image or with two disks exchanged, ran one member twice.]
-func (d *Daemon) lookForOwner(ctx context.Context, refused *badgerlog.RefusedError) error {
+func (d *Daemon) explainForeignDir(ctx context.Context, refused *badgerlog.RefusedError) error {
 	owner, err := badgerlog.Identify(d.cfg.DataDir)
-	other := d.cfg.peer(owner.MemberName)
+	other := d.cfg.Peer(owner.MemberName)
 	if err != nil || owner.ClusterName != d.cfg.Cluster || other == nil || other.Name == d.cfg.Name {
 		return refused
 	}
-	told := *refused
-	if len(answering(ctx, raft.ClusterID{}, []raft.Member{{ID: owner.Member, Name: other.Name, Address: other.Address}})) > 0 {
-		told.Advice = fmt.Sprintf("%s answers at %s, so that this is a copy, or a disk in the wrong place: give this member a --data-dir of its own", other.Name, other.Address)
+	explained := *refused
+	if len(reachableMembers(ctx, raft.ClusterID{}, []raft.Member{{ID: owner.Member, Name: other.Name, Address: other.Address}})) > 0 {
+		explained.Advice = fmt.Sprintf("%s answers at %s, so that this is a copy, or a disk in the wrong place: give this member a --data-dir of its own", other.Name, other.Address)
 	} else {
-		told.Advice = fmt.Sprintf("the directory is well, and --peers has %s at %s: bring it there, and give this member its own", other.Name, other.Address)
+		explained.Advice = fmt.Sprintf("the directory is well, and --peers has %s at %s: bring it there, and give this member its own", other.Name, other.Address)
 	}
-	return &told
+	return &explained
 }
 
 // adviceKeep is for a damaged directory that may be needed.

@@ -16,12 +16,12 @@ import (
 // nothing makes another cluster of a member's data while a majority of the others is there.
 func TestWhatIsGivenUpDependsOnTheOthers(t *testing.T) {
 	t.Parallel()
-	cfgs := staticConfigs(t, 3)
-	nodes := runAll(t, cfgs)
-	nodes[2].halt()
+	cfgs := ClusterConfigs(t, 3)
+	nodes := StartAll(t, cfgs)
+	nodes[2].Stop()
 	whole := RecoverOptions{DataDir: cfgs[2].DataDir, AcceptLoss: true}
-	var lives *MajorityAnswersError
-	if _, err := RecoverMember(t.Context(), whole); !errors.As(err, &lives) || strings.Join(lives.Answering, " ") != "n1 n2" {
+	var lives *MajorityReachableError
+	if _, err := Recover(t.Context(), whole); !errors.As(err, &lives) || strings.Join(lives.Reachable, " ") != "n1 n2" {
 		t.Errorf("with a majority that answers: %v", err)
 	}
 	if err := os.Remove(filepath.Join(cfgs[2].DataDir, "badger", "MANIFEST")); err != nil {
@@ -29,31 +29,31 @@ func TestWhatIsGivenUpDependsOnTheOthers(t *testing.T) {
 	}
 	start := func(wants, never string) {
 		t.Helper()
-		err := run(t, cfgs[2]).end()
+		err := Start(t, cfgs[2]).Wait()
 		var refused *badgerlog.RefusedError
 		if !errors.As(err, &refused) || !strings.Contains(refused.Advice, wants) || strings.Contains(refused.Advice, never) {
 			t.Errorf("refused with %v, which should say %q and not %q", err, wants, never)
 		}
 	}
 	start("n1 and n2 answer and have its data: keep the directory aside, run `coordd member replace n3`", "recover")
-	nodes[1].halt()
+	nodes[1].Stop()
 	start("n1 answers alone, which is no majority: bring them back first", "replace")
-	nodes[0].halt()
+	nodes[0].Stop()
 	start("none of the others answers: bring them back first", "replace")
 }
 
 // TestAnotherMembersDirectory starts a member on a copy of another one's directory: nobody is to run that one twice.
 func TestAnotherMembersDirectory(t *testing.T) {
 	t.Parallel()
-	cfgs := staticConfigs(t, 3)
-	nodes := runAll(t, cfgs)
-	nodes[1].halt()
-	nodes[2].halt()
+	cfgs := ClusterConfigs(t, 3)
+	nodes := StartAll(t, cfgs)
+	nodes[1].Stop()
+	nodes[2].Stop()
 	wrong := cfgs[2]
 	wrong.DataDir = cfgs[1].DataDir
 	start := func(wants string) {
 		t.Helper()
-		err := run(t, wrong).end()
+		err := Start(t, wrong).Wait()
 		var refused *badgerlog.RefusedError
 		if !errors.As(err, &refused) || !errors.Is(err, badgerlog.ErrForeign) || !strings.HasPrefix(refused.Advice, wants) {
 			t.Errorf("refused with %v, which should say %q", err, wants)
@@ -65,7 +65,7 @@ func TestAnotherMembersDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	wrong.DataDir = image
-	nodes[1] = run(t, cfgs[1])
-	nodes[1].waitReady()
+	nodes[1] = Start(t, cfgs[1])
+	nodes[1].WaitReady()
 	start("n2 answers at " + cfgs[1].Peers[1].Address)
 }

@@ -16,7 +16,7 @@ type peerTransport interface {
 
 // newPeers makes the transport that the settings ask for. The connections are the same for each.
 func (d *Daemon) newPeers(connections tcp.Config) (peerTransport, error) {
-	d.knowPeers(members(&d.cfg, d.cfg.PeerAdvertise))
+	d.registerPeerMetrics(StaticMembers(&d.cfg, d.cfg.PeerAdvertise))
 	if d.cfg.PeerTransport == peerhttp.Name {
 		return peerhttp.New(peerhttp.Config{TCP: connections, Version: peerhttp.Version(d.cfg.HTTPVersion),
 			KeepAlive: d.cfg.HTTPKeepAlive, ConnectionPerRequest: d.cfg.HTTPConnectionPerRequest})
@@ -26,15 +26,15 @@ func (d *Daemon) newPeers(connections tcp.Config) (peerTransport, error) {
 	}
 	connections.Listen = d.cfg.PeerListen // says whether the port was asked for
 	cfg := udp.Config{TCP: connections, DatagramSize: d.cfg.UDPDatagramSize, Fragment: !d.cfg.UDPDontFragment, BacklogBytes: d.cfg.UDPClientBacklog << 20}
-	if d.cfg.UDPLocal != anyLocal {
+	if d.cfg.UDPLocal != DefaultUDPLocal {
 		cfg.Local = d.cfg.UDPLocal
 	}
 	return udp.New(cfg)
 }
 
-// knowPeers has the other members in each scrape, from before the first byte to them. With UDP, connections carry what is
+// registerPeerMetrics has the other members in each scrape, from before the first byte to them. With UDP, connections carry what is
 // large.
-func (d *Daemon) knowPeers(all []raft.Member) {
+func (d *Daemon) registerPeerMetrics(all []raft.Member) {
 	var others []string
 	for _, m := range all {
 		if m.Name != d.cfg.Name {

@@ -13,28 +13,28 @@ import (
 // TestFromTCPToHTTP changes the transport of one member, which is refused with the reason on both sides, and then of all.
 func TestFromTCPToHTTP(t *testing.T) {
 	t.Parallel()
-	cfgs := staticConfigs(t, 3)
-	nodes := runAll(t, cfgs)
+	cfgs := ClusterConfigs(t, 3)
+	nodes := StartAll(t, cfgs)
 	id := nodes[0].d.node.Status().ClusterID
 	for i, version := range []string{"auto", "1", "2"} {
 		cfgs[i].PeerTransport, cfgs[i].HTTPVersion, cfgs[i].HTTPConnectionPerRequest = "http", version, i == 1
 	}
-	nodes[0].halt()
-	nodes[0] = run(t, cfgs[0])
+	nodes[0].Stop()
+	nodes[0] = Start(t, cfgs[0])
 	for _, r := range nodes {
 		testenv.Eventually(t, "the refusal", func() bool {
-			return strings.Contains(r.log.String(), "start all members with the same --peer-transport")
+			return strings.Contains(r.Log.String(), "start all members with the same --peer-transport")
 		})
 	}
 	for _, r := range nodes {
-		r.halt()
+		r.Stop()
 	}
-	for _, r := range runAll(t, cfgs) {
+	for _, r := range StartAll(t, cfgs) {
 		if got := r.d.node.Status().ClusterID; got != id {
 			t.Errorf("%s is of cluster %s, and was of %s", r.d.cfg.Name, got, id)
 		}
 		testenv.Eventually(t, r.d.cfg.Name+" to count bytes over HTTP", func() bool {
-			_, scrape := r.get("/metrics")
+			_, scrape := r.Get("/metrics")
 			return slices.ContainsFunc(slices.Collect(strings.Lines(scrape)), func(line string) bool {
 				return strings.HasPrefix(line, "coordd_peer_sent_bytes_total") && strings.Contains(line, `transport="http"`) && !strings.HasSuffix(line, " 0\n")
 			})

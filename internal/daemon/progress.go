@@ -13,14 +13,14 @@ type Progress func(doing string, done, of int64)
 
 // counter tells a Progress of bytes that go by.
 type counter struct {
-	told     Progress
-	doing    string
-	done, of int64
+	progress    Progress
+	phase       string
+	done, total int64
 }
 
 func (c *counter) add(n int) {
-	if c.done += int64(n); c.told != nil {
-		c.told(c.doing, c.done, c.of)
+	if c.done += int64(n); c.progress != nil {
+		c.progress(c.phase, c.done, c.total)
 	}
 }
 

@@ -21,7 +21,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
 
-// RecoverOptions say what RecoverMember does. DataDir and AcceptLoss are needed.
+// RecoverOptions say what Recover does. DataDir and AcceptLoss are needed.
 type RecoverOptions struct {
 	DataDir    string
 	AcceptLoss bool
@@ -41,10 +41,10 @@ const (
 	recoverCleared = "cleared"
 )
 
-// RecoverMember turns the directory of a stopped member into that of a new cluster's first member: everything that is
+// Recover turns the directory of a stopped member into that of a new cluster's first member: everything that is
 // in its snapshot and its log stays, whether or not it was committed, because it may have been. The rest is as after
-// a restore. While a majority of the others answers it refuses, with a [MajorityAnswersError]. What the directory held is kept inside it. Interrupted, it goes on when it is called again.
-func RecoverMember(ctx context.Context, o RecoverOptions) (*Rebirth, error) {
+// a restore. While a majority of the others answers it refuses, with a [MajorityReachableError]. What the directory held is kept inside it. Interrupted, it goes on when it is called again.
+func Recover(ctx context.Context, o RecoverOptions) (*NewCluster, error) {
 	r, err := recoverMember(ctx, o)
 	if e := files.ExplainIn(o.DataDir, err); e != nil { // what is in the directory may be well
 		return nil, fmt.Errorf("data directory %s: %w", o.DataDir, e)
@@ -52,13 +52,13 @@ func RecoverMember(ctx context.Context, o RecoverOptions) (*Rebirth, error) {
 	return r, err
 }
 
-func recoverMember(ctx context.Context, o RecoverOptions) (*Rebirth, error) {
+func recoverMember(ctx context.Context, o RecoverOptions) (*NewCluster, error) {
 	if !o.AcceptLoss {
 		return nil, ErrLossNotAccepted
 	}
 	if o.Address != "" {
 		if err := CheckAddress(o.Address, false); err != nil {
-			return nil, bad("peer-advertise", "%w", err)
+			return nil, Errorf("peer-advertise", "%w", err)
 		}
 	}
 	dir, err := filepath.Abs(o.DataDir)
@@ -66,7 +66,7 @@ func recoverMember(ctx context.Context, o RecoverOptions) (*Rebirth, error) {
 		return nil, err
 	}
 	work := filepath.Join(dir, unfinishedRecover)
-	r, err := recoveryUnderWay(work)
+	r, err := pendingRecovery(work)
 	if err != nil {
 		return nil, err
 	}
@@ -78,8 +78,8 @@ func recoverMember(ctx context.Context, o RecoverOptions) (*Rebirth, error) {
 	return r, endRecovery(r, work)
 }
 
-// recoveryUnderWay returns what an interrupted recovery had made, nil if there was none that got so far.
-func recoveryUnderWay(work string) (*Rebirth, error) {
+// pendingRecovery returns what an interrupted recovery had made, nil if there was none that got so far.
+func pendingRecovery(work string) (*NewCluster, error) {
 	b, err := os.ReadFile(filepath.Join(work, recoverReady))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, os.RemoveAll(work)
@@ -87,7 +87,7 @@ func recoveryUnderWay(work string) (*Rebirth, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Rebirth{}
+	r := &NewCluster{}
 	if err := json.Unmarshal(b, r); err != nil {
 		return nil, fmt.Errorf("reading %s: %w", filepath.Join(work, recoverReady), err)
 	}
@@ -95,13 +95,13 @@ func recoveryUnderWay(work string) (*Rebirth, error) {
 }
 
 // beginRecovery makes the new directory beside the old one, in which it only ends what a start would end.
-func beginRecovery(ctx context.Context, o RecoverOptions, dir, work string) (*Rebirth, error) {
+func beginRecovery(ctx context.Context, o RecoverOptions, dir, work string) (*NewCluster, error) {
 	s, err := readMember(dir)
 	if err != nil {
 		return nil, err
 	}
 	if !o.Force {
-		if err := refuseLiving(ctx, &s.meta.Config, &s.member); err != nil {
+		if err := rejectIfMajorityReachable(ctx, &s.meta.Config, &s.member); err != nil {
 			return nil, err
 		}
 	}
@@ -112,7 +112,7 @@ func beginRecovery(ctx context.Context, o RecoverOptions, dir, work string) (*Re
 	if s.domain = o.Domain; s.domain == 0 {
 		s.domain = drawDomain(s.machine.Live().Domain())
 	}
-	r, err := s.grow(ctx, filepath.Join(work, recoverMade))
+	r, err := s.create(ctx, filepath.Join(work, recoverMade))
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func drawDomain(old uint16) uint16 {
 }
 
 // endRecovery moves the old directory's files away and the new one's in. Each step can be made again.
-func endRecovery(r *Rebirth, work string) error {
+func endRecovery(r *NewCluster, work string) error {
 	if _, err := os.Lstat(filepath.Join(work, recoverCleared)); errors.Is(err, fs.ErrNotExist) {
 		if err := os.Mkdir(r.Backup, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
@@ -193,7 +193,7 @@ func readMember(dir string) (*seed, error) {
 		return nil, fmt.Errorf("%s holds nothing: its log is empty", dir)
 	}
 	s := &seed{cluster: id.ClusterName, member: raft.Member{ID: id.Member, Name: id.MemberName}, machine: machine.New()}
-	if err := s.readSnapshot(filepath.Join(dir, snapshotsDir), st.Base.Last); err != nil {
+	if err := s.readSnapshot(filepath.Join(dir, SnapshotsDir), st.Base.Last); err != nil {
 		return nil, err
 	}
 	if err := s.replay(log, st.Last); err != nil {

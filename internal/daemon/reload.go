@@ -20,7 +20,7 @@ type Tunables struct {
 func (d *Daemon) Tune(t Tunables) error {
 	l := hclog.LevelFromString(t.LogLevel)
 	if l == hclog.NoLevel {
-		return bad("log-level", "%q is none of trace, debug, info, warn, error, off", t.LogLevel)
+		return Errorf("log-level", "%q is none of trace, debug, info, warn, error, off", t.LogLevel)
 	}
 	if err := checkPhi(t.PhiThreshold); err != nil {
 		return err
@@ -29,10 +29,10 @@ func (d *Daemon) Tune(t Tunables) error {
 		return err
 	}
 	// Everything is looked at before anything changes.
-	if err := d.cfg.completeTLS(); err != nil {
+	if err := d.cfg.CheckTLS(); err != nil {
 		return err
 	}
-	tokens, err := d.cfg.loadTokens()
+	tokens, err := d.cfg.LoadTokens()
 	if err != nil {
 		return err
 	}
@@ -42,13 +42,13 @@ func (d *Daemon) Tune(t Tunables) error {
 	}
 	if access != nil {
 		if err := d.nats.SetAccess(access); err != nil {
-			return bad("nats-users", "%w", err)
+			return Errorf("nats-users", "%w", err)
 		}
 		d.log.Info("users of the NATS server", "file", d.cfg.NATSUsers, "users", len(access.Users))
 	}
 	if creds := d.creds.Load(); creds != nil {
 		if err := creds.Reload(); err != nil {
-			return tlsFault(err)
+			return TLSError(err)
 		}
 	}
 	if api := d.api.Load(); api != nil { // else the start reads them
@@ -68,5 +68,5 @@ func (d *Daemon) readAccess() (*natsserver.Access, error) {
 	if d.cfg.NATSUsers == "" || d.service.Load() == nil { // the start reads them
 		return nil, nil
 	}
-	return d.cfg.loadAccess()
+	return d.cfg.LoadAccess()
 }

@@ -21,21 +21,21 @@ import (
 func TestARemovedMemberMakesNobodyRecover(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "prod")
-	cfgs := staticConfigs(t, 3)
+	cfgs := ClusterConfigs(t, 3)
 	for i := range cfgs {
 		withTLS(t, &cfgs[i], a)
 		// A node without a leader believes the claim, and the test cannot retry after that.
 		cfgs[i].ElectionTimeoutMin, cfgs[i].ElectionTimeoutMax = 2*time.Second, 3*time.Second
 	}
-	nodes := runAll(t, cfgs)
-	removed := memberID("prod", "n3")
+	nodes := StartAll(t, cfgs)
+	removed := MemberID("prod", "n3")
 	removeMember(nodes, removed)
-	nodes[2].halt()
+	nodes[2].Stop()
 	rest := nodes[:2]
 	stolen := a.Member(t, "n3").Peers()
-	led := func(r *running) { // on a busy machine there may be an election first
+	led := func(r *Node) { // on a busy machine there may be an election first
 		testenv.Eventually(t, "a leader", func() bool {
-			ctx, cancel := context.WithTimeout(t.Context(), askLimit)
+			ctx, cancel := context.WithTimeout(t.Context(), RequestTimeout)
 			defer cancel()
 			_, err := r.d.node.ReadBarrier(ctx)
 			return err == nil
@@ -46,7 +46,7 @@ func TestARemovedMemberMakesNobodyRecover(t *testing.T) {
 		victim := r.d.node.Status()
 		self := transport.Identity{Cluster: victim.ClusterID, Member: removed, Name: "n3", Transport: "tcp", Incarnation: raft.Incarnation{9}, ConfigIndex: 1 << 60}
 		answer := call(t, stolen, r.d.cfg.PeerListen, wire.AppendHello(nil, &wire.Hello{MinVersion: 2, MaxVersion: 4, Class: transport.Control, Expected: victim.ID,
-			Self: self, Address: freeAddr(t), Witnessed: transport.Witnessed{Incarnation: victim.Incarnation, Slot: 1 << 61, Mark: raft.Mark{LastTerm: 1 << 60, Last: 1 << 60}}}))
+			Self: self, Address: FreeAddr(t), Witnessed: transport.Witnessed{Incarnation: victim.Incarnation, Slot: 1 << 61, Mark: raft.Mark{LastTerm: 1 << 60, Last: 1 << 60}}}))
 		if answer.Kind == wire.KindAccept {
 			t.Errorf("%s takes a removed member for a peer", r.d.cfg.Name)
 		}
@@ -67,7 +67,7 @@ func call(t *testing.T, cfg *tls.Config, addr string, frame []byte) wire.Frame {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(askLimit))
+	c.SetDeadline(time.Now().Add(RequestTimeout))
 	if _, err := c.Write(frame); err != nil {
 		t.Fatal(err)
 	}

@@ -11,36 +11,36 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-// RestoreOptions say what RestoreSnapshot makes of which file. File, DataDir, Name and Domain are needed.
+// RestoreOptions say what Restore makes of which file. File, DataDir, Name and Domain are needed.
 type RestoreOptions struct {
-	File    string
-	DataDir string // empty or absent
-	Name    string
-	Cluster string // default "coordd"
-	Address string // where later members reach it; default DefaultPeerListen
-	Domain  uint16 // ID domain of the new cluster; greater than that of the file
-	Told    Progress
+	File     string
+	DataDir  string // empty or absent
+	Name     string
+	Cluster  string // default "coordd"
+	Address  string // where later members reach it; default DefaultPeerListen
+	Domain   uint16 // ID domain of the new cluster; greater than that of the file
+	Progress Progress
 }
 
 func (o *RestoreOptions) complete() error {
 	orDefault(&o.Cluster, "coordd")
 	orDefault(&o.Address, DefaultPeerListen)
 	switch {
-	case !memberName.MatchString(o.Name):
-		return bad("name", "%q is not a member's name (1 to 64 of A-Z a-z 0-9 _ -)", o.Name)
-	case !memberName.MatchString(o.Cluster):
-		return bad("cluster", "%q is not a cluster's name (1 to 64 of A-Z a-z 0-9 _ -)", o.Cluster)
+	case !validName.MatchString(o.Name):
+		return Errorf("name", "%q is not a member's name (1 to 64 of A-Z a-z 0-9 _ -)", o.Name)
+	case !validName.MatchString(o.Cluster):
+		return Errorf("cluster", "%q is not a cluster's name (1 to 64 of A-Z a-z 0-9 _ -)", o.Cluster)
 	}
 	if err := CheckAddress(o.Address, false); err != nil {
-		return bad("peer-advertise", "%w", err)
+		return Errorf("peer-advertise", "%w", err)
 	}
 	return nil
 }
 
-// RestoreSnapshot makes the data directory of a new cluster's first member from a snapshot file. It refuses a
+// Restore makes the data directory of a new cluster's first member from a snapshot file. It refuses a
 // directory that holds anything, a domain that is not greater than the file's, and a file that is not whole; what it began and
 // could not end it takes away.
-func RestoreSnapshot(ctx context.Context, o RestoreOptions) (*Rebirth, error) {
+func Restore(ctx context.Context, o RestoreOptions) (*NewCluster, error) {
 	if err := o.complete(); err != nil {
 		return nil, err
 	}
@@ -48,14 +48,14 @@ func RestoreSnapshot(ctx context.Context, o RestoreOptions) (*Rebirth, error) {
 	if err != nil {
 		return nil, err
 	}
-	info, m, err := readSnapshot(o.File, o.Told)
+	info, m, err := readSnapshot(o.File, o.Progress)
 	if err != nil {
 		return nil, err
 	}
-	s := &seed{cluster: o.Cluster, member: raft.Member{ID: memberID(o.Cluster, o.Name), Name: o.Name, Address: o.Address},
-		domain: o.Domain, meta: info.Meta, machine: m, told: o.Told, size: info.Size}
+	s := &seed{cluster: o.Cluster, member: raft.Member{ID: MemberID(o.Cluster, o.Name), Name: o.Name, Address: o.Address},
+		domain: o.Domain, meta: info.Meta, machine: m, progress: o.Progress, size: info.Size}
 	work := filepath.Join(o.DataDir, unfinishedRestore)
-	r, err := s.grow(ctx, work)
+	r, err := s.create(ctx, work)
 	if err == nil {
 		err = moveIn(work, o.DataDir)
 	}
@@ -82,9 +82,9 @@ func emptyDir(dir string) (absent bool, err error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return true, nil
 	case err != nil:
-		return false, bad("data-dir", "%w", err)
+		return false, Errorf("data-dir", "%w", err)
 	case len(found) > 0:
-		return false, &ConfigError{Setting: "data-dir", Err: fmt.Errorf("%s is not empty (%s is in it): a restore makes a new directory and changes none", dir, found[0].Name())}
+		return false, &Error{Setting: "data-dir", Err: fmt.Errorf("%s is not empty (%s is in it): a restore makes a new directory and changes none", dir, found[0].Name())}
 	}
 	return false, nil
 }

@@ -16,12 +16,12 @@ import (
 // writer opens sessions through whichever node it is given, one after the other, and keeps the longest time without one.
 type writer struct {
 	mu      sync.Mutex
-	through *running
+	through *Node
 	longest time.Duration
 	writes  int
 }
 
-func (w *writer) use(r *running) {
+func (w *writer) use(r *Node) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.through = r
@@ -64,15 +64,15 @@ func (w *writer) step() (writes int, longest time.Duration) {
 }
 
 // rolling restarts the nodes one by one, each with changed settings, and has the writer use one that runs.
-func rolling(t *testing.T, nodes []*running, w *writer, change func(*Config)) {
+func rolling(t *testing.T, nodes []*Node, w *writer, change func(*Config)) {
 	t.Helper()
 	for i, old := range nodes {
 		w.use(nodes[(i+1)%len(nodes)])
-		old.halt()
+		old.Stop()
 		cfg := old.d.cfg
 		change(&cfg)
-		nodes[i] = run(t, cfg)
-		nodes[i].waitReady() // a majority answers, over the peers' connections and over NATS
+		nodes[i] = Start(t, cfg)
+		nodes[i].WaitReady() // a majority answers, over the peers' connections and over NATS
 	}
 }
 
@@ -81,11 +81,11 @@ func rolling(t *testing.T, nodes []*running, w *writer, change func(*Config)) {
 func TestFromPlaintextToAnotherAuthority(t *testing.T) {
 	t.Parallel()
 	first, second := credentialstest.New(t, "prod"), credentialstest.New(t, "prod")
-	cfgs := staticConfigs(t, 3)
+	cfgs := ClusterConfigs(t, 3)
 	for i := range cfgs {
 		cfgs[i].Cluster = "prod"
 	}
-	nodes := runAll(t, cfgs)
+	nodes := StartAll(t, cfgs)
 	w := &writer{through: nodes[0]}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -136,7 +136,7 @@ func TestFromPlaintextToAnotherAuthority(t *testing.T) {
 		writes, longest := w.step()
 		t.Logf("%s: %d writes, %v without one at the longest", step.name, writes, longest.Round(time.Millisecond))
 	}
-	if i := slices.IndexFunc(nodes, func(r *running) bool { return r.d.cfg.Insecure }); i >= 0 {
+	if i := slices.IndexFunc(nodes, func(r *Node) bool { return r.d.cfg.Insecure }); i >= 0 {
 		t.Error("a node still takes both")
 	}
 }

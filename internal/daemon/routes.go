@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// routesLook is how often the members are looked at for the routes to their NATS servers, clusterLook how often it is
+	// routesInterval is how often the members are looked at for the routes to their NATS servers, clusterIDInterval how often it is
 	// looked whether the cluster's ID is known, without which there are no routes.
-	routesLook  = time.Second
-	clusterLook = 20 * time.Millisecond
+	routesInterval    = time.Second
+	clusterIDInterval = 20 * time.Millisecond
 )
 
 // keepRoutes tells the embedded NATS server the ID of its cluster once that is known and, unless the settings name the
@@ -23,7 +23,7 @@ const (
 // finds servers that come, but forgets those that were away for a while.
 func (d *Daemon) keepRoutes(ctx context.Context) {
 	identified := false
-	every(ctx, clusterLook, func() bool {
+	every(ctx, clusterIDInterval, func() bool {
 		id := d.node.Status().ClusterID
 		if id.IsZero() {
 			return true
@@ -35,19 +35,19 @@ func (d *Daemon) keepRoutes(ctx context.Context) {
 		}
 		return false
 	})
-	if !identified || !d.cfg.routesFollow && !d.cfg.hasTLS() {
+	if !identified || !d.cfg.RoutesFollowMembers && !d.cfg.HasTLS() {
 		return
 	}
-	secure := d.cfg.onlyTLS()
+	secure := d.cfg.OnlyTLS()
 	var names []string
 	have := slices.Sorted(slices.Values(d.cfg.NATSRoutes))
-	every(ctx, routesLook, func() bool {
-		if d.cfg.routesFollow {
+	every(ctx, routesInterval, func() bool {
+		if d.cfg.RoutesFollowMembers {
 			have = d.followMembers(have)
 		} else {
 			names = d.followNames(names)
 		}
-		if d.cfg.hasTLS() && d.cfg.Insecure {
+		if d.cfg.HasTLS() && d.cfg.Insecure {
 			secure = d.followTLS(secure)
 		}
 		return true
@@ -118,7 +118,7 @@ func routesOf(members []raft.Member, self raft.MemberID) ([]string, error) {
 			others = append(others, m.Address)
 		}
 	}
-	routes, err := routesTo(others)
+	routes, err := RoutesTo(others)
 	slices.Sort(routes)
 	return slices.Compact(routes), err
 }

@@ -43,10 +43,10 @@ func value(f *dto.MetricFamily) (v float64) {
 	return v
 }
 
-// asked sends a client's JSON request and returns the answer, which has to be none of an error.
-func asked(t *testing.T, r *running, subject, body string) (answer map[string]any) {
+// callJSON sends a client's JSON request and returns the answer, which has to be none of an error.
+func callJSON(t *testing.T, r *Node, subject, body string) (answer map[string]any) {
 	t.Helper()
-	text := ask(t, r, subject, body)
+	text := Call(t, r, subject, body)
 	if err := json.Unmarshal([]byte(text), &answer); err != nil || answer["error"] != nil {
 		t.Fatalf("%s: %s %v", subject, text, err)
 	}
@@ -56,18 +56,18 @@ func asked(t *testing.T, r *running, subject, body string) (answer map[string]an
 // A node that starts again applies its log once more. What that log did was counted by the run that did it.
 func TestARestartCountsNothingTwice(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t, "n1")
-	before := run(t, cfg)
-	before.waitReady()
-	s := asked(t, before, "coord.v1.default.session.open", `{"ttl":"3600s","owner":"test"}`)
+	cfg := SingleConfig(t, "n1")
+	before := Start(t, cfg)
+	before.WaitReady()
+	s := callJSON(t, before, "coord.v1.default.session.open", `{"ttl":"3600s","owner":"test"}`)
 	for i := range 3 {
-		held := asked(t, before, "coord.v1.default.lock.acquire.demo", fmt.Sprintf(`{"session":%q,"secret":%q,"seq":%d}`, s["session"], s["secret"], 2*i+1))
-		asked(t, before, "coord.v1.default.lock.release.demo", fmt.Sprintf(`{"session":%q,"secret":%q,"seq":%d,"fence":%q}`, s["session"], s["secret"], 2*i+2, held["fence"]))
+		held := callJSON(t, before, "coord.v1.default.lock.acquire.demo", fmt.Sprintf(`{"session":%q,"secret":%q,"seq":%d}`, s["session"], s["secret"], 2*i+1))
+		callJSON(t, before, "coord.v1.default.lock.release.demo", fmt.Sprintf(`{"session":%q,"secret":%q,"seq":%d,"fence":%q}`, s["session"], s["secret"], 2*i+2, held["fence"]))
 	}
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	expect := func(when string, wants map[string]float64) {
 		t.Helper()
-		// A scrape shows old values if the applier does not respond within inspectLimit.
+		// A scrape shows old values if the applier does not respond within inspectTimeout.
 		testenv.Must(t, testenv.Poll("the metrics "+when, func() error {
 			got, refused, err := scrape(client, cfg.HTTPListen)
 			testenv.Must(t, err)
@@ -80,24 +80,24 @@ func TestARestartCountsNothingTwice(t *testing.T) {
 		}))
 	}
 	expect("after three holds", map[string]float64{"coordd_lock_wait_seconds": 3, "coordd_lock_hold_seconds": 3, "coordd_lock_grants_total": 3})
-	before.halt()
+	before.Stop()
 
-	run(t, cfg).waitReady()
+	Start(t, cfg).WaitReady()
 	expect("after a restart", map[string]float64{"coordd_lock_wait_seconds": 0, "coordd_lock_hold_seconds": 0, "coordd_lock_grants_total": 3})
 }
 
 // Whoever scrapes a node that stops has all of a document or none.
 func TestAScrapeWhileANodeStopsIsWholeOrRefused(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t, "n1")
-	r := run(t, cfg)
-	r.waitReady()
+	cfg := SingleConfig(t, "n1")
+	r := Start(t, cfg)
+	r.WaitReady()
 	var scrapers sync.WaitGroup
 	var first sync.WaitGroup
 	first.Add(4)
 	for i := range 4 {
 		scrapers.Go(func() {
-			client := &http.Client{Transport: &http.Transport{DisableKeepAlives: i%2 == 0}, Timeout: askLimit}
+			client := &http.Client{Transport: &http.Transport{DisableKeepAlives: i%2 == 0}, Timeout: RequestTimeout}
 			defer client.CloseIdleConnections()
 			for n := 0; ; n++ {
 				got, refused, err := scrape(client, cfg.HTTPListen)
@@ -117,9 +117,9 @@ func TestAScrapeWhileANodeStopsIsWholeOrRefused(t *testing.T) {
 		})
 	}
 	first.Wait()
-	r.halt()
+	r.Stop()
 	scrapers.Wait()
-	if log := r.log.String(); strings.Contains(log, "panic") {
+	if log := r.Log.String(); strings.Contains(log, "panic") {
 		t.Error("a scrape panicked")
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-// startOutside starts a NATS server beside the nodes.
-func startOutside(t *testing.T, addr string, opts server.Options) *server.Server {
+// StartExternalNATS starts a NATS server beside the nodes.
+func StartExternalNATS(t *testing.T, addr string, opts server.Options) *server.Server {
 	t.Helper()
 	opts.Host, opts.NoSigs, opts.NoLog = "127.0.0.1", true, true
 	if _, err := fmt.Sscanf(addr, "127.0.0.1:%d", &opts.Port); err != nil {
@@ -30,17 +30,17 @@ func startOutside(t *testing.T, addr string, opts server.Options) *server.Server
 	return s
 }
 
-func onOutside(t *testing.T, name, url, prefix string) Config {
+func ExternalConfig(t *testing.T, name, url, prefix string) Config {
 	t.Helper()
-	cfg := testConfig(t, name)
+	cfg := SingleConfig(t, name)
 	cfg.Cluster, cfg.NATSListen, cfg.NATSExternal, cfg.SubjectPrefix = name, "", url, prefix
 	return cfg
 }
 
-// tryLock takes a lock by a client of its own.
-func tryLock(t *testing.T, url string, opts ...client.Option) (*client.Lock, error) {
+// TryLock takes a lock by a client of its own.
+func TryLock(t *testing.T, url string, opts ...client.Option) (*client.Lock, error) {
 	t.Helper()
-	c, err := client.Connect(t.Context(), url, append(opts, client.WithTimeout(askLimit), client.WithTTL(time.Hour))...)
+	c, err := client.Connect(t.Context(), url, append(opts, client.WithTimeout(RequestTimeout), client.WithTTL(time.Hour))...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,29 +33,29 @@ func (d *Daemon) saveSnapshot(ctx context.Context, w io.Writer) (index uint64, e
 	if _, err := d.node.ReadBarrier(ctx); err != nil {
 		return 0, err
 	}
-	info, err := d.node.SaveSnapshot(ctx, &roomyWriter{w: w, free: func() (uint64, error) { return freeBytes(d.cfg.DataDir) }})
+	info, err := d.node.SaveSnapshot(ctx, &reserveWriter{w: w, free: func() (uint64, error) { return freeBytes(d.cfg.DataDir) }})
 	return info.Meta.Index, err
 }
 
-// roomyWriter stops before the disk is full. It looks each few MiB.
-type roomyWriter struct {
+// reserveWriter stops before the disk is full. It looks each few MiB.
+type reserveWriter struct {
 	w     io.Writer
 	free  func() (uint64, error)
 	until int // bytes that may be written before the next look
 }
 
-const roomyLook = 4 << 20
+const reserveCheckBytes = 4 << 20
 
-func (r *roomyWriter) Write(p []byte) (int, error) {
+func (r *reserveWriter) Write(p []byte) (int, error) {
 	if r.until -= len(p); r.until <= 0 {
 		free, err := r.free()
 		if err != nil {
 			return 0, err
 		}
-		if free < scratchReserve+roomyLook {
+		if free < scratchReserve+reserveCheckBytes {
 			return 0, fmt.Errorf("%w: %d MiB are free, and a snapshot leaves %d MiB", storage.ErrNoSpace, free>>20, scratchReserve>>20)
 		}
-		r.until = roomyLook
+		r.until = reserveCheckBytes
 	}
 	return r.w.Write(p)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
-// inspectLimit bounds what a scrape waits for a busy applier; the last known figures stand then.
-const inspectLimit = time.Second
+// inspectTimeout bounds what a scrape waits for a busy applier; the last known figures stand then.
+const inspectTimeout = time.Second
 
 // stateSource reads the state of a node for a scrape.
 type stateSource struct {
@@ -34,8 +34,8 @@ func (s *stateSource) read() metrics.State {
 	if err != nil {
 		free = 0 // whoever can't even ask has as little as nothing
 	}
-	d.knowPeers(st.Active.Members)
-	voters, unreachable := reached(&st, d.cfg.ElectionTimeoutMax)
+	d.registerPeerMetrics(st.Active.Members)
+	voters, unreachable := countVoters(&st, d.cfg.ElectionTimeoutMax)
 	return metrics.State{
 		HasLeader: st.Leader != 0, IsLeader: st.Leading && st.Lease, Term: st.Term,
 		CommitIndex: st.Commit, AppliedIndex: st.Applied, ProposalsPending: d.pending(&st),
@@ -73,7 +73,7 @@ func (s *stateSource) machine() (counts machine.Counts, ratio, marks float64) {
 		got <- figures{v.Counts(), v.LowestRemainingRatio(), v.MarkQuotaUsed()}
 	})
 	if asked {
-		limit := time.NewTimer(inspectLimit)
+		limit := time.NewTimer(inspectTimeout)
 		defer limit.Stop()
 		select {
 		case f := <-got:
@@ -94,37 +94,37 @@ func (s *stateSource) machine() (counts machine.Counts, ratio, marks float64) {
 
 // tolerance is how many more members may fail: on the leader those that answered lately are counted, on any
 // other member all voters are taken to be well while a leader is known.
-func tolerance(st *node.Status, lately time.Duration) int {
+func tolerance(st *node.Status, recent time.Duration) int {
 	voters, well := 0, 0
 	for _, m := range st.Active.Members {
 		if m.Learner {
 			continue
 		}
 		voters++
-		if m.ID == st.ID || (st.Role != raft.Leader && st.Leader != 0) || answeredLately(st, m.ID, lately) {
+		if m.ID == st.ID || (st.Role != raft.Leader && st.Leader != 0) || respondedRecently(st, m.ID, recent) {
 			well++
 		}
 	}
 	return max(well-(voters/2+1), 0)
 }
 
-// reached counts the voters, and on the leader the members of any kind that do not answer it.
-func reached(st *node.Status, lately time.Duration) (voters, unreachable int) {
+// countVoters counts the voters, and on the leader the members of any kind that do not answer it.
+func countVoters(st *node.Status, recent time.Duration) (voters, unreachable int) {
 	for _, m := range st.Active.Members {
 		if !m.Learner {
 			voters++
 		}
-		if st.Role == raft.Leader && m.ID != st.ID && !answeredLately(st, m.ID, lately) {
+		if st.Role == raft.Leader && m.ID != st.ID && !respondedRecently(st, m.ID, recent) {
 			unreachable++
 		}
 	}
 	return voters, unreachable
 }
 
-func answeredLately(st *node.Status, id raft.MemberID, lately time.Duration) bool {
+func respondedRecently(st *node.Status, id raft.MemberID, recent time.Duration) bool {
 	for _, p := range st.Peers {
 		if p.ID == id {
-			return p.LastContact >= 0 && p.LastContact <= 2*lately
+			return p.LastContact >= 0 && p.LastContact <= 2*recent
 		}
 	}
 	return false

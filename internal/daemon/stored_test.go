@@ -16,13 +16,13 @@ func TestStoredMarksAndTakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer archive.Close()
-	cfg := testConfig(t, "n1")
+	cfg := SingleConfig(t, "n1")
 	if err := os.CopyFS(cfg.DataDir, archive); err != nil {
 		t.Fatal(err)
 	}
 
 	// The snapshot is read by itself too: a node might do without it, by its log.
-	files, _ := filepath.Glob(filepath.Join(cfg.DataDir, snapshotsDir, "*.snap"))
+	files, _ := filepath.Glob(filepath.Join(cfg.DataDir, SnapshotsDir, "*.snap"))
 	if len(files) != 1 {
 		t.Fatalf("snapshots: %q", files)
 	}
@@ -34,23 +34,23 @@ func TestStoredMarksAndTakes(t *testing.T) {
 		t.Errorf("the snapshot has the marks %+v", marks)
 	}
 
-	r := run(t, cfg)
-	r.waitReady()
+	r := Start(t, cfg)
+	r.WaitReady()
 	for _, c := range []struct{ where, takeFence, markFence, doneAt string }{
 		{"snapshot", "2", "3", "2026-12-25T01:49:35.701645001Z"},
 		{"log", "4", "5", "2026-12-25T01:49:36.347439262Z"},
 	} {
-		take := r.ask("POST /locks/"+c.where+"?ttl=1h&owner=taker", "Idempotency-Key", "the-take-in-the-"+c.where).want(t, c.where, 200, "")
-		if take.text("fence") != c.takeFence {
+		take := r.Do("POST /locks/"+c.where+"?ttl=1h&owner=taker", "Idempotency-Key", "the-take-in-the-"+c.where).Want(t, c.where, 200, "")
+		if take.Text("fence") != c.takeFence {
 			t.Errorf("the take in the %s had fence %s, and its repeat is told %v", c.where, c.takeFence, take)
 		}
-		job := r.ask("POST /jobs/nightly?key="+c.where).want(t, c.where, 200, "")
-		mark, _ := job.fields["mark"].(map[string]any)
-		if job.text("state") != "DONE" || mark["owner"] != "worker" || mark["fence"] != c.markFence || mark["done_at"] != c.doneAt {
+		job := r.Do("POST /jobs/nightly?key="+c.where).Want(t, c.where, 200, "")
+		mark, _ := job.Fields["mark"].(map[string]any)
+		if job.Text("state") != "DONE" || mark["owner"] != "worker" || mark["fence"] != c.markFence || mark["done_at"] != c.doneAt {
 			t.Errorf("the job in the %s was done at %s under fence %s: %v", c.where, c.doneAt, c.markFence, job)
 		}
 	}
-	if job := r.ask("POST /jobs/nightly?key=deleted"); job.text("state") != "RUN" {
+	if job := r.Do("POST /jobs/nightly?key=deleted"); job.Text("state") != "RUN" {
 		t.Errorf("the job whose mark was deleted: %v", job)
 	}
 }

@@ -12,19 +12,19 @@ import (
 )
 
 const (
-	// startingLook is how often a node that does not serve yet looks whether it does, servingLook how often one that does
+	// startingInterval is how often a node that does not serve yet looks whether it does, servingInterval how often one that does
 	// looks whether there is another state to tell.
-	startingLook = 100 * time.Millisecond
-	servingLook  = time.Second
-	// serveLimit bounds one check of readiness, as /readyz does.
-	serveLimit = time.Second
+	startingInterval = 100 * time.Millisecond
+	servingInterval  = time.Second
+	// readyCheckTimeout bounds one check of readiness, as /readyz does.
+	readyCheckTimeout = time.Second
 	// feedsPerWatchdog is how often within its time the watchdog is told that this process works.
 	feedsPerWatchdog = 3
 )
 
-// managed is what the service manager (systemd) has been told.
-type managed struct {
-	by        sdnotify.Manager
+// managerState is what the service manager (systemd) has been told.
+type managerState struct {
+	notifier  sdnotify.Manager
 	unreached atomic.Bool // the last message did not get there
 
 	mu       sync.Mutex // also held while the configuration is read again: a start that ends meanwhile is told afterwards
@@ -40,28 +40,28 @@ func (d *Daemon) findManager() {
 	if err != nil {
 		d.log.Warn("the service manager is not told that this node serves", "error", err)
 	}
-	d.manager.by = by
+	d.manager.notifier = by
 }
 
-// tell sends lines to the manager. What it does not get, a later message says again.
-func (d *Daemon) tell(lines ...string) bool {
-	err := d.manager.by.Send(lines...)
+// notify sends lines to the manager. What it does not get, a later message says again.
+func (d *Daemon) notify(lines ...string) bool {
+	err := d.manager.notifier.Send(lines...)
 	if failed := err != nil; d.manager.unreached.Swap(failed) != failed && failed { // once, not at each try
 		d.log.Warn("the service manager was not reached", "error", err)
 	}
 	return err == nil
 }
 
-// inform tells the manager when this node serves, its state, and that it works, until the returned function is called.
-func (d *Daemon) inform() (end func()) {
-	if !d.manager.by.Listens() {
+// startNotifying tells the manager when this node serves, its state, and that it works, until the returned function is called.
+func (d *Daemon) startNotifying() (end func()) {
+	if !d.manager.notifier.Listens() {
 		return func() {}
 	}
 	return inBackground(func(ctx context.Context) {
-		every(ctx, startingLook, func() bool { return !d.tellServing(ctx) })
-		every(ctx, servingLook, func() bool { d.tellState(); return true })
+		every(ctx, startingInterval, func() bool { return !d.notifyReady(ctx) })
+		every(ctx, servingInterval, func() bool { d.notifyState(); return true })
 	}, func(ctx context.Context) {
-		if limit := d.manager.by.Watchdog(); limit > 0 {
+		if limit := d.manager.notifier.Watchdog(); limit > 0 {
 			every(ctx, limit/feedsPerWatchdog, func() bool { d.feedWatchdog(ctx, d.node.Alive); return true })
 		}
 	})
@@ -90,28 +90,28 @@ func every(ctx context.Context, period time.Duration, f func() bool) {
 	}
 }
 
-// tellServing tells the manager that this node is ready once /readyz would say so, and what it waits for until then. It
+// notifyReady tells the manager that this node is ready once /readyz would say so, and what it waits for until then. It
 // returns false if there is more to tell.
-func (d *Daemon) tellServing(ctx context.Context) bool {
-	missing := d.firstMissing(ctx)
+func (d *Daemon) notifyReady(ctx context.Context) bool {
+	missing := d.firstFailedCheck(ctx)
 	d.manager.mu.Lock()
 	defer d.manager.mu.Unlock()
 	if d.manager.stopping {
 		return true
 	}
 	if missing != nil {
-		d.showState("starting: " + missing.Error())
+		d.notifyStatusText("starting: " + missing.Error())
 		return false
 	}
 	d.manager.state = d.stateText()
-	d.manager.ready = d.tell(sdnotify.Ready, sdnotify.Status(d.manager.state))
+	d.manager.ready = d.notify(sdnotify.Ready, sdnotify.Status(d.manager.state))
 	return d.manager.ready
 }
 
-// firstMissing is the first check of readiness that fails.
-func (d *Daemon) firstMissing(ctx context.Context) error {
+// firstFailedCheck is the first check of readiness that fails.
+func (d *Daemon) firstFailedCheck(ctx context.Context) error {
 	for _, c := range d.checks() {
-		ctx, cancel := context.WithTimeout(ctx, serveLimit)
+		ctx, cancel := context.WithTimeout(ctx, readyCheckTimeout)
 		err := c.Run(ctx)
 		cancel()
 		if err != nil {
@@ -121,15 +121,15 @@ func (d *Daemon) firstMissing(ctx context.Context) error {
 	return nil
 }
 
-func (d *Daemon) tellState() {
+func (d *Daemon) notifyState() {
 	d.manager.mu.Lock()
 	defer d.manager.mu.Unlock()
-	d.showState(d.stateText())
+	d.notifyStatusText(d.stateText())
 }
 
-// showState tells a state that is another than the last one.
-func (d *Daemon) showState(text string) {
-	if text != d.manager.state && !d.manager.stopping && d.tell(sdnotify.Status(text)) {
+// notifyStatusText tells a state that is another than the last one.
+func (d *Daemon) notifyStatusText(text string) {
+	if text != d.manager.state && !d.manager.stopping && d.notify(sdnotify.Status(text)) {
 		d.manager.state = text
 	}
 }
@@ -152,16 +152,16 @@ func (d *Daemon) stateText() string {
 // takes, since how long that may be is the manager's to decide.
 func (d *Daemon) feedWatchdog(ctx context.Context, alive func(context.Context) error) {
 	if alive(ctx) == nil {
-		d.tell(sdnotify.Alive)
+		d.notify(sdnotify.Alive)
 	}
 }
 
-// tellStopping tells the manager that this node ends by itself.
-func (d *Daemon) tellStopping() {
+// notifyStopping tells the manager that this node ends by itself.
+func (d *Daemon) notifyStopping() {
 	d.manager.mu.Lock()
 	defer d.manager.mu.Unlock()
 	d.manager.stopping = true
-	d.tell(sdnotify.Stopping, sdnotify.Status("stopping"))
+	d.notify(sdnotify.Stopping, sdnotify.Status("stopping"))
 }
 
 // Reload reads what can change while a node runs and uses it, as Tune does, and tells the service manager when that begins
@@ -170,8 +170,8 @@ func (d *Daemon) Reload(read func() (Tunables, error)) error {
 	d.manager.mu.Lock()
 	defer d.manager.mu.Unlock()
 	if d.manager.ready && !d.manager.stopping { // otherwise the end would be taken for that of the start
-		d.tell(sdnotify.Reloading())
-		defer d.tell(sdnotify.Ready)
+		d.notify(sdnotify.Reloading())
+		defer d.notify(sdnotify.Ready)
 	}
 	t, err := read()
 	if err != nil {

@@ -62,14 +62,14 @@ func (m *serviceManager) readThrough(what string) []string {
 	}
 }
 
-func holds(messages []string, what string) bool {
+func containsMessage(messages []string, what string) bool {
 	return strings.Contains(strings.Join(messages, "\n"), what)
 }
 
 func TestTheServiceManagerIsToldTheWholeLife(t *testing.T) {
 	t.Parallel()
 	m := newServiceManager(t, "300000")
-	r := runManaged(t, testConfig(t, "n1"), m.by)
+	r := runManaged(t, SingleConfig(t, "n1"), m.by)
 	start := m.readThrough("READY=1")
 	if last := start[len(start)-1]; !strings.Contains(last, "STATUS=leader of 1 members in term ") {
 		t.Errorf("ready with %q", last)
@@ -78,7 +78,7 @@ func TestTheServiceManagerIsToldTheWholeLife(t *testing.T) {
 	if err := errors.Join(r.d.checkMember(t.Context()), r.d.checkApplied(t.Context()), r.d.checkRead(t.Context())); err != nil {
 		t.Errorf("READY=1 came before the node was ready: %v", err)
 	}
-	r.waitReady()
+	r.WaitReady()
 	m.readThrough("WATCHDOG=1")
 
 	reload := func(read func() (Tunables, error)) {
@@ -91,9 +91,9 @@ func TestTheServiceManagerIsToldTheWholeLife(t *testing.T) {
 	reload(func() (Tunables, error) { return Tunables{LogLevel: "debug", PhiThreshold: 16}, nil })
 	reload(func() (Tunables, error) { return Tunables{}, errBroken })
 
-	r.cancel()
+	r.Cancel()
 	m.readThrough("STOPPING=1\nSTATUS=stopping")
-	if err := r.end(); err != nil {
+	if err := r.Wait(); err != nil {
 		t.Error(err)
 	}
 }
@@ -103,8 +103,8 @@ var errBroken = errors.New("broken file")
 func TestANodeWithoutItsClusterIsNotReady(t *testing.T) {
 	t.Parallel()
 	m := newServiceManager(t, "300000")
-	cfg := testConfig(t, "n1")
-	me, other := freeAddr(t), freeAddr(t)
+	cfg := SingleConfig(t, "n1")
+	me, other := FreeAddr(t), FreeAddr(t)
 	cfg.PeerListen, cfg.Peers = me, []Peer{{Name: "n1", Address: me}, {Name: "n2", Address: other}}
 	r := runManaged(t, cfg, m.by)
 	said := m.readThrough("STATUS=starting: ")
@@ -114,9 +114,9 @@ func TestANodeWithoutItsClusterIsNotReady(t *testing.T) {
 		t.Error(err)
 	}
 	said = append(said, m.readThrough("WATCHDOG=1")...)
-	r.cancel()
+	r.Cancel()
 	said = append(said, m.readThrough("STOPPING=1")...)
-	if holds(said, "READY=1") || holds(said, "RELOADING=1") {
+	if containsMessage(said, "READY=1") || containsMessage(said, "RELOADING=1") {
 		t.Errorf("a node without a leader said %q", said)
 	}
 }
@@ -124,10 +124,10 @@ func TestANodeWithoutItsClusterIsNotReady(t *testing.T) {
 func TestTheWatchdogIsFedOnlyWhileTheProcessWorks(t *testing.T) {
 	t.Parallel()
 	m := newServiceManager(t, "30000")
-	d := New(testConfig(t, "n1"), io.Discard)
-	d.manager.by = m.by
+	d := New(SingleConfig(t, "n1"), io.Discard)
+	d.manager.notifier = m.by
 	d.feedWatchdog(t.Context(), func(context.Context) error { return errors.New("stands still") })
-	d.tell("END=1")
+	d.notify("END=1")
 	if said := m.readThrough("END=1"); len(said) != 1 {
 		t.Errorf("a process that stands still said %q", said)
 	}
@@ -136,7 +136,7 @@ func TestTheWatchdogIsFedOnlyWhileTheProcessWorks(t *testing.T) {
 }
 
 // runManaged runs a node that a service manager started.
-func runManaged(t *testing.T, cfg Config, by sdnotify.Manager) *running {
+func runManaged(t *testing.T, cfg Config, by sdnotify.Manager) *Node {
 	t.Helper()
-	return runWith(t, cfg, func(d *Daemon) { d.manager.by = by })
+	return StartWith(t, cfg, func(d *Daemon) { d.manager.notifier = by })
 }

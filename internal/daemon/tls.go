@@ -12,21 +12,21 @@ import (
 
 // startTLS loads the node's certificate, if it has one, and looks after its files from then on.
 func (d *Daemon) startTLS() error {
-	if !d.cfg.hasTLS() {
+	if !d.cfg.HasTLS() {
 		return nil
 	}
-	cfg := d.cfg.credentials()
+	cfg := d.cfg.Credentials()
 	cfg.Logger = d.log.Named("tls")
 	cfg.Changed = func(end time.Time) { d.metrics.CertificateEnds("node", end) }
 	creds, err := credentials.Load(cfg)
 	if err != nil {
-		return tlsFault(err)
+		return TLSError(err)
 	}
 	d.creds.Store(creds)
 	if d.cfg.Insecure {
 		d.log.Warn("members and clients are taken without TLS too; start without --insecure when all of them have it")
 	}
-	d.watching = inBackground(creds.Watch)
+	d.stopCertWatch = inBackground(creds.Watch)
 	return nil
 }
 

@@ -15,27 +15,27 @@ import (
 func TestAClusterWithTLS(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "prod")
-	cfgs := staticConfigs(t, 3)
+	cfgs := ClusterConfigs(t, 3)
 	for i := range cfgs {
 		withTLS(t, &cfgs[i], a)
 	}
-	nodes := runAll(t, cfgs)
+	nodes := StartAll(t, cfgs)
 	testenv.Must(t, testenv.Poll("TLS with all members", func() error {
-		for id, s := range leaderOf(nodes).d.peers.Stats() {
+		for id, s := range WaitLeader(nodes).d.peers.Stats() {
 			if !s.Secure {
 				return fmt.Errorf("no TLS with member %s: %+v", id, s)
 			}
 		}
 		return nil
 	}))
-	checkTLSEndpoints(t, leaderOf(nodes), a)
+	checkTLSEndpoints(t, WaitLeader(nodes), a)
 }
 
 // A removed member that keeps running loses its peer connections and its NATS routes, even listed ones.
 func TestARemovedMemberIsCutOff(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "prod")
-	cfgs := staticConfigs(t, 3)
+	cfgs := ClusterConfigs(t, 3)
 	for i := range cfgs {
 		withTLS(t, &cfgs[i], a)
 		if i == 0 {
@@ -48,11 +48,11 @@ func TestARemovedMemberIsCutOff(t *testing.T) {
 			}
 		}
 	}
-	nodes := runAll(t, cfgs)
+	nodes := StartAll(t, cfgs)
 	for _, r := range nodes {
 		testenv.Eventually(t, "routes to all", func() bool { return len(r.d.nats.Remotes()) == 2 })
 	}
-	removeMember(nodes, memberID("prod", "n3"))
+	removeMember(nodes, MemberID("prod", "n3"))
 	for _, r := range nodes[:2] {
 		testenv.Eventually(t, "no route to who was removed", func() bool { return !slices.Contains(r.d.nats.Remotes(), "n3") })
 	}

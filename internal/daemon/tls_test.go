@@ -30,26 +30,26 @@ func withTLS(t *testing.T, cfg *Config, a credentialstest.Authority, others ...c
 func TestTLSEndpointsOfOneNode(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "prod")
-	cfg := testConfig(t, "n1")
-	cfg.NATSClusterListen = freeAddr(t)
+	cfg := SingleConfig(t, "n1")
+	cfg.NATSClusterListen = FreeAddr(t)
 	withTLS(t, &cfg, a)
-	r := run(t, cfg)
-	r.waitReady() // without TLS, which is allowed on loopback
+	r := Start(t, cfg)
+	r.WaitReady() // without TLS, which is allowed on loopback
 	checkTLSEndpoints(t, r, a)
 }
 
 // checkTLSEndpoints checks the NATS and HTTP addresses of a node with a certificate from a.
-func checkTLSEndpoints(t *testing.T, r *running, a credentialstest.Authority) {
+func checkTLSEndpoints(t *testing.T, r *Node, a credentialstest.Authority) {
 	t.Helper()
-	if _, err := nats.Connect("nats://"+r.d.cfg.NATSListen, nats.MaxReconnects(0), nats.Timeout(askLimit)); err == nil || !strings.Contains(err.Error(), "x509: certificate signed by unknown authority") {
+	if _, err := nats.Connect("nats://"+r.d.cfg.NATSListen, nats.MaxReconnects(0), nats.Timeout(RequestTimeout)); err == nil || !strings.Contains(err.Error(), "x509: certificate signed by unknown authority") {
 		t.Errorf("NATS without the authority: %v", err)
 	}
-	nc, err := nats.Connect("nats://"+r.d.cfg.NATSListen, nats.RootCAs(r.d.cfg.NodeTLSCA), nats.Timeout(askLimit))
+	nc, err := nats.Connect("nats://"+r.d.cfg.NATSListen, nats.RootCAs(r.d.cfg.NodeTLSCA), nats.Timeout(RequestTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer nc.Close()
-	if msg := request(t, nc, "coord.v1.default.session.open", `{"ttl":"5s"}`); msg.Header.Get("Nats-Service-Error") != "" {
+	if msg := Request(t, nc, "coord.v1.default.session.open", `{"ttl":"5s"}`); msg.Header.Get("Nats-Service-Error") != "" {
 		t.Errorf("session.open: %s", msg.Data)
 	}
 	if got := r.d.httpURL(); got != "https://"+r.d.cfg.HTTPListen {
@@ -110,9 +110,9 @@ func TestHTTPFromOtherMachines(t *testing.T) {
 			next.ServeHTTP(w, r)
 		})
 	}
-	server := &http.Server{ConnContext: withWebConn, Handler: far(guarded(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") }), false))}
+	server := &http.Server{ConnContext: withConn, Handler: far(requireTLS(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") }), false))}
 	done := make(chan error, 1)
-	go func() { done <- server.Serve(webListener{listener, a.Member(t, "n1").Clients(false)}) }()
+	go func() { done <- server.Serve(optionalTLSListener{listener, a.Member(t, "n1").Clients(false)}) }()
 	defer func() { server.Close(); <-done }()
 	pair := a.Pair(t, credentials.Name{Cluster: "prod", Client: "prometheus"}, time.Hour)
 	cert, err := tls.X509KeyPair(pair.Cert, pair.Key)

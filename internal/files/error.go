@@ -44,11 +44,11 @@ func ExplainIn(dir string, err error) *Error {
 	if e != nil {
 		err = e.Err
 	}
-	no, path := numberOf(dir, err), pathOf(err)
+	no, path := errnoOf(dir, err), pathOf(err)
 	if path == "" && dir != "" {
 		path = dir
 		if no == syscall.EACCES || no == syscall.EPERM || no == syscall.EROFS {
-			path = firstClosed(dir)
+			path = firstInaccessible(dir)
 		}
 	}
 	if path == "" && no != syscall.EMFILE && no != syscall.ENFILE { // of a connection, or a process
@@ -57,7 +57,7 @@ func ExplainIn(dir string, err error) *Error {
 	e, what := &Error{Err: err}, path
 	switch no {
 	case syscall.EACCES, syscall.EPERM:
-		e.Why, e.Do = closed(dir, path)
+		e.Why, e.Do = explainDenied(dir, path)
 		e.alone = dir == ""
 	case syscall.EROFS:
 		e.Why = "the file system of " + what + " is mounted read-only"
@@ -92,18 +92,18 @@ func ExplainIn(dir string, err error) *Error {
 	return e
 }
 
-// known are the errors that are found in a text too, in an order in which none is a part of a later one.
-var known = []syscall.Errno{syscall.EACCES, syscall.EPERM, syscall.EROFS, syscall.ENFILE, syscall.EMFILE, syscall.ENOSPC, syscall.EDQUOT, syscall.EIO,
+// knownErrnos are the errors that are found in a text too, in an order in which none is a part of a later one.
+var knownErrnos = []syscall.Errno{syscall.EACCES, syscall.EPERM, syscall.EROFS, syscall.ENFILE, syscall.EMFILE, syscall.ENOSPC, syscall.EDQUOT, syscall.EIO,
 	syscall.ENOMEM, syscall.ESTALE, syscall.ENOTCONN, syscall.ENOLCK}
 
-func numberOf(dir string, err error) (no syscall.Errno) {
+func errnoOf(dir string, err error) (no syscall.Errno) {
 	if errors.As(err, &no) {
 		return no
 	}
 	if dir == "" {
 		return 0
 	}
-	for _, no := range known {
+	for _, no := range knownErrnos {
 		if strings.Contains(err.Error(), ": "+no.Error()) {
 			return no
 		}

@@ -54,7 +54,7 @@ func TestALinkToWhatIsNotMounted(t *testing.T) {
 func TestWhoMayNotAndWhatIsEnough(t *testing.T) {
 	t.Parallel()
 	const dir = "/data/n1"
-	for want, o := range map[string]obstacle{
+	for want, o := range map[string]accessDenial{
 		"runs as user 7 and can't read /data/n1/journal, which is user 0's|chown -R 7 /data/n1":                                                 {me: 7, path: dir + "/journal", dir: dir, dirOwner: 7},
 		"runs as user 7 and can't write /data/n1/journal, which is user 0's|chown -R 7 /data/n1":                                                {me: 7, path: dir + "/journal", readable: true, dir: dir, dirOwner: 7},
 		"can't write in /data/n1/badger, which is user 0's|chown -R 7 /data/n1":                                                                 {me: 7, path: dir + "/badger", mode: fs.ModeDir | 0o755, readable: true, dir: dir, dirOwner: 7},

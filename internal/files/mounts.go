@@ -27,7 +27,7 @@ func NotMounted(dir string) error {
 			}
 		}
 	}
-	point := missing(resolved(dir), wanted, mountedIn(string(mounted)))
+	point := missingMount(resolveLinks(dir), wanted, mountedIn(string(mounted)))
 	if point == "" {
 		return nil
 	}
@@ -35,8 +35,8 @@ func NotMounted(dir string) error {
 		Do: "mount " + point + ", and start this again; if nothing is to be there any more, take it out of /etc/fstab or its .mount unit", Passes: true}
 }
 
-// resolved follows the links in the part of a path that is there.
-func resolved(path string) string {
+// resolveLinks follows the links in the part of a path that is there.
+func resolveLinks(path string) string {
 	for p := path; p != filepath.Dir(p); p = filepath.Dir(p) {
 		if real, err := filepath.EvalSymlinks(p); err == nil {
 			return filepath.Join(real, strings.TrimPrefix(path, p))
@@ -45,8 +45,8 @@ func resolved(path string) string {
 	return path
 }
 
-// missing is the mount point that dir would be on and is not.
-func missing(dir string, wanted, mounted []string) string {
+// missingMount is the mount point that dir would be on and is not.
+func missingMount(dir string, wanted, mounted []string) string {
 	deepest := func(points []string) (at string) {
 		for _, p := range points {
 			if len(p) > len(at) && within(dir, p) {

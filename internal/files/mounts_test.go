@@ -7,11 +7,11 @@ func TestADiskThatIsNotMountedYet(t *testing.T) {
 	wanted := wantedIn("# a table\nUUID=1 / ext4 defaults 0 1\nUUID=2 none swap sw 0 0\nUUID=3 /data\\040disk/ ext4 nofail 0 2\nUUID=4 /srv/db ext4\n")
 	info := "22 1 8:1 / / rw - ext4 /dev/a rw\n23 22 8:2 / /srv/db rw - ext4 /dev/b rw\n"
 	for dir, want := range map[string]string{"/data disk/n1": "/data disk", "/data disk": "/data disk", "/data disk2": "", "/srv/db/n1": "", "/srv": "", "/": ""} {
-		if got := missing(dir, wanted, mountedIn(info)); got != want {
+		if got := missingMount(dir, wanted, mountedIn(info)); got != want {
 			t.Errorf("%s: %q, want %q", dir, got, want)
 		}
 	}
-	if got := missing("/data disk/sub/n1", wanted, mountedIn(info+"24 22 8:3 / /data\\040disk/sub rw - ext4 /dev/c rw\n")); got != "" {
+	if got := missingMount("/data disk/sub/n1", wanted, mountedIn(info+"24 22 8:3 / /data\\040disk/sub rw - ext4 /dev/c rw\n")); got != "" {
 		t.Errorf("a disk that is mounted further down: %q", got)
 	}
 }

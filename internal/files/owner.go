@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 )
 
-// firstClosed finds the first thing in a directory that this process can't read and write, as far as it can look; dir: there is none.
-func firstClosed(dir string) string {
+// firstInaccessible finds the first thing in a directory that this process can't read and write, as far as it can look; dir: there is none.
+func firstInaccessible(dir string) string {
 	found := dir
 	_ = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.Type().IsRegular() && !opens(path, os.O_RDWR) || d.IsDir() && !changes(path) {
+		if err != nil || d.Type().IsRegular() && !canOpen(path, os.O_RDWR) || d.IsDir() && !canModify(path) {
 			found = path
 			return fs.SkipAll
 		}
@@ -21,7 +21,7 @@ func firstClosed(dir string) string {
 	return found
 }
 
-func opens(path string, flag int) bool {
+func canOpen(path string, flag int) bool {
 	f, err := os.OpenFile(path, flag, 0)
 	if err != nil {
 		return false
@@ -30,8 +30,8 @@ func opens(path string, flag int) bool {
 	return true
 }
 
-// obstacle is what is closed to a process, and who they are.
-type obstacle struct {
+// accessDenial is what is closed to a process, and who they are.
+type accessDenial struct {
 	me, owner int    // users, by their numbers
 	path      string // what is closed
 	mode      fs.FileMode
@@ -41,9 +41,9 @@ type obstacle struct {
 	dirOwner  int
 }
 
-// closed says of what is closed to this process whose it is, and what is enough.
-func closed(dir, path string) (why, do string) {
-	o := obstacle{me: os.Geteuid(), dir: dir}
+// explainDenied says of what is closed to this process whose it is, and what is enough.
+func explainDenied(dir, path string) (why, do string) {
+	o := accessDenial{me: os.Geteuid(), dir: dir}
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		o.missing = path
@@ -56,7 +56,7 @@ func closed(dir, path string) (why, do string) {
 	if o.owner, known = ownerOf(info); err != nil || !known {
 		return "this process can't use " + path, "let the user that runs it read and write there"
 	}
-	o.path, o.mode, o.readable = path, info.Mode(), !info.Mode().IsRegular() && !info.IsDir() || opens(path, os.O_RDONLY)
+	o.path, o.mode, o.readable = path, info.Mode(), !info.Mode().IsRegular() && !info.IsDir() || canOpen(path, os.O_RDONLY)
 	if top, err := os.Stat(dir); dir != "" && err == nil {
 		o.dirOwner, _ = ownerOf(top)
 	}
@@ -64,7 +64,7 @@ func closed(dir, path string) (why, do string) {
 }
 
 // explain never takes from a user what is rightly his: only what is in a user's own directory is to become that user's.
-func (o *obstacle) explain() (why, do string) {
+func (o *accessDenial) explain() (why, do string) {
 	verb, bits := "write", "w"
 	switch {
 	case o.mode.IsDir() && (o.missing != "" || o.readable):

@@ -6,4 +6,4 @@ import "io/fs"
 
 func ownerOf(fs.FileInfo) (int, bool) { return 0, false }
 
-func changes(string) bool { return true }
+func canModify(string) bool { return true }

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// changes reports whether this process may make files in a directory.
-func changes(dir string) bool {
+// canModify reports whether this process may make files in a directory.
+func canModify(dir string) bool {
 	return unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK|unix.X_OK, unix.AT_EACCESS) == nil
 }
 

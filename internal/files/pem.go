@@ -87,7 +87,7 @@ func KeyPair(cert, private []byte) (tls.Certificate, error) {
 	return tls.X509KeyPair(plain.Bytes(), pem.EncodeToMemory(k))
 }
 
-const begin = "-----BEGIN "
+const pemBegin = "-----BEGIN "
 
 // pemBlocks returns every block of a file; there is one at least. What stands between them may explain them, and must not be one itself.
 func pemBlocks(text []byte, what string) (blocks []*pem.Block, err error) {
@@ -95,7 +95,7 @@ func pemBlocks(text []byte, what string) (blocks []*pem.Block, err error) {
 	if strings.TrimSpace(plain) == "" {
 		return nil, errors.New("it is empty")
 	}
-	parts := strings.Split(plain, begin)
+	parts := strings.Split(plain, pemBegin)
 	if len(parts) == 1 && text[0] == 0x30 { // an ASN.1 sequence
 		return nil, errors.New("it is in binary format (DER or PKCS #12), not in PEM: `openssl x509`, `openssl pkey` and `openssl pkcs12` turn it into text")
 	}
@@ -103,7 +103,7 @@ func pemBlocks(text []byte, what string) (blocks []*pem.Block, err error) {
 	for i, part := range parts {
 		between := part
 		if i > 0 {
-			block, rest := pem.Decode([]byte(begin + part))
+			block, rest := pem.Decode([]byte(pemBegin + part))
 			if block == nil {
 				kind, _, _ := strings.Cut(part, "-")
 				return nil, fmt.Errorf("part %d of it (%s) is damaged or cut off", i, strings.TrimSpace(kind))
@@ -111,7 +111,7 @@ func pemBlocks(text []byte, what string) (blocks []*pem.Block, err error) {
 			block.Type = strings.ToUpper(strings.Join(strings.Fields(block.Type), " "))
 			blocks, between = append(blocks, block), string(rest)
 		}
-		if err := unread(between, line+strings.Count(part, "\n")-strings.Count(between, "\n")); err != nil {
+		if err := unparsedError(between, line+strings.Count(part, "\n")-strings.Count(between, "\n")); err != nil {
 			return nil, err
 		}
 		line += strings.Count(part, "\n")
@@ -127,8 +127,8 @@ var (
 	coded = regexp.MustCompile(`^[A-Za-z0-9+/]{60,}=*$`)
 )
 
-// unread names the first line of a text that belongs to something which the blocks don't have; first is the number of its first line.
-func unread(text string, first int) error {
+// unparsedError names the first line of a text that belongs to something which the blocks don't have; first is the number of its first line.
+func unparsedError(text string, first int) error {
 	for i, line := range strings.Split(text, "\n") {
 		switch {
 		case strings.Contains(line, "\uFFFD"), strings.ContainsFunc(line, func(r rune) bool { return !unicode.IsPrint(r) && !unicode.IsSpace(r) }):

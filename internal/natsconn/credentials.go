@@ -15,7 +15,7 @@ type Reader func(path string) ([]byte, error)
 
 // Credentials returns the option for a file with a JWT and its key.
 func Credentials(path string, read Reader) (nats.Option, error) {
-	if pair, err := key(path, read); err != nil {
+	if pair, err := loadKey(path, read); err != nil {
 		return nil, err
 	} else {
 		pair.Wipe()
@@ -31,7 +31,7 @@ func Credentials(path string, read Reader) (nats.Option, error) {
 
 // NKey returns the option for a file with the seed of an nkey.
 func NKey(path string, read Reader) (nats.Option, error) {
-	pair, err := key(path, read)
+	pair, err := loadKey(path, read)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func NKey(path string, read Reader) (nats.Option, error) {
 
 func signer(path string, read Reader) nats.SignatureHandler {
 	return func(nonce []byte) ([]byte, error) {
-		pair, err := key(path, read)
+		pair, err := loadKey(path, read)
 		if err != nil {
 			return nil, err
 		}
@@ -54,7 +54,7 @@ func signer(path string, read Reader) nats.SignatureHandler {
 	}
 }
 
-func key(path string, read Reader) (nkeys.KeyPair, error) {
+func loadKey(path string, read Reader) (nkeys.KeyPair, error) {
 	text, err := read(path)
 	if err != nil {
 		return nil, err

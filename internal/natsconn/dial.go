@@ -33,12 +33,12 @@ func Dial(ctx context.Context, urls string, options []nats.Option) (*nats.Conn, 
 }
 
 const (
-	// lookPatience bounds a look at a server, besides the tries to connect.
-	lookPatience = 500 * time.Millisecond
-	// lookPeriod is how often the servers are looked at while they are tried: a look is as much work for them as a try.
-	lookPeriod = time.Second
-	// busyPeriod is that of servers that have many to let in.
-	busyPeriod = 20 * time.Second
+	// probeTimeout bounds a look at a server, besides the tries to connect.
+	probeTimeout = 500 * time.Millisecond
+	// probeInterval is how often the servers are looked at while they are tried: a look is as much work for them as a try.
+	probeInterval = time.Second
+	// busyInterval is that of servers that have many to let in.
+	busyInterval = 20 * time.Second
 )
 
 // Diagnoser says whether tries to connect that failed are worth more, and why they fail.
@@ -52,24 +52,24 @@ type Diagnoser struct {
 // Final returns why no other try would do better, nil if one may.
 func (j *Diagnoser) Final(ctx context.Context, err error) *DialError {
 	kind := kindOf(err)
-	if len(j.URLs) == 1 && kind.lasting() {
+	if len(j.URLs) == 1 && kind.permanent() {
 		return &DialError{[]Fault{{j.URLs[0], kind, err}}}
 	}
 	// Where nobody listens at the last of several, what the others said is not known. What is slow is not asked for more than a greeting.
-	hidden := len(j.URLs) > 1 && (kind == Absent || kind.lasting())
+	hidden := len(j.URLs) > 1 && (kind == Absent || kind.permanent())
 	if !hidden && kind != Silent || time.Now().Before(j.next) || ctx.Err() != nil {
 		return nil
 	}
 	if hidden {
-		j.seen = look(ctx, j.URLs, j.Options)
+		j.seen = probe(ctx, j.URLs, j.Options)
 	} else {
-		j.seen = greetings(ctx, j.URLs, err)
+		j.seen = diagnoseAll(ctx, j.URLs, err)
 	}
-	j.next = time.Now().Add(lookPeriod)
+	j.next = time.Now().Add(probeInterval)
 	if j.seen != nil && j.seen.Kind() == Busy { // it was seen to be NATS, and has enough to do without more looks
-		j.next = time.Now().Add(busyPeriod)
+		j.next = time.Now().Add(busyInterval)
 	}
-	if j.seen == nil || !j.seen.lasting() {
+	if j.seen == nil || !j.seen.permanent() {
 		return nil
 	}
 	return j.seen
@@ -80,45 +80,45 @@ func (j *Diagnoser) Why(ctx context.Context, err error) *DialError {
 	kind := kindOf(err)
 	var e *DialError
 	switch {
-	case ctx.Err() != nil, time.Now().Before(j.next.Add(lookPeriod)): // it looked a moment ago
+	case ctx.Err() != nil, time.Now().Before(j.next.Add(probeInterval)): // it looked a moment ago
 		e = j.seen
 	case len(j.URLs) > 1:
-		e = look(ctx, j.URLs, j.Options)
+		e = probe(ctx, j.URLs, j.Options)
 	case kind == Silent:
-		e = greetings(ctx, j.URLs, err)
+		e = diagnoseAll(ctx, j.URLs, err)
 	}
 	if e != nil {
 		return e
 	}
-	return each(j.URLs, func(string) error { return err }, func(url string, err error) Fault { return Fault{url, kind, err} })
+	return forEachServer(j.URLs, func(string) error { return err }, func(url string, err error) Fault { return Fault{url, kind, err} })
 }
 
-// look connects to each server by itself, all at once, and returns what is in the way; nil if one of them can be used.
-func look(ctx context.Context, urls []string, options []nats.Option) *DialError {
-	ctx, cancel := context.WithTimeout(ctx, lookPatience)
+// probe connects to each server by itself, all at once, and returns what is in the way; nil if one of them can be used.
+func probe(ctx context.Context, urls []string, options []nats.Option) *DialError {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	quiet := append(append([]nats.Option{}, options...), nats.Timeout(lookPatience), nats.NoReconnect(), nats.RetryOnFailedConnect(false),
+	quiet := append(append([]nats.Option{}, options...), nats.Timeout(probeTimeout), nats.NoReconnect(), nats.RetryOnFailedConnect(false),
 		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), nats.ClosedHandler(nil), nats.DisconnectErrHandler(nil), nats.ConnectHandler(nil))
-	return each(urls, func(url string) error {
+	return forEachServer(urls, func(url string) error {
 		nc, err := Dial(ctx, url, quiet)
 		if err == nil {
 			nc.Close()
 		}
 		return err
-	}, func(url string, err error) Fault { return heard(ctx, url, err) })
+	}, func(url string, err error) Fault { return diagnose(ctx, url, err) })
 }
 
-// greetings looks at what servers say to whoever connects, where a try ended for want of an answer.
-func greetings(ctx context.Context, urls []string, err error) *DialError {
-	return each(urls, func(string) error { return err }, func(url string, err error) Fault { return heard(ctx, url, err) })
+// diagnoseAll looks at what servers say to whoever connects, where a try ended for want of an answer.
+func diagnoseAll(ctx context.Context, urls []string, err error) *DialError {
+	return forEachServer(urls, func(string) error { return err }, func(url string, err error) Fault { return diagnose(ctx, url, err) })
 }
 
-// each asks all servers at once, and puts what is in the way most first.
-func each(urls []string, ask func(url string) error, explain func(url string, err error) Fault) *DialError {
+// forEachServer asks all servers at once, and puts what is in the way most first.
+func forEachServer(urls []string, try func(url string) error, explain func(url string, err error) Fault) *DialError {
 	faults := make(chan Fault, len(urls))
 	for _, url := range urls {
 		go func() {
-			if err := ask(url); err != nil {
+			if err := try(url); err != nil {
 				faults <- explain(url, err)
 				return
 			}
@@ -133,7 +133,7 @@ func each(urls []string, ask func(url string) error, explain func(url string, er
 		}
 		found[f.URL] = f
 	}
-	return newError(urls, found)
+	return newDialError(urls, found)
 }
 
 // errNotNATS is said of who speaks something else.

@@ -36,8 +36,8 @@ const (
 	Denied                // it refuses the credentials
 )
 
-// lasting reports whether a moment later it is the same.
-func (k Kind) lasting() bool { return k >= Unusable || k == Unknown || k == NotNATS }
+// permanent reports whether a moment later it is the same.
+func (k Kind) permanent() bool { return k >= Unusable || k == Unknown || k == NotNATS }
 
 // Fault is why a server can't be used.
 type Fault struct {
@@ -78,8 +78,8 @@ func kindOf(err error) Kind {
 	return Unusable
 }
 
-// heard is the fault of a server of which an error tells, with a look at those that say nothing.
-func heard(ctx context.Context, server string, err error) Fault {
+// diagnose is the fault of a server of which an error tells, with a look at those that say nothing.
+func diagnose(ctx context.Context, server string, err error) Fault {
 	f := Fault{server, kindOf(err), err}
 	if f.Kind != Silent {
 		return f
@@ -92,7 +92,7 @@ func heard(ctx context.Context, server string, err error) Fault {
 	if u.Port() == "" {
 		host = net.JoinHostPort(u.Hostname(), "4222")
 	}
-	greeting, gErr := greet(context.WithoutCancel(ctx), host)
+	greeting, gErr := readGreeting(context.WithoutCancel(ctx), host)
 	switch {
 	case gErr != nil:
 		f.Kind = kindOf(gErr)
@@ -105,10 +105,10 @@ func heard(ctx context.Context, server string, err error) Fault {
 	return f
 }
 
-// greet returns the beginning of what is said to whoever connects, or, if that is nothing, to who asks for a page; nothing if that
+// readGreeting returns the beginning of what is said to whoever connects, or, if that is nothing, to who asks for a page; nothing if that
 // takes too long.
-func greet(ctx context.Context, host string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookPatience)
+func readGreeting(ctx context.Context, host string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", host)
 	if err != nil {
@@ -116,16 +116,16 @@ func greet(ctx context.Context, host string) ([]byte, error) {
 	}
 	defer conn.Close()
 	head := make([]byte, 4)
-	for _, ask := range []string{"", "GET / HTTP/1.0\r\n\r\n"} {
-		if _, err := io.WriteString(conn, ask); err != nil {
+	for _, request := range []string{"", "GET / HTTP/1.0\r\n\r\n"} {
+		if _, err := io.WriteString(conn, request); err != nil {
 			return nil, nil //nolint:nilerr // it has said nothing
 		}
-		_ = conn.SetReadDeadline(time.Now().Add(lookPatience / 2)) // a connection that is gone says so when it is read
+		_ = conn.SetReadDeadline(time.Now().Add(probeTimeout / 2)) // a connection that is gone says so when it is read
 		n, err := io.ReadFull(conn, head)
 		switch {
 		case n > 0:
 			return head[:n], nil
-		case !errors.Is(err, os.ErrDeadlineExceeded) && ask != "": // nothing that hangs closes a connection
+		case !errors.Is(err, os.ErrDeadlineExceeded) && request != "": // nothing that hangs closes a connection
 			return nil, errNotNATS
 		}
 	}
@@ -137,7 +137,7 @@ type DialError struct {
 	Faults []Fault // the gravest first
 }
 
-func newError(urls []string, found map[string]Fault) *DialError {
+func newDialError(urls []string, found map[string]Fault) *DialError {
 	e := new(DialError)
 	for _, u := range urls {
 		e.Faults = append(e.Faults, found[u])
@@ -146,9 +146,9 @@ func newError(urls []string, found map[string]Fault) *DialError {
 	return e
 }
 
-// lasting reports whether no other try would do better: all servers will be as they are, or one that is there wants something else of us.
-func (e *DialError) lasting() bool {
-	return e.Faults[0].Kind >= Unusable || !slices.ContainsFunc(e.Faults, func(f Fault) bool { return !f.Kind.lasting() })
+// permanent reports whether no other try would do better: all servers will be as they are, or one that is there wants something else of us.
+func (e *DialError) permanent() bool {
+	return e.Faults[0].Kind >= Unusable || !slices.ContainsFunc(e.Faults, func(f Fault) bool { return !f.Kind.permanent() })
 }
 
 // Kind is the gravest.

@@ -79,9 +79,9 @@ func TestJudgeRetriesOnlyTransientErrors(t *testing.T) {
 func TestErrorNamesTheWorstFaultFirst(t *testing.T) {
 	t.Parallel()
 	errs := map[string]error{"nats://a": nats.ErrNoServers, "nats://b": nats.ErrAuthorization, "nats://c": nats.ErrNoServers}
-	e := each([]string{"nats://a", "nats://b", "nats://c"}, func(url string) error { return errs[url] },
-		func(url string, err error) Fault { return heard(t.Context(), url, err) })
-	if groups := e.Groups(); !e.lasting() || len(groups) != 2 || groups[0].Kind != Denied || groups[1].URL != "nats://a,nats://c" {
+	e := forEachServer([]string{"nats://a", "nats://b", "nats://c"}, func(url string) error { return errs[url] },
+		func(url string, err error) Fault { return diagnose(t.Context(), url, err) })
+	if groups := e.Groups(); !e.permanent() || len(groups) != 2 || groups[0].Kind != Denied || groups[1].URL != "nats://a,nats://c" {
 		t.Errorf("got %v", e)
 	}
 }

@@ -9,7 +9,7 @@ import (
 // an item, which an environment file or a shell left there, are no part of it. What is empty is no item.
 func SplitList(text string) []string {
 	var items []string
-	for item := range strings.FieldsFuncSeq(text, separates) {
+	for item := range strings.FieldsFuncSeq(text, isSeparator) {
 		if item = strings.Trim(item, `"'`); item != "" {
 			items = append(items, item)
 		}
@@ -17,4 +17,4 @@ func SplitList(text string) []string {
 	return items
 }
 
-func separates(r rune) bool { return r == ',' || r == '\uFEFF' || unicode.IsSpace(r) }
+func isSeparator(r rune) bool { return r == ',' || r == '\uFEFF' || unicode.IsSpace(r) }

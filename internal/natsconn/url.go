@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-const example = "nats://host:4222"
+const exampleURL = "nats://host:4222"
 
 // Schemes are those that a client of NATS can speak.
 var Schemes = []string{"nats", "tls", "ws", "wss"}
@@ -21,7 +21,7 @@ func ParseURLs(text string) ([]string, error) {
 		return nil, errors.New("there is no URL in it")
 	}
 	for i, u := range urls[1:] {
-		if !strings.Contains(u, "://") && strings.Contains(u, "@") && user(u) != user(urls[i]) { // the end of a password, not a server
+		if !strings.Contains(u, "://") && strings.Contains(u, "@") && userInfo(u) != userInfo(urls[i]) { // the end of a password, not a server
 			return nil, fmt.Errorf("%q %w, %%2C for a comma; where it is a list, write nats:// before each URL", Redact(text), ErrUser)
 		}
 	}
@@ -29,7 +29,7 @@ func ParseURLs(text string) ([]string, error) {
 		if !strings.Contains(u, "://") {
 			u = "nats://" + u
 		}
-		if err := CheckURL(u, example, Schemes...); err != nil {
+		if err := CheckURL(u, exampleURL, Schemes...); err != nil {
 			return nil, err
 		}
 		urls[i] = u
@@ -37,8 +37,8 @@ func ParseURLs(text string) ([]string, error) {
 	return urls, nil
 }
 
-// user returns what stands before the host of a URL, with the @.
-func user(text string) string {
+// userInfo returns what stands before the host of a URL, with the @.
+func userInfo(text string) string {
 	if _, rest, ok := strings.Cut(text, "://"); ok {
 		text = rest
 	}
@@ -52,7 +52,7 @@ var ErrUser = errors.New("holds a user or a password with special characters: wr
 // stands where a port belongs: that is a password if the host was forgotten.
 func CheckURL(text, like string, schemes ...string) error {
 	scheme, rest, _ := strings.Cut(text, "://")
-	host := rest[len(user(text)):]
+	host := rest[len(userInfo(text)):]
 	if end := strings.IndexAny(host, "/?#"); end >= 0 {
 		host = host[:end]
 	}
@@ -82,7 +82,7 @@ func CheckURL(text, like string, schemes ...string) error {
 	case server.Port() == "0":
 		return fmt.Errorf("%q has port 0, where nobody can be reached", shown)
 	}
-	if u, err := url.Parse(text); err != nil || user(text) != "" && u.User == nil {
+	if u, err := url.Parse(text); err != nil || userInfo(text) != "" && u.User == nil {
 		return fmt.Errorf("%q %w", shown, ErrUser)
 	}
 	return nil
@@ -91,17 +91,17 @@ func CheckURL(text, like string, schemes ...string) error {
 // WithoutUsers takes users and passwords out of a list, and leaves URLs that others can use.
 func WithoutUsers(text string) string { return strings.ReplaceAll(Redact(text), "…@", "") }
 
-var begins = regexp.MustCompile(`[A-Za-z][A-Za-z0-9+.-]*://`)
+var schemePrefix = regexp.MustCompile(`[A-Za-z][A-Za-z0-9+.-]*://`)
 
 // Redact takes users and passwords out of a text with URLs, whether they can be read or not.
 func Redact(text string) string {
 	var out strings.Builder
 	for text != "" {
 		start, end := 0, len(text)
-		if at := begins.FindStringIndex(text); at != nil && at[0] == 0 {
+		if at := schemePrefix.FindStringIndex(text); at != nil && at[0] == 0 {
 			start = at[1]
 		}
-		if next := begins.FindStringIndex(text[start:]); next != nil {
+		if next := schemePrefix.FindStringIndex(text[start:]); next != nil {
 			end = start + next[0]
 		}
 		out.WriteString(text[:start])
