@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/internal/daemon"
+	"github.com/coordd/coordd/internal/config"
 )
 
 // annotationNodeFile marks commands whose --config names the file of `serve`, from which they learn about the node on this
@@ -83,7 +83,7 @@ func (r *checkReport) printText(cmd *cobra.Command) error {
 }
 
 // nodeSettings are what `serve` would be given here, by the environment and the file of --config.
-func nodeSettings(cmd *cobra.Command) (*daemon.Config, error) {
+func nodeSettings(cmd *cobra.Command) (*config.Config, error) {
 	serve, cfg, _ := newServe()
 	return cfg, fillSettings(serve.Flags(), configPath(cmd.Flags(), os.Getenv), os.Getenv)
 }

@@ -17,7 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/internal/daemon"
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/natsconn"
 )
 
@@ -34,7 +34,7 @@ func checkCommand() *cobra.Command {
 	}
 	var n nodeProbe
 	f := cmd.Flags()
-	f.StringVar(&n.url, "http-url", "", "HTTP address of the node (default that of `serve` here, else http://"+daemon.DefaultHTTPListen+")")
+	f.StringVar(&n.url, "http-url", "", "HTTP address of the node (default that of `serve` here, else http://"+config.DefaultHTTPListen+")")
 	f.DurationVar(&n.timeout, "timeout", 5*time.Second, "how long the answer may take")
 	f.StringVar(&n.tlsCA, "tls-ca", "", "file with the authority of the node's certificate")
 	f.StringVar(&n.tlsCert, "tls-cert", "", "file with a client certificate")
@@ -89,8 +89,8 @@ func (n *nodeProbe) findNode(path string) error {
 		}
 		return strings.TrimSpace(strings.Join(file[name].values, ","))
 	}
-	listen := orText(given("http-listen"), daemon.DefaultHTTPListen)
-	if err := daemon.CheckAddress(listen, true); err != nil { // another address may be another node's
+	listen := orText(given("http-listen"), config.DefaultHTTPListen)
+	if err := config.CheckAddress(listen, true); err != nil { // another address may be another node's
 		return usagef("http-listen: %w; correct it, or give --http-url", err)
 	}
 	host, port, _ := net.SplitHostPort(listen) // it was checked
@@ -118,7 +118,7 @@ func (n *nodeProbe) fetch(ctx context.Context) (*checkReport, error) {
 	if !strings.Contains(n.url, "://") {
 		n.url = "http://" + n.url
 	}
-	if err := natsconn.CheckURL(n.url, "http://"+daemon.DefaultHTTPListen, "http", "https"); err != nil {
+	if err := natsconn.CheckURL(n.url, "http://"+config.DefaultHTTPListen, "http", "https"); err != nil {
 		return nil, usagef("--http-url: %w", err)
 	}
 	base, err := url.Parse(n.url)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/coordd/coordd/internal/cli/devcluster"
 	"github.com/coordd/coordd/internal/cli/supervise"
-	"github.com/coordd/coordd/internal/daemon"
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -45,10 +45,10 @@ func devCommand() *cobra.Command {
 	f.BoolVar(&o.NoRestart, "no-restart", false, "leave a node that died alone")
 	f.StringVar(&o.LogLevel, "log-level", "info", "of the nodes")
 	f.StringVar(&o.Transport, "peer-transport", "tcp", "what the nodes talk by: tcp, udp or http")
-	completeValues(cmd, "peer-transport", daemon.PeerTransports...)
+	completeValues(cmd, "peer-transport", config.PeerTransports...)
 	completeValues(cmd, "log-level", logLevels...)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if !slices.Contains(daemon.PeerTransports, o.Transport) {
+		if !slices.Contains(config.PeerTransports, o.Transport) {
 			return usagef("--peer-transport: %q is none of tcp, udp and http", o.Transport)
 		}
 		o.NATSPortFixed, o.HTTPPortFixed = f.Changed("nats-port"), f.Changed("http-port")

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/internal/daemon"
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )
 
@@ -43,7 +43,7 @@ func TestWhatPassesByItselfIsTriedAgain(t *testing.T) {
 			t.Errorf("%q: exit code %d, want %d with %q: %s", test.args, code, test.code, test.want, &errOut)
 		}
 	}
-	if code := exitCode(configFailure(&daemon.Error{Setting: "node-tls-cert", Err: credentials.ErrNotYetValid})); code != exitError {
+	if code := exitCode(configFailure(&config.Error{Setting: "node-tls-cert", Err: credentials.ErrNotYetValid})); code != exitError {
 		t.Errorf("a clock that is behind: exit code %d", code)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/daemon"
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -153,7 +153,7 @@ func printChange(cmd *cobra.Command, format string, votesLater bool) func(*coord
 
 // checkMemberAddress explains what the service would only refuse, and refuses what it can't tell from a name.
 func checkMemberAddress(address string) error {
-	if err := daemon.CheckAddress(address, false); err != nil {
+	if err := config.CheckAddress(address, false); err != nil {
 		return localFailure(fmt.Errorf("--address: %w", err))
 	}
 	return nil

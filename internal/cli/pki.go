@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/daemon"
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/pkg/transport/credentials"
@@ -126,7 +126,7 @@ func pkiIssueCommand() *cobra.Command {
 		case *client != "" && len(*hosts) > 0:
 			return usagef("--host: is for members; a client is not called")
 		case *member != "" && f.Changed("host") && len(*hosts) == 0: // clients could not reach the member with it
-			return usagef("--host: %w", daemon.ErrGivenEmpty)
+			return usagef("--host: %w", config.ErrGivenEmpty)
 		}
 		for i, h := range *hosts {
 			if ip := strings.Trim(h, "[]"); net.ParseIP(ip) != nil { // an IPv6 address as in a URL

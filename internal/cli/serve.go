@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/daemon"
 	"github.com/coordd/coordd/internal/files"
 )
@@ -26,7 +27,7 @@ func serveCommand() *cobra.Command {
 }
 
 // newServe returns the command, the settings that its flags fill, and what completes and checks these.
-func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) {
+func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) {
 	cmd = &cobra.Command{
 		Use:   "serve",
 		Short: "Run one node",
@@ -45,7 +46,7 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 		Args:        exactly(0),
 		Annotations: map[string]string{annotationInterrupt: "own"},
 	}
-	cfg = &daemon.Config{JournalMemory: 10 << 20}
+	cfg = &config.Config{JournalMemory: 10 << 20}
 	var (
 		peers    []string
 		external []string
@@ -56,7 +57,7 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 	f.StringVar(&cfg.Cluster, "cluster", "coordd", "the cluster's name, equal on all members")
 	f.StringVar(&cfg.DataDir, "data-dir", "", "where the log is kept (default NAME.coordd)")
 	f.StringSliceVar(&peers, "peers", nil, "members of a static start, n1=host:port,n2=…; without it the node starts alone")
-	f.StringVar(&cfg.PeerListen, "peer-listen", "", "where peers are listened for (default the address in --peers, or "+daemon.DefaultPeerListen+")")
+	f.StringVar(&cfg.PeerListen, "peer-listen", "", "where peers are listened for (default the address in --peers, or "+config.DefaultPeerListen+")")
 	f.StringVar(&cfg.PeerAdvertise, "peer-advertise", "", "where peers reach this node (default the address in --peers)")
 	f.StringSliceVar(&cfg.Join, "join", nil, "addresses of members of a running cluster to announce this node to, host:port,…")
 	f.BoolVar(&cfg.Standby, "standby", false, "vote and acknowledge, but never lead")
@@ -72,7 +73,7 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 	f.DurationVar(&cfg.ElectionTimeoutMax, "election-timeout-max", 300e6, "longest time without a leader before an election (2 × min if only that is given)")
 	f.Float64Var(&cfg.HeartbeatThreshold, "heartbeat-threshold", 0.5, "period of heartbeats as a share of the minimum election timeout")
 	f.Float64Var(&cfg.ClientRate, "client-rate", 0, "requests a second that the leader takes of one client, keepalives aside; more get BUSY (0: no bound)")
-	f.Float64Var(&cfg.ClockDriftBound, "clock-drift-bound", daemon.DefaultClockDriftBound, "bound on the ratio of the speeds of any two clocks")
+	f.Float64Var(&cfg.ClockDriftBound, "clock-drift-bound", config.DefaultClockDriftBound, "bound on the ratio of the speeds of any two clocks")
 	f.BoolVar(&cfg.CheckQuorum, "check-quorum", true, "a leader without its majority steps down")
 	f.DurationVar(&cfg.ConnectTimeout, "connect-timeout", 0, "limit of one try to connect to a peer (default half of --election-timeout-min)")
 	f.DurationVar(&cfg.RequestTimeout, "request-timeout", 0, "how long a peer may leave a message untaken (default half of --election-timeout-min, but no less than --connect-timeout)")
@@ -81,7 +82,7 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 	f.IntVar(&cfg.PeerBacklog, "peer-backlog", 0, "peers that may shake hands at a time (default the number of members)")
 	f.IntVar(&cfg.PeerIPTTL, "peer-ip-ttl", 64, "IP time to live towards peers")
 	f.DurationVar(&cfg.GracefulStopTimeout, "graceful-stop-timeout", 0, "how long open connections get at a stop (default --election-timeout-min)")
-	f.StringVar(&cfg.NATSListen, "nats-listen", "", "where the embedded NATS server takes clients (default "+daemon.DefaultNATSListen+")")
+	f.StringVar(&cfg.NATSListen, "nats-listen", "", "where the embedded NATS server takes clients (default "+config.DefaultNATSListen+")")
 	f.StringVar(&cfg.NATSAdvertise, "nats-advertise", "", "where clients are told that this node's NATS server is, host:port (default --nats-listen)")
 	f.StringVar(&cfg.NATSClusterListen, "nats-cluster-listen", "", "where it takes routes of the members' servers (default the peer address with port + 2000)")
 	f.StringSliceVar(&cfg.NATSRoutes, "nats-routes", nil, "routes of the members' servers, host:port,… (default the addresses in --peers with port + 2000)")
@@ -93,7 +94,7 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 	f.StringVar(&cfg.NATSLogin.NKeyFile, "nats-nkey", "", "file with this node's nkey seed for the outside NATS")
 	f.StringVar(&cfg.NATSLogin.CredsFile, "nats-creds", "", "file with this node's credentials for the outside NATS")
 	f.StringVar(&cfg.NATSLogin.CAFile, "nats-ca", "", "file with the authority of the outside NATS's certificate (default those of the system)")
-	f.StringVar(&cfg.HTTPListen, "http-listen", daemon.DefaultHTTPListen, "where the HTTP API, the console, health and metrics are served")
+	f.StringVar(&cfg.HTTPListen, "http-listen", config.DefaultHTTPListen, "where the HTTP API, the console, health and metrics are served")
 	f.StringVar(&cfg.HTTPAdvertise, "http-advertise", "", "where others reach the HTTP address (default --http-listen)")
 	f.StringSliceVar(&cfg.HTTPOrigins, "http-origins", nil, "web pages that may use the HTTP API besides the node's own, https://host,…")
 	f.StringSliceVar(&cfg.HTTPTrustedProxies, "http-trusted-proxies", nil, "proxies whose X-Forwarded-For header gives the address of an HTTP caller, IP or CIDR,…")
@@ -145,7 +146,7 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 			empty = append(empty, emptyFile(f)...)
 		}
 		if len(empty) > 0 {
-			return usagef("%s: %w", strings.Join(empty, ", "), daemon.ErrGivenEmpty)
+			return usagef("%s: %w", strings.Join(empty, ", "), config.ErrGivenEmpty)
 		}
 		cfg.GivenEmpty = givenEmpty(f, names)
 		cfg.NATSExternal = strings.Join(external, ",")
@@ -154,7 +155,7 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 		}
 		cfg.NATSLogin.Password = os.Getenv("COORDD_NATS_PASSWORD")
 		var err error
-		if cfg.Peers, err = daemon.ParsePeers(peers); err != nil {
+		if cfg.Peers, err = config.ParsePeers(peers); err != nil {
 			return configFailure(err)
 		}
 		return configFailure(cfg.Complete())
@@ -178,7 +179,7 @@ func newServe() (cmd *cobra.Command, cfg *daemon.Config, complete func() error) 
 			}
 		}
 		err := d.Run(ctx)
-		if errors.Is(err, daemon.ErrGivenEmpty) {
+		if errors.Is(err, config.ErrGivenEmpty) {
 			return usagef("%w", err)
 		}
 		return err
@@ -257,7 +258,7 @@ func rejectZeros(f *pflag.FlagSet) error {
 
 // configFailure is a mistake in how the node was called, unless it passes by itself: who starts it again then gets on.
 func configFailure(err error) error {
-	var c *daemon.Error
+	var c *config.Error
 	if errors.As(err, &c) && !c.Passes() {
 		return usagef("%w", err)
 	}
@@ -342,7 +343,7 @@ func (d *offDuration) Set(s string) error {
 }
 
 // addPeerTransportFlags declares what the members' messages travel by.
-func addPeerTransportFlags(cmd *cobra.Command, cfg *daemon.Config) {
+func addPeerTransportFlags(cmd *cobra.Command, cfg *config.Config) {
 	f := cmd.Flags()
 	f.StringVar(&cfg.PeerTransport, "peer-transport", "tcp", "tcp, udp (datagrams within a rack) or http; equal on all members")
 	f.IntVar(&cfg.UDPDatagramSize, "udp-datagram-size", 1200, "bytes of a datagram that get through for sure; larger ones are tried")
@@ -353,5 +354,5 @@ func addPeerTransportFlags(cmd *cobra.Command, cfg *daemon.Config) {
 	f.DurationVar(&cfg.HTTPKeepAlive, "http-keepalive", 2*time.Minute, "how long an idle connection for requests to a member stays open, over http")
 	f.BoolVar(&cfg.HTTPConnectionPerRequest, "http-connection-per-request", false, "close the connection for requests to a member at each answer, over http")
 	completeValues(cmd, "http-version", "auto", "1", "2")
-	completeValues(cmd, "peer-transport", daemon.PeerTransports...)
+	completeValues(cmd, "peer-transport", config.PeerTransports...)
 }

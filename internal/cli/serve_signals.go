@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/internal/cli/supervise"
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/daemon"
 )
 
@@ -75,7 +76,7 @@ func serveSignals(ctx context.Context, signals <-chan os.Signal, d *daemon.Daemo
 // reload changes what can be changed, all of it or nothing.
 func reload(d *daemon.Daemon, settings *reloader) {
 	var changed []string
-	err := d.Reload(func() (t daemon.Tunables, err error) {
+	err := d.Reload(func() (t config.Tunables, err error) {
 		t, changed, err = settings.read()
 		return t, err
 	})
@@ -130,7 +131,7 @@ func newReloader(given *pflag.FlagSet) *reloader {
 
 // read returns what can be changed as it stands now in flag, environment and file, and the names of other settings that
 // have changed. Settings with which the node would not start are an error.
-func (r *reloader) read() (t daemon.Tunables, changed []string, err error) {
+func (r *reloader) read() (t config.Tunables, changed []string, err error) {
 	cmd, cfg, complete := newServe()
 	fresh := cmd.Flags()
 	fresh.String("config", "", "")
@@ -168,7 +169,7 @@ func (r *reloader) read() (t daemon.Tunables, changed []string, err error) {
 	if err := complete(); err != nil {
 		return t, nil, err
 	}
-	t = daemon.Tunables{LogLevel: cfg.LogLevel, PhiThreshold: cfg.PhiThreshold}
+	t = config.Tunables{LogLevel: cfg.LogLevel, PhiThreshold: cfg.PhiThreshold}
 	if fresh.Changed("metadata") || r.metadata {
 		r.metadata = fresh.Changed("metadata")
 		t.Metadata = maps.Clone(cfg.Metadata)

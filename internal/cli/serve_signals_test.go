@@ -7,13 +7,14 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/daemon"
 )
 
 // runHanging is a node that is asked to stop and never does.
 func runHanging() {
 	signals, _ := catchSignals()
-	ctx, _ := serveSignals(context.Background(), signals, daemon.New(daemon.Config{}, os.Stderr), nil, func() {})
+	ctx, _ := serveSignals(context.Background(), signals, daemon.New(config.Config{}, os.Stderr), nil, func() {})
 	fmt.Println("running")
 	<-ctx.Done()
 	fmt.Println("stopping")

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/coordd/coordd/internal/daemon"
+	"github.com/coordd/coordd/internal/config"
 )
 
 // asFile writes the flags that were filled as a configuration file.
@@ -95,7 +95,7 @@ func FuzzConfigFile(f *testing.F) {
 // served is what coordd serve makes of a file.
 type served struct {
 	flags    *pflag.FlagSet
-	cfg      *daemon.Config
+	cfg      *config.Config
 	complete func() error
 	err      error
 }

@@ -15,7 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/internal/daemon"
+	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/datadir"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -66,7 +67,7 @@ func snapshotSaveCommand() *cobra.Command {
 		if err := c.connected(cmd, func(cl *client.Client) error { return fetchSnapshot(cmd.Context(), cl.Operator(), part, bar.bytes) }); err != nil {
 			return errors.Join(err, removeIfThere(part))
 		}
-		s, err := daemon.Inspect(part, bar.bytes)
+		s, err := datadir.Inspect(part, bar.bytes)
 		bar.end()
 		if err == nil {
 			err = os.Rename(part, file)
@@ -121,7 +122,7 @@ func syncDir(dir string) error {
 }
 
 // fetchSnapshot gets a snapshot from the leader, and returns when it is on the disk.
-func fetchSnapshot(ctx context.Context, o *client.Operator, path string, reported daemon.Progress) error {
+func fetchSnapshot(ctx context.Context, o *client.Operator, path string, reported datadir.Progress) error {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
@@ -151,7 +152,7 @@ func snapshotInspectCommand() *cobra.Command {
 			return err
 		}
 		bar := newProgress(cmd, *format)
-		s, err := daemon.Inspect(file, bar.bytes)
+		s, err := datadir.Inspect(file, bar.bytes)
 		bar.end()
 		done()
 		if err != nil {
@@ -164,7 +165,7 @@ func snapshotInspectCommand() *cobra.Command {
 }
 
 // printSnapshot shows what a snapshot holds.
-func printSnapshot(out io.Writer, format outputFormat, s *daemon.SnapshotSummary) error {
+func printSnapshot(out io.Writer, format outputFormat, s *datadir.SnapshotSummary) error {
 	if format != outputText {
 		b, err := json.Marshal(s)
 		if err != nil {
@@ -213,12 +214,12 @@ func snapshotRestoreCommand() *cobra.Command {
 		Example: "  coordd snapshot restore backup.snap --name n1 --cluster prod --data-dir /var/lib/coordd --domain 40001\n" +
 			"  coordd serve --name n1 --cluster prod --data-dir /var/lib/coordd --peer-listen 10.0.0.1:8410 --insecure",
 	}
-	var o daemon.RestoreOptions
+	var o datadir.RestoreOptions
 	f := cmd.Flags()
 	f.StringVar(&o.DataDir, "data-dir", "", "the directory to make; it must be empty or absent")
 	f.StringVar(&o.Name, "name", "", "the member's name")
 	f.StringVar(&o.Cluster, "cluster", "coordd", "the cluster's name, as serve is given it")
-	f.StringVar(&o.Address, "peer-advertise", daemon.DefaultPeerListen, "where later members will reach this one; serve may change it")
+	f.StringVar(&o.Address, "peer-advertise", config.DefaultPeerListen, "where later members will reach this one; serve may change it")
 	f.Uint16Var(&o.Domain, "domain", 0, "ID domain of the new cluster, greater than the backup's, up to 65535, never used before")
 	forThisCall(f, "domain")
 	format := outputFlag(cmd, f)
@@ -229,7 +230,7 @@ func snapshotRestoreCommand() *cobra.Command {
 			}
 		}
 		if o.Cluster == "" {
-			return usagef("--cluster: %w", daemon.ErrGivenEmpty)
+			return usagef("--cluster: %w", config.ErrGivenEmpty)
 		}
 		file, done, err := spooled(cmd.Context(), args[0], cmd.InOrStdin())
 		if err != nil {
@@ -238,7 +239,7 @@ func snapshotRestoreCommand() *cobra.Command {
 		o.File = file
 		bar := newProgress(cmd, *format)
 		o.Progress = bar.bytes
-		r, err := daemon.Restore(cmd.Context(), o)
+		r, err := datadir.Restore(cmd.Context(), o)
 		bar.end()
 		done()
 		if err != nil {
@@ -250,7 +251,7 @@ func snapshotRestoreCommand() *cobra.Command {
 }
 
 // printNewCluster says what a restore or a recovery made.
-func printNewCluster(cmd *cobra.Command, format outputFormat, r *daemon.NewCluster) error {
+func printNewCluster(cmd *cobra.Command, format outputFormat, r *datadir.NewCluster) error {
 	if format != outputText {
 		b, err := json.Marshal(r)
 		if err != nil {
@@ -299,7 +300,7 @@ func memberRecoverCommand() *cobra.Command {
 			"member replace. --force goes on all the same.",
 		Example: "  coordd member recover --data-dir /var/lib/coordd --accept-loss",
 	}
-	var o daemon.RecoverOptions
+	var o datadir.RecoverOptions
 	f := cmd.Flags()
 	f.StringVar(&o.DataDir, "data-dir", "", "the stopped member's directory")
 	f.BoolVar(&o.AcceptLoss, "accept-loss", false, "accept that what this member does not have is lost")
@@ -315,7 +316,7 @@ func memberRecoverCommand() *cobra.Command {
 		if !o.AcceptLoss {
 			return usagef("member recover gives up whatever only the other members have; if they are lost for good, say so with --accept-loss. Nothing was changed")
 		}
-		r, err := daemon.Recover(cmd.Context(), o)
+		r, err := datadir.Recover(cmd.Context(), o)
 		if err != nil {
 			return configFailure(err)
 		}

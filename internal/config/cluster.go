@@ -1,9 +1,7 @@
-package daemon
+package config
 
 import (
-	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"time"
 
@@ -80,34 +78,4 @@ func CompactionMode(name string) (node.CompactionMode, error) {
 		}
 	}
 	return 0, Errorf("compaction", "%q is none of background, foreground, sequential", name)
-}
-
-// completeSingleNode lets the servers of members that join later find this one's, by the same convention as with --peers.
-// It was not asked for, so it gives way to whatever else is at that address.
-func (c *Config) completeSingleNode() {
-	addr, err := routeAddress(c.PeerListen)
-	if err != nil {
-		return // it is refused later on
-	}
-	if _, port, _ := net.SplitHostPort(c.PeerListen); port == "0" {
-		return // nobody could find it
-	}
-	for _, l := range c.listens() {
-		if l.addr == addr {
-			return
-		}
-	}
-	c.NATSClusterListen, c.RoutesOptional = addr, true
-}
-
-// RoutesTo lists where the NATS servers of members at these peer addresses take routes, by convention.
-func RoutesTo(addresses []string) (routes []string, err error) {
-	for _, a := range addresses {
-		r, err := routeAddress(a)
-		if err != nil {
-			return nil, fmt.Errorf("address %q of a member: %w", a, err)
-		}
-		routes = append(routes, r)
-	}
-	return routes, nil
 }

@@ -1,22 +1,11 @@
-package daemon
+package config
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
-	"net"
 	"regexp"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
-	"github.com/coordd/coordd/internal/files"
-	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/pkg/raft"
-	"github.com/coordd/coordd/pkg/transport/credentials"
 )
 
 // DefaultClockDriftBound is what a configuration without one has.
@@ -119,110 +108,8 @@ const (
 	DefaultHTTPListen = "127.0.0.1:8411"
 )
 
-// routePortOffset is where a node expects the NATS routes of a peer whose peer port it knows, unless it was
-// told otherwise: NATS itself keeps clients (4222) and routes (6222) that far apart.
-const routePortOffset = 2000
-
-// Error says which setting cannot work.
-type Error struct {
-	Setting string // flag name without dashes; "" where several are to blame
-	Err     error
-}
-
-func (e *Error) Error() string {
-	if e.Setting == "" {
-		return e.Err.Error()
-	}
-	return "--" + e.Setting + ": " + e.Err.Error()
-}
-
-func (e *Error) Unwrap() error { return e.Err }
-
-// Passes reports whether the same settings may do at a later start without anybody's help: a file is not there yet, or the clock is still behind.
-func (e *Error) Passes() bool {
-	f := files.ExplainIn("", e.Err)
-	return f != nil && f.Passes || errors.Is(e.Err, fs.ErrNotExist) || errors.Is(e.Err, credentials.ErrNotYetValid)
-}
-
-func Errorf(setting, format string, args ...any) error {
-	return &Error{Setting: setting, Err: fmt.Errorf(format, args...)}
-}
-
 // validName is what a name may be: it is a token of NATS subjects.
 var validName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
-
-// ParsePeers reads n1=host:port elements.
-func ParsePeers(list []string) ([]Peer, error) {
-	var peers []Peer
-	for _, s := range list {
-		name, addr, ok := strings.Cut(strings.TrimSpace(s), "=")
-		addr = lowerHost(addr)
-		switch {
-		case !ok:
-			return nil, Errorf("peers", "%q is not name=host:port", s)
-		case !validName.MatchString(name):
-			return nil, Errorf("peers", "%q is not a member's name (1 to 64 of A-Z a-z 0-9 _ -)", name)
-		case slices.ContainsFunc(peers, func(p Peer) bool { return p.Name == name }):
-			return nil, Errorf("peers", "member %q is listed twice", name)
-		}
-		if err := CheckAddress(addr, false); err != nil {
-			return nil, Errorf("peers", "address of %q: %w", name, err)
-		}
-		if i := slices.IndexFunc(peers, func(p Peer) bool { return p.Address == addr }); i >= 0 {
-			return nil, Errorf("peers", "members %q and %q have the same address %s", peers[i].Name, name, addr)
-		}
-		peers = append(peers, Peer{Name: name, Address: addr})
-	}
-	slices.SortFunc(peers, func(a, b Peer) int { return strings.Compare(a.Name, b.Name) })
-	return peers, nil
-}
-
-// lowerHost makes addresses equal that name one host: the members compare their lists.
-func lowerHost(addr string) string {
-	if strings.Contains(addr, "%") { // the zone of an IPv6 address has capitals of its own
-		return addr
-	}
-	return strings.ToLower(addr)
-}
-
-// CheckAddress checks host:port; port 0 only where it is listened on. Its errors show no password.
-func CheckAddress(addr string, listen bool) error {
-	host, port, err := net.SplitHostPort(addr)
-	switch {
-	case strings.Contains(addr, "@"):
-		return fmt.Errorf("bad address %q: it has a user, and takes none", natsconn.Redact(addr))
-	case strings.Contains(addr, "://"):
-		scheme, _, _ := strings.Cut(addr, "://")
-		return fmt.Errorf("bad address %q: want host:port, without %s://", addr, scheme)
-	case strings.ContainsAny(addr, ";|"):
-		return fmt.Errorf("bad address %q: a list is separated by commas or spaces, not by ; or |", addr)
-	case natsconn.IsBareIPv6(addr):
-		return fmt.Errorf("bad address %q: an IPv6 address stands in brackets, as in [::1]:8410", addr)
-	case err != nil:
-		return fmt.Errorf("bad address %q: want host:port", addr)
-	}
-	n, err := strconv.ParseUint(port, 10, 16)
-	if err != nil || (n == 0 && !listen) {
-		return fmt.Errorf("bad address %q: %q is not a port", addr, port)
-	}
-	if host == "" && !listen {
-		return fmt.Errorf("bad address %q: the host is missing", addr)
-	}
-	if strings.ContainsAny(host, " \t\r\n/=") {
-		return fmt.Errorf("bad address %q: %q is not a host", addr, host)
-	}
-	if natsconn.IsBrokenIP(host) {
-		return fmt.Errorf("bad address %q: %s is no IP address", addr, host)
-	}
-	return nil
-}
-
-// isLoopback reports whether an address can be reached from this machine alone. A name counts only if it
-// is localhost: what others resolve to may change.
-func isLoopback(addr string) bool {
-	host, _, err := net.SplitHostPort(addr)
-	return err == nil && natsconn.IsLoopback(host)
-}
 
 // Complete fills defaults that depend on other settings and refuses what cannot work.
 func (c *Config) Complete() error {
@@ -241,8 +128,8 @@ func (c *Config) Complete() error {
 	if err := c.completeAddresses(); err != nil {
 		return err
 	}
-	if hclog.LevelFromString(c.LogLevel) == hclog.NoLevel {
-		return Errorf("log-level", "%q is none of trace, debug, info, warn, error, off", c.LogLevel)
+	if err := checkLogLevel(c.LogLevel); err != nil {
+		return err
 	}
 	if c.LogFormat != "text" && c.LogFormat != "json" {
 		return Errorf("log-format", "must be text or json, not %q", c.LogFormat)
@@ -298,172 +185,6 @@ func orDefault[T comparable](v *T, def T) {
 	}
 }
 
-func (c *Config) completeAddresses() error {
-	if me := c.Peer(c.Name); me != nil {
-		orDefault(&c.PeerListen, me.Address)
-		orDefault(&c.PeerAdvertise, me.Address)
-		if c.PeerAdvertise != me.Address {
-			return Errorf("peer-advertise", "%s differs from the address of %q in --peers, %s", c.PeerAdvertise, c.Name, me.Address)
-		}
-	}
-	orDefault(&c.PeerListen, DefaultPeerListen)
-	orDefault(&c.PeerAdvertise, c.PeerListen)
-	if c.NATSExternal != "" {
-		if err := c.completeExternal(); err != nil {
-			return err
-		}
-	} else {
-		if !c.NATSLogin.isZero() {
-			return Errorf("nats-external", "is missing: --nats-user, --nats-nkey, --nats-creds and --nats-ca are for an outside NATS")
-		}
-		if _, err := c.LoadAccess(); err != nil {
-			return err
-		}
-		if c.SubjectPrefix != "" {
-			return Errorf("subject-prefix", "is for clusters that share an outside NATS (--nats-external); in the embedded one there is one cluster")
-		}
-		orDefault(&c.NATSListen, DefaultNATSListen)
-		if err := c.completeRoutes(); err != nil {
-			return err
-		}
-	}
-	orDefault(&c.HTTPListen, DefaultHTTPListen)
-	if err := c.completeAPI(); err != nil {
-		return err
-	}
-	if err := c.completePeerTransport(); err != nil {
-		return err
-	}
-	for _, l := range c.listens() {
-		if err := CheckAddress(l.addr, true); err != nil {
-			return Errorf(l.setting, "%w", err)
-		}
-	}
-	if err := c.checkReachable(); err != nil {
-		return err
-	}
-	for _, l := range c.listens() {
-		if err := c.checkPublic(l); err != nil {
-			return err
-		}
-	}
-	if host, _, err := net.SplitHostPort(c.NATSAdvertise); err == nil && (strings.Contains(host, "*") || net.ParseIP(host) != nil && net.ParseIP(host).IsUnspecified()) {
-		return Errorf("nats-advertise", "%s is nowhere that a client could go", c.NATSAdvertise)
-	}
-	for setting, addr := range map[string]string{"peer-advertise": c.PeerAdvertise, "http-advertise": c.HTTPAdvertise, "nats-advertise": c.NATSAdvertise} {
-		if addr == "" {
-			continue
-		}
-		if err := CheckAddress(addr, setting == "peer-advertise" && addr == c.PeerListen); err != nil {
-			return Errorf(setting, "%w", err)
-		}
-	}
-	return c.checkDistinct()
-}
-
-type listen struct{ setting, addr string }
-
-func (c *Config) listens() []listen {
-	ls := []listen{{"peer-listen", c.PeerListen}, {"http-listen", c.HTTPListen}}
-	if c.NATSListen != "" {
-		ls = append(ls, listen{"nats-listen", c.NATSListen})
-	}
-	if c.NATSClusterListen != "" {
-		ls = append(ls, listen{"nats-cluster-listen", c.NATSClusterListen})
-	}
-	return ls
-}
-
-// checkDistinct refuses two listeners at one address before one of them fails to bind.
-func (c *Config) checkDistinct() error {
-	seen := make(map[string]string)
-	for _, l := range c.listens() {
-		if strings.HasSuffix(l.addr, ":0") {
-			continue
-		}
-		if other := seen[l.addr]; other != "" {
-			return Errorf(l.setting, "%s is the address of --%s too", l.addr, other)
-		}
-		seen[l.addr] = l.setting
-	}
-	return nil
-}
-
-// completeRoutes decides where the NATS servers of the members find each other. Without --nats-routes each
-// is expected at its peer's host and the peer's port + 2000, and this one listens there; later on the members of the
-// configuration take the place of those in --peers or --join.
-func (c *Config) completeRoutes() error {
-	c.RoutesFollowMembers = len(c.NATSRoutes) == 0
-	if len(c.Peers) == 0 && len(c.Join) == 0 {
-		switch {
-		case c.NATSClusterListen == "" && len(c.NATSRoutes) > 0:
-			return Errorf("nats-routes", "needs --nats-cluster-listen where there are no --peers")
-		case c.NATSClusterListen == "":
-			c.completeSingleNode()
-			return nil
-		}
-		return c.checkRoutes()
-	}
-	if c.NATSClusterListen == "" {
-		addr, err := routeAddress(c.PeerAdvertise)
-		if err != nil {
-			return err
-		}
-		c.NATSClusterListen = addr
-		if host, _, _ := net.SplitHostPort(c.PeerListen); host != "" {
-			_, port, _ := net.SplitHostPort(addr)
-			c.NATSClusterListen = net.JoinHostPort(host, port)
-		}
-	}
-	if c.RoutesFollowMembers {
-		others := slices.Clone(c.Join)
-		for _, p := range c.Peers {
-			if p.Name != c.Name {
-				others = append(others, p.Address)
-			}
-		}
-		var err error
-		if c.NATSRoutes, err = RoutesTo(others); err != nil {
-			return err
-		}
-	}
-	return c.checkRoutes()
-}
-
-func (c *Config) checkRoutes() error {
-	if strings.Contains(strings.Join(c.NATSRoutes, ""), "@") { // a password may be in several items
-		return Errorf("nats-routes", "the routes of the members have no users: write host:port,…")
-	}
-	c.NATSRoutes = slices.Clone(c.NATSRoutes) // the list may be that of other nodes too
-	for i, r := range c.NATSRoutes {
-		r = strings.TrimSpace(r)
-		for _, scheme := range []string{"nats://", "nats-route://"} {
-			r = strings.TrimPrefix(r, scheme)
-		}
-		if err := CheckAddress(strings.TrimSuffix(r, "/"), false); err != nil {
-			return Errorf("nats-routes", "%w", err)
-		}
-		c.NATSRoutes[i] = strings.TrimSuffix(r, "/")
-	}
-	return nil
-}
-
-// routeAddress returns where the NATS server of the peer at addr takes routes by convention.
-func routeAddress(addr string) (string, error) {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return "", Errorf("peers", "bad address %q", addr)
-	}
-	n, err := strconv.Atoi(port)
-	if err != nil {
-		return "", Errorf("peers", "bad address %q", addr)
-	}
-	if n += routePortOffset; n > 65535 {
-		n -= 2 * routePortOffset
-	}
-	return net.JoinHostPort(host, strconv.Itoa(n)), nil
-}
-
 func (c *Config) Peer(name string) *Peer {
 	for i := range c.Peers {
 		if c.Peers[i].Name == name {
@@ -481,5 +202,12 @@ func (c *Config) peerNames() []string {
 	return names
 }
 
-// ErrGivenEmpty says that a first start was given something empty.
-var ErrGivenEmpty = errors.New("given but empty; is a variable not set? Give it a value, or leave it out")
+// Shared returns the settings that should be equal on all members, by the names of their flags.
+func (c *Config) Shared() map[string]string {
+	return map[string]string{
+		"election-timeout-min": c.ElectionTimeoutMin.String(), "election-timeout-max": c.ElectionTimeoutMax.String(),
+		"heartbeat-threshold": fmt.Sprint(c.HeartbeatThreshold), "clock-drift-bound": fmt.Sprint(c.ClockDriftBound),
+		"check-quorum": fmt.Sprint(c.CheckQuorum), "failure-detector": c.FailureDetector, "peer-transport": c.PeerTransport,
+		"tls": fmt.Sprint(c.HasTLS()), "nats-users": fmt.Sprint(c.NATSUsers != ""),
+	}
+}

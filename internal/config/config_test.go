@@ -1,4 +1,4 @@
-package daemon
+package config
 
 import (
 	"errors"
@@ -179,7 +179,7 @@ func TestLoopback(t *testing.T) {
 	t.Parallel()
 	for addr, want := range map[string]bool{"127.0.0.1:1": true, "127.9.9.9:1": true, "[::1]:1": true, "localhost:1": true,
 		"0.0.0.0:1": false, ":1": false, "[::]:1": false, "10.0.0.1:1": false, "localhost.example:1": false} {
-		if got := isLoopback(addr); got != want {
+		if got := IsLoopback(addr); got != want {
 			t.Errorf("%s: %v", addr, got)
 		}
 	}
@@ -220,7 +220,7 @@ func TestIdentitiesAreStableAndApart(t *testing.T) {
 func TestCompletingLeavesTheCallersListsAlone(t *testing.T) {
 	t.Parallel()
 	routes := []string{" nats-route://127.0.0.1:1234/ "}
-	cfg := SingleConfig(t, "n1")
+	cfg := valid(nil)
 	cfg.NATSClusterListen, cfg.NATSRoutes = "127.0.0.1:1235", routes
 	if err := cfg.Complete(); err != nil {
 		t.Fatal(err)

@@ -1,4 +1,4 @@
-package daemon
+package config
 
 import (
 	"errors"
@@ -40,17 +40,25 @@ func (c *Config) completeIdentity() error {
 	}
 	orDefault(&c.Name, host)
 	orDefault(&c.Cluster, DefaultCluster)
-	if !validName.MatchString(c.Name) {
-		return Errorf("name", "%q is not a member's name (1 to 64 of A-Z a-z 0-9 _ -)", c.Name)
-	}
-	if !validName.MatchString(c.Cluster) {
-		return Errorf("cluster", "%q is not a cluster's name (1 to 64 of A-Z a-z 0-9 _ -)", c.Cluster)
+	if err := CheckNames(c.Name, c.Cluster); err != nil {
+		return err
 	}
 	if len(c.Peers) > 0 && c.Peer(c.Name) == nil {
 		return Errorf("name", "%q is not one of --peers (%s)", c.Name, strings.Join(c.peerNames(), ", "))
 	}
 	if c.Standby && len(c.Peers) == 0 && len(c.Join) == 0 {
 		return Errorf("standby", "a node by itself has nobody else to lead")
+	}
+	return nil
+}
+
+// CheckNames validates the values of --name and --cluster.
+func CheckNames(name, cluster string) error {
+	if !validName.MatchString(name) {
+		return Errorf("name", "%q is not a member's name (1 to 64 of A-Z a-z 0-9 _ -)", name)
+	}
+	if !validName.MatchString(cluster) {
+		return Errorf("cluster", "%q is not a cluster's name (1 to 64 of A-Z a-z 0-9 _ -)", cluster)
 	}
 	return nil
 }

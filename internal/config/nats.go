@@ -1,4 +1,4 @@
-package daemon
+package config
 
 import (
 	"crypto/x509"

@@ -1,4 +1,4 @@
-package daemon
+package config
 
 import (
 	"fmt"
@@ -46,7 +46,7 @@ func (c *Config) checkReachableWith(hosts string) error {
 		return nil
 	}
 	for _, advertised := range []listen{{"peer-advertise", c.PeerAdvertise}, {"nats-advertise", c.NATSAdvertise}, {"http-advertise", c.HTTPAdvertise}} {
-		if isLoopback(advertised.addr) {
+		if IsLoopback(advertised.addr) {
 			c.Warnings = append(c.Warnings, fmt.Sprintf("others are told that this member is at %s, where each machine reaches itself: give --%s an address that they reach", advertised.addr, advertised.setting))
 		}
 	}

@@ -1,4 +1,4 @@
-package daemon
+package config
 
 import (
 	"errors"
@@ -47,7 +47,7 @@ func (c *Config) OnlyTLS() bool { return c.HasTLS() && !c.Insecure }
 // checkPublic refuses an address that others can reach where they need not say who they are.
 func (c *Config) checkPublic(l listen) error {
 	switch {
-	case isLoopback(l.addr) || c.Insecure:
+	case IsLoopback(l.addr) || c.Insecure:
 		return nil
 	case !c.HasTLS():
 		return Errorf(l.setting, "%s can be reached from other machines, and anybody there could take part: %s", l.addr, publicAddressAdvice)

@@ -1,4 +1,4 @@
-package daemon
+package daemon_test
 
 import (
 	"context"
@@ -13,14 +13,16 @@ import (
 	"github.com/nats-io/nkeys"
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/client"
 )
 
 // connect returns a client of a namespace.
 func connect(t *testing.T, url, ns string, opts ...nats.Option) *client.Client {
 	t.Helper()
-	c, err := client.Connect(t.Context(), url, client.WithNamespace(ns), client.WithTimeout(RequestTimeout), client.WithTTL(time.Hour),
+	c, err := client.Connect(t.Context(), url, client.WithNamespace(ns), client.WithTimeout(nodetest.RequestTimeout), client.WithTTL(time.Hour),
 		client.WithNATSOptions(opts...))
 	if err != nil {
 		t.Fatal(err)
@@ -121,11 +123,11 @@ func denied(t *testing.T, what string, call func() error) {
 
 func TestUsersOfOneNode(t *testing.T) {
 	t.Parallel()
-	checkUsers(t, []Config{SingleConfig(t, "n1")}, denied)
+	checkUsers(t, []config.Config{nodetest.SingleConfig(t, "n1")}, denied)
 }
 
 // checkUsers has users of each kind work, spread over the nodes.
-func checkUsers(t *testing.T, cfgs []Config, denied denialCheck) {
+func checkUsers(t *testing.T, cfgs []config.Config, denied denialCheck) {
 	key, err := nkeys.CreateUser()
 	if err != nil {
 		t.Fatal(err)
@@ -139,7 +141,7 @@ func checkUsers(t *testing.T, cfgs []Config, denied denialCheck) {
 		t.Fatal(err)
 	}
 	for i := range cfgs {
-		cfgs[i].NATSUsers = UsersFile(t, fmt.Sprintf(`
+		cfgs[i].NATSUsers = nodetest.UsersFile(t, fmt.Sprintf(`
 users:
   - {user: hashed, password: "%s", namespaces: [a]}
   - {nkey: %s, namespaces: [a, b]}
@@ -147,11 +149,11 @@ users:
   - {user: reader, password: p, namespaces: [a], read_only: true}
 `, hash, public))
 	}
-	nodes := StartAll(t, cfgs)
-	WaitLeader(nodes)
+	nodes := nodetest.StartAll(t, cfgs)
+	nodetest.WaitLeader(nodes)
 	var urls []string
 	for i := range 3 {
-		urls = append(urls, "nats://"+nodes[i%len(nodes)].d.cfg.NATSListen)
+		urls = append(urls, "nats://"+nodes[i%len(nodes)].Config().NATSListen)
 	}
 	ctx := t.Context()
 	t.Run("password", func(t *testing.T) {

@@ -1,4 +1,4 @@
-package daemon
+package daemon_test
 
 import (
 	"fmt"
@@ -11,17 +11,19 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 // TestUsersAreReadAgain changes the file while clients are connected: who may stay does, on the same connection.
 func TestUsersAreReadAgain(t *testing.T) {
 	t.Parallel()
-	cfg := SingleConfig(t, "n1")
-	cfg.NATSUsers = UsersFile(t, threeUsers)
-	r := Start(t, cfg)
-	WaitLeader([]*Node{r})
-	url := "nats://" + r.d.cfg.NATSListen
+	cfg := nodetest.SingleConfig(t, "n1")
+	cfg.NATSUsers = nodetest.UsersFile(t, threeUsers)
+	r := nodetest.Start(t, cfg)
+	nodetest.WaitLeader([]*nodetest.Node{r})
+	url := "nats://" + r.Config().NATSListen
 	a, b := dialNATS(t, url, nats.UserInfo("a", "pa"), nats.NoReconnect()), dialNATS(t, url, nats.UserInfo("b", "pb"), nats.NoReconnect())
 	if !a.responds("coord.v1.a.lock.get.x") || !b.responds("coord.v1.b.lock.get.x") || a.mayPublish("coord.v1.c.lock.get.x") {
 		t.Fatal("the first file is not in force")
@@ -30,7 +32,7 @@ func TestUsersAreReadAgain(t *testing.T) {
 		if err := os.WriteFile(cfg.NATSUsers, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		return r.d.Tune(Tunables{LogLevel: "debug", PhiThreshold: 16})
+		return r.Tune(config.Tunables{LogLevel: "debug", PhiThreshold: 16})
 	}
 	for what, text := range map[string]string{"nobody": "", "wrong key": "user: [x]", "an operator": "operator: none"} {
 		if err := again(text); err == nil || !strings.Contains(err.Error(), "nats-users") {
@@ -134,12 +136,12 @@ func TestCredentials(t *testing.T) {
 	t.Parallel()
 	x := newAuthority(t)
 	x.user("node", "")
-	cfg := SingleConfig(t, "n1")
-	cfg.NATSClusterListen = FreeAddr(t)
+	cfg := nodetest.SingleConfig(t, "n1")
+	cfg.NATSClusterListen = nodetest.FreeAddr(t)
 	cfg.NATSUsers = x.write("users.yaml", "operator: operator.jwt\naccounts: [coordd.jwt]\nnode_credentials: node.creds\n")
-	r := Start(t, cfg)
-	WaitLeader([]*Node{r})
-	url := "nats://" + r.d.cfg.NATSListen
+	r := nodetest.Start(t, cfg)
+	nodetest.WaitLeader([]*nodetest.Node{r})
+	url := "nats://" + r.Config().NATSListen
 	creds := nats.UserCredentials(x.user("a", "a"))
 	useAll(t, connect(t, url, "a", creds))
 	denied(t, "a lock of b", func() error { _, err := connect(t, url, "b", creds).TryLock(t.Context(), "x"); return err })
@@ -148,7 +150,7 @@ func TestCredentials(t *testing.T) {
 		nc.Close()
 		t.Error("credentials of another authority were taken")
 	}
-	if err := r.d.Tune(Tunables{LogLevel: "debug", PhiThreshold: 16}); err != nil {
+	if err := r.Tune(config.Tunables{LogLevel: "debug", PhiThreshold: 16}); err != nil {
 		t.Error(err)
 	}
 	useAll(t, connect(t, url, "a", creds))

@@ -1,17 +1,15 @@
-package daemon
+package daemon_test
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
-	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 )
 
 // natsClient is a connection that remembers what NATS refused it.
@@ -22,7 +20,7 @@ type natsClient struct {
 
 func dialNATS(t *testing.T, url string, opts ...nats.Option) *natsClient {
 	t.Helper()
-	nc, err := nats.Connect(url, append(opts, nats.Timeout(RequestTimeout), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), client.PrivateInbox)...)
+	nc, err := nats.Connect(url, append(opts, nats.Timeout(nodetest.RequestTimeout), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), client.PrivateInbox)...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +32,7 @@ func dialNATS(t *testing.T, url string, opts ...nats.Option) *natsClient {
 // answer to the flush.
 func (g *natsClient) rejected(what, subject string) bool {
 	g.t.Helper()
-	if err := g.nc.FlushTimeout(RequestTimeout); err != nil {
+	if err := g.nc.FlushTimeout(nodetest.RequestTimeout); err != nil {
 		g.t.Fatal(err)
 	}
 	err := g.nc.LastError()
@@ -62,7 +60,7 @@ func (g *natsClient) maySubscribe(subject string) bool {
 // responds reports whether coordd answers on a subject. The request is one that every verb refuses, so that nothing is done.
 func (g *natsClient) responds(subject string) bool {
 	g.t.Helper()
-	return strings.Contains(string(Request(g.t, g.nc, subject, `{"nonsense":1}`).Data), "BAD_REQUEST")
+	return strings.Contains(string(nodetest.Request(g.t, g.nc, subject, `{"nonsense":1}`).Data), "BAD_REQUEST")
 }
 
 // checkNamespaces looks at every subject of the protocol: a has the namespace a, and operator the operators' verbs.
@@ -140,7 +138,7 @@ func checkForgery(t *testing.T, a, b, operator *natsClient) {
 			if err := operator.nc.PublishRequest(status, subject, nil); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := operator.nc.Request(status, nil, RequestTimeout); err != nil { // it comes after the answer to the other one
+			if _, err := operator.nc.Request(status, nil, nodetest.RequestTimeout); err != nil { // it comes after the answer to the other one
 				t.Errorf("%s: %v", status, err)
 			}
 		}
@@ -157,16 +155,6 @@ func checkForgery(t *testing.T, a, b, operator *natsClient) {
 	}
 }
 
-// UsersFile writes a file of users that nobody else can read.
-func UsersFile(t *testing.T, text string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "users.yaml")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
 const threeUsers = `
 users:
   - {user: a, password: pa, namespaces: [a]}
@@ -177,11 +165,11 @@ users:
 // TestAClientIsBoundToItsNamespace goes through every subject that there is.
 func TestAClientIsBoundToItsNamespace(t *testing.T) {
 	t.Parallel()
-	cfg := SingleConfig(t, "n1")
-	cfg.NATSUsers = UsersFile(t, threeUsers)
-	r := Start(t, cfg)
-	WaitLeader([]*Node{r})
-	url := "nats://" + r.d.cfg.NATSListen
+	cfg := nodetest.SingleConfig(t, "n1")
+	cfg.NATSUsers = nodetest.UsersFile(t, threeUsers)
+	r := nodetest.Start(t, cfg)
+	nodetest.WaitLeader([]*nodetest.Node{r})
+	url := "nats://" + r.Config().NATSListen
 	a, b := dialNATS(t, url, nats.UserInfo("a", "pa")), dialNATS(t, url, nats.UserInfo("b", "pb"))
 	checkNamespaces(t, a, dialNATS(t, url, nats.UserInfo("ops", "po")))
 	checkForgery(t, a, b, dialNATS(t, url, nats.UserInfo("ops", "po")))
@@ -189,27 +177,6 @@ func TestAClientIsBoundToItsNamespace(t *testing.T) {
 		if nc, err := nats.Connect(url, opts...); err == nil {
 			nc.Close()
 			t.Error("somebody without a right password was let in")
-		}
-	}
-}
-
-// TestAPublicAddressNeedsUsers allows clients of other machines where they are encrypted and have to say who they are.
-func TestAPublicAddressNeedsUsers(t *testing.T) {
-	t.Parallel()
-	files := credentialstest.New(t, "coordd").Files(t, t.TempDir(), "n1")
-	users := UsersFile(t, threeUsers)
-	for what, c := range map[string]struct{ tls, users, ok bool }{"nothing": {}, "TLS": {tls: true}, "users": {users: true}, "both": {true, true, true}} {
-		cfg := valid(func(cfg *Config) {
-			cfg.NATSListen = "0.0.0.0:4222"
-			if c.tls {
-				cfg.NodeTLSCert, cfg.NodeTLSKey, cfg.NodeTLSCA = files.Cert, files.Key, files.Authority
-			}
-			if c.users {
-				cfg.NATSUsers = users
-			}
-		})
-		if err := cfg.Complete(); (err == nil) != c.ok {
-			t.Errorf("with %s: %v", what, err)
 		}
 	}
 }

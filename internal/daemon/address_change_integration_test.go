@@ -1,12 +1,13 @@
 //go:build integration
 
-package daemon
+package daemon_test
 
 import (
 	"slices"
 	"testing"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 // TestAllMembersMove stops a cluster and starts it with all members at new addresses, by a new list of members or by one address of
@@ -16,14 +17,14 @@ func TestAllMembersMove(t *testing.T) {
 	for name, joins := range map[string]bool{"by --peers": false, "by --join": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cfgs := ClusterConfigs(t, 3)
-			nodes := StartAll(t, cfgs)
-			id := nodes[0].d.node.Status().ClusterID
+			cfgs := nodetest.ClusterConfigs(t, 3)
+			nodes := nodetest.StartAll(t, cfgs)
+			id := nodes[0].Raft().Status().ClusterID
 			for _, r := range nodes {
 				r.Stop()
 			}
 			want := []string{}
-			for i, moved := range ClusterConfigs(t, 3) {
+			for i, moved := range nodetest.ClusterConfigs(t, 3) {
 				cfgs[i].Peers = moved.Peers
 				want = append(want, moved.Name+" voter "+moved.Peers[i].Address)
 				if joins {
@@ -33,10 +34,10 @@ func TestAllMembersMove(t *testing.T) {
 			if joins { // who is asked by all others has nobody to ask
 				cfgs[0].Join = nil
 			}
-			nodes = StartAll(t, cfgs)
+			nodes = nodetest.StartAll(t, cfgs)
 			for _, r := range nodes {
-				if got := r.d.node.Status().ClusterID; got != id {
-					t.Errorf("%s is of cluster %s, and was of %s", r.d.cfg.Name, got, id)
+				if got := r.Raft().Status().ClusterID; got != id {
+					t.Errorf("%s is of cluster %s, and was of %s", r.Config().Name, got, id)
 				}
 				testenv.Eventually(t, "the new addresses", func() bool { return slices.Equal(rows(r), want) })
 			}

@@ -1,11 +1,10 @@
 //go:build integration
 
-package daemon
+package daemon_test
 
 import (
 	"context"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -19,62 +18,39 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/datadir"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-// Admin asks the leader, through any node, and returns the answer.
-func Admin(r *Node, verb, body string) (answer map[string]any) {
-	r.T.Helper()
-	testenv.Must(r.T, json.Unmarshal([]byte(Call(r.T, r, "coord.admin.v1."+verb, body)), &answer))
-	return answer
-}
-
-// MakeLeader transfers the leadership to r, and waits until r serves clients.
-func MakeLeader(r *Node) *Node {
-	r.T.Helper()
-	testenv.Eventually(r.T, r.d.cfg.Name+" to lead", func() bool {
-		Admin(r, "leader.transfer", fmt.Sprintf(`{"to":%q}`, r.d.cfg.Name))
-		return r.d.svc.Serving()
-	})
-	return r
-}
-
 // term returns the highest term among the nodes. A higher one later means that there was an election.
-func term(nodes []*Node) (highest uint64) {
+func term(nodes []*nodetest.Node) (highest uint64) {
 	for _, r := range nodes {
-		highest = max(highest, r.d.node.Status().Term)
+		highest = max(highest, r.Raft().Status().Term)
 	}
 	return highest
 }
 
 // removeMember removes a member through the current leader.
-func removeMember(nodes []*Node, id raft.MemberID) {
+func removeMember(nodes []*nodetest.Node, id raft.MemberID) {
 	t := nodes[0].T
 	t.Helper()
 	testenv.Must(t, testenv.Poll("the removal", func() error {
-		ctx, cancel := context.WithTimeout(t.Context(), RequestTimeout)
+		ctx, cancel := context.WithTimeout(t.Context(), nodetest.RequestTimeout)
 		defer cancel()
-		if err := WaitLeader(nodes).d.node.RemoveMember(ctx, id); !errors.Is(err, raft.ErrNoMember) {
+		if err := nodetest.WaitLeader(nodes).Raft().RemoveMember(ctx, id); !errors.Is(err, raft.ErrNoMember) {
 			return err
 		}
 		return nil
 	}))
 }
 
-func Without(rs []*Node, out *Node) (left []*Node) {
-	for _, r := range rs {
-		if r != out {
-			left = append(left, r)
-		}
-	}
-	return left
-}
-
 // rows lists the members as name, role and address.
-func rows(r *Node) (out []string) {
+func rows(r *nodetest.Node) (out []string) {
 	r.T.Helper()
-	list, _ := Admin(r, "member.list", "{}")["members"].([]any)
+	list, _ := nodetest.Admin(r, "member.list", "{}")["members"].([]any)
 	for _, m := range list {
 		m := m.(map[string]any)
 		out = append(out, fmt.Sprint(m["name"], " ", m["role"], " ", m["address"]))
@@ -86,37 +62,37 @@ func rows(r *Node) (out []string) {
 // over to one that NATS reaches.
 func TestALeaderThatLostNATSAloneHandsOver(t *testing.T) {
 	t.Parallel()
-	nodes := StartAll(t, ClusterConfigs(t, 3))
-	old := WaitLeader(nodes)
-	rest := Without(nodes, old)
+	nodes := nodetest.StartAll(t, nodetest.ClusterConfigs(t, 3))
+	old := nodetest.WaitLeader(nodes)
+	rest := nodetest.Without(nodes, old)
 	cut := time.Now()
-	if err := old.d.nats.SetRoutes(nil); err != nil {
+	if err := old.NATS().SetRoutes(nil); err != nil {
 		t.Fatal(err)
 	}
 	for i, r := range rest {
-		if err := r.d.nats.SetRoutes([]string{rest[1-i].d.nats.RouteAddr()}); err != nil {
+		if err := r.NATS().SetRoutes([]string{rest[1-i].NATS().RouteAddr()}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	next := WaitLeader(rest)
-	t.Logf("%s serves %v after %s was cut from NATS", next.d.cfg.Name, time.Since(cut).Round(10*time.Millisecond), old.d.cfg.Name)
-	testenv.Eventually(t, "the old leader to step down", func() bool { return !old.d.node.Status().Leading })
-	Call(t, next, "coord.v1.default.session.open", `{"ttl":"5s"}`)
+	next := nodetest.WaitLeader(rest)
+	t.Logf("%s serves %v after %s was cut from NATS", next.Config().Name, time.Since(cut).Round(10*time.Millisecond), old.Config().Name)
+	testenv.Eventually(t, "the old leader to step down", func() bool { return !old.Raft().Status().Leading })
+	nodetest.Call(t, next, "coord.v1.default.session.open", `{"ttl":"5s"}`)
 }
 
 // Members that were started with different lists refuse each other, say why, and elect nobody.
 func TestAStaticStartWithDifferentListsServesNobody(t *testing.T) {
 	t.Parallel()
-	cfgs := ClusterConfigs(t, 2)
-	cfgs[1].Peers = append(slices.Clone(cfgs[1].Peers), Peer{Name: "n3", Address: FreeAddr(t)})
+	cfgs := nodetest.ClusterConfigs(t, 2)
+	cfgs[1].Peers = append(slices.Clone(cfgs[1].Peers), config.Peer{Name: "n3", Address: nodetest.FreeAddr(t)})
 	for _, cfg := range cfgs {
-		r := Start(t, cfg)
+		r := nodetest.Start(t, cfg)
 		defer func() {
 			testenv.Eventually(t, "the reason on "+cfg.Name, func() bool {
 				code, body := r.Get("/readyz")
 				return code == 503 && strings.Contains(body, "[-]member failed: the first start needs every member of --peers once: ") && strings.Contains(body, "different lists of members (--peers)")
 			})
-			if st := r.d.node.Status(); st.Leader != 0 {
+			if st := r.Raft().Status(); st.Leader != 0 {
 				t.Errorf("%s follows %s", cfg.Name, st.Leader)
 			}
 		}()
@@ -127,27 +103,27 @@ func TestAStaticStartWithDifferentListsServesNobody(t *testing.T) {
 // others serve all the time.
 func TestAWipedVolumeIsRefusedUntilItIsReplaced(t *testing.T) {
 	t.Parallel()
-	cfgs := ClusterConfigs(t, 3)
-	nodes := StartAll(t, cfgs)
-	leader := WaitLeader(nodes)
-	lost := Without(nodes, leader)[0]
+	cfgs := nodetest.ClusterConfigs(t, 3)
+	nodes := nodetest.StartAll(t, cfgs)
+	leader := nodetest.WaitLeader(nodes)
+	lost := nodetest.Without(nodes, leader)[0]
 	cfg := cfgs[slices.Index(nodes, lost)]
 	lost.Stop()
 	if err := os.RemoveAll(cfg.DataDir); err != nil {
 		t.Fatal(err)
 	}
-	again := Start(t, cfg)
+	again := nodetest.Start(t, cfg)
 	testenv.Eventually(t, "what to do", func() bool {
 		code, body := again.Get("/readyz")
 		return code == 503 && strings.Contains(body, "[-]member failed") && strings.Contains(body, "coordd member replace")
 	})
-	if st := again.d.node.Status(); st.Last != 0 || st.Role.String() != "follower" {
+	if st := again.Raft().Status(); st.Last != 0 || st.Role.String() != "follower" {
 		t.Errorf("the refused node has %d entries and is %s", st.Last, st.Role)
 	}
-	Call(t, leader, "coord.v1.default.session.open", `{"ttl":"5s"}`)
-	rest := Without(nodes, lost)
+	nodetest.Call(t, leader, "coord.v1.default.session.open", `{"ttl":"5s"}`)
+	rest := nodetest.Without(nodes, lost)
 	before := term(rest)
-	o := Admin(leader, "member.replace", fmt.Sprintf(`{"name":%q,"wait":"20s"}`, cfg.Name))
+	o := nodetest.Admin(leader, "member.replace", fmt.Sprintf(`{"name":%q,"wait":"20s"}`, cfg.Name))
 	// After an election the response may be that of a retry, which finds the member replaced.
 	if m, _ := o["member"].(map[string]any); m["role"] != "voter" && term(rest) == before {
 		t.Fatalf("replaced: %v", o)
@@ -161,24 +137,24 @@ func TestAWipedVolumeIsRefusedUntilItIsReplaced(t *testing.T) {
 // A member that was replaced and starts on the directory that it had before is refused, and everybody says why.
 func TestTheFormerDirectoryOfAReplacedMemberIsRefused(t *testing.T) {
 	t.Parallel()
-	cfgs := ClusterConfigs(t, 3)
-	nodes := StartAll(t, cfgs)
-	leader := WaitLeader(nodes)
-	gone := Without(nodes, leader)[0]
+	cfgs := nodetest.ClusterConfigs(t, 3)
+	nodes := nodetest.StartAll(t, cfgs)
+	leader := nodetest.WaitLeader(nodes)
+	gone := nodetest.Without(nodes, leader)[0]
 	cfg := cfgs[slices.Index(nodes, gone)]
 	testenv.Eventually(t, "the record of its directory", func() bool {
-		m, ok := leader.d.node.Status().Active.Member(gone.d.node.Status().ID)
+		m, ok := leader.Raft().Status().Active.Member(gone.Raft().Status().ID)
 		return ok && !m.Incarnation.IsZero()
 	})
 	gone.Stop()
 	testenv.Must(t, testenv.Poll("the replacement", func() error {
 		// The leader rejects the request while it still counts the member as reachable.
-		if o := Admin(leader, "member.replace", fmt.Sprintf(`{"name":%q}`, cfg.Name)); o["error"] != nil {
+		if o := nodetest.Admin(leader, "member.replace", fmt.Sprintf(`{"name":%q}`, cfg.Name)); o["error"] != nil {
 			return fmt.Errorf("%v", o)
 		}
 		return nil
 	}))
-	again := Start(t, cfg)
+	again := nodetest.Start(t, cfg)
 	const what = "empty data directory and --join"
 	testenv.Eventually(t, "what to do", func() bool {
 		code, body := again.Get("/readyz")
@@ -189,7 +165,7 @@ func TestTheFormerDirectoryOfAReplacedMemberIsRefused(t *testing.T) {
 	}
 	rejected := regexp.MustCompile(`(?m)^coordd_peer_rejected_total\{kind="incarnation"\} [1-9]`)
 	testenv.Eventually(t, "the leader to count a rejection", func() bool {
-		_, body := WaitLeader(Without(nodes, gone)).Get("/metrics")
+		_, body := nodetest.WaitLeader(nodetest.Without(nodes, gone)).Get("/metrics")
 		return rejected.MatchString(body)
 	})
 }
@@ -197,27 +173,27 @@ func TestTheFormerDirectoryOfAReplacedMemberIsRefused(t *testing.T) {
 // A member that is given another address tells the others of it at its start.
 func TestAMemberMoves(t *testing.T) {
 	t.Parallel()
-	cfgs := ClusterConfigs(t, 3)
-	nodes := StartAll(t, cfgs)
-	leader := WaitLeader(nodes)
-	moved := Without(nodes, leader)[0]
+	cfgs := nodetest.ClusterConfigs(t, 3)
+	nodes := nodetest.StartAll(t, cfgs)
+	leader := nodetest.WaitLeader(nodes)
+	moved := nodetest.Without(nodes, leader)[0]
 	i := slices.Index(nodes, moved)
 	moved.Stop()
 	cfg := cfgs[i]
-	cfg.Peers, cfg.PeerListen = nil, FreeAddr(t) // what is stored counts, not how it began
+	cfg.Peers, cfg.PeerListen = nil, nodetest.FreeAddr(t) // what is stored counts, not how it began
 	cfg.Metadata = map[string]string{"rack": "7"}
-	again := Start(t, cfg)
+	again := nodetest.Start(t, cfg)
 	again.WaitReady()
 	want := cfg.Name + " voter " + cfg.PeerListen
 	testenv.Eventually(t, "the new address", func() bool { return slices.Contains(rows(leader), want) })
 	inRack := func(rack string) func() bool {
 		return func() bool {
-			m, ok := leader.d.node.Status().Active.Member(again.d.node.Status().ID)
+			m, ok := leader.Raft().Status().Active.Member(again.Raft().Status().ID)
 			return ok && m.Metadata["rack"] == rack
 		}
 	}
 	testenv.Eventually(t, "the metadata of the start", inRack("7"))
-	if err := again.d.Tune(Tunables{LogLevel: "debug", PhiThreshold: 16, Metadata: map[string]string{"rack": "8"}}); err != nil {
+	if err := again.Tune(config.Tunables{LogLevel: "debug", PhiThreshold: 16, Metadata: map[string]string{"rack": "8"}}); err != nil {
 		t.Fatal(err)
 	}
 	testenv.Eventually(t, "the new metadata", inRack("8"))
@@ -225,22 +201,22 @@ func TestAMemberMoves(t *testing.T) {
 
 func TestAMemberLeavesWhenItStops(t *testing.T) {
 	t.Parallel()
-	cfgs := ClusterConfigs(t, 3)
+	cfgs := nodetest.ClusterConfigs(t, 3)
 	for i := range cfgs {
 		cfgs[i].LeaveOnStop = true
 	}
-	nodes := StartAll(t, cfgs)
+	nodes := nodetest.StartAll(t, cfgs)
 	// The leader leaves, then one of two; the last one can't.
 	for len(nodes) > 1 {
 		before := term(nodes)
-		leader := WaitLeader(nodes)
+		leader := nodetest.WaitLeader(nodes)
 		leader.Stop()
-		rest := Without(nodes, leader)
+		rest := nodetest.Without(nodes, leader)
 		// An election can interrupt the removal. The member then returns, and the next leader tries.
 		if strings.Contains(leader.Log.String(), "did not leave the cluster") && term(nodes) > before {
-			again := Start(t, leader.d.cfg)
+			again := nodetest.Start(t, *leader.Config())
 			all := append(slices.Clone(rest), again)
-			if len(rows(WaitLeader(all))) == len(all) {
+			if len(rows(nodetest.WaitLeader(all))) == len(all) {
 				again.WaitReady()
 				nodes = all
 				continue
@@ -248,12 +224,12 @@ func TestAMemberLeavesWhenItStops(t *testing.T) {
 			again.Stop()
 		}
 		nodes = rest
-		next := WaitLeader(nodes)
+		next := nodetest.WaitLeader(nodes)
 		testenv.Eventually(t, "one member less", func() bool { return len(rows(next)) == len(nodes) })
 	}
 	last := nodes[0]
 	last.Stop()
-	again := Start(t, last.d.cfg)
+	again := nodetest.Start(t, *last.Config())
 	again.WaitReady()
 	if got := rows(again); len(got) != 1 {
 		t.Errorf("members %v", got)
@@ -263,13 +239,13 @@ func TestAMemberLeavesWhenItStops(t *testing.T) {
 // Who belongs to another cluster is not taken in, and a directory that has members of its own asks nobody.
 func TestAJoinOfTheWrongCluster(t *testing.T) {
 	t.Parallel()
-	mine := WithElections(SingleConfig(t, "n1"))
-	mine.PeerListen = FreeAddr(t)
-	host := Start(t, mine)
+	mine := nodetest.WithElections(nodetest.SingleConfig(t, "n1"))
+	mine.PeerListen = nodetest.FreeAddr(t)
+	host := nodetest.Start(t, mine)
 	host.WaitReady()
-	guest := WithElections(SingleConfig(t, "n2"))
-	guest.PeerListen, guest.Cluster, guest.Join = FreeAddr(t), "other", []string{mine.PeerListen}
-	other := Start(t, guest)
+	guest := nodetest.WithElections(nodetest.SingleConfig(t, "n2"))
+	guest.PeerListen, guest.Cluster, guest.Join = nodetest.FreeAddr(t), "other", []string{mine.PeerListen}
+	other := nodetest.Start(t, guest)
 	testenv.Eventually(t, "the refusal", func() bool {
 		code, body := other.Get("/readyz")
 		return code == 503 && strings.Contains(body, "[-]member failed: not a member yet: announced to "+mine.PeerListen) && strings.Contains(body, "different cluster names")
@@ -278,17 +254,17 @@ func TestAJoinOfTheWrongCluster(t *testing.T) {
 		t.Errorf("members %v", got)
 	}
 
-	alone := WithElections(SingleConfig(t, "n3"))
-	alone.PeerListen = FreeAddr(t)
-	third := Start(t, alone)
+	alone := nodetest.WithElections(nodetest.SingleConfig(t, "n3"))
+	alone.PeerListen = nodetest.FreeAddr(t)
+	third := nodetest.Start(t, alone)
 	third.WaitReady()
-	id := third.d.node.Status().ClusterID
+	id := third.Raft().Status().ClusterID
 	third.Stop()
 	alone.Join = []string{mine.PeerListen}
-	third = Start(t, alone)
+	third = nodetest.Start(t, alone)
 	third.WaitReady()
-	if third.d.node.Status().ClusterID != id || len(third.d.cfg.NATSRoutes) > 0 || len(rows(host)) != 1 {
-		t.Errorf("a member of another cluster was taken in: %v, routes %v", rows(host), third.d.cfg.NATSRoutes)
+	if third.Raft().Status().ClusterID != id || len(third.Config().NATSRoutes) > 0 || len(rows(host)) != 1 {
+		t.Errorf("a member of another cluster was taken in: %v, routes %v", rows(host), third.Config().NATSRoutes)
 	}
 	if !strings.Contains(third.Log.String(), "--join is not used") {
 		t.Error("nothing says that --join is not used")
@@ -299,9 +275,9 @@ func TestAJoinOfTheWrongCluster(t *testing.T) {
 // its parts: then it begins anew.
 func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	t.Parallel()
-	nodes := StartAll(t, ClusterConfigs(t, 3))
-	leader := WaitLeader(nodes)
-	nc, err := nats.Connect("nats://"+leader.d.cfg.NATSListen, nats.Timeout(RequestTimeout))
+	nodes := nodetest.StartAll(t, nodetest.ClusterConfigs(t, 3))
+	leader := nodetest.WaitLeader(nodes)
+	nc, err := nats.Connect("nats://"+leader.Config().NATSListen, nats.Timeout(nodetest.RequestTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -310,7 +286,7 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	padding := strings.Repeat("x", 4000)
 	open := func() {
 		t.Helper()
-		msg := Request(t, nc, "coord.v1.default.session.open", `{"ttl":"3600s","metadata":{"padding":"`+padding+`"}}`)
+		msg := nodetest.Request(t, nc, "coord.v1.default.session.open", `{"ttl":"3600s","metadata":{"padding":"`+padding+`"}}`)
 		if msg.Header.Get("Nats-Service-Error") != "" {
 			t.Fatalf("a session is not opened: %s", msg.Data)
 		}
@@ -322,7 +298,7 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	var file []byte
 	restarts, before := 0, term(nodes)
 	for size, parts, moved := -1, 0, false; size < 0 || len(file) < size; {
-		o := Admin(leader, "snapshot.save", fmt.Sprintf(`{"snapshot":"mine","offset":%d}`, len(file)))
+		o := nodetest.Admin(leader, "snapshot.save", fmt.Sprintf(`{"snapshot":"mine","offset":%d}`, len(file)))
 		if e, _ := o["error"].(map[string]any); e != nil {
 			if e["code"] != "NOT_FOUND" || term(nodes) == before || len(file) == 0 {
 				t.Fatalf("at %d: %v", len(file), e)
@@ -338,14 +314,14 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 		file = append(file, data...)
 		open()
 		if parts++; parts >= 2 && !moved && len(file) < size {
-			MakeLeader(Without(nodes, WaitLeader(nodes))[0])
+			nodetest.MakeLeader(nodetest.Without(nodes, nodetest.WaitLeader(nodes))[0])
 			moved = true
 		}
 	}
 	if err := os.WriteFile(path, file, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s, err := Inspect(path, nil)
+	s, err := datadir.Inspect(path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -354,8 +330,8 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	}
 	// The leader that served the backup has a snapshot of its own, and reports it.
 	testenv.Eventually(t, "a node with a snapshot", func() bool {
-		i := slices.IndexFunc(nodes, func(r *Node) bool {
-			return Status(t, "nats://"+r.d.cfg.NATSListen, r.d.cfg.Name).GetSnapshotIndex() > 0 && r.d.metrics.SnapshotBytes() > 0
+		i := slices.IndexFunc(nodes, func(r *nodetest.Node) bool {
+			return nodetest.Status(t, "nats://"+r.Config().NATSListen, r.Config().Name).GetSnapshotIndex() > 0 && r.Metrics().SnapshotBytes() > 0
 		})
 		leader = nodes[max(i, 0)]
 		return i >= 0
@@ -366,7 +342,7 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 			t.Errorf("no %s in the metrics", want)
 		}
 	}
-	st := Status(t, "nats://"+leader.d.cfg.NATSListen, leader.d.cfg.Name)
+	st := nodetest.Status(t, "nats://"+leader.Config().NATSListen, leader.Config().Name)
 	if st.GetSnapshotIndex() == 0 || st.GetSnapshotBytes() < sessions*4000 || st.GetLogEntries() == 0 || st.GetSnapshotAge() == nil {
 		t.Errorf("status: snapshot %d, %d bytes, age %v, %d entries", st.GetSnapshotIndex(), st.GetSnapshotBytes(), st.GetSnapshotAge(), st.GetLogEntries())
 	}
@@ -374,15 +350,15 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 
 func TestThreeNodesFindEachOtherAndHandOver(t *testing.T) {
 	t.Parallel()
-	nodes := StartAll(t, ClusterConfigs(t, 3))
+	nodes := nodetest.StartAll(t, nodetest.ClusterConfigs(t, 3))
 	testenv.Eventually(t, "the leader to tolerate one failure", func() bool {
-		_, body := WaitLeader(nodes).Get("/metrics")
+		_, body := nodetest.WaitLeader(nodes).Get("/metrics")
 		return strings.Contains(body, "\ncoordd_is_leader 1\n") && strings.Contains(body, "\ncoordd_failure_tolerance 1\n") &&
 			strings.Contains(body, `coordd_peer_sent_bytes_total{peer="n`)
 	})
 	testenv.Eventually(t, "the round trips to both others", func() bool {
-		cfg := &WaitLeader(nodes).d.cfg
-		st := Status(t, "nats://"+cfg.NATSListen, cfg.Name)
+		cfg := nodetest.WaitLeader(nodes).Config()
+		st := nodetest.Status(t, "nats://"+cfg.NATSListen, cfg.Name)
 		measured := 0
 		for _, p := range st.GetPeers() {
 			if p.GetRoundTrip().AsDuration() > 0 {
@@ -391,9 +367,9 @@ func TestThreeNodesFindEachOtherAndHandOver(t *testing.T) {
 		}
 		return measured == 2 && slices.IsSorted(st.GetActive()) && len(st.GetActive()) == 3
 	})
-	var first *Node
+	var first *nodetest.Node
 	for attempt := 1; ; attempt++ { // a transfer times out if the successor is starved
-		first = WaitLeader(nodes)
+		first = nodetest.WaitLeader(nodes)
 		first.Stop()
 		if !strings.Contains(first.Log.String(), "not handed over") {
 			break
@@ -401,11 +377,11 @@ func TestThreeNodesFindEachOtherAndHandOver(t *testing.T) {
 		if attempt == 3 {
 			t.Fatalf("leadership was not handed over:\n%s", first.Log)
 		}
-		nodes = append(Without(nodes, first), StartAll(t, []Config{first.d.cfg})...)
+		nodes = append(nodetest.Without(nodes, first), nodetest.StartAll(t, []config.Config{*first.Config()})...)
 	}
-	nodes = Without(nodes, first)
+	nodes = nodetest.Without(nodes, first)
 	testenv.Eventually(t, "another leader", func() bool {
-		_, body := WaitLeader(nodes).Get("/metrics")
+		_, body := nodetest.WaitLeader(nodes).Get("/metrics")
 		return strings.Contains(body, "\ncoordd_is_leader 1\n")
 	})
 
@@ -424,7 +400,7 @@ func TestThreeNodesFindEachOtherAndHandOver(t *testing.T) {
 // TestUsersOfACluster has users work through any of three nodes, whose servers forward the requests.
 func TestUsersOfACluster(t *testing.T) {
 	t.Parallel()
-	checkUsers(t, ClusterConfigs(t, 3), deniedPromptly)
+	checkUsers(t, nodetest.ClusterConfigs(t, 3), deniedPromptly)
 }
 
 // deniedPromptly is denied, and also requires that the call returns long before the client's timeout.
@@ -432,7 +408,7 @@ func deniedPromptly(t *testing.T, what string, call func() error) {
 	t.Helper()
 	start := time.Now()
 	denied(t, what, call)
-	if took := time.Since(start); took > RequestTimeout/2 {
+	if took := time.Since(start); took > nodetest.RequestTimeout/2 {
 		t.Errorf("%s was denied after %v", what, took)
 	}
 }

@@ -79,3 +79,6 @@ func (w *connLimiter) len() int {
 	defer w.mu.Unlock()
 	return len(w.open)
 }
+
+// MaxLongRequests returns how many HTTP requests may wait or stream at a started node.
+func (d *Daemon) MaxLongRequests() int { return d.httpConns.limit * maxLong / maxHTTPConns }

@@ -42,18 +42,6 @@ func TestSilentHTTPConnectionsAreBounded(t *testing.T) {
 	}
 }
 
-func TestTheHTTPServerIsBounded(t *testing.T) {
-	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	r.WaitReady()
-	c, err := net.Dial("tcp", r.d.cfg.HTTPListen)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	testenv.Eventually(t, "the connection is counted", func() bool { return r.d.httpConns.len() > 0 })
-}
-
 func isTimeout(err error) bool {
 	ne, ok := err.(net.Error)
 	return ok && ne.Timeout()

@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -21,21 +20,19 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/datadir"
 	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/internal/gateway"
-	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/service"
 	"github.com/coordd/coordd/pkg/metrics"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
-	"github.com/coordd/coordd/pkg/raft/node/failure"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
-	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/credentials"
-	"github.com/coordd/coordd/pkg/transport/tcp"
 )
 
 const (
@@ -49,7 +46,7 @@ const (
 
 // Daemon is one node.
 type Daemon struct {
-	cfg     Config
+	cfg     config.Config
 	log     hclog.Logger
 	metrics *metrics.Metrics
 	started time.Time
@@ -85,7 +82,7 @@ type Daemon struct {
 }
 
 // New makes a daemon from a configuration that Complete accepted. It logs to out.
-func New(cfg Config, out io.Writer) *Daemon {
+func New(cfg config.Config, out io.Writer) *Daemon {
 	log := hclog.New(&hclog.LoggerOptions{Name: "coordd", Level: hclog.LevelFromString(cfg.LogLevel), Output: out,
 		JSONFormat: cfg.LogFormat == "json", TimeFormat: "2006-01-02T15:04:05.000Z07:00"}).With("node", cfg.Name)
 	d := &Daemon{cfg: cfg, log: log, started: time.Now(), fatal: make(chan error, 1),
@@ -147,7 +144,7 @@ func (d *Daemon) Fail(err error) {
 
 // start brings the parts up from the disk outwards. What was started is in d even if it fails.
 func (d *Daemon) start(ctx context.Context) error {
-	if err := CheckFinished(d.cfg.DataDir); err != nil {
+	if err := datadir.CheckFinished(d.cfg.DataDir); err != nil {
 		return err
 	}
 	if _, err := badgerlog.Identify(d.cfg.DataDir); errors.Is(err, badgerlog.ErrNoDirectory) {
@@ -158,12 +155,12 @@ func (d *Daemon) start(ctx context.Context) error {
 	if err := d.startTLS(); err != nil {
 		return err
 	}
-	id := MemberID(d.cfg.Cluster, d.cfg.Name)
+	id := config.MemberID(d.cfg.Cluster, d.cfg.Name)
 	var err error
 	d.store, err = badgerlog.Open(badgerlog.Options{Dir: d.cfg.DataDir, ClusterName: d.cfg.Cluster, Member: id, MemberName: d.cfg.Name,
 		Logger: d.log.Named("log"), Observer: d.metrics.Storage(), Fatal: func(err error) { d.Fail(fmt.Errorf("log: %w", err)) }})
 	if err != nil {
-		return d.explainOpenError(ctx, err)
+		return datadir.ExplainOpenError(ctx, &d.cfg, err)
 	}
 	if err := d.openSnapshots(); err != nil {
 		return err
@@ -199,7 +196,7 @@ func (d *Daemon) rejectEmptySettings() error {
 	if len(d.cfg.GivenEmpty) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s: %w", strings.Join(d.cfg.GivenEmpty, ", "), ErrGivenEmpty)
+	return fmt.Errorf("%s: %w", strings.Join(d.cfg.GivenEmpty, ", "), config.ErrGivenEmpty)
 }
 
 // checkMemberSettings says what a start without --peers and --join comes to. A directory that knows its members needs neither.
@@ -225,7 +222,7 @@ func (d *Daemon) checkMemberSettings() error {
 
 // openSnapshots opens the snapshots beside the log, and says which of them can't be used.
 func (d *Daemon) openSnapshots() (err error) {
-	d.snaps, err = snapstore.Open(snapstore.Options{Dir: filepath.Join(d.cfg.DataDir, SnapshotsDir), Logger: d.log.Named("snapshots")})
+	d.snaps, err = snapstore.Open(snapstore.Options{Dir: filepath.Join(d.cfg.DataDir, datadir.SnapshotsDir), Logger: d.log.Named("snapshots")})
 	if err != nil {
 		return err
 	}
@@ -238,157 +235,12 @@ func (d *Daemon) openSnapshots() (err error) {
 		d.log.Warn("a snapshot can't be used", "error", damage)
 	}
 	if lost {
-		return files.NotMounted(filepath.Join(d.cfg.DataDir, SnapshotsDir))
+		return files.NotMounted(filepath.Join(d.cfg.DataDir, datadir.SnapshotsDir))
 	}
 	if len(list) > 0 {
 		d.metrics.FoundSnapshot(list[0].Size)
 	}
 	return nil
-}
-
-// maxPeerFrameBytes is four times what a core puts into one message (raft.DefaultMaxMessageBytes).
-const maxPeerFrameBytes = 4 * raft.DefaultMaxMessageBytes
-
-func (d *Daemon) startNode() error {
-	listener, err := listenOn("peer-listen", d.cfg.PeerListen)
-	if err != nil {
-		return err
-	}
-	if len(d.cfg.Peers) == 0 && d.cfg.PeerAdvertise == d.cfg.PeerListen {
-		d.cfg.PeerAdvertise = listener.Addr().String() // port 0 became a real one
-	}
-	peers, err := d.newPeers(tcp.Config{Listener: listener, Advertise: d.cfg.PeerAdvertise,
-		ConnectTimeout: d.cfg.ConnectTimeout, RequestTimeout: d.cfg.RequestTimeout, IdleTimeout: 10 * d.cfg.ElectionTimeoutMin,
-		Linger: d.cfg.TCPLinger, BlockSize: d.cfg.TCPBlockSize, Backlog: d.cfg.PeerBacklog, IPTTL: d.cfg.PeerIPTTL,
-		JournalBytes: int(d.cfg.JournalMemory), JournalExpiry: d.cfg.JournalExpiry, MaxFrameBytes: maxPeerFrameBytes,
-		Credentials: d.creds.Load(), Plaintext: d.cfg.Insecure,
-		Observer: d.metrics.Transport(), Logger: d.log.Named("peers")})
-	if err != nil {
-		return errors.Join(err, listener.Close())
-	}
-	d.peers = peers
-	d.sm = service.NewStateMachine(machine.New())
-	d.state.found = d.store.State().Last
-	d.sm.SetObserver(d.metrics.Apply(), d.state.found)
-	static := StaticMembers(&d.cfg, d.cfg.PeerAdvertise)
-	d.warnOfOtherMembers(static)
-	compaction, err := CompactionMode(d.cfg.Compaction)
-	if err != nil {
-		return err
-	}
-	started, err := node.Start(node.Config{
-		ID: MemberID(d.cfg.Cluster, d.cfg.Name), Name: d.cfg.Name, Members: static, Standby: d.cfg.Standby,
-		Join: d.cfg.Join, Address: d.cfg.PeerAdvertise, Version: machine.CommandVersion, Metadata: d.cfg.Metadata,
-		WallClock: wallClock, Log: d.store, Snapshots: d.snaps, Transport: d.peers, StateMachine: d.sm, Compaction: compaction,
-		WarmupRounds: d.cfg.WarmupRounds, FailureDetector: d.failureDetector(), OnRequest: d.handlePeerRequest,
-		ElectionTimeoutMin: d.cfg.ElectionTimeoutMin, ElectionTimeoutMax: d.cfg.ElectionTimeoutMax,
-		HeartbeatThreshold: d.cfg.HeartbeatThreshold, CheckQuorum: d.cfg.CheckQuorum, DriftBound: d.cfg.ClockDriftBound,
-		ClusterHash: ClusterHash(&d.cfg), NameHash: transport.NameHash(d.cfg.Cluster), Logger: d.log.Named("raft"), Observer: d.metrics.Node()})
-	if err != nil {
-		return fmt.Errorf("starting the member of data directory %s: %w", d.cfg.DataDir, err)
-	}
-	d.node = started
-	d.listed.Store(started)
-	return nil
-}
-
-// failureDetector is the factory that the settings ask for; nil: nobody is removed.
-func (d *Daemon) failureDetector() node.FailureDetectorFactory {
-	if d.cfg.FailureDetector != "phi" {
-		return nil
-	}
-	return func(_ raft.MemberID, heartbeat time.Duration) failure.Detector {
-		return &tunedPhi{failure.NewPhi(failure.PhiConfig{Expected: heartbeat}), &d.phi}
-	}
-}
-
-// tunedPhi is a φ detector whose threshold can be changed while it runs.
-type tunedPhi struct {
-	*failure.Phi
-	threshold *atomic.Uint64 // bits of a float64
-}
-
-// Failed implements failure.Detector. A member that was never heard has level 0.
-func (p *tunedPhi) Failed(now time.Duration) bool {
-	return p.Level(now) >= math.Float64frombits(p.threshold.Load())
-}
-
-// handlePeerRequest answers a request of another member.
-func (d *Daemon) handlePeerRequest(ctx context.Context, from raft.MemberID, body []byte) ([]byte, error) {
-	svc := d.service.Load()
-	if svc == nil {
-		return nil, errors.New("still starting")
-	}
-	return svc.AnswerPeer(ctx, from, body)
-}
-
-func (d *Daemon) startNATS(ctx context.Context) error {
-	opts := natsserver.ConnOptions{Name: "coordd " + d.cfg.Name, Logger: d.log.Named("nats"), Observer: d.metrics.Service()}
-	var err error
-	if d.cfg.NATSExternal != "" {
-		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-		defer cancel()
-		if opts.Options, err = d.cfg.NATSLogin.Options(); err != nil {
-			return err
-		}
-		if d.cfg.HasTLS() { // for a server that asks for one
-			opts.Options = append(opts.Options, func(o *nats.Options) error {
-				o.Secure, o.TLSCertCB = true, d.certificate
-				return nil
-			})
-		}
-		d.conn, err = natsserver.Dial(ctx, d.cfg.NATSExternal, opts)
-		return err
-	}
-	if stored, ok := d.storedConfig(); ok && d.cfg.RoutesFollowMembers {
-		// The members that this directory knows, not those of another cluster that the settings may name.
-		if d.cfg.NATSRoutes, err = routesOf(stored.Members, MemberID(d.cfg.Cluster, d.cfg.Name)); err != nil {
-			return err
-		}
-	}
-	if d.cfg.RoutesOptional {
-		if err := checkListen("nats-cluster-listen", d.cfg.NATSClusterListen); err != nil {
-			d.log.Warn("the NATS servers of members that join later won't find this one's; give --nats-cluster-listen", "error", err)
-			d.cfg.NATSClusterListen = ""
-		}
-	}
-	for setting, addr := range map[string]string{"nats-listen": d.cfg.NATSListen, "nats-cluster-listen": d.cfg.NATSClusterListen} {
-		if err := checkListen(setting, addr); err != nil {
-			return err
-		}
-	}
-	access, err := d.cfg.LoadAccess()
-	if err != nil {
-		return err
-	}
-	cfg := natsserver.Config{Name: d.cfg.Name, ClusterName: d.cfg.Cluster, Listen: d.cfg.NATSListen, Advertise: d.cfg.NATSAdvertise,
-		Access: access, MaxClients: clientConnections(descriptorLimit() - uint64(d.httpConns.limit)),
-		RouteListen: d.cfg.NATSClusterListen, Routes: d.cfg.NATSRoutes, Identified: true, Founder: len(d.cfg.Peers) == 0 && len(d.cfg.Join) == 0, Logger: d.log.Named("nats")}
-	if creds := d.creds.Load(); creds != nil {
-		cfg.ClientTLS, cfg.ClientPlaintext = creds.Clients(false), d.cfg.Insecure
-	}
-	if d.cfg.OnlyTLS() {
-		cfg.RouteTLS = d.routeTLS()
-	}
-	d.nats, err = natsserver.Start(cfg)
-	if err != nil {
-		return err
-	}
-	d.conn, err = d.nats.Connect(opts)
-	return err
-}
-
-// certificate reads the node's certificate, as it is by then.
-func (d *Daemon) certificate() (tls.Certificate, error) {
-	cert, err := files.Read(d.cfg.NodeTLSCert)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	key, err := files.Read(d.cfg.NodeTLSKey)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	return files.KeyPair(cert, key)
 }
 
 func (d *Daemon) startService() error {
@@ -402,7 +254,7 @@ func (d *Daemon) startService() error {
 	var err error
 	d.svc, err = service.New(service.Config{Node: d.node, StateMachine: d.sm, Conn: d.conn, Connect: connect, Name: d.cfg.Name, ClusterName: d.cfg.Cluster,
 		ExternalNATS: d.cfg.NATSExternal != "", SubjectPrefix: subjects.Begin(d.cfg.SubjectPrefix), ElectionTimeoutMax: d.cfg.ElectionTimeoutMax, Version: Version,
-		Members: d.node, MemberID: func(name string) raft.MemberID { return MemberID(d.cfg.Cluster, name) },
+		Members: d.node, MemberID: func(name string) raft.MemberID { return config.MemberID(d.cfg.Cluster, name) },
 		SaveSnapshot: d.saveSnapshot, Scratch: d.scratch, AskPeer: d.node.Request,
 		Logger: d.log.Named("service"), Observer: d.metrics.Service(), Describe: d.describe, Limits: service.Limits{ClientRate: d.cfg.ClientRate}, Interest: interest, WallClock: wallClock})
 	if err != nil {
@@ -418,32 +270,6 @@ func (d *Daemon) startService() error {
 		d.stopRoutes = inBackground(d.keepRoutes)
 	}
 	return nil
-}
-
-// transferLeadership gives the leadership away before anything else of an orderly stop, so that clients wait for an
-// answer and not for an election.
-func (d *Daemon) transferLeadership() {
-	st := d.node.Status()
-	if len(st.Active.Members) < 2 || d.cfg.LeaveOnStop && d.leave() || !st.Leading {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*d.cfg.ElectionTimeoutMax)
-	defer cancel()
-	if err := d.node.TransferLeadership(ctx, 0); err != nil {
-		d.log.Warn("leadership was not handed over; the others will elect a leader", "error", err)
-	}
-}
-
-// leave takes this member out of the cluster and reports whether it is out. A leader hands over by that.
-func (d *Daemon) leave() bool {
-	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
-	defer cancel()
-	if err := d.node.Leave(ctx); err != nil {
-		d.log.Warn("this member did not leave the cluster; `coordd member remove` takes it out", "error", err)
-		return false
-	}
-	d.log.Info("left the cluster")
-	return true
 }
 
 // stop takes down what runs, from the clients inwards.

@@ -1,6 +1,6 @@
 //go:build integration
 
-package daemon
+package daemon_test
 
 import (
 	"strings"
@@ -11,23 +11,24 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/client"
 )
 
 func TestAnOutsideNATS(t *testing.T) {
 	t.Parallel()
-	outside := FreeAddr(t)
-	cfg := SingleConfig(t, "n1")
+	outside := nodetest.FreeAddr(t)
+	cfg := nodetest.SingleConfig(t, "n1")
 	cfg.NATSListen, cfg.NATSExternal = "", "nats://user:secret@"+outside
 	// The node starts without it, and is ready when it is there.
-	r := Start(t, cfg)
+	r := nodetest.Start(t, cfg)
 	testenv.Eventually(t, "it says that NATS is missing", func() bool {
 		code, body := r.Get("/readyz")
 		return code == 503 && strings.Contains(body, "[-]nats failed: the connection to NATS is down")
 	})
-	StartExternalNATS(t, outside, server.Options{Username: "user", Password: "secret"})
+	nodetest.StartExternalNATS(t, outside, server.Options{Username: "user", Password: "secret"})
 	r.WaitReady()
-	st := Status(t, "nats://user:secret@"+outside, "n1")
+	st := nodetest.Status(t, "nats://user:secret@"+outside, "n1")
 	if st.GetRole() != "leader" || !st.GetNatsConnected() || st.GetNatsUrl() != "nats://"+outside {
 		t.Errorf("status: %v", st)
 	}
@@ -41,16 +42,16 @@ func TestAnOutsideNATS(t *testing.T) {
 // With a prefix of its own it serves as well.
 func TestTwoClustersOnOneNATS(t *testing.T) {
 	t.Parallel()
-	url := StartExternalNATS(t, FreeAddr(t), server.Options{}).ClientURL()
-	blue := Start(t, ExternalConfig(t, "blue", url, ""))
+	url := nodetest.StartExternalNATS(t, nodetest.FreeAddr(t), server.Options{}).ClientURL()
+	blue := nodetest.Start(t, nodetest.ExternalConfig(t, "blue", url, ""))
 	blue.WaitReady()
-	testenv.Eventually(t, "blue to tell of itself", func() bool { return blue.d.service.Load().Serving() })
+	testenv.Eventually(t, "blue to tell of itself", func() bool { return blue.Service().Serving() })
 	testenv.Eventually(t, "blue to be clearly the older one", func() bool {
-		age, leads := blue.d.node.ClusterTime()
+		age, leads := blue.Raft().ClusterTime()
 		return leads && age > int64(time.Second)
 	})
-	cfg := ExternalConfig(t, "green", url, "")
-	green := Start(t, cfg)
+	cfg := nodetest.ExternalConfig(t, "green", url, "")
+	green := nodetest.Start(t, cfg)
 	testenv.Eventually(t, "green to give way", func() bool {
 		_, why := green.Get("/readyz?verbose")
 		return strings.Contains(why, `the leader "blue" of another cluster, "blue"`) && strings.Contains(why, "--subject-prefix")
@@ -59,19 +60,19 @@ func TestTwoClustersOnOneNATS(t *testing.T) {
 		t.Error("the metric does not tell of it")
 	}
 	blue.WaitReady()
-	if _, err := TryLock(t, url, client.WithOwner("first")); err != nil {
+	if _, err := nodetest.TryLock(t, url, client.WithOwner("first")); err != nil {
 		t.Fatal(err)
 	}
 	for range 10 {
-		if _, err := TryLock(t, url, client.WithOwner("second")); err == nil || !strings.Contains(err.Error(), "held by first") {
+		if _, err := nodetest.TryLock(t, url, client.WithOwner("second")); err == nil || !strings.Contains(err.Error(), "held by first") {
 			t.Fatalf("a second client: %v", err)
 		}
 	}
 	green.Stop()
-	cfg.SubjectPrefix, cfg.DataDir, cfg.HTTPListen = "team.green", t.TempDir(), FreeAddr(t)
-	green = Start(t, cfg)
+	cfg.SubjectPrefix, cfg.DataDir, cfg.HTTPListen = "team.green", t.TempDir(), nodetest.FreeAddr(t)
+	green = nodetest.Start(t, cfg)
 	green.WaitReady()
-	l, err := TryLock(t, url, client.WithSubjectPrefix("team.green"))
+	l, err := nodetest.TryLock(t, url, client.WithSubjectPrefix("team.green"))
 	if err != nil {
 		t.Fatalf("with a prefix: %v", err)
 	}
@@ -87,8 +88,8 @@ func TestTwoClustersOnOneNATS(t *testing.T) {
 // JetStream answers each request on a subject that a stream captures. A client waits for coordd's answer, and the node says what is wrong.
 func TestAStreamThatCapturesTheSubjects(t *testing.T) {
 	t.Parallel()
-	url := StartExternalNATS(t, FreeAddr(t), server.Options{JetStream: true, StoreDir: t.TempDir()}).ClientURL()
-	nc, err := nats.Connect(url, nats.Timeout(RequestTimeout))
+	url := nodetest.StartExternalNATS(t, nodetest.FreeAddr(t), server.Options{JetStream: true, StoreDir: t.TempDir()}).ClientURL()
+	nc, err := nats.Connect(url, nats.Timeout(nodetest.RequestTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +101,7 @@ func TestAStreamThatCapturesTheSubjects(t *testing.T) {
 	if _, err := js.AddStream(&nats.StreamConfig{Name: "AUDIT", Subjects: []string{"coord.v1.>"}, Storage: nats.MemoryStorage}); err != nil {
 		t.Fatal(err)
 	}
-	r := Start(t, ExternalConfig(t, "n1", url, ""))
+	r := nodetest.Start(t, nodetest.ExternalConfig(t, "n1", url, ""))
 	r.WaitReady()
 	user := connect(t, url, "default")
 	useAll(t, user)
@@ -119,5 +120,5 @@ func TestAStreamThatCapturesTheSubjects(t *testing.T) {
 
 // TestTheReadyConfiguration also covers the subjects of followers, and those between nodes.
 func TestTheReadyConfiguration(t *testing.T) {
-	checkReadyConfiguration(t, ClusterConfigs(t, 3), deniedPromptly)
+	checkReadyConfiguration(t, nodetest.ClusterConfigs(t, 3), deniedPromptly)
 }

@@ -1,4 +1,4 @@
-package daemon
+package daemon_test
 
 import (
 	"bytes"
@@ -13,6 +13,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
+	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 )
@@ -62,7 +64,7 @@ func readyConfiguration(t *testing.T) (s *server.Server, ca string, seeds []stri
 		t.Fatal(err)
 	}
 	opts.Cluster.Host, opts.Cluster.Port = "127.0.0.1", server.RANDOM_PORT
-	return StartExternalNATS(t, FreeAddr(t), *opts), files.Authority, seeds
+	return nodetest.StartExternalNATS(t, nodetest.FreeAddr(t), *opts), files.Authority, seeds
 }
 
 func keyed(t *testing.T, seed string) nats.Option {
@@ -76,20 +78,20 @@ func keyed(t *testing.T, seed string) nats.Option {
 
 // TestDeployedNATSConfigurationOnOneNode is TestTheReadyConfiguration without peers.
 func TestDeployedNATSConfigurationOnOneNode(t *testing.T) {
-	checkReadyConfiguration(t, []Config{SingleConfig(t, "n1")}, denied)
+	checkReadyConfiguration(t, []config.Config{nodetest.SingleConfig(t, "n1")}, denied)
 }
 
 // checkReadyConfiguration runs nodes and clients against a server with the file of deploy/nats, its
 // keys aside. The function sets the environment, so its test cannot be parallel.
-func checkReadyConfiguration(t *testing.T, cfgs []Config, denied denialCheck) {
+func checkReadyConfiguration(t *testing.T, cfgs []config.Config, denied denialCheck) {
 	outside, ca, seeds := readyConfiguration(t)
 	url := strings.Replace(outside.ClientURL(), "nats://", "tls://", 1)
 	for i := range cfgs {
 		cfgs[i].NATSListen, cfgs[i].NATSExternal = "", url
-		cfgs[i].NATSLogin = NATSLogin{NKeyFile: seeds[0], CAFile: ca}
+		cfgs[i].NATSLogin = config.NATSLogin{NKeyFile: seeds[0], CAFile: ca}
 	}
-	nodes := StartAll(t, cfgs)
-	WaitLeader(nodes)
+	nodes := nodetest.StartAll(t, cfgs)
+	nodetest.WaitLeader(nodes)
 	trust := nats.RootCAs(ca)
 	a, operator := dialNATS(t, url, trust, keyed(t, seeds[1])), dialNATS(t, url, trust, keyed(t, seeds[2]))
 	checkNamespaces(t, a, operator)

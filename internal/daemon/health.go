@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/console"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -41,7 +42,7 @@ func (d *Daemon) checkMember(context.Context) error {
 
 // isMember reports why a node is none that the others count on.
 func isMember(st *node.Status) error {
-	m := memberOf(&st.Active, st.ID)
+	m, listed := st.Active.Member(st.ID)
 	switch {
 	case st.Removed:
 		return fmt.Errorf("%s was removed from the cluster; it can come back with an empty data directory and --join", st.Name)
@@ -49,14 +50,14 @@ func isMember(st *node.Status) error {
 		return errors.New(st.FirstStart())
 	case len(st.RefusedBy) > 0 && st.Leader == 0:
 		return fmt.Errorf("refused by %s", strings.Join(st.RefusedBy, "; "))
-	case m != nil:
-		return admitted(st, m)
+	case listed:
+		return admitted(st, &m)
 	case st.Joining != "":
 		return fmt.Errorf("not a member yet: %s", st.Joining)
 	case len(st.Active.Members) == 0:
 		return errors.New("no configuration is known yet")
 	}
-	return fmt.Errorf("%s is not in the configuration (%s)", st.Name, strings.Join(namesOf(st.Active.Members), ", "))
+	return fmt.Errorf("%s is not in the configuration (%s)", st.Name, strings.Join(config.MemberNames(st.Active.Members), ", "))
 }
 
 // admitted reports why the others refuse, or do not count yet, a node that the configuration lists.
@@ -180,14 +181,4 @@ func (d *Daemon) describe(st *coorddv1.NodeStatus) {
 	}
 	st.Settings = d.cfg.Shared()
 	st.Uptime = durationpb.New(time.Since(d.started).Round(time.Millisecond))
-}
-
-// Shared returns the settings that should be equal on all members, by the names of their flags.
-func (c *Config) Shared() map[string]string {
-	return map[string]string{
-		"election-timeout-min": c.ElectionTimeoutMin.String(), "election-timeout-max": c.ElectionTimeoutMax.String(),
-		"heartbeat-threshold": fmt.Sprint(c.HeartbeatThreshold), "clock-drift-bound": fmt.Sprint(c.ClockDriftBound),
-		"check-quorum": fmt.Sprint(c.CheckQuorum), "failure-detector": c.FailureDetector, "peer-transport": c.PeerTransport,
-		"tls": fmt.Sprint(c.HasTLS()), "nats-users": fmt.Sprint(c.NATSUsers != ""),
-	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/console"
 	"github.com/coordd/coordd/internal/natsconn"
 )
@@ -49,7 +50,7 @@ func (d *Daemon) serveAll() {
 func (d *Daemon) servePages(cfg *console.Config) {
 	cfg.Pprof = d.cfg.Pprof
 	handler := d.withAPI(console.Handler(*cfg))
-	if isLoopback(d.cfg.HTTPListen) { // elsewhere others may ask by any name, and whoever reaches it may ask
+	if config.IsLoopback(d.cfg.HTTPListen) { // elsewhere others may ask by any name, and whoever reaches it may ask
 		handler = checkHost(handler, d.cfg.HTTPListen, d.cfg.HTTPAdvertise)
 	}
 	if d.cfg.OnlyTLS() {

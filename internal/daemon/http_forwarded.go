@@ -10,24 +10,6 @@ import (
 // trustedProxies are the networks of --http-trusted-proxies.
 type trustedProxies []netip.Prefix
 
-func ParseTrustedProxies(list []string) (proxies trustedProxies, err error) {
-	for _, text := range list {
-		text = strings.TrimSpace(text)
-		network, err := netip.ParsePrefix(text)
-		if addr, bad := netip.ParseAddr(text); bad == nil {
-			network, err = addr.Prefix(addr.BitLen())
-		}
-		if err != nil {
-			return nil, Errorf("http-trusted-proxies", "%q is neither an IP address nor a network such as 10.0.0.0/24", text)
-		}
-		if addr := network.Addr(); addr.Is4In6() && network.Bits() >= 96 {
-			network = netip.PrefixFrom(addr.Unmap(), network.Bits()-96)
-		}
-		proxies = append(proxies, network)
-	}
-	return proxies, nil
-}
-
 func (t trustedProxies) contains(addr netip.Addr) bool {
 	return slices.ContainsFunc(t, func(p netip.Prefix) bool { return p.Contains(addr.Unmap().WithZone("")) })
 }

@@ -3,13 +3,14 @@ package daemon
 import (
 	"net"
 	"net/http"
-	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/internal/config"
 )
 
 func TestTrustedProxiesResolveTheClientAddress(t *testing.T) {
 	t.Parallel()
-	proxies, err := ParseTrustedProxies([]string{"10.0.0.0/24", " 2001:db8::1", "::ffff:10.1.0.1"})
+	proxies, err := config.ParseTrustedProxies([]string{"10.0.0.0/24", " 2001:db8::1", "::ffff:10.1.0.1"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,15 +28,11 @@ func TestTrustedProxiesResolveTheClientAddress(t *testing.T) {
 		{"unparsable hop", "10.0.0.1", []string{"192.0.2.7, unknown"}, "10.0.0.1"},
 	} {
 		r := &http.Request{RemoteAddr: net.JoinHostPort(c.peer, "1234"), Header: http.Header{"X-Forwarded-For": c.header}}
-		if got, _, _ := net.SplitHostPort(proxies.resolve(r).RemoteAddr); got != c.want {
+		if got, _, _ := net.SplitHostPort(trustedProxies(proxies).resolve(r).RemoteAddr); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 		if trustedProxies(nil).resolve(r) != r {
 			t.Errorf("%s: the header counts without the setting", c.name)
 		}
-	}
-	cfg := Config{HTTPTrustedProxies: []string{"proxy.example"}}
-	if err := cfg.completeAPI(); err == nil || !strings.Contains(err.Error(), "http-trusted-proxies") {
-		t.Errorf("a host name: %v", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/gateway"
 )
 
@@ -31,7 +32,7 @@ func checkHost(next http.Handler, addresses ...string) http.Handler {
 			return
 		}
 		text := fmt.Sprintf("this node does not know itself as %q: use its IP address", host)
-		if address := advertiseFor(r.Host); CheckAddress(address, false) == nil {
+		if address := advertiseFor(r.Host); config.CheckAddress(address, false) == nil {
 			text += ", or start it with --http-advertise " + address
 		}
 		if gateway.Serves(r) {

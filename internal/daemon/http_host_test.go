@@ -1,59 +1,13 @@
 package daemon
 
 import (
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
-)
 
-// TestHTTPUnderAForeignName asks as a page does that had its own name resolved to this node.
-func TestHTTPUnderAForeignName(t *testing.T) {
-	t.Parallel()
-	cfg := SingleConfig(t, "n1")
-	cfg.HTTPAdvertise, cfg.Pprof = "n1.example.org:8411", true
-	r := Start(t, cfg)
-	r.WaitReady()
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	ask := func(host, path string) (int, string) {
-		req, err := http.NewRequest(http.MethodGet, "http://"+r.d.cfg.HTTPListen+path, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		req.Host = host
-		resp, err := client.Do(req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer resp.Body.Close()
-		body, err := io.ReadAll(resp.Body)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return resp.StatusCode, string(body)
-	}
-	for _, host := range []string{"127.0.0.1:1", "127.0.0.1", "[::1]:8411", "[::1]", "localhost:8411", "LOCALHOST", "n1.example.org", "N1.example.org.:80"} {
-		if code, body := ask(host, "/debug/pprof/cmdline"); code != http.StatusOK { // on a busy machine /metrics may take too long
-			t.Errorf("a page of %s: %d %s", host, code, body)
-		}
-	}
-	for _, path := range []string{"/", "/metrics", "/debug/pprof/cmdline", "/api/v1/locks"} {
-		for _, host := range []string{"evil.example", "evil.example:8411", "127.0.0.1.evil.example", "localhost.evil.example"} {
-			if code, body := ask(host, path); code != http.StatusMisdirectedRequest || !strings.Contains(body, "--http-advertise") {
-				t.Errorf("%s of %s: %d %.100s", path, host, code, body)
-			}
-		}
-	}
-	if _, body := ask("evil.example", "/api/v1/locks"); !strings.HasPrefix(body, `{"error":{"code":"DENIED"`) {
-		t.Errorf("programs can't read %s", body)
-	}
-	for _, path := range []string{"/livez", "/readyz"} {
-		if code, body := ask("node.internal", path); code == http.StatusMisdirectedRequest {
-			t.Errorf("%s: %d %s", path, code, body)
-		}
-	}
-}
+	"github.com/coordd/coordd/internal/config"
+)
 
 func TestMisdirectedAdviceWorks(t *testing.T) {
 	t.Parallel()
@@ -65,7 +19,7 @@ func TestMisdirectedAdviceWorks(t *testing.T) {
 	}
 	for _, host := range []string{"locks.example.org", "Locks.Example.org.", "locks.example.org:8443", "locks.example.org:", "coordd_nodes"} {
 		_, advice, _ := strings.Cut(strings.TrimSpace(ask(host, "").Body.String()), "--http-advertise ")
-		if err := CheckAddress(advice, false); err != nil {
+		if err := config.CheckAddress(advice, false); err != nil {
 			t.Errorf("Host %s: the node rejects its own advice: %v", host, err)
 		}
 		if w := ask(host, advice); w.Code != http.StatusOK {
@@ -74,32 +28,5 @@ func TestMisdirectedAdviceWorks(t *testing.T) {
 	}
 	if w := ask("a;b", ""); w.Code != http.StatusMisdirectedRequest || strings.Contains(w.Body.String(), "--http-advertise") {
 		t.Errorf("an invalid host: %d %s, want 421 without the advice", w.Code, w.Body)
-	}
-}
-
-// Nothing but the HTTP address is there while a large state is loaded: the process lives, and is not ready.
-func TestHTTPWhileTheStateIsLoaded(t *testing.T) {
-	t.Parallel()
-	cfg := SingleConfig(t, "n1")
-	d := New(cfg, io.Discard)
-	var err error
-	if d.httpListener, err = listenOn("http-listen", cfg.HTTPListen); err != nil {
-		t.Fatal(err)
-	}
-	d.startHTTP()
-	defer d.stopHTTP(t.Context())
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	for path, want := range map[string]struct {
-		code int
-		body string
-	}{"/livez": {200, "ok"}, "/readyz": {503, "loading"}, "/metrics": {503, "loading"}, "/api/v1/locks": {503, "loading"}, "/": {200, "main.js"}, "/api.js": {200, "readyz"}} {
-		resp, err := client.Get("http://" + cfg.HTTPListen + path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		body, err := io.ReadAll(resp.Body)
-		if resp.Body.Close(); err != nil || resp.StatusCode != want.code || !strings.Contains(string(body), want.body) {
-			t.Errorf("%s: %d %s %v, want %d and %q", path, resp.StatusCode, body, err, want.code, want.body)
-		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/console"
 	"github.com/coordd/coordd/internal/gateway"
 )
@@ -105,7 +106,7 @@ func requireTLS(next http.Handler, requiresLogin bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, _ := r.Context().Value(connKey{}).(*optionalTLSConn)
 		switch secure := c.secure.Load(); {
-		case isLoopback(r.RemoteAddr):
+		case config.IsLoopback(r.RemoteAddr):
 		case secure == nil:
 			http.Error(w, "this address speaks HTTPS", http.StatusBadRequest)
 			return

@@ -1,6 +1,6 @@
 //go:build integration
 
-package daemon
+package daemon_test
 
 import (
 	"context"
@@ -16,6 +16,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -24,8 +25,8 @@ func eventLine(e *coorddv1.MemberEvent) []byte {
 }
 
 // watchMembers notes a client's events until the test ends. It returns when the first has come.
-func watchMembers(r *Node, c *client.Client) *LogBuffer {
-	t, seen, ended := r.T, &LogBuffer{}, make(chan struct{})
+func watchMembers(r *nodetest.Node, c *client.Client) *nodetest.LogBuffer {
+	t, seen, ended := r.T, &nodetest.LogBuffer{}, make(chan struct{})
 	go func() {
 		defer close(ended)
 		for seen.String() == "" && t.Context().Err() == nil { // a busy machine may miss a short time-out
@@ -44,7 +45,7 @@ func watchMembers(r *Node, c *client.Client) *LogBuffer {
 }
 
 // expectEvents does something, and waits for these events after it, in this order.
-func (r *Node) expectEvents(seen *LogBuffer, do func(), events ...string) {
+func expectEvents(r *nodetest.Node, seen *nodetest.LogBuffer, do func(), events ...string) {
 	r.T.Helper()
 	from := len(seen.String())
 	do()
@@ -60,9 +61,9 @@ func (r *Node) expectEvents(seen *LogBuffer, do func(), events ...string) {
 }
 
 // succeed sends an operator's verb until it is not refused as busy, which it is while another change is under way.
-func succeed(r *Node, verb, body string) {
+func succeed(r *nodetest.Node, verb, body string) {
 	testenv.Eventually(r.T, verb, func() bool {
-		e, _ := Admin(r, verb, body)["error"].(map[string]any)
+		e, _ := nodetest.Admin(r, verb, body)["error"].(map[string]any)
 		return e == nil || e["code"] == coorddv1.CodeNotFound || e["code"] == coorddv1.CodeMemberExists // of a repeat
 	})
 }
@@ -70,13 +71,13 @@ func succeed(r *Node, verb, body string) {
 // TestEventsOfMembers follows a cluster by the Go client and over HTTP, while members come and go and the leader changes.
 func TestEventsOfMembers(t *testing.T) {
 	t.Parallel()
-	cfgs := ClusterConfigs(t, 3)
-	nodes := StartAll(t, cfgs)
-	old := WaitLeader(nodes)
-	here, name := Without(nodes, old)[0], old.d.cfg.Name
+	cfgs := nodetest.ClusterConfigs(t, 3)
+	nodes := nodetest.StartAll(t, cfgs)
+	old := nodetest.WaitLeader(nodes)
+	here, name := nodetest.Without(nodes, old)[0], old.Config().Name
 	testenv.Eventually(t, "all are ready", func() bool { return strings.Contains(here.Do("GET /members/state").Body, `"ready":["n1","n2","n3"]`) })
-	seen := watchMembers(here, connect(t, "nats://"+here.d.cfg.NATSListen, "default"))
-	stream, ended := &EventReader{Path: "/members/events"}, make(chan struct{})
+	seen := watchMembers(here, connect(t, "nats://"+here.Config().NATSListen, "default"))
+	stream, ended := &nodetest.EventReader{Path: "/members/events"}, make(chan struct{})
 	go func() {
 		defer close(ended)
 		for n := 0; n == 0 && t.Context().Err() == nil; n, _ = stream.Last() {
@@ -86,9 +87,7 @@ func TestEventsOfMembers(t *testing.T) {
 	t.Cleanup(func() { <-ended })
 	sent := func(kind, name string) {
 		testenv.Eventually(t, kind+" over HTTP", func() bool {
-			stream.mu.Lock()
-			defer stream.mu.Unlock()
-			return slices.ContainsFunc(stream.got, func(e Event) bool { return e.Kind == kind && e.Data.Name == name })
+			return slices.ContainsFunc(stream.Events(), func(e nodetest.Event) bool { return e.Kind == kind && e.Data.Name == name })
 		})
 	}
 	sent("STATE", "")
@@ -99,21 +98,21 @@ func TestEventsOfMembers(t *testing.T) {
 		return strings.LastIndex(all, " UNREACHABLE "+name) > strings.LastIndex(all, " REACHABLE "+name)
 	})
 	sent("UNREACHABLE", name)
-	here.expectEvents(seen, func() { Start(t, cfgs[slices.Index(nodes, old)]) }, "REACHABLE "+name, "READY "+name)
+	expectEvents(here, seen, func() { nodetest.Start(t, cfgs[slices.Index(nodes, old)]) }, "REACHABLE "+name, "READY "+name)
 
-	cfg := WithElections(SingleConfig(t, "n4"))
-	cfg.PeerListen, cfg.Join = FreeAddr(t), []string{here.d.cfg.PeerListen}
-	var n4 *Node
-	here.expectEvents(seen, func() { n4 = Start(t, cfg) }, "JOINED n4", "READY n4")
-	if !n4.d.node.Status().Ready {
+	cfg := nodetest.WithElections(nodetest.SingleConfig(t, "n4"))
+	cfg.PeerListen, cfg.Join = nodetest.FreeAddr(t), []string{here.Config().PeerListen}
+	var n4 *nodetest.Node
+	expectEvents(here, seen, func() { n4 = nodetest.Start(t, cfg) }, "JOINED n4", "READY n4")
+	if !n4.Raft().Status().Ready {
 		t.Error("n4 was called ready before it was")
 	}
 	sent("READY", "n4")
 	testenv.Eventually(t, "n4 leads", func() bool {
-		Admin(here, "leader.transfer", `{"to":"n4"}`)
+		nodetest.Admin(here, "leader.transfer", `{"to":"n4"}`)
 		return strings.Contains(seen.String(), " LEADER n4;")
 	})
-	here.expectEvents(seen, func() { succeed(here, "member.remove", `{"name":"n4"}`) }, "LEFT n4") // which it can't tell itself
+	expectEvents(here, seen, func() { succeed(here, "member.remove", `{"name":"n4"}`) }, "LEFT n4") // which it can't tell itself
 	sent("LEFT", "n4")
 	if all := seen.String(); strings.Count(all, " JOINED ") != 1 || strings.Count(all, " LEFT ") != 1 {
 		t.Errorf("something was told twice:%s", all)
@@ -123,8 +122,8 @@ func TestEventsOfMembers(t *testing.T) {
 // TestTheSubjectOfMembers listens without asking, to a leader that nobody can depose.
 func TestTheSubjectOfMembers(t *testing.T) {
 	t.Parallel()
-	url := StartExternalNATS(t, FreeAddr(t), server.Options{}).ClientURL()
-	nc, seen := dialNATS(t, url).nc, &LogBuffer{}
+	url := nodetest.StartExternalNATS(t, nodetest.FreeAddr(t), server.Options{}).ClientURL()
+	nc, seen := dialNATS(t, url).nc, &nodetest.LogBuffer{}
 	_, err := nc.Subscribe("blue.coord.cluster.v1.members", func(m *nats.Msg) {
 		if e := new(coorddv1.MemberEvent); protojson.Unmarshal(m.Data, e) == nil {
 			_, _ = seen.Write(eventLine(e))
@@ -133,10 +132,10 @@ func TestTheSubjectOfMembers(t *testing.T) {
 	if err = errors.Join(err, nc.Flush()); err != nil {
 		t.Fatal(err)
 	}
-	first, second := WithElections(ExternalConfig(t, "n1", url, "blue")), WithElections(ExternalConfig(t, "n2", url, "blue"))
-	first.PeerListen, second.PeerListen = FreeAddr(t), FreeAddr(t)
+	first, second := nodetest.WithElections(nodetest.ExternalConfig(t, "n1", url, "blue")), nodetest.WithElections(nodetest.ExternalConfig(t, "n2", url, "blue"))
+	first.PeerListen, second.PeerListen = nodetest.FreeAddr(t), nodetest.FreeAddr(t)
 	second.Cluster, second.Join = first.Cluster, []string{first.PeerListen}
-	r := Start(t, first)
+	r := nodetest.Start(t, first)
 	r.WaitReady()
 	testenv.Eventually(t, "the leader", func() bool { return strings.HasPrefix(seen.String(), " LEADER n1;") })
 	change := func(what string, done int) func() {
@@ -144,23 +143,23 @@ func TestTheSubjectOfMembers(t *testing.T) {
 			testenv.Eventually(t, what, func() bool { s := r.Do(what).Status; return s == 200 || s == done })
 		}
 	}
-	r.expectEvents(seen, change("POST /members?name=n2&learner=true&address="+second.PeerListen, 409), "JOINED n2")
-	var n2 *Node
-	r.expectEvents(seen, func() { n2 = Start(t, second) }, "REACHABLE n2", "READY n2")
+	expectEvents(r, seen, change("POST /members?name=n2&learner=true&address="+second.PeerListen, 409), "JOINED n2")
+	var n2 *nodetest.Node
+	expectEvents(r, seen, func() { n2 = nodetest.Start(t, second) }, "REACHABLE n2", "READY n2")
 	n2.Stop()
 	testenv.Eventually(t, "its silence", func() bool { return strings.HasSuffix(seen.String(), " UNREACHABLE n2;") })
-	r.expectEvents(seen, change("DELETE /members/n2", 404), "LEFT n2")
+	expectEvents(r, seen, change("DELETE /members/n2", 404), "LEFT n2")
 }
 
 // TestMembersAreWatchedWithoutTheirSubject has a NATS that lets nobody use it, so that every event is lost.
 func TestMembersAreWatchedWithoutTheirSubject(t *testing.T) {
 	t.Parallel()
 	deny := &server.SubjectPermission{Deny: []string{"coord.cluster.v1.members"}}
-	url := StartExternalNATS(t, FreeAddr(t), server.Options{NoAuthUser: "all",
+	url := nodetest.StartExternalNATS(t, nodetest.FreeAddr(t), server.Options{NoAuthUser: "all",
 		Users: []*server.User{{Username: "all", Permissions: &server.Permissions{Publish: deny, Subscribe: deny}}}}).ClientURL()
-	cfg := WithElections(ExternalConfig(t, "n1", url, ""))
-	cfg.PeerListen = FreeAddr(t)
-	r := Start(t, cfg)
+	cfg := nodetest.WithElections(nodetest.ExternalConfig(t, "n1", url, ""))
+	cfg.PeerListen = nodetest.FreeAddr(t)
+	r := nodetest.Start(t, cfg)
 	r.WaitReady()
 	hasty, err := client.New(dialNATS(t, url).nc, client.WithTimeout(time.Second))
 	if err != nil {
@@ -168,8 +167,8 @@ func TestMembersAreWatchedWithoutTheirSubject(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = hasty.Close() })
 	seen, c := watchMembers(r, hasty), connect(t, url, "default")
-	r.expectEvents(seen, func() {
-		if _, err := c.Operator().AddMember(t.Context(), &coorddv1.MemberAddRequest{Name: "n2", Address: FreeAddr(t), Learner: true}); err != nil {
+	expectEvents(r, seen, func() {
+		if _, err := c.Operator().AddMember(t.Context(), &coorddv1.MemberAddRequest{Name: "n2", Address: nodetest.FreeAddr(t), Learner: true}); err != nil {
 			t.Fatal(err)
 		}
 	}, "JOINED n2")
@@ -181,6 +180,6 @@ func TestMembersAreWatchedWithoutTheirSubject(t *testing.T) {
 	}
 	r.Stop()
 	testenv.Eventually(t, "no leader", func() bool { return strings.HasSuffix(seen.String(), " NO_LEADER ;") })
-	Start(t, cfg)
+	nodetest.Start(t, cfg)
 	testenv.Eventually(t, "the leader", func() bool { return strings.HasSuffix(seen.String(), " LEADER n1;") })
 }

@@ -1,4 +1,4 @@
-package daemon
+package daemon_test
 
 import (
 	"encoding/json"
@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 // scrape reads /metrics as Prometheus does. refused: nobody answered, or a node that is too busy said so.
@@ -44,9 +45,9 @@ func value(f *dto.MetricFamily) (v float64) {
 }
 
 // callJSON sends a client's JSON request and returns the answer, which has to be none of an error.
-func callJSON(t *testing.T, r *Node, subject, body string) (answer map[string]any) {
+func callJSON(t *testing.T, r *nodetest.Node, subject, body string) (answer map[string]any) {
 	t.Helper()
-	text := Call(t, r, subject, body)
+	text := nodetest.Call(t, r, subject, body)
 	if err := json.Unmarshal([]byte(text), &answer); err != nil || answer["error"] != nil {
 		t.Fatalf("%s: %s %v", subject, text, err)
 	}
@@ -56,8 +57,8 @@ func callJSON(t *testing.T, r *Node, subject, body string) (answer map[string]an
 // A node that starts again applies its log once more. What that log did was counted by the run that did it.
 func TestARestartCountsNothingTwice(t *testing.T) {
 	t.Parallel()
-	cfg := SingleConfig(t, "n1")
-	before := Start(t, cfg)
+	cfg := nodetest.SingleConfig(t, "n1")
+	before := nodetest.Start(t, cfg)
 	before.WaitReady()
 	s := callJSON(t, before, "coord.v1.default.session.open", `{"ttl":"3600s","owner":"test"}`)
 	for i := range 3 {
@@ -82,22 +83,22 @@ func TestARestartCountsNothingTwice(t *testing.T) {
 	expect("after three holds", map[string]float64{"coordd_lock_wait_seconds": 3, "coordd_lock_hold_seconds": 3, "coordd_lock_grants_total": 3})
 	before.Stop()
 
-	Start(t, cfg).WaitReady()
+	nodetest.Start(t, cfg).WaitReady()
 	expect("after a restart", map[string]float64{"coordd_lock_wait_seconds": 0, "coordd_lock_hold_seconds": 0, "coordd_lock_grants_total": 3})
 }
 
 // Whoever scrapes a node that stops has all of a document or none.
 func TestAScrapeWhileANodeStopsIsWholeOrRefused(t *testing.T) {
 	t.Parallel()
-	cfg := SingleConfig(t, "n1")
-	r := Start(t, cfg)
+	cfg := nodetest.SingleConfig(t, "n1")
+	r := nodetest.Start(t, cfg)
 	r.WaitReady()
 	var scrapers sync.WaitGroup
 	var first sync.WaitGroup
 	first.Add(4)
 	for i := range 4 {
 		scrapers.Go(func() {
-			client := &http.Client{Transport: &http.Transport{DisableKeepAlives: i%2 == 0}, Timeout: RequestTimeout}
+			client := &http.Client{Transport: &http.Transport{DisableKeepAlives: i%2 == 0}, Timeout: nodetest.RequestTimeout}
 			defer client.CloseIdleConnections()
 			for n := 0; ; n++ {
 				got, refused, err := scrape(client, cfg.HTTPListen)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -73,7 +74,7 @@ func (d *Daemon) followMembers(have []string) []string {
 // members' names: an old route to it would stay otherwise.
 func (d *Daemon) followNames(have []string) []string {
 	st := d.node.Status()
-	now := namesOf(configOf(&st).Members)
+	now := config.MemberNames(configOf(&st).Members)
 	if !slices.ContainsFunc(have, func(name string) bool { return !slices.Contains(now, name) }) {
 		return now
 	}
@@ -118,7 +119,7 @@ func routesOf(members []raft.Member, self raft.MemberID) ([]string, error) {
 			others = append(others, m.Address)
 		}
 	}
-	routes, err := RoutesTo(others)
+	routes, err := config.RoutesTo(others)
 	slices.Sort(routes)
 	return slices.Compact(routes), err
 }

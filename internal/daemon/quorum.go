@@ -5,24 +5,25 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
 // electionLimit is clearly longer than an ordinary election: it leaves room for split votes. The
 // minimum covers slow disks and scheduling delays, which do not shrink with the election timeout.
-func (c *Config) electionLimit() time.Duration { return max(2*time.Second, 3*c.ElectionTimeoutMax) }
+func electionLimit(c *config.Config) time.Duration { return max(2*time.Second, 3*c.ElectionTimeoutMax) }
 
 // clusterTimeout bounds one HTTP request to the cluster. A request must outlast the detection of a
 // failed leader and the election that follows.
 func (d *Daemon) clusterTimeout() time.Duration {
-	return cmp.Or(d.apiTimeout, max(5*time.Second, d.cfg.ElectionTimeoutMax+d.cfg.electionLimit()))
+	return cmp.Or(d.apiTimeout, max(5*time.Second, d.cfg.ElectionTimeoutMax+electionLimit(&d.cfg)))
 }
 
 // watchQuorum returns a function that reports whether the node has known no leader for longer than
 // electionLimit. The watch ends with the node.
 func (d *Daemon) watchQuorum() (lost func() bool) {
 	events, _ := d.node.Events() // the node closes the channel when it stops
-	w := &quorumWatch{limit: d.cfg.electionLimit()}
+	w := &quorumWatch{limit: electionLimit(&d.cfg)}
 	go w.follow(events)
 	return w.lost
 }

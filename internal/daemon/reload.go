@@ -5,27 +5,14 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/natsserver"
 )
 
-// Tunables are the settings that can change while a node runs.
-type Tunables struct {
-	LogLevel     string
-	PhiThreshold float64
-	Metadata     map[string]string // nil: as it is
-}
-
 // Tune changes them: all, or none and an error that names the setting. New metadata is announced to the leader. The users
 // of the embedded NATS server are read again too: who may stay connected does.
-func (d *Daemon) Tune(t Tunables) error {
-	l := hclog.LevelFromString(t.LogLevel)
-	if l == hclog.NoLevel {
-		return Errorf("log-level", "%q is none of trace, debug, info, warn, error, off", t.LogLevel)
-	}
-	if err := checkPhi(t.PhiThreshold); err != nil {
-		return err
-	}
-	if err := checkMetadata(t.Metadata); err != nil {
+func (d *Daemon) Tune(t config.Tunables) error {
+	if err := t.Validate(); err != nil {
 		return err
 	}
 	// Everything is looked at before anything changes.
@@ -42,13 +29,13 @@ func (d *Daemon) Tune(t Tunables) error {
 	}
 	if access != nil {
 		if err := d.nats.SetAccess(access); err != nil {
-			return Errorf("nats-users", "%w", err)
+			return config.Errorf("nats-users", "%w", err)
 		}
 		d.log.Info("users of the NATS server", "file", d.cfg.NATSUsers, "users", len(access.Users))
 	}
 	if creds := d.creds.Load(); creds != nil {
 		if err := creds.Reload(); err != nil {
-			return TLSError(err)
+			return config.TLSError(err)
 		}
 	}
 	if api := d.api.Load(); api != nil { // else the start reads them
@@ -57,7 +44,7 @@ func (d *Daemon) Tune(t Tunables) error {
 	if t.Metadata != nil && d.service.Load() != nil { // the node runs
 		d.node.SetMetadata(t.Metadata)
 	}
-	d.log.SetLevel(l)
+	d.log.SetLevel(hclog.LevelFromString(t.LogLevel))
 	d.phi.Store(math.Float64bits(t.PhiThreshold))
 	d.log.Info("Settings were read again", "log_level", t.LogLevel, "phi_threshold", t.PhiThreshold)
 	return nil

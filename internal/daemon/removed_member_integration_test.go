@@ -1,6 +1,6 @@
 //go:build integration
 
-package daemon
+package daemon_test
 
 import (
 	"context"
@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
@@ -21,40 +23,40 @@ import (
 func TestARemovedMemberMakesNobodyRecover(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "prod")
-	cfgs := ClusterConfigs(t, 3)
+	cfgs := nodetest.ClusterConfigs(t, 3)
 	for i := range cfgs {
 		withTLS(t, &cfgs[i], a)
 		// A node without a leader believes the claim, and the test cannot retry after that.
 		cfgs[i].ElectionTimeoutMin, cfgs[i].ElectionTimeoutMax = 2*time.Second, 3*time.Second
 	}
-	nodes := StartAll(t, cfgs)
-	removed := MemberID("prod", "n3")
+	nodes := nodetest.StartAll(t, cfgs)
+	removed := config.MemberID("prod", "n3")
 	removeMember(nodes, removed)
 	nodes[2].Stop()
 	rest := nodes[:2]
 	stolen := a.Member(t, "n3").Peers()
-	led := func(r *Node) { // on a busy machine there may be an election first
+	led := func(r *nodetest.Node) { // on a busy machine there may be an election first
 		testenv.Eventually(t, "a leader", func() bool {
-			ctx, cancel := context.WithTimeout(t.Context(), RequestTimeout)
+			ctx, cancel := context.WithTimeout(t.Context(), nodetest.RequestTimeout)
 			defer cancel()
-			_, err := r.d.node.ReadBarrier(ctx)
+			_, err := r.Raft().ReadBarrier(ctx)
 			return err == nil
 		})
 	}
 	for _, r := range rest {
 		led(r)
-		victim := r.d.node.Status()
+		victim := r.Raft().Status()
 		self := transport.Identity{Cluster: victim.ClusterID, Member: removed, Name: "n3", Transport: "tcp", Incarnation: raft.Incarnation{9}, ConfigIndex: 1 << 60}
-		answer := call(t, stolen, r.d.cfg.PeerListen, wire.AppendHello(nil, &wire.Hello{MinVersion: 2, MaxVersion: 4, Class: transport.Control, Expected: victim.ID,
-			Self: self, Address: FreeAddr(t), Witnessed: transport.Witnessed{Incarnation: victim.Incarnation, Slot: 1 << 61, Mark: raft.Mark{LastTerm: 1 << 60, Last: 1 << 60}}}))
+		answer := call(t, stolen, r.Config().PeerListen, wire.AppendHello(nil, &wire.Hello{MinVersion: 2, MaxVersion: 4, Class: transport.Control, Expected: victim.ID,
+			Self: self, Address: nodetest.FreeAddr(t), Witnessed: transport.Witnessed{Incarnation: victim.Incarnation, Slot: 1 << 61, Mark: raft.Mark{LastTerm: 1 << 60, Last: 1 << 60}}}))
 		if answer.Kind == wire.KindAccept {
-			t.Errorf("%s takes a removed member for a peer", r.d.cfg.Name)
+			t.Errorf("%s takes a removed member for a peer", r.Config().Name)
 		}
 	}
 	for _, r := range rest {
 		led(r)
-		if s := r.d.node.Status(); s.Recovering {
-			t.Errorf("%s believes it: %+v", r.d.cfg.Name, s)
+		if s := r.Raft().Status(); s.Recovering {
+			t.Errorf("%s believes it: %+v", r.Config().Name, s)
 		}
 	}
 }
@@ -67,7 +69,7 @@ func call(t *testing.T, cfg *tls.Config, addr string, frame []byte) wire.Frame {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(RequestTimeout))
+	c.SetDeadline(time.Now().Add(nodetest.RequestTimeout))
 	if _, err := c.Write(frame); err != nil {
 		t.Fatal(err)
 	}

@@ -1,55 +1,11 @@
 package daemon
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
 	"slices"
 	"strings"
 
 	"github.com/coordd/coordd/pkg/raft"
 )
-
-// MemberID returns the numeric ID of a member: a hash of cluster and member name, so that every node
-// derives the same IDs from the same --peers. It is never 0.
-func MemberID(cluster, member string) raft.MemberID {
-	h := sha256.New()
-	writePart(h, "coordd member")
-	writePart(h, cluster)
-	writePart(h, member)
-	if id := raft.MemberID(binary.BigEndian.Uint64(h.Sum(nil))); id != 0 {
-		return id
-	}
-	return 1 // one name in 2^64
-}
-
-// ClusterHash names a static start until the first leader draws a random cluster ID: a hash of the
-// cluster's name and its members as they stand in --peers. Alone: the member itself without an address,
-// which may change. Zero, so that it is compared with nothing, for a node that joins: it knows no list.
-func ClusterHash(c *Config) (h [16]byte) {
-	if len(c.Join) > 0 {
-		return h
-	}
-	sum := sha256.New()
-	writePart(sum, "coordd cluster")
-	writePart(sum, c.Cluster)
-	peers := slices.Clone(c.Peers)
-	if len(peers) == 0 {
-		peers = []Peer{{Name: c.Name}}
-	}
-	slices.SortFunc(peers, func(a, b Peer) int { return strings.Compare(a.Name, b.Name) })
-	for _, p := range peers {
-		writePart(sum, p.Name)
-		writePart(sum, p.Address)
-	}
-	copy(h[:], sum.Sum(nil))
-	return h
-}
-
-// writePart writes a length and a text, so that no two lists of texts look alike.
-func writePart(w interface{ Write([]byte) (int, error) }, s string) {
-	_, _ = w.Write(binary.BigEndian.AppendUint32(nil, uint32(len(s)))) // a hash never fails
-	_, _ = w.Write([]byte(s))
-}
 
 // warnOfOtherMembers says so once if the log holds other members than the settings name, or other addresses. The log's members
 // count: they were agreed upon, and settings are for a first start. Addresses of both are tried while no leader is known. A node
@@ -100,25 +56,4 @@ func memberList(ms []raft.Member, withAddress bool) string {
 	}
 	slices.Sort(out)
 	return strings.Join(out, ",")
-}
-
-// StaticMembers returns the static configuration of a first start, ordered by ID; none for a node that joins.
-func StaticMembers(c *Config, self string) []raft.Member {
-	if len(c.Join) > 0 {
-		return nil
-	}
-	if len(c.Peers) == 0 {
-		return []raft.Member{{ID: MemberID(c.Cluster, c.Name), Name: c.Name, Address: self, Standby: c.Standby}}
-	}
-	var ms []raft.Member
-	for _, p := range c.Peers {
-		ms = append(ms, raft.Member{ID: MemberID(c.Cluster, p.Name), Name: p.Name, Address: p.Address, Standby: p.Name == c.Name && c.Standby})
-	}
-	slices.SortFunc(ms, func(a, b raft.Member) int {
-		if a.ID < b.ID {
-			return -1
-		}
-		return 1
-	})
-	return ms
 }

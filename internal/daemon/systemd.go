@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/daemon/sdnotify"
 )
 
@@ -65,29 +66,6 @@ func (d *Daemon) startNotifying() (end func()) {
 			every(ctx, limit/feedsPerWatchdog, func() bool { d.feedWatchdog(ctx, d.node.Alive); return true })
 		}
 	})
-}
-
-// inBackground runs functions until end is called, which waits for them.
-func inBackground(all ...func(context.Context)) (end func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	for _, f := range all {
-		running.Go(func() { f(ctx) })
-	}
-	return func() { cancel(); running.Wait() }
-}
-
-// every runs f until it returns false or ctx ends.
-func every(ctx context.Context, period time.Duration, f func() bool) {
-	tick := time.NewTicker(period)
-	defer tick.Stop()
-	for ctx.Err() == nil && f() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-	}
 }
 
 // notifyReady tells the manager that this node is ready once /readyz would say so, and what it waits for until then. It
@@ -166,7 +144,7 @@ func (d *Daemon) notifyStopping() {
 
 // Reload reads what can change while a node runs and uses it, as Tune does, and tells the service manager when that begins
 // and ends.
-func (d *Daemon) Reload(read func() (Tunables, error)) error {
+func (d *Daemon) Reload(read func() (config.Tunables, error)) error {
 	d.manager.mu.Lock()
 	defer d.manager.mu.Unlock()
 	if d.manager.ready && !d.manager.stopping { // otherwise the end would be taken for that of the start

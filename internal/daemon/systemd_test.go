@@ -1,4 +1,4 @@
-package daemon
+package daemon_test
 
 import (
 	"context"
@@ -10,8 +10,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/daemon"
 	"github.com/coordd/coordd/internal/daemon/sdnotify"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 // serviceManager is a manager's end of the socket; it keeps what it was told.
@@ -69,27 +72,27 @@ func containsMessage(messages []string, what string) bool {
 func TestTheServiceManagerIsToldTheWholeLife(t *testing.T) {
 	t.Parallel()
 	m := newServiceManager(t, "300000")
-	r := runManaged(t, SingleConfig(t, "n1"), m.by)
+	r := runManaged(t, nodetest.SingleConfig(t, "n1"), m.by)
 	start := m.readThrough("READY=1")
 	if last := start[len(start)-1]; !strings.Contains(last, "STATUS=leader of 1 members in term ") {
 		t.Errorf("ready with %q", last)
 	}
 	// These conditions stay true once met. The other checks of /readyz can fail during a stall.
-	if err := errors.Join(r.d.checkMember(t.Context()), r.d.checkApplied(t.Context()), r.d.checkRead(t.Context())); err != nil {
+	if err := r.CheckStarted(t.Context()); err != nil {
 		t.Errorf("READY=1 came before the node was ready: %v", err)
 	}
 	r.WaitReady()
 	m.readThrough("WATCHDOG=1")
 
-	reload := func(read func() (Tunables, error)) {
-		if err := r.d.Reload(read); (err != nil) != (read == nil) && !errors.Is(err, errBroken) {
+	reload := func(read func() (config.Tunables, error)) {
+		if err := r.Reload(read); (err != nil) != (read == nil) && !errors.Is(err, errBroken) {
 			t.Errorf("reload: %v", err)
 		}
 		m.readThrough("RELOADING=1\nMONOTONIC_USEC=")
 		m.readThrough("READY=1") // whatever came of it: otherwise the manager takes the node for one that hangs
 	}
-	reload(func() (Tunables, error) { return Tunables{LogLevel: "debug", PhiThreshold: 16}, nil })
-	reload(func() (Tunables, error) { return Tunables{}, errBroken })
+	reload(func() (config.Tunables, error) { return config.Tunables{LogLevel: "debug", PhiThreshold: 16}, nil })
+	reload(func() (config.Tunables, error) { return config.Tunables{}, errBroken })
 
 	r.Cancel()
 	m.readThrough("STOPPING=1\nSTATUS=stopping")
@@ -103,14 +106,14 @@ var errBroken = errors.New("broken file")
 func TestANodeWithoutItsClusterIsNotReady(t *testing.T) {
 	t.Parallel()
 	m := newServiceManager(t, "300000")
-	cfg := SingleConfig(t, "n1")
-	me, other := FreeAddr(t), FreeAddr(t)
-	cfg.PeerListen, cfg.Peers = me, []Peer{{Name: "n1", Address: me}, {Name: "n2", Address: other}}
+	cfg := nodetest.SingleConfig(t, "n1")
+	me, other := nodetest.FreeAddr(t), nodetest.FreeAddr(t)
+	cfg.PeerListen, cfg.Peers = me, []config.Peer{{Name: "n1", Address: me}, {Name: "n2", Address: other}}
 	r := runManaged(t, cfg, m.by)
 	said := m.readThrough("STATUS=starting: ")
 	// It works, and so the watchdog is fed; a reload is no sign of readiness either.
 	said = append(said, m.readThrough("WATCHDOG=1")...)
-	if err := r.d.Reload(func() (Tunables, error) { return Tunables{LogLevel: "debug", PhiThreshold: 16}, nil }); err != nil {
+	if err := r.Reload(func() (config.Tunables, error) { return config.Tunables{LogLevel: "debug", PhiThreshold: 16}, nil }); err != nil {
 		t.Error(err)
 	}
 	said = append(said, m.readThrough("WATCHDOG=1")...)
@@ -124,19 +127,19 @@ func TestANodeWithoutItsClusterIsNotReady(t *testing.T) {
 func TestTheWatchdogIsFedOnlyWhileTheProcessWorks(t *testing.T) {
 	t.Parallel()
 	m := newServiceManager(t, "30000")
-	d := New(SingleConfig(t, "n1"), io.Discard)
-	d.manager.notifier = m.by
-	d.feedWatchdog(t.Context(), func(context.Context) error { return errors.New("stands still") })
-	d.notify("END=1")
+	d := daemon.New(nodetest.SingleConfig(t, "n1"), io.Discard)
+	d.SetNotifier(m.by)
+	d.FeedWatchdog(t.Context(), func(context.Context) error { return errors.New("stands still") })
+	d.Notify("END=1")
 	if said := m.readThrough("END=1"); len(said) != 1 {
 		t.Errorf("a process that stands still said %q", said)
 	}
-	d.feedWatchdog(t.Context(), func(context.Context) error { return nil })
+	d.FeedWatchdog(t.Context(), func(context.Context) error { return nil })
 	m.readThrough("WATCHDOG=1")
 }
 
 // runManaged runs a node that a service manager started.
-func runManaged(t *testing.T, cfg Config, by sdnotify.Manager) *Node {
+func runManaged(t *testing.T, cfg config.Config, by sdnotify.Manager) *nodetest.Node {
 	t.Helper()
-	return StartWith(t, cfg, func(d *Daemon) { d.manager.notifier = by })
+	return nodetest.StartWith(t, cfg, func(d *daemon.Daemon) { d.SetNotifier(by) })
 }

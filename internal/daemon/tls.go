@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )
@@ -20,7 +21,7 @@ func (d *Daemon) startTLS() error {
 	cfg.Changed = func(end time.Time) { d.metrics.CertificateEnds("node", end) }
 	creds, err := credentials.Load(cfg)
 	if err != nil {
-		return TLSError(err)
+		return config.TLSError(err)
 	}
 	d.creds.Store(creds)
 	if d.cfg.Insecure {

@@ -1,13 +1,15 @@
 //go:build integration
 
-package daemon
+package daemon_test
 
 import (
 	"fmt"
 	"slices"
 	"testing"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 )
 
@@ -15,32 +17,32 @@ import (
 func TestAClusterWithTLS(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "prod")
-	cfgs := ClusterConfigs(t, 3)
+	cfgs := nodetest.ClusterConfigs(t, 3)
 	for i := range cfgs {
 		withTLS(t, &cfgs[i], a)
 	}
-	nodes := StartAll(t, cfgs)
+	nodes := nodetest.StartAll(t, cfgs)
 	testenv.Must(t, testenv.Poll("TLS with all members", func() error {
-		for id, s := range WaitLeader(nodes).d.peers.Stats() {
+		for id, s := range nodetest.WaitLeader(nodes).Transport().Stats() {
 			if !s.Secure {
 				return fmt.Errorf("no TLS with member %s: %+v", id, s)
 			}
 		}
 		return nil
 	}))
-	checkTLSEndpoints(t, WaitLeader(nodes), a)
+	checkTLSEndpoints(t, nodetest.WaitLeader(nodes), a)
 }
 
 // A removed member that keeps running loses its peer connections and its NATS routes, even listed ones.
 func TestARemovedMemberIsCutOff(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "prod")
-	cfgs := ClusterConfigs(t, 3)
+	cfgs := nodetest.ClusterConfigs(t, 3)
 	for i := range cfgs {
 		withTLS(t, &cfgs[i], a)
 		if i == 0 {
 			for _, p := range cfgs[0].Peers {
-				route, err := routeAddress(p.Address)
+				route, err := config.RouteAddress(p.Address)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -48,13 +50,13 @@ func TestARemovedMemberIsCutOff(t *testing.T) {
 			}
 		}
 	}
-	nodes := StartAll(t, cfgs)
+	nodes := nodetest.StartAll(t, cfgs)
 	for _, r := range nodes {
-		testenv.Eventually(t, "routes to all", func() bool { return len(r.d.nats.Remotes()) == 2 })
+		testenv.Eventually(t, "routes to all", func() bool { return len(r.NATS().Remotes()) == 2 })
 	}
-	removeMember(nodes, MemberID("prod", "n3"))
+	removeMember(nodes, config.MemberID("prod", "n3"))
 	for _, r := range nodes[:2] {
-		testenv.Eventually(t, "no route to who was removed", func() bool { return !slices.Contains(r.d.nats.Remotes(), "n3") })
+		testenv.Eventually(t, "no route to who was removed", func() bool { return !slices.Contains(r.NATS().Remotes(), "n3") })
 	}
-	testenv.Eventually(t, "the removed one is alone", func() bool { return len(nodes[2].d.nats.Remotes()) == 0 })
+	testenv.Eventually(t, "the removed one is alone", func() bool { return len(nodes[2].NATS().Remotes()) == 0 })
 }

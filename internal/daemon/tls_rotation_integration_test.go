@@ -1,6 +1,6 @@
 //go:build integration
 
-package daemon
+package daemon_test
 
 import (
 	"context"
@@ -9,19 +9,21 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 )
 
 // writer opens sessions through whichever node it is given, one after the other, and keeps the longest time without one.
 type writer struct {
 	mu      sync.Mutex
-	through *Node
+	through *nodetest.Node
 	longest time.Duration
 	writes  int
 }
 
-func (w *writer) use(r *Node) {
+func (w *writer) use(r *nodetest.Node) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.through = r
@@ -33,7 +35,7 @@ func (w *writer) run(ctx context.Context) {
 	defer pace.Stop()
 	for ; ctx.Err() == nil; <-pace.C {
 		w.mu.Lock()
-		conn := w.through.d.conn
+		conn := w.through.Conn()
 		w.mu.Unlock()
 		msg, err := conn.Request("coord.v1.default.session.open", []byte(`{"ttl":"5s"}`), time.Second)
 		if err != nil || msg.Header.Get("Nats-Service-Error") != "" {
@@ -64,14 +66,14 @@ func (w *writer) step() (writes int, longest time.Duration) {
 }
 
 // rolling restarts the nodes one by one, each with changed settings, and has the writer use one that runs.
-func rolling(t *testing.T, nodes []*Node, w *writer, change func(*Config)) {
+func rolling(t *testing.T, nodes []*nodetest.Node, w *writer, change func(*config.Config)) {
 	t.Helper()
 	for i, old := range nodes {
 		w.use(nodes[(i+1)%len(nodes)])
 		old.Stop()
-		cfg := old.d.cfg
+		cfg := *old.Config()
 		change(&cfg)
-		nodes[i] = Start(t, cfg)
+		nodes[i] = nodetest.Start(t, cfg)
 		nodes[i].WaitReady() // a majority answers, over the peers' connections and over NATS
 	}
 }
@@ -81,11 +83,11 @@ func rolling(t *testing.T, nodes []*Node, w *writer, change func(*Config)) {
 func TestFromPlaintextToAnotherAuthority(t *testing.T) {
 	t.Parallel()
 	first, second := credentialstest.New(t, "prod"), credentialstest.New(t, "prod")
-	cfgs := ClusterConfigs(t, 3)
+	cfgs := nodetest.ClusterConfigs(t, 3)
 	for i := range cfgs {
 		cfgs[i].Cluster = "prod"
 	}
-	nodes := StartAll(t, cfgs)
+	nodes := nodetest.StartAll(t, cfgs)
 	w := &writer{through: nodes[0]}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -94,49 +96,49 @@ func TestFromPlaintextToAnotherAuthority(t *testing.T) {
 	dirs := map[string]string{}
 	put := func(signs, other credentialstest.Authority) {
 		for _, r := range nodes {
-			signs.Files(t, dirs[r.d.cfg.Name], r.d.cfg.Name, other)
-			if err := r.d.Tune(Tunables{LogLevel: "debug", PhiThreshold: 16}); err != nil {
+			signs.Files(t, dirs[r.Config().Name], r.Config().Name, other)
+			if err := r.Tune(config.Tunables{LogLevel: "debug", PhiThreshold: 16}); err != nil {
 				t.Error(err)
 			}
 		}
 	}
-	same := func(*Config) {}
+	same := func(*config.Config) {}
 	for _, step := range []struct {
 		name string
 		do   func()
 	}{
 		{"both kinds", func() {
-			rolling(t, nodes, w, func(c *Config) {
+			rolling(t, nodes, w, func(c *config.Config) {
 				dirs[c.Name] = t.TempDir()
 				files := first.Files(t, dirs[c.Name], c.Name)
 				c.NodeTLSCert, c.NodeTLSKey, c.NodeTLSCA, c.Insecure = files.Cert, files.Key, files.Authority, true
 			})
 		}},
-		{"TLS alone", func() { rolling(t, nodes, w, func(c *Config) { c.Insecure = false }) }},
+		{"TLS alone", func() { rolling(t, nodes, w, func(c *config.Config) { c.Insecure = false }) }},
 		{"new certificates", func() { put(first, first); rolling(t, nodes, w, same) }},
 		{"new authority", func() { put(first, second); put(second, first); put(second, second); rolling(t, nodes, w, same) }},
 	} {
 		step.do()
 		for _, r := range nodes {
 			testenv.Eventually(t, "TLS with all", func() bool {
-				for _, s := range r.d.peers.Stats() {
+				for _, s := range r.Transport().Stats() {
 					if !s.Secure {
 						return false
 					}
 				}
-				return len(r.d.nats.Remotes()) == len(nodes)-1
+				return len(r.NATS().Remotes()) == len(nodes)-1
 			})
 		}
 		if step.name == "both kinds" {
 			for _, r := range nodes {
-				testenv.Eventually(t, "TLS on routes", func() bool { return r.d.nats.RouteTLS() })
+				testenv.Eventually(t, "TLS on routes", func() bool { return r.NATS().RouteTLS() })
 			}
 		}
 		testenv.Eventually(t, "a write during "+step.name, w.wrote)
 		writes, longest := w.step()
 		t.Logf("%s: %d writes, %v without one at the longest", step.name, writes, longest.Round(time.Millisecond))
 	}
-	if i := slices.IndexFunc(nodes, func(r *Node) bool { return r.d.cfg.Insecure }); i >= 0 {
+	if i := slices.IndexFunc(nodes, func(r *nodetest.Node) bool { return r.Config().Insecure }); i >= 0 {
 		t.Error("a node still takes both")
 	}
 }

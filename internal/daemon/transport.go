@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	peerhttp "github.com/coordd/coordd/pkg/transport/http"
@@ -16,7 +17,7 @@ type peerTransport interface {
 
 // newPeers makes the transport that the settings ask for. The connections are the same for each.
 func (d *Daemon) newPeers(connections tcp.Config) (peerTransport, error) {
-	d.registerPeerMetrics(StaticMembers(&d.cfg, d.cfg.PeerAdvertise))
+	d.registerPeerMetrics(config.StaticMembers(&d.cfg, d.cfg.PeerAdvertise))
 	if d.cfg.PeerTransport == peerhttp.Name {
 		return peerhttp.New(peerhttp.Config{TCP: connections, Version: peerhttp.Version(d.cfg.HTTPVersion),
 			KeepAlive: d.cfg.HTTPKeepAlive, ConnectionPerRequest: d.cfg.HTTPConnectionPerRequest})
@@ -26,7 +27,7 @@ func (d *Daemon) newPeers(connections tcp.Config) (peerTransport, error) {
 	}
 	connections.Listen = d.cfg.PeerListen // says whether the port was asked for
 	cfg := udp.Config{TCP: connections, DatagramSize: d.cfg.UDPDatagramSize, Fragment: !d.cfg.UDPDontFragment, BacklogBytes: d.cfg.UDPClientBacklog << 20}
-	if d.cfg.UDPLocal != DefaultUDPLocal {
+	if d.cfg.UDPLocal != config.DefaultUDPLocal {
 		cfg.Local = d.cfg.UDPLocal
 	}
 	return udp.New(cfg)

@@ -1,6 +1,6 @@
 //go:build integration
 
-package daemon
+package daemon_test
 
 import (
 	"slices"
@@ -8,19 +8,20 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 // TestFromTCPToHTTP changes the transport of one member, which is refused with the reason on both sides, and then of all.
 func TestFromTCPToHTTP(t *testing.T) {
 	t.Parallel()
-	cfgs := ClusterConfigs(t, 3)
-	nodes := StartAll(t, cfgs)
-	id := nodes[0].d.node.Status().ClusterID
+	cfgs := nodetest.ClusterConfigs(t, 3)
+	nodes := nodetest.StartAll(t, cfgs)
+	id := nodes[0].Raft().Status().ClusterID
 	for i, version := range []string{"auto", "1", "2"} {
 		cfgs[i].PeerTransport, cfgs[i].HTTPVersion, cfgs[i].HTTPConnectionPerRequest = "http", version, i == 1
 	}
 	nodes[0].Stop()
-	nodes[0] = Start(t, cfgs[0])
+	nodes[0] = nodetest.Start(t, cfgs[0])
 	for _, r := range nodes {
 		testenv.Eventually(t, "the refusal", func() bool {
 			return strings.Contains(r.Log.String(), "start all members with the same --peer-transport")
@@ -29,11 +30,11 @@ func TestFromTCPToHTTP(t *testing.T) {
 	for _, r := range nodes {
 		r.Stop()
 	}
-	for _, r := range StartAll(t, cfgs) {
-		if got := r.d.node.Status().ClusterID; got != id {
-			t.Errorf("%s is of cluster %s, and was of %s", r.d.cfg.Name, got, id)
+	for _, r := range nodetest.StartAll(t, cfgs) {
+		if got := r.Raft().Status().ClusterID; got != id {
+			t.Errorf("%s is of cluster %s, and was of %s", r.Config().Name, got, id)
 		}
-		testenv.Eventually(t, r.d.cfg.Name+" to count bytes over HTTP", func() bool {
+		testenv.Eventually(t, r.Config().Name+" to count bytes over HTTP", func() bool {
 			_, scrape := r.Get("/metrics")
 			return slices.ContainsFunc(slices.Collect(strings.Lines(scrape)), func(line string) bool {
 				return strings.HasPrefix(line, "coordd_peer_sent_bytes_total") && strings.Contains(line, `transport="http"`) && !strings.HasSuffix(line, " 0\n")

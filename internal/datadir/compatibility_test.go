@@ -1,10 +1,13 @@
-package daemon
+package datadir_test
 
 import (
 	"archive/zip"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/coordd/coordd/internal/datadir"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 // TestStoredMarksAndTakes starts a node on a directory that an earlier program left, with marks and remembered takes in its snapshot
@@ -16,17 +19,17 @@ func TestStoredMarksAndTakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer archive.Close()
-	cfg := SingleConfig(t, "n1")
+	cfg := nodetest.SingleConfig(t, "n1")
 	if err := os.CopyFS(cfg.DataDir, archive); err != nil {
 		t.Fatal(err)
 	}
 
 	// The snapshot is read by itself too: a node might do without it, by its log.
-	files, _ := filepath.Glob(filepath.Join(cfg.DataDir, SnapshotsDir, "*.snap"))
+	files, _ := filepath.Glob(filepath.Join(cfg.DataDir, datadir.SnapshotsDir, "*.snap"))
 	if len(files) != 1 {
 		t.Fatalf("snapshots: %q", files)
 	}
-	_, m, err := readSnapshot(files[0], nil)
+	_, m, err := datadir.ReadSnapshot(files[0], nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +37,7 @@ func TestStoredMarksAndTakes(t *testing.T) {
 		t.Errorf("the snapshot has the marks %+v", marks)
 	}
 
-	r := Start(t, cfg)
+	r := nodetest.Start(t, cfg)
 	r.WaitReady()
 	for _, c := range []struct{ where, takeFence, markFence, doneAt string }{
 		{"snapshot", "2", "3", "2026-12-25T01:49:35.701645001Z"},

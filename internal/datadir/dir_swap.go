@@ -1,4 +1,4 @@
-package daemon
+package datadir
 
 import (
 	"fmt"
@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/coordd/coordd/internal/config"
 )
 
 // A directory that is being made stands inside the one that it will be: that one may be a mount point, which can't be
@@ -25,7 +27,7 @@ func CheckFinished(dir string) error {
 		unfinishedRecover: "`coordd member recover` was interrupted: run it again, it goes on where it ended",
 	} {
 		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
-			return Errorf("data-dir", "%s holds %s: %s", dir, name, what)
+			return config.Errorf("data-dir", "%s holds %s: %s", dir, name, what)
 		}
 	}
 	return nil

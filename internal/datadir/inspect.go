@@ -1,4 +1,4 @@
-package daemon
+package datadir
 
 import (
 	"errors"
@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
@@ -135,14 +134,4 @@ func restoreMachine(r storage.SnapshotReader, progress Progress) (*machine.Machi
 			storage.ErrSnapshotDamaged, meta.Index, meta.Term, v.Index(), v.Term())
 	}
 	return m, nil
-}
-
-// memberOf finds a member by its ID.
-func memberOf(c *raft.Configuration, id raft.MemberID) *raft.Member {
-	for i := range c.Members {
-		if c.Members[i].ID == id {
-			return &c.Members[i]
-		}
-	}
-	return nil
 }

@@ -1,4 +1,4 @@
-package daemon
+package datadir
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
@@ -68,7 +69,7 @@ type seed struct {
 // domainError turns the machine's refusal of a domain into one of a setting.
 func domainError(err error) error {
 	if errors.Is(err, machine.ErrDomainNotGreater) || errors.Is(err, machine.ErrBadDomain) || errors.Is(err, machine.ErrNoDomains) {
-		return &Error{Setting: "domain", Err: err}
+		return &config.Error{Setting: "domain", Err: err}
 	}
 	return err
 }
@@ -88,18 +89,18 @@ func (s *seed) create(ctx context.Context, dir string) (*NewCluster, error) {
 		return nil, err
 	}
 	defer log.Close()
-	config := raft.Configuration{Version: max(s.meta.Config.Version, machine.CommandVersion), SetVoters: 1, Members: []raft.Member{s.member}}
-	if _, err := rand.Read(config.ClusterID[:]); err != nil {
+	cfg := raft.Configuration{Version: max(s.meta.Config.Version, machine.CommandVersion), SetVoters: 1, Members: []raft.Member{s.member}}
+	if _, err := rand.Read(cfg.ClusterID[:]); err != nil {
 		return nil, fmt.Errorf("drawing a cluster ID: %w", err)
 	}
-	config.Members[0].Incarnation = log.State().Incarnation
-	s.meta.Config, s.meta.ConfigIndex = config, s.meta.Index
+	cfg.Members[0].Incarnation = log.State().Incarnation
+	s.meta.Config, s.meta.ConfigIndex = cfg, s.meta.Index
 	if err := s.save(filepath.Join(dir, SnapshotsDir)); err != nil {
 		return nil, err
 	}
 	base := s.meta.Mark()
 	err = log.Append(storage.Batch{HardState: raft.HardState{Term: s.meta.Term + 1, Commit: s.meta.Index},
-		TruncateAfter: s.meta.Index, Base: &base, ClusterID: config.ClusterID})
+		TruncateAfter: s.meta.Index, Base: &base, ClusterID: cfg.ClusterID})
 	if err != nil {
 		return nil, fmt.Errorf("beginning the log: %w", err)
 	}
@@ -107,7 +108,7 @@ func (s *seed) create(ctx context.Context, dir string) (*NewCluster, error) {
 		return nil, fmt.Errorf("closing the log: %w", err)
 	}
 	counts := s.machine.Live().Counts()
-	return &NewCluster{Name: s.member.Name, Cluster: s.cluster, ClusterID: config.ClusterID.String(), Address: s.member.Address,
+	return &NewCluster{Name: s.member.Name, Cluster: s.cluster, ClusterID: cfg.ClusterID.String(), Address: s.member.Address,
 		Index: s.meta.Index, Term: s.meta.Term, Domain: s.domain, Fence: s.machine.Live().Fence(),
 		Sequences: counts.Sequences, Pools: counts.Pools}, nil
 }

@@ -1,4 +1,4 @@
-package daemon
+package datadir
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 	"github.com/coordd/coordd/pkg/transport/tcp"
@@ -63,45 +64,38 @@ func rejectIfMajorityReachable(ctx context.Context, c *raft.Configuration, self 
 		}
 	}
 	if there := reachableMembers(ctx, c.ClusterID, others); len(there) > len(voters)/2 {
-		return &MajorityReachableError{Name: self.Name, Reachable: namesOf(there)}
+		return &MajorityReachableError{Name: self.Name, Reachable: config.MemberNames(there)}
 	}
 	return nil
 }
 
-func namesOf(members []raft.Member) (names []string) {
-	for _, m := range members {
-		names = append(names, m.Name)
-	}
-	return names
-}
-
-// explainOpenError has the refusal of a damaged directory say what the others can do without it, as far as the settings say who they are, and that
+// ExplainOpenError has the refusal of a damaged directory say what the others can do without it, as far as the settings say who they are, and that
 // of another member's directory where that one is.
-func (d *Daemon) explainOpenError(ctx context.Context, err error) error {
+func ExplainOpenError(ctx context.Context, cfg *config.Config, err error) error {
 	var refused *badgerlog.RefusedError
-	if !errors.As(err, &refused) || len(d.cfg.Peers) < 2 {
+	if !errors.As(err, &refused) || len(cfg.Peers) < 2 {
 		return err
 	}
 	if errors.Is(err, badgerlog.ErrForeign) {
-		return d.explainForeignDir(ctx, refused)
+		return explainForeignDir(ctx, cfg, refused)
 	}
 	before, givesUp := strings.CutSuffix(refused.Advice, badgerlog.AdviceReplace)
 	if !givesUp {
 		return err
 	}
 	var others []raft.Member
-	for _, m := range StaticMembers(&d.cfg, d.cfg.PeerAdvertise) {
-		if m.Name != d.cfg.Name {
+	for _, m := range config.StaticMembers(cfg, cfg.PeerAdvertise) {
+		if m.Name != cfg.Name {
 			others = append(others, m)
 		}
 	}
 	explained := *refused
 	switch there := reachableMembers(ctx, raft.ClusterID{}, others); {
-	case len(there) > len(d.cfg.Peers)/2:
+	case len(there) > len(cfg.Peers)/2:
 		explained.Advice = fmt.Sprintf("%s%s answer and have its data: keep the directory aside, run `coordd member replace %s`, and start this member with an empty one and --join",
-			before, strings.Join(namesOf(there), " and "), d.cfg.Name)
+			before, strings.Join(config.MemberNames(there), " and "), cfg.Name)
 	case len(there) > 0:
-		explained.Advice = fmt.Sprintf("%s%s answers alone, which is no majority: %s", before, strings.Join(namesOf(there), " and "), adviceKeep)
+		explained.Advice = fmt.Sprintf("%s%s answers alone, which is no majority: %s", before, strings.Join(config.MemberNames(there), " and "), adviceKeep)
 	default:
 		explained.Advice = fmt.Sprintf("%snone of the others answers: %s", before, adviceKeep)
 	}
@@ -110,10 +104,10 @@ func (d *Daemon) explainOpenError(ctx context.Context, err error) error {
 
 // explainForeignDir has the refusal of another member's directory say so where --peers has that member on another machine. [Who was told to take
 // its name, on machines made of one image or with two disks exchanged, ran one member twice.]
-func (d *Daemon) explainForeignDir(ctx context.Context, refused *badgerlog.RefusedError) error {
-	owner, err := badgerlog.Identify(d.cfg.DataDir)
-	other := d.cfg.Peer(owner.MemberName)
-	if err != nil || owner.ClusterName != d.cfg.Cluster || other == nil || other.Name == d.cfg.Name {
+func explainForeignDir(ctx context.Context, cfg *config.Config, refused *badgerlog.RefusedError) error {
+	owner, err := badgerlog.Identify(cfg.DataDir)
+	other := cfg.Peer(owner.MemberName)
+	if err != nil || owner.ClusterName != cfg.Cluster || other == nil || other.Name == cfg.Name {
 		return refused
 	}
 	explained := *refused

@@ -1,6 +1,6 @@
 //go:build integration
 
-package daemon
+package datadir_test
 
 import (
 	"errors"
@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/internal/datadir"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 )
 
@@ -16,12 +18,12 @@ import (
 // nothing makes another cluster of a member's data while a majority of the others is there.
 func TestWhatIsGivenUpDependsOnTheOthers(t *testing.T) {
 	t.Parallel()
-	cfgs := ClusterConfigs(t, 3)
-	nodes := StartAll(t, cfgs)
+	cfgs := nodetest.ClusterConfigs(t, 3)
+	nodes := nodetest.StartAll(t, cfgs)
 	nodes[2].Stop()
-	whole := RecoverOptions{DataDir: cfgs[2].DataDir, AcceptLoss: true}
-	var lives *MajorityReachableError
-	if _, err := Recover(t.Context(), whole); !errors.As(err, &lives) || strings.Join(lives.Reachable, " ") != "n1 n2" {
+	whole := datadir.RecoverOptions{DataDir: cfgs[2].DataDir, AcceptLoss: true}
+	var lives *datadir.MajorityReachableError
+	if _, err := datadir.Recover(t.Context(), whole); !errors.As(err, &lives) || strings.Join(lives.Reachable, " ") != "n1 n2" {
 		t.Errorf("with a majority that answers: %v", err)
 	}
 	if err := os.Remove(filepath.Join(cfgs[2].DataDir, "badger", "MANIFEST")); err != nil {
@@ -29,7 +31,7 @@ func TestWhatIsGivenUpDependsOnTheOthers(t *testing.T) {
 	}
 	start := func(wants, never string) {
 		t.Helper()
-		err := Start(t, cfgs[2]).Wait()
+		err := nodetest.Start(t, cfgs[2]).Wait()
 		var refused *badgerlog.RefusedError
 		if !errors.As(err, &refused) || !strings.Contains(refused.Advice, wants) || strings.Contains(refused.Advice, never) {
 			t.Errorf("refused with %v, which should say %q and not %q", err, wants, never)
@@ -45,15 +47,15 @@ func TestWhatIsGivenUpDependsOnTheOthers(t *testing.T) {
 // TestAnotherMembersDirectory starts a member on a copy of another one's directory: nobody is to run that one twice.
 func TestAnotherMembersDirectory(t *testing.T) {
 	t.Parallel()
-	cfgs := ClusterConfigs(t, 3)
-	nodes := StartAll(t, cfgs)
+	cfgs := nodetest.ClusterConfigs(t, 3)
+	nodes := nodetest.StartAll(t, cfgs)
 	nodes[1].Stop()
 	nodes[2].Stop()
 	wrong := cfgs[2]
 	wrong.DataDir = cfgs[1].DataDir
 	start := func(wants string) {
 		t.Helper()
-		err := Start(t, wrong).Wait()
+		err := nodetest.Start(t, wrong).Wait()
 		var refused *badgerlog.RefusedError
 		if !errors.As(err, &refused) || !errors.Is(err, badgerlog.ErrForeign) || !strings.HasPrefix(refused.Advice, wants) {
 			t.Errorf("refused with %v, which should say %q", err, wants)
@@ -65,7 +67,7 @@ func TestAnotherMembersDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	wrong.DataDir = image
-	nodes[1] = Start(t, cfgs[1])
+	nodes[1] = nodetest.Start(t, cfgs[1])
 	nodes[1].WaitReady()
 	start("n2 answers at " + cfgs[1].Peers[1].Address)
 }

@@ -1,11 +1,7 @@
-package daemon
+package datadir
 
 import (
-	"context"
 	"io"
-	"time"
-
-	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 )
 
 // Progress is told how far long work is: what is done now, and bytes of about how many.
@@ -44,15 +40,4 @@ func (w *countedWriter) Write(p []byte) (int, error) {
 	n, err := w.Writer.Write(p)
 	w.add(n)
 	return n, err
-}
-
-// ProbeWrites is how many writes ProbeDisk makes at most.
-const ProbeWrites = badgerlog.ProbeWrites
-
-// ProbeSpace is what should be free before ProbeDisk writes where a node may run: its reserve, and room for both.
-const ProbeSpace = 3 * reserveBytes
-
-// ProbeDisk measures the writes of a node's log: see badgerlog.Probe.
-func ProbeDisk(ctx context.Context, dir string, limit time.Duration, took func(time.Duration)) error {
-	return badgerlog.Probe(ctx, dir, limit, took)
 }

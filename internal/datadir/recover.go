@@ -1,6 +1,7 @@
-package daemon
+package datadir
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -13,6 +14,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/raft"
@@ -57,8 +59,8 @@ func recoverMember(ctx context.Context, o RecoverOptions) (*NewCluster, error) {
 		return nil, ErrLossNotAccepted
 	}
 	if o.Address != "" {
-		if err := CheckAddress(o.Address, false); err != nil {
-			return nil, Errorf("peer-advertise", "%w", err)
+		if err := config.CheckAddress(o.Address, false); err != nil {
+			return nil, config.Errorf("peer-advertise", "%w", err)
 		}
 	}
 	dir, err := filepath.Abs(o.DataDir)
@@ -108,7 +110,7 @@ func beginRecovery(ctx context.Context, o RecoverOptions, dir, work string) (*Ne
 	if o.Address != "" {
 		s.member.Address = o.Address
 	}
-	orDefault(&s.member.Address, DefaultPeerListen)
+	s.member.Address = cmp.Or(s.member.Address, config.DefaultPeerListen)
 	if s.domain = o.Domain; s.domain == 0 {
 		s.domain = drawDomain(s.machine.Live().Domain())
 	}
@@ -207,7 +209,7 @@ func readMember(dir string) (*seed, error) {
 	}
 	v := s.machine.Live()
 	s.meta = raft.SnapshotMeta{Index: v.Index(), Term: position.LastTerm, Time: v.Now(), Hash: position.Hash, Config: s.meta.Config}
-	if me := memberOf(&s.meta.Config, id.Member); me != nil {
+	if me, ok := s.meta.Config.Member(id.Member); ok {
 		s.member.Address, s.member.Metadata = me.Address, me.Metadata
 	}
 	return s, log.Close()

@@ -1,6 +1,7 @@
-package daemon
+package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -23,16 +25,13 @@ type RestoreOptions struct {
 }
 
 func (o *RestoreOptions) complete() error {
-	orDefault(&o.Cluster, "coordd")
-	orDefault(&o.Address, DefaultPeerListen)
-	switch {
-	case !validName.MatchString(o.Name):
-		return Errorf("name", "%q is not a member's name (1 to 64 of A-Z a-z 0-9 _ -)", o.Name)
-	case !validName.MatchString(o.Cluster):
-		return Errorf("cluster", "%q is not a cluster's name (1 to 64 of A-Z a-z 0-9 _ -)", o.Cluster)
+	o.Cluster = cmp.Or(o.Cluster, config.DefaultCluster)
+	o.Address = cmp.Or(o.Address, config.DefaultPeerListen)
+	if err := config.CheckNames(o.Name, o.Cluster); err != nil {
+		return err
 	}
-	if err := CheckAddress(o.Address, false); err != nil {
-		return Errorf("peer-advertise", "%w", err)
+	if err := config.CheckAddress(o.Address, false); err != nil {
+		return config.Errorf("peer-advertise", "%w", err)
 	}
 	return nil
 }
@@ -52,7 +51,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*NewCluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &seed{cluster: o.Cluster, member: raft.Member{ID: MemberID(o.Cluster, o.Name), Name: o.Name, Address: o.Address},
+	s := &seed{cluster: o.Cluster, member: raft.Member{ID: config.MemberID(o.Cluster, o.Name), Name: o.Name, Address: o.Address},
 		domain: o.Domain, meta: info.Meta, machine: m, progress: o.Progress, size: info.Size}
 	work := filepath.Join(o.DataDir, unfinishedRestore)
 	r, err := s.create(ctx, work)
@@ -82,9 +81,9 @@ func emptyDir(dir string) (absent bool, err error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return true, nil
 	case err != nil:
-		return false, Errorf("data-dir", "%w", err)
+		return false, config.Errorf("data-dir", "%w", err)
 	case len(found) > 0:
-		return false, &Error{Setting: "data-dir", Err: fmt.Errorf("%s is not empty (%s is in it): a restore makes a new directory and changes none", dir, found[0].Name())}
+		return false, &config.Error{Setting: "data-dir", Err: fmt.Errorf("%s is not empty (%s is in it): a restore makes a new directory and changes none", dir, found[0].Name())}
 	}
 	return false, nil
 }

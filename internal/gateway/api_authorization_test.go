@@ -1,4 +1,4 @@
-package daemon
+package gateway_test
 
 import (
 	"fmt"
@@ -7,8 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 // apiUsers may use the namespace a, another one, read a, and run the cluster.
@@ -28,7 +30,7 @@ const (
 func login(user string) []string { return basic(user, "password-of-"+user) }
 
 // checkNoSecretLogged looks for passwords and tokens in a node's log, in the end.
-func checkNoSecretLogged(t *testing.T, r *Node, more ...string) {
+func checkNoSecretLogged(t *testing.T, r *nodetest.Node, more ...string) {
 	t.Helper()
 	t.Cleanup(func() {
 		log := r.Log.String()
@@ -57,9 +59,9 @@ func tokenFile(t *testing.T, text string) string {
 }
 
 // withUsers has a node ask who comes.
-func withUsers(t *testing.T, cfg Config) Config {
+func withUsers(t *testing.T, cfg config.Config) config.Config {
 	t.Helper()
-	cfg.NATSUsers = UsersFile(t, apiUsers)
+	cfg.NATSUsers = nodetest.UsersFile(t, apiUsers)
 	cfg.ConsoleTokenFile, cfg.ConsoleOperatorTokenFile = tokenFile(t, "# of the console\n"+readerToken+"\n"), tokenFile(t, operatorToken)
 	cfg.HTTPOrigins, cfg.LogLevel = []string{friend}, "trace"
 	return cfg
@@ -130,8 +132,8 @@ func fillIn(t *testing.T, route, name string) (what string, of need) {
 // TestWhoMayAskWhat asks by every route, as everybody.
 func TestWhoMayAskWhat(t *testing.T) {
 	t.Parallel()
-	r := Start(t, withUsers(t, SingleConfig(t, "n1")))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, withUsers(t, nodetest.SingleConfig(t, "n1")))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	a := r.As(login("a")...)
 	tokens := map[string]string{}
 	for _, kind := range []string{"locks", "elections"} {
@@ -171,7 +173,7 @@ func TestWhoMayAskWhat(t *testing.T) {
 						what, _ = fillIn(t, route, "spare")
 					}
 					what = strings.Replace(what, "/nodes/spare/", "/nodes/n1/", 1) // an unknown node costs a timeout
-					var got Response
+					var got nodetest.Response
 					testenv.Eventually(t, "an answer to "+what, func() bool { got = c.Do(what); return got.Status < 500 }) // a busy machine may take too long
 					if got.Status == unknown || got.Status == refused {
 						t.Errorf("%s is refused: %v", what, got)

@@ -1,16 +1,18 @@
-package daemon
+package gateway_test
 
 import (
 	"context"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 // TestWhoNeverHadAnAnswerGivesUp what a request with his key waits for, or has, at another moment and without a token.
 func TestWhoNeverHadAnAnswerGivesUp(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	const what = "/locks/up?ttl=1h&wait=1h&keep_place"
 	token := acquire(t, r, "/locks/up?ttl=1h")
 	ctx, cancel := context.WithCancel(t.Context())
@@ -25,7 +27,7 @@ func TestWhoNeverHadAnAnswerGivesUp(t *testing.T) {
 	r.Do("DELETE /locks/up?ttl=2h&wait=1h", keyHeader, "k").Want(t, "with other parameters", 409, "REQUEST_REUSED")
 	r.Do("DELETE "+what, keyHeader, "k").Want(t, "leave the queue", 200, "")
 	waitQueued(r, "up", 0)
-	open := make(chan Response, 1)
+	open := make(chan nodetest.Response, 1)
 	go func() { open <- r.Do("POST "+what, keyHeader, "open") }()
 	waitQueued(r, "up", 1)
 	r.Do("DELETE "+what, keyHeader, "open").Want(t, "give up a request that is open", 200, "")
@@ -43,10 +45,10 @@ func TestWhoNeverHadAnAnswerGivesUp(t *testing.T) {
 // TestAHoldWithAnEndOfItsOwn is not said to last longer, whether it was had at once, waited for, or renewed.
 func TestAHoldWithAnEndOfItsOwn(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	const most = 30 * time.Minute
-	check := func(what string, a Response) string {
+	check := func(what string, a nodetest.Response) string {
 		t.Helper()
 		a.Want(t, what, 200, "")
 		if left, err := time.ParseDuration(a.Text("expires_in")); err != nil || left <= 0 || left > most {
@@ -56,7 +58,7 @@ func TestAHoldWithAnEndOfItsOwn(t *testing.T) {
 	}
 	token := check("take", r.Do("POST /locks/end?ttl=1h&max_hold=30m"))
 	check("renew", r.Do("PUT /locks/end", tokenHeader, token))
-	waited := make(chan Response, 1)
+	waited := make(chan nodetest.Response, 1)
 	go func() { waited <- r.Do("POST /locks/end?ttl=1h&max_hold=30m&wait=1h") }()
 	waitQueued(r, "end", 1)
 	r.Do("DELETE /locks/end", tokenHeader, token).Want(t, "release", 200, "")
@@ -66,12 +68,12 @@ func TestAHoldWithAnEndOfItsOwn(t *testing.T) {
 // TestWhoHangsUpLeavesTheQueue with a key too, and may ask with it again.
 func TestWhoHangsUpLeavesTheQueue(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	const what = "POST /locks/x?ttl=1h&wait=1h"
 	token := acquire(t, r, "/locks/x?ttl=1h")
 	r.Do(what+"&keep_place").Want(t, "keep a place without a key", 400, "BAD_REQUEST")
-	repeat := make(chan Response, 1)
+	repeat := make(chan nodetest.Response, 1)
 	for _, repeated := range []bool{false, true} {
 		waitQueued(r, "x", 0)
 		ctx, cancel := context.WithCancel(t.Context())

@@ -1,6 +1,6 @@
 //go:build integration
 
-package daemon
+package gateway_test
 
 import (
 	"bufio"
@@ -15,14 +15,15 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 // TestLocksByHTTP acquires, renews and releases locks, each time at another node, and while the
 // leader changes.
 func TestLocksByHTTP(t *testing.T) {
 	t.Parallel()
-	nodes := StartAll(t, ClusterConfigs(t, 3))
-	WaitLeader(nodes)
+	nodes := nodetest.StartAll(t, nodetest.ClusterConfigs(t, 3))
+	nodetest.WaitLeader(nodes)
 	t.Run("group", func(t *testing.T) {
 		for name, test := range lockScenarios {
 			t.Run(name, func(t *testing.T) {
@@ -40,16 +41,16 @@ func TestLocksByHTTP(t *testing.T) {
 			}
 		})
 	})
-	t.Run("change of leader", func(t *testing.T) { changeOfLeader(t, nodes, WaitLeader(nodes)) })
+	t.Run("change of leader", func(t *testing.T) { changeOfLeader(t, nodes, nodetest.WaitLeader(nodes)) })
 }
 
 // changeOfLeader keeps holds, keys and waits, when the leader hands over and when it is killed, and the node is gone that answered.
-func changeOfLeader(t *testing.T, nodes []*Node, leader *Node) {
+func changeOfLeader(t *testing.T, nodes []*nodetest.Node, leader *nodetest.Node) {
 	const kept, keyed = "/locks/kept?ttl=2h", "/locks/keyed?ttl=2h"
-	rest := Without(nodes, leader)
+	rest := nodetest.Without(nodes, leader)
 	first := rest[0].Do("POST "+kept).Want(t, "take", 200, "")
 	key := rest[0].Do("POST "+keyed, keyHeader, "k").Want(t, "take", 200, "")
-	check := func(when string, r *Node) {
+	check := func(when string, r *nodetest.Node) {
 		t.Helper()
 		if a := r.Do("PUT /locks/kept", tokenHeader, first.Text("token")).Want(t, "renew after "+when, 200, ""); a.Text("fence") != first.Text("fence") {
 			t.Errorf("after %s another fence: %v", when, a)
@@ -58,11 +59,11 @@ func changeOfLeader(t *testing.T, nodes []*Node, leader *Node) {
 			t.Errorf("after %s another answer: %v", when, a)
 		}
 	}
-	MakeLeader(rest[0])
+	nodetest.MakeLeader(rest[0])
 	check("a transfer", rest[1])
 
-	wait := func(r *Node, key string) <-chan Response {
-		answer := make(chan Response, 1)
+	wait := func(r *nodetest.Node, key string) <-chan nodetest.Response {
+		answer := make(chan nodetest.Response, 1)
 		go func() { answer <- r.Do("POST /locks/kept?ttl=1h&wait=1h", keyHeader, key) }()
 		return answer
 	}
@@ -70,13 +71,13 @@ func changeOfLeader(t *testing.T, nodes []*Node, leader *Node) {
 	waitQueued(rest[1], "kept", 1)
 	waited := wait(rest[1], "stays")
 	waitQueued(rest[1], "kept", 2)
-	MakeLeader(rest[0]).d.Fail(errors.New("killed by the test")) // it hands nothing over
+	nodetest.MakeLeader(rest[0]).Fail(errors.New("killed by the test")) // it hands nothing over
 	(<-moved).Want(t, "a wait that keeps its place at a node that stops", 504, "TIMEOUT")
 	_ = rest[0].Wait()
 	check("a leader's death", rest[1])
 	moved = wait(leader, "moved")
 	leader.Do("DELETE /locks/kept", tokenHeader, first.Text("token")).Want(t, "release", 200, "")
-	for _, answer := range []<-chan Response{moved, waited} {
+	for _, answer := range []<-chan nodetest.Response{moved, waited} {
 		a := (<-answer).Want(t, "a wait that outlived two leaders", 200, "")
 		leader.Do("DELETE /locks/kept", tokenHeader, a.Text("token")).Want(t, "release", 200, "")
 	}
@@ -85,17 +86,16 @@ func changeOfLeader(t *testing.T, nodes []*Node, leader *Node) {
 }
 
 // withoutLeader says so in a few seconds, and shows what the node has.
-func withoutLeader(t *testing.T, r *Node) {
+func withoutLeader(t *testing.T, r *nodetest.Node) {
 	t.Helper()
 	// Until a leader steps down it accepts commands, whose outcome is then unknown.
 	testenv.Eventually(t, "no leader", func() bool {
 		code, _ := r.Get("/readyz")
-		return code == 503 && r.d.node.Status().Leader == 0 && !r.d.svc.Serving()
+		return code == 503 && r.Raft().Status().Leader == 0 && !r.Service().Serving()
 	})
 	// The bound is that of the default timeout, which the harness has raised.
-	r.d.api.Load().Close()
-	r.d.apiTimeout = 0
-	testenv.Must(t, r.d.startAPI())
+	r.SetAPITimeout(0)
+	testenv.Must(t, r.RestartAPI())
 	const soon = 15 * time.Second
 	var wg sync.WaitGroup
 	for _, what := range []string{"GET /locks/kept", "POST /locks/new", "POST /ids", "GET /members"} {
@@ -111,7 +111,7 @@ func withoutLeader(t *testing.T, r *Node) {
 	testenv.Eventually(t, "a rejection before anything is sent", func() bool {
 		return strings.Contains(r.As().Once("POST /ids", "").Body, "has no quorum")
 	})
-	testenv.Eventually(t, "it to know that it is cut off", r.d.svc.CutOff)
+	testenv.Eventually(t, "it to know that it is cut off", r.Service().CutOff)
 	if a := r.As().Once("GET /any/locks/kept", "").Want(t, "a read at any node", 503, "NOT_LEADER"); !strings.Contains(a.Body, "cut off from the others") {
 		t.Errorf("it waited for a leader: %v", a)
 	}
@@ -124,11 +124,11 @@ func withoutLeader(t *testing.T, r *Node) {
 // TestStreamsGoOn checks that a stream resumes at another node and delivers each transition once.
 func TestStreamsGoOn(t *testing.T) {
 	t.Parallel()
-	nodes := StartAll(t, ClusterConfigs(t, 3))
-	WaitLeader(nodes)
-	one, all := &EventReader{Path: "/locks/e1/events"}, &EventReader{Path: "/events?prefix=e"}
-	streams := []*EventReader{one, all}
-	follow := func(r *Node) (ended chan error) {
+	nodes := nodetest.StartAll(t, nodetest.ClusterConfigs(t, 3))
+	nodetest.WaitLeader(nodes)
+	one, all := &nodetest.EventReader{Path: "/locks/e1/events"}, &nodetest.EventReader{Path: "/events?prefix=e"}
+	streams := []*nodetest.EventReader{one, all}
+	follow := func(r *nodetest.Node) (ended chan error) {
 		ended = make(chan error, len(streams))
 		for _, s := range streams {
 			began := make(chan struct{})
@@ -137,7 +137,7 @@ func TestStreamsGoOn(t *testing.T) {
 		}
 		return ended
 	}
-	change := func(r *Node, times int) { // two transitions of each
+	change := func(r *nodetest.Node, times int) { // two transitions of each
 		for range times {
 			for _, name := range []string{"e1", "e2", "other"} {
 				token := acquire(t, r, "/locks/"+name+"?ttl=1h")
@@ -165,7 +165,7 @@ func TestStreamsGoOn(t *testing.T) {
 	testenv.Eventually(t, "what comes", heard(6*times))
 	for _, s := range streams {
 		seen := map[string]int{}
-		for _, e := range s.got {
+		for _, e := range s.Events() {
 			if seen[e.Data.Name]++; e.Data.Number != fmt.Sprint(seen[e.Data.Name]) || e.ID == "" {
 				t.Fatalf("%s told %+v as number %d of its lock", s.Path, e, seen[e.Data.Name])
 			}
@@ -179,12 +179,12 @@ func TestStreamsGoOn(t *testing.T) {
 // TestSlowRequests are given up when their bodies don't come, and not when they wait.
 func TestSlowRequests(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
-	if got := r.d.httpServer.ReadTimeout; got <= 0 || got > 10*time.Second {
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
+	if got := r.HTTPServer().ReadTimeout; got <= 0 || got > 10*time.Second {
 		t.Errorf("a request may take %v", got)
 	}
-	server := httptest.NewUnstartedServer(r.d.api.Load())
+	server := httptest.NewUnstartedServer(r.Gateway())
 	server.Config.ReadTimeout = 2 * time.Second // in place of the node's own, which is long
 	server.Start()
 	defer server.Close()
@@ -221,7 +221,7 @@ func TestSlowRequests(t *testing.T) {
 // parallel: its load would starve the clusters of other tests.
 func TestThousandsWait(t *testing.T) {
 	const waits, quick = 2000, 2 * time.Second
-	withWaits(t, waits, func(r *Node) {
+	withWaits(t, waits, func(r *nodetest.Node) {
 		for _, path := range pagesBesideWaits {
 			testenv.Must(t, testenv.Poll(fmt.Sprintf("a quick %s beside %d waits", path, waits), func() error {
 				start := time.Now()

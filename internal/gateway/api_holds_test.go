@@ -1,4 +1,4 @@
-package daemon
+package gateway_test
 
 import (
 	"encoding/base64"
@@ -12,13 +12,15 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/coordd/coordd/internal/datadir"
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-func readyNode(t *testing.T) *Node {
+func readyNode(t *testing.T) *nodetest.Node {
 	t.Helper()
-	r := Start(t, SingleConfig(t, "n1"))
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	r.WaitReady()
 	return r
 }
@@ -47,7 +49,7 @@ func TestEveryProclaimIsVisible(t *testing.T) {
 func TestRetryWithKeyIgnoresDefaults(t *testing.T) {
 	t.Parallel()
 	r := readyNode(t)
-	here, there := Caller{r: r, From: "127.0.0.1"}, Caller{r: r, From: "127.0.0.2"}
+	here, there := nodetest.Caller{Node: r, From: "127.0.0.1"}, nodetest.Caller{Node: r, From: "127.0.0.2"}
 	for name, path := range map[string]string{"x": "/locks/x?ttl=1h", "j": "/jobs/j?ttl=1h&per=1s"} {
 		first := here.Do("POST "+path, keyHeader, name).Want(t, path, 200, "")
 		if name == "j" {
@@ -86,9 +88,9 @@ func TestTokenNamesItsCluster(t *testing.T) {
 	data, err := io.ReadAll(resp.Body)
 	testenv.Must(t, err)
 	testenv.Must(t, os.WriteFile(backup, data, 0o600))
-	restored, err := Restore(t.Context(), RestoreOptions{File: backup, DataDir: filepath.Join(t.TempDir(), "data"), Name: "n1", Cluster: "c", Domain: 65535})
+	restored, err := datadir.Restore(t.Context(), datadir.RestoreOptions{File: backup, DataDir: filepath.Join(t.TempDir(), "data"), Name: "n1", Cluster: "c", Domain: 65535})
 	testenv.Must(t, err)
-	r := restored.serves(t)
+	r := nodetest.StartRestored(t, restored)
 	for _, what := range []string{"PUT /locks/x", "PUT /elections/x?text=v", "DELETE /locks/x"} {
 		r.As().Do(what, tokenHeader, token).Want(t, what, 409, "WRONG_CLUSTER")
 	}
@@ -106,7 +108,7 @@ func TestGrantToAClosedConnectionIsReleased(t *testing.T) {
 	t.Parallel()
 	r := readyNode(t)
 	send := func(name string) *net.TCPConn {
-		conn, err := net.Dial("tcp", r.d.cfg.HTTPListen)
+		conn, err := net.Dial("tcp", r.Config().HTTPListen)
 		testenv.Must(t, err)
 		t.Cleanup(func() { conn.Close() })
 		_, err = fmt.Fprintf(conn, "POST %s/locks/%s?ttl=1h HTTP/1.0\r\n\r\n", gateway.Base, name)

@@ -1,19 +1,17 @@
-package daemon
+package gateway_test
 
 import (
 	"net/url"
 	"testing"
-	"testing/synctest"
-	"time"
 
-	"github.com/coordd/coordd/pkg/raft/node"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 func TestIdempotencyKeyIsHonoredOrRejected(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	r.WaitReady()
-	post := func(path, key string) Response {
+	post := func(path, key string) nodetest.Response {
 		t.Helper()
 		return r.As().Retry("POST "+path, "", keyHeader, key).Want(t, path, 200, "")
 	}
@@ -27,7 +25,7 @@ func TestIdempotencyKeyIsHonoredOrRejected(t *testing.T) {
 	r.Do("POST /sessions?ttl=2h", keyHeader, "a").Want(t, "the key with another TTL", 409, "REQUEST_REUSED")
 
 	unkeyed := r.As().Retry("POST /sessions?ttl=1h", "").Want(t, "open without a key", 200, "")
-	for _, s := range []Response{first, unkeyed} {
+	for _, s := range []nodetest.Response{first, unkeyed} {
 		resume := "/sessions/" + s.Text("session") + "/resume?secret=" + url.QueryEscape(s.Text("secret"))
 		for _, step := range [][2]string{{"c", "1"}, {"c", "1"}, {"d", "2"}} {
 			if a := post(resume, step[0]); a.Text("generation") != step[1] {
@@ -38,26 +36,4 @@ func TestIdempotencyKeyIsHonoredOrRejected(t *testing.T) {
 
 	r.Do("POST /timestamps", keyHeader, "e").Want(t, "timestamps", 400, "BAD_REQUEST")
 	r.As().Send("POST /batch", `{"commands":[{"verb":"id.next","name":"default"}]}`, keyHeader, "e").Want(t, "a draw in a batch", 400, "BAD_REQUEST")
-}
-
-func TestQuorumWatchMeasuresTimeWithoutLeader(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		w, events := &quorumWatch{limit: 3 * time.Second}, make(chan node.Event)
-		defer close(events)
-		go w.follow(events)
-		for i, step := range []struct {
-			event node.Event
-			lost  bool // two seconds later
-		}{
-			{node.Event{}, false}, {node.Event{Leader: 1}, false}, {node.Event{Leader: 1}, false},
-			{node.Event{}, false}, {node.Event{Term: 2}, true}, {node.Event{Leader: 2}, false},
-		} {
-			events <- step.event
-			time.Sleep(2 * time.Second)
-			if w.lost() != step.lost {
-				t.Errorf("step %d: lost is %v", i, !step.lost)
-			}
-		}
-	})
 }

@@ -1,4 +1,4 @@
-package daemon
+package gateway_test
 
 import (
 	"fmt"
@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 // TestBadRequests are refused with what is wrong in them, and change nothing.
 func TestBadRequests(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	old := acquire(t, r, "/locks/x?ttl=1h")
 	r.Do("DELETE /locks/x", tokenHeader, old)
 	token, other := acquire(t, r, "/locks/x?ttl=1h"), acquire(t, r, "/locks/y?ttl=1h")
@@ -111,8 +112,8 @@ func TestBadRequests(t *testing.T) {
 // TestNames takes locks with names that paths, subjects and pages could mistake.
 func TestNames(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	for _, name := range []string{"a/b/c", "..", ".", "a.b", "100%", "%2F", "a b", " ", "ö/日本", "*", ">", "~x", "+", "?q=1", "#", "a&b=c", "<script>", `"`, `\`, "events", "why", strings.Repeat("n", 512)} {
 		path := "/locks/" + strings.ReplaceAll(url.PathEscape(name), ".", "%2E") // which clients would take for a way
 		a := r.Do("POST "+path+"?ttl=1h").Want(t, name, 200, "")
@@ -131,8 +132,8 @@ func TestNames(t *testing.T) {
 // TestWaysToWriteParameters are the query, a form and JSON.
 func TestWaysToWriteParameters(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	const form = "application/x-www-form-urlencoded"
 	for i, c := range []struct{ query, body, kind string }{
 		{"?ttl=500s&limit=3&count=2&metadata=job=nightly,host=h1&owner=me", "", ""},
@@ -159,8 +160,8 @@ func TestWaysToWriteParameters(t *testing.T) {
 // TestLargeNumbers come and go as texts: JavaScript would round them.
 func TestLargeNumbers(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	const large, next = "9007199254740993", "9007199254740994" // 2^53 + 1
 	r.Do("POST /sequences/big?min="+large).Want(t, "make it", 200, "")
 	if a := r.Do("POST /ids?seq=big&count=2&format=int").Want(t, "draw", 200, ""); fmt.Sprint(a.Fields["ids"]) != "["+large+" "+next+"]" {
@@ -183,8 +184,8 @@ func TestLargeNumbers(t *testing.T) {
 // TestAPIPathsAreNeverRedirected spells one lock's path in ways that a ServeMux would redirect.
 func TestAPIPathsAreNeverRedirected(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	acquire(t, r, "/locks/eu%7Corders%2F42?ttl=1h")
 	for target, want := range map[string]int{
 		"/api/v1/locks/eu|orders%2F42":                  423,
@@ -196,7 +197,7 @@ func TestAPIPathsAreNeverRedirected(t *testing.T) {
 	} {
 		w, req := httptest.NewRecorder(), httptest.NewRequest("POST", target, nil)
 		req.Host = "localhost"
-		if r.d.httpServer.Handler.ServeHTTP(w, req); w.Code != want {
+		if r.HTTPServer().Handler.ServeHTTP(w, req); w.Code != want {
 			t.Errorf("%s: %d %s, want %d", target, w.Code, w.Body, want)
 		}
 	}
@@ -204,8 +205,8 @@ func TestAPIPathsAreNeverRedirected(t *testing.T) {
 
 func TestElectionValueAsText(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	token := acquire(t, r, "/elections/e?ttl=1h&wait=1.14s&text=node-1")
 	r.As().Send("PUT /elections/e", `{"value":null,"text":null}`, tokenHeader, token).Want(t, "renew", 200, "")
 	for _, path := range []string{"/elections/e", "/elections", "/locks/e"} {
@@ -217,8 +218,8 @@ func TestElectionValueAsText(t *testing.T) {
 
 func TestBatchCommandsFollowParameterRules(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	s := r.Do("POST /sessions?ttl=1h").Want(t, "open", 200, "")
 	a := r.As().Send("POST /batch", fmt.Sprintf(`{"session":%q,"secret":%q,"atomic":null,"commands":[
 		{"seq":1,"verb":"election.campaign","name":"e","body":{"wait":"1m","text":"node-1","value":null}},
@@ -229,9 +230,9 @@ func TestBatchCommandsFollowParameterRules(t *testing.T) {
 }
 
 // checkIndexCluster reads at one node with an index and the right or a wrong cluster.
-func checkIndexCluster(t *testing.T, r *Node, written Response) {
+func checkIndexCluster(t *testing.T, r *nodetest.Node, written nodetest.Response) {
 	t.Helper()
-	cluster, _ := r.d.svc.Cluster()
+	cluster, _ := r.Service().Cluster()
 	if cluster == "" || written.Text("cluster") != cluster {
 		t.Fatalf("%v does not name cluster %q", written, cluster)
 	}
@@ -249,8 +250,8 @@ func checkIndexCluster(t *testing.T, r *Node, written Response) {
 
 func TestClusterParameterIsChecked(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	checkIndexCluster(t, r, r.Do("POST /sequences/s"))
 	for _, what := range []string{"GET /locks", "GET /stale/locks", "POST /members/n1/promote", "POST /members/n1/standby", "POST /leader/transfer"} {
 		if a := r.Do(what + "?cluster=0123"); a.Text("code") != "WRONG_CLUSTER" {

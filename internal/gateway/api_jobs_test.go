@@ -1,16 +1,18 @@
-package daemon
+package gateway_test
 
 import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 func TestJobsByHTTP(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
-	state := func(a Response, want string) string {
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
+	state := func(a nodetest.Response, want string) string {
 		t.Helper()
 		if a.Status != 200 || a.Text("state") != want {
 			t.Fatalf("%v, want %s", a, want)
@@ -18,7 +20,7 @@ func TestJobsByHTTP(t *testing.T) {
 		return a.Text("token")
 	}
 	const begin = "POST /jobs/x?key=k&ttl=1h"
-	waited := make(chan Response, 1)
+	waited := make(chan nodetest.Response, 1)
 	wait := func() {
 		go func() { waited <- r.Do(begin + "&wait=1h&owner=second") }()
 		waitQueued(r, "x", 1)
@@ -43,7 +45,7 @@ func TestJobsByHTTP(t *testing.T) {
 	for range 2 {
 		state(r.Do("POST /jobs/x/done?key=k&keep=1h", tokenHeader, token), "DONE")
 	}
-	for _, a := range []Response{<-waited, r.Do(begin)} {
+	for _, a := range []nodetest.Response{<-waited, r.Do(begin)} {
 		if state(a, "DONE") != "" || !strings.Contains(a.Body, `"owner":"second"`) {
 			t.Errorf("a latecomer: %v", a)
 		}

@@ -1,4 +1,4 @@
-package daemon
+package gateway_test
 
 import (
 	"bufio"
@@ -14,12 +14,13 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 const tokenHeader, keyHeader = "Coordd-Token", "Idempotency-Key"
 
 // acquire takes a lock that is free.
-func acquire(t *testing.T, r *Node, what string, header ...string) (token string) {
+func acquire(t *testing.T, r *nodetest.Node, what string, header ...string) (token string) {
 	t.Helper()
 	a := r.As().Retry("POST "+what, "", header...).Want(t, "take "+what, 200, "")
 	if a.Text("token") == "" || a.Text("fence") == "" || a.Text("expires_in") == "" {
@@ -29,7 +30,7 @@ func acquire(t *testing.T, r *Node, what string, header ...string) (token string
 }
 
 // waitQueued waits until so many wait for a lock.
-func waitQueued(r *Node, name string, n int) {
+func waitQueued(r *nodetest.Node, name string, n int) {
 	r.T.Helper()
 	testenv.Eventually(r.T, fmt.Sprint(n, " in the queue of ", name), func() bool {
 		lock, _ := r.Do("GET /locks/" + name).Fields["lock"].(map[string]any)
@@ -39,7 +40,7 @@ func waitQueued(r *Node, name string, n int) {
 }
 
 // waitFree waits until nobody has a lock.
-func waitFree(r *Node, name string) {
+func waitFree(r *nodetest.Node, name string) {
 	r.T.Helper()
 	testenv.Eventually(r.T, name+" to be free", func() bool {
 		lock, _ := r.Do("GET /locks/" + name).Fields["lock"].(map[string]any)
@@ -48,7 +49,7 @@ func waitFree(r *Node, name string) {
 }
 
 // lockScenarios are independent of each other. Each spreads its requests over three nodes.
-var lockScenarios = map[string]func(*testing.T, []*Node){
+var lockScenarios = map[string]func(*testing.T, []*nodetest.Node){
 	"any node": anyNode, "order": inOrder, "gone": goneWhileWaiting, "repeated": sameKey, "repeated wait": sameKeyWaits,
 	"repeated afterwards": sameKeyAfterwards, "only the TTL": onlyTheTTL,
 }
@@ -56,17 +57,17 @@ var lockScenarios = map[string]func(*testing.T, []*Node){
 // TestHTTPLocksOnOneNode runs the scenarios of TestLocksByHTTP with one node in all three roles.
 func TestHTTPLocksOnOneNode(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for name, test := range lockScenarios {
-		Overlap(t, &wg, name, func(t *testing.T) { test(t, []*Node{r, r, r}) })
+		nodetest.Overlap(t, &wg, name, func(t *testing.T) { test(t, []*nodetest.Node{r, r, r}) })
 	}
 }
 
 // anyNode answers for any node's tokens.
-func anyNode(t *testing.T, nodes []*Node) {
+func anyNode(t *testing.T, nodes []*nodetest.Node) {
 	a := nodes[0].Do("POST /locks/orders%2F42?ttl=1h").Want(t, "take", 200, "")
 	token := a.Text("token")
 	if a.Text("name") != "orders/42" || a.Text("mode") != "EXCLUSIVE" {
@@ -100,7 +101,7 @@ func anyNode(t *testing.T, nodes []*Node) {
 }
 
 // inOrder has waits granted in the order in which they came, and end.
-func inOrder(t *testing.T, nodes []*Node) {
+func inOrder(t *testing.T, nodes []*nodetest.Node) {
 	const n = 6
 	token := acquire(t, nodes[0], "/locks/order?ttl=1h")
 	nodes[1].As().Retry("POST /locks/order?wait=50ms&ttl=1h", "").Want(t, "a short wait", 409, "WAIT_TIMEOUT")
@@ -127,7 +128,7 @@ func inOrder(t *testing.T, nodes []*Node) {
 }
 
 // goneWhileWaiting leaves the queue, and leaves no hold where it was next.
-func goneWhileWaiting(t *testing.T, nodes []*Node) {
+func goneWhileWaiting(t *testing.T, nodes []*nodetest.Node) {
 	for i := range 12 {
 		r := nodes[i%len(nodes)]
 		token := acquire(t, r, "/locks/gone?ttl=1h")
@@ -137,7 +138,7 @@ func goneWhileWaiting(t *testing.T, nodes []*Node) {
 				t.Fatal(err)
 			}
 		}
-		conn, err := net.Dial("tcp", r.d.cfg.HTTPListen)
+		conn, err := net.Dial("tcp", r.Config().HTTPListen)
 		check(err)
 		t.Cleanup(func() { conn.Close() })
 		check(conn.SetDeadline(time.Now().Add(testenv.Timeout)))
@@ -161,9 +162,9 @@ func goneWhileWaiting(t *testing.T, nodes []*Node) {
 }
 
 // sameKey makes one hold of requests with the same key, wherever they come.
-func sameKey(t *testing.T, nodes []*Node) {
+func sameKey(t *testing.T, nodes []*nodetest.Node) {
 	const n = 9
-	answers := make(chan Response, n)
+	answers := make(chan nodetest.Response, n)
 	for i := range n {
 		go func() { answers <- nodes[i%len(nodes)].Do("POST /locks/key?ttl=1h", keyHeader, "order 42") }()
 	}
@@ -184,15 +185,15 @@ func sameKey(t *testing.T, nodes []*Node) {
 
 // sameKeyWaits goes on in the same place of the queue where a caller comes back whose connection broke, and whoever is answered has the
 // lock whatever becomes of the other request.
-func sameKeyWaits(t *testing.T, nodes []*Node) {
+func sameKeyWaits(t *testing.T, nodes []*nodetest.Node) {
 	type answer struct {
 		key string
-		Response
+		nodetest.Response
 	}
 	for i := range 4 {
 		token := acquire(t, nodes[0], "/locks/back?ttl=1h")
 		answers := make(chan answer, 2)
-		ask := func(r *Node, key string) {
+		ask := func(r *nodetest.Node, key string) {
 			answers <- answer{key, r.Do("POST /locks/back?ttl=1h&wait=1h&keep_place", keyHeader, fmt.Sprint(key, " ", i))}
 		}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -224,7 +225,7 @@ func sameKeyWaits(t *testing.T, nodes []*Node) {
 }
 
 // sameKeyAfterwards answers alike when the hold is over: a late repeat must not take the lock for nobody.
-func sameKeyAfterwards(t *testing.T, nodes []*Node) {
+func sameKeyAfterwards(t *testing.T, nodes []*nodetest.Node) {
 	const what = "POST /locks/after?ttl=1h"
 	first := nodes[0].Do(what, keyHeader, "after").Want(t, "take", 200, "")
 	nodes[1].Do("DELETE /locks/after", tokenHeader, first.Text("token")).Want(t, "release", 200, "")
@@ -236,7 +237,7 @@ func sameKeyAfterwards(t *testing.T, nodes []*Node) {
 }
 
 // onlyTheTTL ends a hold that nobody renews.
-func onlyTheTTL(t *testing.T, nodes []*Node) {
+func onlyTheTTL(t *testing.T, nodes []*nodetest.Node) {
 	token := acquire(t, nodes[0], "/locks/ttl?ttl=1s")
 	waitFree(nodes[1], "ttl")
 	nodes[2].Do("PUT /locks/ttl", tokenHeader, token).Want(t, "renew what ended", 409, "NOT_HELD")

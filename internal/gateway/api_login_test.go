@@ -1,7 +1,9 @@
-package daemon
+package gateway_test
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"slices"
 	"strings"
@@ -11,16 +13,18 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/client"
 )
 
 // TestWrongPasswords lets an address try some, and nobody else suffer for it.
 func TestWrongPasswords(t *testing.T) {
 	t.Parallel()
-	r := Start(t, withUsers(t, SingleConfig(t, "n1")))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, withUsers(t, nodetest.SingleConfig(t, "n1")))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	checkNoSecretLogged(t, r)
 	const here, elsewhere, tries = "127.0.0.2", "127.0.0.3", 10
 	for what, v := range map[string]struct {
@@ -33,8 +37,8 @@ func TestWrongPasswords(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			ask := func(header []string, from string) Response {
-				return Caller{r: r, header: header, From: from}.Do("GET /locks/x?namespace=a")
+			ask := func(header []string, from string) nodetest.Response {
+				return nodetest.Caller{Node: r, Header: header, From: from}.Do("GET /locks/x?namespace=a")
 			}
 			ask(v.known, v.from).Want(t, "a right one", 200, "")
 			ask(v.fresh, elsewhere).Want(t, "a right one elsewhere", 200, "")
@@ -56,8 +60,8 @@ func TestWrongPasswords(t *testing.T) {
 // TestWrongPasswordsTogether are no more than those that come one by one.
 func TestWrongPasswordsTogether(t *testing.T) {
 	t.Parallel()
-	r := Start(t, withUsers(t, SingleConfig(t, "n1")))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, withUsers(t, nodetest.SingleConfig(t, "n1")))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	const n = 60
 	answers, seen := make(chan int, n), map[int]int{}
 	for i := range n {
@@ -74,8 +78,8 @@ func TestWrongPasswordsTogether(t *testing.T) {
 // TestFriendlyPages may use the API from a browser.
 func TestFriendlyPages(t *testing.T) {
 	t.Parallel()
-	r := Start(t, withUsers(t, SingleConfig(t, "n1")))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, withUsers(t, nodetest.SingleConfig(t, "n1")))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	ask := []string{"Access-Control-Request-Method", "POST", "Access-Control-Request-Headers", "authorization,coordd-token"}
 	a := r.Do("OPTIONS /locks/x", append(ask, "Origin", friend)...)
 	if h := a.Header; a.Status != 204 || h.Get("Access-Control-Allow-Origin") != friend || !strings.Contains(h.Get("Access-Control-Allow-Methods"), "POST") ||
@@ -95,14 +99,14 @@ func TestFriendlyPages(t *testing.T) {
 	if a := r.Do("GET /locks/x?namespace=a"); !strings.HasPrefix(a.Header.Get("WWW-Authenticate"), "Basic ") {
 		t.Errorf("curl is not told how to log in: %v", a.Header)
 	}
-	r.Do("GET /locks/x?namespace=a", append(login("a"), "Origin", "http://"+r.d.cfg.HTTPListen)...).Want(t, "the node's own page", 200, "")
+	r.Do("GET /locks/x?namespace=a", append(login("a"), "Origin", "http://"+r.Config().HTTPListen)...).Want(t, "the node's own page", 200, "")
 }
 
 // TestChallengeIsOmittedOnlyForPageScripts: a browser would open its own login dialog.
 func TestChallengeIsOmittedOnlyForPageScripts(t *testing.T) {
 	t.Parallel()
-	r := Start(t, withUsers(t, SingleConfig(t, "n1")))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, withUsers(t, nodetest.SingleConfig(t, "n1")))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	const browser = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36"
 	for name, c := range map[string]struct {
 		header []string
@@ -125,9 +129,9 @@ func TestChallengeIsOmittedOnlyForPageScripts(t *testing.T) {
 // TestLoginsAreReadAgain changes users and tokens while they are in use.
 func TestLoginsAreReadAgain(t *testing.T) {
 	t.Parallel()
-	cfg := withUsers(t, SingleConfig(t, "n1"))
-	r := Start(t, cfg)
-	WaitLeader([]*Node{r})
+	cfg := withUsers(t, nodetest.SingleConfig(t, "n1"))
+	r := nodetest.Start(t, cfg)
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	const what, newToken = "GET /locks/x?namespace=a", "another-token-0123456789"
 	for _, header := range [][]string{login("a"), login("b"), bearer(readerToken), bearer(operatorToken)} {
 		r.Do(what, header...)
@@ -139,13 +143,13 @@ func TestLoginsAreReadAgain(t *testing.T) {
 		}
 	}
 	write(cfg.ConsoleTokenFile, "short\n")
-	if err := r.d.Tune(Tunables{LogLevel: "trace", PhiThreshold: 16}); err == nil || !strings.Contains(err.Error(), "console-token-file") || strings.Contains(err.Error(), "short") {
+	if err := r.Tune(config.Tunables{LogLevel: "trace", PhiThreshold: 16}); err == nil || !strings.Contains(err.Error(), "console-token-file") || strings.Contains(err.Error(), "short") {
 		t.Errorf("a token that is too short: %v", err)
 	}
 	r.Do(what, bearer(readerToken)...).Want(t, "the old token, while the file is wrong", 200, "")
 	write(cfg.ConsoleTokenFile, newToken)
 	write(cfg.NATSUsers, strings.ReplaceAll(apiUsers, "password-of-a", "another"))
-	if err := r.d.Tune(Tunables{LogLevel: "trace", PhiThreshold: 16}); err != nil {
+	if err := r.Tune(config.Tunables{LogLevel: "trace", PhiThreshold: 16}); err != nil {
 		t.Fatal(err)
 	}
 	r.Do(what, bearer(readerToken)...).Want(t, "a token that was taken out", 401, "DENIED")
@@ -158,11 +162,11 @@ func TestLoginsAreReadAgain(t *testing.T) {
 // TestACallersConnectionEnds when nobody asked for a while.
 func TestACallersConnectionEnds(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	made := make(chan *nats.Conn, 1)
-	g := gateway.New(gateway.Config{KeepCaller: 20 * time.Millisecond, Timeout: RequestTimeout, Connect: func(who gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
-		nc, err := r.d.ConnectAs(who, opts...)
+	g := gateway.New(gateway.Config{KeepCaller: 20 * time.Millisecond, Timeout: nodetest.RequestTimeout, Connect: func(who gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
+		nc, err := r.ConnectAs(who, opts...)
 		made <- nc
 		return nc, err
 	}})
@@ -177,17 +181,17 @@ func TestACallersConnectionEnds(t *testing.T) {
 func TestAPIOnAnOutsideNATS(t *testing.T) {
 	t.Parallel()
 	may := &server.Permissions{Publish: &server.SubjectPermission{Allow: []string{"team.coord.v1.a.>"}}, Subscribe: &server.SubjectPermission{Allow: []string{"team.coord.v1.a.>", "_INBOX.a.>"}}}
-	url := StartExternalNATS(t, FreeAddr(t), server.Options{Users: []*server.User{{Username: "node", Password: "password-of-node"}, {Username: "a", Password: "password-of-a", Permissions: may}}}).ClientURL()
-	cfg := ExternalConfig(t, "n1", strings.Replace(url, "nats://", "nats://node:password-of-node@", 1), "team")
+	url := nodetest.StartExternalNATS(t, nodetest.FreeAddr(t), server.Options{Users: []*server.User{{Username: "node", Password: "password-of-node"}, {Username: "a", Password: "password-of-a", Permissions: may}}}).ClientURL()
+	cfg := nodetest.ExternalConfig(t, "n1", strings.Replace(url, "nats://", "nats://node:password-of-node@", 1), "team")
 	cfg.ConsoleTokenFile, cfg.ConsoleOperatorTokenFile = tokenFile(t, readerToken), tokenFile(t, operatorToken)
 	cfg.LogLevel = "trace"
-	r := Start(t, cfg)
+	r := nodetest.Start(t, cfg)
 	r.WaitReady()
-	WaitLeader([]*Node{r})
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	checkNoSecretLogged(t, r)
 	a := r.As(login("a")...)
 	token := a.Do("POST /locks/x?namespace=a&ttl=1h").Want(t, "a lock", 200, "").Text("token")
-	if _, err := TryLock(t, url, client.WithNATSOptions(nats.UserInfo("a", "password-of-a")), client.WithNamespace("a"), client.WithSubjectPrefix("team")); err != nil {
+	if _, err := nodetest.TryLock(t, url, client.WithNATSOptions(nats.UserInfo("a", "password-of-a")), client.WithNamespace("a"), client.WithSubjectPrefix("team")); err != nil {
 		t.Errorf("another lock by NATS: %v", err)
 	}
 	a.Do("POST /locks/x?namespace=b").Want(t, "another namespace", 403, "DENIED")
@@ -202,7 +206,7 @@ func TestAPIOnAnOutsideNATS(t *testing.T) {
 	}
 	// Holders of tokens come as the node there, which may do everything; they may not.
 	reader, operator := r.As(bearer(readerToken)...), r.As(bearer(operatorToken)...)
-	for _, c := range []Caller{reader, operator} {
+	for _, c := range []nodetest.Caller{reader, operator} {
 		c.Do("GET /locks/x?namespace=a").Want(t, "a look", 200, "")
 		c.Do("GET /members").Want(t, "the members", 200, "")
 		c.Do("POST /locks/y?namespace=a").Want(t, "a lock by a token", 403, "DENIED")
@@ -214,23 +218,21 @@ func TestAPIOnAnOutsideNATS(t *testing.T) {
 	operator.Do(force+fence).Want(t, "a forced release by an operator", 200, "")
 }
 
-// TestWhereNATSKnowsUsers: there the API needs no certificate besides.
-func TestWhereNATSKnowsUsers(t *testing.T) {
-	t.Parallel()
-	const url = "nats://nats.example:4222"
-	for what, c := range map[string]struct {
-		cfg  Config
-		want bool
-	}{
-		"the embedded one, open":          {Config{}, false},
-		"the embedded one, with users":    {Config{NATSUsers: "users.yaml"}, true},
-		"an outside one, open":            {Config{NATSExternal: url}, false},
-		"an outside one with TLS, open":   {Config{NATSExternal: url, NATSLogin: NATSLogin{CAFile: "ca.pem"}}, false},
-		"an outside one, by a key":        {Config{NATSExternal: url, NATSLogin: NATSLogin{NKeyFile: "node.nk"}}, true},
-		"an outside one, by name and URL": {Config{NATSExternal: "nats://node:secret@nats.example:4222"}, true},
-	} {
-		if got := c.cfg.RequiresLogin(); got != c.want {
-			t.Errorf("%s: %v", what, got)
-		}
+// basic and bearer are Authorization headers.
+func basic(user, password string) []string {
+	req := http.Request{Header: http.Header{}}
+	req.SetBasicAuth(user, password)
+	return []string{"Authorization", req.Header.Get("Authorization")}
+}
+
+func bearer(token string) []string { return []string{"Authorization", "Bearer " + token} }
+
+// wantGatewayStatus asks a gateway that no server is around of.
+func wantGatewayStatus(t *testing.T, g *gateway.Gateway, method, path string, status int) {
+	t.Helper()
+	w := httptest.NewRecorder()
+	g.ServeHTTP(w, httptest.NewRequest(method, gateway.Base+path, nil))
+	if w.Code != status {
+		t.Errorf("%s %s: %d %s", method, path, w.Code, w.Body)
 	}
 }

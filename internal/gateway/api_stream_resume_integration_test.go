@@ -1,23 +1,25 @@
 //go:build integration
 
-package daemon
+package gateway_test
 
 import (
 	"testing"
 
+	"github.com/coordd/coordd/internal/daemon"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 // TestStreamsWaitForAQuorum restarts all nodes and connects to the first one while it is alone.
 func TestStreamsWaitForAQuorum(t *testing.T) {
 	t.Parallel()
-	cfgs := ClusterConfigs(t, 3)
-	nodes := StartAll(t, cfgs)
-	WaitLeader(nodes)
+	cfgs := nodetest.ClusterConfigs(t, 3)
+	nodes := nodetest.StartAll(t, cfgs)
+	nodetest.WaitLeader(nodes)
 	paths := []string{"/locks/a/events", "/events?prefix=a"}
 	var ids []string
 	for _, path := range paths {
-		s := nodes[1].stream(path, "").position()
+		s := stream(nodes[1], path, "").position()
 		for s.lastID == "00.0" { // an election delayed the start
 			s.next()
 		}
@@ -26,15 +28,15 @@ func TestStreamsWaitForAQuorum(t *testing.T) {
 	for _, r := range nodes {
 		r.Stop()
 	}
-	first := StartWith(t, cfgs[0], func(d *Daemon) { d.apiTimeout = 0 })
-	testenv.Eventually(t, "the API", func() bool { return first.d.api.Load() != nil })
+	first := nodetest.StartWith(t, cfgs[0], func(d *daemon.Daemon) { d.SetAPITimeout(0) })
+	testenv.Eventually(t, "the API", func() bool { return first.Gateway() != nil })
 	var resumed, fresh []*eventSource
 	for i, path := range paths {
-		resumed, fresh = append(resumed, first.stream(path, ids[i])), append(fresh, first.stream(path, ""))
+		resumed, fresh = append(resumed, stream(first, path, ids[i])), append(fresh, stream(first, path, ""))
 	}
-	members := first.stream("/members/events", "")
-	first.stream("/sessions/1/events", "")
-	WaitLeader([]*Node{first, Start(t, cfgs[1]), Start(t, cfgs[2])})
+	members := stream(first, "/members/events", "")
+	stream(first, "/sessions/1/events", "")
+	nodetest.WaitLeader([]*nodetest.Node{first, nodetest.Start(t, cfgs[1]), nodetest.Start(t, cfgs[2])})
 	members.expect("STATE")
 	for _, s := range fresh {
 		s.expect("GAP")

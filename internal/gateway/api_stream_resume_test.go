@@ -1,4 +1,4 @@
-package daemon
+package gateway_test
 
 import (
 	"bufio"
@@ -10,9 +10,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 // eventSource is one connection to a stream. Like a browser, it keeps the last ID that it saw.
@@ -45,9 +47,9 @@ func openStream(t *testing.T, address, path, lastID string, header ...string) *e
 	return &eventSource{t: t, path: path, lastID: lastID, lines: bufio.NewScanner(resp.Body), close: cancel}
 }
 
-func (r *Node) stream(path, lastID string, header ...string) *eventSource {
+func stream(r *nodetest.Node, path, lastID string, header ...string) *eventSource {
 	r.T.Helper()
-	return openStream(r.T, r.d.cfg.HTTPListen, path, lastID, header...)
+	return openStream(r.T, r.Config().HTTPListen, path, lastID, header...)
 }
 
 // next returns the kind of the next event, or false at the end of the stream. The kind of an ID
@@ -89,40 +91,43 @@ func (s *eventSource) expect(kinds ...string) *eventSource {
 	return s
 }
 
-func runReady(t *testing.T, cfg Config) *Node {
+func runReady(t *testing.T, cfg config.Config) *nodetest.Node {
 	t.Helper()
-	r := Start(t, cfg)
+	r := nodetest.Start(t, cfg)
 	r.WaitReady()
-	testenv.Eventually(t, "the cluster to be upgraded", func() bool { _, upgraded := WaitLeader([]*Node{r}).d.svc.Cluster(); return upgraded })
+	testenv.Eventually(t, "the cluster to be upgraded", func() bool {
+		_, upgraded := nodetest.WaitLeader([]*nodetest.Node{r}).Service().Cluster()
+		return upgraded
+	})
 	return r
 }
 
-func cycle(t *testing.T, r *Node, name string) {
+func cycle(t *testing.T, r *nodetest.Node, name string) {
 	t.Helper()
 	r.Do("DELETE /locks/"+name, tokenHeader, acquire(t, r, "/locks/"+name+"?ttl=1h")).Want(t, "release", 200, "")
 }
 
 func TestStreamsReportAnotherCluster(t *testing.T) {
 	t.Parallel()
-	old, fresh := runReady(t, SingleConfig(t, "n1")), runReady(t, SingleConfig(t, "n1"))
-	oldID, _ := old.d.svc.Cluster()
+	old, fresh := runReady(t, nodetest.SingleConfig(t, "n1")), runReady(t, nodetest.SingleConfig(t, "n1"))
+	oldID, _ := old.Service().Cluster()
 	// Nothing but the cluster tells these positions from valid ones: the new log is longer.
 	var streams []*eventSource
 	for _, path := range []string{"/locks/a/events", "/elections/a/events", "/events?prefix=a"} {
-		streams = append(streams, old.stream(path, "").position())
+		streams = append(streams, stream(old, path, "").position())
 	}
 	for range 5 {
 		cycle(t, fresh, "other")
 	}
 	for i, s := range streams {
-		streams[i] = fresh.stream(s.path, s.lastID).expect("GAP").position()
+		streams[i] = stream(fresh, s.path, s.lastID).expect("GAP").position()
 	}
 	for _, path := range []string{"/locks/a/events", "/events?prefix=a"} {
-		streams = append(streams, fresh.stream(path, "1000000.1").expect("GAP").position())
+		streams = append(streams, stream(fresh, path, "1000000.1").expect("GAP").position())
 	}
 	acquire(t, fresh, "/locks/a?ttl=1h")
 	for _, s := range streams {
-		fresh.stream(s.path, s.lastID).expect("GRANTED")
+		stream(fresh, s.path, s.lastID).expect("GRANTED")
 		s.expect("GRANTED")
 	}
 	if got := fresh.Do("GET /events?cluster=" + oldID); got.Text("code") != "WRONG_CLUSTER" {
@@ -132,9 +137,9 @@ func TestStreamsReportAnotherCluster(t *testing.T) {
 
 func TestLockStreamReportsAnEvictedTimeline(t *testing.T) {
 	t.Parallel()
-	r := runReady(t, SingleConfig(t, "n1"))
+	r := runReady(t, nodetest.SingleConfig(t, "n1"))
 	const path = "/locks/a/events"
-	s := r.stream(path, "").position()
+	s := stream(r, path, "").position()
 	unused := s.lastID
 	cycle(t, r, "a")
 	granted := s.expect("GRANTED").lastID
@@ -149,18 +154,18 @@ func TestLockStreamReportsAnEvictedTimeline(t *testing.T) {
 		r.As().Retry("POST /locks", fmt.Sprintf(`{"session":%q,%s,"seq":1,"names":[%s]}`, opened.Text("session"), owner, strings.Join(names, ","))).Want(t, "acquire", 200, "")
 		r.As().Retry("DELETE /sessions/"+opened.Text("session"), "{"+owner+"}")
 	}
-	r.stream(path, unused).expect("GAP")
-	current := r.stream(path, granted).expect("GAP").position().lastID
+	stream(r, path, unused).expect("GAP")
+	current := stream(r, path, granted).expect("GAP").position().lastID
 	acquire(t, r, "/locks/a?ttl=1h")
-	r.stream(path, granted).expect("GAP", "GRANTED")
-	r.stream(path, current).expect("GRANTED")
+	stream(r, path, granted).expect("GAP", "GRANTED")
+	stream(r, path, current).expect("GRANTED")
 }
 
 func TestStreamsResumeAfterARestartWithoutGap(t *testing.T) {
 	t.Parallel()
-	cfg := SingleConfig(t, "n1")
+	cfg := nodetest.SingleConfig(t, "n1")
 	r := runReady(t, cfg)
-	streams := []*eventSource{r.stream("/locks/a/events", "").position(), r.stream("/events?prefix=a", "").position()}
+	streams := []*eventSource{stream(r, "/locks/a/events", "").position(), stream(r, "/events?prefix=a", "").position()}
 	cycle(t, r, "a")
 	for _, s := range streams {
 		s.expect("GRANTED", "RELEASED")
@@ -175,16 +180,16 @@ func TestStreamsResumeAfterARestartWithoutGap(t *testing.T) {
 				t.Errorf("%s: %s from a stopping node", s.path, kind)
 			}
 		}
-		r.stream(s.path, s.lastID).expect("GRANTED")
+		stream(r, s.path, s.lastID).expect("GRANTED")
 	}
 }
 
 // TestEventIDsBeforeTheUpgrade checks that a node of release 0.2.0 could parse every ID.
 func TestEventIDsBeforeTheUpgrade(t *testing.T) {
 	t.Parallel()
-	r := runReady(t, SingleConfig(t, "n1"))
-	cluster, _ := r.d.svc.Cluster()
-	g := gateway.New(gateway.Config{Connect: r.d.ConnectAs, Timeout: RequestTimeout, Cluster: func() (string, bool) { return cluster, false }})
+	r := runReady(t, nodetest.SingleConfig(t, "n1"))
+	cluster, _ := r.Service().Cluster()
+	g := gateway.New(gateway.Config{Connect: r.ConnectAs, Timeout: nodetest.RequestTimeout, Cluster: func() (string, bool) { return cluster, false }})
 	server := httptest.NewServer(g)
 	defer server.Close()
 	defer g.Close()
@@ -196,7 +201,7 @@ func TestEventIDsBeforeTheUpgrade(t *testing.T) {
 		if old := regexp.MustCompile(`^\d+\.\d+$`); !old.MatchString(start) || !old.MatchString(granted) {
 			t.Errorf("%s: IDs %q and %q", path, start, granted)
 		}
-		if id := r.stream(path, granted).expect("RELEASED").lastID; !strings.HasSuffix(id, "."+cluster) {
+		if id := stream(r, path, granted).expect("RELEASED").lastID; !strings.HasSuffix(id, "."+cluster) {
 			t.Errorf("%s: ID %q after the upgrade", path, id)
 		}
 	}
@@ -206,8 +211,8 @@ func TestEventIDsBeforeTheUpgrade(t *testing.T) {
 // which the client considered the stream open.
 func TestEventSourceRetriesWhenStreamsAreExhausted(t *testing.T) {
 	t.Parallel()
-	r := runReady(t, SingleConfig(t, "n1"))
-	g := gateway.New(gateway.Config{Connect: r.d.ConnectAs, Timeout: RequestTimeout, MaxLong: 1})
+	r := runReady(t, nodetest.SingleConfig(t, "n1"))
+	g := gateway.New(gateway.Config{Connect: r.ConnectAs, Timeout: nodetest.RequestTimeout, MaxLong: 1})
 	server := httptest.NewServer(g)
 	defer server.Close()
 	defer g.Close()
@@ -217,5 +222,5 @@ func TestEventSourceRetriesWhenStreamsAreExhausted(t *testing.T) {
 		t.Errorf("the second stream is open and got %q", kind)
 	}
 	wantGatewayStatus(t, g, "GET", "/events", 429)
-	r.stream(s.path, s.lastID).expect("GAP")
+	stream(r, s.path, s.lastID).expect("GAP")
 }

@@ -1,4 +1,4 @@
-package daemon
+package gateway_test
 
 import (
 	"context"
@@ -14,54 +14,56 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 // tenantUsers adds a second user of namespace a.
 const tenantUsers = apiUsers + "  - {user: a2, password: password-of-a2, namespaces: [a]}\n"
 
-func withTenants(t *testing.T, cfg Config) Config {
+func withTenants(t *testing.T, cfg config.Config) config.Config {
 	t.Helper()
 	cfg = withUsers(t, cfg)
-	cfg.NATSUsers = UsersFile(t, tenantUsers)
+	cfg.NATSUsers = nodetest.UsersFile(t, tenantUsers)
 	return cfg
 }
 
 // behind returns a caller at an address that several tenants share.
-func (r *Node) behind(proxy string, header []string) Caller {
-	return Caller{r: r, header: header, From: proxy}
+func behind(r *nodetest.Node, proxy string, header []string) nodetest.Caller {
+	return nodetest.Caller{Node: r, Header: header, From: proxy}
 }
 
 // block exhausts the failed logins of an address.
-func block(t *testing.T, r *Node, proxy string, wrong func(guess string) []string) {
+func block(t *testing.T, r *nodetest.Node, proxy string, wrong func(guess string) []string) {
 	t.Helper()
 	for i := range 10 {
-		r.behind(proxy, wrong(fmt.Sprint("guess-", i))).Do("GET /locks").Want(t, "a guess", 401, "DENIED")
+		behind(r, proxy, wrong(fmt.Sprint("guess-", i))).Do("GET /locks").Want(t, "a guess", 401, "DENIED")
 	}
-	r.behind(proxy, wrong("guess")).Do("GET /locks").Want(t, "a guess beyond the limit", 429, "BUSY")
+	behind(r, proxy, wrong("guess")).Do("GET /locks").Want(t, "a guess beyond the limit", 429, "BUSY")
 }
 
 func guessing(user string) func(string) []string {
 	return func(guess string) []string { return basic(user, guess) }
 }
 
-func holdAs(t *testing.T, r *Node, user, name string) (token string) {
+func holdAs(t *testing.T, r *nodetest.Node, user, name string) (token string) {
 	t.Helper()
 	return r.As(login(user)...).Do("POST /locks/"+name+"?ttl=1h&namespace="+user[:1]).Want(t, "the acquire", 200, "").Text("token")
 }
 
 func TestStalePasswordDoesNotBlockItsAddress(t *testing.T) {
 	t.Parallel()
-	cfg := withTenants(t, SingleConfig(t, "n1"))
-	r := Start(t, cfg)
-	WaitLeader([]*Node{r})
+	cfg := withTenants(t, nodetest.SingleConfig(t, "n1"))
+	r := nodetest.Start(t, cfg)
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	for range 25 {
 		r.Do("GET /locks", basic("b", "next")...).Want(t, "a stale password", 401, "DENIED")
 		r.Do("GET /locks", bearer("stale-token-0123456789")...).Want(t, "a stale token", 401, "DENIED")
 	}
 	holdAs(t, r, "a", "x")
 	testenv.Must(t, os.WriteFile(cfg.NATSUsers, []byte(strings.Replace(tenantUsers, "password-of-b", "next", 1)), 0o600))
-	testenv.Must(t, r.d.Tune(Tunables{LogLevel: "trace", PhiThreshold: 16}))
+	testenv.Must(t, r.Tune(config.Tunables{LogLevel: "trace", PhiThreshold: 16}))
 	r.Do("GET /locks", basic("b", "next")...).Want(t, "the password after a reload made it right", 200, "")
 }
 
@@ -69,24 +71,24 @@ func TestStalePasswordDoesNotBlockItsAddress(t *testing.T) {
 // address of its own.
 func TestHoldersRenewAtABlockedAddress(t *testing.T) {
 	t.Parallel()
-	cfg := withTenants(t, SingleConfig(t, "n1"))
-	r := Start(t, cfg)
-	WaitLeader([]*Node{r})
+	cfg := withTenants(t, nodetest.SingleConfig(t, "n1"))
+	r := nodetest.Start(t, cfg)
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	guesses := []func(string) []string{guessing("b"), guessing("a"), func(s string) []string { return basic(s, "spray") }, bearer}
 	var tokens []string
-	var sessions []Response
+	var sessions []nodetest.Response
 	for i := range guesses {
 		tokens = append(tokens, holdAs(t, r, "a", fmt.Sprint("x", i)))
 		sessions = append(sessions, r.Do("POST /sessions?ttl=1h", login("a")...).Want(t, "a session", 200, ""))
 	}
 	r.Cancel()
 	testenv.Must(t, r.Wait())
-	r = Start(t, cfg)
-	WaitLeader([]*Node{r})
+	r = nodetest.Start(t, cfg)
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	for i, wrong := range guesses {
 		proxy, lock := fmt.Sprint("127.0.0.", i+2), fmt.Sprint(" /locks/x", i)
 		block(t, r, proxy, wrong)
-		holder := r.behind(proxy, login("a"))
+		holder := behind(r, proxy, login("a"))
 		holder.Retry("PUT"+lock, "", tokenHeader, tokens[i]).Want(t, "the renewal", 200, "")
 		holder.Do("GET /locks").Want(t, "the same login without a session", 429, "BUSY")
 		holder.Do("DELETE"+lock, tokenHeader, tokens[i]).Want(t, "the release", 200, "")
@@ -104,23 +106,23 @@ func TestHolderRenewsAtABlockedAddressOnExternalNATS(t *testing.T) {
 		users = append(users, &server.User{Username: name, Password: "password-of-" + name, Permissions: &server.Permissions{
 			Publish: &server.SubjectPermission{Allow: []string{own}}, Subscribe: &server.SubjectPermission{Allow: []string{own, "_INBOX." + name + ".>"}}}})
 	}
-	external := StartExternalNATS(t, FreeAddr(t), server.Options{Users: users}).ClientURL()
-	r := Start(t, ExternalConfig(t, "n1", strings.Replace(external, "nats://", "nats://node:password-of-node@", 1), "team"))
+	external := nodetest.StartExternalNATS(t, nodetest.FreeAddr(t), server.Options{Users: users}).ClientURL()
+	r := nodetest.Start(t, nodetest.ExternalConfig(t, "n1", strings.Replace(external, "nats://", "nats://node:password-of-node@", 1), "team"))
 	r.WaitReady()
-	WaitLeader([]*Node{r})
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	const proxy, renew = "127.0.0.2", "PUT /locks/x?namespace=a"
 	token := holdAs(t, r, "a", "x")
 	block(t, r, proxy, guessing("b"))
-	r.behind(proxy, login("b")).Do(renew, tokenHeader, token).Want(t, "a user of another namespace", 429, "BUSY")
-	r.behind(proxy, login("a")).Do(renew, tokenHeader, token).Want(t, "the holder", 200, "")
+	behind(r, proxy, login("b")).Do(renew, tokenHeader, token).Want(t, "a user of another namespace", 429, "BUSY")
+	behind(r, proxy, login("a")).Do(renew, tokenHeader, token).Want(t, "the holder", 200, "")
 }
 
 // At a blocked address, each of these requests has a right password, and gets the response that a
 // wrong one gets.
 func TestHoldTokenDoesNotRevealPasswords(t *testing.T) {
 	t.Parallel()
-	r := Start(t, withTenants(t, SingleConfig(t, "n1")))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, withTenants(t, nodetest.SingleConfig(t, "n1")))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	var ofA []string
 	for i := range 8 {
 		ofA = append(ofA, holdAs(t, r, "a", fmt.Sprint("x", i)))
@@ -129,17 +131,17 @@ func TestHoldTokenDoesNotRevealPasswords(t *testing.T) {
 	r.As(login("a")...).Do("DELETE /locks/gone", tokenHeader, released).Want(t, "the release", 200, "")
 	session := r.Do("POST /sessions?ttl=1h", login("a")...).Text("session")
 	proxy, addresses := "", 1
-	renew := func(header []string, i int) Response {
-		return r.behind(proxy, header).Do(fmt.Sprint("PUT /locks/x", i, "?namespace=a"), tokenHeader, ofA[i])
+	renew := func(header []string, i int) nodetest.Response {
+		return behind(r, proxy, header).Do(fmt.Sprint("PUT /locks/x", i, "?namespace=a"), tokenHeader, ofA[i])
 	}
-	var wrong Response
+	var wrong nodetest.Response
 	newProxy := func() {
 		addresses++
 		proxy = fmt.Sprint("127.0.0.", addresses)
 		block(t, r, proxy, guessing("a2"))
-		wrong = r.behind(proxy, basic("a2", "wrong")).Do("GET /locks")
+		wrong = behind(r, proxy, basic("a2", "wrong")).Do("GET /locks")
 	}
-	hidden := func(what string, a Response) {
+	hidden := func(what string, a nodetest.Response) {
 		t.Helper()
 		if a.Status != 429 || a.Body != wrong.Body || a.Header.Get("Retry-After") != wrong.Header.Get("Retry-After") {
 			t.Errorf("%s: %v, want %v", what, a, wrong)
@@ -147,7 +149,7 @@ func TestHoldTokenDoesNotRevealPasswords(t *testing.T) {
 	}
 
 	newProxy()
-	a2 := r.behind(proxy, login("a2"))
+	a2 := behind(r, proxy, login("a2"))
 	hidden("no token", a2.Do("PUT /locks/x0"))
 	hidden("a malformed token", a2.Do("PUT /locks/x0", tokenHeader, "nonsense"))
 	hidden("a released token", a2.Do("PUT /locks/gone", tokenHeader, released))
@@ -155,7 +157,7 @@ func TestHoldTokenDoesNotRevealPasswords(t *testing.T) {
 	hidden("a session that never existed", a2.Do("PUT /sessions/999999?secret=AAAAAAAAAAAAAAAAAAAAAAAA"))
 	hidden("a token of another namespace", a2.Do("PUT /locks/x0?namespace=a", tokenHeader, ofB))
 	hidden("a user of another namespace", a2.Do("PUT /locks/x0?namespace=b", tokenHeader, ofB))
-	hidden("an operator", r.behind(proxy, login("ops")).Do("PUT /locks/x0?namespace=b", tokenHeader, ofB))
+	hidden("an operator", behind(r, proxy, login("ops")).Do("PUT /locks/x0?namespace=b", tokenHeader, ofB))
 	hidden("a reader", renew(login("ro"), 0))
 	renew(login("a"), 1).Want(t, "the holder, after another namespace's guesses", 200, "")
 
@@ -172,18 +174,18 @@ func TestHoldTokenDoesNotRevealPasswords(t *testing.T) {
 		wg.Go(func() { hidden("concurrent guesses", renew(basic("a", fmt.Sprint("again-", i)), i)) })
 	}
 	wg.Wait()
-	r.behind(proxy, login("b")).Do("PUT /locks/x0", tokenHeader, ofB).Want(t, "a holder of another namespace", 200, "")
+	behind(r, proxy, login("b")).Do("PUT /locks/x0", tokenHeader, ofB).Want(t, "a holder of another namespace", 200, "")
 }
 
 func TestTrustedProxySeparatesLoginLimits(t *testing.T) {
 	t.Parallel()
-	cfg := withTenants(t, SingleConfig(t, "n1"))
+	cfg := withTenants(t, nodetest.SingleConfig(t, "n1"))
 	cfg.HTTPTrustedProxies = []string{"127.0.0.2"}
-	r := Start(t, cfg)
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, cfg)
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	for proxy, want := range map[string]int{"127.0.0.2": 200, "127.0.0.3": 429} {
 		block(t, r, proxy, func(guess string) []string { return append(basic("b", guess), "X-Forwarded-For", "192.0.2.1") })
-		if a := r.behind(proxy, login("a")).Do("GET /locks", "X-Forwarded-For", "192.0.2.2"); a.Status != want {
+		if a := behind(r, proxy, login("a")).Do("GET /locks", "X-Forwarded-For", "192.0.2.2"); a.Status != want {
 			t.Errorf("another client behind %s: %v, want %d", proxy, a, want)
 		}
 	}
@@ -192,16 +194,16 @@ func TestTrustedProxySeparatesLoginLimits(t *testing.T) {
 // At this rate the leader accepts one request of each client, and rejects all later ones.
 func TestPollingExhaustsOnlyItsOwnShare(t *testing.T) {
 	t.Parallel()
-	cfg := withTenants(t, SingleConfig(t, "n1"))
+	cfg := withTenants(t, nodetest.SingleConfig(t, "n1"))
 	cfg.ClientRate = 1e-6
-	r := Start(t, cfg)
+	r := nodetest.Start(t, cfg)
 	r.WaitReady()
 	const proxy = "127.0.0.2"
 	token := holdAs(t, r, "a", "x")
-	a := r.behind(proxy, login("a"))
+	a := behind(r, proxy, login("a"))
 	a.Do("GET /locks/x").Want(t, "the first poll", 200, "")
 	ctx, cancel := context.WithCancel(t.Context())
-	polled := make(chan Response, 1)
+	polled := make(chan nodetest.Response, 1)
 	go func() {
 		got, _ := a.Try(ctx, "GET /locks/x", "") // the test cancels it
 		polled <- got
@@ -210,8 +212,8 @@ func TestPollingExhaustsOnlyItsOwnShare(t *testing.T) {
 		_, metrics := r.Get("/metrics")
 		return regexp.MustCompile(`quota\w*\{kind="client"\} [1-9]`).MatchString(metrics)
 	})
-	r.behind("127.0.0.3", login("a")).Do("GET /locks/x").Want(t, "another address", 200, "")
-	r.behind(proxy, login("a2")).Do("POST /locks/y").Want(t, "another login", 200, "")
+	behind(r, "127.0.0.3", login("a")).Do("GET /locks/x").Want(t, "another address", 200, "")
+	behind(r, proxy, login("a2")).Do("POST /locks/y").Want(t, "another login", 200, "")
 	a.Do("PUT /locks/x", tokenHeader, token).Want(t, "a renewal with the poller's login and address", 200, "")
 	a.Do("DELETE /locks/x", tokenHeader, token).Want(t, "a release with the poller's login and address", 200, "")
 	if cancel(); (<-polled).Status == 200 {
@@ -222,10 +224,10 @@ func TestPollingExhaustsOnlyItsOwnShare(t *testing.T) {
 func TestRevokedLoginsLoseTheirStreamsAndWaits(t *testing.T) {
 	t.Parallel()
 	const stays, demoted = "staying-token-0123456789", "demoted-token-0123456789"
-	cfg := withTenants(t, SingleConfig(t, "n1"))
+	cfg := withTenants(t, nodetest.SingleConfig(t, "n1"))
 	cfg.ConsoleTokenFile, cfg.ConsoleOperatorTokenFile = tokenFile(t, readerToken+"\n"+stays), tokenFile(t, operatorToken+"\n"+demoted)
-	r := Start(t, cfg)
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, cfg)
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	open := func(header []string, path string) io.Reader {
@@ -246,7 +248,7 @@ func TestRevokedLoginsLoseTheirStreamsAndWaits(t *testing.T) {
 		"a removed user":     open(login("ro"), "/locks/x/events"),
 	}
 	staying := []io.Reader{open(bearer(stays), "/events?namespace=b"), open(bearer(operatorToken), "/events?namespace=b"), open(login("b"), "/events")}
-	wait := make(chan Response, 1)
+	wait := make(chan nodetest.Response, 1)
 	go func() { wait <- r.Do("POST /locks/x?wait=1h&ttl=1h", login("a")...) }()
 	testenv.Eventually(t, "the wait to be queued", func() bool { return strings.Contains(r.Do("GET /locks/x", login("a2")...).Body, `"ticket"`) })
 
@@ -254,7 +256,7 @@ func TestRevokedLoginsLoseTheirStreamsAndWaits(t *testing.T) {
 	for path, text := range map[string]string{cfg.NATSUsers: users, cfg.ConsoleTokenFile: stays + "\n" + demoted, cfg.ConsoleOperatorTokenFile: operatorToken} {
 		testenv.Must(t, os.WriteFile(path, []byte(text), 0o600))
 	}
-	testenv.Must(t, r.d.Tune(Tunables{LogLevel: "trace", PhiThreshold: 16}))
+	testenv.Must(t, r.Tune(config.Tunables{LogLevel: "trace", PhiThreshold: 16}))
 	for what, stream := range ending {
 		if _, err := io.ReadAll(stream); err != nil {
 			t.Errorf("the stream of %s did not end: %v", what, err)

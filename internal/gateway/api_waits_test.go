@@ -1,4 +1,4 @@
-package daemon
+package gateway_test
 
 import (
 	"context"
@@ -13,11 +13,12 @@ import (
 
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
 func TestPendingWaitsEndWhenNodeStops(t *testing.T) {
 	t.Parallel()
-	withWaits(t, 20, func(r *Node) {
+	withWaits(t, 20, func(r *nodetest.Node) {
 		for _, path := range pagesBesideWaits {
 			r.ExpectPage(path, 200)
 		}
@@ -30,10 +31,10 @@ var pagesBesideWaits = []string{"/livez", "/readyz", "/metrics", "/api/v1/locks/
 // withWaits calls during while requests wait for a lock at one node. It then requires that a release
 // grants one of them, and that stopping the node ends the others: with 503, or with 504 if the leader is
 // slow to confirm that the wait is withdrawn.
-func withWaits(t *testing.T, waits int, during func(*Node)) {
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
-	if most := r.d.httpConns.limit * 3 / 4; most < waits {
+func withWaits(t *testing.T, waits int, during func(*nodetest.Node)) {
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
+	if most := r.MaxLongRequests(); most < waits {
 		t.Fatalf("with the files that this process may open only %d may wait", most)
 	}
 	token := acquire(t, r, "/locks/busy?ttl=1h")
@@ -71,7 +72,7 @@ func withWaits(t *testing.T, waits int, during func(*Node)) {
 	}
 	r.Stop()
 	for range waits - 1 {
-		if status := <-ended; !Unavailable(status) {
+		if status := <-ended; !nodetest.Unavailable(status) {
 			t.Fatalf("a wait at a node that stops: %d", status)
 		}
 	}
@@ -80,8 +81,8 @@ func withWaits(t *testing.T, waits int, during func(*Node)) {
 // TestWhoHangsUpIsNoTimeOut in the metrics, where those say that the cluster is slow.
 func TestWhoHangsUpIsNoTimeOut(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	acquire(t, r, "/locks/left?ttl=1h")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -97,10 +98,10 @@ func TestWhoHangsUpIsNoTimeOut(t *testing.T) {
 // TestMoreThanMayWait are refused at once, and others go on.
 func TestMoreThanMayWait(t *testing.T) {
 	t.Parallel()
-	r := Start(t, SingleConfig(t, "n1"))
-	WaitLeader([]*Node{r})
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
 	const most = 3
-	g := gateway.New(gateway.Config{Connect: r.d.ConnectAs, MaxLong: most, Timeout: RequestTimeout})
+	g := gateway.New(gateway.Config{Connect: r.ConnectAs, MaxLong: most, Timeout: nodetest.RequestTimeout})
 	server := httptest.NewServer(g)
 	defer server.Close()
 	defer g.Close()

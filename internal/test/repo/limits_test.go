@@ -36,7 +36,7 @@ var limits = []struct {
 		{"name of a namespace", "api/coordd/v1/subjects.MaxNamespaceBytes", bytesOf, "`BAD_NAME`"},
 		{"owner of a session", "internal/machine.MaxOwnerBytes", bytesOf, "`BAD_REQUEST`"},
 		{"metadata of a session or a hold, keys and values together", "internal/machine.MaxMetadataBytes", bytesOf, "`BAD_REQUEST`"},
-		{"metadata of a member", "internal/daemon.MaxMetadataBytes", bytesOf, "refused at the start"},
+		{"metadata of a member", "internal/config.MaxMetadataBytes", bytesOf, "refused at the start"},
 		{"value of an election", "internal/machine.MaxValueBytes", bytesOf, "`TOO_LARGE`"},
 		{"reason of a forced release", "internal/machine.MaxReasonBytes", bytesOf, "`BAD_REQUEST`"},
 		{"secret of a session, at least", "internal/service.minSecretBytes", bytesOf, "`BAD_REQUEST`"},
@@ -268,7 +268,7 @@ func TestTheGuideListsEveryLimit(t *testing.T) {
 		}
 	}
 	called := regexp.MustCompile(`^(?:[mM]ax|[mM]in|longest|shortest)[A-Z]`)
-	for _, dir := range []string{"internal/machine", "internal/service", "internal/natsserver", "internal/natsserver/access", "internal/daemon", "internal/gateway", "internal/cli",
+	for _, dir := range []string{"internal/machine", "internal/service", "internal/natsserver", "internal/natsserver/access", "internal/config", "internal/daemon", "internal/datadir", "internal/gateway", "internal/cli",
 		"internal/files", "api/coordd/v1/subjects", "pkg/client", "pkg/idgen", "pkg/idgen/alloc"} {
 		for name := range c.in(dir) {
 			if from := dir + "." + name; called.MatchString(name) && !slices.Contains(documented, from) && !noLimits.MatchString(from) {

@@ -1,4 +1,4 @@
-package daemon
+package nodetest
 
 import (
 	"cmp"
@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -39,32 +38,23 @@ func (a Response) Text(field string) string {
 
 // Caller asks one node.
 type Caller struct {
-	r      *Node
-	header []string // names and values, with each request
+	Node   *Node
+	Header []string // names and values, with each request
 	From   string   // its address, "" for any
 }
 
 // As returns a caller that says who it is.
-func (r *Node) As(header ...string) Caller { return Caller{r: r, header: header} }
-
-// basic and bearer are Authorization headers.
-func basic(user, password string) []string {
-	req := http.Request{Header: http.Header{}}
-	req.SetBasicAuth(user, password)
-	return []string{"Authorization", req.Header.Get("Authorization")}
-}
-
-func bearer(token string) []string { return []string{"Authorization", "Bearer " + token} }
+func (r *Node) As(header ...string) Caller { return Caller{Node: r, Header: header} }
 
 // NewRequest makes a request; what is a method and a path below the API's base, with its query.
 func (c Caller) NewRequest(ctx context.Context, what string, body io.Reader, header ...string) *http.Request {
-	c.r.T.Helper()
+	c.Node.T.Helper()
 	method, path, _ := strings.Cut(what, " ")
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.r.d.cfg.HTTPListen+gateway.Base+path, body)
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.Node.Config().HTTPListen+gateway.Base+path, body)
 	if err != nil {
-		c.r.T.Fatal(err)
+		c.Node.T.Fatal(err)
 	}
-	header = append(header[:len(header):len(header)], c.header...)
+	header = append(header[:len(header):len(header)], c.Header...)
 	for i := 0; i < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}
@@ -73,7 +63,7 @@ func (c Caller) NewRequest(ctx context.Context, what string, body io.Reader, hea
 
 // Try sends a request with a body and returns what is answered.
 func (c Caller) Try(ctx context.Context, what, body string, header ...string) (a Response, err error) {
-	c.r.T.Helper()
+	c.Node.T.Helper()
 	dialer := &net.Dialer{}
 	if c.From != "" {
 		dialer.LocalAddr = &net.TCPAddr{IP: net.ParseIP(c.From)}
@@ -96,7 +86,7 @@ func (c Caller) Try(ctx context.Context, what, body string, header ...string) (a
 // Send sends a request. A GET or HEAD is retried while the node is unavailable: some routes have
 // short fixed timeouts.
 func (c Caller) Send(what, body string, header ...string) Response {
-	c.r.T.Helper()
+	c.Node.T.Helper()
 	if strings.HasPrefix(what, "GET ") || strings.HasPrefix(what, "HEAD ") {
 		return c.Retry(what, body, header...)
 	}
@@ -105,7 +95,7 @@ func (c Caller) Send(what, body string, header ...string) Response {
 
 // Retry sends a request until the status is neither 503 nor 504. Any goroutine may call it.
 func (c Caller) Retry(what, body string, header ...string) (a Response) {
-	c.r.T.Helper()
+	c.Node.T.Helper()
 	err := testenv.Poll("a response to "+what, func() error {
 		if a = c.Once(what, body, header...); Unavailable(a.Status) {
 			return errors.New(a.String())
@@ -113,7 +103,7 @@ func (c Caller) Retry(what, body string, header ...string) (a Response) {
 		return nil
 	})
 	if err != nil {
-		c.r.T.Error(err)
+		c.Node.T.Error(err)
 	}
 	return a
 }
@@ -136,18 +126,18 @@ func (c Caller) Open(ctx context.Context, client *http.Client, what string, head
 
 // Once sends a request without retries.
 func (c Caller) Once(what, body string, header ...string) Response {
-	c.r.T.Helper()
-	ctx, cancel := context.WithTimeout(c.r.T.Context(), testenv.Timeout)
+	c.Node.T.Helper()
+	ctx, cancel := context.WithTimeout(c.Node.T.Context(), testenv.Timeout)
 	defer cancel()
 	a, err := c.Try(ctx, what, body, header...)
 	if err != nil {
-		c.r.T.Errorf("%s at %s: %v", what, c.r.d.cfg.Name, err)
+		c.Node.T.Errorf("%s at %s: %v", what, c.Node.Config().Name, err)
 	}
 	return a
 }
 
 func (c Caller) Do(what string, header ...string) Response {
-	c.r.T.Helper()
+	c.Node.T.Helper()
 	return c.Send(what, "", header...)
 }
 
@@ -163,14 +153,4 @@ func (a Response) Want(t *testing.T, what string, status int, code string) Respo
 		t.Errorf("%s: %v, want %d %s", what, a, status, code)
 	}
 	return a
-}
-
-// wantGatewayStatus asks a gateway that no server is around of.
-func wantGatewayStatus(t *testing.T, g *gateway.Gateway, method, path string, status int) {
-	t.Helper()
-	w := httptest.NewRecorder()
-	g.ServeHTTP(w, httptest.NewRequest(method, gateway.Base+path, nil))
-	if w.Code != status {
-		t.Errorf("%s %s: %d %s", method, path, w.Code, w.Body)
-	}
 }

@@ -1,12 +1,21 @@
-package daemon
+package nodetest
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -30,7 +39,7 @@ func StartExternalNATS(t *testing.T, addr string, opts server.Options) *server.S
 	return s
 }
 
-func ExternalConfig(t *testing.T, name, url, prefix string) Config {
+func ExternalConfig(t *testing.T, name, url, prefix string) config.Config {
 	t.Helper()
 	cfg := SingleConfig(t, name)
 	cfg.Cluster, cfg.NATSListen, cfg.NATSExternal, cfg.SubjectPrefix = name, "", url, prefix
@@ -46,4 +55,69 @@ func TryLock(t *testing.T, url string, opts ...client.Option) (*client.Lock, err
 	}
 	t.Cleanup(func() { _ = c.Close() })
 	return c.TryLock(t.Context(), "one")
+}
+
+// Request sends a JSON request over NATS, and retries until a leader has processed it.
+func Request(t *testing.T, nc *nats.Conn, subject, body string) (msg *nats.Msg) {
+	t.Helper()
+	testenv.Must(t, testenv.Poll("a response to "+subject, func() (err error) {
+		if msg, err = nc.Request(subject, []byte(body), RequestTimeout); errors.Is(err, nats.ErrNoResponders) || errors.Is(err, nats.ErrTimeout) {
+			return err
+		}
+		testenv.Must(t, err)
+		var reply struct{ Error struct{ Code string } }
+		testenv.Must(t, json.Unmarshal(msg.Data, &reply))
+		switch reply.Error.Code {
+		case coorddv1.CodeNotLeader, coorddv1.CodeBusy, coorddv1.CodeTimeout, coorddv1.CodeOutcomeUnknown:
+			return errors.New(string(msg.Data))
+		}
+		return nil
+	}))
+	return msg
+}
+
+// Call sends a JSON request and returns the answer.
+func Call(t *testing.T, d *Node, subject, body string) string {
+	t.Helper()
+	nc, err := nats.Connect("nats://"+d.Config().NATSListen, nats.Timeout(RequestTimeout))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer nc.Close()
+	return string(Request(t, nc, subject, body).Data)
+}
+
+func Status(t *testing.T, url, name string) *coorddv1.NodeStatus {
+	t.Helper()
+	nc, err := nats.Connect(url, nats.Timeout(RequestTimeout))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer nc.Close()
+	msg, err := nc.Request("coord.node.v1."+name+".status", nil, RequestTimeout)
+	if err != nil {
+		t.Fatal(err)
+	}
+	st := &coorddv1.NodeStatus{}
+	if err := proto.Unmarshal(msg.Data, st); err != nil {
+		t.Fatal(err)
+	}
+	return st
+}
+
+// Admin asks the leader, through any node, and returns the answer.
+func Admin(r *Node, verb, body string) (answer map[string]any) {
+	r.T.Helper()
+	testenv.Must(r.T, json.Unmarshal([]byte(Call(r.T, r, "coord.admin.v1."+verb, body)), &answer))
+	return answer
+}
+
+// UsersFile writes a file of users that nobody else can read.
+func UsersFile(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "users.yaml")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
 }

@@ -1,0 +1,175 @@
+package config
+
+import (
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/coordd/coordd/internal/natsconn"
+)
+
+// ParsePeers reads n1=host:port elements.
+func ParsePeers(list []string) ([]Peer, error) {
+	var peers []Peer
+	for _, s := range list {
+		name, addr, ok := strings.Cut(strings.TrimSpace(s), "=")
+		addr = lowerHost(addr)
+		switch {
+		case !ok:
+			return nil, Errorf("peers", "%q is not name=host:port", s)
+		case !validName.MatchString(name):
+			return nil, Errorf("peers", "%q is not a member's name (1 to 64 of A-Z a-z 0-9 _ -)", name)
+		case slices.ContainsFunc(peers, func(p Peer) bool { return p.Name == name }):
+			return nil, Errorf("peers", "member %q is listed twice", name)
+		}
+		if err := CheckAddress(addr, false); err != nil {
+			return nil, Errorf("peers", "address of %q: %w", name, err)
+		}
+		if i := slices.IndexFunc(peers, func(p Peer) bool { return p.Address == addr }); i >= 0 {
+			return nil, Errorf("peers", "members %q and %q have the same address %s", peers[i].Name, name, addr)
+		}
+		peers = append(peers, Peer{Name: name, Address: addr})
+	}
+	slices.SortFunc(peers, func(a, b Peer) int { return strings.Compare(a.Name, b.Name) })
+	return peers, nil
+}
+
+// lowerHost makes addresses equal that name one host: the members compare their lists.
+func lowerHost(addr string) string {
+	if strings.Contains(addr, "%") { // the zone of an IPv6 address has capitals of its own
+		return addr
+	}
+	return strings.ToLower(addr)
+}
+
+// CheckAddress checks host:port; port 0 only where it is listened on. Its errors show no password.
+func CheckAddress(addr string, listen bool) error {
+	host, port, err := net.SplitHostPort(addr)
+	switch {
+	case strings.Contains(addr, "@"):
+		return fmt.Errorf("bad address %q: it has a user, and takes none", natsconn.Redact(addr))
+	case strings.Contains(addr, "://"):
+		scheme, _, _ := strings.Cut(addr, "://")
+		return fmt.Errorf("bad address %q: want host:port, without %s://", addr, scheme)
+	case strings.ContainsAny(addr, ";|"):
+		return fmt.Errorf("bad address %q: a list is separated by commas or spaces, not by ; or |", addr)
+	case natsconn.IsBareIPv6(addr):
+		return fmt.Errorf("bad address %q: an IPv6 address stands in brackets, as in [::1]:8410", addr)
+	case err != nil:
+		return fmt.Errorf("bad address %q: want host:port", addr)
+	}
+	n, err := strconv.ParseUint(port, 10, 16)
+	if err != nil || (n == 0 && !listen) {
+		return fmt.Errorf("bad address %q: %q is not a port", addr, port)
+	}
+	if host == "" && !listen {
+		return fmt.Errorf("bad address %q: the host is missing", addr)
+	}
+	if strings.ContainsAny(host, " \t\r\n/=") {
+		return fmt.Errorf("bad address %q: %q is not a host", addr, host)
+	}
+	if natsconn.IsBrokenIP(host) {
+		return fmt.Errorf("bad address %q: %s is no IP address", addr, host)
+	}
+	return nil
+}
+
+// IsLoopback reports whether an address can be reached from this machine alone. A name counts only if it
+// is localhost: what others resolve to may change.
+func IsLoopback(addr string) bool {
+	host, _, err := net.SplitHostPort(addr)
+	return err == nil && natsconn.IsLoopback(host)
+}
+
+func (c *Config) completeAddresses() error {
+	if me := c.Peer(c.Name); me != nil {
+		orDefault(&c.PeerListen, me.Address)
+		orDefault(&c.PeerAdvertise, me.Address)
+		if c.PeerAdvertise != me.Address {
+			return Errorf("peer-advertise", "%s differs from the address of %q in --peers, %s", c.PeerAdvertise, c.Name, me.Address)
+		}
+	}
+	orDefault(&c.PeerListen, DefaultPeerListen)
+	orDefault(&c.PeerAdvertise, c.PeerListen)
+	if c.NATSExternal != "" {
+		if err := c.completeExternal(); err != nil {
+			return err
+		}
+	} else {
+		if !c.NATSLogin.isZero() {
+			return Errorf("nats-external", "is missing: --nats-user, --nats-nkey, --nats-creds and --nats-ca are for an outside NATS")
+		}
+		if _, err := c.LoadAccess(); err != nil {
+			return err
+		}
+		if c.SubjectPrefix != "" {
+			return Errorf("subject-prefix", "is for clusters that share an outside NATS (--nats-external); in the embedded one there is one cluster")
+		}
+		orDefault(&c.NATSListen, DefaultNATSListen)
+		if err := c.completeRoutes(); err != nil {
+			return err
+		}
+	}
+	orDefault(&c.HTTPListen, DefaultHTTPListen)
+	if err := c.completeAPI(); err != nil {
+		return err
+	}
+	if err := c.completePeerTransport(); err != nil {
+		return err
+	}
+	for _, l := range c.listens() {
+		if err := CheckAddress(l.addr, true); err != nil {
+			return Errorf(l.setting, "%w", err)
+		}
+	}
+	if err := c.checkReachable(); err != nil {
+		return err
+	}
+	for _, l := range c.listens() {
+		if err := c.checkPublic(l); err != nil {
+			return err
+		}
+	}
+	if host, _, err := net.SplitHostPort(c.NATSAdvertise); err == nil && (strings.Contains(host, "*") || net.ParseIP(host) != nil && net.ParseIP(host).IsUnspecified()) {
+		return Errorf("nats-advertise", "%s is nowhere that a client could go", c.NATSAdvertise)
+	}
+	for setting, addr := range map[string]string{"peer-advertise": c.PeerAdvertise, "http-advertise": c.HTTPAdvertise, "nats-advertise": c.NATSAdvertise} {
+		if addr == "" {
+			continue
+		}
+		if err := CheckAddress(addr, setting == "peer-advertise" && addr == c.PeerListen); err != nil {
+			return Errorf(setting, "%w", err)
+		}
+	}
+	return c.checkDistinct()
+}
+
+type listen struct{ setting, addr string }
+
+func (c *Config) listens() []listen {
+	ls := []listen{{"peer-listen", c.PeerListen}, {"http-listen", c.HTTPListen}}
+	if c.NATSListen != "" {
+		ls = append(ls, listen{"nats-listen", c.NATSListen})
+	}
+	if c.NATSClusterListen != "" {
+		ls = append(ls, listen{"nats-cluster-listen", c.NATSClusterListen})
+	}
+	return ls
+}
+
+// checkDistinct refuses two listeners at one address before one of them fails to bind.
+func (c *Config) checkDistinct() error {
+	seen := make(map[string]string)
+	for _, l := range c.listens() {
+		if strings.HasSuffix(l.addr, ":0") {
+			continue
+		}
+		if other := seen[l.addr]; other != "" {
+			return Errorf(l.setting, "%s is the address of --%s too", l.addr, other)
+		}
+		seen[l.addr] = l.setting
+	}
+	return nil
+}

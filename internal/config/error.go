@@ -1,0 +1,38 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/pkg/transport/credentials"
+)
+
+// Error says which setting cannot work.
+type Error struct {
+	Setting string // flag name without dashes; "" where several are to blame
+	Err     error
+}
+
+func (e *Error) Error() string {
+	if e.Setting == "" {
+		return e.Err.Error()
+	}
+	return "--" + e.Setting + ": " + e.Err.Error()
+}
+
+func (e *Error) Unwrap() error { return e.Err }
+
+// Passes reports whether the same settings may do at a later start without anybody's help: a file is not there yet, or the clock is still behind.
+func (e *Error) Passes() bool {
+	f := files.ExplainIn("", e.Err)
+	return f != nil && f.Passes || errors.Is(e.Err, fs.ErrNotExist) || errors.Is(e.Err, credentials.ErrNotYetValid)
+}
+
+func Errorf(setting, format string, args ...any) error {
+	return &Error{Setting: setting, Err: fmt.Errorf(format, args...)}
+}
+
+// ErrGivenEmpty says that a first start was given something empty.
+var ErrGivenEmpty = errors.New("given but empty; is a variable not set? Give it a value, or leave it out")

@@ -1,0 +1,89 @@
+package config
+
+import (
+	"net/netip"
+	"strings"
+
+	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/gateway"
+	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/natsserver/access"
+)
+
+// requiredTokenLength is how short a token of the console's files may be: one that was drawn is longer.
+const requiredTokenLength = 16
+
+// LoadTokens reads the files of tokens: one on each line, behind # nothing counts.
+func (c *Config) LoadTokens() (*gateway.Tokens, error) {
+	readers, err := readTokens("console-token-file", c.ConsoleTokenFile)
+	if err != nil {
+		return nil, err
+	}
+	operators, err := readTokens("console-operator-token-file", c.ConsoleOperatorTokenFile)
+	return gateway.NewTokens(readers, operators), err
+}
+
+func readTokens(setting, path string) (tokens []string, err error) {
+	if path == "" {
+		return nil, nil
+	}
+	text, err := access.ReadSecret(path)
+	if err != nil {
+		return nil, Errorf(setting, "%w", err)
+	}
+	for line := range strings.Lines(string(files.DecodeText(text))) {
+		line, _, _ = strings.Cut(line, "#")
+		for _, token := range natsconn.SplitList(line) {
+			if len(token) < requiredTokenLength {
+				return nil, Errorf(setting, "%s has a token of %d characters: use %d or more, as `openssl rand -hex 16` makes them", path, len(token), requiredTokenLength)
+			}
+			tokens = append(tokens, token)
+		}
+	}
+	if len(tokens) == 0 {
+		return nil, Errorf(setting, "%s has no token", path)
+	}
+	return tokens, nil
+}
+
+// completeAPI checks what the API is told.
+func (c *Config) completeAPI() error {
+	for i, origin := range c.HTTPOrigins {
+		origin = strings.ToLower(strings.TrimSuffix(strings.TrimSpace(origin), "/"))
+		if !gateway.CheckOrigin(origin) {
+			return Errorf("http-origins", "%q is not the origin of a page, such as https://ops.example.org", c.HTTPOrigins[i])
+		}
+		c.HTTPOrigins[i] = origin
+	}
+	if _, err := ParseTrustedProxies(c.HTTPTrustedProxies); err != nil {
+		return err
+	}
+	_, err := c.LoadTokens()
+	return err
+}
+
+// RequiresLogin reports whether NATS asks clients who they are. Then the API needs no certificate beside.
+func (c *Config) RequiresLogin() bool {
+	l := c.NATSLogin
+	l.CAFile = "" // that is about the server
+	return c.NATSUsers != "" || c.NATSExternal != "" && (!l.isZero() || natsconn.WithoutUsers(c.NATSExternal) != c.NATSExternal)
+}
+
+// ParseTrustedProxies parses the addresses and networks of --http-trusted-proxies.
+func ParseTrustedProxies(list []string) (proxies []netip.Prefix, err error) {
+	for _, text := range list {
+		text = strings.TrimSpace(text)
+		network, err := netip.ParsePrefix(text)
+		if addr, bad := netip.ParseAddr(text); bad == nil {
+			network, err = addr.Prefix(addr.BitLen())
+		}
+		if err != nil {
+			return nil, Errorf("http-trusted-proxies", "%q is neither an IP address nor a network such as 10.0.0.0/24", text)
+		}
+		if addr := network.Addr(); addr.Is4In6() && network.Bits() >= 96 {
+			network = netip.PrefixFrom(addr.Unmap(), network.Bits()-96)
+		}
+		proxies = append(proxies, network)
+	}
+	return proxies, nil
+}

@@ -1,0 +1,62 @@
+package config
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/pkg/transport/credentials"
+	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
+)
+
+// TestAPublicAddressNeedsUsers allows clients of other machines where they are encrypted and have to say who they are.
+func TestAPublicAddressNeedsUsers(t *testing.T) {
+	t.Parallel()
+	files := credentialstest.New(t, "coordd").Files(t, t.TempDir(), "n1")
+	users := filepath.Join(t.TempDir(), "users.yaml")
+	if err := os.WriteFile(users, []byte("users:\n  - {user: a, password: pa, namespaces: [a]}\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for what, c := range map[string]struct{ tls, users, ok bool }{"nothing": {}, "TLS": {tls: true}, "users": {users: true}, "both": {true, true, true}} {
+		cfg := valid(func(cfg *Config) {
+			cfg.NATSListen = "0.0.0.0:4222"
+			if c.tls {
+				cfg.NodeTLSCert, cfg.NodeTLSKey, cfg.NodeTLSCA = files.Cert, files.Key, files.Authority
+			}
+			if c.users {
+				cfg.NATSUsers = users
+			}
+		})
+		if err := cfg.Complete(); (err == nil) != c.ok {
+			t.Errorf("with %s: %v", what, err)
+		}
+	}
+}
+
+// Each file that can't work is refused at the start, by the name of its setting.
+func TestCertificatesThatCannotWork(t *testing.T) {
+	t.Parallel()
+	a := credentialstest.New(t, "coordd")
+	other := credentialstest.New(t, "coordd")
+	n1, n2, n3 := a.Files(t, t.TempDir(), "n1"), a.Files(t, t.TempDir(), "n2"), other.Files(t, t.TempDir(), "n1")
+	for name, test := range map[string]struct {
+		files         credentials.Config
+		setting, want string
+	}{
+		"good":                     {n1, "", ""},
+		"of another member":        {n2, "node-tls-cert", `it is for member "n2", and this is member "n1"`},
+		"with another key":         {credentials.Config{Cert: n1.Cert, Key: n2.Key, Authority: n1.Authority}, "node-tls-key", "does not fit"},
+		"with another authority":   {credentials.Config{Cert: n1.Cert, Key: n1.Key, Authority: n3.Authority}, "node-tls-cert", "give the authority that signed it"},
+		"without a key":            {credentials.Config{Cert: n1.Cert, Authority: n1.Authority}, "node-tls-key", "is missing"},
+		"with a missing authority": {credentials.Config{Cert: n1.Cert, Key: n1.Key, Authority: n1.Authority + "x"}, "node-tls-ca", "no such file"},
+	} {
+		c := valid(func(c *Config) {
+			c.PeerListen, c.NodeTLSCert, c.NodeTLSKey, c.NodeTLSCA = "0.0.0.0:1", test.files.Cert, test.files.Key, test.files.Authority
+		})
+		err := c.Complete()
+		if test.want == "" && err != nil || test.want != "" && (err == nil || !strings.HasPrefix(err.Error(), "--"+test.setting+": ") || !strings.Contains(err.Error(), test.want)) {
+			t.Errorf("certificate %s: %v", name, err)
+		}
+	}
+}

@@ -1,0 +1,45 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"math"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/daemon/sdnotify"
+	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/pkg/metrics"
+	"github.com/coordd/coordd/pkg/transport/credentials"
+)
+
+// Tests that run a node are external, because nodetest imports this package.
+
+func (d *Daemon) NATS() *natsserver.Server              { return d.nats }
+func (d *Daemon) Conn() *nats.Conn                      { return d.conn }
+func (d *Daemon) Transport() peerTransport              { return d.peers }
+func (d *Daemon) Metrics() *metrics.Metrics             { return d.metrics }
+func (d *Daemon) Credentials() *credentials.Credentials { return d.creds.Load() }
+func (d *Daemon) PhiThreshold() float64                 { return math.Float64frombits(d.phi.Load()) }
+func (d *Daemon) HTTPURL() string                       { return d.httpURL() }
+func (d *Daemon) HTTPConns() int                        { return d.httpConns.len() }
+func (d *Daemon) StopHTTP(ctx context.Context) error    { return d.stopHTTP(ctx) }
+func (d *Daemon) SetNotifier(m sdnotify.Manager)        { d.manager.notifier = m }
+func (d *Daemon) Notify(line string)                    { d.notify(line) }
+
+func (d *Daemon) FeedWatchdog(ctx context.Context, alive func(context.Context) error) {
+	d.feedWatchdog(ctx, alive)
+}
+
+// StartHTTP starts only the HTTP server, as it runs while a node loads its state.
+func (d *Daemon) StartHTTP() (err error) {
+	if d.httpListener, err = listenOn("http-listen", d.cfg.HTTPListen); err == nil {
+		d.startHTTP()
+	}
+	return err
+}
+
+// CheckStarted runs the readiness checks that keep passing once they have passed.
+func (d *Daemon) CheckStarted(ctx context.Context) error {
+	return errors.Join(d.checkMember(ctx), d.checkApplied(ctx), d.checkRead(ctx))
+}

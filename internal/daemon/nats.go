@@ -1,0 +1,81 @@
+package daemon
+
+import (
+	"context"
+	"crypto/tls"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/natsserver"
+)
+
+func (d *Daemon) startNATS(ctx context.Context) error {
+	opts := natsserver.ConnOptions{Name: "coordd " + d.cfg.Name, Logger: d.log.Named("nats"), Observer: d.metrics.Service()}
+	var err error
+	if d.cfg.NATSExternal != "" {
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+		defer cancel()
+		if opts.Options, err = d.cfg.NATSLogin.Options(); err != nil {
+			return err
+		}
+		if d.cfg.HasTLS() { // for a server that asks for one
+			opts.Options = append(opts.Options, func(o *nats.Options) error {
+				o.Secure, o.TLSCertCB = true, d.certificate
+				return nil
+			})
+		}
+		d.conn, err = natsserver.Dial(ctx, d.cfg.NATSExternal, opts)
+		return err
+	}
+	if stored, ok := d.storedConfig(); ok && d.cfg.RoutesFollowMembers {
+		// The members that this directory knows, not those of another cluster that the settings may name.
+		if d.cfg.NATSRoutes, err = routesOf(stored.Members, config.MemberID(d.cfg.Cluster, d.cfg.Name)); err != nil {
+			return err
+		}
+	}
+	if d.cfg.RoutesOptional {
+		if err := checkListen("nats-cluster-listen", d.cfg.NATSClusterListen); err != nil {
+			d.log.Warn("the NATS servers of members that join later won't find this one's; give --nats-cluster-listen", "error", err)
+			d.cfg.NATSClusterListen = ""
+		}
+	}
+	for setting, addr := range map[string]string{"nats-listen": d.cfg.NATSListen, "nats-cluster-listen": d.cfg.NATSClusterListen} {
+		if err := checkListen(setting, addr); err != nil {
+			return err
+		}
+	}
+	access, err := d.cfg.LoadAccess()
+	if err != nil {
+		return err
+	}
+	cfg := natsserver.Config{Name: d.cfg.Name, ClusterName: d.cfg.Cluster, Listen: d.cfg.NATSListen, Advertise: d.cfg.NATSAdvertise,
+		Access: access, MaxClients: clientConnections(descriptorLimit() - uint64(d.httpConns.limit)),
+		RouteListen: d.cfg.NATSClusterListen, Routes: d.cfg.NATSRoutes, Identified: true, Founder: len(d.cfg.Peers) == 0 && len(d.cfg.Join) == 0, Logger: d.log.Named("nats")}
+	if creds := d.creds.Load(); creds != nil {
+		cfg.ClientTLS, cfg.ClientPlaintext = creds.Clients(false), d.cfg.Insecure
+	}
+	if d.cfg.OnlyTLS() {
+		cfg.RouteTLS = d.routeTLS()
+	}
+	d.nats, err = natsserver.Start(cfg)
+	if err != nil {
+		return err
+	}
+	d.conn, err = d.nats.Connect(opts)
+	return err
+}
+
+// certificate reads the node's certificate, as it is by then.
+func (d *Daemon) certificate() (tls.Certificate, error) {
+	cert, err := files.Read(d.cfg.NodeTLSCert)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := files.Read(d.cfg.NodeTLSKey)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return files.KeyPair(cert, key)
+}

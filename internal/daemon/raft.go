@@ -1,0 +1,121 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service"
+	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/node"
+	"github.com/coordd/coordd/pkg/raft/node/failure"
+	"github.com/coordd/coordd/pkg/transport"
+	"github.com/coordd/coordd/pkg/transport/tcp"
+)
+
+// maxPeerFrameBytes is four times what a core puts into one message (raft.DefaultMaxMessageBytes).
+const maxPeerFrameBytes = 4 * raft.DefaultMaxMessageBytes
+
+func (d *Daemon) startNode() error {
+	listener, err := listenOn("peer-listen", d.cfg.PeerListen)
+	if err != nil {
+		return err
+	}
+	if len(d.cfg.Peers) == 0 && d.cfg.PeerAdvertise == d.cfg.PeerListen {
+		d.cfg.PeerAdvertise = listener.Addr().String() // port 0 became a real one
+	}
+	peers, err := d.newPeers(tcp.Config{Listener: listener, Advertise: d.cfg.PeerAdvertise,
+		ConnectTimeout: d.cfg.ConnectTimeout, RequestTimeout: d.cfg.RequestTimeout, IdleTimeout: 10 * d.cfg.ElectionTimeoutMin,
+		Linger: d.cfg.TCPLinger, BlockSize: d.cfg.TCPBlockSize, Backlog: d.cfg.PeerBacklog, IPTTL: d.cfg.PeerIPTTL,
+		JournalBytes: int(d.cfg.JournalMemory), JournalExpiry: d.cfg.JournalExpiry, MaxFrameBytes: maxPeerFrameBytes,
+		Credentials: d.creds.Load(), Plaintext: d.cfg.Insecure,
+		Observer: d.metrics.Transport(), Logger: d.log.Named("peers")})
+	if err != nil {
+		return errors.Join(err, listener.Close())
+	}
+	d.peers = peers
+	d.sm = service.NewStateMachine(machine.New())
+	d.state.found = d.store.State().Last
+	d.sm.SetObserver(d.metrics.Apply(), d.state.found)
+	static := config.StaticMembers(&d.cfg, d.cfg.PeerAdvertise)
+	d.warnOfOtherMembers(static)
+	compaction, err := config.CompactionMode(d.cfg.Compaction)
+	if err != nil {
+		return err
+	}
+	started, err := node.Start(node.Config{
+		ID: config.MemberID(d.cfg.Cluster, d.cfg.Name), Name: d.cfg.Name, Members: static, Standby: d.cfg.Standby,
+		Join: d.cfg.Join, Address: d.cfg.PeerAdvertise, Version: machine.CommandVersion, Metadata: d.cfg.Metadata,
+		WallClock: wallClock, Log: d.store, Snapshots: d.snaps, Transport: d.peers, StateMachine: d.sm, Compaction: compaction,
+		WarmupRounds: d.cfg.WarmupRounds, FailureDetector: d.failureDetector(), OnRequest: d.handlePeerRequest,
+		ElectionTimeoutMin: d.cfg.ElectionTimeoutMin, ElectionTimeoutMax: d.cfg.ElectionTimeoutMax,
+		HeartbeatThreshold: d.cfg.HeartbeatThreshold, CheckQuorum: d.cfg.CheckQuorum, DriftBound: d.cfg.ClockDriftBound,
+		ClusterHash: config.ClusterHash(&d.cfg), NameHash: transport.NameHash(d.cfg.Cluster), Logger: d.log.Named("raft"), Observer: d.metrics.Node()})
+	if err != nil {
+		return fmt.Errorf("starting the member of data directory %s: %w", d.cfg.DataDir, err)
+	}
+	d.node = started
+	d.listed.Store(started)
+	return nil
+}
+
+// failureDetector is the factory that the settings ask for; nil: nobody is removed.
+func (d *Daemon) failureDetector() node.FailureDetectorFactory {
+	if d.cfg.FailureDetector != "phi" {
+		return nil
+	}
+	return func(_ raft.MemberID, heartbeat time.Duration) failure.Detector {
+		return &tunedPhi{failure.NewPhi(failure.PhiConfig{Expected: heartbeat}), &d.phi}
+	}
+}
+
+// tunedPhi is a φ detector whose threshold can be changed while it runs.
+type tunedPhi struct {
+	*failure.Phi
+	threshold *atomic.Uint64 // bits of a float64
+}
+
+// Failed implements failure.Detector. A member that was never heard has level 0.
+func (p *tunedPhi) Failed(now time.Duration) bool {
+	return p.Level(now) >= math.Float64frombits(p.threshold.Load())
+}
+
+// handlePeerRequest answers a request of another member.
+func (d *Daemon) handlePeerRequest(ctx context.Context, from raft.MemberID, body []byte) ([]byte, error) {
+	svc := d.service.Load()
+	if svc == nil {
+		return nil, errors.New("still starting")
+	}
+	return svc.AnswerPeer(ctx, from, body)
+}
+
+// transferLeadership gives the leadership away before anything else of an orderly stop, so that clients wait for an
+// answer and not for an election.
+func (d *Daemon) transferLeadership() {
+	st := d.node.Status()
+	if len(st.Active.Members) < 2 || d.cfg.LeaveOnStop && d.leave() || !st.Leading {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 2*d.cfg.ElectionTimeoutMax)
+	defer cancel()
+	if err := d.node.TransferLeadership(ctx, 0); err != nil {
+		d.log.Warn("leadership was not handed over; the others will elect a leader", "error", err)
+	}
+}
+
+// leave takes this member out of the cluster and reports whether it is out. A leader hands over by that.
+func (d *Daemon) leave() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
+	defer cancel()
+	if err := d.node.Leave(ctx); err != nil {
+		d.log.Warn("this member did not leave the cluster; `coordd member remove` takes it out", "error", err)
+		return false
+	}
+	d.log.Info("left the cluster")
+	return true
+}
