@@ -6,22 +6,16 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
+	"github.com/coordd/coordd/internal/verb"
 )
 
-// anyVerbs are the reads that one node answers, whether it leads or not.
-var anyVerbs = []*verb{atAnyNode("lock.get"), atAnyNode("lock.list"), atAnyNode("id.get")}
-
-func atAnyNode(name string) *verb {
-	v := *verbByName[name]
-	v.name, v.anyNode, v.alone = subjects.AnyNode+name, true, true
-	return &v
-}
+// anyVerbs are the reads that one node serves, whether it leads or not.
+var anyVerbs = verb.In(verb.AnyNode)
 
 // readersGroup is the queue group in which an outside NATS picks a node. An embedded server knows of its own node alone.
 const readersGroup = "coordd"
@@ -47,8 +41,8 @@ func (r *reader) listen(add func(*nats.Subscription, error) error) error {
 	for _, v := range anyVerbs {
 		heard := make(chan *nats.Msg, pendingMessages)
 		r.heard = append(r.heard, heard)
-		on := []string{r.s.on(subjects.Client("*", v.name, ""))}
-		if v.named {
+		on := []string{r.s.on(subjects.Client("*", v.Name, ""))}
+		if v.Named {
 			on = append(on, on[0]+".>")
 		}
 		for _, subject := range on {
@@ -90,7 +84,7 @@ func (r *reader) start() (stop func()) {
 }
 
 // handle decodes, checks and queues; it never waits.
-func (r *reader) handle(v *verb, msg *nats.Msg, behind int) {
+func (r *reader) handle(v *verb.Spec, msg *nats.Msg, behind int) {
 	s := r.s
 	x, ok := s.shares.take(msg.Reply)
 	if ok = ok && !(behind > crowd && x.crowds(time.Now())); !ok && !s.refusesMore(x) {
@@ -99,7 +93,7 @@ func (r *reader) handle(v *verb, msg *nats.Msg, behind int) {
 	c := s.newCall(v, msg)
 	c.share = x
 	if !ok {
-		s.answers.refuse(c, refuse(coorddv1.CodeBusy, "%s", tooMany))
+		s.answers.refuse(c, handler.Errorf(coorddv1.CodeBusy, "%s", tooMany))
 		return
 	}
 	st := s.node.Status()
@@ -123,9 +117,9 @@ func (r *reader) handle(v *verb, msg *nats.Msg, behind int) {
 // count takes a read among those under way, or says which limit is against it.
 func (r *reader) count(c *call) *coorddv1.Error {
 	s := r.s
-	if !s.rate.allow(c.ns) {
-		s.cfg.Observer.QuotaRefused("rate")
-		return refuse(coorddv1.CodeBusy, "namespace %s has more requests a second than it is allowed", c.ns)
+	if !s.rate.allow(c.Namespace) {
+		s.cfg.Observer.QuotaRefused(verb.QuotaRate)
+		return handler.Errorf(coorddv1.CodeBusy, "namespace %s has more requests a second than it is allowed", c.Namespace)
 	}
 	taken := s.answers.taken(c)
 	if c.counted = taken.Add(1) <= int64(s.cfg.Limits.Outstanding); !c.counted {
@@ -137,7 +131,7 @@ func (r *reader) count(c *call) *coorddv1.Error {
 
 func (r *reader) admit(c *call, standing policy.Standing) {
 	s := r.s
-	switch verdict := policy.AdmitRead(standing, minIndex(c.request), r.patience); verdict {
+	switch verdict := policy.AdmitRead(standing, c.MinIndex(), r.patience); verdict {
 	case policy.ReadAnswer:
 		if !s.node.Inspect(func(uint64) { s.look(c) }) {
 			r.refuse(c, coorddv1.CodeBusy, "has too many reads under way, or is stopping")
@@ -218,23 +212,7 @@ func (r *reader) refusal(verdict policy.ReadVerdict) *coorddv1.Error {
 }
 
 func (r *reader) elsewhere(code, why string) *coorddv1.Error {
-	e := refuse(code, "node %s %s; ask the leader, without %q before the verb", r.s.cfg.Name, why, subjects.AnyNode)
+	e := handler.Errorf(code, "node %s %s; ask the leader, without %q before the verb", r.s.cfg.Name, why, subjects.AnyNode)
 	e.Leader = r.s.node.Status().LeaderName
 	return e
-}
-
-// minIndex is the entry that a read has to show; 0: it names none.
-func minIndex(request proto.Message) uint64 {
-	if m, ok := request.(interface{ GetMinIndex() uint64 }); ok {
-		return m.GetMinIndex()
-	}
-	return 0
-}
-
-// reached refuses to read a state that lacks the entry which a request names.
-func reached(v *machine.View, atLeast uint64) *coorddv1.Error {
-	if policy.AfterBarrier(v.Index(), atLeast) == policy.ReadAnswer {
-		return nil
-	}
-	return coorddv1.FutureIndex(atLeast, v.Index())
 }

@@ -10,6 +10,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
@@ -37,7 +38,7 @@ func newJoiner(r *leadership) *joiner {
 // request would cost more than the proposal.
 func (j *joiner) put(c *call) bool {
 	j.mu.Lock()
-	taken := j.j.Put(c, c.beat)
+	taken := j.j.Put(c, c.Keepalive)
 	j.mu.Unlock()
 	if taken {
 		j.proposeAll()
@@ -100,11 +101,11 @@ func (j *joiner) next() []*call {
 
 // propose makes one entry of the calls and hands it to the node.
 func (j *joiner) propose(calls []*call) {
-	cmds := calls[0].cmds
+	cmds := calls[0].Commands
 	if len(calls) > 1 {
 		cmds = make([]machine.Command, 0, commandsOf(calls))
 		for _, c := range calls {
-			cmds = append(cmds, c.cmds...)
+			cmds = append(cmds, c.Commands...)
 		}
 	}
 	j.r.s.withGuests(cmds)
@@ -170,10 +171,10 @@ func (j *joiner) unencodable(calls []*call, err error) {
 	c := calls[0]
 	switch known := !errors.Is(err, machine.ErrVersion); {
 	case known:
-		s.cfg.Logger.Error("a checked command can't be encoded", "verb", c.verb.name, "error", err)
-		c.failed = refuse(coorddv1.CodeInternal, "the command can't be encoded: %s", document.SingleLine(err.Error()))
+		s.cfg.Logger.Error("a checked command can't be encoded", "verb", c.Verb.Name, "error", err)
+		c.failed = handler.Errorf(coorddv1.CodeInternal, "the command can't be encoded: %s", document.SingleLine(err.Error()))
 	case policy.Refuse(raft.ErrBusy, s.node.Lease()) == policy.Busy:
-		c.failed = tooNew(c.verb)
+		c.failed = handler.NeedsUpgrade(c.Verb)
 	default:
 		s.answers.drop(c)
 		return
@@ -181,14 +182,9 @@ func (j *joiner) unencodable(calls []*call, err error) {
 	s.answers.finish(c)
 }
 
-// tooNew says that a verb needs commands which a member of the cluster doesn't know yet.
-func tooNew(v *verb) *coorddv1.Error {
-	return refuse(coorddv1.CodeBusy, "%s waits until all members of the cluster are upgraded", v.name)
-}
-
 func commandsOf(calls []*call) (n int) {
 	for _, c := range calls {
-		n += c.Commands()
+		n += len(c.Commands)
 	}
 	return n
 }
@@ -222,16 +218,16 @@ func (j *joiner) done(calls []*call, res node.Result, err error) {
 	}
 	reads := false
 	for _, c := range calls {
-		c.index = res.Index
-		c.replies, replies = replies[:len(c.cmds):len(c.cmds)], replies[len(c.cmds):]
-		reads = reads || c.verb.shows || c.batch != nil && c.batch.reads()
+		c.Index = res.Index
+		c.Replies, replies = replies[:len(c.Commands):len(c.Commands)], replies[len(c.Commands):]
+		reads = reads || c.NeedsView()
 	}
 	if reads {
 		v, past := s.sm.copies()
 		now := s.now(v.Now())
 		for _, c := range calls {
-			if c.batch != nil || c.verb.shows {
-				c.view, c.past, c.now = v, past, now
+			if c.IsBatch() || c.NeedsView() {
+				c.View, c.History, c.Now = v, past, now
 			}
 		}
 	}
@@ -244,9 +240,9 @@ func (s *Service) unproposed(calls []*call, err error) {
 	var e *coorddv1.Error
 	switch policy.Refuse(err, s.node.Lease()) {
 	case policy.Busy:
-		e = refuse(coorddv1.CodeBusy, "the leader %s has too much under way", s.cfg.Name)
+		e = handler.Errorf(coorddv1.CodeBusy, "the leader %s has too much under way", s.cfg.Name)
 	case policy.TooLarge:
-		e = refuse(coorddv1.CodeTooLarge, "the request is too large for the log")
+		e = handler.Errorf(coorddv1.CodeTooLarge, "the request is too large for the log")
 	}
 	s.failAll(calls, e)
 }

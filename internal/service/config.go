@@ -13,7 +13,8 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/natsserver"
-	verbtable "github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/lease"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -120,7 +121,7 @@ type Timing struct {
 // Observer is told what the service does. Its methods are called from several goroutines and must be quick.
 type Observer interface {
 	natsserver.Observer
-	// RequestDone reports one answered request: its verb (see Verbs), OK or its code, and the time from its
+	// RequestDone reports one answered request: its verb (see verb.All), OK or its code, and the time from its
 	// arrival to its answer.
 	RequestDone(op, code string, took time.Duration)
 	// DuplicateRequest reports a request that was answered from the reply cache.
@@ -146,8 +147,8 @@ func orDefault[T comparable](v *T, def T) {
 }
 
 func (l Limits) withDefaults() Limits {
-	orDefault(&l.BodyBytes, verbtable.MaxRequestBytes)
-	orDefault(&l.BatchCommands, 1024)
+	orDefault(&l.BodyBytes, verb.MaxRequestBytes)
+	orDefault(&l.BatchCommands, verb.MaxBatchCommands)
 	orDefault(&l.TTLDefault, 15*time.Second)
 	orDefault(&l.Outstanding, 32768)
 	orDefault(&l.ClientOutstanding, 1024)
@@ -174,7 +175,7 @@ func (c Config) withDefaults() (Config, error) {
 	case c.SaveSnapshot != nil && c.Scratch == nil:
 		return c, errors.New("service: snapshots are saved, and there is no scratch file for them")
 	}
-	if e := checkName(c.Name); e != nil {
+	if e := handler.CheckName(c.Name); e != nil {
 		return c, fmt.Errorf("service: node name %q: %s", c.Name, e.Message)
 	}
 	orDefault(&c.ElectionTimeoutMax, 300*time.Millisecond)

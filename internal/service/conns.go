@@ -6,7 +6,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // lanes are connections to the NATS server. Messages wait in line on each: with one for all, a client that sends requests without
@@ -55,13 +55,13 @@ func (l *lanes) close(first *nats.Conn) {
 }
 
 // of returns the connection on which a verb of clients is heard.
-func (l *lanes) of(first *nats.Conn, v *verb) *nats.Conn {
+func (l *lanes) of(first *nats.Conn, v *verb.Spec) *nats.Conn {
 	switch {
-	case v == batchVerb, v.kind == machine.KindSessionKeepalive, strings.HasPrefix(v.name, "session."):
+	case v == verb.Batch, strings.HasPrefix(v.Name, "session."):
 		return first
-	case v.read != nil:
+	case v.Access == verb.Read:
 		return l[laneReads]
-	case strings.HasPrefix(v.name, "id."), strings.HasPrefix(v.name, "worker."), v == stampsVerb:
+	case strings.HasPrefix(v.Name, "id."), strings.HasPrefix(v.Name, "worker."), v == verb.TSWindow:
 		return l[laneIDs]
 	}
 	return l[laneRest]

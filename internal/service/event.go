@@ -3,10 +3,10 @@ package service
 import (
 	"github.com/nats-io/nats.go"
 
-	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/handler"
 )
 
 // maxTraces bounds the remembered traces of waiting requests.
@@ -29,8 +29,8 @@ func (f *formats) reset() {
 
 // learn looks at a call that was executed.
 func (f *formats) learn(c *call) {
-	for i := range c.cmds {
-		cmd, r := &c.cmds[i], &c.replies[i]
+	for i := range c.Commands {
+		cmd, r := &c.Commands[i], &c.Replies[i]
 		id, seq := cmd.Session, cmd.Seq
 		gone := cmd.Kind == machine.KindSessionClose || r.Code == machine.CodeSessionExpired || r.Code == machine.CodeSessionUnknown
 		if r.Session != nil {
@@ -42,7 +42,7 @@ func (f *formats) learn(c *call) {
 		switch {
 		case id == 0 || r.Code == machine.CodeDenied:
 		case seq >= machine.GuestSeq && !gone: // events keep the format of the session's owner
-		case gone || c.asJSON:
+		case gone || c.JSON:
 			delete(f.protobuf, id)
 		default:
 			f.protobuf[id] = struct{}{}
@@ -76,16 +76,10 @@ func (a *answerer) event(e *machine.Event) {
 	if !a.s.heard(subject) {
 		return
 	}
-	body, err := document.Encode(eventMessage(e, a.s.sm.index.Load()), !protobuf)
+	body, err := document.Encode(handler.EventMessage(e, a.s.sm.index.Load()), !protobuf)
 	if err != nil {
 		a.s.cfg.Logger.Error("an event can't be encoded", "session", e.Session, "error", err)
 		return
 	}
 	a.transmit(&nats.Msg{Subject: subject, Data: body}, trace)
-}
-
-// eventMessage converts an event that the state shows from entry index on, at the latest.
-func eventMessage(e *machine.Event, index uint64) *coorddv1.Event {
-	return &coorddv1.Event{EventSeq: e.Seq, Kind: coorddv1.Event_Kind(e.Kind), Name: e.Name, Ticket: e.Ticket,
-		Generation: e.Generation, Fence: e.Fence, Until: e.Until, Reason: e.Reason, At: e.At, Index: index}
 }

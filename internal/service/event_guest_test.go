@@ -4,14 +4,44 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/handler"
 )
 
 func TestGuestDoesNotChangeEventFormat(t *testing.T) {
 	t.Parallel()
 	var f formats
 	f.reset()
-	f.learn(&call{cmds: []machine.Command{{Session: 1, Seq: machine.GuestSeq + 1}}, replies: make([]machine.Reply, 1)})
+	f.learn(&call{Request: handler.Request{Commands: []machine.Command{{Session: 1, Seq: machine.GuestSeq + 1}}, Replies: make([]machine.Reply, 1)}})
 	if len(f.protobuf) > 0 {
 		t.Error("a guest's protobuf command switched the owner's events from JSON")
+	}
+}
+
+// How to speak to a session is remembered as long as it lives, and not because somebody asks what became of it.
+func TestTheFormatOfASessionThatIsOverIsForgotten(t *testing.T) {
+	t.Parallel()
+	m := machine.New()
+	var f formats
+	f.reset()
+	ask := func(index uint64, c machine.Command) {
+		t.Helper()
+		data, err := machine.EncodeCommands([]machine.Command{c})
+		check(t, err)
+		r := m.Apply(machine.Entry{Index: index, Command: true, Data: data})
+		if r.Err != nil || r.Replies[0].Code != machine.OK {
+			t.Fatal(r.Err, r.Replies)
+		}
+		f.learn(&call{Request: handler.Request{Commands: []machine.Command{c}, Replies: r.Replies}})
+	}
+	take := machine.Command{Kind: machine.KindLockTake, Namespace: "n", Name: "x", Secret: machine.SecretHash{1},
+		Body: &machine.Take{TTL: machine.MinTTL, Nonce: []byte("n"), Remember: 1, Acquire: machine.Acquire{Mode: machine.Exclusive}}}
+	ask(1, take)
+	if len(f.protobuf) != 1 {
+		t.Error("its format is not known")
+	}
+	ask(2, machine.Command{Kind: machine.KindSessionClose, Namespace: "n", Session: 1, Secret: take.Secret})
+	ask(3, take)
+	if len(f.protobuf) != 0 {
+		t.Errorf("%d sessions are remembered, and there is none", len(f.protobuf))
 	}
 }

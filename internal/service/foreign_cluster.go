@@ -12,11 +12,10 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 const (
-	// beaconSubject is where leaders tell of themselves that serve clients of an outside NATS. No node has such a name.
-	beaconSubject = subjects.NodePrefix + "~leader.probe"
 	// strayEvent is the subject of an event that nobody waits for.
 	strayEvent = subjects.ClientPrefix + "-.evt.0"
 
@@ -52,7 +51,7 @@ type neighbours struct {
 // listen begins to hear of them.
 func (n *neighbours) listen(add func(*nats.Subscription, error) error) error {
 	n.inbox, n.from = n.s.own.NewInbox(), time.Now()
-	if err := add(n.s.own.Subscribe(n.s.on(beaconSubject), n.hear)); err != nil {
+	if err := add(n.s.own.Subscribe(n.s.on(verb.BeaconSubject), n.hear)); err != nil {
 		return err
 	}
 	return add(n.s.own.Subscribe(n.inbox, n.captured))
@@ -82,7 +81,7 @@ func (n *neighbours) tell() {
 	if err != nil {
 		return
 	}
-	_ = n.s.own.Publish(n.s.on(beaconSubject), body) // a connection that is down comes back
+	_ = n.s.own.Publish(n.s.on(verb.BeaconSubject), body) // a connection that is down comes back
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if now := time.Now(); now.Sub(n.looked) >= capturePause {
@@ -96,7 +95,7 @@ func (n *neighbours) look() {
 	if !n.s.cfg.ExternalNATS || time.Since(n.from) > 2*beaconPause {
 		return
 	}
-	_ = n.s.own.Publish(n.s.on(beaconSubject), nil) // a connection that is down carries no clients either
+	_ = n.s.own.Publish(n.s.on(verb.BeaconSubject), nil) // a connection that is down carries no clients either
 	n.s.pause(sameAge)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/ring"
+	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -33,7 +34,7 @@ type StateMachine struct {
 
 	// What happened last, on every member: a new leader tells once more what the old one may not have told.
 	recentEvents ring.Buffer[machine.Event]
-	history      history
+	history      handler.History
 	activity     *activity
 
 	observer ApplyObserver // nil: none
@@ -75,7 +76,7 @@ func NewStateMachine(m *machine.Machine) *StateMachine {
 func (sm *StateMachine) begin(m *machine.Machine) {
 	m.EstimateEvictions()
 	sm.machine, sm.events = m, nil
-	sm.recentEvents, sm.history = ring.New[machine.Event](eventsRemembered), newHistory(m.Live().Index())
+	sm.recentEvents, sm.history = ring.New[machine.Event](eventsRemembered), handler.NewHistory(m.Live().Index())
 	sm.noteApplied(m.Live().Index())
 }
 
@@ -102,7 +103,7 @@ func (sm *StateMachine) SetObserver(o ApplyObserver, behind uint64) {
 func (sm *StateMachine) Machine() *machine.Machine { return sm.machine }
 
 // copies returns the state and the history as they are, to be read on any goroutine.
-func (sm *StateMachine) copies() (*machine.View, *history) {
+func (sm *StateMachine) copies() (*machine.View, *handler.History) {
 	past := sm.history
 	return sm.machine.View(), &past
 }
@@ -121,7 +122,7 @@ func (sm *StateMachine) Apply(e raft.Entry) (any, error) {
 		sm.remember(r.Events)
 	}
 	if len(r.Changes) > 0 {
-		sm.history.add(r.Changes)
+		sm.history.Add(r.Changes)
 		if w := sm.told.Load(); w != nil {
 			w.put(r.Changes)
 		}

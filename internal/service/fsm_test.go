@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -28,10 +29,10 @@ func feed(t *testing.T, sm *StateMachine, index uint64, cs ...machine.Command) *
 func filled(t *testing.T) *StateMachine {
 	sm := NewStateMachine(machine.New())
 	open := func(who string) machine.Command {
-		return machine.Command{Kind: machine.KindSessionOpen, Namespace: "ns", Secret: hashSecret([]byte(who)), Body: &machine.Open{TTL: int64(15 * time.Second)}}
+		return machine.Command{Kind: machine.KindSessionOpen, Namespace: "ns", Secret: handler.HashSecret([]byte(who)), Body: &machine.Open{TTL: int64(15 * time.Second)}}
 	}
 	acquire := func(session uint64, who string) machine.Command {
-		return machine.Command{Kind: machine.KindLockAcquire, Namespace: "ns", Name: "l", Session: session, Secret: hashSecret([]byte(who)), Seq: 1, Ack: 1,
+		return machine.Command{Kind: machine.KindLockAcquire, Namespace: "ns", Name: "l", Session: session, Secret: handler.HashSecret([]byte(who)), Seq: 1, Ack: 1,
 			Body: &machine.Acquire{Mode: machine.Exclusive, Wait: machine.NoWaitLimit}}
 	}
 	feed(t, sm, 1)

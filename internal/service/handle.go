@@ -1,14 +1,14 @@
 package service
 
 import (
-	"crypto/rand"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
-	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // traceHeader is the W3C trace context as NATS writes it. NATS headers are case-sensitive, and OpenTelemetry's
@@ -34,9 +34,9 @@ func traceOf(msg *nats.Msg) string {
 	return t
 }
 
-func (s *Service) newCall(v *verb, msg *nats.Msg) *call {
+func (s *Service) newCall(v *verb.Spec, msg *nats.Msg) *call {
 	msg.Data = document.Normalize(msg.Data)
-	c := &call{verb: v, trace: traceOf(msg), asJSON: document.IsJSON(msg.Data), arrived: time.Now()}
+	c := &call{Request: handler.Request{Verb: v, JSON: document.IsJSON(msg.Data)}, trace: traceOf(msg), arrived: time.Now()}
 	if s.mayAnswer(msg.Reply) {
 		c.inbox = msg.Reply
 	}
@@ -46,21 +46,21 @@ func (s *Service) newCall(v *verb, msg *nats.Msg) *call {
 // checkBody refuses what is too large before anything is made of it.
 func (s *Service) checkBody(body []byte) *coorddv1.Error {
 	if most := s.cfg.Limits.BodyBytes; len(body) > most {
-		s.cfg.Observer.QuotaRefused("payload")
-		return refuse(coorddv1.CodeTooLarge, "the body has %d bytes, at most %d are allowed", len(body), most)
+		s.cfg.Observer.QuotaRefused(verb.QuotaPayload)
+		return handler.Errorf(coorddv1.CodeTooLarge, "the body has %d bytes, at most %d are allowed", len(body), most)
 	}
 	return nil
 }
 
-// handler takes a request, behind which so many wait.
-type handler func(msg *nats.Msg, behind int)
+// receiver handles one message; behind is the number of messages queued after it.
+type receiver func(msg *nats.Msg, behind int)
 
 // handle returns the handler of a client's verb, for one goroutine. It decodes, checks and queues; it never waits.
-func (r *leadership) handle(v *verb) handler {
+func (r *leadership) handle(v *verb.Spec) receiver {
 	s := r.s
 	return func(msg *nats.Msg, behind int) {
 		var x *share
-		if counted := v != batchVerb && v.kind != machine.KindSessionKeepalive; counted { // a batch may be of keepalives
+		if counted := v != verb.Batch && v != verb.SessionKeepalive; counted { // a batch may be of keepalives
 			var ok bool
 			if x, ok = s.shares.take(msg.Reply); !ok || behind > crowd && x.crowds(time.Now()) {
 				r.refuseMore(v, msg, x)
@@ -73,7 +73,7 @@ func (r *leadership) handle(v *verb) handler {
 			s.answers.refuse(c, bad)
 			return
 		}
-		if v == batchVerb && !c.beat {
+		if v == verb.Batch && !c.Keepalive {
 			var ok bool
 			if c.share, ok = s.shares.take(msg.Reply); !ok {
 				r.refuseMore(v, msg, c.share)
@@ -81,12 +81,12 @@ func (r *leadership) handle(v *verb) handler {
 			}
 		}
 		rate := s.rate
-		if c.beat {
+		if c.Keepalive {
 			rate = s.beats
 		}
-		if !rate.allow(c.ns) {
-			s.cfg.Observer.QuotaRefused("rate")
-			r.refuseBusy(c, "namespace "+c.ns+" has more requests a second than it is allowed")
+		if !rate.allow(c.Namespace) {
+			s.cfg.Observer.QuotaRefused(verb.QuotaRate)
+			r.refuseBusy(c, "namespace "+c.Namespace+" has more requests a second than it is allowed")
 			return
 		}
 		r.admit(c)
@@ -94,7 +94,7 @@ func (r *leadership) handle(v *verb) handler {
 }
 
 // refuseMore refuses a request of a client that has its share, before anything is made of it.
-func (r *leadership) refuseMore(v *verb, msg *nats.Msg, x *share) {
+func (r *leadership) refuseMore(v *verb.Spec, msg *nats.Msg, x *share) {
 	if r.s.refusesMore(x) {
 		c := r.s.newCall(v, msg)
 		c.share = x
@@ -108,14 +108,14 @@ func (s *Service) refusesMore(x *share) bool {
 		x.release()
 		return false
 	}
-	s.cfg.Observer.QuotaRefused("client")
+	s.cfg.Observer.QuotaRefused(verb.QuotaClient)
 	return true
 }
 
 const tooMany = "this client has too many requests under way, or sends too many a second"
 
 // handleOperators is handle for a command of operators.
-func (r *leadership) handleOperators(v *verb) handler {
+func (r *leadership) handleOperators(v *verb.Spec) receiver {
 	s := r.s
 	return func(msg *nats.Msg, _ int) {
 		c := s.newCall(v, msg)
@@ -128,62 +128,19 @@ func (r *leadership) handleOperators(v *verb) handler {
 }
 
 // read makes of a message what is to be done for whom; parse is for the subjects of its verb.
-func (s *Service) read(c *call, msg *nats.Msg, parse func(v *verb, subject string) (ns, name string, bad *coorddv1.Error)) *coorddv1.Error {
+func (s *Service) read(c *call, msg *nats.Msg, parse func(v *verb.Spec, subject string) (ns, name string, bad *coorddv1.Error)) *coorddv1.Error {
 	bad := s.checkBody(msg.Data)
 	if bad == nil {
-		c.ns, c.name, bad = parse(c.verb, s.off(msg.Subject))
+		c.Namespace, c.Name, bad = parse(c.Verb, s.off(msg.Subject))
 	}
 	if bad != nil {
 		return bad
 	}
-	return s.decode(c, msg.Data)
-}
-
-// decode reads a request's body and makes of it what is to be done.
-func (s *Service) decode(c *call, body []byte) *coorddv1.Error {
-	v := c.verb
-	if v == batchVerb {
-		m, cmds, bad := decodeBatch(body, s.cfg.Limits.BatchCommands)
-		if bad != nil {
-			return bad
-		}
-		return s.fillBatch(c, m, cmds)
-	}
-	c.beat = v.kind == machine.KindSessionKeepalive
-	m := v.request()
-	if bad := document.Decode(body, m); bad != nil {
-		return bad
-	}
-	e := envelopeOf(m)
-	if bad := s.wrongCluster(e.cluster); bad != nil {
-		return bad
-	}
-	if v == stampsVerb {
-		c.request = m
-		return checkStamps(m)
-	}
-	if v.read != nil {
-		c.request = m
-		return nil
-	}
-	if v.compose != nil {
-		c.request = m
-	}
-	cmd, bad := v.command(&s.cfg.Limits, c.ns, c.name, m, &e)
-	if bad != nil {
-		return bad
-	}
-	if v.opens() && len(e.secret) == 0 {
-		c.secret = make([]byte, minSecretBytes)
-		_, _ = rand.Read(c.secret) // crypto/rand.Read never fails
-		cmd.Secret = hashSecret(c.secret)
-	}
-	c.add(cmd)
-	return nil
+	return c.Decode(s.handlerNode(), msg.Data)
 }
 
 // handleStale returns the handler of a read that any node answers from what it has applied.
-func (s *Service) handleStale(v *verb) nats.MsgHandler {
+func (s *Service) handleStale(v *verb.Spec) nats.MsgHandler {
 	return func(msg *nats.Msg) {
 		x, ok := s.shares.take(msg.Reply)
 		if !ok && !s.refusesMore(x) {
@@ -192,20 +149,20 @@ func (s *Service) handleStale(v *verb) nats.MsgHandler {
 		c := s.newCall(v, msg)
 		c.share = x
 		if !ok {
-			s.answers.refuse(c, refuse(coorddv1.CodeBusy, "%s", tooMany))
+			s.answers.refuse(c, handler.Errorf(coorddv1.CodeBusy, "%s", tooMany))
 			return
 		}
 		if bad := s.read(c, msg, parseSubject); bad != nil {
 			s.answers.refuse(c, bad)
 			return
 		}
-		if minIndex(c.request) != 0 {
-			s.answers.refuse(c, badRequest("a stale read takes no min_index: ask any.lock.get or any.lock.list"))
+		if c.MinIndex() != 0 {
+			s.answers.refuse(c, handler.BadRequest("a stale read takes no min_index: ask any.lock.get or any.lock.list"))
 			return
 		}
-		c.age = s.leaderAge()
+		c.Age = s.leaderAge()
 		if !s.node.Inspect(func(uint64) { s.look(c) }) {
-			s.answers.refuse(c, refuse(coorddv1.CodeBusy, "node %s has too many reads under way, or is stopping", s.cfg.Name))
+			s.answers.refuse(c, handler.Errorf(coorddv1.CodeBusy, "node %s has too many reads under way, or is stopping", s.cfg.Name))
 		}
 	}
 }
@@ -214,20 +171,16 @@ func (s *Service) handleStale(v *verb) nats.MsgHandler {
 // along.
 func (s *Service) look(c *call) {
 	v := s.sm.machine.Live()
-	c.index = v.Index()
-	c.now = s.now(v.Now())
-	if c.verb.anyNode && s.leadership.Load() == nil {
+	c.Index = v.Index()
+	c.Now = s.now(v.Now())
+	if c.atAnyNode() && s.leadership.Load() == nil {
 		// A follower learns cluster time from entries alone, and sessions run out between them too.
-		c.now = v.Now() + int64(max(c.arrived.Sub(s.sm.appliedAt), 0))
+		c.Now = v.Now() + int64(max(c.arrived.Sub(s.sm.appliedAt), 0))
 	}
-	if c.verb.big || c.batch != nil {
-		c.view, c.past = s.sm.copies()
+	if c.Scans() || c.IsBatch() {
+		c.View, c.History = s.sm.copies()
 	} else {
-		c.answer, c.failed = c.verb.read(v, s.query(c))
+		c.Response, c.failed = c.Read(s.handlerNode(), v)
 	}
 	s.answers.read(c)
-}
-
-func (s *Service) query(c *call) readQuery {
-	return readQuery{verb: c.verb.name, ns: c.ns, name: c.name, request: c.request, past: c.past, node: s, now: c.now, maxBytes: s.answerBytes()}
 }

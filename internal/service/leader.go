@@ -15,7 +15,9 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -195,7 +197,7 @@ func (r *leadership) subscribe() error {
 	}
 	deaf := make(chan struct{})
 	r.deaf = deaf
-	add := func(nc *nats.Conn, pending int, h handler, subjects ...string) error {
+	add := func(nc *nats.Conn, pending int, h receiver, subjects ...string) error {
 		// A channel, since nats.go's own queue has a lock that whoever reads a flood hardly leaves to the handler.
 		heard := make(chan *nats.Msg, pending)
 		for _, subject := range subjects {
@@ -219,21 +221,21 @@ func (r *leadership) subscribe() error {
 	}
 	var errs []error
 	// Operators first: who got a lock may be helped at once.
-	for _, v := range operatorVerbs {
-		subject := subjects.Operator(v.name, "", "")
-		if v.named {
+	for _, v := range verb.In(verb.Operator) {
+		subject := subjects.Operator(v.Name, "", "")
+		if v.Named {
 			subject += ".>"
 		}
 		errs = append(errs, add(r.s.own, pendingAdmin, r.handleOperators(v), subject))
 	}
-	for _, v := range adminVerbs() {
-		if r.s.offers(v) {
-			errs = append(errs, add(r.s.own, pendingAdmin, r.handleAdmin(v), subjects.Operator(v.name, "", "")))
+	for _, v := range verb.In(verb.Admin) {
+		if admin := adminHandlers[v]; admin.enabled(&r.s.cfg) {
+			errs = append(errs, add(r.s.own, pendingAdmin, r.handleAdmin(v, admin), subjects.Operator(v.Name, "", "")))
 		}
 	}
-	for _, v := range append(verbs[:len(verbs):len(verbs)], batchVerb, stampsVerb) {
-		on := []string{subjects.Client("*", v.name, "")}
-		if v.named {
+	for _, v := range verb.In(verb.Client) {
+		on := []string{subjects.Client("*", v.Name, "")}
+		if v.Named {
 			// A name that is missing, or one with dots, deserves better than "no responders".
 			on = append(on, on[0]+".>")
 		}
@@ -287,7 +289,7 @@ func (r *leadership) repeatEvents() {
 	s.node.Inspect(func(uint64) {
 		since := s.sm.machine.Live().Now() - int64(policy.EventMemory)
 		s.answers.entry(nil, s.sm.lastEvents(since))
-		s.watches.put(s.sm.history.since(since))
+		s.watches.put(s.sm.history.Since(since))
 	})
 }
 
@@ -340,18 +342,18 @@ func (r *leadership) admit(c *call) {
 		return
 	}
 	switch {
-	case c.verb == stampsVerb:
+	case c.Verb == verb.TSWindow:
 		r.stamps.do(func(t *policy.Stamps[*call]) []*call {
 			if !t.Put(c) {
 				return []*call{c}
 			}
 			return nil
 		})
-	case len(c.cmds) > 0:
+	case len(c.Commands) > 0:
 		if !r.join.put(c) {
 			s.answers.drop(c)
 		}
-	case c.batch != nil && !c.batch.reads():
+	case c.IsBatch() && !c.NeedsView():
 		s.answers.finish(c) // every command of it was refused
 	default:
 		s.node.SubmitRead(func(_ uint64, err error) {
@@ -368,7 +370,7 @@ func (r *leadership) admit(c *call) {
 // must win.
 func (r *leadership) refuseBusy(c *call, why string) {
 	if policy.Refuse(raft.ErrBusy, r.s.node.Lease()) == policy.Busy {
-		r.s.answers.refuse(c, refuse(coorddv1.CodeBusy, "%s", why))
+		r.s.answers.refuse(c, handler.Errorf(coorddv1.CodeBusy, "%s", why))
 		return
 	}
 	c.share.release()

@@ -1,15 +1,12 @@
 package service
 
 import (
-	"context"
 	"fmt"
 	"time"
 
 	"github.com/coordd/coordd/internal/service/policy"
+	"github.com/coordd/coordd/pkg/idgen"
 )
-
-// transferTimeout bounds a hand-over.
-const transferTimeout = 5 * time.Second
 
 // run does what the course of a leadership asks for, until it is over. An error says why it can't even begin.
 func (r *leadership) run() error {
@@ -88,17 +85,9 @@ func (r *leadership) serve() {
 	}
 }
 
-// handOver gives the leadership to a member that says of itself that it can serve; without one this node stays.
-func (r *leadership) handOver() {
-	s := r.s
-	ctx, cancel := context.WithTimeout(r.ctx, transferTimeout)
-	defer cancel()
-	to := s.prober.healthyMember(ctx)
-	if to == 0 {
-		return
-	}
-	s.cfg.Logger.Warn("handing leadership to a member that nats reaches", "to", to.String())
-	if err := r.transfer(ctx, to); err != nil {
-		s.cfg.Logger.Warn("leadership stays here", "error", err)
+// recordClock records the wall clock at the start of a leadership.
+func (s *Service) recordClock() {
+	if now, ok := s.node.ClusterTime(); ok {
+		s.clockBase.Store(&idgen.Clock{Wall: s.cfg.WallClock().UnixNano(), At: now})
 	}
 }

@@ -15,9 +15,23 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
+
+func init() {
+	bindAdmin(verb.MemberList, changeTimeout, hasMembers, runMemberList)
+	bindAdmin(verb.MemberState, changeTimeout, hasMembers, runMemberState)
+	bindAdmin(verb.MemberAdd, changeTimeout+longestChangeWait, hasMembers, runMemberAdd)
+	bindAdmin(verb.MemberRemove, changeTimeout, hasMembers, runMemberRemove)
+	bindAdmin(verb.MemberReplace, changeTimeout+longestChangeWait, hasMembers, runMemberReplace)
+	bindAdmin(verb.MemberPromote, changeTimeout+longestChangeWait, hasMembers, runMemberPromote)
+	bindAdmin(verb.MemberStandby, changeTimeout, hasMembers, runMemberStandby)
+}
+
+func hasMembers(c *Config) bool { return c.Members != nil }
 
 // longestChangeWait bounds what an answer may wait for a learner to become a voter.
 const longestChangeWait = time.Minute
@@ -60,7 +74,7 @@ func (s *Service) memberNamed(name string) (raft.Member, *coorddv1.Error) {
 		names = append(names, m.Name)
 	}
 	slices.Sort(names)
-	return raft.Member{}, refuse(coorddv1.CodeNotFound, "there is no member %s; there are %s", document.Quote(name), strings.Join(names, ", "))
+	return raft.Member{}, handler.Errorf(coorddv1.CodeNotFound, "there is no member %s; there are %s", document.Quote(name), strings.Join(names, ", "))
 }
 
 // member shows a member as this node sees it.
@@ -173,9 +187,9 @@ func isLearner(m *raft.Member) bool { return m.Learner }
 
 // waitOf checks how long an answer may wait.
 func waitOf(d *durationpb.Duration) (time.Duration, *coorddv1.Error) {
-	wait, bad := duration("wait", d, 0)
+	wait, bad := handler.Duration("wait", d, 0)
 	if bad == nil && (wait < 0 || wait > longestChangeWait) {
-		bad = badRequest("wait %v is out of range: 0s to %v", wait, longestChangeWait)
+		bad = handler.BadRequest("wait %v is out of range: 0s to %v", wait, longestChangeWait)
 	}
 	return wait, bad
 }
@@ -184,10 +198,10 @@ func waitOf(d *durationpb.Duration) (time.Duration, *coorddv1.Error) {
 func checkMemberAddress(address string) *coorddv1.Error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" || strings.ContainsAny(host, " \t\r\n/") {
-		return badRequest("address %s is not host:port", document.Quote(address))
+		return handler.BadRequest("address %s is not host:port", document.Quote(address))
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return badRequest("address %s has no port from 1 to 65535", document.Quote(address))
+		return handler.BadRequest("address %s has no port from 1 to 65535", document.Quote(address))
 	}
 	return nil
 }
@@ -197,7 +211,7 @@ func (s *Service) freeAddress(name, address string) *coorddv1.Error {
 	st := s.node.Status()
 	for _, m := range configOf(&st).Members {
 		if m.Address == address && m.Name != name {
-			return refuse(coorddv1.CodeMemberExists, "member %s has the address %s", document.Quote(m.Name), document.Quote(address))
+			return handler.Errorf(coorddv1.CodeMemberExists, "member %s has the address %s", document.Quote(m.Name), document.Quote(address))
 		}
 	}
 	return nil
@@ -207,17 +221,17 @@ func runMemberAdd(ctx context.Context, r *leadership, m *coorddv1.MemberAddReque
 	s := r.s
 	wait, bad := waitOf(m.Wait)
 	if bad == nil && !plainMember.MatchString(m.Name) {
-		bad = badRequest("name %s is not 1 to 64 of A-Za-z0-9_-", document.Quote(m.Name))
+		bad = handler.BadRequest("name %s is not 1 to 64 of A-Za-z0-9_-", document.Quote(m.Name))
 	}
 	if bad == nil {
 		bad = checkMemberAddress(m.Address)
 	}
 	if bad == nil {
-		bad = checkMetadata(m.Metadata)
+		bad = handler.CheckMetadata(m.Metadata)
 	}
 	if bad == nil {
 		if old, none := s.memberNamed(m.Name); none == nil {
-			return nil, refuse(coorddv1.CodeMemberExists, "member %s exists already, a %s at %s; member.replace gives it a new data directory",
+			return nil, handler.Errorf(coorddv1.CodeMemberExists, "member %s exists already, a %s at %s; member.replace gives it a new data directory",
 				document.Quote(m.Name), memberRole(&old), old.Address)
 		}
 		bad = s.freeAddress(m.Name, m.Address)
@@ -260,7 +274,7 @@ func runMemberReplace(ctx context.Context, r *leadership, m *coorddv1.MemberRepl
 		}
 	}
 	if bad == nil && old.ID == s.node.Status().ID {
-		bad = badRequest("member %s leads, on the very directory that would be given up: stop it first, or transfer leadership", document.Quote(m.Name))
+		bad = handler.BadRequest("member %s leads, on the very directory that would be given up: stop it first, or transfer leadership", document.Quote(m.Name))
 	}
 	if bad != nil {
 		return nil, bad
@@ -273,7 +287,7 @@ func runMemberReplace(ctx context.Context, r *leadership, m *coorddv1.MemberRepl
 	case replaced && (old.Incarnation.IsZero() || s.cfg.Members.Answers(ctx, old.ID)):
 		return runMemberPromote(ctx, r, &coorddv1.MemberRequest{Name: m.Name, Wait: m.Wait})
 	case !replaced && s.cfg.Members.Answers(ctx, old.ID):
-		e := refuse(coorddv1.CodeMemberExists, "member %s answers at %s, with the data directory that would be given up: if a new one is to take its place, "+
+		e := handler.Errorf(coorddv1.CodeMemberExists, "member %s answers at %s, with the data directory that would be given up: if a new one is to take its place, "+
 			"stop it first; with force it is replaced while it runs", document.Quote(m.Name), old.Address)
 		e.Details.Holder = old.Address
 		return nil, e
@@ -317,7 +331,7 @@ func runMemberStandby(ctx context.Context, r *leadership, m *coorddv1.MemberStan
 	}
 	st := s.node.Status()
 	if !m.Off && !slices.ContainsFunc(configOf(&st).Members, func(o raft.Member) bool { return o.ID != old.ID && !o.Learner && !o.Standby }) {
-		return nil, badRequest("standby %s: nobody else could lead then", document.Quote(m.Name))
+		return nil, handler.BadRequest("standby %s: nobody else could lead then", document.Quote(m.Name))
 	}
 	return s.outcome("standby", m.Name, s.cfg.Members.SetMemberStandby(ctx, old.ID, !m.Off))
 }

@@ -1,46 +1,21 @@
 package service
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/handler"
 )
-
-func TestStartsAroundARoundTimeAreOfOnePeriod(t *testing.T) {
-	t.Parallel()
-	const day = 24 * time.Hour
-	monday := time.Date(2026, 12, 21, 0, 0, 0, 0, time.UTC).In(time.FixedZone("", 19800))
-	for _, per := range []time.Duration{5 * time.Minute, time.Hour, day, 7 * day} {
-		for at := monday; at.Sub(monday) <= day; at = at.Add(5 * time.Minute) {
-			early, late := periodKey(at.Add(-2*time.Minute), per), periodKey(at.Add(2*time.Minute), per)
-			if next := periodKey(at.Add(per-2*time.Minute), per); early != late || next == late {
-				t.Fatalf("at %v: %s, %s, then %s", at, early, late, next)
-			}
-		}
-	}
-	for length, kept := range map[string]time.Duration{"10s": time.Hour, "10m": 100 * time.Minute, "1h30m": 15 * time.Hour, "24h": 10 * day, "168h": 70 * day} {
-		per, _ := time.ParseDuration(length)
-		key := periodKey(monday, per)
-		if keep, bad := keepOf(key, nil); key != "2026-12-21T00:00:00Z/"+length || bad != nil || keep != int64(kept) {
-			t.Errorf("%s: %s is kept for %v (%v)", length, key, time.Duration(keep), bad)
-		}
-	}
-	if keep, bad := keepOf(periodKey(monday, longestPeriod), nil); bad != nil || keep != machine.MaxKeep {
-		t.Errorf("the longest period is kept for %v (%v)", time.Duration(keep), bad)
-	}
-}
 
 func TestRefusalsAtTheQuotaOfMarksAreCounted(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
-	full := &verb{read: func(*machine.View, readQuery) (proto.Message, *coorddv1.Error) {
-		return nil, refused(machine.CodeQuota, "full")
-	}}
-	if _, e, _ := b.s.answers.body(&call{verb: full, view: machine.New().Live()}); e.GetCode() != "QUOTA" || b.seen.quota.Load() != 1 {
+	e := handler.Errorf(coorddv1.CodeQuota, "full")
+	if b.s.answers.count(&call{Request: handler.Request{View: machine.New().Live()}}, e); b.seen.quota.Load() != 1 {
 		t.Errorf("%v was counted %d times", e, b.seen.quota.Load())
 	}
 	if kind := machine.KindLockDone.QuotaLabel(); kind != "marks" {
@@ -54,4 +29,20 @@ func TestNoJobBeginsThatAMemberCouldNotMark(t *testing.T) {
 	b.node.version.Store(5)
 	fence := b.ask("lock.take.x", `{"ttl":"600s"}`).Str("fence")
 	b.ask("lock.once.x", `{"key":"k","fence":`+fence+`}`).Coded(t, "BUSY")
+}
+
+func TestLeaderRejectsItsJumpedClockUntilItIsAccepted(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{}, Timing{})
+	requests := []string{`{"per":"86400s"}`, `{"cron":"0 2 * * *"}`}
+	b.node.skew.Add(int64(24 * time.Hour))
+	for _, r := range requests {
+		b.ask("lock.once.x", r).Coded(t, "TIME_OVERFLOW")
+	}
+	b.admin("worker.accept-clock", fmt.Sprintf(`{"clock":%q}`, b.node.wall().UTC().Format(time.RFC3339)))
+	for _, r := range requests {
+		if a := b.ask("lock.once.x", r); !strings.HasSuffix(a.Str("key"), "/24h") {
+			t.Errorf("%s: %v", r, a)
+		}
+	}
 }

@@ -11,6 +11,8 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // answerer encodes and publishes, off the applier. One goroutine does all that belongs to sessions, so that a
@@ -152,11 +154,11 @@ func (a *answerer) do(j *job) {
 		a.formats.reset()
 	}
 	for _, c := range j.calls {
-		if c.view != nil && c.replies == nil && !a.wanted(c) {
+		if c.View != nil && c.Replies == nil && !a.wanted(c) {
 			a.drop(c)
 			continue
 		}
-		if c.replies != nil {
+		if c.Replies != nil {
 			a.formats.learn(c)
 		}
 		a.answer(c)
@@ -183,7 +185,7 @@ func (a *answerer) finish(c *call) { a.work.put(job{calls: []*call{c}}) }
 
 // read answers one read.
 func (a *answerer) read(c *call) {
-	if c.verb.big {
+	if c.Scans() {
 		a.reads.put(job{calls: []*call{c}})
 		return
 	}
@@ -192,10 +194,10 @@ func (a *answerer) read(c *call) {
 
 // taken is where a call is counted.
 func (a *answerer) taken(c *call) *atomic.Int64 {
-	if c.beat {
+	if c.Keepalive {
 		return &a.beats
 	}
-	if c.verb.anyNode {
+	if c.atAnyNode() {
 		return &a.anyNode
 	}
 	return &a.outstanding
@@ -219,9 +221,9 @@ func (a *answerer) refuse(c *call, e *coorddv1.Error) {
 func (a *answerer) answer(c *call) {
 	a.drop(c)
 	code := a.publish(c)
-	a.s.cfg.Observer.RequestDone(c.verb.name, code, time.Since(c.arrived))
+	a.s.cfg.Observer.RequestDone(c.Verb.Name, code, time.Since(c.arrived))
 	// Calls that queued together share memory: the last of them must not keep the state as it was for the first.
-	c.view, c.past, c.cmds, c.replies, c.batch = nil, nil, nil, nil, nil
+	c.Reset()
 }
 
 // publish encodes and sends the answer of a call and returns its code.
@@ -229,14 +231,14 @@ func (a *answerer) publish(c *call) (code string) {
 	s := a.s
 	body, e, err := a.body(c)
 	if err == nil && e == nil && len(body) > s.answerBytes() {
-		e = refuse(coorddv1.CodeTooLarge, "the answer has %d bytes, NATS takes %d here", len(body), s.answerBytes())
+		e = handler.Errorf(coorddv1.CodeTooLarge, "the answer has %d bytes, NATS takes %d here", len(body), s.answerBytes())
 	}
 	if err != nil {
-		s.cfg.Logger.Error("an answer can't be encoded", "verb", c.verb.name, "error", err)
-		e = refuse(coorddv1.CodeInternal, "the answer can't be encoded")
+		s.cfg.Logger.Error("an answer can't be encoded", "verb", c.Verb.Name, "error", err)
+		e = handler.Errorf(coorddv1.CodeInternal, "the answer can't be encoded")
 	}
 	if e != nil {
-		if e.Leader == "" && c.counted && !c.verb.anyNode {
+		if e.Leader == "" && c.counted && !c.atAnyNode() {
 			e.Leader = s.cfg.Name
 		}
 		a.publishError(c, e)
@@ -246,52 +248,37 @@ func (a *answerer) publish(c *call) (code string) {
 	return "OK"
 }
 
-// body makes the body of an answer, or the error to send instead.
+// body encodes the response, or returns the error to send instead.
 func (a *answerer) body(c *call) (body []byte, e *coorddv1.Error, err error) {
-	m := c.answer
-	switch {
-	case c.failed != nil:
+	if c.failed != nil {
 		return nil, c.failed, nil
-	case c.batch != nil:
-		a.count(c)
-		body, err = a.s.batchBody(c)
-		return body, nil, err
-	case c.replies != nil:
-		a.count(c)
-		m, e = c.verb.answer(a.s, c, c.name, c.request, &c.replies[0])
-	case c.view != nil:
-		if m, e = c.verb.read(c.view, a.s.query(c)); e.GetCode() == coorddv1.CodeQuota { // of a job that is about to begin
-			a.s.cfg.Observer.QuotaRefused("marks")
-		}
 	}
-	if e != nil {
-		return nil, e, nil
-	}
-	if c.verb.stale() {
-		setAge(m, c.age)
-	}
-	body, err = document.Encode(m, c.asJSON)
-	return body, nil, err
+	body, e, err = c.Encode(a.s.handlerNode())
+	a.count(c, e)
+	return body, e, err
 }
 
 // count tells the observer what the machine's replies say beside their codes. A reply that was executed at
 // another entry than this one comes from the reply cache.
-func (a *answerer) count(c *call) {
-	for i := range c.replies {
-		r := &c.replies[i]
-		if r.Index != 0 && r.Index != c.index {
+func (a *answerer) count(c *call, e *coorddv1.Error) {
+	if c.View != nil && c.Replies == nil && e.GetCode() == coorddv1.CodeQuota { // a job that is about to begin
+		a.s.cfg.Observer.QuotaRefused(verb.QuotaMarks)
+	}
+	for i := range c.Replies {
+		r := &c.Replies[i]
+		if r.Index != 0 && r.Index != c.Index {
 			a.s.cfg.Observer.DuplicateRequest()
 		}
 		if r.Code == machine.CodeQuota {
-			a.s.cfg.Observer.QuotaRefused(c.cmds[i].Kind.QuotaLabel())
+			a.s.cfg.Observer.QuotaRefused(c.Commands[i].Kind.QuotaLabel())
 		}
 	}
 }
 
 func (a *answerer) publishError(c *call, e *coorddv1.Error) {
-	body, err := document.Encode(&coorddv1.ErrorReply{Error: e}, c.asJSON)
+	body, err := document.Encode(&coorddv1.ErrorReply{Error: e}, c.JSON)
 	if err != nil {
-		a.s.cfg.Logger.Error("an error can't be encoded", "verb", c.verb.name, "code", e.Code, "error", err)
+		a.s.cfg.Logger.Error("an error can't be encoded", "verb", c.Verb.Name, "code", e.Code, "error", err)
 		return
 	}
 	a.send(c, body, e)

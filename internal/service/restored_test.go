@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -15,7 +16,7 @@ import (
 func TestIDsOfARestoredCluster(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{}, func(f *fakeNode, _ *Config) {
-		hash := hashSecret(secret)
+		hash := handler.HashSecret(secret)
 		own := func(seq uint64, c machine.Command) machine.Command {
 			c.Namespace, c.Session, c.Secret, c.Seq, c.Ack = "default", 1, hash, seq, 1
 			return c

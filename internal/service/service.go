@@ -9,8 +9,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/raft"
@@ -185,16 +183,6 @@ func (s *Service) clusterID() string {
 	text := id.String()
 	s.cluster.Store(&text)
 	return text
-}
-
-func (s *Service) wrongCluster(asked string) *coorddv1.Error {
-	if asked == "" {
-		return nil
-	}
-	if id := s.clusterID(); asked != id {
-		return refuse(coorddv1.CodeWrongCluster, "the request is for cluster %s, this is %s (%s)", document.Quote(asked), id, s.cfg.ClusterName)
-	}
-	return nil
 }
 
 // answerBytes is the largest answer that NATS takes here.

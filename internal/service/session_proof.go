@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 
+	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -13,7 +14,7 @@ func (s *Service) CheckSession(ctx context.Context, ns string, id uint64, secret
 		live bool
 		err  error
 	}
-	hash, done := hashSecret(secret), make(chan result, 1)
+	hash, done := handler.HashSecret(secret), make(chan result, 1)
 	afterBarrier := func(_ uint64, err error) {
 		live := false
 		if err == nil {

@@ -6,6 +6,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/ring"
+	"github.com/coordd/coordd/internal/service/handler"
 )
 
 // SessionEvents is what a node retains of the events of one session.
@@ -42,7 +43,7 @@ func (s *Service) SessionEvents(ctx context.Context, ns string, session uint64) 
 	}
 	recent.All(func(e *machine.Event) bool {
 		if e.Session == session && e.Namespace == ns {
-			found.Recent, found.Last = append(found.Recent, eventMessage(e, index)), e.Seq
+			found.Recent, found.Last = append(found.Recent, handler.EventMessage(e, index)), e.Seq
 		}
 		return true
 	})

@@ -16,7 +16,13 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/verb"
 )
+
+func init() {
+	bindAdmin(verb.SnapshotSave, saveTimeout, func(c *Config) bool { return c.SaveSnapshot != nil }, runSnapshotSave)
+}
 
 const (
 	// saveTimeout bounds the taking of one snapshot for an operator.
@@ -141,23 +147,23 @@ func runSnapshotSave(ctx context.Context, r *leadership, m *coorddv1.SnapshotSav
 		m.Snapshot = hex.EncodeToString(b[:])
 	}
 	if !plainMember.MatchString(m.Snapshot) {
-		return nil, badRequest("snapshot %s is not 1 to 64 of A-Za-z0-9_-", document.Quote(m.Snapshot))
+		return nil, handler.BadRequest("snapshot %s is not 1 to 64 of A-Za-z0-9_-", document.Quote(m.Snapshot))
 	}
 	snap, err := s.saver.begin(ctx, m.Snapshot, m.Offset == 0)
 	switch {
 	case errors.Is(err, errSaving):
-		return nil, refuse(coorddv1.CodeBusy, "%s: try again in %v at the latest", errSaving, saveKept)
+		return nil, handler.Errorf(coorddv1.CodeBusy, "%s: try again in %v at the latest", errSaving, saveKept)
 	case err != nil:
 		return nil, s.refusalOf("save a snapshot", err)
 	case snap == nil:
-		return nil, refuse(coorddv1.CodeNotFound, "there is no snapshot %s at %s: another member leads now, or it was not asked for in %v; begin anew at offset 0",
+		return nil, handler.Errorf(coorddv1.CodeNotFound, "there is no snapshot %s at %s: another member leads now, or it was not asked for in %v; begin anew at offset 0",
 			document.Quote(m.Snapshot), s.cfg.Name, saveKept)
 	case m.Offset > uint64(snap.size):
-		return nil, badRequest("offset %d is beyond the snapshot's %d bytes", m.Offset, snap.size)
+		return nil, handler.BadRequest("offset %d is beyond the snapshot's %d bytes", m.Offset, snap.size)
 	}
 	data, err := snap.part(m.Offset, min(savePartBytes, (s.answerBytes()-1024)*5/8))
 	if err != nil {
-		return nil, refuse(coorddv1.CodeNotFound, "snapshot %s is not kept any more: begin anew at offset 0", document.Quote(m.Snapshot))
+		return nil, handler.Errorf(coorddv1.CodeNotFound, "snapshot %s is not kept any more: begin anew at offset 0", document.Quote(m.Snapshot))
 	}
 	return &coorddv1.SnapshotSaveReply{Index: snap.index, Snapshot: m.Snapshot, Size: uint64(snap.size), Offset: m.Offset, Data: data}, nil
 }

@@ -14,6 +14,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -39,13 +40,13 @@ func (s *Service) listenEverywhere() error {
 	if err := add(s.own.Subscribe(s.on(subjects.Node(s.cfg.Name, "probe")), s.prober.answer)); err != nil {
 		return err
 	}
-	for _, v := range []*verb{staleGet, staleList} {
-		subject, h := s.on(subjects.Client("*", v.name, "")), s.handleStale(v)
+	for _, v := range verb.In(verb.Stale) {
+		subject, h := s.on(subjects.Client("*", v.Name, "")), s.handleStale(v)
 		// Each node answers, and whoever asked takes the first answer. [In a queue group NATS gave requests to members that stood still.]
 		if err := add(s.nc.Subscribe(subject, h)); err != nil {
 			return err
 		}
-		if !v.named {
+		if !v.Named {
 			continue
 		}
 		if err := add(s.nc.Subscribe(subject+".>", h)); err != nil {

@@ -12,7 +12,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // An answer that gets ready while thousands of events go out is not behind all of them, and a session's events keep
@@ -27,7 +29,7 @@ func TestAnswersGoBeforeAStormOfEvents(t *testing.T) {
 		heard := c.Interest
 		c.Interest = func(subject string) bool {
 			if strings.Contains(subject, ".evt.") && events.Add(1) == ready {
-				a.work.put(job{calls: []*call{{verb: keepaliveVerb, inbox: "coord.v1.default.answer", asJSON: true, failed: badRequest("late")}}})
+				a.work.put(job{calls: []*call{{Request: handler.Request{Verb: verb.SessionKeepalive, JSON: true}, inbox: "coord.v1.default.answer", failed: handler.BadRequest("late")}}})
 				a.work.put(job{events: []machine.Event{{Namespace: "default", Session: 1, Seq: each + 1, Kind: machine.EventLost}}})
 			}
 			return heard(subject)

@@ -1,36 +1,37 @@
 package service
 
 import (
-	"fmt"
 	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // parseSubject takes the namespace and the name out of the subject of a client's request, v being the verb
 // whose subscription it came by.
-func parseSubject(v *verb, subject string) (ns, name string, e *coorddv1.Error) {
+func parseSubject(v *verb.Spec, subject string) (ns, name string, e *coorddv1.Error) {
 	rest, ok := strings.CutPrefix(subject, subjects.ClientPrefix)
 	if !ok {
-		return "", "", badName("the subject %s does not begin with %s", document.Quote(subject), subjects.ClientPrefix)
+		return "", "", handler.BadName("the subject %s does not begin with %s", document.Quote(subject), subjects.ClientPrefix)
 	}
 	ns, rest, _ = strings.Cut(rest, ".")
 	if e := checkNamespace(ns); e != nil {
 		return "", "", e
 	}
-	rest, ok = strings.CutPrefix(rest, v.name)
+	rest, ok = strings.CutPrefix(rest, v.Name)
 	token, more := strings.CutPrefix(rest, ".")
 	switch {
 	case !ok:
-		return "", "", badName("the subject %s is not one of %s", document.Quote(subject), v.name)
-	case !v.named && rest == "":
+		return "", "", handler.BadName("the subject %s is not one of %s", document.Quote(subject), v.Name)
+	case !v.Named && rest == "":
 		return ns, "", nil
-	case !v.named:
-		return "", "", badName("%s takes no name", v.name)
+	case !v.Named:
+		return "", "", handler.BadName("%s takes no name", v.Name)
 	case !more || token == "":
-		return "", "", badName("the name is missing: the subject ends with %s.<name>", v.name)
+		return "", "", handler.BadName("the name is missing: the subject ends with %s.<name>", v.Name)
 	}
 	name, e = decodeName(token)
 	return ns, name, e
@@ -38,15 +39,15 @@ func parseSubject(v *verb, subject string) (ns, name string, e *coorddv1.Error) 
 
 // parseOperators takes namespace and name out of coord.admin.v1.<verb>.<ns>.<name>, v being the verb; of a verb that is not
 // named both are empty.
-func parseOperators(v *verb, subject string) (ns, name string, e *coorddv1.Error) {
-	rest, ok := strings.CutPrefix(subject, subjects.Operator(v.name, "", ""))
-	if ok && v.named {
+func parseOperators(v *verb.Spec, subject string) (ns, name string, e *coorddv1.Error) {
+	rest, ok := strings.CutPrefix(subject, subjects.Operator(v.Name, "", ""))
+	if ok && v.Named {
 		rest, ok = strings.CutPrefix(rest, ".")
 	}
 	switch {
-	case !ok || !v.named && rest != "":
-		return "", "", badName("the subject %s is not one of %s", document.Quote(subject), v.name)
-	case !v.named:
+	case !ok || !v.Named && rest != "":
+		return "", "", handler.BadName("the subject %s is not one of %s", document.Quote(subject), v.Name)
+	case !v.Named:
 		return "", "", nil
 	}
 	ns, token, _ := strings.Cut(rest, ".")
@@ -54,7 +55,7 @@ func parseOperators(v *verb, subject string) (ns, name string, e *coorddv1.Error
 		return "", "", e
 	}
 	if token == "" {
-		return "", "", badName("the name is missing: the subject ends with %s.<namespace>.<name>", v.name)
+		return "", "", handler.BadName("the name is missing: the subject ends with %s.<namespace>.<name>", v.Name)
 	}
 	name, e = decodeName(token)
 	return ns, name, e
@@ -63,21 +64,14 @@ func parseOperators(v *verb, subject string) (ns, name string, e *coorddv1.Error
 func decodeName(token string) (string, *coorddv1.Error) {
 	name, err := subjects.DecodeName(token)
 	if err != nil {
-		return "", badName("%v", err)
+		return "", handler.BadName("%v", err)
 	}
 	return name, nil
 }
 
-func checkName(name string) *coorddv1.Error {
-	if err := subjects.CheckName(name); err != nil {
-		return badName("the name %v", err)
-	}
-	return nil
-}
-
 func checkNamespace(ns string) *coorddv1.Error {
 	if err := subjects.CheckNamespace(ns); err != nil {
-		return badName("the namespace %v", err)
+		return handler.BadName("the namespace %v", err)
 	}
 	return nil
 }
@@ -86,14 +80,9 @@ func checkNamespace(ns string) *coorddv1.Error {
 func (s *Service) on(subject string) string  { return s.cfg.SubjectPrefix + subject }
 func (s *Service) off(subject string) string { return strings.TrimPrefix(subject, s.cfg.SubjectPrefix) }
 
-func refuse(code, format string, args ...any) *coorddv1.Error {
-	return coorddv1.NewError(code, fmt.Sprintf(format, args...))
-}
-
-func badName(format string, args ...any) *coorddv1.Error {
-	return refuse(coorddv1.CodeBadName, format, args...)
-}
-
-func badRequest(format string, args ...any) *coorddv1.Error {
-	return refuse(coorddv1.CodeBadRequest, format, args...)
+// mayAnswer reports whether an answer may go to the subject that a message asks for. NATS lets a client name any, and
+// does not look whether it may publish there: the node, which may, would do it in its place. Inboxes are the only subjects
+// outside these that a node's permissions should have.
+func (s *Service) mayAnswer(reply string) bool {
+	return reply != "" && !strings.HasPrefix(reply, "coord.") && !strings.HasPrefix(reply, s.on("coord.")) && !strings.HasPrefix(reply, "$")
 }

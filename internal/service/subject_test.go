@@ -8,6 +8,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 func b64(s string) string { return "~" + base64.RawURLEncoding.EncodeToString([]byte(s)) }
@@ -21,9 +22,9 @@ func code(e *coorddv1.Error) string {
 
 func TestSubjects(t *testing.T) {
 	t.Parallel()
-	acquire, open, get := verbByName["lock.acquire"], verbByName["session.open"], staleGet
+	acquire, open, get := verb.LockAcquire, verb.SessionOpen, verb.StaleLockGet
 	for _, tc := range []struct {
-		v                       *verb
+		v                       *verb.Spec
 		subject, ns, name, code string
 	}{
 		{acquire, "coord.v1.default.lock.acquire.demo", "default", "demo", ""},
@@ -58,7 +59,7 @@ func TestSubjects(t *testing.T) {
 		"coord.admin.v1.lock.force-release":              "BAD_NAME",
 		"coord.admin.v1.other":                           "BAD_NAME",
 	} {
-		ns, name, e := parseOperators(forceVerb, subject)
+		ns, name, e := parseOperators(verb.LockForceRelease, subject)
 		if code(e) != want || e == nil && (ns != "default" || name != "demo") {
 			t.Errorf("%s: %q %q %v, want %q", subject, ns, name, e, want)
 		}
@@ -72,14 +73,14 @@ func FuzzSubject(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, subject string) {
-		for _, v := range append(verbs[:len(verbs):len(verbs)], staleGet, staleList, batchVerb) {
+		for _, v := range verb.In(verb.Client, verb.AnyNode, verb.Stale) {
 			ns, name, e := parseSubject(v, subject)
 			if e != nil {
 				checkRefusal(t, e)
 				continue
 			}
-			again := subjects.ClientPrefix + ns + "." + v.name
-			if v.named {
+			again := subjects.ClientPrefix + ns + "." + v.Name
+			if v.Named {
 				checkParsedName(t, name)
 				again += "." + subjects.EncodeName(name)
 			}
@@ -87,7 +88,7 @@ func FuzzSubject(f *testing.F) {
 				t.Fatalf("%q is accepted as %q %q, which is written %q", subject, ns, name, again)
 			}
 		}
-		if ns, name, e := parseOperators(forceVerb, subject); e == nil {
+		if ns, name, e := parseOperators(verb.LockForceRelease, subject); e == nil {
 			checkParsedName(t, name)
 			if again := subjects.OperatorPrefix + "lock.force-release." + ns + "." + subjects.EncodeName(name); again != subject {
 				t.Fatalf("%q is written %q", subject, again)

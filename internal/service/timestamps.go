@@ -4,33 +4,20 @@ import (
 	"errors"
 	"sync"
 
-	"google.golang.org/protobuf/proto"
-
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
-// maxStamps is how many timestamps one request gets.
-const maxStamps = 1_000_000
-
-// stampsVerb asks the leader's timestamp oracle. It is neither a command nor a read of the state.
-var stampsVerb = &verb{name: "ts.window", alone: true, request: newOf[coorddv1.TimestampRequest]}
-
-func checkStamps(m proto.Message) *coorddv1.Error {
-	if n := m.(*coorddv1.TimestampRequest).Count; n > maxStamps {
-		return refuse(coorddv1.CodeCountTooLarge, "count %d is too large: a request gets at most %d timestamps", n, maxStamps)
-	}
-	return nil
-}
-
 // Stamps and Stamped implement policy.StampCall.
-func (c *call) Stamps() int { return int(max(1, c.request.(*coorddv1.TimestampRequest).Count)) }
+func (c *call) Stamps() int { return int(max(1, c.Message.(*coorddv1.TimestampRequest).Count)) }
 
 // Stamped answers the call.
 func (c *call) Stamped(lo int64, index uint64) {
-	c.answer = &coorddv1.TimestampReply{Index: index, Lo: lo, Count: uint32(c.Stamps())}
+	c.Response = &coorddv1.TimestampReply{Index: index, Lo: lo, Count: uint32(c.Stamps())}
 }
 
 // stamper does what the timestamp oracle of a leadership asks for.
@@ -76,11 +63,11 @@ func (t *stamper) propose(hi int64) {
 	s.submit(c, func(res node.Result, err error) {
 		switch {
 		case errors.Is(err, machine.ErrVersion):
-			t.refused(tooNew(stampsVerb))
+			t.refused(handler.NeedsUpgrade(verb.TSWindow))
 		case err == nil:
 			t.applied(res.Index, res.Value.(*applied))
 		case policy.Refuse(err, s.node.Lease()) != policy.Silence:
-			t.refused(refuse(coorddv1.CodeBusy, "the leader %s has too much under way", s.cfg.Name))
+			t.refused(handler.Errorf(coorddv1.CodeBusy, "the leader %s has too much under way", s.cfg.Name))
 		default:
 			t.refused(nil)
 		}
@@ -97,9 +84,9 @@ func (t *stamper) applied(index uint64, out *applied) {
 			return nil
 		})
 	case machine.CodeRestored, machine.CodeTimeOverflow:
-		t.refused(t.r.s.errorOf(stampsVerb, "", r))
+		t.refused(handler.ReplyError(t.r.s.handlerNode(), verb.TSWindow, "", r))
 	default: // what is reserved moved, or the clock did, between the proposal and its entry
-		t.refused(refuse(coorddv1.CodeBusy, "the timestamps that are reserved, or the leader's clock, have just moved"))
+		t.refused(handler.Errorf(coorddv1.CodeBusy, "the timestamps that are reserved, or the leader's clock, have just moved"))
 	}
 }
 

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/coordd/coordd/internal/machine"
@@ -20,9 +21,18 @@ func TestUnreportedMemberDoesNotLowerTheVersion(t *testing.T) {
 		if _, upgraded := b.s.Cluster(); upgraded != c.upgraded {
 			t.Errorf("with a member of version %d, upgraded is %v", c.version, upgraded)
 		}
-		if known := b.s.allKnow(machine.KindLockDone); known != c.upgraded {
+		if known := b.s.handlerNode().Supports(machine.KindLockDone); known != c.upgraded {
 			t.Errorf("with a member of version %d, lock.done is available: %v", c.version, known)
 		}
 		b.ask("lock.take.a", `{}`).Coded(t, c.code)
+	}
+}
+
+func TestATakeWaitsForTheEndOfARollingUpgrade(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{}, Timing{})
+	b.node.version.Store(4)
+	if o := b.ask("lock.take.x", `{}`); o.Code() != "BUSY" || !strings.Contains(o.Object("error").Str("message"), "until all members of the cluster are upgraded") {
+		t.Errorf("%v", o)
 	}
 }

@@ -6,10 +6,10 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/handler"
 )
 
 // maxWatched bounds the transitions that wait to be published. Those who watch see by the numbers that some are missing.
@@ -108,7 +108,7 @@ func (w *watcher) publish(c *machine.Change) {
 	if !w.s.heard(subject) {
 		return
 	}
-	body, err := document.Encode(changeMessage(c), true)
+	body, err := document.Encode(handler.ChangeMessage(c), true)
 	if err != nil {
 		w.s.cfg.Logger.Error("a transition can't be encoded", "subject", subject, "error", err)
 		return
@@ -116,18 +116,6 @@ func (w *watcher) publish(c *machine.Change) {
 	if err := w.s.nc.PublishMsg(&nats.Msg{Subject: subject, Data: body}); err != nil {
 		w.s.cfg.Logger.Debug("a transition could not be sent", "subject", subject, "error", err)
 	}
-}
-
-func transition(t *machine.Transition) *coorddv1.Transition {
-	return &coorddv1.Transition{Number: t.Number, Kind: coorddv1.Transition_Kind(t.Kind), At: t.At, Index: t.Index, Session: t.Session,
-		Owner: t.Owner, Ticket: t.Ticket, Fence: t.Fence, Mode: coorddv1.Mode(t.Mode), Count: t.Count, Until: t.Until, Reason: t.Reason}
-}
-
-// changeMessage is a transition with its lock and its place.
-func changeMessage(c *machine.Change) *coorddv1.Transition {
-	m := transition(&c.Transition)
-	m.Name, m.Value, m.Ordinal = c.Name, c.Value, c.Ordinal
-	return m
 }
 
 // heard says whether anybody listens on a subject; true if that is not known.

@@ -11,7 +11,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/service"
+	verbtable "github.com/coordd/coordd/internal/verb"
 )
 
 // inTurn gives the attempts of a verb their fates in order; the last one repeats.
@@ -108,12 +108,12 @@ func TestForcedReplaceIsResentWithoutForce(t *testing.T) {
 
 func TestEffectMatchesSubjectTable(t *testing.T) {
 	t.Parallel()
-	for _, s := range service.Subjects() {
+	for _, s := range verbtable.Subjects() {
 		verb, ok := strings.CutPrefix(strings.TrimSuffix(s.Form, ".<name>"), "coord.v1.<ns>.")
-		if !ok || s.Kind != service.SubjectCommand && s.Kind != service.SubjectRead || verb == "ts.window" {
+		if !ok || s.Kind != verbtable.SubjectCommand && s.Kind != verbtable.SubjectRead || verb == "ts.window" {
 			continue
 		}
-		if got := effectOf(verb, nil); (got == noEffect) != (s.Kind == service.SubjectRead) {
+		if got := effectOf(verb, nil); (got == noEffect) != (s.Kind == verbtable.SubjectRead) {
 			t.Errorf("%s has effect %d", verb, got)
 		}
 	}

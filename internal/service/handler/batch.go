@@ -1,4 +1,4 @@
-package service
+package handler
 
 import (
 	"bytes"
@@ -12,7 +12,34 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
 )
+
+// batch holds the items of a batch request, in their order.
+type batch struct {
+	items []item
+	texts int // IDs that the items request as text
+}
+
+// item is one entry of a batch: an error, a read, or the command at Request.Commands[cmd].
+type item struct {
+	verb    *verb.Spec
+	handler *handler
+	name    string
+	err     *coorddv1.Error
+	message proto.Message // of a read, or of a command with a composed reply
+	cmd     int           // -1 for a read or an error
+}
+
+// needsView reports whether the response needs a view of the state.
+func (b *batch) needsView() bool {
+	for i := range b.items {
+		if it := &b.items[i]; it.handler != nil && (it.handler.needsView || it.handler.read != nil && it.err == nil) {
+			return true
+		}
+	}
+	return false
+}
 
 // nested is one command of a batch before it was looked into.
 type nested struct {
@@ -35,10 +62,10 @@ func decodeBatch(body []byte, maxCommands int) (m *coorddv1.BatchRequest, cmds [
 		}
 		for i, c := range m.Commands {
 			if document.IsJSON(c.Raw) {
-				return nil, nil, badRequest("command %d: raw is JSON in a protobuf batch", i)
+				return nil, nil, BadRequest("command %d: raw is JSON in a protobuf batch", i)
 			}
 			if len(c.ProtoReflect().GetUnknown()) > 0 {
-				return nil, nil, badRequest("command %d has an unknown field", i)
+				return nil, nil, BadRequest("command %d has an unknown field", i)
 			}
 			cmds = append(cmds, nested{seq: c.Seq, verb: c.Verb, name: c.Name, body: c.Raw})
 		}
@@ -46,18 +73,18 @@ func decodeBatch(body []byte, maxCommands int) (m *coorddv1.BatchRequest, cmds [
 	}
 	fields, err := document.SplitObject(body)
 	if err != nil {
-		return nil, nil, badRequest("the JSON body is not right: %s", document.SingleLine(err.Error()))
+		return nil, nil, BadRequest("the JSON body is not right: %s", document.SingleLine(err.Error()))
 	}
 	var list []json.RawMessage
 	if raw, ok := fields["commands"]; ok {
 		if err := json.Unmarshal(raw, &list); err != nil {
-			return nil, nil, badRequest("commands is not a list of objects")
+			return nil, nil, BadRequest("commands is not a list of objects")
 		}
 	}
 	delete(fields, "commands")
 	rest, err := json.Marshal(fields)
 	if err != nil {
-		return nil, nil, badRequest("the JSON body is not right: %s", document.SingleLine(err.Error()))
+		return nil, nil, BadRequest("the JSON body is not right: %s", document.SingleLine(err.Error()))
 	}
 	if bad := document.Decode(rest, m); bad != nil {
 		return nil, nil, bad
@@ -79,9 +106,9 @@ func decodeBatch(body []byte, maxCommands int) (m *coorddv1.BatchRequest, cmds [
 func checkBatchSize(n, most int) *coorddv1.Error {
 	switch {
 	case n == 0:
-		return badRequest("the batch has no commands")
+		return BadRequest("the batch has no commands")
 	case n > most:
-		return refuse(coorddv1.CodeTooLarge, "the batch has %d commands, at most %d are allowed", n, most)
+		return Errorf(coorddv1.CodeTooLarge, "the batch has %d commands, at most %d are allowed", n, most)
 	}
 	return nil
 }
@@ -89,7 +116,7 @@ func checkBatchSize(n, most int) *coorddv1.Error {
 func decodeNested(raw json.RawMessage) (c nested, bad *coorddv1.Error) {
 	fields, err := document.SplitObject(raw)
 	if err != nil {
-		return c, badRequest("%s", document.SingleLine(err.Error()))
+		return c, BadRequest("%s", document.SingleLine(err.Error()))
 	}
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
 		v := fields[key]
@@ -103,73 +130,74 @@ func decodeNested(raw json.RawMessage) (c nested, bad *coorddv1.Error) {
 			err = json.Unmarshal(v, &c.verb)
 		case "name":
 			if !document.ValidUnicode(v) {
-				return c, badRequest("name has invalid UTF-8 or an unpaired surrogate")
+				return c, BadRequest("name has invalid UTF-8 or an unpaired surrogate")
 			}
 			err = json.Unmarshal(v, &c.name)
 		case "body":
 			c.body = v
 		default:
-			return c, badRequest("unknown field %s", document.Quote(key))
+			return c, BadRequest("unknown field %s", document.Quote(key))
 		}
 		if err != nil {
-			return c, badRequest("%s has a wrong value", key)
+			return c, BadRequest("%s has a wrong value", key)
 		}
 	}
 	if len(c.body) == 0 || string(c.body) == "null" {
 		c.body = []byte("{}")
 	}
 	if !document.IsJSON(c.body) {
-		return c, badRequest("body is not a JSON object")
+		return c, BadRequest("body is not a JSON object")
 	}
 	return c, nil
 }
 
-// fillBatch turns the commands of a batch into items and machine commands, each checked by itself: a batch
+// addBatch turns the commands of a batch into items and machine commands, each checked by itself: a batch
 // allows nothing that its parts would not.
-func (s *Service) fillBatch(c *call, m *coorddv1.BatchRequest, cmds []nested) *coorddv1.Error {
+func (r *Request) addBatch(node Node, m *coorddv1.BatchRequest, cmds []nested) *coorddv1.Error {
 	if m.Atomic {
 		return unsupported("atomic")
 	}
 	outer := envelopeOf(m)
-	if bad := s.wrongCluster(outer.cluster); bad != nil {
+	if bad := outer.checkCluster(node); bad != nil {
 		return bad
 	}
-	c.batch = &batch{items: make([]item, len(cmds))}
-	c.beat = true
+	r.batch = &batch{items: make([]item, len(cmds))}
+	r.Keepalive = true
 	for i := range cmds {
-		it := &c.batch.items[i]
+		it := &r.batch.items[i]
 		it.cmd = -1
-		it.refused = s.fillItem(c, it, &outer, &cmds[i])
-		c.beat = c.beat && cmds[i].verb == keepaliveVerb.name
+		it.err = r.addItem(node, it, &outer, &cmds[i])
+		r.Keepalive = r.Keepalive && cmds[i].verb == verb.SessionKeepalive.Name
 	}
 	return nil
 }
 
-func (s *Service) fillItem(c *call, it *item, outer *envelope, n *nested) *coorddv1.Error {
-	v, ok := verbByName[n.verb]
+func (r *Request) addItem(node Node, it *item, outer *envelope, n *nested) *coorddv1.Error {
+	v := verb.Lookup(n.verb)
 	switch {
-	case !ok:
-		return badRequest("unknown verb %s", document.Quote(n.verb))
-	case v.alone:
-		return badRequest("%s does not go into a batch: send it alone", v.name)
-	case v.named:
-		if bad := checkName(n.name); bad != nil {
+	case v == nil || v.Scope != verb.Client || v == verb.Batch || v == verb.TSWindow:
+		return BadRequest("unknown verb %s", document.Quote(n.verb))
+	case !v.Batchable:
+		return BadRequest("%s does not go into a batch: send it alone", v.Name)
+	case v.Named:
+		if bad := CheckName(n.name); bad != nil {
 			return bad
 		}
 	case n.name != "":
-		return badName("%s takes no name", v.name)
+		return BadName("%s takes no name", v.Name)
 	}
-	it.verb, it.name = v, n.name
-	body := v.request()
+	h := handlerOf(v)
+	it.verb, it.handler, it.name = v, h, n.name
+	body := h.newRequest()
 	if bad := document.Decode(n.body, body); bad != nil {
 		return bad
 	}
 	inner := envelopeOf(body)
 	e := *outer
 	e.seq = n.seq
-	if v == keepaliveVerb && outer.session == 0 {
+	if v == verb.SessionKeepalive && outer.session == 0 {
 		// One of many sessions: the whole envelope is its own.
-		if bad := s.wrongCluster(inner.cluster); bad != nil {
+		if bad := inner.checkCluster(node); bad != nil {
 			return bad
 		}
 		e = inner
@@ -179,55 +207,28 @@ func (s *Service) fillItem(c *call, it *item, outer *envelope, n *nested) *coord
 	if inner.notAfter != 0 {
 		e.notAfter = inner.notAfter
 	}
-	if v.read != nil {
-		it.read = body
+	if h.read != nil {
+		it.message = body
 		return nil
 	}
-	if e.session == 0 || v == keepaliveVerb {
+	if e.session == 0 || v == verb.SessionKeepalive {
 		e.seq = 0
 	}
-	cmd, bad := v.command(&s.cfg.Limits, c.ns, n.name, body, &e)
+	cmd, bad := h.command(r.operation(node, v, n.name), body, &e)
 	if bad != nil {
 		return bad
 	}
-	if v.compose != nil {
-		it.asked = body
+	if h.compose != nil {
+		it.message = body
 	}
-	if v == nextVerb {
-		if c.batch.texts += int(cmd.Body.(*machine.SeqAlloc).Count); c.batch.texts > MaxTexts {
-			return tooManyTexts(c.batch.texts)
+	if v == verb.IDNext {
+		if r.batch.texts += int(cmd.Body.(*machine.SeqAlloc).Count); r.batch.texts > verb.MaxIDTexts {
+			return tooManyTexts(r.batch.texts)
 		}
 	}
-	it.cmd = len(c.cmds)
-	c.add(cmd)
+	it.cmd = len(r.Commands)
+	r.add(cmd)
 	return nil
-}
-
-// agrees says whether what a nested command repeats of the batch's envelope is the same there.
-func (e *envelope) agrees(outer *envelope) *coorddv1.Error {
-	for _, f := range []struct {
-		name    string
-		differs bool
-	}{
-		{"session", e.session != 0 && e.session != outer.session},
-		{"generation", e.generation != 0 && e.generation != outer.generation},
-		{"seq", e.seq != 0 && e.seq != outer.seq},
-		{"cluster", e.cluster != "" && e.cluster != outer.cluster},
-		{"secret", len(e.secret) > 0 && !bytes.Equal(e.secret, outer.secret)},
-	} {
-		if f.differs {
-			return badRequest("%s differs from that of the batch: it stands outside of body", f.name)
-		}
-	}
-	return nil
-}
-
-func (c *call) add(cmd machine.Command) {
-	c.bytes += cmd.Size()
-	if c.cmds == nil {
-		c.cmds = c.one[:0]
-	}
-	c.cmds = append(c.cmds, cmd)
 }
 
 const (
@@ -237,20 +238,20 @@ const (
 	batchMargin = 1024
 )
 
-// batchBody encodes the answer of a batch. Where all of it does not fit, later results are cut down to what a
+// encodeBatch encodes the response of a batch. Where all of it does not fit, later results are cut down to what a
 // program needs: messages and holders go first, and a read is refused, since asking again costs nothing.
-func (s *Service) batchBody(c *call) ([]byte, error) {
-	out := &coorddv1.BatchReply{Index: c.index}
+func (r *Request) encodeBatch(node Node) ([]byte, error) {
+	out := &coorddv1.BatchReply{Index: r.Index}
 	var list []json.RawMessage
-	room := s.answerBytes() - batchMargin
-	for i := range c.batch.items {
-		it := &c.batch.items[i]
-		reserve := bareBytes * (len(c.batch.items) - i - 1)
-		raw, e, err := s.itemBody(c, it, room-reserve)
+	room := node.MaxResponseBytes() - batchMargin
+	for i := range r.batch.items {
+		it := &r.batch.items[i]
+		reserve := bareBytes * (len(r.batch.items) - i - 1)
+		raw, e, err := r.encodeItem(node, it, room-reserve)
 		if err != nil {
 			return nil, err
 		}
-		if !c.asJSON {
+		if !r.JSON {
 			room -= len(raw) + proto.Size(e) + 16
 			out.Results = append(out.Results, &coorddv1.BatchResult{Raw: raw, Error: e})
 			continue
@@ -263,29 +264,29 @@ func (s *Service) batchBody(c *call) ([]byte, error) {
 		room -= len(raw) + 1
 		list = append(list, raw)
 	}
-	if !c.asJSON {
+	if !r.JSON {
 		return proto.Marshal(out)
 	}
 	return json.Marshal(struct {
 		Results []json.RawMessage `json:"results"`
 		Index   string            `json:"index"`
-	}{list, strconv.FormatUint(c.index, 10)})
+	}{list, strconv.FormatUint(r.Index, 10)})
 }
 
-// itemBody encodes one result into at most room bytes: the answer, or an error.
-func (s *Service) itemBody(c *call, it *item, room int) (raw []byte, e *coorddv1.Error, err error) {
-	m, e := s.itemResult(c, it)
+// encodeItem encodes one result into at most room bytes: the answer, or an error.
+func (r *Request) encodeItem(node Node, it *item, room int) (raw []byte, e *coorddv1.Error, err error) {
+	m, e := r.itemResult(node, it)
 	if e != nil {
 		if 2*proto.Size(e)+bareBytes > room {
 			e = &coorddv1.Error{Code: e.Code, Number: e.Number, Retryable: e.Retryable}
 		}
 		return nil, e, nil
 	}
-	raw, err = document.Encode(m, c.asJSON)
+	raw, err = document.Encode(m, r.JSON)
 	if err != nil || len(raw) <= room {
 		return raw, nil, err
 	}
-	if it.read != nil || it.asked != nil {
+	if it.message != nil {
 		return nil, &coorddv1.Error{Code: coorddv1.CodeTooLarge, Number: 413}, nil
 	}
 	switch m := m.(type) {
@@ -296,16 +297,17 @@ func (s *Service) itemBody(c *call, it *item, room int) (raw []byte, e *coorddv1
 	case *coorddv1.SequenceReply:
 		m.Sequence = nil
 	}
-	raw, err = document.Encode(m, c.asJSON)
+	raw, err = document.Encode(m, r.JSON)
 	return raw, nil, err
 }
 
-func (s *Service) itemResult(c *call, it *item) (proto.Message, *coorddv1.Error) {
-	switch {
-	case it.refused != nil:
-		return nil, it.refused
-	case it.read != nil:
-		return it.verb.read(c.view, readQuery{verb: it.verb.name, ns: c.ns, name: it.name, request: it.read, past: c.past, node: s, now: c.now, maxBytes: s.answerBytes()})
+func (r *Request) itemResult(node Node, it *item) (proto.Message, *coorddv1.Error) {
+	if it.err != nil {
+		return nil, it.err
 	}
-	return it.verb.answer(s, c, it.name, it.asked, &c.replies[it.cmd])
+	op := r.operation(node, it.verb, it.name)
+	if it.handler.read != nil {
+		return it.handler.read(op, r.View, it.message)
+	}
+	return it.handler.respond(op, it.message, &r.Replies[it.cmd])
 }

@@ -1,155 +1,61 @@
-package service
+package handler
 
 import (
 	"fmt"
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/durationpb"
-
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
 )
 
-func durationOf(ns int64) *durationpb.Duration { return durationpb.New(time.Duration(ns)) }
-
-// safeFor is how long a client may rely on its session when it counts from the sending of its request.
-func (s *Service) safeFor(r *machine.SessionReply) *durationpb.Duration {
-	left := float64(r.Deadline-r.Now)*(1-s.cfg.Timing.ClockDrift) - float64(s.cfg.Timing.ClockGuard)
-	return durationOf(max(0, int64(left)))
+// Errorf returns an error with the given code.
+func Errorf(code, format string, args ...any) *coorddv1.Error {
+	return coorddv1.NewError(code, fmt.Sprintf(format, args...))
 }
 
-func replyOpen(s *Service, c *call, r *machine.Reply) proto.Message {
-	x := r.Session
-	return &coorddv1.SessionOpenReply{Index: r.Index, Session: x.ID, Secret: c.secret, Ttl: durationOf(x.TTL),
-		Now: x.Now, Deadline: x.Deadline, SafeFor: s.safeFor(x), Cluster: s.clusterID(), Domain: uint32(x.Domain)}
+// BadName returns a BAD_NAME error.
+func BadName(format string, args ...any) *coorddv1.Error {
+	return Errorf(coorddv1.CodeBadName, format, args...)
 }
 
-// holdBytes is more than one hold or wait takes in an answer besides its name, in JSON.
-const holdBytes = 160
+// BadRequest returns a BAD_REQUEST error.
+func BadRequest(format string, args ...any) *coorddv1.Error {
+	return Errorf(coorddv1.CodeBadRequest, format, args...)
+}
 
-func replySession(s *Service, c *call, r *machine.Reply) proto.Message {
-	x := r.Session
-	m := &coorddv1.SessionReply{Index: r.Index, Ttl: durationOf(x.TTL), Now: x.Now, Deadline: x.Deadline, SafeFor: s.safeFor(x),
-		Generation: x.Generation, EventSeq: x.EventSeq, HighestSeq: x.HighestSeq, Domain: uint32(x.Domain)}
-	room := s.answerBytes() - 1024
-	for i := range x.Holds {
-		h := &x.Holds[i]
-		if room -= escapedBytes(h.Name) + holdBytes; room < 0 {
-			m.Incomplete = true
-			return m
-		}
-		m.Holds = append(m.Holds, &coorddv1.Hold{Name: h.Name, Fence: h.Fence, Mode: coorddv1.Mode(h.Mode), Count: h.Count, Ticket: h.Ticket, Until: h.Until})
+// NeedsUpgrade returns the error for a verb whose commands some member does not support yet.
+func NeedsUpgrade(v *verb.Spec) *coorddv1.Error {
+	return Errorf(coorddv1.CodeBusy, "%s waits until all members of the cluster are upgraded", v.Name)
+}
+
+func unsupported(what string) *coorddv1.Error {
+	return BadRequest("%s is not supported by this version", what)
+}
+
+// refused is the error for what a check of the machine says, nil for "".
+func refused(code machine.Code, text string) *coorddv1.Error {
+	if text == "" {
+		return nil
 	}
-	for i := range x.Waits {
-		w := &x.Waits[i]
-		room -= escapedBytes(w.Name) + holdBytes
-		for _, name := range w.Names {
-			room -= escapedBytes(name) + 3
-		}
-		if room < 0 {
-			m.Incomplete = true
-			return m
-		}
-		m.Waits = append(m.Waits, &coorddv1.Wait{Name: w.Name, Seq: w.Seq, State: coorddv1.Wait_State(w.State), Position: w.Position, Names: w.Names})
-	}
-	return m
+	return coorddv1.NewError(code.String(), text)
 }
 
-// escapedBytes bounds what a string takes in JSON: a byte that is escaped takes at most six.
-func escapedBytes(s string) int {
-	n := len(s)
-	for i := range len(s) {
-		if c := s[i]; c < 0x20 || c == '"' || c == '\\' || c == 0x7f {
-			n += 5
-		}
-	}
-	return n
-}
+func wrong(text string) *coorddv1.Error { return refused(machine.CodeBadRequest, text) }
 
-func replyClose(_ *Service, _ *call, r *machine.Reply) proto.Message {
-	return &coorddv1.SessionCloseReply{Index: r.Index, Released: r.Closed}
-}
-
-func replyAcquire(s *Service, _ *call, r *machine.Reply) proto.Message {
-	x := r.Lock
-	m := &coorddv1.LockAcquireReply{Index: r.Index, Fence: x.Fence, Until: x.Until, Position: x.Position}
-	switch x.State {
-	case machine.StateGranted:
-		m.State = coorddv1.LockAcquireReply_GRANTED
-	case machine.StateQueued:
-		m.State = coorddv1.LockAcquireReply_QUEUED
-	case machine.StateCancelled:
-		m.State = coorddv1.LockAcquireReply_CANCELLED
-	}
-	for _, f := range x.Fences {
-		m.Fences = append(m.Fences, &coorddv1.NamedFence{Name: f.Name, Fence: f.Fence, Until: f.Until})
-	}
-	m.Holders = holders(x.Holders, s.now(0))
-	return m
-}
-
-// replyTake has what is told of an opened session, and of an acquire.
-func replyTake(s *Service, c *call, r *machine.Reply) proto.Message {
-	x, t, a := r.Session, r.Take, replyAcquire(s, c, r).(*coorddv1.LockAcquireReply)
-	m := &coorddv1.LockTakeReply{Index: r.Index, Session: x.ID, Ttl: durationOf(x.TTL), Now: x.Now, Deadline: x.Deadline,
-		State: a.State, Fence: a.Fence, Until: a.Until, Position: a.Position, Holders: a.Holders,
-		Sealed: t.Sealed, Repeated: t.Repeated, Ended: t.Ended}
-	if !t.Repeated {
-		m.Secret, m.SafeFor = c.secret, s.safeFor(x)
-	}
-	return m
-}
-
-func replyHandOver(_ *Service, _ *call, r *machine.Reply) proto.Message {
-	m := &coorddv1.LockHandOverReply{Index: r.Index, State: coorddv1.LockHandOverReply_HANDED_OVER, Fence: r.Lock.Fence}
-	if r.Lock.State == machine.StateAsked {
-		m.State = coorddv1.LockHandOverReply_ASKED
-	}
-	return m
-}
-
-func replyProclaim(_ *Service, _ *call, r *machine.Reply) proto.Message {
-	return &coorddv1.ElectionProclaimReply{Index: r.Index}
-}
-
-func replyLatch(_ *Service, _ *call, r *machine.Reply) proto.Message {
-	return &coorddv1.LatchReply{Index: r.Index, Count: r.Latch}
-}
-
-func replyCancel(_ *Service, _ *call, r *machine.Reply) proto.Message {
-	m := &coorddv1.LockCancelReply{Index: r.Index, Fence: r.Lock.Fence, State: coorddv1.LockCancelReply_CANCELLED}
-	if r.Lock.State == machine.StateAlreadyGranted {
-		m.State = coorddv1.LockCancelReply_ALREADY_GRANTED
-	}
-	return m
-}
-
-func replyRelease(_ *Service, _ *call, r *machine.Reply) proto.Message {
-	return &coorddv1.LockReleaseReply{Index: r.Index, State: coorddv1.LockReleaseReply_RELEASED, Remaining: r.Lock.Entries}
-}
-
-func replyForce(_ *Service, _ *call, r *machine.Reply) proto.Message {
-	m := &coorddv1.LockReleaseReply{Index: r.Index, State: coorddv1.LockReleaseReply_RELEASED}
-	if r.Lock.State == machine.StateDelayed {
-		m.State = coorddv1.LockReleaseReply_DELAYED
-	}
-	return m
-}
-
-// errorOf makes the error of a command that did not go well.
-func (s *Service) errorOf(v *verb, name string, r *machine.Reply) *coorddv1.Error {
+// ReplyError converts the machine's reply to a failed command into an error.
+func ReplyError(n Node, v *verb.Spec, name string, r *machine.Reply) *coorddv1.Error {
 	e := coorddv1.NewError(r.Code.String(), errorText(v, name, r))
-	e.Leader = s.cfg.Name
+	e.Leader = n.Settings().Name
 	if d := r.Detail; d != nil && (d.Holder != "" || d.Fence != 0 || d.Queue != 0 || d.ExpiresIn != 0 || len(d.Cycle) > 0) {
 		e.Details = &coorddv1.ErrorDetails{Holder: d.Holder, Fence: d.Fence, Queue: d.Queue, ExpiresIn: durationOf(d.ExpiresIn), Cycle: d.Cycle}
 	}
 	return e
 }
 
-func errorText(v *verb, name string, r *machine.Reply) string {
+func errorText(v *verb.Spec, name string, r *machine.Reply) string {
 	d := r.Detail
 	if r.Code == machine.CodeLocked && d != nil && d.Fence != 0 {
 		who := document.Quote(d.Holder)
@@ -169,15 +75,46 @@ func errorText(v *verb, name string, r *machine.Reply) string {
 		return text
 	}
 	if d != nil && d.Text != "" {
-		return withName(v.name, name, r.Code.String(), document.SingleLine(d.Text))
+		return withName(v.Name, name, r.Code.String(), document.SingleLine(d.Text))
 	}
 	if name != "" {
-		return fmt.Sprintf("%s of %s: %s", v.name, document.Quote(name), meaning(r.Code.String()))
+		return fmt.Sprintf("%s of %s: %s", v.Name, document.Quote(name), meaning(r.Code.String()))
 	}
-	return fmt.Sprintf("%s: %s", v.name, meaning(r.Code.String()))
+	return fmt.Sprintf("%s: %s", v.Name, meaning(r.Code.String()))
 }
 
 func meaning(code string) string {
 	info, _ := coorddv1.LookupCode(code)
 	return info.Meaning
+}
+
+// ofAName are the codes with which a sequence or a pool is refused for what it is. What else can be wrong with a request,
+// its session for one, has nothing to do with the name.
+var ofAName = map[string]bool{coorddv1.CodeSeqNotFound: true, coorddv1.CodeSeqConflict: true, coorddv1.CodeSeqBackward: true, coorddv1.CodeSeqExhausted: true,
+	coorddv1.CodeRestored: true, coorddv1.CodeCountTooLarge: true, coorddv1.CodeBadRequest: true, coorddv1.CodeNotHeld: true, coorddv1.CodeQuota: true,
+	coorddv1.CodePoolFull: true, coorddv1.CodeLimitMismatch: true, coorddv1.CodeLeaseLost: true, coorddv1.CodeNotFound: true,
+}
+
+// withName says which sequence or pool a refusal is about, in whose own words it has no name: "sequence is exhausted" becomes
+// `sequence "orders" is exhausted`.
+func withName(verb, name, code, text string) string {
+	noun := ""
+	switch {
+	case name == "" || !ofAName[code]:
+		return text
+	case strings.HasPrefix(verb, "id."):
+		noun = "sequence"
+	case strings.HasPrefix(verb, "worker."):
+		noun = "pool"
+	default:
+		return text
+	}
+	which := noun + " " + document.Quote(name)
+	if text == "no such "+noun {
+		return "there is no " + which
+	}
+	if rest, ok := strings.CutPrefix(strings.TrimPrefix(text, "the "), noun+" "); ok {
+		return which + " " + rest
+	}
+	return which + ": " + text
 }

@@ -1,33 +1,28 @@
-package service
+package handler
 
 import (
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
-// wallText writes a wall clock, Unix nanoseconds, as RFC 3339; empty for 0, which stands for none.
-func wallText(ns int64) string {
-	if ns == 0 {
-		return ""
-	}
-	return time.Unix(0, ns).UTC().Format(time.RFC3339Nano)
+func init() {
+	bindScan(verb.IDInspect, readParts)
+	bindScan(verb.IDWhose, readWhose)
 }
 
 // readParts says what an ID is made of and, if it says so itself, where it comes from.
-func readParts(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
-	r := q.request.(*coorddv1.IdInspectRequest)
+func readParts(op operation, v *machine.View, r *coorddv1.IdInspectRequest) (*coorddv1.IdInspectReply, *coorddv1.Error) {
 	if r.Id == "" {
-		return nil, badRequest("id is missing")
+		return nil, BadRequest("id is missing")
 	}
 	p, err := idgen.Inspect(r.Id, r.Format)
 	if err != nil {
-		return nil, badRequest("%s", document.SingleLine(err.Error()))
+		return nil, BadRequest("%s", document.SingleLine(err.Error()))
 	}
 	m := &coorddv1.IdInspectReply{Index: v.Index(), Origin: &coorddv1.IdOrigin{}, Parts: &coorddv1.IdParts{Id: r.Id, Layout: p.Layout,
 		Number: p.Number, Domain: uint32(p.Domain), SequenceId: p.SequenceID, Worker: uint32(p.Worker), Step: uint32(p.Step),
@@ -40,31 +35,24 @@ func readParts(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
 	}
 	switch p.Layout {
 	case idgen.LayoutUUID8:
-		m.Origin = origin(v.WhoseUUID(q.ns, p.SequenceID, p.Number))
+		m.Origin = origin(v.WhoseUUID(op.ns, p.SequenceID, p.Number))
 	case idgen.FormatUUID7:
-		m.Origin = origin(v.WhoseUUID7(q.ns, p.Number))
+		m.Origin = origin(v.WhoseUUID7(op.ns, p.Number))
 	}
 	return m, nil
 }
 
 // readWhose says who got a number of a sequence.
-func readWhose(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
-	r := q.request.(*coorddv1.IdWhoseRequest)
+func readWhose(op operation, v *machine.View, r *coorddv1.IdWhoseRequest) (*coorddv1.IdWhoseReply, *coorddv1.Error) {
 	id := r.SequenceId
 	if id == 0 {
-		x, ok := v.Sequence(q.ns, q.name)
+		x, ok := v.Sequence(op.ns, op.name)
 		if !ok {
-			return nil, noSequence(q.ns, q.name)
+			return nil, noSequence(op.ns, op.name)
 		}
 		id = x.SequenceID
 	}
-	return &coorddv1.IdWhoseReply{Index: v.Index(), Origin: origin(v.Whose(q.ns, q.name, id, r.Generation, r.Number))}, nil
-}
-
-// readWorkerWhose says who had a worker at a time.
-func readWorkerWhose(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
-	r := q.request.(*coorddv1.WorkerWhoseRequest)
-	return &coorddv1.IdWhoseReply{Index: v.Index(), Origin: origin(v.WhoseWorker(q.ns, q.name, r.Worker, r.Timestamp))}, nil
+	return &coorddv1.IdWhoseReply{Index: v.Index(), Origin: origin(v.Whose(op.ns, op.name, id, r.Generation, r.Number))}, nil
 }
 
 // origin shows an entry of the allocation journal; known: there is one.

@@ -1,22 +1,22 @@
-package service
+package handler
 
 import (
 	"errors"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
-// MaxTexts is how many IDs a request, or a whole batch, gets as texts.
-const MaxTexts = 1000
+func init() {
+	bindComposed(verb.IDNext, machine.KindSeqAlloc, buildNext, composeNext)
+}
 
 func tooManyTexts(n int) *coorddv1.Error {
-	return refuse(coorddv1.CodeCountTooLarge, "%d IDs are too many for one message: at most %d; id.alloc gives ranges", n, MaxTexts)
+	return Errorf(coorddv1.CodeCountTooLarge, "%d IDs are too many for one message: at most %d; id.alloc gives ranges", n, verb.MaxIDTexts)
 }
 
 // textFormat is how the numbers of a range are written.
@@ -50,29 +50,27 @@ func formatOf(m *coorddv1.IdNextRequest) string {
 	return m.Format
 }
 
-func fillNext(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.IdNextRequest)
+func buildNext(op operation, m *coorddv1.IdNextRequest) (machine.Body, *coorddv1.Error) {
 	name := formatOf(m)
 	f, ok := textFormats[name]
 	switch {
 	case name == idgen.FormatSnowflake, name == idgen.FormatInt53:
-		return badRequest("format %s does not come from a sequence: lease a worker with worker.acquire", name)
+		return nil, BadRequest("format %s does not come from a sequence: lease a worker with worker.acquire", name)
 	case !ok:
-		return badRequest("format %s is none of uuid, uuid7, int, base32, base62, reversed; a snowflake comes from a worker pool", document.Quote(name))
-	case m.Count > MaxTexts:
-		return tooManyTexts(int(m.Count))
+		return nil, BadRequest("format %s is none of uuid, uuid7, int, base32, base62, reversed; a snowflake comes from a worker pool", document.Quote(name))
+	case m.Count > verb.MaxIDTexts:
+		return nil, tooManyTexts(int(m.Count))
 	}
-	if bad := checkV7Name(f.purpose, c.Name); bad != nil {
-		return bad
+	if bad := checkV7Name(f.purpose, op.name); bad != nil {
+		return nil, bad
 	}
-	c.Body = &machine.SeqAlloc{Count: int64(max(1, m.Count)), Purpose: f.purpose, Make: f.purpose != machine.ForUUID7s}
-	return nil
+	return &machine.SeqAlloc{Count: int64(max(1, m.Count)), Purpose: f.purpose, Make: f.purpose != machine.ForUUID7s}, nil
 }
 
 // composeNext writes the IDs of a range. It depends on nothing but the request and the stored answer: a repeat gives the
 // same texts.
-func composeNext(asked proto.Message, r *machine.Reply) (proto.Message, *coorddv1.Error) {
-	x, f := r.Range, textFormats[formatOf(asked.(*coorddv1.IdNextRequest))]
+func composeNext(req *coorddv1.IdNextRequest, r *machine.Reply) (*coorddv1.IdNextReply, *coorddv1.Error) {
+	x, f := r.Range, textFormats[formatOf(req)]
 	m := &coorddv1.IdNextReply{Index: r.Index, Ids: make([]string, 0, x.Count)}
 	for i := range x.Count {
 		id, err := f.write(x.Lo+i*x.Step, x)
@@ -81,7 +79,7 @@ func composeNext(asked proto.Message, r *machine.Reply) (proto.Message, *coorddv
 			if errors.Is(err, idgen.ErrTimeOverflow) {
 				code = coorddv1.CodeTimeOverflow
 			}
-			return nil, refuse(code, "%s", document.SingleLine(strings.TrimPrefix(err.Error(), "idgen: ")))
+			return nil, Errorf(code, "%s", document.SingleLine(strings.TrimPrefix(err.Error(), "idgen: ")))
 		}
 		m.Ids = append(m.Ids, id)
 	}

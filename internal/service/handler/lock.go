@@ -1,13 +1,44 @@
-package service
+package handler
 
 import (
-	"math"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
+)
+
+func init() {
+	bindCommand(verb.LockAcquire, machine.KindLockAcquire, buildAcquire, replyAcquire)
+	bindCommand(verb.LockTake, machine.KindLockTake, buildTake, replyTake)
+	bindCommand(verb.LockAcquireAll, machine.KindLockAcquireAll, buildAcquireAll, replyAcquire)
+	bindCommand(verb.LockCancel, machine.KindLockCancel, buildCancel, replyCancel)
+	bindCommand(verb.LockRelease, machine.KindLockRelease, buildRelease, replyRelease)
+	bindCommand(verb.LockHandOver, machine.KindLockHandOver, buildHandOver, replyHandOver)
+	bindCommand(verb.LockForceRelease, machine.KindLockForceRelease, buildForce, replyForce)
+	bindComposed(verb.LockResize, machine.KindLockResize, buildResize, composeResize)
+	bindRead(verb.LockGet, readLock)
+	bindScan(verb.LockList, readLocks)
+}
+
+// longestWait is far beyond any use and keeps cluster times from overflowing.
+const longestWait = 100 * 365 * 24 * time.Hour
+
+const (
+	// maxShown bounds the holders, and the waiters, that an answer shows of one lock; Lock.holds and Lock.waiting have
+	// the true numbers. A shared lock may have as many holders as there are sessions.
+	maxShown = 100
+	// maxShownBytes bounds each of the two in protobuf: in JSON both together are up to seven times as much, and still
+	// fit into a message.
+	maxShownBytes = 32 << 10
+	// maxShownNames is how many names are shown of a waiter that wants several locks.
+	maxShownNames = 16
 )
 
 // lockRequest is what lock.acquire, lock.acquire-all, lock.take and election.campaign have in common.
@@ -33,15 +64,10 @@ func fillTerms(a *machine.Acquire, m lockRequest, check func(longest int64) (mac
 	if a.MaxHold, bad = nanoseconds("max_hold", m.GetMaxHold()); bad != nil {
 		return bad
 	}
-	if bad = checkMetadata(a.Metadata); bad != nil {
+	if bad = CheckMetadata(a.Metadata); bad != nil {
 		return bad
 	}
 	return refused(check(int64(longestWait)))
-}
-
-func nanoseconds(field string, d *durationpb.Duration) (int64, *coorddv1.Error) {
-	n, bad := duration(field, d, 0)
-	return int64(n), bad
 }
 
 // lockWait reads how long a request wants to wait.
@@ -56,166 +82,257 @@ func lockWait(d *durationpb.Duration) (int64, *coorddv1.Error) {
 	return wait, wrong(machine.CheckWait(wait, int64(longestWait))) // a negative one must not become NoWaitLimit
 }
 
-func fillAcquire(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.LockAcquireRequest)
-	mode, bad := lockMode(m.Mode)
-	if bad != nil {
-		return bad
-	}
-	c.Body = &machine.Acquire{Mode: mode, Count: m.Count, Limit: m.Limit, Reentrant: m.Reentrant}
-	return fillTerms(c.Body.(*machine.Acquire), m, c.Body.(*machine.Acquire).Check)
-}
-
 func lockMode(mode coorddv1.Mode) (machine.Mode, *coorddv1.Error) {
 	switch {
 	case mode == coorddv1.Mode_MODE_UNSPECIFIED:
 		return machine.Exclusive, nil
 	case mode < coorddv1.Mode_EXCLUSIVE || mode > coorddv1.Mode_SEMAPHORE:
-		return 0, badRequest("mode %d is unknown", mode)
+		return 0, BadRequest("mode %d is unknown", mode)
 	}
 	return machine.Mode(mode), nil
 }
 
-// fillTake makes the acquire of a take, and what its session is opened with.
-func fillTake(l *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.LockTakeRequest)
-	ttl, bad := sessionTTL(l, m)
+func buildAcquire(_ operation, m *coorddv1.LockAcquireRequest) (machine.Body, *coorddv1.Error) {
+	mode, bad := lockMode(m.Mode)
 	if bad != nil {
-		return bad
+		return nil, bad
+	}
+	body := &machine.Acquire{Mode: mode, Count: m.Count, Limit: m.Limit, Reentrant: m.Reentrant}
+	return body, fillTerms(body, m, body.Check)
+}
+
+func replyAcquire(op operation, r *machine.Reply) *coorddv1.LockAcquireReply {
+	x := r.Lock
+	m := &coorddv1.LockAcquireReply{Index: r.Index, Fence: x.Fence, Until: x.Until, Position: x.Position}
+	switch x.State {
+	case machine.StateGranted:
+		m.State = coorddv1.LockAcquireReply_GRANTED
+	case machine.StateQueued:
+		m.State = coorddv1.LockAcquireReply_QUEUED
+	case machine.StateCancelled:
+		m.State = coorddv1.LockAcquireReply_CANCELLED
+	}
+	for _, f := range x.Fences {
+		m.Fences = append(m.Fences, &coorddv1.NamedFence{Name: f.Name, Fence: f.Fence, Until: f.Until})
+	}
+	m.Holders = holders(x.Holders, op.node.Now(0))
+	return m
+}
+
+// buildTake makes the acquire of a take, and what its session is opened with.
+func buildTake(op operation, m *coorddv1.LockTakeRequest) (machine.Body, *coorddv1.Error) {
+	ttl, bad := sessionTTL(op.node, m)
+	if bad != nil {
+		return nil, bad
 	}
 	remember, bad := nanoseconds("remember", m.Remember)
 	if bad != nil {
-		return bad
+		return nil, bad
 	}
 	linger, bad := nanoseconds("linger", m.Linger)
 	if bad != nil {
-		return bad
+		return nil, bad
 	}
 	mode, bad := lockMode(m.Mode)
 	if bad != nil {
-		return bad
+		return nil, bad
 	}
-	c.Body = &machine.Take{TTL: ttl, Owner: m.Owner, Nonce: m.Nonce, Remember: remember, Sealed: m.Sealed,
+	body := &machine.Take{TTL: ttl, Owner: m.Owner, Nonce: m.Nonce, Remember: remember, Sealed: m.Sealed,
 		AfterIndex: m.AfterIndex, Fingerprint: m.Fingerprint, Linger: linger, Abandon: m.Abandon,
 		Acquire: machine.Acquire{Mode: mode, Count: m.Count, Limit: m.Limit, Value: m.Value}}
-	if bad := fillTerms(&c.Body.(*machine.Take).Acquire, m, c.Body.(*machine.Take).Check); bad != nil {
-		return bad
+	if bad := fillTerms(&body.Acquire, m, body.Check); bad != nil {
+		return nil, bad
 	}
-	return checkText("owner", m.Owner, machine.MaxOwnerBytes)
+	return body, checkText("owner", m.Owner, machine.MaxOwnerBytes)
 }
 
-func fillAcquireAll(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.LockAcquireAllRequest)
-	c.Body = &machine.AcquireAll{Names: m.Names}
-	return fillTerms(&c.Body.(*machine.AcquireAll).Acquire, m, c.Body.(*machine.AcquireAll).Check)
+// replyTake has what is told of an opened session, and of an acquire.
+func replyTake(op operation, r *machine.Reply) *coorddv1.LockTakeReply {
+	x, t, a := r.Session, r.Take, replyAcquire(op, r)
+	m := &coorddv1.LockTakeReply{Index: r.Index, Session: x.ID, Ttl: durationOf(x.TTL), Now: x.Now, Deadline: x.Deadline,
+		State: a.State, Fence: a.Fence, Until: a.Until, Position: a.Position, Holders: a.Holders,
+		Sealed: t.Sealed, Repeated: t.Repeated, Ended: t.Ended}
+	if !t.Repeated {
+		m.Secret, m.SafeFor = op.secret, safeFor(op.node, x)
+	}
+	return m
 }
 
-// fillCampaign makes an acquire of it: an election is a lock whose hold has a value.
-func fillCampaign(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.ElectionCampaignRequest)
-	c.Body = &machine.Acquire{Mode: machine.Exclusive, Value: m.Value}
-	return fillTerms(c.Body.(*machine.Acquire), m, c.Body.(*machine.Acquire).Check)
+func buildAcquireAll(_ operation, m *coorddv1.LockAcquireAllRequest) (machine.Body, *coorddv1.Error) {
+	body := &machine.AcquireAll{Names: m.Names}
+	return body, fillTerms(&body.Acquire, m, body.Check)
+}
+
+func buildCancel(_ operation, m *coorddv1.LockCancelRequest) (machine.Body, *coorddv1.Error) {
+	if m.Ticket == 0 {
+		return nil, BadRequest("ticket is missing: it is the seq of the acquire")
+	}
+	return &machine.Cancel{Ticket: m.Ticket}, nil
+}
+
+func replyCancel(_ operation, r *machine.Reply) *coorddv1.LockCancelReply {
+	m := &coorddv1.LockCancelReply{Index: r.Index, Fence: r.Lock.Fence, State: coorddv1.LockCancelReply_CANCELLED}
+	if r.Lock.State == machine.StateAlreadyGranted {
+		m.State = coorddv1.LockCancelReply_ALREADY_GRANTED
+	}
+	return m
+}
+
+func buildRelease(_ operation, m *coorddv1.LockReleaseRequest) (machine.Body, *coorddv1.Error) {
+	if m.Fence == 0 {
+		return nil, BadRequest("fence is missing: it came with the grant")
+	}
+	return &machine.Release{Fence: m.Fence}, nil
+}
+
+func replyRelease(_ operation, r *machine.Reply) *coorddv1.LockReleaseReply {
+	return &coorddv1.LockReleaseReply{Index: r.Index, State: coorddv1.LockReleaseReply_RELEASED, Remaining: r.Lock.Entries}
+}
+
+func buildHandOver(_ operation, m *coorddv1.LockHandOverRequest) (machine.Body, *coorddv1.Error) {
+	switch {
+	case m.Fence == 0:
+		return nil, BadRequest("fence is missing: it is that of the hold that is to be handed over")
+	case m.To == 0:
+		return nil, BadRequest("to is missing: it is the session of the waiter that shall have the lock")
+	}
+	return &machine.HandOver{Fence: m.Fence, To: m.To}, nil
+}
+
+func replyHandOver(_ operation, r *machine.Reply) *coorddv1.LockHandOverReply {
+	m := &coorddv1.LockHandOverReply{Index: r.Index, State: coorddv1.LockHandOverReply_HANDED_OVER, Fence: r.Lock.Fence}
+	if r.Lock.State == machine.StateAsked {
+		m.State = coorddv1.LockHandOverReply_ASKED
+	}
+	return m
+}
+
+func buildForce(_ operation, m *coorddv1.LockForceReleaseRequest) (machine.Body, *coorddv1.Error) {
+	if m.Fence == 0 {
+		return nil, BadRequest("fence is missing: name the fence that lock.get showed")
+	}
+	if bad := checkText("reason", m.Reason, machine.MaxReasonBytes); bad != nil {
+		return nil, bad
+	}
+	return &machine.Force{Fence: m.Fence, Reason: m.Reason, Now: m.Now}, nil
+}
+
+func replyForce(_ operation, r *machine.Reply) *coorddv1.LockReleaseReply {
+	m := &coorddv1.LockReleaseReply{Index: r.Index, State: coorddv1.LockReleaseReply_RELEASED}
+	if r.Lock.State == machine.StateDelayed {
+		m.State = coorddv1.LockReleaseReply_DELAYED
+	}
+	return m
+}
+
+func buildResize(_ operation, m *coorddv1.LockResizeRequest) (machine.Body, *coorddv1.Error) {
+	return &machine.LockResize{Limit: m.Limit}, wrong(machine.CheckLimit(m.Limit))
+}
+
+func composeResize(req *coorddv1.LockResizeRequest, r *machine.Reply) (*coorddv1.LockResizeReply, *coorddv1.Error) {
+	return &coorddv1.LockResizeReply{Index: r.Index, Limit: req.Limit}, nil
+}
+
+func readLock(op operation, v *machine.View, r *coorddv1.LockGetRequest) (*coorddv1.LockGetReply, *coorddv1.Error) {
+	if bad := reached(v, r.MinIndex); bad != nil {
+		return nil, bad
+	}
+	x, ok := v.Lock(op.ns, op.name)
+	if !ok {
+		x = machine.LockInfo{Namespace: op.ns, Name: op.name}
+	}
+	if fence := r.Fence; fence != 0 {
+		if h, ok := v.Holder(op.ns, op.name, fence); ok {
+			rest := slices.DeleteFunc(x.Holders, func(o machine.HolderInfo) bool { return o.Fence == fence })
+			x.Holders = slices.Insert(rest, 0, h)
+		}
+	}
+	return &coorddv1.LockGetReply{Index: v.Index(), Now: op.now, Lock: lockMessage(&x, op.now)}, nil
+}
+
+func readLocks(op operation, v *machine.View, r *coorddv1.LockListRequest) (*coorddv1.LockListReply, *coorddv1.Error) {
+	if bad := reached(v, r.MinIndex); bad != nil {
+		return nil, bad
+	}
+	if r.Order < coorddv1.LockListRequest_NAME || r.Order > coorddv1.LockListRequest_AGE {
+		return nil, BadRequest("order %d is unknown", r.Order)
+	}
+	order := machine.LockOrder(r.Order)
+	selected := r.Prefix
+	if r.Elections || order != machine.ByName {
+		selected += fmt.Sprintf("\x00%d %t", order, r.Elections)
+	}
+	p, bad := op.page(selected, r.PageSize, r.PageToken)
+	if bad != nil {
+		return nil, bad
+	}
+	after, ok := lockPlace(order, p.after)
+	if !ok {
+		return nil, wrongToken()
+	}
+	found := v.Locks(machine.LockQuery{Namespace: op.ns, Prefix: r.Prefix, Elections: r.Elections, Order: order, After: after, Limit: p.size + 1})
+	m := &coorddv1.LockListReply{Index: v.Index(), Now: op.now}
+	m.Locks, m.NextPageToken = paginate(&p, found, func(x *machine.LockInfo) *coorddv1.Lock { return lockMessage(x, op.now) },
+		func(x *machine.LockInfo) string { return placeText(order, x) })
+	return m, nil
+}
+
+// lockPlace reads where a list of locks goes on; placeText is the reverse. By name it is the name alone.
+func lockPlace(order machine.LockOrder, text string) (after machine.LockPlace, ok bool) {
+	if order == machine.ByName || text == "" {
+		return machine.LockPlace{Name: text}, true
+	}
+	if len(text) <= 8 {
+		return after, false
+	}
+	return machine.LockPlace{Rank: binary.BigEndian.Uint64([]byte(text)), Name: text[8:]}, true
+}
+
+func placeText(order machine.LockOrder, x *machine.LockInfo) string {
+	if order == machine.ByName {
+		return x.Name
+	}
+	return string(binary.BigEndian.AppendUint64(nil, x.Rank)) + x.Name
+}
+
+func lockMessage(x *machine.LockInfo, now int64) *coorddv1.Lock {
+	m := &coorddv1.Lock{Name: x.Name, State: coorddv1.Lock_HELD, Waiting: x.Waiting, Limit: x.Limit, InUse: x.InUse,
+		Holds: x.Holds, Holders: holders(x.Holders, now)}
+	switch {
+	case len(x.Holders) == 0:
+		m.State = coorddv1.Lock_FREE
+	case x.Delayed:
+		m.State = coorddv1.Lock_DELAYED
+		m.DelayedFor = durationOf(max(0, x.Until-now))
+	}
+	room := maxShownBytes
+	for i := range x.Queue[:min(len(x.Queue), maxShown)] {
+		w := &x.Queue[i]
+		shown := &coorddv1.Waiter{Session: w.Session, Owner: w.Owner, Ticket: w.Ticket, Mode: coorddv1.Mode(w.Mode), Since: w.Since,
+			Count: w.Count, Names: w.Names[:min(len(w.Names), maxShownNames)]}
+		if room -= proto.Size(shown); room < 0 {
+			break
+		}
+		m.Queue = append(m.Queue, shown)
+	}
+	return m
+}
+
+// holders shows the first holders of a lock.
+func holders(all []machine.HolderInfo, now int64) (shown []*coorddv1.Holder) {
+	room := maxShownBytes
+	for i := range all[:min(len(all), maxShown)] {
+		h := holder(&all[i], now)
+		if room -= proto.Size(h); room < 0 {
+			break
+		}
+		shown = append(shown, h)
+	}
+	return shown
 }
 
 // holder shows a hold.
 func holder(h *machine.HolderInfo, now int64) *coorddv1.Holder {
 	return &coorddv1.Holder{Session: h.Session, Owner: h.Owner, Fence: h.Fence, Mode: coorddv1.Mode(h.Mode), Count: h.Count,
 		Since: h.Since, ExpiresIn: durationOf(max(0, h.Deadline-now)), Metadata: h.Metadata, Until: h.Until, Delayed: h.Delayed, Value: h.Value}
-}
-
-func fillCancel(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.LockCancelRequest)
-	if m.Ticket == 0 {
-		return badRequest("ticket is missing: it is the seq of the acquire")
-	}
-	c.Body = &machine.Cancel{Ticket: m.Ticket}
-	return nil
-}
-
-func fillRelease(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.LockReleaseRequest)
-	if m.Fence == 0 {
-		return badRequest("fence is missing: it came with the grant")
-	}
-	c.Body = &machine.Release{Fence: m.Fence}
-	return nil
-}
-
-func fillHandOver(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.LockHandOverRequest)
-	switch {
-	case m.Fence == 0:
-		return badRequest("fence is missing: it is that of the hold that is to be handed over")
-	case m.To == 0:
-		return badRequest("to is missing: it is the session of the waiter that shall have the lock")
-	}
-	c.Body = &machine.HandOver{Fence: m.Fence, To: m.To}
-	return nil
-}
-
-func fillForce(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.LockForceReleaseRequest)
-	if m.Fence == 0 {
-		return badRequest("fence is missing: name the fence that lock.get showed")
-	}
-	if bad := checkText("reason", m.Reason, machine.MaxReasonBytes); bad != nil {
-		return bad
-	}
-	c.Body = &machine.Force{Fence: m.Fence, Reason: m.Reason, Now: m.Now}
-	return nil
-}
-
-func fillProclaim(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.ElectionProclaimRequest)
-	if m.Fence == 0 {
-		return badRequest("fence is missing: it came with the grant")
-	}
-	c.Body = &machine.Proclaim{Fence: m.Fence, Value: m.Value}
-	return refused(machine.CodeTooLarge, machine.CheckValue(m.Value))
-}
-
-func fillBarrierWait(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.BarrierWaitRequest)
-	wait, bad := lockWait(m.Wait)
-	if bad == nil {
-		bad = wrong(machine.CheckParties(m.Parties))
-	}
-	c.Body = &machine.BarrierWait{Parties: m.Parties, Wait: wait}
-	return bad
-}
-
-// checkLatch bounds a latch's count, and what is taken from it.
-func checkLatch(field string, n uint64) *coorddv1.Error {
-	if n > math.MaxInt64 {
-		return badRequest("%s %d is out of range: 0 to %d", field, n, int64(math.MaxInt64))
-	}
-	return nil
-}
-
-func fillResize(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.LockResizeRequest)
-	c.Body = &machine.LockResize{Limit: m.Limit}
-	return wrong(machine.CheckLimit(m.Limit))
-}
-
-func composeResize(asked proto.Message, r *machine.Reply) (proto.Message, *coorddv1.Error) {
-	return &coorddv1.LockResizeReply{Index: r.Index, Limit: asked.(*coorddv1.LockResizeRequest).Limit}, nil
-}
-
-func fillLatchSet(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.LatchSetRequest)
-	c.Body = &machine.LatchSet{Count: m.Count}
-	return checkLatch("count", m.Count)
-}
-
-func fillLatchCountDown(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.LatchCountDownRequest)
-	c.Body = &machine.LatchCountDown{N: m.N}
-	return checkLatch("n", m.N)
-}
-
-func fillLatchWait(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	wait, bad := lockWait(pm.(*coorddv1.LatchWaitRequest).Wait)
-	c.Body = &machine.LatchWait{Wait: wait}
-	return bad
 }

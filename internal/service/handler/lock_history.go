@@ -1,16 +1,19 @@
-package service
+package handler
 
 import (
 	"math"
 	"sort"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/ring"
+	"github.com/coordd/coordd/internal/verb"
 )
+
+func init() {
+	bindScan(verb.LockChanges, readChanges)
+}
 
 // What a member remembers of transitions: so many, in so much memory.
 const (
@@ -34,20 +37,21 @@ func (p place) before(o place) bool {
 	return p.index < o.index || p.index == o.index && p.ordinal < o.ordinal
 }
 
-// history has the last transitions of all locks. A new leader tells those once more that the old one may not have told, and lock.changes
+// History has the last transitions of all locks. A new leader tells those once more that the old one may not have told, and lock.changes
 // is answered from it. A copy stays what it is.
-type history struct {
+type History struct {
 	changes ring.Buffer[machine.Change]
 	bytes   int
 	gone    place // what is behind it is remembered
 }
 
-// newHistory begins behind an entry.
-func newHistory(index uint64) history {
-	return history{changes: ring.New[machine.Change](historyLength), gone: allOf(index)}
+// NewHistory begins behind an entry.
+func NewHistory(index uint64) History {
+	return History{changes: ring.New[machine.Change](historyLength), gone: allOf(index)}
 }
 
-func (h *history) add(changes []machine.Change) {
+// Add appends transitions and evicts the oldest ones beyond the bounds.
+func (h *History) Add(changes []machine.Change) {
 	for i := range changes {
 		c := &changes[i]
 		h.bytes += changeBytes(c)
@@ -66,12 +70,12 @@ func changeBytes(c *machine.Change) int {
 }
 
 // first returns which is the first one that passes; those behind it do too.
-func (h *history) first(passes func(*machine.Change) bool) int {
+func (h *History) first(passes func(*machine.Change) bool) int {
 	return sort.Search(h.changes.Len(), func(i int) bool { return passes(h.changes.At(i)) })
 }
 
-// since returns those that are not older than a cluster time, oldest first.
-func (h *history) since(t int64) (found []machine.Change) {
+// Since returns those that are not older than a cluster time, oldest first.
+func (h *History) Since(t int64) (found []machine.Change) {
 	for i := h.first(func(c *machine.Change) bool { return c.At >= t }); i < h.changes.Len(); i++ {
 		found = append(found, *h.changes.At(i))
 	}
@@ -79,7 +83,7 @@ func (h *history) since(t int64) (found []machine.Change) {
 }
 
 // behind returns the first transitions of a namespace's locks behind a place, oldest first, and whether none is forgotten.
-func (h *history) behind(p place, ns, prefix string, limit int) (found []*machine.Change, complete bool) {
+func (h *History) behind(p place, ns, prefix string, limit int) (found []*machine.Change, complete bool) {
 	for i := h.first(func(c *machine.Change) bool { return p.before(placeOf(c)) }); i < h.changes.Len() && len(found) < limit; i++ {
 		if c := h.changes.At(i); c.Namespace == ns && strings.HasPrefix(c.Name, prefix) {
 			found = append(found, c)
@@ -88,28 +92,39 @@ func (h *history) behind(p place, ns, prefix string, limit int) (found []*machin
 	return found, !p.before(h.gone)
 }
 
-func readChanges(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
-	r := q.request.(*coorddv1.LockChangesRequest)
+func readChanges(op operation, v *machine.View, r *coorddv1.LockChangesRequest) (*coorddv1.LockChangesReply, *coorddv1.Error) {
 	after := place{r.AfterIndex, r.AfterOrdinal}
 	switch {
 	case r.AfterOrdinal == 0:
 		after = allOf(r.AfterIndex)
 	case r.AfterIndex == 0:
-		return nil, badRequest("after_ordinal goes with after_index: both are those of the last transition that is known")
+		return nil, BadRequest("after_ordinal goes with after_index: both are those of the last transition that is known")
 	}
-	p, bad := q.page(r.Prefix, r.PageSize, "")
+	p, bad := op.page(r.Prefix, r.PageSize, "")
 	if bad != nil {
 		return nil, bad
 	}
 	m := &coorddv1.LockChangesReply{Index: v.Index()}
-	found, complete := q.past.behind(after, q.ns, p.prefix, p.size+1)
+	found, complete := op.history.behind(after, op.ns, p.prefix, p.size+1)
 	m.Complete = complete && r.AfterIndex <= m.Index // else it is a place in another history
 	for i, c := range found {
-		t := changeMessage(c)
+		t := ChangeMessage(c)
 		if m.More = i == p.size || !p.fits(t, i == 0); m.More {
 			break
 		}
 		m.Changes = append(m.Changes, t)
 	}
 	return m, nil
+}
+
+func transition(t *machine.Transition) *coorddv1.Transition {
+	return &coorddv1.Transition{Number: t.Number, Kind: coorddv1.Transition_Kind(t.Kind), At: t.At, Index: t.Index, Session: t.Session,
+		Owner: t.Owner, Ticket: t.Ticket, Fence: t.Fence, Mode: coorddv1.Mode(t.Mode), Count: t.Count, Until: t.Until, Reason: t.Reason}
+}
+
+// ChangeMessage is a transition with its lock and its place.
+func ChangeMessage(c *machine.Change) *coorddv1.Transition {
+	m := transition(&c.Transition)
+	m.Name, m.Value, m.Ordinal = c.Name, c.Value, c.Ordinal
+	return m
 }

@@ -1,4 +1,4 @@
-package service
+package handler
 
 import (
 	"fmt"
@@ -27,10 +27,10 @@ func placesOf(found []*machine.Change) string {
 
 func TestHistoryGoesOnBehindAPlace(t *testing.T) {
 	t.Parallel()
-	h := newHistory(4)
-	h.add(changesAt(5, "a", "b", "a/1"))
-	h.add(changesAt(7, "a"))
-	h.add([]machine.Change{{Namespace: "other", Name: "a", Ordinal: 1, Transition: machine.Transition{Index: 8, At: 80}}})
+	h := NewHistory(4)
+	h.Add(changesAt(5, "a", "b", "a/1"))
+	h.Add(changesAt(7, "a"))
+	h.Add([]machine.Change{{Namespace: "other", Name: "a", Ordinal: 1, Transition: machine.Transition{Index: 8, At: 80}}})
 	for _, tc := range []struct {
 		after    place
 		prefix   string
@@ -53,7 +53,7 @@ func TestHistoryGoesOnBehindAPlace(t *testing.T) {
 			t.Errorf("behind %v with %q: %s, complete %t; want %s, %t", tc.after, tc.prefix, got, complete, tc.want, tc.complete)
 		}
 	}
-	if got := h.since(70); len(got) != 2 || got[0].Index != 7 || got[1].Index != 8 {
+	if got := h.Since(70); len(got) != 2 || got[0].Index != 7 || got[1].Index != 8 {
 		t.Errorf("since 70: %v", got)
 	}
 }
@@ -65,12 +65,12 @@ func TestHistoryIsBounded(t *testing.T) {
 		"many":  {0, historyLength, historyLength},
 		"large": {4096, historyBytes / 4096, historyBytes/4096 - 100},
 	} {
-		h := newHistory(0)
+		h := NewHistory(0)
 		last := uint64(2*historyLength + 3)
 		for i := range last {
 			c := changesAt(i+1, "a")
 			c[0].Value = make([]byte, tc.value)
-			h.add(c)
+			h.Add(c)
 		}
 		n := h.changes.Len()
 		if n > tc.most || n < tc.least || h.bytes > historyBytes {

@@ -1,28 +1,31 @@
-package service
+package handler
 
 import (
 	"fmt"
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
 )
+
+func init() {
+	bindRead(verb.LockWhy, readWhy)
+}
 
 // maxExplained bounds the holders and the waiters that an explanation tells of, each in a sentence of its own.
 const maxExplained = 10
 
 // readWhy shows a lock with what happened to it last, and says in words who is in the way of whom.
-func readWhy(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
-	x, ok := v.Lock(q.ns, q.name)
+func readWhy(op operation, v *machine.View, _ *coorddv1.LockWhyRequest) (*coorddv1.LockWhyReply, *coorddv1.Error) {
+	x, ok := v.Lock(op.ns, op.name)
 	if !ok {
-		x = machine.LockInfo{Namespace: q.ns, Name: q.name}
+		x = machine.LockInfo{Namespace: op.ns, Name: op.name}
 	}
-	past := v.Timeline(q.ns, q.name)
-	m := &coorddv1.LockWhyReply{Index: v.Index(), Now: q.now, Lock: lockMessage(&x, q.now), Explanation: explain(&x, past, q.now),
+	past := v.Timeline(op.ns, op.name)
+	m := &coorddv1.LockWhyReply{Index: v.Index(), Now: op.now, Lock: lockMessage(&x, op.now), Explanation: explain(&x, past, op.now),
 		EvictedIndex: v.EvictedIndex()}
 	for i := range past {
 		m.Timeline = append(m.Timeline, transition(&past[i]))

@@ -1,32 +1,25 @@
-package service
+package handler
 
 import (
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/pkg/idgen"
+	"github.com/coordd/coordd/internal/verb"
 )
 
-// surroundings is what a read may know beside the state.
-type surroundings interface {
-	readClock(now int64, seen idgen.Clock) leaderClock
-	// allKnow reports whether every member can apply commands of a kind.
-	allKnow(machine.Kind) bool
-}
-
-func (s *Service) allKnow(kind machine.Kind) bool {
-	c := machine.Command{Kind: kind}
-	return s.versionFor([]machine.Command{c}) >= c.Version()
+func init() {
+	bindCommand(verb.LockDone, machine.KindLockDone, buildDone, replyDone)
+	bindCommand(verb.LockUnmark, machine.KindLockUnmark, buildUnmark, replyUnmark)
+	bindRead(verb.LockOnce, readOnce)
+	bindScan(verb.LockMarks, readMarks)
 }
 
 // readOnce says how the job of a key stands. Whoever is about to begin it is refused for all that would keep it from being marked.
-func readOnce(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
-	r := q.request.(*coorddv1.LockOnceRequest)
-	key, warning, bad := jobKey(r, q.node.readClock(q.now, v.Clock()))
+func readOnce(op operation, v *machine.View, r *coorddv1.LockOnceRequest) (*coorddv1.LockOnceReply, *coorddv1.Error) {
+	key, warning, bad := jobKey(r, readClock(op.node, op.now, v.Clock()))
 	if bad == nil {
 		_, bad = keepOf(key, r.Keep)
 	}
@@ -34,20 +27,20 @@ func readOnce(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
 		return nil, bad
 	}
 	m := &coorddv1.LockOnceReply{Index: v.Index(), Key: key, Warning: warning}
-	if k, done := v.Mark(q.ns, q.name, key); done {
-		m.Mark = markMessage(&k, q.now)
+	if k, done := v.Mark(op.ns, op.name, key); done {
+		m.Mark = markMessage(&k, op.now)
 		return m, nil
 	}
 	if r.Fence != 0 {
-		if bad := refused(v.MayBegin(q.ns, q.name, r.Fence)); bad != nil {
+		if bad := refused(v.MayBegin(op.ns, op.name, r.Fence)); bad != nil {
 			return nil, bad
 		}
-		if !q.node.allKnow(machine.KindLockDone) {
-			return nil, tooNew(&verb{name: q.verb})
+		if !op.node.Supports(machine.KindLockDone) {
+			return nil, NeedsUpgrade(op.verb)
 		}
 	}
-	if l, _ := v.Lock(q.ns, q.name); len(l.Holders) == 1 && !l.Delayed && l.Holders[0].Metadata[coorddv1.OnceMetadata] == key {
-		m.Running = holder(&l.Holders[0], q.now)
+	if l, _ := v.Lock(op.ns, op.name); len(l.Holders) == 1 && !l.Delayed && l.Holders[0].Metadata[coorddv1.OnceMetadata] == key {
+		m.Running = holder(&l.Holders[0], op.now)
 	}
 	return m, nil
 }
@@ -57,47 +50,43 @@ func markMessage(k *machine.Mark, now int64) *coorddv1.Mark {
 		DoneAt: timestamppb.New(time.Unix(0, k.Wall)), ExpiresIn: durationOf(max(0, k.Until-now))}
 }
 
-func readMarks(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
-	r := q.request.(*coorddv1.LockMarksRequest)
-	p, bad := q.page(r.Prefix, r.PageSize, r.PageToken)
+func readMarks(op operation, v *machine.View, r *coorddv1.LockMarksRequest) (*coorddv1.LockMarksReply, *coorddv1.Error) {
+	p, bad := op.page(r.Prefix, r.PageSize, r.PageToken)
 	if bad != nil {
 		return nil, bad
 	}
 	m := &coorddv1.LockMarksReply{Index: v.Index()}
-	m.Marks, m.NextPageToken = fill(&p, v.Marks(q.ns, p.prefix, p.after, p.size+1),
-		func(k *machine.Mark) *coorddv1.Mark { return markMessage(k, q.now) }, (*machine.Mark).Place)
+	m.Marks, m.NextPageToken = paginate(&p, v.Marks(op.ns, p.prefix, p.after, p.size+1),
+		func(k *machine.Mark) *coorddv1.Mark { return markMessage(k, op.now) }, (*machine.Mark).Place)
 	return m, nil
 }
 
-func fillDone(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.LockDoneRequest)
+func buildDone(_ operation, m *coorddv1.LockDoneRequest) (machine.Body, *coorddv1.Error) {
 	if m.Fence == 0 {
-		return badRequest("fence is missing: it came with the grant")
+		return nil, BadRequest("fence is missing: it came with the grant")
 	}
 	keep, bad := keepOf(m.Key, m.Keep)
 	if bad != nil {
-		return bad
+		return nil, bad
 	}
-	c.Body = &machine.Done{Fence: m.Fence, Key: m.Key, Keep: keep}
-	return wrong(machine.CheckKey(m.Key))
+	return &machine.Done{Fence: m.Fence, Key: m.Key, Keep: keep}, wrong(machine.CheckKey(m.Key))
 }
 
-func replyDone(_ *Service, _ *call, r *machine.Reply) proto.Message {
+func replyDone(_ operation, r *machine.Reply) *coorddv1.LockDoneReply {
 	return &coorddv1.LockDoneReply{Index: r.Index, Fence: r.Lock.Fence}
 }
 
-func fillUnmark(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.LockUnmarkRequest)
-	c.Body = &machine.Unmark{Key: m.Key}
+func buildUnmark(_ operation, m *coorddv1.LockUnmarkRequest) (machine.Body, *coorddv1.Error) {
+	body := &machine.Unmark{Key: m.Key}
 	switch {
 	case !m.All:
-		return wrong(machine.CheckKey(m.Key))
+		return body, wrong(machine.CheckKey(m.Key))
 	case m.Key != "":
-		return badRequest("the mark of a key is deleted, or all: not both")
+		return nil, BadRequest("the mark of a key is deleted, or all: not both")
 	}
-	return nil
+	return body, nil
 }
 
-func replyUnmark(_ *Service, _ *call, r *machine.Reply) proto.Message {
+func replyUnmark(_ operation, r *machine.Reply) *coorddv1.LockUnmarkReply {
 	return &coorddv1.LockUnmarkReply{Index: r.Index, Deleted: r.Lock.Entries}
 }

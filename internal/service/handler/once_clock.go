@@ -1,4 +1,4 @@
-package service
+package handler
 
 import (
 	"time"
@@ -22,19 +22,9 @@ type leaderClock struct {
 	base idgen.Clock // the reading at the start of this leadership, if any
 }
 
-// recordClock records the wall clock at the start of a leadership.
-func (s *Service) recordClock() {
-	if now, ok := s.node.ClusterTime(); ok {
-		s.clockBase.Store(&idgen.Clock{Wall: s.cfg.WallClock().UnixNano(), At: now})
-	}
-}
-
-func (s *Service) readClock(now int64, seen idgen.Clock) leaderClock {
-	c := leaderClock{wall: s.cfg.WallClock(), now: now, seen: seen}
-	if base := s.clockBase.Load(); base != nil {
-		c.base = *base
-	}
-	return c
+func readClock(n Node, now int64, seen idgen.Clock) leaderClock {
+	wall, base := n.WallClock()
+	return leaderClock{wall: wall, now: now, seen: seen, base: base}
 }
 
 // checkJump rejects a clock that has moved against cluster time, in either direction: by more than tolerance during this leadership,
@@ -51,7 +41,7 @@ func (c leaderClock) checkAgainst(earlier idgen.Clock, tolerance time.Duration) 
 	if !earlier.Seen() || c.wall.Sub(expected).Abs() <= tolerance {
 		return nil
 	}
-	return refuse(coorddv1.CodeTimeOverflow, "the leader's clock has jumped: it reads %s, but should read %s, give or take %v; "+
+	return Errorf(coorddv1.CodeTimeOverflow, "the leader's clock has jumped: it reads %s, but should read %s, give or take %v; "+
 		"correct the clock, or run `coordd worker accept-clock` if it is correct", clockText(c.wall), clockText(expected), tolerance)
 }
 
@@ -59,7 +49,7 @@ func (c leaderClock) checkCaller(caller time.Time, tolerance time.Duration) *coo
 	if c.wall.Sub(caller).Abs() <= tolerance {
 		return nil
 	}
-	return refuse(coorddv1.CodeTimeOverflow, "the caller's clock reads %s and the leader's clock reads %s, but they may differ by at most %v; correct the wrong clock",
+	return Errorf(coorddv1.CodeTimeOverflow, "the caller's clock reads %s and the leader's clock reads %s, but they may differ by at most %v; correct the wrong clock",
 		clockText(caller), clockText(c.wall), tolerance)
 }
 

@@ -1,4 +1,4 @@
-package service
+package handler
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/schedule"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
@@ -20,7 +21,6 @@ const (
 	keptPeriods = 10
 	keptAtLeast = time.Hour
 
-	longestPeriod = 365 * 24 * time.Hour
 	// periodLead is how long before its round time a period begins. Jobs are started at round times, by clocks that are a little
 	// early or late, and all of these starts have to fall into one period: this is as far from each fifth minute as can be.
 	periodLead = 150 * time.Second
@@ -35,15 +35,15 @@ const (
 func jobKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string, bad *coorddv1.Error) {
 	switch {
 	case r.Key != "" && r.Per != nil:
-		bad = badRequest("a job has a key, or per takes one from the clock: not both")
+		bad = BadRequest("a job has a key, or per takes one from the clock: not both")
 	case r.Cron != "" && (r.Key != "" || r.Per != nil):
-		bad = badRequest("cron cannot be combined with key or per")
+		bad = BadRequest("cron cannot be combined with key or per")
 	case r.Cron == "" && (r.Timezone != "" || r.Elapsed != nil):
-		bad = badRequest("timezone and elapsed require cron")
+		bad = BadRequest("timezone and elapsed require cron")
 	case r.Time != nil && r.Cron == "" && r.Per == nil:
-		bad = badRequest("time requires cron or per")
+		bad = BadRequest("time requires cron or per")
 	case r.Time != nil && !r.Time.IsValid():
-		bad = badRequest("time is out of range")
+		bad = BadRequest("time is out of range")
 	case r.Cron != "":
 		key, bad = cronKey(r, clock)
 	case r.Per != nil:
@@ -59,14 +59,14 @@ func jobKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string
 func cronKey(r *coorddv1.LockOnceRequest, clock leaderClock) (string, *coorddv1.Error) {
 	s, err := schedule.Parse(r.Cron, r.Timezone)
 	if err != nil {
-		return "", badRequest("%v", err)
+		return "", BadRequest("%v", err)
 	}
-	elapsed, bad := duration("elapsed", r.Elapsed, 0)
+	elapsed, bad := Duration("elapsed", r.Elapsed, 0)
 	if bad != nil {
 		return "", bad
 	}
-	if elapsed < 0 || elapsed > longestPeriod {
-		return "", badRequest("elapsed %v is out of range: 0s to %v", elapsed, longestPeriod)
+	if elapsed < 0 || elapsed > verb.MaxPeriod {
+		return "", BadRequest("elapsed %v is out of range: 0s to %v", elapsed, verb.MaxPeriod)
 	}
 	now := clock.wall
 	if r.Time != nil {
@@ -83,12 +83,12 @@ func cronKey(r *coorddv1.LockOnceRequest, clock leaderClock) (string, *coorddv1.
 }
 
 func perKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string, bad *coorddv1.Error) {
-	per, bad := duration("per", r.Per, 0)
+	per, bad := Duration("per", r.Per, 0)
 	if bad != nil {
 		return "", "", bad
 	}
-	if per < time.Second || per > longestPeriod || per%time.Second != 0 {
-		return "", "", badRequest("per %v is out of range: whole seconds from 1s to %v", per, longestPeriod)
+	if per < time.Second || per > verb.MaxPeriod || per%time.Second != 0 {
+		return "", "", BadRequest("per %v is out of range: whole seconds from 1s to %v", per, verb.MaxPeriod)
 	}
 	if r.Time != nil && clock.seen.At < clock.base.At && clock.checkCaller(r.Time.AsTime(), maxCallerSkew) == nil {
 		clock.seen = idgen.Clock{} // the caller confirms that an outage, not a jump, lies between the two leaderships
@@ -146,16 +146,16 @@ func lengthOf(key string) (length time.Duration, scheduled bool) {
 // keepOf returns how long the mark of a key is kept.
 func keepOf(key string, d *durationpb.Duration) (int64, *coorddv1.Error) {
 	length, scheduled := lengthOf(key)
-	usual, period := usualKeep, min(length, longestPeriod)
+	usual, period := usualKeep, min(length, verb.MaxPeriod)
 	if period != 0 {
 		usual = max(keptPeriods*period, keptAtLeast)
 	}
-	keep, bad := duration("keep", d, usual)
+	keep, bad := Duration("keep", d, usual)
 	if bad != nil {
 		return 0, bad
 	}
 	if !scheduled && period != 0 && keep < period {
-		return 0, badRequest("keep %v is shorter than the period of %v, in which the job would run again", keep, period)
+		return 0, BadRequest("keep %v is shorter than the period of %v, in which the job would run again", keep, period)
 	}
 	if bad := wrong(machine.CheckKeep(int64(keep))); bad != nil {
 		return 0, bad

@@ -1,7 +1,6 @@
-package service
+package handler
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +9,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
@@ -92,22 +93,6 @@ func TestPeriodKeyRejectsAClockThatJumped(t *testing.T) {
 	}
 }
 
-func TestLeaderRejectsItsJumpedClockUntilItIsAccepted(t *testing.T) {
-	t.Parallel()
-	b := newBench(t, Limits{}, Timing{})
-	requests := []string{`{"per":"86400s"}`, `{"cron":"0 2 * * *"}`}
-	b.node.skew.Add(int64(24 * time.Hour))
-	for _, r := range requests {
-		b.ask("lock.once.x", r).Coded(t, "TIME_OVERFLOW")
-	}
-	b.admin("worker.accept-clock", fmt.Sprintf(`{"clock":%q}`, clockText(b.node.wall())))
-	for _, r := range requests {
-		if a := b.ask("lock.once.x", r); !strings.HasSuffix(a.Str("key"), "/24h") {
-			t.Errorf("%s: %v", r, a)
-		}
-	}
-}
-
 func TestPeriodKeyWarnsNearABoundary(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -122,5 +107,29 @@ func TestPeriodKeyWarnsNearABoundary(t *testing.T) {
 		if bad != nil || strings.Contains(warning, "period boundary") != c.warns {
 			t.Errorf("%+v: %q, %v", c, warning, bad)
 		}
+	}
+}
+
+func TestStartsAroundARoundTimeAreOfOnePeriod(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+	monday := time.Date(2026, 12, 21, 0, 0, 0, 0, time.UTC).In(time.FixedZone("", 19800))
+	for _, per := range []time.Duration{5 * time.Minute, time.Hour, day, 7 * day} {
+		for at := monday; at.Sub(monday) <= day; at = at.Add(5 * time.Minute) {
+			early, late := periodKey(at.Add(-2*time.Minute), per), periodKey(at.Add(2*time.Minute), per)
+			if next := periodKey(at.Add(per-2*time.Minute), per); early != late || next == late {
+				t.Fatalf("at %v: %s, %s, then %s", at, early, late, next)
+			}
+		}
+	}
+	for length, kept := range map[string]time.Duration{"10s": time.Hour, "10m": 100 * time.Minute, "1h30m": 15 * time.Hour, "24h": 10 * day, "168h": 70 * day} {
+		per, _ := time.ParseDuration(length)
+		key := periodKey(monday, per)
+		if keep, bad := keepOf(key, nil); key != "2026-12-21T00:00:00Z/"+length || bad != nil || keep != int64(kept) {
+			t.Errorf("%s: %s is kept for %v (%v)", length, key, time.Duration(keep), bad)
+		}
+	}
+	if keep, bad := keepOf(periodKey(monday, verb.MaxPeriod), nil); bad != nil || keep != machine.MaxKeep {
+		t.Errorf("the longest period is kept for %v (%v)", time.Duration(keep), bad)
 	}
 }

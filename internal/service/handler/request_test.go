@@ -1,10 +1,12 @@
-package service
+package handler
 
 import (
 	"encoding/base64"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -12,26 +14,39 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/pkg/idgen"
 )
 
-var testLimits = Limits{}.withDefaults()
+// fakeNode is a Node with the default settings.
+type fakeNode struct{}
+
+func (fakeNode) Settings() Settings {
+	return Settings{DefaultTTL: 15 * time.Second, BatchCommands: verb.MaxBatchCommands}
+}
+func (fakeNode) ClusterID() string                   { return "" }
+func (fakeNode) Now(stateTime int64) int64           { return stateTime }
+func (fakeNode) WallClock() (time.Time, idgen.Clock) { return time.Now(), idgen.Clock{} }
+func (fakeNode) Supports(machine.Kind) bool          { return true }
+func (fakeNode) MaxResponseBytes() int               { return 1 << 20 }
+
+// checkError checks that an error has a known code and is safe in a header.
+func checkError(t *testing.T, e *coorddv1.Error) {
+	t.Helper()
+	if _, ok := coorddv1.LookupCode(e.Code); !ok || e.Message == "" || strings.ContainsAny(e.Message, "\r\n\x00") || !utf8.ValidString(e.Message) {
+		t.Fatalf("malformed error %v", e)
+	}
+}
 
 const env = `"session":"7","secret":"MDEyMzQ1Njc4OWFiY2RlZg==","seq":3`
 
-// asCommand decodes a body as handlers do.
+// asCommand decodes a body into its command.
 func asCommand(verbName, body string) (machine.Command, *coorddv1.Error) {
-	v := verbByName[verbName]
-	for _, o := range operatorVerbs {
-		if o.name == verbName {
-			v = o
-		}
-	}
-	m := v.request()
-	if bad := document.Decode([]byte(body), m); bad != nil {
+	r := &Request{Verb: verb.Lookup(verbName), Namespace: "default", Name: "x"}
+	if bad := r.Decode(fakeNode{}, []byte(body)); bad != nil {
 		return machine.Command{}, bad
 	}
-	e := envelopeOf(m)
-	return v.command(&testLimits, "default", "x", m, &e)
+	return r.Commands[0], nil
 }
 
 func TestBadBodies(t *testing.T) {
@@ -155,7 +170,7 @@ func TestBadBodies(t *testing.T) {
 			t.Errorf("%s %.60q: %v, want BAD_REQUEST with %q", tc.verb, body, bad, says)
 			continue
 		}
-		checkRefusal(t, bad)
+		checkError(t, bad)
 	}
 }
 
@@ -171,17 +186,17 @@ func TestOtherBadBodies(t *testing.T) {
 		{"lock.acquire-all", `{` + env + `,"names":["a","b\nc"]}`, "BAD_NAME", "control character"},
 	} {
 		_, bad := asCommand(tc.verb, tc.body)
-		if code(bad) != tc.code || !strings.Contains(bad.GetMessage(), tc.says) {
+		if bad.GetCode() != tc.code || !strings.Contains(bad.GetMessage(), tc.says) {
 			t.Errorf("%s %.60q: %v, want %s with %q", tc.verb, tc.body, bad, tc.code, tc.says)
 			continue
 		}
-		checkRefusal(t, bad)
+		checkError(t, bad)
 	}
 }
 
 func TestGoodBodies(t *testing.T) {
 	t.Parallel()
-	secret := hashSecret([]byte("0123456789abcdef"))
+	secret := HashSecret([]byte("0123456789abcdef"))
 	for _, tc := range []struct {
 		verb, body string
 		check      func(c machine.Command) bool
@@ -298,44 +313,38 @@ func TestJSONAnswers(t *testing.T) {
 // Whatever comes in: no panic, and what is accepted is within the limits and can be written into the log; or it is a read
 // and has an answer that can be encoded.
 func FuzzRequest(f *testing.F) {
+	verbs := slices.DeleteFunc(verb.In(verb.Client), func(v *verb.Spec) bool { return v == verb.Batch || v == verb.TSWindow })
 	for i := range verbs {
 		f.Add(uint8(i), []byte(`{`+env+`}`))
 		f.Add(uint8(i), []byte(`{"ttl":"15s","owner":"me","metadata":{"a":"b"},"count":"5"}`))
 	}
 	if b, err := proto.Marshal(&coorddv1.LockAcquireRequest{Session: 7, Seq: 1, Wait: durationpb.New(time.Second), Metadata: map[string]string{"a": "b"}}); err == nil {
-		f.Add(uint8(4), b)
+		f.Add(uint8(slices.Index(verbs, verb.LockAcquire)), b)
 	}
 	for i, v := range verbs {
-		for _, body := range idBodies[v.name] {
+		for _, body := range idBodies[v.Name] {
 			f.Add(uint8(i), []byte(body))
 		}
 	}
-	empty := machine.New().View()
+	empty, history := machine.New().View(), NewHistory(0)
 	f.Add(uint8(0), []byte("{"))
 	f.Add(uint8(0), []byte(`{"metadata":{"a":null}}`))
 	f.Fuzz(func(t *testing.T, which uint8, body []byte) {
 		v := verbs[int(which)%len(verbs)]
-		m := v.request()
-		if bad := document.Decode(body, m); bad != nil {
-			checkRefusal(t, bad)
-			return
-		}
-		e := envelopeOf(m)
-		if v.read != nil {
-			answer, bad := v.read(empty, readQuery{verb: v.name, ns: "default", name: "x", request: m, node: &Service{cfg: Config{WallClock: time.Now}}, maxBytes: 1 << 20})
-			if bad != nil {
-				checkRefusal(t, bad)
-			} else if _, err := document.Encode(answer, true); err != nil {
-				t.Fatalf("the answer to an accepted read can't be encoded: %v", err)
+		r := &Request{Verb: v, Namespace: "default", Name: "x", JSON: true}
+		switch bad := r.Decode(fakeNode{}, body); {
+		case bad != nil:
+			checkError(t, bad)
+		case v.Access == verb.Read:
+			r.View, r.History = empty, &history
+			if _, bad, err := r.Encode(fakeNode{}); bad != nil {
+				checkError(t, bad)
+			} else if err != nil {
+				t.Fatalf("cannot encode the response to an accepted read: %v", err)
 			}
-			return
+		default:
+			checkEncodes(t, r.Commands)
 		}
-		c, bad := v.command(&testLimits, "default", "x", m, &e)
-		if bad != nil {
-			checkRefusal(t, bad)
-			return
-		}
-		checkEncodes(t, []machine.Command{c})
 	})
 }
 
@@ -362,124 +371,5 @@ func checkEncodes(t *testing.T, cs []machine.Command) {
 	}
 	if _, err := machine.DecodeCommands(data); err != nil {
 		t.Fatalf("an encoded command can't be decoded: %v", err)
-	}
-}
-
-func FuzzBatch(f *testing.F) {
-	f.Add([]byte(`{"session":1,"commands":[{"seq":1,"verb":"lock.acquire","name":"a","body":{"wait":"0s"}},{"seq":"2","verb":"lock.get","name":"a"}]}`))
-	f.Add([]byte(`{"session":1,"commands":[{"seq":1,"verb":"nope"}],"atomic":true}`))
-	f.Add([]byte(`{"session":1,"commands":[{"seq":1,"verb":"id.next","name":"n","body":{"count":600}},{"seq":2,"verb":"id.next","name":"m","body":{"count":600}},
-		{"seq":3,"verb":"id.reserve","name":"d"},{"seq":4,"verb":"worker.acquire","name":"p","body":{"window":"10s"}},{"verb":"id.inspect","body":{"id":"5"}},{"verb":"ts.window"}]}`))
-	raw, _ := proto.Marshal(&coorddv1.LockReleaseRequest{Fence: 3})
-	if b, err := proto.Marshal(&coorddv1.BatchRequest{Session: 1, Commands: []*coorddv1.BatchCommand{{Seq: 1, Verb: "lock.release", Name: "x y", Raw: raw}}}); err == nil {
-		f.Add(b)
-	}
-	s := &Service{cfg: Config{Limits: testLimits}}
-	f.Fuzz(func(t *testing.T, body []byte) {
-		m, cmds, bad := decodeBatch(body, 1024)
-		if bad != nil {
-			checkRefusal(t, bad)
-			return
-		}
-		m.Cluster = ""
-		c := &call{verb: batchVerb, ns: "default", asJSON: document.IsJSON(body)}
-		if bad := s.fillBatch(c, m, cmds); bad != nil {
-			checkRefusal(t, bad)
-			return
-		}
-		if len(c.batch.items) != len(cmds) {
-			t.Fatalf("%d items for %d commands", len(c.batch.items), len(cmds))
-		}
-		for _, it := range c.batch.items {
-			n := 0
-			if it.refused != nil {
-				checkRefusal(t, it.refused)
-				n++
-			}
-			if it.read != nil && it.refused == nil {
-				n++
-			}
-			if it.cmd >= 0 {
-				n++
-			}
-			if n != 1 {
-				t.Fatalf("an item is %d things: %+v", n, it)
-			}
-		}
-		if len(c.cmds) > 0 {
-			checkEncodes(t, c.cmds)
-		}
-	})
-}
-
-func TestBatchBodies(t *testing.T) {
-	t.Parallel()
-	s := &Service{cfg: Config{Limits: testLimits}}
-	many := `{"session":1,"commands":[` + strings.TrimSuffix(strings.Repeat(`{"seq":1,"verb":"id.alloc","name":"s"},`, 1025), ",") + `]}`
-	for _, tc := range []struct{ body, code, says string }{
-		{`{"session":1,"commands":[]}`, "BAD_REQUEST", "no commands"},
-		{`{"session":1}`, "BAD_REQUEST", "no commands"},
-		{`{"session":1,"commands":{}}`, "BAD_REQUEST", "not a list"},
-		{`{"session":1,"commands":[1]}`, "BAD_REQUEST", "command 0"},
-		{`{"session":1,"commands":[{"verb":"lock.get","colour":1}]}`, "BAD_REQUEST", `command 0: unknown field "colour"`},
-		{`{"session":1,"colour":1,"commands":[{"verb":"lock.get","name":"a"}]}`, "BAD_REQUEST", `unknown field "colour"`},
-		{`{"session":1,"session":2,"commands":[{"verb":"lock.get","name":"a"}]}`, "BAD_REQUEST", "comes twice"},
-		{`{"session":1,"atomic":true,"commands":[{"verb":"lock.get","name":"a"}]}`, "BAD_REQUEST", "atomic is not supported"},
-		{many, "TOO_LARGE", "1025 commands, at most 1024"},
-	} {
-		m, cmds, bad := decodeBatch([]byte(tc.body), 1024)
-		if bad == nil {
-			bad = s.fillBatch(&call{ns: "default"}, m, cmds)
-		}
-		if code(bad) != tc.code || !strings.Contains(bad.GetMessage(), tc.says) {
-			t.Errorf("%.80s: %v, want %s with %q", tc.body, bad, tc.code, tc.says)
-		}
-	}
-}
-
-// Each command of a batch is checked by itself; one that is refused stops none of the others.
-func TestBatchItems(t *testing.T) {
-	t.Parallel()
-	s := &Service{cfg: Config{Limits: testLimits}}
-	body := `{"session":"7","secret":"MDEyMzQ1Njc4OWFiY2RlZg==","ack":1,"not_after":"50","commands":[
-		{"seq":1,"verb":"lock.acquire","name":"a b","body":{"wait":"0s","not_after":"60"}},
-		{"seq":2,"verb":"lock.acquire","name":"","body":{}},
-		{"seq":3,"verb":"session.open","body":{}},
-		{"seq":4,"verb":"lock.force-release","name":"a","body":{"fence":1}},
-		{"seq":5,"verb":"lock.release","name":"a","body":{"fence":1,"session":"8"}},
-		{"seq":6,"verb":"lock.release","name":"a","body":{"fence":"1","colour":2}},
-		{"verb":"lock.release","name":"a","body":{"fence":"1"}},
-		{"verb":"lock.get","name":"a"},
-		{"seq":"7","verb":"id.alloc","name":"s","body":{"count":3}},
-		{"seq":8,"verb":"lock.list","name":"a"},
-		{"verb":"session.keepalive"}]}`
-	m, cmds, bad := decodeBatch([]byte(body), 1024)
-	if bad != nil {
-		t.Fatal(bad)
-	}
-	c := &call{ns: "default"}
-	if bad := s.fillBatch(c, m, cmds); bad != nil {
-		t.Fatal(bad)
-	}
-	for i, want := range []string{"", "BAD_NAME", "BAD_REQUEST", "BAD_REQUEST", "BAD_REQUEST", "BAD_REQUEST", "BAD_REQUEST", "", "", "BAD_NAME", ""} {
-		if got := code(c.batch.items[i].refused); got != want {
-			t.Errorf("command %d: %q, want %q (%v)", i, got, want, c.batch.items[i].refused)
-		}
-	}
-	if len(c.cmds) != 3 || c.cmds[0].NotAfter != 60 || c.cmds[1].NotAfter != 50 || c.cmds[0].Name != "a b" || c.cmds[1].Body.(*machine.SeqAlloc).Count != 3 || c.cmds[1].Seq != 7 ||
-		c.cmds[2].Kind != machine.KindSessionKeepalive || c.cmds[0].Ack != 1 || c.cmds[0].Secret == (machine.SecretHash{}) {
-		t.Errorf("commands %+v", c.cmds)
-	}
-}
-
-func TestBatchCommandNullAndUnicode(t *testing.T) {
-	t.Parallel()
-	if c, bad := decodeNested([]byte(`{"seq":null,"verb":"lock.list","name":null,"body":null}`)); bad != nil || c.seq != 0 || c.name != "" {
-		t.Errorf("null fields: got %+v, %v", c, bad)
-	}
-	for _, name := range []string{"\xff", `\ud800`} {
-		if c, bad := decodeNested([]byte(`{"verb":"lock.get","name":"` + name + `"}`)); bad == nil {
-			t.Errorf("name %q became %q", name, c.name)
-		}
 	}
 }

@@ -1,50 +1,57 @@
-package service
+package handler
 
 import (
-	"google.golang.org/protobuf/proto"
-
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
 )
 
-func fillCreate(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.SequenceCreateRequest)
+func init() {
+	bindCommand(verb.IDCreate, machine.KindSeqCreate, buildCreate, replySequence)
+	bindCommand(verb.IDAlloc, machine.KindSeqAlloc, buildAlloc, replyRange)
+	bindCommand(verb.IDAdvance, machine.KindSeqAdvance, buildAdvance, replySequence)
+	bindCommand(verb.IDDelete, machine.KindSeqDelete, noBody[*coorddv1.SequenceRequest], replySequence)
+	bindCommand(verb.IDReserve, machine.KindSeqReserve, noBody[*coorddv1.SequenceReserveRequest], replyReserve)
+	bindCommand(verb.IDConfirm, machine.KindSeqConfirm, buildConfirm, replyConfirm)
+	bindRead(verb.IDGet, readSequence)
+	bindScan(verb.IDList, readSequences)
+}
+
+func buildCreate(_ operation, m *coorddv1.SequenceCreateRequest) (machine.Body, *coorddv1.Error) {
 	s := &machine.SeqCreate{Cycle: m.Cycle, HasMin: m.Min != nil, HasMax: m.Max != nil && *m.Max == 0, HasStart: m.Start != nil, Dense: m.Dense}
 	switch {
 	case m.Step != nil && *m.Step == 0:
-		return badRequest("step 0 leads nowhere: give a positive one, or a negative one for a descending sequence")
+		return nil, BadRequest("step 0 leads nowhere: give a positive one, or a negative one for a descending sequence")
 	case m.MaxRange != nil && *m.MaxRange <= 0:
-		return badRequest("max_range %d is not positive", *m.MaxRange)
+		return nil, BadRequest("max_range %d is not positive", *m.MaxRange)
 	case m.Dense && m.Cycle:
-		return badRequest("a dense sequence does not cycle: a number of it that was confirmed is never given again")
+		return nil, BadRequest("a dense sequence does not cycle: a number of it that was confirmed is never given again")
 	case m.Dense && m.Order == coorddv1.Order_CACHED:
-		return badRequest("a dense sequence is not CACHED: its numbers are reserved one by one")
+		return nil, BadRequest("a dense sequence is not CACHED: its numbers are reserved one by one")
 	}
 	switch m.Order {
 	case coorddv1.Order_ORDER_UNSPECIFIED, coorddv1.Order_CACHED:
 	case coorddv1.Order_STRICT:
 		s.Strict = true
 	default:
-		return badRequest("order %d is unknown", m.Order)
+		return nil, BadRequest("order %d is unknown", m.Order)
 	}
 	s.Min, s.Max, s.Step = m.GetMin(), m.GetMax(), m.GetStep()
 	s.Start, s.MaxRange = m.GetStart(), m.GetMaxRange()
-	c.Body = s
-	return nil
+	return s, nil
 }
 
-func fillAlloc(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.SequenceAllocRequest)
+func buildAlloc(op operation, m *coorddv1.SequenceAllocRequest) (machine.Body, *coorddv1.Error) {
 	count := m.Count
 	if count == 0 {
 		count = 1
 	}
 	switch {
 	case count < 0:
-		return badRequest("count %d is negative", count)
+		return nil, BadRequest("count %d is negative", count)
 	case m.MinCount < 0 || m.MinCount > count:
-		return badRequest("min_count %d is not between 0 and count %d", m.MinCount, count)
+		return nil, BadRequest("min_count %d is not between 0 and count %d", m.MinCount, count)
 	}
 	a := &machine.SeqAlloc{Count: count, MinCount: m.MinCount}
 	switch m.Purpose {
@@ -54,38 +61,34 @@ func fillAlloc(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error 
 	case coorddv1.Purpose_UUID7:
 		a.Purpose = machine.ForUUID7s
 	default:
-		return badRequest("purpose %d is unknown", m.Purpose)
+		return nil, BadRequest("purpose %d is unknown", m.Purpose)
 	}
-	if bad := checkV7Name(a.Purpose, c.Name); bad != nil {
-		return bad
+	if bad := checkV7Name(a.Purpose, op.name); bad != nil {
+		return nil, bad
 	}
-	c.Body = a
-	return nil
+	return a, nil
 }
 
 // checkV7Name keeps a permission on the name of a sequence of one's own from reaching the cluster's counter of version 7.
 func checkV7Name(p machine.Purpose, name string) *coorddv1.Error {
 	if p == machine.ForUUID7s && name != machine.V7Name {
-		return badRequest("UUIDs of version 7 come from one sequence of the cluster: the subject's name is %s, not %s", machine.V7Name, document.Quote(name))
+		return BadRequest("UUIDs of version 7 come from one sequence of the cluster: the subject's name is %s, not %s", machine.V7Name, document.Quote(name))
 	}
 	return nil
 }
 
-func fillAdvance(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	c.Body = &machine.SeqAdvance{To: pm.(*coorddv1.SequenceAdvanceRequest).To}
-	return nil
+func buildAdvance(_ operation, m *coorddv1.SequenceAdvanceRequest) (machine.Body, *coorddv1.Error) {
+	return &machine.SeqAdvance{To: m.To}, nil
 }
 
-func fillConfirm(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.SequenceConfirmRequest)
+func buildConfirm(_ operation, m *coorddv1.SequenceConfirmRequest) (machine.Body, *coorddv1.Error) {
 	if m.Fence == 0 {
-		return badRequest("fence is missing: it is that of the reservation")
+		return nil, BadRequest("fence is missing: it is that of the reservation")
 	}
-	c.Body = &machine.SeqConfirm{Number: m.Number, Fence: m.Fence, GiveBack: m.GiveBack}
-	return nil
+	return &machine.SeqConfirm{Number: m.Number, Fence: m.Fence, GiveBack: m.GiveBack}, nil
 }
 
-func replySequence(_ *Service, _ *call, r *machine.Reply) proto.Message {
+func replySequence(_ operation, r *machine.Reply) *coorddv1.SequenceReply {
 	m := &coorddv1.SequenceReply{Index: r.Index}
 	if r.Seq != nil {
 		m.Sequence = sequence(r.Seq)
@@ -93,18 +96,18 @@ func replySequence(_ *Service, _ *call, r *machine.Reply) proto.Message {
 	return m
 }
 
-func replyRange(_ *Service, _ *call, r *machine.Reply) proto.Message {
+func replyRange(_ operation, r *machine.Reply) *coorddv1.SequenceAllocReply {
 	x := r.Range
 	return &coorddv1.SequenceAllocReply{Index: r.Index, Lo: x.Lo, Count: x.Count, Step: x.Step,
 		SequenceId: x.SequenceID, Generation: x.Generation, Domain: uint32(x.Domain)}
 }
 
-func replyReserve(_ *Service, _ *call, r *machine.Reply) proto.Message {
+func replyReserve(_ operation, r *machine.Reply) *coorddv1.SequenceReserveReply {
 	x := r.Number
 	return &coorddv1.SequenceReserveReply{Index: r.Index, Number: x.Number, Fence: x.Fence, SequenceId: x.SequenceID, Generation: x.Generation}
 }
 
-func replyConfirm(_ *Service, _ *call, r *machine.Reply) proto.Message {
+func replyConfirm(_ operation, r *machine.Reply) *coorddv1.SequenceConfirmReply {
 	m := &coorddv1.SequenceConfirmReply{Index: r.Index, State: coorddv1.SequenceConfirmReply_CONFIRMED}
 	if r.Number.GivenBack {
 		m.State = coorddv1.SequenceConfirmReply_GIVEN_BACK
@@ -122,29 +125,28 @@ func sequence(x *machine.SeqInfo) *coorddv1.Sequence {
 		Dense: x.Dense, Reserved: x.Reserved, Returned: x.Returned, Restored: x.Restored}
 }
 
-func readSequence(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
-	if bad := reached(v, minIndex(q.request)); bad != nil {
+func readSequence(op operation, v *machine.View, r *coorddv1.SequenceRequest) (*coorddv1.SequenceReply, *coorddv1.Error) {
+	if bad := reached(v, r.MinIndex); bad != nil {
 		return nil, bad
 	}
-	x, ok := v.Sequence(q.ns, q.name)
+	x, ok := v.Sequence(op.ns, op.name)
 	if !ok {
-		return nil, noSequence(q.ns, q.name)
+		return nil, noSequence(op.ns, op.name)
 	}
 	return &coorddv1.SequenceReply{Index: v.Index(), Sequence: sequence(&x)}, nil
 }
 
 func noSequence(ns, name string) *coorddv1.Error {
-	return refuse(coorddv1.CodeSeqNotFound, "there is no sequence %s in namespace %s", document.Quote(name), ns)
+	return Errorf(coorddv1.CodeSeqNotFound, "there is no sequence %s in namespace %s", document.Quote(name), ns)
 }
 
-func readSequences(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
-	r := q.request.(*coorddv1.SequenceListRequest)
-	p, bad := q.page(r.Prefix, r.PageSize, r.PageToken)
+func readSequences(op operation, v *machine.View, r *coorddv1.SequenceListRequest) (*coorddv1.SequenceListReply, *coorddv1.Error) {
+	p, bad := op.page(r.Prefix, r.PageSize, r.PageToken)
 	if bad != nil {
 		return nil, bad
 	}
-	found := v.Sequences(q.ns, p.prefix, p.after, p.size+1)
+	found := v.Sequences(op.ns, p.prefix, p.after, p.size+1)
 	m := &coorddv1.SequenceListReply{Index: v.Index()}
-	m.Sequences, m.NextPageToken = fill(&p, found, sequence, func(x *machine.SeqInfo) string { return x.Name })
+	m.Sequences, m.NextPageToken = paginate(&p, found, sequence, func(x *machine.SeqInfo) string { return x.Name })
 	return m, nil
 }

@@ -1,19 +1,109 @@
-package service
+package handler
 
 import (
 	"strconv"
 
-	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
 )
+
+func init() {
+	bindCommand(verb.SessionOpen, machine.KindSessionOpen, buildOpen, replyOpen)
+	bindCommand(verb.SessionKeepalive, machine.KindSessionKeepalive, noBody[*coorddv1.SessionKeepaliveRequest], replySession)
+	bindCommand(verb.SessionResume, machine.KindSessionResume, buildResume, replySession)
+	bindCommand(verb.SessionClose, machine.KindSessionClose, noBody[*coorddv1.SessionCloseRequest], replyClose)
+	bindScan(verb.SessionList, readSessions)
+}
+
+func buildOpen(op operation, m *coorddv1.SessionOpenRequest) (machine.Body, *coorddv1.Error) {
+	ttl, bad := sessionTTL(op.node, m)
+	switch {
+	case bad != nil:
+		return nil, bad
+	case len(m.Nonce) > 0 && len(m.Secret) == 0:
+		return nil, BadRequest("nonce needs a secret of the client's own")
+	}
+	body := &machine.Open{TTL: ttl, Owner: m.Owner, Metadata: m.Metadata, Nonce: m.Nonce}
+	if bad := body.Check(); bad != "" {
+		return nil, wrong(bad)
+	}
+	if bad := checkText("owner", m.Owner, machine.MaxOwnerBytes); bad != nil {
+		return nil, bad
+	}
+	return body, CheckMetadata(m.Metadata)
+}
+
+// sessionTTL reads the TTL of a session that is to be opened, and checks the client's own secret for it, if there is one.
+func sessionTTL(n Node, m interface {
+	GetTtl() *durationpb.Duration
+	GetSecret() []byte
+}) (int64, *coorddv1.Error) {
+	if size := len(m.GetSecret()); size > 0 && size < minSecretBytes || size > maxSecretBytes {
+		return 0, BadRequest("secret has %d bytes, %d to %d are allowed", size, minSecretBytes, maxSecretBytes)
+	}
+	ttl, bad := Duration("ttl", m.GetTtl(), n.Settings().DefaultTTL)
+	return int64(ttl), bad
+}
+
+func buildResume(_ operation, m *coorddv1.SessionResumeRequest) (machine.Body, *coorddv1.Error) {
+	return &machine.Resume{Nonce: m.Nonce}, wrong(machine.CheckNonce(m.Nonce))
+}
+
+// safeFor is how long a client may rely on its session when it counts from the sending of its request.
+func safeFor(n Node, r *machine.SessionReply) *durationpb.Duration {
+	s := n.Settings()
+	left := float64(r.Deadline-r.Now)*(1-s.ClockDrift) - float64(s.ClockGuard)
+	return durationOf(max(0, int64(left)))
+}
+
+func replyOpen(op operation, r *machine.Reply) *coorddv1.SessionOpenReply {
+	x := r.Session
+	return &coorddv1.SessionOpenReply{Index: r.Index, Session: x.ID, Secret: op.secret, Ttl: durationOf(x.TTL),
+		Now: x.Now, Deadline: x.Deadline, SafeFor: safeFor(op.node, x), Cluster: op.node.ClusterID(), Domain: uint32(x.Domain)}
+}
+
+// holdBytes is more than one hold or wait takes in an answer besides its name, in JSON.
+const holdBytes = 160
+
+func replySession(op operation, r *machine.Reply) *coorddv1.SessionReply {
+	x := r.Session
+	m := &coorddv1.SessionReply{Index: r.Index, Ttl: durationOf(x.TTL), Now: x.Now, Deadline: x.Deadline, SafeFor: safeFor(op.node, x),
+		Generation: x.Generation, EventSeq: x.EventSeq, HighestSeq: x.HighestSeq, Domain: uint32(x.Domain)}
+	room := op.node.MaxResponseBytes() - 1024
+	for i := range x.Holds {
+		h := &x.Holds[i]
+		if room -= escapedBytes(h.Name) + holdBytes; room < 0 {
+			m.Incomplete = true
+			return m
+		}
+		m.Holds = append(m.Holds, &coorddv1.Hold{Name: h.Name, Fence: h.Fence, Mode: coorddv1.Mode(h.Mode), Count: h.Count, Ticket: h.Ticket, Until: h.Until})
+	}
+	for i := range x.Waits {
+		w := &x.Waits[i]
+		room -= escapedBytes(w.Name) + holdBytes
+		for _, name := range w.Names {
+			room -= escapedBytes(name) + 3
+		}
+		if room < 0 {
+			m.Incomplete = true
+			return m
+		}
+		m.Waits = append(m.Waits, &coorddv1.Wait{Name: w.Name, Seq: w.Seq, State: coorddv1.Wait_State(w.State), Position: w.Position, Names: w.Names})
+	}
+	return m
+}
+
+func replyClose(_ operation, r *machine.Reply) *coorddv1.SessionCloseReply {
+	return &coorddv1.SessionCloseReply{Index: r.Index, Released: r.Closed}
+}
 
 // readSessions lists sessions by their IDs. Nothing in it proves who owns one: secrets are not in the state at all, and
 // their hashes stay there.
-func readSessions(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
-	r := q.request.(*coorddv1.SessionListRequest)
-	p, bad := q.page(r.Owner, r.PageSize, r.PageToken)
+func readSessions(op operation, v *machine.View, r *coorddv1.SessionListRequest) (*coorddv1.SessionListReply, *coorddv1.Error) {
+	p, bad := op.page(r.Owner, r.PageSize, r.PageToken)
 	if bad != nil {
 		return nil, bad
 	}
@@ -21,15 +111,21 @@ func readSessions(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error)
 	if p.after != "" {
 		id, err := strconv.ParseUint(p.after, 10, 64)
 		if err != nil {
-			return nil, badRequest("page_token is not one that this listing gave")
+			return nil, BadRequest("page_token is not one that this listing gave")
 		}
 		after = id
 	}
-	found := v.Sessions(q.ns, p.prefix, after, p.size+1)
+	found := v.Sessions(op.ns, p.prefix, after, p.size+1)
 	m := &coorddv1.SessionListReply{Index: v.Index()}
-	m.Sessions, m.NextPageToken = fill(&p, found, func(x *machine.SessionInfo) *coorddv1.SessionInfo {
-		return &coorddv1.SessionInfo{Session: x.ID, Owner: x.Owner, Ttl: durationOf(x.TTL), ExpiresIn: durationOf(max(0, x.Deadline-q.now)),
+	m.Sessions, m.NextPageToken = paginate(&p, found, func(x *machine.SessionInfo) *coorddv1.SessionInfo {
+		return &coorddv1.SessionInfo{Session: x.ID, Owner: x.Owner, Ttl: durationOf(x.TTL), ExpiresIn: durationOf(max(0, x.Deadline-op.now)),
 			Generation: x.Generation, Holds: x.Holds, Waits: x.Waits, Metadata: x.Metadata}
 	}, func(x *machine.SessionInfo) string { return strconv.FormatUint(x.ID, 10) })
 	return m, nil
+}
+
+// EventMessage converts an event that the state shows from entry index on, at the latest.
+func EventMessage(e *machine.Event, index uint64) *coorddv1.Event {
+	return &coorddv1.Event{EventSeq: e.Seq, Kind: coorddv1.Event_Kind(e.Kind), Name: e.Name, Ticket: e.Ticket,
+		Generation: e.Generation, Fence: e.Fence, Until: e.Until, Reason: e.Reason, At: e.At, Index: index}
 }

@@ -1,4 +1,4 @@
-package service
+package handler
 
 import (
 	"cmp"
@@ -8,76 +8,77 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/idgen"
 )
+
+func init() {
+	bindCommand(verb.WorkerAcquire, machine.KindWorkerAcquire, buildWorkerAcquire, replyWorker).withView()
+	bindCommand(verb.WorkerExtend, machine.KindWorkerExtend, buildWorkerExtend, replyWorker)
+	bindCommand(verb.WorkerRelease, machine.KindWorkerRelease, buildWorkerRelease, replyWorkerRelease)
+	bindCommand(verb.WorkerAcceptClock, machine.KindWorkerAcceptClock, buildAcceptClock, replyAcceptClock).withView()
+	bindCommand(verb.WorkerConfirm, machine.KindWorkerConfirm, buildWorkerConfirm, replyPool).withView()
+	bindScan(verb.WorkerGet, readPool)
+	bindScan(verb.WorkerList, readPools)
+	bindScan(verb.WorkerWhose, readWorkerWhose)
+}
 
 const (
 	shortestWindow = time.Duration(idgen.MinWindow)
 	longestWindow  = time.Duration(idgen.MaxWindow)
 )
 
-func fillWorkerAcquire(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.WorkerAcquireRequest)
-	window, bad := duration("window", m.Window, 0)
+func buildWorkerAcquire(_ operation, m *coorddv1.WorkerAcquireRequest) (machine.Body, *coorddv1.Error) {
+	window, bad := Duration("window", m.Window, 0)
 	switch {
 	case bad != nil:
-		return bad
+		return nil, bad
 	case m.Window != nil && (window < shortestWindow || window > longestWindow):
-		return badRequest("window %v is out of range: %v to %v", window, shortestWindow, longestWindow)
+		return nil, BadRequest("window %v is out of range: %v to %v", window, shortestWindow, longestWindow)
 	case m.Workers > idgen.MaxWorkers:
-		return badRequest("workers %d is out of range: a pool has 1 to %d", m.Workers, idgen.MaxWorkers)
+		return nil, BadRequest("workers %d is out of range: a pool has 1 to %d", m.Workers, idgen.MaxWorkers)
 	}
-	first, bad := duration("first_window", m.FirstWindow, 0)
+	first, bad := Duration("first_window", m.FirstWindow, 0)
 	if bad != nil {
-		return bad
+		return nil, bad
 	}
 	if most := cmp.Or(window, time.Duration(idgen.DefaultWindow)); m.FirstWindow != nil && (first < time.Millisecond || first > most) {
-		return badRequest("first_window %v is out of range: %v to the window, %v", first, time.Millisecond, most)
+		return nil, BadRequest("first_window %v is out of range: %v to the window, %v", first, time.Millisecond, most)
 	}
-	c.Body = &machine.WorkerAcquire{Workers: m.Workers, Window: int64(window), First: int64(first)}
-	return nil
+	return &machine.WorkerAcquire{Workers: m.Workers, Window: int64(window), First: int64(first)}, nil
 }
 
-func fillWorkerExtend(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.WorkerExtendRequest)
-	return fillLease(m.Worker, m.Lease, c)
+func buildWorkerExtend(_ operation, m *coorddv1.WorkerExtendRequest) (machine.Body, *coorddv1.Error) {
+	return workerLease(m.Worker, m.Lease, 0)
 }
 
-func fillWorkerRelease(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.WorkerReleaseRequest)
+func buildWorkerRelease(_ operation, m *coorddv1.WorkerReleaseRequest) (machine.Body, *coorddv1.Error) {
 	// A time in another unit must not return milliseconds that were used.
 	if m.UnusedFrom != 0 && (m.UnusedFrom < idgen.Epoch || m.UnusedFrom > idgen.LastMilli+1) {
-		return badRequest("unused_from %d is out of range: Unix milliseconds from %d to %d", m.UnusedFrom, idgen.Epoch, idgen.LastMilli+1)
+		return nil, BadRequest("unused_from %d is out of range: Unix milliseconds from %d to %d", m.UnusedFrom, idgen.Epoch, idgen.LastMilli+1)
 	}
-	if bad := fillLease(m.Worker, m.Lease, c); bad != nil {
-		return bad
-	}
-	c.Body.(*machine.WorkerLease).UnusedFrom = m.UnusedFrom
-	return nil
+	return workerLease(m.Worker, m.Lease, m.UnusedFrom)
 }
 
-func fillLease(worker uint32, lease uint64, c *machine.Command) *coorddv1.Error {
+func workerLease(worker uint32, lease uint64, unusedFrom int64) (machine.Body, *coorddv1.Error) {
 	switch {
 	case lease == 0:
-		return badRequest("lease is missing: it is that of worker.acquire's answer")
+		return nil, BadRequest("lease is missing: it is that of worker.acquire's answer")
 	case worker >= idgen.MaxWorkers:
-		return badRequest("worker %d is out of range: 0 to %d", worker, idgen.MaxWorkers-1)
+		return nil, BadRequest("worker %d is out of range: 0 to %d", worker, idgen.MaxWorkers-1)
 	}
-	c.Body = &machine.WorkerLease{Worker: worker, Lease: lease}
-	return nil
+	return &machine.WorkerLease{Worker: worker, Lease: lease, UnusedFrom: unusedFrom}, nil
 }
 
-func replyWorker(_ *Service, _ *call, r *machine.Reply) proto.Message {
+func replyWorker(_ operation, r *machine.Reply) *coorddv1.WorkerReply {
 	x := r.Worker
 	return &coorddv1.WorkerReply{Index: r.Index, Worker: x.Worker, TsLo: x.TsLo, TsHi: x.TsHi, Lease: x.Lease, Until: x.Until, Workers: x.Workers}
 }
 
-func replyWorkerRelease(_ *Service, _ *call, r *machine.Reply) proto.Message {
+func replyWorkerRelease(_ operation, r *machine.Reply) *coorddv1.WorkerReleaseReply {
 	return &coorddv1.WorkerReleaseReply{Index: r.Index}
 }
 
@@ -118,12 +119,12 @@ func pool(x *machine.PoolInfo) *coorddv1.WorkerPool {
 	return &coorddv1.WorkerPool{Name: x.Name, Workers: x.Workers, Leased: x.Leased, Restored: x.Restored}
 }
 
-func readPool(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
-	x, ok := v.Pool(q.ns, q.name)
+func readPool(op operation, v *machine.View, _ *coorddv1.WorkerPoolRequest) (*coorddv1.WorkerPoolReply, *coorddv1.Error) {
+	x, ok := v.Pool(op.ns, op.name)
 	if !ok {
-		return nil, refuse(coorddv1.CodeNotFound, "there is no worker pool %s in namespace %s: its first lease makes it", document.Quote(q.name), q.ns)
+		return nil, Errorf(coorddv1.CodeNotFound, "there is no worker pool %s in namespace %s: its first lease makes it", document.Quote(op.name), op.ns)
 	}
-	return &coorddv1.WorkerPoolReply{Index: v.Index(), Pool: poolWithSlots(&x, q.maxBytes)}, nil
+	return &coorddv1.WorkerPoolReply{Index: v.Index(), Pool: poolWithSlots(&x, op.node.MaxResponseBytes())}, nil
 }
 
 // poolWithSlots shows a pool with its slots. Where their owners have so much to say of themselves that it does not fit into
@@ -145,58 +146,58 @@ func poolWithSlots(x *machine.PoolInfo, maxBytes int) *coorddv1.WorkerPool {
 	return m
 }
 
-func readPools(v *machine.View, q readQuery) (proto.Message, *coorddv1.Error) {
-	r := q.request.(*coorddv1.WorkerPoolListRequest)
-	p, bad := q.page(r.Prefix, r.PageSize, r.PageToken)
+func readPools(op operation, v *machine.View, r *coorddv1.WorkerPoolListRequest) (*coorddv1.WorkerPoolListReply, *coorddv1.Error) {
+	p, bad := op.page(r.Prefix, r.PageSize, r.PageToken)
 	if bad != nil {
 		return nil, bad
 	}
-	found := v.Pools(q.ns, p.prefix, p.after, p.size+1)
+	found := v.Pools(op.ns, p.prefix, p.after, p.size+1)
 	m := &coorddv1.WorkerPoolListReply{Index: v.Index()}
 	if wall, ok := v.ClockSeen(); ok {
 		m.ClockSeen = wallText(wall)
 	}
-	m.Pools, m.NextPageToken = fill(&p, found, pool, func(x *machine.PoolInfo) string { return x.Name })
+	m.Pools, m.NextPageToken = paginate(&p, found, pool, func(x *machine.PoolInfo) string { return x.Name })
 	return m, nil
 }
 
-func fillAcceptClock(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.WorkerAcceptClockRequest)
+func buildAcceptClock(_ operation, m *coorddv1.WorkerAcceptClockRequest) (machine.Body, *coorddv1.Error) {
 	if m.Clock == "" {
-		return badRequest("clock is missing: it is the operator's own, as 2006-01-02T15:04:05Z")
+		return nil, BadRequest("clock is missing: it is the operator's own, as 2006-01-02T15:04:05Z")
 	}
 	t, err := time.Parse(time.RFC3339Nano, m.Clock)
 	if err != nil || t.Before(time.Unix(0, 0)) || t.Year() >= 2262 {
-		return badRequest("clock %s is not a time as 2006-01-02T15:04:05Z", document.Quote(m.Clock))
+		return nil, BadRequest("clock %s is not a time as 2006-01-02T15:04:05Z", document.Quote(m.Clock))
 	}
-	c.Body = &machine.AcceptClock{Clock: t.UnixNano()}
-	return nil
+	return &machine.AcceptClock{Clock: t.UnixNano()}, nil
 }
 
-func fillWorkerConfirm(_ *Limits, pm proto.Message, c *machine.Command) *coorddv1.Error {
-	m := pm.(*coorddv1.WorkerConfirmRequest)
+func buildWorkerConfirm(_ operation, m *coorddv1.WorkerConfirmRequest) (machine.Body, *coorddv1.Error) {
 	if !m.OldClusterStopped {
-		return badRequest("old_cluster_stopped is missing: while the cluster that the backup is of leases workers, this one must not")
+		return nil, BadRequest("old_cluster_stopped is missing: while the cluster that the backup is of leases workers, this one must not")
 	}
 	if m.Floor <= 0 {
-		return badRequest("floor %d is not a time: it is Unix milliseconds, above all that the old cluster leased", m.Floor)
+		return nil, BadRequest("floor %d is not a time: it is Unix milliseconds, above all that the old cluster leased", m.Floor)
 	}
-	c.Body = &machine.WorkerConfirm{Floor: m.Floor}
-	return nil
+	return &machine.WorkerConfirm{Floor: m.Floor}, nil
 }
 
-func replyAcceptClock(_ *Service, c *call, r *machine.Reply) proto.Message {
+func replyAcceptClock(op operation, r *machine.Reply) *coorddv1.WorkerAcceptClockReply {
 	m := &coorddv1.WorkerAcceptClockReply{Index: r.Index}
-	if wall, ok := c.view.ClockSeen(); ok {
+	if wall, ok := op.view.ClockSeen(); ok {
 		m.ClockSeen = wallText(wall)
 	}
 	return m
 }
 
-func replyPool(s *Service, c *call, r *machine.Reply) proto.Message {
+func replyPool(op operation, r *machine.Reply) *coorddv1.WorkerPoolReply {
 	m := &coorddv1.WorkerPoolReply{Index: r.Index}
-	if x, ok := c.view.Pool(c.ns, c.name); ok {
-		m.Pool = poolWithSlots(&x, s.answerBytes())
+	if x, ok := op.view.Pool(op.ns, op.name); ok {
+		m.Pool = poolWithSlots(&x, op.node.MaxResponseBytes())
 	}
 	return m
+}
+
+// readWorkerWhose says who had a worker at a time.
+func readWorkerWhose(op operation, v *machine.View, r *coorddv1.WorkerWhoseRequest) (*coorddv1.IdWhoseReply, *coorddv1.Error) {
+	return &coorddv1.IdWhoseReply{Index: v.Index(), Origin: origin(v.WhoseWorker(op.ns, op.name, r.Worker, r.Timestamp))}, nil
 }

@@ -16,7 +16,7 @@ type Bounds struct {
 
 // Call is a request that is to become a part of an entry.
 type Call interface {
-	Commands() int
+	NumCommands() int
 	Bytes() int // estimated
 }
 
@@ -53,7 +53,7 @@ func (j *Joiner[C]) Put(c C, keepalive bool) bool {
 		j.beats = append(j.beats, c)
 	default:
 		j.queue = append(j.queue, c)
-		j.waiting += c.Commands()
+		j.waiting += c.NumCommands()
 	}
 	return true
 }
@@ -92,7 +92,7 @@ func (j *Joiner[C]) Next(now time.Duration, b Bounds) (calls []C, again time.Dur
 	}
 	commands := 0
 	for _, c := range calls {
-		commands += c.Commands()
+		commands += c.NumCommands()
 	}
 	j.waiting -= commands
 	j.under += commands
@@ -130,7 +130,7 @@ func (j *Joiner[C]) Close() []C {
 func take[C Call](q []C, b Bounds) (taken, rest []C) {
 	n, commands, bytes := 0, 0, 0
 	for n < len(q) {
-		commands += q[n].Commands()
+		commands += q[n].NumCommands()
 		bytes += q[n].Bytes()
 		if n > 0 && (commands > b.Commands || bytes > b.Bytes) {
 			break

@@ -12,7 +12,7 @@ import (
 
 type one struct{ id, commands, bytes int }
 
-func (c one) Commands() int { return c.commands }
+func (c one) NumCommands() int { return c.commands }
 func (c one) Bytes() int    { return c.bytes }
 
 var bounds = Bounds{Commands: 4, Bytes: 100, Entries: 2, Join: 100 * time.Millisecond}

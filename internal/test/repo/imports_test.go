@@ -25,7 +25,7 @@ var allowedImports = map[string][]string{
 	"internal/natsserver":            {"internal/verb", "api/coordd/v1", "api/coordd/v1/subjects", "internal/files", "internal/natsconn", "internal/yamlfile"},
 	"internal/hold":                  {"internal/verb", "internal/session", "pkg/client/lease", "api/coordd/v1"},
 	"internal/gateway":               {"internal/verb", "internal/hold", "internal/retry", "internal/document", "internal/memberevent", "pkg/client", "api/coordd/v1", "api/coordd/v1/subjects", "internal/duration"},
-	"internal/service":               {"internal/verb", "internal/natsserver", "internal/versiongate", "internal/document", "internal/memberevent", "internal/ring", "internal/latency", "pkg/client/lease", "internal/machine", "internal/service/policy", "pkg/raft/node", "pkg/raft", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
+	"internal/service":               {"internal/verb", "internal/natsserver", "internal/versiongate", "internal/document", "internal/memberevent", "internal/ring", "internal/latency", "pkg/client/lease", "internal/machine", "internal/service/handler", "internal/service/policy", "pkg/raft/node", "pkg/raft", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
 	"internal/console":               {"internal/service", "internal/machine", "pkg/raft/node", "pkg/raft", "pkg/raft/redirect", "api/coordd/v1"},
 	"internal/document":              {"api/coordd/v1"},
 	"internal/verb":                  {"api/coordd/v1", "api/coordd/v1/subjects"},
@@ -74,11 +74,13 @@ var allowedImports = map[string][]string{
 	"pkg/transport/internal/wires": {"pkg/raft", "pkg/transport", "pkg/transport/credentials", "pkg/transport/transporttest"},
 	"pkg/transport/transporttest":  {"internal/test/testenv", "pkg/raft", "pkg/transport", "pkg/transport/credentials"},
 
-	"internal/service/policy": {"pkg/raft", "pkg/idgen"},
-	"pkg/client/lease":        {},
-	"pkg/client/fence":        {},
-	"examples/locks":          {"pkg/client", "pkg/client/fence", "pkg/client/coorddtest"},
-	"examples/service":        {"pkg/client", "pkg/client/fence"},
+	"internal/service/handler":  {"internal/verb", "internal/document", "internal/machine", "internal/ring", "internal/service/policy", "internal/service/schedule", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
+	"internal/service/schedule": {},
+	"internal/service/policy":   {"pkg/raft", "pkg/idgen"},
+	"pkg/client/lease":          {},
+	"pkg/client/fence":          {},
+	"examples/locks":            {"pkg/client", "pkg/client/fence", "pkg/client/coorddtest"},
+	"examples/service":          {"pkg/client", "pkg/client/fence"},
 }
 
 type listedPackage struct {

@@ -39,8 +39,8 @@ var limits = []struct {
 		{"metadata of a member", "internal/config.MaxMetadataBytes", bytesOf, "refused at the start"},
 		{"value of an election", "internal/machine.MaxValueBytes", bytesOf, "`TOO_LARGE`"},
 		{"reason of a forced release", "internal/machine.MaxReasonBytes", bytesOf, "`BAD_REQUEST`"},
-		{"secret of a session, at least", "internal/service.minSecretBytes", bytesOf, "`BAD_REQUEST`"},
-		{"secret of a session, at most", "internal/service.maxSecretBytes", bytesOf, "`BAD_REQUEST`"},
+		{"secret of a session, at least", "internal/service/handler.minSecretBytes", bytesOf, "`BAD_REQUEST`"},
+		{"secret of a session, at most", "internal/service/handler.maxSecretBytes", bytesOf, "`BAD_REQUEST`"},
 		{"nonce of a session's opening, or of a `lock.take`", "internal/machine.MaxNonceBytes", bytesOf, "`BAD_REQUEST`"},
 		{"what a `lock.take` seals", "internal/machine.MaxSealedBytes", bytesOf, "`BAD_REQUEST`"},
 		{"prefix of the subjects", "api/coordd/v1/subjects.maxPrefixBytes", bytesOf, "refused at the start"},
@@ -53,13 +53,13 @@ var limits = []struct {
 		{"TTL of a session, at most", "internal/machine.MaxTTL", times, "`BAD_REQUEST`"},
 		{"lock-delay", "internal/machine.MaxDelay", times, "`BAD_REQUEST`"},
 		{"max-hold, at least", "internal/machine.MinMaxHold", times, "`BAD_REQUEST`"},
-		{"wait for a lock that has a limit", "internal/service.longestWait", times, "`BAD_REQUEST`"},
+		{"wait for a lock that has a limit", "internal/service/handler.longestWait", times, "`BAD_REQUEST`"},
 		{"answer to a `lock.take` remembered", "internal/machine.MaxRemember", times, "`BAD_REQUEST`"},
 		{"mark of a job kept, at least", "internal/machine.MinKeep", times, "`BAD_REQUEST`"},
 		{"mark of a job kept, at most", "internal/machine.MaxKeep", times, "`BAD_REQUEST`"},
-		{"period of a job", "internal/service.longestPeriod", times, "`BAD_REQUEST`"},
-		{"leader's clock apart from that of a scheduled job's caller", "internal/service.maxCallerSkew", times, "`TIME_OVERFLOW`"},
-		{"jump of the leader's clock, for the key of a period", "internal/service.maxClockJump", times, "`TIME_OVERFLOW`"},
+		{"period of a job", "internal/verb.MaxPeriod", times, "`BAD_REQUEST`"},
+		{"leader's clock apart from that of a scheduled job's caller", "internal/service/handler.maxCallerSkew", times, "`TIME_OVERFLOW`"},
+		{"jump of the leader's clock, for the key of a period", "internal/service/handler.maxClockJump", times, "`TIME_OVERFLOW`"},
 		{"locks taken at once (`LockAll`)", "internal/machine.MaxNames", number, "`BAD_REQUEST`"},
 		{"locks that a call says it is made under", "internal/machine.MaxHolding", number, "`BAD_REQUEST`"},
 		{"permits of a semaphore", "internal/machine.MaxLimit", number, "`BAD_REQUEST`"},
@@ -89,11 +89,11 @@ var limits = []struct {
 		{"the same of the cluster", "pkg/idgen.MaxOpenOfCluster", number, "`QUOTA`"},
 	}},
 	{"IDs", []limit{
-		{"IDs of one `id.next`, or of a batch", "internal/service.MaxTexts", number, "`COUNT_TOO_LARGE`"},
+		{"IDs of one `id.next`, or of a batch", "internal/verb.MaxIDTexts", number, "`COUNT_TOO_LARGE`"},
 		{"IDs of one `coordd id next`", "internal/cli.maxIDs", number, "exit code 2"},
 		{"numbers in a range of a sequence that names no other maximum", "pkg/idgen.DefaultMaxRange", number, "`COUNT_TOO_LARGE`"},
 		{"numbers of one call of the Go client", "pkg/idgen/alloc.MaxNumbers", number, "an error"},
-		{"timestamps of one request", "internal/service.maxStamps", number, "`COUNT_TOO_LARGE`"},
+		{"timestamps of one request", "internal/verb.MaxTimestamps", number, "`COUNT_TOO_LARGE`"},
 		{"sequences that a cluster can make in its life", "pkg/idgen.MaxSequenceID", number, "`QUOTA`"},
 		{"workers of a pool", "pkg/idgen.MaxWorkers", number, "`BAD_REQUEST`"},
 		{"window of a worker, at least", "pkg/idgen.MinWindow", times, "`BAD_REQUEST`"},
@@ -104,9 +104,9 @@ var limits = []struct {
 	}},
 	{"Requests and connections", []limit{
 		{"body of a request", "internal/verb.MaxRequestBytes", bytesOf, "`TOO_LARGE`"},
-		{"commands in a batch", "internal/service.BatchCommands", number, "`TOO_LARGE`"},
-		{"entries on a page of a list", "internal/service.maxPage", number, "the next page has the rest"},
-		{"holders, and waiters, that a lock's answer shows", "internal/service.maxShown", number, "the numbers are those of all"},
+		{"commands in a batch", "internal/verb.MaxBatchCommands", number, "`TOO_LARGE`"},
+		{"entries on a page of a list", "internal/service/handler.maxPage", number, "the next page has the rest"},
+		{"holders, and waiters, that a lock's answer shows", "internal/service/handler.maxShown", number, "the numbers are those of all"},
 		{"requests of one client under way, keepalives aside", "internal/service.ClientOutstanding", number, "`BUSY`"},
 		{"requests of all clients under way", "internal/service.Outstanding", number, "`BUSY`"},
 		{"operators' requests under way", "internal/service.adminCalls", number, "`BUSY`"},
@@ -139,7 +139,8 @@ var limits = []struct {
 // noLimits are constants that are called like limits and bound nothing that a user could ask for: what is remembered or shown, parts of
 // others, and the same number a second time, where it is checked earlier.
 var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxResumes|MaxShown\w+)|` +
-	`internal/service\.(?:max(?:Explained|Buckets|Traces|Shares|Watched|ShownBytes|ShownNames|NonceBytes|ReasonBytes|NamespaceBytes)|longest(?:Trace|Header|Window)|shortestWindow)|` +
+	`internal/service\.(?:max(?:Buckets|Traces|Shares|Watched)|longest(?:Trace|Header))|` +
+	`internal/service/handler\.(?:max(?:Explained|ShownBytes|ShownNames)|(?:longest|shortest)Window)|` +
 	`internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/gateway\.maxFailingAddresses|` +
 	`internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:max(?:Limit|Delay|OwnerBytes|MetadataBytes|Timestamps)|longest(?:Window|Period|Keep)|shortestWindow)|` +
 	`pkg/client\.(?:max(?:NameBytes|OwnerBytes|LocksAtOnce|Untaken|Timestamps|Window|Flights|LoneFlights)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
@@ -268,7 +269,7 @@ func TestTheGuideListsEveryLimit(t *testing.T) {
 		}
 	}
 	called := regexp.MustCompile(`^(?:[mM]ax|[mM]in|longest|shortest)[A-Z]`)
-	for _, dir := range []string{"internal/machine", "internal/service", "internal/natsserver", "internal/natsserver/access", "internal/config", "internal/daemon", "internal/datadir", "internal/gateway", "internal/cli",
+	for _, dir := range []string{"internal/machine", "internal/service", "internal/service/handler", "internal/natsserver", "internal/natsserver/access", "internal/config", "internal/daemon", "internal/datadir", "internal/gateway", "internal/cli",
 		"internal/files", "api/coordd/v1/subjects", "pkg/client", "pkg/idgen", "pkg/idgen/alloc"} {
 		for name := range c.in(dir) {
 			if from := dir + "." + name; called.MatchString(name) && !slices.Contains(documented, from) && !noLimits.MatchString(from) {

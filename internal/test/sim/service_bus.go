@@ -39,7 +39,7 @@ type message struct {
 }
 
 // Commands and Bytes implement decide.Call.
-func (m *message) Commands() int { return 1 }
+func (m *message) NumCommands() int { return 1 }
 
 // Bytes estimates what the command takes in an entry.
 func (m *message) Bytes() int { return 96 + len(m.cmd.Name) }

@@ -1,0 +1,16 @@
+package service
+
+import (
+	"testing"
+
+	"github.com/coordd/coordd/internal/verb"
+)
+
+func TestEveryAdminVerbHasAHandler(t *testing.T) {
+	t.Parallel()
+	for _, v := range verb.In(verb.Admin) {
+		if adminHandlers[v] == nil {
+			t.Errorf("%s has no handler: call bindAdmin", v)
+		}
+	}
+}

@@ -1,0 +1,49 @@
+package handler
+
+import (
+	"math"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
+)
+
+func init() {
+	bindCommand(verb.BarrierWait, machine.KindBarrierWait, buildBarrierWait, replyAcquire)
+	bindCommand(verb.LatchSet, machine.KindLatchSet, buildLatchSet, replyLatch)
+	bindCommand(verb.LatchCountDown, machine.KindLatchCountDown, buildLatchCountDown, replyLatch)
+	bindCommand(verb.LatchWait, machine.KindLatchWait, buildLatchWait, replyAcquire)
+}
+
+func buildBarrierWait(_ operation, m *coorddv1.BarrierWaitRequest) (machine.Body, *coorddv1.Error) {
+	wait, bad := lockWait(m.Wait)
+	if bad == nil {
+		bad = wrong(machine.CheckParties(m.Parties))
+	}
+	return &machine.BarrierWait{Parties: m.Parties, Wait: wait}, bad
+}
+
+// checkLatch bounds a latch's count, and what is taken from it.
+func checkLatch(field string, n uint64) *coorddv1.Error {
+	if n > math.MaxInt64 {
+		return BadRequest("%s %d is out of range: 0 to %d", field, n, int64(math.MaxInt64))
+	}
+	return nil
+}
+
+func buildLatchSet(_ operation, m *coorddv1.LatchSetRequest) (machine.Body, *coorddv1.Error) {
+	return &machine.LatchSet{Count: m.Count}, checkLatch("count", m.Count)
+}
+
+func buildLatchCountDown(_ operation, m *coorddv1.LatchCountDownRequest) (machine.Body, *coorddv1.Error) {
+	return &machine.LatchCountDown{N: m.N}, checkLatch("n", m.N)
+}
+
+func buildLatchWait(_ operation, m *coorddv1.LatchWaitRequest) (machine.Body, *coorddv1.Error) {
+	wait, bad := lockWait(m.Wait)
+	return &machine.LatchWait{Wait: wait}, bad
+}
+
+func replyLatch(_ operation, r *machine.Reply) *coorddv1.LatchReply {
+	return &coorddv1.LatchReply{Index: r.Index, Count: r.Latch}
+}

@@ -1,0 +1,46 @@
+package handler
+
+import (
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
+)
+
+func init() {
+	bindCommand(verb.ElectionCampaign, machine.KindLockAcquire, buildCampaign, replyAcquire)
+	bindCommand(verb.ElectionProclaim, machine.KindElectionProclaim, buildProclaim, replyProclaim)
+	bindCommand(verb.ElectionResign, machine.KindLockRelease, buildRelease, replyRelease)
+	bindCommand(verb.ElectionHandOver, machine.KindLockHandOver, buildHandOver, replyHandOver)
+	bindRead(verb.ElectionObserve, readLeader)
+}
+
+// buildCampaign makes an acquire of it: an election is a lock whose hold has a value.
+func buildCampaign(_ operation, m *coorddv1.ElectionCampaignRequest) (machine.Body, *coorddv1.Error) {
+	body := &machine.Acquire{Mode: machine.Exclusive, Value: m.Value}
+	return body, fillTerms(body, m, body.Check)
+}
+
+func buildProclaim(_ operation, m *coorddv1.ElectionProclaimRequest) (machine.Body, *coorddv1.Error) {
+	if m.Fence == 0 {
+		return nil, BadRequest("fence is missing: it came with the grant")
+	}
+	return &machine.Proclaim{Fence: m.Fence, Value: m.Value}, refused(machine.CodeTooLarge, machine.CheckValue(m.Value))
+}
+
+func replyProclaim(_ operation, r *machine.Reply) *coorddv1.ElectionProclaimReply {
+	return &coorddv1.ElectionProclaimReply{Index: r.Index}
+}
+
+// readLeader shows who leads an election. A leadership that was taken away, and whose lock is only kept from others for
+// a while, is none.
+func readLeader(op operation, v *machine.View, _ *coorddv1.ElectionObserveRequest) (*coorddv1.ElectionObserveReply, *coorddv1.Error) {
+	x, _ := v.Lock(op.ns, op.name)
+	m := &coorddv1.ElectionObserveReply{Index: v.Index(), Campaigning: x.Waiting}
+	for i := range x.Holders {
+		if h := &x.Holders[i]; !h.Delayed {
+			m.Leader = &coorddv1.ElectionLeader{Session: h.Session, Owner: h.Owner, Value: h.Value, Fence: h.Fence, Since: h.Since, Metadata: h.Metadata}
+			break
+		}
+	}
+	return m, nil
+}

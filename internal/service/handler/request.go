@@ -1,0 +1,174 @@
+package handler
+
+import (
+	"crypto/rand"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/policy"
+	"github.com/coordd/coordd/internal/verb"
+)
+
+// Request holds one request from decoding to its response. It must not be copied after Decode, and
+// one goroutine at a time may use it.
+type Request struct {
+	// The caller sets these fields before Decode.
+	Verb            *verb.Spec
+	Namespace, Name string
+	JSON            bool // format of the response
+
+	// Decode sets these fields.
+	Keepalive bool              // a keepalive, or a batch of only keepalives
+	Commands  []machine.Command // in request order; empty for reads
+	Message   proto.Message     // nil for most commands
+
+	// The caller sets these fields before Encode.
+	Replies  []machine.Reply // one for each command
+	Response proto.Message   // from Read, or from a verb that the service executes
+	Index    uint64          // of the log entry, or of the state that was read
+	View     *machine.View   // see Scans and NeedsView
+	History  *History        // as of View
+	Now      int64           // cluster time of the read
+	Age      time.Duration   // of a stale read: time since the leader's last message
+
+	handler *handler           // nil for a batch and for admin verbs
+	batch   *batch             // nil unless the request is a batch
+	one     [1]machine.Command // backs Commands, to save an allocation
+	bytes   int                // estimated size of Commands in the log
+	secret  []byte             // generated for a new session
+}
+
+// Decode parses and validates the body, and builds the request's commands.
+func (r *Request) Decode(node Node, body []byte) *coorddv1.Error {
+	if r.Verb == verb.Batch {
+		m, cmds, bad := decodeBatch(body, node.Settings().BatchCommands)
+		if bad != nil {
+			return bad
+		}
+		return r.addBatch(node, m, cmds)
+	}
+	h := handlerOf(r.Verb)
+	r.handler, r.Keepalive = h, r.Verb == verb.SessionKeepalive
+	m := h.newRequest()
+	if bad := document.Decode(body, m); bad != nil {
+		return bad
+	}
+	e := envelopeOf(m)
+	if bad := e.checkCluster(node); bad != nil {
+		return bad
+	}
+	if h.reply == nil {
+		r.Message = m
+	}
+	switch {
+	case h.check != nil:
+		return h.check(m)
+	case h.read != nil:
+		return nil
+	}
+	cmd, bad := h.command(r.operation(node, r.Verb, r.Name), m, &e)
+	if bad != nil {
+		return bad
+	}
+	if r.Verb.Session == verb.Opens && len(e.secret) == 0 {
+		r.secret = make([]byte, minSecretBytes)
+		_, _ = rand.Read(r.secret) // crypto/rand.Read never fails
+		cmd.Secret = HashSecret(r.secret)
+	}
+	r.add(cmd)
+	return nil
+}
+
+func (r *Request) add(cmd machine.Command) {
+	r.bytes += cmd.Size()
+	if r.Commands == nil {
+		r.Commands = r.one[:0]
+	}
+	r.Commands = append(r.Commands, cmd)
+}
+
+func (r *Request) operation(node Node, v *verb.Spec, name string) operation {
+	return operation{node: node, verb: v, ns: r.Namespace, name: name, secret: r.secret, view: r.View, history: r.History, now: r.Now}
+}
+
+// NumCommands returns the number of commands that the request adds to a log entry.
+func (r *Request) NumCommands() int { return len(r.Commands) }
+
+// Bytes returns the estimated size of those commands.
+func (r *Request) Bytes() int { return r.bytes }
+
+// IsBatch reports whether the request is a decoded batch.
+func (r *Request) IsBatch() bool { return r.batch != nil }
+
+// Scans reports whether the request is a slow read. The caller sets View instead of calling Read.
+func (r *Request) Scans() bool { return r.handler != nil && r.handler.scans }
+
+// NeedsView reports whether Encode needs View to respond to a command or a batch.
+func (r *Request) NeedsView() bool {
+	if r.batch != nil {
+		return r.batch.needsView()
+	}
+	return r.handler != nil && r.handler.needsView
+}
+
+// MinIndex returns the log index that a read must reflect, or 0.
+func (r *Request) MinIndex() uint64 {
+	if m, ok := r.Message.(interface{ GetMinIndex() uint64 }); ok {
+		return m.GetMinIndex()
+	}
+	return 0
+}
+
+// Read executes a read on v. The response is valid only if the error is nil.
+func (r *Request) Read(node Node, v *machine.View) (proto.Message, *coorddv1.Error) {
+	return r.handler.read(r.operation(node, r.Verb, r.Name), v, r.Message)
+}
+
+// Encode returns the response body, or the error to send instead. err reports an encoding failure.
+func (r *Request) Encode(node Node) (body []byte, e *coorddv1.Error, err error) {
+	m := r.Response
+	switch {
+	case r.batch != nil:
+		body, err = r.encodeBatch(node)
+		return body, nil, err
+	case r.Replies != nil:
+		m, e = r.handler.respond(r.operation(node, r.Verb, r.Name), r.Message, &r.Replies[0])
+	case r.View != nil:
+		m, e = r.Read(node, r.View)
+	}
+	if e != nil {
+		return nil, e, nil
+	}
+	if r.Verb.Scope == verb.Stale {
+		setAge(m, r.Age)
+	}
+	body, err = document.Encode(m, r.JSON)
+	return body, nil, err
+}
+
+// Reset drops the references to the state and to the log entry.
+func (r *Request) Reset() {
+	r.View, r.History, r.Commands, r.Replies, r.batch = nil, nil, nil, nil, nil
+}
+
+func setAge(m proto.Message, age time.Duration) {
+	switch m := m.(type) {
+	case *coorddv1.LockGetReply:
+		m.Age = durationpb.New(age)
+	case *coorddv1.LockListReply:
+		m.Age = durationpb.New(age)
+	}
+}
+
+// reached refuses to read a state that lacks the entry which a request names.
+func reached(v *machine.View, atLeast uint64) *coorddv1.Error {
+	if policy.AfterBarrier(v.Index(), atLeast) == policy.ReadAnswer {
+		return nil
+	}
+	return coorddv1.FutureIndex(atLeast, v.Index())
+}

@@ -1,0 +1,18 @@
+package handler
+
+import (
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
+)
+
+func init() {
+	bindCheck(verb.TSWindow, checkTimestamps)
+}
+
+// checkTimestamps validates a request that the leader's timestamp oracle serves.
+func checkTimestamps(m *coorddv1.TimestampRequest) *coorddv1.Error {
+	if m.Count > verb.MaxTimestamps {
+		return Errorf(coorddv1.CodeCountTooLarge, "count %d is too large: a request gets at most %d timestamps", m.Count, verb.MaxTimestamps)
+	}
+	return nil
+}

@@ -1,0 +1,117 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/node"
+)
+
+// transferTimeout bounds a hand-over.
+const transferTimeout = 5 * time.Second
+
+func init() {
+	bindAdmin(verb.LeaderTransfer, transferTimeout, func(*Config) bool { return true }, runTransfer)
+}
+
+func runTransfer(ctx context.Context, r *leadership, m *coorddv1.LeaderTransferRequest) (proto.Message, *coorddv1.Error) {
+	s := r.s
+	to, bad := s.transferTarget(m.To)
+	if bad != nil {
+		return nil, bad
+	}
+	if st := s.node.Status(); to == st.ID {
+		return &coorddv1.LeaderTransferReply{Index: st.Commit, Leader: s.cfg.Name, Term: st.Term}, nil
+	}
+	before := s.node.Status()
+	if err := r.transfer(ctx, to); err != nil {
+		return nil, handler.Errorf(coorddv1.CodeBusy, "leadership stays at %s: %s", s.cfg.Name, s.whyNotTaken(&before, m.To, to, err))
+	}
+	st := s.node.Status()
+	return &coorddv1.LeaderTransferReply{Index: st.Commit, Leader: st.LeaderName, Term: st.Term}, nil
+}
+
+// handOver gives the leadership to a member that says of itself that it can serve; without one this node stays.
+func (r *leadership) handOver() {
+	s := r.s
+	ctx, cancel := context.WithTimeout(r.ctx, transferTimeout)
+	defer cancel()
+	to := s.prober.healthyMember(ctx)
+	if to == 0 {
+		return
+	}
+	s.cfg.Logger.Warn("handing leadership to a member that nats reaches", "to", to.String())
+	if err := r.transfer(ctx, to); err != nil {
+		s.cfg.Logger.Warn("leadership stays here", "error", err)
+	}
+}
+
+// transfer hands the leadership over: unsubscribed first, so that clients wait for the next leader instead of
+// this one, and with what is under way answered. On an error this node goes on as the leader.
+func (r *leadership) transfer(ctx context.Context, to raft.MemberID) error {
+	r.unsubscribe()
+	r.drain(r.s.cfg.Timing.Drain / 4)
+	err := r.s.node.TransferLeadership(ctx, to)
+	if err != nil && r.ctx.Err() == nil {
+		if again := r.subscribe(); again != nil {
+			r.s.cfg.Logger.Error("can't subscribe again after a hand-over that failed", "error", again)
+			r.cancel()
+		}
+	}
+	return err
+}
+
+// transferTarget finds the member of that name; 0 for an empty one: the best.
+func (s *Service) transferTarget(name string) (raft.MemberID, *coorddv1.Error) {
+	if name == "" {
+		return 0, nil
+	}
+	m, bad := s.memberNamed(name)
+	if bad != nil {
+		return 0, bad
+	}
+	if m.Learner || m.Standby {
+		return 0, handler.BadRequest("member %s may not lead: it is a %s", document.Quote(name), memberRole(&m))
+	}
+	return m.ID, nil
+}
+
+// whyNotTaken says why a member, or any where none was named, did not take the leadership: as the leader saw it when
+// it was asked.
+func (s *Service) whyNotTaken(st *node.Status, name string, to raft.MemberID, err error) string {
+	who := "member " + document.Quote(name)
+	if name == "" {
+		who = "the member that has the most of the log"
+	}
+	switch {
+	case errors.Is(err, node.ErrTransferFailed):
+		return who + " did not take over in time; see `coordd status`"
+	case errors.Is(err, raft.ErrTransferring):
+		return "it is being handed to another member; see `coordd status`"
+	case !errors.Is(err, raft.ErrNoTransferTarget):
+		return document.SingleLine(err.Error())
+	case name == "":
+		return "no other member can take it: each is a learner, a standby, not reachable or being given a snapshot"
+	}
+	for _, p := range st.Peers {
+		switch {
+		case p.ID != to:
+		case p.LastContact < 0:
+			return who + " is not reachable: it has not answered since it was added or replaced"
+		case p.SnapshotIndex > 0:
+			return who + " is being given a snapshot; `coordd status` shows how far it is"
+		default:
+			return fmt.Sprintf("%s is not reachable: no answer for %v", who, p.LastContact.Round(time.Millisecond))
+		}
+	}
+	return who + " is none that may take it now"
+}
