@@ -91,7 +91,7 @@ func (d *Daemon) handlePeerRequest(ctx context.Context, from raft.MemberID, body
 	if svc == nil {
 		return nil, errors.New("still starting")
 	}
-	return svc.AnswerPeer(ctx, from, body)
+	return svc.HandlePeerRequest(ctx, from, body)
 }
 
 // transferLeadership gives the leadership away before anything else of an orderly stop, so that clients wait for an

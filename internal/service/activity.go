@@ -37,8 +37,8 @@ func newActivity(now time.Time) *activity {
 	return &activity{began: now.Add(-time.Duration(now.UnixNano()) % activityStep)}
 }
 
-// turn ends the steps that are over.
-func (a *activity) turn(now time.Time) {
+// advance ends the steps that are over.
+func (a *activity) advance(now time.Time) {
 	next := int(now.Sub(a.began) / activityStep)
 	if next <= a.step {
 		return
@@ -57,14 +57,14 @@ func (a *activity) turn(now time.Time) {
 func (a *activity) granted(now time.Time, locks int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.turn(now)
+	a.advance(now)
 	a.grants += locks
 }
 
 func (a *activity) committed(now time.Time, took time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.turn(now)
+	a.advance(now)
 	if a.commits == nil {
 		a.commits = new(latency.Histogram)
 	}
@@ -75,7 +75,7 @@ func (a *activity) committed(now time.Time, took time.Duration) {
 func (a *activity) message(now time.Time) *coorddv1.Activity {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.turn(now)
+	a.advance(now)
 	m := &coorddv1.Activity{Step: durationpb.New(activityStep)}
 	for step := max(0, a.step-activitySteps); step < a.step; step++ {
 		s := &a.past[step%activitySteps]

@@ -21,8 +21,8 @@ const (
 	adminCalls = 16
 	// changeTimeout bounds what a change of the members waits for its commit.
 	changeTimeout = 10 * time.Second
-	// changeLook is how often a change looks whether it is done.
-	changeLook = 5 * time.Millisecond
+	// changePollInterval is how often a change looks whether it is done.
+	changePollInterval = 5 * time.Millisecond
 )
 
 // adminHandler runs a verb of scope verb.Admin. These requests are rare and may be slow, so each
@@ -73,7 +73,7 @@ func (r *leadership) handleAdmin(v *verb.Spec, admin *adminHandler) receiver {
 			bad = handler.Errorf(coorddv1.CodeBusy, "the leader %s has %d operators' requests under way", s.cfg.Name, adminCalls)
 		}
 		if bad != nil {
-			s.answers.refuse(c, bad)
+			s.responder.reject(c, bad)
 			return
 		}
 		r.mu.Lock()
@@ -87,14 +87,14 @@ func (r *leadership) handleAdmin(v *verb.Spec, admin *adminHandler) receiver {
 			ctx, cancel := context.WithTimeout(s.ctx, admin.timeout)
 			defer cancel()
 			if c.Response, c.failed = admin.run(ctx, r, m); c.Response != nil || c.failed != nil {
-				s.answers.answer(c)
+				s.responder.respond(c)
 			}
 		})
 	}
 }
 
-// refusalOf turns an error of the node into what an operator is told; nil where the next leader has to answer.
-func (s *Service) refusalOf(what string, err error) *coorddv1.Error {
+// adminError turns an error of the node into what an operator is told; nil where the next leader has to answer.
+func (s *Service) adminError(what string, err error) *coorddv1.Error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, node.ErrStopped),
 		errors.Is(err, context.Canceled):

@@ -20,33 +20,33 @@ var anyVerbs = verb.In(verb.AnyNode)
 // readersGroup is the queue group in which an outside NATS picks a node. An embedded server knows of its own node alone.
 const readersGroup = "coordd"
 
-// reader answers the reads of any node by the rules of package decide. Unlike a leader in doubt it may always refuse: nobody else has
+// followerReader answers the reads of any node by the rules of package decide. Unlike a leader in doubt it may always refuse: nobody else has
 // heard the request.
-type reader struct {
-	s        *Service
-	patience time.Duration // for the leader's messages, and for a barrier
-	heard    []chan *nats.Msg
-	wake     chan struct{}
+type followerReader struct {
+	s       *Service
+	timeout time.Duration // for the leader's messages, and for a barrier
+	queues  []chan *nats.Msg
+	signal  chan struct{}
 
 	mu      sync.Mutex
 	waiting policy.Readers[*call]
 }
 
-func newReader(s *Service) *reader {
-	return &reader{s: s, patience: s.cfg.ElectionTimeoutMax, wake: make(chan struct{}, 1)}
+func newFollowerReader(s *Service) *followerReader {
+	return &followerReader{s: s, timeout: s.cfg.ElectionTimeoutMax, signal: make(chan struct{}, 1)}
 }
 
 // listen subscribes; add keeps the subscriptions.
-func (r *reader) listen(add func(*nats.Subscription, error) error) error {
+func (r *followerReader) listen(add func(*nats.Subscription, error) error) error {
 	for _, v := range anyVerbs {
-		heard := make(chan *nats.Msg, pendingMessages)
-		r.heard = append(r.heard, heard)
-		on := []string{r.s.on(subjects.Client("*", v.Name, ""))}
+		queue := make(chan *nats.Msg, pendingMessages)
+		r.queues = append(r.queues, queue)
+		on := []string{r.s.addPrefix(subjects.Client("*", v.Name, ""))}
 		if v.Named {
 			on = append(on, on[0]+".>")
 		}
 		for _, subject := range on {
-			if err := add(r.s.lanes[laneReads].ChanQueueSubscribe(subject, readersGroup, heard)); err != nil {
+			if err := add(r.s.conns[connReads].ChanQueueSubscribe(subject, readersGroup, queue)); err != nil {
 				return err
 			}
 		}
@@ -55,15 +55,15 @@ func (r *reader) listen(add func(*nats.Subscription, error) error) error {
 }
 
 // start takes reads in until the returned function is called, which refuses those that still wait.
-func (r *reader) start() (stop func()) {
+func (r *followerReader) start() (stop func()) {
 	var wg sync.WaitGroup
 	done := make(chan struct{})
 	for i, v := range anyVerbs {
 		wg.Go(func() {
-			for heard := r.heard[i]; ; {
+			for queue := r.queues[i]; ; {
 				select {
-				case msg := <-heard:
-					r.handle(v, msg, len(heard))
+				case msg := <-queue:
+					r.handle(v, msg, len(queue))
 				case <-done:
 					return
 				}
@@ -78,63 +78,63 @@ func (r *reader) start() (stop func()) {
 		left, _ := r.waiting.Expire(time.Since(r.s.started), 0)
 		r.mu.Unlock()
 		for _, c := range left {
-			r.refuse(c, coorddv1.CodeNotLeader, "is stopping")
+			r.reject(c, coorddv1.CodeNotLeader, "is stopping")
 		}
 	}
 }
 
 // handle decodes, checks and queues; it never waits.
-func (r *reader) handle(v *verb.Spec, msg *nats.Msg, behind int) {
+func (r *followerReader) handle(v *verb.Spec, msg *nats.Msg, behind int) {
 	s := r.s
-	x, ok := s.shares.take(msg.Reply)
-	if ok = ok && !(behind > crowd && x.crowds(time.Now())); !ok && !s.refusesMore(x) {
+	x, ok := s.clients.acquire(msg.Reply)
+	if ok = ok && !(behind > backlogThreshold && x.recordBacklog(time.Now())); !ok && !s.shouldReportLimit(x) {
 		return
 	}
 	c := s.newCall(v, msg)
-	c.share = x
+	c.client = x
 	if !ok {
-		s.answers.refuse(c, handler.Errorf(coorddv1.CodeBusy, "%s", tooMany))
+		s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy, "%s", clientLimitMessage))
 		return
 	}
 	st := s.node.Status()
-	bad := s.read(c, msg, parseSubject)
+	bad := s.parseRequest(c, msg, parseSubject)
 	// A node that is yet to learn which cluster it belongs to can't call another one wrong.
 	if bad != nil && bad.Code == coorddv1.CodeWrongCluster && st.ClusterID.IsZero() {
-		s.answers.refuse(c, r.refusal(policy.ReadRecovering))
+		s.responder.reject(c, r.errorFor(policy.ReadRecovering))
 		return
 	}
 	if bad == nil {
-		bad = r.count(c)
+		bad = r.reserve(c)
 	}
 	if bad != nil {
-		s.answers.refuse(c, bad)
+		s.responder.reject(c, bad)
 		return
 	}
-	r.admit(c, policy.Standing{Removed: st.Removed, Recovering: st.Recovering || st.Blank, HasLeader: st.Leader != 0,
+	r.admit(c, policy.NodeState{Removed: st.Removed, Recovering: st.Recovering || st.Blank, HasLeader: st.Leader != 0,
 		Silence: st.LeaderContact, Commit: st.Commit, Applied: s.sm.index.Load()})
 }
 
-// count takes a read among those under way, or says which limit is against it.
-func (r *reader) count(c *call) *coorddv1.Error {
+// reserve takes a read among those under way, or says which limit is against it.
+func (r *followerReader) reserve(c *call) *coorddv1.Error {
 	s := r.s
 	if !s.rate.allow(c.Namespace) {
 		s.cfg.Observer.QuotaRefused(verb.QuotaRate)
 		return handler.Errorf(coorddv1.CodeBusy, "namespace %s has more requests a second than it is allowed", c.Namespace)
 	}
-	taken := s.answers.taken(c)
-	if c.counted = taken.Add(1) <= int64(s.cfg.Limits.Outstanding); !c.counted {
-		taken.Add(-1)
-		return r.elsewhere(coorddv1.CodeBusy, "has too many reads under way")
+	inFlight := s.responder.inFlight(c)
+	if c.counted = inFlight.Add(1) <= int64(s.cfg.Limits.Outstanding); !c.counted {
+		inFlight.Add(-1)
+		return r.redirectError(coorddv1.CodeBusy, "has too many reads under way")
 	}
 	return nil
 }
 
-func (r *reader) admit(c *call, standing policy.Standing) {
+func (r *followerReader) admit(c *call, state policy.NodeState) {
 	s := r.s
-	switch verdict := policy.AdmitRead(standing, c.MinIndex(), r.patience); verdict {
-	case policy.ReadAnswer:
-		if !s.node.Inspect(func(uint64) { s.look(c) }) {
-			r.refuse(c, coorddv1.CodeBusy, "has too many reads under way, or is stopping")
+	switch decision := policy.AdmitRead(state, c.MinIndex(), r.timeout); decision {
+	case policy.ReadServe:
+		if !s.node.Inspect(func(uint64) { s.executeRead(c) }) {
+			r.reject(c, coorddv1.CodeBusy, "has too many reads under way, or is stopping")
 		}
 	case policy.ReadWait:
 		r.mu.Lock()
@@ -142,27 +142,27 @@ func (r *reader) admit(c *call, standing policy.Standing) {
 		first := r.waiting.Len() == 1 // behind others it is seen to when they are
 		r.mu.Unlock()
 		if first {
-			kick(r.wake)
+			notify(r.signal)
 		}
 	default:
-		s.answers.refuse(c, r.refusal(verdict))
+		s.responder.reject(c, r.errorFor(decision))
 	}
 }
 
 // run asks for barriers, and refuses the reads that wait too long.
-func (r *reader) run(done <-chan struct{}) {
-	timer := time.NewTimer(r.patience)
+func (r *followerReader) run(done <-chan struct{}) {
+	timer := time.NewTimer(r.timeout)
 	defer timer.Stop()
 	for armed := true; ; {
 		select {
 		case <-done:
 			return
-		case <-r.wake:
+		case <-r.signal:
 		case <-timer.C:
 			armed = false
 		}
 		r.mu.Lock()
-		late, again := r.waiting.Expire(time.Since(r.s.started), r.patience)
+		late, again := r.waiting.Expire(time.Since(r.s.started), r.timeout)
 		begin := r.waiting.Begin()
 		r.mu.Unlock()
 		if begin {
@@ -173,45 +173,47 @@ func (r *reader) run(done <-chan struct{}) {
 			armed = true
 		}
 		for _, c := range late {
-			r.s.answers.refuse(c, r.refusal(policy.ReadLagging))
+			r.s.responder.reject(c, r.errorFor(policy.ReadLagging))
 		}
 	}
 }
 
 // barrierEnded must not wait. Without an error it runs on the applier goroutine.
-func (r *reader) barrierEnded(_ uint64, err error) {
+func (r *followerReader) barrierEnded(_ uint64, err error) {
 	r.mu.Lock()
 	calls := r.waiting.End()
 	more := r.waiting.Len() > 0
 	r.mu.Unlock()
 	if more {
-		kick(r.wake)
+		notify(r.signal)
 	}
 	for _, c := range calls {
 		if err == nil {
-			r.s.look(c)
+			r.s.executeRead(c)
 			continue
 		}
-		c.failed = r.refusal(policy.ReadCutOff)
-		r.s.answers.finish(c)
+		c.failed = r.errorFor(policy.ReadCutOff)
+		r.s.responder.finish(c)
 	}
 }
 
-func (r *reader) refuse(c *call, code, why string) { r.s.answers.refuse(c, r.elsewhere(code, why)) }
+func (r *followerReader) reject(c *call, code, why string) {
+	r.s.responder.reject(c, r.redirectError(code, why))
+}
 
-func (r *reader) refusal(verdict policy.ReadVerdict) *coorddv1.Error {
-	switch verdict {
+func (r *followerReader) errorFor(decision policy.ReadDecision) *coorddv1.Error {
+	switch decision {
 	case policy.ReadRemoved:
-		return r.elsewhere(coorddv1.CodeNotLeader, "was removed from the cluster")
+		return r.redirectError(coorddv1.CodeNotLeader, "was removed from the cluster")
 	case policy.ReadRecovering:
-		return r.elsewhere(coorddv1.CodeNotLeader, "is recovering its log")
+		return r.redirectError(coorddv1.CodeNotLeader, "is recovering its log")
 	case policy.ReadCutOff:
-		return r.elsewhere(coorddv1.CodeNotLeader, "hears no leader")
+		return r.redirectError(coorddv1.CodeNotLeader, "hears no leader")
 	}
-	return r.elsewhere(coorddv1.CodeBusy, fmt.Sprintf("lags: it can't catch up with a leader within %v", r.patience))
+	return r.redirectError(coorddv1.CodeBusy, fmt.Sprintf("lags: it can't catch up with a leader within %v", r.timeout))
 }
 
-func (r *reader) elsewhere(code, why string) *coorddv1.Error {
+func (r *followerReader) redirectError(code, why string) *coorddv1.Error {
 	e := handler.Errorf(code, "node %s %s; ask the leader, without %q before the verb", r.s.cfg.Name, why, subjects.AnyNode)
 	e.Leader = r.s.node.Status().LeaderName
 	return e

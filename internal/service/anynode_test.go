@@ -11,16 +11,16 @@ import (
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
-// troubled is a node whose status and barriers the test decides.
-type troubled struct {
+// faultyNode is a node whose status and barriers the test decides.
+type faultyNode struct {
 	*fakeNode
 	edit     atomic.Pointer[func(*node.Status)]
 	barriers chan func(uint64, error)
 }
 
-func (n *troubled) SubmitRead(done func(uint64, error)) { n.barriers <- done }
+func (n *faultyNode) SubmitRead(done func(uint64, error)) { n.barriers <- done }
 
-func (n *troubled) Status() node.Status {
+func (n *faultyNode) Status() node.Status {
 	st := n.fakeNode.Status()
 	if edit := n.edit.Load(); edit != nil {
 		(*edit)(&st)
@@ -28,15 +28,15 @@ func (n *troubled) Status() node.Status {
 	return st
 }
 
-func troubledBench(t *testing.T, l Limits, electionTimeout time.Duration) (*bench, *troubled) {
-	n := &troubled{barriers: make(chan func(uint64, error), 16)}
+func faultyBench(t *testing.T, l Limits, electionTimeout time.Duration) (*bench, *faultyNode) {
+	n := &faultyNode{barriers: make(chan func(uint64, error), 16)}
 	return newBench(t, l, Timing{}, func(f *fakeNode, c *Config) { n.fakeNode, c.Node, c.ElectionTimeoutMax = f, n, electionTimeout }), n
 }
 
 func TestANodeSaysWhyItDoesNotRead(t *testing.T) {
 	t.Parallel()
-	b, n := troubledBench(t, Limits{}, time.Hour)
-	b.ask("any.lock.get.x", `{"min_index":1}`).Object("lock").Is(t, "state=FREE")
+	b, n := faultyBench(t, Limits{}, time.Hour)
+	b.request("any.lock.get.x", `{"min_index":1}`).Object("lock").Is(t, "state=FREE")
 	for why, edit := range map[string]func(*node.Status){
 		"was removed":     func(st *node.Status) { st.Removed = true },
 		"is recovering":   func(st *node.Status) { st.Recovering = true },
@@ -45,7 +45,7 @@ func TestANodeSaysWhyItDoesNotRead(t *testing.T) {
 		"lags":            func(st *node.Status) { st.Commit = 2 * policy.MaxReadLag },
 	} {
 		n.edit.Store(&edit)
-		if e := b.ask("any.lock.get.x", `{}`).Object("error"); !strings.Contains(e.Str("message"), why) || e["retryable"] != true {
+		if e := b.request("any.lock.get.x", `{}`).Object("error"); !strings.Contains(e.Str("message"), why) || e["retryable"] != true {
 			t.Errorf("%s: %v", why, e)
 		}
 	}
@@ -56,7 +56,7 @@ func TestANodeSaysWhyItDoesNotRead(t *testing.T) {
 
 func TestReadsShareABarrierAndAreBounded(t *testing.T) {
 	t.Parallel()
-	b, n := troubledBench(t, Limits{Outstanding: 5}, time.Hour)
+	b, n := faultyBench(t, Limits{Outstanding: 5}, time.Hour)
 	sub, inbox := b.Inbox()
 	b.send(inbox, "any.lock.get.first", `{}`)
 	first := <-n.barriers
@@ -74,11 +74,11 @@ func TestReadsShareABarrierAndAreBounded(t *testing.T) {
 
 func TestReadsDoNotPileUpBehindABarrierThatNeverEnds(t *testing.T) {
 	t.Parallel()
-	b, n := troubledBench(t, Limits{}, 20*time.Millisecond)
+	b, n := faultyBench(t, Limits{}, 20*time.Millisecond)
 	for range 3 {
-		b.ask("any.lock.get.x", `{}`).Coded(t, "BUSY")
+		b.request("any.lock.get.x", `{}`).Coded(t, "BUSY")
 	}
-	if left := b.s.answers.anyNode.Load(); left != 0 || len(n.barriers) > 1 {
+	if left := b.s.responder.anyNode.Load(); left != 0 || len(n.barriers) > 1 {
 		t.Errorf("%d reads and %d barriers are under way", left, len(n.barriers))
 	}
 }

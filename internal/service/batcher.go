@@ -17,50 +17,50 @@ import (
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
-// joiner proposes queued calls; what goes into which entry is for policy.Joiner to say.
-type joiner struct {
-	r     *leadership
-	looks atomic.Int64 // that propose asked for since one goroutine began; 0: none is at it
+// batcher proposes queued calls; what goes into which entry is for policy.Batcher to say.
+type batcher struct {
+	r         *leadership
+	requested atomic.Int64 // that propose asked for since one goroutine began; 0: none is at it
 
-	mu    sync.Mutex
-	j     policy.Joiner[*call]
-	timer *time.Timer
-	armed time.Duration // when it fires
+	mu     sync.Mutex
+	policy policy.Batcher[*call]
+	timer  *time.Timer
+	armed  time.Duration // when it fires
 
-	wake chan struct{}
+	signal chan struct{}
 }
 
-func newJoiner(r *leadership) *joiner {
-	return &joiner{r: r, wake: make(chan struct{}, 1), timer: time.NewTimer(0)}
+func newBatcher(r *leadership) *batcher {
+	return &batcher{r: r, signal: make(chan struct{}, 1), timer: time.NewTimer(0)}
 }
 
 // put takes a call in and proposes what may leave now, on the goroutine of its caller: to wake another one for each
 // request would cost more than the proposal.
-func (j *joiner) put(c *call) bool {
+func (j *batcher) put(c *call) bool {
 	j.mu.Lock()
-	taken := j.j.Put(c, c.Keepalive)
+	queued := j.policy.Put(c, c.Keepalive)
 	j.mu.Unlock()
-	if taken {
+	if queued {
 		j.proposeAll()
 	}
-	return taken
+	return queued
 }
 
-// close ends the joiner and returns the calls that never left.
-func (j *joiner) close() []*call {
+// close ends the batcher and returns the calls that never left.
+func (j *batcher) close() []*call {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.j.Close()
+	return j.policy.Close()
 }
 
 // run proposes what had to wait, until the leadership is over.
-func (j *joiner) run() {
+func (j *batcher) run() {
 	defer j.timer.Stop()
 	for {
 		select {
 		case <-j.r.ctx.Done():
 			return
-		case <-j.wake:
+		case <-j.signal:
 		case <-j.timer.C:
 		}
 		j.proposeAll()
@@ -69,29 +69,29 @@ func (j *joiner) run() {
 
 // proposeAll proposes all that may leave now. One goroutine at a time does, so that entries leave in order; it looks
 // again for each one that came meanwhile and went on.
-func (j *joiner) proposeAll() {
-	if j.looks.Add(1) > 1 {
+func (j *batcher) proposeAll() {
+	if j.requested.Add(1) > 1 {
 		return
 	}
 	for {
-		looks := j.looks.Load()
+		requested := j.requested.Load()
 		for calls := j.next(); calls != nil; calls = j.next() {
 			j.propose(calls)
 		}
-		if j.looks.CompareAndSwap(looks, 0) {
+		if j.requested.CompareAndSwap(requested, 0) {
 			return
 		}
 	}
 }
 
 // next takes the calls of the next entry, or sets the timer for it.
-func (j *joiner) next() []*call {
+func (j *batcher) next() []*call {
 	s := j.r.s
 	l, t := &s.cfg.Limits, &s.cfg.Timing
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	now := time.Since(s.started)
-	calls, again := j.j.Next(now, policy.Bounds{Commands: l.EntryCommands, Bytes: l.EntryBytes, Entries: l.Entries, Apart: t.EntriesApart, Join: t.KeepaliveJoin})
+	calls, again := j.policy.Next(now, policy.Bounds{Commands: l.EntryCommands, Bytes: l.EntryBytes, Entries: l.Entries, Delay: t.EntryDelay, KeepaliveWindow: t.KeepaliveWindow})
 	if calls == nil && (j.armed <= now || now+again < j.armed) {
 		j.armed = now + again
 		j.timer.Reset(again)
@@ -100,10 +100,10 @@ func (j *joiner) next() []*call {
 }
 
 // propose makes one entry of the calls and hands it to the node.
-func (j *joiner) propose(calls []*call) {
+func (j *batcher) propose(calls []*call) {
 	cmds := calls[0].Commands
 	if len(calls) > 1 {
-		cmds = make([]machine.Command, 0, commandsOf(calls))
+		cmds = make([]machine.Command, 0, countCommands(calls))
 		for _, c := range calls {
 			cmds = append(cmds, c.Commands...)
 		}
@@ -113,7 +113,7 @@ func (j *joiner) propose(calls []*call) {
 	withoutPurposes(cmds, version)
 	data, err := machine.EncodeCommandsAs(version, cmds)
 	if err != nil {
-		j.unencodable(calls, err)
+		j.handleEncodeError(calls, err)
 		return
 	}
 	j.r.s.propose(data, func(res node.Result, err error) { j.done(calls, res, err) })
@@ -157,62 +157,62 @@ func withoutPurposes(cmds []machine.Command, version uint32) {
 	}
 }
 
-// unencodable answers for commands that can't be written into the log: in a rolling upgrade, those that a member does not
+// handleEncodeError answers for commands that can't be written into the log: in a rolling upgrade, those that a member does not
 // know yet. All others checking should have refused.
-func (j *joiner) unencodable(calls []*call, err error) {
+func (j *batcher) handleEncodeError(calls []*call, err error) {
 	s := j.r.s
 	if len(calls) > 1 {
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		j.j.Split(calls)
+		j.policy.Split(calls)
 		return
 	}
-	j.left()
+	j.entryFinished()
 	c := calls[0]
 	switch known := !errors.Is(err, machine.ErrVersion); {
 	case known:
 		s.cfg.Logger.Error("a checked command can't be encoded", "verb", c.Verb.Name, "error", err)
 		c.failed = handler.Errorf(coorddv1.CodeInternal, "the command can't be encoded: %s", document.SingleLine(err.Error()))
-	case policy.Refuse(raft.ErrBusy, s.node.Lease()) == policy.Busy:
+	case policy.Reject(raft.ErrBusy, s.node.Lease()) == policy.Busy:
 		c.failed = handler.NeedsUpgrade(c.Verb)
 	default:
-		s.answers.drop(c)
+		s.responder.drop(c)
 		return
 	}
-	s.answers.finish(c)
+	s.responder.finish(c)
 }
 
-func commandsOf(calls []*call) (n int) {
+func countCommands(calls []*call) (n int) {
 	for _, c := range calls {
 		n += len(c.Commands)
 	}
 	return n
 }
 
-func (j *joiner) left() {
+func (j *batcher) entryFinished() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.j.Left()
-	if j.j.Waits() {
-		kick(j.wake)
+	j.policy.Finished()
+	if j.policy.HasQueued() {
+		notify(j.signal)
 	}
 }
 
 // done runs on the applier goroutine right after the entry was applied, or elsewhere when it failed. It hands
 // on and returns.
-func (j *joiner) done(calls []*call, res node.Result, err error) {
-	j.left()
+func (j *batcher) done(calls []*call, res node.Result, err error) {
+	j.entryFinished()
 	s := j.r.s
 	if err != nil {
-		s.unproposed(calls, err)
+		s.handleProposalError(calls, err)
 		return
 	}
 	out := res.Value.(*applied)
 	replies := out.Replies
-	if want := commandsOf(calls); len(replies) != want {
+	if want := countCommands(calls); len(replies) != want {
 		s.cfg.Logger.Error("an entry has not as many replies as commands", "index", res.Index, "replies", len(replies), "commands", want)
 		for _, c := range calls {
-			s.answers.drop(c)
+			s.responder.drop(c)
 		}
 		return
 	}
@@ -223,7 +223,7 @@ func (j *joiner) done(calls []*call, res node.Result, err error) {
 		reads = reads || c.NeedsView()
 	}
 	if reads {
-		v, past := s.sm.copies()
+		v, past := s.sm.readView()
 		now := s.now(v.Now())
 		for _, c := range calls {
 			if c.IsBatch() || c.NeedsView() {
@@ -231,14 +231,14 @@ func (j *joiner) done(calls []*call, res node.Result, err error) {
 			}
 		}
 	}
-	s.answers.entry(calls, s.sm.takeEvents())
+	s.responder.entry(calls, s.sm.drainEvents())
 }
 
-// unproposed deals with an entry that was refused or lost. Where this node may still be taken for the leader
+// handleProposalError deals with an entry that was refused or lost. Where this node may still be taken for the leader
 // it says what is certain; in doubt it stays silent, and the client asks again.
-func (s *Service) unproposed(calls []*call, err error) {
+func (s *Service) handleProposalError(calls []*call, err error) {
 	var e *coorddv1.Error
-	switch policy.Refuse(err, s.node.Lease()) {
+	switch policy.Reject(err, s.node.Lease()) {
 	case policy.Busy:
 		e = handler.Errorf(coorddv1.CodeBusy, "the leader %s has too much under way", s.cfg.Name)
 	case policy.TooLarge:
@@ -251,10 +251,10 @@ func (s *Service) unproposed(calls []*call, err error) {
 func (s *Service) failAll(calls []*call, e *coorddv1.Error) {
 	for _, c := range calls {
 		if e == nil {
-			s.answers.drop(c)
+			s.responder.drop(c)
 			continue
 		}
 		c.failed = e
-		s.answers.finish(c)
+		s.responder.finish(c)
 	}
 }

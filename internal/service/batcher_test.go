@@ -31,7 +31,7 @@ func TestQueuedCallsShareAnEntry(t *testing.T) {
 	if got := len(b.node.entries()); got != before+2 {
 		t.Fatalf("%d entries under way, at most 2 were allowed", got-before)
 	}
-	b.node.letGo()
+	b.node.resume()
 	seen := map[string]bool{}
 	for range more + 2 {
 		seen[b.Next(sub)["session"].(string)] = true
@@ -42,27 +42,27 @@ func TestQueuedCallsShareAnEntry(t *testing.T) {
 	if sizes := b.node.entries()[before:]; len(sizes) != 3 || sizes[2] != more {
 		t.Errorf("entries of %v commands", sizes)
 	}
-	testenv.Eventually(t, "nothing outstanding", func() bool { return b.s.answers.outstanding.Load() == 0 })
+	testenv.Eventually(t, "nothing outstanding", func() bool { return b.s.responder.outstanding.Load() == 0 })
 }
 
 // One keepalive after a quiet while leaves at once; those that follow within the interval share an entry.
 func TestKeepalivesAreJoined(t *testing.T) {
 	t.Parallel()
-	b := newBench(t, Limits{}, Timing{KeepaliveJoin: time.Hour})
+	b := newBench(t, Limits{}, Timing{KeepaliveWindow: time.Hour})
 	_, s := b.Session()
 	beat := "{" + s + "}"
-	b.ask("session.keepalive", beat)
+	b.request("session.keepalive", beat)
 	before := len(b.node.entries())
 	sub, inbox := b.Inbox()
 	for range 20 {
 		b.send(inbox, "session.keepalive", beat)
 	}
 	b.queued("session.keepalive")
-	j := b.s.leadership.Load().join
+	j := b.s.leadership.Load().batcher
 	j.mu.Lock()
-	b.s.cfg.Timing.KeepaliveJoin = 0 // ends the interval
+	b.s.cfg.Timing.KeepaliveWindow = 0 // ends the interval
 	j.mu.Unlock()
-	kick(j.wake)
+	notify(j.signal)
 	for range 20 {
 		b.Next(sub).Coded(t, "")
 	}
@@ -80,16 +80,16 @@ func TestBusyOnlyWithinTheLease(t *testing.T) {
 	for range 3 {
 		b.send(inbox, "session.open", `{}`)
 	}
-	testenv.Eventually(t, "a full house", func() bool { return b.s.answers.outstanding.Load() == 3 })
-	if o := b.ask("session.open", `{}`); o.Code() != "BUSY" || o.Object("error")["retryable"] != true {
+	testenv.Eventually(t, "a full house", func() bool { return b.s.responder.outstanding.Load() == 3 })
+	if o := b.request("session.open", `{}`); o.Code() != "BUSY" || o.Object("error")["retryable"] != true {
 		t.Errorf("%v", o)
 	}
 	b.node.lease.Store(false)
 	b.send(inbox, "session.open", `{}`)
 	// A refusal that follows from the request alone is still said, and comes after the silence.
-	b.ask("session.open", `{"ttl":"0s"}`).Coded(t, "BAD_REQUEST")
+	b.request("session.open", `{"ttl":"0s"}`).Coded(t, "BAD_REQUEST")
 	b.silent(sub, "of a node in doubt")
-	b.node.letGo()
+	b.node.resume()
 	for range 3 { // what was taken is answered from apply
 		if _, err := sub.NextMsg(testenv.Timeout); err != nil {
 			t.Fatal(err)
@@ -113,13 +113,13 @@ func TestRefusedProposals(t *testing.T) {
 		{raft.ErrLeadershipLost, true, ""},
 		{fmt.Errorf("x: %w", raft.ErrNotLeader), true, ""},
 	} {
-		b.node.refuse.Store(&tc.err)
+		b.node.reject.Store(&tc.err)
 		b.node.lease.Store(tc.lease)
 		sub, inbox := b.Inbox()
 		b.send(inbox, "session.open", `{}`)
 		if tc.code == "" {
-			b.ask("session.open", `{"ttl":"0s"}`) // the request before it was taken
-			testenv.Eventually(t, "silence", func() bool { return b.s.answers.outstanding.Load() == 0 })
+			b.request("session.open", `{"ttl":"0s"}`) // the request before it was taken
+			testenv.Eventually(t, "silence", func() bool { return b.s.responder.outstanding.Load() == 0 })
 			b.silent(sub, fmt.Sprintf("after %v, lease %v", tc.err, tc.lease))
 			continue
 		}
@@ -141,7 +141,7 @@ func TestDeposedLeaderFallsSilent(t *testing.T) {
 	for range 3 {
 		b.send(inbox, "session.open", `{}`)
 	}
-	testenv.Eventually(t, "the calls", func() bool { return b.s.answers.outstanding.Load() == 4 })
+	testenv.Eventually(t, "the calls", func() bool { return b.s.responder.outstanding.Load() == 4 })
 	b.queued("session.open")
 	b.node.depose(errors.New("another leads"))
 	testenv.Eventually(t, "the end", func() bool { return b.s.leadership.Load() == nil })
@@ -151,7 +151,7 @@ func TestDeposedLeaderFallsSilent(t *testing.T) {
 		t.Errorf("after the end: %v", err)
 	}
 	check(t, errors.Join(b.s.nc.FlushTimeout(testenv.Timeout), b.Conn.FlushTimeout(testenv.Timeout))) // whatever was answered has come
-	if n := b.s.answers.outstanding.Load(); n != 1 {                                                  // the one under way is answered or lost later
+	if n := b.s.responder.outstanding.Load(); n != 1 {                                                // the one under way is answered or lost later
 		t.Errorf("%d calls are still counted", n)
 	}
 	b.silent(sub, "of a deposed leader")
@@ -163,7 +163,7 @@ func TestDuplicatesAreCounted(t *testing.T) {
 	_, s := b.Session()
 	create := "{" + s + `,"seq":1}`
 	for range 3 {
-		b.ask("id.create.x", create)
+		b.request("id.create.x", create)
 	}
 	if n := b.seen.duplicates.Load(); n != 2 {
 		t.Errorf("%d duplicates were counted, 2 were sent", n)
@@ -216,11 +216,11 @@ func TestCommandsThatNotAllMembersKnow(t *testing.T) {
 	old, first := b.Inbox()
 	newer, second := b.Inbox()
 	b.send(first, "session.open", `{}`)
-	testenv.Eventually(t, "an entry to be under way", func() bool { return b.s.answers.outstanding.Load() == 1 && len(b.node.entries()) > 0 })
+	testenv.Eventually(t, "an entry to be under way", func() bool { return b.s.responder.outstanding.Load() == 1 && len(b.node.entries()) > 0 })
 	b.send(first, "lock.acquire.a", `{`+s+`,"seq":1,"ack":1}`)
 	b.send(second, "lock.acquire.b", `{`+s+`,"seq":2,"ack":1,"mode":"SHARED"}`)
-	testenv.Eventually(t, "both to wait", func() bool { return b.s.answers.outstanding.Load() == 3 })
-	b.node.letGo()
+	testenv.Eventually(t, "both to wait", func() bool { return b.s.responder.outstanding.Load() == 3 })
+	b.node.resume()
 	for range 2 {
 		b.Next(old).Coded(t, "")
 	}
@@ -228,7 +228,7 @@ func TestCommandsThatNotAllMembersKnow(t *testing.T) {
 		t.Errorf("%v", o)
 	}
 	b.node.version.Store(machine.CommandVersion)
-	b.ask("lock.acquire.b", `{`+s+`,"seq":2,"ack":1,"mode":"SHARED"}`).Is(t, "state=GRANTED") // once all know it
+	b.request("lock.acquire.b", `{`+s+`,"seq":2,"ack":1,"mode":"SHARED"}`).Is(t, "state=GRANTED") // once all know it
 }
 
 // In a rolling upgrade ranges for UUIDs are given as ever; what the older members don't know at all waits.
@@ -237,16 +237,16 @@ func TestPurposesInARollingUpgrade(t *testing.T) {
 	b := newBench(t, Limits{}, Timing{})
 	_, s := b.Session()
 	b.node.version.Store(2)
-	if o := b.ask("id.create.q", `{`+s+`,"seq":1}`); o.Code() != "" {
+	if o := b.request("id.create.q", `{`+s+`,"seq":1}`); o.Code() != "" {
 		t.Fatal(o)
 	}
-	b.ask("id.alloc.q", `{`+s+`,"seq":2,"count":3,"purpose":"UUID"}`).Is(t, "lo=1", "count=3") // a range for UUIDs
+	b.request("id.alloc.q", `{`+s+`,"seq":2,"count":3,"purpose":"UUID"}`).Is(t, "lo=1", "count=3") // a range for UUIDs
 	for subject, body := range map[string]string{
 		"id.alloc.uuid7": `{"purpose":"UUID7"}`,
 		"id.create.d":    `{` + s + `,"seq":3,"dense":true}`,
 		"id.reserve.d":   `{` + s + `,"seq":3}`, "worker.acquire.p": `{` + s + `,"seq":3}`,
 	} {
-		o := b.ask(subject, body)
+		o := b.request(subject, body)
 		e := o.Object("error")
 		if o.Code() != "BUSY" || e["retryable"] != true || !strings.Contains(e["message"].(string), "until all members of the cluster are upgraded") {
 			t.Errorf("%s: %v", subject, o)

@@ -17,7 +17,7 @@ type call struct {
 	trace   string // traceparent; empty: none
 	counted bool   // included in the count of requests in flight
 	arrived time.Time
-	share   *share          // the client's limit; nil: not counted
+	client  *clientLimit    // the client's limit; nil: not counted
 	failed  *coorddv1.Error // sent instead of a response
 }
 

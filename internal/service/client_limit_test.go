@@ -30,8 +30,8 @@ func TestAClientHasItsShare(t *testing.T) {
 		open(fmt.Sprintf("_INBOX.other.%d", i))
 	}
 	open("_INBOX.single")
-	testenv.Eventually(t, "the others to wait for the log", func() bool { return b.s.answers.outstanding.Load() == 7 })
-	b.node.letGo()
+	testenv.Eventually(t, "the others to wait for the log", func() bool { return b.s.responder.outstanding.Load() == 7 })
+	b.node.resume()
 	for sub, n := range map[*nats.Subscription]int{greedy: 3, other: 3, single: 1} {
 		for range n {
 			if code := b.Next(sub).Code(); code != "" {
@@ -48,10 +48,10 @@ func TestAClientHasItsShare(t *testing.T) {
 func TestAClientHasARate(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newShares(&Limits{ClientOutstanding: 1000, ClientRate: 10})
+		s := newClientLimiter(&Limits{ClientOutstanding: 1000, ClientRate: 10})
 		taken := func(inbox string) (n int) {
 			for range 50 {
-				x, ok := s.take(inbox)
+				x, ok := s.acquire(inbox)
 				x.release()
 				if ok {
 					n++
@@ -79,18 +79,18 @@ func TestClientsAreToldApartByTheirInboxes(t *testing.T) {
 			t.Errorf("%q: %q, want %q", inbox, got, want)
 		}
 	}
-	s := newShares(&Limits{ClientOutstanding: 1})
-	busy, _ := s.take("_INBOX.busy.1")
-	for i := range 2 * maxShares {
-		x, ok := s.take(fmt.Sprintf("_INBOX.%d", i))
+	s := newClientLimiter(&Limits{ClientOutstanding: 1})
+	busy, _ := s.acquire("_INBOX.busy.1")
+	for i := range 2 * maxIdleClients {
+		x, ok := s.acquire(fmt.Sprintf("_INBOX.%d", i))
 		if x.release(); !ok {
 			t.Fatal("an idle client was refused")
 		}
 	}
-	if len(s.of) > maxShares {
-		t.Errorf("%d clients are remembered", len(s.of))
+	if len(s.byClient) > maxIdleClients {
+		t.Errorf("%d clients are remembered", len(s.byClient))
 	}
-	if _, ok := s.take("_INBOX.busy.2"); ok {
+	if _, ok := s.acquire("_INBOX.busy.2"); ok {
 		t.Error("one with a request under way was forgotten")
 	}
 	busy.release()
@@ -103,41 +103,41 @@ func TestNoListingForNobody(t *testing.T) {
 	gone, inbox := b.Inbox()
 	check(t, gone.Unsubscribe())
 	b.send(inbox, "lock.list", `{}`)
-	if o := b.ask("lock.list", `{}`); o.Code() != "" {
+	if o := b.request("lock.list", `{}`); o.Code() != "" {
 		t.Fatal(o)
 	}
 	testenv.Eventually(t, "the listing to be counted", func() bool { return b.seen.listings.Load() > 0 })
 	if n := b.seen.listings.Load(); n != 1 {
 		t.Errorf("%d listings were made, one had somebody who waits", n)
 	}
-	b.s.answers.hurries.Store(true)
+	b.s.responder.drainExpired.Store(true)
 	sub, inbox := b.Inbox()
 	reads := b.node.reads.Load()
 	b.send(inbox, "lock.list", `{}`)
-	testenv.Eventually(t, "the request to be dropped", func() bool { return b.node.reads.Load() > reads && b.s.answers.outstanding.Load() == 0 })
+	testenv.Eventually(t, "the request to be dropped", func() bool { return b.node.reads.Load() > reads && b.s.responder.outstanding.Load() == 0 })
 	b.silent(sub, "in a stop that has taken long enough")
 }
 
 // Who is refused is told each time, however often that was, unless it is so often that nobody waits for it.
 func TestRefusalsAreToldUnlessTheyAreAFlood(t *testing.T) {
 	t.Parallel()
-	s, now := newShares(&Limits{ClientOutstanding: 1}), time.Now()
-	x, _ := s.take("_INBOX.a.1")
+	s, now := newClientLimiter(&Limits{ClientOutstanding: 1}), time.Now()
+	x, _ := s.acquire("_INBOX.a.1")
 	for range 3 * floodRequests {
-		if now = now.Add(time.Millisecond); !s.tells(x, now) {
+		if now = now.Add(time.Millisecond); !s.recordRejection(x, now) {
 			t.Fatal("a refusal was not told")
 		}
 	}
 	silent := 0
 	for range 3 * floodRequests {
-		if !s.tells(x, now) {
+		if !s.recordRejection(x, now) {
 			silent++
 		}
 	}
 	if silent < floodRequests {
 		t.Errorf("%d of a flood's refusals were left out", silent)
 	}
-	if !s.tells(x, now.Add(floodSpan)) {
+	if !s.recordRejection(x, now.Add(floodWindow)) {
 		t.Error("the first refusal after a flood was not told")
 	}
 }
@@ -146,12 +146,12 @@ func TestRefusalsAreToldUnlessTheyAreAFlood(t *testing.T) {
 // it is over.
 func TestAFloodIsHeldBackWhileItLasts(t *testing.T) {
 	t.Parallel()
-	s, now := newShares(&Limits{ClientOutstanding: 1}), time.Now()
-	x, _ := s.take("_INBOX.flood.1")
-	y, _ := s.take("_INBOX.second.1")
+	s, now := newClientLimiter(&Limits{ClientOutstanding: 1}), time.Now()
+	x, _ := s.acquire("_INBOX.flood.1")
+	y, _ := s.acquire("_INBOX.second.1")
 	come := func(inbox string, n int) (through int) {
 		for range n {
-			if !s.unwantedAt([]byte(inbox), now) {
+			if !s.shouldDropAt([]byte(inbox), now) {
 				through++
 			}
 		}
@@ -161,8 +161,8 @@ func TestAFloodIsHeldBackWhileItLasts(t *testing.T) {
 		t.Errorf("%d came through before any was refused", n)
 	}
 	for range floodRequests + 1 {
-		s.tells(x, now)
-		s.tells(y, now)
+		s.recordRejection(x, now)
+		s.recordRejection(y, now)
 	}
 	for range 5 {
 		for _, inbox := range []string{"_INBOX.flood.3", "_INBOX.second.3"} {
@@ -173,12 +173,12 @@ func TestAFloodIsHeldBackWhileItLasts(t *testing.T) {
 		if n := come("_INBOX.other.1", 10*floodRequests); n != 10*floodRequests {
 			t.Errorf("of another client's %d came through", n)
 		}
-		s.tells(x, now) // of what came through something was still too much
-		s.tells(y, now)
-		now = now.Add(floodSpan)
+		s.recordRejection(x, now) // of what came through something was still too much
+		s.recordRejection(y, now)
+		now = now.Add(floodWindow)
 	}
 	come("_INBOX.flood.4", floodRequests)
-	now = now.Add(floodSpan)
+	now = now.Add(floodWindow)
 	if n := come("_INBOX.flood.5", 10*floodRequests); n != 10*floodRequests {
 		t.Errorf("after the flood %d came through", n)
 	}
@@ -187,17 +187,17 @@ func TestAFloodIsHeldBackWhileItLasts(t *testing.T) {
 // Who sends much, and whom the leader can answer, is not held back for long after a moment in which it could not.
 func TestWhoCanBeAnsweredDoesNotFlood(t *testing.T) {
 	t.Parallel()
-	s, now := newShares(&Limits{ClientOutstanding: 1}), time.Now()
-	x, _ := s.take("_INBOX.busy.1")
+	s, now := newClientLimiter(&Limits{ClientOutstanding: 1}), time.Now()
+	x, _ := s.acquire("_INBOX.busy.1")
 	for range floodRequests + 1 {
-		s.tells(x, now)
+		s.recordRejection(x, now)
 	}
 	const sent = 6 * floodRequests
 	through := 0
 	for range 6 {
-		now, through = now.Add(floodSpan), 0
+		now, through = now.Add(floodWindow), 0
 		for range sent {
-			if !s.unwantedAt([]byte("_INBOX.busy.2"), now) {
+			if !s.shouldDropAt([]byte("_INBOX.busy.2"), now) {
 				through++
 			}
 		}
@@ -210,20 +210,20 @@ func TestWhoCanBeAnsweredDoesNotFlood(t *testing.T) {
 // Requests that are answered as fast as they are taken are within a client's share, and yet may keep others waiting.
 func TestWhoCrowdsALineIsFlooding(t *testing.T) {
 	t.Parallel()
-	s, now := newShares(&Limits{ClientOutstanding: 1}), time.Now()
-	x, _ := s.take("_INBOX.flood.1")
+	s, now := newClientLimiter(&Limits{ClientOutstanding: 1}), time.Now()
+	x, _ := s.acquire("_INBOX.flood.1")
 	for i := range floodRequests {
-		if x.crowds(now) {
+		if x.recordBacklog(now) {
 			t.Fatalf("request %d is too many", i)
 		}
 	}
-	if !x.crowds(now) || !s.tells(x, now) {
+	if !x.recordBacklog(now) || !s.recordRejection(x, now) {
 		t.Error("beyond that a request is not refused, or not told")
 	}
 	for range floodRequests {
-		s.unwantedAt([]byte("_INBOX.flood.2"), now)
+		s.shouldDropAt([]byte("_INBOX.flood.2"), now)
 	}
-	if !s.unwantedAt([]byte("_INBOX.flood.2"), now) {
+	if !s.shouldDropAt([]byte("_INBOX.flood.2"), now) {
 		t.Error("what else comes is taken")
 	}
 }

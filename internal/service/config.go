@@ -44,7 +44,7 @@ type Config struct {
 	// Connect makes more connections to the same server, which the service closes: one for each lane of requests, and one for what
 	// nodes and operators ask, so that who sends more than is taken holds up its own lane alone. nil: all share Conn.
 	// Requests that unwanted is true of, by their reply subjects, needn't come; it is quick.
-	Connect func(what string, unwanted func(reply []byte) bool) (*nats.Conn, error)
+	Connect func(what string, shouldDrop func(reply []byte) bool) (*nats.Conn, error)
 
 	Name        string // the node's name, <id> in coord.node.v1.<id>
 	ClusterName string
@@ -68,10 +68,10 @@ type Config struct {
 	// Interest says whether anybody listens on a subject: what nobody hears is not even encoded. nil: that is not known,
 	// and everything is published, as with an outside NATS.
 	Interest func(subject string) bool
-	// AskPeer asks a member by another way than NATS (node.Request; its answer is AnswerPeer's). A leader that lost NATS
+	// RequestPeer asks a member by another way than NATS (node.Request; its answer is HandlePeerRequest's). A leader that lost NATS
 	// hands over only to a member that says of itself that NATS reaches it. nil: only members that still answer over NATS
 	// are asked.
-	AskPeer func(ctx context.Context, to raft.MemberID, body []byte) ([]byte, error)
+	RequestPeer func(ctx context.Context, to raft.MemberID, body []byte) ([]byte, error)
 	// Members changes who belongs to the cluster, MemberID is the ID of the member of a name. nil: there are no member
 	// verbs.
 	Members  Members
@@ -108,11 +108,11 @@ type Limits struct {
 
 // Timing are the service's periods; a zero field takes its default.
 type Timing struct {
-	KeepaliveJoin time.Duration // keepalives within it share an entry (100 ms)
-	EntriesApart  time.Duration // what a small entry waits for larger ones that are under way (5 ms)
-	ProbeInterval time.Duration // between two probes through the other members' servers (500 ms)
-	NATSLost      time.Duration // without an answered probe for so long NATS counts as lost (2 s)
-	Drain         time.Duration // what Stop waits for requests under way (2 s)
+	KeepaliveWindow time.Duration // keepalives within it share an entry (100 ms)
+	EntryDelay      time.Duration // what a small entry waits for larger ones that are under way (5 ms)
+	ProbeInterval   time.Duration // between two probes through the other members' servers (500 ms)
+	NATSLost        time.Duration // without an answered probe for so long NATS counts as lost (2 s)
+	Drain           time.Duration // what Stop waits for requests under way (2 s)
 
 	ClockDrift float64       // of the ratio of any two clocks, for safe_for (0.16, as pkg/client has it)
 	ClockGuard time.Duration // for safe_for (50 ms)
@@ -181,8 +181,8 @@ func (c Config) withDefaults() (Config, error) {
 	orDefault(&c.ElectionTimeoutMax, 300*time.Millisecond)
 	c.Limits = c.Limits.withDefaults()
 	t := &c.Timing
-	orDefault(&t.KeepaliveJoin, 100*time.Millisecond)
-	orDefault(&t.EntriesApart, 5*time.Millisecond)
+	orDefault(&t.KeepaliveWindow, 100*time.Millisecond)
+	orDefault(&t.EntryDelay, 5*time.Millisecond)
 	orDefault(&t.ProbeInterval, 500*time.Millisecond)
 	orDefault(&t.NATSLost, 2*time.Second)
 	orDefault(&t.Drain, 2*time.Second)

@@ -9,22 +9,22 @@ import (
 	"github.com/coordd/coordd/internal/verb"
 )
 
-// lanes are connections to the NATS server. Messages wait in line on each: with one for all, a client that sends requests without
+// connections are connections to the NATS server. Messages wait in line on each: with one for all, a client that sends requests without
 // waiting for answers would hold up everybody's, the nodes' own among them, so that the leader were taken for unreachable.
-type lanes [laneCount]*nats.Conn
+type connections [connCount]*nats.Conn
 
 const (
-	laneOwn   = iota // what nodes and operators ask
-	laneReads        // what changes nothing
-	laneIDs
-	laneRest // commands that are sent one by one; sessions and batches, which clients live by, stay on the first connection
-	laneCount
+	connInternal = iota // what nodes and operators ask
+	connReads           // what changes nothing
+	connIDs
+	connCommands // commands that are sent one by one; sessions and batches, which clients live by, stay on the first connection
+	connCount
 )
 
-var laneNames = [laneCount]string{"own", "reads", "ids", "commands"}
+var connNames = [connCount]string{"own", "reads", "ids", "commands"}
 
 // open makes them; without connect all are first. Of clients' requests those that are unwanted don't come.
-func (l *lanes) open(first *nats.Conn, connect func(what string, unwanted func([]byte) bool) (*nats.Conn, error), unwanted func([]byte) bool) error {
+func (l *connections) open(first *nats.Conn, connect func(what string, shouldDrop func([]byte) bool) (*nats.Conn, error), shouldDrop func([]byte) bool) error {
 	for i := range l {
 		l[i] = first
 	}
@@ -32,11 +32,11 @@ func (l *lanes) open(first *nats.Conn, connect func(what string, unwanted func([
 		return nil
 	}
 	for i := range l {
-		filter := unwanted
-		if i == laneOwn {
+		filter := shouldDrop
+		if i == connInternal {
 			filter = nil
 		}
-		nc, err := connect(laneNames[i], filter)
+		nc, err := connect(connNames[i], filter)
 		if err != nil {
 			l.close(first)
 			return fmt.Errorf("service: %w", err)
@@ -46,7 +46,7 @@ func (l *lanes) open(first *nats.Conn, connect func(what string, unwanted func([
 	return nil
 }
 
-func (l *lanes) close(first *nats.Conn) {
+func (l *connections) close(first *nats.Conn) {
 	for _, nc := range l {
 		if nc != first {
 			nc.Close()
@@ -54,15 +54,15 @@ func (l *lanes) close(first *nats.Conn) {
 	}
 }
 
-// of returns the connection on which a verb of clients is heard.
-func (l *lanes) of(first *nats.Conn, v *verb.Spec) *nats.Conn {
+// forVerb returns the connection on which a verb of clients is heard.
+func (l *connections) forVerb(first *nats.Conn, v *verb.Spec) *nats.Conn {
 	switch {
 	case v == verb.Batch, strings.HasPrefix(v.Name, "session."):
 		return first
 	case v.Access == verb.Read:
-		return l[laneReads]
+		return l[connReads]
 	case strings.HasPrefix(v.Name, "id."), strings.HasPrefix(v.Name, "worker."), v == verb.TSWindow:
-		return l[laneIDs]
+		return l[connIDs]
 	}
-	return l[laneRest]
+	return l[connCommands]
 }

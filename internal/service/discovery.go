@@ -39,17 +39,17 @@ func newDiscovery(s *Service) *discovery {
 // listen subscribes to the status of this node and to what asks for services; add keeps a subscription. Only what every
 // node answers is shown as an endpoint: the leader's verbs come and go.
 func (d *discovery) listen(add func(*nats.Subscription, error) error) error {
-	for name, subject := range map[string]string{"node-status": d.s.on(subjects.Node(d.s.cfg.Name, "status")), "cluster-status": d.s.on(subjects.ClusterStatus)} {
+	for name, subject := range map[string]string{"node-status": d.s.addPrefix(subjects.Node(d.s.cfg.Name, "status")), "cluster-status": d.s.addPrefix(subjects.ClusterStatus)} {
 		e := &micro.EndpointStats{Name: name, Subject: subject}
 		d.endpoints = append(d.endpoints, e)
-		if err := add(d.s.own.Subscribe(subject, func(msg *nats.Msg) { d.count(e, msg) })); err != nil {
+		if err := add(d.s.own.Subscribe(subject, func(msg *nats.Msg) { d.handleStatus(e, msg) })); err != nil {
 			return err
 		}
 	}
-	for verb, answer := range map[micro.Verb]func() any{micro.PingVerb: d.ping, micro.InfoVerb: d.info, micro.StatsVerb: d.stats} {
+	for verb, build := range map[micro.Verb]func() any{micro.PingVerb: d.ping, micro.InfoVerb: d.info, micro.StatsVerb: d.stats} {
 		all := micro.APIPrefix + "." + verb.String()
 		for _, subject := range []string{all, all + "." + d.identity.Name, all + "." + d.identity.Name + "." + d.identity.ID} {
-			if err := add(d.s.own.Subscribe(subject, func(msg *nats.Msg) { d.answer(msg, answer) })); err != nil {
+			if err := add(d.s.own.Subscribe(subject, func(msg *nats.Msg) { d.respond(msg, build) })); err != nil {
 				return err
 			}
 		}
@@ -57,9 +57,9 @@ func (d *discovery) listen(add func(*nats.Subscription, error) error) error {
 	return nil
 }
 
-// answer answers who asks for services.
-func (d *discovery) answer(msg *nats.Msg, with func() any) {
-	if !d.s.mayAnswer(msg.Reply) {
+// respond answers who asks for services.
+func (d *discovery) respond(msg *nats.Msg, with func() any) {
+	if !d.s.validReplySubject(msg.Reply) {
 		return
 	}
 	body, err := json.Marshal(with())
@@ -70,12 +70,12 @@ func (d *discovery) answer(msg *nats.Msg, with func() any) {
 	_ = msg.Respond(body) // fails on a closed connection only
 }
 
-// count has a request for the status answered, and counts it.
-func (d *discovery) count(e *micro.EndpointStats, msg *nats.Msg) {
+// handleStatus has a request for the status answered, and counts it.
+func (d *discovery) handleStatus(e *micro.EndpointStats, msg *nats.Msg) {
 	begin := time.Now()
-	bad := d.s.answerStatus(msg)
-	if bad == nil && msg.Subject == d.s.on(subjects.ClusterStatus) {
-		d.s.relay.put(msg)
+	bad := d.s.respondStatus(msg)
+	if bad == nil && msg.Subject == d.s.addPrefix(subjects.ClusterStatus) {
+		d.s.statusProxy.put(msg)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -12,23 +12,23 @@ import (
 // maxTraces bounds the remembered traces of waiting requests.
 const maxTraces = 65536
 
-// formats remembers how to speak to sessions that did not ask just now: events go out as JSON unless the
+// eventFormats remembers how to speak to sessions that did not ask just now: events go out as JSON unless the
 // session's last request to this leader was protobuf. A new leader knows nothing and begins with JSON, which
 // every client can tell by its first byte. It belongs to one goroutine.
-type formats struct {
+type eventFormats struct {
 	protobuf map[uint64]struct{} // sessions
 	traces   map[ticket]string   // of acquires that wait
 }
 
 type ticket struct{ session, seq uint64 }
 
-func (f *formats) reset() {
+func (f *eventFormats) reset() {
 	f.protobuf = make(map[uint64]struct{})
 	f.traces = make(map[ticket]string)
 }
 
-// learn looks at a call that was executed.
-func (f *formats) learn(c *call) {
+// record looks at a call that was executed.
+func (f *eventFormats) record(c *call) {
 	for i := range c.Commands {
 		cmd, r := &c.Commands[i], &c.Replies[i]
 		id, seq := cmd.Session, cmd.Seq
@@ -55,7 +55,7 @@ func (f *formats) learn(c *call) {
 
 // trace returns the trace of the acquire that an event is about. A ticket's first event is its last but one
 // at most: a loss after a grant has no request to belong to.
-func (f *formats) trace(e *machine.Event) string {
+func (f *eventFormats) trace(e *machine.Event) string {
 	if len(f.traces) == 0 {
 		return ""
 	}
@@ -65,15 +65,15 @@ func (f *formats) trace(e *machine.Event) string {
 	return t
 }
 
-// event pushes one event to its session's client.
-func (a *answerer) event(e *machine.Event) {
+// publishEvent pushes one event to its session's client.
+func (a *responder) publishEvent(e *machine.Event) {
 	_, protobuf := a.formats.protobuf[e.Session]
 	trace := a.formats.trace(e)
 	if e.Kind == machine.EventSessionExpired {
 		delete(a.formats.protobuf, e.Session)
 	}
-	subject := a.s.on(subjects.Events(e.Namespace, e.Session))
-	if !a.s.heard(subject) {
+	subject := a.s.addPrefix(subjects.Events(e.Namespace, e.Session))
+	if !a.s.hasSubscribers(subject) {
 		return
 	}
 	body, err := document.Encode(handler.EventMessage(e, a.s.sm.index.Load()), !protobuf)

@@ -9,9 +9,9 @@ import (
 
 func TestGuestDoesNotChangeEventFormat(t *testing.T) {
 	t.Parallel()
-	var f formats
+	var f eventFormats
 	f.reset()
-	f.learn(&call{Request: handler.Request{Commands: []machine.Command{{Session: 1, Seq: machine.GuestSeq + 1}}, Replies: make([]machine.Reply, 1)}})
+	f.record(&call{Request: handler.Request{Commands: []machine.Command{{Session: 1, Seq: machine.GuestSeq + 1}}, Replies: make([]machine.Reply, 1)}})
 	if len(f.protobuf) > 0 {
 		t.Error("a guest's protobuf command switched the owner's events from JSON")
 	}
@@ -21,7 +21,7 @@ func TestGuestDoesNotChangeEventFormat(t *testing.T) {
 func TestTheFormatOfASessionThatIsOverIsForgotten(t *testing.T) {
 	t.Parallel()
 	m := machine.New()
-	var f formats
+	var f eventFormats
 	f.reset()
 	ask := func(index uint64, c machine.Command) {
 		t.Helper()
@@ -31,7 +31,7 @@ func TestTheFormatOfASessionThatIsOverIsForgotten(t *testing.T) {
 		if r.Err != nil || r.Replies[0].Code != machine.OK {
 			t.Fatal(r.Err, r.Replies)
 		}
-		f.learn(&call{Request: handler.Request{Commands: []machine.Command{c}, Replies: r.Replies}})
+		f.record(&call{Request: handler.Request{Commands: []machine.Command{c}, Replies: r.Replies}})
 	}
 	take := machine.Command{Kind: machine.KindLockTake, Namespace: "n", Name: "x", Secret: machine.SecretHash{1},
 		Body: &machine.Take{TTL: machine.MinTTL, Nonce: []byte("n"), Remember: 1, Acquire: machine.Acquire{Mode: machine.Exclusive}}}

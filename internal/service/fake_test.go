@@ -30,7 +30,7 @@ type fakeNode struct {
 	skew    atomic.Int64  // of the wall clock, nanoseconds
 	frozen  atomic.Bool   // the wall clock moves only by skew
 	follows atomic.Bool   // the status names n2 as the leader
-	refuse  atomic.Pointer[error]
+	reject  atomic.Pointer[error]
 	config  atomic.Pointer[raft.Configuration] // nil: n1 alone
 	peers   atomic.Pointer[[]node.PeerStatus]
 	stays   atomic.Pointer[error] // why leadership is not handed over
@@ -88,7 +88,7 @@ func (f *fakeNode) Submit(data []byte, done func(node.Result, error)) {
 	if err != nil {
 		panic(err)
 	}
-	if e := f.refuse.Load(); e != nil {
+	if e := f.reject.Load(); e != nil {
 		go done(node.Result{}, *e)
 		return
 	}
@@ -114,8 +114,8 @@ func (f *fakeNode) release() {
 	}
 }
 
-// letGo applies what waits, and whatever else comes.
-func (f *fakeNode) letGo() {
+// resume applies what waits, and whatever else comes.
+func (f *fakeNode) resume() {
 	f.held.Store(false)
 	f.release()
 }
@@ -224,7 +224,7 @@ func startBench(t testing.TB, l Limits, tm Timing, tunes ...func(*fakeNode, *Con
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 		defer cancel()
-		b.node.letGo()
+		b.node.resume()
 		b.Conn.Close()
 		if err := b.s.Stop(ctx); err != nil {
 			t.Error(err)
@@ -244,7 +244,7 @@ func (b *bench) send(inbox, subject, body string) {
 	check(b.T, b.Conn.PublishRequest(base+subject, inbox, []byte(body)))
 }
 
-func (b *bench) ask(subject, body string) object {
+func (b *bench) request(subject, body string) object {
 	b.T.Helper()
 	return b.Once(base+subject, body)
 }
@@ -253,5 +253,5 @@ func (b *bench) ask(subject, body string) object {
 // handles them in order, and it rejects a malformed request at once.
 func (b *bench) queued(subject string) {
 	b.T.Helper()
-	b.ask(subject, `{`).Coded(b.T, "BAD_REQUEST")
+	b.request(subject, `{`).Coded(b.T, "BAD_REQUEST")
 }

@@ -16,53 +16,53 @@ import (
 )
 
 const (
-	// strayEvent is the subject of an event that nobody waits for.
-	strayEvent = subjects.ClientPrefix + "-.evt.0"
+	// captureProbeSubject is the subject of an event that nobody waits for.
+	captureProbeSubject = subjects.ClientPrefix + "-.evt.0"
 
-	beaconPause = time.Second
+	beaconInterval = time.Second
 	// Another leader counts for so long after it was heard: where this cluster serves, and where it left the clients to the other one,
 	// whose leader may be away for a while.
-	besideFor, behindFor = 5 * beaconPause, 10 * time.Minute
+	foreignLeaderTTL, yieldTTL = 5 * beaconInterval, 10 * time.Minute
 	// sameAge is by how much two clusters' ages must differ to tell which is the older one: messages take their time.
 	sameAge = 250 * time.Millisecond
-	// capturePause is between two looks for a stream that captures the subjects: it keeps what is sent for that.
-	capturePause = time.Minute
+	// captureCheckInterval is between two looks for a stream that captures the subjects: it keeps what is sent for that.
+	captureCheckInterval = time.Minute
 )
 
-// neighbours are those who answer coordd's clients besides this cluster, on an outside NATS: the leader of another cluster whose
+// foreignDetector are those who answer coordd's clients besides this cluster, on an outside NATS: the leader of another cluster whose
 // subjects are the same, and JetStream with a stream that captures them. [Two clusters gave one lock to two clients, and nobody
 // noticed.]
 //
 // Of two clusters the older one goes on, by the time that they have run: one that is started beside another by mistake must not end
 // that one's service, nor take it over in an outage.
-type neighbours struct {
+type foreignDetector struct {
 	s *Service
 
-	mu      sync.Mutex
-	other   *coorddv1.NodeStatus // the leader of another cluster; its Uptime is that cluster's time
-	heard   time.Time            // other was
-	from    time.Time            // this node listens
-	stream  string               // that captures requests
-	looked  time.Time            // for one
-	inbox   string
-	noticed string // what was logged last
+	mu               sync.Mutex
+	other            *coorddv1.NodeStatus // the leader of another cluster; its Uptime is that cluster's time
+	lastSeen         time.Time            // other was
+	listeningSince   time.Time            // this node listens
+	stream           string               // that captures requests
+	lastCaptureCheck time.Time            // for one
+	inbox            string
+	lastLogged       string // what was logged last
 }
 
 // listen begins to hear of them.
-func (n *neighbours) listen(add func(*nats.Subscription, error) error) error {
-	n.inbox, n.from = n.s.own.NewInbox(), time.Now()
-	if err := add(n.s.own.Subscribe(n.s.on(verb.BeaconSubject), n.hear)); err != nil {
+func (n *foreignDetector) listen(add func(*nats.Subscription, error) error) error {
+	n.inbox, n.listeningSince = n.s.own.NewInbox(), time.Now()
+	if err := add(n.s.own.Subscribe(n.s.addPrefix(verb.BeaconSubject), n.handleBeacon)); err != nil {
 		return err
 	}
-	return add(n.s.own.Subscribe(n.inbox, n.captured))
+	return add(n.s.own.Subscribe(n.inbox, n.handleCaptureReply))
 }
 
 // run tells of this node while it serves.
-func (n *neighbours) run() {
-	tick := time.NewTicker(beaconPause)
+func (n *foreignDetector) run() {
+	tick := time.NewTicker(beaconInterval)
 	defer tick.Stop()
 	for {
-		n.tell()
+		n.sendBeacon()
 		select {
 		case <-n.s.ctx.Done():
 			return
@@ -71,7 +71,7 @@ func (n *neighbours) run() {
 	}
 }
 
-func (n *neighbours) tell() {
+func (n *foreignDetector) sendBeacon() {
 	age, leads := n.s.node.ClusterTime()
 	if !leads || !n.s.Serving() {
 		return
@@ -81,28 +81,28 @@ func (n *neighbours) tell() {
 	if err != nil {
 		return
 	}
-	_ = n.s.own.Publish(n.s.on(verb.BeaconSubject), body) // a connection that is down comes back
+	_ = n.s.own.Publish(n.s.addPrefix(verb.BeaconSubject), body) // a connection that is down comes back
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if now := time.Now(); now.Sub(n.looked) >= capturePause {
-		n.looked, n.stream = now, ""
-		_ = n.s.own.PublishRequest(n.s.on(strayEvent), n.inbox, nil)
+	if now := time.Now(); now.Sub(n.lastCaptureCheck) >= captureCheckInterval {
+		n.lastCaptureCheck, n.stream = now, ""
+		_ = n.s.own.PublishRequest(n.s.addPrefix(captureProbeSubject), n.inbox, nil)
 	}
 }
 
-// look has other leaders tell of themselves, unless this node has listened for long enough to know of them.
-func (n *neighbours) look() {
-	if !n.s.cfg.ExternalNATS || time.Since(n.from) > 2*beaconPause {
+// requestBeacons has other leaders tell of themselves, unless this node has listened for long enough to know of them.
+func (n *foreignDetector) requestBeacons() {
+	if !n.s.cfg.ExternalNATS || time.Since(n.listeningSince) > 2*beaconInterval {
 		return
 	}
-	_ = n.s.own.Publish(n.s.on(verb.BeaconSubject), nil) // a connection that is down carries no clients either
-	n.s.pause(sameAge)
+	_ = n.s.own.Publish(n.s.addPrefix(verb.BeaconSubject), nil) // a connection that is down carries no clients either
+	n.s.sleep(sameAge)
 }
 
-// hear takes what a leader tells; nothing is a question.
-func (n *neighbours) hear(msg *nats.Msg) {
+// handleBeacon takes what a leader tells; nothing is a question.
+func (n *foreignDetector) handleBeacon(msg *nats.Msg) {
 	if len(msg.Data) == 0 {
-		n.tell()
+		n.sendBeacon()
 		return
 	}
 	other, own := new(coorddv1.NodeStatus), n.s.clusterID()
@@ -111,37 +111,37 @@ func (n *neighbours) hear(msg *nats.Msg) {
 	}
 	n.mu.Lock()
 	// One that this cluster left its clients to stays the older one, though its time stood still in an outage.
-	if n.other != nil && n.other.GetCluster().GetId() == other.GetCluster().GetId() && n.behindLocked() {
-		other.Uptime = durationpb.New(max(other.GetUptime().AsDuration(), n.other.GetUptime().AsDuration()+time.Since(n.heard)))
+	if n.other != nil && n.other.GetCluster().GetId() == other.GetCluster().GetId() && n.mustYieldLocked() {
+		other.Uptime = durationpb.New(max(other.GetUptime().AsDuration(), n.other.GetUptime().AsDuration()+time.Since(n.lastSeen)))
 	}
 	// Of several, the oldest counts.
-	if n.other == nil || time.Since(n.heard) > besideFor || n.other.GetCluster().GetId() == other.GetCluster().GetId() ||
+	if n.other == nil || time.Since(n.lastSeen) > foreignLeaderTTL || n.other.GetCluster().GetId() == other.GetCluster().GetId() ||
 		n.other.GetUptime().AsDuration() < other.GetUptime().AsDuration() {
-		n.other, n.heard = other, time.Now()
+		n.other, n.lastSeen = other, time.Now()
 	}
-	n.sayLocked(n.troubleLocked())
-	yields := n.behindLocked()
+	n.logOnceLocked(n.conflictLocked())
+	yields := n.mustYieldLocked()
 	n.mu.Unlock()
 	if r := n.s.leadership.Load(); r != nil && yields {
 		r.cancel()
 	}
 }
 
-// behindLocked reports whether this node leads the younger one of two clusters.
-func (n *neighbours) behindLocked() bool {
+// mustYieldLocked reports whether this node leads the younger one of two clusters.
+func (n *foreignDetector) mustYieldLocked() bool {
 	age, leads := n.s.node.ClusterTime()
-	if n.other == nil || !leads || time.Since(n.heard) >= behindFor {
+	if n.other == nil || !leads || time.Since(n.lastSeen) >= yieldTTL {
 		return false
 	}
-	older := n.other.GetUptime().AsDuration() + time.Since(n.heard) - time.Duration(age)
+	older := n.other.GetUptime().AsDuration() + time.Since(n.lastSeen) - time.Duration(age)
 	if older.Abs() < sameAge {
 		return n.s.clusterID() > n.other.GetCluster().GetId()
 	}
 	return older > 0
 }
 
-// captured takes what comes back for an event: JetStream's word that a stream has it, or that nobody heard.
-func (n *neighbours) captured(msg *nats.Msg) {
+// handleCaptureReply takes what comes back for an event: JetStream's word that a stream has it, or that nobody heard.
+func (n *foreignDetector) handleCaptureReply(msg *nats.Msg) {
 	stream := coorddv1.CapturedBy(msg.Data)
 	if stream == "" {
 		return
@@ -149,19 +149,19 @@ func (n *neighbours) captured(msg *nats.Msg) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.stream = stream
-	n.sayLocked(n.troubleLocked())
+	n.logOnceLocked(n.conflictLocked())
 }
 
-// sayLocked logs each trouble once.
-func (n *neighbours) sayLocked(err error) {
-	if err != nil && err.Error() != n.noticed {
-		n.noticed = err.Error()
+// logOnceLocked logs each trouble once.
+func (n *foreignDetector) logOnceLocked(err error) {
+	if err != nil && err.Error() != n.lastLogged {
+		n.lastLogged = err.Error()
 		n.s.cfg.Logger.Error("somebody else answers this cluster's clients", "error", err)
 	}
 }
 
-func (n *neighbours) troubleLocked() error {
-	if o := n.other; o != nil && (time.Since(n.heard) < besideFor || n.behindLocked()) {
+func (n *foreignDetector) conflictLocked() error {
+	if o := n.other; o != nil && (time.Since(n.lastSeen) < foreignLeaderTTL || n.mustYieldLocked()) {
 		return fmt.Errorf("the leader %s of another cluster, %s (%s), answers requests on the same NATS and the same subjects: give one of the two clusters --subject-prefix, and its clients too, or an account of its own",
 			document.Quote(o.GetName()), document.Quote(o.GetCluster().GetName()), strings.ToValidUTF8(o.GetCluster().GetId(), ""))
 	}
@@ -173,17 +173,17 @@ func (n *neighbours) troubleLocked() error {
 
 // NATSShared says who else answers this cluster's clients on an outside NATS; nil: nobody is known to.
 func (s *Service) NATSShared() error {
-	s.neighbours.mu.Lock()
-	defer s.neighbours.mu.Unlock()
-	return s.neighbours.troubleLocked()
+	s.foreign.mu.Lock()
+	defer s.foreign.mu.Unlock()
+	return s.foreign.conflictLocked()
 }
 
 // NATSTaken is NATSShared where this leader leaves the clients to the other cluster.
 func (s *Service) NATSTaken() error {
-	s.neighbours.mu.Lock()
-	defer s.neighbours.mu.Unlock()
-	if !s.neighbours.behindLocked() {
+	s.foreign.mu.Lock()
+	defer s.foreign.mu.Unlock()
+	if !s.foreign.mustYieldLocked() {
 		return nil
 	}
-	return s.neighbours.troubleLocked()
+	return s.foreign.conflictLocked()
 }

@@ -17,8 +17,8 @@ import (
 // noDue stands for "nothing ends".
 const noDue = policy.NoDue
 
-// eventsRemembered is how many of the last events are kept.
-const eventsRemembered = 1024
+// recentEventCount is how many of the last events are kept.
+const recentEventCount = 1024
 
 var (
 	_ node.StateMachine = (*StateMachine)(nil)
@@ -45,15 +45,15 @@ type StateMachine struct {
 
 	reserved atomic.Int64 // end of the timestamps that are reserved
 
-	due   atomic.Int64             // cluster time at which something ends next; noDue: nothing
-	watch atomic.Pointer[dueWatch] // nil while this node does not lead
-	told  atomic.Pointer[watcher]  // hears of transitions; nil while this node does not lead
+	due     atomic.Int64             // cluster time at which something ends next; noDue: nothing
+	watch   atomic.Pointer[dueWatch] // nil while this node does not lead
+	watcher atomic.Pointer[watcher]  // hears of transitions; nil while this node does not lead
 }
 
 // dueWatch wants to hear of dues earlier than armed.
 type dueWatch struct {
-	armed atomic.Int64
-	wake  chan struct{}
+	armed  atomic.Int64
+	signal chan struct{}
 }
 
 // applied is what Apply gives to the node for the proposal's callback.
@@ -66,17 +66,17 @@ type applied struct {
 // NewStateMachine wraps a machine, which nobody else may feed.
 func NewStateMachine(m *machine.Machine) *StateMachine {
 	sm := &StateMachine{activity: newActivity(time.Now())}
-	sm.begin(m)
+	sm.setMachine(m)
 	sm.due.Store(noDue)
 	sm.noteReserved()
 	return sm
 }
 
-// begin puts a machine in the place of the one that is there, and forgets what that one still had to say.
-func (sm *StateMachine) begin(m *machine.Machine) {
+// setMachine puts a machine in the place of the one that is there, and forgets what that one still had to say.
+func (sm *StateMachine) setMachine(m *machine.Machine) {
 	m.EstimateEvictions()
 	sm.machine, sm.events = m, nil
-	sm.recentEvents, sm.history = ring.New[machine.Event](eventsRemembered), handler.NewHistory(m.Live().Index())
+	sm.recentEvents, sm.history = ring.New[machine.Event](recentEventCount), handler.NewHistory(m.Live().Index())
 	sm.noteApplied(m.Live().Index())
 }
 
@@ -102,8 +102,8 @@ func (sm *StateMachine) SetObserver(o ApplyObserver, behind uint64) {
 // snapshot from the leader puts another one in its place.
 func (sm *StateMachine) Machine() *machine.Machine { return sm.machine }
 
-// copies returns the state and the history as they are, to be read on any goroutine.
-func (sm *StateMachine) copies() (*machine.View, *handler.History) {
+// readView returns the state and the history as they are, to be read on any goroutine.
+func (sm *StateMachine) readView() (*machine.View, *handler.History) {
 	past := sm.history
 	return sm.machine.View(), &past
 }
@@ -119,11 +119,11 @@ func (sm *StateMachine) Apply(e raft.Entry) (any, error) {
 	}
 	sm.noteApplied(e.Index)
 	if len(r.Events) > 0 {
-		sm.remember(r.Events)
+		sm.recordEvents(r.Events)
 	}
 	if len(r.Changes) > 0 {
 		sm.history.Add(r.Changes)
-		if w := sm.told.Load(); w != nil {
+		if w := sm.watcher.Load(); w != nil {
 			w.put(r.Changes)
 		}
 	}
@@ -158,7 +158,7 @@ func (sm *StateMachine) noteDue() {
 	}
 	sm.due.Store(due)
 	if w := sm.watch.Load(); w != nil && due < w.armed.Load() {
-		kick(w.wake)
+		notify(w.signal)
 	}
 }
 
@@ -180,14 +180,14 @@ func (sm *StateMachine) Restore(r io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("restoring the state: %w", err)
 	}
-	sm.begin(m)
+	sm.setMachine(m)
 	sm.noteDue()
 	sm.noteReserved()
 	return nil
 }
 
-// remember keeps events for the one who answers this entry's callers, and for the next leader.
-func (sm *StateMachine) remember(es []machine.Event) {
+// recordEvents keeps events for the one who answers this entry's callers, and for the next leader.
+func (sm *StateMachine) recordEvents(es []machine.Event) {
 	if sm.watch.Load() != nil {
 		sm.events = append(sm.events, es...)
 	}
@@ -196,8 +196,8 @@ func (sm *StateMachine) remember(es []machine.Event) {
 	}
 }
 
-// takeEvents returns the events of the entries since it was last called.
-func (sm *StateMachine) takeEvents() []machine.Event {
+// drainEvents returns the events of the entries since it was last called.
+func (sm *StateMachine) drainEvents() []machine.Event {
 	es := sm.events
 	sm.events = nil
 	return es

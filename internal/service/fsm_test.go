@@ -60,10 +60,10 @@ func TestASnapshotTakesThePlaceOfTheMachine(t *testing.T) {
 	second := NewStateMachine(machine.New())
 	feed(t, second, 1)
 	before := second.Machine().View()
-	w := &dueWatch{wake: make(chan struct{}, 1)}
+	w := &dueWatch{signal: make(chan struct{}, 1)}
 	w.armed.Store(noDue)
 	second.watch.Store(w)
-	second.remember([]machine.Event{{Session: 9, Seq: 1, At: 5}})
+	second.recordEvents([]machine.Event{{Session: 9, Seq: 1, At: 5}})
 	check(t, second.Restore(bytes.NewReader(b.Bytes())))
 	if got := second.Machine().View().Hash(); got != hash {
 		t.Error("the restored state is another one")
@@ -71,14 +71,14 @@ func TestASnapshotTakesThePlaceOfTheMachine(t *testing.T) {
 	if before.Index() != 1 {
 		t.Errorf("a view from before shows index %d", before.Index())
 	}
-	if es := append(second.takeEvents(), second.lastEvents(0)...); len(es) > 0 {
+	if es := append(second.drainEvents(), second.lastEvents(0)...); len(es) > 0 {
 		t.Errorf("events of the old state: %v", es)
 	}
 	if due := second.due.Load(); due != int64(17*time.Second) { // opened at 2 s
 		t.Errorf("due at %d", due)
 	}
 	select {
-	case <-w.wake:
+	case <-w.signal:
 	default:
 		t.Error("who waits for the next due was not woken")
 	}

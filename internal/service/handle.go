@@ -37,7 +37,7 @@ func traceOf(msg *nats.Msg) string {
 func (s *Service) newCall(v *verb.Spec, msg *nats.Msg) *call {
 	msg.Data = document.Normalize(msg.Data)
 	c := &call{Request: handler.Request{Verb: v, JSON: document.IsJSON(msg.Data)}, trace: traceOf(msg), arrived: time.Now()}
-	if s.mayAnswer(msg.Reply) {
+	if s.validReplySubject(msg.Reply) {
 		c.inbox = msg.Reply
 	}
 	return c
@@ -59,52 +59,52 @@ type receiver func(msg *nats.Msg, behind int)
 func (r *leadership) handle(v *verb.Spec) receiver {
 	s := r.s
 	return func(msg *nats.Msg, behind int) {
-		var x *share
+		var x *clientLimit
 		if counted := v != verb.Batch && v != verb.SessionKeepalive; counted { // a batch may be of keepalives
 			var ok bool
-			if x, ok = s.shares.take(msg.Reply); !ok || behind > crowd && x.crowds(time.Now()) {
-				r.refuseMore(v, msg, x)
+			if x, ok = s.clients.acquire(msg.Reply); !ok || behind > backlogThreshold && x.recordBacklog(time.Now()) {
+				r.rejectOverLimit(v, msg, x)
 				return
 			}
 		}
 		c := s.newCall(v, msg)
-		c.share = x
-		if bad := s.read(c, msg, parseSubject); bad != nil {
-			s.answers.refuse(c, bad)
+		c.client = x
+		if bad := s.parseRequest(c, msg, parseSubject); bad != nil {
+			s.responder.reject(c, bad)
 			return
 		}
 		if v == verb.Batch && !c.Keepalive {
 			var ok bool
-			if c.share, ok = s.shares.take(msg.Reply); !ok {
-				r.refuseMore(v, msg, c.share)
+			if c.client, ok = s.clients.acquire(msg.Reply); !ok {
+				r.rejectOverLimit(v, msg, c.client)
 				return
 			}
 		}
 		rate := s.rate
 		if c.Keepalive {
-			rate = s.beats
+			rate = s.keepaliveRate
 		}
 		if !rate.allow(c.Namespace) {
 			s.cfg.Observer.QuotaRefused(verb.QuotaRate)
-			r.refuseBusy(c, "namespace "+c.Namespace+" has more requests a second than it is allowed")
+			r.rejectBusy(c, "namespace "+c.Namespace+" has more requests a second than it is allowed")
 			return
 		}
 		r.admit(c)
 	}
 }
 
-// refuseMore refuses a request of a client that has its share, before anything is made of it.
-func (r *leadership) refuseMore(v *verb.Spec, msg *nats.Msg, x *share) {
-	if r.s.refusesMore(x) {
+// rejectOverLimit refuses a request of a client that has its share, before anything is made of it.
+func (r *leadership) rejectOverLimit(v *verb.Spec, msg *nats.Msg, x *clientLimit) {
+	if r.s.shouldReportLimit(x) {
 		c := r.s.newCall(v, msg)
-		c.share = x
-		r.refuseBusy(c, tooMany)
+		c.client = x
+		r.rejectBusy(c, clientLimitMessage)
 	}
 }
 
-// refusesMore counts a request that is refused, and says whether the client is told.
-func (s *Service) refusesMore(x *share) bool {
-	if !s.shares.tells(x, time.Now()) {
+// shouldReportLimit counts a request that is refused, and says whether the client is told.
+func (s *Service) shouldReportLimit(x *clientLimit) bool {
+	if !s.clients.recordRejection(x, time.Now()) {
 		x.release()
 		return false
 	}
@@ -112,26 +112,26 @@ func (s *Service) refusesMore(x *share) bool {
 	return true
 }
 
-const tooMany = "this client has too many requests under way, or sends too many a second"
+const clientLimitMessage = "this client has too many requests under way, or sends too many a second"
 
 // handleOperators is handle for a command of operators.
 func (r *leadership) handleOperators(v *verb.Spec) receiver {
 	s := r.s
 	return func(msg *nats.Msg, _ int) {
 		c := s.newCall(v, msg)
-		if bad := s.read(c, msg, parseOperators); bad != nil {
-			s.answers.refuse(c, bad)
+		if bad := s.parseRequest(c, msg, parseOperatorSubject); bad != nil {
+			s.responder.reject(c, bad)
 			return
 		}
 		r.admit(c)
 	}
 }
 
-// read makes of a message what is to be done for whom; parse is for the subjects of its verb.
-func (s *Service) read(c *call, msg *nats.Msg, parse func(v *verb.Spec, subject string) (ns, name string, bad *coorddv1.Error)) *coorddv1.Error {
+// parseRequest makes of a message what is to be done for whom; parse is for the subjects of its verb.
+func (s *Service) parseRequest(c *call, msg *nats.Msg, parse func(v *verb.Spec, subject string) (ns, name string, bad *coorddv1.Error)) *coorddv1.Error {
 	bad := s.checkBody(msg.Data)
 	if bad == nil {
-		c.Namespace, c.Name, bad = parse(c.Verb, s.off(msg.Subject))
+		c.Namespace, c.Name, bad = parse(c.Verb, s.trimPrefix(msg.Subject))
 	}
 	if bad != nil {
 		return bad
@@ -142,34 +142,34 @@ func (s *Service) read(c *call, msg *nats.Msg, parse func(v *verb.Spec, subject 
 // handleStale returns the handler of a read that any node answers from what it has applied.
 func (s *Service) handleStale(v *verb.Spec) nats.MsgHandler {
 	return func(msg *nats.Msg) {
-		x, ok := s.shares.take(msg.Reply)
-		if !ok && !s.refusesMore(x) {
+		x, ok := s.clients.acquire(msg.Reply)
+		if !ok && !s.shouldReportLimit(x) {
 			return
 		}
 		c := s.newCall(v, msg)
-		c.share = x
+		c.client = x
 		if !ok {
-			s.answers.refuse(c, handler.Errorf(coorddv1.CodeBusy, "%s", tooMany))
+			s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy, "%s", clientLimitMessage))
 			return
 		}
-		if bad := s.read(c, msg, parseSubject); bad != nil {
-			s.answers.refuse(c, bad)
+		if bad := s.parseRequest(c, msg, parseSubject); bad != nil {
+			s.responder.reject(c, bad)
 			return
 		}
 		if c.MinIndex() != 0 {
-			s.answers.refuse(c, handler.BadRequest("a stale read takes no min_index: ask any.lock.get or any.lock.list"))
+			s.responder.reject(c, handler.BadRequest("a stale read takes no min_index: ask any.lock.get or any.lock.list"))
 			return
 		}
 		c.Age = s.leaderAge()
-		if !s.node.Inspect(func(uint64) { s.look(c) }) {
-			s.answers.refuse(c, handler.Errorf(coorddv1.CodeBusy, "node %s has too many reads under way, or is stopping", s.cfg.Name))
+		if !s.node.Inspect(func(uint64) { s.executeRead(c) }) {
+			s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy, "node %s has too many reads under way, or is stopping", s.cfg.Name))
 		}
 	}
 }
 
-// look runs a read on the applier goroutine. Small ones are answered from the live tables; big ones take a copy
+// executeRead runs a read on the applier goroutine. Small ones are answered from the live tables; big ones take a copy
 // along.
-func (s *Service) look(c *call) {
+func (s *Service) executeRead(c *call) {
 	v := s.sm.machine.Live()
 	c.Index = v.Index()
 	c.Now = s.now(v.Now())
@@ -178,9 +178,9 @@ func (s *Service) look(c *call) {
 		c.Now = v.Now() + int64(max(c.arrived.Sub(s.sm.appliedAt), 0))
 	}
 	if c.Scans() || c.IsBatch() {
-		c.View, c.History = s.sm.copies()
+		c.View, c.History = s.sm.readView()
 	} else {
 		c.Response, c.failed = c.Read(s.handlerNode(), v)
 	}
-	s.answers.read(c)
+	s.responder.read(c)
 }

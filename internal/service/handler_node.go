@@ -21,7 +21,7 @@ func (n handlerNode) Settings() handler.Settings {
 
 func (n handlerNode) ClusterID() string         { return n.s.clusterID() }
 func (n handlerNode) Now(stateTime int64) int64 { return n.s.now(stateTime) }
-func (n handlerNode) MaxResponseBytes() int     { return n.s.answerBytes() }
+func (n handlerNode) MaxResponseBytes() int     { return n.s.maxResponseBytes() }
 
 func (n handlerNode) WallClock() (now time.Time, base idgen.Clock) {
 	now = n.s.cfg.WallClock()

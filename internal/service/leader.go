@@ -32,22 +32,22 @@ const (
 
 // leadership is one term of this node as the leader.
 type leadership struct {
-	s      *Service
-	ctx    context.Context // ends with the leadership, or when Stop has drained
-	cancel context.CancelFunc
-	join   *joiner
-	ticks  *ticker
-	stamps *stamper
-	roster *roster
+	s          *Service
+	ctx        context.Context // ends with the leadership, or when Stop has drained
+	cancel     context.CancelFunc
+	batcher    *batcher
+	ticks      *ticker
+	timestamps *timestampOracle
+	members    *memberMonitor
 
 	serving atomic.Bool // Serving is the last of Serving and NotServing that was applied
 	stopped bool        // for lack of NATS
 
-	mu   sync.Mutex
-	subs []*nats.Subscription
-	deaf chan struct{} // closed when they end
+	mu           sync.Mutex
+	subs         []*nats.Subscription
+	unsubscribed chan struct{} // closed when they end
 
-	hears sync.WaitGroup // of their handlers
+	receivers sync.WaitGroup // of their handlers
 }
 
 // followLeadership runs one leadership after the other.
@@ -75,29 +75,29 @@ func (s *Service) lead(leading context.Context) {
 	r := &leadership{s: s}
 	r.ctx, r.cancel = context.WithCancel(leading)
 	defer r.cancel()
-	r.join = newJoiner(r)
+	r.batcher = newBatcher(r)
 	r.ticks = newTicker(r)
-	r.stamps = &stamper{r: r}
-	r.roster = newRoster(r)
+	r.timestamps = &timestampOracle{r: r}
+	r.members = newMemberMonitor(r)
 	s.leadership.Store(r)
 	defer s.leadership.Store(nil)
 
 	var wg sync.WaitGroup
-	wg.Go(r.join.run)
+	wg.Go(r.batcher.run)
 	wg.Go(r.ticks.run)
-	wg.Go(r.roster.run)
-	if err := r.run(); err != nil && r.over() == nil {
+	wg.Go(r.members.run)
+	if err := r.run(); err != nil && r.stopCause() == nil {
 		s.cfg.Logger.Warn("this leader could not begin to serve", "error", err)
 	}
-	r.fall()
+	r.shutdown()
 	wg.Wait()
 	// A leadership that could not be used must not be tried again in a tight loop.
 	if leading.Err() == nil && s.ctx.Err() == nil {
-		s.pause(policy.RetryPause)
+		s.sleep(policy.RetryBackoff)
 	}
 }
 
-func (s *Service) pause(d time.Duration) {
+func (s *Service) sleep(d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -106,16 +106,16 @@ func (s *Service) pause(d time.Duration) {
 	}
 }
 
-// over tells why a leadership has to end, nil while it goes on.
-func (r *leadership) over() error {
+// stopCause tells why a leadership has to end, nil while it goes on.
+func (r *leadership) stopCause() error {
 	if err := r.ctx.Err(); err != nil {
 		return context.Cause(r.ctx)
 	}
 	return r.s.ctx.Err()
 }
 
-// drawDomain gives a new cluster its ID domain, before any client can see the lack of one.
-func (r *leadership) drawDomain() error {
+// initDomain gives a new cluster its ID domain, before any client can see the lack of one.
+func (r *leadership) initDomain() error {
 	s := r.s
 	domain := make(chan uint16, 1)
 	if !s.node.Inspect(func(uint64) { domain <- s.sm.machine.Live().Domain() }) {
@@ -155,7 +155,7 @@ func (s *Service) submit(c machine.Command, done func(node.Result, error)) {
 	}
 	s.propose(data, func(res node.Result, err error) {
 		if err == nil {
-			s.answers.entry(nil, s.sm.takeEvents())
+			s.responder.entry(nil, s.sm.drainEvents())
 		}
 		done(res, err)
 	})
@@ -183,7 +183,7 @@ func (r *leadership) setServing(on bool) error {
 		return err
 	}
 	r.serving.Store(on)
-	r.ticks.kick()
+	r.ticks.signal()
 	return nil
 }
 
@@ -195,24 +195,24 @@ func (r *leadership) subscribe() error {
 	if r.subs != nil {
 		return nil
 	}
-	deaf := make(chan struct{})
-	r.deaf = deaf
+	unsubscribed := make(chan struct{})
+	r.unsubscribed = unsubscribed
 	add := func(nc *nats.Conn, pending int, h receiver, subjects ...string) error {
 		// A channel, since nats.go's own queue has a lock that whoever reads a flood hardly leaves to the handler.
-		heard := make(chan *nats.Msg, pending)
+		queue := make(chan *nats.Msg, pending)
 		for _, subject := range subjects {
-			sub, err := nc.ChanSubscribe(r.s.on(subject), heard)
+			sub, err := nc.ChanSubscribe(r.s.addPrefix(subject), queue)
 			if err != nil {
 				return fmt.Errorf("subscribe to %s: %w", subject, err)
 			}
 			r.subs = append(r.subs, sub)
 		}
-		r.hears.Go(func() {
+		r.receivers.Go(func() {
 			for {
 				select {
-				case msg := <-heard:
-					h(msg, len(heard))
-				case <-deaf:
+				case msg := <-queue:
+					h(msg, len(queue))
+				case <-unsubscribed:
 					return
 				}
 			}
@@ -239,7 +239,7 @@ func (r *leadership) subscribe() error {
 			// A name that is missing, or one with dots, deserves better than "no responders".
 			on = append(on, on[0]+".>")
 		}
-		errs = append(errs, add(r.s.lanes.of(r.s.nc, v), pendingMessages, r.handle(v), on...))
+		errs = append(errs, add(r.s.conns.forVerb(r.s.nc, v), pendingMessages, r.handle(v), on...))
 	}
 	if err := errors.Join(errs...); err != nil {
 		r.unsubscribeLocked()
@@ -267,14 +267,14 @@ func (r *leadership) unsubscribeLocked() {
 		_ = sub.Unsubscribe() // fails on a closed connection only, where nothing is subscribed any more
 	}
 	r.subs = nil
-	close(r.deaf)
+	close(r.unsubscribed)
 	r.flush(100 * time.Millisecond)
 }
 
 // flush waits until the server knows what is subscribed, and what is not any more.
 func (r *leadership) flush(most time.Duration) {
 	var wg sync.WaitGroup
-	for _, nc := range append(r.s.lanes[:], r.s.nc) {
+	for _, nc := range append(r.s.conns[:], r.s.nc) {
 		if nc.IsConnected() {
 			wg.Go(func() { _ = nc.FlushTimeout(most) })
 		}
@@ -282,49 +282,49 @@ func (r *leadership) flush(most time.Duration) {
 	wg.Wait()
 }
 
-// repeatEvents pushes what was granted or lost lately once more: the old leader may have died before it told.
+// republishEvents pushes what was granted or lost lately once more: the old leader may have died before it told.
 // Clients take an event, and a transition, once by its number.
-func (r *leadership) repeatEvents() {
+func (r *leadership) republishEvents() {
 	s := r.s
 	s.node.Inspect(func(uint64) {
 		since := s.sm.machine.Live().Now() - int64(policy.EventMemory)
-		s.answers.entry(nil, s.sm.lastEvents(since))
+		s.responder.entry(nil, s.sm.lastEvents(since))
 		s.watches.put(s.sm.history.Since(since))
 	})
 }
 
-// fall ends the leadership. A leader that stops of its own will answers what is under way; a deposed one forgets
+// shutdown ends the leadership. A leader that stops of its own will answers what is under way; a deposed one forgets
 // it: the next leader's answers are the true ones.
-func (r *leadership) fall() {
+func (r *leadership) shutdown() {
 	s := r.s
 	r.unsubscribe()
-	defer r.hears.Wait()
+	defer r.receivers.Wait()
 	if r.ctx.Err() == nil {
 		r.drain(s.cfg.Timing.Drain)
 	}
 	r.serving.Store(false)
 	r.ticks.unwatch()
-	s.sm.told.Store(nil)
+	s.sm.watcher.Store(nil)
 	r.cancel()
-	for _, c := range append(r.join.close(), r.stamps.close()...) {
-		s.answers.drop(c)
+	for _, c := range append(r.batcher.close(), r.timestamps.close()...) {
+		s.responder.drop(c)
 	}
-	s.answers.work.put(job{forget: true})
+	s.responder.work.put(job{resetFormats: true})
 }
 
 // drain waits until nothing is under way, the leadership ends, or the time is over.
 func (r *leadership) drain(most time.Duration) {
 	limit := time.NewTimer(most)
 	defer limit.Stop()
-	look := time.NewTicker(2 * time.Millisecond)
-	defer look.Stop()
-	for r.s.answers.outstanding.Load()+r.s.answers.beats.Load() > 0 {
+	poll := time.NewTicker(2 * time.Millisecond)
+	defer poll.Stop()
+	for r.s.responder.outstanding.Load()+r.s.responder.keepalives.Load() > 0 {
 		select {
 		case <-r.ctx.Done():
 			return
 		case <-limit.C:
 			return
-		case <-look.C:
+		case <-poll.C:
 		}
 	}
 }
@@ -335,43 +335,43 @@ func (r *leadership) abandon() { r.cancel() }
 // admit takes a decoded call in, or refuses it.
 func (r *leadership) admit(c *call) {
 	s := r.s
-	taken := s.answers.taken(c)
-	if c.counted = taken.Add(1) <= int64(s.cfg.Limits.Outstanding); !c.counted {
-		taken.Add(-1)
-		r.refuseBusy(c, "the leader "+s.cfg.Name+" has too many requests under way")
+	inFlight := s.responder.inFlight(c)
+	if c.counted = inFlight.Add(1) <= int64(s.cfg.Limits.Outstanding); !c.counted {
+		inFlight.Add(-1)
+		r.rejectBusy(c, "the leader "+s.cfg.Name+" has too many requests under way")
 		return
 	}
 	switch {
 	case c.Verb == verb.TSWindow:
-		r.stamps.do(func(t *policy.Stamps[*call]) []*call {
+		r.timestamps.do(func(t *policy.Stamps[*call]) []*call {
 			if !t.Put(c) {
 				return []*call{c}
 			}
 			return nil
 		})
 	case len(c.Commands) > 0:
-		if !r.join.put(c) {
-			s.answers.drop(c)
+		if !r.batcher.put(c) {
+			s.responder.drop(c)
 		}
 	case c.IsBatch() && !c.NeedsView():
-		s.answers.finish(c) // every command of it was refused
+		s.responder.finish(c) // every command of it was refused
 	default:
 		s.node.SubmitRead(func(_ uint64, err error) {
 			if err != nil {
-				s.answers.drop(c)
+				s.responder.drop(c)
 				return
 			}
-			s.look(c)
+			s.executeRead(c)
 		})
 	}
 }
 
-// refuseBusy says BUSY if it is certain that nobody else leads, and nothing otherwise: the real leader's answer
+// rejectBusy says BUSY if it is certain that nobody else leads, and nothing otherwise: the real leader's answer
 // must win.
-func (r *leadership) refuseBusy(c *call, why string) {
-	if policy.Refuse(raft.ErrBusy, r.s.node.Lease()) == policy.Busy {
-		r.s.answers.refuse(c, handler.Errorf(coorddv1.CodeBusy, "%s", why))
+func (r *leadership) rejectBusy(c *call, why string) {
+	if policy.Reject(raft.ErrBusy, r.s.node.Lease()) == policy.Busy {
+		r.s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy, "%s", why))
 		return
 	}
-	c.share.release()
+	c.client.release()
 }

@@ -11,7 +11,7 @@ import (
 // run does what the course of a leadership asks for, until it is over. An error says why it can't even begin.
 func (r *leadership) run() error {
 	s := r.s
-	var course policy.Course
+	var lifecycle policy.Lifecycle
 	next := time.NewTimer(0)
 	defer next.Stop()
 	defer s.clockBase.Store(nil)
@@ -24,11 +24,11 @@ func (r *leadership) run() error {
 		case <-next.C:
 		}
 		serving := r.serving.Load()
-		carried := s.prober.healthy() || serving && !s.prober.lost()
-		act, pause := course.Next(time.Since(s.started), s.cfg.Timing.NATSLost, carried, serving)
-		switch act {
-		case policy.DrawDomain:
-			if err := r.drawDomain(); err != nil {
+		connected := s.prober.healthy() || serving && !s.prober.lost()
+		action, delay := lifecycle.Next(time.Since(s.started), s.cfg.Timing.NATSLost, connected, serving)
+		switch action {
+		case policy.InitDomain:
+			if err := r.initDomain(); err != nil {
 				return fmt.Errorf("drawing an ID domain: %w", err)
 			}
 		case policy.Listen:
@@ -46,28 +46,28 @@ func (r *leadership) run() error {
 		case policy.HandOver:
 			r.handOver()
 		}
-		next.Reset(pause)
+		next.Reset(delay)
 	}
 }
 
 // listen makes this leader the one that clients find, as soon as their requests are not another cluster's.
 func (r *leadership) listen() error {
 	s := r.s
-	s.neighbours.look()
-	for ; s.NATSTaken() != nil; s.pause(beaconPause) {
-		if err := r.over(); err != nil {
+	s.foreign.requestBeacons()
+	for ; s.NATSTaken() != nil; s.sleep(beaconInterval) {
+		if err := r.stopCause(); err != nil {
 			return err
 		}
 	}
 	s.recordClock()
 	r.ticks.watch()
-	s.sm.told.Store(s.watches)
+	s.sm.watcher.Store(s.watches)
 	if err := r.subscribe(); err != nil {
 		return err
 	}
-	r.repeatEvents()
+	r.republishEvents()
 	s.cfg.Logger.Info("taking commands", "term", s.node.Status().Term)
-	kick(r.roster.begin)
+	notify(r.members.begin)
 	return nil
 }
 
@@ -76,7 +76,7 @@ func (r *leadership) serve() {
 	log := r.s.cfg.Logger
 	switch {
 	case !r.s.prober.reachable(r.ctx):
-		if r.over() == nil {
+		if r.stopCause() == nil {
 			log.Warn("not reachable through the other members' servers yet; nothing expires until then")
 		}
 	case r.setServing(true) == nil && r.stopped:

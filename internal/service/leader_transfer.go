@@ -34,7 +34,7 @@ func runTransfer(ctx context.Context, r *leadership, m *coorddv1.LeaderTransferR
 	}
 	before := s.node.Status()
 	if err := r.transfer(ctx, to); err != nil {
-		return nil, handler.Errorf(coorddv1.CodeBusy, "leadership stays at %s: %s", s.cfg.Name, s.whyNotTaken(&before, m.To, to, err))
+		return nil, handler.Errorf(coorddv1.CodeBusy, "leadership stays at %s: %s", s.cfg.Name, s.transferFailure(&before, m.To, to, err))
 	}
 	st := s.node.Status()
 	return &coorddv1.LeaderTransferReply{Index: st.Commit, Leader: st.LeaderName, Term: st.Term}, nil
@@ -85,16 +85,16 @@ func (s *Service) transferTarget(name string) (raft.MemberID, *coorddv1.Error) {
 	return m.ID, nil
 }
 
-// whyNotTaken says why a member, or any where none was named, did not take the leadership: as the leader saw it when
+// transferFailure says why a member, or any where none was named, did not take the leadership: as the leader saw it when
 // it was asked.
-func (s *Service) whyNotTaken(st *node.Status, name string, to raft.MemberID, err error) string {
-	who := "member " + document.Quote(name)
+func (s *Service) transferFailure(st *node.Status, name string, to raft.MemberID, err error) string {
+	target := "member " + document.Quote(name)
 	if name == "" {
-		who = "the member that has the most of the log"
+		target = "the member that has the most of the log"
 	}
 	switch {
 	case errors.Is(err, node.ErrTransferFailed):
-		return who + " did not take over in time; see `coordd status`"
+		return target + " did not take over in time; see `coordd status`"
 	case errors.Is(err, raft.ErrTransferring):
 		return "it is being handed to another member; see `coordd status`"
 	case !errors.Is(err, raft.ErrNoTransferTarget):
@@ -106,12 +106,12 @@ func (s *Service) whyNotTaken(st *node.Status, name string, to raft.MemberID, er
 		switch {
 		case p.ID != to:
 		case p.LastContact < 0:
-			return who + " is not reachable: it has not answered since it was added or replaced"
+			return target + " is not reachable: it has not answered since it was added or replaced"
 		case p.SnapshotIndex > 0:
-			return who + " is being given a snapshot; `coordd status` shows how far it is"
+			return target + " is being given a snapshot; `coordd status` shows how far it is"
 		default:
-			return fmt.Sprintf("%s is not reachable: no answer for %v", who, p.LastContact.Round(time.Millisecond))
+			return fmt.Sprintf("%s is not reachable: no answer for %v", target, p.LastContact.Round(time.Millisecond))
 		}
 	}
-	return who + " is none that may take it now"
+	return target + " is none that may take it now"
 }

@@ -43,7 +43,7 @@ func (c *loadCluster) propose(data []byte) ([]machine.Reply, error) {
 		res, err := n.Propose(c.ctx, data)
 		switch {
 		case err == nil:
-			c.meter.answered(time.Since(start))
+			c.meter.responded(time.Since(start))
 			return res.Value.(*service.Applied).Replies, nil
 		case errors.Is(err, raft.ErrBusy):
 			c.retried.busy.Add(1)
@@ -56,11 +56,11 @@ func (c *loadCluster) propose(data []byte) ([]machine.Reply, error) {
 		default:
 			return nil, err
 		}
-		pause := time.NewTimer(loadPause)
+		delay := time.NewTimer(loadPause)
 		select {
-		case <-pause.C:
+		case <-delay.C:
 		case <-c.ctx.Done():
-			pause.Stop()
+			delay.Stop()
 			return nil, c.ctx.Err()
 		}
 	}

@@ -87,10 +87,10 @@ func watchDisk(of []*loadMember) *disk {
 		tick := time.NewTicker(100 * time.Millisecond)
 		defer tick.Stop()
 		for {
-			d.look()
+			d.poll()
 			select {
 			case <-d.end:
-				d.look()
+				d.poll()
 				return
 			case <-tick.C:
 			}
@@ -99,7 +99,7 @@ func watchDisk(of []*loadMember) *disk {
 	return d
 }
 
-func (d *disk) look() {
+func (d *disk) poll() {
 	for i, m := range d.of {
 		d.last[i] = diskOf(m.dir)
 		d.most[i] = max(d.most[i], d.last[i])

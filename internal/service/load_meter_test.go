@@ -113,7 +113,7 @@ func (m *meter) wrote(member int, took time.Duration) {
 	}
 }
 
-func (m *meter) answered(took time.Duration) {
+func (m *meter) responded(took time.Duration) {
 	if w := m.open.Load(); w != nil {
 		w.mu.Lock()
 		w.latency = append(w.latency, took)

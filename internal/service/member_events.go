@@ -18,12 +18,12 @@ import (
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
-// rosterPause is the time between two looks at the members while one of them is silent or not ready.
-const rosterPause = 250 * time.Millisecond
+// memberPollInterval is the time between two looks at the members while one of them is silent or not ready.
+const memberPollInterval = 250 * time.Millisecond
 
-// roster is what one leadership knows of the members; it publishes each change of that. While all are well it has no timer and sends
+// memberMonitor is what one leadership knows of the members; it publishes each change of that. While all are well it has no timer and sends
 // nothing: the node's events wake it.
-type roster struct {
+type memberMonitor struct {
 	r     *leadership
 	begin chan struct{} // gets a token when the leader listens to clients
 	known chan struct{} // closed when there is a state
@@ -32,12 +32,12 @@ type roster struct {
 	ready map[raft.MemberID]raft.Incarnation // the directories that said so; belongs to run
 }
 
-func newRoster(r *leadership) *roster {
-	return &roster{r: r, begin: make(chan struct{}, 1), known: make(chan struct{})}
+func newMemberMonitor(r *leadership) *memberMonitor {
+	return &memberMonitor{r: r, begin: make(chan struct{}, 1), known: make(chan struct{})}
 }
 
 // run follows the members until the leadership ends.
-func (o *roster) run() {
+func (o *memberMonitor) run() {
 	if o.r.s.cfg.Members == nil {
 		return
 	}
@@ -48,18 +48,18 @@ func (o *roster) run() {
 	}
 	events, unsubscribe := o.r.s.node.Events()
 	defer unsubscribe()
-	for woken := false; ; {
+	for signaled := false; ; {
 		var again <-chan time.Time
-		if settled := o.look(); !settled || woken { // an event may be ahead of the status
-			again = time.After(rosterPause)
+		if settled := o.poll(); !settled || signaled { // an event may be ahead of the status
+			again = time.After(memberPollInterval)
 		}
 		select {
 		case <-o.r.ctx.Done():
 			return
 		case <-again:
-			woken = false
-		case _, woken = <-events:
-			if !woken {
+			signaled = false
+		case _, signaled = <-events:
+			if !signaled {
 				return
 			}
 		}
@@ -69,17 +69,17 @@ func (o *roster) run() {
 // condition is how a member is. steady: it is ready, and an event of the node will come before that ends.
 type condition struct{ reachable, ready, steady bool }
 
-// look finds out how the members are, and tells what changed. It reports whether all are steady.
-func (o *roster) look() (settled bool) {
+// poll finds out how the members are, and tells what changed. It reports whether all are steady.
+func (o *memberMonitor) poll() (settled bool) {
 	s := o.r.s
 	st := s.node.Status()
 	members := st.Active.Members // a proposed configuration may be taken back
 	found := make([]condition, len(members))
-	var asking sync.WaitGroup
+	var pending sync.WaitGroup
 	for i := range members {
-		asking.Go(func() { found[i] = o.conditionOf(&st, &members[i]) })
+		pending.Go(func() { found[i] = o.conditionOf(&st, &members[i]) })
 	}
-	asking.Wait()
+	pending.Wait()
 	if o.r.ctx.Err() != nil || st.Leader != st.ID {
 		return false // questions that were cut short say nothing of the members
 	}
@@ -95,36 +95,36 @@ func (o *roster) look() (settled bool) {
 	}
 	slices.SortFunc(now.Members, func(a, b *coorddv1.Member) int { return strings.Compare(a.Name, b.Name) })
 	slices.Sort(now.Ready)
-	o.tell(now)
+	o.update(now)
 	return settled
 }
 
 // conditionOf asks a member, unless it is silent or has said that it is ready.
-func (o *roster) conditionOf(st *node.Status, m *raft.Member) (c condition) {
+func (o *memberMonitor) conditionOf(st *node.Status, m *raft.Member) (c condition) {
 	s := o.r.s
 	if m.ID == st.ID {
 		return condition{reachable: true, ready: true, steady: true}
 	}
 	i := slices.IndexFunc(st.Peers, func(p node.PeerStatus) bool { return p.ID == m.ID })
-	if i < 0 || !s.heardLately(&st.Peers[i]) {
+	if i < 0 || !s.inContact(&st.Peers[i]) {
 		return c
 	}
 	p := &st.Peers[i]
 	if directory, ok := o.ready[m.ID]; ok && directory == m.Incarnation {
 		c.reachable, c.ready = true, true
 	} else {
-		var says coorddv1.ProbeReply
-		answered := s.askPeer(o.r.ctx, m.ID, healthQuestion, &says)
+		var health coorddv1.ProbeReply
+		responded := s.requestPeer(o.r.ctx, m.ID, healthRequest, &health)
 		// A new leader counts the silence from its own begin: by that alone a member that is long dead would come back for a moment.
-		c.reachable = answered || p.Match > 0 || p.SnapshotSent > 0
-		c.ready = answered && says.Healthy && !says.GetCatchingUp() && !(m.Learner && m.Promote)
+		c.reachable = responded || p.Match > 0 || p.SnapshotSent > 0
+		c.ready = responded && health.Healthy && !health.GetCatchingUp() && !(m.Learner && m.Promote)
 	}
 	c.steady = c.ready && p.LastContact < s.cfg.ElectionTimeoutMax
 	return c
 }
 
-// tell keeps a state that differs from the last one, and then publishes the difference: who hears it and asks gets nothing older.
-func (o *roster) tell(now *coorddv1.MemberEvent) {
+// update keeps a state that differs from the last one, and then publishes the difference: who hears it and asks gets nothing older.
+func (o *memberMonitor) update(now *coorddv1.MemberEvent) {
 	before := o.state.Load()
 	now.Number = before.GetNumber() + 1
 	if before == nil {
@@ -142,14 +142,14 @@ func (o *roster) tell(now *coorddv1.MemberEvent) {
 	}
 }
 
-func (o *roster) publish(e *coorddv1.MemberEvent) {
+func (o *memberMonitor) publish(e *coorddv1.MemberEvent) {
 	s := o.r.s
 	if s.NATSTaken() != nil {
 		return // the listeners are another cluster's
 	}
 	body, err := document.Encode(e, true)
 	if err == nil {
-		err = s.own.Publish(s.on(subjects.Members), body)
+		err = s.own.Publish(s.addPrefix(subjects.Members), body)
 	}
 	if err != nil {
 		s.cfg.Logger.Debug("an event of a member could not be sent", "error", err)
@@ -158,7 +158,7 @@ func (o *roster) publish(e *coorddv1.MemberEvent) {
 
 func runMemberState(ctx context.Context, r *leadership, m *coorddv1.MemberListRequest) (proto.Message, *coorddv1.Error) {
 	select {
-	case <-r.roster.known:
+	case <-r.members.known:
 	case <-r.ctx.Done():
 		return nil, nil
 	case <-ctx.Done():
@@ -167,5 +167,5 @@ func runMemberState(ctx context.Context, r *leadership, m *coorddv1.MemberListRe
 	if proof, bad := runMemberList(ctx, r, m); proof == nil || r.ctx.Err() != nil { // that this leadership lasts
 		return nil, bad
 	}
-	return proto.Clone(r.roster.state.Load()), nil
+	return proto.Clone(r.members.state.Load()), nil
 }

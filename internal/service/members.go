@@ -49,8 +49,8 @@ type Members interface {
 
 var _ Members = (*node.Node)(nil)
 
-// plainMember is what a member's name may be: it is a token of subjects, and a word of lists.
-var plainMember = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
+// memberNamePattern is what a member's name may be: it is a token of subjects, and a word of lists.
+var memberNamePattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
 
 func memberRole(m *raft.Member) string {
 	switch {
@@ -83,13 +83,13 @@ func (s *Service) member(st *node.Status, m *raft.Member) *coorddv1.Member {
 		Reachable: m.ID == st.ID, Metadata: m.Metadata}
 	for i := range st.Peers {
 		if st.Peers[i].ID == m.ID {
-			out.Reachable = s.heardLately(&st.Peers[i])
+			out.Reachable = s.inContact(&st.Peers[i])
 		}
 	}
 	return out
 }
 
-func (s *Service) heardLately(p *node.PeerStatus) bool {
+func (s *Service) inContact(p *node.PeerStatus) bool {
 	return p.LastContact >= 0 && p.LastContact < contactLimit*s.cfg.ElectionTimeoutMax
 }
 
@@ -110,7 +110,7 @@ func runMemberList(ctx context.Context, r *leadership, _ *coorddv1.MemberListReq
 	select {
 	case err := <-proven:
 		if err != nil {
-			return nil, s.refusalOf("the list of members", err)
+			return nil, s.adminError("the list of members", err)
 		}
 	case <-ctx.Done():
 		return nil, nil
@@ -119,10 +119,10 @@ func runMemberList(ctx context.Context, r *leadership, _ *coorddv1.MemberListReq
 	return &coorddv1.MemberListReply{Index: st.Applied, Members: s.members(&st)}, nil
 }
 
-// outcome answers a change of a member: by what the member is, or by why the node did not make it.
-func (s *Service) outcome(what, name string, err error) (proto.Message, *coorddv1.Error) {
+// memberReply answers a change of a member: by what the member is, or by why the node did not make it.
+func (s *Service) memberReply(what, name string, err error) (proto.Message, *coorddv1.Error) {
 	if err != nil {
-		return nil, s.refusalOf(what+" "+document.Quote(name), err)
+		return nil, s.adminError(what+" "+document.Quote(name), err)
 	}
 	st := s.node.Status()
 	for _, m := range configOf(&st).Members {
@@ -135,8 +135,8 @@ func (s *Service) outcome(what, name string, err error) (proto.Message, *coorddv
 
 // await looks until the committed configuration has what was asked for; false: the time was over before.
 func (s *Service) await(ctx context.Context, done func(*raft.Configuration) bool) bool {
-	look := time.NewTicker(changeLook)
-	defer look.Stop()
+	poll := time.NewTicker(changePollInterval)
+	defer poll.Stop()
 	for {
 		if st := s.node.Status(); st.Proposed == nil && done(&st.Active) {
 			return true
@@ -144,15 +144,15 @@ func (s *Service) await(ctx context.Context, done func(*raft.Configuration) bool
 		select {
 		case <-ctx.Done():
 			return false
-		case <-look.C:
+		case <-poll.C:
 		}
 	}
 }
 
-// lasting runs a change that ends when a learner votes, which may be a long time from now, or never if its node does
+// runLongChange runs a change that ends when a learner votes, which may be a long time from now, or never if its node does
 // not run. It returns at the latest when the wait is over, if by then the change has begun, which begun tells from the
 // committed record of the member: the leader goes on with it, and so does the next one.
-func (s *Service) lasting(ctx context.Context, id raft.MemberID, wait time.Duration, begun func(*raft.Member) bool, change func(context.Context) error) error {
+func (s *Service) runLongChange(ctx context.Context, id raft.MemberID, wait time.Duration, begun func(*raft.Member) bool, change func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	ended := make(chan error, 1)
@@ -170,14 +170,14 @@ func (s *Service) lasting(ctx context.Context, id raft.MemberID, wait time.Durat
 		return err
 	case <-committed:
 	}
-	patience := time.NewTimer(wait)
-	defer patience.Stop()
+	timeout := time.NewTimer(wait)
+	defer timeout.Stop()
 	select {
 	case err := <-ended:
 		if errors.Is(err, raft.ErrNoMember) || errors.Is(err, node.ErrNotCaughtUp) {
 			return err
 		}
-	case <-patience.C:
+	case <-timeout.C:
 	case <-ctx.Done():
 	}
 	return nil
@@ -206,8 +206,8 @@ func checkMemberAddress(address string) *coorddv1.Error {
 	return nil
 }
 
-// freeAddress refuses an address at which another member is.
-func (s *Service) freeAddress(name, address string) *coorddv1.Error {
+// checkAddressUnused refuses an address at which another member is.
+func (s *Service) checkAddressUnused(name, address string) *coorddv1.Error {
 	st := s.node.Status()
 	for _, m := range configOf(&st).Members {
 		if m.Address == address && m.Name != name {
@@ -220,7 +220,7 @@ func (s *Service) freeAddress(name, address string) *coorddv1.Error {
 func runMemberAdd(ctx context.Context, r *leadership, m *coorddv1.MemberAddRequest) (proto.Message, *coorddv1.Error) {
 	s := r.s
 	wait, bad := waitOf(m.Wait)
-	if bad == nil && !plainMember.MatchString(m.Name) {
+	if bad == nil && !memberNamePattern.MatchString(m.Name) {
 		bad = handler.BadRequest("name %s is not 1 to 64 of A-Za-z0-9_-", document.Quote(m.Name))
 	}
 	if bad == nil {
@@ -234,17 +234,17 @@ func runMemberAdd(ctx context.Context, r *leadership, m *coorddv1.MemberAddReque
 			return nil, handler.Errorf(coorddv1.CodeMemberExists, "member %s exists already, a %s at %s; member.replace gives it a new data directory",
 				document.Quote(m.Name), memberRole(&old), old.Address)
 		}
-		bad = s.freeAddress(m.Name, m.Address)
+		bad = s.checkAddressUnused(m.Name, m.Address)
 	}
 	if bad != nil {
 		return nil, bad
 	}
 	id := s.cfg.MemberID(m.Name)
 	added := raft.Member{ID: id, Name: m.Name, Address: m.Address, Metadata: m.Metadata}
-	err := s.lasting(ctx, id, wait, isLearner, func(ctx context.Context) error {
+	err := s.runLongChange(ctx, id, wait, isLearner, func(ctx context.Context) error {
 		return s.cfg.Members.AddMember(ctx, added, node.AddOptions{Learner: m.Learner})
 	})
-	return s.outcome("add", m.Name, err)
+	return s.memberReply("add", m.Name, err)
 }
 
 func runMemberRemove(ctx context.Context, r *leadership, m *coorddv1.MemberRequest) (proto.Message, *coorddv1.Error) {
@@ -256,7 +256,7 @@ func runMemberRemove(ctx context.Context, r *leadership, m *coorddv1.MemberReque
 	st := s.node.Status()
 	before := s.member(&st, &old)
 	if err := s.cfg.Members.RemoveMember(ctx, old.ID); err != nil {
-		return nil, s.refusalOf("remove "+document.Quote(m.Name), err)
+		return nil, s.adminError("remove "+document.Quote(m.Name), err)
 	}
 	return &coorddv1.MemberReply{Index: s.node.Status().Commit, Member: before}, nil
 }
@@ -270,7 +270,7 @@ func runMemberReplace(ctx context.Context, r *leadership, m *coorddv1.MemberRepl
 	}
 	if bad == nil && m.Address != "" {
 		if bad = checkMemberAddress(m.Address); bad == nil {
-			bad = s.freeAddress(m.Name, m.Address)
+			bad = s.checkAddressUnused(m.Name, m.Address)
 		}
 	}
 	if bad == nil && old.ID == s.node.Status().ID {
@@ -295,8 +295,8 @@ func runMemberReplace(ctx context.Context, r *leadership, m *coorddv1.MemberRepl
 	begun := func(now *raft.Member) bool {
 		return now.Learner && (now.Incarnation != old.Incarnation || old.Incarnation.IsZero()) && (m.Address == "" || now.Address == m.Address)
 	}
-	err := s.lasting(ctx, old.ID, wait, begun, func(ctx context.Context) error { return s.cfg.Members.ReplaceMember(ctx, old.ID, m.Address) })
-	return s.outcome("replace", m.Name, err)
+	err := s.runLongChange(ctx, old.ID, wait, begun, func(ctx context.Context) error { return s.cfg.Members.ReplaceMember(ctx, old.ID, m.Address) })
+	return s.memberReply("replace", m.Name, err)
 }
 
 func runMemberPromote(ctx context.Context, r *leadership, m *coorddv1.MemberRequest) (proto.Message, *coorddv1.Error) {
@@ -310,14 +310,14 @@ func runMemberPromote(ctx context.Context, r *leadership, m *coorddv1.MemberRequ
 		return nil, bad
 	}
 	if !old.Learner {
-		return s.outcome("", m.Name, nil) // a repeat
+		return s.memberReply("", m.Name, nil) // a repeat
 	}
 	begun := func(now *raft.Member) bool { return now.Learner && now.Promote }
-	err := s.lasting(ctx, old.ID, wait, begun, func(ctx context.Context) error { return s.cfg.Members.PromoteMember(ctx, old.ID) })
+	err := s.runLongChange(ctx, old.ID, wait, begun, func(ctx context.Context) error { return s.cfg.Members.PromoteMember(ctx, old.ID) })
 	if errors.Is(err, raft.ErrMemberExists) { // it votes already
 		err = nil
 	}
-	return s.outcome("promote", m.Name, err)
+	return s.memberReply("promote", m.Name, err)
 }
 
 func runMemberStandby(ctx context.Context, r *leadership, m *coorddv1.MemberStandbyRequest) (proto.Message, *coorddv1.Error) {
@@ -327,11 +327,11 @@ func runMemberStandby(ctx context.Context, r *leadership, m *coorddv1.MemberStan
 		return nil, bad
 	}
 	if old.Standby != m.Off {
-		return s.outcome("", m.Name, nil) // it is what it should be
+		return s.memberReply("", m.Name, nil) // it is what it should be
 	}
 	st := s.node.Status()
 	if !m.Off && !slices.ContainsFunc(configOf(&st).Members, func(o raft.Member) bool { return o.ID != old.ID && !o.Learner && !o.Standby }) {
 		return nil, handler.BadRequest("standby %s: nobody else could lead then", document.Quote(m.Name))
 	}
-	return s.outcome("standby", m.Name, s.cfg.Members.SetMemberStandby(ctx, old.ID, !m.Off))
+	return s.memberReply("standby", m.Name, s.cfg.Members.SetMemberStandby(ctx, old.ID, !m.Off))
 }

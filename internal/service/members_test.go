@@ -27,9 +27,9 @@ type fakeMembers struct {
 	votes  map[raft.MemberID]chan struct{}
 	behind atomic.Bool // learners have not caught up
 
-	answers  atomic.Bool  // all members do
-	replaced atomic.Int64 // directories that were given up
-	broken   error
+	reachable atomic.Bool  // all members do
+	replaced  atomic.Int64 // directories that were given up
+	broken    error
 }
 
 func (f *fakeMembers) IDOf(name string) raft.MemberID {
@@ -140,7 +140,7 @@ func (f *fakeMembers) ReplaceMember(ctx context.Context, id raft.MemberID, addre
 	return f.warmUp(ctx, id)
 }
 
-func (f *fakeMembers) Answers(context.Context, raft.MemberID) bool { return f.answers.Load() }
+func (f *fakeMembers) Answers(context.Context, raft.MemberID) bool { return f.reachable.Load() }
 
 func (f *fakeMembers) PromoteMember(_ context.Context, id raft.MemberID) error {
 	if f.behind.Load() {
@@ -260,7 +260,7 @@ func TestAMemberThatAnswersIsNotReplaced(t *testing.T) {
 	t.Parallel()
 	b, f := memberBench(t)
 	b.admin("member.add", `{"name":"n2","address":"127.0.0.1:1002","learner":true}`)
-	f.answers.Store(true)
+	f.reachable.Store(true)
 	o := b.admin("member.replace", `{"name":"n2","address":"127.0.0.1:2002"}`)
 	e := o.Object("error")
 	if details := e.Object("details"); e["code"] != coorddv1.CodeMemberExists || details["holder"] != "127.0.0.1:1002" {
@@ -269,7 +269,7 @@ func TestAMemberThatAnswersIsNotReplaced(t *testing.T) {
 	b.wantRows("n1 voter 127.0.0.1:1001", "n2 learner 127.0.0.1:1002")
 	b.admin("member.replace", `{"name":"n2","address":"127.0.0.1:2002","force":true}`)
 	b.wantRows("n1 voter 127.0.0.1:1001", "n2 learner 127.0.0.1:2002")
-	f.answers.Store(false)
+	f.reachable.Store(false)
 	b.admin("member.replace", `{"name":"n2","address":"127.0.0.1:3002"}`)
 	b.wantRows("n1 voter 127.0.0.1:1001", "n2 learner 127.0.0.1:3002")
 

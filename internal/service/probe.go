@@ -30,27 +30,27 @@ type prober struct {
 	s     *Service
 	inbox string
 
-	mu      sync.Mutex
-	round   uint64
-	before  uint64               // the last round that was sent before the leader subscribed
-	sent    map[uint64]time.Time // rounds that may still be answered
-	answers map[string]answered  // by node name
-	asked   map[string]time.Time // since when each is asked that is asked
-	changed chan struct{}        // closed and replaced at each answer
+	mu          sync.Mutex
+	round       uint64
+	before      uint64                   // the last round that was sent before the leader subscribed
+	sent        map[uint64]time.Time     // rounds that may still be answered
+	responses   map[string]probeResponse // by node name
+	probedSince map[string]time.Time     // since when each is asked that is asked
+	changed     chan struct{}            // closed and replaced at each answer
 
 	leaderSeen time.Time // when a leader was last heard
 }
 
-// answered is what a member's last answer says.
-type answered struct {
+// probeResponse is what a member's last answer says.
+type probeResponse struct {
 	round   uint64
 	at      time.Time // of the probe, not of the answer: it was reachable then
 	healthy bool      // what it says of itself
 }
 
 func newProber(s *Service) *prober {
-	return &prober{s: s, inbox: s.own.NewInbox(), sent: make(map[uint64]time.Time), answers: make(map[string]answered),
-		asked: make(map[string]time.Time), changed: make(chan struct{}), leaderSeen: s.started}
+	return &prober{s: s, inbox: s.own.NewInbox(), sent: make(map[uint64]time.Time), responses: make(map[string]probeResponse),
+		probedSince: make(map[string]time.Time), changed: make(chan struct{}), leaderSeen: s.started}
 }
 
 // targets returns the nodes to probe and how many of them have to answer.
@@ -110,10 +110,10 @@ func (p *prober) send() uint64 {
 	round := p.round
 	now := time.Now()
 	p.sent[round] = now
-	maps.DeleteFunc(p.asked, func(name string, _ time.Time) bool { return !slices.Contains(names, name) })
+	maps.DeleteFunc(p.probedSince, func(name string, _ time.Time) bool { return !slices.Contains(names, name) })
 	for _, name := range names {
-		if _, ok := p.asked[name]; !ok {
-			p.asked[name] = now
+		if _, ok := p.probedSince[name]; !ok {
+			p.probedSince[name] = now
 		}
 	}
 	for r, at := range p.sent {
@@ -128,7 +128,7 @@ func (p *prober) send() uint64 {
 	}
 	for _, name := range names {
 		// A probe that can't be sent is one without an answer.
-		_ = p.s.own.PublishRequest(p.s.on(subjects.Node(name, "probe")), reply, nil)
+		_ = p.s.own.PublishRequest(p.s.addPrefix(subjects.Node(name, "probe")), reply, nil)
 	}
 	return round
 }
@@ -146,17 +146,17 @@ func (p *prober) receive(msg *nats.Msg) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	at, ok := p.sent[round]
-	if old := p.answers[m.Name]; !ok || round < old.round {
+	if old := p.responses[m.Name]; !ok || round < old.round {
 		return
 	}
-	p.answers[m.Name] = answered{round: round, at: at, healthy: m.Healthy}
+	p.responses[m.Name] = probeResponse{round: round, at: at, healthy: m.Healthy}
 	close(p.changed)
 	p.changed = make(chan struct{})
 }
 
-// answer tells another member's prober that this node can be reached here, and whether it reaches a majority.
-func (p *prober) answer(msg *nats.Msg) {
-	if !p.s.mayAnswer(msg.Reply) {
+// respond tells another member's prober that this node can be reached here, and whether it reaches a majority.
+func (p *prober) respond(msg *nats.Msg) {
+	if !p.s.validReplySubject(msg.Reply) {
 		return
 	}
 	reply := &coorddv1.ProbeReply{Name: p.s.cfg.Name, Healthy: p.healthy(), Serving: new(p.s.Serving())}
@@ -175,7 +175,7 @@ func (s *Service) probeNode(ctx context.Context, name string) (*coorddv1.ProbeRe
 		return nil, err
 	}
 	defer func() { _ = sub.Unsubscribe() }() // fails only on a closed connection
-	if err := s.own.PublishRequest(s.on(subjects.Node(name, "probe")), sub.Subject, nil); err != nil {
+	if err := s.own.PublishRequest(s.addPrefix(subjects.Node(name, "probe")), sub.Subject, nil); err != nil {
 		return nil, err
 	}
 	for {
@@ -214,7 +214,7 @@ func (p *prober) healthy() bool {
 	names, need := p.targets()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.enoughLocked(names, need, func(a answered) bool { return a.at.After(since) })
+	return p.enoughLocked(names, need, func(a probeResponse) bool { return a.at.After(since) })
 }
 
 // lost reports whether so many members have been silent for so long that clients can't be served. Unlike one that is not healthy, a
@@ -225,16 +225,16 @@ func (p *prober) lost() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, name := range names {
-		if asked, ok := p.asked[name]; !ok || asked.After(since) || p.answers[name].at.After(since) {
+		if first, ok := p.probedSince[name]; !ok || first.After(since) || p.responses[name].at.After(since) {
 			need--
 		}
 	}
 	return need > 0
 }
 
-func (p *prober) enoughLocked(names []string, need int, good func(answered) bool) bool {
+func (p *prober) enoughLocked(names []string, need int, good func(probeResponse) bool) bool {
 	for _, name := range names {
-		if a, ok := p.answers[name]; ok && good(a) {
+		if a, ok := p.responses[name]; ok && good(a) {
 			need--
 		}
 	}
@@ -259,7 +259,7 @@ func (p *prober) reachable(ctx context.Context) bool {
 	defer limit.Stop()
 	for {
 		p.mu.Lock()
-		ok := p.enoughLocked(names, need, func(a answered) bool { return a.round > p.before && a.at.After(since) })
+		ok := p.enoughLocked(names, need, func(a probeResponse) bool { return a.round > p.before && a.at.After(since) })
 		changed := p.changed
 		p.mu.Unlock()
 		if ok {
@@ -283,12 +283,12 @@ func (p *prober) healthyMember(ctx context.Context) raft.MemberID {
 	since := time.Now().Add(-p.s.cfg.Timing.NATSLost)
 	return policy.Successor(configOf(&st).Members, st.ID, func(m *raft.Member) bool {
 		p.mu.Lock()
-		a, ok := p.answers[m.Name]
+		a, ok := p.responses[m.Name]
 		p.mu.Unlock()
 		if ok && a.healthy && a.at.After(since) {
 			return true
 		}
-		answer := new(coorddv1.ProbeReply)
-		return p.s.askPeer(ctx, m.ID, healthQuestion, answer) && answer.Healthy
+		response := new(coorddv1.ProbeReply)
+		return p.s.requestPeer(ctx, m.ID, healthRequest, response) && response.Healthy
 	})
 }

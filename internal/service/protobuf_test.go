@@ -28,7 +28,7 @@ func TestVerbsInProtobuf(t *testing.T) {
 			}
 			if in == "batch" {
 				var all coorddv1.BatchReply
-				u.Answered(base+"batch", &coorddv1.BatchRequest{Session: id, Secret: secret, Ack: seq,
+				u.Responded(base+"batch", &coorddv1.BatchRequest{Session: id, Secret: secret, Ack: seq,
 					Commands: []*coorddv1.BatchCommand{{Seq: seq, Verb: verb, Name: name, Raw: raw(m)}}}, &all)
 				if err := proto.Unmarshal(all.Results[0].Raw, reply); err != nil {
 					t.Fatalf("%s: %v", verb, err)
@@ -122,9 +122,9 @@ func TestVerbsInProtobuf(t *testing.T) {
 		}
 	}
 	var seen coorddv1.WorkerAcceptClockReply
-	u.Answered(subjects.OperatorPrefix+"worker.accept-clock", &coorddv1.WorkerAcceptClockRequest{Clock: u.wall().UTC().Format(time.RFC3339)}, &seen)
+	u.Responded(subjects.OperatorPrefix+"worker.accept-clock", &coorddv1.WorkerAcceptClockRequest{Clock: u.wall().UTC().Format(time.RFC3339)}, &seen)
 	var stamps coorddv1.TimestampReply
-	u.Answered(base+"ts.window", &coorddv1.TimestampRequest{Count: 7}, &stamps)
+	u.Responded(base+"ts.window", &coorddv1.TimestampRequest{Count: 7}, &stamps)
 	if seen.ClockSeen == "" || stamps.Count != 7 || stamps.Lo == 0 {
 		t.Errorf("%v, %v", &seen, &stamps)
 	}

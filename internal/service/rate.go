@@ -39,7 +39,7 @@ func (l *rateLimiter) allowAt(ns string, now time.Time) bool {
 	b, ok := l.buckets[ns]
 	if !ok {
 		if len(l.buckets) >= maxBuckets {
-			l.forgetFull(now)
+			l.evictFull(now)
 		}
 		if len(l.buckets) >= maxBuckets {
 			return false
@@ -47,12 +47,12 @@ func (l *rateLimiter) allowAt(ns string, now time.Time) bool {
 		b = &bucket{tokens: max(1, l.perSecond), at: now}
 		l.buckets[ns] = b
 	}
-	return b.take(l.perSecond, now)
+	return b.consume(l.perSecond, now)
 }
 
-// take takes a token, if there is one.
-func (b *bucket) take(perSecond float64, now time.Time) bool {
-	b.fill(perSecond, now)
+// consume takes a token, if there is one.
+func (b *bucket) consume(perSecond float64, now time.Time) bool {
+	b.refill(perSecond, now)
 	if b.tokens < 1 {
 		return false
 	}
@@ -60,14 +60,14 @@ func (b *bucket) take(perSecond float64, now time.Time) bool {
 	return true
 }
 
-func (b *bucket) fill(perSecond float64, now time.Time) {
+func (b *bucket) refill(perSecond float64, now time.Time) {
 	b.tokens = min(max(1, perSecond), b.tokens+now.Sub(b.at).Seconds()*perSecond)
 	b.at = now
 }
 
-func (l *rateLimiter) forgetFull(now time.Time) {
+func (l *rateLimiter) evictFull(now time.Time) {
 	for ns, b := range l.buckets {
-		b.fill(l.perSecond, now)
+		b.refill(l.perSecond, now)
 		if b.tokens >= max(1, l.perSecond) {
 			delete(l.buckets, ns)
 		}

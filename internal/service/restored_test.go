@@ -43,7 +43,7 @@ func TestIDsOfARestoredCluster(t *testing.T) {
 	seq := 3
 	do := func(subject, fields string) object {
 		seq++
-		return b.ask(subject, fmt.Sprintf(`{%s,"seq":%d%s}`, s, seq, fields))
+		return b.request(subject, fmt.Sprintf(`{%s,"seq":%d%s}`, s, seq, fields))
 	}
 	restored := func(o object, command string) {
 		t.Helper()
@@ -51,23 +51,23 @@ func TestIDsOfARestoredCluster(t *testing.T) {
 			t.Errorf("%v, want RESTORED that names %s", o, command)
 		}
 	}
-	restored(b.ask("id.alloc.s", `{}`), "seq advance")
-	restored(b.ask("id.next.s", `{"format":"base32"}`), "seq advance")
+	restored(b.request("id.alloc.s", `{}`), "seq advance")
+	restored(b.request("id.next.s", `{"format":"base32"}`), "seq advance")
 	restored(do("id.reserve.d", ``), "seq advance")
-	b.ask("id.next.s", `{}`).Coded(t, "")                     // UUIDs go on
-	b.ask("id.next.uuid7", `{"format":"uuid7"}`).Coded(t, "") // UUIDs go on
-	if o := b.ask("id.get.s", `{}`); o.Object("sequence")["restored"] != true {
+	b.request("id.next.s", `{}`).Coded(t, "")                     // UUIDs go on
+	b.request("id.next.uuid7", `{"format":"uuid7"}`).Coded(t, "") // UUIDs go on
+	if o := b.request("id.get.s", `{}`); o.Object("sequence")["restored"] != true {
 		t.Errorf("%v", o)
 	}
 	if o := do("id.advance.s", `,"to":"100"`); o.Object("sequence")["restored"] != false {
 		t.Errorf("%v", o)
 	}
-	if o := b.ask("id.next.s", `{"format":"int"}`); fmt.Sprint(o["ids"]) != "[100]" {
+	if o := b.request("id.next.s", `{"format":"int"}`); fmt.Sprint(o["ids"]) != "[100]" {
 		t.Errorf("%v", o)
 	}
 
 	restored(do("worker.acquire.p", ``), "worker confirm")
-	if o := b.ask("worker.get.p", `{}`); o.Object("pool")["restored"] != true {
+	if o := b.request("worker.get.p", `{}`); o.Object("pool")["restored"] != true {
 		t.Errorf("%v", o)
 	}
 	low := b.admin("worker.confirm.default.p", `{"floor":"1735689600001","old_cluster_stopped":true}`)
@@ -83,10 +83,10 @@ func TestIDsOfARestoredCluster(t *testing.T) {
 		t.Errorf("%v, want to begin at %d", o, floor)
 	}
 
-	restored(b.ask("ts.window", `{}`), "worker accept-clock")
+	restored(b.request("ts.window", `{}`), "worker accept-clock")
 	before := time.Now().UnixNano()
 	b.admin("worker.accept-clock", fmt.Sprintf(`{"clock":%q}`, time.Now().UTC().Format(time.RFC3339Nano))).Coded(t, "")
-	if lo := b.stamp(b.ask("ts.window", `{}`)); lo <= before {
+	if lo := b.stamp(b.request("ts.window", `{}`)); lo <= before {
 		t.Errorf("%d, want more than the clock's %d", lo, before)
 	}
 }

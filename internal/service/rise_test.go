@@ -178,9 +178,9 @@ func TestAReadThatIsNotProvedIsNotAnswered(t *testing.T) {
 	sub, inbox := b.Inbox()
 	b.send(inbox, "lock.get.x", `{}`)
 	b.queued("lock.get.x")
-	testenv.Eventually(t, "the read to end", func() bool { return b.s.answers.outstanding.Load() == 0 })
+	testenv.Eventually(t, "the read to end", func() bool { return b.s.responder.outstanding.Load() == 0 })
 	b.node.doubts.Store(false)
-	b.ask("lock.get.x", `{}`) // any response to the first read has arrived
+	b.request("lock.get.x", `{}`) // any response to the first read has arrived
 	b.silent(sub, "of a leader in doubt")
 }
 
@@ -207,8 +207,8 @@ func TestLeadershipGoesToWhoReportsHealth(t *testing.T) {
 		t.Errorf("to member %d, of which nothing is known", to)
 	}
 	p.mu.Lock()
-	p.answers["n2"] = answered{at: time.Now().Add(time.Hour)}
-	p.answers["n3"] = answered{at: time.Now().Add(time.Hour), healthy: true}
+	p.responses["n2"] = probeResponse{at: time.Now().Add(time.Hour)}
+	p.responses["n3"] = probeResponse{at: time.Now().Add(time.Hour), healthy: true}
 	p.mu.Unlock()
 	if to := p.healthyMember(t.Context()); to != 3 {
 		t.Errorf("to member %d; 2 says that it can't serve, 3 that it can", to)

@@ -21,20 +21,20 @@ type Service struct {
 	sm      *StateMachine
 	nc      *nats.Conn
 	own     *nats.Conn // for what is no client's request
-	lanes   lanes
+	conns   connections
 	started time.Time
 
-	answers    *answerer
-	reader     *reader
-	watches    *watcher
-	prober     *prober
-	neighbours *neighbours
-	relay      *relay
-	shares     *shares
-	rate       *rateLimiter // of each namespace's requests
-	beats      *rateLimiter // of each namespace's keepalives
-	saver      *saver
-	admins     atomic.Int64 // operators' requests under way
+	responder     *responder
+	followerReads *followerReader
+	watches       *watcher
+	prober        *prober
+	foreign       *foreignDetector
+	statusProxy   *statusProxy
+	clients       *clientLimiter
+	rate          *rateLimiter // of each namespace's requests
+	keepaliveRate *rateLimiter // of each namespace's keepalives
+	saver         *snapshotSaver
+	admins        atomic.Int64 // operators' requests under way
 
 	leadership atomic.Pointer[leadership] // nil while this node doesn't lead
 	cluster    atomic.Pointer[string]
@@ -58,39 +58,39 @@ func New(cfg Config) (*Service, error) {
 		return nil, err
 	}
 	s := &Service{cfg: cfg, node: cfg.Node, sm: cfg.StateMachine, nc: cfg.Conn, own: cfg.Conn, started: time.Now()}
-	s.shares = newShares(&cfg.Limits)
-	if err := s.lanes.open(cfg.Conn, cfg.Connect, s.shares.unwanted); err != nil {
+	s.clients = newClientLimiter(&cfg.Limits)
+	if err := s.conns.open(cfg.Conn, cfg.Connect, s.clients.shouldDrop); err != nil {
 		return nil, err
 	}
-	s.own = s.lanes[laneOwn]
+	s.own = s.conns[connInternal]
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.answers = newAnswerer(s)
-	s.reader = newReader(s)
+	s.responder = newResponder(s)
+	s.followerReads = newFollowerReader(s)
 	s.watches = newWatcher(s)
 	s.prober = newProber(s)
-	s.neighbours = &neighbours{s: s}
-	s.relay = newRelay(s)
+	s.foreign = &foreignDetector{s: s}
+	s.statusProxy = newStatusProxy(s)
 	s.rate = newRateLimiter(cfg.Limits.RequestsPerSecond)
-	s.beats = newRateLimiter(cfg.Limits.RequestsPerSecond)
-	s.saver = &saver{take: cfg.SaveSnapshot, open: cfg.Scratch}
+	s.keepaliveRate = newRateLimiter(cfg.Limits.RequestsPerSecond)
+	s.saver = &snapshotSaver{write: cfg.SaveSnapshot, open: cfg.Scratch}
 	return s, nil
 }
 
 // Start subscribes to what every node answers and begins to follow the leadership. It returns at once; a
 // leader takes commands as soon as it leads and is reachable.
 func (s *Service) Start() error {
-	if err := s.listenEverywhere(); err != nil {
+	if err := s.subscribeNode(); err != nil {
 		s.cancel()
-		s.unlistenEverywhere()
+		s.unsubscribeNode()
 		return err
 	}
-	s.answers.start()
-	s.stopReader = s.reader.start()
+	s.responder.start()
+	s.stopReader = s.followerReads.start()
 	s.watching.Go(s.watches.run)
 	s.wg.Go(s.prober.run)
-	s.wg.Go(s.relay.run)
+	s.wg.Go(s.statusProxy.run)
 	if s.cfg.ExternalNATS {
-		s.wg.Go(s.neighbours.run)
+		s.wg.Go(s.foreign.run)
 	}
 	s.wg.Go(s.followLeadership)
 	return nil
@@ -116,19 +116,19 @@ func (s *Service) Stop(ctx context.Context) error {
 			}
 			<-drained
 		}
-		s.unlistenEverywhere()
+		s.unsubscribeNode()
 		if s.stopReader != nil {
 			s.stopReader()
 		}
 		s.saver.stop()
-		s.answers.stop(s.cfg.Timing.Drain)
+		s.responder.stop(s.cfg.Timing.Drain)
 		s.watches.close()
 		s.watching.Wait()
 		// Whoever asked last shall have the answer; a dead connection is no reason to wait.
 		if s.nc.IsConnected() {
 			_ = s.nc.FlushTimeout(time.Second)
 		}
-		s.lanes.close(s.nc)
+		s.conns.close(s.nc)
 	})
 	return err
 }
@@ -146,10 +146,10 @@ func (s *Service) NATSHealthy() bool { return s.prober.healthy() }
 // CutOff reports whether a majority has been silent over NATS for seconds. A node that starts is not healthy yet, and not cut off.
 func (s *Service) CutOff() bool { return s.prober.lost() }
 
-// kick wakes whoever waits for the one token that a channel holds.
-func kick(wake chan struct{}) {
+// notify wakes whoever waits for the one token that a channel holds.
+func notify(signal chan struct{}) {
 	select {
-	case wake <- struct{}{}:
+	case signal <- struct{}{}:
 	default:
 	}
 }
@@ -185,8 +185,8 @@ func (s *Service) clusterID() string {
 	return text
 }
 
-// answerBytes is the largest answer that NATS takes here.
-func (s *Service) answerBytes() int {
+// maxResponseBytes is the largest answer that NATS takes here.
+func (s *Service) maxResponseBytes() int {
 	if n := s.nc.MaxPayload(); n > 0 {
 		return int(n)
 	}

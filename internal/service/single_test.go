@@ -115,7 +115,7 @@ func TestProtobufRoundTrip(t *testing.T) {
 	for i := range opened {
 		open := &coorddv1.SessionOpenRequest{Ttl: durationpb.New(15 * time.Second), Owner: "pb", Secret: secret, Nonce: []byte{byte(i)}}
 		for range 2 { // the repeat is the same session
-			u.Answered(base+"session.open", open, &opened[i])
+			u.Responded(base+"session.open", open, &opened[i])
 		}
 		if len(opened[i].Secret) != 0 || opened[i].Cluster == "" || opened[i].Domain == 0 || opened[i].SafeFor.AsDuration() < 12*time.Second {
 			t.Errorf("open: %v", &opened[i])
@@ -127,7 +127,7 @@ func TestProtobufRoundTrip(t *testing.T) {
 	events := u.Events(opened[1].Session)
 	var a, b coorddv1.LockAcquireReply
 	req := &coorddv1.LockAcquireRequest{Session: opened[0].Session, Secret: secret, Seq: 1, Cluster: opened[0].Cluster}
-	u.Answered(base+"lock.acquire.demo", req, &a)
+	u.Responded(base+"lock.acquire.demo", req, &a)
 	req.Session = opened[1].Session
 	if e := u.Protobuf(base+"lock.acquire.demo", req, &b); e != nil || b.State != coorddv1.LockAcquireReply_QUEUED {
 		t.Fatal(e, &b)
@@ -137,7 +137,7 @@ func TestProtobufRoundTrip(t *testing.T) {
 		t.Errorf("try: %v", e)
 	}
 	var released coorddv1.LockReleaseReply
-	u.Answered(base+"lock.release.demo", &coorddv1.LockReleaseRequest{Session: opened[0].Session, Secret: secret, Seq: 2, Fence: a.Fence}, &released)
+	u.Responded(base+"lock.release.demo", &coorddv1.LockReleaseRequest{Session: opened[0].Session, Secret: secret, Seq: 2, Fence: a.Fence}, &released)
 	msg := u.Message(events)
 	var ev coorddv1.Event
 	if err := proto.Unmarshal(msg.Data, &ev); err != nil || ev.Kind != coorddv1.Event_GRANTED || ev.Fence <= a.Fence {
@@ -185,7 +185,7 @@ func TestBatch(t *testing.T) {
 	// The same in protobuf.
 	opened := u.ProtobufSession()
 	var reply coorddv1.BatchReply
-	u.Answered(base+"batch", &coorddv1.BatchRequest{Session: opened.Session, Secret: secret, Commands: []*coorddv1.BatchCommand{
+	u.Responded(base+"batch", &coorddv1.BatchRequest{Session: opened.Session, Secret: secret, Commands: []*coorddv1.BatchCommand{
 		{Seq: 1, Verb: "lock.acquire", Name: "p", Raw: raw(&coorddv1.LockAcquireRequest{})},
 		{Seq: 2, Verb: "lock.acquire", Name: "a b", Raw: raw(&coorddv1.LockAcquireRequest{Wait: durationpb.New(0)})},
 	}}, &reply)

@@ -28,7 +28,7 @@ func TestLargeAnswers(t *testing.T) {
 	long := func(i int) string { return fmt.Sprintf("%0150d", i) }
 	const n = 1000
 	for i, s := range []string{holder, other} {
-		o := b.ask("batch", `{`+s+`,"ack":1,"commands":[`+acquires(n, 1, long)+`]}`)
+		o := b.request("batch", `{`+s+`,"ack":1,"commands":[`+acquires(n, 1, long)+`]}`)
 		results := o.List("results")
 		if len(results) != n {
 			t.Fatalf("%d results: %.300v", len(results), o)
@@ -51,20 +51,20 @@ func TestLargeAnswers(t *testing.T) {
 	}
 	// More holds than a message takes: the answer says that it is not all of them.
 	for round := 1; round < 3; round++ {
-		b.ask("batch", fmt.Sprintf(`{%s,"ack":%d,"commands":[%s]}`, holder, round*n+1,
+		b.request("batch", fmt.Sprintf(`{%s,"ack":%d,"commands":[%s]}`, holder, round*n+1,
 			acquires(n, round*n+1, func(i int) string { return long(round*n + i) })))
 	}
-	beat := b.ask("session.keepalive", `{`+holder+`}`)
+	beat := b.request("session.keepalive", `{`+holder+`}`)
 	if holds := len(beat.List("holds")); beat["incomplete"] != true || holds < 1000 || holds >= 3*n {
 		t.Errorf("incomplete %v with %d holds", beat["incomplete"], holds)
 	}
-	if beat := b.ask("session.keepalive", `{`+other+`}`); beat["incomplete"] != false {
+	if beat := b.request("session.keepalive", `{`+other+`}`); beat["incomplete"] != false {
 		t.Errorf("%.200v", beat)
 	}
 	// Pages end early, and together show everything once.
 	seen, pages, token := map[string]bool{}, 0, ""
 	for {
-		o := b.ask("lock.list", `{"page_size":1000,"page_token":"`+token+`"}`)
+		o := b.request("lock.list", `{"page_size":1000,"page_token":"`+token+`"}`)
 		for _, l := range o.List("locks") {
 			name := l.Str("name")
 			if seen[name] {
@@ -80,7 +80,7 @@ func TestLargeAnswers(t *testing.T) {
 	if len(seen) != 3*n || pages < 4 {
 		t.Errorf("%d locks on %d pages", len(seen), pages)
 	}
-	b.ask("lock.list", `{"page_token":"!"}`).Coded(t, "BAD_REQUEST")
-	token = b.ask("lock.list", `{"prefix":"0","page_size":1}`).Str("next_page_token")
-	b.ask("lock.list", `{"prefix":"x","page_token":"`+token+`"}`).Coded(t, "BAD_REQUEST") // a token of another listing
+	b.request("lock.list", `{"page_token":"!"}`).Coded(t, "BAD_REQUEST")
+	token = b.request("lock.list", `{"prefix":"0","page_size":1}`).Str("next_page_token")
+	b.request("lock.list", `{"prefix":"x","page_token":"`+token+`"}`).Coded(t, "BAD_REQUEST") // a token of another listing
 }

@@ -33,19 +33,19 @@ const (
 	savePartBytes = 256 << 10
 )
 
-// saver keeps the one snapshot that an operator is fetching, in a file without a name: it is gone with the process.
+// snapshotSaver keeps the one snapshot that an operator is fetching, in a file without a name: it is gone with the process.
 // Answers of NATS are small, so it is fetched in parts, each asked for by its offset: the one who fetches sets the
 // pace, and asks again for what got lost.
-type saver struct {
-	take func(ctx context.Context, w io.Writer) (index uint64, err error)
-	open func() (*os.File, error)
+type snapshotSaver struct {
+	write func(ctx context.Context, w io.Writer) (index uint64, err error)
+	open  func() (*os.File, error)
 
 	mu    sync.Mutex
-	saved *saved
+	saved *savedSnapshot
 }
 
-// saved is a snapshot that is being taken or has been. What follows done is set before done is closed.
-type saved struct {
+// savedSnapshot is a snapshot that is being taken or has been. What follows done is set before done is closed.
+type savedSnapshot struct {
 	id    string
 	done  chan struct{}
 	file  *os.File
@@ -54,7 +54,7 @@ type saved struct {
 	err   error
 
 	expires *time.Timer
-	whole   atomic.Bool // its last part was given once
+	fetched atomic.Bool // its last part was given once
 	closed  atomic.Bool // nothing can be read of it any more
 }
 
@@ -62,7 +62,7 @@ type saved struct {
 var errSaving = errors.New("another snapshot is being fetched")
 
 // begin returns the snapshot of that id. With first set, one that is not there is taken.
-func (v *saver) begin(ctx context.Context, id string, first bool) (*saved, error) {
+func (v *snapshotSaver) begin(ctx context.Context, id string, first bool) (*savedSnapshot, error) {
 	v.mu.Lock()
 	old := v.saved
 	if old != nil && old.id == id && !old.closed.Load() {
@@ -78,11 +78,11 @@ func (v *saver) begin(ctx context.Context, id string, first bool) (*saved, error
 		v.mu.Unlock()
 		return nil, nil
 	}
-	if old != nil && !old.closed.Load() && !old.whole.Load() {
+	if old != nil && !old.closed.Load() && !old.fetched.Load() {
 		v.mu.Unlock()
 		return nil, errSaving
 	}
-	next := &saved{id: id, done: make(chan struct{})}
+	next := &savedSnapshot{id: id, done: make(chan struct{})}
 	v.saved = next
 	v.mu.Unlock()
 	if old != nil {
@@ -97,11 +97,11 @@ func (v *saver) begin(ctx context.Context, id string, first bool) (*saved, error
 }
 
 // fill takes the snapshot.
-func (s *saved) fill(ctx context.Context, v *saver) (err error) {
+func (s *savedSnapshot) fill(ctx context.Context, v *snapshotSaver) (err error) {
 	if s.file, err = v.open(); err != nil {
 		return fmt.Errorf("making room for a snapshot: %w", err)
 	}
-	if s.index, err = v.take(ctx, s.file); err != nil {
+	if s.index, err = v.write(ctx, s.file); err != nil {
 		return fmt.Errorf("taking a snapshot: %w", err)
 	}
 	if s.size, err = s.file.Seek(0, io.SeekEnd); err != nil {
@@ -112,26 +112,26 @@ func (s *saved) fill(ctx context.Context, v *saver) (err error) {
 }
 
 // part reads one part, and keeps the snapshot for a while longer.
-func (s *saved) part(offset uint64, most int) ([]byte, error) {
+func (s *savedSnapshot) part(offset uint64, most int) ([]byte, error) {
 	s.expires.Reset(saveKept)
 	b := make([]byte, min(uint64(most), uint64(s.size)-offset))
 	if _, err := s.file.ReadAt(b, int64(offset)); err != nil {
 		return nil, fmt.Errorf("reading the snapshot: %w", err)
 	}
 	if offset+uint64(len(b)) == uint64(s.size) {
-		s.whole.Store(true)
+		s.fetched.Store(true)
 	}
 	return b, nil
 }
 
-func (s *saved) close() {
+func (s *savedSnapshot) close() {
 	if !s.closed.Swap(true) && s.file != nil {
 		_ = s.file.Close() // it has no name: nothing of it stays
 	}
 }
 
 // stop gives up what is kept; nothing is under way any more.
-func (v *saver) stop() {
+func (v *snapshotSaver) stop() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.saved != nil {
@@ -146,7 +146,7 @@ func runSnapshotSave(ctx context.Context, r *leadership, m *coorddv1.SnapshotSav
 		_, _ = rand.Read(b[:]) // crypto/rand.Read never fails
 		m.Snapshot = hex.EncodeToString(b[:])
 	}
-	if !plainMember.MatchString(m.Snapshot) {
+	if !memberNamePattern.MatchString(m.Snapshot) {
 		return nil, handler.BadRequest("snapshot %s is not 1 to 64 of A-Za-z0-9_-", document.Quote(m.Snapshot))
 	}
 	snap, err := s.saver.begin(ctx, m.Snapshot, m.Offset == 0)
@@ -154,14 +154,14 @@ func runSnapshotSave(ctx context.Context, r *leadership, m *coorddv1.SnapshotSav
 	case errors.Is(err, errSaving):
 		return nil, handler.Errorf(coorddv1.CodeBusy, "%s: try again in %v at the latest", errSaving, saveKept)
 	case err != nil:
-		return nil, s.refusalOf("save a snapshot", err)
+		return nil, s.adminError("save a snapshot", err)
 	case snap == nil:
 		return nil, handler.Errorf(coorddv1.CodeNotFound, "there is no snapshot %s at %s: another member leads now, or it was not asked for in %v; begin anew at offset 0",
 			document.Quote(m.Snapshot), s.cfg.Name, saveKept)
 	case m.Offset > uint64(snap.size):
 		return nil, handler.BadRequest("offset %d is beyond the snapshot's %d bytes", m.Offset, snap.size)
 	}
-	data, err := snap.part(m.Offset, min(savePartBytes, (s.answerBytes()-1024)*5/8))
+	data, err := snap.part(m.Offset, min(savePartBytes, (s.maxResponseBytes()-1024)*5/8))
 	if err != nil {
 		return nil, handler.Errorf(coorddv1.CodeNotFound, "snapshot %s is not kept any more: begin anew at offset 0", document.Quote(m.Snapshot))
 	}

@@ -25,8 +25,8 @@ const (
 	contactLimit = 4
 )
 
-// listenEverywhere subscribes to what every node answers, leader or not.
-func (s *Service) listenEverywhere() error {
+// subscribeNode subscribes to what every node answers, leader or not.
+func (s *Service) subscribeNode() error {
 	add := func(sub *nats.Subscription, err error) error {
 		if err != nil {
 			return fmt.Errorf("service: subscribe: %w", err)
@@ -37,11 +37,11 @@ func (s *Service) listenEverywhere() error {
 	if err := add(s.own.Subscribe(s.prober.inbox+".*", s.prober.receive)); err != nil {
 		return err
 	}
-	if err := add(s.own.Subscribe(s.on(subjects.Node(s.cfg.Name, "probe")), s.prober.answer)); err != nil {
+	if err := add(s.own.Subscribe(s.addPrefix(subjects.Node(s.cfg.Name, "probe")), s.prober.respond)); err != nil {
 		return err
 	}
 	for _, v := range verb.In(verb.Stale) {
-		subject, h := s.on(subjects.Client("*", v.Name, "")), s.handleStale(v)
+		subject, h := s.addPrefix(subjects.Client("*", v.Name, "")), s.handleStale(v)
 		// Each node answers, and whoever asked takes the first answer. [In a queue group NATS gave requests to members that stood still.]
 		if err := add(s.nc.Subscribe(subject, h)); err != nil {
 			return err
@@ -53,40 +53,40 @@ func (s *Service) listenEverywhere() error {
 			return err
 		}
 	}
-	if err := s.reader.listen(add); err != nil {
+	if err := s.followerReads.listen(add); err != nil {
 		return err
 	}
 	if s.cfg.ExternalNATS {
-		if err := s.neighbours.listen(add); err != nil {
+		if err := s.foreign.listen(add); err != nil {
 			return err
 		}
 	}
 	return newDiscovery(s).listen(add)
 }
 
-func (s *Service) unlistenEverywhere() {
+func (s *Service) unsubscribeNode() {
 	for _, sub := range s.subs {
 		_ = sub.Unsubscribe()
 	}
 	s.subs = nil
 }
 
-// answerStatus answers for this node alone; a cluster status brings one answer from each. It returns what is wrong with the
+// respondStatus answers for this node alone; a cluster status brings one answer from each. It returns what is wrong with the
 // request.
-func (s *Service) answerStatus(msg *nats.Msg) *coorddv1.Error {
-	if !s.mayAnswer(msg.Reply) {
+func (s *Service) respondStatus(msg *nats.Msg) *coorddv1.Error {
+	if !s.validReplySubject(msg.Reply) {
 		return nil
 	}
 	msg.Data = document.Normalize(msg.Data)
-	asJSON, answer := document.IsJSON(msg.Data), nats.NewMsg(msg.Reply)
+	asJSON, response := document.IsJSON(msg.Data), nats.NewMsg(msg.Reply)
 	var m proto.Message
-	var asked coorddv1.StatusRequest
-	bad := document.Decode(msg.Data, &asked)
+	var request coorddv1.StatusRequest
+	bad := document.Decode(msg.Data, &request)
 	if bad != nil {
-		m, answer.Header = &coorddv1.ErrorReply{Error: bad}, errorHeader(bad)
+		m, response.Header = &coorddv1.ErrorReply{Error: bad}, errorHeader(bad)
 	} else {
 		st := s.Status()
-		if asked.Activity {
+		if request.Activity {
 			st.Activity = s.sm.activity.message(time.Now())
 		}
 		m = st
@@ -96,8 +96,8 @@ func (s *Service) answerStatus(msg *nats.Msg) *coorddv1.Error {
 		s.cfg.Logger.Error("the status can't be encoded", "error", err)
 		return bad
 	}
-	answer.Data = body
-	_ = s.own.PublishMsg(answer) // fails on a closed connection only
+	response.Data = body
+	_ = s.own.PublishMsg(response) // fails on a closed connection only
 	return bad
 }
 
@@ -121,7 +121,7 @@ func (s *Service) Status() *coorddv1.NodeStatus {
 	}
 	for i := range st.Peers {
 		p := &st.Peers[i]
-		m.Peers = append(m.Peers, &coorddv1.PeerStatus{Name: p.Name, Match: p.Match, Connected: s.heardLately(p),
+		m.Peers = append(m.Peers, &coorddv1.PeerStatus{Name: p.Name, Match: p.Match, Connected: s.inContact(p),
 			WarmupRound: uint64(p.WarmupRound), SnapshotSent: uint64(p.SnapshotSent), SnapshotSize: uint64(p.SnapshotSize)})
 	}
 	m.DiskStalled, m.WallClock = st.Stalled, timestamppb.Now()

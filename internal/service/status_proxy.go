@@ -12,47 +12,49 @@ import (
 )
 
 const (
-	// relayWaiting is how many questions for the cluster's status wait for the answers of members that NATS does not
+	// proxyQueueSize is how many questions for the cluster's status wait for the answers of members that NATS does not
 	// reach; beyond that these are left out.
-	relayWaiting = 8
-	// relayProbe is how long a member may take to show that NATS reaches it.
-	relayProbe = 100 * time.Millisecond
+	proxyQueueSize = 8
+	// proxyProbeTimeout is how long a member may take to show that NATS reaches it.
+	proxyProbeTimeout = 100 * time.Millisecond
 )
 
-// relay answers for members that run and that NATS does not reach from here, when the cluster's status is asked for: it
+// statusProxy answers for members that run and that NATS does not reach from here, when the cluster's status is asked for: it
 // asks them the way that Raft goes. [Before there is a leader the members' NATS servers are not connected, and a node that
 // ran was shown as one that is down.]
-type relay struct {
-	s     *Service
-	asked chan *nats.Msg
+type statusProxy struct {
+	s        *Service
+	requests chan *nats.Msg
 }
 
-func newRelay(s *Service) *relay { return &relay{s: s, asked: make(chan *nats.Msg, relayWaiting)} }
+func newStatusProxy(s *Service) *statusProxy {
+	return &statusProxy{s: s, requests: make(chan *nats.Msg, proxyQueueSize)}
+}
 
 // put takes a question that this node has answered for itself. It does not wait.
-func (r *relay) put(msg *nats.Msg) {
-	if r.s.cfg.AskPeer == nil || !r.s.mayAnswer(msg.Reply) {
+func (r *statusProxy) put(msg *nats.Msg) {
+	if r.s.cfg.RequestPeer == nil || !r.s.validReplySubject(msg.Reply) {
 		return
 	}
 	select {
-	case r.asked <- msg:
+	case r.requests <- msg:
 	default:
 	}
 }
 
-func (r *relay) run() {
+func (r *statusProxy) run() {
 	for {
 		select {
 		case <-r.s.ctx.Done():
 			return
-		case msg := <-r.asked:
-			r.answer(msg)
+		case msg := <-r.requests:
+			r.forward(msg)
 		}
 	}
 }
 
-// answer asks all at once, since most of those that NATS does not reach are down.
-func (r *relay) answer(msg *nats.Msg) {
+// forward asks all at once, since most of those that NATS does not reach are down.
+func (r *statusProxy) forward(msg *nats.Msg) {
 	st := r.s.node.Status()
 	var all sync.WaitGroup
 	for _, m := range configOf(&st).Members {
@@ -60,15 +62,15 @@ func (r *relay) answer(msg *nats.Msg) {
 			continue
 		}
 		all.Go(func() {
-			if r.reached(m.Name) {
+			if r.reachable(m.Name) {
 				return // it has answered
 			}
-			told := new(coorddv1.NodeStatus)
-			if !r.s.askPeer(r.s.ctx, m.ID, statusQuestion, told) || told.GetName() == "" {
+			status := new(coorddv1.NodeStatus)
+			if !r.s.requestPeer(r.s.ctx, m.ID, statusRequest, status) || status.GetName() == "" {
 				return
 			}
-			told.ToldBy = r.s.cfg.Name
-			if body, err := document.Encode(told, document.IsJSON(document.Normalize(msg.Data))); err == nil {
+			status.ToldBy = r.s.cfg.Name
+			if body, err := document.Encode(status, document.IsJSON(document.Normalize(msg.Data))); err == nil {
 				_ = r.s.own.Publish(msg.Reply, body) // fails on a closed connection only
 			}
 		})
@@ -76,9 +78,9 @@ func (r *relay) answer(msg *nats.Msg) {
 	all.Wait()
 }
 
-// reached reports whether NATS carries a question to a node, and its answer back.
-func (r *relay) reached(name string) bool {
-	ctx, cancel := context.WithTimeout(r.s.ctx, relayProbe)
+// reachable reports whether NATS carries a question to a node, and its answer back.
+func (r *statusProxy) reachable(name string) bool {
+	ctx, cancel := context.WithTimeout(r.s.ctx, proxyProbeTimeout)
 	defer cancel()
 	_, err := r.s.probeNode(ctx, name)
 	return err == nil

@@ -24,7 +24,7 @@ func TestAnswersGoBeforeAStormOfEvents(t *testing.T) {
 	const sessions, each, ready = 4000, 5, 3000
 	var b *bench
 	var events atomic.Int64
-	a := &answerer{}
+	a := &responder{}
 	b = newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
 		heard := c.Interest
 		c.Interest = func(subject string) bool {
@@ -39,8 +39,8 @@ func TestAnswersGoBeforeAStormOfEvents(t *testing.T) {
 	check(t, err)
 	check(t, sub.SetPendingLimits(-1, -1))
 	check(t, b.Conn.FlushTimeout(testenv.Timeout))
-	*a = answerer{s: b.s}
-	a.work.wake, a.reads.wake = make(chan struct{}, 1), make(chan struct{}, 1)
+	*a = responder{s: b.s}
+	a.work.signal, a.reads.signal = make(chan struct{}, 1), make(chan struct{}, 1)
 	a.formats.reset()
 	var storm []machine.Event
 	for seq := range uint64(each) {
@@ -79,7 +79,7 @@ func TestAStormIsToldToTheEnd(t *testing.T) {
 	t.Parallel()
 	var seen atomic.Int64
 	s := &Service{cfg: Config{Interest: func(string) bool { seen.Add(1); return false }}}
-	a := newAnswerer(s)
+	a := newResponder(s)
 	storm := make([]machine.Event, 10*eventChunk+1)
 	a.entry(nil, storm)
 	a.start()
@@ -92,7 +92,7 @@ func TestAStormIsToldToTheEnd(t *testing.T) {
 // What other verbs do never keeps a session from being renewed: neither what is under way, nor the namespace's rate.
 func TestKeepalivesAreNotRefusedForOtherLoad(t *testing.T) {
 	t.Parallel()
-	b := newBench(t, Limits{Outstanding: 4, RequestsPerSecond: 40}, Timing{KeepaliveJoin: time.Millisecond})
+	b := newBench(t, Limits{Outstanding: 4, RequestsPerSecond: 40}, Timing{KeepaliveWindow: time.Millisecond})
 	_, s := b.Session()
 	beat := "{" + s + "}"
 	b.node.held.Store(true)
@@ -108,7 +108,7 @@ func TestKeepalivesAreNotRefusedForOtherLoad(t *testing.T) {
 		b.send(dump, "session.open", `{}`)
 	}
 	testenv.Eventually(t, "the calls", func() bool { return proposed() == 4 })
-	b.ask("session.open", `{}`).Coded(t, "BUSY")
+	b.request("session.open", `{}`).Coded(t, "BUSY")
 	b.s.rate.mu.Lock()
 	b.s.rate.buckets["default"].tokens = -1e9
 	b.s.rate.mu.Unlock()
@@ -116,11 +116,11 @@ func TestKeepalivesAreNotRefusedForOtherLoad(t *testing.T) {
 	b.send(inbox, "session.keepalive", beat)
 	b.send(inbox, "batch", `{"commands":[{"verb":"session.keepalive","body":`+beat+`}]}`)
 	testenv.Eventually(t, "both keepalives' entries", func() bool { return proposed() == 4+2 })
-	b.node.letGo()
+	b.node.resume()
 	for range 2 {
 		b.Next(sub).Coded(t, "")
 	}
-	testenv.Eventually(t, "nothing to be counted", func() bool { return b.s.answers.outstanding.Load() == 0 && b.s.answers.beats.Load() == 0 })
+	testenv.Eventually(t, "nothing to be counted", func() bool { return b.s.responder.outstanding.Load() == 0 && b.s.responder.keepalives.Load() == 0 })
 }
 
 // Keepalives of many sessions are one message, each with an envelope of its own, and share an entry.
@@ -140,7 +140,7 @@ func TestJoinedKeepalives(t *testing.T) {
 	}
 	before := len(b.node.entries())
 	wrong := strings.Replace(beats[1], `"secret":"`, `"secret":"AAAA`, 1)
-	o := b.ask("batch", list(beats[0], wrong, `{"session":"99"}`, `{}`, beats[2], `{"session":"1","cluster":"feed"}`))
+	o := b.request("batch", list(beats[0], wrong, `{"session":"99"}`, `{}`, beats[2], `{"session":"1","cluster":"feed"}`))
 	var codes []string
 	for _, r := range o.List("results") {
 		codes = append(codes, r.Code())
@@ -155,13 +155,13 @@ func TestJoinedKeepalives(t *testing.T) {
 		t.Errorf("entries of %v commands", sizes)
 	}
 	// Only keepalives have an envelope of their own.
-	o = b.ask("batch", `{"commands":[{"seq":1,"verb":"session.close","body":`+beats[0]+`},{"verb":"lock.acquire","name":"a","seq":1,"body":`+beats[0]+`},{"verb":"lock.get","name":"a"}]}`)
+	o = b.request("batch", `{"commands":[{"seq":1,"verb":"session.close","body":`+beats[0]+`},{"verb":"lock.acquire","name":"a","seq":1,"body":`+beats[0]+`},{"verb":"lock.get","name":"a"}]}`)
 	r := o.List("results")
 	if r[0].Code() != "BAD_REQUEST" || r[1].Code() != "BAD_REQUEST" || r[2].Code() != "" {
 		t.Errorf("%v", r)
 	}
 	// A batch of one session does not renew another one.
-	o = b.ask("batch", strings.TrimSuffix(beats[0], "}")+`,"commands":[{"verb":"session.keepalive"},{"verb":"session.keepalive","body":`+beats[1]+`}]}`)
+	o = b.request("batch", strings.TrimSuffix(beats[0], "}")+`,"commands":[{"verb":"session.keepalive"},{"verb":"session.keepalive","body":`+beats[1]+`}]}`)
 	r = o.List("results")
 	if r[0].Code() != "" || r[1].Code() != "BAD_REQUEST" {
 		t.Errorf("%v", r)
@@ -175,10 +175,10 @@ func TestJoinedKeepalivesThatDoNotFit(t *testing.T) {
 	var bodies []string
 	for i := range 4 {
 		_, s := b.Session()
-		b.ask("batch", `{`+s+`,"commands":[`+acquires(1000, 1, func(n int) string { return fmt.Sprintf("%d-%0120d", i, n) })+`]}`)
+		b.request("batch", `{`+s+`,"commands":[`+acquires(1000, 1, func(n int) string { return fmt.Sprintf("%d-%0120d", i, n) })+`]}`)
 		bodies = append(bodies, `{"verb":"session.keepalive","body":{`+s+`}}`)
 	}
-	o := b.ask("batch", `{"commands":[`+strings.Join(bodies, ",")+`]}`)
+	o := b.request("batch", `{"commands":[`+strings.Join(bodies, ",")+`]}`)
 	whole, short := 0, 0
 	for _, r := range o.List("results") {
 		holds := r.List("holds")
@@ -201,8 +201,8 @@ func TestPageTokenOfAnotherListing(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	_, s := b.Session()
-	b.ask("batch", `{`+s+`,"commands":[`+acquires(3, 1, func(i int) string { return fmt.Sprint("a/", i) })+`,{"seq":4,"verb":"id.create","name":"a/s"},{"seq":5,"verb":"id.create","name":"a/t"}]}`)
-	page := b.ask("lock.list", `{"prefix":"a","page_size":2}`)
+	b.request("batch", `{`+s+`,"commands":[`+acquires(3, 1, func(i int) string { return fmt.Sprint("a/", i) })+`,{"seq":4,"verb":"id.create","name":"a/s"},{"seq":5,"verb":"id.create","name":"a/t"}]}`)
+	page := b.request("lock.list", `{"prefix":"a","page_size":2}`)
 	token, _ := page["next_page_token"].(string)
 	next := func(subject, prefix, token string) object {
 		return b.Once(subject, fmt.Sprintf(`{"prefix":%q,"page_token":%q}`, prefix, token))

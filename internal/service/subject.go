@@ -37,9 +37,9 @@ func parseSubject(v *verb.Spec, subject string) (ns, name string, e *coorddv1.Er
 	return ns, name, e
 }
 
-// parseOperators takes namespace and name out of coord.admin.v1.<verb>.<ns>.<name>, v being the verb; of a verb that is not
+// parseOperatorSubject takes namespace and name out of coord.admin.v1.<verb>.<ns>.<name>, v being the verb; of a verb that is not
 // named both are empty.
-func parseOperators(v *verb.Spec, subject string) (ns, name string, e *coorddv1.Error) {
+func parseOperatorSubject(v *verb.Spec, subject string) (ns, name string, e *coorddv1.Error) {
 	rest, ok := strings.CutPrefix(subject, subjects.Operator(v.Name, "", ""))
 	if ok && v.Named {
 		rest, ok = strings.CutPrefix(rest, ".")
@@ -76,13 +76,15 @@ func checkNamespace(ns string) *coorddv1.Error {
 	return nil
 }
 
-// on is a subject as NATS has it, off the reverse.
-func (s *Service) on(subject string) string  { return s.cfg.SubjectPrefix + subject }
-func (s *Service) off(subject string) string { return strings.TrimPrefix(subject, s.cfg.SubjectPrefix) }
+// addPrefix is a subject as NATS has it, off the reverse.
+func (s *Service) addPrefix(subject string) string { return s.cfg.SubjectPrefix + subject }
+func (s *Service) trimPrefix(subject string) string {
+	return strings.TrimPrefix(subject, s.cfg.SubjectPrefix)
+}
 
-// mayAnswer reports whether an answer may go to the subject that a message asks for. NATS lets a client name any, and
+// validReplySubject reports whether an answer may go to the subject that a message asks for. NATS lets a client name any, and
 // does not look whether it may publish there: the node, which may, would do it in its place. Inboxes are the only subjects
 // outside these that a node's permissions should have.
-func (s *Service) mayAnswer(reply string) bool {
-	return reply != "" && !strings.HasPrefix(reply, "coord.") && !strings.HasPrefix(reply, s.on("coord.")) && !strings.HasPrefix(reply, "$")
+func (s *Service) validReplySubject(reply string) bool {
+	return reply != "" && !strings.HasPrefix(reply, "coord.") && !strings.HasPrefix(reply, s.addPrefix("coord.")) && !strings.HasPrefix(reply, "$")
 }

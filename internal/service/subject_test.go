@@ -59,7 +59,7 @@ func TestSubjects(t *testing.T) {
 		"coord.admin.v1.lock.force-release":              "BAD_NAME",
 		"coord.admin.v1.other":                           "BAD_NAME",
 	} {
-		ns, name, e := parseOperators(verb.LockForceRelease, subject)
+		ns, name, e := parseOperatorSubject(verb.LockForceRelease, subject)
 		if code(e) != want || e == nil && (ns != "default" || name != "demo") {
 			t.Errorf("%s: %q %q %v, want %q", subject, ns, name, e, want)
 		}
@@ -76,7 +76,7 @@ func FuzzSubject(f *testing.F) {
 		for _, v := range verb.In(verb.Client, verb.AnyNode, verb.Stale) {
 			ns, name, e := parseSubject(v, subject)
 			if e != nil {
-				checkRefusal(t, e)
+				checkError(t, e)
 				continue
 			}
 			again := subjects.ClientPrefix + ns + "." + v.Name
@@ -88,7 +88,7 @@ func FuzzSubject(f *testing.F) {
 				t.Fatalf("%q is accepted as %q %q, which is written %q", subject, ns, name, again)
 			}
 		}
-		if ns, name, e := parseOperators(verb.LockForceRelease, subject); e == nil {
+		if ns, name, e := parseOperatorSubject(verb.LockForceRelease, subject); e == nil {
 			checkParsedName(t, name)
 			if again := subjects.OperatorPrefix + "lock.force-release." + ns + "." + subjects.EncodeName(name); again != subject {
 				t.Fatalf("%q is written %q", subject, again)
@@ -104,8 +104,8 @@ func checkParsedName(t *testing.T, name string) {
 	}
 }
 
-// checkRefusal checks that an error can go into a header as it stands.
-func checkRefusal(t *testing.T, e *coorddv1.Error) {
+// checkError checks that an error can go into a header as it stands.
+func checkError(t *testing.T, e *coorddv1.Error) {
 	t.Helper()
 	if _, ok := coorddv1.LookupCode(e.Code); !ok || e.Message == "" || strings.ContainsAny(e.Message, "\r\n\x00") || !utf8.ValidString(e.Message) {
 		t.Fatalf("bad refusal %v", e)

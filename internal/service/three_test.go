@@ -70,12 +70,12 @@ func quick(_ *cluster, sc *service.Config) {
 	sc.Timing.ProbeInterval, sc.Timing.NATSLost = 50*time.Millisecond, 400*time.Millisecond
 }
 
-// askPeers lets the members query each other without NATS.
-func askPeers(c *cluster, sc *service.Config) {
-	sc.AskPeer = func(ctx context.Context, to raft.MemberID, body []byte) ([]byte, error) {
+// requestPeers lets the members query each other without NATS.
+func requestPeers(c *cluster, sc *service.Config) {
+	sc.RequestPeer = func(ctx context.Context, to raft.MemberID, body []byte) ([]byte, error) {
 		select {
 		case <-c.started:
-			return c.Members[to-1].Service.AnswerPeer(ctx, 1, body)
+			return c.Members[to-1].Service.HandlePeerRequest(ctx, 1, body)
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -188,7 +188,7 @@ func TestLeaderCutFromNATSStays(t *testing.T) {
 // If a member says by another way that it is reachable, it gets the leadership.
 func TestLeaderCutFromNATSHandsOver(t *testing.T) {
 	t.Parallel()
-	c, old, u := startThree(t, quick, askPeers)
+	c, old, u := startThree(t, quick, requestPeers)
 	c.cutFromNATS(old)
 	testenv.Eventually(t, "another leader", func() bool {
 		return slices.ContainsFunc(c.Others(old), func(m *inproc.Member) bool { return m.Service.Serving() })
@@ -199,7 +199,7 @@ func TestLeaderCutFromNATSHandsOver(t *testing.T) {
 // A member that NATS does not reach may be elected all the same: it must not wait for NATS, but hand over as well.
 func TestLeaderElectedWithoutNATSHandsOver(t *testing.T) {
 	t.Parallel()
-	c, old, _ := startThree(t, quick, askPeers)
+	c, old, _ := startThree(t, quick, requestPeers)
 	cut := c.Others(old)[0]
 	c.cutFromNATS(cut)
 	testenv.Eventually(t, "the member to notice", func() bool { return !cut.Service.NATSHealthy() })
@@ -257,7 +257,7 @@ func TestStatusWithActivity(t *testing.T) {
 // A member that runs, and that NATS does not reach, is answered for by the others.
 func TestTheStatusOfAMemberThatNATSDoesNotReach(t *testing.T) {
 	t.Parallel()
-	c, leader, _ := startThree(t, quick, askPeers)
+	c, leader, _ := startThree(t, quick, requestPeers)
 	cut := c.Others(leader)[0]
 	c.cutFromNATS(cut)
 	u := c.user(leader)

@@ -20,7 +20,7 @@ type ticker struct {
 
 func newTicker(r *leadership) *ticker {
 	t := &ticker{r: r}
-	t.due.wake = make(chan struct{}, 1)
+	t.due.signal = make(chan struct{}, 1)
 	t.due.armed.Store(math.MaxInt64)
 	return t
 }
@@ -28,7 +28,7 @@ func newTicker(r *leadership) *ticker {
 func (t *ticker) watch()   { t.r.s.sm.watch.Store(&t.due) }
 func (t *ticker) unwatch() { t.r.s.sm.watch.CompareAndSwap(&t.due, nil) }
 
-func (t *ticker) kick() { kick(t.due.wake) }
+func (t *ticker) signal() { notify(t.due.signal) }
 
 func (t *ticker) run() {
 	timer := time.NewTimer(time.Hour)
@@ -37,7 +37,7 @@ func (t *ticker) run() {
 		select {
 		case <-t.r.ctx.Done():
 			return
-		case <-t.due.wake:
+		case <-t.due.signal:
 		case <-timer.C:
 		}
 		// Until the instant that is armed below, an earlier due has to wake this loop: arm first, look then.
@@ -51,7 +51,7 @@ func (t *ticker) run() {
 			t.due.armed.Store(due)
 			timer.Reset(again)
 			if t.r.s.sm.due.Load() < due {
-				t.kick()
+				t.signal()
 			}
 		}
 		if propose {
@@ -64,7 +64,7 @@ func (t *ticker) run() {
 // test's does: the service's own timers go by this machine's clock.
 func (s *Service) TimePassed() {
 	if r := s.leadership.Load(); r != nil {
-		r.ticks.kick()
+		r.ticks.signal()
 	}
 }
 
@@ -75,9 +75,9 @@ func (t *ticker) propose() {
 		t.pending.Store(false)
 		if err != nil {
 			// Too much under way: what is under way lets time pass as well. Look again a little later.
-			time.AfterFunc(policy.RetryPause, t.kick)
+			time.AfterFunc(policy.RetryBackoff, t.signal)
 			return
 		}
-		t.kick()
+		t.signal()
 	})
 }

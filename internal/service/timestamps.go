@@ -20,32 +20,32 @@ func (c *call) Stamped(lo int64, index uint64) {
 	c.Response = &coorddv1.TimestampReply{Index: index, Lo: lo, Count: uint32(c.Stamps())}
 }
 
-// stamper does what the timestamp oracle of a leadership asks for.
-type stamper struct {
+// timestampOracle does what the timestamp oracle of a leadership asks for.
+type timestampOracle struct {
 	r *leadership
 
-	mu sync.Mutex
-	t  policy.Stamps[*call]
+	mu     sync.Mutex
+	policy policy.Stamps[*call]
 }
 
 // close ends the oracle and returns the calls that it did not answer.
-func (t *stamper) close() []*call {
+func (t *timestampOracle) close() []*call {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.t.Close()
+	return t.policy.Close()
 }
 
 // do tells the oracle something, drops the calls that shall have no answer, and goes as far as it can.
-func (t *stamper) do(change func(*policy.Stamps[*call]) (silent []*call)) {
+func (t *timestampOracle) do(change func(*policy.Stamps[*call]) (silent []*call)) {
 	s := t.r.s
 	t.mu.Lock()
-	silent := change(&t.t)
-	next := t.t.Next(s.cfg.WallClock().UnixNano(), s.sm.reserved.Load())
+	silent := change(&t.policy)
+	next := t.policy.Next(s.cfg.WallClock().UnixNano(), s.sm.reserved.Load())
 	t.mu.Unlock()
 	for _, c := range silent {
-		s.answers.drop(c)
+		s.responder.drop(c)
 	}
-	s.answers.entry(next.Given, nil)
+	s.responder.entry(next.Assigned, nil)
 	if next.Prove {
 		s.node.SubmitRead(func(_ uint64, err error) {
 			t.do(func(o *policy.Stamps[*call]) []*call { return o.Proved(err == nil && t.r.ctx.Err() == nil) })
@@ -57,25 +57,25 @@ func (t *stamper) do(change func(*policy.Stamps[*call]) (silent []*call)) {
 }
 
 // propose reserves the timestamps below hi.
-func (t *stamper) propose(hi int64) {
+func (t *timestampOracle) propose(hi int64) {
 	s := t.r.s
 	c := machine.Command{Kind: machine.KindTimestampWindow, Body: &machine.TimestampWindow{Hi: hi}}
 	s.submit(c, func(res node.Result, err error) {
 		switch {
 		case errors.Is(err, machine.ErrVersion):
-			t.refused(handler.NeedsUpgrade(verb.TSWindow))
+			t.reject(handler.NeedsUpgrade(verb.TSWindow))
 		case err == nil:
 			t.applied(res.Index, res.Value.(*applied))
-		case policy.Refuse(err, s.node.Lease()) != policy.Silence:
-			t.refused(handler.Errorf(coorddv1.CodeBusy, "the leader %s has too much under way", s.cfg.Name))
+		case policy.Reject(err, s.node.Lease()) != policy.Silence:
+			t.reject(handler.Errorf(coorddv1.CodeBusy, "the leader %s has too much under way", s.cfg.Name))
 		default:
-			t.refused(nil)
+			t.reject(nil)
 		}
 	})
 }
 
 // applied takes what the window's entry did.
-func (t *stamper) applied(index uint64, out *applied) {
+func (t *timestampOracle) applied(index uint64, out *applied) {
 	r := &out.Replies[0]
 	switch r.Code {
 	case machine.OK:
@@ -84,16 +84,16 @@ func (t *stamper) applied(index uint64, out *applied) {
 			return nil
 		})
 	case machine.CodeRestored, machine.CodeTimeOverflow:
-		t.refused(handler.ReplyError(t.r.s.handlerNode(), verb.TSWindow, "", r))
+		t.reject(handler.ReplyError(t.r.s.handlerNode(), verb.TSWindow, "", r))
 	default: // what is reserved moved, or the clock did, between the proposal and its entry
-		t.refused(handler.Errorf(coorddv1.CodeBusy, "the timestamps that are reserved, or the leader's clock, have just moved"))
+		t.reject(handler.Errorf(coorddv1.CodeBusy, "the timestamps that are reserved, or the leader's clock, have just moved"))
 	}
 }
 
-// refused tells those that wait for a window why there is none; nil: nothing.
-func (t *stamper) refused(e *coorddv1.Error) {
+// reject tells those that wait for a window why there is none; nil: nothing.
+func (t *timestampOracle) reject(e *coorddv1.Error) {
 	t.mu.Lock()
-	waiting := t.t.Refused()
+	waiting := t.policy.Rejected()
 	t.mu.Unlock()
 	t.r.s.failAll(waiting, e)
 }

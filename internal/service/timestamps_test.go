@@ -23,10 +23,10 @@ func (b *bench) stamp(o object) int64 {
 // arrived. The leader has to be one that proves reads.
 func (b *bench) settle() {
 	b.T.Helper()
-	if o := b.ask("ts.window", `{"count":4000000}`); o.Code() != "COUNT_TOO_LARGE" { // by the subscription's own goroutine
+	if o := b.request("ts.window", `{"count":4000000}`); o.Code() != "COUNT_TOO_LARGE" { // by the subscription's own goroutine
 		b.T.Fatal(o)
 	}
-	b.ask("lock.get.none", `{}`) // by the one that answers
+	b.request("lock.get.none", `{}`) // by the one that answers
 }
 
 func (b *bench) silent(sub *nats.Subscription, when string) {
@@ -40,14 +40,14 @@ func TestTimestamps(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	before := time.Now().UnixNano()
-	o := b.ask("ts.window", `{}`)
+	o := b.request("ts.window", `{}`)
 	first := b.stamp(o)
 	if o["count"] != 1.0 || o["index"] == "0" || first < before || first > time.Now().UnixNano() {
 		t.Errorf("%v, clock before %d", o, before)
 	}
 	last := first
 	for _, count := range []int64{1000, 1, 1_000_000, 1} {
-		o := b.ask("ts.window", fmt.Sprintf(`{"count":%d}`, count))
+		o := b.request("ts.window", fmt.Sprintf(`{"count":%d}`, count))
 		lo := b.stamp(o)
 		if lo <= last || o["count"] != float64(count) {
 			t.Errorf("%v after %d", o, last)
@@ -57,11 +57,11 @@ func TestTimestamps(t *testing.T) {
 	for body, code := range map[string]string{
 		`{"count":1000001}`: "COUNT_TOO_LARGE", `{"count":-1}`: "BAD_REQUEST", `{"session":1}`: "BAD_REQUEST", `{"cluster":"other"}`: "WRONG_CLUSTER",
 	} {
-		if o := b.ask("ts.window", body); o.Code() != code {
+		if o := b.request("ts.window", body); o.Code() != code {
 			t.Errorf("%s: %v", body, o)
 		}
 	}
-	if o := b.ask("batch", `{"session":1,"commands":[{"verb":"ts.window"}]}`); !strings.Contains(fmt.Sprint(o), "unknown verb") {
+	if o := b.request("batch", `{"session":1,"commands":[{"verb":"ts.window"}]}`); !strings.Contains(fmt.Sprint(o), "unknown verb") {
 		t.Errorf("in a batch: %v", o)
 	}
 }
@@ -72,7 +72,7 @@ func TestWindowsAreForThoseWhoAsk(t *testing.T) {
 	b := newBench(t, Limits{}, Timing{}, frozenWall)
 	before := len(b.node.entries())
 	for range 20 {
-		b.ask("ts.window", `{}`)
+		b.request("ts.window", `{}`)
 	}
 	if n := len(b.node.entries()) - before; n != 1 {
 		t.Errorf("%d entries for 20 timestamps", n)
@@ -90,7 +90,7 @@ func TestNoTimestampBeforeAnOwnWindow(t *testing.T) {
 	b.send(inbox, "ts.window", `{}`)
 	b.settle()
 	b.silent(sub, "before the window is committed")
-	b.node.letGo()
+	b.node.resume()
 	if first, second := b.stamp(b.Next(sub)), b.stamp(b.Next(sub)); second <= first {
 		t.Errorf("%d after %d", second, first)
 	}
@@ -114,11 +114,11 @@ func TestTimestampsGoOnFromWhatWasReserved(t *testing.T) {
 	t.Parallel()
 	hi := time.Now().Add(9 * time.Second).UnixNano()
 	b := newBench(t, Limits{}, Timing{}, frozenWall, reserveBefore(t, hi))
-	if lo := b.stamp(b.ask("ts.window", `{"count":5}`)); lo != hi {
+	if lo := b.stamp(b.request("ts.window", `{"count":5}`)); lo != hi {
 		t.Errorf("the first one is %d, want %d", lo, hi)
 	}
 	b.node.skew.Store(-int64(time.Hour))
-	if lo := b.stamp(b.ask("ts.window", `{}`)); lo != hi+5 {
+	if lo := b.stamp(b.request("ts.window", `{}`)); lo != hi+5 {
 		t.Errorf("after the clock was set back: %d, want %d", lo, hi+5)
 	}
 }
@@ -128,19 +128,19 @@ func TestTimestampsGoOnFromWhatWasReserved(t *testing.T) {
 func TestATimestampIsProvenAfterItsRequestCame(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{}, frozenWall)
-	first := b.stamp(b.ask("ts.window", `{}`))
+	first := b.stamp(b.request("ts.window", `{}`))
 	sub, inbox := b.Inbox()
 	b.node.doubts.Store(true)
 	reads := b.node.reads.Load()
 	b.send(inbox, "ts.window", `{}`)
 	testenv.Eventually(t, "the request to be looked at", func() bool {
 		n, _, _ := sub.Pending()
-		return n > 0 || b.node.reads.Load() > reads && b.s.answers.outstanding.Load() == 0
+		return n > 0 || b.node.reads.Load() > reads && b.s.responder.outstanding.Load() == 0
 	})
 	b.node.doubts.Store(false)
 	b.settle()
 	b.silent(sub, "of a leader in doubt")
-	if second := b.stamp(b.ask("ts.window", `{}`)); second <= first {
+	if second := b.stamp(b.request("ts.window", `{}`)); second <= first {
 		t.Errorf("by a round: %d after %d", second, first)
 	}
 }
@@ -149,7 +149,7 @@ func TestATimestampIsProvenAfterItsRequestCame(t *testing.T) {
 func TestTimestampsJoinARound(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{}, frozenWall)
-	b.ask("ts.window", `{}`)
+	b.request("ts.window", `{}`)
 	reads := b.node.reads.Load()
 	sub, inbox := b.Inbox()
 	const n = 50
@@ -178,31 +178,31 @@ func TestTimestampsJoinARound(t *testing.T) {
 func TestRefusedTimestamps(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
-	first := b.stamp(b.ask("ts.window", `{}`))
+	first := b.stamp(b.request("ts.window", `{}`))
 	b.node.skew.Store(int64(3 * time.Hour))
-	o := b.ask("ts.window", `{}`)
+	o := b.request("ts.window", `{}`)
 	if e := o.Object("error"); o.Code() != "TIME_OVERFLOW" || !strings.Contains(e["message"].(string), "coordd worker accept-clock") {
 		t.Errorf("a clock that is hours ahead: %v", o)
 	}
 	b.node.skew.Store(int64(4 * time.Second)) // beyond the window
 	b.node.version.Store(2)
-	if o := b.ask("ts.window", `{}`); o.Code() != "BUSY" || !strings.Contains(fmt.Sprint(o), "upgraded") {
+	if o := b.request("ts.window", `{}`); o.Code() != "BUSY" || !strings.Contains(fmt.Sprint(o), "upgraded") {
 		t.Errorf("before all members are upgraded: %v", o)
 	}
 	b.node.version.Store(machine.CommandVersion)
 	busy := error(raft.ErrBusy)
-	b.node.refuse.Store(&busy)
-	b.ask("ts.window", `{}`).Coded(t, "BUSY") // with too much under way
+	b.node.reject.Store(&busy)
+	b.request("ts.window", `{}`).Coded(t, "BUSY") // with too much under way
 	lost := error(raft.ErrLeadershipLost)
-	b.node.refuse.Store(&lost)
+	b.node.reject.Store(&lost)
 	sub, inbox := b.Inbox()
 	b.send(inbox, "ts.window", `{}`)
 	b.settle()
-	testenv.Eventually(t, "the request to be given up", func() bool { return b.s.answers.outstanding.Load() == 0 })
+	testenv.Eventually(t, "the request to be given up", func() bool { return b.s.responder.outstanding.Load() == 0 })
 	b.settle()
 	b.silent(sub, "of a leader that lost the window")
-	b.node.refuse.Store(nil)
-	if lo := b.stamp(b.ask("ts.window", `{}`)); lo <= first {
+	b.node.reject.Store(nil)
+	if lo := b.stamp(b.request("ts.window", `{}`)); lo <= first {
 		t.Errorf("%d after %d", lo, first)
 	}
 }
@@ -211,9 +211,9 @@ func TestRefusedTimestamps(t *testing.T) {
 func TestTimestampsAfterAcceptClock(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
-	first := b.stamp(b.ask("ts.window", `{}`))
+	first := b.stamp(b.request("ts.window", `{}`))
 	b.node.skew.Store(int64(3 * time.Hour))
-	if o := b.ask("ts.window", `{}`); o.Code() != "TIME_OVERFLOW" {
+	if o := b.request("ts.window", `{}`); o.Code() != "TIME_OVERFLOW" {
 		t.Fatal(o)
 	}
 	accept := func(clock time.Time) object {
@@ -227,7 +227,7 @@ func TestTimestampsAfterAcceptClock(t *testing.T) {
 	if err != nil || seen.Before(time.Now().Add(2*time.Hour)) {
 		t.Errorf("%v: %v", o, err)
 	}
-	if lo := b.stamp(b.ask("ts.window", `{}`)); lo-first < int64(2*time.Hour) {
+	if lo := b.stamp(b.request("ts.window", `{}`)); lo-first < int64(2*time.Hour) {
 		t.Errorf("%d after %d", lo, first)
 	}
 }
@@ -243,8 +243,8 @@ func TestADeposedLeaderGivesNoTimestamps(t *testing.T) {
 	}
 	b.settle()
 	b.node.depose(raft.ErrLeadershipLost)
-	testenv.Eventually(t, "the requests to be given up", func() bool { return b.s.answers.outstanding.Load() == 0 })
-	b.node.letGo()
+	testenv.Eventually(t, "the requests to be given up", func() bool { return b.s.responder.outstanding.Load() == 0 })
+	b.node.resume()
 	testenv.Eventually(t, "the window to be applied", func() bool { return b.s.sm.reserved.Load() != 0 })
 	b.silent(sub, "of a deposed leader")
 }

@@ -181,8 +181,8 @@ func (u *user) Protobuf(subject string, request, reply proto.Message) *coorddv1.
 	return nil
 }
 
-// Answered is Protobuf for a request that must go well.
-func (u *user) Answered(subject string, request, reply proto.Message) {
+// Responded is Protobuf for a request that must go well.
+func (u *user) Responded(subject string, request, reply proto.Message) {
 	u.T.Helper()
 	if e := u.Protobuf(subject, request, reply); e != nil {
 		u.T.Fatalf("%s: %v", subject, e)
@@ -195,7 +195,7 @@ var secret = []byte("0123456789abcdef")
 func (u *user) ProtobufSession() *coorddv1.SessionOpenReply {
 	u.T.Helper()
 	opened := new(coorddv1.SessionOpenReply)
-	u.Answered(base+"session.open", &coorddv1.SessionOpenRequest{Secret: secret}, opened)
+	u.Responded(base+"session.open", &coorddv1.SessionOpenRequest{Secret: secret}, opened)
 	return opened
 }
 

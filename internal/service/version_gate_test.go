@@ -24,7 +24,7 @@ func TestUnreportedMemberDoesNotLowerTheVersion(t *testing.T) {
 		if known := b.s.handlerNode().Supports(machine.KindLockDone); known != c.upgraded {
 			t.Errorf("with a member of version %d, lock.done is available: %v", c.version, known)
 		}
-		b.ask("lock.take.a", `{}`).Coded(t, c.code)
+		b.request("lock.take.a", `{}`).Coded(t, c.code)
 	}
 }
 
@@ -32,7 +32,7 @@ func TestATakeWaitsForTheEndOfARollingUpgrade(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	b.node.version.Store(4)
-	if o := b.ask("lock.take.x", `{}`); o.Code() != "BUSY" || !strings.Contains(o.Object("error").Str("message"), "until all members of the cluster are upgraded") {
+	if o := b.request("lock.take.x", `{}`); o.Code() != "BUSY" || !strings.Contains(o.Object("error").Str("message"), "until all members of the cluster are upgraded") {
 		t.Errorf("%v", o)
 	}
 }

@@ -22,8 +22,8 @@ const (
 // watcher publishes what happens to locks on coord.v1.<ns>.watch.<name>, to whoever listens. It has a goroutine of its
 // own: neither the applier nor any answer waits for it.
 type watcher struct {
-	s    *Service
-	jobs chan struct{} // holds one token while there is something to do
+	s      *Service
+	signal chan struct{} // holds one token while there is something to do
 
 	mu      sync.Mutex
 	waiting []machine.Change // from first on
@@ -33,7 +33,7 @@ type watcher struct {
 	dropped atomic.Uint64 // transitions that found no place
 }
 
-func newWatcher(s *Service) *watcher { return &watcher{s: s, jobs: make(chan struct{}, 1)} }
+func newWatcher(s *Service) *watcher { return &watcher{s: s, signal: make(chan struct{}, 1)} }
 
 // put takes a copy of transitions in and returns at once. Beyond its bound the oldest make way: the newest tell what is.
 func (w *watcher) put(changes []machine.Change) {
@@ -52,11 +52,11 @@ func (w *watcher) put(changes []machine.Change) {
 		w.dropped.Add(uint64(n))
 	}
 	w.mu.Unlock()
-	kick(w.jobs)
+	notify(w.signal)
 }
 
-// take moves the oldest transitions to a list.
-func (w *watcher) take(to []machine.Change) (taken []machine.Change, closed bool) {
+// drain moves the oldest transitions to a list.
+func (w *watcher) drain(to []machine.Change) (drained []machine.Change, closed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	next := w.waiting[w.first:min(len(w.waiting), w.first+watchedAtOnce)]
@@ -74,17 +74,17 @@ func (w *watcher) close() {
 	w.mu.Lock()
 	w.closed = true
 	w.mu.Unlock()
-	kick(w.jobs)
+	notify(w.signal)
 }
 
 // run publishes until close, and then what is left.
 func (w *watcher) run() {
-	told := uint64(0)
+	logged := uint64(0)
 	var changes []machine.Change
-	for range w.jobs {
+	for range w.signal {
 		for {
 			var closed bool
-			if changes, closed = w.take(changes[:0]); len(changes) == 0 {
+			if changes, closed = w.drain(changes[:0]); len(changes) == 0 {
 				if closed {
 					return
 				}
@@ -95,17 +95,17 @@ func (w *watcher) run() {
 			}
 			clear(changes)
 		}
-		if n := w.dropped.Load(); n != told {
-			w.s.cfg.Logger.Warn("transitions of locks came faster than they could be published", "dropped", n-told)
-			told = n
+		if n := w.dropped.Load(); n != logged {
+			w.s.cfg.Logger.Warn("transitions of locks came faster than they could be published", "dropped", n-logged)
+			logged = n
 		}
 	}
 }
 
 // publish sends one transition if somebody listens.
 func (w *watcher) publish(c *machine.Change) {
-	subject := w.s.on(subjects.Watch(c.Namespace, c.Name))
-	if !w.s.heard(subject) {
+	subject := w.s.addPrefix(subjects.Watch(c.Namespace, c.Name))
+	if !w.s.hasSubscribers(subject) {
 		return
 	}
 	body, err := document.Encode(handler.ChangeMessage(c), true)
@@ -118,5 +118,7 @@ func (w *watcher) publish(c *machine.Change) {
 	}
 }
 
-// heard says whether anybody listens on a subject; true if that is not known.
-func (s *Service) heard(subject string) bool { return s.cfg.Interest == nil || s.cfg.Interest(subject) }
+// hasSubscribers says whether anybody listens on a subject; true if that is not known.
+func (s *Service) hasSubscribers(subject string) bool {
+	return s.cfg.Interest == nil || s.cfg.Interest(subject)
+}

@@ -95,7 +95,7 @@ func startRig(t testing.TB, front *server.Server, noListen bool) *Rig {
 			c.CheckQuorum, c.HeartbeatThreshold, c.DriftBound = false, 0.5, 1.1
 		},
 		Service: func(_ *inproc.Cluster, c *service.Config) {
-			c.ElectionTimeoutMax, c.Timing.KeepaliveJoin = electionTimeout, 5*time.Millisecond
+			c.ElectionTimeoutMax, c.Timing.KeepaliveWindow = electionTimeout, 5*time.Millisecond
 		},
 	})
 	// Until the leader serves, it rejects operator requests and resends events.

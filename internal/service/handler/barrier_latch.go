@@ -18,7 +18,7 @@ func init() {
 func buildBarrierWait(_ operation, m *coorddv1.BarrierWaitRequest) (machine.Body, *coorddv1.Error) {
 	wait, bad := lockWait(m.Wait)
 	if bad == nil {
-		bad = wrong(machine.CheckParties(m.Parties))
+		bad = badRequestIf(machine.CheckParties(m.Parties))
 	}
 	return &machine.BarrierWait{Parties: m.Parties, Wait: wait}, bad
 }

@@ -11,7 +11,7 @@ func init() {
 	bindCommand(verb.ElectionProclaim, machine.KindElectionProclaim, buildProclaim, replyProclaim)
 	bindCommand(verb.ElectionResign, machine.KindLockRelease, buildRelease, replyRelease)
 	bindCommand(verb.ElectionHandOver, machine.KindLockHandOver, buildHandOver, replyHandOver)
-	bindRead(verb.ElectionObserve, readLeader)
+	bindRead(verb.ElectionObserve, readObserve)
 }
 
 // buildCampaign makes an acquire of it: an election is a lock whose hold has a value.
@@ -24,16 +24,16 @@ func buildProclaim(_ operation, m *coorddv1.ElectionProclaimRequest) (machine.Bo
 	if m.Fence == 0 {
 		return nil, BadRequest("fence is missing: it came with the grant")
 	}
-	return &machine.Proclaim{Fence: m.Fence, Value: m.Value}, refused(machine.CodeTooLarge, machine.CheckValue(m.Value))
+	return &machine.Proclaim{Fence: m.Fence, Value: m.Value}, checkFailure(machine.CodeTooLarge, machine.CheckValue(m.Value))
 }
 
 func replyProclaim(_ operation, r *machine.Reply) *coorddv1.ElectionProclaimReply {
 	return &coorddv1.ElectionProclaimReply{Index: r.Index}
 }
 
-// readLeader shows who leads an election. A leadership that was taken away, and whose lock is only kept from others for
+// readObserve shows who leads an election. A leadership that was taken away, and whose lock is only kept from others for
 // a while, is none.
-func readLeader(op operation, v *machine.View, _ *coorddv1.ElectionObserveRequest) (*coorddv1.ElectionObserveReply, *coorddv1.Error) {
+func readObserve(op operation, v *machine.View, _ *coorddv1.ElectionObserveRequest) (*coorddv1.ElectionObserveReply, *coorddv1.Error) {
 	x, _ := v.Lock(op.ns, op.name)
 	m := &coorddv1.ElectionObserveReply{Index: v.Index(), Campaigning: x.Waiting}
 	for i := range x.Holders {

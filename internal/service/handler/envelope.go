@@ -83,8 +83,8 @@ func (e *envelope) into(c *machine.Command) {
 	}
 }
 
-// agrees says whether what a nested command repeats of the batch's envelope is the same there.
-func (e *envelope) agrees(outer *envelope) *coorddv1.Error {
+// checkMatches says whether what a nested command repeats of the batch's envelope is the same there.
+func (e *envelope) checkMatches(outer *envelope) *coorddv1.Error {
 	for _, f := range []struct {
 		name    string
 		differs bool

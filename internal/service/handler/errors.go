@@ -35,15 +35,15 @@ func unsupported(what string) *coorddv1.Error {
 	return BadRequest("%s is not supported by this version", what)
 }
 
-// refused is the error for what a check of the machine says, nil for "".
-func refused(code machine.Code, text string) *coorddv1.Error {
+// checkFailure is the error for what a check of the machine says, nil for "".
+func checkFailure(code machine.Code, text string) *coorddv1.Error {
 	if text == "" {
 		return nil
 	}
 	return coorddv1.NewError(code.String(), text)
 }
 
-func wrong(text string) *coorddv1.Error { return refused(machine.CodeBadRequest, text) }
+func badRequestIf(text string) *coorddv1.Error { return checkFailure(machine.CodeBadRequest, text) }
 
 // ReplyError converts the machine's reply to a failed command into an error.
 func ReplyError(n Node, v *verb.Spec, name string, r *machine.Reply) *coorddv1.Error {
@@ -58,9 +58,9 @@ func ReplyError(n Node, v *verb.Spec, name string, r *machine.Reply) *coorddv1.E
 func errorText(v *verb.Spec, name string, r *machine.Reply) string {
 	d := r.Detail
 	if r.Code == machine.CodeLocked && d != nil && d.Fence != 0 {
-		who := document.Quote(d.Holder)
+		holder := document.Quote(d.Holder)
 		if d.Holder == "" {
-			who = fmt.Sprintf("session %d", d.HolderID)
+			holder = fmt.Sprintf("session %d", d.HolderID)
 		}
 		what, why := "lock "+document.Quote(name), d.Text
 		if which, ok := strings.CutPrefix(why, "the lock is held: "); ok { // of several that were asked for
@@ -68,7 +68,7 @@ func errorText(v *verb.Spec, name string, r *machine.Reply) string {
 		} else if name == "" {
 			what = "a lock of the request"
 		}
-		text := fmt.Sprintf("%s is held by %s (fence %d, %.1f s left)", what, who, d.Fence, time.Duration(d.ExpiresIn).Seconds())
+		text := fmt.Sprintf("%s is held by %s (fence %d, %.1f s left)", what, holder, d.Fence, time.Duration(d.ExpiresIn).Seconds())
 		if why != "" && why != "the lock is held" {
 			text += "; " + document.SingleLine(why)
 		}
@@ -88,9 +88,9 @@ func meaning(code string) string {
 	return info.Meaning
 }
 
-// ofAName are the codes with which a sequence or a pool is refused for what it is. What else can be wrong with a request,
+// nameSpecificCodes are the codes with which a sequence or a pool is refused for what it is. What else can be wrong with a request,
 // its session for one, has nothing to do with the name.
-var ofAName = map[string]bool{coorddv1.CodeSeqNotFound: true, coorddv1.CodeSeqConflict: true, coorddv1.CodeSeqBackward: true, coorddv1.CodeSeqExhausted: true,
+var nameSpecificCodes = map[string]bool{coorddv1.CodeSeqNotFound: true, coorddv1.CodeSeqConflict: true, coorddv1.CodeSeqBackward: true, coorddv1.CodeSeqExhausted: true,
 	coorddv1.CodeRestored: true, coorddv1.CodeCountTooLarge: true, coorddv1.CodeBadRequest: true, coorddv1.CodeNotHeld: true, coorddv1.CodeQuota: true,
 	coorddv1.CodePoolFull: true, coorddv1.CodeLimitMismatch: true, coorddv1.CodeLeaseLost: true, coorddv1.CodeNotFound: true,
 }
@@ -100,7 +100,7 @@ var ofAName = map[string]bool{coorddv1.CodeSeqNotFound: true, coorddv1.CodeSeqCo
 func withName(verb, name, code, text string) string {
 	noun := ""
 	switch {
-	case name == "" || !ofAName[code]:
+	case name == "" || !nameSpecificCodes[code]:
 		return text
 	case strings.HasPrefix(verb, "id."):
 		noun = "sequence"

@@ -49,7 +49,7 @@ func CheckName(name string) *coorddv1.Error {
 // checkText checks a text that is shown to people.
 func checkText(field, s string, maxBytes int) *coorddv1.Error {
 	if bad := machine.CheckText(field, s, maxBytes); bad != "" {
-		return wrong(bad)
+		return badRequestIf(bad)
 	}
 	for _, r := range s {
 		if unicode.IsControl(r) {
@@ -64,7 +64,7 @@ func CheckMetadata(md map[string]string) *coorddv1.Error {
 	if _, empty := md[""]; empty {
 		return BadRequest("metadata has an empty key")
 	}
-	return wrong(machine.CheckMetadata(md))
+	return badRequestIf(machine.CheckMetadata(md))
 }
 
 // escapedBytes bounds what a string takes in JSON: a byte that is escaped takes at most six.

@@ -11,12 +11,12 @@ import (
 )
 
 func init() {
-	bindScan(verb.IDInspect, readParts)
+	bindScan(verb.IDInspect, readInspect)
 	bindScan(verb.IDWhose, readWhose)
 }
 
-// readParts says what an ID is made of and, if it says so itself, where it comes from.
-func readParts(op operation, v *machine.View, r *coorddv1.IdInspectRequest) (*coorddv1.IdInspectReply, *coorddv1.Error) {
+// readInspect says what an ID is made of and, if it says so itself, where it comes from.
+func readInspect(op operation, v *machine.View, r *coorddv1.IdInspectRequest) (*coorddv1.IdInspectReply, *coorddv1.Error) {
 	if r.Id == "" {
 		return nil, BadRequest("id is missing")
 	}

@@ -67,7 +67,7 @@ func fillTerms(a *machine.Acquire, m lockRequest, check func(longest int64) (mac
 	if bad = CheckMetadata(a.Metadata); bad != nil {
 		return bad
 	}
-	return refused(check(int64(longestWait)))
+	return checkFailure(check(int64(longestWait)))
 }
 
 // lockWait reads how long a request wants to wait.
@@ -79,7 +79,7 @@ func lockWait(d *durationpb.Duration) (int64, *coorddv1.Error) {
 	if bad != nil {
 		return 0, bad
 	}
-	return wait, wrong(machine.CheckWait(wait, int64(longestWait))) // a negative one must not become NoWaitLimit
+	return wait, badRequestIf(machine.CheckWait(wait, int64(longestWait))) // a negative one must not become NoWaitLimit
 }
 
 func lockMode(mode coorddv1.Mode) (machine.Mode, *coorddv1.Error) {
@@ -226,7 +226,7 @@ func replyForce(_ operation, r *machine.Reply) *coorddv1.LockReleaseReply {
 }
 
 func buildResize(_ operation, m *coorddv1.LockResizeRequest) (machine.Body, *coorddv1.Error) {
-	return &machine.LockResize{Limit: m.Limit}, wrong(machine.CheckLimit(m.Limit))
+	return &machine.LockResize{Limit: m.Limit}, badRequestIf(machine.CheckLimit(m.Limit))
 }
 
 func composeResize(req *coorddv1.LockResizeRequest, r *machine.Reply) (*coorddv1.LockResizeReply, *coorddv1.Error) {
@@ -234,7 +234,7 @@ func composeResize(req *coorddv1.LockResizeRequest, r *machine.Reply) (*coorddv1
 }
 
 func readLock(op operation, v *machine.View, r *coorddv1.LockGetRequest) (*coorddv1.LockGetReply, *coorddv1.Error) {
-	if bad := reached(v, r.MinIndex); bad != nil {
+	if bad := checkMinIndex(v, r.MinIndex); bad != nil {
 		return nil, bad
 	}
 	x, ok := v.Lock(op.ns, op.name)
@@ -251,7 +251,7 @@ func readLock(op operation, v *machine.View, r *coorddv1.LockGetRequest) (*coord
 }
 
 func readLocks(op operation, v *machine.View, r *coorddv1.LockListRequest) (*coorddv1.LockListReply, *coorddv1.Error) {
-	if bad := reached(v, r.MinIndex); bad != nil {
+	if bad := checkMinIndex(v, r.MinIndex); bad != nil {
 		return nil, bad
 	}
 	if r.Order < coorddv1.LockListRequest_NAME || r.Order > coorddv1.LockListRequest_AGE {
@@ -268,7 +268,7 @@ func readLocks(op operation, v *machine.View, r *coorddv1.LockListRequest) (*coo
 	}
 	after, ok := lockPlace(order, p.after)
 	if !ok {
-		return nil, wrongToken()
+		return nil, invalidToken()
 	}
 	found := v.Locks(machine.LockQuery{Namespace: op.ns, Prefix: r.Prefix, Elections: r.Elections, Order: order, After: after, Limit: p.size + 1})
 	m := &coorddv1.LockListReply{Index: v.Index(), Now: op.now}

@@ -17,23 +17,23 @@ func init() {
 
 // What a member remembers of transitions: so many, in so much memory.
 const (
-	historyLength = 16_384
-	historyBytes  = 4 << 20
-	bareChange    = 176 // bytes of one without its texts
+	historyLength  = 16_384
+	historyBytes   = 4 << 20
+	changeOverhead = 176 // bytes of one without its texts
 )
 
-// place is one among the transitions of all locks, which stand in the same order on every member.
-type place struct {
+// position is one among the transitions of all locks, which stand in the same order on every member.
+type position struct {
 	index   uint64 // of the entry
 	ordinal uint32 // among its transitions
 }
 
-// allOf is the place behind all transitions of an entry.
-func allOf(index uint64) place { return place{index, math.MaxUint32} }
+// endOfEntry is the place behind all transitions of an entry.
+func endOfEntry(index uint64) position { return position{index, math.MaxUint32} }
 
-func placeOf(c *machine.Change) place { return place{c.Index, c.Ordinal} }
+func positionOf(c *machine.Change) position { return position{c.Index, c.Ordinal} }
 
-func (p place) before(o place) bool {
+func (p position) before(o position) bool {
 	return p.index < o.index || p.index == o.index && p.ordinal < o.ordinal
 }
 
@@ -42,12 +42,12 @@ func (p place) before(o place) bool {
 type History struct {
 	changes ring.Buffer[machine.Change]
 	bytes   int
-	gone    place // what is behind it is remembered
+	evicted position // what is behind it is remembered
 }
 
 // NewHistory begins behind an entry.
 func NewHistory(index uint64) History {
-	return History{changes: ring.New[machine.Change](historyLength), gone: allOf(index)}
+	return History{changes: ring.New[machine.Change](historyLength), evicted: endOfEntry(index)}
 }
 
 // Add appends transitions and evicts the oldest ones beyond the bounds.
@@ -57,7 +57,7 @@ func (h *History) Add(changes []machine.Change) {
 		h.bytes += changeBytes(c)
 		for n := h.changes.Len(); n == historyLength || n > 0 && h.bytes > historyBytes; n-- {
 			oldest := h.changes.At(0)
-			h.gone = placeOf(oldest)
+			h.evicted = positionOf(oldest)
 			h.bytes -= changeBytes(oldest)
 			h.changes.DropOldest()
 		}
@@ -66,7 +66,7 @@ func (h *History) Add(changes []machine.Change) {
 }
 
 func changeBytes(c *machine.Change) int {
-	return bareChange + len(c.Namespace) + len(c.Name) + len(c.Owner) + len(c.Reason) + len(c.Value)
+	return changeOverhead + len(c.Namespace) + len(c.Name) + len(c.Owner) + len(c.Reason) + len(c.Value)
 }
 
 // first returns which is the first one that passes; those behind it do too.
@@ -82,21 +82,21 @@ func (h *History) Since(t int64) (found []machine.Change) {
 	return found
 }
 
-// behind returns the first transitions of a namespace's locks behind a place, oldest first, and whether none is forgotten.
-func (h *History) behind(p place, ns, prefix string, limit int) (found []*machine.Change, complete bool) {
-	for i := h.first(func(c *machine.Change) bool { return p.before(placeOf(c)) }); i < h.changes.Len() && len(found) < limit; i++ {
+// after returns the first transitions of a namespace's locks behind a place, oldest first, and whether none is forgotten.
+func (h *History) after(p position, ns, prefix string, limit int) (found []*machine.Change, complete bool) {
+	for i := h.first(func(c *machine.Change) bool { return p.before(positionOf(c)) }); i < h.changes.Len() && len(found) < limit; i++ {
 		if c := h.changes.At(i); c.Namespace == ns && strings.HasPrefix(c.Name, prefix) {
 			found = append(found, c)
 		}
 	}
-	return found, !p.before(h.gone)
+	return found, !p.before(h.evicted)
 }
 
 func readChanges(op operation, v *machine.View, r *coorddv1.LockChangesRequest) (*coorddv1.LockChangesReply, *coorddv1.Error) {
-	after := place{r.AfterIndex, r.AfterOrdinal}
+	after := position{r.AfterIndex, r.AfterOrdinal}
 	switch {
 	case r.AfterOrdinal == 0:
-		after = allOf(r.AfterIndex)
+		after = endOfEntry(r.AfterIndex)
 	case r.AfterIndex == 0:
 		return nil, BadRequest("after_ordinal goes with after_index: both are those of the last transition that is known")
 	}
@@ -105,7 +105,7 @@ func readChanges(op operation, v *machine.View, r *coorddv1.LockChangesRequest) 
 		return nil, bad
 	}
 	m := &coorddv1.LockChangesReply{Index: v.Index()}
-	found, complete := op.history.behind(after, op.ns, p.prefix, p.size+1)
+	found, complete := op.history.after(after, op.ns, p.prefix, p.size+1)
 	m.Complete = complete && r.AfterIndex <= m.Index // else it is a place in another history
 	for i, c := range found {
 		t := ChangeMessage(c)

@@ -32,23 +32,23 @@ func TestHistoryGoesOnBehindAPlace(t *testing.T) {
 	h.Add(changesAt(7, "a"))
 	h.Add([]machine.Change{{Namespace: "other", Name: "a", Ordinal: 1, Transition: machine.Transition{Index: 8, At: 80}}})
 	for _, tc := range []struct {
-		after    place
+		after    position
 		prefix   string
 		limit    int
 		want     string
 		complete bool
 	}{
-		{allOf(4), "", 9, "5.1 a, 5.2 b, 5.3 a/1, 7.1 a", true},
-		{allOf(3), "", 9, "5.1 a, 5.2 b, 5.3 a/1, 7.1 a", false},
-		{place{5, 1}, "", 9, "5.2 b, 5.3 a/1, 7.1 a", true},
-		{place{5, 3}, "", 9, "7.1 a", true},
-		{allOf(5), "", 9, "7.1 a", true},
-		{allOf(6), "", 9, "7.1 a", true},
-		{allOf(7), "", 9, "", true},
-		{allOf(4), "a", 2, "5.1 a, 5.3 a/1", true},
-		{allOf(4), "c", 9, "", true},
+		{endOfEntry(4), "", 9, "5.1 a, 5.2 b, 5.3 a/1, 7.1 a", true},
+		{endOfEntry(3), "", 9, "5.1 a, 5.2 b, 5.3 a/1, 7.1 a", false},
+		{position{5, 1}, "", 9, "5.2 b, 5.3 a/1, 7.1 a", true},
+		{position{5, 3}, "", 9, "7.1 a", true},
+		{endOfEntry(5), "", 9, "7.1 a", true},
+		{endOfEntry(6), "", 9, "7.1 a", true},
+		{endOfEntry(7), "", 9, "", true},
+		{endOfEntry(4), "a", 2, "5.1 a, 5.3 a/1", true},
+		{endOfEntry(4), "c", 9, "", true},
 	} {
-		found, complete := h.behind(tc.after, "ns", tc.prefix, tc.limit)
+		found, complete := h.after(tc.after, "ns", tc.prefix, tc.limit)
 		if got := placesOf(found); got != tc.want || complete != tc.complete {
 			t.Errorf("behind %v with %q: %s, complete %t; want %s, %t", tc.after, tc.prefix, got, complete, tc.want, tc.complete)
 		}
@@ -77,10 +77,10 @@ func TestHistoryIsBounded(t *testing.T) {
 			t.Errorf("%s: %d transitions in %d bytes", name, n, h.bytes)
 		}
 		gone := last - uint64(n)
-		if _, complete := h.behind(allOf(gone), "ns", "", 1); !complete {
+		if _, complete := h.after(endOfEntry(gone), "ns", "", 1); !complete {
 			t.Errorf("%s: behind entry %d something seems to be missing", name, gone)
 		}
-		if found, complete := h.behind(allOf(gone-1), "ns", "", 1); complete || found[0].Index != gone+1 {
+		if found, complete := h.after(endOfEntry(gone-1), "ns", "", 1); complete || found[0].Index != gone+1 {
 			t.Errorf("%s: behind entry %d nothing seems to be missing, %s", name, gone-1, placesOf(found))
 		}
 	}

@@ -35,26 +35,26 @@ func readWhy(op operation, v *machine.View, _ *coorddv1.LockWhyRequest) (*coordd
 
 // explain makes sentences for people of a lock's state and of its last transitions, oldest first; now is cluster time.
 func explain(x *machine.LockInfo, past []machine.Transition, now int64) (text []string) {
-	say := func(format string, args ...any) { text = append(text, fmt.Sprintf(format, args...)) }
+	add := func(format string, args ...any) { text = append(text, fmt.Sprintf(format, args...)) }
 	switch {
 	case len(x.Holders) == 0 && x.Waiting == 0:
-		say("%s is free: nobody holds it and nobody waits for it.", document.Quote(x.Name))
+		add("%s is free: nobody holds it and nobody waits for it.", document.Quote(x.Name))
 	case len(x.Holders) == 0:
-		say("%s is free, but its next waiter wants other locks too, and waits for those.", document.Quote(x.Name))
+		add("%s is free, but its next waiter wants other locks too, and waits for those.", document.Quote(x.Name))
 	case x.Limit > 0:
-		say("%d of the %d permits of %s are taken.", x.InUse, x.Limit, document.Quote(x.Name))
+		add("%d of the %d permits of %s are taken.", x.InUse, x.Limit, document.Quote(x.Name))
 	}
 	for i := range x.Holders[:min(len(x.Holders), maxExplained)] {
 		text = append(text, explainHolder(x, &x.Holders[i], now))
 	}
 	if more := int(x.Holds) - maxExplained; more > 0 {
-		say("%d more hold it.", more)
+		add("%d more hold it.", more)
 	}
 	for i := range x.Queue[:min(len(x.Queue), maxExplained)] {
 		text = append(text, explainWaiter(x, i, now))
 	}
 	if shown := uint64(min(len(x.Queue), maxExplained)); x.Waiting > shown {
-		say("%d more wait behind them.", x.Waiting-shown)
+		add("%d more wait behind them.", x.Waiting-shown)
 	}
 	if t := lastLoss(past); t != nil {
 		text = append(text, explainLoss(t, now))
@@ -62,7 +62,7 @@ func explain(x *machine.LockInfo, past []machine.Transition, now int64) (text []
 	return text
 }
 
-func who(owner string, session uint64) string {
+func describeSession(owner string, session uint64) string {
 	if owner == "" {
 		return fmt.Sprintf("session %d", session)
 	}
@@ -75,7 +75,7 @@ func seconds(ns int64) string { return fmt.Sprintf("%.1f s", time.Duration(max(0
 func explainHolder(x *machine.LockInfo, h *machine.HolderInfo, now int64) string {
 	var b strings.Builder
 	if h.Delayed {
-		fmt.Fprintf(&b, "The hold of %s under fence %d was taken away, and stays in the way of others for another %s", who(h.Owner, h.Session), h.Fence, seconds(h.Deadline-now))
+		fmt.Fprintf(&b, "The hold of %s under fence %d was taken away, and stays in the way of others for another %s", describeSession(h.Owner, h.Session), h.Fence, seconds(h.Deadline-now))
 		return b.String() + "."
 	}
 	how := ""
@@ -87,7 +87,7 @@ func explainHolder(x *machine.LockInfo, h *machine.HolderInfo, now int64) string
 	case h.Count > 1:
 		how = fmt.Sprintf(", entered %d times,", h.Count)
 	}
-	fmt.Fprintf(&b, "%s has held %s%s for %s under fence %d", who(h.Owner, h.Session), document.Quote(x.Name), how, seconds(now-h.Since), h.Fence)
+	fmt.Fprintf(&b, "%s has held %s%s for %s under fence %d", describeSession(h.Owner, h.Session), document.Quote(x.Name), how, seconds(now-h.Since), h.Fence)
 	fmt.Fprintf(&b, "; its session ends in %s unless it is renewed", seconds(h.Deadline-now))
 	if h.Until != 0 {
 		fmt.Fprintf(&b, "; the hold ends in %s in any case", seconds(h.Until-now))
@@ -98,7 +98,7 @@ func explainHolder(x *machine.LockInfo, h *machine.HolderInfo, now int64) string
 func explainWaiter(x *machine.LockInfo, i int, now int64) string {
 	w := &x.Queue[i]
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s has waited for %s with ticket %d", who(w.Owner, w.Session), seconds(now-w.Since), w.Ticket)
+	fmt.Fprintf(&b, "%s has waited for %s with ticket %d", describeSession(w.Owner, w.Session), seconds(now-w.Since), w.Ticket)
 	switch {
 	case len(w.Names) > 0:
 		fmt.Fprintf(&b, ", for all of %s", names(w.Names))
@@ -113,7 +113,7 @@ func explainWaiter(x *machine.LockInfo, i int, now int64) string {
 	case len(x.Holders) == 0:
 		b.WriteString(", first in the queue")
 	case len(x.Holders) == 1:
-		fmt.Fprintf(&b, ", first in the queue, behind %s", who(x.Holders[0].Owner, x.Holders[0].Session))
+		fmt.Fprintf(&b, ", first in the queue, behind %s", describeSession(x.Holders[0].Owner, x.Holders[0].Session))
 	default:
 		fmt.Fprintf(&b, ", first in the queue, behind %d holds", x.Holds)
 	}
@@ -163,7 +163,7 @@ func explainLoss(t *machine.Transition, now int64) string {
 	case machine.TransitionHandedOver:
 		how = "handed it over"
 	}
-	text := fmt.Sprintf("The last holder before, %s under fence %d, %s %s ago", who(t.Owner, t.Session), t.Fence, how, seconds(now-t.At))
+	text := fmt.Sprintf("The last holder before, %s under fence %d, %s %s ago", describeSession(t.Owner, t.Session), t.Fence, how, seconds(now-t.At))
 	if t.Reason != "" {
 		text += ": " + document.SingleLine(t.Reason)
 	}

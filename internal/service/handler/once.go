@@ -32,7 +32,7 @@ func readOnce(op operation, v *machine.View, r *coorddv1.LockOnceRequest) (*coor
 		return m, nil
 	}
 	if r.Fence != 0 {
-		if bad := refused(v.MayBegin(op.ns, op.name, r.Fence)); bad != nil {
+		if bad := checkFailure(v.MayBegin(op.ns, op.name, r.Fence)); bad != nil {
 			return nil, bad
 		}
 		if !op.node.Supports(machine.KindLockDone) {
@@ -69,7 +69,7 @@ func buildDone(_ operation, m *coorddv1.LockDoneRequest) (machine.Body, *coorddv
 	if bad != nil {
 		return nil, bad
 	}
-	return &machine.Done{Fence: m.Fence, Key: m.Key, Keep: keep}, wrong(machine.CheckKey(m.Key))
+	return &machine.Done{Fence: m.Fence, Key: m.Key, Keep: keep}, badRequestIf(machine.CheckKey(m.Key))
 }
 
 func replyDone(_ operation, r *machine.Reply) *coorddv1.LockDoneReply {
@@ -80,7 +80,7 @@ func buildUnmark(_ operation, m *coorddv1.LockUnmarkRequest) (machine.Body, *coo
 	body := &machine.Unmark{Key: m.Key}
 	switch {
 	case !m.All:
-		return body, wrong(machine.CheckKey(m.Key))
+		return body, badRequestIf(machine.CheckKey(m.Key))
 	case m.Key != "":
 		return nil, BadRequest("the mark of a key is deleted, or all: not both")
 	}

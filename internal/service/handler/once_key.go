@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// usualKeep outlasts a key that names a month.
-	usualKeep = 35 * 24 * time.Hour
+	// defaultKeep outlasts a key that names a month.
+	defaultKeep = 35 * 24 * time.Hour
 	// The mark of a period is kept for keptPeriods of them, and for keptAtLeast: a job of each minute must not use up the quota.
 	keptPeriods = 10
 	keptAtLeast = time.Hour
@@ -49,7 +49,7 @@ func jobKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string
 	case r.Per != nil:
 		return perKey(r, clock)
 	default:
-		key, bad = r.Key, wrong(machine.CheckKey(r.Key))
+		key, bad = r.Key, badRequestIf(machine.CheckKey(r.Key))
 	}
 	return key, "", bad
 }
@@ -146,7 +146,7 @@ func lengthOf(key string) (length time.Duration, scheduled bool) {
 // keepOf returns how long the mark of a key is kept.
 func keepOf(key string, d *durationpb.Duration) (int64, *coorddv1.Error) {
 	length, scheduled := lengthOf(key)
-	usual, period := usualKeep, min(length, verb.MaxPeriod)
+	usual, period := defaultKeep, min(length, verb.MaxPeriod)
 	if period != 0 {
 		usual = max(keptPeriods*period, keptAtLeast)
 	}
@@ -157,7 +157,7 @@ func keepOf(key string, d *durationpb.Duration) (int64, *coorddv1.Error) {
 	if !scheduled && period != 0 && keep < period {
 		return 0, BadRequest("keep %v is shorter than the period of %v, in which the job would run again", keep, period)
 	}
-	if bad := wrong(machine.CheckKeep(int64(keep))); bad != nil {
+	if bad := badRequestIf(machine.CheckKeep(int64(keep))); bad != nil {
 		return 0, bad
 	}
 	if scheduled {

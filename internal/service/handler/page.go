@@ -34,14 +34,14 @@ func (op *operation) page(prefix string, size uint32, token string) (p page, bad
 		raw, err := base64.RawURLEncoding.Strict().DecodeString(token)
 		after, ours := strings.CutPrefix(string(raw), p.listing)
 		if err != nil || !ours || after == "" {
-			return p, wrongToken()
+			return p, invalidToken()
 		}
 		p.after = after
 	}
 	return p, nil
 }
 
-func wrongToken() *coorddv1.Error {
+func invalidToken() *coorddv1.Error {
 	return BadRequest("page_token is not one that this listing gave: it goes with the same verb, namespace, prefix and order only")
 }
 

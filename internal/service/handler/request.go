@@ -165,9 +165,9 @@ func setAge(m proto.Message, age time.Duration) {
 	}
 }
 
-// reached refuses to read a state that lacks the entry which a request names.
-func reached(v *machine.View, atLeast uint64) *coorddv1.Error {
-	if policy.AfterBarrier(v.Index(), atLeast) == policy.ReadAnswer {
+// checkMinIndex refuses to read a state that lacks the entry which a request names.
+func checkMinIndex(v *machine.View, atLeast uint64) *coorddv1.Error {
+	if policy.AfterBarrier(v.Index(), atLeast) == policy.ReadServe {
 		return nil
 	}
 	return coorddv1.FutureIndex(atLeast, v.Index())

@@ -126,7 +126,7 @@ func sequence(x *machine.SeqInfo) *coorddv1.Sequence {
 }
 
 func readSequence(op operation, v *machine.View, r *coorddv1.SequenceRequest) (*coorddv1.SequenceReply, *coorddv1.Error) {
-	if bad := reached(v, r.MinIndex); bad != nil {
+	if bad := checkMinIndex(v, r.MinIndex); bad != nil {
 		return nil, bad
 	}
 	x, ok := v.Sequence(op.ns, op.name)

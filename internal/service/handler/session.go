@@ -28,7 +28,7 @@ func buildOpen(op operation, m *coorddv1.SessionOpenRequest) (machine.Body, *coo
 	}
 	body := &machine.Open{TTL: ttl, Owner: m.Owner, Metadata: m.Metadata, Nonce: m.Nonce}
 	if bad := body.Check(); bad != "" {
-		return nil, wrong(bad)
+		return nil, badRequestIf(bad)
 	}
 	if bad := checkText("owner", m.Owner, machine.MaxOwnerBytes); bad != nil {
 		return nil, bad
@@ -49,7 +49,7 @@ func sessionTTL(n Node, m interface {
 }
 
 func buildResume(_ operation, m *coorddv1.SessionResumeRequest) (machine.Body, *coorddv1.Error) {
-	return &machine.Resume{Nonce: m.Nonce}, wrong(machine.CheckNonce(m.Nonce))
+	return &machine.Resume{Nonce: m.Nonce}, badRequestIf(machine.CheckNonce(m.Nonce))
 }
 
 // safeFor is how long a client may rely on its session when it counts from the sending of its request.

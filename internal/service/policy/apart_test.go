@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-var apart = Bounds{Commands: 1024, Bytes: 1 << 20, Entries: 16, Apart: 5 * time.Millisecond, Join: time.Hour}
+var entryDelay = Bounds{Commands: 1024, Bytes: 1 << 20, Entries: 16, Delay: 5 * time.Millisecond, KeepaliveWindow: time.Hour}
 
 func TestASmallEntryWaitsForALargeOne(t *testing.T) {
 	t.Parallel()
-	var j Joiner[one]
+	var j Batcher[one]
 	put := func(n int) {
 		for range n {
 			j.Put(one{commands: 1, bytes: 1}, false)
@@ -18,7 +18,7 @@ func TestASmallEntryWaitsForALargeOne(t *testing.T) {
 	}
 	next := func(now time.Duration, want int) (again time.Duration) {
 		t.Helper()
-		got, again := j.Next(now, apart)
+		got, again := j.Next(now, entryDelay)
 		if len(got) != want {
 			t.Errorf("at %v an entry of %d calls left, want %d", now, len(got), want)
 		}
@@ -36,29 +36,29 @@ func TestASmallEntryWaitsForALargeOne(t *testing.T) {
 	next(2*time.Millisecond, 2)
 	put(3)
 	next(3*time.Millisecond, 0)
-	j.Left() // one command, three stay
+	j.Finished() // one command, three stay
 	next(3*time.Millisecond, 3)
 	put(1)
 	next(8*time.Millisecond-1, 0)
 	next(8*time.Millisecond, 1) // members are far from each other
 	for range 4 {
-		j.Left()
+		j.Finished()
 	}
 	put(1)
 	next(8*time.Millisecond, 1) // nothing else is under way
 }
 
-// happening is something that a simulated cluster does at an instant.
-type happening struct {
+// simEvent is something that a simulated cluster does at an instant.
+type simEvent struct {
 	at time.Duration
 	do func()
 }
-type agenda []happening
+type agenda []simEvent
 
 func (a agenda) Len() int           { return len(a) }
 func (a agenda) Less(i, k int) bool { return a[i].at < a[k].at }
 func (a agenda) Swap(i, k int)      { a[i], a[k] = a[k], a[i] }
-func (a *agenda) Push(x any)        { *a = append(*a, x.(happening)) }
+func (a *agenda) Push(x any)        { *a = append(*a, x.(simEvent)) }
 func (a *agenda) Pop() any {
 	last := (*a)[len(*a)-1]
 	*a = (*a)[:len(*a)-1]
@@ -71,7 +71,7 @@ func simulate(clients int, commit time.Duration) (mean time.Duration, entries, m
 	var (
 		now    time.Duration
 		list   agenda
-		j      Joiner[one]
+		j      Batcher[one]
 		began  = make([]time.Duration, clients)
 		served int
 		spent  time.Duration
@@ -79,10 +79,10 @@ func simulate(clients int, commit time.Duration) (mean time.Duration, entries, m
 		timer  time.Duration // when look is due
 	)
 	under := 0
-	at := func(d time.Duration, do func()) { heap.Push(&list, happening{now + d, do}) }
+	at := func(d time.Duration, do func()) { heap.Push(&list, simEvent{now + d, do}) }
 	look = func() {
 		for {
-			calls, again := j.Next(now, apart)
+			calls, again := j.Next(now, entryDelay)
 			if calls == nil {
 				if again < idle && (timer <= now || now+again < timer) {
 					timer = now + again
@@ -95,7 +95,7 @@ func simulate(clients int, commit time.Duration) (mean time.Duration, entries, m
 			most = max(most, under)
 			at(commit, func() {
 				under--
-				j.Left()
+				j.Finished()
 				for _, c := range calls {
 					served++
 					spent += now - began[c.id]
@@ -109,7 +109,7 @@ func simulate(clients int, commit time.Duration) (mean time.Duration, entries, m
 		at(time.Duration(id)*37*time.Microsecond, func() { began[id] = now; j.Put(one{id, 1, 1}, false); look() })
 	}
 	for now < time.Second {
-		next := heap.Pop(&list).(happening)
+		next := heap.Pop(&list).(simEvent)
 		now = next.at
 		next.do()
 	}
@@ -123,10 +123,10 @@ func TestEntriesUnderWayFollowTheRoundTrip(t *testing.T) {
 		for _, clients := range []int{1, 2, 8, 64, 512} {
 			mean, entries, most := simulate(clients, commit)
 			t.Logf("commit %v, %d clients: a request takes %v, %d entries a second, at most %d under way", commit, clients, mean, entries, most)
-			if clients <= 2 && mean != commit || mean > commit*7/4 || mean > commit+apart.Apart {
+			if clients <= 2 && mean != commit || mean > commit*7/4 || mean > commit+entryDelay.Delay {
 				t.Errorf("commit %v, %d clients: a request takes %v", commit, clients, mean)
 			}
-			if each := float64(entries) * commit.Seconds(); commit < apart.Apart && each > 2.1 {
+			if each := float64(entries) * commit.Seconds(); commit < entryDelay.Delay && each > 2.1 {
 				t.Errorf("commit %v, %d clients: %.1f entries a commit", commit, clients, each)
 			}
 		}

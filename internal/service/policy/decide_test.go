@@ -13,9 +13,9 @@ import (
 type one struct{ id, commands, bytes int }
 
 func (c one) NumCommands() int { return c.commands }
-func (c one) Bytes() int    { return c.bytes }
+func (c one) Bytes() int       { return c.bytes }
 
-var bounds = Bounds{Commands: 4, Bytes: 100, Entries: 2, Join: 100 * time.Millisecond}
+var bounds = Bounds{Commands: 4, Bytes: 100, Entries: 2, KeepaliveWindow: 100 * time.Millisecond}
 
 func ids(calls []one) (ids []int) {
 	for _, c := range calls {
@@ -26,7 +26,7 @@ func ids(calls []one) (ids []int) {
 
 func TestWhatWaitsIsTheNextEntry(t *testing.T) {
 	t.Parallel()
-	var j Joiner[one]
+	var j Batcher[one]
 	for i := range 9 {
 		j.Put(one{i, 1, 30}, false)
 	}
@@ -38,7 +38,7 @@ func TestWhatWaitsIsTheNextEntry(t *testing.T) {
 	if more, _ := j.Next(0, bounds); more != nil {
 		t.Errorf("a third entry %v beside two that are under way", ids(more))
 	}
-	j.Left()
+	j.Finished()
 	if more, _ := j.Next(0, bounds); !slices.Equal(ids(more), []int{6, 7, 8}) {
 		t.Errorf("then %v", ids(more))
 	}
@@ -46,7 +46,7 @@ func TestWhatWaitsIsTheNextEntry(t *testing.T) {
 
 func TestACallThatIsTooBigForAnEntryHasItsOwn(t *testing.T) {
 	t.Parallel()
-	var j Joiner[one]
+	var j Batcher[one]
 	j.Put(one{1, 9, 1000}, false)
 	j.Put(one{2, 1, 1}, false)
 	if got, _ := j.Next(0, bounds); !slices.Equal(ids(got), []int{1}) {
@@ -56,7 +56,7 @@ func TestACallThatIsTooBigForAnEntryHasItsOwn(t *testing.T) {
 
 func TestEntriesKeepTheirBounds(t *testing.T) {
 	t.Parallel()
-	var j Joiner[one]
+	var j Batcher[one]
 	for i, bytes := range []int{100, 100, 900, 50, 5000, 10} {
 		j.Put(one{i, 1, bytes}, false)
 	}
@@ -64,7 +64,7 @@ func TestEntriesKeepTheirBounds(t *testing.T) {
 	for range 4 {
 		calls, _ := j.Next(0, Bounds{Commands: 3, Bytes: 1000, Entries: 1})
 		got = append(got, len(calls))
-		j.Left()
+		j.Finished()
 	}
 	if !slices.Equal(got, []int{2, 2, 1, 1}) {
 		t.Errorf("entries of %v calls", got)
@@ -73,7 +73,7 @@ func TestEntriesKeepTheirBounds(t *testing.T) {
 
 func TestKeepalivesShareAnEntryAndGoFirst(t *testing.T) {
 	t.Parallel()
-	var j Joiner[one]
+	var j Batcher[one]
 	j.Put(one{1, 1, 1}, true)
 	if got, _ := j.Next(5, bounds); !slices.Equal(ids(got), []int{1}) {
 		t.Errorf("a lone keepalive does not leave at once: %v", ids(got))
@@ -97,7 +97,7 @@ func TestKeepalivesShareAnEntryAndGoFirst(t *testing.T) {
 
 func TestAnEntryThatCannotBeWrittenIsSplit(t *testing.T) {
 	t.Parallel()
-	var j Joiner[one]
+	var j Batcher[one]
 	for i := range 4 {
 		j.Put(one{i, 1, 30}, false)
 	}
@@ -138,15 +138,15 @@ func TestATickIsProposedWhenSomethingIsDueAndOnlyWhileServing(t *testing.T) {
 func TestALeaderWithoutNATSStopsTimeAndThenHandsOver(t *testing.T) {
 	t.Parallel()
 	const lost = 10
-	var course Course
+	var course Lifecycle
 	for i, c := range []struct {
 		at               time.Duration
 		carried, serving bool
-		want             Act
+		want             Action
 	}{
-		{0, false, false, DrawDomain}, {1, false, false, Listen}, {2, false, false, Serve}, {1 + lost, false, false, Serve}, {2 + lost, false, false, HandOver},
+		{0, false, false, InitDomain}, {1, false, false, Listen}, {2, false, false, Serve}, {1 + lost, false, false, Serve}, {2 + lost, false, false, HandOver},
 		{20, true, false, Serve}, {21, true, true, Nothing}, {22, false, true, Stop}, {23, false, false, Nothing},
-		{3 + lost + HandOverPause, false, false, HandOver}, {4 + lost + HandOverPause, false, false, Nothing}, {5 + lost + HandOverPause, true, false, Serve},
+		{3 + lost + HandOverBackoff, false, false, HandOver}, {4 + lost + HandOverBackoff, false, false, Nothing}, {5 + lost + HandOverBackoff, true, false, Serve},
 	} {
 		if got, _ := course.Next(c.at, lost, c.carried, c.serving); got != c.want {
 			t.Errorf("look %d: %d, want %d", i, got, c.want)
@@ -159,12 +159,12 @@ func TestANodeInDoubtStaysSilent(t *testing.T) {
 	for _, c := range []struct {
 		err    error
 		leased bool
-		want   Refusal
+		want   Rejection
 	}{
 		{fmt.Errorf("propose: %w", raft.ErrBusy), true, Busy}, {raft.ErrTransferring, true, Busy}, {raft.ErrTooLarge, true, TooLarge},
 		{raft.ErrBusy, false, Silence}, {raft.ErrNotLeader, true, Silence}, {errors.New("lost"), true, Silence},
 	} {
-		if got := Refuse(c.err, c.leased); got != c.want {
+		if got := Reject(c.err, c.leased); got != c.want {
 			t.Errorf("%v, leased %v: %d, want %d", c.err, c.leased, got, c.want)
 		}
 	}

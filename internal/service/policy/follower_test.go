@@ -8,25 +8,25 @@ import (
 
 func TestWhenANodeAnswersARead(t *testing.T) {
 	for _, c := range []struct {
-		s       Standing
+		s       NodeState
 		atLeast uint64
-		want    ReadVerdict
+		want    ReadDecision
 	}{
-		{Standing{HasLeader: true, Applied: 7}, 0, ReadWait},
-		{Standing{HasLeader: true, Applied: 7}, 7, ReadAnswer},
-		{Standing{HasLeader: true, Applied: 7, Commit: 8}, 8, ReadWait},
-		{Standing{HasLeader: true, Applied: 7, Removed: true}, 7, ReadRemoved},
-		{Standing{HasLeader: true, Applied: 7, Recovering: true}, 7, ReadRecovering},
-		{Standing{Applied: 7}, 7, ReadCutOff},
-		{Standing{HasLeader: true, Applied: 7, Silence: time.Second + 1}, 7, ReadCutOff},
-		{Standing{HasLeader: true, Commit: MaxReadLag}, 0, ReadWait},
-		{Standing{HasLeader: true, Commit: MaxReadLag + 1}, 0, ReadLagging},
+		{NodeState{HasLeader: true, Applied: 7}, 0, ReadWait},
+		{NodeState{HasLeader: true, Applied: 7}, 7, ReadServe},
+		{NodeState{HasLeader: true, Applied: 7, Commit: 8}, 8, ReadWait},
+		{NodeState{HasLeader: true, Applied: 7, Removed: true}, 7, ReadRemoved},
+		{NodeState{HasLeader: true, Applied: 7, Recovering: true}, 7, ReadRecovering},
+		{NodeState{Applied: 7}, 7, ReadCutOff},
+		{NodeState{HasLeader: true, Applied: 7, Silence: time.Second + 1}, 7, ReadCutOff},
+		{NodeState{HasLeader: true, Commit: MaxReadLag}, 0, ReadWait},
+		{NodeState{HasLeader: true, Commit: MaxReadLag + 1}, 0, ReadLagging},
 	} {
 		if got := AdmitRead(c.s, c.atLeast, time.Second); got != c.want {
 			t.Errorf("%+v, at least %d: %d, want %d", c.s, c.atLeast, got, c.want)
 		}
 	}
-	if AfterBarrier(7, 7) != ReadAnswer || AfterBarrier(7, 8) != ReadFuture {
+	if AfterBarrier(7, 7) != ReadServe || AfterBarrier(7, 8) != ReadFuture {
 		t.Error("the future begins behind what is applied after a barrier")
 	}
 }

@@ -16,22 +16,22 @@ type StampCall interface {
 // which all that came by then share. A lease is none: it looks valid to a machine that was paused with all of its clocks.
 // What may then be given late, or by a leader that is none any more, is still right.
 type Stamps[C StampCall] struct {
-	oracle *idgen.Oracle // nil before the first window
-	hi     int64         // end of the last window
-	index  uint64        // its entry
-	asked  bool          // a window is under way
-	closed bool
+	oracle    *idgen.Oracle // nil before the first window
+	hi        int64         // end of the last window
+	index     uint64        // its entry
+	reserving bool          // a window is under way
+	closed    bool
 
-	fresh  []C // they came after the last proof
-	asking []C // for which a round is under way
-	proven []C // they can be answered as soon as a window allows
+	fresh   []C // they came after the last proof
+	proving []C // for which a round is under way
+	proven  []C // they can be answered as soon as a window allows
 }
 
 // StampStep is what there is to do about timestamps.
 type StampStep[C StampCall] struct {
-	Given []C   // have theirs and are to be answered
-	Prove bool  // have a round of messages prove that this node leads, and tell Proved
-	Hi    int64 // have the timestamps below it reserved, and tell Reserved or Refused; 0: not now
+	Assigned []C   // have theirs and are to be answered
+	Prove    bool  // have a round of messages prove that this node leads, and tell Proved
+	Hi       int64 // have the timestamps below it reserved, and tell Reserved or Refused; 0: not now
 }
 
 // Put takes a request in; false after Close.
@@ -48,16 +48,16 @@ func (t *Stamps[C]) Next(wall, reserved int64) (next StampStep[C]) {
 	if t.closed {
 		return next
 	}
-	next.Given = t.give(wall)
-	if len(t.fresh) > 0 && len(t.asking) == 0 {
-		t.asking, t.fresh, next.Prove = t.fresh, nil, true
+	next.Assigned = t.assign(wall)
+	if len(t.fresh) > 0 && len(t.proving) == 0 {
+		t.proving, t.fresh, next.Prove = t.fresh, nil, true
 	}
 	next.Hi = t.window(wall, reserved)
 	return next
 }
 
-// give answers as many calls as the window allows, in their order.
-func (t *Stamps[C]) give(wall int64) (given []C) {
+// assign answers as many calls as the window allows, in their order.
+func (t *Stamps[C]) assign(wall int64) (given []C) {
 	for n, c := range t.proven {
 		lo, ok := int64(0), false
 		if t.oracle != nil {
@@ -76,7 +76,7 @@ func (t *Stamps[C]) give(wall int64) (given []C) {
 // window returns the end of the window that is to be reserved now, 0 for none. An operator may have raised what is
 // reserved; then the timestamps go on above that.
 func (t *Stamps[C]) window(wall, reserved int64) int64 {
-	if t.asked {
+	if t.reserving {
 		return 0
 	}
 	o := t.oracle
@@ -87,18 +87,18 @@ func (t *Stamps[C]) window(wall, reserved int64) int64 {
 	if !due {
 		return 0
 	}
-	t.asked = true
+	t.reserving = true
 	return hi
 }
 
 // Proved takes the outcome of a round. In doubt those that waited for it get no answer: it returns them.
 func (t *Stamps[C]) Proved(leads bool) (silent []C) {
-	asked := t.asking
-	t.asking = nil
+	calls := t.proving
+	t.proving = nil
 	if !leads {
-		return asked
+		return calls
 	}
-	t.proven = append(t.proven, asked...)
+	t.proven = append(t.proven, calls...)
 	return nil
 }
 
@@ -108,18 +108,18 @@ func (t *Stamps[C]) Reserved(hi int64, index uint64, before int64) {
 		t.oracle = idgen.NewOracle(before)
 	}
 	t.oracle.Raise(hi)
-	t.hi, t.index, t.asked = hi, index, false
+	t.hi, t.index, t.reserving = hi, index, false
 }
 
-// Refused ends the try to reserve a window, and returns those that waited for it.
-func (t *Stamps[C]) Refused() (waiting []C) {
-	waiting, t.proven, t.asked = t.proven, nil, false
+// Rejected ends the try to reserve a window, and returns those that waited for it.
+func (t *Stamps[C]) Rejected() (waiting []C) {
+	waiting, t.proven, t.reserving = t.proven, nil, false
 	return waiting
 }
 
 // Close ends the oracle and returns what it did not answer: the next leader's answers are the true ones.
 func (t *Stamps[C]) Close() []C {
-	left := append(append(t.fresh, t.asking...), t.proven...)
-	t.fresh, t.asking, t.proven, t.closed = nil, nil, nil, true
+	left := append(append(t.fresh, t.proving...), t.proven...)
+	t.fresh, t.proving, t.proven, t.closed = nil, nil, nil, true
 	return left
 }

@@ -7,25 +7,25 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-// asked is a request for timestamps.
-type asked struct {
+// stampRequest is a request for timestamps.
+type stampRequest struct {
 	count int
 	lo    int64
 	index uint64
 }
 
-func (a *asked) Stamps() int                    { return a.count }
-func (a *asked) Stamped(lo int64, index uint64) { a.lo, a.index = lo, index }
+func (a *stampRequest) Stamps() int                    { return a.count }
+func (a *stampRequest) Stamped(lo int64, index uint64) { a.lo, a.index = lo, index }
 
 // A timestamp needs a proof that began after its request came, and a window of this very leadership.
 func TestTimestampsNeedAProofAndAWindow(t *testing.T) {
 	t.Parallel()
 	const wall, reserved = 1000, 5000 // an earlier leader may have given all that are reserved
-	var s Stamps[*asked]
-	first, second, third := &asked{count: 2}, &asked{count: 1}, &asked{count: 1}
+	var s Stamps[*stampRequest]
+	first, second, third := &stampRequest{count: 2}, &stampRequest{count: 1}, &stampRequest{count: 1}
 	s.Put(first)
 	step := s.Next(wall, reserved)
-	if !step.Prove || step.Hi <= reserved || len(step.Given) > 0 {
+	if !step.Prove || step.Hi <= reserved || len(step.Assigned) > 0 {
 		t.Fatalf("a request leads to %+v", step)
 	}
 	s.Put(second) // while the round is under way
@@ -33,24 +33,24 @@ func TestTimestampsNeedAProofAndAWindow(t *testing.T) {
 		t.Errorf("a second round, or a second window: %+v", step)
 	}
 	s.Proved(true)
-	if step := s.Next(wall, reserved); len(step.Given) > 0 || !step.Prove {
+	if step := s.Next(wall, reserved); len(step.Assigned) > 0 || !step.Prove {
 		t.Errorf("before there is a window: %+v", step)
 	}
 	s.Reserved(step.Hi, 7, reserved)
-	if step := s.Next(wall, step.Hi); !slices.Equal(step.Given, []*asked{first}) || *first != (asked{2, reserved, 7}) {
+	if step := s.Next(wall, step.Hi); !slices.Equal(step.Assigned, []*stampRequest{first}) || *first != (stampRequest{2, reserved, 7}) {
 		t.Errorf("given %+v, the first one has %+v", step, first)
 	}
-	if silent := s.Proved(false); !slices.Equal(silent, []*asked{second}) {
+	if silent := s.Proved(false); !slices.Equal(silent, []*stampRequest{second}) {
 		t.Errorf("in doubt %v get no answer", silent)
 	}
 	s.Put(third)
 	s.Next(wall, step.Hi)
 	s.Proved(true)
-	if waiting := s.Refused(); !slices.Equal(waiting, []*asked{third}) {
+	if waiting := s.Rejected(); !slices.Equal(waiting, []*stampRequest{third}) {
 		t.Errorf("%v waited for the window", waiting)
 	}
 	s.Put(first)
-	if left := s.Close(); !slices.Equal(left, []*asked{first}) || s.Put(first) || s.Next(wall, 0).Hi != 0 {
+	if left := s.Close(); !slices.Equal(left, []*stampRequest{first}) || s.Put(first) || s.Next(wall, 0).Hi != 0 {
 		t.Errorf("left at the end: %v", left)
 	}
 }

@@ -139,7 +139,7 @@ var limits = []struct {
 // noLimits are constants that are called like limits and bound nothing that a user could ask for: what is remembered or shown, parts of
 // others, and the same number a second time, where it is checked earlier.
 var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxResumes|MaxShown\w+)|` +
-	`internal/service\.(?:max(?:Buckets|Traces|Shares|Watched)|longest(?:Trace|Header))|` +
+	`internal/service\.(?:max(?:Buckets|Traces|IdleClients|Watched)|longest(?:Trace|Header))|` +
 	`internal/service/handler\.(?:max(?:Explained|ShownBytes|ShownNames)|(?:longest|shortest)Window)|` +
 	`internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/gateway\.maxFailingAddresses|` +
 	`internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:max(?:Limit|Delay|OwnerBytes|MetadataBytes|Timestamps)|longest(?:Window|Period|Keep)|shortestWindow)|` +

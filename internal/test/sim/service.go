@@ -18,7 +18,7 @@ const namespace = "sim"
 const maxOutstanding = 24
 
 // entryBounds fit into the messages of a simulated core.
-var entryBounds = policy.Bounds{Commands: 6, Bytes: 800, Entries: 4, Join: 100 * time.Millisecond}
+var entryBounds = policy.Bounds{Commands: 6, Bytes: 800, Entries: 4, KeepaliveWindow: 100 * time.Millisecond}
 
 // leadership is one term of a node as the leader, as its service sees it, from the application of its first entry on.
 type leadership struct {
@@ -28,12 +28,12 @@ type leadership struct {
 	watching   bool // pushes events
 	serving    bool // Serving is the last of Serving and NotServing that was applied
 	stopped    bool // for lack of NATS
-	course     policy.Course
-	joiner     policy.Joiner[*message]
+	course     policy.Lifecycle
+	batcher    policy.Batcher[*message]
 	stamps     policy.Stamps[*message]
 	calls      int // commands and requests for timestamps that were taken and not answered
 
-	running, ticking bool          // a look at the joiner is planned; a Tick is under way
+	running, ticking bool          // a look at the batcher is planned; a Tick is under way
 	beat, due        uint64        // the timers that count
 	dueAt            int64         // what the latter waits for
 	proven           time.Duration // by the node's clock: when NATS was last shown to carry messages
@@ -48,7 +48,7 @@ func (n *node) followLeadership() {
 		n.leadership.soon(n.leadership.next)
 	case r != nil && (n.soft.Role != raft.Leader || n.soft.Term != r.term):
 		n.w.note("node %d does not serve any more", n.id)
-		r.joiner.Close()
+		r.batcher.Close()
 		n.leadership = nil // what was under way is forgotten: the next leader's answers are the true ones
 	}
 }
@@ -87,7 +87,7 @@ func (r *leadership) next() {
 	act, pause := r.course.Next(n.clock(), natsLost, n.clock()-r.proven < natsLost, r.serving)
 	on := func() { r.later(n.virtual(pause), r.next) }
 	switch {
-	case act == policy.DrawDomain && n.machine.service.Live().Domain() == 0:
+	case act == policy.InitDomain && n.machine.service.Live().Domain() == 0:
 		domain := uint16(1 + n.rnd.intn(32767))
 		r.control(replicated.Command{Kind: replicated.KindInit, Body: &replicated.Init{Domain: domain}}, on)
 	case act == policy.Listen:
@@ -129,7 +129,7 @@ func (r *leadership) control(c replicated.Command, then func()) {
 		}
 	})
 	if err != nil {
-		r.later(policy.RetryPause, func() { r.control(c, then) })
+		r.later(policy.RetryBackoff, func() { r.control(c, then) })
 	}
 }
 
@@ -170,7 +170,7 @@ func (r *leadership) handle(m *message) {
 		r.stamps.Put(&one)
 		r.stamp()
 	default:
-		r.joiner.Put(m, m.cmd.Kind == replicated.KindSessionKeepalive)
+		r.batcher.Put(m, m.cmd.Kind == replicated.KindSessionKeepalive)
 		r.run()
 	}
 }
@@ -192,7 +192,7 @@ func (r *leadership) run() {
 func (r *leadership) flush() {
 	r.running = false
 	for {
-		calls, again := r.joiner.Next(r.n.clock(), entryBounds)
+		calls, again := r.batcher.Next(r.n.clock(), entryBounds)
 		if calls == nil {
 			if again < time.Minute {
 				r.alarm(&r.beat, again, r.flush)
@@ -214,7 +214,7 @@ func (r *leadership) entry(calls []*message) {
 	err := r.propose(cmds, calls, nil)
 	unknown := errors.Is(err, replicated.ErrVersion)
 	if unknown && len(calls) > 1 {
-		r.joiner.Split(calls)
+		r.batcher.Split(calls)
 		return
 	}
 	if unknown {
@@ -222,7 +222,7 @@ func (r *leadership) entry(calls []*message) {
 		err = raft.ErrBusy // until all of them are upgraded
 	}
 	if err != nil {
-		r.joiner.Left()
+		r.batcher.Finished()
 		r.reject(calls, err)
 	}
 }
@@ -257,7 +257,7 @@ func (n *node) virtual(d time.Duration) time.Duration {
 
 // reject says what is certain about requests that were not taken or proposed.
 func (r *leadership) reject(calls []*message, err error) {
-	switch policy.Refuse(err, r.n.leased()) {
+	switch policy.Reject(err, r.n.leased()) {
 	case policy.Busy:
 		r.respond(calls, &response{status: busy})
 	case policy.TooLarge:
@@ -306,7 +306,7 @@ func (r *leadership) lost(p *proposal) {
 // left notes that an entry is no longer under way.
 func (r *leadership) left(p *proposal) {
 	if p.calls != nil {
-		r.joiner.Left()
+		r.batcher.Finished()
 		r.calls -= len(p.calls)
 		r.run()
 	}
@@ -356,7 +356,7 @@ func (r *leadership) proposeTick() {
 	}
 	err := r.propose([]replicated.Command{{Kind: replicated.KindTick}}, nil, func(*outcome) { over() })
 	if err != nil {
-		r.later(policy.RetryPause, over) // too much under way, which lets time pass as well
+		r.later(policy.RetryBackoff, over) // too much under way, which lets time pass as well
 		return
 	}
 	r.n.w.operated("tick")

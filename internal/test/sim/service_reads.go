@@ -12,7 +12,7 @@ import (
 const readTimeout = electionMax
 
 // rejections name the verdicts after which a client asks another node.
-var rejections = map[policy.ReadVerdict]string{
+var rejections = map[policy.ReadDecision]string{
 	policy.ReadRemoved:    "read refused: removed",
 	policy.ReadRecovering: "read refused: recovering",
 	policy.ReadCutOff:     "read refused: cut off",
@@ -22,7 +22,7 @@ var rejections = map[policy.ReadVerdict]string{
 // localRead is a read that a node, leader or not, is to answer from its own state.
 type localRead struct {
 	atLeast   uint64 // 0: linearizable
-	done      func(policy.ReadVerdict)
+	done      func(policy.ReadDecision)
 	came      time.Duration // by the node's clock
 	committed uint64        // anywhere, when it came
 }
@@ -44,8 +44,8 @@ func (n *node) recordLeaderMessage(m *raft.Message) {
 	}
 }
 
-func (n *node) readStanding() policy.Standing {
-	s := policy.Standing{Removed: n.soft.Removed, Recovering: n.soft.Recovering || n.soft.Blank, HasLeader: n.soft.Leader != 0,
+func (n *node) readStanding() policy.NodeState {
+	s := policy.NodeState{Removed: n.soft.Removed, Recovering: n.soft.Recovering || n.soft.Blank, HasLeader: n.soft.Leader != 0,
 		Commit: n.soft.Commit, Applied: n.machine.applied}
 	if s.HasLeader && n.soft.Role != raft.Leader {
 		s.Silence = n.clock() - n.reading.heard
@@ -55,9 +55,9 @@ func (n *node) readStanding() policy.Standing {
 
 // serveRead answers a client's read, or says why not.
 func (n *node) serveRead(m *message) {
-	n.admitRead(m.read.atLeast, func(v policy.ReadVerdict) {
+	n.admitRead(m.read.atLeast, func(v policy.ReadDecision) {
 		switch v {
-		case policy.ReadAnswer:
+		case policy.ReadServe:
 			n.serveQuery(m)
 		case policy.ReadFuture:
 			n.w.bus.respond(n.w, n, m, &response{})
@@ -68,7 +68,7 @@ func (n *node) serveRead(m *message) {
 }
 
 // admitRead takes a read, and calls done with the last verdict on it.
-func (n *node) admitRead(atLeast uint64, done func(policy.ReadVerdict)) {
+func (n *node) admitRead(atLeast uint64, done func(policy.ReadDecision)) {
 	g, s := &n.reading, n.readStanding()
 	r := &localRead{atLeast, done, n.clock(), uint64(len(n.w.oracle.committed))}
 	g.open = append(g.open, r)
@@ -143,7 +143,7 @@ func (n *node) expireReads() {
 }
 
 // checkAdmission checks that a node which can't vouch for its state says so at once.
-func (n *node) checkAdmission(s policy.Standing, v policy.ReadVerdict) {
+func (n *node) checkAdmission(s policy.NodeState, v policy.ReadDecision) {
 	switch {
 	case s.Removed && v != policy.ReadRemoved:
 		n.w.fail("node %d was removed, and does not tell a reader", n.id)
@@ -158,7 +158,7 @@ func (n *node) checkAdmission(s policy.Standing, v policy.ReadVerdict) {
 }
 
 // endRead checks the last verdict on a read against what was committed anywhere, and carries it out.
-func (n *node) endRead(r *localRead, v policy.ReadVerdict) {
+func (n *node) endRead(r *localRead, v policy.ReadDecision) {
 	w, g, at := n.w, &n.reading, n.machine.applied
 	i := slices.Index(g.open, r)
 	switch {
@@ -186,9 +186,9 @@ func (n *node) endRead(r *localRead, v policy.ReadVerdict) {
 func (w *world) readEverywhere() {
 	for _, m := range w.leader().conf().Members {
 		n, last := w.byID[m.ID], policy.ReadWait
-		n.admitRead(0, func(v policy.ReadVerdict) { last = v })
+		n.admitRead(0, func(v policy.ReadDecision) { last = v })
 		w.after(idleTime, func() {
-			if last != policy.ReadAnswer {
+			if last != policy.ReadServe {
 				w.fail("member %d answers no read, and nothing is wrong (%s); %s", n.id, rejections[last], w.describe())
 			}
 		})

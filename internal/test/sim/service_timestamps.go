@@ -25,7 +25,7 @@ func (r *leadership) stamp() {
 	}
 	reserved, _ := n.machine.service.Live().Stamps()
 	next := r.stamps.Next(wall, reserved)
-	for _, m := range next.Given {
+	for _, m := range next.Assigned {
 		n.w.seen.ids.checkTimestamps(n, m.stamps.first, m.count)
 		r.respond([]*message{m}, &response{stamps: m.stamps})
 	}
@@ -62,11 +62,11 @@ func (r *leadership) reserveStamps(hi int64) {
 			r.stamps.Reserved(o.reply.Stamps, o.index, o.reserved)
 			r.stamp()
 		default: // the machine does not believe this node's clock, or what is reserved has moved
-			r.respond(r.stamps.Refused(), &response{reply: *o.reply})
+			r.respond(r.stamps.Rejected(), &response{reply: *o.reply})
 		}
 	})
 	if err != nil {
-		r.reject(r.stamps.Refused(), err)
+		r.reject(r.stamps.Rejected(), err)
 	}
 }
 

@@ -137,7 +137,7 @@ func (s *Server) start(sm *service.StateMachine) (err error) {
 	}
 	// Neither probes nor joined keepalives are to wait for real time.
 	s.svc, err = service.New(service.Config{Node: s.node, StateMachine: sm, Conn: s.inner, Name: nodeName, ClusterName: "coorddtest", WallClock: s.time.wall,
-		ElectionTimeoutMax: electionTimeout, Timing: service.Timing{KeepaliveJoin: 1, NATSLost: time.Hour, ProbeInterval: time.Hour}})
+		ElectionTimeoutMax: electionTimeout, Timing: service.Timing{KeepaliveWindow: 1, NATSLost: time.Hour, ProbeInterval: time.Hour}})
 	if err != nil {
 		return err
 	}
