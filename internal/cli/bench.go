@@ -15,6 +15,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/latency"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -204,7 +205,7 @@ func (c *clientFlags) bench(ctx context.Context, cl *client.Client, o benchFlags
 	}
 	if o.workload == "id" {
 		defer func() { // else it stays, which does no harm
-			_ = cl.Operator().Execute(context.WithoutCancel(ctx), "id.delete", benchSequence+"-"+clients[0].run, &coorddv1.SequenceRequest{}, &coorddv1.SequenceReply{})
+			_ = cl.Operator().Execute(context.WithoutCancel(ctx), verb.IDDelete.Name, benchSequence+"-"+clients[0].run, &coorddv1.SequenceRequest{}, &coorddv1.SequenceReply{})
 		}()
 	}
 	drive(ctx, clients, w, o.warmUp)

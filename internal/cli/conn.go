@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -232,8 +233,8 @@ func runRequest[R proto.Message](c *clientFlags, cmd *cobra.Command, ask func(co
 }
 
 // read asks for something, and fills the answer in.
-func read[R proto.Message](ctx context.Context, o *client.Operator, verb, name string, req proto.Message, response R) (R, error) {
-	return response, o.Ask(ctx, verb, name, req, response)
+func read[R proto.Message](ctx context.Context, o *client.Operator, v *verb.Spec, name string, req proto.Message, response R) (R, error) {
+	return response, o.Ask(ctx, v.Name, name, req, response)
 }
 
 // closeSoon closes a client whose sessions hold nothing that matters any more. They end by themselves where nobody answers.

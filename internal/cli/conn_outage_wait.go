@@ -13,6 +13,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/natsconn"
 	retries "github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -141,7 +142,7 @@ func retire(ctx context.Context, cl *client.Client, s *client.Session) error {
 	_ = s.Close(ctx) // stops the renewals; for an expired session it sends nothing
 	t := s.Token()
 	req := &coorddv1.SessionCloseRequest{Session: t.Session, Secret: t.Secret, Cluster: t.Cluster}
-	err := cl.Operator().Repeat(ctx, "session.close", "", req, &coorddv1.SessionCloseReply{})
+	err := cl.Operator().Repeat(ctx, verb.SessionClose.Name, "", req, &coorddv1.SessionCloseReply{})
 	if code := codeOf(err); code == coorddv1.CodeSessionExpired || code == coorddv1.CodeSessionUnknown || !isOutage(err) {
 		return nil // if the close was rejected, the session ends by itself
 	}

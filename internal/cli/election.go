@@ -16,6 +16,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/cli/supervise"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -228,7 +229,7 @@ func electionProclaimCommand(c *clientFlags) *cobra.Command {
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.ElectionProclaimReply, error) {
 			r := &coorddv1.ElectionProclaimReply{}
-			return r, o.ExecuteIn(ctx, session, "election.proclaim", args[0], &coorddv1.ElectionProclaimRequest{Fence: h.fence, Value: []byte(value)}, r)
+			return r, o.ExecuteIn(ctx, session, verb.ElectionProclaim.Name, args[0], &coorddv1.ElectionProclaimRequest{Fence: h.fence, Value: []byte(value)}, r)
 		}, func(*coorddv1.ElectionProclaimReply) error {
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "election %q: the value is %s\n", args[0], strconv.Quote(value))
 			return err
@@ -255,7 +256,7 @@ func electionResignCommand(c *clientFlags) *cobra.Command {
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockReleaseReply, error) {
 			r := &coorddv1.LockReleaseReply{}
-			return r, o.ExecuteIn(ctx, session, "election.resign", args[0], &coorddv1.LockReleaseRequest{Fence: h.fence}, r)
+			return r, o.ExecuteIn(ctx, session, verb.ElectionResign.Name, args[0], &coorddv1.LockReleaseRequest{Fence: h.fence}, r)
 		}, func(*coorddv1.LockReleaseReply) error {
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "election %q is resigned\n", args[0])
 			return err
@@ -291,7 +292,7 @@ func electionHandOverCommand(c *clientFlags) *cobra.Command {
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockHandOverReply, error) {
 			r := &coorddv1.LockHandOverReply{}
-			return r, o.ExecuteIn(ctx, session, "election.hand-over", args[0], &coorddv1.LockHandOverRequest{Fence: h.fence, To: to}, r)
+			return r, o.ExecuteIn(ctx, session, verb.ElectionHandOver.Name, args[0], &coorddv1.LockHandOverRequest{Fence: h.fence, To: to}, r)
 		}, func(r *coorddv1.LockHandOverReply) error {
 			text := fmt.Sprintf("session %d leads with fence %d", to, r.GetFence())
 			if r.GetState() == coorddv1.LockHandOverReply_ASKED {
@@ -326,17 +327,17 @@ func (h *holdFlags) addSession(cmd *cobra.Command) {
 }
 
 // checkSession demands what names the session, and reads its secret.
-func (h *holdFlags) checkSession(verb string) (s client.SessionRef, err error) {
+func (h *holdFlags) checkSession(command string) (s client.SessionRef, err error) {
 	if h.session == 0 || h.secretFile == "" {
-		return s, usagef("%s needs --session and --secret-file (`coordd session open` makes both)", verb)
+		return s, usagef("%s needs --session and --secret-file (`coordd session open` makes both)", command)
 	}
 	s = client.SessionRef{Session: h.session, Generation: h.generation}
 	s.Secret, err = readSecret(h.secretFile)
 	return s, err
 }
 
-// check demands what names a hold. or names what else a verb could be given.
-func (h *holdFlags) check(verb, or string) (client.SessionRef, error) {
+// check demands what names a hold. or names what else the command could be given.
+func (h *holdFlags) check(command, or string) (client.SessionRef, error) {
 	var missing []string
 	for _, f := range []struct {
 		flag string
@@ -347,7 +348,7 @@ func (h *holdFlags) check(verb, or string) (client.SessionRef, error) {
 		}
 	}
 	if len(missing) > 0 {
-		return client.SessionRef{}, usagef("%s needs --session, --secret-file and --fence of the hold%s (missing: %s)", verb, or, strings.Join(missing, ", "))
+		return client.SessionRef{}, usagef("%s needs --session, --secret-file and --fence of the hold%s (missing: %s)", command, or, strings.Join(missing, ", "))
 	}
-	return h.checkSession(verb)
+	return h.checkSession(command)
 }

@@ -3,7 +3,7 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // readFlags say who answers a read. The zero value asks the leader.
@@ -31,13 +31,13 @@ func (f *readFlags) check() error {
 	return nil
 }
 
-// verb is the one to send for a read of the leader's.
-func (f *readFlags) verb(leaders string) string {
+// verb returns the verb to send in place of the leader read v.
+func (f *readFlags) verb(v *verb.Spec) *verb.Spec {
 	switch {
 	case f.stale:
-		return "stale." + leaders
+		return verb.Lookup("stale." + v.Name)
 	case f.anyNode || f.minIndex != 0:
-		return subjects.AnyNode + leaders
+		return v.AtAnyNode()
 	}
-	return leaders
+	return v
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/idgen"
 )
@@ -219,7 +220,7 @@ func (c *clientFlags) drawAll(ctx context.Context, o *client.Operator, seq strin
 func (c *clientFlags) draw(ctx context.Context, o *client.Operator, seq string, count int64, purpose coorddv1.Purpose, makeIt bool) (*coorddv1.SequenceAllocReply, error) {
 	r := &coorddv1.SequenceAllocReply{}
 	req := &coorddv1.SequenceAllocRequest{Count: min(count, idgen.DefaultMaxRange), Purpose: purpose}
-	err := o.Ask(ctx, "id.alloc", seq, req, r)
+	err := o.Ask(ctx, verb.IDAlloc.Name, seq, req, r)
 	for codeOf(err) == coorddv1.CodeCountTooLarge && req.Count > 1 {
 		// A sequence may give less at once than the default; it says what it gives.
 		s, gErr := getSequence(ctx, o, seq)
@@ -229,7 +230,7 @@ func (c *clientFlags) draw(ctx context.Context, o *client.Operator, seq string, 
 		if req.Count = min(req.Count/2, s.GetSequence().GetMaxRange()); req.Count < 1 {
 			return nil, err
 		}
-		err = o.Ask(ctx, "id.alloc", seq, req, r)
+		err = o.Ask(ctx, verb.IDAlloc.Name, seq, req, r)
 	}
 	if codeOf(err) != coorddv1.CodeSeqNotFound {
 		return r, err
@@ -240,10 +241,10 @@ func (c *clientFlags) draw(ctx context.Context, o *client.Operator, seq string, 
 	case !makeIt:
 		return nil, c.explainSequence(err, seq, "")
 	}
-	if err := o.Execute(ctx, "id.create", seq, &coorddv1.SequenceCreateRequest{}, &coorddv1.SequenceReply{}); err != nil {
+	if err := o.Execute(ctx, verb.IDCreate.Name, seq, &coorddv1.SequenceCreateRequest{}, &coorddv1.SequenceReply{}); err != nil {
 		return nil, err
 	}
-	return r, o.Ask(ctx, "id.alloc", seq, req, r)
+	return r, o.Ask(ctx, verb.IDAlloc.Name, seq, req, r)
 }
 
 // noUUID7 is the error of a cluster whose version knows no UUIDs of version 7.

@@ -15,6 +15,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/idgen"
 )
@@ -177,10 +178,10 @@ func (c *clientFlags) inspect(ctx context.Context, q *idQuery, r *coorddv1.IdIns
 // originRequest returns how to ask for the origin of an ID, nil if it is not known where.
 func (q *idQuery) originRequest(r *coorddv1.IdInspectReply) func(context.Context, *client.Operator) error {
 	p := r.GetParts()
-	whose := func(verb, name string, req proto.Message) func(context.Context, *client.Operator) error {
+	whose := func(v *verb.Spec, name string, req proto.Message) func(context.Context, *client.Operator) error {
 		return func(ctx context.Context, o *client.Operator) error {
 			var response coorddv1.IdWhoseReply
-			if err := o.Ask(ctx, verb, name, req, &response); err != nil {
+			if err := o.Ask(ctx, v.Name, name, req, &response); err != nil {
 				return err
 			}
 			r.Index, r.Origin = response.GetIndex(), response.GetOrigin()
@@ -191,20 +192,20 @@ func (q *idQuery) originRequest(r *coorddv1.IdInspectReply) func(context.Context
 	case p.GetLayout() == idgen.LayoutUUID8 || p.GetLayout() == idgen.FormatUUID7:
 		return func(ctx context.Context, o *client.Operator) error {
 			var response coorddv1.IdInspectReply
-			if err := o.Ask(ctx, "id.inspect", "", &coorddv1.IdInspectRequest{Id: p.GetId(), Format: q.format}, &response); err != nil {
+			if err := o.Ask(ctx, verb.IDInspect.Name, "", &coorddv1.IdInspectRequest{Id: p.GetId(), Format: q.format}, &response); err != nil {
 				return err
 			}
 			r.Index, r.Origin, p.OwnDomain = response.GetIndex(), response.GetOrigin(), response.GetParts().GetOwnDomain()
 			return nil
 		}
 	case q.seq != "":
-		return whose("id.whose", q.seq, &coorddv1.IdWhoseRequest{Number: p.GetNumber()})
+		return whose(verb.IDWhose, q.seq, &coorddv1.IdWhoseRequest{Number: p.GetNumber()})
 	case q.pool != "":
 		t, err := time.Parse(time.RFC3339, p.GetTime())
 		if err != nil { // cannot happen: milliText wrote it
 			return func(context.Context, *client.Operator) error { return err }
 		}
-		return whose("worker.whose", q.pool, &coorddv1.WorkerWhoseRequest{Worker: p.GetWorker(), Timestamp: t.UnixMilli()})
+		return whose(verb.WorkerWhose, q.pool, &coorddv1.WorkerWhoseRequest{Worker: p.GetWorker(), Timestamp: t.UnixMilli()})
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/idgen"
 )
@@ -36,8 +37,8 @@ var timedFormats = map[string]timedFormat{
 
 // The windows of worker leases.
 const (
-	shortestWindow = time.Second
-	longestWindow  = time.Minute
+	shortestWindow = time.Duration(idgen.MinWindow)
+	longestWindow  = time.Duration(idgen.MaxWindow)
 )
 
 // span is how many milliseconds count IDs need. Leasing more would push the worker's next IDs into the future.
@@ -80,10 +81,10 @@ func leaseWorker(ctx context.Context, o *client.Operator, pool string, f *timedF
 	req := &coorddv1.WorkerAcquireRequest{Workers: f.workers, Window: durationpb.New(max(f.span(count), shortestWindow)),
 		FirstWindow: durationpb.New(f.span(count))}
 	acquire := func() error {
-		err := o.Execute(ctx, "worker.acquire", pool, req, w)
+		err := o.Execute(ctx, verb.WorkerAcquire.Name, pool, req, w)
 		if req.FirstWindow != nil && codeOf(err) == coorddv1.CodeBadRequest { // leaders up to 0.2.0 reject first_window
 			req.FirstWindow = nil
-			err = o.Execute(ctx, "worker.acquire", pool, req, w)
+			err = o.Execute(ctx, verb.WorkerAcquire.Name, pool, req, w)
 		}
 		return err
 	}
@@ -98,7 +99,7 @@ func leaseWorker(ctx context.Context, o *client.Operator, pool string, f *timedF
 		return nil, err
 	}
 	// Unanswered, the lease ends with its window.
-	_ = o.Execute(ctx, "worker.release", pool, &coorddv1.WorkerReleaseRequest{Worker: w.GetWorker(), Lease: w.GetLease()}, &coorddv1.WorkerReleaseReply{})
+	_ = o.Execute(ctx, verb.WorkerRelease.Name, pool, &coorddv1.WorkerReleaseRequest{Worker: w.GetWorker(), Lease: w.GetLease()}, &coorddv1.WorkerReleaseReply{})
 	if room := (w.GetTsHi() - w.GetTsLo()) * f.steps; room < count {
 		return nil, fmt.Errorf("pool %q leased a window for %d IDs, asked for one for %d", pool, room, count)
 	}
@@ -107,7 +108,7 @@ func leaseWorker(ctx context.Context, o *client.Operator, pool string, f *timedF
 
 // fits refuses a pool whose workers don't fit into the layout.
 func fits(ctx context.Context, o *client.Operator, pool string, f *timedFormat) error {
-	r, err := read(ctx, o, "worker.get", pool, &coorddv1.WorkerPoolRequest{}, &coorddv1.WorkerPoolReply{})
+	r, err := read(ctx, o, verb.WorkerGet, pool, &coorddv1.WorkerPoolRequest{}, &coorddv1.WorkerPoolReply{})
 	if err != nil {
 		return err
 	}

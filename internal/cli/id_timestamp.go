@@ -8,11 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
-
-// maxTimestamps is how many timestamps one request gives.
-const maxTimestamps = 1_000_000
 
 func idTimestampCommand(c *clientFlags) *cobra.Command {
 	cmd := &cobra.Command{
@@ -24,11 +22,11 @@ func idTimestampCommand(c *clientFlags) *cobra.Command {
 	var count int64
 	cmd.Flags().Int64Var(&count, "count", 1, "how many, 1 to 1,000,000")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if count < 1 || count > maxTimestamps {
-			return usagef("--count: %d is not between 1 and %d", count, maxTimestamps)
+		if count < 1 || count > verb.MaxTimestamps {
+			return usagef("--count: %d is not between 1 and %d", count, verb.MaxTimestamps)
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.TimestampReply, error) {
-			return read(ctx, o, "ts.window", "", &coorddv1.TimestampRequest{Count: uint32(count)}, &coorddv1.TimestampReply{})
+			return read(ctx, o, verb.TSWindow, "", &coorddv1.TimestampRequest{Count: uint32(count)}, &coorddv1.TimestampReply{})
 		}, func(r *coorddv1.TimestampReply) error {
 			out := bufio.NewWriter(cmd.OutOrStdout())
 			for i := range int64(r.GetCount()) {

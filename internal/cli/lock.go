@@ -15,6 +15,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -124,7 +125,7 @@ func lockGetCommand(c *clientFlags) *cobra.Command {
 				return err
 			}
 			return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockGetReply, error) {
-				return read(ctx, o, from.verb("lock.get"), args[0], &coorddv1.LockGetRequest{MinIndex: from.minIndex}, &coorddv1.LockGetReply{})
+				return read(ctx, o, from.verb(verb.LockGet), args[0], &coorddv1.LockGetRequest{MinIndex: from.minIndex}, &coorddv1.LockGetReply{})
 			}, func(r *coorddv1.LockGetReply) error {
 				reportAge(cmd, r.GetIndex(), r.GetAge())
 				return printLock(cmd, r.GetLock())
@@ -260,12 +261,12 @@ func lockResizeCommand(c *clientFlags) *cobra.Command {
 		if err := checkName("semaphore", args[0]); err != nil {
 			return err
 		}
-		if limit < 1 || limit > maxLimit {
-			return usagef("resize needs --limit, from 1 to %d", maxLimit)
+		if limit < 1 || limit > verb.MaxLimit {
+			return usagef("resize needs --limit, from 1 to %d", verb.MaxLimit)
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockResizeReply, error) {
 			r := &coorddv1.LockResizeReply{}
-			err := o.Execute(ctx, "lock.resize", args[0], &coorddv1.LockResizeRequest{Limit: limit}, r)
+			err := o.Execute(ctx, verb.LockResize.Name, args[0], &coorddv1.LockResizeRequest{Limit: limit}, r)
 			if codeOf(err) == coorddv1.CodeNotFound { // there is nothing to change
 				fmt.Fprintf(cmd.ErrOrStderr(), "coordd: nobody holds or waits for semaphore %q: it gets the limit of who asks for it next\n", args[0])
 				r.Limit, err = limit, nil
@@ -317,7 +318,7 @@ func checkName(what, name string) error {
 
 // onlyFence returns the fence of a lock's only holder.
 func onlyFence(ctx context.Context, o *client.Operator, name string) (uint64, error) {
-	r, err := read(ctx, o, "lock.get", name, &coorddv1.LockGetRequest{}, &coorddv1.LockGetReply{})
+	r, err := read(ctx, o, verb.LockGet, name, &coorddv1.LockGetRequest{}, &coorddv1.LockGetReply{})
 	switch holders := r.GetLock().GetHolders(); {
 	case err != nil:
 		return 0, err
@@ -332,7 +333,7 @@ func onlyFence(ctx context.Context, o *client.Operator, name string) (uint64, er
 
 func listLocks(from readFlags, order coorddv1.LockListRequest_Order) lister[*coorddv1.LockListReply] {
 	return func(ctx context.Context, o *client.Operator, prefix string, size uint32, token string) (*coorddv1.LockListReply, error) {
-		return read(ctx, o, from.verb("lock.list"), "", &coorddv1.LockListRequest{Prefix: prefix, PageSize: size, PageToken: token, Order: order, MinIndex: from.minIndex}, &coorddv1.LockListReply{})
+		return read(ctx, o, from.verb(verb.LockList), "", &coorddv1.LockListRequest{Prefix: prefix, PageSize: size, PageToken: token, Order: order, MinIndex: from.minIndex}, &coorddv1.LockListReply{})
 	}
 }
 

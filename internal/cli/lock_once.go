@@ -19,13 +19,8 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/cli/supervise"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
-)
-
-// What the service takes at most.
-const (
-	longestPeriod = 365 * 24 * time.Hour
-	longestKeep   = 10 * longestPeriod
 )
 
 // onceFlags make of `lock run` a job that is done once.
@@ -70,9 +65,9 @@ func (o *onceFlags) check(f *pflag.FlagSet, run *lockRunFlags) error {
 		return usagef("--timezone: the name is empty")
 	case keyed && subjects.CheckName(o.key) != nil:
 		return usagef("--once: the key %w", subjects.CheckName(o.key))
-	case periodic && (o.per < time.Second || o.per > longestPeriod || o.per%time.Second != 0):
+	case periodic && (o.per < time.Second || o.per > verb.MaxPeriod || o.per%time.Second != 0):
 		return usagef("--once-per: %v is not whole seconds between 1s and 8760h", o.per)
-	case f.Changed("once-keep") && (o.keep < max(time.Second, o.per) || o.keep > longestKeep):
+	case f.Changed("once-keep") && (o.keep < max(time.Second, o.per) || o.keep > verb.MaxKeep):
 		return usagef("--once-keep: %v is not between %v and 87600h", o.keep, max(time.Second, o.per))
 	case run.shared || run.limit != 0:
 		return usagef("a job that is done once needs an exclusive lock: with --shared or --limit several would do it side by side")
@@ -187,7 +182,7 @@ func lockMarksCommand(c *clientFlags) *cobra.Command {
 }
 
 func listMarks(ctx context.Context, o *client.Operator, prefix string, size uint32, token string) (*coorddv1.LockMarksReply, error) {
-	return read(ctx, o, "lock.marks", "", &coorddv1.LockMarksRequest{Prefix: prefix, PageSize: size, PageToken: token}, &coorddv1.LockMarksReply{})
+	return read(ctx, o, verb.LockMarks, "", &coorddv1.LockMarksRequest{Prefix: prefix, PageSize: size, PageToken: token}, &coorddv1.LockMarksReply{})
 }
 
 // markedNames are what a shell is offered.
@@ -217,7 +212,7 @@ func lockUnmarkCommand(c *clientFlags) *cobra.Command {
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockUnmarkReply, error) {
 			r := &coorddv1.LockUnmarkReply{}
-			return r, o.Execute(ctx, "lock.unmark", name, &coorddv1.LockUnmarkRequest{Key: key, All: *all}, r)
+			return r, o.Execute(ctx, verb.LockUnmark.Name, name, &coorddv1.LockUnmarkRequest{Key: key, All: *all}, r)
 		}, func(r *coorddv1.LockUnmarkReply) error {
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "marks deleted: %d\n", r.GetDeleted())
 			return err

@@ -18,6 +18,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -68,14 +69,6 @@ func (o *lockRunFlags) add(cmd *cobra.Command) {
 	f.IntVar(&o.conflictCode, "conflict-code", exitConflict, "exit code if it was not obtained")
 }
 
-// What the service takes at most.
-const (
-	maxLimit         = 1<<31 - 1
-	maxDelay         = 24 * time.Hour
-	maxOwnerBytes    = 256
-	maxMetadataBytes = 4 << 10
-)
-
 // checkOwnerAndMetadata refuses what others would see of a session or a hold, where it is longer than the service takes.
 func checkOwnerAndMetadata(owner string, metadata map[string]string) error {
 	size := 0
@@ -83,10 +76,10 @@ func checkOwnerAndMetadata(owner string, metadata map[string]string) error {
 		size += len(k) + len(v)
 	}
 	switch {
-	case len(owner) > maxOwnerBytes:
-		return usagef("--owner: it has %d bytes, at most %d are allowed", len(owner), maxOwnerBytes)
-	case size > maxMetadataBytes:
-		return usagef("--metadata: keys and values have %d bytes, at most %d are allowed", size, maxMetadataBytes)
+	case len(owner) > verb.MaxOwnerBytes:
+		return usagef("--owner: it has %d bytes, at most %d are allowed", len(owner), verb.MaxOwnerBytes)
+	case size > verb.MaxMetadataBytes:
+		return usagef("--metadata: keys and values have %d bytes, at most %d are allowed", size, verb.MaxMetadataBytes)
 	}
 	return nil
 }
@@ -96,8 +89,8 @@ func (o *lockRunFlags) check() error {
 	switch {
 	case o.limit < 0:
 		return usagef("--limit: %d is not positive", o.limit)
-	case o.limit > maxLimit:
-		return usagef("--limit: %d is more than a semaphore has, %d", o.limit, maxLimit)
+	case o.limit > verb.MaxLimit:
+		return usagef("--limit: %d is more than a semaphore has, %d", o.limit, verb.MaxLimit)
 	case o.shared && o.limit != 0:
 		return usagef("--shared is of a lock, --limit of a semaphore: not both")
 	case o.limit == 0 && o.count != 1:
@@ -108,7 +101,7 @@ func (o *lockRunFlags) check() error {
 		return usagef("--ttl: %v is not between 1s and 24h", o.ttl)
 	case o.onLost != "term" && o.onLost != "ignore":
 		return usagef("--on-lost: %q is neither term nor ignore", o.onLost)
-	case o.delay < 0 || o.delay > maxDelay:
+	case o.delay < 0 || o.delay > verb.MaxDelay:
 		return usagef("--delay: %v is not between 0s and 24h", o.delay)
 	case o.maxHold < 0:
 		return usagef("--max-hold: %v is negative", o.maxHold)

@@ -11,6 +11,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -102,7 +103,7 @@ func lockWhyCommand(c *clientFlags) *cobra.Command {
 				return err
 			}
 			return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockWhyReply, error) {
-				return read(ctx, o, "lock.why", args[0], &coorddv1.LockWhyRequest{}, &coorddv1.LockWhyReply{})
+				return read(ctx, o, verb.LockWhy, args[0], &coorddv1.LockWhyRequest{}, &coorddv1.LockWhyReply{})
 			}, func(r *coorddv1.LockWhyReply) error {
 				out := cmd.OutOrStdout()
 				for _, s := range r.GetExplanation() {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -52,7 +53,7 @@ func seqCreateCommand(c *clientFlags) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return runRequest(c, cmd, changeSequence("id.create", args[0], req), printSequence(cmd))
+		return runRequest(c, cmd, changeSequence(verb.IDCreate, args[0], req), printSequence(cmd))
 	}
 	return cmd
 }
@@ -112,17 +113,17 @@ func (o *seqFlags) request(given func(flag string) bool) (*coorddv1.SequenceCrea
 }
 
 // changeSequence has a sequence changed.
-func changeSequence(verb, name string, req proto.Message) func(context.Context, *client.Operator) (*coorddv1.SequenceReply, error) {
+func changeSequence(v *verb.Spec, name string, req proto.Message) func(context.Context, *client.Operator) (*coorddv1.SequenceReply, error) {
 	return func(ctx context.Context, o *client.Operator) (*coorddv1.SequenceReply, error) {
 		r := &coorddv1.SequenceReply{}
-		return r, o.Execute(ctx, verb, name, req, r)
+		return r, o.Execute(ctx, v.Name, name, req, r)
 	}
 }
 
 // changeAndWarn advances or deletes a sequence, and warns that the change does not reach cached ranges. The warning goes to
 // standard error, so that standard output stays a table or a document.
-func changeAndWarn(c *clientFlags, cmd *cobra.Command, verb, name string, req proto.Message, show func(*coorddv1.SequenceReply) error) error {
-	if err := runRequest(c, cmd, changeSequence(verb, name, req), show); err != nil {
+func changeAndWarn(c *clientFlags, cmd *cobra.Command, v *verb.Spec, name string, req proto.Message, show func(*coorddv1.SequenceReply) error) error {
+	if err := runRequest(c, cmd, changeSequence(v, name, req), show); err != nil {
 		return err
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "coordd: running clients keep their cached ranges of sequence %q and continue to issue numbers from them; restart the clients to discard the ranges\n", name)
@@ -163,7 +164,7 @@ func seqGetCommand(c *clientFlags, parent string) *cobra.Command {
 				return err
 			}
 			return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SequenceReply, error) {
-				return read(ctx, o, from.verb("id.get"), args[0], &coorddv1.SequenceRequest{MinIndex: from.minIndex}, &coorddv1.SequenceReply{})
+				return read(ctx, o, from.verb(verb.IDGet), args[0], &coorddv1.SequenceRequest{MinIndex: from.minIndex}, &coorddv1.SequenceReply{})
 			}, printSequence(cmd))
 		},
 	}
@@ -191,11 +192,11 @@ func seqListCommand(c *clientFlags) *cobra.Command {
 }
 
 func getSequence(ctx context.Context, o *client.Operator, name string) (*coorddv1.SequenceReply, error) {
-	return read(ctx, o, "id.get", name, &coorddv1.SequenceRequest{}, &coorddv1.SequenceReply{})
+	return read(ctx, o, verb.IDGet, name, &coorddv1.SequenceRequest{}, &coorddv1.SequenceReply{})
 }
 
 func listSequences(ctx context.Context, o *client.Operator, prefix string, size uint32, token string) (*coorddv1.SequenceListReply, error) {
-	return read(ctx, o, "id.list", "", &coorddv1.SequenceListRequest{Prefix: prefix, PageSize: size, PageToken: token}, &coorddv1.SequenceListReply{})
+	return read(ctx, o, verb.IDList, "", &coorddv1.SequenceListRequest{Prefix: prefix, PageSize: size, PageToken: token}, &coorddv1.SequenceListReply{})
 }
 
 // sequenceNames are what a shell is offered.
@@ -223,7 +224,7 @@ func seqAdvanceCommand(c *clientFlags) *cobra.Command {
 		if !cmd.Flags().Changed("to") {
 			return usagef("advance needs --to, the next number that the sequence gives")
 		}
-		return changeAndWarn(c, cmd, "id.advance", args[0], &coorddv1.SequenceAdvanceRequest{To: to}, printSequence(cmd))
+		return changeAndWarn(c, cmd, verb.IDAdvance, args[0], &coorddv1.SequenceAdvanceRequest{To: to}, printSequence(cmd))
 	}
 	return cmd
 }
@@ -240,7 +241,7 @@ func seqDeleteCommand(c *clientFlags) *cobra.Command {
 			if err := checkName("sequence", args[0]); err != nil {
 				return err
 			}
-			return changeAndWarn(c, cmd, "id.delete", args[0], &coorddv1.SequenceRequest{}, func(*coorddv1.SequenceReply) error {
+			return changeAndWarn(c, cmd, verb.IDDelete, args[0], &coorddv1.SequenceRequest{}, func(*coorddv1.SequenceReply) error {
 				_, err := fmt.Fprintf(cmd.OutOrStdout(), "sequence %q is deleted\n", args[0])
 				return err
 			})

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -78,7 +79,7 @@ func seqConfirmCommand(c *clientFlags) *cobra.Command {
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SequenceConfirmReply, error) {
 			r := &coorddv1.SequenceConfirmReply{}
-			return r, o.ExecuteIn(ctx, session, "id.confirm", args[0], &coorddv1.SequenceConfirmRequest{Number: number, Fence: h.fence, GiveBack: release}, r)
+			return r, o.ExecuteIn(ctx, session, verb.IDConfirm.Name, args[0], &coorddv1.SequenceConfirmRequest{Number: number, Fence: h.fence, GiveBack: release}, r)
 		}, func(r *coorddv1.SequenceConfirmReply) error {
 			text := strings.ToLower(strings.ReplaceAll(r.GetState().String(), "_", " "))
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "number %d of sequence %q is %s\n", number, args[0], text)

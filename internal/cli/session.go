@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -94,7 +95,7 @@ func sessionOpenCommand(c *clientFlags) *cobra.Command {
 			if err := writeSecret(secretFile, req.Secret); err != nil {
 				return nil, err
 			}
-			r, err := read(ctx, o, "session.open", "", req, &coorddv1.SessionOpenReply{})
+			r, err := read(ctx, o, verb.SessionOpen, "", req, &coorddv1.SessionOpenReply{})
 			if err != nil {
 				removeSecret(secretFile)
 			}
@@ -135,9 +136,9 @@ func sessionCloseCommand(c *clientFlags) *cobra.Command {
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SessionCloseReply, error) {
 			// Without a seq no request of its owner is in the way.
 			req := &coorddv1.SessionCloseRequest{Session: id, Secret: secret, Generation: generation}
-			r, err := read(ctx, o, "session.close", "", req, &coorddv1.SessionCloseReply{})
+			r, err := read(ctx, o, verb.SessionClose, "", req, &coorddv1.SessionCloseReply{})
 			if codeOf(err) == coorddv1.CodeOutcomeUnknown { // a new request reveals whether the session has ended
-				r, err = read(ctx, o, "session.close", "", req, r)
+				r, err = read(ctx, o, verb.SessionClose, "", req, r)
 			}
 			if ended = codeOf(err) == coorddv1.CodeSessionExpired; ended {
 				err = nil // its answer may have been lost, or its time was over: the same for whoever wants it closed
@@ -167,7 +168,7 @@ func sessionNumbers(ctx context.Context, o *client.Operator, typed string) (numb
 }
 
 func listSessions(ctx context.Context, o *client.Operator, owner string, size uint32, token string) (*coorddv1.SessionListReply, error) {
-	return read(ctx, o, "session.list", "", &coorddv1.SessionListRequest{Owner: owner, PageSize: size, PageToken: token}, &coorddv1.SessionListReply{})
+	return read(ctx, o, verb.SessionList, "", &coorddv1.SessionListRequest{Owner: owner, PageSize: size, PageToken: token}, &coorddv1.SessionListReply{})
 }
 
 // cliOwner is who holds what this process takes, as others see it.

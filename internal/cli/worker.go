@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -56,7 +57,7 @@ func workerListCommand(c *clientFlags) *cobra.Command {
 }
 
 func listPools(ctx context.Context, o *client.Operator, prefix string, size uint32, token string) (*coorddv1.WorkerPoolListReply, error) {
-	return read(ctx, o, "worker.list", "", &coorddv1.WorkerPoolListRequest{Prefix: prefix, PageSize: size, PageToken: token}, &coorddv1.WorkerPoolListReply{})
+	return read(ctx, o, verb.WorkerList, "", &coorddv1.WorkerPoolListRequest{Prefix: prefix, PageSize: size, PageToken: token}, &coorddv1.WorkerPoolListReply{})
 }
 
 // poolNames are what a shell is offered.
@@ -76,7 +77,7 @@ func workerGetCommand(c *clientFlags) *cobra.Command {
 				return err
 			}
 			return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.WorkerPoolReply, error) {
-				return read(ctx, o, "worker.get", args[0], &coorddv1.WorkerPoolRequest{}, &coorddv1.WorkerPoolReply{})
+				return read(ctx, o, verb.WorkerGet, args[0], &coorddv1.WorkerPoolRequest{}, &coorddv1.WorkerPoolReply{})
 			}, func(r *coorddv1.WorkerPoolReply) error { return printPool(cmd, r.GetPool()) })
 		},
 	}

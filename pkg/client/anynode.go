@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // For about so long reads go to the leader: after a node did not answer one, and after NATS did not permit one, which its server logs.
@@ -49,7 +48,7 @@ func (r *Reader) LockInfo(ctx context.Context, name string) (LockInfo, error) {
 
 // ListLocks tells locks as [Client.ListLocks] does.
 func (r *Reader) ListLocks(ctx context.Context, prefix string) iter.Seq2[LockInfo, error] {
-	return r.c.listLocks(ctx, r.cfg, "lock.list", prefix)
+	return r.c.listLocks(ctx, r.cfg, verb.LockList, prefix)
 }
 
 // Sequence returns the state of a sequence.
@@ -58,24 +57,30 @@ func (r *Reader) Sequence(ctx context.Context, name string) (*coorddv1.Sequence,
 		return nil, err
 	}
 	var rep coorddv1.SequenceReply
-	if _, err := r.c.ask(ctx, r.cfg, "id.get", name, &coorddv1.SequenceRequest{Cluster: r.c.clusterID(), MinIndex: r.cfg.minIndex}, &rep); err != nil {
+	if _, err := r.c.ask(ctx, r.cfg, verb.IDGet, name, &coorddv1.SequenceRequest{Cluster: r.c.clusterID(), MinIndex: r.cfg.minIndex}, &rep); err != nil {
 		return nil, fmt.Errorf("sequence %q: %w", name, err)
 	}
 	return rep.GetSequence(), nil
 }
 
-// atAnyNode reports whether a verb is to be asked of any node, and what the leader calls it.
-func (c *config) atAnyNode(verb string) (leaders string, ok bool) {
-	leaders, asked := strings.CutPrefix(verb, subjects.AnyNode)
-	return leaders, (asked || c.followerReads) && (leaders == "lock.get" || leaders == "lock.list" || leaders == "id.get")
+// atAnyNode returns the any-node verb to send in place of v, or nil if v goes to the leader.
+func (c *config) atAnyNode(v *verb.Spec) *verb.Spec {
+	switch {
+	case v.Scope == verb.AnyNode:
+		return v
+	case c.followerReads:
+		return v.AtAnyNode()
+	}
+	return nil
 }
 
-// readAnywhere asks any node once, and then the leader. It returns when the call began.
-func (c *Client) readAnywhere(ctx context.Context, cfg *config, verb, name string, req, rep proto.Message) (instant, error) {
+// readAnywhere sends the any-node verb v once, then falls back to the leader. It returns the
+// time at which the call began.
+func (c *Client) readAnywhere(ctx context.Context, cfg *config, v *verb.Spec, name string, req, rep proto.Message) (instant, error) {
 	w, began := c.wire, c.clock.Now()
 	if until := w.detour.Load(); ctx.Err() == nil && (until == 0 || int64(began.Mono) >= until) {
 		patience := min(firstTry+2*time.Duration(w.failover.usual.Load()), cfg.timeout/2)
-		detour, err := w.askOnce(ctx, cfg.subject(subjects.AnyNode+verb, name), patience, req, rep)
+		detour, err := w.askOnce(ctx, cfg.subject(v, name), patience, req, rep)
 		if detour == 0 {
 			return began, err
 		}
@@ -83,7 +88,7 @@ func (c *Client) readAnywhere(ctx context.Context, cfg *config, verb, name strin
 		w.detour.Store(int64(c.clock.Now().Mono + jitter(detour)))
 	}
 	req, atLeast := withoutMinIndex(req)
-	q := question{subject: cfg.subject(verb, name), limit: max(cfg.timeout-(c.clock.Now().Mono-began.Mono), cfg.timeout/2), stays: true}
+	q := question{subject: cfg.subject(v.Base, name), limit: max(cfg.timeout-(c.clock.Now().Mono-began.Mono), cfg.timeout/2), stays: true}
 	if _, err := c.put(ctx, q, req, rep); err != nil {
 		return began, err
 	}

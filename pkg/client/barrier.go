@@ -8,6 +8,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // Barrier is where several parties wait for each other.
@@ -29,7 +30,7 @@ func (b *Barrier) Wait(ctx context.Context) error {
 	if b.n < 1 {
 		return localError(coorddv1.CodeBadRequest, "barrier %q for %d parties: it must be at least 1", b.name, b.n)
 	}
-	return pass(ctx, b.by, &want{noun: "barrier", verb: "barrier.wait", Want: session.Want{Name: b.name}, arrival: true, request: func([]uint64) proto.Message {
+	return pass(ctx, b.by, &want{noun: "barrier", verb: verb.BarrierWait, Want: session.Want{Name: b.name}, arrival: true, request: func([]uint64) proto.Message {
 		return &coorddv1.BarrierWaitRequest{Parties: uint64(b.n)}
 	}})
 }
@@ -58,7 +59,7 @@ func (l *Latch) Set(ctx context.Context, n int) error {
 	if n < 0 {
 		return localError(coorddv1.CodeBadRequest, "count %d of latch %q is negative", n, l.name)
 	}
-	return l.change(ctx, "latch.set", &coorddv1.LatchSetRequest{Count: uint64(n)})
+	return l.change(ctx, verb.LatchSet, &coorddv1.LatchSetRequest{Count: uint64(n)})
 }
 
 // CountDown takes n from the count, but not below 0. At 0 all pass who wait, or will.
@@ -66,25 +67,25 @@ func (l *Latch) CountDown(ctx context.Context, n int) error {
 	if n < 1 {
 		return localError(coorddv1.CodeBadRequest, "count latch %q down by %d: it must be at least 1", l.name, n)
 	}
-	return l.change(ctx, "latch.count-down", &coorddv1.LatchCountDownRequest{N: uint64(n)})
+	return l.change(ctx, verb.LatchCountDown, &coorddv1.LatchCountDownRequest{N: uint64(n)})
 }
 
 // Wait waits until the latch is open. If nobody has set it yet it waits for that too.
 // It outlasts outages as [Client.Lock] does.
 func (l *Latch) Wait(ctx context.Context) error {
-	return pass(ctx, l.by, &want{noun: "latch", verb: "latch.wait", Want: session.Want{Name: l.name}, request: func([]uint64) proto.Message {
+	return pass(ctx, l.by, &want{noun: "latch", verb: verb.LatchWait, Want: session.Want{Name: l.name}, request: func([]uint64) proto.Message {
 		return &coorddv1.LatchWaitRequest{}
 	}})
 }
 
-func (l *Latch) change(ctx context.Context, verb string, req proto.Message) error {
+func (l *Latch) change(ctx context.Context, v *verb.Spec, req proto.Message) error {
 	w := &want{noun: "latch", Want: session.Want{Name: l.name}}
 	if err := checkName(w.noun, w.Name); err != nil {
 		return err
 	}
 	return l.by.through(ctx, w, func(s *Session) (bool, error) {
 		var rep coorddv1.LatchReply
-		if err := s.execute(ctx, verb, l.name, req, &rep); err != nil {
+		if err := s.execute(ctx, v, l.name, req, &rep); err != nil {
 			return isUnknown(err), fmt.Errorf("%v: %w", w, err)
 		}
 		return false, nil

@@ -14,6 +14,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/session"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // together has n goroutines lock and unlock a name of their own.
@@ -55,7 +56,7 @@ func TestConcurrentCallsShareMessages(t *testing.T) {
 			for _, c := range b.GetCommands() {
 				seqs[c.GetSeq()] = true
 			}
-			if len(b.GetCommands()) > batchCommands || len(m.Body) > batchBytes+4096 {
+			if len(b.GetCommands()) > verb.MaxBatchCommands || len(m.Body) > batchBytes+4096 {
 				t.Errorf("a batch of %d commands, %d bytes", len(b.GetCommands()), len(m.Body))
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -25,11 +26,12 @@ const (
 // call is one command of a session, from the moment it is asked for until it is answered. Fields below done
 // are guarded by the session's mutex until done is closed.
 type call struct {
-	verb, name string
-	raw        []byte  // the request without its envelope
-	ticket     *ticket // of an acquire
-	answered   func()  // called once after done is closed; nil: nothing
-	done       chan struct{}
+	verb     *verb.Spec
+	name     string
+	raw      []byte  // the request without its envelope
+	ticket   *ticket // of an acquire
+	answered func()  // called once after done is closed; nil: nothing
+	done     chan struct{}
 
 	seq       uint64 // 0: not sent yet
 	delivered int    // tries that the service may have executed
@@ -42,12 +44,12 @@ type call struct {
 	err       error
 }
 
-func newCall(verb, name string, req proto.Message) (*call, error) {
+func newCall(v *verb.Spec, name string, req proto.Message) (*call, error) {
 	raw, err := proto.Marshal(req)
 	if err != nil {
-		return nil, fmt.Errorf("encode %s: %w", verb, err)
+		return nil, fmt.Errorf("encode %s: %w", v, err)
 	}
-	return &call{verb: verb, name: name, raw: raw, done: make(chan struct{})}, nil
+	return &call{verb: v, name: name, raw: raw, done: make(chan struct{})}, nil
 }
 
 // finish ends the call with an answer or an error; only the first one counts. The session's mutex must not be
@@ -83,8 +85,8 @@ func (s *Session) submit(calls ...*call) {
 }
 
 // execute has a command executed and reads its answer into rep.
-func (s *Session) execute(ctx context.Context, verb, name string, req, rep proto.Message) error {
-	c, err := newCall(verb, name, req)
+func (s *Session) execute(ctx context.Context, v *verb.Spec, name string, req, rep proto.Message) error {
+	c, err := newCall(v, name, req)
 	if err != nil {
 		return err
 	}
@@ -94,7 +96,7 @@ func (s *Session) execute(ctx context.Context, verb, name string, req, rep proto
 		return err
 	}
 	if err := unmarshal(c.reply, rep); err != nil {
-		return fmt.Errorf("the answer to %s can't be read: %w", verb, err)
+		return fmt.Errorf("the answer to %s can't be read: %w", v, err)
 	}
 	return nil
 }
@@ -183,7 +185,7 @@ func (s *Session) batch(calls []*call) ([]byte, error) {
 		Cluster: s.c.clusterID(), EventsSeen: s.core.EventsSeen, Commands: make([]*coorddv1.BatchCommand, len(calls))}
 	s.mu.Unlock()
 	for i, c := range calls {
-		req.Commands[i] = &coorddv1.BatchCommand{Seq: c.seq, Verb: c.verb, Name: c.name, Raw: c.raw}
+		req.Commands[i] = &coorddv1.BatchCommand{Seq: c.seq, Verb: c.verb.Name, Name: c.name, Raw: c.raw}
 	}
 	buf, err := proto.Marshal(req)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // withdrawWait is how long a caller whose context ended is kept, so that it can be told that it surely holds
@@ -94,7 +95,7 @@ func withoutUnknown(told, why error) error {
 // cancelTicket ends the wait of a ticket and gives back what it may have got, until it is known. Then it calls
 // confirmed, once.
 func (s *Session) cancelTicket(t *ticket, confirmed func()) {
-	c, err := newCall("lock.cancel", t.Place(), &coorddv1.LockCancelRequest{Ticket: t.Seq})
+	c, err := newCall(verb.LockCancel, t.Place(), &coorddv1.LockCancelRequest{Ticket: t.Seq})
 	if err != nil { // cannot happen: one number
 		return
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -265,11 +266,11 @@ func (c *Client) openDefault(o *opening) {
 
 // ask sends a request that belongs to no session's sequence of commands, and reads its answer into rep. It
 // returns when the message was sent that was answered.
-func (c *Client) ask(ctx context.Context, cfg config, verb, name string, req, rep proto.Message) (instant, error) {
-	if verb, ok := cfg.atAnyNode(verb); ok {
-		return c.readAnywhere(ctx, &cfg, verb, name, req, rep)
+func (c *Client) ask(ctx context.Context, cfg config, v *verb.Spec, name string, req, rep proto.Message) (instant, error) {
+	if v := cfg.atAnyNode(v); v != nil {
+		return c.readAnywhere(ctx, &cfg, v, name, req, rep)
 	}
-	return c.put(ctx, question{subject: cfg.subject(verb, name), limit: cfg.timeout}, req, rep)
+	return c.put(ctx, question{subject: cfg.subject(v, name), limit: cfg.timeout}, req, rep)
 }
 
 // question is how such a request is asked.

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // DenseSequence is a sequence without gaps, for invoice numbers and the like. A number is reserved, used, and then
@@ -85,7 +86,7 @@ func (q *DenseSequence) wrap(what string, err error) error {
 }
 
 func (q *DenseSequence) reserve(ctx context.Context, s *Session) (*Reservation, error) {
-	c, err := newCall("id.reserve", q.name, &coorddv1.SequenceReserveRequest{})
+	c, err := newCall(verb.IDReserve, q.name, &coorddv1.SequenceReserveRequest{})
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +159,7 @@ func (r *Reservation) send(giveBack bool) (*call, error) {
 	default:
 		return nil, localError(coorddv1.CodeBadRequest, "it is given back, or about to be")
 	}
-	c, err := newCall("id.confirm", r.q.name, &coorddv1.SequenceConfirmRequest{Number: r.number, Fence: r.fence, GiveBack: giveBack})
+	c, err := newCall(verb.IDConfirm, r.q.name, &coorddv1.SequenceConfirmRequest{Number: r.number, Fence: r.fence, GiveBack: giveBack})
 	if err != nil {
 		return nil, err
 	}

@@ -2,13 +2,12 @@ package client
 
 import (
 	"errors"
-	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // effect classifies a request by what an unanswered attempt may have done.
@@ -22,20 +21,17 @@ const (
 	unsequenced               // any other command: a retry may be rejected because of an earlier attempt
 )
 
-// readActions are the last tokens of the verbs that change nothing.
-var readActions = []string{"get", "list", "why", "changes", "once", "marks", "observe", "inspect", "whose", "window", "state", "save"}
-
-func effectOf(verb string, req proto.Message) effect {
-	if slices.Contains(readActions, verb[strings.LastIndexByte(verb, '.')+1:]) {
+func effectOf(v *verb.Spec, req proto.Message) effect {
+	if v.NoEffect() {
 		return noEffect
 	}
 	if m, ok := req.(interface{ GetSeq() uint64 }); ok && m.GetSeq() != 0 {
 		return sequenced
 	}
-	switch verb {
-	case "session.keepalive":
+	switch {
+	case v == verb.SessionKeepalive:
 		return renewing
-	case "id.alloc", "id.next":
+	case v.Session == verb.Optional:
 		return drawing
 	}
 	return unsequenced

@@ -113,8 +113,16 @@ func TestEffectMatchesSubjectTable(t *testing.T) {
 		if !ok || s.Kind != verbtable.SubjectCommand && s.Kind != verbtable.SubjectRead || verb == "ts.window" {
 			continue
 		}
-		if got := effectOf(verb, nil); (got == noEffect) != (s.Kind == verbtable.SubjectRead) {
+		if got := effectOf(lookupVerb(verb), nil); (got == noEffect) != (s.Kind == verbtable.SubjectRead) {
 			t.Errorf("%s has effect %d", verb, got)
+		}
+	}
+}
+
+func TestEffectOfUnknownVerbs(t *testing.T) {
+	for name, want := range map[string]effect{"queue.get": noEffect, "list": noEffect, "queue.push": unsequenced, "queue.next": unsequenced, "": unsequenced} {
+		if v := lookupVerb(name); v.Name != name || effectOf(v, nil) != want {
+			t.Errorf("%q: got verb %q with effect %d, want effect %d", name, v, effectOf(v, nil), want)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // Election is a lock with a value: whoever holds it leads, and the value is what others should know of the leader, an
@@ -50,7 +51,7 @@ func (e *Election) Campaign(ctx context.Context, value []byte, opts ...LockOptio
 		return nil, localError(coorddv1.CodeBadRequest, "election %q: a leadership can't be entered twice", e.name)
 	}
 	value = slices.Clone(value)
-	t, err := obtain(ctx, e.by, &want{noun: "election", verb: "election.campaign", Want: session.Want{Name: e.name}, options: &o, request: func(holding []uint64) proto.Message {
+	t, err := obtain(ctx, e.by, &want{noun: "election", verb: verb.ElectionCampaign, Want: session.Want{Name: e.name}, options: &o, request: func(holding []uint64) proto.Message {
 		return &coorddv1.ElectionCampaignRequest{Value: value, Wait: o.waiting(), Delay: duration(o.delay), MaxHold: duration(o.maxHold),
 			Metadata: o.metadata, Holding: holding}
 	}})
@@ -72,7 +73,7 @@ func (e *Election) leader(ctx context.Context) (Leader, position, error) {
 	}
 	c, cfg := e.by.home()
 	var rep coorddv1.ElectionObserveReply
-	if _, err := c.ask(ctx, cfg, "election.observe", e.name, &coorddv1.ElectionObserveRequest{Cluster: c.clusterID()}, &rep); err != nil {
+	if _, err := c.ask(ctx, cfg, verb.ElectionObserve, e.name, &coorddv1.ElectionObserveRequest{Cluster: c.clusterID()}, &rep); err != nil {
 		return Leader{}, position{}, fmt.Errorf("election %q: %w", e.name, err)
 	}
 	at := position{index: rep.GetIndex(), whole: true}
@@ -91,7 +92,7 @@ func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 	if err := l.Valid(); err != nil {
 		return fmt.Errorf("proclaim in election %q: %w", l.Name(), err)
 	}
-	err := l.s.execute(ctx, "election.proclaim", l.Name(), &coorddv1.ElectionProclaimRequest{Fence: l.Fence(), Value: value}, &coorddv1.ElectionProclaimReply{})
+	err := l.s.execute(ctx, verb.ElectionProclaim, l.Name(), &coorddv1.ElectionProclaimRequest{Fence: l.Fence(), Value: value}, &coorddv1.ElectionProclaimReply{})
 	if err != nil {
 		return fmt.Errorf("proclaim in election %q: %w", l.Name(), err)
 	}
@@ -118,7 +119,7 @@ func (l *Leadership) HandOver(ctx context.Context, session string) error {
 	if err := l.Valid(); err != nil {
 		return fail(err)
 	}
-	c, err := newCall("election.hand-over", l.Name(), &coorddv1.LockHandOverRequest{Fence: l.Fence(), To: to})
+	c, err := newCall(verb.ElectionHandOver, l.Name(), &coorddv1.LockHandOverRequest{Fence: l.Fence(), To: to})
 	if err != nil {
 		return fail(err)
 	}
@@ -156,7 +157,7 @@ func (l *Leadership) HandOver(ctx context.Context, session string) error {
 // waits returns an error if it is known that a session does not wait for a lock.
 func (s *Session) waits(ctx context.Context, name string, session uint64) error {
 	var rep coorddv1.LockGetReply
-	if _, err := s.c.ask(ctx, s.cfg, "lock.get", name, &coorddv1.LockGetRequest{Cluster: s.c.clusterID()}, &rep); err != nil {
+	if _, err := s.c.ask(ctx, s.cfg, verb.LockGet, name, &coorddv1.LockGetRequest{Cluster: s.c.clusterID()}, &rep); err != nil {
 		return err
 	}
 	l := rep.GetLock()
@@ -179,7 +180,7 @@ func (e *Election) AskHandOver(ctx context.Context) error {
 		return fmt.Errorf("%v: %w", w, localError(coorddv1.CodeNotFound, "nobody leads who could be asked"))
 	}
 	return e.by.through(ctx, w, func(s *Session) (bool, error) {
-		err := s.execute(ctx, "election.hand-over", e.name, &coorddv1.LockHandOverRequest{Fence: now.Fence, To: s.id}, &coorddv1.LockHandOverReply{})
+		err := s.execute(ctx, verb.ElectionHandOver, e.name, &coorddv1.LockHandOverRequest{Fence: now.Fence, To: s.id}, &coorddv1.LockHandOverReply{})
 		if err != nil {
 			return true, fmt.Errorf("%v: ask for it: %w", w, err)
 		}

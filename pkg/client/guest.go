@@ -12,6 +12,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // guestAttempts bounds how many seqs ExecuteIn tries for one command.
@@ -27,14 +28,14 @@ type SessionRef struct {
 // ReleaseIn releases a lock that another process's session holds with that fence. The session stays open.
 func (o *Operator) ReleaseIn(ctx context.Context, in SessionRef, name string, fence uint64) (*coorddv1.LockReleaseReply, error) {
 	r := &coorddv1.LockReleaseReply{}
-	return r, o.ExecuteIn(ctx, in, "lock.release", name, &coorddv1.LockReleaseRequest{Fence: fence}, r)
+	return r, o.ExecuteIn(ctx, in, verb.LockRelease.Name, name, &coorddv1.LockReleaseRequest{Fence: fence}, r)
 }
 
 // ReserveIn reserves the next number of a dense sequence for a session that another process uses at
 // the same time.
 func (o *Operator) ReserveIn(ctx context.Context, in SessionRef, sequence string) (*coorddv1.SequenceReserveReply, error) {
 	r := &coorddv1.SequenceReserveReply{}
-	return r, o.ExecuteIn(ctx, in, "id.reserve", sequence, &coorddv1.SequenceReserveRequest{}, r)
+	return r, o.ExecuteIn(ctx, in, verb.IDReserve.Name, sequence, &coorddv1.SequenceReserveRequest{}, r)
 }
 
 // ExecuteIn executes a command exactly once in a session that another process uses at the same
@@ -44,14 +45,14 @@ func (o *Operator) ReserveIn(ctx context.Context, in SessionRef, sequence string
 // may call ExecuteIn concurrently. While a member runs release 0.2.0 or earlier, the command uses
 // one of the owner's seqs instead, and a session accepts only a few hundred such commands.
 func (o *Operator) ExecuteIn(ctx context.Context, in SessionRef, verb, name string, req, answer proto.Message) error {
-	g := &guest{o: o, in: in, verb: verb, name: name, req: req, answer: answer}
+	g := &guest{o: o, in: in, verb: lookupVerb(verb), name: name, req: req, answer: answer}
 	for range guestAttempts {
-		err := g.send(ctx, session.GuestSeq, noEffect, verb, req, answer) // always rejected
+		err := g.send(ctx, session.GuestSeq, noEffect, g.verb, req, answer) // always rejected
 		switch seq := seqIn(err); {
 		case seq == 0:
 			return err
 		case seq > session.GuestSeq && codeOf(err) == coorddv1.CodeWindowFull:
-			err = g.send(ctx, seq, sequenced, verb, req, answer)
+			err = g.send(ctx, seq, sequenced, g.verb, req, answer)
 		default:
 			err = g.borrow(ctx, seq)
 		}
@@ -66,24 +67,25 @@ func (o *Operator) ExecuteIn(ctx context.Context, in SessionRef, verb, name stri
 type guest struct {
 	o           *Operator
 	in          SessionRef
-	verb, name  string
+	verb        *verb.Spec
+	name        string
 	req, answer proto.Message
 }
 
 // send sends a request under a seq. An ack of 1 leaves the owner's window where it is.
-func (g *guest) send(ctx context.Context, seq uint64, e effect, verb string, req, answer proto.Message) error {
+func (g *guest) send(ctx context.Context, seq uint64, e effect, v *verb.Spec, req, answer proto.Message) error {
 	raw, err := proto.Marshal(req)
 	if err != nil {
-		return fmt.Errorf("encode %s: %w", verb, err)
+		return fmt.Errorf("encode %s: %w", v, err)
 	}
 	// The envelope has the same field numbers in every command, and concatenation merges messages.
 	envelope, err := proto.Marshal(&coorddv1.LockReleaseRequest{Session: g.in.Session, Secret: g.in.Secret, Generation: g.in.Generation, Seq: seq, Ack: 1})
 	if err != nil {
-		return fmt.Errorf("encode %s: %w", verb, err)
+		return fmt.Errorf("encode %s: %w", v, err)
 	}
-	q := question{subject: g.o.cfg.subject(verb, g.name), body: append(raw, envelope...), final: coorddv1.CodeWindowFull, effect: e}
-	if verb != g.verb {
-		q.subject = g.o.cfg.subject(verb, g.anyName())
+	q := question{subject: g.o.cfg.subject(v, g.name), body: append(raw, envelope...), final: coorddv1.CodeWindowFull, effect: e}
+	if v != g.verb {
+		q.subject = g.o.cfg.subject(v, g.anyName())
 	}
 	return g.o.put(ctx, q, nil, answer)
 }
@@ -112,7 +114,7 @@ func (g *guest) borrow(ctx context.Context, floor uint64) error {
 	}
 	const half = session.WindowSize / 2
 	seq := floor + half + rand.Uint64N(half)
-	if g.verb != "election.proclaim" {
+	if g.verb != verb.ElectionProclaim {
 		if err := g.claim(ctx, seq); err != nil {
 			return err
 		}
@@ -129,13 +131,13 @@ func (g *guest) borrow(ctx context.Context, floor uint64) error {
 
 // index returns the current log index, by a read that the permissions for the command include.
 func (g *guest) index(ctx context.Context) (uint64, error) {
-	if !strings.HasPrefix(g.verb, "id.") {
+	if !g.onSequence() {
 		var r coorddv1.LockGetReply
-		err := g.o.Ask(ctx, "lock.get", g.anyName(), &coorddv1.LockGetRequest{}, &r)
+		err := g.o.Ask(ctx, verb.LockGet.Name, g.anyName(), &coorddv1.LockGetRequest{}, &r)
 		return r.GetIndex(), err
 	}
 	var r coorddv1.SequenceReply
-	err := g.o.Ask(ctx, "id.get", g.name, &coorddv1.SequenceRequest{}, &r)
+	err := g.o.Ask(ctx, verb.IDGet.Name, g.name, &coorddv1.SequenceRequest{}, &r)
 	if codeOf(err) == coorddv1.CodeSeqNotFound { // the command creates the sequence, or fails too
 		return 0, nil
 	}
@@ -145,16 +147,19 @@ func (g *guest) index(ctx context.Context) (uint64, error) {
 // claim occupies seq with a unique command that has no effect. Only the caller that succeeds uses seq+1.
 func (g *guest) claim(ctx context.Context, seq uint64) (err error) {
 	fence := rand.Uint64() | 1<<63 // real fences are below 2^63
-	if strings.HasPrefix(g.verb, "id.") {
-		err = g.send(ctx, seq, noEffect, "id.confirm", &coorddv1.SequenceConfirmRequest{Fence: fence, GiveBack: true}, &coorddv1.SequenceConfirmReply{})
+	if g.onSequence() {
+		err = g.send(ctx, seq, noEffect, verb.IDConfirm, &coorddv1.SequenceConfirmRequest{Fence: fence, GiveBack: true}, &coorddv1.SequenceConfirmReply{})
 	} else {
-		err = g.send(ctx, seq, noEffect, "lock.release", &coorddv1.LockReleaseRequest{Fence: fence}, &coorddv1.LockReleaseReply{})
+		err = g.send(ctx, seq, noEffect, verb.LockRelease, &coorddv1.LockReleaseRequest{Fence: fence}, &coorddv1.LockReleaseReply{})
 	}
 	if code := codeOf(err); code == coorddv1.CodeNotHeld || code == coorddv1.CodeSeqNotFound {
 		return nil
 	}
 	return err
 }
+
+// onSequence reports whether the command acts on a sequence rather than a lock.
+func (g *guest) onSequence() bool { return strings.HasPrefix(g.verb.Name, "id.") }
 
 // anyName returns the command's name, or a placeholder if its verb has none.
 func (g *guest) anyName() string {

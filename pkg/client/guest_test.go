@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/internal/session"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/inproc"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
@@ -43,7 +44,7 @@ func TestExecuteInRunsEqualCommandsOnceEach(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			o, s, in := hostAt(t, version)
 			total := (guests + 1) * each
-			check(t, s.execute(t.Context(), "latch.set", "l", &coorddv1.LatchSetRequest{Count: total + 2}, new(coorddv1.LatchReply)))
+			check(t, s.execute(t.Context(), verb.LatchSet, "l", &coorddv1.LatchSetRequest{Count: total + 2}, new(coorddv1.LatchReply)))
 			var wg sync.WaitGroup
 			for range guests {
 				wg.Go(func() {
@@ -56,7 +57,7 @@ func TestExecuteInRunsEqualCommandsOnceEach(t *testing.T) {
 				})
 			}
 			for range each {
-				if err := s.execute(t.Context(), "latch.count-down", "l", &coorddv1.LatchCountDownRequest{}, new(coorddv1.LatchReply)); err != nil {
+				if err := s.execute(t.Context(), verb.LatchCountDown, "l", &coorddv1.LatchCountDownRequest{}, new(coorddv1.LatchReply)); err != nil {
 					t.Errorf("version %d, owner: %v", version, err)
 				}
 			}
@@ -97,7 +98,7 @@ func TestExecuteInSurvivesLostAndLateResponses(t *testing.T) {
 		c := r.connect(t, WithTimeout(defaultTimeout))
 		s, err := c.NewSession(t.Context())
 		check(t, err)
-		check(t, s.execute(t.Context(), "latch.set", "l", &coorddv1.LatchSetRequest{Count: 9}, new(coorddv1.LatchReply)))
+		check(t, s.execute(t.Context(), verb.LatchSet, "l", &coorddv1.LatchSetRequest{Count: 9}, new(coorddv1.LatchReply)))
 		lost := Fate{DropReply: true}
 		r.Script(inTurn("latch.count-down", lost, Fate{Twice: true}, lost, Fate{Delay: 2 * time.Second}, Fate{Twice: true}, Fate{}))
 		for _, want := range []uint64{8, 7} {

@@ -13,6 +13,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // bubble runs f in virtual time, which starts in 2026 because IDs cannot represent synctest's
@@ -99,7 +100,7 @@ func connectTo(t testing.TB, s nats.InProcessConnProvider, opts ...Option) *Clie
 func lookAt(t testing.TB, c *Client, name string) *coorddv1.Lock {
 	t.Helper()
 	var rep coorddv1.LockGetReply
-	if _, err := c.ask(t.Context(), c.cfg, "lock.get", name, &coorddv1.LockGetRequest{}, &rep); err != nil {
+	if _, err := c.ask(t.Context(), c.cfg, verb.LockGet, name, &coorddv1.LockGetRequest{}, &rep); err != nil {
 		t.Fatal(err)
 	}
 	return rep.GetLock()

@@ -13,6 +13,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -124,7 +125,7 @@ func TestASetThatIsLostInPartIsGivenBack(t *testing.T) {
 		now := &coorddv1.SessionReply{Index: 20, Now: int64(time.Second), Deadline: int64(11 * time.Second),
 			Holds: []*coorddv1.Hold{{Name: "b", Fence: 11, Ticket: 3, Mode: coorddv1.Mode_EXCLUSIVE}}}
 		s.renewed(h.now, now)
-		if len(s.queue) != 1 || s.queue[0].verb != "lock.release" || s.queue[0].name != "b" {
+		if len(s.queue) != 1 || s.queue[0].verb != verb.LockRelease || s.queue[0].name != "b" {
 			t.Fatalf("nothing gives b back: %v", s.queue)
 		}
 		now.Holds = nil

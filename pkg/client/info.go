@@ -7,6 +7,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/fence"
 )
 
@@ -84,19 +85,19 @@ func (c *Client) LockInfo(ctx context.Context, name string) (LockInfo, error) {
 // StaleLockInfo returns a lock as any node knows it, also while there is no leader. Index and Age say how new that is: never decide by
 // it who holds the lock.
 func (c *Client) StaleLockInfo(ctx context.Context, name string) (LockInfo, error) {
-	return c.readLock(ctx, c.cfg, "stale.lock.get", name)
+	return c.readLock(ctx, c.cfg, verb.StaleLockGet, name)
 }
 
 func (c *Client) lockInfo(ctx context.Context, cfg config, name string) (LockInfo, error) {
-	return c.readLock(ctx, cfg, "lock.get", name)
+	return c.readLock(ctx, cfg, verb.LockGet, name)
 }
 
-func (c *Client) readLock(ctx context.Context, cfg config, verb, name string) (LockInfo, error) {
+func (c *Client) readLock(ctx context.Context, cfg config, v *verb.Spec, name string) (LockInfo, error) {
 	if err := checkName("lock", name); err != nil {
 		return LockInfo{}, err
 	}
 	var rep coorddv1.LockGetReply
-	if _, err := c.ask(ctx, cfg, verb, name, &coorddv1.LockGetRequest{Cluster: c.clusterID(), MinIndex: cfg.minIndex}, &rep); err != nil {
+	if _, err := c.ask(ctx, cfg, v, name, &coorddv1.LockGetRequest{Cluster: c.clusterID(), MinIndex: cfg.minIndex}, &rep); err != nil {
 		return LockInfo{}, fmt.Errorf("lock %q: %w", name, err)
 	}
 	info := infoOf(rep.GetLock())
@@ -129,7 +130,7 @@ func (c *Client) why(ctx context.Context, cfg config, name string) (*coorddv1.Lo
 		return nil, err
 	}
 	rep := new(coorddv1.LockWhyReply)
-	if _, err := c.ask(ctx, cfg, "lock.why", name, &coorddv1.LockWhyRequest{Cluster: c.clusterID()}, rep); err != nil {
+	if _, err := c.ask(ctx, cfg, verb.LockWhy, name, &coorddv1.LockWhyRequest{Cluster: c.clusterID()}, rep); err != nil {
 		return nil, fmt.Errorf("lock %q: %w", name, err)
 	}
 	return rep, nil
@@ -141,20 +142,20 @@ const listPage = 1000
 // ListLocks tells the locks that are held or waited for and whose names begin with prefix, in the order of the names. Each
 // page is one read: what changes meanwhile may be told as it was or as it is. An error is the last thing that is told.
 func (c *Client) ListLocks(ctx context.Context, prefix string) iter.Seq2[LockInfo, error] {
-	return c.listLocks(ctx, c.cfg, "lock.list", prefix)
+	return c.listLocks(ctx, c.cfg, verb.LockList, prefix)
 }
 
 // ListStaleLocks is [Client.ListLocks] as any node knows it, also while there is no leader; each page may be another node's.
 func (c *Client) ListStaleLocks(ctx context.Context, prefix string) iter.Seq2[LockInfo, error] {
-	return c.listLocks(ctx, c.cfg, "stale.lock.list", prefix)
+	return c.listLocks(ctx, c.cfg, verb.StaleLockList, prefix)
 }
 
-func (c *Client) listLocks(ctx context.Context, cfg config, verb, prefix string) iter.Seq2[LockInfo, error] {
+func (c *Client) listLocks(ctx context.Context, cfg config, v *verb.Spec, prefix string) iter.Seq2[LockInfo, error] {
 	var rep *coorddv1.LockListReply
 	return pages(func(token string) ([]*coorddv1.Lock, string, error) {
 		rep = new(coorddv1.LockListReply)
 		req := &coorddv1.LockListRequest{Prefix: prefix, PageSize: listPage, PageToken: token, Cluster: c.clusterID(), MinIndex: cfg.minIndex}
-		if _, err := c.ask(ctx, cfg, verb, "", req, rep); err != nil {
+		if _, err := c.ask(ctx, cfg, v, "", req, rep); err != nil {
 			return nil, "", fmt.Errorf("list the locks: %w", err)
 		}
 		return rep.GetLocks(), rep.GetNextPageToken(), nil
@@ -181,7 +182,7 @@ func (c *Client) ListSessions(ctx context.Context, owner string) iter.Seq2[Sessi
 	return pages(func(token string) ([]*coorddv1.SessionInfo, string, error) {
 		var rep coorddv1.SessionListReply
 		req := &coorddv1.SessionListRequest{Owner: owner, PageSize: listPage, PageToken: token, Cluster: c.clusterID()}
-		if _, err := c.ask(ctx, c.cfg, "session.list", "", req, &rep); err != nil {
+		if _, err := c.ask(ctx, c.cfg, verb.SessionList, "", req, &rep); err != nil {
 			return nil, "", fmt.Errorf("list the sessions: %w", err)
 		}
 		return rep.GetSessions(), rep.GetNextPageToken(), nil

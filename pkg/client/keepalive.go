@@ -8,6 +8,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -32,7 +33,7 @@ func (s *Session) renew() {
 		return
 	}
 	out, err := s.c.wire.do(s.ctx, &request{
-		subject: s.cfg.subject("session.keepalive", ""),
+		subject: s.cfg.subject(verb.SessionKeepalive, ""),
 		patient: session.Patience(s.ttl),
 		begin:   func() bool { return s.Err() == nil }, // what the clock says is lost is never renewed
 		body:    s.keepalive,

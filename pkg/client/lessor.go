@@ -13,13 +13,14 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 	"github.com/coordd/coordd/pkg/client/internal/flake"
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
 // maxWindow is what the service leases at a time at the most.
-const maxWindow = time.Minute
+const maxWindow = time.Duration(idgen.MaxWindow)
 
 // firstWindow is the length of a lease's first window, unless the caller sets [Window].
 const firstWindow = 250 * time.Millisecond
@@ -138,7 +139,7 @@ func (p *poolLessor) Lease(ctx context.Context, last *flake.Window) (flake.Windo
 }
 
 func (p *poolLessor) leaseIn(ctx context.Context, s *Session, last *flake.Window, first time.Duration) (flake.Window, error) {
-	verb, req := "worker.extend", proto.Message(nil)
+	v, req := verb.WorkerExtend, proto.Message(nil)
 	if last != nil {
 		req = &coorddv1.WorkerExtendRequest{Worker: last.Worker, Lease: last.Lease}
 	} else {
@@ -149,9 +150,9 @@ func (p *poolLessor) leaseIn(ctx context.Context, s *Session, last *flake.Window
 		if first != 0 {
 			acquire.FirstWindow = durationpb.New(first)
 		}
-		verb, req = "worker.acquire", acquire
+		v, req = verb.WorkerAcquire, acquire
 	}
-	c, err := newCall(verb, p.pool, req)
+	c, err := newCall(v, p.pool, req)
 	if err != nil {
 		return flake.Window{}, err
 	}
@@ -189,7 +190,7 @@ func (p *poolLessor) leaseIn(ctx context.Context, s *Session, last *flake.Window
 	}
 	var rep coorddv1.WorkerReply
 	if err := unmarshal(c.reply, &rep); err != nil {
-		return flake.Window{}, fmt.Errorf("the answer to %s can't be read: %w", verb, err)
+		return flake.Window{}, fmt.Errorf("the answer to %s can't be read: %w", v, err)
 	}
 	return p.take(s, sent, &rep)
 }
@@ -230,7 +231,7 @@ func (p *poolLessor) trouble() error {
 
 func (p *poolLessor) release(ctx context.Context, last *flake.Window, unusedFrom int64) error {
 	req := &coorddv1.WorkerReleaseRequest{Worker: last.Worker, Lease: last.Lease, UnusedFrom: unusedFrom}
-	err := p.set.execute(ctx, p.pool, "worker.release", req, &coorddv1.WorkerReleaseReply{})
+	err := p.set.execute(ctx, p.pool, verb.WorkerRelease, req, &coorddv1.WorkerReleaseReply{})
 	if unusedFrom != 0 && codeOf(err) == coorddv1.CodeBadRequest { // leaders up to 0.2.0 reject unused_from
 		return p.release(ctx, last, 0)
 	}
@@ -239,7 +240,7 @@ func (p *poolLessor) release(ctx context.Context, last *flake.Window, unusedFrom
 
 // send gives a worker back in the background.
 func (p *poolLessor) send(s *Session, last *flake.Window) {
-	if c, err := newCall("worker.release", p.pool, &coorddv1.WorkerReleaseRequest{Worker: last.Worker, Lease: last.Lease}); err == nil {
+	if c, err := newCall(verb.WorkerRelease, p.pool, &coorddv1.WorkerReleaseRequest{Worker: last.Worker, Lease: last.Lease}); err == nil {
 		s.submit(c)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 	terms "github.com/coordd/coordd/pkg/client/lease"
 )
@@ -143,7 +144,7 @@ func (l *Lock) Verify(ctx context.Context) error {
 		return fmt.Errorf("verify lock %q: %w", l.hold.Name, err)
 	}
 	var rep coorddv1.LockGetReply
-	if _, err := l.s.c.ask(ctx, l.s.cfg, "lock.get", l.hold.Name, &coorddv1.LockGetRequest{Cluster: l.s.c.clusterID(), Fence: l.hold.Fence}, &rep); err != nil {
+	if _, err := l.s.c.ask(ctx, l.s.cfg, verb.LockGet, l.hold.Name, &coorddv1.LockGetRequest{Cluster: l.s.c.clusterID(), Fence: l.hold.Fence}, &rep); err != nil {
 		return fmt.Errorf("verify lock %q: %w", l.hold.Name, err)
 	}
 	held := rep.GetLock().GetState() == coorddv1.Lock_HELD && slices.ContainsFunc(rep.GetLock().GetHolders(),

@@ -8,6 +8,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // LockOption is a setting of one Lock call.
@@ -96,7 +97,7 @@ func (o *lockOptions) waitLimit() time.Duration {
 
 // lockWant is what a call for one lock asks for.
 func lockWant(noun, name string, o *lockOptions) (*want, error) {
-	return &want{noun: noun, verb: "lock.acquire", Want: session.Want{Name: name, Reentrant: o.reentrant}, mode: Mode(o.mode.String()), options: o, request: func(holding []uint64) proto.Message {
+	return &want{noun: noun, verb: verb.LockAcquire, Want: session.Want{Name: name, Reentrant: o.reentrant}, mode: Mode(o.mode.String()), options: o, request: func(holding []uint64) proto.Message {
 		return &coorddv1.LockAcquireRequest{Mode: o.mode, Count: o.count, Limit: o.limit, Wait: o.waiting(), Delay: duration(o.delay),
 			MaxHold: duration(o.maxHold), Metadata: o.metadata, Reentrant: o.reentrant, Holding: holding}
 	}}, checkName(noun, name)

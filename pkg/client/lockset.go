@@ -12,6 +12,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // LockSet is several locks that were taken together, in one step. It is over as soon as one of them is lost.
@@ -22,9 +23,6 @@ type LockSet struct {
 	ended  atomic.Pointer[error] // why it ended; set once
 }
 
-// maxLocksAtOnce is the most that the service takes.
-const maxLocksAtOnce = 256
-
 // LockAll takes several locks, for its holder alone, in one step: none is held while others are waited for, so that calls
 // with names in different order don't lock each other out. It keeps its place in the queue of each name meanwhile. Each name
 // may be given once. For the rest it is as [Session.Lock].
@@ -32,8 +30,8 @@ func (p *primitives) LockAll(ctx context.Context, names ...string) (*LockSet, er
 	if len(names) == 0 {
 		return nil, localError(coorddv1.CodeBadRequest, "no names of locks")
 	}
-	if len(names) > maxLocksAtOnce {
-		return nil, localError(coorddv1.CodeBadRequest, "%d names of locks, at most %d are taken at once", len(names), maxLocksAtOnce)
+	if len(names) > verb.MaxNames {
+		return nil, localError(coorddv1.CodeBadRequest, "%d names of locks, at most %d are taken at once", len(names), verb.MaxNames)
 	}
 	for i, name := range names {
 		if err := checkName("lock", name); err != nil {
@@ -44,7 +42,7 @@ func (p *primitives) LockAll(ctx context.Context, names ...string) (*LockSet, er
 		}
 	}
 	names = slices.Clone(names)
-	t, err := obtain(ctx, p.by, &want{noun: "locks", verb: "lock.acquire-all", Want: session.Want{Names: names}, request: func(holding []uint64) proto.Message {
+	t, err := obtain(ctx, p.by, &want{noun: "locks", verb: verb.LockAcquireAll, Want: session.Want{Names: names}, request: func(holding []uint64) proto.Message {
 		return &coorddv1.LockAcquireAllRequest{Names: names, Holding: holding}
 	}})
 	if err != nil {

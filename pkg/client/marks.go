@@ -7,6 +7,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // Mark says that the job of a key was done: see [Client.Once].
@@ -27,7 +28,7 @@ func (c *Client) ListMarks(ctx context.Context, prefix string) iter.Seq2[Mark, e
 	return pages(func(token string) ([]*coorddv1.Mark, string, error) {
 		var rep coorddv1.LockMarksReply
 		req := &coorddv1.LockMarksRequest{Prefix: prefix, PageSize: listPage, PageToken: token, Cluster: c.clusterID()}
-		if _, err := c.ask(ctx, c.cfg, "lock.marks", "", req, &rep); err != nil {
+		if _, err := c.ask(ctx, c.cfg, verb.LockMarks, "", req, &rep); err != nil {
 			return nil, "", fmt.Errorf("list the marks: %w", err)
 		}
 		return rep.GetMarks(), rep.GetNextPageToken(), nil
@@ -40,7 +41,7 @@ func (c *Client) Unmark(ctx context.Context, name, key string) (bool, error) {
 		return false, err
 	}
 	var rep coorddv1.LockUnmarkReply
-	if err := c.Operator().Execute(ctx, "lock.unmark", name, &coorddv1.LockUnmarkRequest{Key: key}, &rep); err != nil {
+	if err := c.Operator().Execute(ctx, verb.LockUnmark.Name, name, &coorddv1.LockUnmarkRequest{Key: key}, &rep); err != nil {
 		return false, fmt.Errorf("unmark job %q of %q: %w", key, name, err)
 	}
 	return rep.GetDeleted() > 0, nil

@@ -13,6 +13,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/memberevent"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 const (
@@ -25,7 +26,7 @@ const (
 // MemberState asks the leader who is a member, who is reachable and who is ready. The answer's kind is STATE.
 func (o *Operator) MemberState(ctx context.Context) (*coorddv1.MemberEvent, error) {
 	r := &coorddv1.MemberEvent{}
-	return r, o.admin(ctx, "member.state", &coorddv1.MemberListRequest{}, r)
+	return r, o.admin(ctx, verb.MemberState, &coorddv1.MemberListRequest{}, r)
 }
 
 // WatchMembers tells who leads, joins, leaves, falls silent and becomes ready. The first event is the present state, of kind STATE;

@@ -14,6 +14,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -193,7 +194,7 @@ func (p *primitives) askOnce(ctx context.Context, name string, req *coorddv1.Loc
 	c, cfg := p.by.home()
 	req.Cluster = c.clusterID()
 	rep := new(coorddv1.LockOnceReply)
-	if _, err := c.ask(ctx, cfg, "lock.once", name, req, rep); err != nil {
+	if _, err := c.ask(ctx, cfg, verb.LockOnce, name, req, rep); err != nil {
 		return nil, fmt.Errorf("job of %q: %w", name, err)
 	}
 	return rep, nil
@@ -215,7 +216,7 @@ func (j *Job) Done(ctx context.Context) error {
 
 func (j *Job) mark(ctx context.Context) error {
 	l, s := j.Lock, j.s
-	c, err := newCall("lock.done", l.Name(), &coorddv1.LockDoneRequest{Fence: l.Fence(), Key: j.key, Keep: j.keep})
+	c, err := newCall(verb.LockDone, l.Name(), &coorddv1.LockDoneRequest{Fence: l.Fence(), Key: j.key, Keep: j.keep})
 	if err != nil {
 		return err
 	}

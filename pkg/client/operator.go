@@ -12,6 +12,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // Operator has what those need who run a cluster, as the command line does. Its requests and answers are the messages of the
@@ -43,26 +44,28 @@ func (o *Operator) In(namespace string) (*Operator, error) {
 // Ask asks anything in the client's namespace that needs no session: all reads, and drawing numbers. verb is as docs/protocol.md has
 // it, lock.get say; name is "" for verbs that have none. A read of any node, any.lock.get say, goes to the leader if that node can't answer.
 func (o *Operator) Ask(ctx context.Context, verb, name string, req, answer proto.Message) error {
-	if verb, ok := o.cfg.atAnyNode(verb); ok {
-		_, err := o.c.readAnywhere(ctx, &o.cfg, verb, name, req, answer)
+	v := lookupVerb(verb)
+	if v := o.cfg.atAnyNode(v); v != nil {
+		_, err := o.c.readAnywhere(ctx, &o.cfg, v, name, req, answer)
 		return err
 	}
-	return o.put(ctx, question{subject: o.cfg.subject(verb, name), effect: effectOf(verb, req)}, req, answer)
+	return o.put(ctx, question{subject: o.cfg.subject(v, name), effect: effectOf(v, req)}, req, answer)
 }
 
 // Repeat is Ask for what may be sent twice without harm: a request that names its session and seq, or has a nonce. It does not wait
 // long for an answer before it sends it again.
 func (o *Operator) Repeat(ctx context.Context, verb, name string, req, answer proto.Message) error {
-	_, err := o.c.put(ctx, question{subject: o.cfg.subject(verb, name), limit: o.cfg.timeout, effect: effectOf(verb, req)}, req, answer)
+	v := lookupVerb(verb)
+	_, err := o.c.put(ctx, question{subject: o.cfg.subject(v, name), limit: o.cfg.timeout, effect: effectOf(v, req)}, req, answer)
 	return err
 }
 
 // Do sends an operator's verb, member.list say; name is that of a lock or pool in the client's namespace, or "".
 func (o *Operator) Do(ctx context.Context, verb, name string, req, answer proto.Message) error {
 	if name == "" {
-		return o.admin(ctx, verb, req, answer)
+		return o.admin(ctx, lookupVerb(verb), req, answer)
 	}
-	return o.adminOf(ctx, verb, name, req, answer)
+	return o.adminOf(ctx, lookupVerb(verb), name, req, answer)
 }
 
 // Execute has a command executed once, in the client's default session. What the session is named by in req is filled in.
@@ -70,7 +73,7 @@ func (o *Operator) Execute(ctx context.Context, verb, name string, req, answer p
 	if o.cfg.namespace != o.c.cfg.namespace {
 		return localError(coorddv1.CodeBadRequest, "the client's session is of namespace %s, not of %s", o.c.cfg.namespace, o.cfg.namespace)
 	}
-	return o.c.sequences.execute(ctx, name, verb, req, answer)
+	return o.c.sequences.execute(ctx, name, lookupVerb(verb), req, answer)
 }
 
 func (o *Operator) put(ctx context.Context, q question, req, answer proto.Message) error {
@@ -83,24 +86,24 @@ func (o *Operator) put(ctx context.Context, q question, req, answer proto.Messag
 }
 
 // admin sends an operator's verb.
-func (o *Operator) admin(ctx context.Context, verb string, req, answer proto.Message) error {
-	return o.put(ctx, question{subject: o.cfg.prefix + subjects.Operator(verb, "", ""), effect: effectOf(verb, req)}, req, answer)
+func (o *Operator) admin(ctx context.Context, v *verb.Spec, req, answer proto.Message) error {
+	return o.put(ctx, question{subject: o.cfg.prefix + subjects.Operator(v.Name, "", ""), effect: effectOf(v, req)}, req, answer)
 }
 
 // adminOf sends an operator's verb that is about a name of the client's namespace.
-func (o *Operator) adminOf(ctx context.Context, verb, name string, req, answer proto.Message) error {
-	return o.put(ctx, question{subject: o.cfg.prefix + subjects.Operator(verb, o.cfg.namespace, name), effect: effectOf(verb, req)}, req, answer)
+func (o *Operator) adminOf(ctx context.Context, v *verb.Spec, name string, req, answer proto.Message) error {
+	return o.put(ctx, question{subject: o.cfg.prefix + subjects.Operator(v.Name, o.cfg.namespace, name), effect: effectOf(v, req)}, req, answer)
 }
 
 // Members lists the members of the configuration in effect.
 func (o *Operator) Members(ctx context.Context) (*coorddv1.MemberListReply, error) {
 	r := &coorddv1.MemberListReply{}
-	return r, o.admin(ctx, "member.list", &coorddv1.MemberListRequest{}, r)
+	return r, o.admin(ctx, verb.MemberList, &coorddv1.MemberListRequest{}, r)
 }
 
 // AddMember adds a member. It begins as a learner and votes when it has caught up, unless it is to stay one.
 func (o *Operator) AddMember(ctx context.Context, req *coorddv1.MemberAddRequest) (*coorddv1.MemberReply, error) {
-	return o.changeMember(ctx, "member.add", req.GetName(), req, coorddv1.CodeMemberExists, func(before, now *coorddv1.Member) *coorddv1.Member {
+	return o.changeMember(ctx, verb.MemberAdd, req.GetName(), req, coorddv1.CodeMemberExists, func(before, now *coorddv1.Member) *coorddv1.Member {
 		if before == nil && now.GetAddress() == req.GetAddress() {
 			return now
 		}
@@ -110,7 +113,7 @@ func (o *Operator) AddMember(ctx context.Context, req *coorddv1.MemberAddRequest
 
 // RemoveMember removes a member; the answer has what it was.
 func (o *Operator) RemoveMember(ctx context.Context, name string) (*coorddv1.MemberReply, error) {
-	return o.changeMember(ctx, "member.remove", name, &coorddv1.MemberRequest{Name: name}, coorddv1.CodeNotFound, func(before, now *coorddv1.Member) *coorddv1.Member {
+	return o.changeMember(ctx, verb.MemberRemove, name, &coorddv1.MemberRequest{Name: name}, coorddv1.CodeNotFound, func(before, now *coorddv1.Member) *coorddv1.Member {
 		if now == nil {
 			return before
 		}
@@ -120,13 +123,13 @@ func (o *Operator) RemoveMember(ctx context.Context, name string) (*coorddv1.Mem
 
 // changeMember makes the outcome of a change known, even if the answer to a first try got lost: the change may then be refused
 // because it is done. done tells that from the member before and now, nil for none.
-func (o *Operator) changeMember(ctx context.Context, verb, name string, req proto.Message, refusedWhenDone string, done func(before, now *coorddv1.Member) *coorddv1.Member) (*coorddv1.MemberReply, error) {
+func (o *Operator) changeMember(ctx context.Context, v *verb.Spec, name string, req proto.Message, refusedWhenDone string, done func(before, now *coorddv1.Member) *coorddv1.Member) (*coorddv1.MemberReply, error) {
 	list, err := o.Members(ctx)
 	if err != nil {
 		return nil, err
 	}
 	r := &coorddv1.MemberReply{}
-	if err = o.admin(ctx, verb, req, r); codeOf(err) != refusedWhenDone && codeOf(err) != coorddv1.CodeOutcomeUnknown {
+	if err = o.admin(ctx, v, req, r); codeOf(err) != refusedWhenDone && codeOf(err) != coorddv1.CodeOutcomeUnknown {
 		return r, err
 	}
 	if later, again := o.Members(ctx); again == nil {
@@ -148,7 +151,7 @@ func memberNamed(list *coorddv1.MemberListReply, name string) *coorddv1.Member {
 // refused with MEMBER_EXISTS unless the request says to force it.
 func (o *Operator) ReplaceMember(ctx context.Context, req *coorddv1.MemberReplaceRequest) (*coorddv1.MemberReply, error) {
 	r := &coorddv1.MemberReply{}
-	q := question{subject: o.cfg.prefix + subjects.Operator("member.replace", "", ""), effect: unsequenced}
+	q := question{subject: o.cfg.prefix + subjects.Operator(verb.MemberReplace.Name, "", ""), effect: unsequenced}
 	if req.GetForce() { // a forced resend would give up the directory that the first attempt admitted
 		unforced := proto.CloneOf(req)
 		unforced.Force = false
@@ -163,13 +166,13 @@ func (o *Operator) ReplaceMember(ctx context.Context, req *coorddv1.MemberReplac
 // PromoteMember makes a learner that has caught up a voter.
 func (o *Operator) PromoteMember(ctx context.Context, name string) (*coorddv1.MemberReply, error) {
 	r := &coorddv1.MemberReply{}
-	return r, o.admin(ctx, "member.promote", &coorddv1.MemberRequest{Name: name}, r)
+	return r, o.admin(ctx, verb.MemberPromote, &coorddv1.MemberRequest{Name: name}, r)
 }
 
 // SetStandby keeps a member from leading, or lets it lead again.
 func (o *Operator) SetStandby(ctx context.Context, name string, standby bool) (*coorddv1.MemberReply, error) {
 	r := &coorddv1.MemberReply{}
-	return r, o.admin(ctx, "member.standby", &coorddv1.MemberStandbyRequest{Name: name, Off: !standby}, r)
+	return r, o.admin(ctx, verb.MemberStandby, &coorddv1.MemberStandbyRequest{Name: name, Off: !standby}, r)
 }
 
 // TransferLeadership hands the leadership to a member; "" stands for any that can lead. If that does not take it the leader goes
@@ -187,7 +190,7 @@ func (o *Operator) TransferLeadership(ctx context.Context, to string) (*coorddv1
 		to = list.GetMembers()[i].GetName()
 	}
 	r := &coorddv1.LeaderTransferReply{}
-	q := question{subject: o.cfg.prefix + subjects.Operator("leader.transfer", "", ""), final: coorddv1.CodeBusy, effect: unsequenced}
+	q := question{subject: o.cfg.prefix + subjects.Operator(verb.LeaderTransfer.Name, "", ""), final: coorddv1.CodeBusy, effect: unsequenced}
 	return r, o.put(ctx, q, &coorddv1.LeaderTransferRequest{To: to}, r)
 }
 
@@ -211,7 +214,7 @@ func (o *Operator) saveOnce(ctx context.Context, w io.WriterAt, told func(got, s
 		return 0, err
 	}
 	req := &coorddv1.SnapshotSaveRequest{Snapshot: fmt.Sprintf("%016x", rand.Uint64())}
-	q := question{subject: o.cfg.prefix + subjects.Operator("snapshot.save", "", ""), limit: max(o.cfg.timeout, longestSave)}
+	q := question{subject: o.cfg.prefix + subjects.Operator(verb.SnapshotSave.Name, "", ""), limit: max(o.cfg.timeout, longestSave)}
 	for {
 		r := &coorddv1.SnapshotSaveReply{}
 		if err := o.put(ctx, q, req, r); err != nil {
@@ -239,18 +242,18 @@ func (o *Operator) saveOnce(ctx context.Context, w io.WriterAt, told func(got, s
 // away from the next holder.
 func (o *Operator) ForceRelease(ctx context.Context, name string, req *coorddv1.LockForceReleaseRequest) (*coorddv1.LockReleaseReply, error) {
 	r := &coorddv1.LockReleaseReply{}
-	return r, o.adminOf(ctx, "lock.force-release", name, req, r)
+	return r, o.adminOf(ctx, verb.LockForceRelease, name, req, r)
 }
 
 // AcceptClock says that the leader's clock is right, though it is far ahead of what the cluster has seen. now is this machine's.
 func (o *Operator) AcceptClock(ctx context.Context, now time.Time) (*coorddv1.WorkerAcceptClockReply, error) {
 	r := &coorddv1.WorkerAcceptClockReply{}
-	return r, o.admin(ctx, "worker.accept-clock", &coorddv1.WorkerAcceptClockRequest{Clock: now.UTC().Format(time.RFC3339Nano)}, r)
+	return r, o.admin(ctx, verb.WorkerAcceptClock, &coorddv1.WorkerAcceptClockRequest{Clock: now.UTC().Format(time.RFC3339Nano)}, r)
 }
 
 // ConfirmPool lets a worker pool of a restored cluster lease workers again, from floor on, which is above all that the old cluster
 // can have leased. Whoever calls it says that the old cluster, and whoever drew IDs from it, is stopped.
 func (o *Operator) ConfirmPool(ctx context.Context, pool string, floor time.Time) (*coorddv1.WorkerPoolReply, error) {
 	r := &coorddv1.WorkerPoolReply{}
-	return r, o.adminOf(ctx, "worker.confirm", pool, &coorddv1.WorkerConfirmRequest{Floor: floor.UnixMilli(), OldClusterStopped: true}, r)
+	return r, o.adminOf(ctx, verb.WorkerConfirm, pool, &coorddv1.WorkerConfirmRequest{Floor: floor.UnixMilli(), OldClusterStopped: true}, r)
 }

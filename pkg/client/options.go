@@ -6,12 +6,12 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
-
 	"github.com/hashicorp/go-hclog"
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 	terms "github.com/coordd/coordd/pkg/client/lease"
 )
@@ -84,8 +84,6 @@ func newConfig(opts []Option) (config, error) {
 		drift: terms.Drift, log: hclog.NewNullLogger(), clock: clock.System()}.with(opts)
 }
 
-const maxOwnerBytes = 256
-
 // with returns the configuration changed by opts, checked.
 func (c config) with(opts []Option) (config, error) {
 	before := c.prefix
@@ -105,8 +103,8 @@ func (c config) with(opts []Option) (config, error) {
 		return c, localError(coorddv1.CodeBadName, "namespace %v", err)
 	}
 	switch {
-	case len(c.owner) > maxOwnerBytes: // it also goes into the line that begins the connection, and NATS ends one with a longer line
-		return c, localError(coorddv1.CodeBadRequest, "owner has %d bytes, at most %d are allowed", len(c.owner), maxOwnerBytes)
+	case len(c.owner) > verb.MaxOwnerBytes: // it also goes into the line that begins the connection, and NATS ends one with a longer line
+		return c, localError(coorddv1.CodeBadRequest, "owner has %d bytes, at most %d are allowed", len(c.owner), verb.MaxOwnerBytes)
 	case c.ttl < time.Second || c.ttl > 24*time.Hour:
 		return c, localError(coorddv1.CodeBadRequest, "TTL %v is not between 1s and 24h", c.ttl)
 	case c.timeout <= 0:

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -16,7 +17,6 @@ const (
 	maxFlights = 4
 	// maxLoneFlights is the same for a session that may not send batches.
 	maxLoneFlights = 64
-	batchCommands  = 1024
 	batchBytes     = 200 << 10
 	commandBytes   = 64 // about what a command costs in a batch besides its name and body
 )
@@ -104,7 +104,7 @@ func (s *Session) take() []*call {
 	n, size := 0, 0
 	for _, c := range s.queue {
 		size += len(c.raw) + len(c.name) + commandBytes
-		if n > 0 && (n == batchCommands || size > batchBytes || c.alone || s.queue[0].alone || s.noBatch) {
+		if n > 0 && (n == verb.MaxBatchCommands || size > batchBytes || c.alone || s.queue[0].alone || s.noBatch) {
 			break
 		}
 		if c.seq == 0 {
@@ -223,7 +223,7 @@ func (s *Session) sendOne(c *call) {
 // sendBatch sends several commands as one message. It returns those that were refused for the moment.
 func (s *Session) sendBatch(calls []*call) (again []*call) {
 	out, err := s.c.wire.do(s.ctx, &request{
-		subject: s.cfg.subject("batch", ""),
+		subject: s.cfg.subject(verb.Batch, ""),
 		body:    func() ([]byte, error) { return s.batch(calls) },
 		begin:   func() bool { return s.beginTry(calls...) },
 		failed:  func(trouble error, nobody bool) { s.failedTry(trouble, nobody, calls...) },

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // releasePause is how long a release waits before it is sent as a new command, after an answer that neither
@@ -48,7 +49,7 @@ func (s *Session) release(name string, fence uint64, reentrant bool, done func(e
 
 func (s *Session) releaseCall(name string, fence uint64, reentrant bool, done func(error)) *call {
 	raw := protowire.AppendVarint(protowire.AppendTag(make([]byte, 0, 11), fenceField, protowire.VarintType), fence)
-	c := &call{verb: "lock.release", name: name, raw: raw, done: make(chan struct{})}
+	c := &call{verb: verb.LockRelease, name: name, raw: raw, done: make(chan struct{})}
 	c.answered = func() {
 		switch code := codeOf(c.err); {
 		case c.err == nil, sessionGone(c.err), code == coorddv1.CodeNotHeld:

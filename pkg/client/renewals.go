@@ -9,6 +9,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -227,7 +228,7 @@ func (r *renewals) together(group []*Session) (refused []*Session) {
 		ttl = min(ttl, s.ttl)
 	}
 	out, err := r.c.wire.do(r.c.ctx, &request{
-		subject: group[0].cfg.subject("batch", ""),
+		subject: group[0].cfg.subject(verb.Batch, ""),
 		patient: session.Patience(ttl),
 		body: func() ([]byte, error) {
 			req := &coorddv1.BatchRequest{Cluster: r.c.clusterID()}
@@ -241,7 +242,7 @@ func (r *renewals) together(group []*Session) (refused []*Session) {
 					return nil, err
 				}
 				alive = append(alive, s)
-				req.Commands = append(req.Commands, &coorddv1.BatchCommand{Verb: "session.keepalive", Raw: raw})
+				req.Commands = append(req.Commands, &coorddv1.BatchCommand{Verb: verb.SessionKeepalive.Name, Raw: raw})
 			}
 			if tries = append(tries, alive); len(alive) == 0 {
 				return nil, errUnwanted

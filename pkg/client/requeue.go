@@ -7,6 +7,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -140,7 +141,7 @@ func (s *Session) cancelArrival(ctx context.Context, t *ticket, cause error) (pa
 	t.want.report(ctx, cause)
 	var rep coorddv1.LockCancelReply
 	err = t.want.persist(ctx, func(ctx context.Context) error {
-		_, err := s.c.ask(ctx, s.cfg, "lock.cancel", t.Name, req, &rep)
+		_, err := s.c.ask(ctx, s.cfg, verb.LockCancel, t.Name, req, &rep)
 		return err
 	})
 	return rep.GetState() == coorddv1.LockCancelReply_ALREADY_GRANTED, err

@@ -12,6 +12,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // Token is what a process needs to take a session over from an earlier one, or from itself before a restart.
@@ -81,7 +82,7 @@ func (c *Client) ResumeSession(ctx context.Context, t Token) (*Session, error) {
 	rand.Read(nonce)
 	req := &coorddv1.SessionResumeRequest{Session: t.Session, Secret: t.Secret, Nonce: nonce, Cluster: t.Cluster}
 	var rep coorddv1.SessionReply
-	sent, err := c.put(ctx, question{subject: cfg.subject("session.resume", ""), limit: cfg.timeout, effect: unsequenced}, req, &rep)
+	sent, err := c.put(ctx, question{subject: cfg.subject(verb.SessionResume, ""), limit: cfg.timeout, effect: unsequenced}, req, &rep)
 	if err != nil {
 		return nil, fmt.Errorf("resume %v: %w", t, err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // Semaphore is a lock with a number of permits, of which each holder takes some. The limit is stored with it while anybody
@@ -100,7 +101,7 @@ func (m *Semaphore) Resize(ctx context.Context, limit int) error {
 	}
 	err := m.by.through(ctx, w, func(s *Session) (bool, error) {
 		var rep coorddv1.LockResizeReply
-		err := s.execute(ctx, "lock.resize", m.name, &coorddv1.LockResizeRequest{Limit: uint64(limit)}, &rep)
+		err := s.execute(ctx, verb.LockResize, m.name, &coorddv1.LockResizeRequest{Limit: uint64(limit)}, &rep)
 		if err != nil {
 			return isUnknown(err), fmt.Errorf("%v: %w", w, err)
 		}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/idgen/alloc"
 )
 
@@ -84,7 +85,7 @@ func (x *sequenceSet) describe(ctx context.Context, name string, opts []Sequence
 	for first := true; ; first = false {
 		var rep coorddv1.SequenceReply
 		if len(opts) == 0 {
-			_, err := x.c.ask(ctx, x.cfg, "id.get", name, &coorddv1.SequenceRequest{}, &rep)
+			_, err := x.c.ask(ctx, x.cfg, verb.IDGet, name, &coorddv1.SequenceRequest{}, &rep)
 			if err == nil || codeOf(err) != coorddv1.CodeSeqNotFound {
 				return rep.GetSequence(), err
 			}
@@ -96,7 +97,7 @@ func (x *sequenceSet) describe(ctx context.Context, name string, opts []Sequence
 		if kind != nil {
 			kind(req)
 		}
-		err := x.execute(ctx, name, "id.create", req, &rep)
+		err := x.execute(ctx, name, verb.IDCreate, req, &rep)
 		if codeOf(err) == coorddv1.CodeSeqConflict && len(opts) == 0 && first {
 			continue // made with other values by somebody else in this very moment
 		}
@@ -106,13 +107,13 @@ func (x *sequenceSet) describe(ctx context.Context, name string, opts []Sequence
 
 // execute has a command on a sequence executed in the set's session, and once more in the next one if that
 // had ended before.
-func (x *sequenceSet) execute(ctx context.Context, name, verb string, req, rep proto.Message) error {
+func (x *sequenceSet) execute(ctx context.Context, name string, v *verb.Spec, req, rep proto.Message) error {
 	for again := false; ; again = true {
 		s, err := x.session(ctx)
 		if err != nil {
 			return err
 		}
-		err = s.execute(ctx, verb, name, req, rep)
+		err = s.execute(ctx, v, name, req, rep)
 		if errors.Is(err, ErrSessionExpired) && !errors.Is(err, ErrOutcomeUnknown) && !again {
 			continue
 		}
@@ -162,7 +163,7 @@ func (q *Sequence) lease(ctx context.Context, want, least int64) (Range, error) 
 func (x *sequenceSet) lease(ctx context.Context, name string, purpose coorddv1.Purpose, want, least int64) (Range, error) {
 	var rep coorddv1.SequenceAllocReply
 	req := &coorddv1.SequenceAllocRequest{Count: want, MinCount: least, Purpose: purpose}
-	if err := x.execute(ctx, name, "id.alloc", req, &rep); err != nil {
+	if err := x.execute(ctx, name, verb.IDAlloc, req, &rep); err != nil {
 		return Range{}, err
 	}
 	return Range{Lo: rep.GetLo(), Count: rep.GetCount(), Step: rep.GetStep(), SequenceID: rep.GetSequenceId(),

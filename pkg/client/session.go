@@ -16,6 +16,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -73,7 +74,7 @@ func (c *Client) open(ctx context.Context, cfg config) (*Session, error) {
 	req := &coorddv1.SessionOpenRequest{Ttl: durationpb.New(cfg.ttl), Owner: cfg.owner, Metadata: cfg.metadata,
 		Nonce: nonce, Secret: secret, Cluster: c.clusterID()}
 	var rep coorddv1.SessionOpenReply
-	sent, err := c.ask(ctx, cfg, "session.open", "", req, &rep)
+	sent, err := c.ask(ctx, cfg, verb.SessionOpen, "", req, &rep)
 	if err != nil {
 		return nil, fmt.Errorf("open a session: %w", err)
 	}
@@ -222,7 +223,7 @@ func (s *Session) sendClose(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	out, err := s.c.wire.do(ctx, &request{subject: s.cfg.subject("session.close", ""), body: func() ([]byte, error) { return body, nil }})
+	out, err := s.c.wire.do(ctx, &request{subject: s.cfg.subject(verb.SessionClose, ""), body: func() ([]byte, error) { return body, nil }})
 	if err == nil || sessionGone(err) {
 		return nil
 	}

@@ -7,13 +7,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // want is what a call asks the service for that may have to be waited for.
 type want struct {
 	session.Want
 	noun    string // what the name is, in messages
-	verb    string
+	verb    *verb.Spec
 	mode    Mode                                 // empty: Exclusive
 	request func(holding []uint64) proto.Message // fences that the caller holds
 	options *lockOptions                         // that request reads; nil: the call has none

@@ -5,10 +5,8 @@ import (
 	"fmt"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
-
-// maxTimestamps is how many timestamps one request may ask for.
-const maxTimestamps = 1_000_000
 
 // Timestamps gives out timestamps in one order for the whole cluster: one is greater than every other that had been given to
 // anybody when the call for it began. They are nanoseconds of Unix time, roughly: no clock has to be right for their order.
@@ -26,7 +24,7 @@ func (p *primitives) Timestamps() *Timestamps { return &p.sequences.stamps }
 
 func (t *Timestamps) init(c *Client, cfg config) {
 	t.c, t.cfg = c, cfg
-	t.queue.lease, t.queue.most = t.window, maxTimestamps
+	t.queue.lease, t.queue.most = t.window, verb.MaxTimestamps
 }
 
 // Next returns a timestamp. ctx bounds the wait for the service. Without a leader that has the cluster's clock the error
@@ -55,7 +53,7 @@ func (t *Timestamps) NextN(ctx context.Context, n int) ([]int64, error) {
 // window takes up to want timestamps from the service.
 func (t *Timestamps) window(ctx context.Context, want, _ int64) (Range, error) {
 	var rep coorddv1.TimestampReply
-	if _, err := t.c.ask(ctx, t.cfg, "ts.window", "", &coorddv1.TimestampRequest{Count: uint32(want), Cluster: t.c.clusterID()}, &rep); err != nil {
+	if _, err := t.c.ask(ctx, t.cfg, verb.TSWindow, "", &coorddv1.TimestampRequest{Count: uint32(want), Cluster: t.c.clusterID()}, &rep); err != nil {
 		return Range{}, err
 	}
 	r := Range{Lo: rep.GetLo(), Count: int64(rep.GetCount()), Step: 1}

@@ -9,6 +9,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -102,7 +103,7 @@ func TestUseLooksAtTheClock(t *testing.T) {
 // A request that was sent several times may be answered several times.
 func TestOnlyTheFirstAnswerCounts(t *testing.T) {
 	t.Parallel()
-	c, err := newCall("id.alloc", "x", &coorddv1.SequenceAllocRequest{})
+	c, err := newCall(verb.IDAlloc, "x", &coorddv1.SequenceAllocRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}

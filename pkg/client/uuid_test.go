@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 	"github.com/coordd/coordd/pkg/idgen"
 )
@@ -100,7 +101,7 @@ func TestUUIDsOfADeletedSequence(t *testing.T) {
 				continue
 			}
 			sequence = info.SequenceID
-			check(t, c.sequences.execute(t.Context(), uuidSequence, "id.delete", &coorddv1.SequenceRequest{}, &coorddv1.SequenceReply{}))
+			check(t, c.sequences.execute(t.Context(), uuidSequence, verb.IDDelete, &coorddv1.SequenceRequest{}, &coorddv1.SequenceReply{}))
 			deleted++
 		}
 	})

@@ -142,8 +142,8 @@ var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxR
 	`internal/service\.(?:max(?:Buckets|Traces|IdleClients|Watched)|longest(?:Trace|Header))|` +
 	`internal/service/handler\.(?:max(?:Explained|ShownBytes|ShownNames)|(?:longest|shortest)Window)|` +
 	`internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/gateway\.maxFailingAddresses|` +
-	`internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:max(?:Limit|Delay|OwnerBytes|MetadataBytes|Timestamps)|longest(?:Window|Period|Keep)|shortestWindow)|` +
-	`pkg/client\.(?:max(?:NameBytes|OwnerBytes|LocksAtOnce|Untaken|Timestamps|Window|Flights|LoneFlights)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
+	`internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:longest|shortest)Window|` +
+	`pkg/client\.(?:max(?:NameBytes|Untaken|Window|Flights|LoneFlights)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
 
 // constants finds out what the constants of the source are.
 type constants struct {

@@ -3,6 +3,7 @@ package coorddtest
 import (
 	"time"
 
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -89,7 +90,7 @@ func (s *Server) expire(sessions ...uint64) {
 }
 
 // longestTTL is that of a session.
-const longestTTL = 24*time.Hour + time.Second
+const longestTTL = verb.MaxTTL + time.Second
 
 func (r *relay) setCut(cut bool, sessions []uint64) {
 	r.mu.Lock()

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // Subjects on the service's side of the relay.
@@ -46,7 +46,7 @@ type relay struct {
 type forward struct {
 	reply           string // where the client waits
 	client, request string
-	verb            string
+	verb            *verb.Spec // nil if unknown
 	session         uint64
 	drop            bool // the answer
 }
@@ -96,7 +96,7 @@ func (r *relay) fromClient(m *nats.Msg) {
 		r.arrived[client]++
 	}()
 	r.mu.Lock()
-	f := forward{reply: m.Reply, client: client, request: request, verb: q.Verb, session: q.session}
+	f := forward{reply: m.Reply, client: client, request: request, verb: verb.Lookup(q.Verb), session: q.session}
 	if r.asked[client] == nil {
 		r.asked[client] = make(map[string]string)
 	}
@@ -204,17 +204,17 @@ func (r *relay) learnLocked(f *forward, m *nats.Msg) {
 		return
 	}
 	switch f.verb {
-	case "session.open":
+	case verb.SessionOpen:
 		var rep coorddv1.SessionOpenReply
 		if proto.Unmarshal(m.Data, &rep) == nil {
 			r.owners[rep.GetSession()] = f.client
 		}
-	case "lock.take":
+	case verb.LockTake:
 		var rep coorddv1.LockTakeReply
 		if proto.Unmarshal(m.Data, &rep) == nil && !rep.GetEnded() {
 			r.owners[rep.GetSession()] = f.client
 		}
-	case "session.resume":
+	case verb.SessionResume:
 		r.owners[f.session] = f.client
 	}
 }
@@ -302,7 +302,7 @@ func (r *relay) barrier(namespace string) error {
 		delete(r.barriers, number)
 	}()
 	reply := barrierPrefix + strconv.FormatUint(number, 10)
-	if err := r.in.PublishRequest(subjects.Client(namespace, "lock.get", "barrier"), reply, []byte("{}")); err != nil {
+	if err := r.in.PublishRequest(verb.LockGet.Subject(namespace, "barrier"), reply, []byte("{}")); err != nil {
 		return fmt.Errorf("the service's side: %w", err)
 	}
 	limit := time.NewTimer(barrierPatience)

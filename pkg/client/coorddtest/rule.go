@@ -9,6 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // Request is a client's message to the service, as far as a [Match] may want to see it.
@@ -98,13 +100,13 @@ func requestOf(m *nats.Msg) (q Request, ok bool) {
 	if len(parts) < 4 || parts[1] != "v1" {
 		return Request{Verb: m.Subject}, false
 	}
-	if len(parts) == 6 && parts[3] == "any" { // a read is the same to a rule, whoever is asked
+	if len(parts) == 6 && parts[3]+"." == subjects.AnyNode { // rules match a read wherever it is sent
 		parts = append(parts[:3], strings.SplitN(parts[4]+"."+parts[5], ".", 3)...)
 	}
 	name := ""
 	switch {
-	case parts[3] == "batch":
-		q.Verb = "batch"
+	case parts[3] == verb.Batch.Name:
+		q.Verb = verb.Batch.Name
 	case len(parts) < 5:
 		return Request{Verb: parts[3]}, false
 	default:
@@ -119,7 +121,7 @@ func requestOf(m *nats.Msg) (q Request, ok bool) {
 		}
 	}
 	var batch coorddv1.BatchRequest
-	if q.Verb == "batch" && proto.Unmarshal(m.Data, &batch) == nil {
+	if q.Verb == verb.Batch.Name && proto.Unmarshal(m.Data, &batch) == nil {
 		q.session = batch.GetSession()
 		for _, c := range batch.GetCommands() {
 			q.Commands = append(q.Commands, Command{Verb: c.GetVerb(), Name: c.GetName()})
@@ -127,16 +129,14 @@ func requestOf(m *nats.Msg) (q Request, ok bool) {
 		return q, true
 	}
 	q.Commands = []Command{{Verb: q.Verb, Name: name}}
-	q.session = sessionOf(q.Verb, m.Data)
+	q.session = sessionOf(verb.Lookup(q.Verb), m.Data)
 	return q, true
 }
 
-// sessionOf reads the session out of a command's protobuf, where it is the first field of all commands besides open and the
-// reads.
-func sessionOf(verb string, body []byte) uint64 {
-	switch verb {
-	case "session.open", "session.list", "lock.take", "lock.get", "lock.list", "lock.why", "election.observe", "id.list", "id.inspect", "id.whose",
-		"worker.get", "worker.list", "worker.whose", "ts.window":
+// sessionOf returns the session that a request names, or 0. The session is the first field of every
+// command. v is nil for an unknown verb.
+func sessionOf(v *verb.Spec, body []byte) uint64 {
+	if v != nil && (v.Session == verb.None || v.Session == verb.Opens) {
 		return 0
 	}
 	var k coorddv1.SessionKeepaliveRequest
@@ -152,7 +152,7 @@ func (r *relay) withoutCutLocked(q Request, body []byte) (left []byte, pass bool
 	if r.cut[q.session] {
 		return nil, false
 	}
-	if q.Verb != "batch" || q.session != 0 {
+	if q.Verb != verb.Batch.Name || q.session != 0 {
 		return body, true
 	}
 	var batch coorddv1.BatchRequest
