@@ -45,20 +45,20 @@ type Allocator struct {
 
 	refilling atomic.Bool // a refill is under way; set by compare-and-swap, cleared under mu
 
-	mu       sync.Mutex
-	spare    *segment      // what follows cur
-	changed  chan struct{} // closed when a refill ends, well or not
-	begun    uint64        // refills so far
-	err      error         // of the last refill, nil after a good one
-	failed   uint64        // which one that was
-	fails    int           // refills in a row that went wrong
-	notUntil time.Time     // no refill ahead of need before this instant
-	dry      time.Time     // since when there is nothing to give out; zero: there is
-	retired  int64         // numbers given out from segments that are no longer cur
-	latest   Range         // the range installed last
-	need     int64         // what the hungriest parked caller still wants
-	size     sizer
-	closed   bool
+	mu         sync.Mutex
+	spare      *segment      // what follows cur
+	changed    chan struct{} // closed when a refill ends, well or not
+	begun      uint64        // refills so far
+	err        error         // of the last refill, nil after a good one
+	failed     uint64        // which one that was
+	fails      int           // refills in a row that went wrong
+	retryAt    time.Time     // no refill ahead of need before this instant
+	emptySince time.Time     // since when there is nothing to give out; zero: there is
+	retired    int64         // numbers given out from segments that are no longer cur
+	latest     Range         // the range installed last
+	need       int64         // what the hungriest parked caller still wants
+	size       sizer
+	closed     bool
 }
 
 // New returns an allocator that has no range yet; the first call fetches one.
@@ -198,7 +198,7 @@ func (a *Allocator) Run(ctx context.Context, n int64) (v, step, got int64, err e
 func (a *Allocator) Given() int64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.markLocked().taken
+	return a.markLocked().issued
 }
 
 // swap makes the spare segment the current one if cur is still s, which must be used up. It reports whether
@@ -214,13 +214,13 @@ func (a *Allocator) swapLocked(s *segment) bool {
 		return true
 	}
 	if a.spare == nil {
-		if a.dry.IsZero() {
-			a.dry = time.Now()
+		if a.emptySince.IsZero() {
+			a.emptySince = time.Now()
 		}
 		return false
 	}
 	a.retired += s.count
-	a.dry = time.Time{}
+	a.emptySince = time.Time{}
 	a.cur.Store(a.spare)
 	a.spare = nil
 	return true
@@ -267,11 +267,11 @@ func (a *Allocator) ahead(s *segment) {
 		return
 	}
 	a.mu.Lock()
-	due := a.spare == nil && a.cur.Load() == s && (a.fails == 0 || !time.Now().Before(a.notUntil))
+	due := a.spare == nil && a.cur.Load() == s && (a.fails == 0 || !time.Now().Before(a.retryAt))
 	if due {
 		at, used := a.size.due(s.count, a.size.pace(a.markLocked())), s.used.Load()
 		if due = used > at; !due {
-			s.soft.Store(look(s.count, used, at))
+			s.soft.Store(nextCheck(s.count, used, at))
 		}
 	}
 	a.mu.Unlock()
@@ -292,8 +292,8 @@ func (a *Allocator) start(want int64) {
 		return
 	}
 	now := a.markLocked()
-	if !a.dry.IsZero() {
-		now.at = a.dry // since then there was nothing to measure
+	if !a.emptySince.IsZero() {
+		now.at = a.emptySince // since then there was nothing to measure
 	}
 	rate := a.size.pace(now)
 	size := a.size.next(rate)
@@ -307,10 +307,10 @@ func (a *Allocator) start(want int64) {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		if err == nil {
-			if !a.dry.IsZero() {
+			if !a.emptySince.IsZero() {
 				now = a.markLocked()
 			}
-			a.size.came(size, now, time.Since(began))
+			a.size.recordRefill(size, now, time.Since(began))
 			a.installLocked(r, rate)
 		} else {
 			a.failLocked(serial, err)
@@ -332,8 +332,8 @@ var (
 	errRepeated = errors.New("the service answered numbers that were leased before")
 )
 
-// leaseTries bounds how often a refill asks again that is answered with numbers that came before.
-const leaseTries = 3
+// leaseAttempts bounds the requests of a refill whose responses repeat earlier numbers.
+const leaseAttempts = 3
 
 // lease fetches a range that lies after all that were installed: any other is a late or repeated answer, and its numbers
 // may have been given out.
@@ -347,7 +347,7 @@ func (a *Allocator) lease(ask int64) (Range, error) {
 			return Range{}, fmt.Errorf("range of %d from %d by %d: %w", r.Count, r.Lo, r.Step, errBadRange)
 		case r.after(a.latest): // which only refills change
 			return r, nil
-		case try == leaseTries:
+		case try == leaseAttempts:
 			return Range{}, fmt.Errorf("range from %d: %w", r.Lo, errRepeated)
 		}
 	}
@@ -356,7 +356,7 @@ func (a *Allocator) lease(ask int64) (Range, error) {
 // installLocked makes a range, asked for at a rate, the spare segment; the callers that find cur used up swap it in.
 func (a *Allocator) installLocked(r Range, rate float64) {
 	a.err, a.fails, a.latest = nil, 0, r
-	a.spare = newSegment(r, look(r.Count, 0, a.size.due(r.Count, rate)))
+	a.spare = newSegment(r, nextCheck(r.Count, 0, a.size.due(r.Count, rate)))
 	cur := a.cur.Load()
 	if cur.left() == 0 {
 		a.swapLocked(cur)
@@ -373,7 +373,7 @@ func (a *Allocator) failLocked(serial uint64, err error) {
 	}
 	a.err, a.failed = err, serial
 	a.fails++
-	a.notUntil = time.Now().Add(min(time.Second, 10*time.Millisecond<<min(a.fails, 10)))
+	a.retryAt = time.Now().Add(min(time.Second, 10*time.Millisecond<<min(a.fails, 10)))
 	cur := a.cur.Load()
 	cur.soft.Store(min(cur.count, cur.used.Load()+cur.left()/64))
 }

@@ -14,13 +14,13 @@ import (
 
 // source is a sequence as the service keeps it: next only grows.
 type source struct {
-	mu      sync.Mutex
-	next    int64
-	step    int64
-	most    int64         // longest range it gives; 0: as asked
-	latency time.Duration // of a fetch
-	fail    error
-	asked   []int64
+	mu        sync.Mutex
+	next      int64
+	step      int64
+	most      int64         // longest range it gives; 0: as asked
+	latency   time.Duration // of a fetch
+	fail      error
+	requested []int64
 }
 
 func (s *source) fetch(ctx context.Context, want, least int64) (Range, error) {
@@ -33,7 +33,7 @@ func (s *source) fetch(ctx context.Context, want, least int64) (Range, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.asked = append(s.asked, want)
+	s.requested = append(s.requested, want)
 	if s.fail != nil {
 		return Range{}, s.fail
 	}
@@ -52,7 +52,7 @@ func (s *source) fetch(ctx context.Context, want, least int64) (Range, error) {
 func (s *source) requests() []int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Clone(s.asked)
+	return slices.Clone(s.requested)
 }
 
 func TestNoNumberComesTwice(t *testing.T) {

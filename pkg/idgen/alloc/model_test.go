@@ -20,9 +20,9 @@ import (
 // were taken from the sequence, or never until the allocator is closed.
 
 type step struct {
-	what string
-	who  int // caller
-	n    int64
+	what   string
+	caller int // caller
+	n      int64
 }
 
 const (
@@ -32,8 +32,8 @@ const (
 
 // place is where a number stands: in which range of those that were answered well, and as which of it.
 type place struct {
-	answer int
-	i      int64
+	response int
+	i        int64
 }
 
 type pending struct {
@@ -55,24 +55,24 @@ type modelCaller struct {
 }
 
 type model struct {
-	a       *Allocator
-	next    int64 // of the sequence; valid while left > 0
-	left    int64 // how many there are in this generation
-	base    Range // step, ID, generation as they are
-	start   int64
-	length  int64 // of a generation
-	over    int64 // how often it started over
-	asked   chan pending
-	open    *pending
-	answers []Range // good ones, each once
-	where   map[Range]map[int64]place
-	given   map[place]int
-	callers [modelCallers]*modelCaller
+	a         *Allocator
+	next      int64 // of the sequence; valid while left > 0
+	left      int64 // how many there are in this generation
+	base      Range // step, ID, generation as they are
+	start     int64
+	length    int64 // of a generation
+	over      int64 // how often it started over
+	requested chan pending
+	open      *pending
+	responses []Range // good ones, each once
+	where     map[Range]map[int64]place
+	issued    map[place]int
+	callers   [modelCallers]*modelCaller
 }
 
 func (m *model) fetch(ctx context.Context, want, least int64) (Range, error) {
 	p := pending{want, least, make(chan reply, 1)}
-	m.asked <- p
+	m.requested <- p
 	select {
 	case r := <-p.reply:
 		return r.r, r.err
@@ -81,8 +81,8 @@ func (m *model) fetch(ctx context.Context, want, least int64) (Range, error) {
 	}
 }
 
-// take takes up to n numbers from the sequence; 0 of them: it is exhausted.
-func (m *model) take(n int64) Range {
+// allocate takes up to n numbers from the sequence; 0 of them: it is exhausted.
+func (m *model) allocate(n int64) Range {
 	r := m.base
 	r.Lo = m.next
 	for r.Count < n && m.left > 0 {
@@ -112,10 +112,10 @@ func (m *model) got(c *modelCaller, origin Range, v int64) string {
 	if !ok {
 		return fmt.Sprintf("%d was never leased in %+v", v, origin)
 	}
-	if m.given[p]++; m.given[p] > 1 {
+	if m.issued[p]++; m.issued[p] > 1 {
 		return fmt.Sprintf("%d of %+v came twice", v, origin)
 	}
-	if c.any && (p.answer < c.last.answer || p.answer == c.last.answer && p.i <= c.last.i) {
+	if c.any && (p.response < c.last.response || p.response == c.last.response && p.i <= c.last.i) {
 		return fmt.Sprintf("a caller got %v after %v", p, c.last)
 	}
 	c.last, c.any = p, true
@@ -124,7 +124,7 @@ func (m *model) got(c *modelCaller, origin Range, v int64) string {
 
 // originOf finds the range of a number that came without it.
 func (m *model) originOf(v int64) Range {
-	for _, r := range m.answers {
+	for _, r := range m.responses {
 		if _, ok := m.where[r][v]; ok {
 			return r
 		}
@@ -134,7 +134,7 @@ func (m *model) originOf(v int64) Range {
 
 func newModel(stepBy, start, length, most int64) *model {
 	m := &model{start: start, length: length, base: Range{Step: stepBy, SequenceID: 1, Generation: 1, Domain: 9},
-		asked: make(chan pending, 1), where: map[Range]map[int64]place{}, given: map[place]int{}}
+		requested: make(chan pending, 1), where: map[Range]map[int64]place{}, issued: map[place]int{}}
 	m.startOver()
 	m.a = New(Config{Fetch: m.fetch, MaxRange: most})
 	return m
@@ -194,24 +194,24 @@ func (m *model) caller(k int, results chan<- func() string) {
 	}
 }
 
-// answer answers the request that is open.
-func (m *model) answer(s step) {
+// respond answers the request that is open.
+func (m *model) respond(s step) {
 	p := m.open
 	if p == nil {
 		return
 	}
 	m.open = nil
 	give := func(n int64) {
-		r := m.take(n)
+		r := m.allocate(n)
 		if r.Count == 0 {
 			p.reply <- reply{err: errors.New("exhausted")}
 			return
 		}
 		m.where[r] = map[int64]place{}
 		for i := range r.Count {
-			m.where[r][r.Lo+i*r.Step] = place{len(m.answers), i}
+			m.where[r][r.Lo+i*r.Step] = place{len(m.responses), i}
 		}
-		m.answers = append(m.answers, r)
+		m.responses = append(m.responses, r)
 		p.reply <- reply{r: r}
 	}
 	switch s.what {
@@ -220,15 +220,15 @@ func (m *model) answer(s step) {
 	case "short":
 		give(max(p.least, min(p.want, s.n)))
 	case "again":
-		if len(m.answers) > 0 {
-			p.reply <- reply{r: m.answers[int(s.n)%len(m.answers)]}
+		if len(m.responses) > 0 {
+			p.reply <- reply{r: m.responses[int(s.n)%len(m.responses)]}
 		} else {
 			p.reply <- reply{err: errors.New("no leader")}
 		}
 	case "impossible":
 		p.reply <- reply{r: Range{Lo: math.MaxInt64, Count: 2, Step: 1, SequenceID: 1 << 20}}
 	case "lost":
-		m.take(min(p.want, s.n))
+		m.allocate(min(p.want, s.n))
 		p.reply <- reply{err: errors.New("no answer in time")}
 	case "refused":
 		p.reply <- reply{err: errors.New("no leader")}
@@ -242,7 +242,7 @@ func (m *model) run(steps []step) (bad string) {
 		synctest.Wait()
 		for {
 			select {
-			case p := <-m.asked:
+			case p := <-m.requested:
 				m.open = &p
 			case f := <-results:
 				if bad := f(); bad != "" {
@@ -258,7 +258,7 @@ func (m *model) run(steps []step) (bad string) {
 		go m.caller(k, results)
 	}
 	for i, s := range steps {
-		c := m.callers[s.who]
+		c := m.callers[s.caller]
 		switch s.what {
 		case "next", "take", "try", "many":
 			if c.cancel == nil {
@@ -283,7 +283,7 @@ func (m *model) run(steps []step) (bad string) {
 				m.open = nil
 			}
 		default:
-			m.answer(s)
+			m.respond(s)
 		}
 		if bad := settle(); bad != "" {
 			return fmt.Sprintf("step %d, %+v: %s", i, s, bad)
@@ -304,21 +304,21 @@ func (m *model) end(settle func() string) string {
 			return fmt.Sprintf("caller %d waits on after Close", k)
 		}
 		for more := true; more; { // what is at hand comes from a closed one as well
-			before := len(m.given)
+			before := len(m.issued)
 			c.calls <- step{what: "next"}
 			if bad := settle(); bad != "" {
 				return "at the end: " + bad
 			}
-			more = len(m.given) > before
+			more = len(m.issued) > before
 		}
 		close(c.calls)
 		lost += c.lost
 	}
 	all := int64(0)
-	for _, r := range m.answers {
+	for _, r := range m.responses {
 		all += r.Count
 	}
-	if missing := all - int64(len(m.given)); missing > lost {
+	if missing := all - int64(len(m.issued)); missing > lost {
 		return fmt.Sprintf("%d of %d numbers never came, %d at the most were lost with failed calls", missing, all, lost)
 	}
 	return ""
@@ -336,8 +336,8 @@ func TestAllocatorIsItsModel(t *testing.T) {
 			return step{
 				what: rapid.SampledFrom([]string{"next", "next", "take", "try", "many", "many", "leave", "pause", "good", "good", "good", "short", "short",
 					"again", "impossible", "lost", "refused", "start over", "make anew", "close"}).Draw(rt, "what"),
-				who: rapid.IntRange(0, modelCallers-1).Draw(rt, "who"),
-				n:   rapid.Int64Range(1, 150).Draw(rt, "n"),
+				caller: rapid.IntRange(0, modelCallers-1).Draw(rt, "who"),
+				n:      rapid.Int64Range(1, 150).Draw(rt, "n"),
 			}
 		}), 100, 400).Draw(rt, "steps")
 		var bad string
@@ -352,7 +352,7 @@ func TestAllocatorIsItsModel(t *testing.T) {
 					close(c.calls)
 				}()
 			}
-			answered, given = answered+len(m.answers), given+len(m.given)
+			answered, given = answered+len(m.responses), given+len(m.issued)
 		})
 		if bad != "" {
 			rt.Fatal(bad)

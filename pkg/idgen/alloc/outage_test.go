@@ -11,8 +11,8 @@ import (
 
 const outage = 10 * time.Second
 
-// shaky is a service that is without a leader from a moment on.
-type shaky struct {
+// flakySource is a service that is without a leader from a moment on.
+type flakySource struct {
 	source
 	how   string // what a request meets in an outage
 	armed bool   // the next request begins one
@@ -23,7 +23,7 @@ type shaky struct {
 
 var errNoLeader = errors.New("no leader")
 
-func (s *shaky) fetch(ctx context.Context, want, least int64) (Range, error) {
+func (s *flakySource) fetch(ctx context.Context, want, least int64) (Range, error) {
 	if s.armed {
 		s.armed, s.until = false, time.Now().Add(outage)
 		s.note("no leader from now on")
@@ -50,7 +50,7 @@ func (s *shaky) fetch(ctx context.Context, want, least int64) (Range, error) {
 	return s.source.fetch(ctx, want, least)
 }
 
-func (s *shaky) note(format string, args ...any) {
+func (s *flakySource) note(format string, args ...any) {
 	s.log = append(s.log, fmt.Sprintf("%8.3f ", time.Since(s.start).Seconds())+fmt.Sprintf(format, args...))
 }
 
@@ -82,7 +82,7 @@ func TestASteadyRateSurvivesTenSecondsWithoutALeader(t *testing.T) {
 			t.Run(fmt.Sprintf("%v a second, a request %s", rate, how), func(t *testing.T) {
 				t.Parallel()
 				synctest.Test(t, func(t *testing.T) {
-					s := &shaky{how: how, start: time.Now(), source: source{latency: 5 * time.Millisecond}}
+					s := &flakySource{how: how, start: time.Now(), source: source{latency: 5 * time.Millisecond}}
 					a := New(Config{Fetch: s.fetch})
 					defer a.Close()
 					defer func() {
@@ -113,7 +113,7 @@ func TestAnotherRateSurvivesToo(t *testing.T) {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				s := &shaky{how: "is answered after it", start: time.Now(), source: source{latency: 5 * time.Millisecond}}
+				s := &flakySource{how: "is answered after it", start: time.Now(), source: source{latency: 5 * time.Millisecond}}
 				a := New(Config{Fetch: s.fetch})
 				defer a.Close()
 				if c.before > 0 {
@@ -136,7 +136,7 @@ func TestAnotherRateSurvivesToo(t *testing.T) {
 func TestAnOutageDoesNotShrinkTheRanges(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := &shaky{how: "fails at once", start: time.Now(), source: source{latency: 5 * time.Millisecond}}
+		s := &flakySource{how: "fails at once", start: time.Now(), source: source{latency: 5 * time.Millisecond}}
 		a := New(Config{Fetch: s.fetch})
 		defer a.Close()
 		steady(t, a, 1000, time.Minute)
@@ -162,7 +162,7 @@ func TestAnOutageDoesNotShrinkTheRanges(t *testing.T) {
 func TestAFailureThatBeganEarlierIsNobodyElses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := &shaky{how: "fails after 5s", start: time.Now(), source: source{latency: 5 * time.Millisecond}}
+		s := &flakySource{how: "fails after 5s", start: time.Now(), source: source{latency: 5 * time.Millisecond}}
 		s.until = s.start.Add(7 * time.Second)
 		a := New(Config{Fetch: s.fetch})
 		defer a.Close()

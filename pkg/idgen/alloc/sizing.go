@@ -26,8 +26,8 @@ type sizer struct {
 
 // mark is how many numbers were given out until an instant.
 type mark struct {
-	at    time.Time
-	taken int64
+	at     time.Time
+	issued int64
 }
 
 // pace returns the rate until a mark, in numbers a second; 0 if there is nothing to measure it by.
@@ -36,7 +36,7 @@ func (z *sizer) pace(now mark) float64 {
 		return 0
 	}
 	if dt := now.at.Sub(z.last.at); dt > 0 {
-		return float64(now.taken-z.last.taken) / dt.Seconds()
+		return float64(now.issued-z.last.issued) / dt.Seconds()
 	}
 	return float64(z.maxSize) // faster than the clock can tell
 }
@@ -56,9 +56,9 @@ func (z *sizer) next(rate float64) int64 {
 	return min(max(size, z.size/2, minSize), most)
 }
 
-// came notes that a range of a size that next returned came, that it was asked for at a mark, and how long that took.
-func (z *sizer) came(size int64, asked mark, took time.Duration) {
-	z.size, z.last = size, asked
+// recordRefill records the requested size of a range, the mark of the request and its duration.
+func (z *sizer) recordRefill(size int64, requested mark, took time.Duration) {
+	z.size, z.last = size, requested
 	z.rtts[z.nRTT%len(z.rtts)] = took
 	z.nRTT++
 }
@@ -74,6 +74,6 @@ func (z *sizer) due(count int64, rate float64) int64 {
 	return count - max(count-count/2, int64(reserve))
 }
 
-// look returns after how many numbers of a range of count, used of which are gone, it should be looked whether a refill is
-// due: four times in a range at least, as the rate may change.
-func look(count, used, due int64) int64 { return min(due, used+max(count/4, 1)) }
+// nextCheck returns the position in a range at which the allocator next checks whether a refill is
+// due. The rate may change, so each range has at least four checks.
+func nextCheck(count, used, due int64) int64 { return min(due, used+max(count/4, 1)) }
