@@ -31,7 +31,7 @@ type exchange struct {
 	request func() proto.Message // built for each attempt
 	then    func(response)
 
-	tries              session.Tries
+	tries              session.Retry
 	resendAt, deadline time.Duration
 	latest             uint64          // attempt
 	backoff            bool            // the latest attempt was turned away
@@ -61,7 +61,7 @@ func (r *Request) call(x *exchange) {
 	if x.deadline == 0 {
 		x.deadline = r.env.Now() + r.Timeout
 	}
-	x.tries, r.current = session.NewTries(0), x
+	x.tries, r.current = session.NewRetry(0), x
 	r.send(x)
 }
 
@@ -98,7 +98,7 @@ func (r *Request) send(x *exchange) {
 
 func (r *Request) resend(x *exchange) {
 	if !x.backoff {
-		x.tries.Unanswered()
+		x.tries.TimedOut()
 		r.env.Unanswered()
 	}
 	r.send(x)
@@ -151,7 +151,7 @@ func (r *Request) Receive(id uint64, err *coorddv1.Error) {
 func (r *Request) notExecuted(x *exchange, id uint64, err *coorddv1.Error) {
 	x.lastErr = err
 	if id == x.latest {
-		x.backoff, x.resendAt = true, r.env.Now()+r.env.Jitter(x.tries.Refused())
+		x.backoff, x.resendAt = true, r.env.Now()+r.env.Jitter(x.tries.Rejected())
 	}
 	if cleanup := r.responded || r.fallbackAt != never; !cleanup && !r.unanswered(x) && r.env.NoQuorum() {
 		r.expire(x)

@@ -37,9 +37,9 @@ func OwnTime(own *lease.Term, at lease.Instant) (left time.Duration, bounded boo
 	return left, true
 }
 
-// Take takes a hold into those of the session, beside those of the same fence: it is entered once more. index is that of the
+// AddHold takes a hold into those of the session, beside those of the same fence: it is entered once more. index is that of the
 // answer that told of it, or 0, and l what ties the client's clock to the cluster's.
-func (s *Core) Take(h *Hold, index uint64, l *Lease, at lease.Instant) {
+func (s *Core) AddHold(h *Hold, index uint64, l *Lease, at lease.Instant) {
 	h.index, h.learned, h.next = index, at.Mono, s.holds[h.Fence]
 	s.holds[h.Fence] = h
 	if h.next != nil {

@@ -48,9 +48,9 @@ const (
 	// waitingInterval is how often a session with waiting tickets is renewed at least: its answers are the
 	// backup for a grant whose event was lost with a leader or a NATS server.
 	waitingInterval = time.Second
-	// renewalPatience is how long a renewal has for its answer before it is repeated: the leader joins the
+	// renewalTimeout is how long a renewal has for its answer before it is repeated: the leader joins the
 	// renewals of 100 ms.
-	renewalPatience = 500 * time.Millisecond
+	renewalTimeout = 500 * time.Millisecond
 )
 
 // Interval returns the time from one renewal to the next, for a session with that TTL.
@@ -63,5 +63,5 @@ func (s *Core) Interval(ttl time.Duration) time.Duration {
 	return ttl / 3
 }
 
-// Patience returns how long a renewal of a session with that TTL has for its first answer.
-func Patience(ttl time.Duration) time.Duration { return min(renewalPatience, ttl/4) }
+// RenewalTimeout returns how long a renewal of a session with that TTL has for its first answer.
+func RenewalTimeout(ttl time.Duration) time.Duration { return min(renewalTimeout, ttl/4) }

@@ -20,11 +20,11 @@ type Core struct {
 	Drift      float64 // by which the rate of the client's clock may differ from the cluster's
 	EventsSeen uint64
 
-	untold  uint64             // last event that an incomplete answer counted; 0: none
-	tickets map[uint64]*Ticket // by seq: those that are asked or queued
-	holds   map[uint64]*Hold   // by fence: the latest entry
-	strays  map[uint64]*Ticket // by seq
-	over    bool
+	unreportedEvent uint64             // last event that an incomplete answer counted; 0: none
+	tickets         map[uint64]*Ticket // by seq: those that are asked or queued
+	holds           map[uint64]*Hold   // by fence: the latest entry
+	strays          map[uint64]*Ticket // by seq
+	over            bool
 }
 
 // New returns that of a session whose first command has the seq first.
@@ -53,17 +53,17 @@ func (s *Core) Tickets() (all []*Ticket) {
 	return all
 }
 
-// News is what follows from an event or a renewal, for the caller to carry out.
-type News struct {
+// Actions is what follows from an event or a renewal, for the caller to carry out.
+type Actions struct {
 	Over     string    // why the session has ended; then there is nothing else
 	Tickets  []*Ticket // whose state may have changed
 	Lost     []Loss    // to be taken out by Drop
 	Bounded  []*Hold   // whose own end moved
-	Ask      []*Ticket // whose requests are to be repeated: the answers are their present states
-	Doubtful []*Hold   // of which the service is to be asked whether they are held
-	Back     []Grant   // to be released: nobody wants them
+	Resend   []*Ticket // whose requests are to be repeated: the answers are their present states
+	Verify   []*Hold   // of which the service is to be asked whether they are held
+	Release  []Grant   // to be released: nobody wants them
 	Returned []*Ticket // strays under which nothing is held any more
-	Soon     bool      // a renewal is needed at once
+	RenewNow bool      // a renewal is needed at once
 	Show     bool      // an event is for the session's user to see
 }
 
@@ -77,17 +77,17 @@ type Loss struct {
 const resumed = "resumed elsewhere"
 
 // Event takes an event of the service.
-func (s *Core) Event(e *coorddv1.Event, at lease.Instant) (n News) {
+func (s *Core) Event(e *coorddv1.Event, at lease.Instant) (n Actions) {
 	switch g := e.GetGeneration(); {
 	case g > s.Generation:
-		return News{Over: resumed}
+		return Actions{Over: resumed}
 	case g < s.Generation:
-		return News{}
+		return Actions{}
 	case e.GetKind() == coorddv1.Event_SESSION_EXPIRED:
-		return News{Over: "the service says so"}
+		return Actions{Over: "the service says so"}
 	}
 	if e.GetEventSeq() > s.EventsSeen+1 {
-		n.Soon = true // the answer tells what the missing events did
+		n.RenewNow = true // the answer tells what the missing events did
 	} else {
 		s.EventsSeen = max(s.EventsSeen, e.GetEventSeq())
 	}
@@ -111,7 +111,7 @@ func (s *Core) Event(e *coorddv1.Event, at lease.Instant) (n News) {
 		// It is shown when the hold is dropped, which may have been found lost before.
 		n.Show, n.Lost = false, []Loss{{e.GetFence(), why, e.GetReason()}}
 		if t != nil { // the loss came before the news of the grant
-			n.Soon = s.breakUp(t, why, at) || n.Soon
+			n.RenewNow = s.breakUp(t, why, at) || n.RenewNow
 		}
 	default:
 		n.Show = true
@@ -124,9 +124,9 @@ func (s *Core) Event(e *coorddv1.Event, at lease.Instant) (n News) {
 
 // Reconcile brings tickets and holds up to date with the service's picture of them, in the answer to a renewal that was sent at
 // sent.
-func (s *Core) Reconcile(rep *coorddv1.SessionReply, sent, at lease.Instant) (n News) {
+func (s *Core) Reconcile(rep *coorddv1.SessionReply, sent, at lease.Instant) (n Actions) {
 	if rep.GetGeneration() != s.Generation {
-		return News{Over: resumed}
+		return Actions{Over: resumed}
 	}
 	listed := make(map[uint64]bool, len(rep.GetHolds())) // fences
 	named := make(map[uint64]bool, len(rep.GetHolds()))  // tickets
@@ -139,7 +139,7 @@ func (s *Core) Reconcile(rep *coorddv1.SessionReply, sent, at lease.Instant) (n 
 			n.Tickets = append(n.Tickets, t)
 		}
 		if s.strays[seq] != nil {
-			n.Back = append(n.Back, g)
+			n.Release = append(n.Release, g)
 		}
 		for x := s.holds[g.Fence]; x != nil && g.Until != 0; x = x.next {
 			x.Until = g.Until
@@ -150,7 +150,7 @@ func (s *Core) Reconcile(rep *coorddv1.SessionReply, sent, at lease.Instant) (n 
 	}
 	for _, t := range n.Tickets {
 		if t.Names != nil && t.State < Granted && !rep.GetIncomplete() { // only some of the locks are there: the others were lost
-			n.Soon = s.breakUp(t, ErrLost, at) || n.Soon
+			n.RenewNow = s.breakUp(t, ErrLost, at) || n.RenewNow
 		}
 	}
 	for _, w := range rep.GetWaits() {
@@ -159,7 +159,7 @@ func (s *Core) Reconcile(rep *coorddv1.SessionReply, sent, at lease.Instant) (n 
 			active[w.GetSeq()] = true
 		}
 		if t := s.tickets[w.GetSeq()]; t != nil {
-			n.Soon = s.waits(t, w.GetState(), rep.GetIndex(), at) || n.Soon
+			n.RenewNow = s.waits(t, w.GetState(), rep.GetIndex(), at) || n.RenewNow
 			n.Tickets = append(n.Tickets, t)
 		}
 	}
@@ -187,7 +187,7 @@ func (s *Core) waits(t *Ticket, state coorddv1.Wait_State, index uint64, at leas
 }
 
 // missing looks for what the client knows of and an answer to a renewal does not list.
-func (s *Core) missing(n *News, rep *coorddv1.SessionReply, sent lease.Instant, listed, named, active map[uint64]bool) {
+func (s *Core) missing(n *Actions, rep *coorddv1.SessionReply, sent lease.Instant, listed, named, active map[uint64]bool) {
 	// It is lost only if this answer is later than what is known: by its index, or because its question was sent after that was
 	// learned.
 	later := func(index uint64, learned time.Duration) bool {
@@ -195,20 +195,20 @@ func (s *Core) missing(n *News, rep *coorddv1.SessionReply, sent lease.Instant, 
 	}
 	// An event that an earlier answer counted has not come since, and this answer does not tell what it was: everything that is
 	// not listed is asked for by itself.
-	doubt := rep.GetIncomplete() && s.untold > s.EventsSeen
+	doubt := rep.GetIncomplete() && s.unreportedEvent > s.EventsSeen
 	for fence, h := range s.holds {
 		switch {
 		case listed[fence]:
 		case later(h.index, h.learned):
 			n.Lost = append(n.Lost, Loss{fence, ErrLost, "the service does not list it any more"})
 		case doubt:
-			n.Doubtful = append(n.Doubtful, h)
+			n.Verify = append(n.Verify, h)
 		}
 	}
 	for seq, t := range s.tickets {
-		if t.State == Queued && !named[seq] && !t.asking && !t.Withdrawn && (doubt || later(t.Index, t.learned)) {
-			t.asking = true
-			n.Ask = append(n.Ask, t)
+		if t.State == Queued && !named[seq] && !t.resending && !t.Withdrawn && (doubt || later(t.Index, t.learned)) {
+			t.resending = true
+			n.Resend = append(n.Resend, t)
 		}
 	}
 	for seq, t := range s.strays {
@@ -218,14 +218,14 @@ func (s *Core) missing(n *News, rep *coorddv1.SessionReply, sent lease.Instant, 
 		}
 	}
 	slices.SortFunc(n.Lost, func(a, b Loss) int { return cmp.Compare(a.Fence, b.Fence) })
-	slices.SortFunc(n.Doubtful, byFence)
-	slices.SortFunc(n.Ask, bySeq)
+	slices.SortFunc(n.Verify, byFence)
+	slices.SortFunc(n.Resend, bySeq)
 	slices.SortFunc(n.Returned, bySeq)
 	if rep.GetIncomplete() && !doubt {
-		s.untold = rep.GetEventSeq() // its events may be under way
+		s.unreportedEvent = rep.GetEventSeq() // its events may be under way
 		return
 	}
-	s.EventsSeen, s.untold = max(s.EventsSeen, rep.GetEventSeq()), 0
+	s.EventsSeen, s.unreportedEvent = max(s.EventsSeen, rep.GetEventSeq()), 0
 }
 
 func byFence(a, b *Hold) int { return cmp.Compare(a.Fence, b.Fence) }

@@ -71,7 +71,7 @@ func TestATicketOnlyMovesForward(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		s, k := sent(Want{Name: "x"})
-		want := Asked
+		want := Requested
 		for _, what := range rapid.SliceOfN(rapid.SampledFrom([]string{"queued", "granted", "event", "listed", "cancelled", "timed out"}), 1, 12).Draw(t, "news") {
 			next := Granted
 			switch what {
@@ -138,14 +138,14 @@ func TestLocksOfWhichOneIsGoneAreNotWaitedFor(t *testing.T) {
 			return s.Acquired(k, &coorddv1.LockAcquireReply{State: coorddv1.LockAcquireReply_GRANTED, Fences: []*coorddv1.NamedFence{{Name: "b", Fence: 11}}}, at(0))
 		},
 		"a renewal": func(s *Core, _ *Ticket) bool {
-			return s.Reconcile(&coorddv1.SessionReply{Holds: held}, at(0), at(0)).Soon
+			return s.Reconcile(&coorddv1.SessionReply{Holds: held}, at(0), at(0)).RenewNow
 		},
 	} {
 		s, k := sent(Want{Names: []string{"a", "b"}})
 		if soon := tell(s, k); !soon || k.State != Ended || k.Err != ErrLost {
 			t.Errorf("%s: state %d, error %v; renewed soon: %v", what, k.State, k.Err, soon)
 		}
-		if n := s.Reconcile(&coorddv1.SessionReply{Holds: held}, at(1), at(1)); len(n.Back) != 1 || n.Back[0].Fence != 11 || n.Returned != nil {
+		if n := s.Reconcile(&coorddv1.SessionReply{Holds: held}, at(1), at(1)); len(n.Release) != 1 || n.Release[0].Fence != 11 || n.Returned != nil {
 			t.Errorf("%s: %+v", what, n)
 		}
 		if n := s.Reconcile(&coorddv1.SessionReply{}, at(2), at(2)); len(n.Returned) != 1 || n.Returned[0] != k {
@@ -171,9 +171,9 @@ func TestAnOldAnswerDoesNotLoseAFreshHold(t *testing.T) {
 	} {
 		s, waits := sent(Want{Name: "y"})
 		s.Acquired(waits, &coorddv1.LockAcquireReply{State: coorddv1.LockAcquireReply_QUEUED, Index: c.index}, at(1))
-		s.Take(&Hold{Grant: Grant{Name: "x", Fence: 41}}, c.index, &Lease{}, at(1))
+		s.AddHold(&Hold{Grant: Grant{Name: "x", Fence: 41}}, c.index, &Lease{}, at(1))
 		n := s.Reconcile(&coorddv1.SessionReply{Index: c.rep, Incomplete: c.partly}, at(c.sent), at(3))
-		if len(n.Lost) != c.lost || len(n.Ask) != c.lost || n.Doubtful != nil {
+		if len(n.Lost) != c.lost || len(n.Resend) != c.lost || n.Verify != nil {
 			t.Errorf("%s: %+v", what, n)
 		}
 	}
@@ -196,7 +196,7 @@ func TestEventsAreOfThisGenerationAndInOrder(t *testing.T) {
 		{2, 4, 2, coorddv1.Event_HANDOVER_ASKED, true, false},
 	} {
 		n := s.Event(&coorddv1.Event{Generation: c.generation, EventSeq: c.seq, Kind: c.kind}, at(0))
-		if over := n.Over != ""; over != c.over || n.Soon != c.soon || !c.over && s.EventsSeen != c.seen {
+		if over := n.Over != ""; over != c.over || n.RenewNow != c.soon || !c.over && s.EventsSeen != c.seen {
 			t.Errorf("event %d: %+v, %d are seen", i, n, s.EventsSeen)
 		}
 	}

@@ -43,10 +43,10 @@ type State uint8
 
 // The states of a ticket.
 const (
-	Asked   State = iota // not answered yet
-	Queued               // has its place in the queue
-	Granted              // Got has everything
-	Ended                // Err says why
+	Requested State = iota // not answered yet
+	Queued                 // has its place in the queue
+	Granted                // Got has everything
+	Ended                  // Err says why
 )
 
 // Ticket is one wait from its sending to its grant or end.
@@ -58,7 +58,7 @@ type Ticket struct {
 
 	State     State
 	Withdrawn bool // nobody wants it: a grant is to be given back, not taken
-	asking    bool // its request is being repeated
+	resending bool // its request is being repeated
 	Got       []Grant
 	Err       error
 	Index     uint64 // of the log, in the latest answer about it; 0: only events told
@@ -78,14 +78,14 @@ func (t *Ticket) Holding() (fences []uint64) {
 }
 
 // Doubtful reports whether the cluster may have forgotten the ticket: a renewal did not list it.
-func (t *Ticket) Doubtful() bool { return t.asking }
+func (t *Ticket) Doubtful() bool { return t.resending }
 
 // Track takes a ticket whose request has its seq and is about to leave.
 func (s *Core) Track(t *Ticket) { s.tickets[t.Seq] = t }
 
 // Acquired takes the answer to a ticket's request, or to its repetition. soon says that a renewal is needed at once.
 func (s *Core) Acquired(t *Ticket, rep *coorddv1.LockAcquireReply, at lease.Instant) (soon bool) {
-	t.asking = false
+	t.resending = false
 	switch rep.GetState() {
 	case coorddv1.LockAcquireReply_GRANTED:
 		if t.Names == nil {

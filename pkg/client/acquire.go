@@ -11,9 +11,9 @@ import (
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
-// obtain asks for what is wanted and waits until it is granted, refused, or not waited for any longer. stood says whether
+// acquireTicket asks for what is wanted and waits until it is granted, refused, or not waited for any longer. stood says whether
 // it had a place in the queue.
-func (s *Session) obtain(ctx context.Context, w *want) (_ *ticket, stood bool, err error) {
+func (s *Session) acquireTicket(ctx context.Context, w *want) (_ *ticket, stood bool, err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, false, fmt.Errorf("%v: %w", w, ended(ctx))
 	}
@@ -23,9 +23,9 @@ func (s *Session) obtain(ctx context.Context, w *want) (_ *ticket, stood bool, e
 		return nil, false, err
 	}
 	t.raw, c.ticket = c.raw, t
-	c.answered = func() { t.take(c) }
+	c.onDone = func() { t.handleResponse(c) }
 	began := s.c.clock.Now()
-	s.carry(ctx, c)
+	s.submitInline(ctx, c)
 	select {
 	case <-t.settled: // as a rule
 		return t.outcome(c, false)
@@ -37,7 +37,7 @@ func (s *Session) obtain(ctx context.Context, w *want) (_ *ticket, stood bool, e
 	if w.limit > 0 && w.interrupted {
 		timer.Reset(min(s.cfg.timeout, max(w.left(), w.grace())))
 	}
-	queued := t.standing()
+	queued := t.enqueued()
 	for {
 		select {
 		case <-t.settled:
@@ -57,22 +57,22 @@ func (s *Session) obtain(ctx context.Context, w *want) (_ *ticket, stood bool, e
 			default:
 			}
 			if w.tryOnce() || stood || w.left() <= 0 {
-				err := s.withdraw(t, c, nil)
+				err := s.abandonTicket(t, c, nil)
 				if stood && !isUnknown(err) {
 					err = localError(coorddv1.CodeWaitTimeout, "")
 				}
 				return nil, stood, fmt.Errorf("%v: %w", w, err)
 			}
 			if denied := s.c.wire.loginRejected(began.Mono); denied != nil {
-				return nil, stood, fmt.Errorf("%v: %w", w, s.withdraw(t, c, denied))
+				return nil, stood, fmt.Errorf("%v: %w", w, s.abandonTicket(t, c, denied))
 			}
 			// The request stays in flight under its seq, so the cluster executes it at most once.
-			w.report(ctx, fmt.Errorf("%v: %w", w, s.troubleOf(c)))
+			w.report(ctx, fmt.Errorf("%v: %w", w, s.pendingError(c)))
 			timer.Reset(min(s.cfg.timeout, w.left()))
 		case rejection := <-t.rejected:
-			return nil, stood, fmt.Errorf("%v: %w", w, s.withdraw(t, c, rejection))
+			return nil, stood, fmt.Errorf("%v: %w", w, s.abandonTicket(t, c, rejection))
 		case <-ctx.Done():
-			err := s.withdraw(t, c, ended(ctx))
+			err := s.abandonTicket(t, c, ended(ctx))
 			if fence := s.holdOf(w.Name); fence != 0 && !w.Passage {
 				return nil, stood, fmt.Errorf("%v: %w; this session holds it itself, with fence %d", w, err, fence)
 			}
@@ -81,11 +81,11 @@ func (s *Session) obtain(ctx context.Context, w *want) (_ *ticket, stood bool, e
 	}
 }
 
-// troubleOf returns why a call has no response yet.
-func (s *Session) troubleOf(c *call) error {
+// pendingError returns why a call has no response yet.
+func (s *Session) pendingError(c *call) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return cmp.Or(c.trouble, ErrTimeout)
+	return cmp.Or(c.lastErr, ErrTimeout)
 }
 
 // outcome is the result of obtain for a settled ticket. If an arrival at a barrier may have counted
@@ -146,14 +146,14 @@ func (s *Session) holdOf(name string) uint64 {
 	return 0
 }
 
-// take takes the answer to the ticket's request, or to its repetition.
-func (t *ticket) take(c *call) {
-	if t.takeLocked(c) {
+// handleResponse takes the answer to the ticket's request, or to its repetition.
+func (t *ticket) handleResponse(c *call) {
+	if t.handleResponseLocked(c) {
 		t.s.soon()
 	}
 }
 
-func (t *ticket) takeLocked(c *call) (soon bool) {
+func (t *ticket) handleResponseLocked(c *call) (soon bool) {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
 	defer t.followLocked()
@@ -173,9 +173,9 @@ func (t *ticket) takeLocked(c *call) (soon bool) {
 	return t.s.core.Acquired(&t.Ticket, &rep, t.s.c.clock.Now())
 }
 
-// askAgain repeats the request of a ticket that the service did not mention: the answer is its present state.
-func (s *Session) askAgain(t *ticket) {
-	c := &call{verb: t.want.verb, name: t.Name, raw: t.raw, seq: t.Seq, alone: true, done: make(chan struct{})}
-	c.answered = func() { t.take(c) }
+// resendTicket repeats the request of a ticket that the service did not mention: the answer is its present state.
+func (s *Session) resendTicket(t *ticket) {
+	c := &call{verb: t.want.verb, name: t.Name, raw: t.raw, seq: t.Seq, unbatched: true, done: make(chan struct{})}
+	c.onDone = func() { t.handleResponse(c) }
 	s.submit(c)
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // For about so long reads go to the leader: after a node did not answer one, and after NATS did not permit one, which its server logs.
-const detourUnanswered, detourDenied = time.Second, time.Minute
+const detourAfterTimeout, detourAfterDenial = time.Second, time.Minute
 
 // WithFollowerReads has [Client.LockInfo], [Client.ListLocks], [Lock.Verify] and the look at a sequence answered by the node that the
 // client is connected to, or through an outside NATS by any node. They stay linearizable, and don't draw the client to the leader's
@@ -57,7 +57,7 @@ func (r *Reader) Sequence(ctx context.Context, name string) (*coorddv1.Sequence,
 		return nil, err
 	}
 	var rep coorddv1.SequenceReply
-	if _, err := r.c.ask(ctx, r.cfg, verb.IDGet, name, &coorddv1.SequenceRequest{Cluster: r.c.clusterID(), MinIndex: r.cfg.minIndex}, &rep); err != nil {
+	if _, err := r.c.request(ctx, r.cfg, verb.IDGet, name, &coorddv1.SequenceRequest{Cluster: r.c.clusterID(), MinIndex: r.cfg.minIndex}, &rep); err != nil {
 		return nil, fmt.Errorf("sequence %q: %w", name, err)
 	}
 	return rep.GetSequence(), nil
@@ -79,8 +79,8 @@ func (c *config) atAnyNode(v *verb.Spec) *verb.Spec {
 func (c *Client) readAnywhere(ctx context.Context, cfg *config, v *verb.Spec, name string, req, rep proto.Message) (instant, error) {
 	w, began := c.wire, c.clock.Now()
 	if until := w.detour.Load(); ctx.Err() == nil && (until == 0 || int64(began.Mono) >= until) {
-		patience := min(firstTry+2*time.Duration(w.failover.usual.Load()), cfg.timeout/2)
-		detour, err := w.askOnce(ctx, cfg.subject(v, name), patience, req, rep)
+		timeout := min(firstAttemptTimeout+2*time.Duration(w.failover.typicalLatency.Load()), cfg.timeout/2)
+		detour, err := w.sendOnce(ctx, cfg.subject(v, name), timeout, req, rep)
 		if detour == 0 {
 			return began, err
 		}
@@ -88,8 +88,8 @@ func (c *Client) readAnywhere(ctx context.Context, cfg *config, v *verb.Spec, na
 		w.detour.Store(int64(c.clock.Now().Mono + jitter(detour)))
 	}
 	req, atLeast := withoutMinIndex(req)
-	q := question{subject: cfg.subject(v.Base, name), limit: max(cfg.timeout-(c.clock.Now().Mono-began.Mono), cfg.timeout/2), stays: true}
-	if _, err := c.put(ctx, q, req, rep); err != nil {
+	q := requestOptions{subject: cfg.subject(v.Base, name), limit: max(cfg.timeout-(c.clock.Now().Mono-began.Mono), cfg.timeout/2), noLeaderAffinity: true}
+	if _, err := c.roundTrip(ctx, q, req, rep); err != nil {
 		return began, err
 	}
 	if m, ok := rep.(interface{ GetIndex() uint64 }); ok && m.GetIndex() < atLeast {
@@ -109,12 +109,12 @@ func withoutMinIndex(req proto.Message) (proto.Message, uint64) {
 	return plain.Interface(), m.GetMinIndex()
 }
 
-// askOnce sends one try. Unless its outcome is final it says for how long to ask the leader instead.
+// sendOnce sends one try. Unless its outcome is final it says for how long to ask the leader instead.
 //
 // An answer does not count as one of the leader's: a server whose routes are cut still answers reads, and has to be left all the same
 // before sessions run out.
-func (w *wire) askOnce(ctx context.Context, subject string, patience time.Duration, req, rep proto.Message) (detour time.Duration, err error) {
-	a := w.ask(request{subject: subject})
+func (w *wire) sendOnce(ctx context.Context, subject string, timeout time.Duration, req, rep proto.Message) (detour time.Duration, err error) {
+	a := w.newPending(request{subject: subject})
 	defer a.end()
 	body, err := proto.MarshalOptions{}.MarshalAppend(a.buf[:0], req)
 	if err != nil {
@@ -122,58 +122,58 @@ func (w *wire) askOnce(ctx context.Context, subject string, patience time.Durati
 	}
 	again, before := w.reconnected(), w.nc.LastError()
 	if err := w.publish(&a.x, body); err != nil {
-		return detourUnanswered, err
+		return detourAfterTimeout, err
 	}
-	a.timer.Reset(patience)
+	a.timer.Reset(timeout)
 	select {
 	case <-ctx.Done():
 		// A caller whose deadlines are all shorter than patience has to get away from a mute node too.
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			w.detour.Store(int64(w.clock.Now().Mono + jitter(detourUnanswered)))
+			w.detour.Store(int64(w.clock.Now().Mono + jitter(detourAfterTimeout)))
 		}
 		return 0, ended(ctx)
 	case <-again:
-		return detourUnanswered, ErrNoLeader
+		return detourAfterTimeout, ErrNoLeader
 	case <-a.timer.C():
 		if e := w.denied(subject, before); e != nil {
-			return detourDenied, e
+			return detourAfterDenial, e
 		}
 		w.suspect()
-		return detourUnanswered, ErrTimeout
-	case got := <-a.x.answers:
+		return detourAfterTimeout, ErrTimeout
+	case got := <-a.x.responses:
 		a.owed = true
-		return w.takeOnce(got, subject, rep)
+		return w.handleSingleResponse(got, subject, rep)
 	}
 }
 
-func (w *wire) takeOnce(got answer, subject string, rep proto.Message) (detour time.Duration, err error) {
+func (w *wire) handleSingleResponse(got response, subject string, rep proto.Message) (detour time.Duration, err error) {
 	switch {
 	case got.denied != nil:
-		return detourDenied, got.denied
+		return detourAfterDenial, got.denied
 	case noResponders(got.msg):
-		return detourUnanswered, ErrNoLeader
+		return detourAfterTimeout, ErrNoLeader
 	}
 	if e := replyError(got.msg); e.GetRetryable() {
-		return detourUnanswered, errorOf(e, "")
+		return detourAfterTimeout, errorOf(e, "")
 	} else if e != nil {
 		return 0, rejectionOf(e, "")
 	}
 	if err := unmarshal(got.msg.Data, rep); err != nil {
 		return 0, fmt.Errorf("the answer on %s can't be read: %w", subject, err)
 	}
-	w.sawAnswer(got.msg.Data)
+	w.recordResponseIndex(got.msg.Data)
 	return 0, nil
 }
 
-// sawAnswer notes the index of an answer, which is the first field of all that have one, but for that of a batch.
-func (w *wire) sawAnswer(data []byte) {
+// recordResponseIndex notes the index of an answer, which is the first field of all that have one, but for that of a batch.
+func (w *wire) recordResponseIndex(data []byte) {
 	if len(data) > 0 && uint64(data[0]) == protowire.EncodeTag(1, protowire.VarintType) {
 		index, _ := protowire.ConsumeVarint(data[1:])
-		w.saw(index)
+		w.recordIndex(index)
 	}
 }
 
-func (w *wire) saw(index uint64) {
+func (w *wire) recordIndex(index uint64) {
 	for {
 		if known := w.index.Load(); index <= known || w.index.CompareAndSwap(known, index) {
 			return

@@ -76,7 +76,7 @@ func TestFollowerReadsDoNotDrawAClientToTheLeader(t *testing.T) {
 			_, err := c.LockInfo(t.Context(), "x")
 			check(t, err)
 		}
-		if n := c.wire.follower.answers.Load(); n != 0 {
+		if n := c.wire.follower.responses.Load(); n != 0 {
 			t.Errorf("%d answers count for a move", n)
 		}
 	})

@@ -26,22 +26,22 @@ const (
 // call is one command of a session, from the moment it is asked for until it is answered. Fields below done
 // are guarded by the session's mutex until done is closed.
 type call struct {
-	verb     *verb.Spec
-	name     string
-	raw      []byte  // the request without its envelope
-	ticket   *ticket // of an acquire
-	answered func()  // called once after done is closed; nil: nothing
-	done     chan struct{}
+	verb   *verb.Spec
+	name   string
+	raw    []byte  // the request without its envelope
+	ticket *ticket // of an acquire
+	onDone func()  // called once after done is closed; nil: nothing
+	done   chan struct{}
 
-	seq       uint64 // 0: not sent yet
-	delivered int    // tries that the service may have executed
-	trouble   error  // why there is no answer yet
-	gone      bool   // nobody waits for it any more
-	lasting   bool   // once it was sent it is sent until it is answered, whether anybody waits or not
-	alone     bool   // not to go into a batch
-	over      bool
-	reply     []byte
-	err       error
+	seq        uint64 // 0: not sent yet
+	delivered  int    // tries that the service may have executed
+	lastErr    error  // why there is no answer yet
+	abandoned  bool   // nobody waits for it any more
+	persistent bool   // once it was sent it is sent until it is answered, whether anybody waits or not
+	unbatched  bool   // not to go into a batch
+	finished   bool
+	reply      []byte
+	err        error
 }
 
 func newCall(v *verb.Spec, name string, req proto.Message) (*call, error) {
@@ -55,13 +55,13 @@ func newCall(v *verb.Spec, name string, req proto.Message) (*call, error) {
 // finish ends the call with an answer or an error; only the first one counts. The session's mutex must not be
 // held.
 func (c *call) finish(reply []byte, err error) {
-	if c.over {
+	if c.finished {
 		return
 	}
-	c.over, c.reply, c.err = true, reply, err
+	c.finished, c.reply, c.err = true, reply, err
 	close(c.done)
-	if c.answered != nil {
-		c.answered()
+	if c.onDone != nil {
+		c.onDone()
 	}
 }
 
@@ -91,7 +91,7 @@ func (s *Session) execute(ctx context.Context, v *verb.Spec, name string, req, r
 		return err
 	}
 	began := s.c.clock.Now()
-	s.carry(ctx, c)
+	s.submitInline(ctx, c)
 	if err := s.wait(ctx, c, began); err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func ended(ctx context.Context) error {
 func (s *Session) unsent(c *call) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return c.gone && c.seq == 0
+	return c.abandoned && c.seq == 0
 }
 
 // abandon says that nobody waits for the call any more and returns what its caller is told. A call that was
@@ -152,13 +152,13 @@ func (s *Session) abandon(c *call, why error) error {
 		return c.err
 	default:
 	}
-	c.gone = c.seq == 0 || !c.lasting
-	out := outcome{delivered: c.delivered, trouble: c.trouble}
+	c.abandoned = c.seq == 0 || !c.persistent
+	out := outcome{delivered: c.delivered, lastErr: c.lastErr}
 	if i := slices.Index(s.queue, c); i >= 0 && c.seq == 0 {
 		s.queue = slices.Delete(s.queue, i, i+1)
 	}
-	if out.trouble == nil {
-		out.trouble = ErrTimeout
+	if out.lastErr == nil {
+		out.lastErr = ErrTimeout
 	}
 	s.mu.Unlock()
 	return s.c.wire.explain(out, why, true)
@@ -171,7 +171,7 @@ func (s *Session) single(buf []byte, c *call) []byte {
 	s.mu.Lock()
 	ack, seen := s.core.Seqs.Floor(), s.core.EventsSeen
 	s.mu.Unlock()
-	buf = append(buf, s.badge...)
+	buf = append(buf, s.envelope...)
 	buf = protowire.AppendVarint(protowire.AppendTag(buf, seqField, protowire.VarintType), c.seq)
 	buf = protowire.AppendVarint(protowire.AppendTag(buf, ackField, protowire.VarintType), ack)
 	buf = protowire.AppendVarint(protowire.AppendTag(buf, eventsSeenField, protowire.VarintType), seen)

@@ -11,13 +11,13 @@ import (
 	"github.com/coordd/coordd/internal/verb"
 )
 
-// withdrawWait is how long a caller whose context ended is kept, so that it can be told that it surely holds
+// cancelWait is how long a caller whose context ended is kept, so that it can be told that it surely holds
 // nothing.
-const withdrawWait = time.Second
+const cancelWait = time.Second
 
-// withdraw takes a ticket back whose caller does not wait any longer: why is the end of its context, nil for
+// abandonTicket takes a ticket back whose caller does not wait any longer: why is the end of its context, nil for
 // the client's time-out. It returns what the caller is told.
-func (s *Session) withdraw(t *ticket, c *call, why error) error {
+func (s *Session) abandonTicket(t *ticket, c *call, why error) error {
 	told := s.abandon(c, why) // before the ticket is touched: it says what was known until now
 	s.mu.Lock()
 	t.Withdrawn = true
@@ -44,7 +44,7 @@ func (s *Session) withdraw(t *ticket, c *call, why error) error {
 	default:
 		s.cancelTicket(t, func() { close(confirmed) })
 	}
-	timer := s.c.clock.NewTimer(withdrawWait)
+	timer := s.c.clock.NewTimer(cancelWait)
 	defer timer.Stop()
 	select {
 	case <-confirmed:
@@ -99,7 +99,7 @@ func (s *Session) cancelTicket(t *ticket, confirmed func()) {
 	if err != nil { // cannot happen: one number
 		return
 	}
-	c.answered = func() {
+	c.onDone = func() {
 		var rep coorddv1.LockCancelReply
 		err := c.err
 		if err == nil {

@@ -28,13 +28,13 @@ type Client struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	mu       sync.Mutex
-	closed   bool
-	cluster  string // its ID, once an answer told it
-	sessions map[*Session]struct{}
-	current  *Session
-	opening  *opening
-	looks    bool // lookForSleep runs
+	mu               sync.Mutex
+	closed           bool
+	cluster          string // its ID, once an answer told it
+	sessions         map[*Session]struct{}
+	current          *Session
+	opening          *opening
+	detectingSuspend bool // detectSuspend runs
 
 	renewals *renewals
 }
@@ -146,10 +146,10 @@ func (c *Client) adopt(s *Session) bool {
 		return false
 	}
 	c.sessions[s] = struct{}{}
-	if !c.looks && clock.Sleeps(c.clock) {
-		c.looks = true
+	if !c.detectingSuspend && clock.Sleeps(c.clock) {
+		c.detectingSuspend = true
 		since := c.clock.Now() // not when the goroutine runs
-		c.wg.Go(func() { c.lookForSleep(since) })
+		c.wg.Go(func() { c.detectSuspend(since) })
 	}
 	return true
 }
@@ -264,28 +264,28 @@ func (c *Client) openDefault(o *opening) {
 	close(o.done)
 }
 
-// ask sends a request that belongs to no session's sequence of commands, and reads its answer into rep. It
+// request sends a request that belongs to no session's sequence of commands, and reads its answer into rep. It
 // returns when the message was sent that was answered.
-func (c *Client) ask(ctx context.Context, cfg config, v *verb.Spec, name string, req, rep proto.Message) (instant, error) {
+func (c *Client) request(ctx context.Context, cfg config, v *verb.Spec, name string, req, rep proto.Message) (instant, error) {
 	if v := cfg.atAnyNode(v); v != nil {
 		return c.readAnywhere(ctx, &cfg, v, name, req, rep)
 	}
-	return c.put(ctx, question{subject: cfg.subject(v, name), limit: cfg.timeout}, req, rep)
+	return c.roundTrip(ctx, requestOptions{subject: cfg.subject(v, name), limit: cfg.timeout}, req, rep)
 }
 
-// question is how such a request is asked.
-type question struct {
-	subject string
-	body    []byte        // nil: the request encoded
-	limit   time.Duration // of the whole
-	patient time.Duration // time-out of the first try if longer than usual
-	final   string        // a code after which it is not asked again, though it is retryable
-	stays   bool          // see request
-	effect  effect        // see request
-	resend  []byte        // see request
+// requestOptions is how such a request is asked.
+type requestOptions struct {
+	subject          string
+	body             []byte        // nil: the request encoded
+	limit            time.Duration // of the whole
+	firstTimeout     time.Duration // time-out of the first try if longer than usual
+	final            string        // a code after which it is not asked again, though it is retryable
+	noLeaderAffinity bool          // see request
+	effect           effect        // see request
+	resend           []byte        // see request
 }
 
-func (c *Client) put(ctx context.Context, q question, req, rep proto.Message) (instant, error) {
+func (c *Client) roundTrip(ctx context.Context, q requestOptions, req, rep proto.Message) (instant, error) {
 	if q.body == nil {
 		var err error
 		if q.body, err = proto.Marshal(req); err != nil {
@@ -294,7 +294,7 @@ func (c *Client) put(ctx context.Context, q question, req, rep proto.Message) (i
 	}
 	bounded, cancel := clock.WithTimeout(ctx, c.clock, q.limit, errCallTimeout)
 	defer cancel()
-	r := &request{subject: q.subject, body: func() ([]byte, error) { return q.body, nil }, patient: q.patient, stays: q.stays,
+	r := &request{subject: q.subject, body: func() ([]byte, error) { return q.body, nil }, firstTimeout: q.firstTimeout, noLeaderAffinity: q.noLeaderAffinity,
 		effect: q.effect, resend: q.resend, final: q.final}
 	out, err := c.wire.do(bounded, r)
 	unknown := q.effect != noEffect && out.pending > 0

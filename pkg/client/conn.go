@@ -34,25 +34,25 @@ type wire struct {
 	status chan nats.Status
 	wg     sync.WaitGroup
 
-	mu        sync.Mutex
-	last      uint64
-	exchanges map[uint64]*exchange
-	again     chan struct{} // closed and replaced when the connection is there again; closed for good when the wire stops
-	onAgain   func()
-	checking  bool   // a health check is under way
-	stream    string // of JetStream, that answers in coordd's place
-	stopped   bool
-	done      chan struct{} // closed when the wire stops
-	deaf      *Error        // why no answer can come; nil: nothing is known against it
-	deafSince time.Duration // by the client's clock
+	mu               sync.Mutex
+	last             uint64
+	exchanges        map[uint64]*exchange
+	again            chan struct{} // closed and replaced when the connection is there again; closed for good when the wire stops
+	onAgain          func()
+	checking         bool   // a health check is under way
+	stream           string // of JetStream, that answers in coordd's place
+	stopped          bool
+	done             chan struct{} // closed when the wire stops
+	inboxDenied      *Error        // why no answer can come; nil: nothing is known against it
+	inboxDeniedSince time.Duration // by the client's clock
 
-	idle     sync.Pool     // of *asking
-	up       atomic.Bool   // the connection stands: to publish does not wait for a dial
-	answered atomic.Bool   // coordd has answered something on this connection
-	index    atomic.Uint64 // the highest that coordd has told
-	detour   atomic.Int64  // until when the reads of any node go to the leader, by the client's clock
-	failover failover
-	follower *follower // nil if the connection isn't its own
+	idle      sync.Pool     // of *asking
+	up        atomic.Bool   // the connection stands: to publish does not wait for a dial
+	responded atomic.Bool   // coordd has answered something on this connection
+	index     atomic.Uint64 // the highest that coordd has told
+	detour    atomic.Int64  // until when the reads of any node go to the leader, by the client's clock
+	failover  failover
+	follower  *follower // nil if the connection isn't its own
 
 	leaderless atomic.Bool  // the latest attempt reached no leader
 	rejectedAt atomic.Int64 // when a server last rejected the credentials, by the client's clock; 0: never
@@ -60,18 +60,18 @@ type wire struct {
 
 // exchange is one question, perhaps sent several times.
 type exchange struct {
-	id      uint64
-	subject string
-	answers chan answer // bounded: of many repeats the first few answers do
-	sent    []instant   // of each try; used by the asking goroutine alone
-	first   [1]instant  // sent, as a rule
+	id        uint64
+	subject   string
+	responses chan response // bounded: of many repeats the first few answers do
+	sent      []instant     // of each try; used by the asking goroutine alone
+	first     [1]instant    // sent, as a rule
 }
 
-// answer is one message that came back.
-type answer struct {
-	msg    *nats.Msg
-	try    int
-	denied *Error // NATS refused the message, or its answer; msg is nil
+// response is one message that came back.
+type response struct {
+	msg     *nats.Msg
+	attempt int
+	denied  *Error // NATS refused the message, or its answer; msg is nil
 }
 
 func newWire(nc *nats.Conn, f *follower, log hclog.Logger, clk clock.Clock, status string) *wire {
@@ -98,7 +98,7 @@ func (w *wire) start() error {
 
 // stop ends the wire's goroutines and, if the connection is its own, the connection.
 func (w *wire) stop() {
-	clock.Tell(w.clock, clock.Closed)
+	clock.Notify(w.clock, clock.Closed)
 	close(w.done)
 	w.mu.Lock()
 	w.stopped = true
@@ -120,10 +120,10 @@ func (w *wire) watch() {
 			continue
 		}
 		w.log.Debug("connected to NATS again", "server", w.nc.ConnectedUrlRedacted())
-		w.failover.heard.Store(int64(w.clock.Now().Mono)) // the new server has its own chance
+		w.failover.lastResponse.Store(int64(w.clock.Now().Mono)) // the new server has its own chance
 		w.failover.leaveAt.Store(0)
 		w.mu.Lock()
-		w.deaf = nil
+		w.inboxDenied = nil
 		if !w.stopped {
 			close(w.again)
 			w.again = make(chan struct{})
@@ -149,21 +149,21 @@ func (w *wire) open(x *exchange) {
 	w.last++
 	x.id = w.last
 	w.exchanges[x.id] = x
-	if w.deaf != nil {
-		w.deliverLocked(x, answer{denied: w.deaf})
-		w.hearAgainLocked()
+	if w.inboxDenied != nil {
+		w.deliverLocked(x, response{denied: w.inboxDenied})
+		w.resubscribeLocked()
 	}
 }
 
-// deafFor is how long a refusal to hear answers is believed. Then the client connects anew, since NATS does not come back to a
+// inboxRetryAfter is how long a refusal to hear answers is believed. Then the client connects anew, since NATS does not come back to a
 // subscription that it refused, whatever is permitted later.
-const deafFor = 5 * time.Second
+const inboxRetryAfter = 5 * time.Second
 
-func (w *wire) hearAgainLocked() {
-	if !w.own || w.stopped || w.clock.Now().Mono-w.deafSince < deafFor {
+func (w *wire) resubscribeLocked() {
+	if !w.own || w.stopped || w.clock.Now().Mono-w.inboxDeniedSince < inboxRetryAfter {
 		return
 	}
-	w.deafSince = w.clock.Now().Mono
+	w.inboxDeniedSince = w.clock.Now().Mono
 	w.wg.Go(func() { _ = w.nc.ForceReconnect() }) // fails on a closed connection only
 }
 
@@ -171,9 +171,9 @@ func (w *wire) forget(x *exchange) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.exchanges, x.id)
-	for len(x.answers) > 0 { // deliver needs the mutex: none comes after these
-		<-x.answers
-		clock.Tell(w.clock, clock.Taken)
+	for len(x.responses) > 0 { // deliver needs the mutex: none comes after these
+		<-x.responses
+		clock.Notify(w.clock, clock.Handled)
 	}
 }
 
@@ -185,14 +185,14 @@ func (w *wire) publish(x *exchange, body []byte) error {
 	x.sent = append(x.sent, w.clock.Now()) // before it leaves: a lease counts from here
 	err := w.nc.PublishRequest(x.subject, string(reply), body)
 	if err == nil {
-		clock.Tell(w.clock, clock.Sent)
+		clock.Notify(w.clock, clock.Sent)
 	}
 	return err
 }
 
 // receive runs on the inbox's goroutine.
 func (w *wire) receive(m *nats.Msg) {
-	defer clock.Tell(w.clock, clock.Received)
+	defer clock.Notify(w.clock, clock.Received)
 	ids, tries, ok := strings.Cut(strings.TrimPrefix(m.Subject, w.inbox), "-")
 	id, err1 := strconv.ParseUint(ids, 36, 64)
 	try, err2 := strconv.ParseInt(tries, 36, 32)
@@ -211,14 +211,14 @@ func (w *wire) receive(m *nats.Msg) {
 		return
 	}
 	if x := w.exchanges[id]; x != nil {
-		w.deliverLocked(x, answer{msg: m, try: int(try)})
+		w.deliverLocked(x, response{msg: m, attempt: int(try)})
 	}
 }
 
-func (w *wire) deliverLocked(x *exchange, a answer) {
+func (w *wire) deliverLocked(x *exchange, a response) {
 	select {
-	case x.answers <- a:
-		clock.Tell(w.clock, clock.Waits)
+	case x.responses <- a:
+		clock.Notify(w.clock, clock.Waits)
 	default: // an earlier one is there already
 	}
 }
@@ -229,23 +229,23 @@ func (w *wire) asyncError(nc *nats.Conn, sub *nats.Subscription, err error) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if deniesSubscribe(err, w.inbox+"*") {
-			w.deaf, w.deafSince = w.deafError(), w.clock.Now().Mono
+			w.inboxDenied, w.inboxDeniedSince = w.inboxDeniedError(), w.clock.Now().Mono
 		}
 		for _, x := range w.exchanges {
-			if e := w.refusal(err, x.subject); e != nil {
-				w.deliverLocked(x, answer{denied: e})
+			if e := w.permissionError(err, x.subject); e != nil {
+				w.deliverLocked(x, response{denied: e})
 			}
 		}
 	}
 	if w.own && deniesPublish(err, w.statusSubject) { // nobody asks for that but the client itself
-		w.follower.barred.Store(true)
+		w.follower.disabled.Store(true)
 		return
 	}
 	if errors.Is(err, nats.ErrAuthorization) {
 		w.rejectedAt.Store(int64(w.clock.Now().Mono))
 	}
-	if w.own && errors.Is(err, nats.ErrAuthorization) && w.follower.going.Load() {
-		w.follower.barred.Store(true)
+	if w.own && errors.Is(err, nats.ErrAuthorization) && w.follower.moving.Load() {
+		w.follower.disabled.Store(true)
 	}
 	subject := ""
 	if sub != nil {
@@ -254,13 +254,13 @@ func (w *wire) asyncError(nc *nats.Conn, sub *nats.Subscription, err error) {
 	w.log.Warn("NATS reported an error", "error", err, "subject", subject)
 }
 
-// refusal turns what NATS reported into the error of a request, nil if it is not about it.
-func (w *wire) refusal(err error, subject string) *Error {
+// permissionError turns what NATS reported into the error of a request, nil if it is not about it.
+func (w *wire) permissionError(err error, subject string) *Error {
 	switch {
 	case !errors.Is(err, nats.ErrPermissionViolation):
 		return nil
 	case deniesSubscribe(err, w.inbox+"*"):
-		return w.deafError()
+		return w.inboxDeniedError()
 	case deniesPublish(err, subject):
 		return deniedError(subject)
 	}
@@ -284,16 +284,16 @@ func (w *wire) errorSince(before error) error {
 // time-out, for connections whose error handler is the caller's.
 func (w *wire) denied(subject string, before error) *Error {
 	if deniesSubscribe(w.nc.LastError(), w.inbox+"*") { // before anything was asked, maybe; a new connection begins without an error
-		return w.deafError()
+		return w.inboxDeniedError()
 	}
-	return w.refusal(w.errorSince(before), subject)
+	return w.permissionError(w.errorSince(before), subject)
 }
 
 func deniedError(subject string) *Error {
 	return localError(coorddv1.CodeDenied, "NATS does not let this user publish to %s; ask for that permission, or use other credentials", subject)
 }
 
-func (w *wire) deafError() *Error {
+func (w *wire) inboxDeniedError() *Error {
 	return localError(coorddv1.CodeDenied, "NATS does not let this user subscribe to %s*, where its answers come; ask for that permission, "+
 		"or choose the prefix that it has with nats.CustomInboxPrefix", w.inbox)
 }
@@ -344,11 +344,11 @@ func (w *wire) suspect() {
 
 func (w *wire) checkHealth() {
 	d, asked := &w.failover, int64(w.clock.Now().Mono)
-	limit := max(healthTimeout<<min(d.moves.Load(), 8), 2*time.Duration(d.usual.Load())) // it may be far away
+	limit := max(healthTimeout<<min(d.moves.Load(), 8), 2*time.Duration(d.typicalLatency.Load())) // it may be far away
 	if !w.own {
 		limit = longestHealthTimeout // others use the connection too
 	}
-	if err := w.nc.FlushTimeout(min(limit, longestHealthTimeout)); !errors.Is(err, nats.ErrTimeout) || d.heard.Load() > asked {
+	if err := w.nc.FlushTimeout(min(limit, longestHealthTimeout)); !errors.Is(err, nats.ErrTimeout) || d.lastResponse.Load() > asked {
 		return
 	}
 	d.moves.Add(1)

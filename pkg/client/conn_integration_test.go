@@ -159,14 +159,14 @@ func TestTheLeaseEndsInTimeWhileTheConnectionHangs(t *testing.T) {
 
 func TestConnectErrors(t *testing.T) {
 	t.Parallel()
-	nobody := "nats://" + testenv.Addresses(t, 1)[0]
+	notExecuted := "nats://" + testenv.Addresses(t, 1)[0]
 	start := time.Now()
-	if _, err := Connect(t.Context(), nobody, WithTimeout(2*time.Second)); !errors.Is(err, ErrNoLeader) || !strings.Contains(err.Error(), nobody+": nobody answers") {
+	if _, err := Connect(t.Context(), notExecuted, WithTimeout(2*time.Second)); !errors.Is(err, ErrNoLeader) || !strings.Contains(err.Error(), notExecuted+": nobody answers") {
 		t.Errorf("nobody there: %v", err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := Connect(ctx, nobody); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, ErrNoLeader) {
+	if _, err := Connect(ctx, notExecuted); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, ErrNoLeader) {
 		t.Errorf("ended context: %v", err)
 	}
 	mute, err := net.Listen("tcp", "127.0.0.1:0") // as an HTTP server is, until it is asked
@@ -181,7 +181,7 @@ func TestConnectErrors(t *testing.T) {
 }
 
 // greeter is a NATS server that greets, and answers a client's ping with a text.
-func greeter(t *testing.T, answer string) (url string) {
+func greeter(t *testing.T, reply string) (url string) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
@@ -197,7 +197,7 @@ func greeter(t *testing.T, answer string) (url string) {
 				_, _ = io.WriteString(conn, "INFO {\"server_name\":\"x\",\"max_payload\":1048576}\r\n")
 				for lines := bufio.NewScanner(conn); lines.Scan(); {
 					if lines.Text() == "PING" {
-						_, _ = io.WriteString(conn, answer)
+						_, _ = io.WriteString(conn, reply)
 					}
 				}
 			}()

@@ -43,7 +43,7 @@ func TestARequestIsRepeatedAtTheReconnect(t *testing.T) {
 		check(t, err)
 		errs := make(chan error, 1)
 		go func() {
-			_, err := c.wire.do(t.Context(), &request{subject: subjects.Client("default", "lock.get", "x"), patient: time.Hour,
+			_, err := c.wire.do(t.Context(), &request{subject: subjects.Client("default", "lock.get", "x"), firstTimeout: time.Hour,
 				body: func() ([]byte, error) { return body, nil }})
 			errs <- err
 		}()

@@ -24,11 +24,11 @@ const (
 	// longestDial is what it grows to while none succeeds: a server that compares passwords with bcrypt hashes, for many who come at
 	// once, needs that long. What it took stands for later connections.
 	longestDial = 8 * time.Second
-	// reconnectPause is between two rounds over all servers. It grows with their number, up to longestReconnectPause.
-	reconnectPause, longestReconnectPause = 20 * time.Millisecond, time.Second
-	// queuePatience is how long a client goes on, whatever its time-out, while a server is there and has yet to let it in: it compares one
+	// reconnectBackoff is between two rounds over all servers. It grows with their number, up to longestReconnectBackoff.
+	reconnectBackoff, longestReconnectBackoff = 20 * time.Millisecond, time.Second
+	// acceptQueueTimeout is how long a client goes on, whatever its time-out, while a server is there and has yet to let it in: it compares one
 	// password after the other.
-	queuePatience = 30 * time.Second
+	acceptQueueTimeout = 30 * time.Second
 	// writeTimeout bounds a write to a server that takes nothing.
 	writeTimeout = 2 * time.Second
 )
@@ -70,7 +70,7 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.barred.Store(reflect.ValueOf(nc.Opts.ReconnectToServerCB).Pointer() != reflect.ValueOf(f.choose).Pointer())
+	f.disabled.Store(reflect.ValueOf(nc.Opts.ReconnectToServerCB).Pointer() != reflect.ValueOf(f.choose).Pointer())
 	if err := c.start(nc, f); err != nil {
 		nc.Close()
 		return nil, err
@@ -84,9 +84,9 @@ func dial(ctx context.Context, url string, cfg config, last nats.Option, handler
 		nats.Name("coordd client " + cfg.owner),
 		nats.ReconnectBufSize(-1), // what could not be sent now is never sent later
 		nats.MaxReconnects(-1),
-		nats.ReconnectWait(reconnectPause),
+		nats.ReconnectWait(reconnectBackoff),
 		nats.CustomReconnectDelay(func(rounds int) time.Duration {
-			return jitter(min(max(reconnectPause, time.Duration(rounds)*reconnectPause/50), longestReconnectPause))
+			return jitter(min(max(reconnectBackoff, time.Duration(rounds)*reconnectBackoff/50), longestReconnectBackoff))
 		}),
 		nats.IgnoreAuthErrorAbort(), // one server may refuse what others take, while users are exchanged
 		nats.PingInterval(5 * time.Second),
@@ -100,8 +100,8 @@ func dial(ctx context.Context, url string, cfg config, last nats.Option, handler
 	defer func() { cancel() }()
 	began := cfg.clock.Now().Mono
 	judge := natsconn.Diagnoser{URLs: strings.Split(url, ","), Options: options}
-	for pause, patience := firstPause, dialTimeout; ; pause, patience = min(2*pause, 10*longestPause), min(2*patience, longestDial) {
-		options = append([]nats.Option{nats.Timeout(patience)}, options[1:]...) // an attempt that was given up may still read the old ones
+	for backoff, timeout := firstBackoff, dialTimeout; ; backoff, timeout = min(2*backoff, 10*longestBackoff), min(2*timeout, longestDial) {
+		options = append([]nats.Option{nats.Timeout(timeout)}, options[1:]...) // an attempt that was given up may still read the old ones
 		nc, err := natsconn.Dial(ctx, url, options)
 		if err == nil {
 			return nc, nil
@@ -112,10 +112,10 @@ func dial(ctx context.Context, url string, cfg config, last nats.Option, handler
 			}
 			return nil, fmt.Errorf("connect to %w", why)
 		}
-		clock.Sleep(cfg.clock, jitter(pause), ctx.Done())
-		if ctx.Err() != nil && whole.Err() == nil && slow(err) && cfg.clock.Now().Mono-began < queuePatience && greets(whole, url) {
+		clock.Sleep(cfg.clock, jitter(backoff), ctx.Done())
+		if ctx.Err() != nil && whole.Err() == nil && slow(err) && cfg.clock.Now().Mono-began < acceptQueueTimeout && anySpeaksNATS(whole, url) {
 			cancel()
-			ctx, cancel = clock.WithTimeout(whole, cfg.clock, patience+cfg.timeout, errCallTimeout)
+			ctx, cancel = clock.WithTimeout(whole, cfg.clock, timeout+cfg.timeout, errCallTimeout)
 		}
 		if ctx.Err() == nil {
 			continue
@@ -140,10 +140,10 @@ func timedOut(err error) bool {
 	return errors.Is(err, nats.ErrTimeout) || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// greets says whether one of the servers speaks NATS.
-func greets(ctx context.Context, url string) bool {
+// anySpeaksNATS says whether one of the servers speaks NATS.
+func anySpeaksNATS(ctx context.Context, url string) bool {
 	for s := range strings.SplitSeq(url, ",") {
-		if u, err := neturl.Parse(s); err == nil && greeting(ctx, u.Host) != "" {
+		if u, err := neturl.Parse(s); err == nil && probeServerName(ctx, u.Host) != "" {
 			return true
 		}
 	}

@@ -90,7 +90,7 @@ func (q *DenseSequence) reserve(ctx context.Context, s *Session) (*Reservation, 
 	if err != nil {
 		return nil, err
 	}
-	c.lasting = true // what it reserves has to be given back
+	c.persistent = true // what it reserves has to be given back
 	reservation := func() (*Reservation, error) {
 		var rep coorddv1.SequenceReserveReply
 		if err := unmarshal(c.reply, &rep); err != nil {
@@ -100,7 +100,7 @@ func (q *DenseSequence) reserve(ctx context.Context, s *Session) (*Reservation, 
 	}
 	var mu sync.Mutex
 	var answered, left bool // left: nobody waits for the number
-	c.answered = func() {
+	c.onDone = func() {
 		mu.Lock()
 		answered = true
 		strayed := left && c.err == nil
@@ -113,7 +113,7 @@ func (q *DenseSequence) reserve(ctx context.Context, s *Session) (*Reservation, 
 		}
 	}
 	began := s.c.clock.Now()
-	s.carry(ctx, c)
+	s.submitInline(ctx, c)
 	if err := s.wait(ctx, c, began); err != nil {
 		mu.Lock()
 		defer mu.Unlock()
@@ -141,7 +141,7 @@ func (r *Reservation) end(ctx context.Context, what string, giveBack bool) error
 		if err = r.s.wait(ctx, c, began); err == nil {
 			return nil
 		}
-		r.refused(c, err)
+		r.resetAfterRejection(c, err)
 	}
 	return fmt.Errorf("%s number %d of %q: %w", what, r.number, r.q.name, err)
 }
@@ -163,15 +163,15 @@ func (r *Reservation) send(giveBack bool) (*call, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.lasting = true
+	c.persistent = true
 	r.ending, r.giveBack = c, giveBack
 	r.s.submit(c)
 	return c, nil
 }
 
-// refused lets the reservation be ended by another request if this one was never sent, or refused for a reason that may
+// resetAfterRejection lets the reservation be ended by another request if this one was never sent, or refused for a reason that may
 // pass.
-func (r *Reservation) refused(c *call, err error) {
+func (r *Reservation) resetAfterRejection(c *call, err error) {
 	switch code := codeOf(err); {
 	case code == coorddv1.CodeNotHeld, code == coorddv1.CodeSeqNotFound, sessionGone(err), r.s.Err() != nil:
 		return

@@ -73,10 +73,10 @@ func (e *Election) leader(ctx context.Context) (Leader, position, error) {
 	}
 	c, cfg := e.by.home()
 	var rep coorddv1.ElectionObserveReply
-	if _, err := c.ask(ctx, cfg, verb.ElectionObserve, e.name, &coorddv1.ElectionObserveRequest{Cluster: c.clusterID()}, &rep); err != nil {
+	if _, err := c.request(ctx, cfg, verb.ElectionObserve, e.name, &coorddv1.ElectionObserveRequest{Cluster: c.clusterID()}, &rep); err != nil {
 		return Leader{}, position{}, fmt.Errorf("election %q: %w", e.name, err)
 	}
-	at := position{index: rep.GetIndex(), whole: true}
+	at := position{index: rep.GetIndex(), complete: true}
 	l := rep.GetLeader()
 	if l.GetFence() == 0 {
 		return Leader{}, at, nil
@@ -131,7 +131,7 @@ func (l *Leadership) HandOver(ctx context.Context, session string) error {
 		l.releaseErr = err
 		close(l.released)
 	}
-	c.answered = func() {
+	c.onDone = func() {
 		if c.err == nil || sessionGone(c.err) {
 			over(nil)
 			return
@@ -157,7 +157,7 @@ func (l *Leadership) HandOver(ctx context.Context, session string) error {
 // waits returns an error if it is known that a session does not wait for a lock.
 func (s *Session) waits(ctx context.Context, name string, session uint64) error {
 	var rep coorddv1.LockGetReply
-	if _, err := s.c.ask(ctx, s.cfg, verb.LockGet, name, &coorddv1.LockGetRequest{Cluster: s.c.clusterID()}, &rep); err != nil {
+	if _, err := s.c.request(ctx, s.cfg, verb.LockGet, name, &coorddv1.LockGetRequest{Cluster: s.c.clusterID()}, &rep); err != nil {
 		return err
 	}
 	l := rep.GetLock()

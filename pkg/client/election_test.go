@@ -266,7 +266,7 @@ func TestWatchTellsEachTransitionOnce(t *testing.T) {
 				next := later(t, func() (*Lock, error) { return b.Lock(context.Background(), "x") })
 				testenv.Eventually(t, "b waits", func() bool { return queueLength(t, a, "x") == 1 })
 				unlock(t, l)
-				m := taken(t, next)
+				m := acquired(t, next)
 				unlock(t, m)
 				want := []TransitionKind{TransitionGranted, TransitionQueued, TransitionReleased, TransitionGranted, TransitionReleased}
 				var kinds []TransitionKind
@@ -299,7 +299,7 @@ func TestObserveNeverGoesBack(t *testing.T) {
 	t.Parallel()
 	var told []uint64
 	o := &observation{yield: func(l Leader, _ error) bool { told = append(told, l.Fence); return true }}
-	x := &subscription{some: make(chan struct{}, 1)}
+	x := &subscription{ready: make(chan struct{}, 1)}
 	tell := func(ts ...*coorddv1.Transition) {
 		for _, m := range ts {
 			body, err := protojson.Marshal(m)
@@ -310,8 +310,8 @@ func TestObserveNeverGoesBack(t *testing.T) {
 		}
 	}
 	granted, released := coorddv1.Transition_GRANTED, coorddv1.Transition_RELEASED
-	o.tell(Leader{Session: "1", Fence: 40})
-	at := position{index: 100, whole: true}
+	o.notify(Leader{Session: "1", Fence: 40})
+	at := position{index: 100, complete: true}
 
 	tell(&coorddv1.Transition{Number: 3, Index: 90, Kind: granted, Session: 1, Fence: 30}, // from before the read
 		&coorddv1.Transition{Number: 5, Index: 100, Kind: granted, Session: 1, Fence: 40})

@@ -84,19 +84,19 @@ func (s *Session) receive(m *nats.Msg) {
 		s.cfg.log.Warn("an event can't be read", "session", s.id, "error", err)
 		return
 	}
-	s.c.wire.saw(e.GetIndex())
+	s.c.wire.recordIndex(e.GetIndex())
 	s.mu.Lock()
 	n := s.core.Event(&e, s.c.clock.Now())
 	followLocked(&n)
 	s.mu.Unlock()
-	s.carryOut(&n)
+	s.applyActions(&n)
 	if n.Show {
 		s.events.put(Event{Kind: EventKind(e.GetKind().String()), Lock: e.GetName(), Fence: e.GetFence(), Reason: e.GetReason()})
 	}
 }
 
 // followLocked brings tickets and locks up to date with what is new.
-func followLocked(n *session.News) {
+func followLocked(n *session.Actions) {
 	for _, t := range n.Tickets {
 		t.Owner.(*ticket).followLocked()
 	}
@@ -105,22 +105,22 @@ func followLocked(n *session.News) {
 	}
 }
 
-// carryOut does what follows from an event or a renewal.
-func (s *Session) carryOut(n *session.News) {
+// applyActions does what follows from an event or a renewal.
+func (s *Session) applyActions(n *session.Actions) {
 	if n.Over != "" {
 		s.end(fmt.Errorf("%s: %w", n.Over, ErrSessionExpired), true)
 		return
 	}
-	if doubtful := n.Doubtful; len(doubtful) > 0 {
+	if doubtful := n.Verify; len(doubtful) > 0 {
 		s.background(func() { s.verify(doubtful) })
 	}
 	for _, l := range n.Lost {
 		s.drop(l.Fence, l.Why, l.Reason)
 	}
-	for _, t := range n.Ask {
-		s.askAgain(t.Owner.(*ticket))
+	for _, t := range n.Resend {
+		s.resendTicket(t.Owner.(*ticket))
 	}
-	for _, g := range n.Back {
+	for _, g := range n.Release {
 		s.release(g.Name, g.Fence, false, func(error) { s.soon() })
 	}
 	for _, t := range n.Returned {
@@ -128,7 +128,7 @@ func (s *Session) carryOut(n *session.News) {
 			confirmed()
 		}
 	}
-	if n.Soon {
+	if n.RenewNow {
 		s.soon()
 	}
 }

@@ -74,7 +74,7 @@ func TestAServerThatAnswersIsNotLeft(t *testing.T) {
 			got <- err
 		}()
 		testenv.Eventually(t, "the acquire to return", func() bool {
-			lookAt(t, c, "y")
+			inspectLock(t, c, "y")
 			return len(got) > 0
 		})
 		if err := <-got; err != nil {
@@ -98,12 +98,12 @@ func TestPatienceGrowsByRounds(t *testing.T) {
 	var d failover
 	for moves, want := range map[int64]time.Duration{0: time.Second, 2: time.Second, 3: 16 * time.Second, 5: 16 * time.Second, 6: time.Minute, 1000: time.Minute} {
 		d.moves.Store(moves)
-		if got := d.patience(3); got != want {
+		if got := d.timeout(3); got != want {
 			t.Errorf("after %d moves between three servers: %v, want %v", moves, got, want)
 		}
 	}
 	d.moves.Store(1000)
-	if got := d.patience(0); got != longestPatience {
+	if got := d.timeout(0); got != longestFailoverTimeout {
 		t.Errorf("without servers: %v", got)
 	}
 }

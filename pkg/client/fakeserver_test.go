@@ -21,7 +21,7 @@ type fakeServer struct{}
 // InProcessConn implements nats.InProcessConnProvider.
 func (fakeServer) InProcessConn() (net.Conn, error) {
 	c := &fakeConn{}
-	c.wake = sync.NewCond(&c.mu)
+	c.signal = sync.NewCond(&c.mu)
 	c.out = append(c.out, `INFO {"server_id":"fake","version":"2.15.0","proto":1,"headers":true,"max_payload":1048576}`+"\r\n"...)
 	return c, nil
 }
@@ -29,7 +29,7 @@ func (fakeServer) InProcessConn() (net.Conn, error) {
 // fakeConn is the client's end of a connection. What is written to it is answered within the call.
 type fakeConn struct {
 	mu      sync.Mutex
-	wake    *sync.Cond
+	signal  *sync.Cond
 	in, out []byte // not read yet by the server, by the client
 	sids    []fakeSub
 	fence   uint64
@@ -70,7 +70,7 @@ func (c *fakeConn) Write(b []byte) (int, error) {
 		rest = after
 	}
 	c.in = c.in[:copy(c.in, rest)]
-	c.wake.Signal()
+	c.signal.Signal()
 	return len(b), nil
 }
 
@@ -126,7 +126,7 @@ func (c *fakeConn) Read(b []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for len(c.out) == 0 && !c.closed {
-		c.wake.Wait()
+		c.signal.Wait()
 	}
 	if len(c.out) == 0 {
 		return 0, net.ErrClosed
@@ -140,7 +140,7 @@ func (c *fakeConn) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closed = true
-	c.wake.Broadcast()
+	c.signal.Broadcast()
 	return nil
 }
 

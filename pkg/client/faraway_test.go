@@ -67,10 +67,10 @@ func TestADistantServerIsNotLeft(t *testing.T) {
 	c, err := Connect(t.Context(), "nats://"+farAway(t, strings.TrimPrefix(r.URL(), "nats://"), 200*time.Millisecond), WithTimeout(time.Minute))
 	check(t, err)
 	defer c.Close()
-	lookAt(t, c, "x") // by then the client knows how far it is
+	inspectLock(t, c, "x") // by then the client knows how far it is
 	before := c.wire.nc.Stats().Reconnects
 	for range 5 {
-		lookAt(t, c, "x")
+		inspectLock(t, c, "x")
 	}
 	if n := c.wire.nc.Stats().Reconnects - before; n > 1 { // once a busy machine may be slower than before
 		t.Errorf("connected anew %d times", n)

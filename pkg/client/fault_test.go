@@ -180,13 +180,13 @@ func TestAForcedReleaseIsToldAtOnce(t *testing.T) {
 		if cause := context.Cause(l.Context()); cause != ErrForced || l.Valid() != ErrForced {
 			t.Errorf("cause %v", cause)
 		}
-		if got := lookAt(t, c, "x").GetState(); got != coorddv1.Lock_DELAYED {
+		if got := inspectLock(t, c, "x").GetState(); got != coorddv1.Lock_DELAYED {
 			t.Errorf("before the holder agrees it is %v", got)
 		}
 		if err := l.Unlock(t.Context()); !errors.Is(err, ErrForced) {
 			t.Errorf("unlock: %v", err)
 		}
-		testenv.Eventually(t, "the delay ends when the holder agrees", func() bool { return lookAt(t, c, "x").GetState() == coorddv1.Lock_FREE })
+		testenv.Eventually(t, "the delay ends when the holder agrees", func() bool { return inspectLock(t, c, "x").GetState() == coorddv1.Lock_FREE })
 		if e := <-events; e.Kind != EventLost || e.Lock != "x" || e.Fence != l.Fence() || e.Reason != "forced: maintenance" {
 			t.Errorf("event %+v", e)
 		}
@@ -327,12 +327,12 @@ func TestAnUnconfirmedWithdrawalGoesOnInTheBackground(t *testing.T) {
 		if d := time.Since(start); d < 2900*time.Millisecond || d > time.Minute {
 			t.Errorf("it took %v, want 2 s and 1 s for the confirmation", d)
 		}
-		if got := lookAt(t, a, "x").GetState(); got != coorddv1.Lock_HELD {
+		if got := inspectLock(t, a, "x").GetState(); got != coorddv1.Lock_HELD {
 			t.Fatalf("the ghost is not there: %v", got)
 		}
 		r.Script(nil)
 		testenv.Eventually(t, "the ghost is gone", func() bool {
-			l := lookAt(t, a, "x")
+			l := inspectLock(t, a, "x")
 			return l.GetState() == coorddv1.Lock_FREE && len(l.GetQueue()) == 0
 		})
 	})
@@ -372,7 +372,7 @@ func TestWithoutCancellationTheGrantIsGivenBack(t *testing.T) {
 						t.Error(err)
 					}
 				}
-				testenv.Eventually(t, "x is free", func() bool { return lookAt(t, a, "x").GetState() == coorddv1.Lock_FREE })
+				testenv.Eventually(t, "x is free", func() bool { return inspectLock(t, a, "x").GetState() == coorddv1.Lock_FREE })
 			})
 		})
 	}
@@ -400,11 +400,11 @@ func TestUnlockGoesOnInTheBackground(t *testing.T) {
 		if l.Valid() != ErrReleased {
 			t.Errorf("valid: %v", l.Valid())
 		}
-		if got := lookAt(t, a, "x").GetState(); got != coorddv1.Lock_HELD {
+		if got := inspectLock(t, a, "x").GetState(); got != coorddv1.Lock_HELD {
 			t.Fatalf("state %v", got)
 		}
 		r.Script(nil)
-		testenv.Eventually(t, "it is released", func() bool { return lookAt(t, a, "x").GetState() == coorddv1.Lock_FREE })
+		testenv.Eventually(t, "it is released", func() bool { return inspectLock(t, a, "x").GetState() == coorddv1.Lock_FREE })
 		if err := l.Unlock(t.Context()); err != nil {
 			t.Errorf("unlock again, now that it is known: %v", err)
 		}
@@ -425,7 +425,7 @@ func TestAReleaseIsRepeatedUntilItIsKnown(t *testing.T) {
 			if err := l.Unlock(t.Context()); err != nil {
 				t.Errorf("%s: %v", code, err)
 			}
-			if got := lookAt(t, c, "x").GetState(); got != coorddv1.Lock_FREE {
+			if got := inspectLock(t, c, "x").GetState(); got != coorddv1.Lock_FREE {
 				t.Errorf("%s: state %v", code, got)
 			}
 			r.Script(nil)

@@ -44,15 +44,15 @@ func (o *Operator) ReserveIn(ctx context.Context, in SessionRef, sequence string
 // The cluster allocates a seq for the command outside the owner's range, so any number of processes
 // may call ExecuteIn concurrently. While a member runs release 0.2.0 or earlier, the command uses
 // one of the owner's seqs instead, and a session accepts only a few hundred such commands.
-func (o *Operator) ExecuteIn(ctx context.Context, in SessionRef, verb, name string, req, answer proto.Message) error {
-	g := &guest{o: o, in: in, verb: lookupVerb(verb), name: name, req: req, answer: answer}
+func (o *Operator) ExecuteIn(ctx context.Context, in SessionRef, verb, name string, req, reply proto.Message) error {
+	g := &guest{o: o, in: in, verb: lookupVerb(verb), name: name, req: req, reply: reply}
 	for range guestAttempts {
-		err := g.send(ctx, session.GuestSeq, noEffect, g.verb, req, answer) // always rejected
+		err := g.send(ctx, session.GuestSeq, noEffect, g.verb, req, reply) // always rejected
 		switch seq := seqIn(err); {
 		case seq == 0:
 			return err
 		case seq > session.GuestSeq && codeOf(err) == coorddv1.CodeWindowFull:
-			err = g.send(ctx, seq, sequenced, g.verb, req, answer)
+			err = g.send(ctx, seq, sequenced, g.verb, req, reply)
 		default:
 			err = g.borrow(ctx, seq)
 		}
@@ -65,15 +65,15 @@ func (o *Operator) ExecuteIn(ctx context.Context, in SessionRef, verb, name stri
 
 // guest is one command for another process's session.
 type guest struct {
-	o           *Operator
-	in          SessionRef
-	verb        *verb.Spec
-	name        string
-	req, answer proto.Message
+	o          *Operator
+	in         SessionRef
+	verb       *verb.Spec
+	name       string
+	req, reply proto.Message
 }
 
 // send sends a request under a seq. An ack of 1 leaves the owner's window where it is.
-func (g *guest) send(ctx context.Context, seq uint64, e effect, v *verb.Spec, req, answer proto.Message) error {
+func (g *guest) send(ctx context.Context, seq uint64, e effect, v *verb.Spec, req, reply proto.Message) error {
 	raw, err := proto.Marshal(req)
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", v, err)
@@ -83,11 +83,11 @@ func (g *guest) send(ctx context.Context, seq uint64, e effect, v *verb.Spec, re
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", v, err)
 	}
-	q := question{subject: g.o.cfg.subject(v, g.name), body: append(raw, envelope...), final: coorddv1.CodeWindowFull, effect: e}
+	q := requestOptions{subject: g.o.cfg.subject(v, g.name), body: append(raw, envelope...), final: coorddv1.CodeWindowFull, effect: e}
 	if v != g.verb {
 		q.subject = g.o.cfg.subject(v, g.anyName())
 	}
-	return g.o.put(ctx, q, nil, answer)
+	return g.o.roundTrip(ctx, q, nil, reply)
 }
 
 // seqIn returns the seq that ends the message of a WINDOW_FULL or REQUEST_STALE, and 0 for any other
@@ -120,10 +120,10 @@ func (g *guest) borrow(ctx context.Context, floor uint64) error {
 		}
 		seq++
 	}
-	if err := g.send(ctx, seq, sequenced, g.verb, g.req, g.answer); err != nil {
+	if err := g.send(ctx, seq, sequenced, g.verb, g.req, g.reply); err != nil {
 		return err
 	}
-	if r, ok := g.answer.(interface{ GetIndex() uint64 }); ok && r.GetIndex() <= before {
+	if r, ok := g.reply.(interface{ GetIndex() uint64 }); ok && r.GetIndex() <= before {
 		return localError(coorddv1.CodeRequestReused, "seq %d was used for an earlier command", seq)
 	}
 	return nil

@@ -96,17 +96,19 @@ func connectTo(t testing.TB, s nats.InProcessConnProvider, opts ...Option) *Clie
 	return c
 }
 
-// lookAt returns a lock as the service sees it.
-func lookAt(t testing.TB, c *Client, name string) *coorddv1.Lock {
+// inspectLock returns a lock as the service sees it.
+func inspectLock(t testing.TB, c *Client, name string) *coorddv1.Lock {
 	t.Helper()
 	var rep coorddv1.LockGetReply
-	if _, err := c.ask(t.Context(), c.cfg, verb.LockGet, name, &coorddv1.LockGetRequest{}, &rep); err != nil {
+	if _, err := c.request(t.Context(), c.cfg, verb.LockGet, name, &coorddv1.LockGetRequest{}, &rep); err != nil {
 		t.Fatal(err)
 	}
 	return rep.GetLock()
 }
 
-func queueLength(t testing.TB, c *Client, name string) int { return len(lookAt(t, c, name).GetQueue()) }
+func queueLength(t testing.TB, c *Client, name string) int {
+	return len(inspectLock(t, c, name).GetQueue())
+}
 
 // each returns the commands of a verb that passed, those in batches as well; what came several times is there several times.
 func (r *Rig) each(t testing.TB, verb string) []Message {

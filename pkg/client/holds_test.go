@@ -43,7 +43,7 @@ func (s *Session) sent(seq uint64, w *want, ctx context.Context) *ticket {
 	return t
 }
 
-func (s *Session) told(t *testing.T, e *coorddv1.Event) {
+func (s *Session) notifyEvent(t *testing.T, e *coorddv1.Event) {
 	t.Helper()
 	s.mu.Lock()
 	e.EventSeq = s.core.EventsSeen + 1
@@ -58,7 +58,7 @@ func (s *Session) told(t *testing.T, e *coorddv1.Event) {
 // granted has the answer to a ticket's request come.
 func (s *Session) granted(k *ticket, fence, index uint64) {
 	data, _ := proto.Marshal(&coorddv1.LockAcquireReply{State: coorddv1.LockAcquireReply_GRANTED, Fence: fence, Index: index}) // numbers
-	k.take(&call{reply: data})
+	k.handleResponse(&call{reply: data})
 }
 
 func settled(k *ticket) bool {
@@ -77,12 +77,12 @@ func TestASetIsHeldWhenAllItsGrantsAreKnown(t *testing.T) {
 		k := s.sent(3, &want{noun: "locks", Want: session.Want{Names: []string{"a", "b", "c"}}}, t.Context())
 		for _, e := range []*coorddv1.Event{{Name: "b", Fence: 11}, {Name: "b", Fence: 11}, {Name: "z", Fence: 99}, {Name: "a", Fence: 10}} {
 			e.Kind, e.Ticket = coorddv1.Event_GRANTED, 3
-			s.told(t, e)
+			s.notifyEvent(t, e)
 			if settled(k) {
 				t.Fatalf("two of three are enough: %v", k.Got)
 			}
 		}
-		s.told(t, &coorddv1.Event{Kind: coorddv1.Event_GRANTED, Ticket: 3, Name: "c", Fence: 12})
+		s.notifyEvent(t, &coorddv1.Event{Kind: coorddv1.Event_GRANTED, Ticket: 3, Name: "c", Fence: 12})
 		if !settled(k) || k.set == nil {
 			t.Fatal("all three grants are known, and it is not held")
 		}
@@ -93,7 +93,7 @@ func TestASetIsHeldWhenAllItsGrantsAreKnown(t *testing.T) {
 		if got := (&session.Ticket{Outer: heldUnder(x.Context())}).Holding(); !slices.Equal(got, []uint64{10, 11, 12}) {
 			t.Errorf("work under it declares %v", got)
 		}
-		s.told(t, &coorddv1.Event{Kind: coorddv1.Event_LOST, Ticket: 3, Name: "b", Fence: 11, Reason: "forced: maintenance"})
+		s.notifyEvent(t, &coorddv1.Event{Kind: coorddv1.Event_LOST, Ticket: 3, Name: "b", Fence: 11, Reason: "forced: maintenance"})
 		select {
 		case <-x.Context().Done():
 		default:
@@ -114,8 +114,8 @@ func TestASetThatIsLostInPartIsGivenBack(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s, h := silent(t)
 		k := s.sent(3, &want{noun: "locks", Want: session.Want{Names: []string{"a", "b"}}}, t.Context())
-		s.told(t, &coorddv1.Event{Kind: coorddv1.Event_GRANTED, Ticket: 3, Name: "a", Fence: 10})
-		s.told(t, &coorddv1.Event{Kind: coorddv1.Event_LOST, Ticket: 3, Name: "a", Fence: 10, Reason: "max_hold"})
+		s.notifyEvent(t, &coorddv1.Event{Kind: coorddv1.Event_GRANTED, Ticket: 3, Name: "a", Fence: 10})
+		s.notifyEvent(t, &coorddv1.Event{Kind: coorddv1.Event_LOST, Ticket: 3, Name: "a", Fence: 10, Reason: "max_hold"})
 		if !settled(k) || !errors.Is(k.Err, ErrLockLost) || k.set != nil {
 			t.Fatalf("it ended with %v", k.Err)
 		}
@@ -142,7 +142,7 @@ func TestMaxHoldEndsTheLockByTheClientsClock(t *testing.T) {
 		s, h := silent(t)
 		h.pass(time.Second)
 		k := s.sent(3, &want{noun: "lock", Want: session.Want{Name: "x"}}, t.Context())
-		s.told(t, &coorddv1.Event{Kind: coorddv1.Event_GRANTED, Ticket: 3, Name: "x", Fence: 10, Until: int64(5 * time.Second)})
+		s.notifyEvent(t, &coorddv1.Event{Kind: coorddv1.Event_GRANTED, Ticket: 3, Name: "x", Fence: 10, Until: int64(5 * time.Second)})
 		l := k.lock
 		// Nothing ties the clocks together later than the opening, a second ago.
 		if got, want := l.Remaining(), 4*time.Second-50*time.Millisecond; got != want {
@@ -196,7 +196,7 @@ func TestEntriesOfAReentrantLock(t *testing.T) {
 		if len(s.Locks()) != 2 {
 			t.Errorf("%d are held", len(s.Locks()))
 		}
-		s.told(t, &coorddv1.Event{Kind: coorddv1.Event_LOST, Ticket: 1, Name: "x", Fence: 10, Reason: "forced"})
+		s.notifyEvent(t, &coorddv1.Event{Kind: coorddv1.Event_LOST, Ticket: 1, Name: "x", Fence: 10, Reason: "forced"})
 		if first.Valid() != ErrForced || third.Valid() != ErrForced || second.Valid() != ErrReleased || len(s.Locks()) != 0 {
 			t.Errorf("after its loss: %v, %v, %v", first.Valid(), second.Valid(), third.Valid())
 		}

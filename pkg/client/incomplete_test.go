@@ -89,15 +89,15 @@ func TestASessionWithLongListsIsRenewedAlone(t *testing.T) {
 		other, _ := silent(t)
 		other.c = s.c
 		r.add(other)
-		answer, err := proto.Marshal(&coorddv1.SessionReply{Index: 3, Now: 1, Deadline: int64(20 * time.Second), Incomplete: true})
+		reply, err := proto.Marshal(&coorddv1.SessionReply{Index: 3, Now: 1, Deadline: int64(20 * time.Second), Incomplete: true})
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.takeRenewal(s.c.clock.Now(), answer)
-		if !s.cut.Load() {
+		s.handleRenewal(s.c.clock.Now(), reply)
+		if !s.truncated.Load() {
 			t.Fatal("nobody noticed that the answer lacks a part")
 		}
-		r.apart(s)
+		r.renewSeparately(s)
 		r.mu.Lock()
 		for _, x := range []*Session{s, other} {
 			x.renewal.due, x.renewal.early = -1, 0

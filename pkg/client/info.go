@@ -97,7 +97,7 @@ func (c *Client) readLock(ctx context.Context, cfg config, v *verb.Spec, name st
 		return LockInfo{}, err
 	}
 	var rep coorddv1.LockGetReply
-	if _, err := c.ask(ctx, cfg, v, name, &coorddv1.LockGetRequest{Cluster: c.clusterID(), MinIndex: cfg.minIndex}, &rep); err != nil {
+	if _, err := c.request(ctx, cfg, v, name, &coorddv1.LockGetRequest{Cluster: c.clusterID(), MinIndex: cfg.minIndex}, &rep); err != nil {
 		return LockInfo{}, fmt.Errorf("lock %q: %w", name, err)
 	}
 	info := infoOf(rep.GetLock())
@@ -130,7 +130,7 @@ func (c *Client) why(ctx context.Context, cfg config, name string) (*coorddv1.Lo
 		return nil, err
 	}
 	rep := new(coorddv1.LockWhyReply)
-	if _, err := c.ask(ctx, cfg, verb.LockWhy, name, &coorddv1.LockWhyRequest{Cluster: c.clusterID()}, rep); err != nil {
+	if _, err := c.request(ctx, cfg, verb.LockWhy, name, &coorddv1.LockWhyRequest{Cluster: c.clusterID()}, rep); err != nil {
 		return nil, fmt.Errorf("lock %q: %w", name, err)
 	}
 	return rep, nil
@@ -155,7 +155,7 @@ func (c *Client) listLocks(ctx context.Context, cfg config, v *verb.Spec, prefix
 	return pages(func(token string) ([]*coorddv1.Lock, string, error) {
 		rep = new(coorddv1.LockListReply)
 		req := &coorddv1.LockListRequest{Prefix: prefix, PageSize: listPage, PageToken: token, Cluster: c.clusterID(), MinIndex: cfg.minIndex}
-		if _, err := c.ask(ctx, cfg, v, "", req, rep); err != nil {
+		if _, err := c.request(ctx, cfg, v, "", req, rep); err != nil {
 			return nil, "", fmt.Errorf("list the locks: %w", err)
 		}
 		return rep.GetLocks(), rep.GetNextPageToken(), nil
@@ -182,7 +182,7 @@ func (c *Client) ListSessions(ctx context.Context, owner string) iter.Seq2[Sessi
 	return pages(func(token string) ([]*coorddv1.SessionInfo, string, error) {
 		var rep coorddv1.SessionListReply
 		req := &coorddv1.SessionListRequest{Owner: owner, PageSize: listPage, PageToken: token, Cluster: c.clusterID()}
-		if _, err := c.ask(ctx, c.cfg, verb.SessionList, "", req, &rep); err != nil {
+		if _, err := c.request(ctx, c.cfg, verb.SessionList, "", req, &rep); err != nil {
 			return nil, "", fmt.Errorf("list the sessions: %w", err)
 		}
 		return rep.GetSessions(), rep.GetNextPageToken(), nil

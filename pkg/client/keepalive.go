@@ -33,14 +33,14 @@ func (s *Session) renew() {
 		return
 	}
 	out, err := s.c.wire.do(s.ctx, &request{
-		subject: s.cfg.subject(verb.SessionKeepalive, ""),
-		patient: session.Patience(s.ttl),
-		begin:   func() bool { return s.Err() == nil }, // what the clock says is lost is never renewed
-		body:    s.keepalive,
+		subject:      s.cfg.subject(verb.SessionKeepalive, ""),
+		firstTimeout: session.RenewalTimeout(s.ttl),
+		begin:        func() bool { return s.Err() == nil }, // what the clock says is lost is never renewed
+		body:         s.keepalive,
 	})
 	switch {
 	case err == nil:
-		s.takeRenewal(out.sent, out.data)
+		s.handleRenewal(out.sent, out.data)
 	case codeOf(err) != "":
 		s.notRenewed(err)
 	default: // the session or the connection ended
@@ -60,14 +60,14 @@ func (s *Session) notRenewed(err error) {
 	s.cfg.log.Warn("renew the session", "session", s.id, "error", err)
 }
 
-// takeRenewal takes the answer to a keepalive that was sent at sent.
-func (s *Session) takeRenewal(sent instant, data []byte) {
+// handleRenewal takes the answer to a keepalive that was sent at sent.
+func (s *Session) handleRenewal(sent instant, data []byte) {
 	var rep coorddv1.SessionReply
 	if err := unmarshal(data, &rep); err != nil {
 		s.cfg.log.Warn("renew the session: the answer can't be read", "session", s.id, "error", err)
 		return
 	}
-	s.cut.Store(rep.GetIncomplete())
+	s.truncated.Store(rep.GetIncomplete())
 	s.renewed(sent, &rep)
 }
 
@@ -85,7 +85,7 @@ func (s *Session) renewed(sent instant, rep *coorddv1.SessionReply) {
 	n := s.core.Reconcile(rep, sent, s.c.clock.Now())
 	followLocked(&n)
 	s.mu.Unlock()
-	s.carryOut(&n)
+	s.applyActions(&n)
 }
 
 // verify asks for each of the locks whether it is held. One that is not ends by that.
@@ -93,11 +93,11 @@ func (s *Session) verify(holds []*session.Hold) {
 	s.cfg.log.Info("events were lost, and renewals can't list all that the session holds; asking for each", "session", s.id, "locks", len(holds))
 	for _, h := range holds {
 		l := h.Owner.(*Lock)
-		for pause := firstPause; ; pause = min(2*pause, longestPause) {
+		for backoff := firstBackoff; ; backoff = min(2*backoff, longestBackoff) {
 			if err := l.Verify(s.ctx); err == nil || l.Valid() != nil || !transient(err) {
 				break
 			}
-			clock.Sleep(s.c.clock, jitter(pause), s.ctx.Done())
+			clock.Sleep(s.c.clock, jitter(backoff), s.ctx.Done())
 		}
 	}
 }

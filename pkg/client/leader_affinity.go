@@ -23,27 +23,27 @@ import (
 const (
 	// A client asks a lot when it gets so many answers within busySpan. Others stay where they are: they gain nothing, and are
 	// spread over the nodes.
-	busyAnswers, busySpan = 100, 10 * time.Second
-	// followPause is the longest pause before a client follows the leader, so that not all come at once.
-	followPause = time.Second
-	// firstLook is about how long after that it looks again whether the leader is another one. It doubles with each attempt to
-	// follow that failed, up to longestLook.
-	firstLook, longestLook = 10 * time.Second, 10 * time.Minute
+	busyResponses, busySpan = 100, 10 * time.Second
+	// followDelay is the longest pause before a client follows the leader, so that not all come at once.
+	followDelay = time.Second
+	// firstLeaderCheck is about how long after that it looks again whether the leader is another one. It doubles with each attempt to
+	// follow that failed, up to longestLeaderCheck.
+	firstLeaderCheck, longestLeaderCheck = 10 * time.Second, 10 * time.Minute
 )
 
 // follower keeps a client that asks a lot at the NATS server of the node that leads. [Through another node's, each request and
 // each answer crosses two servers, which took a fifth of the processor time of all nodes.]
 type follower struct {
-	next    atomic.Pointer[string] // scheme and host of the server to connect to next; nil: nats.go chooses
-	answers atomic.Int64
-	marked  atomic.Int64 // when answers was a multiple of busyAnswers last, by the client's clock
-	running atomic.Bool
-	going   atomic.Bool // to the leader's server
+	next      atomic.Pointer[string] // scheme and host of the server to connect to next; nil: nats.go chooses
+	responses atomic.Int64
+	marked    atomic.Int64 // when answers was a multiple of busyResponses last, by the client's clock
+	running   atomic.Bool
+	moving    atomic.Bool // to the leader's server
 	// remote: none of the servers that the user named is this machine. One that they tell of and that is would be another server than
 	// they mean, and be given the user's password.
-	remote bool
-	turns  atomic.Int64
-	barred atomic.Bool // the caller chooses the servers, may not ask who leads, or was refused by the leader's server
+	remote   bool
+	turns    atomic.Int64
+	disabled atomic.Bool // the caller chooses the servers, may not ask who leads, or was refused by the leader's server
 }
 
 func newFollower(servers []string) *follower {
@@ -65,11 +65,11 @@ func (f *follower) choose(servers []nats.Server, _ nats.ServerInfo) (*nats.Serve
 		return nil, 0
 	}
 	turn := f.turns.Add(1)
-	pause := time.Duration(0)
+	backoff := time.Duration(0)
 	if turn%int64(len(meant)) == 0 {
-		pause = jitter(10 * reconnectPause)
+		backoff = jitter(10 * reconnectBackoff)
 	}
-	return &meant[turn%int64(len(meant))], pause
+	return &meant[turn%int64(len(meant))], backoff
 }
 
 func isThisMachine(host string) bool {
@@ -77,10 +77,10 @@ func isThisMachine(host string) bool {
 	return natsconn.IsLoopback(host) || ip != nil && ip.IsUnspecified()
 }
 
-// countAnswer begins to follow the leader when there are many answers.
-func (w *wire) countAnswer() {
+// countResponse begins to follow the leader when there are many answers.
+func (w *wire) countResponse() {
 	f := w.follower
-	if f.answers.Add(1)%busyAnswers != 0 {
+	if f.responses.Add(1)%busyResponses != 0 {
 		return
 	}
 	now := int64(w.clock.Now().Mono)
@@ -96,7 +96,7 @@ func (w *wire) countAnswer() {
 
 // mayFollow says whether the client may change its server.
 func (w *wire) mayFollow() bool {
-	if !w.own || w.follower.barred.Load() || !clock.Flows(w.clock) {
+	if !w.own || w.follower.disabled.Load() || !clock.Flows(w.clock) {
 		return false
 	}
 	o := &w.nc.Opts
@@ -120,23 +120,23 @@ func (w *wire) follow() {
 		case <-ctx.Done():
 		}
 	})
-	for look := firstLook; ; {
-		clock.Sleep(w.clock, rand.N(followPause), w.done)
+	for look := firstLeaderCheck; ; {
+		clock.Sleep(w.clock, rand.N(followDelay), w.done)
 		select {
 		case <-w.done:
 			return
 		default:
 		}
 		if w.toLeader(ctx) {
-			look = firstLook
+			look = firstLeaderCheck
 		} else if !w.mayFollow() {
 			return
 		} else {
-			look = min(2*look, longestLook)
+			look = min(2*look, longestLeaderCheck)
 		}
-		before := f.answers.Load()
+		before := f.responses.Load()
 		clock.Sleep(w.clock, jitter(look), w.reconnected())
-		if f.answers.Load()-before < busyAnswers {
+		if f.responses.Load()-before < busyResponses {
 			return
 		}
 	}
@@ -145,10 +145,10 @@ func (w *wire) follow() {
 // toLeader connects to the leader's NATS server, if there is a way; true: the client is there.
 func (w *wire) toLeader(ctx context.Context) bool {
 	before := w.nc.LastError()
-	msg, err := w.nc.Request(w.statusSubject, nil, firstTry)
+	msg, err := w.nc.Request(w.statusSubject, nil, firstAttemptTimeout)
 	if err != nil {
 		if w.denied(w.statusSubject, before) != nil {
-			w.follower.barred.Store(true)
+			w.follower.disabled.Store(true)
 		}
 		return false
 	}
@@ -157,7 +157,7 @@ func (w *wire) toLeader(ctx context.Context) bool {
 		return false
 	}
 	if !st.GetNatsEmbedded() { // nobody's server is the leader's
-		w.follower.barred.Store(true)
+		w.follower.disabled.Store(true)
 		return false
 	}
 	if w.nc.ConnectedServerName() == st.GetLeader() {
@@ -169,8 +169,8 @@ func (w *wire) toLeader(ctx context.Context) bool {
 	}
 	w.log.Debug("following the leader", "leader", st.GetLeader(), "server", at)
 	again := w.reconnected()
-	w.follower.going.Store(true)
-	defer w.follower.going.Store(false)
+	w.follower.moving.Store(true)
+	defer w.follower.moving.Store(false)
 	w.follower.next.Store(&at)
 	if err := w.nc.ForceReconnect(); err != nil {
 		return false
@@ -186,15 +186,15 @@ func (w *wire) serverNamed(ctx context.Context, name string) string {
 	given := slices.DeleteFunc(w.nc.Servers(), func(s string) bool { return slices.Contains(told, s) })
 	for _, s := range append(given, told...) {
 		_, host, _ := strings.Cut(s, "://")
-		if greeting(ctx, host) == name {
+		if probeServerName(ctx, host) == name {
 			return s
 		}
 	}
 	return ""
 }
 
-// greeting returns the name that a NATS server tells whoever connects, before anything is asked; empty: none came.
-func greeting(ctx context.Context, host string) string {
+// probeServerName returns the name that a NATS server tells whoever connects, before anything is asked; empty: none came.
+func probeServerName(ctx context.Context, host string) string {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", host)

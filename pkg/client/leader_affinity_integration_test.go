@@ -48,8 +48,8 @@ func startTrio(t *testing.T, leader string) *trio {
 		}
 		_ = m.Respond(body)
 	}
-	for subject, answer := range map[string]nats.MsgHandler{subjects.ClusterStatus: status, "coord.v1.>": func(m *nats.Msg) { _ = m.Respond([]byte("{}")) }} {
-		if _, err := nc.Subscribe(subject, answer); err != nil {
+	for subject, reply := range map[string]nats.MsgHandler{subjects.ClusterStatus: status, "coord.v1.>": func(m *nats.Msg) { _ = m.Respond([]byte("{}")) }} {
+		if _, err := nc.Subscribe(subject, reply); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -84,7 +84,7 @@ func (x *trio) connect(t *testing.T, urls string, opts ...nats.Option) *Client {
 	c, err := Connect(t.Context(), urls, WithTimeout(time.Minute), WithNATSOptions(append(opts, nats.DontRandomize())...))
 	check(t, err)
 	t.Cleanup(func() { _ = c.Close() })
-	lookAt(t, c, "x") // by then the servers know what is asked where
+	inspectLock(t, c, "x") // by then the servers know what is asked where
 	return c
 }
 
@@ -100,8 +100,8 @@ func TestAClientThatAsksALotFollowsTheLeader(t *testing.T) {
 				t.Fatalf("connected to %q first", got)
 			}
 			testenv.Eventually(t, "the client to follow the leader", func() bool {
-				for range busyAnswers {
-					lookAt(t, c, "x")
+				for range busyResponses {
+					inspectLock(t, c, "x")
 				}
 				return c.wire.nc.ConnectedServerName() == "c"
 			})
@@ -117,7 +117,7 @@ func TestAClientThatAsksALotFollowsTheLeader(t *testing.T) {
 			if c.wire.nc.Stats().Reconnects != moves {
 				t.Error("connected anew to the server where it was")
 			}
-			lookAt(t, c, "x")
+			inspectLock(t, c, "x")
 		})
 	}
 }
@@ -137,7 +137,7 @@ func TestAClientStaysWhereNoLeaderCanBeReached(t *testing.T) {
 			t.Errorf("leader %q: went to %q", leader, c.wire.nc.ConnectedServerName())
 		}
 	}
-	lookAt(t, c, "x")
+	inspectLock(t, c, "x")
 }
 
 // A server may refuse a client that the others take, while users are brought in node by node. The client goes on at the others, and
@@ -160,7 +160,7 @@ func TestTheLeadersServerMayRefuseAClient(t *testing.T) {
 		at := "nats://" + s.Addr().String()
 		c.wire.follower.next.Store(&at)
 		check(t, c.wire.nc.ForceReconnect())
-		lookAt(t, c, "x")
+		inspectLock(t, c, "x")
 	}
 }
 
@@ -221,7 +221,7 @@ func TestWhoFollowsTheLeader(t *testing.T) {
 	if c.wire.mayFollow() {
 		t.Error("follows on a connection of the caller's")
 	}
-	for range 3 * busyAnswers {
-		lookAt(t, c, "x")
+	for range 3 * busyResponses {
+		inspectLock(t, c, "x")
 	}
 }

@@ -20,11 +20,11 @@ func TestALoopbackThatOthersToldOfIsLeftOut(t *testing.T) {
 	f := &follower{remote: true}
 	pauses, chosen := 0, map[string]int{}
 	for range 8 {
-		s, pause := f.choose(servers, nats.ServerInfo{})
+		s, backoff := f.choose(servers, nats.ServerInfo{})
 		if s == nil {
 			t.Fatal("left to nats.go")
 		}
-		if pause > 0 {
+		if backoff > 0 {
 			pauses++
 		}
 		chosen[s.URL.Host]++

@@ -91,7 +91,7 @@ func (x *sequenceSet) releaseIf(ctx context.Context, match func(weak.Pointer[Sno
 	if len(closing) == 0 {
 		return
 	}
-	ctx, cancel := clock.WithTimeout(ctx, x.c.clock, min(withdrawWait, x.cfg.timeout), errCallTimeout)
+	ctx, cancel := clock.WithTimeout(ctx, x.c.clock, min(cancelWait, x.cfg.timeout), errCallTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, s := range closing {
@@ -159,8 +159,8 @@ func (p *poolLessor) leaseIn(ctx context.Context, s *Session, last *flake.Window
 	var mu sync.Mutex
 	var answered, left bool // left: nobody waits for the worker
 	if last == nil {
-		c.lasting = true
-		c.answered = func() {
+		c.persistent = true
+		c.onDone = func() {
 			mu.Lock()
 			answered = true
 			stray := left && c.err == nil
@@ -192,11 +192,11 @@ func (p *poolLessor) leaseIn(ctx context.Context, s *Session, last *flake.Window
 	if err := unmarshal(c.reply, &rep); err != nil {
 		return flake.Window{}, fmt.Errorf("the answer to %s can't be read: %w", v, err)
 	}
-	return p.take(s, sent, &rep)
+	return p.handleResponse(s, sent, &rep)
 }
 
-// take reads an answer to what was sent at sent.
-func (p *poolLessor) take(s *Session, sent instant, rep *coorddv1.WorkerReply) (flake.Window, error) {
+// handleResponse reads an answer to what was sent at sent.
+func (p *poolLessor) handleResponse(s *Session, sent instant, rep *coorddv1.WorkerReply) (flake.Window, error) {
 	l := flake.Window{Worker: rep.GetWorker(), Lease: rep.GetLease(), Lo: rep.GetTsLo(), Hi: rep.GetTsHi(), Sent: sent}
 	switch {
 	case l.Lo < idgen.Epoch || l.Hi > idgen.LastMilli+1:
@@ -217,7 +217,7 @@ func (p *poolLessor) note(s *Session, c *call) {
 	p.s, p.open = s, c
 }
 
-func (p *poolLessor) trouble() error {
+func (p *poolLessor) lastError() error {
 	p.mu.Lock()
 	s, c := p.s, p.open
 	p.mu.Unlock()
@@ -226,7 +226,7 @@ func (p *poolLessor) trouble() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return c.trouble
+	return c.lastErr
 }
 
 func (p *poolLessor) release(ctx context.Context, last *flake.Window, unusedFrom int64) error {

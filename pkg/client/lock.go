@@ -144,7 +144,7 @@ func (l *Lock) Verify(ctx context.Context) error {
 		return fmt.Errorf("verify lock %q: %w", l.hold.Name, err)
 	}
 	var rep coorddv1.LockGetReply
-	if _, err := l.s.c.ask(ctx, l.s.cfg, verb.LockGet, l.hold.Name, &coorddv1.LockGetRequest{Cluster: l.s.c.clusterID(), Fence: l.hold.Fence}, &rep); err != nil {
+	if _, err := l.s.c.request(ctx, l.s.cfg, verb.LockGet, l.hold.Name, &coorddv1.LockGetRequest{Cluster: l.s.c.clusterID(), Fence: l.hold.Fence}, &rep); err != nil {
 		return fmt.Errorf("verify lock %q: %w", l.hold.Name, err)
 	}
 	held := rep.GetLock().GetState() == coorddv1.Lock_HELD && slices.ContainsFunc(rep.GetLock().GetHolders(),
@@ -167,7 +167,7 @@ func (l *Lock) Verify(ctx context.Context) error {
 func (l *Lock) Unlock(ctx context.Context) error {
 	began := l.s.c.clock.Now()
 	if l.Valid() == nil && l.end(ErrReleased) {
-		l.s.giveBack(ctx, l)
+		l.s.releaseGrants(ctx, l)
 	}
 	return l.awaitRelease(ctx, began)
 }
@@ -200,7 +200,7 @@ func (l *Lock) awaitRelease(ctx context.Context, began instant) error {
 	l.s.mu.Lock()
 	out := outcome{delivered: 1} // it will be executed, if it was not yet
 	if l.release != nil {
-		out.trouble = l.release.trouble
+		out.lastErr = l.release.lastErr
 	}
 	l.s.mu.Unlock()
 	return fmt.Errorf("unlock %q: %w", l.hold.Name, l.s.c.wire.explain(out, why, true))

@@ -12,8 +12,8 @@ import (
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
-// longestLockerPause is between two attempts of a Locker during an outage.
-const longestLockerPause = time.Second
+// longestLockerBackoff is between two attempts of a Locker during an outage.
+const longestLockerBackoff = time.Second
 
 // Locker returns a lock as a sync.Locker, which may be shared by goroutines like a sync.Mutex. Its Lock blocks
 // through outages and lost sessions until it holds the lock; it panics if it never can (the name is bad, it is
@@ -40,20 +40,20 @@ func (k *locker) Lock() {
 			k.local.Unlock()
 		}
 	}()
-	k.held.Store(k.take())
+	k.held.Store(k.acquire())
 	had = true
 }
 
-// take takes the lock, however long that takes.
-func (k *locker) take() *Lock {
+// acquire takes the lock, however long that takes.
+func (k *locker) acquire() *Lock {
 	c, _ := k.by.home()
-	for pause := firstPause; ; pause = min(2*pause, longestLockerPause) {
+	for backoff := firstBackoff; ; backoff = min(2*backoff, longestLockerBackoff) {
 		l, err := lockBy(context.Background(), k.by, k.name, k.mode, false, nil)
 		if err == nil {
 			return l
 		}
-		k.mayBeHad(err)
-		clock.Sleep(c.clock, jitter(pause), nil)
+		k.panicIfPermanent(err)
+		clock.Sleep(c.clock, jitter(backoff), nil)
 	}
 }
 
@@ -79,15 +79,15 @@ func (k *locker) try() *Lock {
 	if err != nil {
 		var locked *LockedError
 		if !errors.As(err, &locked) {
-			k.mayBeHad(err)
+			k.panicIfPermanent(err)
 		}
 		return nil
 	}
 	return l
 }
 
-// mayBeHad panics if the lock can't be had later either.
-func (k *locker) mayBeHad(err error) {
+// panicIfPermanent panics if the lock can't be had later either.
+func (k *locker) panicIfPermanent(err error) {
 	s, own := k.by.(*Session) // the client's default one is replaced
 	never := own && s.Err() != nil || errors.Is(err, ErrClosed)
 	switch codeOf(err) {

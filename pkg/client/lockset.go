@@ -124,7 +124,7 @@ func (x *LockSet) Unlock(ctx context.Context) error {
 		}
 	}
 	if len(held) > 0 {
-		held[0].s.giveBack(ctx, held...)
+		held[0].s.releaseGrants(ctx, held...)
 	}
 	var errs []error
 	for _, l := range x.locks {

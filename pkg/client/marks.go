@@ -28,7 +28,7 @@ func (c *Client) ListMarks(ctx context.Context, prefix string) iter.Seq2[Mark, e
 	return pages(func(token string) ([]*coorddv1.Mark, string, error) {
 		var rep coorddv1.LockMarksReply
 		req := &coorddv1.LockMarksRequest{Prefix: prefix, PageSize: listPage, PageToken: token, Cluster: c.clusterID()}
-		if _, err := c.ask(ctx, c.cfg, verb.LockMarks, "", req, &rep); err != nil {
+		if _, err := c.request(ctx, c.cfg, verb.LockMarks, "", req, &rep); err != nil {
 			return nil, "", fmt.Errorf("list the marks: %w", err)
 		}
 		return rep.GetMarks(), rep.GetNextPageToken(), nil

@@ -19,8 +19,8 @@ import (
 const (
 	// membersReread is how often the members are read though nothing was heard: NATS may lose an event, or not permit it.
 	membersReread = 2 * time.Second
-	// membersUntaken bounds the events that a slow reader lets wait. Any later one makes up for those that are dropped.
-	membersUntaken = 64
+	// memberEventBuffer bounds the events that a slow reader lets wait. Any later one makes up for those that are dropped.
+	memberEventBuffer = 64
 )
 
 // MemberState asks the leader who is a member, who is reachable and who is ready. The answer's kind is STATE.
@@ -37,8 +37,8 @@ func (o *Operator) MemberState(ctx context.Context) (*coorddv1.MemberEvent, erro
 // they were last known, and later LEADER. It ends with an error: that of ctx, [ErrClosed], or a refusal.
 func (o *Operator) WatchMembers(ctx context.Context) iter.Seq2[*coorddv1.MemberEvent, error] {
 	return func(yield func(*coorddv1.MemberEvent, error) bool) {
-		w := &memberWatch{o: o, waiter: o.c.newWaiter(0), yield: yield, heard: make(chan *coorddv1.MemberEvent, membersUntaken)}
-		if err := w.run(ctx); err != nil && !w.enough {
+		w := &memberWatch{o: o, waiter: o.c.newWaiter(0), yield: yield, events: make(chan *coorddv1.MemberEvent, memberEventBuffer)}
+		if err := w.run(ctx); err != nil && !w.stopped {
 			yield(nil, fmt.Errorf("watch the members: %w", w.explain(ctx, err)))
 		}
 	}
@@ -47,11 +47,11 @@ func (o *Operator) WatchMembers(ctx context.Context) iter.Seq2[*coorddv1.MemberE
 // memberWatch tells the difference between the state that it told last and each newer one, whether that was heard or read.
 type memberWatch struct {
 	waiter
-	o      *Operator
-	heard  chan *coorddv1.MemberEvent
-	told   *coorddv1.MemberEvent
-	yield  func(*coorddv1.MemberEvent, error) bool
-	enough bool // the caller left the loop
+	o       *Operator
+	events  chan *coorddv1.MemberEvent
+	last    *coorddv1.MemberEvent
+	yield   func(*coorddv1.MemberEvent, error) bool
+	stopped bool // the caller left the loop
 }
 
 func (w *memberWatch) run(ctx context.Context) error {
@@ -64,23 +64,23 @@ func (w *memberWatch) run(ctx context.Context) error {
 	}
 	defer func() { _ = sub.Unsubscribe() }() // the connection may be closed already
 	err = w.persist(ctx, func(ctx context.Context) (err error) {
-		w.told, err = w.o.MemberState(ctx)
+		w.last, err = w.o.MemberState(ctx)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	w.enough = !w.yield(memberevent.Of(w.told, coorddv1.MemberEvent_STATE, ""), nil)
+	w.stopped = !w.yield(memberevent.Of(w.last, coorddv1.MemberEvent_STATE, ""), nil)
 	due := c.clock.NewTimer(membersReread)
 	defer due.Stop()
-	for !w.enough {
+	for !w.stopped {
 		select {
 		case <-ctx.Done():
 			return ended(ctx)
 		case <-c.wire.done:
 			return ErrClosed
-		case e := <-w.heard:
-			w.take(e)
+		case e := <-w.events:
+			w.handle(e)
 		case <-due.C():
 			if err := w.reread(ctx); err != nil {
 				return err
@@ -97,17 +97,17 @@ func (w *memberWatch) receive(m *nats.Msg) {
 		return
 	}
 	select {
-	case w.heard <- e:
+	case w.events <- e:
 	default:
 	}
 }
 
 // reread asks the leader. What was heard meanwhile comes first, since it has the steps between.
 func (w *memberWatch) reread(ctx context.Context) error {
-	before, began := w.told, w.c.clock.Now().Mono
+	before, began := w.last, w.c.clock.Now().Mono
 	state, err := w.o.MemberState(ctx)
-	for range len(w.heard) {
-		w.take(<-w.heard)
+	for range len(w.events) {
+		w.handle(<-w.events)
 	}
 	if transient(err) && ctx.Err() == nil {
 		if denied := w.c.wire.loginRejected(began); denied != nil {
@@ -118,33 +118,33 @@ func (w *memberWatch) reread(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
 		return ended(ctx)
-	case err == nil && state.Cluster != w.told.Cluster: // a restored one, whose terms are its own
-		w.tell(state)
+	case err == nil && state.Cluster != w.last.Cluster: // a restored one, whose terms are its own
+		w.notify(state)
 	case err == nil:
-		w.take(state)
+		w.handle(state)
 	case !transient(err):
 		return err
-	case w.told == before && !errors.Is(err, ErrBusy):
-		state = memberevent.Of(w.told, coorddv1.MemberEvent_NO_LEADER, "")
+	case w.last == before && !errors.Is(err, ErrBusy):
+		state = memberevent.Of(w.last, coorddv1.MemberEvent_NO_LEADER, "")
 		state.Leader = ""
 		for _, m := range state.Members {
 			m.Leader = false
 		}
-		w.tell(state)
+		w.notify(state)
 	}
 	return nil
 }
 
-// take tells of a state unless it is older than the last one, as that of a deposed leader is.
-func (w *memberWatch) take(e *coorddv1.MemberEvent) {
-	if e.Cluster == w.told.Cluster && cmp.Or(cmp.Compare(e.Term, w.told.Term), cmp.Compare(e.Number, w.told.Number)) >= 0 {
-		w.tell(e)
+// handle tells of a state unless it is older than the last one, as that of a deposed leader is.
+func (w *memberWatch) handle(e *coorddv1.MemberEvent) {
+	if e.Cluster == w.last.Cluster && cmp.Or(cmp.Compare(e.Term, w.last.Term), cmp.Compare(e.Number, w.last.Number)) >= 0 {
+		w.notify(e)
 	}
 }
 
-func (w *memberWatch) tell(state *coorddv1.MemberEvent) {
-	for _, e := range memberevent.Between(w.told, state) {
-		w.enough = w.enough || !w.yield(e, nil)
+func (w *memberWatch) notify(state *coorddv1.MemberEvent) {
+	for _, e := range memberevent.Between(w.last, state) {
+		w.stopped = w.stopped || !w.yield(e, nil)
 	}
-	w.told = state
+	w.last = state
 }

@@ -26,7 +26,7 @@ func TestAWatchOfMembersTellsEachChangeOnce(t *testing.T) {
 		return e
 	}
 	var got []string
-	w := &memberWatch{told: state("x", 2, 1, "a+ b+"), yield: func(e *coorddv1.MemberEvent, _ error) bool {
+	w := &memberWatch{last: state("x", 2, 1, "a+ b+"), yield: func(e *coorddv1.MemberEvent, _ error) bool {
 		got = append(got, e.Kind.String()+" "+e.Name)
 		e.Members[0].Role = "spoiled" // an event is the caller's own
 		return e.Name != "z"
@@ -47,7 +47,7 @@ func TestAWatchOfMembersTellsEachChangeOnce(t *testing.T) {
 		{"the caller has enough", state("x", 4, 2, "c+ a z+"), "JOINED z"},
 	} {
 		got = nil
-		if w.take(step.state); strings.Join(got, ", ") != step.want {
+		if w.handle(step.state); strings.Join(got, ", ") != step.want {
 			t.Errorf("%s: %q, want %q", step.what, got, step.want)
 		}
 	}

@@ -28,8 +28,8 @@ func later(t *testing.T, f func() (*Lock, error)) <-chan *Lock {
 	return got
 }
 
-// taken waits for a lock of later.
-func taken(t *testing.T, got <-chan *Lock) *Lock {
+// acquired waits for a lock of later.
+func acquired(t *testing.T, got <-chan *Lock) *Lock {
 	t.Helper()
 	select {
 	case l := <-got:
@@ -69,7 +69,7 @@ func TestReadersShareAndAWaitingWriterStopsLaterOnes(t *testing.T) {
 			t.Errorf("a reader past a waiting writer: %v", err)
 		}
 		unlock(t, one, two)
-		l := taken(t, writes)
+		l := acquired(t, writes)
 		if l.Fence() <= max(one.Fence(), two.Fence()) || l.Verify(t.Context()) != nil {
 			t.Errorf("fence %d after %d and %d", l.Fence(), one.Fence(), two.Fence())
 		}
@@ -100,7 +100,7 @@ func TestASemaphoreIsResized(t *testing.T) {
 		next := later(t, func() (*Lock, error) { return d.Semaphore("pool", 1).Acquire(context.Background(), 1) })
 		testenv.Eventually(t, "it waits", func() bool { return queueLength(t, c, "pool") == 1 })
 		check(t, m.Resize(t.Context(), 3))
-		two := taken(t, next)
+		two := acquired(t, next)
 		three, err := m.Acquire(t.Context(), 1)
 		check(t, err)
 		if err := m.Resize(t.Context(), 0); !errors.Is(err, ErrBadRequest) {
@@ -157,7 +157,7 @@ func TestSemaphoreGivesOutItsPermits(t *testing.T) {
 		testenv.Eventually(t, "it waits", func() bool { return queueLength(t, c, "pool") == 1 })
 		unlock(t, two)
 		unlock(t, three)
-		unlock(t, taken(t, next))
+		unlock(t, acquired(t, next))
 	})
 }
 
@@ -238,7 +238,7 @@ func TestLockAllThatGivesUpLeavesNothing(t *testing.T) {
 				testenv.Eventually(t, "it waits", func() bool { return queueLength(t, a, "b") == 1 })
 				if script != nil {
 					unlock(t, one)
-					testenv.Eventually(t, "it is granted", func() bool { return lookAt(t, a, "a").GetState() == coorddv1.Lock_HELD })
+					testenv.Eventually(t, "it is granted", func() bool { return inspectLock(t, a, "a").GetState() == coorddv1.Lock_HELD })
 				}
 				cancel()
 				if err := <-done; !errors.Is(err, context.Canceled) {
@@ -249,7 +249,7 @@ func TestLockAllThatGivesUpLeavesNothing(t *testing.T) {
 					unlock(t, one)
 				}
 				testenv.Eventually(t, "nothing is held or waited for", func() bool {
-					return lookAt(t, a, "a").GetState() == coorddv1.Lock_FREE && lookAt(t, a, "b").GetState() == coorddv1.Lock_FREE && queueLength(t, a, "b") == 0
+					return inspectLock(t, a, "a").GetState() == coorddv1.Lock_FREE && inspectLock(t, a, "b").GetState() == coorddv1.Lock_FREE && queueLength(t, a, "b") == 0
 				})
 			})
 		})
@@ -306,7 +306,7 @@ func TestADeadlockIsRefusedWithItsCycle(t *testing.T) {
 			t.Fatalf("got %v", err)
 		}
 		unlock(t, y)
-		unlock(t, taken(t, got), x)
+		unlock(t, acquired(t, got), x)
 	})
 }
 
@@ -328,7 +328,7 @@ func TestMaxHoldFreesALockOfALivingHolder(t *testing.T) {
 		if cause := context.Cause(l.Context()); cause != ErrLockLost {
 			t.Errorf("it ended by %v", cause)
 		}
-		m := taken(t, next)
+		m := acquired(t, next)
 		if err := a.default_(t).Err(); err != nil {
 			t.Errorf("its session: %v", err)
 		}

@@ -19,9 +19,9 @@ const (
 	// statusGather is how long answers of further members are waited for after the first one: a node that is
 	// stopped never answers, and one that is busy should not be called unreachable.
 	statusGather = time.Second
-	// statusStrangers is how long nodes are waited for that are no members, after all members have answered. Nobody
+	// statusNonMemberWait is how long nodes are waited for that are no members, after all members have answered. Nobody
 	// says how many there are: removed ones that still run, and such as want to join.
-	statusStrangers = 50 * time.Millisecond
+	statusNonMemberWait = 50 * time.Millisecond
 	// statusElsewhere bounds what is asked through other servers for members that did not answer.
 	statusElsewhere = 500 * time.Millisecond
 )
@@ -29,13 +29,13 @@ const (
 // Node asks one node for its status.
 func (o *Operator) Node(ctx context.Context, name string) (*coorddv1.NodeStatus, error) {
 	r := &coorddv1.NodeStatus{}
-	return r, o.put(ctx, question{subject: o.cfg.prefix + subjects.Node(name, "status")}, &coorddv1.StatusRequest{}, r)
+	return r, o.roundTrip(ctx, requestOptions{subject: o.cfg.prefix + subjects.Node(name, "status")}, &coorddv1.StatusRequest{}, r)
 }
 
 // Activity asks one node for its status with what it did in the last minutes.
 func (o *Operator) Activity(ctx context.Context, name string) (*coorddv1.NodeStatus, error) {
 	r := &coorddv1.NodeStatus{}
-	return r, o.put(ctx, question{subject: o.cfg.prefix + subjects.Node(name, "status")}, &coorddv1.StatusRequest{Activity: true}, r)
+	return r, o.roundTrip(ctx, requestOptions{subject: o.cfg.prefix + subjects.Node(name, "status")}, &coorddv1.StatusRequest{Activity: true}, r)
 }
 
 // Nodes asks every node for its status. It returns a moment after all members have answered, or some time after the first answer. The
@@ -49,20 +49,20 @@ func (o *Operator) Nodes(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 	for range w.nc.Servers() {
 		more, err := w.gatherSoon(ctx)
 		for _, n := range more {
-			if !heardOf(nodes, n) {
+			if !containsNode(nodes, n) {
 				nodes = append(nodes, n)
 			}
 		}
 		if len(nodes) == 0 && err != nil {
 			return nil, fmt.Errorf("ask for the nodes' status: %w", err)
 		}
-		if err != nil || !w.own || len(bestInformed(nodes).GetActive()) > 0 {
+		if err != nil || !w.own || len(mostCurrent(nodes).GetActive()) > 0 {
 			break
 		}
 		_ = w.nc.ForceReconnect() // fails only if it is closed, and then the next question does
 	}
 	nodes = w.gatherElsewhere(ctx, nodes)
-	best := slices.Index(nodes, bestInformed(nodes))
+	best := slices.Index(nodes, mostCurrent(nodes))
 	nodes[0], nodes[best] = nodes[best], nodes[0]
 	return nodes, nil
 }
@@ -70,7 +70,7 @@ func (o *Operator) Nodes(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 // gatherSoon is gather, again until the time is over: a NATS server may be up before its node is, or not be back yet.
 func (w *wire) gatherSoon(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 	var known error // why nobody answered before
-	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+	for backoff := firstBackoff; ; backoff = min(2*backoff, longestBackoff) {
 		nodes, err := w.gather(ctx)
 		switch {
 		case errors.Is(err, nats.ErrNoResponders), errors.Is(err, nats.ErrDisconnected):
@@ -80,7 +80,7 @@ func (w *wire) gatherSoon(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 		default:
 			return nodes, err
 		}
-		if clock.Sleep(w.clock, jitter(pause), ctx.Done()); ctx.Err() != nil {
+		if clock.Sleep(w.clock, jitter(backoff), ctx.Done()); ctx.Err() != nil {
 			return nodes, err
 		}
 	}
@@ -88,7 +88,7 @@ func (w *wire) gatherSoon(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 
 // gather asks all nodes that this connection reaches.
 func (w *wire) gather(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
-	x := &exchange{subject: w.statusSubject, answers: make(chan answer, 256)}
+	x := &exchange{subject: w.statusSubject, responses: make(chan response, 256)}
 	w.open(x)
 	defer w.forget(x)
 	before := w.nc.LastError()
@@ -113,23 +113,23 @@ func (w *wire) gather(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 				return nil, chain(ErrTimeout, ended(ctx))
 			}
 			return nodes, nil
-		case got := <-x.answers:
-			clock.Tell(w.clock, clock.Taken)
+		case got := <-x.responses:
+			clock.Notify(w.clock, clock.Handled)
 			st := &coorddv1.NodeStatus{}
 			switch {
 			case got.denied != nil:
 				return nil, got.denied
 			case noResponders(got.msg):
 				return nil, chain(nats.ErrNoResponders, ErrNoLeader)
-			case replyError(got.msg) != nil || unmarshal(got.msg.Data, st) != nil || st.GetName() == "" || heardOf(nodes, st):
+			case replyError(got.msg) != nil || unmarshal(got.msg.Data, st) != nil || st.GetName() == "" || containsNode(nodes, st):
 				continue
 			}
 			if nodes = append(nodes, st); len(nodes) == 1 {
 				over.Reset(statusGather)
 			}
-			if !complete && allAnswered(nodes) {
+			if !complete && allResponded(nodes) {
 				complete = true
-				over.Reset(statusStrangers)
+				over.Reset(statusNonMemberWait)
 			}
 		}
 	}
@@ -138,7 +138,7 @@ func (w *wire) gather(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 // gatherElsewhere asks, through each of the other servers that were given, for the members that have not answered: before there
 // is a leader, and where the members are cut off from each other, a NATS server knows its own node alone.
 func (w *wire) gatherElsewhere(ctx context.Context, nodes []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
-	best := bestInformed(nodes)
+	best := mostCurrent(nodes)
 	missing := slices.DeleteFunc(membersBy(best), func(name string) bool { return isNamed(nodes, name) })
 	if len(missing) == 0 || !clock.Flows(w.clock) { // only the machine's clock can wait for several connections
 		return nodes
@@ -188,15 +188,15 @@ func membersBy(n *coorddv1.NodeStatus) []string {
 	return slices.Compact(names)
 }
 
-// allAnswered reports whether every member has answered, by what the best informed node says of who is one. The
+// allResponded reports whether every member has answered, by what the best informed node says of who is one. The
 // answers of others, such as removed nodes that still run, don't count.
-func allAnswered(nodes []*coorddv1.NodeStatus) bool {
-	return !slices.ContainsFunc(membersBy(bestInformed(nodes)), func(name string) bool { return !isNamed(nodes, name) })
+func allResponded(nodes []*coorddv1.NodeStatus) bool {
+	return !slices.ContainsFunc(membersBy(mostCurrent(nodes)), func(name string) bool { return !isNamed(nodes, name) })
 }
 
-// bestInformed is the node that is believed where the answers disagree: of the highest term, of those the leader,
+// mostCurrent is the node that is believed where the answers disagree: of the highest term, of those the leader,
 // else the one that applied most.
-func bestInformed(nodes []*coorddv1.NodeStatus) *coorddv1.NodeStatus {
+func mostCurrent(nodes []*coorddv1.NodeStatus) *coorddv1.NodeStatus {
 	leads := func(n *coorddv1.NodeStatus) int {
 		if n.GetRole() == "leader" {
 			return 1
@@ -208,9 +208,9 @@ func bestInformed(nodes []*coorddv1.NodeStatus) *coorddv1.NodeStatus {
 	})
 }
 
-// heardOf reports whether a node's answer is among others. A machine with a member's name, or with a copy of its directory, is refused
+// containsNode reports whether a node's answer is among others. A machine with a member's name, or with a copy of its directory, is refused
 // by the others: both answer.
-func heardOf(nodes []*coorddv1.NodeStatus, st *coorddv1.NodeStatus) bool {
+func containsNode(nodes []*coorddv1.NodeStatus, st *coorddv1.NodeStatus) bool {
 	return slices.ContainsFunc(nodes, func(n *coorddv1.NodeStatus) bool {
 		return n.GetName() == st.GetName() && (len(n.GetRefusedBy()) > 0) == (len(st.GetRefusedBy()) > 0)
 	})

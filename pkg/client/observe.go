@@ -29,9 +29,9 @@ type observation struct {
 	e     *Election
 	yield func(Leader, error) bool
 
-	told   bool
-	last   Leader // what was told
-	newest uint64 // fence
+	notified bool
+	last     Leader // what was told
+	newest   uint64 // fence
 }
 
 // read asks who leads.
@@ -40,14 +40,14 @@ func (o *observation) read(ctx context.Context) (at position, enough bool, err e
 	if err != nil {
 		return at, false, err
 	}
-	return at, !o.tell(l), nil
+	return at, !o.notify(l), nil
 }
 
-// take takes a transition that is later than all that was told.
-func (o *observation) take(t *coorddv1.Transition) (unclear, enough bool) {
+// handle takes a transition that is later than all that was told.
+func (o *observation) handle(t *coorddv1.Transition) (unclear, enough bool) {
 	switch t.GetKind() {
 	case coorddv1.Transition_GRANTED, coorddv1.Transition_PROCLAIMED:
-		return false, !o.tell(Leader{Session: idText(t.GetSession()), Owner: t.GetOwner(), Value: t.GetValue(), Fence: t.GetFence()})
+		return false, !o.notify(Leader{Session: idText(t.GetSession()), Owner: t.GetOwner(), Value: t.GetValue(), Fence: t.GetFence()})
 	case coorddv1.Transition_QUEUED, coorddv1.Transition_LEFT, coorddv1.Transition_REENTERED:
 		return false, false // of candidates
 	default:
@@ -57,12 +57,12 @@ func (o *observation) take(t *coorddv1.Transition) (unclear, enough bool) {
 	}
 }
 
-// tell tells who leads if that is news, and reports whether the caller wants to know more.
-func (o *observation) tell(l Leader) bool {
+// notify tells who leads if that is news, and reports whether the caller wants to know more.
+func (o *observation) notify(l Leader) bool {
 	old := l.Fence != 0 && l.Fence < o.newest
-	if old || o.told && l.Fence == o.last.Fence && l.Session == o.last.Session && bytes.Equal(l.Value, o.last.Value) {
+	if old || o.notified && l.Fence == o.last.Fence && l.Session == o.last.Session && bytes.Equal(l.Value, o.last.Value) {
 		return true
 	}
-	o.told, o.last, o.newest = true, l, max(o.newest, l.Fence)
+	o.notified, o.last, o.newest = true, l, max(o.newest, l.Fence)
 	return o.yield(l, nil)
 }

@@ -71,10 +71,10 @@ func (p *primitives) Once(ctx context.Context, name, key string, f func(context.
 // that a scheduler starts, prefer CronKey.
 func (p *primitives) PeriodKey(ctx context.Context, name string, period time.Duration) (string, error) {
 	req := &coorddv1.LockOnceRequest{Per: durationpb.New(period)}
-	r, err := p.askWithTime(ctx, name, req)
+	r, err := p.requestWithTime(ctx, name, req)
 	if leaderLacksField(err) {
 		req.Time = nil
-		r, err = p.askOnce(ctx, name, req)
+		r, err = p.requestOnce(ctx, name, req)
 	}
 	if warning := r.GetWarning(); warning != "" {
 		_, cfg := p.by.home()
@@ -94,22 +94,22 @@ func (p *primitives) CronKey(ctx context.Context, name, expr, timezone string, e
 	if expr == "" {
 		return "", localError(coorddv1.CodeBadRequest, "the cron expression is empty")
 	}
-	r, err := p.askWithTime(ctx, name, &coorddv1.LockOnceRequest{Cron: expr, Timezone: timezone, Elapsed: durationpb.New(elapsed)})
+	r, err := p.requestWithTime(ctx, name, &coorddv1.LockOnceRequest{Cron: expr, Timezone: timezone, Elapsed: durationpb.New(elapsed)})
 	if leaderLacksField(err) {
 		return "", localError(coorddv1.CodeBadRequest, "the leader runs a release that does not support cron schedules: upgrade all nodes first")
 	}
 	return r.GetKey(), err
 }
 
-// askWithTime sends req with this machine's clock. A request that waited for a leader carries a stale time, so a rejection of the time
+// requestWithTime sends req with this machine's clock. A request that waited for a leader carries a stale time, so a rejection of the time
 // after a slow request is retried.
-func (p *primitives) askWithTime(ctx context.Context, name string, req *coorddv1.LockOnceRequest) (*coorddv1.LockOnceReply, error) {
+func (p *primitives) requestWithTime(ctx context.Context, name string, req *coorddv1.LockOnceRequest) (*coorddv1.LockOnceReply, error) {
 	const slow = time.Second
 	c, _ := p.by.home()
 	now := func() time.Time { return time.UnixMilli(clock.UnixMilli(c.clock)) }
 	sent := now()
 	req.Time = timestamppb.New(sent)
-	r, err := p.askOnce(ctx, name, req)
+	r, err := p.requestOnce(ctx, name, req)
 	took := now().Sub(sent)
 	if codeOf(err) != coorddv1.CodeTimeOverflow || took < slow {
 		return r, err
@@ -118,7 +118,7 @@ func (p *primitives) askWithTime(ctx context.Context, name string, req *coorddv1
 	if req.Elapsed != nil {
 		req.Elapsed = durationpb.New(req.Elapsed.AsDuration() + took)
 	}
-	return p.askOnce(ctx, name, req)
+	return p.requestOnce(ctx, name, req)
 }
 
 // leaderLacksField reports whether an older leader rejected a field of the request.
@@ -152,7 +152,7 @@ func (p *primitives) beginJob(ctx context.Context, name, key string, opts []Lock
 		return nil, localError(coorddv1.CodeBadRequest, "the key %v", err)
 	}
 	look := func(fence uint64) (*coorddv1.LockOnceReply, error) {
-		r, err := p.askOnce(ctx, name, &coorddv1.LockOnceRequest{Key: key, Fence: fence, Keep: o.keep})
+		r, err := p.requestOnce(ctx, name, &coorddv1.LockOnceRequest{Key: key, Fence: fence, Keep: o.keep})
 		if r.GetMark() != nil {
 			err = &DoneError{markOf(r.GetMark())}
 		}
@@ -187,14 +187,14 @@ func (p *primitives) beginJob(ctx context.Context, name, key string, opts []Lock
 	return &Job{Lock: l, key: key, keep: o.keep}, nil
 }
 
-func (p *primitives) askOnce(ctx context.Context, name string, req *coorddv1.LockOnceRequest) (*coorddv1.LockOnceReply, error) {
+func (p *primitives) requestOnce(ctx context.Context, name string, req *coorddv1.LockOnceRequest) (*coorddv1.LockOnceReply, error) {
 	if err := checkName("lock", name); err != nil {
 		return nil, err
 	}
 	c, cfg := p.by.home()
 	req.Cluster = c.clusterID()
 	rep := new(coorddv1.LockOnceReply)
-	if _, err := c.ask(ctx, cfg, verb.LockOnce, name, req, rep); err != nil {
+	if _, err := c.request(ctx, cfg, verb.LockOnce, name, req, rep); err != nil {
 		return nil, fmt.Errorf("job of %q: %w", name, err)
 	}
 	return rep, nil
@@ -208,7 +208,7 @@ func (j *Job) Done(ctx context.Context) error {
 		return nil
 	}
 	// It may be a repeat, or the answer was lost with the session.
-	if r, _ := j.s.askOnce(ctx, j.Name(), &coorddv1.LockOnceRequest{Key: j.key}); r.GetMark().GetFence() == j.Fence() {
+	if r, _ := j.s.requestOnce(ctx, j.Name(), &coorddv1.LockOnceRequest{Key: j.key}); r.GetMark().GetFence() == j.Fence() {
 		return nil
 	}
 	return fmt.Errorf("mark job %q of %q: %w", j.key, j.Name(), err)
@@ -227,7 +227,7 @@ func (j *Job) mark(ctx context.Context) error {
 		l.releaseErr = err
 		close(l.released)
 	}
-	c.answered = func() {
+	c.onDone = func() {
 		if c.err == nil {
 			released(nil)
 		} else { // what is refused a mark is still held

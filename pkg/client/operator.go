@@ -43,56 +43,56 @@ func (o *Operator) In(namespace string) (*Operator, error) {
 
 // Ask asks anything in the client's namespace that needs no session: all reads, and drawing numbers. verb is as docs/protocol.md has
 // it, lock.get say; name is "" for verbs that have none. A read of any node, any.lock.get say, goes to the leader if that node can't answer.
-func (o *Operator) Ask(ctx context.Context, verb, name string, req, answer proto.Message) error {
+func (o *Operator) Ask(ctx context.Context, verb, name string, req, reply proto.Message) error {
 	v := lookupVerb(verb)
 	if v := o.cfg.atAnyNode(v); v != nil {
-		_, err := o.c.readAnywhere(ctx, &o.cfg, v, name, req, answer)
+		_, err := o.c.readAnywhere(ctx, &o.cfg, v, name, req, reply)
 		return err
 	}
-	return o.put(ctx, question{subject: o.cfg.subject(v, name), effect: effectOf(v, req)}, req, answer)
+	return o.roundTrip(ctx, requestOptions{subject: o.cfg.subject(v, name), effect: effectOf(v, req)}, req, reply)
 }
 
 // Repeat is Ask for what may be sent twice without harm: a request that names its session and seq, or has a nonce. It does not wait
 // long for an answer before it sends it again.
-func (o *Operator) Repeat(ctx context.Context, verb, name string, req, answer proto.Message) error {
+func (o *Operator) Repeat(ctx context.Context, verb, name string, req, reply proto.Message) error {
 	v := lookupVerb(verb)
-	_, err := o.c.put(ctx, question{subject: o.cfg.subject(v, name), limit: o.cfg.timeout, effect: effectOf(v, req)}, req, answer)
+	_, err := o.c.roundTrip(ctx, requestOptions{subject: o.cfg.subject(v, name), limit: o.cfg.timeout, effect: effectOf(v, req)}, req, reply)
 	return err
 }
 
 // Do sends an operator's verb, member.list say; name is that of a lock or pool in the client's namespace, or "".
-func (o *Operator) Do(ctx context.Context, verb, name string, req, answer proto.Message) error {
+func (o *Operator) Do(ctx context.Context, verb, name string, req, reply proto.Message) error {
 	if name == "" {
-		return o.admin(ctx, lookupVerb(verb), req, answer)
+		return o.admin(ctx, lookupVerb(verb), req, reply)
 	}
-	return o.adminOf(ctx, lookupVerb(verb), name, req, answer)
+	return o.adminOf(ctx, lookupVerb(verb), name, req, reply)
 }
 
 // Execute has a command executed once, in the client's default session. What the session is named by in req is filled in.
-func (o *Operator) Execute(ctx context.Context, verb, name string, req, answer proto.Message) error {
+func (o *Operator) Execute(ctx context.Context, verb, name string, req, reply proto.Message) error {
 	if o.cfg.namespace != o.c.cfg.namespace {
 		return localError(coorddv1.CodeBadRequest, "the client's session is of namespace %s, not of %s", o.c.cfg.namespace, o.cfg.namespace)
 	}
-	return o.c.sequences.execute(ctx, name, lookupVerb(verb), req, answer)
+	return o.c.sequences.execute(ctx, name, lookupVerb(verb), req, reply)
 }
 
-func (o *Operator) put(ctx context.Context, q question, req, answer proto.Message) error {
+func (o *Operator) roundTrip(ctx context.Context, q requestOptions, req, reply proto.Message) error {
 	if q.limit == 0 {
 		q.limit = o.cfg.timeout
 	}
-	q.patient = o.cfg.timeout / 3 // some take their time, and drawing numbers twice makes a gap
-	_, err := o.c.put(ctx, q, req, answer)
+	q.firstTimeout = o.cfg.timeout / 3 // some take their time, and drawing numbers twice makes a gap
+	_, err := o.c.roundTrip(ctx, q, req, reply)
 	return err
 }
 
 // admin sends an operator's verb.
-func (o *Operator) admin(ctx context.Context, v *verb.Spec, req, answer proto.Message) error {
-	return o.put(ctx, question{subject: o.cfg.prefix + subjects.Operator(v.Name, "", ""), effect: effectOf(v, req)}, req, answer)
+func (o *Operator) admin(ctx context.Context, v *verb.Spec, req, reply proto.Message) error {
+	return o.roundTrip(ctx, requestOptions{subject: o.cfg.prefix + subjects.Operator(v.Name, "", ""), effect: effectOf(v, req)}, req, reply)
 }
 
 // adminOf sends an operator's verb that is about a name of the client's namespace.
-func (o *Operator) adminOf(ctx context.Context, v *verb.Spec, name string, req, answer proto.Message) error {
-	return o.put(ctx, question{subject: o.cfg.prefix + subjects.Operator(v.Name, o.cfg.namespace, name), effect: effectOf(v, req)}, req, answer)
+func (o *Operator) adminOf(ctx context.Context, v *verb.Spec, name string, req, reply proto.Message) error {
+	return o.roundTrip(ctx, requestOptions{subject: o.cfg.prefix + subjects.Operator(v.Name, o.cfg.namespace, name), effect: effectOf(v, req)}, req, reply)
 }
 
 // Members lists the members of the configuration in effect.
@@ -151,7 +151,7 @@ func memberNamed(list *coorddv1.MemberListReply, name string) *coorddv1.Member {
 // refused with MEMBER_EXISTS unless the request says to force it.
 func (o *Operator) ReplaceMember(ctx context.Context, req *coorddv1.MemberReplaceRequest) (*coorddv1.MemberReply, error) {
 	r := &coorddv1.MemberReply{}
-	q := question{subject: o.cfg.prefix + subjects.Operator(verb.MemberReplace.Name, "", ""), effect: unsequenced}
+	q := requestOptions{subject: o.cfg.prefix + subjects.Operator(verb.MemberReplace.Name, "", ""), effect: unsequenced}
 	if req.GetForce() { // a forced resend would give up the directory that the first attempt admitted
 		unforced := proto.CloneOf(req)
 		unforced.Force = false
@@ -160,7 +160,7 @@ func (o *Operator) ReplaceMember(ctx context.Context, req *coorddv1.MemberReplac
 			return r, fmt.Errorf("encode member.replace: %w", err)
 		}
 	}
-	return r, o.put(ctx, q, req, r)
+	return r, o.roundTrip(ctx, q, req, r)
 }
 
 // PromoteMember makes a learner that has caught up a voter.
@@ -190,8 +190,8 @@ func (o *Operator) TransferLeadership(ctx context.Context, to string) (*coorddv1
 		to = list.GetMembers()[i].GetName()
 	}
 	r := &coorddv1.LeaderTransferReply{}
-	q := question{subject: o.cfg.prefix + subjects.Operator(verb.LeaderTransfer.Name, "", ""), final: coorddv1.CodeBusy, effect: unsequenced}
-	return r, o.put(ctx, q, &coorddv1.LeaderTransferRequest{To: to}, r)
+	q := requestOptions{subject: o.cfg.prefix + subjects.Operator(verb.LeaderTransfer.Name, "", ""), final: coorddv1.CodeBusy, effect: unsequenced}
+	return r, o.roundTrip(ctx, q, &coorddv1.LeaderTransferRequest{To: to}, r)
 }
 
 // longestSave is how long the leader may take to make a snapshot, if the client's time-out is no longer.
@@ -214,10 +214,10 @@ func (o *Operator) saveOnce(ctx context.Context, w io.WriterAt, told func(got, s
 		return 0, err
 	}
 	req := &coorddv1.SnapshotSaveRequest{Snapshot: fmt.Sprintf("%016x", rand.Uint64())}
-	q := question{subject: o.cfg.prefix + subjects.Operator(verb.SnapshotSave.Name, "", ""), limit: max(o.cfg.timeout, longestSave)}
+	q := requestOptions{subject: o.cfg.prefix + subjects.Operator(verb.SnapshotSave.Name, "", ""), limit: max(o.cfg.timeout, longestSave)}
 	for {
 		r := &coorddv1.SnapshotSaveReply{}
-		if err := o.put(ctx, q, req, r); err != nil {
+		if err := o.roundTrip(ctx, q, req, r); err != nil {
 			return 0, err
 		}
 		if r.GetOffset() != req.Offset || len(r.GetData()) == 0 && r.GetOffset() != r.GetSize() {

@@ -27,7 +27,7 @@ func (s *Session) launchLocked() {
 		return
 	}
 	s.flights++
-	s.wg.Go(s.fly)
+	s.wg.Go(s.sendQueued)
 }
 
 func (s *Session) mostFlightsLocked() int {
@@ -37,46 +37,46 @@ func (s *Session) mostFlightsLocked() int {
 	return maxFlights
 }
 
-// carry submits a call for a caller that will wait for it until ctx ends. If the call needn't queue, the caller's goroutine
+// submitInline submits a call for a caller that will wait for it until ctx ends. If the call needn't queue, the caller's goroutine
 // itself takes it to the service, so that no other has to be woken for that. It returns when the call is answered or ctx has
 // ended, and as soon as not all goes well; a call that isn't answered by then is under way in the background. While the
 // connection is down nobody is carried: nats.go keeps who publishes waiting for a dial, and ctx would end unseen.
-func (s *Session) carry(ctx context.Context, c *call) {
-	if !s.board(c) {
+func (s *Session) submitInline(ctx context.Context, c *call) {
+	if !s.beginFlight(c) {
 		s.submit(c)
 		return
 	}
 	defer s.wg.Done()
-	a := s.c.wire.ask(s.lone(c))
+	a := s.c.wire.newPending(s.singleRequest(c))
 	if err := a.run(s.ctx, ctx); err != errLeft {
-		s.land(c, a, err)
+		s.endFlight(c, a, err)
 		return
 	}
-	s.wg.Go(func() { s.land(c, a, a.run(s.ctx, nil)) })
+	s.wg.Go(func() { s.endFlight(c, a, a.run(s.ctx, nil)) })
 }
 
-// land ends a flight for a call, whose request came to its end with err. What has queued meanwhile goes on with it.
-func (s *Session) land(c *call, a *asking, err error) {
+// endFlight ends a flight for a call, whose request came to its end with err. What has queued meanwhile goes on with it.
+func (s *Session) endFlight(c *call, a *pendingRequest, err error) {
 	reply := a.out.data
 	a.end()
 	s.settle(c, reply, err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c.over {
+	if c.finished {
 		s.core.Seqs.End(c.seq)
 	}
 	if len(s.queue) > 0 && s.err == nil {
-		s.wg.Go(s.fly)
+		s.wg.Go(s.sendQueued)
 		return
 	}
 	s.flights--
 }
 
-// board begins a flight for a call, if there is room and nobody queues; it is ended by land, and s.wg counts it.
-func (s *Session) board(c *call) bool {
+// beginFlight begins a flight for a call, if there is room and nobody queues; it is ended by land, and s.wg counts it.
+func (s *Session) beginFlight(c *call) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.err != nil || len(s.queue) > 0 || s.flights >= s.mostFlightsLocked() || !s.core.Seqs.Open() || s.cfg.timeout < firstTry || !s.c.wire.up.Load() {
+	if s.err != nil || len(s.queue) > 0 || s.flights >= s.mostFlightsLocked() || !s.core.Seqs.Open() || s.cfg.timeout < firstAttemptTimeout || !s.c.wire.up.Load() {
 		return false
 	}
 	s.numberLocked(c)
@@ -85,26 +85,26 @@ func (s *Session) board(c *call) bool {
 	return true
 }
 
-// fly sends what is queued, message after message, until nothing is.
-func (s *Session) fly() {
+// sendQueued sends what is queued, message after message, until nothing is.
+func (s *Session) sendQueued() {
 	for {
-		calls := s.take()
+		calls := s.dequeue()
 		if len(calls) == 0 {
 			return
 		}
 		s.exchange(calls)
-		s.landed(calls)
+		s.completeCalls(calls)
 	}
 }
 
-// take takes the next message's commands from the queue and numbers them. If there are none the flight is over.
-func (s *Session) take() []*call {
+// dequeue takes the next message's commands from the queue and numbers them. If there are none the flight is over.
+func (s *Session) dequeue() []*call {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n, size := 0, 0
 	for _, c := range s.queue {
 		size += len(c.raw) + len(c.name) + commandBytes
-		if n > 0 && (n == verb.MaxBatchCommands || size > batchBytes || c.alone || s.queue[0].alone || s.noBatch) {
+		if n > 0 && (n == verb.MaxBatchCommands || size > batchBytes || c.unbatched || s.queue[0].unbatched || s.noBatch) {
 			break
 		}
 		if c.seq == 0 {
@@ -133,13 +133,13 @@ func (s *Session) numberLocked(c *call) {
 	}
 }
 
-// landed notes that the commands which were answered, or given up, are over, and lets go on what waited for
+// completeCalls notes that the commands which were answered, or given up, are over, and lets go on what waited for
 // the window.
-func (s *Session) landed(calls []*call) {
+func (s *Session) completeCalls(calls []*call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range calls {
-		if c.over {
+		if c.finished {
 			s.core.Seqs.End(c.seq)
 		}
 	}
@@ -152,7 +152,7 @@ func (s *Session) returnToQueue(calls []*call) {
 	why := s.err
 	if why == nil {
 		for _, c := range calls {
-			c.alone = true
+			c.unbatched = true
 		}
 		s.queue = slices.Insert(s.queue, 0, calls...)
 		for range calls {
@@ -169,42 +169,42 @@ func (s *Session) returnToQueue(calls []*call) {
 
 // exchange sends the commands until all of them are answered or nobody waits for them.
 func (s *Session) exchange(calls []*call) {
-	for pause := firstPause; len(calls) > 1; pause = min(2*pause, longestPause) {
+	for backoff := firstBackoff; len(calls) > 1; backoff = min(2*backoff, longestBackoff) {
 		if calls = s.sendBatch(calls); len(calls) == 0 {
 			return
 		}
-		clock.Sleep(s.c.clock, jitter(pause), s.ctx.Done())
+		clock.Sleep(s.c.clock, jitter(backoff), s.ctx.Done())
 	}
 	s.sendOne(calls[0])
 }
 
-// lone returns the request that carries a call by its own verb.
-func (s *Session) lone(c *call) request {
+// singleRequest returns the request that carries a call by its own verb.
+func (s *Session) singleRequest(c *call) request {
 	return request{subject: s.cfg.subject(c.verb, c.name), s: s, lone: c}
 }
 
-// failedTry notes why a try that carried the calls came to nothing.
-func (s *Session) failedTry(trouble error, nobody bool, calls ...*call) {
+// failAttempt notes why a try that carried the calls came to nothing.
+func (s *Session) failAttempt(lastErr error, notExecuted bool, calls ...*call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range calls {
-		c.trouble = trouble
-		if nobody {
+		c.lastErr = lastErr
+		if notExecuted {
 			c.delivered--
 		}
 	}
 }
 
-// beginTry says whether anybody still waits for one of the calls; then they count as delivered until the
+// beginAttempt says whether anybody still waits for one of the calls; then they count as delivered until the
 // contrary is known.
-func (s *Session) beginTry(calls ...*call) bool {
+func (s *Session) beginAttempt(calls ...*call) bool {
 	if s.Err() != nil {
 		return false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// An acquire that was sent is sent until it is answered: only then is it known that it holds nothing.
-	if !slices.ContainsFunc(calls, func(c *call) bool { return c.ticket != nil || !c.gone }) {
+	if !slices.ContainsFunc(calls, func(c *call) bool { return c.ticket != nil || !c.abandoned }) {
 		return false
 	}
 	for _, c := range calls {
@@ -215,7 +215,7 @@ func (s *Session) beginTry(calls ...*call) bool {
 
 // sendOne sends one command by its own verb.
 func (s *Session) sendOne(c *call) {
-	r := s.lone(c)
+	r := s.singleRequest(c)
 	out, err := s.c.wire.do(s.ctx, &r)
 	s.settle(c, out.data, err)
 }
@@ -225,15 +225,15 @@ func (s *Session) sendBatch(calls []*call) (again []*call) {
 	out, err := s.c.wire.do(s.ctx, &request{
 		subject: s.cfg.subject(verb.Batch, ""),
 		body:    func() ([]byte, error) { return s.batch(calls) },
-		begin:   func() bool { return s.beginTry(calls...) },
-		failed:  func(trouble error, nobody bool) { s.failedTry(trouble, nobody, calls...) },
+		begin:   func() bool { return s.beginAttempt(calls...) },
+		failed:  func(lastErr error, notExecuted bool) { s.failAttempt(lastErr, notExecuted, calls...) },
 	})
 	var rep coorddv1.BatchReply
 	if err == nil {
 		if bad := unmarshal(out.data, &rep); bad != nil || len(rep.GetResults()) != len(calls) {
 			err = localError(coorddv1.CodeInternal, "the answer to a batch of %d commands can't be read", len(calls))
 		}
-		s.c.wire.saw(rep.GetIndex())
+		s.c.wire.recordIndex(rep.GetIndex())
 	}
 	switch code := codeOf(err); {
 	case err == nil:
@@ -261,7 +261,7 @@ func (s *Session) sendBatch(calls []*call) (again []*call) {
 			s.settle(c, r.GetRaw(), nil)
 		case e.GetRetryable():
 			s.mu.Lock()
-			c.trouble = errorOf(e, c.name)
+			c.lastErr = errorOf(e, c.name)
 			s.mu.Unlock()
 			again = append(again, c)
 		default:
@@ -281,7 +281,7 @@ func (s *Session) settle(c *call, reply []byte, err error) {
 	var deadlock *DeadlockError
 	switch {
 	case err == context.Cause(s.ctx): // the session's end is no response to this call
-		if s.tries(c) > 0 {
+		if s.attempts(c) > 0 {
 			err = chain(ErrOutcomeUnknown, err)
 		}
 	case errors.As(err, &locked):
@@ -295,25 +295,25 @@ func (s *Session) settle(c *call, reply []byte, err error) {
 		}
 	case sessionGone(err):
 		s.end(fmt.Errorf("%w: %w", ErrSessionExpired, err), true)
-		if s.tries(c) > 1 { // the try before this one may have been executed
+		if s.attempts(c) > 1 { // the try before this one may have been executed
 			err = chain(ErrOutcomeUnknown, err)
 		}
-	case codeOf(err) == coorddv1.CodeRequestStale && s.tries(c) > 1:
+	case codeOf(err) == coorddv1.CodeRequestStale && s.attempts(c) > 1:
 		err = chain(ErrOutcomeUnknown, err)
 	case codeOf(err) != "":
 	default: // the session or the connection ended, or nobody waits
 		if gone := s.Err(); gone != nil {
 			err = gone
 		}
-		if s.tries(c) > 0 {
+		if s.attempts(c) > 0 {
 			err = chain(ErrOutcomeUnknown, err)
 		}
 	}
 	c.finish(reply, err)
 }
 
-// tries returns how many tries of the call the service may have executed.
-func (s *Session) tries(c *call) int {
+// attempts returns how many tries of the call the service may have executed.
+func (s *Session) attempts(c *call) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return c.delivered

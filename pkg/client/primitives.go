@@ -52,7 +52,7 @@ func (c *Client) home() (*Client, config) { return c, c.cfg }
 func obtain(ctx context.Context, by caller, w *want) (t *ticket, err error) {
 	if w.tryOnce() {
 		err = by.through(ctx, w, func(s *Session) (stood bool, err error) {
-			t, stood, err = s.obtain(ctx, w)
+			t, stood, err = s.acquireTicket(ctx, w)
 			return stood, err
 		})
 		return t, err

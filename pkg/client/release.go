@@ -10,18 +10,18 @@ import (
 	"github.com/coordd/coordd/internal/verb"
 )
 
-// releasePause is how long a release waits before it is sent as a new command, after an answer that neither
+// releaseBackoff is how long a release waits before it is sent as a new command, after an answer that neither
 // released nor said why it never will.
-const releasePause = 100 * time.Millisecond
+const releaseBackoff = 100 * time.Millisecond
 
 // holdLocked takes a lock into the session's holds, as told by the answer of that log index, or by an event: 0.
 func (s *Session) holdLocked(l *Lock, index uint64) {
-	s.core.Take(&l.hold, index, s.lease.known.Load(), s.c.clock.Now())
+	s.core.AddHold(&l.hold, index, s.lease.known.Load(), s.c.clock.Now())
 	l.boundLocked()
 }
 
-// giveBack releases locks that have ended on this side, in one message if that is permitted.
-func (s *Session) giveBack(ctx context.Context, locks ...*Lock) {
+// releaseGrants releases locks that have ended on this side, in one message if that is permitted.
+func (s *Session) releaseGrants(ctx context.Context, locks ...*Lock) {
 	calls := make([]*call, 0, len(locks))
 	s.mu.Lock()
 	for _, l := range locks {
@@ -35,7 +35,7 @@ func (s *Session) giveBack(ctx context.Context, locks ...*Lock) {
 	}
 	s.mu.Unlock()
 	if len(calls) == 1 {
-		s.carry(ctx, calls[0])
+		s.submitInline(ctx, calls[0])
 		return
 	}
 	s.submit(calls...)
@@ -50,7 +50,7 @@ func (s *Session) release(name string, fence uint64, reentrant bool, done func(e
 func (s *Session) releaseCall(name string, fence uint64, reentrant bool, done func(error)) *call {
 	raw := protowire.AppendVarint(protowire.AppendTag(make([]byte, 0, 11), fenceField, protowire.VarintType), fence)
 	c := &call{verb: verb.LockRelease, name: name, raw: raw, done: make(chan struct{})}
-	c.answered = func() {
+	c.onDone = func() {
 		switch code := codeOf(c.err); {
 		case c.err == nil, sessionGone(c.err), code == coorddv1.CodeNotHeld:
 			done(nil)
@@ -61,7 +61,7 @@ func (s *Session) releaseCall(name string, fence uint64, reentrant bool, done fu
 			done(c.err)
 		default:
 			// Whatever came of it, to release by fence once more is safe.
-			s.c.clock.AfterFunc(jitter(releasePause), func() { s.release(name, fence, reentrant, done) })
+			s.c.clock.AfterFunc(jitter(releaseBackoff), func() { s.release(name, fence, reentrant, done) })
 		}
 	}
 	return c

@@ -14,23 +14,23 @@ import (
 )
 
 const (
-	// joinedRenewals is how many sessions one message renews at the most.
-	joinedRenewals = 256
+	// renewalsPerBatch is how many sessions one message renews at the most.
+	renewalsPerBatch = 256
 	// earlyRenewal is the part of its interval by which a session is renewed early when another one is due: so the renewals
 	// of a client fall together, and none waits for another.
 	earlyRenewal = 10
-	// refusedPause is between two renewals of a session whose first one was refused for the moment.
-	refusedPause = 100 * time.Millisecond
+	// rejectionBackoff is between two renewals of a session whose first one was refused for the moment.
+	rejectionBackoff = 100 * time.Millisecond
 )
 
 // renewals renews the sessions of one client, each when it is due, and those that soon will be along with it.
 type renewals struct {
-	c    *Client
-	wake chan struct{} // holds one token when the first one due may be another
+	c      *Client
+	signal chan struct{} // holds one token when the first one due may be another
 
-	mu    sync.Mutex
-	due   dueHeap
-	alone map[string]bool // namespaces in which batches are not permitted
+	mu          sync.Mutex
+	due         dueHeap
+	batchDenied map[string]bool // namespaces in which batches are not permitted
 }
 
 // renewal is what renewals knows of a session. It is guarded by their mutex.
@@ -38,14 +38,14 @@ type renewal struct {
 	due, last time.Duration // monotonic: the next one; when the last one was begun
 	early     time.Duration // by which it may be renewed before it is due
 	place     int           // in the heap, from 1 on; 0: it is not there
-	flying    bool          // one is under way
+	inFlight  bool          // one is under way
 	again     bool          // another one was asked for meanwhile
-	alone     bool          // an answer for several has no room for all that it holds and waits for
+	unbatched bool          // an answer for several has no room for all that it holds and waits for
 	over      bool
 }
 
 func newRenewals(c *Client) *renewals {
-	return &renewals{c: c, wake: make(chan struct{}, 1), alone: make(map[string]bool)}
+	return &renewals{c: c, signal: make(chan struct{}, 1), batchDenied: make(map[string]bool)}
 }
 
 // run begins renewals until the client is closed.
@@ -64,7 +64,7 @@ func (r *renewals) run() {
 		select {
 		case <-r.c.ctx.Done():
 			return
-		case <-r.wake:
+		case <-r.signal:
 			woken = 1
 		case <-timer.C():
 		}
@@ -94,8 +94,8 @@ func (r *renewals) pick() (groups [][]*Session, next time.Duration) {
 	byNamespace := map[string][]*Session{}
 	for len(r.due) > 0 && r.due[0].renewal.due-r.due[0].renewal.early <= now {
 		s := heap.Pop(&r.due).(*Session)
-		s.renewal.flying, s.renewal.last = true, now
-		if s.renewal.alone {
+		s.renewal.inFlight, s.renewal.last = true, now
+		if s.renewal.unbatched {
 			groups = append(groups, []*Session{s})
 			continue
 		}
@@ -103,8 +103,8 @@ func (r *renewals) pick() (groups [][]*Session, next time.Duration) {
 		byNamespace[ns] = append(byNamespace[ns], s)
 	}
 	for ns, all := range byNamespace {
-		most := joinedRenewals
-		if r.alone[ns] {
+		most := renewalsPerBatch
+		if r.batchDenied[ns] {
 			most = 1
 		}
 		for len(all) > 0 {
@@ -119,7 +119,7 @@ func (r *renewals) pick() (groups [][]*Session, next time.Duration) {
 }
 
 // add begins to renew a session.
-func (r *renewals) add(s *Session) { r.landed(s, s.interval()) }
+func (r *renewals) add(s *Session) { r.complete(s, s.interval()) }
 
 // remove ends that.
 func (r *renewals) remove(s *Session) {
@@ -131,12 +131,12 @@ func (r *renewals) remove(s *Session) {
 	}
 }
 
-// landed says that no renewal of a session is under way, and that the next one is due after so long.
-func (r *renewals) landed(s *Session, after time.Duration) {
+// complete says that no renewal of a session is under way, and that the next one is due after so long.
+func (r *renewals) complete(s *Session, after time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	x := &s.renewal
-	x.flying = false
+	x.inFlight = false
 	if x.over || x.place > 0 {
 		return
 	}
@@ -161,7 +161,7 @@ func (r *renewals) advance(s *Session, due time.Duration) {
 func (r *renewals) first(s *Session) {
 	if s.renewal.place == 1 {
 		select {
-		case r.wake <- struct{}{}:
+		case r.signal <- struct{}{}:
 			clock.Work(r.c.clock, 1)
 		default:
 		}
@@ -191,10 +191,10 @@ func (s *Session) sooner() {
 func (r *renewals) renew(group []*Session) {
 	if len(group) == 1 {
 		group[0].renew()
-		r.landed(group[0], group[0].interval())
+		r.complete(group[0], group[0].interval())
 		return
 	}
-	if refused := r.together(group); refused != nil {
+	if refused := r.renewBatch(group); refused != nil {
 		for _, s := range refused {
 			r.begin([]*Session{s})
 		}
@@ -203,33 +203,33 @@ func (r *renewals) renew(group []*Session) {
 	for _, s := range group {
 		after := s.interval()
 		if s.busy.Swap(false) {
-			after = jitter(refusedPause)
+			after = jitter(rejectionBackoff)
 		}
-		if s.cut.Load() {
-			r.apart(s)
+		if s.truncated.Load() {
+			r.renewSeparately(s)
 		}
-		r.landed(s, after)
+		r.complete(s, after)
 	}
 }
 
-// apart has a session renewed alone from now on, and at once.
-func (r *renewals) apart(s *Session) {
+// renewSeparately has a session renewed alone from now on, and at once.
+func (r *renewals) renewSeparately(s *Session) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s.renewal.alone, s.renewal.again = true, true
+	s.renewal.unbatched, s.renewal.again = true, true
 }
 
-// together renews several sessions by one message. It returns those that must be renewed alone, as messages for several are
+// renewBatch renews several sessions by one message. It returns those that must be renewed alone, as messages for several are
 // not taken.
-func (r *renewals) together(group []*Session) (refused []*Session) {
+func (r *renewals) renewBatch(group []*Session) (refused []*Session) {
 	var tries [][]*Session // those that each try was for: what the clock says is lost is never renewed
 	ttl := group[0].ttl
 	for _, s := range group {
 		ttl = min(ttl, s.ttl)
 	}
 	out, err := r.c.wire.do(r.c.ctx, &request{
-		subject: group[0].cfg.subject(verb.Batch, ""),
-		patient: session.Patience(ttl),
+		subject:      group[0].cfg.subject(verb.Batch, ""),
+		firstTimeout: session.RenewalTimeout(ttl),
 		body: func() ([]byte, error) {
 			req := &coorddv1.BatchRequest{Cluster: r.c.clusterID()}
 			var alive []*Session
@@ -251,14 +251,14 @@ func (r *renewals) together(group []*Session) (refused []*Session) {
 		},
 	})
 	if err == nil {
-		asked := tries[out.try]
+		asked := tries[out.attempt]
 		var rep coorddv1.BatchReply
 		if bad := unmarshal(out.data, &rep); bad != nil || len(rep.GetResults()) != len(asked) {
 			return group
 		}
-		r.c.wire.saw(rep.GetIndex())
+		r.c.wire.recordIndex(rep.GetIndex())
 		for i, s := range asked {
-			s.answered(out.sent, rep.GetResults()[i])
+			s.handleBatchResult(out.sent, rep.GetResults()[i])
 		}
 		return nil
 	}
@@ -267,18 +267,18 @@ func (r *renewals) together(group []*Session) (refused []*Session) {
 	}
 	if codeOf(err) == coorddv1.CodeDenied {
 		r.mu.Lock()
-		r.alone[group[0].cfg.namespace] = true
+		r.batchDenied[group[0].cfg.namespace] = true
 		r.mu.Unlock()
 	}
 	r.c.cfg.log.Info("sessions can't be renewed together", "sessions", len(group), "error", err)
 	return group
 }
 
-// answered takes a session's part of the answer to a message that was sent at sent.
-func (s *Session) answered(sent instant, r *coorddv1.BatchResult) {
+// handleBatchResult takes a session's part of the answer to a message that was sent at sent.
+func (s *Session) handleBatchResult(sent instant, r *coorddv1.BatchResult) {
 	e := r.GetError()
 	if e == nil {
-		s.takeRenewal(sent, r.GetRaw())
+		s.handleRenewal(sent, r.GetRaw())
 		return
 	}
 	s.busy.Store(e.GetRetryable())

@@ -75,7 +75,7 @@ func TestRenewalsOfOneClientGoTogether(t *testing.T) {
 				messages, renewed, largest = messages+1, renewed+k, max(largest, k)
 			}
 		}
-		if renewed < 2*n || single > renewed/10 || messages > renewed/10 || largest > joinedRenewals {
+		if renewed < 2*n || single > renewed/10 || messages > renewed/10 || largest > renewalsPerBatch {
 			t.Errorf("%d renewals in %d messages of at most %d, and %d alone", renewed, messages, largest, single)
 		}
 		for i, s := range sessions {

@@ -16,24 +16,24 @@ import (
 )
 
 const (
-	firstTry                 = session.FirstTry
-	firstPause, longestPause = session.FirstPause, session.LongestPause
+	firstAttemptTimeout          = session.FirstTimeout
+	firstBackoff, longestBackoff = session.FirstBackoff, session.LongestBackoff
 )
 
 // request is a question that is repeated until it is answered.
 type request struct {
-	subject string
-	body    func() ([]byte, error) // built anew for each try, so that ack and events_seen are fresh
-	patient time.Duration          // time-out of the first try if longer than usual
-	stays   bool                   // its answer is no reason to move to the leader's server
-	effect  effect                 // noEffect also for a session's own commands, which Session.settle classifies
-	resend  []byte                 // replaces the body while an earlier attempt is pending; nil: the same body
-	final   string                 // a retryable code that ends the request nevertheless
+	subject          string
+	body             func() ([]byte, error) // built anew for each try, so that ack and events_seen are fresh
+	firstTimeout     time.Duration          // time-out of the first try if longer than usual
+	noLeaderAffinity bool                   // its answer is no reason to move to the leader's server
+	effect           effect                 // noEffect also for a session's own commands, which Session.settle classifies
+	resend           []byte                 // replaces the body while an earlier attempt is pending; nil: the same body
+	final            string                 // a retryable code that ends the request nevertheless
 
 	// begin is called before each try; false gives up with errUnwanted. nil: always true.
 	begin func() bool
 	// failed is called after each try that came to nothing; nobody says that surely nobody executed it. nil: nothing.
-	failed func(trouble error, nobody bool)
+	failed func(lastErr error, notExecuted bool)
 
 	// A command that goes alone has its session and itself here, in place of the three functions.
 	s    *Session
@@ -42,7 +42,7 @@ type request struct {
 
 func (r *request) wanted() bool {
 	if r.lone != nil {
-		return r.s.beginTry(r.lone)
+		return r.s.beginAttempt(r.lone)
 	}
 	return r.begin == nil || r.begin()
 }
@@ -55,32 +55,32 @@ func (r *request) encode(buf []byte) ([]byte, error) {
 	return r.body()
 }
 
-func (r *request) fail(trouble error, nobody bool) {
+func (r *request) fail(lastErr error, notExecuted bool) {
 	if r.lone != nil {
-		r.s.failedTry(trouble, nobody, r.lone)
+		r.s.failAttempt(lastErr, notExecuted, r.lone)
 	} else if r.failed != nil {
-		r.failed(trouble, nobody)
+		r.failed(lastErr, notExecuted)
 	}
 }
 
 // outcome is what came of a request.
 type outcome struct {
 	data      []byte
-	try       int     // that the answer belongs to
+	attempt   int     // that the answer belongs to
 	sent      instant // when that was sent
 	delivered int     // tries that somebody may have executed, the answered one included
 	pending   int     // attempts that were sent and are not known to have been rejected
-	trouble   error   // why no try was answered so far: ErrNoLeader, ErrTimeout or what a retryable answer says
+	lastErr   error   // why no try was answered so far: ErrNoLeader, ErrTimeout or what a retryable answer says
 }
 
 // fail records why an attempt failed.
-func (a *asking) fail(trouble error, nobody bool) {
-	if nobody {
+func (a *pendingRequest) fail(lastErr error, notExecuted bool) {
+	if notExecuted {
 		a.out.delivered--
 	}
-	a.out.trouble = trouble
-	a.w.leaderless.Store(errors.Is(trouble, ErrNoLeader) || errors.Is(trouble, ErrTimeout))
-	a.r.fail(trouble, nobody)
+	a.out.lastErr = lastErr
+	a.w.leaderless.Store(errors.Is(lastErr, ErrNoLeader) || errors.Is(lastErr, ErrTimeout))
+	a.r.fail(lastErr, notExecuted)
 }
 
 var errUnwanted = errors.New("nobody waits for the answer any more")
@@ -88,15 +88,15 @@ var errUnwanted = errors.New("nobody waits for the answer any more")
 // do sends the request until there is a final answer or ctx ends. An error is an *Error from the service (or
 // DENIED by NATS), errUnwanted, ErrClosed, or ctx's cause; the outcome is filled in as far as it is known.
 func (w *wire) do(ctx context.Context, r *request) (outcome, error) {
-	a := w.ask(*r)
+	a := w.newPending(*r)
 	err := a.run(ctx, nil)
 	out := a.out
 	a.end()
 	return out, err
 }
 
-// asking is a request on its way to its answer.
-type asking struct {
+// pendingRequest is a request on its way to its answer.
+type pendingRequest struct {
 	w     *wire
 	r     request
 	x     exchange
@@ -105,7 +105,7 @@ type asking struct {
 	again <-chan struct{} // closed when the connection is there again, or never will be
 	buf   [256]byte       // for a message, which nats.go copies
 
-	tries    session.Tries
+	retry    session.Retry
 	due      bool  // a try is to be sent
 	sleeping bool  // nothing is under way, only a pause until the next try
 	overdue  bool  // the timer went off while somebody was asking who leaves what follows to others
@@ -117,23 +117,23 @@ type asking struct {
 	rejection error
 }
 
-// ask begins to ask. What that takes, a channel and a timer above all, is used again.
-func (w *wire) ask(r request) *asking {
-	a, _ := w.idle.Get().(*asking)
+// newPending begins to ask. What that takes, a channel and a timer above all, is used again.
+func (w *wire) newPending(r request) *pendingRequest {
+	a, _ := w.idle.Get().(*pendingRequest)
 	if a == nil {
-		a = &asking{w: w, x: exchange{answers: make(chan answer, 4)}, timer: w.clock.NewTimer(clock.Never)}
+		a = &pendingRequest{w: w, x: exchange{responses: make(chan response, 4)}, timer: w.clock.NewTimer(clock.Never)}
 	}
 	a.r, a.x.subject, a.x.sent, a.out = r, r.subject, a.x.first[:0], outcome{}
-	a.tries = session.NewTries(r.patient)
+	a.retry = session.NewRetry(r.firstTimeout)
 	a.due, a.sleeping, a.overdue, a.owed, a.rejection = true, false, false, false, nil
 	w.open(&a.x)
 	return a
 }
 
 // end must follow the last run. Nothing of a may be used after it.
-func (a *asking) end() {
+func (a *pendingRequest) end() {
 	a.timer.Stop()
-	a.taken()
+	a.notifyHandled()
 	a.w.forget(&a.x)
 	if clock.Flows(a.w.clock) { // another clock counts timers
 		a.r, a.out, a.again = request{}, outcome{}, nil
@@ -141,10 +141,10 @@ func (a *asking) end() {
 	}
 }
 
-func (a *asking) taken() {
+func (a *pendingRequest) notifyHandled() {
 	if a.owed {
 		a.owed = false
-		clock.Tell(a.w.clock, clock.Taken)
+		clock.Notify(a.w.clock, clock.Handled)
 	}
 }
 
@@ -153,14 +153,14 @@ var errLeft = errors.New("left to go on in the background")
 
 // run asks until there is a final answer or ctx ends. With a caller, it is for somebody who can't wait for longer than that one's
 // context lives: it returns errLeft when that has ended, and as soon as not all goes well.
-func (a *asking) run(ctx, caller context.Context) error {
+func (a *pendingRequest) run(ctx, caller context.Context) error {
 	var gone <-chan struct{}
 	if caller != nil {
 		gone = caller.Done()
 	}
 	if a.overdue {
 		a.overdue = false
-		if err := a.unanswered(); err != nil {
+		if err := a.handleTimeout(); err != nil {
 			return err
 		}
 	}
@@ -169,14 +169,14 @@ func (a *asking) run(ctx, caller context.Context) error {
 			if caller != nil && a.out.delivered > 0 {
 				return errLeft
 			}
-			if err := a.try(ctx); err != nil {
+			if err := a.attempt(ctx); err != nil {
 				return err
 			}
 		}
 		if a.sleeping && caller != nil {
 			return errLeft
 		}
-		a.taken()
+		a.notifyHandled()
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -189,19 +189,19 @@ func (a *asking) run(ctx, caller context.Context) error {
 				a.overdue = true
 				return errLeft
 			}
-			if err := a.unanswered(); err != nil {
+			if err := a.handleTimeout(); err != nil {
 				return err
 			}
-		case got := <-a.x.answers:
-			if final, err := a.take(ctx, got); final || err != nil {
+		case got := <-a.x.responses:
+			if final, err := a.handleResponse(ctx, got); final || err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// try sends the request once more. An error is final.
-func (a *asking) try(ctx context.Context) error {
+// attempt sends the request once more. An error is final.
+func (a *pendingRequest) attempt(ctx context.Context) error {
 	w, r := a.w, &a.r
 	if a.rejection != nil {
 		return a.rejection
@@ -229,7 +229,7 @@ func (a *asking) try(ctx context.Context) error {
 	switch err := w.publish(&a.x, body); {
 	case err == nil:
 		a.out.pending++
-		a.timer.Reset(a.tries.Wait)
+		a.timer.Reset(a.retry.Wait)
 	case errors.Is(err, nats.ErrConnectionClosed), errors.Is(err, nats.ErrConnectionDraining), errors.Is(err, nats.ErrInvalidConnection):
 		return fmt.Errorf("NATS connection: %w", ErrClosed)
 	case errors.Is(err, nats.ErrMaxPayload):
@@ -241,27 +241,27 @@ func (a *asking) try(ctx context.Context) error {
 			err = nats.ErrDisconnected
 		}
 		a.fail(fmt.Errorf("not connected to NATS (%w): %w", err, ErrNoLeader), true)
-		a.sleep()
+		a.backOff()
 	}
 	return nil
 }
 
-// sleep pauses until the next try.
-func (a *asking) sleep() {
+// backOff pauses until the next try.
+func (a *pendingRequest) backOff() {
 	a.sleeping = true
-	a.timer.Reset(jitter(a.tries.Refused()))
+	a.timer.Reset(jitter(a.retry.Rejected()))
 }
 
-// unanswered goes on after the time for an answer, or the pause, is over. An error is final.
-func (a *asking) unanswered() error {
+// handleTimeout goes on after the time for an answer, or the pause, is over. An error is final.
+func (a *pendingRequest) handleTimeout() error {
 	w, r := a.w, &a.r
 	a.due = true
 	if a.sleeping || a.rejection != nil {
 		return a.rejection
 	}
 	a.fail(ErrTimeout, false)
-	w.fruitless(a.x.sent[len(a.x.sent)-1])
-	a.tries.Unanswered()
+	w.recordFailure(a.x.sent[len(a.x.sent)-1])
+	a.retry.TimedOut()
 	w.suspect()
 	if e := w.denied(r.subject, a.before); e != nil {
 		a.out.pending--
@@ -270,8 +270,8 @@ func (a *asking) unanswered() error {
 	return nil
 }
 
-// take takes an answer, and says whether it is the final one. So is an error.
-func (a *asking) take(ctx context.Context, got answer) (final bool, err error) {
+// handleResponse takes an answer, and says whether it is the final one. So is an error.
+func (a *pendingRequest) handleResponse(ctx context.Context, got response) (final bool, err error) {
 	w, r := a.w, &a.r
 	a.owed = true
 	if got.denied != nil {
@@ -281,17 +281,17 @@ func (a *asking) take(ctx context.Context, got answer) (final bool, err error) {
 	if noResponders(got.msg) {
 		a.out.pending--
 		a.fail(ErrNoLeader, true)
-		w.fruitless(a.x.sent[got.try])
+		w.recordFailure(a.x.sent[got.attempt])
 		if a.rejection == nil && a.out.pending == 0 && retry.Futile(ctx) {
 			return true, ErrNoLeader
 		}
 	} else if e := replyError(got.msg); e == nil {
-		a.answered(got.try)
-		w.sawAnswer(got.msg.Data)
-		a.out.data, a.out.try, a.out.sent = got.msg.Data, got.try, a.x.sent[got.try]
+		a.recordResponse(got.attempt)
+		w.recordResponseIndex(got.msg.Data)
+		a.out.data, a.out.attempt, a.out.sent = got.msg.Data, got.attempt, a.x.sent[got.attempt]
 		return true, nil
 	} else {
-		a.answered(got.try)
+		a.recordResponse(got.attempt)
 		if retry.NotExecuted(e.GetCode()) {
 			a.out.pending--
 		}
@@ -303,28 +303,28 @@ func (a *asking) take(ctx context.Context, got answer) (final bool, err error) {
 	if a.rejection != nil {
 		return a.reject(a.rejection)
 	}
-	if latest := got.try == len(a.x.sent)-1; latest && !a.sleeping {
-		a.sleep()
+	if latest := got.attempt == len(a.x.sent)-1; latest && !a.sleeping {
+		a.backOff()
 	}
 	return false, nil
 }
 
 // reject ends the request with a rejection, unless a pending attempt may have another outcome. The
 // request then waits for the remaining responses, which are usually just late.
-func (a *asking) reject(rejection error) (final bool, err error) {
+func (a *pendingRequest) reject(rejection error) (final bool, err error) {
 	if a.out.pending <= 0 || a.r.effect.conclusive(rejection) {
 		return true, rejection
 	}
 	a.rejection, a.sleeping = rejection, false
-	a.timer.Reset(session.LongestTry)
+	a.timer.Reset(session.LongestTimeout)
 	return false, nil
 }
 
-// answered notes that a coordd node has answered a try.
-func (a *asking) answered(try int) {
-	a.w.answeredHere(a.x.sent[try])
-	if a.w.own && !a.r.stays {
-		a.w.countAnswer()
+// recordResponse notes that a coordd node has answered a try.
+func (a *pendingRequest) recordResponse(try int) {
+	a.w.recordResponse(a.x.sent[try])
+	if a.w.own && !a.r.noLeaderAffinity {
+		a.w.countResponse()
 	}
 }
 
@@ -336,15 +336,15 @@ func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d) }
 func (w *wire) explain(out outcome, ended error, changes bool) error {
 	var parts []error
 	switch {
-	case out.trouble == nil && ended == nil:
+	case out.lastErr == nil && ended == nil:
 		parts = append(parts, ErrTimeout)
-	case out.trouble == nil:
-	case errors.Is(out.trouble, ErrNoLeader):
-		parts = append(parts, w.foreign(out.trouble))
-	case errors.Is(out.trouble, ErrTimeout):
-		parts = append(parts, w.captured(out.trouble))
+	case out.lastErr == nil:
+	case errors.Is(out.lastErr, ErrNoLeader):
+		parts = append(parts, w.foreign(out.lastErr))
+	case errors.Is(out.lastErr, ErrTimeout):
+		parts = append(parts, w.captured(out.lastErr))
 	default:
-		parts = append(parts, out.trouble)
+		parts = append(parts, out.lastErr)
 	}
 	if changes && out.delivered > 0 {
 		parts = append(parts, ErrOutcomeUnknown)
@@ -356,37 +356,37 @@ func (w *wire) explain(out outcome, ended error, changes bool) error {
 }
 
 // captured says so if a JetStream stream answers in coordd's place: without it NATS would tell that nobody is there.
-func (w *wire) captured(trouble error) error {
+func (w *wire) captured(lastErr error) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.stream == "" {
-		return trouble
+		return lastErr
 	}
-	return fmt.Errorf("only the JetStream stream %q answers, which captures coordd's subjects: take them out of it: %w", w.stream, trouble)
+	return fmt.Errorf("only the JetStream stream %q answers, which captures coordd's subjects: take them out of it: %w", w.stream, lastErr)
 }
 
 // foreign finds out whether the NATS server knows any coordd node at all, and says so if it doesn't; or what that node waits
 // for, if its cluster has yet to begin.
-func (w *wire) foreign(trouble error) error {
-	if w.answered.Load() || !w.nc.IsConnected() {
-		return trouble
+func (w *wire) foreign(lastErr error) error {
+	if w.responded.Load() || !w.nc.IsConnected() {
+		return lastErr
 	}
-	msg, err := w.nc.Request(w.statusSubject, nil, firstTry)
+	msg, err := w.nc.Request(w.statusSubject, nil, firstAttemptTimeout)
 	var st coorddv1.NodeStatus
 	if err == nil && unmarshal(msg.Data, &st) == nil && st.GetFirstStart() != "" {
-		return fmt.Errorf("%s: %w", st.GetFirstStart(), trouble)
+		return fmt.Errorf("%s: %w", st.GetFirstStart(), lastErr)
 	}
 	if !errors.Is(err, nats.ErrNoResponders) {
-		return trouble
+		return lastErr
 	}
 	return fmt.Errorf("the NATS server %q at %s is there, but no coordd node is connected to it, or its subjects have another prefix: %w",
-		w.nc.ConnectedServerName(), w.nc.ConnectedUrlRedacted(), trouble)
+		w.nc.ConnectedServerName(), w.nc.ConnectedUrlRedacted(), lastErr)
 }
 
-// sentence is several errors said one after the other; errors.Is and errors.As find each of them.
-type sentence struct{ parts []error }
+// chainedError is several errors said one after the other; errors.Is and errors.As find each of them.
+type chainedError struct{ parts []error }
 
-func (e *sentence) Error() string {
+func (e *chainedError) Error() string {
 	s := e.parts[0].Error()
 	for _, err := range e.parts[1:] {
 		s += ": " + err.Error()
@@ -394,12 +394,12 @@ func (e *sentence) Error() string {
 	return s
 }
 
-func (e *sentence) Unwrap() []error { return e.parts }
+func (e *chainedError) Unwrap() []error { return e.parts }
 
 // chain makes a sentence of at least one error.
 func chain(parts ...error) error {
 	if len(parts) == 1 {
 		return parts[0]
 	}
-	return &sentence{parts}
+	return &chainedError{parts}
 }

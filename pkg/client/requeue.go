@@ -13,7 +13,7 @@ import (
 
 // await waits in this session only: the caller opened it, and must learn of its expiry.
 func (s *Session) await(ctx context.Context, w *want) (*ticket, error) {
-	t, _, err := s.obtain(ctx, w)
+	t, _, err := s.acquireTicket(ctx, w)
 	return t, err
 }
 
@@ -31,7 +31,7 @@ func (c *Client) await(ctx context.Context, w *want) (*ticket, error) {
 			w.options.wait = &left
 		}
 		began := c.clock.Now().Mono
-		obtain := s.obtain
+		obtain := s.acquireTicket
 		if w.arrival {
 			obtain = s.arrive
 		}
@@ -107,10 +107,10 @@ func (s *Session) arrive(ctx context.Context, w *want) (*ticket, bool, error) {
 	s.arrivals.Add(1)
 	defer func() {
 		if s.arrivals.Add(-1) == 0 && errors.Is(s.Err(), ErrSessionExpired) && !sessionGone(s.Err()) {
-			s.farewell()
+			s.closeInBackground()
 		}
 	}()
-	t, queued, err := s.obtain(ctx, w)
+	t, queued, err := s.acquireTicket(ctx, w)
 	if !s.expiredWith(err) || !isUnknown(err) || s.lostHolds || t == nil {
 		return t, queued, err
 	}
@@ -141,7 +141,7 @@ func (s *Session) cancelArrival(ctx context.Context, t *ticket, cause error) (pa
 	t.want.report(ctx, cause)
 	var rep coorddv1.LockCancelReply
 	err = t.want.persist(ctx, func(ctx context.Context) error {
-		_, err := s.c.ask(ctx, s.cfg, verb.LockCancel, t.Name, req, &rep)
+		_, err := s.c.request(ctx, s.cfg, verb.LockCancel, t.Name, req, &rep)
 		return err
 	})
 	return rep.GetState() == coorddv1.LockCancelReply_ALREADY_GRANTED, err

@@ -82,7 +82,7 @@ func (c *Client) ResumeSession(ctx context.Context, t Token) (*Session, error) {
 	rand.Read(nonce)
 	req := &coorddv1.SessionResumeRequest{Session: t.Session, Secret: t.Secret, Nonce: nonce, Cluster: t.Cluster}
 	var rep coorddv1.SessionReply
-	sent, err := c.put(ctx, question{subject: cfg.subject(verb.SessionResume, ""), limit: cfg.timeout, effect: unsequenced}, req, &rep)
+	sent, err := c.roundTrip(ctx, requestOptions{subject: cfg.subject(verb.SessionResume, ""), limit: cfg.timeout, effect: unsequenced}, req, &rep)
 	if err != nil {
 		return nil, fmt.Errorf("resume %v: %w", t, err)
 	}
@@ -90,7 +90,7 @@ func (c *Client) ResumeSession(ctx context.Context, t Token) (*Session, error) {
 	s := c.newSession(cfg, t.Session, append([]byte(nil), t.Secret...), rep.GetGeneration(), rep.GetTtl().AsDuration(), rep.GetHighestSeq()+1)
 	s.core.EventsSeen = rep.GetEventSeq()
 	if !s.lease.renew(sent, rep.GetNow(), rep.GetDeadline()) {
-		s.farewell()
+		s.closeInBackground()
 		return nil, fmt.Errorf("resume %v: the answer came after its end: %w", t, ErrSessionExpired)
 	}
 	holds, waits := session.Resumed(&rep)

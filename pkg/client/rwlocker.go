@@ -35,7 +35,7 @@ func (k *RWLocker) TryLock() bool { return k.write.tryLock() }
 func (k *RWLocker) Unlock() { k.write.Unlock() }
 
 // RLock locks for reading. It waits behind a writer that waits.
-func (k *RWLocker) RLock() { k.entered(k.read.take()) }
+func (k *RWLocker) RLock() { k.entered(k.read.acquire()) }
 
 // TryRLock locks for reading if that can be had at once, and reports whether it did. During an outage it can't.
 func (k *RWLocker) TryRLock() bool {

@@ -98,7 +98,7 @@ func (q *Sequence) NextN(ctx context.Context, n int) ([]int64, error) {
 	var ns []int64
 	var err error
 	if q.ranges == nil {
-		ns, err = q.strict.take(ctx, n)
+		ns, err = q.strict.draw(ctx, n)
 	} else {
 		ns, err = q.ranges.NextN(ctx, n)
 	}
@@ -134,7 +134,7 @@ func (q *Sequence) Reserve(ctx context.Context, n int64) (Range, error) {
 }
 
 func (q *Sequence) strictOne(ctx context.Context) (int64, error) {
-	ns, err := q.strict.take(ctx, 1)
+	ns, err := q.strict.draw(ctx, 1)
 	if err != nil {
 		return 0, q.wrap(err)
 	}

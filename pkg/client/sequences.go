@@ -85,7 +85,7 @@ func (x *sequenceSet) describe(ctx context.Context, name string, opts []Sequence
 	for first := true; ; first = false {
 		var rep coorddv1.SequenceReply
 		if len(opts) == 0 {
-			_, err := x.c.ask(ctx, x.cfg, verb.IDGet, name, &coorddv1.SequenceRequest{}, &rep)
+			_, err := x.c.request(ctx, x.cfg, verb.IDGet, name, &coorddv1.SequenceRequest{}, &rep)
 			if err == nil || codeOf(err) != coorddv1.CodeSeqNotFound {
 				return rep.GetSequence(), err
 			}

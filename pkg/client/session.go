@@ -24,22 +24,22 @@ import (
 type Session struct {
 	primitives
 
-	c      *Client
-	cfg    config
-	id     uint64
-	secret []byte
-	badge  []byte // the fields of a command's envelope that never change, encoded
-	ttl    time.Duration
-	lease  lease
+	c        *Client
+	cfg      config
+	id       uint64
+	secret   []byte
+	envelope []byte // the fields of a command's envelope that never change, encoded
+	ttl      time.Duration
+	lease    lease
 
 	ctx    context.Context // ends with the session; its cause is Err
 	cancel context.CancelCauseFunc
 	done   chan struct{}
 	wg     sync.WaitGroup
 
-	renewal renewal     // guarded by the client's renewals
-	busy    atomic.Bool // its last renewal was refused for the moment
-	cut     atomic.Bool // the answer to its last renewal lacked a part
+	renewal   renewal     // guarded by the client's renewals
+	busy      atomic.Bool // its last renewal was refused for the moment
+	truncated atomic.Bool // the answer to its last renewal lacked a part
 
 	arrivals atomic.Int32 // barrier waits that need the session in the cluster to learn their outcome
 
@@ -74,14 +74,14 @@ func (c *Client) open(ctx context.Context, cfg config) (*Session, error) {
 	req := &coorddv1.SessionOpenRequest{Ttl: durationpb.New(cfg.ttl), Owner: cfg.owner, Metadata: cfg.metadata,
 		Nonce: nonce, Secret: secret, Cluster: c.clusterID()}
 	var rep coorddv1.SessionOpenReply
-	sent, err := c.ask(ctx, cfg, verb.SessionOpen, "", req, &rep)
+	sent, err := c.request(ctx, cfg, verb.SessionOpen, "", req, &rep)
 	if err != nil {
 		return nil, fmt.Errorf("open a session: %w", err)
 	}
 	c.learnCluster(rep.GetCluster())
 	s := c.newSession(cfg, rep.GetSession(), secret, 0, rep.GetTtl().AsDuration(), 1)
 	if !s.lease.renew(sent, rep.GetNow(), rep.GetDeadline()) {
-		s.farewell()
+		s.closeInBackground()
 		return nil, fmt.Errorf("open a session: the answer came after its end: %w", ErrSessionExpired)
 	}
 	return s, s.begin()
@@ -93,7 +93,7 @@ func (c *Client) newSession(cfg config, id uint64, secret []byte, generation uin
 	if s.ttl <= 0 {
 		s.ttl = cfg.ttl
 	}
-	s.badge, _ = proto.Marshal(&coorddv1.SequenceRequest{Session: id, Secret: secret, Generation: generation, Cluster: c.clusterID()}) // numbers and a known ID
+	s.envelope, _ = proto.Marshal(&coorddv1.SequenceRequest{Session: id, Secret: secret, Generation: generation, Cluster: c.clusterID()}) // numbers and a known ID
 	s.lease.clock, s.lease.drift = c.clock, cfg.drift
 	s.lease.known.Store(&session.Lease{})
 	s.primitives = primitives{s, newSequenceSet(c, cfg, func(context.Context) (*Session, error) { return s, s.Err() })}
@@ -105,13 +105,13 @@ func (c *Client) newSession(cfg config, id uint64, secret []byte, generation uin
 func (s *Session) begin() error {
 	sub, err := s.c.wire.nc.Subscribe(s.cfg.prefix+subjects.Events(s.cfg.namespace, s.id), s.receive)
 	if err != nil {
-		s.farewell()
+		s.closeInBackground()
 		return fmt.Errorf("subscribe to the session's events: %w", err)
 	}
 	s.sub = sub
 	if !s.c.adopt(s) {
 		_ = sub.Unsubscribe()
-		s.farewell()
+		s.closeInBackground()
 		return ErrClosed
 	}
 	s.mu.Lock()
@@ -199,15 +199,15 @@ func (s *Session) end(why error, gone bool) {
 	s.events.close(Event{Kind: EventSessionExpired, Reason: why.Error()}, !errors.Is(why, ErrClosed))
 	if tellService {
 		s.cfg.log.Warn("the session is lost", "session", s.id, "error", why)
-		s.farewell()
+		s.closeInBackground()
 	}
 	s.c.renewals.remove(s)
 	s.c.disown(s)
 }
 
-// farewell tells the service in the background that a session which nobody will use again may end: nothing
+// closeInBackground tells the service in the background that a session which nobody will use again may end: nothing
 // of it is ever renewed, so if this does not arrive the session ends by itself.
-func (s *Session) farewell() {
+func (s *Session) closeInBackground() {
 	if s.arrivals.Load() > 0 {
 		return // the last of them calls farewell again
 	}
@@ -256,7 +256,7 @@ func (s *Session) Close(ctx context.Context) error {
 		return nil
 	}
 	if errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrNoLeader) {
-		s.farewell()
+		s.closeInBackground()
 	}
 	return fmt.Errorf("close the session: %w", err)
 }

@@ -291,7 +291,7 @@ func TestCloseReleasesEverything(t *testing.T) {
 		if err := s.Close(t.Context()); err != nil {
 			t.Errorf("second close: %v", err)
 		}
-		if got := lookAt(t, b, "y").GetState(); got != coorddv1.Lock_FREE {
+		if got := inspectLock(t, b, "y").GetState(); got != coorddv1.Lock_FREE {
 			t.Errorf("y is %v", got)
 		}
 		if l1.Valid() != nil {
@@ -300,7 +300,7 @@ func TestCloseReleasesEverything(t *testing.T) {
 		if err := a.Close(); err != nil {
 			t.Error(err)
 		}
-		if got := lookAt(t, b, "x").GetState(); got != coorddv1.Lock_FREE || context.Cause(l1.Context()) != ErrReleased {
+		if got := inspectLock(t, b, "x").GetState(); got != coorddv1.Lock_FREE || context.Cause(l1.Context()) != ErrReleased {
 			t.Errorf("x is %v, cause %v", got, context.Cause(l1.Context()))
 		}
 		if _, err := a.Lock(t.Context(), "x"); !errors.Is(err, ErrClosed) {
@@ -430,7 +430,7 @@ func TestALockerBlocksThroughOutages(t *testing.T) {
 		}
 		r.Script(nil)
 		<-locked
-		if got := lookAt(t, b, "x").GetState(); got != coorddv1.Lock_HELD {
+		if got := inspectLock(t, b, "x").GetState(); got != coorddv1.Lock_HELD {
 			t.Errorf("x is %v", got)
 		}
 		k.Unlock()

@@ -90,13 +90,13 @@ func (s *Snowflake) wrap(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(err, flake.ErrClosed):
 		err = ErrClosed
-	case errors.Is(err, flake.ErrNoAnswer):
-		if err = s.lessor.trouble(); err == nil {
+	case errors.Is(err, flake.ErrTimeout):
+		if err = s.lessor.lastError(); err == nil {
 			err = ErrTimeout
 		}
-	case errors.Is(err, flake.ErrGaveUp):
-		if err = ended(ctx); s.lessor.trouble() != nil {
-			err = chain(s.lessor.trouble(), err)
+	case errors.Is(err, flake.ErrCancelled):
+		if err = ended(ctx); s.lessor.lastError() != nil {
+			err = chain(s.lessor.lastError(), err)
 		}
 	}
 	return fmt.Errorf("worker pool %q: %w", s.lessor.pool, err)

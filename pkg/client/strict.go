@@ -32,8 +32,8 @@ type strictCall struct {
 	done chan struct{}
 }
 
-// take returns n numbers.
-func (q *strictQueue) take(ctx context.Context, n int) ([]int64, error) {
+// draw returns n numbers.
+func (q *strictQueue) draw(ctx context.Context, n int) ([]int64, error) {
 	if n == 0 {
 		return nil, nil
 	}

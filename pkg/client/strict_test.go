@@ -25,7 +25,7 @@ func TestAStrictCallIsServedToItsEnd(t *testing.T) {
 		var wg sync.WaitGroup
 		for i, n := range []int{3, 2, 1} {
 			wg.Go(func() {
-				ns, err := q.take(t.Context(), n)
+				ns, err := q.draw(t.Context(), n)
 				if err != nil {
 					t.Error(err)
 				}

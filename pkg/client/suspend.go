@@ -3,25 +3,25 @@ package client
 import "time"
 
 const (
-	// lookEvery is how late at most a client notices that its machine woke. Four looks a second cost nothing that can be measured.
-	lookEvery = 250 * time.Millisecond
-	// stoodStill is how far the clocks have to move apart between two looks for a sleep.
-	stoodStill = 20 * time.Millisecond
+	// suspendCheckInterval is how late at most a client notices that its machine woke. Four looks a second cost nothing that can be measured.
+	suspendCheckInterval = 250 * time.Millisecond
+	// suspendThreshold is how far the clocks have to move apart between two looks for a sleep.
+	suspendThreshold = 20 * time.Millisecond
 )
 
-// lookForSleep sets all timers of sessions and locks right after the machine slept: they stood still meanwhile, and programs wait
+// detectSuspend sets all timers of sessions and locks right after the machine slept: they stood still meanwhile, and programs wait
 // for what they end without a look at the clock, as exec.CommandContext and database/sql do.
-func (c *Client) lookForSleep(last instant) {
-	timer := c.clock.NewTimer(lookEvery)
+func (c *Client) detectSuspend(last instant) {
+	timer := c.clock.NewTimer(suspendCheckInterval)
 	defer timer.Stop()
-	for ; ; timer.Reset(lookEvery) {
+	for ; ; timer.Reset(suspendCheckInterval) {
 		select {
 		case <-c.ctx.Done():
 			return
 		case <-timer.C():
 		}
 		now := c.clock.Now()
-		if now.Wall-now.Mono > last.Wall-last.Mono+stoodStill {
+		if now.Wall-now.Mono > last.Wall-last.Mono+suspendThreshold {
 			c.mu.Lock()
 			sessions := make([]*Session, 0, len(c.sessions))
 			for s := range c.sessions {
@@ -29,15 +29,15 @@ func (c *Client) lookForSleep(last instant) {
 			}
 			c.mu.Unlock()
 			for _, s := range sessions {
-				s.woke()
+				s.handleResume()
 			}
 		}
 		last = now
 	}
 }
 
-// woke ends what is over by the clock, and has the rest end in time.
-func (s *Session) woke() {
+// handleResume ends what is over by the clock, and has the rest end in time.
+func (s *Session) handleResume() {
 	if s.Err() != nil {
 		return
 	}

@@ -41,7 +41,7 @@ type ticket struct {
 	s         *Session
 	ctx       context.Context // of the caller: its values go into the lock's
 	raw       []byte          // the request, to ask again
-	told      session.State   // what the channels say
+	notified  session.State   // what the channels say
 	queued    chan struct{}   // closed when it stands in the queue; nil: nobody has asked for that
 	rejected  chan error      // receives a final rejection of a renewal; made with queued
 	settled   chan struct{}   // closed when it is granted or ended
@@ -57,12 +57,12 @@ func newTicket(s *Session, w *want, ctx context.Context) *ticket {
 	return t
 }
 
-// standing returns a channel that is closed when the ticket stands in the queue.
-func (t *ticket) standing() <-chan struct{} {
+// enqueued returns a channel that is closed when the ticket stands in the queue.
+func (t *ticket) enqueued() <-chan struct{} {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
 	t.queued, t.rejected = make(chan struct{}), make(chan error, 1)
-	if t.told == session.Queued {
+	if t.notified == session.Queued {
 		close(t.queued)
 	}
 	return t.queued
@@ -70,10 +70,10 @@ func (t *ticket) standing() <-chan struct{} {
 
 // followLocked makes the locks that a ticket got, and wakes who waits for what has become of it.
 func (t *ticket) followLocked() {
-	if t.State == t.told {
+	if t.State == t.notified {
 		return
 	}
-	t.told = t.State
+	t.notified = t.State
 	if t.State == session.Queued {
 		if t.queued != nil {
 			close(t.queued)

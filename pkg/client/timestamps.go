@@ -43,7 +43,7 @@ func (t *Timestamps) NextN(ctx context.Context, n int) ([]int64, error) {
 	if err := checkCount(n); err != nil {
 		return nil, fmt.Errorf("timestamps: %w", err)
 	}
-	stamps, err := t.queue.take(ctx, n)
+	stamps, err := t.queue.draw(ctx, n)
 	if err != nil {
 		return nil, fmt.Errorf("timestamps: %w", err)
 	}
@@ -53,7 +53,7 @@ func (t *Timestamps) NextN(ctx context.Context, n int) ([]int64, error) {
 // window takes up to want timestamps from the service.
 func (t *Timestamps) window(ctx context.Context, want, _ int64) (Range, error) {
 	var rep coorddv1.TimestampReply
-	if _, err := t.c.ask(ctx, t.cfg, verb.TSWindow, "", &coorddv1.TimestampRequest{Count: uint32(want), Cluster: t.c.clusterID()}, &rep); err != nil {
+	if _, err := t.c.request(ctx, t.cfg, verb.TSWindow, "", &coorddv1.TimestampRequest{Count: uint32(want), Cluster: t.c.clusterID()}, &rep); err != nil {
 		return Range{}, err
 	}
 	r := Range{Lo: rep.GetLo(), Count: int64(rep.GetCount()), Step: 1}

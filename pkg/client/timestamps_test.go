@@ -153,7 +153,7 @@ func TestTimestampsThatCantBe(t *testing.T) {
 		if got, err := ts.NextN(t.Context(), 0); err != nil || len(got) != 0 {
 			t.Errorf("no timestamps: %v, %v", got, err)
 		}
-		answer := func(lo int64, count uint32) {
+		reply := func(lo int64, count uint32) {
 			r.Script(func(m Message) Fate {
 				if m.Verb == "ts.window" {
 					return Fate{Answer: &coorddv1.TimestampReply{Lo: lo, Count: count}}
@@ -161,7 +161,7 @@ func TestTimestampsThatCantBe(t *testing.T) {
 				return Fate{}
 			})
 		}
-		answer(1000, 3)
+		reply(1000, 3)
 		if got, err := ts.NextN(t.Context(), 3); err != nil || !slices.Equal(got, []int64{1000, 1001, 1002}) {
 			t.Errorf("%v, %v", got, err)
 		}
@@ -169,7 +169,7 @@ func TestTimestampsThatCantBe(t *testing.T) {
 			lo    int64
 			count uint32
 		}{{1002, 3}, {5000, 0}, {5000, 4}, {1<<63 - 2, 3}, {-4, 3}} {
-			answer(odd.lo, odd.count)
+			reply(odd.lo, odd.count)
 			if got, err := ts.NextN(t.Context(), 3); codeOf(err) != coorddv1.CodeInternal {
 				t.Errorf("%v, %v from %+v", got, err, odd)
 			}

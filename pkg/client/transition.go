@@ -96,17 +96,17 @@ func (v *watching) read(ctx context.Context) (position, bool, error) {
 				return v.at, true, nil
 			}
 		}
-		if _, enough := v.take(t); enough {
+		if _, enough := v.handle(t); enough {
 			return v.at, true, nil
 		}
 	}
 	v.started = true
 	// All up to the answer's index is known now, and with what number it ends.
-	v.at = position{index: rep.GetIndex(), number: v.at.number, whole: true}
+	v.at = position{index: rep.GetIndex(), number: v.at.number, complete: true}
 	return v.at, false, nil
 }
 
-func (v *watching) take(t *coorddv1.Transition) (unclear, enough bool) {
+func (v *watching) handle(t *coorddv1.Transition) (unclear, enough bool) {
 	v.at = position{index: t.GetIndex(), number: t.GetNumber()}
 	return false, !v.yield(transitionOf(v.name, t), nil)
 }

@@ -108,7 +108,7 @@ func TestOnlyTheFirstAnswerCounts(t *testing.T) {
 		t.Fatal(err)
 	}
 	taken := 0
-	c.answered = func() { taken++ }
+	c.onDone = func() { taken++ }
 	c.finish([]byte("first"), nil)
 	c.finish([]byte("second"), ErrTimeout)
 	if taken != 1 || string(c.reply) != "first" || c.err != nil {

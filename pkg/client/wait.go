@@ -43,7 +43,7 @@ func (w *waiter) left() time.Duration {
 
 // grace is waitGrace plus the round trips of a distant cluster.
 func (w *waiter) grace() time.Duration {
-	return waitGrace + 2*time.Duration(w.c.wire.failover.usual.Load())
+	return waitGrace + 2*time.Duration(w.c.wire.failover.typicalLatency.Load())
 }
 
 // report logs the first interruption of the wait.

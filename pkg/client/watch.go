@@ -18,14 +18,14 @@ const (
 	// What could be missed without any sign of it, the last transition of a leader that died say, is read after so long
 	// at the most. The first time is earlier: that somebody listens may not have come round to the leader yet.
 	firstReread, longestReread = time.Second, 10 * time.Second
-	// maxUntaken bounds the transitions that a slow reader lets wait; beyond it they are dropped, and read instead.
-	maxUntaken = 1024
+	// maxBuffered bounds the transitions that a slow reader lets wait; beyond it they are dropped, and read instead.
+	maxBuffered = 1024
 )
 
 // subscription brings the transitions of one lock.
 type subscription struct {
-	sub  *nats.Subscription
-	some chan struct{} // holds one token while there is something to take
+	sub   *nats.Subscription
+	ready chan struct{} // holds one token while there is something to take
 
 	mu     sync.Mutex
 	got    []*coorddv1.Transition
@@ -34,7 +34,7 @@ type subscription struct {
 
 // subscribe begins to listen to a lock's transitions. When it returns, the NATS server knows of it.
 func (w *wire) subscribe(subject string) (*subscription, error) {
-	x := &subscription{some: make(chan struct{}, 1)}
+	x := &subscription{ready: make(chan struct{}, 1)}
 	before := w.nc.LastError()
 	sub, err := w.nc.Subscribe(subject, x.receive)
 	if err != nil {
@@ -59,20 +59,20 @@ func (x *subscription) receive(m *nats.Msg) {
 	var t coorddv1.Transition
 	bad := unmarshal(m.Data, &t) != nil
 	x.mu.Lock()
-	if bad || len(x.got) == maxUntaken {
+	if bad || len(x.got) == maxBuffered {
 		x.missed = true
 	} else {
 		x.got = append(x.got, &t)
 	}
 	x.mu.Unlock()
 	select {
-	case x.some <- struct{}{}:
+	case x.ready <- struct{}{}:
 	default:
 	}
 }
 
-// take returns what has come, and whether more than that did.
-func (x *subscription) take() (got []*coorddv1.Transition, missed bool) {
+// drain returns what has come, and whether more than that did.
+func (x *subscription) drain() (got []*coorddv1.Transition, missed bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	got, missed = x.got, x.missed
@@ -82,14 +82,14 @@ func (x *subscription) take() (got []*coorddv1.Transition, missed bool) {
 
 // position is how far somebody has followed a lock.
 type position struct {
-	index  uint64 // of the log
-	number uint64 // of the last transition; 0: not known
-	whole  bool   // all of that index is known: it was read
+	index    uint64 // of the log
+	number   uint64 // of the last transition; 0: not known
+	complete bool   // all of that index is known: it was read
 }
 
 // passed says whether a transition was known before.
 func (p position) passed(t *coorddv1.Transition) bool {
-	return t.GetIndex() < p.index || t.GetIndex() == p.index && (p.whole || t.GetNumber() <= p.number)
+	return t.GetIndex() < p.index || t.GetIndex() == p.index && (p.complete || t.GetNumber() <= p.number)
 }
 
 // gap says whether something is missing before a transition. The numbers of a lock that was forgotten begin anew.
@@ -109,8 +109,8 @@ func (p position) expected(t *coorddv1.Transition) uint64 {
 type view interface {
 	// read asks the service how the lock is, and says how far that reaches. enough: nobody wants to know more.
 	read(context.Context) (at position, enough bool, err error)
-	// take takes a transition. unclear: unless the next one tells, the lock must be read.
-	take(*coorddv1.Transition) (unclear, enough bool)
+	// handle takes a transition. unclear: unless the next one tells, the lock must be read.
+	handle(*coorddv1.Transition) (unclear, enough bool)
 }
 
 // follow keeps a view up to date until ctx ends or it has seen enough. It listens before it reads, so that nothing lies
@@ -154,7 +154,7 @@ func (c *Client) follow(ctx context.Context, cfg config, name string, v view) er
 				stale = true
 			case <-timer.C():
 				stale = true
-			case <-x.some:
+			case <-x.ready:
 				if at, stale, enough = catchUp(v, x, at); enough {
 					return nil
 				}
@@ -165,7 +165,7 @@ func (c *Client) follow(ctx context.Context, cfg config, name string, v view) er
 
 // catchUp takes what has come. stale says that the lock must be read.
 func catchUp(v view, x *subscription, at position) (_ position, stale, enough bool) {
-	got, missed := x.take()
+	got, missed := x.drain()
 	for _, t := range got {
 		if at.passed(t) {
 			continue
@@ -174,7 +174,7 @@ func catchUp(v view, x *subscription, at position) (_ position, stale, enough bo
 			return at, true, false // the rest is older than what will be read
 		}
 		at = position{index: t.GetIndex(), number: t.GetNumber()}
-		if stale, enough = v.take(t); enough {
+		if stale, enough = v.handle(t); enough {
 			return at, false, true
 		}
 	}

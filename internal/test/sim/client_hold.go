@@ -52,7 +52,7 @@ func (s *clientSession) addHold(g core.Grant, t *ticket, index uint64) {
 // hold takes a hold into the session's; again says that an entry of it was there before.
 func (s *clientSession) hold(h *hold, index uint64, again bool) {
 	h.Owner = h
-	s.core.Take(&h.Hold, index, &s.lease, s.c.instant())
+	s.core.AddHold(&h.Hold, index, &s.lease, s.c.instant())
 	switch {
 	case again:
 		s.c.later(s.c.rnd.between(time.Millisecond, s.ttl), h.unlock)

@@ -143,7 +143,7 @@ type exchange struct {
 	what     string
 	build    func() (message, bool) // for each attempt, so that ack and events_seen are fresh; false: the request is abandoned
 	done     func(a *response, sent lease.Instant)
-	attempts core.Tries
+	attempts core.Retry
 	sent     []lease.Instant
 	replied  int // the attempt that got the reply; two attempts may be sent at the same instant
 	timer    int
@@ -152,7 +152,7 @@ type exchange struct {
 
 // request begins an exchange.
 func (c *client) request(what string, timeout time.Duration, build func() (message, bool), done func(*response, lease.Instant)) *exchange {
-	x := &exchange{c: c, what: what, build: build, done: done, attempts: core.NewTries(timeout)}
+	x := &exchange{c: c, what: what, build: build, done: done, attempts: core.NewRetry(timeout)}
 	x.attempt()
 	return x
 }
@@ -175,7 +175,7 @@ func (x *exchange) attempt() {
 	}
 	x.transmit(&m)
 	x.arm(x.attempts.Wait, func() {
-		x.attempts.Unanswered()
+		x.attempts.TimedOut()
 		x.attempt()
 	})
 }
@@ -250,7 +250,7 @@ func (x *exchange) receive(try int, a *response) {
 		c.w.operated("BUSY")
 	}
 	if try == len(x.sent)-1 {
-		pause := x.attempts.Refused()
+		pause := x.attempts.Rejected()
 		x.arm(pause/2+c.rnd.between(0, pause), x.attempt)
 	}
 }

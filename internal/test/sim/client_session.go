@@ -180,7 +180,7 @@ func (s *clientSession) keepalive() {
 		return
 	}
 	s.renewing, s.again = true, false
-	s.c.request("keepalive", core.Patience(s.ttl), func() (message, bool) {
+	s.c.request("keepalive", core.RenewalTimeout(s.ttl), func() (message, bool) {
 		if !s.alive() {
 			return message{}, false
 		}

@@ -153,14 +153,14 @@ func (s *clientSession) event(e *replicated.Event) {
 	if i := slices.IndexFunc(s.holds(), func(h *hold) bool { return h.Fence == e.Fence }); i >= 0 && e.Kind == replicated.EventHandOverAsked {
 		s.holds()[i].handOverRequested()
 	}
-	if n.Soon {
+	if n.RenewNow {
 		w.operated("gap in the events")
 	}
 	s.follow(&n)
 }
 
 // follow acts upon what an event or a renewal has brought.
-func (s *clientSession) follow(n *core.News) {
+func (s *clientSession) follow(n *core.Actions) {
 	if n.Over != "" {
 		s.end(true)
 		return
@@ -172,13 +172,13 @@ func (s *clientSession) follow(n *core.News) {
 		s.core.Drop(l.Fence, l.Why)
 		s.c.w.operated("hold missing in an answer")
 	}
-	for _, t := range n.Ask {
+	for _, t := range n.Resend {
 		t.Owner.(*ticket).retry()
 	}
-	for _, g := range n.Back {
+	for _, g := range n.Release {
 		s.release(g.Name, g.Fence)
 	}
-	if n.Soon {
+	if n.RenewNow {
 		s.keepalive()
 	}
 }

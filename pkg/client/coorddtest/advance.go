@@ -7,12 +7,12 @@ import (
 )
 
 const (
-	// calmRounds is how often in a row nothing has moved before everything counts as at rest.
-	calmRounds = 3
-	// settlePatience bounds the wait for clients that are known to have work left.
-	settlePatience = 30 * time.Second
-	// repeatTime is how long a client is given, in its own time, to ask again for an answer that was dropped.
-	repeatTime = 5 * time.Second
+	// idleRounds is how often in a row nothing has moved before everything counts as at rest.
+	idleRounds = 3
+	// settleTimeout bounds the wait for clients that are known to have work left.
+	settleTimeout = 30 * time.Second
+	// retryTime is how long a client is given, in its own time, to ask again for an answer that was dropped.
+	retryTime = 5 * time.Second
 )
 
 // Now returns the time since the server's start, as all clients that are not paused and the cluster see it.
@@ -48,9 +48,9 @@ func (s *Server) advance(d time.Duration, enough func() bool) {
 
 // settle returns when everything that follows from what happened so far has happened.
 func (s *Server) settle() {
-	limit := time.Now().Add(settlePatience)
+	limit := time.Now().Add(settleTimeout)
 	calm, last := 0, uint64(0)
-	for calm < calmRounds {
+	for calm < idleRounds {
 		if err := s.relay.barrier(s.cfg.namespace); err != nil {
 			return // the server ends
 		}
@@ -67,7 +67,7 @@ func (s *Server) settle() {
 			continue
 		}
 		if time.Now().After(limit) {
-			s.fail("no rest after %v: %s", settlePatience, why)
+			s.fail("no rest after %v: %s", settleTimeout, why)
 			return
 		}
 		time.Sleep(20 * time.Microsecond)
@@ -84,19 +84,19 @@ func (s *Server) activity() uint64 {
 
 // unsettled says what is known to be left to happen; "" for nothing.
 func (s *Server) unsettled() string {
-	s.time.look()
+	s.time.poll()
 	if _, more := s.node.applied(); more {
 		return "entries have yet to be applied"
 	}
 	if s.svc.Serving() {
-		if n := s.relay.underWay(); n > 0 {
+		if n := s.relay.inFlight(); n > 0 {
 			return fmt.Sprintf("%d requests have yet to be answered", n)
 		}
 		if s.node.behind() {
 			return "what is due has yet to end"
 		}
 	}
-	for _, g := range s.everybody() {
+	for _, g := range s.allClients() {
 		if why := s.time.rest(g.clock, s.relay.messages(g.name)); why != "" {
 			return "client " + g.name + ": " + why
 		}
@@ -115,11 +115,11 @@ func (s *Server) catchUp() {
 		s.moving.Lock()
 		defer s.moving.Unlock()
 		s.settle()
-		if s.relay.unheard() == 0 {
+		if s.relay.unrecovered() == 0 {
 			return
 		}
-		s.advance(repeatTime, func() bool { return s.relay.unheard() == 0 || s.isClosed() })
-		s.relay.giveUp()
+		s.advance(retryTime, func() bool { return s.relay.unrecovered() == 0 || s.isClosed() })
+		s.relay.forgetDropped()
 	})
 }
 

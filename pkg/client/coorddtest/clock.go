@@ -17,7 +17,7 @@ type timeline struct {
 	mu      sync.Mutex
 	now     time.Duration
 	changes uint64 // counts what is done to timers
-	looks   uint64 // counts how often it was looked whether everything is at rest
+	polls   uint64 // counts how often it was looked whether everything is at rest
 	running int    // functions of AfterFunc that have not returned
 	timers  map[*timer]struct{}
 }
@@ -36,10 +36,10 @@ func (t *timeline) read() time.Duration {
 func (t *timeline) wallAt(now time.Duration) time.Time { return t.base.Add(now) }
 func (t *timeline) wall() time.Time                    { return t.wallAt(t.read()) }
 
-func (t *timeline) look() {
+func (t *timeline) poll() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.looks++
+	t.polls++
 }
 
 // next returns the instant of the first timer that goes off by itself, if that is not after limit.
@@ -80,7 +80,7 @@ type clientClock struct {
 
 	// What the client told of its messages.
 	sent, received uint64
-	untaken        int // answers
+	unhandled      int // answers
 	closed         bool
 }
 
@@ -117,8 +117,8 @@ func (k *clientClock) pause() {
 	k.paused, k.at = true, k.t.now
 }
 
-// wake lets the clock catch up: its timers go off late.
-func (k *clientClock) wake() {
+// resume lets the clock catch up: its timers go off late.
+func (k *clientClock) resume() {
 	k.t.mu.Lock()
 	defer k.t.mu.Unlock()
 	k.paused = false
@@ -135,8 +135,8 @@ func (k *clientClock) Work(n int) {
 	}
 }
 
-// Tell is called by the client, through clock.Tell.
-func (k *clientClock) Tell(n clock.Note) {
+// Notify is called by the client, through clock.Notify.
+func (k *clientClock) Notify(n clock.Note) {
 	k.t.mu.Lock()
 	defer k.t.mu.Unlock()
 	k.t.changes++
@@ -146,9 +146,9 @@ func (k *clientClock) Tell(n clock.Note) {
 	case clock.Received:
 		k.received++
 	case clock.Waits:
-		k.untaken++
-	case clock.Taken:
-		k.untaken--
+		k.unhandled++
+	case clock.Handled:
+		k.unhandled--
 	case clock.Closed:
 		k.closed = true
 	}
@@ -158,7 +158,7 @@ func (k *clientClock) Tell(n clock.Note) {
 func (k *clientClock) connectedAgain(m messages) {
 	k.t.mu.Lock()
 	defer k.t.mu.Unlock()
-	k.sent, k.received = m.arrived, m.told
+	k.sent, k.received = m.arrived, m.responses
 }
 
 // NewTimer implements clock.Clock.
@@ -223,7 +223,7 @@ func (x *timer) fireLocked() {
 	x.went = t.changes
 	if x.f == nil {
 		x.state = fired
-		x.since = t.looks
+		x.since = t.polls
 		x.ch <- t.base.Add(t.now) // there is room: stopLocked makes some
 		return
 	}
@@ -256,15 +256,15 @@ func (x *timer) stopLocked() bool {
 	return active
 }
 
-// unheard is how many looks at the clients a timer that went off is taken for one that somebody is about to see. Beyond
+// unobservedPolls is how many looks at the clients a timer that went off is taken for one that somebody is about to see. Beyond
 // them nobody is: the caller of an iterator, say, does something else. Each look lets other goroutines run, so a machine that
 // does much else makes them slower, and not fewer.
-const unheard = 1000
+const unobservedPolls = 1000
 
 // wakes says whether the timer went off and its goroutine has yet to set it again or to stop it.
 // The timer of a request always has such a goroutine, however long that goroutine stalls.
 func (x *timer) wakes() bool {
-	return x.state == fired && (x.request || len(x.ch) == 0 || x.k.t.looks-x.since < unheard)
+	return x.state == fired && (x.request || len(x.ch) == 0 || x.k.t.polls-x.since < unobservedPolls)
 }
 
 // C implements clock.Timer.
@@ -288,8 +288,8 @@ func (x *timer) Reset(d time.Duration) bool {
 
 // messages is what the other end of a client's connection knows.
 type messages struct {
-	arrived, told uint64 // requests of the client's; answers to it, of whatever kind
-	open          int    // requests that have no final answer yet
+	arrived, responses uint64 // requests of the client's; answers to it, of whatever kind
+	open               int    // requests that have no final answer yet
 }
 
 // rest says what a client still has to do before time may move on, "" for nothing.
@@ -316,7 +316,7 @@ func (t *timeline) rest(k *clientClock, m messages) string {
 		return ""
 	case k.sent > m.arrived:
 		return "a request has yet to arrive"
-	case m.told > k.received || k.untaken > 0:
+	case m.responses > k.received || k.unhandled > 0:
 		return "an answer has yet to arrive"
 	}
 	requests, waiting := 0, 0

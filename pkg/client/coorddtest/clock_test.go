@@ -15,7 +15,7 @@ func TestTimeWaitsForATimeOutToBeSet(t *testing.T) {
 	k := line.clock()
 	timer := k.NewTimer(clock.Never)
 	asked := messages{arrived: 1, open: 1}
-	k.Tell(clock.Sent)
+	k.Notify(clock.Sent)
 	if why := line.rest(k, asked); why == "" {
 		t.Error("time may go on before the time-out is set")
 	}
@@ -54,8 +54,8 @@ func TestTimeWaitsForStalledRequest(t *testing.T) {
 	k := line.clock()
 	k.NewTimer(clock.Never).Reset(time.Second)
 	line.moveTo(time.Second)
-	for range 2 * unheard {
-		line.look()
+	for range 2 * unobservedPolls {
+		line.poll()
 	}
 	if why := line.rest(k, messages{arrived: 1, open: 1}); why == "" {
 		t.Error("time may advance before the request is retried")

@@ -7,34 +7,34 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// door makes the connections of one client, which can be shut.
-type door struct {
+// dialer makes the connections of one client, which can be shut.
+type dialer struct {
 	provider nats.InProcessConnProvider
 
 	again func() // a connection was made that is not the first one
 
-	mu   sync.Mutex
-	cond *sync.Cond
-	shut bool
-	made int
+	mu     sync.Mutex
+	cond   *sync.Cond
+	closed bool
+	made   int
 }
 
-func newDoor(p nats.InProcessConnProvider, again func()) *door {
-	d := &door{provider: p, again: again}
+func newDialer(p nats.InProcessConnProvider, again func()) *dialer {
+	d := &dialer{provider: p, again: again}
 	d.cond = sync.NewCond(&d.mu)
 	return d
 }
 
 // set shuts the door, or opens it: meanwhile nothing passes in either direction, and nothing is lost.
-func (d *door) set(shut bool) {
+func (d *dialer) set(shut bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.shut = shut
+	d.closed = shut
 	d.cond.Broadcast()
 }
 
 // InProcessConn implements nats.InProcessConnProvider.
-func (d *door) InProcessConn() (net.Conn, error) {
+func (d *dialer) InProcessConn() (net.Conn, error) {
 	inner, err := d.provider.InProcessConn()
 	if err != nil {
 		return nil, err
@@ -46,15 +46,15 @@ func (d *door) InProcessConn() (net.Conn, error) {
 	if !first {
 		d.again()
 	}
-	c := &doorConn{Conn: inner, d: d}
+	c := &dialedConn{Conn: inner, d: d}
 	go c.pump()
 	return c, nil
 }
 
-// doorConn reads ahead, so that the server is never kept waiting by a client that is paused: it would keep others waiting.
-type doorConn struct {
+// dialedConn reads ahead, so that the server is never kept waiting by a client that is paused: it would keep others waiting.
+type dialedConn struct {
 	net.Conn
-	d *door
+	d *dialer
 
 	// Guarded by the door's mutex.
 	read   []byte // and not passed on yet
@@ -62,7 +62,7 @@ type doorConn struct {
 	closed bool
 }
 
-func (c *doorConn) pump() {
+func (c *dialedConn) pump() {
 	buf := make([]byte, 32<<10)
 	for {
 		n, err := c.Conn.Read(buf)
@@ -77,10 +77,10 @@ func (c *doorConn) pump() {
 	}
 }
 
-func (c *doorConn) Read(b []byte) (int, error) {
+func (c *dialedConn) Read(b []byte) (int, error) {
 	c.d.mu.Lock()
 	defer c.d.mu.Unlock()
-	for !c.closed && (c.d.shut || len(c.read) == 0 && c.err == nil) {
+	for !c.closed && (c.d.closed || len(c.read) == 0 && c.err == nil) {
 		c.d.cond.Wait()
 	}
 	switch {
@@ -94,16 +94,16 @@ func (c *doorConn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-func (c *doorConn) Write(b []byte) (int, error) {
+func (c *dialedConn) Write(b []byte) (int, error) {
 	c.d.mu.Lock()
-	for !c.closed && c.d.shut {
+	for !c.closed && c.d.closed {
 		c.d.cond.Wait()
 	}
 	c.d.mu.Unlock()
 	return c.Conn.Write(b)
 }
 
-func (c *doorConn) Close() error {
+func (c *dialedConn) Close() error {
 	c.d.mu.Lock()
 	c.closed = true
 	c.d.cond.Broadcast()

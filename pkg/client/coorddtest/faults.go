@@ -27,7 +27,7 @@ func (s *Server) DuplicateRequest(n int, matches ...Match) {
 // of the test are not stopped: what they ask the client, it answers out of its old world. Wake returns when all that
 // followed has happened; a second call does nothing.
 func (s *Server) Pause(c *client.Client) (wake func()) {
-	g := s.guestOf(c)
+	g := s.stateOf(c)
 	if g == nil {
 		s.fail("pause: not a client of this server")
 		return func() {}
@@ -36,18 +36,18 @@ func (s *Server) Pause(c *client.Client) (wake func()) {
 	defer s.moving.Unlock()
 	s.settle()
 	g.clock.pause()
-	g.door.set(true)
+	g.dialer.set(true)
 	return func() {
 		s.moving.Lock()
 		defer s.moving.Unlock()
-		g.wake()
+		g.resume()
 		s.settle()
 	}
 }
 
-func (g *guest) wake() {
-	g.clock.wake()
-	g.door.set(false)
+func (g *clientState) resume() {
+	g.clock.resume()
+	g.dialer.set(false)
 }
 
 // PauseClient stops a client for d, in which time passes for everybody else, and wakes it.
@@ -63,7 +63,7 @@ func (s *Server) ExpireSession(session uint64) { s.expire(session) }
 
 // ExpireClient is [Server.ExpireSession] for all sessions of a client that [Server.Client] made.
 func (s *Server) ExpireClient(c *client.Client) {
-	g := s.guestOf(c)
+	g := s.stateOf(c)
 	if g == nil {
 		s.fail("expire: not a client of this server")
 		return
@@ -80,7 +80,7 @@ func (s *Server) expire(sessions ...uint64) {
 	defer s.relay.setCut(false, sessions)
 	s.advance(longestTTL, func() bool {
 		gone := true
-		s.node.look(func() {
+		s.node.inspect(func() {
 			for _, id := range sessions {
 				gone = gone && !s.node.sm.Machine().Live().HasSession(id)
 			}
@@ -115,7 +115,7 @@ func (s *Server) Outage(d time.Duration) {
 	s.moving.Lock()
 	defer s.moving.Unlock()
 	s.settle()
-	s.node.fall()
+	s.node.stepDown()
 	if err := s.await("the end of a leadership", func() bool { return !s.svc.Serving() }); err != nil {
 		s.fail("%v", err)
 		return
@@ -128,12 +128,12 @@ func (s *Server) Outage(d time.Duration) {
 		s.fail("%v", err)
 		return
 	}
-	s.advance(repeatTime, func() bool { return s.waiting() == 0 })
+	s.advance(retryTime, func() bool { return s.waiting() == 0 })
 }
 
 // waiting returns how many requests of clients that are not paused have no answer.
 func (s *Server) waiting() (n int) {
-	for _, g := range s.everybody() {
+	for _, g := range s.allClients() {
 		if !g.isPaused() {
 			n += s.relay.open(g.name)
 		}
@@ -141,7 +141,7 @@ func (s *Server) waiting() (n int) {
 	return n
 }
 
-func (g *guest) isPaused() bool {
+func (g *clientState) isPaused() bool {
 	g.clock.t.mu.Lock()
 	defer g.clock.t.mu.Unlock()
 	return g.clock.paused
@@ -149,7 +149,7 @@ func (g *guest) isPaused() bool {
 
 // Queued returns how many wait for a lock (a semaphore, an election).
 func (s *Server) Queued(name string) (n int) {
-	s.node.look(func() {
+	s.node.inspect(func() {
 		if l, ok := s.node.sm.Machine().Live().Lock(s.cfg.namespace, name); ok {
 			n = int(l.Waiting)
 		}

@@ -14,15 +14,15 @@ import (
 // nodeName is the name of the one node.
 const nodeName = "n1"
 
-// lone is a node without Raft: it applies what it is given, in order, on one goroutine, while it leads. Its log is kept by
+// localNode is a node without Raft: it applies what it is given, in order, on one goroutine, while it leads. Its log is kept by
 // nobody; its time is the timeline's.
-type lone struct {
+type localNode struct {
 	sm   *service.StateMachine
 	time *timeline
 
 	mu       sync.Mutex
 	work     []func()
-	wake     chan struct{}
+	wakeup   chan struct{}
 	closed   bool
 	done     chan struct{}
 	busy     bool
@@ -34,10 +34,10 @@ type lone struct {
 	watchers map[chan node.Event]struct{}
 }
 
-var _ service.Node = (*lone)(nil)
+var _ service.Node = (*localNode)(nil)
 
-func newLone(sm *service.StateMachine, t *timeline) *lone {
-	n := &lone{sm: sm, time: t, wake: make(chan struct{}, 1), done: make(chan struct{}), watchers: make(map[chan node.Event]struct{})}
+func newLocalNode(sm *service.StateMachine, t *timeline) *localNode {
+	n := &localNode{sm: sm, time: t, wakeup: make(chan struct{}, 1), done: make(chan struct{}), watchers: make(map[chan node.Event]struct{})}
 	n.leading, n.depose = context.WithCancel(context.Background())
 	n.depose()
 	go n.apply()
@@ -45,7 +45,7 @@ func newLone(sm *service.StateMachine, t *timeline) *lone {
 }
 
 // elect begins a term.
-func (n *lone) elect() {
+func (n *localNode) elect() {
 	n.mu.Lock()
 	n.term++
 	n.leads = true
@@ -57,19 +57,19 @@ func (n *lone) elect() {
 		close(ready)
 	})
 	<-ready
-	n.tell()
+	n.notify()
 }
 
-// fall ends the leadership. What was proposed and not applied is lost.
-func (n *lone) fall() {
+// stepDown ends the leadership. What was proposed and not applied is lost.
+func (n *localNode) stepDown() {
 	n.mu.Lock()
 	n.leads = false
 	n.depose()
 	n.mu.Unlock()
-	n.tell()
+	n.notify()
 }
 
-func (n *lone) tell() {
+func (n *localNode) notify() {
 	st := n.Status()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -81,31 +81,31 @@ func (n *lone) tell() {
 	}
 }
 
-func (n *lone) stop() {
-	n.fall()
+func (n *localNode) stop() {
+	n.stepDown()
 	n.mu.Lock()
 	n.closed = true
 	n.mu.Unlock()
-	n.kick()
+	n.signal()
 	<-n.done
 }
 
-func (n *lone) enqueue(f func()) {
+func (n *localNode) enqueue(f func()) {
 	n.mu.Lock()
 	n.work = append(n.work, f)
 	n.mu.Unlock()
-	n.kick()
+	n.signal()
 }
 
-func (n *lone) kick() {
+func (n *localNode) signal() {
 	select {
-	case n.wake <- struct{}{}:
+	case n.wakeup <- struct{}{}:
 	default:
 	}
 }
 
 // apply runs what is queued, until the node is stopped and nothing is left.
-func (n *lone) apply() {
+func (n *localNode) apply() {
 	defer close(n.done)
 	for {
 		n.mu.Lock()
@@ -119,13 +119,13 @@ func (n *lone) apply() {
 			if closed {
 				return
 			}
-			<-n.wake
+			<-n.wakeup
 		}
 	}
 }
 
 // entry applies one entry; on the applier goroutine.
-func (n *lone) entry(kind raft.EntryKind, data []byte) node.Result {
+func (n *localNode) entry(kind raft.EntryKind, data []byte) node.Result {
 	now := n.time.read()
 	n.mu.Lock()
 	n.index++
@@ -139,20 +139,20 @@ func (n *lone) entry(kind raft.EntryKind, data []byte) node.Result {
 }
 
 // applied returns how many entries there were, and whether more are on their way.
-func (n *lone) applied() (index uint64, more bool) {
+func (n *localNode) applied() (index uint64, more bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.index, n.busy || len(n.work) > 0
 }
 
-func (n *lone) isLeading() bool {
+func (n *localNode) isLeading() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.leads
 }
 
 // Submit implements service.Node.
-func (n *lone) Submit(data []byte, done func(node.Result, error)) {
+func (n *localNode) Submit(data []byte, done func(node.Result, error)) {
 	n.enqueue(func() {
 		if !n.isLeading() {
 			done(node.Result{}, raft.ErrLeadershipLost)
@@ -163,7 +163,7 @@ func (n *lone) Submit(data []byte, done func(node.Result, error)) {
 }
 
 // SubmitRead implements service.Node.
-func (n *lone) SubmitRead(done func(uint64, error)) {
+func (n *localNode) SubmitRead(done func(uint64, error)) {
 	n.enqueue(func() {
 		if !n.isLeading() {
 			done(0, raft.ErrLeadershipLost)
@@ -175,7 +175,7 @@ func (n *lone) SubmitRead(done func(uint64, error)) {
 }
 
 // Inspect implements service.Node.
-func (n *lone) Inspect(f func(uint64)) bool {
+func (n *localNode) Inspect(f func(uint64)) bool {
 	n.mu.Lock()
 	closed := n.closed
 	n.mu.Unlock()
@@ -189,8 +189,8 @@ func (n *lone) Inspect(f func(uint64)) bool {
 	return true
 }
 
-// look calls f on the applier goroutine and waits for it.
-func (n *lone) look(f func()) {
+// inspect calls f on the applier goroutine and waits for it.
+func (n *localNode) inspect(f func()) {
 	done := make(chan struct{})
 	if n.Inspect(func(uint64) { f(); close(done) }) {
 		<-done
@@ -198,14 +198,14 @@ func (n *lone) look(f func()) {
 }
 
 // LeadershipContext implements service.Node.
-func (n *lone) LeadershipContext() context.Context {
+func (n *localNode) LeadershipContext() context.Context {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.leading
 }
 
 // Events implements service.Node.
-func (n *lone) Events() (<-chan node.Event, func()) {
+func (n *localNode) Events() (<-chan node.Event, func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	w := make(chan node.Event, 1)
@@ -218,7 +218,7 @@ func (n *lone) Events() (<-chan node.Event, func()) {
 }
 
 // Status implements service.Node.
-func (n *lone) Status() node.Status {
+func (n *localNode) Status() node.Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	st := node.Status{ID: 1, Name: nodeName, Role: raft.Follower, Term: n.term, ClusterID: raft.ClusterID{1},
@@ -230,22 +230,22 @@ func (n *lone) Status() node.Status {
 }
 
 // ClusterTime implements service.Node.
-func (n *lone) ClusterTime() (int64, bool) { return int64(n.time.read()), n.isLeading() }
+func (n *localNode) ClusterTime() (int64, bool) { return int64(n.time.read()), n.isLeading() }
 
 // ClusterVersion implements service.Node: this node alone is all members.
-func (n *lone) ClusterVersion() uint32 { return math.MaxUint32 }
+func (n *localNode) ClusterVersion() uint32 { return math.MaxUint32 }
 
 // Lease implements service.Node.
-func (n *lone) Lease() bool { return n.isLeading() }
+func (n *localNode) Lease() bool { return n.isLeading() }
 
 // TransferLeadership implements service.Node.
-func (n *lone) TransferLeadership(context.Context, raft.MemberID) error {
+func (n *localNode) TransferLeadership(context.Context, raft.MemberID) error {
 	return node.ErrTransferFailed
 }
 
 // behind reports whether something is due that has not ended yet.
-func (n *lone) behind() (late bool) {
-	n.look(func() {
+func (n *localNode) behind() (late bool) {
+	n.inspect(func() {
 		due, ok := n.sm.Machine().NextDue()
 		late = ok && due <= int64(n.time.read()) && n.isLeading()
 	})
@@ -253,8 +253,8 @@ func (n *lone) behind() (late bool) {
 }
 
 // nextDue returns when something ends next in cluster time, if that is not after limit. Without a leader nothing does.
-func (n *lone) nextDue(limit time.Duration) (at time.Duration, ok bool) {
-	n.look(func() {
+func (n *localNode) nextDue(limit time.Duration) (at time.Duration, ok bool) {
+	n.inspect(func() {
 		if due, some := n.sm.Machine().NextDue(); some && due <= int64(limit) && n.isLeading() {
 			at, ok = time.Duration(due), true
 		}

@@ -28,18 +28,18 @@ type relay struct {
 	out, in *nats.Conn // the clients' side, the service's side
 	onLost  func()     // an answer was dropped on purpose
 
-	mu       sync.Mutex
-	passed   uint64 // messages
-	last     uint64
-	forwards map[uint64]*forward          // to the service, not answered yet, by the reply subject's number
-	arrived  map[string]uint64            // requests of a client
-	told     map[string]uint64            // answers to a client
-	asked    map[string]map[string]string // verbs of requests without a final answer, by client and request
-	lost     map[string]bool              // of these, those whose answer was dropped
-	owners   map[uint64]string            // the client of a session
-	rules    []*rule
-	cut      map[uint64]bool // sessions that the service hears nothing of, nor they of it
-	barriers map[uint64]chan struct{}
+	mu        sync.Mutex
+	passed    uint64 // messages
+	last      uint64
+	forwards  map[uint64]*forward          // to the service, not answered yet, by the reply subject's number
+	arrived   map[string]uint64            // requests of a client
+	responses map[string]uint64            // answers to a client
+	pending   map[string]map[string]string // verbs of requests without a final answer, by client and request
+	lost      map[string]bool              // of these, those whose answer was dropped
+	owners    map[uint64]string            // the client of a session
+	rules     []*rule
+	cut       map[uint64]bool // sessions that the service hears nothing of, nor they of it
+	barriers  map[uint64]chan struct{}
 }
 
 // forward is a request on its way to the service.
@@ -53,7 +53,7 @@ type forward struct {
 
 func newRelay(out, in *nats.Conn) *relay {
 	return &relay{out: out, in: in, forwards: make(map[uint64]*forward),
-		arrived: make(map[string]uint64), told: make(map[string]uint64), asked: make(map[string]map[string]string),
+		arrived: make(map[string]uint64), responses: make(map[string]uint64), pending: make(map[string]map[string]string),
 		lost: make(map[string]bool), owners: make(map[uint64]string), cut: make(map[uint64]bool), barriers: make(map[uint64]chan struct{})}
 }
 
@@ -97,10 +97,10 @@ func (r *relay) fromClient(m *nats.Msg) {
 	}()
 	r.mu.Lock()
 	f := forward{reply: m.Reply, client: client, request: request, verb: verb.Lookup(q.Verb), session: q.session}
-	if r.asked[client] == nil {
-		r.asked[client] = make(map[string]string)
+	if r.pending[client] == nil {
+		r.pending[client] = make(map[string]string)
 	}
-	r.asked[client][request] = q.Verb
+	r.pending[client][request] = q.Verb
 	data, pass := m.Data, true
 	if ok && len(r.cut) > 0 {
 		data, pass = r.withoutCutLocked(q, data)
@@ -133,7 +133,7 @@ func (r *relay) fromClient(m *nats.Msg) {
 func (r *relay) fromService(m *nats.Msg) {
 	if n, ok := strings.CutPrefix(m.Subject, replyPrefix); ok {
 		if number, err := strconv.ParseUint(n, 10, 64); err == nil {
-			r.answer(number, m)
+			r.respond(number, m)
 		}
 		return
 	}
@@ -161,7 +161,7 @@ func (r *relay) fromService(m *nats.Msg) {
 	}
 }
 
-func (r *relay) answer(number uint64, m *nats.Msg) {
+func (r *relay) respond(number uint64, m *nats.Msg) {
 	r.mu.Lock()
 	r.passed++
 	f := r.forwards[number]
@@ -178,10 +178,10 @@ func (r *relay) answer(number uint64, m *nats.Msg) {
 		return
 	}
 	if final(m) {
-		delete(r.asked[f.client], f.request)
+		delete(r.pending[f.client], f.request)
 		delete(r.lost, f.request)
 	}
-	r.told[f.client]++
+	r.responses[f.client]++
 	r.mu.Unlock()
 	_ = r.out.PublishMsg(&nats.Msg{Subject: f.reply, Data: m.Data, Header: m.Header})
 }
@@ -236,18 +236,18 @@ func (r *relay) sessionsOf(client string) (ids []uint64) {
 func (r *relay) messages(client string) messages {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return messages{arrived: r.arrived[client], told: r.told[client], open: len(r.asked[client])}
+	return messages{arrived: r.arrived[client], responses: r.responses[client], open: len(r.pending[client])}
 }
 
 // open returns how many requests of a client have no final answer.
 func (r *relay) open(client string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.asked[client])
+	return len(r.pending[client])
 }
 
-// underWay returns how many requests the service has yet to answer.
-func (r *relay) underWay() int {
+// inFlight returns how many requests the service has yet to answer.
+func (r *relay) inFlight() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.forwards)
@@ -267,22 +267,22 @@ func (r *relay) traffic() uint64 {
 	return r.passed
 }
 
-// unheard returns how many dropped answers have not been made good by a repeated request.
-func (r *relay) unheard() int {
+// unrecovered returns how many dropped answers have not been made good by a repeated request.
+func (r *relay) unrecovered() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.lost)
 }
 
-// giveUp forgets dropped answers that nobody asks for any more.
-func (r *relay) giveUp() {
+// forgetDropped forgets dropped answers that nobody asks for any more.
+func (r *relay) forgetDropped() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.lost)
 }
 
-// barrierPatience bounds the wait for the service to answer a barrier: it does not while its leadership changes.
-const barrierPatience = 100 * time.Millisecond
+// barrierTimeout bounds the wait for the service to answer a barrier: it does not while its leadership changes.
+const barrierTimeout = 100 * time.Millisecond
 
 // barrier returns when what was published on either side before has arrived: the service says nothing out of order, and a
 // request that it answers comes after its events.
@@ -305,7 +305,7 @@ func (r *relay) barrier(namespace string) error {
 	if err := r.in.PublishRequest(verb.LockGet.Subject(namespace, "barrier"), reply, []byte("{}")); err != nil {
 		return fmt.Errorf("the service's side: %w", err)
 	}
-	limit := time.NewTimer(barrierPatience)
+	limit := time.NewTimer(barrierTimeout)
 	defer limit.Stop()
 	select {
 	case <-done:

@@ -63,7 +63,7 @@ type rule struct {
 	drop, twice bool
 }
 
-func (u *rule) means(q Request) bool {
+func (u *rule) applies(q Request) bool {
 	for _, m := range u.matches {
 		if !m(q) {
 			return false
@@ -76,7 +76,7 @@ func (u *rule) means(q Request) bool {
 func (r *relay) fateLocked(q Request) (drop, twice bool) {
 	kept := r.rules[:0]
 	for _, u := range r.rules {
-		if (u.drop && !drop || u.twice && !twice) && u.means(q) {
+		if (u.drop && !drop || u.twice && !twice) && u.applies(q) {
 			u.left--
 			drop, twice = drop || u.drop, twice || u.twice
 		}

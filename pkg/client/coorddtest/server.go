@@ -18,8 +18,8 @@ import (
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
-// patience bounds what is waited for in real time. It is far beyond what anything here needs.
-const patience = time.Minute
+// realTimeout bounds what is waited for in real time. It is far beyond what anything here needs.
+const realTimeout = time.Minute
 
 // Server is a coordd service in this process, with time of its own. All methods may be called by any goroutine.
 type Server struct {
@@ -28,7 +28,7 @@ type Server struct {
 
 	nats  *server.Server
 	time  *timeline
-	node  *lone
+	node  *localNode
 	svc   *service.Service
 	inner *nats.Conn // the service's
 	relay *relay
@@ -36,18 +36,18 @@ type Server struct {
 	moving sync.Mutex // held while time moves, or the leader changes
 
 	mu      sync.Mutex
-	guests  []*guest
+	clients []*clientState
 	closed  bool
 	pending sync.WaitGroup // of catchUp and flow
 	stop    chan struct{}
 }
 
-// guest is what the server knows of one client.
-type guest struct {
+// clientState is what the server knows of one client.
+type clientState struct {
 	name   string
 	client *client.Client // nil: connected by the caller, with Options
 	clock  *clientClock
-	door   *door
+	dialer *dialer
 }
 
 type settings struct {
@@ -89,7 +89,7 @@ func Start(opts ...Option) (*Server, error) {
 		o(&s.cfg)
 	}
 	sm := service.NewStateMachine(machine.New())
-	s.node = newLone(sm, s.time)
+	s.node = newLocalNode(sm, s.time)
 	if err := s.start(sm); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
@@ -105,17 +105,17 @@ const serviceUser = "service"
 func (s *Server) start(sm *service.StateMachine) (err error) {
 	clients, own := server.NewAccount("clients"), server.NewAccount("service")
 	s.nats, err = server.NewServer(&server.Options{ServerName: "coorddtest", DontListen: true, NoLog: true, NoSigs: true, NoSystemAccount: true,
-		AuthTimeout: patience.Seconds(), Accounts: []*server.Account{clients, own}, NoAuthUser: "client",
+		AuthTimeout: realTimeout.Seconds(), Accounts: []*server.Account{clients, own}, NoAuthUser: "client",
 		Users: []*server.User{{Username: "client", Password: "client", Account: clients}, {Username: serviceUser, Password: serviceUser, Account: own}}})
 	if err != nil {
 		return err
 	}
 	s.nats.Start()
-	if !s.nats.ReadyForConnections(patience) {
+	if !s.nats.ReadyForConnections(realTimeout) {
 		return errors.New("the NATS server does not start")
 	}
 	connect := func(opts ...nats.Option) (*nats.Conn, error) {
-		return nats.Connect("", append(opts, nats.InProcessServer(s.nats), nats.Timeout(patience), nats.NoReconnect(), nats.ReconnectBufSize(-1))...)
+		return nats.Connect("", append(opts, nats.InProcessServer(s.nats), nats.Timeout(realTimeout), nats.NoReconnect(), nats.ReconnectBufSize(-1))...)
 	}
 	asService := nats.UserInfo(serviceUser, serviceUser)
 	if s.inner, err = connect(asService); err != nil {
@@ -150,10 +150,10 @@ func (s *Server) start(sm *service.StateMachine) (err error) {
 
 // await waits for something that happens in real time.
 func (s *Server) await(what string, ok func() bool) error {
-	limit := time.Now().Add(patience)
+	limit := time.Now().Add(realTimeout)
 	for !ok() {
 		if time.Now().After(limit) {
-			return fmt.Errorf("waited %v for %s", patience, what)
+			return fmt.Errorf("waited %v for %s", realTimeout, what)
 		}
 		time.Sleep(100 * time.Microsecond)
 	}
@@ -168,21 +168,21 @@ func (s *Server) Close() error {
 		return nil
 	}
 	s.closed = true
-	guests := slices.Clone(s.guests)
+	guests := slices.Clone(s.clients)
 	s.mu.Unlock()
 	close(s.stop)
 	s.pending.Wait()
 
 	var errs []error
 	for _, g := range guests {
-		g.wake()
+		g.resume()
 	}
 	for _, g := range guests {
 		if g.client != nil {
 			errs = append(errs, g.client.Close())
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), realTimeout)
 	defer cancel()
 	if s.svc != nil {
 		errs = append(errs, s.svc.Stop(ctx))
@@ -208,7 +208,7 @@ const URL = "nats://coorddtest"
 // Client returns a client of the server, in its namespace, by its clock; its own [client.WithTimeout] is long, as virtual
 // time costs nothing. The server's end closes it.
 func (s *Server) Client(opts ...client.Option) *client.Client {
-	g, own := s.guest()
+	g, own := s.newClientState()
 	c, err := client.Connect(context.Background(), URL, append(own, opts...)...)
 	if err != nil {
 		s.fail("connect: %v", err)
@@ -224,30 +224,30 @@ func (s *Server) Client(opts ...client.Option) *client.Client {
 // each call's for one client. That client lives by the server's time; it is the program's to close, before the server
 // ends, and can't be paused.
 func (s *Server) Options() []client.Option {
-	_, own := s.guest()
+	_, own := s.newClientState()
 	return own
 }
 
-func (s *Server) guest() (*guest, []client.Option) {
+func (s *Server) newClientState() (*clientState, []client.Option) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	g := &guest{name: fmt.Sprintf("c%d", len(s.guests)+1), clock: s.time.clock()}
-	g.door = newDoor(s.nats, func() { g.clock.connectedAgain(s.relay.messages(g.name)) })
-	s.guests = append(s.guests, g)
+	g := &clientState{name: fmt.Sprintf("c%d", len(s.clients)+1), clock: s.time.clock()}
+	g.dialer = newDialer(s.nats, func() { g.clock.connectedAgain(s.relay.messages(g.name)) })
+	s.clients = append(s.clients, g)
 	return g, []client.Option{
 		clock.Option(g.clock).(client.Option),
 		client.WithNamespace(s.cfg.namespace),
-		client.WithNATSOptions(nats.InProcessServer(g.door), nats.CustomInboxPrefix(inboxPrefix+g.name)),
+		client.WithNATSOptions(nats.InProcessServer(g.dialer), nats.CustomInboxPrefix(inboxPrefix+g.name)),
 		// These timeouts run in real time, and must not expire when the test process stalls.
-		client.WithNATSOptions(nats.Timeout(patience), nats.FlusherTimeout(patience)),
+		client.WithNATSOptions(nats.Timeout(realTimeout), nats.FlusherTimeout(realTimeout)),
 	}
 }
 
-// guestOf finds a client that this server made.
-func (s *Server) guestOf(c *client.Client) *guest {
+// stateOf finds a client that this server made.
+func (s *Server) stateOf(c *client.Client) *clientState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, g := range s.guests {
+	for _, g := range s.clients {
 		if g.client == c && c != nil {
 			return g
 		}
@@ -255,9 +255,9 @@ func (s *Server) guestOf(c *client.Client) *guest {
 	return nil
 }
 
-// everybody returns the guests of now.
-func (s *Server) everybody() []*guest {
+// allClients returns the guests of now.
+func (s *Server) allClients() []*clientState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Clone(s.guests)
+	return slices.Clone(s.clients)
 }

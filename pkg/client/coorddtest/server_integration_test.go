@@ -15,10 +15,10 @@ import (
 // which stands still. A slow handshake must therefore not time out.
 func TestConnectSurvivesStalledHandshake(t *testing.T) {
 	t.Parallel()
-	g, opts := New(t).guest()
-	g.door.set(true)
+	g, opts := New(t).newClientState()
+	g.dialer.set(true)
 	// Longer than the default timeouts of the client (1 s) and of the NATS server (2 s).
-	defer time.AfterFunc(2500*time.Millisecond, func() { g.door.set(false) }).Stop()
+	defer time.AfterFunc(2500*time.Millisecond, func() { g.dialer.set(false) }).Stop()
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	c, err := client.Connect(ctx, URL, opts...)

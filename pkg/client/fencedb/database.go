@@ -84,7 +84,7 @@ func (b sqlDatabase) begin(ctx context.Context, d Dialect, idle time.Duration) (
 			err = ctx.Err()
 		}
 	}
-	if says(err, "within a transaction") { // SQLite
+	if errorContains(err, "within a transaction") { // SQLite
 		err = ErrForeignTx
 	}
 	if err != nil {

@@ -139,7 +139,7 @@ func createTable(table, nameType string) string {
 	return "CREATE TABLE IF NOT EXISTS " + table + " (resource " + nameType + " NOT NULL PRIMARY KEY, exclusive_seen BIGINT NOT NULL, newest_seen BIGINT NOT NULL)"
 }
 
-// says looks at an error's text, for drivers whose codes can't be had without importing them.
-func says(err error, texts ...string) bool {
+// errorContains looks at an error's text, for drivers whose codes can't be had without importing them.
+func errorContains(err error, texts ...string) bool {
 	return err != nil && slices.ContainsFunc(texts, func(s string) bool { return strings.Contains(err.Error(), s) })
 }

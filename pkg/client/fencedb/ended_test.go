@@ -141,7 +141,7 @@ func TestMySQLDeadlock(t *testing.T) {
 		ok(t, <-done)
 		if ignored {
 			unfenced(t, err)
-		} else if !says(err, "Error 1213") || errors.Is(err, ErrTxEnded) {
+		} else if !errorContains(err, "Error 1213") || errors.Is(err, ErrTxEnded) {
 			t.Errorf("got %v, want only the deadlock", err)
 		}
 	}

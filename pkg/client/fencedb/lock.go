@@ -59,8 +59,8 @@ func validate(l Lock) error {
 	return nil
 }
 
-// judge applies the rules to the two numbers of a resource, be l's own fence among them already or not.
-func judge(l Lock, exclusive, newest uint64) error {
+// checkFence applies the rules to the two numbers of a resource, be l's own fence among them already or not.
+func checkFence(l Lock, exclusive, newest uint64) error {
 	seen := newest
 	if l.Mode() == fence.ModeShared {
 		seen = exclusive

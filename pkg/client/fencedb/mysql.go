@@ -30,7 +30,7 @@ func (mysql) prepare(ctx context.Context, q querier, idle time.Duration) (string
 		@coordd_wait = @@wait_timeout, @coordd_write = @@net_write_timeout,
 		@@wait_timeout = CAST(LEAST(@@wait_timeout, %[1]d /*M!100300 + @@wait_timeout */) AS UNSIGNED),
 		@@net_write_timeout = CAST(LEAST(@@net_write_timeout, %[1]d) AS UNSIGNED)`, idle/time.Second))
-	if says(err, "Error 1568") {
+	if errorContains(err, "Error 1568") {
 		err = ErrForeignTx
 	}
 	if err != nil {
@@ -60,7 +60,7 @@ func (m mysql) inTransaction(ctx context.Context, q querier) (bool, error) {
 
 func (mysql) release(ctx context.Context, q querier, name string) (txState, error) {
 	err := q.exec(ctx, "RELEASE SAVEPOINT "+name)
-	if says(err, "Error 1305") {
+	if errorContains(err, "Error 1305") {
 		return txEnded, nil
 	}
 	return txOpen, err
@@ -80,12 +80,12 @@ func (mysql) read(ctx context.Context, q querier, table, name string) scanner {
 	return q.queryRow(ctx, fmt.Sprintf("SELECT exclusive_seen, newest_seen FROM %s WHERE resource = X'%x'", table, name))
 }
 
-func (mysql) missing(err error) bool { return says(err, "Error 1146") }
+func (mysql) missing(err error) bool { return errorContains(err, "Error 1146") }
 
 // A row that is newer than the snapshot, a lock wait timeout, a deadlock, a table that is newer than the snapshot.
 func (mysql) contended(err error) bool {
-	return says(err, "Error 1020", "Error 1205", "Error 1213", "Error 1412")
+	return errorContains(err, "Error 1020", "Error 1205", "Error 1213", "Error 1412")
 }
 
 // A row that is newer than the snapshot, or a deadlock.
-func (mysql) rolledBack(err error) bool { return says(err, "Error 1020", "Error 1213") }
+func (mysql) rolledBack(err error) bool { return errorContains(err, "Error 1020", "Error 1213") }

@@ -42,7 +42,7 @@ func (postgres) probe(ctx context.Context, q querier, id int64) (txState, error)
 	var current int64
 	err := q.queryRow(ctx, postgresCurrentID).Scan(&current)
 	switch {
-	case says(err, "tx is closed"): // pgx.ErrTxClosed
+	case errorContains(err, "tx is closed"): // pgx.ErrTxClosed
 		return txUnknown, sql.ErrTxDone
 	case current != id:
 		return txEnded, err
@@ -116,5 +116,5 @@ func hasState(err error, states ...string) bool {
 	if errors.As(err, &e) {
 		return slices.Contains(states, e.SQLState())
 	}
-	return says(err, states...)
+	return errorContains(err, states...)
 }

@@ -46,7 +46,7 @@ return reply`
 // returns an error that says that the command has run. Blocking commands do not block.
 func Redis(ctx context.Context, do RedisFunc, lock Lock, command, key string, args ...any) (any, error) {
 	reply, err := evalFenced(ctx, do, lock, redisCommand, []string{key}, append([]any{command}, args...))
-	if says(err, "too many results to unpack") {
+	if errorContains(err, "too many results to unpack") {
 		return nil, fmt.Errorf("%s did not run: Lua passes fewer than 8,000 arguments to a command; split the command, or loop in RedisEval: %w", command, err)
 	}
 	if err != nil {
@@ -116,7 +116,7 @@ func evalFenced(ctx context.Context, do RedisFunc, lock Lock, script string, key
 	}
 	call = append(append(call, number, strings.ToLower(string(lock.Mode()))), args...)
 	reply, err := do(ctx, call...)
-	if says(err, "NOSCRIPT") {
+	if errorContains(err, "NOSCRIPT") {
 		call[0], call[1] = "EVAL", script
 		reply, err = do(ctx, call...)
 	}

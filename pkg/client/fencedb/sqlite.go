@@ -36,7 +36,7 @@ func (sqlite) start(ctx context.Context, q querier, _ time.Duration) (int64, err
 }
 
 func (sqlite) probe(ctx context.Context, q querier, mark int64) (txState, error) {
-	if err := q.exec(ctx, "RELEASE SAVEPOINT "+savepoint); !says(err, "no such savepoint") {
+	if err := q.exec(ctx, "RELEASE SAVEPOINT "+savepoint); !errorContains(err, "no such savepoint") {
 		return txOpen, err
 	}
 	var stored int64
@@ -49,7 +49,7 @@ func (sqlite) probe(ctx context.Context, q querier, mark int64) (txState, error)
 // SQL has no other way to query SQLite's autocommit state.
 func (sqlite) inTransaction(ctx context.Context, q querier) (bool, error) {
 	err := q.exec(ctx, "BEGIN")
-	if says(err, "within a transaction") {
+	if errorContains(err, "within a transaction") {
 		return true, nil
 	}
 	return false, err // the caller's rollback ends the new transaction
@@ -65,13 +65,13 @@ func (sqlite) read(ctx context.Context, q querier, table, name string) scanner {
 	return q.queryRow(ctx, "SELECT exclusive_seen, newest_seen FROM "+table+" WHERE resource = ?", name)
 }
 
-func (sqlite) missing(err error) bool { return says(err, "no such table") }
+func (sqlite) missing(err error) bool { return errorContains(err, "no such table") }
 
 func (sqlite) contended(err error) bool {
-	return says(err, "database is locked", "database table is locked", "database schema is locked")
+	return errorContains(err, "database is locked", "database table is locked", "database schema is locked")
 }
 
 // SQLite rolls back the whole transaction when a write is interrupted.
 func (sqlite) rolledBack(err error) bool {
-	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || says(err, "interrupted")
+	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errorContains(err, "interrupted")
 }

@@ -189,7 +189,7 @@ func (t *transaction) explain(ctx context.Context, err error) error {
 	if cause == nil && t.mayHaveTimedOut() {
 		var exclusive, newest uint64
 		if t.dialect.engine.read(ctx, t.db, t.dialect.tableName(), t.lock.Name()).Scan(&exclusive, &newest) == nil {
-			cause = judge(t.lock, exclusive, newest)
+			cause = checkFence(t.lock, exclusive, newest)
 		}
 		if cause == nil {
 			return fmt.Errorf("%w (the server ends a fenced transaction that is silent for %v: see WithIdleTimeout)", err, t.idle)

@@ -132,5 +132,5 @@ func pass(ctx context.Context, q querier, d Dialect, l Lock) error {
 	if name != l.Name() {
 		return fmt.Errorf("the table of fences truncates the name %q or confuses it with another: its column resource must be as in %s", l.Name(), d.Schema())
 	}
-	return cmp.Or(judge(l, exclusive, newest), validate(l)) // the wait for the row may have been long
+	return cmp.Or(checkFence(l, exclusive, newest), validate(l)) // the wait for the row may have been long
 }

@@ -35,7 +35,7 @@ func is(t *testing.T, err error, wants ...error) {
 
 func fails(t *testing.T, err error, text string) {
 	t.Helper()
-	if !says(err, text) || errors.Is(err, ErrStale) {
+	if !errorContains(err, text) || errors.Is(err, ErrStale) {
 		t.Errorf("got %v, want %q", err, text)
 	}
 }

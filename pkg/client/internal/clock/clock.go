@@ -129,14 +129,14 @@ const (
 	Sent     Note = iota // a request, to its connection
 	Received             // a message in the inbox
 	Waits                // an answer, for the goroutine that asked
-	Taken                // by it, with all that follows at once; or not wanted any more
+	Handled              // by it, with all that follows at once; or not wanted any more
 	Closed               // the client is, and tells nothing any more
 )
 
-// Tell tells a test's clock, which has such a method.
-func Tell(c Clock, n Note) {
-	if w, ok := c.(interface{ Tell(Note) }); ok {
-		w.Tell(n)
+// Notify reports a note to a test clock that has such a method.
+func Notify(c Clock, n Note) {
+	if w, ok := c.(interface{ Notify(Note) }); ok {
+		w.Notify(n)
 	}
 }
 

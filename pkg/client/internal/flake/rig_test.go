@@ -14,16 +14,16 @@ import (
 
 // pools are worker pools as the service keeps them, in virtual time.
 type pools struct {
-	mu      sync.Mutex
-	born    time.Time
-	pools   *idgen.Pools
-	clock   idgen.Clock
-	ahead   time.Duration // of the leader's wall clock
-	latency time.Duration
-	fail    error                                                // what requests meet
-	lost    bool                                                 // they are executed, and then meet it
-	script  func(m *member, l Window, err error) (Window, error) // changes answers
-	asked   []time.Duration                                      // when
+	mu        sync.Mutex
+	born      time.Time
+	pools     *idgen.Pools
+	clock     idgen.Clock
+	ahead     time.Duration // of the leader's wall clock
+	latency   time.Duration
+	fail      error                                                // what requests meet
+	lost      bool                                                 // they are executed, and then meet it
+	script    func(m *member, l Window, err error) (Window, error) // changes answers
+	requested []time.Duration                                      // when
 }
 
 func newPools() *pools {
@@ -33,7 +33,7 @@ func newPools() *pools {
 func (p *pools) requests() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.asked)
+	return len(p.requested)
 }
 
 func (p *pools) set(fail error) {
@@ -65,7 +65,7 @@ func (m *member) Lease(ctx context.Context, last *Window) (Window, error) {
 	defer p.mu.Unlock()
 	now := time.Now()
 	t := idgen.Moment{Now: int64(now.Sub(p.born)), Wall: now.Add(p.ahead).UnixNano()}
-	p.asked = append(p.asked, now.Sub(p.born))
+	p.requested = append(p.requested, now.Sub(p.born))
 	if p.fail != nil && !p.lost {
 		return Window{}, p.fail
 	}

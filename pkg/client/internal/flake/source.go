@@ -31,11 +31,11 @@ type Lessor interface {
 
 // The errors of a source, beside those of its lessor.
 var (
-	ErrLost     = errors.New("lease is lost")             // from a lessor
-	ErrClosed   = errors.New("source of IDs has ended")   // End was called
-	ErrNoAnswer = errors.New("no window in time")         // Config.Wait has passed
-	ErrGaveUp   = errors.New("context of the call ended") // before there was a window
-	errOld      = errors.New("the service leased a window that it had leased before")
+	ErrLost      = errors.New("lease is lost")             // from a lessor
+	ErrClosed    = errors.New("source of IDs has ended")   // End was called
+	ErrTimeout   = errors.New("no window in time")         // Config.Wait has passed
+	ErrCancelled = errors.New("context of the call ended") // before there was a window
+	errOld       = errors.New("the service leased a window that it had leased before")
 )
 
 // Config describes a source.
@@ -53,9 +53,9 @@ type Config struct {
 
 // Source makes IDs. Its methods may be called by any number of goroutines.
 type Source struct {
-	cur   atomic.Pointer[rectangle] // never nil
-	_     [56]byte
-	pulse pulse.Pulse
+	cur    atomic.Pointer[rectangle] // never nil
+	_      [56]byte
+	ticker pulse.Ticker
 
 	layout Layout
 	clock  clock.Clock
@@ -80,7 +80,7 @@ type Source struct {
 func New(cfg Config) *Source {
 	s := &Source{layout: cfg.Layout, clock: cfg.Clock, wait: cfg.Wait, lessor: cfg.Lessor,
 		idle: cmp.Or(cfg.Idle, time.Duration(idgen.DefaultWindow)), forgotten: cfg.Forgotten}
-	s.pulse.Init(cfg.Clock, cfg.Spawn, s.beat, func() int64 { return s.counted })
+	s.ticker.Init(cfg.Clock, cfg.Spawn, s.onTick, func() int64 { return s.counted })
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	none := newRectangle(cfg.Layout, Window{Lo: idgen.Epoch, Hi: idgen.Epoch})
 	s.windows.newest, s.windows.changed = none, make(chan struct{})
@@ -90,7 +90,7 @@ func New(cfg Config) *Source {
 
 // Next returns the next ID. It waits only if the window is used up or over; ctx and Config.Wait bound that.
 func (s *Source) Next(ctx context.Context) (int64, error) {
-	if s.pulse.On() {
+	if s.ticker.On() {
 		r := s.cur.Load()
 		v := r.state.Add(1)
 		if v < r.soft.Load() {
@@ -102,7 +102,7 @@ func (s *Source) Next(ctx context.Context) (int64, error) {
 		}
 	}
 	for {
-		id, r, ok := s.take()
+		id, r, ok := s.draw()
 		if ok {
 			return id, nil
 		}
@@ -115,17 +115,17 @@ func (s *Source) Next(ctx context.Context) (int64, error) {
 // TryNext returns an ID if the window has one, and has another window leased if that is due.
 func (s *Source) TryNext() (int64, bool) {
 	for {
-		id, r, ok := s.take()
+		id, r, ok := s.draw()
 		if ok || !s.swap(r) {
 			return id, ok
 		}
 	}
 }
 
-// take takes an ID by the clock, from the current window if that is not over.
-func (s *Source) take() (int64, *rectangle, bool) {
+// draw takes an ID by the clock, from the current window if that is not over.
+func (s *Source) draw() (int64, *rectangle, bool) {
 	r, now := s.cur.Load(), s.clock.Now()
-	s.pulse.Looked(now.Mono)
+	s.ticker.RecordRead(now.Mono)
 	s.move(r, now)
 	v := r.state.Add(1)
 	if v >= r.limit {
@@ -145,8 +145,8 @@ func (s *Source) move(r *rectangle, now lease.Instant) {
 	}
 }
 
-// beat is take without an ID, for all who don't look at the clock.
-func (s *Source) beat() {
+// onTick is take without an ID, for all who don't look at the clock.
+func (s *Source) onTick() {
 	r := s.cur.Load()
 	if r != s.seenOf {
 		s.seenOf, s.seen = r, -1

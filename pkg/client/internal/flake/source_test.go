@@ -123,12 +123,12 @@ func TestSnowflakesWithoutALeader(t *testing.T) {
 		p.latency = time.Hour
 		p.mu.Unlock()
 		start := time.Now()
-		if _, err := draw(time.Hour); !errors.Is(err, ErrNoAnswer) || time.Since(start) > 30*time.Second {
+		if _, err := draw(time.Hour); !errors.Is(err, ErrTimeout) || time.Since(start) > 30*time.Second {
 			t.Errorf("%v after %v", err, time.Since(start))
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := s.Next(ctx); !errors.Is(err, ErrGaveUp) {
+		if _, err := s.Next(ctx); !errors.Is(err, ErrCancelled) {
 			t.Errorf("%v", err)
 		}
 	})
@@ -139,7 +139,7 @@ func TestNothingIsGivenBeyondAWindow(t *testing.T) {
 	t.Parallel()
 	inOurTime(t, func(t *testing.T) {
 		s, _ := newPools().flake(t, Snowflake, 3, time.Second)
-		if id, _, ok := s.take(); ok {
+		if id, _, ok := s.draw(); ok {
 			t.Errorf("%d is given, and nothing is leased", id)
 		}
 	})
@@ -363,7 +363,7 @@ func TestAnOldWindowIsNotTaken(t *testing.T) {
 		p.mu.Unlock()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := s.Next(ctx); !errors.Is(err, ErrGaveUp) || s.windows.newest != newest {
+		if _, err := s.Next(ctx); !errors.Is(err, ErrCancelled) || s.windows.newest != newest {
 			t.Errorf("%v after the last window came again", err)
 		}
 		p.mu.Lock()
@@ -425,7 +425,7 @@ func TestSnowflakesOfManyGoroutines(t *testing.T) {
 					return
 				}
 				got[g] = append(got[g], id)
-				if s.pulse.On() {
+				if s.ticker.On() {
 					pulsed.Store(true)
 				}
 			}

@@ -11,29 +11,29 @@ import (
 )
 
 const (
-	// earlyPause is the longest backoff after a request that came too early for another window.
-	earlyPause = 100 * time.Millisecond
+	// earlyBackoff is the longest backoff after a request that came too early for another window.
+	earlyBackoff = 100 * time.Millisecond
 	// firstRetry and longestRetry are between questions that came to nothing.
 	firstRetry, longestRetry = 100 * time.Millisecond, time.Second
 )
 
 // windows is what a source knows of its windows, and of how it comes by the next one: one request at a time.
 type windows struct {
-	mu      sync.Mutex
-	newest  *rectangle    // the spare one, or else the current one
-	spare   *rectangle    // what follows the current one; nil: none
-	last    int64         // the millisecond of the last ID of rectangles that are over
-	parked  int           // calls that wait
-	asking  bool          // a request is under way
-	begun   uint64        // requests so far
-	err     error         // of the last one, nil after a good one
-	failed  uint64        // which one that was
-	fails   int           // in a row
-	pause   time.Duration // monotonic: until when there is no request
-	timer   clock.Timer   // calls tick; nil until it is set first
-	changed chan struct{} // closed when a request ends
-	closed  bool
-	unused  int64 // once closed: the millisecond after the last ID
+	mu       sync.Mutex
+	newest   *rectangle    // the spare one, or else the current one
+	spare    *rectangle    // what follows the current one; nil: none
+	last     int64         // the millisecond of the last ID of rectangles that are over
+	parked   int           // calls that wait
+	inFlight bool          // a request is under way
+	begun    uint64        // requests so far
+	err      error         // of the last one, nil after a good one
+	failed   uint64        // which one that was
+	fails    int           // in a row
+	backoff  time.Duration // monotonic: until when there is no request
+	timer    clock.Timer   // calls tick; nil until it is set first
+	changed  chan struct{} // closed when a request ends
+	closed   bool
+	unused   int64 // once closed: the millisecond after the last ID
 
 	seen   int64         // the current rectangle's state when it was looked at last
 	usedAt time.Duration // monotonic: when that was another one than before
@@ -78,11 +78,11 @@ func (s *Source) stepLocked() {
 		due = 0
 	}
 	switch wait := max(due, s.readyLocked()) - now.Mono; {
-	case w.asking:
+	case w.inFlight:
 	case wait > 0:
 		s.timerLocked(wait)
 	default:
-		w.asking = true
+		w.inFlight = true
 		w.begun++
 		clock.Work(s.clock, 1)
 		s.wg.Go(func() {
@@ -97,9 +97,9 @@ func (s *Source) stepLocked() {
 func (s *Source) readyLocked() time.Duration {
 	n := s.windows.newest
 	if n.Lease == 0 {
-		return s.windows.pause
+		return s.windows.backoff
 	}
-	return max(s.windows.pause, n.Sent.Mono+n.Span()/2, n.Start)
+	return max(s.windows.backoff, n.Sent.Mono+n.Span()/2, n.Start)
 }
 
 func (s *Source) timerLocked(d time.Duration) {
@@ -126,22 +126,22 @@ func (s *Source) refill() {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.asking = false
+	w.inFlight = false
 	now := s.clock.Now().Mono
 	switch {
 	case err != nil:
 	case l.Lease == last.Lease && l.Hi == last.Hi && l.Worker == last.Worker:
-		w.err, w.pause = nil, now+min(earlyPause, l.Span()/10)
+		w.err, w.backoff = nil, now+min(earlyBackoff, l.Span()/10)
 	case l.Lease < last.Lease, l.Lease == last.Lease && (l.Lo < last.Hi || l.Worker != last.Worker):
 		err = errOld
 	default:
-		w.err, w.fails, w.pause = nil, 0, 0
+		w.err, w.fails, w.backoff = nil, 0, 0
 		w.spare = newRectangle(s.layout, l)
 		w.newest = w.spare
 	}
 	if err != nil {
 		w.err, w.failed = err, serial
-		w.pause = now + jitter(min(longestRetry, firstRetry<<min(w.fails, 10)))
+		w.backoff = now + jitter(min(longestRetry, firstRetry<<min(w.fails, 10)))
 		w.fails++
 	}
 	close(w.changed)
@@ -222,9 +222,9 @@ func (s *Source) advance(ctx context.Context, r *rectangle) error {
 		select {
 		case <-changed:
 		case <-timer.C():
-			err = ErrNoAnswer
+			err = ErrTimeout
 		case <-ctx.Done():
-			err = ErrGaveUp
+			err = ErrCancelled
 		}
 		w.mu.Lock()
 		if err != nil {

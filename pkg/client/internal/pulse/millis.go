@@ -9,32 +9,32 @@ import (
 
 // Millis is a wall clock in Unix milliseconds that never goes back. Set it up with Init; it must not be copied.
 type Millis struct {
-	last  atomic.Int64 // the latest time that the clock ever showed
-	pulse Pulse        // reads the clock
+	last   atomic.Int64 // the latest time that the clock ever showed
+	ticker Ticker       // reads the clock
 }
 
 // Init makes the clock ready. uses counts for how many IDs it was read.
 func (m *Millis) Init(c clock.Clock, spawn Spawn, uses func() int64) {
 	m.last.Store(math.MinInt64)
-	m.pulse.Init(c, spawn, func() { m.read() }, uses)
+	m.ticker.Init(c, spawn, func() { m.read() }, uses)
 }
 
 // Now returns the time: that of the last beat while there is a pulse.
 func (m *Millis) Now() int64 {
-	if m.pulse.on.Load() {
+	if m.ticker.on.Load() {
 		return m.last.Load()
 	}
-	return m.look()
+	return m.refresh()
 }
 
-func (m *Millis) look() int64 {
-	m.pulse.Looked(m.pulse.clock.Now().Mono)
+func (m *Millis) refresh() int64 {
+	m.ticker.RecordRead(m.ticker.clock.Now().Mono)
 	return m.read()
 }
 
 // read reads the clock.
 func (m *Millis) read() int64 {
-	t := clock.UnixMilli(m.pulse.clock)
+	t := clock.UnixMilli(m.ticker.clock)
 	for {
 		last := m.last.Load()
 		if t <= last {

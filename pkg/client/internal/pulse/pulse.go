@@ -11,44 +11,44 @@ import (
 )
 
 const (
-	every = time.Millisecond
-	// startLooks is how many looks at the clock within startWithin start a pulse: from there on it is cheaper than they are.
-	startLooks  = 256
+	interval = time.Millisecond
+	// startReads is how many looks at the clock within startWithin start a pulse: from there on it is cheaper than they are.
+	startReads  = 256
 	startWithin = 20 * time.Millisecond
-	// countBeats is after how many beats it is counted how often they were of use; for less than enoughUses they end.
-	countBeats = 16
+	// countTicks is after how many beats it is counted how often they were of use; for less than enoughUses they end.
+	countTicks = 16
 	enoughUses = 64
 )
 
 // Spawn runs a function in a goroutine that its owner ends by the context, and waits for; false: not any more.
 type Spawn func(func(context.Context)) bool
 
-// Pulse does something every millisecond while it is of use. Set it up with Init; it must not be copied.
-type Pulse struct {
+// Ticker does something every millisecond while it is of use. Set it up with Init; it must not be copied.
+type Ticker struct {
 	on atomic.Bool // there was a beat a moment ago
 	_  [60]byte
 
 	clock   clock.Clock
 	spawn   Spawn
-	beat    func()
+	tick    func()
 	uses    func() int64
 	running atomic.Bool
-	looks   atomic.Int64
-	mark    atomic.Int64 // monotonic nanoseconds, when looks was a multiple of startLooks
+	reads   atomic.Int64
+	mark    atomic.Int64 // monotonic nanoseconds, when looks was a multiple of startReads
 }
 
 // Init makes the pulse ready. beat is called every millisecond while there is a pulse; uses counts how often that was of use
 // so far. Both are called by one goroutine at a time. By a clock that a test moves there is never a pulse.
-func (p *Pulse) Init(c clock.Clock, spawn Spawn, beat func(), uses func() int64) {
-	p.clock, p.spawn, p.beat, p.uses = c, spawn, beat, uses
+func (p *Ticker) Init(c clock.Clock, spawn Spawn, beat func(), uses func() int64) {
+	p.clock, p.spawn, p.tick, p.uses = c, spawn, beat, uses
 }
 
 // On says whether there is a pulse. If not, who needs the time looks at the clock, and says so with Looked.
-func (p *Pulse) On() bool { return p.on.Load() }
+func (p *Ticker) On() bool { return p.on.Load() }
 
-// Looked says that somebody looked at the clock, which showed at.
-func (p *Pulse) Looked(at time.Duration) {
-	if p.looks.Add(1)%startLooks != 0 {
+// RecordRead says that somebody looked at the clock, which showed at.
+func (p *Ticker) RecordRead(at time.Duration) {
+	if p.reads.Add(1)%startReads != 0 {
 		return
 	}
 	if before := p.mark.Swap(int64(at)); int64(at)-before < int64(startWithin) && clock.Flows(p.clock) && p.running.CompareAndSwap(false, true) {
@@ -58,16 +58,16 @@ func (p *Pulse) Looked(at time.Duration) {
 	}
 }
 
-func (p *Pulse) run(ctx context.Context) {
+func (p *Ticker) run(ctx context.Context) {
 	defer func() {
 		p.on.Store(false)
 		p.running.Store(false)
 	}()
-	tick := time.NewTicker(every)
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for seen := p.uses(); ; {
-		for range countBeats {
-			p.beat()
+		for range countTicks {
+			p.tick()
 			p.on.Store(true)
 			select {
 			case <-tick.C:

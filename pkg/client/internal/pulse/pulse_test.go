@@ -67,11 +67,11 @@ func TestThePulseBeatsWhileItIsOfUse(t *testing.T) {
 		at := func(what string, on bool) {
 			t.Helper()
 			synctest.Wait()
-			if m.pulse.On() != on || m.pulse.running.Load() != on {
-				t.Errorf("%s: the pulse beats: %v, runs: %v", what, m.pulse.On(), m.pulse.running.Load())
+			if m.ticker.On() != on || m.ticker.running.Load() != on {
+				t.Errorf("%s: the pulse beats: %v, runs: %v", what, m.ticker.On(), m.ticker.running.Load())
 			}
 		}
-		for range 20 * startLooks { // ten a second
+		for range 20 * startReads { // ten a second
 			if got := read(); got != time.Now().UnixMilli() {
 				t.Fatalf("read %d at %d", got, time.Now().UnixMilli())
 			}
@@ -90,15 +90,15 @@ func TestThePulseBeatsWhileItIsOfUse(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		at("read often", true)
-		time.Sleep(2 * countBeats * every)
+		time.Sleep(2 * countTicks * interval)
 		at("not read any more", false)
-		for range 2 * startLooks {
+		for range 2 * startReads {
 			read()
 		}
 		at("read often again", true)
 		o.cancel()
 		at("closed", false)
-		for range 4 * startLooks {
+		for range 4 * startReads {
 			read()
 		}
 		at("read after the end", false)
