@@ -11,7 +11,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	verbtable "github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // inTurn gives the attempts of a verb their fates in order; the last one repeats.
@@ -108,13 +108,13 @@ func TestForcedReplaceIsResentWithoutForce(t *testing.T) {
 
 func TestEffectMatchesSubjectTable(t *testing.T) {
 	t.Parallel()
-	for _, s := range verbtable.Subjects() {
-		verb, ok := strings.CutPrefix(strings.TrimSuffix(s.Form, ".<name>"), "coord.v1.<ns>.")
-		if !ok || s.Kind != verbtable.SubjectCommand && s.Kind != verbtable.SubjectRead || verb == "ts.window" {
+	for _, s := range verb.Subjects() {
+		name, ok := strings.CutPrefix(strings.TrimSuffix(s.Form, ".<name>"), "coord.v1.<ns>.")
+		if !ok || s.Kind != verb.SubjectCommand && s.Kind != verb.SubjectRead || name == verb.TSWindow.Name {
 			continue
 		}
-		if got := effectOf(lookupVerb(verb), nil); (got == noEffect) != (s.Kind == verbtable.SubjectRead) {
-			t.Errorf("%s has effect %d", verb, got)
+		if got := effectOf(lookupVerb(name), nil); (got == noEffect) != (s.Kind == verb.SubjectRead) {
+			t.Errorf("%s has effect %d", name, got)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/pkg/client/internal/pulse"
+	"github.com/coordd/coordd/pkg/client/internal/coarseclock"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/idgen/alloc"
 )
@@ -89,7 +89,7 @@ func (x *sequenceSet) otherUUID(ctx context.Context, u *idgen.UUID) error {
 // v7Source makes UUIDs of version 7.
 type v7Source struct {
 	ranges *alloc.Allocator
-	millis pulse.Millis
+	millis coarseclock.Millis
 }
 
 func (v *v7Source) init(x *sequenceSet) {

@@ -1,4 +1,4 @@
-package pulse
+package coarseclock
 
 import (
 	"math"
@@ -19,7 +19,7 @@ func (m *Millis) Init(c clock.Clock, spawn Spawn, uses func() int64) {
 	m.ticker.Init(c, spawn, func() { m.read() }, uses)
 }
 
-// Now returns the time: that of the last beat while there is a pulse.
+// Now returns the time: that of the last beat while there is a ticker.
 func (m *Millis) Now() int64 {
 	if m.ticker.on.Load() {
 		return m.last.Load()

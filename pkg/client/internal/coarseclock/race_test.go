@@ -1,6 +1,6 @@
 //go:build race
 
-package pulse
+package coarseclock
 
 import "runtime"
 

@@ -1,6 +1,7 @@
-// Package pulse reads a clock once a millisecond for those who would read it far more often than that: a look at a clock
-// costs ten times what the rest of an ID does. Who draws few IDs reads the clock by himself, and has no goroutine.
-package pulse
+// Package coarseclock caches the time, refreshing it every millisecond. Reading the system clock
+// costs ten times as much as the rest of generating an ID. At a low rate of IDs the caller reads the
+// clock directly, and no goroutine runs.
+package coarseclock
 
 import (
 	"context"
@@ -12,7 +13,7 @@ import (
 
 const (
 	interval = time.Millisecond
-	// startReads is how many looks at the clock within startWithin start a pulse: from there on it is cheaper than they are.
+	// startReads is how many looks at the clock within startWithin start a ticker: from there on it is cheaper than they are.
 	startReads  = 256
 	startWithin = 20 * time.Millisecond
 	// countTicks is after how many beats it is counted how often they were of use; for less than enoughUses they end.
@@ -37,13 +38,13 @@ type Ticker struct {
 	mark    atomic.Int64 // monotonic nanoseconds, when looks was a multiple of startReads
 }
 
-// Init makes the pulse ready. beat is called every millisecond while there is a pulse; uses counts how often that was of use
-// so far. Both are called by one goroutine at a time. By a clock that a test moves there is never a pulse.
+// Init makes the ticker ready. beat is called every millisecond while there is a ticker; uses counts how often that was of use
+// so far. Both are called by one goroutine at a time. By a clock that a test moves there is never a ticker.
 func (p *Ticker) Init(c clock.Clock, spawn Spawn, beat func(), uses func() int64) {
 	p.clock, p.spawn, p.tick, p.uses = c, spawn, beat, uses
 }
 
-// On says whether there is a pulse. If not, who needs the time looks at the clock, and says so with Looked.
+// On says whether there is a ticker. If not, who needs the time looks at the clock, and says so with Looked.
 func (p *Ticker) On() bool { return p.on.Load() }
 
 // RecordRead says that somebody looked at the clock, which showed at.

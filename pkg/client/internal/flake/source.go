@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/pkg/client/internal/clock"
-	"github.com/coordd/coordd/pkg/client/internal/pulse"
+	"github.com/coordd/coordd/pkg/client/internal/coarseclock"
 	"github.com/coordd/coordd/pkg/client/lease"
 	"github.com/coordd/coordd/pkg/idgen"
 )
@@ -42,7 +42,7 @@ var (
 type Config struct {
 	Layout Layout
 	Clock  clock.Clock
-	Spawn  pulse.Spawn
+	Spawn  coarseclock.Spawn
 	Lessor Lessor
 	Wait   time.Duration // how long a call waits for a window at the most
 	// Idle is how long after its last ID the source stops renewing its lease; 0: the service's default window.
@@ -55,7 +55,7 @@ type Config struct {
 type Source struct {
 	cur    atomic.Pointer[rectangle] // never nil
 	_      [56]byte
-	ticker pulse.Ticker
+	ticker coarseclock.Ticker
 
 	layout Layout
 	clock  clock.Clock
@@ -70,7 +70,7 @@ type Source struct {
 
 	windows windows
 
-	// What the pulse's goroutine alone uses.
+	// What the ticker's goroutine alone uses.
 	seenOf  *rectangle
 	seen    int64 // state of seenOf after the last beat
 	counted int64 // IDs up to then
