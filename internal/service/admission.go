@@ -8,31 +8,10 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/pkg/raft"
 )
-
-// traceHeader is the W3C trace context as NATS writes it. NATS headers are case-sensitive, and OpenTelemetry's
-// HTTP carrier writes the other one.
-const (
-	traceHeader     = "traceparent"
-	traceHeaderHTTP = "Traceparent"
-	// longestTrace keeps a header from costing more than its request.
-	longestTrace = 256
-)
-
-func traceOf(msg *nats.Msg) string {
-	if msg.Header == nil {
-		return ""
-	}
-	t := msg.Header.Get(traceHeader)
-	if t == "" {
-		t = msg.Header.Get(traceHeaderHTTP)
-	}
-	if len(t) > longestTrace || ascii(t) != t {
-		return ""
-	}
-	return t
-}
 
 func (s *Service) newCall(v *verb.Spec, msg *nats.Msg) *call {
 	msg.Data = document.Normalize(msg.Data)
@@ -51,9 +30,6 @@ func (s *Service) checkBody(body []byte) *coorddv1.Error {
 	}
 	return nil
 }
-
-// receiver handles one message; behind is the number of messages queued after it.
-type receiver func(msg *nats.Msg, behind int)
 
 // handle returns the handler of a client's verb, for one goroutine. It decodes, checks and queues; it never waits.
 func (r *leadership) handle(v *verb.Spec) receiver {
@@ -183,4 +159,48 @@ func (s *Service) executeRead(c *call) {
 		c.Response, c.failed = c.Read(s.handlerNode(), v)
 	}
 	s.responder.read(c)
+}
+
+// admit takes a decoded call in, or refuses it.
+func (r *leadership) admit(c *call) {
+	s := r.s
+	inFlight := s.responder.inFlight(c)
+	if c.counted = inFlight.Add(1) <= int64(s.cfg.Limits.Outstanding); !c.counted {
+		inFlight.Add(-1)
+		r.rejectBusy(c, "the leader "+s.cfg.Name+" has too many requests under way")
+		return
+	}
+	switch {
+	case c.Verb == verb.TSWindow:
+		r.timestamps.do(func(t *policy.Stamps[*call]) []*call {
+			if !t.Put(c) {
+				return []*call{c}
+			}
+			return nil
+		})
+	case len(c.Commands) > 0:
+		if !r.batcher.put(c) {
+			s.responder.drop(c)
+		}
+	case c.IsBatch() && !c.NeedsView():
+		s.responder.finish(c) // every command of it was refused
+	default:
+		s.node.SubmitRead(func(_ uint64, err error) {
+			if err != nil {
+				s.responder.drop(c)
+				return
+			}
+			s.executeRead(c)
+		})
+	}
+}
+
+// rejectBusy says BUSY if it is certain that nobody else leads, and nothing otherwise: the real leader's answer
+// must win.
+func (r *leadership) rejectBusy(c *call, why string) {
+	if policy.Reject(raft.ErrBusy, r.s.node.Lease()) == policy.Busy {
+		r.s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy, "%s", why))
+		return
+	}
+	c.client.release()
 }

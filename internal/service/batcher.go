@@ -2,7 +2,6 @@ package service
 
 import (
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,12 +11,11 @@ import (
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
-	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
-// batcher proposes queued calls; what goes into which entry is for policy.Batcher to say.
+// batcher proposes queued calls as log entries. policy.Batcher decides which calls share an entry.
 type batcher struct {
 	r         *leadership
 	requested atomic.Int64 // that propose asked for since one goroutine began; 0: none is at it
@@ -117,44 +115,6 @@ func (j *batcher) propose(calls []*call) {
 		return
 	}
 	j.r.s.propose(data, func(res node.Result, err error) { j.done(calls, res, err) })
-}
-
-// versionFor is the version that all members read. The cluster's never goes back, but a member may, with an empty directory: before a
-// command that only the latest programs know, each one is looked at.
-func (s *Service) versionFor(cmds []machine.Command) uint32 {
-	if !slices.ContainsFunc(cmds, func(c machine.Command) bool { return c.IsNew() }) {
-		return s.node.ClusterVersion()
-	}
-	return s.lowestVersion()
-}
-
-// lowestVersion is the cluster version, or the lowest version that a member has reported if that is lower.
-func (s *Service) lowestVersion() uint32 {
-	version := s.node.ClusterVersion()
-	st := s.node.Status()
-	return versiongate.Lowest(version, configOf(&st).Members)
-}
-
-// withGuests replaces each request for a guest seq with the command that allocates one. Until all
-// members know that command, the request stays a command outside the window, which is rejected.
-func (s *Service) withGuests(cmds []machine.Command) {
-	for i := range cmds {
-		if c := &cmds[i]; c.RequestsGuestSeq() && s.lowestVersion() >= machine.OnceVersion {
-			*c = c.GuestRequest()
-		}
-	}
-}
-
-// withoutPurposes makes of ranges for UUIDs ranges as they were before version 3, while a member knows no purposes: they
-// are as good, and whoever draws UUIDs must not wait for the end of a rolling upgrade.
-func withoutPurposes(cmds []machine.Command, version uint32) {
-	for i := range cmds {
-		if a := machine.As[*machine.SeqAlloc](cmds[i].Body); version < 3 && a != nil && a.Purpose == machine.ForUUIDs {
-			plain := *a
-			plain.Purpose = machine.ForNumbers
-			cmds[i].Body = &plain
-		}
-	}
 }
 
 // handleEncodeError answers for commands that can't be written into the log: in a rolling upgrade, those that a member does not

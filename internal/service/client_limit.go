@@ -19,7 +19,8 @@ const (
 	backlogThreshold = pendingMessages / 8
 )
 
-// clientLimiter bound what each client has under way, so that one which does not wait for answers takes nothing from the others.
+// clientLimiter bounds each client's requests in flight, so that a client that does not wait for
+// responses cannot starve the others.
 type clientLimiter struct {
 	maxInFlight int64   // requests under way
 	rate        float64 // requests a second, with a burst of one second; 0: no bound
@@ -30,7 +31,7 @@ type clientLimiter struct {
 	byClient map[string]*clientLimit
 }
 
-// clientLimit is one client's part.
+// clientLimit is the state of one client.
 type clientLimit struct {
 	name     string
 	inFlight atomic.Int64

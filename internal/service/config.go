@@ -41,9 +41,9 @@ type Config struct {
 	Node         Node
 	StateMachine *StateMachine
 	Conn         *nats.Conn // in process for an embedded server; the service does not close it
-	// Connect makes more connections to the same server, which the service closes: one for each lane of requests, and one for what
-	// nodes and operators ask, so that who sends more than is taken holds up its own lane alone. nil: all share Conn.
-	// Requests that unwanted is true of, by their reply subjects, needn't come; it is quick.
+	// Connect opens another connection to the same server, which the service closes. Each class of
+	// requests gets its own, so a flood delays only its class. The connection may discard requests
+	// whose reply subject makes shouldDrop return true. nil: all classes share Conn.
 	Connect func(what string, shouldDrop func(reply []byte) bool) (*nats.Conn, error)
 
 	Name        string // the node's name, <id> in coord.node.v1.<id>

@@ -9,8 +9,9 @@ import (
 	"github.com/coordd/coordd/internal/verb"
 )
 
-// connections are connections to the NATS server. Messages wait in line on each: with one for all, a client that sends requests without
-// waiting for answers would hold up everybody's, the nodes' own among them, so that the leader were taken for unreachable.
+// connections are the additional connections to the NATS server. Messages queue on each one, so
+// with a single connection a flooding client would delay all other traffic, including the probes,
+// and the leader would appear unreachable.
 type connections [connCount]*nats.Conn
 
 const (
@@ -23,7 +24,8 @@ const (
 
 var connNames = [connCount]string{"own", "reads", "ids", "commands"}
 
-// open makes them; without connect all are first. Of clients' requests those that are unwanted don't come.
+// open opens the connections; without connect, all of them are first. Connections for client
+// requests discard the messages for which shouldDrop returns true.
 func (l *connections) open(first *nats.Conn, connect func(what string, shouldDrop func([]byte) bool) (*nats.Conn, error), shouldDrop func([]byte) bool) error {
 	for i := range l {
 		l[i] = first

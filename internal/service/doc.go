@@ -1,31 +1,38 @@
-// Package service turns messages on NATS subjects into replicated commands and proven reads, and what they did
-// into answers and events.
+// Package service is the NATS request pipeline of a node: admit, batch, propose, reply.
 //
-// It promises:
+// A request arrives through subscriptions.go, which derives its subjects from package verb. It
+// passes the limits in admission.go, and package handler decodes it. batcher.go combines commands
+// into log entries, fsm.go applies them, and responder.go publishes the responses. leader*.go
+// start, end and transfer a leadership. Package policy makes the decisions that the simulator
+// shares.
 //
-//   - Only the leader answers commands. It subscribes once its first entry is applied, and unsubscribes before
-//     anything else on its way down; without a leader NATS itself says "no responders" within a millisecond.
-//   - An answer to a (session, seq) comes from apply, or from a read that was proven after it arrived. Refusals
-//     that depend on state (BUSY) are sent within a valid lease only; a node in doubt stays silent, so that the
-//     real leader's answer wins. Refusals that follow from the request alone are sent at once.
-//   - Every node answers the reads below "any.", after a barrier that began when they were there, or from a state that has the
-//     index that they name. One that can't says so within an election timeout.
-//   - Handlers never wait: a request is decoded, checked and queued; a proposer takes whatever is queued into
-//     one log entry; answers are encoded and published by a goroutine of their own, off the applier.
-//   - Everything is bounded: bodies, names, metadata, batches, what is under way. Keepalives have a bound of their own and
-//     go before other work; answers that are ready go before the events of thousands of sessions that end at once.
-//   - Transitions of locks go to those who watch, from a goroutine that nobody waits for, and are not even encoded where
-//     nobody listens.
-//   - Expiry stands still (NotServing) while the leader can't be reached through NATS, and the leader hands over to a
-//     member that says, over Raft's own transport, that NATS reaches it.
-//   - Operators' verbs (members, leadership, snapshots) run beside all that, a bounded number at a time. A change that
-//     ends when a learner votes is answered when it is committed, and goes on without the one who asked.
+// Guarantees:
 //
-// It asks of its caller: one *machine.Machine that is fed through the StateMachine of this package and by
-// nothing else, a node that runs on that StateMachine, a connection with reconnect buffer off (see natsserver),
-// and Stop before the node is stopped.
+//   - Only the leader responds to commands. The leader subscribes after its first entry is applied
+//     and unsubscribes first when it steps down. Without a leader, NATS itself reports "no
+//     responders" within a millisecond.
+//   - The response to a (session, seq) comes from apply, or from a read whose barrier began after
+//     the request arrived. Rejections that depend on state (BUSY) are sent only under a valid
+//     lease; otherwise the node stays silent, so that the real leader's response wins. Rejections
+//     that follow from the request alone are sent at once.
+//   - Every node serves the "any." reads, after a barrier that began after their arrival or from a
+//     state that includes the requested index. A node that cannot do so rejects the read within an
+//     election timeout.
+//   - Subscriptions never block: a request is decoded, validated and queued. Responses are encoded
+//     and published off the applier goroutine.
+//   - Bodies, names, metadata, batches and requests in flight are bounded. Keepalives have their
+//     own bound and precede other work. Ready responses precede the events of a mass expiry.
+//   - Lock transitions are published asynchronously, and are not encoded without a subscriber.
+//   - Expiry pauses (NotServing) while NATS cannot reach the leader. The leader then transfers
+//     leadership to a member that reports, over the Raft transport, that NATS reaches it.
+//   - Admin verbs (members, leadership, snapshots) run concurrently, a bounded number at a time. A
+//     change that waits for a learner gets its response once committed, and continues without the
+//     caller.
 //
-// The state that it holds (queues, which format a session speaks, recent events) may be lost at any time.
-// The rules come from the project's coordination and NATS notes; linearizable reads are the ReadIndex of
-// section 6.4 of the Raft dissertation.
+// The caller provides one *machine.Machine that only this package's StateMachine feeds, a node that
+// runs on that StateMachine, and a connection without a reconnect buffer (see natsserver). Call
+// Stop before stopping the node.
+//
+// The service's own state (queues, each session's event format, recent events) may be lost at any
+// time. Linearizable reads use ReadIndex, section 6.4 of the Raft dissertation.
 package service

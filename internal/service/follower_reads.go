@@ -20,8 +20,8 @@ var anyVerbs = verb.In(verb.AnyNode)
 // readersGroup is the queue group in which an outside NATS picks a node. An embedded server knows of its own node alone.
 const readersGroup = "coordd"
 
-// followerReader answers the reads of any node by the rules of package decide. Unlike a leader in doubt it may always refuse: nobody else has
-// heard the request.
+// followerReader serves the any.* reads by the rules of package policy. Unlike a leader without a
+// lease, the reader may always reject a request, because no other node received the request.
 type followerReader struct {
 	s       *Service
 	timeout time.Duration // for the leader's messages, and for a barrier

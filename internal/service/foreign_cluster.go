@@ -29,12 +29,12 @@ const (
 	captureCheckInterval = time.Minute
 )
 
-// foreignDetector are those who answer coordd's clients besides this cluster, on an outside NATS: the leader of another cluster whose
-// subjects are the same, and JetStream with a stream that captures them. [Two clusters gave one lock to two clients, and nobody
-// noticed.]
+// foreignDetector finds other responders to this cluster's subjects on an external NATS: the leader
+// of another cluster, or a JetStream stream that captures the subjects. Undetected, two clusters
+// would grant one lock to two clients.
 //
-// Of two clusters the older one goes on, by the time that they have run: one that is started beside another by mistake must not end
-// that one's service, nor take it over in an outage.
+// The cluster that has run longer keeps serving: a cluster started by mistake must not stop the
+// older one or take over during its outage.
 type foreignDetector struct {
 	s *Service
 

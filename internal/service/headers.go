@@ -31,3 +31,26 @@ func errorHeader(e *coorddv1.Error) nats.Header {
 	}
 	return nats.Header{coorddv1.ErrorHeader: {text}, coorddv1.ErrorCodeHeader: {strconv.Itoa(int(e.Number))}}
 }
+
+// traceHeader is the W3C trace context as NATS writes it. NATS headers are case-sensitive, and OpenTelemetry's
+// HTTP carrier writes the other one.
+const (
+	traceHeader     = "traceparent"
+	traceHeaderHTTP = "Traceparent"
+	// longestTrace keeps a header from costing more than its request.
+	longestTrace = 256
+)
+
+func traceOf(msg *nats.Msg) string {
+	if msg.Header == nil {
+		return ""
+	}
+	t := msg.Header.Get(traceHeader)
+	if t == "" {
+		t = msg.Header.Get(traceHeaderHTTP)
+	}
+	if len(t) > longestTrace || ascii(t) != t {
+		return ""
+	}
+	return t
+}

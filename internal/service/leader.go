@@ -5,29 +5,15 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
-	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
-	"github.com/coordd/coordd/internal/verb"
-	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
-)
-
-const (
-	// pendingMessages is what may wait of one kind of clients' requests. There are some thirty, and a handler never waits: what is
-	// beyond this is a flood. It takes less time to refuse a message than to read it, so that what others sent amid a flood has room.
-	pendingMessages = 8192
-	// pendingAdmin is the same for operators' requests.
-	pendingAdmin = 256
 )
 
 // leadership is one term of this node as the leader.
@@ -187,101 +173,6 @@ func (r *leadership) setServing(on bool) error {
 	return nil
 }
 
-// subscribe makes this leader the one that hears commands. Plain subscriptions, not a queue group: with a
-// stalled old leader in the group half of all requests would be lost.
-func (r *leadership) subscribe() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.subs != nil {
-		return nil
-	}
-	unsubscribed := make(chan struct{})
-	r.unsubscribed = unsubscribed
-	add := func(nc *nats.Conn, pending int, h receiver, subjects ...string) error {
-		// A channel, since nats.go's own queue has a lock that whoever reads a flood hardly leaves to the handler.
-		queue := make(chan *nats.Msg, pending)
-		for _, subject := range subjects {
-			sub, err := nc.ChanSubscribe(r.s.addPrefix(subject), queue)
-			if err != nil {
-				return fmt.Errorf("subscribe to %s: %w", subject, err)
-			}
-			r.subs = append(r.subs, sub)
-		}
-		r.receivers.Go(func() {
-			for {
-				select {
-				case msg := <-queue:
-					h(msg, len(queue))
-				case <-unsubscribed:
-					return
-				}
-			}
-		})
-		return nil
-	}
-	var errs []error
-	// Operators first: who got a lock may be helped at once.
-	for _, v := range verb.In(verb.Operator) {
-		subject := subjects.Operator(v.Name, "", "")
-		if v.Named {
-			subject += ".>"
-		}
-		errs = append(errs, add(r.s.own, pendingAdmin, r.handleOperators(v), subject))
-	}
-	for _, v := range verb.In(verb.Admin) {
-		if admin := adminHandlers[v]; admin.enabled(&r.s.cfg) {
-			errs = append(errs, add(r.s.own, pendingAdmin, r.handleAdmin(v, admin), subjects.Operator(v.Name, "", "")))
-		}
-	}
-	for _, v := range verb.In(verb.Client) {
-		on := []string{subjects.Client("*", v.Name, "")}
-		if v.Named {
-			// A name that is missing, or one with dots, deserves better than "no responders".
-			on = append(on, on[0]+".>")
-		}
-		errs = append(errs, add(r.s.conns.forVerb(r.s.nc, v), pendingMessages, r.handle(v), on...))
-	}
-	if err := errors.Join(errs...); err != nil {
-		r.unsubscribeLocked()
-		return err
-	}
-	// A connection that is down takes the subscriptions along when it comes back; the probe will tell.
-	r.flush(r.s.cfg.Timing.NATSLost)
-	r.s.prober.subscribed()
-	return nil
-}
-
-// unsubscribe comes before anything else on the way down: from then on clients are told "no responders"
-// instead of waiting.
-func (r *leadership) unsubscribe() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.unsubscribeLocked()
-}
-
-func (r *leadership) unsubscribeLocked() {
-	if r.subs == nil {
-		return
-	}
-	for _, sub := range r.subs {
-		_ = sub.Unsubscribe() // fails on a closed connection only, where nothing is subscribed any more
-	}
-	r.subs = nil
-	close(r.unsubscribed)
-	r.flush(100 * time.Millisecond)
-}
-
-// flush waits until the server knows what is subscribed, and what is not any more.
-func (r *leadership) flush(most time.Duration) {
-	var wg sync.WaitGroup
-	for _, nc := range append(r.s.conns[:], r.s.nc) {
-		if nc.IsConnected() {
-			wg.Go(func() { _ = nc.FlushTimeout(most) })
-		}
-	}
-	wg.Wait()
-}
-
 // republishEvents pushes what was granted or lost lately once more: the old leader may have died before it told.
 // Clients take an event, and a transition, once by its number.
 func (r *leadership) republishEvents() {
@@ -331,47 +222,3 @@ func (r *leadership) drain(most time.Duration) {
 
 // abandon ends the leadership at once.
 func (r *leadership) abandon() { r.cancel() }
-
-// admit takes a decoded call in, or refuses it.
-func (r *leadership) admit(c *call) {
-	s := r.s
-	inFlight := s.responder.inFlight(c)
-	if c.counted = inFlight.Add(1) <= int64(s.cfg.Limits.Outstanding); !c.counted {
-		inFlight.Add(-1)
-		r.rejectBusy(c, "the leader "+s.cfg.Name+" has too many requests under way")
-		return
-	}
-	switch {
-	case c.Verb == verb.TSWindow:
-		r.timestamps.do(func(t *policy.Stamps[*call]) []*call {
-			if !t.Put(c) {
-				return []*call{c}
-			}
-			return nil
-		})
-	case len(c.Commands) > 0:
-		if !r.batcher.put(c) {
-			s.responder.drop(c)
-		}
-	case c.IsBatch() && !c.NeedsView():
-		s.responder.finish(c) // every command of it was refused
-	default:
-		s.node.SubmitRead(func(_ uint64, err error) {
-			if err != nil {
-				s.responder.drop(c)
-				return
-			}
-			s.executeRead(c)
-		})
-	}
-}
-
-// rejectBusy says BUSY if it is certain that nobody else leads, and nothing otherwise: the real leader's answer
-// must win.
-func (r *leadership) rejectBusy(c *call, why string) {
-	if policy.Reject(raft.ErrBusy, r.s.node.Lease()) == policy.Busy {
-		r.s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy, "%s", why))
-		return
-	}
-	c.client.release()
-}

@@ -8,7 +8,8 @@ import (
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
-// run does what the course of a leadership asks for, until it is over. An error says why it can't even begin.
+// run executes the actions of policy.Lifecycle until the leadership ends. An error means that the
+// leader could not start serving.
 func (r *leadership) run() error {
 	s := r.s
 	var lifecycle policy.Lifecycle

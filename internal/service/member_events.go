@@ -21,8 +21,8 @@ import (
 // memberPollInterval is the time between two looks at the members while one of them is silent or not ready.
 const memberPollInterval = 250 * time.Millisecond
 
-// memberMonitor is what one leadership knows of the members; it publishes each change of that. While all are well it has no timer and sends
-// nothing: the node's events wake it.
+// memberMonitor tracks the members during one leadership and publishes each change. While all
+// members are healthy, the monitor runs no timer and waits for the node's events.
 type memberMonitor struct {
 	r     *leadership
 	begin chan struct{} // gets a token when the leader listens to clients

@@ -15,9 +15,10 @@ import (
 	"github.com/coordd/coordd/internal/verb"
 )
 
-// responder encodes and publishes, off the applier. One goroutine does all that belongs to sessions, so that a
-// session's events have one order, and its answers have one; another one does the big listings, which have none. Their
-// queues are bounded by what may be outstanding, and by what one entry can end.
+// responder encodes and publishes responses and events, off the applier goroutine. One goroutine
+// handles everything that belongs to sessions, so a session's responses and events stay in order; a
+// second one runs scans. The queues are bounded by the requests in flight and by the events of one
+// entry.
 type responder struct {
 	s *Service
 	// Calls that were taken and neither answered nor dropped; keepalives have a count of their own, so that no other
@@ -33,7 +34,8 @@ type responder struct {
 	wg             sync.WaitGroup
 }
 
-// scanTimeout is for how long somebody waits for a listing at the most: twice what pkg/client does if nothing else is said.
+// scanTimeout is the longest that a client is assumed to wait for a scan: twice pkg/client's
+// default.
 const scanTimeout = 10 * time.Second
 
 // eventChunk is how many events may go before answers that are ready: a millisecond's worth.

@@ -146,7 +146,7 @@ func (s *Service) NATSHealthy() bool { return s.prober.healthy() }
 // CutOff reports whether a majority has been silent over NATS for seconds. A node that starts is not healthy yet, and not cut off.
 func (s *Service) CutOff() bool { return s.prober.lost() }
 
-// notify wakes whoever waits for the one token that a channel holds.
+// notify signals a channel of capacity one without blocking.
 func notify(signal chan struct{}) {
 	select {
 	case signal <- struct{}{}:

@@ -1,7 +1,6 @@
 package service
 
 import (
-	"fmt"
 	"os"
 	"slices"
 	"time"
@@ -12,9 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
-	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -24,52 +21,6 @@ const (
 	// contactLimit, in election timeouts, is the silence after which a peer is shown as not connected.
 	contactLimit = 4
 )
-
-// subscribeNode subscribes to what every node answers, leader or not.
-func (s *Service) subscribeNode() error {
-	add := func(sub *nats.Subscription, err error) error {
-		if err != nil {
-			return fmt.Errorf("service: subscribe: %w", err)
-		}
-		s.subs = append(s.subs, sub)
-		return nil
-	}
-	if err := add(s.own.Subscribe(s.prober.inbox+".*", s.prober.receive)); err != nil {
-		return err
-	}
-	if err := add(s.own.Subscribe(s.addPrefix(subjects.Node(s.cfg.Name, "probe")), s.prober.respond)); err != nil {
-		return err
-	}
-	for _, v := range verb.In(verb.Stale) {
-		subject, h := s.addPrefix(subjects.Client("*", v.Name, "")), s.handleStale(v)
-		// Each node answers, and whoever asked takes the first answer. [In a queue group NATS gave requests to members that stood still.]
-		if err := add(s.nc.Subscribe(subject, h)); err != nil {
-			return err
-		}
-		if !v.Named {
-			continue
-		}
-		if err := add(s.nc.Subscribe(subject+".>", h)); err != nil {
-			return err
-		}
-	}
-	if err := s.followerReads.listen(add); err != nil {
-		return err
-	}
-	if s.cfg.ExternalNATS {
-		if err := s.foreign.listen(add); err != nil {
-			return err
-		}
-	}
-	return newDiscovery(s).listen(add)
-}
-
-func (s *Service) unsubscribeNode() {
-	for _, sub := range s.subs {
-		_ = sub.Unsubscribe()
-	}
-	s.subs = nil
-}
 
 // respondStatus answers for this node alone; a cluster status brings one answer from each. It returns what is wrong with the
 // request.

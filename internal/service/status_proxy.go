@@ -19,9 +19,9 @@ const (
 	proxyProbeTimeout = 100 * time.Millisecond
 )
 
-// statusProxy answers for members that run and that NATS does not reach from here, when the cluster's status is asked for: it
-// asks them the way that Raft goes. [Before there is a leader the members' NATS servers are not connected, and a node that
-// ran was shown as one that is down.]
+// statusProxy responds to cluster status requests on behalf of members that NATS cannot reach, and
+// queries them over the Raft transport. The members' NATS servers are not connected before the
+// first election, so running nodes would otherwise appear to be down.
 type statusProxy struct {
 	s        *Service
 	requests chan *nats.Msg

@@ -20,7 +20,7 @@ func (c *call) Stamped(lo int64, index uint64) {
 	c.Response = &coorddv1.TimestampReply{Index: index, Lo: lo, Count: uint32(c.Stamps())}
 }
 
-// timestampOracle does what the timestamp oracle of a leadership asks for.
+// timestampOracle executes the decisions of policy.Stamps during one leadership.
 type timestampOracle struct {
 	r *leadership
 

@@ -24,7 +24,7 @@ type Call interface {
 //
 // An entry costs all members a write and several messages, whatever is in it. So one leaves beside others only when it
 // brings at least as many commands as they have together: a few clients never wait for each other, and many share two large
-// entries in turn. Where a commit takes longer than Apart, because members are far from each other, waiting would cost more
+// entries in turn. Where a commit takes longer than Delay, because members are far from each other, waiting would cost more
 // than it saves, and the next entry leaves then: the number of those under way follows the round trip, up to Entries.
 //
 // Keepalives wait on purpose, so that those of many sessions share an entry, and then go first.
@@ -59,7 +59,7 @@ func (j *Batcher[C]) Put(c C, keepalive bool) bool {
 }
 
 // Next takes the calls of the next entry, keepalives first. With nothing to do now it returns nil and the time after
-// which to look again. Each entry that it returned has to be followed by a Left.
+// which to look again. Each entry that it returned has to be followed by Finished.
 func (j *Batcher[C]) Next(now time.Duration, b Bounds) (calls []C, again time.Duration) {
 	if j.closed {
 		return nil, idle
@@ -114,7 +114,7 @@ func (j *Batcher[C]) Finished() {
 	j.entries = j.entries[:copy(j.entries, j.entries[1:])]
 }
 
-// HasQueued reports whether there is something that a Left may let go.
+// HasQueued reports whether there is a call that may be ready after Finished.
 func (j *Batcher[C]) HasQueued() bool { return len(j.queue) > 0 }
 
 // Close ends the batcher and returns the calls that never left.

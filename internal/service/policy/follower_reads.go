@@ -33,7 +33,7 @@ const (
 const MaxReadLag = 4096
 
 // AdmitRead says what to do about a read that has just come. With atLeast 0 it is to be linearizable; otherwise any state
-// that has the entry atLeast will do. patience is how long the leader may be silent.
+// that has the entry atLeast will do. timeout is how long the leader may be silent.
 //
 // A read of an entry that is not applied waits for a barrier, not for the entry: one round tells a node that is behind from an
 // index that nobody was given.
@@ -91,7 +91,7 @@ func (r *Readers[C]) End() []C {
 	return r.pop(r.covered)
 }
 
-// Expire takes the reads that have waited for patience, to be refused as ReadLagging, and says after what time to look again;
+// Expire takes the reads that have waited for timeout, to be refused as ReadLagging, and says after what time to look again;
 // 0: nothing waits.
 func (r *Readers[C]) Expire(now, timeout time.Duration) (late []C, again time.Duration) {
 	n := 0

@@ -36,9 +36,10 @@ type Lifecycle struct {
 	attemptedAt time.Duration
 }
 
-// Next says what to do now, and how long to wait when it is done. carried says whether NATS carries messages, as far as probes can tell,
-// and serving whether this leader serves. In its first moments, as long as patience, a leader tries to serve without that: others learn of
-// its subscriptions a little later. Then it looks for one that clients do reach.
+// Next returns the action to perform now and the delay after it. connected reports whether probes
+// pass through NATS; serving, whether this leader serves. Until timeout, a new leader tries to
+// serve even if it is not connected, because its subscriptions take time to propagate. After that,
+// the leader looks for a member that clients can reach.
 func (c *Lifecycle) Next(now, timeout time.Duration, connected, serving bool) (action Action, delay time.Duration) {
 	switch {
 	case c.begun == Nothing:

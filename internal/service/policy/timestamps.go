@@ -31,7 +31,7 @@ type Stamps[C StampCall] struct {
 type StampStep[C StampCall] struct {
 	Assigned []C   // have theirs and are to be answered
 	Prove    bool  // have a round of messages prove that this node leads, and tell Proved
-	Hi       int64 // have the timestamps below it reserved, and tell Reserved or Refused; 0: not now
+	Hi       int64 // have the timestamps below it reserved, and tell Reserved or Rejected; 0: not now
 }
 
 // Put takes a request in; false after Close.
