@@ -232,8 +232,8 @@ func (r *Request) addItem(node Node, it *item, outer *envelope, n *nested) *coor
 }
 
 const (
-	// minResultBytes is more than the shortest form of any result takes.
-	minResultBytes = 320
+	// resultReserve is more than the shortest form of any result takes.
+	resultReserve = 320
 	// batchMargin is for what stands around the results.
 	batchMargin = 1024
 )
@@ -246,7 +246,7 @@ func (r *Request) encodeBatch(node Node) ([]byte, error) {
 	room := node.MaxResponseBytes() - batchMargin
 	for i := range r.batch.items {
 		it := &r.batch.items[i]
-		reserve := minResultBytes * (len(r.batch.items) - i - 1)
+		reserve := resultReserve * (len(r.batch.items) - i - 1)
 		raw, e, err := r.encodeItem(node, it, room-reserve)
 		if err != nil {
 			return nil, err
@@ -277,7 +277,7 @@ func (r *Request) encodeBatch(node Node) ([]byte, error) {
 func (r *Request) encodeItem(node Node, it *item, room int) (raw []byte, e *coorddv1.Error, err error) {
 	m, e := r.itemResult(node, it)
 	if e != nil {
-		if 2*proto.Size(e)+minResultBytes > room {
+		if 2*proto.Size(e)+resultReserve > room {
 			e = &coorddv1.Error{Code: e.Code, Number: e.Number, Retryable: e.Retryable}
 		}
 		return nil, e, nil
