@@ -2,6 +2,18 @@ package machine
 
 import "cmp"
 
+// CommandVersion is the highest version of log entry data that this program writes and reads. It
+// reads all lower versions too. Each version adds:
+//
+//  1. exclusive locks, sessions and sequences
+//  2. the other lock modes, elections, barriers and latches
+//  3. dense sequences, purposes of ranges, worker pools and timestamps
+//  4. resizing a semaphore that is in use
+//  5. lock.take
+//  6. marks
+//  7. at-most-once lock.take, guest seqs, and short or returned worker windows
+const CommandVersion = 7
+
 // Kind says what a command does.
 type Kind uint8
 

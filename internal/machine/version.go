@@ -7,12 +7,6 @@ import (
 	"github.com/coordd/coordd/pkg/locks"
 )
 
-// CommandVersion is the highest version of an entry's data that this program writes and reads. It reads all lower
-// ones too. Version 1 knows exclusive locks, sessions and sequences; version 2 all kinds of locks, elections, barriers and
-// latches; version 3 dense sequences, purposes of ranges, worker pools and timestamps; version 4 other limits for semaphores in use; version 5 takes;
-// version 6 marks; version 7 takes that execute at most once, guest seqs, and workers with short or returned rectangles.
-const CommandVersion = 7
-
 // OnceVersion is the first command version after release 0.2.0.
 const OnceVersion = 7
 
