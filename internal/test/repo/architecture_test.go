@@ -1,0 +1,44 @@
+package repo
+
+import (
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// treeLine matches a folder in the source tree of docs/architecture.md, and its indent.
+var treeLine = regexp.MustCompile(`(?m)^( *)([\w/]+)/(?: {2,}\S.*)?$`)
+
+// quotedPath matches a source file that the page names with its folder.
+var quotedPath = regexp.MustCompile("`((?:api|internal|pkg)/[\\w/]+\\.(?:go|proto))`")
+
+func TestArchitectureMatchesSourceTree(t *testing.T) {
+	t.Parallel()
+	page, err := fromRoot("docs/architecture.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	named := make(map[string]bool)
+	var parents []string
+	for _, m := range treeLine.FindAllStringSubmatch(page, -1) {
+		parents = append(parents[:len(m[1])/2], m[2])
+		named[path.Join(parents...)] = true
+	}
+	for _, m := range quotedPath.FindAllStringSubmatch(page, -1) {
+		named[m[1]] = true
+	}
+	for name := range named {
+		if _, err := os.Stat(filepath.Join(top, name)); err != nil {
+			t.Errorf("docs/architecture.md names %s, which does not exist", name)
+		}
+	}
+	for _, p := range packages(t) {
+		parts := strings.Split(strings.TrimPrefix(p.ImportPath, module+"/"), "/")
+		if (parts[0] == "internal" || parts[0] == "pkg") && !named[path.Join(parts[:2]...)] {
+			t.Errorf("docs/architecture.md lacks the folder of %s", p.ImportPath)
+		}
+	}
+}
