@@ -253,7 +253,7 @@ func acknowledgeForcedRelease(h *holding, limit time.Duration) {
 	})
 }
 
-// interruptible is a context that ends with the first signal that would end a process. What ends with it may take its time; a second wish
+// interruptible is a context that ends with the first signal that would end a process. What ends with it may take its time; a second request
 // ends the process.
 type interruptible struct {
 	ctx    context.Context

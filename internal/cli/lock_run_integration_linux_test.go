@@ -99,7 +99,7 @@ func TestSomebodyElsesNATSIsCalledThat(t *testing.T) {
 	}
 }
 
-// TestASecondSignalEndsANodeThatHangs sends two signals at once, as `timeout` does, which are one wish, and then more until it ends.
+// TestASecondSignalEndsANodeThatHangs sends two signals at once, as `timeout` does, which are one request, and then more until it ends.
 func TestASecondSignalEndsANodeThatHangs(t *testing.T) {
 	t.Parallel()
 	p := testenv.Start(t, exec.Command("hanging"))

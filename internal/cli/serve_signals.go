@@ -26,7 +26,7 @@ func catchSignals() (signals chan os.Signal, forget func()) {
 	return signals, func() { signal.Stop(signals); signal.Reset(syscall.SIGPIPE) }
 }
 
-// serveSignals ends the returned context at the first SIGTERM or SIGINT, the process at a second wish for that, and
+// serveSignals ends the returned context at the first SIGTERM or SIGINT, the process at a second request for that, and
 // changes what can be changed at SIGHUP. flush is called before the process ends here.
 func serveSignals(ctx context.Context, signals <-chan os.Signal, d *daemon.Daemon, settings *reloader, flush func()) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)

@@ -14,8 +14,8 @@ const (
 	perOwner  = 9_984
 )
 
-// take has owners take many locks, as quickly as they are given.
-func take(t *testing.T, c *cluster) {
+// acquireMany has owners take many locks, as quickly as they are given.
+func acquireMany(t *testing.T, c *cluster) {
 	t.Helper()
 	var names []string
 	for i := range manyLocks {
@@ -40,7 +40,7 @@ func take(t *testing.T, c *cluster) {
 // TestManyLocks pages through 100,000 locks and finds the one that somebody waits for.
 func TestManyLocks(t *testing.T) {
 	c := dev(t)
-	take(t, c)
+	acquireMany(t, c)
 	s := &site{t, c, "default"}
 	b := open(t, c.nodes[0].HTTPURL+"/#/locks?order=name")
 	first := func(name string) { b.holds(`document.querySelector('#view tbody th')?.innerText === ` + quoted(name)) }

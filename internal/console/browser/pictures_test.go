@@ -125,7 +125,7 @@ func TestPictures(t *testing.T) {
 			b.press(kb.Escape)
 		}
 	}
-	take(t, s.c)
+	acquireMany(t, s.c)
 	b.size(1200, 760)
 	eval[string](b, `location.hash = '#/locks?order=name&find=shop'`)
 	b.shows("#view", "shop/cart/000099")

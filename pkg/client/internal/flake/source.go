@@ -145,7 +145,7 @@ func (s *Source) move(r *rectangle, now lease.Instant) {
 	}
 }
 
-// onTick is take without an ID, for all who don't look at the clock.
+// onTick is draw without an ID, on behalf of callers that do not read the clock.
 func (s *Source) onTick() {
 	r := s.cur.Load()
 	if r != s.seenOf {
