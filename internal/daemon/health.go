@@ -113,7 +113,7 @@ func (d *Daemon) checkRead(ctx context.Context) error {
 }
 
 func (d *Daemon) checkNATS(ctx context.Context) error {
-	taken := d.svc.NATSTaken()
+	taken := d.svc.NATSYielded()
 	switch {
 	case !d.conn.IsConnected():
 		return errors.New("the connection to NATS is down")

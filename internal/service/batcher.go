@@ -34,71 +34,71 @@ func newBatcher(r *leadership) *batcher {
 
 // put takes a call in and proposes what may leave now, on the goroutine of its caller: to wake another one for each
 // request would cost more than the proposal.
-func (j *batcher) put(c *call) bool {
-	j.mu.Lock()
-	queued := j.policy.Put(c, c.Keepalive)
-	j.mu.Unlock()
+func (b *batcher) put(c *call) bool {
+	b.mu.Lock()
+	queued := b.policy.Put(c, c.Keepalive)
+	b.mu.Unlock()
 	if queued {
-		j.proposeAll()
+		b.proposeAll()
 	}
 	return queued
 }
 
 // close ends the batcher and returns the calls that never left.
-func (j *batcher) close() []*call {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.policy.Close()
+func (b *batcher) close() []*call {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.policy.Close()
 }
 
 // run proposes what had to wait, until the leadership is over.
-func (j *batcher) run() {
-	defer j.timer.Stop()
+func (b *batcher) run() {
+	defer b.timer.Stop()
 	for {
 		select {
-		case <-j.r.ctx.Done():
+		case <-b.r.ctx.Done():
 			return
-		case <-j.signal:
-		case <-j.timer.C:
+		case <-b.signal:
+		case <-b.timer.C:
 		}
-		j.proposeAll()
+		b.proposeAll()
 	}
 }
 
 // proposeAll proposes all that may leave now. One goroutine at a time does, so that entries leave in order; it looks
 // again for each one that came meanwhile and went on.
-func (j *batcher) proposeAll() {
-	if j.requested.Add(1) > 1 {
+func (b *batcher) proposeAll() {
+	if b.requested.Add(1) > 1 {
 		return
 	}
 	for {
-		requested := j.requested.Load()
-		for calls := j.next(); calls != nil; calls = j.next() {
-			j.propose(calls)
+		requested := b.requested.Load()
+		for calls := b.next(); calls != nil; calls = b.next() {
+			b.propose(calls)
 		}
-		if j.requested.CompareAndSwap(requested, 0) {
+		if b.requested.CompareAndSwap(requested, 0) {
 			return
 		}
 	}
 }
 
 // next takes the calls of the next entry, or sets the timer for it.
-func (j *batcher) next() []*call {
-	s := j.r.s
+func (b *batcher) next() []*call {
+	s := b.r.s
 	l, t := &s.cfg.Limits, &s.cfg.Timing
-	j.mu.Lock()
-	defer j.mu.Unlock()
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	now := time.Since(s.started)
-	calls, again := j.policy.Next(now, policy.Bounds{Commands: l.EntryCommands, Bytes: l.EntryBytes, Entries: l.Entries, Delay: t.EntryDelay, KeepaliveWindow: t.KeepaliveWindow})
-	if calls == nil && (j.armed <= now || now+again < j.armed) {
-		j.armed = now + again
-		j.timer.Reset(again)
+	calls, again := b.policy.Next(now, policy.Bounds{Commands: l.EntryCommands, Bytes: l.EntryBytes, Entries: l.Entries, Delay: t.EntryDelay, KeepaliveWindow: t.KeepaliveWindow})
+	if calls == nil && (b.armed <= now || now+again < b.armed) {
+		b.armed = now + again
+		b.timer.Reset(again)
 	}
 	return calls
 }
 
 // propose makes one entry of the calls and hands it to the node.
-func (j *batcher) propose(calls []*call) {
+func (b *batcher) propose(calls []*call) {
 	cmds := calls[0].Commands
 	if len(calls) > 1 {
 		cmds = make([]machine.Command, 0, countCommands(calls))
@@ -106,28 +106,28 @@ func (j *batcher) propose(calls []*call) {
 			cmds = append(cmds, c.Commands...)
 		}
 	}
-	j.r.s.withGuests(cmds)
-	version := j.r.s.versionFor(cmds)
+	b.r.s.withGuests(cmds)
+	version := b.r.s.versionFor(cmds)
 	withoutPurposes(cmds, version)
 	data, err := machine.EncodeCommandsAs(version, cmds)
 	if err != nil {
-		j.handleEncodeError(calls, err)
+		b.handleEncodeError(calls, err)
 		return
 	}
-	j.r.s.propose(data, func(res node.Result, err error) { j.done(calls, res, err) })
+	b.r.s.propose(data, func(res node.Result, err error) { b.done(calls, res, err) })
 }
 
 // handleEncodeError answers for commands that can't be written into the log: in a rolling upgrade, those that a member does not
 // know yet. All others checking should have refused.
-func (j *batcher) handleEncodeError(calls []*call, err error) {
-	s := j.r.s
+func (b *batcher) handleEncodeError(calls []*call, err error) {
+	s := b.r.s
 	if len(calls) > 1 {
-		j.mu.Lock()
-		defer j.mu.Unlock()
-		j.policy.Split(calls)
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.policy.Split(calls)
 		return
 	}
-	j.entryFinished()
+	b.entryFinished()
 	c := calls[0]
 	switch known := !errors.Is(err, machine.ErrVersion); {
 	case known:
@@ -149,20 +149,20 @@ func countCommands(calls []*call) (n int) {
 	return n
 }
 
-func (j *batcher) entryFinished() {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.policy.Finished()
-	if j.policy.HasQueued() {
-		notify(j.signal)
+func (b *batcher) entryFinished() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.policy.Finished()
+	if b.policy.HasQueued() {
+		notify(b.signal)
 	}
 }
 
 // done runs on the applier goroutine right after the entry was applied, or elsewhere when it failed. It hands
 // on and returns.
-func (j *batcher) done(calls []*call, res node.Result, err error) {
-	j.entryFinished()
-	s := j.r.s
+func (b *batcher) done(calls []*call, res node.Result, err error) {
+	b.entryFinished()
+	s := b.r.s
 	if err != nil {
 		s.handleProposalError(calls, err)
 		return

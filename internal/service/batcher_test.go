@@ -50,12 +50,12 @@ func TestKeepalivesAreJoined(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{KeepaliveWindow: time.Hour})
 	_, s := b.Session()
-	beat := "{" + s + "}"
-	b.request("session.keepalive", beat)
+	keepalive := "{" + s + "}"
+	b.request("session.keepalive", keepalive)
 	before := len(b.node.entries())
 	sub, inbox := b.Inbox()
 	for range 20 {
-		b.send(inbox, "session.keepalive", beat)
+		b.send(inbox, "session.keepalive", keepalive)
 	}
 	b.queued("session.keepalive")
 	j := b.s.leadership.Load().batcher

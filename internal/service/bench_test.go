@@ -80,7 +80,7 @@ func (b *bench) protobuf(subject string, m, reply proto.Message) {
 }
 
 func (b *bench) lockLoop(name string, n int, asJSON bool) {
-	ask := func(subject string, m, reply proto.Message) {
+	request := func(subject string, m, reply proto.Message) {
 		body, err := document.Encode(m, asJSON)
 		if err != nil {
 			b.T.Error(err)
@@ -95,11 +95,11 @@ func (b *bench) lockLoop(name string, n int, asJSON bool) {
 		}
 	}
 	var opened coorddv1.SessionOpenReply
-	ask("session.open", &coorddv1.SessionOpenRequest{Secret: secret}, &opened)
+	request("session.open", &coorddv1.SessionOpenRequest{Secret: secret}, &opened)
 	for seq := uint64(1); n > 0; n-- {
 		var got coorddv1.LockAcquireReply
-		ask("lock.acquire."+name, &coorddv1.LockAcquireRequest{Session: opened.Session, Secret: secret, Seq: seq}, &got)
-		ask("lock.release."+name, &coorddv1.LockReleaseRequest{Session: opened.Session, Secret: secret, Seq: seq + 1, Fence: got.Fence}, new(coorddv1.LockReleaseReply))
+		request("lock.acquire."+name, &coorddv1.LockAcquireRequest{Session: opened.Session, Secret: secret, Seq: seq}, &got)
+		request("lock.release."+name, &coorddv1.LockReleaseRequest{Session: opened.Session, Secret: secret, Seq: seq + 1, Fence: got.Fence}, new(coorddv1.LockReleaseReply))
 		seq += 2
 	}
 }

@@ -23,7 +23,7 @@ func TestTheFormatOfASessionThatIsOverIsForgotten(t *testing.T) {
 	m := machine.New()
 	var f eventFormats
 	f.reset()
-	ask := func(index uint64, c machine.Command) {
+	request := func(index uint64, c machine.Command) {
 		t.Helper()
 		data, err := machine.EncodeCommands([]machine.Command{c})
 		check(t, err)
@@ -35,12 +35,12 @@ func TestTheFormatOfASessionThatIsOverIsForgotten(t *testing.T) {
 	}
 	take := machine.Command{Kind: machine.KindLockTake, Namespace: "n", Name: "x", Secret: machine.SecretHash{1},
 		Body: &machine.Take{TTL: machine.MinTTL, Nonce: []byte("n"), Remember: 1, Acquire: machine.Acquire{Mode: machine.Exclusive}}}
-	ask(1, take)
+	request(1, take)
 	if len(f.protobuf) != 1 {
 		t.Error("its format is not known")
 	}
-	ask(2, machine.Command{Kind: machine.KindSessionClose, Namespace: "n", Session: 1, Secret: take.Secret})
-	ask(3, take)
+	request(2, machine.Command{Kind: machine.KindSessionClose, Namespace: "n", Session: 1, Secret: take.Secret})
+	request(3, take)
 	if len(f.protobuf) != 0 {
 		t.Errorf("%d sessions are remembered, and there is none", len(f.protobuf))
 	}

@@ -170,22 +170,22 @@ func TestIDsAsTextsAreTheSameForARepeat(t *testing.T) {
 	t.Parallel()
 	c, old, u := startThree(t)
 	_, s := u.Session()
-	ask := func(seq int, name, format string) string {
+	request := func(seq int, name, format string) string {
 		return fmt.Sprint(u.Texts(name, fmt.Sprintf(`{%s,"seq":%d,"ack":1,"count":3,"format":%q}`, s, seq, format)))
 	}
-	uuids, v7s := ask(1, "s", "uuid"), ask(2, "uuid7", "uuid7")
-	if again := ask(2, "uuid7", "uuid7"); again != v7s {
+	uuids, v7s := request(1, "s", "uuid"), request(2, "uuid7", "uuid7")
+	if again := request(2, "uuid7", "uuid7"); again != v7s {
 		t.Errorf("a repeat: %s, the first time %s", again, v7s)
 	}
 	c.stopLeader(old)
-	if again := ask(1, "s", "uuid"); again != uuids {
+	if again := request(1, "s", "uuid"); again != uuids {
 		t.Errorf("a repeat: %s, the first time %s", again, uuids)
 	}
-	if again := ask(2, "uuid7", "uuid7"); again != v7s {
+	if again := request(2, "uuid7", "uuid7"); again != v7s {
 		t.Errorf("a repeat: %s, the first time %s", again, v7s)
 	}
 	u.Fails(base+"id.next.s", `{`+s+`,"seq":1,"ack":1,"count":4}`, "REQUEST_REUSED")
-	if next := ask(3, "s", "uuid"); next == uuids {
+	if next := request(3, "s", "uuid"); next == uuids {
 		t.Errorf("another request gets the same: %s", next)
 	}
 }

@@ -178,8 +178,8 @@ func (s *Service) NATSShared() error {
 	return s.foreign.conflictLocked()
 }
 
-// NATSTaken is NATSShared where this leader leaves the clients to the other cluster.
-func (s *Service) NATSTaken() error {
+// NATSYielded is NATSShared where this leader leaves the clients to the other cluster.
+func (s *Service) NATSYielded() error {
 	s.foreign.mu.Lock()
 	defer s.foreign.mu.Unlock()
 	if !s.foreign.mustYieldLocked() {

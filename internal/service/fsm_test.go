@@ -28,11 +28,11 @@ func feed(t *testing.T, sm *StateMachine, index uint64, cs ...machine.Command) *
 // filled returns a state machine that serves, with a session that holds a lock that another one waits for.
 func filled(t *testing.T) *StateMachine {
 	sm := NewStateMachine(machine.New())
-	open := func(who string) machine.Command {
-		return machine.Command{Kind: machine.KindSessionOpen, Namespace: "ns", Secret: handler.HashSecret([]byte(who)), Body: &machine.Open{TTL: int64(15 * time.Second)}}
+	open := func(owner string) machine.Command {
+		return machine.Command{Kind: machine.KindSessionOpen, Namespace: "ns", Secret: handler.HashSecret([]byte(owner)), Body: &machine.Open{TTL: int64(15 * time.Second)}}
 	}
-	acquire := func(session uint64, who string) machine.Command {
-		return machine.Command{Kind: machine.KindLockAcquire, Namespace: "ns", Name: "l", Session: session, Secret: handler.HashSecret([]byte(who)), Seq: 1, Ack: 1,
+	acquire := func(session uint64, owner string) machine.Command {
+		return machine.Command{Kind: machine.KindLockAcquire, Namespace: "ns", Name: "l", Session: session, Secret: handler.HashSecret([]byte(owner)), Seq: 1, Ack: 1,
 			Body: &machine.Acquire{Mode: machine.Exclusive, Wait: machine.NoWaitLimit}}
 	}
 	feed(t, sm, 1)

@@ -25,9 +25,9 @@ func TestHeadersAreASCII(t *testing.T) {
 		}
 	}
 	msg := &nats.Msg{Subject: subjects.ClientPrefix + "default.lock.get.x", Header: nats.Header{traceHeader: {"spür"}}}
-	answer, err := b.Conn.RequestMsg(msg, testenv.Timeout)
+	response, err := b.Conn.RequestMsg(msg, testenv.Timeout)
 	check(t, err)
-	if got := answer.Header.Get(traceHeader); got != "" {
+	if got := response.Header.Get(traceHeader); got != "" {
 		t.Errorf("a trace of %q came back", got)
 	}
 	if e := errorHeader(handler.Errorf("LOCKED", "%s", "the lock \"bücher\"\r\nis held"))[coorddv1.ErrorHeader][0]; e != `LOCKED: the lock "b?cher"  is held` {

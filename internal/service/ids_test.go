@@ -129,15 +129,15 @@ func TestDenseSequence(t *testing.T) {
 		seq[session]++
 		return u.OK(base+verb, fmt.Sprintf(`{%s,"seq":%d%s}`, session, seq[session], fields))
 	}
-	refuse := func(session, verb, fields, code string) {
+	wantError := func(session, verb, fields, code string) {
 		t.Helper()
 		seq[session]++
 		u.Fails(base+verb, fmt.Sprintf(`{%s,"seq":%d%s}`, session, seq[session], fields), code)
 	}
 	made := do(a, "id.create.inv", `,"dense":true,"max":"3"`).Object("sequence")
 	made.Is(t, "dense=true", "reserved=0", "order=STRICT")
-	refuse(a, "id.create.inv", `,"max":"3"`, "SEQ_CONFLICT")
-	refuse(a, "id.alloc.inv", ``, "BAD_REQUEST")
+	wantError(a, "id.create.inv", `,"max":"3"`, "SEQ_CONFLICT")
+	wantError(a, "id.alloc.inv", ``, "BAD_REQUEST")
 	first := do(a, "id.reserve.inv", ``)
 	if again := u.OK(base+"id.reserve.inv", fmt.Sprintf(`{%s,"seq":%d}`, a, seq[a])); again.Str("number") != "1" || again.Str("fence") != first.Str("fence") {
 		t.Errorf("a repeat: %v, the first time %v", again, first)
@@ -149,10 +149,10 @@ func TestDenseSequence(t *testing.T) {
 	confirm := func(o object, rest string) string {
 		return fmt.Sprintf(`,"number":%q,"fence":%q%s`, o.Str("number"), o.Str("fence"), rest)
 	}
-	refuse(b, "id.confirm.inv", confirm(first, ``), "NOT_HELD")
-	refuse(a, "id.confirm.inv", fmt.Sprintf(`,"number":"1","fence":%q`, second.Str("fence")), "NOT_HELD")
+	wantError(b, "id.confirm.inv", confirm(first, ``), "NOT_HELD")
+	wantError(a, "id.confirm.inv", fmt.Sprintf(`,"number":"1","fence":%q`, second.Str("fence")), "NOT_HELD")
 	do(a, "id.confirm.inv", confirm(first, `,"give_back":true`)).Is(t, "state=GIVEN_BACK")
-	refuse(a, "id.confirm.inv", confirm(first, ``), "NOT_HELD")
+	wantError(a, "id.confirm.inv", confirm(first, ``), "NOT_HELD")
 	u.OK(base+"id.get.inv", `{}`).Object("sequence").Is(t, "reserved=1", "returned=1")
 	third := do(b, "id.reserve.inv", ``)
 	if third.Str("number") != "1" || third.Num(t, "fence") <= second.Num(t, "fence") {
@@ -162,8 +162,8 @@ func TestDenseSequence(t *testing.T) {
 	u.OK(base+"session.close", `{`+b+`}`)
 	do(a, "id.reserve.inv", ``).Is(t, "number=2") // what a session had that ended
 	do(a, "id.reserve.inv", ``)
-	refuse(a, "id.reserve.inv", ``, "SEQ_EXHAUSTED")
-	refuse(a, "id.reserve.none", ``, "SEQ_NOT_FOUND")
+	wantError(a, "id.reserve.inv", ``, "SEQ_EXHAUSTED")
+	wantError(a, "id.reserve.none", ``, "SEQ_NOT_FOUND")
 	u.Fails(base+"id.reserve.inv", `{}`, "BAD_REQUEST")
 }
 

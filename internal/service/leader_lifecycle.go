@@ -55,7 +55,7 @@ func (r *leadership) run() error {
 func (r *leadership) listen() error {
 	s := r.s
 	s.foreign.requestBeacons()
-	for ; s.NATSTaken() != nil; s.sleep(beaconInterval) {
+	for ; s.NATSYielded() != nil; s.sleep(beaconInterval) {
 		if err := r.stopCause(); err != nil {
 			return err
 		}

@@ -62,10 +62,10 @@ type behind struct {
 	at   uint64 // the last entry that it had
 	gap  uint64 // how many it lacked when it came back
 
-	alone, beside *window // figures of the leader without it, and while it catches up
-	open, took    time.Duration
-	leaderTook    float64 // entries a second that the leader went on by meanwhile
-	gained        uint64
+	alone, concurrent *window // figures of the leader without it, and while it catches up
+	open, took        time.Duration
+	leaderTook        float64 // entries a second that the leader went on by meanwhile
+	gained            uint64
 }
 
 // fallBehind keeps the leader busy from now on and stops a follower until it is behind.
@@ -91,7 +91,7 @@ func (b *behind) catchUp() {
 	start := time.Now()
 	b.away.restart()
 	b.open = time.Since(start)
-	b.beside = c.meter.during(func() {
+	b.concurrent = c.meter.during(func() {
 		from := l.node().Status().Commit
 		b.gap = from - b.away.node().Status().Last
 		c.await(time.Hour, "the follower to catch up", func() bool {
@@ -102,7 +102,7 @@ func (b *behind) catchUp() {
 		})
 		b.leaderTook = float64(l.node().Status().Commit - from)
 	})
-	b.took = b.beside.took
+	b.took = b.concurrent.took
 	b.w.stop()
 	c.same()
 }
@@ -117,6 +117,6 @@ func (b *behind) print(by string) {
 		b.gap, *flagProposers, loadAverage(),
 		by, took, b.open.Seconds(), float64(b.gained)/took, b.leaderTook/took,
 		b.alone.rate(), ms(b.alone.quantile(0.5)), ms(b.alone.quantile(0.99)),
-		b.beside.rate(), ms(b.beside.quantile(0.5)), ms(b.beside.quantile(0.99)), 100*b.beside.rate()/b.alone.rate(),
-		ms(b.alone.members[b.c.leader().place].gap), ms(b.beside.members[b.c.leader().place].gap), b.c.leaderships(), &b.c.retried)
+		b.concurrent.rate(), ms(b.concurrent.quantile(0.5)), ms(b.concurrent.quantile(0.99)), 100*b.concurrent.rate()/b.alone.rate(),
+		ms(b.alone.members[b.c.leader().place].gap), ms(b.concurrent.members[b.c.leader().place].gap), b.c.leaderships(), &b.c.retried)
 }

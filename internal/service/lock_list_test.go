@@ -23,7 +23,7 @@ func TestLocksByWaitersAndByAge(t *testing.T) {
 	u.OK(base+"lock.acquire.b", `{`+first+`,"seq":1}`)
 	u.OK(base+"lock.acquire.b", `{`+second+`,"seq":1}`)
 	u.OK(base+"lock.acquire.leader", `{`+first+`,"seq":2}`)
-	for asked, want := range map[string]string{
+	for query, want := range map[string]string{
 		``:                                    "a b c d leader",
 		`,"order":"NAME"`:                     "a b c d leader",
 		`,"order":"WAITING"`:                  "b leader a c d",
@@ -36,7 +36,7 @@ func TestLocksByWaitersAndByAge(t *testing.T) {
 			for size := 1; size < 7; size++ {
 				var names []string
 				for token := ""; ; {
-					o := u.OK(base+verb, fmt.Sprintf(`{"page_size":%d,"page_token":%q%s}`, size, token, asked))
+					o := u.OK(base+verb, fmt.Sprintf(`{"page_size":%d,"page_token":%q%s}`, size, token, query))
 					for _, l := range o.List("locks") {
 						names = append(names, l.Str("name"))
 					}
@@ -45,7 +45,7 @@ func TestLocksByWaitersAndByAge(t *testing.T) {
 					}
 				}
 				if got := strings.Join(names, " "); got != want {
-					t.Errorf("%s%s, %d at a time: %s, want %s", verb, asked, size, got, want)
+					t.Errorf("%s%s, %d at a time: %s, want %s", verb, query, size, got, want)
 				}
 			}
 		}

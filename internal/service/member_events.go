@@ -144,7 +144,7 @@ func (o *memberMonitor) update(now *coorddv1.MemberEvent) {
 
 func (o *memberMonitor) publish(e *coorddv1.MemberEvent) {
 	s := o.r.s
-	if s.NATSTaken() != nil {
+	if s.NATSYielded() != nil {
 		return // the listeners are another cluster's
 	}
 	body, err := document.Encode(e, true)

@@ -26,13 +26,13 @@ func TestAnswersGoBeforeAStormOfEvents(t *testing.T) {
 	var events atomic.Int64
 	a := &responder{}
 	b = newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
-		heard := c.Interest
+		received := c.Interest
 		c.Interest = func(subject string) bool {
 			if strings.Contains(subject, ".evt.") && events.Add(1) == ready {
 				a.work.put(job{calls: []*call{{Request: handler.Request{Verb: verb.SessionKeepalive, JSON: true}, inbox: "coord.v1.default.answer", failed: handler.BadRequest("late")}}})
 				a.work.put(job{events: []machine.Event{{Namespace: "default", Session: 1, Seq: each + 1, Kind: machine.EventLost}}})
 			}
-			return heard(subject)
+			return received(subject)
 		}
 	})
 	sub, err := b.Conn.SubscribeSync("coord.v1.default.>")
@@ -50,11 +50,11 @@ func TestAnswersGoBeforeAStormOfEvents(t *testing.T) {
 	}
 	a.start()
 	a.entry(nil, storm)
-	last, answered := map[string]int{}, 0
+	last, responded := map[string]int{}, 0
 	for n := 0; n < len(storm)+2; n++ {
 		msg := b.Message(sub)
 		if strings.HasSuffix(msg.Subject, ".answer") {
-			answered = n
+			responded = n
 			continue
 		}
 		var e struct {
@@ -66,8 +66,8 @@ func TestAnswersGoBeforeAStormOfEvents(t *testing.T) {
 		last[msg.Subject] = e.Seq
 	}
 	a.stop(time.Minute)
-	if answered == 0 || answered > ready+eventChunk {
-		t.Errorf("the answer came after %d messages, it was ready after %d", answered, ready)
+	if responded == 0 || responded > ready+eventChunk {
+		t.Errorf("the answer came after %d messages, it was ready after %d", responded, ready)
 	}
 	if last["coord.v1.default.evt.1"] != each+1 {
 		t.Errorf("session 1 heard %d events", last["coord.v1.default.evt.1"])
@@ -94,7 +94,7 @@ func TestKeepalivesAreNotRefusedForOtherLoad(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{Outstanding: 4, RequestsPerSecond: 40}, Timing{KeepaliveWindow: time.Millisecond})
 	_, s := b.Session()
-	beat := "{" + s + "}"
+	keepalive := "{" + s + "}"
 	b.node.held.Store(true)
 	before := len(b.node.entries())
 	proposed := func() (commands int) {
@@ -113,8 +113,8 @@ func TestKeepalivesAreNotRefusedForOtherLoad(t *testing.T) {
 	b.s.rate.buckets["default"].tokens = -1e9
 	b.s.rate.mu.Unlock()
 	sub, inbox := b.Inbox()
-	b.send(inbox, "session.keepalive", beat)
-	b.send(inbox, "batch", `{"commands":[{"verb":"session.keepalive","body":`+beat+`}]}`)
+	b.send(inbox, "session.keepalive", keepalive)
+	b.send(inbox, "batch", `{"commands":[{"verb":"session.keepalive","body":`+keepalive+`}]}`)
 	testenv.Eventually(t, "both keepalives' entries", func() bool { return proposed() == 4+2 })
 	b.node.resume()
 	for range 2 {
@@ -127,10 +127,10 @@ func TestKeepalivesAreNotRefusedForOtherLoad(t *testing.T) {
 func TestJoinedKeepalives(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
-	var beats []string
+	var keepalives []string
 	for range 3 {
 		_, s := b.Session()
-		beats = append(beats, "{"+s+"}")
+		keepalives = append(keepalives, "{"+s+"}")
 	}
 	list := func(bodies ...string) string {
 		for i := range bodies {
@@ -139,8 +139,8 @@ func TestJoinedKeepalives(t *testing.T) {
 		return `{"commands":[` + strings.Join(bodies, ",") + `]}`
 	}
 	before := len(b.node.entries())
-	wrong := strings.Replace(beats[1], `"secret":"`, `"secret":"AAAA`, 1)
-	o := b.request("batch", list(beats[0], wrong, `{"session":"99"}`, `{}`, beats[2], `{"session":"1","cluster":"feed"}`))
+	wrong := strings.Replace(keepalives[1], `"secret":"`, `"secret":"AAAA`, 1)
+	o := b.request("batch", list(keepalives[0], wrong, `{"session":"99"}`, `{}`, keepalives[2], `{"session":"1","cluster":"feed"}`))
 	var codes []string
 	for _, r := range o.List("results") {
 		codes = append(codes, r.Code())
@@ -155,13 +155,13 @@ func TestJoinedKeepalives(t *testing.T) {
 		t.Errorf("entries of %v commands", sizes)
 	}
 	// Only keepalives have an envelope of their own.
-	o = b.request("batch", `{"commands":[{"seq":1,"verb":"session.close","body":`+beats[0]+`},{"verb":"lock.acquire","name":"a","seq":1,"body":`+beats[0]+`},{"verb":"lock.get","name":"a"}]}`)
+	o = b.request("batch", `{"commands":[{"seq":1,"verb":"session.close","body":`+keepalives[0]+`},{"verb":"lock.acquire","name":"a","seq":1,"body":`+keepalives[0]+`},{"verb":"lock.get","name":"a"}]}`)
 	r := o.List("results")
 	if r[0].Code() != "BAD_REQUEST" || r[1].Code() != "BAD_REQUEST" || r[2].Code() != "" {
 		t.Errorf("%v", r)
 	}
 	// A batch of one session does not renew another one.
-	o = b.request("batch", strings.TrimSuffix(beats[0], "}")+`,"commands":[{"verb":"session.keepalive"},{"verb":"session.keepalive","body":`+beats[1]+`}]}`)
+	o = b.request("batch", strings.TrimSuffix(keepalives[0], "}")+`,"commands":[{"verb":"session.keepalive"},{"verb":"session.keepalive","body":`+keepalives[1]+`}]}`)
 	r = o.List("results")
 	if r[0].Code() != "" || r[1].Code() != "BAD_REQUEST" {
 		t.Errorf("%v", r)

@@ -54,12 +54,12 @@ func TestLargeAnswers(t *testing.T) {
 		b.request("batch", fmt.Sprintf(`{%s,"ack":%d,"commands":[%s]}`, holder, round*n+1,
 			acquires(n, round*n+1, func(i int) string { return long(round*n + i) })))
 	}
-	beat := b.request("session.keepalive", `{`+holder+`}`)
-	if holds := len(beat.List("holds")); beat["incomplete"] != true || holds < 1000 || holds >= 3*n {
-		t.Errorf("incomplete %v with %d holds", beat["incomplete"], holds)
+	keepalive := b.request("session.keepalive", `{`+holder+`}`)
+	if holds := len(keepalive.List("holds")); keepalive["incomplete"] != true || holds < 1000 || holds >= 3*n {
+		t.Errorf("incomplete %v with %d holds", keepalive["incomplete"], holds)
 	}
-	if beat := b.request("session.keepalive", `{`+other+`}`); beat["incomplete"] != false {
-		t.Errorf("%.200v", beat)
+	if keepalive := b.request("session.keepalive", `{`+other+`}`); keepalive["incomplete"] != false {
+		t.Errorf("%.200v", keepalive)
 	}
 	// Pages end early, and together show everything once.
 	seen, pages, token := map[string]bool{}, 0, ""

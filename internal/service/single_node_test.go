@@ -35,9 +35,9 @@ func TestJSONRoundTrip(t *testing.T) {
 	if locks := list.List("locks"); len(locks) != 1 || list.Str("next_page_token") != "" {
 		t.Errorf("list: %v", list)
 	}
-	beat := u.OK(base+"session.keepalive", `{`+s+`,"ack":2}`)
-	if holds := beat.List("holds"); len(holds) != 1 || beat.Num(t, "deadline") <= beat.Num(t, "now") || !strings.HasSuffix(beat.Str("safe_for"), "s") {
-		t.Errorf("keepalive: %v", beat)
+	keepalive := u.OK(base+"session.keepalive", `{`+s+`,"ack":2}`)
+	if holds := keepalive.List("holds"); len(holds) != 1 || keepalive.Num(t, "deadline") <= keepalive.Num(t, "now") || !strings.HasSuffix(keepalive.Str("safe_for"), "s") {
+		t.Errorf("keepalive: %v", keepalive)
 	}
 	u.Fails(base+"lock.release.demo", `{`+s+`,"seq":2,"fence":999}`, "NOT_HELD")
 	u.OK(base+"lock.release.demo", `{`+s+`,"seq":3,"fence":`+fence+`}`).Is(t, "state=RELEASED")
@@ -88,10 +88,10 @@ func TestGrantEvent(t *testing.T) {
 	msg := nats.NewMsg(base + "lock.acquire.demo")
 	msg.Data = []byte(`{` + w + `,"seq":1}`)
 	msg.Header["traceparent"] = []string{"00-aa-bb-01"}
-	answer, err := u.Conn.RequestMsg(msg, testenv.Timeout)
+	response, err := u.Conn.RequestMsg(msg, testenv.Timeout)
 	testenv.Must(t, err)
-	if got := u.Parse(answer); got.Str("state") != "QUEUED" || got.Str("position") != "1" || answer.Header.Get("traceparent") != "00-aa-bb-01" {
-		t.Fatalf("waiter: %v %v", got, answer.Header)
+	if got := u.Parse(response); got.Str("state") != "QUEUED" || got.Str("position") != "1" || response.Header.Get("traceparent") != "00-aa-bb-01" {
+		t.Fatalf("waiter: %v %v", got, response.Header)
 	}
 	u.Fails(base+"lock.acquire.demo", `{`+w+`,"seq":2,"wait":"0s"}`, "LOCKED")
 	u.OK(base+"lock.release.demo", `{`+holder+`,"seq":2,"fence":`+fence+`}`)
@@ -362,9 +362,9 @@ func TestATakeIsASessionWithItsLock(t *testing.T) {
 	}
 	msg := nats.NewMsg(base + "lock.take.demo")
 	msg.Data, msg.Header["traceparent"] = []byte(`{"owner":"waiter"}`), []string{"00-aa-bb-01"}
-	answer, err := u.Conn.RequestMsg(msg, testenv.Timeout)
+	response, err := u.Conn.RequestMsg(msg, testenv.Timeout)
 	testenv.Must(t, err)
-	waiter := u.Parse(answer)
+	waiter := u.Parse(response)
 	waiter.Is(t, "state=QUEUED", "position=1")
 	events := u.Events(waiter.Num(t, "session"))
 	u.OK(base+"lock.release.demo", `{`+s+`,"seq":2,"fence":`+got.Str("fence")+`}`)

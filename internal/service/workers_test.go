@@ -18,7 +18,7 @@ func TestWorkers(t *testing.T) {
 		seq++
 		return u.OK(base+verb, fmt.Sprintf(`{%s,"seq":%d%s}`, s, seq, fields))
 	}
-	refuse := func(verb, fields, code string) object {
+	wantError := func(verb, fields, code string) object {
 		t.Helper()
 		seq++
 		return u.Fails(base+verb, fmt.Sprintf(`{%s,"seq":%d%s}`, s, seq, fields), code)
@@ -40,14 +40,14 @@ func TestWorkers(t *testing.T) {
 	if second["worker"] != 1.0 || second.Str("lease") == first.Str("lease") {
 		t.Errorf("%v", second)
 	}
-	refuse("worker.acquire.eu", `,"workers":3`, "LIMIT_MISMATCH")
-	refuse("worker.acquire.eu", ``, "POOL_FULL")
-	refuse("worker.acquire.eu", `,"first_window":"0s"`, "BAD_REQUEST")
-	refuse("worker.acquire.eu", `,"first_window":"11s"`, "BAD_REQUEST")
-	refuse("worker.release.eu", `,"worker":0,"lease":"1","unused_from":"1764102778"`, "BAD_REQUEST") // seconds
+	wantError("worker.acquire.eu", `,"workers":3`, "LIMIT_MISMATCH")
+	wantError("worker.acquire.eu", ``, "POOL_FULL")
+	wantError("worker.acquire.eu", `,"first_window":"0s"`, "BAD_REQUEST")
+	wantError("worker.acquire.eu", `,"first_window":"11s"`, "BAD_REQUEST")
+	wantError("worker.release.eu", `,"worker":0,"lease":"1","unused_from":"1764102778"`, "BAD_REQUEST") // seconds
 	lease := func(o object) string { return fmt.Sprintf(`,"worker":%v,"lease":%q`, o["worker"], o.Str("lease")) }
 	do("worker.extend.eu", lease(first)).Is(t, "ts_hi="+first.Str("ts_hi"), "lease="+first.Str("lease")) // before half of it is over
-	refuse("worker.extend.eu", fmt.Sprintf(`,"worker":0,"lease":%q`, second.Str("lease")), "LEASE_LOST")
+	wantError("worker.extend.eu", fmt.Sprintf(`,"worker":0,"lease":%q`, second.Str("lease")), "LEASE_LOST")
 	pool := u.OK(base+"worker.get.eu", `{}`).Object("pool")
 	slots := pool.List("slots")
 	if pool["leased"] != 2.0 || len(slots) != 2 || slots[0].Str("floor") != first.Str("ts_hi") || slots[0].Str("owner") != "tester" || slots[0].Num(t, "session") != id ||
@@ -55,8 +55,8 @@ func TestWorkers(t *testing.T) {
 		t.Errorf("%v", pool)
 	}
 	do("worker.release.eu", lease(first))
-	refuse("worker.release.eu", lease(first), "LEASE_LOST")
-	refuse("worker.extend.eu", lease(first), "LEASE_LOST")
+	wantError("worker.release.eu", lease(first), "LEASE_LOST")
+	wantError("worker.extend.eu", lease(first), "LEASE_LOST")
 	third := do("worker.acquire.eu", `,"window":"1s"`)
 	if third["worker"] != 0.0 || third.Num(t, "ts_lo") < first.Num(t, "ts_hi") || third.Str("lease") == first.Str("lease") {
 		t.Errorf("the worker that was released: %v after %v", third, first)

@@ -164,10 +164,10 @@ func TestBadBodies(t *testing.T) {
 		{"id.next", `{"count":1.5}`, "JSON body"},
 		{"id.next", `{"seq":5}`, "seq without session"},
 	} {
-		body, says := tc.body, tc.says
+		body, want := tc.body, tc.says
 		_, bad := asCommand(tc.verb, body)
-		if bad == nil || bad.Code != "BAD_REQUEST" || !strings.Contains(bad.Message, says) {
-			t.Errorf("%s %.60q: %v, want BAD_REQUEST with %q", tc.verb, body, bad, says)
+		if bad == nil || bad.Code != "BAD_REQUEST" || !strings.Contains(bad.Message, want) {
+			t.Errorf("%s %.60q: %v, want BAD_REQUEST with %q", tc.verb, body, bad, want)
 			continue
 		}
 		checkError(t, bad)

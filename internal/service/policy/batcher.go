@@ -127,7 +127,7 @@ func (j *Batcher[C]) Close() []C {
 
 // cutEntry removes the calls at the front of q that fit into one entry: at least one, and then as many as both bounds
 // allow.
-func cutEntry[C Call](q []C, b Bounds) (taken, rest []C) {
+func cutEntry[C Call](q []C, b Bounds) (entry, rest []C) {
 	n, commands, bytes := 0, 0, 0
 	for n < len(q) {
 		commands += q[n].NumCommands()

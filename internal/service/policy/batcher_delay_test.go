@@ -75,18 +75,18 @@ func simulate(clients int, commit time.Duration) (mean time.Duration, entries, m
 		began  = make([]time.Duration, clients)
 		served int
 		spent  time.Duration
-		look   func()
+		poll   func()
 		timer  time.Duration // when look is due
 	)
 	under := 0
 	at := func(d time.Duration, do func()) { heap.Push(&list, simEvent{now + d, do}) }
-	look = func() {
+	poll = func() {
 		for {
 			calls, again := j.Next(now, entryDelay)
 			if calls == nil {
 				if again < idle && (timer <= now || now+again < timer) {
 					timer = now + again
-					at(again, look)
+					at(again, poll)
 				}
 				return
 			}
@@ -99,14 +99,14 @@ func simulate(clients int, commit time.Duration) (mean time.Duration, entries, m
 				for _, c := range calls {
 					served++
 					spent += now - began[c.id]
-					at(50*time.Microsecond, func() { began[c.id] = now; j.Put(c, false); look() })
+					at(50*time.Microsecond, func() { began[c.id] = now; j.Put(c, false); poll() })
 				}
-				look()
+				poll()
 			})
 		}
 	}
 	for id := range clients {
-		at(time.Duration(id)*37*time.Microsecond, func() { began[id] = now; j.Put(one{id, 1, 1}, false); look() })
+		at(time.Duration(id)*37*time.Microsecond, func() { began[id] = now; j.Put(one{id, 1, 1}, false); poll() })
 	}
 	for now < time.Second {
 		next := heap.Pop(&list).(simEvent)

@@ -108,8 +108,8 @@ func (r *Readers[C]) Expire(now, timeout time.Duration) (late []C, again time.Du
 func (r *Readers[C]) Len() int { return len(r.calls) }
 
 func (r *Readers[C]) pop(n int) []C {
-	taken := slices.Clone(r.calls[:n])
+	calls := slices.Clone(r.calls[:n])
 	r.calls, r.arrived = slices.Delete(r.calls, 0, n), slices.Delete(r.arrived, 0, n)
 	r.covered = max(r.covered-n, 0)
-	return taken
+	return calls
 }
