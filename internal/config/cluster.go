@@ -71,6 +71,7 @@ func checkMetadata(md map[string]string) error {
 	return nil
 }
 
+// CompactionMode parses the value of --compaction.
 func CompactionMode(name string) (node.CompactionMode, error) {
 	for _, m := range []node.CompactionMode{node.CompactionBackground, node.CompactionForeground, node.CompactionSequential} {
 		if m.String() == name {

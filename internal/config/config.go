@@ -17,7 +17,7 @@ type Peer struct {
 	Address string // host:port
 }
 
-// Config is what `coordd serve` can be told. Complete fills what was left open.
+// Config holds the settings of `coordd serve`. Call Complete before using it.
 type Config struct {
 	Name    string // the member's name; default: that of the member in DataDir, else the host's
 	Cluster string // default: that of the member in DataDir, else DefaultCluster
@@ -91,6 +91,8 @@ type Config struct {
 	Pprof     bool
 	LogLevel  string
 	LogFormat string // text or json
+
+	// Complete sets the following fields.
 
 	AdoptedOnHost       string   // the host's name, where the directory has another member and no name was given
 	Warnings            []string // what the settings may not mean, for the log
@@ -185,6 +187,7 @@ func orDefault[T comparable](v *T, def T) {
 	}
 }
 
+// Peer returns the entry of --peers with the given name, or nil.
 func (c *Config) Peer(name string) *Peer {
 	for i := range c.Peers {
 		if c.Peers[i].Name == name {

@@ -9,7 +9,7 @@ import (
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )
 
-// Error says which setting cannot work.
+// Error reports an invalid setting.
 type Error struct {
 	Setting string // flag name without dashes; "" where several are to blame
 	Err     error
@@ -24,12 +24,14 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// Passes reports whether the same settings may do at a later start without anybody's help: a file is not there yet, or the clock is still behind.
+// Passes reports whether a later start may succeed with the same settings: a file does not exist
+// yet, or the clock is still behind.
 func (e *Error) Passes() bool {
 	f := files.ExplainIn("", e.Err)
 	return f != nil && f.Passes || errors.Is(e.Err, fs.ErrNotExist) || errors.Is(e.Err, credentials.ErrNotYetValid)
 }
 
+// Errorf returns an [Error] for the setting, which is a flag name without dashes.
 func Errorf(setting, format string, args ...any) error {
 	return &Error{Setting: setting, Err: fmt.Errorf(format, args...)}
 }

@@ -13,7 +13,7 @@ import (
 // requiredTokenLength is how short a token of the console's files may be: one that was drawn is longer.
 const requiredTokenLength = 16
 
-// LoadTokens reads the files of tokens: one on each line, behind # nothing counts.
+// LoadTokens reads the token files. A # starts a comment.
 func (c *Config) LoadTokens() (*gateway.Tokens, error) {
 	readers, err := readTokens("console-token-file", c.ConsoleTokenFile)
 	if err != nil {
@@ -62,7 +62,8 @@ func (c *Config) completeAPI() error {
 	return err
 }
 
-// RequiresLogin reports whether NATS asks clients who they are. Then the API needs no certificate beside.
+// RequiresLogin reports whether NATS authenticates clients. The HTTP API then needs no client
+// certificate.
 func (c *Config) RequiresLogin() bool {
 	l := c.NATSLogin
 	l.CAFile = "" // that is about the server

@@ -63,7 +63,8 @@ func CheckNames(name, cluster string) error {
 	return nil
 }
 
-// checkRenamedHost keeps a host that has a new name, and nothing else that says who it is, from beginning an empty member beside the one that it was.
+// checkRenamedHost prevents a renamed host from bootstrapping an empty member next to the directory
+// that it used under its old name.
 func checkRenamedHost(host string) error {
 	if _, err := badgerlog.Identify(host + dataDirSuffix); !errors.Is(err, badgerlog.ErrNoDirectory) {
 		return nil

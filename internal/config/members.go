@@ -59,7 +59,8 @@ func writePart(w interface{ Write([]byte) (int, error) }, s string) {
 	_, _ = w.Write([]byte(s))
 }
 
-// StaticMembers returns the static configuration of a first start, ordered by ID; none for a node that joins.
+// StaticMembers returns the bootstrap members ordered by ID, or nil for a node that joins. self is
+// the address of a node without --peers.
 func StaticMembers(c *Config, self string) []raft.Member {
 	if len(c.Join) > 0 {
 		return nil

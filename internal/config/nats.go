@@ -101,7 +101,7 @@ func (l *NATSLogin) password() string {
 	return strings.TrimRight(string(files.DecodeText(b)), "\r\n")
 }
 
-// Options are those of the connection.
+// Options returns the NATS connection options for this login.
 func (l *NATSLogin) Options() (opts []nats.Option, err error) {
 	switch {
 	case l.User != "":
@@ -145,7 +145,7 @@ func loadCAs(path string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// LoadAccess reads who may use the embedded server; nil: anybody.
+// LoadAccess reads the users of the embedded NATS server. It returns nil without --nats-users.
 func (c *Config) LoadAccess() (*natsserver.Access, error) {
 	if c.NATSUsers == "" {
 		return nil, nil

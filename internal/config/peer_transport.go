@@ -67,7 +67,7 @@ func (c *Config) completePeerHTTP() error {
 	return nil
 }
 
-// rejectUDPSettings refuses settings of datagrams where there are none.
+// rejectUDPSettings rejects UDP settings when another transport is selected.
 func (c *Config) rejectUDPSettings() error {
 	for setting, set := range map[string]bool{"udp-datagram-size": c.UDPDatagramSize != udp.DefaultDatagramSize,
 		"udp-client-backlog": c.UDPClientBacklog != 0, "udp-local": c.UDPLocal != DefaultUDPLocal} {

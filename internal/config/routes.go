@@ -71,7 +71,7 @@ func (c *Config) checkRoutes() error {
 	return nil
 }
 
-// RouteAddress returns where the NATS server of the peer at addr takes routes by convention.
+// RouteAddress returns the default NATS route address of the member with the peer address addr.
 func RouteAddress(addr string) (string, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -105,7 +105,7 @@ func (c *Config) completeSingleNode() {
 	c.NATSClusterListen, c.RoutesOptional = addr, true
 }
 
-// RoutesTo lists where the NATS servers of members at these peer addresses take routes, by convention.
+// RoutesTo returns the [RouteAddress] of each peer address.
 func RoutesTo(addresses []string) (routes []string, err error) {
 	for _, a := range addresses {
 		r, err := RouteAddress(a)

@@ -10,7 +10,7 @@ import (
 const publicAddressAdvice = "give --node-tls-cert, --node-tls-key and --node-tls-ca (`coordd pki` makes the files), listen on 127.0.0.1, or give " +
 	"--insecure if the network is yours alone"
 
-// CheckTLS looks at the certificate as the other members will, before anything is opened.
+// CheckTLS validates the certificate as the other members will.
 func (c *Config) CheckTLS() error {
 	given := c.NodeTLSCert != "" || c.NodeTLSKey != "" || c.NodeTLSCA != ""
 	for _, s := range []struct{ setting, file string }{{"node-tls-cert", c.NodeTLSCert}, {"node-tls-key", c.NodeTLSKey}, {"node-tls-ca", c.NodeTLSCA}} {
@@ -30,7 +30,7 @@ func (c *Config) Credentials() credentials.Config {
 	return credentials.Config{Cert: c.NodeTLSCert, Key: c.NodeTLSKey, Authority: c.NodeTLSCA, Cluster: c.Cluster, Member: c.Name}
 }
 
-// TLSError names the setting of the file that is at fault.
+// TLSError converts an error about a certificate, key or CA file into an [Error] for its flag.
 func TLSError(err error) error {
 	var file *credentials.FileError
 	if !errors.As(err, &file) {
@@ -40,8 +40,10 @@ func TLSError(err error) error {
 		credentials.Authorities: "node-tls-ca"}[file.What], Err: err}
 }
 
-// HasTLS reports whether the node has a certificate, and OnlyTLS whether nobody on another machine is spoken to without.
-func (c *Config) HasTLS() bool  { return c.NodeTLSCert != "" }
+// HasTLS reports whether the node has a certificate.
+func (c *Config) HasTLS() bool { return c.NodeTLSCert != "" }
+
+// OnlyTLS reports whether connections to other machines require TLS.
 func (c *Config) OnlyTLS() bool { return c.HasTLS() && !c.Insecure }
 
 // checkPublic refuses an address that others can reach where they need not say who they are.

@@ -199,7 +199,8 @@ func (d *Daemon) rejectEmptySettings() error {
 	return fmt.Errorf("%s: %w", strings.Join(d.cfg.GivenEmpty, ", "), config.ErrGivenEmpty)
 }
 
-// checkMemberSettings says what a start without --peers and --join comes to. A directory that knows its members needs neither.
+// checkMemberSettings logs warnings about the settings, and rejects empty settings at bootstrap. A
+// directory that lists its members needs neither --peers nor --join.
 func (d *Daemon) checkMemberSettings() error {
 	_, known := d.storedConfig()
 	for _, doubt := range d.cfg.Warnings {

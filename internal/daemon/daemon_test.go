@@ -9,17 +9,12 @@ import (
 	"strings"
 	"testing"
 
-	"go.uber.org/goleak"
-
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-func TestMain(m *testing.M) {
-	// net/http keeps a refused connection for half a second after its server has ended; goleak waits less.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
-}
+func TestMain(m *testing.M) { nodetest.Main(m) }
 
 func TestANodeAloneServesAndStopsWithoutATrace(t *testing.T) {
 	t.Parallel()

@@ -120,5 +120,5 @@ func TestAStreamThatCapturesTheSubjects(t *testing.T) {
 
 // TestTheReadyConfiguration also covers the subjects of followers, and those between nodes.
 func TestTheReadyConfiguration(t *testing.T) {
-	checkReadyConfiguration(t, nodetest.ClusterConfigs(t, 3), deniedPromptly)
+	checkDeployedNATS(t, nodetest.ClusterConfigs(t, 3), deniedPromptly)
 }

@@ -19,9 +19,9 @@ import (
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 )
 
-// readyConfiguration starts a server from deploy/nats, on free ports of the loopback. seeds are the files with the keys that took the
+// startDeployedNATS starts a server from deploy/nats, on free ports of the loopback. seeds are the files with the keys that took the
 // place of those in it: of the nodes, a client, and an operator.
-func readyConfiguration(t *testing.T) (s *server.Server, ca string, seeds []string) {
+func startDeployedNATS(t *testing.T) (s *server.Server, ca string, seeds []string) {
 	t.Helper()
 	files := credentialstest.New(t, "coordd").Files(t, t.TempDir(), "n1")
 	for name, value := range map[string]string{"NATS_SERVER_NAME": "nats-1", "NATS_TLS_CERT": files.Cert, "NATS_TLS_KEY": files.Key, "NATS_TLS_CA": files.Authority} {
@@ -67,7 +67,7 @@ func readyConfiguration(t *testing.T) (s *server.Server, ca string, seeds []stri
 	return nodetest.StartExternalNATS(t, nodetest.FreeAddr(t), *opts), files.Authority, seeds
 }
 
-func keyed(t *testing.T, seed string) nats.Option {
+func withNKey(t *testing.T, seed string) nats.Option {
 	t.Helper()
 	o, err := nats.NkeyOptionFromSeed(seed)
 	if err != nil {
@@ -78,13 +78,13 @@ func keyed(t *testing.T, seed string) nats.Option {
 
 // TestDeployedNATSConfigurationOnOneNode is TestTheReadyConfiguration without peers.
 func TestDeployedNATSConfigurationOnOneNode(t *testing.T) {
-	checkReadyConfiguration(t, []config.Config{nodetest.SingleConfig(t, "n1")}, denied)
+	checkDeployedNATS(t, []config.Config{nodetest.SingleConfig(t, "n1")}, denied)
 }
 
-// checkReadyConfiguration runs nodes and clients against a server with the file of deploy/nats, its
+// checkDeployedNATS runs nodes and clients against a server with the file of deploy/nats, its
 // keys aside. The function sets the environment, so its test cannot be parallel.
-func checkReadyConfiguration(t *testing.T, cfgs []config.Config, denied denialCheck) {
-	outside, ca, seeds := readyConfiguration(t)
+func checkDeployedNATS(t *testing.T, cfgs []config.Config, denied denialCheck) {
+	outside, ca, seeds := startDeployedNATS(t)
 	url := strings.Replace(outside.ClientURL(), "nats://", "tls://", 1)
 	for i := range cfgs {
 		cfgs[i].NATSListen, cfgs[i].NATSExternal = "", url
@@ -93,12 +93,12 @@ func checkReadyConfiguration(t *testing.T, cfgs []config.Config, denied denialCh
 	nodes := nodetest.StartAll(t, cfgs)
 	nodetest.WaitLeader(nodes)
 	trust := nats.RootCAs(ca)
-	a, operator := dialNATS(t, url, trust, keyed(t, seeds[1])), dialNATS(t, url, trust, keyed(t, seeds[2]))
+	a, operator := dialNATS(t, url, trust, withNKey(t, seeds[1])), dialNATS(t, url, trust, withNKey(t, seeds[2]))
 	checkNamespaces(t, a, operator)
 	checkTable(t, outside) // before clients listen to their own
-	useAll(t, connect(t, url, "a", trust, keyed(t, seeds[1])))
+	useAll(t, connect(t, url, "a", trust, withNKey(t, seeds[1])))
 	denied(t, "a lock of b", func() error {
-		_, err := connect(t, url, "b", trust, keyed(t, seeds[1])).TryLock(t.Context(), "x")
+		_, err := connect(t, url, "b", trust, withNKey(t, seeds[1])).TryLock(t.Context(), "x")
 		return err
 	})
 	for _, r := range nodes {

@@ -34,26 +34,27 @@ func (d *Daemon) sessionEvents(ctx context.Context, ns string, session uint64) (
 	return gateway.SessionEvents(found), err
 }
 
-// ConnectAs connects to NATS as somebody who came by HTTP: NATS says who it is and what it may do. Holders of the console's tokens are
-// users of their own at the embedded server, and the node itself at any other.
-func (d *Daemon) ConnectAs(who gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
+// ConnectAs connects to NATS on behalf of an HTTP caller, so that NATS authenticates and authorizes
+// the caller. Console tokens map to dedicated users on the embedded server, and to the node's own
+// login on an external one.
+func (d *Daemon) ConnectAs(caller gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
 	if d.nats != nil {
 		inner := ""
-		switch who.Role {
+		switch caller.Role {
 		case gateway.Reader:
 			inner = natsserver.ReaderUser
 		case gateway.Operator:
 			inner = natsserver.OperatorUser
 		}
-		return d.nats.ConnectAs(who.User, who.Password, inner, opts...)
+		return d.nats.ConnectAs(caller.User, caller.Password, inner, opts...)
 	}
 	login, urls := d.cfg.NATSLogin, d.cfg.NATSExternal
-	if who.Role == gateway.User {
+	if caller.Role == gateway.User {
 		// Without the node's certificate, by which a server may know the node, and without a name and password in the URL, which would
 		// go before the caller's own.
 		login, urls = config.NATSLogin{CAFile: login.CAFile}, natsconn.WithoutUsers(urls)
-		if who.User != "" {
-			login.User, login.Password = who.User, who.Password
+		if caller.User != "" {
+			login.User, login.Password = caller.User, caller.Password
 		}
 	}
 	own, err := login.Options()
@@ -63,7 +64,7 @@ func (d *Daemon) ConnectAs(who gateway.Login, opts ...nats.Option) (*nats.Conn, 
 	return nats.Connect(urls, append(own, opts...)...)
 }
 
-// defaultNamespace is the namespace that a user means who names none.
+// defaultNamespace returns the namespace of a user's requests that name none.
 func (d *Daemon) defaultNamespace(user string) string {
 	if d.nats == nil {
 		return ""

@@ -85,7 +85,7 @@ func (p *tunedPhi) Failed(now time.Duration) bool {
 	return p.Level(now) >= math.Float64frombits(p.threshold.Load())
 }
 
-// handlePeerRequest answers a request of another member.
+// handlePeerRequest handles a request from another member.
 func (d *Daemon) handlePeerRequest(ctx context.Context, from raft.MemberID, body []byte) ([]byte, error) {
 	svc := d.service.Load()
 	if svc == nil {

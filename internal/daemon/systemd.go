@@ -44,7 +44,7 @@ func (d *Daemon) findManager() {
 	d.manager.notifier = by
 }
 
-// notify sends lines to the manager. What it does not get, a later message says again.
+// notify sends lines to the service manager. A later message repeats any that are lost.
 func (d *Daemon) notify(lines ...string) bool {
 	err := d.manager.notifier.Send(lines...)
 	if failed := err != nil; d.manager.unreached.Swap(failed) != failed && failed { // once, not at each try

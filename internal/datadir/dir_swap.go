@@ -20,7 +20,7 @@ const (
 	sidecarFile = "sidecar"
 )
 
-// CheckFinished keeps a node from starting on what a restore or a recovery left half done.
+// CheckFinished returns an error if dir holds an interrupted restore or recovery.
 func CheckFinished(dir string) error {
 	for name, what := range map[string]string{
 		unfinishedRestore: "`coordd snapshot restore` was interrupted: remove the directory and repeat it",

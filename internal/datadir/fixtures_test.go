@@ -126,3 +126,5 @@ func checkIDsAreNew(t *testing.T, d *nodetest.Node) {
 		t.Errorf("the next numbers: %s", ids)
 	}
 }
+
+func TestMain(m *testing.M) { nodetest.Main(m) }

@@ -17,7 +17,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
 
-// NewCluster is what a restore or a recovery made: the first member of a new cluster.
+// NewCluster describes the result of a restore or recovery: the first member of a new cluster.
 type NewCluster struct {
 	DataDir   string `json:"data_dir"`
 	Name      string `json:"name"`

@@ -18,7 +18,8 @@ import (
 // probeTimeout bounds a look at other members: each of them has this long to answer.
 const probeTimeout = 2 * time.Second
 
-// reachableMembers returns which of some members answer at their addresses, in their order. It is for advice: who answers has not proved who it is.
+// reachableMembers returns the members that respond at their addresses, in the given order. The
+// result is only advisory, because the probe does not authenticate them.
 func reachableMembers(ctx context.Context, cluster raft.ClusterID, members []raft.Member) (out []raft.Member) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -43,7 +44,7 @@ func reachableMembers(ctx context.Context, cluster raft.ClusterID, members []raf
 	return out
 }
 
-// MajorityReachableError says that nothing was recovered, because the cluster can go on without that.
+// MajorityReachableError reports that Recover did nothing, because the cluster still has a quorum.
 type MajorityReachableError struct {
 	Name      string   // of the member whose directory it is
 	Reachable []string // the names of the others
@@ -54,7 +55,7 @@ func (e *MajorityReachableError) Error() string {
 		"and start it with an empty directory and --join", strings.Join(e.Reachable, " and "), e.Name, e.Name)
 }
 
-// rejectIfMajorityReachable refuses to make another cluster of one member's data while a majority of the old one answers without it.
+// rejectIfMajorityReachable rejects a recovery while the other members can form a quorum.
 func rejectIfMajorityReachable(ctx context.Context, c *raft.Configuration, self *raft.Member) error {
 	var others []raft.Member
 	voters := c.Voters()
@@ -69,8 +70,8 @@ func rejectIfMajorityReachable(ctx context.Context, c *raft.Configuration, self 
 	return nil
 }
 
-// ExplainOpenError has the refusal of a damaged directory say what the others can do without it, as far as the settings say who they are, and that
-// of another member's directory where that one is.
+// ExplainOpenError probes the members in --peers and adapts the advice in an error of
+// badgerlog.Open, for a damaged directory or one that belongs to another member.
 func ExplainOpenError(ctx context.Context, cfg *config.Config, err error) error {
 	var refused *badgerlog.RefusedError
 	if !errors.As(err, &refused) || len(cfg.Peers) < 2 {
@@ -102,8 +103,8 @@ func ExplainOpenError(ctx context.Context, cfg *config.Config, err error) error 
 	return &explained
 }
 
-// explainForeignDir has the refusal of another member's directory say so where --peers has that member on another machine. [Who was told to take
-// its name, on machines made of one image or with two disks exchanged, ran one member twice.]
+// explainForeignDir reports where --peers lists the directory's owner. Advising the operator to
+// adopt the owner's name would run one member twice after cloning a machine or swapping disks.
 func explainForeignDir(ctx context.Context, cfg *config.Config, refused *badgerlog.RefusedError) error {
 	owner, err := badgerlog.Identify(cfg.DataDir)
 	other := cfg.Peer(owner.MemberName)

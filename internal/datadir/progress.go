@@ -4,8 +4,8 @@ import (
 	"io"
 )
 
-// Progress is told how far long work is: what is done now, and bytes of about how many.
-type Progress func(doing string, done, of int64)
+// Progress receives the current phase of a long operation and its approximate progress in bytes.
+type Progress func(phase string, done, total int64)
 
 // counter tells a Progress of bytes that go by.
 type counter struct {

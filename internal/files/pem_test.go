@@ -16,8 +16,8 @@ import (
 	"unicode/utf16"
 )
 
-// made returns the certificate and the key of somebody new, as texts.
-func made(t *testing.T, name string) (cert, key []byte) {
+// newPair returns the certificate and the key of somebody new, as texts.
+func newPair(t *testing.T, name string) (cert, key []byte) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -37,8 +37,8 @@ func made(t *testing.T, name string) (cert, key []byte) {
 
 func join(parts ...[]byte) []byte { return bytes.Join(parts, nil) }
 
-// wide writes a text as Windows does that calls UTF-16 "Unicode".
-func wide(text []byte) []byte {
+// toUTF16 writes a text as Windows does that calls UTF-16 "Unicode".
+func toUTF16(text []byte) []byte {
 	out := []byte{0xFF, 0xFE}
 	for _, u := range utf16.Encode([]rune(string(text))) {
 		out = append(out, byte(u), byte(u>>8))
@@ -49,8 +49,8 @@ func wide(text []byte) []byte {
 // TestCertificatesAsTheyAreSaved gives two authorities in one file in each way that editors, other systems and cat leave them.
 func TestCertificatesAsTheyAreSaved(t *testing.T) {
 	t.Parallel()
-	a, aKey := made(t, "a")
-	b, _ := made(t, "b")
+	a, aKey := newPair(t, "a")
+	b, _ := newPair(t, "b")
 	mark := []byte("\uFEFF")
 	for name, text := range map[string][]byte{
 		"as they are":              join(a, b),
@@ -60,10 +60,10 @@ func TestCertificatesAsTheyAreSaved(t *testing.T) {
 		"lines of Windows":         bytes.ReplaceAll(join(a, b), []byte("\n"), []byte("\r\n")),
 		"lines of an old Mac":      bytes.ReplaceAll(join(a, b), []byte("\n"), []byte("\r")),
 		"moved to the right":       bytes.ReplaceAll(join([]byte("\n"), a, b), []byte("\n"), []byte("\n    ")),
-		"UTF-16":                   wide(join(a, b)),
+		"UTF-16":                   toUTF16(join(a, b)),
 		"a key between them":       join(a, aKey, b),
-		"UTF-16 behind UTF-8":      join(a, wide(b)),
-		"UTF-8 behind UTF-16":      join(wide(a), b),
+		"UTF-16 behind UTF-8":      join(a, toUTF16(b)),
+		"UTF-8 behind UTF-16":      join(toUTF16(a), b),
 		"the end of a file of DOS": join(a, b, []byte{0x1A}),
 		"a comment and a name":     join([]byte("# -----BEGIN CERTIFICATE-----\n# MII\n"), a, []byte("\nB\xFCro, Root CA 2\n================\n"), b),
 		"in other letters":         bytes.ReplaceAll(join(a, b), []byte(" CERTIFICATE"), []byte(" Certificate")),
@@ -82,8 +82,8 @@ func TestCertificatesAsTheyAreSaved(t *testing.T) {
 
 func TestWhatCannotBeReadIsNamed(t *testing.T) {
 	t.Parallel()
-	a, key := made(t, "a")
-	b, other := made(t, "b")
+	a, key := newPair(t, "a")
+	b, other := newPair(t, "b")
 	damaged := bytes.Replace(b, []byte("MII"), []byte("M!I"), 1)
 	block := func(kind string) []byte { return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: []byte("any")}) }
 	der, _ := pem.Decode(a)
@@ -104,7 +104,7 @@ func TestWhatCannotBeReadIsNamed(t *testing.T) {
 		{"alone, and a dash is lost", a[1:], "line 1 of it belongs"},
 		{"the first has lost a dash", join(a[1:], b), "line 1 of it belongs"},
 		{"binary behind text", join(a, der.Bytes), "line " + second + " of it is no text"},
-		{"binary behind UTF-16", join(wide(a), der.Bytes), "of it is no text"},
+		{"binary behind UTF-16", join(toUTF16(a), der.Bytes), "of it is no text"},
 		{"no certificate in it", block("CERTIFICATE"), "certificate 1 of the file is damaged"},
 		{"binary", der.Bytes, "it is in binary format"},
 		{"OpenSSL's own", join(a, block("TRUSTED CERTIFICATE")), "`openssl x509 -in FILE`"},

@@ -24,7 +24,7 @@ users:
 
 const (
 	readerToken, operatorToken = "reader-token-0123456789", "operator-token-0123456789"
-	friend                     = "https://ops.example.org"
+	allowedOrigin              = "https://ops.example.org"
 )
 
 func login(user string) []string { return basic(user, "password-of-"+user) }
@@ -63,7 +63,7 @@ func withUsers(t *testing.T, cfg config.Config) config.Config {
 	t.Helper()
 	cfg.NATSUsers = nodetest.UsersFile(t, apiUsers)
 	cfg.ConsoleTokenFile, cfg.ConsoleOperatorTokenFile = tokenFile(t, "# of the console\n"+readerToken+"\n"), tokenFile(t, operatorToken)
-	cfg.HTTPOrigins, cfg.LogLevel = []string{friend}, "trace"
+	cfg.HTTPOrigins, cfg.LogLevel = []string{allowedOrigin}, "trace"
 	return cfg
 }
 
@@ -71,11 +71,11 @@ func withUsers(t *testing.T, cfg config.Config) config.Config {
 type need int
 
 const (
-	nothing   need = iota // anybody may ask
-	reading               // of a namespace
-	changing              // something in a namespace
-	looking               // at the nodes
-	operating             // the cluster
+	nothing    need = iota // anybody may ask
+	reading                // of a namespace
+	changing               // something in a namespace
+	inspecting             // at the nodes
+	operating              // the cluster
 )
 
 // apiRoutes says of each route what it needs, and with what it can be asked.
@@ -111,14 +111,14 @@ var apiRoutes = map[string]struct {
 	"GET /sessions/{session}/events":  {changing, ""}, // for who works with it
 	"POST /sessions/{session}/resume": {changing, ""}, "POST /batch": {changing, ""},
 
-	"GET /status": {looking, ""}, "GET /activity": {looking, ""}, "GET /nodes/{name}/status": {looking, ""}, "GET /members": {looking, ""},
-	"GET /members/state": {looking, ""}, "GET /members/events": {looking, ""},
+	"GET /status": {inspecting, ""}, "GET /activity": {inspecting, ""}, "GET /nodes/{name}/status": {inspecting, ""}, "GET /members": {inspecting, ""},
+	"GET /members/state": {inspecting, ""}, "GET /members/events": {inspecting, ""},
 	"POST /members": {operating, "name=n2"}, "DELETE /members/{name}": {operating, ""}, "POST /members/{name}/replace": {operating, ""}, "POST /members/{name}/promote": {operating, ""},
 	"POST /members/{name}/standby": {operating, ""}, "POST /leader/transfer": {operating, "to=nobody"}, "POST /clock/accept": {operating, ""}, "GET /snapshot": {operating, ""},
 }
 
-// fillIn makes a request of a route: about a name that there is, or another one.
-func fillIn(t *testing.T, route, name string) (what string, of need) {
+// expandRoute makes a request of a route: about a name that there is, or another one.
+func expandRoute(t *testing.T, route, name string) (what string, of need) {
 	t.Helper()
 	pattern := strings.Replace(route, " "+gateway.Base, " ", 1)
 	r, ok := apiRoutes[pattern]
@@ -156,7 +156,7 @@ func TestWhoMayAskWhat(t *testing.T) {
 		"another page":          {append(login("a"), "Origin", "https://evil.example"), [5]int{refused, refused, refused, refused, refused}},
 		"a page without origin": {append(login("a"), "Origin", "null"), [5]int{refused, refused, refused, refused, refused}},
 		"a page's picture":      {append(login("a"), "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Mode", "no-cors"), [5]int{refused, refused, refused, refused, refused}},
-		"its user on a page":    {append(login("a"), "Origin", friend), [5]int{ok, ok, ok, refused, refused}},
+		"its user on a page":    {append(login("a"), "Origin", allowedOrigin), [5]int{ok, ok, ok, refused, refused}},
 		"a wrong password":      {basic("a", "password-of-b"), [5]int{ok, unknown, unknown, unknown, unknown}},
 		"a wrong token":         {bearer("nobody's-token-0123456789"), [5]int{unknown, unknown, unknown, unknown, unknown}},
 	} {
@@ -167,10 +167,10 @@ func TestWhoMayAskWhat(t *testing.T) {
 				if strings.HasPrefix(who, "a wrong") {
 					c.From = fmt.Sprintf("127.0.1.%d", i+1) // each is allowed some tries
 				}
-				what, of := fillIn(t, route, "there-locks")
+				what, of := expandRoute(t, route, "there-locks")
 				if v.want[of] == ok {
 					if of != reading { // not what others ask about
-						what, _ = fillIn(t, route, "spare")
+						what, _ = expandRoute(t, route, "spare")
 					}
 					what = strings.Replace(what, "/nodes/spare/", "/nodes/n1/", 1) // an unknown node costs a timeout
 					var got nodetest.Response
@@ -190,7 +190,7 @@ func TestWhoMayAskWhat(t *testing.T) {
 					t.Errorf("%s tells what is there: %v", what, got)
 				}
 				// What there is not is refused in the same words.
-				other, _ := fillIn(t, route, "missing")
+				other, _ := expandRoute(t, route, "missing")
 				if strings.HasPrefix(route, "GET ") && strings.Contains(what, "there-") {
 					missing := c.Do(other)
 					if missing.Status != got.Status || strings.ReplaceAll(missing.Body, "missing", "there-"+kind) != got.Body {

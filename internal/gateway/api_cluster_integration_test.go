@@ -222,7 +222,7 @@ func TestSlowRequests(t *testing.T) {
 func TestThousandsWait(t *testing.T) {
 	const waits, quick = 2000, 2 * time.Second
 	withWaits(t, waits, func(r *nodetest.Node) {
-		for _, path := range pagesBesideWaits {
+		for _, path := range pagesDuringWaits {
 			testenv.Must(t, testenv.Poll(fmt.Sprintf("a quick %s beside %d waits", path, waits), func() error {
 				start := time.Now()
 				code, body := r.Get(path)

@@ -18,13 +18,6 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-func readyNode(t *testing.T) *nodetest.Node {
-	t.Helper()
-	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
-	r.WaitReady()
-	return r
-}
-
 // Values that recur must not be taken for retries.
 func TestEveryProclaimIsVisible(t *testing.T) {
 	t.Parallel()

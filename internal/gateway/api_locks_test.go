@@ -17,40 +17,9 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-const tokenHeader, keyHeader = "Coordd-Token", "Idempotency-Key"
-
-// acquire takes a lock that is free.
-func acquire(t *testing.T, r *nodetest.Node, what string, header ...string) (token string) {
-	t.Helper()
-	a := r.As().Retry("POST "+what, "", header...).Want(t, "take "+what, 200, "")
-	if a.Text("token") == "" || a.Text("fence") == "" || a.Text("expires_in") == "" {
-		t.Errorf("take %s: %v", what, a)
-	}
-	return a.Text("token")
-}
-
-// waitQueued waits until so many wait for a lock.
-func waitQueued(r *nodetest.Node, name string, n int) {
-	r.T.Helper()
-	testenv.Eventually(r.T, fmt.Sprint(n, " in the queue of ", name), func() bool {
-		lock, _ := r.Do("GET /locks/" + name).Fields["lock"].(map[string]any)
-		queue, _ := lock["queue"].([]any)
-		return len(queue) == n
-	})
-}
-
-// waitFree waits until nobody has a lock.
-func waitFree(r *nodetest.Node, name string) {
-	r.T.Helper()
-	testenv.Eventually(r.T, name+" to be free", func() bool {
-		lock, _ := r.Do("GET /locks/" + name).Fields["lock"].(map[string]any)
-		return lock["state"] == "FREE"
-	})
-}
-
 // lockScenarios are independent of each other. Each spreads its requests over three nodes.
 var lockScenarios = map[string]func(*testing.T, []*nodetest.Node){
-	"any node": anyNode, "order": inOrder, "gone": goneWhileWaiting, "repeated": sameKey, "repeated wait": sameKeyWaits,
+	"any node": anyNode, "order": inOrder, "gone": disconnectWhileWaiting, "repeated": sameKey, "repeated wait": sameKeyWaits,
 	"repeated afterwards": sameKeyAfterwards, "only the TTL": onlyTheTTL,
 }
 
@@ -127,8 +96,8 @@ func inOrder(t *testing.T, nodes []*nodetest.Node) {
 	}
 }
 
-// goneWhileWaiting leaves the queue, and leaves no hold where it was next.
-func goneWhileWaiting(t *testing.T, nodes []*nodetest.Node) {
+// disconnectWhileWaiting leaves the queue, and leaves no hold where it was next.
+func disconnectWhileWaiting(t *testing.T, nodes []*nodetest.Node) {
 	for i := range 12 {
 		r := nodes[i%len(nodes)]
 		token := acquire(t, r, "/locks/gone?ttl=1h")

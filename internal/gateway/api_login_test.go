@@ -2,8 +2,6 @@ package gateway_test
 
 import (
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"slices"
 	"strings"
@@ -81,19 +79,19 @@ func TestFriendlyPages(t *testing.T) {
 	r := nodetest.Start(t, withUsers(t, nodetest.SingleConfig(t, "n1")))
 	nodetest.WaitLeader([]*nodetest.Node{r})
 	ask := []string{"Access-Control-Request-Method", "POST", "Access-Control-Request-Headers", "authorization,coordd-token"}
-	a := r.Do("OPTIONS /locks/x", append(ask, "Origin", friend)...)
-	if h := a.Header; a.Status != 204 || h.Get("Access-Control-Allow-Origin") != friend || !strings.Contains(h.Get("Access-Control-Allow-Methods"), "POST") ||
+	a := r.Do("OPTIONS /locks/x", append(ask, "Origin", allowedOrigin)...)
+	if h := a.Header; a.Status != 204 || h.Get("Access-Control-Allow-Origin") != allowedOrigin || !strings.Contains(h.Get("Access-Control-Allow-Methods"), "POST") ||
 		!strings.Contains(h.Get("Access-Control-Allow-Headers"), "Authorization") || !strings.Contains(h.Get("Access-Control-Allow-Headers"), tokenHeader) || !slices.Contains(h.Values("Vary"), "Origin") {
 		t.Errorf("asked before: %v %v", a, h)
 	}
-	for _, other := range []string{"https://evil.example", "null", friend + ".evil.example", "http://ops.example.org"} {
+	for _, other := range []string{"https://evil.example", "null", allowedOrigin + ".evil.example", "http://ops.example.org"} {
 		if a := r.Do("OPTIONS /locks/x", append(ask, "Origin", other)...).Want(t, other, 403, "DENIED"); a.Header.Get("Access-Control-Allow-Origin") != "" {
 			t.Errorf("%s: %v", other, a.Header)
 		}
 	}
 	// What is refused can be read by the page too, and the browser asks nobody for a password.
-	a = r.Do("GET /locks/x?namespace=a", "Origin", friend, "Sec-Fetch-Mode", "cors", "Sec-Fetch-Site", "cross-site").Want(t, "without a login", 401, "DENIED")
-	if a.Header.Get("Access-Control-Allow-Origin") != friend || a.Header.Get("WWW-Authenticate") != "" {
+	a = r.Do("GET /locks/x?namespace=a", "Origin", allowedOrigin, "Sec-Fetch-Mode", "cors", "Sec-Fetch-Site", "cross-site").Want(t, "without a login", 401, "DENIED")
+	if a.Header.Get("Access-Control-Allow-Origin") != allowedOrigin || a.Header.Get("WWW-Authenticate") != "" {
 		t.Errorf("refused: %v", a.Header)
 	}
 	if a := r.Do("GET /locks/x?namespace=a"); !strings.HasPrefix(a.Header.Get("WWW-Authenticate"), "Basic ") {
@@ -216,23 +214,4 @@ func TestAPIOnAnOutsideNATS(t *testing.T) {
 	const force = "POST /locks/x/force-release?namespace=a&reason=test&now=true&fence="
 	reader.Do(force+fence).Want(t, "a forced release by a reader", 403, "DENIED")
 	operator.Do(force+fence).Want(t, "a forced release by an operator", 200, "")
-}
-
-// basic and bearer are Authorization headers.
-func basic(user, password string) []string {
-	req := http.Request{Header: http.Header{}}
-	req.SetBasicAuth(user, password)
-	return []string{"Authorization", req.Header.Get("Authorization")}
-}
-
-func bearer(token string) []string { return []string{"Authorization", "Bearer " + token} }
-
-// wantGatewayStatus asks a gateway that no server is around of.
-func wantGatewayStatus(t *testing.T, g *gateway.Gateway, method, path string, status int) {
-	t.Helper()
-	w := httptest.NewRecorder()
-	g.ServeHTTP(w, httptest.NewRequest(method, gateway.Base+path, nil))
-	if w.Code != status {
-		t.Errorf("%s %s: %d %s", method, path, w.Code, w.Body)
-	}
 }

@@ -29,8 +29,8 @@ func withTenants(t *testing.T, cfg config.Config) config.Config {
 	return cfg
 }
 
-// behind returns a caller at an address that several tenants share.
-func behind(r *nodetest.Node, proxy string, header []string) nodetest.Caller {
+// viaProxy returns a caller at an address that several tenants share.
+func viaProxy(r *nodetest.Node, proxy string, header []string) nodetest.Caller {
 	return nodetest.Caller{Node: r, Header: header, From: proxy}
 }
 
@@ -38,9 +38,9 @@ func behind(r *nodetest.Node, proxy string, header []string) nodetest.Caller {
 func block(t *testing.T, r *nodetest.Node, proxy string, wrong func(guess string) []string) {
 	t.Helper()
 	for i := range 10 {
-		behind(r, proxy, wrong(fmt.Sprint("guess-", i))).Do("GET /locks").Want(t, "a guess", 401, "DENIED")
+		viaProxy(r, proxy, wrong(fmt.Sprint("guess-", i))).Do("GET /locks").Want(t, "a guess", 401, "DENIED")
 	}
-	behind(r, proxy, wrong("guess")).Do("GET /locks").Want(t, "a guess beyond the limit", 429, "BUSY")
+	viaProxy(r, proxy, wrong("guess")).Do("GET /locks").Want(t, "a guess beyond the limit", 429, "BUSY")
 }
 
 func guessing(user string) func(string) []string {
@@ -88,7 +88,7 @@ func TestHoldersRenewAtABlockedAddress(t *testing.T) {
 	for i, wrong := range guesses {
 		proxy, lock := fmt.Sprint("127.0.0.", i+2), fmt.Sprint(" /locks/x", i)
 		block(t, r, proxy, wrong)
-		holder := behind(r, proxy, login("a"))
+		holder := viaProxy(r, proxy, login("a"))
 		holder.Retry("PUT"+lock, "", tokenHeader, tokens[i]).Want(t, "the renewal", 200, "")
 		holder.Do("GET /locks").Want(t, "the same login without a session", 429, "BUSY")
 		holder.Do("DELETE"+lock, tokenHeader, tokens[i]).Want(t, "the release", 200, "")
@@ -113,8 +113,8 @@ func TestHolderRenewsAtABlockedAddressOnExternalNATS(t *testing.T) {
 	const proxy, renew = "127.0.0.2", "PUT /locks/x?namespace=a"
 	token := holdAs(t, r, "a", "x")
 	block(t, r, proxy, guessing("b"))
-	behind(r, proxy, login("b")).Do(renew, tokenHeader, token).Want(t, "a user of another namespace", 429, "BUSY")
-	behind(r, proxy, login("a")).Do(renew, tokenHeader, token).Want(t, "the holder", 200, "")
+	viaProxy(r, proxy, login("b")).Do(renew, tokenHeader, token).Want(t, "a user of another namespace", 429, "BUSY")
+	viaProxy(r, proxy, login("a")).Do(renew, tokenHeader, token).Want(t, "the holder", 200, "")
 }
 
 // At a blocked address, each of these requests has a right password, and gets the response that a
@@ -132,14 +132,14 @@ func TestHoldTokenDoesNotRevealPasswords(t *testing.T) {
 	session := r.Do("POST /sessions?ttl=1h", login("a")...).Text("session")
 	proxy, addresses := "", 1
 	renew := func(header []string, i int) nodetest.Response {
-		return behind(r, proxy, header).Do(fmt.Sprint("PUT /locks/x", i, "?namespace=a"), tokenHeader, ofA[i])
+		return viaProxy(r, proxy, header).Do(fmt.Sprint("PUT /locks/x", i, "?namespace=a"), tokenHeader, ofA[i])
 	}
 	var wrong nodetest.Response
 	newProxy := func() {
 		addresses++
 		proxy = fmt.Sprint("127.0.0.", addresses)
 		block(t, r, proxy, guessing("a2"))
-		wrong = behind(r, proxy, basic("a2", "wrong")).Do("GET /locks")
+		wrong = viaProxy(r, proxy, basic("a2", "wrong")).Do("GET /locks")
 	}
 	hidden := func(what string, a nodetest.Response) {
 		t.Helper()
@@ -149,7 +149,7 @@ func TestHoldTokenDoesNotRevealPasswords(t *testing.T) {
 	}
 
 	newProxy()
-	a2 := behind(r, proxy, login("a2"))
+	a2 := viaProxy(r, proxy, login("a2"))
 	hidden("no token", a2.Do("PUT /locks/x0"))
 	hidden("a malformed token", a2.Do("PUT /locks/x0", tokenHeader, "nonsense"))
 	hidden("a released token", a2.Do("PUT /locks/gone", tokenHeader, released))
@@ -157,7 +157,7 @@ func TestHoldTokenDoesNotRevealPasswords(t *testing.T) {
 	hidden("a session that never existed", a2.Do("PUT /sessions/999999?secret=AAAAAAAAAAAAAAAAAAAAAAAA"))
 	hidden("a token of another namespace", a2.Do("PUT /locks/x0?namespace=a", tokenHeader, ofB))
 	hidden("a user of another namespace", a2.Do("PUT /locks/x0?namespace=b", tokenHeader, ofB))
-	hidden("an operator", behind(r, proxy, login("ops")).Do("PUT /locks/x0?namespace=b", tokenHeader, ofB))
+	hidden("an operator", viaProxy(r, proxy, login("ops")).Do("PUT /locks/x0?namespace=b", tokenHeader, ofB))
 	hidden("a reader", renew(login("ro"), 0))
 	renew(login("a"), 1).Want(t, "the holder, after another namespace's guesses", 200, "")
 
@@ -174,7 +174,7 @@ func TestHoldTokenDoesNotRevealPasswords(t *testing.T) {
 		wg.Go(func() { hidden("concurrent guesses", renew(basic("a", fmt.Sprint("again-", i)), i)) })
 	}
 	wg.Wait()
-	behind(r, proxy, login("b")).Do("PUT /locks/x0", tokenHeader, ofB).Want(t, "a holder of another namespace", 200, "")
+	viaProxy(r, proxy, login("b")).Do("PUT /locks/x0", tokenHeader, ofB).Want(t, "a holder of another namespace", 200, "")
 }
 
 func TestTrustedProxySeparatesLoginLimits(t *testing.T) {
@@ -185,7 +185,7 @@ func TestTrustedProxySeparatesLoginLimits(t *testing.T) {
 	nodetest.WaitLeader([]*nodetest.Node{r})
 	for proxy, want := range map[string]int{"127.0.0.2": 200, "127.0.0.3": 429} {
 		block(t, r, proxy, func(guess string) []string { return append(basic("b", guess), "X-Forwarded-For", "192.0.2.1") })
-		if a := behind(r, proxy, login("a")).Do("GET /locks", "X-Forwarded-For", "192.0.2.2"); a.Status != want {
+		if a := viaProxy(r, proxy, login("a")).Do("GET /locks", "X-Forwarded-For", "192.0.2.2"); a.Status != want {
 			t.Errorf("another client behind %s: %v, want %d", proxy, a, want)
 		}
 	}
@@ -200,7 +200,7 @@ func TestPollingExhaustsOnlyItsOwnShare(t *testing.T) {
 	r.WaitReady()
 	const proxy = "127.0.0.2"
 	token := holdAs(t, r, "a", "x")
-	a := behind(r, proxy, login("a"))
+	a := viaProxy(r, proxy, login("a"))
 	a.Do("GET /locks/x").Want(t, "the first poll", 200, "")
 	ctx, cancel := context.WithCancel(t.Context())
 	polled := make(chan nodetest.Response, 1)
@@ -212,8 +212,8 @@ func TestPollingExhaustsOnlyItsOwnShare(t *testing.T) {
 		_, metrics := r.Get("/metrics")
 		return regexp.MustCompile(`quota\w*\{kind="client"\} [1-9]`).MatchString(metrics)
 	})
-	behind(r, "127.0.0.3", login("a")).Do("GET /locks/x").Want(t, "another address", 200, "")
-	behind(r, proxy, login("a2")).Do("POST /locks/y").Want(t, "another login", 200, "")
+	viaProxy(r, "127.0.0.3", login("a")).Do("GET /locks/x").Want(t, "another address", 200, "")
+	viaProxy(r, proxy, login("a2")).Do("POST /locks/y").Want(t, "another login", 200, "")
 	a.Do("PUT /locks/x", tokenHeader, token).Want(t, "a renewal with the poller's login and address", 200, "")
 	a.Do("DELETE /locks/x", tokenHeader, token).Want(t, "a release with the poller's login and address", 200, "")
 	if cancel(); (<-polled).Status == 200 {

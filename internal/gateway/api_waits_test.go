@@ -19,14 +19,14 @@ import (
 func TestPendingWaitsEndWhenNodeStops(t *testing.T) {
 	t.Parallel()
 	withWaits(t, 20, func(r *nodetest.Node) {
-		for _, path := range pagesBesideWaits {
+		for _, path := range pagesDuringWaits {
 			r.ExpectPage(path, 200)
 		}
 	})
 }
 
-// pagesBesideWaits must stay available however many requests wait.
-var pagesBesideWaits = []string{"/livez", "/readyz", "/metrics", "/api/v1/locks/busy", "/api/v1/stale/locks"}
+// pagesDuringWaits must stay available however many requests wait.
+var pagesDuringWaits = []string{"/livez", "/readyz", "/metrics", "/api/v1/locks/busy", "/api/v1/stale/locks"}
 
 // withWaits calls during while requests wait for a lock at one node. It then requires that a release
 // grants one of them, and that stopping the node ends the others: with 503, or with 504 if the leader is

@@ -12,8 +12,8 @@ import (
 	"github.com/nats-io/nkeys"
 )
 
-// saved returns a text as different editors write it.
-func saved(text []byte) map[string]string {
+// encodings returns a text as different editors write it.
+func encodings(text []byte) map[string]string {
 	wide := "\xFF\xFE"
 	for _, u := range utf16.Encode([]rune(string(text))) {
 		wide += string([]byte{byte(u), byte(u >> 8)})
@@ -55,13 +55,13 @@ func TestFilesAsTheyAreSaved(t *testing.T) {
 			t.Errorf("%s: it proves somebody else, or nobody: %v", how, err)
 		}
 	}
-	for how, text := range saved(creds) {
+	for how, text := range encodings(creds) {
 		try("credentials "+how, text, Credentials, func(o *nats.Options) bool {
 			got, err := o.UserJWT()
 			return err == nil && got == token
 		})
 	}
-	for how, text := range saved(append(seed, '\n')) {
+	for how, text := range encodings(append(seed, '\n')) {
 		try("seed "+how, text, NKey, func(o *nats.Options) bool { return o.Nkey == public })
 	}
 }

@@ -36,7 +36,7 @@ const (
 	Denied                // it refuses the credentials
 )
 
-// permanent reports whether a moment later it is the same.
+// permanent reports whether an immediate retry would fail in the same way.
 func (k Kind) permanent() bool { return k >= Unusable || k == Unknown || k == NotNATS }
 
 // Fault is why a server can't be used.
@@ -78,7 +78,7 @@ func kindOf(err error) Kind {
 	return Unusable
 }
 
-// diagnose is the fault of a server of which an error tells, with a look at those that say nothing.
+// diagnose classifies the error of one server, and probes the server if the error is a timeout.
 func diagnose(ctx context.Context, server string, err error) Fault {
 	f := Fault{server, kindOf(err), err}
 	if f.Kind != Silent {
@@ -105,8 +105,8 @@ func diagnose(ctx context.Context, server string, err error) Fault {
 	return f
 }
 
-// readGreeting returns the beginning of what is said to whoever connects, or, if that is nothing, to who asks for a page; nothing if that
-// takes too long.
+// readGreeting returns the first bytes that a server sends after the connection or, failing that,
+// after an HTTP request. It returns nil on timeout.
 func readGreeting(ctx context.Context, host string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -20,8 +20,8 @@ import (
 
 const info = "INFO {\"server_name\":\"x\",\"max_payload\":1048576}\r\n"
 
-// greets says what a NATS server does, and then answers what a client says first.
-func greets(answer string) func(net.Conn) {
+// respondWith says what a NATS server does, and then answers what a client says first.
+func respondWith(answer string) func(net.Conn) {
 	return func(conn net.Conn) {
 		_, _ = io.WriteString(conn, info)
 		for lines := bufio.NewScanner(conn); lines.Scan(); {
@@ -44,12 +44,12 @@ func TestEachServerIsToldOf(t *testing.T) {
 		final bool // with one that is down
 		err   error
 	}{
-		"credentials": {server(t, greets("-ERR 'Authorization Violation'\r\n")), Denied, true, nats.ErrAuthorization},
+		"credentials": {server(t, respondWith("-ERR 'Authorization Violation'\r\n")), Denied, true, nats.ErrAuthorization},
 		"another":     {server(t, func(c net.Conn) { _, _ = io.WriteString(c, "SSH-2.0-x\r\n"); hangs(c) }), NotNATS, false, nil},
 		"a page":      {strings.Replace(page.URL, "http", "nats", 1), NotNATS, false, nil},
 		"silence":     {server(t, hangs), Silent, false, nil},
-		"no answer":   {server(t, greets("")), Busy, false, nil},
-		"full":        {server(t, greets("-ERR 'maximum connections exceeded'\r\n")), Busy, false, nil},
+		"no answer":   {server(t, respondWith("")), Busy, false, nil},
+		"full":        {server(t, respondWith("-ERR 'maximum connections exceeded'\r\n")), Busy, false, nil},
 		"a proxy":     {server(t, func(net.Conn) {}), Closed, false, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -79,7 +79,7 @@ func TestEachServerIsToldOf(t *testing.T) {
 
 func TestOneThatCanBeUsedIsEnough(t *testing.T) {
 	t.Parallel()
-	urls := []string{server(t, greets("-ERR 'Authorization Violation'\r\n")), server(t, greets("PONG\r\n"))}
+	urls := []string{server(t, respondWith("-ERR 'Authorization Violation'\r\n")), server(t, respondWith("PONG\r\n"))}
 	j := Diagnoser{URLs: urls}
 	if why := j.Final(t.Context(), nats.ErrAuthorization); why != nil {
 		t.Errorf("no other try: %v", why)

@@ -10,7 +10,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// ClusterConfigs are the settings of a static start of n members.
+// ClusterConfigs returns the settings that bootstrap a cluster of n members.
 func ClusterConfigs(t *testing.T, n int) (cfgs []config.Config) {
 	t.Helper()
 	var peers []string
@@ -61,6 +61,7 @@ func MakeLeader(r *Node) *Node {
 	return r
 }
 
+// Without returns rs without the node out.
 func Without(rs []*Node, out *Node) (left []*Node) {
 	for _, r := range rs {
 		if r != out {

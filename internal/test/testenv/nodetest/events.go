@@ -16,7 +16,7 @@ type Event struct {
 	Data     struct{ Name, Number string }
 }
 
-// EventReader reads a stream, and goes on where it broke.
+// EventReader collects the events of a stream, and resumes after the last one.
 type EventReader struct {
 	Path string
 	mu   sync.Mutex
@@ -41,7 +41,7 @@ func (s *EventReader) Last() (n int, id string) {
 	return len(s.Received), id
 }
 
-// Follow reads from a node until the stream ends. began is closed when the node has answered.
+// Follow reads from a node until the stream ends. It closes began when the node has responded.
 func (s *EventReader) Follow(r *Node, began chan<- struct{}) error {
 	alone := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	var from []string

@@ -16,7 +16,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// Response is an answer of the HTTP API.
+// Response is a response of the HTTP API.
 type Response struct {
 	Status int
 	Header http.Header
@@ -26,7 +26,7 @@ type Response struct {
 
 func (a Response) String() string { return fmt.Sprintf("%d %s", a.Status, a.Body) }
 
-// Text is a field of the answer, "" if it is none or no text. Of an error these are its code and the like.
+// Text returns a string field of the body or of its error object, or "" if there is none.
 func (a Response) Text(field string) string {
 	from := a.Fields
 	if e, ok := from["error"].(map[string]any); ok {
@@ -36,17 +36,17 @@ func (a Response) Text(field string) string {
 	return s
 }
 
-// Caller asks one node.
+// Caller sends HTTP API requests to one node.
 type Caller struct {
 	Node   *Node
 	Header []string // names and values, with each request
 	From   string   // its address, "" for any
 }
 
-// As returns a caller that says who it is.
+// As returns a Caller that sends the header names and values with each request.
 func (r *Node) As(header ...string) Caller { return Caller{Node: r, Header: header} }
 
-// NewRequest makes a request; what is a method and a path below the API's base, with its query.
+// NewRequest builds a request. what has the form "METHOD /path?query", relative to the API's base.
 func (c Caller) NewRequest(ctx context.Context, what string, body io.Reader, header ...string) *http.Request {
 	c.Node.T.Helper()
 	method, path, _ := strings.Cut(what, " ")
@@ -61,7 +61,7 @@ func (c Caller) NewRequest(ctx context.Context, what string, body io.Reader, hea
 	return req
 }
 
-// Try sends a request with a body and returns what is answered.
+// Try sends one request and returns the response or the transport error.
 func (c Caller) Try(ctx context.Context, what, body string, header ...string) (a Response, err error) {
 	c.Node.T.Helper()
 	dialer := &net.Dialer{}
@@ -108,11 +108,12 @@ func (c Caller) Retry(what, body string, header ...string) (a Response) {
 	return a
 }
 
+// Unavailable reports whether status is 503 or 504.
 func Unavailable(status int) bool {
 	return status == http.StatusServiceUnavailable || status == http.StatusGatewayTimeout
 }
 
-// Open sends a request through client, with retries as in retry. The caller closes the body.
+// Open sends a request through client and retries like Retry. The caller closes the body.
 func (c Caller) Open(ctx context.Context, client *http.Client, what string, header ...string) (resp *http.Response, err error) {
 	timeout := testenv.Poll("a response to "+what, func() error {
 		if resp, err = client.Do(c.NewRequest(ctx, what, nil, header...)); err != nil || !Unavailable(resp.StatusCode) {
@@ -136,17 +137,19 @@ func (c Caller) Once(what, body string, header ...string) Response {
 	return a
 }
 
+// Do is Send without a body.
 func (c Caller) Do(what string, header ...string) Response {
 	c.Node.T.Helper()
 	return c.Send(what, "", header...)
 }
 
+// Do sends an anonymous request without a body. See [Caller.Send].
 func (r *Node) Do(what string, header ...string) Response {
 	r.T.Helper()
 	return r.As().Do(what, header...)
 }
 
-// Want demands an answer: a status, and the code of an error or "".
+// Want checks the status and the error code, which is "" on success.
 func (a Response) Want(t *testing.T, what string, status int, code string) Response {
 	t.Helper()
 	if a.Status != status || a.Text("code") != code {

@@ -20,7 +20,7 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-// StartExternalNATS starts a NATS server beside the nodes.
+// StartExternalNATS starts a standalone NATS server and stops it when the test ends.
 func StartExternalNATS(t *testing.T, addr string, opts server.Options) *server.Server {
 	t.Helper()
 	opts.Host, opts.NoSigs, opts.NoLog = "127.0.0.1", true, true
@@ -39,6 +39,7 @@ func StartExternalNATS(t *testing.T, addr string, opts server.Options) *server.S
 	return s
 }
 
+// ExternalConfig returns the settings of a single node that uses the external NATS at url.
 func ExternalConfig(t *testing.T, name, url, prefix string) config.Config {
 	t.Helper()
 	cfg := SingleConfig(t, name)
@@ -46,7 +47,7 @@ func ExternalConfig(t *testing.T, name, url, prefix string) config.Config {
 	return cfg
 }
 
-// TryLock takes a lock by a client of its own.
+// TryLock acquires the lock "one" through a new client.
 func TryLock(t *testing.T, url string, opts ...client.Option) (*client.Lock, error) {
 	t.Helper()
 	c, err := client.Connect(t.Context(), url, append(opts, client.WithTimeout(RequestTimeout), client.WithTTL(time.Hour))...)
@@ -76,7 +77,7 @@ func Request(t *testing.T, nc *nats.Conn, subject, body string) (msg *nats.Msg) 
 	return msg
 }
 
-// Call sends a JSON request and returns the answer.
+// Call sends a JSON request through the node's NATS server and returns the response.
 func Call(t *testing.T, d *Node, subject, body string) string {
 	t.Helper()
 	nc, err := nats.Connect("nats://"+d.Config().NATSListen, nats.Timeout(RequestTimeout))
@@ -87,6 +88,7 @@ func Call(t *testing.T, d *Node, subject, body string) string {
 	return string(Request(t, nc, subject, body).Data)
 }
 
+// Status returns the status of the named node.
 func Status(t *testing.T, url, name string) *coorddv1.NodeStatus {
 	t.Helper()
 	nc, err := nats.Connect(url, nats.Timeout(RequestTimeout))
@@ -105,14 +107,14 @@ func Status(t *testing.T, url, name string) *coorddv1.NodeStatus {
 	return st
 }
 
-// Admin asks the leader, through any node, and returns the answer.
+// Admin sends an operator request to the leader through r and returns the decoded response.
 func Admin(r *Node, verb, body string) (answer map[string]any) {
 	r.T.Helper()
 	testenv.Must(r.T, json.Unmarshal([]byte(Call(r.T, r, "coord.admin.v1."+verb, body)), &answer))
 	return answer
 }
 
-// UsersFile writes a file of users that nobody else can read.
+// UsersFile writes a file for --nats-users with mode 0600 and returns its path.
 func UsersFile(t *testing.T, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "users.yaml")

@@ -10,10 +10,19 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/daemon"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
+
+// Main runs the tests of a package and fails if they leak goroutines.
+func Main(m *testing.M) {
+	// net/http keeps a rejected connection for half a second after its server has closed, which is
+	// longer than goleak waits.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
+}
 
 // LogBuffer collects a log.
 type LogBuffer struct {
@@ -42,6 +51,7 @@ type Node struct {
 	done   chan error
 }
 
+// FreeAddr returns an unused loopback address.
 func FreeAddr(t *testing.T) string {
 	t.Helper()
 	return testenv.Addresses(t, 1)[0]
@@ -58,12 +68,13 @@ func SingleConfig(t *testing.T, name string) config.Config {
 // RequestTimeout bounds one request, and leaves time for retries within testenv.Timeout.
 const RequestTimeout = testenv.Timeout / 4
 
+// Start starts a node and stops it when the test ends. Start does not wait for readiness.
 func Start(t *testing.T, cfg config.Config) *Node {
 	t.Helper()
 	return StartWith(t, cfg, func(*daemon.Daemon) {})
 }
 
-// StartWith runs a daemon that was changed before its start.
+// StartWith is like Start, but calls change before the daemon runs.
 func StartWith(t *testing.T, cfg config.Config, change func(*daemon.Daemon)) *Node {
 	t.Helper()
 	if err := cfg.Complete(); err != nil {
@@ -104,6 +115,7 @@ func (r *Node) Wait() error {
 	}
 }
 
+// Get requests a path at the node's HTTP address and returns the status and body.
 func (r *Node) Get(path string) (int, string) {
 	return testenv.Get("http://" + r.Config().HTTPListen + path)
 }
@@ -120,11 +132,13 @@ func (r *Node) ExpectPage(path string, code int, texts ...string) {
 	}))
 }
 
+// WaitReady waits until /readyz succeeds.
 func (r *Node) WaitReady() {
 	r.T.Helper()
 	testenv.Must(r.T, testenv.WaitReady(r.Config().HTTPListen, nil))
 }
 
+// Stop stops the node and fails the test if Run returns an error.
 func (r *Node) Stop() {
 	r.T.Helper()
 	r.Cancel()
@@ -139,6 +153,7 @@ func Overlap(t *testing.T, wg *sync.WaitGroup, name string, test func(*testing.T
 	wg.Go(func() { t.Run(name, test) })
 }
 
+// StartAll starts the nodes and waits until all are ready.
 func StartAll(t *testing.T, cfgs []config.Config) (nodes []*Node) {
 	t.Helper()
 	for _, cfg := range cfgs {
