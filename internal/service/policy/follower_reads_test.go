@@ -13,6 +13,7 @@ func TestWhenANodeAnswersARead(t *testing.T) {
 		want    ReadDecision
 	}{
 		{NodeState{HasLeader: true, Applied: 7}, 0, ReadWait},
+		{NodeState{HasLeader: true, Applied: 7, Commit: 7}, 0, ReadWait},
 		{NodeState{HasLeader: true, Applied: 7}, 7, ReadServe},
 		{NodeState{HasLeader: true, Applied: 7, Commit: 8}, 8, ReadWait},
 		{NodeState{HasLeader: true, Applied: 7, Removed: true}, 7, ReadRemoved},
