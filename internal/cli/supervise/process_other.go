@@ -13,12 +13,12 @@ import (
 const descendantsKnown = false
 
 // sinceBoot is the time since some moment, the same in all processes.
-func sinceBoot() time.Duration { return clock(unix.CLOCK_MONOTONIC) }
+func sinceBoot() time.Duration { return readClock(unix.CLOCK_MONOTONIC) }
 
-func childAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{} }
+func ChildAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{} }
 func becomeSubreaper()                      {}
 func descendants(int) []int                 { return nil }
-func carrying(string) []int                 { return nil }
+func Processes(string) []int                { return nil }
 
 // process is as far as it is known here: not at all.
 type process struct {
