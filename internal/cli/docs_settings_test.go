@@ -44,11 +44,11 @@ var (
 	allowedValues  = regexp.MustCompile(`(?:is|are) not (?:a number )?((?:between|above|from|positive|1 to) ?.*?)(?: of A-Z.*)?$`)
 )
 
-// allowed returns what the checks of package daemon demand of each setting, as their refusals say it.
+// allowed returns what the checks of package config demand of each setting, from their messages.
 func allowed(t *testing.T) map[string]string {
 	t.Helper()
 	found := make(map[string]string)
-	files, err := filepath.Glob("../daemon/config*.go")
+	files, err := filepath.Glob("../config/*.go")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%d files, %v", len(files), err)
 	}
@@ -62,7 +62,7 @@ func allowed(t *testing.T) map[string]string {
 			}
 			setting, first := call.Args[0].(*ast.BasicLit)
 			text, second := call.Args[1].(*ast.BasicLit)
-			if f, ok := call.Fun.(*ast.Ident); !ok || f.Name != "bad" || !first || !second {
+			if f, ok := call.Fun.(*ast.Ident); !ok || f.Name != "Errorf" || !first || !second {
 				return true
 			}
 			key, _ := strconv.Unquote(setting.Value)
