@@ -157,6 +157,9 @@ func (s *Service) executeRead(c *call) {
 		c.View, c.History = s.sm.readView()
 	} else {
 		c.Response, c.failed = c.Read(s.handlerNode(), v)
+		if c.failed.GetCode() == coorddv1.CodeQuota { // only lock.once, for a job that is about to begin
+			s.cfg.Observer.QuotaRefused(verb.QuotaMarks)
+		}
 	}
 	s.responder.read(c)
 }

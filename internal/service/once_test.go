@@ -6,17 +6,26 @@ import (
 	"testing"
 	"time"
 
-	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/service/handler"
 )
 
 func TestRefusalsAtTheQuotaOfMarksAreCounted(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
-	e := handler.Errorf(coorddv1.CodeQuota, "full")
-	if b.s.responder.count(&call{Request: handler.Request{View: machine.New().Live()}}, e); b.seen.quota.Load() != 1 {
-		t.Errorf("%v was counted %d times", e, b.seen.quota.Load())
+	_, session := b.Session()
+	const perBatch = 250
+	for done := 0; done < machine.MaxMarksPerNamespace; done += perBatch {
+		var commands []string
+		for fence := done + 1; fence <= done+perBatch; fence++ {
+			commands = append(commands,
+				fmt.Sprintf(`{"seq":%d,"verb":"lock.acquire","name":"x"}`, 2*fence-1),
+				fmt.Sprintf(`{"seq":%d,"verb":"lock.done","name":"x","body":{"fence":%d,"key":"%[2]d"}}`, 2*fence, fence))
+		}
+		b.OK(base+"batch", fmt.Sprintf(`{%s,"ack":%d,"commands":[%s]}`, session, 2*done, strings.Join(commands, ",")))
+	}
+	job := `{"key":"k","fence":` + b.request("lock.take.x", `{"ttl":"600s"}`).Str("fence") + `}`
+	if b.request("lock.once.x", job).Coded(t, "QUOTA"); b.seen.quota.Load() != 1 {
+		t.Errorf("the rejection was counted %d times", b.seen.quota.Load())
 	}
 	if kind := machine.KindLockDone.QuotaLabel(); kind != "marks" {
 		t.Errorf("a mark that has no room counts among %s", kind)

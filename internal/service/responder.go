@@ -12,7 +12,6 @@ import (
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/handler"
-	"github.com/coordd/coordd/internal/verb"
 )
 
 // responder encodes and publishes responses and events, off the applier goroutine. One goroutine
@@ -256,16 +255,13 @@ func (a *responder) body(c *call) (body []byte, e *coorddv1.Error, err error) {
 		return nil, c.failed, nil
 	}
 	body, e, err = c.Encode(a.s.handlerNode())
-	a.count(c, e)
+	a.count(c)
 	return body, e, err
 }
 
 // count tells the observer what the machine's replies say beside their codes. A reply that was executed at
 // another entry than this one comes from the reply cache.
-func (a *responder) count(c *call, e *coorddv1.Error) {
-	if c.View != nil && c.Replies == nil && e.GetCode() == coorddv1.CodeQuota { // a job that is about to begin
-		a.s.cfg.Observer.QuotaRefused(verb.QuotaMarks)
-	}
+func (a *responder) count(c *call) {
 	for i := range c.Replies {
 		r := &c.Replies[i]
 		if r.Index != 0 && r.Index != c.Index {
