@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/verb"
 )
 
@@ -94,30 +93,34 @@ func (r *relay) add(u *rule) {
 	r.rules = append(r.rules, u)
 }
 
-// requestOf reads a message to the service; false if it is none of a client's verbs.
+// splitVerb splits the tokens after a subject's namespace into a verb and an encoded name. The verb
+// is nil if the table does not have it.
+func splitVerb(tokens []string) (*verb.Spec, string) {
+	for n := range tokens {
+		if v := verb.Lookup(strings.Join(tokens[:n+1], ".")); v != nil {
+			return v, strings.Join(tokens[n+1:], ".")
+		}
+	}
+	return nil, ""
+}
+
+// requestOf parses a message to the service, and returns false unless it has a client's verb.
 func requestOf(m *nats.Msg) (q Request, ok bool) {
-	parts := strings.SplitN(m.Subject, ".", 6) // coord v1 ns verb verb name
-	if len(parts) < 4 || parts[1] != "v1" {
+	tokens := strings.Split(m.Subject, ".") // coord, v1, the namespace, then verb and name
+	if len(tokens) < 4 || tokens[1] != "v1" {
 		return Request{Verb: m.Subject}, false
 	}
-	if len(parts) == 6 && parts[3]+"." == subjects.AnyNode { // rules match a read wherever it is sent
-		parts = append(parts[:3], strings.SplitN(parts[4]+"."+parts[5], ".", 3)...)
+	v, name := splitVerb(tokens[3:])
+	if v == nil {
+		return Request{Verb: strings.Join(tokens[3:], ".")}, false
 	}
-	name := ""
-	switch {
-	case parts[3] == verb.Batch.Name:
-		q.Verb = verb.Batch.Name
-	case len(parts) < 5:
-		return Request{Verb: parts[3]}, false
-	default:
-		q.Verb = parts[3] + "." + parts[4]
+	if v.Scope == verb.AnyNode { // rules match a read wherever it is sent
+		v = v.Base
 	}
-	if len(parts) == 6 {
-		name = parts[5]
-		if coded, is := strings.CutPrefix(name, "~"); is {
-			if raw, err := base64.RawURLEncoding.DecodeString(coded); err == nil {
-				name = string(raw)
-			}
+	q.Verb = v.Name
+	if coded, is := strings.CutPrefix(name, "~"); is {
+		if raw, err := base64.RawURLEncoding.DecodeString(coded); err == nil {
+			name = string(raw)
 		}
 	}
 	var batch coorddv1.BatchRequest
@@ -129,14 +132,14 @@ func requestOf(m *nats.Msg) (q Request, ok bool) {
 		return q, true
 	}
 	q.Commands = []Command{{Verb: q.Verb, Name: name}}
-	q.session = sessionOf(verb.Lookup(q.Verb), m.Data)
+	q.session = sessionOf(v, m.Data)
 	return q, true
 }
 
 // sessionOf returns the session that a request names, or 0. The session is the first field of every
-// command. v is nil for an unknown verb.
+// command.
 func sessionOf(v *verb.Spec, body []byte) uint64 {
-	if v != nil && (v.Session == verb.None || v.Session == verb.Opens) {
+	if v.Session == verb.None || v.Session == verb.Opens {
 		return 0
 	}
 	var k coorddv1.SessionKeepaliveRequest
