@@ -116,7 +116,7 @@ image-nats: ## the same for nats-server, which docker-compose.nats.yml needs
 	GOOS=linux CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o bin/image-nats/nats-server github.com/nats-io/nats-server/v2
 	docker build -q -t $(IMAGE)-nats:latest -f deploy/compose/nats/Dockerfile bin/image-nats
 
-test: ## go vet, and the default tier: unit tests, virtual-time clusters, single nodes, 30 simulator seeds (needs only Go)
+test: ## go vet, and the default tier: unit tests, virtual-time clusters, single nodes, a few dozen simulator seeds (needs only Go)
 	$(GO) vet ./...
 	$(GO) test ./...
 

@@ -68,8 +68,12 @@ func TestTheGuideListsEveryCommand(t *testing.T) {
 	t.Parallel()
 	b, err := os.ReadFile("../../docs/cli.md")
 	check(t, err)
-	_, rest, _ := strings.Cut(string(b), "<!-- commands -->\n")
-	got, _, _ := strings.Cut(rest, "<!-- end -->\n")
+	const begin, end = "<!-- commands -->\n", "<!-- end -->\n"
+	head, rest, _ := strings.Cut(string(b), begin)
+	got, tail, ok := strings.Cut(rest, end)
+	if !ok {
+		t.Fatal("docs/cli.md has no place for the table of commands")
+	}
 	var want strings.Builder
 	want.WriteString("| command | what it does |\n|---|---|\n")
 	for _, cmd := range everyCommand() {
@@ -78,9 +82,13 @@ func TestTheGuideListsEveryCommand(t *testing.T) {
 			want.WriteString("| `" + strings.ReplaceAll(use, "|", `\|`) + "` | " + cmd.Short + " |\n")
 		}
 	}
-	if got != want.String() {
-		t.Errorf("between <!-- commands --> and <!-- end --> in docs/cli.md should stand:\n%s", &want)
+	if got == want.String() {
+		return
 	}
+	if os.Getenv("COORDD_UPDATE_DOCS") == "" {
+		t.Fatal("the table of commands in docs/cli.md is out of date: run `make generate`")
+	}
+	check(t, os.WriteFile("../../docs/cli.md", []byte(head+begin+want.String()+end+tail), 0o644))
 }
 
 func TestManualsOfEveryCommand(t *testing.T) {
