@@ -161,7 +161,7 @@ test-long: ## the long forms: race and integration tiers, end to end, 10^9 IDs, 
 	$(MAKE) test-net NET_ROUNDS=3
 	$(MAKE) test-compose COMPOSE_TIME=10m
 	$(MAKE) test-load
-	$(GO) test -count=1 -timeout 60m -v -run '^TestMachineIsTheModelOfAllPrimitives$$' ./internal/machine -args -machine.commands=$(MODEL_COMMANDS)
+	$(GO) test -count=1 -timeout 60m -v -run '^TestMachineMatchesModel$$' ./internal/machine -args -machine.commands=$(MODEL_COMMANDS)
 	$(GO) test -count=1 -timeout 60m -v -run '^TestRoundTrips$$' ./pkg/idgen -args -idgen.roundtrips=$(ROUND_TRIPS)
 	$(MAKE) sim SEEDS=10000
 	$(MAKE) sim-same SEEDS=1000
@@ -258,7 +258,7 @@ sim-long: ## simulated hours for SIM_MINUTES on one core, from a new seed on
 	GOMAXPROCS=1 GOGC=400 $(GO) test -count=1 -timeout 24h -v -run '^TestLong$$' ./internal/test/sim -args -sim.minutes=$(SIM_MINUTES) -sim.seed=$$(date +%s)000
 
 sim-same: ## run SEEDS simulated clusters from SEED on twice: the same seed has to give the same trace
-	$(GO) test -count=1 -timeout 90m -v -run '^TestTheSameSeedIsTheSameRun$$' ./internal/test/sim -args -sim.seed=$(SEED) -sim.same=$(SEEDS)
+	$(GO) test -count=1 -timeout 90m -v -run '^TestSeedIsDeterministic$$' ./internal/test/sim -args -sim.seed=$(SEED) -sim.same=$(SEEDS)
 
 lint: ## gofmt, vet (all tags), staticcheck, govulncheck, generated code up to date
 	@test -z "$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go'))" || { gofmt -l $$(git ls-files -co --exclude-standard '*.go'); echo 'run gofmt'; exit 1; }
@@ -283,7 +283,7 @@ lint-modules: ## vet and staticcheck in the nested modules that have tests, and 
 generate: ## regenerate the protobuf code (needs protoc) and the tables in docs/
 	mkdir -p .tools && $(GO) build -modfile=tools/go.mod -o .tools/protoc-gen-go google.golang.org/protobuf/cmd/protoc-gen-go
 	cd api/coordd/v1 && PATH="$(CURDIR)/.tools:$$PATH" protoc -I . --go_out=. --go_opt=paths=source_relative coordd.proto
-	COORDD_UPDATE_DOCS=1 $(GO) test -count=1 -run 'TestTheGuide|TestProtocolPage' ./api/coordd/v1 ./internal/cli ./internal/gateway ./internal/verb ./internal/test/repo
+	COORDD_UPDATE_DOCS=1 $(GO) test -count=1 -run 'TestGuide|TestProtocolPage' ./api/coordd/v1 ./internal/cli ./internal/gateway ./internal/verb ./internal/test/repo
 
 bench: ## the benchmarks of the parts
 	$(GO) test -run '^$$' -bench . -benchmem ./pkg/raft/... ./pkg/transport/... ./internal/machine/... ./pkg/idgen/... ./pkg/client/...

@@ -297,7 +297,7 @@ func benchmarkOthers(b *testing.B) {
 }
 
 // Every name that the report asks for is one that a benchmark has.
-func TestReportKnowsTheBenchmarks(t *testing.T) {
+func TestReportNamesExistingBenchmarks(t *testing.T) {
 	t.Parallel()
 	for _, r := range rows {
 		if strings.ContainsAny(r.name, " _/") {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestParseAndVerdicts(t *testing.T) {
+func TestBenchmarkParsingAndResults(t *testing.T) {
 	t.Parallel()
 	text := func(atomic, next, block, uuid float64, allocs int) string {
 		return fmt.Sprintf("goos: linux\nBenchmarkIDs/AtomicAdd-2 \t 1000\t %.3f ns/op\t 0 B/op\t 0 allocs/op\n"+

@@ -13,7 +13,7 @@ import (
 
 // What other people's parsers say of the UUIDs: the same octets, the version, the variant of RFC 9562, and for version 7
 // the time. Random ones, and the first and last of each field.
-func TestOthersReadTheUUIDs(t *testing.T) {
+func TestUUIDsParseInOtherLibraries(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -67,7 +67,7 @@ func TestOthersReadTheUUIDs(t *testing.T) {
 }
 
 // What others make is not taken for ours.
-func TestOthersUUIDsAreNotOurs(t *testing.T) {
+func TestUUIDsOfOtherLibrariesAreRejected(t *testing.T) {
 	t.Parallel()
 	for range 10_000 {
 		v4 := idgen.UUID(uuid.New())

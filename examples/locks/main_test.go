@@ -34,7 +34,7 @@ var want = map[string]string{
 	"lost": "after 12 s without an answer: <nil>\nafter 16 s without one: session has expired\n",
 }
 
-func TestEachDemo(t *testing.T) {
+func TestDemosRun(t *testing.T) {
 	t.Parallel()
 	for _, name := range names() {
 		t.Run(name, func(t *testing.T) {
@@ -54,8 +54,8 @@ func TestEachDemo(t *testing.T) {
 	}
 }
 
-// TestTheGuideShowsWhatIsPrinted looks for the story of the paused holder in the guide.
-func TestTheGuideShowsWhatIsPrinted(t *testing.T) {
+// TestDemoOutputMatchesGuide looks for the story of the paused holder in the guide.
+func TestDemoOutputMatchesGuide(t *testing.T) {
 	t.Parallel()
 	guide, err := os.ReadFile("../../docs/locks.md")
 	if err != nil {

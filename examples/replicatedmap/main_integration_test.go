@@ -119,7 +119,7 @@ func (p *processes) want(port int, method, path, body string) (response, by stri
 }
 
 // Three terminals: the leader's process is killed, the others go on with what was written, and it comes back.
-func TestThreeTerminals(t *testing.T) {
+func TestLeaderKillAcrossThreeProcesses(t *testing.T) {
 	t.Parallel()
 	p := buildProgram(t)
 	printed := map[int]*testenv.Process{}
@@ -182,8 +182,8 @@ func portOf(p *processes, web string) int {
 	return 0
 }
 
-// TestOtherTransports writes through one member and reads from another one, over each transport but bare TCP.
-func TestOtherTransports(t *testing.T) {
+// TestTransportsReplicateWrites writes through one member and reads from another one, over each transport but bare TCP.
+func TestTransportsReplicateWrites(t *testing.T) {
 	t.Parallel()
 	authority := credentialstest.New(t, clusterName)
 	for _, test := range []struct {

@@ -76,7 +76,7 @@ func documented(t *testing.T, command string) (lines []string) {
 	return lines
 }
 
-func TestDocumentedCommandLinesAreUnderstood(t *testing.T) {
+func TestDocumentedCommandLinesParse(t *testing.T) {
 	t.Parallel()
 	for _, args := range documented(t, "go run ./examples/replicatedmap") {
 		if _, err := parse(strings.Fields(args)); err != nil {
@@ -150,7 +150,7 @@ func TestRunSingleMemberKeepsStateAcrossRestarts(t *testing.T) {
 	}
 }
 
-func TestRunRefusesWhatItCannotDo(t *testing.T) {
+func TestRunRejectsInvalidSettings(t *testing.T) {
 	t.Parallel()
 	taken := listen(t, "127.0.0.1:0")
 	defer taken.Close()

@@ -32,7 +32,7 @@ func saved(t *testing.T, m *Map) []byte {
 	return b.Bytes()
 }
 
-func TestARepeatIsExecutedOnce(t *testing.T) {
+func TestMapExecutesRetryOnce(t *testing.T) {
 	t.Parallel()
 	m := NewMap()
 	put := func(v, client string, sequence uint64) command {
@@ -63,7 +63,7 @@ func TestARepeatIsExecutedOnce(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotUnderstoodStopsTheNode(t *testing.T) {
+func TestMapFailsOnUnknownCommand(t *testing.T) {
 	t.Parallel()
 	for _, data := range []string{`{"op":"rename","key":"k"}`, `{"op":`, ``} {
 		m := NewMap()
@@ -81,7 +81,7 @@ func TestWhatIsNotUnderstoodStopsTheNode(t *testing.T) {
 	}
 }
 
-func TestTheClientsThatWroteLastAreRemembered(t *testing.T) {
+func TestMapRemembersMostRecentClients(t *testing.T) {
 	t.Parallel()
 	m, index := NewMap(), uint64(0)
 	write := func(client string, sequence uint64) outcome {
@@ -120,7 +120,7 @@ func random(r *rand.Rand) command {
 }
 
 // A member that was restored from a snapshot goes on as one that applied everything, to the byte.
-func TestASnapshotHoldsAllThatMatters(t *testing.T) {
+func TestSnapshotRestoresCompleteState(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(50) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -145,7 +145,7 @@ func TestASnapshotHoldsAllThatMatters(t *testing.T) {
 	}
 }
 
-func TestAViewDoesNotChange(t *testing.T) {
+func TestViewIsImmutable(t *testing.T) {
 	t.Parallel()
 	m := NewMap()
 	for i := range uint64(1000) {
@@ -168,7 +168,7 @@ func TestAViewDoesNotChange(t *testing.T) {
 	}
 }
 
-func TestABadSnapshotChangesNothing(t *testing.T) {
+func TestSnapshotCorruptionLeavesStateUnchanged(t *testing.T) {
 	t.Parallel()
 	for _, data := range []string{"", "{}", `{"format":2}`, `{"format":1}{"key":"a"`, `{"format":1}{"key":"a"} x`} {
 		m := NewMap()

@@ -31,55 +31,55 @@ func variants(t *testing.T, folders []bool, test func(t *testing.T, c *cluster))
 	}
 }
 
-func TestEachMemberServesTheMap(t *testing.T) {
-	variants(t, both, testEachMemberServesTheMap)
+func TestMapIsServedByEveryMember(t *testing.T) {
+	variants(t, both, testMapIsServedByEveryMember)
 }
 
-func TestARedirectIsFollowed(t *testing.T) {
-	variants(t, inMemory, testARedirectIsFollowed)
+func TestRedirectIsFollowed(t *testing.T) {
+	variants(t, inMemory, testRedirectIsFollowed)
 }
 
-func TestADuplicateWriteIsExecutedOnce(t *testing.T) {
-	variants(t, both, testADuplicateWriteIsExecutedOnce)
+func TestWriteDuplicateExecutesOnce(t *testing.T) {
+	variants(t, both, testWriteDuplicateExecutesOnce)
 }
 
-func TestMembersTellHowFarTheyAre(t *testing.T) {
+func TestMembersReportProgress(t *testing.T) {
 	variants(t, inMemory, testMembersReportProgress)
 }
 
-func TestOneOfThreeServesStaleReadsAlone(t *testing.T) {
-	variants(t, inMemory, testOneOfThreeServesStaleReadsAlone)
+func TestMinorityServesOnlyStaleReads(t *testing.T) {
+	variants(t, inMemory, testMinorityServesOnlyStaleReads)
 }
 
-func TestTheLeaderIsKilled(t *testing.T) {
-	variants(t, both, testTheLeaderIsKilled)
+func TestLeaderFailover(t *testing.T) {
+	variants(t, both, testLeaderFailover)
 }
 
-func TestARestartKeepsTheState(t *testing.T) {
-	variants(t, withFolder, testARestartKeepsTheState)
+func TestRestartKeepsState(t *testing.T) {
+	variants(t, withFolder, testRestartKeepsState)
 }
 
-func TestWhatIsInMemoryEndsWithTheProcess(t *testing.T) {
-	variants(t, inMemory, testWhatIsInMemoryEndsWithTheProcess)
+func TestMemoryStorageIsLostOnRestart(t *testing.T) {
+	variants(t, inMemory, testMemoryStorageIsLostOnRestart)
 }
 
-func TestAMemberThatWasAwayReturnsBySnapshot(t *testing.T) {
-	variants(t, withFolder, testAMemberThatWasAwayReturnsBySnapshot)
+func TestSnapshotCatchesUpLaggingMember(t *testing.T) {
+	variants(t, withFolder, testSnapshotCatchesUpLaggingMember)
 }
 
-func TestAMemberWithoutAFolderIsReplaced(t *testing.T) {
-	variants(t, inMemory, testAMemberWithoutAFolderIsReplaced)
+func TestMemberWithoutDirectoryIsReplaced(t *testing.T) {
+	variants(t, inMemory, testMemberWithoutDirectoryIsReplaced)
 }
 
-func TestAFourthMemberJoins(t *testing.T) {
-	variants(t, both, testAFourthMemberJoins)
+func TestMemberJoinsRunningCluster(t *testing.T) {
+	variants(t, both, testMemberJoinsRunningCluster)
 }
 
-func TestMembersPrintWhatHappens(t *testing.T) {
-	variants(t, inMemory, testMembersPrintWhatHappens)
+func TestMembersPrintEvents(t *testing.T) {
+	variants(t, inMemory, testMembersPrintEvents)
 }
 
-func testARestartKeepsTheState(t *testing.T, c *cluster) {
+func testRestartKeepsState(t *testing.T, c *cluster) {
 	c.fill(c.leader(), 100, "value")
 	c.write(1, "PUT", "/map/a", "v")
 	s := c.running[1].node.Status()
@@ -101,7 +101,7 @@ func testARestartKeepsTheState(t *testing.T, c *cluster) {
 	c.everywhere("b", "w")
 }
 
-func testAMemberThatWasAwayReturnsBySnapshot(t *testing.T, c *cluster) {
+func testSnapshotCatchesUpLaggingMember(t *testing.T, c *cluster) {
 	away := c.follower()
 	c.stop(away)
 	last := c.running[c.leader()].node.Status().Last

@@ -21,16 +21,16 @@ func TestServeInVirtualTime(t *testing.T) {
 	// The race detector crashes when two CPUs run the timers of one bubble (golang/go#78156).
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for name, test := range map[string]func(*testing.T, *cluster){
-		"EachMemberServesTheMap":           testEachMemberServesTheMap,
-		"ARedirectIsFollowed":              testARedirectIsFollowed,
-		"ADuplicateWriteIsExecutedOnce":    testADuplicateWriteIsExecutedOnce,
-		"MembersTellHowFarTheyAre":         testMembersReportProgress,
-		"OneOfThreeServesStaleReadsAlone":  testOneOfThreeServesStaleReadsAlone,
-		"TheLeaderIsKilled":                testTheLeaderIsKilled,
-		"WhatIsInMemoryEndsWithTheProcess": testWhatIsInMemoryEndsWithTheProcess,
-		"AMemberWithoutAFolderIsReplaced":  testAMemberWithoutAFolderIsReplaced,
-		"AFourthMemberJoins":               testAFourthMemberJoins,
-		"MembersPrintWhatHappens":          testMembersPrintWhatHappens,
+		"MapIsServedByEveryMember":         testMapIsServedByEveryMember,
+		"RedirectIsFollowed":               testRedirectIsFollowed,
+		"WriteDuplicateExecutesOnce":       testWriteDuplicateExecutesOnce,
+		"MembersReportProgress":            testMembersReportProgress,
+		"MinorityServesOnlyStaleReads":     testMinorityServesOnlyStaleReads,
+		"LeaderFailover":                   testLeaderFailover,
+		"MemoryStorageIsLostOnRestart":     testMemoryStorageIsLostOnRestart,
+		"MemberWithoutDirectoryIsReplaced": testMemberWithoutDirectoryIsReplaced,
+		"MemberJoinsRunningCluster":        testMemberJoinsRunningCluster,
+		"MembersPrintEvents":               testMembersPrintEvents,
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -63,7 +63,7 @@ func (c *cluster) fill(id raft.MemberID, count int, value string) {
 	writers.Wait()
 }
 
-func testEachMemberServesTheMap(t *testing.T, c *cluster) {
+func testMapIsServedByEveryMember(t *testing.T, c *cluster) {
 	for i, m := range c.static { // at the leader, and by way of a redirect
 		key, value := fmt.Sprintf("dir/%d", i), strings.Repeat("x", i+1)
 		if o := c.write(m.ID, "PUT", "/map/"+key, value); o.Existed || o.Index == 0 {
@@ -107,7 +107,7 @@ func testEachMemberServesTheMap(t *testing.T, c *cluster) {
 }
 
 // A follower says where the leader is and keeps path and query.
-func testARedirectIsFollowed(t *testing.T, c *cluster) {
+func testRedirectIsFollowed(t *testing.T, c *cluster) {
 	c.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	var follower raft.MemberID
 	must(t, testenv.Poll("a redirect to the leader", func() error {
@@ -127,7 +127,7 @@ func testARedirectIsFollowed(t *testing.T, c *cluster) {
 	c.everywhere("a%2Fb", "v")
 }
 
-func testADuplicateWriteIsExecutedOnce(t *testing.T, c *cluster) {
+func testWriteDuplicateExecutesOnce(t *testing.T, c *cluster) {
 	write := func(id raft.MemberID, value, sequence string) reply {
 		return c.sendWithRetry(id, "PUT", "/map/k", value, "Client", "me", "Sequence", sequence)
 	}
@@ -197,7 +197,7 @@ func testMembersReportProgress(t *testing.T, c *cluster) {
 }
 
 // Without a majority nothing is promised: neither writes nor linearizable reads, only stale ones.
-func testOneOfThreeServesStaleReadsAlone(t *testing.T, c *cluster) {
+func testMinorityServesOnlyStaleReads(t *testing.T, c *cluster) {
 	c.write(1, "PUT", "/map/a", "v")
 	c.everywhere("a", "v")
 	c.kill(1)
@@ -215,7 +215,7 @@ func testOneOfThreeServesStaleReadsAlone(t *testing.T, c *cluster) {
 	}
 }
 
-func testTheLeaderIsKilled(t *testing.T, c *cluster) {
+func testLeaderFailover(t *testing.T, c *cluster) {
 	c.write(1, "PUT", "/map/a", "before")
 	old, term := c.leaderTerm()
 	c.kill(old)
@@ -235,7 +235,7 @@ func testTheLeaderIsKilled(t *testing.T, c *cluster) {
 	c.everywhere("b", "after")
 }
 
-func testWhatIsInMemoryEndsWithTheProcess(t *testing.T, c *cluster) {
+func testMemoryStorageIsLostOnRestart(t *testing.T, c *cluster) {
 	c.write(1, "PUT", "/map/a", "v")
 	id := c.running[1].node.Status().ClusterID
 	for _, m := range c.static {
@@ -248,7 +248,7 @@ func testWhatIsInMemoryEndsWithTheProcess(t *testing.T, c *cluster) {
 }
 
 // A member that kept nothing is another one to the cluster, until somebody says that it takes the old one's place.
-func testAMemberWithoutAFolderIsReplaced(t *testing.T, c *cluster) {
+func testMemberWithoutDirectoryIsReplaced(t *testing.T, c *cluster) {
 	c.write(1, "PUT", "/map/a", "v")
 	c.everywhere("a", "v")
 	gone := c.follower()
@@ -273,7 +273,7 @@ func (c *cluster) leaderOf(except raft.MemberID) raft.MemberID {
 	return c.leader()
 }
 
-func testAFourthMemberJoins(t *testing.T, c *cluster) {
+func testMemberJoinsRunningCluster(t *testing.T, c *cluster) {
 	c.fill(c.leader(), 50, "value")
 	var known []string
 	for _, m := range c.static {
@@ -298,7 +298,7 @@ func testAFourthMemberJoins(t *testing.T, c *cluster) {
 }
 
 // What is printed is for readers, so only that it is there is looked at.
-func testMembersPrintWhatHappens(t *testing.T, c *cluster) {
+func testMembersPrintEvents(t *testing.T, c *cluster) {
 	c.write(1, "PUT", "/map/city", "Vienna")
 	c.everywhere("city", "Vienna")
 	leader, term := c.leaderTerm()

@@ -36,7 +36,7 @@ func post(t *testing.T, url string) (status int, text string) {
 }
 
 // Copies of the service share the accounts, and lose no change to one of them.
-func TestCopiesOfTheServiceLoseNothing(t *testing.T) {
+func TestServiceReplicasLoseNoUpdates(t *testing.T) {
 	t.Parallel()
 	cluster, shared := coorddtest.New(t), newMemory()
 	var copies []string
@@ -68,7 +68,7 @@ func TestCopiesOfTheServiceLoseNothing(t *testing.T) {
 }
 
 // A holder that was paused for too long changes nothing, whatever keeps the accounts.
-func TestALateWriteIsRefused(t *testing.T) {
+func TestFenceRejectsLateWrite(t *testing.T) {
 	t.Parallel()
 	db := sql.OpenDB(&oneRow{balance: 100})
 	t.Cleanup(func() { db.Close() })
@@ -118,7 +118,7 @@ func TestALateWriteIsRefused(t *testing.T) {
 	}
 }
 
-func TestAnswers(t *testing.T) {
+func TestServiceResponses(t *testing.T) {
 	t.Parallel()
 	for err, want := range map[error]int{
 		errLate: 409, fmt.Errorf("lock: %w", client.ErrSessionExpired): 504, client.ErrForced: 504, client.ErrWaitTimeout: 503, client.ErrNoLeader: 503,

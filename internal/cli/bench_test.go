@@ -7,7 +7,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 )
 
-func TestANodeThatEndedIsLeftOutOfTheMeasurement(t *testing.T) {
+func TestBenchExcludesExitedNode(t *testing.T) {
 	t.Parallel()
 	const never = 1 << 30 // above every process ID of Linux
 	n := &coorddv1.NodeStatus{Name: "n1", Peer: "127.0.0.1:8410", Pid: never, Reachable: true}

@@ -32,8 +32,8 @@ func healthy(now time.Time) []*coorddv1.NodeStatus {
 	return nodes
 }
 
-// TestJudgeCluster spoils one thing after the other and looks at what is said of it.
-func TestJudgeCluster(t *testing.T) {
+// TestCheckClusterFindings spoils one thing after the other and looks at what is said of it.
+func TestCheckClusterFindings(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 5, 1, 0, 0, 0, 0, time.UTC)
 	for name, test := range map[string]struct {
@@ -167,8 +167,9 @@ func TestJudgeCluster(t *testing.T) {
 	}
 }
 
-// TestAdviceOnNATS demands that ports are only blamed where a majority is there to be connected to.
-func TestAdviceOnNATS(t *testing.T) {
+// TestCheckClusterNATSAdvice demands that ports are only blamed where a majority is there to be
+// connected to.
+func TestCheckClusterNATSAdvice(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	for name, test := range map[string]struct {

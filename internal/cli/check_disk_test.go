@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestJudgeDisk goes to both sides of each limit.
-func TestJudgeDisk(t *testing.T) {
+// TestCheckDiskThresholds goes to both sides of each limit.
+func TestCheckDiskThresholds(t *testing.T) {
 	t.Parallel()
 	const timeout, ms = 200 * time.Millisecond, time.Millisecond
 	for _, test := range []struct {
@@ -38,7 +38,7 @@ func TestJudgeDisk(t *testing.T) {
 	}
 }
 
-func TestNothingIsMeasuredOnANearlyFullDisk(t *testing.T) {
+func TestCheckDiskSkipsNearlyFullDisk(t *testing.T) {
 	t.Parallel()
 	if err := roomToProbe("data", 48<<20); err != nil {
 		t.Error(err)

@@ -14,8 +14,8 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
 
-// TestCheckAsksAStranger shows that what is no node is called that, and can't write to the terminal as it likes.
-func TestCheckAsksAStranger(t *testing.T) {
+// TestCheckNodeReportsForeignService shows that what is no node is called that, and can't write to the terminal as it likes.
+func TestCheckNodeReportsForeignService(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		status     int
@@ -43,8 +43,8 @@ func TestCheckAsksAStranger(t *testing.T) {
 	}
 }
 
-// TestCheckNamesACertificateThatDoesNotHold: the node answers, so that nobody is to look for another port.
-func TestCheckNamesACertificateThatDoesNotHold(t *testing.T) {
+// The node responds, so the advice must not suggest another port.
+func TestCheckNodeReportsInvalidCertificate(t *testing.T) {
 	t.Parallel()
 	s := httptest.NewTLSServer(http.NotFoundHandler())
 	defer s.Close()

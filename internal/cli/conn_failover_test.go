@@ -14,7 +14,7 @@ import (
 )
 
 // The first of two servers is that of a node that the others have not taken in: it has no routes to theirs.
-func TestCommandsMoveOnFromANodeThatWasNotTakenIn(t *testing.T) {
+func TestCommandsSkipUnadmittedNode(t *testing.T) {
 	t.Parallel()
 	alone := connectToFakeNodes(t, &coorddv1.NodeStatus{Name: "n3", Role: "follower", Reachable: true})
 	member := connectToFakeNodes(t, nodeStatus("n1", "leader", 4, "n1", "n3"))

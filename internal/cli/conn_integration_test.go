@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// TestAMutePort demands both reasons why nothing is said at a port that is open: a stopped node, and another service.
-func TestAMutePort(t *testing.T) {
+// TestConnectExplainsSilentPort demands both reasons why nothing is said at a port that is open: a stopped node, and another service.
+func TestConnectExplainsSilentPort(t *testing.T) {
 	t.Parallel()
 	mute, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)

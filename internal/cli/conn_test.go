@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// TestServersThatAreTried demands that the other nodes of a development cluster are tried in order, and only
+// TestConnectServerOrder demands that the other nodes of a development cluster are tried in order, and only
 // where neither flag, environment nor file say where the cluster is.
-func TestServersThatAreTried(t *testing.T) {
+func TestConnectServerOrder(t *testing.T) {
 	t.Parallel()
 	standard := []string{"nats://127.0.0.1:4222", "nats://127.0.0.1:4223", "nats://127.0.0.1:4224"}
 	for name, c := range map[string]struct {

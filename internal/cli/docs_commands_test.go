@@ -43,8 +43,8 @@ func wrongCalls(root *cobra.Command, text string) (wrong []string) {
 	return wrong
 }
 
-// TestDocumentedCommandsAreThere looks through the documents, the help and the advice that comes with errors.
-func TestDocumentedCommandsAreThere(t *testing.T) {
+// TestDocumentedCommandsExist looks through the documents, the help and the advice that comes with errors.
+func TestDocumentedCommandsExist(t *testing.T) {
 	t.Parallel()
 	texts := make(map[string]string)
 	for _, pattern := range []string{"README.md", "docs/*.md", "deploy/*/*.md"} {
@@ -79,8 +79,8 @@ func TestDocumentedCommandsAreThere(t *testing.T) {
 	}
 }
 
-// TestExamplesAreRightCalls reads each example of the help as the program would: flags with their values, and arguments.
-func TestExamplesAreRightCalls(t *testing.T) {
+// TestHelpExamplesParse reads each example of the help as the program would: flags with their values, and arguments.
+func TestHelpExamplesParse(t *testing.T) {
 	t.Parallel()
 	var check func(cmd *cobra.Command)
 	check = func(cmd *cobra.Command) {
@@ -125,7 +125,7 @@ func readCall(call string) error {
 	return cmd.ValidateArgs(args)
 }
 
-func TestAWrongCallIsFound(t *testing.T) {
+func TestHelpExampleCheckDetectsInvalidCall(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string][]string{
 		"Take `coordd lock get NAME --local` or `coordd status`; coordd is good.": {"--local"},

@@ -11,10 +11,10 @@ import (
 	"testing"
 )
 
-// TestWhatTheHTTPPageSays runs the commands of docs/http.md in one shell, as somebody does who reads it, and compares what they print with
+// TestHTTPGuideCommandsMatchOutput runs the commands of docs/http.md in one shell, as somebody does who reads it, and compares what they print with
 // what stands there. Requests that stand alone come last, and some of
 // them are answered without end.
-func TestWhatTheHTTPPageSays(t *testing.T) {
+func TestHTTPGuideCommandsMatchOutput(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../../docs/http.md")
 	check(t, err)

@@ -122,8 +122,8 @@ func settingsTable(t *testing.T) string {
 	return b.String()
 }
 
-// TestTheGuideListsEverySetting compares the table with the program. With COORDD_UPDATE_DOCS=1 it writes it instead.
-func TestTheGuideListsEverySetting(t *testing.T) {
+// TestGuideListsEverySetting compares the table with the program. With COORDD_UPDATE_DOCS=1 it writes it instead.
+func TestGuideListsEverySetting(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile(settingsPage)
 	check(t, err)

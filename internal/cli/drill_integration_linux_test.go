@@ -25,7 +25,7 @@ func whenLate(then string) []string {
 	return []string{"--", "sh", "-c", `cd "$TMPDIR"; echo noise; if [ -e seen ] && [ $COORDD_FENCE -lt $(cat seen) ]; then ` + then + `; fi; echo $COORDD_FENCE > seen`}
 }
 
-func TestDrillVerdicts(t *testing.T) {
+func TestDrillResults(t *testing.T) {
 	t.Parallel()
 	_, env := newNode(t)
 	sh := func(script string) []string { return []string{"--", "sh", "-c", `cd "$TMPDIR"; ` + script} }
@@ -65,7 +65,7 @@ func TestDrillVerdicts(t *testing.T) {
 	})
 }
 
-func TestDrillLeavesNothing(t *testing.T) {
+func TestDrillCleansUp(t *testing.T) {
 	t.Parallel()
 	_, env := newNode(t)
 	for sig, code := range map[syscall.Signal]int{syscall.SIGINT: 130, syscall.SIGKILL: -1} {

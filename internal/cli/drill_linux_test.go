@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestDrillKnowsARefusalByItsCode(t *testing.T) {
+func TestDrillDetectsRejectionByCode(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		code, refusedCode int

@@ -14,9 +14,9 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// TestTheServiceConnectsWithUserAndTLS runs the commands of docs/go-client.md: the authority, the node, and the service with a
+// TestGoClientGuideConnectsWithUserAndTLS runs the commands of docs/go-client.md: the authority, the node, and the service with a
 // user's name and password.
-func TestTheServiceConnectsWithUserAndTLS(t *testing.T) {
+func TestGoClientGuideConnectsWithUserAndTLS(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/go-client.md")
 	check(t, err)

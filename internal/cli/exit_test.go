@@ -12,7 +12,7 @@ import (
 )
 
 // Exit code 2 keeps a service manager from another try: it is for what stays wrong.
-func TestWhatPassesByItselfIsTriedAgain(t *testing.T) {
+func TestExitCodeAllowsRestartAfterTransientError(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	link, open := filepath.Join(dir, "link.yaml"), filepath.Join(dir, "open")

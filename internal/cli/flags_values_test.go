@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func TestEveryDurationFlagAcceptsDays(t *testing.T) {
+func TestDurationFlagsAcceptDays(t *testing.T) {
 	t.Parallel()
 	checked := 0
 	var visit func(*cobra.Command)

@@ -28,7 +28,7 @@ func everyCommand() (all []*cobra.Command) {
 // enumerated are the flags that take one of a few words.
 var enumerated = []string{"output", "format", "order", "on-lost", "workload", "failure-detector", "compaction", "peer-transport", "log-level", "log-format"}
 
-func TestEveryCommandExplainsItselfAndCompletes(t *testing.T) {
+func TestCommandsHaveHelpAndCompletion(t *testing.T) {
 	t.Parallel()
 	argument := regexp.MustCompile(`^[^ ]+ \[?[A-Z]`)
 	for _, cmd := range everyCommand() {
@@ -63,8 +63,8 @@ func TestEveryCommandExplainsItselfAndCompletes(t *testing.T) {
 	}
 }
 
-// TestTheGuideListsEveryCommand keeps the table of docs/cli.md as long as the program.
-func TestTheGuideListsEveryCommand(t *testing.T) {
+// TestGuideListsEveryCommand keeps the table of docs/cli.md as long as the program.
+func TestGuideListsEveryCommand(t *testing.T) {
 	t.Parallel()
 	b, err := os.ReadFile("../../docs/cli.md")
 	check(t, err)
@@ -91,7 +91,7 @@ func TestTheGuideListsEveryCommand(t *testing.T) {
 	check(t, os.WriteFile("../../docs/cli.md", []byte(head+begin+want.String()+end+tail), 0o644))
 }
 
-func TestManualsOfEveryCommand(t *testing.T) {
+func TestManPagesCoverEveryCommand(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	check(t, writeManuals(newRoot(), dir))
@@ -125,7 +125,7 @@ func TestManualsOfEveryCommand(t *testing.T) {
 	}
 }
 
-func TestRoffShowsEachCharacter(t *testing.T) {
+func TestRoffEscapesCharacters(t *testing.T) {
 	t.Parallel()
 	for in, want := range map[string]string{`.a`: `\&.a`, `'x'`: `\&\(aqx\(aq`, `a\n-b`: `a\en\-b`, "φ…": `\[u03C6]\[u2026]`, "`~^\"": `\(ga\(ti\(ha\(dq`} {
 		if got := roff(in); got != want {

@@ -14,7 +14,7 @@ import (
 
 // A node whose clock is before the layouts' epoch, past their end, or hours ahead of what was seen gives no snowflakes and
 // no timestamps, and says what to do. Set right, it goes on. Not parallel: the clock is named in the environment.
-func TestClocksOutsideOfTheLayouts(t *testing.T) {
+func TestClocksOutsideIDLayouts(t *testing.T) {
 	dir := t.TempDir()
 	wall := filepath.Join(dir, "wall")
 	check(t, os.WriteFile(wall, make([]byte, os.Getpagesize()), 0o600))

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestBoundaryLoggerPrintsOnlyThatWarning(t *testing.T) {
+func TestBoundaryLoggerPrintsOnlyBoundaryWarning(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	log := newBoundaryLogger(&out)

@@ -6,7 +6,7 @@ import (
 )
 
 // A command that is given three seconds was told to end after one and a half.
-func TestGraceLeavesMostOfTheTime(t *testing.T) {
+func TestLockRunGraceLeavesMostOfTheTime(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ ttl, maxHold, grace time.Duration }{
 		{15 * time.Second, 0, 3 * time.Second},

@@ -19,7 +19,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
 
-func TestKillingLockRunEndsTheCommandAndTheLockAfterItsTTL(t *testing.T) {
+func TestLockRunKillStopsCommandAndLockExpires(t *testing.T) {
 	t.Parallel()
 	_, env := newNode(t)
 	r := clitest.StartJob(t, env, "coordd", "lock", "run", "demo", "--ttl", "3s", "--", "sh", "-c", clitest.Leaves+`echo $$ >> pids; while :; do sleep 0.02; done`)
@@ -34,7 +34,7 @@ func TestKillingLockRunEndsTheCommandAndTheLockAfterItsTTL(t *testing.T) {
 	}
 }
 
-func TestLockRunOutlivesSilenceAndEndsInTime(t *testing.T) {
+func TestLockRunToleratesOutageUntilDeadline(t *testing.T) {
 	t.Parallel()
 	n, env := newNode(t)
 	r := clitest.StartJob(t, env, "coordd", "lock", "run", "demo", "--ttl", "8s", "--grace", "1s", "--timeout", "5s", "--", "sh", "-c", clitest.Stubborn)
@@ -57,7 +57,7 @@ func TestLockRunOutlivesSilenceAndEndsInTime(t *testing.T) {
 	}
 }
 
-func TestAWaiterThatIsInterruptedHoldsNothing(t *testing.T) {
+func TestLockRunInterruptedWaiterHoldsNothing(t *testing.T) {
 	t.Parallel()
 	_, env := newNode(t)
 	holder := clitest.StartJob(t, env, "coordd", "lock", "run", "demo", "--", "sh", "-c", `echo $$ > pids; exec sleep 1000`)
@@ -78,7 +78,7 @@ func TestAWaiterThatIsInterruptedHoldsNothing(t *testing.T) {
 	}
 }
 
-func TestSomebodyElsesNATSIsCalledThat(t *testing.T) {
+func TestConnectReportsForeignNATS(t *testing.T) {
 	t.Parallel()
 	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: -1, NoSigs: true, NoLog: true})
 	check(t, err)
@@ -99,8 +99,8 @@ func TestSomebodyElsesNATSIsCalledThat(t *testing.T) {
 	}
 }
 
-// TestASecondSignalEndsANodeThatHangs sends two signals at once, as `timeout` does, which are one request, and then more until it ends.
-func TestASecondSignalEndsANodeThatHangs(t *testing.T) {
+// TestServeSecondSignalStopsHungNode sends two signals at once, as `timeout` does, which are one request, and then more until it ends.
+func TestServeSecondSignalStopsHungNode(t *testing.T) {
 	t.Parallel()
 	p := testenv.Start(t, exec.Command("hanging"))
 	testenv.Eventually(t, "the node to start", func() bool { return strings.HasPrefix(p.Output(), "running\n") })

@@ -28,7 +28,7 @@ func lockState(t *testing.T, env []string, name string) string {
 	return doc.Lock.State
 }
 
-func TestCtrlCInLockRunReleasesAndEndsEverything(t *testing.T) {
+func TestLockRunCtrlCReleasesAndStopsCommand(t *testing.T) {
 	t.Parallel()
 	_, env := newNode(t)
 	r := clitest.StartJob(t, env, "coordd", "lock", "run", "demo", "--ttl", "10m", "--grace", "100ms", "--",
@@ -47,7 +47,7 @@ func TestCtrlCInLockRunReleasesAndEndsEverything(t *testing.T) {
 	}
 }
 
-func TestReleaseOfASessionThatSomebodyElseUses(t *testing.T) {
+func TestLockReleaseInSharedSession(t *testing.T) {
 	t.Parallel()
 	n, env := newNode(t)
 	nc, err := nats.Connect(n.NATSURL(), nats.Timeout(testenv.Timeout))

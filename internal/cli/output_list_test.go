@@ -61,7 +61,7 @@ func listed(t testing.TB, out io.Writer, locks, page int, format string) {
 }
 
 // A list of several pages reads as if it had come as one, in each format.
-func TestListOfSeveralPages(t *testing.T) {
+func TestListJoinsPages(t *testing.T) {
 	t.Parallel()
 	for _, format := range []string{"text", "json", "yaml"} {
 		for _, locks := range []int{0, 1, 7} {

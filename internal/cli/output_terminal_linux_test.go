@@ -12,8 +12,8 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
 
-// TestATerminalSeesColoursAndProgress looks at what only people get: on a terminal, and unless they want none.
-func TestATerminalSeesColoursAndProgress(t *testing.T) {
+// TestTerminalShowsColoursAndProgress looks at what only people get: on a terminal, and unless they want none.
+func TestTerminalShowsColoursAndProgress(t *testing.T) {
 	t.Parallel()
 	n, _ := newNode(t)
 	status := []string{"coordd", "status", "--nats-url", n.NATSURL(), "--timeout", testenv.Timeout.String()}
@@ -50,8 +50,8 @@ func TestATerminalSeesColoursAndProgress(t *testing.T) {
 	}
 }
 
-// TestAConnectionThatTakesLongIsShown has a server that says nothing. In a pipe there is nothing to see; Ctrl-C ends it at once.
-func TestAConnectionThatTakesLongIsShown(t *testing.T) {
+// TestConnectShowsProgressWhenSlow has a server that says nothing. In a pipe there is nothing to see; Ctrl-C ends it at once.
+func TestConnectShowsProgressWhenSlow(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)

@@ -44,9 +44,9 @@ func startTolerantNodes(t *testing.T) (urls string, here *strings.Replacer) {
 	return urls, strings.NewReplacer(append(usual, "nats://127.0.0.1:4222", urls)...)
 }
 
-// TestWhatTheFirstPagesSay does what a new user does: it copies the programs and the commands out of the README and the
+// TestQuickstartCommandsMatchOutput does what a new user does: it copies the programs and the commands out of the README and the
 // quickstart, runs them beside a cluster, and compares what they say with what stands there.
-func TestWhatTheFirstPagesSay(t *testing.T) {
+func TestQuickstartCommandsMatchOutput(t *testing.T) {
 	t.Parallel()
 	const top = "../.."
 	read := func(name string) string {

@@ -65,7 +65,7 @@ func alike(real, documented any) bool {
 	return real == documented
 }
 
-func TestAWrongAnswerIsFound(t *testing.T) {
+func TestQuickstartCheckDetectsWrongOutput(t *testing.T) {
 	t.Parallel()
 	const real = `  0  100 {"name":"a","list":[{"fence":"7"}],"number":423,"left":null}` + "\nand more"
 	for documented, missing := range map[string]int{

@@ -30,8 +30,8 @@ const (
 // runsAnother are the commands whose standard output is another program's: -o is about their errors alone.
 var runsAnother = []string{"coordd lock run", "coordd seq run"}
 
-// TestScriptsShowEveryCommand fails for a command of which no script looks at each form of its answers.
-func TestScriptsShowEveryCommand(t *testing.T) {
+// TestScriptsCoverEveryCommand fails for a command of which no script looks at each form of its answers.
+func TestScriptsCoverEveryCommand(t *testing.T) {
 	t.Parallel()
 	root := newRoot()
 	shown := make(map[string]bool)

@@ -11,7 +11,7 @@ import (
 
 // The owner of a session reserves in it too, with requests that are the same but for their seq. A seq that it has used
 // would give a shell the owner's number again.
-func TestReserveInASharedSession(t *testing.T) {
+func TestSequenceReserveInSharedSession(t *testing.T) {
 	t.Parallel()
 	n, env := newNode(t)
 	p := newPlain(t, n.NATSURL())
@@ -41,7 +41,7 @@ func TestReserveInASharedSession(t *testing.T) {
 }
 
 // A free seq is found wherever the session's count stands, and whatever is used up of its window.
-func TestSeqOfAForeignSession(t *testing.T) {
+func TestSessionFreeSeqIsFound(t *testing.T) {
 	t.Parallel()
 	n, env := newNode(t)
 	p := newPlain(t, n.NATSURL())

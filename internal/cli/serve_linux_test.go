@@ -13,7 +13,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
 
-func TestSIGHUPReadsTheFileAgain(t *testing.T) {
+func TestServeSIGHUPReloadsConfig(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "coordd.yaml")
@@ -95,8 +95,8 @@ func TestSIGHUPReadsTheFileAgain(t *testing.T) {
 	check(t, n.Stop())
 }
 
-// TestSIGHUPReadsCertificatesAndUsers replaces the files that the settings name, first by some that can't be used.
-func TestSIGHUPReadsCertificatesAndUsers(t *testing.T) {
+// TestServeSIGHUPReloadsCertificatesAndUsers replaces the files that the settings name, first by some that can't be used.
+func TestServeSIGHUPReloadsCertificatesAndUsers(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	pki := filepath.Join(dir, "pki")
@@ -165,7 +165,7 @@ func TestSIGHUPReadsCertificatesAndUsers(t *testing.T) {
 	check(t, n.Stop())
 }
 
-func TestANodeEndsWithItsParentsPipe(t *testing.T) {
+func TestServeStopsWhenParentPipeCloses(t *testing.T) {
 	t.Parallel()
 	r, w, err := os.Pipe()
 	check(t, err)

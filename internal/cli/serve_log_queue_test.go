@@ -28,7 +28,7 @@ func (s *blockedWriter) written() string {
 	return s.text.String()
 }
 
-func TestALogThatNobodyReadsHoldsNobodyUp(t *testing.T) {
+func TestLogQueueNeverBlocksWriter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) { // a Write that waited would be a deadlock
 		out := &blockedWriter{gate: make(chan struct{})}
@@ -54,7 +54,7 @@ func TestALogThatNobodyReadsHoldsNobodyUp(t *testing.T) {
 	})
 }
 
-func TestTheEndDoesNotWaitForAReaderForLong(t *testing.T) {
+func TestLogQueueCloseIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		out := &blockedWriter{gate: make(chan struct{})}

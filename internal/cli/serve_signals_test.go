@@ -21,8 +21,8 @@ func runHanging() {
 	select {}
 }
 
-// TestWhatHangupsSayIsOfSettings keeps the lists of settings to those that there are.
-func TestWhatHangupsSayIsOfSettings(t *testing.T) {
+// TestServeSIGHUPListsExistingSettings keeps the lists of settings to those that there are.
+func TestServeSIGHUPListsExistingSettings(t *testing.T) {
 	t.Parallel()
 	names := slices.Clone(reloaded)
 	for _, r := range remembered {

@@ -41,9 +41,9 @@ func standby(nodes []*coorddv1.NodeStatus, names ...string) {
 	}
 }
 
-// TestWhyNobodyLeads demands that the advice is about what is there: nothing that runs is to be started, and nobody is to give
+// TestDiagnoseMissingLeader demands that the advice is about what is there: nothing that runs is to be started, and nobody is to give
 // up data that may come back.
-func TestWhyNobodyLeads(t *testing.T) {
+func TestDiagnoseMissingLeader(t *testing.T) {
 	t.Parallel()
 	const every = "the first start needs every member of --peers once: n3 is missing"
 	for name, test := range map[string]struct {
@@ -161,8 +161,8 @@ func TestWhyNobodyLeads(t *testing.T) {
 	}
 }
 
-// TestALeaderThatIsNotReached: there is one, so that nothing is to be started.
-func TestALeaderThatIsNotReached(t *testing.T) {
+// A leader exists, so the advice must not suggest starting a node.
+func TestDiagnoseUnreachableLeader(t *testing.T) {
 	t.Parallel()
 	nodes := healthy(time.Now())
 	nodes[0].ToldBy = "n2"
@@ -176,8 +176,8 @@ func TestALeaderThatIsNotReached(t *testing.T) {
 	}
 }
 
-// TestAMemberThatTheLeaderDoesNotHear answers, and can't make up for the loss of another one.
-func TestAMemberThatTheLeaderDoesNotHear(t *testing.T) {
+// The member responds, but cannot compensate for the loss of another member.
+func TestDiagnoseMemberUnreachableFromLeader(t *testing.T) {
 	t.Parallel()
 	nodes := healthy(time.Now())
 	nodes[2].Leader, nodes[0].Peers[1].Connected = "", false
@@ -196,8 +196,8 @@ func TestAMemberThatTheLeaderDoesNotHear(t *testing.T) {
 	}
 }
 
-// TestAMemberThatIsRefusedIsNotGivenUp: it runs, and the reason why it is not heard is known.
-func TestAMemberThatIsRefusedIsNotGivenUp(t *testing.T) {
+// The member runs and the reason for its rejection is known, so it must not be abandoned.
+func TestDiagnoseRejectedMember(t *testing.T) {
 	t.Parallel()
 	for why, gone := range map[string]bool{"peer refused (tls): n3:8410: signed by unknown authority": false, "dial n3:8410: connection refused": true} {
 		nodes := healthy(time.Now())[:2]

@@ -37,7 +37,7 @@ func nodeStatus(name, role string, term uint64, active ...string) *coorddv1.Node
 }
 
 // A cluster of three that was shrunk to n1, where the removed nodes still run and answer first.
-func TestStatusWaitsForTheMembersAndNotForRemovedNodes(t *testing.T) {
+func TestStatusDoesNotWaitForRemovedNodes(t *testing.T) {
 	t.Parallel()
 	leader := nodeStatus("n1", "leader", 4, "n1")
 	leader.Cluster.Leader = "n1"
@@ -97,7 +97,7 @@ func TestStatusWaitsForProposedMembers(t *testing.T) {
 func namesOf(nodes []*coorddv1.NodeStatus) string { return strings.Join(namesIn(nodes), " ") }
 
 // Two machines answer by one name: the one that the others refuse must not hide the member, nor be hidden by it.
-func TestStatusShowsAMemberAndItsCopy(t *testing.T) {
+func TestStatusShowsDuplicateMember(t *testing.T) {
 	t.Parallel()
 	leader, member, other := nodeStatus("n1", "leader", 4, "n1", "n2"), nodeStatus("n2", "follower", 4, "n1", "n2"), nodeStatus("n2", "candidate", 4, "n1", "n2")
 	member.Pid, other.Pid, other.RefusedBy = 1, 2, []string{"n1: n2 runs twice"}

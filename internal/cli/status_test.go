@@ -16,8 +16,8 @@ func assembled(nodes []*coorddv1.NodeStatus) *clusterStatus {
 	return &clusterStatus{document.NewStatus(nodes)}
 }
 
-// TestStatusSaysWhyANodeIsNotTakenIn demands the reason of a node that asks in vain: it looks like an ordinary follower.
-func TestStatusSaysWhyANodeIsNotTakenIn(t *testing.T) {
+// TestStatusExplainsUnadmittedNode demands the reason of a node that asks in vain: it looks like an ordinary follower.
+func TestStatusExplainsUnadmittedNode(t *testing.T) {
 	t.Parallel()
 	nodes := healthy(time.Now())
 	nodes[1].Leader, nodes[1].Joining = "", "announced to 10.0.0.1:8410: another directory"
@@ -30,7 +30,7 @@ func TestStatusSaysWhyANodeIsNotTakenIn(t *testing.T) {
 	}
 }
 
-func TestStatusSaysThatTheLeaderIsSilent(t *testing.T) {
+func TestStatusReportsUnresponsiveLeader(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	check(t, assembled(healthy(time.Now())[1:]).printProblems(&out))
@@ -39,7 +39,7 @@ func TestStatusSaysThatTheLeaderIsSilent(t *testing.T) {
 	}
 }
 
-func TestStatusAdvisesAnElectionTimeout(t *testing.T) {
+func TestStatusRecommendsElectionTimeout(t *testing.T) {
 	t.Parallel()
 	for trip, want := range map[time.Duration]string{
 		15 * time.Millisecond: "",
@@ -56,7 +56,7 @@ func TestStatusAdvisesAnElectionTimeout(t *testing.T) {
 	}
 }
 
-func TestStatusForgetsTheRoundTripOfWhoIsGone(t *testing.T) {
+func TestStatusOmitsRoundTripOfDownMember(t *testing.T) {
 	t.Parallel()
 	nodes := healthy(time.Now())
 	nodes[0].Peers[1].RoundTrip, nodes[0].Peers[1].Connected = durationpb.New(time.Second), false

@@ -27,7 +27,7 @@ func threePeers(t *testing.T) []Peer {
 	return ps
 }
 
-func TestDefaultsFollowWhatWasGiven(t *testing.T) {
+func TestConfigDefaultsFollowGivenSettings(t *testing.T) {
 	t.Parallel()
 	c := valid(func(c *Config) { c.Peers = threePeers(t); c.ElectionTimeoutMin = 400 * time.Millisecond })
 	if err := c.Complete(); err != nil {
@@ -49,7 +49,7 @@ func TestDefaultsFollowWhatWasGiven(t *testing.T) {
 	}
 }
 
-func TestMembersExpectEachOthersRoutesWhereTheyListen(t *testing.T) {
+func TestConfigRoutesMatchListenAddresses(t *testing.T) {
 	t.Parallel()
 	listens := make(map[string]string)
 	routes := make(map[string][]string)
@@ -70,7 +70,7 @@ func TestMembersExpectEachOthersRoutesWhereTheyListen(t *testing.T) {
 	}
 }
 
-func TestRefusalsNameTheSetting(t *testing.T) {
+func TestConfigErrorsNameTheSetting(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		setting string
@@ -127,8 +127,8 @@ func TestRefusalsNameTheSetting(t *testing.T) {
 	}
 }
 
-// TestPasswordsAsTheyAreSaved reads a file of a password as editors and Windows write it.
-func TestPasswordsAsTheyAreSaved(t *testing.T) {
+// TestPasswordFileEncodings reads a file of a password as editors and Windows write it.
+func TestPasswordFileEncodings(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"a b", "a b\n", "\uFEFFa b\r\n", "\xFF\xFEa\x00 \x00b\x00\r\x00\n\x00"} {
 		path := filepath.Join(t.TempDir(), "password")
@@ -141,8 +141,8 @@ func TestPasswordsAsTheyAreSaved(t *testing.T) {
 	}
 }
 
-// TestBadAddressesAreExplained demands the reason that fits what was typed, and no password.
-func TestBadAddressesAreExplained(t *testing.T) {
+// TestConfigExplainsInvalidAddresses demands the reason that fits what was typed, and no password.
+func TestConfigExplainsInvalidAddresses(t *testing.T) {
 	t.Parallel()
 	for addr, want := range map[string]string{
 		"::1:8410": "in brackets", "http://a:1": "without http://", "a:1;b:2": "not by ;", "n1:1:n2:2": "want host:port", "10.0.0.256:1": "no IP address", "010.0.0.1:1": "no IP address",
@@ -164,7 +164,7 @@ func nan() float64 {
 	return zero / zero
 }
 
-func TestInsecureAllowsPublicAddresses(t *testing.T) {
+func TestConfigInsecureAllowsPublicAddresses(t *testing.T) {
 	t.Parallel()
 	c := valid(func(c *Config) { c.Insecure = true; c.HTTPListen = ":8411"; c.NATSListen = "0.0.0.0:4222" })
 	if err := c.Complete(); err != nil {
@@ -182,8 +182,8 @@ func TestLoopback(t *testing.T) {
 	}
 }
 
-// TestCompletingLeavesTheCallersListsAlone shows that several nodes may be given one list.
-func TestCompletingLeavesTheCallersListsAlone(t *testing.T) {
+// TestConfigCompletionDoesNotMutateLists shows that several nodes may be given one list.
+func TestConfigCompletionDoesNotMutateLists(t *testing.T) {
 	t.Parallel()
 	routes := []string{" nats-route://127.0.0.1:1234/ "}
 	cfg := valid(nil)

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// TestWhereNATSKnowsUsers: there the API needs no certificate besides.
-func TestWhereNATSKnowsUsers(t *testing.T) {
+func TestAPINeedsNoCertificateWithNATSUsers(t *testing.T) {
 	t.Parallel()
 	const url = "nats://nats.example:4222"
 	for what, c := range map[string]struct {

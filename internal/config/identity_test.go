@@ -20,7 +20,7 @@ func beginMember(t *testing.T, dir, cluster, name string) {
 	}
 }
 
-func TestTheDirectoryKnowsWhoseItIs(t *testing.T) {
+func TestDataDirRecordsItsOwner(t *testing.T) {
 	t.Chdir(t.TempDir())
 	beginMember(t, "vol", "prod", "old-host")
 	c := Config{DataDir: "vol"}
@@ -42,7 +42,7 @@ func TestTheDirectoryKnowsWhoseItIs(t *testing.T) {
 	}
 }
 
-func TestNoMemberBeginsBesideAnother(t *testing.T) {
+func TestDataDirOfAnotherMemberBlocksBootstrap(t *testing.T) {
 	t.Chdir(t.TempDir())
 	beginMember(t, "old-host.coordd", "coordd", "old-host")
 	var refused *Error

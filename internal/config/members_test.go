@@ -8,7 +8,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-func TestIdentitiesAreStableAndApart(t *testing.T) {
+func TestIdentitiesAreStableAndDistinct(t *testing.T) {
 	t.Parallel()
 	// These numbers are in data directories: they never change.
 	if id := MemberID("coordd", "n1"); id != 0x88355bf83e15788c {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestANodeThatNobodyReachesIsRefused(t *testing.T) {
+func TestConfigRejectsUnreachableNode(t *testing.T) {
 	t.Parallel()
 	const debian = "127.0.0.1 localhost\n127.0.1.1 h1.example.org h1\n"
 	three := []Peer{{"n1", "h1:8410"}, {"n2", "h2:8410"}, {"n3", "10.0.0.3:8410"}}

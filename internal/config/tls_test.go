@@ -10,8 +10,8 @@ import (
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 )
 
-// TestAPublicAddressNeedsUsers allows clients of other machines where they are encrypted and have to say who they are.
-func TestAPublicAddressNeedsUsers(t *testing.T) {
+// TestPublicAddressRequiresUsers allows clients of other machines where they are encrypted and have to say who they are.
+func TestPublicAddressRequiresUsers(t *testing.T) {
 	t.Parallel()
 	files := credentialstest.New(t, "coordd").Files(t, t.TempDir(), "n1")
 	users := filepath.Join(t.TempDir(), "users.yaml")
@@ -35,7 +35,7 @@ func TestAPublicAddressNeedsUsers(t *testing.T) {
 }
 
 // Each file that can't work is refused at the start, by the name of its setting.
-func TestCertificatesThatCannotWork(t *testing.T) {
+func TestTLSRejectsInvalidCertificateFiles(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "coordd")
 	other := credentialstest.New(t, "coordd")

@@ -43,7 +43,7 @@ func TestLivenessDoesNotDependOnReadiness(t *testing.T) {
 	}
 }
 
-func TestAProcessThatDoesNotWorkIsNotLive(t *testing.T) {
+func TestLivenessFailsForStalledProcess(t *testing.T) {
 	t.Parallel()
 	h := Handler(Config{Live: Check{"process", func(context.Context) error { return errors.New("stands still") }}, Metrics: http.NotFoundHandler()})
 	if code, body, _ := get(t, h, "GET", "/livez"); code != 503 || !strings.Contains(body, "[-]process failed: stands still\n") {
@@ -77,7 +77,7 @@ func TestReadinessNamesItsChecks(t *testing.T) {
 	}
 }
 
-func TestACheckThatHangsFails(t *testing.T) {
+func TestHealthCheckTimesOut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		h := testHandler(Check{"read", func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }})
@@ -87,9 +87,9 @@ func TestACheckThatHangsFails(t *testing.T) {
 	})
 }
 
-// TestThePageIsWholeAndAlone follows whatever the page names, from file to file: all of it has to be there, and nothing may come from
+// TestPageIsSelfContained follows whatever the page names, from file to file: all of it has to be there, and nothing may come from
 // another host, stand in the markup as a script or a style, or make markup of a text.
-func TestThePageIsWholeAndAlone(t *testing.T) {
+func TestPageIsSelfContained(t *testing.T) {
 	t.Parallel()
 	named := regexp.MustCompile(`(?:src="|href="|from '|url\()([^"')]+)`)
 	inline := regexp.MustCompile(`<script>|<style|\sstyle=|\son\w+="|javascript:|innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\(|new Function|https?://\w`)
@@ -124,8 +124,8 @@ func TestThePageIsWholeAndAlone(t *testing.T) {
 	}
 }
 
-// TestThePolicyIsNarrow names what it must not allow.
-func TestThePolicyIsNarrow(t *testing.T) {
+// TestContentSecurityPolicyIsStrict names what it must not allow.
+func TestContentSecurityPolicyIsStrict(t *testing.T) {
 	t.Parallel()
 	for _, want := range []string{"default-src 'none'", "script-src 'self'", "connect-src 'self'", "frame-ancestors 'none'", "base-uri 'none'", "require-trusted-types-for 'script'"} {
 		if !strings.Contains(policy+";", want+";") {
@@ -137,7 +137,7 @@ func TestThePolicyIsNarrow(t *testing.T) {
 	}
 }
 
-func TestProfilesAreOffUnlessAskedFor(t *testing.T) {
+func TestProfilingIsOffByDefault(t *testing.T) {
 	t.Parallel()
 	if code, _, _ := get(t, testHandler(), "GET", "/debug/pprof/"); code != 404 {
 		t.Errorf("pprof without being asked: %d", code)

@@ -121,7 +121,7 @@ func denied(t *testing.T, what string, call func() error) {
 	}
 }
 
-func TestUsersOfOneNode(t *testing.T) {
+func TestUsersOnSingleNode(t *testing.T) {
 	t.Parallel()
 	checkUsers(t, []config.Config{nodetest.SingleConfig(t, "n1")}, denied)
 }

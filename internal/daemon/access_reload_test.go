@@ -16,8 +16,8 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-// TestUsersAreReadAgain changes the file while clients are connected: who may stay does, on the same connection.
-func TestUsersAreReadAgain(t *testing.T) {
+// TestUsersReloadKeepsConnections changes the file while clients are connected: who may stay does, on the same connection.
+func TestUsersReloadKeepsConnections(t *testing.T) {
 	t.Parallel()
 	cfg := nodetest.SingleConfig(t, "n1")
 	cfg.NATSUsers = nodetest.UsersFile(t, threeUsers)
@@ -131,8 +131,8 @@ func (x *authority) user(name, ns string) string {
 	return x.write(name+".creds", string(creds))
 }
 
-// TestCredentials runs a node whose clients are vouched for by an operator.
-func TestCredentials(t *testing.T) {
+// TestCredentialsSignedByOperator runs a node whose clients are vouched for by an operator.
+func TestCredentialsSignedByOperator(t *testing.T) {
 	t.Parallel()
 	x := newAuthority(t)
 	x.user("node", "")

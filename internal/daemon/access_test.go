@@ -162,8 +162,8 @@ users:
   - {user: ops, password: po, admin: true}
 `
 
-// TestAClientIsBoundToItsNamespace goes through every subject that there is.
-func TestAClientIsBoundToItsNamespace(t *testing.T) {
+// TestNamespaceConfinesClient goes through every subject that there is.
+func TestNamespaceConfinesClient(t *testing.T) {
 	t.Parallel()
 	cfg := nodetest.SingleConfig(t, "n1")
 	cfg.NATSUsers = nodetest.UsersFile(t, threeUsers)

@@ -10,9 +10,9 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-// TestAllMembersMove stops a cluster and starts it with all members at new addresses, by a new list of members or by one address of
+// TestMembersAllChangeAddresses stops a cluster and starts it with all members at new addresses, by a new list of members or by one address of
 // theirs: it goes on as the cluster that it was, and its record says where they are.
-func TestAllMembersMove(t *testing.T) {
+func TestMembersAllChangeAddresses(t *testing.T) {
 	t.Parallel()
 	for name, joins := range map[string]bool{"by --peers": false, "by --join": true} {
 		t.Run(name, func(t *testing.T) {

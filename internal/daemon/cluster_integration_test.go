@@ -60,7 +60,7 @@ func rows(r *nodetest.Node) (out []string) {
 
 // A leader whose NATS server lost its routes, while Raft's connections are up, asks the others over those, and hands
 // over to one that NATS reaches.
-func TestALeaderThatLostNATSAloneHandsOver(t *testing.T) {
+func TestLeaderTransfersAfterLosingNATSRoutes(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.StartAll(t, nodetest.ClusterConfigs(t, 3))
 	old := nodetest.WaitLeader(nodes)
@@ -81,7 +81,7 @@ func TestALeaderThatLostNATSAloneHandsOver(t *testing.T) {
 }
 
 // Members that were started with different lists refuse each other, say why, and elect nobody.
-func TestAStaticStartWithDifferentListsServesNobody(t *testing.T) {
+func TestBootstrapWithDifferentListsElectsNoLeader(t *testing.T) {
 	t.Parallel()
 	cfgs := nodetest.ClusterConfigs(t, 2)
 	cfgs[1].Peers = append(slices.Clone(cfgs[1].Peers), config.Peer{Name: "n3", Address: nodetest.FreeAddr(t)})
@@ -101,7 +101,7 @@ func TestAStaticStartWithDifferentListsServesNobody(t *testing.T) {
 
 // A member whose volume was wiped is refused with its old flags, until an operator gives the old directory up; the
 // others serve all the time.
-func TestAWipedVolumeIsRefusedUntilItIsReplaced(t *testing.T) {
+func TestMemberWithWipedVolumeIsRejectedUntilReplaced(t *testing.T) {
 	t.Parallel()
 	cfgs := nodetest.ClusterConfigs(t, 3)
 	nodes := nodetest.StartAll(t, cfgs)
@@ -135,7 +135,7 @@ func TestAWipedVolumeIsRefusedUntilItIsReplaced(t *testing.T) {
 }
 
 // A member that was replaced and starts on the directory that it had before is refused, and everybody says why.
-func TestTheFormerDirectoryOfAReplacedMemberIsRefused(t *testing.T) {
+func TestMemberOnReplacedDirectoryIsRejected(t *testing.T) {
 	t.Parallel()
 	cfgs := nodetest.ClusterConfigs(t, 3)
 	nodes := nodetest.StartAll(t, cfgs)
@@ -171,7 +171,7 @@ func TestTheFormerDirectoryOfAReplacedMemberIsRefused(t *testing.T) {
 }
 
 // A member that is given another address tells the others of it at its start.
-func TestAMemberMoves(t *testing.T) {
+func TestMemberAnnouncesNewAddress(t *testing.T) {
 	t.Parallel()
 	cfgs := nodetest.ClusterConfigs(t, 3)
 	nodes := nodetest.StartAll(t, cfgs)
@@ -199,7 +199,7 @@ func TestAMemberMoves(t *testing.T) {
 	testenv.Eventually(t, "the new metadata", inRack("8"))
 }
 
-func TestAMemberLeavesWhenItStops(t *testing.T) {
+func TestMemberLeavesOnStop(t *testing.T) {
 	t.Parallel()
 	cfgs := nodetest.ClusterConfigs(t, 3)
 	for i := range cfgs {
@@ -237,7 +237,7 @@ func TestAMemberLeavesWhenItStops(t *testing.T) {
 }
 
 // Who belongs to another cluster is not taken in, and a directory that has members of its own asks nobody.
-func TestAJoinOfTheWrongCluster(t *testing.T) {
+func TestJoinOfWrongClusterIsRejected(t *testing.T) {
 	t.Parallel()
 	mine := nodetest.WithElections(nodetest.SingleConfig(t, "n1"))
 	mine.PeerListen = nodetest.FreeAddr(t)
@@ -273,7 +273,7 @@ func TestAJoinOfTheWrongCluster(t *testing.T) {
 
 // A backup that takes many answers is whole, while the state changes under it and the leadership moves between two of
 // its parts: then it begins anew.
-func TestABackupOfManyPartsIsWhole(t *testing.T) {
+func TestBackupInManyPartsIsConsistent(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.StartAll(t, nodetest.ClusterConfigs(t, 3))
 	leader := nodetest.WaitLeader(nodes)
@@ -348,7 +348,7 @@ func TestABackupOfManyPartsIsWhole(t *testing.T) {
 	}
 }
 
-func TestThreeNodesFindEachOtherAndHandOver(t *testing.T) {
+func TestClusterFormsAndTransfersLeadership(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.StartAll(t, nodetest.ClusterConfigs(t, 3))
 	testenv.Eventually(t, "the leader to tolerate one failure", func() bool {
@@ -397,8 +397,8 @@ func TestThreeNodesFindEachOtherAndHandOver(t *testing.T) {
 	}
 }
 
-// TestUsersOfACluster has users work through any of three nodes, whose servers forward the requests.
-func TestUsersOfACluster(t *testing.T) {
+// TestUsersAcrossCluster has users work through any of three nodes, whose servers forward the requests.
+func TestUsersAcrossCluster(t *testing.T) {
 	t.Parallel()
 	checkUsers(t, nodetest.ClusterConfigs(t, 3), deniedPromptly)
 }

@@ -12,7 +12,7 @@ import (
 
 // Strangers' connections to the HTTP address must not use up the file descriptors that the log and the peers need: the oldest
 // ones that ask for nothing go.
-func TestSilentHTTPConnectionsAreBounded(t *testing.T) {
+func TestHTTPIdleConnectionsAreBounded(t *testing.T) {
 	t.Parallel()
 	const most = 8
 	w := newConnLimiter(most)
@@ -48,7 +48,7 @@ func isTimeout(err error) bool {
 }
 
 // A connection that is being answered is not quiet, and stays.
-func TestTheOldestQuietConnectionGoes(t *testing.T) {
+func TestHTTPEvictsOldestIdleConnection(t *testing.T) {
 	t.Parallel()
 	conns := func() net.Conn { c, _ := net.Pipe(); return c }
 	closed := func(c net.Conn) bool {
@@ -79,7 +79,7 @@ func TestTheOldestQuietConnectionGoes(t *testing.T) {
 	}
 }
 
-func TestClientsLeaveDescriptorsToTheLog(t *testing.T) {
+func TestClientLimitReservesDescriptorsForLog(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		limit uint64

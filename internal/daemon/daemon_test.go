@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { nodetest.Main(m) }
 
-func TestANodeAloneServesAndStopsWithoutATrace(t *testing.T) {
+func TestNodeServesAndStopsCleanly(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	r.WaitReady()
@@ -40,7 +40,7 @@ func TestANodeAloneServesAndStopsWithoutATrace(t *testing.T) {
 	}
 }
 
-func TestAFailureOfAnyPartStopsTheNodeWithItsCause(t *testing.T) {
+func TestNodeStopsWithCauseOnComponentFailure(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	r.WaitReady()
@@ -55,7 +55,7 @@ func TestAFailureOfAnyPartStopsTheNodeWithItsCause(t *testing.T) {
 	}
 }
 
-func TestANodeThatStoppedByItselfIsAFailure(t *testing.T) {
+func TestNodeUnrequestedStopIsFailure(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	r.WaitReady()
@@ -67,7 +67,7 @@ func TestANodeThatStoppedByItselfIsAFailure(t *testing.T) {
 	}
 }
 
-func TestAStartThatFailsGivesEverythingBack(t *testing.T) {
+func TestNodeFailedStartReleasesResources(t *testing.T) {
 	t.Parallel()
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -98,8 +98,9 @@ func TestAStartThatFailsGivesEverythingBack(t *testing.T) {
 	}
 }
 
-// TestAnAddressThatIsNotHere: it was given for --peer-listen, or in --peers, and nobody gave --nats-cluster-listen, which follows from it.
-func TestAnAddressThatIsNotHere(t *testing.T) {
+// The address came from --peer-listen or --peers. --nats-cluster-listen was derived from it, not
+// set by the operator.
+func TestListenErrorNamesNonLocalAddress(t *testing.T) {
 	t.Parallel()
 	cfg := nodetest.ClusterConfigs(t, 3)[0]
 	cfg.Peers = slices.Clone(cfg.Peers)
@@ -109,7 +110,7 @@ func TestAnAddressThatIsNotHere(t *testing.T) {
 	}
 }
 
-func TestALogWithOtherMembersThanThePeersIsReported(t *testing.T) {
+func TestPeerListMismatchWithLogIsReported(t *testing.T) {
 	t.Parallel()
 	cfg := nodetest.SingleConfig(t, "n1")
 	alone := nodetest.Start(t, cfg)

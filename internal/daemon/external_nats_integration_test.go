@@ -15,7 +15,7 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-func TestAnOutsideNATS(t *testing.T) {
+func TestExternalNATS(t *testing.T) {
 	t.Parallel()
 	outside := nodetest.FreeAddr(t)
 	cfg := nodetest.SingleConfig(t, "n1")
@@ -40,7 +40,7 @@ func TestAnOutsideNATS(t *testing.T) {
 
 // Of two clusters on the same NATS subjects, the first keeps serving and the second reports the conflict.
 // With a prefix of its own it serves as well.
-func TestTwoClustersOnOneNATS(t *testing.T) {
+func TestExternalNATSSharedByTwoClusters(t *testing.T) {
 	t.Parallel()
 	url := nodetest.StartExternalNATS(t, nodetest.FreeAddr(t), server.Options{}).ClientURL()
 	blue := nodetest.Start(t, nodetest.ExternalConfig(t, "blue", url, ""))
@@ -86,7 +86,7 @@ func TestTwoClustersOnOneNATS(t *testing.T) {
 }
 
 // JetStream answers each request on a subject that a stream captures. A client waits for coordd's answer, and the node says what is wrong.
-func TestAStreamThatCapturesTheSubjects(t *testing.T) {
+func TestJetStreamCaptureOfSubjectsIsReported(t *testing.T) {
 	t.Parallel()
 	url := nodetest.StartExternalNATS(t, nodetest.FreeAddr(t), server.Options{JetStream: true, StoreDir: t.TempDir()}).ClientURL()
 	nc, err := nats.Connect(url, nats.Timeout(nodetest.RequestTimeout))
@@ -118,7 +118,7 @@ func TestAStreamThatCapturesTheSubjects(t *testing.T) {
 	}
 }
 
-// TestTheReadyConfiguration also covers the subjects of followers, and those between nodes.
-func TestTheReadyConfiguration(t *testing.T) {
+// TestDeployedNATSConfiguration also covers the subjects of followers, and those between nodes.
+func TestDeployedNATSConfiguration(t *testing.T) {
 	checkDeployedNATS(t, nodetest.ClusterConfigs(t, 3), deniedPromptly)
 }

@@ -76,7 +76,7 @@ func withNKey(t *testing.T, seed string) nats.Option {
 	return o
 }
 
-// TestDeployedNATSConfigurationOnOneNode is TestTheReadyConfiguration without peers.
+// TestDeployedNATSConfigurationOnOneNode is TestDeployedNATSConfiguration without peers.
 func TestDeployedNATSConfigurationOnOneNode(t *testing.T) {
 	checkDeployedNATS(t, []config.Config{nodetest.SingleConfig(t, "n1")}, denied)
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
-// TestWhatMakesANodeUnready goes through what a node says of itself and its disk, and which of it /readyz names.
-func TestWhatMakesANodeUnready(t *testing.T) {
+// TestReadinessConditions goes through what a node says of itself and its disk, and which of it /readyz names.
+func TestReadinessConditions(t *testing.T) {
 	t.Parallel()
 	const room = 10 * reserveBytes
 	own := raft.Incarnation{1}

@@ -9,7 +9,7 @@ import (
 	"github.com/coordd/coordd/internal/config"
 )
 
-func TestMisdirectedAdviceWorks(t *testing.T) {
+func TestHTTPMisdirectedRequestAdviceWorks(t *testing.T) {
 	t.Parallel()
 	ask := func(host, advertised string) *httptest.ResponseRecorder {
 		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)

@@ -12,7 +12,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-func TestTheHTTPServerIsBounded(t *testing.T) {
+func TestHTTPServerHasLimits(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	r.WaitReady()
@@ -24,8 +24,8 @@ func TestTheHTTPServerIsBounded(t *testing.T) {
 	testenv.Eventually(t, "the connection is counted", func() bool { return r.HTTPConns() > 0 })
 }
 
-// TestHTTPUnderAForeignName asks as a page does that had its own name resolved to this node.
-func TestHTTPUnderAForeignName(t *testing.T) {
+// TestHTTPRejectsForeignHost asks as a page does that had its own name resolved to this node.
+func TestHTTPRejectsForeignHost(t *testing.T) {
 	t.Parallel()
 	cfg := nodetest.SingleConfig(t, "n1")
 	cfg.HTTPAdvertise, cfg.Pprof = "n1.example.org:8411", true
@@ -72,7 +72,7 @@ func TestHTTPUnderAForeignName(t *testing.T) {
 }
 
 // Nothing but the HTTP address is there while a large state is loaded: the process lives, and is not ready.
-func TestHTTPWhileTheStateIsLoaded(t *testing.T) {
+func TestHTTPWhileStateLoads(t *testing.T) {
 	t.Parallel()
 	cfg := nodetest.SingleConfig(t, "n1")
 	d := daemon.New(cfg, io.Discard)

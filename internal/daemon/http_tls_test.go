@@ -13,7 +13,7 @@ import (
 )
 
 // From other machines nothing but the checks is answered without a certificate, and nothing at all without TLS.
-func TestHTTPFromOtherMachines(t *testing.T) {
+func TestHTTPRemoteAccessRequiresCertificate(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "prod")
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

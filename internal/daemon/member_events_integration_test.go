@@ -68,8 +68,8 @@ func succeed(r *nodetest.Node, verb, body string) {
 	})
 }
 
-// TestEventsOfMembers follows a cluster by the Go client and over HTTP, while members come and go and the leader changes.
-func TestEventsOfMembers(t *testing.T) {
+// TestMemberEventsOverClientAndHTTP follows a cluster by the Go client and over HTTP, while members come and go and the leader changes.
+func TestMemberEventsOverClientAndHTTP(t *testing.T) {
 	t.Parallel()
 	cfgs := nodetest.ClusterConfigs(t, 3)
 	nodes := nodetest.StartAll(t, cfgs)
@@ -119,8 +119,8 @@ func TestEventsOfMembers(t *testing.T) {
 	}
 }
 
-// TestTheSubjectOfMembers listens without asking, to a leader that nobody can depose.
-func TestTheSubjectOfMembers(t *testing.T) {
+// TestMemberEventsArePublished listens without asking, to a leader that nobody can depose.
+func TestMemberEventsArePublished(t *testing.T) {
 	t.Parallel()
 	url := nodetest.StartExternalNATS(t, nodetest.FreeAddr(t), server.Options{}).ClientURL()
 	nc, seen := dialNATS(t, url).nc, &nodetest.LogBuffer{}
@@ -151,8 +151,8 @@ func TestTheSubjectOfMembers(t *testing.T) {
 	expectEvents(r, seen, change("DELETE /members/n2", 404), "LEFT n2")
 }
 
-// TestMembersAreWatchedWithoutTheirSubject has a NATS that lets nobody use it, so that every event is lost.
-func TestMembersAreWatchedWithoutTheirSubject(t *testing.T) {
+// TestMemberWatchWorksWithoutEventSubject has a NATS that lets nobody use it, so that every event is lost.
+func TestMemberWatchWorksWithoutEventSubject(t *testing.T) {
 	t.Parallel()
 	deny := &server.SubjectPermission{Deny: []string{"coord.cluster.v1.members"}}
 	url := nodetest.StartExternalNATS(t, nodetest.FreeAddr(t), server.Options{NoAuthUser: "all",

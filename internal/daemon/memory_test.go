@@ -3,7 +3,7 @@ package daemon
 import "testing"
 
 // A node gives memory back once a burst is over, and not while it works, nor again for nothing.
-func TestWhenMemoryIsGivenBack(t *testing.T) {
+func TestMemoryIsReleasedAfterBurst(t *testing.T) {
 	t.Parallel()
 	var s releasePolicy
 	for i, look := range []struct {

@@ -55,7 +55,7 @@ func callJSON(t *testing.T, r *nodetest.Node, subject, body string) (answer map[
 }
 
 // A node that starts again applies its log once more. What that log did was counted by the run that did it.
-func TestARestartCountsNothingTwice(t *testing.T) {
+func TestMetricsDoNotCountReplayedEntries(t *testing.T) {
 	t.Parallel()
 	cfg := nodetest.SingleConfig(t, "n1")
 	before := nodetest.Start(t, cfg)
@@ -88,7 +88,7 @@ func TestARestartCountsNothingTwice(t *testing.T) {
 }
 
 // Whoever scrapes a node that stops has all of a document or none.
-func TestAScrapeWhileANodeStopsIsWholeOrRefused(t *testing.T) {
+func TestMetricsScrapeDuringStopIsCompleteOrRejected(t *testing.T) {
 	t.Parallel()
 	cfg := nodetest.SingleConfig(t, "n1")
 	r := nodetest.Start(t, cfg)

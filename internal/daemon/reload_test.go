@@ -10,7 +10,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-func TestWhatCanBeChangedWhileANodeRuns(t *testing.T) {
+func TestReloadAcceptsOnlyRuntimeSettings(t *testing.T) {
 	t.Parallel()
 	out := &nodetest.LogBuffer{}
 	d := daemon.New(config.Config{Name: "n1", LogLevel: "error", LogFormat: "json"}, out)

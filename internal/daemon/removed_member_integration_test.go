@@ -17,10 +17,10 @@ import (
 	"github.com/coordd/coordd/pkg/transport/wire"
 )
 
-// TestARemovedMemberMakesNobodyRecover has somebody with a removed member's certificate claim to know a newer configuration,
+// TestMemberRemovedCannotTriggerRecovery has somebody with a removed member's certificate claim to know a newer configuration,
 // and to have seen more of each log than there is. Whoever has a leader does not believe it: both would otherwise wait for
 // entries that never were, for good.
-func TestARemovedMemberMakesNobodyRecover(t *testing.T) {
+func TestMemberRemovedCannotTriggerRecovery(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "prod")
 	cfgs := nodetest.ClusterConfigs(t, 3)

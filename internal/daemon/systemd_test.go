@@ -69,7 +69,7 @@ func containsMessage(messages []string, what string) bool {
 	return strings.Contains(strings.Join(messages, "\n"), what)
 }
 
-func TestTheServiceManagerIsToldTheWholeLife(t *testing.T) {
+func TestSystemdReceivesLifecycleNotifications(t *testing.T) {
 	t.Parallel()
 	m := newServiceManager(t, "300000")
 	r := runManaged(t, nodetest.SingleConfig(t, "n1"), m.by)
@@ -103,7 +103,7 @@ func TestTheServiceManagerIsToldTheWholeLife(t *testing.T) {
 
 var errBroken = errors.New("broken file")
 
-func TestANodeWithoutItsClusterIsNotReady(t *testing.T) {
+func TestSystemdReadinessRequiresLeader(t *testing.T) {
 	t.Parallel()
 	m := newServiceManager(t, "300000")
 	cfg := nodetest.SingleConfig(t, "n1")
@@ -124,7 +124,7 @@ func TestANodeWithoutItsClusterIsNotReady(t *testing.T) {
 	}
 }
 
-func TestTheWatchdogIsFedOnlyWhileTheProcessWorks(t *testing.T) {
+func TestSystemdWatchdogRequiresLiveness(t *testing.T) {
 	t.Parallel()
 	m := newServiceManager(t, "30000")
 	d := daemon.New(nodetest.SingleConfig(t, "n1"), io.Discard)

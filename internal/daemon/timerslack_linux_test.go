@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestTimersAreRelaxed looks at the test's own threads, those that may be changed.
-func TestTimersAreRelaxed(t *testing.T) {
+// TestTimerSlackIsRaised looks at the test's own threads, those that may be changed.
+func TestTimerSlackIsRaised(t *testing.T) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	relaxTimers()

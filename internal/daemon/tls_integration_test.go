@@ -14,7 +14,7 @@ import (
 )
 
 // A cluster of three with certificates uses TLS between all members and with clients.
-func TestAClusterWithTLS(t *testing.T) {
+func TestTLSCluster(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "prod")
 	cfgs := nodetest.ClusterConfigs(t, 3)
@@ -34,7 +34,7 @@ func TestAClusterWithTLS(t *testing.T) {
 }
 
 // A removed member that keeps running loses its peer connections and its NATS routes, even listed ones.
-func TestARemovedMemberIsCutOff(t *testing.T) {
+func TestTLSDisconnectsRemovedMember(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "prod")
 	cfgs := nodetest.ClusterConfigs(t, 3)

@@ -80,7 +80,7 @@ func rolling(t *testing.T, nodes []*nodetest.Node, w *writer, change func(*confi
 
 // From plaintext to TLS, to other certificates and to another authority, as docs/operations.md has it, under writes that
 // go through the routes between the NATS servers.
-func TestFromPlaintextToAnotherAuthority(t *testing.T) {
+func TestTLSMigrationAndCARotation(t *testing.T) {
 	t.Parallel()
 	first, second := credentialstest.New(t, "prod"), credentialstest.New(t, "prod")
 	cfgs := nodetest.ClusterConfigs(t, 3)

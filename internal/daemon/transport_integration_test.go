@@ -11,8 +11,8 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-// TestFromTCPToHTTP changes the transport of one member, which is refused with the reason on both sides, and then of all.
-func TestFromTCPToHTTP(t *testing.T) {
+// TestTransportMigratesFromTCPToHTTP changes the transport of one member, which is refused with the reason on both sides, and then of all.
+func TestTransportMigratesFromTCPToHTTP(t *testing.T) {
 	t.Parallel()
 	cfgs := nodetest.ClusterConfigs(t, 3)
 	nodes := nodetest.StartAll(t, cfgs)

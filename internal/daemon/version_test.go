@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestWhatABuildRecorded(t *testing.T) {
+func TestVersionFromBuildInfo(t *testing.T) {
 	t.Parallel()
 	const commit = "0123456789abcdef0123456789abcdef01234567"
 	vcs := func(modified string) []debug.BuildSetting {

@@ -10,9 +10,9 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-// TestStoredMarksAndTakes starts a node on a directory that an earlier program left, with marks and remembered takes in its snapshot
+// TestDataDirWithStoredMarksAndTakesLoads starts a node on a directory that an earlier program left, with marks and remembered takes in its snapshot
 // and in the log behind that. See testdata/README.md.
-func TestStoredMarksAndTakes(t *testing.T) {
+func TestDataDirWithStoredMarksAndTakesLoads(t *testing.T) {
 	t.Parallel()
 	archive, err := zip.OpenReader("testdata/marks.zip")
 	if err != nil {

@@ -14,9 +14,9 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 )
 
-// TestWhatIsGivenUpDependsOnTheOthers damages the directory of one member of three. What to do about it depends on who else answers, and
+// TestDataDirCorruptionAdviceDependsOnPeers damages the directory of one member of three. What to do about it depends on who else answers, and
 // nothing makes another cluster of a member's data while a majority of the others is there.
-func TestWhatIsGivenUpDependsOnTheOthers(t *testing.T) {
+func TestDataDirCorruptionAdviceDependsOnPeers(t *testing.T) {
 	t.Parallel()
 	cfgs := nodetest.ClusterConfigs(t, 3)
 	nodes := nodetest.StartAll(t, cfgs)
@@ -44,8 +44,8 @@ func TestWhatIsGivenUpDependsOnTheOthers(t *testing.T) {
 	start("none of the others answers: bring them back first", "replace")
 }
 
-// TestAnotherMembersDirectory starts a member on a copy of another one's directory: nobody is to run that one twice.
-func TestAnotherMembersDirectory(t *testing.T) {
+// TestDataDirOfAnotherMemberIsRejected starts a member on a copy of another one's directory: nobody is to run that one twice.
+func TestDataDirOfAnotherMemberIsRejected(t *testing.T) {
 	t.Parallel()
 	cfgs := nodetest.ClusterConfigs(t, 3)
 	nodes := nodetest.StartAll(t, cfgs)

@@ -22,7 +22,7 @@ import (
 )
 
 // A domain is drawn above the old one and above those of new clusters, while there are any.
-func TestDomainsOfRecoveriesGrow(t *testing.T) {
+func TestRecoveryDomainsIncrease(t *testing.T) {
 	t.Parallel()
 	for range 50 {
 		n := 0
@@ -88,7 +88,7 @@ func member(t *testing.T, inSnapshot int) string {
 }
 
 // A member that is left alone goes on with all that it has, committed or not, from log and snapshot alike.
-func TestRecoverGoesOnAloneWithEverything(t *testing.T) {
+func TestRecoverKeepsAllEntries(t *testing.T) {
 	t.Parallel()
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -134,7 +134,7 @@ func configVersion(t *testing.T, dir string) uint32 {
 }
 
 // A crash at any move leaves a directory that no node starts on, and that the next call brings to its end.
-func TestAnInterruptedRecoveryIsTakenUpAgain(t *testing.T) {
+func TestRecoverResumesAfterInterruption(t *testing.T) {
 	t.Parallel()
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -182,7 +182,7 @@ func TestAnInterruptedRecoveryIsTakenUpAgain(t *testing.T) {
 	}
 }
 
-func TestRecoverRefusesWhatIsNoMembers(t *testing.T) {
+func TestRecoverRejectsNonMemberDirectory(t *testing.T) {
 	t.Parallel()
 	try := func(dir string) error {
 		t.Helper()

@@ -20,7 +20,7 @@ import (
 
 // One file is restored twice: both serve, keep what was held, and give out nothing that the other one or the old
 // cluster gave.
-func TestABackupRestoredTwiceServesAndRepeatsNothing(t *testing.T) {
+func TestRestoreTwiceRepeatsNoIDs(t *testing.T) {
 	t.Parallel()
 	file := oldSnapshot(t)
 	told := make(map[string]int64)
@@ -71,7 +71,7 @@ func TestABackupRestoredTwiceServesAndRepeatsNothing(t *testing.T) {
 	}
 }
 
-func TestARestoreIsRefusedAndLeavesNothingBehind(t *testing.T) {
+func TestRestoreRejectionLeavesNoFiles(t *testing.T) {
 	t.Parallel()
 	file := oldSnapshot(t)
 	good, err := os.ReadFile(file)

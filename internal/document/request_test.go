@@ -11,7 +11,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 )
 
-func TestUnknownProtobufField(t *testing.T) {
+func TestBodyWithUnknownProtobufField(t *testing.T) {
 	t.Parallel()
 	b, err := proto.Marshal(&coorddv1.LockAcquireRequest{Session: 1, Seq: 1, Metadata: map[string]string{"a": "b"}})
 	if err != nil {
@@ -44,7 +44,7 @@ func TestSplitObject(t *testing.T) {
 }
 
 // JSON may begin with what editors and here-documents leave before it, also where that looks like a protobuf message.
-func TestJSONMayBeginWithSpace(t *testing.T) {
+func TestJSONAllowsLeadingWhitespace(t *testing.T) {
 	t.Parallel()
 	plain := `{"prefix":"` + strings.Repeat("x", 110) + `"}`
 	for _, before := range []string{"", "\n", " \t", "\uFEFF", "\uFEFF\r\n", "\n\uFEFF"} {
@@ -72,7 +72,7 @@ func TestJSONMayBeginWithSpace(t *testing.T) {
 	}
 }
 
-func TestTheRightFormIsShown(t *testing.T) {
+func TestBodyErrorShowsExpectedFormat(t *testing.T) {
 	t.Parallel()
 	for body, want := range map[string]string{
 		`{"wait":15}`:       `wait is a duration and has no unit: write "15s" for seconds`,

@@ -9,8 +9,8 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 )
 
-// TestLagIsBehindTheCluster looks at a node that has applied all that it knows of, while others know more.
-func TestLagIsBehindTheCluster(t *testing.T) {
+// TestStatusLagIsRelativeToCluster looks at a node that has applied all that it knows of, while others know more.
+func TestStatusLagIsRelativeToCluster(t *testing.T) {
 	t.Parallel()
 	node := func(name, cluster string, committed, applied uint64) *coorddv1.NodeStatus {
 		return &coorddv1.NodeStatus{Name: name, Reachable: true, CommitIndex: committed, AppliedIndex: applied, Cluster: &coorddv1.ClusterInfo{Id: cluster}}
@@ -30,8 +30,8 @@ func TestLagIsBehindTheCluster(t *testing.T) {
 	}
 }
 
-// TestStatusIsTheContractsDocument compares what programs outside read; the nodes' further fields may grow in number.
-func TestStatusIsTheContractsDocument(t *testing.T) {
+// TestStatusMatchesContract compares what programs outside read; the nodes' further fields may grow in number.
+func TestStatusMatchesContract(t *testing.T) {
 	t.Parallel()
 	first := &coorddv1.NodeStatus{Name: "n2", Id: "7", Role: "leader", Leader: "n2", Reachable: true,
 		Cluster: &coorddv1.ClusterInfo{Name: "demo", Leader: "n2"}, Active: []string{"n1", "n2"}, Members: []*coorddv1.Member{{Name: "n1"}}}

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-func TestWhatIsNotAboutTheContentIsExplained(t *testing.T) {
+func TestFileAccessErrorsAreExplained(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "file")
@@ -37,7 +37,7 @@ func TestWhatIsNotAboutTheContentIsExplained(t *testing.T) {
 	}
 }
 
-func TestALinkToWhatIsNotMounted(t *testing.T) {
+func TestSymlinkToUnmountedTarget(t *testing.T) {
 	t.Parallel()
 	link := filepath.Join(t.TempDir(), "data")
 	if err := os.Symlink("/nowhere/disk", link); err != nil {
@@ -51,7 +51,7 @@ func TestALinkToWhatIsNotMounted(t *testing.T) {
 	}
 }
 
-func TestWhoMayNotAndWhatIsEnough(t *testing.T) {
+func TestPermissionErrorNamesUserAndRemedy(t *testing.T) {
 	t.Parallel()
 	const dir = "/data/n1"
 	for want, o := range map[string]accessDenial{

@@ -2,7 +2,7 @@ package files
 
 import "testing"
 
-func TestADiskThatIsNotMountedYet(t *testing.T) {
+func TestMountMissingIsReported(t *testing.T) {
 	t.Parallel()
 	wanted := wantedIn("# a table\nUUID=1 / ext4 defaults 0 1\nUUID=2 none swap sw 0 0\nUUID=3 /data\\040disk/ ext4 nofail 0 2\nUUID=4 /srv/db ext4\n")
 	info := "22 1 8:1 / / rw - ext4 /dev/a rw\n23 22 8:2 / /srv/db rw - ext4 /dev/b rw\n"

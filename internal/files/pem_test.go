@@ -46,8 +46,8 @@ func toUTF16(text []byte) []byte {
 	return out
 }
 
-// TestCertificatesAsTheyAreSaved gives two authorities in one file in each way that editors, other systems and cat leave them.
-func TestCertificatesAsTheyAreSaved(t *testing.T) {
+// TestPEMFileEncodings gives two authorities in one file in each way that editors, other systems and cat leave them.
+func TestPEMFileEncodings(t *testing.T) {
 	t.Parallel()
 	a, aKey := newPair(t, "a")
 	b, _ := newPair(t, "b")
@@ -80,7 +80,7 @@ func TestCertificatesAsTheyAreSaved(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeReadIsNamed(t *testing.T) {
+func TestPEMErrorsNameTheCause(t *testing.T) {
 	t.Parallel()
 	a, key := newPair(t, "a")
 	b, other := newPair(t, "b")

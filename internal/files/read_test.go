@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestLargestFile(t *testing.T) {
+func TestFileSizeLimit(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "file")
 	for size, ok := range map[int64]bool{0: true, MaxBytes: true, MaxBytes + 1: false, 100 << 20: false} {

@@ -129,8 +129,8 @@ func expandRoute(t *testing.T, route, name string) (what string, of need) {
 	return path + "?" + strings.TrimPrefix(r.with+"&namespace=a", "&"), r.need
 }
 
-// TestWhoMayAskWhat asks by every route, as everybody.
-func TestWhoMayAskWhat(t *testing.T) {
+// TestAPIPermissionsOnEveryRoute asks by every route, as everybody.
+func TestAPIPermissionsOnEveryRoute(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, withUsers(t, nodetest.SingleConfig(t, "n1")))
 	nodetest.WaitLeader([]*nodetest.Node{r})

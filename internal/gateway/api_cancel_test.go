@@ -8,8 +8,9 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-// TestWhoNeverHadAnAnswerGivesUp what a request with his key waits for, or has, at another moment and without a token.
-func TestWhoNeverHadAnAnswerGivesUp(t *testing.T) {
+// A caller that never got a response uses its key, without a token, to cancel its wait or release
+// its hold.
+func TestLockCancelByKeyWithoutToken(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	nodetest.WaitLeader([]*nodetest.Node{r})
@@ -42,8 +43,8 @@ func TestWhoNeverHadAnAnswerGivesUp(t *testing.T) {
 	waitFree(r, "up")
 }
 
-// TestAHoldWithAnEndOfItsOwn is not said to last longer, whether it was had at once, waited for, or renewed.
-func TestAHoldWithAnEndOfItsOwn(t *testing.T) {
+// The reported lifetime respects the maximum hold after an immediate grant, a wait or a renewal.
+func TestLockMaxHoldBoundsReportedLifetime(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	nodetest.WaitLeader([]*nodetest.Node{r})
@@ -65,8 +66,8 @@ func TestAHoldWithAnEndOfItsOwn(t *testing.T) {
 	check("wait", <-waited)
 }
 
-// TestWhoHangsUpLeavesTheQueue with a key too, and may ask with it again.
-func TestWhoHangsUpLeavesTheQueue(t *testing.T) {
+// The rule also applies to a request with a key, and the caller may reuse that key.
+func TestLockWaiterLeavesQueueOnDisconnect(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	nodetest.WaitLeader([]*nodetest.Node{r})

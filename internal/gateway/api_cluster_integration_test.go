@@ -18,9 +18,9 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-// TestLocksByHTTP acquires, renews and releases locks, each time at another node, and while the
+// TestLocksOverHTTP acquires, renews and releases locks, each time at another node, and while the
 // leader changes.
-func TestLocksByHTTP(t *testing.T) {
+func TestLocksOverHTTP(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.StartAll(t, nodetest.ClusterConfigs(t, 3))
 	nodetest.WaitLeader(nodes)
@@ -121,8 +121,9 @@ func withoutLeader(t *testing.T, r *nodetest.Node) {
 	r.Do("GET /status").Want(t, "the status without a leader", 200, "")
 }
 
-// TestStreamsGoOn checks that a stream resumes at another node and delivers each transition once.
-func TestStreamsGoOn(t *testing.T) {
+// TestStreamsResumeAtAnotherNode checks that a stream resumes at another node and delivers each
+// transition once.
+func TestStreamsResumeAtAnotherNode(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.StartAll(t, nodetest.ClusterConfigs(t, 3))
 	nodetest.WaitLeader(nodes)
@@ -176,8 +177,8 @@ func TestStreamsGoOn(t *testing.T) {
 	}
 }
 
-// TestSlowRequests are given up when their bodies don't come, and not when they wait.
-func TestSlowRequests(t *testing.T) {
+// A request times out if its body does not arrive, but not while it waits for a lock.
+func TestRequestBodyTimeoutSparesWaits(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	nodetest.WaitLeader([]*nodetest.Node{r})
@@ -217,9 +218,8 @@ func TestSlowRequests(t *testing.T) {
 	}
 }
 
-// TestThousandsWait at one node, which keeps responding quickly to other requests. The test is not
-// parallel: its load would starve the clusters of other tests.
-func TestThousandsWait(t *testing.T) {
+// The test is not parallel: its load would starve the clusters of other tests.
+func TestLockWaitersByThousandsKeepNodeResponsive(t *testing.T) {
 	const waits, quick = 2000, 2 * time.Second
 	withWaits(t, waits, func(r *nodetest.Node) {
 		for _, path := range pagesDuringWaits {

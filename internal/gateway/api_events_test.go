@@ -12,8 +12,8 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-// TestHeadOfAStream ends, and leaves its connection to the next request.
-func TestHeadOfAStream(t *testing.T) {
+// The response to HEAD ends and leaves the connection usable for the next request.
+func TestStreamHEADRequestEnds(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	nodetest.WaitLeader([]*nodetest.Node{r})
@@ -32,8 +32,8 @@ func TestHeadOfAStream(t *testing.T) {
 	}
 }
 
-// TestAGapIsTold where a place is no longer remembered, or never was.
-func TestAGapIsTold(t *testing.T) {
+// The resume position was evicted or never existed.
+func TestStreamReportsGap(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	nodetest.WaitLeader([]*nodetest.Node{r})
@@ -68,8 +68,8 @@ func readStreamUntil(c nodetest.Caller, what, begin string, header ...string) st
 	return ""
 }
 
-// TestAQuietStreamGoesOn breaks streams off before anything happened.
-func TestAQuietStreamGoesOn(t *testing.T) {
+// The test interrupts streams before their first event.
+func TestStreamResumesWithoutEvents(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	r.WaitReady()

@@ -19,7 +19,7 @@ import (
 )
 
 // Values that recur must not be taken for retries.
-func TestEveryProclaimIsVisible(t *testing.T) {
+func TestElectionProclaimsAreAllVisible(t *testing.T) {
 	t.Parallel()
 	r := readyNode(t)
 	var wg sync.WaitGroup
@@ -60,7 +60,7 @@ func TestRetryWithKeyIgnoresDefaults(t *testing.T) {
 	}
 }
 
-func TestTimedOutWaitLeavesNoSession(t *testing.T) {
+func TestLockWaitTimeoutLeavesNoSession(t *testing.T) {
 	t.Parallel()
 	r := readyNode(t)
 	acquire(t, r, "/locks/x?ttl=1h&owner=holder")
@@ -97,7 +97,7 @@ func TestTokenNamesItsCluster(t *testing.T) {
 }
 
 // A node cannot tell a closed connection from a half-closed one until it writes. Either way no grant may be left without a token.
-func TestGrantToAClosedConnectionIsReleased(t *testing.T) {
+func TestLockGrantToClosedConnectionIsReleased(t *testing.T) {
 	t.Parallel()
 	r := readyNode(t)
 	send := func(name string) *net.TCPConn {
@@ -129,7 +129,7 @@ func TestGrantToAClosedConnectionIsReleased(t *testing.T) {
 	})
 }
 
-func TestLateAcquireAfterReleaseByKey(t *testing.T) {
+func TestLockAcquireAfterReleaseByKey(t *testing.T) {
 	t.Parallel()
 	r := readyNode(t)
 	for _, path := range []string{"/locks/x?ttl=1h", "/elections/x?ttl=1h&wait=1h", "/jobs/x?ttl=1h&key=k"} {
@@ -139,7 +139,7 @@ func TestLateAcquireAfterReleaseByKey(t *testing.T) {
 	waitFree(r, "x")
 }
 
-func TestJobRetryGetsTheGrantThatIsOver(t *testing.T) {
+func TestJobRetryReturnsEndedGrant(t *testing.T) {
 	t.Parallel()
 	r := readyNode(t)
 	const post = "POST /jobs/j?key=k&ttl=1h"

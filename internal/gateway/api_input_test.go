@@ -12,8 +12,8 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-// TestBadRequests are refused with what is wrong in them, and change nothing.
-func TestBadRequests(t *testing.T) {
+// Each rejection names the fault, and the request changes nothing.
+func TestAPIRejectsInvalidRequests(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	nodetest.WaitLeader([]*nodetest.Node{r})
@@ -109,8 +109,9 @@ func TestBadRequests(t *testing.T) {
 	}
 }
 
-// TestNames takes locks with names that paths, subjects and pages could mistake.
-func TestNames(t *testing.T) {
+// TestLockNamesWithSpecialCharacters takes locks with names that paths, subjects and pages could
+// mistake.
+func TestLockNamesWithSpecialCharacters(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	nodetest.WaitLeader([]*nodetest.Node{r})
@@ -129,8 +130,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// TestWaysToWriteParameters are the query, a form and JSON.
-func TestWaysToWriteParameters(t *testing.T) {
+func TestParametersInQueryFormAndJSON(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	nodetest.WaitLeader([]*nodetest.Node{r})
@@ -157,8 +157,8 @@ func TestWaysToWriteParameters(t *testing.T) {
 	}
 }
 
-// TestLargeNumbers come and go as texts: JavaScript would round them.
-func TestLargeNumbers(t *testing.T) {
+// JavaScript would round large numbers.
+func TestAPIEncodesLargeNumbersAsStrings(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	nodetest.WaitLeader([]*nodetest.Node{r})

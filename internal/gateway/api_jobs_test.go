@@ -8,7 +8,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-func TestJobsByHTTP(t *testing.T) {
+func TestJobsOverHTTP(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	nodetest.WaitLeader([]*nodetest.Node{r})

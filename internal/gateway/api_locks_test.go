@@ -23,8 +23,9 @@ var lockScenarios = map[string]func(*testing.T, []*nodetest.Node){
 	"repeated afterwards": sameKeyAfterwards, "only the TTL": onlyTheTTL,
 }
 
-// TestHTTPLocksOnOneNode runs the scenarios of TestLocksByHTTP with one node in all three roles.
-func TestHTTPLocksOnOneNode(t *testing.T) {
+// TestLocksOverHTTPOnSingleNode runs the scenarios of TestLocksOverHTTP with one node in all three
+// roles.
+func TestLocksOverHTTPOnSingleNode(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	nodetest.WaitLeader([]*nodetest.Node{r})

@@ -18,8 +18,8 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-// TestWrongPasswords lets an address try some, and nobody else suffer for it.
-func TestWrongPasswords(t *testing.T) {
+// TestLoginFailuresAreLimitedPerAddress lets an address try some, and nobody else suffer for it.
+func TestLoginFailuresAreLimitedPerAddress(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, withUsers(t, nodetest.SingleConfig(t, "n1")))
 	nodetest.WaitLeader([]*nodetest.Node{r})
@@ -55,8 +55,8 @@ func TestWrongPasswords(t *testing.T) {
 	}
 }
 
-// TestWrongPasswordsTogether are no more than those that come one by one.
-func TestWrongPasswordsTogether(t *testing.T) {
+// Concurrent wrong passwords get no more attempts than sequential ones.
+func TestLoginLimitCoversConcurrentFailures(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, withUsers(t, nodetest.SingleConfig(t, "n1")))
 	nodetest.WaitLeader([]*nodetest.Node{r})
@@ -73,8 +73,7 @@ func TestWrongPasswordsTogether(t *testing.T) {
 	}
 }
 
-// TestFriendlyPages may use the API from a browser.
-func TestFriendlyPages(t *testing.T) {
+func TestCORSAllowsListedOrigins(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, withUsers(t, nodetest.SingleConfig(t, "n1")))
 	nodetest.WaitLeader([]*nodetest.Node{r})
@@ -100,8 +99,8 @@ func TestFriendlyPages(t *testing.T) {
 	r.Do("GET /locks/x?namespace=a", append(login("a"), "Origin", "http://"+r.Config().HTTPListen)...).Want(t, "the node's own page", 200, "")
 }
 
-// TestChallengeIsOmittedOnlyForPageScripts: a browser would open its own login dialog.
-func TestChallengeIsOmittedOnlyForPageScripts(t *testing.T) {
+// TestLoginChallengeIsOmittedOnlyForPageScripts: a browser would open its own login dialog.
+func TestLoginChallengeIsOmittedOnlyForPageScripts(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, withUsers(t, nodetest.SingleConfig(t, "n1")))
 	nodetest.WaitLeader([]*nodetest.Node{r})
@@ -124,8 +123,8 @@ func TestChallengeIsOmittedOnlyForPageScripts(t *testing.T) {
 	}
 }
 
-// TestLoginsAreReadAgain changes users and tokens while they are in use.
-func TestLoginsAreReadAgain(t *testing.T) {
+// TestLoginsReloadWhileInUse changes users and tokens while they are in use.
+func TestLoginsReloadWhileInUse(t *testing.T) {
 	t.Parallel()
 	cfg := withUsers(t, nodetest.SingleConfig(t, "n1"))
 	r := nodetest.Start(t, cfg)
@@ -157,8 +156,7 @@ func TestLoginsAreReadAgain(t *testing.T) {
 	r.Do(what, basic("a", "another")...).Want(t, "the new password", 200, "")
 }
 
-// TestACallersConnectionEnds when nobody asked for a while.
-func TestACallersConnectionEnds(t *testing.T) {
+func TestCallerConnectionClosesWhenIdle(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	nodetest.WaitLeader([]*nodetest.Node{r})
@@ -175,8 +173,8 @@ func TestACallersConnectionEnds(t *testing.T) {
 	}
 }
 
-// TestAPIOnAnOutsideNATS has users whom that server knows, and subjects with a prefix.
-func TestAPIOnAnOutsideNATS(t *testing.T) {
+// The external server authenticates the users, and the subjects have a prefix.
+func TestAPIOnExternalNATS(t *testing.T) {
 	t.Parallel()
 	may := &server.Permissions{Publish: &server.SubjectPermission{Allow: []string{"team.coord.v1.a.>"}}, Subscribe: &server.SubjectPermission{Allow: []string{"team.coord.v1.a.>", "_INBOX.a.>"}}}
 	url := nodetest.StartExternalNATS(t, nodetest.FreeAddr(t), server.Options{Users: []*server.User{{Username: "node", Password: "password-of-node"}, {Username: "a", Password: "password-of-a", Permissions: may}}}).ClientURL()

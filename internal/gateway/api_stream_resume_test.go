@@ -135,7 +135,7 @@ func TestStreamsReportAnotherCluster(t *testing.T) {
 	}
 }
 
-func TestLockStreamReportsAnEvictedTimeline(t *testing.T) {
+func TestLockStreamReportsEvictedTimeline(t *testing.T) {
 	t.Parallel()
 	r := runReady(t, nodetest.SingleConfig(t, "n1"))
 	const path = "/locks/a/events"

@@ -52,7 +52,7 @@ func holdAs(t *testing.T, r *nodetest.Node, user, name string) (token string) {
 	return r.As(login(user)...).Do("POST /locks/"+name+"?ttl=1h&namespace="+user[:1]).Want(t, "the acquire", 200, "").Text("token")
 }
 
-func TestStalePasswordDoesNotBlockItsAddress(t *testing.T) {
+func TestLoginWithStalePasswordDoesNotBlockAddress(t *testing.T) {
 	t.Parallel()
 	cfg := withTenants(t, nodetest.SingleConfig(t, "n1"))
 	r := nodetest.Start(t, cfg)
@@ -69,7 +69,7 @@ func TestStalePasswordDoesNotBlockItsAddress(t *testing.T) {
 
 // The node restarts, so that it has seen none of the logins, and each kind of guess blocks an
 // address of its own.
-func TestHoldersRenewAtABlockedAddress(t *testing.T) {
+func TestLockHoldersRenewAtBlockedAddress(t *testing.T) {
 	t.Parallel()
 	cfg := withTenants(t, nodetest.SingleConfig(t, "n1"))
 	r := nodetest.Start(t, cfg)
@@ -98,7 +98,7 @@ func TestHoldersRenewAtABlockedAddress(t *testing.T) {
 	}
 }
 
-func TestHolderRenewsAtABlockedAddressOnExternalNATS(t *testing.T) {
+func TestLockHolderRenewsAtBlockedAddressOnExternalNATS(t *testing.T) {
 	t.Parallel()
 	users := []*server.User{{Username: "node", Password: "password-of-node"}}
 	for _, name := range []string{"a", "b"} {
@@ -192,7 +192,7 @@ func TestTrustedProxySeparatesLoginLimits(t *testing.T) {
 }
 
 // At this rate the leader accepts one request of each client, and rejects all later ones.
-func TestPollingExhaustsOnlyItsOwnShare(t *testing.T) {
+func TestRateLimitIsolatesPollingClient(t *testing.T) {
 	t.Parallel()
 	cfg := withTenants(t, nodetest.SingleConfig(t, "n1"))
 	cfg.ClientRate = 1e-6
@@ -221,7 +221,7 @@ func TestPollingExhaustsOnlyItsOwnShare(t *testing.T) {
 	}
 }
 
-func TestRevokedLoginsLoseTheirStreamsAndWaits(t *testing.T) {
+func TestLoginRevocationEndsStreamsAndWaits(t *testing.T) {
 	t.Parallel()
 	const stays, demoted = "staying-token-0123456789", "demoted-token-0123456789"
 	cfg := withTenants(t, nodetest.SingleConfig(t, "n1"))

@@ -16,7 +16,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-func TestPendingWaitsEndWhenNodeStops(t *testing.T) {
+func TestWaitsEndWhenNodeStops(t *testing.T) {
 	t.Parallel()
 	withWaits(t, 20, func(r *nodetest.Node) {
 		for _, path := range pagesDuringWaits {
@@ -78,8 +78,8 @@ func withWaits(t *testing.T, waits int, during func(*nodetest.Node)) {
 	}
 }
 
-// TestWhoHangsUpIsNoTimeOut in the metrics, where those say that the cluster is slow.
-func TestWhoHangsUpIsNoTimeOut(t *testing.T) {
+// Timeouts in the metrics indicate a slow cluster.
+func TestMetricsDoNotCountDisconnectAsTimeout(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	nodetest.WaitLeader([]*nodetest.Node{r})
@@ -95,8 +95,8 @@ func TestWhoHangsUpIsNoTimeOut(t *testing.T) {
 	})
 }
 
-// TestMoreThanMayWait are refused at once, and others go on.
-func TestMoreThanMayWait(t *testing.T) {
+// The rejection is immediate, and other requests continue.
+func TestWaitsBeyondLimitAreRejected(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	nodetest.WaitLeader([]*nodetest.Node{r})

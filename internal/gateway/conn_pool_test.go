@@ -69,7 +69,7 @@ func keepaliveOf(ns string, session int) string {
 	return fmt.Sprintf("PUT /sessions/%d?secret=AAAAAAAAAAAAAAAAAAAAAAAA&namespace=%s", session, ns)
 }
 
-func TestCallersAreLoginAddressAndPurpose(t *testing.T) {
+func TestCallersAreKeyedByLoginAddressAndPurpose(t *testing.T) {
 	t.Parallel()
 	r := newTenantRig(t, Config{})
 	poller, holder := r.call("a", "192.0.2.1", "GET /locks/x").x, r.call("a", "192.0.2.1", "PUT /locks/x").x
@@ -111,7 +111,7 @@ func TestCallersAreBoundedAndSwept(t *testing.T) {
 	}
 }
 
-func TestHolderConnectsWhenAllLoginsAreInUse(t *testing.T) {
+func TestLockHolderConnectsWhenLoginsAreExhausted(t *testing.T) {
 	t.Parallel()
 	r := newTenantRig(t, Config{})
 	for i := range maxLogins {
@@ -124,7 +124,7 @@ func TestHolderConnectsWhenAllLoginsAreInUse(t *testing.T) {
 }
 
 // All guesses arrive together. The test counts the passwords that NATS compares.
-func TestGuessesThatReachNATS(t *testing.T) {
+func TestLoginLimitBoundsGuessesReachingNATS(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		what func(i int) string
@@ -150,7 +150,7 @@ func TestGuessesThatReachNATS(t *testing.T) {
 	}
 }
 
-func TestOneCallerCannotUseAllLongRequests(t *testing.T) {
+func TestCallerCannotUseAllLongRequests(t *testing.T) {
 	t.Parallel()
 	const limit = 128
 	r := newTenantRig(t, Config{MaxLong: limit})

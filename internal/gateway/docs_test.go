@@ -37,8 +37,8 @@ func (r *route) row() string {
 	return fmt.Sprintf("| `%s %s` | %s | %s |\n", r.method, r.path, strings.TrimSuffix(r.summary, "."), strings.Join(takes, ", "))
 }
 
-// TestTheGuideListsEveryRoute compares the table of docs/http.md with the routes. With COORDD_UPDATE_DOCS=1 it writes it instead.
-func TestTheGuideListsEveryRoute(t *testing.T) {
+// TestGuideListsEveryRoute compares the table of docs/http.md with the routes. With COORDD_UPDATE_DOCS=1 it writes it instead.
+func TestGuideListsEveryRoute(t *testing.T) {
 	t.Parallel()
 	const (
 		page  = "../../docs/http.md"
@@ -69,8 +69,8 @@ func TestTheGuideListsEveryRoute(t *testing.T) {
 	}
 }
 
-// TestEachVerbHasARoute checks that a request to each row's Route reaches that verb.
-func TestEachVerbHasARoute(t *testing.T) {
+// A client that has only HTTP must be able to use every verb.
+func TestRoutesCoverEveryVerb(t *testing.T) {
 	t.Parallel()
 	for _, v := range verb.All() {
 		if v.Route == verb.NoRoute {

@@ -71,7 +71,7 @@ func TestTimelineUpdate(t *testing.T) {
 	}
 }
 
-func TestPollBeforeEviction(t *testing.T) {
+func TestTimelinePollsBeforeEviction(t *testing.T) {
 	t.Parallel()
 	// The log grew by 1,000 entries in the second since the previous read.
 	for evicted, want := range map[uint64]time.Duration{0: pollInterval, 1: pollInterval, 98_000: time.Second, 100_000: readSpacing} {
@@ -101,7 +101,7 @@ func TestEventIDs(t *testing.T) {
 	}
 }
 
-func TestSkipsState(t *testing.T) {
+func TestStreamSkipsState(t *testing.T) {
 	t.Parallel()
 	last := &coorddv1.MemberEvent{Cluster: "a", Term: 3, Number: 5}
 	for state, want := range map[string]bool{"a 3 5": false, "a 3 6": false, "a 4 1": false, "a 3 7": true, "a 4 2": true, "b 3 5": true, "b 4 1": true} {

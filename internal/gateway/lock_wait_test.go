@@ -117,8 +117,9 @@ func queuedFor(ttl time.Duration) *coorddv1.LockTakeReply {
 	return &coorddv1.LockTakeReply{State: coorddv1.LockAcquireReply_QUEUED, Session: 7, Ttl: durationpb.New(ttl), Now: 1, Deadline: 1 + int64(ttl)}
 }
 
-// TestAWaitWhoseSessionEndsWithoutNews is over if the session's time was not: somebody gave it up by its key. Else it begins anew.
-func TestAWaitWhoseSessionEndsWithoutNews(t *testing.T) {
+// If the session ended before its deadline, a caller cancelled the wait by its key, and the wait
+// ends. Otherwise the wait restarts.
+func TestWaitHandlesSessionEndWithoutEvent(t *testing.T) {
 	t.Parallel()
 	for ttl, want := range map[time.Duration]string{time.Hour: coorddv1.CodeNotHeld, time.Nanosecond: `"fence":"9"`} {
 		s := script(t)
@@ -136,8 +137,8 @@ func TestAWaitWhoseSessionEndsWithoutNews(t *testing.T) {
 	}
 }
 
-// TestWhoHangsUpBeforeTheLeaderAnswers leaves the queue that he may stand in, but not if a repeat at another node was first there.
-func TestWhoHangsUpBeforeTheLeaderAnswers(t *testing.T) {
+// The caller leaves the queue, unless a retry at another node arrived first.
+func TestWaitIsCancelledOnDisconnectBeforeResponse(t *testing.T) {
 	t.Parallel()
 	for _, repeatFirst := range []bool{false, true} {
 		s := script(t)
@@ -170,8 +171,8 @@ func TestWhoHangsUpBeforeTheLeaderAnswers(t *testing.T) {
 	}
 }
 
-// TestBatchesThatNATSRefuses are each told so, though they share a connection, which remembers its last error alone.
-func TestBatchesThatNATSRefuses(t *testing.T) {
+// The batches share a connection, which remembers only its last error.
+func TestBatchesEachReportNATSRejection(t *testing.T) {
 	t.Parallel()
 	s := script(t)
 	// A batch has a fixed timeout. If a stall exceeds it, all batches are sent again, together.

@@ -29,8 +29,8 @@ type described struct {
 	}
 }
 
-// TestTheDescriptionListsEveryRoute with its parameters, and is one that tools can read.
-func TestTheDescriptionListsEveryRoute(t *testing.T) {
+// The description must also list each route's parameters and be readable by tools.
+func TestOpenAPIListsEveryRoute(t *testing.T) {
 	t.Parallel()
 	text, err := description("v1")
 	if err != nil {
@@ -115,8 +115,8 @@ func checkParameters(t *testing.T, name string, d *described) {
 	}
 }
 
-// TestTheDescriptionKnowsKinds that are no texts, and keeps secrets out of URLs.
-func TestTheDescriptionKnowsKinds(t *testing.T) {
+// The description declares non-string types and keeps secrets out of URLs.
+func TestOpenAPIParameterTypes(t *testing.T) {
 	t.Parallel()
 	text, err := description("v1")
 	if err != nil {

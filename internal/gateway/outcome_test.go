@@ -159,7 +159,7 @@ func TestRejectionAfterUnansweredAttemptIs504(t *testing.T) {
 	}
 }
 
-func TestConclusiveRejectionAfterUnansweredAttempt(t *testing.T) {
+func TestRejectionIsConclusiveAfterUnansweredAttempt(t *testing.T) {
 	const expired, notHeld = `{"results":[{"error":{"code":"SESSION_EXPIRED"}}]}`, `{"results":[{"error":{"code":"NOT_HELD"}}]}`
 	for _, test := range []struct {
 		route, verb, last string
@@ -209,7 +209,7 @@ func TestCloseReportsOutcomeOfRequestsInFlight(t *testing.T) {
 }
 
 // net/http cancels the context of a request whose connection is half-closed.
-func TestShortRequestOutlivesItsContext(t *testing.T) {
+func TestRequestOutlivesItsContext(t *testing.T) {
 	withStubLeader(t, nil, func(t *testing.T, l *stubLeader) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
@@ -219,7 +219,7 @@ func TestShortRequestOutlivesItsContext(t *testing.T) {
 	})
 }
 
-func TestNoQuorumRejectsBeforeSending(t *testing.T) {
+func TestQuorumLossRejectsBeforeSending(t *testing.T) {
 	withStubLeader(t, nil, func(t *testing.T, l *stubLeader) {
 		l.noQuorum.Store(true)
 		for _, route := range []string{"POST /locks/x", "POST /locks/x?wait=1m", "GET /locks/x", "POST /ids", "POST /batch", "GET /members", "GET /snapshot"} {
@@ -251,7 +251,7 @@ func TestRequestWaitsForElectionUntilQuorumIsLost(t *testing.T) {
 	}
 }
 
-func TestUnkeyedSessionIsClosedAfterLostOpenResponse(t *testing.T) {
+func TestSessionWithoutKeyIsClosedAfterLostOpenResponse(t *testing.T) {
 	for route, status := range map[string]int{"POST /latches/x/count-down": 503, "POST /sessions": 504} {
 		withStubLeader(t, map[string][]string{"session.open": {stepLost}}, func(t *testing.T, l *stubLeader) {
 			wantStatus(t, l.start(t.Context(), route)(), status)
@@ -266,7 +266,7 @@ func TestUnkeyedSessionIsClosedAfterLostOpenResponse(t *testing.T) {
 	}
 }
 
-func TestKeyedCommandRenewsAnOldSession(t *testing.T) {
+func TestSessionIsRenewedByKeyedCommand(t *testing.T) {
 	const old = `{"session":"7","now":"1","deadline":"2"}`
 	for renewal, want := range map[string][]string{
 		stepOK:                      {"session.open", "session.keepalive", "latch.count-down"},

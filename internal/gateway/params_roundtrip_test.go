@@ -196,7 +196,7 @@ func TestDurationNotation(t *testing.T) {
 	}
 }
 
-func TestNullIsAbsentOnEveryRoute(t *testing.T) {
+func TestParameterNullIsAbsentOnEveryRoute(t *testing.T) {
 	t.Parallel()
 	for _, r := range routes {
 		all := object{}
@@ -233,7 +233,7 @@ func TestParametersAreNormalized(t *testing.T) {
 	}
 }
 
-func TestAmbiguousParametersAreRejected(t *testing.T) {
+func TestParametersRejectAmbiguity(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct{ target, body, want string }{
 		{"/elections/e?text=a&value=YQ", "", "both value and text"},

@@ -2,7 +2,7 @@ package gateway
 
 import "testing"
 
-func TestBytesInAQuery(t *testing.T) {
+func TestParameterBytesInQuery(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"aG9zdC0x":       `"aG9zdC0x"`,

@@ -60,7 +60,7 @@ func snapshotServer(t *testing.T, code string) string {
 	return web.Listener.Addr().String()
 }
 
-func TestTruncatedSnapshotIsAnError(t *testing.T) {
+func TestSnapshotTruncationIsAnError(t *testing.T) {
 	t.Parallel()
 	for _, version := range []string{"1.0", "1.1"} {
 		for _, tc := range []struct {

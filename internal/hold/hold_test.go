@@ -129,7 +129,7 @@ func TestTakeIsOfVersion5UntilAllAreUpgraded(t *testing.T) {
 	}
 }
 
-func TestSupersededTakeIsSentWithTheNewIndex(t *testing.T) {
+func TestTakeSupersededIsResentWithNewIndex(t *testing.T) {
 	t.Parallel()
 	s := start(t, "upgraded", acquire(0))
 	s.reply(1, "lock.take", &coorddv1.LockTakeReply{State: coorddv1.LockAcquireReply_CANCELLED, Index: 40})
@@ -141,7 +141,7 @@ func TestSupersededTakeIsSentWithTheNewIndex(t *testing.T) {
 	}
 }
 
-func TestNoLeaderMeansNotExecuted(t *testing.T) {
+func TestLeaderAbsenceMeansNotExecuted(t *testing.T) {
 	t.Parallel()
 	release := Spec{Op: Release, Token: Token{Session: 3}}
 	s := start(t, "upgraded", release)
@@ -160,7 +160,7 @@ func TestNoLeaderMeansNotExecuted(t *testing.T) {
 	s.want(coorddv1.CodeTimeout)
 }
 
-func TestStoppingNodeWithdrawsAWaitBeforeItRejects(t *testing.T) {
+func TestWaitIsCancelledBeforeStoppingNodeRejects(t *testing.T) {
 	t.Parallel()
 	waiting := func() *script {
 		s := start(t, "upgraded", acquire(time.Minute))

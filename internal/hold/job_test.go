@@ -24,7 +24,7 @@ func scheduled(now int64) Spec {
 	return spec
 }
 
-func TestRetryOfAScheduledJobKeepsItsKey(t *testing.T) {
+func TestJobRetryKeepsScheduledKey(t *testing.T) {
 	t.Parallel()
 	first := start(t, "upgraded", scheduled(0))
 	first.reply(1, "lock.once", &coorddv1.LockOnceReply{Key: "first"})
@@ -41,7 +41,7 @@ func TestRetryOfAScheduledJobKeepsItsKey(t *testing.T) {
 	}
 }
 
-func TestScheduledJobFailsClearlyAtAnOldLeader(t *testing.T) {
+func TestJobScheduleFailsClearlyAtOldLeader(t *testing.T) {
 	t.Parallel()
 	s := start(t, "", scheduled(0))
 	s.reply(1, "lock.once", coorddv1.NewError(coorddv1.CodeBadRequest, "unknown field number 6 in coordd.v1.LockOnceRequest"))
@@ -50,7 +50,7 @@ func TestScheduledJobFailsClearlyAtAnOldLeader(t *testing.T) {
 	}
 }
 
-func TestBoundaryWarningReachesTheCaller(t *testing.T) {
+func TestJobBoundaryWarningReachesCaller(t *testing.T) {
 	t.Parallel()
 	spec := acquire(0)
 	spec.Job = &coorddv1.LockOnceRequest{Per: durationpb.New(time.Minute)}

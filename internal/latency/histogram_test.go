@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// TestQuantiles compares them with those of the sorted durations, from nanoseconds to minutes.
-func TestQuantiles(t *testing.T) {
+// TestHistogramQuantiles compares them with those of the sorted durations, from nanoseconds to
+// minutes.
+func TestHistogramQuantiles(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
 	var all []time.Duration
@@ -36,7 +37,7 @@ func TestQuantiles(t *testing.T) {
 	}
 }
 
-func TestDurationsThatHaveNoBucket(t *testing.T) {
+func TestHistogramOutOfRangeDurations(t *testing.T) {
 	t.Parallel()
 	var h Histogram
 	if got := h.Quantile(0.5); got != 0 {

@@ -44,7 +44,7 @@ func (r *rig) wantTake(got Reply, state LockState, fence uint64, repeated, ended
 	return got
 }
 
-func TestATakeOpensASessionThatIsLikeAnyOther(t *testing.T) {
+func TestTakeOpensOrdinarySession(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	c := remembered("x", "a", 10*time.Second, 0)
@@ -77,7 +77,7 @@ func TestATakeOpensASessionThatIsLikeAnyOther(t *testing.T) {
 	}
 }
 
-func TestATakeThatIsRefusedLeavesNothing(t *testing.T) {
+func TestTakeRejectionLeavesNoState(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.open("b", time.Hour).lock("x")
@@ -114,7 +114,7 @@ func TestATakeThatIsRefusedLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestARepeatedTakeIsAnsweredByTheFirst(t *testing.T) {
+func TestTakeRetryReturnsFirstReply(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	first := remembered("x", "a", 10*time.Second, time.Minute)
@@ -157,7 +157,7 @@ func TestARepeatedTakeIsAnsweredByTheFirst(t *testing.T) {
 	r.wantTake(r.apply(first), StateGranted, 3, true, false) // the fence now
 }
 
-func TestWhatBecameOfATakeIsRemembered(t *testing.T) {
+func TestTakeOutcomeIsRemembered(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(r *rig, a *peer, fence uint64){
 		"released":    func(r *rig, a *peer, fence uint64) { a.release("x", fence) },
@@ -199,7 +199,7 @@ func TestWhatBecameOfATakeIsRemembered(t *testing.T) {
 }
 
 // Who never had the lock got no answer that is worth keeping.
-func TestATakeThatWaitedInVainIsForgotten(t *testing.T) {
+func TestTakeWithoutGrantIsForgotten(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(r *rig, a *peer){
 		"cancelled": func(r *rig, a *peer) { r.want(a.do(cancelCommand("x", TakeSeq)), OK) },
@@ -223,7 +223,7 @@ func TestATakeThatWaitedInVainIsForgotten(t *testing.T) {
 }
 
 // Without remember an answer lives as long as the session: a late copy of the take must not lock anything for nobody.
-func TestATakeThatIsNotRememberedEndsWithItsSession(t *testing.T) {
+func TestTakeWithoutRememberEndsWithSession(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	take := takeCommand("x", 10*time.Second, "n")
@@ -268,7 +268,7 @@ func TestTakeQuotas(t *testing.T) {
 }
 
 // The program before can read every snapshot that has no takes.
-func TestSnapshotsWithoutTakesHaveTheUsualVersion(t *testing.T) {
+func TestSnapshotWithoutTakesKeepsOldVersion(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	version := func() byte { return save(t, r.m.Live())[len(snapshotMagic)+1] }
@@ -294,7 +294,7 @@ func TestSnapshotsWithoutTakesHaveTheUsualVersion(t *testing.T) {
 	}
 }
 
-func TestSnapshotsWithImpossibleTakesAreRefused(t *testing.T) {
+func TestSnapshotWithInvalidTakesIsRejected(t *testing.T) {
 	t.Parallel()
 	over := func(change func(x *takeRecord)) func(m *Machine) { // one that outlived its session
 		return func(m *Machine) {

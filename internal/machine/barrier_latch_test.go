@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestExpiredHoldWithLockDelayStaysInTheWay(t *testing.T) {
+func TestLockDelayBlocksAfterExpiry(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", 10*time.Second), r.open("b", time.Hour)
@@ -30,7 +30,7 @@ func TestExpiredHoldWithLockDelayStaysInTheWay(t *testing.T) {
 	r.wantHolder("x", b)
 }
 
-func TestMaxHoldEndsAHold(t *testing.T) {
+func TestLockMaxHoldEndsHold(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", time.Hour), r.open("b", time.Hour)
@@ -62,7 +62,7 @@ func TestMaxHoldEndsAHold(t *testing.T) {
 	r.wantHolders("x")
 }
 
-func TestHandOverOutOfTurn(t *testing.T) {
+func TestElectionHandOverSkipsQueue(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b, c := r.open("a", time.Hour), r.open("b", time.Hour), r.open("chief", 10*time.Second)
@@ -96,7 +96,7 @@ func TestHandOverOutOfTurn(t *testing.T) {
 	r.wantHolder("x", b)
 }
 
-func TestProclaimSetsTheLeadersValue(t *testing.T) {
+func TestElectionProclaimSetsValue(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", time.Hour), r.open("b", time.Hour)
@@ -115,7 +115,7 @@ func TestProclaimSetsTheLeadersValue(t *testing.T) {
 	r.want(a.do(proclaimCommand("x", f, "third")), CodeNotHeld)
 }
 
-func TestBarrierLetsAllPassAtOnce(t *testing.T) {
+func TestBarrierReleasesAllAtOnce(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b, c := r.open("a", time.Hour), r.open("b", time.Hour), r.open("c", time.Hour)
@@ -168,7 +168,7 @@ func TestBarrierLetsAllPassAtOnce(t *testing.T) {
 	}
 }
 
-func TestTheDeadDoNotCountAtABarrier(t *testing.T) {
+func TestBarrierIgnoresEndedSessions(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b, c := r.open("a", 10*time.Second), r.open("b", time.Hour), r.open("c", time.Hour)
@@ -265,7 +265,7 @@ func TestTimelineKeepsTheLastTransitions(t *testing.T) {
 	}
 }
 
-func TestTimelinesOfTheLongestFreeLocksAreForgotten(t *testing.T) {
+func TestTimelinesEvictLongestFreeLocks(t *testing.T) {
 	t.Parallel()
 	r := big(t, 0)
 	m, p := r.m, r.newcomer("p")
@@ -303,7 +303,7 @@ func TestTimelinesOfTheLongestFreeLocksAreForgotten(t *testing.T) {
 	}
 }
 
-func TestQuotasOfNamespaces(t *testing.T) {
+func TestNamespaceQuotas(t *testing.T) {
 	t.Parallel()
 	for text, c := range map[string]struct {
 		set func(*space)

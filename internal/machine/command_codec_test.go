@@ -122,7 +122,7 @@ func TestCommandsRoundTrip(t *testing.T) {
 	})
 }
 
-func TestCommandHashTellsCommandsApart(t *testing.T) {
+func TestCommandHashesAreDistinct(t *testing.T) {
 	t.Parallel()
 	cs := []Command{want{count: 1}.of("x"), want{limit: 1}.of("x"), want{mode: Shared}.of("x"), want{reentrant: true}.of("x"), want{holding: []uint64{1}}.of("x"),
 		want{value: "v"}.of("x"), want{delay: 1}.of("x"), want{maxHold: 1}.of("x"), allCommand(0, "x"), barrierCommand("x", 1, 0), latchSetCommand("x", 1),
@@ -150,7 +150,7 @@ func TestCommandHashTellsCommandsApart(t *testing.T) {
 	}
 }
 
-func TestEncodeRefusesWrongBodies(t *testing.T) {
+func TestCommandEncodeRejectsWrongBodies(t *testing.T) {
 	t.Parallel()
 	for name, cs := range map[string][]Command{
 		"nothing":      nil,
@@ -166,7 +166,7 @@ func TestEncodeRefusesWrongBodies(t *testing.T) {
 	}
 }
 
-func TestDecodeRefusesEverythingButTheOneEncoding(t *testing.T) {
+func TestCommandDecodeRejectsNonCanonicalEncoding(t *testing.T) {
 	t.Parallel()
 	good, err := EncodeCommands([]Command{{Kind: KindSessionOpen, Namespace: "n", Body: &Open{TTL: 5, Metadata: map[string]string{"a": "1", "b": "2"}}}})
 	if err != nil {
@@ -220,7 +220,7 @@ func TestDecodeRefusesEverythingButTheOneEncoding(t *testing.T) {
 }
 
 // The log holds commands for years: their bytes must never change.
-func TestCommandsHaveTheBytesThatTheyAlwaysHad(t *testing.T) {
+func TestCommandEncodingIsStable(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		cs   []Command
@@ -256,7 +256,7 @@ func TestCommandsHaveTheBytesThatTheyAlwaysHad(t *testing.T) {
 	}
 }
 
-func TestOlderMembersAreNotSentWhatTheyDoNotKnow(t *testing.T) {
+func TestCommandEncodingRespectsMemberVersion(t *testing.T) {
 	t.Parallel()
 	plain := acquireCommand("x", 0)
 	for version, cs := range map[byte][]Command{

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestTimeIsTheLatestEntrysTime(t *testing.T) {
+func TestTimeFollowsLatestEntry(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	res := r.m.Apply(Entry{Index: r.index + 1, Term: r.term, Time: int64(r.now) - 5})
@@ -14,7 +14,7 @@ func TestTimeIsTheLatestEntrysTime(t *testing.T) {
 	}
 }
 
-func TestSessionEndsAtItsDeadlineAndNotBefore(t *testing.T) {
+func TestSessionExpiresExactlyAtDeadline(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", 10*time.Second)
@@ -30,7 +30,7 @@ func TestSessionEndsAtItsDeadlineAndNotBefore(t *testing.T) {
 }
 
 // An entry of any kind ends what is due: there is no expire command that one leader's timers could send.
-func TestExpiryIsTheEffectOfTimeInAnyEntry(t *testing.T) {
+func TestExpiryRunsInEveryEntry(t *testing.T) {
 	t.Parallel()
 	for name, last := range map[string]func(r *rig){
 		"no-op":   func(r *rig) { r.entry() },
@@ -46,7 +46,7 @@ func TestExpiryIsTheEffectOfTimeInAnyEntry(t *testing.T) {
 	}
 }
 
-func TestNewTermStopsExpiryUntilServing(t *testing.T) {
+func TestExpiryPausesInNewTermUntilServing(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", 10*time.Second)
@@ -67,7 +67,7 @@ func TestNewTermStopsExpiryUntilServing(t *testing.T) {
 }
 
 // The first entry after a 16 s outage must not end every 15 s session before anybody can renew.
-func TestServingGivesGraceAfterAnOutage(t *testing.T) {
+func TestSessionGraceAfterOutage(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	const ttl = 15 * time.Second
@@ -84,7 +84,7 @@ func TestServingGivesGraceAfterAnOutage(t *testing.T) {
 	r.wantHolder("x", nil)
 }
 
-func TestGraceIsAtMostTheTTL(t *testing.T) {
+func TestSessionGraceIsAtMostTTL(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.open("a", 10*time.Second)
@@ -95,7 +95,7 @@ func TestGraceIsAtMostTheTTL(t *testing.T) {
 	}
 }
 
-func TestGraceEndsTwoTTLsAfterTheLastRenewal(t *testing.T) {
+func TestSessionGraceEndsTwoTTLsAfterRenewal(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	const ttl = 10 * time.Second
@@ -118,7 +118,7 @@ func TestGraceEndsTwoTTLsAfterTheLastRenewal(t *testing.T) {
 	r.wantHolder("x", nil)
 }
 
-func TestGraceNeverShortensASession(t *testing.T) {
+func TestSessionGraceNeverShortensDeadline(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.open("a", 15*time.Second)
@@ -130,7 +130,7 @@ func TestGraceNeverShortensASession(t *testing.T) {
 }
 
 // A Serving after a failover must not revive a session whose lock was already granted on.
-func TestServingRevivesNothingThatEnded(t *testing.T) {
+func TestSessionGraceDoesNotReviveEndedSession(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", 10*time.Second), r.open("b", time.Hour)
@@ -144,7 +144,7 @@ func TestServingRevivesNothingThatEnded(t *testing.T) {
 	r.want(r.apply(a.keepaliveCommand()), CodeSessionExpired)
 }
 
-func TestNotServingStopsExpiry(t *testing.T) {
+func TestExpiryPausesWhileNotServing(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", 10*time.Second)
@@ -159,14 +159,14 @@ func TestNotServingStopsExpiry(t *testing.T) {
 	}
 }
 
-func TestServingWithANegativeTimeoutIsRefused(t *testing.T) {
+func TestServingRejectsNegativeTimeout(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.want(r.apply(Command{Kind: KindServing, Body: &Serving{ElectionTimeout: -1}}), CodeBadRequest)
 }
 
 // Nothing is granted to what has ended, however much of the clean-up is still to be done.
-func TestCascadeSkipsWaitersThatEndedInTheSameEntry(t *testing.T) {
+func TestLockGrantSkipsWaitersEndedInSameEntry(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b, c, d := r.open("a", 5*time.Second), r.open("b", 7*time.Second), r.open("c", time.Hour), r.open("d", time.Hour)
@@ -182,7 +182,7 @@ func TestCascadeSkipsWaitersThatEndedInTheSameEntry(t *testing.T) {
 	r.wantEvents("3:timed-out:x", "1:expired:", "4:granted:x", "2:expired:")
 }
 
-func TestWaitAndSessionThatEndTogetherFreeTheLockOnce(t *testing.T) {
+func TestLockIsFreedOnceWhenWaitAndSessionEndTogether(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", 10*time.Second), r.open("b", 10*time.Second)
@@ -212,7 +212,7 @@ func TestNextDueIsTheEarliestDeadline(t *testing.T) {
 	}
 }
 
-func TestEntriesOutOfOrderAreRefused(t *testing.T) {
+func TestEntriesOutOfOrderAreRejected(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	before := r.m.Live().Hash()

@@ -35,7 +35,7 @@ func goldenEntries(t *testing.T, version string, f func(Entry)) {
 }
 
 // A member that was updated and one that is still to be updated apply the same log: they must give the same answers.
-func TestOldEntriesDoWhatTheyAlwaysDid(t *testing.T) {
+func TestGoldenEntriesApplyUnchanged(t *testing.T) {
 	t.Parallel()
 	for _, version := range []string{"v1", "v2", "v3", "v4", "v5", "v6", "v7", "v7b"} {
 		m, sum := New(), sha256.New()
@@ -67,7 +67,7 @@ func TestOldEntriesDoWhatTheyAlwaysDid(t *testing.T) {
 }
 
 // A snapshot of an older version is the state that its entries made, and goes on as that does.
-func TestSnapshotOfAnOldVersionIsRestored(t *testing.T) {
+func TestSnapshotOfOldVersionIsRestored(t *testing.T) {
 	t.Parallel()
 	for name, version := range map[string]byte{"v1": 1, "v2": 2, "v3": 3, "v4": 3, "v5": 4, "v6": 5, "v7": 6, "v7b": 6} {
 		testOldSnapshot(t, version, name)

@@ -14,7 +14,7 @@ func allocFor(p Purpose, name string, count int64) Command {
 	return Command{Kind: KindSeqAlloc, Name: name, Body: &SeqAlloc{Count: count, Purpose: p}}
 }
 
-func TestOriginsOfIDs(t *testing.T) {
+func TestIDHistoryRecordsOrigins(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", time.Hour), r.open("b", time.Hour)
@@ -86,7 +86,7 @@ func TestOriginsOfIDs(t *testing.T) {
 	}
 }
 
-func TestFullJournalForgetsTheOldest(t *testing.T) {
+func TestIDHistoryEvictsOldest(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -146,7 +146,7 @@ func TestFullJournalForgetsTheOldest(t *testing.T) {
 }
 
 // Members that know version 2 have no history, and all members must have the same state.
-func TestJournalBeginsWithVersion3(t *testing.T) {
+func TestIDHistoryRequiresVersion3(t *testing.T) {
 	t.Parallel()
 	for version, want := range map[uint32]int{1: 0, 2: 0, 3: 1} {
 		r := &rig{t: t, m: New(), now: time.Second, lastEventSeq: map[uint64]uint64{}}

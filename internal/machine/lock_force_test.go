@@ -7,7 +7,7 @@ import (
 )
 
 // Else somebody is granted the lock beside a holder that still believes in its hold.
-func TestForcedReleaseDelaysUntilTheSessionsDeadline(t *testing.T) {
+func TestLockForceReleaseDelaysUntilSessionDeadline(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", 10*time.Second), r.open("b", time.Hour)
@@ -49,7 +49,7 @@ func TestForcedReleaseDelaysUntilTheSessionsDeadline(t *testing.T) {
 }
 
 // By name, its repeat would free the successor.
-func TestForcedReleaseNamesTheFenceThatWasSeen(t *testing.T) {
+func TestLockForceReleaseRequiresFence(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", time.Hour), r.open("b", time.Hour)
@@ -61,7 +61,7 @@ func TestForcedReleaseNamesTheFenceThatWasSeen(t *testing.T) {
 	r.wantHolder("x", b)
 }
 
-func TestForcedReleaseChecksItsReason(t *testing.T) {
+func TestLockForceReleaseValidatesReason(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	f := r.open("a", time.Hour).lock("x")

@@ -103,7 +103,7 @@ func (r *rig) wantHolders(name string, ids ...int) {
 	}
 }
 
-func TestReadersShareAndAWaitingWriterStopsLaterOnes(t *testing.T) {
+func TestLockReadersShareAndWaitingWriterBlocksLaterOnes(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b, c, d := r.open("a", time.Minute), r.open("b", time.Minute), r.open("c", time.Minute), r.open("d", time.Minute)
@@ -122,7 +122,7 @@ func TestReadersShareAndAWaitingWriterStopsLaterOnes(t *testing.T) {
 }
 
 // The readers behind a writer that gives up need not wait for the readers before it.
-func TestReadersGetInWhenTheWriterBeforeThemLeaves(t *testing.T) {
+func TestLockReadersProceedWhenWaitingWriterLeaves(t *testing.T) {
 	t.Parallel()
 	for _, leave := range []func(r *rig, writer *peer, ticket uint64){
 		func(r *rig, w *peer, ticket uint64) { r.want(w.do(cancelCommand("x", ticket)), OK) },
@@ -142,7 +142,7 @@ func TestReadersGetInWhenTheWriterBeforeThemLeaves(t *testing.T) {
 
 // A semaphore that is in use may get another limit: with a higher one more is granted at once, with a lower one nobody loses
 // anything, and nothing is granted before enough came back.
-func TestASemaphoreGetsAnotherLimit(t *testing.T) {
+func TestSemaphoreResize(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b, c := r.open("a", time.Minute), r.open("b", time.Minute), r.open("c", time.Minute)
@@ -163,7 +163,7 @@ func TestASemaphoreGetsAnotherLimit(t *testing.T) {
 	r.want(a.do(resizeCommand("x", 2)), CodeLimitMismatch)
 }
 
-func TestSemaphoreGivesItsPermitsInOrder(t *testing.T) {
+func TestSemaphoreGrantsPermitsInOrder(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b, c := r.open("a", time.Minute), r.open("b", time.Minute), r.open("c", time.Minute)
@@ -204,7 +204,7 @@ func TestSemaphoreGivesItsPermitsInOrder(t *testing.T) {
 	}
 }
 
-func TestBadAcquiresOfEachMode(t *testing.T) {
+func TestLockRejectsInvalidAcquiresInEachMode(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Minute)
@@ -248,7 +248,7 @@ func TestBadAcquiresOfEachMode(t *testing.T) {
 	}
 }
 
-func TestSeveralLocksAreGrantedAtOnce(t *testing.T) {
+func TestLockSetIsGrantedAtomically(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b, c := r.open("a", time.Minute), r.open("b", time.Minute), r.open("c", time.Minute)
@@ -296,7 +296,7 @@ func TestSeveralLocksAreGrantedAtOnce(t *testing.T) {
 	r.wantHolders("y")
 }
 
-func TestResumeRenewsEachFenceOfSeveral(t *testing.T) {
+func TestSessionResumeRenewsFencesOfLockSet(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Minute)
@@ -324,7 +324,7 @@ func TestResumeRenewsEachFenceOfSeveral(t *testing.T) {
 	r.wantHolders("y")
 }
 
-func TestReentrantHoldsAreEnteredAndLeft(t *testing.T) {
+func TestLockReentrantHoldsAreCounted(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []Mode{Exclusive, Shared} {
 		r := newRig(t)
@@ -363,7 +363,7 @@ func TestReentrantHoldsAreEnteredAndLeft(t *testing.T) {
 	}
 }
 
-func TestSharedLocksAreNotUpgraded(t *testing.T) {
+func TestLockSharedIsNotUpgraded(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Minute)
@@ -376,7 +376,7 @@ func TestSharedLocksAreNotUpgraded(t *testing.T) {
 	a.waits(want{wait: noLimit}.of("x")) // without saying what it holds it waits for itself, as two goroutines do
 }
 
-func TestDeadlockAnswersWithTheCycle(t *testing.T) {
+func TestDeadlockReplyContainsCycle(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("worker-1", time.Minute), r.open("", time.Minute)

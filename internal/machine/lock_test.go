@@ -8,7 +8,7 @@ import (
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 )
 
-func TestAcquireGrantsAFreeLockWithANewFence(t *testing.T) {
+func TestLockAcquireGrantsNewFence(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Minute)
@@ -29,7 +29,7 @@ func TestAcquireGrantsAFreeLockWithANewFence(t *testing.T) {
 	}
 }
 
-func TestQueueIsServedFirstInFirstOut(t *testing.T) {
+func TestLockQueueIsFIFO(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	holder := r.open("h", time.Hour)
@@ -61,7 +61,7 @@ func TestQueueIsServedFirstInFirstOut(t *testing.T) {
 	}
 }
 
-func TestTryNeverQueuesAndTellsTheHolder(t *testing.T) {
+func TestLockTryReportsHolderWithoutQueueing(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", time.Minute), r.open("b", time.Minute)
@@ -78,7 +78,7 @@ func TestTryNeverQueuesAndTellsTheHolder(t *testing.T) {
 	r.want(a.do(acquireCommand("x", 0)), CodeLocked) // not reentrant
 }
 
-func TestWaitTimesOutAtItsInstant(t *testing.T) {
+func TestLockWaitTimesOutAtDeadline(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b, c := r.open("a", time.Hour), r.open("b", time.Hour), r.open("c", time.Hour)
@@ -99,7 +99,7 @@ func TestWaitTimesOutAtItsInstant(t *testing.T) {
 	}
 }
 
-func TestAWaitBeyondTheEndOfTimeHasNoEnd(t *testing.T) {
+func TestLockWaitOverflowMeansNoDeadline(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", time.Hour), r.open("b", time.Hour)
@@ -110,7 +110,7 @@ func TestAWaitBeyondTheEndOfTimeHasNoEnd(t *testing.T) {
 	}
 }
 
-func TestCancelTakesATicketOutOfTheQueue(t *testing.T) {
+func TestLockCancelRemovesTicket(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b, c := r.open("a", time.Hour), r.open("b", time.Hour), r.open("c", time.Hour)
@@ -135,7 +135,7 @@ func TestCancelTakesATicketOutOfTheQueue(t *testing.T) {
 }
 
 // Else a late acquire is granted to nobody.
-func TestCancelOfASeqThatWasNotExecutedYet(t *testing.T) {
+func TestLockCancelBeforeAcquire(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -157,7 +157,7 @@ func TestCancelOfASeqThatWasNotExecutedYet(t *testing.T) {
 	}
 }
 
-func TestCancelOfOtherThings(t *testing.T) {
+func TestLockCancelOfOtherRequests(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", time.Hour), r.open("b", time.Hour)
@@ -178,7 +178,7 @@ func TestCancelOfOtherThings(t *testing.T) {
 	}
 }
 
-func TestReleaseNamesSessionAndFence(t *testing.T) {
+func TestLockReleaseRequiresSessionAndFence(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", time.Hour), r.open("b", time.Hour)
@@ -195,7 +195,7 @@ func TestReleaseNamesSessionAndFence(t *testing.T) {
 	r.want(a.do(releaseCommand("x", f)), CodeNotHeld)
 }
 
-func TestBadNames(t *testing.T) {
+func TestLockRejectsInvalidNames(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -210,7 +210,7 @@ func TestBadNames(t *testing.T) {
 	}
 }
 
-func TestOtherModesAreRefused(t *testing.T) {
+func TestLockRejectsUnknownModes(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -236,7 +236,7 @@ func TestTicketQuotaPerSession(t *testing.T) {
 	r.want(r.quiet(a.fill(acquireCommand("x", 0))).Replies[0], CodeQuota)
 }
 
-func TestFenceCounterStopsBeforeItsEnd(t *testing.T) {
+func TestFenceCounterDoesNotOverflow(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", time.Hour), r.open("b", time.Hour)

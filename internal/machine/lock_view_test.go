@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// TestLocksInEachOrder goes through lists page by page and compares them with all locks, sorted.
-func TestLocksInEachOrder(t *testing.T) {
+// TestLockListInEveryOrder goes through lists page by page and compares them with all locks,
+// sorted.
+func TestLockListInEveryOrder(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	random := rand.New(rand.NewPCG(1, 2))

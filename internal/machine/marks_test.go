@@ -33,7 +33,7 @@ func (r *rig) wantMarks(want string) {
 	}
 }
 
-func TestAMarkComesWithTheReleaseAndIsNeverReplaced(t *testing.T) {
+func TestMarkIsSetOnReleaseAndNeverReplaced(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.born = 1e18
@@ -64,7 +64,7 @@ func TestAMarkComesWithTheReleaseAndIsNeverReplaced(t *testing.T) {
 	}
 }
 
-func TestOnlyWhoIsAloneUnderALockMarks(t *testing.T) {
+func TestLockDoneRequiresExclusiveHold(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", time.Hour), r.open("b", time.Hour)
@@ -96,7 +96,7 @@ func TestOnlyWhoIsAloneUnderALockMarks(t *testing.T) {
 	r.wantMarks("")
 }
 
-func TestUnmarkTakesNothingThatBeginsAlike(t *testing.T) {
+func TestUnmarkIgnoresNamesWithSamePrefix(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -122,7 +122,7 @@ func TestUnmarkTakesNothingThatBeginsAlike(t *testing.T) {
 	}
 }
 
-func TestAtTheQuotaNoJobBeginsAndThoseUnderWayAreMarked(t *testing.T) {
+func TestJobQuotaRejectsNewJobsButMarksRunningOnes(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", time.Hour), r.openIn("other", "b")
@@ -164,7 +164,7 @@ func (w *workload) markVerb(c *Command, s *session) {
 	}
 }
 
-func TestMarkQuotaUsedIsThatOfTheFullestNamespace(t *testing.T) {
+func TestMarkQuotaUsageFollowsFullestNamespace(t *testing.T) {
 	t.Parallel()
 	m := New()
 	for ns, marks := range map[string]int{"a": 10, "b": MaxMarksPerNamespace / 100, "c": 20} {

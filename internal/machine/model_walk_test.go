@@ -468,7 +468,7 @@ func (w *walk) compare() {
 
 // The machine is the model, whatever is asked for in whatever order, and whether or not it goes through a snapshot on
 // the way. The long form gives it a million commands: -machine.commands.
-func TestMachineIsTheModelOfAllPrimitives(t *testing.T) {
+func TestMachineMatchesModel(t *testing.T) {
 	t.Parallel()
 	const each = 1000
 	all := uint64(0)

@@ -53,7 +53,7 @@ func issued(t *testing.T, r *rig, n int) (out []string) {
 
 // The first cluster goes on, its backup is restored twice, and one of those is restored once more: nothing that any of
 // them gives out is given by another one.
-func TestRestoringOneBackupTwiceRepeatsNothing(t *testing.T) {
+func TestRestoreTwiceRepeatsNoIDs(t *testing.T) {
 	t.Parallel()
 	old, _, _, data := backup(t)
 	seen := map[string]string{}
@@ -84,7 +84,7 @@ func TestRestoringOneBackupTwiceRepeatsNothing(t *testing.T) {
 
 // A restored cluster keeps sessions, holds and queues, and ends none of them before its leader serves, however late
 // that is, nor before each session had its grace.
-func TestARestoreEndsNothingBeforeTheGrace(t *testing.T) {
+func TestRestoreExpiresNothingBeforeGrace(t *testing.T) {
 	t.Parallel()
 	old, holder, waiter, data := backup(t)
 	r := renewed(t, old, data, Renewal{Domain: 8, Second: 1})
@@ -108,7 +108,7 @@ func TestARestoreEndsNothingBeforeTheGrace(t *testing.T) {
 	}
 }
 
-func TestRenewRefuses(t *testing.T) {
+func TestRestoreRejectsInvalidIdentity(t *testing.T) {
 	t.Parallel()
 	_, _, _, data := backup(t)
 	for _, c := range []struct {
@@ -133,7 +133,7 @@ func TestRenewRefuses(t *testing.T) {
 }
 
 // The old cluster may have given numbers after the backup. Until somebody says where to go on, the new one gives none.
-func TestRestoredSequencesRefuseNumbers(t *testing.T) {
+func TestSequencesRejectAllocAfterRestore(t *testing.T) {
 	t.Parallel()
 	old := newRig(t)
 	a := old.open("a", time.Hour)
@@ -194,7 +194,7 @@ func TestRestoredSequencesRefuseNumbers(t *testing.T) {
 }
 
 // A sequence that the backup doesn't have may have been made after it, and have given numbers.
-func TestSequencesMadeAfterARestoreAreRestoredToo(t *testing.T) {
+func TestSequencesCreatedAfterRestoreAreMarkedRestored(t *testing.T) {
 	t.Parallel()
 	old, _, _, data := backup(t)
 	r := renewed(t, old, data, Renewal{Domain: 8, Second: 1})

@@ -24,7 +24,7 @@ func (r *rig) wantSuperseded(c Command) Reply {
 	return got
 }
 
-func TestLateCopyOfTakeCannotAcquire(t *testing.T) {
+func TestTakeLateDuplicateCannotAcquire(t *testing.T) {
 	t.Parallel()
 	for name, first := range map[string]func(r *rig, c *Command, holder *peer){
 		"rejected": func(r *rig, c *Command, holder *peer) {
@@ -98,7 +98,7 @@ func TestTakeOlderThanTheTableIsSuperseded(t *testing.T) {
 	r.wantTake(r.apply(r.onceTake("a")), StateGranted, 2, false, false)
 }
 
-func TestFingerprintIdentifiesARetry(t *testing.T) {
+func TestTakeFingerprintIdentifiesRetry(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	first := r.onceTake("a")
@@ -115,7 +115,7 @@ func TestFingerprintIdentifiesARetry(t *testing.T) {
 	r.wantTake(r.apply(remembered("x", "a", time.Hour, 0)), StateGranted, 1, true, false) // version 5, with equal values
 }
 
-func TestRememberCountsFromTheGrant(t *testing.T) {
+func TestTakeRememberCountsFromGrant(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	holder := r.open("b", time.Hour)
@@ -132,7 +132,7 @@ func TestRememberCountsFromTheGrant(t *testing.T) {
 	r.wantSuperseded(c)
 }
 
-func TestEmptySessionLingers(t *testing.T) {
+func TestSessionLingersWhenEmpty(t *testing.T) {
 	t.Parallel()
 	const linger = 10 * time.Second
 	for name, tc := range map[string]struct {
@@ -172,7 +172,7 @@ func TestEmptySessionLingers(t *testing.T) {
 	}
 }
 
-func TestAbandonedNonceAcquiresNothing(t *testing.T) {
+func TestTakeWithAbandonedNonceAcquiresNothing(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	take := func(abandon bool) Command {

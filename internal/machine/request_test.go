@@ -8,7 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestRepeatGetsTheStoredReply(t *testing.T) {
+func TestRequestRetryReturnsStoredReply(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Minute)
@@ -35,7 +35,7 @@ func TestRepeatGetsTheStoredReply(t *testing.T) {
 	}
 }
 
-func TestOnlyTheCommandIsComparedWithAStoredOne(t *testing.T) {
+func TestRequestRetryComparesOnlyCommand(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Minute)
@@ -55,7 +55,7 @@ func TestOnlyTheCommandIsComparedWithAStoredOne(t *testing.T) {
 	r.want(r.apply(a.withSeq(2, acquireCommand("x", 0))), OK)
 }
 
-func TestBelowTheFloorIsStale(t *testing.T) {
+func TestRequestBelowFloorIsStale(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Minute)
@@ -72,7 +72,7 @@ func TestBelowTheFloorIsStale(t *testing.T) {
 	r.want(a.do(releaseCommand("x", 1)), CodeNotHeld)
 }
 
-func TestWindowIsFullAtFloorPlus1024(t *testing.T) {
+func TestRequestWindowHolds1024(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -84,7 +84,7 @@ func TestWindowIsFullAtFloorPlus1024(t *testing.T) {
 	r.want(r.apply(a.withSeq(5+Window, releaseCommand("x", 1))), CodeNotHeld) // the refusal wasn't stored
 }
 
-func TestSeqsComeInAnyOrderInTheWindow(t *testing.T) {
+func TestRequestWindowAcceptsAnyOrder(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -103,7 +103,7 @@ func TestSeqsComeInAnyOrderInTheWindow(t *testing.T) {
 	r.want(r.apply(a.withSeq(5, releaseCommand("x", 6))), CodeRequestReused)
 }
 
-func TestRequestsNeedASeq(t *testing.T) {
+func TestRequestRequiresSeq(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -112,7 +112,7 @@ func TestRequestsNeedASeq(t *testing.T) {
 	}
 }
 
-func TestNotAfterIsCheckedAtApplyAndStored(t *testing.T) {
+func TestRequestNotAfterIsCheckedAtApplyAndStored(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -133,7 +133,7 @@ func TestNotAfterIsCheckedAtApplyAndStored(t *testing.T) {
 	}
 }
 
-func TestRefusedRequestsChangeNothing(t *testing.T) {
+func TestRequestRejectionChangesNothing(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -168,7 +168,7 @@ func TestTicketLivesOutsideTheReplyCache(t *testing.T) {
 	r.want(r.apply(b.withSeq(ticket, acquireCommand("y", noLimit))), CodeRequestReused)
 }
 
-func TestTicketShowsItsEndUntilThatIsAcknowledged(t *testing.T) {
+func TestTicketKeepsOutcomeUntilAcknowledged(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", time.Hour), r.open("b", time.Hour)
@@ -218,7 +218,7 @@ func TestTicketIsNotForgottenAboveTheFloor(t *testing.T) {
 	r.wantHolder("x", nil)
 }
 
-func TestEventsSeenBeyondTheLastEventCountForNothingLater(t *testing.T) {
+func TestEventAckBeyondLastEventIsIgnored(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", time.Hour), r.open("b", time.Hour)
@@ -232,7 +232,7 @@ func TestEventsSeenBeyondTheLastEventCountForNothingLater(t *testing.T) {
 	r.want(r.apply(b.withSeq(ticket, acquireCommand("x", time.Second))), CodeWaitTimeout)
 }
 
-func TestEndsThatNobodyAcknowledgesAreBounded(t *testing.T) {
+func TestTicketUnacknowledgedOutcomesAreBounded(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", 24*time.Hour), r.open("b", 24*time.Hour)
@@ -252,7 +252,7 @@ func TestEndsThatNobodyAcknowledgesAreBounded(t *testing.T) {
 	r.want(r.apply(b.withSeq(n+1, acquireCommand("x", 1))), CodeWaitTimeout)
 }
 
-func TestOneFailureInABatchStopsNothing(t *testing.T) {
+func TestBatchContinuesAfterFailedCommand(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -263,7 +263,7 @@ func TestOneFailureInABatchStopsNothing(t *testing.T) {
 	}
 }
 
-func TestReplyCacheSharesNothingThatChanges(t *testing.T) {
+func TestReplyCacheSharesNoMutableState(t *testing.T) {
 	t.Parallel()
 	// Each cache is changed once, and all older ones must stay as they were.
 	var all []replyCache

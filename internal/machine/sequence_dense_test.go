@@ -37,7 +37,7 @@ func dense(t tb) (r *rig, a, b *peer) {
 }
 
 // A repeat of a reservation is answered with the same number, also by a machine that went through a snapshot.
-func TestRepeatedReservationGetsTheSameNumber(t *testing.T) {
+func TestReservationRetryReturnsSameNumber(t *testing.T) {
 	t.Parallel()
 	r, a, _ := dense(t)
 	first := r.want(a.do(reserveCommand("invoices")), OK)
@@ -52,7 +52,7 @@ func TestRepeatedReservationGetsTheSameNumber(t *testing.T) {
 	r.want(r.apply(a.withSeq(a.seq, reserveCommand("invoices"))), CodeRequestStale)
 }
 
-func TestReservationsComeBackWithTheirSession(t *testing.T) {
+func TestReservationsAreReturnedWhenSessionEnds(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(r *rig, b *peer){
 		"expires": func(r *rig, b *peer) { r.pass(11 * time.Second).tick() },
@@ -91,7 +91,7 @@ func TestReservationsComeBackWithTheirSession(t *testing.T) {
 }
 
 // A session that a command of the same entry ends has nothing left to confirm, and what it had is the next one's.
-func TestReservationComesBackWithinItsEntry(t *testing.T) {
+func TestReservationIsReturnedWithinEntry(t *testing.T) {
 	t.Parallel()
 	r, a, b := dense(t)
 	one := b.reserve("invoices")
@@ -104,7 +104,7 @@ func TestReservationComesBackWithinItsEntry(t *testing.T) {
 	r.wantOpen("invoices", 0, 1)
 }
 
-func TestDeletedDenseSequenceTakesItsReservationsAlong(t *testing.T) {
+func TestDenseSequenceDeleteDropsReservations(t *testing.T) {
 	t.Parallel()
 	r, a, b := dense(t)
 	one, two := a.reserve("invoices"), b.reserve("invoices")
@@ -124,7 +124,7 @@ func TestDeletedDenseSequenceTakesItsReservationsAlong(t *testing.T) {
 	r.want(a.do(confirmCommand("other", other, false)), OK)
 }
 
-func TestDenseRefusals(t *testing.T) {
+func TestDenseSequenceRejections(t *testing.T) {
 	t.Parallel()
 	r, a, _ := dense(t)
 	r.want(a.do(createCommand("plain", SeqCreate{})), OK)
@@ -152,7 +152,7 @@ func TestDenseRefusals(t *testing.T) {
 }
 
 // What a session has reserved counts as what it holds.
-func TestReservationsCountForTheSession(t *testing.T) {
+func TestReservationsCountTowardSessionQuota(t *testing.T) {
 	t.Parallel()
 	r, a, _ := dense(t)
 	a.lock("x")
@@ -169,7 +169,7 @@ func TestReservationsCountForTheSession(t *testing.T) {
 	r.wantOpen("invoices", 0, MaxTicketsPerSession-2)
 }
 
-func TestNumbersOfADenseSequenceAreCounted(t *testing.T) {
+func TestDenseSequenceNumbersAreCounted(t *testing.T) {
 	t.Parallel()
 	r, a, _ := dense(t)
 	one := a.reserve("invoices")

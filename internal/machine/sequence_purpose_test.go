@@ -57,7 +57,7 @@ func TestUUID7sComeFromOneCounter(t *testing.T) {
 }
 
 // The numbers of a cycle come again, and so would its UUIDs.
-func TestCyclingSequenceGivesNoUUIDs(t *testing.T) {
+func TestSequenceWithCycleRejectsUUIDs(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -71,7 +71,7 @@ func TestCyclingSequenceGivesNoUUIDs(t *testing.T) {
 }
 
 // Ranges of several sequences that are asked for together are one entry: each is there, or refused, on its own.
-func TestSeveralRangesAreOneEntry(t *testing.T) {
+func TestSequenceRangesShareOneEntry(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)

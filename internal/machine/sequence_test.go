@@ -49,7 +49,7 @@ func TestSequenceDefaults(t *testing.T) {
 	r.want(a.do(createCommand("a\nb", SeqCreate{})), CodeBadName)
 }
 
-func TestSequenceMadeAgain(t *testing.T) {
+func TestSequenceRecreation(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -67,7 +67,7 @@ func TestSequenceMadeAgain(t *testing.T) {
 	}
 }
 
-func TestAllocGivesDisjointRanges(t *testing.T) {
+func TestSequenceAllocReturnsDisjointRanges(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", time.Hour), r.open("b", time.Hour)
@@ -87,7 +87,7 @@ func TestAllocGivesDisjointRanges(t *testing.T) {
 	}
 }
 
-func TestAllocWithoutASession(t *testing.T) {
+func TestSequenceAllocWithoutSession(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -104,7 +104,7 @@ func TestAllocWithoutASession(t *testing.T) {
 	r.want(r.apply(c), CodeBadName)
 }
 
-func TestAllocRefusals(t *testing.T) {
+func TestSequenceAllocRejections(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -124,7 +124,7 @@ func TestAllocRefusals(t *testing.T) {
 	}
 }
 
-func TestAdvanceOnlyGoesForward(t *testing.T) {
+func TestSequenceAdvanceIsMonotonic(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -200,7 +200,7 @@ func TestSequenceQuota(t *testing.T) {
 }
 
 // A range may ask for its sequence to be made: with the default values, where there is none, and once.
-func TestSequenceMadeOnFirstUse(t *testing.T) {
+func TestSequenceIsCreatedOnFirstUse(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -234,7 +234,7 @@ func TestSequenceMadeOnFirstUse(t *testing.T) {
 }
 
 // The stamps of version 7 are the clock's, never back within a term, and the same for a repeat.
-func TestStampsOfVersion7(t *testing.T) {
+func TestUUID7TimestampsAreMonotonic(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)

@@ -27,7 +27,7 @@ func (p *peer) session() *session {
 	return s
 }
 
-func TestGuestCommandsExecuteOnce(t *testing.T) {
+func TestSessionGuestCommandsExecuteOnce(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	p := r.open("a", time.Hour)
@@ -56,7 +56,7 @@ func TestGuestCommandsExecuteOnce(t *testing.T) {
 	r.want(r.apply(p.withSeq(GuestSeq+Window+11, draw)), CodeWindowFull) // not allocated
 }
 
-func TestGuestsLeaveOwnerWindowAlone(t *testing.T) {
+func TestSessionGuestsLeaveOwnerWindowUnchanged(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	p := r.open("a", time.Hour)
@@ -73,7 +73,7 @@ func TestGuestsLeaveOwnerWindowAlone(t *testing.T) {
 	}
 }
 
-func TestGuestTicketsAreForgotten(t *testing.T) {
+func TestSessionGuestTicketsAreForgotten(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	p := r.open("a", time.Hour)
@@ -87,7 +87,7 @@ func TestGuestTicketsAreForgotten(t *testing.T) {
 	r.want(r.apply(acquire), CodeRequestStale)
 }
 
-func TestGuestsNeedNewFormats(t *testing.T) {
+func TestSessionGuestsRequireNewFormats(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	p := r.open("a", time.Hour)

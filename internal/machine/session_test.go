@@ -10,7 +10,7 @@ import (
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 )
 
-func TestOpenAnswersIDAndClock(t *testing.T) {
+func TestSessionOpenReturnsIDAndClock(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	got := r.want(r.apply(openCommand("a", 15*time.Second, "")), OK).Session
@@ -21,7 +21,7 @@ func TestOpenAnswersIDAndClock(t *testing.T) {
 	}
 }
 
-func TestOpenRefusesWhatIsOutOfBounds(t *testing.T) {
+func TestSessionOpenRejectsOutOfRangeValues(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	for name, change := range map[string]func(c *Command){
@@ -57,7 +57,7 @@ func TestOpenRefusesWhatIsOutOfBounds(t *testing.T) {
 	}
 }
 
-func TestRepeatedOpenAnswersTheSameSession(t *testing.T) {
+func TestSessionOpenRetryReturnsSameSession(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	c := openCommand("a", 10*time.Second, "n1")
@@ -84,7 +84,7 @@ func TestRepeatedOpenAnswersTheSameSession(t *testing.T) {
 	}
 }
 
-func TestRepeatedOpenAfterAResumeIsRefused(t *testing.T) {
+func TestSessionOpenRetryAfterResumeIsRejected(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	c := openCommand("a", 10*time.Second, "n1")
@@ -93,7 +93,7 @@ func TestRepeatedOpenAfterAResumeIsRefused(t *testing.T) {
 	r.want(r.apply(c), CodeSessionExpired)
 }
 
-func TestRepeatedOpenAfterTheEndMakesAnotherSession(t *testing.T) {
+func TestSessionOpenRetryAfterEndCreatesNewSession(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	c := openCommand("a", time.Second, "n1")
@@ -104,7 +104,7 @@ func TestRepeatedOpenAfterTheEndMakesAnotherSession(t *testing.T) {
 	}
 }
 
-func TestMissingSessionIsExpiredOrUnknownByTheCounter(t *testing.T) {
+func TestSessionMissingIsExpiredOrUnknown(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Second)
@@ -120,7 +120,7 @@ func TestMissingSessionIsExpiredOrUnknownByTheCounter(t *testing.T) {
 	r.want(a.do(acquireCommand("x", 0)), CodeDenied)
 }
 
-func TestWrongSecretOrNamespaceIsDenied(t *testing.T) {
+func TestSessionDeniesWrongSecretOrNamespace(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Minute)
@@ -144,7 +144,7 @@ func TestWrongSecretOrNamespaceIsDenied(t *testing.T) {
 	a.lock("x") // seq 1 is still free
 }
 
-func TestKeepaliveRenewsAndShowsHoldsAndWaits(t *testing.T) {
+func TestSessionKeepaliveRenewsAndListsHoldsAndWaits(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", 10*time.Second), r.open("b", time.Hour)
@@ -169,7 +169,7 @@ func TestKeepaliveRenewsAndShowsHoldsAndWaits(t *testing.T) {
 	r.wantHolder("x", a)
 }
 
-func TestJoinedKeepalivesAreAnsweredOneByOne(t *testing.T) {
+func TestSessionKeepaliveBatchRepliesIndividually(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b, c := r.open("a", 10*time.Second), r.open("b", 20*time.Second), r.open("c", time.Second)
@@ -185,7 +185,7 @@ func TestJoinedKeepalivesAreAnsweredOneByOne(t *testing.T) {
 	}
 }
 
-func TestOnlyOpenKeepaliveAndResumeRenew(t *testing.T) {
+func TestSessionIsRenewedOnlyByOpenKeepaliveAndResume(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", 10*time.Second)
@@ -206,7 +206,7 @@ func resumeCommand(id uint64, owner, nonce string) Command {
 }
 
 // Otherwise a paused first process and the second hold with one fence.
-func TestResumeRaisesTheGenerationAndEachFence(t *testing.T) {
+func TestSessionResumeRaisesGenerationAndFences(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", 10*time.Second), r.open("b", time.Hour)
@@ -241,7 +241,7 @@ func TestResumeRaisesTheGenerationAndEachFence(t *testing.T) {
 	r.want(r.apply(a.keepaliveCommand()), CodeSessionExpired)
 }
 
-func TestRepeatedResumeChangesNothingButNow(t *testing.T) {
+func TestSessionResumeRetryIsIdempotent(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", 10*time.Second)
@@ -267,7 +267,7 @@ func TestRepeatedResumeChangesNothingButNow(t *testing.T) {
 	r.want(r.apply(c), CodeBadRequest)
 }
 
-func TestResumeRemembersTheLastNonces(t *testing.T) {
+func TestSessionResumeRemembersRecentNonces(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -279,7 +279,7 @@ func TestResumeRemembersTheLastNonces(t *testing.T) {
 	}
 }
 
-func TestCloseReleasesEverythingInOneEntry(t *testing.T) {
+func TestSessionCloseReleasesEverythingInOneEntry(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", time.Minute), r.open("b", time.Hour)
@@ -305,7 +305,7 @@ func TestCloseReleasesEverythingInOneEntry(t *testing.T) {
 	}
 }
 
-func TestCloseWithoutASeq(t *testing.T) {
+func TestSessionCloseWithoutSeq(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Minute)

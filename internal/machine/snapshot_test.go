@@ -57,7 +57,7 @@ func run(t testing.TB, w *workload, n int, ms ...*Machine) {
 
 // Two machines are fed the same entries, one of them goes through a snapshot half way. Every third time both of them go on
 // as another cluster.
-func TestRestoredMachineGoesOnAsTheFirst(t *testing.T) {
+func TestSnapshotRestorePreservesBehaviour(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(60) {
 		m := New()
@@ -97,7 +97,7 @@ func TestRestoredMachineGoesOnAsTheFirst(t *testing.T) {
 }
 
 // What the workload of these tests reaches, so that a change of it that loses a part is noticed.
-func TestWorkloadReachesEverything(t *testing.T) {
+func TestWorkloadCoversAllFeatures(t *testing.T) {
 	t.Parallel()
 	codes, kinds, states := map[Code]int{}, map[EventKind]int{}, map[LockState]int{}
 	numbers, takes := map[string]int{}, map[string]int{}
@@ -189,7 +189,7 @@ func TestWorkloadReachesEverything(t *testing.T) {
 	t.Logf("codes %v, events %v, states %v, numbers %v, takes %v", codes, kinds, states, numbers, takes)
 }
 
-func TestSnapshotIsReadNoFurtherThanItsEnd(t *testing.T) {
+func TestSnapshotReadStopsAtEnd(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.open("a", 1e9).lock("x")
@@ -202,7 +202,7 @@ func TestSnapshotIsReadNoFurtherThanItsEnd(t *testing.T) {
 	}
 }
 
-func TestEveryFlippedBitOfASnapshotIsFound(t *testing.T) {
+func TestSnapshotDetectsEveryBitFlip(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a, b := r.open("a", 1e9), r.open("b", 1e9)
@@ -223,7 +223,7 @@ func TestEveryFlippedBitOfASnapshotIsFound(t *testing.T) {
 	}
 }
 
-func TestMissingRepeatedAndMovedBlocksAreFound(t *testing.T) {
+func TestSnapshotDetectsMissingRepeatedAndMovedBlocks(t *testing.T) {
 	t.Parallel()
 	m := big(t, 4000).m
 	data := save(t, m.Live())
@@ -255,7 +255,7 @@ func TestMissingRepeatedAndMovedBlocksAreFound(t *testing.T) {
 	}
 }
 
-func TestSnapshotOfAnotherVersionIsRefused(t *testing.T) {
+func TestSnapshotOfUnknownVersionIsRejected(t *testing.T) {
 	t.Parallel()
 	data := save(t, New().Live())
 	data[len(snapshotMagic)+1] = SnapshotVersion + 1
@@ -264,7 +264,7 @@ func TestSnapshotOfAnotherVersionIsRefused(t *testing.T) {
 	}
 }
 
-func TestErrorsOfReaderAndWriterAreReported(t *testing.T) {
+func TestSnapshotReportsIOErrors(t *testing.T) {
 	t.Parallel()
 	m := big(t, 3000).m
 	data := save(t, m.Live())
@@ -296,7 +296,7 @@ func (w *shortWriter) Write(p []byte) (int, error) {
 }
 
 // Snapshots that have a right checksum and tell an impossible story.
-func TestInconsistentSnapshotsAreRefused(t *testing.T) {
+func TestSnapshotInconsistencyIsRejected(t *testing.T) {
 	t.Parallel()
 	for name, spoil := range map[string]func(m *Machine){
 		"a hold without a ticket":    func(m *Machine) { m.tickets.Delete(&ticket{session: 1, seq: 1}) },

@@ -11,7 +11,7 @@ import (
 )
 
 // Snapshots with a right checksum that tell impossible stories of workers and timestamps.
-func TestInconsistentWorkersAreRefused(t *testing.T) {
+func TestSnapshotWithInconsistentWorkersIsRejected(t *testing.T) {
 	t.Parallel()
 	add := func(change func(o *Origin)) func(m *Machine) {
 		return func(m *Machine) {
@@ -83,7 +83,7 @@ func TestInconsistentWorkersAreRefused(t *testing.T) {
 }
 
 // The history of a snapshot is no longer than that of a machine, and its records stand where they belong.
-func TestRecordsOfWorkersStandInTheirPlace(t *testing.T) {
+func TestSnapshotValidatesWorkerHistory(t *testing.T) {
 	t.Parallel()
 	r := newWallRig(t)
 	a := r.open("a", time.Hour)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestEvictedIndexBoundsEvictedTimelines(t *testing.T) {
+func TestTimelineEvictedIndexBoundsEvictions(t *testing.T) {
 	t.Parallel()
 	r := big(t, 0)
 	p := r.newcomer("p")

@@ -9,7 +9,7 @@ import (
 
 // A view is read on other goroutines while applies go on, and stays what it was. The race detector looks
 // for reads of what applies write.
-func TestViewsNeverChange(t *testing.T) {
+func TestViewsAreImmutable(t *testing.T) {
 	t.Parallel()
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -51,7 +51,7 @@ func TestViewsNeverChange(t *testing.T) {
 }
 
 // The same with many records in a tree of several levels, which a small workload never builds.
-func TestViewsOfManyLocksNeverChange(t *testing.T) {
+func TestViewsOfManyLocksAreImmutable(t *testing.T) {
 	t.Parallel()
 	r := big(t, 5000)
 	m, p := r.m, &peer{owner: "owner-0", id: 1, seq: 1000}
@@ -89,7 +89,7 @@ func TestViewsOfManyLocksNeverChange(t *testing.T) {
 	}
 }
 
-func TestLiveShowsTheLatestState(t *testing.T) {
+func TestViewLiveShowsLatestState(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	live, v := r.m.Live(), r.m.View()
@@ -102,7 +102,7 @@ func TestLiveShowsTheLatestState(t *testing.T) {
 	}
 }
 
-func TestShownQueueIsBounded(t *testing.T) {
+func TestViewBoundsLockQueue(t *testing.T) {
 	t.Parallel()
 	r := big(t, 1)
 	var cs []Command

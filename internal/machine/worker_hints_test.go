@@ -34,7 +34,7 @@ func TestWorkerHintsAreDroppedForOldMembers(t *testing.T) {
 	}
 }
 
-func TestShortLeaseSurvivesSnapshots(t *testing.T) {
+func TestWorkerShortLeaseSurvivesSnapshots(t *testing.T) {
 	t.Parallel()
 	r := newWallRig(t)
 	a := r.open("a", time.Hour)
@@ -64,7 +64,7 @@ func TestShortLeaseSurvivesSnapshots(t *testing.T) {
 }
 
 // MariaDB rejects a UUID if octet 6 is at least 0x80 and octet 8 is at most 0x80.
-func TestNewAndHigherDomainsFitMariaDB(t *testing.T) {
+func TestDomainsFitMariaDB(t *testing.T) {
 	t.Parallel()
 	for n := range math.MaxUint16 + 1 {
 		if d := NewDomain(uint16(n)); d < lowestPortableDomain || d > math.MaxInt16 {

@@ -115,7 +115,7 @@ func TestWorkersAreLeasedExtendedAndReleased(t *testing.T) {
 	}
 }
 
-func TestWorkerRefusals(t *testing.T) {
+func TestWorkerRejections(t *testing.T) {
 	t.Parallel()
 	r := newWallRig(t)
 	a := r.open("a", time.Hour)
@@ -171,7 +171,7 @@ func TestWorkerRefusals(t *testing.T) {
 }
 
 // Clocks that leaders may have: what they may move, and what not.
-func TestLeadersWithWrongClocks(t *testing.T) {
+func TestWorkersUnderWrongLeaderClocks(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	a := r.open("a", time.Hour)
@@ -295,7 +295,7 @@ func (f *snowflakeClient) works(for_ time.Duration) {
 // A holder has made IDs for more than an hour, and is paused for longer than its window. The next leader's clock is an hour
 // behind; another client gets the worker, and makes IDs for as long. Then the first one goes on with what it had, whether its clock
 // stood still or not. No ID is made twice. Without rectangles (COORDD_MUTANT=rectangle-above-floor) they are.
-func TestAPausedHolderAndAClockAnHourBehind(t *testing.T) {
+func TestWorkerPausedHolderWithClockAnHourBehind(t *testing.T) {
 	t.Parallel()
 	for name, stoodStill := range map[string]bool{"its clock goes on": false, "its clock stands still": true} {
 		t.Run(name, func(t *testing.T) {
@@ -339,7 +339,7 @@ func TestAPausedHolderAndAClockAnHourBehind(t *testing.T) {
 }
 
 // What a restored cluster leases and stamps is nothing that the old one did, which goes on meanwhile.
-func TestARestoredClusterStampsNothingAgain(t *testing.T) {
+func TestRestoreRepeatsNoWorkerLeaseOrTimestamp(t *testing.T) {
 	t.Parallel()
 	old := newWallRig(t)
 	a := old.open("a", time.Hour)
@@ -395,7 +395,7 @@ func TestARestoredClusterStampsNothingAgain(t *testing.T) {
 	r.want(r.apply(windowCommand(hi+3e9)), OK)
 }
 
-func TestPoolQuotas(t *testing.T) {
+func TestWorkerPoolQuotas(t *testing.T) {
 	t.Parallel()
 	r := newWallRig(t)
 	a := r.open("a", time.Hour)
@@ -435,7 +435,7 @@ func TestPoolQuotas(t *testing.T) {
 }
 
 // The history tells whose a worker was at an instant, for the last rectangles, and only to its namespace.
-func TestWhoseWorker(t *testing.T) {
+func TestWorkerHistoryIdentifiesHolder(t *testing.T) {
 	t.Parallel()
 	r := newWallRig(t)
 	a := r.open("a", 24*time.Hour)

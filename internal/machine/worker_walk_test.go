@@ -134,7 +134,7 @@ func (x *workerWalk) step(t *rapid.T, g grants) {
 
 // Clients of a cluster and of what restores make of it, that lose answers, ask again, and come late: no two of them ever
 // have a millisecond of a worker in common, and timestamps are reserved once.
-func TestWorkersAreOneClients(t *testing.T) {
+func TestWorkerLeasesNeverOverlap(t *testing.T) {
 	t.Parallel()
 	rectangles := 0
 	rapid.Check(t, func(rt *rapid.T) {

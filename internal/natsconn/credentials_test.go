@@ -22,7 +22,7 @@ func encodings(text []byte) map[string]string {
 		"lines of Windows": strings.ReplaceAll(string(text), "\n", "\r\n")}
 }
 
-func TestFilesAsTheyAreSaved(t *testing.T) {
+func TestCredentialFileEncodings(t *testing.T) {
 	t.Parallel()
 	user, _ := nkeys.CreateUser()
 	account, _ := nkeys.CreateAccount()
@@ -66,7 +66,7 @@ func TestFilesAsTheyAreSaved(t *testing.T) {
 	}
 }
 
-func TestWhatProvesNobodyIsNamed(t *testing.T) {
+func TestCredentialErrorsNameTheCause(t *testing.T) {
 	t.Parallel()
 	account, _ := nkeys.CreateAccount()
 	seed, _ := account.Seed()

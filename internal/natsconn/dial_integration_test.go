@@ -32,8 +32,8 @@ func respondWith(answer string) func(net.Conn) {
 	}
 }
 
-// TestEachServerIsToldOf has two servers, of which one is down, in both orders: the reason of the other one counts.
-func TestEachServerIsToldOf(t *testing.T) {
+// TestDialReportsEveryServer has two servers, of which one is down, in both orders: the reason of the other one counts.
+func TestDialReportsEveryServer(t *testing.T) {
 	t.Parallel()
 	down := "nats://" + testenv.Addresses(t, 1)[0]
 	page := httptest.NewServer(http.NotFoundHandler())
@@ -77,7 +77,7 @@ func TestEachServerIsToldOf(t *testing.T) {
 	}
 }
 
-func TestOneThatCanBeUsedIsEnough(t *testing.T) {
+func TestDialRetriesIfOneServerIsUsable(t *testing.T) {
 	t.Parallel()
 	urls := []string{server(t, respondWith("-ERR 'Authorization Violation'\r\n")), server(t, respondWith("PONG\r\n"))}
 	j := Diagnoser{URLs: urls}

@@ -35,8 +35,8 @@ func server(t *testing.T, serve func(net.Conn)) string {
 
 func hangs(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) }
 
-// TestAnEndedContextEndsATry has a server that says nothing.
-func TestAnEndedContextEndsATry(t *testing.T) {
+// TestDialStopsWhenContextEnds has a server that says nothing.
+func TestDialStopsWhenContextEnds(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	url := server(t, func(conn net.Conn) { cancel(); hangs(conn) })
@@ -46,7 +46,7 @@ func TestAnEndedContextEndsATry(t *testing.T) {
 	}
 }
 
-func TestJudgeRetriesOnlyTransientErrors(t *testing.T) {
+func TestDialRetriesOnlyTransientErrors(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		err   error
@@ -76,7 +76,7 @@ func TestJudgeRetriesOnlyTransientErrors(t *testing.T) {
 	}
 }
 
-func TestErrorNamesTheWorstFaultFirst(t *testing.T) {
+func TestDialErrorNamesWorstFaultFirst(t *testing.T) {
 	t.Parallel()
 	errs := map[string]error{"nats://a": nats.ErrNoServers, "nats://b": nats.ErrAuthorization, "nats://c": nats.ErrNoServers}
 	e := forEachServer([]string{"nats://a", "nats://b", "nats://c"}, func(url string) error { return errs[url] },

@@ -23,8 +23,8 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// TestNoErrorShowsAPassword gives what can't be read, and has the password or a part of it where url.Parse quotes it.
-func TestNoErrorShowsAPassword(t *testing.T) {
+// TestURLErrorsHidePassword gives what can't be read, and has the password or a part of it where url.Parse quotes it.
+func TestURLErrorsHidePassword(t *testing.T) {
 	t.Parallel()
 	for text, says := range map[string]string{
 		"nats://ops:se{cret@127.0.0.1:4222": "%7B for {",

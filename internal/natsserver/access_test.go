@@ -67,7 +67,7 @@ func TestUsersOverTLS(t *testing.T) {
 	}
 }
 
-func TestAUserWhoHearsNothingIsRefused(t *testing.T) {
+func TestUserWithoutSubscribePermissionIsRejected(t *testing.T) {
 	t.Parallel()
 	// NATS takes an empty list for everything.
 	if s, err := Start(Config{Name: "n1", ClusterName: "c", Listen: "127.0.0.1:0", Access: &Access{Users: []User{{Name: "u", Password: "p"}}}}); err == nil {

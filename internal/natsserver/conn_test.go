@@ -42,8 +42,8 @@ func (c stalledConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// TestASubscriptionOutlivesAWriteThatTimesOut: nats.go drops what it could not write, and a leader would lead unheard.
-func TestASubscriptionOutlivesAWriteThatTimesOut(t *testing.T) {
+// nats.go drops data that it could not write, so a leader would receive no requests.
+func TestSubscriptionSurvivesWriteTimeout(t *testing.T) {
 	t.Parallel()
 	s := start(t, Config{Name: "n1"})
 	still := &stalledServer{InProcessConnProvider: s.srv}

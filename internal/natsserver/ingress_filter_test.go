@@ -25,7 +25,7 @@ func (p *chunkReader) Read(b []byte) (int, error) {
 }
 
 // However the stream is cut, what is unwanted is taken out whole, and nothing else.
-func TestTheSieveTakesOutWholeMessages(t *testing.T) {
+func TestIngressFilterDropsWholeMessages(t *testing.T) {
 	t.Parallel()
 	const flood = "_INBOX.flood.7"
 	parts := []string{

@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// TestAFloodOfLinesIsCutAndCounted shows that whoever reaches a port can't fill the log's disk.
-func TestAFloodOfLinesIsCutAndCounted(t *testing.T) {
+// TestLogFloodIsLimitedAndCounted shows that whoever reaches a port can't fill the log's disk.
+func TestLogFloodIsLimitedAndCounted(t *testing.T) {
 	t.Parallel()
 	var l limiter
 	now := time.Now()
@@ -43,8 +43,9 @@ func TestAFloodOfLinesIsCutAndCounted(t *testing.T) {
 	}
 }
 
-// TestAShutGateIsNoError shows that what each first start meets for a moment is told as what it is.
-func TestAShutGateIsNoError(t *testing.T) {
+// TestLogTreatsBootstrapRouteRejectionAsExpected shows that what each first start meets for a
+// moment is told as what it is.
+func TestLogTreatsBootstrapRouteRejectionAsExpected(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	b := newLogBridge(hclog.New(&hclog.LoggerOptions{Output: &out}))
@@ -65,8 +66,8 @@ func TestAShutGateIsNoError(t *testing.T) {
 	}
 }
 
-// TestWhoAsksForALeaderIsNoIntruder shows that what clients do by themselves is not told, and what they try is.
-func TestWhoAsksForALeaderIsNoIntruder(t *testing.T) {
+// TestLogOmitsDeniedLeaderLookup shows that what clients do by themselves is not told, and what they try is.
+func TestLogOmitsDeniedLeaderLookup(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	b := newLogBridge(hclog.New(&hclog.LoggerOptions{Output: &out}))

@@ -48,7 +48,7 @@ func TestLoginsCacheHashComparisons(t *testing.T) {
 	})
 }
 
-func TestInProcessLoginsDoNotQueueBehindNATSClients(t *testing.T) {
+func TestLoginsInProcessDoNotQueueBehindNATSClients(t *testing.T) {
 	t.Parallel()
 	s := start(t, Config{Name: "n1", Access: &Access{Users: []User{{Name: "u", Password: hashed(t, "p"), Subscribe: []string{InboxPrefix("u") + ".>"}}}}})
 	for range cap(s.logins.slot) {
@@ -60,7 +60,7 @@ func TestInProcessLoginsDoNotQueueBehindNATSClients(t *testing.T) {
 	nc.Close()
 }
 
-func TestWhoIsRefusedInsideIsTold(t *testing.T) {
+func TestLoginInProcessReportsRejection(t *testing.T) {
 	t.Parallel()
 	s := start(t, Config{Name: "n1", Access: &Access{Users: []User{{Name: "u", Password: "p", Publish: []string{"x"}, Subscribe: []string{InboxPrefix("u") + ".>"}}}}})
 	flushTimeout := nats.FlusherTimeout(testenv.Timeout)
@@ -81,8 +81,8 @@ func TestWhoIsRefusedInsideIsTold(t *testing.T) {
 	}
 }
 
-// TestUsersChange has users come, change and go while the server runs. Who may still connect stays connected.
-func TestUsersChange(t *testing.T) {
+// TestUsersReload has users come, change and go while the server runs. Who may still connect stays connected.
+func TestUsersReload(t *testing.T) {
 	t.Parallel()
 	pair, err := nkeys.CreateUser()
 	check(t, err)

@@ -16,9 +16,9 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// TestRoutesOfOneCluster makes no routes before the cluster's ID is known, then those to servers of the same one, and
+// TestRoutesRequireSameCluster makes no routes before the cluster's ID is known, then those to servers of the same one, and
 // none to a server of another cluster of that name, whoever calls.
-func TestRoutesOfOneCluster(t *testing.T) {
+func TestRoutesRequireSameCluster(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 	defer cancel()
@@ -60,8 +60,9 @@ func awaitNone(t *testing.T, name string, servers ...*Server) {
 	}
 }
 
-// TestASilentRouteEnds connects and says nothing, as a flood does: no descriptor is held for long.
-func TestASilentRouteEnds(t *testing.T) {
+// TestRouteHandshakeTimesOut connects and says nothing, as a flood does: no descriptor is held for
+// long.
+func TestRouteHandshakeTimesOut(t *testing.T) {
 	t.Parallel()
 	s := start(t, Config{Name: "n1", RouteListen: "127.0.0.1:0", Identified: true})
 	c, err := net.Dial("tcp", s.RouteAddr())

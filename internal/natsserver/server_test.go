@@ -96,7 +96,7 @@ func ready(t *testing.T, others int, servers ...*Server) {
 	}
 }
 
-func TestPortInUse(t *testing.T) {
+func TestServerReportsPortInUse(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
@@ -127,7 +127,7 @@ func TestClientsAreBounded(t *testing.T) {
 	}
 }
 
-func TestBadConfig(t *testing.T) {
+func TestConfigValidation(t *testing.T) {
 	t.Parallel()
 	for _, cfg := range []Config{
 		{},
@@ -180,7 +180,7 @@ func TestRoutes(t *testing.T) {
 	}
 }
 
-func TestNoRoutesWithoutAddress(t *testing.T) {
+func TestRoutesRequireAddress(t *testing.T) {
 	t.Parallel()
 	s := start(t, Config{Name: "n1"})
 	if s.RouteAddr() != "" || len(s.Remotes()) != 0 {
@@ -193,7 +193,7 @@ func TestNoRoutesWithoutAddress(t *testing.T) {
 
 // An outside NATS may come late and go away: the connection is made and made again, and what could not be sent is
 // an error at once.
-func TestOutsideServerComesAndGoes(t *testing.T) {
+func TestExternalNATSReconnects(t *testing.T) {
 	t.Parallel()
 	addr := testenv.Addresses(t, 1)[0]
 	w := &watcher{}
@@ -245,7 +245,7 @@ func TestInterest(t *testing.T) {
 }
 
 // What listens on the loopback of one machine is somebody else on that of a client.
-func TestALoopbackIsNotToldToOthers(t *testing.T) {
+func TestLoopbackAddressIsNotAdvertised(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		listen, routes, advertise string

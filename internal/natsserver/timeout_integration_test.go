@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-func TestANodeThatStandsStillWhileItConnects(t *testing.T) {
+func TestConnectSurvivesProcessStall(t *testing.T) {
 	t.Parallel()
 	s := start(t, Config{Name: "n1"})
 	still := &stalledServer{InProcessConnProvider: s.srv}
@@ -22,7 +22,7 @@ func TestANodeThatStandsStillWhileItConnects(t *testing.T) {
 }
 
 // To compare a password with its hash takes a tenth of a second or more: it is done once, and not for all at the same time.
-func TestAHashIsComparedOnce(t *testing.T) {
+func TestPasswordHashIsComparedOnce(t *testing.T) {
 	t.Parallel()
 	user := func(name, password string) User {
 		return User{Name: name, Password: hashed(t, password), Publish: []string{"x"}, Subscribe: []string{InboxPrefix(name) + ".>"}}

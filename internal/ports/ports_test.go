@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestPortsDiffer(t *testing.T) {
+func TestPortsAreDistinct(t *testing.T) {
 	t.Parallel()
 	var group sync.WaitGroup
 	var lock sync.Mutex
@@ -37,7 +37,7 @@ func TestPortsDiffer(t *testing.T) {
 	}
 }
 
-func TestATakenPortIsNotFree(t *testing.T) {
+func TestPortInUseIsNotFree(t *testing.T) {
 	t.Parallel()
 	addrs, err := Addresses(1)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 )
 
 // A buffer is the last records that were added, and a copy of it what it was when it was made.
-func TestJournalIsItsLastRecords(t *testing.T) {
+func TestRingKeepsLastRecords(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		capacity := rapid.SampledFrom([]int{1, 5, chunk - 1, chunk, 3*chunk + 7}).Draw(t, "most")

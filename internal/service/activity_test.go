@@ -17,7 +17,7 @@ func shown(m *coorddv1.Activity) (text string) {
 	return text
 }
 
-func TestActivityInSteps(t *testing.T) {
+func TestActivityIsReportedInSteps(t *testing.T) {
 	t.Parallel()
 	begin := time.Date(2026, 5, 1, 8, 0, 2, 0, time.UTC)
 	at := func(seconds float64) time.Time { return begin.Add(time.Duration(seconds * 1e9)) }

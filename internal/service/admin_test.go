@@ -6,7 +6,7 @@ import (
 	"github.com/coordd/coordd/internal/verb"
 )
 
-func TestEveryAdminVerbHasAHandler(t *testing.T) {
+func TestAdminVerbsHaveHandlers(t *testing.T) {
 	t.Parallel()
 	for _, v := range verb.In(verb.Admin) {
 		if adminHandlers[v] == nil {

@@ -13,7 +13,7 @@ import (
 )
 
 // What arrives while entries are under way becomes one entry.
-func TestQueuedCallsShareAnEntry(t *testing.T) {
+func TestBatcherMergesQueuedCalls(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{Entries: 2}, Timing{})
 	b.node.held.Store(true)
@@ -46,7 +46,7 @@ func TestQueuedCallsShareAnEntry(t *testing.T) {
 }
 
 // One keepalive after a quiet while leaves at once; those that follow within the interval share an entry.
-func TestKeepalivesAreJoined(t *testing.T) {
+func TestKeepalivesAreBatched(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{KeepaliveWindow: time.Hour})
 	_, s := b.Session()
@@ -72,7 +72,7 @@ func TestKeepalivesAreJoined(t *testing.T) {
 }
 
 // BUSY is said only while nobody else can lead.
-func TestBusyOnlyWithinTheLease(t *testing.T) {
+func TestBusyRequiresLeaderLease(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{Outstanding: 3}, Timing{})
 	b.node.held.Store(true)
@@ -98,7 +98,7 @@ func TestBusyOnlyWithinTheLease(t *testing.T) {
 }
 
 // A proposal that was refused for certain is BUSY within the lease; a lost one, and any without a lease, is silence.
-func TestRefusedProposals(t *testing.T) {
+func TestProposalRejections(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	for _, tc := range []struct {
@@ -130,7 +130,7 @@ func TestRefusedProposals(t *testing.T) {
 }
 
 // A deposed leader unsubscribes first and forgets what it has not proposed.
-func TestDeposedLeaderFallsSilent(t *testing.T) {
+func TestLeaderStopsRespondingWhenDeposed(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{Entries: 1}, Timing{})
 	b.node.held.Store(true)
@@ -207,7 +207,7 @@ func TestRateLimit(t *testing.T) {
 }
 
 // What a part of the cluster would not understand is not written into the log; the rest of the same entry is.
-func TestCommandsThatNotAllMembersKnow(t *testing.T) {
+func TestCommandsRequireSupportOfAllMembers(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{Entries: 1}, Timing{})
 	_, s := b.Session()
@@ -232,7 +232,7 @@ func TestCommandsThatNotAllMembersKnow(t *testing.T) {
 }
 
 // In a rolling upgrade ranges for UUIDs are given as ever; what the older members don't know at all waits.
-func TestPurposesInARollingUpgrade(t *testing.T) {
+func TestSequencePurposesDuringRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	_, s := b.Session()

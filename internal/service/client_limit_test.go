@@ -12,7 +12,7 @@ import (
 )
 
 // One client has its share of what may be under way, and is told so at once; another one does not notice.
-func TestAClientHasItsShare(t *testing.T) {
+func TestClientInFlightLimit(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{ClientOutstanding: 3}, Timing{})
 	open := func(inbox string) { b.send(inbox, "session.open", `{"ttl":"5s"}`) }
@@ -45,7 +45,7 @@ func TestAClientHasItsShare(t *testing.T) {
 	}
 }
 
-func TestAClientHasARate(t *testing.T) {
+func TestClientRateLimit(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newClientLimiter(&Limits{ClientOutstanding: 1000, ClientRate: 10})
@@ -68,7 +68,7 @@ func TestAClientHasARate(t *testing.T) {
 	})
 }
 
-func TestClientsAreToldApartByTheirInboxes(t *testing.T) {
+func TestClientsAreIdentifiedByInbox(t *testing.T) {
 	t.Parallel()
 	for inbox, want := range map[string]string{
 		"_INBOX.nuid.token": "_INBOX.nuid", "_INBOX.user.nuid.token": "_INBOX.user.nuid", "_INBOX.nuid": "_INBOX.nuid", "reply": "reply", "": "",
@@ -97,7 +97,7 @@ func TestClientsAreToldApartByTheirInboxes(t *testing.T) {
 }
 
 // A listing takes long to make: nobody gets one who went away, and a stop does not wait for thousands.
-func TestNoListingForNobody(t *testing.T) {
+func TestListIsSkippedForDisconnectedClient(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	gone, inbox := b.Inbox()
@@ -119,7 +119,7 @@ func TestNoListingForNobody(t *testing.T) {
 }
 
 // Who is refused is told each time, however often that was, unless it is so often that nobody waits for it.
-func TestRefusalsAreToldUnlessTheyAreAFlood(t *testing.T) {
+func TestRejectionsAreSentExceptDuringFlood(t *testing.T) {
 	t.Parallel()
 	s, now := newClientLimiter(&Limits{ClientOutstanding: 1}), time.Now()
 	x, _ := s.acquire("_INBOX.a.1")
@@ -144,7 +144,7 @@ func TestRefusalsAreToldUnlessTheyAreAFlood(t *testing.T) {
 
 // Nothing is made of most of what a flood brings, as long as it lasts; other clients are not held back, and it isn't any more when
 // it is over.
-func TestAFloodIsHeldBackWhileItLasts(t *testing.T) {
+func TestFloodIsThrottledWhileItLasts(t *testing.T) {
 	t.Parallel()
 	s, now := newClientLimiter(&Limits{ClientOutstanding: 1}), time.Now()
 	x, _ := s.acquire("_INBOX.flood.1")
@@ -185,7 +185,7 @@ func TestAFloodIsHeldBackWhileItLasts(t *testing.T) {
 }
 
 // Who sends much, and whom the leader can answer, is not held back for long after a moment in which it could not.
-func TestWhoCanBeAnsweredDoesNotFlood(t *testing.T) {
+func TestFloodThrottleSparesServedClient(t *testing.T) {
 	t.Parallel()
 	s, now := newClientLimiter(&Limits{ClientOutstanding: 1}), time.Now()
 	x, _ := s.acquire("_INBOX.busy.1")
@@ -208,7 +208,7 @@ func TestWhoCanBeAnsweredDoesNotFlood(t *testing.T) {
 }
 
 // Requests that are answered as fast as they are taken are within a client's share, and yet may keep others waiting.
-func TestWhoCrowdsALineIsFlooding(t *testing.T) {
+func TestFloodDetectionCoversQueueHogging(t *testing.T) {
 	t.Parallel()
 	s, now := newClientLimiter(&Limits{ClientOutstanding: 1}), time.Now()
 	x, _ := s.acquire("_INBOX.flood.1")

@@ -7,7 +7,7 @@ import (
 	"github.com/coordd/coordd/internal/service/handler"
 )
 
-func TestGuestDoesNotChangeEventFormat(t *testing.T) {
+func TestSessionGuestDoesNotChangeEventFormat(t *testing.T) {
 	t.Parallel()
 	var f eventFormats
 	f.reset()
@@ -18,7 +18,7 @@ func TestGuestDoesNotChangeEventFormat(t *testing.T) {
 }
 
 // How to speak to a session is remembered as long as it lives, and not because somebody asks what became of it.
-func TestTheFormatOfASessionThatIsOverIsForgotten(t *testing.T) {
+func TestSessionFormatIsForgottenAfterEnd(t *testing.T) {
 	t.Parallel()
 	m := machine.New()
 	var f eventFormats

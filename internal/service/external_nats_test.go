@@ -14,7 +14,7 @@ import (
 )
 
 // An outside NATS that goes away stops expiry; when it is back, the leader is found again by itself.
-func TestOutsideNATSRestarts(t *testing.T) {
+func TestExternalNATSRestart(t *testing.T) {
 	t.Parallel()
 	addr := testenv.Addresses(t, 1)[0]
 	var err error

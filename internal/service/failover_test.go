@@ -11,7 +11,7 @@ import (
 )
 
 // A leader's stop moves everything to another one: what was answered is answered again the same way.
-func TestLeaderStops(t *testing.T) {
+func TestLeaderFailoverKeepsResponses(t *testing.T) {
 	t.Parallel()
 	c, old, u := startThree(t)
 	_, s := u.Session()
@@ -36,7 +36,7 @@ func TestLeaderStops(t *testing.T) {
 }
 
 // A waiter that was granted while its leader died hears of it from the next one.
-func TestGrantAcrossLeaders(t *testing.T) {
+func TestLockGrantSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	c, old, u := startThree(t)
 	_, holder := u.Session()
@@ -88,7 +88,7 @@ func pages(u *user, index uint64, ordinal, size int, prefix string) (all []objec
 }
 
 // A stream that broke anywhere goes on without loss or repetition, whatever its pages, also at the next leader.
-func TestChangesGoOnWhereAStreamBroke(t *testing.T) {
+func TestChangesResumeAfterStreamBreak(t *testing.T) {
 	t.Parallel()
 	c, old, u := startThree(t)
 	_, s := u.Session()
@@ -140,7 +140,7 @@ func TestChangesGoOnWhereAStreamBroke(t *testing.T) {
 }
 
 // Each node has a secret of its own for the same wish of a user: the first one is the session's.
-func TestATakeIsRepeatedAtAnotherNode(t *testing.T) {
+func TestTakeRetryAtAnotherNode(t *testing.T) {
 	t.Parallel()
 	c, old, u := startThree(t)
 	const wish = `"ttl":"60s","wait":"0s","nonce":"bm9uY2U=","remember":"300s"`
@@ -166,7 +166,7 @@ func TestATakeIsRepeatedAtAnotherNode(t *testing.T) {
 }
 
 // A repeat of a session's request gets the same texts, from the next leader too.
-func TestIDsAsTextsAreTheSameForARepeat(t *testing.T) {
+func TestIDTextsAreStableAcrossRetries(t *testing.T) {
 	t.Parallel()
 	c, old, u := startThree(t)
 	_, s := u.Session()

@@ -33,7 +33,7 @@ func faultyBench(t *testing.T, l Limits, electionTimeout time.Duration) (*bench,
 	return newBench(t, l, Timing{}, func(f *fakeNode, c *Config) { n.fakeNode, c.Node, c.ElectionTimeoutMax = f, n, electionTimeout }), n
 }
 
-func TestANodeSaysWhyItDoesNotRead(t *testing.T) {
+func TestFollowerReadRejectionGivesReason(t *testing.T) {
 	t.Parallel()
 	b, n := faultyBench(t, Limits{}, time.Hour)
 	b.request("any.lock.get.x", `{"min_index":1}`).Object("lock").Is(t, "state=FREE")
@@ -72,7 +72,7 @@ func TestReadsShareABarrierAndAreBounded(t *testing.T) {
 	}
 }
 
-func TestReadsDoNotPileUpBehindABarrierThatNeverEnds(t *testing.T) {
+func TestReadsAreBoundedBehindStalledBarrier(t *testing.T) {
 	t.Parallel()
 	b, n := faultyBench(t, Limits{}, 20*time.Millisecond)
 	for range 3 {

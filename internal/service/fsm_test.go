@@ -43,7 +43,7 @@ func filled(t *testing.T) *StateMachine {
 
 // A snapshot takes the place of the machine under everything that points at it; a view that was taken before, and one
 // that is saved while entries go on, stay as they were.
-func TestASnapshotTakesThePlaceOfTheMachine(t *testing.T) {
+func TestSnapshotReplacesMachine(t *testing.T) {
 	t.Parallel()
 	first := filled(t)
 	v, err := first.Snapshot()

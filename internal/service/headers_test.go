@@ -13,7 +13,7 @@ import (
 )
 
 // Headers are ASCII, however long a text is and whatever script a name is in; the body keeps the name.
-func TestHeadersAreASCII(t *testing.T) {
+func TestErrorHeadersAreASCII(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	for _, name := range []string{"bücher", "目录/価格", strings.Repeat("é", 200)} {

@@ -10,7 +10,7 @@ import (
 )
 
 // Every format over plain NATS, with no session and no sequence made before; and a thousand of each fit into an answer.
-func TestIDsAsTexts(t *testing.T) {
+func TestIDTextFormats(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	began := u.wall().Add(-time.Minute)
@@ -53,7 +53,7 @@ func TestIDsAsTexts(t *testing.T) {
 }
 
 // What an ID is made of, and who got it. No namespace sees what another one drew.
-func TestWhereIDsComeFrom(t *testing.T) {
+func TestIDInspectReportsOrigin(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	id, s := u.Session()
@@ -202,7 +202,7 @@ func TestIDsInABatch(t *testing.T) {
 }
 
 // Names come from the subject alone, in one spelling: a permission on a subject is one on the name.
-func TestNamesOfSequencesComeFromTheSubject(t *testing.T) {
+func TestSequenceNamesComeFromSubject(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, s := u.Session()

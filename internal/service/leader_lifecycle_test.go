@@ -55,7 +55,7 @@ func (b *bench) awaitProbes(n uint64) {
 
 // Clients renew their sessions through the other members' servers: as long as no way leads through them, time ends
 // nothing.
-func TestTimeEndsNothingBeforeTheLeaderIsReachable(t *testing.T) {
+func TestExpiryWaitsUntilLeaderIsReachable(t *testing.T) {
 	t.Parallel()
 	b, _ := withPeer(t)
 	b.awaitProbes(3) // at least two are the leader's, so one attempt has ended
@@ -171,7 +171,7 @@ func TestProberGivesNewMembersTimeToRespond(t *testing.T) {
 	})
 }
 
-func TestAReadThatIsNotProvedIsNotAnswered(t *testing.T) {
+func TestReadRequiresConfirmedLeadership(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	b.node.doubts.Store(true)
@@ -193,14 +193,14 @@ func three(t *testing.T) *bench {
 }
 
 // A node's connection to its own server stays up when the routes are cut.
-func TestProbesGoThroughTheOthers(t *testing.T) {
+func TestProbesTravelThroughPeers(t *testing.T) {
 	t.Parallel()
 	if names, need := three(t).s.prober.targets(); !slices.Equal(names, []string{"n2", "n3"}) || need != 1 {
 		t.Errorf("%v are probed, and %d have to answer", names, need)
 	}
 }
 
-func TestLeadershipGoesToWhoReportsHealth(t *testing.T) {
+func TestLeaderTransfersToHealthyMember(t *testing.T) {
 	t.Parallel()
 	p := three(t).s.prober
 	if to := p.healthyMember(t.Context()); to != 0 {

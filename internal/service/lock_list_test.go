@@ -10,7 +10,7 @@ import (
 )
 
 // Lists by waiters and by age have pages too, whose tokens no other order takes.
-func TestLocksByWaitersAndByAge(t *testing.T) {
+func TestLockListByWaitersAndAge(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, holder := u.Session()

@@ -256,7 +256,7 @@ func TestMembersAreAddedPromotedReplacedAndRemoved(t *testing.T) {
 }
 
 // A member that answers keeps its directory, unless the request says force; a repeat gives nothing up either.
-func TestAMemberThatAnswersIsNotReplaced(t *testing.T) {
+func TestMemberReplaceRejectsReachableMember(t *testing.T) {
 	t.Parallel()
 	b, f := memberBench(t)
 	b.admin("member.add", `{"name":"n2","address":"127.0.0.1:1002","learner":true}`)
@@ -281,7 +281,7 @@ func TestAMemberThatAnswersIsNotReplaced(t *testing.T) {
 }
 
 // A learner whose node never comes must not hold up the answer, nor the removal of it.
-func TestALearnerThatNeverComesHoldsNobodyUp(t *testing.T) {
+func TestLearnerThatNeverStartsBlocksNothing(t *testing.T) {
 	t.Parallel()
 	b, _ := memberBench(t)
 	b.admin("member.add", `{"name":"n2","address":"127.0.0.1:1002","wait":"0.01s"}`).Coded(t, "")
@@ -290,7 +290,7 @@ func TestALearnerThatNeverComesHoldsNobodyUp(t *testing.T) {
 	b.wantRows("n1 voter 127.0.0.1:1001")
 }
 
-func TestBadChangesOfMembersAreRefused(t *testing.T) {
+func TestMemberChangeValidation(t *testing.T) {
 	t.Parallel()
 	b, f := memberBench(t)
 	b.admin("member.add", `{"name":"n2","address":"127.0.0.1:1002","learner":true}`)
@@ -349,7 +349,7 @@ func TestBadChangesOfMembersAreRefused(t *testing.T) {
 	b.wantRows("n1 voter 127.0.0.1:1001", "n2 learner 127.0.0.1:1002")
 }
 
-func TestAHandOverThatFailsSaysWhy(t *testing.T) {
+func TestLeaderTransferFailureGivesReason(t *testing.T) {
 	t.Parallel()
 	b, f := memberBench(t)
 	f.node.config.Store(&raft.Configuration{Members: []raft.Member{{ID: 1, Name: "n1"}, {ID: 2, Name: "n2"}}})

@@ -9,7 +9,7 @@ import (
 	"github.com/coordd/coordd/internal/machine"
 )
 
-func TestRefusalsAtTheQuotaOfMarksAreCounted(t *testing.T) {
+func TestMarkQuotaRejectionsAreCounted(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	_, session := b.Session()
@@ -32,7 +32,7 @@ func TestRefusalsAtTheQuotaOfMarksAreCounted(t *testing.T) {
 	}
 }
 
-func TestNoJobBeginsThatAMemberCouldNotMark(t *testing.T) {
+func TestJobRequiresMarkSupportOfAllMembers(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	b.node.version.Store(5)

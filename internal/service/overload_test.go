@@ -19,7 +19,7 @@ import (
 
 // An answer that gets ready while thousands of events go out is not behind all of them, and a session's events keep
 // their order.
-func TestAnswersGoBeforeAStormOfEvents(t *testing.T) {
+func TestResponsesOvertakeEventStorm(t *testing.T) {
 	t.Parallel()
 	const sessions, each, ready = 4000, 5, 3000
 	var b *bench
@@ -75,7 +75,7 @@ func TestAnswersGoBeforeAStormOfEvents(t *testing.T) {
 }
 
 // Whatever waits at the end is said: a storm, too.
-func TestAStormIsToldToTheEnd(t *testing.T) {
+func TestEventStormIsFlushedOnStop(t *testing.T) {
 	t.Parallel()
 	var seen atomic.Int64
 	s := &Service{cfg: Config{Interest: func(string) bool { seen.Add(1); return false }}}
@@ -90,7 +90,7 @@ func TestAStormIsToldToTheEnd(t *testing.T) {
 }
 
 // What other verbs do never keeps a session from being renewed: neither what is under way, nor the namespace's rate.
-func TestKeepalivesAreNotRefusedForOtherLoad(t *testing.T) {
+func TestKeepalivesAreNotRejectedUnderOtherLoad(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{Outstanding: 4, RequestsPerSecond: 40}, Timing{KeepaliveWindow: time.Millisecond})
 	_, s := b.Session()
@@ -124,7 +124,7 @@ func TestKeepalivesAreNotRefusedForOtherLoad(t *testing.T) {
 }
 
 // Keepalives of many sessions are one message, each with an envelope of its own, and share an entry.
-func TestJoinedKeepalives(t *testing.T) {
+func TestKeepaliveBatch(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	var keepalives []string
@@ -169,7 +169,7 @@ func TestJoinedKeepalives(t *testing.T) {
 }
 
 // Where the answers of joined keepalives don't fit into a message, some have the short form, and every session is renewed.
-func TestJoinedKeepalivesThatDoNotFit(t *testing.T) {
+func TestKeepaliveBatchExceedingMessageLimit(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	var bodies []string
@@ -197,7 +197,7 @@ func TestJoinedKeepalivesThatDoNotFit(t *testing.T) {
 }
 
 // A page token is good for the listing that gave it.
-func TestPageTokenOfAnotherListing(t *testing.T) {
+func TestPageTokenIsBoundToListing(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	_, s := b.Session()
@@ -222,7 +222,7 @@ func TestPageTokenOfAnotherListing(t *testing.T) {
 }
 
 // What nobody hears is not published; what somebody hears is JSON, in order, with its value, whoever the watcher is.
-func TestTransitionsArePublishedToThoseWhoListen(t *testing.T) {
+func TestTransitionsArePublishedOnlyToSubscribers(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	sub := b.Subscribe(base + "watch.~YSBi")

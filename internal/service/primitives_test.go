@@ -11,7 +11,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-func TestSharedLocks(t *testing.T) {
+func TestLockShared(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, a := u.Session()
@@ -61,7 +61,7 @@ func TestSemaphores(t *testing.T) {
 	}
 }
 
-func TestReentrantLock(t *testing.T) {
+func TestLockReentrant(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, a := u.Session()
@@ -75,7 +75,7 @@ func TestReentrantLock(t *testing.T) {
 	u.OK(base+"lock.release.r", `{`+a+`,"seq":4,"fence":"`+fence+`"}`).Is(t, "remaining=0")
 }
 
-func TestAcquireAll(t *testing.T) {
+func TestLockAcquireAll(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, a := u.Session()
@@ -111,7 +111,7 @@ func TestAcquireAll(t *testing.T) {
 	}
 }
 
-func TestDeadlockIsToldWithItsCycle(t *testing.T) {
+func TestDeadlockReportsCycle(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, a := u.Session()
@@ -125,7 +125,7 @@ func TestDeadlockIsToldWithItsCycle(t *testing.T) {
 	}
 }
 
-func TestMaxHoldAndDelay(t *testing.T) {
+func TestLockMaxHoldAndDelay(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	holder, a := u.Session()
@@ -233,7 +233,7 @@ func TestBarrierAndLatch(t *testing.T) {
 	u.OK(base+"latch.wait.l", `{`+b+`,"seq":4}`).Is(t, "state=GRANTED")
 }
 
-func TestWhy(t *testing.T) {
+func TestLockWhy(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, a := u.Session()

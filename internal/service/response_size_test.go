@@ -19,7 +19,7 @@ func acquires(n, firstSeq int, name func(i int) string) string {
 }
 
 // Answers stay within what NATS carries: a batch loses its texts first, and a read says that it did not fit.
-func TestLargeAnswers(t *testing.T) {
+func TestResponsesFitMessageLimit(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	body := `{"ttl":"3600s","owner":"` + strings.Repeat("o", 250) + `"}`

@@ -13,7 +13,7 @@ import (
 
 // In a cluster that was made from a backup UUIDs go on; numbers, workers and timestamps wait until somebody says where they
 // go on, and the refusal says how.
-func TestIDsOfARestoredCluster(t *testing.T) {
+func TestIDsAfterRestore(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{}, func(f *fakeNode, _ *Config) {
 		hash := handler.HashSecret(secret)

@@ -8,7 +8,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-func TestUnreportedMemberDoesNotLowerTheVersion(t *testing.T) {
+func TestVersionIgnoresUnreportedMember(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	for _, c := range []struct {
@@ -28,7 +28,7 @@ func TestUnreportedMemberDoesNotLowerTheVersion(t *testing.T) {
 	}
 }
 
-func TestATakeWaitsForTheEndOfARollingUpgrade(t *testing.T) {
+func TestTakeWaitsForRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	b.node.version.Store(4)

@@ -77,7 +77,7 @@ func TestSequences(t *testing.T) {
 }
 
 // A waiter is granted in the entry that frees the lock, and hears of it in the format that it speaks.
-func TestGrantEvent(t *testing.T) {
+func TestLockGrantEvent(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, holder := u.Session()
@@ -195,7 +195,7 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-func TestForceRelease(t *testing.T) {
+func TestLockForceRelease(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, s := u.Session()
@@ -210,7 +210,7 @@ func TestForceRelease(t *testing.T) {
 }
 
 // A cancel that overtakes its acquire keeps it from being granted, and a wait can be cancelled.
-func TestCancel(t *testing.T) {
+func TestLockCancel(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, a := u.Session()
@@ -225,7 +225,7 @@ func TestCancel(t *testing.T) {
 }
 
 // A session that another process takes over has new fences, and the old process is refused.
-func TestResume(t *testing.T) {
+func TestSessionResume(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, s := u.Session()
@@ -241,7 +241,7 @@ func TestResume(t *testing.T) {
 }
 
 // Each bad input of a client gets its code, at once, and leaves the leader as it was.
-func TestBadInputOverNATS(t *testing.T) {
+func TestRequestValidationOverNATS(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, s := u.Session()
@@ -293,7 +293,7 @@ func TestBadInputOverNATS(t *testing.T) {
 	}
 }
 
-func TestWaitTimeoutEndsAnIdleWait(t *testing.T) {
+func TestLockWaitTimesOutWhenIdle(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, holder := u.Session()
@@ -309,7 +309,7 @@ func TestWaitTimeoutEndsAnIdleWait(t *testing.T) {
 	u.Next(events).Is(t, "kind=TIMED_OUT", "ticket=1")
 }
 
-func TestAnIdleSessionExpires(t *testing.T) {
+func TestSessionExpiresWhenIdle(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, s := u.Open(`{"ttl":"1s"}`)
@@ -323,7 +323,7 @@ func TestAnIdleSessionExpires(t *testing.T) {
 	u.Fails(base+"session.keepalive", `{`+s+`}`, "SESSION_EXPIRED")
 }
 
-func TestAJobOverNATS(t *testing.T) {
+func TestJobOverNATS(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	var s string
@@ -347,7 +347,7 @@ func TestAJobOverNATS(t *testing.T) {
 	u.OK(base+"lock.unmark.nightly", `{`+s+`,"seq":3,"all":true}`).Is(t, "deleted=2")
 }
 
-func TestATakeIsASessionWithItsLock(t *testing.T) {
+func TestTakeCreatesSessionAndLock(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	got := u.OK(base+"lock.take.demo", `{"ttl":"30s","owner":"me","metadata":{"job":"1"}}`)
@@ -398,7 +398,7 @@ func TestATakeIsASessionWithItsLock(t *testing.T) {
 	u.Fails(base+"lock.take.~", `{}`, "BAD_NAME")
 }
 
-func TestChangesOfNoPlace(t *testing.T) {
+func TestChangesFromInvalidPosition(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, s := u.Session()

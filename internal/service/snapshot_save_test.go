@@ -72,7 +72,7 @@ func fetch(t *testing.T, b *bench, id string) []byte {
 	}
 }
 
-func TestASnapshotIsFetchedInParts(t *testing.T) {
+func TestSnapshotIsFetchedInParts(t *testing.T) {
 	t.Parallel()
 	content := make([]byte, 3*savePartBytes+1234)
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -107,7 +107,7 @@ func TestASnapshotIsFetchedInParts(t *testing.T) {
 }
 
 // A snapshot that can't be taken is nobody's: the next one may be.
-func TestAFailedSnapshotMakesRoom(t *testing.T) {
+func TestSnapshotFailureFreesSlot(t *testing.T) {
 	t.Parallel()
 	fails := make(chan error, 1)
 	fails <- errors.New("the disk said no")
@@ -126,7 +126,7 @@ func TestAFailedSnapshotMakesRoom(t *testing.T) {
 }
 
 // While one is being taken its repeats wait for it, and others are told to come later.
-func TestRepeatsWaitForTheSnapshotThatIsBeingTaken(t *testing.T) {
+func TestSnapshotRetriesWaitForPendingSave(t *testing.T) {
 	t.Parallel()
 	hold := make(chan struct{})
 	b, takes := saveBench(t, []byte("state"), func() error { <-hold; return nil })

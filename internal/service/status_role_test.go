@@ -6,9 +6,9 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-// TestAStalledDiskMakesNoStandby tells what an operator chose from what the core does by itself: it stands aside while the disk
+// TestStandbyIsNotReportedForStalledDisk tells what an operator chose from what the core does by itself: it stands aside while the disk
 // takes no writes.
-func TestAStalledDiskMakesNoStandby(t *testing.T) {
+func TestStandbyIsNotReportedForStalledDisk(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		role raft.Role

@@ -155,7 +155,7 @@ func (n noTransfer) TransferLeadership(_ context.Context, to raft.MemberID) erro
 
 // A leader that NATS does not reach lets nothing expire. It stays while no other member is known to
 // be healthy, and serves again when NATS is back.
-func TestLeaderCutFromNATSStays(t *testing.T) {
+func TestLeaderWithoutNATSStaysWithoutSuccessor(t *testing.T) {
 	t.Parallel()
 	var cut atomic.Bool
 	c, old, _ := startThree(t, quick, func(_ *cluster, sc *service.Config) { sc.Node = noTransfer{sc.Node, t, &cut} })
@@ -186,7 +186,7 @@ func TestLeaderCutFromNATSStays(t *testing.T) {
 }
 
 // If a member says by another way that it is reachable, it gets the leadership.
-func TestLeaderCutFromNATSHandsOver(t *testing.T) {
+func TestLeaderWithoutNATSTransfers(t *testing.T) {
 	t.Parallel()
 	c, old, u := startThree(t, quick, requestPeers)
 	c.cutFromNATS(old)
@@ -197,7 +197,7 @@ func TestLeaderCutFromNATSHandsOver(t *testing.T) {
 }
 
 // A member that NATS does not reach may be elected all the same: it must not wait for NATS, but hand over as well.
-func TestLeaderElectedWithoutNATSHandsOver(t *testing.T) {
+func TestLeaderElectedWithoutNATSTransfers(t *testing.T) {
 	t.Parallel()
 	c, old, _ := startThree(t, quick, requestPeers)
 	cut := c.Others(old)[0]
@@ -210,7 +210,7 @@ func TestLeaderElectedWithoutNATSHandsOver(t *testing.T) {
 	c.user(old).Session()
 }
 
-func TestTransfer(t *testing.T) {
+func TestLeaderTransfer(t *testing.T) {
 	t.Parallel()
 	c, old, _ := startThree(t)
 	to := c.Others(old)[1]
@@ -255,7 +255,7 @@ func TestStatusWithActivity(t *testing.T) {
 }
 
 // A member that runs, and that NATS does not reach, is answered for by the others.
-func TestTheStatusOfAMemberThatNATSDoesNotReach(t *testing.T) {
+func TestStatusOfMemberWithoutNATS(t *testing.T) {
 	t.Parallel()
 	c, leader, _ := startThree(t, quick, requestPeers)
 	cut := c.Others(leader)[0]
@@ -276,7 +276,7 @@ func TestTheStatusOfAMemberThatNATSDoesNotReach(t *testing.T) {
 }
 
 // Without a majority there is no leader, and NATS says so at once.
-func TestNoResponders(t *testing.T) {
+func TestQuorumLossGivesNoResponders(t *testing.T) {
 	t.Parallel()
 	c, leader, _ := startThree(t)
 	u := c.user(leader)
@@ -309,7 +309,7 @@ func anywhere(u *user, verb, body string) (o object) {
 	return o
 }
 
-func TestEveryNodeReadsWhatWasAcknowledged(t *testing.T) {
+func TestFollowerReadsSeeAcknowledgedWrites(t *testing.T) {
 	t.Parallel()
 	c, _, u := startThree(t)
 	_, s := u.Session()
@@ -336,7 +336,7 @@ func TestEveryNodeReadsWhatWasAcknowledged(t *testing.T) {
 }
 
 // NATS still connects the node with the others: that it refuses every read shows too that none goes to them.
-func TestANodeThatIsCutOffRefusesReads(t *testing.T) {
+func TestFollowerReadsAreRejectedWhenPartitioned(t *testing.T) {
 	t.Parallel()
 	c, leader, _ := startThree(t)
 	m := c.Others(leader)[0]

@@ -67,7 +67,7 @@ func TestTimestamps(t *testing.T) {
 }
 
 // Nothing is proposed for timestamps that nobody asks for.
-func TestWindowsAreForThoseWhoAsk(t *testing.T) {
+func TestTimestampWindowsAreReservedOnDemand(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{}, frozenWall)
 	before := len(b.node.entries())
@@ -81,7 +81,7 @@ func TestWindowsAreForThoseWhoAsk(t *testing.T) {
 
 // A leader gives nothing before a window of its own is committed: its predecessor's may have been given by that one, and
 // its own may be lost.
-func TestNoTimestampBeforeAnOwnWindow(t *testing.T) {
+func TestTimestampsRequireOwnWindow(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	b.node.held.Store(true)
@@ -110,7 +110,7 @@ func reserveBefore(t *testing.T, hi int64) func(*fakeNode, *Config) {
 }
 
 // A new leader begins where the windows of the one before it end, and one whose clock is set back goes on from what it gave.
-func TestTimestampsGoOnFromWhatWasReserved(t *testing.T) {
+func TestTimestampsContinueAfterReservedWindow(t *testing.T) {
 	t.Parallel()
 	hi := time.Now().Add(9 * time.Second).UnixNano()
 	b := newBench(t, Limits{}, Timing{}, frozenWall, reserveBefore(t, hi))
@@ -125,7 +125,7 @@ func TestTimestampsGoOnFromWhatWasReserved(t *testing.T) {
 
 // Only a round of messages after the request came proves that nobody else leads. A lease is none: this leader has one all the time, as
 // one has that wakes from a pause of its whole machine.
-func TestATimestampIsProvenAfterItsRequestCame(t *testing.T) {
+func TestTimestampRequiresLaterQuorumRound(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{}, frozenWall)
 	first := b.stamp(b.request("ts.window", `{}`))
@@ -146,7 +146,7 @@ func TestATimestampIsProvenAfterItsRequestCame(t *testing.T) {
 }
 
 // Those that come while a round is under way share the next one.
-func TestTimestampsJoinARound(t *testing.T) {
+func TestTimestampsShareQuorumRound(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{}, frozenWall)
 	b.request("ts.window", `{}`)
@@ -175,7 +175,7 @@ func TestTimestampsJoinARound(t *testing.T) {
 }
 
 // What the state machine refuses is said to the one who asked, and what a leader can't propose too.
-func TestRefusedTimestamps(t *testing.T) {
+func TestTimestampRejections(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	first := b.stamp(b.request("ts.window", `{}`))
@@ -233,7 +233,7 @@ func TestTimestampsAfterAcceptClock(t *testing.T) {
 }
 
 // A deposed leader drops what it did not answer.
-func TestADeposedLeaderGivesNoTimestamps(t *testing.T) {
+func TestTimestampsAreDroppedByDeposedLeader(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	b.node.held.Store(true)

@@ -11,7 +11,7 @@ import (
 )
 
 // Members that have just joined are not lost because they have not answered yet.
-func TestNewMembersHaveTimeToAnswer(t *testing.T) {
+func TestMembersGetTimeToRespondAfterJoin(t *testing.T) {
 	t.Parallel()
 	const lost = 3 * time.Second
 	b := newBench(t, Limits{}, Timing{ProbeInterval: 10 * time.Millisecond, NATSLost: lost})

@@ -96,7 +96,7 @@ func TestWorkers(t *testing.T) {
 }
 
 // A full pool of owners that have much to say of themselves fits into a message.
-func TestALargePoolIsShown(t *testing.T) {
+func TestWorkerPoolListingFitsMessageLimit(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	id, s := u.Open(`{"ttl":"3600s","owner":"` + strings.Repeat(`\"`, 256) + `"}`)

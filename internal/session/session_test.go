@@ -20,7 +20,7 @@ func sent(w Want) (*Core, *Ticket) {
 	return &s, t
 }
 
-func TestWindow(t *testing.T) {
+func TestRequestWindow(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		first := rapid.Uint64Range(1, 5000).Draw(t, "first")
@@ -67,7 +67,7 @@ func TestWindow(t *testing.T) {
 
 // Whatever is told about a ticket, in whatever order and however often, it moves forward only: the first thing that settles it
 // counts.
-func TestATicketOnlyMovesForward(t *testing.T) {
+func TestTicketStateIsMonotonic(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		s, k := sent(Want{Name: "x"})
@@ -102,7 +102,7 @@ func TestATicketOnlyMovesForward(t *testing.T) {
 }
 
 // A wait that was given up may have been granted, and the event of that be lost: the session does not wait for anything then.
-func TestAGrantThatIsGivenBackIsNotWaitedFor(t *testing.T) {
+func TestGrantReleasedIsNotAwaited(t *testing.T) {
 	t.Parallel()
 	s, k := sent(Want{Name: "x"})
 	s.Acquired(k, &coorddv1.LockAcquireReply{State: coorddv1.LockAcquireReply_QUEUED}, at(0))
@@ -117,7 +117,7 @@ func TestAGrantThatIsGivenBackIsNotWaitedFor(t *testing.T) {
 }
 
 // The service forgets a reentrant acquire once its reply is acknowledged, and then answers its cancellation with CANCELLED.
-func TestCancelledReentryIsReleased(t *testing.T) {
+func TestLockCancelledReentryIsReleased(t *testing.T) {
 	t.Parallel()
 	s, k := sent(Want{Name: "x", Reentrant: true})
 	k.Outer, k.Withdrawn = []*Hold{{Grant: Grant{Name: "x", Fence: 41}}}, true
@@ -130,7 +130,7 @@ func TestCancelledReentryIsReleased(t *testing.T) {
 
 // One of several locks may be lost before its ticket is known to be granted, and no event tell either. Then an answer names the
 // others alone: the wait ends, and they are given back.
-func TestLocksOfWhichOneIsGoneAreNotWaitedFor(t *testing.T) {
+func TestLockSetPartlyLostIsNotAwaited(t *testing.T) {
 	t.Parallel()
 	held := []*coorddv1.Hold{{Name: "b", Fence: 11, Ticket: 3}}
 	for what, tell := range map[string]func(*Core, *Ticket) bool{
@@ -155,7 +155,7 @@ func TestLocksOfWhichOneIsGoneAreNotWaitedFor(t *testing.T) {
 }
 
 // What an answer does not list is lost only if it tells of a later time than what is known of it.
-func TestAnOldAnswerDoesNotLoseAFreshHold(t *testing.T) {
+func TestHoldSurvivesStaleResponse(t *testing.T) {
 	t.Parallel()
 	for what, c := range map[string]struct {
 		index, rep uint64 // of the log: in the answer that told of the hold, and in the one that does not
@@ -181,7 +181,7 @@ func TestAnOldAnswerDoesNotLoseAFreshHold(t *testing.T) {
 
 // Events are counted: of those of another process that has, or had, the session only the news that it has it is for this one,
 // and one that is missing is asked for at once.
-func TestEventsAreOfThisGenerationAndInOrder(t *testing.T) {
+func TestEventsAreFilteredByGenerationAndOrdered(t *testing.T) {
 	t.Parallel()
 	s := New(1, 1, 0)
 	for i, c := range []struct {

@@ -92,9 +92,9 @@ func subjectTable(t *testing.T) string {
 	return b.String()
 }
 
-// TestTheGuideListsEverySubject compares the table in docs/protocol.md with Subjects. With
+// TestGuideListsEverySubject compares the table in docs/protocol.md with Subjects. With
 // COORDD_UPDATE_DOCS=1 the test writes the table instead.
-func TestTheGuideListsEverySubject(t *testing.T) {
+func TestGuideListsEverySubject(t *testing.T) {
 	t.Parallel()
 	const (
 		page  = "../../docs/protocol.md"

@@ -7,7 +7,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-func TestTheCauseIsNamed(t *testing.T) {
+func TestYAMLErrorsNameTheCause(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"a: b\nc:\n\td: e\n":      "line 3 is indented with a tab",
@@ -28,7 +28,7 @@ func TestTheCauseIsNamed(t *testing.T) {
 	}
 }
 
-func TestAKeyWithoutAValueIsFound(t *testing.T) {
+func TestYAMLKeyWithoutValueIsDetected(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{"": "", "a: 1\nb: [x, {c: d}]\n": "", "a:\n": "a", "a: 1\nb:\n  - c: ~\n": "c"} {
 		var doc yaml.Node

@@ -12,7 +12,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-func TestBarrierLetsAllPassAtOnce(t *testing.T) {
+func TestBarrierReleasesAllAtOnce(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t), r.connect(t)
@@ -73,7 +73,7 @@ func (c *Client) waiting() (n int) {
 	return n
 }
 
-func TestLatchOpensWhenItIsCountedDown(t *testing.T) {
+func TestLatchOpensAtZero(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t), r.connect(t)
@@ -115,7 +115,7 @@ func TestLatchOpensWhenItIsCountedDown(t *testing.T) {
 }
 
 // A passage may be told by an event, a renewal or the answer.
-func TestAPassageIsTakenHoweverItIsTold(t *testing.T) {
+func TestBarrierPassageArrivesByAnyPath(t *testing.T) {
 	for name, script := range map[string]func(Message) Fate{
 		"events twice": only("evt", Fate{Twice: true}, Fate{Twice: true}),
 		"no events":    func(m Message) Fate { return Fate{DropRequest: m.Verb == "evt"} },

@@ -36,7 +36,7 @@ func together(t *testing.T, c *Client, n int) {
 	wg.Wait()
 }
 
-func TestConcurrentCallsShareMessages(t *testing.T) {
+func TestBatchMergesConcurrentCalls(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)
@@ -101,7 +101,7 @@ func TestBatchesSurviveFaults(t *testing.T) {
 }
 
 // More calls than the window holds: they wait, and the oldest outstanding one does not block them for good.
-func TestMoreCallsThanTheWindowHolds(t *testing.T) {
+func TestRequestWindowOverflowWaits(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t, WithTimeout(testenv.Timeout), WithTTL(time.Hour))
@@ -114,7 +114,7 @@ func TestMoreCallsThanTheWindowHolds(t *testing.T) {
 }
 
 // A command that the service refuses does not take the others of its batch along.
-func TestOneBadCommandDoesNotHurtTheOthers(t *testing.T) {
+func TestBatchIsolatesRejectedCommand(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)
@@ -156,7 +156,7 @@ func TestOneBadCommandDoesNotHurtTheOthers(t *testing.T) {
 }
 
 // A refusal of the whole message sends its commands one by one, and batches stay allowed.
-func TestARefusedBatchGoesOneByOne(t *testing.T) {
+func TestBatchRejectionFallsBackToSingleRequests(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)
@@ -190,7 +190,7 @@ func restricted(deny ...string) *server.Options {
 	}}
 }
 
-func TestWithoutPermissionForBatches(t *testing.T) {
+func TestBatchingStopsWithoutPermission(t *testing.T) {
 	for _, own := range []bool{true, false} {
 		t.Run(fmt.Sprintf("own=%v", own), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -32,7 +32,7 @@ func serverCertificate(t *testing.T, uri, host string) *x509.Certificate {
 }
 
 // A client that came to n1 by its name is told the address of n2, where nats.go still asks for n1's name.
-func TestAMembersCertificateIsTaken(t *testing.T) {
+func TestTLSAcceptsMemberCertificate(t *testing.T) {
 	t.Parallel()
 	first, second := serverCertificate(t, "coordd://prod/n1", "n1.test"), serverCertificate(t, "coordd://prod/n2", "n2.test")
 	strangers := map[string]*x509.Certificate{"another cluster's": serverCertificate(t, "coordd://test/n2", "n2.test"), "a client's": serverCertificate(t, "coordd://prod/client/a", "localhost"),
@@ -70,7 +70,7 @@ func TestAMembersCertificateIsTaken(t *testing.T) {
 	}
 }
 
-func TestTheCallersWayWithCertificatesStands(t *testing.T) {
+func TestTLSKeepsCallerVerification(t *testing.T) {
 	t.Parallel()
 	pool := x509.NewCertPool()
 	for what, c := range map[string]struct {

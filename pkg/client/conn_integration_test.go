@@ -111,7 +111,7 @@ func (p *proxy) copy(to, from net.Conn) {
 
 // A NATS server that is stopped keeps its connections open and answers nothing. The client must notice and
 // move, long before its pings would tell.
-func TestAStoppedServerIsLeft(t *testing.T) {
+func TestConnectionLeavesStoppedServer(t *testing.T) {
 	t.Parallel()
 	r := newTCPRig(t)
 	p, q := newProxy(t, r.URL()), newProxy(t, r.URL())
@@ -139,7 +139,7 @@ func TestAStoppedServerIsLeft(t *testing.T) {
 }
 
 // While a connection attempt hangs nats.go holds its lock; what the clock says must not wait for it.
-func TestTheLeaseEndsInTimeWhileTheConnectionHangs(t *testing.T) {
+func TestSessionLeaseEndsOnTimeWhileConnectHangs(t *testing.T) {
 	t.Parallel()
 	r := newTCPRig(t)
 	p := newProxy(t, r.URL())
@@ -206,9 +206,9 @@ func greeter(t *testing.T, reply string) (url string) {
 	return "nats://" + ln.Addr().String()
 }
 
-// TestAServerThatGreetsAndHangs has one that says nothing more, as one does that has many passwords to compare: a client goes on for as long
+// TestConnectRetriesStalledHandshake has one that says nothing more, as one does that has many passwords to compare: a client goes on for as long
 // as its caller lets it, and then says what it met.
-func TestAServerThatGreetsAndHangs(t *testing.T) {
+func TestConnectRetriesStalledHandshake(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
@@ -218,8 +218,8 @@ func TestAServerThatGreetsAndHangs(t *testing.T) {
 	}
 }
 
-// TestConnectTellsOfEachServer has one that is down and one that refuses the credentials, which is why another try is in vain.
-func TestConnectTellsOfEachServer(t *testing.T) {
+// TestConnectReportsEveryServer has one that is down and one that refuses the credentials, which is why another try is in vain.
+func TestConnectReportsEveryServer(t *testing.T) {
 	t.Parallel()
 	down := "nats://" + testenv.Addresses(t, 1)[0]
 	_, err := Connect(t.Context(), greeter(t, "-ERR 'Authorization Violation'\r\n")+","+down, WithTimeout(testenv.Timeout), WithNATSOptions(nats.DontRandomize()))

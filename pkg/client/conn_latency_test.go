@@ -61,7 +61,7 @@ func carry(from, to net.Conn, way time.Duration) {
 }
 
 // A server that is far away answers late, and is not taken for one that stands still.
-func TestADistantServerIsNotLeft(t *testing.T) {
+func TestFailoverKeepsDistantServer(t *testing.T) {
 	t.Parallel()
 	r := newTCPRig(t)
 	c, err := Connect(t.Context(), "nats://"+farAway(t, strings.TrimPrefix(r.URL(), "nats://"), 200*time.Millisecond), WithTimeout(time.Minute))

@@ -33,7 +33,7 @@ func (c *cuttable) cut() { (*c.latest.Load()).Close() }
 
 // What was asked over a connection that broke is asked again as soon as there is another, not when the try's
 // time is over.
-func TestARequestIsRepeatedAtTheReconnect(t *testing.T) {
+func TestRequestIsRetriedOnReconnect(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		link := &cuttable{Server: r.front}
@@ -60,7 +60,7 @@ func TestARequestIsRepeatedAtTheReconnect(t *testing.T) {
 	})
 }
 
-func TestSomebodyElsesServerIsTold(t *testing.T) {
+func TestConnectReportsForeignServer(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := connectTo(t, startNATS(t, &server.Options{}), WithTimeout(2*time.Second))
 		_, err := c.TryLock(t.Context(), "x")
@@ -70,7 +70,7 @@ func TestSomebodyElsesServerIsTold(t *testing.T) {
 	})
 }
 
-func TestAClientIsToldWhatAFirstStartWaitsFor(t *testing.T) {
+func TestConnectReportsPendingBootstrap(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := startNATS(t, &server.Options{})
 		node := dialNATS(t, s)
@@ -101,7 +101,7 @@ func TestConnectRejectsInvalidArguments(t *testing.T) {
 }
 
 // A caller's connection is left as it was.
-func TestACallersConnectionStaysOpen(t *testing.T) {
+func TestConnectionOfCallerStaysOpen(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		nc := dialNATS(t, r.front, nats.ReconnectBufSize(-1))

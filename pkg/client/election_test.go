@@ -115,7 +115,7 @@ func TestElection(t *testing.T) {
 	})
 }
 
-func TestHandOverGoesToWhomItNames(t *testing.T) {
+func TestElectionHandOverToNamedCandidate(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newWatchRig(t)
 		a := r.connect(t)
@@ -186,7 +186,7 @@ func TestHandOverGoesToWhomItNames(t *testing.T) {
 }
 
 // What the messages do that tell of changes, the present leader comes to be known.
-func TestObserveSurvivesLostNews(t *testing.T) {
+func TestElectionObserveSurvivesLostEvents(t *testing.T) {
 	for name, script := range map[string]func(Message) Fate{
 		"all lost":    func(m Message) Fate { return Fate{DropRequest: m.Verb == "watch"} },
 		"every other": everyOther(),
@@ -230,7 +230,7 @@ func everyOther() func(Message) Fate {
 }
 
 // A watch tells each transition once and in order; what is lost on the way is read from the history.
-func TestWatchTellsEachTransitionOnce(t *testing.T) {
+func TestWatchDeliversEachTransitionOnce(t *testing.T) {
 	for name, script := range map[string]func(Message) Fate{"all": nil, "every other lost": everyOther(), "twice": func(m Message) Fate { return Fate{Twice: m.Verb == "watch"} }} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -295,7 +295,7 @@ func TestWatchTellsEachTransitionOnce(t *testing.T) {
 }
 
 // What is told of a lock comes late and twice when leaders change. Who observes an election hears of none of that.
-func TestObserveNeverGoesBack(t *testing.T) {
+func TestElectionObserveIsMonotonic(t *testing.T) {
 	t.Parallel()
 	var told []uint64
 	o := &observation{yield: func(l Leader, _ error) bool { told = append(told, l.Fence); return true }}

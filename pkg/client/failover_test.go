@@ -29,7 +29,7 @@ func connectEither(t *testing.T, first, second *server.Server) *Client {
 
 // A NATS server that lives, but from which no leader can be reached, is left for another one, whether it says so (nobody
 // listens) or messages get lost behind it.
-func TestAServerWithoutALeaderIsLeft(t *testing.T) {
+func TestFailoverLeavesServerWithoutLeader(t *testing.T) {
 	for name, swallow := range map[string]bool{"no responders": false, "no answers": true} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -59,7 +59,7 @@ func TestAServerWithoutALeaderIsLeft(t *testing.T) {
 }
 
 // A server behind which a leader answers is never left because it refuses, or is slow for one of many.
-func TestAServerThatAnswersIsNotLeft(t *testing.T) {
+func TestFailoverKeepsResponsiveServer(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r, beside := newRig(t), startNATS(t, &server.Options{})
 		c := connectEither(t, r.front, beside)
@@ -93,7 +93,7 @@ func repeat(f Fate, n int) (fates []Fate) {
 	return fates
 }
 
-func TestPatienceGrowsByRounds(t *testing.T) {
+func TestFailoverTimeoutGrowsPerRound(t *testing.T) {
 	t.Parallel()
 	var d failover
 	for moves, want := range map[int64]time.Duration{0: time.Second, 2: time.Second, 3: 16 * time.Second, 5: 16 * time.Second, 6: time.Minute, 1000: time.Minute} {

@@ -40,7 +40,7 @@ func seqOf(t *testing.T, m Message) uint64 {
 }
 
 // Whatever happens to an acquire and its answer on the way, it is executed once.
-func TestARequestIsExecutedOnce(t *testing.T) {
+func TestRequestExecutesOnce(t *testing.T) {
 	for name, fates := range map[string][]Fate{
 		"request lost":        {{DropRequest: true}},
 		"answer lost":         {{DropReply: true}},
@@ -82,7 +82,7 @@ func TestARequestIsExecutedOnce(t *testing.T) {
 }
 
 // A grant may be told by an event, by a keepalive or by the answer; before, after or without the others.
-func TestAGrantIsTakenHoweverItIsTold(t *testing.T) {
+func TestLockGrantArrivesByAnyPath(t *testing.T) {
 	for name, script := range map[string]func(Message) Fate{
 		"event":                    nil,
 		"event twice":              only("evt", Fate{Twice: true}),
@@ -142,7 +142,7 @@ func TestAGrantIsTakenHoweverItIsTold(t *testing.T) {
 }
 
 // A hold that the service does not list any more is lost, even if its event never came.
-func TestALossIsNoticedWithoutItsEvent(t *testing.T) {
+func TestLockLossIsDetectedWithoutEvent(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t, WithTTL(10*time.Second))
@@ -166,7 +166,7 @@ func TestALossIsNoticedWithoutItsEvent(t *testing.T) {
 	})
 }
 
-func TestAForcedReleaseIsToldAtOnce(t *testing.T) {
+func TestLockForceReleaseIsReportedImmediately(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)
@@ -201,7 +201,7 @@ func TestAForcedReleaseIsToldAtOnce(t *testing.T) {
 	})
 }
 
-func TestAGapInTheEventsAsksAtOnce(t *testing.T) {
+func TestEventGapTriggersRenewal(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t), r.connect(t, WithTTL(12*time.Hour)) // the next renewal is hours away
@@ -246,7 +246,7 @@ func TestAGapInTheEventsAsksAtOnce(t *testing.T) {
 }
 
 // A session that had ended before this very seq could have been executed earlier: its outcome is unknown.
-func TestExpiredAfterARepeatIsUnknown(t *testing.T) {
+func TestSessionExpiryAfterRetryIsUnknownOutcome(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)
@@ -266,7 +266,7 @@ func TestExpiredAfterARepeatIsUnknown(t *testing.T) {
 	})
 }
 
-func TestNoLeaderAndTimeOutAreTold(t *testing.T) {
+func TestRequestReportsNoLeaderAndTimeout(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t, WithTimeout(2*time.Second))
@@ -303,7 +303,7 @@ func TestNoLeaderAndTimeOutAreTold(t *testing.T) {
 
 // The caller's context ends while nobody answers: it is told that the outcome is unknown, and when the service
 // is back nothing is held or queued.
-func TestAnUnconfirmedWithdrawalGoesOnInTheBackground(t *testing.T) {
+func TestLockCancelContinuesInBackground(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t), r.connect(t)
@@ -339,7 +339,7 @@ func TestAnUnconfirmedWithdrawalGoesOnInTheBackground(t *testing.T) {
 }
 
 // Where a wait can't be cancelled (it is not permitted) its grant is given back as soon as it is known.
-func TestWithoutCancellationTheGrantIsGivenBack(t *testing.T) {
+func TestLockGrantIsReleasedWhenCancelIsDenied(t *testing.T) {
 	for name, acquire := range map[string]Fate{"granted, answer lost": {DropReply: true}, "queued": {}} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -378,7 +378,7 @@ func TestWithoutCancellationTheGrantIsGivenBack(t *testing.T) {
 	}
 }
 
-func TestUnlockGoesOnInTheBackground(t *testing.T) {
+func TestLockReleaseContinuesInBackground(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t), r.connect(t)
@@ -412,7 +412,7 @@ func TestUnlockGoesOnInTheBackground(t *testing.T) {
 }
 
 // What an early refusal leaves open is repeated as a new command.
-func TestAReleaseIsRepeatedUntilItIsKnown(t *testing.T) {
+func TestLockReleaseIsRetriedUntilConfirmed(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)

@@ -68,7 +68,7 @@ func TestFollowerReadsNeedNoNewPermission(t *testing.T) {
 	})
 }
 
-func TestFollowerReadsDoNotDrawAClientToTheLeader(t *testing.T) {
+func TestFollowerReadsDoNotTriggerLeaderAffinity(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newRig(t).connect(t, WithFollowerReads())
 		for _, detour := range []int64{0, 1 << 62} {

@@ -49,7 +49,7 @@ func TestInboxesBelongToTheUser(t *testing.T) {
 }
 
 // A user who may ask, but not hear the answers, is told so at once, whoever made the connection.
-func TestADeafUserIsTold(t *testing.T) {
+func TestInboxPermissionDenialIsReported(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := startNATS(t, &server.Options{Users: []*server.User{
 			{Username: "user", Password: "pw", Permissions: &server.Permissions{Subscribe: &server.SubjectPermission{Allow: []string{"_MINE.>"}}}}}})

@@ -52,7 +52,7 @@ func renewedIn(t *testing.T, m Message) (n int) {
 }
 
 // Many sessions of one client are renewed by few messages, each in time; and all of them live on.
-func TestRenewalsOfOneClientGoTogether(t *testing.T) {
+func TestSessionRenewalsAreBatched(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		const n, ttl = 300, 30 * time.Minute
@@ -90,7 +90,7 @@ func TestRenewalsOfOneClientGoTogether(t *testing.T) {
 }
 
 // A client that may send no batches, or meets a service that does not know such ones, renews each session alone.
-func TestSessionsAreRenewedAloneWhereBatchesAreRefused(t *testing.T) {
+func TestSessionRenewalsFallBackWhenBatchesAreRejected(t *testing.T) {
 	for _, code := range []string{coorddv1.CodeDenied, coorddv1.CodeBadRequest, coorddv1.CodeSessionUnknown, coorddv1.CodeTooLarge} {
 		t.Run(code, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -124,7 +124,7 @@ func TestSessionsAreRenewedAloneWhereBatchesAreRefused(t *testing.T) {
 }
 
 // One session's end does not touch the others that are renewed by the same message, whatever becomes of it on its way.
-func TestOneSessionEndsAmongMany(t *testing.T) {
+func TestSessionEndDoesNotAffectRenewalBatch(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)

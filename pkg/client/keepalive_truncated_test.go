@@ -30,7 +30,7 @@ func holdMuch(t *testing.T, c *Client) {
 
 // A session may hold more than an answer to a renewal can list. When the events are lost that tell of a loss and of a grant,
 // it is found out nevertheless.
-func TestWhatNoRenewalListsIsAskedForWhenEventsAreLost(t *testing.T) {
+func TestSessionQueriesUnlistedHoldsAfterLostEvents(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t, WithTTL(6*time.Second)), r.connect(t)
@@ -81,7 +81,7 @@ func TestWhatNoRenewalListsIsAskedForWhenEventsAreLost(t *testing.T) {
 }
 
 // A session that is renewed beside others, and for whose lists their common answer has no room, is renewed alone.
-func TestASessionWithLongListsIsRenewedAlone(t *testing.T) {
+func TestSessionWithLongListsIsRenewedSeparately(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s, _ := silent(t)
 		r := s.c.renewals

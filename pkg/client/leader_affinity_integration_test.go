@@ -89,7 +89,7 @@ func (x *trio) connect(t *testing.T, urls string, opts ...nats.Option) *Client {
 }
 
 // A client that asks a lot finds the leader's server, by an address that it was given or told.
-func TestAClientThatAsksALotFollowsTheLeader(t *testing.T) {
+func TestLeaderAffinityMovesBusyClient(t *testing.T) {
 	t.Parallel()
 	for given := 1; given <= 3; given += 2 {
 		t.Run(fmt.Sprintf("%d of 3 addresses given", given), func(t *testing.T) {
@@ -123,7 +123,7 @@ func TestAClientThatAsksALotFollowsTheLeader(t *testing.T) {
 }
 
 // Nobody leaves a server for one that isn't there: the leader may be connected to a NATS of others, or out of reach.
-func TestAClientStaysWhereNoLeaderCanBeReached(t *testing.T) {
+func TestLeaderAffinitySkipsUnreachableLeader(t *testing.T) {
 	t.Parallel()
 	x := startTrio(t, "elsewhere")
 	c := x.connect(t, x.url(3, ""))
@@ -142,7 +142,7 @@ func TestAClientStaysWhereNoLeaderCanBeReached(t *testing.T) {
 
 // A server may refuse a client that the others take, while users are brought in node by node. The client goes on at the others, and
 // does not come again by itself.
-func TestTheLeadersServerMayRefuseAClient(t *testing.T) {
+func TestLeaderAffinitySurvivesRejectedLogin(t *testing.T) {
 	t.Parallel()
 	x := startTrio(t, "c")
 	c := x.connect(t, x.url(3, ""))
@@ -165,7 +165,7 @@ func TestTheLeadersServerMayRefuseAClient(t *testing.T) {
 }
 
 // Who may not ask who leads stays, and does not ask again.
-func TestAClientThatMayNotAskStays(t *testing.T) {
+func TestLeaderAffinityStopsWithoutPermission(t *testing.T) {
 	t.Parallel()
 	s := listenNATS(t, &server.Options{ServerName: "a", NoAuthUser: "u",
 		Users: []*server.User{{Username: "u", Permissions: &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{subjects.ClusterStatus}}}}}})
@@ -182,7 +182,7 @@ func TestAClientThatMayNotAskStays(t *testing.T) {
 }
 
 // Who chooses the servers by an option of NATS is obeyed.
-func TestACallerMayChooseTheServers(t *testing.T) {
+func TestLeaderAffinityRespectsCallerServers(t *testing.T) {
 	t.Parallel()
 	x := startTrio(t, "c")
 	c := x.connect(t, x.url(3, ""), nats.ReconnectToServer(func(servers []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
@@ -194,7 +194,7 @@ func TestACallerMayChooseTheServers(t *testing.T) {
 }
 
 // The connections of callers are theirs, and a user in a URL is that server's.
-func TestWhoFollowsTheLeader(t *testing.T) {
+func TestLeaderAffinityEligibility(t *testing.T) {
 	t.Parallel()
 	x := startTrio(t, "a")
 	for name, who := range map[string]struct {

@@ -9,7 +9,7 @@ import (
 )
 
 // A server may tell of one on the loopback, which is another machine's. It is not given the user's password.
-func TestALoopbackThatOthersToldOfIsLeftOut(t *testing.T) {
+func TestLeaderAffinityIgnoresAdvertisedLoopback(t *testing.T) {
 	t.Parallel()
 	var servers []nats.Server
 	for _, s := range []string{"nats://127.0.0.1:4222", "nats://10.0.0.1:4222", "nats://localhost:4222", "nats://10.0.0.2:4222"} {

@@ -30,7 +30,7 @@ func newLease(h *handClock, ttl time.Duration) *lease {
 	return l
 }
 
-func TestALeaseCountsFromTheSendingOfItsRequest(t *testing.T) {
+func TestSessionLeaseCountsFromSend(t *testing.T) {
 	t.Parallel()
 	h := &handClock{now: instant{Mono: time.Hour, Wall: time.Hour}}
 	l := newLease(h, 10*time.Second)
@@ -52,7 +52,7 @@ func TestALeaseCountsFromTheSendingOfItsRequest(t *testing.T) {
 	}
 }
 
-func TestALostLeaseStaysLost(t *testing.T) {
+func TestSessionLeaseLossIsFinal(t *testing.T) {
 	t.Parallel()
 	for name, harm := range map[string]func(*handClock){
 		"time passed":                     func(h *handClock) { h.pass(9850 * time.Millisecond) },
@@ -86,7 +86,7 @@ func TestALostLeaseStaysLost(t *testing.T) {
 }
 
 // A timer fires late on a machine that stood still: whoever uses a session looks at the clock.
-func TestUseLooksAtTheClock(t *testing.T) {
+func TestSessionUseChecksClock(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s, h := silent(t)
 		s.closing = true // there is nobody to tell
@@ -101,7 +101,7 @@ func TestUseLooksAtTheClock(t *testing.T) {
 }
 
 // A request that was sent several times may be answered several times.
-func TestOnlyTheFirstAnswerCounts(t *testing.T) {
+func TestRequestUsesOnlyFirstResponse(t *testing.T) {
 	t.Parallel()
 	c, err := newCall(verb.IDAlloc, "x", &coorddv1.SequenceAllocRequest{})
 	if err != nil {
@@ -117,7 +117,7 @@ func TestOnlyTheFirstAnswerCounts(t *testing.T) {
 }
 
 // Every code that the table gives a Go error must be found by it, and by no other.
-func TestEveryCodeHasItsError(t *testing.T) {
+func TestErrorCodesMapToErrors(t *testing.T) {
 	t.Parallel()
 	for _, info := range coorddv1.Codes() {
 		err := errorOf(coorddv1.NewError(info.Code, ""), "n")
@@ -157,7 +157,7 @@ func TestTokenRoundTripAndSecrecy(t *testing.T) {
 	}
 }
 
-func TestValidAndLeasesAllocateNothing(t *testing.T) {
+func TestLeaseChecksAllocateNothing(t *testing.T) {
 	h := &handClock{}
 	l := newLease(h, 10*time.Second)
 	if n := testing.AllocsPerRun(1000, func() { l.remaining() }); n != 0 {

@@ -9,7 +9,7 @@ import (
 )
 
 // What the service takes no more of, or NATS ends a connection for without a word, is refused by name before anything is sent.
-func TestTooMuchIsRefusedHere(t *testing.T) {
+func TestRequestTooLargeIsRejectedLocally(t *testing.T) {
 	t.Parallel()
 	names := make([]string, 100_000)
 	for i := range names {

@@ -45,7 +45,7 @@ func BenchmarkLockPair(b *testing.B) {
 }
 
 // A regression that no clock shows on a busy machine: nats.go has 5 of them.
-func TestALockPairAllocatesLittle(t *testing.T) {
+func TestLockPairAllocations(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		ctx, client := t.Context(), connectFake(t)
 		if n := testing.AllocsPerRun(2000, func() {
@@ -59,7 +59,7 @@ func TestALockPairAllocatesLittle(t *testing.T) {
 }
 
 // What is encoded by hand is what the contract says.
-func TestMessagesByHand(t *testing.T) {
+func TestMessageEncodingMatchesProtobuf(t *testing.T) {
 	cfg, err := newConfig(nil)
 	if err != nil {
 		t.Fatal(err)

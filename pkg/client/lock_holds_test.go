@@ -71,7 +71,7 @@ func settled(k *ticket) bool {
 }
 
 // The grants of several locks may be told one by one, twice, and by others that are not meant.
-func TestASetIsHeldWhenAllItsGrantsAreKnown(t *testing.T) {
+func TestLockSetIsHeldAfterAllGrants(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s, _ := silent(t)
 		k := s.sent(3, &want{noun: "locks", Want: session.Want{Names: []string{"a", "b", "c"}}}, t.Context())
@@ -110,7 +110,7 @@ func TestASetIsHeldWhenAllItsGrantsAreKnown(t *testing.T) {
 
 // One of several locks may be lost before the grants of the others are known: nobody gets the set, and what is held of it is
 // given back when a renewal's answer names it.
-func TestASetThatIsLostInPartIsGivenBack(t *testing.T) {
+func TestLockSetPartlyLostIsReleased(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s, h := silent(t)
 		k := s.sent(3, &want{noun: "locks", Want: session.Want{Names: []string{"a", "b"}}}, t.Context())
@@ -137,7 +137,7 @@ func TestASetThatIsLostInPartIsGivenBack(t *testing.T) {
 }
 
 // Valid, Remaining and the context look at the end that the hold has of its own, by the client's clock.
-func TestMaxHoldEndsTheLockByTheClientsClock(t *testing.T) {
+func TestLockMaxHoldUsesClientClock(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s, h := silent(t)
 		h.pass(time.Second)
@@ -170,7 +170,7 @@ func TestMaxHoldEndsTheLockByTheClientsClock(t *testing.T) {
 }
 
 // Each entry of a reentrant lock is given back by itself; a loss ends all.
-func TestEntriesOfAReentrantLock(t *testing.T) {
+func TestLockReentrantEntriesReleaseIndividually(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s, _ := silent(t)
 		enter := func(seq uint64, ctx context.Context, index uint64) *Lock {

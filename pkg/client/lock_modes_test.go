@@ -52,7 +52,7 @@ func unlock(t *testing.T, locks ...*Lock) {
 	}
 }
 
-func TestReadersShareAndAWaitingWriterStopsLaterOnes(t *testing.T) {
+func TestLockReadersShareAndWaitingWriterBlocksLaterOnes(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b, w := r.connect(t), r.connect(t), r.connect(t, WithOwner("writer"))
@@ -87,7 +87,7 @@ func isLocked(err error) bool {
 	return errors.As(err, &l)
 }
 
-func TestASemaphoreIsResized(t *testing.T) {
+func TestSemaphoreResize(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c, d := r.connect(t), r.connect(t)
@@ -122,7 +122,7 @@ func TestASemaphoreIsResized(t *testing.T) {
 	})
 }
 
-func TestSemaphoreGivesOutItsPermits(t *testing.T) {
+func TestSemaphoreGrantsPermits(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c, d := r.connect(t, WithOwner("worker-7")), r.connect(t, WithOwner(""))
@@ -161,7 +161,7 @@ func TestSemaphoreGivesOutItsPermits(t *testing.T) {
 	})
 }
 
-func TestLockAllTakesAllOrWaits(t *testing.T) {
+func TestLockAllIsAtomic(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t), r.connect(t)
@@ -212,7 +212,7 @@ func TestLockAllTakesAllOrWaits(t *testing.T) {
 }
 
 // A caller that gives up leaves none of several locks held, whether they were granted at the last moment or not.
-func TestLockAllThatGivesUpLeavesNothing(t *testing.T) {
+func TestLockAllCancelLeavesNothingHeld(t *testing.T) {
 	for name, script := range map[string]func(Message) Fate{
 		"in the queue": nil,
 		"granted, but the news are lost": func(m Message) Fate {
@@ -256,7 +256,7 @@ func TestLockAllThatGivesUpLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestAReentrantLockIsEnteredByWhoHoldsIt(t *testing.T) {
+func TestLockReentrantAdmitsHolder(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t), r.connect(t)
@@ -289,7 +289,7 @@ func TestAReentrantLockIsEnteredByWhoHoldsIt(t *testing.T) {
 	})
 }
 
-func TestADeadlockIsRefusedWithItsCycle(t *testing.T) {
+func TestDeadlockIsRejectedWithCycle(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t, WithOwner("alice")), r.connect(t, WithOwner("bob"))
@@ -310,7 +310,7 @@ func TestADeadlockIsRefusedWithItsCycle(t *testing.T) {
 	})
 }
 
-func TestMaxHoldFreesALockOfALivingHolder(t *testing.T) {
+func TestLockMaxHoldFreesLiveHolder(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t), r.connect(t)

@@ -55,7 +55,7 @@ func TestLockUnlockAndTryLock(t *testing.T) {
 	})
 }
 
-func TestWaitersAreServedInOrder(t *testing.T) {
+func TestLockWaitersAreServedInOrder(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b, c := r.connect(t), r.connect(t), r.connect(t)
@@ -90,7 +90,7 @@ func TestWaitersAreServedInOrder(t *testing.T) {
 	})
 }
 
-func TestWhoWaitsForItselfIsTold(t *testing.T) {
+func TestLockSelfWaitIsReported(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newRig(t).connect(t)
 		l, err := c.Lock(t.Context(), "w")
@@ -106,7 +106,7 @@ func TestWhoWaitsForItselfIsTold(t *testing.T) {
 	})
 }
 
-func TestWaitRunsOut(t *testing.T) {
+func TestLockWaitTimesOut(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t), r.connect(t)
@@ -139,7 +139,7 @@ func (k pausedPastTimeout) NewTimer(d time.Duration) clock.Timer {
 }
 
 // The client's timeout bounds the wait for the response, not the wait in the queue.
-func TestQueuedAcquireIgnoresExpiredTimeout(t *testing.T) {
+func TestLockQueuedAcquireIgnoresRequestTimeout(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		_, err := r.connect(t).Lock(t.Context(), "x")
@@ -154,7 +154,7 @@ func TestQueuedAcquireIgnoresExpiredTimeout(t *testing.T) {
 }
 
 // A context that ends during the wait leaves neither a ticket nor a hold behind.
-func TestAnEndedContextLeavesNoGhost(t *testing.T) {
+func TestLockCancelLeavesNoTicketOrHold(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t), r.connect(t)
@@ -185,7 +185,7 @@ func TestAnEndedContextLeavesNoGhost(t *testing.T) {
 	})
 }
 
-func TestDo(t *testing.T) {
+func TestLockDo(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)
@@ -222,7 +222,7 @@ func TestDo(t *testing.T) {
 	})
 }
 
-func TestBadNamesAndOptions(t *testing.T) {
+func TestNameAndOptionValidation(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)
@@ -283,7 +283,7 @@ func TestLockerExcludesAndPanicsWhenUnlocked(t *testing.T) {
 }
 
 // A lock with more readers than an answer shows verifies each of them.
-func TestVerifyOneOfVeryManyReaders(t *testing.T) {
+func TestLockVerifyAmongManyReaders(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		rig := newRig(t)
 		c := rig.connect(t)

@@ -7,8 +7,8 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 )
 
-// TestAWatchOfMembersTellsEachChangeOnce gives it states with gaps, twice, late, and of another cluster.
-func TestAWatchOfMembersTellsEachChangeOnce(t *testing.T) {
+// TestMemberWatchDeliversEachChangeOnce gives it states with gaps, twice, late, and of another cluster.
+func TestMemberWatchDeliversEachChangeOnce(t *testing.T) {
 	t.Parallel()
 	// The first member leads. Behind a name: + ready, - unreachable, ? a learner.
 	state := func(cluster string, term, number uint64, members string) *coorddv1.MemberEvent {

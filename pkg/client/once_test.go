@@ -50,7 +50,7 @@ func TestJobKeysAtAnOldLeader(t *testing.T) {
 	})
 }
 
-func TestCronKeyResendsAStaleTimeWithTheSameStart(t *testing.T) {
+func TestJobCronKeyResendsStaleTimeWithSameStart(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		began := time.Now()
 		c := withOnceLeader(t, func(r *coorddv1.LockOnceRequest) (string, *coorddv1.Error) {

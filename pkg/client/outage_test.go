@@ -10,7 +10,7 @@ import (
 
 // Numbers and UUIDs go on at a steady rate while there is no leader for 10 s, from the moment on at which the next range is
 // asked for.
-func TestNoCallFailsThroughTenSecondsWithoutALeader(t *testing.T) {
+func TestIDsSurviveTenSecondOutage(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t, WithTimeout(defaultTimeout))

@@ -60,7 +60,7 @@ func (n *interruptions) option() Option {
 	return WithLogger(hclog.New(&hclog.LoggerOptions{Output: n}))
 }
 
-func TestThreeStandbysSurviveATwoMinuteOutage(t *testing.T) {
+func TestElectionStandbysSurviveTwoMinuteOutage(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -158,7 +158,7 @@ func TestWaitsOutlastAnOutageAtTheirStart(t *testing.T) {
 	}
 }
 
-func TestContextThatEndsDuringAnOutageGivesErrNoLeader(t *testing.T) {
+func TestWaitCancelledDuringOutageReturnsErrNoLeader(t *testing.T) {
 	for _, withSession := range []bool{false, true} {
 		bubble(t, func(t *testing.T) {
 			r := newRig(t)
@@ -174,7 +174,7 @@ func TestContextThatEndsDuringAnOutageGivesErrNoLeader(t *testing.T) {
 	}
 }
 
-func TestRejectionsEndWaits(t *testing.T) {
+func TestWaitsEndOnRejection(t *testing.T) {
 	for _, code := range []string{coorddv1.CodeWrongCluster, coorddv1.CodeDenied} {
 		bubble(t, func(t *testing.T) {
 			r := newRig(t)
@@ -227,7 +227,7 @@ func TestWaitLimitIncludesOutages(t *testing.T) {
 	}
 }
 
-func TestWaitReportsAnExpiryThatTheCallerMustKnow(t *testing.T) {
+func TestWaitReportsRelevantExpiry(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r, ctx := newRig(t), t.Context()
 		_, err := r.connect(t, WithTTL(time.Hour)).Lock(ctx, "x")
@@ -255,7 +255,7 @@ func TestWaitReportsAnExpiryThatTheCallerMustKnow(t *testing.T) {
 
 // The client's lease ends before the cluster's, so a short outage leaves the session alive there, as
 // the grace of a new leader does.
-func TestExpiredSessionIsClosedBeforeTheCallerQueuesAgain(t *testing.T) {
+func TestSessionExpiredIsClosedBeforeRequeue(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r, ctx := newRig(t), t.Context()
 		holder := r.connect(t, WithTTL(time.Hour))
@@ -314,7 +314,7 @@ func TestBarrierArrivalCountsOnceAcrossAnOutage(t *testing.T) {
 	}
 }
 
-func TestCommandWithALostResponseIsNotRepeatedInANewSession(t *testing.T) {
+func TestCommandWithLostResponseIsNotRetriedInNewSession(t *testing.T) {
 	for verb, call := range map[string]func(context.Context, *Client) error{
 		"latch.count-down": func(ctx context.Context, c *Client) error { return c.Latch("l").CountDown(ctx, 1) },
 		"barrier.wait":     func(ctx context.Context, c *Client) error { return c.Barrier("b", 1).Wait(ctx) },
@@ -364,7 +364,7 @@ func TestWaitBeginsBeforeAnyServerIsReachable(t *testing.T) {
 	})
 }
 
-func TestRejectedCredentialsEndAWait(t *testing.T) {
+func TestWaitEndsOnRejectedCredentials(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()

@@ -56,7 +56,7 @@ func TestOperatorReportsUnknownOutcome(t *testing.T) {
 	}
 }
 
-func TestClosedConnectionAfterSendIsUnknownOutcome(t *testing.T) {
+func TestConnectionClosedAfterSendIsUnknownOutcome(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)
@@ -73,7 +73,7 @@ func TestClosedConnectionAfterSendIsUnknownOutcome(t *testing.T) {
 	})
 }
 
-func TestResumeReportsUnknownOutcome(t *testing.T) {
+func TestSessionResumeReportsUnknownOutcome(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		s, err := r.connect(t).NewSession(t.Context())
@@ -85,7 +85,7 @@ func TestResumeReportsUnknownOutcome(t *testing.T) {
 	})
 }
 
-func TestForcedReplaceIsResentWithoutForce(t *testing.T) {
+func TestMemberReplaceIsResentWithoutForce(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		srv := startNATS(t, &server.Options{})
 		nc, forced := dialNATS(t, srv), make(chan bool, 2)

@@ -28,7 +28,7 @@ func reserve(t *testing.T, q *DenseSequence) *Reservation {
 	return r
 }
 
-func TestADenseSequenceHasNoGaps(t *testing.T) {
+func TestDenseSequenceHasNoGaps(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t), r.connect(t)
@@ -75,7 +75,7 @@ func TestADenseSequenceHasNoGaps(t *testing.T) {
 	})
 }
 
-func TestDenseSequencesAndErrors(t *testing.T) {
+func TestDenseSequenceErrors(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)
@@ -179,7 +179,7 @@ func TestDenseRequestsAreExecutedOnce(t *testing.T) {
 }
 
 // A confirm whose outcome is unknown is asked about again, under its seq, and no give-back comes between.
-func TestAConfirmGoesOnAfterItsCallerLeft(t *testing.T) {
+func TestDenseConfirmContinuesAfterCancel(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)
@@ -222,7 +222,7 @@ func TestAConfirmGoesOnAfterItsCallerLeft(t *testing.T) {
 }
 
 // A number whose caller left before it came is given back.
-func TestAReservationThatNobodyWantsComesBack(t *testing.T) {
+func TestReservationAbandonedIsReturned(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)

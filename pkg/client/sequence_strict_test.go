@@ -9,7 +9,7 @@ import (
 )
 
 // A call that got only a part of its numbers goes on before those that came later.
-func TestAStrictCallIsServedToItsEnd(t *testing.T) {
+func TestSequenceStrictCompletesPartialCallFirst(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})

@@ -78,7 +78,7 @@ func TestSequencesNeverRepeat(t *testing.T) {
 
 // A strict sequence gives its numbers in the order of the calls over all clients, without gaps while nobody
 // gives up, and calls at the same time share a request.
-func TestAStrictSequence(t *testing.T) {
+func TestSequenceStrictOrder(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t), r.connect(t)
@@ -197,7 +197,7 @@ func TestSequenceOptionsAndErrors(t *testing.T) {
 }
 
 // The numbers at hand are given out through an outage; then the caller's context bounds the wait.
-func TestASequenceDuringAnOutage(t *testing.T) {
+func TestSequenceDuringOutage(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t, WithTimeout(2*time.Second))

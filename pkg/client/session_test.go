@@ -43,7 +43,7 @@ func (r *Rig) connectSkewed(t testing.TB, opts ...Option) (*Client, *skewed) {
 }
 
 // When nobody answers, the lock ends by the client's clock before the service would give it to another.
-func TestASilentServiceEndsTheLockInTime(t *testing.T) {
+func TestLockExpiresOnTimeWithoutResponses(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t, WithTTL(10*time.Second)), r.connect(t)
@@ -115,7 +115,7 @@ func TestASilentServiceEndsTheLockInTime(t *testing.T) {
 }
 
 // A suspended machine finds its locks lost at the first look, whatever its timers think.
-func TestASuspendedMachineLosesItsLocks(t *testing.T) {
+func TestLockIsLostAfterSuspend(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c, k := r.connectSkewed(t)
@@ -150,7 +150,7 @@ func TestASuspendedMachineLosesItsLocks(t *testing.T) {
 }
 
 // Who waits for the end of a context looks at no clock, and no timer goes on while a machine sleeps.
-func TestASuspendedMachineHearsOfItWhenItWakes(t *testing.T) {
+func TestLockContextEndsAfterSuspend(t *testing.T) {
 	for name, c := range map[string]struct {
 		ttl, sleep time.Duration
 		maxHold    time.Duration
@@ -191,7 +191,7 @@ func TestASuspendedMachineHearsOfItWhenItWakes(t *testing.T) {
 }
 
 // However late an answer comes, the lease counts from the sending of the message that it answers.
-func TestALateAnswerGivesAShorterLease(t *testing.T) {
+func TestSessionLeaseIsShortenedByLateResponse(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)
@@ -217,7 +217,7 @@ func TestALateAnswerGivesAShorterLease(t *testing.T) {
 	})
 }
 
-func TestRenewalsKeepASession(t *testing.T) {
+func TestSessionIsKeptAliveByRenewals(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t, WithTTL(5*time.Second))
@@ -239,7 +239,7 @@ func TestRenewalsKeepASession(t *testing.T) {
 	})
 }
 
-func TestAWaiterIsWokenWhenItsSessionDies(t *testing.T) {
+func TestLockWaiterWakesWhenSessionEnds(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t), r.connect(t)
@@ -315,7 +315,7 @@ func TestCloseReleasesEverything(t *testing.T) {
 	})
 }
 
-func TestCloseDuringAnOutageSaysSo(t *testing.T) {
+func TestCloseReportsOutage(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a := r.connect(t, WithTimeout(2*time.Second))
@@ -334,7 +334,7 @@ func TestCloseDuringAnOutageSaysSo(t *testing.T) {
 }
 
 // The process that resumes a session has it alone: new fences, and the other one knows that it lost.
-func TestResumeTakesOver(t *testing.T) {
+func TestSessionResumeTransfersOwnership(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b, other := r.connect(t), r.connect(t), r.connect(t)
@@ -404,7 +404,7 @@ func TestResumeTakesOver(t *testing.T) {
 }
 
 // A Locker blocks through an outage and through the loss of its session.
-func TestALockerBlocksThroughOutages(t *testing.T) {
+func TestLockerBlocksThroughOutages(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t, WithTTL(4*time.Second), WithTimeout(time.Second)), r.connect(t)
@@ -446,7 +446,7 @@ func TestALockerBlocksThroughOutages(t *testing.T) {
 }
 
 // A session that somebody else closes ends at once, not at its next renewal, which is minutes away here.
-func TestASessionThatSomebodyElseCloses(t *testing.T) {
+func TestSessionClosedRemotelyEndsImmediately(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		s, err := r.connect(t).NewSession(t.Context(), WithTTL(30*time.Minute))

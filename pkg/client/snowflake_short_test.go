@@ -10,7 +10,7 @@ import (
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
-func TestShortJobsKeepSnowflakeTime(t *testing.T) {
+func TestSnowflakeTimeSurvivesShortJobs(t *testing.T) {
 	for name, opts := range map[string][]SnowflakeOption{"default window": nil, "long window": {Window(time.Minute)}} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -33,7 +33,7 @@ func TestShortJobsKeepSnowflakeTime(t *testing.T) {
 	}
 }
 
-func TestCrashedJobsDoNotExhaustThePool(t *testing.T) {
+func TestSnowflakePoolSurvivesCrashedJobs(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newRig(t).connect(t)
 		for range 200 {
@@ -49,7 +49,7 @@ func TestCrashedJobsDoNotExhaustThePool(t *testing.T) {
 	})
 }
 
-func TestForgottenSnowflakesLoseTheirWorkers(t *testing.T) {
+func TestSnowflakesUnreferencedLoseWorkers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c, other := r.connect(t), r.connect(t)
@@ -71,7 +71,7 @@ func TestForgottenSnowflakesLoseTheirWorkers(t *testing.T) {
 }
 
 // Concurrent requests travel in batches, which name the owners too.
-func TestPoolFullNamesTheMainOwners(t *testing.T) {
+func TestSnowflakePoolFullNamesMainOwners(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		var held []*Snowflake

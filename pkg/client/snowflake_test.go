@@ -200,7 +200,7 @@ func TestWorkersAreLeasedOnce(t *testing.T) {
 }
 
 // A worker whose caller left before it came is given back.
-func TestAWorkerThatNobodyWantsComesBack(t *testing.T) {
+func TestWorkerAbandonedIsReleased(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)
@@ -238,7 +238,7 @@ func TestAWorkerThatNobodyWantsComesBack(t *testing.T) {
 }
 
 // A lease that somebody else has now is not used any more, and another worker is leased.
-func TestALostLeaseIsReplaced(t *testing.T) {
+func TestWorkerLeaseIsReplacedWhenLost(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t), r.connect(t)
@@ -275,7 +275,7 @@ func TestALostLeaseIsReplaced(t *testing.T) {
 }
 
 // What can't be of the layout is refused.
-func TestWindowsThatCantBe(t *testing.T) {
+func TestSnowflakeRejectsInvalidWindows(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t, WithTimeout(5*time.Second))
@@ -339,7 +339,7 @@ func TestWindowsThatCantBe(t *testing.T) {
 }
 
 // The windows of the layouts are pkg/idgen's.
-func TestLayoutsAreThoseOfIdgen(t *testing.T) {
+func TestSnowflakeLayoutsMatchIdgen(t *testing.T) {
 	t.Parallel()
 	if flake.Snowflake.Workers() != idgen.SnowflakeWorkers || flake.Int53.Workers() != idgen.Int53Workers ||
 		1<<flake.Snowflake.StepBits != idgen.SnowflakeSteps || 1<<flake.Int53.StepBits != idgen.Int53Steps {

@@ -31,7 +31,7 @@ func oracle(t testing.TB, next *atomic.Int64, hold <-chan struct{}) func(Message
 }
 
 // A timestamp is greater than every other that was there when its call began, whoever asked.
-func TestTimestampsAreInOneOrder(t *testing.T) {
+func TestTimestampsAreTotallyOrdered(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		a, b := r.connect(t), r.connect(t)
@@ -101,7 +101,7 @@ func TestTimestampsAreInOneOrder(t *testing.T) {
 	})
 }
 
-func TestConcurrentCallsShareTimestampRequests(t *testing.T) {
+func TestTimestampRequestsAreBatched(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)
@@ -142,7 +142,7 @@ func TestConcurrentCallsShareTimestampRequests(t *testing.T) {
 	})
 }
 
-func TestTimestampsThatCantBe(t *testing.T) {
+func TestTimestampValidation(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t, WithTimeout(time.Second))

@@ -23,7 +23,7 @@ func allocOf(t testing.TB, m Message) *coorddv1.SequenceAllocRequest {
 }
 
 // A range is asked for with what it is for, and never used for anything else.
-func TestEachPurposeHasItsRanges(t *testing.T) {
+func TestUUIDPurposesUseSeparateRanges(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)
@@ -173,7 +173,7 @@ func TestUUIDsOfVersion7(t *testing.T) {
 }
 
 // An older service does not know what the range is for, and would take it from a sequence that somebody called uuid7.
-func TestUUIDsOfVersion7FromAnOlderService(t *testing.T) {
+func TestUUIDsOfVersion7FromOlderService(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		c := r.connect(t)
@@ -207,7 +207,7 @@ func TestUUIDsOfVersion7FromAnOlderService(t *testing.T) {
 	})
 }
 
-func TestUUIDsOfVersion7BeforeTheirTime(t *testing.T) {
+func TestUUIDsOfVersion7BeforeEpoch(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		old := r.connect(t, clock.Option(struct {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestAClockIsBelievedUpToAnHourAhead(t *testing.T) {
+func TestClockIsAcceptedUpToAnHourAhead(t *testing.T) {
 	t.Parallel()
 	const hour = int64(time.Hour)
 	seen := Clock{Wall: noon, At: 100}
@@ -49,7 +49,7 @@ func TestAClockIsBelievedUpToAnHourAhead(t *testing.T) {
 }
 
 // The rule is the same for whatever is stamped: a leader two hours ahead moves no floor, and no timestamp.
-func TestAClockThatIsRefusedMovesNothing(t *testing.T) {
+func TestClockRejectionChangesNothing(t *testing.T) {
 	t.Parallel()
 	p, c, s := NewPools(), &Clock{}, &Stamps{}
 	r := mustAcquire(t, p, 2, c, at(0))

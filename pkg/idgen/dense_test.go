@@ -24,7 +24,7 @@ func denseTable(t testing.TB, p Params) *Table {
 	return tab
 }
 
-func TestLowestNumberComesBackFirst(t *testing.T) {
+func TestDenseReusesLowestNumberFirst(t *testing.T) {
 	t.Parallel()
 	for _, p := range []Params{{Min: 1, Max: 100, Start: 1, Step: 1}, {Min: -100, Max: -1, Start: -1, Step: -1},
 		{Min: math.MinInt64, Max: math.MaxInt64, Start: math.MinInt64, Step: math.MaxInt64 / 4},
@@ -57,7 +57,7 @@ func TestLowestNumberComesBackFirst(t *testing.T) {
 	}
 }
 
-func TestConfirmNeedsTheReservation(t *testing.T) {
+func TestDenseConfirmRequiresReservation(t *testing.T) {
 	t.Parallel()
 	tab := denseTable(t, Params{Min: 1, Max: 100, Start: 1, Step: 1})
 	if _, err := tab.Create("plain", Params{Min: 1, Max: 9, Start: 1, Step: 1, MaxRange: 9}); err != nil {
@@ -105,7 +105,7 @@ func TestConfirmNeedsTheReservation(t *testing.T) {
 	}
 }
 
-func TestOpenNumbersAreBounded(t *testing.T) {
+func TestDenseOpenNumbersAreBounded(t *testing.T) {
 	t.Parallel()
 	tab := denseTable(t, Params{Min: 1, Max: math.MaxInt64, Start: 1, Step: 1})
 	for i := range uint64(MaxOpenNumbers) {
@@ -133,7 +133,7 @@ func TestOpenNumbersAreBounded(t *testing.T) {
 	}
 }
 
-func TestExhaustedDenseSequenceGivesWhatComesBack(t *testing.T) {
+func TestDenseExhaustedReusesReturnedNumbers(t *testing.T) {
 	t.Parallel()
 	tab := denseTable(t, Params{Min: 1, Max: 2, Start: 1, Step: 1})
 	for fence := range uint64(2) {
@@ -163,7 +163,7 @@ type refDense struct {
 // A table of dense sequences is a list of numbers to come, whatever is done in whatever order: each number is reserved
 // once, or once more after it came back, and goes for good when it is confirmed. It may go through a snapshot on the way,
 // and copies stay what they were.
-func TestDenseSequencesAreTheirModel(t *testing.T) {
+func TestDenseMatchesModel(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		tab := NewTable()
@@ -376,7 +376,7 @@ func TestDenseSequencesAreTheirModel(t *testing.T) {
 	})
 }
 
-func TestOpenNumbersOfASnapshotAreChecked(t *testing.T) {
+func TestDenseValidatesSnapshotOpenNumbers(t *testing.T) {
 	t.Parallel()
 	of := func(number int64, session, fence uint64) OpenNumber {
 		return OpenNumber{"d", Reservation{Number: number, Session: session, Fence: fence}}
@@ -408,7 +408,7 @@ func TestOpenNumbersOfASnapshotAreChecked(t *testing.T) {
 	}
 }
 
-func TestRestoredSequencesGiveNoNumbers(t *testing.T) {
+func TestSequencesRejectAllocAfterRestore(t *testing.T) {
 	t.Parallel()
 	tab := denseTable(t, Params{Min: 1, Max: 100, Start: 1, Step: 1})
 	make := func(key string, p Params) {
@@ -473,7 +473,7 @@ func TestRestoredSequencesGiveNoNumbers(t *testing.T) {
 }
 
 // The numbers of all UUIDs of version 7 come from one counter, 1 to 2^58 − 1, each of them once.
-func TestV7CounterIsItsModel(t *testing.T) {
+func TestV7CounterMatchesModel(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		tab := NewTable()
@@ -527,7 +527,7 @@ func TestV7CounterIsItsModel(t *testing.T) {
 	})
 }
 
-func TestCyclesGiveNoUUIDs(t *testing.T) {
+func TestSequenceWithCycleRejectsUUIDs(t *testing.T) {
 	t.Parallel()
 	tab := NewTable()
 	if _, err := tab.Create("c", Params{Min: 1, Max: 3, Start: 1, Step: 1, Cycle: true, MaxRange: 3}); err != nil {

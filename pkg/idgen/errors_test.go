@@ -10,7 +10,7 @@ import (
 )
 
 // Every wrong character at every place, and every exchange of neighbours, dashes left aside: none goes unnoticed.
-func TestEveryTypingErrorOfAUUIDIsFound(t *testing.T) {
+func TestUUIDDetectsEveryTypo(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
 	ids := []UUID{V8(0, 0, 0), V8(math.MaxUint64, math.MaxUint16, MaxSequenceID)}
@@ -52,7 +52,7 @@ func TestEveryTypingErrorOfAUUIDIsFound(t *testing.T) {
 	}
 }
 
-func TestEveryTypingErrorOfACheckedBase32IsFound(t *testing.T) {
+func TestBase32CheckDetectsEveryTypo(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(3, 4))
 	numbers := []uint64{0, 1, 36, 37, math.MaxInt64, math.MaxUint64}
@@ -87,7 +87,7 @@ func TestEveryTypingErrorOfACheckedBase32IsFound(t *testing.T) {
 	}
 }
 
-func TestParsersSayWhatIsWrong(t *testing.T) {
+func TestParseErrorsNameTheCause(t *testing.T) {
 	t.Parallel()
 	const v4, v8 = "919108f7-52d1-4320-9bac-f847db4148a8", "00000000-0000-8000-8400-040000050a21"
 	for _, c := range []struct {
@@ -160,7 +160,7 @@ func TestParsersSayWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestConstructorsRefuseWhatHasNoRoom(t *testing.T) {
+func TestConstructorsRejectOverflow(t *testing.T) {
 	t.Parallel()
 	times := []struct {
 		millis     int64

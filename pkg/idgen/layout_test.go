@@ -113,7 +113,7 @@ var goldenBases = []struct {
 	{-1, "FZZZZZZZZZZZZ", "FZZZZZZZZZZZZB", "LygHa16AHYF"},
 }
 
-func TestGoldenV7(t *testing.T) {
+func TestV7Golden(t *testing.T) {
 	t.Parallel()
 	for _, g := range goldenV7 {
 		u, err := V7(g.millis, g.number, g.domain)
@@ -127,7 +127,7 @@ func TestGoldenV7(t *testing.T) {
 	}
 }
 
-func TestGoldenSnowflakeAndInt53(t *testing.T) {
+func TestSnowflakeAndInt53Golden(t *testing.T) {
 	t.Parallel()
 	for _, g := range goldenSnowflake {
 		s, err := NewSnowflake(g.millis, g.worker, g.step)
@@ -162,7 +162,7 @@ func TestGoldenSnowflakeAndInt53(t *testing.T) {
 	}
 }
 
-func TestGoldenNumbers(t *testing.T) {
+func TestNumbersGolden(t *testing.T) {
 	t.Parallel()
 	for _, g := range goldenReversed {
 		r, err := Reverse(g.number)
@@ -203,7 +203,7 @@ var goldenSealed = []struct{ key, plain, sealed string }{
 	{"000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f", "ffffffff-ffff-7fff-bfff-ffffffffffff", "ffffffff-ffff-71ee-989e-9daac26e1476"},
 }
 
-func TestGoldenSealed(t *testing.T) {
+func TestSealedGolden(t *testing.T) {
 	t.Parallel()
 	for _, g := range goldenSealed {
 		key, err := hex.DecodeString(g.key)

@@ -187,7 +187,7 @@ func TestSQL(t *testing.T) {
 }
 
 // Writing an ID into a buffer, and making one, take no memory.
-func TestNoAllocations(t *testing.T) {
+func TestIDsAllocateNothing(t *testing.T) {
 	e := example()
 	sealer, err := NewSealer(make([]byte, 16))
 	if err != nil {

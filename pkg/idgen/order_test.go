@@ -11,7 +11,7 @@ import (
 )
 
 // What was allocated later sorts later: in the text, where texts have one width, and in the octets.
-func TestTextsSortAsAllocated(t *testing.T) {
+func TestTextsSortInAllocationOrder(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		sign := func(c int) int { return cmp.Compare(c, 0) }
@@ -87,7 +87,7 @@ func TestSnowflakesSortByTimeWorkerAndStep(t *testing.T) {
 }
 
 // The numbers that follow one another are far apart: the first 2^k of them fall into 2^k different parts of the range.
-func TestReversedSpreads(t *testing.T) {
+func TestReversedNumbersSpread(t *testing.T) {
 	t.Parallel()
 	for bits := range 12 {
 		seen := map[int64]bool{}

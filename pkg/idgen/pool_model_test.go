@@ -390,7 +390,7 @@ func (m *poolModel) confirm(t *rapid.T, key string) {
 
 // The pools are the reference, and no two rectangles of one worker have a millisecond in common, whatever clocks say, who
 // lapses, releases or comes too late, and whatever goes through snapshots and restores.
-func TestPoolsAreTheReference(t *testing.T) {
+func TestPoolsMatchModel(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		m := newPoolModel(rt)

@@ -20,7 +20,7 @@ func TestRectanglesDoubleUpToTheWindow(t *testing.T) {
 }
 
 // The lease under test has three rectangles, which begin at 100, 200 and 400 ms and end at 800 ms.
-func TestReleaseReturnsOnlyTheHoldersOwnTime(t *testing.T) {
+func TestWorkerReleaseReturnsOnlyHoldersTime(t *testing.T) {
 	t.Parallel()
 	a, b := Holder{Session: 1}, Holder{Session: 2}
 	for name, test := range map[string]struct {

@@ -22,7 +22,7 @@ func mustAcquire(t *testing.T, p *Pools, workers uint32, c *Clock, m Moment) Rec
 	return r
 }
 
-func TestAWorkersNextRectangleBeginsWhereItsLastOneEnds(t *testing.T) {
+func TestRectangleStartsAtPreviousEnd(t *testing.T) {
 	t.Parallel()
 	p, c := NewPools(), &Clock{}
 	first := mustAcquire(t, p, 1, c, at(0))
@@ -63,7 +63,7 @@ func TestAWorkersNextRectangleBeginsWhereItsLastOneEnds(t *testing.T) {
 
 // A rectangle is told to one process: another session, or another generation of the same, that extends the lease gets the
 // next one, and so does the first one when it comes back.
-func TestARectangleIsToldToOneHolder(t *testing.T) {
+func TestRectangleHasOneHolder(t *testing.T) {
 	t.Parallel()
 	p, c := NewPools(), &Clock{}
 	first, err := p.Acquire("p", Ask{Workers: 1, Holder: Holder{Session: 7, Owner: "a"}}, c, at(0))
@@ -84,7 +84,7 @@ func TestARectangleIsToldToOneHolder(t *testing.T) {
 }
 
 // Who asks as fast as he can gets a rectangle a window: what he has reaches two windows ahead at most.
-func TestALeaseKeepsPaceWithTime(t *testing.T) {
+func TestWorkerLeaseKeepsPaceWithTime(t *testing.T) {
 	t.Parallel()
 	p, c := NewPools(), &Clock{}
 	r := mustAcquire(t, p, 1, c, at(0))
@@ -112,7 +112,7 @@ func TestALeaseKeepsPaceWithTime(t *testing.T) {
 
 // A holder that extends at the middle of each rectangle, by a clock that is a little fast and with slow answers, always
 // has one.
-func TestAHolderWithAFastClockIsServed(t *testing.T) {
+func TestWorkerLeaseToleratesFastClock(t *testing.T) {
 	t.Parallel()
 	p, c := NewPools(), &Clock{}
 	r := mustAcquire(t, p, 1, c, at(0))
@@ -138,7 +138,7 @@ func TestAHolderWithAFastClockIsServed(t *testing.T) {
 
 // A client that acquires and releases as fast as it can moves the floors of free workers up to an hour ahead, no further, and
 // does nothing to those who hold one.
-func TestFloorsRunAnHourAheadAtMost(t *testing.T) {
+func TestPoolFloorsRunAtMostAnHourAhead(t *testing.T) {
 	t.Parallel()
 	p, c := NewPools(), &Clock{}
 	held := mustAcquire(t, p, 4, c, at(0))
@@ -179,7 +179,7 @@ func TestFloorsRunAnHourAheadAtMost(t *testing.T) {
 // Two pools go on from one backup. The restored ones lease nothing before an operator has confirmed a floor above all that
 // the old ones leased meanwhile; then the two have no rectangle and no lease in common, also in a pool that the backup
 // does not have.
-func TestARestoredPoolLeasesNothingBeforeItIsConfirmed(t *testing.T) {
+func TestPoolRequiresConfirmationAfterRestore(t *testing.T) {
 	t.Parallel()
 	old, c := NewPools(), &Clock{}
 	before := mustAcquire(t, old, 2, c, at(0))
@@ -229,7 +229,7 @@ func TestARestoredPoolLeasesNothingBeforeItIsConfirmed(t *testing.T) {
 
 // Pools that are made after a restore begin above the highest floor that was confirmed for any. An operator may confirm one
 // that is further ahead than acquires let workers run.
-func TestConfirmedFloors(t *testing.T) {
+func TestPoolConfirmedFloors(t *testing.T) {
 	t.Parallel()
 	p, c := NewPools(), &Clock{}
 	for _, key := range []string{"a", "b"} {
@@ -260,7 +260,7 @@ func TestConfirmedFloors(t *testing.T) {
 
 // A clock that was years ahead when the first worker was leased is taken back by an operator: its workers stand still, and the
 // others serve.
-func TestAClockThatWasWrongAtFirstIsMended(t *testing.T) {
+func TestPoolRecoversFromWrongInitialClock(t *testing.T) {
 	t.Parallel()
 	p, c := NewPools(), &Clock{}
 	years := Moment{Now: 1, Wall: noon + int64(20*365*24*time.Hour)}
@@ -285,7 +285,7 @@ func TestAClockThatWasWrongAtFirstIsMended(t *testing.T) {
 	}
 }
 
-func TestTheLayoutsEnd(t *testing.T) {
+func TestPoolAtEndOfLayout(t *testing.T) {
 	t.Parallel()
 	last := LastMilli*1_000_000 - 9999*1_000_000 // 10,000 ms are left
 	p, c := NewPools(), &Clock{}
@@ -305,7 +305,7 @@ func TestTheLayoutsEnd(t *testing.T) {
 	}
 }
 
-func TestPoolsThatAreImpossibleAreRefused(t *testing.T) {
+func TestPoolValidation(t *testing.T) {
 	t.Parallel()
 	good := func() (*Pools, Slot) {
 		p, c := NewPools(), &Clock{}

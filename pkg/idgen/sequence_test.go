@@ -21,7 +21,7 @@ func mustNew(t testing.TB, p Params) Sequence {
 	return s
 }
 
-func TestParamsAreChecked(t *testing.T) {
+func TestSequenceParamsValidation(t *testing.T) {
 	t.Parallel()
 	good := Params{Min: 1, Max: 10, Step: 1, Start: 1, MaxRange: 1}
 	for name, spoil := range map[string]func(p *Params){
@@ -39,7 +39,7 @@ func TestParamsAreChecked(t *testing.T) {
 	}
 }
 
-func TestRemainingAtTheEndsOfInt64(t *testing.T) {
+func TestSequenceRemainingAtInt64Limits(t *testing.T) {
 	t.Parallel()
 	const lo, hi = math.MinInt64, math.MaxInt64
 	for _, c := range []struct {
@@ -64,7 +64,7 @@ func TestRemainingAtTheEndsOfInt64(t *testing.T) {
 	}
 }
 
-func TestNearTheEndAnEighthGoesToOneClient(t *testing.T) {
+func TestSequenceLimitsRangeToAnEighthNearEnd(t *testing.T) {
 	t.Parallel()
 	s := mustNew(t, Params{Min: 1, Max: 100, Start: 1, Step: 1})
 	var got []int64
@@ -97,7 +97,7 @@ func TestNearTheEndAnEighthGoesToOneClient(t *testing.T) {
 	}
 }
 
-func TestMinCountIsKeptNearTheEnd(t *testing.T) {
+func TestSequenceKeepsMinCountNearEnd(t *testing.T) {
 	t.Parallel()
 	s := mustNew(t, Params{Min: 1, Max: 100, Start: 1, Step: 1})
 	if r, _, err := s.Alloc(64, 40); err != nil || r.Count != 40 {
@@ -111,7 +111,7 @@ func TestMinCountIsKeptNearTheEnd(t *testing.T) {
 	}
 }
 
-func TestCycleBeginsAtMinWithANewGeneration(t *testing.T) {
+func TestSequenceCycleRestartsAtMinWithNewGeneration(t *testing.T) {
 	t.Parallel()
 	s := mustNew(t, Params{Min: 1, Max: 10, Start: 5, Step: 1, Cycle: true})
 	r, s, err := s.Alloc(6, 0)
@@ -136,7 +136,7 @@ func TestCycleBeginsAtMinWithANewGeneration(t *testing.T) {
 	}
 }
 
-func TestAdvance(t *testing.T) {
+func TestSequenceAdvance(t *testing.T) {
 	t.Parallel()
 	s := mustNew(t, Params{Min: 1, Max: 100, Start: 10, Step: 5})
 	for _, c := range []struct {
@@ -163,7 +163,7 @@ func TestAdvance(t *testing.T) {
 
 // Whatever the bounds, the step and the sizes: numbers stay within the bounds, come in steps, and none comes
 // twice in a generation. Compared with arithmetic that can't overflow.
-func TestNoNumberTwice(t *testing.T) {
+func TestSequenceNeverRepeats(t *testing.T) {
 	t.Parallel()
 	edge := rapid.OneOf(rapid.Int64(), rapid.Int64Range(-50, 50), rapid.Int64Range(math.MinInt64, math.MinInt64+50),
 		rapid.Int64Range(math.MaxInt64-50, math.MaxInt64))
@@ -226,7 +226,7 @@ func TestNoNumberTwice(t *testing.T) {
 	})
 }
 
-func TestTable(t *testing.T) {
+func TestSequenceTable(t *testing.T) {
 	t.Parallel()
 	tab := NewTable()
 	p := Params{Min: 1, Max: 100, Step: 1, Start: 1, MaxRange: 10}
@@ -273,7 +273,7 @@ func TestTable(t *testing.T) {
 
 func second[T any](_ T, err error) error { return err }
 
-func TestTableCheck(t *testing.T) {
+func TestSequenceTableCheck(t *testing.T) {
 	t.Parallel()
 	p := Params{Min: 1, Max: 100, Step: 1, Start: 1, MaxRange: 10}
 	good := Sequence{Params: p, ID: 2, Generation: 1, Next: 5}

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestWindowsOfTimestamps(t *testing.T) {
+func TestTimestampWindows(t *testing.T) {
 	t.Parallel()
 	const s = int64(time.Second)
 	start := Stamps{Hi: noon, Lead: noon}
@@ -61,7 +61,7 @@ func TestWindowsOfTimestamps(t *testing.T) {
 }
 
 // A clock that was wrong when the first timestamps were given can't be taken back; they go on from there, as time does.
-func TestTimestampsGoOnAfterAClockThatWasWrong(t *testing.T) {
+func TestTimestampsContinueAfterWrongClock(t *testing.T) {
 	t.Parallel()
 	s, c := &Stamps{}, &Clock{}
 	years := noon + int64(20*365*24*time.Hour)
@@ -87,7 +87,7 @@ func TestTimestampsGoOnAfterAClockThatWasWrong(t *testing.T) {
 }
 
 // What a restore adds for what the old cluster may have given is gone when time has caught up with it: it does not add up.
-func TestRestoredTimestampsComeBackToTheClock(t *testing.T) {
+func TestTimestampsConvergeToClockAfterRestore(t *testing.T) {
 	t.Parallel()
 	s, c := &Stamps{}, &Clock{}
 	now := time.Duration(0)
@@ -153,7 +153,7 @@ func (r *oracleRun) apply() {
 
 // Each timestamp is greater than all that any leader gave before, whatever clocks say, whichever of their windows are
 // lost, and after a restore that an operator confirmed.
-func TestTimestampsGrow(t *testing.T) {
+func TestTimestampsAreMonotonic(t *testing.T) {
 	t.Parallel()
 	issued := 0
 	rapid.Check(t, func(rt *rapid.T) {
@@ -224,7 +224,7 @@ func TestTimestampsGrow(t *testing.T) {
 	}
 }
 
-func TestAnOracleReservesBeforeItIsEmpty(t *testing.T) {
+func TestTimestampOracleReservesAhead(t *testing.T) {
 	t.Parallel()
 	o := NewOracle(0)
 	if _, ok := o.Take(noon, 1); ok {

@@ -53,7 +53,7 @@ func slowCRC(bits []byte) uint16 {
 	return r ^ 0x3fff
 }
 
-func TestCRCIsTheCatalogues(t *testing.T) {
+func TestCRCMatchesCatalogue(t *testing.T) {
 	t.Parallel()
 	var bits []byte
 	for _, c := range []byte("123456789") {
@@ -66,7 +66,7 @@ func TestCRCIsTheCatalogues(t *testing.T) {
 	}
 }
 
-func TestV8IsTheLayout(t *testing.T) {
+func TestV8MatchesLayout(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		seq, domain := rapid.Uint64().Draw(t, "seq"), rapid.Uint16().Draw(t, "domain")
@@ -92,7 +92,7 @@ func TestV8IsTheLayout(t *testing.T) {
 	})
 }
 
-func TestGoldenV8(t *testing.T) {
+func TestV8Golden(t *testing.T) {
 	t.Parallel()
 	for _, g := range goldenV8 {
 		if got := V8(g.seq, g.domain, g.sequenceID).String(); got != g.text {
@@ -101,7 +101,7 @@ func TestGoldenV8(t *testing.T) {
 	}
 }
 
-func TestDecodeV8RefusesOthers(t *testing.T) {
+func TestV8DecodeRejectsOtherLayouts(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]error{
 		"00000000-0000-0000-0000-000000000000": ErrOtherUUID, // nil
@@ -129,7 +129,7 @@ func TestDecodeV8RefusesOthers(t *testing.T) {
 	}
 }
 
-func TestParseRefusesWhatIsNoUUID(t *testing.T) {
+func TestUUIDParseRejectsInvalidText(t *testing.T) {
 	t.Parallel()
 	const good = "919108f7-52d1-4320-9bac-f847db4148a8"
 	for _, s := range []string{good, strings.ToUpper(good), "urn:uuid:" + good, "URN:UUID:" + good} {
@@ -145,7 +145,7 @@ func TestParseRefusesWhatIsNoUUID(t *testing.T) {
 	}
 }
 
-func TestText64Refusals(t *testing.T) {
+func TestText64Rejections(t *testing.T) {
 	t.Parallel()
 	if got, err := DecodeBase32("16j"); err != nil || got != 1234 {
 		t.Error(got, err)

@@ -16,7 +16,7 @@ func tickets(ps []*Party) (ts []uint64) {
 }
 
 // Barriers and latches against lists, with copies that must not change.
-func TestBarriersAndLatchesAreWhatListsAre(t *testing.T) {
+func TestBarriersAndLatchesMatchModel(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(50) {
 		rnd := rand.New(rand.NewPCG(seed, 3))
@@ -129,7 +129,7 @@ func TestBarriersAndLatchesAreWhatListsAre(t *testing.T) {
 	}
 }
 
-func TestGatesOfSnapshotsAreChecked(t *testing.T) {
+func TestBarriersAndLatchesValidateSnapshots(t *testing.T) {
 	t.Parallel()
 	b, l := NewBarriers(), NewLatches()
 	for i, err := range []error{b.PutParty(&Party{Key: "a", Arrival: 1}), l.PutParty(&Party{Key: "a", Arrival: 1})} {

@@ -431,7 +431,7 @@ func (g *modelRig) restore(t *rapid.T) {
 	g.tab = next
 }
 
-func TestTableIsTheModel(t *testing.T) {
+func TestLockTableMatchesModel(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		g := &modelRig{tab: New(), m: newModel()}

@@ -15,7 +15,7 @@ func exclusive(fence uint64) *Hold {
 	return &Hold{Fence: fence, Mode: Exclusive, Permits: 1, Entries: 1}
 }
 
-func TestReleaseGrantsTheNextOne(t *testing.T) {
+func TestLockReleaseGrantsNextWaiter(t *testing.T) {
 	t.Parallel()
 	tab := New()
 	if o := acquire(tab, "x", 1, 1); o.State != Granted || o.Holds[0].Fence != 1 {
@@ -50,7 +50,7 @@ func TestReleaseGrantsTheNextOne(t *testing.T) {
 	}
 }
 
-func TestRefenceReplacesTheFence(t *testing.T) {
+func TestLockRefenceReplacesFence(t *testing.T) {
 	t.Parallel()
 	tab := New()
 	acquire(tab, "x", 1, 1)
@@ -71,7 +71,7 @@ func TestRefenceReplacesTheFence(t *testing.T) {
 	}
 }
 
-func TestPositionInLongQueues(t *testing.T) {
+func TestLockPositionInLongQueues(t *testing.T) {
 	t.Parallel()
 	tab := New()
 	places := map[string][]uint64{}
@@ -109,7 +109,7 @@ func TestPositionInLongQueues(t *testing.T) {
 	}
 }
 
-func TestPutRefusesWhatIsOutOfOrder(t *testing.T) {
+func TestLockTablePutRejectsWrongOrder(t *testing.T) {
 	t.Parallel()
 	tab := New()
 	hold := []Hold{{Session: 1, Ticket: 1, Fence: 1}}
@@ -124,7 +124,7 @@ func TestPutRefusesWhatIsOutOfOrder(t *testing.T) {
 	}
 }
 
-func TestCheckFindsWhatIsWrong(t *testing.T) {
+func TestLockTableCheckDetectsInconsistency(t *testing.T) {
 	t.Parallel()
 	for name, spoil := range map[string]func(tab *Table){
 		"free lock":     func(tab *Table) { tab.locks.Set("f", &Lock{Key: "f"}) },
@@ -152,7 +152,7 @@ func TestCheckFindsWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestCopyNeverChanges(t *testing.T) {
+func TestLockTableCopyIsImmutable(t *testing.T) {
 	t.Parallel()
 	tab := New()
 	for i := range uint64(500) {
@@ -197,7 +197,7 @@ func TestCopyNeverChanges(t *testing.T) {
 }
 
 // Who has given up waits for nothing: what it said to hold closes no cycle any more.
-func TestAWaiterThatLeftClosesNoCycle(t *testing.T) {
+func TestDeadlockIgnoresCancelledWaiter(t *testing.T) {
 	t.Parallel()
 	for name, wants := range map[string][]string{"one lock": {"b"}, "several": {"c", "b"}} {
 		tab := New()

@@ -61,7 +61,7 @@ func TestLint(t *testing.T) {
 	}
 }
 
-func TestEveryFamilyIsThereFromTheFirstScrape(t *testing.T) {
+func TestFamiliesExistFromFirstScrape(t *testing.T) {
 	t.Parallel()
 	got := gather(t, New(Build{}))
 	for _, name := range families {
@@ -109,7 +109,7 @@ func TestLabelsAreBounded(t *testing.T) {
 	}
 }
 
-func TestKnownLabelValuesStandAtZero(t *testing.T) {
+func TestLabelValuesStartAtZero(t *testing.T) {
 	t.Parallel()
 	m := New(Build{})
 	m.KnowPeers("tcp", []string{"n2"})
@@ -155,7 +155,7 @@ func TestKnownLabelValuesStandAtZero(t *testing.T) {
 }
 
 // A scrape is paid for by every node and every server that keeps it, also while nothing happens.
-func TestAScrapeOfAnIdleNodeIsSmall(t *testing.T) {
+func TestScrapeOfIdleNodeIsSmall(t *testing.T) {
 	t.Parallel()
 	var b bytes.Buffer
 	for _, f := range gather(t, New(Build{})) {
@@ -169,7 +169,7 @@ func TestAScrapeOfAnIdleNodeIsSmall(t *testing.T) {
 }
 
 // Prometheus takes a counter that went back for one that began again, and would count all that it ever counted as new.
-func TestReplicatedCountersWaitUntilTheyAreWhatTheyWere(t *testing.T) {
+func TestCountersAreHiddenUntilReplayCatchesUp(t *testing.T) {
 	t.Parallel()
 	m := New(Build{})
 	state := State{LockGrants: 900, LocksHeld: 3}
@@ -193,7 +193,7 @@ func TestReplicatedCountersWaitUntilTheyAreWhatTheyWere(t *testing.T) {
 	}
 }
 
-func TestObserversFeedTheirMetrics(t *testing.T) {
+func TestObserversUpdateMetrics(t *testing.T) {
 	t.Parallel()
 	m := New(Build{})
 	m.Transport().PeerSent("n2", "tcp", 10)

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// TestBlankStart waits until every listed member has said that it is blank, then elects.
-func TestBlankStart(t *testing.T) {
+// TestBootstrapWaitsForAllMembers waits until every listed member has said that it is blank, then
+// elects.
+func TestBootstrapWaitsForAllMembers(t *testing.T) {
 	t.Parallel()
 	nw := newNetwork(t, 3)
 	nw.hosts[2].down = true
@@ -42,9 +43,9 @@ func TestBlankStart(t *testing.T) {
 	}
 }
 
-// TestBlankStartSurvivesACrash stops the first candidate right after its vote is durable: the rest of the
+// TestBootstrapSurvivesCrash stops the first candidate right after its vote is durable: the rest of the
 // cluster, and later all of it, still gets going.
-func TestBlankStartSurvivesACrash(t *testing.T) {
+func TestBootstrapSurvivesCrash(t *testing.T) {
 	t.Parallel()
 	nw := newNetwork(t, 3)
 	h := nw.host(1)
@@ -70,9 +71,9 @@ func TestBlankStartSurvivesACrash(t *testing.T) {
 	}
 }
 
-// TestWipedVolumeNeitherVotesNorCounts starts a member again with the same flags and an empty directory. It
+// TestMemberWithWipedVolumeNeitherVotesNorCounts starts a member again with the same flags and an empty directory. It
 // must not help the third, which lacks what the wiped one had acknowledged, to win.
-func TestWipedVolumeNeitherVotesNorCounts(t *testing.T) {
+func TestMemberWithWipedVolumeNeitherVotesNorCounts(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	nw.crash(3)
@@ -109,9 +110,9 @@ func TestWipedVolumeNeitherVotesNorCounts(t *testing.T) {
 	}
 }
 
-// TestUnrecordedIncarnationCountsOnceRecorded lets a cluster begin without knowing one member's incarnation:
+// TestIncarnationCountsOnceRecorded lets a cluster begin without knowing one member's incarnation:
 // its acknowledgements count only after the leader wrote it down, which it does by itself.
-func TestUnrecordedIncarnationCountsOnceRecorded(t *testing.T) {
+func TestIncarnationCountsOnceRecorded(t *testing.T) {
 	t.Parallel()
 	nw := newNetwork(t, 3)
 	conf := Configuration{ClusterID: ClusterID{1}, Members: members(3)}
@@ -156,8 +157,8 @@ func TestNodeWithoutMembersWaits(t *testing.T) {
 	}
 }
 
-// TestHelloAnswersOfAnEarlierLifeDoNotCount needs answers to this life's question.
-func TestHelloAnswersOfAnEarlierLifeDoNotCount(t *testing.T) {
+// TestBootstrapIgnoresHelloResponsesFromBeforeRestart needs answers to this life's question.
+func TestBootstrapIgnoresHelloResponsesFromBeforeRestart(t *testing.T) {
 	t.Parallel()
 	nw := newNetwork(t, 2)
 	h := nw.host(1)
@@ -175,8 +176,9 @@ func TestHelloAnswersOfAnEarlierLifeDoNotCount(t *testing.T) {
 	}
 }
 
-// TestRecoveringMember grants only to who reaches its mark, never stands, and is healed by a log that does.
-func TestRecoveringMember(t *testing.T) {
+// A recovering member never campaigns, and votes only for a candidate whose log reaches its mark.
+// Such a log ends the recovery.
+func TestMemberInRecovery(t *testing.T) {
 	t.Parallel()
 	h := &host{id: 1, log: entries(1, 1, 1), hard: HardState{Term: 5, Commit: 2}}
 	r := h.restored(9)
@@ -215,8 +217,9 @@ func TestRecoveringMember(t *testing.T) {
 	}
 }
 
-// TestWitnessed makes a member recovering if a peer saw more of its log than there is.
-func TestWitnessed(t *testing.T) {
+// TestWitnessTriggersRecovery makes a member recovering if a peer saw more of its log than there
+// is.
+func TestWitnessTriggersRecovery(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1, 2)
 	y.c.Witnessed(Mark{LastTerm: 1, Last: 90}, y.now)
@@ -235,8 +238,8 @@ func TestWitnessed(t *testing.T) {
 	}
 }
 
-// TestAcknowledgementsOfAnUnrecordedDirectory do not count before the entry that records it is in effect.
-func TestAcknowledgementsOfAnUnrecordedDirectory(t *testing.T) {
+// Acknowledgements count only once the entry that records the directory is in effect.
+func TestIncarnationUnrecordedAcksDoNotCount(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.lead()
@@ -258,9 +261,8 @@ func TestAcknowledgementsOfAnUnrecordedDirectory(t *testing.T) {
 	}
 }
 
-// TestAMemberWithALogIsNotAwaited: the cluster has begun, and nothing that is started makes this one a part of it but a
-// leader.
-func TestAMemberWithALogIsNotAwaited(t *testing.T) {
+// The cluster has already bootstrapped, so only a leader can add this member.
+func TestBootstrapDoesNotAwaitMemberWithLog(t *testing.T) {
 	t.Parallel()
 	nw := newNetwork(t, 3)
 	conf := Configuration{ClusterID: ClusterID{1}, Members: members(3)}

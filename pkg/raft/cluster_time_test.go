@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// TestClusterTimeGoesOn follows cluster time through idle time, load and failovers: it never goes back, and
+// TestClusterTimeIsMonotonic follows cluster time through idle time, load and failovers: it never goes back, and
 // after a failover it went on for the time that the new leader had its last entry.
-func TestClusterTimeGoesOn(t *testing.T) {
+func TestClusterTimeIsMonotonic(t *testing.T) {
 	t.Parallel()
 	nw := newNetwork(t, 3)
 	id := MemberID(1)
@@ -50,9 +50,9 @@ func TestClusterTimeGoesOn(t *testing.T) {
 	}
 }
 
-// TestClusterTimeDoesNotCountTimeDown continues from the last entry after all members were down: nobody
+// TestClusterTimeExcludesDowntime continues from the last entry after all members were down: nobody
 // had it in memory meanwhile.
-func TestClusterTimeDoesNotCountTimeDown(t *testing.T) {
+func TestClusterTimeExcludesDowntime(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	nw.propose(l, "x")

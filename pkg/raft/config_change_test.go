@@ -10,8 +10,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestChangesByName asks for each change of a configuration of three voters and a learner.
-func TestChangesByName(t *testing.T) {
+// TestConfChangesByName asks for each change of a configuration of three voters and a learner.
+func TestConfChangesByName(t *testing.T) {
 	t.Parallel()
 	conf := Configuration{ClusterID: ClusterID{1}, Members: members(4)}
 	for i := range conf.Members {
@@ -91,9 +91,9 @@ func TestChangesByName(t *testing.T) {
 	}
 }
 
-// TestEveryChangeIsOneALeaderTakes draws configurations and changes: what is not refused is valid and moves at most
+// TestConfChangesAreValidForLeader draws configurations and changes: what is not refused is valid and moves at most
 // one voter.
-func TestEveryChangeIsOneALeaderTakes(t *testing.T) {
+func TestConfChangesAreValidForLeader(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		conf := configurations().Draw(t, "configuration")
@@ -149,10 +149,10 @@ func disjoint(from, to uint) bool {
 	return slices.ContainsFunc(sets(from), func(some uint) bool { return isMajority(some, from) && isMajority(to&^some, to) })
 }
 
-// TestChangesOverAllPairs goes through all pairs of configurations of up to six members, each a voter, a learner or
+// TestConfChangesOverAllPairs goes through all pairs of configurations of up to six members, each a voter, a learner or
 // absent. What is allowed is one voter more or less, and then every majority of the one has a member of every
 // majority of the other. With two voters there are pairs where that fails, from every odd number of voters on.
-func TestChangesOverAllPairs(t *testing.T) {
+func TestConfChangesOverAllPairs(t *testing.T) {
 	t.Parallel()
 	const members = 6
 	codes := 1
@@ -207,9 +207,9 @@ func TestChangesOverAllPairs(t *testing.T) {
 	}
 }
 
-// TestConfigurationStackAgainstList compares the stack of configurations with a plain list of all that were ever
+// TestConfigurationStackMatchesModel compares the stack of configurations with a plain list of all that were ever
 // appended and not cut.
-func TestConfigurationStackAgainstList(t *testing.T) {
+func TestConfigurationStackMatchesModel(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		named := func(index uint64) Configuration { // each index has its own

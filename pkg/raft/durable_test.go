@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestNothingIsSaidBeforeItIsDurable holds back acknowledgements and votes until their write is done.
-func TestNothingIsSaidBeforeItIsDurable(t *testing.T) {
+// TestResponsesWaitForDurability holds back acknowledgements and votes until their write is done.
+func TestResponsesWaitForDurability(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 2}, 1)
 	y.step(Message{Type: MsgAppend, From: 2, Term: 2, Index: 1, LogTerm: 1, Entries: entries(2, 2)})
@@ -31,9 +31,9 @@ func TestNothingIsSaidBeforeItIsDurable(t *testing.T) {
 	}
 }
 
-// TestRepeatsWaitForTheStalledWrite answers a retransmit that changes nothing only behind the write that
+// TestRetransmitsWaitForStalledWrite answers a retransmit that changes nothing only behind the write that
 // still holds what it repeats (rule 1).
-func TestRepeatsWaitForTheStalledWrite(t *testing.T) {
+func TestRetransmitsWaitForStalledWrite(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 2}, 1)
 	m := Message{Type: MsgAppend, From: 2, Term: 2, Index: 1, LogTerm: 1, Entries: entries(2, 2)}
@@ -61,9 +61,9 @@ func TestRepeatsWaitForTheStalledWrite(t *testing.T) {
 	}
 }
 
-// TestCompletionOfWhatWasCut is the ABA race of asynchronous writes: an entry is written, cut, replaced and
+// TestWriteCompletionOfTruncatedEntry is the ABA race of asynchronous writes: an entry is written, cut, replaced and
 // cut again by one of equal index. The completion of the first write must not vouch for the last (rule 9).
-func TestCompletionOfWhatWasCut(t *testing.T) {
+func TestWriteCompletionOfTruncatedEntry(t *testing.T) {
 	t.Parallel()
 	y := one(t, 5, HardState{Term: 2}, 1)
 	y.step(Message{Type: MsgAppend, From: 2, Term: 2, Index: 1, LogTerm: 1, Entries: entries(2, 2, 2)})
@@ -80,9 +80,9 @@ func TestCompletionOfWhatWasCut(t *testing.T) {
 	}
 }
 
-// TestLeaderDoesNotCountWhatItHasNotWritten acknowledges to itself as the others do: no entry is committed
+// TestLeaderCountsOnlyDurableEntries acknowledges to itself as the others do: no entry is committed
 // by an old completion, nor before the write.
-func TestLeaderDoesNotCountWhatItHasNotWritten(t *testing.T) {
+func TestLeaderCountsOnlyDurableEntries(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.lead()
@@ -134,8 +134,8 @@ func TestInputsMergeIntoOneBatch(t *testing.T) {
 	}
 }
 
-// TestHandedOutEntriesNeverChange keeps slices that were handed out, cuts and appends, and looks again.
-func TestHandedOutEntriesNeverChange(t *testing.T) {
+// TestEntriesReturnedAreImmutable keeps slices that were handed out, cuts and appends, and looks again.
+func TestEntriesReturnedAreImmutable(t *testing.T) {
 	t.Parallel()
 	y := one(t, 5, HardState{Term: 2}, 1)
 	y.step(Message{Type: MsgAppend, From: 2, Term: 2, Index: 1, LogTerm: 1, Entries: entries(2, 2, 2, 2, 2)})
@@ -148,8 +148,8 @@ func TestHandedOutEntriesNeverChange(t *testing.T) {
 	}
 }
 
-// TestCrashBetweenVoteAndAnswer forgets nothing: after the restart the vote still stands.
-func TestCrashBetweenVoteAndAnswer(t *testing.T) {
+// TestVoteSurvivesCrashBeforeResponse forgets nothing: after the restart the vote still stands.
+func TestVoteSurvivesCrashBeforeResponse(t *testing.T) {
 	t.Parallel()
 	nw := withLogs(t, [][]uint64{{1}, {1}, {1}})
 	h := nw.host(1)
@@ -249,8 +249,8 @@ func TestProposalBounds(t *testing.T) {
 	}
 }
 
-// TestOwnVoteCountsOnceDurable does not lead on a vote that this member may still forget.
-func TestOwnVoteCountsOnceDurable(t *testing.T) {
+// TestVoteForSelfCountsOnceDurable does not lead on a vote that this member may still forget.
+func TestVoteForSelfCountsOnceDurable(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 1}, 1)
 	y.step(Message{Type: MsgAppend, From: 2, Term: 1, Index: 1, LogTerm: 1, Entries: entries(2, 1)})
@@ -270,9 +270,9 @@ func TestOwnVoteCountsOnceDurable(t *testing.T) {
 	}
 }
 
-// TestFailedReadsForApplyAreTriedAgain answers fetches for the state machine with nothing, and with entries
+// TestApplyRetriesFailedFetches answers fetches for the state machine with nothing, and with entries
 // of another term, before the right ones.
-func TestFailedReadsForApplyAreTriedAgain(t *testing.T) {
+func TestApplyRetriesFailedFetches(t *testing.T) {
 	t.Parallel()
 	h := &host{id: 1, log: entries(1, 1, 1, 1, 1), hard: HardState{Term: 2, Commit: 4}}
 	c, err := New(Config{ID: 1, Members: members(3), Rand: middle}, h.restored(1), 0)

@@ -32,8 +32,8 @@ func TestElectionInOneRound(t *testing.T) {
 	}
 }
 
-// TestLoneMemberLeadsAtOnce needs no time at all, and a new term after each restart.
-func TestLoneMemberLeadsAtOnce(t *testing.T) {
+// TestElectionOfSingleMemberIsImmediate needs no time at all, and a new term after each restart.
+func TestElectionOfSingleMemberIsImmediate(t *testing.T) {
 	t.Parallel()
 	nw := newNetwork(t, 1)
 	for term := uint64(1); term <= 3; term++ {
@@ -91,8 +91,8 @@ func TestVoteTable(t *testing.T) {
 	}
 }
 
-// TestOneVoteATerm gives a term's vote to one candidate and repeats it to that one.
-func TestOneVoteATerm(t *testing.T) {
+// TestVoteOncePerTerm gives a term's vote to one candidate and repeats it to that one.
+func TestVoteOncePerTerm(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 1}, 1)
 	request := func(from MemberID) Message {
@@ -176,8 +176,8 @@ func TestCandidateLoses(t *testing.T) {
 	}
 }
 
-// TestTimeoutsAreFreshDraws sees many draws of one member, all within the bounds and hardly any twice.
-func TestTimeoutsAreFreshDraws(t *testing.T) {
+// TestElectionTimeoutsAreRandomized sees many draws of one member, all within the bounds and hardly any twice.
+func TestElectionTimeoutsAreRandomized(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 1}, 1)
 	seen := map[time.Duration]bool{}
@@ -195,9 +195,9 @@ func TestTimeoutsAreFreshDraws(t *testing.T) {
 	}
 }
 
-// TestTwoElectWhileTheThirdSwallowsEverything is rule 19, for many draws. One-way delays are a millisecond,
+// TestElectionSucceedsWithUnresponsiveThirdMember is rule 19, for many draws. One-way delays are a millisecond,
 // so that campaigns may clash.
-func TestTwoElectWhileTheThirdSwallowsEverything(t *testing.T) {
+func TestElectionSucceedsWithUnresponsiveThirdMember(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(300) {
 		nw := newNetwork(t, 3)
@@ -239,8 +239,9 @@ func TestTwoElectWhileTheThirdSwallowsEverything(t *testing.T) {
 	}
 }
 
-// TestPreVoteDisturbsNobody brings back a member that was alone for a long time: no term changes.
-func TestPreVoteDisturbsNobody(t *testing.T) {
+// TestPreVoteDoesNotDisruptCluster brings back a member that was alone for a long time: no term
+// changes.
+func TestPreVoteDoesNotDisruptCluster(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	term := l.c.hard.Term
@@ -256,9 +257,9 @@ func TestPreVoteDisturbsNobody(t *testing.T) {
 	}
 }
 
-// TestStickyRefusal refuses pre-votes and votes within the window of the last contact, without adopting
+// TestVoteIsRejectedAfterRecentLeaderContact refuses pre-votes and votes within the window of the last contact, without adopting
 // the term, and grants after it.
-func TestStickyRefusal(t *testing.T) {
+func TestVoteIsRejectedAfterRecentLeaderContact(t *testing.T) {
 	t.Parallel()
 	for _, typ := range []MessageType{MsgPreVote, MsgVote} {
 		y := one(t, 3, HardState{Term: 3}, 1)
@@ -279,9 +280,9 @@ func TestStickyRefusal(t *testing.T) {
 	}
 }
 
-// TestPromiseOutlivesTheTerm refuses a vote in a term that was adopted for another reason, within the
+// TestVotePromiseOutlivesTerm refuses a vote in a term that was adopted for another reason, within the
 // window of the last contact with the leader before.
-func TestPromiseOutlivesTheTerm(t *testing.T) {
+func TestVotePromiseOutlivesTerm(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.step(Message{Type: MsgHeartbeat, From: 2, Term: 3, Round: 1})
@@ -311,8 +312,8 @@ func TestLeaderIsSticky(t *testing.T) {
 	}
 }
 
-// TestRestartedVoterWaits honours the promise of an earlier life: no vote, no candidacy until it ends.
-func TestRestartedVoterWaits(t *testing.T) {
+// TestVotePromiseSurvivesRestart honours the promise of an earlier life: no vote, no candidacy until it ends.
+func TestVotePromiseSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	const promise = 700 * time.Millisecond
 	y := one(t, 3, HardState{Term: 3, Promise: promise}, 1)
@@ -330,8 +331,9 @@ func TestRestartedVoterWaits(t *testing.T) {
 	}
 }
 
-// TestPromiseIsDurableFirst writes the promise down before the first acknowledgement carries it.
-func TestPromiseIsDurableFirst(t *testing.T) {
+// TestVotePromiseIsPersistedFirst writes the promise down before the first acknowledgement carries
+// it.
+func TestVotePromiseIsPersistedFirst(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.step(Message{Type: MsgHeartbeat, From: 2, Term: 3, Round: 1})

@@ -43,9 +43,9 @@ func messages(c *Core) *rapid.Generator[Message] {
 	})
 }
 
-// TestNoMessageMakesItPanic drives a core through all roles with messages of any content, writes that
+// TestMessagesNeverCausePanic drives a core through all roles with messages of any content, writes that
 // finish at any time, and reads, proposals and fetches in between. Its invariants hold after each input.
-func TestNoMessageMakesItPanic(t *testing.T) {
+func TestMessagesNeverCausePanic(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		rnd := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
@@ -156,8 +156,8 @@ func TestNoMessageMakesItPanic(t *testing.T) {
 	})
 }
 
-// TestStatesThatCannotBe refuses what storage should never hand over, with a reason.
-func TestStatesThatCannotBe(t *testing.T) {
+// TestStoredStateValidation refuses what storage should never hand over, with a reason.
+func TestStoredStateValidation(t *testing.T) {
 	t.Parallel()
 	good := func() (Config, Restored) {
 		h := &host{log: entries(1, 1, 2, 2), hard: HardState{Term: 2, Commit: 1}}

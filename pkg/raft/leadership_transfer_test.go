@@ -51,8 +51,9 @@ func TestTransferToASlowMember(t *testing.T) {
 	nw.same()
 }
 
-// TestTransferGivesUp goes on after one election timeout, without a lease for the rest of the term.
-func TestTransferGivesUp(t *testing.T) {
+// TestTransferTimesOut goes on after one election timeout, without a lease for the rest of the
+// term.
+func TestTransferTimesOut(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	nw.advance(100 * time.Millisecond)
@@ -83,8 +84,8 @@ func TestTransferGivesUp(t *testing.T) {
 	}
 }
 
-// TestTransferRefusals names what cannot take over.
-func TestTransferRefusals(t *testing.T) {
+// TestTransferRejections names what cannot take over.
+func TestTransferRejections(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	if err := y.c.TransferLeadership(2, y.now); err != ErrNotLeader {
@@ -137,8 +138,8 @@ func TestTransferBypassesStickinessOnce(t *testing.T) {
 	}
 }
 
-// TestLeaderThatDidNotAskRefusesATransfer keeps its leadership, and its lease, against a forged one.
-func TestLeaderThatDidNotAskRefusesATransfer(t *testing.T) {
+// TestTransferUnrequestedIsRejectedByLeader keeps its leadership, and its lease, against a forged one.
+func TestTransferUnrequestedIsRejectedByLeader(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.lead()

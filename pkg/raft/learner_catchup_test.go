@@ -75,8 +75,7 @@ func TestLearnerIsPromoted(t *testing.T) {
 	}
 }
 
-// TestLearnerStays without a wish to promote it.
-func TestLearnerStays(t *testing.T) {
+func TestLearnerStaysWithoutPromotionRequest(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 1)
 	nw.isolate(2)
@@ -123,8 +122,8 @@ func slowLearner(t *testing.T, rounds int) (y *coreHarness, ack func(by Incarnat
 	}
 }
 
-// TestWarmupGivesUp leaves a learner that never keeps up as a learner, after the rounds that it was given.
-func TestWarmupGivesUp(t *testing.T) {
+// TestLearnerCatchUpIsAbandoned leaves a learner that never keeps up as a learner, after the rounds that it was given.
+func TestLearnerCatchUpIsAbandoned(t *testing.T) {
 	t.Parallel()
 	y, ack := slowLearner(t, 3)
 	for round := 1; round <= 3; round++ {
@@ -149,9 +148,9 @@ func TestWarmupGivesUp(t *testing.T) {
 	}
 }
 
-// TestWarmupTakesTheFirstQuickRound promotes at the end of a quick round after slow ones, even if nothing new came
+// TestLearnerIsPromotedAfterFirstFastRound promotes at the end of a quick round after slow ones, even if nothing new came
 // meanwhile.
-func TestWarmupTakesTheFirstQuickRound(t *testing.T) {
+func TestLearnerIsPromotedAfterFirstFastRound(t *testing.T) {
 	t.Parallel()
 	y, ack := slowLearner(t, 10)
 	y.advance(200 * time.Millisecond)
@@ -161,8 +160,8 @@ func TestWarmupTakesTheFirstQuickRound(t *testing.T) {
 	}
 }
 
-// TestUnrecordedLearnerIsNotPromoted waits until the directory that catches up is the one that is recorded.
-func TestUnrecordedLearnerIsNotPromoted(t *testing.T) {
+// TestLearnerUnrecordedIsNotPromoted waits until the directory that catches up is the one that is recorded.
+func TestLearnerUnrecordedIsNotPromoted(t *testing.T) {
 	t.Parallel()
 	y, ack := slowLearner(t, 10)
 	ack(Incarnation{3}, y.c.log.last)
@@ -171,10 +170,9 @@ func TestUnrecordedLearnerIsNotPromoted(t *testing.T) {
 	}
 }
 
-// TestLearnerIsPromotedOnceItKnowsItsOwnRecord: as a voter it has to vote, and it votes only when the configuration that
-// names its directory is in its log. A leader that went down right after a promotion before that would find nobody to
-// elect it again.
-func TestLearnerIsPromotedOnceItKnowsItsOwnRecord(t *testing.T) {
+// A voter votes only when its log has the configuration that names its directory. After an earlier
+// promotion, a leader that crashed could not be elected again.
+func TestLearnerIsPromotedOnceItHasItsOwnRecord(t *testing.T) {
 	t.Parallel()
 	y, ack := slowLearner(t, 10)
 	conf, _ := y.c.Config()
@@ -199,8 +197,8 @@ func TestLearnerIsPromotedOnceItKnowsItsOwnRecord(t *testing.T) {
 	}
 }
 
-// TestWarmupGoesOnAtTheNextLeader because the wish is in the configuration.
-func TestWarmupGoesOnAtTheNextLeader(t *testing.T) {
+// The promotion request is part of the configuration.
+func TestLearnerCatchUpContinuesAtNextLeader(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	nw.drop = func(m Message) bool { return m.From == 4 || m.To == 4 }
@@ -218,9 +216,9 @@ func TestWarmupGoesOnAtTheNextLeader(t *testing.T) {
 	}
 }
 
-// TestReplaceMember gives a member's place to another directory: a learner first, with the old one's word worth
+// TestMemberReplace gives a member's place to another directory: a learner first, with the old one's word worth
 // nothing.
-func TestReplaceMember(t *testing.T) {
+func TestMemberReplace(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	nw.crash(3)
@@ -293,8 +291,8 @@ func TestVersionRises(t *testing.T) {
 	}
 }
 
-// TestRemovedLeaderHandsOver has another member stand at once, instead of after an election timeout.
-func TestRemovedLeaderHandsOver(t *testing.T) {
+// TestLeaderTransfersWhenRemoved has another member stand at once, instead of after an election timeout.
+func TestLeaderTransfersWhenRemoved(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	began := nw.now
@@ -347,8 +345,8 @@ func TestContacts(t *testing.T) {
 	}
 }
 
-// TestTransferToWhoCantTakeOver is refused at once, and proposals go on.
-func TestTransferToWhoCantTakeOver(t *testing.T) {
+// The rejection is immediate, and proposals continue.
+func TestTransferToIneligibleMemberIsRejected(t *testing.T) {
 	t.Parallel()
 	nw, l := behind(t, 0)
 	nw.advance(400 * time.Millisecond)
@@ -364,8 +362,8 @@ func TestTransferToWhoCantTakeOver(t *testing.T) {
 	nw.propose(l, "goes on")
 }
 
-// TestReplacedLearnerBeginsAnew: what the directory before had caught up with says nothing about the new one.
-func TestReplacedLearnerBeginsAnew(t *testing.T) {
+// The progress of the former directory does not apply to the new one.
+func TestLearnerReplacedRestartsCatchUp(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	nw.change(l, func(c *Configuration) { c.Members[2].Learner, c.Members[2].Promote = true, true })
@@ -379,7 +377,7 @@ func TestReplacedLearnerBeginsAnew(t *testing.T) {
 	}
 }
 
-func TestVersionRisesWithoutALearnerThatNeverStarted(t *testing.T) {
+func TestVersionRisesWithoutUnstartedLearner(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	nw.isolate(3)

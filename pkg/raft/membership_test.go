@@ -158,8 +158,8 @@ func TestConfigurationsRollBack(t *testing.T) {
 	}
 }
 
-// TestBadConfigurationLeavesNothingBehind drops the whole message.
-func TestBadConfigurationLeavesNothingBehind(t *testing.T) {
+// TestConfigurationInvalidDropsMessage drops the whole message.
+func TestConfigurationInvalidDropsMessage(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 2}, 1, 2)
 	y.step(Message{Type: MsgAppend, From: 2, Term: 3, Index: 1, LogTerm: 1, Entries: []Entry{
@@ -269,8 +269,8 @@ func TestLeaderRemovesItself(t *testing.T) {
 	}
 }
 
-// TestRemovedMemberIsTold goes on replicating to it until it knows, then stops.
-func TestRemovedMemberIsTold(t *testing.T) {
+// TestMemberIsNotifiedOfRemoval goes on replicating to it until it knows, then stops.
+func TestMemberIsNotifiedOfRemoval(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	index := nw.change(l, func(c *Configuration) { c.Members = c.Members[:2] })
@@ -286,8 +286,8 @@ func TestRemovedMemberIsTold(t *testing.T) {
 	}
 }
 
-// TestReturnWithinATerm gives a member that left and came back within a term a new session.
-func TestReturnWithinATerm(t *testing.T) {
+// TestMemberRejoinsWithinTerm gives a member that left and came back within a term a new session.
+func TestMemberRejoinsWithinTerm(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	session := max(l.c.peer(2).pr.Session, l.c.peer(3).pr.Session)
@@ -307,10 +307,10 @@ func TestReturnWithinATerm(t *testing.T) {
 	nw.same()
 }
 
-// TestWhoIsLeavingStandsUntilThatIsCommitted: a leader wrote its own removal, or demotion, into its log alone and
-// crashed. Nobody else's log is as new as its own, and the others still need its vote: it has to stand again, without
-// counting itself (dissertation, section 4.2.2, figure 4.6).
-func TestWhoIsLeavingStandsUntilThatIsCommitted(t *testing.T) {
+// A leader appended its own removal or demotion only to its own log and crashed. Its log is the
+// newest and the others still need its vote, so it must campaign again without counting itself
+// (dissertation, section 4.2.2, figure 4.6).
+func TestMemberCampaignsUntilRemovalIsCommitted(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*Configuration){
 		"removed": func(c *Configuration) { c.Members = c.Members[1:] },
@@ -337,9 +337,9 @@ func TestWhoIsLeavingStandsUntilThatIsCommitted(t *testing.T) {
 	}
 }
 
-// TestWhoWasAwayFollowsAReplacedLeader: a member that was away knows another one by the directory that it had before it
-// was replaced. It follows it where it leads, and votes for it where it stands; but what it says besides counts nothing.
-func TestWhoWasAwayFollowsAReplacedLeader(t *testing.T) {
+// A lagging member knows a peer by the directory that the peer had before its replacement. The
+// member follows that peer and votes for it, but ignores its other messages.
+func TestMemberLaggingFollowsReplacedLeader(t *testing.T) {
 	t.Parallel()
 	conf := Configuration{Members: members(3)}
 	conf.Members[0].Incarnation, conf.Members[1].Incarnation, conf.Members[2].Incarnation = Incarnation{1}, Incarnation{2}, Incarnation{3}
@@ -371,9 +371,9 @@ func TestWhoWasAwayFollowsAReplacedLeader(t *testing.T) {
 	}
 }
 
-// TestReplacedMemberIsTwoDirectories: as long as it is not committed that a member is replaced, the directory of old
-// may stand for it, and leads without recording itself again. The new one may not: it never was the voter.
-func TestReplacedMemberIsTwoDirectories(t *testing.T) {
+// Until the replacement is committed, the old directory may campaign, and leads without recording
+// itself again. The new directory may not: it never was the voter.
+func TestMemberHasTwoIncarnationsUntilReplaceCommits(t *testing.T) {
 	t.Parallel()
 	before := Configuration{Members: members(3)}
 	for i := range before.Members {
@@ -415,9 +415,9 @@ func TestReplacedMemberIsTwoDirectories(t *testing.T) {
 	}
 }
 
-// TestGivenUpAtOnce: a member's directory is recorded and given up by configurations of one message. What was heard of
-// it before is forgotten, or the next leader would record it again.
-func TestGivenUpAtOnce(t *testing.T) {
+// The configurations of one message record and then abandon a member's directory. The core must
+// forget that directory, or the next leader would record it again.
+func TestIncarnationRecordedAndReplacedInOneMessage(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 1}, 1)
 	y.step(Message{Type: MsgPreVote, From: 2, Term: 2, Index: 1, LogTerm: 1, Incarnation: Incarnation{2}})

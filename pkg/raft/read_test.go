@@ -8,8 +8,8 @@ import (
 
 func isErr(err, target error) bool { return errors.Is(err, target) }
 
-// TestReadIndexEverywhere reads on leader and follower, and gets an index that covers what was committed.
-func TestReadIndexEverywhere(t *testing.T) {
+// TestReadIndexOnLeaderAndFollower reads on leader and follower, and gets an index that covers what was committed.
+func TestReadIndexOnLeaderAndFollower(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	i := nw.propose(l, "x")
@@ -26,8 +26,8 @@ func TestReadIndexEverywhere(t *testing.T) {
 	}
 }
 
-// TestReadsJoinOnlyLaterRounds does not count the answer to a round that was sent before the read arrived.
-func TestReadsJoinOnlyLaterRounds(t *testing.T) {
+// TestReadsUseOnlyLaterRounds does not count the answer to a round that was sent before the read arrived.
+func TestReadsUseOnlyLaterRounds(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.lead()
@@ -60,9 +60,9 @@ func TestReadsJoinOnlyLaterRounds(t *testing.T) {
 	}
 }
 
-// TestReadsOfANewLeaderWait waits for the first commit of the term instead of failing, and answers with at
+// TestReadsWaitForFirstCommitOfTerm waits for the first commit of the term instead of failing, and answers with at
 // least what was committed before.
-func TestReadsOfANewLeaderWait(t *testing.T) {
+func TestReadsWaitForFirstCommitOfTerm(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1, 2)
 	y.lead()
@@ -85,8 +85,8 @@ func TestReadsOfANewLeaderWait(t *testing.T) {
 	}
 }
 
-// TestDeposedLeaderAnswersNoRead loses its reads, local and forwarded, with the leadership.
-func TestDeposedLeaderAnswersNoRead(t *testing.T) {
+// TestReadsFailOnDeposedLeader loses its reads, local and forwarded, with the leadership.
+func TestReadsFailOnDeposedLeader(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	nw.isolate(1)
@@ -102,8 +102,8 @@ func TestDeposedLeaderAnswersNoRead(t *testing.T) {
 	}
 }
 
-// TestStaleLeaderWithoutCheckQuorumNeverAnswers keeps waiting while another one leads.
-func TestStaleLeaderWithoutCheckQuorumNeverAnswers(t *testing.T) {
+// TestReadsBlockOnStaleLeaderWithoutCheckQuorum keeps waiting while another one leads.
+func TestReadsBlockOnStaleLeaderWithoutCheckQuorum(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.CheckQuorum = false })
 	nw.isolate(1)
@@ -128,8 +128,8 @@ func TestStaleLeaderWithoutCheckQuorumNeverAnswers(t *testing.T) {
 	}
 }
 
-// TestForwardedReadsSurviveLoss repeats a follower's request, and answers each read once.
-func TestForwardedReadsSurviveLoss(t *testing.T) {
+// TestReadForwardingSurvivesLoss repeats a follower's request, and answers each read once.
+func TestReadForwardingSurvivesLoss(t *testing.T) {
 	t.Parallel()
 	nw := newNetwork(t, 3)
 	nw.elect(1)
@@ -157,8 +157,8 @@ func TestForwardedReadsSurviveLoss(t *testing.T) {
 	}
 }
 
-// TestAnswersToAnEarlierLifeFitNoRequest numbers a follower's requests from a random start.
-func TestAnswersToAnEarlierLifeFitNoRequest(t *testing.T) {
+// TestReadIgnoresResponsesFromBeforeRestart numbers a follower's requests from a random start.
+func TestReadIgnoresResponsesFromBeforeRestart(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.step(Message{Type: MsgHeartbeat, From: 2, Term: 3, Round: 1})
@@ -178,8 +178,9 @@ func TestAnswersToAnEarlierLifeFitNoRequest(t *testing.T) {
 	}
 }
 
-// TestRefusedReadsEnd tells a follower's readers that its leader is none, and that it changed.
-func TestRefusedReadsEnd(t *testing.T) {
+// TestReadRejectionReachesFollower tells a follower's readers that its leader is none, and that it
+// changed.
+func TestReadRejectionReachesFollower(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.step(Message{Type: MsgHeartbeat, From: 2, Term: 3, Round: 1})
@@ -260,8 +261,8 @@ func TestLeaseIsTheShortestOfAMajority(t *testing.T) {
 	}
 }
 
-// TestNoLeaseSurvivesASleep: promises that were asked for before a sleep do not count, also if they arrive after it.
-func TestNoLeaseSurvivesASleep(t *testing.T) {
+// Promises requested before a suspend do not count, even if they arrive after it.
+func TestLeaseDoesNotSurviveSuspend(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.lead()
@@ -312,8 +313,8 @@ func TestLeaseEndsBeforeTheNextLeader(t *testing.T) {
 	}
 }
 
-// TestRollingChangeOfTheTimeout is rule 18: the new leader promises itself 300 ms, the old followers 150.
-func TestRollingChangeOfTheTimeout(t *testing.T) {
+// TestElectionTimeoutRollingChange is rule 18: the new leader promises itself 300 ms, the old followers 150.
+func TestElectionTimeoutRollingChange(t *testing.T) {
 	t.Parallel()
 	nw := newNetwork(t, 3, func(c *Config) {
 		if c.ID == 1 {
@@ -329,8 +330,8 @@ func TestRollingChangeOfTheTimeout(t *testing.T) {
 	}
 }
 
-// TestAFollowerAsksOnceForManyReaders has a hundred reads come while a request is under way: none takes its answer, and all share the next.
-func TestAFollowerAsksOnceForManyReaders(t *testing.T) {
+// TestReadsOnFollowerShareOneRequest has a hundred reads come while a request is under way: none takes its answer, and all share the next.
+func TestReadsOnFollowerShareOneRequest(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.step(Message{Type: MsgHeartbeat, From: 2, Term: 3, Round: 1})
@@ -364,8 +365,8 @@ func TestAFollowerAsksOnceForManyReaders(t *testing.T) {
 	}
 }
 
-// TestAFollowerOfAStaleLeaderGetsNoIndex cuts a leader and one follower off from the three others, which go on without them.
-func TestAFollowerOfAStaleLeaderGetsNoIndex(t *testing.T) {
+// TestReadOnFollowerOfStaleLeaderGetsNoIndex cuts a leader and one follower off from the three others, which go on without them.
+func TestReadOnFollowerOfStaleLeaderGetsNoIndex(t *testing.T) {
 	t.Parallel()
 	nw, old := newNetworkWithLeader(t, 5, func(c *Config) { c.CheckQuorum = false })
 	nw.drop = func(m Message) bool { return (m.From <= 2) != (m.To <= 2) }

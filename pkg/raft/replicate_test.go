@@ -60,8 +60,8 @@ func TestFollowerChecksAppend(t *testing.T) {
 	}
 }
 
-// TestLateDuplicateDoesNotTruncate repeats an old, shorter append (rule 3).
-func TestLateDuplicateDoesNotTruncate(t *testing.T) {
+// TestAppendLateDuplicateDoesNotTruncate repeats an old, shorter append (rule 3).
+func TestAppendLateDuplicateDoesNotTruncate(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 2}, 1)
 	es := entries(2, 2, 2, 2)
@@ -77,8 +77,8 @@ func TestLateDuplicateDoesNotTruncate(t *testing.T) {
 	}
 }
 
-// TestConflictTruncates replaces what contradicts the leader and nothing before it.
-func TestConflictTruncates(t *testing.T) {
+// TestAppendConflictTruncates replaces what contradicts the leader and nothing before it.
+func TestAppendConflictTruncates(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1, 2, 2, 2)
 	es := append(entries(2, 2), entries(3, 3)...)
@@ -89,8 +89,8 @@ func TestConflictTruncates(t *testing.T) {
 	}
 }
 
-// TestCommittedEntriesAreNeverCut drops an append that contradicts one.
-func TestCommittedEntriesAreNeverCut(t *testing.T) {
+// TestAppendNeverTruncatesCommittedEntries drops an append that contradicts one.
+func TestAppendNeverTruncatesCommittedEntries(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3, Commit: 3}, 1, 2, 2, 2)
 	y.step(Message{Type: MsgAppend, From: 2, Term: 3, Index: 1, LogTerm: 1, Entries: entries(2, 3)})
@@ -113,10 +113,10 @@ func TestCommitIsClamped(t *testing.T) {
 	}
 }
 
-// TestHeartbeatDoesNotCommitWhatDiffers asks for entries again where a leader counts on ones that a damaged disk has
+// TestHeartbeatDoesNotCommitDivergentEntries asks for entries again where a leader counts on ones that a damaged disk has
 // put older ones in the place of (rules 4 and 15). [A follower that lost a batch which had truncated its log came back
 // with what had been truncated, and the leader's match, from before the restart, committed that.]
-func TestHeartbeatDoesNotCommitWhatDiffers(t *testing.T) {
+func TestHeartbeatDoesNotCommitDivergentEntries(t *testing.T) {
 	t.Parallel()
 	h := &host{id: 1, log: entries(1, 1, 1, 2, 2, 2), hard: HardState{Term: 3, Commit: 2}}
 	r := h.restored(9)
@@ -143,9 +143,9 @@ func TestHeartbeatDoesNotCommitWhatDiffers(t *testing.T) {
 	}
 }
 
-// TestHeartbeatsSayNothingAboutTheLog sends the commit index clamped to the match, and does not take an
+// TestHeartbeatsDoNotAcknowledgeEntries sends the commit index clamped to the match, and does not take an
 // answer as an acknowledgement.
-func TestHeartbeatsSayNothingAboutTheLog(t *testing.T) {
+func TestHeartbeatsDoNotAcknowledgeEntries(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.lead()
@@ -166,8 +166,9 @@ func TestHeartbeatsSayNothingAboutTheLog(t *testing.T) {
 	}
 }
 
-// TestRejectionsSkipTerms finds the common point of two long logs of many terms in a few messages.
-func TestRejectionsSkipTerms(t *testing.T) {
+// TestAppendRejectionsSkipTerms finds the common point of two long logs of many terms in a few
+// messages.
+func TestAppendRejectionsSkipTerms(t *testing.T) {
 	t.Parallel()
 	var left, right []uint64
 	for i := range 3000 {
@@ -259,8 +260,8 @@ func TestInflightIsBounded(t *testing.T) {
 	nw.same()
 }
 
-// TestLostAppendsAreSentAgain loses every append of an idle moment; heartbeats alone bring them back.
-func TestLostAppendsAreSentAgain(t *testing.T) {
+// TestAppendsAreResentAfterLoss loses every append of an idle moment; heartbeats alone bring them back.
+func TestAppendsAreResentAfterLoss(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	nw.drop = func(m Message) bool { return m.Type == MsgAppend }
@@ -275,8 +276,8 @@ func TestLostAppendsAreSentAgain(t *testing.T) {
 	nw.same()
 }
 
-// TestSlowFollowerIsServedFromDisk trims the leader's memory far beyond what a stopped member lacks.
-func TestSlowFollowerIsServedFromDisk(t *testing.T) {
+// TestFollowerLaggingIsServedFromDisk trims the leader's memory far beyond what a stopped member lacks.
+func TestFollowerLaggingIsServedFromDisk(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.MaxTailBytes, c.MaxMessageBytes, c.MaxInflightBytes = 1000, 600, 2000 })
 	nw.crash(3)
@@ -298,8 +299,8 @@ func TestSlowFollowerIsServedFromDisk(t *testing.T) {
 	}
 }
 
-// TestFetchThatFailsIsTriedAgain answers the first reads with nothing.
-func TestFetchThatFailsIsTriedAgain(t *testing.T) {
+// TestFetchIsRetried answers the first reads with nothing.
+func TestFetchIsRetried(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.MaxTailBytes = 1000 })
 	nw.isolate(3)
@@ -318,8 +319,8 @@ func TestFetchThatFailsIsTriedAgain(t *testing.T) {
 	nw.same()
 }
 
-// TestOneMessageForManyProposals joins what is proposed between two outputs.
-func TestOneMessageForManyProposals(t *testing.T) {
+// TestProposalsShareOneMessage joins what is proposed between two outputs.
+func TestProposalsShareOneMessage(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	nw.settle()
@@ -332,9 +333,9 @@ func TestOneMessageForManyProposals(t *testing.T) {
 	}
 }
 
-// TestLostLogIsReplicatedAgain lets a member lose, by a fault of its disk, what it acknowledged in this very
+// TestLogLossIsReplicatedAgain lets a member lose, by a fault of its disk, what it acknowledged in this very
 // term. It is brought up again, even if nothing new is proposed.
-func TestLostLogIsReplicatedAgain(t *testing.T) {
+func TestLogLossIsReplicatedAgain(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	for i := range 20 {
@@ -370,8 +371,8 @@ func TestLeaderCommitsPrecedingEntries(t *testing.T) {
 	}
 }
 
-// TestOldSessionsDoNotCount ignores acknowledgements of another session.
-func TestOldSessionsDoNotCount(t *testing.T) {
+// TestAcksOfOldSessionsAreIgnored ignores acknowledgements of another session.
+func TestAcksOfOldSessionsAreIgnored(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1)
 	y.lead()
@@ -381,8 +382,9 @@ func TestOldSessionsDoNotCount(t *testing.T) {
 	}
 }
 
-// TestLaggingCommit keeps a follower's commit index from going back when messages arrive late.
-func TestLaggingCommit(t *testing.T) {
+// TestCommitIndexIsMonotonic keeps a follower's commit index from going back when messages arrive
+// late.
+func TestCommitIndexIsMonotonic(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 3}, 1, 3, 3)
 	y.step(Message{Type: MsgAppend, From: 2, Term: 3, Index: 3, LogTerm: 3, Commit: 3})

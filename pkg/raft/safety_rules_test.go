@@ -8,9 +8,9 @@ import (
 // These tests are of rules that public implementations broke and that no other file's idea covers; the table of all
 // rules with their tests is in docs/conformance.md.
 
-// TestCommitCountsWhatIsHeldNotWhoAnswered has two of five members answer one round, each for another part of the
+// TestCommitCountsMatchIndexesNotResponses has two of five members answer one round, each for another part of the
 // log (rule 2). [To count a round's answers commits what two of five hold.]
-func TestCommitCountsWhatIsHeldNotWhoAnswered(t *testing.T) {
+func TestCommitCountsMatchIndexesNotResponses(t *testing.T) {
 	t.Parallel()
 	y := one(t, 5, HardState{Term: 3}, 1)
 	y.lead() // its no-op is index 2
@@ -38,10 +38,10 @@ func TestCommitCountsWhatIsHeldNotWhoAnswered(t *testing.T) {
 	}
 }
 
-// TestRemovedMemberThatWasNeverToldDisturbsNobody removes a member that is down for longer than it is told (rule 7).
+// TestMemberUnawareOfRemovalDoesNotDisrupt removes a member that is down for longer than it is told (rule 7).
 // It comes back with its old configuration, takes itself for a voter, and can neither win nor raise a term, not even
 // while the others have no leader.
-func TestRemovedMemberThatWasNeverToldDisturbsNobody(t *testing.T) {
+func TestMemberUnawareOfRemovalDoesNotDisrupt(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	nw.crash(3)
@@ -75,9 +75,9 @@ func TestRemovedMemberThatWasNeverToldDisturbsNobody(t *testing.T) {
 	}
 }
 
-// TestRemovedMemberReturnsAsANewOne comes back under its ID with an empty directory (rule 7): as a learner first, and
+// TestMemberRemovedRejoinsAsNew comes back under its ID with an empty directory (rule 7): as a learner first, and
 // what its old directory says counts for nothing.
-func TestRemovedMemberReturnsAsANewOne(t *testing.T) {
+func TestMemberRemovedRejoinsAsNew(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	nw.change(l, drop(3))
@@ -103,9 +103,9 @@ func TestRemovedMemberReturnsAsANewOne(t *testing.T) {
 	}
 }
 
-// TestOnlyAStandbyHasTheNewestLog leaves nobody who can win (rule 20): a standby does not stand, and who may stand
+// TestElectionStallsWhenOnlyStandbyHasNewestLog leaves nobody who can win (rule 20): a standby does not stand, and who may stand
 // lacks what the standby acknowledged. It is over as soon as the standby may stand, and nothing is lost.
-func TestOnlyAStandbyHasTheNewestLog(t *testing.T) {
+func TestElectionStallsWhenOnlyStandbyHasNewestLog(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3, func(c *Config) { c.Standby = c.ID == 3 })
 	nw.crash(2)
@@ -153,8 +153,8 @@ func TestCheckQuorum(t *testing.T) {
 	}
 }
 
-// TestSmallerTermIsAnswered answers each kind of lower-term request with the newer term.
-func TestSmallerTermIsAnswered(t *testing.T) {
+// TestTermStaleRequestGetsCurrentTerm answers each kind of lower-term request with the newer term.
+func TestTermStaleRequestGetsCurrentTerm(t *testing.T) {
 	t.Parallel()
 	for typ, respond := range map[MessageType]MessageType{MsgPreVote: MsgPreVoteResp, MsgVote: MsgVoteResp,
 		MsgAppend: MsgAppendResp, MsgHeartbeat: MsgHeartbeatResp, MsgReadIndex: MsgReadIndexResp} {
@@ -169,9 +169,9 @@ func TestSmallerTermIsAnswered(t *testing.T) {
 	}
 }
 
-// TestUnknownMembersAreDropped counts messages of members that the configuration does not list. What leaders and
+// TestMessagesFromUnknownMembersAreDropped counts messages of members that the configuration does not list. What leaders and
 // candidates send is heard: whom they list may not have heard of them.
-func TestUnknownMembersAreDropped(t *testing.T) {
+func TestMessagesFromUnknownMembersAreDropped(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 2}, 1)
 	for _, typ := range []MessageType{MsgPreVoteResp, MsgVoteResp, MsgAppendResp, MsgTimeoutNow, MsgHello, MsgReadIndex} {
@@ -196,8 +196,8 @@ func TestUnknownMembersAreDropped(t *testing.T) {
 	}
 }
 
-// TestStandbyVotesAndNeverStands lets the only other member win with a standby's vote.
-func TestStandbyVotesAndNeverStands(t *testing.T) {
+// TestStandbyVotesButNeverCampaigns lets the only other member win with a standby's vote.
+func TestStandbyVotesButNeverCampaigns(t *testing.T) {
 	t.Parallel()
 	nw := newNetwork(t, 3, func(c *Config) { c.Standby = c.ID != 2 })
 	nw.advance(2 * time.Second)
@@ -222,8 +222,8 @@ func TestStandbyVotesAndNeverStands(t *testing.T) {
 	}
 }
 
-// TestNoMajorityNoLeader partitions five members so that nobody has three.
-func TestNoMajorityNoLeader(t *testing.T) {
+// TestElectionRequiresQuorum partitions five members so that nobody has three.
+func TestElectionRequiresQuorum(t *testing.T) {
 	t.Parallel()
 	nw := newNetwork(t, 5)
 	nw.elect(1)
@@ -244,8 +244,8 @@ func TestNoMajorityNoLeader(t *testing.T) {
 	}
 }
 
-// TestStepDown ends a leadership without a successor, and the cluster finds one.
-func TestStepDown(t *testing.T) {
+// TestLeaderStepDown ends a leadership without a successor, and the cluster finds one.
+func TestLeaderStepDown(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	term := l.c.hard.Term
@@ -265,8 +265,8 @@ func TestStepDown(t *testing.T) {
 	}
 }
 
-// TestSlowDiskIsNoCandidate keeps a member from standing while a write of its own does not end.
-func TestSlowDiskIsNoCandidate(t *testing.T) {
+// TestCampaignWaitsForSlowDisk keeps a member from standing while a write of its own does not end.
+func TestCampaignWaitsForSlowDisk(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 2}, 1)
 	y.step(Message{Type: MsgAppend, From: 2, Term: 2, Index: 1, LogTerm: 1, Entries: entries(2, 2)})

@@ -40,10 +40,10 @@ func (nw *network) voter(l *host, id MemberID) *host {
 	return h
 }
 
-// TestScenarioLearnerMustVoteIfAsked promotes a learner behind its back: the change is committed by the others.
+// TestScenarioLearnerMustVoteOnRequest promotes a learner behind its back: the change is committed by the others.
 // When the leader dies its vote is needed, though it still takes itself for a learner; to refuse it would leave
 // two of three voters without a leader for good (etcd-io/etcd 10998, tikv/raft-rs 57).
-func TestScenarioLearnerMustVoteIfAsked(t *testing.T) {
+func TestScenarioLearnerMustVoteOnRequest(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 2)
 	h := nw.join(l, 3)
@@ -74,10 +74,10 @@ func TestScenarioLearnerMustVoteIfAsked(t *testing.T) {
 	}
 }
 
-// TestScenarioCandidateThatAVoterDoesNotListYet replaces two of three members while the third is away, and then
+// TestScenarioCandidateUnknownToVoter replaces two of three members while the third is away, and then
 // loses the leader. The third has to vote for a candidate that it has never heard of: it is the candidate's
 // configuration that counts (dissertation, section 4.1; RedisLabs/raft 50).
-func TestScenarioCandidateThatAVoterDoesNotListYet(t *testing.T) {
+func TestScenarioCandidateUnknownToVoter(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
 	nw.crash(3)
@@ -106,10 +106,10 @@ func TestScenarioCandidateThatAVoterDoesNotListYet(t *testing.T) {
 	}
 }
 
-// TestScenarioRemovedLeaderMustStandUntilItIsCommitted crashes a leader of two that has its own removal on its own
+// TestScenarioRemovedLeaderCampaignsUntilCommitted crashes a leader of two that has its own removal on its own
 // disk alone. The other's log is older, so only the removed one can win, and it has to stand although its
 // configuration does not list it (dissertation, section 4.2.2; scylladb/scylladb 10618).
-func TestScenarioRemovedLeaderMustStandUntilItIsCommitted(t *testing.T) {
+func TestScenarioRemovedLeaderCampaignsUntilCommitted(t *testing.T) {
 	t.Parallel()
 	for _, vote := range []MemberID{1, 0} { // 0: it saw a newer term before it crashed
 		nw, l := newNetworkWithLeader(t, 2)

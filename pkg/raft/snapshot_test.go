@@ -30,8 +30,8 @@ func behind(t *testing.T, keep uint64) (nw *network, l *host) {
 	return nw, l
 }
 
-// TestSnapshotBringsBackWhoWasAway installs a snapshot, then the entries behind it.
-func TestSnapshotBringsBackWhoWasAway(t *testing.T) {
+// TestSnapshotCatchesUpLaggingMember installs a snapshot, then the entries behind it.
+func TestSnapshotCatchesUpLaggingMember(t *testing.T) {
 	t.Parallel()
 	nw, l := behind(t, 2)
 	var snapshots, early int
@@ -68,8 +68,9 @@ func TestSnapshotBringsBackWhoWasAway(t *testing.T) {
 	}
 }
 
-// TestSnapshotIsLost has the leader try again after a sign of life, not at once and for ever.
-func TestSnapshotIsLost(t *testing.T) {
+// TestSnapshotIsResentAfterLoss has the leader try again after a sign of life, not at once and for
+// ever.
+func TestSnapshotIsResentAfterLoss(t *testing.T) {
 	t.Parallel()
 	nw, l := behind(t, 0)
 	tries, last := 0, time.Duration(0)
@@ -89,8 +90,8 @@ func TestSnapshotIsLost(t *testing.T) {
 	}
 }
 
-// TestSnapshotSilence sends nothing else while a snapshot is on its way, but heartbeats.
-func TestSnapshotSilence(t *testing.T) {
+// TestSnapshotPausesAppends sends nothing else while a snapshot is on its way, but heartbeats.
+func TestSnapshotPausesAppends(t *testing.T) {
 	t.Parallel()
 	nw, l := behind(t, 0)
 	nw.holdSnapshotDone = true
@@ -130,9 +131,9 @@ func TestSnapshotSilence(t *testing.T) {
 	}
 }
 
-// TestSnapshotIsAcknowledgedDurable says nothing of a snapshot before the batch that puts it in place of the log
+// TestSnapshotIsAcknowledgedOnceDurable says nothing of a snapshot before the batch that puts it in place of the log
 // is durable, and meanwhile does not stand (rules 1 and 8).
-func TestSnapshotIsAcknowledgedDurable(t *testing.T) {
+func TestSnapshotIsAcknowledgedOnceDurable(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 2}, 1, 1, 2)
 	meta := SnapshotMeta{Index: 9, Term: 2, Time: 90, ConfigIndex: 4, Config: Configuration{ClusterID: ClusterID{1}, Members: members(3)}}
@@ -155,8 +156,8 @@ func TestSnapshotIsAcknowledgedDurable(t *testing.T) {
 	}
 }
 
-// TestSnapshotIsRestoredFirst does not stand before the state machine has what the snapshot holds (rule 8).
-func TestSnapshotIsRestoredFirst(t *testing.T) {
+// TestSnapshotIsRestoredBeforeCampaign does not stand before the state machine has what the snapshot holds (rule 8).
+func TestSnapshotIsRestoredBeforeCampaign(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 2}, 1)
 	meta := SnapshotMeta{Index: 9, Term: 2, Config: Configuration{Members: members(3)}, ConfigIndex: 1}
@@ -177,9 +178,9 @@ func TestSnapshotIsRestoredFirst(t *testing.T) {
 	}
 }
 
-// TestSnapshotTakesTheWholeLog replaces a log that differs at the snapshot's last index (rule 8), configurations
+// TestSnapshotReplacesDivergentLog replaces a log that differs at the snapshot's last index (rule 8), configurations
 // included.
-func TestSnapshotTakesTheWholeLog(t *testing.T) {
+func TestSnapshotReplacesDivergentLog(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 2}, 1)
 	y.step(Message{Type: MsgAppend, From: 2, Term: 2, Index: 1, LogTerm: 1, Commit: 1, Entries: []Entry{
@@ -212,8 +213,9 @@ func TestSnapshotTakesTheWholeLog(t *testing.T) {
 	}
 }
 
-// TestSnapshotOfWhatIsThere keeps a log that has the snapshot's last entry, and commits up to it.
-func TestSnapshotOfWhatIsThere(t *testing.T) {
+// TestSnapshotKeepsMatchingLog keeps a log that has the snapshot's last entry, and commits up to
+// it.
+func TestSnapshotKeepsMatchingLog(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 2}, 1, 1, 2, 2)
 	conf := Configuration{Members: members(3)}
@@ -230,8 +232,8 @@ func TestSnapshotOfWhatIsThere(t *testing.T) {
 	}
 }
 
-// TestBadSnapshotMessages are dropped.
-func TestBadSnapshotMessages(t *testing.T) {
+// The core drops invalid snapshot messages.
+func TestSnapshotMessageValidation(t *testing.T) {
 	t.Parallel()
 	y := one(t, 3, HardState{Term: 2}, 1)
 	good := SnapshotMeta{Index: 9, Term: 2, Config: Configuration{Members: members(3)}}
@@ -288,8 +290,8 @@ func TestAppendBelowTheBase(t *testing.T) {
 	}
 }
 
-// TestCompactionAgainstList compares a log that is cut, truncated, restarted and appended to with a plain list.
-func TestCompactionAgainstList(t *testing.T) {
+// TestCompactionMatchesModel compares a log that is cut, truncated, restarted and appended to with a plain list.
+func TestCompactionMatchesModel(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		l := raftLog{tailFirst: 1}
@@ -361,8 +363,8 @@ func TestCompactionAgainstList(t *testing.T) {
 	})
 }
 
-// TestRestoredSnapshots refuses what does not fit together.
-func TestRestoredSnapshots(t *testing.T) {
+// TestSnapshotValidationOnRestart refuses what does not fit together.
+func TestSnapshotValidationOnRestart(t *testing.T) {
 	t.Parallel()
 	snap := func(index, term uint64) *SnapshotMeta {
 		return &SnapshotMeta{Index: index, Term: term, Time: 7, ConfigIndex: 2, Config: Configuration{ClusterID: ClusterID{1}, Members: members(3)}}
@@ -407,8 +409,8 @@ func TestRestoredSnapshots(t *testing.T) {
 	}
 }
 
-// TestTimeGoesOnBehindASnapshot anchors a term at the snapshot's time where the log holds nothing else.
-func TestTimeGoesOnBehindASnapshot(t *testing.T) {
+// TestClusterTimeContinuesAfterSnapshot anchors a term at the snapshot's time where the log holds nothing else.
+func TestClusterTimeContinuesAfterSnapshot(t *testing.T) {
 	t.Parallel()
 	snap := &SnapshotMeta{Index: 6, Term: 3, Time: 1_000_000, Config: Configuration{Members: members(1)}}
 	y := newCoreHarness(t, Config{}, Restored{HardState: HardState{Term: 3, Commit: 6}, Snapshot: snap, Base: snap.Mark(), First: 7, Last: 6, LastTerm: 3})
@@ -426,9 +428,9 @@ func TestTimeGoesOnBehindASnapshot(t *testing.T) {
 	}
 }
 
-// TestASnapshotBringsItsTime has a member whose log is a snapshot and nothing else count on from that one's time and
+// TestSnapshotCarriesClusterTime has a member whose log is a snapshot and nothing else count on from that one's time and
 // from the moment at which it took it, not from the log that it replaced.
-func TestASnapshotBringsItsTime(t *testing.T) {
+func TestSnapshotCarriesClusterTime(t *testing.T) {
 	t.Parallel()
 	nw, l := behind(t, 0)
 	nw.snapshot(1, 0)

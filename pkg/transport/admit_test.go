@@ -90,8 +90,8 @@ func TestAdmit(t *testing.T) {
 	}
 }
 
-// TestAdmitStranger goes through who may announce itself.
-func TestAdmitStranger(t *testing.T) {
+// TestAdmitUnknownPeer goes through who may announce itself.
+func TestAdmitUnknownPeer(t *testing.T) {
 	t.Parallel()
 	type id = transport.Identity
 	x, y := raft.ClusterID{1}, raft.ClusterID{2}
@@ -118,9 +118,9 @@ func TestAdmitStranger(t *testing.T) {
 	}
 }
 
-// TestWhoIsMetInAnothersPlace says by name who is where another member is looked for, and what helps: a cluster learns by itself where its members
+// TestAdmitNamesUnexpectedPeerAtAddress says by name who is where another member is looked for, and what helps: a cluster learns by itself where its members
 // are, and a first start has its settings alone.
-func TestWhoIsMetInAnothersPlace(t *testing.T) {
+func TestAdmitNamesUnexpectedPeerAtAddress(t *testing.T) {
 	t.Parallel()
 	peers := []transport.Peer{{ID: 2, Name: "n2"}, {ID: 3, Name: "n3"}}
 	ours, theirs := transport.Identity{Member: 1, Name: "n1"}, transport.Identity{Member: 3, Name: "n3"}
@@ -133,8 +133,8 @@ func TestWhoIsMetInAnothersPlace(t *testing.T) {
 	}
 }
 
-// TestALongerListAddsNobody: who names a further member in --peers is told how it gets into the cluster that runs, on either side.
-func TestALongerListAddsNobody(t *testing.T) {
+// On both sides, the error explains how to add the extra member of --peers to the running cluster.
+func TestAdmitRejectsLongerPeerList(t *testing.T) {
 	t.Parallel()
 	runs := transport.Identity{Member: 1, Name: "n1", Cluster: raft.ClusterID{1}, ClusterHash: [16]byte{1}}
 	further := transport.Identity{Member: 4, Name: "n4", ClusterHash: [16]byte{2}}

@@ -25,8 +25,8 @@ func entered(t *testing.T, j *transport.Journal, k transport.RequestKey, now tim
 	return answer
 }
 
-// TestJournal goes through the life of a request.
-func TestJournal(t *testing.T) {
+// TestDedupCache goes through the life of a request.
+func TestDedupCache(t *testing.T) {
 	t.Parallel()
 	j := transport.NewJournal(0, 0)
 	told := map[string]string{}
@@ -60,8 +60,8 @@ func TestJournal(t *testing.T) {
 	entered(t, j, key(1), time.Hour+10*time.Second, transport.Run, waiter("again"))
 }
 
-// TestJournalWaiters repeats a request that runs more often than anybody should.
-func TestJournalWaiters(t *testing.T) {
+// TestDedupCacheWaiters repeats a request that runs more often than anybody should.
+func TestDedupCacheWaiters(t *testing.T) {
 	t.Parallel()
 	j := transport.NewJournal(0, 0)
 	latest := 0
@@ -78,8 +78,8 @@ func TestJournalWaiters(t *testing.T) {
 	}
 }
 
-// TestJournalModel compares a journal with a plain list of what was answered when.
-func TestJournalModel(t *testing.T) {
+// TestDedupCacheMatchesModel compares a journal with a plain list of what was answered when.
+func TestDedupCacheMatchesModel(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		const limit, expiry = 2000, 100

@@ -24,7 +24,7 @@ func codesMarkdown() string {
 }
 
 // The page's table is this package's. With COORDD_UPDATE_DOCS=1 the test writes it instead.
-func TestProtocolPageHasTheTable(t *testing.T) {
+func TestProtocolPageListsErrorCodes(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile(protocolPage)
 	if err != nil {

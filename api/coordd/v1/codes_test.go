@@ -63,7 +63,7 @@ func itoa(n int) string {
 	return itoa(n/10) + itoa(n%10)
 }
 
-func TestCodesAreThoseOfTheContract(t *testing.T) {
+func TestErrorCodesMatchContract(t *testing.T) {
 	t.Parallel()
 	want := strings.Split(strings.TrimSpace(contractCodes), "\n")
 	var got []string
@@ -86,7 +86,7 @@ func at(s []string, i int) string {
 	return "(none)"
 }
 
-func TestEveryCodeSaysWhatAndWhatToDo(t *testing.T) {
+func TestErrorCodesHaveMeaningAndRemedy(t *testing.T) {
 	t.Parallel()
 	for _, c := range Codes() {
 		for what, s := range map[string]string{"meaning": c.Meaning, "action": c.Action} {

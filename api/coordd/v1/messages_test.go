@@ -2,7 +2,7 @@ package coorddv1
 
 import "testing"
 
-func TestWhoseAnswerItIs(t *testing.T) {
+func TestResponseOriginIsIdentified(t *testing.T) {
 	t.Parallel()
 	for body, want := range map[string]string{
 		`{"stream":"AUDIT","seq":1}`: "AUDIT",

@@ -97,7 +97,7 @@ func leaderOf(t *testing.T, env []string) (pid int) {
 	return pid
 }
 
-func TestKillingDevLeavesNoNode(t *testing.T) {
+func TestDevKillStopsAllNodes(t *testing.T) {
 	t.Parallel()
 	d := startDev(t, t.TempDir(), t.TempDir(), devPorts(t, 3)...)
 	pids := d.state().pids()

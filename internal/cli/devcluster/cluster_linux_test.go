@@ -133,8 +133,8 @@ func TestDevPorts(t *testing.T) {
 	testenv.Eventually(t, "the death is reported", func() bool { return strings.Contains(first.Output(), "it stays down (--no-restart)") })
 }
 
-// TestDevKnowsItsOwnNodes starts a node where another dev took the ports after they were found to be free.
-func TestDevKnowsItsOwnNodes(t *testing.T) {
+// TestDevIdentifiesItsOwnNodes starts a node where another dev took the ports after they were found to be free.
+func TestDevIdentifiesItsOwnNodes(t *testing.T) {
 	t.Parallel()
 	flags := devPorts(t, 1)
 	startDev(t, t.TempDir(), t.TempDir(), append([]string{"--nodes", "1"}, flags...)...).state()
@@ -144,7 +144,7 @@ func TestDevKnowsItsOwnNodes(t *testing.T) {
 	}
 }
 
-func TestDevPortsThatOverlap(t *testing.T) {
+func TestDevRejectsOverlappingPorts(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]string{
 		{"--nats-port", "31322", "--http-port", "31323"}, {"--nats-port", "31324", "--http-port", "31322"},
@@ -165,7 +165,7 @@ func TestDevPortsThatOverlap(t *testing.T) {
 	}
 }
 
-func TestSweepTemporaryTakesOnlyWhatNobodyUses(t *testing.T) {
+func TestDevSweepsOnlyUnusedDirectories(t *testing.T) {
 	tmp := t.TempDir()
 	t.Setenv("TMPDIR", tmp)
 	old := time.Now().Add(-time.Hour)

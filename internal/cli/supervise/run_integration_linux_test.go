@@ -11,7 +11,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
 
-func TestASilentLockSendsTermInTimeAndKillBeforeItsEnd(t *testing.T) {
+func TestLockRunSendsTermThenKillBeforeExpiry(t *testing.T) {
 	t.Parallel()
 	r := underLock(t, clitest.Stubborn, "FAKE_LEFT=6s", "FAKE_GRACE=2s")
 	if code := r.Code(); code != 137 || !lost(r) {
@@ -26,7 +26,7 @@ func TestASilentLockSendsTermInTimeAndKillBeforeItsEnd(t *testing.T) {
 	r.AllEnded(r.PIDs())
 }
 
-func TestACommandThatObeysTermEndsEarly(t *testing.T) {
+func TestLockRunEndsEarlyWhenCommandObeysTerm(t *testing.T) {
 	t.Parallel()
 	r := underLock(t, `trap 'exit 3' TERM; while :; do sleep 0.02; done`, "FAKE_LEFT=604s", "FAKE_GRACE=10m")
 	if code := r.Code(); code != 3 || !lost(r) {

@@ -19,7 +19,7 @@ func underLock(t *testing.T, script string, env ...string) *clitest.Job {
 	return clitest.StartJob(t, append(os.Environ(), env...), "fakelock", "sh", "-c", script)
 }
 
-func TestALockThatIsGoneEndsTheCommandAtOnce(t *testing.T) {
+func TestLockRunStopsCommandOnLoss(t *testing.T) {
 	t.Parallel()
 	r := underLock(t, `trap "" TERM; echo > gone; `+clitest.Stubborn, "FAKE_LOST=gone", "FAKE_GRACE=10m")
 	if code := r.Code(); code != 137 || !lost(r) {
@@ -30,7 +30,7 @@ func TestALockThatIsGoneEndsTheCommandAtOnce(t *testing.T) {
 	}
 }
 
-func TestOnLostIgnoreLetsTheCommandGoOn(t *testing.T) {
+func TestLockRunOnLostIgnoreKeepsCommand(t *testing.T) {
 	t.Parallel()
 	r := underLock(t, `echo > gone; until [ -e warned ]; do sleep 0.02; done; echo through; exit 5`, "FAKE_LOST=gone", "FAKE_KEEP=1")
 	testenv.Eventually(t, "the warning", func() bool { return !r.Running() || strings.Contains(r.Output(), "the command goes on") })
@@ -43,7 +43,7 @@ func TestOnLostIgnoreLetsTheCommandGoOn(t *testing.T) {
 	}
 }
 
-func TestNothingThatTheCommandStartedOutlivesIt(t *testing.T) {
+func TestLockRunKillsOrphans(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		script string
@@ -63,7 +63,7 @@ func TestNothingThatTheCommandStartedOutlivesIt(t *testing.T) {
 	}
 }
 
-func TestALossEndsChildrenToo(t *testing.T) {
+func TestLockRunStopsChildrenOnLoss(t *testing.T) {
 	t.Parallel()
 	r := underLock(t, clitest.Leaves+clitest.Stubborn, "FAKE_LOST=gone")
 	pids := r.WaitPIDs(4)
@@ -74,7 +74,7 @@ func TestALossEndsChildrenToo(t *testing.T) {
 	r.AllEnded(pids)
 }
 
-func TestSignalsGoToTheCommand(t *testing.T) {
+func TestLockRunForwardsSignals(t *testing.T) {
 	t.Parallel()
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGQUIT} {
 		t.Run(sig.String(), func(t *testing.T) {
@@ -90,7 +90,7 @@ func TestSignalsGoToTheCommand(t *testing.T) {
 	}
 }
 
-func TestACommandThatDiesByAForwardedSignal(t *testing.T) {
+func TestLockRunExitCodeAfterForwardedSignal(t *testing.T) {
 	t.Parallel()
 	r := underLock(t, clitest.Leaves+`echo $$ >> pids; while :; do sleep 0.02; done`)
 	pids := r.WaitPIDs(4)
@@ -101,7 +101,7 @@ func TestACommandThatDiesByAForwardedSignal(t *testing.T) {
 	r.AllEnded(pids)
 }
 
-func TestKillingTheRunnerLeavesNothing(t *testing.T) {
+func TestLockRunKillLeavesNoProcesses(t *testing.T) {
 	t.Parallel()
 	r := underLock(t, clitest.Leaves+`echo $$ >> pids; while :; do sleep 0.02; done`, "FAKE_WATCHDOG=1")
 	pids := r.WaitPIDs(4)
@@ -111,7 +111,7 @@ func TestKillingTheRunnerLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestTheGuardEndsItsOwnRunAlone(t *testing.T) {
+func TestLockRunWatchdogStopsOnlyItsOwnRun(t *testing.T) {
 	t.Parallel()
 	outer, run, other := NewRunID(), NewRunID(), NewRunID()
 	sleeper := exec.Command("sleep", "1000")

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 )
 
-// TestACommandGetsOneSignalOfTwo gives a run what `timeout` sends: one to the process, one to its group.
-func TestACommandGetsOneSignalOfTwo(t *testing.T) {
+// TestSignalDuplicateIsDeliveredOnce gives a run what `timeout` sends: one to the process, one to its group.
+func TestSignalDuplicateIsDeliveredOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var r runner

@@ -10,7 +10,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
 
-func TestOnATerminalTheCommandIsInTheForeground(t *testing.T) {
+func TestLockRunPutsCommandInForeground(t *testing.T) {
 	t.Parallel()
 	p := clitest.OnTerminal(t, t.TempDir(), "fakelock", "sh", "-c", `echo up; read x; echo "got $x"; read y`)
 	p.Expect("up\n")
@@ -22,7 +22,7 @@ func TestOnATerminalTheCommandIsInTheForeground(t *testing.T) {
 	}
 }
 
-func TestCtrlZStopsTheRunToo(t *testing.T) {
+func TestLockRunStopsOnCtrlZ(t *testing.T) {
 	t.Parallel()
 	p := clitest.OnTerminal(t, t.TempDir(), "sh", "-c", `set -m
 fakelock sh -c 'echo up; read x; echo "got $x"; exit 9'
@@ -37,7 +37,7 @@ echo "ended $?"`)
 	p.Expect("ended 9\n")
 }
 
-func TestCtrlZWithoutAShellIsNotTheEnd(t *testing.T) {
+func TestLockRunSurvivesCtrlZWithoutShell(t *testing.T) {
 	t.Parallel()
 	p := clitest.OnTerminal(t, t.TempDir(), "fakelock", "sh", "-c", `echo up; read x; echo "got $x"`)
 	p.Expect("up\n")
@@ -49,7 +49,7 @@ func TestCtrlZWithoutAShellIsNotTheEnd(t *testing.T) {
 	}
 }
 
-func TestInAPipelineTheCommandGetsTheTerminalWhenItAsks(t *testing.T) {
+func TestLockRunInPipelineYieldsTerminalOnDemand(t *testing.T) {
 	t.Parallel()
 	p := clitest.OnTerminal(t, t.TempDir(), "sh", "-c", `set -m
 fakelock sh -c 'echo up >&2; read x; echo "got $x"' | cat
@@ -60,7 +60,7 @@ echo ended`)
 	p.Expect("ended\n")
 }
 
-func TestAClosedTerminalEndsTheCommand(t *testing.T) {
+func TestLockRunStopsCommandWhenTerminalCloses(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	p := clitest.OnTerminal(t, dir, "fakelock", "sh", "-c", `echo $$ > pids; echo up; while :; do sleep 0.02; done`)

@@ -37,8 +37,9 @@ func acquireMany(t *testing.T, c *cluster) {
 	}
 }
 
-// TestManyLocks pages through 100,000 locks and finds the one that somebody waits for.
-func TestManyLocks(t *testing.T) {
+// TestConsolePagesThroughManyLocks pages through 100,000 locks and finds the one that somebody
+// waits for.
+func TestConsolePagesThroughManyLocks(t *testing.T) {
 	c := dev(t)
 	acquireMany(t, c)
 	s := &site{t, c, "default"}

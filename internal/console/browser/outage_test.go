@@ -12,9 +12,9 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-// TestRestartedNode kills the node that the page comes from, and has another member lead: the page says that it is cut off, and goes on
+// TestConsoleReconnectsAfterNodeRestart kills the node that the page comes from, and has another member lead: the page says that it is cut off, and goes on
 // without being loaded again.
-func TestRestartedNode(t *testing.T) {
+func TestConsoleReconnectsAfterNodeRestart(t *testing.T) {
 	c := dev(t)
 	holder := c.client(client.WithOwner("holder"))
 	lock := func(name string) {
@@ -63,8 +63,8 @@ func TestRestartedNode(t *testing.T) {
 	b.holds(`window.same === true`)
 }
 
-// TestWithoutAMajority keeps showing who held what when nobody can say more.
-func TestWithoutAMajority(t *testing.T) {
+// TestConsoleKeepsDataWithoutQuorum keeps showing who held what when nobody can say more.
+func TestConsoleKeepsDataWithoutQuorum(t *testing.T) {
 	c := dev(t)
 	holder := c.client(client.WithOwner("holder"), client.WithTTL(time.Hour))
 	if _, err := holder.Lock(t.Context(), "before"); err != nil {
@@ -112,8 +112,8 @@ func roles(t *testing.T, cl *client.Client) (leader, other string) {
 	return leader, other
 }
 
-// TestLogin asks a node whose NATS asks who one is.
-func TestLogin(t *testing.T) {
+// TestConsoleLogin asks a node whose NATS asks who one is.
+func TestConsoleLogin(t *testing.T) {
 	url, nats := alone(t)
 	stuck := connect(t, strings.Replace(nats, "//", "//worker:w%C3%B6rk@", 1), client.WithOwner("stuck"))
 	if _, err := stuck.Lock(t.Context(), "jobs"); err != nil {

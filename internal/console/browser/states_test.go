@@ -11,8 +11,8 @@ import (
 	"github.com/coordd/coordd/internal/console"
 )
 
-// TestTroubles shows the page of clusters that are hard to bring about: their answers are made up, in the form that nodes give.
-func TestTroubles(t *testing.T) {
+// TestConsoleShowsFailureStates shows the page of clusters that are hard to bring about: their answers are made up, in the form that nodes give.
+func TestConsoleShowsFailureStates(t *testing.T) {
 	const well = `"lag":"0","term":"3","version":"1","uptime":"60s","http_url":"","disk_free_bytes":"1000000","nats_connected":true,"recovering":false,"removed":false,"disk_stalled":false,` +
 		`"blank":false,"joining":"","first_start":"","missing":[],"refused_by":[],"told_by":"","peers":[],"links":[]`
 	member := func(name, role, changes string) string {
@@ -47,8 +47,8 @@ func TestTroubles(t *testing.T) {
 	}
 }
 
-// TestLoadingNode opens the page of a node that has not loaded its state, and then of the same one when it has.
-func TestLoadingNode(t *testing.T) {
+// TestConsoleShowsLoadingNode opens the page of a node that has not loaded its state, and then of the same one when it has.
+func TestConsoleShowsLoadingNode(t *testing.T) {
 	b := open(t, madeUp(t, ""))
 	b.shows("#view", "state: loading")
 	b.shows("#members", "This node is not ready")

@@ -40,7 +40,7 @@ func receive(t *testing.T, c *net.UnixConn) string {
 
 func env(kv map[string]string) func(string) string { return func(k string) string { return kv[k] } }
 
-func TestAMessageIsOneDatagram(t *testing.T) {
+func TestNotifySendsOneDatagram(t *testing.T) {
 	t.Parallel()
 	sockets := map[string]string{"path": filepath.Join(t.TempDir(), "notify")}
 	if runtime.GOOS == "linux" {
@@ -64,7 +64,7 @@ func TestAMessageIsOneDatagram(t *testing.T) {
 	}
 }
 
-func TestReloadingTellsWhen(t *testing.T) {
+func TestReloadingIncludesTimestamp(t *testing.T) {
 	t.Parallel()
 	stamp := func() int {
 		m := regexp.MustCompile(`^RELOADING=1\nMONOTONIC_USEC=(\d+)$`).FindStringSubmatch(Reloading())
@@ -85,7 +85,7 @@ func TestReloadingTellsWhen(t *testing.T) {
 	}
 }
 
-func TestNobodyListens(t *testing.T) {
+func TestNotifyWithoutListener(t *testing.T) {
 	t.Parallel()
 	m, err := FromEnv(env(nil))
 	if err != nil || m.Listens() || m.Send(Ready) != nil {
@@ -100,7 +100,7 @@ func TestNobodyListens(t *testing.T) {
 	}
 }
 
-func TestAFullManagerHoldsNobodyUp(t *testing.T) {
+func TestNotifyNeverBlocks(t *testing.T) {
 	t.Parallel()
 	socket := filepath.Join(t.TempDir(), "notify")
 	listen(t, socket) // and never reads

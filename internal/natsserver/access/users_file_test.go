@@ -19,8 +19,8 @@ func write(t *testing.T, mode os.FileMode, text string) string {
 	return path
 }
 
-// TestBadFilesAreRefused demands that each refusal says what to do, and shows no secret.
-func TestBadFilesAreRefused(t *testing.T) {
+// TestUserFileValidation demands that each refusal says what to do, and shows no secret.
+func TestUserFileValidation(t *testing.T) {
 	t.Parallel()
 	k, err := nkeys.CreateUser()
 	if err != nil {
@@ -73,8 +73,8 @@ func TestBadFilesAreRefused(t *testing.T) {
 	}
 }
 
-// TestNamespacesInAnyForm gives them as people write lists.
-func TestNamespacesInAnyForm(t *testing.T) {
+// TestNamespaceListFormats gives them as people write lists.
+func TestNamespaceListFormats(t *testing.T) {
 	t.Parallel()
 	for _, form := range []string{"[a, b]", "a, b", "a b", "'a,b'", "|\n      a\n      b", "\n      - a\n      - b"} {
 		text := "users:\n  - user: u\n    password: hush\n    namespaces: " + form + "\n"
@@ -91,8 +91,8 @@ func TestNamespacesInAnyForm(t *testing.T) {
 	}
 }
 
-// TestRightsOfAUser looks at the subjects themselves, as they stand in docs/security.md.
-func TestRightsOfAUser(t *testing.T) {
+// TestUserPermissions looks at the subjects themselves, as they stand in docs/security.md.
+func TestUserPermissions(t *testing.T) {
 	t.Parallel()
 	for what, c := range map[string]struct {
 		u           user
@@ -131,8 +131,8 @@ func TestRightsOfAUser(t *testing.T) {
 	}
 }
 
-// TestTheFileInTheGuide loads the example of docs/security.md.
-func TestTheFileInTheGuide(t *testing.T) {
+// TestUserFileInGuideLoads loads the example of docs/security.md.
+func TestUserFileInGuideLoads(t *testing.T) {
 	t.Parallel()
 	guide, err := os.ReadFile("../../../docs/security.md")
 	if err != nil {

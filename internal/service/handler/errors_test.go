@@ -8,7 +8,7 @@ import (
 )
 
 // Every code that the machine can give is one of the contract.
-func TestMachineCodesAreInTheTable(t *testing.T) {
+func TestErrorCodesOfMachineAreInContract(t *testing.T) {
 	t.Parallel()
 	n := 0
 	for c := machine.Code(1); c != 0; c++ { // up to 255
@@ -25,7 +25,7 @@ func TestMachineCodesAreInTheTable(t *testing.T) {
 	}
 }
 
-func TestRefusalsNameWhatTheyAreAbout(t *testing.T) {
+func TestRejectionsNameTheirResource(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ verb, name, code, text, want string }{
 		{"id.alloc", "orders", coorddv1.CodeSeqExhausted, "sequence is exhausted: 1 left", `sequence "orders" is exhausted: 1 left`},

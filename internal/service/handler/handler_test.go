@@ -6,7 +6,7 @@ import (
 	"github.com/coordd/coordd/internal/verb"
 )
 
-func TestEveryVerbHasAHandler(t *testing.T) {
+func TestVerbsHaveHandlers(t *testing.T) {
 	t.Parallel()
 	for _, v := range verb.All() {
 		if v.Scope == verb.Admin || v == verb.Batch {

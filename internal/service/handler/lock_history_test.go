@@ -25,7 +25,7 @@ func placesOf(found []*machine.Change) string {
 	return strings.TrimSuffix(b.String(), ", ")
 }
 
-func TestHistoryGoesOnBehindAPlace(t *testing.T) {
+func TestHistoryResumesAfterPosition(t *testing.T) {
 	t.Parallel()
 	h := NewHistory(4)
 	h.Add(changesAt(5, "a", "b", "a/1"))

@@ -8,7 +8,7 @@ import (
 	"github.com/coordd/coordd/internal/machine"
 )
 
-func TestExplanations(t *testing.T) {
+func TestLockWhyExplanations(t *testing.T) {
 	t.Parallel()
 	const s = int64(time.Second)
 	now := 100 * s

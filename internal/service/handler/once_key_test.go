@@ -16,7 +16,7 @@ import (
 
 var twoOClock = time.Date(2027, 1, 4, 2, 0, 0, 0, time.UTC)
 
-func TestCronKeyFollowsTheCallersClock(t *testing.T) {
+func TestJobCronKeyFollowsCallerClock(t *testing.T) {
 	t.Parallel()
 	const today, yesterday = "2027-01-04T02:00:00Z/cron/24h", "2027-01-03T02:00:00Z/cron/24h"
 	for _, c := range []struct {
@@ -45,7 +45,7 @@ func TestCronKeyFollowsTheCallersClock(t *testing.T) {
 	}
 }
 
-func TestMarkOfAScheduledRunOutlastsItsInterval(t *testing.T) {
+func TestJobMarkOutlastsScheduleInterval(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
 	for expr, interval := range map[string]time.Duration{"* * * * * *": time.Second, "0 2 * * *": day, "0 0 1 * *": 31 * day, "0 0 1 */3 *": 90 * day, "@yearly": 365 * day, "0 0 29 2 *": 1461 * day} {
@@ -61,7 +61,7 @@ func TestMarkOfAScheduledRunOutlastsItsInterval(t *testing.T) {
 	}
 }
 
-func TestPeriodKeyRejectsAClockThatJumped(t *testing.T) {
+func TestJobPeriodKeyRejectsClockJump(t *testing.T) {
 	t.Parallel()
 	const now = int64(10 * time.Hour)
 	// reading is an earlier reading, by which the leader's clock is now ahead by so much.
@@ -93,7 +93,7 @@ func TestPeriodKeyRejectsAClockThatJumped(t *testing.T) {
 	}
 }
 
-func TestPeriodKeyWarnsNearABoundary(t *testing.T) {
+func TestJobPeriodKeyWarnsNearBoundary(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		per, after time.Duration // after two o'clock
@@ -110,7 +110,7 @@ func TestPeriodKeyWarnsNearABoundary(t *testing.T) {
 	}
 }
 
-func TestStartsAroundARoundTimeAreOfOnePeriod(t *testing.T) {
+func TestJobStartsNearBoundarySharePeriod(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
 	monday := time.Date(2026, 12, 21, 0, 0, 0, 0, time.UTC).In(time.FixedZone("", 19800))

@@ -49,7 +49,7 @@ func asCommand(verbName, body string) (machine.Command, *coorddv1.Error) {
 	return r.Commands[0], nil
 }
 
-func TestBadBodies(t *testing.T) {
+func TestBodyValidation(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("x", 5000)
 	for _, tc := range []struct{ verb, body, says string }{
@@ -175,7 +175,7 @@ func TestBadBodies(t *testing.T) {
 }
 
 // A value that is too large is said to be that, and a bad name of several is a bad name.
-func TestOtherBadBodies(t *testing.T) {
+func TestBodyValidationOfValuesAndNames(t *testing.T) {
 	t.Parallel()
 	large := base64.StdEncoding.EncodeToString(make([]byte, 4097))
 	for _, tc := range []struct{ verb, body, code, says string }{
@@ -194,7 +194,7 @@ func TestOtherBadBodies(t *testing.T) {
 	}
 }
 
-func TestGoodBodies(t *testing.T) {
+func TestBodyParsing(t *testing.T) {
 	t.Parallel()
 	secret := HashSecret([]byte("0123456789abcdef"))
 	for _, tc := range []struct {
@@ -298,7 +298,7 @@ func TestGoodBodies(t *testing.T) {
 	}
 }
 
-func TestJSONAnswers(t *testing.T) {
+func TestJSONResponses(t *testing.T) {
 	t.Parallel()
 	b, err := document.Encode(&coorddv1.LockAcquireReply{Index: 9007199254740993, State: coorddv1.LockAcquireReply_GRANTED, Fence: 7}, true)
 	if want := `{"index":"9007199254740993","state":"GRANTED","fence":"7","until":"0","position":"0","holders":[],"fences":[]}`; err != nil || string(b) != want {

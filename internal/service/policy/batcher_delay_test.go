@@ -8,7 +8,7 @@ import (
 
 var entryDelay = Bounds{Commands: 1024, Bytes: 1 << 20, Entries: 16, Delay: 5 * time.Millisecond, KeepaliveWindow: time.Hour}
 
-func TestASmallEntryWaitsForALargeOne(t *testing.T) {
+func TestBatcherHoldsSmallEntryBehindLargeOne(t *testing.T) {
 	t.Parallel()
 	var j Batcher[one]
 	put := func(n int) {
@@ -116,8 +116,8 @@ func simulate(clients int, commit time.Duration) (mean time.Duration, entries, m
 	return spent / time.Duration(served), entries, most
 }
 
-// TestEntriesUnderWayFollowTheRoundTrip looks at what requests wait for, and how many entries they make, at all distances.
-func TestEntriesUnderWayFollowTheRoundTrip(t *testing.T) {
+// TestBatcherInFlightLimitFollowsRoundTrip looks at what requests wait for, and how many entries they make, at all distances.
+func TestBatcherInFlightLimitFollowsRoundTrip(t *testing.T) {
 	t.Parallel()
 	for _, commit := range []time.Duration{300 * time.Microsecond, time.Millisecond, 10 * time.Millisecond, 100 * time.Millisecond} {
 		for _, clients := range []int{1, 2, 8, 64, 512} {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestWhenANodeAnswersARead(t *testing.T) {
+func TestFollowerReadConditions(t *testing.T) {
 	for _, c := range []struct {
 		s       NodeState
 		atLeast uint64
@@ -32,7 +32,7 @@ func TestWhenANodeAnswersARead(t *testing.T) {
 	}
 }
 
-func TestABarrierCoversTheReadsBeforeIt(t *testing.T) {
+func TestReadBarrierCoversEarlierReads(t *testing.T) {
 	var r Readers[string]
 	r.Put("a", 0)
 	r.Put("b", 2)

@@ -24,7 +24,7 @@ func ids(calls []one) (ids []int) {
 	return ids
 }
 
-func TestWhatWaitsIsTheNextEntry(t *testing.T) {
+func TestBatcherMergesPendingCalls(t *testing.T) {
 	t.Parallel()
 	var j Batcher[one]
 	for i := range 9 {
@@ -44,7 +44,7 @@ func TestWhatWaitsIsTheNextEntry(t *testing.T) {
 	}
 }
 
-func TestACallThatIsTooBigForAnEntryHasItsOwn(t *testing.T) {
+func TestBatcherIsolatesOversizedCall(t *testing.T) {
 	t.Parallel()
 	var j Batcher[one]
 	j.Put(one{1, 9, 1000}, false)
@@ -54,7 +54,7 @@ func TestACallThatIsTooBigForAnEntryHasItsOwn(t *testing.T) {
 	}
 }
 
-func TestEntriesKeepTheirBounds(t *testing.T) {
+func TestBatcherRespectsEntryLimits(t *testing.T) {
 	t.Parallel()
 	var j Batcher[one]
 	for i, bytes := range []int{100, 100, 900, 50, 5000, 10} {
@@ -71,7 +71,7 @@ func TestEntriesKeepTheirBounds(t *testing.T) {
 	}
 }
 
-func TestKeepalivesShareAnEntryAndGoFirst(t *testing.T) {
+func TestBatcherPrioritizesKeepalives(t *testing.T) {
 	t.Parallel()
 	var j Batcher[one]
 	j.Put(one{1, 1, 1}, true)
@@ -95,7 +95,7 @@ func TestKeepalivesShareAnEntryAndGoFirst(t *testing.T) {
 	}
 }
 
-func TestAnEntryThatCannotBeWrittenIsSplit(t *testing.T) {
+func TestBatcherSplitsUnwritableEntry(t *testing.T) {
 	t.Parallel()
 	var j Batcher[one]
 	for i := range 4 {
@@ -113,7 +113,7 @@ func TestAnEntryThatCannotBeWrittenIsSplit(t *testing.T) {
 	}
 }
 
-func TestATickIsProposedWhenSomethingIsDueAndOnlyWhileServing(t *testing.T) {
+func TestTickIsProposedOnlyWhenDueAndServing(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		due, now                   int64
@@ -135,7 +135,7 @@ func TestATickIsProposedWhenSomethingIsDueAndOnlyWhileServing(t *testing.T) {
 	}
 }
 
-func TestALeaderWithoutNATSStopsTimeAndThenHandsOver(t *testing.T) {
+func TestLeaderWithoutNATSPausesExpiryThenTransfers(t *testing.T) {
 	t.Parallel()
 	const lost = 10
 	var course Lifecycle
@@ -154,7 +154,7 @@ func TestALeaderWithoutNATSStopsTimeAndThenHandsOver(t *testing.T) {
 	}
 }
 
-func TestANodeInDoubtStaysSilent(t *testing.T) {
+func TestLeaderInDoubtDoesNotRespond(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		err    error

@@ -18,7 +18,7 @@ func (a *stampRequest) Stamps() int                    { return a.count }
 func (a *stampRequest) Stamped(lo int64, index uint64) { a.lo, a.index = lo, index }
 
 // A timestamp needs a proof that began after its request came, and a window of this very leadership.
-func TestTimestampsNeedAProofAndAWindow(t *testing.T) {
+func TestTimestampsRequireQuorumRoundAndWindow(t *testing.T) {
 	t.Parallel()
 	const wall, reserved = 1000, 5000 // an earlier leader may have given all that are reserved
 	var s Stamps[*stampRequest]
@@ -55,7 +55,7 @@ func TestTimestampsNeedAProofAndAWindow(t *testing.T) {
 	}
 }
 
-func TestWhoIsProbedAndWhoMayLead(t *testing.T) {
+func TestProbeTargetsAndLeaderEligibility(t *testing.T) {
 	t.Parallel()
 	members := []raft.Member{{ID: 1}, {ID: 2, Standby: true}, {ID: 3, Learner: true}, {ID: 4}, {ID: 5}}
 	for self, want := range map[raft.MemberID]int{1: 2, 3: 3} { // of four voters three are a majority

@@ -25,7 +25,7 @@ func instant(t *testing.T, text string) time.Time {
 	return at
 }
 
-func TestRun(t *testing.T) {
+func TestScheduleRun(t *testing.T) {
 	t.Parallel()
 	// In 2027, Berlin skips 02:00 to 03:00 on March 28 and repeats that hour on October 31.
 	const berlin = "Europe/Berlin"
@@ -79,7 +79,7 @@ func TestRun(t *testing.T) {
 
 // The test models the ways in which schedulers treat a daylight-saving change. Each scheduled wall
 // time must have one run of its own, whichever scheduler starts it, slightly early or late.
-func TestNoRunIsSkippedOrDoubled(t *testing.T) {
+func TestScheduleNeitherSkipsNorRepeatsRuns(t *testing.T) {
 	t.Parallel()
 	for _, zone := range []string{"", "Europe/Berlin", "America/New_York", "America/Santiago", "America/Havana", "Australia/Lord_Howe", "Antarctica/Troll"} {
 		for expr, matches := range map[string]func(time.Time) bool{
@@ -133,7 +133,7 @@ func startsOf(s *Schedule, wall int64) (starts []int64) {
 	return []int64{change, wall - before}
 }
 
-func TestHourlyScheduleFollowsRealTime(t *testing.T) {
+func TestScheduleHourlyFollowsRealTime(t *testing.T) {
 	t.Parallel()
 	s := mustParse(t, "*/45 * * * *", "Europe/Berlin")
 	for _, day := range []string{"2027-03-27T22:00:00Z", "2027-10-30T22:00:00Z"} {
@@ -147,7 +147,7 @@ func TestHourlyScheduleFollowsRealTime(t *testing.T) {
 	}
 }
 
-func TestParseRejectsByName(t *testing.T) {
+func TestScheduleParseErrorsNameTheCause(t *testing.T) {
 	t.Parallel()
 	for _, expr := range []string{"", "nightly", "* * * *", "* * * * * * *", "60 * * * *", "*/0 * * * *", "0 0 30 2 *", "0 0 * foo *", ", * * * *", ", * * * * *", "* , * * *",
 		"* * , * *", "* * * , *", "@every 1h", "@reboot", "@triggered", "H * * * *", "CRON_TZ=UTC 0 2 * * *"} {

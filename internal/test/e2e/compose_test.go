@@ -180,8 +180,8 @@ func TestComposePortInUse(t *testing.T) {
 	}
 }
 
-// TestComposeOutside has the nodes use three NATS servers that are none of theirs, of which one is then killed.
-func TestComposeOutside(t *testing.T) {
+// TestComposeExternalNATS has the nodes use three NATS servers that are none of theirs, of which one is then killed.
+func TestComposeExternalNATS(t *testing.T) {
 	p := newProject(t, "docker-compose.nats.yml")
 	begin := time.Now()
 	p.compose("up", "-d")

@@ -84,9 +84,9 @@ func TestIDs(t *testing.T) {
 	r.check()
 }
 
-// TestIDsSeesAnAnswerInstalledTwice lets clients install an answer that another one has installed, which is what the check is there
+// TestIDsCheckDetectsResponseInstalledTwice lets clients install an answer that another one has installed, which is what the check is there
 // to see.
-func TestIDsSeesAnAnswerInstalledTwice(t *testing.T) {
+func TestIDsCheckDetectsResponseInstalledTwice(t *testing.T) {
 	r := newIDRun(t, idConfig{dir: t.TempDir(), count: 50_000, span: time.Second, bin: buildBinary(t, "-tags=e2e"), forge: true, oneLife: time.Minute})
 	r.run()
 	seen, untouched := 0, []string{"dense", "fence"}

@@ -80,8 +80,8 @@ func (h *natsHost) kill() {
 	}
 }
 
-// TestNetOutside has three nodes use three NATS servers that are none of theirs.
-func TestNetOutside(t *testing.T) {
+// TestNetExternalNATS has three nodes use three NATS servers that are none of theirs.
+func TestNetExternalNATS(t *testing.T) {
 	f := newFabric(t, "n1", "n2", "n3", "s1", "s2", "s3")
 	var servers []*natsHost
 	var routes []string

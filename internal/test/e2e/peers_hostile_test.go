@@ -34,9 +34,9 @@ const (
 	claims = 10
 )
 
-// TestPeersHostile has an attacker on the same machine send to the ports on which the nodes of a working cluster talk what
+// TestPeersHostileTraffic has an attacker on the same machine send to the ports on which the nodes of a working cluster talk what
 // somebody can send who has listened, has a certificate of another cluster, and that of a member that was removed.
-func TestPeersHostile(t *testing.T) {
+func TestPeersHostileTraffic(t *testing.T) {
 	bin := buildBinary(t)
 	for _, kind := range []string{"tcp+tls", "udp+tls"} {
 		t.Run(kind, func(t *testing.T) { hostile(t, bin, kind) })

@@ -27,10 +27,10 @@ const (
 	restoredDraws, restoredFences = 100_000, 200
 )
 
-// TestEndToEndRestoredBesideTheOld restores a backup into another cluster while the one that it is of runs on, as it must not
+// TestEndToEndRestoreWhileOldClusterRuns restores a backup into another cluster while the one that it is of runs on, as it must not
 // but does. Both draw all that has the domain in it, and fences: nothing comes twice. What has no domain the restored one refuses
 // until it is told where to go on, once the old one is stopped; then it goes on above all that the old one gave.
-func TestEndToEndRestoredBesideTheOld(t *testing.T) {
+func TestEndToEndRestoreWhileOldClusterRuns(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	dir, bin := t.TempDir(), buildBinary(t)

@@ -27,18 +27,18 @@ const (
 	flakeSome, flakeMany = 100_000, 1_000_000
 )
 
-// TestEndToEndSnowflakeTakenOver stops the process that has the only worker of a pool for longer than its window. Its worker goes to
+// TestEndToEndSnowflakeWorkerTakeover stops the process that has the only worker of a pool for longer than its window. Its worker goes to
 // another process by a leader whose clock is an hour behind: it shows the time at which the first process had begun to draw. Then the
 // first one wakes up, and goes on with what it believes to have. No ID comes twice.
-func TestEndToEndSnowflakeTakenOver(t *testing.T) {
+func TestEndToEndSnowflakeWorkerTakeover(t *testing.T) {
 	f := newFlakes(t, buildBinary(t, "-tags=e2e"))
 	if drawn, twice := f.takeOver(true); twice > 0 {
 		t.Errorf("%d of %d IDs came twice", twice, drawn)
 	}
 }
 
-// TestEndToEndSnowflakeTakenOverWithoutRectangles does the same to nodes that let windows begin at their clock: the run sees that.
-func TestEndToEndSnowflakeTakenOverWithoutRectangles(t *testing.T) {
+// TestEndToEndSnowflakeWorkerTakeoverWithoutRectangles does the same to nodes that let windows begin at their clock: the run sees that.
+func TestEndToEndSnowflakeWorkerTakeoverWithoutRectangles(t *testing.T) {
 	t.Setenv(mutation.Variable, "rectangle-above-floor")
 	f := newFlakes(t, buildBinary(t, "-tags=e2e"))
 	if drawn, twice := f.takeOver(false); twice == 0 {

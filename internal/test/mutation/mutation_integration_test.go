@@ -49,7 +49,7 @@ func TestPatchesApplyAndCompile(t *testing.T) {
 }
 
 // The product binary contains neither the environment variables nor the name of any mutant.
-func TestNoSwitchInTheProduct(t *testing.T) {
+func TestBinaryContainsNoMutantSwitch(t *testing.T) {
 	t.Parallel()
 	binary, err := os.ReadFile(testenv.Binary(t))
 	testenv.Must(t, err)

@@ -38,7 +38,7 @@ func parseText(text string) (*patchSet, error) {
 }
 
 // Parsing rejects incomplete headers, so the real patch files only have to parse.
-func TestGuardsAreDescribed(t *testing.T) {
+func TestMutantsHaveCompleteHeaders(t *testing.T) {
 	t.Parallel()
 	mutants, err := All()
 	testenv.Must(t, err)
@@ -134,7 +134,7 @@ func TestRecordSeedRewritesOnlyTheSeed(t *testing.T) {
 }
 
 // A hunk applies although its line number is off. Stale and overlapping hunks are reported.
-func TestPatchesFindTheirPlace(t *testing.T) {
+func TestPatchesApplyAtOffset(t *testing.T) {
 	t.Parallel()
 	source := "package p\n\nfunc f() {\n\ta()\n\tb()\n\tc()\n}\n"
 	one := hunk{section: "one", line: 9, lines: []string{" \ta()", "-\tb()", "+\tx()", " \tc()"}}
@@ -163,7 +163,7 @@ func TestSelectedFallsBackToLegacyVariable(t *testing.T) {
 	}
 }
 
-func TestUnknownMutantEndsTheProcess(t *testing.T) {
+func TestMutantUnknownEndsProcess(t *testing.T) {
 	t.Parallel()
 	self, err := os.Executable()
 	testenv.Must(t, err)

@@ -63,7 +63,7 @@ func runbookMismatches(rules []alert, text string) (wrong []string) {
 	return wrong
 }
 
-func TestEachAlertHasItsRunbook(t *testing.T) {
+func TestAlertsHaveRunbooks(t *testing.T) {
 	t.Parallel()
 	source, err := fromRoot("deploy/compose/prometheus/alerts.yml")
 	if err != nil {

@@ -19,9 +19,9 @@ var (
 	quotedFolder = regexp.MustCompile("`((?:pkg|examples)/[a-z/]+)`")
 )
 
-// TestCapabilitiesAreShown checks that each capability names a test or a target of make, that each absent one has its reason, and
+// TestCapabilitiesNameExistingTests checks that each capability names a test or a target of make, that each absent one has its reason, and
 // that the tests, targets, flags, packages and Go names of these rows exist.
-func TestCapabilitiesAreShown(t *testing.T) {
+func TestCapabilitiesNameExistingTests(t *testing.T) {
 	t.Parallel()
 	faults := capabilityChecker(t)
 	rows := map[string]int{}

@@ -75,7 +75,7 @@ func parsed(t *testing.T, dir string, wanted func(path string) bool) map[string]
 
 func notTests(path string) bool { return !strings.HasSuffix(path, "_test.go") }
 
-func TestGoInTheGuideIsCompiled(t *testing.T) {
+func TestDocsGoExcerptsAreCompiled(t *testing.T) {
 	t.Parallel()
 	text, err := fromRoot("docs/raft.md")
 	if err != nil {
@@ -100,7 +100,7 @@ func TestGoInTheGuideIsCompiled(t *testing.T) {
 	}
 }
 
-func TestAWrongExcerptIsFound(t *testing.T) {
+func TestDocsCheckDetectsWrongExcerpt(t *testing.T) {
 	t.Parallel()
 	read := func(string) (string, error) { return "package p\n\nfunc f() {\n\tg()\n\th()\n}\n", nil }
 	for _, text := range []string{
@@ -176,7 +176,7 @@ func addNames(all map[string]bool, d ast.Decl) {
 // quoted are the names in a text's code: `pkg.Name`, or `Type.Name` of a type of package node or raft.
 var quoted = regexp.MustCompile("`([A-Za-z]+)\\.([A-Z][A-Za-z]*)")
 
-func TestNamesInTheGuideExist(t *testing.T) {
+func TestDocsNamesExist(t *testing.T) {
 	t.Parallel()
 	text, err := fromRoot("docs/raft.md")
 	if err != nil {
@@ -209,8 +209,8 @@ func TestNamesInTheGuideExist(t *testing.T) {
 	}
 }
 
-// TestTheGuideSaysWhatToDoAboutEachError looks for what package client exports as an error in the table of docs/go-client.md.
-func TestTheGuideSaysWhatToDoAboutEachError(t *testing.T) {
+// TestGuideCoversEveryClientError looks for what package client exports as an error in the table of docs/go-client.md.
+func TestGuideCoversEveryClientError(t *testing.T) {
 	t.Parallel()
 	guide, err := fromRoot("docs/go-client.md")
 	if err != nil {

@@ -144,7 +144,7 @@ func forbiddenImports(pkgs []listedPackage) (wrong []string) {
 	return wrong
 }
 
-func TestArrowsPointDownward(t *testing.T) {
+func TestImportsFollowLayers(t *testing.T) {
 	t.Parallel()
 	pkgs := packages(t)
 	if len(pkgs) < 15 {
@@ -155,7 +155,7 @@ func TestArrowsPointDownward(t *testing.T) {
 	}
 }
 
-func TestAWrongArrowIsFound(t *testing.T) {
+func TestImportCheckDetectsViolation(t *testing.T) {
 	t.Parallel()
 	for _, p := range []listedPackage{
 		{ImportPath: module + "/pkg/raft", Imports: []string{module + "/pkg/raft/node"}},

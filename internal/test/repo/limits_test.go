@@ -251,8 +251,8 @@ func grouped(n int64) string {
 	return s
 }
 
-// TestTheGuideListsEveryLimit compares docs/limits.md with the source. With COORDD_UPDATE_DOCS=1 it writes the tables instead.
-func TestTheGuideListsEveryLimit(t *testing.T) {
+// TestGuideListsEveryLimit compares docs/limits.md with the source. With COORDD_UPDATE_DOCS=1 it writes the tables instead.
+func TestGuideListsEveryLimit(t *testing.T) {
 	t.Parallel()
 	c := &constants{t, make(map[string]map[string]ast.Expr)}
 	var b strings.Builder

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestOnlyTheServerLinksTheCronParserAndZoneData(t *testing.T) {
+func TestCronParserAndZoneDataAreLinkedOnlyByServer(t *testing.T) {
 	t.Parallel()
 	for pkg, want := range map[string]bool{"cmd/coordd": true, "pkg/client": false} {
 		out, err := exec.Command("go", "list", "-deps", module+"/"+pkg).Output()

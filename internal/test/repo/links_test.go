@@ -85,7 +85,7 @@ func readOrList(name string) (string, error) {
 	return fromRoot(name)
 }
 
-func TestLinksLeadSomewhere(t *testing.T) {
+func TestLinksResolve(t *testing.T) {
 	t.Parallel()
 	documents := 0
 	err := filepath.WalkDir(top, func(file string, d fs.DirEntry, err error) error {
@@ -110,7 +110,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-func TestADeadLinkIsFound(t *testing.T) {
+func TestLinkCheckDetectsDeadLink(t *testing.T) {
 	t.Parallel()
 	files := map[string]string{
 		"docs/b.md": "# B\n\n## What `c` is, and why (not)\n\n```\n## no heading\n```\n",

@@ -87,7 +87,7 @@ func TestTroubleshootingQuotesExistingMessages(t *testing.T) {
 	}
 }
 
-func TestUnknownQuoteIsFound(t *testing.T) {
+func TestTroubleshootingCheckDetectsUnknownQuote(t *testing.T) {
 	t.Parallel()
 	all := messages(parse(t, "p.go", `package p; var err = fmt.Errorf("%s is full: remove "+what+" from %q", a, b)`))
 	got := unknownQuotes("| `is full: remove … from …` | cause |\n- `is full: delete …`\n", all)

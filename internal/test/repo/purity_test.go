@@ -60,7 +60,7 @@ func impurities(f *ast.File) (found []string) {
 	return found
 }
 
-func TestPurePackagesArePure(t *testing.T) {
+func TestPurityOfCorePackages(t *testing.T) {
 	t.Parallel()
 	files := 0
 	for _, dir := range pure {
@@ -76,7 +76,7 @@ func TestPurePackagesArePure(t *testing.T) {
 	}
 }
 
-func TestAnImpurityIsFound(t *testing.T) {
+func TestPurityCheckDetectsViolation(t *testing.T) {
 	t.Parallel()
 	for _, src := range []string{
 		"package p\nimport _ \"math/rand\"",
@@ -94,7 +94,7 @@ func TestAnImpurityIsFound(t *testing.T) {
 // maxLines is what a file may grow to before it holds more than one idea.
 const maxLines = 600
 
-func TestFilesAreShort(t *testing.T) {
+func TestFileLengthLimit(t *testing.T) {
 	t.Parallel()
 	err := filepath.WalkDir(top, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 // What clients and the machine know by themselves has to be the same.
-func TestClientsAndTheMachineAgree(t *testing.T) {
+func TestClientConstantsMatchMachine(t *testing.T) {
 	t.Parallel()
 	if core.WindowSize != replicated.Window || coorddv1.ReasonForced != replicated.ReasonForced {
 		t.Errorf("clients: a window of %d, forced is %q; the machine: %d, %q", core.WindowSize, coorddv1.ReasonForced, replicated.Window, replicated.ReasonForced)

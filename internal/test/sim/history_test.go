@@ -171,8 +171,8 @@ func linearizable(w Window) error {
 	return fmt.Errorf("the history of %s is not linearizable; %v", w.Lock, w.Ops)
 }
 
-// TestAWrongHistoryFailsTheRun shows that a verdict ends the run, and says how to see it again.
-func TestAWrongHistoryFailsTheRun(t *testing.T) {
+// TestHistoryViolationFailsRun shows that a verdict ends the run, and says how to see it again.
+func TestHistoryViolationFailsRun(t *testing.T) {
 	t.Parallel()
 	opt := optionsOf(t, 3, Storm.Name)
 	opt.History = func(Window) error { return errors.New("planted verdict") }
@@ -185,9 +185,9 @@ func TestAWrongHistoryFailsTheRun(t *testing.T) {
 	}
 }
 
-// TestPorcupineAloneFindsAStaleRead has any node answer reads from what it has applied, of which nothing but the histories
+// TestHistoryCheckDetectsStaleRead has any node answer reads from what it has applied, of which nothing but the histories
 // says anything: they have to be enough.
-func TestPorcupineAloneFindsAStaleRead(t *testing.T) {
+func TestHistoryCheckDetectsStaleRead(t *testing.T) {
 	t.Parallel()
 	for seed := uint64(1); seed <= 60; seed++ {
 		opt := optionsOf(t, seed, Storm.Name)
@@ -203,7 +203,7 @@ func TestPorcupineAloneFindsAStaleRead(t *testing.T) {
 	t.Error("sixty runs with stale reads, and each history is linearizable")
 }
 
-func TestHistoriesThatAreWrongAreFound(t *testing.T) {
+func TestHistoryCheckDetectsViolations(t *testing.T) {
 	t.Parallel()
 	const x, r, s = byte(replicated.Exclusive), byte(replicated.Shared), byte(replicated.Semaphore)
 	list := func(hs ...Held) string {

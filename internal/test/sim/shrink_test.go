@@ -13,8 +13,9 @@ func plant(w *world, kind string) {
 	}
 }
 
-// TestAFailingRunShrinks plants a fault that needs two decisions, and finds that it needs no more.
-func TestAFailingRunShrinks(t *testing.T) {
+// TestShrinkMinimizesFailingRun plants a fault that needs two decisions, and finds that it needs no
+// more.
+func TestShrinkMinimizesFailingRun(t *testing.T) {
 	t.Parallel()
 	opt := Options{Nodes: 5, For: 15 * time.Second, Heal: 6 * time.Second, planted: plant}
 	var rep Report
@@ -51,7 +52,7 @@ func TestAFailingRunShrinks(t *testing.T) {
 	}
 }
 
-func TestListsOfDecisions(t *testing.T) {
+func TestShrinkDecisionLists(t *testing.T) {
 	t.Parallel()
 	ds := []Decision{{faultChain, 1}, {faultChain, 2}, {faultChain, 3}, {operatorChain, 7}, {clientChain, 9}, {clientChain, 10}}
 	list := names(ds)

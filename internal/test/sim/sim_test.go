@@ -180,8 +180,8 @@ func (r *Report) add(o Report) {
 	}
 }
 
-// TestTheSameSeedIsTheSameRun shows that a failing seed can be seen again.
-func TestTheSameSeedIsTheSameRun(t *testing.T) {
+// TestSeedIsDeterministic shows that a failing seed can be seen again.
+func TestSeedIsDeterministic(t *testing.T) {
 	t.Parallel()
 	seen := map[uint64]uint64{}
 	for seed := *flagSeed; seed < *flagSeed+*flagSame; seed++ {

@@ -41,7 +41,7 @@ func childCommand(role string) *exec.Cmd {
 	return cmd
 }
 
-func TestStopAndRestartShareOneLog(t *testing.T) {
+func TestProcessRestartSharesLog(t *testing.T) {
 	log := filepath.Join(t.TempDir(), "log")
 	for range 2 {
 		p, err := Launch(childCommand("serve"), log)
@@ -55,7 +55,7 @@ func TestStopAndRestartShareOneLog(t *testing.T) {
 	}
 }
 
-func TestCleanupKillsTheProcessGroup(t *testing.T) {
+func TestProcessCleanupKillsGroup(t *testing.T) {
 	r, w, err := os.Pipe()
 	Must(t, err)
 	defer r.Close()

@@ -16,7 +16,7 @@ import (
 )
 
 // This very program, packed: the SBOM has to list what `go version -m` does.
-func TestPackingARealBinary(t *testing.T) {
+func TestPackRealBinary(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	binary := filepath.Join(dir, "coordd-linux-amd64")

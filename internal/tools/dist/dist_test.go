@@ -22,7 +22,7 @@ var testBuild = debug.BuildInfo{GoVersion: "go1.26.8", Path: "github.com/coordd/
 		{Path: "example.org/two/v2", Version: "v2.0.0", Replace: &debug.Module{Path: "example.org/fork", Version: "v2.0.1", Sum: sum}}},
 	Settings: []debug.BuildSetting{{Key: "GOOS", Value: "linux"}, {Key: "vcs.time", Value: "2026-01-02T04:04:05+01:00"}}}
 
-func TestAnSBOMListsTheModulesOfTheBinary(t *testing.T) {
+func TestSBOMListsBinaryModules(t *testing.T) {
 	t.Parallel()
 	at, err := builtAt(&testBuild)
 	if err != nil {
@@ -60,7 +60,7 @@ func TestAnSBOMListsTheModulesOfTheBinary(t *testing.T) {
 	}
 }
 
-func TestAModuleWithoutASumIsRefused(t *testing.T) {
+func TestSBOMRejectsModuleWithoutSum(t *testing.T) {
 	t.Parallel()
 	info := testBuild
 	info.Deps = []*debug.Module{{Path: "example.org/local", Version: "v0.0.0", Replace: &debug.Module{Path: "../local"}}}
@@ -69,7 +69,7 @@ func TestAModuleWithoutASumIsRefused(t *testing.T) {
 	}
 }
 
-func TestAnArchiveIsTheSameWhateverTheOrder(t *testing.T) {
+func TestArchiveIsOrderIndependent(t *testing.T) {
 	t.Parallel()
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	a, b := file{name: "LICENSE", data: []byte("free"), mode: 0o644}, file{name: "coordd", data: []byte("program"), mode: 0o755}

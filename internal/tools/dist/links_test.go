@@ -26,7 +26,7 @@ func packedFiles(t *testing.T) files {
 
 // Every link in a packed document leads to a packed file or folder, or to one that the repository has. The headings in them are those
 // of the repository, where internal/test/repo looks after them.
-func TestLinksLeadSomewhereWithoutAClone(t *testing.T) {
+func TestLinksResolveInArchive(t *testing.T) {
 	t.Parallel()
 	all := relink(packedFiles(t), "")
 	there := map[string]bool{".": true}

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// TestTheEndOfTimeIsNoFailure knows what Go's fuzzer says at the end of its time from what it says of a failure.
-func TestTheEndOfTimeIsNoFailure(t *testing.T) {
+// TestFuzzDeadlineIsNotFailure knows what Go's fuzzer says at the end of its time from what it says of a failure.
+func TestFuzzDeadlineIsNotFailure(t *testing.T) {
 	t.Parallel()
 	if !endedInTime("--- FAIL: FuzzX (20.05s)\n    context deadline exceeded\nFAIL\n") {
 		t.Error("the end of the time is taken for a failure")
@@ -24,8 +24,8 @@ func TestTheEndOfTimeIsNoFailure(t *testing.T) {
 	}
 }
 
-// TestATargetThatFails has a command in the place of go, by which one target ends well and one fails.
-func TestATargetThatFails(t *testing.T) {
+// TestFuzzReportsFailingTarget has a command in the place of go, by which one target ends well and one fails.
+func TestFuzzReportsFailingTarget(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for name, text := range map[string]string{
 		"go": "#!/bin/sh\necho 'fuzz: elapsed: 0s, execs: 1 (1/sec)'\necho 'fuzz: elapsed: 3s, execs: 5 (1/sec)'\n" +

@@ -24,8 +24,8 @@ func lock(t *testing.T, c *client.Client, name string) *client.Lock {
 	return l
 }
 
-// TestTimeStandsStillAndSessionsAreRenewed lets ten minutes pass in front of a session of 15 seconds.
-func TestTimeStandsStillAndSessionsAreRenewed(t *testing.T) {
+// TestAdvanceRenewsSessions lets ten minutes pass in front of a session of 15 seconds.
+func TestAdvanceRenewsSessions(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	c := s.Client()
@@ -55,7 +55,7 @@ func TestTimeStandsStillAndSessionsAreRenewed(t *testing.T) {
 	t.Logf("ten minutes took %v", time.Since(began))
 }
 
-func TestAWaitEndsAtItsTime(t *testing.T) {
+func TestAdvanceEndsWaitAtDeadline(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	lock(t, s.Client(), "taken")
@@ -79,8 +79,8 @@ func TestAWaitEndsAtItsTime(t *testing.T) {
 	}
 }
 
-// TestAnExpiredSession ends at both ends at its time, and the next in line is served.
-func TestAnExpiredSession(t *testing.T) {
+// The session expires on client and server at its deadline, and the next waiter gets the lock.
+func TestSessionExpiresOnBothSides(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	a, b := s.Client(), s.Client()

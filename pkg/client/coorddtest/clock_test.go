@@ -9,7 +9,7 @@ import (
 
 // A request may be answered before the goroutine that sent it has set its time-out. If time went on meanwhile, the time-out
 // would be counted from where it went to.
-func TestTimeWaitsForATimeOutToBeSet(t *testing.T) {
+func TestClockWaitsForTimeoutToBeSet(t *testing.T) {
 	t.Parallel()
 	line := newTimeline()
 	k := line.clock()
@@ -27,7 +27,7 @@ func TestTimeWaitsForATimeOutToBeSet(t *testing.T) {
 
 // A caller whose request timed out leaves it to another goroutine, and sets a timer of its own. If time went on to that one, the
 // request would never be repeated.
-func TestTimeWaitsForARequestToBeRepeated(t *testing.T) {
+func TestClockWaitsForRetry(t *testing.T) {
 	t.Parallel()
 	line := newTimeline()
 	k := line.clock()
@@ -48,7 +48,7 @@ func TestTimeWaitsForARequestToBeRepeated(t *testing.T) {
 
 // A goroutine can stall between setting the timer of its request and receiving from it. Time must
 // wait for it however long that takes, or the retry is skipped.
-func TestTimeWaitsForStalledRequest(t *testing.T) {
+func TestClockWaitsForStalledRequest(t *testing.T) {
 	t.Parallel()
 	line := newTimeline()
 	k := line.clock()

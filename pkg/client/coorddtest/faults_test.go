@@ -12,8 +12,8 @@ import (
 	"github.com/coordd/coordd/pkg/client/fence"
 )
 
-// TestADroppedReply takes the lock once, and the client's second question gets the first one's answer.
-func TestADroppedReply(t *testing.T) {
+// The client's retry gets the response to its first attempt.
+func TestReplyDropAcquiresOnce(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	c := s.Client()
@@ -36,8 +36,8 @@ func TestADroppedReply(t *testing.T) {
 	}
 }
 
-// TestADroppedRenewal loses no session as long as another one is answered.
-func TestADroppedRenewal(t *testing.T) {
+// The session survives as long as another renewal succeeds.
+func TestRenewalDropKeepsSession(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	l := lock(t, s.Client(), "held")
@@ -53,8 +53,7 @@ func TestADroppedRenewal(t *testing.T) {
 	}
 }
 
-// TestADuplicatedRequest is executed once.
-func TestADuplicatedRequest(t *testing.T) {
+func TestRequestDuplicateExecutesOnce(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	c := s.Client()
@@ -70,8 +69,8 @@ func TestADuplicatedRequest(t *testing.T) {
 	}
 }
 
-// TestAPausedHolder is the story that fences exist for.
-func TestAPausedHolder(t *testing.T) {
+// A paused holder is the scenario that fences exist for.
+func TestLockHolderPauseIsFenced(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	a, b := s.Client(client.WithOwner("a")), s.Client(client.WithOwner("b"))
@@ -151,9 +150,9 @@ func TestFailover(t *testing.T) {
 	}
 }
 
-// TestAnOutage is longer than the lease: the holder gives up by its own clock, and the cluster, which was not there, lets go
-// only after its grace.
-func TestAnOutage(t *testing.T) {
+// The holder abandons the lock by its own clock. The cluster releases it only after the grace
+// period.
+func TestOutageLongerThanLease(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	l := lock(t, s.Client(client.WithTTL(2*time.Second)), "held")
@@ -173,8 +172,8 @@ func TestAnOutage(t *testing.T) {
 	}
 }
 
-// TestManyClientsInStorms runs renewals, losses and failovers of twenty clients, as a whole test suite of a user might.
-func TestManyClientsInStorms(t *testing.T) {
+// TestFaultStormWithManyClients runs renewals, losses and failovers of twenty clients, as a whole test suite of a user might.
+func TestFaultStormWithManyClients(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	var clients []*client.Client
@@ -197,7 +196,7 @@ func TestManyClientsInStorms(t *testing.T) {
 	}
 }
 
-func TestFlowing(t *testing.T) {
+func TestClockFlowing(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t, coorddtest.Flowing(), coorddtest.Namespace("billing"))
 	lock(t, s.Client(), "taken")
@@ -206,8 +205,8 @@ func TestFlowing(t *testing.T) {
 	}
 }
 
-// TestAProgramConnectsByItself uses the options, as a program under test does.
-func TestAProgramConnectsByItself(t *testing.T) {
+// The client connects with the server's options, as a program under test does.
+func TestConnectWithServerOptions(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	c, err := client.Connect(t.Context(), coorddtest.URL, s.Options()...)
@@ -222,8 +221,8 @@ func TestAProgramConnectsByItself(t *testing.T) {
 	}
 }
 
-// TestASessionAlone expires, and another one of the same client does not.
-func TestASessionAlone(t *testing.T) {
+// Another session of the same client survives.
+func TestSessionExpiresIndividually(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	c := s.Client()
@@ -261,9 +260,9 @@ func TestCloseWakesAPausedClient(t *testing.T) {
 	}
 }
 
-// TestNoRetryIsPassedOver lets a client ask again and again for four of the five seconds that its lease has. Were time to move on
+// TestClockSkipsNoRetry lets a client ask again and again for four of the five seconds that its lease has. Were time to move on
 // before an answer that says "not now" has reached it, its next try would be half a second late, and the lease soon over.
-func TestNoRetryIsPassedOver(t *testing.T) {
+func TestClockSkipsNoRetry(t *testing.T) {
 	t.Parallel()
 	for range 10 {
 		s, err := coorddtest.Start()

@@ -11,8 +11,8 @@ import (
 	"github.com/coordd/coordd/pkg/client/fence"
 )
 
-// TestGateJudgesLocks lets all kinds of a client's holds come to a gate, those of a session that was resumed as well.
-func TestGateJudgesLocks(t *testing.T) {
+// TestGateValidatesLocks lets all kinds of a client's holds come to a gate, those of a session that was resumed as well.
+func TestGateValidatesLocks(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	var gate fence.Gate

@@ -52,9 +52,9 @@ func TestIDsInVirtualTime(t *testing.T) {
 	}
 }
 
-// TestAPausedSnowflake is the trap for IDs by time and worker: a holder is paused for longer than its window, and somebody
+// TestSnowflakePausedHolder is the trap for IDs by time and worker: a holder is paused for longer than its window, and somebody
 // else gets its worker meanwhile.
-func TestAPausedSnowflake(t *testing.T) {
+func TestSnowflakePausedHolder(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	a, b := s.Client(), s.Client()
@@ -95,8 +95,8 @@ func TestAPausedSnowflake(t *testing.T) {
 	draw(mine, 1000)
 }
 
-// TestNumbersThroughAnOutage are those of a sequence that were leased before.
-func TestNumbersThroughAnOutage(t *testing.T) {
+// The client issues the numbers that it leased before the outage.
+func TestSequenceSurvivesOutage(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	c := s.Client(client.WithTimeout(time.Minute))

@@ -19,7 +19,7 @@ func wantOnce(t *testing.T, c *client.Client, key string, ran bool, opts ...clie
 	}
 }
 
-func TestWhoWaitsForAJobDoesItOnlyIfItFailed(t *testing.T) {
+func TestJobWaiterRunsOnlyAfterFailure(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	a, b := s.Client(), s.Client()
@@ -49,7 +49,7 @@ func TestWhoWaitsForAJobDoesItOnlyIfItFailed(t *testing.T) {
 	}
 }
 
-func TestAJobThatDidNotEndUnderItsLockRunsAgain(t *testing.T) {
+func TestJobRunsAgainAfterLockLoss(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	for key, mishap := range map[string]func(*client.Client, *client.Lock){
@@ -110,7 +110,7 @@ func TestMarksAreListedDeletedAndExpire(t *testing.T) {
 	}
 }
 
-func TestCronKeyFollowsTheTestClock(t *testing.T) {
+func TestJobCronKeyFollowsTestClock(t *testing.T) {
 	t.Parallel()
 	s := coorddtest.New(t)
 	c := s.Client()

@@ -29,9 +29,9 @@ func over(letIn []Hold, h Hold) bool {
 	return false
 }
 
-// TestGateAgainstAModel compares the gate's two numbers with a list of everybody who was let in, and goes through its text
+// TestGateMatchesModel compares the gate's two numbers with a list of everybody who was let in, and goes through its text
 // now and then.
-func TestGateAgainstAModel(t *testing.T) {
+func TestGateMatchesModel(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		g := new(Gate)
@@ -66,9 +66,9 @@ func TestGateAgainstAModel(t *testing.T) {
 	})
 }
 
-// TestGateHammer lets holders of all ages at one gate at once. Each notes what it sees while it acts: an exclusive one is
+// TestGateStress lets holders of all ages at one gate at once. Each notes what it sees while it acts: an exclusive one is
 // alone, and nobody acts whom a newer one that excludes it has preceded.
-func TestGateHammer(t *testing.T) {
+func TestGateStress(t *testing.T) {
 	t.Parallel()
 	var g Gate
 	var fences atomic.Uint64
@@ -127,8 +127,8 @@ func TestGateHammer(t *testing.T) {
 	}
 }
 
-// TestActionsOfReadersRunBesideEachOther would hang if one reader kept another one out.
-func TestActionsOfReadersRunBesideEachOther(t *testing.T) {
+// TestGateRunsReadersConcurrently would hang if one reader kept another one out.
+func TestGateRunsReadersConcurrently(t *testing.T) {
 	t.Parallel()
 	var g Gate
 	inside := make(chan struct{})
@@ -144,7 +144,7 @@ func TestActionsOfReadersRunBesideEachOther(t *testing.T) {
 	wg.Wait()
 }
 
-func TestWhatAGateRefuses(t *testing.T) {
+func TestGateRejections(t *testing.T) {
 	t.Parallel()
 	var g Gate
 	if err := g.Check(Exclusive(0)); !errors.Is(err, ErrNoFence) {
@@ -169,8 +169,8 @@ func TestWhatAGateRefuses(t *testing.T) {
 	}
 }
 
-// TestAPanicLeavesTheGateUsable lets an action panic, as the handler of a request may.
-func TestAPanicLeavesTheGateUsable(t *testing.T) {
+// TestGateSurvivesPanic lets an action panic, as the handler of a request may.
+func TestGateSurvivesPanic(t *testing.T) {
 	t.Parallel()
 	var g Gate
 	for _, h := range []Hold{Exclusive(1), Shared(2)} {

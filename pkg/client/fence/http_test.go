@@ -48,7 +48,7 @@ func TestMiddleware(t *testing.T) {
 	}
 }
 
-func TestASenderThatStopsInItsBodyIsOvertaken(t *testing.T) {
+func TestMiddlewareIsNotBlockedByStalledBody(t *testing.T) {
 	t.Parallel()
 	var stored []byte
 	h := new(Gate).Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { stored, _ = io.ReadAll(r.Body) }))

@@ -46,7 +46,7 @@ func eachEarlyEnd(t *testing.T, test func(t *testing.T, ctx context.Context, s *
 	})
 }
 
-func TestEarlyEndIsReported(t *testing.T) {
+func TestTxEarlyEndIsReported(t *testing.T) {
 	eachEarlyEnd(t, func(t *testing.T, ctx context.Context, s *store, end func(*sql.Tx)) {
 		for _, result := range []error{nil, io.EOF, ErrStale} {
 			err := s.write(ctx, s.lock(1), func(tx *sql.Tx) error { end(tx); return result })
@@ -59,7 +59,7 @@ func TestEarlyEndIsReported(t *testing.T) {
 	})
 }
 
-func TestEarlyEndOutranksTheEndOfTheLock(t *testing.T) {
+func TestTxEarlyEndOutranksLockLoss(t *testing.T) {
 	eachEarlyEnd(t, func(t *testing.T, ctx context.Context, s *store, end func(*sql.Tx)) {
 		l := must(connect(t).Lock(ctx, s.Name))
 		unfenced(t, s.write(ctx, l, func(tx *sql.Tx) error {
@@ -77,7 +77,7 @@ func TestEarlyEndOutranksTheEndOfTheLock(t *testing.T) {
 	})
 }
 
-func TestCommitByTheFunctionIsReported(t *testing.T) {
+func TestTxCommitByCallbackIsReported(t *testing.T) {
 	each(t, func(t *testing.T, ctx context.Context, s *store) {
 		l := must(connect(t).Lock(ctx, s.Name))
 		unfenced(t, s.write(ctx, l, func(tx *sql.Tx) error { return errors.Join(tx.Commit(), l.Unlock(ctx)) }))
@@ -89,7 +89,7 @@ func TestCommitByTheFunctionIsReported(t *testing.T) {
 	})
 }
 
-func TestEarlyEndIsReportedAfterTheIdleTimeout(t *testing.T) {
+func TestTxEarlyEndIsReportedAfterIdleTimeout(t *testing.T) {
 	for _, driver := range drivers[:2] {
 		ctx, s := bounded(t), newStore(t, driver)
 		var err error
@@ -147,7 +147,7 @@ func TestMySQLDeadlock(t *testing.T) {
 	}
 }
 
-func TestCleanRollbackIsNoEarlyEnd(t *testing.T) {
+func TestTxCleanRollbackIsNotEarlyEnd(t *testing.T) {
 	each(t, func(t *testing.T, ctx context.Context, s *store) {
 		failures := []func(*sql.Tx) error{func(tx *sql.Tx) error {
 			_, err := tx.Exec("INSERT INTO log VALUES (0, 'duplicate')")
@@ -193,7 +193,7 @@ func TestLockEndsWhileAResultIsOpen(t *testing.T) {
 	})
 }
 
-func TestCheckOutsideOfATransaction(t *testing.T) {
+func TestCheckOutsideTransaction(t *testing.T) {
 	each(t, func(t *testing.T, ctx context.Context, s *store) {
 		ok(t, s.write(ctx, s.lock(2), nil))
 		for _, n := range []uint64{2, 1} {
@@ -205,7 +205,7 @@ func TestCheckOutsideOfATransaction(t *testing.T) {
 	})
 }
 
-func TestRowsLeftOpenDoNotPreventTheCommit(t *testing.T) {
+func TestTxCommitsWithOpenRows(t *testing.T) {
 	each(t, func(t *testing.T, ctx context.Context, s *store) {
 		for i := range 3 {
 			if i == 1 {

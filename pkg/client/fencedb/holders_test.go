@@ -171,7 +171,7 @@ func (h holder) line(t *testing.T) string {
 	return strings.TrimSpace(line)
 }
 
-func TestAStoppedHolder(t *testing.T) {
+func TestLockHolderStoppedIsFenced(t *testing.T) {
 	for _, c := range []struct {
 		at      string
 		bare    bool
@@ -219,7 +219,7 @@ func TestAStoppedHolder(t *testing.T) {
 	}
 }
 
-func TestHammer(t *testing.T) {
+func TestFenceStress(t *testing.T) {
 	each(t, func(t *testing.T, ctx context.Context, s *store) {
 		var holders []holder
 		for range 5 {

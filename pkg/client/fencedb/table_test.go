@@ -74,7 +74,7 @@ func TestPostgresConcurrentRolesCreateOneTable(t *testing.T) {
 	}
 }
 
-func TestNamedTableIsSharedAcrossDefaultDatabases(t *testing.T) {
+func TestTableIsSharedAcrossDefaultDatabasesWhenNamed(t *testing.T) {
 	for _, driver := range []string{"mysql", "sqlite3"} {
 		ctx, a, b := bounded(t), newStore(t, driver), newStore(t, driver)
 		ok(t, a.write(ctx, a.lock(2), nil))

@@ -74,7 +74,7 @@ func (s *store) passAsDocumented(t *testing.T, l Lock) bool {
 }
 
 // Fences go up, down and repeat, close to the greatest; every third passes by the documented statements.
-func TestTheRulesAreThoseOfAGate(t *testing.T) {
+func TestFenceRulesMatchGate(t *testing.T) {
 	each(t, func(t *testing.T, ctx context.Context, s *store) {
 		var g fence.Gate
 		random, written := rand.New(rand.NewPCG(1, 2)), 0
@@ -115,7 +115,7 @@ func TestNamesAreBytes(t *testing.T) {
 	fails(t, s.write(ctx, Named(strings.Repeat("x", 256), fence.Exclusive(1)), nil), "VARBINARY(512)")
 }
 
-func TestBadHolds(t *testing.T) {
+func TestHoldValidation(t *testing.T) {
 	each(t, func(t *testing.T, ctx context.Context, s *store) {
 		for _, l := range []Lock{nil, Named("a", nil), s.lock(0), s.lock(1 << 53)} {
 			is(t, s.write(ctx, Named("a", l), nil), fence.ErrNoFence)
@@ -135,7 +135,7 @@ func TestBadHolds(t *testing.T) {
 	})
 }
 
-func TestSeveralMakeTheTable(t *testing.T) {
+func TestTableConcurrentCreation(t *testing.T) {
 	each(t, func(t *testing.T, ctx context.Context, s *store) {
 		for _, parameters := range map[string][]string{
 			"pgx":     {"", "&default_transaction_isolation=repeatable%20read", "&default_query_exec_mode=simple_protocol"},
@@ -153,7 +153,7 @@ func TestSeveralMakeTheTable(t *testing.T) {
 	})
 }
 
-func TestWithoutTheRightToMakeTheTable(t *testing.T) {
+func TestTableCreationWithoutPermission(t *testing.T) {
 	each(t, func(t *testing.T, ctx context.Context, s *store) {
 		app := s.as(t, "app", "")
 		switch s.Driver {
@@ -177,7 +177,7 @@ func TestWithoutTheRightToMakeTheTable(t *testing.T) {
 	})
 }
 
-func TestATransactionBegunElsewhere(t *testing.T) {
+func TestTxBegunElsewhere(t *testing.T) {
 	each(t, func(t *testing.T, ctx context.Context, s *store) {
 		tx := must(s.db.Begin())
 		is(t, Check(ctx, tx, s.dialect, s.lock(1)), ErrNoTable)
@@ -214,7 +214,7 @@ func TestATransactionBegunElsewhere(t *testing.T) {
 	})
 }
 
-func TestEachEndLeavesTheConnectionAsItWas(t *testing.T) {
+func TestTxRestoresConnectionState(t *testing.T) {
 	each(t, func(t *testing.T, ctx context.Context, s *store) {
 		s = s.as(t, "root", map[string]string{"sqlite3": "_busy_timeout=0", "mysql": "net_write_timeout=999"}[s.Driver])
 		s.db.SetMaxOpenConns(1)
@@ -248,7 +248,7 @@ type untimed struct{ *client.Lock }
 
 func (untimed) Context() context.Context { return context.Background() }
 
-func TestALockThatEndsInTheMiddle(t *testing.T) {
+func TestLockEndsDuringTransaction(t *testing.T) {
 	each(t, func(t *testing.T, ctx context.Context, s *store) {
 		c := connect(t)
 		l := must(c.Lock(ctx, s.Name))
@@ -263,7 +263,7 @@ func TestALockThatEndsInTheMiddle(t *testing.T) {
 	})
 }
 
-func TestTheWaitEndsWithTheContext(t *testing.T) {
+func TestTxWaitEndsWithContext(t *testing.T) {
 	each(t, func(t *testing.T, ctx context.Context, s *store) {
 		other := s.as(t, "root", map[string]string{"sqlite3": "_busy_timeout=1"}[s.Driver])
 		ok(t, s.write(ctx, s.lock(1), func(*sql.Tx) error {
@@ -276,7 +276,7 @@ func TestTheWaitEndsWithTheContext(t *testing.T) {
 	})
 }
 
-func TestASilentHolderIsToldWhy(t *testing.T) {
+func TestTxIdleHolderGetsReason(t *testing.T) {
 	for _, driver := range drivers[:2] {
 		ctx, s := bounded(t), newStore(t, driver)
 		var err error

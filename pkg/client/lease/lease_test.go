@@ -7,7 +7,7 @@ import (
 
 const s = time.Second
 
-func TestADeadlineCountsFromTheSending(t *testing.T) {
+func TestDeadlineCountsFromSend(t *testing.T) {
 	t.Parallel()
 	term := NewTerm(Instant{100 * s, 500 * s}, Instant{103 * s, 503 * s}, int64(40*s), int64(50*s), 0.01)
 	if want := 9900*time.Millisecond - Guard; term.Budget != want || term.Sent.Mono != 100*s {
@@ -19,7 +19,7 @@ func TestADeadlineCountsFromTheSending(t *testing.T) {
 	}
 }
 
-func TestTheLargerOfTheClocksCounts(t *testing.T) {
+func TestLeaseUsesLargerOfBothClocks(t *testing.T) {
 	t.Parallel()
 	term := Term{Sent: Instant{100 * s, 500 * s}, Budget: 10 * s}
 	for _, c := range []struct {
@@ -38,7 +38,7 @@ func TestTheLargerOfTheClocksCounts(t *testing.T) {
 
 // chrony slews a clock by up to 1/12, and monotonic clocks follow. With the default a client ceases to believe before the cluster's time
 // reaches the deadline, also if its clock is slowed down and the leader's is sped up.
-func TestTheDefaultCoversClocksThatAreSlewed(t *testing.T) {
+func TestDriftDefaultCoversSlewedClocks(t *testing.T) {
 	t.Parallel()
 	const slew = 1.0 / 12
 	for _, ttl := range []time.Duration{s, 15 * s, 24 * time.Hour} {
@@ -51,7 +51,7 @@ func TestTheDefaultCoversClocksThatAreSlewed(t *testing.T) {
 }
 
 // A hypervisor's pause shows in no clock of the machine, but in the next answer.
-func TestAnAnswerShowsThatTheMachineWasPaused(t *testing.T) {
+func TestPauseIsDetectedFromResponse(t *testing.T) {
 	t.Parallel()
 	at := func(t time.Duration) Instant { return Instant{t, t} }
 	until := int64(60 * s)
@@ -78,7 +78,7 @@ func TestAnAnswerShowsThatTheMachineWasPaused(t *testing.T) {
 	}
 }
 
-func TestASleepCountsAfterAStepBack(t *testing.T) {
+func TestSuspendCountsAfterClockStepBack(t *testing.T) {
 	t.Parallel()
 	var f Forward
 	for i, c := range []struct{ mono, wall, want time.Duration }{

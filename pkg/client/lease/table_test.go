@@ -18,8 +18,8 @@ type step struct {
 	Left         *int64 // milliseconds; 0: lost
 }
 
-// TestTheTableOfTheClients runs what the clients in other languages run, so that all judge time alike.
-func TestTheTableOfTheClients(t *testing.T) {
+// TestLeaseMatchesSharedClientTable runs what the clients in other languages run, so that all judge time alike.
+func TestLeaseMatchesSharedClientTable(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../../../clients/testdata/lease.json")
 	if err != nil {

@@ -55,7 +55,7 @@ func (s *source) requests() []int64 {
 	return slices.Clone(s.requested)
 }
 
-func TestNoNumberComesTwice(t *testing.T) {
+func TestNumbersNeverRepeat(t *testing.T) {
 	t.Parallel()
 	src := &source{next: 1, step: 3, most: 3000}
 	a := New(Config{Fetch: src.fetch})
@@ -121,7 +121,7 @@ func TestNoNumberComesTwice(t *testing.T) {
 	}
 }
 
-func TestImpossibleRangesAreRefused(t *testing.T) {
+func TestRangeValidation(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		r    Range
@@ -154,7 +154,7 @@ func TestImpossibleRangesAreRefused(t *testing.T) {
 }
 
 // However much is asked for at once, the count of what was claimed must not wrap: numbers would come again.
-func TestHugeRunsTakeNothingTwice(t *testing.T) {
+func TestAllocatorHugeRequestsDoNotOverflow(t *testing.T) {
 	t.Parallel()
 	src := &source{next: 1, most: 100}
 	a := New(Config{Fetch: src.fetch})
@@ -180,7 +180,7 @@ func TestHugeRunsTakeNothingTwice(t *testing.T) {
 	}
 }
 
-func TestParkedCallersWakeAndTheirContextBoundsTheWait(t *testing.T) {
+func TestWaitersWakeAndRespectContext(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		src := &source{next: 1, latency: time.Second}
@@ -218,7 +218,7 @@ func TestParkedCallersWakeAndTheirContextBoundsTheWait(t *testing.T) {
 	})
 }
 
-func TestRefillComesBeforeTheEndAndSizesFollowTheRate(t *testing.T) {
+func TestRefillIsEarlyAndSizedByRate(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		src := &source{next: 1, latency: 10 * time.Millisecond}
@@ -258,7 +258,7 @@ func TestRefillComesBeforeTheEndAndSizesFollowTheRate(t *testing.T) {
 	})
 }
 
-func TestAFailedRefillReachesThoseWhoWait(t *testing.T) {
+func TestRefillFailureReachesWaiters(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		broken := errors.New("no leader")
@@ -294,7 +294,7 @@ func TestAFailedRefillReachesThoseWhoWait(t *testing.T) {
 }
 
 // While numbers are at hand, an outage must not turn each call into a request.
-func TestARefillAheadOfNeedBacksOff(t *testing.T) {
+func TestRefillPrefetchBacksOff(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		src := &source{next: 1, most: 64}

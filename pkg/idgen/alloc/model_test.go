@@ -324,7 +324,7 @@ func (m *model) end(settle func() string) string {
 	return ""
 }
 
-func TestAllocatorIsItsModel(t *testing.T) {
+func TestAllocatorMatchesModel(t *testing.T) {
 	t.Parallel()
 	answered, given := 0, 0
 	rapid.Check(t, func(rt *rapid.T) {

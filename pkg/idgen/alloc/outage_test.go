@@ -75,7 +75,7 @@ func steady(t *testing.T, a *Allocator, rate float64, d time.Duration) (waited i
 }
 
 // The outage begins at the worst moment: with the very request that is to bring the next range.
-func TestASteadyRateSurvivesTenSecondsWithoutALeader(t *testing.T) {
+func TestAllocatorSurvivesTenSecondOutage(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"is answered after it", "fails after 5s", "fails at once", "is lost"} {
 		for _, rate := range []float64{0.3, 3.1, 3.3, 6.5, 100, 1017, 20000, 80000} {
@@ -107,7 +107,7 @@ func TestASteadyRateSurvivesTenSecondsWithoutALeader(t *testing.T) {
 }
 
 // After the rate has changed, ranges have the new size within seconds.
-func TestAnotherRateSurvivesToo(t *testing.T) {
+func TestAllocatorSurvivesOutageAfterRateChange(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ before, after float64 }{{10, 5000}, {200, 300}, {5000, 20}, {0, 2000}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
@@ -133,7 +133,7 @@ func TestAnotherRateSurvivesToo(t *testing.T) {
 }
 
 // What was not given out because there was nothing does not count as a lower rate.
-func TestAnOutageDoesNotShrinkTheRanges(t *testing.T) {
+func TestRangesDoNotShrinkAfterOutage(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := &flakySource{how: "fails at once", start: time.Now(), source: source{latency: 5 * time.Millisecond}}
@@ -159,7 +159,7 @@ func TestAnOutageDoesNotShrinkTheRanges(t *testing.T) {
 }
 
 // Whoever comes while a request is under way that fails is not told of that one's failure.
-func TestAFailureThatBeganEarlierIsNobodyElses(t *testing.T) {
+func TestRefillFailureSparesLaterCallers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := &flakySource{how: "fails after 5s", start: time.Now(), source: source{latency: 5 * time.Millisecond}}

@@ -102,7 +102,7 @@ func unhex(t testing.TB, s string) []byte {
 
 // NIST's samples for FF1 have the radices 10 and 36 alone; the last line, of radix 2, is from Zcash's test vectors. Cipher
 // knows only radix 2 and no tweak: it is set beside this form of the algorithm in the next tests.
-func TestSlowGivesNISTsSamples(t *testing.T) {
+func TestReferenceMatchesNISTSamples(t *testing.T) {
 	t.Parallel()
 	zeros := "0000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
 	for _, c := range []struct {
@@ -159,7 +159,7 @@ func TestCipherGolden(t *testing.T) {
 	}
 }
 
-func TestCipherIsFF1(t *testing.T) {
+func TestCipherMatchesReference(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		key := rapid.SliceOfN(rapid.Byte(), 32, 32).Draw(t, "key")[:rapid.SampledFrom([]int{16, 24, 32}).Draw(t, "key size")]
@@ -198,7 +198,7 @@ func TestCipherIsAPermutation(t *testing.T) {
 	}
 }
 
-func TestNewRefuses(t *testing.T) {
+func TestNewRejectsInvalidArguments(t *testing.T) {
 	t.Parallel()
 	for _, bits := range []int{-1, 0, MinBits - 1, MaxBits + 1} {
 		if _, err := New(make([]byte, 16), bits); !errors.Is(err, ErrBits) {
@@ -213,7 +213,7 @@ func TestNewRefuses(t *testing.T) {
 	}
 }
 
-func TestNoAllocation(t *testing.T) {
+func TestCipherAllocatesNothing(t *testing.T) {
 	c, err := New(make([]byte, 16), 74)
 	if err != nil {
 		t.Fatal(err)

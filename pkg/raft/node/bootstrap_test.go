@@ -45,7 +45,7 @@ func awaits(m *member) string {
 
 const everyMember = "the first start needs every member of --peers once: "
 
-func TestAFirstStartNamesWhoIsMissing(t *testing.T) {
+func TestBootstrapNamesMissingMembers(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		var log logged
 		c := newCluster(t, 3)
@@ -83,7 +83,7 @@ func TestAFirstStartNamesWhoIsMissing(t *testing.T) {
 	})
 }
 
-func TestAFirstStartIsSilentWhereAllCome(t *testing.T) {
+func TestBootstrapLogsNothingOnSuccess(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		var log logged
 		c := newCluster(t, 3)
@@ -99,7 +99,7 @@ func TestAFirstStartIsSilentWhereAllCome(t *testing.T) {
 }
 
 // The missing member runs, but was started with another list, or is not who is looked for at its address.
-func TestAFirstStartSaysWhyAMemberIsNotTaken(t *testing.T) {
+func TestBootstrapExplainsRejectedMember(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		change func(*Config)
@@ -133,7 +133,7 @@ func TestAFirstStartSaysWhyAMemberIsNotTaken(t *testing.T) {
 	}
 }
 
-func TestAMemberThatIsTurnedAwayIsNamed(t *testing.T) {
+func TestBootstrapNamesRejectedMember(t *testing.T) {
 	t.Parallel()
 	var h rejectionLog
 	awaited := []Awaited{{ID: 3, Name: "n3", Address: "host3"}}

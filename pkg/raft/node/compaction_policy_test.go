@@ -10,7 +10,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-func TestThePolicyKeepsTheLogShort(t *testing.T) {
+func TestCompactionPolicyBoundsLog(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		k := newSoloNode(t, func(cfg *Config) {
 			short(cfg)
@@ -45,7 +45,7 @@ type snapshotObserver struct {
 func (s *snapshotObserver) SnapshotSaved(float64, int64) { s.saved++ }
 func (s *snapshotObserver) Compacted(_ uint64, n int)    { s.compacted += n }
 
-func TestLogSizeWaitsForTheSizeOfTheLastSnapshot(t *testing.T) {
+func TestCompactionWaitsForSizeOfLastSnapshot(t *testing.T) {
 	t.Parallel()
 	p := LogSize{Bytes: 1000, Entries: 10}
 	for _, c := range []struct {
@@ -93,7 +93,7 @@ func TestLogSizes(t *testing.T) {
 	})
 }
 
-func TestWhatWaitsWhileASnapshotIsSaved(t *testing.T) {
+func TestSnapshotSaveBlockingBehaviour(t *testing.T) {
 	t.Parallel()
 	for mode, waits := range map[CompactionMode]bool{CompactionBackground: false, CompactionForeground: true, CompactionSequential: true} {
 		t.Run(mode.String(), func(t *testing.T) {
@@ -118,7 +118,7 @@ func TestWhatWaitsWhileASnapshotIsSaved(t *testing.T) {
 	}
 }
 
-func TestConsensusOnlyKeepsTheLogShort(t *testing.T) {
+func TestCompactionInConsensusOnlyMode(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		k := newSoloNode(t, func(cfg *Config) {
 			short(cfg)
@@ -135,7 +135,7 @@ func TestConsensusOnlyKeepsTheLogShort(t *testing.T) {
 	})
 }
 
-func TestTwoSnapshotsAreKept(t *testing.T) {
+func TestSnapshotRetentionKeepsTwo(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		k := newSoloNode(t, nil) // the log reaches them all
 		for i := range 5 {
@@ -149,7 +149,7 @@ func TestTwoSnapshotsAreKept(t *testing.T) {
 	})
 }
 
-func TestASnapshotAheadOfTheStateIsNotPruned(t *testing.T) {
+func TestSnapshotAheadOfStateIsNotPruned(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		k := newSoloNode(t, nil)
 		k.put(t, 0, 20)

@@ -51,7 +51,7 @@ func wantLines(t *testing.T, out *logged, m *member, again int) {
 	}
 }
 
-func TestALeaderWithAFullDiskHandsOver(t *testing.T) {
+func TestDiskFullOnLeaderTransfersLeadership(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, old, out := fillable(t, 3)
 		c.propose(old, "before")
@@ -92,7 +92,7 @@ func TestALeaderWithAFullDiskHandsOver(t *testing.T) {
 	})
 }
 
-func TestAFollowerWithAFullDiskStaysAndCatchesUp(t *testing.T) {
+func TestDiskFullOnFollowerCatchesUpLater(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l, out := fillable(t, 3)
 		r := c.propose(l, "before")
@@ -127,7 +127,7 @@ func TestAFollowerWithAFullDiskStaysAndCatchesUp(t *testing.T) {
 	})
 }
 
-func TestWithAllDisksFullNothingIsAcknowledged(t *testing.T) {
+func TestDiskFullOnAllAcknowledgesNothing(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{1, 3} {
 		synctest.Test(t, func(t *testing.T) {
@@ -165,7 +165,7 @@ func TestWithAllDisksFullNothingIsAcknowledged(t *testing.T) {
 	}
 }
 
-func TestAProbeWaitsForRoom(t *testing.T) {
+func TestDiskProbeWaitsForSpace(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, n, out := fillable(t, 1)
 		disk := n.disk
@@ -187,7 +187,7 @@ func TestAProbeWaitsForRoom(t *testing.T) {
 	})
 }
 
-func TestStopDoesNotWaitForRoom(t *testing.T) {
+func TestStopDoesNotWaitForDiskSpace(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, n, _ := fillable(t, 1)
 		fill(n)
@@ -205,7 +205,7 @@ func TestStopDoesNotWaitForRoom(t *testing.T) {
 	})
 }
 
-func TestAProcessThatStoodStillDoesNotBlameTheDisk(t *testing.T) {
+func TestDiskStallIsNotInferredFromProcessPause(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		_, n, out := fillable(t, 1)
 		// Both the loop and the disk stand still, and go on at once, the loop first: it sees an append of that age.

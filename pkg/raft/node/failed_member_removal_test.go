@@ -10,7 +10,7 @@ import (
 )
 
 // Whatever the configuration is: what a detector may take away leaves three voters, and a majority of those that were set.
-func TestMayGoKeepsTheFloor(t *testing.T) {
+func TestDetectorKeepsMinimumVoters(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		var c raft.Configuration
@@ -57,7 +57,7 @@ func watched(t *testing.T, size int) (*cluster, *member) {
 
 const window = graceHeartbeats * 75 * time.Millisecond
 
-func TestThreeVotersStay(t *testing.T) {
+func TestDetectorKeepsThreeVoters(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := watched(t, 3)
 		time.Sleep(window) // virtual
@@ -74,7 +74,7 @@ func TestThreeVotersStay(t *testing.T) {
 	})
 }
 
-func TestNobodyIsJudgedForAWindowAfterAnElection(t *testing.T) {
+func TestDetectorWaitsAfterElection(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := watched(t, 5)
 		begun := time.Now()
@@ -89,7 +89,7 @@ func TestNobodyIsJudgedForAWindowAfterAnElection(t *testing.T) {
 	})
 }
 
-func TestAMemberNeverHeardIsNotRemoved(t *testing.T) {
+func TestDetectorKeepsMemberNeverContacted(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := watched(t, 5)
 		time.Sleep(window) // virtual
@@ -102,7 +102,7 @@ func TestAMemberNeverHeardIsNotRemoved(t *testing.T) {
 	})
 }
 
-func TestNobodyIsRemovedWhileTheRestDoesNotAnswer(t *testing.T) {
+func TestDetectorRequiresHealthyQuorum(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 5, func(cfg *Config) { cfg.FailureDetector, cfg.CheckQuorum = PhiDetector(0), false })
 		time.Sleep(window) // virtual
@@ -117,7 +117,7 @@ func TestNobodyIsRemovedWhileTheRestDoesNotAnswer(t *testing.T) {
 }
 
 // A leader that stood still must not hold it against the others.
-func TestAGapInTheLeadersOwnLoopIsHeldAgainstNobody(t *testing.T) {
+func TestDetectorIgnoresLeaderPause(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 5, func(cfg *Config) {
 			cfg.FailureDetector = PhiDetector(0)
@@ -150,7 +150,7 @@ func TestAGapInTheLeadersOwnLoopIsHeldAgainstNobody(t *testing.T) {
 }
 
 // The limit is on the age of the oldest append that has to be written, whatever else was handed out or is finished.
-func TestTheOldestAppendIsJudged(t *testing.T) {
+func TestDiskStallUsesOldestAppend(t *testing.T) {
 	t.Parallel()
 	d := diskWatch{limit: time.Second}
 	d.submitted(&raft.AppendBatch{Seq: 1}, 0) // nothing to write

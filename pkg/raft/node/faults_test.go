@@ -136,7 +136,7 @@ func TestApplyErrorStopsTheNode(t *testing.T) {
 	})
 }
 
-func TestApplyErrorAnswersEverybody(t *testing.T) {
+func TestApplyErrorFailsAllPendingCalls(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, n := newClusterWithLeader(t, 1)
 		r := c.propose(n, "before")
@@ -193,7 +193,7 @@ func TestLeadershipWaitsUntilItsFirstEntryIsApplied(t *testing.T) {
 	})
 }
 
-func TestAFailedLogIsNotWrittenToAgain(t *testing.T) {
+func TestLogIsNotWrittenAfterFailure(t *testing.T) {
 	t.Parallel()
 	disk := &faultyLog{Log: storage.NewMemory(), err: errDisk}
 	var cause error
@@ -211,7 +211,7 @@ func TestAFailedLogIsNotWrittenToAgain(t *testing.T) {
 	}
 }
 
-func TestStalledDiskHandsOverWhileHeartbeatsGoOn(t *testing.T) {
+func TestDiskStallTransfersLeadership(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, old := newClusterWithLeader(t, 3)
 		c.propose(old, "before")
@@ -261,7 +261,7 @@ func TestStalledDiskHandsOverWhileHeartbeatsGoOn(t *testing.T) {
 	})
 }
 
-func TestStalledDiskWithoutFollowersStepsDown(t *testing.T) {
+func TestDiskStallWithoutFollowersStepsDown(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, n := newClusterWithLeader(t, 1)
 		lead := n.LeadershipContext()
@@ -279,7 +279,7 @@ func TestStalledDiskWithoutFollowersStepsDown(t *testing.T) {
 	})
 }
 
-func TestASlowDiskIsProbedUntilItIsQuick(t *testing.T) {
+func TestDiskIsProbedUntilFast(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, n := newClusterWithLeader(t, 1)
 		disk := n.disk
@@ -331,7 +331,7 @@ func TestStopReturnsWhenItsContextEnds(t *testing.T) {
 	})
 }
 
-func TestNoAcknowledgementBeforeTheWriteIsDurable(t *testing.T) {
+func TestProposalIsAcknowledgedOnlyWhenDurable(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		c.propose(l, "before")

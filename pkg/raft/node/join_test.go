@@ -15,9 +15,9 @@ import (
 	"github.com/coordd/coordd/pkg/transport/inmem"
 )
 
-// TestTheLogSaysWhoIsAskedInVain starts a node that is to join where nobody is: the log says so at once, seldom again, and when
+// TestJoinLogsUnreachableAddresses starts a node that is to join where nobody is: the log says so at once, seldom again, and when
 // somebody takes it in.
-func TestTheLogSaysWhoIsAskedInVain(t *testing.T) {
+func TestJoinLogsUnreachableAddresses(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		c.joining(1)
@@ -48,9 +48,9 @@ func TestTheLogSaysWhoIsAskedInVain(t *testing.T) {
 	})
 }
 
-// TestASecondMachineOfANameIsToldToTakeAnother starts another machine under the name of each member that is well: whether it
+// TestJoinRejectsDuplicateMemberName starts another machine under the name of each member that is well: whether it
 // announces itself or was given the members' list, it must not be told to replace that one.
-func TestASecondMachineOfANameIsToldToTakeAnother(t *testing.T) {
+func TestJoinRejectsDuplicateMemberName(t *testing.T) {
 	t.Parallel()
 	for name, joins := range map[string]bool{"it joins": true, "it has the list": false} {
 		t.Run(name, func(t *testing.T) {
@@ -83,7 +83,7 @@ func TestASecondMachineOfANameIsToldToTakeAnother(t *testing.T) {
 }
 
 // Whether a node has something to say follows from what it knows now, not from what it once saw.
-func TestWhatAnAnnouncerHasToSay(t *testing.T) {
+func TestAnnouncementFollowsCurrentState(t *testing.T) {
 	t.Parallel()
 	own, other := raft.Incarnation{1}, raft.Incarnation{2}
 	with := func(ms ...raft.Member) raft.Configuration {
@@ -120,7 +120,7 @@ func TestWhatAnAnnouncerHasToSay(t *testing.T) {
 }
 
 // Who comes back after a failure detector removed it says nothing of the others that are still missing.
-func TestJoiningDoesNotLowerTheVotersThatWereSet(t *testing.T) {
+func TestJoinDoesNotLowerVoterTarget(t *testing.T) {
 	t.Parallel()
 	c := raft.Configuration{SetVoters: 7}
 	for id := raft.MemberID(1); id <= 7; id++ {
@@ -168,9 +168,9 @@ func (c *cluster) replace(l *member, id raft.MemberID) {
 	}
 }
 
-// TestAReplacedDirectoryIsToldSo starts a member that was replaced on the directory that it had before: first while no
+// TestDirectoryReplacedIsNotified starts a member that was replaced on the directory that it had before: first while no
 // other one has taken its place, then when one has.
-func TestAReplacedDirectoryIsToldSo(t *testing.T) {
+func TestDirectoryReplacedIsNotified(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		c.recorded(l)
@@ -206,9 +206,9 @@ func TestAReplacedDirectoryIsToldSo(t *testing.T) {
 	})
 }
 
-// TestAReplacementThatIsNotCommittedRefusesNobody has a leader write into its log alone that another member is replaced,
+// TestMemberReplaceUncommittedRejectsNoPeer has a leader write into its log alone that another member is replaced,
 // and end. That member leads from then on, and the former leader's log has to be put right by it.
-func TestAReplacementThatIsNotCommittedRefusesNobody(t *testing.T) {
+func TestMemberReplaceUncommittedRejectsNoPeer(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		c.recorded(l)
@@ -233,8 +233,9 @@ func TestAReplacementThatIsNotCommittedRefusesNobody(t *testing.T) {
 	})
 }
 
-// TestAReplacedDirectoryThatAnnouncesItself is told to begin anew: to replace the member once more would change nothing.
-func TestAReplacedDirectoryThatAnnouncesItself(t *testing.T) {
+// The rejection tells the node to start with an empty directory: replacing the member again would
+// change nothing.
+func TestDirectoryReplacedAnnouncementIsRejected(t *testing.T) {
 	t.Parallel()
 	old := raft.Incarnation{1}
 	conf := raft.Configuration{Members: []raft.Member{{ID: 1, Name: "n1"}, {ID: 2, Name: "n2", Former: old, Learner: true, Promote: true}}}
@@ -290,8 +291,8 @@ func TestStandbyIsRecorded(t *testing.T) {
 	})
 }
 
-// TestAJoinerMayBeAStandby records it from the first moment on.
-func TestAJoinerMayBeAStandby(t *testing.T) {
+// TestJoinAsStandby records it from the first moment on.
+func TestJoinAsStandby(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		c.joining(1)
@@ -307,9 +308,9 @@ func TestAJoinerMayBeAStandby(t *testing.T) {
 	})
 }
 
-// TestAdmissionsLowerNothing keeps the voters that an operator set when a removed member joins again, and when one is
+// TestAdmissionKeepsVoterTarget keeps the voters that an operator set when a removed member joins again, and when one is
 // replaced while others are missing.
-func TestAdmissionsLowerNothing(t *testing.T) {
+func TestAdmissionKeepsVoterTarget(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, one := grown(t, 4, 2)
 		if _, err := one.change(c.ctx(), false, func(c raft.Configuration) (raft.Configuration, error) {

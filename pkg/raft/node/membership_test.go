@@ -15,7 +15,7 @@ import (
 )
 
 // Who was added and never ran is not one that was heard lately.
-func TestAnAddedMemberIsUnheardUntilItAnswers(t *testing.T) {
+func TestMemberAddedHasNoContactUntilItResponds(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, one := grown(t, 3, 1)
 		must(t, one.AddMember(c.ctx(), c.members[1], AddOptions{Learner: true}))
@@ -36,7 +36,7 @@ func TestAnAddedMemberIsUnheardUntilItAnswers(t *testing.T) {
 	})
 }
 
-func TestBadChangesAreRefused(t *testing.T) {
+func TestMemberChangeValidation(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		f := c.others(l)[0]
@@ -72,7 +72,7 @@ func TestBadChangesAreRefused(t *testing.T) {
 	})
 }
 
-func TestTheLastVoterStays(t *testing.T) {
+func TestMemberRemoveKeepsLastVoter(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 1)
 		for _, err := range []error{l.RemoveMember(c.ctx(), 1), l.Leave(c.ctx()), l.EnableStandby(c.ctx())} {
@@ -84,7 +84,7 @@ func TestTheLastVoterStays(t *testing.T) {
 	})
 }
 
-func TestASecondChangeIsRefusedWhileOneRuns(t *testing.T) {
+func TestMemberChangeIsRejectedWhileOneIsPending(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		c.voters(l, 3)
@@ -110,7 +110,7 @@ func TestASecondChangeIsRefusedWhileOneRuns(t *testing.T) {
 	})
 }
 
-func TestAddedLearnerAndItsPromotion(t *testing.T) {
+func TestLearnerAddAndPromote(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, one := grown(t, 3, 3)
 		c.load(one, 20)
@@ -133,7 +133,7 @@ func TestAddedLearnerAndItsPromotion(t *testing.T) {
 	})
 }
 
-func TestAMemberThatDoesNotKeepUpStaysALearner(t *testing.T) {
+func TestLearnerLaggingIsNotPromoted(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, one := grown(t, 1, 1)
 		c.change = func(cfg *Config) { cfg.Members, cfg.Join, cfg.Address = nil, []string{"host1"}, "host2" }
@@ -174,7 +174,7 @@ func TestAMemberThatDoesNotKeepUpStaysALearner(t *testing.T) {
 	})
 }
 
-func TestTheLeaderRemovesItself(t *testing.T) {
+func TestLeaderRemovesItself(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, one := grown(t, 3, 3)
 		c.load(one, 5)
@@ -194,7 +194,7 @@ func TestTheLeaderRemovesItself(t *testing.T) {
 	})
 }
 
-func TestAStandbyLeaderHandsOver(t *testing.T) {
+func TestStandbyLeaderTransfers(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, one := grown(t, 3, 3)
 		must(t, one.EnableStandby(c.ctx()))
@@ -214,7 +214,7 @@ func TestAStandbyLeaderHandsOver(t *testing.T) {
 	})
 }
 
-func TestANodeStartedOnStandbyCanBeReverted(t *testing.T) {
+func TestStandbyAtStartCanBeReverted(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3, func(cfg *Config) { cfg.Standby = cfg.ID == 3 })
 		three := c.nodes[3]
@@ -256,7 +256,7 @@ func TestMetadataChangesWhileANodeRuns(t *testing.T) {
 	})
 }
 
-func TestRecordsFollowTheSettings(t *testing.T) {
+func TestMemberRecordsFollowSettings(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		version := uint32(1)
 		c := newCluster(t, 3)
@@ -309,7 +309,7 @@ func TestRecordsFollowTheSettings(t *testing.T) {
 	})
 }
 
-func TestAMemberWithAnotherAddressIsFound(t *testing.T) {
+func TestMemberIsFoundAtNewAddress(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, one := grown(t, 3, 3)
 		three := c.nodes[3]
@@ -329,7 +329,7 @@ func TestAMemberWithAnotherAddressIsFound(t *testing.T) {
 	})
 }
 
-func TestTwoDifferentListsElectNobodyTogether(t *testing.T) {
+func TestBootstrapRequiresIdenticalLists(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.change = func(cfg *Config) {
@@ -354,7 +354,7 @@ func TestTwoDifferentListsElectNobodyTogether(t *testing.T) {
 	})
 }
 
-func TestEventsTellOfMembers(t *testing.T) {
+func TestMemberEvents(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, one := grown(t, 3, 3)
 		events, cancel := one.Events()
@@ -385,7 +385,7 @@ func TestEventsTellOfMembers(t *testing.T) {
 	})
 }
 
-func TestTheHooksSeeTheWholeLife(t *testing.T) {
+func TestHooksCoverLifecycle(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		var events <-chan Event
 		var stopped atomic.Bool

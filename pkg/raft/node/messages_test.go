@@ -16,7 +16,7 @@ import (
 	"github.com/coordd/coordd/pkg/transport"
 )
 
-func TestMembersTalk(t *testing.T) {
+func TestMembersExchangeMessages(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		heard := make(chan string, 10)
@@ -94,7 +94,7 @@ func TestAwaitLeaderIgnoresStaleEventState(t *testing.T) {
 }
 
 // What another node sends is read with care.
-func TestMalformedFramesAreRefused(t *testing.T) {
+func TestFrameValidation(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		f := c.others(l)[0]

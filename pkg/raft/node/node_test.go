@@ -17,7 +17,7 @@ func retryable(err error) bool {
 	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrBusy)
 }
 
-func TestAloneWithoutATransport(t *testing.T) {
+func TestNodeWithoutTransport(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.change = func(cfg *Config) { cfg.Transport = nil }
@@ -53,7 +53,7 @@ func TestAloneWithoutATransport(t *testing.T) {
 	})
 }
 
-func TestThreeElectAndCommit(t *testing.T) {
+func TestClusterElectsAndCommits(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		c.ready()
@@ -84,7 +84,7 @@ func TestThreeElectAndCommit(t *testing.T) {
 	})
 }
 
-func TestLeaderDiesAndAnotherTakesOver(t *testing.T) {
+func TestLeaderIsReplacedAfterCrash(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, first := newClusterWithLeader(t, 3)
 		c.propose(first, "before")
@@ -112,7 +112,7 @@ func TestLeaderDiesAndAnotherTakesOver(t *testing.T) {
 	})
 }
 
-func TestPartitionedLeaderStepsDown(t *testing.T) {
+func TestLeaderStepsDownWhenPartitioned(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, old := newClusterWithLeader(t, 3)
 		c.propose(old, "before")
@@ -147,7 +147,7 @@ func TestPartitionedLeaderStepsDown(t *testing.T) {
 	})
 }
 
-func TestBusyIsRefusedBeforeAppend(t *testing.T) {
+func TestProposalIsRejectedAsBusyBeforeAppend(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3, func(cfg *Config) { cfg.Limits.MaxUncommittedBytes = 4 << 10 })
 		for _, f := range c.others(l) {
@@ -202,7 +202,7 @@ func TestRestartReplaysCommittedEntries(t *testing.T) {
 	})
 }
 
-func TestANodeIsAliveWhileItsLoopTurns(t *testing.T) {
+func TestLivenessFollowsEventLoop(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		n := newCluster(t, 3).startOne(1) // the other two are not there
 		if err := n.Alive(t.Context()); err != nil {
@@ -222,7 +222,7 @@ func TestANodeIsAliveWhileItsLoopTurns(t *testing.T) {
 	})
 }
 
-func TestStopHandsOver(t *testing.T) {
+func TestStopTransfersLeadership(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, old := newClusterWithLeader(t, 3)
 		c.ready()
@@ -254,7 +254,7 @@ func TestStopHandsOver(t *testing.T) {
 	})
 }
 
-func TestStopWithoutAMajorityIsBounded(t *testing.T) {
+func TestStopWithoutQuorumIsBounded(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3, func(cfg *Config) { cfg.CheckQuorum = false })
 		for _, f := range c.others(l) {
@@ -294,7 +294,7 @@ func (s *spy) Send(ms []raft.Message) {
 	s.Transport.Send(ms)
 }
 
-func TestTransferGoesWhereItIsAsked(t *testing.T) {
+func TestTransferReachesNamedMember(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		spies := make(map[raft.MemberID]*spy)
@@ -341,7 +341,7 @@ func TestTransferGoesWhereItIsAsked(t *testing.T) {
 	})
 }
 
-func TestTransferToADeadMemberIsGivenUp(t *testing.T) {
+func TestTransferToDeadMemberTimesOut(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		dead := c.others(l)[0]

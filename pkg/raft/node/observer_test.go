@@ -44,7 +44,7 @@ func (w *watcher) RoundTrip(raft.MemberID, float64) { w.do(func() { w.rounds++ }
 func (w *watcher) Dropped(n int)                    { w.do(func() { w.dropped += n }) }
 func (w *watcher) DiskStalled(bool)                 { w.do(func() { w.stalled++ }) }
 
-func TestObserverHearsWhatHappens(t *testing.T) {
+func TestObserverReceivesEvents(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		watchers := make(map[raft.MemberID]*watcher)
@@ -80,7 +80,7 @@ type marked struct {
 
 func (m marked) Mark() (uint64, raft.Mark) { return m.slot, m.mark }
 
-func TestAMarkThatTheLogLacksMakesTheMemberRecover(t *testing.T) {
+func TestWitnessMarkBeyondLogTriggersRecovery(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name       string
@@ -136,7 +136,7 @@ func TestWitnessKeepsTheLatestSlotOfAnIncarnation(t *testing.T) {
 	check(2, 1, 3)
 }
 
-func TestSlowSubscriberGetsTheNewestState(t *testing.T) {
+func TestSubscriberLaggingGetsNewestState(t *testing.T) {
 	t.Parallel()
 	var h eventHub
 	events, cancel := h.subscribe()
@@ -158,7 +158,7 @@ func TestSlowSubscriberGetsTheNewestState(t *testing.T) {
 	}
 }
 
-func TestFirstEventIsTheState(t *testing.T) {
+func TestSubscriptionStartsWithState(t *testing.T) {
 	t.Parallel()
 	var h eventHub
 	h.publish(EventLeader, func(e *Event) { e.Term, e.Leader = 7, 3 })
@@ -181,7 +181,7 @@ func TestFirstEventIsTheState(t *testing.T) {
 }
 
 // A node that does not start leaves nobody waiting who subscribed in OnStart.
-func TestAFailedStartClosesSubscriptions(t *testing.T) {
+func TestSubscriptionsCloseOnFailedStart(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		net := inmem.NewNetwork()
 		taken := net.New(inmem.Config{Address: "host"})

@@ -14,7 +14,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage"
 )
 
-func TestAResultIsThatOfTheProposalEvenAfterOthersGaveUp(t *testing.T) {
+func TestProposalResultsMatchAfterCancellations(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		for _, f := range c.others(l) {
@@ -53,7 +53,7 @@ func TestAResultIsThatOfTheProposalEvenAfterOthersGaveUp(t *testing.T) {
 	})
 }
 
-func TestASlowStateMachineEndsInBusy(t *testing.T) {
+func TestProposalsAreBusyBehindSlowStateMachine(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, n := newClusterWithLeader(t, 1, func(cfg *Config) { cfg.Limits.MaxApplyBytes, cfg.Limits.MaxUncommittedBytes = 4<<10, 4<<10 })
 		<-n.Ready()
@@ -106,7 +106,7 @@ func TestReplayOfALongLogDoesNotWaitForTimers(t *testing.T) {
 	})
 }
 
-func TestStopFromManySides(t *testing.T) {
+func TestStopConcurrently(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 3).start()
 		c.leader()
@@ -125,7 +125,7 @@ func TestStopFromManySides(t *testing.T) {
 	})
 }
 
-func TestConfigIsChecked(t *testing.T) {
+func TestConfigValidation(t *testing.T) {
 	t.Parallel()
 	ok := Config{ID: 1, Log: storage.NewMemory(), StateMachine: nothing{}}
 	for name, spoil := range map[string]func(*Config){
@@ -227,7 +227,7 @@ func (l *submissions) check(t *testing.T, log []raft.Entry, outcomes map[string]
 	}
 }
 
-func TestEveryProposalIsAnsweredOnceAndTruthfully(t *testing.T) {
+func TestProposalsCompleteOnceAndCorrectly(t *testing.T) {
 	t.Parallel()
 	outcomes := make(map[string]int)
 	for seed := range uint64(12) {
@@ -353,9 +353,9 @@ func TestInboxIsShared(t *testing.T) {
 	}
 }
 
-// TestRefusalsComeOnAnotherGoroutine proposes with a lock that the callback takes too: on a follower, which refuses at once,
+// TestProposalRejectionsRunOnAnotherGoroutine proposes with a lock that the callback takes too: on a follower, which refuses at once,
 // and on a node that has ended.
-func TestRefusalsComeOnAnotherGoroutine(t *testing.T) {
+func TestProposalRejectionsRunOnAnotherGoroutine(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 3).start()
 		follower := c.others(c.leader())[0]
@@ -384,9 +384,9 @@ func TestRefusalsComeOnAnotherGoroutine(t *testing.T) {
 	})
 }
 
-// TestTurnsOfManyGoroutines proposes and reads from many goroutines, each of which may take the loop's turn, while the
+// TestEventLoopTurnsFromManyGoroutines proposes and reads from many goroutines, each of which may take the loop's turn, while the
 // leader is stopped under them: everything is answered once, and the rest agrees.
-func TestTurnsOfManyGoroutines(t *testing.T) {
+func TestEventLoopTurnsFromManyGoroutines(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, leader := newClusterWithLeader(t, 3)
 		var all sync.WaitGroup

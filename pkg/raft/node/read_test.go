@@ -13,7 +13,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-func TestReadsSeeWhatWasAcknowledgedBefore(t *testing.T) {
+func TestReadsSeeAcknowledgedWrites(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		c.ready()
@@ -63,7 +63,7 @@ func TestReadsSeeWhatWasAcknowledgedBefore(t *testing.T) {
 	})
 }
 
-func TestReadsFailWithoutAMajority(t *testing.T) {
+func TestReadsFailWithoutQuorum(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		c.net.Isolate(l.id)
@@ -85,7 +85,7 @@ func TestReadsFailWithoutAMajority(t *testing.T) {
 	})
 }
 
-func TestFollowerReadDuringAnElectionIsAnswered(t *testing.T) {
+func TestFollowerReadCompletesDuringElection(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		c.ready()
@@ -147,7 +147,7 @@ func TestReadsAndInspectionsAreBounded(t *testing.T) {
 	})
 }
 
-func TestLeaseReadsWaitForNoMessage(t *testing.T) {
+func TestLeaseReadsNeedNoMessages(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		f := c.others(l)[0]
@@ -181,7 +181,7 @@ func TestLeaseReadsWaitForNoMessage(t *testing.T) {
 }
 
 // A leader that has committed but not applied must not show the state before: others may have been told.
-func TestALeaseReadWaitsForWhatIsCommitted(t *testing.T) {
+func TestLeaseReadWaitsForCommittedEntries(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		c.propose(l, "x")
@@ -206,7 +206,7 @@ func TestALeaseReadWaitsForWhatIsCommitted(t *testing.T) {
 	})
 }
 
-func TestStaleReadsTellTheirAge(t *testing.T) {
+func TestStaleReadsReportAge(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		one := c.startOne(1)
@@ -318,7 +318,7 @@ func TestEnsureConsistencyWaitsForALeaderOfThisTerm(t *testing.T) {
 }
 
 // A monotonic clock stands still while its machine sleeps. What shows is that the wall clock went on.
-func TestALeaderThatSleptHasNoLease(t *testing.T) {
+func TestLeaseDoesNotSurviveSuspend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slept atomic.Int64
 		c, l := newClusterWithLeader(t, 3, func(cfg *Config) {

@@ -12,7 +12,7 @@ import (
 
 // The seed's own list of scenarios (docs/conformance.md maps each to its guard).
 
-func TestColdStartPlusTwoAnnounced(t *testing.T) {
+func TestColdStartWithTwoJoiningNodes(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, one := grown(t, 3, 1)
 		c.load(one, 10)
@@ -37,7 +37,7 @@ func TestColdStartPlusTwoAnnounced(t *testing.T) {
 	})
 }
 
-func TestTheColdStartLeaderKilled(t *testing.T) {
+func TestColdStartLeaderKilled(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, one := grown(t, 3, 3)
 		c.load(one, 10)
@@ -56,7 +56,7 @@ func TestTheColdStartLeaderKilled(t *testing.T) {
 	})
 }
 
-func TestThreeParallelStarts(t *testing.T) {
+func TestBootstrapOfThreeInParallel(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.joining(1)
@@ -75,7 +75,7 @@ func TestThreeParallelStarts(t *testing.T) {
 	})
 }
 
-func TestStopAllAndRestart(t *testing.T) {
+func TestClusterRestart(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, one := grown(t, 3, 3)
 		c.load(one, 30)
@@ -96,7 +96,7 @@ func TestStopAllAndRestart(t *testing.T) {
 	})
 }
 
-func TestLeaveAndRejoin(t *testing.T) {
+func TestMemberLeavesAndRejoins(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		c.load(l, 10)
@@ -140,7 +140,7 @@ func TestLeaveAndRejoin(t *testing.T) {
 
 // Who joined and is removed stays out, whatever it was told to join, also when it leads and removes itself: between the
 // removal and its commit no configuration in effect lists it, and it does not know yet that it is out.
-func TestARemovedJoinerDoesNotJoinAgain(t *testing.T) {
+func TestMemberRemovedDoesNotRejoin(t *testing.T) {
 	t.Parallel()
 	for name, itself := range map[string]bool{"by the leader": false, "by itself as the leader": true} {
 		t.Run(name, func(t *testing.T) {
@@ -233,7 +233,7 @@ func TestDetectorRemovesAStoppedMember(t *testing.T) {
 }
 
 // The consensus token is dead before there is a leader, lives with one, and dies with it; a new one lives then.
-func TestConsensusTokenBeforeInAndAfter(t *testing.T) {
+func TestConsensusTokenLifecycle(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		one := c.startOne(1)
@@ -266,7 +266,7 @@ func TestConsensusTokenBeforeInAndAfter(t *testing.T) {
 	})
 }
 
-func TestAJoinerOfAnotherClusterIsRefused(t *testing.T) {
+func TestJoinFromAnotherClusterIsRejected(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		c.joining(1)
@@ -286,7 +286,7 @@ func TestAJoinerOfAnotherClusterIsRefused(t *testing.T) {
 }
 
 // A member whose directory is lost is no new one, whether it joined or is started with the list of the first start.
-func TestAWipedMemberIsToldToBeReplaced(t *testing.T) {
+func TestMemberWipedRequiresReplace(t *testing.T) {
 	t.Parallel()
 	for name, joined := range map[string]bool{"joined": true, "listed": false} {
 		t.Run(name, func(t *testing.T) {

@@ -77,7 +77,7 @@ func counted(n int) (out []string) {
 
 func short(cfg *Config) { cfg.Limits.TrailingEntries = 10 }
 
-func TestCompactCutsTheLogAndARestartGoesOnFromTheSnapshot(t *testing.T) {
+func TestCompactionThenRestartFromSnapshot(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []CompactionMode{CompactionBackground, CompactionForeground, CompactionSequential} {
 		t.Run(mode.String(), func(t *testing.T) {
@@ -113,7 +113,7 @@ func TestCompactCutsTheLogAndARestartGoesOnFromTheSnapshot(t *testing.T) {
 	}
 }
 
-func TestADamagedSnapshotGivesWayToAnOlderOne(t *testing.T) {
+func TestSnapshotCorruptFallsBackToOlder(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		long := func(cfg *Config) { cfg.Limits.TrailingEntries = 60 }
 		k := newSoloNode(t, long)
@@ -147,7 +147,7 @@ func TestADamagedSnapshotGivesWayToAnOlderOne(t *testing.T) {
 }
 
 // The last snapshot that has what the log does not is never removed: somebody may have a copy of it, or mend it.
-func TestARefusedStartLeavesTheDamagedSnapshotAlone(t *testing.T) {
+func TestSnapshotCorruptIsKeptOnFailedStart(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		k := newSoloNode(t, short)
 		k.put(t, 0, 100)
@@ -192,7 +192,7 @@ type unusable struct {
 
 func (u unusable) Damaged() []error { return u.damaged }
 
-func TestARefusedStartNamesTheSnapshotsThatCannotBeUsed(t *testing.T) {
+func TestSnapshotsUnusableAreNamedOnFailedStart(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		k := newSoloNode(t, short)
 		k.put(t, 0, 50)
@@ -216,7 +216,7 @@ func TestARefusedStartNamesTheSnapshotsThatCannotBeUsed(t *testing.T) {
 	})
 }
 
-func TestASnapshotOfAnotherLogIsNotUsed(t *testing.T) {
+func TestSnapshotOfAnotherLogIsNotUsed(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		k := newSoloNode(t, short)
 		k.put(t, 0, 50)
@@ -229,7 +229,7 @@ func TestASnapshotOfAnotherLogIsNotUsed(t *testing.T) {
 	})
 }
 
-func TestApplyGoesOnWhileASnapshotIsSaved(t *testing.T) {
+func TestSnapshotSaveDoesNotBlockApply(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		k := newSoloNode(t, short)
 		k.put(t, 0, 50)
@@ -257,7 +257,7 @@ func TestApplyGoesOnWhileASnapshotIsSaved(t *testing.T) {
 	})
 }
 
-func TestNoRoomForASnapshotStopsNothing(t *testing.T) {
+func TestSnapshotWithoutDiskSpaceIsNotFatal(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		k := newSoloNode(t, func(cfg *Config) { short(cfg); cfg.CompactionPolicy = LogSize{Bytes: 1 << 40, Entries: 50} })
 		k.snapshots.err = storage.ErrNoSpace
@@ -278,7 +278,7 @@ func TestNoRoomForASnapshotStopsNothing(t *testing.T) {
 	})
 }
 
-func TestAFailedSaveStopsTheNode(t *testing.T) {
+func TestSnapshotSaveFailureStopsNode(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		k := newSoloNode(t, short)
 		k.put(t, 0, 50)
@@ -296,7 +296,7 @@ func TestAFailedSaveStopsTheNode(t *testing.T) {
 	})
 }
 
-func TestSaveSnapshotGivesTheWholeFile(t *testing.T) {
+func TestSnapshotExportReturnsWholeFile(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		k := newSoloNode(t, short)
 		k.put(t, 0, 50)
@@ -322,7 +322,7 @@ func TestSaveSnapshotGivesTheWholeFile(t *testing.T) {
 }
 
 // A view holds the state as it was. A node that has nothing to do must not keep it in memory beside the state as it is.
-func TestAViewIsLetGoOnceItIsSaved(t *testing.T) {
+func TestSnapshotViewIsReleasedAfterSave(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		k := newSoloNode(t, short)
 		k.put(t, 0, 100)
@@ -337,7 +337,7 @@ func TestAViewIsLetGoOnceItIsSaved(t *testing.T) {
 	})
 }
 
-func TestAMachineWithoutSnapshotsHasNone(t *testing.T) {
+func TestSnapshotUnsupportedByMachine(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 1, func(cfg *Config) { cfg.StateMachine = nothing{} })
 		c.propose(l, "x")
@@ -354,7 +354,7 @@ type durableFakeMachine struct {
 
 func (d durableFakeMachine) LastApplied() uint64 { return d.at }
 
-func TestADurableMachineGoesOnBehindWhatItHas(t *testing.T) {
+func TestDurableMachineResumesAfterItsIndex(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		own := durableFakeMachine{&fakeMachine{}}
 		change := func(cfg *Config) { short(cfg); cfg.StateMachine = own }
@@ -391,7 +391,7 @@ func TestADurableMachineGoesOnBehindWhatItHas(t *testing.T) {
 }
 
 // A machine that keeps its own state must not have what the log could lose: after a crash they would not fit.
-func TestADurableMachineIsNotAheadOfTheLog(t *testing.T) {
+func TestDurableMachineIsNeverAheadOfLog(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3, func(cfg *Config) { cfg.StateMachine = durableFakeMachine{cfg.StateMachine.(*fakeMachine)} })
 		c.load(l, 10)

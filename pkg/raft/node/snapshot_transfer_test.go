@@ -23,7 +23,7 @@ type spyMessenger struct {
 	sent     int                      // bytes of snapshots
 }
 
-func TestAMemberAwayThroughACompactionReturnsBySnapshot(t *testing.T) {
+func TestSnapshotCatchesUpMemberAfterCompaction(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		c.load(l, 20)
@@ -64,7 +64,7 @@ func TestAMemberAwayThroughACompactionReturnsBySnapshot(t *testing.T) {
 
 // A member whose machine is slow may be sent a second snapshot before it came to the first one. The log then begins
 // behind the first, which is no reason to end.
-func TestASnapshotThatANewerOneOvertook(t *testing.T) {
+func TestSnapshotSupersededByNewerOne(t *testing.T) {
 	t.Parallel()
 	for _, durable := range []bool{false, true} {
 		t.Run(fmt.Sprintf("durable machine %t", durable), func(t *testing.T) {
@@ -131,7 +131,7 @@ func (c *cluster) behind(l *member, commands int) *member {
 	return away
 }
 
-func TestABrokenTransferGoesOnWhereItStopped(t *testing.T) {
+func TestSnapshotTransferResumes(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		away := c.behind(l, 1000) // about 2 MB
@@ -158,7 +158,7 @@ func TestABrokenTransferGoesOnWhereItStopped(t *testing.T) {
 	})
 }
 
-func TestAFlippedChunkIsRefusedAndSentAgain(t *testing.T) {
+func TestSnapshotCorruptChunkIsResent(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		away := c.behind(l, 500)
@@ -184,7 +184,7 @@ func TestAFlippedChunkIsRefusedAndSentAgain(t *testing.T) {
 	})
 }
 
-func TestADamagedSnapshotOfTheLeaderIsReplaced(t *testing.T) {
+func TestSnapshotCorruptOnLeaderIsReplaced(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3, func(cfg *Config) { cfg.Snapshots = openFaultyStore(t, t.TempDir()) })
 		away := c.behind(l, 200)
@@ -195,7 +195,7 @@ func TestADamagedSnapshotOfTheLeaderIsReplaced(t *testing.T) {
 	})
 }
 
-func TestTheRateOfTransfersIsBounded(t *testing.T) {
+func TestSnapshotTransferRateIsBounded(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3, func(cfg *Config) { cfg.Limits.SnapshotBytesPerSecond = 256 << 10 })
 		away := c.behind(l, 1000)
@@ -220,7 +220,7 @@ type every uint64
 
 func (e every) Due(s LogStats) bool { return s.Entries >= uint64(e) }
 
-func TestALearnerNeedsNoSecondSnapshotWhileItCatchesUp(t *testing.T) {
+func TestLearnerNeedsOnlyOneSnapshot(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3, func(cfg *Config) {
 			cfg.Limits.SnapshotBytesPerSecond = 128 << 10
@@ -259,7 +259,7 @@ func (s *spyMessenger) Request(ctx context.Context, to raft.MemberID, body []byt
 
 // The machine takes a leader's snapshot only once the log begins behind it: a machine that keeps its own state would
 // be ahead of the log after a crash.
-func TestASnapshotIsRestoredOnceTheLogBeginsBehindIt(t *testing.T) {
+func TestSnapshotIsRestoredAfterLogInstall(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		away := c.behind(l, 300)
@@ -285,8 +285,8 @@ func (newer) Receive(raft.SnapshotMeta, int64) (storage.SnapshotReceiver, error)
 	return nil, fmt.Errorf("header: %w", storage.ErrSnapshotVersion)
 }
 
-// TestASnapshotOfANewerVersionStopsNothing waits for the upgrade of this member, as in a rolling one.
-func TestASnapshotOfANewerVersionStopsNothing(t *testing.T) {
+// TestSnapshotOfNewerVersionIsNotFatal waits for the upgrade of this member, as in a rolling one.
+func TestSnapshotOfNewerVersionIsNotFatal(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := newClusterWithLeader(t, 3)
 		away := c.behind(l, 200)

@@ -14,7 +14,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 )
 
-func TestThreeOverTCPOnBadger(t *testing.T) {
+func TestClusterOverTCPOnBadger(t *testing.T) {
 	t.Parallel()
 	c := startTCPCluster(t, 3)
 	c.fillTo(20, "x")
@@ -47,7 +47,7 @@ func TestThreeOverTCPOnBadger(t *testing.T) {
 	c.agree(22)
 }
 
-func TestAnOldCopyOfADirectoryIsFoundOut(t *testing.T) {
+func TestDirectoryStaleCopyIsDetected(t *testing.T) {
 	t.Parallel()
 	c := startTCPCluster(t, 3)
 	c.fillTo(1, "x")
@@ -179,7 +179,7 @@ func ranTwice(t *testing.T) *tcpCluster {
 	return c
 }
 
-func TestAWipedMemberOwesNothingOfItsFormerDirectory(t *testing.T) {
+func TestMemberWipedIgnoresMarksOfFormerDirectory(t *testing.T) {
 	t.Parallel()
 	c := ranTwice(t)
 	l := c.leader()
@@ -203,7 +203,7 @@ func TestAWipedMemberOwesNothingOfItsFormerDirectory(t *testing.T) {
 	c.expectNoInheritedState(fresh.id)
 }
 
-func TestAFreshClusterOwesNothingToAnOldOneThatStillRuns(t *testing.T) {
+func TestClusterNewIgnoresMarksOfOldCluster(t *testing.T) {
 	t.Parallel()
 	c := ranTwice(t)
 	old := c.nodes[3]

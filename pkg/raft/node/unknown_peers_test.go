@@ -17,9 +17,9 @@ import (
 	"github.com/coordd/coordd/pkg/transport/inmem"
 )
 
-// TestAMemberThatWasAwayAnswersWhoItDoesNotKnow stops member 3 of three, puts 4 and 5 in the places of 1 and 2, and
+// TestUnknownPeerGetsResponseFromLaggingMember stops member 3 of three, puts 4 and 5 in the places of 1 and 2, and
 // then has only 3 and 4 left: 3 knows neither 4 nor that it is listed, and its vote is needed.
-func TestAMemberThatWasAwayAnswersWhoItDoesNotKnow(t *testing.T) {
+func TestUnknownPeerGetsResponseFromLaggingMember(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 3).start()
 		c.propose(c.leader(), "before")
@@ -64,8 +64,8 @@ func TestAMemberThatWasAwayAnswersWhoItDoesNotKnow(t *testing.T) {
 	})
 }
 
-// TestWhoHasALeaderHearsNoStrangers has a member that was removed claim to know a newer configuration than anybody.
-func TestWhoHasALeaderHearsNoStrangers(t *testing.T) {
+// TestUnknownPeersAreIgnoredWithLeader has a member that was removed claim to know a newer configuration than anybody.
+func TestUnknownPeersAreIgnoredWithLeader(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, leader := newClusterWithLeader(t, 3)
 		c.propose(leader, "together")
@@ -98,9 +98,9 @@ func TestWhoHasALeaderHearsNoStrangers(t *testing.T) {
 	})
 }
 
-// TestAReplacedLeaderIsHeardUntilItIsOnRecord has a follower that was away learn that its leader has another directory than the
+// TestLeaderReplacedIsAcceptedUntilRecorded has a follower that was away learn that its leader has another directory than the
 // one on record. Until its log says so it must not take the leader for the one that it knows, and hang up on it.
-func TestAReplacedLeaderIsHeardUntilItIsOnRecord(t *testing.T) {
+func TestLeaderReplacedIsAcceptedUntilRecorded(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, leader := newClusterWithLeader(t, 3)
 		c.propose(leader, "together")
@@ -129,8 +129,8 @@ func TestAReplacedLeaderIsHeardUntilItIsOnRecord(t *testing.T) {
 	})
 }
 
-// TestStrangersGiveWay keeps the newest of what each says, within a bound, until it is in the configuration.
-func TestStrangersGiveWay(t *testing.T) {
+// TestUnknownPeersAreBounded keeps the newest of what each says, within a bound, until it is in the configuration.
+func TestUnknownPeersAreBounded(t *testing.T) {
 	t.Parallel()
 	var s unknownPeers
 	one := transport.Identity{Member: 1, Address: "a:1", ConfigIndex: 5, Incarnation: raft.Incarnation{1}}
@@ -156,9 +156,9 @@ func TestStrangersGiveWay(t *testing.T) {
 	}
 }
 
-// TestAWipedFirstNodeEnds starts the node that founded the cluster alone, with its directory lost, as it was started at
+// TestBootstrapNodeWipedStops starts the node that founded the cluster alone, with its directory lost, as it was started at
 // first: the others look for their member there, and it must not serve a cluster of its own in its place.
-func TestAWipedFirstNodeEnds(t *testing.T) {
+func TestBootstrapNodeWipedStops(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, one := grown(t, 3, 3)
 		one.kill()
@@ -178,9 +178,9 @@ func TestAWipedFirstNodeEnds(t *testing.T) {
 	})
 }
 
-// TestWhoStaysBesideAnotherCluster goes through who ends when a member of another cluster looks for it: only who founded a
+// TestClusterConflictStopsOnlySoleFounder goes through who ends when a member of another cluster looks for it: only who founded a
 // cluster alone and holds all of its log.
-func TestWhoStaysBesideAnotherCluster(t *testing.T) {
+func TestClusterConflictStopsOnlySoleFounder(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		_, one := grown(t, 1, 1)
 		caller := transport.Identity{Member: 2, Cluster: raft.ClusterID{9}}
@@ -223,7 +223,7 @@ func (e *early) Start(h transport.Handler) error {
 }
 
 // A member that starts knows its peers before the first of them can call: it would turn them away, as removed.
-func TestPeersAreKnownBeforeTheyCall(t *testing.T) {
+func TestPeersAreKnownBeforeTheyConnect(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		var all []*early
@@ -240,8 +240,8 @@ func TestPeersAreKnownBeforeTheyCall(t *testing.T) {
 	})
 }
 
-// TestMembersThatMovedFindEachOther stops a cluster and starts it again with each member at another address than the one on record.
-func TestMembersThatMovedFindEachOther(t *testing.T) {
+// TestMembersFindEachOtherAtNewAddresses stops a cluster and starts it again with each member at another address than the one on record.
+func TestMembersFindEachOtherAtNewAddresses(t *testing.T) {
 	t.Parallel()
 	host := func(id raft.MemberID) string { return fmt.Sprintf("host%d", id) }
 	moved := func(id raft.MemberID) string { return fmt.Sprintf("moved%d", id) }
@@ -296,9 +296,9 @@ func TestMembersThatMovedFindEachOther(t *testing.T) {
 	}
 }
 
-// TestTwoSwapAddressesWhileTheLeaderStays starts two members again, each at the other one's address. The leader meets both there before they
+// TestMembersSwapAddressesUnderSameLeader starts two members again, each at the other one's address. The leader meets both there before they
 // say where they are, and their records are corrected all the same.
-func TestTwoSwapAddressesWhileTheLeaderStays(t *testing.T) {
+func TestMembersSwapAddressesUnderSameLeader(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, leader := newClusterWithLeader(t, 3)
 		c.caughtUp()
@@ -325,8 +325,8 @@ func TestTwoSwapAddressesWhileTheLeaderStays(t *testing.T) {
 
 func sameAddress(a, b raft.Member) bool { return a.ID == b.ID && a.Address == b.Address }
 
-// TestAnAddressWhereNobodyIsFoundIsTold starts a member that knows where the others were, and is given an address at which nobody is.
-func TestAnAddressWhereNobodyIsFoundIsTold(t *testing.T) {
+// TestDiscoveryReportsUnreachableAddress starts a member that knows where the others were, and is given an address at which nobody is.
+func TestDiscoveryReportsUnreachableAddress(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newCluster(t, 3).start()
 		c.caughtUp() // a member with an empty log would join instead of searching

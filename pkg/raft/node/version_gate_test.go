@@ -78,7 +78,7 @@ func (c *cluster) expectTooOld(l, old *member) {
 	c.propose(l, newCommand)
 }
 
-func TestOldNodeIsRejectedAtJoin(t *testing.T) {
+func TestVersionGateRejectsOldNodeAtJoin(t *testing.T) {
 	for name, prepare := range map[string]func(*cluster, *member) *member{
 		"command in the log": func(_ *cluster, l *member) *member { return l },
 		"command in the log of a restarted leader": func(c *cluster, l *member) *member {
@@ -108,7 +108,7 @@ func TestOldNodeIsRejectedAtJoin(t *testing.T) {
 	}
 }
 
-func TestOldNodeIsRejectedAfterReplace(t *testing.T) {
+func TestVersionGateRejectsOldNodeAfterReplace(t *testing.T) {
 	for name, join := range map[string][]string{"join": {"host1", "host2", "host3"}, "static members": nil} {
 		t.Run(name, func(t *testing.T) {
 			virtual(t, func(t *testing.T) {
@@ -137,7 +137,7 @@ func TestOldNodeIsRejectedAfterReplace(t *testing.T) {
 }
 
 // An upgraded cluster can be rolled back until it has used a newer command.
-func TestAdmittedOldNodeBlocksNewerCommands(t *testing.T) {
+func TestVersionGateBlocksCommandsAfterOldNodeJoins(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := upgraded(t, 1)
 		c.propose(l, "old command")
@@ -154,7 +154,7 @@ func TestAdmittedOldNodeBlocksNewerCommands(t *testing.T) {
 }
 
 // Of a command and an admission within one turn of the loop, only the first may pass.
-func TestAdmissionRacesWithNewerCommand(t *testing.T) {
+func TestVersionGateAdmissionRacesWithCommand(t *testing.T) {
 	for _, commandFirst := range []bool{true, false} {
 		t.Run(fmt.Sprint("command first: ", commandFirst), func(t *testing.T) {
 			virtual(t, func(t *testing.T) {

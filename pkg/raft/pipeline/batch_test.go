@@ -24,7 +24,7 @@ func (m *modelLog) write(hs raft.HardState, after uint64, es []raft.Entry) {
 	m.entries = append(append([]raft.Entry(nil), m.entries[:after]...), es...)
 }
 
-func TestJoinedBatchLeavesWhatTheBatchesLeave(t *testing.T) {
+func TestBatchMergeMatchesSequentialWrites(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		var one, joined modelLog
@@ -65,7 +65,7 @@ func TestJoinedBatchLeavesWhatTheBatchesLeave(t *testing.T) {
 	})
 }
 
-func TestJoinedBatchRefusesAGap(t *testing.T) {
+func TestBatchMergeRejectsGap(t *testing.T) {
 	t.Parallel()
 	var j Joined
 	if err := j.add(&raft.AppendBatch{Seq: 1, TruncateAfter: 3, Entries: []raft.Entry{{Index: 4, Term: 1}}}); err != nil {
@@ -77,7 +77,7 @@ func TestJoinedBatchRefusesAGap(t *testing.T) {
 }
 
 // A snapshot in the place of the log is no part of the write before it, but what follows it is of its own.
-func TestASnapshotBeginsAWriteOfItsOwn(t *testing.T) {
+func TestSnapshotStartsNewWrite(t *testing.T) {
 	t.Parallel()
 	hs := raft.HardState{Term: 3}
 	meta := &raft.SnapshotMeta{Index: 100, Term: 2, Config: raft.Configuration{ClusterID: raft.ClusterID{7}}}
@@ -123,7 +123,7 @@ func TestASnapshotBeginsAWriteOfItsOwn(t *testing.T) {
 
 // A write that changes nothing is left out by logs: a probe must change something, and a commit index that is known to be
 // durable is never written as less by what comes after it.
-func TestWhatIsWrittenBesideBatches(t *testing.T) {
+func TestProbeAndCommitIndexWrites(t *testing.T) {
 	t.Parallel()
 	w := NewWriter(raft.HardState{Term: 2, Commit: 3, Promise: time.Second}, 9, 1<<20)
 	join := func(item Item) Joined {

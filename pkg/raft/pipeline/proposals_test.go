@@ -9,7 +9,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-func TestOnlyTheProposalsOfAnEntrysTermAreMatched(t *testing.T) {
+func TestProposalsMatchOnlyEntryTerm(t *testing.T) {
 	t.Parallel()
 	var q Proposals[int]
 	for i, term := range []uint64{3, 3, 3, 5, 5} {
@@ -33,7 +33,7 @@ func TestOnlyTheProposalsOfAnEntrysTermAreMatched(t *testing.T) {
 	}
 }
 
-func TestProposalsOfATermThatIsOverAreLost(t *testing.T) {
+func TestProposalsOfEndedTermAreLost(t *testing.T) {
 	t.Parallel()
 	var q Proposals[int]
 	for i, term := range []uint64{3, 3, 5} {
@@ -51,7 +51,7 @@ func TestProposalsOfATermThatIsOverAreLost(t *testing.T) {
 	}
 }
 
-func TestProposalsKeepsOrderAndLosesNothing(t *testing.T) {
+func TestProposalQueueKeepsOrder(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		var q Proposals[int]
@@ -101,7 +101,7 @@ func TestProposalsKeepsOrderAndLosesNothing(t *testing.T) {
 	})
 }
 
-func TestHowMuchOfALogMayGo(t *testing.T) {
+func TestCompactionIndex(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name string

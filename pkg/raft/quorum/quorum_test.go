@@ -75,9 +75,9 @@ func TestReachedOverAllAssignments(t *testing.T) {
 	}
 }
 
-// TestDecideOverAllAnswers gives each of up to seven voters every answer (none, grant, refusal), and takes as the
+// TestDecideOverAllVotes gives each of up to seven voters every answer (none, grant, refusal), and takes as the
 // truth what the voters that have not answered could still bring about.
-func TestDecideOverAllAnswers(t *testing.T) {
+func TestDecideOverAllVotes(t *testing.T) {
 	t.Parallel()
 	for voters := 0; voters <= 7; voters++ {
 		answers := 1

@@ -25,7 +25,7 @@ func serve(h http.Handler, method, target string) *http.Response {
 	return w.Result()
 }
 
-func TestWhereRequestsGo(t *testing.T) {
+func TestRedirectTargets(t *testing.T) {
 	t.Parallel()
 	const here = "http://follower:8080"
 	paths := []string{"PUT /map/", "DELETE /map/{key}", "/admin", "/admin/{$}", "/admin"}
@@ -69,7 +69,7 @@ func TestWhereRequestsGo(t *testing.T) {
 	}
 }
 
-func TestTheLeaderItselfAnswers(t *testing.T) {
+func TestLeaderServesWithoutRedirect(t *testing.T) {
 	t.Parallel()
 	self := redirect.SourceFunc(func() (redirect.Leader, bool) { return redirect.Leader{Self: true, URL: "http://leader:1"}, true })
 	res := serve(redirect.RedirectToLeader(next, []string{"/"}, self), "PUT", "http://leader:1/a")
@@ -78,7 +78,7 @@ func TestTheLeaderItselfAnswers(t *testing.T) {
 	}
 }
 
-func TestUnavailableWithoutALeaderOrItsURL(t *testing.T) {
+func TestRedirectIsUnavailableWithoutLeaderURL(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		source redirect.Source
@@ -115,7 +115,7 @@ func TestUnavailableWithoutALeaderOrItsURL(t *testing.T) {
 	}
 }
 
-func TestACustomRedirectGetsTheWholeURL(t *testing.T) {
+func TestRedirectCallbackGetsWholeURL(t *testing.T) {
 	t.Parallel()
 	custom := redirect.WithRedirect(func(w http.ResponseWriter, r *http.Request, leaderURL string) {
 		w.Header().Set("X-Leader", leaderURL)
@@ -131,7 +131,7 @@ func TestACustomRedirectGetsTheWholeURL(t *testing.T) {
 	}
 }
 
-func TestTheSourceIsNotAskedForOtherPaths(t *testing.T) {
+func TestRedirectSkipsSourceForOtherPaths(t *testing.T) {
 	t.Parallel()
 	asked := 0
 	source := redirect.SourceFunc(func() (redirect.Leader, bool) { asked++; return redirect.Leader{}, false })
@@ -144,7 +144,7 @@ func TestTheSourceIsNotAskedForOtherPaths(t *testing.T) {
 	}
 }
 
-func TestWhatNoProgramMeansPanics(t *testing.T) {
+func TestRedirectPanicsOnMisuse(t *testing.T) {
 	t.Parallel()
 	for name, f := range map[string]func(){
 		"port 0":          func() { redirect.WithPortHint(0) },
@@ -166,7 +166,7 @@ func TestWhatNoProgramMeansPanics(t *testing.T) {
 
 // A client's request with a body arrives on the leader as it was sent, over however many changes of the leader; members
 // whose URLs are mixed up send nobody in a circle.
-func TestAClientFollowsToTheLeader(t *testing.T) {
+func TestClientFollowsRedirectsToLeader(t *testing.T) {
 	t.Parallel()
 	var leader atomic.Int64
 	servers := make([]*httptest.Server, 3)

@@ -22,7 +22,7 @@ func TestMemory(t *testing.T) {
 	})
 }
 
-func TestMemoryForgetsWithItsProcess(t *testing.T) {
+func TestMemoryLogsHaveDistinctIncarnations(t *testing.T) {
 	t.Parallel()
 	if a, b := storage.NewMemory(), storage.NewMemory(); a.State().Incarnation == b.State().Incarnation {
 		t.Fatal("two logs with one incarnation")

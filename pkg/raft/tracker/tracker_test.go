@@ -7,8 +7,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestInflightAgainstList compares the ring with a plain list.
-func TestInflightAgainstList(t *testing.T) {
+// TestInflightMatchesModel compares the ring with a plain list.
+func TestInflightMatchesModel(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		var f Inflight
@@ -109,8 +109,8 @@ func TestProbeSendsOne(t *testing.T) {
 	}
 }
 
-// TestLossIsNoticed asks the peer after two answered heartbeats without an acknowledgement.
-func TestLossIsNoticed(t *testing.T) {
+// TestProgressDetectsLoss asks the peer after two answered heartbeats without an acknowledgement.
+func TestProgressDetectsLoss(t *testing.T) {
 	t.Parallel()
 	var p Progress
 	p.Reset(0, 1, 0)

@@ -22,8 +22,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// TestLoadRefuses looks at what an operator is told of files that can't work.
-func TestLoadRefuses(t *testing.T) {
+// TestLoadRejectsInvalidFiles looks at what an operator is told of files that can't work.
+func TestLoadRejectsInvalidFiles(t *testing.T) {
 	t.Parallel()
 	ours, foreign := credentialstest.New(t, "prod"), credentialstest.New(t, "prod")
 	itself, root, err := credentials.NewAuthority("prod", time.Now(), time.Hour)
@@ -192,8 +192,8 @@ func TestRotation(t *testing.T) {
 	}
 }
 
-// TestABrokenFileChangesNothing keeps what is in use.
-func TestABrokenFileChangesNothing(t *testing.T) {
+// TestReloadIgnoresInvalidFile keeps what is in use.
+func TestReloadIgnoresInvalidFile(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "prod")
 	cfg := a.Files(t, t.TempDir(), "n1")

@@ -103,7 +103,7 @@ func before(inspect func(*http.Request)) func(http.Handler) http.Handler {
 	}
 }
 
-func TestVersionsAndRoundTrippers(t *testing.T) {
+func TestHTTPVersionsAndRoundTrippers(t *testing.T) {
 	authority := credentialstest.New(t, "test")
 	c1, c2 := authority.Member(t, "n1"), authority.Member(t, "n2")
 	for name, test := range map[string]struct {
@@ -132,7 +132,7 @@ func TestVersionsAndRoundTrippers(t *testing.T) {
 	}
 }
 
-func TestConnectionsOfRequests(t *testing.T) {
+func TestConnectionPerRequest(t *testing.T) {
 	for perRequest, want := range map[bool]int64{false: 1, true: 10} {
 		var dials atomic.Int64
 		one, two := start(t, 1, Config{ConnectionPerRequest: perRequest, TCP: tcp.Config{Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -160,7 +160,7 @@ func TestKeepAliveEnds(t *testing.T) {
 	}
 }
 
-func TestMixtureIsRefused(t *testing.T) {
+func TestTLSMismatchIsRejected(t *testing.T) {
 	authority := credentialstest.New(t, "test")
 	for _, version := range []Version{Version1, Version2} {
 		for _, c := range [][2]*credentials.Credentials{{}, {authority.Member(t, "n1"), authority.Member(t, "n2")}} {
@@ -178,7 +178,7 @@ func TestMixtureIsRefused(t *testing.T) {
 	}
 }
 
-func TestMoveToTLS(t *testing.T) {
+func TestTLSMigration(t *testing.T) {
 	cfg := with(credentialstest.New(t, "test").Member(t, "n1"))
 	strict, plain := start(t, 1, cfg), start(t, 2, Config{})
 	plain.calls(strict)
@@ -191,8 +191,9 @@ func TestMoveToTLS(t *testing.T) {
 	both.request(t, plain, 10)
 }
 
-// TestOnlyTheCertificateCounts has an application's server and client that believe anybody.
-func TestOnlyTheCertificateCounts(t *testing.T) {
+// TestTLSIdentityComesOnlyFromCertificate has an application's server and client that believe
+// anybody.
+func TestTLSIdentityComesOnlyFromCertificate(t *testing.T) {
 	authority := credentialstest.New(t, "test")
 	issue := func(a credentialstest.Authority, name string, clock time.Duration) []tls.Certificate {
 		pair, err := a.Issue(credentials.Name{Cluster: "test", Member: name}, []string{"127.0.0.1"}, time.Now().Add(clock), time.Hour)
@@ -234,13 +235,13 @@ func TestOnlyTheCertificateCounts(t *testing.T) {
 	}
 }
 
-func TestMiddlewareThatHidesTheServer(t *testing.T) {
+func TestMiddlewareHidingServer(t *testing.T) {
 	one, two := start(t, 1, Config{}), startMounted(t, 2, Config{}, nil, func(next http.Handler) http.Handler { return http.TimeoutHandler(next, time.Hour, "") })
 	one.calls(two)
 	one.fails(t, two, noStreams)
 }
 
-func TestOtherRequests(t *testing.T) {
+func TestHandlerOnForeignRequests(t *testing.T) {
 	one := start(t, 1, Config{})
 	for line, want := range map[string]int{"GET /": 404, "GET " + DefaultPath: 405, "POST " + DefaultPath: 415} {
 		method, path, _ := strings.Cut(line, " ")
@@ -254,7 +255,7 @@ func TestOtherRequests(t *testing.T) {
 	}
 }
 
-func TestBadConfigurations(t *testing.T) {
+func TestConfigValidation(t *testing.T) {
 	for reason, cfg := range map[string]Config{
 		"QUIC":          {Version: "3"},
 		"slash":         {Path: "peer"},

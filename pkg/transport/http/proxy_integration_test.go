@@ -29,7 +29,7 @@ func (m *member) behindProxy(t *testing.T, pass func(http.ResponseWriter, *http.
 	m.peer.Address = server.Listener.Addr().String()
 }
 
-func TestProxyThatDoesNotStream(t *testing.T) {
+func TestProxyWithoutStreaming(t *testing.T) {
 	for reason, response := range map[string]http.HandlerFunc{
 		"a proxy buffers bodies": func(_ http.ResponseWriter, r *http.Request) { io.ReadAll(r.Body) },
 		"a proxy limits bodies":  func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusLengthRequired) },
@@ -45,7 +45,7 @@ func TestProxyThatDoesNotStream(t *testing.T) {
 	}
 }
 
-func TestProxyThatCutsLongBodies(t *testing.T) {
+func TestProxyTruncatingLongBodies(t *testing.T) {
 	one, two := start(t, 1, Config{TCP: tcp.Config{PingInterval: 50 * time.Millisecond, IdleTimeout: 2 * time.Second, BackoffMax: 10 * time.Millisecond}}), start(t, 2, Config{})
 	var bodies atomic.Int64
 	two.behindProxy(t, func(_ http.ResponseWriter, r *http.Request) bool {

@@ -48,8 +48,8 @@ func (n *named) Network() string      { return "tcp" }
 func (n *named) String() string       { return n.from }
 func (n *named) Close() error         { n.closed = true; return nil }
 
-// TestPending fills the room for callers whose handshake is not done.
-func TestPending(t *testing.T) {
+// TestHandshakesPendingAreBounded fills the room for callers whose handshake is not done.
+func TestHandshakesPendingAreBounded(t *testing.T) {
 	t.Parallel()
 	evicted := 0
 	p := newPendingHandshakes(4, 2, func() { evicted++ })
@@ -120,8 +120,8 @@ func TestOrigin(t *testing.T) {
 	}
 }
 
-// TestNotices logs once until something changes, for so many and no more.
-func TestNotices(t *testing.T) {
+// TestLogDedup logs once until something changes, for so many and no more.
+func TestLogDedup(t *testing.T) {
 	t.Parallel()
 	n := newLogDedup()
 	for i, want := range []bool{true, false, false} {
@@ -138,8 +138,8 @@ func TestNotices(t *testing.T) {
 	}
 }
 
-// TestNoticesOfCallers bounds what strangers can have logged: by caller, in all, and also by one who is admitted in between.
-func TestNoticesOfCallers(t *testing.T) {
+// TestLogDedupBoundsCallers bounds what strangers can have logged: by caller, in all, and also by one who is admitted in between.
+func TestLogDedupBoundsCallers(t *testing.T) {
 	t.Parallel()
 	n, now := newLogDedup(), time.Unix(1, 0)
 	lines := func(callers int) (lines int) {

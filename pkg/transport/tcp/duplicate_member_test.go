@@ -13,9 +13,9 @@ import (
 	"github.com/coordd/coordd/pkg/transport/transporttest"
 )
 
-// TestACopyOfADirectoryIsRefusedWhileItsMemberAnswers runs a member twice, as a machine that was cloned with its disk does. The copy is
+// TestDuplicateMemberIsRejectedWhileOriginalResponds runs a member twice, as a machine that was cloned with its disk does. The copy is
 // told so, and the member keeps its connections; when that has gone, the other one may take its place, as after a move.
-func TestACopyOfADirectoryIsRefusedWhileItsMemberAnswers(t *testing.T) {
+func TestDuplicateMemberIsRejectedWhileOriginalResponds(t *testing.T) {
 	virtual(t, func(t *testing.T, p *pipes) {
 		at := func(address string) tcp.Config {
 			return tcp.Config{Listener: p.listen(address), Dial: p.dial, IdleTimeout: 1500 * time.Millisecond}

@@ -15,8 +15,8 @@ import (
 	"github.com/coordd/coordd/pkg/transport/transporttest"
 )
 
-// TestAsk asks members with and without TLS, and what is no member, who they are.
-func TestAsk(t *testing.T) {
+// TestIdentityQuery asks members with and without TLS, and what is no member, who they are.
+func TestIdentityQuery(t *testing.T) {
 	t.Parallel()
 	listen := func() net.Listener {
 		l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -51,8 +51,8 @@ func (c *counted) TryWrite(b []byte) (int, error) {
 	return n, err
 }
 
-// TestSenderWritesItself sends while the link's goroutine has nothing to do.
-func TestSenderWritesItself(t *testing.T) {
+// TestInlineWriteWhenIdle sends while the link's goroutine has nothing to do.
+func TestInlineWriteWhenIdle(t *testing.T) {
 	t.Parallel()
 	var tried atomic.Int64
 	one, heard := connectedPair(t, Config{Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -67,9 +67,9 @@ func TestSenderWritesItself(t *testing.T) {
 	})
 }
 
-// TestSenderDoesNotWaitForItsPeer sends far more than the kernel takes to a peer that reads nothing: each call returns, the
+// TestInlineWriteNeverBlocks sends far more than the kernel takes to a peer that reads nothing: each call returns, the
 // queue's bound holds, and what was taken arrives whole and in order when the peer reads on.
-func TestSenderDoesNotWaitForItsPeer(t *testing.T) {
+func TestInlineWriteNeverBlocks(t *testing.T) {
 	t.Parallel()
 	one, heard := connectedPair(t, Config{BulkQueueBytes: 1 << 20})
 	route, dropped := (*one.routes.Load())[2], uint64(0)
@@ -114,9 +114,9 @@ type partialWriter struct {
 
 func (c *partialWriter) TryWrite(b []byte) (int, error) { return c.Write(b[:min(len(b), c.limit)]) }
 
-// TestSendersLeaveTheRest has every write of a sender end inside a frame, with two senders at once as a core's loop and the
+// TestInlineWritePartialFrames has every write of a sender end inside a frame, with two senders at once as a core's loop and the
 // writer of its log are: the stream stays whole, and each one's messages keep their order.
-func TestSendersLeaveTheRest(t *testing.T) {
+func TestInlineWritePartialFrames(t *testing.T) {
 	t.Parallel()
 	for _, limit := range []int{0, 1, 13, 200} {
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -143,9 +143,9 @@ func TestSendersLeaveTheRest(t *testing.T) {
 	}
 }
 
-// TestSenderAfterTheEnd breaks the connection under its senders: what could not be sent is counted, and the next connection
+// TestInlineWriteAfterDisconnect breaks the connection under its senders: what could not be sent is counted, and the next connection
 // is used.
-func TestSenderAfterTheEnd(t *testing.T) {
+func TestInlineWriteAfterDisconnect(t *testing.T) {
 	t.Parallel()
 	one, heard := connectedPair(t, Config{})
 	l := one.link(transport.Control)

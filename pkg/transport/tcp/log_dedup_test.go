@@ -23,8 +23,8 @@ const (
 	fewLines       = 16
 )
 
-// TestStrangersDoNotFillTheLog has somebody come under another name each time.
-func TestStrangersDoNotFillTheLog(t *testing.T) {
+// TestLogIsBoundedForUnknownPeers has somebody come under another name each time.
+func TestLogIsBoundedForUnknownPeers(t *testing.T) {
 	t.Parallel()
 	ours, theirs := credentialstest.New(t, "prod"), credentialstest.New(t, "prod")
 	for name, test := range map[string]struct {
@@ -67,8 +67,8 @@ func TestStrangersDoNotFillTheLog(t *testing.T) {
 	}
 }
 
-// TestWhoeverRefusesDoesNotFillTheLog calls somebody who gives another reason each time.
-func TestWhoeverRefusesDoesNotFillTheLog(t *testing.T) {
+// TestLogIsBoundedForRejections calls somebody who gives another reason each time.
+func TestLogIsBoundedForRejections(t *testing.T) {
 	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	transporttest.Must(t, err)

@@ -41,10 +41,10 @@ func heapBytes() int {
 	return int(s.HeapAlloc)
 }
 
-// TestMemoryOfOnePeer has an admitted peer do all at once that makes a node hold memory for it, as docs/transport.md lists
+// TestMemoryPerPeer has an admitted peer do all at once that makes a node hold memory for it, as docs/transport.md lists
 // it: requests and notifications that stay, answers that it does not take, and a frame that never ends. It is not parallel,
 // since the heap is that of all tests.
-func TestMemoryOfOnePeer(t *testing.T) {
+func TestMemoryPerPeer(t *testing.T) {
 	const bound = 64 << 20 // 8 + 16 + 10 + 16 MiB, and a little
 	h := &host{transporttest.NewRecorder(transport.Identity{Member: 1}), make(chan struct{})}
 	tr, err := tcp.New(tcp.Config{Listen: "127.0.0.1:0", HandshakeTimeout: time.Hour, IdleTimeout: time.Hour, RequestTimeout: time.Hour})

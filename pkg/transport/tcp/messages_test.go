@@ -58,8 +58,8 @@ func TestMessagesConnectOnDemand(t *testing.T) {
 	})
 }
 
-// TestRequestOfSilentPeerIsRepeated has a handler take longer than several repeats: they all wait for the one run.
-func TestRequestOfSilentPeerIsRepeated(t *testing.T) {
+// TestRequestToSlowHandlerIsRetried has a handler take longer than several repeats: they all wait for the one run.
+func TestRequestToSlowHandlerIsRetried(t *testing.T) {
 	virtual(t, func(t *testing.T, p *pipes) {
 		one, _ := p.start(t, 1, "one", both...)
 		_, two := p.start(t, 2, "two", both...)
@@ -78,8 +78,9 @@ func TestRequestOfSilentPeerIsRepeated(t *testing.T) {
 	})
 }
 
-// TestNoticesAreNotKept notifies a peer that is away: it gets none of them when it is back.
-func TestNoticesAreNotKept(t *testing.T) {
+// TestNotificationsAreNotQueuedForDownPeer notifies a peer that is away: it gets none of them when
+// it is back.
+func TestNotificationsAreNotQueuedForDownPeer(t *testing.T) {
 	virtual(t, func(t *testing.T, p *pipes) {
 		one, _ := p.start(t, 1, "one", both...)
 		for range 100 {
@@ -150,9 +151,9 @@ func respondAsVersionTwo(conn net.Conn) {
 	}
 }
 
-// TestBreakOfMessagesIsNoOutcry has the connection for messages alone break: the core, which has sent nothing on it, is
+// TestMessageConnectionLossDoesNotReportUnreachable has the connection for messages alone break: the core, which has sent nothing on it, is
 // not told that the peer is unreachable.
-func TestBreakOfMessagesIsNoOutcry(t *testing.T) {
+func TestMessageConnectionLossDoesNotReportUnreachable(t *testing.T) {
 	virtual(t, func(t *testing.T, p *pipes) {
 		var last net.Conn
 		p.onDial = func(conn net.Conn) { last = conn }

@@ -134,8 +134,8 @@ func TestBackoff(t *testing.T) {
 	})
 }
 
-// TestReturnedPeerIsDialledAtOnce starts a peer when the pause between two dials has grown to its longest.
-func TestReturnedPeerIsDialledAtOnce(t *testing.T) {
+// TestPeerIsDialledImmediatelyOnReturn starts a peer when the pause between two dials has grown to its longest.
+func TestPeerIsDialledImmediatelyOnReturn(t *testing.T) {
 	virtual(t, func(t *testing.T, p *pipes) {
 		one, _ := p.start(t, 1, "one", both...)
 		time.Sleep(time.Minute)
@@ -151,8 +151,8 @@ func TestReturnedPeerIsDialledAtOnce(t *testing.T) {
 	})
 }
 
-// TestOldMessagesAreNotKept sends to a peer that is away; it gets the newest when it is back.
-func TestOldMessagesAreNotKept(t *testing.T) {
+// TestQueueDropsOldMessages sends to a peer that is away; it gets the newest when it is back.
+func TestQueueDropsOldMessages(t *testing.T) {
 	virtual(t, func(t *testing.T, p *pipes) {
 		one, handler := p.start(t, 1, "one", both...)
 		big := []raft.Entry{{Data: make([]byte, 100<<10)}}

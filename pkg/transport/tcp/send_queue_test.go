@@ -17,8 +17,8 @@ func appendOf(round uint64) []raft.Message {
 	return []raft.Message{{Type: raft.MsgAppend, From: 1, To: 2, Round: round, Entries: []raft.Entry{{Data: make([]byte, 1<<20)}}}}
 }
 
-// TestEachOverflowIsTold fills the queue of a stuck peer, lets it go on, and fills it again.
-func TestEachOverflowIsTold(t *testing.T) {
+// TestQueueReportsEachOverflow fills the queue of a stuck peer, lets it go on, and fills it again.
+func TestQueueReportsEachOverflow(t *testing.T) {
 	virtual(t, func(t *testing.T, p *pipes) {
 		one, handler := p.start(t, 1, "one", both...)
 		_, two := p.start(t, 2, "two", both...)
@@ -42,8 +42,8 @@ func TestEachOverflowIsTold(t *testing.T) {
 	})
 }
 
-// TestAppendsBehindABreakAreDropped breaks a connection while appends wait for it: a later one gets none of them.
-func TestAppendsBehindABreakAreDropped(t *testing.T) {
+// TestAppendsAreDroppedAfterDisconnect breaks a connection while appends wait for it: a later one gets none of them.
+func TestAppendsAreDroppedAfterDisconnect(t *testing.T) {
 	virtual(t, func(t *testing.T, p *pipes) {
 		one, handler := p.start(t, 1, "one", both...)
 		old, two := p.start(t, 2, "two", both...)

@@ -16,9 +16,9 @@ func (c slowConn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b[:min(len(b), 1<<10)])
 }
 
-// TestASlowPeerGetsAnAppend sends an append to a peer that needs far longer for a block than it may be silent: it takes
+// TestAppendReachesSlowPeer sends an append to a peer that needs far longer for a block than it may be silent: it takes
 // something all the time.
-func TestASlowPeerGetsAnAppend(t *testing.T) {
+func TestAppendReachesSlowPeer(t *testing.T) {
 	virtual(t, func(t *testing.T, p *pipes) {
 		p.wrapAccepted = func(c net.Conn) net.Conn { return slowConn{c} }
 		one, handler := p.start(t, 1, "one", both...)

@@ -13,9 +13,9 @@ import (
 	"github.com/coordd/coordd/pkg/transport/transporttest"
 )
 
-// TestCloseSendsWhatWaits closes right behind Send. Close gives the peer one second of real time
-// to read the rest.
-func TestCloseSendsWhatWaits(t *testing.T) {
+// TestCloseFlushesPendingMessages closes right behind Send. Close gives the peer one second of real
+// time to read the rest.
+func TestCloseFlushesPendingMessages(t *testing.T) {
 	t.Parallel()
 	one, two := sockets(t, tcp.Config{IPTTL: 64, Linger: time.Second})
 	var ms []raft.Message

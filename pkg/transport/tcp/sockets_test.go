@@ -25,8 +25,9 @@ func sockets(t *testing.T, cfg tcp.Config) (one, two *tcp.Member) {
 	return one, two
 }
 
-// TestTooLargeToSend drops a message that the peer would refuse, and keeps the connection.
-func TestTooLargeToSend(t *testing.T) {
+// TestMessageTooLargeIsDropped drops a message that the peer would refuse, and keeps the
+// connection.
+func TestMessageTooLargeIsDropped(t *testing.T) {
 	t.Parallel()
 	one, two := sockets(t, tcp.Config{MaxFrameBytes: 10 << 10, BlockSize: 1 << 10, Linger: -1})
 	ok := raft.Message{Type: raft.MsgAppend, From: 1, To: 2, Entries: []raft.Entry{{Data: make([]byte, 10<<10-100)}}}
@@ -47,9 +48,9 @@ type wrapped struct {
 
 func (c wrapped) Write(b []byte) (int, error) { c.writes.Add(1); return c.Conn.Write(b) }
 
-// TestWrappedConnectionGetsBlocks sends entries that would be written as pieces over bare TCP: a wrapped connection makes a
+// TestConnectionWrapperGetsWholeBlocks sends entries that would be written as pieces over bare TCP: a wrapped connection makes a
 // record of every write, so it gets whole blocks.
-func TestWrappedConnectionGetsBlocks(t *testing.T) {
+func TestConnectionWrapperGetsWholeBlocks(t *testing.T) {
 	virtual(t, func(t *testing.T, p *pipes) {
 		var writes atomic.Int64
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {

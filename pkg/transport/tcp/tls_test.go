@@ -23,9 +23,9 @@ func prove(t *testing.T, id raft.MemberID, c *credentials.Credentials, plaintext
 	return tcp.StartMember(t, id, tcp.Config{Credentials: c, Plaintext: plaintext})
 }
 
-// TestWhoIsRefused has member n2 call n1 with credentials that don't do, and looks for a line in both logs, once each, and
+// TestTLSRejectsInvalidCredentials has member n2 call n1 with credentials that don't do, and looks for a line in both logs, once each, and
 // for the count.
-func TestWhoIsRefused(t *testing.T) {
+func TestTLSRejectsInvalidCredentials(t *testing.T) {
 	t.Parallel()
 	ours, theirs := credentialstest.New(t, "prod"), credentialstest.New(t, "prod")
 	other := func(t *testing.T) *credentials.Credentials { // by the same authority, for another cluster
@@ -64,8 +64,8 @@ func TestWhoIsRefused(t *testing.T) {
 	}
 }
 
-// TestOutsideTheConfiguration lets a member that was removed, or is not one yet, announce itself as nobody but itself.
-func TestOutsideTheConfiguration(t *testing.T) {
+// TestTLSNonMemberAnnouncesOnlyItself lets a member that was removed, or is not one yet, announce itself as nobody but itself.
+func TestTLSNonMemberAnnouncesOnlyItself(t *testing.T) {
 	t.Parallel()
 	ours := credentialstest.New(t, "prod")
 	one, two := prove(t, 1, ours.Member(t, "n1"), false), prove(t, 2, ours.Member(t, "n2"), false)
@@ -89,8 +89,8 @@ func TestOutsideTheConfiguration(t *testing.T) {
 	})
 }
 
-// TestAResetDoesNotTakeTLSAway cuts every second connection of a member that may call others without TLS.
-func TestAResetDoesNotTakeTLSAway(t *testing.T) {
+// TestTLSIsNotDowngradedByReset cuts every second connection of a member that may call others without TLS.
+func TestTLSIsNotDowngradedByReset(t *testing.T) {
 	t.Parallel()
 	a := credentialstest.New(t, "prod")
 	two := prove(t, 2, a.Member(t, "n2"), true)
@@ -117,8 +117,8 @@ func TestAResetDoesNotTakeTLSAway(t *testing.T) {
 	}
 }
 
-// TestFromPlaintextToTLS moves two members one by one, and back.
-func TestFromPlaintextToTLS(t *testing.T) {
+// TestTLSMigration moves two members one by one, and back.
+func TestTLSMigration(t *testing.T) {
 	t.Parallel()
 	ours := credentialstest.New(t, "prod")
 	for name, test := range map[string]struct {

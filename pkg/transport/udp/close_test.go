@@ -12,8 +12,8 @@ import (
 	"github.com/coordd/coordd/pkg/transport/udp"
 )
 
-// TestCloseAmidAgreements closes two transports about when they agree on keys: a session either is waited for or does not begin.
-func TestCloseAmidAgreements(t *testing.T) {
+// TestCloseDuringKeyExchange closes two transports about when they agree on keys: a session either is waited for or does not begin.
+func TestCloseDuringKeyExchange(t *testing.T) {
 	t.Parallel()
 	for round := range 60 {
 		var nodes []*udp.Transport

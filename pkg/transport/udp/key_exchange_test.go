@@ -10,8 +10,9 @@ import (
 	"github.com/coordd/coordd/pkg/transport/transporttest"
 )
 
-// TestSecrets has two sides agree; whoever changes a word of what they said makes them disagree.
-func TestSecrets(t *testing.T) {
+// TestKeyExchange has two sides agree; whoever changes a word of what they said makes them
+// disagree.
+func TestKeyExchange(t *testing.T) {
 	t.Parallel()
 	key1, offer, err1 := newKeyShare(transport.Identity{Member: 1, Incarnation: raft.Incarnation{1}, Cluster: raft.ClusterID{9}}, 0)
 	key2, response, err2 := newKeyShare(transport.Identity{Member: 2, Incarnation: raft.Incarnation{2}, Cluster: raft.ClusterID{9}}, 7)

@@ -42,7 +42,7 @@ func (d *diversion) drain(active bool) [][]byte {
 
 // A datagram that was lost and comes from somewhere else after all is authentic, and the newest. Who brought it is not the
 // peer, and gets nothing of what is for it.
-func TestWhoBringsALostDatagramIsNotThePeer(t *testing.T) {
+func TestDatagramFromOtherAddressDoesNotRedirectPeer(t *testing.T) {
 	t.Parallel()
 	var sockets []*diversion
 	p := newPair(t, func(cfg *udp.Config) {

@@ -15,9 +15,9 @@ import (
 	"github.com/coordd/coordd/pkg/transport/udp"
 )
 
-// TestSmallAppendsGoByDatagrams prints which share of appends of up to 8 KiB goes by UDP when nothing is lost, and how many
+// TestDatagramsCarrySmallAppends prints which share of appends of up to 8 KiB goes by UDP when nothing is lost, and how many
 // bytes a datagram adds to a heartbeat.
-func TestSmallAppendsGoByDatagrams(t *testing.T) {
+func TestDatagramsCarrySmallAppends(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, nil)
 	p.connected(t)
@@ -48,9 +48,10 @@ func TestSmallAppendsGoByDatagrams(t *testing.T) {
 	}
 }
 
-// TestWithoutDatagrams drops datagrams but not connections, first from the start and then again.
-// Messages still arrive. Each member logs the outage and its end once, even across a reconnect.
-func TestWithoutDatagrams(t *testing.T) {
+// TestDatagramLossFallsBackToTCP drops datagrams but not connections, first from the start and then
+// again. Messages still arrive. Each member logs the outage and its end once, even across a
+// reconnect.
+func TestDatagramLossFallsBackToTCP(t *testing.T) {
 	t.Parallel()
 	var dialed sync.Map // of net.Conn
 	p := newPair(t, func(cfg *udp.Config) {

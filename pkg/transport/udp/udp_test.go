@@ -77,9 +77,9 @@ func appendOf(from raft.MemberID, round uint64, size int) raft.Message {
 	return raft.Message{Type: raft.MsgAppend, From: from, To: 3 - from, Round: round, Entries: []raft.Entry{{Index: round, Data: make([]byte, size)}}}
 }
 
-// TestStrangersGetNoAnswer sends what no member sealed, and what one sealed a second time. Nothing comes back, all of it is
+// TestDatagramsUnauthenticatedGetNoResponse sends what no member sealed, and what one sealed a second time. Nothing comes back, all of it is
 // counted, and the members talk on.
-func TestStrangersGetNoAnswer(t *testing.T) {
+func TestDatagramsUnauthenticatedGetNoResponse(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, nil)
 	p.connected(t)
@@ -128,8 +128,8 @@ func TestStrangersGetNoAnswer(t *testing.T) {
 	}
 }
 
-// TestBytesAdded prints what a datagram has beside the message that it carries.
-func TestBytesAdded(t *testing.T) {
+// TestDatagramOverhead prints what a datagram has beside the message that it carries.
+func TestDatagramOverhead(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, nil)
 	p.connected(t)

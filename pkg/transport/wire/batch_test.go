@@ -10,9 +10,9 @@ import (
 	"github.com/coordd/coordd/pkg/transport/wire"
 )
 
-// TestBatchIsTheFrames compares any batch, with any bound on what is copied, with the frames one by one; some messages are
+// TestBatchMatchesIndividualFrames compares any batch, with any bound on what is copied, with the frames one by one; some messages are
 // beyond the limit and leave nothing behind.
-func TestBatchIsTheFrames(t *testing.T) {
+func TestBatchMatchesIndividualFrames(t *testing.T) {
 	t.Parallel()
 	var b wire.Batch
 	rapid.Check(t, func(t *rapid.T) {
@@ -37,8 +37,8 @@ func TestBatchIsTheFrames(t *testing.T) {
 	})
 }
 
-// TestBatchRefers looks at which data is copied.
-func TestBatchRefers(t *testing.T) {
+// TestBatchAvoidsCopyingLargeData looks at which data is copied.
+func TestBatchAvoidsCopyingLargeData(t *testing.T) {
 	t.Parallel()
 	small, large := make([]byte, 99), make([]byte, 100)
 	b := wire.Batch{Refer: 100}

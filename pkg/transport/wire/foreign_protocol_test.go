@@ -9,8 +9,8 @@ import (
 	"github.com/coordd/coordd/pkg/transport/wire"
 )
 
-// TestOtherProtocolsAreCalledByName reads what servers say that are no members.
-func TestOtherProtocolsAreCalledByName(t *testing.T) {
+// TestProtocolMismatchIsNamed reads what servers say that are no members.
+func TestProtocolMismatchIsNamed(t *testing.T) {
 	t.Parallel()
 	for input, want := range map[string]string{
 		"HTTP/1.1 400 Bad Request\r\n\r\n":     "HTTP",

@@ -13,8 +13,8 @@ import (
 	"github.com/coordd/coordd/pkg/transport/wire"
 )
 
-// TestFrameRefused damages each bit of a frame.
-func TestFrameRefused(t *testing.T) {
+// TestFrameCorruptionIsRejected damages each bit of a frame.
+func TestFrameCorruptionIsRejected(t *testing.T) {
 	t.Parallel()
 	good := wire.AppendMessageFrame(nil, &raft.Message{Type: raft.MsgVote, From: 1, To: 2, Term: 7})
 	for bit := range 8 * len(good) {

@@ -83,8 +83,8 @@ func everyFrame(version uint16) map[string]goldenFrame {
 	return all
 }
 
-// TestBytesOfEarlierVersions reads the frames that nodes of versions 2 and 3 send, and writes what they expect.
-func TestBytesOfEarlierVersions(t *testing.T) {
+// TestFramesOfEarlierVersions reads the frames that nodes of versions 2 and 3 send, and writes what they expect.
+func TestFramesOfEarlierVersions(t *testing.T) {
 	t.Parallel()
 	for version, file := range map[uint16]string{2: "testdata/version2.txt", 3: "testdata/version3.txt"} {
 		text, err := os.ReadFile(file)
@@ -122,8 +122,8 @@ func TestBytesOfEarlierVersions(t *testing.T) {
 	}
 }
 
-// TestNewestHandshakeBeginsAsVersionThree has later versions add fields at the end alone, so that version 3 reads the rest.
-func TestNewestHandshakeBeginsAsVersionThree(t *testing.T) {
+// TestHandshakeExtendsVersionThree has later versions add fields at the end alone, so that version 3 reads the rest.
+func TestHandshakeExtendsVersionThree(t *testing.T) {
 	t.Parallel()
 	const versions = wire.HeaderBytes + 1 + 8 // where the two numbers stand, of two bytes each
 	old := everyFrame(3)

@@ -113,8 +113,8 @@ func TestHandshakeRoundTrip(t *testing.T) {
 	})
 }
 
-// TestVersions chooses between ranges.
-func TestVersions(t *testing.T) {
+// TestVersionNegotiation chooses between ranges.
+func TestVersionNegotiation(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		lowest, highest, want uint16
@@ -142,8 +142,8 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-// TestTexts looks at what a peer may put before an operator's eyes.
-func TestTexts(t *testing.T) {
+// TestPeerTextIsSanitized looks at what a peer may put before an operator's eyes.
+func TestPeerTextIsSanitized(t *testing.T) {
 	t.Parallel()
 	h := wire.Hello{MinVersion: wire.MinVersion, MaxVersion: wire.MaxVersion, Address: strings.Repeat("ä", 400),
 		Self: transport.Identity{Name: "a\x1b[2Jb\nc\xff" + strings.Repeat("x", 300)}}

@@ -87,9 +87,9 @@ func TestMessageRoundTrip(t *testing.T) {
 	})
 }
 
-// TestMessageCutOrChanged cuts and changes encoded messages: an error, or a message that encodes to the same
+// TestMessageTruncatedOrChanged cuts and changes encoded messages: an error, or a message that encodes to the same
 // bytes.
-func TestMessageCutOrChanged(t *testing.T) {
+func TestMessageTruncatedOrChanged(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		m := message().Draw(t, "message")
@@ -120,8 +120,8 @@ func checkCanonical(t interface{ Fatalf(string, ...any) }, body []byte) {
 	}
 }
 
-// TestMessageRefused lists bytes that look like messages.
-func TestMessageRefused(t *testing.T) {
+// TestMessageValidation lists bytes that look like messages.
+func TestMessageValidation(t *testing.T) {
 	t.Parallel()
 	good := wire.AppendMessage(nil, &raft.Message{Type: raft.MsgVote, From: 1, To: 2})
 	change := func(at int, b ...byte) []byte {

@@ -58,8 +58,8 @@ func TestRequestRoundTrip(t *testing.T) {
 	})
 }
 
-// TestRequestRefused lists bytes that look like requests and their answers.
-func TestRequestRefused(t *testing.T) {
+// TestRequestValidation lists bytes that look like requests and their answers.
+func TestRequestValidation(t *testing.T) {
 	t.Parallel()
 	id := transport.RequestID{1}
 	beyond := make([]byte, transport.MaxBodyBytes+1)

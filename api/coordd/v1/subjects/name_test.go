@@ -10,7 +10,7 @@ import (
 
 func b64(s string) string { return "~" + base64.RawURLEncoding.EncodeToString([]byte(s)) }
 
-func TestNamesInSubjects(t *testing.T) {
+func TestNameEncodingInSubjects(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		what, token, name string
@@ -52,7 +52,7 @@ func TestNamesInSubjects(t *testing.T) {
 }
 
 // Any name is one token of a subject, and comes back from it.
-func TestAnyNameIsOneToken(t *testing.T) {
+func TestNameRoundTripsAsOneToken(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		name := rapid.StringN(1, 100, 400).Draw(t, "name")

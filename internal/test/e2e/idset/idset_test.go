@@ -46,7 +46,7 @@ func add(t *testing.T, c *Cursor, n int64) bool {
 	return fresh
 }
 
-func TestASetIsAMap(t *testing.T) {
+func TestSetMatchesMap(t *testing.T) {
 	t.Parallel()
 	s, path := newSet(t, 1<<12)
 	known := map[int64]bool{}
@@ -68,7 +68,7 @@ func TestASetIsAMap(t *testing.T) {
 	}
 }
 
-func TestOneOfManyIsFirst(t *testing.T) {
+func TestSetConcurrentAddHasOneWinner(t *testing.T) {
 	t.Parallel()
 	s, path := newSet(t, 256)
 	const each = 20_000
@@ -96,7 +96,7 @@ func TestOneOfManyIsFirst(t *testing.T) {
 	}
 }
 
-func TestAFullSetSaysSo(t *testing.T) {
+func TestSetReportsFull(t *testing.T) {
 	t.Parallel()
 	s, _ := newSet(t, 1)
 	c := s.Cursor()
@@ -119,7 +119,7 @@ func TestAFullSetSaysSo(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoSetIsRefused(t *testing.T) {
+func TestSetRejectsForeignFile(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "set")
 	if err := os.WriteFile(path, make([]byte, 5000), 0o600); err != nil {
@@ -150,7 +150,7 @@ func TestKilledProcess(t *testing.T) {
 	}
 }
 
-func TestNumbersOutliveTheProcess(t *testing.T) {
+func TestSetSurvivesProcessKill(t *testing.T) {
 	t.Parallel()
 	s, path := newSet(t, 1<<20)
 	cmd := exec.Command(os.Args[0], "-test.run", "^TestKilledProcess$")

@@ -142,8 +142,8 @@ func TestModels(t *testing.T) {
 
 func readOf(name string, s step) step { s.op.Name = name; return s }
 
-// TestVerdict shows that nothing, and what could not be decided, is no success, and that the wrong instance is named and drawn.
-func TestVerdict(t *testing.T) {
+// TestModelCheckResult shows that nothing, and what could not be decided, is no success, and that the wrong instance is named and drawn.
+func TestModelCheckResult(t *testing.T) {
 	t.Parallel()
 	h := NewHistory(RWLock())
 	if v := h.Check(testenv.Timeout, ""); v.OK() || !strings.Contains(v.String(), "NOTHING") {
@@ -161,7 +161,7 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
-func TestInOrder(t *testing.T) {
+func TestGrantOrder(t *testing.T) {
 	t.Parallel()
 	known := map[uint64][]string{1: {"a", "b", "c"}, 3: {"d"}}
 	for _, c := range []struct {
@@ -184,8 +184,8 @@ func TestInOrder(t *testing.T) {
 	}
 }
 
-// TestIdles shows which times count as those in which somebody waited for a free lock.
-func TestIdles(t *testing.T) {
+// TestIdleIntervals shows which times count as those in which somebody waited for a free lock.
+func TestIdleIntervals(t *testing.T) {
 	t.Parallel()
 	h := NewHistory(Lock())
 	for i, s := range []step{

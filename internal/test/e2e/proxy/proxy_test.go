@@ -90,7 +90,7 @@ func fired(t *testing.T, p *Proxy, kind string) {
 	testenv.Eventually(t, "the fault "+kind, func() bool { return p.Fired()[kind] > 0 })
 }
 
-func TestWithoutAFaultEverythingPasses(t *testing.T) {
+func TestProxyForwardsWithoutFaults(t *testing.T) {
 	p := start(t)
 	c := dial(t, p)
 	roundTrip(t, c, "one", "one")
@@ -109,7 +109,7 @@ func TestWithoutAFaultEverythingPasses(t *testing.T) {
 	}
 }
 
-func TestRefusedHeldAndHalfOpen(t *testing.T) {
+func TestConnectionsRefusedHeldAndHalfOpen(t *testing.T) {
 	p := start(t)
 	c := dial(t, p)
 	roundTrip(t, c, "a", "a")
@@ -150,7 +150,7 @@ func TestRefusedHeldAndHalfOpen(t *testing.T) {
 	fired(t, p, "half open")
 }
 
-func TestOneDirectionIsLost(t *testing.T) {
+func TestLossInOneDirection(t *testing.T) {
 	p := start(t)
 	c := dial(t, p)
 	roundTrip(t, c, "a", "a")
@@ -185,7 +185,7 @@ func TestDelayKeepsTheOrder(t *testing.T) {
 	fired(t, p, "throttled")
 }
 
-func TestConnectionsEndInTheMiddle(t *testing.T) {
+func TestConnectionsBreakMidStream(t *testing.T) {
 	for kind, s := range map[string]Stream{"reset": {Reset: 1}, "cut": {Cut: 1}} {
 		p := start(t)
 		c := dial(t, p)
@@ -206,7 +206,7 @@ func TestConnectionsEndInTheMiddle(t *testing.T) {
 	fired(t, p, "stalled")
 }
 
-func TestDamage(t *testing.T) {
+func TestCorruption(t *testing.T) {
 	for _, tc := range []struct {
 		kind  string
 		s     Stream

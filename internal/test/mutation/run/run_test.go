@@ -14,7 +14,7 @@ import (
 const top = "../../../.."
 
 // Parsing requires a killer for each mutant. This test checks that the named tests exist.
-func TestEveryGuardHasACatcher(t *testing.T) {
+func TestMutantsNameExistingTests(t *testing.T) {
 	t.Parallel()
 	mutants, err := mutation.All()
 	testenv.Must(t, err)
@@ -27,7 +27,7 @@ func TestEveryGuardHasACatcher(t *testing.T) {
 	}
 }
 
-func TestWhatCounts(t *testing.T) {
+func TestKillDetection(t *testing.T) {
 	t.Parallel()
 	for out, want := range map[string]string{
 		"    sim_test.go:45: seed 12 at 1.2s: two leaders in term 3\n":                                              "two leaders in term 3",
@@ -59,9 +59,9 @@ func TestWhatCounts(t *testing.T) {
 func TestRunnerRequiresKillerToPassWithoutMutant(t *testing.T) {
 	t.Parallel()
 	const (
-		test      = "internal/test/mutation/run.TestWhatCounts/a b"
-		pass      = "--- PASS: TestSeeds (0s)\n--- PASS: TestWhatCounts (0s)\n--- PASS: TestWhatCounts/a_b (0s)\nPASS\n"
-		fail      = "    x_test.go:1: wrong\n--- FAIL: TestWhatCounts (0s)\nFAIL\n"
+		test      = "internal/test/mutation/run.TestKillDetection/a b"
+		pass      = "--- PASS: TestSeeds (0s)\n--- PASS: TestKillDetection (0s)\n--- PASS: TestKillDetection/a_b (0s)\nPASS\n"
+		fail      = "    x_test.go:1: wrong\n--- FAIL: TestKillDetection (0s)\nFAIL\n"
 		violation = "    x_test.go:1: seed 7 at 1s: two leaders\n--- FAIL: TestSeeds (0s)\nFAIL\n"
 		timeout   = "panic: test timed out after 1m40s\n"
 	)
@@ -78,10 +78,10 @@ func TestRunnerRequiresKillerToPassWithoutMutant(t *testing.T) {
 		{"test passes", false, 0, test, pass, pass, false, "does not fail with the mutant"},
 		{"test always fails", false, 0, test, fail, fail, false, "without the mutant: failed: wrong"},
 		{"test times out", false, 0, test, pass, timeout, false, "crashed or timed out"},
-		{"test is skipped", false, 0, test, "--- SKIP: TestWhatCounts (0s)\nPASS\n", fail, false, "skipped"},
+		{"test is skipped", false, 0, test, "--- SKIP: TestKillDetection (0s)\nPASS\n", fail, false, "skipped"},
 		{"subtest is missing", false, 0, test + "c", pass, fail, false, "no longer exists"},
-		{"test is missing", false, 0, "internal/test/mutation/run.TestWhat", pass, fail, false, "no longer exists"},
-		{"package is missing", false, 0, "gone.TestWhatCounts", pass, fail, false, "no longer exists"},
+		{"test is missing", false, 0, "internal/test/mutation/run.TestKill", pass, fail, false, "no longer exists"},
+		{"package is missing", false, 0, "gone.TestKillDetection", pass, fail, false, "no longer exists"},
 		{"seed kills", false, 7, test, pass, violation, true, "killed by seed 7: two leaders"},
 		{"seed always fails", false, 7, test, violation, violation, false, "seed 7 fails without the mutant"},
 		{"seed times out without mutant", false, 7, test, timeout, violation, false, "seed 7 fails without the mutant"},
@@ -91,7 +91,7 @@ func TestRunnerRequiresKillerToPassWithoutMutant(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			r := &runner{options: &options{search: c.search, limit: time.Hour}, top: top}
 			r.execute = func(_ context.Context, pkg, mutant string, args ...string) (string, error) {
-				if c.test == test && pkg != simulator && !slices.Contains(args, "-test.run=^TestWhatCounts$/^a_b$") {
+				if c.test == test && pkg != simulator && !slices.Contains(args, "-test.run=^TestKillDetection$/^a_b$") {
 					t.Errorf("got arguments %q", args)
 				}
 				if mutant == "" {
@@ -125,7 +125,7 @@ func TestListPrintsSelectedMutants(t *testing.T) {
 	}
 }
 
-func TestInvalidOptionsAreRejected(t *testing.T) {
+func TestOptionsValidation(t *testing.T) {
 	t.Parallel()
 	for _, o := range []options{{record: true}, {search: true, testsOnly: true}, {only: "("}, {only: "^$"}} {
 		if _, err := o.mutants(); err == nil {

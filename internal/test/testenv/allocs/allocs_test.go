@@ -13,7 +13,7 @@ type recorder struct {
 func (r *recorder) Helper()               {}
 func (r *recorder) Fatalf(string, ...any) { r.failed = true }
 
-func TestTooMuchMemoryIsNoticed(t *testing.T) {
+func TestAllocationExcessIsDetected(t *testing.T) {
 	for _, c := range []struct {
 		input, takes int
 		fails        bool

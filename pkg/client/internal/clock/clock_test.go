@@ -11,7 +11,7 @@ import (
 // another is the machine's clock under another type, as a test's is.
 type another struct{ Clock }
 
-func TestATimeoutIsTheClocksOwn(t *testing.T) {
+func TestTimeoutUsesInjectedClock(t *testing.T) {
 	t.Parallel()
 	for name, wrap := range map[string]func(Clock) Clock{
 		"the machine's": func(c Clock) Clock { return c },

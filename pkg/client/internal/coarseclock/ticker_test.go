@@ -38,7 +38,7 @@ type wallClock struct {
 
 func (w *wallClock) UnixMilli() int64 { return w.unix.Load() }
 
-func TestTheTimeNeverGoesBack(t *testing.T) {
+func TestClockIsMonotonic(t *testing.T) {
 	t.Parallel()
 	w := &wallClock{Clock: clock.System()}
 	var m Millis
@@ -52,7 +52,7 @@ func TestTheTimeNeverGoesBack(t *testing.T) {
 }
 
 // Those who read the time seldom read the clock; for those who read it often a goroutine does, and ends when they don't.
-func TestThePulseBeatsWhileItIsOfUse(t *testing.T) {
+func TestClockRefreshesOnlyUnderLoad(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := newOwner()

@@ -9,7 +9,7 @@ import (
 
 // Random use of several Snowflakes of a small pool, whose requests fail, get lost and are answered late, under clocks that
 // are set.
-func TestSnowflakesInChaos(t *testing.T) {
+func TestSnowflakesUnderRandomFaults(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()
 	for round := range 6 {

@@ -56,7 +56,7 @@ func mustNext(t *testing.T, s *Source) int64 {
 }
 
 // At a steady rate nobody waits, the windows follow one another at their own pace, and the IDs' time is the present one.
-func TestSnowflakesKeepTheTime(t *testing.T) {
+func TestSnowflakesTrackCurrentTime(t *testing.T) {
 	t.Parallel()
 	inOurTime(t, func(t *testing.T) {
 		p := newPools()
@@ -135,7 +135,7 @@ func TestSnowflakesWithoutALeader(t *testing.T) {
 }
 
 // What is not leased, or used up, gives no ID.
-func TestNothingIsGivenBeyondAWindow(t *testing.T) {
+func TestSnowflakesStayWithinWindow(t *testing.T) {
 	t.Parallel()
 	inOurTime(t, func(t *testing.T) {
 		s, _ := newPools().flake(t, Snowflake, 3, time.Second)
@@ -146,7 +146,7 @@ func TestNothingIsGivenBeyondAWindow(t *testing.T) {
 }
 
 // A burst borrows the rest of the window, and no more than one window for each that passes.
-func TestSnowflakesBorrow(t *testing.T) {
+func TestSnowflakesBorrowDuringBurst(t *testing.T) {
 	t.Parallel()
 	inOurTime(t, func(t *testing.T) {
 		p := newPools()
@@ -182,7 +182,7 @@ func TestSnowflakesBorrow(t *testing.T) {
 
 // A holder that was paused for longer than its window goes on behind nobody's back: its worker belongs to another one whose
 // leader's clock is an hour behind.
-func TestAPausedHolderMeetsNobody(t *testing.T) {
+func TestSnowflakePausedHolderCausesNoCollision(t *testing.T) {
 	t.Parallel()
 	inOurTime(t, func(t *testing.T) {
 		p := newPools()
@@ -224,7 +224,7 @@ func TestAPausedHolderMeetsNobody(t *testing.T) {
 }
 
 // A machine that was suspended notices it by its wall clock, though its monotonic clock stood still.
-func TestASuspendedMachineLeasesAnew(t *testing.T) {
+func TestSnowflakeLeasesAgainAfterSuspend(t *testing.T) {
 	t.Parallel()
 	inOurTime(t, func(t *testing.T) {
 		p := newPools()
@@ -270,7 +270,7 @@ func TestASuspendedMachineLeasesAnew(t *testing.T) {
 }
 
 // An idle source keeps its worker for one window, and then stops renewing.
-func TestAnIdleSnowflakeLetsItsWorkerGo(t *testing.T) {
+func TestSnowflakeIdleStopsRenewing(t *testing.T) {
 	t.Parallel()
 	inOurTime(t, func(t *testing.T) {
 		p := newPools()
@@ -312,7 +312,7 @@ func TestAnIdleSnowflakeLetsItsWorkerGo(t *testing.T) {
 }
 
 // What the service answered before is not another window.
-func TestAnOldWindowIsNotTaken(t *testing.T) {
+func TestSnowflakeIgnoresStaleWindow(t *testing.T) {
 	t.Parallel()
 	inOurTime(t, func(t *testing.T) {
 		p := newPools()
@@ -374,7 +374,7 @@ func TestAnOldWindowIsNotTaken(t *testing.T) {
 }
 
 // A window of another worker, with a smaller number, may begin in the very millisecond in which the last one ended.
-func TestAnotherWorkerGoesOnBehindTheLastMillisecond(t *testing.T) {
+func TestSnowflakeNewWorkerStartsAfterLastMillisecond(t *testing.T) {
 	t.Parallel()
 	inOurTime(t, func(t *testing.T) {
 		p := newPools()
@@ -402,7 +402,7 @@ func TestAnotherWorkerGoesOnBehindTheLastMillisecond(t *testing.T) {
 }
 
 // Many goroutines draw from one, on this machine's clock.
-func TestSnowflakesOfManyGoroutines(t *testing.T) {
+func TestSnowflakesConcurrentUse(t *testing.T) {
 	t.Parallel()
 	p := newPools()
 	ctx, cancel := context.WithCancel(context.Background())

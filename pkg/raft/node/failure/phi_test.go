@@ -33,7 +33,7 @@ func TestPhiFollowsTheFormula(t *testing.T) {
 	}
 }
 
-func TestTheSeedStandsForTwoSamples(t *testing.T) {
+func TestPhiSeedCountsAsTwoSamples(t *testing.T) {
 	t.Parallel()
 	p := NewPhi(PhiConfig{Expected: 100 * time.Millisecond})
 	mean, deviation := p.spread()
@@ -45,7 +45,7 @@ func TestTheSeedStandsForTwoSamples(t *testing.T) {
 	}
 }
 
-func TestAMemberNeverHeardIsNotJudged(t *testing.T) {
+func TestPhiIgnoresMemberWithoutHeartbeats(t *testing.T) {
 	t.Parallel()
 	p := NewPhi(PhiConfig{Expected: 75 * time.Millisecond})
 	if p.Failed(time.Hour) || p.Level(time.Hour) != 0 {
@@ -57,7 +57,7 @@ func TestAMemberNeverHeardIsNotJudged(t *testing.T) {
 	}
 }
 
-func TestOldSamplesGoAndPausesCount(t *testing.T) {
+func TestPhiDropsOldSamplesAndCountsPauses(t *testing.T) {
 	t.Parallel()
 	p := NewPhi(PhiConfig{Expected: time.Second, Samples: 10, Pause: time.Second, MinDeviation: time.Millisecond})
 	now := time.Duration(0)
@@ -78,7 +78,7 @@ func TestOldSamplesGoAndPausesCount(t *testing.T) {
 }
 
 // φ never falls during a silence, is never negative nor no number, and is low once the member is heard.
-func TestPhiOnlyGrowsDuringASilence(t *testing.T) {
+func TestPhiGrowsDuringSilence(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		p := NewPhi(PhiConfig{

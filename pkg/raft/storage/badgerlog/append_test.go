@@ -15,7 +15,7 @@ import (
 )
 
 // The mark of a batch is told only after the batch is durable: with the next one, when nothing follows, at stop.
-func TestTheMarkLags(t *testing.T) {
+func TestMarkIsReportedAfterDurability(t *testing.T) {
 	t.Parallel()
 	l := mustOpen(t, testOptions(t, t.TempDir()))
 	es := storagetest.Entries(1, 9, 1, 10)
@@ -54,7 +54,7 @@ func slotsOf(t testing.TB, dir string) ledger.Slots {
 	return slots
 }
 
-func TestTooLarge(t *testing.T) {
+func TestEntryTooLarge(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l := mustOpen(t, opt)
@@ -82,7 +82,7 @@ func TestTooLarge(t *testing.T) {
 	}
 }
 
-func TestFullDisk(t *testing.T) {
+func TestDiskFull(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	opt.BallastBytes = 1 << 20
@@ -125,7 +125,7 @@ func TestFullDisk(t *testing.T) {
 }
 
 // A failed write is final: nothing is tried again, and nothing is read that may not be durable.
-func TestFailuresStick(t *testing.T) {
+func TestWriteFailureIsFinal(t *testing.T) {
 	t.Parallel()
 	boom := errors.New("boom")
 	for name, fail := range map[string]func(slot, write func() error) error{
@@ -159,7 +159,7 @@ func TestFailuresStick(t *testing.T) {
 }
 
 // What fails while no batch is under way is told at once.
-func TestFailureBeside(t *testing.T) {
+func TestBackgroundFailureIsReportedImmediately(t *testing.T) {
 	t.Parallel()
 	for name, fail := range map[string]func(l *Log){
 		"the sidecar": func(l *Log) { l.sidecar.f.Close() },
@@ -206,7 +206,7 @@ func TestObserver(t *testing.T) {
 }
 
 // A peer that saw a later slot than ours knows that this directory is an old copy.
-func TestWitnessed(t *testing.T) {
+func TestWitnessDetectsStaleCopy(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l := mustOpen(t, opt)

@@ -21,7 +21,7 @@ import (
 )
 
 // Badger logs a compaction that failed as a warning and runs it again, 50 ms later, with a MANIFEST whose sync failed.
-func TestAFailedCompactionIsAFailure(t *testing.T) {
+func TestCompactionFailureIsFatal(t *testing.T) {
 	t.Parallel()
 	noRoom := fmt.Errorf("while creating table: 7.sst err: %+v", unix.ENOSPC) // as Badger wraps errors
 	for _, c := range []struct {
@@ -60,7 +60,7 @@ func TestAFailedCompactionIsAFailure(t *testing.T) {
 }
 
 // Another version of Badger may say other things: somebody has to read them, and decide.
-func TestAllThatBadgerSaysIsJudged(t *testing.T) {
+func TestBadgerMessagesAreAllClassified(t *testing.T) {
 	t.Parallel()
 	pkg, err := build.Import("github.com/dgraph-io/badger/v4", ".", 0)
 	must(t, err)
@@ -109,7 +109,7 @@ func text(e ast.Expr) string {
 
 // After a failed sync nothing is written any more, by Badger neither: a flush at its end would remove the write-ahead
 // log on the word of a MANIFEST that may never have come to the disk.
-func TestAfterAFailureNothingIsFlushed(t *testing.T) {
+func TestFlushIsSkippedAfterFailure(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l := mustOpen(t, opt)

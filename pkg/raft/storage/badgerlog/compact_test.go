@@ -62,7 +62,7 @@ func unswept(t testing.TB, change func(l *Log)) Options {
 }
 
 // Keys outside of the bounds are no entries, wherever they lie, and the next life removes them on both sides.
-func TestKeysOutsideOfTheBounds(t *testing.T) {
+func TestKeysOutOfBoundsAreRemoved(t *testing.T) {
 	t.Parallel()
 	base := raft.Mark{Last: 35, LastTerm: 3, Hash: storage.Hash{3}}
 	for name, c := range map[string]struct {
@@ -97,7 +97,7 @@ func TestKeysOutsideOfTheBounds(t *testing.T) {
 }
 
 // While the log is in use, old keys go without a restart.
-func TestSweepBeside(t *testing.T) {
+func TestSweepRunsInBackground(t *testing.T) {
 	t.Parallel()
 	l := mustOpen(t, testOptions(t, t.TempDir()))
 	storagetest.Append(t, l, hs(1, 1, 20_000), storagetest.Entries(1, 20_000, 1, 10)...)
@@ -110,7 +110,7 @@ func TestSweepBeside(t *testing.T) {
 }
 
 // Directories that were made before a log could lose its front go on as they are.
-func TestVersion1Record(t *testing.T) {
+func TestRecordVersion1(t *testing.T) {
 	t.Parallel()
 	es := storagetest.Entries(1, 20, 2, 40)
 	opt := made(t, es)
@@ -141,7 +141,7 @@ func based(t testing.TB) (Options, []raft.Entry) {
 
 // A base is the one part of a log that can't be cut. One that contradicts what was acknowledged, or itself, is
 // damage.
-func TestWrongBase(t *testing.T) {
+func TestBaseMismatchIsCorruption(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		f     func(r *ledger.Record)
@@ -168,7 +168,7 @@ func TestWrongBase(t *testing.T) {
 }
 
 // A snapshot is one way for a recovering member to come to its mark.
-func TestRecoveringBySnapshot(t *testing.T) {
+func TestRecoveryBySnapshot(t *testing.T) {
 	t.Parallel()
 	es := storagetest.Entries(1, 20, 3, 40)
 	mark := storagetest.Chain(raft.Mark{}, es)
@@ -216,7 +216,7 @@ func TestRecoveringBySnapshot(t *testing.T) {
 }
 
 // The sidecar knows the cluster, too, of a log that is nothing but a snapshot.
-func TestInstallTellsTheCluster(t *testing.T) {
+func TestSnapshotInstallRecordsCluster(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l := mustOpen(t, opt)

@@ -144,9 +144,9 @@ func TestCrashBetweenParts(t *testing.T) {
 	}
 }
 
-// TestAgainstModelSample checks the property of TestAgainstModel, an integration test, on a few
-// fixed inputs.
-func TestAgainstModelSample(t *testing.T) {
+// TestLogMatchesModelSample checks the property of TestLogMatchesModel, an integration test, on a
+// few fixed inputs.
+func TestLogMatchesModelSample(t *testing.T) {
 	t.Parallel()
 	againstModel(t, func(property func(*rapid.T)) {
 		for seed := range byte(8) {

@@ -79,8 +79,9 @@ func corrupted(t *testing.T, opt Options, es []raft.Entry, name string, harm fun
 	return wantNoSilentLoss(t, opt, es, name)
 }
 
-// TestFlippedBytesSample checks every fifth offset of TestFlippedBytes, an integration test.
-func TestFlippedBytesSample(t *testing.T) {
+// TestCorruptionByFlippedBytesSample checks every fifth offset of TestCorruptionByFlippedBytes, an
+// integration test.
+func TestCorruptionByFlippedBytesSample(t *testing.T) {
 	t.Parallel()
 	flipBytes(t, 5)
 }
@@ -133,7 +134,7 @@ func flipBytes(t *testing.T, nth int) {
 }
 
 // A file that is gone or shorter is no better than one with wrong bytes.
-func TestMissingAndShortFiles(t *testing.T) {
+func TestCorruptionByMissingAndShortFiles(t *testing.T) {
 	t.Parallel()
 	opt, es := acknowledged(t)
 	for _, path := range globFiles(t, filepath.Join(opt.Dir, badgerDir), "*") {
@@ -152,7 +153,7 @@ func TestMissingAndShortFiles(t *testing.T) {
 }
 
 // Badger empties its files before it removes them; a crash in between is no damage.
-func TestEmptiedFilesAreNoDamage(t *testing.T) {
+func TestFilesEmptiedAreNotCorruption(t *testing.T) {
 	t.Parallel()
 	es := storagetest.Entries(1, 20, 2, 40)
 	opt := made(t, es)
@@ -162,7 +163,7 @@ func TestEmptiedFilesAreNoDamage(t *testing.T) {
 	wantIntact(t, opt, es, 20)
 }
 
-func TestWithoutManifestNothingIsDeleted(t *testing.T) {
+func TestManifestLossDeletesNothing(t *testing.T) {
 	t.Parallel()
 	opt, _ := acknowledged(t)
 	path := filepath.Join(opt.Dir, badgerDir)
@@ -177,7 +178,7 @@ func TestWithoutManifestNothingIsDeleted(t *testing.T) {
 }
 
 // Who accepts a loss loses no more than what can't be read: a journal that was cut is made anew, and what it still had counts.
-func TestAcceptedLossKeepsWhatACutJournalHas(t *testing.T) {
+func TestWALTruncatedKeepsEntriesOnAcceptedLoss(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l := mustOpen(t, opt)
@@ -210,7 +211,7 @@ func TestAcceptedLossKeepsWhatACutJournalHas(t *testing.T) {
 }
 
 // The sidecar's mark follows each batch, however long the pause before it was.
-func TestTheMarkFollowsAfterEachPause(t *testing.T) {
+func TestMarkIsUpdatedAfterEachPause(t *testing.T) {
 	t.Parallel()
 	l := mustOpen(t, testOptions(t, t.TempDir()))
 	defer l.Close()
@@ -222,7 +223,7 @@ func TestTheMarkFollowsAfterEachPause(t *testing.T) {
 	}
 }
 
-func TestSidecarDamage(t *testing.T) {
+func TestSidecarCorruption(t *testing.T) {
 	t.Parallel()
 	opt, es := acknowledged(t)
 	harm := func(change func(path string)) Options {
@@ -253,7 +254,7 @@ func TestSidecarDamage(t *testing.T) {
 }
 
 // What is damaged is cut, of a log that begins behind a base down to that if need be: the snapshot has the rest.
-func TestBrokenLogs(t *testing.T) {
+func TestLogCorruptionIsTruncated(t *testing.T) {
 	t.Parallel()
 	type harm = func(t *testing.T, dir string)
 	gone := func(index uint64) harm { return func(t *testing.T, dir string) { lose(t, dir, entryKey(index)) } }
@@ -324,7 +325,7 @@ func TestBrokenLogs(t *testing.T) {
 }
 
 // Where the chain comes to the mark with another hash, something before it is not what was acknowledged.
-func TestDivergedFromTheMark(t *testing.T) {
+func TestLogDivergedFromMark(t *testing.T) {
 	t.Parallel()
 	es := storagetest.Entries(1, 20, 2, 40)
 	opt := made(t, es)
@@ -345,7 +346,7 @@ func TestDivergedFromTheMark(t *testing.T) {
 	}
 }
 
-func TestNothingLeft(t *testing.T) {
+func TestLogEntirelyLost(t *testing.T) {
 	t.Parallel()
 	es := storagetest.Entries(1, 20, 2, 40)
 	for name, c := range map[string]struct {
@@ -398,7 +399,7 @@ func TestNothingLeft(t *testing.T) {
 }
 
 // Keys behind the end are not the log: they go at the next open and never come back.
-func TestGarbageIsSwept(t *testing.T) {
+func TestSweepRemovesKeysBeyondEnd(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l := mustOpen(t, opt)

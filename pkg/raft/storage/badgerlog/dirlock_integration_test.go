@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// TestBadgersLockMayLinger opens a log whose Badger directory is still locked by an open file, as of a log that was
+// TestDirLockOfBadgerMayLinger opens a log whose Badger directory is still locked by an open file, as of a log that was
 // closed while a child was started.
-func TestBadgersLockMayLinger(t *testing.T) {
+func TestDirLockOfBadgerMayLinger(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	mustOpen(t, opt).Close()

@@ -23,7 +23,7 @@ func pidOnFull(f *os.File) error {
 	return writePID(f)
 }
 
-func TestOpenOnADiskWithoutAByte(t *testing.T) {
+func TestOpenOnFullDisk(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	opt.BallastBytes = 4 << 20
@@ -49,7 +49,7 @@ func TestOpenOnADiskWithoutAByte(t *testing.T) {
 	}
 }
 
-func TestADirectoryThatCannotBeWrittenIsRefused(t *testing.T) {
+func TestDirectoryReadOnlyIsRejected(t *testing.T) {
 	t.Parallel()
 	for _, cause := range []error{syscall.EROFS, syscall.EACCES, syscall.EPERM} {
 		opt := testOptions(t, t.TempDir())
@@ -65,7 +65,7 @@ func TestADirectoryThatCannotBeWrittenIsRefused(t *testing.T) {
 	}
 }
 
-func TestNoRoomForTheProcessID(t *testing.T) {
+func TestDirLockWithoutSpaceForPID(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	full := func(*os.File) error { return syscall.ENOSPC }
@@ -83,9 +83,9 @@ func TestNoRoomForTheProcessID(t *testing.T) {
 	}
 }
 
-// TestACopyOfTheFileKeepsNoLock closes a log while a copy of its lock's file is open, as a child has it that another
+// TestDirLockIsReleasedDespiteInheritedDescriptor closes a log while a copy of its lock's file is open, as a child has it that another
 // goroutine started and that has not reached its exec.
-func TestACopyOfTheFileKeepsNoLock(t *testing.T) {
+func TestDirLockIsReleasedDespiteInheritedDescriptor(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l := mustOpen(t, opt)

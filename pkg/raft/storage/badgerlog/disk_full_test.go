@@ -27,7 +27,7 @@ func filling(t *testing.T, change func(*Options)) (*Log, *atomic.Int64) {
 }
 
 // A batch of several parts that finds the queue almost full waits for the disk between them, and goes on when there is room.
-func TestPartsWaitForAFullDisk(t *testing.T) {
+func TestBatchPartsWaitForDiskSpace(t *testing.T) {
 	t.Parallel()
 	l, free := filling(t, func(o *Options) { o.MemTableBytes, o.ReserveBytes = 4<<20, 16<<20 })
 	es := storagetest.Entries(1, 200, 2, 100_000)
@@ -41,7 +41,7 @@ func TestPartsWaitForAFullDisk(t *testing.T) {
 }
 
 // An install waits until Badger has it, which a full disk prevents. Close does not wait for that.
-func TestCloseBesideAnInstallOnAFullDisk(t *testing.T) {
+func TestCloseDuringInstallOnFullDisk(t *testing.T) {
 	t.Parallel()
 	l, free := filling(t, func(*Options) {})
 	base := raft.Mark{LastTerm: 1, Last: 50, Hash: storage.Hash{1}}
@@ -65,7 +65,7 @@ func TestCloseBesideAnInstallOnAFullDisk(t *testing.T) {
 }
 
 // Data of clients that looks like the head of a write, and is left over from an earlier lap, says nothing.
-func TestDataThatLooksLikeAWrite(t *testing.T) {
+func TestWALIgnoresDataResemblingHeader(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l := mustOpen(t, opt)

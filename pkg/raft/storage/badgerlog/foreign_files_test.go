@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// TestADirectoryOfOthersIsNamed begins a log in /var/lib, as it were, instead of a directory of its own.
-func TestADirectoryOfOthersIsNamed(t *testing.T) {
+// TestDirectoryWithForeignFilesIsReported begins a log in /var/lib, as it were, instead of a directory of its own.
+func TestDirectoryWithForeignFilesIsReported(t *testing.T) {
 	t.Parallel()
 	for names, want := range map[string]string{"": "", "lost+found .hidden": "", "apt dpkg .x lost+found misc systemd": "apt, dpkg, misc, …"} {
 		opt := testOptions(t, t.TempDir())

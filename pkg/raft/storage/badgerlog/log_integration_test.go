@@ -11,20 +11,20 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
 
-// TestAgainstModel compares the log with a model through random batches, restarts and crashes.
-func TestAgainstModel(t *testing.T) {
+// TestLogMatchesModel compares the log with a model through random batches, restarts and crashes.
+func TestLogMatchesModel(t *testing.T) {
 	t.Parallel()
 	againstModel(t, func(property func(*rapid.T)) { rapid.Check(t, property) })
 }
 
-// TestFlippedBytes flips one byte at many places of every file that Badger left.
-func TestFlippedBytes(t *testing.T) {
+// TestCorruptionByFlippedBytes flips one byte at many places of every file that Badger left.
+func TestCorruptionByFlippedBytes(t *testing.T) {
 	t.Parallel()
 	flipBytes(t, 1)
 }
 
 // A log that has come to rest gives the space back.
-func TestSpaceComesBack(t *testing.T) {
+func TestCompactionReclaimsSpace(t *testing.T) {
 	t.Parallel()
 	l := mustOpen(t, testOptions(t, t.TempDir()))
 	const n = flattenKeys + 10_000

@@ -10,7 +10,7 @@ import (
 )
 
 // A log that lost an acknowledged end is recovering until it has it again, through restarts, and then not.
-func TestLostSuffix(t *testing.T) {
+func TestLogSuffixLoss(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l := mustOpen(t, opt)
@@ -69,7 +69,7 @@ func TestLostSuffix(t *testing.T) {
 }
 
 // A higher term is beyond any mark of a lower one: the cluster has gone on without what was lost.
-func TestLostSuffixOvertaken(t *testing.T) {
+func TestLogSuffixLossSupersededByHigherTerm(t *testing.T) {
 	t.Parallel()
 	opt := made(t, storagetest.Entries(1, 20, 3, 40))
 	lose(t, opt.Dir, entryKey(15))

@@ -12,7 +12,7 @@ import (
 
 // What power cuts and flipped bytes showed: without one sync a transaction, acknowledged entries are missing after a cut;
 // only tables that are read at open tell of damage; and an error of the value log is never returned.
-func TestWhatBadgerIsAskedFor(t *testing.T) {
+func TestBadgerOptions(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int64{minMemTableBytes, 0, 7 << 20, maxMemTableBytes} {
 		opt := Options{Dir: t.TempDir(), ClusterName: "c", Member: 1, MemTableBytes: size}

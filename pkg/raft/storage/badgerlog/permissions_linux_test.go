@@ -29,7 +29,7 @@ func asUser(t *testing.T, uid int, f func()) {
 }
 
 // One start as root, or a copy made by another user, leaves files that the member can't use. Nothing is wrong with them.
-func TestWhatBelongsToAnotherUserIsNoDamage(t *testing.T) {
+func TestPermissionErrorIsNotCorruption(t *testing.T) {
 	t.Parallel()
 	opt, _ := acknowledged(t)
 	root, user := os.Geteuid() == 0, os.Geteuid()
@@ -87,7 +87,7 @@ func TestWhatBelongsToAnotherUserIsNoDamage(t *testing.T) {
 }
 
 // Badger leaves nothing of an error but its text.
-func TestWhatTheSystemRefusesIsNoDamage(t *testing.T) {
+func TestSystemErrorIsNotCorruption(t *testing.T) {
 	t.Parallel()
 	for no, want := range map[syscall.Errno]string{syscall.EMFILE: "LimitNOFILE", syscall.EIO: "dmesg", syscall.ENOMEM: "memory", syscall.ENOSPC: "make room"} {
 		err := explain("/data", errors.New("During db.vlog.open err: open /data/badger/000001.vlog: "+no.Error()))

@@ -55,8 +55,8 @@ func startChild(t *testing.T, dir string) (*testenv.Process, *bufio.Scanner) {
 	return testenv.Start(t, cmd), bufio.NewScanner(out)
 }
 
-// TestKilled kills a process in the middle of its appends, again and again: all that it acknowledged is there.
-func TestKilled(t *testing.T) {
+// TestProcessKillKeepsAcknowledgedEntries kills a process in the middle of its appends, again and again: all that it acknowledged is there.
+func TestProcessKillKeepsAcknowledgedEntries(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	total := 0
@@ -89,7 +89,7 @@ func TestKilled(t *testing.T) {
 }
 
 // A second process on a directory gets an error that names the directory and the process that has it.
-func TestSecondProcess(t *testing.T) {
+func TestDirLockRejectsSecondProcess(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	p, lines := startChild(t, dir)
@@ -106,7 +106,7 @@ func TestSecondProcess(t *testing.T) {
 	mustOpen(t, childOptions(dir)).Close()
 }
 
-func TestBadOptions(t *testing.T) {
+func TestOptionsValidation(t *testing.T) {
 	t.Parallel()
 	for name, spoil := range map[string]func(*Options){
 		"no directory": func(o *Options) { o.Dir = "" },

@@ -84,7 +84,7 @@ func wantReleased(t *testing.T, l *Log, name string) {
 
 // A directory of the released version opens whole and gets its journal, and a crash at any step of that leaves one that does the
 // same. Once there is something that only this version reads, the released one refuses it.
-func TestReleasedDirectories(t *testing.T) {
+func TestDirectoriesOfReleasedVersionOpen(t *testing.T) {
 	t.Parallel()
 	for name := range released {
 		t.Run(name, func(t *testing.T) {
@@ -142,7 +142,7 @@ func recordVersionIn(t *testing.T, dir string) (version byte) {
 }
 
 // A directory of the first version with a journal, killed under load: part of its log is in the journal alone.
-func TestFirstDirectoryWithAJournal(t *testing.T) {
+func TestWALFirstFormatOpens(t *testing.T) {
 	t.Parallel()
 	l := mustOpen(t, unpacked(t, "journal"))
 	s := l.State()

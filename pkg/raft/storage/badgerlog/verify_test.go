@@ -9,7 +9,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
 
-func TestForeignDirectories(t *testing.T) {
+func TestDirectoryOfAnotherClusterIsRejected(t *testing.T) {
 	t.Parallel()
 	opt := made(t, storagetest.Entries(1, 3, 1, 4))
 	other := opt
@@ -32,7 +32,7 @@ func TestForeignDirectories(t *testing.T) {
 	wantRejected(t, second, ErrMismatch)
 }
 
-func TestTwoVotesInOneTerm(t *testing.T) {
+func TestVoteConflictInOneTerm(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l := mustOpen(t, opt)

@@ -52,7 +52,7 @@ func hold(t testing.TB, l *Log) {
 }
 
 // What only the journal has is there after a crash, whatever comes between the transactions of its replay.
-func TestReplayAfterACrash(t *testing.T) {
+func TestWALReplayAfterCrash(t *testing.T) {
 	t.Parallel()
 	opt, es, _ := withWAL(t)
 	var mu sync.Mutex
@@ -75,7 +75,7 @@ func TestReplayAfterACrash(t *testing.T) {
 }
 
 // A write that is torn in any way was never acknowledged: the log is that of before, and whole.
-func TestTornWrite(t *testing.T) {
+func TestWALTornWrite(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l := mustOpen(t, opt)
@@ -112,7 +112,7 @@ func over(t testing.TB, dir string, off int64, b []byte) {
 }
 
 // Writes come one after the other, so one that can't be read though another follows was damaged: what it had is lost.
-func TestAHoleInTheJournal(t *testing.T) {
+func TestWALHoleIsCorruption(t *testing.T) {
 	t.Parallel()
 	opt, es, writes := withWAL(t)
 	for i, w := range writes {
@@ -137,7 +137,7 @@ func TestAHoleInTheJournal(t *testing.T) {
 }
 
 // One bad block does not make a member vote twice.
-func TestADamagedVoteIsKept(t *testing.T) {
+func TestWALCorruptionKeepsVote(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l := mustOpen(t, opt)
@@ -154,7 +154,7 @@ func TestADamagedVoteIsKept(t *testing.T) {
 }
 
 // What Badger has behind a cut is older than what memory has, and looks as valid.
-func TestMemoryCountsBeforeBadger(t *testing.T) {
+func TestMemoryOverridesBadger(t *testing.T) {
 	t.Parallel()
 	l := mustOpen(t, testOptions(t, t.TempDir()))
 	es := storagetest.Entries(1, 20, 2, 40)
@@ -181,7 +181,7 @@ func TestMemoryCountsBeforeBadger(t *testing.T) {
 }
 
 // The journal goes round: many more writes than it has blocks, and each copy has all that was acknowledged.
-func TestLapsOfTheJournal(t *testing.T) {
+func TestWALWrapsAround(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	opt.MemTableBytes = minMemTableBytes
@@ -208,7 +208,7 @@ func TestLapsOfTheJournal(t *testing.T) {
 }
 
 // A journal that may have held what nothing else has is needed. One of a log that was closed in order is not.
-func TestJournalErrors(t *testing.T) {
+func TestWALErrors(t *testing.T) {
 	t.Parallel()
 	opt, es, writes := withWAL(t)
 	other := made(t, es)
@@ -293,7 +293,7 @@ func TestJournalErrors(t *testing.T) {
 }
 
 // From the first start on, either slot of the sidecar says that there is a journal: one bad block must not have it wiped.
-func TestEitherSlotKnowsTheJournal(t *testing.T) {
+func TestWALIsRecordedInBothSidecarSlots(t *testing.T) {
 	t.Parallel()
 	for name, opt := range map[string]Options{"new": testOptions(t, t.TempDir()), "upgraded": unpacked(t, "closed")} {
 		t.Run(name, func(t *testing.T) {
@@ -315,7 +315,7 @@ func TestEitherSlotKnowsTheJournal(t *testing.T) {
 }
 
 // Without room for the journal nothing is touched, and the error says how much is needed.
-func TestNoRoomForTheJournal(t *testing.T) {
+func TestWALCreationWithoutDiskSpace(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	free := opt.room()
@@ -329,7 +329,7 @@ func TestNoRoomForTheJournal(t *testing.T) {
 }
 
 // What the journal has goes through mapped files, where a full disk ends the process: without room for all of it nothing is moved.
-func TestNoRoomForWhatTheJournalHas(t *testing.T) {
+func TestWALReplayWithoutDiskSpace(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l := mustOpen(t, opt)
@@ -349,7 +349,7 @@ func TestNoRoomForWhatTheJournalHas(t *testing.T) {
 }
 
 // A file system that says that it takes direct writes, and then does not, gets ordinary ones, each synced.
-func TestWithoutDirectWrites(t *testing.T) {
+func TestWALWithoutDirectIO(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	must(t, createWAL(dir, 1<<20))
@@ -369,7 +369,7 @@ func TestWithoutDirectWrites(t *testing.T) {
 
 // While the disk is too full for Badger to follow, batches are refused before anything is touched as soon as the journal has no
 // room; with room again all goes on, and nothing is lost if it is closed before.
-func TestNothingIsDrainedToAFullDisk(t *testing.T) {
+func TestWALIsNotDrainedToFullDisk(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	opt.MemTableBytes = minMemTableBytes

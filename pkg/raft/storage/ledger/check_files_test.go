@@ -8,7 +8,7 @@ import (
 )
 
 // Before anything is opened, and so changed: a log whose sidecar is gone, or whose files are, is not taken for a new one.
-func TestWhatIsSeenBeforeOpening(t *testing.T) {
+func TestFilesAreCheckedBeforeOpen(t *testing.T) {
 	t.Parallel()
 	if err := CheckNew("dir", Files{}); err != nil {
 		t.Errorf("an empty directory: %v", err)

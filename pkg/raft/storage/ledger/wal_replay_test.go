@@ -102,7 +102,7 @@ func TestReplay(t *testing.T) {
 }
 
 // A batch that cuts the log carries its own mark where that is smaller: the one before is not there any more.
-func TestACutCarriesItsOwnMark(t *testing.T) {
+func TestTruncationCarriesItsOwnMark(t *testing.T) {
 	t.Parallel()
 	at := func(last, term uint64) raft.Mark {
 		return raft.Mark{Last: last, LastTerm: term, Hash: storage.Hash{byte(last)}}
@@ -122,7 +122,7 @@ func TestACutCarriesItsOwnMark(t *testing.T) {
 }
 
 // Term, vote and promise go into the sidecar, too, over the older slot; nothing else does.
-func TestAVoteStandsInTwoPlaces(t *testing.T) {
+func TestVoteIsAlsoStoredInSidecar(t *testing.T) {
 	t.Parallel()
 	g := Ledger{Record: Record{First: 1}, Slot: Slot{Number: 8}, sidecar: 6}
 	last := g.sidecar

@@ -8,7 +8,7 @@ import (
 
 // Whatever is written and drained, no write goes over one that the key space lacks, nor over the two before it, and where
 // all is drained there is room.
-func TestBlocksAreKeptUntilDrained(t *testing.T) {
+func TestWALBlocksAreKeptUntilDrained(t *testing.T) {
 	t.Parallel()
 	laps, full := 0, 0
 	rapid.Check(t, func(t *rapid.T) {

@@ -88,7 +88,7 @@ func wantBad(t *testing.T, raw []byte, cause error, what string) {
 	}
 }
 
-func TestTruncatedFiles(t *testing.T) {
+func TestSnapshotTruncationIsDetected(t *testing.T) {
 	t.Parallel()
 	_, raw := file(t, storagetest.State(200_000))
 	at := bounds(t, raw)
@@ -102,9 +102,9 @@ func TestTruncatedFiles(t *testing.T) {
 	wantBad(t, append(bytes.Clone(raw), raw...), storage.ErrSnapshotDamaged, "twice")
 }
 
-// TestFlippedBytes flips every byte of the header, of the head and the tail of each block and of the end, and some
+// TestSnapshotFlippedBytesAreDetected flips every byte of the header, of the head and the tail of each block and of the end, and some
 // inside the blocks.
-func TestFlippedBytes(t *testing.T) {
+func TestSnapshotFlippedBytesAreDetected(t *testing.T) {
 	t.Parallel()
 	_, raw := file(t, storagetest.State(200_000))
 	at := bounds(t, raw)
@@ -130,7 +130,7 @@ func TestFlippedBytes(t *testing.T) {
 }
 
 // Parts that are sound in themselves and in the wrong place.
-func TestRearrangedFiles(t *testing.T) {
+func TestSnapshotRearrangementIsDetected(t *testing.T) {
 	t.Parallel()
 	_, raw := file(t, storagetest.State(200_000))
 	at := bounds(t, raw)
@@ -154,7 +154,7 @@ func TestRearrangedFiles(t *testing.T) {
 }
 
 // One content has one file: blocks that are shorter than they have to be are another one, however sound.
-func TestShortBlocks(t *testing.T) {
+func TestSnapshotShortBlocksAreRejected(t *testing.T) {
 	t.Parallel()
 	meta := storagetest.Meta(70, 3)
 	raw, err := appendHeader(nil, &meta)
@@ -169,7 +169,7 @@ func TestShortBlocks(t *testing.T) {
 }
 
 // A file under a name that is not its own.
-func TestWrongName(t *testing.T) {
+func TestSnapshotWithWrongNameIsRejected(t *testing.T) {
 	t.Parallel()
 	path, raw := file(t, storagetest.State(100))
 	dir := t.TempDir()
@@ -185,7 +185,7 @@ func TestWrongName(t *testing.T) {
 }
 
 // A damaged snapshot stays for whoever wants to look at it, until a newer one is there.
-func TestDamagedFilesGoLater(t *testing.T) {
+func TestSnapshotCorruptIsKeptUntilSuperseded(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for _, name := range []string{"3-70.snap", "3-90.snap"} {
@@ -208,7 +208,7 @@ func TestDamagedFilesGoLater(t *testing.T) {
 }
 
 // What is set aside stays as it is, also for a store that is opened later.
-func TestWhatIsSetAsideStays(t *testing.T) {
+func TestSnapshotQuarantinedIsKept(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s := mustOpen(t, Options{Dir: dir})
@@ -239,9 +239,9 @@ func names(t testing.TB, dir string) (out []string) {
 	return out
 }
 
-// TestLayout writes a file by hand: files that exist stay readable, and a change of the format needs another version.
+// TestSnapshotFileLayout writes a file by hand: files that exist stay readable, and a change of the format needs another version.
 // The description in the header is the core's, which has a layout of its own.
-func TestLayout(t *testing.T) {
+func TestSnapshotFileLayout(t *testing.T) {
 	t.Parallel()
 	meta := storagetest.Meta(70, 3)
 	state := storagetest.State(70_000)

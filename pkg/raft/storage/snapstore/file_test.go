@@ -14,7 +14,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
 
-func TestStandaloneFiles(t *testing.T) {
+func TestSnapshotStandaloneFiles(t *testing.T) {
 	t.Parallel()
 	state := storagetest.State(150_000)
 	path, raw := file(t, state)
@@ -59,7 +59,7 @@ func TestStandaloneFiles(t *testing.T) {
 }
 
 // What a crash leaves: a snapshot that was being written goes, a copy that was being received stays.
-func TestLeftOvers(t *testing.T) {
+func TestSnapshotLeftoversAfterCrash(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s := mustOpen(t, Options{Dir: dir})
@@ -116,7 +116,7 @@ func TestLeftOvers(t *testing.T) {
 	}
 }
 
-func TestNoSpace(t *testing.T) {
+func TestSnapshotWithoutDiskSpace(t *testing.T) {
 	t.Parallel()
 	var free atomic.Int64
 	free.Store(1 << 40)
@@ -168,7 +168,7 @@ func TestNoSpace(t *testing.T) {
 }
 
 // A snapshot that a failed write left is none, and what the disk did not take is not trusted later.
-func TestFailedWrites(t *testing.T) {
+func TestSnapshotWriteFailures(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s := mustOpen(t, Options{Dir: dir})

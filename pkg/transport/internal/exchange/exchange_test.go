@@ -210,8 +210,8 @@ func TestServerStop(t *testing.T) {
 	}
 }
 
-// TestStrangers fills the room for announcements and goes through the rate of one address.
-func TestStrangers(t *testing.T) {
+// TestUnknownPeerLimits fills the room for announcements and goes through the rate of one address.
+func TestUnknownPeerLimits(t *testing.T) {
 	t.Parallel()
 	var s announceLimiter
 	taken := 0
@@ -265,8 +265,8 @@ func TestAnnounceLimit(t *testing.T) {
 	})
 }
 
-// TestRequestPauses watches when a request goes again that gets no answer, and one that is sent back as one too many.
-func TestRequestPauses(t *testing.T) {
+// TestRequestBackoff watches when a request goes again that gets no answer, and one that is sent back as one too many.
+func TestRequestBackoff(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		busy  bool
@@ -309,8 +309,9 @@ func TestRequestPauses(t *testing.T) {
 	}
 }
 
-// TestTheLastMoment has a handler end after the context of a close: shortly after, and too late.
-func TestTheLastMoment(t *testing.T) {
+// TestCloseDeadlineForHandlers has a handler end after the context of a close: shortly after, and
+// too late.
+func TestCloseDeadlineForHandlers(t *testing.T) {
 	t.Parallel()
 	for late, want := range map[time.Duration]error{50 * time.Millisecond: nil, time.Second: context.DeadlineExceeded} {
 		synctest.Test(t, func(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/coordd/coordd/pkg/transport/internal/queue"
 )
 
-// TestAgainstModel compares the queue with the plainest one that keeps its promises.
-func TestAgainstModel(t *testing.T) {
+// TestQueueMatchesModel compares the queue with the plainest one that keeps its promises.
+func TestQueueMatchesModel(t *testing.T) {
 	t.Parallel()
 	type value struct{ number, bytes int }
 	rapid.Check(t, func(t *rapid.T) {
@@ -85,8 +85,9 @@ func TestAgainstModel(t *testing.T) {
 	})
 }
 
-// TestWake has many push while one takes out what it is woken for: nothing may be left behind.
-func TestWake(t *testing.T) {
+// TestQueueSignalLosesNothing has many push while one takes out what it is woken for: nothing may
+// be left behind.
+func TestQueueSignalLosesNothing(t *testing.T) {
 	t.Parallel()
 	q := queue.New[int](queue.DropOldest, 0, 0)
 	const pushers, each = 8, 1000

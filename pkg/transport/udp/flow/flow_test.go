@@ -153,8 +153,8 @@ func message(number, size int) []byte {
 	return b
 }
 
-// TestEverythingArrivesOnce sends messages of all sizes both ways through networks of all kinds.
-func TestEverythingArrivesOnce(t *testing.T) {
+// TestMessagesArriveOnce sends messages of all sizes both ways through networks of all kinds.
+func TestMessagesArriveOnce(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		n := newNetwork(rapid.Uint64().Draw(t, "seed"), flow.Config{Sizes: []int{1168, 1420, 4000, 8900}})

@@ -42,8 +42,8 @@ func TestSealAndOpen(t *testing.T) {
 	}
 }
 
-// TestForgedMovesNothing changes every bit of a datagram; the window stays where it was.
-func TestForgedMovesNothing(t *testing.T) {
+// TestForgeryDoesNotMoveWindow changes every bit of a datagram; the window stays where it was.
+func TestForgeryDoesNotMoveWindow(t *testing.T) {
 	t.Parallel()
 	s, o := NewSealer(ID{1}, secret), NewOpener(secret)
 	datagram := sealed(s, 5, "a vote")
@@ -70,8 +70,8 @@ func TestForgedMovesNothing(t *testing.T) {
 	}
 }
 
-// TestNumbersAreUsedOnce seals twice under one number.
-func TestNumbersAreUsedOnce(t *testing.T) {
+// TestNoncesAreUsedOnce seals twice under one number.
+func TestNoncesAreUsedOnce(t *testing.T) {
 	t.Parallel()
 	s := NewSealer(ID{}, secret)
 	sealed(s, 3, "")
@@ -83,8 +83,8 @@ func TestNumbersAreUsedOnce(t *testing.T) {
 	sealed(s, 3, "")
 }
 
-// TestNoAllocations looks at the way of every datagram.
-func TestNoAllocations(t *testing.T) {
+// TestSealAllocatesNothing looks at the way of every datagram.
+func TestSealAllocatesNothing(t *testing.T) {
 	s, o := NewSealer(ID{1}, secret), NewOpener(secret)
 	buffer, number := make([]byte, 2048), uint64(0)
 	if n := testing.AllocsPerRun(100, func() {
