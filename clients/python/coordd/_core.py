@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Callable, Iterator, NoReturn, Optional, TypeVa
 
 from ._errors import closed_error
 from ._node import Call, Json
-from ._runtime import POLL, Flag, caller, can_run, process, running_loop, sleep, spawn
+from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, process, running_loop, sleep,
+                       spawn, stop_delegate)
 from ._time import monotonic
 from ._transport import Params, Transport
 
@@ -170,6 +171,7 @@ class Core:
                monotonic() + 2 * POLL)
         for node in self.transport.nodes:
             node.close()
+        join_before_fork(2 * POLL)
 
     def close_with_worker(self, state: State) -> None:
         """Covers the exit of a `multiprocessing` child, which skips atexit."""
@@ -200,4 +202,5 @@ def _close_unless_threads_run() -> None:
         _close_all()
 
 
+atexit.register(stop_delegate, 5.0)  # runs last
 atexit.register(_close_all)

@@ -13,7 +13,8 @@ from ._args import parse_duration
 from ._core import Core, State
 from ._errors import OUTAGE, CoorddError, LockLost
 from ._node import Call, Json, expect
-from ._runtime import POLL, Flag, caller, can_run, log, process, reraise_interrupt, scheduler, spawn
+from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, log, process,
+                       reraise_interrupt, scheduler, spawn)
 from ._time import SECOND, Instant, Lease, now
 
 _MIN_RENEWAL_INTERVAL = 0.02
@@ -173,6 +174,8 @@ class Hold:
             with self.state.busy():
                 first = self.end_by_release()
                 self.free(self.core.timeout if first and block else 0)
+            if block and not self.state.holds:
+                join_before_fork(self.core.timeout)
         except BaseException:  # an interrupt must not leave the lock held
             self.end_by_release()
             self.free(0)

@@ -14,7 +14,7 @@ from typing import Any, Callable, Mapping, NamedTuple, Optional, TypeVar, Union
 
 from . import _args
 from ._errors import CoorddError, closed_error, error
-from ._runtime import Flag, process, reraise_interrupt, scheduler
+from ._runtime import Flag, in_native_pool, process, reraise_interrupt, scheduler
 
 T = TypeVar("T")
 Authority = Union[str, "os.PathLike[str]", ssl.SSLContext]
@@ -170,7 +170,8 @@ class Node:
             raise
         finally:
             call.sock = None  # before the check: cancel must not hit a pooled connection
-            if reusable and conn.sock and not call.cancelled.is_set and len(pool) < _MAX_IDLE:
+            if (reusable and conn.sock and not call.cancelled.is_set and len(pool) < _MAX_IDLE
+                    and not in_native_pool()):
                 pool.append(conn)
                 if self._closed:
                     _drain(pool)

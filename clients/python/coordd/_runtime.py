@@ -32,6 +32,8 @@ _DELEGATE_POLL = 0.05
 processes: dict[int, object] = {}  # the identity of each process ID
 _running: dict[object, int] = {}  # the client's threads, with their native IDs
 _delegated: dict[object, list[Callable[[], object]]] = {}  # each process's queue for _delegate
+_prefork: list[threading.Thread] = []  # the client's threads in uWSGI's master
+_delegate_exit: dict[str, bool] = {}  # the steps by which _delegate's thread ends
 _local = threading.local()
 
 if hasattr(os, "register_at_fork"):  # a child can get an ancestor's ID, as in a PID namespace
@@ -123,15 +125,21 @@ def _native_starter() -> Optional[Callable[..., object]]:
     return start
 
 
+def in_native_pool() -> bool:
+    """Reports whether this thread belongs to such a pool. Its sockets end with its event hub."""
+    return _native_starter() is not None
+
+
 def _delegate(target: Callable[[], object], start_native: Callable[..., object]) -> None:
-    """Runs target in a native thread that never exits: each new one would leak an event hub."""
+    """Runs target in a native thread that lasts until exit: each one would leak an event hub."""
 
     def serve() -> None:
         _running[serve] = threading.get_native_id()
-        while True:
+        while not _delegate_exit:
             while targets:
                 spawn(targets.pop(0))
             sleep(_DELEGATE_POLL)
+        _delegate_exit["done"] = True
 
     new: list[Callable[[], object]] = []
     targets = _delegated.setdefault(process(), new)
@@ -142,6 +150,33 @@ def _delegate(target: Callable[[], object], start_native: Callable[..., object])
         except RuntimeError:  # no thread is available: the next call tries again
             del _delegated[process()]
             raise
+
+
+def stop_delegate(timeout: float) -> None:
+    """Ends _delegate's thread: greenlet can crash if one wakes while the interpreter finalizes."""
+    if process() in _delegated:
+        _delegate_exit["requested"] = True
+        end = monotonic() + timeout
+        while "done" not in _delegate_exit and monotonic() < end:
+            sleep(0.005)
+        sleep(_DELEGATE_POLL)  # Python 3.12 and earlier cannot join a thread of `_thread`
+
+
+def _in_uwsgi_master() -> bool:
+    worker_id = getattr(sys.modules.get("uwsgi"), "worker_id", None)
+    return worker_id is not None and worker_id() == 0
+
+
+def join_before_fork(timeout: float) -> None:
+    """Waits for the client's threads in uWSGI's master.
+
+    uWSGI forks without resetting the GIL. If a thread holds the GIL at that moment, the worker
+    waits for it forever.
+    """
+    if _prefork and _in_uwsgi_master() and threading.current_thread() not in _prefork:
+        end = monotonic() + timeout
+        while _prefork:
+            _prefork.pop().join(max(0.0, end - monotonic()))
 
 
 def spawn(target: Callable[[], object]) -> bool:
@@ -163,11 +198,14 @@ def spawn(target: Callable[[], object]) -> bool:
                 sleep(0.01)
 
     try:
-        threading.Thread(target=run, name="coordd", daemon=True).start()
+        thread = threading.Thread(target=run, name="coordd", daemon=True)
+        thread.start()
     except RuntimeError as err:
         if "new thread" not in str(err):  # no thread is available, or Python 3.12 is exiting
             raise
         return False
+    if _in_uwsgi_master():
+        _prefork[:] = [*(t for t in _prefork if t.is_alive()), thread]
     return True
 
 

@@ -1,15 +1,22 @@
 """The client under real application servers, task queues and test tools."""
 
+import contextlib
 import json
 import os
 import pathlib
 import shutil
+import signal
 import socket
 import tempfile
 import urllib.request
 
 from cluster import HERE, HOST_PYTHON, TIMEOUT, ClusterTest, end, free_ports, needs_hosts, until
 from faults import background
+
+
+def kill_group(pid):
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(pid, signal.SIGKILL)
 
 
 @needs_hosts
@@ -22,7 +29,8 @@ class HostTest(ClusterTest):
 
     def serve(self, *command):
         with open(self.dir / "log", "w") as log:
-            server = self.start(*command, stdout=log, cwd=self.dir)
+            server = self.start(*command, stdout=log, cwd=self.dir, start_new_session=True)
+        self.addCleanup(kill_group, server.pid)  # workers that hang outlive their master
         self.addCleanup(lambda: (end(server), print((self.dir / "log").read_text())))
         return server
 
@@ -100,10 +108,10 @@ class HostTest(ClusterTest):
 
     def test_lock_from_a_native_thread_pool_is_renewed(self):
         processes = [self.program(patch + """
-lock = in_pool(c.lock, name + sys.argv[1], None, 4)
+lock = in_pool(c.lock, name + sys.argv[1], None, 10)
 notified = []
 lock.on_lost(notified.append)
-print(lock.lost.wait(4.5))
+print(lock.lost.wait(10.5))
 in_pool(c.close)
 print(len(notified), coordd.connect(timeout=30).lock_info(lock.name).state)
 """, str(i), python=HOST_PYTHON) for i, patch in enumerate((
@@ -111,6 +119,33 @@ print(len(notified), coordd.connect(timeout=30).lock_info(lock.name).state)
             "in_pool = lambda *call: gevent.get_hub().threadpool.spawn(*call).get()",
             "import eventlet.tpool; eventlet.monkey_patch(); in_pool = eventlet.tpool.execute"))]
         self.assertEqual([self.output(p)[-2:] for p in processes], [["False", "1 FREE"]] * 2)
+
+    def test_native_thread_ends_before_the_interpreter(self):
+        process = self.start(HOST_PYTHON, "-c", """
+import gevent.monkey; gevent.monkey.patch_all(ssl=False)
+import atexit, os
+polls = lambda frame: frame and (frame.f_code.co_name == "serve" or polls(frame.f_back))
+atexit.register(lambda: print(any(polls(g.gr_frame) for g in greenlets)))  # after the client's
+import coordd, gc, greenlet
+c = coordd.connect(timeout=30)
+lock = gevent.get_hub().threadpool.spawn(c.lock, os.environ["LOCK_NAME"]).get()
+greenlets = []
+while not greenlets:
+    gevent.sleep(0.01)
+    greenlets = [g for g in gc.get_objects()
+                 if isinstance(g, greenlet.greenlet) and polls(g.gr_frame)]
+""")
+        self.assertEqual(self.output(process)[-1], "False")
+
+    def test_release_in_the_uwsgi_master_leaves_no_thread(self):
+        self.assertEqual(self.output(self.program("""
+import types
+sys.modules["uwsgi"] = types.SimpleNamespace(worker_id=lambda: 0)
+threading.setprofile(lambda *_: time.sleep(0.002))  # slows the client's threads, as load does
+with c.lock(name):
+    pass
+print(threading.active_count())
+""")), ["1"])
 
     def test_gevent_timeout_ends_a_wait(self):
         with self.c.lock(self.name):

@@ -27,7 +27,7 @@ def main():
     before("import")
     import coordd
     before("connect")
-    c = coordd.connect(timeout=30, ttl=4)
+    c = coordd.connect(timeout=30, ttl=10)
     mutex, numbers = c.mutex(NAME), c.sequence(NAME)
     with mutex:
         numbers.next()
@@ -47,7 +47,7 @@ def main():
 
     held = c.lock(NAME)
     waiter, watcher = green.spawn(mutex.acquire), green.spawn(held.lost.wait)
-    assert not early.lost.wait(4.5) and held.valid()  # both are renewed
+    assert not early.lost.wait(10.5) and held.valid()  # both are renewed
     c.close()
     assert finish(watcher)
     try:
