@@ -84,15 +84,17 @@ func TestLeaderServesWhenProbeResponsesAreLate(t *testing.T) {
 // A follower that reports readiness too early gives its NATS clients "no responders".
 func TestFollowerChecksTheLeaderOverNATS(t *testing.T) {
 	t.Parallel()
+	from := func(name string, header nats.Header) *nats.Msg {
+		return &nats.Msg{Data: raw(&coorddv1.ProbeReply{Name: name}), Header: header}
+	}
 	for name, test := range map[string]struct {
-		responses []*coorddv1.ProbeReply // nil: the leader has no subscription here
+		responses []*nats.Msg // nil: the leader has no subscription here
 		want      string
 	}{
-		"no route":      {nil, "the leader n2 is unreachable over NATS"},
-		"not serving":   {[]*coorddv1.ProbeReply{{Name: "n2", Serving: new(false)}}, "does not accept commands yet"},
-		"serving":       {[]*coorddv1.ProbeReply{{Name: "n2", Serving: new(true)}}, ""},
-		"release 0.2.0": {[]*coorddv1.ProbeReply{{Name: "n2"}}, ""},
-		"stream first":  {[]*coorddv1.ProbeReply{{Name: "stream"}, {Name: "n2", Serving: new(true)}}, ""},
+		"no route":     {nil, "the leader n2 is unreachable over NATS"},
+		"not serving":  {[]*nats.Msg{from("n2", nats.Header{notServingHeader: {"true"}})}, "does not accept commands yet"},
+		"serving":      {[]*nats.Msg{from("n2", nil)}, ""},
+		"stream first": {[]*nats.Msg{from("stream", nil), from("n2", nil)}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -106,13 +108,25 @@ func TestFollowerChecksTheLeaderOverNATS(t *testing.T) {
 			if probes != nil {
 				probe := b.Message(probes)
 				for _, response := range test.responses {
-					check(t, probe.Respond(raw(response)))
+					check(t, probe.RespondMsg(response))
 				}
 			}
 			if err := <-result; (err == nil) != (test.want == "") || !strings.Contains(fmt.Sprint(err), test.want) {
 				t.Errorf("got %v, want %q", err, test.want)
 			}
 		})
+	}
+}
+
+func TestProbeResponseReportsThatTheNodeIsNotServing(t *testing.T) {
+	t.Parallel()
+	unreachable, _ := withPeer(t)
+	for b, want := range map[*bench]string{unreachable: "true", newBench(t, Limits{}, Timing{}): ""} {
+		response, err := b.s.probeNode(t.Context(), "n1")
+		check(t, err)
+		if got := response.Header.Get(notServingHeader); got != want {
+			t.Errorf("%s is %q, want %q", notServingHeader, got, want)
+		}
 	}
 }
 

@@ -154,22 +154,30 @@ func (p *prober) receive(msg *nats.Msg) {
 	p.changed = make(chan struct{})
 }
 
+// notServingHeader marks the probe response of a node that does not accept commands. It is not a
+// field of ProbeReply, because releases 0.1.0 and 0.2.0 reject a response with an unknown field.
+const notServingHeader = "Coordd-Not-Serving"
+
 // respond tells another member's prober that this node can be reached here, and whether it reaches a majority.
 func (p *prober) respond(msg *nats.Msg) {
 	if !p.s.validReplySubject(msg.Reply) {
 		return
 	}
-	reply := &coorddv1.ProbeReply{Name: p.s.cfg.Name, Healthy: p.healthy(), Serving: new(p.s.Serving())}
+	reply := &coorddv1.ProbeReply{Name: p.s.cfg.Name, Healthy: p.healthy()}
 	body, err := document.Encode(reply, document.IsJSON(msg.Data))
 	if err != nil {
 		return
 	}
-	_ = msg.Respond(body)
+	response := &nats.Msg{Data: body}
+	if !p.s.Serving() && p.s.own.HeadersSupported() {
+		response.Header = nats.Header{notServingHeader: {"true"}}
+	}
+	_ = msg.RespondMsg(response)
 }
 
 // probeNode sends one probe to a node and returns the response. It skips other responses, such as
 // those of a stream that captures the subject.
-func (s *Service) probeNode(ctx context.Context, name string) (*coorddv1.ProbeReply, error) {
+func (s *Service) probeNode(ctx context.Context, name string) (*nats.Msg, error) {
 	sub, err := s.own.SubscribeSync(s.own.NewInbox())
 	if err != nil {
 		return nil, err
@@ -184,7 +192,7 @@ func (s *Service) probeNode(ctx context.Context, name string) (*coorddv1.ProbeRe
 			return nil, err
 		}
 		if reply := new(coorddv1.ProbeReply); document.Decode(msg.Data, reply) == nil && reply.Name == name {
-			return reply, nil
+			return msg, nil
 		}
 	}
 }
@@ -198,11 +206,11 @@ func (s *Service) CheckLeader(ctx context.Context) error {
 	if name == "" || st.Leader == st.ID {
 		return nil
 	}
-	reply, err := s.probeNode(ctx, name)
+	response, err := s.probeNode(ctx, name)
 	switch {
 	case err != nil:
 		return fmt.Errorf("the leader %s is unreachable over NATS: %w", name, err)
-	case reply.Serving != nil && !*reply.Serving:
+	case response.Header.Get(notServingHeader) != "":
 		return fmt.Errorf("the leader %s does not accept commands yet", name)
 	}
 	return nil

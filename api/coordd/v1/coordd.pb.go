@@ -10954,7 +10954,6 @@ type ProbeReply struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Healthy       bool                   `protobuf:"varint,2,opt,name=healthy,proto3" json:"healthy,omitempty"`
 	CatchingUp    *bool                  `protobuf:"varint,3,opt,name=catching_up,json=catchingUp,proto3,oneof" json:"catching_up,omitempty"` // said between members alone, not over NATS: it lacks what was committed before its start
-	Serving       *bool                  `protobuf:"varint,4,opt,name=serving,proto3,oneof" json:"serving,omitempty"`                         // whether the node is the leader and accepts commands; absent up to release 0.2.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11006,13 +11005,6 @@ func (x *ProbeReply) GetHealthy() bool {
 func (x *ProbeReply) GetCatchingUp() bool {
 	if x != nil && x.CatchingUp != nil {
 		return *x.CatchingUp
-	}
-	return false
-}
-
-func (x *ProbeReply) GetServing() bool {
-	if x != nil && x.Serving != nil {
-		return *x.Serving
 	}
 	return false
 }
@@ -12948,17 +12940,14 @@ const file_coordd_proto_rawDesc = "" +
 	"\bsnapshot\x18\x02 \x01(\tR\bsnapshot\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06offset\x18\x04 \x01(\x04R\x06offset\x12\x12\n" +
-	"\x04data\x18\x05 \x01(\fR\x04data\"\x9b\x01\n" +
+	"\x04data\x18\x05 \x01(\fR\x04data\"p\n" +
 	"\n" +
 	"ProbeReply\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\ahealthy\x18\x02 \x01(\bR\ahealthy\x12$\n" +
 	"\vcatching_up\x18\x03 \x01(\bH\x00R\n" +
-	"catchingUp\x88\x01\x01\x12\x1d\n" +
-	"\aserving\x18\x04 \x01(\bH\x01R\aserving\x88\x01\x01B\x0e\n" +
-	"\f_catching_upB\n" +
-	"\n" +
-	"\b_serving\"+\n" +
+	"catchingUp\x88\x01\x01B\x0e\n" +
+	"\f_catching_up\"+\n" +
 	"\rStatusRequest\x12\x1a\n" +
 	"\bactivity\x18\x01 \x01(\bR\bactivity\"\xaf\r\n" +
 	"\n" +
