@@ -53,7 +53,9 @@ def main():
     try:
         finish(waiter)
     except coordd.CoorddError as err:
-        print(err.code)
+        assert err.code == "CLOSED", err
+    else:
+        raise AssertionError("close did not end the wait")
 
 
 main()
