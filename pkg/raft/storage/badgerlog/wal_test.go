@@ -83,8 +83,10 @@ func TestWALTornWrite(t *testing.T) {
 	l := mustOpen(t, opt)
 	es := storagetest.Entries(1, 13, 2, 3000)
 	storagetest.Append(t, l, hs(2, 1, 0), es[:10]...)
+	fired := l.timer
 	hold(t, l)
 	storagetest.Append(t, l, hs(2, 1, 0), es[10:]...)
+	l.idle(fired) // on a busy machine, the stopped timer may run this late
 	dir := copyDir(t, opt.Dir)
 	at := readWAL(dir, &l.ledger.Slot.Owner)
 	w := at.Found[len(at.Found)-1]
