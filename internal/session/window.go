@@ -21,6 +21,9 @@ func (w *Window) Floor() uint64 { return w.floor }
 // Open reports whether the window has room for another command.
 func (w *Window) Open() bool { return w.next < w.floor+WindowSize }
 
+// Room returns the number of commands that the window has room for.
+func (w *Window) Room() int { return int(w.floor + WindowSize - w.next) }
+
 // Begin returns the sequence number for a new command. The window must be open.
 func (w *Window) Begin() uint64 {
 	seq := w.next

@@ -25,6 +25,7 @@ func (s *Session) acquireTicket(ctx context.Context, w *want) (_ *ticket, stood 
 	t.raw, c.ticket = c.raw, t
 	c.onDone = func() { t.handleResponse(c) }
 	began := s.c.clock.Now()
+	s.c.releases.place(c)
 	s.submitInline(ctx, c)
 	select {
 	case <-t.settled: // fast path

@@ -31,6 +31,7 @@ type call struct {
 	name   string
 	raw    []byte  // encoded request, without the envelope
 	ticket *ticket // set for an acquire
+	after  uint64  // number of the last asynchronous release that may block this acquire, or 0
 	onDone func()  // optional; called once, after done is closed
 	done   chan struct{}
 
@@ -40,6 +41,7 @@ type call struct {
 	abandoned  bool   // the caller has stopped waiting
 	persistent bool   // once sent, retry until a response arrives, even if the caller stops waiting
 	unbatched  bool   // must not be batched
+	selected   bool   // part of the message that is being assembled
 	finished   bool
 	reply      []byte
 	err        error
@@ -66,8 +68,17 @@ func (c *call) finish(reply []byte, err error) {
 	}
 }
 
-// submit enqueues calls so that they can share a batch. If the session has ended, the calls fail
-// immediately.
+func (c *call) isDone() bool {
+	select {
+	case <-c.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// submit enqueues calls behind any deferred releases, so that they can share a batch. If the session
+// has ended, the calls fail immediately.
 func (s *Session) submit(calls ...*call) {
 	err := s.Err()
 	s.mu.Lock()
@@ -81,7 +92,7 @@ func (s *Session) submit(calls ...*call) {
 		}
 		return
 	}
-	s.queue = append(s.queue, calls...)
+	s.queue = append(s.drainDeferredLocked(s.queue), calls...)
 	s.launchLocked()
 	s.mu.Unlock()
 }

@@ -40,6 +40,7 @@ type Client struct {
 	detectingSuspend bool // detectSuspend is running
 
 	renewals *renewals
+	releases releaseOrder
 }
 
 // opening is one attempt to open the default session, shared by all concurrent callers.

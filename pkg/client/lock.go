@@ -184,9 +184,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 // the client timeout, measured from began.
 func (l *Lock) awaitRelease(ctx context.Context, began instant) error {
 	if cause := *l.ended.Load(); cause != ErrReleased {
-		if own, bounded := l.ownTime(); (cause == ErrForced || bounded && own == 0) && !l.yielded.Swap(true) {
-			// The service blocks other clients until this holder is certain to have noticed the
-			// loss. Acknowledge the loss now, so that they can acquire the lock sooner.
+		if l.claimAcknowledgment() {
 			l.s.release(l.hold.Name, l.hold.Fence, true, func(error) {})
 		}
 		return fmt.Errorf("failed to unlock %q: %w", l.hold.Name, cause)
@@ -196,6 +194,7 @@ func (l *Lock) awaitRelease(ctx context.Context, began instant) error {
 		return l.releaseResult()
 	default:
 	}
+	l.s.flushDeferred() // in case UnlockAsync deferred the release
 	timer := l.s.timeout(began)
 	defer timer.Stop()
 	var why error
@@ -213,6 +212,15 @@ func (l *Lock) awaitRelease(ctx context.Context, began instant) error {
 	}
 	l.s.mu.Unlock()
 	return fmt.Errorf("failed to unlock %q: %w", l.hold.Name, l.s.c.wire.explain(out, why, true))
+}
+
+// claimAcknowledgment reports, at most once, that the caller must acknowledge the loss of an ended
+// lock with a release. The service blocks other clients until this holder is certain to have noticed
+// the loss, so the acknowledgment lets them acquire the lock sooner.
+func (l *Lock) claimAcknowledgment() bool {
+	cause := *l.ended.Load()
+	own, bounded := l.ownTime()
+	return cause != ErrReleased && (cause == ErrForced || bounded && own == 0) && !l.yielded.Swap(true)
 }
 
 func (l *Lock) releaseResult() error {

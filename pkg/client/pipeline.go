@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,11 +46,16 @@ func (s *Session) mostFlightsLocked() int {
 // Calls are never sent inline while disconnected, because nats.go blocks publishers during a dial
 // and the caller would miss the cancellation of ctx.
 func (s *Session) submitInline(ctx context.Context, c *call) {
-	if !s.beginFlight(c) {
+	batch, ok := s.beginFlight(c)
+	if !ok {
 		s.submit(c)
 		return
 	}
 	defer s.wg.Done()
+	if batch != nil {
+		s.sendBatchInline(ctx, batch)
+		return
+	}
 	a := s.c.wire.newPending(s.singleRequest(c))
 	if err := a.run(s.ctx, ctx); err != errLeft {
 		s.endFlight(c, a, err)
@@ -58,17 +64,46 @@ func (s *Session) submitInline(ctx context.Context, c *call) {
 	s.wg.Go(func() { s.endFlight(c, a, a.run(s.ctx, nil)) })
 }
 
-// endFlight completes an inline call whose request finished with err. Any calls queued in the
-// meantime reuse its in-flight slot.
+// sendBatchInline is the part of submitInline for a call that carries deferred releases.
+func (s *Session) sendBatchInline(ctx context.Context, calls []*call) {
+	a := s.c.wire.newPending(s.batchRequest(calls))
+	if err := a.run(s.ctx, ctx); err != errLeft {
+		s.endBatchFlight(calls, a, err)
+		return
+	}
+	s.wg.Go(func() { s.endBatchFlight(calls, a, a.run(s.ctx, nil)) })
+}
+
+// endFlight completes an inline call whose request finished with err.
 func (s *Session) endFlight(c *call, a *pendingRequest, err error) {
 	reply := a.out.data
 	a.end()
 	s.settle(c, reply, err)
+	s.leaveFlight(c)
+}
+
+// endBatchFlight is like endFlight for a batch. Retries continue in the background.
+func (s *Session) endBatchFlight(calls []*call, a *pendingRequest, err error) {
+	reply := a.out.data
+	a.end()
+	again := s.settleBatch(calls, reply, err)
+	if len(again) == 0 {
+		s.leaveFlight(calls...)
+		return
+	}
+	s.wg.Go(func() {
+		clock.Sleep(s.c.clock, jitter(firstBackoff), s.ctx.Done())
+		s.exchange(again)
+		s.leaveFlight(calls...)
+	})
+}
+
+// leaveFlight frees the in-flight slot of inline calls, or passes it to calls that were queued in
+// the meantime.
+func (s *Session) leaveFlight(calls ...*call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c.finished {
-		s.core.Seqs.End(c.seq)
-	}
+	s.endSeqsLocked(calls)
 	if len(s.queue) > 0 && s.err == nil {
 		s.wg.Go(s.sendQueued)
 		return
@@ -77,17 +112,41 @@ func (s *Session) endFlight(c *call, a *pendingRequest, err error) {
 }
 
 // beginFlight reserves an in-flight slot for an inline call, if one is free and the queue is empty.
-// On success it increments s.wg, and the caller must call endFlight.
-func (s *Session) beginFlight(c *call) bool {
+// On success it increments s.wg, and the caller must end the flight. If releases were deferred,
+// batch holds them, followed by c.
+func (s *Session) beginFlight(c *call) (batch []*call, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.err != nil || len(s.queue) > 0 || s.flights >= s.mostFlightsLocked() || !s.core.Seqs.Open() || s.cfg.timeout < firstAttemptTimeout || !s.c.wire.up.Load() {
-		return false
+	n := len(s.deferred)
+	if s.err != nil || len(s.queue) > 0 || s.flights >= s.mostFlightsLocked() || s.core.Seqs.Room() <= n || s.cfg.timeout < firstAttemptTimeout || !s.c.wire.up.Load() {
+		return nil, false
+	}
+	if n > 0 && (s.noBatch || len(c.raw) > batchBytes/2) {
+		return nil, false
+	}
+	setSelected(s.deferred, true)
+	blocked := s.blockedLocked(c)
+	setSelected(s.deferred, false)
+	if blocked {
+		return nil, false
+	}
+	if n > 0 {
+		batch = s.drainDeferredLocked(make([]*call, 0, n+1))
+		for _, release := range batch {
+			s.numberLocked(release)
+		}
+		batch = append(batch, c)
 	}
 	s.numberLocked(c)
 	s.flights++
 	s.wg.Add(1)
-	return true
+	return batch, true
+}
+
+func setSelected(calls []*call, selected bool) {
+	for _, c := range calls {
+		c.selected = selected
+	}
 }
 
 // sendQueued sends queued calls, one message at a time, until the queue is empty.
@@ -103,14 +162,18 @@ func (s *Session) sendQueued() {
 }
 
 // dequeue removes the calls for the next message from the queue and assigns their sequence numbers.
-// If no call can be sent, it releases the in-flight slot.
+// It skips acquires that wait for a release. If no call can be sent, it releases the in-flight slot.
 func (s *Session) dequeue() []*call {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	var first *call
 	n, size := 0, 0
 	for _, c := range s.queue {
+		if s.blockedLocked(c) {
+			continue
+		}
 		size += len(c.raw) + len(c.name) + commandBytes
-		if n > 0 && (n == verb.MaxBatchCommands || size > batchBytes || c.unbatched || s.queue[0].unbatched || s.noBatch) {
+		if n > 0 && (n == verb.MaxBatchCommands || size > batchBytes || c.unbatched || first.unbatched || s.noBatch) {
 			break
 		}
 		if c.seq == 0 {
@@ -119,14 +182,29 @@ func (s *Session) dequeue() []*call {
 			}
 			s.numberLocked(c)
 		}
+		first, c.selected = cmp.Or(first, c), true
 		n++
 	}
-	if n == 0 || s.err != nil {
+	if n == 0 { // also after the end of the session, which empties the queue
 		s.flights--
 		return nil
 	}
-	calls := slices.Clone(s.queue[:n])
-	s.queue = slices.Delete(s.queue, 0, n)
+	calls := make([]*call, 0, n)
+	kept := s.queue[:0]
+	for i, c := range s.queue {
+		if len(calls) == n {
+			kept = append(kept, s.queue[i:]...)
+			break
+		}
+		if c.selected {
+			c.selected = false
+			calls = append(calls, c)
+		} else {
+			kept = append(kept, c)
+		}
+	}
+	clear(s.queue[len(kept):])
+	s.queue = kept
 	return calls
 }
 
@@ -144,12 +222,16 @@ func (s *Session) numberLocked(c *call) {
 func (s *Session) completeCalls(calls []*call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.endSeqsLocked(calls)
+	s.launchLocked()
+}
+
+func (s *Session) endSeqsLocked(calls []*call) {
 	for _, c := range calls {
-		if c.finished {
+		if c.isDone() { // another sender may own a call that was returned to the queue
 			s.core.Seqs.End(c.seq)
 		}
 	}
-	s.launchLocked()
 }
 
 // returnToQueue puts unanswered calls back at the front of the queue, to be sent individually.
@@ -230,15 +312,27 @@ func (s *Session) sendOne(c *call) {
 // sendBatch sends several commands in one message, and returns those that failed with a retryable
 // error.
 func (s *Session) sendBatch(calls []*call) (again []*call) {
-	out, err := s.c.wire.do(s.ctx, &request{
+	r := s.batchRequest(calls)
+	out, err := s.c.wire.do(s.ctx, &r)
+	return s.settleBatch(calls, out.data, err)
+}
+
+// batchRequest returns the request that sends calls in one message.
+func (s *Session) batchRequest(calls []*call) request {
+	return request{
 		subject: s.cfg.subject(verb.Batch, ""),
 		body:    func() ([]byte, error) { return s.batch(calls) },
 		begin:   func() bool { return s.beginAttempt(calls...) },
 		failed:  func(lastErr error, notExecuted bool) { s.failAttempt(lastErr, notExecuted, calls...) },
-	})
+	}
+}
+
+// settleBatch finishes the calls of a batch from its response or error, and returns those that
+// failed with a retryable error.
+func (s *Session) settleBatch(calls []*call, reply []byte, err error) (again []*call) {
 	var rep coorddv1.BatchReply
 	if err == nil {
-		if bad := unmarshal(out.data, &rep); bad != nil || len(rep.GetResults()) != len(calls) {
+		if bad := unmarshal(reply, &rep); bad != nil || len(rep.GetResults()) != len(calls) {
 			err = localError(coorddv1.CodeInternal, "failed to decode the response to a batch of %d commands", len(calls))
 		}
 		s.c.wire.recordIndex(rep.GetIndex())

@@ -59,6 +59,12 @@ type Session struct {
 	flights   int          // messages in flight
 	noBatch   bool         // batches were denied, so send commands individually
 	expiry    clock.Timer  // fires when the lease expires
+
+	// Releases from UnlockAsync, also guarded by mu.
+	unconfirmed   map[*asyncRelease]struct{}
+	deferred      []*call     // unsent releases that wait for the next command
+	deferTimer    clock.Timer // sends the deferred releases if no command follows
+	closeReleases bool        // Close is running and completes the unconfirmed releases
 }
 
 // NewSession opens a session that is independent of the client's default session. opts override the
@@ -180,7 +186,7 @@ func (s *Session) end(why error, gone bool) {
 	if s.expiry != nil {
 		s.expiry.Stop()
 	}
-	calls := s.queue
+	calls := s.drainDeferredLocked(s.queue)
 	s.queue = nil
 	tickets, holds := s.core.End(why)
 	s.lostHolds = len(holds) > 0
@@ -246,6 +252,8 @@ func (s *Session) sendClose(ctx context.Context) error {
 // atomically. If ctx is done or the client timeout expires before the service confirms, the error
 // matches [ErrOutcomeUnknown], and the client retries in the background until it is closed. Close
 // returns nil if the session has already ended.
+//
+// The same request completes the pending releases of [Lock.UnlockAsync].
 func (s *Session) Close(ctx context.Context) error {
 	s.sequences.releaseWorkers(ctx)
 	s.mu.Lock()
@@ -254,6 +262,7 @@ func (s *Session) Close(ctx context.Context) error {
 		return nil
 	}
 	s.closing = true
+	s.closeReleases = true
 	s.mu.Unlock()
 	s.end(fmt.Errorf("session is %w", ErrClosed), false)
 	s.wg.Wait() // so that in-flight commands do not arrive after the close
@@ -261,6 +270,7 @@ func (s *Session) Close(ctx context.Context) error {
 	ctx, cancel := clock.WithTimeout(ctx, s.c.clock, s.cfg.timeout, errCallTimeout)
 	defer cancel()
 	err := s.sendClose(ctx)
+	s.finishReleases(err)
 	if err == nil {
 		return nil
 	}
