@@ -29,6 +29,9 @@ func (f *fakeLock) Remaining() time.Duration {
 	return max(time.Until(f.end), 0)
 }
 
+// fakeProc changes how the fake lock reads /proc, on platforms that have it.
+var fakeProc = func() {}
+
 // runFakeLock is a program that runs its arguments under a fake lock. It reads these variables:
 //
 //	FAKE_LEFT      time until the lock expires (default 1h)
@@ -58,6 +61,7 @@ func runFakeLock() {
 			}
 		}()
 	}
+	fakeProc()
 	sigs := make(chan os.Signal, 16)
 	signal.Notify(sigs, ForwardedSignals()...)
 	path, err := exec.LookPath(os.Args[1])

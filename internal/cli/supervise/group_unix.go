@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -28,6 +29,9 @@ type group struct {
 	watchdog    *Watchdog
 	session     int // kill only processes in this session; -1 matches all sessions
 	kill        func(pid int, s unix.Signal) error
+
+	listed bool          // this process is a subreaper, and the kernel lists its children
+	empty  chan struct{} // if listed, closed once the command and all its descendants have exited
 }
 
 // startGroup starts the command in a new process group, which becomes the terminal's foreground
@@ -37,8 +41,8 @@ type group struct {
 // stays locked to its thread while the command runs. That goroutine also reaps all children,
 // because a subreaper inherits the command's orphans.
 func startGroup(o Options) (*group, error) {
-	becomeSubreaper()
-	p := &group{events: make(chan event, 8), tty: openTerminal(), session: -1, kill: o.kill}
+	p := &group{events: make(chan event, 8), tty: openTerminal(), session: -1, kill: o.kill, empty: make(chan struct{})}
+	p.listed = becomeSubreaper() && childrenListed()
 	if p.kill == nil {
 		p.kill = unix.Kill
 	}
@@ -92,7 +96,7 @@ func (p *group) start(o Options) error {
 
 // wait reaps the command and its orphans until no children remain.
 func (p *group) wait() {
-	for {
+	for exited, watchdog := false, p.watchdogPID; ; {
 		var ws unix.WaitStatus
 		pid, err := unix.Wait4(-1, &ws, unix.WUNTRACED, nil)
 		if errors.Is(err, unix.EINTR) {
@@ -100,6 +104,14 @@ func (p *group) wait() {
 		}
 		if err != nil {
 			return // ECHILD
+		}
+		if !ws.Stopped() {
+			if pid == p.watchdogPID {
+				watchdog = 0 // a descendant may reuse the ID
+			}
+			if exited = exited || pid == p.pid; exited {
+				p.checkEmpty(watchdog)
+			}
 		}
 		if pid != p.pid {
 			continue
@@ -112,6 +124,32 @@ func (p *group) wait() {
 		case ws.Signaled():
 			p.events <- event{code: 128 + int(ws.Signal())}
 		}
+	}
+}
+
+// checkEmpty closes p.empty if this process has no child other than the watchdog. wait4 cannot
+// report this with ECHILD, because the watchdog must outlive all other children.
+//
+// The result is exact. Every descendant of a subreaper is, or descends from, one of its children.
+// A child stays in the kernel's list until it is reaped, and the caller is the only goroutine that
+// reaps.
+func (p *group) checkEmpty(watchdog int) {
+	if !p.listed || p.isEmpty() {
+		return
+	}
+	pids, ok := children(os.Getpid())
+	if ok && !slices.ContainsFunc(pids, func(pid int) bool { return pid != watchdog }) {
+		close(p.empty)
+	}
+}
+
+// isEmpty reports whether the command and all its descendants are known to have exited.
+func (p *group) isEmpty() bool {
+	select {
+	case <-p.empty:
+		return true
+	default:
+		return false
 	}
 }
 

@@ -50,7 +50,16 @@ func (r *runner) terminateOrphans() {
 // orphansExit waits briefly for the remaining processes to exit, such as the other end of a pipe,
 // and reports whether they have all exited.
 func (p *group) orphansExit() bool {
-	for soon := time.Now().Add(100 * time.Millisecond); time.Now().Before(soon); time.Sleep(2 * time.Millisecond) {
+	const limit = 100 * time.Millisecond
+	if p.listed {
+		select {
+		case <-p.empty:
+			return true
+		case <-time.After(limit):
+			return false
+		}
+	}
+	for soon := time.Now().Add(limit); time.Now().Before(soon); time.Sleep(2 * time.Millisecond) {
 		if len(p.remaining()) == 0 && errors.Is(p.kill(-p.pid, 0), unix.ESRCH) {
 			return true
 		}
@@ -72,7 +81,7 @@ func (r *runner) scanForeign() {
 		r.reportSurvivors()
 		return
 	}
-	if foreign := r.p.foreign(); len(foreign) > 0 && !r.warnedForeign {
+	if foreign := r.p.listedForeign(); len(foreign) > 0 && !r.warnedForeign {
 		r.warnedForeign = true
 		r.o.Warn("%s runs as another user, so coordd cannot kill it if the %s is lost; run coordd itself under sudo instead", processNames(foreign), r.o.noun())
 	}
@@ -104,7 +113,7 @@ func (r *runner) reportUndelivered(s os.Signal) {
 	if !ok || sig == unix.SIGWINCH || sig == unix.SIGCONT {
 		return
 	}
-	if foreign := r.p.foreign(); len(foreign) > 0 {
+	if foreign := r.p.listedForeign(); len(foreign) > 0 {
 		name := strings.TrimPrefix(unix.SignalName(sig), "SIG")
 		r.o.Warn("cannot forward %s to %s, which runs as another user; send it as that user or as root (kill -%s %d)", name, processNames(foreign), name, foreign[0])
 	}
@@ -130,12 +139,23 @@ func processNames(pids []int) string {
 // remaining returns the command's running processes that must be terminated. Not all platforms can
 // list them.
 func (p *group) remaining() []int {
-	return slices.DeleteFunc(descendants(p.watchdogPID), func(pid int) bool { return !inSession(pid, p.session) })
+	return slices.DeleteFunc(p.descendants(), p.isKept)
 }
+
+// descendants scans for the command's running processes, unless all are known to have exited.
+func (p *group) descendants() []int {
+	if p.isEmpty() {
+		return nil
+	}
+	return descendants(p.watchdogPID)
+}
+
+// isKept reports whether KeepDaemons exempts a process from termination.
+func (p *group) isKept(pid int) bool { return !inSession(pid, p.session) }
 
 // kept returns the processes in other sessions, which KeepDaemons leaves running.
 func (p *group) kept() []int {
-	return slices.DeleteFunc(descendants(p.watchdogPID), func(pid int) bool { return inSession(pid, p.session) })
+	return slices.DeleteFunc(p.descendants(), func(pid int) bool { return !p.isKept(pid) })
 }
 
 // inSession reports whether a process is in a session. Session -1 matches all sessions.
@@ -155,8 +175,18 @@ func (p *group) killable() []int {
 // foreign returns the command's processes that this user cannot signal. If these processes cannot
 // be listed (outside Linux, or when /proc hides them), it returns the negated process group ID once
 // no other processes remain in the group.
-func (p *group) foreign() []int {
-	all := p.remaining()
+func (p *group) foreign() []int { return p.foreignAmong(p.remaining()) }
+
+// listedForeign is like foreign, but avoids a scan of /proc where possible. It can miss a process
+// while others exit.
+func (p *group) listedForeign() []int {
+	if !p.listed {
+		return p.foreign()
+	}
+	return p.foreignAmong(slices.DeleteFunc(listedDescendants(p.watchdogPID), p.isKept))
+}
+
+func (p *group) foreignAmong(all []int) []int {
 	if len(all) == 0 {
 		all = []int{-p.pid}
 	}

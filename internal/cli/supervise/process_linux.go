@@ -25,10 +25,10 @@ func ChildAttributes() *syscall.SysProcAttr {
 func sinceBoot() time.Duration { return readClock(unix.CLOCK_BOOTTIME) }
 
 // becomeSubreaper reparents the command's orphans to this process instead of init, so that they can
-// be found and terminated.
-func becomeSubreaper() {
+// be found and terminated. It reports whether it succeeded.
+func becomeSubreaper() bool {
 	// Requires Linux 3.4. On older kernels, only the process group is killed.
-	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+	return unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == nil
 }
 
 // process holds process information from /proc.
@@ -62,8 +62,11 @@ func descendants(except int) []int {
 	return found
 }
 
-// processes lists all visible processes.
-func processes() []process {
+// processes lists all visible processes. Tests replace it to count the scans.
+var processes = scanProc
+
+// scanProc reads one file for every process on the host, which is slow on a busy host.
+func scanProc() []process {
 	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil

@@ -17,7 +17,10 @@ func sinceBoot() time.Duration { return readClock(unix.CLOCK_MONOTONIC) }
 
 // ChildAttributes returns empty attributes: only Linux has a parent-death signal.
 func ChildAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{} }
-func becomeSubreaper()                      {}
+func becomeSubreaper() bool                 { return false }
+func childrenListed() bool                  { return false }
+func children(int) ([]int, bool)            { return nil, false }
+func listedDescendants(int) []int           { return nil }
 func descendants(int) []int                 { return nil }
 
 // Processes returns nil, because listing a run's processes is supported only on Linux.

@@ -77,7 +77,8 @@ func Run(l Hold, o Options, sigs <-chan os.Signal) (Result, error) {
 		return Result{}, err
 	}
 	defer p.release()
-	r := &runner{hold: l, o: o, p: p}
+	// The first scan is delayed, because the command has not started other processes yet.
+	r := &runner{hold: l, o: o, p: p, nextScan: time.Now().Add(pollInterval)}
 	tick := time.NewTimer(0)
 	defer tick.Stop()
 	done := l.Context().Done()
