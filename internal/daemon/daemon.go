@@ -41,6 +41,8 @@ const (
 	stopTimeout = 10 * time.Second
 	// dialTimeout is how long startup waits for an external NATS server before continuing.
 	dialTimeout = 5 * time.Second
+	// drainTimeout is the time allowed for a leader's last requests before it transfers leadership.
+	drainTimeout = 3 * time.Second
 	// leaveTimeout is how long --leave-on-stop waits for the removal to commit.
 	leaveTimeout = 5 * time.Second
 )
@@ -104,7 +106,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 	boundMemory()
 	relaxTimers()
 	if err := d.start(ctx); err != nil {
-		d.stop()
+		d.stop(false)
 		return err
 	}
 	d.log.Info("serving", "cluster", d.cfg.Cluster, "version", Version, "pid", os.Getpid(), "data_dir", d.cfg.DataDir,
@@ -126,7 +128,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 		d.notifyStopping()
 		d.log.Error("stopping after fatal error", "error", err)
 	}
-	stopErr := d.stop()
+	stopErr := d.stop(err == nil && d.cfg.LeaveOnStop)
 	if err == nil && stopErr != nil {
 		// Acknowledged writes are durable, so an unclean shutdown costs time but no data.
 		d.log.Warn("graceful shutdown failed", "error", stopErr)
@@ -253,7 +255,9 @@ func (d *Daemon) openSnapshots() (err error) {
 func (d *Daemon) startService() error {
 	var interest func(subject string) bool // unavailable with an external NATS server
 	var connect func(string, func([]byte) bool) (*nats.Conn, error)
+	var keepLocal func(string) (func() error, error)
 	if d.nats != nil {
+		keepLocal = d.nats.KeepLocal
 		interest, connect = d.nats.Interest, func(what string, unwanted func([]byte) bool) (*nats.Conn, error) {
 			return d.nats.Connect(natsserver.ConnOptions{Name: "coordd " + d.cfg.Name + " " + what, Logger: d.log.Named("nats"), Unwanted: unwanted})
 		}
@@ -263,7 +267,7 @@ func (d *Daemon) startService() error {
 		ExternalNATS: d.cfg.NATSExternal != "", SubjectPrefix: subjects.Begin(d.cfg.SubjectPrefix), ElectionTimeoutMax: d.cfg.ElectionTimeoutMax, Version: Version,
 		Members: d.node, MemberID: func(name string) raft.MemberID { return config.MemberID(d.cfg.Cluster, name) },
 		SaveSnapshot: d.saveSnapshot, Scratch: d.scratch, RequestPeer: d.node.Request,
-		Logger: d.log.Named("service"), Observer: d.metrics.Service(), Describe: d.describe, Limits: service.Limits{ClientRate: d.cfg.ClientRate}, Interest: interest, WallClock: wallClock})
+		Logger: d.log.Named("service"), Observer: d.metrics.Service(), Describe: d.describe, Limits: service.Limits{ClientRate: d.cfg.ClientRate}, Interest: interest, KeepLocal: keepLocal, WallClock: wallClock})
 	if err != nil {
 		return err
 	}
@@ -281,9 +285,14 @@ func (d *Daemon) startService() error {
 	return nil
 }
 
-// stop stops the running components, client-facing ones first.
-func (d *Daemon) stop() error {
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+// stop stops the running components, client-facing ones first. If leave is set, it also removes
+// this member from the cluster.
+func (d *Daemon) stop(leave bool) error {
+	timeout := stopTimeout
+	if leave {
+		timeout += leaveTimeout
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	var errs []error
 	note := func(what string, err error) {
@@ -306,6 +315,11 @@ func (d *Daemon) stop() error {
 	}
 	if d.nats != nil {
 		note("nats", d.nats.Stop(ctx))
+	}
+	// Leave only after the clients have moved, because the other members close their NATS routes
+	// to a removed member.
+	if leave {
+		d.leave()
 	}
 	switch {
 	case d.node != nil: // also closes the log and the transport

@@ -95,29 +95,30 @@ func (d *Daemon) handlePeerRequest(ctx context.Context, from raft.MemberID, body
 	return svc.HandlePeerRequest(ctx, from, body)
 }
 
-// transferLeadership is the first step of a graceful shutdown. It hands over leadership, so that
-// clients do not have to wait for an election timeout.
+// transferLeadership is the first step of a graceful shutdown. The leader responds to its pending
+// requests and hands over leadership, so that clients do not have to wait for a timeout.
 func (d *Daemon) transferLeadership() {
 	st := d.node.Status()
-	if len(st.Active.Members) < 2 || d.cfg.LeaveOnStop && d.leave() || !st.Leading {
+	if len(st.Active.Members) < 2 || !st.Leading {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*d.cfg.ElectionTimeoutMax)
+	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout+2*d.cfg.ElectionTimeoutMax)
 	defer cancel()
-	if err := d.node.TransferLeadership(ctx, 0); err != nil {
+	if err := d.svc.TransferLeadership(ctx); err != nil {
 		d.log.Warn("leadership transfer failed; remaining members will elect a leader", "error", err)
 	}
 }
 
-// leave removes this member from the cluster and reports whether it succeeded. A leader that leaves
-// also transfers leadership.
-func (d *Daemon) leave() bool {
+// leave removes this member from the cluster, unless it is the only member.
+func (d *Daemon) leave() {
+	if len(d.node.Status().Active.Members) < 2 {
+		return
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	if err := d.node.Leave(ctx); err != nil {
 		d.log.Warn("failed to leave the cluster; remove this member with `coordd member remove`", "error", err)
-		return false
+		return
 	}
 	d.log.Info("left the cluster")
-	return true
 }

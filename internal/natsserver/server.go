@@ -17,7 +17,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/nats-io/nats-server/v2/server"
 
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/internal/verb"
 )
@@ -246,8 +245,7 @@ func options(cfg Config) (*server.Options, error) {
 		// the leader's probe relies on.
 		PoolSize: -1,
 	}
-	// Do not propagate subscriptions for any-node reads, so that the client's own node serves them.
-	opts.Cluster.Permissions = &server.RoutePermissions{Import: &server.SubjectPermission{Deny: []string{subjects.Client("*", subjects.AnyNode+">", "")}}}
+	opts.Cluster.Permissions = routePermissions()
 	if cfg.Identified {
 		// routeAuth makes the decision. Setting a user name makes nats-server close connections
 		// that do not authenticate.

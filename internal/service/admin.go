@@ -78,11 +78,7 @@ func (r *leadership) handleAdmin(v *verb.Spec, admin *adminHandler) receiver {
 			s.responder.reject(c, bad)
 			return
 		}
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		// Do not start a goroutine while leadership is ending, because shutdown would not wait for
-		// it.
-		if r.subs == nil {
+		if r.ctx.Err() != nil { // a deposed leader does not respond
 			s.admins.Add(-1)
 			return
 		}

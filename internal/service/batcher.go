@@ -88,10 +88,14 @@ func (b *batcher) proposeAll() {
 func (b *batcher) next() []*call {
 	s := b.r.s
 	l, t := &s.cfg.Limits, &s.cfg.Timing
+	window := t.KeepaliveWindow
+	if b.r.draining.Load() { // all clients are waiting for the next leader
+		window = 0
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Since(s.started)
-	calls, again := b.policy.Next(now, policy.Bounds{Commands: l.EntryCommands, Bytes: l.EntryBytes, Entries: l.Entries, Delay: t.EntryDelay, KeepaliveWindow: t.KeepaliveWindow})
+	calls, again := b.policy.Next(now, policy.Bounds{Commands: l.EntryCommands, Bytes: l.EntryBytes, Entries: l.Entries, Delay: t.EntryDelay, KeepaliveWindow: window})
 	if calls == nil && (b.armed <= now || now+again < b.armed) {
 		b.armed = now + again
 		b.timer.Reset(again)

@@ -73,6 +73,9 @@ type Config struct {
 	// are not encoded. If Interest is nil, as with an external NATS server, all messages are
 	// published.
 	Interest func(subject string) bool
+	// KeepLocal is natsserver.Server.KeepLocal. If it is nil, as with an external NATS server, a
+	// leader that steps down can miss requests that are in flight between NATS servers.
+	KeepLocal func(root string) (undo func() error, err error)
 	// RequestPeer sends a request to a member without using NATS (node.Request); HandlePeerRequest
 	// serves it. A leader that has lost NATS transfers leadership only to a member that reports
 	// being reachable over NATS. If RequestPeer is nil, only members that still respond over NATS

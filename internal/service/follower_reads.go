@@ -67,6 +67,9 @@ func (r *followerReader) start() (stop func()) {
 				case msg := <-queue:
 					r.handle(v, msg, len(queue))
 				case <-done:
+					for n := len(queue); n > 0; n-- {
+						r.handle(v, <-queue, n-1)
+					}
 					return
 				}
 			}

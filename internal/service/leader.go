@@ -29,9 +29,15 @@ type leadership struct {
 	serving atomic.Bool // whether Serving was applied more recently than NotServing
 	stopped bool        // stopped serving because NATS was lost
 
+	// turn is a semaphore that serializes subscribing, handovers and shutdown.
+	turn     chan struct{}
+	draining atomic.Bool              // the leader is waiting for its last requests
+	tap      atomic.Pointer[routeTap] // nil unless the leader is unsubscribing
+
 	mu           sync.Mutex
 	subs         []*nats.Subscription
-	unsubscribed chan struct{} // closed when the subscriptions end
+	handlers     []subjectHandler // one for each of subs
+	unsubscribed chan struct{}    // closed when the subscriptions end
 
 	receivers sync.WaitGroup // subscription handler goroutines
 }
@@ -58,7 +64,7 @@ func (s *Service) followLeadership() {
 
 // lead serves until leadership ends or the service stops.
 func (s *Service) lead(leading context.Context) {
-	r := &leadership{s: s}
+	r := &leadership{s: s, turn: make(chan struct{}, 1)}
 	r.ctx, r.cancel = context.WithCancel(leading)
 	defer r.cancel()
 	r.batcher = newBatcher(r)
@@ -188,11 +194,19 @@ func (r *leadership) republishEvents() {
 // A deposed leader drops them, because only the next leader's responses are authoritative.
 func (r *leadership) shutdown() {
 	s := r.s
-	r.unsubscribe()
-	defer r.receivers.Wait()
-	if r.ctx.Err() == nil {
+	if r.awaitTurn(r.ctx) == nil {
+		defer r.stopListening()()
 		r.drain(s.cfg.Timing.Drain)
+		r.cancel()
+		r.endTurn()
 	}
+	r.unsubscribe()
+	defer func() { // a concurrent stepDown may have subscribed again
+		r.turn <- struct{}{}
+		defer r.endTurn()
+		r.unsubscribe()
+		r.receivers.Wait()
+	}()
 	r.serving.Store(false)
 	r.ticks.unwatch()
 	s.sm.watcher.Store(nil)
@@ -201,23 +215,6 @@ func (r *leadership) shutdown() {
 		s.responder.drop(c)
 	}
 	s.responder.work.put(job{resetFormats: true})
-}
-
-// drain waits until no requests are in flight, leadership ends, or the timeout expires.
-func (r *leadership) drain(most time.Duration) {
-	limit := time.NewTimer(most)
-	defer limit.Stop()
-	poll := time.NewTicker(2 * time.Millisecond)
-	defer poll.Stop()
-	for r.s.responder.outstanding.Load()+r.s.responder.keepalives.Load() > 0 {
-		select {
-		case <-r.ctx.Done():
-			return
-		case <-limit.C:
-			return
-		case <-poll.C:
-		}
-	}
 }
 
 // abandon stops serving as leader immediately.

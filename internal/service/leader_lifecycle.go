@@ -65,7 +65,12 @@ func (r *leadership) listen() error {
 	s.recordClock()
 	r.ticks.watch()
 	s.sm.watcher.Store(s.watches)
-	if err := r.subscribe(); err != nil {
+	if err := r.awaitTurn(s.ctx); err != nil {
+		return err
+	}
+	err := r.subscribe()
+	r.endTurn()
+	if err != nil {
 		return err
 	}
 	r.republishEvents()

@@ -56,19 +56,60 @@ func (r *leadership) handOver() {
 	}
 }
 
-// transfer transfers leadership. It first unsubscribes, so that clients wait for the next leader,
-// and drains the requests in flight. On failure, this node resumes serving as the leader.
+// TransferLeadership responds to all requests that were sent to this leader, and then transfers
+// leadership to the most up-to-date member. On failure, the leader resumes serving.
+func (s *Service) TransferLeadership(ctx context.Context) error {
+	if r := s.leadership.Load(); r != nil {
+		return r.transfer(ctx, 0)
+	}
+	return s.node.TransferLeadership(ctx, 0)
+}
+
 func (r *leadership) transfer(ctx context.Context, to raft.MemberID) error {
-	r.unsubscribe()
+	return r.stepDown(ctx, func() error { return r.s.node.TransferLeadership(ctx, to) })
+}
+
+// stepDown calls change, which ends this node's leadership unless it fails. The leader first stops
+// listening, so that clients wait for the next leader, and responds to the requests that were sent
+// to it. If change fails, the leader resumes serving.
+func (r *leadership) stepDown(ctx context.Context, change func() error) error {
+	if err := r.awaitTurn(ctx); err != nil {
+		return err
+	}
+	defer r.endTurn()
+	listening := r.listening()
+	defer r.stopListening()()
 	r.drain(r.s.cfg.Timing.Drain / 4)
-	err := r.s.node.TransferLeadership(ctx, to)
-	if err != nil && r.ctx.Err() == nil {
+	err := change()
+	if err != nil && listening && r.ctx.Err() == nil {
 		if again := r.subscribe(); again != nil {
 			r.s.cfg.Logger.Error("failed to resubscribe after a failed leadership transfer", "error", again)
 			r.cancel()
 		}
 	}
 	return err
+}
+
+// awaitTurn acquires r.turn, unless ctx or the leadership ends first.
+func (r *leadership) awaitTurn(ctx context.Context) error {
+	select {
+	case r.turn <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if r.ctx.Err() != nil {
+		r.endTurn()
+		return raft.ErrNotLeader
+	}
+	return nil
+}
+
+func (r *leadership) endTurn() { <-r.turn }
+
+func (r *leadership) listening() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.subs != nil
 }
 
 // transferTarget resolves a member name. For an empty name it returns 0, which lets the node pick

@@ -260,7 +260,14 @@ func runMemberRemove(ctx context.Context, r *leadership, m *coorddv1.MemberReque
 	}
 	st := s.node.Status()
 	before := s.member(&st, &old)
-	if err := s.cfg.Members.RemoveMember(ctx, old.ID); err != nil {
+	remove := func() error { return s.cfg.Members.RemoveMember(ctx, old.ID) }
+	var err error
+	if old.ID == st.ID {
+		err = r.stepDown(ctx, remove)
+	} else {
+		err = remove()
+	}
+	if err != nil {
 		return nil, s.adminError("remove "+document.Quote(m.Name), err)
 	}
 	return &coorddv1.MemberReply{Index: s.node.Status().Commit, Member: before}, nil
@@ -339,5 +346,25 @@ func runMemberStandby(ctx context.Context, r *leadership, m *coorddv1.MemberStan
 	if !m.Off && !slices.ContainsFunc(configOf(&st).Members, func(o raft.Member) bool { return o.ID != old.ID && !o.Learner && !o.Standby }) {
 		return nil, handler.BadRequest("cannot make %s a standby: no other member could become leader", document.Quote(m.Name))
 	}
+	if !m.Off && old.ID == st.ID {
+		return s.memberReply("standby", m.Name, r.becomeStandby(ctx, st.ID))
+	}
 	return s.memberReply("standby", m.Name, s.cfg.Members.SetMemberStandby(ctx, old.ID, !m.Off))
+}
+
+// becomeStandby makes the leader a standby, which ends its leadership. A failed transfer is not an
+// error, because the node retries the transfer.
+func (r *leadership) becomeStandby(ctx context.Context, self raft.MemberID) error {
+	committed := false
+	err := r.stepDown(ctx, func() error {
+		if err := r.s.cfg.Members.SetMemberStandby(ctx, self, true); err != nil {
+			return err
+		}
+		committed = true
+		return r.s.node.TransferLeadership(ctx, 0)
+	})
+	if committed {
+		return nil
+	}
+	return err
 }

@@ -25,6 +25,7 @@ type responder struct {
 	outstanding, keepalives atomic.Int64
 	// count of admitted any.* reads, which are unaffected by leader changes.
 	anyNode atomic.Int64
+	idle    chan struct{} // signaled when one of the counts drops to zero
 
 	work         jobQueue
 	reads        jobQueue
@@ -92,7 +93,7 @@ func (q *jobQueue) close() {
 }
 
 func newResponder(s *Service) *responder {
-	a := &responder{s: s}
+	a := &responder{s: s, idle: make(chan struct{}, 1)}
 	a.work.signal, a.reads.signal = make(chan struct{}, 1), make(chan struct{}, 1)
 	a.formats.reset()
 	return a
@@ -215,8 +216,8 @@ func (a *responder) inFlight(c *call) *atomic.Int64 {
 
 // drop releases a call without responding.
 func (a *responder) drop(c *call) {
-	if c.counted {
-		a.inFlight(c).Add(-1)
+	if c.counted && a.inFlight(c).Add(-1) == 0 {
+		notify(a.idle)
 	}
 	c.client.release()
 }

@@ -120,6 +120,7 @@ func (s *Service) Stop(ctx context.Context) error {
 		s.unsubscribeNode()
 		if s.stopReader != nil {
 			s.stopReader()
+			s.responder.await(ctx, s.cfg.Timing.Drain, func() bool { return s.responder.anyNode.Load() == 0 })
 		}
 		s.saver.stop()
 		s.responder.stop(s.cfg.Timing.Drain)

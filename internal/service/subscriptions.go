@@ -19,10 +19,18 @@ const (
 	pendingMessages = 8192
 	// pendingAdmin is the queue capacity per operator or admin verb.
 	pendingAdmin = 256
+	// unsubscribeTimeout is how long a deposed leader waits for the server to end its subscriptions.
+	unsubscribeTimeout = 100 * time.Millisecond
 )
 
 // receiver handles one message; behind is the number of messages queued after it.
 type receiver func(msg *nats.Msg, behind int)
+
+// subjectHandler is the receiver for a subject, which may contain wildcards.
+type subjectHandler struct {
+	subject string
+	handle  receiver
+}
 
 // subscribeNode subscribes to the subjects that every node serves, including followers.
 func (s *Service) subscribeNode() error {
@@ -64,11 +72,21 @@ func (s *Service) subscribeNode() error {
 	return newDiscovery(s).listen(add)
 }
 
+// unsubscribeNode ends the node's subscriptions. On return, the queues of the follower reads hold
+// every read that the server has accepted.
 func (s *Service) unsubscribeNode() {
 	for _, sub := range s.subs {
-		_ = sub.Unsubscribe()
+		// Both calls fail only on a closed connection, which has no subscriptions.
+		if sub.Type() == nats.ChanSubscription {
+			_ = sub.Drain()
+		} else {
+			_ = sub.Unsubscribe()
+		}
 	}
 	s.subs = nil
+	if nc := s.conns[connReads]; nc.IsConnected() {
+		_ = nc.FlushTimeout(s.cfg.Timing.Drain / 4)
+	}
 }
 
 // subscribe subscribes this leader to commands. It does not use a queue group, because a stalled
@@ -80,7 +98,7 @@ func (r *leadership) subscribe() error {
 		return nil
 	}
 	unsubscribed := make(chan struct{})
-	r.unsubscribed = unsubscribed
+	r.unsubscribed, r.handlers = unsubscribed, nil
 	add := func(nc *nats.Conn, pending int, h receiver, subjects ...string) error {
 		// Use a channel: during a flood, the reader holds the lock of nats.go's internal queue
 		// almost constantly and starves the handler.
@@ -91,17 +109,9 @@ func (r *leadership) subscribe() error {
 				return fmt.Errorf("failed to subscribe to %s: %w", subject, err)
 			}
 			r.subs = append(r.subs, sub)
+			r.handlers = append(r.handlers, subjectHandler{sub.Subject, h})
 		}
-		r.receivers.Go(func() {
-			for {
-				select {
-				case msg := <-queue:
-					h(msg, len(queue))
-				case <-unsubscribed:
-					return
-				}
-			}
-		})
+		r.receivers.Go(func() { r.receive(queue, unsubscribed, h) })
 		return nil
 	}
 	var errs []error
@@ -129,7 +139,7 @@ func (r *leadership) subscribe() error {
 		errs = append(errs, add(r.s.conns.forVerb(r.s.nc, v), pendingMessages, r.handle(v), on...))
 	}
 	if err := errors.Join(errs...); err != nil {
-		r.unsubscribeLocked()
+		r.endSubscriptionsLocked((*nats.Subscription).Unsubscribe, unsubscribeTimeout)
 		return err
 	}
 	// A connection that is down restores its subscriptions when it reconnects, which the probe
@@ -139,24 +149,51 @@ func (r *leadership) subscribe() error {
 	return nil
 }
 
-// unsubscribe is the first step in stepping down, so that clients get "no responders" instead of a
-// timeout.
-func (r *leadership) unsubscribe() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.unsubscribeLocked()
+// receive passes messages to h until the subscriptions end. A node that is still the leader then
+// handles the messages that remain in the queue.
+func (r *leadership) receive(queue chan *nats.Msg, unsubscribed <-chan struct{}, h receiver) {
+	handle := func(msg *nats.Msg) {
+		if t := r.tap.Load(); t != nil {
+			t.record(msg)
+		}
+		h(msg, len(queue))
+	}
+	for {
+		select {
+		case msg := <-queue:
+			handle(msg)
+		case <-unsubscribed:
+			for n := len(queue); n > 0 && r.ctx.Err() == nil; n-- {
+				handle(<-queue)
+			}
+			return
+		}
+	}
 }
 
-func (r *leadership) unsubscribeLocked() {
+// unsubscribe ends the subscriptions at once, so that clients get "no responders" instead of a
+// timeout. It drops requests that are in transit; see stopListening.
+func (r *leadership) unsubscribe() {
+	r.endSubscriptions((*nats.Subscription).Unsubscribe, unsubscribeTimeout)
+}
+
+// endSubscriptions calls end for each subscription, waits for the server, and stops the receivers.
+func (r *leadership) endSubscriptions(end func(*nats.Subscription) error, timeout time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.endSubscriptionsLocked(end, timeout)
+}
+
+func (r *leadership) endSubscriptionsLocked(end func(*nats.Subscription) error, timeout time.Duration) {
 	if r.subs == nil {
 		return
 	}
 	for _, sub := range r.subs {
-		_ = sub.Unsubscribe() // fails only on a closed connection, which has no subscriptions
+		_ = end(sub) // fails only on a closed connection, which has no subscriptions
 	}
 	r.subs = nil
+	r.flush(timeout)
 	close(r.unsubscribed)
-	r.flush(100 * time.Millisecond)
 }
 
 // flush waits until the server has processed all subscription changes.

@@ -1,0 +1,144 @@
+//go:build integration
+
+package daemon_test
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
+)
+
+// requestStream keeps a window of requests in flight through one node, and never retries. The
+// server's "no responders" counts as a response.
+type requestStream struct {
+	nc     *nats.Conn
+	served atomic.Int64 // responses from a leader
+
+	mu        sync.Mutex
+	responses []int // by request
+	stopped   bool
+}
+
+func startRequestStream(t *testing.T, through *nodetest.Node) *requestStream {
+	t.Helper()
+	nc, err := nats.Connect("nats://"+through.Config().NATSListen, nats.Timeout(nodetest.RequestTimeout))
+	testenv.Must(t, err)
+	t.Cleanup(nc.Close)
+	s := &requestStream{nc: nc}
+	inbox := nc.NewInbox() + "."
+	sendLocked := func() {
+		if !s.stopped {
+			// A request that cannot be sent counts as unanswered.
+			_ = nc.PublishRequest("coord.v1.default.lock.get.x", inbox+strconv.Itoa(len(s.responses)), []byte("{}"))
+			s.responses = append(s.responses, 0)
+		}
+	}
+	_, err = nc.Subscribe(inbox+"*", func(msg *nats.Msg) {
+		i, _ := strconv.Atoi(strings.TrimPrefix(msg.Subject, inbox))
+		if len(msg.Data) > 0 {
+			s.served.Add(1)
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.responses[i]++
+		sendLocked()
+	})
+	testenv.Must(t, err)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for range 16 {
+		sendLocked()
+	}
+	return s
+}
+
+func (s *requestStream) awaitService(t *testing.T) {
+	t.Helper()
+	want := s.served.Load() + 100
+	testenv.Eventually(t, "responses from a leader", func() bool { return s.served.Load() >= want })
+}
+
+// finish stops sending, and returns an error until every request has exactly one response.
+func (s *requestStream) finish() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stopped = true
+	unanswered, duplicates := 0, 0
+	for _, n := range s.responses {
+		if n == 0 {
+			unanswered++
+		} else if n > 1 {
+			duplicates++
+		}
+	}
+	if unanswered+duplicates > 0 {
+		return fmt.Errorf("of %d requests, %d have no response and %d have several", len(s.responses), unanswered, duplicates)
+	}
+	return nil
+}
+
+func TestLeaderRespondsToEveryRequestBeforeSteppingDown(t *testing.T) {
+	admin := func(verb, body string) func(leader, other *nodetest.Node) {
+		return func(leader, other *nodetest.Node) {
+			nodetest.Admin(other, verb, strings.ReplaceAll(body, "LEADER", leader.Config().Name))
+		}
+	}
+	stop := func(leader, _ *nodetest.Node) { leader.Stop() }
+	for name, test := range map[string]struct {
+		stepDown    func(leader, other *nodetest.Node)
+		leaveOnStop bool
+		stays       bool // the old leader's clients can stay connected
+	}{
+		"stop":          {stepDown: stop},
+		"leave on stop": {stepDown: stop, leaveOnStop: true},
+		"transfer":      {stepDown: admin("leader.transfer", `{}`), stays: true},
+		"standby":       {stepDown: admin("member.standby", `{"name":"LEADER"}`), stays: true},
+		"removal":       {stepDown: admin("member.remove", `{"name":"LEADER"}`)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfgs := nodetest.ClusterConfigs(t, 3)
+			for i := range cfgs {
+				cfgs[i].LeaveOnStop = test.leaveOnStop
+			}
+			nodes := nodetest.StartAll(t, cfgs)
+			old := nodetest.WaitLeader(nodes)
+			rest := nodetest.Without(nodes, old)
+			before := term(nodes)
+			var streams []*requestStream
+			for _, r := range nodes {
+				if r != old || test.stays {
+					s := startRequestStream(t, r)
+					s.awaitService(t)
+					streams = append(streams, s)
+				}
+			}
+			test.stepDown(old, rest[0])
+			next := nodetest.WaitLeader(rest)
+			for _, s := range streams {
+				s.awaitService(t)
+			}
+			if term(rest) > before+1 {
+				t.Skip("an unplanned election may have dropped requests")
+			}
+			for _, s := range streams {
+				testenv.Must(t, testenv.Poll("one response to each request", s.finish))
+			}
+			if test.leaveOnStop {
+				if members := rows(next); len(members) != 2 {
+					t.Errorf("got members %v, want two", members)
+				}
+				for _, r := range rest {
+					r.Stop()
+				}
+			}
+		})
+	}
+}
