@@ -103,7 +103,7 @@ LOAD_ELECTION ?= 150ms
 LOAD_REST ?= 1m
 LOAD_FLOOD ?= 2s
 
-.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-console test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
+.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-bench-peers test-console test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -255,6 +255,9 @@ pictures: ## take the console screenshots for docs/, and more into PICTURES (nee
 
 test-bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of its benchmarks runs
 	cd bench/ids && $(GO) vet . && $(GO) test -count=1 -timeout 15m -bench . -benchtime 100x .
+
+test-bench-peers: ## bench/peers: vet, staticcheck and unit tests of the driver (Linux; compiles etcd's client)
+	check=$$($(TOOL) -n staticcheck) && cd bench/peers && $(GO) vet . && "$$check" . && $(GO) test -count=1 .
 
 canaries: ## test-mutation with a new search for the seeds that kill the mutants, which are written to the patches
 	$(GO) run ./internal/test/mutation/run -search -record -limit $(CANARY_LIMIT)

@@ -8,15 +8,18 @@ mkdir -p "$bin"
 go build -o "$bin/peerbench" .
 go build -o "$bin/etcd" ./cmd/etcdnode
 (cd ../.. && go build -o "$bin/coordd" ./cmd/coordd)
-src=$(mktemp -d)
+# The path is part of the build cache's key, so a fixed path makes the next build fast.
+src=$bin/.src
+rm -rf "$src"
 trap 'rm -rf "$src"' EXIT
 for commit; do
 	tree=$src/$commit
 	mkdir -p "$tree" "$bin/$commit"
 	git -C ../.. archive "$commit" | tar -x -C "$tree"
 	rm -rf "$tree/bench/peers"
-	mkdir "$tree/bench/peers"
+	mkdir -p "$tree/bench/peers"
 	cp ./*.go go.mod go.sum "$tree/bench/peers"
 	grep -rq WithFollowerReads "$tree/pkg/client" || rm "$tree/bench/peers/sys_coordd_any.go"
-	(cd "$tree/bench/peers" && go build -o "$bin/$commit/peerbench" . && cd "$tree" && go build -o "$bin/$commit/coordd" ./cmd/coordd)
+	(cd "$tree/bench/peers" && go build -buildvcs=false -o "$bin/$commit/peerbench" .)
+	(cd "$tree" && go build -buildvcs=false -o "$bin/$commit/coordd" ./cmd/coordd)
 done

@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"time"
 
@@ -22,19 +24,36 @@ type coorddSys struct {
 	options []client.Option
 }
 
-func (s *coorddSys) nats(n int) string { return fmt.Sprintf("nats://127.0.0.1:%d", 26222+n) }
+func (s *coorddSys) nats(n int) string    { return "nats://" + s.addr(26222+n) }
+func (s *coorddSys) httpURL(n int) string { return "http://" + s.addr(26250+n) }
+
+// urls returns the nodes' NATS URLs in random order, but with the given node first unless it is -1.
+func (s *coorddSys) urls(first int) string {
+	var urls []string
+	if first >= 0 {
+		urls = append(urls, s.nats(first))
+	}
+	for _, n := range rand.Perm(3) {
+		if n != first {
+			urls = append(urls, s.nats(n))
+		}
+	}
+	return strings.Join(urls, ",")
+}
 
 func (s *coorddSys) Restart(_ context.Context, n int) error {
 	var peers, routes []string
 	for i := range 3 {
-		peers = append(peers, fmt.Sprintf("n%d=127.0.0.1:%d", i, 26230+i))
-		routes = append(routes, fmt.Sprintf("nats://127.0.0.1:%d", 26240+i))
+		peers = append(peers, fmt.Sprintf("n%d=%s", i, s.peerAddr(26230+i)))
+		if i != n {
+			routes = append(routes, "nats://"+s.peerAddr(26240+i))
+		}
 	}
 	return s.start(n, binPath("coordd"), "serve", "--name", fmt.Sprintf("n%d", n), "--cluster", "peerbench",
 		"--data-dir", s.nodeDir(n),
-		"--peer-listen", fmt.Sprintf("127.0.0.1:%d", 26230+n), "--peers", strings.Join(peers, ","),
-		"--nats-listen", fmt.Sprintf("127.0.0.1:%d", 26222+n), "--nats-cluster-listen", fmt.Sprintf("127.0.0.1:%d", 26240+n),
-		"--nats-routes", strings.Join(routes, ","), "--http-listen", fmt.Sprintf("127.0.0.1:%d", 26250+n), "--log-level", "warn")
+		"--peer-listen", s.addr(26230+n), "--peers", strings.Join(peers, ","),
+		"--nats-listen", s.addr(26222+n), "--nats-cluster-listen", s.addr(26240+n),
+		"--nats-routes", strings.Join(routes, ","), "--http-listen", s.addr(26250+n), "--log-level", "warn")
 }
 
 func (s *coorddSys) Leader(context.Context) (int, error) {
@@ -58,16 +77,40 @@ func (s *coorddSys) Leader(context.Context) (int, error) {
 	return -1, nil
 }
 
-func (s *coorddSys) NewClient(ctx context.Context) (Client, error) {
-	c, err := client.Connect(ctx, s.nats(0)+","+s.nats(1)+","+s.nats(2), append([]client.Option{client.WithTTL(60 * time.Second)}, s.options...)...)
+func (s *coorddSys) NewClient(ctx context.Context) (Client, error) { return s.dial(ctx, -1, busyTTL) }
+
+func (s *coorddSys) newClientAt(ctx context.Context, node int) (Client, error) {
+	if len(s.options) > 0 {
+		node = -1 // follower reads need clients on all nodes
+	}
+	return s.dial(ctx, node, busyTTL)
+}
+
+func (s *coorddSys) newIdleClient(ctx context.Context, node int) (Client, error) {
+	return s.dial(ctx, node, idleTTL)
+}
+
+func (s *coorddSys) dial(ctx context.Context, first int, ttl time.Duration) (Client, error) {
+	// The client does not expose its NATS connection, whose counters reveal unanswered requests.
+	conns := make(chan *nats.Conn, 1)
+	capture := nats.ConnectHandler(func(nc *nats.Conn) { conns <- nc })
+	options := append([]client.Option{client.WithTTL(ttl), client.WithNATSOptions(nats.DontRandomize(), capture)}, s.options...)
+	c, err := client.Connect(ctx, s.urls(first), options...)
 	if err != nil {
 		return nil, err
 	}
-	return &coorddClient{c: c, held: map[string]*client.Lock{}}, nil
+	select {
+	case nc := <-conns:
+		return &coorddClient{c: c, nc: nc, held: map[string]*client.Lock{}}, nil
+	case <-time.After(10 * time.Second):
+		c.Close()
+		return nil, errors.New("the client did not report its NATS connection")
+	}
 }
 
 type coorddClient struct {
 	c     *client.Client
+	nc    *nats.Conn
 	joins bool // c is shared and not owned
 	held  map[string]*client.Lock
 	seqs  map[string]*client.Sequence
@@ -89,6 +132,23 @@ func (c *coorddClient) Release(ctx context.Context, lock string, _ uint64) error
 		return fmt.Errorf("not held")
 	}
 	return l.Unlock(ctx)
+}
+
+// asyncUnlocker is asserted at run time, so that the driver also builds with older clients.
+type asyncUnlocker interface{ UnlockAsync() }
+
+func (c *coorddClient) canReleaseAsync() bool {
+	_, ok := any((*client.Lock)(nil)).(asyncUnlocker)
+	return ok
+}
+
+func (c *coorddClient) releaseAsync(lock string) { any(c.held[lock]).(asyncUnlocker).UnlockAsync() }
+
+func (c *coorddClient) holds(lock string) bool { return c.held[lock].Context().Err() == nil }
+
+func (c *coorddClient) unanswered() int64 {
+	stats := c.nc.Stats()
+	return int64(stats.OutMsgs) - int64(stats.InMsgs)
 }
 
 // NextID sends one request per ID: a strict sequence is never served from a cached range.
@@ -127,7 +187,7 @@ func (c *coorddClient) Get(ctx context.Context, key string) ([]byte, error) {
 }
 
 func (c *coorddClient) Join() Client {
-	return &coorddClient{c: c.c, joins: true, held: map[string]*client.Lock{}}
+	return &coorddClient{c: c.c, nc: c.nc, joins: true, held: map[string]*client.Lock{}}
 }
 
 func (c *coorddClient) Close() {

@@ -41,12 +41,16 @@ type wire interface {
 func (s *coorddBare) NewClient(ctx context.Context) (Client, error) {
 	leader, err := s.Leader(ctx)
 	if err == nil && leader < 0 {
-		err = errors.New("no node leads")
+		err = errNoLeader
 	}
 	if err != nil {
 		return nil, err
 	}
-	w, err := s.connect(&s.coorddSys, leader)
+	return s.newClientAt(ctx, leader)
+}
+
+func (s *coorddBare) newClientAt(_ context.Context, node int) (Client, error) {
+	w, err := s.connect(&s.coorddSys, node)
 	return &bareClient{wire: w}, err
 }
 
@@ -138,7 +142,7 @@ type bareHTTP struct {
 }
 
 func (s *coorddSys) byHTTP(node int) (wire, error) {
-	return bareHTTP{fmt.Sprintf("http://127.0.0.1:%d/api/v1", 26250+node), &http.Client{Transport: &http.Transport{}}}, nil
+	return bareHTTP{s.httpURL(node) + "/api/v1", &http.Client{Transport: &http.Transport{}}}, nil
 }
 
 func (w bareHTTP) ask(ctx context.Context, method, path, token string, into any) error {

@@ -1,0 +1,122 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// idleConnectors is the number of idle clients that connect concurrently.
+	idleConnectors = 32
+	// idleConnectTimeout bounds the connection and acquisition of one idle client.
+	idleConnectTimeout = 20 * time.Second
+)
+
+// holder is a Client that knows when it has lost a lock.
+type holder interface{ holds(lock string) bool }
+
+// measureMemory reports the leader's peak resident memory under a lock load, and its resident
+// memory w.Rest after the clients have disconnected.
+func (w *worker) measureMemory(ctx context.Context, c cell) (Result, error) {
+	leader, err := waitLeader(ctx, w.sys)
+	if err != nil {
+		return Result{}, err
+	}
+	r, err := w.measureRate(ctx, cell{Workload: "lock", Count: c.Count}, w.Load)
+	if err != nil {
+		return r, err
+	}
+	if now, _ := w.sys.Leader(ctx); now != leader {
+		r.Note = "the leader changed under the load; the figures are the first leader's"
+	}
+	w.send(event{Resting: true})
+	time.Sleep(w.Rest)
+	return r, w.readMemory(leader, &r)
+}
+
+func (w *worker) readMemory(leader int, r *Result) error {
+	for node, pid := range w.sys.PIDs() {
+		kib := rss(pid)
+		switch {
+		case kib == 0:
+			return fmt.Errorf("node %d has exited", node)
+		case node == leader:
+			r.LeaderKiB, r.LeaderPeakKiB = kib, statusKiB(pid, "VmHWM")
+		default:
+			r.FollowerKiB = max(r.FollowerKiB, kib)
+		}
+	}
+	return nil
+}
+
+// measureIdle connects clients that each hold one lock and only renew their sessions. It reports
+// their cost over w.Hold, and then the latency of one busy client. The idle clients end with the
+// worker process.
+func (w *worker) measureIdle(ctx context.Context, c cell) (Result, error) {
+	name := func(i int) string { return fmt.Sprintf("idle%d", i) }
+	holders := make([]holder, c.Count)
+	var next, failed atomic.Int64
+	var firstErr atomic.Value
+	var wg sync.WaitGroup
+	began := time.Now()
+	for range idleConnectors {
+		wg.Go(func() {
+			for i := int(next.Add(1)) - 1; i < c.Count; i = int(next.Add(1)) - 1 {
+				attempt, cancel := context.WithTimeout(ctx, idleConnectTimeout)
+				client, err := w.sys.(sessions).newIdleClient(attempt, i%3)
+				if err == nil {
+					_, err = client.Acquire(attempt, name(i))
+				}
+				cancel()
+				if err == nil {
+					holders[i] = client.(holder)
+					continue
+				}
+				firstErr.CompareAndSwap(nil, err.Error())
+				if failed.Add(1) > idleConnectors {
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
+	connected := time.Since(began)
+	if failed.Load() > idleConnectors {
+		return Result{}, fmt.Errorf("%d idle clients failed; first error: %v", failed.Load(), firstErr.Load())
+	}
+
+	leader, err := waitLeader(ctx, w.sys)
+	if err != nil {
+		return Result{}, err
+	}
+	before, began := nodeCPU(w.sys), time.Now()
+	time.Sleep(w.Hold)
+	_, leaderCPU, followerCPU := cpuByRole(before, nodeCPU(w.sys), leader)
+	held := time.Since(began)
+	now, _ := w.sys.Leader(ctx)
+
+	r, err := w.measureRate(ctx, cell{Workload: "lock", Count: 1}, w.Duration)
+	if err != nil {
+		return r, err
+	}
+	r.ConnectSecs = connected.Seconds()
+	if now == leader {
+		r.LeaderCPUPct = 100 * leaderCPU.Seconds() / held.Seconds()
+		r.FollowerCPUPct = 100 * followerCPU.Seconds() / held.Seconds()
+	} else {
+		r.Note += " the leader changed"
+	}
+	if n := failed.Load(); n > 0 {
+		r.Errs += n
+		r.Note += fmt.Sprintf(" first error of an idle client: %v", firstErr.Load())
+	}
+	for i, h := range holders {
+		if h != nil && !h.holds(name(i)) {
+			r.Lost++
+		}
+	}
+	return r, w.readMemory(leader, &r)
+}

@@ -1,0 +1,194 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// workerCommand is the first argument of a driver that runs one job.
+const workerCommand = "worker"
+
+// job is one cluster and the cells to measure on it. Each job runs in its own process, so that no
+// system inherits another's heap or connections, and so that system@commit can use that commit's
+// client: one program cannot link two versions.
+type job struct {
+	options
+	System     string
+	Round      int
+	Cells      []cell // all have the same conditions
+	Soak       time.Duration
+	Dir        string
+	PortOffset int
+}
+
+// event is a worker's message to the main process.
+type event struct {
+	StartSecs float64 // from the first exec to the first write
+	IdleKiB   int64
+	Result    *Result
+	Skipped   string
+	Failure   string
+	Resting   bool // the load has ended, so the next job may start
+}
+
+// errUnsupported marks a cell that the system's client cannot run.
+var errUnsupported = errors.New("not supported by the client")
+
+func (j job) rests() bool { return j.Cells[0].kind() == kindMemory }
+
+// driver returns the worker's executable. build.sh puts another commit's driver and server in a
+// subdirectory named after the commit.
+func (j job) driver() string {
+	if _, commit, ok := strings.Cut(j.System, "@"); ok {
+		return filepath.Join(binDir(), commit, "peerbench")
+	}
+	self, _ := os.Executable()
+	return self
+}
+
+// spawn runs the job in a worker process and passes each event to handle.
+func (j job) spawn(handle func(event)) error {
+	input, err := json.Marshal(j)
+	if err != nil {
+		return err
+	}
+	c := exec.Command(j.driver(), workerCommand)
+	if strings.Contains(j.System, "@") {
+		c.Env = append(os.Environ(), "PEERBENCH_BIN="+filepath.Dir(j.driver()))
+	}
+	c.Stdin, c.Stderr = bytes.NewReader(input), os.Stderr
+	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	output, err := c.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := c.Start(); err != nil {
+		return err
+	}
+	for events := json.NewDecoder(output); ; {
+		var e event
+		if err := events.Decode(&e); errors.Is(err, io.EOF) {
+			return c.Wait()
+		} else if err != nil {
+			c.Process.Kill()
+			c.Wait()
+			return fmt.Errorf("invalid output from %s: %w; run build.sh again", j.driver(), err)
+		}
+		handle(e)
+	}
+}
+
+// worker measures the cells of one job.
+type worker struct {
+	job
+	sys    System
+	events *json.Encoder
+	epoch  int // makes lock names unique to a measurement
+	down   int // the node that the last leader loss stopped, or -1
+}
+
+func runWorker(in io.Reader, out io.Writer) error {
+	w := &worker{events: json.NewEncoder(out), down: -1}
+	input := json.NewDecoder(in)
+	input.DisallowUnknownFields()
+	if err := input.Decode(&w.job); err != nil {
+		return fmt.Errorf("invalid job: %w; run build.sh again", err)
+	}
+	if len(w.Cells) == 0 {
+		return errors.New("invalid job: no cells")
+	}
+	ctx := context.Background()
+	began := time.Now()
+	var err error
+	if w.sys, err = startSystem(ctx, w.job); errors.Is(err, exec.ErrNotFound) {
+		return fmt.Errorf("%w, and not found next to the driver: see README.md for how to install the servers", err)
+	} else if err != nil {
+		return fmt.Errorf("failed to start %s: %w", w.System, err)
+	}
+	defer w.sys.Stop()
+	started := event{StartSecs: time.Since(began).Seconds()}
+	for _, pid := range w.sys.PIDs() {
+		started.IdleKiB = max(started.IdleKiB, rss(pid))
+	}
+	w.send(started)
+	if err := waitHealthy(ctx, w.sys); err != nil {
+		return err
+	}
+	if !w.rests() && !quiet(w.Settle) {
+		fmt.Fprintf(os.Stderr, "the machine did not become idle before %s\n", w.System)
+	}
+	if w.Soak > 0 {
+		// A long load reveals compaction backlog and memory growth.
+		for range w.Soak / time.Minute {
+			r, err := w.measureRate(ctx, w.Cells[0], time.Minute)
+			w.report(w.Cells[0], r, err)
+		}
+		return nil
+	}
+	for _, c := range w.Cells {
+		r, err := w.measure(ctx, c)
+		w.report(c, r, err)
+	}
+	return nil
+}
+
+// send ignores errors: if the main process has exited, the kernel kills the worker.
+func (w *worker) send(e event) { _ = w.events.Encode(e) }
+
+func (w *worker) report(c cell, r Result, err error) {
+	switch {
+	case errors.Is(err, errUnsupported):
+		w.send(event{Skipped: fmt.Sprintf("%s on %s: %v", c, w.System, err)})
+	case err != nil:
+		w.send(event{Failure: fmt.Sprintf("%s on %s, round %d: %v", c, w.System, w.Round, err)})
+	default:
+		r.System, r.Run = w.System, w.Round
+		r.Workload, r.Clients, r.conditions = c.Workload, c.Count, c.conditions
+		w.send(event{Result: &r})
+	}
+}
+
+func (w *worker) measure(ctx context.Context, c cell) (Result, error) {
+	switch c.kind() {
+	case kindLoss:
+		return w.measureLosses(ctx, c)
+	case kindMemory:
+		return w.measureMemory(ctx, c)
+	case kindIdle:
+		return w.measureIdle(ctx, c)
+	case kindCommand:
+		return w.measureCommand(ctx, c)
+	}
+	for repeats := 0; ; repeats++ {
+		r, err := w.measureRate(ctx, c, w.Duration)
+		if err != nil || r.Violations > 0 || r.OtherPct <= w.Other || repeats == w.Retries {
+			return r, err
+		}
+		fmt.Fprintf(os.Stderr, "  repeating %s on %s: other processes used %.0f%% of the CPU\n", c, w.System, r.OtherPct)
+		quiet(w.Settle)
+	}
+}
+
+// quiet waits up to limit for an interval in which the machine is idle. A limit of zero disables
+// the check.
+func quiet(limit time.Duration) bool {
+	for end := time.Now().Add(limit); time.Now().Before(end); {
+		idle0, total0 := cpuIdle()
+		time.Sleep(200 * time.Millisecond)
+		idle1, total1 := cpuIdle()
+		if float64(idle1-idle0) > 0.75*float64(total1-total0) {
+			return true
+		}
+	}
+	return limit == 0
+}
