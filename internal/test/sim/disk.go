@@ -33,20 +33,17 @@ type disk struct {
 
 	waiting  []pipeline.Item  // queued for the writer
 	writing  *pipeline.Joined // write in flight, or nil
-	markAt   time.Duration    // when the last write's mark is due; 0 if already written
-	part     int              // maximum entries per transaction
-	draining bool             // a drain of the WAL into the key space is scheduled
-	slow     int              // latency multiplier; 0 means normal speed
+	marks    markWriter
+	markRnd  stream
+	part     int  // maximum entries per transaction
+	draining bool // a drain of the WAL into the key space is scheduled
+	slow     int  // latency multiplier; 0 means normal speed
 	stalled  bool
 	full     bool
 	failing  bool // the next sync fails
 	rnd      stream
 	epoch    int // incremented by a crash to invalidate pending completions
 }
-
-// markDelay is how long the mark of a write waits to piggyback on another write, as in package
-// badgerlog.
-const markDelay = 5 * time.Millisecond
 
 // reach records which pieces of one part of a batch became durable.
 type reach uint8
@@ -84,20 +81,18 @@ func (n *node) store(b storage.Batch, until func(p *ledger.Plan, cut, more bool)
 		}
 		cut, install := b.Base == nil && base.Last < d.segment.last(), b.Base != nil
 		p := g.Plan(&part, base, next)
-		made, at, ok := d.wal.place(&p, items)
-		if !ok { // wait for space in the WAL
-			d.drainAll()
-			if made, at, ok = d.wal.place(&p, items); !ok {
-				w.fail("node %d: a write of %d bytes does not fit in a WAL of %d", n.id, made.Bytes, d.wal.size)
-			}
-			w.happened("journal full")
-		}
+		made, at := n.place(&p, items)
 		far := until(&p, cut, len(part.Entries) < len(b.Entries))
-		switch {
-		case p.Beside && far&slotThere != 0:
-			d.put(p.Slot)
-		case p.Beside && far&slotTorn != 0:
-			d.tear(p.Slot)
+		if p.Beside && far&(slotThere|slotTorn) != 0 {
+			if p.AfterMark {
+				w.overlapped("slot waits for a mark write")
+				n.finishMark()
+			}
+			if n.checkSlotWrite(&p.Slot); far&slotThere != 0 {
+				d.put(p.Slot)
+			} else {
+				d.tear(&d.rnd, p.Slot)
+			}
 		}
 		switch {
 		case far&writeThere != 0:
@@ -125,6 +120,21 @@ func (n *node) store(b storage.Batch, until func(p *ledger.Plan, cut, more bool)
 	}
 	d.hard.Commit = g.Record.HardState.Commit
 	return true
+}
+
+// place builds the WAL write for a plan, and drains the WAL first if it is full.
+func (n *node) place(p *ledger.Plan, items []*item) (ledger.Write, ledger.Span) {
+	d, w := &n.disk, n.w
+	n.checkNumber(p.Slot.Number)
+	made, at, ok := d.wal.place(p, items)
+	if !ok {
+		d.drainAll()
+		if made, at, ok = d.wal.place(p, items); !ok {
+			w.fail("node %d: a write of %d bytes does not fit in a WAL of %d", n.id, made.Bytes, d.wal.size)
+		}
+		w.happened("journal full")
+	}
+	return made, at
 }
 
 // follow updates the checker's view after a transaction.
@@ -242,7 +252,7 @@ func (n *node) startWrite() {
 	if len(d.waiting) == 0 {
 		return
 	}
-	d.settle(n.w.now)
+	n.advanceMark()
 	batch, count, err := n.writer.Join(d.waiting)
 	if err != nil {
 		n.w.fail("node %d: %v", n.id, err)
@@ -298,12 +308,13 @@ func (n *node) finishWrite(epoch int) {
 // written completes a write: it sends the messages that depended on it and notifies the core.
 func (n *node) written() {
 	d := &n.disk
+	n.advanceMark()
 	done := d.writing
 	d.writing = nil
 	if done.Any {
 		n.checkBatch(&done.Write)
 		n.store(done.Write, func(*ledger.Plan, bool, bool) reach { return allThere })
-		d.markAt = n.w.now + markDelay
+		n.markBatch()
 		n.checkAcknowledged()
 		n.drainLater()
 	}
@@ -339,23 +350,11 @@ func (n *node) drainLater() {
 	})
 }
 
-// settle persists the mark of the last write if markDelay has passed and no write is in flight.
-func (d *disk) settle(now time.Duration) {
-	if d.markAt == 0 || now < d.markAt || d.writing != nil || d.ledger == nil {
-		return
-	}
-	d.markAt = 0
-	if s, behind := d.ledger.CatchUp(); behind {
-		d.put(s)
-		d.ledger.WroteSlot(s)
-	}
-}
-
 // crash discards unsynced data. A write in flight may have progressed to any point, including
 // unacknowledged completion. A write blocked by a full disk has not started.
 func (n *node) crash() {
 	d, w := &n.disk, n.w
-	d.settle(w.now)
+	n.advanceMark()
 	if j := d.writing; j != nil && j.Any {
 		switch {
 		case !d.full && d.rnd.chance(2):
@@ -365,6 +364,7 @@ func (n *node) crash() {
 			w.happened("crash before an install is durable")
 		}
 	}
+	n.crashInMark()
 	if d.recorded && d.from < d.record.First && d.key(d.from) != nil {
 		w.happened("crash before old entries are removed")
 	}
@@ -374,7 +374,7 @@ func (n *node) crash() {
 	}
 	d.wal.parts, d.draining = nil, false
 	d.waiting, d.writing, d.stalled, d.full, d.failing, d.slow = d.waiting[:0], nil, false, false, false, 0
-	d.markAt, d.ledger = 0, nil
+	d.ledger = nil
 	d.epoch++
 }
 
@@ -405,11 +405,11 @@ func (n *node) crashInPart(p *ledger.Plan, cut, more bool) reach {
 }
 
 // tear simulates a torn write of a slot over the older slot.
-func (d *disk) tear(s ledger.Slot) {
+func (d *disk) tear(rnd *stream, s ledger.Slot) {
 	old := d.pages[s.Number%2]
 	fresh := page{slot: s}
 	b := append([]byte(nil), fresh.bytes()...)
-	at := 16 + d.rnd.intn(100) // the two versions can differ from the slot number onwards
+	at := 16 + rnd.intn(100) // the two versions can differ from the slot number onwards
 	copy(b[at:], old.bytes()[at:])
 	d.pages[s.Number%2] = page{slot: old.slot, raw: b}
 }

@@ -49,7 +49,7 @@ func (n *node) open() (st storage.State, ok bool) {
 		n.rejectDirectory(err)
 		return st, false
 	}
-	d.ledger, d.markAt = g, w.now+markDelay
+	d.ledger = g
 	n.checkOpened(&st)
 	d.hard = st.HardState
 	d.segment = segment{base: st.Base.Last}

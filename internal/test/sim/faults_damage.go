@@ -107,7 +107,7 @@ func (w *world) damage(n *node, kind string, do damageKind, costs bool) bool {
 	if _, ok := n.open(); !ok || d.mark != nil {
 		w.fail("node %d fails to open an intact directory", n.id)
 	}
-	d.ledger, d.markAt = nil, 0
+	d.ledger = nil
 	n.restoreConfigs()
 	h := &damageEffect{kind: kind, before: d.copy()}
 	done := do(w, n, h)

@@ -43,6 +43,8 @@ var diskConsequences = []string{
 	"crash with the slot alone durable", "crash with the write of the journal alone durable", "crash in a batch that cuts the log",
 	"torn write of the journal", "journal full", "crash before the log has what the journal has",
 	"crash before old entries are removed", "crash while recovering",
+	"mark written to the WAL", "batch waits for an overdue mark", "slot waits for a mark write",
+	"crash in a superseded mark write",
 }
 
 // stall blocks all writes for a while. If aside is set, the node detects the stall after a delay,

@@ -81,7 +81,7 @@ func (n *node) goBack() {
 	if _, ok := n.open(); !ok || !b.end.Before(d.end()) || !w.isRedundant(n) || !w.survives(w.confOf(n, b), n) {
 		return
 	}
-	d.ledger, d.markAt = nil, 0
+	d.ledger = nil
 	n.restoreConfigs()
 	d.damage = &damageEffect{kind: oldCopy, intact: true, older: true, before: d.copy()}
 	d.lose()

@@ -85,6 +85,7 @@ func (w *world) newNode(id raft.MemberID, flags []raft.Member) *node {
 	which := uint64(id)<<32 | w.born[id]
 	n := &node{w: w, id: id, flags: flags, rnd: newStream(w.opt.Seed, "node", which)}
 	n.disk.rnd = newStream(w.opt.Seed, "disk", which)
+	n.disk.markRnd = newStream(w.opt.Seed, "mark", which)
 	n.disk.part = 2 + n.disk.rnd.intn(20)
 	n.disk.wal.size = int64(16+n.disk.rnd.intn(48)) * ledger.BlockBytes
 	n.rate = n.drawRate(&n.rnd)

@@ -19,8 +19,8 @@ func (w *world) handshake(from, to *node) {
 	}
 	to.met[from.id], from.met[to.id] = from.life, to.life
 	w.hangUp(from.id, to.id)
-	from.disk.settle(w.now)
-	to.disk.settle(w.now)
+	from.advanceMark()
+	to.advanceMark()
 	from.sees(to)
 	to.sees(from)
 	from.handlePeerMark(to.marks[from.id])
@@ -47,6 +47,9 @@ func (n *node) handlePeerMark(s peerMark) {
 		w.fail("node %d failed to process the mark that a peer reported: %v", n.id, err)
 	}
 	if news {
+		n.finishMark()
+		n.checkNumber(slot.Number)
+		n.checkSlotWrite(&slot)
 		d.put(slot)
 		d.ledger.WroteSlot(slot)
 	}

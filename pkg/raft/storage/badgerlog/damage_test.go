@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -224,7 +225,7 @@ func TestMarkIsUpdatedAfterEachPause(t *testing.T) {
 	for i := range uint64(3) {
 		storagetest.Append(t, l, hs(1, 1, 0), storagetest.Entries(i+1, i+1, 1, 10)...)
 		settled(t, l)
-		idle := clock() + 2*longestMarkDelay
+		idle := clock() + 100*time.Millisecond // twice the window for marks under load
 		testenv.Eventually(t, "a pause", func() bool { return clock() > idle })
 	}
 }

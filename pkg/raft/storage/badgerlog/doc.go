@@ -39,8 +39,13 @@
 // The mark deliberately lags by one batch. If the slot for batch k held the mark of batch k, a
 // member that crashed between the two writes would conclude that it had lost acknowledged entries,
 // and no member could campaign after a cluster-wide power failure. The mark of batch k is written
-// with the next batch. It reaches the hard-state file after 5 ms without a batch, after at most 50
+// with the next batch. It is written to the hard-state file after 5 ms without a batch, every 25
 // ms under load, and on Close. A truncating batch carries the lower of the two marks.
+//
+// Batches proceed while that mark write is in flight, with two exceptions. A batch's own slot waits
+// for the mark write, so that a crash cannot tear both slots. A batch is also not acknowledged
+// while the mark write covers a batch older than 50 ms. If the next mark is due while the file is
+// still busy, an empty WAL write carries it.
 //
 // A batch with a Base replaces the log with a snapshot. It is an ordinary write whose record has a
 // new base and first index, so all keys outside the new bounds immediately become garbage. Append

@@ -141,7 +141,8 @@ func settled(t testing.TB, l *Log) {
 	testenv.Eventually(t, "the mark follows", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return l.ledger.Slot.Mark == l.ledger.Record.End
+		_, due := l.ledger.MarkDue()
+		return !due && l.marking == nil && l.ledger.Slot.Mark == l.ledger.Record.End
 	})
 }
 

@@ -19,11 +19,12 @@ const sidecarName = "sidecar"
 type sidecar struct {
 	f    *os.File
 	page []byte
+	sync func(*os.File) error // tests replace it to block or fail a write
 }
 
 // createSidecar atomically creates or replaces the hard-state file with the given slots.
 func createSidecar(dir string, slots [2]ledger.Slot) (*sidecar, error) {
-	sc := &sidecar{page: make([]byte, ledger.SlotBytes)}
+	sc := &sidecar{page: make([]byte, ledger.SlotBytes), sync: disk.SyncData}
 	_, err := replace(filepath.Join(dir, sidecarName), func(f *os.File) error {
 		sc.f = f
 		if err := sc.write(slots[0]); err != nil {
@@ -79,16 +80,16 @@ func openSidecar(dir string) (*sidecar, ledger.Slots, error) {
 		f.Close()
 		return nil, ledger.Slots{}, err
 	}
-	return &sidecar{f: f, page: pages[0]}, slots, nil
+	return &sidecar{f: f, page: pages[0], sync: disk.SyncData}, slots, nil
 }
 
-// write persists s, overwriting the older slot.
+// write persists s, overwriting the older slot. Calls must not overlap.
 func (sc *sidecar) write(s ledger.Slot) error {
 	s.Encode(sc.page)
 	if _, err := sc.f.WriteAt(sc.page, int64(s.Number%2)*ledger.SlotBytes); err != nil {
 		return fmt.Errorf("failed to write hard-state file: %w", err)
 	}
-	if err := disk.SyncData(sc.f); err != nil {
+	if err := sc.sync(sc.f); err != nil {
 		return fmt.Errorf("failed to sync hard-state file: %w", err)
 	}
 	return nil

@@ -43,10 +43,7 @@ func withWAL(t testing.TB) (Options, []raft.Entry, []ledger.Write) {
 // precedes them.
 func hold(t testing.TB, l *Log) {
 	t.Helper()
-	l.mu.Lock()
-	l.timer.Stop()
-	l.timer = time.AfterFunc(time.Hour, func() {})
-	l.mu.Unlock()
+	stopMarkClock(t, l)
 	close(l.drainer.stop)
 	<-l.drainer.done
 	t.Cleanup(func() { l.drainer = startDrainer(l) }) // Close needs a running drainer
@@ -83,10 +80,8 @@ func TestWALTornWrite(t *testing.T) {
 	l := mustOpen(t, opt)
 	es := storagetest.Entries(1, 13, 2, 3000)
 	storagetest.Append(t, l, hs(2, 1, 0), es[:10]...)
-	fired := l.timer
 	hold(t, l)
 	storagetest.Append(t, l, hs(2, 1, 0), es[10:]...)
-	l.idle(fired) // on a busy machine, the stopped timer may run this late
 	dir := copyDir(t, opt.Dir)
 	at := readWAL(dir, &l.ledger.Slot.Owner)
 	w := at.Found[len(at.Found)-1]

@@ -11,6 +11,7 @@
 // NoRecord, then NewReplay. Run a Scan over the entries, and finish with Judge and Ledger.Settle.
 // If the hard-state file is missing, call CheckNew, and FirstSlots to initialize a new one. To
 // append a batch, call Begin, and then Plan, Ring.Place, Write.Append and Wrote for each part.
+// Then call Appended, and write the mark as MarkDue directs.
 //
 // Package badgerlog explains the purpose of the marks in the slots and why they lag.
 package ledger

@@ -9,8 +9,8 @@ import (
 
 // Ledger holds the log writer's state and plans its writes. Begin validates a batch. For each part
 // of the batch, the caller executes a Plan and reports it with Wrote. CatchUp, Witness and Settle
-// return slots, which the caller writes and reports with WroteSlot. A failed write invalidates the
-// Ledger.
+// return slots, which the caller writes and reports with WroteSlot. Only a write between
+// BeginMark and EndMark may overlap with others. A failed write invalidates the Ledger.
 type Ledger struct {
 	Dir    string // used in errors
 	Record Record // the stored record, except that HardState.Commit may be ahead
@@ -23,7 +23,8 @@ type Ledger struct {
 
 	configs   []ConfigAt
 	unsettled bool   // set if the stored and recovered records differ
-	sidecar   uint64 // number of the latest slot in the hard-state file
+	sidecar   uint64 // number of the latest slot in the hard-state file, including a slot in flight
+	marks     markState
 }
 
 // Plan describes one durable write. The record and slot go into one WAL write with the entries. In
@@ -39,6 +40,9 @@ type Plan struct {
 	// before the write is acknowledged. Term, vote and promise are stored twice so that one bad
 	// block cannot make a member vote twice.
 	Beside bool
+	// AfterMark is set if the slot's write to the hard-state file must not begin before the mark
+	// write in flight is durable. The WAL write does not wait.
+	AfterMark bool
 
 	base, next raft.Mark
 }
@@ -125,6 +129,7 @@ func (g *Ledger) Plan(b *storage.Batch, base, next raft.Mark) Plan {
 	s := g.nextSlot(g.markBehind(before, truncated))
 	if p.Beside {
 		s.Number = g.free(s.Number)
+		p.AfterMark = g.marking()
 	}
 	p.Record, p.Slot, p.SlotFirst = *r, s, s.Mark.Before(g.Slot.Mark)
 	return p
@@ -133,7 +138,7 @@ func (g *Ledger) Plan(b *storage.Batch, base, next raft.Mark) Plan {
 // Wrote records that a plan's transaction and slot are durable in a log without a WAL. es holds the
 // entries written. Wrote reports whether they completed recovery.
 func (g *Ledger) Wrote(p *Plan, es []raft.Entry) (recovered bool) {
-	g.sidecar = p.Slot.Number
+	g.useSidecar(&p.Slot)
 	return g.wrote(p, es)
 }
 
@@ -141,7 +146,7 @@ func (g *Ledger) Wrote(p *Plan, es []raft.Entry) (recovered bool) {
 // p.Beside is set, in the hard-state file.
 func (g *Ledger) Journaled(p *Plan, w *Write, es []raft.Entry) (recovered bool) {
 	if p.Beside {
-		g.sidecar = p.Slot.Number
+		g.useSidecar(&p.Slot)
 	}
 	g.Record.Journal = [2]Link{w.Link, w.Prev}
 	return g.wrote(p, es)
@@ -159,7 +164,10 @@ func (g *Ledger) wrote(p *Plan, es []raft.Entry) (recovered bool) {
 }
 
 // WroteSlot records that a slot is durable in the hard-state file.
-func (g *Ledger) WroteSlot(s Slot) { g.Slot, g.sidecar = s, s.Number }
+func (g *Ledger) WroteSlot(s Slot) {
+	g.Slot = s
+	g.useSidecar(&s)
+}
 
 // WroteRecord records that the current Record is durable.
 func (g *Ledger) WroteRecord() { g.LazyCommit, g.unsettled = false, false }
@@ -186,7 +194,7 @@ func (g *Ledger) markBehind(before raft.Mark, truncated bool) raft.Mark {
 // nextSlot returns the next slot, with the given mark and the current state.
 func (g *Ledger) nextSlot(mark raft.Mark) Slot {
 	return Slot{
-		Number:    g.Slot.Number + 1,
+		Number:    max(g.Slot.Number, g.sidecar) + 1,
 		Owner:     g.Slot.Owner,
 		ClusterID: g.clusterID(mark),
 		Term:      g.Record.HardState.Term,
@@ -260,7 +268,8 @@ func (g *Ledger) Closed() Slot {
 
 // Witness processes a slot number and mark that a peer received from this member. An unknown slot
 // number means that this directory is an older copy of the member's data. In that case Witness
-// returns a slot that records the data loss, and the caller must write the slot.
+// returns a slot that records the data loss, and the caller must write the slot, after any mark
+// write in flight.
 func (g *Ledger) Witness(number uint64, mark raft.Mark) (s Slot, news bool, err error) {
 	if number >= 1<<63 {
 		return s, false, fmt.Errorf("storage: invalid slot number %d", number)
@@ -274,7 +283,7 @@ func (g *Ledger) Witness(number uint64, mark raft.Mark) (s Slot, news bool, err 
 	// Resume numbering above the slot number reported by the peer, so that peers accept this
 	// member's marks again. Choose a number that overwrites the older slot.
 	s = g.nextSlot(g.markBehind(g.Record.End, false))
-	s.Number = g.free(number + 1)
+	s.Number = g.free(max(s.Number, number+1))
 	return s, true, nil
 }
 
