@@ -24,11 +24,12 @@
 // write is discarded as a whole.
 //
 // The drainer copies WAL writes to Badger in synced background transactions, every 500 ms or as
-// soon as a full transaction is pending. Until the transaction commits, the WAL blocks are not
-// reused and reads are served from memory. Truncation is logical: the record's last index is
-// authoritative, and keys above it are garbage that later entries overwrite or the next Open
-// deletes. A batch that exceeds Badger's transaction limit is split into self-contained parts, with
-// the hard state in the first. A crash between parts leaves a shorter log, never an incorrect one.
+// soon as a full transaction is pending. Until the transaction commits and Badger's directory is
+// synced, the WAL blocks are not reused and reads are served from memory. Truncation is logical:
+// the record's last index is authoritative, and keys above it are garbage that later entries
+// overwrite or the next Open deletes. A batch that exceeds Badger's transaction limit is split into
+// self-contained parts, with the hard state in the first. A crash between parts leaves a shorter
+// log, never an incorrect one.
 //
 // Each WAL write carries the same fields as a slot of the hard-state file: term, vote, promise and
 // the mark of the previous batch. Writes and slots are numbered from one counter, and the highest

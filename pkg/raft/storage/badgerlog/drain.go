@@ -83,7 +83,7 @@ func (d *drainer) drain() error {
 			return err
 		}
 		d.buf.fill(parts)
-		if err := d.buf.commit(d.log.db); err != nil {
+		if err := d.log.commit(&d.buf); err != nil {
 			return err
 		}
 		q.done(len(parts))
@@ -134,6 +134,19 @@ func (t *transaction) set(first uint64, values [][]byte, r *ledger.Record) {
 	}
 	t.record = ledger.AppendRecord(t.record[:0], r)
 	t.entries = append(t.entries, badger.Entry{Key: ledger.RecordKey, Value: t.record})
+}
+
+// commit makes a transaction durable, after which the WAL may drop its contents. The transaction
+// may have gone to a new memtable file, whose directory entry Badger does not sync
+// (docs/internals/decisions.md, decision 0010).
+func (l *Log) commit(t *transaction) error {
+	if err := t.commit(l.db); err != nil {
+		return err
+	}
+	if err := l.opt.syncDir(l.dbDir); err != nil {
+		return fmt.Errorf("failed to sync Badger's directory: %w", err)
+	}
+	return nil
 }
 
 func (t *transaction) commit(db *badger.DB) error {

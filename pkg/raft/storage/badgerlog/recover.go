@@ -162,7 +162,7 @@ func (l *Log) store(t *transaction, parts []part) error {
 		return err
 	}
 	t.fill(parts)
-	return t.commit(l.db)
+	return l.commit(t)
 }
 
 // commitRecovery opens the WAL and persists the result of recovery in three steps. First, a WAL

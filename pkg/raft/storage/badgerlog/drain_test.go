@@ -1,0 +1,78 @@
+package badgerlog
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
+)
+
+// When the WAL releases a write, the memtable file that holds the write has a durable name.
+func TestDrainSyncsNewMemtableFiles(t *testing.T) {
+	t.Parallel()
+	opt := testOptions(t, t.TempDir())
+	opt.MemTableBytes = minMemTableBytes
+	var durable sync.Map
+	opt.syncDir = func(dir *os.File) error {
+		files, err := filesIn(dir.Name(), badgerWALSuffix)
+		for _, f := range files {
+			durable.Store(f.Name(), true)
+		}
+		return err
+	}
+	l := mustOpen(t, opt)
+	seen := map[string]bool{}
+	for i := uint64(1); len(seen) < 3; i++ {
+		storagetest.Append(t, l, hs(1, 1, 0), storagetest.Entry(i, 1, l.MaxDataBytes()))
+		drained(t, l)
+		files := globFiles(t, filepath.Join(opt.Dir, badgerDir), "*"+badgerWALSuffix)
+		newest := filepath.Base(files[len(files)-1])
+		if _, ok := durable.Load(newest); !ok {
+			t.Fatalf("entry %d was drained to %s, whose directory entry is not synced", i, newest)
+		}
+		seen[newest] = true
+	}
+}
+
+// A failed directory sync fails the log and leaves the entries in the WAL. Replay needs the same
+// sync.
+func TestDirectorySyncFailureKeepsWAL(t *testing.T) {
+	t.Parallel()
+	boom := errors.New("boom")
+	opt := testOptions(t, t.TempDir())
+	var failing atomic.Bool
+	opt.syncDir = func(*os.File) error {
+		if failing.Load() {
+			return boom
+		}
+		return nil
+	}
+	l := mustOpen(t, opt)
+	drained(t, l)
+	failing.Store(true)
+	storagetest.Append(t, l, hs(1, 1, 0), storagetest.Entry(1, 1, 10))
+	if err := l.queue.flush(true); !errors.Is(err, boom) || !errors.Is(l.err(), boom) {
+		t.Fatalf("drain: %v, log: %v; want the failure", err, l.err())
+	}
+	must(t, l.Close())
+	if slotsOf(t, opt.Dir).Latest.Drained || len(l.queue.next(l.limits)) != 1 {
+		t.Fatal("the WAL released a write whose directory sync failed")
+	}
+
+	replay, _, _ := withWAL(t)
+	replay.syncDir = opt.syncDir
+	replay.both = func(slot, write func() error) error {
+		t.Error("Open wrote to the WAL before the replayed entries were durable")
+		return runConcurrently(slot, write)
+	}
+	if l, err := Open(replay); !errors.Is(err, boom) {
+		if err == nil {
+			l.Close()
+		}
+		t.Fatalf("Open: %v, want the failure", err)
+	}
+}
