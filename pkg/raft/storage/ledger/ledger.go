@@ -283,7 +283,7 @@ func (g *Ledger) Witness(number uint64, mark raft.Mark) (s Slot, news bool, err 
 	// Resume numbering above the slot number reported by the peer, so that peers accept this
 	// member's marks again. Choose a number that overwrites the older slot.
 	s = g.nextSlot(g.markBehind(g.Record.End, false))
-	s.Number = g.free(max(s.Number, number+1))
+	s.Number = g.free(number + 1)
 	return s, true, nil
 }
 
