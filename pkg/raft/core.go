@@ -165,6 +165,9 @@ func (c *Core) NextTick() time.Duration {
 	if c.role == PreCandidate || c.role == Candidate {
 		next = min(next, c.election.resendAt)
 	}
+	if at, ok := c.earlyCampaignAt(); ok {
+		next = min(next, at)
+	}
 	if c.bootstrapping() {
 		next = min(next, c.bootstrap.helloAt)
 	}

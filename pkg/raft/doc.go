@@ -37,6 +37,7 @@
 //     restored snapshot.
 //   - Respond to every request in Fetch by calling Fetched, with no entries if the read failed.
 //   - Call Tick no later than NextTick.
+//   - Optionally, call SetConnected when a peer's connection opens or closes, for faster failover.
 //   - A MsgSnapshot in Send requests a transfer of the latest snapshot to a peer. Transfer the
 //     data, and deliver the message to the peer's core once the snapshot is complete and durable
 //     there. Report success or failure to the sender's core with SnapshotDone. Report local

@@ -16,6 +16,8 @@ type election struct {
 	hasContact bool
 	// boundUntil is the time at which promises made before the last restart expire.
 	boundUntil time.Duration
+	lost       lostLeader
+	early      bool // the current pre-vote started before the election timer fired
 }
 
 // voteResponse is a peer's response to a vote or pre-vote request.
@@ -31,6 +33,7 @@ const (
 func (c *Core) resetElectionTimer() {
 	spread := uint64(c.cfg.ElectionTimeoutMax - c.cfg.ElectionTimeoutMin)
 	c.election.at = c.now + c.cfg.ElectionTimeoutMin + time.Duration(c.cfg.Rand(spread))
+	c.election.early = false
 }
 
 // contact records a message from the current term's leader and resets the election timer.
@@ -124,6 +127,7 @@ func (c *Core) tickElection() {
 		}
 		return
 	}
+	c.tickEarlyCampaign()
 	if (c.role == PreCandidate || c.role == Candidate) && c.now >= c.election.resendAt {
 		c.requestVotes(false)
 	}
@@ -163,7 +167,7 @@ func (c *Core) campaign(transfer bool) {
 // pre-vote is retried even after a rejection, because the voter may have been bound to a leader
 // that has since failed.
 func (c *Core) requestVotes(transfer bool) {
-	c.election.resendAt = c.now + c.cfg.heartbeatPeriod()
+	c.election.resendAt = c.now + c.voteRetryPeriod()
 	for _, p := range c.peers {
 		if !p.voter || p.vote == voteGranted {
 			continue
@@ -208,7 +212,7 @@ func (c *Core) countVotes() {
 		c.campaign(false)
 	case outcome == quorum.Won:
 		c.becomeLeader()
-	case outcome == quorum.Lost:
+	case outcome == quorum.Lost && !c.election.early: // the voters' promises may be about to expire
 		c.becomeFollower(c.hard.Term, 0)
 	}
 }

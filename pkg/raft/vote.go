@@ -15,6 +15,7 @@ func onPreVote(c *Core, p *peer, m *Message) {
 		return
 	}
 	c.send = append(c.send, Message{Type: MsgPreVoteResp, From: c.id, To: m.From, Term: m.Term})
+	c.yieldEarlyCampaign(m)
 }
 
 // onVote handles a vote request for the current term (dissertation, section 3.4). A grant,
