@@ -64,6 +64,8 @@
 //     responds to all waiters. Validate announcements with AdmitStranger only.
 //  6. Check every length against a limit before allocating memory. Package wire provides a codec
 //     with such limits.
+//  7. Optionally, report opened and closed Control connections to a handler that implements
+//     ConnectionHandler.
 //
 // docs/internals/raft.md explains how to run the suite.
 //

@@ -97,6 +97,14 @@ type Handler interface {
 	Unreachable(raft.MemberID)
 }
 
+// ConnectionHandler is an optional extension of Handler, used by transports that can detect a
+// closed connection. The reports let followers replace a crashed leader sooner.
+type ConnectionHandler interface {
+	// SetConnected reports whether the peer has an open connection to this node for Control
+	// messages. Reports about one peer arrive in order, and may repeat the current state.
+	SetConnected(peer raft.MemberID, connected bool)
+}
+
 // Transport carries Raft messages between nodes. A Transport may drop, duplicate and reorder
 // messages, but never modifies them. Application messages travel separately, as described for
 // Messenger.

@@ -12,7 +12,10 @@ import (
 // handler implements transport.Handler for a Node.
 type handler struct{ n *Node }
 
-var _ transport.Handler = handler{}
+var (
+	_ transport.Handler           = handler{}
+	_ transport.ConnectionHandler = handler{}
+)
 
 func (h handler) Receive(m raft.Message) { h.n.in.receive(m) }
 
@@ -71,6 +74,10 @@ func (v *view) trustsMarks(peer *transport.Identity) bool {
 }
 
 func (h handler) Unreachable(id raft.MemberID) { h.n.cfg.Observer.SendFailed(id) }
+
+func (h handler) SetConnected(id raft.MemberID, connected bool) {
+	h.n.in.call(func(now time.Duration) { h.n.loop.core.SetConnected(id, connected, now) })
+}
 
 // witness records the latest mark that each member has presented, so that a member whose data
 // directory was rolled back can be notified. The marks are kept only in memory, so they are lost if

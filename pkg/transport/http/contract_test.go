@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 	"github.com/coordd/coordd/pkg/transport/internal/tier"
 	"github.com/coordd/coordd/pkg/transport/internal/wires"
@@ -99,4 +100,15 @@ func (a application) Close(ctx context.Context) error {
 	defer a.listener.Close() // the server may not have started using the listener
 	defer a.server.Close()
 	return a.Transport.Close(ctx)
+}
+
+func TestConnectionReports(t *testing.T) {
+	t.Parallel()
+	for _, version := range []Version{Version1, Version2} {
+		t.Run(string(version), func(t *testing.T) {
+			wires.CheckConnectionReports(t, func(cfg tcp.Config) (transport.Transport, error) {
+				return New(Config{TCP: cfg, Version: version})
+			})
+		})
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 	"github.com/coordd/coordd/pkg/transport/internal/wires"
 	"github.com/coordd/coordd/pkg/transport/tcp"
@@ -101,4 +102,9 @@ func neverResponds(t testing.TB, network string) string {
 		}
 	}()
 	return listener.Addr().String()
+}
+
+func TestConnectionReports(t *testing.T) {
+	t.Parallel()
+	wires.CheckConnectionReports(t, func(cfg tcp.Config) (transport.Transport, error) { return tcp.New(cfg) })
 }

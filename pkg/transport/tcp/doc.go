@@ -40,7 +40,8 @@
 // While a peer is unreachable, its control queue keeps only the newest few messages, because old
 // heartbeats are useless, and its append queue keeps enough for one probe. When a connection
 // breaks, the transport drops the queued appends, because their predecessors are lost, and calls
-// Handler.Unreachable once.
+// Handler.Unreachable once. A transport.ConnectionHandler is notified when an incoming control
+// connection opens or closes.
 //
 // # Requests
 //

@@ -93,6 +93,8 @@ func (t *Transport) serveConn(conn net.Conn, entry *pendingEntry) {
 		}
 		return
 	}
+	t.reportConnection(in)
+	defer t.reportConnection(in)
 	defer t.unregister(in)
 	if !in.accept(version) {
 		return
@@ -243,6 +245,21 @@ func (t *Transport) unregister(in *inbound) {
 	if t.inbound[key] == in {
 		delete(t.inbound, key)
 	}
+}
+
+// reportConnection notifies the handler after a control connection was registered or unregistered.
+// It reports the peer's current state, because a new connection may have replaced this one.
+func (t *Transport) reportConnection(in *inbound) {
+	h, ok := t.handler.(transport.ConnectionHandler)
+	if !ok || in.class != transport.Control || t.soft.Err() != nil {
+		return
+	}
+	t.reporting.Lock()
+	defer t.reporting.Unlock()
+	t.mu.Lock()
+	connected := t.inbound[inboundKey{in.caller.Member, in.class}] != nil
+	t.mu.Unlock()
+	h.SetConnected(in.caller.Member, connected)
 }
 
 // read handles incoming frames until the connection closes.

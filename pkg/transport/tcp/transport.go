@@ -35,6 +35,8 @@ type Transport struct {
 	// routes is copy-on-write, so that Send can read it without locking.
 	routes atomic.Pointer[map[raft.MemberID]*route]
 
+	reporting sync.Mutex // orders the calls of SetConnected; acquired before mu
+
 	mu       sync.Mutex
 	handler  transport.Handler
 	self     raft.MemberID

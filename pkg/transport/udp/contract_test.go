@@ -6,7 +6,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
+	"github.com/coordd/coordd/pkg/transport/internal/wires"
 	"github.com/coordd/coordd/pkg/transport/tcp"
 	"github.com/coordd/coordd/pkg/transport/transporttest"
 	"github.com/coordd/coordd/pkg/transport/udp"
@@ -26,4 +28,9 @@ func harness(authority *credentialstest.Authority) transporttest.Harness {
 	})
 	h.Transport = udp.Name
 	return h
+}
+
+func TestConnectionReports(t *testing.T) {
+	t.Parallel()
+	wires.CheckConnectionReports(t, func(cfg tcp.Config) (transport.Transport, error) { return udp.New(udp.Config{TCP: cfg}) })
 }

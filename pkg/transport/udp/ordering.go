@@ -60,6 +60,14 @@ type tap struct {
 	t *Transport
 }
 
+// SetConnected implements transport.ConnectionHandler. Datagrams cannot reveal that a peer has
+// crashed, but its TCP control connection does.
+func (h tap) SetConnected(peer raft.MemberID, connected bool) {
+	if inner, ok := h.Handler.(transport.ConnectionHandler); ok {
+		inner.SetConnected(peer, connected)
+	}
+}
+
 // Receive implements transport.Handler.
 func (h tap) Receive(m raft.Message) {
 	large := isLarge(&m) // check first: Receive takes ownership of m
