@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/internal/session"
 	"github.com/coordd/coordd/internal/verb"
 )
 
@@ -39,7 +41,9 @@ func batch(c *call) error {
 	defer cancel()
 	subject := c.g.prefix + verb.Batch.Subject(c.ns, "")
 	unanswered := false // an earlier attempt may have been executed
+	retries := session.NewRetry(0)
 	for timeout := batchAttemptTimeout; ; {
+		sent := time.Now()
 		response, err := attemptBatch(ctx, c.x, subject, body, timeout)
 		switch {
 		case err == nil && unanswered && !resultsHold(response):
@@ -52,9 +56,13 @@ func batch(c *call) error {
 			return err
 		}
 		if errorOf(err).GetRetryable() && !c.x.nc.IsClosed() {
+			backoff := batchBackoff
+			if codeOf(err) == coorddv1.CodeNotLeader {
+				backoff = retries.NoLeader(time.Since(sent))
+			}
 			select {
 			case <-ctx.Done():
-			case <-time.After(batchBackoff):
+			case <-time.After(backoff/2 + rand.N(backoff)):
 			}
 			// Do not retry if there is no time left for a response, because the outcome would
 			// become unknown.

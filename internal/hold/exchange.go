@@ -146,17 +146,22 @@ func (r *Request) Receive(id uint64, err *coorddv1.Error) {
 	case err == nil:
 		r.finish(x, response{reply: a.reply, sent: a.sent})
 	case err.GetRetryable() && x.rejection == nil:
-		r.notExecuted(x, id, err)
+		r.notExecuted(a, err)
 	default:
 		r.rejected(x, err)
 	}
 }
 
 // notExecuted handles an attempt that was definitely not executed.
-func (r *Request) notExecuted(x *exchange, id uint64, err *coorddv1.Error) {
+func (r *Request) notExecuted(a attempt, err *coorddv1.Error) {
+	x, now := a.of, r.env.Now()
 	x.lastErr = err
-	if id == x.latest {
-		x.backoff, x.resendAt = true, r.env.Now()+r.env.Jitter(x.tries.Rejected())
+	switch {
+	case a.id != x.latest:
+	case err.GetCode() == coorddv1.CodeNotLeader:
+		x.backoff, x.resendAt = true, now+r.env.Jitter(x.tries.NoLeader(now-a.sent))
+	default:
+		x.backoff, x.resendAt = true, now+r.env.Jitter(x.tries.Rejected())
 	}
 	if cleanup := r.responded || r.fallbackAt != never; !cleanup && !r.unanswered(x) && r.env.NoQuorum() {
 		r.expire(x)

@@ -191,3 +191,20 @@ func TestFingerprintIsStable(t *testing.T) {
 		t.Errorf("fingerprint %#x", got)
 	}
 }
+
+func TestRetryIsFastOnlyWithoutLeader(t *testing.T) {
+	t.Parallel()
+	for code, want := range map[string]time.Duration{
+		coorddv1.CodeNotLeader: 70 * time.Millisecond,
+		coorddv1.CodeBusy:      120 * time.Millisecond,
+	} {
+		s := start(t, "upgraded", acquire(0))
+		for attempt := 1; attempt <= 4; attempt++ {
+			s.reply(attempt, "lock.take", coorddv1.NewError(code, ""))
+			s.tick()
+		}
+		if len(s.sent) != 5 || s.now != want {
+			t.Errorf("%s: attempt %d was sent after %v, want attempt 5 after %v", code, len(s.sent), s.now, want)
+		}
+	}
+}

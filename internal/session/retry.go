@@ -8,18 +8,25 @@ const (
 	FirstTimeout, LongestTimeout = 250 * time.Millisecond, time.Second
 	// FirstBackoff and LongestBackoff are the initial and maximum backoffs between attempts.
 	FirstBackoff, LongestBackoff = 10 * time.Millisecond, 50 * time.Millisecond
+
+	// Without a leader, the backoff is at most failoverBackoff for the first failoverTime, which
+	// covers an election with the default timeouts. After outageTime it is outageBackoff, so that a
+	// long outage causes fewer attempts than LongestBackoff would.
+	failoverBackoff, failoverTime = 20 * time.Millisecond, 300 * time.Millisecond
+	outageBackoff, outageTime     = 100 * time.Millisecond, 2 * time.Second
 )
 
 // Retry tracks the timeout and backoff of a request that has no final response yet.
 type Retry struct {
 	Wait          time.Duration // timeout of the next attempt
 	backoff, most time.Duration
+	leaderless    time.Duration // time spent on attempts and backoffs without a leader
 }
 
 // NewRetry returns the retry state for a new request. patient is a lower bound on the per-attempt
 // timeout.
 func NewRetry(patient time.Duration) Retry {
-	return Retry{max(FirstTimeout, patient), FirstBackoff, max(LongestTimeout, patient)}
+	return Retry{Wait: max(FirstTimeout, patient), backoff: FirstBackoff, most: max(LongestTimeout, patient)}
 }
 
 // TimedOut records that an attempt timed out, and increases the timeout of the next one.
@@ -30,4 +37,19 @@ func (t *Retry) TimedOut() { t.Wait = min(t.Wait*3/2, t.most) }
 func (t *Retry) Rejected() (pause time.Duration) {
 	pause, t.backoff = t.backoff, min(2*t.backoff, LongestBackoff)
 	return pause
+}
+
+// NoLeader is like Rejected, for an attempt that found no leader after the given round trip. A slow
+// rejection suggests that the node is busy, so it does not shorten the backoff: a crowd of clients
+// must not take the CPU from the election.
+func (t *Retry) NoLeader(roundTrip time.Duration) time.Duration {
+	backoff := t.Rejected()
+	switch {
+	case t.leaderless < failoverTime:
+		backoff = min(backoff, max(failoverBackoff, 4*roundTrip))
+	case t.leaderless >= outageTime:
+		backoff = outageBackoff
+	}
+	t.leaderless += roundTrip + backoff
+	return backoff
 }

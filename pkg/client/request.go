@@ -249,15 +249,15 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 			err = nats.ErrDisconnected
 		}
 		a.fail(fmt.Errorf("not connected to NATS (%w): %w", err, ErrNoLeader), true)
-		a.backOff()
+		a.backOff(a.retry.NoLeader(0))
 	}
 	return nil
 }
 
 // backOff schedules the next attempt after a backoff.
-func (a *pendingRequest) backOff() {
+func (a *pendingRequest) backOff(backoff time.Duration) {
 	a.sleeping = true
-	a.timer.Reset(jitter(a.retry.Rejected()))
+	a.timer.Reset(jitter(backoff))
 }
 
 // handleTimeout handles the expiry of an attempt's timeout or of the backoff. Any error is final.
@@ -286,7 +286,8 @@ func (a *pendingRequest) handleResponse(ctx context.Context, got response) (fina
 		a.out.pending--
 		return a.reject(got.denied)
 	}
-	if noResponders(got.msg) {
+	noLeader := noResponders(got.msg)
+	if noLeader {
 		a.out.pending--
 		a.fail(ErrNoLeader, true)
 		w.recordFailure(a.x.sent[got.attempt])
@@ -307,12 +308,17 @@ func (a *pendingRequest) handleResponse(ctx context.Context, got response) (fina
 			return a.reject(rejectionOf(e, ""))
 		}
 		a.fail(errorOf(e, ""), false)
+		noLeader = e.GetCode() == coorddv1.CodeNotLeader
 	}
 	if a.rejection != nil {
 		return a.reject(a.rejection)
 	}
-	if latest := got.attempt == len(a.x.sent)-1; latest && !a.sleeping {
-		a.backOff()
+	switch latest := got.attempt == len(a.x.sent)-1; {
+	case !latest || a.sleeping:
+	case noLeader:
+		a.backOff(a.retry.NoLeader(w.clock.Now().Mono - a.x.sent[got.attempt].Mono))
+	default:
+		a.backOff(a.retry.Rejected())
 	}
 	return false, nil
 }
