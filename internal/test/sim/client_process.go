@@ -252,7 +252,13 @@ func (x *exchange) receive(try int, a *response) {
 		c.w.operated("BUSY")
 	}
 	if try == len(x.sent)-1 {
-		pause := x.attempts.Rejected()
+		var pause time.Duration
+		// Seeds without disconnect reports model a client of an old release.
+		if a.status == noResponders && c.w.disconnects.on {
+			pause = x.attempts.NoLeader(max(0, c.instantAt(c.w.now).Mono-x.sent[try].Mono))
+		} else {
+			pause = x.attempts.Rejected()
+		}
 		x.arm(pause/2+c.rnd.between(0, pause), x.attempt)
 	}
 }

@@ -49,6 +49,11 @@
 // message must still be delivered at most once, appends must stay in order, and a healthy network
 // must deliver everything.
 //
+// In four seeds in five, starting at seed 100 of each million, transports report closed
+// connections: after most crashes, after resets, late, out of order and for running leaders. Some
+// members ignore the reports, as old releases do. Reports about a healthy leader must not end its
+// term.
+//
 // # Invariants
 //
 // After every step, the simulator checks the Raft invariants from Ongaro's dissertation (figure 3.2
@@ -64,6 +69,7 @@
 //   - purged ≤ snapshot ≤ applied ≤ committed ≤ last.
 //   - Term, vote, commit index and applied index never regress.
 //   - A vote or an acknowledgement is sent only after the state it depends on is durable.
+//   - No member requests or grants a pre-vote while its promise to a leader is binding.
 //   - A lease never outlives its leader, and reads under a lease or after a barrier are not stale.
 //   - Entry timestamps never decrease and never advance faster than a clock.
 //   - The active configuration is the last one in the log.

@@ -20,7 +20,7 @@ var consequences = slices.Concat(processConsequences, diskConsequences, clientCo
 
 // FaultKinds returns the names of all fault kinds. Each must occur in a run of many seeds.
 func FaultKinds() (kinds []string) {
-	for _, f := range slices.Concat(allFaults, datagramFaults, sleepFaults) {
+	for _, f := range slices.Concat(allFaults, datagramFaults, sleepFaults, disconnectFaults) {
 		kinds = append(kinds, f.kind)
 	}
 	return append(kinds, consequences...)
@@ -52,6 +52,9 @@ func (w *world) chooseFaults() (s swarm) {
 	}
 	if rnd := newStream(w.opt.Seed, "swarm of sleeps", 0); rnd.chance(3) {
 		s.add(sleepFaults, rnd)
+	}
+	if w.disconnects.on {
+		s.add(disconnectFaults, newStream(w.opt.Seed, "swarm of disconnects", 0))
 	}
 	return s
 }

@@ -105,6 +105,8 @@ var networkFaults = []fault{
 		w.net.routes[n.id][o.id].resets++
 		w.net.routes[o.id][n.id].resets++
 		w.hangUp(n.id, o.id)
+		w.reportReset(n, o)
+		w.reportReset(o, n)
 		return o != n
 	}},
 }

@@ -168,6 +168,7 @@ func (w *world) beginQuietPhase() {
 		w.fail("no leader %v after everything healed; %s", w.opt.Heal-quiet, w.describe())
 	}
 	w.calmTerm, w.calmFrom = l.soft.Term, w.now
+	w.misreport(l) // wrong reports must not end the term
 	w.stampInQuietPhase()
 }
 

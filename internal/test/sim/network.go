@@ -205,6 +205,7 @@ func (n *node) step(m raft.Message) {
 	n.core.Step(m, n.clock())
 	n.turn()
 	n.recordLeaderMessage(&m)
+	n.recordPromise(&m)
 	if n.core == nil || n.soft.Term == term {
 		return
 	}

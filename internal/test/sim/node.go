@@ -69,6 +69,8 @@ type node struct {
 	reserved     int64              // end of the reserved timestamps before the last applied entry
 	readID       uint64
 	lastAckAt    time.Duration
+
+	promisedUntil time.Duration // clock reading at which the promise to a leader expires
 }
 
 // newNode replaces a member's directory with an empty one. It does not start the node.
@@ -172,6 +174,8 @@ func (n *node) start() {
 	n.restoreConfigs()
 	n.noteContacts()
 	n.openGate()
+	n.promisedUntil = n.clock() + r.HardState.Promise
+	w.reportToAll(n, true)
 	n.turn()
 }
 
@@ -216,6 +220,7 @@ func (n *node) stop() {
 	n.life++
 	n.soft = raft.SoftState{}
 	n.leadership, n.recent = nil, nil
+	n.w.reportCrash(n)
 	n.crash()
 	n.disk.machine = nil
 	if n.keepsState {
@@ -263,6 +268,7 @@ func (n *node) turn() {
 // emit sends a message.
 func (n *node) emit(m *raft.Message) {
 	n.checkPromise(m)
+	n.checkPromiseKept(m)
 	if m.Type == raft.MsgSnapshot {
 		n.carry(*m)
 		return

@@ -115,18 +115,19 @@ type world struct {
 	timeout     time.Duration // minimum election timeout for nodes that start now
 	checkQuorum bool
 	// wildClocks lets clocks exceed the drift bound, so leases guarantee nothing.
-	wildClocks bool
-	now        time.Duration
-	queue      eventQueue
-	seq        uint64
-	static     []raft.Member      // bootstrap members
-	nodes      []*node            // all nodes that run or may restart, including non-members, by ID
-	byID       [maxID + 1]*node   // nil if the ID is unused
-	items      map[position]*item // stored entries
-	link       []byte             // scratch buffer for hashing an entry
-	lostLogs   [maxID + 1][]held  // logs of directories that are gone
-	net        network
-	udp        datagrams
+	wildClocks  bool
+	now         time.Duration
+	queue       eventQueue
+	seq         uint64
+	static      []raft.Member      // bootstrap members
+	nodes       []*node            // all nodes that run or may restart, including non-members, by ID
+	byID        [maxID + 1]*node   // nil if the ID is unused
+	items       map[position]*item // stored entries
+	link        []byte             // scratch buffer for hashing an entry
+	lostLogs    [maxID + 1][]held  // logs of directories that are gone
+	net         network
+	udp         datagrams
+	disconnects disconnects
 	// messageBytes is the maximum size of an append. One message in reconnect is preceded by a
 	// reconnect.
 	messageBytes, reconnect int
@@ -266,6 +267,7 @@ func (w *world) build() {
 	w.net.begin(w.opt.Seed)
 	w.net.calm()
 	w.chooseNetwork()
+	w.chooseDisconnects()
 	w.kinds = w.chooseFaults()
 	w.configure()
 	w.serve()

@@ -224,3 +224,20 @@ func TestSeedsWithShortLeases(t *testing.T) {
 		}
 	}
 }
+
+// TestSeedsWithDisconnects runs the first seeds in which transports report closed connections,
+// which TestSeeds reaches only in longer runs.
+func TestSeedsWithDisconnects(t *testing.T) {
+	t.Parallel()
+	const first = firstDisconnectSeed
+	for _, seed := range []uint64{first, first + 2, first + 4, FirstHTTPSeed + first, FirstVersionSeed + first} {
+		opt := optionsOf(t, seed, *flagPace)
+		rep, err := Run(opt)
+		if err != nil {
+			t.Fatal(explain(t, opt, rep, err))
+		}
+		if seed == first && rep.Ops["leader reported as disconnected"] == 0 {
+			t.Error("no leader was reported as disconnected")
+		}
+	}
+}
