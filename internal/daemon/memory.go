@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
@@ -48,6 +49,7 @@ func releaseMemory() (stop func()) {
 	return inBackground(func(ctx context.Context) {
 		every(ctx, memoryCheckInterval, func() bool {
 			if metrics.Read(sample); s.due(sample[0].Value.Uint64()) {
+				runtime.GC() // buffers in a sync.Pool survive one collection
 				debug.FreeOSMemory()
 			}
 			return true

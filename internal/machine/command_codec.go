@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 )
 
 // Entry data consists of the version (1 byte), the number of commands, and the commands. Each
@@ -43,6 +44,11 @@ func EncodeCommands(cs []Command) ([]byte, error) {
 // treated as 1), capped at usualVersion unless a command requires more. It returns ErrVersion if a
 // command requires a version that some member does not support; that command may be proposed later.
 func EncodeCommandsAs(members uint32, cs []Command) ([]byte, error) {
+	return AppendCommandsAs(nil, members, cs)
+}
+
+// AppendCommandsAs is like [EncodeCommandsAs], but appends the data to buf.
+func AppendCommandsAs(buf []byte, members uint32, cs []Command) ([]byte, error) {
 	most := byte(min(max(members, 1), CommandVersion))
 	version := min(most, usualVersion)
 	if most < OnceVersion {
@@ -57,14 +63,16 @@ func EncodeCommandsAs(members uint32, cs []Command) ([]byte, error) {
 			version = max(version, need)
 		}
 	}
-	return encode(version, cs)
+	return appendEntry(buf, version, cs)
 }
 
-func encode(version byte, cs []Command) ([]byte, error) {
+func encode(version byte, cs []Command) ([]byte, error) { return appendEntry(nil, version, cs) }
+
+func appendEntry(buf []byte, version byte, cs []Command) ([]byte, error) {
 	if len(cs) == 0 {
 		return nil, fmt.Errorf("%w: no commands", ErrEncode)
 	}
-	f := fields{b: appendUint(append(make([]byte, 0, 96*len(cs)), version), uint64(len(cs)))}
+	f := fields{b: appendUint(append(slices.Grow(buf, 96*len(cs)), version), uint64(len(cs)))}
 	for i := range cs {
 		c := &cs[i]
 		switch k := &kinds[c.Kind]; {

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"bytes"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,7 @@ type batcher struct {
 	r *leadership
 	// number of proposeAll calls since the current proposer started; 0 if there is no proposer
 	requested atomic.Int64
+	scratch   []byte // encoding buffer of the current proposer
 
 	mu     sync.Mutex
 	policy policy.Batcher[*call]
@@ -115,11 +117,13 @@ func (b *batcher) propose(calls []*call) {
 	b.r.s.withGuests(cmds)
 	version := b.r.s.versionFor(cmds)
 	withoutPurposes(cmds, version)
-	data, err := machine.EncodeCommandsAs(version, cmds)
+	encoded, err := machine.AppendCommandsAs(b.scratch[:0], version, cmds)
 	if err != nil {
 		b.handleEncodeError(calls, err)
 		return
 	}
+	b.scratch = encoded
+	data := bytes.Clone(encoded) // the log retains the data, including any spare capacity
 	b.r.s.propose(data, func(res node.Result, err error) { b.done(calls, res, err) })
 }
 

@@ -45,6 +45,32 @@ func TestBatcherMergesQueuedCalls(t *testing.T) {
 	testenv.Eventually(t, "nothing outstanding", func() bool { return b.s.responder.outstanding.Load() == 0 })
 }
 
+// The log retains an entry's data, so the data must not be oversized or share a buffer.
+func TestEntriesHaveNoSpareCapacity(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{Entries: 2}, Timing{})
+	_, s := b.Session()
+	b.node.held.Store(true)
+	defer b.node.resume()
+	before := len(b.node.entries())
+	_, inbox := b.Inbox()
+	for i := range 2 {
+		b.send(inbox, "lock.release.x", fmt.Sprintf(`{%s,"seq":%d,"fence":1}`, s, i+1))
+		testenv.Eventually(t, "an entry", func() bool { return len(b.node.entries()) > before+i })
+	}
+	b.node.in.Lock()
+	defer b.node.in.Unlock()
+	for _, e := range b.node.waiting {
+		// The allocator rounds small sizes up to a multiple of 16.
+		if spare := cap(e.data) - len(e.data); len(e.data) < 256 && spare >= 16 {
+			t.Errorf("an entry of %d bytes has %d spare bytes", len(e.data), spare)
+		}
+	}
+	if w := b.node.waiting; &w[0].data[0] == &w[1].data[0] {
+		t.Error("two entries share a buffer")
+	}
+}
+
 // The first keepalive after an idle period is proposed immediately; later ones within the window
 // share an entry.
 func TestKeepalivesAreBatched(t *testing.T) {

@@ -79,6 +79,6 @@ func (c *Core) ApplyDone(index uint64) {
 	}
 	c.log.applied = index
 	c.applies.inflight.FreeTo(index)
-	c.log.trim(c.cfg.MaxTailBytes)
+	c.trimTail()
 	c.valid()
 }

@@ -89,7 +89,7 @@ func (c *Core) AppendDone(seq, term, last uint64, now time.Duration) {
 	case Leader:
 		c.maybeCommit()
 	}
-	c.log.trim(c.cfg.MaxTailBytes)
+	c.trimTail()
 }
 
 // diskStalled reports whether a write has been in flight for longer than an election timeout. A

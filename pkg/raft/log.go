@@ -30,6 +30,8 @@ type raftLog struct {
 	tail      []Entry
 	tailFirst uint64 // index of tail[0], or last + 1 if tail is empty
 	tailBytes int
+	// evictedBytes is the size of the evicted entries that the array behind tail still references.
+	evictedBytes int
 
 	submitted uint64 // last index passed to storage in a batch
 	durable   uint64 // last index known to be durable and not truncated since
@@ -186,11 +188,16 @@ func (l *raftLog) append(es ...Entry) {
 		l.tailBytes += e.Size()
 	}
 	if need := len(l.tail) + len(es); need > cap(l.tail) {
-		// Grow by 50% to keep reallocations rare, because trimming the front of the tail reduces
-		// its capacity.
-		l.tail = append(make([]Entry, 0, need+need/2), l.tail...)
+		l.reallocate(need)
 	}
 	l.tail = append(l.tail, es...)
+}
+
+// reallocate moves the tail to a new array for at least need entries. The extra 50% keeps
+// reallocations rare, because trimming the front of the tail reduces its capacity.
+func (l *raftLog) reallocate(need int) {
+	l.tail = append(make([]Entry, 0, need+need/2), l.tail...)
+	l.evictedBytes = 0
 }
 
 // truncate removes the entries after the given index. Slices returned earlier are not modified.
@@ -234,12 +241,7 @@ func (l *raftLog) compact(to uint64) {
 	l.runs = slices.Clone(l.runs[n:])
 	l.runs[0].First = to + 1
 	if l.tailFirst <= to {
-		gone := int(to + 1 - l.tailFirst)
-		for i := range gone {
-			l.tailBytes -= l.tail[i].Size()
-		}
-		l.tail = l.tail[gone:]
-		l.tailFirst = to + 1
+		l.evict(int(to+1-l.tailFirst), l.bytesBetween(0, to))
 	}
 }
 
@@ -290,15 +292,27 @@ func (l *raftLog) bytesBetween(lo, hi uint64) int {
 
 // trim evicts entries from the front of the tail until it fits in maxBytes. It keeps the last
 // committed entry and all entries that are not yet applied or not yet durable.
-func (l *raftLog) trim(maxBytes int) {
-	n := 0
-	limit := min(l.applied, l.durable)
-	for l.tailBytes > maxBytes && n < len(l.tail)-1 && l.tail[n].Index <= limit && l.tail[n].Index < l.commit {
-		l.tailBytes -= l.tail[n].Size()
+func (l *raftLog) trim(maxBytes int) { l.trimUpTo(l.last, maxBytes) }
+
+// trimUpTo is like trim, but also keeps the entries after index upTo.
+func (l *raftLog) trimUpTo(upTo uint64, maxBytes int) {
+	n, bytes := 0, 0
+	limit := min(l.applied, l.durable, upTo)
+	for l.tailBytes-bytes > maxBytes && n < len(l.tail)-1 && l.tail[n].Index <= limit && l.tail[n].Index < l.commit {
+		bytes += l.tail[n].Size()
 		n++
 	}
-	// The evicted entries are freed when append reallocates the tail. Clearing them here would
-	// modify entries that other goroutines may still be reading.
+	l.evict(n, bytes)
+}
+
+// evict removes the first n entries, whose total size is bytes, from the tail.
+func (l *raftLog) evict(n, bytes int) {
 	l.tail = l.tail[n:]
 	l.tailFirst += uint64(n)
+	l.tailBytes -= bytes
+	// Other goroutines may still read the evicted entries, so only a new array can free them. After
+	// a large eviction, an idle log would wait too long for append to allocate that array.
+	if l.evictedBytes += bytes; l.evictedBytes > max(l.tailBytes, minShortTailBytes) {
+		l.reallocate(len(l.tail))
+	}
 }

@@ -128,6 +128,7 @@ func onAppendResp(c *Core, p *peer, m *Message) {
 	if p.pr.Acked(m.Index) {
 		c.maybeCommit()
 	}
+	c.trimReplicated()
 	c.advanceCatchup(p)
 	if c.role == Leader && c.lead.transfer.to == p.id {
 		c.sendTimeoutNow()

@@ -37,7 +37,8 @@ type Config struct {
 	MaxUncommittedBytes int // uncommitted bytes on the leader before ErrBusy; default 16 MiB
 	MaxApplyBytes       int // bytes awaiting ApplyDone before ErrBusy; default 16 MiB
 	// MaxTailBytes limits the entries cached in memory. Uncommitted and unapplied entries are never
-	// evicted. The default is 16 MiB.
+	// evicted. The default is 16 MiB. Only a leader with a lagging peer uses the full amount;
+	// otherwise a member keeps a sixteenth, or 1 MiB if that is more and within the limit.
 	MaxTailBytes int
 
 	// Rand returns a uniformly distributed number in [0, n). It is the core's only source of
