@@ -76,9 +76,14 @@ func (r *leadership) stepDown(ctx context.Context, change func() error) error {
 	if err := r.awaitTurn(ctx); err != nil {
 		return err
 	}
-	defer r.endTurn()
 	listening := r.listening()
-	defer r.stopListening()()
+	cleanUp := r.stopListening()
+	// Clean up in the background: a removed leader must respond before the other members close
+	// their routes to it.
+	defer r.s.wg.Go(func() {
+		defer r.endTurn()
+		cleanUp()
+	})
 	r.drain(r.s.cfg.Timing.Drain / 4)
 	err := change()
 	if err != nil && listening && r.ctx.Err() == nil {
