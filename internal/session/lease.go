@@ -56,12 +56,20 @@ const (
 
 // Interval returns the renewal interval for a session with the given TTL.
 func (s *Core) Interval(ttl time.Duration) time.Duration {
-	for _, t := range s.tickets {
-		if t.State == Queued {
-			return min(ttl/3, waitingInterval)
-		}
+	if s.Waiting() {
+		return min(ttl/3, waitingInterval)
 	}
 	return ttl / 3
+}
+
+// Waiting reports whether the session has a queued ticket.
+func (s *Core) Waiting() bool {
+	for _, t := range s.tickets {
+		if t.State == Queued {
+			return true
+		}
+	}
+	return false
 }
 
 // RenewalTimeout returns the timeout of the first attempt to renew a session with the given TTL.

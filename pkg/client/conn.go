@@ -52,7 +52,8 @@ type wire struct {
 	index     atomic.Uint64 // highest log index seen
 	detour    atomic.Int64  // follower reads go to the leader until this time on the client's clock
 	failover  failover
-	follower  *follower // nil unless the client owns the connection
+	follower  *follower    // nil unless the client owns the connection
+	gate      *connectGate // nil unless the client owns the connection
 
 	leaderless atomic.Bool  // the last attempt reached no leader
 	rejectedAt atomic.Int64 // time of the last authentication failure on the client's clock, or 0
@@ -110,6 +111,7 @@ func (w *wire) stop() {
 		w.nc.Close()
 	}
 	w.wg.Wait()
+	w.gate.release()
 }
 
 // watch wakes all pending requests after a reconnect, because requests sent over the old connection
@@ -120,9 +122,10 @@ func (w *wire) watch() {
 			continue
 		}
 		w.log.Debug("reconnected to NATS", "server", w.nc.ConnectedUrlRedacted())
-		// Give the new server a full failover timeout.
-		w.failover.lastResponse.Store(int64(w.clock.Now().Mono))
-		w.failover.leaveAt.Store(0)
+		if w.own {
+			w.follower.timeout.connected.Store(true)
+		}
+		w.recordReconnects()
 		w.mu.Lock()
 		w.inboxDenied = nil
 		if !w.stopped {
@@ -334,10 +337,14 @@ func unmarshal(data []byte, m proto.Message) error {
 // on an overloaded host every server may be slow.
 const healthTimeout, longestHealthTimeout = 250 * time.Millisecond, 2 * time.Second
 
+// renewalHealthTimeout replaces healthTimeout for a renewal with enough lease left. The client then
+// leaves a hung server two seconds after the first attempt.
+const renewalHealthTimeout = 1500 * time.Millisecond
+
 // suspect health-checks the NATS server after an attempt times out, and switches to another server
 // if the check fails. A stopped process keeps its connections open, so the connection state does
-// not reveal it.
-func (w *wire) suspect() {
+// not reveal it. canStay selects renewalHealthTimeout.
+func (w *wire) suspect(canStay bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	// Skip the check with a virtual clock, because the ping timeout uses the system clock.
@@ -346,22 +353,33 @@ func (w *wire) suspect() {
 	}
 	w.checking = true
 	w.wg.Go(func() {
-		w.checkHealth()
+		w.checkHealth(canStay)
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.checking = false
 	})
 }
 
-func (w *wire) checkHealth() {
+func (w *wire) checkHealth(canStay bool) {
+	if !w.nc.IsConnected() {
+		return // nats.go is already reconnecting
+	}
 	d, asked := &w.failover, int64(w.clock.Now().Mono)
+	received := w.nc.Stats().InMsgs
 	// Allow extra time for a high-latency server.
 	limit := max(healthTimeout<<min(d.moves.Load(), 8), 2*time.Duration(d.typicalLatency.Load()))
+	if canStay {
+		limit = max(limit, renewalHealthTimeout)
+	}
 	if !w.own {
 		limit = longestHealthTimeout // the connection is shared with the caller
 	}
-	if err := w.nc.FlushTimeout(min(limit, longestHealthTimeout)); !errors.Is(err, nats.ErrTimeout) || d.lastResponse.Load() > asked {
+	limit = min(limit, longestHealthTimeout)
+	if err := w.nc.FlushTimeout(limit); !errors.Is(err, nats.ErrTimeout) || w.starved(limit) {
 		return
+	}
+	if d.lastResponse.Load() > asked || w.nc.Stats().InMsgs != received {
+		return // the server is slow, not hung
 	}
 	d.moves.Add(1)
 	w.log.Info("NATS server is not responding; trying another server", "server", w.nc.ConnectedUrlRedacted())

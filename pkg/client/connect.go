@@ -22,8 +22,8 @@ const (
 	// holds its lock while dialing and a hung server blocks all other operations.
 	dialTimeout = time.Second
 	// longestDial caps the dial timeout, which grows while attempts fail. A server may take this
-	// long to check bcrypt passwords when many clients connect concurrently. Reconnects reuse the
-	// timeout of the successful attempt.
+	// long to check bcrypt passwords when many clients connect concurrently. Reconnects start with
+	// the timeout of the successful attempt.
 	longestDial = 8 * time.Second
 	// reconnectBackoff is the delay between two passes over all servers. It grows with the number
 	// of passes, up to longestReconnectBackoff.
@@ -43,6 +43,10 @@ const (
 // [WithTimeout]) expires. It extends that timeout to 30 seconds while a server is up but slow to
 // authenticate clients. Permanent failures, such as rejected credentials or an untrusted
 // certificate, are not retried.
+//
+// Existing sessions have priority. While many clients of this process with the same url have
+// overdue renewals, or many are connecting, Connect first waits for up to 30 seconds. Its error
+// then also matches [ErrBusy].
 //
 // The error describes the failure for each server. It matches [ErrDenied] if a server rejected the
 // credentials, and [ErrNoLeader] if Connect timed out.
@@ -75,15 +79,24 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 	}
 	defer close(ready)
 	f := newFollower(servers)
-	nc, err := dial(ctx, url, cfg, new(members).trust(servers), nats.ErrorHandler(onError), nats.ReconnectToServer(f.choose))
+	gate := acquireGate(url)
+	defer gate.release()
+	leave, err := gate.enter(ctx, cfg.clock)
 	if err != nil {
 		return nil, err
 	}
+	nc, err := dial(ctx, url, cfg, new(members).trust(servers), nats.ErrorHandler(onError), nats.ReconnectToServer(f.choose))
+	leave()
+	if err != nil {
+		return nil, err
+	}
+	f.timeout.nc.Store(nc)
 	f.disabled.Store(reflect.ValueOf(nc.Opts.ReconnectToServerCB).Pointer() != reflect.ValueOf(f.choose).Pointer())
 	if err := c.start(nc, f); err != nil {
 		nc.Close()
 		return nil, err
 	}
+	c.wire.gate = acquireGate(url) // no session exists yet that could read the field
 	return c, nil
 }
 

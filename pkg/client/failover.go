@@ -1,6 +1,7 @@
 package client
 
 import (
+	"runtime"
 	"sync/atomic"
 	"time"
 )
@@ -24,9 +25,10 @@ type failover struct {
 	// leaveAt is when to switch servers, on the client's clock. It is 0 unless the last attempt
 	// failed.
 	leaveAt        atomic.Int64
-	lastResponse   atomic.Int64 // time of the last response, on the same clock
-	moves          atomic.Int64 // server switches since the last response
-	typicalLatency atomic.Int64 // moving average of the response time
+	lastResponse   atomic.Int64  // time of the last response, on the same clock
+	moves          atomic.Int64  // server switches since the last response
+	typicalLatency atomic.Int64  // moving average of the response time
+	reconnects     atomic.Uint64 // the count of nats.go when it was last checked
 }
 
 // timeout returns how long to stay on the next server, given the number of servers.
@@ -52,19 +54,32 @@ func (w *wire) recordResponse(sent instant) {
 	}
 }
 
+// recordReconnects gives the current server a full failover timeout if the connection is new.
+func (w *wire) recordReconnects() {
+	if n := w.nc.Stats().Reconnects; w.failover.reconnects.Load() != n {
+		w.failover.lastResponse.Store(int64(w.clock.Now().Mono))
+		w.failover.leaveAt.Store(0)
+		w.failover.reconnects.Store(n)
+	}
+}
+
 // recordFailure records that an attempt sent at the given time found no leader or timed out. It
-// switches servers once failures have lasted for the failover timeout.
-func (w *wire) recordFailure(sent instant) {
-	if !w.own {
+// switches servers once failures have lasted for the failover timeout, unless the request can stay.
+func (w *wire) recordFailure(sent instant, canStay bool) {
+	// IsConnected blocks during a reconnect attempt. If that attempt succeeds, the failure belongs to
+	// the previous connection.
+	if !w.own || !w.nc.IsConnected() {
 		return
 	}
+	w.recordReconnects()
 	d, servers := &w.failover, len(w.nc.Servers())
 	// Measure from the latest response if another request has succeeded in the meantime.
 	since := max(sent.Mono, time.Duration(d.lastResponse.Load()))
 	// Add jitter so that a server's clients do not all disconnect simultaneously.
 	d.leaveAt.CompareAndSwap(0, int64(since+jitter(d.timeout(servers))))
 	at := d.leaveAt.Load()
-	if int64(w.clock.Now().Mono) < at || !d.leaveAt.CompareAndSwap(at, 0) || servers < 2 {
+	late := w.clock.Now().Mono - time.Duration(at)
+	if at == 0 || late < 0 || canStay || servers < 2 || w.starved(firstFailoverTimeout+late) || !d.leaveAt.CompareAndSwap(at, 0) {
 		return
 	}
 	d.moves.Add(1)
@@ -72,4 +87,18 @@ func (w *wire) recordFailure(sent instant) {
 	if err := w.nc.ForceReconnect(); err != nil {
 		w.log.Debug("failed to reconnect", "error", err)
 	}
+}
+
+// schedulerPasses is roughly how often a request and its response wait for the Go scheduler, with a
+// margin for variance.
+const schedulerPasses = 10
+
+// starved reports whether this process is so short of CPU that it may have caused the given wait
+// itself. The scheduler runs a goroutine whose timer has fired before those with network input, so
+// a starved process times out on responses that it has already received. Reconnecting would discard
+// them and cost more CPU. Yielding measures the run queue, and lets the connection's reader run.
+func (w *wire) starved(waited time.Duration) bool {
+	began := w.clock.Now().Mono
+	runtime.Gosched()
+	return (w.clock.Now().Mono-began)*schedulerPasses > waited
 }

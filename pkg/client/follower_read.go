@@ -149,7 +149,7 @@ func (w *wire) sendOnce(ctx context.Context, subject string, timeout time.Durati
 		if e := w.denied(subject, before); e != nil {
 			return detourAfterDenial, e
 		}
-		w.suspect()
+		w.suspect(false)
 		return detourAfterTimeout, ErrTimeout
 	case got := <-a.x.responses:
 		a.owed = true

@@ -19,6 +19,23 @@ func (s *Session) interval() time.Duration {
 	return s.core.Interval(s.ttl)
 }
 
+// untilDue returns the time until the next renewal, after one that began at the given time. The
+// lease runs from when the request was sent, so a slow response shortens the interval.
+func (s *Session) untilDue(began time.Duration) time.Duration {
+	every, sent := s.interval(), s.lease.known.Load().Sent.Mono
+	if sent < began { // the renewal did not extend the lease
+		return every
+	}
+	return max(0, min(every, sent+s.ttl/3-s.c.clock.Now().Mono))
+}
+
+// waiting reports whether the session waits for a lock.
+func (s *Session) waiting() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.core.Waiting()
+}
+
 // keepalive encodes a keepalive request from the session's current state.
 func (s *Session) keepalive() ([]byte, error) {
 	s.mu.Lock()
@@ -32,13 +49,11 @@ func (s *Session) renew() {
 	if s.Err() != nil {
 		return
 	}
-	out, err := s.c.wire.do(s.ctx, &request{
-		subject:      s.cfg.subject(verb.SessionKeepalive, ""),
-		firstTimeout: session.RenewalTimeout(s.ttl),
-		// Never renew a session that has expired locally.
-		begin: func() bool { return s.Err() == nil },
-		body:  s.keepalive,
-	})
+	req := s.c.wire.renewalRequest(s.cfg.subject(verb.SessionKeepalive, ""), s)
+	defer req.renewal.end()
+	// Never renew a session that has expired locally.
+	req.begin, req.body = func() bool { return s.Err() == nil }, s.keepalive
+	out, err := s.c.wire.do(s.ctx, req)
 	switch {
 	case err == nil:
 		s.handleRenewal(out.sent, out.data)

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/session"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
@@ -121,7 +120,7 @@ func (r *renewals) pick() (groups [][]*Session, next time.Duration) {
 }
 
 // add schedules renewals for a session.
-func (r *renewals) add(s *Session) { r.complete(s, s.interval()) }
+func (r *renewals) add(s *Session) { r.complete(s, s.untilDue(0)) }
 
 // remove stops renewing a session.
 func (r *renewals) remove(s *Session) {
@@ -191,9 +190,10 @@ func (s *Session) sooner() {
 
 // renew renews the sessions of a group.
 func (r *renewals) renew(group []*Session) {
+	began := r.c.clock.Now().Mono
 	if len(group) == 1 {
 		group[0].renew()
-		r.complete(group[0], group[0].interval())
+		r.complete(group[0], group[0].untilDue(began))
 		return
 	}
 	if refused := r.renewBatch(group); refused != nil {
@@ -203,7 +203,7 @@ func (r *renewals) renew(group []*Session) {
 		return
 	}
 	for _, s := range group {
-		after := s.interval()
+		after := s.untilDue(began)
 		if s.busy.Swap(false) {
 			after = jitter(rejectionBackoff)
 		}
@@ -225,33 +225,28 @@ func (r *renewals) renewSeparately(s *Session) {
 // sessions, which must then be renewed individually.
 func (r *renewals) renewBatch(group []*Session) (refused []*Session) {
 	var tries [][]*Session // sessions in each attempt; locally expired sessions are left out
-	ttl := group[0].ttl
-	for _, s := range group {
-		ttl = min(ttl, s.ttl)
+	batch := r.c.wire.renewalRequest(group[0].cfg.subject(verb.Batch, ""), group...)
+	defer batch.renewal.end()
+	batch.body = func() ([]byte, error) {
+		req := &coorddv1.BatchRequest{Cluster: r.c.clusterID()}
+		var alive []*Session
+		for _, s := range group {
+			if s.Err() != nil {
+				continue
+			}
+			raw, err := s.keepalive()
+			if err != nil {
+				return nil, err
+			}
+			alive = append(alive, s)
+			req.Commands = append(req.Commands, &coorddv1.BatchCommand{Verb: verb.SessionKeepalive.Name, Raw: raw})
+		}
+		if tries = append(tries, alive); len(alive) == 0 {
+			return nil, errUnwanted
+		}
+		return proto.Marshal(req)
 	}
-	out, err := r.c.wire.do(r.c.ctx, &request{
-		subject:      group[0].cfg.subject(verb.Batch, ""),
-		firstTimeout: session.RenewalTimeout(ttl),
-		body: func() ([]byte, error) {
-			req := &coorddv1.BatchRequest{Cluster: r.c.clusterID()}
-			var alive []*Session
-			for _, s := range group {
-				if s.Err() != nil {
-					continue
-				}
-				raw, err := s.keepalive()
-				if err != nil {
-					return nil, err
-				}
-				alive = append(alive, s)
-				req.Commands = append(req.Commands, &coorddv1.BatchCommand{Verb: verb.SessionKeepalive.Name, Raw: raw})
-			}
-			if tries = append(tries, alive); len(alive) == 0 {
-				return nil, errUnwanted
-			}
-			return proto.Marshal(req)
-		},
-	})
+	out, err := r.c.wire.do(r.c.ctx, batch)
 	if err == nil {
 		asked := tries[out.attempt]
 		var rep coorddv1.BatchReply

@@ -48,6 +48,8 @@ type follower struct {
 	// disabled is set if the caller selects servers itself, NATS denies the status request, or the
 	// leader's server rejects the client.
 	disabled atomic.Bool
+
+	timeout reconnectTimeout
 }
 
 func newFollower(servers []string) *follower {
@@ -59,6 +61,7 @@ func newFollower(servers []string) *follower {
 
 // choose selects the server for a reconnect attempt. nats.go calls it before each attempt.
 func (f *follower) choose(servers []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
+	f.timeout.apply()
 	if next := f.next.Swap(nil); next != nil {
 		if i := slices.IndexFunc(servers, func(s nats.Server) bool { return s.URL.Scheme+"://"+s.URL.Host == *next }); i >= 0 {
 			return &servers[i], 0

@@ -34,6 +34,8 @@ type request struct {
 	resend []byte
 	final  string // normally retryable error code to treat as final
 
+	renewal *pendingRenewal // nil unless the request renews sessions
+
 	// begin, if not nil, is called before each attempt. If it returns false, the request fails with
 	// errUnwanted.
 	begin func() bool
@@ -257,7 +259,7 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 // backOff schedules the next attempt after a backoff.
 func (a *pendingRequest) backOff(backoff time.Duration) {
 	a.sleeping = true
-	a.timer.Reset(jitter(backoff))
+	a.timer.Reset(jitter(max(backoff, a.r.renewal.state().Backoff())))
 }
 
 // handleTimeout handles the expiry of an attempt's timeout or of the backoff. Any error is final.
@@ -268,9 +270,10 @@ func (a *pendingRequest) handleTimeout() error {
 		return a.rejection
 	}
 	a.fail(ErrTimeout, false)
-	w.recordFailure(a.x.sent[len(a.x.sent)-1])
 	a.retry.TimedOut()
-	w.suspect()
+	a.retry.Wait = max(a.retry.Wait, r.renewal.state().Timeout())
+	w.recordFailure(a.x.sent[len(a.x.sent)-1], r.renewal.canStay(a.retry.Wait))
+	w.suspect(r.renewal.canStay(renewalHealthTimeout))
 	if e := w.denied(r.subject, a.before); e != nil {
 		a.out.pending--
 		return e
@@ -290,7 +293,7 @@ func (a *pendingRequest) handleResponse(ctx context.Context, got response) (fina
 	if noLeader {
 		a.out.pending--
 		a.fail(ErrNoLeader, true)
-		w.recordFailure(a.x.sent[got.attempt])
+		w.recordFailure(a.x.sent[got.attempt], r.renewal.canStay(a.retry.Wait))
 		if a.rejection == nil && a.out.pending == 0 && retry.Futile(ctx) {
 			return true, ErrNoLeader
 		}

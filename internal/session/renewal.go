@@ -1,0 +1,43 @@
+package session
+
+import "time"
+
+const (
+	// electionTime covers an election with the default timeouts. Until then, a renewal is retried
+	// like any other request.
+	electionTime = 300 * time.Millisecond
+	// longestRenewalBackoff and longestRenewalTimeout also apply to sessions with a long TTL.
+	longestRenewalBackoff, longestRenewalTimeout = 500 * time.Millisecond, 2 * time.Second
+	// longestStay is the longest time that a renewal stays on a server that delivers no response.
+	longestStay = 5 * time.Second
+	// leastReserve is the minimum lease time that is reserved for a switch to another server.
+	leastReserve = 2 * time.Second
+)
+
+// Renewal describes a renewal that has no response yet.
+//
+// No caller waits for a renewal, and most of the lease is left when one starts. A renewal spends
+// that time waiting, because retries and reconnects by thousands of holders turn a short overload
+// into one that outlasts their leases. The renewal speeds up again as the lease runs out.
+type Renewal struct {
+	TTL     time.Duration
+	Elapsed time.Duration // since the first attempt
+	Left    time.Duration // remaining lease
+}
+
+// Backoff returns the minimum backoff after a rejected attempt.
+func (r Renewal) Backoff() time.Duration {
+	return max(0, min((r.Elapsed-electionTime)/2, r.Left/10, longestRenewalBackoff))
+}
+
+// Timeout returns the minimum timeout of the attempt that follows a timeout.
+func (r Renewal) Timeout() time.Duration {
+	return min(r.Elapsed, r.Left/4, longestRenewalTimeout)
+}
+
+// CanStay reports whether the renewal can stay on the current server for another wait. The rest of
+// the lease must suffice to try the other servers, of which a minority may have failed.
+func (r Renewal) CanStay(wait time.Duration, servers int) bool {
+	reserve := max(r.TTL/5, leastReserve) * time.Duration(max(servers/2, 1))
+	return r.Elapsed < longestStay && r.Left-wait >= reserve
+}
