@@ -146,6 +146,13 @@ func (o *Open) Check() string {
 // Size estimates the encoded size of the command, excluding its namespace.
 func (o *Open) Size() int { return len(o.Owner) + len(o.Nonce) + metadataSize(o.Metadata) }
 
+// OpensSession reports whether the purpose of the command is a new session. A lock.take that only
+// cancels or looks up an earlier one has an expired deadline or sets Abandon.
+func (c *Command) OpensSession() bool {
+	take, isTake := c.Body.(*Take)
+	return c.Kind == KindSessionOpen || isTake && !take.Abandon && c.NotAfter != 1
+}
+
 // open creates a session, or returns the one previously created with the same nonce and secret.
 func (m *Machine) open(c *Command, hash uint64) Reply {
 	if r, bad := m.badNamespace(c); bad {

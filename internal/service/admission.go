@@ -67,6 +67,10 @@ func (r *leadership) handle(v *verb.Spec) receiver {
 			r.rejectBusy(c, "namespace "+c.Namespace+" exceeded its request rate limit")
 			return
 		}
+		if !s.admitsSessions(c, behind) {
+			r.shed(c)
+			return
+		}
 		r.admit(c)
 	}
 }

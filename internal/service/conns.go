@@ -18,8 +18,8 @@ const (
 	connInternal = iota // requests from nodes and operators
 	connReads           // read-only requests
 	connIDs
-	// Connection for unbatched commands. Session requests and batches use the first connection
-	// because they carry keepalives.
+	// Connection for unbatched commands, including those that open sessions. Requests of existing
+	// sessions and batches use the first connection because they carry keepalives.
 	connCommands
 	connCount
 )
@@ -58,9 +58,23 @@ func (l *connections) close(first *nats.Conn) {
 	}
 }
 
+// pendingKeepalives is the queue capacity for keepalives. After an outage, all sessions renew at
+// the same time.
+const pendingKeepalives = 64 << 10
+
+// queueCapacity returns the number of messages of a client verb that may wait for its handler.
+func queueCapacity(v *verb.Spec) int {
+	if v == verb.SessionKeepalive {
+		return pendingKeepalives
+	}
+	return pendingMessages
+}
+
 // forVerb returns the connection on which a client verb is subscribed.
 func (l *connections) forVerb(first *nats.Conn, v *verb.Spec) *nats.Conn {
 	switch {
+	case v == verb.SessionOpen:
+		return l[connCommands]
 	case v == verb.Batch, strings.HasPrefix(v.Name, "session."):
 		return first
 	case v.Access == verb.Read:

@@ -232,6 +232,9 @@ func (a *responder) reject(c *call, e *coorddv1.Error) {
 func (a *responder) respond(c *call) {
 	a.drop(c)
 	code := a.publish(c)
+	if c.Keepalive && c.Replies != nil {
+		a.s.recordRenewal(c)
+	}
 	a.s.cfg.Observer.RequestDone(c.Verb.Name, code, time.Since(c.arrived))
 	// Calls that were queued in one batch share memory. Reset this one so that the others do not
 	// keep its view of the state alive.

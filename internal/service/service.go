@@ -33,6 +33,7 @@ type Service struct {
 	clients       *clientLimiter
 	rate          *rateLimiter // per-namespace request limit
 	keepaliveRate *rateLimiter // per-namespace keepalive limit
+	admission     sessionAdmission
 	saver         *snapshotSaver
 	admins        atomic.Int64 // admin requests in flight
 

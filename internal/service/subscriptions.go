@@ -136,7 +136,7 @@ func (r *leadership) subscribe() error {
 			// of "no responders".
 			on = append(on, on[0]+".>")
 		}
-		errs = append(errs, add(r.s.conns.forVerb(r.s.nc, v), pendingMessages, r.handle(v), on...))
+		errs = append(errs, add(r.s.conns.forVerb(r.s.nc, v), queueCapacity(v), r.handle(v), on...))
 	}
 	if err := errors.Join(errs...); err != nil {
 		r.endSubscriptionsLocked((*nats.Subscription).Unsubscribe, unsubscribeTimeout)

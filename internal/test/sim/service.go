@@ -32,6 +32,7 @@ type leadership struct {
 	stopped    bool // because NATS is unreachable
 	course     policy.Lifecycle
 	batcher    policy.Batcher[*message]
+	admission  policy.Admission
 	stamps     policy.Stamps[*message]
 	calls      int // commands and timestamp requests in flight
 
@@ -164,9 +165,16 @@ func (r *leadership) handle(m *message) {
 		return
 	}
 	r.calls++
+	// The simulator has too few sessions for slow keepalives to count as an overload.
+	if m.cmd.Kind == replicated.KindSessionKeepalive && r.calls > maxOutstanding/2 {
+		r.admission.Backlogged(r.n.clock())
+	}
 	switch {
 	case r.calls > maxOutstanding:
 		r.reject([]*message{m}, raft.ErrBusy)
+	case m.cmd.OpensSession() && !r.admission.AdmitSession(r.n.clock()):
+		r.n.w.operated("new session shed")
+		r.later(r.n.virtual(policy.ShedDelay), func() { r.reject([]*message{m}, raft.ErrBusy) })
 	case m.count > 0:
 		one := *m // copied because it may be delivered twice, or to several leaders
 		r.stamps.Put(&one)

@@ -1,0 +1,63 @@
+package policy
+
+import "time"
+
+const (
+	// slowRenewals is the number of consecutive slow keepalives that indicates an overload. A few
+	// slow keepalives indicate only a short stall.
+	slowRenewals = 32
+	// overloadMemory is how long an overload lasts without further evidence.
+	overloadMemory = time.Second
+	// leastSlow is the minimum latency of a slow keepalive. It equals the time after which the Go
+	// client resends one.
+	leastSlow = 500 * time.Millisecond
+	// trickle is the interval at which an overloaded leader still admits a new session.
+	trickle = 50 * time.Millisecond
+
+	// ShedDelay is how long a leader waits before it rejects a new session. Clients retry a BUSY
+	// response within milliseconds, so an immediate one would increase the load. The delay is
+	// shorter than the timeout of a client's attempt.
+	ShedDelay = 200 * time.Millisecond
+)
+
+// Admission decides whether a leader admits new sessions. Every session adds renewals for as long
+// as it lives, so a leader that falls behind with renewals must stop adding sessions, or all of
+// them expire together. The zero value is the state of a new leader.
+type Admission struct {
+	slow         int           // consecutive slow keepalives
+	slowUntil    time.Duration // when slow becomes obsolete
+	backlogUntil time.Duration
+	nextTrickle  time.Duration
+}
+
+// SlowRenewal returns the latency above which a keepalive is slow. The election timeout reflects
+// the normal latency of the cluster's network and disks.
+func SlowRenewal(keepaliveWindow, electionTimeout time.Duration) time.Duration {
+	return max(leastSlow, keepaliveWindow+electionTimeout)
+}
+
+// Renewed records that the leader has responded to keepalives.
+func (a *Admission) Renewed(now time.Duration, keepalives int, slow bool) {
+	if !slow || now >= a.slowUntil {
+		a.slow = 0
+	}
+	if slow {
+		a.slow, a.slowUntil = a.slow+keepalives, now+overloadMemory
+	}
+}
+
+// Backlogged records that many keepalives are waiting to be decoded.
+func (a *Admission) Backlogged(now time.Duration) { a.backlogUntil = now + ShedDelay }
+
+// AdmitSession reports whether to admit a request that opens a session.
+func (a *Admission) AdmitSession(now time.Duration) bool {
+	overloaded := now < a.backlogUntil || a.slow >= slowRenewals && now < a.slowUntil
+	if !overloaded {
+		return true
+	}
+	if now < a.nextTrickle {
+		return false
+	}
+	a.nextTrickle = now + trickle
+	return true
+}
