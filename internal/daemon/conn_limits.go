@@ -41,38 +41,72 @@ func descriptorLimit() uint64 {
 }
 
 // connLimiter limits the number of connections to an HTTP server. Above the limit, it closes the
-// oldest idle connection.
+// oldest idle connection. Connections that have renewed a lease are closed last, unless they use
+// more than half of the limit.
 type connLimiter struct {
 	limit int
 
-	mu   sync.Mutex
-	open map[net.Conn]*list.Element // nil value: not idle
-	idle *list.List                 // oldest first
+	mu                sync.Mutex
+	open              map[net.Conn]connState
+	idle, idleHolders list.List // oldest first
+}
+
+type connState struct {
+	idle   *list.Element // nil unless the connection is idle
+	holder bool
 }
 
 func newConnLimiter(most int) *connLimiter {
-	return &connLimiter{limit: most, open: make(map[net.Conn]*list.Element), idle: list.New()}
+	return &connLimiter{limit: most, open: make(map[net.Conn]connState)}
 }
 
 // onStateChange implements http.Server.ConnState.
 func (w *connLimiter) onStateChange(c net.Conn, state http.ConnState) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if e := w.open[c]; e != nil {
-		w.idle.Remove(e)
+	s := w.open[c]
+	idle := &w.idle
+	if s.holder {
+		idle = &w.idleHolders
+	}
+	if s.idle != nil {
+		idle.Remove(s.idle)
 	}
 	switch state {
 	case http.StateActive:
-		w.open[c] = nil
+		w.open[c] = connState{holder: s.holder}
 	case http.StateNew, http.StateIdle:
-		w.open[c] = w.idle.PushBack(c)
+		w.open[c] = connState{idle: idle.PushBack(c), holder: s.holder}
 		if len(w.open) > w.limit {
-			oldest := w.idle.Remove(w.idle.Front()).(net.Conn)
-			w.open[oldest] = nil // counted until the server reports the close
-			_ = oldest.Close()
+			w.evictLocked()
 		}
 	default:
 		delete(w.open, c)
+	}
+}
+
+func (w *connLimiter) evictLocked() {
+	from := &w.idle
+	// The last other idle connection is usually the new one, which may also bring a renewal.
+	if holders := w.idleHolders.Len(); holders > w.limit/2 || holders > 0 && w.idle.Len() <= 1 {
+		from = &w.idleHolders
+	}
+	oldest := from.Remove(from.Front()).(net.Conn)
+	w.open[oldest] = connState{} // counted until the server reports the close
+	_ = oldest.Close()
+}
+
+// recordRequest marks the connection of a renewal as a holder's. The API renews with PUT.
+func (w *connLimiter) recordRequest(r *http.Request) {
+	if r.Method != http.MethodPut {
+		return
+	}
+	c, _ := r.Context().Value(connKey{}).(net.Conn)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	// An HTTP/2 connection can be idle while the handler of a reset stream starts.
+	if s, ok := w.open[c]; ok && s.idle == nil {
+		w.open[c] = connState{holder: true}
 	}
 }
 

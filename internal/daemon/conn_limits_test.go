@@ -79,6 +79,41 @@ func TestHTTPEvictsOldestIdleConnection(t *testing.T) {
 	}
 }
 
+func TestHTTPEvictsHoldersLast(t *testing.T) {
+	t.Parallel()
+	const limit = 8
+	w := newConnLimiter(limit)
+	var conns []net.Conn
+	// connect serves one request on a new connection, and returns the indexes of evicted ones.
+	connect := func(method string) (evicted []int) {
+		c, _ := net.Pipe()
+		conns = append(conns, c)
+		w.onStateChange(c, http.StateNew)
+		for i, old := range conns {
+			if _, open := w.open[old]; open && old.SetDeadline(time.Time{}) != nil {
+				evicted = append(evicted, i)
+				w.onStateChange(old, http.StateClosed)
+			}
+		}
+		w.onStateChange(c, http.StateActive)
+		w.recordRequest(httptest.NewRequestWithContext(withConn(t.Context(), c), method, "/", nil))
+		w.onStateChange(c, http.StateIdle)
+		return evicted
+	}
+	for range limit / 2 {
+		connect(http.MethodPut)
+	}
+	for range 3 * limit {
+		if evicted := connect(http.MethodPost); len(evicted) > 0 && evicted[0] < limit/2 {
+			t.Fatalf("a new connection evicted holder %d", evicted[0])
+		}
+	}
+	connect(http.MethodPut)
+	if evicted := connect(http.MethodPost); len(evicted) != 1 || evicted[0] != 0 {
+		t.Errorf("with holders above half of the limit: evicted %v, want the oldest holder", evicted)
+	}
+}
+
 func TestClientLimitReservesDescriptorsForLog(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

@@ -24,7 +24,11 @@ func (d *Daemon) startHTTP() {
 		Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "loading", http.StatusServiceUnavailable)
 		})})
-	d.httpServer = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { (*d.pages.Load()).ServeHTTP(w, r) }), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
+	serve := func(w http.ResponseWriter, r *http.Request) {
+		d.httpConns.recordRequest(r)
+		(*d.pages.Load()).ServeHTTP(w, r)
+	}
+	d.httpServer = &http.Server{Handler: http.HandlerFunc(serve), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
 		MaxHeaderBytes: 16 << 10, ErrorLog: d.log.Named("http").StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug})}
 	d.httpConns = newConnLimiter(httpConnections(descriptorLimit()))
 	d.httpServer.ConnState, d.httpServer.ConnContext = d.httpConns.onStateChange, withConn
