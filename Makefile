@@ -102,6 +102,9 @@ LOAD_STORM ?= 20000
 LOAD_ELECTION ?= 150ms
 LOAD_REST ?= 1m
 LOAD_FLOOD ?= 2s
+LOAD_HOLDERS ?= 10000
+LOAD_HTTP_HOLDERS ?= 500
+LOAD_NEWCOMERS ?= 10000
 
 .PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-bench-peers test-console test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
 
@@ -225,11 +228,12 @@ test-net: ## partitions in network namespaces, and a proxy that corrupts traffic
 test-manual: ## run the manual's deploy, join, backup, restore and upgrade procedures as printed, in network namespaces (needs root, ip)
 	$(GO) test -tags net -count=1 -timeout 30m -v -run '^TestManual' ./internal/test/e2e
 
-test-load: ## measure a large state, a lagging follower, many commands and sessions, and mass expiry; nothing may be lost
+test-load: ## measure a large state, a lagging follower, many commands and sessions, mass expiry and overload; nothing may be lost
 	$(GO) test -tags load -count=1 -timeout 90m -v -run '^TestLoad' ./internal/service -args -load.sessions=$(LOAD_SESSIONS) \
 	  -load.locks=$(LOAD_LOCKS) -load.rounds=$(LOAD_ROUNDS) -load.behind=$(LOAD_BEHIND) -load.commands=$(LOAD_COMMANDS)
 	$(GO) test -tags load -count=1 -timeout 30m -v -run '^TestLoad' ./internal/test/e2e -args -load.connections=$(LOAD_CONNECTIONS) \
-	  -load.joined=$(LOAD_JOINED) -load.keep=$(LOAD_KEEP) -load.storm=$(LOAD_STORM) -load.election=$(LOAD_ELECTION) -load.locks=$(LOAD_LOCKS) -load.rest=$(LOAD_REST) -load.flood=$(LOAD_FLOOD)
+	  -load.joined=$(LOAD_JOINED) -load.keep=$(LOAD_KEEP) -load.storm=$(LOAD_STORM) -load.election=$(LOAD_ELECTION) -load.locks=$(LOAD_LOCKS) -load.rest=$(LOAD_REST) -load.flood=$(LOAD_FLOOD) \
+	  -load.holders=$(LOAD_HOLDERS) -load.http-holders=$(LOAD_HTTP_HOLDERS) -load.newcomers=$(LOAD_NEWCOMERS)
 
 test-compose: ## the cluster of deploy/compose: containers killed, partitioned, paused and replaced under load (needs a Docker engine)
 	MAKE='$(MAKE)' internal/test/e2e/compose.sh $(GO) test -tags compose -count=1 -timeout 60m -v -run '^TestCompose' ./internal/test/e2e \

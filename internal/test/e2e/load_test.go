@@ -28,7 +28,7 @@ var (
 	flagKeep        = flag.Duration("load.keep", 30*time.Second, "duration of the keepalive measurement")
 	flagStorm       = flag.Int("load.storm", 20_000, "sessions that expire simultaneously")
 	flagFlood       = flag.Duration("load.flood", 2*time.Second, "how long a client sends each kind of request without waiting")
-	flagElection    = flag.Duration("load.election", 150*time.Millisecond, "--election-timeout-min of the flooded nodes; the maximum is twice that")
+	flagElection    = flag.Duration("load.election", 150*time.Millisecond, "--election-timeout-min of the flooded and overloaded nodes; the maximum is twice that")
 	flagLocks       = flag.Int("load.locks", 1_000_000, "locks that are held simultaneously")
 	flagRest        = flag.Duration("load.rest", time.Minute, "how long to monitor the node's memory after all locks are released")
 )
