@@ -215,5 +215,5 @@ func (r *leadership) rejectBusy(c *call, why string) {
 		r.s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy, "%s", why))
 		return
 	}
-	c.client.release()
+	r.s.responder.drop(c)
 }

@@ -48,12 +48,15 @@ func onlyOpensSessions(c *call) bool {
 	return len(c.Commands) > 0
 }
 
-// shed rejects a new session after policy.ShedDelay.
+// shed rejects a new session after policy.ShedDelay. The call counts as in flight, so that a leader
+// that steps down responds to it first.
 func (r *leadership) shed(c *call) {
+	c.counted = true
+	r.s.responder.inFlight(c).Add(1)
 	time.AfterFunc(policy.ShedDelay, func() {
 		// A lease from a later term does not prove that no other leader has executed the request.
 		if r.ctx.Err() != nil {
-			c.client.release()
+			r.s.responder.drop(c)
 			return
 		}
 		r.rejectBusy(c, "leader "+r.s.cfg.Name+" is overloaded and renews existing sessions first; retry later")

@@ -58,6 +58,10 @@ func TestShedRequestGetsNoResponseAfterLeadershipEnds(t *testing.T) {
 	limit, _ := b.s.clients.acquire(inbox)
 	r.shed(&call{Request: handler.Request{Verb: verb.SessionOpen, JSON: true}, inbox: inbox, client: limit})
 	testenv.Eventually(t, "the call to end", func() bool { return limit.inFlight.Load() == 0 })
-	check(t, b.s.nc.Publish(inbox, []byte("{}")))
-	b.Next(sub).Coded(t, "")
+	// A current leader responds, so its error must be the first message.
+	current := &leadership{s: b.s, ctx: t.Context()}
+	current.shed(&call{Request: handler.Request{Verb: verb.SessionOpen, JSON: true}, inbox: inbox, trace: "current"})
+	if msg := b.Message(sub); msg.Header.Get(traceHeader) != "current" {
+		t.Errorf("the former leader responded: %s", msg.Data)
+	}
 }
