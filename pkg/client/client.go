@@ -157,7 +157,9 @@ func (c *Client) adopt(s *Session) bool {
 	if !c.detectingSuspend && clock.Sleeps(c.clock) {
 		c.detectingSuspend = true
 		since := c.clock.Now() // read the clock now, because the goroutine may start late
-		c.wg.Go(func() { c.detectSuspend(since) })
+		if !c.shareDetector() {
+			c.wg.Go(func() { detectSuspend(c.ctx, c.clock, since, c.handleResume) })
+		}
 	}
 	return true
 }

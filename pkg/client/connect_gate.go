@@ -32,6 +32,8 @@ type connectGate struct {
 	users   int // guarded by gates.mu
 	dials   atomic.Int64
 	overdue atomic.Int64 // pending renewals with a failed attempt
+
+	detector sharedDetector
 }
 
 var gates = struct {

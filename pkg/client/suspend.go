@@ -1,41 +1,50 @@
 package client
 
-import "time"
+import (
+	"context"
+	"time"
+
+	"github.com/coordd/coordd/pkg/client/internal/clock"
+)
 
 const (
-	// suspendCheckInterval bounds the delay in detecting a resume from suspend. Four checks per
-	// second have no measurable cost.
+	// suspendCheckInterval bounds the delay in detecting a resume from suspend.
 	suspendCheckInterval = 250 * time.Millisecond
 	// suspendThreshold is how much further wall time must advance than monotonic time between two
 	// checks to indicate a suspend.
 	suspendThreshold = 20 * time.Millisecond
 )
 
-// detectSuspend resets all session and lock timers after a system suspend, because timers do not
-// run while the system is suspended. Code that only waits on a context's Done channel, such as
-// exec.CommandContext and database/sql, would otherwise notice an expiry late.
-func (c *Client) detectSuspend(last instant) {
-	timer := c.clock.NewTimer(suspendCheckInterval)
+// detectSuspend calls resumed after each system suspend, until ctx is done.
+func detectSuspend(ctx context.Context, clk clock.Clock, last instant, resumed func()) {
+	timer := clk.NewTimer(suspendCheckInterval)
 	defer timer.Stop()
 	for ; ; timer.Reset(suspendCheckInterval) {
 		select {
-		case <-c.ctx.Done():
+		case <-ctx.Done():
 			return
 		case <-timer.C():
 		}
-		now := c.clock.Now()
+		now := clk.Now()
 		if now.Wall-now.Mono > last.Wall-last.Mono+suspendThreshold {
-			c.mu.Lock()
-			sessions := make([]*Session, 0, len(c.sessions))
-			for s := range c.sessions {
-				sessions = append(sessions, s)
-			}
-			c.mu.Unlock()
-			for _, s := range sessions {
-				s.handleResume()
-			}
+			resumed()
 		}
 		last = now
+	}
+}
+
+// handleResume resets all session and lock timers after a system suspend, because timers do not
+// run while the system is suspended. Code that only waits on a context's Done channel, such as
+// exec.CommandContext and database/sql, would otherwise notice an expiry late.
+func (c *Client) handleResume() {
+	c.mu.Lock()
+	sessions := make([]*Session, 0, len(c.sessions))
+	for s := range c.sessions {
+		sessions = append(sessions, s)
+	}
+	c.mu.Unlock()
+	for _, s := range sessions {
+		s.handleResume()
 	}
 }
 
