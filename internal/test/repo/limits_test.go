@@ -143,7 +143,7 @@ var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxR
 	`internal/service/handler\.(?:max(?:Explained|ShownBytes|ShownNames)|(?:longest|shortest)Window)|` +
 	`internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/gateway\.maxFailingAddresses|` +
 	`internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:longest|shortest)Window|` +
-	`pkg/client\.(?:max(?:NameBytes|Buffered|Window|Flights|LoneFlights|Deferred)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
+	`pkg/client\.(?:max(?:NameBytes|Buffered|Window|Flights|LoneFlights|Deferred|Dials|Overdue)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
 
 // constants evaluates the constants in the source code.
 type constants struct {
