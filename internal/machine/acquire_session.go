@@ -139,15 +139,22 @@ type takeTable struct {
 	*btree.BTreeG[*takeRecord]
 	remembered int // number of records with a retention time
 	withTerms  int
+	pivot      takeRecord // lookup key of find
 }
 
 func newTakeTable() takeTable {
 	return takeTable{BTreeG: btree.NewBTreeGOptions(takeOrder, btree.Options{NoLocks: true})}
 }
 
-func (a *takeTable) copied() takeTable { return takeTable{a.Copy(), a.remembered, a.withTerms} }
+func (a *takeTable) copied() takeTable {
+	return takeTable{BTreeG: a.Copy(), remembered: a.remembered, withTerms: a.withTerms}
+}
 
-func (a *takeTable) find(id digest) (*takeRecord, bool) { return a.Get(&takeRecord{id: id}) }
+// find looks up a record without allocating. It modifies the table, so views must not call it.
+func (a *takeTable) find(id digest) (*takeRecord, bool) {
+	a.pivot.id = id
+	return a.Get(&a.pivot)
+}
 
 // due returns the expiry deadline of a record that outlives its session.
 func (t *takeRecord) due() due {
@@ -178,7 +185,7 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 	}
 	var id digest
 	if len(t.Nonce) > 0 {
-		id = digestOf(appendBytes(appendString(nil, c.Namespace), t.Nonce))
+		id = digestOf(appendBytes(appendString(make([]byte, 0, 160), c.Namespace), t.Nonce))
 		superseded := t.AfterIndex != 0 && m.recordTake(c, id)
 		if t.Abandon {
 			return m.abandon(c, id, hash)

@@ -143,11 +143,12 @@ func decodeCommands(data []byte, cs []Command, hashes []uint64, pool *bodyPool) 
 	return r.version, cs, hashes, r.done()
 }
 
-// bodyPool holds the acquire and release bodies of one entry. These are by far the most common
+// bodyPool holds the acquire, release and lock.take bodies of one entry. These are the most common
 // commands, so the machine reuses their memory. A nil pool allocates each body.
 type bodyPool struct {
 	acquires []Acquire
 	releases []Release
+	takes    []Take
 }
 
 func (p *bodyPool) acquire() Body {
@@ -162,6 +163,13 @@ func (p *bodyPool) release() Body {
 		return new(Release)
 	}
 	return nextSlot(&p.releases)
+}
+
+func (p *bodyPool) take() Body {
+	if p == nil {
+		return new(Take)
+	}
+	return nextSlot(&p.takes)
 }
 
 // nextSlot appends an element and returns a pointer to it. Pointers returned earlier remain valid.

@@ -149,7 +149,7 @@ func init() {
 		KindLockHandOver:     {version: 2, body: bodyOf[HandOver](), request: (*Machine).handOverTo},
 		KindElectionProclaim: {version: 2, body: bodyOf[Proclaim](), request: (*Machine).proclaim},
 		KindLockResize:       {version: 4, body: bodyOf[LockResize](), request: (*Machine).resize},
-		KindLockTake: {version: 5, extension: 7, body: bodyOf[Take](),
+		KindLockTake: {version: 5, extension: 7, body: pooledBody[Take]((*bodyPool).take),
 			direct: (*Machine).take, quota: "sessions"},
 
 		KindSeqCreate: {version: 1, extension: 3, body: bodyOf[SeqCreate](),

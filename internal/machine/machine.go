@@ -213,6 +213,7 @@ func orNil[T any](list []T) []T {
 func (m *Machine) forgetCommands(cs []Command, hashes []uint64) {
 	m.commands, m.hashes = emptied(cs), emptied(hashes)
 	m.bodies.acquires, m.bodies.releases = emptied(m.bodies.acquires), emptied(m.bodies.releases)
+	m.bodies.takes = emptied(m.bodies.takes)
 }
 
 // execute dispatches one command using the kinds table.

@@ -105,17 +105,21 @@ func buildAcquire(_ operation, m *coorddv1.LockAcquireRequest) (machine.Body, *c
 	return body, fillTerms(body, m, body.Check)
 }
 
+func acquireState(state machine.LockState) (s coorddv1.LockAcquireReply_State) {
+	switch state {
+	case machine.StateGranted:
+		s = coorddv1.LockAcquireReply_GRANTED
+	case machine.StateQueued:
+		s = coorddv1.LockAcquireReply_QUEUED
+	case machine.StateCancelled:
+		s = coorddv1.LockAcquireReply_CANCELLED
+	}
+	return s
+}
+
 func replyAcquire(op operation, r *machine.Reply) *coorddv1.LockAcquireReply {
 	x := r.Lock
-	m := &coorddv1.LockAcquireReply{Index: r.Index, Fence: x.Fence, Until: x.Until, Position: x.Position}
-	switch x.State {
-	case machine.StateGranted:
-		m.State = coorddv1.LockAcquireReply_GRANTED
-	case machine.StateQueued:
-		m.State = coorddv1.LockAcquireReply_QUEUED
-	case machine.StateCancelled:
-		m.State = coorddv1.LockAcquireReply_CANCELLED
-	}
+	m := &coorddv1.LockAcquireReply{Index: r.Index, State: acquireState(x.State), Fence: x.Fence, Until: x.Until, Position: x.Position}
 	for _, f := range x.Fences {
 		m.Fences = append(m.Fences, &coorddv1.NamedFence{Name: f.Name, Fence: f.Fence, Until: f.Until})
 	}
@@ -152,9 +156,9 @@ func buildTake(op operation, m *coorddv1.LockTakeRequest) (machine.Body, *coordd
 
 // replyTake combines the responses to a session open and an acquire.
 func replyTake(op operation, r *machine.Reply) *coorddv1.LockTakeReply {
-	x, t, a := r.Session, r.Take, replyAcquire(op, r)
+	x, t, a := r.Session, r.Take, r.Lock
 	m := &coorddv1.LockTakeReply{Index: r.Index, Session: x.ID, Ttl: durationOf(x.TTL), Now: x.Now, Deadline: x.Deadline,
-		State: a.State, Fence: a.Fence, Until: a.Until, Position: a.Position, Holders: a.Holders,
+		State: acquireState(a.State), Fence: a.Fence, Until: a.Until, Position: a.Position, Holders: holders(a.Holders, op.node.Now(0)),
 		Sealed: t.Sealed, Repeated: t.Repeated, Ended: t.Ended}
 	if !t.Repeated {
 		m.Secret, m.SafeFor = op.secret, safeFor(op.node, x)
