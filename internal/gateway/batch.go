@@ -117,15 +117,17 @@ func attemptBatch(ctx context.Context, x *caller, subject string, body []byte, t
 	defer cancel()
 	ctx, deny := context.WithCancelCause(ctx)
 	defer deny(nil)
-	defer x.onDenial(`"`+subject+`"`, func() { deny(nats.ErrPermissionViolation) })()
+	denied := &denial{subject, func() { deny(nats.ErrPermissionViolation) }}
+	x.denials.watch(denied)
+	defer x.denials.unwatch(denied)
 	responses := make(chan input, 1)
-	id, reply, err := x.inbox.open(x.nc, responses)
+	id, err := x.inbox.open(x.nc, responses)
 	if err != nil {
 		return nil, err
 	}
 	defer x.inbox.forget(id)
 	var msg *nats.Msg
-	if err = x.nc.PublishRequest(subject, reply, body); err == nil {
+	if err = x.nc.PublishRequest(subject, x.inbox.subject(id, 0), body); err == nil {
 		select {
 		case in := <-responses:
 			msg = in.msg

@@ -20,15 +20,15 @@ type call struct {
 	// short request.
 	ctx     context.Context
 	route   *route
-	segment map[string]string // path parameters by name
+	segment pathParams
 	params  params
 	ns      string
 	login   Login
-	x       *caller          // nil for a public route
-	op      *client.Operator // bound to ns
+	x       *caller // nil for a public route
 	arrived time.Time
 	wrote   bool
-	long    bool // the request may wait or stream
+	long    bool                    // the request may wait or stream
+	cancel  context.CancelCauseFunc // cancels ctx; nil for a short request
 }
 
 // safeHeaders are the security headers of every response.
@@ -59,7 +59,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if g.cfg.Observer != nil {
 		name := "none"
 		if c.route != nil {
-			name = c.route.String()
+			name = c.route.name
 		}
 		g.cfg.Observer.HTTPDone(name, code, time.Since(c.arrived), c.long)
 	}
@@ -88,11 +88,6 @@ func (c *call) serve() (err error) {
 	if err := c.readInput(); err != nil {
 		return err
 	}
-	if c.x != nil {
-		if c.op, err = c.x.client.Operator().In(c.ns); err != nil {
-			return err
-		}
-	}
 	if err := c.checkName(); err != nil {
 		return err
 	}
@@ -103,11 +98,10 @@ func (c *call) serve() (err error) {
 	// connection from a half-closed one, which can still receive the response.
 	c.ctx = c.g.drain
 	if c.long = c.route.long && !c.triesOnce(); c.long {
-		end, err := c.beginLong()
-		if err != nil {
+		if err := c.beginLong(); err != nil {
 			return err
 		}
-		defer end()
+		defer c.endLong()
 	}
 	return c.inHTTPTerms(c.route.serve(c))
 }
@@ -122,6 +116,12 @@ func (c *call) readInput() (err error) {
 	}
 	c.ns, err = c.namespace()
 	return err
+}
+
+// operator returns the caller's client, bound to the request's namespace.
+func (c *call) operator() *client.Operator {
+	op, _ := c.x.client.Operator().In(c.ns) // readInput has validated the namespace
+	return op
 }
 
 // inBackground runs work that must outlive the request, using limit as its timeout. The caller's

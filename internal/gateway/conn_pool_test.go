@@ -85,8 +85,9 @@ func TestCallersAreKeyedByLoginAddressAndPurpose(t *testing.T) {
 	}
 	inboxes := map[string]bool{}
 	for _, x := range []*caller{poller, poller, holder, r.call("a", "192.0.2.2", "GET /locks").x, r.call("b", "192.0.2.1", "GET /locks").x} {
-		_, reply, err := x.inbox.open(x.nc, nil)
+		id, err := x.inbox.open(x.nc, nil)
 		testenv.Must(t, err)
+		reply := x.inbox.subject(id, 1)
 		inboxes[reply[:strings.LastIndexByte(reply, '.')]] = true
 	}
 	if len(inboxes) != 4 {
@@ -156,11 +157,11 @@ func TestCallerCannotUseAllLongRequests(t *testing.T) {
 	r := newTenantRig(t, Config{MaxLong: limit})
 	admitted := func(user string) (n int) {
 		for ; n < 2*limit; n++ {
-			end, err := r.call(user, "192.0.2.1", "GET /events").beginLong()
-			if err != nil {
+			c := r.call(user, "192.0.2.1", "GET /events")
+			if c.beginLong() != nil {
 				break
 			}
-			t.Cleanup(end)
+			t.Cleanup(c.endLong)
 		}
 		return n
 	}

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -164,9 +165,28 @@ func writeError(w http.ResponseWriter, err error) {
 	writeJSON(w, status, body)
 }
 
+// jsonContentType is shared by all responses, like the values of safeHeaders.
+var jsonContentType = []string{"application/json"}
+
+// shortLengths holds the Content-Length values of short responses, which are shared too.
+var shortLengths = sync.OnceValue(func() []string {
+	all := make([]string, 512)
+	for n := range all {
+		all[n] = strconv.Itoa(n)
+	}
+	return all
+})
+
+func contentLength(n int) []string {
+	if short := shortLengths(); n < len(short) {
+		return short[n : n+1 : n+1]
+	}
+	return []string{strconv.Itoa(n)}
+}
+
 func writeJSON(w http.ResponseWriter, status int, body []byte) {
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Content-Length", strconv.Itoa(len(body)+1))
+	w.Header()["Content-Type"] = jsonContentType
+	w.Header()["Content-Length"] = contentLength(len(body) + 1)
 	w.WriteHeader(status)
 	_, _ = w.Write(append(body, '\n')) // fails only if the caller disconnected
 }

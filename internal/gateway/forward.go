@@ -16,16 +16,17 @@ import (
 
 // name returns the lock, sequence or pool name in the path.
 func (c *call) name() string {
-	if pool, ok := c.segment["pool"]; ok {
+	if pool, ok := c.segment.lookup("pool"); ok {
 		return pool
 	}
-	return c.segment["name"]
+	name, _ := c.segment.lookup("name")
+	return name
 }
 
 // checkName rejects a name that is not valid in a NATS subject.
 func (c *call) checkName() error {
 	for _, what := range []string{"name", "pool"} {
-		if name, ok := c.segment[what]; ok {
+		if name, ok := c.segment.lookup(what); ok {
 			if err := subjects.CheckName(name); err != nil {
 				return reject(coorddv1.CodeBadName, "name %v", err)
 			}
@@ -42,7 +43,7 @@ func (c *call) message() (m proto.Message, subject string, err error) {
 		c.params.rename(name, field)
 	}
 	m, subject = c.route.in.ProtoReflect().New().Interface(), c.name()
-	for name, text := range c.segment {
+	for name, text := range c.segment.all {
 		if field(m, name) != nil {
 			c.params.set(name, text)
 			if text == subject {
@@ -67,7 +68,7 @@ func (c *call) forward(send sender) error {
 		return err
 	}
 	out := c.route.out.ProtoReflect().New().Interface()
-	if err := send(c.ctx, c.op, c.route.verb, name, in, out); err != nil {
+	if err := send(c.ctx, c.operator(), c.route.verb, name, in, out); err != nil {
 		return err
 	}
 	return c.respondMessage(out)

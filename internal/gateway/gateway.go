@@ -78,9 +78,11 @@ type Gateway struct {
 	tokens  atomic.Pointer[Tokens]
 	bearers bearers
 	long    atomic.Int64 // waits and streams in flight
+	drivers sync.Pool    // of *driver
 
-	ctx    context.Context // canceled by Close
-	cancel context.CancelCauseFunc
+	ctx     context.Context // canceled by Close
+	cancel  context.CancelCauseFunc
+	onClose cancelGroup // long requests, which end with ctx
 
 	drain    context.Context // for short requests; canceled when Close stops waiting
 	endDrain context.CancelCauseFunc

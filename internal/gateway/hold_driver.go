@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -23,30 +22,57 @@ const commandTimeout = 5 * time.Second
 
 // driver runs a hold.Request with NATS and the system clock. The request makes all decisions.
 type driver struct {
-	c       *call
-	request *hold.Request
+	driverState
+
+	// The fields below are reused for the next request.
 	inputs  chan input
 	timer   *time.Timer
-
-	id      uint64 // in the caller's inbox
-	prefix  string // reply subject prefix
 	replies map[uint64]proto.Message
-	unwatch func() // stops watching for a denial of the latest attempt
+	denial  denial // of the latest attempt
+	body    []byte // encoding buffer
+}
+
+// driverState is the part of a driver that belongs to one request.
+type driverState struct {
+	c       *call
+	request hold.Request
+	id      uint64 // in the caller's inbox
+	attempt uint64 // the latest attempt
 	events  *nats.Subscription
+	watched bool   // the request has subscribed to events
+	random  []byte // unused random bytes
 
 	result    hold.Result
 	responded bool
 }
 
+// maxKeptBody is the largest encoding buffer that an idle driver keeps.
+const maxKeptBody = 1024
+
+// newDriver returns a driver for c. Call close after use.
+func (c *call) newDriver() (_ *driver, err error) {
+	d, _ := c.g.drivers.Get().(*driver)
+	if d == nil {
+		d = &driver{inputs: make(chan input, 8), timer: time.NewTimer(commandTimeout), replies: make(map[uint64]proto.Message)}
+		d.denial.notify = d.deliverDenial
+	}
+	d.c = c
+	if d.id, err = c.x.inbox.open(c.x.nc, d.inputs); err != nil {
+		d.close()
+		return nil, err
+	}
+	return d, nil
+}
+
 // run executes a lock request and calls respond on success. Cleanup continues after run returns.
+// respond must not retain the result.
 func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
-	d := &driver{c: c, inputs: make(chan input, 8), replies: make(map[uint64]proto.Message), unwatch: func() {}}
-	var err error
-	if d.id, d.prefix, err = c.x.inbox.open(c.x.nc, d.inputs); err != nil {
+	d, err := c.newDriver()
+	if err != nil {
 		return err
 	}
 	spec.Name, spec.Timeout = c.name(), cmp.Or(c.g.cfg.Timeout, commandTimeout)
-	d.request, d.timer = hold.New(d, spec), time.NewTimer(spec.Timeout)
+	d.request = *hold.New(d, spec)
 	d.request.Start()
 	for ctx := c.ctx; !d.responded; {
 		if !d.step(ctx) {
@@ -116,39 +142,56 @@ func (d *driver) receive(in input) {
 
 // decodeResponse decodes a response into reply, or returns its error.
 func decodeResponse(m *nats.Msg, reply proto.Message) *coorddv1.Error {
-	failure := new(coorddv1.ErrorReply)
 	switch {
 	case noResponders(m):
 		return errNoLeader.reason
 	case m.Header.Get(coorddv1.ErrorCodeHeader) != "":
-		reply = failure
+		if failure := new(coorddv1.ErrorReply); readMessage(m.Data, failure) == nil && failure.GetError() != nil {
+			return failure.GetError()
+		}
+	case readMessage(m.Data, reply) == nil:
+		return nil
 	}
-	if err := readMessage(m.Data, reply); err != nil || reply == failure && failure.GetError() == nil {
-		return coorddv1.NewError(coorddv1.CodeOutcomeUnknown, "malformed response from the leader")
-	}
-	return failure.GetError()
+	return coorddv1.NewError(coorddv1.CodeOutcomeUnknown, "malformed response from the leader")
 }
 
+// close ends all deliveries to the driver, and makes it available to another request.
 func (d *driver) close() {
+	g, x := d.c.g, d.c.x
 	d.timer.Stop()
-	d.unwatch()
+	x.denials.unwatch(&d.denial)
 	d.Watch(0)
-	d.c.x.inbox.forget(d.id)
+	x.inbox.forget(d.id)
+	// An event handler can still run after Unsubscribe, and must not reach another request.
+	if d.watched || cap(d.body) > maxKeptBody {
+		return
+	}
+	for len(d.inputs) > 0 {
+		<-d.inputs
+	}
+	clear(d.replies)
+	d.driverState = driverState{}
+	g.drivers.Put(d)
+}
+
+func (d *driver) deliverDenial() {
+	denied := reject(coorddv1.CodeDenied, "permission denied: this NATS user cannot publish to %s", d.denial.subject)
+	deliver(d.inputs, input{attempt: d.attempt, err: denied.reason})
 }
 
 // Send implements hold.Env, as do the methods below.
 func (d *driver) Send(attempt uint64, verb, name string, request, reply proto.Message) *coorddv1.Error {
-	body, err := proto.Marshal(request)
+	body, err := proto.MarshalOptions{}.MarshalAppend(d.body[:0], request)
 	if err != nil {
 		return badRequest("failed to encode request: %v", err).reason
 	}
+	d.body = body // PublishRequest copies the bytes
 	x, subject := d.c.x, d.c.g.prefix+subjects.Client(d.c.ns, verb, name)
-	d.unwatch()
-	d.unwatch = x.onDenial(`"`+subject+`"`, func() {
-		deliver(d.inputs, input{attempt: attempt, err: reject(coorddv1.CodeDenied, "permission denied: this NATS user cannot publish to %s", subject).reason})
-	})
+	x.denials.unwatch(&d.denial)
+	d.attempt, d.denial.subject = attempt, subject
+	x.denials.watch(&d.denial)
 	d.replies[attempt] = reply
-	switch err := x.nc.PublishRequest(subject, d.prefix+strconv.FormatUint(attempt, 36), body); {
+	switch err := x.nc.PublishRequest(subject, x.inbox.subject(d.id, attempt), body); {
 	case err == nil:
 		return nil
 	case errors.Is(err, nats.ErrMaxPayload):
@@ -168,10 +211,20 @@ func (d *driver) Watch(session uint64) {
 		d.events = nil
 	}
 	if session != 0 {
+		d.watched = true
 		d.events, _ = d.c.x.nc.Subscribe(d.c.g.prefix+subjects.Events(d.c.ns, session), func(m *nats.Msg) {
 			deliver(d.inputs, input{session: session, msg: m})
 		})
 	}
+}
+
+// Secret allocates memory for two secrets at a time, because an acquire needs a secret and a nonce.
+func (d *driver) Secret() (secret []byte) {
+	if len(d.random) == 0 {
+		d.random = randomBytes(2 * hold.SecretBytes)
+	}
+	secret, d.random = d.random[:hold.SecretBytes:hold.SecretBytes], d.random[hold.SecretBytes:]
+	return secret
 }
 
 func (d *driver) Cluster() string {
@@ -184,7 +237,6 @@ func (d *driver) Cluster() string {
 func (d *driver) Respond(r hold.Result)                { d.result, d.responded = r, true }
 func (d *driver) Now() time.Duration                   { return time.Since(d.c.arrived) }
 func (d *driver) Unanswered()                          { d.c.x.inbox.check(d.c.x.nc) }
-func (d *driver) Secret() []byte                       { return newSecret() }
 func (d *driver) Jitter(t time.Duration) time.Duration { return t/2 + rand.N(t) }
 func (d *driver) Index() uint64                        { return d.c.g.cfg.Applied() }
 func (d *driver) Disconnected() bool                   { return d.c.r.Context().Err() != nil }

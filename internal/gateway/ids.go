@@ -26,10 +26,10 @@ type drawn struct {
 // drawIDs generates IDs from a sequence or a worker pool.
 func drawIDs(c *call) error {
 	seq, pool := "", ""
-	if err := c.params.extract("seq", &seq); err != nil {
+	if err := extract(c.params, "seq", &seq); err != nil {
 		return err
 	}
-	if err := c.params.extract("pool", &pool); err != nil {
+	if err := extract(c.params, "pool", &pool); err != nil {
 		return err
 	}
 	key, err := c.key()
@@ -73,7 +73,7 @@ func drawIDs(c *call) error {
 	if key != nil {
 		err = c.once(key, verb.IDNext, seq, m, out)
 	} else {
-		err = c.op.Ask(c.ctx, verb.IDNext.Name, seq, m, out)
+		err = c.operator().Ask(c.ctx, verb.IDNext.Name, seq, m, out)
 	}
 	if err != nil {
 		return err

@@ -19,7 +19,7 @@ const pongTimeout = 2 * time.Second
 // can still receive its response after the request has been resent.
 type inbox struct {
 	mu       sync.Mutex
-	prefix   string // reply subject prefix, including the dot
+	prefix   string // reply subject prefix, including the dot; constant after the first open
 	sub      *nats.Subscription
 	last     uint64
 	requests map[uint64]chan<- input
@@ -47,18 +47,25 @@ func deliver(to chan<- input, in input) {
 	}
 }
 
-// open registers a request, and returns its ID and the prefix of its reply subjects.
-func (b *inbox) open(nc *nats.Conn, to chan<- input) (id uint64, prefix string, err error) {
+// open registers a request, and returns its ID.
+func (b *inbox) open(nc *nats.Conn, to chan<- input) (id uint64, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.sub == nil {
 		if err := b.subscribe(nc); err != nil {
-			return 0, "", err
+			return 0, err
 		}
 	}
 	b.last++
 	b.requests[b.last] = to
-	return b.last, b.prefix + strconv.FormatUint(b.last, 36) + "-", nil
+	return b.last, nil
+}
+
+// subject returns the reply subject for one attempt of an open request.
+func (b *inbox) subject(id, attempt uint64) string {
+	text := append(make([]byte, 0, 128), b.prefix...)
+	text = append(strconv.AppendUint(text, id, 36), '-')
+	return string(strconv.AppendUint(text, attempt, 36))
 }
 
 func (b *inbox) subscribe(nc *nats.Conn) error {

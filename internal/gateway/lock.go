@@ -3,7 +3,6 @@ package gateway
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"net"
 	"net/http"
 	"strconv"
@@ -21,6 +20,9 @@ const (
 	resetTimeout = 50 * time.Millisecond
 )
 
+// noWait is the default of the wait parameter.
+var noWait = json.RawMessage(`"0s"`)
+
 // held is the response to a POST.
 type held struct {
 	Name      string `json:"name"`
@@ -36,20 +38,26 @@ type renewed struct {
 	ExpiresIn string `json:"expires_in"`
 }
 
+// released is the response to a DELETE.
+type released struct {
+	Name  string `json:"name"`
+	State string `json:"state"`
+}
+
 // triesOnce reports whether the request acquires a lock without waiting.
 func (c *call) triesOnce() bool {
 	wait := string(c.params["wait"])
-	return c.route.verb == verb.LockTake && (wait == "" || wait == `"0s"`)
+	return c.route.verb == verb.LockTake && (wait == "" || wait == string(noWait))
 }
 
 // acquireSpec reads the parameters of a POST, or of a DELETE that repeats them.
 func (c *call) acquireSpec() (spec hold.Spec, err error) {
 	shared := false
-	if err := cmp.Or(c.params.extract("shared", &shared), c.params.extract("keep_place", &spec.KeepPlace)); err != nil {
+	if err := cmp.Or(extract(c.params, "shared", &shared), extract(c.params, "keep_place", &spec.KeepPlace)); err != nil {
 		return spec, err
 	}
 	if _, ok := c.params["wait"]; !ok {
-		c.params.set("wait", "0s")
+		c.params["wait"] = noWait
 	}
 	m := new(coorddv1.LockTakeRequest)
 	if err := c.params.into(m); err != nil {
@@ -130,14 +138,17 @@ func (c *call) release(post func() (hold.Spec, error)) error {
 	}
 	spec.Op = hold.Release
 	return c.run(spec, func(*hold.Result) error {
-		return c.respond(map[string]string{"name": c.name(), "state": coorddv1.LockReleaseReply_RELEASED.String()})
+		return c.respond(&released{Name: c.name(), State: coorddv1.LockReleaseReply_RELEASED.String()})
 	})
 }
 
 func fenceOf(r *hold.Result) string { return strconv.FormatUint(r.Fence, 10) }
 
+// expiresIn formats the remaining time, which is never negative, as seconds with three decimals.
 func expiresIn(r *hold.Result) string {
-	return fmt.Sprintf("%d.%03ds", r.ExpiresIn/time.Second, r.ExpiresIn%time.Second/time.Millisecond)
+	ms := r.ExpiresIn.Milliseconds()
+	text := strconv.AppendInt(make([]byte, 0, 32), ms/1000, 10)
+	return string(append(text, '.', '0'+byte(ms/100%10), '0'+byte(ms/10%10), '0'+byte(ms%10), 's'))
 }
 
 // respond writes v, which is not a protocol message, as a JSON response.

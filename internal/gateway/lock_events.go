@@ -40,7 +40,7 @@ func lockEvents(c *call) error {
 	var readAt time.Time
 	return c.streamTransitions(subjects.Watch(c.ns, c.name()), func(ctx context.Context, cluster string, after *position) (update, error) {
 		var r coorddv1.LockWhyReply
-		if err := c.op.Ask(ctx, verb.LockWhy.Name, c.name(), &coorddv1.LockWhyRequest{Cluster: cluster}, &r); err != nil {
+		if err := c.operator().Ask(ctx, verb.LockWhy.Name, c.name(), &coorddv1.LockWhyRequest{Cluster: cluster}, &r); err != nil {
 			return update{}, err
 		}
 		got := timelineUpdate(&r, c.name(), after)
@@ -103,7 +103,7 @@ func pollBeforeEviction(r *coorddv1.LockWhyReply, previous uint64, elapsed time.
 // position.number is the transition's ordinal within the log entry, or 0 for the whole entry.
 func allEvents(c *call) error {
 	m := &coorddv1.LockChangesRequest{PageSize: eventsPage}
-	if err := c.params.extract("prefix", &m.Prefix); err != nil {
+	if err := extract(c.params, "prefix", &m.Prefix); err != nil {
 		return err
 	}
 	return c.streamTransitions(subjects.Client(c.ns, "watch", "")+".>", func(ctx context.Context, cluster string, after *position) (got update, err error) {
@@ -113,7 +113,7 @@ func allEvents(c *call) error {
 			m.AfterIndex, m.AfterOrdinal = after.index, uint32(min(after.number, math.MaxUint32))
 		}
 		var r coorddv1.LockChangesReply
-		if err := c.op.Ask(ctx, verb.LockChanges.Name, "", m, &r); err != nil {
+		if err := c.operator().Ask(ctx, verb.LockChanges.Name, "", m, &r); err != nil {
 			return got, err
 		}
 		got.gap, got.more, got.next = after != nil && !r.GetComplete(), r.GetMore(), position{index: r.GetIndex()}

@@ -6,10 +6,10 @@ import (
 	crand "crypto/rand"
 	"crypto/sha256"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -48,7 +48,9 @@ type loginConn struct {
 	err    error
 	nc     *nats.Conn
 	closed context.Context // canceled with a cause when nc is permanently closed
-	denied sync.Map        // keys are *denial
+
+	onClose cancelGroup // long requests, which end with closed
+	denials denials
 
 	// Guarded by callers.mu.
 	users int
@@ -89,7 +91,10 @@ func (p *callers) init(g *Gateway) {
 }
 
 func (p *callers) keyOf(login Login) loginKey {
-	return sha256.Sum256(fmt.Appendf(nil, "%s%d %q %q", p.salt, login.Role, login.User, login.Password))
+	text := append(make([]byte, 0, 256), p.salt...)
+	text = strconv.AppendInt(text, int64(login.Role), 10)
+	text = strconv.AppendQuote(text, login.User)
+	return sha256.Sum256(strconv.AppendQuote(text, login.Password))
 }
 
 // attempt is one request's attempt to log in.
@@ -307,27 +312,11 @@ func denies(err error, subject string) bool {
 	return errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), subject)
 }
 
-type denial struct {
-	subject string
-	notify  func()
-}
-
-// onDenial calls notify when NATS denies a subject, until stop is called.
-func (x *loginConn) onDenial(subject string, notify func()) (stop func()) {
-	d := &denial{subject, notify}
-	x.denied.Store(d, nil)
-	return func() { x.denied.Delete(d) }
-}
-
 func (x *loginConn) natsError(nc *nats.Conn, sub *nats.Subscription, err error) {
 	for _, cl := range x.table.clients() {
 		cl.NATSError(nc, sub, err)
 	}
-	for key := range x.denied.Range {
-		if d := key.(*denial); denies(err, d.subject) {
-			d.notify()
-		}
-	}
+	x.denials.report(err)
 }
 
 // release releases a reference to a connection.

@@ -69,7 +69,7 @@ func (c *call) sessionProof() *coorddv1.SessionKeepaliveRequest {
 			own[name] = value
 		}
 	}
-	if session, ok := c.segment["session"]; ok {
+	if session, ok := c.segment.lookup("session"); ok {
 		own.set("session", session)
 	}
 	proof := new(coorddv1.SessionKeepaliveRequest)

@@ -11,36 +11,74 @@ import (
 var errTokenRevoked = reject(coorddv1.CodeDenied, "the token was revoked, or its role was downgraded")
 
 // beginLong admits a request that waits or streams, and sets its context. The context is canceled
-// when the caller disconnects, the gateway closes or the login is revoked. Call end afterwards.
-func (c *call) beginLong() (end func(), err error) {
+// when the caller disconnects, the gateway closes or the login is revoked. If beginLong succeeds,
+// call endLong afterwards.
+func (c *call) beginLong() error {
 	g, x := c.g, c.x
 	total, own, limit := g.long.Add(1), x.long.Add(1), int64(g.cfg.MaxLong)
-	leave := func() {
-		g.long.Add(-1)
-		x.long.Add(-1)
-	}
 	// A single caller can exhaust the limit, so extra capacity is reserved for callers with few
 	// long requests.
 	if total > limit && (total > limit+limit/8 || own > max(1, limit/64)) {
-		leave()
-		return nil, reject(coorddv1.CodeBusy, "too many waiting or streaming requests on this node (limit %d)", limit)
+		c.uncountLong()
+		return reject(coorddv1.CodeBusy, "too many waiting or streaming requests on this node (limit %d)", limit)
 	}
-	ctx, cancel := context.WithCancelCause(c.r.Context())
-	stopClose := context.AfterFunc(g.ctx, func() { cancel(context.Cause(g.ctx)) })
-	stopLogin := context.AfterFunc(x.closed, func() { cancel(context.Cause(x.closed)) })
+	c.ctx, c.cancel = context.WithCancelCause(c.r.Context())
+	g.onClose.add(g.ctx, c)
+	x.onClose.add(x.closed, c)
 	if c.login.Role != User {
-		g.bearers.add(c, cancel)
+		g.bearers.add(c, c.cancel)
 	}
-	c.ctx = ctx
-	return func() {
-		if c.login.Role != User {
-			g.bearers.remove(c)
-		}
-		stopClose()
-		stopLogin()
-		cancel(nil)
-		leave()
-	}, nil
+	return nil
+}
+
+func (c *call) endLong() {
+	if c.login.Role != User {
+		c.g.bearers.remove(c)
+	}
+	c.g.onClose.remove(c)
+	c.x.onClose.remove(c)
+	c.cancel(nil)
+	c.uncountLong()
+}
+
+func (c *call) uncountLong() {
+	c.g.long.Add(-1)
+	c.x.long.Add(-1)
+}
+
+// cancelGroup cancels its requests when one context ends. Unlike a context.AfterFunc for each
+// request, adding a request allocates nothing.
+type cancelGroup struct {
+	mu  sync.Mutex
+	all map[*call]struct{}
+}
+
+// add cancels c with the cause of ctx when ctx ends. All calls must pass the same context.
+func (s *cancelGroup) add(ctx context.Context, c *call) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.all == nil {
+		s.all = make(map[*call]struct{})
+		context.AfterFunc(ctx, func() { s.cancelAll(context.Cause(ctx)) })
+	}
+	s.all[c] = struct{}{}
+	if ctx.Err() != nil { // cancelAll may already have run
+		c.cancel(context.Cause(ctx))
+	}
+}
+
+func (s *cancelGroup) remove(c *call) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.all, c)
+}
+
+func (s *cancelGroup) cancelAll(cause error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.all {
+		c.cancel(cause)
+	}
 }
 
 // bearers tracks the long requests that authenticated with a console token. NATS closes the

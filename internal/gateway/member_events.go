@@ -18,7 +18,7 @@ func memberState(op *client.Operator, ctx context.Context, _ string, _ *coorddv1
 // with the full state.
 func memberEvents(c *call) error {
 	var pinned string
-	if err := c.params.extract(clusterParam, &pinned); err != nil {
+	if err := extract(c.params, clusterParam, &pinned); err != nil {
 		return err
 	}
 	var watching sync.WaitGroup
@@ -64,7 +64,7 @@ func memberEvents(c *call) error {
 // watchMembers forwards membership events. It retries while no leader responds.
 func (c *call) watchMembers(ctx context.Context, events chan<- *coorddv1.MemberEvent) error {
 	for ctx.Err() == nil {
-		for e, err := range c.op.WatchMembers(ctx) {
+		for e, err := range c.operator().WatchMembers(ctx) {
 			if err != nil {
 				if !transient(err) && ctx.Err() == nil {
 					return err
@@ -103,7 +103,7 @@ func (c *call) undoneChange(ctx context.Context, last *coorddv1.MemberEvent) *co
 	// Keep this short, because the call delays events.
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	state, err := c.op.MemberState(ctx)
+	state, err := c.operator().MemberState(ctx)
 	if err != nil || state.GetNumber() <= last.GetNumber() || len(memberevent.Between(last, state)) > 0 {
 		return nil
 	}

@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"mime"
@@ -22,7 +21,6 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
-	"github.com/coordd/coordd/internal/duration"
 	"github.com/coordd/coordd/internal/verb"
 )
 
@@ -134,7 +132,12 @@ func (p params) textToValue() error {
 }
 
 func (p params) addForm(form url.Values, at *route) error {
-	for _, name := range slices.Sorted(maps.Keys(form)) {
+	names := make([]string, 0, 8) // stays on the stack
+	for name := range form {
+		names = append(names, name)
+	}
+	slices.Sort(names) // report the same error for every request
+	for _, name := range names {
 		f, err := at.param(name)
 		if err != nil {
 			return err
@@ -162,7 +165,7 @@ func kindOf(f protoreflect.FieldDescriptor) (k kind) {
 	k.field = f
 	k.flag, k.mapping, k.list, k.bytes = f.Kind() == protoreflect.BoolKind, f.IsMap(), f.IsList(), f.Kind() == protoreflect.BytesKind
 	if m := f.Message(); m != nil {
-		k.duration = m.FullName() == "google.protobuf.Duration"
+		k.duration = isDuration(f)
 		k.timestamp = m.FullName() == "google.protobuf.Timestamp"
 	}
 	if e := f.Enum(); e != nil {
@@ -181,7 +184,7 @@ func (k kind) normalize(value json.RawMessage) json.RawMessage {
 	switch {
 	case k.duration:
 		if text := ""; json.Unmarshal(value, &text) == nil {
-			value, _ = json.Marshal(inSeconds(text)) // cannot fail for a string
+			value = durationJSON(text)
 		}
 	case k.mapping && bytes.Contains(value, []byte("null")):
 		if entries, err := document.SplitObject(value); err == nil {
@@ -230,7 +233,7 @@ func (k kind) json(name string, texts []string) (json.RawMessage, error) {
 	case k.words != nil:
 		value = strings.ToUpper(texts[0])
 	case k.duration:
-		value = inSeconds(texts[0])
+		return durationJSON(texts[0]), nil
 	case k.timestamp:
 		value = strings.ReplaceAll(texts[0], " ", "+") // an unescaped + in the zone offset
 	case k.bytes:
@@ -254,7 +257,7 @@ var asBase64 = strings.NewReplacer(" ", "+", "-", "+", "_", "/", "=", "")
 // namespace extracts the namespace parameter, and validates it before it becomes part of a subject.
 func (c *call) namespace() (string, error) {
 	ns := ""
-	if err := c.params.extract(namespaceParam, &ns); err != nil {
+	if err := extract(c.params, namespaceParam, &ns); err != nil {
 		return "", err
 	}
 	if ns == "" && c.g.cfg.Home != nil {
@@ -268,15 +271,17 @@ func (c *call) namespace() (string, error) {
 }
 
 // extract removes a parameter and, if it was present, decodes it into to.
-func (p params) extract(name string, to any) error {
+func extract[T any](p params, name string, to *T) error {
 	value := p[name]
 	delete(p, name)
 	if value == nil {
 		return nil
 	}
-	if err := json.Unmarshal(value, to); err != nil {
+	decoded := *to // a copy, so that only a present parameter costs an allocation
+	if err := json.Unmarshal(value, &decoded); err != nil {
 		return badRequest("invalid value for %s: %.100s", name, value)
 	}
+	*to = decoded
 	return nil
 }
 
@@ -293,24 +298,12 @@ func (p params) set(name, value string) { p[name], _ = json.Marshal(value) } // 
 
 // into decodes the parameters into m with the same rules as the service.
 func (p params) into(m proto.Message) error {
+	if p.intoDirectly(m) {
+		return nil
+	}
 	body, err := json.Marshal(p)
 	if err != nil {
 		return badRequest("invalid JSON body: %v", err)
 	}
 	return asError(document.DecodeJSON(body, m))
-}
-
-// inSeconds rewrites a duration such as 500ms or 1d12h in the notation of protobuf JSON, exact to
-// the nanosecond. Any other text is returned unchanged, so that decoding reports the error.
-func inSeconds(text string) string {
-	d, err := duration.Parse(text)
-	if err != nil {
-		return text
-	}
-	ns, sign := uint64(d), ""
-	if d < 0 {
-		ns, sign = -ns, "-"
-	}
-	seconds := strings.TrimRight(fmt.Sprintf("%s%d.%09d", sign, ns/1e9, ns%1e9), "0")
-	return strings.TrimSuffix(seconds, ".") + "s"
 }

@@ -16,8 +16,12 @@ const commandsParam = "commands"
 // the gateway makes the rules apply even with a leader of an older release. Malformed commands stay
 // unchanged, and the service reports them.
 func (p params) normalizeCommands() error {
+	raw := p[commandsParam]
+	if raw == nil {
+		return nil
+	}
 	var commands []json.RawMessage
-	if raw := p[commandsParam]; raw == nil || json.Unmarshal(raw, &commands) != nil {
+	if json.Unmarshal(raw, &commands) != nil {
 		return nil
 	}
 	for i := range commands {

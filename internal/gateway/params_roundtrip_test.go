@@ -190,7 +190,7 @@ func TestDurationNotation(t *testing.T) {
 		"1h2m3s4ms5us6ns": "3723.004005006s", "1\u00b5s1\u03bcs": "0.000002s", "0.99999999999999999999s": "0.999999999s",
 		"2562047h47m16.854775807s": "9223372036.854775807s", "35d": "3024000s", "1d12h": "129600s", "15": "15", "": "", "1e3s": "1e3s",
 	} {
-		if got := inSeconds(text); got != want {
+		if got := string(durationJSON(text)); got != `"`+want+`"` {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}

@@ -17,20 +17,20 @@ func Serves(r *http.Request) bool {
 	return ok
 }
 
-// splitPath returns the decoded segments of a path below Base. This is the only function that
+// splitPath appends the decoded segments of a path below Base. This is the only function that
 // extracts names from a path. Each segment is decoded exactly once and never normalized: "." and
 // ".." are names, and an empty segment is an empty name. A path outside Base has no segments.
-func splitPath(u *url.URL) ([]string, error) {
+func splitPath(segments []string, u *url.URL) ([]string, error) {
 	rest, ok := belowBase(rawPath(u))
 	if !ok {
 		return nil, nil
 	}
-	segments := strings.Split(rest, "/")
-	for i, segment := range segments {
-		var err error
-		if segments[i], err = url.PathUnescape(segment); err != nil {
+	for segment := range strings.SplitSeq(rest, "/") {
+		decoded, err := url.PathUnescape(segment)
+		if err != nil {
 			return nil, badRequest("invalid path: %v", err)
 		}
+		segments = append(segments, decoded)
 	}
 	return segments, nil
 }

@@ -30,6 +30,7 @@ type route struct {
 	example   any               // example of a response that is not a protobuf message
 	serve     func(*call) error
 
+	name    string   // cached result of String
 	pattern []string // path segments
 	once    sync.Once
 	all     map[string]kind // cached result of params
@@ -101,44 +102,63 @@ func (r *route) matches(path []string) bool {
 	return slices.EqualFunc(r.pattern, path, func(want, got string) bool { return want == got || strings.HasPrefix(want, "{") })
 }
 
-// segments returns the path parameters of a matching path.
-func (r *route) segments(path []string) map[string]string {
-	found := make(map[string]string)
-	for i, want := range r.pattern {
-		if name, ok := strings.CutPrefix(want, "{"); ok {
-			found[strings.TrimSuffix(name, "}")] = path[i]
+// pathParams pairs a route's pattern with the segments of a matching path.
+type pathParams struct {
+	pattern []string
+	path    [maxSegments]string
+}
+
+// maxSegments is the number of segments in the longest route.
+const maxSegments = 3
+
+// all yields the name and value of each path parameter.
+func (p *pathParams) all(yield func(name, value string) bool) {
+	for i, want := range p.pattern {
+		if name, ok := strings.CutPrefix(want, "{"); ok && !yield(strings.TrimSuffix(name, "}"), p.path[i]) {
+			return
 		}
 	}
-	return found
+}
+
+// lookup returns the value of a path parameter, and whether the route has that parameter.
+func (p *pathParams) lookup(want string) (string, bool) {
+	for name, value := range p.all {
+		if name == want {
+			return value, true
+		}
+	}
+	return "", false
 }
 
 // find returns the route that matches a request and the values of the route's path parameters.
-func find(method string, u *url.URL) (*route, map[string]string, error) {
-	path, err := splitPath(u)
+func find(method string, u *url.URL) (*route, pathParams, error) {
+	path, err := splitPath(make([]string, 0, maxSegments), u)
 	if err != nil {
-		return nil, nil, err
+		return nil, pathParams{}, err
 	}
 	if method == http.MethodHead {
 		method = http.MethodGet
 	}
-	var allowed []string
+	allowed := make([]string, 0, 8) // stays on the stack
 	for _, r := range routes {
 		switch {
 		case !r.matches(path) || slices.Contains(allowed, r.method):
 		case r.method == method:
-			return r, r.segments(path), nil
+			found := pathParams{pattern: r.pattern}
+			copy(found.path[:], path)
+			return r, found, nil
 		case r.method == get:
 			allowed = append(allowed, get, http.MethodHead)
 		default:
 			allowed = append(allowed, r.method)
 		}
 	}
-	if allowed == nil {
-		return nil, nil, reject(coorddv1.CodeNotFound, "no route for %s; see %s/openapi.json. Encode a slash in a name as %%2F, and check that no proxy decodes it", rawPath(u), Base)
+	if len(allowed) == 0 {
+		return nil, pathParams{}, reject(coorddv1.CodeNotFound, "no route for %s; see %s/openapi.json. Encode a slash in a name as %%2F, and check that no proxy decodes it", rawPath(u), Base)
 	}
 	e := badRequest("method %s is not allowed: use one of %s", method, strings.Join(allowed, ", "))
 	e.status, e.allow = http.StatusMethodNotAllowed, strings.Join(allowed, ", ")
-	return nil, nil, e
+	return nil, pathParams{}, e
 }
 
 // findRoute sets the route and the path segments of the request.

@@ -43,7 +43,10 @@ func init() {
 	routes = append(routes, &route{method: get, path: "/openapi.json", serve: describe,
 		summary: "Get this OpenAPI description.", public: true, example: object{"openapi": "3.0.3"}})
 	for _, r := range routes {
-		r.pattern = strings.Split(r.path[1:], "/")
+		r.name, r.pattern = r.String(), strings.Split(r.path[1:], "/")
+		if len(r.pattern) > maxSegments {
+			panic("gateway: route " + r.name + " exceeds maxSegments")
+		}
 	}
 }
 

@@ -36,9 +36,10 @@ type sessionFeed struct {
 
 // sessionEvents streams a session's events.
 func sessionEvents(c *call) error {
-	session, err := strconv.ParseUint(c.segment["session"], 10, 64)
+	text, _ := c.segment.lookup("session")
+	session, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return badRequest("invalid session ID %.100q", c.segment["session"])
+		return badRequest("invalid session ID %.100q", text)
 	}
 	subject := c.g.prefix + subjects.Events(c.ns, session)
 	f := &sessionFeed{pushed: make(chan *coorddv1.Event, pushedEvents)}

@@ -106,21 +106,21 @@ func (c *call) once(key *idempotencyKey, v *verb.Spec, name string, in, out prot
 	r.Set(field(in, "session"), protoreflect.ValueOfUint64(s.GetSession()))
 	r.Set(field(in, "secret"), protoreflect.ValueOfBytes(open.GetSecret()))
 	r.Set(field(in, "seq"), protoreflect.ValueOfUint64(1))
-	return c.op.Repeat(c.ctx, v.Name, name, in, out)
+	return c.operator().Repeat(c.ctx, v.Name, name, in, out)
 }
 
 // openKeyed opens or finds the session for an Idempotency-Key, with about onceTTL remaining. The
 // request that opened the session may have failed long ago, before it sent the command.
 func (c *call) openKeyed(open *coorddv1.SessionOpenRequest, s *coorddv1.SessionOpenReply) error {
-	err := c.op.Repeat(c.ctx, verb.SessionOpen.Name, "", open, s)
+	err := c.operator().Repeat(c.ctx, verb.SessionOpen.Name, "", open, s)
 	if err != nil || time.Duration(s.GetDeadline()-s.GetNow()) >= onceTTL-onceSlack {
 		return err
 	}
 	renew := &coorddv1.SessionKeepaliveRequest{Session: s.GetSession(), Secret: open.GetSecret()}
-	err = c.op.Repeat(c.ctx, verb.SessionKeepalive.Name, "", renew, new(coorddv1.SessionReply))
+	err = c.operator().Repeat(c.ctx, verb.SessionKeepalive.Name, "", renew, new(coorddv1.SessionReply))
 	// The session has just expired, which also expires the key.
 	if codeOf(err) == coorddv1.CodeSessionExpired {
-		return c.op.Repeat(c.ctx, verb.SessionOpen.Name, "", open, s)
+		return c.operator().Repeat(c.ctx, verb.SessionOpen.Name, "", open, s)
 	}
 	return err
 }
@@ -128,7 +128,7 @@ func (c *call) openKeyed(open *coorddv1.SessionOpenRequest, s *coorddv1.SessionO
 // openUnkeyed opens a session with a nonce that is private to this request. If the response is
 // lost, no retry can find the session, so openUnkeyed closes it in the background.
 func (c *call) openUnkeyed(open *coorddv1.SessionOpenRequest, s *coorddv1.SessionOpenReply) error {
-	err := c.op.Repeat(c.ctx, verb.SessionOpen.Name, "", open, s)
+	err := c.operator().Repeat(c.ctx, verb.SessionOpen.Name, "", open, s)
 	if errors.Is(err, client.ErrOutcomeUnknown) {
 		c.discard(open, 0)
 	}
@@ -155,7 +155,7 @@ func (c *call) discard(open *coorddv1.SessionOpenRequest, session uint64) {
 // persist retries an idempotent request until its outcome is known or ctx is canceled.
 func (c *call) persist(ctx context.Context, v *verb.Spec, in, out proto.Message) error {
 	for {
-		err := c.op.Repeat(ctx, v.Name, "", in, out)
+		err := c.operator().Repeat(ctx, v.Name, "", in, out)
 		if !transient(err) {
 			return err
 		}

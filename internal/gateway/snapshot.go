@@ -13,7 +13,7 @@ import (
 // default, has no other way to signal a truncated body.
 func saveSnapshot(c *call) error {
 	d := &download{c: c}
-	_, err := c.op.SaveSnapshot(c.ctx, d, d.send)
+	_, err := c.operator().SaveSnapshot(c.ctx, d, d.send)
 	return cmp.Or(err, d.err)
 }
 

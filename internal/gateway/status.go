@@ -15,7 +15,7 @@ import (
 // clusterStatus queries all nodes and responds with the document of coordd status. It needs no
 // leader.
 func clusterStatus(c *call) error {
-	nodes, err := c.op.Nodes(c.ctx)
+	nodes, err := c.operator().Nodes(c.ctx)
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func nodeStatus(op *client.Operator, ctx context.Context, name string, _ *coordd
 // activity responds with the cluster's recent activity. It queries all nodes because, although
 // every node counts locks, each node records commit latency only while it is the leader.
 func activity(c *call) error {
-	own, err := c.op.Activity(c.ctx, c.g.cfg.Node)
+	own, err := c.operator().Activity(c.ctx, c.g.cfg.Node)
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func activity(c *call) error {
 	for i, name := range own.GetActive() {
 		if name != own.GetName() {
 			wg.Go(func() {
-				if st, err := c.op.Activity(ctx, name); err == nil {
+				if st, err := c.operator().Activity(ctx, name); err == nil {
 					all[i] = st.GetActivity()
 				}
 			})

@@ -92,7 +92,7 @@ func (c *call) stream(source feed) (err error) {
 	if f.cursor, err = parseEventID(f.lastID, f.indexed); err != nil {
 		return err
 	}
-	if err := c.params.extract(clusterParam, &f.pinned); err != nil {
+	if err := extract(c.params, clusterParam, &f.pinned); err != nil {
 		return err
 	}
 	notified := make(chan struct{}, 1)

@@ -9,7 +9,6 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
-	"slices"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/hold"
@@ -32,7 +31,8 @@ const (
 
 // markOf returns the hash that binds a token to one lock.
 func markOf(ns, name string) (m [markBytes]byte) {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s\x00%s", ns, name))
+	text := append(append(make([]byte, 0, 128), ns...), 0)
+	sum := sha256.Sum256(append(text, name...))
 	copy(m[:], sum[:])
 	return m
 }
@@ -40,12 +40,13 @@ func markOf(ns, name string) (m [markBytes]byte) {
 // tokenText encodes a token. Tokens must never be logged.
 func (c *call) tokenText(t hold.Token) string {
 	mark := markOf(c.ns, c.name())
-	b := slices.Concat(binary.BigEndian.AppendUint64([]byte{tokenPlain}, t.Session), t.Secret, mark[:])
-	if cluster, err := hex.DecodeString(t.Cluster); err == nil && len(cluster) == clusterBytes {
-		b = append(b, cluster...)
+	b := append(make([]byte, 0, tokenBytes+clusterBytes), tokenPlain)
+	b = append(append(binary.BigEndian.AppendUint64(b, t.Session), t.Secret...), mark[:]...)
+	if long, err := hex.AppendDecode(b, []byte(t.Cluster)); err == nil && len(long) == len(b)+clusterBytes {
+		b = long
 		b[0] = tokenWithCluster
 	}
-	return base64.RawURLEncoding.EncodeToString(b)
+	return string(base64.RawURLEncoding.AppendEncode(make([]byte, 0, 2*(tokenBytes+clusterBytes)), b))
 }
 
 // readToken parses the request's hold token, and checks that it belongs to the lock.
@@ -110,8 +111,10 @@ func (k *idempotencyKey) Open(sealed []byte) ([]byte, bool) {
 }
 
 // newSecret generates a random 128-bit secret.
-func newSecret() []byte {
-	b := make([]byte, hold.SecretBytes)
+func newSecret() []byte { return randomBytes(hold.SecretBytes) }
+
+func randomBytes(n int) []byte {
+	b := make([]byte, n)
 	_, _ = rand.Read(b) // crypto/rand.Read never fails
 	return b
 }

@@ -25,6 +25,9 @@ const (
 	supersededAttempts = 16
 )
 
+// linger is shared by all lock.take requests, and must not be modified.
+var linger = durationpb.New(Linger)
+
 // acquire sends a new lock.take request.
 func (r *Request) acquire() {
 	r.secret, r.nonce = r.env.Secret(), nil
@@ -76,9 +79,10 @@ func (r *Request) takeRequest(afterIndex uint64) *coorddv1.LockTakeRequest {
 		m.Metadata[coorddv1.OnceMetadata] = r.jobKey
 	}
 	if upgraded {
-		m.AfterIndex, m.Linger = max(afterIndex, 1), durationpb.New(Linger)
+		m.AfterIndex, m.Linger = max(afterIndex, 1), linger
 	}
-	if upgraded || r.Key == nil { // version 5 requires the same wait duration on every retry
+	// Version 5 requires the same wait duration on every retry.
+	if (upgraded || r.Key == nil) && (m.Wait == nil || m.Wait.AsDuration() != r.lastWait) {
 		m.Wait = durationpb.New(r.lastWait)
 	}
 	if r.Key == nil {

@@ -56,9 +56,14 @@ type attempt struct {
 	once  bool // a lock.take request with after_index set
 }
 
-// call starts an exchange, replacing the current one.
-func (r *Request) call(x *exchange) {
+// call starts a copy of an exchange, replacing the current one.
+func (r *Request) call(template *exchange) {
 	r.end()
+	x := &r.firstExchange
+	if x.verb != nil {
+		x = new(exchange)
+	}
+	*x = *template
 	if x.deadline == 0 {
 		x.deadline = r.env.Now() + r.Timeout
 	}

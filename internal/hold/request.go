@@ -129,6 +129,10 @@ type Request struct {
 	open     []attempt // unanswered attempts that can still affect the result
 	executed bool      // set if any command of this request may have been executed
 
+	// Most requests need one exchange and one attempt, which are stored here to save allocations.
+	firstExchange exchange
+	firstAttempt  [1]attempt
+
 	secret, nonce []byte        // sent with lock.take
 	session       Token         // session of the holder or waiter; zero if none or unknown
 	joined        bool          // an earlier request with the same key opened the session
@@ -155,6 +159,7 @@ func New(env Env, spec Spec) *Request {
 
 // Start sends the first command.
 func (r *Request) Start() {
+	r.open = r.firstAttempt[:0]
 	r.began, r.lastWait = r.env.Now(), r.Take.GetWait().AsDuration()
 	switch {
 	case r.Op == Acquire && r.Job != nil:
