@@ -12,8 +12,9 @@ import (
 
 const (
 	// maxDials limits the concurrent Connect calls of a process for one cluster. A call stops
-	// counting after dialSlot, so that a hung server does not block the others.
-	maxDials, dialSlot = 32, dialTimeout / 2
+	// counting after dialSlot, so that a call with a long timeout does not block the others. A short
+	// slot would lift the limit during an overload, when every call is slow.
+	maxDials, dialSlot = 32, longestDial
 	// maxOverdue is the number of overdue renewals at which Connect waits. A process with fewer
 	// clients is never affected.
 	maxOverdue = 16
