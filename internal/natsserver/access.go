@@ -141,7 +141,7 @@ func (s *Server) ConnectAs(user, password, inner string, opts ...nats.Option) (*
 	s.mu.Lock()
 	access := s.cfg.Access
 	s.mu.Unlock()
-	own := []nats.Option{nats.InProcessServer(loginConnProvider{s.srv})}
+	own := []nats.Option{nats.InProcessServer(lazyDeadlines{loginConnProvider{s.srv}})}
 	switch {
 	case inner == "" && user != "":
 		own = append(own, nats.UserInfo(user, password))

@@ -47,7 +47,7 @@ func (s *Server) Connect(o ConnOptions) (*nats.Conn, error) {
 }
 
 func (s *Server) connect(provider nats.InProcessConnProvider, o ConnOptions) (*nats.Conn, error) {
-	opts := append(o.natsOptions(), nats.InProcessServer(provider), nats.Timeout(ownTimeout))
+	opts := append(o.natsOptions(), nats.InProcessServer(lazyDeadlines{provider}), nats.Timeout(ownTimeout))
 	opts = append(opts, s.nodeOptions()...)
 	opts = append(opts, o.Options...)
 	nc, err := nats.Connect("", opts...)
