@@ -30,6 +30,7 @@ type Node interface {
 	Status() node.Status
 	ClusterTime() (int64, bool)
 	ClusterVersion() uint32
+	LowestVersion() uint32
 	Lease() bool
 	TransferLeadership(ctx context.Context, to raft.MemberID) error
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -160,6 +161,9 @@ func (f *fakeNode) Status() node.Status {
 		st.Peers = *peers
 	}
 	return st
+}
+func (f *fakeNode) LowestVersion() uint32 {
+	return versiongate.Lowest(f.ClusterVersion(), f.Status().Active.Members)
 }
 func (f *fakeNode) ClusterTime() (int64, bool) { return int64(time.Since(f.began)), true }
 func (f *fakeNode) ClusterVersion() uint32     { return f.version.Load() }

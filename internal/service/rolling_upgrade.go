@@ -28,15 +28,7 @@ func (s *Service) versionFor(cmds []machine.Command) uint32 {
 	if !slices.ContainsFunc(cmds, func(c machine.Command) bool { return c.IsNew() }) {
 		return s.node.ClusterVersion()
 	}
-	return s.lowestVersion()
-}
-
-// lowestVersion returns the minimum of the cluster version and the versions that members have
-// reported.
-func (s *Service) lowestVersion() uint32 {
-	version := s.node.ClusterVersion()
-	st := s.node.Status()
-	return versiongate.Lowest(version, configOf(&st).Members)
+	return s.node.LowestVersion()
 }
 
 // withGuests replaces each guest seq request with the command that allocates a guest seq. Until all
@@ -44,7 +36,7 @@ func (s *Service) lowestVersion() uint32 {
 // outside the window.
 func (s *Service) withGuests(cmds []machine.Command) {
 	for i := range cmds {
-		if c := &cmds[i]; c.RequestsGuestSeq() && s.lowestVersion() >= machine.OnceVersion {
+		if c := &cmds[i]; c.RequestsGuestSeq() && s.node.LowestVersion() >= machine.OnceVersion {
 			*c = c.GuestRequest()
 		}
 	}

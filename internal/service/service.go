@@ -170,7 +170,7 @@ func (s *Service) now(stateTime int64) int64 {
 // Cluster returns the cluster's ID, which is empty while unknown, and reports whether all members
 // run a release later than 0.2.0.
 func (s *Service) Cluster() (id string, upgraded bool) {
-	return s.clusterID(), s.lowestVersion() >= machine.OnceVersion
+	return s.clusterID(), s.node.LowestVersion() >= machine.OnceVersion
 }
 
 // Applied returns the index of the last entry that this node has applied.

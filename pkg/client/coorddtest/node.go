@@ -235,6 +235,9 @@ func (n *localNode) ClusterTime() (int64, bool) { return int64(n.time.read()), n
 // ClusterVersion implements service.Node. With a single member, every version is supported.
 func (n *localNode) ClusterVersion() uint32 { return math.MaxUint32 }
 
+// LowestVersion implements service.Node.
+func (n *localNode) LowestVersion() uint32 { return n.ClusterVersion() }
+
 // Lease implements service.Node.
 func (n *localNode) Lease() bool { return n.isLeading() }
 

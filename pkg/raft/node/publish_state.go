@@ -1,10 +1,12 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
 
+	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -146,6 +148,15 @@ func (l *loop) activate() {
 // announced support for this version (rule 17). It returns 0 if no member has announced a version.
 // The value never decreases.
 func (n *Node) ClusterVersion() uint32 { return n.version.Load() }
+
+// LowestVersion returns the minimum of ClusterVersion and the versions that the members of the
+// latest configuration, committed or not, have announced. Unlike ClusterVersion, the value
+// decreases when a member is downgraded. LowestVersion does not allocate.
+func (n *Node) LowestVersion() uint32 {
+	version := n.version.Load()
+	s := n.status.Load()
+	return versiongate.Lowest(version, cmp.Or(s.Proposed, &s.Active).Members)
+}
 
 // followStandby gives the configuration precedence over Config.Standby once the configuration
 // records this member as a standby, so that an operator can clear the flag. A static member list is

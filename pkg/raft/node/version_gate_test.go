@@ -186,3 +186,26 @@ func TestVersionGateAdmissionRacesWithCommand(t *testing.T) {
 		})
 	}
 }
+
+func TestLowestVersionChecksLatestConfiguration(t *testing.T) {
+	with := func(version uint32) raft.Configuration {
+		return raft.Configuration{Members: []raft.Member{{ID: 1, Version: 9}, {ID: 2, Version: version}}}
+	}
+	downgraded := with(2)
+	n := new(Node)
+	n.version.Store(5)
+	for _, c := range []struct {
+		status Status
+		want   uint32
+	}{
+		{Status{Active: with(9)}, 5},
+		{Status{Active: with(0)}, 5},
+		{Status{Active: with(3)}, 3},
+		{Status{Active: with(9), Proposed: &downgraded}, 2},
+	} {
+		n.status.Store(&c.status)
+		if got := n.LowestVersion(); got != c.want {
+			t.Errorf("active %+v, proposed %+v: got version %d, want %d", c.status.Active, c.status.Proposed, got, c.want)
+		}
+	}
+}
