@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"container/list"
 	"net"
 	"net/http"
 	"sync"
@@ -47,17 +46,52 @@ type connLimiter struct {
 	limit int
 
 	mu                sync.Mutex
-	open              map[net.Conn]connState
-	idle, idleHolders list.List // oldest first
+	open              map[net.Conn]*connState
+	idle, idleHolders connQueue
 }
 
 type connState struct {
-	idle   *list.Element // nil unless the connection is idle
-	holder bool
+	conn       net.Conn
+	holder     bool
+	queue      *connQueue // nil unless the connection is idle
+	prev, next *connState
+}
+
+// connQueue lists idle connections, oldest first. Unlike container/list, the queue does not
+// allocate when a connection becomes idle, which happens after every request.
+type connQueue struct {
+	first, last *connState
+	len         int
+}
+
+func (q *connQueue) push(s *connState) {
+	s.queue, s.prev = q, q.last
+	if q.last == nil {
+		q.first = s
+	} else {
+		q.last.next = s
+	}
+	q.last = s
+	q.len++
+}
+
+func (q *connQueue) remove(s *connState) {
+	if s.prev == nil {
+		q.first = s.next
+	} else {
+		s.prev.next = s.next
+	}
+	if s.next == nil {
+		q.last = s.prev
+	} else {
+		s.next.prev = s.prev
+	}
+	s.queue, s.prev, s.next = nil, nil, nil
+	q.len--
 }
 
 func newConnLimiter(most int) *connLimiter {
-	return &connLimiter{limit: most, open: make(map[net.Conn]connState)}
+	return &connLimiter{limit: most, open: make(map[net.Conn]*connState)}
 }
 
 // onStateChange implements http.Server.ConnState.
@@ -65,18 +99,21 @@ func (w *connLimiter) onStateChange(c net.Conn, state http.ConnState) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s := w.open[c]
-	idle := &w.idle
-	if s.holder {
-		idle = &w.idleHolders
+	if s == nil {
+		s = &connState{conn: c}
+		w.open[c] = s
 	}
-	if s.idle != nil {
-		idle.Remove(s.idle)
+	if s.queue != nil {
+		s.queue.remove(s)
 	}
 	switch state {
 	case http.StateActive:
-		w.open[c] = connState{holder: s.holder}
 	case http.StateNew, http.StateIdle:
-		w.open[c] = connState{idle: idle.PushBack(c), holder: s.holder}
+		if s.holder {
+			w.idleHolders.push(s)
+		} else {
+			w.idle.push(s)
+		}
 		if len(w.open) > w.limit {
 			w.evictLocked()
 		}
@@ -88,12 +125,13 @@ func (w *connLimiter) onStateChange(c net.Conn, state http.ConnState) {
 func (w *connLimiter) evictLocked() {
 	from := &w.idle
 	// The last other idle connection is usually the new one, which may also bring a renewal.
-	if holders := w.idleHolders.Len(); holders > w.limit/2 || holders > 0 && w.idle.Len() <= 1 {
+	if holders := w.idleHolders.len; holders > w.limit/2 || holders > 0 && w.idle.len <= 1 {
 		from = &w.idleHolders
 	}
-	oldest := from.Remove(from.Front()).(net.Conn)
-	w.open[oldest] = connState{} // counted until the server reports the close
-	_ = oldest.Close()
+	oldest := from.first
+	from.remove(oldest) // counted as open until the server reports the close
+	oldest.holder = false
+	_ = oldest.conn.Close()
 }
 
 // recordRequest marks the connection of a renewal as a holder's. The API renews with PUT.
@@ -105,8 +143,8 @@ func (w *connLimiter) recordRequest(r *http.Request) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	// An HTTP/2 connection can be idle while the handler of a reset stream starts.
-	if s, ok := w.open[c]; ok && s.idle == nil {
-		w.open[c] = connState{holder: true}
+	if s := w.open[c]; s != nil && s.queue == nil {
+		s.holder = true
 	}
 }
 
