@@ -241,10 +241,17 @@ func (a *responder) respond(c *call) {
 	c.Reset()
 }
 
+// responseBuffer has room for a typical protobuf response.
+type responseBuffer [512]byte
+
+var responseBuffers = sync.Pool{New: func() any { return new(responseBuffer) }}
+
 // publish encodes and sends a call's response, and returns its result code.
 func (a *responder) publish(c *call) (code string) {
 	s := a.s
-	body, e, err := a.body(c)
+	buffer := responseBuffers.Get().(*responseBuffer)
+	defer responseBuffers.Put(buffer) // publishing copies the body
+	body, e, err := a.body(c, buffer[:])
 	if err == nil && e == nil && len(body) > s.maxResponseBytes() {
 		e = handler.Errorf(coorddv1.CodeTooLarge, "response too large: %d bytes (NATS limit %d)", len(body), s.maxResponseBytes())
 	}
@@ -264,11 +271,11 @@ func (a *responder) publish(c *call) (code string) {
 }
 
 // body encodes the response, or returns the error to send instead.
-func (a *responder) body(c *call) (body []byte, e *coorddv1.Error, err error) {
+func (a *responder) body(c *call, buffer []byte) (body []byte, e *coorddv1.Error, err error) {
 	if c.failed != nil {
 		return nil, c.failed, nil
 	}
-	body, e, err = c.Encode(a.s.handlerNode())
+	body, e, err = c.Encode(a.s.handlerNode(), buffer)
 	a.count(c)
 	return body, e, err
 }

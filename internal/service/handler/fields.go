@@ -30,6 +30,12 @@ func nanoseconds(field string, d *durationpb.Duration) (int64, *coorddv1.Error) 
 
 func durationOf(ns int64) *durationpb.Duration { return durationpb.New(time.Duration(ns)) }
 
+// setDuration is like durationOf, but fills and returns an existing message.
+func setDuration(d *durationpb.Duration, ns int64) *durationpb.Duration {
+	d.Seconds, d.Nanos = ns/1e9, int32(ns%1e9)
+	return d
+}
+
 // wallText formats Unix nanoseconds as RFC 3339. It returns "" for 0, which means unknown.
 func wallText(ns int64) string {
 	if ns == 0 {

@@ -157,11 +157,16 @@ func buildTake(op operation, m *coorddv1.LockTakeRequest) (machine.Body, *coordd
 // replyTake combines the responses to a session open and an acquire.
 func replyTake(op operation, r *machine.Reply) *coorddv1.LockTakeReply {
 	x, t, a := r.Session, r.Take, r.Lock
-	m := &coorddv1.LockTakeReply{Index: r.Index, Session: x.ID, Ttl: durationOf(x.TTL), Now: x.Now, Deadline: x.Deadline,
+	var all struct { // one allocation for the three messages
+		reply        coorddv1.LockTakeReply
+		ttl, safeFor durationpb.Duration
+	}
+	m := &all.reply
+	*m = coorddv1.LockTakeReply{Index: r.Index, Session: x.ID, Ttl: setDuration(&all.ttl, x.TTL), Now: x.Now, Deadline: x.Deadline,
 		State: acquireState(a.State), Fence: a.Fence, Until: a.Until, Position: a.Position, Holders: holders(a.Holders, op.node.Now(0)),
 		Sealed: t.Sealed, Repeated: t.Repeated, Ended: t.Ended}
 	if !t.Repeated {
-		m.Secret, m.SafeFor = op.secret, safeFor(op.node, x)
+		m.Secret, m.SafeFor = op.secret, setDuration(&all.safeFor, safeNanos(op.node, x))
 	}
 	return m
 }

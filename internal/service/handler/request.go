@@ -130,7 +130,8 @@ func (r *Request) Read(node Node, v *machine.View) (proto.Message, *coorddv1.Err
 }
 
 // Encode returns the response body, or the error to send instead. err reports an encoding failure.
-func (r *Request) Encode(node Node) (body []byte, e *coorddv1.Error, err error) {
+// The body may use the memory of buffer, which can be nil.
+func (r *Request) Encode(node Node, buffer []byte) (body []byte, e *coorddv1.Error, err error) {
 	m := r.Response
 	switch {
 	case r.batch != nil:
@@ -147,7 +148,11 @@ func (r *Request) Encode(node Node) (body []byte, e *coorddv1.Error, err error) 
 	if r.Verb.Scope == verb.Stale {
 		setAge(m, r.Age)
 	}
-	body, err = document.Encode(m, r.JSON)
+	if r.JSON {
+		body, err = document.From(m)
+	} else {
+		body, err = proto.MarshalOptions{}.MarshalAppend(buffer[:0], m)
+	}
 	return body, nil, err
 }
 

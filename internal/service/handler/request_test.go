@@ -337,7 +337,7 @@ func FuzzRequest(f *testing.F) {
 			checkError(t, bad)
 		case v.Access == verb.Read:
 			r.View, r.History = empty, &history
-			if _, bad, err := r.Encode(fakeNode{}); bad != nil {
+			if _, bad, err := r.Encode(fakeNode{}, nil); bad != nil {
 				checkError(t, bad)
 			} else if err != nil {
 				t.Fatalf("cannot encode the response to an accepted read: %v", err)

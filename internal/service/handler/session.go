@@ -55,9 +55,13 @@ func buildResume(_ operation, m *coorddv1.SessionResumeRequest) (machine.Body, *
 // safeFor returns how long a client may rely on its session, measured from when it sent the
 // request.
 func safeFor(n Node, r *machine.SessionReply) *durationpb.Duration {
+	return durationOf(safeNanos(n, r))
+}
+
+func safeNanos(n Node, r *machine.SessionReply) int64 {
 	s := n.Settings()
 	left := float64(r.Deadline-r.Now)*(1-s.ClockDrift) - float64(s.ClockGuard)
-	return durationOf(max(0, int64(left)))
+	return max(0, int64(left))
 }
 
 func replyOpen(op operation, r *machine.Reply) *coorddv1.SessionOpenReply {

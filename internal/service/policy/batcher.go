@@ -56,6 +56,9 @@ func (j *Batcher[C]) Put(c C, keepalive bool) bool {
 	case keepalive:
 		j.keepalives = append(j.keepalives, c)
 	default:
+		if j.queue == nil {
+			j.queue = make([]C, 0, 16) // saves growing the slice for a typical entry
+		}
 		j.queue = append(j.queue, c)
 		j.waiting += c.NumCommands()
 	}
