@@ -47,7 +47,7 @@ func (c *rawClient) readLine() []byte {
 // The count covers the whole node: net/http, the gateway, NATS, Raft, the log and the state
 // machine. With a single client, each command pays for a whole log entry.
 func TestAPILockAllocations(t *testing.T) {
-	const limit = 250
+	const limit = 195
 	r := readyNode(t)
 	r.As().Retry("DELETE /locks/x", "", tokenHeader, acquire(t, r, "/locks/x"))
 	conn, err := net.Dial("tcp", r.Config().HTTPListen)

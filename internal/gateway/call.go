@@ -17,7 +17,7 @@ type call struct {
 	w http.ResponseWriter
 	r *http.Request
 	// Ctx is canceled on disconnect or Close for a long request, and closeTimeout after Close for a
-	// short request.
+	// short request. A disconnect does not cancel the context of a lock wait: see waitContext.
 	ctx     context.Context
 	route   *route
 	segment pathParams
@@ -29,6 +29,8 @@ type call struct {
 	wrote   bool
 	long    bool                    // the request may wait or stream
 	cancel  context.CancelCauseFunc // cancels ctx; nil for a short request
+	wait    *waitContext            // the source of ctx for a lock wait; otherwise nil
+	buffer  [256]byte               // for a short response body
 }
 
 // safeHeaders are the security headers of every response.

@@ -79,6 +79,7 @@ type Gateway struct {
 	bearers bearers
 	long    atomic.Int64 // waits and streams in flight
 	drivers sync.Pool    // of *driver
+	waits   sync.Pool    // of *waitContext
 
 	ctx     context.Context // canceled by Close
 	cancel  context.CancelCauseFunc

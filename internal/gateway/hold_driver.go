@@ -30,6 +30,7 @@ type driver struct {
 	replies map[uint64]proto.Message
 	denial  denial // of the latest attempt
 	body    []byte // encoding buffer
+	random  []byte // random bytes that no request has used
 }
 
 // driverState is the part of a driver that belongs to one request.
@@ -39,8 +40,7 @@ type driverState struct {
 	id      uint64 // in the caller's inbox
 	attempt uint64 // the latest attempt
 	events  *nats.Subscription
-	watched bool   // the request has subscribed to events
-	random  []byte // unused random bytes
+	watched bool // the request has subscribed to events
 
 	result    hold.Result
 	responded bool
@@ -74,14 +74,18 @@ func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 	spec.Name, spec.Timeout = c.name(), cmp.Or(c.g.cfg.Timeout, commandTimeout)
 	d.request = *hold.New(d, spec)
 	d.request.Start()
-	for ctx := c.ctx; !d.responded; {
-		if !d.step(ctx) {
-			cause := context.Cause(ctx)
+	ctx, conn := c.ctx, context.Background()
+	if c.wait != nil {
+		conn = c.r.Context()
+	}
+	for !d.responded {
+		if cause := d.step(ctx, conn); cause != nil {
 			d.request.Abort(errorOf(cause), c.g.ctx.Err() == nil)
 			if errors.Is(cause, context.Canceled) {
 				err = cause
 			}
-			ctx = context.Background() // an aborted request produces a result within a second
+			// An aborted request produces a result within a second.
+			ctx, conn = context.Background(), context.Background()
 		}
 	}
 	if d.result.Err == nil {
@@ -97,18 +101,21 @@ func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 	}
 	c.inBackground(2*hold.CleanupTimeout, func(context.Context) {
 		defer d.close()
-		for !d.request.Done() && d.step(c.x.closed) {
+		for !d.request.Done() && d.step(c.x.closed, context.Background()) == nil {
 		}
 	})
 	return err
 }
 
-// step feeds the request one input or timeout. It returns false if ctx is canceled first.
-func (d *driver) step(ctx context.Context) bool {
+// step feeds the request one input or timeout. If ctx or conn is canceled first, step returns the
+// cause.
+func (d *driver) step(ctx, conn context.Context) error {
 	d.timer.Reset(d.request.Deadline() - d.Now())
 	select {
 	case <-ctx.Done():
-		return false
+		return context.Cause(ctx)
+	case <-conn.Done():
+		return context.Cause(conn)
 	case in := <-d.inputs:
 		d.receive(in)
 	case <-d.timer.C:
@@ -119,7 +126,7 @@ func (d *driver) step(ctx context.Context) bool {
 			d.request.Tick()
 		}
 	}
-	return true
+	return nil
 }
 
 func (d *driver) receive(in input) {
@@ -218,10 +225,10 @@ func (d *driver) Watch(session uint64) {
 	}
 }
 
-// Secret allocates memory for two secrets at a time, because an acquire needs a secret and a nonce.
+// Secret allocates memory for several secrets at a time, and returns each secret only once.
 func (d *driver) Secret() (secret []byte) {
 	if len(d.random) == 0 {
-		d.random = randomBytes(2 * hold.SecretBytes)
+		d.random = randomBytes(16 * hold.SecretBytes)
 	}
 	secret, d.random = d.random[:hold.SecretBytes:hold.SecretBytes], d.random[hold.SecretBytes:]
 	return secret

@@ -76,7 +76,11 @@ func (c *call) respondJob(r *hold.Result) error {
 	}
 	if !r.JobDone {
 		response["state"], response["fence"], response["token"], response["expires_in"] = "RUN", fenceOf(r), c.tokenText(r.Token), expiresIn(r)
-		return c.respondGrant(response)
+		body, err := json.Marshal(response)
+		if err != nil {
+			return err
+		}
+		return c.respondGrant(body)
 	}
 	if r.Mark != nil {
 		mark, err := document.From(r.Mark)

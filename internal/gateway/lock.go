@@ -38,12 +38,6 @@ type renewed struct {
 	ExpiresIn string `json:"expires_in"`
 }
 
-// released is the response to a DELETE.
-type released struct {
-	Name  string `json:"name"`
-	State string `json:"state"`
-}
-
 // triesOnce reports whether the request acquires a lock without waiting.
 func (c *call) triesOnce() bool {
 	wait := string(c.params["wait"])
@@ -98,8 +92,24 @@ func acquireHold(c *call) error {
 		return err
 	}
 	return c.run(spec, func(r *hold.Result) error {
-		return c.respondGrant(&held{Name: c.name(), Mode: spec.Take.GetMode().String(), Fence: fenceOf(r), Token: c.tokenText(r.Token), ExpiresIn: expiresIn(r)})
+		return c.respondGrant(c.encodeHeld(spec.Take.GetMode(), r))
 	})
+}
+
+// encodeHeld returns the JSON of a held response, normally without allocating.
+func (c *call) encodeHeld(mode coorddv1.Mode, r *hold.Result) []byte {
+	b := appendString(append(c.buffer[:0], `{"name":`...), []byte(c.name()))
+	b = append(append(b, `,"mode":"`...), mode.String()...)
+	b = strconv.AppendUint(append(b, `","fence":"`...), r.Fence, 10)
+	b = c.appendToken(append(b, `","token":"`...), r.Token)
+	b = appendExpiresIn(append(b, `","expires_in":"`...), r)
+	return append(b, `"}`...)
+}
+
+// encodeReleased returns the response to a DELETE, normally without allocating.
+func (c *call) encodeReleased() []byte {
+	b := appendString(append(c.buffer[:0], `{"name":`...), []byte(c.name()))
+	return append(b, `,"state":"RELEASED"}`...)
 }
 
 // renewHold handles PUT: it renews a lock.
@@ -138,17 +148,20 @@ func (c *call) release(post func() (hold.Spec, error)) error {
 	}
 	spec.Op = hold.Release
 	return c.run(spec, func(*hold.Result) error {
-		return c.respond(&released{Name: c.name(), State: coorddv1.LockReleaseReply_RELEASED.String()})
+		c.respondJSON(c.encodeReleased())
+		return nil
 	})
 }
 
 func fenceOf(r *hold.Result) string { return strconv.FormatUint(r.Fence, 10) }
 
 // expiresIn formats the remaining time, which is never negative, as seconds with three decimals.
-func expiresIn(r *hold.Result) string {
+func expiresIn(r *hold.Result) string { return string(appendExpiresIn(make([]byte, 0, 32), r)) }
+
+func appendExpiresIn(text []byte, r *hold.Result) []byte {
 	ms := r.ExpiresIn.Milliseconds()
-	text := strconv.AppendInt(make([]byte, 0, 32), ms/1000, 10)
-	return string(append(text, '.', '0'+byte(ms/100%10), '0'+byte(ms/10%10), '0'+byte(ms%10), 's'))
+	text = strconv.AppendInt(text, ms/1000, 10)
+	return append(text, '.', '0'+byte(ms/100%10), '0'+byte(ms/10%10), '0'+byte(ms%10), 's')
 }
 
 // respond writes v, which is not a protocol message, as a JSON response.
@@ -157,21 +170,22 @@ func (c *call) respond(v any) error {
 	if err != nil {
 		return err
 	}
-	c.wrote = true
-	writeJSON(c.w, http.StatusOK, body)
+	c.respondJSON(body)
 	return nil
 }
 
-// respondGrant is like respond, but fails if the token definitely did not reach the caller. After
-// EOF, the connection may be closed or half-closed, and only a write can detect which. Writing the
-// header to a closed connection triggers a reset, so writing the body fails.
-func (c *call) respondGrant(v any) error {
+func (c *call) respondJSON(body []byte) {
+	c.wrote = true
+	writeJSON(c.w, http.StatusOK, body)
+}
+
+// respondGrant is like respondJSON, but fails if the token definitely did not reach the caller.
+// After EOF, the connection may be closed or half-closed, and only a write can detect which.
+// Writing the header to a closed connection triggers a reset, so writing the body fails.
+func (c *call) respondGrant(body []byte) error {
 	if c.r.Context().Err() == nil {
-		return c.respond(v)
-	}
-	body, err := json.Marshal(v)
-	if err != nil {
-		return err
+		c.respondJSON(body)
+		return nil
 	}
 	c.wrote = true
 	c.w.Header().Set("Content-Type", "application/json")

@@ -6,9 +6,27 @@ import (
 	"sync"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 var errTokenRevoked = reject(coorddv1.CodeDenied, "the token was revoked, or its role was downgraded")
+
+// waitContext is the context of a request that may wait for a lock. Most such requests never wait,
+// and deriving a context from the HTTP request costs five allocations. A waitContext therefore has
+// no parent and is reused unless it was canceled. The driver detects a disconnect separately.
+type waitContext struct {
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+}
+
+func (g *Gateway) newWaitContext() *waitContext {
+	w, _ := g.waits.Get().(*waitContext)
+	if w == nil {
+		w = new(waitContext)
+		w.ctx, w.cancel = context.WithCancelCause(context.Background())
+	}
+	return w
+}
 
 // beginLong admits a request that waits or streams, and sets its context. The context is canceled
 // when the caller disconnects, the gateway closes or the login is revoked. If beginLong succeeds,
@@ -22,7 +40,12 @@ func (c *call) beginLong() error {
 		c.uncountLong()
 		return reject(coorddv1.CodeBusy, "too many waiting or streaming requests on this node (limit %d)", limit)
 	}
-	c.ctx, c.cancel = context.WithCancelCause(c.r.Context())
+	if c.route.verb == verb.LockTake {
+		c.wait = g.newWaitContext()
+		c.ctx, c.cancel = c.wait.ctx, c.wait.cancel
+	} else {
+		c.ctx, c.cancel = context.WithCancelCause(c.r.Context())
+	}
 	g.onClose.add(g.ctx, c)
 	x.onClose.add(x.closed, c)
 	if c.login.Role != User {
@@ -37,7 +60,12 @@ func (c *call) endLong() {
 	}
 	c.g.onClose.remove(c)
 	c.x.onClose.remove(c)
-	c.cancel(nil)
+	// After the removals above, no other goroutine can cancel the context.
+	if c.wait != nil && c.ctx.Err() == nil {
+		c.g.waits.Put(c.wait)
+	} else {
+		c.cancel(nil)
+	}
 	c.uncountLong()
 }
 

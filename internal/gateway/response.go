@@ -88,11 +88,16 @@ func withText(body []byte) []byte {
 
 // appendString appends text as a JSON string.
 func appendString(out, text []byte) []byte {
-	if len(text) == 0 { // fast path: ordinary locks have an empty value
-		return append(out, `""`...)
+	if !bytes.ContainsFunc(text, mayNeedEscape) {
+		return append(append(append(out, '"'), text...), '"')
 	}
 	quoted, _ := json.Marshal(string(text)) // cannot fail for a string
 	return append(out, quoted...)
+}
+
+// mayNeedEscape is false for the characters that json.Marshal always copies unchanged.
+func mayNeedEscape(r rune) bool {
+	return r < ' ' || r > '~' || r == '"' || r == '\\' || r == '<' || r == '>' || r == '&'
 }
 
 // skipMetadata advances from at to key, or to the end of the metadata map that contains key.

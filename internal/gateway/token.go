@@ -38,7 +38,9 @@ func markOf(ns, name string) (m [markBytes]byte) {
 }
 
 // tokenText encodes a token. Tokens must never be logged.
-func (c *call) tokenText(t hold.Token) string {
+func (c *call) tokenText(t hold.Token) string { return string(c.appendToken(nil, t)) }
+
+func (c *call) appendToken(text []byte, t hold.Token) []byte {
 	mark := markOf(c.ns, c.name())
 	b := append(make([]byte, 0, tokenBytes+clusterBytes), tokenPlain)
 	b = append(append(binary.BigEndian.AppendUint64(b, t.Session), t.Secret...), mark[:]...)
@@ -46,7 +48,7 @@ func (c *call) tokenText(t hold.Token) string {
 		b = long
 		b[0] = tokenWithCluster
 	}
-	return string(base64.RawURLEncoding.AppendEncode(make([]byte, 0, 2*(tokenBytes+clusterBytes)), b))
+	return base64.RawURLEncoding.AppendEncode(text, b)
 }
 
 // readToken parses the request's hold token, and checks that it belongs to the lock.
@@ -63,7 +65,16 @@ func (c *call) readToken() (hold.Token, error) {
 	if [markBytes]byte(b[tokenBytes-markBytes:]) != markOf(c.ns, c.name()) {
 		return hold.Token{}, reject(coorddv1.CodeNotHeld, "the token does not belong to %q", c.name())
 	}
-	return hold.Token{Session: binary.BigEndian.Uint64(b[1:]), Secret: b[9 : 9+hold.SecretBytes], Cluster: hex.EncodeToString(b[tokenBytes:])}, nil
+	return hold.Token{Session: binary.BigEndian.Uint64(b[1:]), Secret: b[9 : 9+hold.SecretBytes], Cluster: c.g.clusterText(b[tokenBytes:])}, nil
+}
+
+// clusterText returns a cluster ID in hexadecimal. This cluster's own ID needs no allocation.
+func (g *Gateway) clusterText(id []byte) string {
+	text := hex.AppendEncode(make([]byte, 0, 2*clusterBytes), id)
+	if own, _ := g.cfg.Cluster(); own == string(text) {
+		return own
+	}
+	return string(text)
 }
 
 // idempotencyKey holds the values derived from an Idempotency-Key, which are the same on every

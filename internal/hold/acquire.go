@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -42,7 +43,8 @@ func (r *Request) acquire() {
 }
 
 func (r *Request) sendTake(afterIndex uint64, attempt int) {
-	request := func() proto.Message { return r.takeRequest(afterIndex) }
+	r.afterIndex = afterIndex
+	request := func(r *Request) proto.Message { return r.takeRequest(r.afterIndex) }
 	r.call(&exchange{verb: verb.LockTake, name: r.Name, effect: acquires, request: request, then: func(res response) {
 		reply, _ := res.reply.(*coorddv1.LockTakeReply)
 		switch {
@@ -66,7 +68,7 @@ func (r *Request) sendTake(afterIndex uint64, attempt int) {
 
 // takeRequest builds a lock.take request in the newest version that all members support.
 func (r *Request) takeRequest(afterIndex uint64) *coorddv1.LockTakeRequest {
-	m := proto.CloneOf(r.Take)
+	m := copyTake(r.Take)
 	m.Secret, m.Nonce, m.Cluster = r.secret, r.nonce, r.env.Cluster()
 	upgraded := m.Cluster != ""
 	if m.Owner == "" {
@@ -99,6 +101,15 @@ func (r *Request) takeRequest(afterIndex uint64) *coorddv1.LockTakeRequest {
 	}
 	m.Nonce, m.Remember, m.Sealed = r.Key.Nonce(), durationpb.New(Remember), r.Key.Seal(sealed)
 	return m
+}
+
+// copyTake copies a request with fewer allocations than proto.Clone. The copy shares durations and
+// byte slices with m, so the caller may replace those fields but must not modify their content.
+func copyTake(m *coorddv1.LockTakeRequest) *coorddv1.LockTakeRequest {
+	return &coorddv1.LockTakeRequest{Ttl: m.Ttl, Owner: m.Owner, Secret: m.Secret, Nonce: m.Nonce, Remember: m.Remember,
+		Sealed: m.Sealed, Cluster: m.Cluster, NotAfter: m.NotAfter, Mode: m.Mode, Count: m.Count, Limit: m.Limit,
+		Wait: m.Wait, Delay: m.Delay, MaxHold: m.MaxHold, Metadata: maps.Clone(m.Metadata), Value: m.Value,
+		AfterIndex: m.AfterIndex, Fingerprint: m.Fingerprint, Linger: m.Linger, Abandon: m.Abandon}
 }
 
 // fingerprint hashes the caller's parameters, excluding the defaults that a node fills in. The

@@ -44,7 +44,7 @@ func (r *Request) lookUp(timeout time.Duration, then func(*coorddv1.Error)) {
 	if r.secret == nil {
 		r.secret = r.env.Secret()
 	}
-	request := func() proto.Message {
+	request := func(r *Request) proto.Message {
 		m := r.takeRequest(r.env.Index())
 		m.NotAfter, m.Abandon = 1, r.Op == Release && m.AfterIndex != 0 // 1 is an expired deadline
 		return m
@@ -77,7 +77,7 @@ func (r *Request) closeSession(then func(closed bool)) {
 
 func (r *Request) close(timeout time.Duration, then func(response)) {
 	m := &coorddv1.SessionCloseRequest{Session: r.session.Session, Secret: r.session.Secret, Cluster: r.session.Cluster}
-	r.call(&exchange{verb: verb.SessionClose, effect: writes, request: fixed(m), deadline: r.env.Now() + timeout, then: then})
+	r.call(&exchange{verb: verb.SessionClose, effect: writes, message: m, deadline: r.env.Now() + timeout, then: then})
 }
 
 // leaveQueue cancels the wait of a request with an idempotency key after its caller disconnects. A
@@ -87,7 +87,7 @@ func (r *Request) leaveQueue() {
 		// All requests with this key send the same cancel command. If the sequence number is taken,
 		// the lock was already granted and there is nothing to cancel.
 		m := &coorddv1.LockCancelRequest{Session: r.session.Session, Secret: r.session.Secret, Seq: TakeSeq + 1, Ack: TakeSeq, Ticket: TakeSeq}
-		r.call(&exchange{verb: verb.LockCancel, name: r.Name, effect: writes, request: fixed(m),
+		r.call(&exchange{verb: verb.LockCancel, name: r.Name, effect: writes, message: m,
 			deadline: r.env.Now() + CleanupTimeout, then: func(response) {}})
 	}
 	if r.session.Session != 0 {

@@ -29,7 +29,8 @@ type exchange struct {
 	verb    *verb.Spec
 	name    string
 	effect  effect
-	request func() proto.Message // called for each attempt
+	message proto.Message                // sent by every attempt, unless request is set
+	request func(*Request) proto.Message // called for each attempt
 	then    func(response)
 
 	tries              session.Retry
@@ -71,8 +72,6 @@ func (r *Request) call(template *exchange) {
 	r.send(x)
 }
 
-func fixed(m proto.Message) func() proto.Message { return func() proto.Message { return m } }
-
 // end abandons the current exchange. In-flight lock.take attempts are still tracked, because their
 // outcome determines whether a rejection is definite.
 func (r *Request) end() {
@@ -91,7 +90,10 @@ func (r *Request) finish(x *exchange, res response) {
 
 func (r *Request) send(x *exchange) {
 	r.attempts++
-	request := x.request()
+	request := x.message
+	if x.request != nil {
+		request = x.request(r)
+	}
 	a := attempt{id: r.attempts, of: x, sent: r.env.Now(), reply: x.verb.NewReply()}
 	if take, ok := request.(*coorddv1.LockTakeRequest); ok {
 		a.once = take.GetAfterIndex() != 0

@@ -17,7 +17,7 @@ func (r *Request) readJob(fence uint64, then func(*coorddv1.LockOnceReply, *coor
 	if m.Fence, m.Cluster = fence, r.Token.Cluster; r.jobKey != "" {
 		m = &coorddv1.LockOnceRequest{Key: r.jobKey, Fence: fence, Keep: m.Keep, Cluster: m.Cluster}
 	}
-	r.call(&exchange{verb: verb.LockOnce, name: r.Name, request: fixed(m), then: func(res response) {
+	r.call(&exchange{verb: verb.LockOnce, name: r.Name, message: m, then: func(res response) {
 		reply, _ := res.reply.(*coorddv1.LockOnceReply)
 		if res.err == nil {
 			r.jobKey, r.jobWarning = reply.GetKey(), cmp.Or(r.jobWarning, reply.GetWarning())
@@ -152,7 +152,7 @@ func (r *Request) finishJob() {
 			// because it can only come from an identical lock.done. A cached rejection may be
 			// stale.
 			r.fence = job.GetRunning().GetFence()
-			first := &exchange{verb: verb.LockDone, name: r.Name, effect: writes, request: fixed(done(TakeSeq+1, TakeSeq))}
+			first := &exchange{verb: verb.LockDone, name: r.Name, effect: writes, message: done(TakeSeq+1, TakeSeq)}
 			first.then = func(res response) {
 				if res.err == nil || res.err.GetRetryable() || sessionGone(res.err) {
 					conclude(res.err)

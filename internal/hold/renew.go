@@ -17,7 +17,7 @@ const keptReplies = 64
 // is not held.
 func (r *Request) keepalive(then func(*coorddv1.SessionReply, *coorddv1.Error)) {
 	m := &coorddv1.SessionKeepaliveRequest{Session: r.session.Session, Secret: r.session.Secret, Cluster: r.session.Cluster}
-	r.call(&exchange{verb: verb.SessionKeepalive, effect: writes, request: fixed(m), then: func(res response) {
+	r.call(&exchange{verb: verb.SessionKeepalive, effect: writes, message: m, then: func(res response) {
 		if res.err != nil {
 			then(nil, res.err)
 			return
@@ -61,7 +61,7 @@ func (r *Request) command(v *verb.Spec, build func(seq, ack uint64) proto.Messag
 		}
 		seq := session.GetHighestSeq() + 1
 		m := build(seq, max(seq, keptReplies+1)-keptReplies)
-		r.call(&exchange{verb: v, name: r.Name, effect: writes, request: fixed(m), then: func(res response) {
+		r.call(&exchange{verb: v, name: r.Name, effect: writes, message: m, then: func(res response) {
 			switch code := res.err.GetCode(); {
 			case code == coorddv1.CodeRequestReused && r.env.Now() < r.began+r.Timeout:
 				r.command(v, build, then)
@@ -161,7 +161,7 @@ func (r *Request) releaseSession() {
 // the lock's timeline still shows that the session lost the lock.
 func (r *Request) reportLoss() {
 	m := &coorddv1.LockWhyRequest{Cluster: r.session.Cluster}
-	r.call(&exchange{verb: verb.LockWhy, name: r.Name, request: fixed(m), then: func(res response) {
+	r.call(&exchange{verb: verb.LockWhy, name: r.Name, message: m, then: func(res response) {
 		reply, _ := res.reply.(*coorddv1.LockWhyReply)
 		var result Result
 		if slices.ContainsFunc(reply.GetTimeline(), func(t *coorddv1.Transition) bool {

@@ -137,6 +137,7 @@ type Request struct {
 	session       Token         // session of the holder or waiter; zero if none or unknown
 	joined        bool          // an earlier request with the same key opened the session
 	lastWait      time.Duration // wait duration sent with lock.take
+	afterIndex    uint64        // index sent with lock.take
 	jobKey        string
 	jobWarning    string
 	ttl           time.Duration
