@@ -74,7 +74,7 @@ func ExplainIn(dir string, err error) *Error {
 	case syscall.EDQUOT:
 		e.Why, e.Do, e.Passes = "this user's disk quota for "+what+" is exhausted", "free up space or raise the quota, then restart", true
 	case syscall.EIO:
-		e.Why = "the disk that holds " + what + " reported an I/O error"
+		e.Why = "the disk that holds " + what + " reported an input/output error"
 		e.Do = "check dmesg, the disk and its connection; the data may be intact, so copy it before any repair"
 		e.Passes = true
 	case syscall.ENOMEM:
