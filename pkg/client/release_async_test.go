@@ -87,7 +87,7 @@ func TestUnlockAsyncIsSentAloneAfterDelay(t *testing.T) {
 			if n := len(r.Seen("lock.release")); n != round {
 				t.Fatalf("got %d releases before the delay, want %d", n, round)
 			}
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			synctest.Wait()
 			if n := len(r.Seen("lock.release")); n != round+1 {
 				t.Fatalf("got %d releases after the delay, want %d", n, round+1)
