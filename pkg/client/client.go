@@ -31,6 +31,8 @@ type Client struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
+	closing chan struct{} // closed when Close begins
+
 	mu               sync.Mutex
 	closed           bool
 	cluster          string // cluster ID; empty until a response reports it
@@ -75,7 +77,7 @@ func (c *Client) NATSError(nc *nats.Conn, sub *nats.Subscription, err error) {
 }
 
 func newClient(cfg config) *Client {
-	c := &Client{cfg: cfg, clock: cfg.clock, sessions: make(map[*Session]struct{})}
+	c := &Client{cfg: cfg, clock: cfg.clock, sessions: make(map[*Session]struct{}), closing: make(chan struct{})}
 	c.primitives = primitives{c, newSequenceSet(c, cfg, c.session)}
 	c.renewals = newRenewals(c)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
@@ -107,6 +109,7 @@ func (c *Client) Close() error {
 		return nil
 	}
 	c.closed = true
+	close(c.closing)
 	var sessions []*Session
 	for s := range c.sessions {
 		sessions = append(sessions, s)

@@ -55,6 +55,11 @@ type wire struct {
 	follower  *follower    // nil unless the client owns the connection
 	gate      *connectGate // nil unless the client owns the connection
 
+	failing atomic.Int64 // requests that are being retried
+	// serverResponded is the gate's record of the current server; nil without a gate.
+	serverResponded atomic.Pointer[atomic.Int64]
+	leaveQueue      atomic.Pointer[func()] // frees the reconnect queue's slot
+
 	leaderless atomic.Bool  // the last attempt reached no leader
 	rejectedAt atomic.Int64 // time of the last authentication failure on the client's clock, or 0
 }
@@ -111,6 +116,7 @@ func (w *wire) stop() {
 		w.nc.Close()
 	}
 	w.wg.Wait()
+	w.endReconnect()
 	w.gate.release()
 }
 
@@ -124,6 +130,10 @@ func (w *wire) watch() {
 		w.log.Debug("reconnected to NATS", "server", w.nc.ConnectedUrlRedacted())
 		if w.own {
 			w.follower.timeout.connected.Store(true)
+			w.endReconnect()
+			if w.follower.client.Load() != nil { // Connect has set the gate
+				w.recordServer()
+			}
 		}
 		w.recordReconnects()
 		w.mu.Lock()
@@ -378,7 +388,7 @@ func (w *wire) checkHealth(canStay bool) {
 	if err := w.nc.FlushTimeout(limit); !errors.Is(err, nats.ErrTimeout) || w.starved(limit) {
 		return
 	}
-	if d.lastResponse.Load() > asked || w.nc.Stats().InMsgs != received {
+	if d.lastResponse.Load() > asked || w.nc.Stats().InMsgs != received || canStay && w.serverIsOnlySlow() {
 		return // the server is slow, not hung
 	}
 	d.moves.Add(1)

@@ -85,7 +85,8 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	nc, err := dial(ctx, url, cfg, new(members).trust(servers), nats.ErrorHandler(onError), nats.ReconnectToServer(f.choose))
+	nc, err := dial(ctx, url, cfg, new(members).trust(servers), nats.ErrorHandler(onError), nats.ReconnectToServer(f.choose),
+		nats.PingInterval(gate.pingInterval()))
 	leave()
 	if err != nil {
 		return nil, err
@@ -97,6 +98,8 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 		return nil, err
 	}
 	c.wire.gate = acquireGate(url) // no session exists yet that could read the field
+	f.client.Store(c)
+	c.wire.recordServer()
 	return c, nil
 }
 
@@ -111,7 +114,7 @@ func dial(ctx context.Context, url string, cfg config, last nats.Option, handler
 			return jitter(min(max(reconnectBackoff, time.Duration(rounds)*reconnectBackoff/50), longestReconnectBackoff))
 		}),
 		nats.IgnoreAuthErrorAbort(), // servers may accept different credentials during a rotation
-		nats.PingInterval(5 * time.Second),
+		nats.PingInterval(pingInterval),
 		nats.MaxPingsOutstanding(2),
 		nats.FlusherTimeout(writeTimeout),
 		// Reconnect after a failed flush, or the server could miss a subscription.

@@ -18,8 +18,18 @@ const (
 	// maxOverdue is the number of overdue renewals at which Connect waits. A process with fewer
 	// clients is never affected.
 	maxOverdue = 16
+	// calmTime is how long Connect still waits after the renewals have caught up. A new session adds
+	// its first renewal only seconds later, so an immediate restart would overshoot again.
+	calmTime = 2 * time.Second
 	// longestGateBackoff is the maximum interval at which a waiting call polls the gate.
 	longestGateBackoff = time.Second
+	// fewClients is the number of clients up to which a gate's clients share no goroutine or
+	// channel, which keeps them usable in synctest bubbles.
+	fewClients = 64
+	// A client pings its server every pingInterval. In a process with thousands of clients, the
+	// pings would cost half as much CPU as the renewals, which detect a failed server sooner. Each
+	// client therefore adds pingSpacing to the interval of later ones, up to longestPingInterval.
+	pingInterval, pingSpacing, longestPingInterval = 5 * time.Second, 5 * time.Millisecond, 30 * time.Second
 )
 
 // connectGate gives the renewals of a process priority over its new connections to the same
@@ -30,11 +40,16 @@ const (
 // cannot share a channel.
 type connectGate struct {
 	url     string
-	users   int // guarded by gates.mu
+	users   atomic.Int64 // changed under gates.mu
 	dials   atomic.Int64
 	overdue atomic.Int64 // pending renewals with a failed attempt
+	failing atomic.Int64 // clients that are retrying a request
 
-	detector sharedDetector
+	overloadedAt atomic.Int64 // when maxOverdue renewals were last overdue, in Unix nanoseconds
+	respondedAt  sync.Map     // server URL to *atomic.Int64: the last response, in Unix nanoseconds
+
+	detector   sharedDetector
+	reconnects reconnectQueue
 }
 
 var gates = struct {
@@ -51,7 +66,7 @@ func acquireGate(url string) *connectGate {
 		g = &connectGate{url: url}
 		gates.byURL[url] = g
 	}
-	g.users++
+	g.users.Add(1)
 	return g
 }
 
@@ -62,15 +77,43 @@ func (g *connectGate) release() {
 	}
 	gates.mu.Lock()
 	defer gates.mu.Unlock()
-	if g.users--; g.users == 0 {
+	if g.users.Add(-1) == 0 {
 		delete(gates.byURL, g.url)
 	}
 }
 
-func (g *connectGate) addOverdue(n int64) {
-	if g != nil {
-		g.overdue.Add(n)
+func (g *connectGate) crowded() bool { return g != nil && g.users.Load() > fewClients }
+
+// pingInterval returns the ping interval for a new client.
+func (g *connectGate) pingInterval() time.Duration {
+	return min(max(pingInterval, time.Duration(g.users.Load())*pingSpacing), longestPingInterval)
+}
+
+// addFailing counts a request that is being retried. Each client counts once at its gate.
+func (w *wire) addFailing(n int64) {
+	if now := w.failing.Add(n); w.gate != nil && (now == 0 || now == n) {
+		w.gate.failing.Add(n)
 	}
+}
+
+// failingClients returns the number of clients that are retrying a request.
+func (g *connectGate) failingClients() int {
+	if g == nil {
+		return 0
+	}
+	return int(g.failing.Load())
+}
+
+func (g *connectGate) addOverdue(n int64) {
+	if g != nil && g.overdue.Add(n) >= maxOverdue {
+		g.overloadedAt.Store(time.Now().UnixNano())
+	}
+}
+
+// within reports whether a recorded time is recent. A clock step makes it obsolete.
+func within(at *atomic.Int64, d time.Duration) bool {
+	age := time.Since(time.Unix(0, at.Load()))
+	return age >= 0 && age < d
 }
 
 // enter waits until a new connection is allowed. The caller must call leave after dialing.
@@ -99,7 +142,7 @@ func (g *connectGate) enter(ctx context.Context, clk clock.Clock) (leave func(),
 }
 
 func (g *connectGate) tryEnter() bool {
-	for g.overdue.Load() < maxOverdue {
+	for g.overdue.Load() < maxOverdue && !within(&g.overloadedAt, calmTime) && !g.reconnects.backlogged() {
 		n := g.dials.Load()
 		if n >= maxDials {
 			break

@@ -41,6 +41,7 @@ func (d *failover) timeout(servers int) time.Duration {
 func (w *wire) recordResponse(sent instant) {
 	w.responded.Store(true)
 	w.leaderless.Store(false)
+	w.recordServerResponse()
 	now := int64(w.clock.Now().Mono)
 	took, usual := now-int64(sent.Mono), w.failover.typicalLatency.Load()
 	if usual == 0 {
@@ -79,7 +80,7 @@ func (w *wire) recordFailure(sent instant, canStay bool) {
 	d.leaveAt.CompareAndSwap(0, int64(since+jitter(d.timeout(servers))))
 	at := d.leaveAt.Load()
 	late := w.clock.Now().Mono - time.Duration(at)
-	if at == 0 || late < 0 || canStay || servers < 2 || w.starved(firstFailoverTimeout+late) || !d.leaveAt.CompareAndSwap(at, 0) {
+	if at == 0 || late < 0 || canStay || servers < 2 || w.serverIsOnlySlow() || w.starved(firstFailoverTimeout+late) || !d.leaveAt.CompareAndSwap(at, 0) {
 		return
 	}
 	d.moves.Add(1)
@@ -101,4 +102,25 @@ func (w *wire) starved(waited time.Duration) bool {
 	began := w.clock.Now().Mono
 	runtime.Gosched()
 	return (w.clock.Now().Mono-began)*schedulerPasses > waited
+}
+
+// recordServerResponse tells a crowd that the current server reaches a leader.
+func (w *wire) recordServerResponse() {
+	if at := w.serverResponded.Load(); at != nil && w.gate.crowded() {
+		at.Store(time.Now().UnixNano())
+	}
+}
+
+// recordServer selects the gate's entry for the current server.
+func (w *wire) recordServer() {
+	at, _ := w.gate.respondedAt.LoadOrStore(w.nc.ConnectedUrlRedacted(), new(atomic.Int64))
+	w.serverResponded.Store(at.(*atomic.Int64))
+}
+
+// serverIsOnlySlow reports whether a crowd of clients is retrying although the current server has
+// recently delivered a response to one of them. The cluster is then overloaded, and a switch would
+// add a handshake to its load.
+func (w *wire) serverIsOnlySlow() bool {
+	at := w.serverResponded.Load()
+	return at != nil && w.gate.failingClients() > fewClients && within(at, calmTime)
 }

@@ -50,6 +50,7 @@ type follower struct {
 	disabled atomic.Bool
 
 	timeout reconnectTimeout
+	client  atomic.Pointer[Client] // nil until Connect returns
 }
 
 func newFollower(servers []string) *follower {
@@ -61,6 +62,9 @@ func newFollower(servers []string) *follower {
 
 // choose selects the server for a reconnect attempt. nats.go calls it before each attempt.
 func (f *follower) choose(servers []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
+	if c := f.client.Load(); c != nil {
+		c.awaitReconnect()
+	}
 	f.timeout.apply()
 	if next := f.next.Swap(nil); next != nil {
 		if i := slices.IndexFunc(servers, func(s nats.Server) bool { return s.URL.Scheme+"://"+s.URL.Host == *next }); i >= 0 {

@@ -86,6 +86,9 @@ func (a *pendingRequest) fail(lastErr error, notExecuted bool) {
 	if notExecuted {
 		a.out.delivered--
 	}
+	if a.out.lastErr == nil {
+		a.w.addFailing(1)
+	}
 	a.out.lastErr = lastErr
 	a.w.leaderless.Store(errors.Is(lastErr, ErrNoLeader) || errors.Is(lastErr, ErrTimeout))
 	a.r.fail(lastErr, notExecuted)
@@ -142,6 +145,9 @@ func (w *wire) newPending(r request) *pendingRequest {
 // end frees the pending request after its last run. The caller must not use it afterward.
 func (a *pendingRequest) end() {
 	a.timer.Stop()
+	if a.out.lastErr != nil {
+		a.w.addFailing(-1)
+	}
 	a.notifyHandled()
 	a.w.forget(&a.x)
 	if clock.Flows(a.w.clock) { // a virtual clock counts timers, so they must not be reused
@@ -259,7 +265,17 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 // backOff schedules the next attempt after a backoff.
 func (a *pendingRequest) backOff(backoff time.Duration) {
 	a.sleeping = true
-	a.timer.Reset(jitter(max(backoff, a.r.renewal.state().Backoff())))
+	a.timer.Reset(jitter(max(backoff, a.r.renewal.state().Backoff(), a.crowdInterval())))
+}
+
+// crowdInterval returns the minimum time between two attempts, given how many clients of this
+// process are retrying.
+func (a *pendingRequest) crowdInterval() time.Duration {
+	interval := session.CrowdInterval(a.w.gate.failingClients())
+	if interval == 0 || a.r.renewal == nil {
+		return min(interval, session.LongestCrowdInterval)
+	}
+	return a.r.renewal.state().Limit(interval)
 }
 
 // handleTimeout handles the expiry of an attempt's timeout or of the backoff. Any error is final.
@@ -271,7 +287,7 @@ func (a *pendingRequest) handleTimeout() error {
 	}
 	a.fail(ErrTimeout, false)
 	a.retry.TimedOut()
-	a.retry.Wait = max(a.retry.Wait, r.renewal.state().Timeout())
+	a.retry.Wait = max(a.retry.Wait, r.renewal.state().Timeout(), a.crowdInterval())
 	w.recordFailure(a.x.sent[len(a.x.sent)-1], r.renewal.canStay(a.retry.Wait))
 	w.suspect(r.renewal.canStay(renewalHealthTimeout))
 	if e := w.denied(r.subject, a.before); e != nil {

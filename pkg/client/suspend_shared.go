@@ -9,12 +9,8 @@ import (
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
-// ownDetectors is the number of clients of one gate that detect a suspend on their own. The checks
-// of thousands of idle clients would take CPU from their renewals, so further clients share one
-// detector. Fewer clients share no goroutine, which keeps them usable in synctest bubbles.
-const ownDetectors = 64
-
-// sharedDetector detects a system suspend for many clients. Its goroutine runs while it has any.
+// sharedDetector detects a system suspend for many clients, whose own checks would take CPU from
+// their renewals. Its goroutine runs while it has any client.
 type sharedDetector struct {
 	mu      sync.Mutex
 	clients map[*Client]struct{}
@@ -25,16 +21,11 @@ type sharedDetector struct {
 // own.
 func (c *Client) shareDetector() bool {
 	g := c.wire.gate
-	if g == nil || !clock.Flows(c.clock) {
+	if !g.crowded() || !clock.Flows(c.clock) {
 		return false
 	}
-	gates.mu.Lock()
-	many := g.users > ownDetectors
-	gates.mu.Unlock()
-	if many {
-		g.detector.add(c)
-	}
-	return many
+	g.detector.add(c)
+	return true
 }
 
 // add serves a client until the client is closed.

@@ -51,7 +51,7 @@ func TestManyClientsShareSuspendDetector(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		var c *Client
-		for range ownDetectors + 2 {
+		for range fewClients + 2 {
 			c = r.connect(t)
 			_, err := c.NewSession(t.Context())
 			check(t, err)
