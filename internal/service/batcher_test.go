@@ -85,11 +85,9 @@ func TestKeepalivesAreBatched(t *testing.T) {
 		b.send(inbox, "session.keepalive", keepalive)
 	}
 	b.queued("session.keepalive")
-	j := b.s.leadership.Load().batcher
-	j.mu.Lock()
-	b.s.cfg.Timing.KeepaliveWindow = 0 // ends the window
-	j.mu.Unlock()
-	notify(j.signal)
+	r := b.s.leadership.Load()
+	r.draining.Store(true) // ends the window
+	notify(r.batcher.signal)
 	for range 20 {
 		b.Next(sub).Coded(t, "")
 	}
