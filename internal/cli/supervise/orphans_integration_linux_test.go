@@ -34,7 +34,7 @@ func TestForeignCommandIsReportedAndAwaited(t *testing.T) {
 	r := underLock(t, `while [ ! -e end ]; do sleep 0.02; done`, "FAKE_OTHER=sh", "FAKE_LOST=lost")
 	expectWarning(t, r, `sh \(process [0-9]+\).* runs as another user, so coordd cannot kill it if the lock is lost; run coordd itself under sudo`)
 	check(t, r.Signal(syscall.SIGTERM))
-	expectWarning(t, r, `cannot forward TERM to sh \(process [0-9]+\), which runs as another user; .*\(kill -TERM [0-9]+\)`)
+	expectWarning(t, r, `cannot forward TERM to sh \(process [0-9]+\).*, which runs as another user; .*\(kill -TERM [0-9]+\)`)
 	check(t, os.WriteFile(filepath.Join(r.Dir, "lost"), nil, 0o600))
 	expectWarning(t, r, `cannot be killed by this user and IS STILL RUNNING WITHOUT THE LOCK; .*\(kill [0-9]+\)`)
 	check(t, os.WriteFile(filepath.Join(r.Dir, "end"), nil, 0o600))
