@@ -118,6 +118,7 @@ func (n *node) suspend(most time.Duration, woken func(d time.Duration)) bool {
 	n.w.after(d, func() {
 		if n.life != life { // the node restarted meanwhile, so the jump sets a running clock back
 			n.blindUntil = max(n.blindUntil, n.w.now+d+blindness)
+			n.promisedUntil = 0 // the core ignores the step, so its promise may already have expired
 		}
 		n.jump(stopped - n.clock())
 		woken(d)
