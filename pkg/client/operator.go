@@ -25,18 +25,18 @@ import (
 // Administrative requests, such as membership changes and forced releases, require permission to
 // publish to coord.admin.v1.>.
 //
-// Five methods send an arbitrary verb, which is a request type such as "lock.get". Choose by the
+// Five methods send an arbitrary verb, which is a request type such as lock.get. Choose by the
 // session that the request needs:
 //
 //   - [Operator.Ask]: no session. Use it for reads and for allocating IDs.
 //   - [Operator.Repeat]: a session that you manage yourself. Use it for idempotent requests in
 //     which you set the session and sequence number, or a nonce.
-//   - [Operator.Execute]: the client's default session. Use it for commands, such as "id.create",
+//   - [Operator.Execute]: the client's default session. Use it for commands, such as id.create,
 //     that must execute at most once.
 //   - [Operator.ExecuteIn]: a session that another process owns. Use it to act on that session's
 //     locks or reservations.
 //   - [Operator.Do]: no session, on an administrative subject. Use it for verbs such as
-//     "member.list" and "lock.force-release".
+//     member.list and lock.force-release.
 type Operator struct {
 	c   *Client
 	cfg config // the client's configuration, possibly with another namespace
@@ -57,7 +57,7 @@ func (o *Operator) In(namespace string) (*Operator, error) {
 
 // Ask sends a request that needs no session, in the Operator's namespace, and decodes the response
 // into reply. Use it for reads and for allocating IDs. verb is a verb from docs/protocol.md, such
-// as "lock.get", and name is "" if the verb takes none.
+// as lock.get, and name is "" if the verb takes none.
 //
 // Ask waits a third of the client timeout before it resends an unanswered request, because some
 // requests are slow and a duplicate allocation leaves a gap. A follower read, such as
@@ -80,7 +80,7 @@ func (o *Operator) Repeat(ctx context.Context, verb, name string, req, reply pro
 	return err
 }
 
-// Do sends an administrative request, such as "member.list", and decodes the response into reply.
+// Do sends an administrative request, such as member.list, and decodes the response into reply.
 // name is a lock or worker pool in the Operator's namespace, or "" for a cluster-wide verb. Use Do
 // when the verb is chosen at run time; otherwise prefer a typed method such as [Operator.Members].
 // It is unrelated to [Client.Do], which runs a function under a lock.
@@ -92,7 +92,7 @@ func (o *Operator) Do(ctx context.Context, verb, name string, req, reply proto.M
 }
 
 // Execute runs a command at most once in the client's default session, and decodes the response
-// into reply. Use it for commands that require a session, such as "id.create". Execute supplies the
+// into reply. Use it for commands that require a session, such as id.create. Execute supplies the
 // session ID and sequence number, so leave them unset in req. The Operator must use the client's
 // namespace.
 func (o *Operator) Execute(ctx context.Context, verb, name string, req, reply proto.Message) error {

@@ -14,7 +14,7 @@ import (
 
 // Request describes a client's request to a [Match].
 type Request struct {
-	// Verb is the verb in the request's subject, such as "lock.acquire", or "batch" for a batch.
+	// Verb is the verb in the request's subject, such as lock.acquire, or "batch" for a batch.
 	Verb string
 	// Commands holds the request's single command, or all commands of a batch.
 	Commands []Command
@@ -24,7 +24,7 @@ type Request struct {
 
 // Command is one command in a [Request].
 type Command struct {
-	Verb string // for example "lock.acquire" or "session.keepalive"
+	Verb string // for example lock.acquire or session.keepalive
 	Name string // lock, election, sequence or pool name; empty if the verb has none
 }
 
