@@ -45,8 +45,8 @@ const (
 // certificate, are not retried.
 //
 // Existing sessions have priority. While many clients of this process with the same url have
-// overdue renewals, or many are connecting, Connect first waits for up to 30 seconds. Its error
-// then also matches [ErrBusy].
+// overdue renewals, or many are connecting, Connect first waits for up to 30 seconds, or for the
+// client timeout if that is longer. Its error then also matches [ErrBusy].
 //
 // The error describes the failure for each server. It matches [ErrDenied] if a server rejected the
 // credentials, and [ErrNoLeader] if Connect timed out.
@@ -81,7 +81,7 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 	f := newFollower(servers)
 	gate := acquireGate(url)
 	defer gate.release()
-	leave, err := gate.enter(ctx, cfg.clock)
+	leave, err := gate.enter(ctx, cfg.clock, cfg.timeout)
 	if err != nil {
 		return nil, err
 	}

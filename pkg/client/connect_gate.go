@@ -116,14 +116,15 @@ func within(at *atomic.Int64, d time.Duration) bool {
 	return age >= 0 && age < d
 }
 
-// enter waits until a new connection is allowed. The caller must call leave after dialing.
-func (g *connectGate) enter(ctx context.Context, clk clock.Clock) (leave func(), err error) {
+// enter waits until a new connection is allowed, for the client timeout but at least
+// acceptQueueTimeout. The caller must call leave after dialing.
+func (g *connectGate) enter(ctx context.Context, clk clock.Clock, timeout time.Duration) (leave func(), err error) {
 	if !clock.Flows(clk) { // a virtual clock would not end the wait
 		return func() {}, nil
 	}
 	began := clk.Now().Mono
 	for backoff := firstBackoff; !g.tryEnter(); backoff = min(2*backoff, longestGateBackoff) {
-		if ctx.Err() != nil || clk.Now().Mono-began >= acceptQueueTimeout {
+		if ctx.Err() != nil || clk.Now().Mono-began >= max(timeout, acceptQueueTimeout) {
 			err := fmt.Errorf("failed to connect: this process has %d overdue session renewals and %d connection attempts in flight; retry later: %w: %w",
 				g.overdue.Load(), g.dials.Load(), ErrBusy, ErrNoLeader)
 			if ctx.Err() != nil {
