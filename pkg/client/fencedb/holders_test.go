@@ -185,8 +185,9 @@ func TestLockHolderStoppedIsFenced(t *testing.T) {
 		{"middle", true, "pgx mysql", "stale=true"},
 		{"result", false, "pgx mysql", "stale=true"},
 		{"commit", false, "pgx mysql", "stale=true|stale=false failed to commit: "},
-		// The remaining window: the commit is late, but still precedes the next holder.
-		{"commit", false, "sqlite3", "stale=false <nil>"},
+		// The remaining window: the commit is late, but still precedes the next holder. The lock's
+		// context may also end first, which rolls the transaction back.
+		{"commit", false, "sqlite3", "stale=false <nil>|stale=false failed to commit: "},
 		{"middle", true, "sqlite3", "stale=false <nil>"},
 	} {
 		for driver := range strings.FieldsSeq(c.drivers) {
@@ -210,7 +211,7 @@ func TestLockHolderStoppedIsFenced(t *testing.T) {
 				t.Log(got)
 				ok(t, <-wrote)
 				want := []string{entry(next)}
-				if strings.HasSuffix(c.want, "<nil>") {
+				if strings.HasSuffix(got, "<nil>") {
 					want = []string{first, entry(next)}
 				}
 				if log := s.log(t); !must(regexp.MatchString(c.want, got)) || !slices.Equal(log, want) {
