@@ -52,6 +52,7 @@ type wire struct {
 	index     atomic.Uint64 // highest log index seen
 	detour    atomic.Int64  // follower reads go to the leader until this time on the client's clock
 	failover  failover
+	move      plannedMove
 	follower  *follower    // nil unless the client owns the connection
 	gate      *connectGate // nil unless the client owns the connection
 
@@ -125,6 +126,7 @@ func (w *wire) stop() {
 func (w *wire) watch() {
 	for status := range w.status {
 		if w.up.Store(status == nats.CONNECTED); status != nats.CONNECTED {
+			w.move.due.Store(false)
 			continue
 		}
 		w.log.Debug("reconnected to NATS", "server", w.nc.ConnectedUrlRedacted())
@@ -160,6 +162,9 @@ func (w *wire) reconnected() <-chan struct{} {
 func (w *wire) open(x *exchange) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.move.due.Load() {
+		w.startMoveLocked()
+	}
 	w.last++
 	x.id = w.last
 	w.exchanges[x.id] = x
@@ -185,6 +190,7 @@ func (w *wire) forget(x *exchange) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.exchanges, x.id)
+	w.move.finishedLocked(x)
 	for len(x.responses) > 0 { // no more can arrive, because deliverLocked requires the mutex
 		<-x.responses
 		clock.Notify(w.clock, clock.Handled)

@@ -68,8 +68,7 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 	}
 	url = strings.Join(servers, ",")
 	c := newClient(cfg)
-	// NATS may call the error handler before Connect returns, so the handler waits for c.wire to be
-	// set.
+	// NATS may call a handler before Connect returns, so the handlers wait for c.wire to be set.
 	ready := make(chan struct{})
 	onError := func(nc *nats.Conn, sub *nats.Subscription, err error) {
 		<-ready
@@ -77,16 +76,22 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 			c.wire.asyncError(nc, sub, err)
 		}
 	}
+	onLameDuck := func(*nats.Conn) {
+		<-ready
+		if c.wire != nil {
+			c.wire.handleLameDuck()
+		}
+	}
 	defer close(ready)
 	f := newFollower(servers)
 	gate := acquireGate(url)
 	defer gate.release()
-	leave, err := gate.enter(ctx, cfg.clock, cfg.timeout)
+	leave, err := gate.enter(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
 	nc, err := dial(ctx, url, cfg, new(members).trust(servers), nats.ErrorHandler(onError), nats.ReconnectToServer(f.choose),
-		nats.PingInterval(gate.pingInterval()))
+		nats.LameDuckModeHandler(onLameDuck), nats.PingInterval(gate.pingInterval()))
 	leave()
 	if err != nil {
 		return nil, err

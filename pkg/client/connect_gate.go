@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -118,13 +120,17 @@ func within(at *atomic.Int64, d time.Duration) bool {
 
 // enter waits until a new connection is allowed, for the client timeout but at least
 // acceptQueueTimeout. The caller must call leave after dialing.
-func (g *connectGate) enter(ctx context.Context, clk clock.Clock, timeout time.Duration) (leave func(), err error) {
+func (g *connectGate) enter(ctx context.Context, cfg config) (leave func(), err error) {
+	clk := cfg.clock
 	if !clock.Flows(clk) { // a virtual clock would not end the wait
 		return func() {}, nil
 	}
 	began := clk.Now().Mono
 	for backoff := firstBackoff; !g.tryEnter(); backoff = min(2*backoff, longestGateBackoff) {
-		if ctx.Err() != nil || clk.Now().Mono-began >= max(timeout, acceptQueueTimeout) {
+		if backoff == firstBackoff && connectsInBackground(cfg.nats) {
+			return func() {}, nil
+		}
+		if ctx.Err() != nil || clk.Now().Mono-began >= max(cfg.timeout, acceptQueueTimeout) {
 			err := fmt.Errorf("failed to connect: this process has %d overdue session renewals and %d connection attempts in flight; retry later: %w: %w",
 				g.overdue.Load(), g.dials.Load(), ErrBusy, ErrNoLeader)
 			if ctx.Err() != nil {
@@ -140,6 +146,17 @@ func (g *connectGate) enter(ctx context.Context, clk clock.Clock, timeout time.D
 		slot.Stop()
 		free()
 	}, nil
+}
+
+// connectsInBackground reports whether the options make Connect return immediately.
+func connectsInBackground(options []nats.Option) bool {
+	o := nats.GetDefaultOptions()
+	for _, apply := range options {
+		if apply != nil {
+			_ = apply(&o) // the connection attempt reports the error
+		}
+	}
+	return o.RetryOnFailedConnect
 }
 
 func (g *connectGate) tryEnter() bool {

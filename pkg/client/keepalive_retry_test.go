@@ -113,7 +113,7 @@ func TestConnectGateLimitsConcurrentDials(t *testing.T) {
 		check(t, err)
 		g, began := acquireGate(t.Name()), time.Now()
 		for i := range maxDials + 1 {
-			leave, err := g.enter(t.Context(), cfg.clock, cfg.timeout)
+			leave, err := g.enter(t.Context(), cfg)
 			check(t, err)
 			defer leave()
 			if waited := time.Since(began); (waited >= dialSlot) != (i == maxDials) {
@@ -134,6 +134,18 @@ func TestConnectWaitsAtGateForLongTimeout(t *testing.T) {
 		g.addOverdue(maxOverdue)
 		time.AfterFunc(2*acceptQueueTimeout, func() { g.addOverdue(-maxOverdue) })
 		c, err := Connect(t.Context(), inProcessURL, WithTimeout(3*acceptQueueTimeout), WithNATSOptions(nats.InProcessServer(r.front)))
+		check(t, err)
+		check(t, c.Close())
+	})
+}
+
+func TestConnectInBackgroundSkipsGate(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		g := acquireGate(inProcessURL)
+		defer g.release()
+		g.addOverdue(maxOverdue)
+		c, err := Connect(t.Context(), inProcessURL, WithNATSOptions(nats.InProcessServer(r.front), nats.RetryOnFailedConnect(true)))
 		check(t, err)
 		check(t, c.Close())
 	})

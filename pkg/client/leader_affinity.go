@@ -184,9 +184,9 @@ func (w *wire) toLeader(ctx context.Context) bool {
 	w.follower.moving.Store(true)
 	defer w.follower.moving.Store(false)
 	w.follower.next.Store(&at)
-	if err := w.nc.ForceReconnect(); err != nil {
-		return false
-	}
+	w.mu.Lock()
+	w.startMoveLocked()
+	w.mu.Unlock()
 	clock.Sleep(w.clock, dialTimeout, again)
 	return w.nc.ConnectedServerName() == st.GetLeader()
 }

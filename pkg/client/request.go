@@ -229,6 +229,11 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 		return fmt.Errorf("client is %w", ErrClosed)
 	default:
 	}
+	if w.move.holds(&a.x) {
+		a.again, a.due = w.reconnected(), false
+		a.backOff(firstBackoff)
+		return nil
+	}
 	if !r.wanted() {
 		return errUnwanted
 	}

@@ -1,0 +1,50 @@
+package client
+
+import (
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// After a shutdown notice the client reconnects between requests, so no request is sent twice.
+func TestMoveWaitsForResponsesInFlight(t *testing.T) {
+	for name, test := range map[string]struct {
+		delay time.Duration
+		sent  int
+	}{
+		"prompt response": {moveTimeout / 2, 2},
+		"late response":   {2 * moveTimeout, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newRig(t)
+				c := connectEither(t, r.front, r.front)
+				r.Script(func(Message) Fate { return Fate{Delay: test.delay} })
+				var calls sync.WaitGroup
+				calls.Go(func() { inspectLock(t, c, "first") })
+				synctest.Wait()
+				c.wire.handleLameDuck()
+				inspectLock(t, c, "second")
+				calls.Wait()
+				if got := c.wire.nc.ConnectedUrl(); got != otherURL {
+					t.Errorf("connected to %s, want %s", got, otherURL)
+				}
+				if got := len(r.Seen("lock.get")); got != test.sent {
+					t.Errorf("sent %d requests, want %d", got, test.sent)
+				}
+			})
+		})
+	}
+}
+
+func TestMoveRequiresAnotherServer(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newRig(t).connect(t)
+		c.wire.handleLameDuck()
+		inspectLock(t, c, "x")
+		if n := c.wire.nc.Stats().Reconnects; n != 0 {
+			t.Errorf("the client reconnected %d times", n)
+		}
+	})
+}
