@@ -40,7 +40,7 @@ const (
 	// lameDuckDuration is how long Stop takes to close client connections. Clients are notified
 	// first, so that they can move to another member.
 	lameDuckDuration = 500 * time.Millisecond
-	lameDuckGrace    = 50 * time.Millisecond
+	lameDuckGrace    = 200 * time.Millisecond
 )
 
 // ErrPortInUse is wrapped by the error from Start when a listen address is in use.
@@ -209,6 +209,8 @@ func options(cfg Config) (*server.Options, error) {
 		// A slow client must not delay the leader's responses to other clients. Messages that do
 		// not fit its buffer are dropped, and the client retries.
 		NoFastProducerStall: true,
+		// Every reply subject is used once, so the routing cache never hits, and each new inbox scans it.
+		NoSublistCache: true,
 		// Report an unreachable member once, not every second. The peer transport reports it too.
 		ReconnectErrorReports: 600,
 		LameDuckDuration:      lameDuckDuration,

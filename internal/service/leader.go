@@ -186,7 +186,7 @@ func (r *leadership) republishEvents() {
 	s.node.Inspect(func(uint64) {
 		since := s.sm.machine.Live().Now() - int64(policy.EventMemory)
 		s.responder.entry(nil, s.sm.lastEvents(since))
-		s.watches.put(s.sm.history.Since(since))
+		s.watches.resend(s.sm.history.Since(since))
 	})
 }
 

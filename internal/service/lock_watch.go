@@ -1,6 +1,7 @@
 package service
 
 import (
+	"iter"
 	"sync"
 	"sync/atomic"
 
@@ -29,6 +30,7 @@ type watcher struct {
 	waiting []machine.Change // the queue starts at index first
 	first   int
 	closed  bool
+	earlier iter.Seq[*machine.Change] // published before the queue; may be nil
 
 	dropped atomic.Uint64 // transitions dropped because the queue was full
 }
@@ -54,6 +56,28 @@ func (w *watcher) put(changes []machine.Change) {
 	}
 	w.mu.Unlock()
 	notify(w.signal)
+}
+
+// resend publishes transitions from before this node became leader. Copying thousands of them would
+// stall the applier while all clients wait for the new leader.
+func (w *watcher) resend(changes iter.Seq[*machine.Change]) {
+	w.mu.Lock()
+	w.earlier = changes
+	w.mu.Unlock()
+	notify(w.signal)
+}
+
+// publishEarlier publishes the transitions passed to resend, if any.
+func (w *watcher) publishEarlier() {
+	w.mu.Lock()
+	changes := w.earlier
+	w.earlier = nil
+	w.mu.Unlock()
+	if changes != nil {
+		for c := range changes {
+			w.publish(c)
+		}
+	}
 }
 
 // drain dequeues a batch of the oldest transitions and appends it to the list.
@@ -84,6 +108,7 @@ func (w *watcher) run() {
 	var changes []machine.Change
 	for range w.signal {
 		for {
+			w.publishEarlier()
 			var closed bool
 			if changes, closed = w.drain(changes[:0]); len(changes) == 0 {
 				if closed {

@@ -179,7 +179,8 @@ func (p *prober) respond(msg *nats.Msg) {
 // probeNode sends one probe to a node and returns the response. It ignores responses from other
 // sources, such as a JetStream stream that captures the subject.
 func (s *Service) probeNode(ctx context.Context, name string) (*nats.Msg, error) {
-	sub, err := s.own.SubscribeSync(s.own.NewInbox())
+	responses := make(chan *nats.Msg, 16) // SubscribeSync would allocate 512 KiB for each probe
+	sub, err := s.own.ChanSubscribe(s.own.NewInbox(), responses)
 	if err != nil {
 		return nil, err
 	}
@@ -188,12 +189,16 @@ func (s *Service) probeNode(ctx context.Context, name string) (*nats.Msg, error)
 		return nil, err
 	}
 	for {
-		msg, err := sub.NextMsgWithContext(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if reply := new(coorddv1.ProbeReply); document.Decode(msg.Data, reply) == nil && reply.Name == name {
-			return msg, nil
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case msg := <-responses:
+			if len(msg.Data) == 0 && msg.Header.Get("Status") == "503" {
+				return nil, nats.ErrNoResponders
+			}
+			if reply := new(coorddv1.ProbeReply); document.Decode(msg.Data, reply) == nil && reply.Name == name {
+				return msg, nil
+			}
 		}
 	}
 }

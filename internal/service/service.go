@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -24,6 +25,7 @@ type Service struct {
 	conns   connections
 	started time.Time
 
+	queues        map[*verb.Spec]chan *nats.Msg // see newRequestQueues
 	responder     *responder
 	followerReads *followerReader
 	watches       *watcher
@@ -65,6 +67,7 @@ func New(cfg Config) (*Service, error) {
 	}
 	s.own = s.conns[connInternal]
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.queues = newRequestQueues()
 	s.responder = newResponder(s)
 	s.followerReads = newFollowerReader(s)
 	s.watches = newWatcher(s)

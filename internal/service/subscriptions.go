@@ -32,6 +32,22 @@ type subjectHandler struct {
 	handle  receiver
 }
 
+// newRequestQueues returns the leader's queue for each verb. Allocating these megabytes after an
+// election would start a garbage collection while all clients wait.
+//
+// The queues are channels: during a flood, the reader holds the lock of nats.go's internal queue
+// almost constantly and starves the handler.
+func newRequestQueues() map[*verb.Spec]chan *nats.Msg {
+	queues := make(map[*verb.Spec]chan *nats.Msg)
+	for _, v := range verb.In(verb.Operator, verb.Admin) {
+		queues[v] = make(chan *nats.Msg, pendingAdmin)
+	}
+	for _, v := range verb.In(verb.Client) {
+		queues[v] = make(chan *nats.Msg, queueCapacity(v))
+	}
+	return queues
+}
+
 // subscribeNode subscribes to the subjects that every node serves, including followers.
 func (s *Service) subscribeNode() error {
 	add := func(sub *nats.Subscription, err error) error {
@@ -99,10 +115,8 @@ func (r *leadership) subscribe() error {
 	}
 	unsubscribed := make(chan struct{})
 	r.unsubscribed, r.handlers = unsubscribed, nil
-	add := func(nc *nats.Conn, pending int, h receiver, subjects ...string) error {
-		// Use a channel: during a flood, the reader holds the lock of nats.go's internal queue
-		// almost constantly and starves the handler.
-		queue := make(chan *nats.Msg, pending)
+	add := func(nc *nats.Conn, queue chan *nats.Msg, h receiver, subjects ...string) error {
+		discardQueued(queue) // late deliveries to an earlier leadership
 		for _, subject := range subjects {
 			sub, err := nc.ChanSubscribe(r.s.addPrefix(subject), queue)
 			if err != nil {
@@ -122,11 +136,11 @@ func (r *leadership) subscribe() error {
 		if v.Named {
 			subject += ".>"
 		}
-		errs = append(errs, add(r.s.own, pendingAdmin, r.handleOperators(v), subject))
+		errs = append(errs, add(r.s.own, r.s.queues[v], r.handleOperators(v), subject))
 	}
 	for _, v := range verb.In(verb.Admin) {
 		if admin := adminHandlers[v]; admin.enabled(&r.s.cfg) {
-			errs = append(errs, add(r.s.own, pendingAdmin, r.handleAdmin(v, admin), subjects.Operator(v.Name, "", "")))
+			errs = append(errs, add(r.s.own, r.s.queues[v], r.handleAdmin(v, admin), subjects.Operator(v.Name, "", "")))
 		}
 	}
 	for _, v := range verb.In(verb.Client) {
@@ -136,7 +150,7 @@ func (r *leadership) subscribe() error {
 			// of "no responders".
 			on = append(on, on[0]+".>")
 		}
-		errs = append(errs, add(r.s.conns.forVerb(r.s.nc, v), queueCapacity(v), r.handle(v), on...))
+		errs = append(errs, add(r.s.conns.forVerb(r.s.nc, v), r.s.queues[v], r.handle(v), on...))
 	}
 	if err := errors.Join(errs...); err != nil {
 		r.endSubscriptionsLocked((*nats.Subscription).Unsubscribe, unsubscribeTimeout)
@@ -166,6 +180,17 @@ func (r *leadership) receive(queue chan *nats.Msg, unsubscribed <-chan struct{},
 			for n := len(queue); n > 0 && r.ctx.Err() == nil; n-- {
 				handle(<-queue)
 			}
+			discardQueued(queue)
+			return
+		}
+	}
+}
+
+func discardQueued(queue chan *nats.Msg) {
+	for {
+		select {
+		case <-queue:
+		default:
 			return
 		}
 	}

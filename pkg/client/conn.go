@@ -126,7 +126,7 @@ func (w *wire) stop() {
 func (w *wire) watch() {
 	for status := range w.status {
 		if w.up.Store(status == nats.CONNECTED); status != nats.CONNECTED {
-			w.move.due.Store(false)
+			w.move.due.Store(0)
 			continue
 		}
 		w.log.Debug("reconnected to NATS", "server", w.nc.ConnectedUrlRedacted())
@@ -162,7 +162,7 @@ func (w *wire) reconnected() <-chan struct{} {
 func (w *wire) open(x *exchange) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.move.due.Load() {
+	if due := w.move.due.Load(); due != 0 && int64(w.clock.Now().Mono) >= due {
 		w.startMoveLocked()
 	}
 	w.last++

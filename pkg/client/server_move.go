@@ -1,21 +1,27 @@
 package client
 
 import (
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
-// moveTimeout is how long a planned move waits for responses, and so delays new requests.
-const moveTimeout = 50 * time.Millisecond
+const (
+	// moveSpread spreads the handshakes of a stopping server's busy clients. A coordd node closes
+	// its first connection only after moveSpread and moveTimeout have passed.
+	moveSpread = 150 * time.Millisecond
+	// moveTimeout is how long a planned move waits for responses, and so delays new requests.
+	moveTimeout = 50 * time.Millisecond
+)
 
 // plannedMove leaves a working server between requests. A reconnect discards the responses that are
 // in flight, so the move holds new requests back until the earlier ones have finished.
 type plannedMove struct {
-	// due is set when the server has announced its shutdown. The next request starts the move, so
-	// that idle clients do not all reconnect at once.
-	due      atomic.Bool
+	// due is a time on the client's clock, or 0 unless the server has announced its shutdown. The
+	// first request after that time starts the move, so idle clients do not all reconnect at once.
+	due      atomic.Int64
 	holdFrom atomic.Uint64 // ID of the first exchange that must wait, or 0
 
 	// Guarded by wire.mu.
@@ -40,13 +46,15 @@ func (m *plannedMove) finishedLocked(x *exchange) {
 
 // handleLameDuck handles a server's announcement that it will close its connections.
 func (w *wire) handleLameDuck() {
-	w.move.due.Store(clock.Flows(w.clock) && len(w.nc.Servers()) > 1)
+	if clock.Flows(w.clock) && len(w.nc.Servers()) > 1 {
+		w.move.due.Store(int64(w.clock.Now().Mono + 1 + rand.N(moveSpread)))
+	}
 }
 
 // startMoveLocked reconnects once the current exchanges have ended.
 func (w *wire) startMoveLocked() {
 	m := &w.move
-	m.due.Store(false)
+	m.due.Store(0)
 	if w.stopped || m.holdFrom.Load() != 0 {
 		return
 	}

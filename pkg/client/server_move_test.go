@@ -3,7 +3,6 @@ package client
 import (
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
@@ -21,10 +20,11 @@ func TestMoveWaitsForResponsesInFlight(t *testing.T) {
 				r := newRig(t)
 				c := connectEither(t, r.front, r.front)
 				r.Script(func(Message) Fate { return Fate{Delay: test.delay} })
+				c.wire.handleLameDuck()
+				time.Sleep(time.Duration(c.wire.move.due.Load()) - c.clock.Now().Mono - 1)
 				var calls sync.WaitGroup
 				calls.Go(func() { inspectLock(t, c, "first") })
-				synctest.Wait()
-				c.wire.handleLameDuck()
+				time.Sleep(1) // the move is now due
 				inspectLock(t, c, "second")
 				calls.Wait()
 				if got := c.wire.nc.ConnectedUrl(); got != otherURL {
@@ -42,6 +42,7 @@ func TestMoveRequiresAnotherServer(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newRig(t).connect(t)
 		c.wire.handleLameDuck()
+		time.Sleep(moveSpread)
 		inspectLock(t, c, "x")
 		if n := c.wire.nc.Stats().Reconnects; n != 0 {
 			t.Errorf("the client reconnected %d times", n)

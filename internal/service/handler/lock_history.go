@@ -1,6 +1,7 @@
 package handler
 
 import (
+	"iter"
 	"math"
 	"sort"
 	"strings"
@@ -77,12 +78,14 @@ func (h *History) first(passes func(*machine.Change) bool) int {
 	return sort.Search(h.changes.Len(), func(i int) bool { return passes(h.changes.At(i)) })
 }
 
-// Since returns the transitions at or after cluster time t, oldest first.
-func (h *History) Since(t int64) (found []machine.Change) {
-	for i := h.first(func(c *machine.Change) bool { return c.At >= t }); i < h.changes.Len(); i++ {
-		found = append(found, *h.changes.At(i))
+// Since returns the transitions at or after cluster time t, oldest first. The sequence reads a copy
+// of the history, so any goroutine may use it.
+func (h *History) Since(t int64) iter.Seq[*machine.Change] {
+	changes, first := h.changes, h.first(func(c *machine.Change) bool { return c.At >= t })
+	return func(yield func(*machine.Change) bool) {
+		for i := first; i < changes.Len() && yield(changes.At(i)); i++ {
+		}
 	}
-	return found
 }
 
 // after returns up to limit lock transitions in a namespace after position p, oldest first.

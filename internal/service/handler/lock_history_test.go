@@ -2,6 +2,7 @@ package handler
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,7 +54,7 @@ func TestHistoryResumesAfterPosition(t *testing.T) {
 			t.Errorf("behind %v with %q: %s, complete %t; want %s, %t", tc.after, tc.prefix, got, complete, tc.want, tc.complete)
 		}
 	}
-	if got := h.Since(70); len(got) != 2 || got[0].Index != 7 || got[1].Index != 8 {
+	if got := slices.Collect(h.Since(70)); len(got) != 2 || got[0].Index != 7 || got[1].Index != 8 {
 		t.Errorf("since 70: %v", got)
 	}
 }
