@@ -28,6 +28,9 @@ const maxPayloadBytes = 2 * verb.MaxRequestBytes
 const (
 	pingInterval = 5 * time.Second
 	maxPingsOut  = 2
+	// idlePingInterval is how long a client may be silent before the server pings it. A ping costs
+	// as much as a renewal, so the interval exceeds the renewal interval of the default TTL.
+	idlePingInterval = 15 * time.Second
 	// dialTimeout is the timeout for a connection attempt to an external server.
 	dialTimeout = 2 * time.Second
 	// ownTimeout limits waits for the embedded server. It is long because the server is slow only
@@ -204,7 +207,7 @@ func options(cfg Config) (*server.Options, error) {
 		NoLog:           true,
 		MaxPayload:      maxPayloadBytes,
 		MaxConn:         cfg.MaxClients,
-		PingInterval:    pingInterval,
+		PingInterval:    idlePingInterval,
 		MaxPingsOut:     maxPingsOut,
 		// A slow client must not delay the leader's responses to other clients. Messages that do
 		// not fit its buffer are dropped, and the client retries.

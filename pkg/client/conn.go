@@ -364,7 +364,7 @@ func (w *wire) suspect(canStay bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	// Skip the check with a virtual clock, because the ping timeout uses the system clock.
-	if !w.own && !w.nc.Opts.AllowReconnect || w.checking || w.stopped || !clock.Flows(w.clock) {
+	if !w.own && !w.nc.Opts.AllowReconnect || w.checking || w.stopped || !clock.Flows(w.clock) || w.serverIsOnlySlow(healthTimeout) {
 		return
 	}
 	w.checking = true
@@ -394,7 +394,7 @@ func (w *wire) checkHealth(canStay bool) {
 	if err := w.nc.FlushTimeout(limit); !errors.Is(err, nats.ErrTimeout) || w.starved(limit) {
 		return
 	}
-	if d.lastResponse.Load() > asked || w.nc.Stats().InMsgs != received || canStay && w.serverIsOnlySlow() {
+	if d.lastResponse.Load() > asked || w.nc.Stats().InMsgs != received || w.serverIsOnlySlow(limit) {
 		return // the server is slow, not hung
 	}
 	d.moves.Add(1)

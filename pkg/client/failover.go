@@ -80,7 +80,7 @@ func (w *wire) recordFailure(sent instant, canStay bool) {
 	d.leaveAt.CompareAndSwap(0, int64(since+jitter(d.timeout(servers))))
 	at := d.leaveAt.Load()
 	late := w.clock.Now().Mono - time.Duration(at)
-	if at == 0 || late < 0 || canStay || servers < 2 || w.serverIsOnlySlow() || w.starved(firstFailoverTimeout+late) || !d.leaveAt.CompareAndSwap(at, 0) {
+	if at == 0 || late < 0 || canStay || servers < 2 || w.serverIsOnlySlow(calmTime) || w.starved(firstFailoverTimeout+late) || !d.leaveAt.CompareAndSwap(at, 0) {
 		return
 	}
 	d.moves.Add(1)
@@ -118,9 +118,9 @@ func (w *wire) recordServer() {
 }
 
 // serverIsOnlySlow reports whether a crowd of clients is retrying although the current server has
-// recently delivered a response to one of them. The cluster is then overloaded, and a switch would
-// add a handshake to its load.
-func (w *wire) serverIsOnlySlow() bool {
+// delivered a response to one of them within d. The cluster is then overloaded, and a health check
+// or a switch would add to its load.
+func (w *wire) serverIsOnlySlow(d time.Duration) bool {
 	at := w.serverResponded.Load()
-	return at != nil && w.gate.failingClients() > fewClients && within(at, calmTime)
+	return at != nil && w.gate.failingClients() > fewClients && within(at, d)
 }

@@ -161,7 +161,7 @@ func (c *Core) NextTick() time.Duration {
 	if c.role == Leader {
 		return c.nextLeaderTick()
 	}
-	next := c.election.at
+	next := c.election.campaignAt()
 	if c.role == PreCandidate || c.role == Candidate {
 		next = min(next, c.election.resendAt)
 	}

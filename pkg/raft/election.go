@@ -8,7 +8,9 @@ import (
 
 // election holds the election timers of a member that is not the leader.
 type election struct {
-	at       time.Duration // start of the next campaign
+	at       time.Duration // start of the next campaign, unless the timeouts are stretched
+	timeout  time.Duration // the randomized timeout that ends at that time
+	stretch  time.Duration // number of additional timeouts to wait
 	resendAt time.Duration // next retry of pending vote requests
 	// contact is the time of the last message from a leader. hasContact is false until the first
 	// such message since startup.
@@ -32,8 +34,30 @@ const (
 // resetElectionTimer restarts the election timer with a newly randomized timeout.
 func (c *Core) resetElectionTimer() {
 	spread := uint64(c.cfg.ElectionTimeoutMax - c.cfg.ElectionTimeoutMin)
-	c.election.at = c.now + c.cfg.ElectionTimeoutMin + time.Duration(c.cfg.Rand(spread))
+	c.election.timeout = c.cfg.ElectionTimeoutMin + time.Duration(c.cfg.Rand(spread))
+	c.election.at = c.now + c.election.timeout
 	c.election.early = false
+}
+
+// maxStretch bounds the delay of a failover.
+const maxStretch = 5
+
+// StretchTimeouts multiplies this member's election timeouts by a factor between 1 and 5, until the
+// next call. A member that is short of CPU cannot tell a silent peer from its own unread messages,
+// and an election would add to its load. Promises and leases keep their length, so any factor is
+// safe (rule 22).
+func (c *Core) StretchTimeouts(factor int, now time.Duration) {
+	c.beginInput(now)
+	c.election.stretch = time.Duration(min(max(factor, 1), maxStretch) - 1)
+	c.finishInput()
+}
+
+// campaignAt returns the time at which the election timer fires.
+func (e *election) campaignAt() time.Duration { return e.at + e.stretch*e.timeout }
+
+// quorumTimeout returns how long a leader stays in office without contact with a quorum.
+func (c *Core) quorumTimeout() time.Duration {
+	return (1 + c.election.stretch) * c.cfg.ElectionTimeoutMax
 }
 
 // contact records a message from the current term's leader and resets the election timer.
@@ -114,7 +138,7 @@ func (c *Core) SetStandby(standby bool, now time.Duration) {
 }
 
 func (c *Core) tickElection() {
-	if c.now >= c.election.at {
+	if c.now >= c.election.campaignAt() {
 		c.setLeader(0)
 		switch {
 		case c.now < c.election.boundUntil:

@@ -83,7 +83,7 @@ func (c *Core) newSession() uint64 {
 func (c *Core) ready() bool { return c.role == Leader && c.log.commit >= c.lead.termStart }
 
 func (c *Core) tickLeader() {
-	if c.checksQuorum() && !c.hasQuorumContact(c.cfg.ElectionTimeoutMax) {
+	if c.checksQuorum() && !c.hasQuorumContact(c.quorumTimeout()) {
 		c.becomeFollower(c.hard.Term, 0)
 		return
 	}
@@ -105,7 +105,7 @@ func (c *Core) checksQuorum() bool {
 func (c *Core) nextLeaderTick() time.Duration {
 	next := c.lead.heartbeatAt
 	if c.checksQuorum() {
-		next = min(next, c.lastQuorumContact()+c.cfg.ElectionTimeoutMax)
+		next = min(next, c.lastQuorumContact()+c.quorumTimeout())
 	}
 	if c.lead.transfer.to != 0 {
 		next = min(next, c.lead.transfer.until)

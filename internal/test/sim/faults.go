@@ -20,7 +20,7 @@ var consequences = slices.Concat(processConsequences, diskConsequences, clientCo
 
 // FaultKinds returns the names of all fault kinds. Each must occur in a run of many seeds.
 func FaultKinds() (kinds []string) {
-	for _, f := range slices.Concat(allFaults, datagramFaults, sleepFaults, disconnectFaults) {
+	for _, f := range slices.Concat(allFaults, datagramFaults, sleepFaults, disconnectFaults, stretchFaults) {
 		kinds = append(kinds, f.kind)
 	}
 	return append(kinds, consequences...)
@@ -55,6 +55,9 @@ func (w *world) chooseFaults() (s swarm) {
 	}
 	if w.disconnects.on {
 		s.add(disconnectFaults, newStream(w.opt.Seed, "swarm of disconnects", 0))
+	}
+	if w.opt.Seed%FirstHTTPSeed >= firstStretchSeed && w.opt.Seed%5 == 4 {
+		s.add(stretchFaults, newStream(w.opt.Seed, "swarm of stretches", 0))
 	}
 	return s
 }

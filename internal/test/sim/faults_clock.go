@@ -133,3 +133,23 @@ func (n *node) blind() bool { return n.w.wildClocks || n.w.now < n.blindUntil }
 // clockUnreliable reports whether the client's clocks may have missed elapsed time that no response
 // has corrected yet. Only fencing tokens provide safety in that case.
 func (c *client) clockUnreliable() bool { return !c.w.timely || c.misled || c.pausedSince >= 0 }
+
+// firstStretchSeed is the first seed of each million in which members stretch their timeouts.
+const firstStretchSeed = 200
+
+// stretchFaults lengthen a member's election timeouts for a while, as a shortage of CPU does.
+var stretchFaults = []fault{
+	{"stretched timeouts", 4, func(w *world, n *node) bool {
+		stretch := func(factor int) {
+			n.core.StretchTimeouts(factor, n.clock())
+			n.turn()
+		}
+		if n.core == nil {
+			return false
+		}
+		factor := 2 + w.rnd.intn(4)
+		n.later(0, func() { stretch(factor) })
+		n.later(w.between(electionMax, 5*electionMax), func() { stretch(1) })
+		return true
+	}},
+}

@@ -46,7 +46,8 @@ type loop struct {
 	stale          bool          // true if a turn has run since Status was last published
 
 	timer    *time.Timer
-	armed    time.Duration // timer deadline, or 0 if not set
+	armed    time.Duration      // timer deadline, or 0 if not set
+	fired    chan time.Duration // deadlines that have passed, for watchSchedulingDelay
 	scratch  []raft.Proposal
 	failures []failedProposal // delivered at the end of the turn
 	counts   map[Outcome]int
@@ -64,7 +65,7 @@ func newLoop(n *Node, from *restored) (*loop, error) {
 		return nil, err
 	}
 	l := &loop{n: n, core: core, groups: make(map[uint64]*readGroup), counts: make(map[Outcome]int),
-		timer: time.NewTimer(0), applied: from.at.Index, free: make(chan struct{}, 1)}
+		timer: time.NewTimer(0), applied: from.at.Index, free: make(chan struct{}, 1), fired: make(chan time.Duration, 1)}
 	l.disk.limit = n.cfg.AppendStallLimit
 	l.config, l.configIndex = core.Config()
 	n.gate.configured(&l.config)
@@ -92,7 +93,11 @@ func (l *loop) run() {
 			l.finish()
 			return // keep the token, so that no further turn runs
 		}
-		if due {
+		if due && l.armed != 0 {
+			select {
+			case l.fired <- l.armed:
+			default:
+			}
 			l.armed = 0
 		}
 		l.turn()
@@ -367,7 +372,7 @@ func (l *loop) setTimer(now time.Duration) {
 	if l.armed != 0 && l.armed <= next {
 		return
 	}
-	l.armed = max(next, 1)
+	l.armed = max(next, now, 1)
 	l.timer.Reset(max(next-now, 0))
 }
 

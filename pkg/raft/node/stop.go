@@ -22,6 +22,7 @@ func (n *Node) run(l *loop) {
 	if n.snaps != nil {
 		behind.Go(n.snaps.run)
 	}
+	behind.Go(n.watchSchedulingDelay)
 	behind.Go(n.announcer.run)
 	behind.Go(n.discovery.run)
 	l.run()
