@@ -13,6 +13,7 @@ import (
 func (r *leadership) run() error {
 	s := r.s
 	var lifecycle policy.Lifecycle
+	lastConnected := time.Now()
 	next := time.NewTimer(0)
 	defer next.Stop()
 	defer s.clockBase.Store(nil)
@@ -26,6 +27,9 @@ func (r *leadership) run() error {
 		}
 		serving := r.serving.Load()
 		connected := s.prober.healthy() || serving && !s.prober.lost()
+		if connected {
+			lastConnected = time.Now()
+		}
 		action, delay := lifecycle.Next(time.Since(s.started), s.cfg.Timing.NATSLost, connected, serving)
 		switch action {
 		case policy.InitDomain:
@@ -46,7 +50,7 @@ func (r *leadership) run() error {
 			// nothing expires.
 			_ = r.setServing(false)
 		case policy.HandOver:
-			r.handOver()
+			r.handOver(time.Since(lastConnected))
 		}
 		next.Reset(delay)
 	}

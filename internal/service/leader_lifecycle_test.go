@@ -166,6 +166,25 @@ func TestProberIgnoresStaleResponses(t *testing.T) {
 	})
 }
 
+func TestProberDistinguishesSlowRoutesFromBrokenOnes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := offlineProber(raft.Member{ID: 2, Name: "n2"})
+		round := p.send()
+		time.Sleep(2 * p.s.cfg.Timing.NATSLost)
+		if p.send(); p.onlySlow() {
+			t.Error("a silent route counts as slow")
+		}
+		p.receive(&nats.Msg{Subject: fmt.Sprint(p.inbox, ".", round), Data: raw(&coorddv1.ProbeReply{Name: "n2"})})
+		if !p.lost() || !p.onlySlow() {
+			t.Errorf("after a late response: lost %v, slow %v; want both", p.lost(), p.onlySlow())
+		}
+		if time.Sleep(p.s.cfg.Timing.NATSLost); p.onlySlow() {
+			t.Error("the route still counts as slow after NATSLost")
+		}
+	})
+}
+
 func TestProberGivesNewMembersTimeToRespond(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -19,6 +19,10 @@ import (
 // transferTimeout limits the duration of a leader transfer.
 const transferTimeout = 5 * time.Second
 
+// slowRoutesLimit is how long a leader with slow routes stays in office, in multiples of
+// Timing.NATSLost.
+const slowRoutesLimit = 3
+
 func init() {
 	bindAdmin(verb.LeaderTransfer, transferTimeout, func(*Config) bool { return true }, runTransfer)
 }
@@ -41,13 +45,14 @@ func runTransfer(ctx context.Context, r *leadership, m *coorddv1.LeaderTransferR
 }
 
 // handOver transfers leadership to a member that reports that it can serve. If there is none, this
-// node remains the leader.
-func (r *leadership) handOver() {
+// node remains the leader. unreachable is the time since the last timely probe responses.
+func (r *leadership) handOver(unreachable time.Duration) {
 	s := r.s
 	ctx, cancel := context.WithTimeout(r.ctx, transferTimeout)
 	defer cancel()
 	to := s.prober.healthyMember(ctx)
-	if to == 0 {
+	// Overload delays every member's routes, and a transfer would prolong it.
+	if to == 0 || s.prober.onlySlow() && unreachable < slowRoutesLimit*s.cfg.Timing.NATSLost {
 		return
 	}
 	s.cfg.Logger.Warn("transferring leadership to a member that is reachable over NATS", "to", to.String())

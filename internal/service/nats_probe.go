@@ -36,6 +36,7 @@ type prober struct {
 	sent        map[uint64]time.Time     // send times of probe rounds that are still awaiting responses
 	responses   map[string]probeResponse // by node name
 	probedSince map[string]time.Time     // time of the first probe for each current target
+	heard       map[string]time.Time     // arrival of each member's last response, however late
 	changed     chan struct{}            // closed and replaced on each response
 
 	leaderSeen time.Time // last contact with a leader
@@ -50,7 +51,7 @@ type probeResponse struct {
 
 func newProber(s *Service) *prober {
 	return &prober{s: s, inbox: s.own.NewInbox(), sent: make(map[uint64]time.Time), responses: make(map[string]probeResponse),
-		probedSince: make(map[string]time.Time), changed: make(chan struct{}), leaderSeen: s.started}
+		probedSince: make(map[string]time.Time), heard: make(map[string]time.Time), changed: make(chan struct{}), leaderSeen: s.started}
 }
 
 // targets returns the nodes to probe and how many of them must respond.
@@ -146,6 +147,9 @@ func (p *prober) receive(msg *nats.Msg) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if _, probed := p.probedSince[m.Name]; probed {
+		p.heard[m.Name] = time.Now()
+	}
 	at, ok := p.sent[round]
 	if old := p.responses[m.Name]; !ok || round < old.round {
 		return
@@ -244,6 +248,20 @@ func (p *prober) lost() bool {
 		}
 	}
 	return need > 0
+}
+
+// onlySlow reports whether responses from enough members are still arriving, although late.
+func (p *prober) onlySlow() bool {
+	since := time.Now().Add(-p.s.cfg.Timing.NATSLost)
+	names, need := p.targets()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, name := range names {
+		if p.heard[name].After(since) {
+			need--
+		}
+	}
+	return need <= 0
 }
 
 func (p *prober) enoughLocked(names []string, need int, good func(probeResponse) bool) bool {

@@ -23,6 +23,9 @@ const (
 	// calmTime is how long Connect still waits after the renewals have caught up. A new session adds
 	// its first renewal only seconds later, so an immediate restart would overshoot again.
 	calmTime = 2 * time.Second
+	// For cautionTime after an overload, new connections are cautiousSpacing apart. At full speed,
+	// thousands would be open before their renewals show the next overload.
+	cautionTime, cautiousSpacing = 30 * time.Second, 10 * time.Millisecond
 	// longestGateBackoff is the maximum interval at which a waiting call polls the gate.
 	longestGateBackoff = time.Second
 	// fewClients is the number of clients up to which a gate's clients share no goroutine or
@@ -48,6 +51,7 @@ type connectGate struct {
 	failing atomic.Int64 // clients that are retrying a request
 
 	overloadedAt atomic.Int64 // when maxOverdue renewals were last overdue, in Unix nanoseconds
+	enteredAt    atomic.Int64 // the last new connection, in Unix nanoseconds
 	respondedAt  sync.Map     // server URL to *atomic.Int64: the last response, in Unix nanoseconds
 
 	detector   sharedDetector
@@ -162,10 +166,11 @@ func connectsInBackground(options []nats.Option) bool {
 func (g *connectGate) tryEnter() bool {
 	for g.overdue.Load() < maxOverdue && !within(&g.overloadedAt, calmTime) && !g.reconnects.backlogged() {
 		n := g.dials.Load()
-		if n >= maxDials {
+		if n >= maxDials || within(&g.overloadedAt, cautionTime) && within(&g.enteredAt, cautiousSpacing) {
 			break
 		}
 		if g.dials.CompareAndSwap(n, n+1) {
+			g.enteredAt.Store(time.Now().UnixNano())
 			return true
 		}
 	}

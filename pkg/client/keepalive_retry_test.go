@@ -126,6 +126,23 @@ func TestConnectGateLimitsConcurrentDials(t *testing.T) {
 	})
 }
 
+func TestConnectGateSpacesDialsAfterOverload(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		g := acquireGate(t.Name())
+		defer g.release()
+		g.addOverdue(maxOverdue)
+		g.addOverdue(-maxOverdue)
+		for _, step := range []struct {
+			after time.Duration
+			want  bool
+		}{{0, false}, {calmTime, true}, {0, false}, {cautiousSpacing, true}, {cautionTime, true}, {0, true}} {
+			if time.Sleep(step.after); g.tryEnter() != step.want {
+				t.Fatalf("after another %v: admitted is %v", step.after, !step.want)
+			}
+		}
+	})
+}
+
 func TestConnectWaitsAtGateForLongTimeout(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)

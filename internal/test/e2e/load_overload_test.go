@@ -29,7 +29,7 @@ var (
 	flagTTL         = flag.Duration("load.ttl", 15*time.Second, "session TTL of the holders and newcomers")
 	flagBusyLoops   = flag.Int("load.busy", 2, "busy loops that compete with the nodes for CPU")
 	flagNice        = flag.Int("load.nice", 0, "niceness of the nodes during the overload")
-	flagPhase       = flag.Duration("load.phase", 2*time.Minute, "time limit for all holders, and then for all newcomers, to acquire their locks")
+	flagPhase       = flag.Duration("load.phase", 5*time.Minute, "time limit for all holders, and then for all newcomers, to acquire their locks")
 	flagBinary      = flag.String("load.binary", "", "coordd binary for the overload test, in place of a build of the working tree")
 )
 
@@ -78,7 +78,7 @@ func TestLoadOverload(t *testing.T) {
 	end := time.Now().Add(*flagTTL)
 	o.await("one more TTL has passed", func(*crowdReport) bool { return time.Now().After(end) })
 	o.checkCluster()
-	o.await("the cluster lists every lock", func(*crowdReport) bool { return true })
+	o.await("the cluster lists every lock", func(*crowdReport) bool { return true }) // reports late losses
 }
 
 // overload controls the crowd processes and merges their reports.

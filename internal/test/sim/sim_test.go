@@ -225,6 +225,22 @@ func TestSeedsWithShortLeases(t *testing.T) {
 	}
 }
 
+// TestSeedsWithStretchedTimeouts runs the first seeds in which members stretch their timeouts.
+func TestSeedsWithStretchedTimeouts(t *testing.T) {
+	t.Parallel()
+	for seed := uint64(firstStretchSeed + 4); seed < firstStretchSeed+50; seed += 5 {
+		opt := optionsOf(t, seed, *flagPace)
+		rep, err := Run(opt)
+		if err != nil {
+			t.Fatal(explain(t, opt, rep, err))
+		}
+		if rep.Faults["stretched timeouts"] > 0 {
+			return
+		}
+	}
+	t.Error("no member stretched its timeouts")
+}
+
 // TestSeedsWithDisconnects runs the first seeds in which transports report closed connections,
 // which TestSeeds reaches only in longer runs.
 func TestSeedsWithDisconnects(t *testing.T) {
