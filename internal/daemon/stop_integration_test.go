@@ -14,6 +14,7 @@ import (
 
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
+	"github.com/coordd/coordd/pkg/client"
 )
 
 // requestStream keeps a window of requests in flight through one node, and never retries. The
@@ -103,7 +104,7 @@ func TestLeaderRespondsToEveryRequestBeforeSteppingDown(t *testing.T) {
 		"standby":       {stepDown: admin("member.standby", `{"name":"LEADER"}`), stays: true},
 		"removal":       {stepDown: admin("member.remove", `{"name":"LEADER"}`)},
 	} {
-		t.Run(name, func(t *testing.T) {
+		planned(t, name, func(t *testing.T) bool {
 			cfgs := nodetest.ClusterConfigs(t, 3)
 			for i := range cfgs {
 				cfgs[i].LeaveOnStop = test.leaveOnStop
@@ -126,7 +127,7 @@ func TestLeaderRespondsToEveryRequestBeforeSteppingDown(t *testing.T) {
 				s.awaitService(t)
 			}
 			if term(rest) > before+1 {
-				t.Skip("an unplanned election may have dropped requests")
+				return false
 			}
 			for _, s := range streams {
 				testenv.Must(t, testenv.Poll("one response to each request", s.finish))
@@ -139,6 +140,45 @@ func TestLeaderRespondsToEveryRequestBeforeSteppingDown(t *testing.T) {
 					r.Stop()
 				}
 			}
+			return true
 		})
 	}
+}
+
+// planned runs a subtest until it reports that no unplanned election has dropped its requests.
+func planned(t *testing.T, name string, test func(*testing.T) bool) {
+	for range 5 {
+		undisturbed := false
+		if !t.Run(name, func(t *testing.T) { undisturbed = test(t) }) || undisturbed {
+			return
+		}
+	}
+	t.Errorf("%s: every attempt had an unplanned election", name)
+}
+
+// A Go client reconnects by itself before the stopping node closes its connection.
+func TestClientLeavesStoppingNode(t *testing.T) {
+	nodes := nodetest.StartAll(t, nodetest.ClusterConfigs(t, 3))
+	rest := nodetest.Without(nodes, nodetest.WaitLeader(nodes))
+	url := "nats://" + rest[0].Config().NATSListen + ",nats://" + rest[1].Config().NATSListen
+	testenv.Must(t, testenv.Poll("a planned move", func() error {
+		// The handler gets no error if the client has closed the connection.
+		causes := make(chan error, 16)
+		c, err := client.Connect(t.Context(), url, client.WithTimeout(testenv.Timeout), client.WithNATSOptions(nats.DontRandomize(),
+			nats.ReconnectToServer(nil), nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { causes <- err })))
+		testenv.Must(t, err)
+		defer c.Close()
+		var stopping sync.WaitGroup
+		stopping.Go(rest[0].Stop)
+		for len(causes) == 0 {
+			_, err := c.LockInfo(t.Context(), "x")
+			testenv.Must(t, err)
+		}
+		stopping.Wait()
+		if err = <-causes; err != nil { // a busy machine can exceed the grace period
+			rest[0] = nodetest.Start(t, *rest[0].Config())
+			rest[0].WaitReady()
+		}
+		return err
+	}))
 }

@@ -14,7 +14,7 @@ func (nw *network) stretch(factor int, ids ...MemberID) {
 func TestStretchedTimeoutsOutlastSilence(t *testing.T) {
 	t.Parallel()
 	nw, leader := newNetworkWithLeader(t, 3)
-	nw.stretch(4, 1, 2, 3)
+	nw.stretch(maxStretch, 1, 2, 3)
 	nw.isolate(1)
 	nw.advance(3 * DefaultElectionTimeoutMin)
 	if leader.c.role != Leader || nw.core(2).Stats.Elections+nw.core(3).Stats.Elections > 0 {

@@ -135,7 +135,7 @@ func (n *node) blind() bool { return n.w.wildClocks || n.w.now < n.blindUntil }
 func (c *client) clockUnreliable() bool { return !c.w.timely || c.misled || c.pausedSince >= 0 }
 
 // firstStretchSeed is the first seed of each million in which members stretch their timeouts.
-const firstStretchSeed = 200
+const firstStretchSeed = 100
 
 // stretchFaults lengthen a member's election timeouts for a while, as a shortage of CPU does.
 var stretchFaults = []fault{
@@ -147,7 +147,7 @@ var stretchFaults = []fault{
 		if n.core == nil {
 			return false
 		}
-		factor := 2 + w.rnd.intn(4)
+		factor := 2 + n.rnd.intn(4)
 		n.later(0, func() { stretch(factor) })
 		n.later(w.between(electionMax, 5*electionMax), func() { stretch(1) })
 		return true
