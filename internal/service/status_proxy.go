@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -25,6 +26,9 @@ const (
 type statusProxy struct {
 	s        *Service
 	requests chan *nats.Msg
+	// allReachedAt is when every member last responded to a probe. Busy clients request the status
+	// often, and share that result for proxyProbeTimeout.
+	allReachedAt time.Time
 }
 
 func newStatusProxy(s *Service) *statusProxy {
@@ -57,8 +61,13 @@ func (r *statusProxy) run() {
 // forward queries all members concurrently, since most members that are unreachable over NATS are
 // down.
 func (r *statusProxy) forward(msg *nats.Msg) {
+	began := time.Now()
+	if began.Sub(r.allReachedAt) < proxyProbeTimeout {
+		return
+	}
 	st := r.s.node.Status()
 	var all sync.WaitGroup
+	var missed atomic.Bool
 	for _, m := range configOf(&st).Members {
 		if m.ID == st.ID {
 			continue
@@ -67,6 +76,7 @@ func (r *statusProxy) forward(msg *nats.Msg) {
 			if r.reachable(m.Name) {
 				return // the member responds directly
 			}
+			missed.Store(true)
 			status := new(coorddv1.NodeStatus)
 			if !r.s.requestPeer(r.s.ctx, m.ID, statusRequest, status) || status.GetName() == "" {
 				return
@@ -77,7 +87,9 @@ func (r *statusProxy) forward(msg *nats.Msg) {
 			}
 		})
 	}
-	all.Wait()
+	if all.Wait(); !missed.Load() {
+		r.allReachedAt = began
+	}
 }
 
 // reachable reports whether a node responds to a probe over NATS.
