@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/flagvalue"
 	"github.com/coordd/coordd/internal/natsconn"
 )
 
@@ -106,7 +107,7 @@ func (n *nodeProbe) findNode(path string) error {
 	}
 	host, port, _ := net.SplitHostPort(listen) // validated above
 	ip, _ := netip.ParseAddr(host)
-	truth, _ := truthText(given("insecure")) // an invalid value counts as false
+	truth, _ := flagvalue.Truth(given("insecure")) // an invalid value counts as false
 	insecure := truth == "true"
 	switch {
 	case host == "", ip.IsUnspecified():

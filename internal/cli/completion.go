@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/internal/flagvalue"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -15,7 +16,7 @@ import (
 // case-insensitively.
 func completeValues(cmd *cobra.Command, flag string, words ...string) {
 	f := cmd.Flag(flag)
-	f.Value = wordValue{f.Value, words}
+	flagvalue.Words(f, words)
 	err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
 	if err != nil {
 		panic(err) // programming error: unknown or duplicate flag

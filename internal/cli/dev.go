@@ -52,7 +52,7 @@ func devCommand() *cobra.Command {
 	f.StringVar(&o.LogLevel, "log-level", "info", "log level of the nodes: trace, debug, info, warn, error or off")
 	f.StringVar(&o.Transport, "peer-transport", "tcp", "transport between the nodes: tcp, udp or http")
 	completeValues(cmd, "peer-transport", config.PeerTransports...)
-	completeValues(cmd, "log-level", logLevels...)
+	completeValues(cmd, "log-level", config.Choices["log-level"]...)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !slices.Contains(config.PeerTransports, o.Transport) {
 			return usagef("invalid --peer-transport %q: must be one of tcp, udp, http", o.Transport)

@@ -1,153 +1,16 @@
 package cli
 
 import (
-	"cmp"
-	"errors"
-	"fmt"
-	"regexp"
-	"slices"
-	"strings"
-	"time"
-
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/internal/duration"
-	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/flagvalue"
 )
 
-// readStrictly replaces pflag's parsers in cmd and its subcommands, so that integers are decimal
-// even with leading zeros, and lists accept any separator. The same rules apply to values from the
-// environment and the --config file, which are set through the flags.
+// readStrictly applies [flagvalue.Strict] to the flags of cmd and its subcommands.
 func readStrictly(cmd *cobra.Command) {
-	strict := func(f *pflag.Flag) {
-		switch f.Value.(type) {
-		case reader, *listValue:
-			return // already wrapped
-		}
-		if list, ok := f.Value.(pflag.SliceValue); ok {
-			f.Value = &listValue{SliceValue: list, Value: f.Value}
-		} else if read := readers[f.Value.Type()]; read != nil {
-			f.Value = reader{f.Value, read}
-		}
-	}
-	cmd.Flags().VisitAll(strict)
-	cmd.PersistentFlags().VisitAll(strict)
+	cmd.Flags().VisitAll(flagvalue.Strict)
+	cmd.PersistentFlags().VisitAll(flagvalue.Strict)
 	for _, c := range cmd.Commands() {
 		readStrictly(c)
 	}
-}
-
-// readers maps a flag type to a function that validates a value and normalizes it for pflag.
-var readers = map[string]func(string) (string, error){
-	"int": wholeNumber, "int32": wholeNumber, "int64": wholeNumber,
-	"uint": naturalNumber, "uint16": naturalNumber, "uint32": naturalNumber, "uint64": naturalNumber,
-	"float64": decimalNumber, "duration": durationText, "bool": truthText,
-}
-
-// reader passes a flag's value through read before setting it.
-type reader struct {
-	pflag.Value
-	read func(string) (string, error)
-}
-
-func (r reader) Set(text string) error {
-	text, err := r.read(strings.TrimSpace(text))
-	if err != nil {
-		return err
-	}
-	if r.Value.Set(text) != nil { // the syntax is valid, so the value overflowed
-		return errors.New("value out of range")
-	}
-	return nil
-}
-
-var (
-	wholePattern   = regexp.MustCompile(`^[+-]?[0-9]+(_[0-9]+)*$`)
-	decimalPattern = regexp.MustCompile(`^[+-]?([0-9]+(\.[0-9]*)?|\.[0-9]+)([eE][+-]?[0-9]+)?$`)
-)
-
-// wholeNumber validates an integer and strips leading zeros, which pflag would treat as octal.
-func wholeNumber(text string) (string, error) {
-	if !wholePattern.MatchString(text) {
-		return "", errors.New("must be a decimal integer, such as 5000")
-	}
-	digits := strings.TrimLeft(strings.ReplaceAll(text, "_", ""), "+-")
-	digits = cmp.Or(strings.TrimLeft(digits, "0"), "0")
-	if text[0] == '-' {
-		return "-" + digits, nil
-	}
-	return digits, nil
-}
-
-// naturalNumber is like wholeNumber but rejects negative numbers.
-func naturalNumber(text string) (string, error) {
-	text, err := wholeNumber(text)
-	if err == nil && text[0] == '-' {
-		return "", errors.New("must not be negative")
-	}
-	return text, err
-}
-
-func decimalNumber(text string) (string, error) {
-	if !decimalPattern.MatchString(text) {
-		return "", errors.New("must be a number, such as 0.5")
-	}
-	return text, nil
-}
-
-// parseDuration parses the value of a duration flag.
-func parseDuration(text string) (time.Duration, error) {
-	d, err := duration.Parse(text)
-	if err != nil && wholePattern.MatchString(text) {
-		return 0, fmt.Errorf("missing unit: use %ss for seconds or %sm for minutes", text, text)
-	}
-	return d, err
-}
-
-// durationText converts a duration to nanoseconds, because pflag does not parse days.
-func durationText(text string) (string, error) {
-	d, err := parseDuration(text)
-	return fmt.Sprintf("%dns", d.Nanoseconds()), err
-}
-
-// truthText normalizes common boolean spellings, including the YAML forms.
-func truthText(text string) (string, error) {
-	switch strings.ToLower(text) {
-	case "true", "t", "1", "yes", "y", "on":
-		return "true", nil
-	case "false", "f", "0", "no", "n", "off":
-		return "false", nil
-	}
-	return "", errors.New("must be true or false")
-}
-
-// wordValue is an enum flag that matches its words case-insensitively.
-type wordValue struct {
-	pflag.Value
-	words []string
-}
-
-func (w wordValue) Set(text string) error {
-	text = strings.TrimSpace(text)
-	if i := slices.IndexFunc(w.words, func(word string) bool { return strings.EqualFold(word, text) }); i >= 0 {
-		text = w.words[i]
-	}
-	return w.Value.Set(text)
-}
-
-// listValue is a list flag that splits its value with natsconn.SplitList.
-type listValue struct {
-	pflag.SliceValue
-	pflag.Value
-	given bool // the first Set replaces the default
-}
-
-func (l *listValue) Set(text string) error {
-	items := natsconn.SplitList(text)
-	if l.given {
-		items = append(l.GetSlice(), items...)
-	}
-	l.given = true
-	return l.Replace(items)
 }

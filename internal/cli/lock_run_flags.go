@@ -17,6 +17,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/flagvalue"
 	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
@@ -70,7 +71,7 @@ func (o *lockRunFlags) add(cmd *cobra.Command) {
 	f.StringVar(&o.owner, "owner", "", "holder name shown to other clients (default program, PID and host)")
 	f.DurationVar(&o.delay, "delay", 0, "lock-delay: how long the lock remains unavailable after it is lost")
 	f.DurationVar(&o.maxHold, "max-hold", 0, "maximum time to hold the lock, after which the command is stopped (default unlimited)")
-	metadataVar(f, &o.metadata, "metadata", "metadata to attach to the lock, visible to other clients")
+	flagvalue.MetadataVar(f, &o.metadata, "metadata", "metadata to attach to the lock, visible to other clients")
 	f.IntVar(&o.conflictCode, "conflict-code", exitConflict, "exit code when the lock is not acquired")
 }
 
@@ -145,8 +146,8 @@ func (o *lockRunFlags) check() error {
 	case "forever":
 		o.waitForever = true
 	default:
-		d, err := parseDuration(o.wait)
-		if wholePattern.MatchString(o.wait) && err != nil {
+		d, err := flagvalue.ParseDuration(o.wait)
+		if flagvalue.IsInteger(o.wait) && err != nil {
 			return usagef("invalid --wait: %w", err)
 		}
 		if err != nil || d < 0 {

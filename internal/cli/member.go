@@ -14,6 +14,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/flagvalue"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -184,7 +185,7 @@ func memberAddCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&req.Address, "address", "", "peer address of the new member, as host:port")
 	f.BoolVar(&req.Learner, "learner", false, "keep the member as a learner until 'coordd member promote'")
-	metadataVar(f, &req.Metadata, "metadata", "metadata to attach to the member")
+	flagvalue.MetadataVar(f, &req.Metadata, "metadata", "metadata to attach to the member")
 	forThisCall(f, "address", "learner", "metadata")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		votesLater := !req.Learner

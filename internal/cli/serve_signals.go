@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/daemon"
+	"github.com/coordd/coordd/internal/flagvalue"
 )
 
 // catchSignals starts buffering the signals that serveSignals handles. It also ignores SIGPIPE, so
@@ -141,10 +142,10 @@ func (r *reloader) read() (t config.Tunables, changed []string, err error) {
 		if onCommandLine(f) && fresh.Lookup(f.Name) != nil && err == nil {
 			again := fresh.Lookup(f.Name)
 			switch v := f.Value.(type) {
-			case *listValue:
-				err = again.Value.(*listValue).Replace(v.GetSlice())
-			case *metadataValue:
-				*again.Value.(*metadataValue).pairs = maps.Clone(*v.pairs)
+			case *flagvalue.List:
+				err = again.Value.(*flagvalue.List).Replace(v.GetSlice())
+			case *flagvalue.Metadata:
+				*again.Value.(*flagvalue.Metadata).Pairs() = maps.Clone(*v.Pairs())
 			default:
 				err = again.Value.Set(f.Value.String())
 			}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/flagvalue"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -80,7 +81,7 @@ func sessionOpenCommand(c *clientFlags) *cobra.Command {
 	f.StringVar(&secretFile, "secret-file", "", "write the session secret to this file, with mode 0600")
 	f.DurationVar(&ttl, "ttl", 15*time.Second, "session lifetime, 1s to 24h")
 	f.StringVar(&owner, "owner", "", "session owner shown to other clients (default program, PID and host)")
-	metadataVar(f, &metadata, "metadata", "metadata to attach to the session, visible to other clients")
+	flagvalue.MetadataVar(f, &metadata, "metadata", "metadata to attach to the session, visible to other clients")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
 		case secretFile == "":

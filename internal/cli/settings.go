@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/flagvalue"
 	"github.com/coordd/coordd/internal/yamlfile"
 )
 
@@ -111,14 +112,14 @@ func fillSettings(flags *pflag.FlagSet, path string, getenv func(string) string)
 		if v := getenv(envName(f.Name)); v != "" {
 			markFilled(f, "$"+envName(f.Name))
 			if err := flags.Set(f.Name, v); err != nil {
-				errs = append(errs, usagef("invalid value %q in %s: %w", v, envName(f.Name), cause(err)))
+				errs = append(errs, usagef("invalid value %q in %s: %w", v, envName(f.Name), flagvalue.Cause(err)))
 			}
 			return
 		}
 		if s, ok := file[f.Name]; ok {
 			markFilled(f, f.Name+" in the --config file")
 			if err := setFromFile(flags, f, s); err != nil {
-				errs = append(errs, usagef("%s:%d: invalid value for %s: %w", path, s.line, s.key, cause(err)))
+				errs = append(errs, usagef("%s:%d: invalid value for %s: %w", path, s.line, s.key, flagvalue.Cause(err)))
 			}
 		}
 	})
@@ -141,15 +142,6 @@ func markFilled(f *pflag.Flag, from string) {
 // onCommandLine reports whether a flag was set on the command line.
 func onCommandLine(f *pflag.Flag) bool { return f.Changed && f.Annotations[annotationFilled] == nil }
 
-// cause strips pflag's error prefix, which repeats the flag name and value.
-func cause(err error) error {
-	var iv *pflag.InvalidValueError
-	if errors.As(err, &iv) {
-		return iv.Unwrap()
-	}
-	return err
-}
-
 // setting is one key in a configuration file.
 type setting struct {
 	key    string
@@ -170,10 +162,10 @@ func setFromFile(flags *pflag.FlagSet, f *pflag.Flag, s setting) error {
 	}
 	var err error
 	switch v := f.Value.(type) {
-	case *listValue:
+	case *flagvalue.List:
 		err = v.Set(strings.Join(s.values, "\n"))
-	case *metadataValue:
-		err = v.add(s.values)
+	case *flagvalue.Metadata:
+		err = v.Add(s.values)
 	default:
 		err = errors.New("must be a single value, not a list")
 	}

@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/flagvalue"
 )
 
 // asFile encodes the changed flags as a configuration file.
@@ -27,8 +28,8 @@ func asFile(t *testing.T, flags *pflag.FlagSet) []byte {
 			doc[f.Name] = list.GetSlice()
 			return
 		}
-		if m, ok := f.Value.(*metadataValue); ok {
-			doc[f.Name] = *m.pairs
+		if m, ok := f.Value.(*flagvalue.Metadata); ok {
+			doc[f.Name] = *m.Pairs()
 			return
 		}
 		doc[f.Name] = f.Value.String()

@@ -1,4 +1,4 @@
-package cli
+package flagvalue
 
 import (
 	"encoding/csv"
@@ -11,24 +11,24 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// metadataValue is a flag of the form k=v,... It preserves commas within values, and trims spaces
+// Metadata is a flag of the form k=v,... It preserves commas within values, and trims spaces
 // around keys and values.
-type metadataValue struct {
+type Metadata struct {
 	pairs *map[string]string
 	given bool // the first Set replaces the default
 }
 
-// metadataVar defines a metadata flag.
-func metadataVar(f *pflag.FlagSet, p *map[string]string, name, usage string) {
-	f.Var(&metadataValue{pairs: p}, name, usage)
+// MetadataVar defines a metadata flag.
+func MetadataVar(f *pflag.FlagSet, p *map[string]string, name, usage string) {
+	f.Var(&Metadata{pairs: p}, name, usage)
 }
 
 // Type returns pflag's name for map flags, which the help and the configuration file loader rely
 // on.
-func (m *metadataValue) Type() string { return "stringToString" }
+func (m *Metadata) Type() string { return "stringToString" }
 
 // String formats the pairs like pflag: one CSV record in brackets.
-func (m *metadataValue) String() string {
+func (m *Metadata) String() string {
 	if m.pairs == nil { // pflag calls String on a zero value
 		return "[]"
 	}
@@ -43,16 +43,20 @@ func (m *metadataValue) String() string {
 	return "[" + strings.TrimSpace(b.String()) + "]"
 }
 
-func (m *metadataValue) Set(text string) error {
+// Set implements pflag.Value.
+func (m *Metadata) Set(text string) error {
 	items, err := splitPairs(text)
 	if err != nil {
 		return err
 	}
-	return m.add(items)
+	return m.Add(items)
 }
 
-// add parses each item as a single k=v pair, even if it contains commas.
-func (m *metadataValue) add(items []string) error {
+// Pairs returns the map that the flag sets.
+func (m *Metadata) Pairs() *map[string]string { return m.pairs }
+
+// Add parses each item as a single k=v pair, even if it contains commas.
+func (m *Metadata) Add(items []string) error {
 	pairs := make(map[string]string)
 	for _, item := range items {
 		k, v, ok := strings.Cut(item, "=")
