@@ -11,10 +11,12 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/datadir"
 	"github.com/coordd/coordd/pkg/client"
@@ -22,15 +24,15 @@ import (
 
 func snapshotCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "snapshot", Short: "Save, inspect and restore snapshots",
-		Long: "Save, inspect and restore snapshots.\n\n" +
+		Use: "snapshot", Short: "Save, inspect and restore snapshots, and compact the log",
+		Long: "Save, inspect and restore snapshots, and compact the log.\n\n" +
 			"A snapshot file contains the complete state of a cluster: locks, sessions,\n" +
 			"sequences, members and cluster time. Each block is protected by a checksum.",
 		Example: "  coordd snapshot save backup.snap\n  coordd snapshot inspect backup.snap\n" +
 			"  coordd snapshot restore backup.snap --name n1 --data-dir /var/lib/coordd --domain 40001",
 	}
 	parentCommand(cmd)
-	cmd.AddCommand(snapshotSaveCommand(), snapshotInspectCommand(), snapshotRestoreCommand())
+	cmd.AddCommand(snapshotSaveCommand(), snapshotInspectCommand(), snapshotRestoreCommand(), snapshotCompactCommand())
 	return cmd
 }
 
@@ -141,6 +143,36 @@ func fetchSnapshot(ctx context.Context, o *client.Operator, path string, reporte
 		return fmt.Errorf("failed to write %s: %w", path, err)
 	}
 	return f.Close()
+}
+
+func snapshotCompactCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "compact [NAME]", Short: "Take a snapshot and compact the log now", Args: atMost(1),
+		Long: "Take a snapshot and compact the log on the member NAME, or on all members if\n" +
+			"NAME is omitted. The members keep serving requests.\n\n" +
+			"A member retains its last 10,000 entries, up to 16 MiB, and the leader also\n" +
+			"retains entries that a lagging follower needs. A short log does not shrink.\n\n" +
+			"If a member is unreachable or fails, the others still compact their logs, and\n" +
+			"the command exits with code 1.",
+		Example: "  coordd snapshot compact\n  coordd snapshot compact n2",
+	}
+	c := addClientFlags(cmd)
+	cmd.ValidArgsFunction = completeMember(c)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 1 && args[0] == "" { // probably an unset variable
+			return usagef("NAME must not be empty; omit it to compact the logs of all members")
+		}
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SnapshotCompactReply, error) {
+			return o.Compact(ctx, &coorddv1.SnapshotCompactRequest{Member: strings.Join(args, "")})
+		}, func(r *coorddv1.SnapshotCompactReply) error {
+			var rows [][]string
+			for _, l := range r.GetLogs() {
+				rows = append(rows, []string{l.GetName(), fmt.Sprint(l.GetSnapshotIndex()), fmt.Sprint(l.GetRemovedEntries()), fmt.Sprint(l.GetLogEntries())})
+			}
+			return table(cmd.OutOrStdout(), []string{"NAME", "SNAPSHOT", "REMOVED", "LOG"}, rows)
+		})
+	}
+	return cmd
 }
 
 func snapshotInspectCommand() *cobra.Command {

@@ -11,12 +11,20 @@ import (
 // MaxMetadataBytes limits the total size of a member's metadata keys and values.
 const MaxMetadataBytes = 4 << 10
 
+// DefaultCompactionBytes and DefaultCompactionEntries are the default compaction thresholds.
+const (
+	DefaultCompactionBytes   = 64 << 20
+	DefaultCompactionEntries = 500_000
+)
+
 // completeCluster fills in and validates the membership settings.
 func (c *Config) completeCluster() error {
 	orDefault(&c.WarmupRounds, 10)
 	orDefault(&c.FailureDetector, "off")
 	orDefault(&c.PhiThreshold, 16)
 	orDefault(&c.Compaction, "background")
+	orDefault(&c.CompactionBytes, DefaultCompactionBytes)
+	orDefault(&c.CompactionEntries, DefaultCompactionEntries)
 	orDefault(&c.JournalMemory, 10<<20)
 	orDefault(&c.JournalExpiry, 10*time.Second)
 	switch {
@@ -26,6 +34,10 @@ func (c *Config) completeCluster() error {
 		return Errorf("warmup-rounds", "invalid value %d: must be between 1 and 1000", c.WarmupRounds)
 	case c.FailureDetector != "off" && c.FailureDetector != "phi":
 		return Errorf("failure-detector", "invalid value %q: must be off or phi", c.FailureDetector)
+	case c.CompactionBytes < 0:
+		return Errorf("compaction-bytes", "invalid value %d: must be positive", c.CompactionBytes)
+	case c.CompactionEntries < 0:
+		return Errorf("compaction-entries", "invalid value %d: must be positive", c.CompactionEntries)
 	case c.JournalMemory < 64<<10 || c.JournalMemory > 1<<30:
 		return Errorf("journal-memory", "invalid size of %d bytes: must be between 64KiB and 1GiB", c.JournalMemory)
 	case c.JournalExpiry < 100*time.Millisecond || c.JournalExpiry > time.Hour:

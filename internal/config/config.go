@@ -38,6 +38,10 @@ type Config struct {
 	JournalMemory   int64         // bytes of the peer deduplication cache; default: 10 MiB
 	JournalExpiry   time.Duration // lifetime of a deduplication cache entry; default: 10 s
 
+	// Log growth that triggers a snapshot.
+	CompactionBytes   int64 // default: DefaultCompactionBytes
+	CompactionEntries int   // default: DefaultCompactionEntries
+
 	ElectionTimeoutMin, ElectionTimeoutMax time.Duration // default: 150 ms, 300 ms
 	HeartbeatThreshold                     float64       // default: 0.5
 	ClockDriftBound                        float64       // default: 1.2

@@ -30,7 +30,7 @@ type Flags struct {
 
 // NewFlags defines all settings in f, with their defaults.
 func NewFlags(f *pflag.FlagSet) *Flags {
-	cfg := &Config{JournalMemory: 10 << 20}
+	cfg := &Config{JournalMemory: 10 << 20, CompactionBytes: DefaultCompactionBytes}
 	flags := &Flags{Config: cfg, set: f}
 	f.StringVar(&cfg.Name, "name", "", "member name (default the name stored in --data-dir, or the host name)")
 	f.StringVar(&cfg.Cluster, "cluster", "coordd", "cluster name; must be the same on all members")
@@ -45,6 +45,8 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 	f.StringVar(&cfg.FailureDetector, "failure-detector", "off", "off or phi; with phi, the leader removes failed members, down to a minimum of three voters")
 	f.Float64Var(&cfg.PhiThreshold, "phi-threshold", 16, "suspicion level at which the phi failure detector declares a member failed")
 	f.StringVar(&cfg.Compaction, "compaction", "background", "log compaction mode: background, foreground or sequential")
+	f.Var((*flagvalue.ByteSize)(&cfg.CompactionBytes), "compaction-bytes", "take a snapshot and compact the log after it has grown by this size")
+	f.IntVar(&cfg.CompactionEntries, "compaction-entries", DefaultCompactionEntries, "take a snapshot and compact the log after it has grown by this many entries")
 	f.Var((*flagvalue.ByteSize)(&cfg.JournalMemory), "journal-memory", "memory limit of the deduplication cache for peer requests")
 	f.DurationVar(&cfg.JournalExpiry, "journal-expiry", 10e9, "how long the deduplication cache keeps a response to a peer")
 	f.BoolVar(&cfg.LeaveOnStop, "leave-on-stop", false, "leave the cluster on graceful shutdown")
@@ -131,7 +133,8 @@ func (flags *Flags) Resolve() (err error) {
 
 // rejectZeros rejects an explicit 0 for settings where the daemon treats 0 as unset.
 func rejectZeros(f *pflag.FlagSet) error {
-	for _, name := range []string{"election-timeout-min", "election-timeout-max", "heartbeat-threshold", "clock-drift-bound", "warmup-rounds", "http-keepalive"} {
+	for _, name := range []string{"election-timeout-min", "election-timeout-max", "heartbeat-threshold", "clock-drift-bound", "warmup-rounds", "http-keepalive",
+		"compaction-bytes", "compaction-entries"} {
 		if v := f.Lookup(name).Value.String(); f.Changed(name) && (v == "0" || v == "0s") {
 			return Errorf("", "invalid --%s: must not be 0", name)
 		}

@@ -53,7 +53,8 @@ func (d *Daemon) startNode() error {
 		ID: config.MemberID(d.cfg.Cluster, d.cfg.Name), Name: d.cfg.Name, Members: static, Standby: d.cfg.Standby,
 		Join: d.cfg.Join, Address: d.cfg.PeerAdvertise, Version: machine.CommandVersion, Metadata: d.cfg.Metadata,
 		WallClock: wallClock, Log: d.store, Snapshots: d.snaps, Transport: d.peers, StateMachine: d.sm, Compaction: compaction,
-		WarmupRounds: d.cfg.WarmupRounds, FailureDetector: d.failureDetector(), OnRequest: d.handlePeerRequest,
+		CompactionPolicy: node.LogSize{Bytes: d.cfg.CompactionBytes, Entries: uint64(d.cfg.CompactionEntries)},
+		WarmupRounds:     d.cfg.WarmupRounds, FailureDetector: d.failureDetector(), OnRequest: d.handlePeerRequest,
 		ElectionTimeoutMin: d.cfg.ElectionTimeoutMin, ElectionTimeoutMax: d.cfg.ElectionTimeoutMax,
 		HeartbeatThreshold: d.cfg.HeartbeatThreshold, CheckQuorum: d.cfg.CheckQuorum, DriftBound: d.cfg.ClockDriftBound,
 		ClusterHash: config.ClusterHash(&d.cfg), NameHash: transport.NameHash(d.cfg.Cluster), Logger: d.log.Named("raft"), Observer: d.metrics.Node()})

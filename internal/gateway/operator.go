@@ -55,6 +55,10 @@ func replaceMember(op *client.Operator, ctx context.Context, _ string, in *coord
 	return op.ReplaceMember(ctx, in)
 }
 
+func compact(op *client.Operator, ctx context.Context, _ string, in *coorddv1.SnapshotCompactRequest) (*coorddv1.SnapshotCompactReply, error) {
+	return op.Compact(ctx, in)
+}
+
 func transfer(op *client.Operator, ctx context.Context, _ string, in *coorddv1.LeaderTransferRequest) (*coorddv1.LeaderTransferReply, error) {
 	if in.GetCluster() != "" { // TransferLeadership has no cluster parameter
 		if err := op.Do(ctx, verb.MemberList.Name, "", &coorddv1.MemberListRequest{Cluster: in.GetCluster()}, new(coorddv1.MemberListReply)); err != nil {

@@ -23,6 +23,8 @@ var overrides = map[*verb.Spec]*route{
 	verb.MemberReplace:  {serve: operate(replaceMember), long: true},
 	verb.MemberPromote:  {long: true},
 	verb.LeaderTransfer: {serve: operate(transfer)},
+
+	verb.SnapshotCompact: {serve: operate(compact), long: true},
 }
 
 // passThrough returns the route that forwards a request to one verb.

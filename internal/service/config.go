@@ -91,6 +91,9 @@ type Config struct {
 	// download. If SaveSnapshot is nil, snapshot.save is disabled.
 	SaveSnapshot func(ctx context.Context, w io.Writer) (index uint64, err error)
 	Scratch      func() (*os.File, error)
+	// Compact takes a snapshot on this node and compacts its log (node.Compact). If Compact is nil,
+	// snapshot.compact is disabled.
+	Compact func(ctx context.Context) error
 	// Describe, if set, adds status details that are not available to the service, such as
 	// addresses and disk statistics.
 	Describe func(*coorddv1.NodeStatus)

@@ -14,13 +14,13 @@ import (
 // peerRequestTimeout is the timeout of a request to one peer.
 const peerRequestTimeout = 300 * time.Millisecond
 
-// Members send each other two requests over the Raft transport rather than NATS: one for health
-// (NATS connectivity and whether the member has caught up) and one for status. A request consists
-// of a version and a kind. Older nodes reject requests that they do not recognize.
-var healthRequest, statusRequest = []byte{1, 'h'}, []byte{1, 's'}
+// Members send each other three requests over the Raft transport rather than NATS: for health (NATS
+// connectivity and whether the member has caught up), for status and for a compaction. A request
+// consists of a version and a kind. Older nodes reject requests that they do not recognize.
+var healthRequest, statusRequest, compactRequest = []byte{1, 'h'}, []byte{1, 's'}, []byte{1, 'c'}
 
 // HandlePeerRequest serves a request from another member. Use it as the node's OnRequest.
-func (s *Service) HandlePeerRequest(_ context.Context, _ raft.MemberID, body []byte) ([]byte, error) {
+func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body []byte) ([]byte, error) {
 	switch string(body) {
 	case string(healthRequest):
 		health := &coorddv1.ProbeReply{Name: s.cfg.Name, Healthy: s.prober.healthy()}
@@ -30,6 +30,15 @@ func (s *Service) HandlePeerRequest(_ context.Context, _ raft.MemberID, body []b
 		return document.Encode(health, false)
 	case string(statusRequest):
 		return document.Encode(s.Status(), false)
+	case string(compactRequest):
+		if s.cfg.Compact == nil {
+			break
+		}
+		log, err := s.compactLog(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return document.Encode(log, false)
 	}
 	return nil, fmt.Errorf("service: %s received an unknown peer request (%d bytes)", s.cfg.Name, len(body))
 }

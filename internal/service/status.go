@@ -13,6 +13,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/node"
 )
 
 const (
@@ -82,13 +83,15 @@ func (s *Service) Status() *coorddv1.NodeStatus {
 	for _, a := range st.Awaited {
 		m.Missing = append(m.Missing, a.Name)
 	}
-	m.LogEntries, m.LogBytes = st.Last+1-min(st.First, st.Last+1), uint64(st.LogBytes)
+	m.LogEntries, m.LogBytes = logEntries(&st), uint64(st.LogBytes)
 	s.inspectInto(m, st.Snapshot)
 	if s.cfg.Describe != nil {
 		s.cfg.Describe(m)
 	}
 	return m
 }
+
+func logEntries(st *node.Status) uint64 { return st.Last + 1 - min(st.First, st.Last+1) }
 
 // roleOf returns the role to display. Learners and standbys are shown as such. A voter that avoids
 // campaigning only because its disk has stalled is shown as a follower, with DiskStalled set.

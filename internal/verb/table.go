@@ -438,6 +438,12 @@ var (
 		Route: NoRoute,
 		Doc:   "Create a snapshot, or fetch its next chunk.",
 	})
+	SnapshotCompact = add(Spec{
+		Name: "snapshot.compact", Scope: Admin, Access: Write,
+		Request: new(pb.SnapshotCompactRequest), Reply: new(pb.SnapshotCompactReply),
+		Route: "POST /snapshot/compact",
+		Doc:   "Take a snapshot and compact the log, on one member or on all.",
+	})
 	LeaderTransfer = add(Spec{
 		Name: "leader.transfer", Scope: Admin, Access: Write,
 		Request: new(pb.LeaderTransferRequest), Reply: new(pb.LeaderTransferReply),

@@ -271,6 +271,18 @@ func (o *Operator) saveOnce(ctx context.Context, w io.WriterAt, told func(got, s
 	}
 }
 
+// Compact takes a snapshot and compacts the log on the member that req names, or on all members. If
+// a member is unreachable or fails, the others still compact their logs, and the error has code
+// BUSY. The leader and the members must run release 0.3.0 or later.
+func (o *Operator) Compact(ctx context.Context, req *coorddv1.SnapshotCompactRequest) (*coorddv1.SnapshotCompactReply, error) {
+	if _, err := o.Members(ctx); err != nil { // without a leader, fail after the client timeout
+		return nil, err
+	}
+	r := &coorddv1.SnapshotCompactReply{}
+	q := requestOptions{subject: o.cfg.prefix + subjects.Operator(verb.SnapshotCompact.Name, "", ""), limit: max(o.cfg.timeout, longestSave), final: coorddv1.CodeBusy}
+	return r, o.roundTrip(ctx, q, req, r)
+}
+
 // ForceRelease revokes a lock from its holder. The lock stays unavailable until the holder's
 // session would have expired, unless req asks for an immediate release. req must contain the
 // holder's fence, from [Client.LockInfo], so that a retry cannot revoke the next holder's lock.

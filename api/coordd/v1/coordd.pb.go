@@ -11082,6 +11082,182 @@ func (x *SnapshotSaveReply) GetData() []byte {
 	return nil
 }
 
+// SnapshotCompactRequest is sent to coord.admin.v1.snapshot.compact. If member is empty, every
+// member takes a snapshot and compacts its log.
+type SnapshotCompactRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Member        string                 `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	Cluster       string                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotCompactRequest) Reset() {
+	*x = SnapshotCompactRequest{}
+	mi := &file_coordd_proto_msgTypes[118]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotCompactRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotCompactRequest) ProtoMessage() {}
+
+func (x *SnapshotCompactRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[118]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotCompactRequest.ProtoReflect.Descriptor instead.
+func (*SnapshotCompactRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{118}
+}
+
+func (x *SnapshotCompactRequest) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *SnapshotCompactRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+// SnapshotCompactReply lists the compacted logs, sorted by name.
+type SnapshotCompactReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Logs          []*CompactedLog        `protobuf:"bytes,2,rep,name=logs,proto3" json:"logs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotCompactReply) Reset() {
+	*x = SnapshotCompactReply{}
+	mi := &file_coordd_proto_msgTypes[119]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotCompactReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotCompactReply) ProtoMessage() {}
+
+func (x *SnapshotCompactReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[119]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotCompactReply.ProtoReflect.Descriptor instead.
+func (*SnapshotCompactReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{119}
+}
+
+func (x *SnapshotCompactReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *SnapshotCompactReply) GetLogs() []*CompactedLog {
+	if x != nil {
+		return x.Logs
+	}
+	return nil
+}
+
+// CompactedLog describes a member's log after a compaction.
+type CompactedLog struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	SnapshotIndex  uint64                 `protobuf:"varint,2,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"` // index of the last entry in the member's snapshot
+	RemovedEntries uint64                 `protobuf:"varint,3,opt,name=removed_entries,json=removedEntries,proto3" json:"removed_entries,omitempty"`
+	LogEntries     uint64                 `protobuf:"varint,4,opt,name=log_entries,json=logEntries,proto3" json:"log_entries,omitempty"` // entries that remain
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *CompactedLog) Reset() {
+	*x = CompactedLog{}
+	mi := &file_coordd_proto_msgTypes[120]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompactedLog) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompactedLog) ProtoMessage() {}
+
+func (x *CompactedLog) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[120]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompactedLog.ProtoReflect.Descriptor instead.
+func (*CompactedLog) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{120}
+}
+
+func (x *CompactedLog) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CompactedLog) GetSnapshotIndex() uint64 {
+	if x != nil {
+		return x.SnapshotIndex
+	}
+	return 0
+}
+
+func (x *CompactedLog) GetRemovedEntries() uint64 {
+	if x != nil {
+		return x.RemovedEntries
+	}
+	return 0
+}
+
+func (x *CompactedLog) GetLogEntries() uint64 {
+	if x != nil {
+		return x.LogEntries
+	}
+	return 0
+}
+
 // ProbeReply is the response to coord.node.v1.<id>.probe, and shows that the node is reachable
 // through its NATS server. healthy is set if the node can reach a quorum over NATS.
 type ProbeReply struct {
@@ -11097,7 +11273,7 @@ type ProbeReply struct {
 
 func (x *ProbeReply) Reset() {
 	*x = ProbeReply{}
-	mi := &file_coordd_proto_msgTypes[118]
+	mi := &file_coordd_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11109,7 +11285,7 @@ func (x *ProbeReply) String() string {
 func (*ProbeReply) ProtoMessage() {}
 
 func (x *ProbeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[118]
+	mi := &file_coordd_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11122,7 +11298,7 @@ func (x *ProbeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeReply.ProtoReflect.Descriptor instead.
 func (*ProbeReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{118}
+	return file_coordd_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ProbeReply) GetName() string {
@@ -11156,7 +11332,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_coordd_proto_msgTypes[119]
+	mi := &file_coordd_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11168,7 +11344,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[119]
+	mi := &file_coordd_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11181,7 +11357,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{119}
+	return file_coordd_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *StatusRequest) GetActivity() bool {
@@ -11254,7 +11430,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_coordd_proto_msgTypes[120]
+	mi := &file_coordd_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11266,7 +11442,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[120]
+	mi := &file_coordd_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11279,7 +11455,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{120}
+	return file_coordd_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -11623,7 +11799,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_coordd_proto_msgTypes[121]
+	mi := &file_coordd_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11635,7 +11811,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[121]
+	mi := &file_coordd_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11648,7 +11824,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{121}
+	return file_coordd_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Activity) GetStep() *durationpb.Duration {
@@ -11680,7 +11856,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_coordd_proto_msgTypes[122]
+	mi := &file_coordd_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11692,7 +11868,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[122]
+	mi := &file_coordd_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11705,7 +11881,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{122}
+	return file_coordd_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ActivitySample) GetAt() *timestamppb.Timestamp {
@@ -11749,7 +11925,7 @@ type PeerLink struct {
 
 func (x *PeerLink) Reset() {
 	*x = PeerLink{}
-	mi := &file_coordd_proto_msgTypes[123]
+	mi := &file_coordd_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11761,7 +11937,7 @@ func (x *PeerLink) String() string {
 func (*PeerLink) ProtoMessage() {}
 
 func (x *PeerLink) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[123]
+	mi := &file_coordd_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11774,7 +11950,7 @@ func (x *PeerLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLink.ProtoReflect.Descriptor instead.
 func (*PeerLink) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{123}
+	return file_coordd_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *PeerLink) GetName() string {
@@ -11821,7 +11997,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_coordd_proto_msgTypes[124]
+	mi := &file_coordd_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11833,7 +12009,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[124]
+	mi := &file_coordd_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11846,7 +12022,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{124}
+	return file_coordd_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *PeerStatus) GetName() string {
@@ -11913,7 +12089,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_coordd_proto_msgTypes[125]
+	mi := &file_coordd_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11925,7 +12101,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[125]
+	mi := &file_coordd_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11938,7 +12114,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{125}
+	return file_coordd_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ClusterInfo) GetId() string {
@@ -13090,7 +13266,19 @@ const file_coordd_proto_rawDesc = "" +
 	"\bsnapshot\x18\x02 \x01(\tR\bsnapshot\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06offset\x18\x04 \x01(\x04R\x06offset\x12\x12\n" +
-	"\x04data\x18\x05 \x01(\fR\x04data\"p\n" +
+	"\x04data\x18\x05 \x01(\fR\x04data\"J\n" +
+	"\x16SnapshotCompactRequest\x12\x16\n" +
+	"\x06member\x18\x01 \x01(\tR\x06member\x12\x18\n" +
+	"\acluster\x18\x02 \x01(\tR\acluster\"Y\n" +
+	"\x14SnapshotCompactReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12+\n" +
+	"\x04logs\x18\x02 \x03(\v2\x17.coordd.v1.CompactedLogR\x04logs\"\x93\x01\n" +
+	"\fCompactedLog\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
+	"\x0esnapshot_index\x18\x02 \x01(\x04R\rsnapshotIndex\x12'\n" +
+	"\x0fremoved_entries\x18\x03 \x01(\x04R\x0eremovedEntries\x12\x1f\n" +
+	"\vlog_entries\x18\x04 \x01(\x04R\n" +
+	"logEntries\"p\n" +
 	"\n" +
 	"ProbeReply\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
@@ -13225,7 +13413,7 @@ func file_coordd_proto_rawDescGZIP() []byte {
 }
 
 var file_coordd_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 137)
+var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 140)
 var file_coordd_proto_goTypes = []any{
 	(Mode)(0),                        // 0: coordd.v1.Mode
 	(Order)(0),                       // 1: coordd.v1.Order
@@ -13359,108 +13547,111 @@ var file_coordd_proto_goTypes = []any{
 	(*MemberEvent)(nil),              // 129: coordd.v1.MemberEvent
 	(*SnapshotSaveRequest)(nil),      // 130: coordd.v1.SnapshotSaveRequest
 	(*SnapshotSaveReply)(nil),        // 131: coordd.v1.SnapshotSaveReply
-	(*ProbeReply)(nil),               // 132: coordd.v1.ProbeReply
-	(*StatusRequest)(nil),            // 133: coordd.v1.StatusRequest
-	(*NodeStatus)(nil),               // 134: coordd.v1.NodeStatus
-	(*Activity)(nil),                 // 135: coordd.v1.Activity
-	(*ActivitySample)(nil),           // 136: coordd.v1.ActivitySample
-	(*PeerLink)(nil),                 // 137: coordd.v1.PeerLink
-	(*PeerStatus)(nil),               // 138: coordd.v1.PeerStatus
-	(*ClusterInfo)(nil),              // 139: coordd.v1.ClusterInfo
-	nil,                              // 140: coordd.v1.SessionOpenRequest.MetadataEntry
-	nil,                              // 141: coordd.v1.LockAcquireRequest.MetadataEntry
-	nil,                              // 142: coordd.v1.LockAcquireAllRequest.MetadataEntry
-	nil,                              // 143: coordd.v1.LockTakeRequest.MetadataEntry
-	nil,                              // 144: coordd.v1.Holder.MetadataEntry
-	nil,                              // 145: coordd.v1.ElectionCampaignRequest.MetadataEntry
-	nil,                              // 146: coordd.v1.ElectionLeader.MetadataEntry
-	nil,                              // 147: coordd.v1.SessionInfo.MetadataEntry
-	nil,                              // 148: coordd.v1.Member.MetadataEntry
-	nil,                              // 149: coordd.v1.MemberAddRequest.MetadataEntry
-	nil,                              // 150: coordd.v1.NodeStatus.SettingsEntry
-	(*durationpb.Duration)(nil),      // 151: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 152: google.protobuf.Timestamp
+	(*SnapshotCompactRequest)(nil),   // 132: coordd.v1.SnapshotCompactRequest
+	(*SnapshotCompactReply)(nil),     // 133: coordd.v1.SnapshotCompactReply
+	(*CompactedLog)(nil),             // 134: coordd.v1.CompactedLog
+	(*ProbeReply)(nil),               // 135: coordd.v1.ProbeReply
+	(*StatusRequest)(nil),            // 136: coordd.v1.StatusRequest
+	(*NodeStatus)(nil),               // 137: coordd.v1.NodeStatus
+	(*Activity)(nil),                 // 138: coordd.v1.Activity
+	(*ActivitySample)(nil),           // 139: coordd.v1.ActivitySample
+	(*PeerLink)(nil),                 // 140: coordd.v1.PeerLink
+	(*PeerStatus)(nil),               // 141: coordd.v1.PeerStatus
+	(*ClusterInfo)(nil),              // 142: coordd.v1.ClusterInfo
+	nil,                              // 143: coordd.v1.SessionOpenRequest.MetadataEntry
+	nil,                              // 144: coordd.v1.LockAcquireRequest.MetadataEntry
+	nil,                              // 145: coordd.v1.LockAcquireAllRequest.MetadataEntry
+	nil,                              // 146: coordd.v1.LockTakeRequest.MetadataEntry
+	nil,                              // 147: coordd.v1.Holder.MetadataEntry
+	nil,                              // 148: coordd.v1.ElectionCampaignRequest.MetadataEntry
+	nil,                              // 149: coordd.v1.ElectionLeader.MetadataEntry
+	nil,                              // 150: coordd.v1.SessionInfo.MetadataEntry
+	nil,                              // 151: coordd.v1.Member.MetadataEntry
+	nil,                              // 152: coordd.v1.MemberAddRequest.MetadataEntry
+	nil,                              // 153: coordd.v1.NodeStatus.SettingsEntry
+	(*durationpb.Duration)(nil),      // 154: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 155: google.protobuf.Timestamp
 }
 var file_coordd_proto_depIdxs = []int32{
 	15,  // 0: coordd.v1.Error.details:type_name -> coordd.v1.ErrorDetails
-	151, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
+	154, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
 	14,  // 2: coordd.v1.ErrorReply.error:type_name -> coordd.v1.Error
-	151, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
-	140, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
-	151, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
-	151, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
+	154, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
+	143, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
+	154, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
+	154, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
 	0,   // 7: coordd.v1.Hold.mode:type_name -> coordd.v1.Mode
 	3,   // 8: coordd.v1.Wait.state:type_name -> coordd.v1.Wait.State
-	151, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
-	151, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
+	154, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
+	154, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
 	21,  // 11: coordd.v1.SessionReply.holds:type_name -> coordd.v1.Hold
 	22,  // 12: coordd.v1.SessionReply.waits:type_name -> coordd.v1.Wait
 	0,   // 13: coordd.v1.LockAcquireRequest.mode:type_name -> coordd.v1.Mode
-	151, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
-	151, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
-	151, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
-	141, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
-	151, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
-	151, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
-	151, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
-	142, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
+	154, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
+	154, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
+	154, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
+	144, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
+	154, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
+	154, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
+	154, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
+	145, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
 	4,   // 22: coordd.v1.LockAcquireReply.state:type_name -> coordd.v1.LockAcquireReply.State
 	48,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
 	28,  // 24: coordd.v1.LockAcquireReply.fences:type_name -> coordd.v1.NamedFence
-	151, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
-	151, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
+	154, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
+	154, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
 	0,   // 27: coordd.v1.LockTakeRequest.mode:type_name -> coordd.v1.Mode
-	151, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
-	151, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
-	151, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
-	143, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
-	151, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
-	151, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
-	151, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
+	154, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
+	154, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
+	154, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
+	146, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
+	154, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
+	154, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
+	154, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
 	4,   // 35: coordd.v1.LockTakeReply.state:type_name -> coordd.v1.LockAcquireReply.State
 	48,  // 36: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
 	5,   // 37: coordd.v1.LockCancelReply.state:type_name -> coordd.v1.LockCancelReply.State
 	6,   // 38: coordd.v1.LockReleaseReply.state:type_name -> coordd.v1.LockReleaseReply.State
-	152, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
-	151, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
-	151, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
-	151, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
-	152, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
-	151, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
+	155, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
+	154, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
+	154, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
+	154, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
+	155, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
+	154, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
 	36,  // 45: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
 	48,  // 46: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
-	151, // 47: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
+	154, // 47: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
 	36,  // 48: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
 	7,   // 49: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
 	0,   // 50: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
-	151, // 51: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
-	144, // 52: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
+	154, // 51: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
+	147, // 52: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
 	0,   // 53: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
 	8,   // 54: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
 	48,  // 55: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
 	49,  // 56: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
-	151, // 57: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
+	154, // 57: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
 	50,  // 58: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
-	151, // 59: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
+	154, // 59: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
 	9,   // 60: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
 	50,  // 61: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
-	151, // 62: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
+	154, // 62: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
 	10,  // 63: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
 	0,   // 64: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
 	55,  // 65: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
 	50,  // 66: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
 	55,  // 67: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
-	151, // 68: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
-	151, // 69: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
-	151, // 70: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
-	145, // 71: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
-	146, // 72: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
+	154, // 68: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
+	154, // 69: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
+	154, // 70: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
+	148, // 71: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
+	149, // 72: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
 	62,  // 73: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
-	151, // 74: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
-	151, // 75: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
-	151, // 76: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
-	151, // 77: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
-	147, // 78: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
+	154, // 74: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
+	154, // 75: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
+	154, // 76: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
+	154, // 77: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
+	150, // 78: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
 	73,  // 79: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
 	1,   // 80: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
 	1,   // 81: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
@@ -13470,8 +13661,8 @@ var file_coordd_proto_depIdxs = []int32{
 	91,  // 85: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
 	92,  // 86: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
 	92,  // 87: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
-	151, // 88: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	151, // 89: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
+	154, // 88: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
+	154, // 89: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
 	102, // 90: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
 	101, // 91: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
 	101, // 92: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
@@ -13480,37 +13671,38 @@ var file_coordd_proto_depIdxs = []int32{
 	117, // 95: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
 	14,  // 96: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
 	12,  // 97: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	148, // 98: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	151, // 98: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
 	121, // 99: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	149, // 100: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	151, // 101: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	151, // 102: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	151, // 103: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	152, // 100: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	154, // 101: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	154, // 102: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	154, // 103: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
 	121, // 104: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
 	13,  // 105: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
 	121, // 106: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
-	151, // 107: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	139, // 108: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	138, // 109: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	151, // 110: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
-	121, // 111: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	151, // 112: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	152, // 113: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	152, // 114: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	150, // 115: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	137, // 116: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	135, // 117: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	151, // 118: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	136, // 119: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	152, // 120: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	151, // 121: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	151, // 122: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	151, // 123: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	124, // [124:124] is the sub-list for method output_type
-	124, // [124:124] is the sub-list for method input_type
-	124, // [124:124] is the sub-list for extension type_name
-	124, // [124:124] is the sub-list for extension extendee
-	0,   // [0:124] is the sub-list for field type_name
+	134, // 107: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
+	154, // 108: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	142, // 109: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	141, // 110: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	154, // 111: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	121, // 112: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
+	154, // 113: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	155, // 114: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	155, // 115: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	153, // 116: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	140, // 117: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	138, // 118: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	154, // 119: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	139, // 120: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	155, // 121: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	154, // 122: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	154, // 123: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	154, // 124: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	125, // [125:125] is the sub-list for method output_type
+	125, // [125:125] is the sub-list for method input_type
+	125, // [125:125] is the sub-list for extension type_name
+	125, // [125:125] is the sub-list for extension extendee
+	0,   // [0:125] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }
@@ -13519,14 +13711,14 @@ func file_coordd_proto_init() {
 		return
 	}
 	file_coordd_proto_msgTypes[63].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[118].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[121].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordd_proto_rawDesc), len(file_coordd_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   137,
+			NumMessages:   140,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
