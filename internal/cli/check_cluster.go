@@ -23,6 +23,9 @@ const (
 	certificateWarn = 30 * 24 * time.Hour
 	tripWarn        = 10 // warn above 1/tripWarn of the minimum election timeout
 	tripFail        = 2
+	// With the default settings, a broadcast time above a third of the minimum election timeout
+	// interrupts the leader's lease, and one above half can start an election.
+	broadcastWarn = 3
 )
 
 func checkClusterCommand() *cobra.Command {
@@ -42,6 +45,7 @@ func checkClusterCommand() *cobra.Command {
 			"  disk          disks have free space and are not stalled\n" +
 			"  certificates  no certificate expires within 30 days\n" +
 			"  round-trips   round-trip times are well below the election timeout\n" +
+			"  broadcast     a quorum responds to heartbeats well within the election timeout\n" +
 			"  id-domain     the cluster's UUIDs are compatible with MariaDB's UUID type\n\n" +
 			"Exit codes:\n" +
 			"  0  all checks passed, possibly with warnings\n" +
@@ -164,6 +168,7 @@ func checkCluster(st *clusterStatus, clocks map[string]time.Duration, now time.T
 	j.disk()
 	j.certificates(now)
 	j.roundTrips()
+	j.broadcast()
 	j.domain()
 	return &j.checkReport
 }
@@ -441,7 +446,31 @@ func (j *clusterChecker) roundTrips() {
 	j.finding("round-trips", result, troubles, longest.Round(10*time.Microsecond).String()+" or less", timeoutAdvice(longest))
 }
 
-// timeoutAdvice recommends election timeouts for a round-trip time.
+// broadcast checks the time in which a quorum responds to the leader's heartbeats. Unlike a round
+// trip of the transport, that time includes waiting for the members' Raft loops.
+func (j *clusterChecker) broadcast() {
+	switch p99, problem := slowBroadcast(j.leader); {
+	case problem != "":
+		j.add("broadcast", checkWarn, problem, "check the CPU load and the network, or "+timeoutAdvice(p99))
+	case p99 > 0:
+		j.add("broadcast", checkOK, fmt.Sprintf("p99 %v", p99), "")
+	default:
+		j.add("broadcast", checkOK, "not measured", "")
+	}
+}
+
+// slowBroadcast returns a leader's broadcast time, or 0 if unknown, and describes the problem if
+// the time is too long for the election timeout.
+func slowBroadcast(leader *coorddv1.NodeStatus) (p99 time.Duration, problem string) {
+	p99 = leader.GetBroadcastP99().AsDuration().Round(time.Microsecond)
+	timeout, err := time.ParseDuration(leader.GetSettings()["election-timeout-min"])
+	if err != nil || p99 <= timeout/broadcastWarn {
+		return p99, ""
+	}
+	return p99, fmt.Sprintf("p99 broadcast time is %v, with an election timeout of %v", p99, timeout)
+}
+
+// timeoutAdvice recommends election timeouts for a round-trip or broadcast time.
 func timeoutAdvice(trip time.Duration) string {
 	right := advisedTimeout(trip, 0)
 	return fmt.Sprintf("set --election-timeout-min %v --election-timeout-max %v on all members", right, 2*right)

@@ -119,6 +119,14 @@ func TestCheckClusterFindings(t *testing.T) {
 			n[0].Peers[1].RoundTrip = durationpb.New(40 * time.Millisecond)
 			return n
 		}, 0, "round-trips warn 40ms to n3, with an election timeout of 150ms"},
+		"fast broadcast": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[0].BroadcastP99 = durationpb.New(50 * time.Millisecond)
+			return n
+		}, 0, "broadcast ok p99 50ms"},
+		"slow broadcast": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[0].BroadcastP99 = durationpb.New(60 * time.Millisecond)
+			return n
+		}, 0, "broadcast warn p99 broadcast time is 60ms, with an election timeout of 150ms"},
 		"a way that is too long": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			n[0].Peers[1].RoundTrip = durationpb.New(100 * time.Millisecond)
 			return n

@@ -26,8 +26,9 @@ func statusCommand() *cobra.Command {
 			"Members that do not respond are listed as unreachable. If the cluster has no\n" +
 			"leader, the output explains why and suggests a fix.\n\n" +
 			"LAG is the number of committed entries that a node has not yet applied.\n" +
-			"ROUNDTRIP is the round-trip time from the leader. If it is too high for the\n" +
-			"election timeout, the output recommends a longer timeout.\n\n" +
+			"ROUNDTRIP is the round-trip time from the leader. If that time, or the time in\n" +
+			"which a quorum responds to heartbeats, is too high for the election timeout, the\n" +
+			"output recommends a longer timeout.\n\n" +
 			"Exits with code 5 if no node is reachable.",
 		Args: exactly(0),
 		Example: "  coordd status\n\n" +
@@ -195,7 +196,7 @@ func (st *clusterStatus) printProblems(out io.Writer) error {
 }
 
 // printTimeoutAdvice recommends election timeouts if the leader's timeout is too short for the
-// longest round trip.
+// broadcast time or the longest round trip.
 func (st *clusterStatus) printTimeoutAdvice(out io.Writer) error {
 	i := slices.IndexFunc(st.Nodes, func(n *coorddv1.NodeStatus) bool { return n.GetRole() == "leader" })
 	if i < 0 {
@@ -206,6 +207,10 @@ func (st *clusterStatus) printTimeoutAdvice(out io.Writer) error {
 		if trip := p.GetRoundTrip().AsDuration(); trip > longest && p.GetConnected() {
 			longest, to = trip, p.GetName()
 		}
+	}
+	if p99, problem := slowBroadcast(st.Nodes[i]); problem != "" && p99 > longest {
+		_, err := fmt.Fprintf(out, "\n%s; if this persists, %s\n", problem, timeoutAdvice(p99))
+		return err
 	}
 	timeout, _ := time.ParseDuration(st.Nodes[i].GetSettings()["election-timeout-min"]) // 0 if not reported
 	if timeout == 0 || longest <= timeout/tripWarn {

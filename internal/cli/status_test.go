@@ -57,6 +57,19 @@ func TestStatusRecommendsElectionTimeout(t *testing.T) {
 	}
 }
 
+func TestStatusRecommendsElectionTimeoutForBroadcastTime(t *testing.T) {
+	t.Parallel()
+	nodes := healthy(time.Now())
+	nodes[0].BroadcastP99 = durationpb.New(60 * time.Millisecond)
+	var out strings.Builder
+	check(t, assembled(nodes).printProblems(&out))
+	const want = "\np99 broadcast time is 60ms, with an election timeout of 150ms; if this persists, " +
+		"set --election-timeout-min 600ms --election-timeout-max 1.2s on all members\n"
+	if out.String() != want {
+		t.Errorf("%q, want %q", out.String(), want)
+	}
+}
+
 func TestStatusOmitsRoundTripOfDownMember(t *testing.T) {
 	t.Parallel()
 	nodes := healthy(time.Now())

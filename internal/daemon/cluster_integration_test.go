@@ -370,6 +370,15 @@ func TestClusterFormsAndTransfersLeadership(t *testing.T) {
 		}
 		return measured == 2 && slices.IsSorted(st.GetActive()) && len(st.GetActive()) == 3
 	})
+	testenv.Eventually(t, "the broadcast time", func() bool {
+		leader := nodetest.WaitLeader(nodes)
+		for range 25 {
+			leader.Get("/readyz") // starts a heartbeat round
+		}
+		_, body := leader.Get("/metrics")
+		st := nodetest.Status(t, "nats://"+leader.Config().NATSListen, leader.Config().Name)
+		return st.GetBroadcastP99().AsDuration() > 0 && !strings.Contains(body, "\ncoordd_heartbeat_broadcast_seconds_count 0\n")
+	})
 	var first *nodetest.Node
 	for attempt := 1; ; attempt++ { // a transfer times out if the successor is starved
 		first = nodetest.WaitLeader(nodes)

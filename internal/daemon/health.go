@@ -174,6 +174,9 @@ func (d *Daemon) describe(st *coorddv1.NodeStatus) {
 			p.RoundTrip = durationpb.New(trip)
 		}
 	}
+	if p99, ok := d.state.broadcasts.p99(time.Now()); ok && st.GetRole() == raft.Leader.String() {
+		st.BroadcastP99 = durationpb.New(p99)
+	}
 	st.DbBytes, st.SnapshotBytes = d.metrics.DBBytes(), d.metrics.SnapshotBytes()
 	if free, err := freeBytes(d.cfg.DataDir); err == nil {
 		st.DiskFreeBytes = free

@@ -19,6 +19,8 @@ type stateSource struct {
 	daemon *Daemon
 	found  uint64 // last log index at startup
 
+	broadcasts broadcastTimes
+
 	mu     sync.Mutex
 	counts machine.Counts // from the last successful inspection
 	ratio  float64

@@ -57,7 +57,7 @@ func (d *Daemon) startNode() error {
 		WarmupRounds:     d.cfg.WarmupRounds, FailureDetector: d.failureDetector(), OnRequest: d.handlePeerRequest,
 		ElectionTimeoutMin: d.cfg.ElectionTimeoutMin, ElectionTimeoutMax: d.cfg.ElectionTimeoutMax,
 		HeartbeatThreshold: d.cfg.HeartbeatThreshold, CheckQuorum: d.cfg.CheckQuorum, DriftBound: d.cfg.ClockDriftBound,
-		ClusterHash: config.ClusterHash(&d.cfg), NameHash: transport.NameHash(d.cfg.Cluster), Logger: d.log.Named("raft"), Observer: d.metrics.Node()})
+		ClusterHash: config.ClusterHash(&d.cfg), NameHash: transport.NameHash(d.cfg.Cluster), Logger: d.log.Named("raft"), Observer: nodeObserver{d.metrics.Node(), &d.state.broadcasts}})
 	if err != nil {
 		return fmt.Errorf("failed to start Raft node from data directory %s: %w", d.cfg.DataDir, err)
 	}

@@ -29,7 +29,9 @@ func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body [
 		}
 		return document.Encode(health, false)
 	case string(statusRequest):
-		return document.Encode(s.Status(), false)
+		st := s.Status()
+		st.BroadcastP99 = nil // messages between members carry only the fields of released nodes
+		return document.Encode(st, false)
 	case string(compactRequest):
 		if s.cfg.Compact == nil {
 			break

@@ -26,6 +26,7 @@ type Metrics struct {
 
 	proposals             *prometheus.CounterVec
 	heartbeatSendFailures prometheus.Counter
+	broadcast             prometheus.Histogram
 
 	logSync         prometheus.Histogram
 	snapshotSave    prometheus.Histogram
@@ -63,6 +64,7 @@ func New(build Build) *Metrics {
 
 		proposals:             counters("proposals_total", "Proposals by result. The outcome of leadership_lost is unknown; all other failed proposals were not executed.", "result"),
 		heartbeatSendFailures: counter("heartbeat_send_failures_total", "Number of peer connection failures. Messages, including heartbeats, are lost until the peer reconnects."),
+		broadcast:             histogram("heartbeat_broadcast_seconds", "Time from sending a heartbeat round until a quorum responded, measured on the leader."),
 
 		logSync:         histogram("log_sync_duration_seconds", "Latency of a durable log write, including the transaction, hard state and fsync."),
 		snapshotSave:    histogram("snapshot_save_duration_seconds", "Time to write a snapshot."),
@@ -93,7 +95,7 @@ func New(build Build) *Metrics {
 		ConstLabels: prometheus.Labels{"version": build.Version, "revision": build.Revision, "goversion": build.GoVersion}})
 	info.Set(1)
 	m.registry.MustRegister(m.state, info,
-		m.proposals, m.heartbeatSendFailures,
+		m.proposals, m.heartbeatSendFailures, m.broadcast,
 		m.logSync, m.snapshotSave, m.snapshotInstall,
 		m.peerRoundTrip, m.peerSent, m.peerReceived, m.peerSendFailures, m.peerRejected, m.peerMessages,
 		m.natsReconnects, m.natsSlowConsumers, m.requests, m.httpRequests, m.httpDuration,

@@ -34,8 +34,9 @@ var (
 	_ transport.Observer     = TransportObserver{}
 	_ transport.PathObserver = TransportObserver{}
 
-	_ node.Observer    = NodeObserver{}
-	_ storage.Observer = StorageObserver{}
+	_ node.Observer          = NodeObserver{}
+	_ node.BroadcastObserver = NodeObserver{}
+	_ storage.Observer       = StorageObserver{}
 )
 
 // Transport returns the observer for the peer transport.
@@ -119,6 +120,9 @@ func (o NodeObserver) SnapshotInstalled(seconds float64, bytes int64) {
 
 // SendFailed implements node.Observer.
 func (o NodeObserver) SendFailed(raft.MemberID) { o.m.heartbeatSendFailures.Inc() }
+
+// Broadcast implements node.BroadcastObserver.
+func (o NodeObserver) Broadcast(seconds float64) { o.m.broadcast.Observe(seconds) }
 
 // LogSync implements storage.Observer.
 func (o StorageObserver) LogSync(seconds float64, _, _ int) { o.m.logSync.Observe(seconds) }

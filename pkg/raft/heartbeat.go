@@ -1,11 +1,18 @@
 package raft
 
-import "time"
+import (
+	"time"
+
+	"github.com/coordd/coordd/pkg/raft/quorum"
+)
 
 // rounds records the send times of recent heartbeat rounds.
 type rounds struct {
 	last   uint64          // latest round number, starting at 1
 	sentAt []time.Duration // send times of the rounds up to last, ascending
+
+	confirmed uint64        // latest round that a quorum has acknowledged
+	broadcast time.Duration // for Output.Broadcast
 }
 
 // begin starts a round and discards rounds older than keep.
@@ -28,6 +35,34 @@ func (r *rounds) sent(round uint64) (time.Duration, bool) {
 	return r.sentAt[round-first], true
 }
 
+// confirm records that a quorum has acknowledged a round. The time counts from the oldest round
+// that was still unconfirmed, so that it includes the delay from lost heartbeats.
+func (r *rounds) confirm(round uint64, now time.Duration) {
+	if round <= r.confirmed {
+		return
+	}
+	oldest := max(r.confirmed+1, r.last+1-uint64(len(r.sentAt)))
+	if sent, ok := r.sent(oldest); ok && oldest <= round {
+		r.broadcast = max(r.broadcast, now-sent)
+	}
+	r.confirmed = round
+}
+
+// quorumRound returns the latest round that a quorum of the current voters has acknowledged.
+func (c *Core) quorumRound() uint64 {
+	acked := c.lead.scratch[:0]
+	if c.current().conf.isVoter(c.id) {
+		acked = append(acked, c.lead.rounds.last)
+	}
+	for _, p := range c.peers {
+		if p.voter {
+			acked = append(acked, p.pr.Round)
+		}
+	}
+	c.lead.scratch = acked
+	return quorum.Reached(acked)
+}
+
 // startRound sends a heartbeat to every peer. Heartbeats are small, separate messages that do not
 // queue behind appends. Their responses confirm leadership for reads and renew the lease.
 func (c *Core) startRound() {
@@ -37,6 +72,7 @@ func (c *Core) startRound() {
 	for _, p := range c.peers {
 		c.sendHeartbeat(p)
 	}
+	c.lead.rounds.confirm(c.quorumRound(), c.now)
 	c.finishReads() // a sole voter is its own quorum
 }
 
@@ -69,6 +105,7 @@ func onHeartbeatResp(c *Core, p *peer, m *Message) {
 	}
 	if m.Round > p.pr.Round {
 		p.pr.Round = m.Round
+		c.lead.rounds.confirm(c.quorumRound(), c.now)
 		c.finishReads()
 	}
 }

@@ -18,6 +18,7 @@ func (c *Core) Output() Output {
 	out.Apply = c.nextApply()
 	out.Send, out.Reads, out.Fetch = c.send, c.readStates, c.fetches
 	c.send, c.readStates, c.fetches = nil, nil, nil
+	out.Broadcast, c.lead.rounds.broadcast = c.lead.rounds.broadcast, 0
 	out.State = c.softState()
 	out.Changed = out.State != c.reported
 	c.reported = out.State

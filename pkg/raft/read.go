@@ -1,10 +1,6 @@
 package raft
 
-import (
-	"time"
-
-	"github.com/coordd/coordd/pkg/raft/quorum"
-)
+import "time"
 
 // readRequest is a read that is waiting for leadership to be confirmed. For a local read, from is 0
 // and id is the argument of ReadIndex. For a follower's read, id is the follower's request number.
@@ -92,17 +88,7 @@ func (c *Core) finishReads() {
 	if len(c.reads.batches) == 0 {
 		return
 	}
-	acked := c.lead.scratch[:0]
-	if c.current().conf.isVoter(c.id) {
-		acked = append(acked, c.lead.rounds.last)
-	}
-	for _, p := range c.peers {
-		if p.voter {
-			acked = append(acked, p.pr.Round)
-		}
-	}
-	c.lead.scratch = acked
-	proved := quorum.Reached(acked)
+	proved := c.quorumRound()
 	n := 0
 	for n < len(c.reads.batches) && c.reads.batches[n].round <= proved {
 		c.respondToReads(&c.reads.batches[n])

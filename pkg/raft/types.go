@@ -334,6 +334,9 @@ type Output struct {
 	Apply []Entry
 	Reads []ReadState
 	Fetch []FetchRequest
+	// Broadcast is the time from sending a heartbeat round until a quorum responded to that round
+	// or a later one. It is the longest such time since the previous Output, or 0 if there is none.
+	Broadcast time.Duration
 	// State is the current soft state. Changed reports whether it differs from the state in the
 	// previous Output.
 	State   SoftState

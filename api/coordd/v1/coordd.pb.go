@@ -11422,8 +11422,12 @@ type NodeStatus struct {
 	Links      []*PeerLink       `protobuf:"bytes,45,rep,name=links,proto3" json:"links,omitempty"`                             // Raft connections to the other members
 	// told_by names the member that relayed this status because it cannot reach this node over NATS.
 	// It is empty if the node responded directly.
-	ToldBy        string    `protobuf:"bytes,46,opt,name=told_by,json=toldBy,proto3" json:"told_by,omitempty"`
-	Activity      *Activity `protobuf:"bytes,47,opt,name=activity,proto3" json:"activity,omitempty"` // set only if requested
+	ToldBy   string    `protobuf:"bytes,46,opt,name=told_by,json=toldBy,proto3" json:"told_by,omitempty"`
+	Activity *Activity `protobuf:"bytes,47,opt,name=activity,proto3" json:"activity,omitempty"` // set only if requested
+	// broadcast_p99 is the 99th percentile of the time from sending a heartbeat round until a quorum
+	// responded, over the last 30 to 60 s. Only a leader that has measured 100 rounds sets it. It is
+	// never sent to another member.
+	BroadcastP99  *durationpb.Duration `protobuf:"bytes,48,opt,name=broadcast_p99,json=broadcastP99,proto3" json:"broadcast_p99,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11783,6 +11787,13 @@ func (x *NodeStatus) GetToldBy() string {
 func (x *NodeStatus) GetActivity() *Activity {
 	if x != nil {
 		return x.Activity
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetBroadcastP99() *durationpb.Duration {
+	if x != nil {
+		return x.BroadcastP99
 	}
 	return nil
 }
@@ -13287,7 +13298,7 @@ const file_coordd_proto_rawDesc = "" +
 	"catchingUp\x88\x01\x01B\x0e\n" +
 	"\f_catching_up\"+\n" +
 	"\rStatusRequest\x12\x1a\n" +
-	"\bactivity\x18\x01 \x01(\bR\bactivity\"\xaf\r\n" +
+	"\bactivity\x18\x01 \x01(\bR\bactivity\"\xef\r\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -13345,7 +13356,8 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05blank\x18, \x01(\bR\x05blank\x12)\n" +
 	"\x05links\x18- \x03(\v2\x13.coordd.v1.PeerLinkR\x05links\x12\x17\n" +
 	"\atold_by\x18. \x01(\tR\x06toldBy\x12/\n" +
-	"\bactivity\x18/ \x01(\v2\x13.coordd.v1.ActivityR\bactivity\x1a;\n" +
+	"\bactivity\x18/ \x01(\v2\x13.coordd.v1.ActivityR\bactivity\x12>\n" +
+	"\rbroadcast_p99\x180 \x01(\v2\x19.google.protobuf.DurationR\fbroadcastP99\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"n\n" +
@@ -13692,17 +13704,18 @@ var file_coordd_proto_depIdxs = []int32{
 	153, // 116: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
 	140, // 117: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
 	138, // 118: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	154, // 119: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	139, // 120: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	155, // 121: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	154, // 122: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	154, // 123: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	154, // 124: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	125, // [125:125] is the sub-list for method output_type
-	125, // [125:125] is the sub-list for method input_type
-	125, // [125:125] is the sub-list for extension type_name
-	125, // [125:125] is the sub-list for extension extendee
-	0,   // [0:125] is the sub-list for field type_name
+	154, // 119: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
+	154, // 120: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	139, // 121: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	155, // 122: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	154, // 123: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	154, // 124: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	154, // 125: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	126, // [126:126] is the sub-list for method output_type
+	126, // [126:126] is the sub-list for method input_type
+	126, // [126:126] is the sub-list for extension type_name
+	126, // [126:126] is the sub-list for extension extendee
+	0,   // [0:126] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }

@@ -305,6 +305,11 @@ func (l *loop) processOutput(now time.Duration) {
 		}
 	}
 	l.pending.Lose(&out.State, l.failLostProposals)
+	if out.Broadcast > 0 {
+		if o, ok := l.n.cfg.Observer.(BroadcastObserver); ok {
+			o.Broadcast(out.Broadcast.Seconds())
+		}
+	}
 	for _, r := range out.Reads {
 		l.finishRead(r)
 	}

@@ -61,6 +61,13 @@ type Observer interface {
 	MemberRemoved(id raft.MemberID)
 }
 
+// BroadcastObserver is an optional extension of [Observer].
+type BroadcastObserver interface {
+	// Broadcast is called on the leader with the time from sending a heartbeat round until a quorum
+	// responded. A sole voter reports nothing.
+	Broadcast(seconds float64)
+}
+
 // NoObserver is a no-op Observer. Embed it to implement only some of the methods.
 type NoObserver struct{}
 

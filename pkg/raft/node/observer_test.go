@@ -2,6 +2,7 @@ package node
 
 import (
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -196,6 +197,26 @@ func TestSubscriptionsCloseOnFailedStart(t *testing.T) {
 			t.Fatal("two nodes at one address")
 		}
 		for range events { // synctest reports a deadlock if the channel is not closed
+		}
+	})
+}
+
+type broadcastLog struct {
+	NoObserver
+	last atomic.Int64 // nanoseconds
+}
+
+func (b *broadcastLog) Broadcast(seconds float64) { b.last.Store(int64(seconds * 1e9)) }
+
+func TestBroadcastTimeIgnoresSlowMinority(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		seen := new(broadcastLog)
+		c, l := newClusterWithLeader(t, 3, func(cfg *Config) { cfg.Observer = seen })
+		c.net.SetDelay(l.id, c.others(l)[0].id, 10*time.Millisecond)
+		c.net.SetDelay(l.id, c.others(l)[1].id, 40*time.Millisecond)
+		time.Sleep(time.Second) // virtual time: several heartbeat rounds
+		if got := time.Duration(seen.last.Load()); got < 9*time.Millisecond || got > 21*time.Millisecond {
+			t.Errorf("broadcast time %v, want the round trip to the faster follower", got)
 		}
 	})
 }

@@ -1,0 +1,25 @@
+package service
+
+import (
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+)
+
+func TestPeerStatusOmitsBroadcastTime(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
+		c.Describe = func(st *coorddv1.NodeStatus) { st.BroadcastP99 = durationpb.New(time.Millisecond) }
+	})
+	body, err := b.s.HandlePeerRequest(t.Context(), 2, statusRequest)
+	check(t, err)
+	st := new(coorddv1.NodeStatus)
+	check(t, proto.Unmarshal(body, st))
+	if st.GetName() != "n1" || st.BroadcastP99 != nil || b.s.Status().BroadcastP99 == nil {
+		t.Errorf("status for a peer: %v; for a client: %v", st, b.s.Status())
+	}
+}
