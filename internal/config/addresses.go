@@ -108,12 +108,17 @@ func (c *Config) completeAddresses() error {
 		if c.SubjectPrefix != "" {
 			return Errorf("subject-prefix", "requires --nats-external: a prefix separates clusters that share an external NATS server")
 		}
+		if c.Embedded { // nats-server accepts routes only if it also listens for clients
+			orDefault(&c.NATSListen, "127.0.0.1:0")
+		}
 		orDefault(&c.NATSListen, DefaultNATSListen)
 		if err := c.completeRoutes(); err != nil {
 			return err
 		}
 	}
-	orDefault(&c.HTTPListen, DefaultHTTPListen)
+	if !c.Embedded {
+		orDefault(&c.HTTPListen, DefaultHTTPListen)
+	}
 	if err := c.completeAPI(); err != nil {
 		return err
 	}
@@ -150,7 +155,10 @@ func (c *Config) completeAddresses() error {
 type listen struct{ setting, addr string }
 
 func (c *Config) listens() []listen {
-	ls := []listen{{"peer-listen", c.PeerListen}, {"http-listen", c.HTTPListen}}
+	ls := []listen{{"peer-listen", c.PeerListen}}
+	if c.HTTPListen != "" {
+		ls = append(ls, listen{"http-listen", c.HTTPListen})
+	}
 	if c.NATSListen != "" {
 		ls = append(ls, listen{"nats-listen", c.NATSListen})
 	}

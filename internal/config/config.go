@@ -92,6 +92,10 @@ type Config struct {
 	// directory is initialized. They cause an error at bootstrap and a warning on later starts.
 	GivenEmpty []string
 
+	// Embedded is set for a node inside another program. An empty HTTPListen then opens no listener,
+	// and an empty NATSListen selects a free loopback port.
+	Embedded bool
+
 	Insecure  bool // allow remote plaintext connections, in addition to TLS if configured
 	Pprof     bool
 	LogLevel  string

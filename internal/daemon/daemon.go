@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"net"
 	"net/http"
@@ -36,8 +35,8 @@ import (
 )
 
 const (
-	// stopTimeout limits a graceful shutdown. After the timeout the process exits anyway, which
-	// loses no data.
+	// stopTimeout limits a graceful shutdown, apart from the waits for open connections. After the
+	// timeout the process exits anyway, which loses no data.
 	stopTimeout = 10 * time.Second
 	// dialTimeout is how long startup waits for an external NATS server before continuing.
 	dialTimeout = 5 * time.Second
@@ -70,6 +69,7 @@ type Daemon struct {
 	httpServer   *http.Server
 	httpListener net.Listener
 	pages        atomic.Pointer[http.Handler] // current HTTP handler
+	plainPages   atomic.Pointer[http.Handler] // pages without the checks of the node's own listener
 	httpDone     chan struct{}                // closed when the server has stopped
 	httpConns    *connLimiter
 	api          atomic.Pointer[gateway.Gateway] // nil until the API has started
@@ -79,6 +79,8 @@ type Daemon struct {
 	phi        atomic.Uint64                   // float64 bits of the φ threshold
 	stopRoutes func()                          // stops keepRoutes; may be nil
 
+	stopClockWatch func() // nil until the node has started
+
 	identifying atomic.Bool // set until the embedded NATS server reloads with the cluster ID
 
 	creds         atomic.Pointer[credentials.Credentials] // nil without TLS
@@ -86,56 +88,57 @@ type Daemon struct {
 	listed        atomic.Pointer[node.Node]               // node, for membership checks during startup
 }
 
-// New creates a daemon that logs to out. cfg must have passed [config.Config.Complete].
-func New(cfg config.Config, out io.Writer) *Daemon {
-	log := hclog.New(&hclog.LoggerOptions{Name: "coordd", Level: hclog.LevelFromString(cfg.LogLevel), Output: out,
-		JSONFormat: cfg.LogFormat == "json", TimeFormat: "2006-01-02T15:04:05.000Z07:00"}).With("node", cfg.Name)
-	d := &Daemon{cfg: cfg, log: log, started: time.Now(), fatal: make(chan error, 1),
-		metrics: metrics.New(metrics.Build{Version: Version, Revision: Revision(), GoVersion: runtime.Version()})}
+func newDaemon(cfg config.Config, log hclog.Logger) *Daemon {
+	d := &Daemon{cfg: cfg, log: log.With("node", cfg.Name), started: time.Now(), fatal: make(chan error, 1),
+		metrics:   metrics.New(metrics.Build{Version: Version, Revision: Revision(), GoVersion: runtime.Version()}),
+		httpConns: newConnLimiter(httpConnections(descriptorLimit()))}
 	d.phi.Store(math.Float64bits(cfg.PhiThreshold))
-	d.findManager()
 	return d
 }
 
 // Logger returns the daemon's logger.
 func (d *Daemon) Logger() hclog.Logger { return d.log }
 
-// Run runs the node until ctx is canceled, then shuts it down gracefully and returns nil. If a
-// component fails, Run stops the others and returns the cause.
-func (d *Daemon) Run(ctx context.Context) error {
-	boundMemory()
-	relaxTimers()
+// Start starts the node and changes nothing process-wide. ctx applies only to the startup. If Start
+// succeeds, the caller must call Stop.
+func (d *Daemon) Start(ctx context.Context) error {
 	if err := d.start(ctx); err != nil {
-		d.stop(false)
+		_ = d.stop(context.Background(), false) // the startup error is the relevant one
 		return err
 	}
 	d.log.Info("serving", "cluster", d.cfg.Cluster, "version", Version, "pid", os.Getpid(), "data_dir", d.cfg.DataDir,
 		"peer", d.peers.Addr(), "nats", d.natsURL(), "http", d.httpURL())
-	clock := watchClock(d.metrics.ClockJumped, d.log)
-	defer clock()
-	defer releaseMemory()()
-	defer d.startNotifying()()
-	var err error
+	d.stopClockWatch = watchClock(d.metrics.ClockJumped, d.log)
+	return nil
+}
+
+// Wait returns nil when ctx is canceled, or the cause when a component fails.
+func (d *Daemon) Wait(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
-		d.notifyStopping()
-		d.transferLeadership()
+		return nil
 	case <-d.node.Done():
-		err = fmt.Errorf("node stopped: %w", d.node.Err())
-	case err = <-d.fatal:
+		return fmt.Errorf("node stopped: %w", d.node.Err())
+	case err := <-d.fatal:
+		return err
 	}
+}
+
+// Stop stops a started node, gracefully if cause, the result of Wait, is nil. Canceling ctx skips
+// the remaining waits. An error means that the shutdown was not graceful, which costs time but no
+// data, because acknowledged writes are durable.
+func (d *Daemon) Stop(ctx context.Context, cause error) error {
+	defer d.stopClockWatch()
+	if cause != nil {
+		d.log.Error("stopping after fatal error", "error", cause)
+		return d.stop(ctx, false)
+	}
+	d.transferLeadership(ctx)
+	err := d.stop(ctx, d.cfg.LeaveOnStop)
 	if err != nil {
-		d.notifyStopping()
-		d.log.Error("stopping after fatal error", "error", err)
+		d.log.Warn("graceful shutdown failed", "error", err)
 	}
-	stopErr := d.stop(err == nil && d.cfg.LeaveOnStop)
-	if err == nil && stopErr != nil {
-		// Acknowledged writes are durable, so an unclean shutdown costs time but no data.
-		d.log.Warn("graceful shutdown failed", "error", stopErr)
-	}
-	if err == nil {
-		d.log.Info("stopped")
-	}
+	d.log.Info("stopped")
 	return err
 }
 
@@ -174,14 +177,20 @@ func (d *Daemon) start(ctx context.Context) error {
 	if err := d.checkMemberSettings(); err != nil {
 		return err
 	}
-	if d.httpListener, err = listenOn("http-listen", d.cfg.HTTPListen); err != nil {
-		return err
+	if d.cfg.HTTPListen != "" {
+		if d.httpListener, err = listenOn("http-listen", d.cfg.HTTPListen); err != nil {
+			return err
+		}
 	}
 	// Check the peer address before starting NATS, because the route address is derived from it.
-	if err := checkListen("peer-listen", d.cfg.PeerListen); err != nil {
-		return err
+	if d.peers == nil {
+		if err := checkListen("peer-listen", d.cfg.PeerListen); err != nil {
+			return err
+		}
 	}
-	d.startHTTP()
+	if d.httpListener != nil {
+		d.startHTTP()
+	}
 	if err := d.startNATS(ctx); err != nil {
 		return err
 	}
@@ -287,12 +296,12 @@ func (d *Daemon) startService() error {
 
 // stop stops the running components, client-facing ones first. If leave is set, it also removes
 // this member from the cluster.
-func (d *Daemon) stop(leave bool) error {
-	timeout := stopTimeout
+func (d *Daemon) stop(ctx context.Context, leave bool) error {
+	timeout := stopTimeout + 3*min(d.cfg.GracefulStopTimeout, time.Hour) // HTTP, NATS and peers
 	if leave {
 		timeout += leaveTimeout
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var errs []error
 	note := func(what string, err error) {
@@ -319,10 +328,10 @@ func (d *Daemon) stop(leave bool) error {
 	// Leave only after the clients have moved, because the other members close their NATS routes
 	// to a removed member.
 	if leave {
-		d.leave()
+		d.leave(ctx)
 	}
 	switch {
-	case d.node != nil: // also closes the log and the transport
+	case d.node != nil: // also closes the log, the snapshots and the transport
 		note("node", d.node.Stop(ctx))
 	default:
 		if d.peers != nil {
@@ -331,9 +340,9 @@ func (d *Daemon) stop(leave bool) error {
 		if d.store != nil {
 			note("log", d.store.Close())
 		}
-	}
-	if d.snaps != nil {
-		note("snapshots", d.snaps.Close())
+		if d.snaps != nil {
+			note("snapshots", d.snaps.Close())
+		}
 	}
 	if d.stopCertWatch != nil {
 		d.stopCertWatch()

@@ -5,9 +5,9 @@
 // API), so that clients never reach a partly started node. On shutdown it transfers leadership,
 // then closes the client-facing components, then the log.
 //
-// [Daemon.Run] returns nil after a graceful shutdown. If any component fails, Run stops the others
-// and returns the cause. The caller must cancel the context on a signal, and run only one Daemon
-// per data directory.
+// [Daemon.Start], [Daemon.Wait] and [Daemon.Stop] are the life cycle of every node. pkg/server
+// calls them for an embedded node. `coordd serve` calls them through [Daemon.Run], which adds
+// everything that affects the whole process. Only one Daemon can use a data directory.
 //
 // The routes of the embedded NATS server follow the cluster membership unless --nats-routes is set.
 package daemon

@@ -30,7 +30,6 @@ func (d *Daemon) startHTTP() {
 	}
 	d.httpServer = &http.Server{Handler: http.HandlerFunc(serve), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
 		MaxHeaderBytes: 16 << 10, ErrorLog: d.log.Named("http").StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug})}
-	d.httpConns = newConnLimiter(httpConnections(descriptorLimit()))
 	d.httpServer.ConnState, d.httpServer.ConnContext = d.httpConns.onStateChange, withConn
 	listener := d.httpListener
 	if creds := d.creds.Load(); creds != nil {
@@ -53,7 +52,9 @@ func (d *Daemon) serveAll() {
 
 func (d *Daemon) servePages(cfg *console.Config) {
 	cfg.Pprof = d.cfg.Pprof
-	handler := d.withAPI(console.Handler(*cfg))
+	plain := d.withAPI(console.Handler(*cfg))
+	d.plainPages.Store(&plain)
+	handler := plain
 	// Only on loopback: a public listener may be reached by any host name.
 	if config.IsLoopback(d.cfg.HTTPListen) {
 		handler = checkHost(handler, d.cfg.HTTPListen, d.cfg.HTTPAdvertise)
@@ -82,7 +83,7 @@ func (d *Daemon) stopHTTP(ctx context.Context) error {
 	return err
 }
 
-// httpURL returns the advertised HTTP URL.
+// httpURL returns the advertised HTTP URL, or "" if an embedded node has none.
 func (d *Daemon) httpURL() string {
 	scheme := "http://"
 	if d.cfg.OnlyTLS() {
@@ -90,6 +91,9 @@ func (d *Daemon) httpURL() string {
 	}
 	if d.cfg.HTTPAdvertise != "" {
 		return scheme + d.cfg.HTTPAdvertise
+	}
+	if d.httpListener == nil {
+		return ""
 	}
 	return scheme + d.httpListener.Addr().String()
 }

@@ -17,14 +17,8 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 	if d.cfg.NATSExternal != "" {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
-		if opts.Options, err = d.cfg.NATSLogin.Options(); err != nil {
+		if opts.Options, err = d.externalOptions(); err != nil {
 			return err
-		}
-		if d.cfg.HasTLS() { // in case the server requires a client certificate
-			opts.Options = append(opts.Options, func(o *nats.Options) error {
-				o.Secure, o.TLSCertCB = true, d.certificate
-				return nil
-			})
 		}
 		d.conn, err = natsserver.Dial(ctx, d.cfg.NATSExternal, opts)
 		return err
@@ -51,7 +45,7 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 		return err
 	}
 	cfg := natsserver.Config{Name: d.cfg.Name, ClusterName: d.cfg.Cluster, Listen: d.cfg.NATSListen, Advertise: d.cfg.NATSAdvertise,
-		Access: access, MaxClients: clientConnections(descriptorLimit() - uint64(d.httpConns.limit)),
+		Access: access, MaxClients: clientConnections(descriptorLimit() - uint64(d.httpConns.limit)), StopTimeout: d.cfg.GracefulStopTimeout,
 		RouteListen: d.cfg.NATSClusterListen, Routes: d.cfg.NATSRoutes, Identified: true, Founder: len(d.cfg.Peers) == 0 && len(d.cfg.Join) == 0, Logger: d.log.Named("nats")}
 	if creds := d.creds.Load(); creds != nil {
 		cfg.ClientTLS, cfg.ClientPlaintext = creds.Clients(false), d.cfg.Insecure
@@ -65,6 +59,18 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 	}
 	d.conn, err = d.nats.Connect(opts)
 	return err
+}
+
+// externalOptions returns the node's credentials for an external NATS server.
+func (d *Daemon) externalOptions() ([]nats.Option, error) {
+	opts, err := d.cfg.NATSLogin.Options()
+	if err == nil && d.cfg.HasTLS() { // in case the server requires a client certificate
+		opts = append(opts, func(o *nats.Options) error {
+			o.Secure, o.TLSCertCB = true, d.certificate
+			return nil
+		})
+	}
+	return opts, err
 }
 
 // certificate reads the node's current certificate from disk.

@@ -15,31 +15,12 @@ import (
 	"github.com/coordd/coordd/pkg/raft/node"
 	"github.com/coordd/coordd/pkg/raft/node/failure"
 	"github.com/coordd/coordd/pkg/transport"
-	"github.com/coordd/coordd/pkg/transport/tcp"
 )
 
-// maxPeerFrameBytes is four times the size limit of a Raft message.
-const maxPeerFrameBytes = 4 * raft.DefaultMaxMessageBytes
-
 func (d *Daemon) startNode() error {
-	listener, err := listenOn("peer-listen", d.cfg.PeerListen)
-	if err != nil {
+	if err := d.openPeers(); err != nil {
 		return err
 	}
-	if len(d.cfg.Peers) == 0 && d.cfg.PeerAdvertise == d.cfg.PeerListen {
-		// Contains the actual port if port 0 was configured.
-		d.cfg.PeerAdvertise = listener.Addr().String()
-	}
-	peers, err := d.newPeers(tcp.Config{Listener: listener, Advertise: d.cfg.PeerAdvertise,
-		ConnectTimeout: d.cfg.ConnectTimeout, RequestTimeout: d.cfg.RequestTimeout, IdleTimeout: 10 * d.cfg.ElectionTimeoutMin,
-		Linger: d.cfg.TCPLinger, BlockSize: d.cfg.TCPBlockSize, Backlog: d.cfg.PeerBacklog, IPTTL: d.cfg.PeerIPTTL,
-		JournalBytes: int(d.cfg.JournalMemory), JournalExpiry: d.cfg.JournalExpiry, MaxFrameBytes: maxPeerFrameBytes,
-		Credentials: d.creds.Load(), Plaintext: d.cfg.Insecure,
-		Observer: d.metrics.Transport(), Logger: d.log.Named("peers")})
-	if err != nil {
-		return errors.Join(err, listener.Close())
-	}
-	d.peers = peers
 	d.sm = service.NewStateMachine(machine.New())
 	d.state.found = d.store.State().Last
 	d.sm.SetObserver(d.metrics.Apply(), d.state.found)
@@ -98,12 +79,12 @@ func (d *Daemon) handlePeerRequest(ctx context.Context, from raft.MemberID, body
 
 // transferLeadership is the first step of a graceful shutdown. The leader responds to its pending
 // requests and hands over leadership, so that clients do not have to wait for a timeout.
-func (d *Daemon) transferLeadership() {
+func (d *Daemon) transferLeadership(ctx context.Context) {
 	st := d.node.Status()
 	if len(st.Active.Members) < 2 || !st.Leading {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout+2*d.cfg.ElectionTimeoutMax)
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout+2*d.cfg.ElectionTimeoutMax)
 	defer cancel()
 	if err := d.svc.TransferLeadership(ctx); err != nil {
 		d.log.Warn("leadership transfer failed; remaining members will elect a leader", "error", err)
@@ -111,11 +92,11 @@ func (d *Daemon) transferLeadership() {
 }
 
 // leave removes this member from the cluster, unless it is the only member.
-func (d *Daemon) leave() {
+func (d *Daemon) leave(ctx context.Context) {
 	if len(d.node.Status().Active.Members) < 2 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
 	if err := d.node.Leave(ctx); err != nil {
 		d.log.Warn("failed to leave the cluster; remove this member with `coordd member remove`", "error", err)

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"regexp"
 	"runtime/debug"
 )
@@ -31,13 +32,22 @@ func init() {
 	}
 }
 
+const modulePath = "github.com/coordd/coordd"
+
 // pseudoVersion matches a module pseudo-version and captures the commit hash.
 var pseudoVersion = regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})(\+dirty)?$`)
 
 // readBuild returns the version and source of a build. When built from a checkout, the commit is in
 // the build settings. When built from a downloaded module, the commit is available only from a
 // pseudo-version. `go run` records neither without -buildvcs=true.
+//
+// In a program that embeds a node, coordd is a dependency, and the settings describe the program.
 func readBuild(info *debug.BuildInfo) (version string, src Source) {
+	for _, dep := range info.Deps {
+		if dep.Path == modulePath {
+			info = &debug.BuildInfo{Main: *cmp.Or(dep.Replace, dep)}
+		}
+	}
 	for _, s := range info.Settings {
 		switch s.Key {
 		case "vcs.revision":

@@ -31,3 +31,17 @@ func TestVersionFromBuildInfo(t *testing.T) {
 		}
 	}
 }
+
+func TestVersionOfEmbeddedNodeIsThatOfDependency(t *testing.T) {
+	t.Parallel()
+	for want, dep := range map[string]*debug.Module{
+		"v0.3.0": {Path: modulePath, Version: "v0.3.0"},
+		"dev":    {Path: modulePath, Version: "v0.3.0", Replace: &debug.Module{Path: "../..", Version: "(devel)"}},
+	} {
+		version, src := readBuild(&debug.BuildInfo{Main: debug.Module{Path: "example.com/app", Version: "v7.0.0"},
+			Deps: []*debug.Module{dep}, Settings: []debug.BuildSetting{{Key: "vcs.revision", Value: "0123456789ab"}}})
+		if version != want || src != (Source{}) {
+			t.Errorf("got %q %+v, want %q without a revision", version, src, want)
+		}
+	}
+}

@@ -135,6 +135,13 @@ func (s *Server) nodeOptions() []nats.Option {
 	return []nats.Option{nats.UserInfo(NodeUser, s.secret)}
 }
 
+// ClientOptions returns the options of an in-process connection with the node's own permissions.
+func (s *Server) ClientOptions() []nats.Option {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return append(s.nodeOptions(), nats.InProcessServer(lazyDeadlines{loginConnProvider{s.srv}}))
+}
+
 // ConnectAs opens an in-process connection, either with a user name and password or, if inner is
 // set, as that internal user.
 func (s *Server) ConnectAs(user, password, inner string, opts ...nats.Option) (*nats.Conn, error) {

@@ -1,6 +1,7 @@
 package natsserver
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -40,10 +41,14 @@ const (
 	writeTimeout = 2 * time.Second
 	// readyPoll is the polling interval of Ready; nats-server has no notification for routes.
 	readyPoll = 10 * time.Millisecond
-	// lameDuckDuration is how long Stop takes to close client connections. Clients are notified
-	// first, so that they can move to another member.
-	lameDuckDuration = 500 * time.Millisecond
-	lameDuckGrace    = 200 * time.Millisecond
+	// defaultStopTimeout is the default of Config.StopTimeout.
+	defaultStopTimeout = 500 * time.Millisecond
+	// lameDuckGrace is the delay between notifying clients and closing the first connection, in
+	// which they can move to another member.
+	lameDuckGrace = 200 * time.Millisecond
+	// teardownTimeout is how long Stop waits for closed connections to end. nats-server cannot
+	// interrupt a write to a client or route that has stopped reading.
+	teardownTimeout = 500 * time.Millisecond
 )
 
 // ErrPortInUse is wrapped by the error from Start when a listen address is in use.
@@ -77,6 +82,8 @@ type Config struct {
 
 	Access *Access // nil disables authentication
 
+	StopTimeout time.Duration // how long Stop may take to disconnect clients; default: 500 ms
+
 	Logger hclog.Logger // optional
 }
 
@@ -96,6 +103,7 @@ type Server struct {
 	opts *server.Options // last options passed to the server; cloned before each change
 
 	stopOnce sync.Once
+	stopped  chan struct{} // closed when the shutdown is complete
 }
 
 // Start starts a server and returns once its listeners are bound. Routes connect in the background;
@@ -106,7 +114,7 @@ func Start(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, routeAuth: routeAuth{founder: cfg.Founder}, secret: newSecret(), logins: newLogins()}
+	s := &Server{cfg: cfg, routeAuth: routeAuth{founder: cfg.Founder}, secret: newSecret(), logins: newLogins(), stopped: make(chan struct{})}
 	s.secureRoutes(opts, cfg.RouteTLS)
 	if cfg.Access != nil {
 		if err := cfg.Access.apply(opts, s.secret); err != nil {
@@ -216,8 +224,8 @@ func options(cfg Config) (*server.Options, error) {
 		NoSublistCache: true,
 		// Report an unreachable member once, not every second. The peer transport reports it too.
 		ReconnectErrorReports: 600,
-		LameDuckDuration:      lameDuckDuration,
-		LameDuckGracePeriod:   lameDuckGrace,
+		LameDuckDuration:      cfg.stopTimeout(),
+		LameDuckGracePeriod:   min(lameDuckGrace, cfg.stopTimeout()/2),
 		TLSConfig:             cfg.ClientTLS,
 		TLS:                   cfg.ClientTLS != nil,
 		TLSVerify:             cfg.ClientTLS != nil && cfg.ClientTLS.ClientAuth == tls.RequireAndVerifyClientCert,
@@ -397,24 +405,53 @@ func (s *Server) RouteAddr() string {
 	return ""
 }
 
-// Stop asks clients to reconnect to another server, and stops this one. If ctx is done first, Stop
-// forces the shutdown. Later calls do nothing.
+// stopTimeout returns the effective StopTimeout. nats-server needs room for a grace period in it.
+func (c *Config) stopTimeout() time.Duration {
+	return max(cmp.Or(c.StopTimeout, defaultStopTimeout), time.Millisecond)
+}
+
+// Stop asks clients to reconnect to another server, and closes their connections one by one. It
+// closes all remaining connections after Config.StopTimeout, or when ctx is done. Later calls do
+// nothing.
 func (s *Server) Stop(ctx context.Context) error {
 	var err error
 	s.stopOnce.Do(func() {
-		done := make(chan struct{})
 		go func() {
-			defer close(done)
+			defer close(s.stopped)
 			s.srv.LameDuckShutdown()
 			s.srv.WaitForShutdown()
 		}()
-		select {
-		case <-done:
-		case <-ctx.Done():
+		if !s.awaitClients(ctx) {
 			err = fmt.Errorf("nats server: graceful shutdown failed: %w", ctx.Err())
-			s.srv.Shutdown()
-			<-done
+		}
+		go s.srv.Shutdown() // closes the listeners first; Wait covers the rest
+		select {
+		case <-s.stopped:
+		case <-time.After(teardownTimeout):
+			s.log.out.Warn("not waiting for NATS connections that have stopped reading")
 		}
 	})
 	return err
 }
+
+// awaitClients waits until no client is connected or StopTimeout has passed. It returns false if
+// ctx is done first.
+func (s *Server) awaitClients(ctx context.Context) bool {
+	timeout := time.NewTimer(s.cfg.stopTimeout())
+	defer timeout.Stop()
+	tick := time.NewTicker(readyPoll)
+	defer tick.Stop()
+	for s.srv.NumClients() > 0 {
+		select {
+		case <-tick.C:
+		case <-timeout.C:
+			return true
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// Wait waits until the goroutines and connections of a stopped server have ended.
+func (s *Server) Wait() { <-s.stopped }

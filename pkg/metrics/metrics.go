@@ -20,6 +20,7 @@ type Build struct {
 // Metrics holds all metrics of one node. Its methods are safe for concurrent use.
 type Metrics struct {
 	registry      *prometheus.Registry
+	own           *prometheus.Registry // the part of registry that describes the node, not the process
 	state         *stateCollector
 	dbBytes       atomic.Int64
 	snapshotBytes atomic.Int64
@@ -60,6 +61,7 @@ func New(build Build) *Metrics {
 	}
 	m := &Metrics{
 		registry: prometheus.NewRegistry(),
+		own:      prometheus.NewRegistry(),
 		state:    newStateCollector(),
 
 		proposals:             counters("proposals_total", "Proposals by result. The outcome of leadership_lost is unknown; all other failed proposals were not executed.", "result"),
@@ -94,19 +96,23 @@ func New(build Build) *Metrics {
 	info := prometheus.NewGauge(prometheus.GaugeOpts{Namespace: namespace, Name: "build_info", Help: "Always 1. The labels identify the running binary.",
 		ConstLabels: prometheus.Labels{"version": build.Version, "revision": build.Revision, "goversion": build.GoVersion}})
 	info.Set(1)
-	m.registry.MustRegister(m.state, info,
+	m.own.MustRegister(m.state, info,
 		m.proposals, m.heartbeatSendFailures, m.broadcast,
 		m.logSync, m.snapshotSave, m.snapshotInstall,
 		m.peerRoundTrip, m.peerSent, m.peerReceived, m.peerSendFailures, m.peerRejected, m.peerMessages,
 		m.natsReconnects, m.natsSlowConsumers, m.requests, m.httpRequests, m.httpDuration,
-		m.lockWait, m.lockHold, m.duplicateRequests, m.quotaRefusals, m.clockJumps, m.tlsExpiry,
-		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+		m.lockWait, m.lockHold, m.duplicateRequests, m.quotaRefusals, m.clockJumps, m.tlsExpiry)
+	m.registry.MustRegister(m.own, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	m.fillKnownLabels()
 	return m
 }
 
 // Gatherer returns the registry to scrape.
 func (m *Metrics) Gatherer() prometheus.Gatherer { return m.registry }
+
+// Collector returns the node's metrics without those of the Go runtime and the process, for a
+// program that has its own registry.
+func (m *Metrics) Collector() prometheus.Collector { return m.own }
 
 func histogramOpts(name, help string) prometheus.HistogramOpts {
 	return prometheus.HistogramOpts{

@@ -62,6 +62,7 @@ var allowedImports = map[string][]string{
 	"pkg/raft/node":                  {"internal/versiongate", "pkg/raft", "pkg/raft/storage", "pkg/raft/pipeline", "pkg/transport"},
 	"pkg/raft/redirect":              {},
 	"pkg/transport":                  {"pkg/raft", "pkg/transport/credentials"},
+	"pkg/server":                     {"internal/config", "internal/daemon", "internal/flagvalue", "pkg/client", "pkg/transport"},
 	"pkg/locks":                      {},
 	"pkg/idgen":                      {"pkg/idgen/ff1"},
 	"pkg/idgen/ff1":                  {},

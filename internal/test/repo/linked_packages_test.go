@@ -21,3 +21,22 @@ func TestCronParserAndZoneDataAreLinkedOnlyByServer(t *testing.T) {
 		}
 	}
 }
+
+func TestClientLinksNoServerCode(t *testing.T) {
+	t.Parallel()
+	serverCode := []string{module + "/pkg/server", module + "/pkg/raft", module + "/pkg/transport", module + "/pkg/locks", module + "/pkg/metrics",
+		module + "/internal/daemon", module + "/internal/config", module + "/internal/service", module + "/internal/machine",
+		module + "/internal/gateway", module + "/internal/natsserver", "github.com/nats-io/nats-server", "github.com/dgraph-io/badger",
+		"github.com/prometheus", "net/http/pprof"}
+	for pkg, want := range map[string]bool{"pkg/server": true, "pkg/client": false} {
+		out, err := exec.Command("go", "list", "-deps", module+"/"+pkg).Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, prefix := range serverCode {
+			if got := strings.Contains("\n"+string(out), "\n"+prefix); got != want {
+				t.Errorf("%s links %s: %t, want %t", pkg, prefix, got, want)
+			}
+		}
+	}
+}
