@@ -32,3 +32,8 @@ func TestGuideCoversEveryClientError(t *testing.T) {
 		t.Errorf("only %d errors", found)
 	}
 }
+
+func TestDocsEmbeddingExcerptsAreCompiled(t *testing.T) {
+	t.Parallel()
+	checkExcerpts(t, "docs/embedding.md")
+}
