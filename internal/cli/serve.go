@@ -51,7 +51,9 @@ func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) 
 			"  # Bootstrap a three-node cluster without TLS; repeat for n2 and n3\n" +
 			"  coordd serve --name n1 --data-dir /var/lib/coordd --peers n1=10.0.0.1:8410,n2=10.0.0.2:8410,n3=10.0.0.3:8410 --insecure\n\n" +
 			"  # Join a running cluster\n" +
-			"  coordd serve --name n4 --data-dir /var/lib/coordd --peer-listen 10.0.0.4:8410 --join 10.0.0.1:8410,10.0.0.2:8410 --insecure",
+			"  coordd serve --name n4 --data-dir /var/lib/coordd --peer-listen 10.0.0.4:8410 --join 10.0.0.1:8410,10.0.0.2:8410 --insecure\n\n" +
+			"  # Find the cluster through DNS SRV records, resolved again at every attempt\n" +
+			"  coordd serve --name n4 --data-dir /var/lib/coordd --peer-listen 10.0.0.4:8410 --join _coordd._tcp.example.com --insecure",
 		Args:        exactly(0),
 		Annotations: map[string]string{annotationInterrupt: "own"},
 	}

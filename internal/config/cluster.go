@@ -43,15 +43,8 @@ func (c *Config) completeCluster() error {
 	case c.JournalExpiry < 100*time.Millisecond || c.JournalExpiry > time.Hour:
 		return Errorf("journal-expiry", "invalid value %v: must be between 100ms and 1h", c.JournalExpiry)
 	}
-	for i, addr := range c.Join {
-		addr = lowerHost(addr)
-		c.Join[i] = addr
-		if err := CheckAddress(addr, false); err != nil {
-			return Errorf("join", "%w", err)
-		}
-		if slices.Contains(c.Join[:i], addr) {
-			return Errorf("join", "%s is listed twice", addr)
-		}
+	if err := c.completeJoin(); err != nil {
+		return err
 	}
 	if _, err := CompactionMode(c.Compaction); err != nil {
 		return err

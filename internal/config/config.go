@@ -26,10 +26,12 @@ type Config struct {
 	PeerListen    string   // default: the address in Peers, or 127.0.0.1:8410
 	PeerAdvertise string   // default: the address in Peers
 	Peers         []Peer   // bootstrap members; empty for a single node or with Join
-	Join          []string // addresses of members of the running cluster to join
+	Join          []string // member addresses or DNS SRV names of the running cluster to join
 	Standby       bool
 	Metadata      map[string]string // member metadata; nil keeps the current value
 	LeaveOnStop   bool              // remove this member from the cluster on graceful shutdown
+
+	Resolver SRVResolver // resolves the SRV names in Join; default: net.DefaultResolver
 
 	WarmupRounds    int           // catch-up rounds for a joining member; default: 10
 	FailureDetector string        // off (default) or phi

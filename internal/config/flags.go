@@ -38,7 +38,7 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 	f.StringSliceVar(&flags.peers, "peers", nil, "initial members for a static bootstrap, as n1=host:port,n2=host:port,...")
 	f.StringVar(&cfg.PeerListen, "peer-listen", "", "address to listen on for peer traffic (default this member's address in --peers, or "+DefaultPeerListen+")")
 	f.StringVar(&cfg.PeerAdvertise, "peer-advertise", "", "peer address to advertise to other members (default this member's address in --peers)")
-	f.StringSliceVar(&cfg.Join, "join", nil, "peer addresses of a running cluster to join, as host:port,...")
+	f.StringSliceVar(&cfg.Join, "join", nil, "peer addresses of a running cluster to join, as host:port,... or a DNS SRV name such as _coordd._tcp.example.com")
 	f.BoolVar(&cfg.Standby, "standby", false, "vote and replicate the log, but never become leader")
 	flagvalue.MetadataVar(f, &cfg.Metadata, "metadata", "member metadata, shown by 'coordd member ls'")
 	f.IntVar(&cfg.WarmupRounds, "warmup-rounds", 10, "maximum catch-up rounds for a joining member, after which it remains a learner")

@@ -61,7 +61,7 @@ func (c *Config) checkReachableWith(hosts string) error {
 func isRemote(hosts string, ip netip.Addr, member string) bool {
 	host, _, err := net.SplitHostPort(member)
 	if err != nil {
-		return false
+		return isSRVName(member)
 	}
 	at, err := netip.ParseAddr(host)
 	switch {

@@ -14,7 +14,7 @@ const routePortOffset = 2000
 
 // completeRoutes determines the route addresses of the members' NATS servers. Without
 // --nats-routes, each server listens on its peer host at the peer port + 2000. The initial routes
-// come from --peers or --join; later routes follow the Raft configuration.
+// come from the addresses in --peers or --join; later routes follow the Raft configuration.
 func (c *Config) completeRoutes() error {
 	c.RoutesFollowMembers = len(c.NATSRoutes) == 0
 	if len(c.Peers) == 0 && len(c.Join) == 0 {
@@ -39,7 +39,7 @@ func (c *Config) completeRoutes() error {
 		}
 	}
 	if c.RoutesFollowMembers {
-		others := slices.Clone(c.Join)
+		others := c.JoinAddresses()
 		for _, p := range c.Peers {
 			if p.Name != c.Name {
 				others = append(others, p.Address)

@@ -32,7 +32,7 @@ func (d *Daemon) startNode() error {
 	}
 	started, err := node.Start(node.Config{
 		ID: config.MemberID(d.cfg.Cluster, d.cfg.Name), Name: d.cfg.Name, Members: static, Standby: d.cfg.Standby,
-		Join: d.cfg.Join, Address: d.cfg.PeerAdvertise, Version: machine.CommandVersion, Metadata: d.cfg.Metadata,
+		Join: d.cfg.JoinAddresses(), Discover: d.cfg.JoinDiscovery(), Address: d.cfg.PeerAdvertise, Version: machine.CommandVersion, Metadata: d.cfg.Metadata,
 		WallClock: wallClock, Log: d.store, Snapshots: d.snaps, Transport: d.peers, StateMachine: d.sm, Compaction: compaction,
 		CompactionPolicy: node.LogSize{Bytes: d.cfg.CompactionBytes, Entries: uint64(d.cfg.CompactionEntries)},
 		WarmupRounds:     d.cfg.WarmupRounds, FailureDetector: d.failureDetector(), OnRequest: d.handlePeerRequest,

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/coordd/coordd/internal/versiongate"
@@ -218,8 +219,9 @@ func (h handler) Refused(by raft.MemberID, r *transport.Refusal) {
 type announcer struct {
 	n          *Node
 	ready      chan struct{} // signals a possible leader or configuration change
-	join       []string      // join addresses; empty if this node is not joining
-	next       int           // next join address or member to try
+	joins      bool          // the node started with an empty log and a source of join addresses
+	failed     []string      // join addresses that failed in the current pass
+	next       int           // next member to send an update to
 	lastLogged string        // last message logged
 	failures   logDedup      // join failures already logged
 }
@@ -237,11 +239,7 @@ const (
 )
 
 func newAnnouncer(n *Node) *announcer {
-	a := &announcer{n: n, ready: make(chan struct{}, 1)}
-	if n.found.Last == 0 && len(n.cfg.Members) == 0 && n.cfg.Transport != nil {
-		a.join = n.cfg.Join
-	}
-	return a
+	return &announcer{n: n, ready: make(chan struct{}, 1), joins: n.found.Last == 0 && n.cfg.joins() && n.cfg.Transport != nil}
 }
 
 // run sends announcements until the node halts.
@@ -315,7 +313,7 @@ func (a *announcer) upToDate(v *view) bool {
 	if !a.recorded(&v.config) {
 		// Do not rejoin after being admitted, because the node may be in the process of being
 		// removed. Removed is set once the removal commits.
-		return len(a.join) == 0 || v.soft.Removed || a.recorded(&v.active)
+		return !a.joins || v.soft.Removed || a.recorded(&v.active)
 	}
 	self, _ := v.config.Member(a.n.cfg.ID)
 	own := a.n.announcement()
@@ -341,9 +339,28 @@ func (a *announcer) step() error {
 	return a.updateRecord(v)
 }
 
+// nextAddress returns the first address that has not failed in the current pass. An index would
+// skip addresses, because Config.Discover may return them in a different order each time.
+func (a *announcer) nextAddress(addresses []string) string {
+	a.failed = slices.DeleteFunc(a.failed, func(address string) bool { return !slices.Contains(addresses, address) })
+	for _, address := range addresses {
+		if !slices.Contains(a.failed, address) {
+			return address
+		}
+	}
+	a.failed = nil
+	return addresses[0]
+}
+
 // requestJoin announces this node to the next join address.
 func (a *announcer) requestJoin() error {
-	address := a.join[a.next%len(a.join)]
+	addresses, err := a.n.discovery.joinAddresses()
+	if len(addresses) == 0 {
+		what := err.Error()
+		a.n.joining.Store(&what)
+		return errNoJoinAddress
+	}
+	address := a.nextAddress(addresses)
 	own := a.n.announcement()
 	ctx, cancel := context.WithTimeout(a.n.ctx, forwardTimeout)
 	defer cancel()
@@ -353,14 +370,14 @@ func (a *announcer) requestJoin() error {
 		conf, err = decodeResult(b)
 	}
 	if err != nil {
-		a.next++
+		a.failed = append(a.failed, address)
 		if ctx.Err() != nil {
 			err = fmt.Errorf("request timed out after %v: %w", forwardTimeout, ctx.Err())
 		}
 	} else {
 		a.n.in.call(func(time.Duration) { a.n.loop.setJoinHosts(conf.Members) })
 	}
-	a.reportJoin(address, err)
+	a.reportJoin(address, len(addresses), err)
 	return err
 }
 

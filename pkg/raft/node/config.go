@@ -32,6 +32,12 @@ type Config struct {
 	// If the log is not empty, membership is read from the log. While no leader is known, the node
 	// also tries the addresses in Members and Join.
 	Join []string
+	// Discover returns more join addresses, for example from DNS or a service registry. The node
+	// calls it before every join attempt, and periodically while no leader is known. The node tries
+	// the addresses in order, after those in Join, even if Discover also returns an error. An error
+	// or an empty result is logged and retried. Discover may be called concurrently, and must return
+	// when its context ends. Like Join, it cannot be combined with Members.
+	Discover func(ctx context.Context) ([]string, error)
 	// Address is this member's advertised peer address. Version is the highest command version that
 	// it supports, and Metadata is arbitrary data about the member. The node updates its record in
 	// the cluster configuration if these values differ from the record. An empty address, version 0
@@ -95,6 +101,9 @@ type Config struct {
 	Limits           Limits
 }
 
+// joins reports whether the node has a source of join addresses.
+func (c *Config) joins() bool { return len(c.Join) > 0 || c.Discover != nil }
+
 // withDefaults replaces zero values with defaults and validates the result.
 func (c Config) withDefaults() (Config, error) {
 	switch {
@@ -112,7 +121,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.AppendStallLimit = cmp.Or(c.AppendStallLimit, 4*c.ElectionTimeoutMax)
 	c.WarmupRounds = cmp.Or(c.WarmupRounds, raft.DefaultWarmupRounds)
 	switch {
-	case len(c.Members) > 0 && len(c.Join) > 0:
+	case len(c.Members) > 0 && c.joins():
 		return c, errors.New("node: static members and join addresses are mutually exclusive")
 	case c.WarmupRounds < 0:
 		return c, fmt.Errorf("node: invalid number of warm-up rounds %d: must not be negative", c.WarmupRounds)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/coordd/coordd/pkg/raft"
@@ -129,20 +130,46 @@ func (l *loop) pruneObservedAddresses() {
 // discoverer probes this node's startup addresses for other members while no leader is known. A
 // responding node must prove its identity in the handshake.
 type discoverer struct {
-	n         *Node
-	addresses []string
-	failures  logDedup // failures already logged
+	n        *Node
+	static   []string // addresses of the other members in Config.Members
+	failures logDedup // failed probes already logged
+
+	mu           sync.Mutex // the announcer also calls joinAddresses
+	hookFailures logDedup   // failures of Config.Discover already logged
+}
+
+// errNoJoinAddress indicates that Config.Discover returned no address.
+var errNoJoinAddress = errors.New("discovery returned no addresses")
+
+// joinAddresses returns Config.Join, followed by the current result of Config.Discover. If the
+// hook fails or finds nothing, joinAddresses logs and returns the reason, along with any addresses.
+func (s *discoverer) joinAddresses() ([]string, error) {
+	cfg := &s.n.cfg
+	if cfg.Discover == nil {
+		return cfg.Join, nil
+	}
+	ctx, cancel := context.WithTimeout(s.n.ctx, forwardTimeout)
+	defer cancel()
+	found, err := cfg.Discover(ctx)
+	if err == nil && len(found) == 0 {
+		err = errNoJoinAddress
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// Deduplicate by time alone: the text of a lookup error may contain an ephemeral port.
+	if err == nil {
+		clear(s.hookFailures)
+	} else if s.n.ctx.Err() == nil && s.hookFailures.shouldLog("", "", time.Now()) {
+		cfg.Logger.Warn("failed to discover join addresses; retrying", "reason", err)
+	}
+	return slices.Concat(cfg.Join, found), err
 }
 
 func newDiscoverer(n *Node) *discoverer {
-	s := &discoverer{n: n, failures: make(logDedup)}
-	if n.cfg.Transport == nil {
-		return s
-	}
-	s.addresses = append(s.addresses, n.cfg.Join...)
+	s := &discoverer{n: n, failures: make(logDedup), hookFailures: make(logDedup)}
 	for _, m := range n.cfg.Members {
 		if m.ID != n.cfg.ID && m.Address != "" {
-			s.addresses = append(s.addresses, m.Address)
+			s.static = append(s.static, m.Address)
 		}
 	}
 	return s
@@ -154,7 +181,7 @@ const discoveryInterval = 4
 
 // run performs discovery until the node halts.
 func (s *discoverer) run() {
-	if len(s.addresses) == 0 {
+	if s.n.cfg.Transport == nil || len(s.static) == 0 && !s.n.cfg.joins() {
 		return
 	}
 	timer := time.NewTimer(0)
@@ -171,13 +198,23 @@ func (s *discoverer) run() {
 			return
 		case <-timer.C:
 		}
-		for _, address := range s.addresses {
-			if v := s.n.view.Load(); v.soft.Leader != 0 || v.soft.Removed || v.config.ClusterID.IsZero() {
-				break // the announcer handles nodes without a cluster ID
+		if !s.needed() {
+			continue
+		}
+		addresses, _ := s.joinAddresses() // already logged
+		for _, address := range slices.Concat(addresses, s.static) {
+			if s.needed() {
+				s.probe(address)
 			}
-			s.probe(address)
 		}
 	}
+}
+
+// needed reports whether this node is a member without a leader. The announcer handles nodes
+// without a cluster ID.
+func (s *discoverer) needed() bool {
+	v := s.n.view.Load()
+	return v.soft.Leader == 0 && !v.soft.Removed && !v.config.ClusterID.IsZero()
 }
 
 // probe announces this node to address. A leader responds by updating the record. A member without

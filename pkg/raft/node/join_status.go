@@ -32,8 +32,9 @@ func (t logDedup) shouldLog(address, what string, now time.Time) bool {
 	return true
 }
 
-// reportJoin stores the result of a join request for Status and logs it.
-func (a *announcer) reportJoin(address string, err error) {
+// reportJoin stores the result of a join request for Status and logs it. known is the number of
+// join addresses.
+func (a *announcer) reportJoin(address string, known int, err error) {
 	what := "join request sent to " + address
 	if err == nil {
 		a.n.joining.Store(&what)
@@ -54,7 +55,7 @@ func (a *announcer) reportJoin(address string, err error) {
 		a.failures = make(logDedup)
 	}
 	switch rejected := isRejection(err); {
-	case errors.Is(err, errJoinSelf) && len(a.join) > 1:
+	case errors.Is(err, errJoinSelf) && known > 1:
 	case rejected && a.failures.shouldLog(address, reason, time.Now()):
 		a.n.cfg.Logger.Error("cluster rejected this node", "address", address, "reason", reason)
 	case !rejected && a.n.ctx.Err() == nil && a.failures.shouldLog(address, rootCause(err), time.Now()):

@@ -94,7 +94,7 @@ func TestAnnouncementFollowsCurrentState(t *testing.T) {
 	self := raft.Member{ID: 2, Incarnation: own, Address: "here"}
 	moved, lost := self, self
 	moved.Address, lost.Incarnation = "elsewhere", other
-	a := &announcer{n: &Node{cfg: Config{ID: 2, Address: "here"}, found: storage.State{Incarnation: own}}, join: []string{"one"}}
+	a := &announcer{n: &Node{cfg: Config{ID: 2, Address: "here"}, found: storage.State{Incarnation: own}}, joins: true}
 	for _, step := range []struct {
 		name   string
 		view   view
@@ -115,7 +115,7 @@ func TestAnnouncementFollowsCurrentState(t *testing.T) {
 			t.Errorf("%s: silent %v", step.name, got)
 		}
 	}
-	a.join = nil
+	a.joins = false
 	if v := (&view{config: with(), active: with()}); !a.upToDate(v) {
 		t.Error("node without join addresses tries to join")
 	}

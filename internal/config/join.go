@@ -1,0 +1,95 @@
+package config
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// SRVResolver resolves DNS SRV names. *net.Resolver implements it.
+type SRVResolver interface {
+	LookupSRV(ctx context.Context, service, proto, name string) (cname string, records []*net.SRV, err error)
+}
+
+// validSRVName matches _service._protocol.domain in lower case.
+var validSRVName = regexp.MustCompile(`^(_[a-z0-9-]{1,62}\.){2}([a-z0-9_-]{1,63}\.)*[a-z0-9_-]{1,63}\.?$`)
+
+// isSRVName reports whether an entry of --join is meant as an SRV name rather than as host:port.
+func isSRVName(entry string) bool {
+	return strings.HasPrefix(entry, "_") && !strings.ContainsAny(entry, ":@")
+}
+
+// completeJoin normalizes and validates --join. It resolves nothing, because the records may be
+// published after the node has started.
+func (c *Config) completeJoin() error {
+	for i, entry := range c.Join {
+		entry = lowerHost(entry)
+		c.Join[i] = entry
+		if !isSRVName(entry) {
+			if err := CheckAddress(entry, false); err != nil {
+				return Errorf("join", "%w", err)
+			}
+		} else if !validSRVName.MatchString(entry) {
+			return Errorf("join", "invalid SRV name %q: must be _service._protocol.domain, as in _coordd._tcp.example.com", entry)
+		}
+		if slices.Contains(c.Join[:i], entry) {
+			return Errorf("join", "%s is listed twice", entry)
+		}
+	}
+	return nil
+}
+
+// JoinAddresses returns the entries of --join that are not SRV names.
+func (c *Config) JoinAddresses() []string { return slices.DeleteFunc(slices.Clone(c.Join), isSRVName) }
+
+// JoinDiscovery returns a function that resolves the SRV names in --join on every call, or nil if
+// there are none. If some names fail, the function also returns the addresses of the others.
+func (c *Config) JoinDiscovery() func(context.Context) ([]string, error) {
+	names := slices.DeleteFunc(slices.Clone(c.Join), func(entry string) bool { return !isSRVName(entry) })
+	if len(names) == 0 {
+		return nil
+	}
+	resolver := c.Resolver
+	if resolver == nil {
+		resolver = net.DefaultResolver
+	}
+	return func(ctx context.Context) (addresses []string, failed error) {
+		for _, name := range names {
+			found, err := resolveSRV(ctx, resolver, name)
+			addresses = append(addresses, found...)
+			if failed == nil {
+				failed = err
+			} else if err != nil {
+				failed = fmt.Errorf("%w; %w", failed, err)
+			}
+		}
+		return addresses, failed
+	}
+}
+
+// resolveSRV returns the targets of an SRV name as host:port, in the resolver's order.
+func resolveSRV(ctx context.Context, resolver SRVResolver, name string) (addresses []string, err error) {
+	// If some records are malformed, LookupSRV returns the valid ones along with an error.
+	_, records, err := resolver.LookupSRV(ctx, "", "", name)
+	for _, r := range records {
+		// The target "." means that the service is not available (RFC 2782).
+		if host := strings.TrimSuffix(r.Target, "."); host != "" && r.Port != 0 {
+			addresses = append(addresses, net.JoinHostPort(strings.ToLower(host), strconv.Itoa(int(r.Port))))
+		}
+	}
+	var dns *net.DNSError
+	switch {
+	case len(addresses) > 0:
+		return addresses, nil
+	case len(records) > 0:
+		return nil, fmt.Errorf("SRV name %s has no record with a host and a port: publish the peer address of each member", name)
+	case err == nil, errors.As(err, &dns) && dns.IsNotFound:
+		return nil, fmt.Errorf("SRV name %s has no records: check --join, or publish the peer address of each member", name)
+	}
+	return nil, fmt.Errorf("failed to resolve SRV name %s: %w", name, err)
+}
