@@ -33,8 +33,8 @@ func memberCommand() *cobra.Command {
 			"  coordd member remove n1",
 	}
 	parentCommand(cmd)
-	cmd.AddCommand(memberListCommand(), memberWatchCommand(), memberAddCommand(), memberRemoveCommand(), memberReplaceCommand(), memberPromoteCommand(),
-		memberStandbyCommand(), memberRecoverCommand())
+	cmd.AddCommand(memberListCommand(), memberWatchCommand(), memberApplyCommand(), memberAddCommand(), memberRemoveCommand(), memberReplaceCommand(),
+		memberPromoteCommand(), memberStandbyCommand(), memberRecoverCommand())
 	return cmd
 }
 
