@@ -22,6 +22,7 @@ var followerReads []client.Option
 type coorddSys struct {
 	procs
 	options []client.Option
+	flags   []string // additional flags of coordd serve
 }
 
 func (s *coorddSys) nats(n int) string    { return "nats://" + s.addr(26222+n) }
@@ -49,11 +50,11 @@ func (s *coorddSys) Restart(_ context.Context, n int) error {
 			routes = append(routes, "nats://"+s.peerAddr(26240+i))
 		}
 	}
-	return s.start(n, binPath("coordd"), "serve", "--name", fmt.Sprintf("n%d", n), "--cluster", "peerbench",
+	return s.start(n, binPath("coordd"), append([]string{"serve", "--name", fmt.Sprintf("n%d", n), "--cluster", "peerbench",
 		"--data-dir", s.nodeDir(n),
-		"--peer-listen", s.addr(26230+n), "--peers", strings.Join(peers, ","),
-		"--nats-listen", s.addr(26222+n), "--nats-cluster-listen", s.addr(26240+n),
-		"--nats-routes", strings.Join(routes, ","), "--http-listen", s.addr(26250+n), "--log-level", "warn")
+		"--peer-listen", s.addr(26230 + n), "--peers", strings.Join(peers, ","),
+		"--nats-listen", s.addr(26222 + n), "--nats-cluster-listen", s.addr(26240 + n),
+		"--nats-routes", strings.Join(routes, ","), "--http-listen", s.addr(26250 + n), "--log-level", "warn"}, s.flags...)...)
 }
 
 func (s *coorddSys) Leader(context.Context) (int, error) {

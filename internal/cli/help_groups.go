@@ -39,7 +39,7 @@ var flagGroups = map[string][]helpGroup{
 		{"External NATS", []string{"nats-external", "subject-prefix", "nats-user", "nats-password-file",
 			"nats-nkey", "nats-creds", "nats-ca"}},
 		{"Raft Tuning", []string{"election-timeout-min", "election-timeout-max", "heartbeat-threshold",
-			"check-quorum", "clock-drift-bound", "compaction", "compaction-bytes", "compaction-entries"}},
+			"check-quorum", "clock-drift-bound", "lease-reads", "compaction", "compaction-bytes", "compaction-entries"}},
 		{"Peer Transport", []string{"peer-transport", "connect-timeout", "request-timeout", "graceful-stop-timeout",
 			"peer-backlog", "peer-ip-ttl", "journal-memory", "journal-expiry", "tcp-block-size", "tcp-linger"}},
 		{"UDP Peer Transport", []string{"udp-local", "udp-datagram-size", "udp-dont-fragment", "udp-client-backlog"}},

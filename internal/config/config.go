@@ -49,6 +49,7 @@ type Config struct {
 	ClockDriftBound                        float64       // default: 1.2
 	ClientRate                             float64       // requests per second per client; 0: unlimited
 	CheckQuorum                            bool
+	LeaseReads                             bool
 	ConnectTimeout                         time.Duration // default: half the minimum election timeout
 	RequestTimeout                         time.Duration // default: same as ConnectTimeout
 	GracefulStopTimeout                    time.Duration // default: the minimum election timeout

@@ -56,6 +56,7 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 	f.Float64Var(&cfg.ClientRate, "client-rate", 0, "maximum requests per second per client, excluding keepalives; excess requests fail with BUSY (default unlimited)")
 	f.Float64Var(&cfg.ClockDriftBound, "clock-drift-bound", DefaultClockDriftBound, "maximum clock drift, as the ratio between any two clock rates")
 	f.BoolVar(&cfg.CheckQuorum, "check-quorum", true, "step down as leader after losing contact with a quorum")
+	f.BoolVar(&cfg.LeaseReads, "lease-reads", false, "as leader, serve reads without a round trip to a quorum; reads can be stale after a VM pause or if clocks exceed --clock-drift-bound")
 	f.DurationVar(&cfg.ConnectTimeout, "connect-timeout", 0, "timeout for each attempt to connect to a peer (default half of --election-timeout-min)")
 	f.DurationVar(&cfg.RequestTimeout, "request-timeout", 0, "timeout for a peer to accept a message (default half of --election-timeout-min, at least --connect-timeout)")
 	f.Var((*flagvalue.OffDuration)(&cfg.TCPLinger), "tcp-linger", "how long to wait for unsent data when closing a peer connection")

@@ -47,6 +47,14 @@ func (d *Daemon) startNode() error {
 	return nil
 }
 
+// leaseRead returns the service's function for lease reads, or nil if they are off.
+func (d *Daemon) leaseRead() func(done func(uint64, error)) bool {
+	if !d.cfg.LeaseReads {
+		return nil
+	}
+	return d.node.SubmitLeaseRead
+}
+
 // failureDetector returns the configured detector factory, or nil if automatic removal is off.
 func (d *Daemon) failureDetector() node.FailureDetectorFactory {
 	if d.cfg.FailureDetector != "phi" {

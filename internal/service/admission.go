@@ -198,15 +198,20 @@ func (r *leadership) admit(c *call) {
 	case c.IsBatch() && !c.NeedsView():
 		s.responder.finish(c) // all commands in the batch were rejected
 	default:
-		s.node.SubmitRead(func(_ uint64, err error) {
+		done := func(_ uint64, err error) {
 			if err != nil {
 				s.responder.drop(c)
 				return
 			}
 			s.executeRead(c)
-		})
+		}
+		if !s.mayUseLease(c) || !s.cfg.LeaseRead(done) {
+			s.node.SubmitRead(done)
+		}
 	}
 }
+
+func (s *Service) mayUseLease(c *call) bool { return s.cfg.LeaseRead != nil && c.MayUseLease() }
 
 // rejectBusy responds with BUSY only if this node is certainly still the leader. Otherwise it sends
 // nothing, so that the real leader's response wins.

@@ -59,6 +59,10 @@ type Config struct {
 	Limits             Limits
 	Timing             Timing
 
+	// LeaseRead, if set, is node.SubmitLeaseRead. A leader that holds its lease then serves most
+	// reads without a heartbeat round.
+	LeaseRead func(done func(index uint64, err error)) bool
+
 	// WallClock is the clock used for timestamps. It must be the same clock that the node uses for
 	// log entries. It defaults to time.Now.
 	WallClock func() time.Time

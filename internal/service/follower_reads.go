@@ -142,6 +142,9 @@ func (r *followerReader) admit(c *call, state policy.NodeState) {
 			r.reject(c, coorddv1.CodeBusy, "has too many reads in flight or is shutting down")
 		}
 	case policy.ReadWait:
+		if s.mayUseLease(c) && s.cfg.LeaseRead(func(_ uint64, err error) { r.complete(c, err) }) {
+			return
+		}
 		r.mu.Lock()
 		r.waiting.Put(c, time.Since(s.started))
 		first := r.waiting.Len() == 1 // only the first waiting read needs to signal the run loop
@@ -193,13 +196,18 @@ func (r *followerReader) barrierEnded(_ uint64, err error) {
 		notify(r.signal)
 	}
 	for _, c := range calls {
-		if err == nil {
-			r.s.executeRead(c)
-			continue
-		}
-		c.failed = r.errorFor(policy.ReadCutOff)
-		r.s.responder.finish(c)
+		r.complete(c, err)
 	}
+}
+
+// complete serves a read whose index is applied, or rejects the read if err is not nil.
+func (r *followerReader) complete(c *call, err error) {
+	if err == nil {
+		r.s.executeRead(c)
+		return
+	}
+	c.failed = r.errorFor(policy.ReadCutOff)
+	r.s.responder.finish(c)
 }
 
 func (r *followerReader) reject(c *call, code, why string) {

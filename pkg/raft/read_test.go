@@ -268,6 +268,28 @@ func TestLeaseIsTheShortestOfAMajority(t *testing.T) {
 	}
 }
 
+// TestLeaseCountsOnlyCurrentVoters checks that neither a learner nor a leader that is removing
+// itself contributes to the quorum of promises.
+func TestLeaseCountsOnlyCurrentVoters(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*Configuration){
+		"learner":        func(c *Configuration) { c.Members[1].Learner = true },
+		"leaving leader": func(c *Configuration) { c.Members = c.Members[1:] },
+	} {
+		nw, l := newNetworkWithLeader(t, 3)
+		nw.drop = func(m Message) bool { return m.To == 3 || m.From == 3 }
+		nw.advance(time.Second)
+		if _, ok := l.c.Lease(nw.now); !ok {
+			t.Fatalf("%s: no lease with the promise of member 2", name)
+		}
+		nw.change(l, change)
+		nw.settle()
+		if _, ok := l.c.Lease(nw.now); ok || l.c.role != Leader {
+			t.Errorf("%s: lease %v as %v, want a leader without a lease", name, ok, l.c.role)
+		}
+	}
+}
+
 // Promises requested before a suspend do not count, even if they arrive after it.
 func TestLeaseDoesNotSurviveSuspend(t *testing.T) {
 	t.Parallel()

@@ -124,6 +124,18 @@ func (r *Request) MinIndex() uint64 {
 	return 0
 }
 
+// MayUseLease reports whether a read may rely on the leader's lease, and therefore on clocks. Reads
+// that other guarantees depend on may not: they start a job, verify a hold, or feed an event stream
+// or the result of a release. A batch can contain any of those.
+func (r *Request) MayUseLease() bool {
+	switch r.Verb {
+	case verb.LockOnce, verb.LockWhy, verb.LockChanges, verb.Batch:
+		return false
+	}
+	get, _ := r.Message.(*coorddv1.LockGetRequest)
+	return get.GetFence() == 0
+}
+
 // Read executes a read on v. The response is valid only if the error is nil.
 func (r *Request) Read(node Node, v *machine.View) (proto.Message, *coorddv1.Error) {
 	return r.handler.read(r.operation(node, r.Verb, r.Name), v, r.Message)

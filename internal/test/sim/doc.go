@@ -44,6 +44,10 @@
 // lost, delayed and duplicated; callers disconnect, and gateways restart. The guarantees of package
 // hold are checked against the log at each response and each entry (http_observer.go).
 //
+// In the million seeds from [FirstLeaseSeed], leaders serve reads under their lease, while faults
+// replace them without their knowledge. Unless a clock exceeds the drift bound or a hypervisor
+// pauses the leader, a lease read must reflect every committed entry.
+//
 // In one seed in four, the network carries datagrams and each pair of nodes runs the protocol and
 // cipher of the UDP transport. Datagrams are also corrupted, forged, black-holed and replayed. Each
 // message must still be delivered at most once, appends must stay in order, and a healthy network

@@ -56,8 +56,11 @@ func (w *world) chooseFaults() (s swarm) {
 	if w.disconnects.on {
 		s.add(disconnectFaults, newStream(w.opt.Seed, "swarm of disconnects", 0))
 	}
-	if w.opt.Seed%FirstHTTPSeed >= firstStretchSeed && w.opt.Seed%5 == 4 {
+	if w.opt.Seed%FirstHTTPSeed >= firstStretchSeed && w.opt.Seed%5 == 4 && !isLeaseSeed(w.opt.Seed) {
 		s.add(stretchFaults, newStream(w.opt.Seed, "swarm of stretches", 0))
+	}
+	if isLeaseSeed(w.opt.Seed) {
+		s.add(leaseFaults, newStream(w.opt.Seed, "swarm of leases", 0))
 	}
 	return s
 }

@@ -27,7 +27,7 @@ var disconnectFaults = []fault{
 // chooseDisconnects decides whether this seed has reports, and which members ignore them.
 func (w *world) chooseDisconnects() {
 	d := &w.disconnects
-	d.on = w.opt.Seed%FirstHTTPSeed >= firstDisconnectSeed && w.opt.Seed%5 != 3
+	d.on = (w.opt.Seed%FirstHTTPSeed >= firstDisconnectSeed || isLeaseSeed(w.opt.Seed)) && w.opt.Seed%5 != 3
 	d.rnd = newStream(w.opt.Seed, "disconnects", 0)
 	if mixed := d.rnd.chance(4); mixed {
 		for i := range d.old {

@@ -38,6 +38,9 @@ func (w *world) propose() {
 	if w.http != nil && w.chance(10) {
 		w.http.act()
 	}
+	if isLeaseSeed(w.opt.Seed) {
+		w.readAtLeaders()
+	}
 	if w.readers && w.chance(4) {
 		w.readAnywhere()
 	}

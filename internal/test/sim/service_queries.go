@@ -37,6 +37,9 @@ type indexedRead struct {
 // readThen obtains a read index and serves the read once that index is applied. The read stays
 // valid even if leadership changes in between.
 func (n *node) readThen(m *message) {
+	if n.readUnderLease(m) {
+		return
+	}
 	n.prove(pendingRead{floor: m.read.floor, done: func(r raft.ReadState) {
 		n.indexedReads = append(n.indexedReads, indexedRead{r.Index, m})
 		n.serveIndexedReads()

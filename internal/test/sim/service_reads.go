@@ -55,6 +55,9 @@ func (n *node) readStanding() policy.NodeState {
 
 // serveRead serves or rejects a client's read.
 func (n *node) serveRead(m *message) {
+	if policy.AdmitRead(n.readStanding(), m.read.atLeast, readTimeout) == policy.ReadWait && n.readUnderLease(m) {
+		return
+	}
 	n.admitRead(m.read.atLeast, func(v policy.ReadDecision) {
 		switch v {
 		case policy.ReadServe:

@@ -48,7 +48,16 @@ func TestSeedsWithOldNodes(t *testing.T) {
 	runSeeds(t, FirstVersionSeed, 6)
 }
 
-func runSeeds(t *testing.T, first, count uint64) {
+// TestSeedsWithLeaseReads runs a few seeds of the range that TestSeeds reaches with
+// -sim.seed=4000000.
+func TestSeedsWithLeaseReads(t *testing.T) {
+	t.Parallel()
+	if total := runSeeds(t, FirstLeaseSeed, 4); total.Ops["client read under a lease"] == 0 {
+		t.Error("no client read under a lease")
+	}
+}
+
+func runSeeds(t *testing.T, first, count uint64) Report {
 	var (
 		mu     sync.Mutex
 		total  = newReport()
@@ -83,6 +92,7 @@ func runSeeds(t *testing.T, first, count uint64) {
 	if count >= 300 && !failed.Load() {
 		demandAll(t, &total, first, count)
 	}
+	return total
 }
 
 // demandAll checks that every kind of fault, operation and outcome has occurred.
@@ -99,6 +109,8 @@ func demandAll(t *testing.T, total *Report, first, count uint64) {
 		ops, least = httpOps, 0
 	} else if isVersionSeed(first) {
 		ops, least = versionOps, 0
+	} else if isLeaseSeed(first) {
+		ops, least = leaseOps, 0
 	}
 	for _, k := range ops {
 		if count >= least && total.Ops[k] == 0 {

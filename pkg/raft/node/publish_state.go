@@ -30,6 +30,8 @@ func (l *loop) publishState(out *raft.Output, now time.Duration) {
 	l.soft = out.State
 	cluster, ok := l.core.ClusterTime(now)
 	l.n.clock.setClusterTime(cluster, now, ok)
+	l.n.commit.Store(l.soft.Commit) // before the lease; see leaseIndex
+	l.n.last.Store(l.soft.Last)
 	l.n.clock.setLease(l.core.Lease(now))
 	if l.leading.live && (l.soft.Role != raft.Leader || l.soft.Term != l.leading.term) {
 		l.endLeading(fmt.Errorf("term %d ended: %w", l.leading.term, l.stepDownCause()))
@@ -58,8 +60,6 @@ func (l *loop) publishState(out *raft.Output, now time.Duration) {
 	if l.soft.Role == raft.Leader {
 		l.n.leaderContact.Store(int64(now)) // a leader is always in contact with itself
 	}
-	l.n.commit.Store(l.soft.Commit)
-	l.n.last.Store(l.soft.Last)
 	// These fields change in every turn, so they are published separately.
 	old.Commit, old.Last = l.soft.Commit, l.soft.Last
 	if l.soft != old {

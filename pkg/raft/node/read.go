@@ -46,12 +46,7 @@ func (n *Node) Read(ctx context.Context, mode ReadMode) (ReadResult, error) {
 		}
 		return ReadResult{n.apply.applied.Load(), n.age()}, nil
 	case Lease:
-		// The leader publishes the commit index locally before sending it to other members. If the
-		// lease is still valid after the commit index is loaded, no member can have acknowledged a
-		// later entry before Read began. In a new term, this is true only after the term's first
-		// entry is applied.
-		commit := n.commit.Load()
-		if n.leadership.context().Err() == nil && n.Lease() {
+		if commit, ok := n.leaseIndex(); ok {
 			return ReadResult{Index: commit}, n.WaitApplied(ctx, commit)
 		}
 	case Linearizable:
@@ -60,6 +55,18 @@ func (n *Node) Read(ctx context.Context, mode ReadMode) (ReadResult, error) {
 	}
 	index, err := n.ReadBarrier(ctx)
 	return ReadResult{Index: index}, err
+}
+
+// leaseIndex returns the index that a lease read must reflect, or false without a lease (rule 23).
+//
+// The loop publishes the commit index before the lease and before any message. The order here is
+// the reverse, so the index is never older than the lease, which could otherwise be from a later
+// term.
+func (n *Node) leaseIndex() (commit uint64, ok bool) {
+	if !n.Lease() {
+		return 0, false
+	}
+	return n.commit.Load(), true
 }
 
 // age returns the time since this member's last contact with a leader.
@@ -103,6 +110,22 @@ func (n *Node) SubmitRead(done func(index uint64, err error)) {
 	}
 	n.apply.open.Add(-1)
 	go done(0, err)
+}
+
+// SubmitLeaseRead is like SubmitRead, but relies on the leader's lease instead of a heartbeat round
+// (see the read mode [Lease]). It returns false, and never calls done, if this member has no lease,
+// has stopped or has too many pending reads. The caller then falls back to SubmitRead.
+func (n *Node) SubmitLeaseRead(done func(index uint64, err error)) bool {
+	commit, ok := n.leaseIndex()
+	if !ok {
+		return false
+	}
+	if n.apply.open.Add(1) <= int64(n.cfg.Limits.Reads) &&
+		n.apply.queue.push(job{read: &readGroup{index: commit, done: []func(uint64, error){done}}}) {
+		return true
+	}
+	n.apply.open.Add(-1)
+	return false
 }
 
 // WaitApplied blocks until this member has applied the entry at index. It gives read-your-writes

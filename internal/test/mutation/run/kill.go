@@ -15,8 +15,8 @@ import (
 const (
 	// searchChunk is the number of seeds that one process of a search simulates.
 	searchChunk = 50
-	// seedRange separates kinds of runs: the second million of seeds has HTTP callers, and the
-	// fourth has old nodes. A mutant stays in the range of its recorded seed.
+	// seedRange separates kinds of runs: the second million of seeds has HTTP callers, the fourth
+	// has old nodes, and the fifth lease reads. A mutant stays in the range of its recorded seed.
 	seedRange = 1_000_000
 	// fallbackSeeds is the number of seeds that a replay tries if the recorded seed is stale.
 	fallbackSeeds = 100
