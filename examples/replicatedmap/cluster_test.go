@@ -40,6 +40,8 @@ type cluster struct {
 	client    *http.Client
 	web       *pipes // carries HTTP in virtual time; nil for real sockets
 	writes    int    // number of write calls
+
+	playground bool // members that start from now on write the counter and replace members
 }
 
 func newCluster(t *testing.T, overTCP, folder bool) *cluster {
@@ -107,6 +109,9 @@ func (c *cluster) start(id raft.MemberID, join []string) *member {
 	c.printed[id] = &bytes.Buffer{}
 	s := settings{id: id, members: c.static, out: &terminal{to: c.printed[id]}}
 	s.electionTimeout = 400 * time.Millisecond // avoids spurious elections on a loaded machine
+	if c.playground {
+		s.writeInterval, s.autoReplace = 50*time.Millisecond, true
+	}
 	if c.web != nil {
 		s.web = c.web.listen()
 	} else {

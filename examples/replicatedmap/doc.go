@@ -7,9 +7,10 @@
 //	go run ./examples/replicatedmap tcp 3263
 //	go run ./examples/replicatedmap tcp 3264
 //
-// Each process prints the leader, the members and the commands that it applies. Press Ctrl-C in the
-// leader's terminal to watch an election. To keep the state across restarts, pass a directory as
-// the third argument:
+// Each process prints the leader, the missing members and the commands that it applies. The leader
+// increments the key playground/counter every two seconds (--write-interval), so every terminal
+// shows replication. Press Ctrl-C in the leader's terminal to watch an election. To keep the state
+// across restarts, pass a directory as the third argument:
 //
 //	go run ./examples/replicatedmap tcp 3262 node1
 //	go run ./examples/replicatedmap tcp 3263 node2
@@ -23,10 +24,16 @@
 // # Transports
 //
 // Replace tcp with udp to send small messages as datagrams, or with http to send all messages in
-// HTTP request bodies. Each transport uses TLS if --tls-cert, --tls-key and --tls-ca are set;
-// tcp+tls, udp+tls and http+tls require these flags. Issue the certificates for the cluster
-// "replicatedmap" with package credentials or with "coordd pki". A member's name is "node-"
-// followed by its port:
+// HTTP request bodies. Append +ssl to use mutual TLS with throwaway certificates:
+//
+//	go run ./examples/replicatedmap tcp+ssl 3262
+//
+// The first member creates a CA in the user's cache directory (--tls-dir), and each member issues
+// its own certificate at startup. You can delete the directory once all members have stopped.
+//
+// To use your own certificates, set --tls-cert, --tls-key and --tls-ca; tcp+tls, udp+tls and
+// http+tls require these flags. Issue the certificates for the cluster "replicatedmap" with package
+// credentials or with "coordd pki". A member's name is "node-" followed by its port:
 //
 //	coordd pki init --cluster replicatedmap
 //	coordd pki issue --name node-3262
@@ -35,13 +42,18 @@
 //
 // The cluster bootstraps from a static member list: ports 3262, 3263 and 3264 on localhost, unless
 // --members overrides them. A member's ID is its port. Unlike joining a seed node, a static list
-// lets the three nodes start in any order, and any two of them form a quorum. A fourth member,
-// which is not in the list, joins through any running member:
+// lets the three nodes start in any order. The first election needs all three; afterwards, any two
+// form a quorum. A fourth member, which is not in the list, joins through any running member:
 //
 //	go run ./examples/replicatedmap tcp 3265 node4 --join 3262
 //
 // Once a directory contains a log, the node ignores the list and --join, and uses the stored
 // configuration.
+//
+// A member without a directory loses its log on exit, and restarts as a new incarnation. The
+// library rejects that incarnation until an operator replaces the member. Here the leader does so
+// itself whenever a member returns with an empty log, unless the leader runs with --no-replace. The
+// other members must still form a quorum, so restart one member at a time.
 //
 // # HTTP API
 //
@@ -59,13 +71,13 @@
 //	curl -X DELETE http://127.0.0.1:4262/members/3265 -L
 //
 // Reads are linearizable on every member. Followers redirect writes to the leader; -L makes curl
-// follow the redirect. A member without a directory loses its log on exit, so it restarts as a new
-// incarnation, which the cluster rejects until you call replace.
+// follow the redirect.
 //
 // # Source files
 //
-// map.go contains the state machine, snapshot.go its snapshots, member.go startup and shutdown,
-// http.go the HTTP API, transport.go the transport setup, events.go the terminal output, and
-// main.go the command line. The HTTP API has no TLS or authentication, so the program listens only
-// on the loopback address.
+// map.go contains the state machine and its commands, snapshot.go its snapshots, member.go startup
+// and shutdown, http.go the HTTP API, transport.go the transport setup, events.go the terminal
+// output, and main.go the command line. Only a playground needs playground.go, replace.go and
+// certificates.go. The HTTP API has no TLS or authentication, so the program listens only on the
+// loopback address.
 package main

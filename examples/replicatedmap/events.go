@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"sync"
@@ -78,9 +77,10 @@ type printingMap struct {
 // Apply implements node.StateMachine.
 func (p printingMap) Apply(e raft.Entry) (any, error) {
 	result, err := p.Map.Apply(e)
-	var c command
-	if err == nil && e.Kind == raft.EntryCommand && json.Unmarshal(e.Data, &c) == nil {
-		p.printer.printf("applied %d: %s %s %s", e.Index, c.Op, c.Key, c.Value)
+	if err == nil && e.Kind == raft.EntryCommand {
+		data, _ := p.upgraded(e.Data) // Apply has validated the entry
+		command, _ := p.commands.Decode(data)
+		p.printer.printf("applied %d: %s", e.Index, command)
 	}
 	return result, err
 }

@@ -106,35 +106,34 @@ func (m *member) put(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusRequestEntityTooLarge)
 		return
 	}
-	m.write(w, r, command{Op: "put", Key: r.PathValue("key"), Value: value})
+	write(w, r, func(ctx context.Context, id writeID) (outcome, uint64, error) {
+		return m.state.put.Propose(ctx, m.node, putCommand{Key: r.PathValue("key"), Value: value, writeID: id})
+	})
 }
 
 func (m *member) delete(w http.ResponseWriter, r *http.Request) {
-	m.write(w, r, command{Op: "delete", Key: r.PathValue("key")})
+	write(w, r, func(ctx context.Context, id writeID) (outcome, uint64, error) {
+		return m.state.delete.Propose(ctx, m.node, deleteCommand{Key: r.PathValue("key"), writeID: id})
+	})
 }
 
 // write proposes a command and responds with its result.
-func (m *member) write(w http.ResponseWriter, r *http.Request, c command) {
+func write(w http.ResponseWriter, r *http.Request, propose func(context.Context, writeID) (outcome, uint64, error)) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	if c.Client = r.Header.Get("Client"); c.Client != "" {
+	id := writeID{Client: r.Header.Get("Client")}
+	if id.Client != "" {
 		var err error
-		if c.Sequence, err = strconv.ParseUint(r.Header.Get("Sequence"), 10, 64); err != nil {
+		if id.Sequence, err = strconv.ParseUint(r.Header.Get("Sequence"), 10, 64); err != nil {
 			http.Error(w, "the Client header requires a Sequence header: a number that increases with each write", http.StatusBadRequest)
 			return
 		}
 	}
-	data, err := json.Marshal(c)
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	result, err := m.node.Propose(ctx, data)
+	o, _, err := propose(ctx, id)
 	if err != nil {
 		failed(w, err)
 		return
 	}
-	o := result.Value.(outcome)
 	if o.Stale {
 		http.Error(w, "stale Sequence: this Client has already written with a higher Sequence", http.StatusConflict)
 		return

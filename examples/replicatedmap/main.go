@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,11 +28,15 @@ const usage = `usage: replicatedmap tcp PORT [FOLDER]    run one member on this 
        replicatedmap http PORT [FOLDER]   likewise, over HTTP
        replicatedmap mem [FOLDER]         run all members in this process
 
+tcp+ssl, udp+ssl and http+ssl use TLS with throwaway certificates.
 tcp+tls, udp+tls and http+tls require --tls-cert, --tls-key and --tls-ca.
 `
 
 // httpOffset is added to a member's port to get its default HTTP port.
 const httpOffset = 1000
+
+// socketTransport matches the transports that run one member per process.
+var socketTransport = regexp.MustCompile(`^(tcp|udp|http)(\+tls|\+ssl)?$`)
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -48,13 +53,18 @@ type commandLine struct {
 	port     int
 
 	datagrams, overHTTP  bool
-	cert, key, authority string // TLS files; empty disables TLS
+	cert, key, authority string // TLS files
+	throwaway            bool   // use throwaway certificates instead of the files
+	tlsDir               string // holds the throwaway CA
 
 	folder  string
 	members []int
 	join    []int
 	http    int
 	verbose bool
+
+	writeInterval time.Duration
+	noReplace     bool
 }
 
 func parse(args []string) (l commandLine, err error) {
@@ -69,6 +79,9 @@ func parse(args []string) (l commandLine, err error) {
 	flags.StringVar(&l.cert, "tls-cert", "", "member certificate file; enables TLS between members")
 	flags.StringVar(&l.key, "tls-key", "", "private key file for --tls-cert")
 	flags.StringVar(&l.authority, "tls-ca", "", "CA file used to verify member certificates")
+	flags.StringVar(&l.tlsDir, "tls-dir", "", "`directory` in which the members share the throwaway CA (default in the user's cache directory)")
+	flags.DurationVar(&l.writeInterval, "write-interval", 2*time.Second, "how often the leader increments "+counterKey+"; 0 disables the writes")
+	flags.BoolVar(&l.noReplace, "no-replace", false, "reject a member that restarts without its log, as the library does")
 	flags.BoolVarP(&l.verbose, "verbose", "v", false, "print the node's log to stderr")
 	wrong := func(err error) (commandLine, error) {
 		return l, fmt.Errorf("%w\n\n%s\n%s", err, usage, flags.FlagUsages())
@@ -80,6 +93,9 @@ func parse(args []string) (l commandLine, err error) {
 	if secure := l.cert != ""; secure != (l.key != "") || secure != (l.authority != "") {
 		return wrong(errors.New("--tls-cert, --tls-key and --tls-ca must be set together"))
 	}
+	if l.writeInterval < 0 {
+		return wrong(fmt.Errorf("invalid --write-interval %s: must not be negative", l.writeInterval))
+	}
 	switch {
 	case len(args) > 0 && len(args) <= 2 && (args[0] == "mem" || args[0] == "inmem"):
 		l.inMemory = true
@@ -87,11 +103,12 @@ func parse(args []string) (l commandLine, err error) {
 		if len(l.join) > 0 || l.http != 0 || l.cert != "" {
 			return wrong(errors.New("--join, --http and the TLS flags require the tcp, udp or http transport"))
 		}
-	case len(args) >= 2 && len(args) <= 3 && slices.Contains([]string{"tcp", "udp", "http"}, strings.TrimSuffix(args[0], "+tls")):
-		name, secure := strings.CutSuffix(args[0], "+tls")
-		if secure && l.cert == "" {
-			return wrong(fmt.Errorf("%s requires --tls-cert, --tls-key and --tls-ca", args[0]))
+	case len(args) >= 2 && len(args) <= 3 && socketTransport.MatchString(args[0]):
+		name, security, _ := strings.Cut(args[0], "+")
+		if security == "tls" && l.cert == "" {
+			return wrong(fmt.Errorf("%s requires --tls-cert, --tls-key and --tls-ca; use %s+ssl for throwaway certificates", args[0], name))
 		}
+		l.throwaway = security == "ssl" && l.cert == ""
 		l.datagrams, l.overHTTP = name == "udp", name == "http"
 		if l.port, err = strconv.Atoi(args[1]); err != nil || l.port < 1 || l.port > 65535 {
 			return wrong(fmt.Errorf("invalid port %q", args[1]))
@@ -102,6 +119,9 @@ func parse(args []string) (l commandLine, err error) {
 		}
 	default:
 		return wrong(errors.New("missing or invalid arguments"))
+	}
+	if l.tlsDir != "" && !l.throwaway {
+		return wrong(errors.New("--tls-dir requires throwaway certificates: use a +ssl transport without --tls-cert"))
 	}
 	return l, nil
 }
@@ -124,6 +144,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	var running []*member
 	for _, s := range all {
 		s.out, s.logger = shared, logger
+		s.writeInterval, s.autoReplace = l.writeInterval, !l.noReplace
 		m, err := l.open(s)
 		if err != nil {
 			return errors.Join(err, stopAll(running))

@@ -6,10 +6,12 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -171,6 +173,46 @@ func TestLeaderKillAcrossThreeProcesses(t *testing.T) {
 	}
 	if !strings.Contains(printed[leader].Output(), fmt.Sprintf("%s  leader in term", nameOf(raft.MemberID(leader)))) {
 		t.Errorf("the leader did not print its role:\n%s", printed[leader].Output())
+	}
+}
+
+// TestPlaygroundInThreeTerminals follows the package comment: no folders and no certificates.
+func TestPlaygroundInThreeTerminals(t *testing.T) {
+	t.Parallel()
+	p, home := buildProgram(t), t.TempDir()
+	start := func(port int) {
+		cmd := exec.Command(p.program, "tcp+ssl", fmt.Sprint(port), "--members", p.members, "--http", fmt.Sprint(p.http[port]), "--write-interval", "100ms")
+		cmd.Env = append(os.Environ(), "HOME="+home, "XDG_CACHE_HOME="+home)
+		p.running[port] = testenv.Start(t, cmd)
+	}
+	awaitOutput := func(text string, ports ...int) {
+		t.Helper()
+		must(t, testenv.Poll(text, func() error {
+			all := ""
+			for _, port := range ports {
+				all += p.running[port].Output()
+			}
+			if !strings.Contains(all, text) {
+				return fmt.Errorf("output:\n%s", all)
+			}
+			return nil
+		}))
+	}
+	ports := slices.Sorted(maps.Keys(p.http))
+	third := nameOf(raft.MemberID(ports[2]))
+	start(ports[0])
+	start(ports[1])
+	awaitOutput("first election; missing: "+third+"\n", ports[0])
+	start(ports[2])
+	for _, port := range ports {
+		awaitOutput("put "+counterKey+" 3\n", port)
+	}
+	p.want(ports[2], "PUT", "/map/city", "Vienna")
+	must(t, p.end(ports[2], os.Interrupt))
+	start(ports[2])
+	awaitOutput(third+" restarted without its log; replacing it", ports[0], ports[1])
+	if got, _ := p.want(ports[2], "GET", "/map/city", ""); got != "Vienna" {
+		t.Errorf("the replaced member has %q", got)
 	}
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/internal/ports"
 	"github.com/coordd/coordd/internal/test/testenv"
@@ -45,9 +47,21 @@ func TestCommandLines(t *testing.T) {
 		"tcp 3262 --tls-cert c":        nil, // key is missing
 		"mem --tls-cert c --tls-key k --tls-ca a":      nil,
 		"udp 3262 --tls-cert c --tls-key k --tls-ca a": {port: 3262, members: std, datagrams: true, cert: "c", key: "k", authority: "a"},
-		"tcp 3262 --unknown":                           nil,
-		"tcp 3262 --http x":                            nil,
+		"tcp+ssl 3262":             {port: 3262, members: std, throwaway: true},
+		"udp+ssl 3262 --tls-dir d": {port: 3262, members: std, datagrams: true, throwaway: true, tlsDir: "d"},
+		"tcp+ssl 3262 --tls-cert c --tls-key k --tls-ca a": {port: 3262, members: std, cert: "c", key: "k", authority: "a"},
+		"mem --write-interval 1m --no-replace":             {inMemory: true, members: std, writeInterval: time.Minute, noReplace: true},
+		"mem --write-interval -1s":                         nil,
+		"mem+ssl":                                          nil,
+		"tcp+ 3262":                                        nil,
+		"tcp+ssl+tls 3262":                                 nil,
+		"tcp 3262 --tls-dir d":                             nil,
+		"tcp 3262 --unknown":                               nil,
+		"tcp 3262 --http x":                                nil,
 	} {
+		if want != nil {
+			want.writeInterval = cmp.Or(want.writeInterval, 2*time.Second)
+		}
 		got, err := parse(strings.Fields(args))
 		switch {
 		case want == nil && (err == nil || !strings.Contains(err.Error(), "usage:")):
@@ -161,6 +175,7 @@ func TestRunRejectsInvalidSettings(t *testing.T) {
 	for name, args := range map[string][]string{
 		"the HTTP port is taken": {"tcp", free, "--members", free, "--http", port},
 		"the port is taken":      {"tcp", port, "--members", port, "--http", free},
+		"--tls-dir is a file":    {"tcp+ssl", free, "--tls-dir", file, "--members", free, "--http", fmt.Sprint(freePorts(t, 1)[0])},
 		"the folder is a file":   {"tcp", free, file, "--members", free, "--http", fmt.Sprint(freePorts(t, 1)[0])},
 	} {
 		ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)

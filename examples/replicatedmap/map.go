@@ -1,22 +1,35 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"sync"
 
 	"github.com/tidwall/btree"
 
 	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/node/dispatch"
 )
 
-// command is the payload of a log entry.
-type command struct {
-	Op    string `json:"op"` // put or delete
+// putCommand sets the value of a key.
+type putCommand struct {
 	Key   string `json:"key"`
 	Value []byte `json:"value,omitempty"`
-	// Client and Sequence identify a write, so that retries are deduplicated. A client numbers its
-	// writes and has at most one in flight. Commands without a Client are not deduplicated.
+	writeID
+}
+
+func (c putCommand) String() string { return fmt.Sprintf("put %s %s", c.Key, c.Value) }
+
+// deleteCommand removes a key.
+type deleteCommand struct {
+	Key string `json:"key"`
+	writeID
+}
+
+func (c deleteCommand) String() string { return "delete " + c.Key }
+
+// writeID identifies a write, so that retries are deduplicated. A client numbers its writes and has
+// at most one in flight. Commands without a Client are not deduplicated.
+type writeID struct {
 	Client   string `json:"client,omitempty"`
 	Sequence uint64 `json:"sequence,omitempty"`
 }
@@ -43,6 +56,10 @@ const maxClients = 10_000
 type Map struct {
 	mu sync.RWMutex // Apply writes while HTTP handlers read concurrently
 	contents
+
+	commands dispatch.Dispatcher
+	put      *dispatch.Command[putCommand, outcome]
+	delete   *dispatch.Command[deleteCommand, outcome]
 }
 
 // contents is the entire replicated state. The trees are copy-on-write, so a copy takes O(1).
@@ -53,7 +70,13 @@ type contents struct {
 }
 
 // NewMap returns an empty Map.
-func NewMap() *Map { return &Map{contents: newContents()} }
+func NewMap() *Map {
+	m := &Map{contents: newContents()}
+	// The IDs are stored in the log, so they must never change.
+	m.put = dispatch.Register(&m.commands, 1, dispatch.JSON[putCommand]{}, m.applyPut)
+	m.delete = dispatch.Register(&m.commands, 2, dispatch.JSON[deleteCommand]{}, m.applyDelete)
+	return m
+}
 
 func newContents() contents {
 	return contents{pairs: btree.NewMap[string, []byte](0), clients: btree.NewMap[string, lastWrite](0), recent: btree.NewMap[uint64, string](0)}
@@ -62,44 +85,47 @@ func newContents() contents {
 // Apply implements node.StateMachine. The node returns the outcome to the proposer. An error stops
 // the node, which is correct for an entry that this version cannot interpret: skipping the entry
 // would make the replicas diverge.
-func (m *Map) Apply(e raft.Entry) (any, error) {
+func (m *Map) Apply(e raft.Entry) (_ any, err error) {
 	if e.Kind != raft.EntryCommand {
 		return nil, nil // a leader's no-op entry or a configuration change
 	}
-	var c command
-	if err := json.Unmarshal(e.Data, &c); err != nil {
-		return nil, fmt.Errorf("failed to decode command at index %d: %w", e.Index, err)
+	if e.Data, err = m.upgraded(e.Data); err != nil {
+		return nil, err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if c.Client == "" {
-		return m.execute(&c, e.Index)
-	}
-	last, known := m.clients.Get(c.Client)
-	switch {
-	case known && c.Sequence == last.Sequence:
-		return last.Outcome, nil
-	case known && c.Sequence < last.Sequence:
-		return outcome{Stale: true}, nil
-	}
-	o, err := m.execute(&c, e.Index)
-	if err == nil {
-		m.remember(c.Client, lastWrite{c.Sequence, o})
-	}
-	return o, err
+	return m.commands.Apply(e)
 }
 
-func (m *Map) execute(c *command, index uint64) (o outcome, err error) {
-	o.Index = index
-	switch c.Op {
-	case "put":
-		_, o.Existed = m.pairs.Set(c.Key, c.Value)
-	case "delete":
-		_, o.Existed = m.pairs.Delete(c.Key)
-	default:
-		return o, fmt.Errorf("command at index %d has unknown operation %q", index, c.Op)
+func (m *Map) applyPut(e raft.Entry, c putCommand) (outcome, error) {
+	return m.once(c.writeID, func() outcome {
+		_, existed := m.pairs.Set(c.Key, c.Value)
+		return outcome{Index: e.Index, Existed: existed}
+	}), nil
+}
+
+func (m *Map) applyDelete(e raft.Entry, c deleteCommand) (outcome, error) {
+	return m.once(c.writeID, func() outcome {
+		_, existed := m.pairs.Delete(c.Key)
+		return outcome{Index: e.Index, Existed: existed}
+	}), nil
+}
+
+// once executes a write, unless the client has already made this write or a newer one.
+func (m *Map) once(id writeID, execute func() outcome) outcome {
+	if id.Client == "" {
+		return execute()
 	}
-	return o, nil
+	last, known := m.clients.Get(id.Client)
+	switch {
+	case known && id.Sequence == last.Sequence:
+		return last.Outcome
+	case known && id.Sequence < last.Sequence:
+		return outcome{Stale: true}
+	}
+	o := execute()
+	m.remember(id.Client, lastWrite{id.Sequence, o})
+	return o
 }
 
 func (c *contents) remember(client string, w lastWrite) {

@@ -12,10 +12,23 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
+// command describes a put or a delete. Its JSON encoding is the entry format of release 0.2.0.
+type command struct {
+	Op       string `json:"op"`
+	Key      string `json:"key"`
+	Value    []byte `json:"value,omitempty"`
+	Client   string `json:"client,omitempty"`
+	Sequence uint64 `json:"sequence,omitempty"`
+}
+
 // applied applies one command to a map and returns the outcome.
 func applied(t *testing.T, m *Map, index uint64, c command) outcome {
 	t.Helper()
-	data, err := json.Marshal(c)
+	id := writeID{c.Client, c.Sequence}
+	data, err := m.put.Encode(putCommand{c.Key, c.Value, id})
+	if c.Op == "delete" {
+		data, err = m.delete.Encode(deleteCommand{c.Key, id})
+	}
 	must(t, err)
 	result, err := m.Apply(raft.Entry{Index: index, Kind: raft.EntryCommand, Data: data})
 	must(t, err)
@@ -66,7 +79,7 @@ func TestMapExecutesRetryOnce(t *testing.T) {
 
 func TestMapFailsOnUnknownCommand(t *testing.T) {
 	t.Parallel()
-	for _, data := range []string{`{"op":"rename","key":"k"}`, `{"op":`, ``} {
+	for _, data := range []string{`{"op":"rename","key":"k"}`, `{"op":`, ``, "\x00\x03{}", "\x00\x01{"} {
 		m := NewMap()
 		if _, err := m.Apply(raft.Entry{Index: 1, Kind: raft.EntryCommand, Data: []byte(data)}); err == nil {
 			t.Errorf("%q: no error", data)
@@ -143,6 +156,23 @@ func TestSnapshotRestoresCompleteState(t *testing.T) {
 		if a, b := saved(t, all), saved(t, restored); !bytes.Equal(a, b) {
 			t.Fatalf("seed %d: the states differ:\n%s\n%s", seed, a, b)
 		}
+	}
+}
+
+func TestMapAppliesEntriesOfOlderReleases(t *testing.T) {
+	t.Parallel()
+	r, old, current := rand.New(rand.NewPCG(1, 1)), NewMap(), NewMap()
+	for index := uint64(1); index <= 200; index++ {
+		c := random(r)
+		data, err := json.Marshal(c)
+		must(t, err)
+		got, err := old.Apply(raft.Entry{Index: index, Kind: raft.EntryCommand, Data: data})
+		if want := applied(t, current, index, c); got != want || err != nil {
+			t.Fatalf("%s: got %+v, %v, want %+v", data, got, err, want)
+		}
+	}
+	if a, b := saved(t, old), saved(t, current); !bytes.Equal(a, b) {
+		t.Errorf("the states differ:\n%s\n%s", a, b)
 	}
 }
 

@@ -36,6 +36,8 @@ type settings struct {
 	logger    hclog.Logger // optional
 
 	electionTimeout time.Duration // minimum; 0 selects the default
+	writeInterval   time.Duration // between increments of the counter; 0 disables them
+	autoReplace     bool          // replace members that restart without their log
 }
 
 // member is a running member.
@@ -46,7 +48,10 @@ type member struct {
 	web       *http.Server
 	url       string // base URL of the HTTP server
 	printer   printer
-	printing  sync.WaitGroup
+	restarts  restarts
+
+	background sync.WaitGroup
+	cancel     context.CancelFunc // stops the playground's goroutines
 }
 
 // start opens the log and the snapshot store, starts the node and serves HTTP.
@@ -56,11 +61,11 @@ func start(s settings) (*member, error) {
 		return nil, err
 	}
 	m := &member{state: NewMap(), snapshots: snapshots, url: "http://" + s.web.Addr().String(),
-		printer: printer{to: s.out, name: nameOf(s.id)}}
+		printer: printer{to: s.out, name: nameOf(s.id)}, restarts: make(restarts, 1)}
 	m.node, err = node.Start(node.Config{
 		ID: s.id, Name: nameOf(s.id), Members: s.members, Join: s.join, Address: s.address, Version: 1,
 		ClusterHash: hashOf(s.members), NameHash: transport.NameHash(clusterName),
-		Log: log, Snapshots: snapshots, Transport: s.transport,
+		Log: log, Snapshots: snapshots, Transport: watchedTransport{s.transport, m.restarts},
 		StateMachine: printingMap{m.state, &m.printer},
 		CheckQuorum:  true,
 		// Low limits make snapshots easy to observe: take one every 1,000 entries, and retain at
@@ -70,29 +75,32 @@ func start(s settings) (*member, error) {
 		OnStart: func(n *node.Node, metadata map[string]string) {
 			metadata["http"] = m.url // replicated with the configuration
 			events, _ := n.Events()  // subscribe here so that no events are missed
-			m.printing.Go(func() { m.printer.follow(events) })
+			m.background.Go(func() { m.printer.follow(events) })
 		},
 		OnRequest: m.handleRequest,
+		OnNotify:  m.restarts.handleNotify,
 		Logger:    s.logger,
 
 		ElectionTimeoutMin: s.electionTimeout,
 	})
 	if err != nil { // the caller still owns the log
-		m.printing.Wait()
+		m.background.Wait()
 		return nil, errors.Join(err, log.Close(), snapshots.Close())
 	}
 	m.web = &http.Server{Handler: m.handler(), ReadHeaderTimeout: 5 * time.Second}
 	go m.web.Serve(s.web) // returns on Shutdown
 	status := m.node.Status()
 	m.printer.printf("serving %s; members: %s", m.url, namesOf(inEffect(&status).Members))
+	m.startPlayground(&s)
 	return m, nil
 }
 
 // stop shuts a member down gracefully: stop accepting requests, transfer leadership, then close the
 // storage.
 func (m *member) stop(ctx context.Context) error {
+	m.cancel()
 	err := errors.Join(m.web.Shutdown(ctx), m.node.Stop(ctx), m.snapshots.Close())
-	m.printing.Wait() // the node has closed the event channel
+	m.background.Wait() // the node has closed the event channel
 	return err
 }
 

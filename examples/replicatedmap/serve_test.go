@@ -18,8 +18,6 @@ import (
 // TestServeInVirtualTime runs the scenarios with the in-memory transport and storage. The
 // integration tests run them in real time, and also with TCP and disk storage.
 func TestServeInVirtualTime(t *testing.T) {
-	// The race detector crashes when two CPUs run the timers of one bubble (golang/go#78156).
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for name, test := range map[string]func(*testing.T, *cluster){
 		"MapIsServedByEveryMember":         testMapIsServedByEveryMember,
 		"RedirectIsFollowed":               testRedirectIsFollowed,
@@ -33,18 +31,26 @@ func TestServeInVirtualTime(t *testing.T) {
 		"MembersPrintEvents":               testMembersPrintEvents,
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, false, false)
-				c.web = &pipes{listeners: map[string]*pipeListener{}}
-				c.client.Transport = &http.Transport{DialContext: c.web.dial, DisableKeepAlives: true}
-				// net/http keeps a rejected connection open for 500 ms, and the bubble must be
-				// empty on exit.
-				defer time.Sleep(time.Second)
+			inVirtualTime(t, func(t *testing.T, c *cluster) {
 				c.startAll()
 				test(t, c)
 			})
 		})
 	}
+}
+
+// inVirtualTime runs a test on a cluster that has not been started.
+func inVirtualTime(t *testing.T, test func(*testing.T, *cluster)) {
+	// The race detector crashes when two CPUs run the timers of one bubble (golang/go#78156).
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, false, false)
+		c.web = &pipes{listeners: map[string]*pipeListener{}}
+		c.client.Transport = &http.Transport{DialContext: c.web.dial, DisableKeepAlives: true}
+		// net/http keeps a rejected connection open for 500 ms, and the bubble must be empty on exit.
+		defer time.Sleep(time.Second)
+		test(t, c)
+	})
 }
 
 // fill writes count keys from 16 concurrent clients.

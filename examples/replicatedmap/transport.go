@@ -12,12 +12,16 @@ import (
 // transport and the same TLS mode.
 func (l *commandLine) connect(s *settings) (transport.Transport, error) {
 	cfg := tcp.Config{Listen: s.address, Logger: s.logger}
-	if l.cert != "" {
-		var err error
-		if cfg.Credentials, err = credentials.Load(credentials.Config{Cert: l.cert, Key: l.key, Authority: l.authority,
-			Cluster: clusterName, Member: nameOf(s.id), Logger: s.logger}); err != nil {
-			return nil, err
-		}
+	var err error
+	switch {
+	case l.cert != "":
+		cfg.Credentials, err = credentials.Load(credentials.Config{Cert: l.cert, Key: l.key, Authority: l.authority,
+			Cluster: clusterName, Member: nameOf(s.id), Logger: s.logger})
+	case l.throwaway:
+		cfg.Credentials, err = throwawayCredentials(l.tlsDir, s)
+	}
+	if err != nil {
+		return nil, err
 	}
 	if l.overHTTP {
 		return peerhttp.New(peerhttp.Config{TCP: cfg})
