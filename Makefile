@@ -106,7 +106,7 @@ LOAD_HOLDERS ?= 10000
 LOAD_HTTP_HOLDERS ?= 500
 LOAD_NEWCOMERS ?= 10000
 
-.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-bench-peers test-console test-embedded test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
+.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -263,6 +263,9 @@ pictures: ## take the console screenshots for docs/, and more into PICTURES (nee
 test-bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of its benchmarks runs
 	cd bench/ids && $(GO) vet . && $(GO) test -count=1 -timeout 15m -bench . -benchtime 100x .
 
+test-http3: ## examples/http3: the transport conformance suite and a cluster over HTTP/3
+	cd examples/http3 && $(GO) test -count=1 -timeout 15m -parallel 8 .
+
 test-bench-peers: ## bench/peers: vet, staticcheck and unit tests of the driver (Linux; compiles etcd's client)
 	check=$$($(TOOL) -n staticcheck) && cd bench/peers && $(GO) vet . && "$$check" . && $(GO) test -count=1 .
 
@@ -295,7 +298,7 @@ lint-clients: ## flake8 and eslint on the clients, their tests and the end-to-en
 
 lint-modules: ## vet and staticcheck in the nested modules that have tests, and the types of the console (needs gcc, libsqlite3-dev, tsc)
 	tsc -p internal/console/page
-	check=$$($(TOOL) -n staticcheck) && for module in bench/ids internal/console/browser pkg/client/fencedb; do \
+	check=$$($(TOOL) -n staticcheck) && for module in bench/ids examples/http3 internal/console/browser pkg/client/fencedb; do \
 	  (cd $$module && $(GO) vet -tags pictures,libsqlite3 . && "$$check" -tags pictures,libsqlite3 .) || exit 1; done
 
 generate: ## regenerate the protobuf code (needs protoc) and the generated parts of docs/

@@ -1,5 +1,5 @@
 // Package http implements the peer transport over HTTP/1.1 and HTTP/2, either on a dedicated port
-// or as a handler in an application's server.
+// or as a handler in an application's server. The module examples/http3 adds HTTP/3.
 //
 // # Design
 //

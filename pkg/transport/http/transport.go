@@ -45,7 +45,7 @@ func (v Version) Check() error {
 	case Auto, Version1, Version2:
 		return nil
 	case "3":
-		return errors.New("HTTP/3 is not supported, because Go's standard library has no QUIC; use auto, 1 or 2, or the udp transport on lossy networks")
+		return errors.New("HTTP/3 is not supported, because Go's standard library has no QUIC; use auto, 1 or 2, or the udp transport on lossy networks (a Go program can add HTTP/3: see examples/http3)")
 	}
 	return fmt.Errorf("invalid value %q: must be one of auto, 1, 2", string(v))
 }

@@ -1,0 +1,24 @@
+module github.com/coordd/coordd/examples/http3
+
+go 1.26.0
+
+require (
+	github.com/coordd/coordd v0.0.0
+	github.com/quic-go/quic-go v0.66.0
+	go.uber.org/goleak v1.3.0
+)
+
+require (
+	github.com/fatih/color v1.13.0 // indirect
+	github.com/google/go-cmp v0.7.0 // indirect
+	github.com/hashicorp/go-hclog v1.6.3 // indirect
+	github.com/mattn/go-colorable v0.1.12 // indirect
+	github.com/mattn/go-isatty v0.0.14 // indirect
+	github.com/quic-go/qpack v0.6.0 // indirect
+	golang.org/x/crypto v0.58.0 // indirect
+	golang.org/x/net v0.60.0 // indirect
+	golang.org/x/sys v0.49.0 // indirect
+	golang.org/x/text v0.43.0 // indirect
+)
+
+replace github.com/coordd/coordd => ../..
