@@ -16,7 +16,7 @@ const (
 var (
 	quotedTarget = regexp.MustCompile("`make ([a-z0-9-]+)")
 	quotedFlag   = regexp.MustCompile("`(--[a-z-]+)")
-	quotedFolder = regexp.MustCompile("`((?:pkg|examples)/[a-z/]+)`")
+	quotedFolder = regexp.MustCompile("`((?:pkg|examples)/[a-z0-9/]+)`")
 )
 
 // TestCapabilitiesNameExistingTests checks that each capability names a test or a make target, that

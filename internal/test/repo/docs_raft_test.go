@@ -24,7 +24,7 @@ func TestDocsNamesExist(t *testing.T) {
 		t.Fatal(err)
 	}
 	packages := map[string]map[string]bool{}
-	for _, dir := range []string{"pkg/raft", "pkg/raft/node", "pkg/raft/node/failure", "pkg/raft/redirect", "pkg/raft/storage", "pkg/raft/storage/storagetest",
+	for _, dir := range []string{"pkg/raft", "pkg/raft/node", "pkg/raft/node/dispatch", "pkg/raft/node/failure", "pkg/raft/redirect", "pkg/raft/storage", "pkg/raft/storage/storagetest",
 		"pkg/raft/storage/badgerlog", "pkg/raft/storage/snapstore",
 		"pkg/transport", "pkg/transport/transporttest", "pkg/transport/tcp"} {
 		packages[filepath.Base(dir)] = names(t, dir)
