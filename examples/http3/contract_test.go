@@ -132,6 +132,7 @@ func openRawStream(t testing.TB, conn *quic.Conn) net.Conn {
 	}
 	go func() {
 		io.Copy(sink, response.Body)
+		response.Body.Close()
 		sink.Close()
 	}()
 	return s
