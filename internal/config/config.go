@@ -53,6 +53,7 @@ type Config struct {
 	ConnectTimeout                         time.Duration // default: half the minimum election timeout
 	RequestTimeout                         time.Duration // default: same as ConnectTimeout
 	GracefulStopTimeout                    time.Duration // default: the minimum election timeout
+	natsStopTimeout                        time.Duration // set if GracefulStopTimeout has its default
 
 	// Settings of peer connections. Zero selects the transport's default.
 	TCPLinger    time.Duration // if positive, Close waits for unsent bytes
@@ -160,7 +161,9 @@ func (c *Config) completeTiming() error {
 	requestGiven := c.RequestTimeout != 0
 	orDefault(&c.RequestTimeout, max(c.ElectionTimeoutMin/2, c.ConnectTimeout))
 	orDefault(&c.PeerBacklog, max(len(c.Peers), 1))
-	orDefault(&c.GracefulStopTimeout, c.ElectionTimeoutMin)
+	if c.GracefulStopTimeout == 0 {
+		c.GracefulStopTimeout, c.natsStopTimeout = c.ElectionTimeoutMin, max(c.ElectionTimeoutMin, 500*time.Millisecond)
+	}
 	switch {
 	case c.ElectionTimeoutMin < 10*time.Millisecond || c.ElectionTimeoutMin > time.Minute:
 		return Errorf("election-timeout-min", "invalid value %v: must be between 10ms and 1m", c.ElectionTimeoutMin)
@@ -225,4 +228,10 @@ func (c *Config) Shared() map[string]string {
 		"check-quorum": fmt.Sprint(c.CheckQuorum), "failure-detector": c.FailureDetector, "peer-transport": c.PeerTransport,
 		"tls": fmt.Sprint(c.HasTLS()), "nats-users": fmt.Sprint(c.NATSUsers != ""),
 	}
+}
+
+// NATSStopTimeout returns how long a shutdown waits for NATS clients. The default is long enough
+// for busy clients to move to another node one after another.
+func (c *Config) NATSStopTimeout() time.Duration {
+	return max(c.GracefulStopTimeout, c.natsStopTimeout)
 }

@@ -34,7 +34,7 @@ func TestConfigDefaultsFollowGivenSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c.ElectionTimeoutMax != 800*time.Millisecond || c.ConnectTimeout != 200*time.Millisecond || c.RequestTimeout != 200*time.Millisecond ||
-		c.GracefulStopTimeout != 400*time.Millisecond || c.PeerBacklog != 3 {
+		c.GracefulStopTimeout != 400*time.Millisecond || c.NATSStopTimeout() != 500*time.Millisecond || c.PeerBacklog != 3 {
 		t.Errorf("timing: %+v", c)
 	}
 	if c.PeerListen != "127.0.0.1:7001" || c.PeerAdvertise != "127.0.0.1:7001" || c.NATSClusterListen != "127.0.0.1:9001" {

@@ -63,7 +63,7 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 	f.IntVar(&cfg.TCPBlockSize, "tcp-block-size", 65535, "maximum bytes per write to a peer connection")
 	f.IntVar(&cfg.PeerBacklog, "peer-backlog", 0, "maximum concurrent peer handshakes (default the number of members)")
 	f.IntVar(&cfg.PeerIPTTL, "peer-ip-ttl", 64, "IP time-to-live of packets sent to peers")
-	f.DurationVar(&cfg.GracefulStopTimeout, "graceful-stop-timeout", 0, "how long each step of a shutdown waits for open connections: HTTP, NATS and peers (default --election-timeout-min)")
+	f.DurationVar(&cfg.GracefulStopTimeout, "graceful-stop-timeout", 0, "how long each step of a shutdown waits for open connections: HTTP, NATS and peers; if unset, NATS gets at least 500ms (default --election-timeout-min)")
 	f.StringVar(&cfg.NATSListen, "nats-listen", "", "address to listen on for NATS clients (default "+DefaultNATSListen+")")
 	f.StringVar(&cfg.NATSAdvertise, "nats-advertise", "", "NATS address to advertise to clients, as host:port (default --nats-listen)")
 	f.StringVar(&cfg.NATSClusterListen, "nats-cluster-listen", "", "address to listen on for NATS routes from other members (default the peer address with port + 2000)")

@@ -45,7 +45,7 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 		return err
 	}
 	cfg := natsserver.Config{Name: d.cfg.Name, ClusterName: d.cfg.Cluster, Listen: d.cfg.NATSListen, Advertise: d.cfg.NATSAdvertise,
-		Access: access, MaxClients: clientConnections(descriptorLimit() - uint64(d.httpConns.limit)), StopTimeout: d.cfg.GracefulStopTimeout,
+		Access: access, MaxClients: clientConnections(descriptorLimit() - uint64(d.httpConns.limit)), StopTimeout: d.cfg.NATSStopTimeout(),
 		RouteListen: d.cfg.NATSClusterListen, Routes: d.cfg.NATSRoutes, Identified: true, Founder: len(d.cfg.Peers) == 0 && len(d.cfg.Join) == 0, Logger: d.log.Named("nats")}
 	if creds := d.creds.Load(); creds != nil {
 		cfg.ClientTLS, cfg.ClientPlaintext = creds.Clients(false), d.cfg.Insecure

@@ -56,7 +56,7 @@ func (w *world) chooseFaults() (s swarm) {
 	if w.disconnects.on {
 		s.add(disconnectFaults, newStream(w.opt.Seed, "swarm of disconnects", 0))
 	}
-	if w.opt.Seed%FirstHTTPSeed >= firstStretchSeed && w.opt.Seed%5 == 4 && !isLeaseSeed(w.opt.Seed) {
+	if w.opt.Seed%FirstHTTPSeed >= firstStretchSeed && w.opt.Seed%5 == 4 {
 		s.add(stretchFaults, newStream(w.opt.Seed, "swarm of stretches", 0))
 	}
 	if isLeaseSeed(w.opt.Seed) {
