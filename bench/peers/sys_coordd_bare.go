@@ -25,8 +25,8 @@ type coorddBare struct {
 	connect func(s *coorddSys, node int) (wire, error)
 }
 
-func newBare(connect func(*coorddSys, int) (wire, error)) System {
-	return &coorddBare{connect: connect}
+func newBare(connect func(*coorddSys, int) (wire, error), flags ...string) System {
+	return &coorddBare{coorddSys: coorddSys{flags: flags}, connect: connect}
 }
 
 // wire sends requests to a node.

@@ -41,12 +41,13 @@ type crowdConfig struct {
 type crowdOrder struct {
 	Group          string
 	HTTP           bool
+	Brief          bool // each Go client closes its session again, and stays connected
 	Count, Dialers int
 }
 
 // crowdReport holds the events since a crowd's previous report.
 type crowdReport struct {
-	Acquired  map[string]uint64 // fencing token by lock name
+	Acquired  map[string]uint64 // fencing token by lock name; 0 for a released lock
 	Failures  []string          // lost locks, and errors that are not retryable
 	Counts    map[string]int    // retries and log messages by kind
 	LeaseLeft time.Duration     // the shortest remaining lease of a Go client
@@ -93,6 +94,8 @@ func TestCrowdProcess(t *testing.T) {
 		hold := c.holdOverNATS
 		if order.HTTP {
 			hold = c.holdOverHTTP
+		} else if order.Brief {
+			hold = c.holdBriefly
 		}
 		var started atomic.Int64
 		for range order.Dialers {
@@ -165,20 +168,45 @@ func (l crowdLog) Debug(msg string, _ ...any) { l.c.count(msg) }
 func (l crowdLog) Info(msg string, _ ...any)  { l.c.count(msg) }
 func (l crowdLog) Warn(msg string, _ ...any)  { l.c.count(msg) }
 
-// holdOverNATS connects a Go client with default settings and acquires a lock.
-func (c *crowd) holdOverNATS(name string) {
+// connect connects a Go client with default settings.
+func (c *crowd) connect(name string) (cl *client.Client, ok bool) {
+	ok = c.retry(name, func() (err error) {
+		cl, err = client.Connect(context.Background(), c.URLs, client.WithTTL(c.TTL), client.WithLogger(crowdLog{hclog.NewNullLogger(), c}))
+		return err
+	})
+	return cl, ok
+}
+
+// holdBriefly connects a Go client, acquires a lock in a new session, and closes that session.
+func (c *crowd) holdBriefly(name string) {
 	ctx := context.Background()
-	var cl *client.Client
+	cl, ok := c.connect(name)
+	lock := func() error {
+		s, err := cl.NewSession(ctx)
+		if err != nil {
+			return err
+		}
+		defer s.Close(ctx)
+		_, err = s.Lock(ctx, name)
+		return err
+	}
+	if !ok || !c.retry(name, lock) {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.report.Acquired[name] = 0
+}
+
+// holdOverNATS connects a Go client and acquires a lock.
+func (c *crowd) holdOverNATS(name string) {
+	cl, ok := c.connect(name)
 	var l *client.Lock
-	connect := func() (err error) {
-		cl, err = client.Connect(ctx, c.URLs, client.WithTTL(c.TTL), client.WithLogger(crowdLog{hclog.NewNullLogger(), c}))
-		return err
-	}
 	lock := func() (err error) {
-		l, err = cl.Lock(ctx, name)
+		l, err = cl.Lock(context.Background(), name)
 		return err
 	}
-	if !c.retry(name, connect) || !c.retry(name, lock) {
+	if !ok || !c.retry(name, lock) {
 		return
 	}
 	context.AfterFunc(l.Context(), func() { c.fail(name, context.Cause(l.Context())) })

@@ -22,15 +22,16 @@ import (
 )
 
 var (
-	flagHolders     = flag.Int("load.holders", 10_000, "Go clients that each hold a lock during the overload")
-	flagHTTPHolders = flag.Int("load.http-holders", 500, "HTTP clients that each hold a lock during the overload")
-	flagNewcomers   = flag.Int("load.newcomers", 10_000, "Go clients that connect and acquire a lock during the overload")
-	flagDialers     = flag.Int("load.dialers", 1000, "newcomers that connect concurrently")
-	flagTTL         = flag.Duration("load.ttl", 15*time.Second, "session TTL of the holders and newcomers")
-	flagBusyLoops   = flag.Int("load.busy", 2, "busy loops that compete with the nodes for CPU")
-	flagNice        = flag.Int("load.nice", 0, "niceness of the nodes during the overload")
-	flagPhase       = flag.Duration("load.phase", 5*time.Minute, "time limit for all holders, and then for all newcomers, to acquire their locks")
-	flagBinary      = flag.String("load.binary", "", "coordd binary for the overload test, in place of a build of the working tree")
+	flagHolders       = flag.Int("load.holders", 10_000, "Go clients that each hold a lock during the overload")
+	flagHTTPHolders   = flag.Int("load.http-holders", 500, "HTTP clients that each hold a lock during the overload")
+	flagNewcomers     = flag.Int("load.newcomers", 10_000, "Go clients that connect and acquire a lock during the overload")
+	flagNewcomersHold = flag.Bool("load.newcomers-hold", false, "newcomers keep their sessions and locks, which doubles the renewals")
+	flagDialers       = flag.Int("load.dialers", 1000, "newcomers that connect concurrently")
+	flagTTL           = flag.Duration("load.ttl", 15*time.Second, "session TTL of the holders and newcomers")
+	flagBusyLoops     = flag.Int("load.busy", 2, "busy loops that compete with the nodes for CPU")
+	flagNice          = flag.Int("load.nice", 0, "niceness of the nodes during the overload")
+	flagPhase         = flag.Duration("load.phase", 5*time.Minute, "time limit for all holders, and then for all newcomers, to acquire their locks")
+	flagBinary        = flag.String("load.binary", "", "coordd binary for the overload test, in place of a build of the working tree")
 )
 
 const (
@@ -65,7 +66,7 @@ func TestLoadOverload(t *testing.T) {
 	o.await("the holders have their locks", func(r *crowdReport) bool { return len(r.Acquired) >= holders })
 
 	leader := c.waitLeader(nil)
-	o.join(crowdOrder{Group: "newcomer", Count: *flagNewcomers, Dialers: *flagDialers})
+	o.join(crowdOrder{Group: "newcomer", Brief: !*flagNewcomersHold, Count: *flagNewcomers, Dialers: *flagDialers})
 	o.await("a tenth of the newcomers have their locks", func(r *crowdReport) bool { return len(r.Acquired) >= holders+*flagNewcomers/10 })
 	if now := c.leader(); now != nil {
 		leader = now
@@ -200,6 +201,7 @@ func (o *overload) checkCluster() {
 	o.mu.Lock()
 	missing := maps.Clone(o.total.Acquired)
 	o.mu.Unlock()
+	maps.DeleteFunc(missing, func(_ string, fence uint64) bool { return fence == 0 })
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	observer, err := client.Connect(ctx, o.c.urls(), client.WithTimeout(testenv.Timeout))
