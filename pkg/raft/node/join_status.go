@@ -44,6 +44,9 @@ func (a *announcer) reportJoin(address string, known int, err error) {
 		a.lastLogged, a.failures = what, nil
 		return
 	}
+	if errors.Is(err, errJoinSelf) && known > 1 {
+		return // the other addresses explain why the node has not joined
+	}
 	reason := strings.TrimPrefix(err.Error(), "announce to "+address+": ")
 	if errors.Is(err, raft.ErrNotLeader) {
 		reason = "the node at this address has no leader"
@@ -55,7 +58,6 @@ func (a *announcer) reportJoin(address string, known int, err error) {
 		a.failures = make(logDedup)
 	}
 	switch rejected := isRejection(err); {
-	case errors.Is(err, errJoinSelf) && known > 1:
 	case rejected && a.failures.shouldLog(address, reason, time.Now()):
 		a.n.cfg.Logger.Error("cluster rejected this node", "address", address, "reason", reason)
 	case !rejected && a.n.ctx.Err() == nil && a.failures.shouldLog(address, rootCause(err), time.Now()):
