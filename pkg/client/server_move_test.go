@@ -24,7 +24,7 @@ func TestMoveWaitsForResponsesInFlight(t *testing.T) {
 				time.Sleep(time.Duration(c.wire.move.due.Load()) - c.clock.Now().Mono - 1)
 				var calls sync.WaitGroup
 				calls.Go(func() { inspectLock(t, c, "first") })
-				time.Sleep(1) // the move is now due
+				time.Sleep(time.Nanosecond) // the move is now due
 				inspectLock(t, c, "second")
 				calls.Wait()
 				if got := c.wire.nc.ConnectedUrl(); got != otherURL {
