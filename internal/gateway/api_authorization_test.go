@@ -116,7 +116,7 @@ var apiRoutes = map[string]struct {
 	"GET /members/state": {inspecting, ""}, "GET /members/events": {inspecting, ""},
 	"POST /members": {operating, "name=n2"}, "DELETE /members/{name}": {operating, ""}, "POST /members/{name}/replace": {operating, ""}, "POST /members/{name}/promote": {operating, ""},
 	"POST /members/{name}/standby": {operating, ""}, "POST /leader/transfer": {operating, "to=nobody"}, "POST /clock/accept": {operating, ""}, "GET /snapshot": {operating, ""},
-	"POST /snapshot/compact": {operating, "member=nobody"},
+	"POST /snapshot/compact": {operating, "member=unknown"},
 }
 
 // expandRoute builds a request for a route and a name.
