@@ -55,3 +55,54 @@ func heldUnder(ctx context.Context) (holds []*session.Hold) {
 	}
 	return holds
 }
+
+// checkedContext is a context whose Err method first calls check, which cancels the context if a
+// cancellation is overdue. A context from the standard library never calls its parent's Err.
+type checkedContext struct {
+	context.Context
+	check func()
+}
+
+// Err returns nil unless the context is canceled, or check cancels it.
+func (c checkedContext) Err() error {
+	if c.Context.Err() == nil {
+		c.check()
+	}
+	return c.Context.Err()
+}
+
+// overlaidContext is a lock's context with the values of another context.
+type overlaidContext struct {
+	heldContext
+	values context.Context // from context.WithoutCancel, so that it does not hide the lock's cancellation
+}
+
+// Value prefers the overlaid values, except for the holding.
+func (c overlaidContext) Value(key any) any {
+	if key != (heldKey{}) {
+		if v := c.values.Value(key); v != nil {
+			return v
+		}
+	}
+	return c.heldContext.Value(key)
+}
+
+// bind returns the context for a function that runs under the lock. The context has the values of
+// ctx, ends with ctx or the lock, and checks the lease in Err. The caller must call cancel, which
+// does not release the lock.
+func (l *Lock) bind(ctx context.Context) (_ context.Context, cancel context.CancelCauseFunc) {
+	// Derive from the lock, so that the context is canceled before a release is sent.
+	inner, end := context.WithCancelCause(overlaidContext{l.ctx, context.WithoutCancel(ctx)})
+	check := func() {
+		if l.ctx.Err() != nil {
+			end(context.Cause(l.ctx))
+		} else if ctx.Err() != nil {
+			end(context.Cause(ctx))
+		}
+	}
+	stop := context.AfterFunc(ctx, check)
+	return checkedContext{inner, check}, func(cause error) {
+		stop()
+		end(cause)
+	}
+}

@@ -132,10 +132,8 @@ func (p *primitives) Do(ctx context.Context, name string, f func(context.Context
 }
 
 func (l *Lock) do(ctx context.Context, f func(context.Context, *Lock) error) (err error) {
-	inner, cancel := context.WithCancelCause(l.Context())
-	stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })
+	inner, cancel := l.bind(ctx)
 	defer func() {
-		stop()
 		cancel(nil)
 		lost := l.Valid()
 		uerr := l.Unlock(context.WithoutCancel(ctx))

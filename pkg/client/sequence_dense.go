@@ -201,7 +201,14 @@ func (q *DenseSequence) Do(ctx context.Context, f func(ctx context.Context, numb
 		return err
 	}
 	inner, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(r.s.ctx, func() { cancel(context.Cause(r.s.ctx)) })
+	check := func() {
+		if err := r.s.Err(); err != nil {
+			cancel(err)
+		} else if ctx.Err() != nil { // ctx may belong to a lock, whose Err checks its own lease
+			cancel(context.Cause(ctx))
+		}
+	}
+	stop := context.AfterFunc(r.s.ctx, check)
 	good := false
 	defer func() {
 		stop()
@@ -214,7 +221,7 @@ func (q *DenseSequence) Do(ctx context.Context, f func(ctx context.Context, numb
 			r.s.cfg.log.Warn("failed to release reserved number", "sequence", q.name, "number", r.number, "fence", r.fence, "error", err)
 		}
 	}()
-	if err := f(inner, r.number, r.fence); err != nil {
+	if err := f(checkedContext{inner, check}, r.number, r.fence); err != nil {
 		return err
 	}
 	good = true
