@@ -113,6 +113,24 @@ func ExampleElection_Campaign() {
 	// Output: 10.0.0.7:9090 true <nil>
 }
 
+func ExampleElection_Run() {
+	ctx := context.Background()
+	c := connect(ctx)
+	defer c.Close()
+	compact := func(ctx context.Context, fence uint64) error {
+		fmt.Println("compacting with a fencing token:", fence > 0)
+		return nil
+	}
+
+	err := c.Election("compactor").Run(ctx, []byte("10.0.0.7:8080"), func(ctx context.Context, l *client.Leadership) error {
+		return compact(ctx, l.Fence()) // must return when ctx is canceled
+	})
+	fmt.Println(err)
+	// Output:
+	// compacting with a fencing token: true
+	// <nil>
+}
+
 func ExampleElection_Observe() {
 	ctx := context.Background()
 	a, b := connect(ctx), connect(ctx)

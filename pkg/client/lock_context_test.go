@@ -33,6 +33,14 @@ func TestCallbackContextsReportLossAtFirstCheck(t *testing.T) {
 			}
 			return f(l.Context())
 		},
+		"Election.Run": func(ctx context.Context, c *Client, f callback) error {
+			ctx, stop := context.WithCancel(ctx)
+			defer stop()
+			return c.Election("a").Run(ctx, nil, func(ctx context.Context, _ *Leadership) error {
+				defer stop()
+				return f(ctx)
+			})
+		},
 		"LockAll": func(ctx context.Context, c *Client, f callback) error {
 			set, err := c.LockAll(ctx, "a", "b")
 			if err != nil {

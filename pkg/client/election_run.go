@@ -1,0 +1,94 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/pkg/client/internal/clock"
+)
+
+// Run campaigns with value, and calls f each time the caller is elected. The context passed to f is
+// canceled when ctx is done, and before another candidate can become leader. l.Fence() is the
+// fencing token of the term.
+//
+//   - If f returns while the caller is leader, Run resigns and returns the result of f, which may be
+//     nil. If f panics, Run resigns and the panic continues.
+//   - If the leadership ends first, by a loss or by [Leadership.HandOver] or [Leadership.Resign], Run
+//     waits for f, logs its result, and campaigns again.
+//   - If ctx is done, Run waits for f, resigns, and returns the error of ctx. An error from f takes
+//     precedence unless it matches context.Canceled.
+//
+// Calls of f never overlap. If f ignores its context, Run blocks, and logs a warning after one
+// session TTL. Run does not resign until f returns, but f cannot delay a successor after a loss.
+//
+// Run waits through outages, and replaces the client's default session if it expires. Run returns
+// the other errors of [Election.Campaign], such as [ErrClosed], [ErrDenied], [ErrWaitTimeout], and
+// [ErrSessionExpired] for a session that the caller opened.
+func (e *Election) Run(ctx context.Context, value []byte, f func(ctx context.Context, l *Leadership) error, opts ...LockOption) error {
+	if f == nil {
+		return localError(coorddv1.CodeBadRequest, "election %q: the function must not be nil", e.name)
+	}
+	c, _ := e.by.home()
+	_, fixedSession := e.by.(*Session)
+	w := c.newWaiter(0)
+	for {
+		began := c.clock.Now().Mono
+		l, err := e.Campaign(ctx, value, opts...)
+		if err == nil {
+			var again bool
+			if again, err = l.serve(ctx, f); !again {
+				return err
+			}
+		} else if fixedSession || !errors.Is(err, ErrSessionExpired) {
+			return err
+		}
+		w.pace(ctx, began)
+		if ctx.Err() != nil {
+			return fmt.Errorf("election %q: %w", e.name, ended(ctx))
+		}
+	}
+}
+
+// serve runs f for one term and resigns. Unless again is true, err is the result of Run.
+func (l *Leadership) serve(ctx context.Context, f func(context.Context, *Leadership) error) (again bool, err error) {
+	inner, cancel := l.bind(ctx)
+	defer func() {
+		cancel(nil)
+		held := l.Valid() == nil
+		// After a loss, Resign acknowledges it, so that a successor is elected sooner.
+		if err := l.Resign(context.WithoutCancel(ctx)); err != nil && held {
+			l.s.cfg.log.Warn("failed to resign", "election", l.Name(), "fence", l.Fence(), "error", err)
+		}
+	}()
+	defer l.warnIfStuck(inner)()
+
+	if inner.Err() == nil {
+		err = f(inner, l)
+	}
+	switch cause := l.Valid(); {
+	case ctx.Err() != nil && (err == nil || errors.Is(err, context.Canceled)):
+		return false, fmt.Errorf("election %q: %w", l.Name(), ended(ctx))
+	case ctx.Err() != nil || cause == nil:
+		return false, err
+	default:
+		l.s.cfg.log.Warn("leadership ended", "election", l.Name(), "fence", l.Fence(), "cause", cause, "result", err)
+		return true, nil
+	}
+}
+
+// warnIfStuck logs a warning unless returned is called within one session TTL of the end of ctx.
+func (l *Leadership) warnIfStuck(ctx context.Context) (returned func()) {
+	running, cancel := context.WithCancel(context.Background())
+	context.AfterFunc(ctx, func() {
+		if running.Err() == nil {
+			clock.Sleep(l.s.c.clock, l.s.ttl, running.Done())
+		}
+		if running.Err() == nil {
+			l.s.cfg.log.Warn("leader function has not returned after its context was canceled",
+				"election", l.Name(), "fence", l.Fence(), "cause", context.Cause(ctx), "waited", l.s.ttl)
+		}
+	})
+	return cancel
+}
