@@ -106,7 +106,7 @@ LOAD_HOLDERS ?= 10000
 LOAD_HTTP_HOLDERS ?= 500
 LOAD_NEWCOMERS ?= 10000
 
-.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-fences bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
+.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-fences test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -252,6 +252,11 @@ test-embedded: ## examples/embedded, a module of its own: vet, staticcheck, and 
 test-fences: build ## pkg/client/fencedb on servers that the tests start (needs Debian's postgresql, mariadb-server, redis-server, libsqlite3-dev, node, sqlite3 and Python drivers: see .ci/run)
 	check=$$($(TOOL) -n staticcheck) && cd pkg/client/fencedb && $(GO) vet -tags libsqlite3 . && "$$check" -tags libsqlite3 .
 	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -parallel 10 .
+
+# Not part of lint-modules: vet and staticcheck would compile client-go, which takes minutes.
+test-kubelock: ## pkg/client/kubelock: vet, staticcheck, and client-go's leader election with killed and paused processes (compiles client-go)
+	check=$$($(TOOL) -n staticcheck) && cd pkg/client/kubelock && $(GO) vet . && "$$check" .
+	cd pkg/client/kubelock && $(GO) test -vet=off -count=1 -timeout 15m -parallel 8 .
 
 bench-fences: build ## compare transactions with and without a fencing token check
 	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -run '^$$' -bench . -benchtime 300x -count 3 .

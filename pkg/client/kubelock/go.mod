@@ -72,4 +72,5 @@ require (
 	sigs.k8s.io/yaml v1.6.0 // indirect
 )
 
+// For work in a clone. Importers get the version required above.
 replace github.com/coordd/coordd => ../../..
