@@ -36,7 +36,8 @@ const (
 	TransitionRefenced TransitionKind = "REFENCED"
 	// TransitionReentered means that a holder acquired the lock again; see [Reentrant].
 	TransitionReentered TransitionKind = "REENTERED"
-	// TransitionMissed stands in for Count transitions that are no longer in the history.
+	// TransitionMissed stands in for Count transitions that are no longer in the history. In
+	// [Client.WatchPrefix], their number is unknown.
 	TransitionMissed TransitionKind = "MISSED"
 )
 

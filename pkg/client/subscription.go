@@ -34,22 +34,26 @@ type subscription struct {
 	missed bool // transitions were dropped
 }
 
-// subscribe subscribes to a lock's transitions, and waits for the NATS server to register the
-// subscription.
-func (w *wire) subscribe(subject string) (*subscription, error) {
-	x := &subscription{ready: make(chan struct{}, 1)}
+// subscribe subscribes to a lock's transitions.
+func (w *wire) subscribe(subject string) (x *subscription, err error) {
+	x = &subscription{ready: make(chan struct{}, 1)}
+	x.sub, err = w.listen(subject, x.receive)
+	return x, err
+}
+
+// listen subscribes to a subject, and waits for the NATS server to register the subscription.
+func (w *wire) listen(subject string, handle nats.MsgHandler) (*nats.Subscription, error) {
 	before := w.nc.LastError()
-	sub, err := w.nc.Subscribe(subject, x.receive)
+	sub, err := w.nc.Subscribe(subject, handle)
 	if err != nil {
 		return nil, fmt.Errorf("failed to subscribe to %s: %w", subject, err)
 	}
-	x.sub = sub
 	// The flush fails while disconnected; nats.go then subscribes on reconnect.
 	if err := w.nc.FlushTimeout(longestHealthTimeout); err == nil && deniesSubscribe(w.errorSince(before), subject) {
-		x.stop()
+		_ = sub.Unsubscribe()
 		return nil, localError(coorddv1.CodeDenied, "NATS user is not permitted to subscribe to %s; grant that permission or use different credentials", subject)
 	}
-	return x, nil
+	return sub, nil
 }
 
 func deniesSubscribe(err error, subject string) bool {
