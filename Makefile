@@ -106,7 +106,7 @@ LOAD_HOLDERS ?= 10000
 LOAD_HTTP_HOLDERS ?= 500
 LOAD_NEWCOMERS ?= 10000
 
-.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-fences test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
+.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-adapters test-fences test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -248,6 +248,10 @@ test-console: ## test the web console in Chromium against real nodes, and type-c
 
 test-embedded: ## examples/embedded, a module of its own: vet, staticcheck, and three processes whose leader is killed
 	check=$$($(TOOL) -n staticcheck) && cd examples/embedded && $(GO) vet . && "$$check" . && $(GO) test -count=1 .
+
+test-adapters: ## pkg/client/gocronlock and examples/goose: vet, staticcheck, and tests under the real libraries (needs gcc, libsqlite3-dev)
+	check=$$($(TOOL) -n staticcheck) && for module in pkg/client/gocronlock examples/goose; do \
+	  (cd $$module && $(GO) vet -tags libsqlite3 . && "$$check" -tags libsqlite3 . && $(GO) test -tags libsqlite3 -count=1 -parallel 8 .) || exit 1; done
 
 test-fences: build ## pkg/client/fencedb on servers that the tests start (needs Debian's postgresql, mariadb-server, redis-server, libsqlite3-dev, node, sqlite3 and Python drivers: see .ci/run)
 	check=$$($(TOOL) -n staticcheck) && cd pkg/client/fencedb && $(GO) vet -tags libsqlite3 . && "$$check" -tags libsqlite3 .

@@ -37,3 +37,8 @@ func TestDocsEmbeddingExcerptsAreCompiled(t *testing.T) {
 	t.Parallel()
 	checkExcerpts(t, "docs/embedding.md")
 }
+
+func TestDocsAdaptersExcerptsAreCompiled(t *testing.T) {
+	t.Parallel()
+	checkExcerpts(t, "docs/adapters.md")
+}
