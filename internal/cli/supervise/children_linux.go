@@ -57,3 +57,19 @@ func listedDescendants(except int) (found []int) {
 	}
 	return found
 }
+
+// childLister returns a function that lists the children of a process, including zombies. If the
+// kernel has no lists, the function uses a single scan of /proc.
+func childLister() func(pid int) []int {
+	if childrenListed() {
+		return func(pid int) []int {
+			pids, _ := children(pid) // a thread may have exited
+			return pids
+		}
+	}
+	byParent := make(map[int][]int)
+	for _, p := range processes() {
+		byParent[p.parent] = append(byParent[p.parent], p.pid)
+	}
+	return func(pid int) []int { return byParent[pid] }
+}

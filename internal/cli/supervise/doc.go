@@ -3,6 +3,6 @@
 //
 // [Run] starts the command in its own process group, forwards signals, hands over the terminal
 // (POSIX XBD 11.1, "General Terminal Interface") and terminates orphans. A [Watchdog] process takes
-// over if this process is killed or stopped. The package also defines how every command of coordd
-// reacts to stop signals.
+// over if this process is killed or stopped. A [Pool] does the same for the many commands of
+// `shard run`. The package also defines how every command of coordd reacts to stop signals.
 package supervise

@@ -29,6 +29,7 @@ type group struct {
 	watchdog    *Watchdog
 	session     int // kill only processes in this session; -1 matches all sessions
 	kill        func(pid int, s unix.Signal) error
+	pool        *Pool // nil if the command is the only one of this process
 
 	listed bool          // this process is a subreaper, and the kernel lists its children
 	empty  chan struct{} // if listed, closed once the command and all its descendants have exited
@@ -79,19 +80,38 @@ func (p *group) start(o Options) error {
 		}
 		p.watchdogPID = p.watchdog.pid
 	}
-	proc, err := os.StartProcess(o.Path, o.Argv, attr)
-	// Run a script without a #! line with sh, as shells do.
-	if errors.Is(err, unix.ENOEXEC) && isScript(o.Path) {
-		proc, err = os.StartProcess("/bin/sh", append([]string{"sh", o.Path}, o.Argv[1:]...), attr)
-	}
+	proc, err := startProcess(o, attr)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrNotStarted, err)
+		return err
 	}
 	p.pid = proc.Pid
 	p.watchdog.watch(p.pid, o.KeepDaemons)
 	// Ignore SIGTTOU only after the fork, so that the command does not inherit the disposition.
 	p.tty.ignoreOutputStop()
 	return proc.Release()
+}
+
+// startProcess starts the command. Like a shell, it runs a script without a #! line with sh.
+func startProcess(o Options, attr *os.ProcAttr) (*os.Process, error) {
+	proc, err := os.StartProcess(o.Path, o.Argv, attr)
+	if errors.Is(err, unix.ENOEXEC) && isScript(o.Path) {
+		proc, err = os.StartProcess("/bin/sh", append([]string{"sh", o.Path}, o.Argv[1:]...), attr)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrNotStarted, err)
+	}
+	return proc, nil
+}
+
+// eventOf converts the status that wait4 reports for a command.
+func eventOf(ws unix.WaitStatus) event {
+	switch {
+	case ws.Stopped():
+		return event{stopped: ws.StopSignal()}
+	case ws.Signaled():
+		return event{code: 128 + int(ws.Signal())}
+	}
+	return event{code: ws.ExitStatus()}
 }
 
 // wait reaps the command and its orphans until no children remain.
@@ -113,16 +133,8 @@ func (p *group) wait() {
 				p.checkEmpty(watchdog)
 			}
 		}
-		if pid != p.pid {
-			continue
-		}
-		switch {
-		case ws.Stopped():
-			p.events <- event{stopped: ws.StopSignal()}
-		case ws.Exited():
-			p.events <- event{code: ws.ExitStatus()}
-		case ws.Signaled():
-			p.events <- event{code: 128 + int(ws.Signal())}
+		if pid == p.pid {
+			p.events <- eventOf(ws)
 		}
 	}
 }
@@ -163,6 +175,12 @@ func (p *group) release() {
 // signal sends a signal to the command's process group.
 func (p *group) signal(s unix.Signal) {
 	_ = p.kill(-p.pid, s) // ESRCH if the group has exited
+}
+
+// terminate requests that the command's process group exit.
+func (p *group) terminate() {
+	p.signal(unix.SIGTERM)
+	p.signal(unix.SIGCONT) // a stopped process handles SIGTERM only after SIGCONT
 }
 
 // signalAll signals the process group and the descendants that have left it.

@@ -33,11 +33,18 @@ func (r *runner) terminateOrphans() {
 	if !r.p.anyLeft() {
 		return
 	}
-	r.o.Warn("the command exited and left %s running; terminating before the %s is released (use --keep-daemons to let background processes outlive the %[2]s)",
-		processNames(r.p.killable()), r.o.noun())
+	advice := ""
+	if r.p.pool == nil {
+		advice = " (use --keep-daemons to let background processes outlive the " + r.o.noun() + ")"
+	}
+	r.o.Warn("the command exited and left %s running; terminating before the %s is released%s",
+		processNames(r.p.killable()), r.o.noun(), advice)
 	r.killedOrphans = true
 	r.p.signalAll(unix.SIGTERM)
-	limit := time.Now().Add(r.o.Grace)
+	limit := r.stopBy // the command and its orphans share the grace period of a requested stop
+	if limit.IsZero() {
+		limit = time.Now().Add(r.o.Grace)
+	}
 	for r.p.anyLeft() {
 		if time.Now().After(limit) || (!r.o.KeepOnLost && r.hold.Remaining() <= 0) {
 			r.p.killAll()
@@ -144,6 +151,9 @@ func (p *group) remaining() []int {
 
 // descendants scans for the command's running processes, unless all are known to have exited.
 func (p *group) descendants() []int {
+	if p.pool != nil {
+		return p.pool.descendants(p)
+	}
 	if p.isEmpty() {
 		return nil
 	}

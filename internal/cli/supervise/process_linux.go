@@ -36,6 +36,7 @@ type process struct {
 	pid, parent int
 	name        string
 	zombie      bool
+	busy        bool // running, or waiting for a CPU or a disk
 }
 
 // descendants returns the live descendants of this process, excluding the subtree rooted at except.
@@ -109,31 +110,35 @@ func readProcess(pid int) (process, bool) {
 		return process{}, false
 	}
 	state := f[0][0]
-	return process{pid: pid, parent: parent, name: string(b[begin+1 : end]), zombie: state == 'Z' || state == 'X'}, true
+	return process{pid: pid, parent: parent, name: string(b[begin+1 : end]),
+		zombie: state == 'Z' || state == 'X', busy: state == 'R' || state == 'D'}, true
 }
 
 // Processes returns the PIDs of all other processes whose COORDD_RUN variable includes the given
 // run ID.
-func Processes(run string) []int {
+func Processes(run string) []int { return processesOf(map[string]bool{run: true}) }
+
+// processesOf is like Processes for several runs, and scans /proc only once.
+func processesOf(runs map[string]bool) []int {
 	var out []int
 	for _, p := range processes() {
 		if p.pid == os.Getpid() || p.zombie {
 			continue
 		}
-		env, err := os.ReadFile("/proc/" + strconv.Itoa(p.pid) + "/environ")
-		if err == nil && startedIn(env, run) {
+		if slices.ContainsFunc(runsOf(p.pid), func(run string) bool { return runs[run] }) {
 			out = append(out, p.pid)
 		}
 	}
 	return out
 }
 
-// startedIn reports whether env, in the format of /proc/PID/environ, includes the run ID.
-func startedIn(env []byte, run string) bool {
+// runsOf returns the run IDs in a process's environment.
+func runsOf(pid int) []string {
+	env, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ") // may have exited, or belong to another user
 	for v := range bytes.SplitSeq(env, []byte{0}) {
 		if runs, ok := bytes.CutPrefix(v, []byte(EnvRun+"=")); ok {
-			return slices.Contains(strings.Split(string(runs), ":"), run)
+			return strings.Split(string(runs), ":")
 		}
 	}
-	return false
+	return nil
 }

@@ -77,6 +77,12 @@ func Run(l Hold, o Options, sigs <-chan os.Signal) (Result, error) {
 		return Result{}, err
 	}
 	defer p.release()
+	return p.supervise(l, o, sigs, nil), nil
+}
+
+// supervise returns once the command and its descendants have exited. When stop is closed, the
+// group receives SIGTERM, and SIGKILL after o.Grace.
+func (p *group) supervise(l Hold, o Options, sigs <-chan os.Signal, stop <-chan struct{}) Result {
 	// The first scan is delayed, because the command has not started other processes yet.
 	r := &runner{hold: l, o: o, p: p, nextScan: time.Now().Add(pollInterval)}
 	tick := time.NewTimer(0)
@@ -94,7 +100,7 @@ func Run(l Hold, o Options, sigs <-chan os.Signal) (Result, error) {
 				r.lost = true
 				o.Warn("the %s was lost while the command was exiting: %s", o.noun(), o.reason(l.Context()))
 			}
-			return Result{Code: ev.code, Lost: r.lost, Interrupted: r.interrupted, KilledOrphans: r.killedOrphans}, nil
+			return Result{Code: ev.code, Lost: r.lost, Interrupted: r.interrupted, KilledOrphans: r.killedOrphans}
 		case s := <-sigs:
 			if r.isDuplicate(s) {
 				continue
@@ -110,6 +116,10 @@ func Run(l Hold, o Options, sigs <-chan os.Signal) (Result, error) {
 		case <-done:
 			done = nil // handle only once
 			r.terminateOnLoss()
+		case <-stop:
+			stop = nil // handle only once
+			r.beginStop()
+			tick.Reset(r.check())
 		case <-tick.C:
 			tick.Reset(r.check())
 		}
@@ -125,6 +135,7 @@ type runner struct {
 	lost        bool // the lock was lost or is about to expire
 	killed      bool
 	killAt      time.Time // set together with lost
+	stopBy      time.Time // end of the grace period of a requested stop; zero without a request
 
 	killedOrphans bool // see Result
 
@@ -167,10 +178,18 @@ func (r *runner) check() time.Duration {
 	if left > 0 && !r.lost {
 		r.p.watchdog.setRemaining(left)
 	}
+	next := pollInterval
+	if !r.stopBy.IsZero() {
+		if next = min(next, time.Until(r.stopBy)); next <= 0 {
+			r.o.Warn("the command did not exit within %v of SIGTERM (--grace); killing the command", r.o.Grace)
+			r.kill()
+			return pollInterval
+		}
+	}
 	switch {
 	case r.lost: // SIGTERM was already sent, so a late renewal does not help
 		if wait := time.Until(r.killAt); wait > 0 && left > 0 {
-			return min(wait, left, pollInterval)
+			return min(wait, left, next)
 		}
 		r.kill()
 		return pollInterval
@@ -184,11 +203,21 @@ func (r *runner) check() time.Duration {
 			why = "the lock is about to reach --max-hold"
 		}
 		r.o.Warn("%s; terminating the command, %s remaining", why, left.Round(time.Millisecond))
-		r.p.signal(unix.SIGTERM)
-		r.p.signal(unix.SIGCONT) // a stopped process handles SIGTERM only after SIGCONT
-		return min(left, pollInterval)
+		if r.stopBy.IsZero() {
+			r.p.terminate()
+		}
+		return min(left, next)
 	}
-	return min(left-r.o.Grace, pollInterval)
+	return min(left-r.o.Grace, next)
+}
+
+// beginStop starts the grace period of a requested stop, unless the loss of the lock already ends
+// the command.
+func (r *runner) beginStop() {
+	if !r.lost && r.hold.Context().Err() == nil {
+		r.stopBy = time.Now().Add(r.o.Grace)
+		r.p.terminate()
+	}
 }
 
 // terminateOnLoss kills the command because the lock is lost, and reports the reason. Remaining can

@@ -4,7 +4,9 @@ package supervise
 
 import (
 	"bufio"
+	"cmp"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -29,10 +31,15 @@ const EnvRun = "COORDD_RUN"
 // signal kills the command but not its descendants; the watchdog sees the pipe close without "done"
 // and kills them. If `lock run` is stopped with SIGSTOP, the watchdog kills the command when the
 // lock expires.
+//
+// The commands of a [Pool] share one watchdog process, and each has its own handle.
 type Watchdog struct {
 	pid   int
 	pipe  *os.File
 	until time.Duration // the last deadline sent
+
+	run  string // in a Pool, the command's run ID
+	pgid int    // in a Pool, the command's process group once it has started
 }
 
 func startWatchdog(cmd *exec.Cmd) (*Watchdog, error) {
@@ -61,6 +68,20 @@ func (w *Watchdog) watch(pgid int, keepDaemons bool) {
 	fmt.Fprintf(w.pipe, "watch %d\n", pgid)
 }
 
+// send writes one line, or returns EAGAIN if the pipe is full because the watchdog is stopped. A
+// line is shorter than PIPE_BUF, so the write is atomic.
+func (w *Watchdog) send(line string) error {
+	conn, err := w.pipe.SyscallConn()
+	if err != nil {
+		return err
+	}
+	closed := conn.Write(func(fd uintptr) bool {
+		_, err = unix.Write(int(fd), []byte(line+"\n"))
+		return true
+	})
+	return cmp.Or(closed, err)
+}
+
 // setRemaining sends the lock's remaining time to the watchdog.
 func (w *Watchdog) setRemaining(left time.Duration) {
 	if w == nil {
@@ -70,10 +91,11 @@ func (w *Watchdog) setRemaining(left time.Duration) {
 	if moved := until - w.until; w.until != 0 && moved.Abs() < watchdogPrecision {
 		return
 	}
-	// Use a write deadline, so that a full pipe cannot block this process. The pipe fills up only
-	// if the watchdog is stopped.
-	_ = w.pipe.SetWriteDeadline(time.Now().Add(10 * time.Millisecond))
-	if _, err := fmt.Fprintf(w.pipe, "until %d\n", until); err == nil {
+	line := fmt.Sprintf("until %d", until)
+	if w.run != "" {
+		line = fmt.Sprintf("run %s %d %d", w.run, w.pgid, until)
+	}
+	if w.send(line) == nil { // otherwise the next call sends the deadline
 		w.until = until
 	}
 }
@@ -82,11 +104,19 @@ func (w *Watchdog) setRemaining(left time.Duration) {
 // than the safety margin of [Hold.Remaining].
 const watchdogPrecision = 5 * time.Millisecond
 
-// Release lets the watchdog exit without killing anything.
+// Release ends the watch without killing anything. The watchdog exits, unless the handle belongs to
+// one command of a Pool.
 func (w *Watchdog) Release() {
-	if w != nil {
-		_ = w.pipe.SetWriteDeadline(time.Now().Add(10 * time.Millisecond))
-		fmt.Fprintln(w.pipe, "done")
+	switch {
+	case w == nil:
+	case w.run != "":
+		// A watchdog that misses this line would later kill a group whose ID may have been reused.
+		limit := time.Now().Add(time.Second)
+		for errors.Is(w.send("forget "+w.run), unix.EAGAIN) && time.Now().Before(limit) {
+			time.Sleep(10 * time.Millisecond)
+		}
+	default:
+		_ = w.send("done") // the watchdog may have been killed
 		_ = w.pipe.Close() // the watchdog exits on "done"
 	}
 }
@@ -103,8 +133,9 @@ func NewRunID() string {
 }
 
 // RunWatchdog is the main function of the watchdog process. It kills the watched group and all of
-// the run's processes if r reaches EOF without "done" or the last deadline passes. It returns an
-// error only if run is not a valid run ID.
+// the run's processes if r reaches EOF without "done" or the last deadline passes. The commands of
+// a Pool are nested runs, each with its own group and deadline. RunWatchdog returns an error only
+// if run is not a valid run ID.
 func RunWatchdog(r io.Reader, run string) error {
 	if !runID.MatchString(run) {
 		return fmt.Errorf("invalid run ID %q", run)
@@ -116,54 +147,112 @@ func RunWatchdog(r io.Reader, run string) error {
 			lines <- sc.Text()
 		}
 	}()
-	pgid, session, until := 0, -1, time.Duration(0)
+	list := watchlist{own: run, session: -1, runs: map[string]watched{run: {}}}
 	// poll, because timers do not advance during a system suspend.
 	poll := time.NewTicker(pollInterval)
 	defer poll.Stop()
 	for {
-		wait := pollInterval
-		if until != 0 {
-			if wait = min(wait, until-sinceBoot()); wait <= 0 {
-				killRun(pgid, session, run)
-				until, wait = 0, pollInterval
-			}
-		}
-		poll.Reset(wait)
+		poll.Reset(list.killExpired())
 		select {
 		case line, ok := <-lines:
 			if !ok {
-				killRun(pgid, session, run)
+				killRuns(list.runs, list.session)
 				return nil
 			}
-			what, n, _ := strings.Cut(line, " ")
-			switch what {
-			case "done":
+			if line == "done" {
 				return nil
-			case "watch":
-				pgid, _ = strconv.Atoi(n) // 0 means no group
-			case "session":
-				leader, _ := strconv.Atoi(n)
-				// On error, the command has already exited.
-				if sid, err := unix.Getsid(leader); err == nil {
-					session = sid
-				}
-			case "until":
-				ns, _ := strconv.ParseInt(n, 10, 64) // 0 means no deadline
-				until = time.Duration(ns)
 			}
+			list.apply(line)
 		case <-poll.C:
 		}
 	}
 }
 
-// killRun kills the process group pgid, unless pgid is 0, and all of the run's processes in the
-// given session. Session -1 matches all sessions.
-func killRun(pgid, session int, run string) {
-	for limit := time.Now().Add(killLimit); ; time.Sleep(2 * time.Millisecond) {
-		if pgid > 1 {
-			_ = unix.Kill(-pgid, unix.SIGKILL) // may have exited already
+// watched is what the watchdog knows about one run.
+type watched struct {
+	pgid  int           // 0 means no group
+	until time.Duration // since boot; 0 means no deadline
+}
+
+// watchlist is the state of the watchdog process.
+type watchlist struct {
+	own     string // the run on the watchdog's command line
+	session int
+	runs    map[string]watched
+	next    time.Duration // no deadline is earlier; 0 means that there is none
+}
+
+// apply executes one line from the supervising process.
+func (l *watchlist) apply(line string) {
+	what, arg, _ := strings.Cut(line, " ")
+	run, w := l.own, l.runs[l.own]
+	switch what {
+	case "watch":
+		w.pgid, _ = strconv.Atoi(arg)
+	case "session":
+		leader, _ := strconv.Atoi(arg)
+		// On error, the command has already exited.
+		if sid, err := unix.Getsid(leader); err == nil {
+			l.session = sid
 		}
-		left := slices.DeleteFunc(Processes(run), func(pid int) bool { return !inSession(pid, session) })
+	case "until":
+		ns, _ := strconv.ParseInt(arg, 10, 64)
+		w.until = time.Duration(ns)
+	case "run":
+		if _, err := fmt.Sscanf(arg, "%s %d %d", &run, &w.pgid, &w.until); err != nil || !runID.MatchString(run) {
+			return
+		}
+	case "forget":
+		delete(l.runs, arg)
+		return
+	}
+	l.runs[run] = w
+	l.schedule(w.until)
+}
+
+func (l *watchlist) schedule(until time.Duration) {
+	if until != 0 && (l.next == 0 || until < l.next) {
+		l.next = until
+	}
+}
+
+// killExpired kills the runs whose deadline has passed, and returns the delay until the next check.
+func (l *watchlist) killExpired() time.Duration {
+	for l.next != 0 {
+		now := sinceBoot()
+		if l.next > now {
+			return min(pollInterval, l.next-now)
+		}
+		l.next = 0
+		expired := make(map[string]watched)
+		for run, w := range l.runs {
+			// The commands of a Pool share a lease, and their deadlines differ only by rounding.
+			// Killing them together needs one scan of /proc.
+			if w.until != 0 && w.until <= now+2*watchdogPrecision {
+				expired[run], l.runs[run] = w, watched{pgid: w.pgid}
+			} else {
+				l.schedule(w.until)
+			}
+		}
+		if len(expired) > 0 {
+			killRuns(expired, l.session)
+		}
+	}
+	return pollInterval
+}
+
+// killRuns kills the process groups of the runs, and all of their processes in the given session.
+// Session -1 matches all sessions.
+func killRuns(runs map[string]watched, session int) {
+	ids := make(map[string]bool)
+	for limit := time.Now().Add(killLimit); ; time.Sleep(2 * time.Millisecond) {
+		for run, w := range runs {
+			ids[run] = true
+			if w.pgid > 1 {
+				_ = unix.Kill(-w.pgid, unix.SIGKILL) // may have exited already
+			}
+		}
+		left := slices.DeleteFunc(processesOf(ids), func(pid int) bool { return !inSession(pid, session) })
 		for _, pid := range left {
 			_ = unix.Kill(pid, unix.SIGKILL) // may have exited already
 		}
@@ -174,7 +263,7 @@ func killRun(pgid, session int, run string) {
 }
 
 // KillRun kills the process group pgid, unless pgid is 0, and all of the run's processes.
-func KillRun(pgid int, run string) { killRun(pgid, -1, run) }
+func KillRun(pgid int, run string) { killRuns(map[string]watched{run: {pgid: pgid}}, -1) }
 
 // WatchdogCommand returns the command that starts this program as the watchdog of a run.
 func WatchdogCommand(run string) (*exec.Cmd, error) { return SelfCommand("lock", "guard", run) }
