@@ -16,7 +16,7 @@ type helpGroup struct {
 var commandGroups = map[string][]helpGroup{
 	"coordd": {
 		{"Server", []string{"serve", "dev"}},
-		{"Coordination", []string{"lock", "election", "session"}},
+		{"Coordination", []string{"lock", "election", "shard", "session"}},
 		{"ID", []string{"id", "seq", "worker"}},
 		{"Cluster Management", []string{"status", "member", "leader", "snapshot", "pki"}},
 		{"Diagnostic", []string{"check", "drill", "bench", "errors"}},

@@ -364,19 +364,24 @@ func notStarted(command string, err error) error {
 
 // runEnv returns the environment for a command that runs under a lock.
 func runEnv(name, namespace string, h *holding, run string) []string {
-	fence := strconv.FormatUint(h.lock.Fence(), 10)
-	set := map[string]string{
-		"COORDD_FENCE":     fence,
-		envFences:          strings.TrimPrefix(os.Getenv(envFences)+","+fence, ","),
-		"COORDD_LOCK":      name,
-		"COORDD_SESSION":   strconv.FormatUint(h.session.ID(), 10),
-		"COORDD_NAMESPACE": namespace,
-		"COORDD_DEADLINE":  deadlineText(h.lock),
-	}
+	set := lockVariables(name, namespace, h.lock)
+	set["COORDD_SESSION"] = strconv.FormatUint(h.session.ID(), 10)
 	if job, ok := h.lock.(*client.Job); ok {
 		set["COORDD_ONCE_KEY"] = job.Key()
 	}
 	return supervise.Environ(run, set)
+}
+
+// lockVariables returns the environment variables that describe a held lock.
+func lockVariables(name, namespace string, l client.Hold) map[string]string {
+	fence := strconv.FormatUint(l.Fence(), 10)
+	return map[string]string{
+		"COORDD_FENCE":     fence,
+		envFences:          strings.TrimPrefix(os.Getenv(envFences)+","+fence, ","),
+		"COORDD_LOCK":      name,
+		"COORDD_NAMESPACE": namespace,
+		"COORDD_DEADLINE":  deadlineText(l),
+	}
 }
 
 // deadlineText returns a lock's current expiry time in Unix milliseconds.

@@ -144,7 +144,7 @@ func newRoot() *cobra.Command {
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.SetHelpCommand(helpCommand())
 	parentCommand(root)
-	root.AddCommand(serveCommand(), devCommand(), lockCommand(), electionCommand(), sessionCommand(), idCommand(), seqCommand(), workerCommand(), statusCommand(), memberCommand(), leaderCommand(),
+	root.AddCommand(serveCommand(), devCommand(), lockCommand(), electionCommand(), shardCommand(), sessionCommand(), idCommand(), seqCommand(), workerCommand(), statusCommand(), memberCommand(), leaderCommand(),
 		snapshotCommand(), benchCommand(), checkCommand(), drillCommand(), drillHolderCommand(), pkiCommand(),
 		errorsCommand(), versionCommand(), completionCommand(), manCommand())
 	readStrictly(root)

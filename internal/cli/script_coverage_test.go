@@ -29,7 +29,7 @@ const (
 
 // runsAnother lists the commands whose stdout belongs to a child process, so that -o affects only
 // their errors.
-var runsAnother = []string{"coordd lock run", "coordd seq run"}
+var runsAnother = []string{"coordd lock run", "coordd seq run", "coordd shard run"}
 
 // TestScriptsCoverEveryCommand fails unless the scripts cover every kind of output of every
 // command.
