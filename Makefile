@@ -32,6 +32,8 @@ PROXY_FAULTS ?= 4
 # `make test-once`: the number of processes (five per lock) and of job keys.
 ONCE_PROCESSES ?= 50
 ONCE_KEYS ?= 1000
+# `make test-shards`: the seed for the order and the targets of the faults (0 for random).
+SHARDS_SEED ?= 0
 # `make test-upgrade`: lock acquisitions and releases after each node is replaced.
 UPGRADE_PAIRS ?= 50
 # `make test-peers`: load duration and leader kills per transport; then the hostile traffic:
@@ -106,7 +108,7 @@ LOAD_HOLDERS ?= 10000
 LOAD_HTTP_HOLDERS ?= 500
 LOAD_NEWCOMERS ?= 10000
 
-.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-adapters test-fences test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
+.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-adapters test-fences test-shards test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -162,6 +164,7 @@ test-long: ## the long forms: race and integration tiers, end to end, 10^9 IDs, 
 	$(MAKE) test-clients-released
 	$(MAKE) test-proxies PROXY_FAULTS=40
 	$(MAKE) test-once
+	$(MAKE) test-shards
 	$(MAKE) test-upgrade UPGRADE_PAIRS=5000
 	$(MAKE) test-peers
 	$(MAKE) test-ids IDS=1000000000 IDS_SPAN=20m
@@ -255,7 +258,10 @@ test-adapters: ## pkg/client/gocronlock and examples/goose: vet, staticcheck, an
 
 test-fences: build ## pkg/client/fencedb on servers that the tests start (needs Debian's postgresql, mariadb-server, redis-server, libsqlite3-dev, node, sqlite3 and Python drivers: see .ci/run)
 	check=$$($(TOOL) -n staticcheck) && cd pkg/client/fencedb && $(GO) vet -tags libsqlite3 . && "$$check" -tags libsqlite3 .
-	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -parallel 10 .
+	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -parallel 10 -skip '^TestShards' .
+
+test-shards: build ## eight workers write 256 shards to PostgreSQL while workers and nodes fail: one owner per shard, no stale write, bounded takeover (needs the same as test-fences)
+	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -v -run '^TestShards' . -args -shards.seed=$(SHARDS_SEED)
 
 # Not part of lint-modules: vet and staticcheck would compile client-go, which takes minutes.
 test-kubelock: ## pkg/client/kubelock: vet, staticcheck, and client-go's leader election with killed and paused processes (compiles client-go)

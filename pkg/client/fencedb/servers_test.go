@@ -58,6 +58,10 @@ func TestMain(m *testing.M) {
 		beHolder(job)
 		return
 	}
+	if job := os.Getenv("FENCEDB_SHARD_WORKER"); job != "" {
+		runShardWorker(job)
+		return
+	}
 	dir = must(os.MkdirTemp("", "fencedb"))
 	defer os.RemoveAll(dir)
 	must(0, os.Chmod(dir, 0o711))
@@ -100,11 +104,13 @@ func serve(cmd *exec.Cmd, ready func() error) (stop func()) {
 	return stop
 }
 
-// startNode starts the binary built by `make build`.
+// coorddBinary returns the path of the binary built by `make build`.
+func coorddBinary() string { return must(filepath.Abs("../../../bin/coordd")) }
+
 func startNode() func() {
 	addrs := must(ports.Addresses(4))
 	node = addrs[0]
-	return serve(command(must(filepath.Abs("../../../bin/coordd")), "serve", "--name", "n1", "--nats-listen", node,
+	return serve(command(coorddBinary(), "serve", "--name", "n1", "--nats-listen", node,
 		"--peer-listen", addrs[1], "--http-listen", addrs[2], "--nats-cluster-listen", addrs[3]), func() error {
 		c, err := client.Connect(context.Background(), "nats://"+node)
 		if err == nil {

@@ -1,0 +1,188 @@
+//go:build linux
+
+package fencedb
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+// clusterNode is a member of a cluster, and its latest process.
+type clusterNode struct {
+	testenv.Node
+	*testenv.Process
+	flags []string
+}
+
+// cluster is three coordd processes on loopback.
+type cluster struct {
+	t     *testing.T
+	nodes []*clusterNode
+	urls  string
+}
+
+func startCluster(t *testing.T) *cluster {
+	c := &cluster{t: t}
+	var peers, routes, urls []string
+	for i, route := range testenv.Addresses(t, 3) {
+		n := &clusterNode{Node: testenv.NewNode(t, fmt.Sprint("n", i+1)), flags: []string{"--nats-cluster-listen", route}}
+		c.nodes = append(c.nodes, n)
+		peers, routes, urls = append(peers, n.Name+"="+n.Peer), append(routes, "nats://"+route), append(urls, n.NATSURL())
+	}
+	c.urls = strings.Join(urls, ",")
+	for _, n := range c.nodes {
+		n.flags = append(n.flags, "--cluster", "shards", "--peers", strings.Join(peers, ","), "--nats-routes", strings.Join(routes, ","))
+	}
+	c.startStopped()
+	c.waitReady()
+	return c
+}
+
+// startStopped starts the nodes that are not running.
+func (c *cluster) startStopped() {
+	for _, n := range c.nodes {
+		if n.Process == nil || !n.Running() {
+			n.Process = testenv.Start(c.t, n.Command(coorddBinary(), n.flags...))
+		}
+	}
+}
+
+func (c *cluster) waitReady() {
+	for _, n := range c.nodes {
+		ok(c.t, testenv.WaitReady(n.HTTP, n.Process))
+	}
+}
+
+// waitLeader returns the leader, and the start of the first round of polls that found it.
+func (c *cluster) waitLeader() (leader *clusterNode, since time.Duration) {
+	testenv.Eventually(c.t, "a leader", func() bool {
+		since = machineTime()
+		i := slices.IndexFunc(c.nodes, (*clusterNode).leads)
+		if i >= 0 {
+			leader = c.nodes[i]
+		}
+		return i >= 0
+	})
+	return leader, since
+}
+
+// leads queries the node through its own NATS server, which needs no route to another node.
+func (n *clusterNode) leads() bool {
+	if !n.Running() { // Connect would retry until its timeout, and delay the poll of the next node
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
+	defer cancel()
+	c, err := client.Connect(ctx, n.NATSURL())
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+	status, err := c.Operator().Node(ctx, n.Name)
+	return err == nil && status.GetRole() == "leader"
+}
+
+// workerProcess is a running or exited worker, and what it has reported.
+type workerProcess struct {
+	*testenv.Process
+	name    string
+	drained chan struct{} // closed after the last event
+
+	mu        sync.Mutex
+	sampled   time.Duration
+	history   []*ownership
+	owned     map[shardToken]*ownership
+	committed map[shardToken]int
+	rejected  map[shardToken]int
+}
+
+func startWorker(t *testing.T, j shardJob) *workerProcess {
+	cmd := command(must(os.Executable()))
+	cmd.Env = append(os.Environ(), "FENCEDB_SHARD_WORKER="+string(must(json.Marshal(j))))
+	cmd.Args = append(cmd.Args, j.Name) // names the worker in the output of a failed test
+	r, out, err := os.Pipe()
+	ok(t, err)
+	defer out.Close()
+	cmd.Stdout = out
+	w := &workerProcess{Process: testenv.Start(t, cmd), name: j.Name, drained: make(chan struct{}),
+		owned: map[shardToken]*ownership{}, committed: map[shardToken]int{}, rejected: map[shardToken]int{}}
+	go func() {
+		defer close(w.drained)
+		defer r.Close()
+		for events := json.NewDecoder(r); ; {
+			var e shardEvent
+			if events.Decode(&e) != nil {
+				return
+			}
+			w.record(e)
+		}
+	}()
+	return w
+}
+
+func (w *workerProcess) record(e shardEvent) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch id := (shardToken{e.Shard, e.Fence}); e.Kind {
+	case eventOwned:
+		w.owned[id] = &ownership{w.name, e.Shard, e.Fence, e.At, e.At}
+		w.history = append(w.history, w.owned[id])
+	case eventSample:
+		w.sampled = e.At
+		for _, o := range w.owned {
+			o.to = e.At
+		}
+	case eventEnded:
+		delete(w.owned, id)
+	case eventCommitted:
+		w.committed[id]++
+	case eventRejected:
+		w.rejected[id]++
+	}
+}
+
+// shards returns the shards that the worker last reported as owned.
+func (w *workerProcess) shards() []shardToken {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Collect(maps.Keys(w.owned))
+}
+
+// working is like shards, but fails unless the worker has been sampled after since, owns a shard,
+// and has written to all its shards.
+func (w *workerProcess) working(since time.Duration) ([]shardToken, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.sampled < since || len(w.owned) == 0 {
+		return nil, fmt.Errorf("%s owned %d shards at %v; want some at %v", w.name, len(w.owned), w.sampled, since)
+	}
+	for id := range w.owned {
+		if w.committed[id] == 0 {
+			return nil, fmt.Errorf("%s has not written to shard %d with token %d", w.name, id.shard, id.fence)
+		}
+	}
+	return slices.Collect(maps.Keys(w.owned)), nil
+}
+
+// wasRejected fails unless the database has rejected a write with each of the tokens.
+func (w *workerProcess) wasRejected(ids []shardToken) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, id := range ids {
+		if w.rejected[id] == 0 {
+			return fmt.Errorf("no write of %s to shard %d with token %d was rejected", w.name, id.shard, id.fence)
+		}
+	}
+	return nil
+}
