@@ -71,7 +71,8 @@ func ShardOf(key string, count int) int {
 // error.
 //
 // Run fails with code LIMIT_MISMATCH if the group's workers use another count, and with code LOCKED
-// if a live worker has the same name. It waits for the session of a crashed worker with that name.
+// if a live worker has the same name. Run waits for the session of a crashed worker with that name;
+// telling the two cases apart takes up to four thirds of that worker's TTL.
 func (s *Shards) Run(ctx context.Context, f func(ctx context.Context, shard int, lock *Lock) error) error {
 	if err := s.checkWorker(); err != nil {
 		return err

@@ -12,13 +12,8 @@ import (
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
-const (
-	// joinPoll is how often a joining worker checks on a worker that is in its way.
-	joinPoll = 250 * time.Millisecond
-	// renewalsOfLiveWorker is the number of lease extensions that show a worker to be alive. One is
-	// not enough, because a new leader extends every session.
-	renewalsOfLiveWorker = 2
-)
+// joinPoll is how often a joining worker checks on a worker that is in its way.
+const joinPoll = 250 * time.Millisecond
 
 // join acquires the worker's name, a slot and the signal lock. The signal comes last, so that the
 // other workers find the slot when they are notified.
@@ -46,9 +41,10 @@ func (w *shardWorker) join(s *Session) error {
 func (w *shardWorker) acquireName(s *Session) (*Lock, error) {
 	name := w.group.Name(shard.Member, w.worker)
 	var (
-		fence    uint64
-		deadline time.Duration
-		renewals int
+		fence uint64
+		// Each new leader may extend a session, but by at most one TTL in total. Only a renewal can
+		// move the holder's expiry past latest.
+		latest time.Duration
 	)
 	for {
 		l, err := s.Lock(w.ctx, name, Meta(w.memberMetadata()), Wait(joinPoll))
@@ -63,16 +59,27 @@ func (w *shardWorker) acquireName(s *Session) (*Lock, error) {
 			expires := time.Duration(rep.GetNow()) + h.GetExpiresIn().AsDuration()
 			switch {
 			case h.GetFence() != fence:
-				fence, renewals = h.GetFence(), 0
+				ttl, err := w.sessionTTL(h)
+				if err != nil {
+					return nil, err
+				}
+				fence, latest = h.GetFence(), expires+ttl
 				w.c.cfg.log.Warn("worker name is in use; waiting for its session to expire", "group", w.group, "worker", w.worker)
-			case expires > deadline && h.GetExpiresIn().AsDuration() > 0:
-				renewals++
-			}
-			if deadline = expires; renewals == renewalsOfLiveWorker {
+			case expires > latest && h.GetExpiresIn().AsDuration() > 0:
 				return nil, localError(coorddv1.CodeLocked, "worker name %q is in use by a running worker (session %s); give each worker a unique name", w.worker, idText(h.GetSession()))
 			}
 		}
 	}
+}
+
+// sessionTTL returns the TTL of a holder's session, or 0 if the session has ended.
+func (w *shardWorker) sessionTTL(h *coorddv1.Holder) (time.Duration, error) {
+	for s, err := range w.c.ListSessions(w.ctx, h.GetOwner()) {
+		if err != nil || s.Session == idText(h.GetSession()) {
+			return s.TTL, err
+		}
+	}
+	return 0, nil
 }
 
 // agreeOnCount returns once every older member has this worker's count. Of any two workers the

@@ -321,7 +321,7 @@ func TestShardsRejectDisagreement(t *testing.T) {
 		if codeOf(err) != coorddv1.CodeLimitMismatch || !strings.Contains(err.Error(), `worker "a" uses 8 shards, not 16`) {
 			t.Errorf("another count: %v", err)
 		}
-		err = g.start("a", nil).failure(t, shardTTL)
+		err = g.start("a", nil).failure(t, shardTTL*4/3+time.Second)
 		if codeOf(err) != coorddv1.CodeLocked || !strings.Contains(err.Error(), `worker name "a" is in use`) {
 			t.Errorf("duplicate name: %v", err)
 		}
