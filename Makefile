@@ -108,7 +108,7 @@ LOAD_HOLDERS ?= 10000
 LOAD_HTTP_HOLDERS ?= 500
 LOAD_NEWCOMERS ?= 10000
 
-.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint generate bench bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-adapters test-fences test-shards test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
+.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint generate bench bench-shards bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-adapters test-fences test-shards test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -323,6 +323,9 @@ generate: ## regenerate the protobuf code (needs protoc) and the generated parts
 
 bench: ## run the package benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem ./pkg/raft/... ./pkg/transport/... ./internal/machine/... ./pkg/idgen/... ./pkg/client/...
+
+bench-shards: ## measure balance, moves, settling time and idle traffic of shard groups
+	$(GO) test -tags load -run '^$$' -bench Shards -benchtime 5x -timeout 20m ./internal/shard
 
 bench-ids: ## compare ID generation with google/uuid, xid, ulid and others (medians of IDS_RUNS runs)
 	cd bench/ids && $(GO) run . -runs $(IDS_RUNS)

@@ -22,10 +22,11 @@
 //     [Client.RLock] a shared lock, and [Client.LockAll] several locks atomically. [Client.Locker]
 //     and [Client.RWLocker] offer the interfaces of package sync.
 //   - Coordination: [Client.Semaphore], [Client.Election], [Client.Barrier] and [Client.Latch].
-//     [Client.Once] runs a job once per key.
+//     [Client.Once] runs a job once per key, and [Client.Shards] spreads work over workers.
 //   - IDs: [Client.Sequence], [Client.DenseSequence], [Client.NewUUID], [Client.NewUUIDv7],
 //     [Client.Snowflake] and [Client.Timestamps].
-//   - Inspection: [Client.LockInfo], [Client.ListLocks], [Client.Watch] and [Client.Why].
+//   - Inspection: [Client.LockInfo], [Client.ListLocks], [Client.Watch], [Client.WatchPrefix] and
+//     [Client.Why].
 //   - Administration and raw requests: [Client.Operator].
 //
 // Every lock belongs to a session, a lease that the client renews in the background. A [Client]

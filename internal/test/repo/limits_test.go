@@ -88,6 +88,12 @@ var limits = []struct {
 		{"Reserved or returned numbers per gapless (dense) sequence", "pkg/idgen.MaxOpenNumbers", number, "`QUOTA`"},
 		{"Reserved or returned numbers per cluster", "pkg/idgen.MaxOpenOfCluster", number, "`QUOTA`"},
 	}},
+	{"Shards", []limit{
+		{"Shards per group", "internal/shard.MaxCount", number, "`BAD_REQUEST`"},
+		{"Workers per group", "internal/shard.MaxWorkers", number, "`QUOTA`"},
+		{"Group name", "internal/shard.MaxGroupBytes", bytesOf, "`BAD_NAME`"},
+		{"Worker name", "internal/machine.MaxOwnerBytes", bytesOf, "`BAD_NAME`"},
+	}},
 	{"IDs", []limit{
 		{"IDs per `id.next` request or batch", "internal/verb.MaxIDTexts", number, "`COUNT_TOO_LARGE`"},
 		{"IDs per `coordd id next`", "internal/cli.maxIDs", number, "exit code 2"},
