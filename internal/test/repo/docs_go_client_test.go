@@ -38,6 +38,11 @@ func TestDocsEmbeddingExcerptsAreCompiled(t *testing.T) {
 	checkExcerpts(t, "docs/embedding.md")
 }
 
+func TestDocsRecipesExcerptsAreCompiled(t *testing.T) {
+	t.Parallel()
+	checkExcerpts(t, "docs/recipes.md")
+}
+
 func TestDocsAdaptersExcerptsAreCompiled(t *testing.T) {
 	t.Parallel()
 	checkExcerpts(t, "docs/adapters.md")
