@@ -82,6 +82,8 @@ COMPOSE_HEALTHY ?= 15s
 PICTURES ?= bin/pictures
 # Runs of `make bench-ids`.
 IDS_RUNS ?= 7
+# `make check-client-version`: the modules to check without compiling them.
+CLIENT_VERSION_NO_BUILD ?=
 # Target platforms of `make dist`.
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
@@ -108,7 +110,7 @@ LOAD_HOLDERS ?= 10000
 LOAD_HTTP_HOLDERS ?= 500
 LOAD_NEWCOMERS ?= 10000
 
-.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint generate bench bench-shards bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-adapters test-fences test-shards test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
+.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint set-client-version check-client-version generate bench bench-shards bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-adapters test-fences test-shards test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -315,6 +317,12 @@ lint-modules: ## vet and staticcheck in the nested modules that have tests, and 
 	tsc -p internal/console/page
 	check=$$($(TOOL) -n staticcheck) && for module in bench/ids examples/http3 internal/console/browser pkg/client/fencedb; do \
 	  (cd $$module && $(GO) vet -tags pictures,libsqlite3 . && "$$check" -tags pictures,libsqlite3 .) || exit 1; done
+
+set-client-version: ## make the modules in pkg/client/*/ require the client of HEAD, which must be on main
+	GO='$(GO)' internal/tools/client-version.sh set
+
+check-client-version: ## check that those modules require a recent enough client, and build against it (needs full git history)
+	GO='$(GO)' internal/tools/client-version.sh check $(CLIENT_VERSION_NO_BUILD)
 
 generate: ## regenerate the protobuf code (needs protoc) and the generated parts of docs/
 	mkdir -p .tools && $(GO) build -modfile=tools/go.mod -o .tools/protoc-gen-go google.golang.org/protobuf/cmd/protoc-gen-go

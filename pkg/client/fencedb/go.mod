@@ -33,5 +33,5 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 )
 
-// For work in a clone. Importers get the version above, which has to be a commit with all that is used of package fence.
+// Importers ignore this directive and get the version above; see `make set-client-version`.
 replace github.com/coordd/coordd => ../../..
