@@ -103,8 +103,8 @@ func (p *Pool) Signal(s os.Signal) {
 }
 
 // Run is like the function [Run], but the command has no input and does not get the terminal. When
-// ctx ends, the command's group receives SIGTERM, and SIGKILL after o.Grace. If ctx or the lock ends
-// before the command starts, Run returns [context.Canceled].
+// ctx ends, the command's group receives SIGTERM, and SIGKILL after o.Grace. If ctx or the lock
+// ends before the command starts, Run returns [context.Canceled].
 //
 // Run calls env for the command's environment, which must come from [Environ] with the given run.
 // It ignores o.Env and o.Watchdog, and does not support o.KeepOnLost or o.KeepDaemons.
@@ -156,7 +156,8 @@ func awaitStartup(pid int) {
 }
 
 // start starts g's command. The command stays in this session: Linux gives each session an equal
-// share of the CPU (sched(7), "The autogroup feature"), so many sessions would starve other programs.
+// share of the CPU (sched(7), "The autogroup feature"), so many sessions would starve this
+// process.
 func (p *Pool) start(g *group, o Options) error {
 	attr := &os.ProcAttr{Env: o.Env, Files: []*os.File{p.null, os.Stdout, os.Stderr}, Sys: ChildAttributes()}
 	attr.Sys.Setpgid = true
