@@ -57,7 +57,7 @@ func shardRunCommand(c *clientFlags) *cobra.Command {
 			"  # Pass the shard and its fencing token as arguments\n" +
 			"  coordd shard run orders --count 64 -- sh -c 'exec ./consume --partition $COORDD_SHARD --fence $COORDD_FENCE'\n\n" +
 			"  # Name the worker, and publish its address\n" +
-			"  coordd shard run orders --count 64 --worker \"$(hostname)\" --meta address=10.0.0.7:80 -- ./consume",
+			"  coordd shard run orders --count 64 --worker \"$(hostname)\" --metadata address=10.0.0.7:80 -- ./consume",
 		Annotations:       map[string]string{annotationInterrupt: "own", annotationRuns: "yes"},
 		Args:              nameAndCommand,
 		ValidArgsFunction: c.completeNames(shardGroupNames),
@@ -67,7 +67,7 @@ func shardRunCommand(c *clientFlags) *cobra.Command {
 	f := cmd.Flags()
 	checkCount := addShardCount(cmd, &w.count)
 	f.StringVar(&w.name, "worker", "", "worker name, unique in the group (default program, PID and host)")
-	flagvalue.MetadataVar(f, &w.metadata, "meta", "metadata to attach to the worker, such as its address")
+	flagvalue.MetadataVar(f, &w.metadata, "metadata", "metadata to attach to the worker, such as its address")
 	f.DurationVar(&o.ttl, "ttl", 15*time.Second, "session TTL: the worker's shards expire this long after the last renewal, 1s to 24h")
 	f.DurationVar(&o.grace, "grace", 0, "time between SIGTERM and SIGKILL (default one fifth of --ttl, at most 5s)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
