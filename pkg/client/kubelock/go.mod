@@ -3,7 +3,7 @@ module github.com/coordd/coordd/pkg/client/kubelock
 go 1.26.0
 
 require (
-	github.com/coordd/coordd v0.0.0-20261226035612-a1de458db112
+	github.com/coordd/coordd v0.0.0-20261227010229-c66292736e29
 	k8s.io/apimachinery v0.37.2
 	k8s.io/client-go v0.37.2
 )
