@@ -301,8 +301,10 @@ func lockResizeCommand(c *clientFlags) *cobra.Command {
 
 // readSecret reads a session secret, either base64-encoded as in JSON or as raw bytes.
 func readSecret(path string) ([]byte, error) {
-	if info, err := os.Stat(path); path != dash && err == nil && info.Mode().Perm()&0o077 != 0 {
-		fmt.Fprintf(os.Stderr, "coordd: %s is accessible by other users (mode %04o); restrict it with chmod 600\n", path, info.Mode().Perm())
+	if info, err := os.Stat(path); path != dash && err == nil {
+		if err := files.CheckSecretMode(path, info); err != nil {
+			fmt.Fprintln(os.Stderr, "coordd:", err)
+		}
 	}
 	b, err := readInput(path)
 	if err != nil {

@@ -6,4 +6,6 @@ import "io/fs"
 
 func ownerOf(fs.FileInfo) (int, bool) { return 0, false }
 
+func groupOf(fs.FileInfo) (int, bool) { return 0, false }
+
 func canModify(string) bool { return true }

@@ -25,3 +25,12 @@ func ownerOf(info fs.FileInfo) (int, bool) {
 	}
 	return int(s.Uid), true
 }
+
+// groupOf returns the GID of a file's group.
+func groupOf(info fs.FileInfo) (int, bool) {
+	s, ok := info.Sys().(*syscall.Stat_t)
+	if !ok {
+		return 0, false
+	}
+	return int(s.Gid), true
+}

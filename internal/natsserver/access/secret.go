@@ -1,7 +1,6 @@
 package access
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,15 +8,15 @@ import (
 	"github.com/coordd/coordd/internal/files"
 )
 
-// ReadSecret reads a secret file. The file must not be accessible to group or others, unless it is
-// a systemd credential.
+// ReadSecret reads a secret file. The file must pass files.CheckSecretMode, unless it is a systemd
+// credential.
 func ReadSecret(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, err
 	}
-	if m := info.Mode().Perm(); m&0o077 != 0 && !fromSystemd(path) {
-		return nil, fmt.Errorf("%s has mode %04o, so other users can read its secrets: run chmod 600 %s", path, m, path)
+	if err := files.CheckSecretMode(path, info); err != nil && !fromSystemd(path) {
+		return nil, err
 	}
 	return files.Read(path)
 }

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -70,6 +71,18 @@ func TestUserFileValidation(t *testing.T) {
 	open := write(t, 0o644, "users: [{user: a, password: hush, namespaces: [a]}]")
 	if _, err := Load(open); err == nil || !strings.Contains(err.Error(), "chmod 600 "+open) {
 		t.Errorf("a file that others can read: %v", err)
+	}
+}
+
+// TestUsersFileReadableByOwnGroup uses the mode of a Kubernetes Secret with fsGroup.
+func TestUsersFileReadableByOwnGroup(t *testing.T) {
+	t.Parallel()
+	path := write(t, 0o440, "users: [{user: a, password: hush, namespaces: [a]}]")
+	if err := errors.Join(os.Chown(path, -1, os.Getegid()), os.Chmod(path, 0o440)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Load(path); err != nil {
+		t.Error(err)
 	}
 }
 
