@@ -34,6 +34,8 @@ func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) 
 			"  (default)  bootstrap a single-node cluster that other nodes can join\n" +
 			"  --peers    bootstrap a static cluster; use the same list on every member\n" +
 			"  --join     join a running cluster, and become a voter after catching up\n\n" +
+			"With both flags, all nodes can share one configuration: a node in --peers\n" +
+			"bootstraps unless it finds that the cluster exists, and any other node joins.\n\n" +
 			"With an existing data directory, the node resumes as the member stored there.\n" +
 			"--peers and --join then only supply fallback addresses for members whose\n" +
 			"stored addresses are unreachable.\n\n" +

@@ -28,8 +28,6 @@ func (c *Config) completeCluster() error {
 	orDefault(&c.JournalMemory, 10<<20)
 	orDefault(&c.JournalExpiry, 10*time.Second)
 	switch {
-	case len(c.Join) > 0 && len(c.Peers) > 0:
-		return Errorf("join", "cannot be combined with --peers: use --peers to bootstrap a cluster, or --join to join a running one")
 	case c.WarmupRounds < 1 || c.WarmupRounds > 1000:
 		return Errorf("warmup-rounds", "invalid value %d: must be between 1 and 1000", c.WarmupRounds)
 	case c.FailureDetector != "off" && c.FailureDetector != "phi":

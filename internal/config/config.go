@@ -25,7 +25,7 @@ type Config struct {
 
 	PeerListen    string   // default: the address in Peers, or 127.0.0.1:8410
 	PeerAdvertise string   // default: the address in Peers
-	Peers         []Peer   // bootstrap members; empty for a single node or with Join
+	Peers         []Peer   // bootstrap members; Complete clears it if the node is unlisted and has Join
 	Join          []string // member addresses or DNS SRV names of the running cluster to join
 	Standby       bool
 	Metadata      map[string]string // member metadata; nil keeps the current value

@@ -35,7 +35,7 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 	f.StringVar(&cfg.Name, "name", "", "member name (default the name stored in --data-dir, or the host name)")
 	f.StringVar(&cfg.Cluster, "cluster", "coordd", "cluster name; must be the same on all members")
 	f.StringVar(&cfg.DataDir, "data-dir", "", "directory for the log and snapshots (default NAME.coordd)")
-	f.StringSliceVar(&flags.peers, "peers", nil, "initial members for a static bootstrap, as n1=host:port,n2=host:port,...")
+	f.StringSliceVar(&flags.peers, "peers", nil, "initial members for a static bootstrap, as n1=host:port,n2=host:port,...; with --join, a node that is not listed joins instead")
 	f.StringVar(&cfg.PeerListen, "peer-listen", "", "address to listen on for peer traffic (default this member's address in --peers, or "+DefaultPeerListen+")")
 	f.StringVar(&cfg.PeerAdvertise, "peer-advertise", "", "peer address to advertise to other members (default this member's address in --peers)")
 	f.StringSliceVar(&cfg.Join, "join", nil, "peer addresses of a running cluster to join, as host:port,... or a DNS SRV name such as _coordd._tcp.example.com")

@@ -44,8 +44,8 @@ func (c *Config) completeIdentity() error {
 	if err := CheckNames(c.Name, c.Cluster); err != nil {
 		return err
 	}
-	if len(c.Peers) > 0 && c.Peer(c.Name) == nil {
-		return Errorf("name", "%q is not listed in --peers (%s)", c.Name, strings.Join(c.peerNames(), ", "))
+	if len(c.Peers) > 0 && c.Peer(c.Name) == nil && len(c.Join) == 0 {
+		return Errorf("name", "%q is not listed in --peers (%s): correct the name, or add --join to join the cluster as a new member", c.Name, strings.Join(c.peerNames(), ", "))
 	}
 	if c.Standby && len(c.Peers) == 0 && len(c.Join) == 0 {
 		return Errorf("standby", "requires --peers or --join: a single node must be eligible to become leader")

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,8 +42,25 @@ func (c *Config) completeJoin() error {
 			return Errorf("join", "%s is listed twice", entry)
 		}
 	}
+	if len(c.Join) == 0 || c.Peer(c.Name) != nil {
+		return nil
+	}
+	// To a node that is not listed, --peers only supplies more join addresses.
+	c.Join = slices.Clone(c.Join) // other nodes may share the slice
+	for _, p := range c.Peers {
+		if p.Address == lowerHost(cmp.Or(c.PeerAdvertise, c.PeerListen)) {
+			return Errorf("name", "%q is not listed in --peers, but its address %s is listed for %q: correct the name or the address", c.Name, p.Address, p.Name)
+		}
+		if !slices.Contains(c.Join, p.Address) {
+			c.Join = append(c.Join, p.Address)
+		}
+	}
+	c.Peers = nil
 	return nil
 }
+
+// onlyJoins reports whether the node never bootstraps a cluster.
+func (c *Config) onlyJoins() bool { return len(c.Join) > 0 && c.Peer(c.Name) == nil }
 
 // JoinAddresses returns the entries of --join that are not SRV names.
 func (c *Config) JoinAddresses() []string { return slices.DeleteFunc(slices.Clone(c.Join), isSRVName) }

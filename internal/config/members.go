@@ -35,7 +35,7 @@ func MemberID(cluster, member string) raft.MemberID {
 // address, which may change. For a joining node, which has no member list, ClusterHash returns
 // zero, which disables the comparison.
 func ClusterHash(c *Config) (h [16]byte) {
-	if len(c.Join) > 0 {
+	if c.onlyJoins() {
 		return h
 	}
 	sum := sha256.New()
@@ -63,7 +63,7 @@ func writePart(w interface{ Write([]byte) (int, error) }, s string) {
 // StaticMembers returns the bootstrap members ordered by ID, or nil for a node that joins. self is
 // the address of a node without --peers.
 func StaticMembers(c *Config, self string) []raft.Member {
-	if len(c.Join) > 0 {
+	if c.onlyJoins() {
 		return nil
 	}
 	if len(c.Peers) == 0 {

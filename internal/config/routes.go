@@ -41,7 +41,7 @@ func (c *Config) completeRoutes() error {
 	if c.RoutesFollowMembers {
 		others := c.JoinAddresses()
 		for _, p := range c.Peers {
-			if p.Name != c.Name {
+			if p.Name != c.Name && !slices.Contains(others, p.Address) {
 				others = append(others, p.Address)
 			}
 		}

@@ -48,6 +48,8 @@ func isMember(st *node.Status) error {
 		return fmt.Errorf("%s was removed from the cluster; to rejoin, start it with an empty data directory and --join", st.Name)
 	case len(st.Awaited) > 0: // includes the handshake results of the awaited peers
 		return errors.New(st.FirstStart())
+	case listed && st.ClusterID.IsZero() && strings.HasPrefix(st.Joining, "join request"): // the static members are irrelevant
+		return fmt.Errorf("not a member yet: %s", st.Joining)
 	case len(st.RefusedBy) > 0 && st.Leader == 0:
 		return fmt.Errorf("rejected by %s", strings.Join(st.RefusedBy, "; "))
 	case listed:

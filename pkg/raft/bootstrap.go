@@ -10,6 +10,8 @@ import "time"
 type bootstrapState struct {
 	// passed is true if every member reported an empty log after this process started.
 	passed bool
+	// held is true while the caller prevents the check from passing.
+	held bool
 	// voted is true if storage holds a vote, which shows that this data directory has taken part in
 	// an election before.
 	voted   bool
@@ -19,7 +21,7 @@ type bootstrapState struct {
 }
 
 func (c *Core) restoreBootstrap(vote MemberID) {
-	c.bootstrap.voted = vote != 0
+	c.bootstrap.voted, c.bootstrap.held = vote != 0, c.cfg.HoldBootstrap
 	c.bootstrap.helloAt = c.now
 	c.bootstrap.nonce = c.cfg.Rand(1<<63) + 1
 	c.checkBootstrap()
@@ -77,11 +79,21 @@ func onHelloResp(c *Core, p *peer, m *Message) {
 	c.checkBootstrap()
 }
 
+// HoldBootstrap sets whether a member with an empty log must postpone the bootstrap, even if all
+// static members have reported an empty log. A held member still responds to the other members and
+// follows a leader. HoldBootstrap has no effect once the member has passed the bootstrap check.
+func (c *Core) HoldBootstrap(hold bool, now time.Duration) {
+	c.beginInput(now)
+	c.bootstrap.held = hold
+	c.checkBootstrap()
+	c.finishInput()
+}
+
 // checkBootstrap completes the bootstrap check once all listed members have reported an empty log.
 // A member without a static member list waits for a leader instead.
 func (c *Core) checkBootstrap() {
 	conf := c.current().conf
-	if _, listed := conf.Member(c.id); !listed || c.log.last > 0 || c.bootstrap.passed {
+	if _, listed := conf.Member(c.id); !listed || c.log.last > 0 || c.bootstrap.passed || c.bootstrap.held {
 		return
 	}
 	for _, p := range c.peers {

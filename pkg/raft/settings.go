@@ -13,6 +13,8 @@ type Config struct {
 	// configuration. An uninitialized node without Members waits to receive a configuration from a
 	// leader.
 	Members []Member
+	// HoldBootstrap postpones the bootstrap until the caller allows it with Core.HoldBootstrap.
+	HoldBootstrap bool
 	// ElectionTimeoutMin and ElectionTimeoutMax bound the randomized election timeout. The defaults
 	// are 150 ms and 300 ms. ElectionTimeoutMin is also the sticky window: after each message from
 	// a leader, this member promises not to take part in an election for that long.

@@ -29,7 +29,8 @@ type Config struct {
 	DataDir string
 	// Peers lists all initial members as "name=host:port". Use the same list on every member.
 	Peers []string
-	// Join lists peer addresses of a running cluster to join.
+	// Join lists peer addresses of a running cluster to join. With both Peers and Join, a node in
+	// Peers bootstraps unless it finds that the cluster exists, and any other node joins.
 	Join []string
 	// PeerListen is the host:port for traffic between members. The default is this member's address
 	// in Peers, or else 127.0.0.1:8410. NATS routes use this port + 2000.
@@ -97,8 +98,12 @@ func (c *Config) resolve() (*config.Config, error) {
 		return nil, errors.New("Config.Peers and Config.Join contain only empty entries: list the members, or omit both for a single node")
 	case c.Transport != nil && set.Changed("peer-transport"):
 		return nil, config.Errorf("peer-transport", "cannot be combined with Config.Transport")
-	case c.Transport != nil && len(cfg.Peers) == 0 && (cfg.PeerListen == "" || strings.HasSuffix(cfg.PeerListen, ":0")):
+	}
+	if err := cfg.Complete(); err != nil { // clears Peers if this node is not listed
+		return nil, err
+	}
+	if c.Transport != nil && len(cfg.Peers) == 0 && (c.PeerListen == "" || strings.HasSuffix(c.PeerListen, ":0")) {
 		return nil, errors.New("Config.Transport requires its address, with a fixed port, in Config.Peers or Config.PeerListen")
 	}
-	return cfg, cfg.Complete()
+	return cfg, nil
 }

@@ -40,12 +40,14 @@ func TestStartRejectsInvalidConfig(t *testing.T) {
 		return func(c *Config) { c.Settings[key] = value }
 	}
 	for want, change := range map[string]func(*Config){
-		"Config.DataDir is required":                     func(c *Config) { c.DataDir = "" },
-		`invalid member name "a b"`:                      func(c *Config) { c.Name = "a b" },
-		`"n1" is not listed in --peers`:                  func(c *Config) { c.Peers = []string{"n2=127.0.0.1:1"} },
-		`member "n1" is listed twice`:                    func(c *Config) { c.Peers = []string{"n1=127.0.0.1:1", "n1=127.0.0.1:2"} },
-		"contain only empty entries":                     func(c *Config) { c.Peers = strings.Split("", ",") },
-		"--join: cannot be combined with --peers":        func(c *Config) { c.Peers, c.Join = []string{"n1=127.0.0.1:1"}, []string{"127.0.0.1:2"} },
+		"Config.DataDir is required":    func(c *Config) { c.DataDir = "" },
+		`invalid member name "a b"`:     func(c *Config) { c.Name = "a b" },
+		`"n1" is not listed in --peers`: func(c *Config) { c.Peers = []string{"n2=127.0.0.1:1"} },
+		`member "n1" is listed twice`:   func(c *Config) { c.Peers = []string{"n1=127.0.0.1:1", "n1=127.0.0.1:2"} },
+		"contain only empty entries":    func(c *Config) { c.Peers = strings.Split("", ",") },
+		"is not listed in --peers, but its address": func(c *Config) {
+			c.Peers, c.Join, c.PeerListen = []string{"other=127.0.0.1:1"}, []string{"127.0.0.1:2"}, "127.0.0.1:1"
+		},
 		"reachable from other hosts":                     func(c *Config) { c.PeerListen = "0.0.0.0:0" },
 		`unknown key "--standby"`:                        set("--standby", "true"),
 		`unknown key "config"`:                           set("config", "coordd.yaml"),

@@ -161,6 +161,15 @@ func (n *Node) sendAnnouncement(ctx context.Context, to raft.MemberID, a *announ
 	return decodeResult(b)
 }
 
+// announceTo sends an announcement to the node at address, which need not be a known peer.
+func (n *Node) announceTo(ctx context.Context, address string, a *announcement) (raft.Configuration, error) {
+	b, err := n.cfg.Transport.Announce(ctx, address, a.encode())
+	if err != nil {
+		return raft.Configuration{}, err
+	}
+	return decodeResult(b)
+}
+
 func (a *announcement) encode() []byte {
 	b, err := json.Marshal(a)
 	if err != nil {
@@ -221,6 +230,8 @@ type announcer struct {
 	ready      chan struct{} // signals a possible leader or configuration change
 	joins      bool          // the node started with an empty log and a source of join addresses
 	failed     []string      // join addresses that failed in the current pass
+	untried    bool          // the current pass has more addresses
+	reported   joinResult    // the join failure that Status shows
 	next       int           // next member to send an update to
 	lastLogged string        // last message logged
 	failures   logDedup      // join failures already logged
@@ -252,8 +263,14 @@ func (a *announcer) run() {
 			failures, backoff = 0, time.Hour
 		case err == nil:
 			failures, backoff = 0, admittedBackoff
+		case errors.Is(err, errBootstrapping):
+			backoff = a.n.cfg.ElectionTimeoutMin / 2
 		case isRejection(err):
 			backoff = rejectedBackoff
+		case a.untried:
+			// A list that is shared by all nodes has addresses that do not exist yet. Back off only
+			// between passes, so that those addresses do not delay the others.
+			a.untried, backoff = false, a.n.cfg.ElectionTimeoutMin/2
 		default:
 			failures = min(failures+1, announceBackoffMax)
 		}
@@ -322,6 +339,9 @@ func (a *announcer) upToDate(v *view) bool {
 
 // recorded reports whether c contains this node.
 func (a *announcer) recorded(c *raft.Configuration) bool {
+	if c.ClusterID.IsZero() && a.n.mayBootstrapOrJoin() {
+		return false // c is only the static member list
+	}
 	self, listed := c.Member(a.n.cfg.ID)
 	return listed && recordedAs(&self, a.n.found.Incarnation)
 }
@@ -333,6 +353,8 @@ func (a *announcer) step() error {
 	case a.upToDate(v):
 		a.reportUpdate(nil)
 		return errNothingToAnnounce
+	case v.config.ClusterID.IsZero() && a.n.mayBootstrapOrJoin() && !a.n.clusterExists.Load():
+		return a.probeCluster()
 	case !a.recorded(&v.config):
 		return a.requestJoin()
 	}
@@ -354,7 +376,7 @@ func (a *announcer) nextAddress(addresses []string) string {
 
 // requestJoin announces this node to the next join address.
 func (a *announcer) requestJoin() error {
-	addresses, err := a.n.discovery.joinAddresses()
+	addresses, err := a.addresses()
 	if len(addresses) == 0 {
 		what := err.Error()
 		a.n.joining.Store(&what)
@@ -364,11 +386,8 @@ func (a *announcer) requestJoin() error {
 	own := a.n.announcement()
 	ctx, cancel := context.WithTimeout(a.n.ctx, forwardTimeout)
 	defer cancel()
-	b, err := a.n.cfg.Transport.Announce(ctx, address, own.encode())
-	var conf raft.Configuration
-	if err == nil {
-		conf, err = decodeResult(b)
-	}
+	conf, err := a.n.announceTo(ctx, address, &own)
+	a.untried = err != nil && len(a.failed)+1 < len(addresses)
 	if err != nil {
 		a.failed = append(a.failed, address)
 		if ctx.Err() != nil {
@@ -377,7 +396,7 @@ func (a *announcer) requestJoin() error {
 	} else {
 		a.n.in.call(func(time.Duration) { a.n.loop.setJoinHosts(conf.Members) })
 	}
-	a.reportJoin(address, len(addresses), err)
+	a.reportJoin(address, addresses, err)
 	return err
 }
 

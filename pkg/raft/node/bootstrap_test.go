@@ -164,3 +164,13 @@ func TestBootstrapNamesRejectedMember(t *testing.T) {
 		t.Errorf("still awaiting %+v after %v", members, began)
 	}
 }
+
+func TestLeaderlessMemberRevealsOnlyClusterID(t *testing.T) {
+	t.Parallel()
+	for _, id := range []raft.ClusterID{{}, {7}} {
+		conf, err := decodeResult(encodeResult(raft.Configuration{ClusterID: id}, raft.ErrNotLeader))
+		if got := showsCluster(&conf, err); got == id.IsZero() {
+			t.Errorf("cluster ID %s: showsCluster returned %v", id, got)
+		}
+	}
+}

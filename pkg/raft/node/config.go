@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -29,6 +30,9 @@ type Config struct {
 	// Join lists member addresses of a running cluster. A node with an empty log and no static
 	// members announces itself to these addresses until the cluster admits it.
 	//
+	// With static members, which must include this node, the node first probes all addresses. It
+	// joins if the cluster exists at any of them, and bootstraps otherwise.
+	//
 	// If the log is not empty, membership is read from the log. While no leader is known, the node
 	// also tries the addresses in Members and Join.
 	Join []string
@@ -36,7 +40,7 @@ type Config struct {
 	// calls it before every join attempt, and periodically while no leader is known. The node tries
 	// the addresses in order, after those in Join, even if Discover also returns an error. An error
 	// or an empty result is logged and retried. Discover may be called concurrently, and must return
-	// when its context ends. Like Join, it cannot be combined with Members.
+	// when its context ends.
 	Discover func(ctx context.Context) ([]string, error)
 	// Address is this member's advertised peer address. Version is the highest command version that
 	// it supports, and Metadata is arbitrary data about the member. The node updates its record in
@@ -121,8 +125,8 @@ func (c Config) withDefaults() (Config, error) {
 	c.AppendStallLimit = cmp.Or(c.AppendStallLimit, 4*c.ElectionTimeoutMax)
 	c.WarmupRounds = cmp.Or(c.WarmupRounds, raft.DefaultWarmupRounds)
 	switch {
-	case len(c.Members) > 0 && c.joins():
-		return c, errors.New("node: static members and join addresses are mutually exclusive")
+	case len(c.Members) > 0 && c.joins() && !slices.ContainsFunc(c.Members, func(m raft.Member) bool { return m.ID == c.ID }):
+		return c, errors.New("node: static members and join addresses are mutually exclusive unless the static members include this node")
 	case c.WarmupRounds < 0:
 		return c, fmt.Errorf("node: invalid number of warm-up rounds %d: must not be negative", c.WarmupRounds)
 	case c.Compaction > CompactionSequential:

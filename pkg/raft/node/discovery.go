@@ -29,12 +29,12 @@ func (n *Node) observedAddress(id raft.MemberID) string {
 }
 
 // discoveryConfig returns the configuration with observed addresses, which lets a member find its
-// peers while there is no leader. It returns an empty configuration if the sender of a is not a
+// peers while there is no leader. It returns only the cluster ID if the sender of a is not a
 // member.
 func (n *Node) discoveryConfig(a *announcement) raft.Configuration {
 	c := n.view.Load().config
 	if m, listed := c.Member(a.ID); !listed || !recordedAs(&m, a.Incarnation) {
-		return raft.Configuration{}
+		return raft.Configuration{ClusterID: n.clusterID()}
 	}
 	return n.withObservedAddresses(c)
 }
@@ -223,11 +223,7 @@ func (s *discoverer) probe(address string) {
 	ctx, cancel := context.WithTimeout(s.n.ctx, discoveryInterval*s.n.cfg.ElectionTimeoutMax)
 	defer cancel()
 	own := s.n.announcement()
-	response, err := s.n.cfg.Transport.Announce(ctx, address, own.encode())
-	var conf raft.Configuration
-	if err == nil {
-		conf, err = decodeResult(response)
-	}
+	conf, err := s.n.announceTo(ctx, address, &own)
 	if err != nil && !errors.Is(err, raft.ErrNotLeader) {
 		s.logUnreachable(address, err)
 	}

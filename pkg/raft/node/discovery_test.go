@@ -97,9 +97,9 @@ func TestDiscoverFindsMovedMembers(t *testing.T) {
 	})
 }
 
-func TestDiscoverExcludesStaticMembers(t *testing.T) {
+func TestDiscoverExcludesStaticMembersWithoutSelf(t *testing.T) {
 	t.Parallel()
-	_, err := Config{ID: 1, Log: storage.NewMemory(), StateMachine: &fakeMachine{}, Members: newCluster(t, 1).members,
+	_, err := Config{ID: 2, Log: storage.NewMemory(), StateMachine: &fakeMachine{}, Members: newCluster(t, 1).members,
 		Discover: func(context.Context) ([]string, error) { return nil, nil }}.withDefaults()
 	if err == nil || !strings.Contains(err.Error(), "mutually exclusive") {
 		t.Errorf("got %v, want a rejection", err)

@@ -31,6 +31,8 @@ type opResult struct {
 	// accept until it has received the log. If the code is "not-leader", Config carries the
 	// observed member addresses for discovery.
 	Config []byte `json:"config,omitempty"`
+	// Cluster is the cluster ID if Config is empty. Released nodes ignore the field.
+	Cluster []byte `json:"cluster,omitempty"`
 }
 
 // resultCodes maps sentinel errors to wire codes, so that errors.Is works on errors returned by the
@@ -50,6 +52,8 @@ func encodeResult(conf raft.Configuration, err error) []byte {
 	var v opResult
 	if len(conf.Members) > 0 {
 		v.Config = conf.Encode()
+	} else if !conf.ClusterID.IsZero() {
+		v.Cluster = conf.ClusterID[:]
 	}
 	if err != nil {
 		v.Code, v.Text = "failed", err.Error()
@@ -83,6 +87,7 @@ func decodeResult(b []byte) (conf raft.Configuration, err error) {
 	if err := json.Unmarshal(b, &v); err != nil {
 		return conf, fmt.Errorf("%w: %w", errFrame, err)
 	}
+	copy(conf.ClusterID[:], v.Cluster)
 	if len(v.Config) > 0 {
 		if conf, err = raft.DecodeConfiguration(v.Config); err != nil {
 			return conf, fmt.Errorf("%w: %w", errFrame, err)

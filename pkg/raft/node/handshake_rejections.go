@@ -62,7 +62,8 @@ func (h *rejectionLog) recordInbound(caller transport.Identity, r *transport.Ref
 func (h handler) TurnedAway(caller transport.Identity, r *transport.Refusal) {
 	n := h.n
 	n.rejections.recordInbound(caller, r, n.clock.now())
-	if r.Kind != transport.RejectCluster || caller.Cluster.IsZero() || caller.NameHash != n.cfg.NameHash || n.cfg.joins() {
+	n.noteCaller(&caller)
+	if r.Kind != transport.RejectCluster || caller.Cluster.IsZero() || caller.NameHash != n.cfg.NameHash || len(n.cfg.Members) == 0 && n.cfg.joins() {
 		return
 	}
 	v := n.view.Load()

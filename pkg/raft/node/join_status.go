@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,28 +33,37 @@ func (t logDedup) shouldLog(address, what string, now time.Time) bool {
 	return true
 }
 
-// reportJoin stores the result of a join request for Status and logs it. known is the number of
-// join addresses.
-func (a *announcer) reportJoin(address string, known int, err error) {
+// reportJoin stores the result of a join request for Status and logs it. known lists all join
+// addresses.
+func (a *announcer) reportJoin(address string, known []string, err error) {
 	what := "join request sent to " + address
 	if err == nil {
 		a.n.joining.Store(&what)
 		if what != a.lastLogged {
 			a.n.cfg.Logger.Info("cluster admitted this node", "how", what)
 		}
-		a.lastLogged, a.failures = what, nil
+		a.lastLogged, a.failures, a.reported = what, nil, joinResult{}
 		return
 	}
-	if errors.Is(err, errJoinSelf) && known > 1 {
+	if errors.Is(err, errJoinSelf) && len(known) > 1 {
 		return // the other addresses explain why the node has not joined
 	}
 	reason := strings.TrimPrefix(err.Error(), "announce to "+address+": ")
 	if errors.Is(err, raft.ErrNotLeader) {
 		reason = "the node at this address has no leader"
+		if a.n.clusterExists.Load() {
+			reason += "; the cluster already exists, so this node does not bootstrap: start the other members, " +
+				"or run `coordd member recover` on a surviving member if a majority has lost its data"
+		}
 	}
 	what += ": " + reason
 	a.lastLogged = what
-	a.n.joining.Store(&what)
+	// Keep the most useful failure in Status: an address that does not resolve must not hide the
+	// advice from a member.
+	if r := (joinResult{address, usefulness(err)}); r.rank >= a.reported.rank || address == a.reported.address || !slices.Contains(known, a.reported.address) {
+		a.reported = r
+		a.n.joining.Store(&what)
+	}
 	if a.failures == nil {
 		a.failures = make(logDedup)
 	}
@@ -63,6 +73,24 @@ func (a *announcer) reportJoin(address string, known int, err error) {
 	case !rejected && a.n.ctx.Err() == nil && a.failures.shouldLog(address, rootCause(err), time.Now()):
 		a.n.cfg.Logger.Warn("failed to join; retrying", "address", address, "reason", reason)
 	}
+}
+
+// joinResult identifies a failed join request.
+type joinResult struct {
+	address string
+	rank    int // see usefulness
+}
+
+// usefulness ranks a join failure: a rejection, any other response, or no response.
+func usefulness(err error) int {
+	var remote *remoteError
+	switch {
+	case isRejection(err):
+		return 2
+	case errors.As(err, &remote):
+		return 1
+	}
+	return 0
 }
 
 // rootCause returns the text of the innermost error. Unlike the wrapping errors, which may include

@@ -54,6 +54,7 @@ type Node struct {
 	leaderContact   atomic.Int64  // time of the leader's last message, in monotonic nanoseconds
 	version         atomic.Uint32 // highest command version that may be proposed
 	joining         atomic.Pointer[string]
+	clusterExists   atomic.Bool // set by cancelBootstrap
 	leadership      *conditionContext
 	consensus       *conditionContext
 

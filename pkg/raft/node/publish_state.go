@@ -189,7 +189,7 @@ func (l *loop) setPeers() {
 		return
 	}
 	members := l.core.Contacts()
-	if len(members) == 0 {
+	if len(members) == 0 || len(l.hosts) > 0 && l.config.ClusterID.IsZero() { // static members may be outdated
 		members = l.hosts
 	}
 	l.n.cfg.Transport.SetPeers(l.unknownPeers.mergeInto(l.n.peersOf(members, &l.active)))

@@ -111,6 +111,9 @@ func (l *loop) refreshStatus(now time.Duration) {
 		Active: core.Active, ActiveIndex: core.ActiveIndex, Proposed: core.Proposed, ProposedIndex: core.ProposedIndex,
 		Core: l.core.Stats, Awaited: awaitedOf(core.Awaited, &l.config),
 	}
+	if n.clusterExists.Load() {
+		s.Awaited = nil
+	}
 	for _, p := range core.Peers {
 		m, listed := l.config.Member(p.ID)
 		if listed {
@@ -164,6 +167,9 @@ func (n *Node) Status() Status {
 	s.ClusterVersion = n.version.Load()
 	s.RefusedBy = n.rejections.rejectedBy(now, &s.Active, s.Proposed)
 	s.Awaited, s.unknownPeers = n.rejections.explain(s.Awaited, now)
+	if n.clusterExists.Load() {
+		s.Awaited, s.unknownPeers = nil, nil // the loop may not have refreshed the status yet
+	}
 	if what := n.joining.Load(); what != nil {
 		s.Joining = *what
 	}

@@ -22,13 +22,18 @@ func (h handler) Receive(m raft.Message) { h.n.in.receive(m) }
 func (h handler) Identity() transport.Identity {
 	n := h.n
 	slot, mark := n.cfg.Log.Mark()
-	return transport.Identity{Cluster: n.clusterID(), ClusterHash: n.cfg.ClusterHash, NameHash: n.cfg.NameHash, Member: n.cfg.ID,
+	hash := n.cfg.ClusterHash
+	if n.clusterExists.Load() {
+		hash = [16]byte{} // the static members of a joining node need not match the cluster's
+	}
+	return transport.Identity{Cluster: n.clusterID(), ClusterHash: hash, NameHash: n.cfg.NameHash, Member: n.cfg.ID,
 		Name: n.cfg.Name, Incarnation: n.found.Incarnation, MarkSlot: slot, Mark: mark, ConfigIndex: n.configIndex()}
 }
 
 func (h handler) Witness(id raft.MemberID) transport.Witnessed { return h.n.witness.latest(id) }
 
 func (h handler) Seen(peer transport.Identity, ours transport.Witnessed) {
+	h.n.noteCaller(&peer)
 	if !h.n.view.Load().trustsMarks(&peer) {
 		// The peer reports its mark again, and it is accepted once the peer is listed or no leader
 		// is known.
