@@ -41,6 +41,7 @@ func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) 
 			"stored addresses are unreachable.\n\n" +
 			"Each node embeds a NATS server. The servers connect to each other on the peer\n" +
 			"port + 2000, unless --nats-cluster-listen and --nats-routes are set.\n\n" +
+			"The node reloads changed certificates, users and tokens within 10 seconds.\n\n" +
 			"Signals:\n" +
 			"  SIGTERM, SIGINT  Transfer leadership, drain NATS and exit with code 0.\n" +
 			"                   Another signal, at least a second later, exits immediately.\n" +

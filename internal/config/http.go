@@ -2,6 +2,7 @@ package config
 
 import (
 	"net/netip"
+	"os"
 	"strings"
 
 	"github.com/coordd/coordd/internal/files"
@@ -13,6 +14,11 @@ import (
 // requiredTokenLength is the minimum length of a console token. Randomly generated tokens are
 // longer.
 const requiredTokenLength = 16
+
+// HasTokens reports whether a token file is configured.
+func (c *Config) HasTokens() bool {
+	return c.ConsoleTokenFile != "" || c.ConsoleOperatorTokenFile != ""
+}
 
 // LoadTokens reads the token files. A # starts a comment.
 func (c *Config) LoadTokens() (*gateway.Tokens, error) {
@@ -27,6 +33,10 @@ func (c *Config) LoadTokens() (*gateway.Tokens, error) {
 func readTokens(setting, path string) (tokens []string, err error) {
 	if path == "" {
 		return nil, nil
+	}
+	// Reading a pipe would block.
+	if info, err := os.Stat(path); err == nil && info.Mode()&os.ModeNamedPipe != 0 {
+		return nil, Errorf(setting, "%s must be a regular file, because the node rereads it", path)
 	}
 	text, err := access.ReadSecret(path)
 	if err != nil {

@@ -81,6 +81,9 @@ type Daemon struct {
 
 	stopClockWatch func() // nil until the node has started
 
+	access          accessWatch
+	stopAccessWatch func() // stops watchAccess; may be nil
+
 	identifying atomic.Bool // set until the embedded NATS server reloads with the cluster ID
 
 	creds         atomic.Pointer[credentials.Credentials] // nil without TLS
@@ -204,6 +207,9 @@ func (d *Daemon) start(ctx context.Context) error {
 		return err
 	}
 	d.serveAll()
+	if d.cfg.NATSUsers != "" || d.cfg.HasTokens() {
+		d.stopAccessWatch = inBackground(d.watchAccess)
+	}
 	return nil
 }
 
@@ -308,6 +314,9 @@ func (d *Daemon) stop(ctx context.Context, leave bool) error {
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", what, err))
 		}
+	}
+	if d.stopAccessWatch != nil {
+		d.stopAccessWatch()
 	}
 	if d.stopRoutes != nil {
 		d.stopRoutes()

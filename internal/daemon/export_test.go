@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"net"
 
 	"github.com/nats-io/nats.go"
 
@@ -43,3 +44,11 @@ func (d *Daemon) StartHTTP() (err error) {
 func (d *Daemon) CheckStarted(ctx context.Context) error {
 	return errors.Join(d.checkMember(ctx), d.checkApplied(ctx), d.checkRead(ctx))
 }
+
+// ServeOn serves the node's HTTP handler on a second listener. The node must be ready and use TLS.
+func (d *Daemon) ServeOn(l net.Listener) error {
+	return d.httpServer.Serve(optionalTLSListener{l, d.creds.Load().Clients(false)})
+}
+
+// PollAccess checks the users file and the token files once.
+func (d *Daemon) PollAccess() { d.pollAccess() }

@@ -60,7 +60,7 @@ func (d *Daemon) servePages(cfg *console.Config) {
 		handler = checkHost(handler, d.cfg.HTTPListen, d.cfg.HTTPAdvertise)
 	}
 	if d.cfg.OnlyTLS() {
-		handler = requireTLS(handler, d.cfg.RequiresLogin())
+		handler = requireTLS(handler, d.cfg.RequiresLogin(), d.requireToken(handler))
 	}
 	d.pages.Store(&handler)
 }

@@ -14,6 +14,8 @@ import (
 
 // startAPI creates the HTTP gateway, which connects to NATS on the first request.
 func (d *Daemon) startAPI() error {
+	d.access.mu.Lock()
+	defer d.access.mu.Unlock()
 	tokens, err := d.cfg.LoadTokens()
 	if err != nil {
 		return err
@@ -24,6 +26,7 @@ func (d *Daemon) startAPI() error {
 		NoQuorum: d.watchQuorum(), CheckSession: d.svc.CheckSession, Timeout: d.clusterTimeout(),
 		SessionEvents: d.sessionEvents, Version: Version, Logger: d.log.Named("api"), Observer: d.metrics.HTTP()})
 	api.SetTokens(tokens)
+	d.access.tokens.setApplied(tokensFingerprint(tokens))
 	d.api.Store(api)
 	d.metrics.KnowRoutes(gateway.Routes())
 	return nil
@@ -85,6 +88,23 @@ func (d *Daemon) withAPI(next http.Handler) http.Handler {
 			gateway.Loading(w, r, d.cfg.HTTPOrigins)
 		default:
 			api.ServeHTTP(w, trustedProxies(proxies).resolve(r))
+		}
+	})
+}
+
+// requireToken passes only requests with a console token to next. It returns nil if the node has
+// no token file.
+func (d *Daemon) requireToken(next http.Handler) http.Handler {
+	if !d.cfg.HasTokens() {
+		return nil
+	}
+	proxies, _ := config.ParseTrustedProxies(d.cfg.HTTPTrustedProxies) // already validated
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch api := d.api.Load(); {
+		case api == nil:
+			http.Error(w, "loading", http.StatusServiceUnavailable)
+		case api.AuthorizeMetrics(w, trustedProxies(proxies).resolve(r)):
+			next.ServeHTTP(w, r)
 		}
 	})
 }

@@ -103,8 +103,9 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 // requireTLS requires remote HTTP clients to use TLS and present a certificate issued for this
 // cluster, as the other listeners do. /livez and /readyz require only TLS, because probes have no
 // certificate. If NATS authenticates clients, the API relies on that authentication, and the API
-// and the console also require only TLS.
-func requireTLS(next http.Handler, requiresLogin bool) http.Handler {
+// and the console also require only TLS. If metricsByToken is not nil, it handles the requests for
+// /metrics that have no certificate.
+func requireTLS(next http.Handler, requiresLogin bool, metricsByToken http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, _ := r.Context().Value(connKey{}).(*optionalTLSConn)
 		switch secure := c.secure.Load(); {
@@ -114,6 +115,9 @@ func requireTLS(next http.Handler, requiresLogin bool) http.Handler {
 			return
 		case len(secure.ConnectionState().PeerCertificates) > 0, r.URL.Path == "/livez", r.URL.Path == "/readyz",
 			requiresLogin && (gateway.Serves(r) || console.Serves(r)):
+		case r.URL.Path == "/metrics" && metricsByToken != nil:
+			metricsByToken.ServeHTTP(w, r)
+			return
 		default:
 			http.Error(w, "client certificate required: create one with `coordd pki issue --client NAME`", http.StatusForbidden)
 			return

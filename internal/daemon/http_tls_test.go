@@ -26,7 +26,7 @@ func TestHTTPRemoteAccessRequiresCertificate(t *testing.T) {
 			next.ServeHTTP(w, r)
 		})
 	}
-	server := &http.Server{ConnContext: withConn, Handler: far(requireTLS(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") }), false))}
+	server := &http.Server{ConnContext: withConn, Handler: far(requireTLS(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") }), false, nil))}
 	done := make(chan error, 1)
 	go func() { done <- server.Serve(optionalTLSListener{listener, a.Member(t, "n1").Clients(false)}) }()
 	defer func() { server.Close(); <-done }()

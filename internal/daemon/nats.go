@@ -44,6 +44,9 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	d.access.mu.Lock()
+	d.access.users.setApplied(usersFingerprint(access))
+	d.access.mu.Unlock()
 	cfg := natsserver.Config{Name: d.cfg.Name, ClusterName: d.cfg.Cluster, Listen: d.cfg.NATSListen, Advertise: d.cfg.NATSAdvertise,
 		Access: access, MaxClients: clientConnections(descriptorLimit() - uint64(d.httpConns.limit)), StopTimeout: d.cfg.NATSStopTimeout(),
 		RouteListen: d.cfg.NATSClusterListen, Routes: d.cfg.NATSRoutes, Identified: true, Founder: len(d.cfg.Peers) == 0 && len(d.cfg.Join) == 0, Logger: d.log.Named("nats")}

@@ -16,6 +16,8 @@ func (d *Daemon) Tune(t config.Tunables) error {
 	if err := t.Validate(); err != nil {
 		return err
 	}
+	d.access.mu.Lock()
+	defer d.access.mu.Unlock()
 	// Validate everything before changing anything.
 	if err := d.cfg.CheckTLS(); err != nil {
 		return err
@@ -29,9 +31,11 @@ func (d *Daemon) Tune(t config.Tunables) error {
 		return err
 	}
 	if access != nil {
+		sum := usersFingerprint(access)
 		if err := d.nats.SetAccess(access); err != nil {
 			return config.Errorf("nats-users", "%w", err)
 		}
+		d.access.users.setApplied(sum)
 		d.log.Info("reloaded NATS users", "file", d.cfg.NATSUsers, "users", len(access.Users))
 	}
 	if creds := d.creds.Load(); creds != nil {
@@ -41,6 +45,7 @@ func (d *Daemon) Tune(t config.Tunables) error {
 	}
 	if api := d.api.Load(); api != nil { // otherwise startup loads the tokens
 		api.SetTokens(tokens)
+		d.access.tokens.setApplied(tokensFingerprint(tokens))
 	}
 	if t.Metadata != nil && d.service.Load() != nil { // the Raft node has started
 		d.node.SetMetadata(t.Metadata)

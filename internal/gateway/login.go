@@ -3,6 +3,7 @@ package gateway
 import (
 	"crypto/sha256"
 	"crypto/subtle"
+	"maps"
 	"net/http"
 	"strings"
 
@@ -126,7 +127,36 @@ func (c *call) readLogin() (Login, error) {
 func (g *Gateway) SetTokens(t *Tokens) {
 	g.tokens.Store(t)
 	g.bearers.check(t)
+	g.ExpireRejections()
+}
+
+// ExpireRejections expires the cached login rejections, so that changed users can log in at once.
+func (g *Gateway) ExpireRejections() {
 	g.callers.mu.Lock()
 	defer g.callers.mu.Unlock()
 	g.callers.failures.expireRejections()
+}
+
+// AuthorizeMetrics reports whether a request for /metrics has a console token, and sends the error
+// response if not. The metrics aggregate all namespaces. Both token roles may read every
+// namespace, but a NATS user may not, so a password is never sufficient.
+func (g *Gateway) AuthorizeMetrics(w http.ResponseWriter, r *http.Request) bool {
+	const advice = "send a bearer token from --console-token-file, or a client certificate from `coordd pki issue --client NAME`"
+	c := &call{g: g, w: w, r: r}
+	login, err := c.readLogin()
+	switch {
+	case err != nil:
+	case login.Role != User:
+		return true
+	case login.User == "":
+		err = c.unauthorized("authentication required: %s", advice)
+	default:
+		err = reject(coorddv1.CodeDenied, "NATS users cannot read metrics: %s", advice)
+	}
+	maps.Copy(w.Header(), safeHeaders)
+	if w.Header().Get("WWW-Authenticate") != "" {
+		w.Header().Set("WWW-Authenticate", `Bearer realm="coordd"`)
+	}
+	writeError(w, err)
+	return false
 }

@@ -24,6 +24,7 @@ type State struct {
 	LeaderChanges            uint64
 	StandbyRefusals          uint64 // votes that this standby denied to candidates with shorter logs
 	Recovering               bool
+	AccessReloadFailed       bool // the users file or a token file is invalid
 
 	DBBytes       uint64
 	LogEntries    uint64
@@ -99,6 +100,7 @@ func newStateCollector() *stateCollector {
 	count("leader_changes_total", "Number of leader changes seen by this node.", func(s *State) float64 { return float64(s.LeaderChanges) })
 	count("standby_refusals_total", "Votes that this standby denied because the candidate's log was behind its own.",
 		func(s *State) float64 { return float64(s.StandbyRefusals) })
+	gauge("access_reload_failed", "1 while the users file or a token file is invalid, and its previous contents remain in force.", func(s *State) float64 { return boolToFloat(s.AccessReloadFailed) })
 	gauge("recovering", "1 while the local log is missing entries that this node once acknowledged.", func(s *State) float64 { return boolToFloat(s.Recovering) })
 	gauge("db_size_bytes", "Total size of the log's files.", func(s *State) float64 { return float64(s.DBBytes) })
 	gauge("disk_free_bytes", "Free space on the data directory's file system.", func(s *State) float64 { return float64(s.DiskFreeBytes) })

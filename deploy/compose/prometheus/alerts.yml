@@ -194,6 +194,14 @@ groups:
           summary: "A certificate of {{ $labels.instance }} expires soon"
           description: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. Peers and clients will then reject the node."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddcertificateends
+      - alert: CoorddAccessReloadFailed
+        expr: coordd_access_reload_failed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reload its users or tokens"
+          description: "The users file or a token file of {{ $labels.instance }} is invalid. The previous credentials remain in force, and the node would fail to restart."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddaccessreloadfailed
 
       # Client activity.
       - alert: CoorddLocksExpire

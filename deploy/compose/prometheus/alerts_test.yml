@@ -307,6 +307,16 @@ tests:
       - {expr: 'count by (job) (ALERTS{alertname="CoorddCertificateEnds", alertstate="firing"})', eval_time: 5m}
       - {expr: 'count by (job) (ALERTS{alertname="CoorddCertificateEnds", alertstate="firing"})', eval_time: 16m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
 
+  # Near miss: the file is fixed within a minute.
+  - name: CoorddAccessReloadFailed
+    interval: 15s
+    input_series:
+      - {series: 'coordd_access_reload_failed{job="coordd-bad", instance="n1"}', values: '0x20 1x80'}
+      - {series: 'coordd_access_reload_failed{job="coordd-near", instance="n1"}', values: '0x20 1x4 0x75'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddAccessReloadFailed", alertstate="firing"})', eval_time: 6m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddAccessReloadFailed", alertstate="firing"})', eval_time: 11m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+
   # Near miss: an occasional holder failure.
   - name: CoorddLocksExpire
     interval: 15s

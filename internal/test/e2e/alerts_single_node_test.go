@@ -73,6 +73,16 @@ func startSingleNode(t *testing.T, bin string, missing map[string]string) (all [
 		}
 	}, []string{"CoorddCertificateEnds"}})
 
+	tokens := filepath.Join(dir, "tokens")
+	setToken := func(token string) {
+		if err := os.WriteFile(tokens, []byte(token), 0o600); err != nil {
+			t.Error(err)
+		}
+	}
+	setToken("0123456789abcdef")
+	add("coordd-tokens", func(nd *node) { nd.args = append(nd.args, "--console-token-file", tokens) },
+		singleNodeFault{"the token file gets a token that is too short", func(context.Context) { setToken("short") }, []string{"CoorddAccessReloadFailed"}})
+
 	outside, err := server.NewServer(&server.Options{ServerName: "outside", Host: "127.0.0.1", Port: freePorts(t, 1)[0], NoLog: true, NoSigs: true})
 	if err != nil {
 		t.Fatal(err)

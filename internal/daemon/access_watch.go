@@ -1,0 +1,105 @@
+package daemon
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/coordd/coordd/internal/gateway"
+	"github.com/coordd/coordd/internal/natsserver"
+)
+
+// accessPollInterval is how often the node reads the users file and the token files. A change takes
+// two polls, so it applies within 10 s, like a new certificate.
+const accessPollInterval = 5 * time.Second
+
+// accessWatch tracks the users and tokens that are in force. The two are independent, so that an
+// invalid users file does not prevent the revocation of a token.
+type accessWatch struct {
+	mu            sync.Mutex // serializes polls and Tune
+	users, tokens watchedFile
+	failed        atomic.Bool // a file is invalid, and its previous contents are in force
+}
+
+// fingerprint identifies the result of loading a file. Comparing results instead of file metadata
+// also detects a swapped symlink, and a change in a file that the users file refers to.
+type fingerprint [sha256.Size]byte
+
+// watchedFile is the reload state of the users or the tokens.
+type watchedFile struct {
+	applied fingerprint // in force
+	seen    fingerprint // result of the previous poll
+	failure string      // the error that was logged last; empty if the file is valid
+}
+
+// setApplied records that the contents with the given fingerprint are in force.
+func (f *watchedFile) setApplied(sum fingerprint) { *f = watchedFile{applied: sum, seen: sum} }
+
+func usersFingerprint(a *natsserver.Access) fingerprint {
+	b, _ := json.Marshal(a) // plain data, which always encodes
+	return sha256.Sum256(b)
+}
+
+func tokensFingerprint(t *gateway.Tokens) fingerprint { return sha256.Sum256(fmt.Append(nil, t)) }
+
+// watchAccess reloads the users and tokens when their files change, until ctx is canceled.
+func (d *Daemon) watchAccess(ctx context.Context) {
+	every(ctx, accessPollInterval, func() bool {
+		d.pollAccess()
+		return true
+	})
+}
+
+// pollAccess checks the users file and the token files once.
+func (d *Daemon) pollAccess() {
+	w := &d.access
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if d.nats != nil && d.cfg.NATSUsers != "" {
+		users, err := d.cfg.LoadAccess()
+		d.reloadIfChanged("NATS users", &w.users, usersFingerprint(users), err, func() error {
+			if err := d.nats.SetAccess(users); err != nil {
+				return err
+			}
+			d.api.Load().ExpireRejections()
+			return nil
+		})
+	}
+	if d.cfg.HasTokens() {
+		tokens, err := d.cfg.LoadTokens()
+		d.reloadIfChanged("console tokens", &w.tokens, tokensFingerprint(tokens), err, func() error {
+			d.api.Load().SetTokens(tokens)
+			return nil
+		})
+	}
+	w.failed.Store(w.users.failure != "" || w.tokens.failure != "")
+}
+
+// reloadIfChanged handles the result of loading a file. It acts only if two consecutive polls have
+// the same result, because a partly written file can be valid and would disconnect the users that
+// it lacks. Each error is logged once.
+func (d *Daemon) reloadIfChanged(what string, f *watchedFile, sum fingerprint, err error, apply func() error) {
+	if err != nil {
+		sum = sha256.Sum256([]byte(err.Error()))
+	}
+	if sum != f.seen {
+		f.seen = sum
+		return
+	}
+	changed := sum != f.applied
+	if err == nil && changed {
+		err = apply()
+	}
+	switch {
+	case err == nil && (changed || f.failure != ""):
+		d.log.Info("reloaded " + what)
+		f.setApplied(sum)
+	case err != nil && err.Error() != f.failure:
+		d.log.Error("failed to reload "+what+"; keeping the previous ones", "error", err)
+		f.failure = err.Error()
+	}
+}
