@@ -14,12 +14,13 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-const (
-	clientVersion = "0.3.0"
+// systemPython has Debian's pip, setuptools and wheel, so packages build without a registry.
+const systemPython = "/usr/bin/python3"
 
-	// systemPython has Debian's pip, setuptools and wheel, so packages build without a registry.
-	systemPython = "/usr/bin/python3"
-)
+// clientVersion returns the version that both clients must report.
+func clientVersion(t *testing.T) string {
+	return strings.TrimSpace(shell{t: t, dir: testenv.Root(t)}.read("VERSION"))
+}
 
 // shell runs commands in a directory.
 type shell struct {
@@ -85,10 +86,11 @@ func TestClientsInstall(t *testing.T) {
 	repo.output("git", "add", ".")
 	repo.output("git", "-c", "user.name=test", "-c", "user.email=test@example.invalid", "commit", "-qm", "Add clients")
 	gitURL, licence := "git+file://"+repo.dir, repo.read("LICENSE")
+	wheelVersion := strings.Replace(clientVersion(t), "-rc.", "rc", 1) // normalized as in PEP 440
 
 	pipInstall := func(s shell, source string) {
 		s.output(systemPython, "-m", "pip", "install", "--no-build-isolation", "--target", ".", source)
-		if s.read("coordd-"+clientVersion+".dist-info/LICENSE") != licence {
+		if s.read("coordd-"+wheelVersion+".dist-info/LICENSE") != licence {
 			s.t.Error("the package's licence differs from the repository's")
 		}
 		if metadata := s.read("coordd-*.dist-info/METADATA"); strings.Contains(metadata, "Requires-Dist") {
@@ -106,7 +108,7 @@ func TestClientsInstall(t *testing.T) {
 	for name, install := range map[string]func(shell){
 		"wheel": func(s shell) {
 			s.output(systemPython, "-m", "pip", "wheel", "--no-build-isolation", repo.dir+"/clients/python")
-			pipInstall(s, "coordd-"+clientVersion+"-py3-none-any.whl")
+			pipInstall(s, "coordd-"+wheelVersion+"-py3-none-any.whl")
 		},
 		"pip from git": func(s shell) { pipInstall(s, gitURL+"#subdirectory=clients/python") },
 		"Python folder": func(s shell) {
@@ -115,7 +117,7 @@ func TestClientsInstall(t *testing.T) {
 		},
 		"npm tarball": func(s shell) {
 			s.output("npm", "pack", repo.dir+"/clients/js")
-			npmInstall(s, "./coordd-"+clientVersion+".tgz")
+			npmInstall(s, "./coordd-"+clientVersion(t)+".tgz")
 		},
 		"npm from git": func(s shell) { npmInstall(s, gitURL) },
 		"JavaScript folder": func(s shell) {
@@ -139,7 +141,7 @@ with coordd.connect(timeout=60) as client, client.lock("installed") as lock:
     print(coordd.__version__, lock.fence > 0)
 `)
 	// -S hides site-packages, so only the standard library is available.
-	if got, want := s.output("python3", "-S", "use.py"), clientVersion+" True"; got != want {
+	if got, want := s.output("python3", "-S", "use.py"), clientVersion(s.t)+" True"; got != want {
 		s.t.Errorf("use.py printed %q, want %q", got, want)
 	}
 }
@@ -150,8 +152,8 @@ func checkNodePackage(s shell, dir, licence string) {
 		Dependencies map[string]string
 	}
 	testenv.Must(s.t, json.Unmarshal([]byte(s.read(dir+"/package.json")), &manifest))
-	if manifest.Version != clientVersion || len(manifest.Dependencies) > 0 {
-		s.t.Errorf("package.json has %+v, want version %s and no dependencies", manifest, clientVersion)
+	if manifest.Version != clientVersion(s.t) || len(manifest.Dependencies) > 0 {
+		s.t.Errorf("package.json has %+v, want version %s and no dependencies", manifest, clientVersion(s.t))
 	}
 	if s.read(dir+"/LICENSE") != licence {
 		s.t.Error("the package's licence differs from the repository's")

@@ -44,6 +44,7 @@ var allowedImports = map[string][]string{
 	"internal/files":                 {},
 	"internal/tools/fuzz":            {},
 	"internal/tools/dist":            {},
+	"internal/tools/version":         {},
 	"internal/test/mutation":         {},
 	"internal/test/testenv/nodetest": {"api/coordd/v1", "internal/config", "internal/daemon", "internal/datadir", "internal/gateway", "internal/test/testenv", "pkg/client"},
 	"internal/test/e2e":              {"pkg/client", "api/coordd/v1"},
