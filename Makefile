@@ -4,7 +4,8 @@ GO      ?= go
 # Linters and generators are in a separate module, so that importers of coordd do not depend on
 # them.
 TOOL    := $(GO) tool -modfile=tools/go.mod
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+# The pattern excludes the tags of nested modules.
+VERSION ?= $(shell git describe --tags --match 'v[0-9]*' --always --dirty 2>/dev/null || echo dev)
 LDFLAGS := -s -w -X github.com/coordd/coordd/internal/daemon.Version=$(VERSION)
 # Stamp the commit into the binary, regardless of GOFLAGS.
 BUILD   := CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=auto -ldflags '$(LDFLAGS)'
@@ -86,6 +87,8 @@ IDS_RUNS ?= 7
 CLIENT_VERSION_NO_BUILD ?=
 # Target platforms of `make dist`.
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+# Its output directory, which it deletes first; the environment therefore cannot set this variable.
+DIST := dist
 
 # The packages of `make test-race`, and a pattern of tests to skip.
 RACE ?= ./...
@@ -111,6 +114,7 @@ LOAD_HTTP_HOLDERS ?= 500
 LOAD_NEWCOMERS ?= 10000
 
 .PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint set-client-version check-client-version generate bench bench-shards bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-adapters test-fences test-shards test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
+.PHONY: test-packages set-version lint-workflows
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -318,6 +322,9 @@ lint-modules: ## vet and staticcheck in the nested modules that have tests, and 
 	check=$$($(TOOL) -n staticcheck) && for module in bench/ids examples/http3 internal/console/browser pkg/client/fencedb; do \
 	  (cd $$module && $(GO) vet -tags pictures,libsqlite3 . && "$$check" -tags pictures,libsqlite3 .) || exit 1; done
 
+lint-workflows: ## actionlint on .github/workflows, with shellcheck if it is installed
+	$(GO) tool -modfile=tools/actionlint/go.mod actionlint
+
 set-client-version: ## make the modules in pkg/client/*/ require the client of HEAD, which must be on main
 	GO='$(GO)' internal/tools/client-version.sh set
 
@@ -353,19 +360,29 @@ bench-footprint: build ## compare size, startup time and idle memory with etcd
 fuzz: ## each fuzz target for FUZZTIME, FUZZJOBS at a time
 	$(GO) run ./internal/tools/fuzz -time $(FUZZTIME) -jobs $(FUZZJOBS)
 
-dist: build ## static binaries of PLATFORMS in dist/, with archives, SBOMs and checksums, reproducibly
-	@rm -rf dist && mkdir -p dist/extra/completions
-	@for p in $(PLATFORMS); do GOOS=$${p%/*} GOARCH=$${p#*/} $(BUILD) -o dist/coordd-$${p%/*}-$${p#*/} ./cmd/coordd || exit 1; done
-	@for s in bash zsh fish; do bin/coordd completion $$s > dist/extra/completions/coordd.$$s || exit 1; done
-	@bin/coordd man dist/extra/man >/dev/null
-	@$(GO) run ./internal/tools/dist -version $(VERSION) -add .=dist/extra $(foreach p,$(PLATFORMS),dist/coordd-$(subst /,-,$(p)))
-	@rm -r dist/extra
+dist: build ## static binaries of PLATFORMS in dist/, with archives, .deb and .rpm packages, SBOMs and checksums, reproducibly
+	@rm -rf $(DIST) && mkdir -p $(DIST)/extra/completions
+	@for p in $(PLATFORMS); do GOOS=$${p%/*} GOARCH=$${p#*/} $(BUILD) -o $(DIST)/coordd-$${p%/*}-$${p#*/} ./cmd/coordd || exit 1; done
+	@for s in bash zsh fish; do bin/coordd completion $$s > $(DIST)/extra/completions/coordd.$$s || exit 1; done
+	@bin/coordd man $(DIST)/extra/man >/dev/null
+	@nfpm=$$($(GO) tool -modfile=tools/nfpm/go.mod -n nfpm) && $(GO) run ./internal/tools/dist -version $(VERSION) -out $(DIST) \
+	  -nfpm "$$nfpm" -add .=$(DIST)/extra $(foreach p,$(PLATFORMS),$(DIST)/coordd-$(subst /,-,$(p)))
+	@rm -r $(DIST)/extra
 
 test-dist: ## check that two builds of the last commit for PLATFORMS are identical (FRESH=1 bypasses Go's cache)
 	internal/tools/dist/twice.sh PLATFORMS='$(PLATFORMS)'
 
 test-systemd: build ## check the systemd unit's exposure and, as root, its lifecycle under an isolated systemd
 	deploy/systemd/test.sh bin/coordd
+
+test-packages: ## lint the .deb and the .rpm, then install, upgrade and remove them under an isolated systemd (needs root, systemd, lintian, rpm)
+	$(GO) test -tags e2e -count=1 -run '^TestPackageVersion' ./internal/tools/dist
+	$(MAKE) dist PLATFORMS=linux/$$($(GO) env GOARCH) DIST=bin/packages/old VERSION=v0.0.1 >/dev/null
+	$(MAKE) dist PLATFORMS=linux/$$($(GO) env GOARCH) DIST=bin/packages/new >/dev/null
+	deploy/packages/test.sh bin/packages/old bin/packages/new
+
+set-version: ## write the version TO, such as 1.2.3, to the file VERSION, the clients and the chart
+	$(GO) run ./internal/tools/version set '$(TO)'
 
 clean: ## remove build outputs
 	rm -rf bin dist .tools

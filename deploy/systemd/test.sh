@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Tests coordd.service with systemd-analyze and, as root, through its whole lifecycle under a real
-# systemd that runs as PID 1 in separate namespaces. The host's systemd, network and files are not
-# touched.
+# Tests coordd.service with systemd-analyze and, as root, through its whole lifecycle under an
+# isolated systemd.
 #
 #   deploy/systemd/test.sh bin/coordd
 set -euo pipefail
@@ -9,24 +8,8 @@ here=$(cd "$(dirname "$0")" && pwd)
 binary=$(realpath "$1")
 most=20 # maximum exposure score in tenths; systemd rates less than 2.0 as OK or better
 
-work=$(mktemp -d)
-cgroup=
-manager=
-cleanup() {
-  if [ -n "$manager" ]; then kill -KILL "$manager" 2>/dev/null || true; wait 2>/dev/null || true; fi # kills its children too
-  if [ -n "$cgroup" ]; then find "$cgroup" -depth -type d -exec rmdir {} + 2>/dev/null || true; fi
-  rm -rf "$work"
-}
-trap cleanup EXIT
-
-fail() {
-  echo "FAILED: $*" >&2
-  if [ -n "$manager" ]; then
-    inside systemctl show -p Result,ExecMainCode,ExecMainStatus,NRestarts,StatusText coordd >&2 || true
-    inside tail -n 40 /run/coordd.log >&2 || true
-  fi
-  exit 1
-}
+# shellcheck source=deploy/systemd/isolated.sh
+. "$here/isolated.sh"
 
 echo "== systemd-analyze"
 mkdir -p "$work/unit/coordd.service.d"
@@ -39,21 +22,13 @@ systemd-analyze security --offline=true --no-pager --threshold=$most "$work/unit
   { grep '^✗' "$work/security" >&2; fail "the unit is more exposed than $most tenths"; }
 tail -n 1 "$work/security"
 
-systemd=/lib/systemd/systemd
-cgroups=$(findmnt -n -t cgroup2 -o TARGET | head -n 1 || true)
-can_overlay() { # overlay on /, which a container may forbid
-  unshare --mount --pid --fork --cgroup --propagation private bash -c \
-    'd=$(mktemp -d) && mount -t tmpfs tmpfs "$d" && mkdir "$d/upper" "$d/work" "$d/root" &&
-     mount -t overlay -o "lowerdir=/,upperdir=$d/upper,workdir=$d/work" overlay "$d/root"; code=$?; umount -R "$d"; rmdir "$d"; exit $code' 2>/dev/null
-}
-if [ "$(id -u)" != 0 ] || [ ! -x $systemd ] || [ -z "$cgroups" ] || ! can_overlay; then
-  echo "the unit was NOT STARTED: that needs root, namespaces, an overlay of /, cgroup2 and $systemd"
+if ! can_boot; then
+  echo "the unit was NOT STARTED: that needs $boot_needs"
   exit 0
 fi
 
 echo "== under an isolated systemd"
-root=$work/root
-mkdir -p "$work/files/etc/systemd/system/coordd.service.d" "$work/files/etc/coordd" "$work/files/usr/local/bin" "$work/layer" "$root"
+mkdir -p "$work/files/etc/systemd/system/coordd.service.d" "$work/files/etc/coordd" "$work/files/usr/local/bin"
 install -m 755 "$binary" "$work/files/usr/local/bin/coordd"
 cp "$here/coordd.service" "$work/files/etc/systemd/system/"
 cp "$here/coordd.yaml" "$work/files/etc/coordd/"
@@ -66,57 +41,7 @@ WatchdogSec=5s
 StandardOutput=append:/run/coordd.log
 StandardError=append:/run/coordd.log
 CONF
-printf '[Unit]\nDefaultDependencies=no\n' >"$work/files/etc/systemd/system/nothing.target"
-cat >"$work/boot.sh" <<'BOOT'
-set -eu
-mount -t tmpfs tmpfs "$work/layer"
-mkdir "$work/layer/upper" "$work/layer/work"
-mount -t overlay -o "lowerdir=/,upperdir=$work/layer/upper,workdir=$work/layer/work" overlay "$root"
-cd "$root"
-mount -t proc proc proc
-mount -t sysfs sysfs sys
-mount -t cgroup2 cgroup2 sys/fs/cgroup
-mount -t tmpfs -o mode=755 tmpfs run
-mount -t tmpfs -o mode=1777 tmpfs tmp
-mount -t tmpfs -o mode=755 tmpfs dev
-for n in null zero full random urandom tty; do touch dev/$n; mount --bind /dev/$n dev/$n; done
-ln -s /proc/self/fd dev/fd
-mkdir dev/pts
-mount -t devpts -o newinstance,ptmxmode=0666 devpts dev/pts
-ln -s pts/ptmx dev/ptmx
-ip link set lo up
-rm -rf etc/systemd/system
-cp -r "$work/files/." .
-mkdir old
-pivot_root . old
-umount -l /old
-exec env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin /lib/systemd/systemd --system --unit=nothing.target
-BOOT
-cgroup=$cgroups/coordd-unit-$$
-mkdir "$cgroup"
-(
-  echo $BASHPID >"$cgroup/cgroup.procs"
-  export work root
-  exec unshare --mount --pid --fork --uts --ipc --net --cgroup --propagation private bash "$work/boot.sh"
-) >"$work/boot.log" 2>&1 &
-started=$!
-
-# wait_for TEXT COMMAND... retries a command until it succeeds.
-wait_for() {
-  local what=$1 end=$((SECONDS + 120))
-  shift
-  until "$@" >/dev/null 2>&1; do
-    [ $SECONDS -lt $end ] || fail "$what: not within two minutes; $(cat "$work/boot.log")"
-    sleep 0.2
-  done
-}
-inside() { nsenter -t "$manager" -m -p -u -i -n -C -- "$@"; }
-is() { [ "$(inside systemctl show -P "$1" coordd)" = "$2" ]; }
-expect() { is "$1" "$2" || fail "$3: $1 is $(inside systemctl show -P "$1" coordd), not $2"; }
-
-wait_for "the first process" pgrep -P $started
-manager=$(pgrep -P $started)
-wait_for "systemd" inside systemctl show
+boot
 
 inside systemctl start coordd || fail "the unit does not start"
 expect ActiveState active "after the start"

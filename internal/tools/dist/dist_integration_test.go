@@ -27,7 +27,7 @@ func TestPackRealBinary(t *testing.T) {
 	if err := errors.Join(added.Set("LICENSE=../../../LICENSE"), added.Set("systemd=../../../deploy/systemd/coordd.service")); err != nil {
 		t.Fatal(err)
 	}
-	if err := pack("v1.0.0", dir, added, []string{binary}); err != nil {
+	if err := pack("v1.0.0", dir, "", added, []string{binary}); err != nil {
 		t.Fatal(err)
 	}
 	listed, err := exec.Command("go", "version", "-m", binary).Output()

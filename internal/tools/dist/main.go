@@ -1,5 +1,6 @@
 // Command dist packages coordd binaries for release. For each binary it writes an SBOM (CycloneDX
-// JSON) and an archive with the binary, licences and extra files, then checksums of all outputs.
+// JSON) and an archive with the binary, licences and extra files. With -nfpm, it also writes a
+// .deb and an .rpm for each Linux binary. The last output is the list of checksums.
 //
 // The output is reproducible: it contains only the commit's timestamp, no file owners, and entries
 // sorted by name.
@@ -31,6 +32,7 @@ var packed = []string{"LICENSE=LICENSE", "README.md=README.md", "CHANGELOG.md=CH
 func main() {
 	version := flag.String("version", "", "version to package")
 	out := flag.String("out", "dist", "output directory for archives, SBOMs and checksums")
+	nfpm := flag.String("nfpm", "", "absolute path of nfpm; if empty, no packages are built")
 	var added files
 	flag.Var(&added, "add", "NAME=FILE: add FILE, or a directory's contents, to every archive as NAME")
 	flag.Parse()
@@ -41,10 +43,10 @@ func main() {
 		}
 	}
 	if *version == "" || flag.NArg() == 0 {
-		fmt.Fprintln(os.Stderr, "usage: dist -version VERSION [-out DIR] [-add NAME=FILE]... BINARY...")
+		fmt.Fprintln(os.Stderr, "usage: dist -version VERSION [-out DIR] [-nfpm PATH] [-add NAME=FILE]... BINARY...")
 		os.Exit(2)
 	}
-	if err := pack(*version, *out, added, flag.Args()); err != nil {
+	if err := pack(*version, *out, *nfpm, added, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "dist:", err)
 		os.Exit(1)
 	}
@@ -54,10 +56,10 @@ func main() {
 // formats support.
 var unknownTime = time.Date(1980, 1, 1, 0, 0, 0, 0, time.UTC)
 
-func pack(version, out string, added files, binaries []string) error {
+func pack(version, out, nfpm string, added files, binaries []string) error {
 	var sums []string
 	for _, binary := range binaries {
-		made, err := packOne(version, out, added, binary)
+		made, err := packOne(version, out, nfpm, added, binary)
 		if err != nil {
 			return fmt.Errorf("%s: %w", binary, err)
 		}
@@ -69,8 +71,9 @@ func pack(version, out string, added files, binaries []string) error {
 	return os.WriteFile(filepath.Join(out, "SHA256SUMS"), []byte(text), 0o644)
 }
 
-// packOne writes a binary's SBOM and archive, and returns the SHA256SUMS lines of all three.
-func packOne(version, out string, added files, binary string) (sums []string, err error) {
+// packOne writes a binary's SBOM, archive and packages, and returns the SHA256SUMS lines of these
+// files and of the binary.
+func packOne(version, out, nfpm string, added files, binary string) (sums []string, err error) {
 	info, err := buildinfo.ReadFile(binary)
 	if err != nil {
 		return nil, err
@@ -99,7 +102,19 @@ func packOne(version, out string, added files, binary string) (sums []string, er
 	if err != nil {
 		return nil, err
 	}
-	for _, made := range []file{{name: name, data: program}, {name: name + ".cdx.json", data: bom}, {name: folder + ".tar.gz", data: archive}} {
+	outputs := []file{{name: name, data: program}, {name: name + ".cdx.json", data: bom}, {name: folder + ".tar.gz", data: archive}}
+	if nfpm != "" && setting(info, "GOOS") == "linux" {
+		p, err := newPackager(nfpm, version)
+		if err != nil {
+			return nil, err
+		}
+		packages, err := p.build(setting(info, "GOARCH"), built, contents)
+		if err != nil {
+			return nil, err
+		}
+		outputs = append(outputs, packages...)
+	}
+	for _, made := range outputs {
 		if made.name != name {
 			if err := os.WriteFile(filepath.Join(out, made.name), made.data, 0o644); err != nil {
 				return nil, err
