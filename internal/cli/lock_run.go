@@ -110,7 +110,7 @@ func nameAndCommand(cmd *cobra.Command, args []string) error {
 	call := strings.TrimPrefix(cmd.CommandPath(), "coordd ")
 	switch dash := cmd.ArgsLenAtDash(); {
 	case dash < 0:
-		return usagef("missing -- before the command: coordd %s NAME -- COMMAND [ARGUMENT...]", call)
+		return usagef("missing -- before the command: coordd %s NAME%s -- COMMAND [ARGUMENT...]", call, requiredFlags(cmd))
 	case dash != 1:
 		return usagef("%s requires exactly one name before --, got %d", call, dash)
 	case len(args) < 2:

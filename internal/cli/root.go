@@ -78,7 +78,14 @@ func withoutDashes(root *cobra.Command, args []string) (*cobra.Command, error) {
 	if len(words) < 2 {
 		return cmd, nil
 	}
-	return cmd, usagef("missing -- before the command: %s %s -- %s …", cmd.CommandPath(), shellQuote(words[0]), shellQuote(words[1]))
+	return cmd, usagef("missing -- before the command: %s %s%s -- %s …", cmd.CommandPath(), shellQuote(words[0]), requiredFlags(cmd), shellQuote(words[1]))
+}
+
+// requiredFlags returns the text between NAME and [flags] in the command's usage line.
+func requiredFlags(cmd *cobra.Command) string {
+	_, flags, _ := strings.Cut(cmd.Use, " NAME")
+	flags, _, _ = strings.Cut(flags, " [flags]")
+	return flags
 }
 
 // subcommand returns the command's path without the program name, which prefixes every error.

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -22,7 +21,8 @@ func shardListCommand(c *clientFlags) *cobra.Command {
 		ValidArgsFunction: c.completeNames(shardGroupNames),
 		Long: "Show the workers of a group with their shards, then the unowned shards and the\n" +
 			"stuck handovers. Long lists are shortened; --all prints one row for each shard\n" +
-			"instead. JSON and YAML output is always complete.\n\n" +
+			"instead. JSON and YAML output is always complete. A group exists only while it\n" +
+			"has workers, so an unknown name is no error.\n\n" +
 			"States of a shard:\n" +
 			"  owned    the shard has an owner, and no worker waits for it\n" +
 			"  unowned  the shard has no owner\n" +
@@ -119,10 +119,10 @@ func printShardSummary(out io.Writer, info client.ShardsInfo) error {
 	_ = table(&b, []string{"WORKER", "STATE", "OWNS", "SHARDS", "METADATA"}, rows)
 	if len(unowned) > 0 {
 		fmt.Fprintf(&b, "\nunowned shards: %s\n", shardRanges(unowned))
+		b.WriteString("if they stay unowned, check the log of the assigned worker (see --all)\n")
 	}
 	if len(stuck) > 0 {
-		slices.SortStableFunc(stuck, func(a, b client.ShardInfo) int { return cmp.Compare(b.Handover, a.Handover) })
-		b.WriteString("\nstuck handovers; check the owners' processes:\n")
+		b.WriteString("\nstuck handovers; stop the owner, or force-release the shard's lock:\n")
 		_ = shardTable(&b, stuck[:min(len(stuck), stuckRows)])
 		if more := len(stuck) - stuckRows; more > 0 {
 			fmt.Fprintf(&b, "and %d more; use --all to list them\n", more)

@@ -26,8 +26,9 @@ a       leaving  2     0-1     -
 old     absent   1     6       -
 
 unowned shards: 3-5,7
+if they stay unowned, check the log of the assigned worker (see --all)
 
-stuck handovers; check the owners' processes:
+stuck handovers; stop the owner, or force-release the shard's lock:
 SHARD  STATE  OWNER  FENCE  ASSIGNED  WAITING
 0      stuck  a      10     "b c"     7.0s
 `

@@ -57,7 +57,7 @@ func shardRunCommand(c *clientFlags) *cobra.Command {
 			"  # Pass the shard and its fencing token as arguments\n" +
 			"  coordd shard run orders --count 64 -- sh -c 'exec ./consume --partition $COORDD_SHARD --fence $COORDD_FENCE'\n\n" +
 			"  # Name the worker, and publish its address\n" +
-			"  coordd shard run orders --count 64 --worker \"$(hostname)\" --metadata address=10.0.0.7:80 -- ./consume",
+			"  coordd shard run orders --count 64 --worker \"$(hostname)\" --metadata addr=10.0.0.7:80 -- ./consume",
 		Annotations:       map[string]string{annotationInterrupt: "own", annotationRuns: "yes"},
 		Args:              nameAndCommand,
 		ValidArgsFunction: c.completeNames(shardGroupNames),

@@ -67,6 +67,9 @@ func NewJob(s gocron.Scheduler, c *client.Client, job Job, opts ...gocron.JobOpt
 	added, err := s.NewJob(definition, gocron.NewTask(l.task), slices.Concat(start, opts, []gocron.JobOption{
 		gocron.WithName(job.Name), gocron.WithDistributedJobLocker(l), gocron.WithDisabledDistributedJobLocker(false),
 	})...)
+	if errors.Is(err, gocron.ErrCronJobParse) {
+		return nil, fmt.Errorf("invalid job %q: the expression %q: %w", job.Name, job.Cron, err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("failed to add job %q: %w", job.Name, err)
 	}

@@ -226,7 +226,7 @@ func TestNewJobRejectsInvalidJobs(t *testing.T) {
 		"set Every instead":      {Name: "a", Cron: "@every 1h", Task: succeed},
 		"depends on the host":    {Name: "a", Cron: "@daily", Timezone: "Local", Task: succeed},
 		"unknown time zone":      {Name: "a", Cron: "@daily", Timezone: "Mars/Olympus", Task: succeed},
-		"crontab parse failure":  {Name: "a", Cron: "61 * * * *", Task: succeed},
+		`"61 * * * *": gocron`:   {Name: "a", Cron: "61 * * * *", Task: succeed},
 	} {
 		if _, err := gocronlock.NewJob(s, c, job); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
