@@ -3,7 +3,7 @@ module github.com/coordd/coordd/pkg/client/fencedb
 go 1.26.0
 
 require (
-	github.com/coordd/coordd v0.0.0-20261227010229-c66292736e29
+	github.com/coordd/coordd v0.0.0-20261227050338-8d0601bd8b06
 	github.com/go-sql-driver/mysql v1.11.0
 	github.com/hashicorp/go-hclog v1.6.3
 	github.com/jackc/pgx/v5 v5.13.0

@@ -3,7 +3,7 @@ module github.com/coordd/coordd/pkg/client/gocronlock
 go 1.26.0
 
 require (
-	github.com/coordd/coordd v0.0.0-20261227010229-c66292736e29
+	github.com/coordd/coordd v0.0.0-20261227050338-8d0601bd8b06
 	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/google/uuid v1.6.0
 	github.com/jonboulle/clockwork v0.5.0

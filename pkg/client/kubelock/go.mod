@@ -3,7 +3,7 @@ module github.com/coordd/coordd/pkg/client/kubelock
 go 1.26.0
 
 require (
-	github.com/coordd/coordd v0.0.0-20261227010229-c66292736e29
+	github.com/coordd/coordd v0.0.0-20261227050338-8d0601bd8b06
 	k8s.io/apimachinery v0.37.2
 	k8s.io/client-go v0.37.2
 )
