@@ -77,7 +77,7 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 	f.StringVar(&cfg.NATSLogin.CredsFile, "nats-creds", "", "credentials file for the external NATS server")
 	f.StringVar(&cfg.NATSLogin.CAFile, "nats-ca", "", "CA certificate file for verifying the external NATS server (default the system CAs)")
 	f.StringVar(&cfg.HTTPListen, "http-listen", DefaultHTTPListen, "address to listen on for the HTTP API, console, health checks and metrics")
-	f.StringVar(&cfg.HTTPAdvertise, "http-advertise", "", "HTTP address to advertise to clients and other nodes (default --http-listen)")
+	f.StringVar(&cfg.HTTPAdvertise, "http-advertise", "", "HTTP address to advertise in the status, which the console links to (default --http-listen)")
 	f.StringSliceVar(&cfg.HTTPOrigins, "http-origins", nil, "additional browser origins allowed to use the HTTP API (CORS), as https://host,...")
 	f.StringSliceVar(&cfg.HTTPTrustedProxies, "http-trusted-proxies", nil, "IP addresses or CIDR ranges of proxies whose X-Forwarded-For header is trusted")
 	f.StringVar(&cfg.ConsoleTokenFile, "console-token-file", "", "file with tokens for read-only HTTP access, one per line")

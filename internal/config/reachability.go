@@ -49,7 +49,9 @@ func (c *Config) checkReachableWith(hosts string) error {
 		return nil
 	}
 	for _, advertised := range []listen{{"peer-advertise", c.PeerAdvertise}, {"nats-advertise", c.NATSAdvertise}, {"http-advertise", c.HTTPAdvertise}} {
-		if IsLoopback(advertised.addr) {
+		// A published container port is on the loopback address of the browser's host.
+		published := advertised.setting == "http-advertise" && c.HTTPListen != "" && !IsLoopback(c.HTTPListen)
+		if IsLoopback(advertised.addr) && !published {
 			c.Warnings = append(c.Warnings, fmt.Sprintf("this member advertises the loopback address %s: set --%s to an address that other hosts can reach", advertised.addr, advertised.setting))
 		}
 	}

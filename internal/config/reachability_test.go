@@ -26,6 +26,7 @@ func TestConfigRejectsUnreachableNode(t *testing.T) {
 		"alone":                       {Config{PeerListen: "h1:8410"}, debian, ""},
 		"clients":                     {Config{Peers: three, PeerListen: "0.0.0.0:8410", NATSListen: "h1:4222"}, debian, "?h1 resolves to 127.0.1.1 in /etc/hosts, so other hosts cannot reach --nats-listen"},
 		"advertised to clients":       {Config{Peers: three, PeerListen: "0.0.0.0:8410", NATSAdvertise: "localhost:4222"}, debian, "?set --nats-advertise to an address"},
+		"published HTTP port":         {Config{Peers: three, PeerListen: "0.0.0.0:8410", HTTPListen: "0.0.0.0:8411", HTTPAdvertise: "127.0.0.1:8412"}, debian, ""},
 		"advertised to members":       {Config{Join: []string{"10.0.0.1:8410"}}, debian, "?this member advertises the loopback address 127.0.0.1:8410"},
 	} {
 		c.cfg.Name = "n1"

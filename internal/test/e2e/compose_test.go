@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"flag"
+	"fmt"
 	"net"
 	"slices"
 	"strconv"
@@ -200,4 +201,23 @@ func TestComposeExternalNATS(t *testing.T) {
 		t.Errorf("got ID %d after %d", next, first)
 	}
 	release()
+}
+
+// TestComposeConsoleLinks checks that the URLs to which the console links are the published ports.
+func TestComposeConsoleLinks(t *testing.T) {
+	for _, file := range []string{"docker-compose.yml", "docker-compose.nats.yml"} {
+		p := newProject(t, file)
+		p.compose("up", "-d")
+		p.waitHealthy(p.nodes...)
+		testenv.Must(t, testenv.Poll("the published URLs in the status", func() error {
+			_, status := testenv.Get("http://" + p.nodes[0].httpAddr + "/api/v1/status")
+			for _, nd := range p.nodes {
+				if !strings.Contains(status, `"http://`+nd.httpAddr+`"`) {
+					return fmt.Errorf("%s: %s is missing from %s", file, nd.httpAddr, status)
+				}
+			}
+			return nil
+		}))
+		p.compose("down", "--volumes", "--timeout", "1")
+	}
 }
