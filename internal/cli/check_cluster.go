@@ -98,7 +98,9 @@ var errUnsettled = errors.New("cluster state is still changing")
 func (st *clusterStatus) routesPending() bool {
 	const soon = 5 * time.Second
 	return slices.ContainsFunc(st.Nodes, func(n *coorddv1.NodeStatus) bool {
-		return n.GetReachable() && n.GetUptime().AsDuration() < soon && slices.ContainsFunc(st.Nodes, func(other *coorddv1.NodeStatus) bool { return lacksRoute(n, other) || lacksRoute(other, n) })
+		return n.GetReachable() && n.GetUptime().AsDuration() < soon && slices.ContainsFunc(st.Nodes, func(other *coorddv1.NodeStatus) bool {
+			return !st.isRemoved(n) && !st.isRemoved(other) && (lacksRoute(n, other) || lacksRoute(other, n))
+		})
 	})
 }
 
@@ -114,7 +116,7 @@ func (c *clientFlags) clockOffsets(ctx context.Context, cl *client.Client, st *c
 	defer cancel()
 	offsets := make(map[string]time.Duration)
 	for _, n := range st.Nodes {
-		if n.GetWallClock() == nil { // older version, or unreachable
+		if n.GetWallClock() == nil || st.isRemoved(n) { // nil for an older version, or if unreachable
 			continue
 		}
 		sent := time.Now()
@@ -147,8 +149,8 @@ type clusterChecker struct {
 func checkCluster(st *clusterStatus, clocks map[string]time.Duration, now time.Time) *checkReport {
 	j := &clusterChecker{st: st}
 	for _, n := range st.Nodes {
-		// Exclude duplicate members from all checks except the members check.
-		if n.GetReachable() && st.node(n.GetName()) == n {
+		// Exclude duplicate members and removed nodes from all checks except the members check.
+		if n.GetReachable() && st.node(n.GetName()) == n && !st.isRemoved(n) {
 			j.up = append(j.up, n)
 		}
 		if n.GetRole() == "leader" && n.GetTerm() >= j.leader.GetTerm() {
@@ -194,8 +196,7 @@ func (j *clusterChecker) members() {
 				silent = append(silent, n.GetName())
 			}
 			troubles, result = append(troubles, withReason(n.GetName()+" is unreachable", how)), checkFail
-		case n.GetRemoved():
-			troubles = append(troubles, n.GetName()+" was removed but is still running")
+		case j.st.isRemoved(n): // reported together below
 		case n.GetFirstStart() != "": // the leader check reports a pending bootstrap
 		case len(n.GetRefusedBy()) > 0:
 			troubles, result = append(troubles, n.GetName()+" is rejected by "+n.GetRefusedBy()[0]), checkFail
@@ -214,6 +215,12 @@ func (j *clusterChecker) members() {
 	advice := "run `coordd check` on the affected host and read the node's log"
 	if len(silent) > 0 && j.st.led() { // replacing a member requires a leader
 		advice += "; if " + enumerate(silent, "or") + " is permanently lost, run `coordd member replace`"
+	}
+	if problem, remedy := j.st.removedNodes(); problem != "" {
+		if len(troubles) > 0 {
+			remedy = advice + "; " + remedy
+		}
+		troubles, advice = append(troubles, problem), remedy
 	}
 	j.finding("members", result, troubles, strings.Join(j.st.Active, ", "), advice)
 }
@@ -248,7 +255,7 @@ func (j *clusterChecker) leadership() {
 	var troubles []string
 	for _, n := range j.up {
 		// The members check reports these states.
-		if n.GetLeader() != j.leader.GetName() && !n.GetRemoved() && len(n.GetRefusedBy()) == 0 && n.GetJoining() == "" {
+		if n.GetLeader() != j.leader.GetName() && len(n.GetRefusedBy()) == 0 && n.GetJoining() == "" {
 			troubles = append(troubles, fmt.Sprintf("%s follows %s", n.GetName(), orText(n.GetLeader(), "no leader")))
 		}
 	}

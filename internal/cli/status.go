@@ -129,7 +129,7 @@ func (st *clusterStatus) role(n *coorddv1.NodeStatus) string {
 	if n.GetRecovering() {
 		role += ",recovering"
 	}
-	if n.GetRemoved() {
+	if st.isRemoved(n) {
 		role += ",removed"
 	}
 	if n.GetDiskStalled() {
@@ -153,6 +153,34 @@ func snapshotText(n *coorddv1.NodeStatus) string {
 	return fmt.Sprintf("%d/%s", n.GetSnapshotIndex(), n.GetSnapshotAge().AsDuration().Round(time.Second))
 }
 
+// isRemoved reports whether a running node was removed from the cluster. A node that was down
+// during its removal still lists itself, but the members no longer list it and reject it.
+func (st *clusterStatus) isRemoved(n *coorddv1.NodeStatus) bool {
+	name := n.GetName()
+	return n.GetRemoved() || st.led() && len(n.GetRefusedBy()) > 0 && slices.Contains(n.GetActive(), name) &&
+		n.GetCluster().GetId() == st.Cluster.GetId() && !slices.Contains(st.Active, name) && !slices.Contains(st.Proposed, name)
+}
+
+// removedNodes describes the removed nodes that are still running. problem is empty if there are
+// none.
+func (st *clusterStatus) removedNodes() (problem, advice string) {
+	var names []string
+	for _, n := range st.Nodes {
+		if st.isRemoved(n) {
+			names = append(names, n.GetName())
+		}
+	}
+	switch len(names) {
+	case 0:
+		return "", ""
+	case 1:
+		problem = names[0] + " was removed from the cluster but is still running"
+	default:
+		problem = enumerate(names, "and") + " were removed from the cluster but are still running"
+	}
+	return problem, "stop " + enumerate(names, "and") + "; a removed node can rejoin only with an empty data directory and --join"
+}
+
 // printProblems prints the diagnostics that do not fit in the table.
 func (st *clusterStatus) printProblems(out io.Writer) error {
 	if !st.led() {
@@ -164,11 +192,14 @@ func (st *clusterStatus) printProblems(out io.Writer) error {
 			return err
 		}
 	}
+	if problem, advice := st.removedNodes(); problem != "" {
+		if _, err := fmt.Fprintf(out, "\n%s; %s\n", problem, advice); err != nil {
+			return err
+		}
+	}
 	for _, n := range st.Nodes {
-		if n.GetRemoved() {
-			if _, err := fmt.Fprintf(out, "\n%s was removed from the cluster; it can rejoin with an empty data directory and --join\n", n.GetName()); err != nil {
-				return err
-			}
+		if st.isRemoved(n) {
+			continue // the members reject a removed node, as expected
 		}
 		if by := n.GetToldBy(); by != "" && st.led() {
 			if _, err := fmt.Fprintf(out, "\n%s is running according to %s, but is unreachable over NATS from here\n", n.GetName(), by); err != nil {

@@ -81,3 +81,26 @@ func TestStatusOmitsRoundTripOfDownMember(t *testing.T) {
 		t.Error(reported)
 	}
 }
+
+// TestStatusReportsRemovedNodesOnce shows a scale-down from five nodes to three. n5 was down during
+// its removal, and has not learned of it.
+func TestStatusReportsRemovedNodesOnce(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	rejected := []string{"n1: not in the configuration", "n2: not in the configuration"}
+	st := assembled(append(healthy(now),
+		&coorddv1.NodeStatus{Name: "n4", Reachable: true, NatsEmbedded: true, Removed: true, RefusedBy: rejected},
+		&coorddv1.NodeStatus{Name: "n5", Reachable: true, NatsEmbedded: true, Active: []string{"n1", "n2", "n3", "n5"}, RefusedBy: rejected}))
+	const problem = "n4 and n5 were removed from the cluster but are still running"
+	const advice = "stop n4 and n5; a removed node can rejoin only with an empty data directory and --join"
+	var out strings.Builder
+	check(t, st.printProblems(&out))
+	if want := "\n" + problem + "; " + advice + "\n"; out.String() != want {
+		t.Errorf("got %q, want %q", out.String(), want)
+	}
+	for _, c := range checkCluster(st, map[string]time.Duration{"n1": 0}, now).Checks {
+		if c.Name == "members" && (c.Result != checkWarn || c.Message != problem || c.Advice != advice) || c.Name != "members" && c.Result != checkOK {
+			t.Errorf("check cluster: %+v", c)
+		}
+	}
+}
