@@ -46,7 +46,8 @@ func memberApplyCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.BoolVar(&a.dryRun, "dry-run", false, "print the plan and change nothing")
 	f.DurationVar(&a.wait, "wait", 5*time.Minute, "how long to wait for each step, such as a new node starting and catching up")
-	forThisCall(f, "dry-run", "wait")
+	f.BoolVar(&a.removeOnly, "remove-only", false, "only remove unlisted members; add no member and change no role")
+	forThisCall(f, "dry-run", "wait", "remove-only")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if a.wait <= 0 {
 			return usagef("invalid --wait %v: must be positive", a.wait)
@@ -85,6 +86,7 @@ func memberApplyCommand() *cobra.Command {
 type memberApplier struct {
 	desired    []memberplan.Member
 	dryRun     bool
+	removeOnly bool
 	wait       time.Duration
 	out, notes io.Writer // the plan and completed steps; warnings and reasons for waiting
 
@@ -108,7 +110,7 @@ func (a *memberApplier) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if a.plan, err = memberplan.Plan(current, a.desired); err != nil {
+	if a.plan, err = memberplan.Plan(current, a.target(current)); err != nil {
 		return localFailure(err)
 	}
 	if err := a.printPlan(); err != nil || a.dryRun {
@@ -120,13 +122,31 @@ func (a *memberApplier) run(ctx context.Context) error {
 		}
 	}
 	if len(a.plan) > 0 {
-		_, err = fmt.Fprintln(a.out, "The members match the list.")
+		_, err = fmt.Fprintf(a.out, "The %s.\n", a.goal())
 	}
 	return err
 }
 
+// target returns the members that the plan must reach.
+func (a *memberApplier) target(current []memberplan.Member) []memberplan.Member {
+	if !a.removeOnly {
+		return a.desired
+	}
+	return slices.DeleteFunc(slices.Clone(current), func(m memberplan.Member) bool {
+		_, listed := memberplan.Find(a.desired, m.Name)
+		return !listed
+	})
+}
+
+func (a *memberApplier) goal() string {
+	if a.removeOnly {
+		return "list includes every member"
+	}
+	return "members match the list"
+}
+
 func (a *memberApplier) printPlan() error {
-	text := "No changes: the members match the list.\n"
+	text := "No changes: the " + a.goal() + ".\n"
 	if len(a.plan) > 0 {
 		text = "Plan:\n"
 		for i, step := range a.plan {
@@ -202,7 +222,7 @@ func (a *memberApplier) advance(ctx context.Context) (finished bool, err error) 
 		_, err := fmt.Fprintf(a.out, "done: %s\n", step)
 		return false, err
 	}
-	steps, err := memberplan.Plan(current, a.desired)
+	steps, err := memberplan.Plan(current, a.target(current))
 	switch {
 	case errors.Is(err, memberplan.ErrUnsafe):
 		return false, notYet{err}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -42,15 +43,34 @@ func snapshotSaveCommand() *cobra.Command {
 		Long: "Download a snapshot from the leader and save it to FILE. The snapshot includes\n" +
 			"every write acknowledged before the command started. FILE is created or replaced\n" +
 			"only after the download is complete and all checksums are verified.\n\n" +
-			"If FILE is -, the snapshot is written to stdout and its summary to stderr.",
-		Example: "  coordd snapshot save backup.snap\n  coordd snapshot save - | gzip > backup.snap.gz",
+			"If FILE is -, the snapshot is written to stdout and its summary to stderr.\n\n" +
+			"With --keep N, FILE is an existing directory. The snapshot is saved there as\n" +
+			"coordd-TIME.snap. After it is verified, the oldest files of that form are deleted\n" +
+			"until N remain. Use one directory per cluster.",
+		Example: "  coordd snapshot save backup.snap\n  coordd snapshot save - | gzip > backup.snap.gz\n" +
+			"  coordd snapshot save /var/backups/coordd --keep 24",
 	}
 	c := addClientFlags(cmd)
+	keep := cmd.Flags().Int("keep", 0, "treat FILE as a directory, and retain this many snapshots in it")
+	forThisCall(cmd.Flags(), "keep")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := c.check(); err != nil {
 			return err
 		}
 		file := args[0]
+		if cmd.Flags().Changed("keep") {
+			if *keep < 1 {
+				return usagef("invalid --keep %d: must be at least 1", *keep)
+			}
+			if info, err := os.Stat(file); file == dash || err != nil || !info.IsDir() {
+				return usagef("--keep requires an existing directory, and %s is not one", file)
+			}
+			file = filepath.Join(file, time.Now().UTC().Format(backupNameLayout))
+			// Interrupted runs must not fill the disk that this run needs.
+			if err := pruneBackups(file, partialSuffix, 0); err != nil {
+				return err
+			}
+		}
 		if file == dash {
 			if err := rejectTerminal(cmd.OutOrStdout(), "a snapshot"); err != nil {
 				return err
@@ -65,7 +85,7 @@ func snapshotSaveCommand() *cobra.Command {
 		if err := replaceable(file); err != nil {
 			return err
 		}
-		part := file + ".partial"
+		part := file + partialSuffix
 		bar := newProgress(cmd, *c.format)
 		defer bar.end()
 		if err := c.connected(cmd, func(cl *client.Client) error { return fetchSnapshot(cmd.Context(), cl.Operator(), part, bar.bytes) }); err != nil {
@@ -82,10 +102,14 @@ func snapshotSaveCommand() *cobra.Command {
 		if err != nil {
 			return errors.Join(fmt.Errorf("failed to save the leader's snapshot: %w", err), removeIfThere(part))
 		}
-		s.File = args[0]
 		if args[0] != dash {
-			return printSnapshot(cmd.OutOrStdout(), *c.format, s)
+			s.File = file
+			if err = printSnapshot(cmd.OutOrStdout(), *c.format, s); err == nil && *keep > 0 {
+				err = pruneBackups(file, "", *keep-1)
+			}
+			return err
 		}
+		s.File = dash
 		f, err := os.Open(file)
 		if err != nil {
 			return err
@@ -99,6 +123,35 @@ func snapshotSaveCommand() *cobra.Command {
 		return printSnapshot(cmd.ErrOrStderr(), *c.format, s)
 	}
 	return cmd
+}
+
+const (
+	// backupNameLayout is the time layout of the file names of `snapshot save --keep`. The names sort
+	// by age.
+	backupNameLayout = "coordd-20060102T150405.000Z.snap"
+	partialSuffix    = ".partial"
+)
+
+// pruneBackups deletes all but the newest keep files next to current whose names consist of
+// backupNameLayout and suffix. It never deletes current, even if the clock has moved back.
+func pruneBackups(current, suffix string, keep int) error {
+	dir := filepath.Dir(current)
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return fmt.Errorf("failed to list old snapshots: %w", err)
+	}
+	for _, entry := range slices.Backward(entries) {
+		_, err := time.Parse(backupNameLayout+suffix, entry.Name())
+		if err != nil || !entry.Type().IsRegular() || entry.Name() == filepath.Base(current) {
+			continue
+		}
+		if keep > 0 {
+			keep--
+		} else if err := removeIfThere(filepath.Join(dir, entry.Name())); err != nil {
+			return fmt.Errorf("failed to delete an old snapshot: %w", err)
+		}
+	}
+	return nil
 }
 
 // replaceable returns an error if path exists and is not a regular file. A directory or a device
