@@ -114,7 +114,7 @@ LOAD_HTTP_HOLDERS ?= 500
 LOAD_NEWCOMERS ?= 10000
 
 .PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint set-client-version check-client-version generate bench bench-shards bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-adapters test-fences test-shards test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
-.PHONY: test-packages set-version lint-workflows
+.PHONY: test-packages set-version lint-workflows test-helm chart
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -287,6 +287,10 @@ test-bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of i
 test-http3: ## examples/http3: the transport conformance suite and a cluster over HTTP/3
 	cd examples/http3 && $(GO) test -count=1 -timeout 15m -parallel 8 .
 
+test-helm: ## the Helm chart: lint, strict decoding of many value combinations, and its checks (compiles Helm)
+	check=$$($(TOOL) -n staticcheck) && cd deploy/helm/test && $(GO) vet -tags apiserver . && "$$check" -tags apiserver .
+	cd deploy/helm/test && $(GO) test -vet=off -count=1 -timeout 30m .
+
 test-bench-peers: ## bench/peers: vet, staticcheck and unit tests of the driver (Linux; compiles etcd's client)
 	check=$$($(TOOL) -n staticcheck) && cd bench/peers && $(GO) vet . && "$$check" . && $(GO) test -count=1 .
 
@@ -331,7 +335,8 @@ set-client-version: ## make the modules in pkg/client/*/ require the client of H
 check-client-version: ## check that those modules require a recent enough client, and build against it (needs full git history)
 	GO='$(GO)' internal/tools/client-version.sh check $(CLIENT_VERSION_NO_BUILD)
 
-generate: ## regenerate the protobuf code (needs protoc) and the generated parts of docs/
+generate: ## regenerate the protobuf code (needs protoc), the generated parts of docs/ and the chart's alert rules
+	cp deploy/compose/prometheus/alerts.yml deploy/helm/coordd/files/
 	mkdir -p .tools && $(GO) build -modfile=tools/go.mod -o .tools/protoc-gen-go google.golang.org/protobuf/cmd/protoc-gen-go
 	cd api/coordd/v1 && PATH="$(CURDIR)/.tools:$$PATH" protoc -I . --go_out=. --go_opt=paths=source_relative coordd.proto
 	COORDD_UPDATE_DOCS=1 $(GO) test -count=1 -run '^TestReference' ./api/coordd/v1 ./internal/cli ./internal/gateway ./internal/verb ./internal/test/repo ./pkg/metrics
@@ -368,6 +373,9 @@ dist: build ## static binaries of PLATFORMS in dist/, with archives, .deb and .r
 	@nfpm=$$($(GO) tool -modfile=tools/nfpm/go.mod -n nfpm) && $(GO) run ./internal/tools/dist -version $(VERSION) -out $(DIST) \
 	  -nfpm "$$nfpm" -add .=$(DIST)/extra $(foreach p,$(PLATFORMS),$(DIST)/coordd-$(subst /,-,$(p)))
 	@rm -r $(DIST)/extra
+
+chart: ## package the Helm chart into DIST, for the image tag VERSION (compiles Helm)
+	cd deploy/helm/test && $(GO) tool helm package ../coordd --app-version $(VERSION) --destination $(abspath $(DIST))
 
 test-dist: ## check that two builds of the last commit for PLATFORMS are identical (FRESH=1 bypasses Go's cache)
 	internal/tools/dist/twice.sh PLATFORMS='$(PLATFORMS)'

@@ -1,0 +1,120 @@
+{{/* Checks that need only the values. */}}
+{{- define "coordd.checkValues" -}}
+{{- $v := .Values -}}
+{{- $replicas := int $v.replicas -}}
+{{- $size := int $v.bootstrap.size -}}
+{{- if eq (mod $replicas 2) 0 -}}
+  {{- fail (printf "replicas must be odd: %d members tolerate no more failures than %d; use %d or %d" $replicas (sub $replicas 1) (sub $replicas 1) (add1 $replicas)) -}}
+{{- end -}}
+{{- if eq (mod $size 2) 0 -}}
+  {{- fail (printf "bootstrap.size must be odd, but is %d" $size) -}}
+{{- end -}}
+{{- if lt $replicas $size -}}
+  {{- fail (printf "replicas (%d) must be at least bootstrap.size (%d), which is fixed at install; for a new, smaller cluster, set bootstrap.size=%d" $replicas $size $replicas) -}}
+{{- end -}}
+{{- if not (regexMatch "^[a-z][a-z0-9-]*$" (include "coordd.name" .)) -}}
+  {{- fail (printf "%q is not a valid Service name: set fullnameOverride to a name that starts with a letter and has no dots" (include "coordd.name" .)) -}}
+{{- end -}}
+{{- if and $v.tls.existingSecret $v.tls.certManager.issuerRef.name -}}
+  {{- fail "tls.existingSecret and tls.certManager.issuerRef.name are both set; choose one" -}}
+{{- end -}}
+{{- if not (or $v.insecure (include "coordd.tls" .)) -}}
+  {{- fail "TLS is not configured: set tls.existingSecret to a Secret with certificates from `coordd pki`, or set tls.certManager.issuerRef.name; for a trial without TLS or users, set insecure=true (see docs/kubernetes.md)" -}}
+{{- end -}}
+{{- if not (or $v.insecure $v.auth.existingSecret) -}}
+  {{- fail "users are not configured: set auth.existingSecret to a Secret with the keys users.yaml and admin-password (see docs/kubernetes.md)" -}}
+{{- end -}}
+{{- range $key, $_ := $v.config -}}
+  {{- if has $key (list "leave-on-stop" "failure-detector") -}}
+    {{- fail (printf "config.%s is not supported: a pod that restarts would be removed from the cluster permanently" $key) -}}
+  {{- end -}}
+  {{- if regexMatch "^(config|name|cluster|data-dir|peers|join|insecure|standby|console-token-file|node-tls-.*|nats-.*|.*-listen|.*-advertise)$" $key -}}
+    {{- fail (printf "config.%s is not supported: the chart controls this setting" $key) -}}
+  {{- end -}}
+{{- end -}}
+{{- range $v.extraEnv -}}
+  {{- if hasPrefix "COORDD_" .name -}}
+    {{- fail (printf "extraEnv must not set %s: put settings of coordd in config" .name) -}}
+  {{- end -}}
+{{- end -}}
+{{- if and $v.restore.file (or (lt (int $v.restore.domain) 32768) (not $v.bootstrap.joinOnly)) -}}
+  {{- fail "restore.file requires bootstrap.joinOnly=true and a restore.domain from 32768 to 65535 that none of your clusters has used" -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Fails unless the Secret .name, set by the value .value, has all .keys. */}}
+{{- define "coordd.checkSecret" -}}
+{{- $secret := lookup "v1" "Secret" .namespace .name -}}
+{{- if not $secret -}}
+  {{- fail (printf "Secret %q (%s) does not exist in namespace %q: create it with the keys %s, or set preflight=false if a controller creates it later" .name .value .namespace (join ", " .keys)) -}}
+{{- end -}}
+{{- $data := $secret.data | default dict -}}
+{{- $missing := list -}}
+{{- range .keys }}{{ if not (get $data .) }}{{ $missing = append $missing . }}{{ end }}{{ end -}}
+{{- if $missing -}}
+  {{- fail (printf "Secret %q (%s) lacks the keys %s; add them first (see docs/kubernetes.md)" .name .value (join ", " $missing)) -}}
+{{- end -}}
+{{- if hasKey $data "ca.key" -}}
+  {{- fail (printf "Secret %q (%s) contains ca.key, which can issue a certificate for any member; remove that key" .name .value) -}}
+{{- end -}}
+{{- if get $data "admin-password" | b64dec | hasSuffix "\n" -}}
+  {{- fail (printf "admin-password in Secret %q ends with a newline, which would be sent as part of the password; create the key with --from-literal" .name) -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "coordd.checkSecrets" -}}
+{{- $namespace := .Release.Namespace -}}
+{{- with .Values.tls.existingSecret -}}
+  {{- $keys := list "ca.crt" -}}
+  {{- range $i := until (int $.Values.replicas) -}}
+    {{- $pod := printf "%s-%d" (include "coordd.name" $) $i -}}
+    {{- $keys = concat $keys (list (print $pod ".crt") (print $pod ".key")) -}}
+  {{- end -}}
+  {{- include "coordd.checkSecret" (dict "namespace" $namespace "name" . "value" "tls.existingSecret" "keys" $keys) -}}
+{{- end -}}
+{{- with .Values.auth.existingSecret -}}
+  {{- $keys := list "users.yaml" "admin-password" -}}
+  {{- if include "coordd.readToken" $ }}{{ $keys = append $keys "read-token" }}{{ end -}}
+  {{- include "coordd.checkSecret" (dict "namespace" $namespace "name" . "value" "auth.existingSecret" "keys" $keys) -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Compares the values with the StatefulSet and with the volumes, which outlive a release. */}}
+{{- define "coordd.checkInstalled" -}}
+{{- $v := .Values -}}
+{{- $name := include "coordd.name" . -}}
+{{- $installed := include "coordd.installedReplicas" . | int -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- if and $v.restore.file $set -}}
+  {{- fail (printf "restore.file is set, but StatefulSet %s exists: uninstall the release and delete its data volumes first" $name) -}}
+{{- end -}}
+{{- $fixed := list (dig "spec" "selector" "matchLabels" dict $set) -}}
+{{- $stale := list -}}
+{{- range $i := until 9 -}}
+  {{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name $i) -}}
+    {{- $labels := .metadata.labels | default dict -}}
+    {{- $restored := get $labels "coordd-restored-domain" -}}
+    {{- $fixed = append $fixed $labels -}}
+    {{- if and $v.restore.file (ne $restored (toString (int $v.restore.domain))) -}}
+      {{- fail (printf "restore.file is set, but the claim %s of the old cluster exists: delete all data claims first, or old members could form a second cluster" .metadata.name) -}}
+    {{- end -}}
+    {{- if and $restored (not $v.bootstrap.joinOnly) -}}
+      {{- fail "this cluster was restored from a backup: keep bootstrap.joinOnly=true" -}}
+    {{- end -}}
+    {{- if and $installed (ge $i $installed) (lt $i (int $v.replicas)) (not .metadata.deletionTimestamp) -}}
+      {{- $stale = append $stale .metadata.name -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- range $labels := $fixed -}}
+  {{- range $label, $value := dict "coordd-bootstrap-size" (list "bootstrap.size" $v.bootstrap.size) "coordd-cluster" (list "cluster" $v.cluster) -}}
+    {{- $was := get $labels $label -}}
+    {{- if and $was (ne $was (toString (last $value))) -}}
+      {{- fail (printf "%s cannot change from %s to %v: the value is fixed at install and recorded on the data volumes; set %s=%s, and scale with replicas" (first $value) $was (last $value) (first $value) $was) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- if $stale -}}
+  {{- fail (printf "cannot scale up: a removed member can rejoin only with an empty volume; confirm that `coordd member ls` does not list these pods, then run: kubectl -n %s delete pvc %s" .Release.Namespace (join " " $stale)) -}}
+{{- end -}}
+{{- end -}}

@@ -1,0 +1,5 @@
+{{- include "coordd.checkValues" . -}}
+{{- if include "coordd.connected" . -}}
+{{- include "coordd.checkInstalled" . -}}
+{{- include "coordd.checkSecrets" . -}}
+{{- end -}}

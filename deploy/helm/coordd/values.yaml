@@ -1,0 +1,133 @@
+# The manual is docs/kubernetes.md in the coordd repository.
+
+# The number of members: 1, 3, 5, 7 or 9. Change it with `helm upgrade`, never with `kubectl scale`.
+replicas: 3
+
+# The cluster name, which is part of each certificate. Fixed at install.
+cluster: coordd
+
+bootstrap:
+  # The number of pods that form the cluster; further pods join. Fixed at install, and the lower
+  # limit of `replicas`.
+  size: 3
+  # Never form a new cluster. Required after a restore.
+  joinOnly: false
+
+image:
+  # Build the image with `make image`, and push it to a registry that your nodes can reach.
+  repository: coordd
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Set either existingSecret or certManager.issuerRef.name.
+tls:
+  # A Secret with ca.crt, and POD.crt and POD.key for each pod, from `coordd pki`.
+  existingSecret: ""
+  certManager:
+    # The issuer must allow URI names.
+    issuerRef: {name: "", kind: Issuer, group: cert-manager.io}
+    # A Secret whose ca.crt is the trust bundle. Defaults to the Secret of the first Certificate.
+    caSecret: ""
+    duration: 2160h
+    # Additional names that clients connect to.
+    dnsNames: []
+
+auth:
+  # A Secret with users.yaml and admin-password, and optionally read-token.
+  existingSecret: ""
+  # A user in users.yaml with `admin: true`, for backups, scaling down and `kubectl exec`.
+  adminUser: operator
+  # Accept the Secret's read-token for /metrics and read-only HTTP access. The ServiceMonitor
+  # implies this setting.
+  readToken: false
+
+# Allow a cluster without TLS or users. Every pod that can reach such a cluster has full access.
+insecure: false
+
+# Further settings of `coordd serve`, by flag name; see docs/reference/settings.md.
+config:
+  election-timeout-min: 1s
+  election-timeout-max: 2s
+
+# The data volume of each pod. Fixed at install.
+persistence:
+  size: 8Gi
+  # Defaults to the cluster's default class.
+  storageClass: ""
+
+service:
+  annotations: {}
+
+podDisruptionBudget:
+  enabled: true
+
+serviceMonitor:
+  enabled: false
+  interval: 15s
+  labels: {}
+
+# The rules cover every coordd cluster in one Prometheus, so enable them in only one release.
+prometheusRule:
+  enabled: false
+  labels: {}
+
+backup:
+  enabled: false
+  schedule: "17 * * * *"
+  # The number of snapshots to retain.
+  keep: 24
+  # The claim that stores the snapshots. By default the chart creates one, which outlives the release.
+  existingClaim: ""
+  size: 8Gi
+  storageClass: ""
+
+# While `file` is set, the release runs a restore Job instead of the cluster.
+restore:
+  # A file name on the backup claim.
+  file: ""
+  # The ID domain of the new cluster: 32768 to 65535, above the backup's, and never used before.
+  domain: 0
+
+scaleDown:
+  # Run a hook Job that removes members before an upgrade or rollback deletes their pods.
+  enabled: true
+
+# Check the Secrets, the volumes and the installed StatefulSet before an install or upgrade.
+preflight: true
+
+resources:
+  requests: {cpu: 250m, memory: 256Mi}
+jobResources:
+  requests: {cpu: 50m, memory: 64Mi}
+
+# required, preferred or none: whether each member gets its own Kubernetes node.
+podAntiAffinity: required
+nodeAffinity: {}
+# Defaults to a best-effort spread across zones.
+topologySpreadConstraints: []
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+# For the Go runtime, such as GOMEMLIMIT. Settings of coordd belong in `config`.
+extraEnv: []
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+
+# The prefix of all object names. Defaults to RELEASE-coordd, or to RELEASE if that contains "coordd".
+fullnameOverride: ""
+# The DNS domain of the Kubernetes cluster. Fixed at install.
+clusterDomain: cluster.local
