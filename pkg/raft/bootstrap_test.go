@@ -280,3 +280,28 @@ func TestBootstrapDoesNotAwaitMemberWithLog(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 }
+
+func TestBootstrapWaitsWhileHeld(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{1, 3} {
+		nw := newNetwork(t, size)
+		for _, h := range nw.hosts {
+			nw.crash(h.id)
+			h.hard, h.log = HardState{}, nil
+			h.cfg.HoldBootstrap = true
+		}
+		for _, h := range nw.hosts {
+			nw.start(h)
+		}
+		nw.advance(5 * time.Second)
+		for _, h := range nw.hosts {
+			if h.c.hard.Term != 0 || !h.state.Blank {
+				t.Fatalf("held member %d of %d: %+v", h.id, size, h.c.Status())
+			}
+			h.c.HoldBootstrap(false, h.c.now)
+		}
+		if !nw.advanceUntil(5*time.Second, func() bool { return nw.leader() != nil }) {
+			t.Errorf("%d members elected no leader after the release", size)
+		}
+	}
+}
