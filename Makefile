@@ -89,6 +89,10 @@ CLIENT_VERSION_NO_BUILD ?=
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 # Its output directory, which it deletes first; the environment therefore cannot set this variable.
 DIST := dist
+# `make release`, `push-image` and `push-chart`: the registry and namespace, such as ghcr.io/coordd.
+REGISTRY ?=
+# `make dist-clients`: a Python with the modules build, setuptools and wheel.
+PYTHON ?= /usr/bin/python3
 
 # The packages of `make test-race`, and a pattern of tests to skip.
 RACE ?= ./...
@@ -114,7 +118,7 @@ LOAD_HTTP_HOLDERS ?= 500
 LOAD_NEWCOMERS ?= 10000
 
 .PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint set-client-version check-client-version generate bench bench-shards bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-adapters test-fences test-shards test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
-.PHONY: test-packages set-version lint-workflows test-helm chart
+.PHONY: test-packages set-version lint-workflows test-helm chart dist-clients release push-image push-chart
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -123,7 +127,7 @@ build: ## build the static binary bin/coordd
 	$(BUILD) -o bin/coordd ./cmd/coordd
 
 image: ## build the binary and from it the container image IMAGE:VERSION, also tagged latest (needs a Docker engine)
-	@rm -rf bin/image && mkdir -p bin/image && mkdir -m 0700 bin/image/data
+	@rm -rf bin/image && mkdir -p bin/image && mkdir -m 0700 bin/image/data && cp LICENSE bin/image/
 	GOOS=linux $(BUILD) -o bin/image/coordd ./cmd/coordd
 	docker build -q --build-arg VERSION=$(VERSION) -t $(IMAGE):$(VERSION) -t $(IMAGE):latest -f deploy/compose/Dockerfile bin/image
 
@@ -374,8 +378,11 @@ dist: build ## static binaries of PLATFORMS in dist/, with archives, .deb and .r
 	  -nfpm "$$nfpm" -add .=$(DIST)/extra $(foreach p,$(PLATFORMS),$(DIST)/coordd-$(subst /,-,$(p)))
 	@rm -r $(DIST)/extra
 
-chart: ## package the Helm chart into DIST, for the image tag VERSION (compiles Helm)
-	cd deploy/helm/test && $(GO) tool helm package ../coordd --app-version $(VERSION) --destination $(abspath $(DIST))
+chart: ## package the Helm chart into DIST, for the image IMAGE:VERSION (compiles Helm)
+	@rm -rf bin/chart && mkdir -p bin && cp -R deploy/helm/coordd bin/chart
+	sed 's|^  repository: coordd$$|  repository: $(IMAGE)|' deploy/helm/coordd/values.yaml > bin/chart/values.yaml
+	@grep -qxF '  repository: $(IMAGE)' bin/chart/values.yaml
+	cd deploy/helm/test && $(GO) tool helm package ../../../bin/chart --app-version $(VERSION) --destination $(abspath $(DIST))
 
 test-dist: ## check that two builds of the last commit for PLATFORMS are identical (FRESH=1 bypasses Go's cache)
 	internal/tools/dist/twice.sh PLATFORMS='$(PLATFORMS)'
@@ -391,6 +398,31 @@ test-packages: ## lint the .deb and the .rpm, then install, upgrade and remove t
 
 set-version: ## write the version TO, such as 1.2.3, to the file VERSION, the clients and the chart
 	$(GO) run ./internal/tools/version set '$(TO)'
+
+# Image tags, charts and clients use the version without the tag's "v".
+number = $(VERSION:v%=%)
+registry = $(or $(REGISTRY),$(error set REGISTRY to a registry and namespace, such as ghcr.io/coordd))
+
+# npm's file name would be the same as the chart's.
+dist-clients: ## add the Python wheel and source archive and the npm package to dist/ (needs python3-build and npm)
+	@rm -rf bin/clients && mkdir -p bin/clients $(DIST) && cp -R clients/python bin/clients/
+	$(PYTHON) -m build --no-isolation --outdir $(DIST) bin/clients/python
+	cd bin/clients && npm pack ../../clients/js
+	mv bin/clients/coordd-*.tgz $(DIST)/coordd-js-$$(cat VERSION).tgz
+
+release: ## at a release tag, build every artifact in dist/; the chart refers to the image in REGISTRY
+	$(GO) run ./internal/tools/version check '$(VERSION)'
+	@test "$$(git describe --tags --dirty --match '$(VERSION)')" = '$(VERSION)' || { echo 'cannot release: this is not a clean checkout of the tag $(VERSION)' >&2; exit 1; }
+	$(MAKE) dist
+	$(MAKE) dist-clients
+	$(MAKE) chart VERSION=$(number) IMAGE=$(registry)/coordd
+	cd dist && shasum -a 256 coordd* > SHA256SUMS
+
+push-image: ## push the Linux binaries of `make release` as the multi-platform image REGISTRY/coordd (needs buildah)
+	internal/tools/dist/push-image.sh $(registry)/coordd $(number) dist/coordd-$(VERSION)-linux-*.tar.gz
+
+push-chart: ## push the chart of `make release` to REGISTRY/charts (compiles Helm)
+	cd deploy/helm/test && $(GO) tool helm push ../../../dist/coordd-$(number).tgz oci://$(registry)/charts
 
 clean: ## remove build outputs
 	rm -rf bin dist .tools

@@ -54,3 +54,4 @@ jobs:
       - run: apt-get update && apt-get install -y --no-install-recommends iproute2 lintian openssl procps rpm systemd
       - run: make test-dist PLATFORMS=linux/amd64
       - run: make test-systemd test-packages
+      - run: make test-helm

@@ -1,5 +1,5 @@
-# The node image, built by `make image`. The build context holds only the binary and an empty
-# directory.
+# The node image, built by `make image`. The build context holds only the binary, its licenses and
+# an empty directory.
 FROM scratch
 ARG VERSION=dev
 LABEL org.opencontainers.image.title="coordd" \
@@ -8,6 +8,7 @@ LABEL org.opencontainers.image.title="coordd" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="$VERSION"
 COPY coordd /usr/bin/coordd
+COPY *LICENSE* /usr/share/doc/coordd/
 # A new volume inherits the owner of this empty directory, so that the node can write to it.
 COPY --chown=65532:65532 data /var/lib/coordd
 ENV COORDD_DATA_DIR=/var/lib/coordd

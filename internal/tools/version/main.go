@@ -30,6 +30,8 @@ var locations = []location{
 	{"clients/js/package.json", `^  "version": "(.*)",$`},
 	{"clients/python/pyproject.toml", `^version = "(.*)"$`},
 	{"clients/python/coordd/__init__.py", `^__version__ = "(.*)"$`},
+	{"deploy/helm/coordd/Chart.yaml", `^version: (.*)$`},
+	{"deploy/helm/coordd/Chart.yaml", `^appVersion: "(.*)"$`},
 }
 
 func main() {
