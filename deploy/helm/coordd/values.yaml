@@ -105,7 +105,7 @@ jobResources:
 # required, preferred or none: whether each member gets its own Kubernetes node.
 podAntiAffinity: required
 nodeAffinity: {}
-# Defaults to a best-effort spread across zones.
+# Defaults to a best-effort spread across zones. A constraint without a labelSelector counts the members.
 topologySpreadConstraints: []
 nodeSelector: {}
 tolerations: []

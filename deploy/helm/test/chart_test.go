@@ -163,6 +163,9 @@ func podProblems(m *manifest, member bool, template corev1.PodTemplateSpec) (pro
 	for _, selector := range selectors {
 		require(labels.SelectorFromSet(selector).Matches(labels.Set(template.Labels)) == member, "a selector must match exactly the members")
 	}
+	for _, constraint := range spec.TopologySpreadConstraints {
+		require(constraint.LabelSelector != nil, "a spread constraint counts no pod")
+	}
 	for _, mount := range container.VolumeMounts {
 		defined := slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool { return v.Name == mount.Name })
 		require(defined || member && mount.Name == "data", "no volume "+mount.Name)

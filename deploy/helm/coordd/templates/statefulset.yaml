@@ -53,8 +53,9 @@ spec:
         {{- end }}
       {{- end }}
       topologySpreadConstraints:
-        {{- with .Values.topologySpreadConstraints }}
-        {{- toYaml . | nindent 8 }}
+        {{- range .Values.topologySpreadConstraints }}
+        {{- $members := dict "matchLabels" (include "coordd.selector" $ | fromYaml) }}
+        {{- set (deepCopy .) "labelSelector" (.labelSelector | default $members) | list | toYaml | nindent 8 }}
         {{- else }}
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
