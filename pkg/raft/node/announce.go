@@ -29,6 +29,8 @@ type announcement struct {
 	Metadata *map[string]string `json:"metadata,omitempty"`
 	// Brought is set by the member that forwards the announcement, to prevent a second hop.
 	Brought bool `json:"brought,omitempty"`
+	// UpdateOnly forbids the leader to add the sender. Releases 0.1.0 and 0.2.0 ignore the field.
+	UpdateOnly bool `json:"update_only,omitempty"`
 }
 
 // errOtherDirectory rejects a node whose data directory does not match its member record.
@@ -47,6 +49,18 @@ func (n *Node) announcement() announcement {
 	if changed := n.metadata.Load(); changed != nil {
 		a.Metadata = changed
 	}
+	return a
+}
+
+// memberAnnouncement returns the announcement of a node that has been admitted. The node may have
+// missed its own removal, so the announcement must not add it again. The exception is a learner
+// whose addition is not known to be committed: a new leader may have discarded that entry.
+func (n *Node) memberAnnouncement() announcement {
+	v := n.view.Load()
+	self, listed := v.config.Member(n.cfg.ID)
+	_, committed := v.active.Member(n.cfg.ID)
+	a := n.announcement()
+	a.UpdateOnly = !listed || !self.Learner || committed
 	return a
 }
 
@@ -113,6 +127,8 @@ func (a *announcement) record(c raft.Configuration) (raft.Configuration, error) 
 	}
 	changed := a.apply(&m)
 	switch {
+	case !listed && a.UpdateOnly:
+		return c, fmt.Errorf("member %s was removed from the cluster; to rejoin, start it with an empty data directory and --join", nameOf(&m))
 	case !listed && m.Address == "":
 		return c, fmt.Errorf("node: member %s did not announce an address", nameOf(&m))
 	case !listed:
@@ -404,7 +420,7 @@ func (a *announcer) requestJoin() error {
 // the recorded address is stale and no peer can reach this member. In that case the announcement is
 // sent to any other member.
 func (a *announcer) updateRecord(v *view) error {
-	own := a.n.announcement()
+	own := a.n.memberAnnouncement()
 	if v.soft.Leader != 0 {
 		_, err := a.n.forwardAnnouncement(a.n.ctx, &own)
 		a.reportUpdate(err)

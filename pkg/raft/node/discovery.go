@@ -222,7 +222,7 @@ func (s *discoverer) needed() bool {
 func (s *discoverer) probe(address string) {
 	ctx, cancel := context.WithTimeout(s.n.ctx, discoveryInterval*s.n.cfg.ElectionTimeoutMax)
 	defer cancel()
-	own := s.n.announcement()
+	own := s.n.memberAnnouncement()
 	conf, err := s.n.announceTo(ctx, address, &own)
 	if err != nil && !errors.Is(err, raft.ErrNotLeader) {
 		s.logUnreachable(address, err)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -176,6 +177,40 @@ func TestMemberRemovedDoesNotRejoin(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A member that was removed while it was down still finds itself in its configuration. Its search
+// for a leader must not add it again.
+func TestMemberRemovedWhileDownDoesNotRejoin(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c, l := grown(t, 4, 4)
+		c.voters(l, 4)
+		c.nodes[4].kill()
+		must(t, l.RemoveMember(c.ctx(), 4))
+		time.Sleep(time.Minute) // virtual time: the leader stops notifying the member
+		gone := c.restart(c.nodes[4])
+		time.Sleep(time.Minute) // virtual time: several discovery attempts
+		if s := c.leader(c.others(gone)...).Status(); len(s.Active.Members) != 3 || s.Proposed != nil {
+			t.Errorf("the members are %+v, want three", s.Active.Members)
+		}
+	})
+}
+
+// A leader can fail after it has sent a node's addition to that node alone.
+func TestJoinResumesAfterAdditionIsLost(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c, l := grown(t, 4, 3)
+		c.voters(l, 3)
+		others := c.others(l)
+		for _, m := range others {
+			c.net.SetDelay(l.id, m.id, time.Hour)
+		}
+		c.change = func(cfg *Config) { cfg.Members, cfg.Address, cfg.Join = nil, "host4", []string{"host1", "host2", "host3"} }
+		four := c.startOne(4)
+		testenv.Eventually(t, "the uncommitted addition", func() bool { return four.Status().Proposed != nil })
+		l.kill()
+		c.voters(c.leader(others...), 4)
+	})
 }
 
 func TestResignWithTheOthersOnStandby(t *testing.T) {
