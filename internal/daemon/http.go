@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -100,8 +101,12 @@ func (d *Daemon) httpURL() string {
 
 // natsURL returns the NATS URL for clients.
 func (d *Daemon) natsURL() string {
-	if d.nats != nil {
+	if d.nats == nil {
+		return natsconn.WithoutUsers(d.cfg.NATSExternal)
+	}
+	if d.cfg.NATSAdvertise == "" {
 		return d.nats.ClientURL()
 	}
-	return natsconn.WithoutUsers(d.cfg.NATSExternal)
+	scheme, _, _ := strings.Cut(d.nats.ClientURL(), "://")
+	return scheme + "://" + d.cfg.NATSAdvertise
 }

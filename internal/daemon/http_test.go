@@ -24,6 +24,15 @@ func TestHTTPServerHasLimits(t *testing.T) {
 	testenv.Eventually(t, "the connection is counted", func() bool { return r.HTTPConns() > 0 })
 }
 
+func TestNodeReportsAdvertisedNATSURL(t *testing.T) {
+	t.Parallel()
+	cfg := nodetest.SingleConfig(t, "n1")
+	cfg.NATSAdvertise = "localhost:14222"
+	r := nodetest.Start(t, cfg)
+	r.WaitReady()
+	r.ExpectPage("/api/v1/status", http.StatusOK, "nats://localhost:14222")
+}
+
 // TestHTTPRejectsForeignHost sends requests with a foreign Host header, as in DNS rebinding.
 func TestHTTPRejectsForeignHost(t *testing.T) {
 	t.Parallel()
