@@ -141,7 +141,7 @@ func TestPodsRejoinAfterKeptVolumeIsDeleted(t *testing.T) {
 	s.deploy(map[string]any{"replicas": 3})
 	testenv.Must(t, s.helm(map[string]any{"replicas": 5}))
 	for _, i := range []int{3, 4} {
-		s.awaitLog(i, "was removed from the cluster")
+		s.awaitLog(i, "empty data directory")
 		if s.pod(podName(i)).ready() {
 			t.Fatalf("%s is ready with the volume of a removed member", podName(i))
 		}
