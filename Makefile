@@ -120,7 +120,7 @@ LOAD_HTTP_HOLDERS ?= 500
 LOAD_NEWCOMERS ?= 10000
 
 .PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint set-client-version check-client-version generate bench bench-shards bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-adapters test-fences test-shards test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
-.PHONY: test-packages set-version lint-workflows test-helm test-helm-apiserver chart dist-clients release push-image push-chart
+.PHONY: test-packages set-version lint-workflows test-helm test-helm-apiserver test-helm-pods chart dist-clients release push-image push-chart
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -301,6 +301,10 @@ test-helm-apiserver: ## install, scale and roll back the chart on a real kube-ap
 	cd deploy/helm/test/apiserver && $(GO) build -o ../../../../bin/kube-apiserver \
 	  -ldflags "-s -w -X k8s.io/component-base/version.gitVersion=$$($(GO) list -m -f '{{.Version}}' k8s.io/kubernetes)" k8s.io/kubernetes/cmd/kube-apiserver
 	cd deploy/helm/test && $(GO) test -tags apiserver -vet=off -count=1 -timeout 30m -run '^TestAPIServer$$' . -args -apiserver=../../../bin/kube-apiserver -etcd='$(ETCD)'
+
+test-helm-pods: ## the chart's pods under a simulated kubelet: a client keeps its lock through restarts, scaling and Secret changes (needs root, ip)
+	check=$$($(TOOL) -n staticcheck) && cd deploy/helm/test && $(GO) vet -tags pods . && "$$check" -tags pods .
+	cd deploy/helm/test && $(GO) test -tags pods -vet=off -count=1 -timeout 30m -parallel 6 -run '^TestPods' .
 
 test-bench-peers: ## bench/peers: vet, staticcheck and unit tests of the driver (Linux; compiles etcd's client)
 	check=$$($(TOOL) -n staticcheck) && cd bench/peers && $(GO) vet . && "$$check" . && $(GO) test -count=1 .

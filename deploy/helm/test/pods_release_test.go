@@ -303,13 +303,6 @@ func (s *site) holdLock(name string) *holder {
 	defer cancel()
 	lock, err := c.Lock(ctx, name)
 	testenv.Must(s.t, err)
-	s.workers.Go(func() {
-		least := lock.Remaining()
-		for sleep(s.t.Context(), syncPeriod) && lock.Valid() == nil {
-			least = min(least, lock.Remaining())
-		}
-		s.logf("the lease of %s never fell below %v while valid", name, least.Round(time.Millisecond))
-	})
 	return &holder{s, c, lock}
 }
 
