@@ -205,7 +205,9 @@ func TestJoinResumesAfterAdditionIsLost(t *testing.T) {
 		for _, m := range others {
 			c.net.SetDelay(l.id, m.id, time.Hour)
 		}
-		c.change = func(cfg *Config) { cfg.Members, cfg.Address, cfg.Join = nil, "host4", []string{"host1", "host2", "host3"} }
+		c.change = func(cfg *Config) {
+			cfg.Members, cfg.Address, cfg.Join = nil, "host4", []string{"host1", "host2", "host3"}
+		}
 		four := c.startOne(4)
 		testenv.Eventually(t, "the uncommitted addition", func() bool { return four.Status().Proposed != nil })
 		l.kill()
