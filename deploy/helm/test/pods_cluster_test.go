@@ -302,6 +302,14 @@ func (k *cluster) setDNSDelay(d time.Duration) {
 	k.dnsDelay = d
 }
 
+// freezeDNS makes the running pods keep their current records. Later pods get new ones.
+func (k *cluster) freezeDNS() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.check(errors.Join(os.Rename(k.dnsDir(), k.dnsDir()+".frozen"), os.Mkdir(k.dnsDir(), 0o755)))
+	k.hosts = nil
+}
+
 // syncDNS publishes the names of Services and pods in the hosts file of all pods. Go caches that
 // file for five seconds, so pods see stale addresses, as they do with CoreDNS.
 func (k *cluster) syncDNS() {

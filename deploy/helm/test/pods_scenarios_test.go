@@ -230,12 +230,16 @@ func TestPodsNeverBootstrapBesideSurvivors(t *testing.T) {
 	s.issueCertificates(3, 4)
 	s.deploy(map[string]any{"replicas": 5})
 	s.awaitVoters(5)
+	s.freezeDNS() // the survivors cannot contact the new pods, which must find them
 	s.loseVolumes(0, 1, 2)
 	for i := range 3 {
-		s.awaitLog(i, "joining instead of bootstrapping")
-		if s.pod(podName(i)).ready() {
-			t.Errorf("%s is ready without a quorum of the original cluster", podName(i))
-		}
+		p := s.pod(podName(i))
+		testenv.Eventually(t, p.Name+" to find the survivors", func() bool {
+			if p.ready() {
+				t.Fatalf("%s is ready without a quorum of the original cluster", p.Name)
+			}
+			return strings.Contains(p.log(), "joining instead of bootstrapping")
+		})
 	}
 }
 
