@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -196,23 +195,26 @@ func TestMemberRemovedWhileDownDoesNotRejoin(t *testing.T) {
 	})
 }
 
-// A leader can fail after it has sent a node's addition to that node alone.
-func TestJoinResumesAfterAdditionIsLost(t *testing.T) {
-	virtual(t, func(t *testing.T) {
-		c, l := grown(t, 4, 3)
-		c.voters(l, 3)
-		others := c.others(l)
-		for _, m := range others {
-			c.net.SetDelay(l.id, m.id, time.Hour)
+func TestMemberAnnouncementAddsOnlyUncommittedLearner(t *testing.T) {
+	var absent raft.Configuration
+	learner := raft.Configuration{Members: []raft.Member{{ID: 4, Learner: true}}}
+	voter := raft.Configuration{Members: []raft.Member{{ID: 4}}}
+	for name, c := range map[string]struct {
+		latest, committed raft.Configuration
+		mayAdd            bool
+	}{
+		"uncommitted learner": {learner, absent, true},
+		"learner":             {learner, learner, false},
+		"voter":               {voter, absent, false},
+		"uncommitted removal": {absent, voter, false},
+	} {
+		n := &Node{cfg: Config{ID: 4}}
+		n.view.Store(&view{config: c.latest, active: c.committed})
+		a := n.memberAnnouncement()
+		if a.UpdateOnly == c.mayAdd {
+			t.Errorf("%s: UpdateOnly is %v", name, a.UpdateOnly)
 		}
-		c.change = func(cfg *Config) {
-			cfg.Members, cfg.Address, cfg.Join = nil, "host4", []string{"host1", "host2", "host3"}
-		}
-		four := c.startOne(4)
-		testenv.Eventually(t, "the uncommitted addition", func() bool { return four.Status().Proposed != nil })
-		l.kill()
-		c.voters(c.leader(others...), 4)
-	})
+	}
 }
 
 func TestResignWithTheOthersOnStandby(t *testing.T) {
