@@ -53,6 +53,11 @@ func Admit(ours, theirs Identity, expected raft.MemberID, peers []Peer) *Refusal
 	if len(peers) == 0 && ours.Cluster.IsZero() {
 		return nil
 	}
+	if ours.Cluster.IsZero() && !theirs.Cluster.IsZero() {
+		// The connecting peer may have the only copy of the data, so never advise emptying it.
+		return reject(RejectMember, "member %s has no data and does not know member %s: keep the data directory of %[2]s; "+
+			"if a majority has lost its data, run `coordd member recover` on a surviving member", label(ours), label(theirs))
+	}
 	return reject(RejectMember, "member %s is not in the configuration of member %s: it was removed or never added; to add "+
 		"the member, start it with an empty data directory and --join", label(theirs), label(ours))
 }

@@ -90,6 +90,19 @@ func TestAdmit(t *testing.T) {
 	}
 }
 
+// A wiped node knows only the bootstrap members. A member that joined later may hold the only copy
+// of the data, so the rejection must not advise an empty data directory.
+func TestAdmitOnWipedNodeAdvisesKeepingData(t *testing.T) {
+	t.Parallel()
+	wiped := transport.Identity{Member: 1, Name: "n1"}
+	survivor := transport.Identity{Member: 4, Name: "n4", Cluster: raft.ClusterID{1}, ConfigIndex: 9}
+	got := transport.Admit(wiped, survivor, 1, []transport.Peer{{ID: 2}, {ID: 3}})
+	if got == nil || got.Kind != transport.RejectMember || got.HasBegun() ||
+		!strings.Contains(got.Text, "keep the data directory of n4") || strings.Contains(got.Text, "empty data directory") {
+		t.Errorf("got %v, want a rejection that advises keeping the data of n4", got)
+	}
+}
+
 // TestAdmitUnknownPeer covers the admission rules for announcements.
 func TestAdmitUnknownPeer(t *testing.T) {
 	t.Parallel()
