@@ -2,7 +2,8 @@
 # errors.
 #
 # Unedited, this file runs a single node that listens only on loopback. `systemctl reload coordd`
-# reloads log-level, metadata, phi-threshold and certificates; other changes need a restart.
+# reloads log-level, metadata, phi-threshold, certificates, users and tokens; other changes need a
+# restart.
 
 data-dir: /var/lib/coordd
 #name: n1                        # default: the name in data-dir, or the hostname
