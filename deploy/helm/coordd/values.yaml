@@ -128,6 +128,7 @@ securityContext:
   capabilities: {drop: [ALL]}
 
 # The prefix of all object names. Defaults to RELEASE-coordd, or to RELEASE if that contains "coordd".
+# Fixed at install.
 fullnameOverride: ""
 # The DNS domain of the Kubernetes cluster. Fixed at install.
 clusterDomain: cluster.local

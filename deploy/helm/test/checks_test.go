@@ -133,6 +133,47 @@ func TestScaleUpRejectsVolumesOfRemovedMembers(t *testing.T) {
 	upgradeOf(t, "replicas=5", kept...).mustRender(t)
 }
 
+func TestReinstallRejectsFewerReplicasThanVolumes(t *testing.T) {
+	t.Parallel()
+	five := installedSet(t, "replicas=5")
+	var kept []runtime.Object
+	for i := range 5 {
+		kept = append(kept, dataClaim(five, i))
+	}
+	expectFailure(t, upgradeOf(t, "replicas=3", kept...), "the claims data-coordd-3 data-coordd-4 may belong to members")
+	upgradeOf(t, "replicas=5", kept...).mustRender(t)
+	upgradeOf(t, "replicas=3", kept[:3]...).mustRender(t)
+	upgradeOf(t, "replicas=3", append(kept, five)...).mustRender(t) // the hook removes the members
+}
+
+func TestRenamingRejectsVolumesOfOldName(t *testing.T) {
+	t.Parallel()
+	installed := installedSet(t, "")
+	claim := dataClaim(installed, 0)
+	expectFailure(t, upgradeOf(t, "fullnameOverride=locks", installed, claim), "the object name cannot change from coordd to locks")
+	expectFailure(t, upgradeOf(t, "fullnameOverride=locks", claim), "set fullnameOverride=coordd") // a reinstall
+
+	other := upgradeOf(t, "", installed, claim)
+	other.Name = "other"
+	other.mustRender(t)
+	backup := objectNamed[*corev1.PersistentVolumeClaim](t, upgradeOf(t, "backup.enabled=true").mustRender(t), "coordd-backup")
+	upgradeOf(t, "", installed, claim, backup).mustRender(t)
+}
+
+func TestNotesWarnWhenOnePodCanBootstrap(t *testing.T) {
+	t.Parallel()
+	for set, want := range map[string]bool{
+		"":                            false,
+		"bootstrap.size=1,replicas=1": false,
+		"bootstrap.size=1":            true,
+		"bootstrap.size=1,bootstrap.joinOnly=true": false,
+	} {
+		if notes := upgradeOf(t, set).mustRender(t).Notes; strings.Contains(notes, "set bootstrap.joinOnly=true") != want {
+			t.Errorf("--set %s: got notes:\n%s", set, notes)
+		}
+	}
+}
+
 func TestScaleDownHookRunsUnlessProvenUnnecessary(t *testing.T) {
 	t.Parallel()
 	five := installedSet(t, "replicas=5")

@@ -90,6 +90,7 @@
 {{- end -}}
 {{- $fixed := list (dig "spec" "selector" "matchLabels" dict $set) -}}
 {{- $stale := list -}}
+{{- $surplus := list -}}
 {{- range $i := until 9 -}}
   {{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name $i) -}}
     {{- $labels := .metadata.labels | default dict -}}
@@ -104,6 +105,9 @@
     {{- if and $installed (ge $i $installed) (lt $i (int $v.replicas)) (not .metadata.deletionTimestamp) -}}
       {{- $stale = append $stale .metadata.name -}}
     {{- end -}}
+    {{- if and (not $set) (ge $i (int $v.replicas)) (not .metadata.deletionTimestamp) -}}
+      {{- $surplus = append $surplus .metadata.name -}}
+    {{- end -}}
   {{- end -}}
 {{- end -}}
 {{- range $labels := $fixed -}}
@@ -116,5 +120,21 @@
 {{- end -}}
 {{- if $stale -}}
   {{- fail (printf "cannot scale up: a removed member can rejoin only with an empty volume; confirm that `coordd member ls` does not list these pods, then run: kubectl -n %s delete pvc %s" .Release.Namespace (join " " $stale)) -}}
+{{- end -}}
+{{- /* An install runs no hook, so members without a pod would remain voters. */ -}}
+{{- if $surplus -}}
+  {{- fail (printf "replicas is %d, but the claims %s may belong to members, which would count toward the quorum without a pod: install with the previous replicas and then scale down, or delete these claims if their members were removed" (int $v.replicas) (join " " $surplus)) -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Under a new name, the pods would get empty volumes and form a new cluster. */}}
+{{- define "coordd.checkName" -}}
+{{- $name := include "coordd.name" . -}}
+{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items -}}
+  {{- $labels := .metadata.labels | default dict -}}
+  {{- $was := regexReplaceAll "^data-(.*)-[0-9]+$" .metadata.name "${1}" -}}
+  {{- if and (hasKey $labels "coordd-cluster") (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) (ne $was .metadata.name) (ne $was $name) (not .metadata.deletionTimestamp) -}}
+    {{- fail (printf "the object name cannot change from %s to %s: the pods would form a new, empty cluster instead of using the claim %s; set fullnameOverride=%s" $was $name .metadata.name $was) -}}
+  {{- end -}}
 {{- end -}}
 {{- end -}}

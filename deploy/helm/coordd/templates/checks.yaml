@@ -1,5 +1,6 @@
 {{- include "coordd.checkValues" . -}}
 {{- if include "coordd.connected" . -}}
+{{- include "coordd.checkName" . -}}
 {{- include "coordd.checkInstalled" . -}}
 {{- include "coordd.checkSecrets" . -}}
 {{- end -}}
