@@ -25,7 +25,8 @@ var (
 // wrongCalls returns the nonexistent commands and flags that the code in text uses.
 func wrongCalls(root *cobra.Command, text string) (wrong []string) {
 	text = regexp.MustCompile(`\\\n\s*`).ReplaceAllString(text, " ")
-	text = strings.ReplaceAll(text, "```", "\n") // code fences are not spans
+	text = strings.ReplaceAll(text, "```", "\n")        // code fences are not spans
+	text = strings.ReplaceAll(text, " -n coordd ", " ") // the namespace of kubectl or helm
 	for _, code := range documentedCode.FindAllString(text, -1) {
 		for _, m := range documentedCall.FindAllStringSubmatch(strings.Trim(strings.ReplaceAll(code, "\n", " "), "`"), -1) {
 			call := documentedEnd.Split(m[1], 2)[0]
@@ -137,6 +138,7 @@ func TestHelpExampleCheckDetectsInvalidCall(t *testing.T) {
 		"    coordd lock gte x   # --wrong":                                       {"gte"},
 		"```sh\ncoordd id next\n```\nWith `coordd\nlock run --bad x -- y --z`":    {"--bad"},
 		"    coordd serve --name n1 \\\n      --nam n1 --node-tls-…":              {"--nam"},
+		"    kubectl -n coordd exec coordd-0 -- coordd stauts":                    {"stauts"},
 		"    coordd serve --peers x | coordd nothing":                             nil,
 	} {
 		got := wrongCalls(newRoot(), text)
