@@ -4,6 +4,7 @@ package daemon_test
 
 import (
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -129,4 +130,21 @@ func TestPeersWithJoinNeverBootstrapsSecondCluster(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A listener that never accepts behaves like a paused member: the kernel completes the connection.
+func TestPeersWithJoinWaitsForSilentAddress(t *testing.T) {
+	t.Parallel()
+	paused, err := net.Listen("tcp", nodetest.FreeAddr(t))
+	testenv.Must(t, err)
+	defer paused.Close()
+	cfg := nodetest.ClusterConfigs(t, 1)[0]
+	cfg.Join = []string{paused.Addr().String()}
+	r := nodetest.Start(t, cfg)
+	r.ExpectPage("/readyz?verbose", http.StatusServiceUnavailable, "accepts connections but does not respond")
+	if st := r.Raft().Status(); st.Last > 0 {
+		t.Fatalf("the node bootstrapped: %+v", st)
+	}
+	paused.Close()
+	r.WaitReady()
 }

@@ -10,7 +10,7 @@ bootstrap:
   # The number of pods that form the cluster; further pods join. Fixed at install, and the lower
   # limit of `replicas`.
   size: 3
-  # Never form a new cluster. Required after a restore.
+  # Never form a new cluster. Required after a restore, and to grow from a size of 1.
   joinOnly: false
 
 image:

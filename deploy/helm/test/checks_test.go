@@ -160,18 +160,11 @@ func TestRenamingRejectsVolumesOfOldName(t *testing.T) {
 	upgradeOf(t, "", installed, claim, backup).mustRender(t)
 }
 
-func TestNotesWarnWhenOnePodCanBootstrap(t *testing.T) {
+func TestGrowingFromOnePodRequiresJoinOnly(t *testing.T) {
 	t.Parallel()
-	for set, want := range map[string]bool{
-		"":                            false,
-		"bootstrap.size=1,replicas=1": false,
-		"bootstrap.size=1":            true,
-		"bootstrap.size=1,bootstrap.joinOnly=true": false,
-	} {
-		if notes := upgradeOf(t, set).mustRender(t).Notes; strings.Contains(notes, "set bootstrap.joinOnly=true") != want {
-			t.Errorf("--set %s: got notes:\n%s", set, notes)
-		}
-	}
+	expectFailure(t, upgradeOf(t, "bootstrap.size=1"), "also set bootstrap.joinOnly=true")
+	upgradeOf(t, "bootstrap.size=1,replicas=1").mustRender(t)
+	upgradeOf(t, "bootstrap.size=1,bootstrap.joinOnly=true").mustRender(t)
 }
 
 func TestScaleDownHookRunsUnlessProvenUnnecessary(t *testing.T) {

@@ -279,13 +279,12 @@ func TestPodsGrowFromOneInsecureMember(t *testing.T) {
 	s.deploy(map[string]any{"insecure": true, "replicas": 1, "bootstrap": map[string]any{"size": 1}})
 	requireContains(t, s.runNotes(), podName(0), "leader")
 	h := s.holdLock("held")
-	s.deploy(map[string]any{"replicas": 3})
+	s.deploy(map[string]any{"replicas": 3, "bootstrap": map[string]any{"size": 1, "joinOnly": true}})
 	s.awaitVoters(3)
 	h.requireHeld()
 
-	// The first pod could bootstrap alone, and must find the members that joined later.
 	s.loseVolumes(0)
-	s.awaitLog(0, "joining instead of bootstrapping")
+	s.awaitLog(0, "coordd member replace")
 	s.kubectlExec(1, "member", "replace", podName(0), "--timeout=1m")
 	s.awaitRollout()
 	s.awaitVoters(3)

@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"errors"
+	"net"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -17,6 +19,9 @@ import (
 
 // errBootstrapping indicates that a probe found no existing cluster.
 var errBootstrapping = errors.New("no existing cluster found")
+
+var errSilent = errors.New("the address accepts connections but does not respond; " +
+	"this node does not bootstrap, because a paused or overloaded member may be listening there")
 
 // mayBootstrapOrJoin reports whether the node started with an empty log and with both static
 // members and join addresses. A node that has voted completed the check before its restart.
@@ -44,7 +49,7 @@ func (n *Node) cancelBootstrap(address string) {
 }
 
 // probeCluster sends a join request to every known address, and allows the bootstrap if none of
-// them belongs to an existing cluster.
+// them belongs, or may belong, to an existing cluster.
 func (a *announcer) probeCluster() error {
 	n := a.n
 	// The probe counts only if it starts after all static members have responded. An earlier probe
@@ -55,9 +60,11 @@ func (a *announcer) probeCluster() error {
 	defer cancel()
 	own := n.announcement()
 	var probes sync.WaitGroup
-	for _, address := range addresses {
+	silent := make([]bool, len(addresses))
+	for i, address := range addresses {
 		probes.Go(func() {
 			conf, err := n.announceTo(ctx, address, &own)
+			silent[i] = isSilence(err)
 			if showsCluster(&conf, err) {
 				n.cancelBootstrap(address)
 				cancel()
@@ -68,10 +75,28 @@ func (a *announcer) probeCluster() error {
 	if n.clusterExists.Load() {
 		return a.requestJoin()
 	}
+	if i := slices.Index(silent, true); i >= 0 {
+		a.reportJoin(addresses[i], addresses, errSilent)
+		return errBootstrapping
+	}
+	if a.reported.address != "" { // the address is no longer silent
+		a.reported = joinResult{}
+		n.joining.Store(nil)
+	}
 	if complete && n.ctx.Err() == nil {
 		n.in.call(func(now time.Duration) { n.loop.core.HoldBootstrap(n.clusterExists.Load(), now) })
 	}
 	return errBootstrapping
+}
+
+// isSilence reports whether a connection was established, but the request timed out.
+func isSilence(err error) bool {
+	var dns *net.DNSError
+	var op *net.OpError
+	if errors.As(err, &dns) || errors.As(err, &op) && op.Op == "dial" {
+		return false
+	}
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 // showsCluster reports whether the result of a join request proves that the cluster exists.

@@ -12,6 +12,9 @@
 {{- if lt $replicas $size -}}
   {{- fail (printf "replicas (%d) must be at least bootstrap.size (%d), which is fixed at install; for a new, smaller cluster, set bootstrap.size=%d" $replicas $size $replicas) -}}
 {{- end -}}
+{{- if and (eq $size 1) (gt $replicas 1) (not $v.bootstrap.joinOnly) -}}
+  {{- fail "with bootstrap.size=1, the first pod would form a second cluster if it lost its volume during a partition: to grow a running cluster, also set bootstrap.joinOnly=true; for a new one, set bootstrap.size=3" -}}
+{{- end -}}
 {{- if not (regexMatch "^[a-z][a-z0-9-]*$" (include "coordd.name" .)) -}}
   {{- fail (printf "%q is not a valid Service name: set fullnameOverride to a name that starts with a letter and has no dots" (include "coordd.name" .)) -}}
 {{- end -}}
