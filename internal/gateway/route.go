@@ -109,7 +109,7 @@ type pathParams struct {
 }
 
 // maxSegments is the number of segments in the longest route.
-const maxSegments = 3
+const maxSegments = 4
 
 // all yields the name and value of each path parameter.
 func (p *pathParams) all(yield func(name, value string) bool) {

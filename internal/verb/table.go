@@ -52,6 +52,12 @@ var (
 		Route: "GET /jobs/{name}",
 		Doc:   "Get the status of a job key.",
 	})
+	JobList = add(Spec{
+		Name: "job.list", Access: Read,
+		Request: new(pb.JobListRequest), Reply: new(pb.JobListReply),
+		Route: "GET /jobs",
+		Doc:   "List jobs with their current and latest runs.",
+	})
 	LockMarks = add(Spec{
 		Name: "lock.marks", Access: Read, Batchable: true,
 		Request: new(pb.LockMarksRequest), Reply: new(pb.LockMarksReply),
@@ -73,6 +79,22 @@ var (
 		Request: new(pb.ElectionObserveRequest), Reply: new(pb.ElectionObserveReply),
 		Route: "GET /elections/{name}",
 		Doc:   "Get the leader of an election.",
+	})
+)
+
+// Shards.
+var (
+	ShardList = add(Spec{
+		Name: "shard.list", Access: Read,
+		Request: new(pb.ShardListRequest), Reply: new(pb.ShardListReply),
+		Route: "GET /shards",
+		Doc:   "List shard groups.",
+	})
+	ShardGet = add(Spec{
+		Name: "shard.get", Access: Read, Named: true,
+		Request: new(pb.ShardGetRequest), Reply: new(pb.ShardGetReply),
+		Route: "GET /shards/{name}",
+		Doc:   "Get a shard group's workers and the owner of each shard.",
 	})
 )
 
@@ -160,6 +182,12 @@ var (
 		Request: new(pb.SessionListRequest), Reply: new(pb.SessionListReply),
 		Route: "GET /sessions",
 		Doc:   "List sessions.",
+	})
+	SessionGet = add(Spec{
+		Name: "session.get", Access: Read,
+		Request: new(pb.SessionGetRequest), Reply: new(pb.SessionGetReply),
+		Route: "GET /sessions/{session}",
+		Doc:   "Get a session and the locks that it holds or waits for.",
 	})
 	SessionOpen = add(Spec{
 		Name: "session.open", Access: Write, Session: Opens,
@@ -359,6 +387,22 @@ var (
 	})
 )
 
+// Namespaces.
+var (
+	NamespaceTotals = add(Spec{
+		Name: "namespace.totals", Access: Read,
+		Request: new(pb.TotalsRequest), Reply: new(pb.TotalsReply),
+		Route: "GET /totals",
+		Doc:   "Count a namespace's locks, holders, waiters and sessions.",
+	})
+	NamespaceFeed = add(Spec{
+		Name: "namespace.feed", Access: Read,
+		Request: new(pb.FeedRequest), Reply: new(pb.FeedReply),
+		Route: "GET /feed",
+		Doc:   "List recent expiries, forced releases, deadlocks and leader changes.",
+	})
+)
+
 // Reads that do not need the leader.
 var (
 	AnyLockList = add(Spec{
@@ -385,6 +429,51 @@ var (
 		Name: "stale.lock.get", Scope: Stale, Base: LockGet,
 		Route: "GET /stale/locks/{name}",
 		Doc:   "Get a lock from a node's local, possibly stale state. Works without a leader.",
+	})
+	StaleLockWhy = add(Spec{
+		Name: "stale.lock.why", Scope: Stale, Base: LockWhy,
+		Route: "GET /stale/locks/{name}/why",
+		Doc:   "Explain a lock from a node's local state.",
+	})
+	StaleJobList = add(Spec{
+		Name: "stale.job.list", Scope: Stale, Base: JobList,
+		Route: "GET /stale/jobs",
+		Doc:   "List jobs from a node's local state.",
+	})
+	StaleShardList = add(Spec{
+		Name: "stale.shard.list", Scope: Stale, Base: ShardList,
+		Route: "GET /stale/shards",
+		Doc:   "List shard groups from a node's local state.",
+	})
+	StaleShardGet = add(Spec{
+		Name: "stale.shard.get", Scope: Stale, Base: ShardGet,
+		Route: "GET /stale/shards/{name}",
+		Doc:   "Get a shard group from a node's local state.",
+	})
+	StaleIDList = add(Spec{
+		Name: "stale.id.list", Scope: Stale, Base: IDList,
+		Route: "GET /stale/sequences",
+		Doc:   "List sequences from a node's local state.",
+	})
+	StaleSessionList = add(Spec{
+		Name: "stale.session.list", Scope: Stale, Base: SessionList,
+		Route: "GET /stale/sessions",
+		Doc:   "List sessions from a node's local state.",
+	})
+	StaleSessionGet = add(Spec{
+		Name: "stale.session.get", Scope: Stale, Base: SessionGet,
+		Route: "GET /stale/sessions/{session}",
+		Doc:   "Get a session from a node's local state.",
+	})
+	StaleNamespaceTotals = add(Spec{
+		Name: "stale.namespace.totals", Scope: Stale, Base: NamespaceTotals,
+		Route: "GET /stale/totals",
+		Doc:   "Get the totals from a node's local state.",
+	})
+	StaleNamespaceFeed = add(Spec{
+		Name: "stale.namespace.feed", Scope: Stale, Base: NamespaceFeed,
+		Route: "GET /stale/feed",
+		Doc:   "List recent events from a node's local state.",
 	})
 )
 

@@ -450,7 +450,7 @@ func (x LockHandOverReply_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockHandOverReply_State.Descriptor instead.
 func (LockHandOverReply_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{32, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{41, 0}
 }
 
 type Lock_State int32
@@ -502,7 +502,7 @@ func (x Lock_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Lock_State.Descriptor instead.
 func (Lock_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{36, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{45, 0}
 }
 
 // Order is the sort order. Ties are sorted by name.
@@ -552,7 +552,7 @@ func (x LockListRequest_Order) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockListRequest_Order.Descriptor instead.
 func (LockListRequest_Order) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{39, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{48, 0}
 }
 
 type Transition_Kind int32
@@ -628,7 +628,111 @@ func (x Transition_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Transition_Kind.Descriptor instead.
 func (Transition_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{41, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{50, 0}
+}
+
+type SessionLock_State int32
+
+const (
+	SessionLock_STATE_UNSPECIFIED SessionLock_State = 0
+	SessionLock_HELD              SessionLock_State = 1
+	SessionLock_WAITING           SessionLock_State = 2
+)
+
+// Enum value maps for SessionLock_State.
+var (
+	SessionLock_State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "HELD",
+		2: "WAITING",
+	}
+	SessionLock_State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"HELD":              1,
+		"WAITING":           2,
+	}
+)
+
+func (x SessionLock_State) Enum() *SessionLock_State {
+	p := new(SessionLock_State)
+	*p = x
+	return p
+}
+
+func (x SessionLock_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SessionLock_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_coordd_proto_enumTypes[11].Descriptor()
+}
+
+func (SessionLock_State) Type() protoreflect.EnumType {
+	return &file_coordd_proto_enumTypes[11]
+}
+
+func (x SessionLock_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SessionLock_State.Descriptor instead.
+func (SessionLock_State) EnumDescriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{73, 0}
+}
+
+type FeedEvent_Kind int32
+
+const (
+	FeedEvent_KIND_UNSPECIFIED FeedEvent_Kind = 0
+	FeedEvent_EXPIRED          FeedEvent_Kind = 1 // a holder's session or max_hold expired
+	FeedEvent_FORCED           FeedEvent_Kind = 2
+	FeedEvent_DEADLOCK         FeedEvent_Kind = 3 // a request was rejected because waiting would deadlock
+	FeedEvent_LEADER           FeedEvent_Kind = 4
+)
+
+// Enum value maps for FeedEvent_Kind.
+var (
+	FeedEvent_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "EXPIRED",
+		2: "FORCED",
+		3: "DEADLOCK",
+		4: "LEADER",
+	}
+	FeedEvent_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED": 0,
+		"EXPIRED":          1,
+		"FORCED":           2,
+		"DEADLOCK":         3,
+		"LEADER":           4,
+	}
+)
+
+func (x FeedEvent_Kind) Enum() *FeedEvent_Kind {
+	p := new(FeedEvent_Kind)
+	*p = x
+	return p
+}
+
+func (x FeedEvent_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (FeedEvent_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_coordd_proto_enumTypes[12].Descriptor()
+}
+
+func (FeedEvent_Kind) Type() protoreflect.EnumType {
+	return &file_coordd_proto_enumTypes[12]
+}
+
+func (x FeedEvent_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use FeedEvent_Kind.Descriptor instead.
+func (FeedEvent_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{78, 0}
 }
 
 type SequenceConfirmReply_State int32
@@ -664,11 +768,11 @@ func (x SequenceConfirmReply_State) String() string {
 }
 
 func (SequenceConfirmReply_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_coordd_proto_enumTypes[11].Descriptor()
+	return file_coordd_proto_enumTypes[13].Descriptor()
 }
 
 func (SequenceConfirmReply_State) Type() protoreflect.EnumType {
-	return &file_coordd_proto_enumTypes[11]
+	return &file_coordd_proto_enumTypes[13]
 }
 
 func (x SequenceConfirmReply_State) Number() protoreflect.EnumNumber {
@@ -677,7 +781,7 @@ func (x SequenceConfirmReply_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SequenceConfirmReply_State.Descriptor instead.
 func (SequenceConfirmReply_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{72, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{89, 0}
 }
 
 type Event_Kind int32
@@ -722,11 +826,11 @@ func (x Event_Kind) String() string {
 }
 
 func (Event_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_coordd_proto_enumTypes[12].Descriptor()
+	return file_coordd_proto_enumTypes[14].Descriptor()
 }
 
 func (Event_Kind) Type() protoreflect.EnumType {
-	return &file_coordd_proto_enumTypes[12]
+	return &file_coordd_proto_enumTypes[14]
 }
 
 func (x Event_Kind) Number() protoreflect.EnumNumber {
@@ -735,7 +839,7 @@ func (x Event_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Kind.Descriptor instead.
 func (Event_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{104, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{121, 0}
 }
 
 type MemberEvent_Kind int32
@@ -795,11 +899,11 @@ func (x MemberEvent_Kind) String() string {
 }
 
 func (MemberEvent_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_coordd_proto_enumTypes[13].Descriptor()
+	return file_coordd_proto_enumTypes[15].Descriptor()
 }
 
 func (MemberEvent_Kind) Type() protoreflect.EnumType {
-	return &file_coordd_proto_enumTypes[13]
+	return &file_coordd_proto_enumTypes[15]
 }
 
 func (x MemberEvent_Kind) Number() protoreflect.EnumNumber {
@@ -808,7 +912,7 @@ func (x MemberEvent_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemberEvent_Kind.Descriptor instead.
 func (MemberEvent_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{115, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{132, 0}
 }
 
 // Error is the body of a reply that has the header Nats-Service-Error-Code.
@@ -3773,6 +3877,700 @@ func (x *LockMarksReply) GetNextPageToken() string {
 	return ""
 }
 
+// JobListRequest lists the jobs that are running or have completion records, ordered by name.
+type JobListRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefix        string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	PageSize      uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Cluster       string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Contains      string                 `protobuf:"bytes,5,opt,name=contains,proto3" json:"contains,omitempty"` // as in LockListRequest
+	Runs          uint32                 `protobuf:"varint,6,opt,name=runs,proto3" json:"runs,omitempty"`        // the number of completed runs to return for each job
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobListRequest) Reset() {
+	*x = JobListRequest{}
+	mi := &file_coordd_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobListRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobListRequest) ProtoMessage() {}
+
+func (x *JobListRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobListRequest.ProtoReflect.Descriptor instead.
+func (*JobListRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *JobListRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *JobListRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *JobListRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *JobListRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *JobListRequest) GetContains() string {
+	if x != nil {
+		return x.Contains
+	}
+	return ""
+}
+
+func (x *JobListRequest) GetRuns() uint32 {
+	if x != nil {
+		return x.Runs
+	}
+	return 0
+}
+
+// JobListReply is one page of jobs.
+type JobListReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Jobs          []*Job                 `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Age           *durationpb.Duration   `protobuf:"bytes,4,opt,name=age,proto3" json:"age,omitempty"` // as in LockGetReply
+	Now           int64                  `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobListReply) Reset() {
+	*x = JobListReply{}
+	mi := &file_coordd_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobListReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobListReply) ProtoMessage() {}
+
+func (x *JobListReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobListReply.ProtoReflect.Descriptor instead.
+func (*JobListReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *JobListReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *JobListReply) GetJobs() []*Job {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *JobListReply) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *JobListReply) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
+func (x *JobListReply) GetNow() int64 {
+	if x != nil {
+		return x.Now
+	}
+	return 0
+}
+
+// Job is the state of a run-once job.
+type Job struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Runs          []*Mark                `protobuf:"bytes,2,rep,name=runs,proto3" json:"runs,omitempty"`                               // the latest completed runs, newest first
+	Completed     uint64                 `protobuf:"varint,3,opt,name=completed,proto3" json:"completed,omitempty"`                    // the number of retained completion records
+	Running       *Holder                `protobuf:"bytes,4,opt,name=running,proto3" json:"running,omitempty"`                         // the holder of the job's lock, if any
+	RunningKey    string                 `protobuf:"bytes,5,opt,name=running_key,json=runningKey,proto3" json:"running_key,omitempty"` // the key of the current run, if it is known
+	Waiting       uint64                 `protobuf:"varint,6,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Job) Reset() {
+	*x = Job{}
+	mi := &file_coordd_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Job) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Job) ProtoMessage() {}
+
+func (x *Job) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Job.ProtoReflect.Descriptor instead.
+func (*Job) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *Job) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Job) GetRuns() []*Mark {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+func (x *Job) GetCompleted() uint64 {
+	if x != nil {
+		return x.Completed
+	}
+	return 0
+}
+
+func (x *Job) GetRunning() *Holder {
+	if x != nil {
+		return x.Running
+	}
+	return nil
+}
+
+func (x *Job) GetRunningKey() string {
+	if x != nil {
+		return x.RunningKey
+	}
+	return ""
+}
+
+func (x *Job) GetWaiting() uint64 {
+	if x != nil {
+		return x.Waiting
+	}
+	return 0
+}
+
+// ShardListRequest lists the shard groups, ordered by name.
+type ShardListRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefix        string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	PageSize      uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Cluster       string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Contains      string                 `protobuf:"bytes,5,opt,name=contains,proto3" json:"contains,omitempty"` // as in LockListRequest
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardListRequest) Reset() {
+	*x = ShardListRequest{}
+	mi := &file_coordd_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardListRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardListRequest) ProtoMessage() {}
+
+func (x *ShardListRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardListRequest.ProtoReflect.Descriptor instead.
+func (*ShardListRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *ShardListRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *ShardListRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ShardListRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ShardListRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *ShardListRequest) GetContains() string {
+	if x != nil {
+		return x.Contains
+	}
+	return ""
+}
+
+// ShardListReply is one page of groups, without their shards.
+type ShardListReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Groups        []*ShardGroup          `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Age           *durationpb.Duration   `protobuf:"bytes,4,opt,name=age,proto3" json:"age,omitempty"` // as in LockGetReply
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardListReply) Reset() {
+	*x = ShardListReply{}
+	mi := &file_coordd_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardListReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardListReply) ProtoMessage() {}
+
+func (x *ShardListReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardListReply.ProtoReflect.Descriptor instead.
+func (*ShardListReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *ShardListReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ShardListReply) GetGroups() []*ShardGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *ShardListReply) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ShardListReply) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
+// ShardGetRequest reads the shard group named in the subject.
+type ShardGetRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardGetRequest) Reset() {
+	*x = ShardGetRequest{}
+	mi := &file_coordd_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardGetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardGetRequest) ProtoMessage() {}
+
+func (x *ShardGetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardGetRequest.ProtoReflect.Descriptor instead.
+func (*ShardGetRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *ShardGetRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+// ShardGetReply holds a group and the owners of its shards.
+type ShardGetReply struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Index   uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Group   *ShardGroup            `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Workers []*ShardWorker         `protobuf:"bytes,3,rep,name=workers,proto3" json:"workers,omitempty"` // sorted by name
+	// owners has one element for each shard: an index into workers, or -1 if the shard is unowned.
+	Owners        []int32              `protobuf:"zigzag32,4,rep,packed,name=owners,proto3" json:"owners,omitempty"`
+	Moving        []uint32             `protobuf:"varint,5,rep,packed,name=moving,proto3" json:"moving,omitempty"` // shards that the next owner waits for
+	Stuck         []uint32             `protobuf:"varint,6,rep,packed,name=stuck,proto3" json:"stuck,omitempty"`   // shards that the next owner has waited 5 s or more for
+	Age           *durationpb.Duration `protobuf:"bytes,7,opt,name=age,proto3" json:"age,omitempty"`               // as in LockGetReply
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardGetReply) Reset() {
+	*x = ShardGetReply{}
+	mi := &file_coordd_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardGetReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardGetReply) ProtoMessage() {}
+
+func (x *ShardGetReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardGetReply.ProtoReflect.Descriptor instead.
+func (*ShardGetReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *ShardGetReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ShardGetReply) GetGroup() *ShardGroup {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *ShardGetReply) GetWorkers() []*ShardWorker {
+	if x != nil {
+		return x.Workers
+	}
+	return nil
+}
+
+func (x *ShardGetReply) GetOwners() []int32 {
+	if x != nil {
+		return x.Owners
+	}
+	return nil
+}
+
+func (x *ShardGetReply) GetMoving() []uint32 {
+	if x != nil {
+		return x.Moving
+	}
+	return nil
+}
+
+func (x *ShardGetReply) GetStuck() []uint32 {
+	if x != nil {
+		return x.Stuck
+	}
+	return nil
+}
+
+func (x *ShardGetReply) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
+// ShardGroup summarizes a shard group.
+type ShardGroup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // 0 if the group has no workers
+	Workers       uint32                 `protobuf:"varint,3,opt,name=workers,proto3" json:"workers,omitempty"`
+	Unowned       uint32                 `protobuf:"varint,4,opt,name=unowned,proto3" json:"unowned,omitempty"`
+	Moving        uint32                 `protobuf:"varint,5,opt,name=moving,proto3" json:"moving,omitempty"`
+	Stuck         uint32                 `protobuf:"varint,6,opt,name=stuck,proto3" json:"stuck,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardGroup) Reset() {
+	*x = ShardGroup{}
+	mi := &file_coordd_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardGroup) ProtoMessage() {}
+
+func (x *ShardGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardGroup.ProtoReflect.Descriptor instead.
+func (*ShardGroup) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *ShardGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ShardGroup) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *ShardGroup) GetWorkers() uint32 {
+	if x != nil {
+		return x.Workers
+	}
+	return 0
+}
+
+func (x *ShardGroup) GetUnowned() uint32 {
+	if x != nil {
+		return x.Unowned
+	}
+	return 0
+}
+
+func (x *ShardGroup) GetMoving() uint32 {
+	if x != nil {
+		return x.Moving
+	}
+	return 0
+}
+
+func (x *ShardGroup) GetStuck() uint32 {
+	if x != nil {
+		return x.Stuck
+	}
+	return 0
+}
+
+// ShardWorker is a member of a shard group, or the owner of one of its shards.
+type ShardWorker struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
+	Shards        uint32                 `protobuf:"varint,3,opt,name=shards,proto3" json:"shards,omitempty"` // the number of shards that the worker owns
+	Leaving       bool                   `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	Metadata      map[string]string      `protobuf:"bytes,5,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardWorker) Reset() {
+	*x = ShardWorker{}
+	mi := &file_coordd_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardWorker) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardWorker) ProtoMessage() {}
+
+func (x *ShardWorker) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardWorker.ProtoReflect.Descriptor instead.
+func (*ShardWorker) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *ShardWorker) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ShardWorker) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *ShardWorker) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
+}
+
+func (x *ShardWorker) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
+	}
+	return false
+}
+
+func (x *ShardWorker) GetMetadata() map[string]string {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
 // LockHandOverRequest transfers a held lock to a waiter, bypassing the queue order. If the sender
 // is a waiter rather than the holder of fence, the holder is notified of the request instead.
 // election.hand-over uses the same message.
@@ -3794,7 +4592,7 @@ type LockHandOverRequest struct {
 
 func (x *LockHandOverRequest) Reset() {
 	*x = LockHandOverRequest{}
-	mi := &file_coordd_proto_msgTypes[31]
+	mi := &file_coordd_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3806,7 +4604,7 @@ func (x *LockHandOverRequest) String() string {
 func (*LockHandOverRequest) ProtoMessage() {}
 
 func (x *LockHandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[31]
+	mi := &file_coordd_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3819,7 +4617,7 @@ func (x *LockHandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHandOverRequest.ProtoReflect.Descriptor instead.
 func (*LockHandOverRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{31}
+	return file_coordd_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LockHandOverRequest) GetSession() uint64 {
@@ -3904,7 +4702,7 @@ type LockHandOverReply struct {
 
 func (x *LockHandOverReply) Reset() {
 	*x = LockHandOverReply{}
-	mi := &file_coordd_proto_msgTypes[32]
+	mi := &file_coordd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3916,7 +4714,7 @@ func (x *LockHandOverReply) String() string {
 func (*LockHandOverReply) ProtoMessage() {}
 
 func (x *LockHandOverReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[32]
+	mi := &file_coordd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3929,7 +4727,7 @@ func (x *LockHandOverReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHandOverReply.ProtoReflect.Descriptor instead.
 func (*LockHandOverReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{32}
+	return file_coordd_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LockHandOverReply) GetIndex() uint64 {
@@ -3967,7 +4765,7 @@ type LockForceReleaseRequest struct {
 
 func (x *LockForceReleaseRequest) Reset() {
 	*x = LockForceReleaseRequest{}
-	mi := &file_coordd_proto_msgTypes[33]
+	mi := &file_coordd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3979,7 +4777,7 @@ func (x *LockForceReleaseRequest) String() string {
 func (*LockForceReleaseRequest) ProtoMessage() {}
 
 func (x *LockForceReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[33]
+	mi := &file_coordd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3992,7 +4790,7 @@ func (x *LockForceReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockForceReleaseRequest.ProtoReflect.Descriptor instead.
 func (*LockForceReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{33}
+	return file_coordd_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LockForceReleaseRequest) GetFence() uint64 {
@@ -4043,7 +4841,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_coordd_proto_msgTypes[34]
+	mi := &file_coordd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4055,7 +4853,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[34]
+	mi := &file_coordd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4068,7 +4866,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{34}
+	return file_coordd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Holder) GetSession() uint64 {
@@ -4164,7 +4962,7 @@ type Waiter struct {
 
 func (x *Waiter) Reset() {
 	*x = Waiter{}
-	mi := &file_coordd_proto_msgTypes[35]
+	mi := &file_coordd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4176,7 +4974,7 @@ func (x *Waiter) String() string {
 func (*Waiter) ProtoMessage() {}
 
 func (x *Waiter) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[35]
+	mi := &file_coordd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4189,7 +4987,7 @@ func (x *Waiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiter.ProtoReflect.Descriptor instead.
 func (*Waiter) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{35}
+	return file_coordd_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Waiter) GetSession() uint64 {
@@ -4261,7 +5059,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_coordd_proto_msgTypes[36]
+	mi := &file_coordd_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4273,7 +5071,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[36]
+	mi := &file_coordd_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4286,7 +5084,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{36}
+	return file_coordd_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Lock) GetName() string {
@@ -4369,7 +5167,7 @@ type LockGetRequest struct {
 
 func (x *LockGetRequest) Reset() {
 	*x = LockGetRequest{}
-	mi := &file_coordd_proto_msgTypes[37]
+	mi := &file_coordd_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4381,7 +5179,7 @@ func (x *LockGetRequest) String() string {
 func (*LockGetRequest) ProtoMessage() {}
 
 func (x *LockGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[37]
+	mi := &file_coordd_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4394,7 +5192,7 @@ func (x *LockGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockGetRequest.ProtoReflect.Descriptor instead.
 func (*LockGetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{37}
+	return file_coordd_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LockGetRequest) GetCluster() string {
@@ -4432,7 +5230,7 @@ type LockGetReply struct {
 
 func (x *LockGetReply) Reset() {
 	*x = LockGetReply{}
-	mi := &file_coordd_proto_msgTypes[38]
+	mi := &file_coordd_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4444,7 +5242,7 @@ func (x *LockGetReply) String() string {
 func (*LockGetReply) ProtoMessage() {}
 
 func (x *LockGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[38]
+	mi := &file_coordd_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4457,7 +5255,7 @@ func (x *LockGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockGetReply.ProtoReflect.Descriptor instead.
 func (*LockGetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{38}
+	return file_coordd_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *LockGetReply) GetIndex() uint64 {
@@ -4490,21 +5288,24 @@ func (x *LockGetReply) GetNow() int64 {
 
 // LockListRequest lists a namespace's locks.
 type LockListRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Prefix        string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	PageSize      uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	Cluster       string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Order         LockListRequest_Order  `protobuf:"varint,5,opt,name=order,proto3,enum=coordd.v1.LockListRequest_Order" json:"order,omitempty"`
-	Elections     bool                   `protobuf:"varint,6,opt,name=elections,proto3" json:"elections,omitempty"`               // only locks whose holder has a value
-	MinIndex      uint64                 `protobuf:"varint,7,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"` // for any.lock.list, as in LockGetRequest
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Prefix    string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	PageSize  uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Cluster   string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Order     LockListRequest_Order  `protobuf:"varint,5,opt,name=order,proto3,enum=coordd.v1.LockListRequest_Order" json:"order,omitempty"`
+	Elections bool                   `protobuf:"varint,6,opt,name=elections,proto3" json:"elections,omitempty"`               // only locks whose holder has a value
+	MinIndex  uint64                 `protobuf:"varint,7,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"` // for any.lock.list, as in LockGetRequest
+	// contains selects the names that contain this text, ignoring case. A search examines a bounded
+	// number of items per request, so a page can be short or empty and still have a next_page_token.
+	Contains      string `protobuf:"bytes,8,opt,name=contains,proto3" json:"contains,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LockListRequest) Reset() {
 	*x = LockListRequest{}
-	mi := &file_coordd_proto_msgTypes[39]
+	mi := &file_coordd_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4516,7 +5317,7 @@ func (x *LockListRequest) String() string {
 func (*LockListRequest) ProtoMessage() {}
 
 func (x *LockListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[39]
+	mi := &file_coordd_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4529,7 +5330,7 @@ func (x *LockListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockListRequest.ProtoReflect.Descriptor instead.
 func (*LockListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{39}
+	return file_coordd_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *LockListRequest) GetPrefix() string {
@@ -4581,6 +5382,13 @@ func (x *LockListRequest) GetMinIndex() uint64 {
 	return 0
 }
 
+func (x *LockListRequest) GetContains() string {
+	if x != nil {
+		return x.Contains
+	}
+	return ""
+}
+
 // LockListReply is one page of locks.
 type LockListReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4595,7 +5403,7 @@ type LockListReply struct {
 
 func (x *LockListReply) Reset() {
 	*x = LockListReply{}
-	mi := &file_coordd_proto_msgTypes[40]
+	mi := &file_coordd_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4607,7 +5415,7 @@ func (x *LockListReply) String() string {
 func (*LockListReply) ProtoMessage() {}
 
 func (x *LockListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[40]
+	mi := &file_coordd_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4620,7 +5428,7 @@ func (x *LockListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockListReply.ProtoReflect.Descriptor instead.
 func (*LockListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{40}
+	return file_coordd_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LockListReply) GetIndex() uint64 {
@@ -4686,7 +5494,7 @@ type Transition struct {
 
 func (x *Transition) Reset() {
 	*x = Transition{}
-	mi := &file_coordd_proto_msgTypes[41]
+	mi := &file_coordd_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4698,7 +5506,7 @@ func (x *Transition) String() string {
 func (*Transition) ProtoMessage() {}
 
 func (x *Transition) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[41]
+	mi := &file_coordd_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4711,7 +5519,7 @@ func (x *Transition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transition.ProtoReflect.Descriptor instead.
 func (*Transition) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{41}
+	return file_coordd_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Transition) GetNumber() uint64 {
@@ -4833,7 +5641,7 @@ type LockChangesRequest struct {
 
 func (x *LockChangesRequest) Reset() {
 	*x = LockChangesRequest{}
-	mi := &file_coordd_proto_msgTypes[42]
+	mi := &file_coordd_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4845,7 +5653,7 @@ func (x *LockChangesRequest) String() string {
 func (*LockChangesRequest) ProtoMessage() {}
 
 func (x *LockChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[42]
+	mi := &file_coordd_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4858,7 +5666,7 @@ func (x *LockChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChangesRequest.ProtoReflect.Descriptor instead.
 func (*LockChangesRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{42}
+	return file_coordd_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LockChangesRequest) GetPrefix() string {
@@ -4910,7 +5718,7 @@ type LockChangesReply struct {
 
 func (x *LockChangesReply) Reset() {
 	*x = LockChangesReply{}
-	mi := &file_coordd_proto_msgTypes[43]
+	mi := &file_coordd_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4922,7 +5730,7 @@ func (x *LockChangesReply) String() string {
 func (*LockChangesReply) ProtoMessage() {}
 
 func (x *LockChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[43]
+	mi := &file_coordd_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4935,7 +5743,7 @@ func (x *LockChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChangesReply.ProtoReflect.Descriptor instead.
 func (*LockChangesReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{43}
+	return file_coordd_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LockChangesReply) GetIndex() uint64 {
@@ -4976,7 +5784,7 @@ type LockWhyRequest struct {
 
 func (x *LockWhyRequest) Reset() {
 	*x = LockWhyRequest{}
-	mi := &file_coordd_proto_msgTypes[44]
+	mi := &file_coordd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4988,7 +5796,7 @@ func (x *LockWhyRequest) String() string {
 func (*LockWhyRequest) ProtoMessage() {}
 
 func (x *LockWhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[44]
+	mi := &file_coordd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5001,7 +5809,7 @@ func (x *LockWhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWhyRequest.ProtoReflect.Descriptor instead.
 func (*LockWhyRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{44}
+	return file_coordd_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *LockWhyRequest) GetCluster() string {
@@ -5023,14 +5831,15 @@ type LockWhyReply struct {
 	Now         int64    `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
 	// evicted_index is the index of the latest transition in any evicted timeline, or 0. The
 	// timelines of free locks are evicted, oldest first.
-	EvictedIndex  uint64 `protobuf:"varint,6,opt,name=evicted_index,json=evictedIndex,proto3" json:"evicted_index,omitempty"`
+	EvictedIndex  uint64               `protobuf:"varint,6,opt,name=evicted_index,json=evictedIndex,proto3" json:"evicted_index,omitempty"`
+	Age           *durationpb.Duration `protobuf:"bytes,7,opt,name=age,proto3" json:"age,omitempty"` // as in LockGetReply
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LockWhyReply) Reset() {
 	*x = LockWhyReply{}
-	mi := &file_coordd_proto_msgTypes[45]
+	mi := &file_coordd_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5042,7 +5851,7 @@ func (x *LockWhyReply) String() string {
 func (*LockWhyReply) ProtoMessage() {}
 
 func (x *LockWhyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[45]
+	mi := &file_coordd_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5055,7 +5864,7 @@ func (x *LockWhyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWhyReply.ProtoReflect.Descriptor instead.
 func (*LockWhyReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{45}
+	return file_coordd_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *LockWhyReply) GetIndex() uint64 {
@@ -5100,6 +5909,13 @@ func (x *LockWhyReply) GetEvictedIndex() uint64 {
 	return 0
 }
 
+func (x *LockWhyReply) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
 // ElectionCampaignRequest waits for leadership. The response is a LockAcquireReply.
 type ElectionCampaignRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5123,7 +5939,7 @@ type ElectionCampaignRequest struct {
 
 func (x *ElectionCampaignRequest) Reset() {
 	*x = ElectionCampaignRequest{}
-	mi := &file_coordd_proto_msgTypes[46]
+	mi := &file_coordd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5135,7 +5951,7 @@ func (x *ElectionCampaignRequest) String() string {
 func (*ElectionCampaignRequest) ProtoMessage() {}
 
 func (x *ElectionCampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[46]
+	mi := &file_coordd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5148,7 +5964,7 @@ func (x *ElectionCampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionCampaignRequest.ProtoReflect.Descriptor instead.
 func (*ElectionCampaignRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{46}
+	return file_coordd_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ElectionCampaignRequest) GetSession() uint64 {
@@ -5259,7 +6075,7 @@ type ElectionObserveRequest struct {
 
 func (x *ElectionObserveRequest) Reset() {
 	*x = ElectionObserveRequest{}
-	mi := &file_coordd_proto_msgTypes[47]
+	mi := &file_coordd_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5271,7 +6087,7 @@ func (x *ElectionObserveRequest) String() string {
 func (*ElectionObserveRequest) ProtoMessage() {}
 
 func (x *ElectionObserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[47]
+	mi := &file_coordd_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5284,7 +6100,7 @@ func (x *ElectionObserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionObserveRequest.ProtoReflect.Descriptor instead.
 func (*ElectionObserveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{47}
+	return file_coordd_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ElectionObserveRequest) GetCluster() string {
@@ -5309,7 +6125,7 @@ type ElectionLeader struct {
 
 func (x *ElectionLeader) Reset() {
 	*x = ElectionLeader{}
-	mi := &file_coordd_proto_msgTypes[48]
+	mi := &file_coordd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5321,7 +6137,7 @@ func (x *ElectionLeader) String() string {
 func (*ElectionLeader) ProtoMessage() {}
 
 func (x *ElectionLeader) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[48]
+	mi := &file_coordd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5334,7 +6150,7 @@ func (x *ElectionLeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionLeader.ProtoReflect.Descriptor instead.
 func (*ElectionLeader) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{48}
+	return file_coordd_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ElectionLeader) GetSession() uint64 {
@@ -5392,7 +6208,7 @@ type ElectionObserveReply struct {
 
 func (x *ElectionObserveReply) Reset() {
 	*x = ElectionObserveReply{}
-	mi := &file_coordd_proto_msgTypes[49]
+	mi := &file_coordd_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5404,7 +6220,7 @@ func (x *ElectionObserveReply) String() string {
 func (*ElectionObserveReply) ProtoMessage() {}
 
 func (x *ElectionObserveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[49]
+	mi := &file_coordd_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5417,7 +6233,7 @@ func (x *ElectionObserveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionObserveReply.ProtoReflect.Descriptor instead.
 func (*ElectionObserveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{49}
+	return file_coordd_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ElectionObserveReply) GetIndex() uint64 {
@@ -5460,7 +6276,7 @@ type ElectionProclaimRequest struct {
 
 func (x *ElectionProclaimRequest) Reset() {
 	*x = ElectionProclaimRequest{}
-	mi := &file_coordd_proto_msgTypes[50]
+	mi := &file_coordd_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5472,7 +6288,7 @@ func (x *ElectionProclaimRequest) String() string {
 func (*ElectionProclaimRequest) ProtoMessage() {}
 
 func (x *ElectionProclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[50]
+	mi := &file_coordd_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5485,7 +6301,7 @@ func (x *ElectionProclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionProclaimRequest.ProtoReflect.Descriptor instead.
 func (*ElectionProclaimRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{50}
+	return file_coordd_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ElectionProclaimRequest) GetSession() uint64 {
@@ -5568,7 +6384,7 @@ type ElectionProclaimReply struct {
 
 func (x *ElectionProclaimReply) Reset() {
 	*x = ElectionProclaimReply{}
-	mi := &file_coordd_proto_msgTypes[51]
+	mi := &file_coordd_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5580,7 +6396,7 @@ func (x *ElectionProclaimReply) String() string {
 func (*ElectionProclaimReply) ProtoMessage() {}
 
 func (x *ElectionProclaimReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[51]
+	mi := &file_coordd_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5593,7 +6409,7 @@ func (x *ElectionProclaimReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionProclaimReply.ProtoReflect.Descriptor instead.
 func (*ElectionProclaimReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{51}
+	return file_coordd_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ElectionProclaimReply) GetIndex() uint64 {
@@ -5624,7 +6440,7 @@ type BarrierWaitRequest struct {
 
 func (x *BarrierWaitRequest) Reset() {
 	*x = BarrierWaitRequest{}
-	mi := &file_coordd_proto_msgTypes[52]
+	mi := &file_coordd_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5636,7 +6452,7 @@ func (x *BarrierWaitRequest) String() string {
 func (*BarrierWaitRequest) ProtoMessage() {}
 
 func (x *BarrierWaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[52]
+	mi := &file_coordd_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5649,7 +6465,7 @@ func (x *BarrierWaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierWaitRequest.ProtoReflect.Descriptor instead.
 func (*BarrierWaitRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{52}
+	return file_coordd_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *BarrierWaitRequest) GetSession() uint64 {
@@ -5742,7 +6558,7 @@ type LockResizeRequest struct {
 
 func (x *LockResizeRequest) Reset() {
 	*x = LockResizeRequest{}
-	mi := &file_coordd_proto_msgTypes[53]
+	mi := &file_coordd_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5754,7 +6570,7 @@ func (x *LockResizeRequest) String() string {
 func (*LockResizeRequest) ProtoMessage() {}
 
 func (x *LockResizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[53]
+	mi := &file_coordd_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5767,7 +6583,7 @@ func (x *LockResizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResizeRequest.ProtoReflect.Descriptor instead.
 func (*LockResizeRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{53}
+	return file_coordd_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *LockResizeRequest) GetSession() uint64 {
@@ -5844,7 +6660,7 @@ type LockResizeReply struct {
 
 func (x *LockResizeReply) Reset() {
 	*x = LockResizeReply{}
-	mi := &file_coordd_proto_msgTypes[54]
+	mi := &file_coordd_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5856,7 +6672,7 @@ func (x *LockResizeReply) String() string {
 func (*LockResizeReply) ProtoMessage() {}
 
 func (x *LockResizeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[54]
+	mi := &file_coordd_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5869,7 +6685,7 @@ func (x *LockResizeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResizeReply.ProtoReflect.Descriptor instead.
 func (*LockResizeReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{54}
+	return file_coordd_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *LockResizeReply) GetIndex() uint64 {
@@ -5905,7 +6721,7 @@ type LatchSetRequest struct {
 
 func (x *LatchSetRequest) Reset() {
 	*x = LatchSetRequest{}
-	mi := &file_coordd_proto_msgTypes[55]
+	mi := &file_coordd_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5917,7 +6733,7 @@ func (x *LatchSetRequest) String() string {
 func (*LatchSetRequest) ProtoMessage() {}
 
 func (x *LatchSetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[55]
+	mi := &file_coordd_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5930,7 +6746,7 @@ func (x *LatchSetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchSetRequest.ProtoReflect.Descriptor instead.
 func (*LatchSetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{55}
+	return file_coordd_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *LatchSetRequest) GetSession() uint64 {
@@ -6015,7 +6831,7 @@ type LatchCountDownRequest struct {
 
 func (x *LatchCountDownRequest) Reset() {
 	*x = LatchCountDownRequest{}
-	mi := &file_coordd_proto_msgTypes[56]
+	mi := &file_coordd_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6027,7 +6843,7 @@ func (x *LatchCountDownRequest) String() string {
 func (*LatchCountDownRequest) ProtoMessage() {}
 
 func (x *LatchCountDownRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[56]
+	mi := &file_coordd_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6040,7 +6856,7 @@ func (x *LatchCountDownRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchCountDownRequest.ProtoReflect.Descriptor instead.
 func (*LatchCountDownRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{56}
+	return file_coordd_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *LatchCountDownRequest) GetSession() uint64 {
@@ -6117,7 +6933,7 @@ type LatchReply struct {
 
 func (x *LatchReply) Reset() {
 	*x = LatchReply{}
-	mi := &file_coordd_proto_msgTypes[57]
+	mi := &file_coordd_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6129,7 +6945,7 @@ func (x *LatchReply) String() string {
 func (*LatchReply) ProtoMessage() {}
 
 func (x *LatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[57]
+	mi := &file_coordd_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6142,7 +6958,7 @@ func (x *LatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchReply.ProtoReflect.Descriptor instead.
 func (*LatchReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{57}
+	return file_coordd_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LatchReply) GetIndex() uint64 {
@@ -6178,7 +6994,7 @@ type LatchWaitRequest struct {
 
 func (x *LatchWaitRequest) Reset() {
 	*x = LatchWaitRequest{}
-	mi := &file_coordd_proto_msgTypes[58]
+	mi := &file_coordd_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6190,7 +7006,7 @@ func (x *LatchWaitRequest) String() string {
 func (*LatchWaitRequest) ProtoMessage() {}
 
 func (x *LatchWaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[58]
+	mi := &file_coordd_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6203,7 +7019,7 @@ func (x *LatchWaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchWaitRequest.ProtoReflect.Descriptor instead.
 func (*LatchWaitRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{58}
+	return file_coordd_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LatchWaitRequest) GetSession() uint64 {
@@ -6286,7 +7102,7 @@ type SessionInfo struct {
 
 func (x *SessionInfo) Reset() {
 	*x = SessionInfo{}
-	mi := &file_coordd_proto_msgTypes[59]
+	mi := &file_coordd_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6298,7 +7114,7 @@ func (x *SessionInfo) String() string {
 func (*SessionInfo) ProtoMessage() {}
 
 func (x *SessionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[59]
+	mi := &file_coordd_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6311,7 +7127,7 @@ func (x *SessionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionInfo.ProtoReflect.Descriptor instead.
 func (*SessionInfo) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{59}
+	return file_coordd_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SessionInfo) GetSession() uint64 {
@@ -6377,13 +7193,14 @@ type SessionListRequest struct {
 	PageSize      uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	Cluster       string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Contains      string                 `protobuf:"bytes,5,opt,name=contains,proto3" json:"contains,omitempty"` // searches the owners, as in LockListRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SessionListRequest) Reset() {
 	*x = SessionListRequest{}
-	mi := &file_coordd_proto_msgTypes[60]
+	mi := &file_coordd_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6395,7 +7212,7 @@ func (x *SessionListRequest) String() string {
 func (*SessionListRequest) ProtoMessage() {}
 
 func (x *SessionListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[60]
+	mi := &file_coordd_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6408,7 +7225,7 @@ func (x *SessionListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionListRequest.ProtoReflect.Descriptor instead.
 func (*SessionListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{60}
+	return file_coordd_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SessionListRequest) GetOwner() string {
@@ -6439,19 +7256,27 @@ func (x *SessionListRequest) GetCluster() string {
 	return ""
 }
 
+func (x *SessionListRequest) GetContains() string {
+	if x != nil {
+		return x.Contains
+	}
+	return ""
+}
+
 // SessionListReply is one page of sessions.
 type SessionListReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Sessions      []*SessionInfo         `protobuf:"bytes,2,rep,name=sessions,proto3" json:"sessions,omitempty"`
 	NextPageToken string                 `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Age           *durationpb.Duration   `protobuf:"bytes,4,opt,name=age,proto3" json:"age,omitempty"` // as in LockGetReply
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SessionListReply) Reset() {
 	*x = SessionListReply{}
-	mi := &file_coordd_proto_msgTypes[61]
+	mi := &file_coordd_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6463,7 +7288,7 @@ func (x *SessionListReply) String() string {
 func (*SessionListReply) ProtoMessage() {}
 
 func (x *SessionListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[61]
+	mi := &file_coordd_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6476,7 +7301,7 @@ func (x *SessionListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionListReply.ProtoReflect.Descriptor instead.
 func (*SessionListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{61}
+	return file_coordd_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SessionListReply) GetIndex() uint64 {
@@ -6498,6 +7323,638 @@ func (x *SessionListReply) GetNextPageToken() string {
 		return x.NextPageToken
 	}
 	return ""
+}
+
+func (x *SessionListReply) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
+// SessionGetRequest reads a session and the locks that it holds or waits for. It needs no secret.
+type SessionGetRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	PageSize      uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Cluster       string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SessionGetRequest) Reset() {
+	*x = SessionGetRequest{}
+	mi := &file_coordd_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SessionGetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SessionGetRequest) ProtoMessage() {}
+
+func (x *SessionGetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SessionGetRequest.ProtoReflect.Descriptor instead.
+func (*SessionGetRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *SessionGetRequest) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *SessionGetRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *SessionGetRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *SessionGetRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+// SessionGetReply holds a session and one page of its locks.
+type SessionGetReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Session       *SessionInfo           `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
+	Locks         []*SessionLock         `protobuf:"bytes,3,rep,name=locks,proto3" json:"locks,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,4,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Age           *durationpb.Duration   `protobuf:"bytes,5,opt,name=age,proto3" json:"age,omitempty"` // as in LockGetReply
+	Now           int64                  `protobuf:"varint,6,opt,name=now,proto3" json:"now,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SessionGetReply) Reset() {
+	*x = SessionGetReply{}
+	mi := &file_coordd_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SessionGetReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SessionGetReply) ProtoMessage() {}
+
+func (x *SessionGetReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SessionGetReply.ProtoReflect.Descriptor instead.
+func (*SessionGetReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *SessionGetReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *SessionGetReply) GetSession() *SessionInfo {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *SessionGetReply) GetLocks() []*SessionLock {
+	if x != nil {
+		return x.Locks
+	}
+	return nil
+}
+
+func (x *SessionGetReply) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *SessionGetReply) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
+func (x *SessionGetReply) GetNow() int64 {
+	if x != nil {
+		return x.Now
+	}
+	return 0
+}
+
+// SessionLock is a lock that a session holds or waits for.
+type SessionLock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	State         SessionLock_State      `protobuf:"varint,2,opt,name=state,proto3,enum=coordd.v1.SessionLock_State" json:"state,omitempty"`
+	Mode          Mode                   `protobuf:"varint,3,opt,name=mode,proto3,enum=coordd.v1.Mode" json:"mode,omitempty"`
+	Fence         uint64                 `protobuf:"varint,4,opt,name=fence,proto3" json:"fence,omitempty"` // 0 while the session waits
+	Since         int64                  `protobuf:"varint,5,opt,name=since,proto3" json:"since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SessionLock) Reset() {
+	*x = SessionLock{}
+	mi := &file_coordd_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SessionLock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SessionLock) ProtoMessage() {}
+
+func (x *SessionLock) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SessionLock.ProtoReflect.Descriptor instead.
+func (*SessionLock) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *SessionLock) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SessionLock) GetState() SessionLock_State {
+	if x != nil {
+		return x.State
+	}
+	return SessionLock_STATE_UNSPECIFIED
+}
+
+func (x *SessionLock) GetMode() Mode {
+	if x != nil {
+		return x.Mode
+	}
+	return Mode_MODE_UNSPECIFIED
+}
+
+func (x *SessionLock) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *SessionLock) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+// TotalsRequest counts the objects in a namespace.
+type TotalsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TotalsRequest) Reset() {
+	*x = TotalsRequest{}
+	mi := &file_coordd_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TotalsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TotalsRequest) ProtoMessage() {}
+
+func (x *TotalsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TotalsRequest.ProtoReflect.Descriptor instead.
+func (*TotalsRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *TotalsRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+// TotalsReply holds the totals of one namespace.
+type TotalsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Locks         uint64                 `protobuf:"varint,2,opt,name=locks,proto3" json:"locks,omitempty"` // held, delayed or with waiters
+	Holders       uint64                 `protobuf:"varint,3,opt,name=holders,proto3" json:"holders,omitempty"`
+	Waiters       uint64                 `protobuf:"varint,4,opt,name=waiters,proto3" json:"waiters,omitempty"`
+	Sessions      uint64                 `protobuf:"varint,5,opt,name=sessions,proto3" json:"sessions,omitempty"`
+	Age           *durationpb.Duration   `protobuf:"bytes,6,opt,name=age,proto3" json:"age,omitempty"` // as in LockGetReply
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TotalsReply) Reset() {
+	*x = TotalsReply{}
+	mi := &file_coordd_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TotalsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TotalsReply) ProtoMessage() {}
+
+func (x *TotalsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TotalsReply.ProtoReflect.Descriptor instead.
+func (*TotalsReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *TotalsReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *TotalsReply) GetLocks() uint64 {
+	if x != nil {
+		return x.Locks
+	}
+	return 0
+}
+
+func (x *TotalsReply) GetHolders() uint64 {
+	if x != nil {
+		return x.Holders
+	}
+	return 0
+}
+
+func (x *TotalsReply) GetWaiters() uint64 {
+	if x != nil {
+		return x.Waiters
+	}
+	return 0
+}
+
+func (x *TotalsReply) GetSessions() uint64 {
+	if x != nil {
+		return x.Sessions
+	}
+	return 0
+}
+
+func (x *TotalsReply) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
+// FeedRequest lists recent events that concern an operator.
+type FeedRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// after is the cursor of the previous response. If it is empty, the response has the latest events.
+	After         string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	Cluster       string `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FeedRequest) Reset() {
+	*x = FeedRequest{}
+	mi := &file_coordd_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FeedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FeedRequest) ProtoMessage() {}
+
+func (x *FeedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
+func (*FeedRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *FeedRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *FeedRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *FeedRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+// FeedReply lists events, oldest first.
+type FeedReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Events        []*FeedEvent           `protobuf:"bytes,2,rep,name=events,proto3" json:"events,omitempty"`
+	Cursor        string                 `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`  // valid on every node
+	Missed        bool                   `protobuf:"varint,4,opt,name=missed,proto3" json:"missed,omitempty"` // events that followed after are no longer retained, or exceeded limit
+	Age           *durationpb.Duration   `protobuf:"bytes,5,opt,name=age,proto3" json:"age,omitempty"`        // as in LockGetReply
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FeedReply) Reset() {
+	*x = FeedReply{}
+	mi := &file_coordd_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FeedReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FeedReply) ProtoMessage() {}
+
+func (x *FeedReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FeedReply.ProtoReflect.Descriptor instead.
+func (*FeedReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *FeedReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *FeedReply) GetEvents() []*FeedEvent {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+func (x *FeedReply) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *FeedReply) GetMissed() bool {
+	if x != nil {
+		return x.Missed
+	}
+	return false
+}
+
+func (x *FeedReply) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
+// FeedEvent is an expiry, forced release or deadlock in a namespace, or a leader change.
+type FeedEvent struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // the same on every node
+	Kind          FeedEvent_Kind         `protobuf:"varint,2,opt,name=kind,proto3,enum=coordd.v1.FeedEvent_Kind" json:"kind,omitempty"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"` // by the leader's clock
+	Name          string                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"` // the lock, or the new leader if it is known
+	Session       uint64                 `protobuf:"varint,5,opt,name=session,proto3" json:"session,omitempty"`
+	Owner         string                 `protobuf:"bytes,6,opt,name=owner,proto3" json:"owner,omitempty"`
+	Fence         uint64                 `protobuf:"varint,7,opt,name=fence,proto3" json:"fence,omitempty"`
+	Reason        string                 `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
+	Cycle         []string               `protobuf:"bytes,9,rep,name=cycle,proto3" json:"cycle,omitempty"`   // for DEADLOCK, as in ErrorDetails
+	Term          uint64                 `protobuf:"varint,10,opt,name=term,proto3" json:"term,omitempty"`   // for LEADER
+	Count         uint64                 `protobuf:"varint,11,opt,name=count,proto3" json:"count,omitempty"` // for EXPIRED: the number of holds that the session lost; name is the first
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FeedEvent) Reset() {
+	*x = FeedEvent{}
+	mi := &file_coordd_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FeedEvent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FeedEvent) ProtoMessage() {}
+
+func (x *FeedEvent) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FeedEvent.ProtoReflect.Descriptor instead.
+func (*FeedEvent) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *FeedEvent) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *FeedEvent) GetKind() FeedEvent_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return FeedEvent_KIND_UNSPECIFIED
+}
+
+func (x *FeedEvent) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *FeedEvent) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *FeedEvent) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *FeedEvent) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *FeedEvent) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *FeedEvent) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *FeedEvent) GetCycle() []string {
+	if x != nil {
+		return x.Cycle
+	}
+	return nil
+}
+
+func (x *FeedEvent) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *FeedEvent) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
 }
 
 // Sequence is the configuration and position of an ID sequence.
@@ -6529,7 +7986,7 @@ type Sequence struct {
 
 func (x *Sequence) Reset() {
 	*x = Sequence{}
-	mi := &file_coordd_proto_msgTypes[62]
+	mi := &file_coordd_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6541,7 +7998,7 @@ func (x *Sequence) String() string {
 func (*Sequence) ProtoMessage() {}
 
 func (x *Sequence) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[62]
+	mi := &file_coordd_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6554,7 +8011,7 @@ func (x *Sequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sequence.ProtoReflect.Descriptor instead.
 func (*Sequence) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{62}
+	return file_coordd_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Sequence) GetName() string {
@@ -6696,7 +8153,7 @@ type SequenceCreateRequest struct {
 
 func (x *SequenceCreateRequest) Reset() {
 	*x = SequenceCreateRequest{}
-	mi := &file_coordd_proto_msgTypes[63]
+	mi := &file_coordd_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6708,7 +8165,7 @@ func (x *SequenceCreateRequest) String() string {
 func (*SequenceCreateRequest) ProtoMessage() {}
 
 func (x *SequenceCreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[63]
+	mi := &file_coordd_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6721,7 +8178,7 @@ func (x *SequenceCreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceCreateRequest.ProtoReflect.Descriptor instead.
 func (*SequenceCreateRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{63}
+	return file_coordd_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SequenceCreateRequest) GetSession() uint64 {
@@ -6856,7 +8313,7 @@ type SequenceAllocRequest struct {
 
 func (x *SequenceAllocRequest) Reset() {
 	*x = SequenceAllocRequest{}
-	mi := &file_coordd_proto_msgTypes[64]
+	mi := &file_coordd_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6868,7 +8325,7 @@ func (x *SequenceAllocRequest) String() string {
 func (*SequenceAllocRequest) ProtoMessage() {}
 
 func (x *SequenceAllocRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[64]
+	mi := &file_coordd_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6881,7 +8338,7 @@ func (x *SequenceAllocRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAllocRequest.ProtoReflect.Descriptor instead.
 func (*SequenceAllocRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{64}
+	return file_coordd_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SequenceAllocRequest) GetSession() uint64 {
@@ -6977,7 +8434,7 @@ type SequenceAllocReply struct {
 
 func (x *SequenceAllocReply) Reset() {
 	*x = SequenceAllocReply{}
-	mi := &file_coordd_proto_msgTypes[65]
+	mi := &file_coordd_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6989,7 +8446,7 @@ func (x *SequenceAllocReply) String() string {
 func (*SequenceAllocReply) ProtoMessage() {}
 
 func (x *SequenceAllocReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[65]
+	mi := &file_coordd_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7002,7 +8459,7 @@ func (x *SequenceAllocReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAllocReply.ProtoReflect.Descriptor instead.
 func (*SequenceAllocReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{65}
+	return file_coordd_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SequenceAllocReply) GetIndex() uint64 {
@@ -7072,7 +8529,7 @@ type SequenceAdvanceRequest struct {
 
 func (x *SequenceAdvanceRequest) Reset() {
 	*x = SequenceAdvanceRequest{}
-	mi := &file_coordd_proto_msgTypes[66]
+	mi := &file_coordd_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7084,7 +8541,7 @@ func (x *SequenceAdvanceRequest) String() string {
 func (*SequenceAdvanceRequest) ProtoMessage() {}
 
 func (x *SequenceAdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[66]
+	mi := &file_coordd_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7097,7 +8554,7 @@ func (x *SequenceAdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAdvanceRequest.ProtoReflect.Descriptor instead.
 func (*SequenceAdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{66}
+	return file_coordd_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SequenceAdvanceRequest) GetSession() uint64 {
@@ -7181,7 +8638,7 @@ type SequenceRequest struct {
 
 func (x *SequenceRequest) Reset() {
 	*x = SequenceRequest{}
-	mi := &file_coordd_proto_msgTypes[67]
+	mi := &file_coordd_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7193,7 +8650,7 @@ func (x *SequenceRequest) String() string {
 func (*SequenceRequest) ProtoMessage() {}
 
 func (x *SequenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[67]
+	mi := &file_coordd_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7206,7 +8663,7 @@ func (x *SequenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceRequest.ProtoReflect.Descriptor instead.
 func (*SequenceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{67}
+	return file_coordd_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SequenceRequest) GetSession() uint64 {
@@ -7283,7 +8740,7 @@ type SequenceReply struct {
 
 func (x *SequenceReply) Reset() {
 	*x = SequenceReply{}
-	mi := &file_coordd_proto_msgTypes[68]
+	mi := &file_coordd_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7295,7 +8752,7 @@ func (x *SequenceReply) String() string {
 func (*SequenceReply) ProtoMessage() {}
 
 func (x *SequenceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[68]
+	mi := &file_coordd_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7308,7 +8765,7 @@ func (x *SequenceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReply.ProtoReflect.Descriptor instead.
 func (*SequenceReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{68}
+	return file_coordd_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SequenceReply) GetIndex() uint64 {
@@ -7344,7 +8801,7 @@ type SequenceReserveRequest struct {
 
 func (x *SequenceReserveRequest) Reset() {
 	*x = SequenceReserveRequest{}
-	mi := &file_coordd_proto_msgTypes[69]
+	mi := &file_coordd_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7356,7 +8813,7 @@ func (x *SequenceReserveRequest) String() string {
 func (*SequenceReserveRequest) ProtoMessage() {}
 
 func (x *SequenceReserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[69]
+	mi := &file_coordd_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7369,7 +8826,7 @@ func (x *SequenceReserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReserveRequest.ProtoReflect.Descriptor instead.
 func (*SequenceReserveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{69}
+	return file_coordd_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SequenceReserveRequest) GetSession() uint64 {
@@ -7442,7 +8899,7 @@ type SequenceReserveReply struct {
 
 func (x *SequenceReserveReply) Reset() {
 	*x = SequenceReserveReply{}
-	mi := &file_coordd_proto_msgTypes[70]
+	mi := &file_coordd_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7454,7 +8911,7 @@ func (x *SequenceReserveReply) String() string {
 func (*SequenceReserveReply) ProtoMessage() {}
 
 func (x *SequenceReserveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[70]
+	mi := &file_coordd_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7467,7 +8924,7 @@ func (x *SequenceReserveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReserveReply.ProtoReflect.Descriptor instead.
 func (*SequenceReserveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{70}
+	return file_coordd_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SequenceReserveReply) GetIndex() uint64 {
@@ -7526,7 +8983,7 @@ type SequenceConfirmRequest struct {
 
 func (x *SequenceConfirmRequest) Reset() {
 	*x = SequenceConfirmRequest{}
-	mi := &file_coordd_proto_msgTypes[71]
+	mi := &file_coordd_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7538,7 +8995,7 @@ func (x *SequenceConfirmRequest) String() string {
 func (*SequenceConfirmRequest) ProtoMessage() {}
 
 func (x *SequenceConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[71]
+	mi := &file_coordd_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7551,7 +9008,7 @@ func (x *SequenceConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceConfirmRequest.ProtoReflect.Descriptor instead.
 func (*SequenceConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{71}
+	return file_coordd_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SequenceConfirmRequest) GetSession() uint64 {
@@ -7642,7 +9099,7 @@ type SequenceConfirmReply struct {
 
 func (x *SequenceConfirmReply) Reset() {
 	*x = SequenceConfirmReply{}
-	mi := &file_coordd_proto_msgTypes[72]
+	mi := &file_coordd_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7654,7 +9111,7 @@ func (x *SequenceConfirmReply) String() string {
 func (*SequenceConfirmReply) ProtoMessage() {}
 
 func (x *SequenceConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[72]
+	mi := &file_coordd_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7667,7 +9124,7 @@ func (x *SequenceConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceConfirmReply.ProtoReflect.Descriptor instead.
 func (*SequenceConfirmReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{72}
+	return file_coordd_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SequenceConfirmReply) GetIndex() uint64 {
@@ -7706,7 +9163,7 @@ type IdNextRequest struct {
 
 func (x *IdNextRequest) Reset() {
 	*x = IdNextRequest{}
-	mi := &file_coordd_proto_msgTypes[73]
+	mi := &file_coordd_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7718,7 +9175,7 @@ func (x *IdNextRequest) String() string {
 func (*IdNextRequest) ProtoMessage() {}
 
 func (x *IdNextRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[73]
+	mi := &file_coordd_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7731,7 +9188,7 @@ func (x *IdNextRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdNextRequest.ProtoReflect.Descriptor instead.
 func (*IdNextRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{73}
+	return file_coordd_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *IdNextRequest) GetSession() uint64 {
@@ -7815,7 +9272,7 @@ type IdNextReply struct {
 
 func (x *IdNextReply) Reset() {
 	*x = IdNextReply{}
-	mi := &file_coordd_proto_msgTypes[74]
+	mi := &file_coordd_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7827,7 +9284,7 @@ func (x *IdNextReply) String() string {
 func (*IdNextReply) ProtoMessage() {}
 
 func (x *IdNextReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[74]
+	mi := &file_coordd_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7840,7 +9297,7 @@ func (x *IdNextReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdNextReply.ProtoReflect.Descriptor instead.
 func (*IdNextReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{74}
+	return file_coordd_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *IdNextReply) GetIndex() uint64 {
@@ -7871,7 +9328,7 @@ type IdInspectRequest struct {
 
 func (x *IdInspectRequest) Reset() {
 	*x = IdInspectRequest{}
-	mi := &file_coordd_proto_msgTypes[75]
+	mi := &file_coordd_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7883,7 +9340,7 @@ func (x *IdInspectRequest) String() string {
 func (*IdInspectRequest) ProtoMessage() {}
 
 func (x *IdInspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[75]
+	mi := &file_coordd_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7896,7 +9353,7 @@ func (x *IdInspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdInspectRequest.ProtoReflect.Descriptor instead.
 func (*IdInspectRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{75}
+	return file_coordd_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *IdInspectRequest) GetId() string {
@@ -7932,7 +9389,7 @@ type IdInspectReply struct {
 
 func (x *IdInspectReply) Reset() {
 	*x = IdInspectReply{}
-	mi := &file_coordd_proto_msgTypes[76]
+	mi := &file_coordd_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7944,7 +9401,7 @@ func (x *IdInspectReply) String() string {
 func (*IdInspectReply) ProtoMessage() {}
 
 func (x *IdInspectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[76]
+	mi := &file_coordd_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7957,7 +9414,7 @@ func (x *IdInspectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdInspectReply.ProtoReflect.Descriptor instead.
 func (*IdInspectReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{76}
+	return file_coordd_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *IdInspectReply) GetIndex() uint64 {
@@ -8003,7 +9460,7 @@ type IdParts struct {
 
 func (x *IdParts) Reset() {
 	*x = IdParts{}
-	mi := &file_coordd_proto_msgTypes[77]
+	mi := &file_coordd_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8015,7 +9472,7 @@ func (x *IdParts) String() string {
 func (*IdParts) ProtoMessage() {}
 
 func (x *IdParts) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[77]
+	mi := &file_coordd_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8028,7 +9485,7 @@ func (x *IdParts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdParts.ProtoReflect.Descriptor instead.
 func (*IdParts) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{77}
+	return file_coordd_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *IdParts) GetId() string {
@@ -8121,7 +9578,7 @@ type IdOrigin struct {
 
 func (x *IdOrigin) Reset() {
 	*x = IdOrigin{}
-	mi := &file_coordd_proto_msgTypes[78]
+	mi := &file_coordd_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8133,7 +9590,7 @@ func (x *IdOrigin) String() string {
 func (*IdOrigin) ProtoMessage() {}
 
 func (x *IdOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[78]
+	mi := &file_coordd_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8146,7 +9603,7 @@ func (x *IdOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdOrigin.ProtoReflect.Descriptor instead.
 func (*IdOrigin) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{78}
+	return file_coordd_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *IdOrigin) GetKnown() bool {
@@ -8262,7 +9719,7 @@ type IdWhoseRequest struct {
 
 func (x *IdWhoseRequest) Reset() {
 	*x = IdWhoseRequest{}
-	mi := &file_coordd_proto_msgTypes[79]
+	mi := &file_coordd_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8274,7 +9731,7 @@ func (x *IdWhoseRequest) String() string {
 func (*IdWhoseRequest) ProtoMessage() {}
 
 func (x *IdWhoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[79]
+	mi := &file_coordd_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8287,7 +9744,7 @@ func (x *IdWhoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdWhoseRequest.ProtoReflect.Descriptor instead.
 func (*IdWhoseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{79}
+	return file_coordd_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *IdWhoseRequest) GetNumber() int64 {
@@ -8329,7 +9786,7 @@ type IdWhoseReply struct {
 
 func (x *IdWhoseReply) Reset() {
 	*x = IdWhoseReply{}
-	mi := &file_coordd_proto_msgTypes[80]
+	mi := &file_coordd_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8341,7 +9798,7 @@ func (x *IdWhoseReply) String() string {
 func (*IdWhoseReply) ProtoMessage() {}
 
 func (x *IdWhoseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[80]
+	mi := &file_coordd_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8354,7 +9811,7 @@ func (x *IdWhoseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdWhoseReply.ProtoReflect.Descriptor instead.
 func (*IdWhoseReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{80}
+	return file_coordd_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *IdWhoseReply) GetIndex() uint64 {
@@ -8397,7 +9854,7 @@ type WorkerAcquireRequest struct {
 
 func (x *WorkerAcquireRequest) Reset() {
 	*x = WorkerAcquireRequest{}
-	mi := &file_coordd_proto_msgTypes[81]
+	mi := &file_coordd_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8409,7 +9866,7 @@ func (x *WorkerAcquireRequest) String() string {
 func (*WorkerAcquireRequest) ProtoMessage() {}
 
 func (x *WorkerAcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[81]
+	mi := &file_coordd_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8422,7 +9879,7 @@ func (x *WorkerAcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcquireRequest.ProtoReflect.Descriptor instead.
 func (*WorkerAcquireRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{81}
+	return file_coordd_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *WorkerAcquireRequest) GetSession() uint64 {
@@ -8522,7 +9979,7 @@ type WorkerExtendRequest struct {
 
 func (x *WorkerExtendRequest) Reset() {
 	*x = WorkerExtendRequest{}
-	mi := &file_coordd_proto_msgTypes[82]
+	mi := &file_coordd_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8534,7 +9991,7 @@ func (x *WorkerExtendRequest) String() string {
 func (*WorkerExtendRequest) ProtoMessage() {}
 
 func (x *WorkerExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[82]
+	mi := &file_coordd_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8547,7 +10004,7 @@ func (x *WorkerExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerExtendRequest.ProtoReflect.Descriptor instead.
 func (*WorkerExtendRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{82}
+	return file_coordd_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *WorkerExtendRequest) GetSession() uint64 {
@@ -8637,7 +10094,7 @@ type WorkerReply struct {
 
 func (x *WorkerReply) Reset() {
 	*x = WorkerReply{}
-	mi := &file_coordd_proto_msgTypes[83]
+	mi := &file_coordd_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8649,7 +10106,7 @@ func (x *WorkerReply) String() string {
 func (*WorkerReply) ProtoMessage() {}
 
 func (x *WorkerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[83]
+	mi := &file_coordd_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8662,7 +10119,7 @@ func (x *WorkerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReply.ProtoReflect.Descriptor instead.
 func (*WorkerReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{83}
+	return file_coordd_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *WorkerReply) GetIndex() uint64 {
@@ -8737,7 +10194,7 @@ type WorkerReleaseRequest struct {
 
 func (x *WorkerReleaseRequest) Reset() {
 	*x = WorkerReleaseRequest{}
-	mi := &file_coordd_proto_msgTypes[84]
+	mi := &file_coordd_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8749,7 +10206,7 @@ func (x *WorkerReleaseRequest) String() string {
 func (*WorkerReleaseRequest) ProtoMessage() {}
 
 func (x *WorkerReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[84]
+	mi := &file_coordd_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8762,7 +10219,7 @@ func (x *WorkerReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReleaseRequest.ProtoReflect.Descriptor instead.
 func (*WorkerReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{84}
+	return file_coordd_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *WorkerReleaseRequest) GetSession() uint64 {
@@ -8852,7 +10309,7 @@ type WorkerReleaseReply struct {
 
 func (x *WorkerReleaseReply) Reset() {
 	*x = WorkerReleaseReply{}
-	mi := &file_coordd_proto_msgTypes[85]
+	mi := &file_coordd_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8864,7 +10321,7 @@ func (x *WorkerReleaseReply) String() string {
 func (*WorkerReleaseReply) ProtoMessage() {}
 
 func (x *WorkerReleaseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[85]
+	mi := &file_coordd_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8877,7 +10334,7 @@ func (x *WorkerReleaseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReleaseReply.ProtoReflect.Descriptor instead.
 func (*WorkerReleaseReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{85}
+	return file_coordd_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *WorkerReleaseReply) GetIndex() uint64 {
@@ -8897,7 +10354,7 @@ type WorkerPoolRequest struct {
 
 func (x *WorkerPoolRequest) Reset() {
 	*x = WorkerPoolRequest{}
-	mi := &file_coordd_proto_msgTypes[86]
+	mi := &file_coordd_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8909,7 +10366,7 @@ func (x *WorkerPoolRequest) String() string {
 func (*WorkerPoolRequest) ProtoMessage() {}
 
 func (x *WorkerPoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[86]
+	mi := &file_coordd_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8922,7 +10379,7 @@ func (x *WorkerPoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolRequest.ProtoReflect.Descriptor instead.
 func (*WorkerPoolRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{86}
+	return file_coordd_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *WorkerPoolRequest) GetCluster() string {
@@ -8949,7 +10406,7 @@ type WorkerPool struct {
 
 func (x *WorkerPool) Reset() {
 	*x = WorkerPool{}
-	mi := &file_coordd_proto_msgTypes[87]
+	mi := &file_coordd_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8961,7 +10418,7 @@ func (x *WorkerPool) String() string {
 func (*WorkerPool) ProtoMessage() {}
 
 func (x *WorkerPool) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[87]
+	mi := &file_coordd_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8974,7 +10431,7 @@ func (x *WorkerPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPool.ProtoReflect.Descriptor instead.
 func (*WorkerPool) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{87}
+	return file_coordd_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *WorkerPool) GetName() string {
@@ -9029,7 +10486,7 @@ type WorkerSlot struct {
 
 func (x *WorkerSlot) Reset() {
 	*x = WorkerSlot{}
-	mi := &file_coordd_proto_msgTypes[88]
+	mi := &file_coordd_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9041,7 +10498,7 @@ func (x *WorkerSlot) String() string {
 func (*WorkerSlot) ProtoMessage() {}
 
 func (x *WorkerSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[88]
+	mi := &file_coordd_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9054,7 +10511,7 @@ func (x *WorkerSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerSlot.ProtoReflect.Descriptor instead.
 func (*WorkerSlot) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{88}
+	return file_coordd_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *WorkerSlot) GetWorker() uint32 {
@@ -9117,7 +10574,7 @@ type WorkerPoolReply struct {
 
 func (x *WorkerPoolReply) Reset() {
 	*x = WorkerPoolReply{}
-	mi := &file_coordd_proto_msgTypes[89]
+	mi := &file_coordd_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9129,7 +10586,7 @@ func (x *WorkerPoolReply) String() string {
 func (*WorkerPoolReply) ProtoMessage() {}
 
 func (x *WorkerPoolReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[89]
+	mi := &file_coordd_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9142,7 +10599,7 @@ func (x *WorkerPoolReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolReply.ProtoReflect.Descriptor instead.
 func (*WorkerPoolReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{89}
+	return file_coordd_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *WorkerPoolReply) GetIndex() uint64 {
@@ -9172,7 +10629,7 @@ type WorkerPoolListRequest struct {
 
 func (x *WorkerPoolListRequest) Reset() {
 	*x = WorkerPoolListRequest{}
-	mi := &file_coordd_proto_msgTypes[90]
+	mi := &file_coordd_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9184,7 +10641,7 @@ func (x *WorkerPoolListRequest) String() string {
 func (*WorkerPoolListRequest) ProtoMessage() {}
 
 func (x *WorkerPoolListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[90]
+	mi := &file_coordd_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9197,7 +10654,7 @@ func (x *WorkerPoolListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolListRequest.ProtoReflect.Descriptor instead.
 func (*WorkerPoolListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{90}
+	return file_coordd_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *WorkerPoolListRequest) GetPrefix() string {
@@ -9243,7 +10700,7 @@ type WorkerPoolListReply struct {
 
 func (x *WorkerPoolListReply) Reset() {
 	*x = WorkerPoolListReply{}
-	mi := &file_coordd_proto_msgTypes[91]
+	mi := &file_coordd_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9255,7 +10712,7 @@ func (x *WorkerPoolListReply) String() string {
 func (*WorkerPoolListReply) ProtoMessage() {}
 
 func (x *WorkerPoolListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[91]
+	mi := &file_coordd_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9268,7 +10725,7 @@ func (x *WorkerPoolListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolListReply.ProtoReflect.Descriptor instead.
 func (*WorkerPoolListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{91}
+	return file_coordd_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *WorkerPoolListReply) GetIndex() uint64 {
@@ -9313,7 +10770,7 @@ type WorkerWhoseRequest struct {
 
 func (x *WorkerWhoseRequest) Reset() {
 	*x = WorkerWhoseRequest{}
-	mi := &file_coordd_proto_msgTypes[92]
+	mi := &file_coordd_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9325,7 +10782,7 @@ func (x *WorkerWhoseRequest) String() string {
 func (*WorkerWhoseRequest) ProtoMessage() {}
 
 func (x *WorkerWhoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[92]
+	mi := &file_coordd_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9338,7 +10795,7 @@ func (x *WorkerWhoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerWhoseRequest.ProtoReflect.Descriptor instead.
 func (*WorkerWhoseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{92}
+	return file_coordd_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *WorkerWhoseRequest) GetWorker() uint32 {
@@ -9375,7 +10832,7 @@ type WorkerAcceptClockRequest struct {
 
 func (x *WorkerAcceptClockRequest) Reset() {
 	*x = WorkerAcceptClockRequest{}
-	mi := &file_coordd_proto_msgTypes[93]
+	mi := &file_coordd_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9387,7 +10844,7 @@ func (x *WorkerAcceptClockRequest) String() string {
 func (*WorkerAcceptClockRequest) ProtoMessage() {}
 
 func (x *WorkerAcceptClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[93]
+	mi := &file_coordd_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9400,7 +10857,7 @@ func (x *WorkerAcceptClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcceptClockRequest.ProtoReflect.Descriptor instead.
 func (*WorkerAcceptClockRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{93}
+	return file_coordd_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *WorkerAcceptClockRequest) GetClock() string {
@@ -9428,7 +10885,7 @@ type WorkerAcceptClockReply struct {
 
 func (x *WorkerAcceptClockReply) Reset() {
 	*x = WorkerAcceptClockReply{}
-	mi := &file_coordd_proto_msgTypes[94]
+	mi := &file_coordd_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9440,7 +10897,7 @@ func (x *WorkerAcceptClockReply) String() string {
 func (*WorkerAcceptClockReply) ProtoMessage() {}
 
 func (x *WorkerAcceptClockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[94]
+	mi := &file_coordd_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9453,7 +10910,7 @@ func (x *WorkerAcceptClockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcceptClockReply.ProtoReflect.Descriptor instead.
 func (*WorkerAcceptClockReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{94}
+	return file_coordd_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *WorkerAcceptClockReply) GetIndex() uint64 {
@@ -9484,7 +10941,7 @@ type WorkerConfirmRequest struct {
 
 func (x *WorkerConfirmRequest) Reset() {
 	*x = WorkerConfirmRequest{}
-	mi := &file_coordd_proto_msgTypes[95]
+	mi := &file_coordd_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9496,7 +10953,7 @@ func (x *WorkerConfirmRequest) String() string {
 func (*WorkerConfirmRequest) ProtoMessage() {}
 
 func (x *WorkerConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[95]
+	mi := &file_coordd_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9509,7 +10966,7 @@ func (x *WorkerConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerConfirmRequest.ProtoReflect.Descriptor instead.
 func (*WorkerConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{95}
+	return file_coordd_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *WorkerConfirmRequest) GetFloor() int64 {
@@ -9545,7 +11002,7 @@ type TimestampRequest struct {
 
 func (x *TimestampRequest) Reset() {
 	*x = TimestampRequest{}
-	mi := &file_coordd_proto_msgTypes[96]
+	mi := &file_coordd_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9557,7 +11014,7 @@ func (x *TimestampRequest) String() string {
 func (*TimestampRequest) ProtoMessage() {}
 
 func (x *TimestampRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[96]
+	mi := &file_coordd_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9570,7 +11027,7 @@ func (x *TimestampRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampRequest.ProtoReflect.Descriptor instead.
 func (*TimestampRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{96}
+	return file_coordd_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *TimestampRequest) GetCount() uint32 {
@@ -9600,7 +11057,7 @@ type TimestampReply struct {
 
 func (x *TimestampReply) Reset() {
 	*x = TimestampReply{}
-	mi := &file_coordd_proto_msgTypes[97]
+	mi := &file_coordd_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9612,7 +11069,7 @@ func (x *TimestampReply) String() string {
 func (*TimestampReply) ProtoMessage() {}
 
 func (x *TimestampReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[97]
+	mi := &file_coordd_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9625,7 +11082,7 @@ func (x *TimestampReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampReply.ProtoReflect.Descriptor instead.
 func (*TimestampReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{97}
+	return file_coordd_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *TimestampReply) GetIndex() uint64 {
@@ -9656,13 +11113,14 @@ type SequenceListRequest struct {
 	PageSize      uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	Cluster       string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Contains      string                 `protobuf:"bytes,5,opt,name=contains,proto3" json:"contains,omitempty"` // as in LockListRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SequenceListRequest) Reset() {
 	*x = SequenceListRequest{}
-	mi := &file_coordd_proto_msgTypes[98]
+	mi := &file_coordd_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9674,7 +11132,7 @@ func (x *SequenceListRequest) String() string {
 func (*SequenceListRequest) ProtoMessage() {}
 
 func (x *SequenceListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[98]
+	mi := &file_coordd_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9687,7 +11145,7 @@ func (x *SequenceListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceListRequest.ProtoReflect.Descriptor instead.
 func (*SequenceListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{98}
+	return file_coordd_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *SequenceListRequest) GetPrefix() string {
@@ -9718,19 +11176,27 @@ func (x *SequenceListRequest) GetCluster() string {
 	return ""
 }
 
+func (x *SequenceListRequest) GetContains() string {
+	if x != nil {
+		return x.Contains
+	}
+	return ""
+}
+
 // SequenceListReply is one page of sequences.
 type SequenceListReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Sequences     []*Sequence            `protobuf:"bytes,2,rep,name=sequences,proto3" json:"sequences,omitempty"`
 	NextPageToken string                 `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Age           *durationpb.Duration   `protobuf:"bytes,4,opt,name=age,proto3" json:"age,omitempty"` // as in LockGetReply
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SequenceListReply) Reset() {
 	*x = SequenceListReply{}
-	mi := &file_coordd_proto_msgTypes[99]
+	mi := &file_coordd_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9742,7 +11208,7 @@ func (x *SequenceListReply) String() string {
 func (*SequenceListReply) ProtoMessage() {}
 
 func (x *SequenceListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[99]
+	mi := &file_coordd_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9755,7 +11221,7 @@ func (x *SequenceListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceListReply.ProtoReflect.Descriptor instead.
 func (*SequenceListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{99}
+	return file_coordd_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SequenceListReply) GetIndex() uint64 {
@@ -9777,6 +11243,13 @@ func (x *SequenceListReply) GetNextPageToken() string {
 		return x.NextPageToken
 	}
 	return ""
+}
+
+func (x *SequenceListReply) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
 }
 
 // BatchRequest carries several commands of one session in one log entry. In JSON, a command's body
@@ -9801,7 +11274,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_coordd_proto_msgTypes[100]
+	mi := &file_coordd_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9813,7 +11286,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[100]
+	mi := &file_coordd_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9826,7 +11299,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{100}
+	return file_coordd_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *BatchRequest) GetSession() uint64 {
@@ -9905,7 +11378,7 @@ type BatchCommand struct {
 
 func (x *BatchCommand) Reset() {
 	*x = BatchCommand{}
-	mi := &file_coordd_proto_msgTypes[101]
+	mi := &file_coordd_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9917,7 +11390,7 @@ func (x *BatchCommand) String() string {
 func (*BatchCommand) ProtoMessage() {}
 
 func (x *BatchCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[101]
+	mi := &file_coordd_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9930,7 +11403,7 @@ func (x *BatchCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCommand.ProtoReflect.Descriptor instead.
 func (*BatchCommand) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{101}
+	return file_coordd_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *BatchCommand) GetSeq() uint64 {
@@ -9973,7 +11446,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_coordd_proto_msgTypes[102]
+	mi := &file_coordd_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9985,7 +11458,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[102]
+	mi := &file_coordd_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9998,7 +11471,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{102}
+	return file_coordd_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *BatchReply) GetResults() []*BatchResult {
@@ -10026,7 +11499,7 @@ type BatchResult struct {
 
 func (x *BatchResult) Reset() {
 	*x = BatchResult{}
-	mi := &file_coordd_proto_msgTypes[103]
+	mi := &file_coordd_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10038,7 +11511,7 @@ func (x *BatchResult) String() string {
 func (*BatchResult) ProtoMessage() {}
 
 func (x *BatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[103]
+	mi := &file_coordd_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10051,7 +11524,7 @@ func (x *BatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResult.ProtoReflect.Descriptor instead.
 func (*BatchResult) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{103}
+	return file_coordd_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *BatchResult) GetRaw() []byte {
@@ -10087,7 +11560,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_coordd_proto_msgTypes[104]
+	mi := &file_coordd_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10099,7 +11572,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[104]
+	mi := &file_coordd_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10112,7 +11585,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{104}
+	return file_coordd_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Event) GetEventSeq() uint64 {
@@ -10197,7 +11670,7 @@ type LeaderTransferRequest struct {
 
 func (x *LeaderTransferRequest) Reset() {
 	*x = LeaderTransferRequest{}
-	mi := &file_coordd_proto_msgTypes[105]
+	mi := &file_coordd_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10209,7 +11682,7 @@ func (x *LeaderTransferRequest) String() string {
 func (*LeaderTransferRequest) ProtoMessage() {}
 
 func (x *LeaderTransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[105]
+	mi := &file_coordd_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10222,7 +11695,7 @@ func (x *LeaderTransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderTransferRequest.ProtoReflect.Descriptor instead.
 func (*LeaderTransferRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{105}
+	return file_coordd_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *LeaderTransferRequest) GetTo() string {
@@ -10251,7 +11724,7 @@ type LeaderTransferReply struct {
 
 func (x *LeaderTransferReply) Reset() {
 	*x = LeaderTransferReply{}
-	mi := &file_coordd_proto_msgTypes[106]
+	mi := &file_coordd_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10263,7 +11736,7 @@ func (x *LeaderTransferReply) String() string {
 func (*LeaderTransferReply) ProtoMessage() {}
 
 func (x *LeaderTransferReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[106]
+	mi := &file_coordd_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10276,7 +11749,7 @@ func (x *LeaderTransferReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderTransferReply.ProtoReflect.Descriptor instead.
 func (*LeaderTransferReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{106}
+	return file_coordd_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *LeaderTransferReply) GetIndex() uint64 {
@@ -10317,7 +11790,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_coordd_proto_msgTypes[107]
+	mi := &file_coordd_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10329,7 +11802,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[107]
+	mi := &file_coordd_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10342,7 +11815,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{107}
+	return file_coordd_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Member) GetName() string {
@@ -10404,7 +11877,7 @@ type MemberListRequest struct {
 
 func (x *MemberListRequest) Reset() {
 	*x = MemberListRequest{}
-	mi := &file_coordd_proto_msgTypes[108]
+	mi := &file_coordd_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10416,7 +11889,7 @@ func (x *MemberListRequest) String() string {
 func (*MemberListRequest) ProtoMessage() {}
 
 func (x *MemberListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[108]
+	mi := &file_coordd_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10429,7 +11902,7 @@ func (x *MemberListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberListRequest.ProtoReflect.Descriptor instead.
 func (*MemberListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{108}
+	return file_coordd_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *MemberListRequest) GetCluster() string {
@@ -10450,7 +11923,7 @@ type MemberListReply struct {
 
 func (x *MemberListReply) Reset() {
 	*x = MemberListReply{}
-	mi := &file_coordd_proto_msgTypes[109]
+	mi := &file_coordd_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10462,7 +11935,7 @@ func (x *MemberListReply) String() string {
 func (*MemberListReply) ProtoMessage() {}
 
 func (x *MemberListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[109]
+	mi := &file_coordd_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10475,7 +11948,7 @@ func (x *MemberListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberListReply.ProtoReflect.Descriptor instead.
 func (*MemberListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{109}
+	return file_coordd_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *MemberListReply) GetIndex() uint64 {
@@ -10509,7 +11982,7 @@ type MemberAddRequest struct {
 
 func (x *MemberAddRequest) Reset() {
 	*x = MemberAddRequest{}
-	mi := &file_coordd_proto_msgTypes[110]
+	mi := &file_coordd_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10521,7 +11994,7 @@ func (x *MemberAddRequest) String() string {
 func (*MemberAddRequest) ProtoMessage() {}
 
 func (x *MemberAddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[110]
+	mi := &file_coordd_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10534,7 +12007,7 @@ func (x *MemberAddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberAddRequest.ProtoReflect.Descriptor instead.
 func (*MemberAddRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{110}
+	return file_coordd_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *MemberAddRequest) GetName() string {
@@ -10592,7 +12065,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_coordd_proto_msgTypes[111]
+	mi := &file_coordd_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10604,7 +12077,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[111]
+	mi := &file_coordd_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10617,7 +12090,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{111}
+	return file_coordd_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *MemberRequest) GetName() string {
@@ -10658,7 +12131,7 @@ type MemberReplaceRequest struct {
 
 func (x *MemberReplaceRequest) Reset() {
 	*x = MemberReplaceRequest{}
-	mi := &file_coordd_proto_msgTypes[112]
+	mi := &file_coordd_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10670,7 +12143,7 @@ func (x *MemberReplaceRequest) String() string {
 func (*MemberReplaceRequest) ProtoMessage() {}
 
 func (x *MemberReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[112]
+	mi := &file_coordd_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10683,7 +12156,7 @@ func (x *MemberReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReplaceRequest.ProtoReflect.Descriptor instead.
 func (*MemberReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{112}
+	return file_coordd_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *MemberReplaceRequest) GetName() string {
@@ -10734,7 +12207,7 @@ type MemberStandbyRequest struct {
 
 func (x *MemberStandbyRequest) Reset() {
 	*x = MemberStandbyRequest{}
-	mi := &file_coordd_proto_msgTypes[113]
+	mi := &file_coordd_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10746,7 +12219,7 @@ func (x *MemberStandbyRequest) String() string {
 func (*MemberStandbyRequest) ProtoMessage() {}
 
 func (x *MemberStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[113]
+	mi := &file_coordd_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10759,7 +12232,7 @@ func (x *MemberStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStandbyRequest.ProtoReflect.Descriptor instead.
 func (*MemberStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{113}
+	return file_coordd_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *MemberStandbyRequest) GetName() string {
@@ -10795,7 +12268,7 @@ type MemberReply struct {
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_coordd_proto_msgTypes[114]
+	mi := &file_coordd_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10807,7 +12280,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[114]
+	mi := &file_coordd_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10820,7 +12293,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{114}
+	return file_coordd_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *MemberReply) GetIndex() uint64 {
@@ -10858,7 +12331,7 @@ type MemberEvent struct {
 
 func (x *MemberEvent) Reset() {
 	*x = MemberEvent{}
-	mi := &file_coordd_proto_msgTypes[115]
+	mi := &file_coordd_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10870,7 +12343,7 @@ func (x *MemberEvent) String() string {
 func (*MemberEvent) ProtoMessage() {}
 
 func (x *MemberEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[115]
+	mi := &file_coordd_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10883,7 +12356,7 @@ func (x *MemberEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberEvent.ProtoReflect.Descriptor instead.
 func (*MemberEvent) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{115}
+	return file_coordd_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *MemberEvent) GetKind() MemberEvent_Kind {
@@ -10956,7 +12429,7 @@ type SnapshotSaveRequest struct {
 
 func (x *SnapshotSaveRequest) Reset() {
 	*x = SnapshotSaveRequest{}
-	mi := &file_coordd_proto_msgTypes[116]
+	mi := &file_coordd_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10968,7 +12441,7 @@ func (x *SnapshotSaveRequest) String() string {
 func (*SnapshotSaveRequest) ProtoMessage() {}
 
 func (x *SnapshotSaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[116]
+	mi := &file_coordd_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10981,7 +12454,7 @@ func (x *SnapshotSaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSaveRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotSaveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{116}
+	return file_coordd_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *SnapshotSaveRequest) GetSnapshot() string {
@@ -11019,7 +12492,7 @@ type SnapshotSaveReply struct {
 
 func (x *SnapshotSaveReply) Reset() {
 	*x = SnapshotSaveReply{}
-	mi := &file_coordd_proto_msgTypes[117]
+	mi := &file_coordd_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11031,7 +12504,7 @@ func (x *SnapshotSaveReply) String() string {
 func (*SnapshotSaveReply) ProtoMessage() {}
 
 func (x *SnapshotSaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[117]
+	mi := &file_coordd_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11044,7 +12517,7 @@ func (x *SnapshotSaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSaveReply.ProtoReflect.Descriptor instead.
 func (*SnapshotSaveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{117}
+	return file_coordd_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *SnapshotSaveReply) GetIndex() uint64 {
@@ -11094,7 +12567,7 @@ type SnapshotCompactRequest struct {
 
 func (x *SnapshotCompactRequest) Reset() {
 	*x = SnapshotCompactRequest{}
-	mi := &file_coordd_proto_msgTypes[118]
+	mi := &file_coordd_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11106,7 +12579,7 @@ func (x *SnapshotCompactRequest) String() string {
 func (*SnapshotCompactRequest) ProtoMessage() {}
 
 func (x *SnapshotCompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[118]
+	mi := &file_coordd_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11119,7 +12592,7 @@ func (x *SnapshotCompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotCompactRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotCompactRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{118}
+	return file_coordd_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *SnapshotCompactRequest) GetMember() string {
@@ -11147,7 +12620,7 @@ type SnapshotCompactReply struct {
 
 func (x *SnapshotCompactReply) Reset() {
 	*x = SnapshotCompactReply{}
-	mi := &file_coordd_proto_msgTypes[119]
+	mi := &file_coordd_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11159,7 +12632,7 @@ func (x *SnapshotCompactReply) String() string {
 func (*SnapshotCompactReply) ProtoMessage() {}
 
 func (x *SnapshotCompactReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[119]
+	mi := &file_coordd_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11172,7 +12645,7 @@ func (x *SnapshotCompactReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotCompactReply.ProtoReflect.Descriptor instead.
 func (*SnapshotCompactReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{119}
+	return file_coordd_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *SnapshotCompactReply) GetIndex() uint64 {
@@ -11202,7 +12675,7 @@ type CompactedLog struct {
 
 func (x *CompactedLog) Reset() {
 	*x = CompactedLog{}
-	mi := &file_coordd_proto_msgTypes[120]
+	mi := &file_coordd_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11214,7 +12687,7 @@ func (x *CompactedLog) String() string {
 func (*CompactedLog) ProtoMessage() {}
 
 func (x *CompactedLog) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[120]
+	mi := &file_coordd_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11227,7 +12700,7 @@ func (x *CompactedLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactedLog.ProtoReflect.Descriptor instead.
 func (*CompactedLog) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{120}
+	return file_coordd_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *CompactedLog) GetName() string {
@@ -11273,7 +12746,7 @@ type ProbeReply struct {
 
 func (x *ProbeReply) Reset() {
 	*x = ProbeReply{}
-	mi := &file_coordd_proto_msgTypes[121]
+	mi := &file_coordd_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11285,7 +12758,7 @@ func (x *ProbeReply) String() string {
 func (*ProbeReply) ProtoMessage() {}
 
 func (x *ProbeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[121]
+	mi := &file_coordd_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11298,7 +12771,7 @@ func (x *ProbeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeReply.ProtoReflect.Descriptor instead.
 func (*ProbeReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{121}
+	return file_coordd_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ProbeReply) GetName() string {
@@ -11332,7 +12805,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_coordd_proto_msgTypes[122]
+	mi := &file_coordd_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11344,7 +12817,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[122]
+	mi := &file_coordd_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11357,7 +12830,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{122}
+	return file_coordd_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *StatusRequest) GetActivity() bool {
@@ -11434,7 +12907,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_coordd_proto_msgTypes[123]
+	mi := &file_coordd_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11446,7 +12919,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[123]
+	mi := &file_coordd_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11459,7 +12932,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{123}
+	return file_coordd_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -11810,7 +13283,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_coordd_proto_msgTypes[124]
+	mi := &file_coordd_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11822,7 +13295,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[124]
+	mi := &file_coordd_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11835,7 +13308,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{124}
+	return file_coordd_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *Activity) GetStep() *durationpb.Duration {
@@ -11867,7 +13340,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_coordd_proto_msgTypes[125]
+	mi := &file_coordd_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11879,7 +13352,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[125]
+	mi := &file_coordd_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11892,7 +13365,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{125}
+	return file_coordd_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ActivitySample) GetAt() *timestamppb.Timestamp {
@@ -11936,7 +13409,7 @@ type PeerLink struct {
 
 func (x *PeerLink) Reset() {
 	*x = PeerLink{}
-	mi := &file_coordd_proto_msgTypes[126]
+	mi := &file_coordd_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11948,7 +13421,7 @@ func (x *PeerLink) String() string {
 func (*PeerLink) ProtoMessage() {}
 
 func (x *PeerLink) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[126]
+	mi := &file_coordd_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11961,7 +13434,7 @@ func (x *PeerLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLink.ProtoReflect.Descriptor instead.
 func (*PeerLink) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{126}
+	return file_coordd_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *PeerLink) GetName() string {
@@ -12008,7 +13481,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_coordd_proto_msgTypes[127]
+	mi := &file_coordd_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12020,7 +13493,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[127]
+	mi := &file_coordd_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12033,7 +13506,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{127}
+	return file_coordd_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *PeerStatus) GetName() string {
@@ -12100,7 +13573,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_coordd_proto_msgTypes[128]
+	mi := &file_coordd_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12112,7 +13585,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[128]
+	mi := &file_coordd_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12125,7 +13598,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{128}
+	return file_coordd_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *ClusterInfo) GetId() string {
@@ -12501,7 +13974,68 @@ const file_coordd_proto_rawDesc = "" +
 	"\x0eLockMarksReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12%\n" +
 	"\x05marks\x18\x02 \x03(\v2\x0f.coordd.v1.MarkR\x05marks\x12&\n" +
-	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\x89\x02\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\xae\x01\n" +
+	"\x0eJobListRequest\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x18\n" +
+	"\acluster\x18\x04 \x01(\tR\acluster\x12\x1a\n" +
+	"\bcontains\x18\x05 \x01(\tR\bcontains\x12\x12\n" +
+	"\x04runs\x18\x06 \x01(\rR\x04runs\"\xaf\x01\n" +
+	"\fJobListReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\"\n" +
+	"\x04jobs\x18\x02 \x03(\v2\x0e.coordd.v1.JobR\x04jobs\x12&\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12+\n" +
+	"\x03age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x10\n" +
+	"\x03now\x18\x05 \x01(\x03R\x03now\"\xc4\x01\n" +
+	"\x03Job\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
+	"\x04runs\x18\x02 \x03(\v2\x0f.coordd.v1.MarkR\x04runs\x12\x1c\n" +
+	"\tcompleted\x18\x03 \x01(\x04R\tcompleted\x12+\n" +
+	"\arunning\x18\x04 \x01(\v2\x11.coordd.v1.HolderR\arunning\x12\x1f\n" +
+	"\vrunning_key\x18\x05 \x01(\tR\n" +
+	"runningKey\x12\x18\n" +
+	"\awaiting\x18\x06 \x01(\x04R\awaiting\"\x9c\x01\n" +
+	"\x10ShardListRequest\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x18\n" +
+	"\acluster\x18\x04 \x01(\tR\acluster\x12\x1a\n" +
+	"\bcontains\x18\x05 \x01(\tR\bcontains\"\xaa\x01\n" +
+	"\x0eShardListReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12-\n" +
+	"\x06groups\x18\x02 \x03(\v2\x15.coordd.v1.ShardGroupR\x06groups\x12&\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12+\n" +
+	"\x03age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03age\"+\n" +
+	"\x0fShardGetRequest\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\"\xf7\x01\n" +
+	"\rShardGetReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12+\n" +
+	"\x05group\x18\x02 \x01(\v2\x15.coordd.v1.ShardGroupR\x05group\x120\n" +
+	"\aworkers\x18\x03 \x03(\v2\x16.coordd.v1.ShardWorkerR\aworkers\x12\x16\n" +
+	"\x06owners\x18\x04 \x03(\x11R\x06owners\x12\x16\n" +
+	"\x06moving\x18\x05 \x03(\rR\x06moving\x12\x14\n" +
+	"\x05stuck\x18\x06 \x03(\rR\x05stuck\x12+\n" +
+	"\x03age\x18\a \x01(\v2\x19.google.protobuf.DurationR\x03age\"\x98\x01\n" +
+	"\n" +
+	"ShardGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\x12\x18\n" +
+	"\aworkers\x18\x03 \x01(\rR\aworkers\x12\x18\n" +
+	"\aunowned\x18\x04 \x01(\rR\aunowned\x12\x16\n" +
+	"\x06moving\x18\x05 \x01(\rR\x06moving\x12\x14\n" +
+	"\x05stuck\x18\x06 \x01(\rR\x05stuck\"\xec\x01\n" +
+	"\vShardWorker\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\asession\x18\x02 \x01(\x04R\asession\x12\x16\n" +
+	"\x06shards\x18\x03 \x01(\rR\x06shards\x12\x18\n" +
+	"\aleaving\x18\x04 \x01(\bR\aleaving\x12@\n" +
+	"\bmetadata\x18\x05 \x03(\v2$.coordd.v1.ShardWorker.MetadataEntryR\bmetadata\x1a;\n" +
+	"\rMetadataEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x89\x02\n" +
 	"\x13LockHandOverRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
@@ -12579,7 +14113,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12#\n" +
 	"\x04lock\x18\x02 \x01(\v2\x0f.coordd.v1.LockR\x04lock\x12+\n" +
 	"\x03age\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x10\n" +
-	"\x03now\x18\x04 \x01(\x03R\x03now\"\x9b\x02\n" +
+	"\x03now\x18\x04 \x01(\x03R\x03now\"\xb7\x02\n" +
 	"\x0fLockListRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -12588,7 +14122,8 @@ const file_coordd_proto_rawDesc = "" +
 	"\acluster\x18\x04 \x01(\tR\acluster\x126\n" +
 	"\x05order\x18\x05 \x01(\x0e2 .coordd.v1.LockListRequest.OrderR\x05order\x12\x1c\n" +
 	"\telections\x18\x06 \x01(\bR\telections\x12\x1b\n" +
-	"\tmin_index\x18\a \x01(\x04R\bminIndex\"'\n" +
+	"\tmin_index\x18\a \x01(\x04R\bminIndex\x12\x1a\n" +
+	"\bcontains\x18\b \x01(\tR\bcontains\"'\n" +
 	"\x05Order\x12\b\n" +
 	"\x04NAME\x10\x00\x12\v\n" +
 	"\aWAITING\x10\x01\x12\a\n" +
@@ -12647,14 +14182,15 @@ const file_coordd_proto_rawDesc = "" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x1a\n" +
 	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"*\n" +
 	"\x0eLockWhyRequest\x12\x18\n" +
-	"\acluster\x18\x01 \x01(\tR\acluster\"\xd5\x01\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\"\x82\x02\n" +
 	"\fLockWhyReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12#\n" +
 	"\x04lock\x18\x02 \x01(\v2\x0f.coordd.v1.LockR\x04lock\x121\n" +
 	"\btimeline\x18\x03 \x03(\v2\x15.coordd.v1.TransitionR\btimeline\x12 \n" +
 	"\vexplanation\x18\x04 \x03(\tR\vexplanation\x12\x10\n" +
 	"\x03now\x18\x05 \x01(\x03R\x03now\x12#\n" +
-	"\revicted_index\x18\x06 \x01(\x04R\fevictedIndex\"\xb8\x04\n" +
+	"\revicted_index\x18\x06 \x01(\x04R\fevictedIndex\x12+\n" +
+	"\x03age\x18\a \x01(\v2\x19.google.protobuf.DurationR\x03age\"\xb8\x04\n" +
 	"\x17ElectionCampaignRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
@@ -12798,17 +14334,82 @@ const file_coordd_proto_rawDesc = "" +
 	"\bmetadata\x18\b \x03(\v2$.coordd.v1.SessionInfo.MetadataEntryR\bmetadata\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x80\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9c\x01\n" +
 	"\x12SessionListRequest\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x18\n" +
-	"\acluster\x18\x04 \x01(\tR\acluster\"\x84\x01\n" +
+	"\acluster\x18\x04 \x01(\tR\acluster\x12\x1a\n" +
+	"\bcontains\x18\x05 \x01(\tR\bcontains\"\xb1\x01\n" +
 	"\x10SessionListReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x122\n" +
 	"\bsessions\x18\x02 \x03(\v2\x16.coordd.v1.SessionInfoR\bsessions\x12&\n" +
-	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\xa4\x03\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12+\n" +
+	"\x03age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03age\"\x83\x01\n" +
+	"\x11SessionGetRequest\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x18\n" +
+	"\acluster\x18\x04 \x01(\tR\acluster\"\xee\x01\n" +
+	"\x0fSessionGetReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x120\n" +
+	"\asession\x18\x02 \x01(\v2\x16.coordd.v1.SessionInfoR\asession\x12,\n" +
+	"\x05locks\x18\x03 \x03(\v2\x16.coordd.v1.SessionLockR\x05locks\x12&\n" +
+	"\x0fnext_page_token\x18\x04 \x01(\tR\rnextPageToken\x12+\n" +
+	"\x03age\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x10\n" +
+	"\x03now\x18\x06 \x01(\x03R\x03now\"\xdd\x01\n" +
+	"\vSessionLock\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x122\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x1c.coordd.v1.SessionLock.StateR\x05state\x12#\n" +
+	"\x04mode\x18\x03 \x01(\x0e2\x0f.coordd.v1.ModeR\x04mode\x12\x14\n" +
+	"\x05fence\x18\x04 \x01(\x04R\x05fence\x12\x14\n" +
+	"\x05since\x18\x05 \x01(\x03R\x05since\"5\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\b\n" +
+	"\x04HELD\x10\x01\x12\v\n" +
+	"\aWAITING\x10\x02\")\n" +
+	"\rTotalsRequest\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\"\xb6\x01\n" +
+	"\vTotalsReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
+	"\x05locks\x18\x02 \x01(\x04R\x05locks\x12\x18\n" +
+	"\aholders\x18\x03 \x01(\x04R\aholders\x12\x18\n" +
+	"\awaiters\x18\x04 \x01(\x04R\awaiters\x12\x1a\n" +
+	"\bsessions\x18\x05 \x01(\x04R\bsessions\x12+\n" +
+	"\x03age\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x03age\"S\n" +
+	"\vFeedRequest\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x18\n" +
+	"\acluster\x18\x03 \x01(\tR\acluster\"\xac\x01\n" +
+	"\tFeedReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12,\n" +
+	"\x06events\x18\x02 \x03(\v2\x14.coordd.v1.FeedEventR\x06events\x12\x16\n" +
+	"\x06cursor\x18\x03 \x01(\tR\x06cursor\x12\x16\n" +
+	"\x06missed\x18\x04 \x01(\bR\x06missed\x12+\n" +
+	"\x03age\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x03age\"\xfd\x02\n" +
+	"\tFeedEvent\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12-\n" +
+	"\x04kind\x18\x02 \x01(\x0e2\x19.coordd.v1.FeedEvent.KindR\x04kind\x12.\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
+	"\x04name\x18\x04 \x01(\tR\x04name\x12\x18\n" +
+	"\asession\x18\x05 \x01(\x04R\asession\x12\x14\n" +
+	"\x05owner\x18\x06 \x01(\tR\x05owner\x12\x14\n" +
+	"\x05fence\x18\a \x01(\x04R\x05fence\x12\x16\n" +
+	"\x06reason\x18\b \x01(\tR\x06reason\x12\x14\n" +
+	"\x05cycle\x18\t \x03(\tR\x05cycle\x12\x12\n" +
+	"\x04term\x18\n" +
+	" \x01(\x04R\x04term\x12\x14\n" +
+	"\x05count\x18\v \x01(\x04R\x05count\"O\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\v\n" +
+	"\aEXPIRED\x10\x01\x12\n" +
+	"\n" +
+	"\x06FORCED\x10\x02\x12\f\n" +
+	"\bDEADLOCK\x10\x03\x12\n" +
+	"\n" +
+	"\x06LEADER\x10\x04\"\xa4\x03\n" +
 	"\bSequence\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vsequence_id\x18\x02 \x01(\x04R\n" +
@@ -13137,17 +14738,19 @@ const file_coordd_proto_rawDesc = "" +
 	"\x0eTimestampReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x0e\n" +
 	"\x02lo\x18\x02 \x01(\x03R\x02lo\x12\x14\n" +
-	"\x05count\x18\x03 \x01(\rR\x05count\"\x83\x01\n" +
+	"\x05count\x18\x03 \x01(\rR\x05count\"\x9f\x01\n" +
 	"\x13SequenceListRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x18\n" +
-	"\acluster\x18\x04 \x01(\tR\acluster\"\x84\x01\n" +
+	"\acluster\x18\x04 \x01(\tR\acluster\x12\x1a\n" +
+	"\bcontains\x18\x05 \x01(\tR\bcontains\"\xb1\x01\n" +
 	"\x11SequenceListReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x121\n" +
 	"\tsequences\x18\x02 \x03(\v2\x13.coordd.v1.SequenceR\tsequences\x12&\n" +
-	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\x97\x02\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12+\n" +
+	"\x03age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03age\"\x97\x02\n" +
 	"\fBatchRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
@@ -13424,8 +15027,8 @@ func file_coordd_proto_rawDescGZIP() []byte {
 	return file_coordd_proto_rawDescData
 }
 
-var file_coordd_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 140)
+var file_coordd_proto_enumTypes = make([]protoimpl.EnumInfo, 16)
+var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 158)
 var file_coordd_proto_goTypes = []any{
 	(Mode)(0),                        // 0: coordd.v1.Mode
 	(Order)(0),                       // 1: coordd.v1.Order
@@ -13438,284 +15041,327 @@ var file_coordd_proto_goTypes = []any{
 	(Lock_State)(0),                  // 8: coordd.v1.Lock.State
 	(LockListRequest_Order)(0),       // 9: coordd.v1.LockListRequest.Order
 	(Transition_Kind)(0),             // 10: coordd.v1.Transition.Kind
-	(SequenceConfirmReply_State)(0),  // 11: coordd.v1.SequenceConfirmReply.State
-	(Event_Kind)(0),                  // 12: coordd.v1.Event.Kind
-	(MemberEvent_Kind)(0),            // 13: coordd.v1.MemberEvent.Kind
-	(*Error)(nil),                    // 14: coordd.v1.Error
-	(*ErrorDetails)(nil),             // 15: coordd.v1.ErrorDetails
-	(*ErrorReply)(nil),               // 16: coordd.v1.ErrorReply
-	(*SessionOpenRequest)(nil),       // 17: coordd.v1.SessionOpenRequest
-	(*SessionOpenReply)(nil),         // 18: coordd.v1.SessionOpenReply
-	(*SessionKeepaliveRequest)(nil),  // 19: coordd.v1.SessionKeepaliveRequest
-	(*SessionResumeRequest)(nil),     // 20: coordd.v1.SessionResumeRequest
-	(*Hold)(nil),                     // 21: coordd.v1.Hold
-	(*Wait)(nil),                     // 22: coordd.v1.Wait
-	(*SessionReply)(nil),             // 23: coordd.v1.SessionReply
-	(*SessionCloseRequest)(nil),      // 24: coordd.v1.SessionCloseRequest
-	(*SessionCloseReply)(nil),        // 25: coordd.v1.SessionCloseReply
-	(*LockAcquireRequest)(nil),       // 26: coordd.v1.LockAcquireRequest
-	(*LockAcquireAllRequest)(nil),    // 27: coordd.v1.LockAcquireAllRequest
-	(*NamedFence)(nil),               // 28: coordd.v1.NamedFence
-	(*LockAcquireReply)(nil),         // 29: coordd.v1.LockAcquireReply
-	(*LockTakeRequest)(nil),          // 30: coordd.v1.LockTakeRequest
-	(*LockTakeReply)(nil),            // 31: coordd.v1.LockTakeReply
-	(*LockCancelRequest)(nil),        // 32: coordd.v1.LockCancelRequest
-	(*LockCancelReply)(nil),          // 33: coordd.v1.LockCancelReply
-	(*LockReleaseRequest)(nil),       // 34: coordd.v1.LockReleaseRequest
-	(*LockReleaseReply)(nil),         // 35: coordd.v1.LockReleaseReply
-	(*Mark)(nil),                     // 36: coordd.v1.Mark
-	(*LockOnceRequest)(nil),          // 37: coordd.v1.LockOnceRequest
-	(*LockOnceReply)(nil),            // 38: coordd.v1.LockOnceReply
-	(*LockDoneRequest)(nil),          // 39: coordd.v1.LockDoneRequest
-	(*LockDoneReply)(nil),            // 40: coordd.v1.LockDoneReply
-	(*LockUnmarkRequest)(nil),        // 41: coordd.v1.LockUnmarkRequest
-	(*LockUnmarkReply)(nil),          // 42: coordd.v1.LockUnmarkReply
-	(*LockMarksRequest)(nil),         // 43: coordd.v1.LockMarksRequest
-	(*LockMarksReply)(nil),           // 44: coordd.v1.LockMarksReply
-	(*LockHandOverRequest)(nil),      // 45: coordd.v1.LockHandOverRequest
-	(*LockHandOverReply)(nil),        // 46: coordd.v1.LockHandOverReply
-	(*LockForceReleaseRequest)(nil),  // 47: coordd.v1.LockForceReleaseRequest
-	(*Holder)(nil),                   // 48: coordd.v1.Holder
-	(*Waiter)(nil),                   // 49: coordd.v1.Waiter
-	(*Lock)(nil),                     // 50: coordd.v1.Lock
-	(*LockGetRequest)(nil),           // 51: coordd.v1.LockGetRequest
-	(*LockGetReply)(nil),             // 52: coordd.v1.LockGetReply
-	(*LockListRequest)(nil),          // 53: coordd.v1.LockListRequest
-	(*LockListReply)(nil),            // 54: coordd.v1.LockListReply
-	(*Transition)(nil),               // 55: coordd.v1.Transition
-	(*LockChangesRequest)(nil),       // 56: coordd.v1.LockChangesRequest
-	(*LockChangesReply)(nil),         // 57: coordd.v1.LockChangesReply
-	(*LockWhyRequest)(nil),           // 58: coordd.v1.LockWhyRequest
-	(*LockWhyReply)(nil),             // 59: coordd.v1.LockWhyReply
-	(*ElectionCampaignRequest)(nil),  // 60: coordd.v1.ElectionCampaignRequest
-	(*ElectionObserveRequest)(nil),   // 61: coordd.v1.ElectionObserveRequest
-	(*ElectionLeader)(nil),           // 62: coordd.v1.ElectionLeader
-	(*ElectionObserveReply)(nil),     // 63: coordd.v1.ElectionObserveReply
-	(*ElectionProclaimRequest)(nil),  // 64: coordd.v1.ElectionProclaimRequest
-	(*ElectionProclaimReply)(nil),    // 65: coordd.v1.ElectionProclaimReply
-	(*BarrierWaitRequest)(nil),       // 66: coordd.v1.BarrierWaitRequest
-	(*LockResizeRequest)(nil),        // 67: coordd.v1.LockResizeRequest
-	(*LockResizeReply)(nil),          // 68: coordd.v1.LockResizeReply
-	(*LatchSetRequest)(nil),          // 69: coordd.v1.LatchSetRequest
-	(*LatchCountDownRequest)(nil),    // 70: coordd.v1.LatchCountDownRequest
-	(*LatchReply)(nil),               // 71: coordd.v1.LatchReply
-	(*LatchWaitRequest)(nil),         // 72: coordd.v1.LatchWaitRequest
-	(*SessionInfo)(nil),              // 73: coordd.v1.SessionInfo
-	(*SessionListRequest)(nil),       // 74: coordd.v1.SessionListRequest
-	(*SessionListReply)(nil),         // 75: coordd.v1.SessionListReply
-	(*Sequence)(nil),                 // 76: coordd.v1.Sequence
-	(*SequenceCreateRequest)(nil),    // 77: coordd.v1.SequenceCreateRequest
-	(*SequenceAllocRequest)(nil),     // 78: coordd.v1.SequenceAllocRequest
-	(*SequenceAllocReply)(nil),       // 79: coordd.v1.SequenceAllocReply
-	(*SequenceAdvanceRequest)(nil),   // 80: coordd.v1.SequenceAdvanceRequest
-	(*SequenceRequest)(nil),          // 81: coordd.v1.SequenceRequest
-	(*SequenceReply)(nil),            // 82: coordd.v1.SequenceReply
-	(*SequenceReserveRequest)(nil),   // 83: coordd.v1.SequenceReserveRequest
-	(*SequenceReserveReply)(nil),     // 84: coordd.v1.SequenceReserveReply
-	(*SequenceConfirmRequest)(nil),   // 85: coordd.v1.SequenceConfirmRequest
-	(*SequenceConfirmReply)(nil),     // 86: coordd.v1.SequenceConfirmReply
-	(*IdNextRequest)(nil),            // 87: coordd.v1.IdNextRequest
-	(*IdNextReply)(nil),              // 88: coordd.v1.IdNextReply
-	(*IdInspectRequest)(nil),         // 89: coordd.v1.IdInspectRequest
-	(*IdInspectReply)(nil),           // 90: coordd.v1.IdInspectReply
-	(*IdParts)(nil),                  // 91: coordd.v1.IdParts
-	(*IdOrigin)(nil),                 // 92: coordd.v1.IdOrigin
-	(*IdWhoseRequest)(nil),           // 93: coordd.v1.IdWhoseRequest
-	(*IdWhoseReply)(nil),             // 94: coordd.v1.IdWhoseReply
-	(*WorkerAcquireRequest)(nil),     // 95: coordd.v1.WorkerAcquireRequest
-	(*WorkerExtendRequest)(nil),      // 96: coordd.v1.WorkerExtendRequest
-	(*WorkerReply)(nil),              // 97: coordd.v1.WorkerReply
-	(*WorkerReleaseRequest)(nil),     // 98: coordd.v1.WorkerReleaseRequest
-	(*WorkerReleaseReply)(nil),       // 99: coordd.v1.WorkerReleaseReply
-	(*WorkerPoolRequest)(nil),        // 100: coordd.v1.WorkerPoolRequest
-	(*WorkerPool)(nil),               // 101: coordd.v1.WorkerPool
-	(*WorkerSlot)(nil),               // 102: coordd.v1.WorkerSlot
-	(*WorkerPoolReply)(nil),          // 103: coordd.v1.WorkerPoolReply
-	(*WorkerPoolListRequest)(nil),    // 104: coordd.v1.WorkerPoolListRequest
-	(*WorkerPoolListReply)(nil),      // 105: coordd.v1.WorkerPoolListReply
-	(*WorkerWhoseRequest)(nil),       // 106: coordd.v1.WorkerWhoseRequest
-	(*WorkerAcceptClockRequest)(nil), // 107: coordd.v1.WorkerAcceptClockRequest
-	(*WorkerAcceptClockReply)(nil),   // 108: coordd.v1.WorkerAcceptClockReply
-	(*WorkerConfirmRequest)(nil),     // 109: coordd.v1.WorkerConfirmRequest
-	(*TimestampRequest)(nil),         // 110: coordd.v1.TimestampRequest
-	(*TimestampReply)(nil),           // 111: coordd.v1.TimestampReply
-	(*SequenceListRequest)(nil),      // 112: coordd.v1.SequenceListRequest
-	(*SequenceListReply)(nil),        // 113: coordd.v1.SequenceListReply
-	(*BatchRequest)(nil),             // 114: coordd.v1.BatchRequest
-	(*BatchCommand)(nil),             // 115: coordd.v1.BatchCommand
-	(*BatchReply)(nil),               // 116: coordd.v1.BatchReply
-	(*BatchResult)(nil),              // 117: coordd.v1.BatchResult
-	(*Event)(nil),                    // 118: coordd.v1.Event
-	(*LeaderTransferRequest)(nil),    // 119: coordd.v1.LeaderTransferRequest
-	(*LeaderTransferReply)(nil),      // 120: coordd.v1.LeaderTransferReply
-	(*Member)(nil),                   // 121: coordd.v1.Member
-	(*MemberListRequest)(nil),        // 122: coordd.v1.MemberListRequest
-	(*MemberListReply)(nil),          // 123: coordd.v1.MemberListReply
-	(*MemberAddRequest)(nil),         // 124: coordd.v1.MemberAddRequest
-	(*MemberRequest)(nil),            // 125: coordd.v1.MemberRequest
-	(*MemberReplaceRequest)(nil),     // 126: coordd.v1.MemberReplaceRequest
-	(*MemberStandbyRequest)(nil),     // 127: coordd.v1.MemberStandbyRequest
-	(*MemberReply)(nil),              // 128: coordd.v1.MemberReply
-	(*MemberEvent)(nil),              // 129: coordd.v1.MemberEvent
-	(*SnapshotSaveRequest)(nil),      // 130: coordd.v1.SnapshotSaveRequest
-	(*SnapshotSaveReply)(nil),        // 131: coordd.v1.SnapshotSaveReply
-	(*SnapshotCompactRequest)(nil),   // 132: coordd.v1.SnapshotCompactRequest
-	(*SnapshotCompactReply)(nil),     // 133: coordd.v1.SnapshotCompactReply
-	(*CompactedLog)(nil),             // 134: coordd.v1.CompactedLog
-	(*ProbeReply)(nil),               // 135: coordd.v1.ProbeReply
-	(*StatusRequest)(nil),            // 136: coordd.v1.StatusRequest
-	(*NodeStatus)(nil),               // 137: coordd.v1.NodeStatus
-	(*Activity)(nil),                 // 138: coordd.v1.Activity
-	(*ActivitySample)(nil),           // 139: coordd.v1.ActivitySample
-	(*PeerLink)(nil),                 // 140: coordd.v1.PeerLink
-	(*PeerStatus)(nil),               // 141: coordd.v1.PeerStatus
-	(*ClusterInfo)(nil),              // 142: coordd.v1.ClusterInfo
-	nil,                              // 143: coordd.v1.SessionOpenRequest.MetadataEntry
-	nil,                              // 144: coordd.v1.LockAcquireRequest.MetadataEntry
-	nil,                              // 145: coordd.v1.LockAcquireAllRequest.MetadataEntry
-	nil,                              // 146: coordd.v1.LockTakeRequest.MetadataEntry
-	nil,                              // 147: coordd.v1.Holder.MetadataEntry
-	nil,                              // 148: coordd.v1.ElectionCampaignRequest.MetadataEntry
-	nil,                              // 149: coordd.v1.ElectionLeader.MetadataEntry
-	nil,                              // 150: coordd.v1.SessionInfo.MetadataEntry
-	nil,                              // 151: coordd.v1.Member.MetadataEntry
-	nil,                              // 152: coordd.v1.MemberAddRequest.MetadataEntry
-	nil,                              // 153: coordd.v1.NodeStatus.SettingsEntry
-	(*durationpb.Duration)(nil),      // 154: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 155: google.protobuf.Timestamp
+	(SessionLock_State)(0),           // 11: coordd.v1.SessionLock.State
+	(FeedEvent_Kind)(0),              // 12: coordd.v1.FeedEvent.Kind
+	(SequenceConfirmReply_State)(0),  // 13: coordd.v1.SequenceConfirmReply.State
+	(Event_Kind)(0),                  // 14: coordd.v1.Event.Kind
+	(MemberEvent_Kind)(0),            // 15: coordd.v1.MemberEvent.Kind
+	(*Error)(nil),                    // 16: coordd.v1.Error
+	(*ErrorDetails)(nil),             // 17: coordd.v1.ErrorDetails
+	(*ErrorReply)(nil),               // 18: coordd.v1.ErrorReply
+	(*SessionOpenRequest)(nil),       // 19: coordd.v1.SessionOpenRequest
+	(*SessionOpenReply)(nil),         // 20: coordd.v1.SessionOpenReply
+	(*SessionKeepaliveRequest)(nil),  // 21: coordd.v1.SessionKeepaliveRequest
+	(*SessionResumeRequest)(nil),     // 22: coordd.v1.SessionResumeRequest
+	(*Hold)(nil),                     // 23: coordd.v1.Hold
+	(*Wait)(nil),                     // 24: coordd.v1.Wait
+	(*SessionReply)(nil),             // 25: coordd.v1.SessionReply
+	(*SessionCloseRequest)(nil),      // 26: coordd.v1.SessionCloseRequest
+	(*SessionCloseReply)(nil),        // 27: coordd.v1.SessionCloseReply
+	(*LockAcquireRequest)(nil),       // 28: coordd.v1.LockAcquireRequest
+	(*LockAcquireAllRequest)(nil),    // 29: coordd.v1.LockAcquireAllRequest
+	(*NamedFence)(nil),               // 30: coordd.v1.NamedFence
+	(*LockAcquireReply)(nil),         // 31: coordd.v1.LockAcquireReply
+	(*LockTakeRequest)(nil),          // 32: coordd.v1.LockTakeRequest
+	(*LockTakeReply)(nil),            // 33: coordd.v1.LockTakeReply
+	(*LockCancelRequest)(nil),        // 34: coordd.v1.LockCancelRequest
+	(*LockCancelReply)(nil),          // 35: coordd.v1.LockCancelReply
+	(*LockReleaseRequest)(nil),       // 36: coordd.v1.LockReleaseRequest
+	(*LockReleaseReply)(nil),         // 37: coordd.v1.LockReleaseReply
+	(*Mark)(nil),                     // 38: coordd.v1.Mark
+	(*LockOnceRequest)(nil),          // 39: coordd.v1.LockOnceRequest
+	(*LockOnceReply)(nil),            // 40: coordd.v1.LockOnceReply
+	(*LockDoneRequest)(nil),          // 41: coordd.v1.LockDoneRequest
+	(*LockDoneReply)(nil),            // 42: coordd.v1.LockDoneReply
+	(*LockUnmarkRequest)(nil),        // 43: coordd.v1.LockUnmarkRequest
+	(*LockUnmarkReply)(nil),          // 44: coordd.v1.LockUnmarkReply
+	(*LockMarksRequest)(nil),         // 45: coordd.v1.LockMarksRequest
+	(*LockMarksReply)(nil),           // 46: coordd.v1.LockMarksReply
+	(*JobListRequest)(nil),           // 47: coordd.v1.JobListRequest
+	(*JobListReply)(nil),             // 48: coordd.v1.JobListReply
+	(*Job)(nil),                      // 49: coordd.v1.Job
+	(*ShardListRequest)(nil),         // 50: coordd.v1.ShardListRequest
+	(*ShardListReply)(nil),           // 51: coordd.v1.ShardListReply
+	(*ShardGetRequest)(nil),          // 52: coordd.v1.ShardGetRequest
+	(*ShardGetReply)(nil),            // 53: coordd.v1.ShardGetReply
+	(*ShardGroup)(nil),               // 54: coordd.v1.ShardGroup
+	(*ShardWorker)(nil),              // 55: coordd.v1.ShardWorker
+	(*LockHandOverRequest)(nil),      // 56: coordd.v1.LockHandOverRequest
+	(*LockHandOverReply)(nil),        // 57: coordd.v1.LockHandOverReply
+	(*LockForceReleaseRequest)(nil),  // 58: coordd.v1.LockForceReleaseRequest
+	(*Holder)(nil),                   // 59: coordd.v1.Holder
+	(*Waiter)(nil),                   // 60: coordd.v1.Waiter
+	(*Lock)(nil),                     // 61: coordd.v1.Lock
+	(*LockGetRequest)(nil),           // 62: coordd.v1.LockGetRequest
+	(*LockGetReply)(nil),             // 63: coordd.v1.LockGetReply
+	(*LockListRequest)(nil),          // 64: coordd.v1.LockListRequest
+	(*LockListReply)(nil),            // 65: coordd.v1.LockListReply
+	(*Transition)(nil),               // 66: coordd.v1.Transition
+	(*LockChangesRequest)(nil),       // 67: coordd.v1.LockChangesRequest
+	(*LockChangesReply)(nil),         // 68: coordd.v1.LockChangesReply
+	(*LockWhyRequest)(nil),           // 69: coordd.v1.LockWhyRequest
+	(*LockWhyReply)(nil),             // 70: coordd.v1.LockWhyReply
+	(*ElectionCampaignRequest)(nil),  // 71: coordd.v1.ElectionCampaignRequest
+	(*ElectionObserveRequest)(nil),   // 72: coordd.v1.ElectionObserveRequest
+	(*ElectionLeader)(nil),           // 73: coordd.v1.ElectionLeader
+	(*ElectionObserveReply)(nil),     // 74: coordd.v1.ElectionObserveReply
+	(*ElectionProclaimRequest)(nil),  // 75: coordd.v1.ElectionProclaimRequest
+	(*ElectionProclaimReply)(nil),    // 76: coordd.v1.ElectionProclaimReply
+	(*BarrierWaitRequest)(nil),       // 77: coordd.v1.BarrierWaitRequest
+	(*LockResizeRequest)(nil),        // 78: coordd.v1.LockResizeRequest
+	(*LockResizeReply)(nil),          // 79: coordd.v1.LockResizeReply
+	(*LatchSetRequest)(nil),          // 80: coordd.v1.LatchSetRequest
+	(*LatchCountDownRequest)(nil),    // 81: coordd.v1.LatchCountDownRequest
+	(*LatchReply)(nil),               // 82: coordd.v1.LatchReply
+	(*LatchWaitRequest)(nil),         // 83: coordd.v1.LatchWaitRequest
+	(*SessionInfo)(nil),              // 84: coordd.v1.SessionInfo
+	(*SessionListRequest)(nil),       // 85: coordd.v1.SessionListRequest
+	(*SessionListReply)(nil),         // 86: coordd.v1.SessionListReply
+	(*SessionGetRequest)(nil),        // 87: coordd.v1.SessionGetRequest
+	(*SessionGetReply)(nil),          // 88: coordd.v1.SessionGetReply
+	(*SessionLock)(nil),              // 89: coordd.v1.SessionLock
+	(*TotalsRequest)(nil),            // 90: coordd.v1.TotalsRequest
+	(*TotalsReply)(nil),              // 91: coordd.v1.TotalsReply
+	(*FeedRequest)(nil),              // 92: coordd.v1.FeedRequest
+	(*FeedReply)(nil),                // 93: coordd.v1.FeedReply
+	(*FeedEvent)(nil),                // 94: coordd.v1.FeedEvent
+	(*Sequence)(nil),                 // 95: coordd.v1.Sequence
+	(*SequenceCreateRequest)(nil),    // 96: coordd.v1.SequenceCreateRequest
+	(*SequenceAllocRequest)(nil),     // 97: coordd.v1.SequenceAllocRequest
+	(*SequenceAllocReply)(nil),       // 98: coordd.v1.SequenceAllocReply
+	(*SequenceAdvanceRequest)(nil),   // 99: coordd.v1.SequenceAdvanceRequest
+	(*SequenceRequest)(nil),          // 100: coordd.v1.SequenceRequest
+	(*SequenceReply)(nil),            // 101: coordd.v1.SequenceReply
+	(*SequenceReserveRequest)(nil),   // 102: coordd.v1.SequenceReserveRequest
+	(*SequenceReserveReply)(nil),     // 103: coordd.v1.SequenceReserveReply
+	(*SequenceConfirmRequest)(nil),   // 104: coordd.v1.SequenceConfirmRequest
+	(*SequenceConfirmReply)(nil),     // 105: coordd.v1.SequenceConfirmReply
+	(*IdNextRequest)(nil),            // 106: coordd.v1.IdNextRequest
+	(*IdNextReply)(nil),              // 107: coordd.v1.IdNextReply
+	(*IdInspectRequest)(nil),         // 108: coordd.v1.IdInspectRequest
+	(*IdInspectReply)(nil),           // 109: coordd.v1.IdInspectReply
+	(*IdParts)(nil),                  // 110: coordd.v1.IdParts
+	(*IdOrigin)(nil),                 // 111: coordd.v1.IdOrigin
+	(*IdWhoseRequest)(nil),           // 112: coordd.v1.IdWhoseRequest
+	(*IdWhoseReply)(nil),             // 113: coordd.v1.IdWhoseReply
+	(*WorkerAcquireRequest)(nil),     // 114: coordd.v1.WorkerAcquireRequest
+	(*WorkerExtendRequest)(nil),      // 115: coordd.v1.WorkerExtendRequest
+	(*WorkerReply)(nil),              // 116: coordd.v1.WorkerReply
+	(*WorkerReleaseRequest)(nil),     // 117: coordd.v1.WorkerReleaseRequest
+	(*WorkerReleaseReply)(nil),       // 118: coordd.v1.WorkerReleaseReply
+	(*WorkerPoolRequest)(nil),        // 119: coordd.v1.WorkerPoolRequest
+	(*WorkerPool)(nil),               // 120: coordd.v1.WorkerPool
+	(*WorkerSlot)(nil),               // 121: coordd.v1.WorkerSlot
+	(*WorkerPoolReply)(nil),          // 122: coordd.v1.WorkerPoolReply
+	(*WorkerPoolListRequest)(nil),    // 123: coordd.v1.WorkerPoolListRequest
+	(*WorkerPoolListReply)(nil),      // 124: coordd.v1.WorkerPoolListReply
+	(*WorkerWhoseRequest)(nil),       // 125: coordd.v1.WorkerWhoseRequest
+	(*WorkerAcceptClockRequest)(nil), // 126: coordd.v1.WorkerAcceptClockRequest
+	(*WorkerAcceptClockReply)(nil),   // 127: coordd.v1.WorkerAcceptClockReply
+	(*WorkerConfirmRequest)(nil),     // 128: coordd.v1.WorkerConfirmRequest
+	(*TimestampRequest)(nil),         // 129: coordd.v1.TimestampRequest
+	(*TimestampReply)(nil),           // 130: coordd.v1.TimestampReply
+	(*SequenceListRequest)(nil),      // 131: coordd.v1.SequenceListRequest
+	(*SequenceListReply)(nil),        // 132: coordd.v1.SequenceListReply
+	(*BatchRequest)(nil),             // 133: coordd.v1.BatchRequest
+	(*BatchCommand)(nil),             // 134: coordd.v1.BatchCommand
+	(*BatchReply)(nil),               // 135: coordd.v1.BatchReply
+	(*BatchResult)(nil),              // 136: coordd.v1.BatchResult
+	(*Event)(nil),                    // 137: coordd.v1.Event
+	(*LeaderTransferRequest)(nil),    // 138: coordd.v1.LeaderTransferRequest
+	(*LeaderTransferReply)(nil),      // 139: coordd.v1.LeaderTransferReply
+	(*Member)(nil),                   // 140: coordd.v1.Member
+	(*MemberListRequest)(nil),        // 141: coordd.v1.MemberListRequest
+	(*MemberListReply)(nil),          // 142: coordd.v1.MemberListReply
+	(*MemberAddRequest)(nil),         // 143: coordd.v1.MemberAddRequest
+	(*MemberRequest)(nil),            // 144: coordd.v1.MemberRequest
+	(*MemberReplaceRequest)(nil),     // 145: coordd.v1.MemberReplaceRequest
+	(*MemberStandbyRequest)(nil),     // 146: coordd.v1.MemberStandbyRequest
+	(*MemberReply)(nil),              // 147: coordd.v1.MemberReply
+	(*MemberEvent)(nil),              // 148: coordd.v1.MemberEvent
+	(*SnapshotSaveRequest)(nil),      // 149: coordd.v1.SnapshotSaveRequest
+	(*SnapshotSaveReply)(nil),        // 150: coordd.v1.SnapshotSaveReply
+	(*SnapshotCompactRequest)(nil),   // 151: coordd.v1.SnapshotCompactRequest
+	(*SnapshotCompactReply)(nil),     // 152: coordd.v1.SnapshotCompactReply
+	(*CompactedLog)(nil),             // 153: coordd.v1.CompactedLog
+	(*ProbeReply)(nil),               // 154: coordd.v1.ProbeReply
+	(*StatusRequest)(nil),            // 155: coordd.v1.StatusRequest
+	(*NodeStatus)(nil),               // 156: coordd.v1.NodeStatus
+	(*Activity)(nil),                 // 157: coordd.v1.Activity
+	(*ActivitySample)(nil),           // 158: coordd.v1.ActivitySample
+	(*PeerLink)(nil),                 // 159: coordd.v1.PeerLink
+	(*PeerStatus)(nil),               // 160: coordd.v1.PeerStatus
+	(*ClusterInfo)(nil),              // 161: coordd.v1.ClusterInfo
+	nil,                              // 162: coordd.v1.SessionOpenRequest.MetadataEntry
+	nil,                              // 163: coordd.v1.LockAcquireRequest.MetadataEntry
+	nil,                              // 164: coordd.v1.LockAcquireAllRequest.MetadataEntry
+	nil,                              // 165: coordd.v1.LockTakeRequest.MetadataEntry
+	nil,                              // 166: coordd.v1.ShardWorker.MetadataEntry
+	nil,                              // 167: coordd.v1.Holder.MetadataEntry
+	nil,                              // 168: coordd.v1.ElectionCampaignRequest.MetadataEntry
+	nil,                              // 169: coordd.v1.ElectionLeader.MetadataEntry
+	nil,                              // 170: coordd.v1.SessionInfo.MetadataEntry
+	nil,                              // 171: coordd.v1.Member.MetadataEntry
+	nil,                              // 172: coordd.v1.MemberAddRequest.MetadataEntry
+	nil,                              // 173: coordd.v1.NodeStatus.SettingsEntry
+	(*durationpb.Duration)(nil),      // 174: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 175: google.protobuf.Timestamp
 }
 var file_coordd_proto_depIdxs = []int32{
-	15,  // 0: coordd.v1.Error.details:type_name -> coordd.v1.ErrorDetails
-	154, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
-	14,  // 2: coordd.v1.ErrorReply.error:type_name -> coordd.v1.Error
-	154, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
-	143, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
-	154, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
-	154, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
+	17,  // 0: coordd.v1.Error.details:type_name -> coordd.v1.ErrorDetails
+	174, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
+	16,  // 2: coordd.v1.ErrorReply.error:type_name -> coordd.v1.Error
+	174, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
+	162, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
+	174, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
+	174, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
 	0,   // 7: coordd.v1.Hold.mode:type_name -> coordd.v1.Mode
 	3,   // 8: coordd.v1.Wait.state:type_name -> coordd.v1.Wait.State
-	154, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
-	154, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
-	21,  // 11: coordd.v1.SessionReply.holds:type_name -> coordd.v1.Hold
-	22,  // 12: coordd.v1.SessionReply.waits:type_name -> coordd.v1.Wait
+	174, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
+	174, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
+	23,  // 11: coordd.v1.SessionReply.holds:type_name -> coordd.v1.Hold
+	24,  // 12: coordd.v1.SessionReply.waits:type_name -> coordd.v1.Wait
 	0,   // 13: coordd.v1.LockAcquireRequest.mode:type_name -> coordd.v1.Mode
-	154, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
-	154, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
-	154, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
-	144, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
-	154, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
-	154, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
-	154, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
-	145, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
+	174, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
+	174, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
+	174, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
+	163, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
+	174, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
+	174, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
+	174, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
+	164, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
 	4,   // 22: coordd.v1.LockAcquireReply.state:type_name -> coordd.v1.LockAcquireReply.State
-	48,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
-	28,  // 24: coordd.v1.LockAcquireReply.fences:type_name -> coordd.v1.NamedFence
-	154, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
-	154, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
+	59,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
+	30,  // 24: coordd.v1.LockAcquireReply.fences:type_name -> coordd.v1.NamedFence
+	174, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
+	174, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
 	0,   // 27: coordd.v1.LockTakeRequest.mode:type_name -> coordd.v1.Mode
-	154, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
-	154, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
-	154, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
-	146, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
-	154, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
-	154, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
-	154, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
+	174, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
+	174, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
+	174, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
+	165, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
+	174, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
+	174, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
+	174, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
 	4,   // 35: coordd.v1.LockTakeReply.state:type_name -> coordd.v1.LockAcquireReply.State
-	48,  // 36: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
+	59,  // 36: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
 	5,   // 37: coordd.v1.LockCancelReply.state:type_name -> coordd.v1.LockCancelReply.State
 	6,   // 38: coordd.v1.LockReleaseReply.state:type_name -> coordd.v1.LockReleaseReply.State
-	155, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
-	154, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
-	154, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
-	154, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
-	155, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
-	154, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
-	36,  // 45: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
-	48,  // 46: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
-	154, // 47: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
-	36,  // 48: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
-	7,   // 49: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
-	0,   // 50: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
-	154, // 51: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
-	147, // 52: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
-	0,   // 53: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
-	8,   // 54: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
-	48,  // 55: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
-	49,  // 56: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
-	154, // 57: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
-	50,  // 58: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
-	154, // 59: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
-	9,   // 60: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
-	50,  // 61: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
-	154, // 62: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
-	10,  // 63: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
-	0,   // 64: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
-	55,  // 65: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
-	50,  // 66: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
-	55,  // 67: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
-	154, // 68: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
-	154, // 69: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
-	154, // 70: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
-	148, // 71: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
-	149, // 72: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
-	62,  // 73: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
-	154, // 74: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
-	154, // 75: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
-	154, // 76: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
-	154, // 77: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
-	150, // 78: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
-	73,  // 79: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
-	1,   // 80: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
-	1,   // 81: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
-	2,   // 82: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
-	76,  // 83: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
-	11,  // 84: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
-	91,  // 85: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
-	92,  // 86: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
-	92,  // 87: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
-	154, // 88: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	154, // 89: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
-	102, // 90: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
-	101, // 91: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
-	101, // 92: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
-	76,  // 93: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
-	115, // 94: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
-	117, // 95: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
-	14,  // 96: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
-	12,  // 97: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	151, // 98: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
-	121, // 99: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	152, // 100: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	154, // 101: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	154, // 102: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	154, // 103: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
-	121, // 104: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
-	13,  // 105: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
-	121, // 106: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
-	134, // 107: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
-	154, // 108: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	142, // 109: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	141, // 110: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	154, // 111: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
-	121, // 112: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	154, // 113: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	155, // 114: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	155, // 115: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	153, // 116: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	140, // 117: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	138, // 118: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	154, // 119: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
-	154, // 120: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	139, // 121: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	155, // 122: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	154, // 123: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	154, // 124: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	154, // 125: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	126, // [126:126] is the sub-list for method output_type
-	126, // [126:126] is the sub-list for method input_type
-	126, // [126:126] is the sub-list for extension type_name
-	126, // [126:126] is the sub-list for extension extendee
-	0,   // [0:126] is the sub-list for field type_name
+	175, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
+	174, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
+	174, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
+	174, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
+	175, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
+	174, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
+	38,  // 45: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
+	59,  // 46: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
+	174, // 47: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
+	38,  // 48: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
+	49,  // 49: coordd.v1.JobListReply.jobs:type_name -> coordd.v1.Job
+	174, // 50: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
+	38,  // 51: coordd.v1.Job.runs:type_name -> coordd.v1.Mark
+	59,  // 52: coordd.v1.Job.running:type_name -> coordd.v1.Holder
+	54,  // 53: coordd.v1.ShardListReply.groups:type_name -> coordd.v1.ShardGroup
+	174, // 54: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
+	54,  // 55: coordd.v1.ShardGetReply.group:type_name -> coordd.v1.ShardGroup
+	55,  // 56: coordd.v1.ShardGetReply.workers:type_name -> coordd.v1.ShardWorker
+	174, // 57: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
+	166, // 58: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
+	7,   // 59: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
+	0,   // 60: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
+	174, // 61: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
+	167, // 62: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
+	0,   // 63: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
+	8,   // 64: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
+	59,  // 65: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
+	60,  // 66: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
+	174, // 67: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
+	61,  // 68: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
+	174, // 69: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
+	9,   // 70: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
+	61,  // 71: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
+	174, // 72: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
+	10,  // 73: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
+	0,   // 74: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
+	66,  // 75: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
+	61,  // 76: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
+	66,  // 77: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
+	174, // 78: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
+	174, // 79: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
+	174, // 80: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
+	174, // 81: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
+	168, // 82: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
+	169, // 83: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
+	73,  // 84: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
+	174, // 85: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
+	174, // 86: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
+	174, // 87: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
+	174, // 88: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
+	170, // 89: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
+	84,  // 90: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
+	174, // 91: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
+	84,  // 92: coordd.v1.SessionGetReply.session:type_name -> coordd.v1.SessionInfo
+	89,  // 93: coordd.v1.SessionGetReply.locks:type_name -> coordd.v1.SessionLock
+	174, // 94: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
+	11,  // 95: coordd.v1.SessionLock.state:type_name -> coordd.v1.SessionLock.State
+	0,   // 96: coordd.v1.SessionLock.mode:type_name -> coordd.v1.Mode
+	174, // 97: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
+	94,  // 98: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
+	174, // 99: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
+	12,  // 100: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
+	175, // 101: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
+	1,   // 102: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
+	1,   // 103: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
+	2,   // 104: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
+	95,  // 105: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
+	13,  // 106: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
+	110, // 107: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
+	111, // 108: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
+	111, // 109: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
+	174, // 110: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
+	174, // 111: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
+	121, // 112: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
+	120, // 113: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
+	120, // 114: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
+	95,  // 115: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
+	174, // 116: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
+	134, // 117: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
+	136, // 118: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
+	16,  // 119: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
+	14,  // 120: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
+	171, // 121: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	140, // 122: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
+	172, // 123: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	174, // 124: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	174, // 125: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	174, // 126: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	140, // 127: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
+	15,  // 128: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
+	140, // 129: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
+	153, // 130: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
+	174, // 131: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	161, // 132: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	160, // 133: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	174, // 134: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	140, // 135: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
+	174, // 136: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	175, // 137: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	175, // 138: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	173, // 139: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	159, // 140: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	157, // 141: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	174, // 142: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
+	174, // 143: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	158, // 144: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	175, // 145: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	174, // 146: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	174, // 147: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	174, // 148: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	149, // [149:149] is the sub-list for method output_type
+	149, // [149:149] is the sub-list for method input_type
+	149, // [149:149] is the sub-list for extension type_name
+	149, // [149:149] is the sub-list for extension extendee
+	0,   // [0:149] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }
@@ -13723,15 +15369,15 @@ func file_coordd_proto_init() {
 	if File_coordd_proto != nil {
 		return
 	}
-	file_coordd_proto_msgTypes[63].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[121].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[80].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[138].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordd_proto_rawDesc), len(file_coordd_proto_rawDesc)),
-			NumEnums:      14,
-			NumMessages:   140,
+			NumEnums:      16,
+			NumMessages:   158,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
@@ -173,13 +174,10 @@ func (r *Request) Reset() {
 	r.View, r.History, r.Commands, r.Replies, r.batch = nil, nil, nil, nil, nil
 }
 
+// setAge sets the field age, which the reply of every stale read has.
 func setAge(m proto.Message, age time.Duration) {
-	switch m := m.(type) {
-	case *coorddv1.LockGetReply:
-		m.Age = durationpb.New(age)
-	case *coorddv1.LockListReply:
-		m.Age = durationpb.New(age)
-	}
+	r := m.ProtoReflect()
+	r.Set(r.Descriptor().Fields().ByName("age"), protoreflect.ValueOfMessage(durationpb.New(age).ProtoReflect()))
 }
 
 // checkMinIndex rejects a read if the state has not reached the requested index.
