@@ -135,7 +135,7 @@ export function listView(place) {
 }
 
 /** @param {Place} place @param {List} list */
-function nothing(place, list) {
+export function nothing(place, list) {
   if (place.find) return el('div.empty', null, el('h2', null, 'No matches'), el('p', null, `Nothing starts with “${place.find}”. The search is literal and case-sensitive.`))
   const [text, example] = list.empty
   const command = example.replace(/^coordd \w+ \w+/, verb => place.namespace ? `${verb} --namespace ${quote(place.namespace)}` : verb)
@@ -143,7 +143,7 @@ function nothing(place, list) {
 }
 
 /** @param {Place} place @param {number} shown @param {string} next */
-function pager(place, shown, next) {
+export function pager(place, shown, next) {
   const from = place.skipped + 1
   return el('nav.pager', { 'aria-label': 'Pages' },
     el('span', null, next || from > 1 ? `${count(from)}–${count(place.skipped + shown)}` : `${count(shown)} total`),
@@ -152,7 +152,7 @@ function pager(place, shown, next) {
 }
 
 /** @param {Place} place @param {List} list @param {string} order @param {any} page */
-function table(place, list, order, page) {
+export function table(place, list, order, page) {
   const head = list.columns.map(c => el(`th${c.number ? '.number' : ''}`, { scope: 'col', role: 'columnheader', 'aria-sort': c.order === order && (order === 'name' ? 'ascending' : 'descending') },
     c.order ? el('a', { href: link({ ...place, order: c.order, page: '', skipped: 0 }), title: `Sort by ${c.label.toLowerCase()}` }, c.label) : c.label))
   // Keep the previous order while a row is hovered or focused, so that the row does not move.

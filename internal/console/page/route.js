@@ -2,16 +2,16 @@
 
 /**
  * @typedef {object} Place
- * @property {string} view locks, elections, sessions or sequences
- * @property {string} name the selected lock or election, or "" for the list
+ * @property {string} view one of views
+ * @property {string} name the selected lock, election, job, shard group or session ID, or "" for the list
  * @property {string} namespace "": the default one
- * @property {string} find the name prefix
+ * @property {string} find the search text
  * @property {string} order
  * @property {string} page the page token, or "" for the first page
  * @property {number} skipped the number of rows before this page
  */
 
-export const views = ['locks', 'elections', 'sessions', 'sequences']
+export const views = ['locks', 'elections', 'jobs', 'shards', 'sessions', 'sequences', 'events']
 
 /** @param {string} hash @returns {Place} */
 export function parse(hash) {
