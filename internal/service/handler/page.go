@@ -3,11 +3,13 @@ package handler
 import (
 	"crypto/sha256"
 	"encoding/base64"
+	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/machine"
 )
 
 const (
@@ -39,6 +41,21 @@ func (op *operation) page(prefix string, size uint32, token string) (p page, bad
 		p.after = after
 	}
 	return p, nil
+}
+
+// searchPage is like page, for a listing that is also filtered by a substring. The search is nil if
+// contains is empty.
+func (op *operation) searchPage(prefix, contains string, size uint32, token string) (page, *machine.Search, *coorddv1.Error) {
+	if len(contains) > machine.MaxSearchBytes {
+		return page{}, nil, BadRequest("contains is %d bytes long; the limit is %d", len(contains), machine.MaxSearchBytes)
+	}
+	selected := prefix
+	if contains != "" {
+		selected += "\x00contains " + strconv.Quote(contains)
+	}
+	p, bad := op.page(selected, size, token)
+	p.prefix = prefix
+	return p, machine.NewSearch(contains), bad
 }
 
 func invalidToken() *coorddv1.Error {
