@@ -191,6 +191,15 @@ func (v *View) Marks(ns, prefix, after string, limit int) []Mark {
 	return listing(ns, prefix, after, limit, v.s.marks.Ascend, func(_ string, k *Mark) Mark { return *k })
 }
 
+// AscendMarks calls f for the completion records of locks whose names have the prefix and sort
+// after the given name, ordered by Place, until f returns false. f must not modify a record.
+func (v *View) AscendMarks(ns, prefix, after string, f func(*Mark) bool) {
+	begin := keyOf(ns, prefix)
+	v.s.marks.Ascend(max(begin, keyOf(ns, after)+"\x01"), func(id string, k *Mark) bool {
+		return strings.HasPrefix(id, begin) && f(k)
+	})
+}
+
 // MayBegin checks whether a lock holder may start a job. It returns an error code and text; the
 // text is empty if the job may start. The check is needed because a job whose completion cannot be
 // recorded would run on every host.

@@ -91,9 +91,9 @@ var (
 		Doc:   "List shard groups.",
 	})
 	ShardGet = add(Spec{
-		Name: "shard.get", Access: Read, Named: true,
+		Name: "shard.get", Access: Read,
 		Request: new(pb.ShardGetRequest), Reply: new(pb.ShardGetReply),
-		Route: "GET /shards/{name}",
+		Route: "GET /shards/{group}",
 		Doc:   "Get a shard group's workers and the owner of each shard.",
 	})
 )
@@ -447,7 +447,7 @@ var (
 	})
 	StaleShardGet = add(Spec{
 		Name: "stale.shard.get", Scope: Stale, Base: ShardGet,
-		Route: "GET /stale/shards/{name}",
+		Route: "GET /stale/shards/{group}",
 		Doc:   "Get a shard group from a node's local state.",
 	})
 	StaleIDList = add(Spec{

@@ -3885,7 +3885,7 @@ type JobListRequest struct {
 	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	Cluster       string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Contains      string                 `protobuf:"bytes,5,opt,name=contains,proto3" json:"contains,omitempty"` // as in LockListRequest
-	Runs          uint32                 `protobuf:"varint,6,opt,name=runs,proto3" json:"runs,omitempty"`        // the number of completed runs to return for each job
+	Runs          uint32                 `protobuf:"varint,6,opt,name=runs,proto3" json:"runs,omitempty"`        // completed runs to return for each job: 1 by default, at most 100
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3962,7 +3962,8 @@ func (x *JobListRequest) GetRuns() uint32 {
 	return 0
 }
 
-// JobListReply is one page of jobs.
+// JobListReply is one page of jobs. The work per request is bounded, so a page can be short or
+// empty and still have a next_page_token.
 type JobListReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -4046,7 +4047,7 @@ type Job struct {
 	Runs          []*Mark                `protobuf:"bytes,2,rep,name=runs,proto3" json:"runs,omitempty"`                               // the latest completed runs, newest first
 	Completed     uint64                 `protobuf:"varint,3,opt,name=completed,proto3" json:"completed,omitempty"`                    // the number of retained completion records
 	Running       *Holder                `protobuf:"bytes,4,opt,name=running,proto3" json:"running,omitempty"`                         // the holder of the job's lock, if any
-	RunningKey    string                 `protobuf:"bytes,5,opt,name=running_key,json=runningKey,proto3" json:"running_key,omitempty"` // the key of the current run, if it is known
+	RunningKey    string                 `protobuf:"bytes,5,opt,name=running_key,json=runningKey,proto3" json:"running_key,omitempty"` // the key of the current run; empty if the lock is held for other work
 	Waiting       uint64                 `protobuf:"varint,6,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4124,7 +4125,7 @@ func (x *Job) GetWaiting() uint64 {
 	return 0
 }
 
-// ShardListRequest lists the shard groups, ordered by name.
+// ShardListRequest lists the shard groups that have workers, ordered by name followed by a slash.
 type ShardListRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Prefix        string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
@@ -4201,7 +4202,8 @@ func (x *ShardListRequest) GetContains() string {
 	return ""
 }
 
-// ShardListReply is one page of groups, without their shards.
+// ShardListReply is one page of groups, without their shards. A page can be short, as in
+// JobListReply.
 type ShardListReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -4270,10 +4272,12 @@ func (x *ShardListReply) GetAge() *durationpb.Duration {
 	return nil
 }
 
-// ShardGetRequest reads the shard group named in the subject.
+// ShardGetRequest reads a shard group. The response describes many locks, so the name is not part
+// of the subject: the request needs permission for the whole namespace.
 type ShardGetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4315,6 +4319,13 @@ func (x *ShardGetRequest) GetCluster() string {
 	return ""
 }
 
+func (x *ShardGetRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
 // ShardGetReply holds a group and the owners of its shards.
 type ShardGetReply struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -4323,8 +4334,8 @@ type ShardGetReply struct {
 	Workers []*ShardWorker         `protobuf:"bytes,3,rep,name=workers,proto3" json:"workers,omitempty"` // sorted by name
 	// owners has one element for each shard: an index into workers, or -1 if the shard is unowned.
 	Owners        []int32              `protobuf:"zigzag32,4,rep,packed,name=owners,proto3" json:"owners,omitempty"`
-	Moving        []uint32             `protobuf:"varint,5,rep,packed,name=moving,proto3" json:"moving,omitempty"` // shards that the next owner waits for
-	Stuck         []uint32             `protobuf:"varint,6,rep,packed,name=stuck,proto3" json:"stuck,omitempty"`   // shards that the next owner has waited 5 s or more for
+	Moving        []uint32             `protobuf:"varint,5,rep,packed,name=moving,proto3" json:"moving,omitempty"` // owned shards that the next owner has waited less than 5 s for
+	Stuck         []uint32             `protobuf:"varint,6,rep,packed,name=stuck,proto3" json:"stuck,omitempty"`   // owned shards that the next owner has waited 5 s or more for
 	Age           *durationpb.Duration `protobuf:"bytes,7,opt,name=age,proto3" json:"age,omitempty"`               // as in LockGetReply
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4499,9 +4510,10 @@ type ShardWorker struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
-	Shards        uint32                 `protobuf:"varint,3,opt,name=shards,proto3" json:"shards,omitempty"` // the number of shards that the worker owns
-	Leaving       bool                   `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`
-	Metadata      map[string]string      `protobuf:"bytes,5,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Shards        uint32                 `protobuf:"varint,3,opt,name=shards,proto3" json:"shards,omitempty"`                                                                              // the number of shards that the worker owns
+	Leaving       bool                   `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`                                                                            // the worker still owns shards, but accepts none
+	Metadata      map[string]string      `protobuf:"bytes,5,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // omitted for all workers if the response would be too large
+	Absent        bool                   `protobuf:"varint,6,opt,name=absent,proto3" json:"absent,omitempty"`                                                                              // the owner of a shard is not a member of the group
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4569,6 +4581,13 @@ func (x *ShardWorker) GetMetadata() map[string]string {
 		return x.Metadata
 	}
 	return nil
+}
+
+func (x *ShardWorker) GetAbsent() bool {
+	if x != nil {
+		return x.Absent
+	}
+	return false
 }
 
 // LockHandOverRequest transfers a held lock to a waiter, bypassing the queue order. If the sender
@@ -14008,9 +14027,10 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12-\n" +
 	"\x06groups\x18\x02 \x03(\v2\x15.coordd.v1.ShardGroupR\x06groups\x12&\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12+\n" +
-	"\x03age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03age\"+\n" +
+	"\x03age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03age\"A\n" +
 	"\x0fShardGetRequest\x12\x18\n" +
-	"\acluster\x18\x01 \x01(\tR\acluster\"\xf7\x01\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\xf7\x01\n" +
 	"\rShardGetReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12+\n" +
 	"\x05group\x18\x02 \x01(\v2\x15.coordd.v1.ShardGroupR\x05group\x120\n" +
@@ -14026,13 +14046,14 @@ const file_coordd_proto_rawDesc = "" +
 	"\aworkers\x18\x03 \x01(\rR\aworkers\x12\x18\n" +
 	"\aunowned\x18\x04 \x01(\rR\aunowned\x12\x16\n" +
 	"\x06moving\x18\x05 \x01(\rR\x06moving\x12\x14\n" +
-	"\x05stuck\x18\x06 \x01(\rR\x05stuck\"\xec\x01\n" +
+	"\x05stuck\x18\x06 \x01(\rR\x05stuck\"\x84\x02\n" +
 	"\vShardWorker\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x16\n" +
 	"\x06shards\x18\x03 \x01(\rR\x06shards\x12\x18\n" +
 	"\aleaving\x18\x04 \x01(\bR\aleaving\x12@\n" +
-	"\bmetadata\x18\x05 \x03(\v2$.coordd.v1.ShardWorker.MetadataEntryR\bmetadata\x1a;\n" +
+	"\bmetadata\x18\x05 \x03(\v2$.coordd.v1.ShardWorker.MetadataEntryR\bmetadata\x12\x16\n" +
+	"\x06absent\x18\x06 \x01(\bR\x06absent\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x89\x02\n" +

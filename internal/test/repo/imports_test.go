@@ -79,7 +79,7 @@ var allowedImports = map[string][]string{
 	"pkg/transport/internal/wires": {"pkg/raft", "pkg/transport", "pkg/transport/credentials", "pkg/transport/transporttest"},
 	"pkg/transport/transporttest":  {"internal/test/testenv", "pkg/raft", "pkg/transport", "pkg/transport/credentials"},
 
-	"internal/service/handler":  {"internal/verb", "internal/document", "internal/machine", "internal/ring", "internal/service/policy", "internal/service/schedule", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
+	"internal/service/handler":  {"internal/shard", "internal/verb", "internal/document", "internal/machine", "internal/ring", "internal/service/policy", "internal/service/schedule", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
 	"internal/service/schedule": {},
 	"internal/service/policy":   {"pkg/raft", "pkg/idgen"},
 	"pkg/client/lease":          {},

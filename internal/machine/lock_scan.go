@@ -1,0 +1,62 @@
+package machine
+
+import (
+	"strings"
+
+	"github.com/coordd/coordd/pkg/locks"
+)
+
+// LockRef refers to a lock in a view. Unlike LockInfo, it copies nothing, so a scan pays only for
+// the fields that it reads.
+type LockRef struct {
+	Name string
+	s    *state
+	l    *locks.Lock
+}
+
+// AscendLocks calls f for the locks whose names have the prefix and are at least from, ordered by
+// name, until f returns false.
+func (v *View) AscendLocks(ns, prefix, from string, f func(LockRef) bool) {
+	begin := keyOf(ns, prefix)
+	v.s.locks.Locks(max(begin, keyOf(ns, from)), func(l *locks.Lock) bool {
+		return strings.HasPrefix(l.Key, begin) && f(LockRef{l.Key[len(ns)+1:], v.s, l})
+	})
+}
+
+// LockRef returns a reference to a lock. It reports false if the lock is free and has no waiters.
+func (v *View) LockRef(ns, name string) (LockRef, bool) {
+	l, ok := v.s.locks.Get(keyOf(ns, name))
+	return LockRef{name, v.s, l}, ok
+}
+
+func (r LockRef) held() bool { return len(r.l.Holds) > 0 && r.l.Holds[0].Live() }
+
+// Holder returns the lock's first holder, unless that hold was revoked.
+func (r LockRef) Holder() (HolderInfo, bool) {
+	if !r.held() {
+		return HolderInfo{}, false
+	}
+	return r.s.holderInfo(r.l.Holds[0]), true
+}
+
+// Metadata returns one entry of the Holder's metadata, or "".
+func (r LockRef) Metadata(key string) string {
+	if !r.held() {
+		return ""
+	}
+	return r.l.Holds[0].Metadata[key]
+}
+
+// Waiting returns the length of the queue.
+func (r LockRef) Waiting() int { return r.l.Waiters }
+
+// WaitingSince returns the cluster time at which the first waiter joined the queue.
+func (r LockRef) WaitingSince() (since int64, ok bool) {
+	if r.l.Waiters > 0 {
+		r.s.locks.Queue(r.l.Key, func(w *locks.Waiter) bool {
+			since, ok = w.Since, true
+			return false
+		})
+	}
+	return since, ok
+}

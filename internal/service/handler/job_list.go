@@ -1,0 +1,129 @@
+package handler
+
+import (
+	"cmp"
+	"slices"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
+)
+
+func init() {
+	bindScan(verb.JobList, readJobs)
+}
+
+const (
+	// maxJobRuns limits the completed runs returned for one job.
+	maxJobRuns = 100
+	// maxScannedLocks limits the locks that one request examines to find jobs or shard groups.
+	maxScannedLocks = 250_000
+)
+
+// job is a lock name with its completion records.
+type job struct {
+	name      string
+	latest    []*machine.Mark // oldest first
+	completed uint64
+}
+
+// add counts a record, and keeps it if it is among the latest. Fencing tokens order the runs,
+// because keys are arbitrary and the wall clock can step back.
+func (j *job) add(k *machine.Mark, runs int) {
+	j.completed++
+	at, _ := slices.BinarySearchFunc(j.latest, k.Fence, func(k *machine.Mark, fence uint64) int { return cmp.Compare(k.Fence, fence) })
+	if len(j.latest) < runs {
+		j.latest = slices.Insert(j.latest, at, k)
+	} else if at > 0 {
+		copy(j.latest, j.latest[1:at])
+		j.latest[at-1] = k
+	}
+}
+
+func readJobs(op operation, v *machine.View, r *coorddv1.JobListRequest) (*coorddv1.JobListReply, *coorddv1.Error) {
+	p, search, bad := op.searchPage(r.Prefix, r.Contains, r.PageSize, r.PageToken)
+	if bad != nil {
+		return nil, bad
+	}
+	q := jobQuery{ns: op.ns, prefix: p.prefix, after: p.after, matches: search.Matches, limit: p.size + 1,
+		runs: int(min(max(r.Runs, 1), maxJobRuns)), maxLocks: maxScannedLocks}
+	jobs, stoppedAt := q.find(v)
+	m := &coorddv1.JobListReply{Index: v.Index(), Now: op.now}
+	m.Jobs, m.NextPageToken = paginate(&p, jobs, func(j *job) *coorddv1.Job { return jobMessage(op, v, j) },
+		func(j *job) string { return j.name })
+	if m.NextPageToken == "" && stoppedAt != "" {
+		m.NextPageToken = p.token(stoppedAt)
+	}
+	return m, nil
+}
+
+// jobQuery selects the first jobs whose names sort after a given name.
+type jobQuery struct {
+	ns, prefix, after     string
+	matches               func(name string) bool
+	limit, runs, maxLocks int
+}
+
+// find returns the jobs, ordered by name. If it reaches maxLocks, it also returns the last name
+// that the result covers.
+//
+// A job in its first run has no record yet. Every client stores the job's key in the metadata of
+// its hold, so the replicated state identifies such a job on any node.
+func (q *jobQuery) find(v *machine.View) (jobs []job, stoppedAt string) {
+	jobs = q.completed(v)
+	completed, examined := len(jobs), 0
+	v.AscendLocks(q.ns, q.prefix, q.after+"\x00", func(l machine.LockRef) bool {
+		if completed == q.limit && l.Name > jobs[completed-1].name {
+			return false
+		}
+		if l.Metadata(coorddv1.OnceMetadata) != "" && q.matches(l.Name) {
+			if _, known := slices.BinarySearchFunc(jobs[:completed], l.Name, func(j job, name string) int { return cmp.Compare(j.name, name) }); !known {
+				jobs = append(jobs, job{name: l.Name})
+			}
+		}
+		if examined++; examined == q.maxLocks {
+			stoppedAt = l.Name
+		}
+		return stoppedAt == "" && len(jobs)-completed < q.limit
+	})
+	if stoppedAt != "" {
+		jobs = slices.DeleteFunc(jobs, func(j job) bool { return j.name > stoppedAt })
+	}
+	slices.SortFunc(jobs, func(a, b job) int { return cmp.Compare(a.name, b.name) })
+	return jobs[:min(len(jobs), q.limit)], stoppedAt
+}
+
+// completed returns the jobs that have completion records. The namespace's quota for records bounds
+// the scan.
+func (q *jobQuery) completed(v *machine.View) (jobs []job) {
+	name, selected := "", false
+	v.AscendMarks(q.ns, q.prefix, q.after, func(k *machine.Mark) bool {
+		if k.Name != name {
+			if len(jobs) == q.limit {
+				return false
+			}
+			if name, selected = k.Name, q.matches(k.Name); selected {
+				jobs = append(jobs, job{name: name})
+			}
+		}
+		if selected {
+			jobs[len(jobs)-1].add(k, q.runs)
+		}
+		return true
+	})
+	return jobs
+}
+
+func jobMessage(op operation, v *machine.View, j *job) *coorddv1.Job {
+	m := &coorddv1.Job{Name: j.name, Completed: j.completed}
+	for _, k := range slices.Backward(j.latest) {
+		m.Runs = append(m.Runs, markMessage(k, op.now))
+	}
+	if l, ok := v.LockRef(op.ns, j.name); ok {
+		m.Waiting, m.RunningKey = uint64(l.Waiting()), l.Metadata(coorddv1.OnceMetadata)
+		if h, ok := l.Holder(); ok {
+			m.Running = holder(&h, op.now)
+		}
+	}
+	return m
+}
