@@ -264,7 +264,7 @@ func assistive(s *site) {
 	b.shows("#activity", "Locks per second")
 	b.shows("#members", "Healthy: 3/3 nodes up, tolerates 1 failure")
 	tree := accessible(b)
-	for _, role := range []string{"banner", "main", "search", "region Cluster", "navigation Lists", "searchbox Name prefix", "textbox Namespace", "columnheader Held by", "rowheader first", "link first", "heading Healthy: 3/3 nodes up, tolerates 1 failure"} {
+	for _, role := range []string{"banner", "main", "search", "region Cluster", "navigation Lists", "searchbox Search names", "textbox Namespace", "columnheader Held by", "rowheader first", "link first", "heading Healthy: 3/3 nodes up, tolerates 1 failure"} {
 		if !strings.Contains(tree, "\n"+role+"\n") {
 			s.Errorf("a screen reader finds no %s in%s", role, tree)
 		}

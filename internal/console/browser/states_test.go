@@ -27,7 +27,7 @@ func TestConsoleShowsFailureStates(t *testing.T) {
 	}{
 		"healthy":      {[]string{member("n1", "leader", ""), member("n2", "follower", ""), member("n3", "follower", "")}, []string{"Healthy: 3/3 nodes up, tolerates 1 failure"}},
 		"one down":     {[]string{member("n1", "leader", ""), member("n2", "follower", ""), silent("n3")}, []string{"Degraded: 2/3 nodes up, tolerates no failures", "n3 is unreachable"}},
-		"no quorum":    {[]string{member("n1", "candidate", ""), silent("n2"), silent("n3")}, []string{"No leader", "1 of 3 voters can vote, and 2 are needed", "coordd status", "n2 and n3 are unreachable"}},
+		"no quorum":    {[]string{member("n1", "candidate", ""), silent("n2"), silent("n3")}, []string{"No quorum: 1/3 nodes up, 2 needed", "Holders stop when their TTL ends", "n2 and n3 are unreachable"}},
 		"full disk":    {[]string{member("n1", "leader", ""), member("n2", "follower", `,"disk_stalled":true`), member("n3", "follower", "")}, []string{"n2 has a full or stalled disk", "follower, disk stalled"}},
 		"recovering":   {[]string{member("n1", "leader", ""), member("n2", "follower", `,"recovering":true`), member("n3", "follower", "")}, []string{"n2 is recovering"}},
 		"five":         {[]string{member("n1", "leader", ""), member("n2", "follower", ""), member("n3", "follower", ""), member("n4", "follower", ""), member("n5", "learner", "")}, []string{"Healthy: 4/4 nodes up, tolerates 1 failure"}},

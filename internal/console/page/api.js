@@ -39,18 +39,18 @@ export const address = (path, params = {}) => `api/v1${path}?${new URLSearchPara
  * request sends a GET, or a POST if there is a body.
  * @param {string} path below /api/v1
  * @param {Record<string, string | number>} [params] those that are "" are left out
- * @param {{body?: object, signal?: AbortSignal}} options
+ * @param {{body?: object, signal?: AbortSignal, timeout?: number, anonymous?: boolean}} options
  * @returns {Promise<any>}
  */
-export async function request(path, params, { body, signal } = {}) {
+export async function request(path, params, { body, signal, timeout = 15_000, anonymous = false } = {}) {
   const limit = new AbortController()
   const stop = () => limit.abort()
   signal?.addEventListener('abort', stop)
-  const timer = setTimeout(stop, 15_000)
+  const timer = setTimeout(stop, timeout)
   try {
     const response = await fetch(address(path, params), {
       method: body ? 'POST' : 'GET', body: body && JSON.stringify(body), signal: limit.signal,
-      headers: { ...authorization(), ...body && { 'Content-Type': 'application/json' } },
+      headers: { ...!anonymous && authorization(), ...body && { 'Content-Type': 'application/json' } },
     })
     const text = await response.text()
     if (fromProxy(response)) throw new Error(`HTTP status ${response.status}`)
@@ -88,8 +88,10 @@ export function parseError(status, text) {
 
 /** notReady returns the node's failed readiness checks; none if it is ready or unreachable. */
 export async function notReady() {
+  const limit = new AbortController()
+  setTimeout(() => limit.abort(), 3000)
   try {
-    const text = await (await fetch('readyz?verbose')).text()
+    const text = await (await fetch('readyz?verbose', { signal: limit.signal })).text()
     return [...text.matchAll(/^\[-\](\S+) failed: (.*)$/gm)].map(([, check, why]) => `${check}: ${why}`)
   } catch {
     return []

@@ -82,7 +82,7 @@ function update(old, next) {
   for (const { name, value } of next.attributes) {
     if (old.getAttribute(name) !== value && name !== 'style') old.setAttribute(name, value)
   }
-  for (const handler of /** @type {const} */ (['onclick', 'oninput', 'onchange', 'onsubmit', 'onkeydown', 'onpointermove', 'onpointerleave'])) {
+  for (const handler of /** @type {const} */ (['onclick', 'oninput', 'onchange', 'onsubmit', 'onkeydown', 'onpointermove', 'onpointerleave', 'onblur'])) {
     /** @type {HTMLElement} */ (old)[handler] = /** @type {any} */ (next)[handler]
   }
   if (old instanceof HTMLInputElement && old !== document.activeElement) old.value = next.getAttribute('value') ?? ''

@@ -77,6 +77,12 @@ export function bytes(n) {
 export const timeOfDay = d => d.toLocaleTimeString('en-GB')
 
 /**
+ * dateAndTime is like timeOfDay, and adds the date unless it is today.
+ * @param {Date} d
+ */
+export const dateAndTime = d => d.toDateString() === new Date().toDateString() ? timeOfDay(d) : `${d.toLocaleDateString('en-GB', { day: 'numeric', month: 'short' })} ${timeOfDay(d)}`
+
+/**
  * readable decodes base64 as text, or returns the length if the data is binary.
  * @param {string} base64
  */

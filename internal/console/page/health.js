@@ -12,43 +12,62 @@ import { plural, quote, seconds, span } from './format.js'
 const list = names => names.length < 2 ? names.join('') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`
 
 /**
- * assess summarizes the health of all members.
- * @param {Status} st
+ * Assessment is the summary at the top of the page.
+ * @typedef {object} Assessment
+ * @property {'healthy' | 'degraded' | 'down' | 'unknown'} level selects the color and the icon
+ * @property {string} label the state in a word or two, for the tab's title
+ * @property {string} headline
+ * @property {string} [impact] what the state means for clients
+ * @property {Trouble[]} troubles
  */
-export function assess(st) {
-  const voters = st.nodes.filter(n => st.active.includes(n.name) && n.role !== 'learner')
-  const able = voters.filter(n => n.reachable && !n.blank && !n.removed)
-  const spare = able.length - Math.floor(voters.length / 2) - 1
-  const led = st.nodes.some(n => n.role === 'leader')
-  const troubles = st.nodes.flatMap(about)
-  if (!led) troubles.unshift(leaderless(st, voters, able, spare))
-  const silent = st.nodes.filter(n => !n.reachable).map(n => n.name)
-  if (silent.length > 0) troubles.push({ text: `${list(silent)} ${silent.length > 1 ? 'are' : 'is'} unreachable. Start any stopped node. If a node is running, run this on its host:`, run: 'coordd check' })
-  return { led, spare, troubles, verdict: verdict(led, spare, voters.length, able.length) }
-}
 
-/** @param {boolean} led @param {number} spare @param {number} voters @param {number} able */
-function verdict(led, spare, voters, able) {
-  if (!led) return 'No leader'
-  if (voters === 1) return 'Healthy: 1/1 nodes up, tolerates no failures'
-  const up = `${able === voters ? 'Healthy' : 'Degraded'}: ${able}/${voters} nodes up`
-  return `${up}, tolerates ${spare > 0 ? plural(spare, 'failure') : 'no failures'}`
-}
+const outage = 'Locks cannot be acquired or renewed. Holders stop when their TTL ends.'
 
-/** @param {Status} st @param {Member[]} voters @param {Member[]} able @param {number} spare @returns {Trouble} */
-function leaderless(st, voters, able, spare) {
-  const first = st.nodes.find(n => n.first_start)
-  const nothing = 'Locks cannot be acquired or renewed without a leader, and holders stop when their TTL expires'
-  if (first) return { text: `${first.first_start}.` }
-  if (spare < 0) return { text: `${able.length} of ${plural(voters.length, 'voter')} can vote, and ${Math.floor(voters.length / 2) + 1} are needed. ${nothing}.`, run: 'coordd status' }
-  return { text: `${nothing}. An election takes a second or two at most. If this persists, run:`, run: 'coordd status' }
+/**
+ * assess summarizes the cluster's health.
+ * @param {import('./types').Health['state'] | undefined} state as reported by this node
+ * @param {Status | null} st null if the status is unavailable or older than state
+ * @returns {Assessment}
+ */
+export function assess(state, st) {
+  const nodes = st?.nodes ?? []
+  const voters = nodes.filter(n => st?.active.includes(n.name) && n.role !== 'learner')
+  const able = voters.filter(n => n.reachable && !n.blank && !n.removed).length
+  const needed = Math.floor(voters.length / 2) + 1
+  const leader = nodes.find(n => n.role === 'leader')
+  const down = nodes.filter(n => !n.reachable).map(n => n.name)
+  const troubles = st ? nodes.flatMap(n => about(n, st)) : []
+  if (down.length > 0) troubles.push({ text: `${list(down)} ${down.length > 1 ? 'are' : 'is'} unreachable. Start any stopped node. If a node is running, run this on its host:`, run: 'coordd check' })
+  /** @type {(level: Assessment['level'], label: string, detail: string, impact?: string) => Assessment} */
+  const result = (level, label, detail, impact) => ({ level, label, headline: detail ? `${label}: ${detail}` : label, impact, troubles })
+
+  const bootstrap = !leader && nodes.find(n => n.first_start)
+  if (bootstrap) {
+    troubles.unshift({ text: `${bootstrap.first_start}.` })
+    return result('down', 'No quorum', 'waiting for bootstrap', 'Locks cannot be acquired until the cluster has formed.')
+  }
+  if (state === 'PARTITIONED' || state === 'NO_QUORUM' && leader) {
+    return result('down', 'Node partitioned', leader ? `${leader.name} is the leader` : 'the cluster has a leader',
+      'This node cannot reach the other nodes reliably, so requests to this node may fail. Use another node.')
+  }
+  if (state === 'NO_QUORUM' || st && !leader && able < needed) {
+    if (st && able >= needed) troubles.unshift({ text: 'Enough voters are running, but they have not elected a leader. Check the connections between them:', run: 'coordd check cluster' })
+    else troubles.push({ text: 'This is the view from one node. If the network is partitioned, the other nodes may still have a quorum and serve their clients.' })
+    return result('down', 'No quorum', st ? `${able}/${voters.length} nodes up, ${able < needed ? `${needed} needed` : 'no leader'}` : '', outage)
+  }
+  if (state === 'ELECTING' || st && !leader) return result('degraded', 'Electing a leader', '', 'Requests wait until the election ends, usually within a second.')
+  if (!st) return state ? result('healthy', 'Quorum available', '') : result('unknown', 'Status unknown', '')
+  const spare = able - needed
+  const detail = `${able}/${voters.length} nodes up, tolerates ${spare > 0 ? plural(spare, 'failure') : 'no failures'}`
+  if (able < voters.length || down.length > 0) return result('degraded', 'Degraded', detail, 'Locks can still be acquired and renewed.')
+  return troubles.length > 0 ? result('degraded', 'Warning', detail) : result('healthy', 'Healthy', detail)
 }
 
 /**
  * about lists the problems of one member.
- * @param {Member} n @returns {Trouble[]}
+ * @param {Member} n @param {Status} st @returns {Trouble[]}
  */
-function about(n) {
+function about(n, st) {
   if (!n.reachable) return []
   /** @type {Trouble[]} */
   const all = []
@@ -58,9 +77,9 @@ function about(n) {
   report(n.blank && !n.first_start, 'has an empty data directory, and cannot vote until a leader admits it.')
   report(n.removed, 'was removed from the cluster. It can rejoin with an empty data directory and --join.')
   report(n.told_by, `is running according to ${n.told_by}, but is unreachable over NATS from this node.`)
-  report(!n.nats_connected, 'has lost its connection to NATS.')
+  report(!n.nats_connected && st.nodes.some(m => m.role === 'leader'), 'has lost its connection to NATS.')
   for (const why of n.refused_by) report(!n.first_start, `is rejected by ${why}.`)
-  const peers = n.peers.filter(p => !p.connected).map(p => p.name)
+  const peers = n.peers.filter(p => !p.connected && st.nodes.some(m => m.name === p.name && m.reachable)).map(p => p.name)
   report(n.role === 'leader' && peers.length > 0, `cannot reach ${list(peers)}.`)
   const ends = n.certificate_end ? (Date.parse(n.certificate_end) - Date.now()) / 1000 : Infinity
   report(ends < 14 * 86400, ends < 0 ? 'has an expired certificate.' : `has a certificate that expires in ${span(ends)}. Issue a new one:`, `coordd pki issue --name ${quote(n.name)} --host ADDRESS`)
@@ -72,7 +91,6 @@ function about(n) {
  * @param {Member} n @param {Status} st
  */
 export function roleOf(n, st) {
-  if (!n.reachable) return 'unreachable'
   const seen = peerOf(n, st)
   const parts = [n.role]
   if (n.recovering) parts.push('recovering')
@@ -93,7 +111,10 @@ export const peerOf = (n, st) => st.nodes.find(l => l.role === 'leader')?.peers.
  * roundTrip returns the leader's round-trip time to a member in seconds, or 0 if unknown.
  * @param {Member} n @param {Status} st
  */
-export const roundTrip = (n, st) => seconds(peerOf(n, st)?.round_trip)
+export function roundTrip(n, st) {
+  const peer = peerOf(n, st)
+  return peer?.connected ? seconds(peer.round_trip) : 0
+}
 
 /** @param {string} host */
 const isLocal = host => host === 'localhost' || host === '[::1]' || host.startsWith('127.')

@@ -25,10 +25,11 @@ export function bar(s, all) {
   return e
 }
 
-/** tick updates all live times. */
+/** tick updates all live times. Times in stale data stay frozen, except for the age of that data. */
 export function tick() {
   const now = performance.now()
   for (const e of /** @type {NodeListOf<HTMLElement>} */ (document.querySelectorAll('[data-since], [data-until]'))) {
+    if (e.closest('[data-stale]') && !e.closest('.old')) continue
     const { since, until, all } = e.dataset
     const ms = since ? now - Number(since) : Number(until) - now
     if (all) {

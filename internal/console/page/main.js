@@ -1,28 +1,52 @@
 // The page frame and the choice of view.
 
+import { activityView } from './activity_view.js'
 import { announce } from './announce.js'
 import { reach } from './api.js'
-import { activity, members } from './cluster_view.js'
 import { login, logOut } from './credentials.js'
 import { el, show } from './dom.js'
 import { timeOfDay } from './format.js'
-import { assess, siteOf } from './health.js'
+import { siteOf } from './health.js'
 import { listView } from './list_view.js'
 import { tick } from './live_times.js'
 import { lockView } from './lock_view.js'
 import { logIn } from './login_dialog.js'
+import { drawHealth, health, membersView } from './members_view.js'
+import { quorum, watchQuorum } from './quorum.js'
 import { link, parse, views } from './route.js'
 import { showView } from './view_loader.js'
 
 const part = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id))
 const find = /** @type {HTMLInputElement} */ (part('find')), namespace = /** @type {HTMLInputElement} */ (part('namespace'))
 
+/** @typedef {(place: import('./route.js').Place) => import('./view_loader.js').View} ViewOf */
+
+/**
+ * pages maps each view in the navigation to its content.
+ * @type {Record<string, ViewOf>}
+ */
+const pages = {
+  locks: p => p.name ? lockView(p) : listView(p),
+
+  elections: p => p.name ? lockView(p) : listView(p),
+
+  sessions: listView,
+
+  sequences: listView,
+}
+
+/**
+ * panels maps the IDs of the overview's per-namespace parts to their content.
+ * @type {Record<string, ViewOf>}
+ */
+const panels = {
+}
+
 let place = parse(location.hash)
-let title = '', cluster = '', leader = '', verdict = ''
+let title = '', cluster = '', leader = '', headline = ''
 /** @type {{url: string, name: string}[]} */
 let others = []
-let view = new AbortController(), glance = new AbortController()
-let reload = () => {}
+let view = new AbortController(), overview = new AbortController(), glance = new AbortController()
 
 /** open shows the view that the URL selects. */
 function open() {
@@ -31,26 +55,43 @@ function open() {
   view.abort()
   view = new AbortController()
   if (document.hidden) return
-  const shown = place.name ? lockView(place) : listView(place)
+  const shown = (pages[place.view] ?? pages.locks)(place)
   title = shown.title
   frame()
-  reload = showView(part('view'), shown, view.signal)
-  if (last.view !== place.view || last.name !== place.name) window.scrollTo({ top: Math.min(scrollY, part('places').offsetTop) })
+  showView(part('view'), shown, view.signal)
+  if (last.namespace !== place.namespace || overview.signal.aborted) openPanels()
+  if (last.view !== place.view || last.name !== place.name) window.scrollTo({ top: Math.min(scrollY, part('main').offsetTop) })
+}
+
+function openPanels() {
+  overview.abort()
+  overview = new AbortController()
+  for (const [id, panel] of Object.entries(panels)) showView(part(id), { ...panel(place), title: '' }, overview.signal)
 }
 
 /** frame renders the header and navigation around the view. */
 function frame() {
   const { namespace: ns } = place
-  document.title = [title, cluster, 'coordd'].filter(Boolean).join(' · ')
+  showTitle()
   show(part('places'), ...views.map(v => el('a', { href: link({ view: v, namespace: ns }), 'aria-current': v === place.view && 'page' }, v[0].toUpperCase() + v.slice(1))))
   part('search').hidden = place.name !== ''
   document.body.classList.toggle('one', place.name !== '')
-  find.placeholder = place.view === 'sessions' ? 'Owner prefix' : 'Name prefix'
+  find.placeholder = place.view === 'sessions' ? 'Search owners' : 'Search names'
   show(part('find-label'), find.placeholder)
   if (document.activeElement !== find) find.value = place.find
   if (document.activeElement !== namespace) namespace.value = ns
   const who = login()
-  show(part('who'), who && el('span', null, who.name), who ? el('button', { key: 'out', onclick: changeUser(logOut) }, 'Log out') : el('button', { key: 'in', onclick: () => logIn(start) }, 'Log in'))
+  show(part('who'), who && el('span', null, who.name), who ? el('button', { key: 'out', onclick: changeUser(logOut) }, 'Log out')
+    : (quorum.health?.login ?? true) && el('button', { key: 'in', onclick: () => logIn(start) }, 'Log in'))
+}
+
+/** showTitle shows the health in the tab. A problem comes first, where a narrow tab still shows it. */
+function showTitle() {
+  const { level, label } = health()
+  const parts = level === 'healthy' ? [title, label] : [`${{ degraded: '⚠', down: '✖', unknown: '?' }[level]} ${label}`, title]
+  document.title = [...parts, cluster, 'coordd'].filter(Boolean).join(' · ')
+  const icon = level === 'degraded' || level === 'down' ? `icon-${level}.svg` : 'icon.svg'
+  if (part('icon').getAttribute('href') !== icon) part('icon').setAttribute('href', icon)
 }
 
 /** @param {() => void} change */
@@ -59,36 +100,36 @@ const changeUser = change => () => {
   start()
 }
 
-/** start reloads everything, after a login change or when the page becomes visible. */
+/** start reloads everything, after a change of the login, the node's state or the tab's visibility. */
 function start() {
   glance.abort()
+  overview.abort()
   glance = new AbortController()
+  if (quorum.health || reach.lost) show(part('members'), ...drawHealth())
+  showTitle()
   open()
-  if (document.hidden) return
-  showView(part('members'), members(seen), glance.signal)
-  showView(part('activity'), activity(), glance.signal)
+  showView(part('members'), membersView(seen), glance.signal) // a hidden tab still shows the health in its title
+  if (!document.hidden) showView(part('activity'), activityView(part('activity')), glance.signal)
 }
 
-/** @param {import('./types').Status} st */
+/** @param {import('./types').Status | null} st */
 function seen(st) {
-  const now = st.nodes.find(n => n.role === 'leader')?.name ?? ''
-  const is = assess(st).verdict
-  const news = [verdict && is !== verdict && `${is}.`, leader && now && now !== leader && `${now} is now the leader.`].filter(Boolean)
-  if (news.length > 0) announce(news.join(' '))
-  if (verdict && is !== verdict) reload() // no event notifies a list that the leader is gone
-  verdict = is
+  const now = st?.nodes.find(n => n.role === 'leader')?.name ?? ''
+  const is = health().headline
+  const news = [headline && is !== headline && `${is}.`, leader && now && now !== leader && `${now} is now the leader.`].filter(Boolean)
+  if (st && news.length > 0) announce(news.join(' '))
+  headline = st ? is : ''
   leader = now || leader
-  others = st.nodes.filter(n => n.reachable && siteOf(n)).map(n => ({ url: siteOf(n), name: n.name }))
-  if (cluster === st.cluster.name) return
-  cluster = st.cluster.name
+  if (st) others = st.nodes.filter(n => n.reachable && siteOf(n)).map(n => ({ url: siteOf(n), name: n.name }))
+  cluster = st?.cluster.name ?? ''
   show(part('cluster'), cluster)
-  frame()
+  showTitle()
 }
 
 reach.changed = () => {
-  show(part('cut-off'), reach.lost && el('p', null, `This node has been unreachable since ${timeOfDay(reach.lost)}. Showing the last known state; retrying automatically. `,
+  show(part('cut-off'), reach.lost && el('p', null, `This node has been unreachable since ${timeOfDay(reach.lost)}. Retrying automatically. `,
     others.length > 0 && 'Open this page on ', ...others.flatMap((o, i) => [i > 0 && ', ', el('a', { href: `${o.url}/${location.hash}` }, o.name)])))
-  if (!reach.lost) start()
+  start()
 }
 
 /** @param {Partial<import('./route.js').Place>} change */
@@ -115,6 +156,7 @@ part('skip').onclick = event => {
   part('view').focus()
 }
 window.onhashchange = open
-document.onvisibilitychange = start
+document.onvisibilitychange = quorum.changed = start
 setInterval(() => document.hidden || tick(), 1000)
 start()
+watchQuorum()

@@ -34,17 +34,19 @@ export interface SequenceList { sequences: Sequence[]; next_page_token: string }
 export interface Peer {
   name: string; round_trip?: string; connected: boolean; warmup_round: string; snapshot_sent: string; snapshot_size: string
 }
-/** An unreachable member has only its name and reachable: false. */
+/** An unreachable member has only its name, reachable: false and the start of its downtime. */
 export interface Node {
   name: string; id: string; role: string; reachable: boolean; lag: string; term: string; version: string; uptime?: string; http_url: string
   disk_free_bytes: string; nats_connected: boolean; recovering: boolean; removed: boolean; disk_stalled: boolean; blank: boolean
   joining: string; first_start: string; missing: string[]; refused_by: string[]; told_by: string; certificate_end?: string
+  wall_clock?: string; down_since?: string; down_since_exact?: boolean
   peers: Peer[]; links: { name: string; address: string; connected: boolean; error: string }[]
 }
 export interface Status {
   cluster: { id: string; name: string; leader: string; term: string; fence: string }
   nodes: Node[]; active: string[]; proposed: string[] | null
 }
+export interface Health { state: 'SERVING' | 'ELECTING' | 'NO_QUORUM' | 'PARTITIONED'; leader_contact?: string; login: boolean }
 export interface Member { name: string; role: string; leader: boolean; reachable: boolean }
 
 export interface Sample { at: string; locks_per_s: number; commit_p50: string; commit_p99: string }

@@ -1,39 +1,76 @@
-// Loads the view that the URL selects, and keeps it up to date.
+// Loads a view and keeps it up to date. Without a leader, the loader reads a node's local state.
 
 import { address, APIError, notReady, request } from './api.js'
 import { el, show } from './dom.js'
 import { follow } from './event_stream.js'
-import { timeOfDay } from './format.js'
+import { seconds, timeOfDay } from './format.js'
+import { since } from './live_times.js'
+import { leaderless, quorum } from './quorum.js'
 
 /**
  * @typedef {import('./dom.js').Child[]} Drawn
  * @typedef {object} View
- * @property {string} title the page title
+ * @property {string} title the page title; "" for a part of the overview
  * @property {(request: (path: string, params: Record<string, string | number>) => Promise<any>) => Promise<any>} load
  * @property {(data: any) => Drawn} draw
- * @property {(err: APIError, why: {title: string, more: Drawn}) => Drawn} [drawError] draws what is wrong; else it is told at length
- * @property {{path: string, params: Record<string, string>}} [events] after each of which it is loaded again
- * @property {(data: any) => number} [every] after how many seconds it is loaded again, for what has no events; 5 where the others don't come
+ * @property {(err: APIError, why: {title: string, more: Drawn}) => Drawn} [drawError] replaces the default error message
+ * @property {{path: string, params: Record<string, string>}} [events] a stream whose events reload the view
+ * @property {(data: any, took: number) => number} [every] the seconds until the next load, given the seconds that this load took; 5 by default
  */
 
 /** @type {NonNullable<View['drawError']>} */
 const box = (_, { title, more }) => [el('div.empty', null, el('h2', null, title), ...more)]
 
 /**
- * last holds each part's latest data, to show during an outage, when the last known holders matter
- * most.
- * @type {WeakMap<Element, {place: string, data: any, at: Date}>}
+ * last holds each part's latest data and the time at which that data was current. The loader shows
+ * it if a stale read fails too.
+ * @type {WeakMap<Element, {place: string, data: any, at: number}>}
  */
 const last = new WeakMap()
 
-const often = 700 // minimum milliseconds between loads, regardless of the event rate
+/** staleRoutes matches the paths that also exist under /stale. */
+const staleRoutes = /^\/(locks(\/[^/]+(\/why)?)?|jobs|shards(\/[^/]+)?|sequences|sessions(\/[^/]+)?|totals|feed)$/
+
+const minInterval = 700 // milliseconds between loads, regardless of the event rate
+const pollSeconds = 5
+
+/**
+ * read sends a GET. If the leader is unavailable, read uses the stale route and reports the age of
+ * the data in seconds.
+ * @param {string} path @param {Record<string, string | number>} params @param {AbortSignal} signal
+ * @param {(age: number) => void} onStale
+ */
+async function read(path, params, signal, onStale) {
+  if (!staleRoutes.test(path)) return request(path, params, { signal })
+  if (!leaderless()) {
+    try {
+      return await request(path, params, { signal })
+    } catch (err) {
+      if (!(err instanceof APIError) || err.code !== 'NOT_LEADER' && err.code !== 'TIMEOUT') throw err
+    }
+  }
+  const data = await request(`/stale${path}`, params, { signal })
+  onStale(seconds(data.age))
+  return data
+}
+
+/**
+ * staleBanner labels data that is no longer current.
+ * @param {number} at when the data was current, in milliseconds since the epoch
+ */
+function staleBanner(at) {
+  const restarted = leaderless() && !quorum.health?.leader_contact
+  return el('p.old', { key: 'old' }, el('strong', null, 'Last known state'), `, from ${restarted ? 'before ' : ''}${timeOfDay(new Date(at))} (${restarted ? 'at least ' : ''}`,
+    since((Date.now() - at) / 1000), ' ago). Times below are frozen, and holders may have stopped since.',
+    restarted && ' This node has had no leader since it started, so recent changes may be missing.')
+}
 
 /**
  * showView renders a view in a part of the page until signal aborts. It returns a reload function.
  * @param {Element} part @param {View} view @param {AbortSignal} signal
  */
 export function showView(part, view, signal) {
-  const place = view.title && `${view.title} ${location.hash}`
+  const place = `${view.title} ${location.hash}`
   let loading = false, again = false, live = false, notBefore = 0
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   let timer
@@ -45,35 +82,47 @@ export function showView(part, view, signal) {
     if (loading) again = true
     else later(Math.max(0, notBefore - performance.now()))
   }
+  const draw = (/** @type {any} */ data, /** @type {number} */ at, /** @type {boolean} */ stale) => {
+    part.toggleAttribute('data-stale', stale)
+    show(part, stale && view.title && staleBanner(at), ...view.draw(data))
+    last.set(part, { place, data, at })
+  }
+  const fail = async (/** @type {APIError} */ err) => {
+    const seen = last.get(part)
+    if (view.title && seen?.place === place && (err.status > 500 || err.code === 'CUT_OFF')) {
+      draw(seen.data, seen.at, true)
+    } else if (!view.title && seen && err.code === 'CUT_OFF') {
+      part.toggleAttribute('data-stale', true)
+    } else {
+      const why = await problem(err)
+      if (signal.aborted) return
+      last.delete(part)
+      part.removeAttribute('data-stale')
+      show(part, ...(view.drawError ?? box)(err, why))
+    }
+  }
   const load = async () => {
     const began = performance.now()
-    let next = Infinity
+    let next = 2, age = -1
     loading = true
     again = false
     try {
-      const data = await view.load((path, params) => request(path, params, { signal }))
+      const data = await view.load((path, params) => read(path, params, signal, s => { age = Math.max(age, s) }))
       if (signal.aborted) return
-      show(part, ...view.draw(data))
-      last.set(part, { place, data, at: new Date() })
-      next = 1000 * Math.min(view.every?.(data) ?? Infinity, live ? Infinity : 5)
+      draw(data, Date.now() - 1000 * Math.max(0, age), age >= 0)
+      next = view.every?.(data, (performance.now() - began) / 1000) ?? (view.events ? Infinity : pollSeconds)
+      if (view.events && !live || age >= 0 && (next === Infinity || !leaderless())) next = Math.min(next, pollSeconds)
     } catch (err) {
       if (signal.aborted) return
       if (!(err instanceof APIError)) throw err
-      next = 2000
-      const seen = last.get(part)
-      if (seen?.place === place && place && err.status > 500) {
-        show(part, el('p.old', null, `The leader is unavailable. Showing the state at ${timeOfDay(seen.at)}; retrying automatically.`), ...view.draw(seen.data))
-      } else if (seen?.place !== place || err.code !== 'CUT_OFF') {
-        last.delete(part)
-        show(part, ...(view.drawError ?? box)(err, await problem(err)))
-      }
+      await fail(err)
     } finally {
       loading = false
-      part.removeAttribute('aria-busy')
+      if (!signal.aborted) part.removeAttribute('aria-busy')
     }
-    notBefore = performance.now() + Math.max(often, 3 * (performance.now() - began))
+    notBefore = performance.now() + Math.max(minInterval, 3 * (performance.now() - began))
     if (again) soon()
-    else later(next)
+    else later(1000 * next)
   }
   part.setAttribute('aria-busy', 'true')
   signal.addEventListener('abort', () => clearTimeout(timer))
@@ -92,7 +141,7 @@ export function showView(part, view, signal) {
  */
 async function problem(err) {
   const run = (/** @type {string} */ command) => el('pre', null, el('code', null, command))
-  const lacks = err.status === 401 || err.status === 403 ? [] : await notReady()
+  const lacks = err.status < 500 || leaderless() ? [] : await notReady()
   if (lacks.length > 0) return { title: 'This node is not ready', more: [el('ul', null, ...lacks.map(l => el('li', null, l))), el('p', null, 'Retrying automatically. To see all nodes, run:'), run('coordd status')] }
   switch (err.code === 'DENIED' ? err.status : err.code) {
     case 401:
@@ -100,7 +149,7 @@ async function problem(err) {
     case 403:
       return { title: 'Permission denied', more: [el('p', null, `${err.message}.`), el('p', null, 'The ', el('code', null, '--nats-users'), ' file sets each user’s permissions.')] }
     case 'NOT_LEADER':
-      return { title: 'The cluster has no leader', more: [el('p', null, 'Locks cannot be acquired or renewed. To see the cause and the remedy, run:'), run('coordd status')] }
+      return { title: 'No leader is available', more: [el('p', null, 'This view needs the leader. Retrying automatically. To see the cause and the remedy, run:'), run('coordd status')] }
     case 'CUT_OFF':
       return { title: 'This node is unreachable', more: [el('p', null, 'Retrying automatically. To diagnose the node, run this on its host:'), run('coordd check')] }
   }

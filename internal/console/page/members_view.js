@@ -1,0 +1,133 @@
+// The health summary and the member table.
+
+import { reach } from './api.js'
+import { el } from './dom.js'
+import { bytes, count, dateAndTime, plural, quick, seconds, span } from './format.js'
+import { assess, roleOf, roundTrip, siteOf } from './health.js'
+import { since } from './live_times.js'
+import { leaderless, quorum } from './quorum.js'
+
+/**
+ * @typedef {import('./types').Status} Status
+ * @typedef {import('./types').Node} Member
+ * @typedef {import('./health.js').Assessment} Assessment
+ */
+
+/** The latest status, its arrival time, and the node's state when the request was sent. */
+let latest = /** @type {{st: Status, at: number, state?: string} | null} */ (null)
+/** Why the status is unavailable. */
+let failure = /** @type {{status: number, title: string} | null} */ (null)
+/** The problems for which the table last opened. The user's choice lasts until they change. */
+let problems = ''
+let expanded = false
+
+/** A status from before the last change of state would contradict the headline. */
+const current = () => !reach.lost && latest?.state === quorum.health?.state ? latest : null
+
+/**
+ * health returns the current assessment.
+ * @returns {Assessment}
+ */
+export function health() {
+  if (reach.lost) return { level: 'unknown', label: 'Node unreachable', headline: 'This node is unreachable', impact: 'The state of the cluster is unknown. The other nodes may be healthy.', troubles: [] }
+  const result = assess(quorum.health?.state, current()?.st ?? null)
+  return result.level === 'unknown' && failure ? { ...result, headline: failure.title } : result
+}
+
+/**
+ * membersView polls the status of all nodes.
+ * @param {(st: Status | null) => void} seen called after each response
+ * @returns {import('./view_loader.js').View}
+ */
+export const membersView = seen => ({
+  title: '',
+  async load(request) {
+    const state = quorum.health?.state
+    return { st: await request('/status', {}), at: Date.now(), state }
+  },
+  every: () => 3,
+  drawError(err, { title }) {
+    latest = null
+    failure = { status: err.status, title }
+    seen(null)
+    return drawHealth()
+  },
+  draw(data) {
+    latest = data
+    failure = null
+    seen(data.st)
+    return drawHealth()
+  },
+})
+
+const icons = {
+  healthy: ['M12 2a10 10 0 1 0 0 20 10 10 0 0 0 0-20Z', 'm7.5 12.5 3 3 6-7'],
+  degraded: ['M12 3 1.5 21h21Z', 'M12 10v4.5M12 17.7v.1'],
+  down: ['M8 2h8l6 6v8l-6 6H8l-6-6V8Z', 'm8.5 8.5 7 7m0-7-7 7'],
+  unknown: ['M3 3h18v18H3Z', 'M9.5 9.5a2.5 2.5 0 1 1 2.5 2.5v1.5M12 17v.1'],
+}
+
+/** drawHealth renders the summary from the latest responses. */
+export function drawHealth() {
+  const { level, headline, impact, troubles } = health()
+  const now = current(), contact = quorum.health?.leader_contact
+  if (now) {
+    const next = level === 'healthy' ? '' : `${level} ${now.st.nodes.map(n => n.reachable)}`
+    if (next !== problems) expanded = next !== ''
+    problems = next
+  }
+  const denied = failure?.status === 401 || failure?.status === 403
+  return [el(`div.health.${level}`, null,
+    el('div.summary', null,
+      el('svg.icon', { viewBox: '0 0 24 24', 'aria-hidden': 'true' }, ...icons[level].map(d => el('path', { d }))),
+      el('div', null, el('h1', null, headline),
+        impact && el('p', null, impact, level === 'down' && leaderless() && !!contact && [' Last contact with a leader: ', since(seconds(contact)), ' ago.']))),
+    troubles.length > 0 && el('ul.troubles', { key: 'troubles' }, ...troubles.map(t => el('li', null, t.text, t.run && ' ', t.run && el('code', null, t.run)))),
+    denied && el('p.hint', { key: 'denied' }, 'To see the nodes, log in as a user with ', el('code', null, 'status: true'), '.'),
+    now && members(now.st, now.at))]
+}
+
+/** @param {Status} st @param {number} at */
+function members(st, at) {
+  const leader = st.nodes.find(n => n.role === 'leader')
+  const versions = [...new Set(st.nodes.map(n => n.version).filter(Boolean))]
+  const facts = [plural(st.nodes.length, 'node'), leader && `leader ${leader.name}`, `${versions.length > 1 ? 'mixed versions' : 'version'} ${versions.join(', ')}`]
+  const toggle = (/** @type {Event} */ event) => {
+    expanded = !expanded
+    const button = /** @type {Element} */ (event.currentTarget)
+    button.setAttribute('aria-expanded', String(expanded))
+    button.nextElementSibling?.toggleAttribute('hidden', !expanded)
+  }
+  return [
+    el('button.disclosure', { key: 'toggle', 'aria-expanded': String(expanded), 'aria-controls': 'member-table', onclick: toggle }, facts.filter(Boolean).join(' · ')),
+    el('table.members', { key: 'table', id: 'member-table', hidden: !expanded },
+      el('thead', null, el('tr', null, ...['Node', 'Role', 'Version'].map(h => el('th', { scope: 'col' }, h)),
+        ...['Lag', 'Round trip', 'Disk free', 'Uptime'].map(h => el('th.number', { scope: 'col' }, h)))),
+      el('tbody', null, ...st.nodes.map(n => row(n, st, at)))),
+  ]
+}
+
+/** @param {Member} n @param {Status} st @param {number} at */
+function row(n, st, at) {
+  const key = `${n.name} ${n.id}`
+  if (!n.reachable) return el('tr.lost', { key }, el('th', { scope: 'row' }, n.name), el('td', { colspan: 2 }, downSince(n, st, at)), el('td.number', { colspan: 4 }))
+  const site = siteOf(n), trip = roundTrip(n, st)
+  return el(`tr.${n.role}`, { key },
+    el('th', { scope: 'row' }, site ? el('a', { href: `${site}/${location.hash}`, title: 'Open this page on this node' }, n.name) : n.name),
+    el('td', null, roleOf(n, st)),
+    el('td', null, n.version),
+    el('td.number', null, count(n.lag)),
+    el('td.number', null, trip > 0 && quick(trip)),
+    el('td.number', null, bytes(n.disk_free_bytes)),
+    el('td.number', null, span(seconds(n.uptime))))
+}
+
+/** @param {Member} n @param {Status} st @param {number} at */
+function downSince(n, st, at) {
+  if (!n.down_since) return 'down'
+  // The browser's clock may differ from the nodes' clocks.
+  const clock = st.nodes.find(m => m.wall_clock)?.wall_clock
+  const from = new Date(n.down_since), elapsed = ((clock ? Date.parse(clock) : at) - from.getTime() + Date.now() - at) / 1000
+  const bound = n.down_since_exact ? '' : 'at least '
+  return [`down since ${bound}`, el('time', { datetime: n.down_since }, dateAndTime(from)), ` (${bound}`, since(elapsed), ')']
+}
