@@ -22,7 +22,7 @@ func (d *Daemon) startAPI() error {
 	}
 	api := gateway.New(gateway.Config{Connect: d.ConnectAs, Node: d.cfg.Name, Home: d.defaultNamespace, SubjectPrefix: d.cfg.SubjectPrefix, Origins: d.cfg.HTTPOrigins,
 		MaxLong: d.MaxLongRequests(), CutOff: d.svc.CutOff, Cluster: d.svc.Cluster,
-		Applied:  d.svc.Applied,
+		Applied: d.svc.Applied, Replica: d.svc, ReadAccess: d.readableNamespaces,
 		NoQuorum: d.watchQuorum(), CheckSession: d.svc.CheckSession, Timeout: d.clusterTimeout(),
 		SessionEvents: d.sessionEvents, Version: Version, Logger: d.log.Named("api"), Observer: d.metrics.HTTP()})
 	api.SetTokens(tokens)
@@ -73,6 +73,14 @@ func (d *Daemon) defaultNamespace(user string) string {
 		return ""
 	}
 	return d.nats.Home(user)
+}
+
+func (d *Daemon) readableNamespaces(user string) (gateway.ReadAccess, bool) {
+	if d.nats == nil {
+		return gateway.ReadAccess{}, false
+	}
+	reads, known := d.nats.ReadAccess(user)
+	return gateway.ReadAccess(reads), known
 }
 
 // withAPI routes API requests to the gateway and all other requests to next.

@@ -27,6 +27,10 @@ type Config struct {
 	SubjectPrefix string
 	// Home returns a user's default namespace, or "" for the global default. May be nil.
 	Home func(user string) string
+	// ReadAccess returns the namespaces that an authenticated user may read, and false if only NATS
+	// knows them. If ReadAccess or Replica is nil, a request lists only its own namespace.
+	ReadAccess func(user string) (ReadAccess, bool)
+	Replica    Replica
 	// CutOff reports whether this node has detected that it cannot reach a quorum over NATS. May be
 	// nil.
 	CutOff func() bool

@@ -36,7 +36,7 @@ func (c *call) requireQuorum() error {
 // instead.
 func (r *route) needsLeader() bool {
 	switch {
-	case r.public, r.mediaType == "text/event-stream":
+	case r.public, r.path == "/namespaces", r.mediaType == "text/event-stream":
 		return false
 	case r.inScope(verb.Stale), r.inScope(verb.AnyNode):
 		return false

@@ -110,7 +110,7 @@ var compositeRoutes = map[*verb.Spec][]*route{
 		{method: get, path: "/elections", serve: elections,
 			summary: "List elections.",
 			verb:    verb.LockList, in: new(coorddv1.LockListRequest),
-			only: []string{"prefix", "page_size", "page_token", "order", "cluster"},
+			only: []string{"prefix", "contains", "page_size", "page_token", "order", "cluster"},
 			out:  new(coorddv1.LockListReply), renamed: paged},
 		{method: get, path: "/elections/{name}/events", serve: lockEvents,
 			summary: "Stream the events of an election.",
@@ -130,6 +130,7 @@ var compositeRoutes = map[*verb.Spec][]*route{
 			long:    true, mediaType: "text/event-stream", headers: []string{lastEventHeader},
 			extra: streamParams},
 	},
+	verb.NamespaceTotals: {namespacesRoute},
 	verb.MemberList: {
 		{method: get, path: "/status", serve: clusterStatus,
 			summary: "Show the status of all nodes, like coordd status.",

@@ -329,7 +329,16 @@ func (c *checker) spaces() {
 	if len(c.in) != len(m.spaces) {
 		c.fail("%d namespaces are in use, but %d have counters", len(c.in), len(m.spaces))
 	}
+	m.spaceNames.Scan(func(ns string) bool {
+		if ns != "" && m.spaces[ns] == nil {
+			c.fail("namespace %s is listed, but has no counters", ns)
+		}
+		return true
+	})
 	for ns, has := range c.in { // iteration order is irrelevant: every namespace must match
+		if !m.spaceNames.Contains(ns) {
+			c.fail("namespace %s is in use, but is not listed", ns)
+		}
 		if counts := m.spaces[ns]; counts == nil || *counts != *has {
 			c.fail("namespace %s counts %+v, but has %+v", ns, counts, has)
 		}

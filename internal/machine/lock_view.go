@@ -33,8 +33,17 @@ type LockQuery struct {
 	Namespace, Prefix string
 	Elections         bool // select only locks whose holder has a value
 	Order             LockOrder
-	After             LockPlace // the zero value starts at the beginning
-	Limit             int       // no limit if ≤ 0
+	After             LockPlace  // the zero value starts at the beginning
+	Limit             int        // no limit if ≤ 0
+	Search            *Search    // selects by name; may be nil
+	Window            NameWindow // the zero value selects all names
+}
+
+// NameWindow is a range of names. A search examines a bounded number of locks, so in an order other
+// than ByName it sorts one window at a time.
+type NameWindow struct {
+	After string
+	Last  string // "" for no upper bound
 }
 
 // rank returns the lock's LockPlace.Rank.
@@ -63,45 +72,106 @@ func (r ranked) compare(o ranked) int {
 }
 
 // Locks returns the first locks that match q, in the requested order. ByName stops scanning at the
-// limit. Other orders scan all locks with the prefix and buffer at most twice the limit.
+// limit, and ByWaiting also scans the locks that have waiters. ByAge scans all locks with the prefix.
+// At most twice the limit is buffered.
 func (v *View) Locks(q LockQuery) []LockInfo {
-	begin := keyOf(q.Namespace, q.Prefix)
-	after := ranked{q.After.Rank, &locks.Lock{Key: keyOf(q.Namespace, q.After.Name)}}
-	from := begin
-	if q.Order == ByName {
-		from = max(begin, after.lock.Key)
+	found, _ := v.SearchLocks(q)
+	return found
+}
+
+// SearchLocks is like Locks. If the window ends or the search is exhausted while more locks remain,
+// last is the name at which the scan ended.
+func (v *View) SearchLocks(q LockQuery) (found []LockInfo, last string) {
+	s := lockScan{LockQuery: q, begin: keyOf(q.Namespace, q.Prefix), after: ranked{q.After.Rank, &locks.Lock{Key: keyOf(q.Namespace, q.After.Name)}}}
+	switch {
+	case q.Order == ByName:
+		last = s.scan(v.s.locks.Locks, max(q.After.Name, q.Window.After), true)
+	case q.Order == ByWaiting && q.Search == nil:
+		s.byWaiting(v.s.locks)
+	default:
+		last = s.scan(v.s.locks.Locks, q.Window.After, false)
 	}
-	var best []ranked
-	worst := ranked{} // cutoff for new candidates; set once Limit locks have been found
-	v.s.locks.Locks(from, func(l *locks.Lock) bool {
-		if !strings.HasPrefix(l.Key, begin) {
-			return false
-		}
-		if q.Elections && (len(l.Holds) == 0 || len(l.Holds[0].Value) == 0) {
-			return true
-		}
-		next := ranked{q.Order.rank(l), l}
-		if next.compare(after) <= 0 || worst.lock != nil && next.compare(worst) > 0 {
-			return true
-		}
-		best = append(best, next)
-		if q.Limit > 0 && len(best) == 2*q.Limit {
-			slices.SortFunc(best, ranked.compare)
-			best = best[:q.Limit]
-			worst = best[q.Limit-1]
-		}
-		return q.Order != ByName || q.Limit <= 0 || len(best) < q.Limit
-	})
-	slices.SortFunc(best, ranked.compare)
-	if q.Limit > 0 {
-		best = best[:min(len(best), q.Limit)]
-	}
-	found := make([]LockInfo, len(best))
-	for i, r := range best {
+	s.trim()
+	found = make([]LockInfo, len(s.best))
+	for i, r := range s.best {
 		found[i] = v.s.lockInfo(r.lock)
 		found[i].Rank = r.rank
 	}
-	return found
+	return found, last
+}
+
+// lockScan collects the results of a LockQuery.
+type lockScan struct {
+	LockQuery
+	begin string // the key of the prefix
+	after ranked
+	best  []ranked
+	worst ranked // cutoff for new candidates; set once Limit locks have been found
+}
+
+// scan considers the locks whose names follow after. If they arrive in the requested order, sorted
+// stops the scan at the limit. The result is as for SearchLocks.
+func (s *lockScan) scan(ascend func(string, func(*locks.Lock) bool), after string, sorted bool) (last string) {
+	examined := ""
+	ascend(max(s.begin, keyOf(s.Namespace, after)+"\x00"), func(l *locks.Lock) bool {
+		if !strings.HasPrefix(l.Key, s.begin) {
+			return false
+		}
+		name := l.Key[len(s.Namespace)+1:]
+		switch {
+		case s.Window.Last != "" && name > s.Window.Last:
+			last = s.Window.Last
+			return false
+		case s.Search.Exhausted():
+			last = examined
+			return false
+		}
+		if examined = name; s.Search.Matches(name) {
+			s.consider(l)
+		}
+		return !sorted || !s.full()
+	})
+	return last
+}
+
+// byWaiting sorts only the locks that have waiters. All others follow in the order of their names.
+func (s *lockScan) byWaiting(table *locks.Table) {
+	after := ""
+	if s.After.Rank == math.MaxUint64 { // the previous page ended with a lock without waiters
+		after = s.After.Name
+	} else {
+		s.scan(table.Contended, "", false)
+	}
+	if s.full() {
+		return
+	}
+	s.scan(func(from string, f func(*locks.Lock) bool) {
+		table.Locks(from, func(l *locks.Lock) bool { return l.Waiters > 0 && strings.HasPrefix(l.Key, s.begin) || f(l) })
+	}, after, true)
+}
+
+func (s *lockScan) consider(l *locks.Lock) {
+	if s.Elections && (len(l.Holds) == 0 || len(l.Holds[0].Value) == 0) {
+		return
+	}
+	next := ranked{s.Order.rank(l), l}
+	if next.compare(s.after) <= 0 || s.worst.lock != nil && next.compare(s.worst) > 0 {
+		return
+	}
+	if s.best = append(s.best, next); len(s.best) == 2*s.Limit {
+		s.trim()
+		s.worst = s.best[s.Limit-1]
+	}
+}
+
+func (s *lockScan) full() bool { return s.Limit > 0 && len(s.best) >= s.Limit }
+
+// trim sorts the candidates and drops those beyond the limit.
+func (s *lockScan) trim() {
+	slices.SortFunc(s.best, ranked.compare)
+	if s.full() {
+		s.best = s.best[:s.Limit]
+	}
 }
 
 // HolderInfo is the public view of a holder. Since and Deadline are in cluster time.

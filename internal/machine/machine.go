@@ -88,6 +88,9 @@ type Machine struct {
 	spaces map[string]*space  // counters of each non-empty namespace
 	unheld freeList           // free locks that have a timeline
 	live   View
+	// spaceNames holds the keys of spaces in order, and "": a tree that became empty would allocate
+	// a new root for the next namespace.
+	spaceNames btree.Set[string]
 
 	// Effects of the entry being applied. All slices except events are reused for the next entry.
 	events          []Event
@@ -139,7 +142,8 @@ func New() *Machine {
 		nonces: map[digest]uint64{},
 		spaces: map[string]*space{},
 	}
-	m.live.s = &m.state
+	m.live = View{s: &m.state, m: m}
+	m.spaceNames.Insert("")
 	return m
 }
 

@@ -19,6 +19,7 @@ func (m *Machine) space(ns string) *space {
 	if !ok {
 		sp = &space{name: ns}
 		m.spaces[ns] = sp
+		m.spaceNames.Insert(ns)
 	}
 	return sp
 }
@@ -27,6 +28,7 @@ func (m *Machine) space(ns string) *space {
 func (m *Machine) dropIfEmpty(sp *space) {
 	if *sp == (space{name: sp.name}) {
 		delete(m.spaces, sp.name)
+		m.spaceNames.Delete(sp.name)
 	}
 }
 

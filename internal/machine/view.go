@@ -1,7 +1,6 @@
 package machine
 
 import (
-	"math"
 	"strings"
 
 	"github.com/coordd/coordd/pkg/idgen"
@@ -18,7 +17,10 @@ const (
 )
 
 // View provides read-only access to a machine's state.
-type View struct{ s *state }
+type View struct {
+	s *state
+	m *Machine // nil in a copy
+}
 
 // Counts holds a machine's statistics. The first ten fields are gauges. The rest are counters since
 // the cluster was created, and are equal on all nodes at the same index.
@@ -148,24 +150,6 @@ func (v *View) Timeline(ns, name string) []Transition {
 	return t.transitions()
 }
 
-// Sessions returns the sessions of a namespace whose owner has the prefix and whose ID is above
-// afterID, ordered by ID. It returns at most limit sessions, or all if limit ≤ 0. It scans the
-// sessions of all namespaces.
-func (v *View) Sessions(ns, ownerPrefix string, afterID uint64, limit int) []SessionInfo {
-	var found []SessionInfo
-	if afterID == math.MaxUint64 {
-		return nil
-	}
-	v.s.sessions.Ascend(afterID+1, func(id uint64, s *session) bool {
-		if s.namespace == ns && strings.HasPrefix(s.owner, ownerPrefix) {
-			found = append(found, SessionInfo{ID: id, Owner: s.owner, TTL: s.ttl, Deadline: s.deadline, Generation: s.generation,
-				Holds: uint64(s.holds), Waits: uint64(s.waits), Metadata: s.metadata})
-		}
-		return limit <= 0 || len(found) < limit
-	})
-	return found
-}
-
 // Sequence returns the named sequence and reports whether it exists.
 func (v *View) Sequence(ns, name string) (SeqInfo, bool) {
 	key := keyOf(ns, name)
@@ -180,7 +164,17 @@ func (v *View) Sequence(ns, name string) (SeqInfo, bool) {
 // given name ("" for the beginning), ordered by name. It returns at most limit sequences, or all if
 // limit ≤ 0.
 func (v *View) Sequences(ns, prefix, after string, limit int) []SeqInfo {
-	return listing(ns, prefix, after, limit, v.s.seqs.Ascend, sequenceInfo)
+	return v.SearchSequences(ns, prefix, nil, after, limit)
+}
+
+// SearchSequences is like Sequences, but also searches the names. The sequence quota bounds the work.
+func (v *View) SearchSequences(ns, prefix string, search *Search, after string, limit int) []SeqInfo {
+	end := ns + "\x01"
+	return listing(ns, prefix, after, limit, func(from string, f func(string, idgen.Sequence) bool) {
+		v.s.seqs.Ascend(from, func(key string, s idgen.Sequence) bool {
+			return key < end && (!search.Matches(keyName(key)) || f(key, s))
+		})
+	}, sequenceInfo)
 }
 
 // LowestRemainingRatio returns the smallest fraction of numbers, 0 to 1, that remains in any

@@ -54,8 +54,15 @@ type User struct {
 
 	Publish, Subscribe []string // allowed subjects, with wildcards; Subscribe must not be empty
 
-	Home   string // default namespace; empty means "default"
-	Inside bool   // in-process only; Password is not used
+	Home   string     // default namespace; empty means "default"
+	Inside bool       // in-process only; Password is not used
+	Reads  ReadAccess // a summary of Publish
+}
+
+// ReadAccess describes the namespaces that a user may read.
+type ReadAccess struct {
+	Namespaces []string // "*" stands for all
+	SomeNames  bool     // the user may read only certain names
 }
 
 var errAccessKind = errors.New("nats server: changing the authentication mode, operator or node account requires a restart")
@@ -173,6 +180,23 @@ func (s *Server) Home(user string) string {
 		}
 	}
 	return ""
+}
+
+// ReadAccess returns the namespaces that a user may read. It reports false if JWTs carry the
+// permissions.
+func (s *Server) ReadAccess(user string) (ReadAccess, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	a := s.cfg.Access
+	if a == nil {
+		return ReadAccess{Namespaces: []string{"*"}}, true
+	}
+	for _, u := range a.Users {
+		if u.Name == user && user != "" {
+			return u.Reads, true
+		}
+	}
+	return ReadAccess{}, false
 }
 
 // account returns the NATS account of the node's connection. All client requests arrive through

@@ -1,6 +1,9 @@
 package locks
 
-import "sort"
+import (
+	"math"
+	"sort"
+)
 
 // Get returns the lock with the given key if it has holds or waiters.
 func (t *Table) Get(key string) (*Lock, bool) { return t.locks.Get(key) }
@@ -21,6 +24,35 @@ func (t *Table) Waiter(key string, arrival uint64) (*Waiter, bool) {
 // Locks calls f for each lock with key ≥ from, in key order, until f returns false.
 func (t *Table) Locks(from string, f func(*Lock) bool) {
 	t.locks.Ascend(from, func(_ string, l *Lock) bool { return f(l) })
+}
+
+// Count returns the number of locks with from ≤ key < to, and the number of tickets in their queues.
+// It runs in O(log² n) time.
+func (t *Table) Count(from, to string) (locks, waiters int) {
+	before := func(key string) int {
+		return sort.Search(t.locks.Len(), func(i int) bool {
+			at, _, _ := t.locks.GetAt(i)
+			return at >= key
+		})
+	}
+	to = max(from, to)
+	return before(to) - before(from), t.rank(to, 0, 0, t.queue.Len()) - t.rank(from, 0, 0, t.queue.Len())
+}
+
+// Contended is like Locks, but skips the locks that have no waiters, at no cost.
+func (t *Table) Contended(from string, f func(*Lock) bool) {
+	pivot := &Waiter{Key: from}
+	for {
+		var l *Lock
+		t.queue.Ascend(pivot, func(w *Waiter) bool {
+			l, _ = t.locks.Get(w.Key)
+			return false
+		})
+		if l == nil || !f(l) {
+			return
+		}
+		pivot.Key, pivot.Arrival = l.Key, math.MaxUint64
+	}
 }
 
 // Queue calls f for each ticket waiting for a lock, in queue order, until f returns false.

@@ -61,6 +61,14 @@ func (u *user) permissions() (publish, subscribe []string) {
 	return publish, subscribe
 }
 
+// reads summarizes the read subjects that permissions grants.
+func (u *user) reads() natsserver.ReadAccess {
+	if u.Admin {
+		return natsserver.ReadAccess{Namespaces: append([]string{"*"}, u.Namespaces...)}
+	}
+	return natsserver.ReadAccess{Namespaces: u.Namespaces, SomeNames: len(u.Names) > 0}
+}
+
 // subjects returns the subjects of row s for the user's namespaces and names.
 func (u *user) subjects(s verb.Subject) (list []string) {
 	for _, ns := range u.Namespaces {

@@ -167,7 +167,7 @@ func (f *file) users() (list []natsserver.User, err error) {
 		}
 		seen[u.id()] = true
 		publish, subscribe := u.permissions()
-		list = append(list, natsserver.User{Name: u.User, Password: u.Password, NKey: u.NKey, Publish: publish, Subscribe: subscribe, Home: u.home()})
+		list = append(list, natsserver.User{Name: u.User, Password: u.Password, NKey: u.NKey, Publish: publish, Subscribe: subscribe, Home: u.home(), Reads: u.reads()})
 	}
 	return append(list, console()...), nil
 }

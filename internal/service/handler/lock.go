@@ -1,8 +1,6 @@
 package handler
 
 import (
-	"encoding/binary"
-	"fmt"
 	"slices"
 	"time"
 
@@ -261,52 +259,6 @@ func readLock(op operation, v *machine.View, r *coorddv1.LockGetRequest) (*coord
 		}
 	}
 	return &coorddv1.LockGetReply{Index: v.Index(), Now: op.now, Lock: lockMessage(&x, op.now)}, nil
-}
-
-func readLocks(op operation, v *machine.View, r *coorddv1.LockListRequest) (*coorddv1.LockListReply, *coorddv1.Error) {
-	if bad := checkMinIndex(v, r.MinIndex); bad != nil {
-		return nil, bad
-	}
-	if r.Order < coorddv1.LockListRequest_NAME || r.Order > coorddv1.LockListRequest_AGE {
-		return nil, BadRequest("unknown order %d", r.Order)
-	}
-	order := machine.LockOrder(r.Order)
-	selected := r.Prefix
-	if r.Elections || order != machine.ByName {
-		selected += fmt.Sprintf("\x00%d %t", order, r.Elections)
-	}
-	p, bad := op.page(selected, r.PageSize, r.PageToken)
-	if bad != nil {
-		return nil, bad
-	}
-	after, ok := lockPlace(order, p.after)
-	if !ok {
-		return nil, invalidToken()
-	}
-	found := v.Locks(machine.LockQuery{Namespace: op.ns, Prefix: r.Prefix, Elections: r.Elections, Order: order, After: after, Limit: p.size + 1})
-	m := &coorddv1.LockListReply{Index: v.Index(), Now: op.now}
-	m.Locks, m.NextPageToken = paginate(&p, found, func(x *machine.LockInfo) *coorddv1.Lock { return lockMessage(x, op.now) },
-		func(x *machine.LockInfo) string { return placeText(order, x) })
-	return m, nil
-}
-
-// lockPlace decodes the position at which a lock listing continues; placeText is its inverse. For
-// ByName, the position is just the name.
-func lockPlace(order machine.LockOrder, text string) (after machine.LockPlace, ok bool) {
-	if order == machine.ByName || text == "" {
-		return machine.LockPlace{Name: text}, true
-	}
-	if len(text) <= 8 {
-		return after, false
-	}
-	return machine.LockPlace{Rank: binary.BigEndian.Uint64([]byte(text)), Name: text[8:]}, true
-}
-
-func placeText(order machine.LockOrder, x *machine.LockInfo) string {
-	if order == machine.ByName {
-		return x.Name
-	}
-	return string(binary.BigEndian.AppendUint64(nil, x.Rank)) + x.Name
 }
 
 func lockMessage(x *machine.LockInfo, now int64) *coorddv1.Lock {

@@ -10,6 +10,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 const (
@@ -35,6 +36,9 @@ func (op *operation) page(prefix string, size uint32, token string) (p page, bad
 	if token != "" {
 		raw, err := base64.RawURLEncoding.Strict().DecodeString(token)
 		after, ours := strings.CutPrefix(string(raw), p.listing)
+		if twin := staleTwin(op.verb); !ours && twin != nil {
+			after, ours = strings.CutPrefix(string(raw), op.listingOf(twin, prefix))
+		}
 		if err != nil || !ours || after == "" {
 			return p, invalidToken()
 		}
@@ -65,9 +69,20 @@ func invalidToken() *coorddv1.Error {
 // listing returns the leading part of a page token, which identifies the verb, namespace and
 // prefix. Tokens are not protected against forgery, because a caller with list permission may start
 // anywhere.
-func (op *operation) listing(prefix string) string {
-	sum := sha256.Sum256([]byte(op.verb.Name + "\x00" + op.ns + "\x00" + prefix))
+func (op *operation) listing(prefix string) string { return op.listingOf(op.verb, prefix) }
+
+func (op *operation) listingOf(v *verb.Spec, prefix string) string {
+	sum := sha256.Sum256([]byte(v.Name + "\x00" + op.ns + "\x00" + prefix))
 	return string(sum[:6])
+}
+
+// staleTwin returns the stale variant of a leader's read, or the reverse, or nil. The two accept
+// each other's tokens, so that a caller can continue a listing when the quorum is lost or restored.
+func staleTwin(v *verb.Spec) *verb.Spec {
+	if v.Scope == verb.Stale {
+		return v.Base
+	}
+	return verb.Lookup("stale." + v.Name)
 }
 
 // token returns the page token that resumes the listing after last.

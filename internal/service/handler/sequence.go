@@ -142,11 +142,11 @@ func noSequence(ns, name string) *coorddv1.Error {
 }
 
 func readSequences(op operation, v *machine.View, r *coorddv1.SequenceListRequest) (*coorddv1.SequenceListReply, *coorddv1.Error) {
-	p, bad := op.page(r.Prefix, r.PageSize, r.PageToken)
+	p, search, bad := op.searchPage(r.Prefix, r.Contains, r.PageSize, r.PageToken)
 	if bad != nil {
 		return nil, bad
 	}
-	found := v.Sequences(op.ns, p.prefix, p.after, p.size+1)
+	found := v.SearchSequences(op.ns, p.prefix, search, p.after, p.size+1)
 	m := &coorddv1.SequenceListReply{Index: v.Index()}
 	m.Sequences, m.NextPageToken = paginate(&p, found, sequence, func(x *machine.SeqInfo) string { return x.Name })
 	return m, nil

@@ -16,6 +16,7 @@ func init() {
 	bindCommand(verb.SessionResume, machine.KindSessionResume, buildResume, replySession)
 	bindCommand(verb.SessionClose, machine.KindSessionClose, noBody[*coorddv1.SessionCloseRequest], replyClose)
 	bindScan(verb.SessionList, readSessions)
+	bindScan(verb.SessionGet, readSession)
 }
 
 func buildOpen(op operation, m *coorddv1.SessionOpenRequest) (machine.Body, *coorddv1.Error) {
@@ -109,7 +110,7 @@ func replyClose(_ operation, r *machine.Reply) *coorddv1.SessionCloseReply {
 // readSessions lists sessions by ID. The response contains no credentials: secrets are never
 // stored, and their hashes are never returned.
 func readSessions(op operation, v *machine.View, r *coorddv1.SessionListRequest) (*coorddv1.SessionListReply, *coorddv1.Error) {
-	p, bad := op.page(r.Owner, r.PageSize, r.PageToken)
+	p, search, bad := op.searchPage(r.Owner, r.Contains, r.PageSize, r.PageToken)
 	if bad != nil {
 		return nil, bad
 	}
@@ -121,12 +122,40 @@ func readSessions(op operation, v *machine.View, r *coorddv1.SessionListRequest)
 		}
 		after = id
 	}
-	found := v.Sessions(op.ns, p.prefix, after, p.size+1)
+	found := v.SearchSessions(op.ns, p.prefix, search, after, p.size+1)
 	m := &coorddv1.SessionListReply{Index: v.Index()}
-	m.Sessions, m.NextPageToken = paginate(&p, found, func(x *machine.SessionInfo) *coorddv1.SessionInfo {
-		return &coorddv1.SessionInfo{Session: x.ID, Owner: x.Owner, Ttl: durationOf(x.TTL), ExpiresIn: durationOf(max(0, x.Deadline-op.now)),
-			Generation: x.Generation, Holds: x.Holds, Waits: x.Waits, Metadata: x.Metadata}
-	}, func(x *machine.SessionInfo) string { return strconv.FormatUint(x.ID, 10) })
+	m.Sessions, m.NextPageToken = paginate(&p, found, op.sessionInfo, func(x *machine.SessionInfo) string { return strconv.FormatUint(x.ID, 10) })
+	return m, nil
+}
+
+func (op *operation) sessionInfo(x *machine.SessionInfo) *coorddv1.SessionInfo {
+	return &coorddv1.SessionInfo{Session: x.ID, Owner: x.Owner, Ttl: durationOf(x.TTL), ExpiresIn: durationOf(max(0, x.Deadline-op.now)),
+		Generation: x.Generation, Holds: x.Holds, Waits: x.Waits, Metadata: x.Metadata}
+}
+
+// readSession returns a session and one page of its locks. The error is the same for a session that
+// has ended, never existed or belongs to another namespace: session IDs are cluster-wide.
+func readSession(op operation, v *machine.View, r *coorddv1.SessionGetRequest) (*coorddv1.SessionGetReply, *coorddv1.Error) {
+	if r.Session == 0 {
+		return nil, BadRequest("session is required")
+	}
+	p, bad := op.page(strconv.FormatUint(r.Session, 10), r.PageSize, r.PageToken)
+	if bad != nil {
+		return nil, bad
+	}
+	s, ok := v.Session(op.ns, r.Session)
+	if !ok {
+		return nil, Errorf(coorddv1.CodeNotFound, "session %d not found in namespace %s", r.Session, op.ns)
+	}
+	m := &coorddv1.SessionGetReply{Index: v.Index(), Now: op.now, Session: op.sessionInfo(&s)}
+	p.fits(m.Session, true)
+	m.Locks, m.NextPageToken = paginate(&p, v.SessionLocks(s.ID, p.after, p.size+1), func(x *machine.SessionLock) *coorddv1.SessionLock {
+		l := &coorddv1.SessionLock{Name: x.Name, State: coorddv1.SessionLock_HELD, Mode: coorddv1.Mode(x.Mode), Fence: x.Fence, Since: x.Since}
+		if x.Fence == 0 {
+			l.State = coorddv1.SessionLock_WAITING
+		}
+		return l
+	}, func(x *machine.SessionLock) string { return x.Place })
 	return m, nil
 }
 

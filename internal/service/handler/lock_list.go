@@ -1,0 +1,91 @@
+package handler
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/machine"
+)
+
+func readLocks(op operation, v *machine.View, r *coorddv1.LockListRequest) (*coorddv1.LockListReply, *coorddv1.Error) {
+	if bad := checkMinIndex(v, r.MinIndex); bad != nil {
+		return nil, bad
+	}
+	if r.Order < coorddv1.LockListRequest_NAME || r.Order > coorddv1.LockListRequest_AGE {
+		return nil, BadRequest("unknown order %d", r.Order)
+	}
+	order := machine.LockOrder(r.Order)
+	selected := r.Prefix
+	if r.Elections || order != machine.ByName {
+		selected += fmt.Sprintf("\x00%d %t", order, r.Elections)
+	}
+	p, search, bad := op.searchPage(selected, r.Contains, r.PageSize, r.PageToken)
+	if bad != nil {
+		return nil, bad
+	}
+	q := machine.LockQuery{Namespace: op.ns, Prefix: r.Prefix, Elections: r.Elections, Order: order, Search: search, Limit: p.size + 1}
+	windowed := search != nil && order != machine.ByName
+	place, ok := p.after, true
+	if windowed && place != "" {
+		q.Window, place, ok = cutWindow(place)
+	}
+	if ok {
+		q.After, ok = lockPlace(order, place)
+	}
+	if !ok {
+		return nil, invalidToken()
+	}
+	found, last := v.SearchLocks(q)
+	window := ""
+	if windowed {
+		window = windowText(machine.NameWindow{After: q.Window.After, Last: last})
+	}
+	m := &coorddv1.LockListReply{Index: v.Index(), Now: op.now}
+	m.Locks, m.NextPageToken = paginate(&p, found, func(x *machine.LockInfo) *coorddv1.Lock { return lockMessage(x, op.now) },
+		func(x *machine.LockInfo) string { return window + placeText(order, x) })
+	if m.NextPageToken == "" && last != "" {
+		if windowed {
+			last = windowText(machine.NameWindow{After: last})
+		}
+		m.NextPageToken = p.token(last)
+	}
+	return m, nil
+}
+
+// windowText encodes a window for the beginning of a page token; cutWindow is its inverse.
+func windowText(w machine.NameWindow) string {
+	b := binary.BigEndian.AppendUint16(nil, uint16(len(w.After)))
+	return string(binary.BigEndian.AppendUint16(b, uint16(len(w.Last)))) + w.After + w.Last
+}
+
+func cutWindow(text string) (w machine.NameWindow, rest string, ok bool) {
+	if len(text) < 4 {
+		return w, "", false
+	}
+	after := 4 + int(binary.BigEndian.Uint16([]byte(text[:2])))
+	last := after + int(binary.BigEndian.Uint16([]byte(text[2:4])))
+	if len(text) < last {
+		return w, "", false
+	}
+	return machine.NameWindow{After: text[4:after], Last: text[after:last]}, text[last:], true
+}
+
+// lockPlace decodes the position at which a lock listing continues; placeText is its inverse. For
+// ByName, the position is just the name.
+func lockPlace(order machine.LockOrder, text string) (after machine.LockPlace, ok bool) {
+	if order == machine.ByName || text == "" {
+		return machine.LockPlace{Name: text}, true
+	}
+	if len(text) <= 8 {
+		return after, false
+	}
+	return machine.LockPlace{Rank: binary.BigEndian.Uint64([]byte(text)), Name: text[8:]}, true
+}
+
+func placeText(order machine.LockOrder, x *machine.LockInfo) string {
+	if order == machine.ByName {
+		return x.Name
+	}
+	return string(binary.BigEndian.AppendUint64(nil, x.Rank)) + x.Name
+}
