@@ -270,6 +270,8 @@ func (m *Machine) notQueued(o *locks.Outcome, q *locks.Request) Reply {
 	for i := range o.Cycle {
 		r.Detail.Cycle = append(r.Detail.Cycle, m.describeLink(&o.Cycle[i]))
 	}
+	m.deadlocks = append(m.deadlocks, Deadlock{Namespace: keyNamespace(q.Keys[0]), Name: keyName(q.Keys[0]), Session: q.Session,
+		Owner: m.owner(q.Session), Cycle: r.Detail.Cycle})
 	return r
 }
 

@@ -92,9 +92,11 @@ type Machine struct {
 	// a new root for the next namespace.
 	spaceNames btree.Set[string]
 
-	// Effects of the entry being applied. All slices except events are reused for the next entry.
+	// Effects of the entry being applied. All slices except events and deadlocks are reused for
+	// the next entry.
 	events          []Event
 	changes         []Change
+	deadlocks       []Deadlock
 	waited, held    []int64
 	lastTimeline    *timeline // caches the timeline and lock key of the last transition
 	lastTimelineKey string
@@ -168,7 +170,7 @@ func (m *Machine) Apply(e Entry) Result {
 	}
 
 	m.events, m.changes, m.waited, m.held = nil, emptied(m.changes), emptied(m.waited), emptied(m.held)
-	m.lastTimeline, m.lastTimelineKey = nil, ""
+	m.deadlocks, m.lastTimeline, m.lastTimelineKey = nil, nil, ""
 	m.index = e.Index
 	m.version = max(m.version, version)
 	m.now = max(m.now, e.Time)
@@ -188,7 +190,8 @@ func (m *Machine) Apply(e Entry) Result {
 			replies[i] = m.execute(&cs[i], hashes[i])
 		}
 	}
-	return Result{Replies: replies, Events: m.events, Changes: orNil(m.changes), Waited: orNil(m.waited), Held: orNil(m.held)}
+	return Result{Replies: replies, Events: m.events, Changes: orNil(m.changes), Deadlocks: m.deadlocks,
+		Waited: orNil(m.waited), Held: orNil(m.held)}
 }
 
 // scratchKept is the maximum capacity, in elements, of a reused scratch slice. The limit prevents

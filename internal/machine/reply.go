@@ -419,12 +419,23 @@ type Event struct {
 	At         int64
 }
 
+// Deadlock describes a request that was rejected because waiting would complete a cycle.
+type Deadlock struct {
+	Namespace, Name string // the requested lock; the first one for an acquire-all
+	Session         uint64
+	Owner           string
+	Cycle           []string // shared with the reply's Detail
+}
+
 // Result is the outcome of applying one entry: one reply per command, in order, and the resulting
 // events.
 type Result struct {
 	Replies []Reply
 	Events  []Event
 	Changes []Change // lock transitions in order; valid until the next Apply
+	// Deadlocks lists the requests that this entry rejected with CodeDeadlock. A retry receives the
+	// cached reply and is not listed again.
+	Deadlocks []Deadlock
 	// Waited holds the wait time of each grant in this entry, and Held the duration of each hold
 	// that ended, both in nanoseconds of cluster time. They are used for metrics and are valid
 	// until the next Apply.

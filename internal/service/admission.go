@@ -161,6 +161,10 @@ func (s *Service) executeRead(c *call) {
 		// since then so that session ages are current.
 		c.Now = v.Now() + int64(max(c.arrived.Sub(s.sm.appliedAt), 0))
 	}
+	if c.Verb == verb.NamespaceFeed || c.Verb == verb.StaleNamespaceFeed {
+		s.sm.nameLeader() // the term may have been applied before the service started
+		c.Feed = s.sm.feed
+	}
 	if c.Scans() || c.IsBatch() {
 		c.View, c.History = s.sm.readView()
 	} else {

@@ -210,3 +210,26 @@ func TestWorkersAcrossLeaders(t *testing.T) {
 		t.Errorf("a timestamp of the next leader is %v, after %v", next, stamp)
 	}
 }
+
+func TestFeedSurvivesFailover(t *testing.T) {
+	t.Parallel()
+	c, old, u := startThree(t)
+	_, s := u.Session()
+	fence := u.OK(base+"lock.acquire.demo", `{`+s+`,"seq":1}`).Str("fence")
+	u.OK("coord.admin.v1.lock.force-release.default.demo", `{"fence":"`+fence+`"}`)
+	before := u.OK(base+"namespace.feed", `{}`)
+	forced := func(o object) []object {
+		return slices.DeleteFunc(o.List("events"), func(e object) bool { return e.Str("kind") != "FORCED" })
+	}
+
+	c.stopLeader(old)
+	u.Session()
+	if after := u.OK(base+"namespace.feed", `{}`); len(forced(after)) != 1 || !reflect.DeepEqual(forced(after), forced(before)) {
+		t.Errorf("before the failover: %v\nafter: %v", before, after)
+	}
+	news := u.OK(base+"namespace.feed", `{"after":"`+before.Str("cursor")+`"}`)
+	es := news.List("events")
+	if len(es) == 0 || news["missed"] != false || es[len(es)-1].Str("name") == "" || es[len(es)-1].Str("name") == old.Node.Status().Name {
+		t.Errorf("events since the failover: %v", news)
+	}
+}

@@ -36,7 +36,10 @@ type StateMachine struct {
 	// leader may not have published.
 	recentEvents ring.Buffer[machine.Event]
 	history      handler.History
+	feed         *handler.Feed
 	activity     *activity
+
+	leader atomic.Pointer[func() (term uint64, name string)] // nil until the service exists
 
 	observer ApplyObserver // optional
 	counted  uint64        // entries up to this index predate the process and were already counted
@@ -66,7 +69,7 @@ type applied struct {
 
 // NewStateMachine wraps m. No other code may apply entries to m.
 func NewStateMachine(m *machine.Machine) *StateMachine {
-	sm := &StateMachine{activity: newActivity(time.Now())}
+	sm := &StateMachine{feed: handler.NewFeed(), activity: newActivity(time.Now())}
 	sm.setMachine(m)
 	sm.due.Store(noDue)
 	sm.noteReserved()
@@ -78,6 +81,7 @@ func (sm *StateMachine) setMachine(m *machine.Machine) {
 	m.EstimateEvictions()
 	sm.machine, sm.events = m, nil
 	sm.recentEvents, sm.history = ring.New[machine.Event](recentEventCount), handler.NewHistory(m.Live().Index())
+	sm.feed.Skip(m.Live().Index(), m.Live().Term())
 	sm.noteApplied(m.Live().Index())
 }
 
@@ -115,12 +119,15 @@ func (sm *StateMachine) readView() (*machine.View, *handler.History) {
 // continuing would diverge from the other members.
 func (sm *StateMachine) Apply(e raft.Entry) (any, error) {
 	reserved := sm.reserved.Load()
-	r := sm.machine.Apply(machine.Entry{Index: e.Index, Term: e.Term, Time: e.Time, Wall: e.Wall,
-		Command: e.Kind == raft.EntryCommand, Data: e.Data})
+	entry := machine.Entry{Index: e.Index, Term: e.Term, Time: e.Time, Wall: e.Wall, Command: e.Kind == raft.EntryCommand, Data: e.Data}
+	r := sm.machine.Apply(entry)
 	if r.Err != nil {
 		return nil, fmt.Errorf("entry %d: %w", e.Index, r.Err)
 	}
 	sm.noteApplied(e.Index)
+	if sm.feed.Add(&entry, &r) {
+		sm.nameLeader()
+	}
 	if len(r.Events) > 0 {
 		sm.recordEvents(r.Events)
 	}
@@ -144,6 +151,13 @@ func (sm *StateMachine) Apply(e raft.Entry) (any, error) {
 	sm.noteDue()
 	sm.noteReserved()
 	return &applied{Replies: r.Replies, Events: r.Events, reserved: reserved}, nil
+}
+
+// nameLeader adds the current leader's name to the feed, because the log does not record names.
+func (sm *StateMachine) nameLeader() {
+	if current := sm.leader.Load(); current != nil {
+		sm.feed.NameLeader((*current)())
+	}
 }
 
 // noteReserved publishes the upper bound of the reserved timestamps.

@@ -77,6 +77,10 @@ func New(cfg Config) (*Service, error) {
 	s.rate = newRateLimiter(cfg.Limits.RequestsPerSecond)
 	s.keepaliveRate = newRateLimiter(cfg.Limits.RequestsPerSecond)
 	s.saver = &snapshotSaver{write: cfg.SaveSnapshot, open: cfg.Scratch}
+	s.sm.leader.Store(new(func() (uint64, string) {
+		st := s.node.Status()
+		return st.Term, st.LeaderName
+	}))
 	return s, nil
 }
 

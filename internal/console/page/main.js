@@ -5,6 +5,7 @@ import { announce } from './announce.js'
 import { reach } from './api.js'
 import { login, logOut } from './credentials.js'
 import { el, show } from './dom.js'
+import { feedView, recentView } from './feed_view.js'
 import { timeOfDay } from './format.js'
 import { siteOf } from './health.js'
 import { listView } from './list_view.js'
@@ -33,6 +34,8 @@ const pages = {
   sessions: listView,
 
   sequences: listView,
+
+  events: feedView,
 }
 
 /**
@@ -40,6 +43,7 @@ const pages = {
  * @type {Record<string, ViewOf>}
  */
 const panels = {
+  recent: recentView,
 }
 
 let place = parse(location.hash)
@@ -76,7 +80,7 @@ function frame() {
   show(part('places'), ...views.map(v => el('a', { href: link({ view: v, namespace: ns }), 'aria-current': v === place.view && 'page' }, v[0].toUpperCase() + v.slice(1))))
   part('search').hidden = place.name !== ''
   document.body.classList.toggle('one', place.name !== '')
-  find.placeholder = place.view === 'sessions' ? 'Search owners' : 'Search names'
+  find.placeholder = place.view === 'sessions' ? 'Search owners' : place.view === 'events' ? 'Search events' : 'Search names'
   show(part('find-label'), find.placeholder)
   if (document.activeElement !== find) find.value = place.find
   if (document.activeElement !== namespace) namespace.value = ns

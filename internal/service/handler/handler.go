@@ -45,6 +45,7 @@ type operation struct {
 	secret   []byte        // generated for a new session
 	view     *machine.View // state after a command; see withView
 	history  *History      // for scans
+	feed     *Feed         // for namespace.feed
 	now      int64         // cluster time of a read
 }
 

@@ -34,6 +34,7 @@ type Request struct {
 	Index    uint64          // index of the log entry, or of the state that was read
 	View     *machine.View   // see Scans and NeedsView
 	History  *History        // as of View
+	Feed     *Feed           // for namespace.feed; valid only on the applier goroutine
 	Now      int64           // cluster time of the read
 	Age      time.Duration   // stale reads: time since the leader's last message
 
@@ -94,7 +95,7 @@ func (r *Request) add(cmd machine.Command) {
 }
 
 func (r *Request) operation(node Node, v *verb.Spec, name string) operation {
-	return operation{node: node, verb: v, ns: r.Namespace, name: name, secret: r.secret, view: r.View, history: r.History, now: r.Now}
+	return operation{node: node, verb: v, ns: r.Namespace, name: name, secret: r.secret, view: r.View, history: r.History, feed: r.Feed, now: r.Now}
 }
 
 // NumCommands returns the number of commands that the request adds to a log entry.
