@@ -22,7 +22,7 @@ func (d *Daemon) startAPI() error {
 	}
 	api := gateway.New(gateway.Config{Connect: d.ConnectAs, Node: d.cfg.Name, Home: d.defaultNamespace, SubjectPrefix: d.cfg.SubjectPrefix, Origins: d.cfg.HTTPOrigins,
 		MaxLong: d.MaxLongRequests(), CutOff: d.svc.CutOff, Cluster: d.svc.Cluster,
-		Applied: d.svc.Applied, Replica: d.svc, ReadAccess: d.readableNamespaces,
+		Applied: d.svc.Applied, Health: d.nodeHealth, LastSeen: d.svc.LastSeen, Replica: d.svc, ReadAccess: d.readableNamespaces,
 		NoQuorum: d.watchQuorum(), CheckSession: d.svc.CheckSession, Timeout: d.clusterTimeout(),
 		SessionEvents: d.sessionEvents, Version: Version, Logger: d.log.Named("api"), Observer: d.metrics.HTTP()})
 	api.SetTokens(tokens)
@@ -30,6 +30,12 @@ func (d *Daemon) startAPI() error {
 	d.api.Store(api)
 	d.metrics.KnowRoutes(gateway.Routes())
 	return nil
+}
+
+func (d *Daemon) nodeHealth() gateway.NodeHealth {
+	h := gateway.NodeHealth{HasLeader: d.svc.HasLeader(), HasUsers: d.cfg.NATSUsers != "" || d.nats == nil && d.svc.AuthRequired()}
+	h.LeaderContact, h.HadLeader = d.svc.LeaderContact()
+	return h
 }
 
 func (d *Daemon) sessionEvents(ctx context.Context, ns string, session uint64) (gateway.SessionEvents, error) {

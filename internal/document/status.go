@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 )
@@ -15,6 +17,9 @@ type Status struct {
 	Nodes            []*coorddv1.NodeStatus // sorted by name; an unreachable member has only a name
 	Active, Proposed []string
 	Members          []*coorddv1.Member
+	// LastSeen, if set, supplies down_since and down_since_exact for unreachable members. These are
+	// not fields of NodeStatus, because released nodes reject unknown fields.
+	LastSeen func(member string) (at time.Time, exact bool)
 }
 
 // NewStatus combines the nodes' responses. nodes must not be empty. Cluster-wide fields come from
@@ -80,7 +85,27 @@ func (st *Status) MarshalJSON() ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
+		if !n.GetReachable() && st.LastSeen != nil {
+			if node, err = st.withDowntime(node, n.GetName()); err != nil {
+				return nil, err
+			}
+		}
 		doc.Nodes = append(doc.Nodes, node)
 	}
 	return json.Marshal(doc)
+}
+
+// withDowntime adds the start of a member's downtime to its JSON object, if the start is known.
+func (st *Status) withDowntime(node json.RawMessage, name string) (json.RawMessage, error) {
+	at, exact := st.LastSeen(name)
+	if at.IsZero() {
+		return node, nil
+	}
+	fields, err := Fields(node)
+	if err != nil {
+		return nil, err
+	}
+	return Object(append(fields,
+		Field{"down_since", strconv.AppendQuote(nil, at.UTC().Format(time.RFC3339))},
+		Field{"down_since_exact", strconv.AppendBool(nil, exact)}))
 }

@@ -37,6 +37,11 @@ type Config struct {
 	// NoQuorum reports whether this node has had no leader for much longer than an election takes.
 	// Every request calls it. May be nil.
 	NoQuorum func() bool
+	// Health supplies GET /health. If it is nil, the node has a leader and no users.
+	Health func() NodeHealth
+	// LastSeen returns when a member was last seen running, or the zero time if that is unknown. If
+	// exact is false, the member has been down since at least that time. May be nil.
+	LastSeen func(member string) (at time.Time, exact bool)
 	// Cluster returns the cluster ID, which is empty while unknown, and whether all members run a
 	// release later than 0.2.0. If Cluster is nil, the ID is unknown and upgraded is false.
 	Cluster func() (id string, upgraded bool)

@@ -41,6 +41,8 @@ func NewTokens(readers, operators []string) *Tokens {
 	return t
 }
 
+func (t *Tokens) empty() bool { return t == nil || len(t.readers)+len(t.operators) == 0 }
+
 // role returns the role of a token, given its hash.
 func (t *Tokens) role(sum [sha256.Size]byte) (r Role, ok bool) {
 	if t == nil {

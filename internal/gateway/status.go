@@ -1,9 +1,12 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,7 +22,9 @@ func clusterStatus(c *call) error {
 	if err != nil {
 		return err
 	}
-	body, err := json.Marshal(document.NewStatus(nodes))
+	st := document.NewStatus(nodes)
+	st.LastSeen = c.g.cfg.LastSeen
+	body, err := json.Marshal(st)
 	if err != nil {
 		return err
 	}
@@ -41,14 +46,17 @@ func nodeStatus(op *client.Operator, ctx context.Context, name string, _ *coordd
 	return st, err
 }
 
-// activity responds with the cluster's recent activity. It queries all nodes because, although
-// every node counts locks, each node records commit latency only while it is the leader.
+// activityTimeout limits the wait for other nodes, which may be down.
+const activityTimeout = time.Second
+
+// activity responds with the cluster's recent activity. It queries all nodes, because a node has
+// gaps for the time during which it was stopped or partitioned.
 func activity(c *call) error {
 	own, err := c.operator().Activity(c.ctx, c.g.cfg.Node)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, nodeTimeout) // other nodes may be down
+	ctx, cancel := context.WithTimeout(c.ctx, activityTimeout)
 	defer cancel()
 	all := make([]*coorddv1.Activity, len(own.GetActive()))
 	var wg sync.WaitGroup
@@ -65,22 +73,46 @@ func activity(c *call) error {
 	return c.respondMessage(mergeActivity(own.GetActivity(), all))
 }
 
-// mergeActivity merges the commit latencies of other nodes into own, keeping the highest.
+// mergeActivity combines the samples of all nodes, up to this node's latest sample.
 func mergeActivity(own *coorddv1.Activity, others []*coorddv1.Activity) *coorddv1.Activity {
-	if own == nil {
-		return new(coorddv1.Activity)
-	}
+	merged := &coorddv1.Activity{Step: own.GetStep()}
 	step := own.GetStep().AsDuration()
-	at := make(map[time.Time]*coorddv1.ActivitySample)
-	for _, s := range own.GetSamples() {
-		at[s.GetAt().AsTime().Truncate(step)] = s
+	if step <= 0 {
+		return merged
 	}
-	for _, other := range others {
-		for _, s := range other.GetSamples() {
-			if mine := at[s.GetAt().AsTime().Truncate(step)]; mine != nil && s.GetCommitP99().AsDuration() > mine.GetCommitP99().AsDuration() {
-				mine.CommitP50, mine.CommitP99 = s.GetCommitP50(), s.GetCommitP99()
-			}
+	steps, most := make(map[int64][]*coorddv1.ActivitySample), 0
+	for _, node := range append([]*coorddv1.Activity{own}, others...) {
+		most = max(most, len(node.GetSamples()))
+		for _, s := range node.GetSamples() {
+			n := s.GetAt().AsTime().UnixNano() / int64(step)
+			steps[n] = append(steps[n], s)
 		}
 	}
-	return own
+	order := slices.Sorted(maps.Keys(steps))
+	if mine := own.GetSamples(); len(mine) > 0 { // another node's clock may be ahead
+		last, _ := slices.BinarySearch(order, mine[len(mine)-1].GetAt().AsTime().UnixNano()/int64(step))
+		order = order[:last+1]
+	}
+	for _, n := range order[max(0, len(order)-most):] {
+		merged.Samples = append(merged.Samples, mergeSamples(steps[n]))
+	}
+	return merged
+}
+
+// mergeSamples combines the nodes' samples of one step. It keeps the highest latency and the median
+// rate, because a node counts nothing while it is disconnected, and too much while it catches up.
+func mergeSamples(all []*coorddv1.ActivitySample) *coorddv1.ActivitySample {
+	slowest := slices.MaxFunc(all, func(a, b *coorddv1.ActivitySample) int {
+		return cmp.Compare(a.GetCommitP99().AsDuration(), b.GetCommitP99().AsDuration())
+	})
+	var rates []float64
+	for _, s := range all {
+		missed := s.GetLocksPerS() == 0 && s.GetCommitP99().AsDuration() == 0 && slowest.GetCommitP99().AsDuration() > 0
+		if !missed {
+			rates = append(rates, s.GetLocksPerS())
+		}
+	}
+	slices.Sort(rates)
+	return &coorddv1.ActivitySample{At: all[0].GetAt(), LocksPerS: rates[(len(rates)-1)/2],
+		CommitP50: slowest.GetCommitP50(), CommitP99: slowest.GetCommitP99()}
 }

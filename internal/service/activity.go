@@ -1,6 +1,8 @@
 package service
 
 import (
+	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -17,25 +19,35 @@ const (
 	activitySteps = 120
 )
 
+// commitHeader, in a probe response, carries the commit latency that the sender measured in the
+// current and the previous step, so that the history outlives the leader. Each value is "START P50
+// P99" in nanoseconds, where START is a Unix time. An idle leader sends no such header.
+const commitHeader = "Coordd-Commit"
+
 // activity records a node's recent activity in fixed time steps. It does not use a timer: the next
 // update or read closes any elapsed steps.
 type activity struct {
-	began time.Time // aligned to the wall clock so that steps coincide on all nodes
+	// began is the start of step 0, ten minutes before the node started. It is aligned to the wall
+	// clock so that steps coincide on all nodes.
+	began time.Time
 
 	mu      sync.Mutex
-	step    int // current step, counted from began
-	grants  int
-	commits *latency.Histogram // nil if nothing was committed in this step
-	past    [activitySteps]pastStep
+	first   int // the first step with data
+	step    int // current step
+	current stepStats
+	commits *latency.Histogram // nil if this node committed nothing in the current step
+	led     bool               // this node measured the latency of the previous step
+	past    [activitySteps]stepStats
 }
 
-type pastStep struct {
+type stepStats struct {
 	grants   int
 	p50, p99 time.Duration // latency from proposal to apply
 }
 
 func newActivity(now time.Time) *activity {
-	return &activity{began: now.Add(-time.Duration(now.UnixNano()) % activityStep)}
+	began := now.Add(-time.Duration(now.UnixNano())%activityStep - activitySteps*activityStep)
+	return &activity{began: began, first: activitySteps, step: activitySteps}
 }
 
 // advance closes the steps that have elapsed.
@@ -44,22 +56,113 @@ func (a *activity) advance(now time.Time) {
 	if next <= a.step {
 		return
 	}
-	over := pastStep{grants: a.grants}
-	if a.commits != nil {
-		over.p50, over.p99 = a.commits.Quantile(0.5), a.commits.Quantile(0.99)
-	}
-	a.past[a.step%activitySteps] = over
+	a.past[a.step%activitySteps] = a.measured()
 	for quiet := max(a.step+1, next-activitySteps); quiet < next; quiet++ {
-		a.past[quiet%activitySteps] = pastStep{}
+		a.past[quiet%activitySteps] = stepStats{}
 	}
-	a.step, a.grants, a.commits = next, 0, nil
+	a.led = a.commits != nil && next == a.step+1
+	a.step, a.current, a.commits = next, stepStats{}, nil
+}
+
+// measured returns the current step, preferring this node's own latency to a reported one.
+func (a *activity) measured() stepStats {
+	s := a.current
+	if a.commits != nil {
+		s.p50, s.p99 = a.commits.Quantile(0.5), a.commits.Quantile(0.99)
+	}
+	return s
+}
+
+// startOf returns the wall-clock start of a step. It counts back from now, in case the wall clock
+// was adjusted.
+func (a *activity) startOf(step int, now time.Time) time.Time {
+	return now.Add(time.Duration(step)*activityStep - now.Sub(a.began)).Round(time.Second)
+}
+
+// stepAt is the inverse of startOf. It returns nil for a step outside the retained range.
+func (a *activity) stepAt(start, now time.Time) (int, *stepStats) {
+	step := a.step + int(start.Sub(a.startOf(a.step, now)).Round(activityStep)/activityStep)
+	switch {
+	case step == a.step:
+		return step, &a.current
+	case step < a.step && step >= a.step-activitySteps:
+		return step, &a.past[step%activitySteps]
+	}
+	return step, nil
+}
+
+// report returns the values of commitHeader.
+func (a *activity) report(now time.Time) (values []string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.advance(now)
+	add := func(step int, s stepStats) {
+		values = append(values, fmt.Sprintf("%d %d %d", a.startOf(step, now).UnixNano(), s.p50, s.p99))
+	}
+	if a.led {
+		add(a.step-1, a.past[(a.step-1)%activitySteps])
+	}
+	if a.commits != nil {
+		add(a.step, a.measured())
+	}
+	return values
+}
+
+// learn records the values of another node's commitHeader.
+func (a *activity) learn(now time.Time, values []string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.advance(now)
+	for _, value := range values {
+		var start int64
+		var p50, p99 time.Duration
+		if _, err := fmt.Sscan(value, &start, &p50, &p99); err != nil {
+			continue
+		}
+		if _, s := a.stepAt(time.Unix(0, start), now); s != nil {
+			s.p50, s.p99 = p50, p99
+		}
+	}
+}
+
+// restore copies the steps from before this node's history out of another node's history.
+func (a *activity) restore(now time.Time, from *coorddv1.Activity) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.advance(now)
+	first := a.first
+	for _, sample := range from.GetSamples() {
+		if step, s := a.stepAt(sample.GetAt().AsTime(), now); s != nil && step < first {
+			*s = stepStats{grants: int(math.Round(sample.GetLocksPerS() * activityStep.Seconds())),
+				p50: sample.GetCommitP50().AsDuration(), p99: sample.GetCommitP99().AsDuration()}
+			a.first = min(a.first, step)
+		}
+	}
+}
+
+// restoreActivity fetches the other members' history once this node has a leader, so that a rolling
+// restart does not erase the history.
+func (s *Service) restoreActivity() {
+	for !s.HasLeader() {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-time.After(s.cfg.Timing.ProbeInterval):
+		}
+	}
+	st := s.node.Status()
+	for _, m := range configOf(&st).Members {
+		if history := new(coorddv1.Activity); m.ID != st.ID && s.requestPeer(s.ctx, m.ID, activityRequest, history) {
+			s.sm.activity.restore(time.Now(), history)
+		}
+	}
 }
 
 func (a *activity) granted(now time.Time, locks int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.advance(now)
-	a.grants += locks
+	a.current.grants += locks
 }
 
 func (a *activity) committed(now time.Time, took time.Duration) {
@@ -78,11 +181,9 @@ func (a *activity) message(now time.Time) *coorddv1.Activity {
 	defer a.mu.Unlock()
 	a.advance(now)
 	m := &coorddv1.Activity{Step: durationpb.New(activityStep)}
-	for step := max(0, a.step-activitySteps); step < a.step; step++ {
+	for step := max(a.first, a.step-activitySteps); step < a.step; step++ {
 		s := &a.past[step%activitySteps]
-		// Monotonic, in case the wall clock was adjusted.
-		ago := now.Sub(a.began) - time.Duration(step)*activityStep
-		m.Samples = append(m.Samples, &coorddv1.ActivitySample{At: timestamppb.New(now.Add(-ago).Round(time.Second)),
+		m.Samples = append(m.Samples, &coorddv1.ActivitySample{At: timestamppb.New(a.startOf(step, now)),
 			LocksPerS: float64(s.grants) / activityStep.Seconds(), CommitP50: durationpb.New(s.p50), CommitP99: durationpb.New(s.p99)})
 	}
 	return m

@@ -50,3 +50,27 @@ func TestActivityIsReportedInSteps(t *testing.T) {
 		}
 	}
 }
+
+func TestActivityOutlivesLeaderAndRestart(t *testing.T) {
+	t.Parallel()
+	begin := time.Date(2026, 5, 1, 8, 0, 0, 0, time.UTC)
+	at := func(seconds int) time.Time { return begin.Add(time.Duration(seconds) * time.Second) }
+	leader, follower := newActivity(begin), newActivity(at(1))
+	leader.committed(at(4), 2*time.Millisecond)
+	follower.granted(at(4), 10)
+	leader.committed(at(6), 7*time.Millisecond)
+	follower.learn(at(7), append(leader.report(at(7)), "malformed", "1 2 3"))
+	const want = "00:00 2 2 2; 00:05 0 7 7; 00:10 0 0 0; "
+	if got := shown(follower.message(at(15))); got != want {
+		t.Errorf("follower: %s\nwant %s", got, want)
+	}
+	if got := append(leader.report(at(15)), follower.report(at(15))...); len(got) > 0 {
+		t.Errorf("idle nodes report %q", got)
+	}
+	restarted := newActivity(at(16))
+	restarted.granted(at(17), 5)
+	restarted.restore(at(21), follower.message(at(21)))
+	if got, want := shown(restarted.message(at(21))), want+"00:15 1 0 0; "; got != want {
+		t.Errorf("restarted node: %s\nwant %s", got, want)
+	}
+}

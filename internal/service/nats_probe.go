@@ -22,6 +22,9 @@ import (
 // reachTimeout is how long reachable waits for responses.
 const reachTimeout = 250 * time.Millisecond
 
+// surveyRounds is the number of probe intervals between surveys.
+const surveyRounds = 2
+
 // prober checks NATS connectivity between this node and the others. A probe makes a round trip
 // through another member's server, because the in-process connection stays up even when the routes
 // are down. A single-node cluster, or a node that uses an external NATS server, probes itself
@@ -29,6 +32,8 @@ const reachTimeout = 250 * time.Millisecond
 type prober struct {
 	s     *Service
 	inbox string
+
+	sightings *sightings
 
 	mu          sync.Mutex
 	round       uint64
@@ -50,7 +55,7 @@ type probeResponse struct {
 }
 
 func newProber(s *Service) *prober {
-	return &prober{s: s, inbox: s.own.NewInbox(), sent: make(map[uint64]time.Time), responses: make(map[string]probeResponse),
+	return &prober{s: s, inbox: s.own.NewInbox(), sightings: newSightings(), sent: make(map[uint64]time.Time), responses: make(map[string]probeResponse),
 		probedSince: make(map[string]time.Time), heard: make(map[string]time.Time), changed: make(chan struct{}), leaderSeen: s.started}
 }
 
@@ -71,8 +76,13 @@ func (p *prober) targets() (names []string, need int) {
 // they could serve clients. It probes more often while unhealthy, so that startup and recovery are
 // detected quickly.
 func (p *prober) run() {
+	var surveyed time.Time
 	for {
 		p.send()
+		if now := time.Now(); now.Sub(surveyed) >= surveyRounds*p.s.cfg.Timing.ProbeInterval {
+			surveyed = now
+			p.survey(now)
+		}
 		p.noteLeader()
 		wait := p.s.cfg.Timing.ProbeInterval
 		if !p.healthy() {
@@ -82,6 +92,21 @@ func (p *prober) run() {
 		case <-p.s.ctx.Done():
 			return
 		case <-time.After(wait):
+		}
+	}
+}
+
+// survey probes the members that send skips: learners, and all members on an external NATS server.
+// Their responses update the sightings and the activity, but not this node's health.
+func (p *prober) survey(now time.Time) {
+	st := p.s.node.Status()
+	others := slices.DeleteFunc(memberNames(configOf(&st)), func(name string) bool { return name == p.s.cfg.Name })
+	p.sightings.track(others, now)
+	probed, _ := p.targets()
+	for _, name := range others {
+		if !slices.Contains(probed, name) && p.s.nc.IsConnected() {
+			// No round has the number 0. A probe that cannot be sent counts as unanswered.
+			_ = p.s.own.PublishRequest(p.s.addPrefix(subjects.Node(name, "probe")), p.inbox+".0", nil)
 		}
 	}
 }
@@ -145,6 +170,8 @@ func (p *prober) receive(msg *nats.Msg) {
 	if document.Decode(msg.Data, &m) != nil {
 		return
 	}
+	p.sightings.saw(m.Name, msg.Header.Values(downHeader), time.Now())
+	p.s.sm.activity.learn(time.Now(), msg.Header.Values(commitHeader))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if _, probed := p.probedSince[m.Name]; probed {
@@ -174,10 +201,24 @@ func (p *prober) respond(msg *nats.Msg) {
 		return
 	}
 	response := &nats.Msg{Data: body}
-	if !p.s.Serving() && p.s.own.HeadersSupported() {
-		response.Header = nats.Header{notServingHeader: {"true"}}
+	if p.s.own.HeadersSupported() {
+		response.Header = p.responseHeader(time.Now())
 	}
 	_ = msg.RespondMsg(response)
+}
+
+func (p *prober) responseHeader(now time.Time) nats.Header {
+	h := nats.Header{}
+	if !p.s.Serving() {
+		h.Set(notServingHeader, "true")
+	}
+	if down := p.sightings.report(now, p.s.cfg.Timing.NATSLost); len(down) > 0 {
+		h[downHeader] = down
+	}
+	if commits := p.s.sm.activity.report(now); len(commits) > 0 {
+		h[commitHeader] = commits
+	}
+	return h
 }
 
 // probeNode sends one probe to a node and returns the response. It ignores responses from other

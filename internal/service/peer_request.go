@@ -14,10 +14,11 @@ import (
 // peerRequestTimeout is the timeout of a request to one peer.
 const peerRequestTimeout = 300 * time.Millisecond
 
-// Members send each other three requests over the Raft transport rather than NATS: for health (NATS
-// connectivity and whether the member has caught up), for status and for a compaction. A request
-// consists of a version and a kind. Older nodes reject requests that they do not recognize.
-var healthRequest, statusRequest, compactRequest = []byte{1, 'h'}, []byte{1, 's'}, []byte{1, 'c'}
+// Members send each other four requests over the Raft transport rather than NATS: for health (NATS
+// connectivity and whether the member has caught up), for status, for recent activity and for a
+// compaction. A request consists of a version and a kind. Older nodes reject requests that they do
+// not recognize.
+var healthRequest, statusRequest, activityRequest, compactRequest = []byte{1, 'h'}, []byte{1, 's'}, []byte{1, 'a'}, []byte{1, 'c'}
 
 // HandlePeerRequest serves a request from another member. Use it as the node's OnRequest.
 func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body []byte) ([]byte, error) {
@@ -32,6 +33,8 @@ func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body [
 		st := s.Status()
 		st.BroadcastP99 = nil // messages between members carry only the fields of released nodes
 		return document.Encode(st, false)
+	case string(activityRequest):
+		return document.Encode(s.sm.activity.message(time.Now()), false)
 	case string(compactRequest):
 		if s.cfg.Compact == nil {
 			break

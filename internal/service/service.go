@@ -97,6 +97,7 @@ func (s *Service) Start() error {
 	s.watching.Go(s.watches.run)
 	s.wg.Go(s.prober.run)
 	s.wg.Go(s.statusProxy.run)
+	s.wg.Go(s.restoreActivity)
 	if s.cfg.ExternalNATS {
 		s.wg.Go(s.foreign.run)
 	}
@@ -157,6 +158,21 @@ func (s *Service) NATSHealthy() bool { return s.prober.healthy() }
 // CutOff reports whether a quorum has been unreachable over NATS for Timing.NATSLost. A starting
 // node is neither healthy nor cut off.
 func (s *Service) CutOff() bool { return s.prober.lost() }
+
+// LeaderContact returns the time since this node last heard from a leader. ok is false if the node
+// has had no leader since it started.
+func (s *Service) LeaderContact() (age time.Duration, ok bool) {
+	s.prober.noteLeader()
+	s.prober.mu.Lock()
+	defer s.prober.mu.Unlock()
+	return time.Since(s.prober.leaderSeen), !s.prober.leaderSeen.Equal(s.started)
+}
+
+// HasLeader reports whether this node knows a leader.
+func (s *Service) HasLeader() bool { return s.node.Status().Leader != 0 }
+
+// AuthRequired reports whether the NATS server requires clients to authenticate.
+func (s *Service) AuthRequired() bool { return s.nc.AuthRequired() }
 
 // notify signals a channel of capacity one without blocking.
 func notify(signal chan struct{}) {

@@ -86,7 +86,7 @@ function frame() {
   if (document.activeElement !== namespace) namespace.value = ns
   const who = login()
   show(part('who'), who && el('span', null, who.name), who ? el('button', { key: 'out', onclick: changeUser(logOut) }, 'Log out')
-    : (quorum.health?.login ?? true) && el('button', { key: 'in', onclick: () => logIn(start) }, 'Log in'))
+    : quorum.health?.login && el('button', { key: 'in', onclick: () => logIn(start) }, 'Log in'))
 }
 
 /** showTitle shows the health in the tab. A problem comes first, where a narrow tab still shows it. */
