@@ -336,8 +336,9 @@ lint-clients: ## flake8 and eslint on the clients, their tests and the end-to-en
 	NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs --no-eslintrc -c clients/js/.eslintrc.json internal/test/e2e/testdata/clients
 	cd clients/js && NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs . && tsc
 
-lint-modules: ## vet and staticcheck in the nested modules that have tests, and the types of the console (needs gcc, libsqlite3-dev, tsc)
+lint-modules: ## vet and staticcheck in the nested modules that have tests, and tsc and eslint on the console (needs gcc, libsqlite3-dev, tsc, eslint)
 	tsc -p internal/console/page
+	NODE_PATH=/usr/share/nodejs eslint --format unix internal/console/page
 	check=$$($(TOOL) -n staticcheck) && for module in bench/ids examples/http3 internal/console/browser pkg/client/fencedb; do \
 	  (cd $$module && $(GO) vet -tags pictures,libsqlite3 . && "$$check" -tags pictures,libsqlite3 .) || exit 1; done
 

@@ -85,7 +85,7 @@ func open(t *testing.T, url string) *tab {
 // nodes.
 func expected(m chromedp.ConsoleMessage) bool {
 	// The browser requests it at unpredictable times.
-	gone := strings.HasSuffix(m.URL, "/icon.svg") && strings.Contains(m.String(), "net::ERR_")
+	gone := strings.HasSuffix(m.URL, ".svg") && strings.Contains(m.String(), "net::ERR_")
 	return m.Source == "network" && (gone || strings.Contains(m.URL, "/api/v1/") || strings.Contains(m.URL, "/readyz"))
 }
 

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
@@ -49,7 +48,7 @@ func TestConsoleReconnectsAfterNodeRestart(t *testing.T) {
 	testenv.Must(t, testenv.Poll("the page to show the leader", func() error {
 		var leader string
 		leader, next = roles(t, holder)
-		if shown := b.text("#members tr.leader th"); leader == "" || !strings.Contains(shown, leader) {
+		if shown := b.text("#members .disclosure"); leader == "" || !strings.Contains(shown, "leader "+leader) {
 			return fmt.Errorf("%q, not %q", shown, leader)
 		}
 		return nil
@@ -63,38 +62,6 @@ func TestConsoleReconnectsAfterNodeRestart(t *testing.T) {
 	lock("after")
 	b.shows("#view tbody", "after")
 	b.holds(`window.same === true`)
-}
-
-// TestConsoleKeepsDataWithoutQuorum checks that the last known holders stay visible without a
-// quorum.
-func TestConsoleKeepsDataWithoutQuorum(t *testing.T) {
-	c := dev(t)
-	holder := c.client(client.WithOwner("holder"), client.WithTTL(time.Hour))
-	if _, err := holder.Lock(t.Context(), "before"); err != nil {
-		t.Fatal(err)
-	}
-	b := open(t, c.nodes[0].HTTPURL)
-	b.shows("#view tbody", "before")
-	b.shows("#members", "Healthy: 3/3 nodes up")
-	// The console reloads once after its stream opens, then stays idle: no event announces the loss
-	// of the leader.
-	b.holds(`performance.getEntriesByType('resource').filter(e => e.name.includes('/api/v1/locks?')).length >= 2`)
-	others := func(sig syscall.Signal) {
-		for _, n := range c.nodes[1:] {
-			_ = syscall.Kill(n.PID, sig) // lives until the test ends
-		}
-	}
-	t.Cleanup(func() { others(syscall.SIGCONT) })
-	others(syscall.SIGSTOP)
-	b.shows("#members", "No leader")
-	b.shows("#view", "The leader is unavailable")
-	b.shows("#view tbody", "holder")
-	eval[string](b, `location.hash = '#/sequences'`)
-	b.shows("#view", "not ready") // these views were never loaded
-	eval[string](b, `location.hash = '#/locks'`)
-	others(syscall.SIGCONT)
-	b.shows("#view tbody", "before")
-	b.holds(`!document.querySelector('.old')`)
 }
 
 // roles returns the names of the leader and of one follower.

@@ -24,23 +24,27 @@ func TestConsoleShowsFailureStates(t *testing.T) {
 	for name, tc := range map[string]struct {
 		nodes []string
 		want  []string
+		state string
 	}{
-		"healthy":      {[]string{member("n1", "leader", ""), member("n2", "follower", ""), member("n3", "follower", "")}, []string{"Healthy: 3/3 nodes up, tolerates 1 failure"}},
-		"one down":     {[]string{member("n1", "leader", ""), member("n2", "follower", ""), silent("n3")}, []string{"Degraded: 2/3 nodes up, tolerates no failures", "n3 is unreachable"}},
-		"no quorum":    {[]string{member("n1", "candidate", ""), silent("n2"), silent("n3")}, []string{"No quorum: 1/3 nodes up, 2 needed", "Holders stop when their TTL ends", "n2 and n3 are unreachable"}},
-		"full disk":    {[]string{member("n1", "leader", ""), member("n2", "follower", `,"disk_stalled":true`), member("n3", "follower", "")}, []string{"n2 has a full or stalled disk", "follower, disk stalled"}},
-		"recovering":   {[]string{member("n1", "leader", ""), member("n2", "follower", `,"recovering":true`), member("n3", "follower", "")}, []string{"n2 is recovering"}},
-		"five":         {[]string{member("n1", "leader", ""), member("n2", "follower", ""), member("n3", "follower", ""), member("n4", "follower", ""), member("n5", "learner", "")}, []string{"Healthy: 4/4 nodes up, tolerates 1 failure"}},
-		"alone":        {[]string{member("n1", "leader", "")}, []string{"Healthy: 1/1 nodes up, tolerates no failures"}},
-		"bootstrap":    {[]string{member("n1", "follower", `,"first_start":"bootstrap requires all members in --peers: n2 is missing"`), silent("n2")}, []string{"n2 is missing."}},
-		"another NATS": {[]string{member("n1", "leader", ""), member("n2", "follower", `,"told_by":"n1"`), member("n3", "follower", "")}, []string{"n2 is running according to n1"}},
+		"healthy":      {[]string{member("n1", "leader", ""), member("n2", "follower", ""), member("n3", "follower", "")}, []string{"Healthy: 3/3 nodes up, tolerates 1 failure"}, "SERVING"},
+		"one down":     {[]string{member("n1", "leader", ""), member("n2", "follower", ""), silent("n3")}, []string{"Degraded: 2/3 nodes up, tolerates no failures", "n3 is unreachable"}, "SERVING"},
+		"no quorum":    {[]string{member("n1", "candidate", ""), silent("n2"), silent("n3")}, []string{"No quorum: 1/3 nodes up, 2 needed", "Holders stop when their TTL ends", "n2 and n3 are unreachable"}, "NO_QUORUM"},
+		"full disk":    {[]string{member("n1", "leader", ""), member("n2", "follower", `,"disk_stalled":true`), member("n3", "follower", "")}, []string{"n2 has a full or stalled disk", "follower, disk stalled"}, "SERVING"},
+		"recovering":   {[]string{member("n1", "leader", ""), member("n2", "follower", `,"recovering":true`), member("n3", "follower", "")}, []string{"n2 is recovering"}, "SERVING"},
+		"five":         {[]string{member("n1", "leader", ""), member("n2", "follower", ""), member("n3", "follower", ""), member("n4", "follower", ""), member("n5", "learner", "")}, []string{"Healthy: 4/4 nodes up, tolerates 1 failure"}, "SERVING"},
+		"election":     {[]string{member("n1", "candidate", ""), member("n2", "follower", ""), silent("n3")}, []string{"Electing a leader"}, "ELECTING"},
+		"partitioned":  {[]string{member("n1", "candidate", ""), member("n2", "leader", ""), member("n3", "follower", "")}, []string{"Node partitioned: n2 is the leader"}, "NO_QUORUM"},
+		"bound":        {[]string{member("n1", "leader", `,"version":"2"`), member("n2", "follower", ""), member("n3", "", `,"reachable":false,"down_since":"2026-01-02T03:04:05Z","down_since_exact":false`)}, []string{"down since at least", "mixed versions 2, 1"}, "SERVING"},
+		"alone":        {[]string{member("n1", "leader", "")}, []string{"Healthy: 1/1 nodes up, tolerates no failures"}, "SERVING"},
+		"bootstrap":    {[]string{member("n1", "follower", `,"first_start":"bootstrap requires all members in --peers: n2 is missing"`), silent("n2")}, []string{"n2 is missing."}, "NO_QUORUM"},
+		"another NATS": {[]string{member("n1", "leader", ""), member("n2", "follower", `,"told_by":"n1"`), member("n3", "follower", "")}, []string{"n2 is running according to n1"}, "SERVING"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var active []string
 			for _, n := range tc.nodes {
 				active = append(active, n[len(`{"name":`):len(`{"name":"n1"`)])
 			}
-			b := open(t, madeUp(t, `{"cluster":{"id":"1","name":"made-up","leader":"","term":"3","fence":"0"},"nodes":[`+strings.Join(tc.nodes, ",")+`],"active":[`+strings.Join(active, ",")+`],"proposed":null}`))
+			b := open(t, madeUp(t, `{"cluster":{"id":"1","name":"made-up","leader":"","term":"3","fence":"0"},"nodes":[`+strings.Join(tc.nodes, ",")+`],"active":[`+strings.Join(active, ",")+`],"proposed":null}`, tc.state))
 			for _, want := range tc.want {
 				b.shows("#members", want)
 			}
@@ -50,14 +54,27 @@ func TestConsoleShowsFailureStates(t *testing.T) {
 
 // TestConsoleShowsLoadingNode opens the console before and after a node has loaded its state.
 func TestConsoleShowsLoadingNode(t *testing.T) {
-	b := open(t, madeUp(t, ""))
+	b := open(t, madeUp(t, "", ""))
 	b.shows("#view", "state: loading")
 	b.shows("#members", "This node is not ready")
 }
 
-// madeUp serves the console with a fake API that returns only the cluster status or, without a
+// TestConsoleShowsQuorumWithoutStatusPermission checks the summary for a user that may not see the
+// nodes.
+func TestConsoleShowsQuorumWithoutStatusPermission(t *testing.T) {
+	for state, want := range map[string]string{"SERVING": "Quorum available", "ELECTING": "Electing a leader", "NO_QUORUM": "No quorum"} {
+		b := open(t, madeUp(t, denied, state))
+		b.shows("#members", "status: true")
+		b.shows("#members h1", want)
+		b.titled(want)
+	}
+}
+
+const denied = `{"error":{"code":"DENIED","number":403,"message":"permission denied"}}`
+
+// madeUp serves the console with a fake API that returns only the status and state or, without a
 // status, reports that it is loading.
-func madeUp(t *testing.T, status string) string {
+func madeUp(t *testing.T, status, state string) string {
 	loading := func(context.Context) error {
 		if status == "" {
 			return errors.New("loading")
@@ -69,8 +86,13 @@ func madeUp(t *testing.T, status string) string {
 		switch {
 		case !strings.HasPrefix(r.URL.Path, "/api/v1/"):
 			page.ServeHTTP(w, r)
+		case r.URL.Path == "/api/v1/status" && status == denied:
+			w.WriteHeader(http.StatusForbidden)
+			_, _ = w.Write([]byte(denied)) // the page is closed
 		case r.URL.Path == "/api/v1/status" && status != "":
 			_, _ = w.Write([]byte(status)) // the page is closed
+		case r.URL.Path == "/api/v1/health" && status != "":
+			_, _ = w.Write([]byte(`{"state":"` + state + `","login":false}`)) // the page is closed
 		default:
 			w.WriteHeader(http.StatusServiceUnavailable)
 			_, _ = w.Write([]byte(`{"error":{"code":"NOT_LEADER","number":421,"message":"this node is loading its state","retryable":true}}`))

@@ -1,0 +1,199 @@
+package browser
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+// fail kills or pauses nodes. It pauses `coordd dev` first, which would restart them.
+func (c *cluster) fail(sig syscall.Signal, nodes ...node) {
+	c.t.Helper()
+	c.t.Cleanup(func() { c.resume(nodes...) })
+	testenv.Must(c.t, c.proc.Signal(syscall.SIGSTOP))
+	for _, n := range nodes {
+		testenv.Must(c.t, syscall.Kill(n.PID, sig))
+	}
+}
+
+// resume continues paused nodes, and lets `coordd dev` restart killed ones.
+func (c *cluster) resume(nodes ...node) {
+	for _, n := range nodes {
+		_ = syscall.Kill(n.PID, syscall.SIGCONT) // fails if the node was killed
+	}
+	_ = c.proc.Signal(syscall.SIGCONT) // fails if dev has exited
+}
+
+// leaderFirst returns the nodes, starting with the leader.
+func (c *cluster) leaderFirst(cl *client.Client) []node {
+	c.t.Helper()
+	leader, _ := roles(c.t, cl)
+	i := slices.IndexFunc(c.nodes, func(n node) bool { return n.Name == leader })
+	return slices.Concat(c.nodes[i:], c.nodes[:i])
+}
+
+// look returns everything but the text that distinguishes the states of health.
+func (b *tab) look() [3]string {
+	b.t.Helper()
+	return eval[[3]string](b, `[getComputedStyle(document.querySelector('.health')).borderColor,
+		document.querySelector('.health .icon').innerHTML, document.getElementById('icon').href]`)
+}
+
+func (b *tab) titled(want string) {
+	b.t.Helper()
+	b.holds(`document.title.includes(` + quoted(want) + `)`)
+}
+
+// showsDown waits until the page shows that a node has been down since about the given time.
+func (b *tab) showsDown(n node, since time.Time) {
+	b.t.Helper()
+	row := `[...document.querySelectorAll('#members tr.lost')].find(r => r.cells[0].innerText === ` + quoted(n.Name) + `)`
+	b.holds(fmt.Sprintf(`(r => !!r && r.checkVisibility() && /down since \d/.test(r.innerText) && !/\d [µm]s/.test(r.innerText) &&
+		(t => t <= %d && t > %d)(Date.parse(r.querySelector('time').dateTime)))(%s)`, since.Add(time.Second).UnixMilli(), since.Add(-5*time.Second).UnixMilli(), row))
+}
+
+// commits returns the start of each step of the chart that has a commit latency.
+func commits(url string) (steps []string, err error) {
+	code, body := testenv.Get(url + "/api/v1/activity")
+	var activity struct {
+		Samples []struct {
+			At  string
+			P99 string `json:"commit_p99"`
+		}
+	}
+	if err := json.Unmarshal([]byte(body), &activity); err != nil || code != 200 {
+		return nil, fmt.Errorf("status %d: %s", code, body)
+	}
+	for _, s := range activity.Samples {
+		if s.P99 != "0s" {
+			steps = append(steps, s.At)
+		}
+	}
+	return steps, nil
+}
+
+// awaitCommits waits until a node's chart has a commit latency, including the given steps.
+func awaitCommits(t *testing.T, n node, want ...string) (steps []string) {
+	t.Helper()
+	testenv.Must(t, testenv.Poll("the commit latency on "+n.Name, func() (err error) {
+		steps, err = commits(n.HTTPURL)
+		if err == nil && (len(steps) == 0 || slices.ContainsFunc(want, func(at string) bool { return !slices.Contains(steps, at) })) {
+			err = fmt.Errorf("got %v, want %v", steps, want)
+		}
+		return err
+	}))
+	return steps
+}
+
+// TestConsoleThroughOutage fails the leader, then a second node. It checks each state in a tab that
+// was opened before the outage and in a new one.
+func TestConsoleThroughOutage(t *testing.T) {
+	for name, sig := range map[string]syscall.Signal{"killed": syscall.SIGKILL, "paused": syscall.SIGSTOP} {
+		t.Run(name, func(t *testing.T) {
+			c := dev(t)
+			holder := c.client(client.WithOwner("holder"), client.WithTTL(10*time.Minute))
+			_, err := holder.Lock(t.Context(), "before")
+			testenv.Must(t, err)
+			nodes := c.leaderFirst(holder)
+			url := nodes[2].HTTPURL
+			history := awaitCommits(t, nodes[0])
+
+			early := open(t, url)
+			early.shows("#members", "Healthy: 3/3 nodes up")
+			early.shows("#view tbody", "before")
+			early.titled("Healthy")
+			early.holds(`!document.getElementById('member-table').checkVisibility() && document.getElementById('who').innerText === ''`)
+			healthy := early.look()
+
+			first := time.Now()
+			c.fail(sig, nodes[0])
+			for _, next := range []func() *tab{func() *tab { return early }, func() *tab { return open(t, url) }} {
+				b := next()
+				b.shows("#members", "Degraded: 2/3 nodes up, tolerates no failures")
+				b.titled("Degraded")
+				b.showsDown(nodes[0], first)
+				b.shows("#view tbody", "before")
+				b.holds(`!document.querySelector('.old')`)
+			}
+			degraded := early.look()
+			awaitCommits(t, nodes[2], history...)
+
+			second := time.Now()
+			c.fail(sig, nodes[1])
+			for _, next := range []func() *tab{func() *tab { return early }, func() *tab { return open(t, url) }} {
+				b := next()
+				b.shows("#members", "No quorum: 1/3 nodes up, 2 needed")
+				b.shows("#members", "Locks cannot be acquired or renewed. Holders stop when their TTL ends.")
+				b.titled("No quorum")
+				b.showsDown(nodes[0], first)
+				b.showsDown(nodes[1], second)
+				b.shows("#view .old", "Last known state")
+				b.shows("#view tbody", "holder")
+				b.shows("#activity", "Commit latency")
+			}
+			for i, down := range early.look() {
+				if down == healthy[i] || down == degraded[i] || healthy[i] == degraded[i] {
+					t.Errorf("states look alike: %q, %q, %q", healthy[i], degraded[i], down)
+				}
+			}
+			awaitCommits(t, nodes[2], history...)
+
+			// The age of the data advances, but the holder's countdown does not.
+			early.click("#view tbody a", "before")
+			early.shows(".holders", "holder")
+			countdown, age := early.text(".holders .time"), early.text(".old .time")
+			for range 2 {
+				early.holds(`document.querySelector('.old .time').innerText !== ` + quoted(age))
+				age = early.text(".old .time")
+			}
+			if now := early.text(".holders .time"); now != countdown {
+				t.Errorf("stale times changed from %q to %q", countdown, now)
+			}
+
+			c.resume(nodes...)
+			early.shows("#members", "Healthy: 3/3 nodes up")
+			early.holds(`!document.querySelector('.old') && !document.getElementById('member-table').checkVisibility()`)
+			// The history also outlives the only node that ran throughout.
+			awaitCommits(t, nodes[0], history...)
+			c.fail(sig, nodes[2])
+			awaitCommits(t, nodes[0], history...)
+			early.shows("#members", "This node is unreachable")
+			early.titled("Node unreachable")
+		})
+	}
+}
+
+// TestConsoleOverviewByKeyboard opens the member table and reads a chart without a mouse.
+func TestConsoleOverviewByKeyboard(t *testing.T) {
+	c := dev(t)
+	b := open(t, c.nodes[0].HTTPURL)
+	b.shows("#members", "Healthy")
+	eval[bool](b, `document.querySelector('.disclosure').focus() === undefined`)
+	b.press(kb.Enter)
+	b.shows("#members thead", "Version")
+	b.holds(`[...document.querySelectorAll('#members tbody tr')].filter(r => r.cells[2].innerText !== '').length === 3`)
+
+	b.holds(`document.querySelector('.chart')?.ariaValueMax > 0`)
+	b.shows("#activity .y-axis", "/s")
+	b.shows("#activity .legend", "p99")
+	eval[bool](b, `document.querySelector('.chart').focus() === undefined`)
+	b.press(kb.Home)
+	b.holds(`document.activeElement.ariaValueNow === '0' && /^[\d:]+: acquired .*\/s$/.test(document.activeElement.ariaValueText)`)
+	b.press(kb.ArrowRight)
+	b.holds(`document.activeElement.ariaValueNow === '1'`)
+	b.shows("#activity .hint", "At ")
+	b.press(kb.Escape)
+	b.shows("#activity .hint", "Last ")
+
+	b.size(390, 844)
+	b.holds(`document.getElementById('find').offsetWidth > 300 && document.documentElement.scrollWidth <= 390 &&
+		[...document.querySelectorAll('#places a')].filter(a => a.getBoundingClientRect().right <= 390).length === 7`)
+}
