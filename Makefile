@@ -285,7 +285,7 @@ bench-fences: build ## compare transactions with and without a fencing token che
 
 pictures: ## take the console screenshots for docs/, and more into PICTURES (needs chromium and fonts-inter)
 	@mkdir -p $(PICTURES)
-	cd internal/console/browser && $(GO) test -tags pictures -count=1 -timeout 20m -run '^TestPictures$$' . -args -pictures='$(abspath $(PICTURES))'
+	cd internal/console/browser && $(GO) test -tags pictures -count=1 -timeout 20m -run '^TestPictures' . -args -pictures='$(abspath $(PICTURES))'
 
 test-bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of its benchmarks runs
 	cd bench/ids && $(GO) vet . && $(GO) test -count=1 -timeout 15m -bench . -benchtime 100x .

@@ -52,7 +52,7 @@ var routeSections = []struct {
 	{"Worker pools", []string{"workers", "clock"}},
 	{"Follower reads and stale reads", []string{"any", "stale"}},
 	{"Cluster administration", []string{"members", "leader", "snapshot"}},
-	{"Status and discovery", []string{"status", "nodes", "activity", "openapi.json"}},
+	{"Status and discovery", []string{"health", "status", "nodes", "activity", "openapi.json"}},
 }
 
 func TestReferenceRoutes(t *testing.T) {

@@ -136,7 +136,7 @@ func offlineProber(others ...raft.Member) *prober {
 	n := newFakeNode(NewStateMachine(machine.New()))
 	n.config.Store(&raft.Configuration{Members: append(others, raft.Member{ID: 1, Name: "n1"})})
 	nc := new(nats.Conn)
-	return newProber(&Service{node: n, nc: nc, own: nc, ctx: context.Background(),
+	return newProber(&Service{sm: &StateMachine{activity: newActivity(time.Now())}, node: n, nc: nc, own: nc, ctx: context.Background(),
 		cfg: Config{Name: "n1", Timing: Timing{NATSLost: 2 * time.Second}}})
 }
 

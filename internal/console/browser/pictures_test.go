@@ -10,22 +10,78 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
-	"github.com/chromedp/chromedp/kb"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
 var (
-	flagPictures = flag.String("pictures", "", "the folder into which those go that are in no document")
-	flagCurve    = flag.Int("curve", 10, "how many steps of five seconds the curve has at least")
+	flagPictures = flag.String("pictures", "", "the directory for the screenshots")
+	flagCurve    = flag.Int("curve", 10, "the minimum number of samples in the charts")
 )
 
-// documented maps views to the screenshots in docs/.
-var documented = map[string]string{"locks-light": "console", "lock-dark": "console-lock", "lock-narrow-light": "console-narrow"}
+// documented maps screenshots to their names in docs/pictures.
+var documented = map[string]string{"busy-locks-light": "console", "busy-lock-dark": "console-lock", "busy-lock-narrow": "console-narrow",
+	"down-locks-light": "console-outage"}
+
+// styles are the color schemes and window widths in which each view is captured.
+var styles = []struct {
+	name, scheme string
+	width        int64
+}{{"light", "light", 1200}, {"dark", "dark", 1200}, {"narrow", "light", 390}}
+
+// views maps the name of each view to its URL fragment and to text that it shows when busy.
+var views = map[string]struct{ path, text string }{
+	"locks": {"locks", "scheduler"}, "lock": {"locks/orders%2F42", "export@eu-2"}, "elections": {"elections", "http://"},
+	"jobs": {"jobs", "backup"}, "job": {"jobs/backup", "cron@eu-1"}, "shards": {"shards", "mailboxes"}, "group": {"shards/mailboxes", "mailer-2"},
+	"sessions": {"sessions", "export@eu-2"}, "sequences": {"sequences", "invoices"}, "events": {"events", "imports/legacy"},
+}
+
+// pictures captures the current view in every style. The window is as high as the content.
+func (b *tab) pictures(name string) {
+	b.t.Helper()
+	for _, style := range styles {
+		b.media("prefers-color-scheme", style.scheme)
+		b.size(style.width, 600)
+		b.size(style.width, eval[int64](b, `document.querySelector('dialog') ? 760 : Math.min(1400, Math.ceil(document.getElementById('view').getBoundingClientRect().bottom + scrollY) + 20)`))
+		eval[bool](b, `scrollTo(0, 0) === undefined`)
+		b.picture(name + "-" + style.name)
+	}
+}
+
+// visit opens a view and waits until it has loaded.
+func (b *tab) visit(path string) {
+	b.t.Helper()
+	eval[string](b, `location.hash = `+quoted("#/"+path))
+	view, _, _ := strings.Cut(path, "/")
+	b.holds(`document.querySelector('#places [aria-current]')?.hash === ` + quoted("#/"+view) + ` && !document.querySelector('#view[aria-busy]')`)
+}
+
+// tour captures every view. Without data, it skips the detail pages.
+func (b *tab) tour(state string, data bool) {
+	b.t.Helper()
+	for name, view := range views {
+		if !data && name != view.path {
+			continue
+		}
+		if b.visit(view.path); data {
+			b.shows("#view", view.text)
+		}
+		b.pictures(state + "-" + name)
+	}
+	if data {
+		b.visit("sessions")
+		b.click("#view tbody a", "")
+		b.shows("#view", "orders/42")
+		b.pictures(state + "-session")
+	}
+	b.visit("locks")
+}
 
 // picture takes a screenshot of a tab.
 func (b *tab) picture(name string) {
@@ -33,18 +89,13 @@ func (b *tab) picture(name string) {
 	ctx, cancel := context.WithTimeout(b.ctx, testenv.Timeout)
 	defer cancel()
 	png, err := chromedp.Run(ctx, chromedp.CaptureScreenshot())
-	path := filepath.Join(*flagPictures, name+".png")
+	testenv.Must(b.t, err)
+	testenv.Must(b.t, os.WriteFile(filepath.Join(*flagPictures, name+".png"), png, 0o644))
 	if in := documented[name]; in != "" {
-		path = filepath.Join("..", "..", "..", "docs", "pictures", in+".png")
 		if len(png) > 150_000 {
-			b.t.Errorf("%s has %d bytes", path, len(png))
+			b.t.Errorf("%s has %d bytes", name, len(png))
 		}
-	}
-	if err == nil {
-		err = os.WriteFile(path, png, 0o644)
-	}
-	if err != nil {
-		b.t.Fatal(err)
+		testenv.Must(b.t, os.WriteFile(filepath.Join("..", "..", "..", "docs", "pictures", in+".png"), png, 0o644))
 	}
 }
 
@@ -63,6 +114,33 @@ func people(s *site) {
 			s.Fatal(err)
 		}
 	}
+}
+
+// workers creates jobs, a shard group and a forced release.
+func workers(s *site) {
+	cron := s.client("cron@eu-1")
+	for _, key := range []string{"2026-12-25", "2026-12-26"} {
+		_, err := cron.Once(s.Context(), "backup", key, func(context.Context, *client.Lock) error { return nil })
+		testenv.Must(s.T, err)
+	}
+	_, err := cron.BeginJob(s.Context(), "backup", "2026-12-27")
+	testenv.Must(s.T, err)
+	for _, name := range []string{"mailer-1", "mailer-2"} {
+		group := connect(s.T, s.c.nodes[0].NATSURL, client.WithOwner(name), client.WithNamespace(s.ns)).Shards("mailboxes", 4, client.ShardWorker(name))
+		go group.Run(s.Context(), func(ctx context.Context, _ int, _ *client.Lock) error { // until the test ends
+			<-ctx.Done()
+			return nil
+		})
+	}
+	s.lock("importer@eu-2", "imports/legacy")
+	b := s.open("locks/imports%2Flegacy")
+	b.click("button.danger", "Force")
+	b.press("host is down")
+	b.pictures("dialog-force")
+	b.click("dialog label", "immediately")
+	b.click("dialog button", "Force release")
+	b.shows("#said", "force-released")
+	b.do(chromedp.Navigate("about:blank"))
 }
 
 // busy acquires and releases a lock in another namespace at a varying rate, to fill the chart.
@@ -94,46 +172,54 @@ func hasCurve(url string, steps int) error {
 	return nil
 }
 
-// TestPictures takes screenshots of every view.
+// TestPictures captures every view while the cluster is empty, busy and without a quorum.
 func TestPictures(t *testing.T) {
 	s := &site{t, dev(t), "default"}
-	people(s)
+	url := s.c.nodes[0].HTTPURL
+	b := open(t, url)
+	b.shows("#members", "Healthy")
+	b.tour("empty", false)
+
 	go busy(s)
-	b := open(t, s.c.nodes[0].HTTPURL+"/#/locks")
-	b.shows("#view", "scheduler")
-	testenv.Must(t, testenv.Poll("a curve", func() error { return hasCurve(s.c.nodes[0].HTTPURL, *flagCurve) }))
-	shown := map[string]string{"locks": "scheduler", "elections": "http://", "sessions": "export@eu-2", "sequences": "invoices"}
-	for _, style := range []string{"light", "dark"} {
-		b.media("prefers-color-scheme", style)
-		for _, narrow := range []string{"", "-narrow"} {
-			if b.size(1200, 760); narrow != "" {
-				b.size(360, 740)
-			}
-			for view, text := range shown {
-				eval[string](b, `location.hash = '#/`+view+`'`)
-				b.shows("#view", text)
-				b.picture(view + narrow + "-" + style)
-			}
-			eval[string](b, `location.hash = '#/locks/orders%2F42'`)
-			b.shows(".queue", "export@eu-2")
-			b.picture("lock" + narrow + "-" + style)
-			b.click("button.danger", "Force")
-			b.picture("force" + narrow + "-" + style)
-			b.press(kb.Escape)
-			b.click("#who button", "Log in")
-			b.picture("login" + narrow + "-" + style)
-			b.press(kb.Escape)
-		}
-	}
-	acquireMany(t, s.c)
-	b.size(1200, 760)
-	eval[string](b, `location.hash = '#/locks?order=name&find=shop'`)
+	people(s)
+	workers(s)
+	testenv.Must(t, testenv.Poll("a curve", func() error { return hasCurve(url, *flagCurve) }))
+	b = open(t, url)
+	b.shows("#members", "Healthy")
+	b.tour("busy", true)
+
+	s.c.fail(syscall.SIGKILL, s.c.nodes[2])
+	b.shows("#members", "down since")
+	b.shows("#members", "Degraded")
+	b.holds(`document.getElementById('said').innerText === ''`)
+	b.pictures("degraded-locks")
+
+	s.c.fail(syscall.SIGKILL, s.c.nodes[1])
+	b.shows("#members", "No quorum: 1/3")
+	b = open(t, url)
+	b.shows("#members", "No quorum: 1/3")
+	b.tour("down", true)
+
+	s.c.fail(syscall.SIGKILL, s.c.nodes[0])
+	b.shows("#members", "This node is unreachable")
+	b.pictures("unreachable-locks")
+}
+
+// TestPicturesOfLogin captures a node that requires authentication.
+func TestPicturesOfLogin(t *testing.T) {
+	url, _ := alone(t)
+	b := open(t, url)
+	b.shows("#view", "Authentication required")
+	b.pictures("anonymous-locks")
+	b.click("#who button", "Log in")
+	b.pictures("dialog-login")
+}
+
+// TestPicturesOfLongList captures a page of a long list.
+func TestPicturesOfLongList(t *testing.T) {
+	c := dev(t)
+	acquireMany(t, c)
+	b := open(t, c.nodes[0].HTTPURL+"/#/locks?order=name&find=shop")
 	b.shows("#view", "shop/cart/000099")
-	for _, style := range []string{"light", "dark"} {
-		b.media("prefers-color-scheme", style)
-		b.size(1200, 760)
-		b.picture("many-" + style)
-		b.size(360, 740)
-		b.picture("many-narrow-" + style)
-	}
+	b.pictures("many-locks")
 }
