@@ -3,13 +3,20 @@
 package browser
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
+	"image"
+	"image/color"
+	"image/draw"
+	"image/png"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -38,7 +45,7 @@ var styles = []struct {
 // views maps the name of each view to its URL fragment and to text that it shows when busy.
 var views = map[string]struct{ path, text string }{
 	"locks": {"locks", "scheduler"}, "lock": {"locks/orders%2F42", "export@eu-2"}, "elections": {"elections", "http://"},
-	"jobs": {"jobs", "backup"}, "job": {"jobs/backup", "cron@eu-1"}, "shards": {"shards", "mailboxes"}, "group": {"shards/mailboxes", "mailer-2"},
+	"jobs": {"jobs", "backup"}, "job": {"jobs/backup", "cron@eu-1"}, "shards": {"shards?namespace=mail", "mailboxes"}, "group": {"shards/mailboxes?namespace=mail", "mailer-2"},
 	"sessions": {"sessions", "export@eu-2"}, "sequences": {"sequences", "invoices"}, "events": {"events", "imports/legacy"},
 }
 
@@ -58,15 +65,15 @@ func (b *tab) pictures(name string) {
 func (b *tab) visit(path string) {
 	b.t.Helper()
 	eval[string](b, `location.hash = `+quoted("#/"+path))
-	view, _, _ := strings.Cut(path, "/")
-	b.holds(`document.querySelector('#places [aria-current]')?.hash === ` + quoted("#/"+view) + ` && !document.querySelector('#view[aria-busy]')`)
+	view := path[:strings.IndexAny(path+"/", "/?")]
+	b.holds(`document.querySelector('#places [aria-current]')?.innerText.toLowerCase() === ` + quoted(view) + ` && !document.querySelector('#view[aria-busy]')`)
 }
 
 // tour captures every view. Without data, it skips the detail pages.
 func (b *tab) tour(state string, data bool) {
 	b.t.Helper()
 	for name, view := range views {
-		if !data && name != view.path {
+		if !data && !strings.HasPrefix(view.path+"?", name+"?") {
 			continue
 		}
 		if b.visit(view.path); data {
@@ -76,7 +83,8 @@ func (b *tab) tour(state string, data bool) {
 	}
 	if data {
 		b.visit("sessions")
-		b.click("#view tbody a", "")
+		b.shows("#view tbody", "billing-worker-7")
+		b.holds(`[...document.querySelectorAll("#view tbody tr")].find(r => r.innerText.includes("billing-worker-7"))?.querySelector("a").click() === undefined`)
 		b.shows("#view", "orders/42")
 		b.pictures(state + "-session")
 	}
@@ -88,15 +96,37 @@ func (b *tab) picture(name string) {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.ctx, testenv.Timeout)
 	defer cancel()
-	png, err := chromedp.Run(ctx, chromedp.CaptureScreenshot())
+	shot, err := chromedp.Run(ctx, chromedp.CaptureScreenshot())
 	testenv.Must(b.t, err)
-	testenv.Must(b.t, os.WriteFile(filepath.Join(*flagPictures, name+".png"), png, 0o644))
+	testenv.Must(b.t, os.WriteFile(filepath.Join(*flagPictures, name+".png"), shot, 0o644))
 	if in := documented[name]; in != "" {
-		if len(png) > 150_000 {
-			b.t.Errorf("%s has %d bytes", name, len(png))
+		small, err := withPalette(shot)
+		testenv.Must(b.t, err)
+		if len(small) > 100_000 {
+			b.t.Errorf("%s has %d bytes", name, len(small))
 		}
-		testenv.Must(b.t, os.WriteFile(filepath.Join("..", "..", "..", "docs", "pictures", in+".png"), png, 0o644))
+		testenv.Must(b.t, os.WriteFile(filepath.Join("..", "..", "..", "docs", "pictures", in+".png"), small, 0o644))
 	}
+}
+
+// withPalette reduces a PNG image to its 256 most frequent colors, for a much smaller file.
+func withPalette(data []byte) ([]byte, error) {
+	in, err := png.Decode(bytes.NewReader(data))
+	if err != nil {
+		return nil, err
+	}
+	bounds, uses := in.Bounds(), make(map[color.Color]int)
+	for y := range bounds.Dy() {
+		for x := range bounds.Dx() {
+			uses[in.At(x, y)]++
+		}
+	}
+	colors := slices.SortedFunc(maps.Keys(uses), func(a, b color.Color) int { return uses[b] - uses[a] })
+	out := image.NewPaletted(bounds, colors[:min(256, len(colors))])
+	draw.Draw(out, bounds, in, image.Point{}, draw.Src)
+	var small bytes.Buffer
+	err = (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&small, out)
+	return small.Bytes(), err
 }
 
 // people creates holders and waiters.
@@ -126,7 +156,7 @@ func workers(s *site) {
 	_, err := cron.BeginJob(s.Context(), "backup", "2026-12-27")
 	testenv.Must(s.T, err)
 	for _, name := range []string{"mailer-1", "mailer-2"} {
-		group := connect(s.T, s.c.nodes[0].NATSURL, client.WithOwner(name), client.WithNamespace(s.ns)).Shards("mailboxes", 4, client.ShardWorker(name))
+		group := connect(s.T, s.c.nodes[0].NATSURL, client.WithOwner(name), client.WithNamespace("mail")).Shards("mailboxes", 48, client.ShardWorker(name))
 		go group.Run(s.Context(), func(ctx context.Context, _ int, _ *client.Lock) error { // until the test ends
 			<-ctx.Done()
 			return nil

@@ -20,6 +20,15 @@ let failure = /** @type {{status: number, title: string} | null} */ (null)
 /** The problems for which the table last opened. The user's choice lasts until they change. */
 let problems = ''
 let expanded = false
+/**
+ * sites remembers the URL of each node, because an unreachable node may be serving the other side
+ * of a partition.
+ * @type {Map<string, string>}
+ */
+const sites = new Map()
+
+/** denied reports whether the node rejected the status request for lack of a suitable login. */
+export const denied = () => failure?.status === 401 || failure?.status === 403
 
 /** A status from before the last change of state would contradict the headline. */
 const current = () => !reach.lost && latest?.state === quorum.health?.state ? latest : null
@@ -76,14 +85,13 @@ export function drawHealth() {
     if (next !== problems) expanded = next !== ''
     problems = next
   }
-  const denied = failure?.status === 401 || failure?.status === 403
   return [el(`div.health.${level}`, null,
     el('div.summary', null,
       el('svg.icon', { viewBox: '0 0 24 24', 'aria-hidden': 'true' }, ...icons[level].map(d => el('path', { d }))),
       el('div', null, el('h1', null, headline),
         impact && el('p', null, impact, level === 'down' && leaderless() && !!contact && [' Last contact with a leader: ', since(seconds(contact)), ' ago.']))),
     troubles.length > 0 && el('ul.troubles', { key: 'troubles' }, ...troubles.map(t => el('li', null, t.text, t.run && ' ', t.run && el('code', null, t.run)))),
-    denied && el('p.hint', { key: 'denied' }, 'To see the nodes, log in as a user with ', el('code', null, 'status: true'), '.'),
+    denied() && el('p.hint', { key: 'denied' }, 'To see the nodes, log in as a user with ', el('code', null, 'status: true'), '.'),
     now && members(now.st, now.at))]
 }
 
@@ -110,10 +118,12 @@ function members(st, at) {
 /** @param {Member} n @param {Status} st @param {number} at */
 function row(n, st, at) {
   const key = `${n.name} ${n.id}`
-  if (!n.reachable) return el('tr.lost', { key }, el('th', { scope: 'row' }, n.name), el('td', { colspan: 2 }, downSince(n, st, at)), el('td.number', { colspan: 4 }))
-  const site = siteOf(n), trip = roundTrip(n, st)
-  return el(`tr.${n.role}`, { key },
-    el('th', { scope: 'row' }, site ? el('a', { href: `${site}/${location.hash}`, title: 'Open this page on this node' }, n.name) : n.name),
+  if (n.reachable) sites.set(n.name, siteOf(n))
+  const site = sites.get(n.name)
+  const name = el('th', { scope: 'row' }, site ? el('a', { href: `${site}/${location.hash}`, title: 'Open this page on this node' }, n.name) : n.name)
+  if (!n.reachable) return el('tr.lost', { key }, name, el('td', { colspan: 2 }, downSince(n, st, at)), el('td.number', { colspan: 4 }))
+  const trip = roundTrip(n, st)
+  return el(`tr.${n.role}`, { key }, name,
     el('td', null, roleOf(n, st)),
     el('td', null, n.version),
     el('td.number', null, count(n.lag)),
