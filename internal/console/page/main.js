@@ -12,7 +12,7 @@ import { listView } from './list_view.js'
 import { tick } from './live_times.js'
 import { lockView } from './lock_view.js'
 import { logIn } from './login_dialog.js'
-import { drawHealth, health, membersView } from './members_view.js'
+import { denied, drawHealth, health, membersView } from './members_view.js'
 import { quorum, watchQuorum } from './quorum.js'
 import { link, parse, views } from './route.js'
 import { showView } from './view_loader.js'
@@ -47,7 +47,7 @@ const panels = {
 }
 
 let place = parse(location.hash)
-let title = '', cluster = '', leader = '', headline = ''
+let title = '', cluster = '', leader = '', headline = '', detailed = false
 /** @type {{url: string, name: string}[]} */
 let others = []
 let view = new AbortController(), overview = new AbortController(), glance = new AbortController()
@@ -86,7 +86,7 @@ function frame() {
   if (document.activeElement !== namespace) namespace.value = ns
   const who = login()
   show(part('who'), who && el('span', null, who.name), who ? el('button', { key: 'out', onclick: changeUser(logOut) }, 'Log out')
-    : quorum.health?.login && el('button', { key: 'in', onclick: () => logIn(start) }, 'Log in'))
+    : (quorum.health?.login || denied()) && el('button', { key: 'in', onclick: () => logIn(start) }, 'Log in'))
 }
 
 /** showTitle shows the health in the tab. A problem comes first, where a narrow tab still shows it. */
@@ -121,12 +121,14 @@ function seen(st) {
   const now = st?.nodes.find(n => n.role === 'leader')?.name ?? ''
   const is = health().headline
   const news = [headline && is !== headline && `${is}.`, leader && now && now !== leader && `${now} is now the leader.`].filter(Boolean)
-  if (st && news.length > 0) announce(news.join(' '))
-  headline = st ? is : ''
+  if (news.length > 0 && detailed === (st !== null)) announce(news.join(' ')) // a login changes only the wording
+  headline = is
+  detailed = st !== null
   leader = now || leader
   if (st) others = st.nodes.filter(n => n.reachable && siteOf(n)).map(n => ({ url: siteOf(n), name: n.name }))
   cluster = st?.cluster.name ?? ''
   show(part('cluster'), cluster)
+  if (denied() && !quorum.health?.login) frame() // an external NATS server may have optional logins
   showTitle()
 }
 
@@ -162,5 +164,5 @@ part('skip').onclick = event => {
 window.onhashchange = open
 document.onvisibilitychange = quorum.changed = start
 setInterval(() => document.hidden || tick(), 1000)
-start()
-watchQuorum()
+frame()
+watchQuorum(true)

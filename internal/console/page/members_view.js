@@ -54,7 +54,7 @@ export const membersView = seen => ({
     const state = quorum.health?.state
     return { st: await request('/status', {}), at: Date.now(), state }
   },
-  every: () => 3,
+  every: () => document.hidden ? 15 : 3,
   drawError(err, { title }) {
     latest = null
     failure = { status: err.status, title }

@@ -8,25 +8,26 @@ const interval = 1000, timeout = 4000 // milliseconds
 export const quorum = {
   /** @type {import('./types').Health | null} null until the node reports its health */
   health: null,
-  /** changed is called when the state or the need for a login changes. */
+  /** changed is called after the first poll, and when the state or the need for a login changes. */
   changed: () => {},
 }
 
 /** leaderless reports whether requests that need the leader would fail or wait. */
 export const leaderless = () => quorum.health !== null && quorum.health.state !== 'SERVING'
 
-async function poll() {
+/** @param {boolean} first */
+async function poll(first) {
   const before = quorum.health
   try {
     quorum.health = await request('/health', {}, { timeout, anonymous: true })
   } catch {
     quorum.health = null // the views report the error
   }
-  if (before?.state !== quorum.health?.state || before?.login !== quorum.health?.login) quorum.changed()
+  if (first || before?.state !== quorum.health?.state || before?.login !== quorum.health?.login) quorum.changed()
 }
 
 /** watchQuorum polls the node, also in a hidden tab, whose title shows the state. */
-export async function watchQuorum() {
-  await poll()
+export async function watchQuorum(first = false) {
+  await poll(first)
   setTimeout(watchQuorum, document.hidden ? 5 * interval : interval)
 }
