@@ -3971,6 +3971,7 @@ type JobListReply struct {
 	NextPageToken string                 `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	Age           *durationpb.Duration   `protobuf:"bytes,4,opt,name=age,proto3" json:"age,omitempty"` // as in LockGetReply
 	Now           int64                  `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=time,proto3" json:"time,omitempty"` // the leader's wall clock at cluster time now, if it is known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4038,6 +4039,13 @@ func (x *JobListReply) GetNow() int64 {
 		return x.Now
 	}
 	return 0
+}
+
+func (x *JobListReply) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
 }
 
 // Job is the state of a run-once job.
@@ -14001,13 +14009,14 @@ const file_coordd_proto_rawDesc = "" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x18\n" +
 	"\acluster\x18\x04 \x01(\tR\acluster\x12\x1a\n" +
 	"\bcontains\x18\x05 \x01(\tR\bcontains\x12\x12\n" +
-	"\x04runs\x18\x06 \x01(\rR\x04runs\"\xaf\x01\n" +
+	"\x04runs\x18\x06 \x01(\rR\x04runs\"\xdf\x01\n" +
 	"\fJobListReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\"\n" +
 	"\x04jobs\x18\x02 \x03(\v2\x0e.coordd.v1.JobR\x04jobs\x12&\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12+\n" +
 	"\x03age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x10\n" +
-	"\x03now\x18\x05 \x01(\x03R\x03now\"\xc4\x01\n" +
+	"\x03now\x18\x05 \x01(\x03R\x03now\x12.\n" +
+	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xc4\x01\n" +
 	"\x03Job\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\x04runs\x18\x02 \x03(\v2\x0f.coordd.v1.MarkR\x04runs\x12\x1c\n" +
@@ -15280,109 +15289,110 @@ var file_coordd_proto_depIdxs = []int32{
 	38,  // 48: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
 	49,  // 49: coordd.v1.JobListReply.jobs:type_name -> coordd.v1.Job
 	174, // 50: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
-	38,  // 51: coordd.v1.Job.runs:type_name -> coordd.v1.Mark
-	59,  // 52: coordd.v1.Job.running:type_name -> coordd.v1.Holder
-	54,  // 53: coordd.v1.ShardListReply.groups:type_name -> coordd.v1.ShardGroup
-	174, // 54: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
-	54,  // 55: coordd.v1.ShardGetReply.group:type_name -> coordd.v1.ShardGroup
-	55,  // 56: coordd.v1.ShardGetReply.workers:type_name -> coordd.v1.ShardWorker
-	174, // 57: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
-	166, // 58: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
-	7,   // 59: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
-	0,   // 60: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
-	174, // 61: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
-	167, // 62: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
-	0,   // 63: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
-	8,   // 64: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
-	59,  // 65: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
-	60,  // 66: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
-	174, // 67: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
-	61,  // 68: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
-	174, // 69: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
-	9,   // 70: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
-	61,  // 71: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
-	174, // 72: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
-	10,  // 73: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
-	0,   // 74: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
-	66,  // 75: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
-	61,  // 76: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
-	66,  // 77: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
-	174, // 78: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
-	174, // 79: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
-	174, // 80: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
-	174, // 81: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
-	168, // 82: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
-	169, // 83: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
-	73,  // 84: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
-	174, // 85: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
-	174, // 86: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
-	174, // 87: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
-	174, // 88: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
-	170, // 89: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
-	84,  // 90: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
-	174, // 91: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
-	84,  // 92: coordd.v1.SessionGetReply.session:type_name -> coordd.v1.SessionInfo
-	89,  // 93: coordd.v1.SessionGetReply.locks:type_name -> coordd.v1.SessionLock
-	174, // 94: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
-	11,  // 95: coordd.v1.SessionLock.state:type_name -> coordd.v1.SessionLock.State
-	0,   // 96: coordd.v1.SessionLock.mode:type_name -> coordd.v1.Mode
-	174, // 97: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
-	94,  // 98: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
-	174, // 99: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
-	12,  // 100: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
-	175, // 101: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
-	1,   // 102: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
-	1,   // 103: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
-	2,   // 104: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
-	95,  // 105: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
-	13,  // 106: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
-	110, // 107: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
-	111, // 108: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
-	111, // 109: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
-	174, // 110: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	174, // 111: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
-	121, // 112: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
-	120, // 113: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
-	120, // 114: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
-	95,  // 115: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
-	174, // 116: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
-	134, // 117: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
-	136, // 118: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
-	16,  // 119: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
-	14,  // 120: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	171, // 121: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
-	140, // 122: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	172, // 123: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	174, // 124: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	174, // 125: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	174, // 126: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
-	140, // 127: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
-	15,  // 128: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
-	140, // 129: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
-	153, // 130: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
-	174, // 131: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	161, // 132: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	160, // 133: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	174, // 134: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
-	140, // 135: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	174, // 136: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	175, // 137: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	175, // 138: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	173, // 139: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	159, // 140: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	157, // 141: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	174, // 142: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
-	174, // 143: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	158, // 144: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	175, // 145: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	174, // 146: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	174, // 147: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	174, // 148: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	149, // [149:149] is the sub-list for method output_type
-	149, // [149:149] is the sub-list for method input_type
-	149, // [149:149] is the sub-list for extension type_name
-	149, // [149:149] is the sub-list for extension extendee
-	0,   // [0:149] is the sub-list for field type_name
+	175, // 51: coordd.v1.JobListReply.time:type_name -> google.protobuf.Timestamp
+	38,  // 52: coordd.v1.Job.runs:type_name -> coordd.v1.Mark
+	59,  // 53: coordd.v1.Job.running:type_name -> coordd.v1.Holder
+	54,  // 54: coordd.v1.ShardListReply.groups:type_name -> coordd.v1.ShardGroup
+	174, // 55: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
+	54,  // 56: coordd.v1.ShardGetReply.group:type_name -> coordd.v1.ShardGroup
+	55,  // 57: coordd.v1.ShardGetReply.workers:type_name -> coordd.v1.ShardWorker
+	174, // 58: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
+	166, // 59: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
+	7,   // 60: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
+	0,   // 61: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
+	174, // 62: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
+	167, // 63: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
+	0,   // 64: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
+	8,   // 65: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
+	59,  // 66: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
+	60,  // 67: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
+	174, // 68: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
+	61,  // 69: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
+	174, // 70: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
+	9,   // 71: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
+	61,  // 72: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
+	174, // 73: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
+	10,  // 74: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
+	0,   // 75: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
+	66,  // 76: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
+	61,  // 77: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
+	66,  // 78: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
+	174, // 79: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
+	174, // 80: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
+	174, // 81: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
+	174, // 82: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
+	168, // 83: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
+	169, // 84: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
+	73,  // 85: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
+	174, // 86: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
+	174, // 87: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
+	174, // 88: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
+	174, // 89: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
+	170, // 90: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
+	84,  // 91: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
+	174, // 92: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
+	84,  // 93: coordd.v1.SessionGetReply.session:type_name -> coordd.v1.SessionInfo
+	89,  // 94: coordd.v1.SessionGetReply.locks:type_name -> coordd.v1.SessionLock
+	174, // 95: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
+	11,  // 96: coordd.v1.SessionLock.state:type_name -> coordd.v1.SessionLock.State
+	0,   // 97: coordd.v1.SessionLock.mode:type_name -> coordd.v1.Mode
+	174, // 98: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
+	94,  // 99: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
+	174, // 100: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
+	12,  // 101: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
+	175, // 102: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
+	1,   // 103: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
+	1,   // 104: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
+	2,   // 105: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
+	95,  // 106: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
+	13,  // 107: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
+	110, // 108: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
+	111, // 109: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
+	111, // 110: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
+	174, // 111: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
+	174, // 112: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
+	121, // 113: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
+	120, // 114: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
+	120, // 115: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
+	95,  // 116: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
+	174, // 117: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
+	134, // 118: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
+	136, // 119: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
+	16,  // 120: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
+	14,  // 121: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
+	171, // 122: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	140, // 123: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
+	172, // 124: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	174, // 125: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	174, // 126: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	174, // 127: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	140, // 128: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
+	15,  // 129: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
+	140, // 130: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
+	153, // 131: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
+	174, // 132: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	161, // 133: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	160, // 134: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	174, // 135: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	140, // 136: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
+	174, // 137: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	175, // 138: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	175, // 139: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	173, // 140: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	159, // 141: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	157, // 142: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	174, // 143: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
+	174, // 144: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	158, // 145: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	175, // 146: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	174, // 147: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	174, // 148: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	174, // 149: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	150, // [150:150] is the sub-list for method output_type
+	150, // [150:150] is the sub-list for method input_type
+	150, // [150:150] is the sub-list for extension type_name
+	150, // [150:150] is the sub-list for extension extendee
+	0,   // [0:150] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }

@@ -4,7 +4,7 @@
 /** @typedef {Node | string | number | null | undefined | false} Child */
 /** @typedef {Child | Child[]} Children */
 
-const svgTags = new Set(['svg', 'path', 'line', 'circle', 'title'])
+const svgTags = new Set(['svg', 'path', 'line', 'circle', 'g', 'text', 'title'])
 
 /**
  * el creates an element: el('td.number', {title: 'x'}, 3). Properties that start with "on" are

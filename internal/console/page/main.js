@@ -8,6 +8,7 @@ import { el, show } from './dom.js'
 import { feedView, recentView } from './feed_view.js'
 import { timeOfDay } from './format.js'
 import { siteOf } from './health.js'
+import { jobView } from './job_view.js'
 import { listView } from './list_view.js'
 import { tick } from './live_times.js'
 import { lockView } from './lock_view.js'
@@ -15,6 +16,7 @@ import { logIn } from './login_dialog.js'
 import { denied, drawHealth, health, membersView } from './members_view.js'
 import { quorum, watchQuorum } from './quorum.js'
 import { link, parse, views } from './route.js'
+import { shardView } from './shard_view.js'
 import { showView } from './view_loader.js'
 
 const part = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id))
@@ -30,6 +32,9 @@ const pages = {
   locks: p => p.name ? lockView(p) : listView(p),
 
   elections: p => p.name ? lockView(p) : listView(p),
+
+  jobs: jobView,
+  shards: shardView,
 
   sessions: listView,
 

@@ -3,6 +3,9 @@ package handler
 import (
 	"cmp"
 	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
@@ -49,6 +52,9 @@ func readJobs(op operation, v *machine.View, r *coorddv1.JobListRequest) (*coord
 		runs: int(min(max(r.Runs, 1), maxJobRuns)), maxLocks: maxScannedLocks}
 	jobs, stoppedAt := q.find(v)
 	m := &coorddv1.JobListReply{Index: v.Index(), Now: op.now}
+	if v.Wall() != 0 {
+		m.Time = timestamppb.New(time.Unix(0, v.Wall()+op.now-v.Now()))
+	}
 	m.Jobs, m.NextPageToken = paginate(&p, jobs, func(j *job) *coorddv1.Job { return jobMessage(op, v, j) },
 		func(j *job) string { return j.name })
 	if m.NextPageToken == "" && stoppedAt != "" {

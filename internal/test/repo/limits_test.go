@@ -112,6 +112,8 @@ var limits = []struct {
 		{"Request body", "internal/verb.MaxRequestBytes", bytesOf, "`TOO_LARGE`"},
 		{"Commands per batch", "internal/verb.MaxBatchCommands", number, "`TOO_LARGE`"},
 		{"Entries per list page", "internal/service/handler.maxPage", number, "the rest is on the next page"},
+		{"Locks examined per `job.list` or `shard.list` request", "internal/service/handler.maxScannedLocks", number, "the rest is on the next page"},
+		{"Completed runs per job in `job.list`", "internal/service/handler.maxJobRuns", number, "`lock.marks` lists all"},
 		{"Events in the feed per namespace, and leader changes", "internal/service/handler.feedLength", number, "the oldest event is evicted"},
 		{"Text in the feed per namespace", "internal/service/handler.feedBytes", bytesOf, "the oldest event is evicted"},
 		{"Namespaces in the feed", "internal/service/handler.feedNamespaces", number, "the namespace that has been quiet the longest is evicted"},
