@@ -20,7 +20,7 @@ func init() {
 
 // maxLocksOfKind limits the locks that are examined for one kind of lock in a group. Only unrelated
 // locks with the group's prefix can exceed it.
-const maxLocksOfKind = 4 * shard.MaxCount
+const maxLocksOfKind = 65_536
 
 // shardReader derives shard groups from their locks, by the rules of client.ShardsInfo.
 type shardReader struct {

@@ -93,6 +93,7 @@ var limits = []struct {
 		{"Workers per group", "internal/shard.MaxWorkers", number, "`QUOTA`"},
 		{"Group name", "internal/shard.MaxGroupBytes", bytesOf, "`BAD_NAME`"},
 		{"Worker name", "internal/machine.MaxOwnerBytes", bytesOf, "`BAD_NAME`"},
+		{"Locks examined under one prefix of a group, such as `shards/GROUP/s/`", "internal/service/handler.maxLocksOfKind", number, "`shard.get` and `shard.list` ignore the rest"},
 	}},
 	{"IDs", []limit{
 		{"IDs per `id.next` request or batch", "internal/verb.MaxIDTexts", number, "`COUNT_TOO_LARGE`"},
