@@ -84,7 +84,7 @@ var apiRoutes = map[string]struct {
 	need need
 	with string
 }{
-	"GET /openapi.json": {nothing, ""},
+	"GET /openapi.json": {nothing, ""}, "GET /health": {nothing, ""},
 
 	"POST /locks/{name}": {changing, "ttl=1s"}, "PUT /locks/{name}": {changing, ""}, "DELETE /locks/{name}": {changing, ""},
 	"GET /locks/{name}": {reading, ""}, "GET /locks": {reading, "prefix=t"}, "GET /locks/{name}/events": {reading, ""}, "GET /events": {reading, "prefix=t"}, "GET /locks/{name}/why": {reading, ""},

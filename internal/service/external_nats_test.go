@@ -49,3 +49,46 @@ func TestExternalNATSRestart(t *testing.T) {
 	testenv.Eventually(t, "service again", s.Serving)
 	service.Connect(t, outside.ClientURL()).OK(base+"session.keepalive", `{`+fields+`}`)
 }
+
+// On an external NATS server, a node probes only itself for its health. It must still learn the
+// leader's commit latency, and when another member stopped.
+func TestExternalNATSMembersObserveEachOther(t *testing.T) {
+	t.Parallel()
+	external, err := natsserver.Start(natsserver.Config{Name: "external", ClusterName: "external", Listen: testenv.Addresses(t, 1)[0]})
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, external.Stop(context.Background())) })
+	c := inproc.New(t, inproc.Config{Members: 3, Service: func(_ *inproc.Cluster, sc *service.Config) {
+		conn, err := natsserver.Dial(t.Context(), external.ClientURL(), natsserver.ConnOptions{Name: sc.Name})
+		testenv.Must(t, err)
+		t.Cleanup(conn.Close)
+		sc.Conn, sc.Connect, sc.Interest, sc.ExternalNATS = conn, nil, nil, true
+		sc.Timing.ProbeInterval = 20 * time.Millisecond
+	}})
+	leader, err := c.Leader()
+	testenv.Must(t, err)
+	observer, stopped := c.Others(leader)[0], c.Others(leader)[1]
+	u := service.Connect(t, external.ClientURL())
+	u.Failover = true
+	testenv.Eventually(t, "a follower to report the commit latency", func() bool {
+		u.Session()
+		observer.Service.EndActivityStep()
+		for _, sample := range u.OK("coord.node.v1."+observer.Name+".status", `{"activity":true}`).Object("activity").List("samples") {
+			if sample.Str("commit_p99") != "0s" {
+				return true
+			}
+		}
+		return false
+	})
+	seenAfter := func(m *inproc.Member, after time.Time) bool {
+		at, exact := observer.Service.LastSeen(m.Name)
+		return exact && at.After(after)
+	}
+	running := time.Now()
+	testenv.Eventually(t, "a sighting", func() bool { return seenAfter(stopped, running) })
+	testenv.Must(t, stopped.Stop())
+	later := time.Now().Add(time.Second)
+	testenv.Eventually(t, "a later sighting of the leader", func() bool { return seenAfter(leader, later) })
+	if seenAfter(stopped, later) || !seenAfter(stopped, running) {
+		t.Error("the last sighting of the stopped member is not the time at which it stopped")
+	}
+}

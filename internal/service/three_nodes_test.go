@@ -29,20 +29,17 @@ type cluster struct {
 	t       *testing.T
 	started chan struct{}
 
-	led         [3]atomic.Bool // by member: whether it has ever been the leader
 	leaderships atomic.Int64
 }
 
 // roleObserver records that a node became the leader.
 type roleObserver struct {
 	node.NoObserver
-	c  *cluster
-	id raft.MemberID
+	c *cluster
 }
 
 func (o roleObserver) RoleChanged(role raft.Role, _ uint64) {
 	if role == raft.Leader {
-		o.c.led[o.id-1].Store(true)
 		o.c.leaderships.Add(1)
 	}
 }
@@ -53,7 +50,7 @@ func startThree(t *testing.T, tunes ...func(*cluster, *service.Config)) (*cluste
 	c := &cluster{t: t, started: make(chan struct{})}
 	c.Cluster = inproc.New(t, inproc.Config{
 		Members: 3,
-		Node:    func(nc *node.Config) { nc.Observer = roleObserver{c: c, id: nc.ID} },
+		Node:    func(nc *node.Config) { nc.Observer = roleObserver{c: c} },
 		Service: func(_ *inproc.Cluster, sc *service.Config) {
 			for _, tune := range tunes {
 				tune(c, sc)
@@ -244,13 +241,9 @@ func TestStatusWithActivity(t *testing.T) {
 	_, s := u.Session()
 	index := u.OK(base+"lock.acquire.a", `{`+s+`,"seq":1}`).Num(t, "index")
 	anyCommitted := false
-	for i, m := range c.Members {
+	for _, m := range c.Members {
 		testenv.Eventually(t, "the grant", func() bool { return m.Node.Status().Applied >= index })
-		committed := checkActivity(t, u, m)
-		if committed && !c.led[i].Load() {
-			t.Errorf("%s reports commit times, but has never led", m.Name)
-		}
-		anyCommitted = anyCommitted || committed
+		anyCommitted = checkActivity(t, u, m) || anyCommitted
 	}
 	if !anyCommitted {
 		t.Error("no member reports commit times")
