@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/rolling"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -238,7 +239,7 @@ func runRequest[R proto.Message](c *clientFlags, cmd *cobra.Command, ask func(co
 
 // read sends req and returns the decoded response.
 func read[R proto.Message](ctx context.Context, o *client.Operator, v *verb.Spec, name string, req proto.Message, response R) (R, error) {
-	return response, o.Ask(ctx, v.Name, name, req, response)
+	return response, rolling.Ask(ctx, o, v, name, req, response)
 }
 
 // closeSoon closes a client with a short timeout. If the cluster is unreachable, the client's

@@ -25,13 +25,55 @@ func electionCommand() *cobra.Command {
 		Long: "Run and observe leader elections for your applications.\n\n" +
 			"An election is a lock with a value. The holder of the lock is the leader, and\n" +
 			"the value is information that the leader publishes, such as its address. The\n" +
-			"lock commands ls, get, why and watch also work on elections.\n\n" +
+			"lock commands get, why and watch also work on elections.\n\n" +
 			"To change the Raft leader of the coordd cluster itself, see `coordd leader`." +
 			""}
 	parentCommand(cmd)
 	c := addClientFlags(cmd)
-	cmd.AddCommand(electionCampaignCommand(c), electionObserveCommand(c), electionProclaimCommand(c), electionResignCommand(c), electionHandOverCommand(c))
+	cmd.AddCommand(electionListCommand(c), electionCampaignCommand(c), electionObserveCommand(c), electionProclaimCommand(c), electionResignCommand(c), electionHandOverCommand(c))
 	return cmd
+}
+
+func electionListCommand(c *clientFlags) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "ls [PREFIX]", Aliases: []string{"list"}, Short: "List elections and their leaders", Args: atMost(1),
+		ValidArgsFunction: c.completeNames(lockNames),
+		Long: "List the elections whose leader has published a value. An election without a\n" +
+			"value is indistinguishable from a lock, and appears only in `coordd lock ls`.\n\n" +
+			"CANDIDATES is the number of candidates that wait for leadership.",
+		Example: "  coordd election ls\n  coordd election ls billing/ --contains eu",
+	}
+	var p pageFlags
+	p.add(cmd)
+	var from readFlags
+	from.addWithStale(cmd)
+	contains := addContains(cmd, "name")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := from.check(); err != nil {
+			return err
+		}
+		return list(c, cmd, &p, &listing[*coorddv1.LockListReply]{
+			field: "locks", prefix: strings.Join(args, ""), header: []string{"NAME", "STATE", "LEADER", "SESSION", "FENCE", "EXPIRES", "CANDIDATES", "VALUE"},
+			request: listLocks(from, lockFilter{contains: *contains, elections: true}),
+			rows: func(r *coorddv1.LockListReply) (rows [][]string) {
+				for _, l := range r.GetLocks() {
+					rows = append(rows, electionRow(l))
+				}
+				return rows
+			},
+			end: func(r *coorddv1.LockListReply) { reportAge(cmd, r.GetIndex(), r.GetAge()) },
+		})
+	}
+	return cmd
+}
+
+func electionRow(l *coorddv1.Lock) []string {
+	var h *coorddv1.Holder
+	if len(l.GetHolders()) > 0 {
+		h = l.GetHolders()[0]
+	}
+	return []string{columnText(l.GetName()), l.GetState().String(), columnText(h.GetOwner()), fmt.Sprint(h.GetSession()), fmt.Sprint(h.GetFence()),
+		seconds(h.GetExpiresIn().AsDuration()), fmt.Sprint(l.GetWaiting()), valueText(h.GetValue())}
 }
 
 func electionCampaignCommand(c *clientFlags) *cobra.Command {

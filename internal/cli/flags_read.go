@@ -21,6 +21,11 @@ func (f *readFlags) add(cmd *cobra.Command) {
 // addWithStale is like add, for reads that can also be served without a leader.
 func (f *readFlags) addWithStale(cmd *cobra.Command) {
 	f.add(cmd)
+	f.addStale(cmd)
+}
+
+// addStale adds only --stale, for reads that followers do not serve linearizably.
+func (f *readFlags) addStale(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.stale, "stale", false, "read from any node, even without a leader; the reported index and age show how stale the result is")
 }
 

@@ -44,6 +44,7 @@ func lockListCommand(c *clientFlags) *cobra.Command {
 	p.add(cmd)
 	var from readFlags
 	from.addWithStale(cmd)
+	contains := addContains(cmd, "name")
 	order := "name"
 	cmd.Flags().StringVar(&order, "order", order, "sort order: name, waiting (most waiters first) or age (longest held first)")
 	completeValues(cmd, "order", "name", "waiting", "age")
@@ -61,7 +62,7 @@ func lockListCommand(c *clientFlags) *cobra.Command {
 		}
 		return list(c, cmd, &p, &listing[*coorddv1.LockListReply]{
 			field: "locks", prefix: strings.Join(args, ""), header: []string{"NAME", "STATE", "OWNER", "FENCE", "EXPIRES", "QUEUE", "MODE", "IN-USE", "VALUE"},
-			request: listLocks(from, coorddv1.LockListRequest_Order(by)),
+			request: listLocks(from, lockFilter{order: coorddv1.LockListRequest_Order(by), contains: *contains}),
 			rows: func(r *coorddv1.LockListReply) (rows [][]string) {
 				for _, l := range r.GetLocks() {
 					rows = append(rows, lockRow(l))
@@ -349,14 +350,22 @@ func onlyFence(ctx context.Context, o *client.Operator, name string) (uint64, er
 	}
 }
 
-func listLocks(from readFlags, order coorddv1.LockListRequest_Order) lister[*coorddv1.LockListReply] {
+// lockFilter selects and sorts the locks of a listing. The zero value selects all, by name.
+type lockFilter struct {
+	order     coorddv1.LockListRequest_Order
+	contains  string
+	elections bool
+}
+
+func listLocks(from readFlags, f lockFilter) lister[*coorddv1.LockListReply] {
 	return func(ctx context.Context, o *client.Operator, prefix string, size uint32, token string) (*coorddv1.LockListReply, error) {
-		return read(ctx, o, from.verb(verb.LockList), "", &coorddv1.LockListRequest{Prefix: prefix, PageSize: size, PageToken: token, Order: order, MinIndex: from.minIndex}, &coorddv1.LockListReply{})
+		return read(ctx, o, from.verb(verb.LockList), "", &coorddv1.LockListRequest{Prefix: prefix, PageSize: size, PageToken: token,
+			Order: f.order, Contains: f.contains, Elections: f.elections, MinIndex: from.minIndex}, &coorddv1.LockListReply{})
 	}
 }
 
 // lockNames lists the names of locks, semaphores and elections for completion.
 func lockNames(ctx context.Context, o *client.Operator, typed string) ([]string, error) {
-	r, err := listLocks(readFlags{}, coorddv1.LockListRequest_NAME)(ctx, o, typed, completionPage, "")
+	r, err := listLocks(readFlags{}, lockFilter{})(ctx, o, typed, completionPage, "")
 	return namesIn(r.GetLocks()), err
 }

@@ -34,6 +34,13 @@ func (p *pageFlags) add(cmd *cobra.Command) {
 	forThisCall(cmd.Flags(), "page-token")
 }
 
+// addContains adds --contains. what is the searched field.
+func addContains(cmd *cobra.Command, what string) *string {
+	contains := cmd.Flags().String("contains", "", "list only results whose "+what+" contains this `text`, ignoring case")
+	forThisCall(cmd.Flags(), "contains")
+	return contains
+}
+
 // listReply is one page of a list.
 type listReply interface {
 	proto.Message
@@ -74,8 +81,9 @@ func list[R listReply](c *clientFlags, cmd *cobra.Command, p *pageFlags, l *list
 				err = doc.page(page, last)
 			} else {
 				rows := l.rows(page)
-				found += len(rows)
-				err = tab.page(l.header, rows)
+				if found += len(rows); found > 0 || last { // a search can begin with empty pages
+					err = tab.page(l.header, rows)
+				}
 			}
 			if err == nil {
 				err = out.Flush()

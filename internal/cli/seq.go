@@ -194,11 +194,12 @@ func seqListCommand(c *clientFlags) *cobra.Command {
 	}
 	var p pageFlags
 	p.add(cmd)
+	contains := addContains(cmd, "name")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		prefix := strings.Join(args, "")
 		return list(c, cmd, &p, &listing[*coorddv1.SequenceListReply]{
 			field: "sequences", prefix: prefix, header: sequenceHeader,
-			request: listSequences,
+			request: listSequences(*contains),
 			rows:    func(r *coorddv1.SequenceListReply) [][]string { return sequenceRows(r.GetSequences()) },
 		})
 	}
@@ -209,13 +210,15 @@ func getSequence(ctx context.Context, o *client.Operator, name string) (*coorddv
 	return read(ctx, o, verb.IDGet, name, &coorddv1.SequenceRequest{}, &coorddv1.SequenceReply{})
 }
 
-func listSequences(ctx context.Context, o *client.Operator, prefix string, size uint32, token string) (*coorddv1.SequenceListReply, error) {
-	return read(ctx, o, verb.IDList, "", &coorddv1.SequenceListRequest{Prefix: prefix, PageSize: size, PageToken: token}, &coorddv1.SequenceListReply{})
+func listSequences(contains string) lister[*coorddv1.SequenceListReply] {
+	return func(ctx context.Context, o *client.Operator, prefix string, size uint32, token string) (*coorddv1.SequenceListReply, error) {
+		return read(ctx, o, verb.IDList, "", &coorddv1.SequenceListRequest{Prefix: prefix, Contains: contains, PageSize: size, PageToken: token}, &coorddv1.SequenceListReply{})
+	}
 }
 
 // sequenceNames lists sequence names for shell completion.
 func sequenceNames(ctx context.Context, o *client.Operator, typed string) ([]string, error) {
-	r, err := listSequences(ctx, o, typed, completionPage, "")
+	r, err := listSequences("")(ctx, o, typed, completionPage, "")
 	return namesIn(r.GetSequences()), err
 }
 

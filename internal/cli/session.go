@@ -20,10 +20,10 @@ import (
 )
 
 func sessionCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "session", Short: "List, open and close sessions"}
+	cmd := &cobra.Command{Use: "session", Short: "List, inspect, open and close sessions"}
 	parentCommand(cmd)
 	c := addClientFlags(cmd)
-	cmd.AddCommand(sessionListCommand(c), sessionOpenCommand(c), sessionCloseCommand(c))
+	cmd.AddCommand(sessionListCommand(c), sessionGetCommand(c), sessionOpenCommand(c), sessionCloseCommand(c))
 	return cmd
 }
 
@@ -35,21 +35,28 @@ func sessionListCommand(c *clientFlags) *cobra.Command {
 	cmd.Flags().StringVar(&owner, "owner", "", "list only sessions whose owner has this prefix")
 	forThisCall(cmd.Flags(), "owner")
 	p.add(cmd)
+	contains := addContains(cmd, "owner")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return list(c, cmd, &p, &listing[*coorddv1.SessionListReply]{
-			field: "sessions", prefix: owner, header: []string{"SESSION", "OWNER", "TTL", "EXPIRES", "GENERATION", "HOLDS", "WAITS", "METADATA"},
-			request: listSessions,
+			field: "sessions", prefix: owner, header: sessionHeader,
+			request: listSessions(*contains),
 			rows: func(r *coorddv1.SessionListReply) (rows [][]string) {
 				for _, s := range r.GetSessions() {
-					rows = append(rows, []string{strconv.FormatUint(s.GetSession(), 10), columnText(s.GetOwner()), seconds(s.GetTtl().AsDuration()),
-						seconds(s.GetExpiresIn().AsDuration()), strconv.FormatUint(s.GetGeneration(), 10), strconv.FormatUint(s.GetHolds(), 10),
-						strconv.FormatUint(s.GetWaits(), 10), metadataText(s.GetMetadata())})
+					rows = append(rows, sessionRow(s))
 				}
 				return rows
 			},
 		})
 	}
 	return cmd
+}
+
+var sessionHeader = []string{"SESSION", "OWNER", "TTL", "EXPIRES", "GENERATION", "HOLDS", "WAITS", "METADATA"}
+
+func sessionRow(s *coorddv1.SessionInfo) []string {
+	return []string{strconv.FormatUint(s.GetSession(), 10), columnText(s.GetOwner()), seconds(s.GetTtl().AsDuration()),
+		seconds(s.GetExpiresIn().AsDuration()), strconv.FormatUint(s.GetGeneration(), 10), strconv.FormatUint(s.GetHolds(), 10),
+		strconv.FormatUint(s.GetWaits(), 10), metadataText(s.GetMetadata())}
 }
 
 // metadataText formats metadata for a table cell, sorted by key.
@@ -128,9 +135,9 @@ func sessionCloseCommand(c *clientFlags) *cobra.Command {
 	cmd.Flags().Uint64Var(&generation, "generation", 0, "session generation, if the session was resumed")
 	forThisCall(cmd.Flags(), "generation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		id, err := strconv.ParseUint(args[0], 10, 64)
-		if err != nil || id == 0 {
-			return usagef("invalid session ID %q: must be a positive integer", args[0])
+		id, err := parseSessionID(args[0])
+		if err != nil {
+			return err
 		}
 		if secretFile == "" {
 			return usagef("close requires --secret-file; without the secret, an operator can revoke a lock with `coordd lock release NAME --force --reason TEXT`")
@@ -167,7 +174,7 @@ func sessionCloseCommand(c *clientFlags) *cobra.Command {
 
 // sessionNumbers lists session IDs with their owners, for shell completion.
 func sessionNumbers(ctx context.Context, o *client.Operator, typed string) (numbers []string, err error) {
-	r, err := listSessions(ctx, o, "", completionPage, "")
+	r, err := listSessions("")(ctx, o, "", completionPage, "")
 	for _, s := range r.GetSessions() {
 		if n := strconv.FormatUint(s.GetSession(), 10); strings.HasPrefix(n, typed) {
 			numbers = append(numbers, cobra.CompletionWithDesc(n, s.GetOwner()))
@@ -176,8 +183,10 @@ func sessionNumbers(ctx context.Context, o *client.Operator, typed string) (numb
 	return numbers, err
 }
 
-func listSessions(ctx context.Context, o *client.Operator, owner string, size uint32, token string) (*coorddv1.SessionListReply, error) {
-	return read(ctx, o, verb.SessionList, "", &coorddv1.SessionListRequest{Owner: owner, PageSize: size, PageToken: token}, &coorddv1.SessionListReply{})
+func listSessions(contains string) lister[*coorddv1.SessionListReply] {
+	return func(ctx context.Context, o *client.Operator, owner string, size uint32, token string) (*coorddv1.SessionListReply, error) {
+		return read(ctx, o, verb.SessionList, "", &coorddv1.SessionListRequest{Owner: owner, Contains: contains, PageSize: size, PageToken: token}, &coorddv1.SessionListReply{})
+	}
 }
 
 // cliOwner returns the default owner name of this process.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/shard"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -76,7 +75,7 @@ func shardOfCommand(c *clientFlags) *cobra.Command {
 // shard, so the names can be several pages apart.
 func shardGroupNames(ctx context.Context, o *client.Operator, typed string) (names []string, err error) {
 	const maxPages = 20
-	list, token := listLocks(readFlags{}, coorddv1.LockListRequest_NAME), ""
+	list, token := listLocks(readFlags{}, lockFilter{}), ""
 	for range maxPages {
 		page, err := list(ctx, o, shard.Root+typed, largestPage, token)
 		if err != nil {

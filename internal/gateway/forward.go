@@ -10,6 +10,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/rolling"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -76,9 +77,7 @@ func (c *call) forward(send sender) error {
 
 // read forwards a request that needs no session.
 func read(c *call) error {
-	return c.forward(func(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
-		return op.Ask(ctx, v.Name, name, in, out)
-	})
+	return c.forward(rolling.Ask)
 }
 
 // cutOffTimeout gives a node enough time to serve a read locally, which is still possible if only
