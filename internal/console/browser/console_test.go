@@ -123,7 +123,7 @@ func search(s *site) {
 	b.press("/b/")
 	b.shows("#view .pager", "1 total")
 	first(b, "b/1")
-	b.holds(`location.hash.includes('find=b%2F')`) // the prefix "b" matches the same locks
+	b.holds(`location.hash.includes('find=b%2F')`) // "b" matches the same locks
 	other := open(s.T, eval[string](b, `location.href`))
 	first(other, "b/1")
 	other.holds(`document.getElementById('find').value === 'b/' && document.getElementById('namespace').value === ` + quoted(s.ns))
@@ -264,13 +264,13 @@ func assistive(s *site) {
 	b.shows("#activity", "Locks per second")
 	b.shows("#members", "Healthy: 3/3 nodes up, tolerates 1 failure")
 	tree := accessible(b)
-	for _, role := range []string{"banner", "main", "search", "region Cluster", "navigation Lists", "searchbox Search names", "textbox Namespace", "columnheader Held by", "rowheader first", "link first", "heading Healthy: 3/3 nodes up, tolerates 1 failure"} {
+	for _, role := range []string{"banner", "main", "search", "region Cluster", "navigation Lists", "searchbox Search names", "combobox Namespace", "columnheader Held by", "rowheader first", "link first", "heading Healthy: 3/3 nodes up, tolerates 1 failure"} {
 		if !strings.Contains(tree, "\n"+role+"\n") {
 			s.Errorf("a screen reader finds no %s in%s", role, tree)
 		}
 	}
 	for _, line := range strings.Split(tree, "\n") {
-		if role, name, _ := strings.Cut(line, " "); name == "" && strings.Contains(" link button textbox searchbox radio image columnheader heading ", " "+role+" ") {
+		if role, name, _ := strings.Cut(line, " "); name == "" && strings.Contains(" link button combobox textbox searchbox radio image columnheader heading ", " "+role+" ") {
 			s.Errorf("a %s has no name", role)
 		}
 	}

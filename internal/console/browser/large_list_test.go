@@ -57,6 +57,11 @@ func TestConsolePagesThroughManyLocks(t *testing.T) {
 	b.press("/shop/cart/0999")
 	first("shop/cart/099900")
 	b.shows("#view .pager", "100 total")
+	b.shows("#totals", "100,000 locks")
+	for text, want := range map[string]string{"T/054321": "shop/cart/054321", "absent": "No matches"} {
+		eval[string](b, `location.hash = `+quoted("#/locks?find="+text))
+		b.shows("#view", want)
+	}
 	s.wait("unlucky", "shop/cart/077777")
 	b.size(1280, 800)
 	eval[string](b, `location.hash = '#/locks'`)

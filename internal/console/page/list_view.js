@@ -1,5 +1,6 @@
 // Paged lists of locks, elections, sessions and sequences, sorted by the cluster.
 
+import { APIError } from './api.js'
 import { el } from './dom.js'
 import { about, between, count, quote, readable, seconds } from './format.js'
 import { left, since } from './live_times.js'
@@ -24,9 +25,7 @@ import { link } from './route.js'
  * @property {string} field the response field that holds the rows
  * @property {string} path
  * @property {Record<string, string>} [params]
- * @property {string} by the filter's query parameter
- * @property {string} find the label of the search box
- * @property {boolean} [events] reload on lock events instead of polling
+ * @property {string} by the query parameter of the prefix filter
  * @property {string} [order] if none is chosen
  * @property {(item: any) => string} key
  * @property {[text: string, command: string]} empty
@@ -37,15 +36,22 @@ import { link } from './route.js'
 const nameLink = (place, name) => el('a', { href: link({ ...place, name }) }, name)
 
 /**
- * heldBy summarizes a lock's holders.
- * @param {Lock} l
+ * sessionLink links a holder or waiter to its session.
+ * @param {Pick<Place, 'namespace'>} place @param {{session: string, owner: string}} of
  */
-export function heldBy(l) {
+export const sessionLink = ({ namespace }, { session, owner }, text = owner || `session ${session}`) =>
+  el('a', { href: link({ view: 'sessions', name: session, namespace }) }, text)
+
+/**
+ * heldBy summarizes a lock's holders.
+ * @param {Place} place @param {Lock} l
+ */
+function heldBy(place, l) {
   const [first] = l.holders
   if (!first) return el('span.dim', null, l.state === 'DELAYED' ? 'lock-delay' : 'free')
   const more = Number(l.holds) - 1
   const kind = Number(l.limit) > 0 ? `${count(l.in_use)} of ${count(l.limit)} permits` : first.mode === 'SHARED' ? 'shared' : first.delayed ? 'revoked' : first.value ? 'elected' : ''
-  return [first.owner || `session ${first.session}`, more > 0 && ` and ${count(more)} more`, kind && el('span.dim', null, ` · ${kind}`)]
+  return [sessionLink(place, first), more > 0 && ` and ${count(more)} more`, kind && el('span.dim', null, ` · ${kind}`)]
 }
 
 /** @param {Lock} l @param {{now: string}} page */
@@ -54,33 +60,33 @@ const heldFor = (l, page) => l.holders[0] && since(between(l.holders[0].since, p
 /** @type {(place: Place) => Record<string, List>} */
 const lists = place => ({
   locks: {
-    field: 'locks', path: '/locks', by: 'prefix', find: 'Name prefix', order: 'waiting', events: true, key: l => l.name,
+    field: 'locks', path: '/locks', by: 'prefix', order: 'waiting', key: l => l.name,
     empty: ['No locks in this namespace. To acquire one:', 'coordd lock run demo -- sleep 60'],
     columns: [
       { label: 'Lock', order: 'name', cell: l => nameLink(place, l.name) },
-      { label: 'Held by', cell: heldBy },
+      { label: 'Held by', cell: l => heldBy(place, l) },
       { label: 'Waiting', order: 'waiting', number: true, cell: l => Number(l.waiting) > 0 && count(l.waiting) },
       { label: 'Held for', order: 'age', number: true, cell: heldFor },
       { label: 'Fence', number: true, cell: l => l.holders[0]?.fence },
     ],
   },
   elections: {
-    field: 'locks', path: '/locks', params: { elections: 'true' }, by: 'prefix', find: 'Name prefix', events: true, key: l => l.name,
+    field: 'locks', path: '/locks', params: { elections: 'true' }, by: 'prefix', key: l => l.name,
     empty: ['No elections in this namespace. To campaign in one:', 'coordd election campaign demo --value me'],
     columns: [
       { label: 'Election', order: 'name', cell: l => nameLink(place, l.name) },
-      { label: 'Leader', cell: heldBy },
+      { label: 'Leader', cell: l => heldBy(place, l) },
       { label: 'Value', cell: l => l.holders[0]?.value && readable(l.holders[0].value) },
       { label: 'Candidates', order: 'waiting', number: true, cell: l => Number(l.waiting) > 0 && count(l.waiting) },
       { label: 'Leader for', order: 'age', number: true, cell: heldFor },
     ],
   },
   sessions: {
-    field: 'sessions', path: '/sessions', by: 'owner', find: 'Owner prefix', key: s => s.session,
+    field: 'sessions', path: '/sessions', by: 'owner', key: s => s.session,
     empty: ['No sessions in this namespace. Acquiring a lock opens one:', 'coordd lock run demo -- sleep 60'],
     columns: [
-      { label: 'Session', cell: s => s.session },
-      { label: 'Owner', cell: s => s.owner },
+      { label: 'Session', cell: s => sessionLink(place, s, s.session) },
+      { label: 'Owner', cell: s => s.owner && sessionLink(place, s) },
       { label: 'Holds', number: true, cell: s => Number(s.holds) > 0 && count(s.holds) },
       { label: 'Waits', number: true, cell: s => Number(s.waits) > 0 && count(s.waits) },
       { label: 'Expires in', number: true, cell: s => left(seconds(s.expires_in)) },
@@ -88,7 +94,7 @@ const lists = place => ({
     ],
   },
   sequences: {
-    field: 'sequences', path: '/sequences', by: 'prefix', find: 'Name prefix', key: s => s.name,
+    field: 'sequences', path: '/sequences', by: 'prefix', key: s => s.name,
     empty: ['No sequences in this namespace. Generating an ID creates one:', 'coordd id next'],
     columns: [
       { label: 'Sequence', cell: s => s.name },
@@ -120,23 +126,62 @@ export function listView(place) {
   const list = lists(place)[place.view]
   const order = place.order || list.order || 'name'
   const ordered = list.columns.some(c => c.order)
-  const params = { namespace: place.namespace, [list.by]: place.find }
+  const params = { namespace: place.namespace, ...list.params, ...ordered && { order }, limit: pageSize, page: place.page }
+  const scans = place.find !== '' || place.view === 'elections' || order === 'age'
   return {
     title: place.view[0].toUpperCase() + place.view.slice(1),
-    load: request => request(list.path, { ...params, ...list.params, ...ordered && { order }, limit: 100, page: place.page }),
-    events: list.events ? { path: '/events', params } : undefined,
-    every: () => list.events ? Infinity : 5,
+    async load(request) {
+      try {
+        return await searchPages(request, list.path, { ...params, contains: place.find }, list.field)
+      } catch (err) {
+        if (!(err instanceof APIError) || !err.message.includes('does not support substring search')) throw err
+        return { ...await request(list.path, { ...params, [list.by]: place.find }), byPrefix: true }
+      }
+    },
+    // An event stream would cost the cluster work for every lock. A slow list is polled less often.
+    every: (_, took) => scans ? Math.min(30, Math.max(3, 100 * took)) : Math.min(30, Math.max(2, 20 * took)),
     draw(page) {
-      const items = page[list.field]
-      if (items.length === 0) return [nothing(place, list)]
-      return [pager(place, items.length, page.next_page_token), table(place, list, order, page)]
+      const shown = page[list.field].length, next = page.next_page_token
+      const notes = [
+        page.byPrefix && note('Until the cluster is fully upgraded, the search matches only prefixes and is case-sensitive.'),
+        page.partial && note(`Partial search: ${shown > 0 ? 'more matches may follow' : 'no matches so far'}. `,
+          el('a', { href: link({ ...place, page: next, skipped: place.skipped + shown }) }, 'Continue the search')),
+        place.view === 'sessions' && /^[1-9]\d*$/.test(place.find) && note(sessionLink(place, { session: place.find, owner: '' }, `Open session ${place.find}`)),
+      ]
+      if (shown === 0) return [...notes, !page.partial && nothing(place, list)]
+      return [...notes, pager(place, shown, next), table(place, list, order, page)]
     },
   }
 }
 
-/** @param {Place} place @param {List} list */
+/** @param {...import('./dom.js').Children} text */
+const note = (...text) => el('p.note', null, ...text)
+
+const pageSize = 100
+const maxSearchRequests = 5
+
+/**
+ * searchPages requests one page of a list. The cluster limits the work of each search request, so
+ * searchPages follows short pages. The result's field partial is set if the page is still short.
+ * @param {Parameters<import('./view_loader.js').View['load']>[0]} request
+ * @param {string} path @param {Record<string, string | number>} params
+ * @param {string} field the response field that holds the rows
+ */
+export async function searchPages(request, path, params, field) {
+  const limit = Number(params.limit) || pageSize
+  let page = await request(path, params)
+  for (let sent = 1; params.contains && page.next_page_token && page[field].length < limit; sent++) {
+    if (sent === maxSearchRequests) return { ...page, partial: true }
+    const next = await request(path, { ...params, limit: limit - page[field].length, page: page.next_page_token })
+    page = { ...next, [field]: [...page[field], ...next[field]] }
+  }
+  return page
+}
+
+/** @param {Place} place @param {Pick<List, 'empty'>} list */
 export function nothing(place, list) {
-  if (place.find) return el('div.empty', null, el('h2', null, 'No matches'), el('p', null, `Nothing starts with “${place.find}”. The search is literal and case-sensitive.`))
+  if (place.page) return el('div.empty', null, el('h2', null, 'No more results'), el('p', null, el('a', { href: link({ ...place, page: '', skipped: 0 }) }, 'First page')))
+  if (place.find) return el('div.empty', null, el('h2', null, 'No matches'), el('p', null, `No ${place.view === 'sessions' ? 'owner' : 'name'} contains “${place.find}”. The search ignores case and has no wildcards.`))
   const [text, example] = list.empty
   const command = example.replace(/^coordd \w+ \w+/, verb => place.namespace ? `${verb} --namespace ${quote(place.namespace)}` : verb)
   return el('div.empty', null, el('h2', null, `No ${place.view}`), el('p', null, text), el('pre', null, el('code', null, command)))
@@ -151,7 +196,7 @@ export function pager(place, shown, next) {
     next && el('a', { key: 'next', href: link({ ...place, page: next, skipped: place.skipped + shown }), rel: 'next' }, 'Next page'))
 }
 
-/** @param {Place} place @param {List} list @param {string} order @param {any} page */
+/** @param {Place} place @param {Pick<List, 'field' | 'key' | 'columns'>} list @param {string} order @param {any} page */
 export function table(place, list, order, page) {
   const head = list.columns.map(c => el(`th${c.number ? '.number' : ''}`, { scope: 'col', role: 'columnheader', 'aria-sort': c.order === order && (order === 'name' ? 'ascending' : 'descending') },
     c.order ? el('a', { href: link({ ...place, order: c.order, page: '', skipped: 0 }), title: `Sort by ${c.label.toLowerCase()}` }, c.label) : c.label))

@@ -2,7 +2,8 @@
 
 import { el } from './dom.js'
 import { forceRelease } from './force_release.js'
-import { between, count, plural, readable, seconds } from './format.js'
+import { between, count, plural, quote, readable, seconds } from './format.js'
+import { sessionLink } from './list_view.js'
 import { bar, left, since } from './live_times.js'
 import { link } from './route.js'
 
@@ -26,8 +27,8 @@ export function lockView(place) {
   const leases = new Map() // the longest remaining time seen for each session
   return {
     title: place.name,
-    load: request => request(`${path}/why`, params),
-    events: { path: `${path}/events`, params },
+    load: request => isDots(place.name) ? fromList(request, place) : request(`${path}/why`, params),
+    events: isDots(place.name) ? undefined : { path: `${path}/events`, params },
     // Renewals produce no events. A live session is renewed after a third of its TTL.
     every: (/** @type {Why} */ { lock }) => lock.holders.length > 0 ? Math.max(1, Math.min(15, seconds(lock.holders[0].expires_in) / 3)) : 15,
     draw(/** @type {Why} */ why) {
@@ -41,13 +42,31 @@ export function lockView(place) {
           el('div', null,
             lock.holders.length > 0 && el('ul.holders', null, ...lock.holders.map(h => holder(h, why, leases.get(h.session) ?? 0, place))),
             Number(lock.holds) > lock.holders.length && el('p.hint', null, `and ${count(Number(lock.holds) - lock.holders.length)} more`),
-            ...queue(why)),
+            ...queue(why, place)),
           el('div', null,
             ...timeline(why),
-            el('details.words', null, el('summary', null, 'Explanation'), ...why.explanation.map(text => el('p', null, text))))),
+            why.explanation.length > 0 && el('details.words', null, el('summary', null, 'Explanation'), ...why.explanation.map(text => el('p', null, text))))),
       ]
     },
   }
+}
+
+/**
+ * isDots reports whether a name is "." or "..", which a browser removes from a URL's path even if it
+ * is escaped.
+ * @param {string} name
+ */
+const isDots = name => name === '.' || name === '..'
+
+/**
+ * fromList reads a lock without naming it in the path. The result has no history.
+ * @param {Parameters<import('./view_loader.js').View['load']>[0]} request @param {Place} place
+ * @returns {Promise<Why>}
+ */
+async function fromList(request, { namespace, name }) {
+  const { index, now, locks: [first] } = await request('/locks', { namespace, prefix: name, limit: 1 })
+  const lock = first?.name === name ? first : { name, state: 'FREE', holders: [], queue: [], waiting: '0', holds: '0', limit: '0', in_use: '0' }
+  return { index, now, lock, timeline: [], explanation: [] }
 }
 
 /** @param {Lock} l @returns {import('./dom.js').Child[]} */
@@ -63,7 +82,7 @@ function state(l) {
 function holder(h, why, lease, place) {
   const rest = seconds(h.expires_in)
   return el('li', { key: h.fence },
-    el('div.who', null, el('strong', null, h.owner || `session ${h.session}`), bar(rest, lease)),
+    el('div.who', null, el('strong', null, sessionLink(place, h)), bar(rest, lease)),
     el('dl', null,
       pair('Fencing token', h.fence), pair('Held for', since(between(h.since, why.now))), pair(h.delayed ? 'Lock-delay remaining' : 'Expires unless renewed in', left(rest)),
       h.until !== '0' && pair('Max hold expires in', left(between(why.now, h.until))),
@@ -71,19 +90,21 @@ function holder(h, why, lease, place) {
       h.value && pair('Value', readable(h.value)),
       ...Object.entries(h.metadata).map(([k, v]) => pair(k, v))),
     h.delayed ? el('p.hint', null, 'This hold was revoked. It blocks waiters until its session would have expired.')
-      : el('p', null, el('button.danger', { onclick: () => forceRelease(place, why, h) }, 'Force release…')))
+      : isDots(place.name) ? el('p.hint', null, 'A browser cannot address this name. To force-release the lock, run ',
+        el('code', null, `coordd lock release ${place.name} --namespace ${quote(place.namespace || 'default')} --force --fence ${h.fence} --reason TEXT`))
+        : el('p', null, el('button.danger', { onclick: () => forceRelease(place, why, h) }, 'Force release…')))
 }
 
 /** @param {string} name @param {import('./dom.js').Children} value */
 const pair = (name, value) => el('div', null, el('dt', null, name), el('dd', null, value))
 
-/** @param {Why} why */
-function queue({ lock, now }) {
+/** @param {Why} why @param {Place} place */
+function queue({ lock, now }, place) {
   if (lock.queue.length === 0) return []
   const rest = Number(lock.waiting) - lock.queue.length
   return [
     el('h3', null, 'Queue'),
-    el('ol.queue', null, ...lock.queue.map(w => el('li', { key: `${w.session} ${w.ticket}` }, el('span', null, w.owner || `session ${w.session}`),
+    el('ol.queue', null, ...lock.queue.map(w => el('li', { key: `${w.session} ${w.ticket}` }, el('span', null, sessionLink(place, w)),
       el('span.dim', null, 'waiting for ', since(between(w.since, now)), w.mode === 'SHARED' && ', shared', w.names.length > 0 && `, acquiring ${plural(w.names.length, 'lock')} atomically`)))),
     rest > 0 && el('p.hint', null, `and ${count(rest)} more`),
   ]

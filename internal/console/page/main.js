@@ -14,13 +14,17 @@ import { tick } from './live_times.js'
 import { lockView } from './lock_view.js'
 import { logIn } from './login_dialog.js'
 import { denied, drawHealth, health, membersView } from './members_view.js'
+import { mountNamespaces } from './namespaces.js'
 import { quorum, watchQuorum } from './quorum.js'
 import { link, parse, views } from './route.js'
+import { sessionView } from './session_view.js'
 import { shardView } from './shard_view.js'
+import { totalsView } from './totals_view.js'
 import { showView } from './view_loader.js'
 
 const part = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id))
-const find = /** @type {HTMLInputElement} */ (part('find')), namespace = /** @type {HTMLInputElement} */ (part('namespace'))
+const find = /** @type {HTMLInputElement} */ (part('find'))
+const namespaces = mountNamespaces(part('where'), (namespace, automatic) => go(automatic ? { namespace } : { namespace, name: '' }))
 
 /** @typedef {(place: import('./route.js').Place) => import('./view_loader.js').View} ViewOf */
 
@@ -36,7 +40,7 @@ const pages = {
   jobs: jobView,
   shards: shardView,
 
-  sessions: listView,
+  sessions: p => p.name ? sessionView(p) : listView(p),
 
   sequences: listView,
 
@@ -49,6 +53,8 @@ const pages = {
  */
 const panels = {
   recent: recentView,
+  totals: totalsView,
+
 }
 
 let place = parse(location.hash)
@@ -88,7 +94,7 @@ function frame() {
   find.placeholder = place.view === 'sessions' ? 'Search owners' : place.view === 'events' ? 'Search events' : 'Search names'
   show(part('find-label'), find.placeholder)
   if (document.activeElement !== find) find.value = place.find
-  if (document.activeElement !== namespace) namespace.value = ns
+  namespaces.select(ns)
   const who = login()
   show(part('who'), who && el('span', null, who.name), who ? el('button', { key: 'out', onclick: changeUser(logOut) }, 'Log out')
     : (quorum.health?.login || denied()) && el('button', { key: 'in', onclick: () => logIn(start) }, 'Log in'))
@@ -117,6 +123,7 @@ function start() {
   if (quorum.health || reach.lost) show(part('members'), ...drawHealth())
   showTitle()
   open()
+  if (!document.hidden) namespaces.reload()
   showView(part('members'), membersView(seen), glance.signal) // a hidden tab still shows the health in its title
   if (!document.hidden) showView(part('activity'), activityView(part('activity')), glance.signal)
 }
@@ -152,10 +159,9 @@ find.oninput = () => {
   clearTimeout(typing)
   typing = setTimeout(() => go({ find: find.value }), 200)
 }
-namespace.onchange = () => go({ namespace: namespace.value.trim(), name: '' })
-part('search').onsubmit = part('where').onsubmit = event => {
+part('search').onsubmit = event => {
   event.preventDefault()
-  go(event.target === part('where') ? { namespace: namespace.value.trim(), name: '' } : { find: find.value })
+  go({ find: find.value })
 }
 document.onkeydown = event => {
   if (event.key !== '/' || event.target instanceof HTMLInputElement || part('search').hidden) return
