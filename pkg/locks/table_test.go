@@ -218,3 +218,20 @@ func TestDeadlockIgnoresCancelledWaiter(t *testing.T) {
 		}
 	}
 }
+
+func TestCountAndContendedSelectByKey(t *testing.T) {
+	table := New()
+	for i, key := range []string{"a", "a", "b", "c", "c", "c", "d", "d"} {
+		table.Acquire(Request{Keys: []string{key}, Session: uint64(i + 1), Ticket: 1, Mode: Exclusive, Permits: 1, Until: Forever})
+	}
+	for keys, want := range map[[2]string][2]int{{"", "z"}: {4, 4}, {"b", "d"}: {2, 2}, {"d", "b"}: {}, {"x", "z"}: {}} {
+		if locks, waiters := table.Count(keys[0], keys[1]); [2]int{locks, waiters} != want {
+			t.Errorf("%q: %d locks and %d waiters, want %d", keys, locks, waiters, want)
+		}
+	}
+	got := ""
+	table.Contended("b", func(l *Lock) bool { got += l.Key; return true })
+	if got != "cd" {
+		t.Errorf("contended locks from b: %q", got)
+	}
+}

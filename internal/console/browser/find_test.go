@@ -95,7 +95,6 @@ func findSession(s *site) {
 	b.shows("h2.name", owner)
 	b.shows("#view tbody", hostile)
 	b.holds(`!document.querySelector('#view img, #view b')`)
-	s.findPictures(b, "session")
 	b.size(360, 740)
 	b.holds(`document.documentElement.scrollWidth <= 360`)
 	b.size(1280, 800)
@@ -108,23 +107,8 @@ func findSession(s *site) {
 	b.shows("#view .state", "Holds 2 locks")
 	testenv.Must(s.T, cl.Close())
 	b.shows("#view", "The session has expired or was closed")
-	s.findPictures(b, "session-ended")
 	b.click(".back a", "All sessions")
 	b.shows("#view tbody", "patient")
-	s.findPictures(b, "session-list")
-}
-
-// findPictures saves screenshots if -pictures is set.
-func (*site) findPictures(b *tab, name string) {
-	if *flagPictures == "" {
-		return
-	}
-	b.picture(name)
-	b.media("prefers-color-scheme", "dark")
-	b.size(390, 800)
-	b.picture(name + "-narrow-dark")
-	b.media("prefers-color-scheme", "light")
-	b.size(1280, 800)
 }
 
 // findNamespace changes the namespace with the keyboard.

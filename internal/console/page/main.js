@@ -54,7 +54,6 @@ const pages = {
 const panels = {
   recent: recentView,
   totals: totalsView,
-
 }
 
 let place = parse(location.hash)

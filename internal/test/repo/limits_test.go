@@ -112,6 +112,10 @@ var limits = []struct {
 	{"Requests and connections", []limit{
 		{"Request body", "internal/verb.MaxRequestBytes", bytesOf, "`TOO_LARGE`"},
 		{"Commands per batch", "internal/verb.MaxBatchCommands", number, "`TOO_LARGE`"},
+		{"Search text (`contains`)", "internal/machine.MaxSearchBytes", bytesOf, "`BAD_REQUEST`"},
+		{"Lock names that one search request examines", "internal/machine.MaxSearchedNames", number, "the search continues on the next page"},
+		{"Total length of those names", "internal/machine.MaxSearchedBytes", bytesOf, "the search continues on the next page"},
+		{"Namespaces per page of `GET /namespaces`", "internal/gateway.maxNamespacePage", number, "the rest is on the next page"},
 		{"Entries per list page", "internal/service/handler.maxPage", number, "the rest is on the next page"},
 		{"Locks examined per `job.list` or `shard.list` request", "internal/service/handler.maxScannedLocks", number, "the rest is on the next page"},
 		{"Completed runs per job in `job.list`", "internal/service/handler.maxJobRuns", number, "`lock.marks` lists all"},
