@@ -112,6 +112,12 @@ var apiRoutes = map[string]struct {
 	"GET /sessions/{session}/events":  {changing, ""}, // only for users that can write
 	"POST /sessions/{session}/resume": {changing, ""}, "POST /batch": {changing, ""},
 
+	"GET /namespaces": {reading, ""}, "GET /totals": {reading, ""}, "GET /feed": {reading, ""}, "GET /sessions/{session}": {reading, ""},
+	"GET /jobs": {reading, ""}, "GET /shards": {reading, ""}, "GET /shards/{group}": {reading, ""},
+	"GET /stale/totals": {reading, ""}, "GET /stale/feed": {reading, ""}, "GET /stale/sessions": {reading, ""}, "GET /stale/sessions/{session}": {reading, ""},
+	"GET /stale/jobs": {reading, ""}, "GET /stale/shards": {reading, ""}, "GET /stale/shards/{group}": {reading, ""},
+	"GET /stale/sequences": {reading, ""}, "GET /stale/locks/{name}/why": {reading, ""},
+
 	"GET /status": {inspecting, ""}, "GET /activity": {inspecting, ""}, "GET /nodes/{name}/status": {inspecting, ""}, "GET /members": {inspecting, ""},
 	"GET /members/state": {inspecting, ""}, "GET /members/events": {inspecting, ""},
 	"POST /members": {operating, "name=n2"}, "DELETE /members/{name}": {operating, ""}, "POST /members/{name}/replace": {operating, ""}, "POST /members/{name}/promote": {operating, ""},
@@ -127,7 +133,7 @@ func expandRoute(t *testing.T, route, name string) (what string, of need) {
 	if !ok {
 		t.Fatalf("add %q to apiRoutes with its permission and parameters", pattern)
 	}
-	path := strings.NewReplacer("{name}", name, "{pool}", name, "{session}", "999999999999", "{id}", "12345").Replace(pattern)
+	path := strings.NewReplacer("{name}", name, "{pool}", name, "{group}", name, "{session}", "999999999999", "{id}", "12345").Replace(pattern)
 	return path + "?" + strings.TrimPrefix(r.with+"&namespace=a", "&"), r.need
 }
 
@@ -170,7 +176,8 @@ func TestAPIPermissionsOnEveryRoute(t *testing.T) {
 					c.From = fmt.Sprintf("127.0.1.%d", i+1) // each address gets a few attempts
 				}
 				what, of := expandRoute(t, route, "there-locks")
-				if v.want[of] == ok {
+				// Every user may list their own namespaces.
+				if v.want[of] == ok || who == "another's user" && strings.HasSuffix(route, "/namespaces") {
 					if of != reading { // leave the shared names unchanged
 						what, _ = expandRoute(t, route, "spare")
 					}

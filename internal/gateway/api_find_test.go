@@ -121,7 +121,7 @@ func TestNamespacesWithoutUsers(t *testing.T) {
 func TestNamespacesNeedNoQuorum(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.ClusterConfigs(t, 3)[0])
-	testenv.Eventually(t, "the list of namespaces", func() bool { return r.Do("GET /namespaces").Status == 200 })
+	r.ExpectPage("/api/v1/namespaces", 200, `"name":"default"`)
 }
 
 func TestNamespacesOnExternalNATSAreNotEnumerated(t *testing.T) {

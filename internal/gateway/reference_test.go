@@ -45,11 +45,13 @@ var routeSections = []struct {
 }{
 	{"Locks and semaphores", []string{"locks", "events"}},
 	{"Run-once jobs", []string{"jobs", "marks"}},
+	{"Shards", []string{"shards"}},
 	{"Leader election", []string{"elections"}},
 	{"Barriers and latches", []string{"barriers", "latches"}},
 	{"Sessions and batches", []string{"sessions", "batch"}},
 	{"IDs, sequences and timestamps", []string{"ids", "sequences", "timestamps"}},
 	{"Worker pools", []string{"workers", "clock"}},
+	{"Namespaces", []string{"namespaces", "totals", "feed"}},
 	{"Follower reads and stale reads", []string{"any", "stale"}},
 	{"Cluster administration", []string{"members", "leader", "snapshot"}},
 	{"Status and discovery", []string{"health", "status", "nodes", "activity", "openapi.json"}},

@@ -41,7 +41,7 @@ func TestAskDistinguishesAnOldLeaderFromNone(t *testing.T) {
 	}
 
 	serve(verb.IDList, new(nats.Msg))
-	rejection, err := proto.Marshal(coorddv1.NewError(coorddv1.CodeBadRequest, "unknown field number 8 in coordd.v1.LockListRequest"))
+	rejection, err := proto.Marshal(&coorddv1.ErrorReply{Error: coorddv1.NewError(coorddv1.CodeBadRequest, "unknown field number 8 in coordd.v1.LockListRequest")})
 	testenv.Must(t, err)
 	serve(verb.LockList, &nats.Msg{Data: rejection, Header: nats.Header{"Nats-Service-Error-Code": {"400"}, "Nats-Service-Error": {"BAD_REQUEST"}}})
 	for v, in := range map[*verb.Spec]proto.Message{verb.NamespaceTotals: new(coorddv1.TotalsRequest), verb.LockList: &coorddv1.LockListRequest{Contains: "x"}} {

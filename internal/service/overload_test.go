@@ -214,7 +214,7 @@ func TestPageTokenIsBoundToListing(t *testing.T) {
 	}
 	for _, tc := range []struct{ subject, prefix, token string }{
 		{"coord.v1.default.lock.list", "a/", token}, {"coord.v1.default.lock.list", "", token}, {"coord.v1.other.lock.list", "a", token},
-		{"coord.v1.default.id.list", "a", token}, {"coord.v1.default.stale.lock.list", "a", token},
+		{"coord.v1.default.id.list", "a", token}, {"coord.v1.default.stale.id.list", "a", token},
 		{"coord.v1.default.lock.list", "a", "!"}, {"coord.v1.default.lock.list", "a", token + "="}, {"coord.v1.default.lock.list", "a", "YS8x"},
 	} {
 		if o := next(tc.subject, tc.prefix, tc.token); o.Code() != "BAD_REQUEST" || !strings.Contains(fmt.Sprint(o), "page_token") {
