@@ -76,7 +76,7 @@ const symbol = s => el('span.symbol', { 'aria-hidden': 'true' }, s)
 
 /** @param {Place} place @returns {View} */
 function allJobs(place) {
-  const list = /** @type {import('./list_view.js').List} */ ({
+  const list = /** @type {Omit<import('./list_view.js').List, 'by'>} */ ({
     field: 'jobs', path: '/jobs', key: j => j.name,
     empty: ['No job in this namespace is running or has a completion record. To run one:', 'coordd lock run demo --once today -- true'],
     columns: [
@@ -149,7 +149,7 @@ function outcome(r) {
   return el(o.tag, null, symbol(o.symbol), o.text)
 }
 
-const runList = /** @type {import('./list_view.js').List} */ ({
+const runList = /** @type {Pick<import('./list_view.js').List, 'field' | 'key' | 'columns'>} */ ({
   field: 'runs', key: r => r.fence,
   columns: [
     { label: 'Result', cell: r => [outcome(r), r.note && el('small.why', null, r.note)] },

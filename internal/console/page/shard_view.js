@@ -32,7 +32,7 @@ function summary(g) {
 
 /** @param {Place} place @returns {View} */
 function allGroups(place) {
-  const list = /** @type {import('./list_view.js').List} */ ({
+  const list = /** @type {Omit<import('./list_view.js').List, 'by'>} */ ({
     field: 'groups', path: '/shards', key: g => g.name,
     empty: ['No shard group in this namespace has workers. To start a worker:', 'coordd shard run demo --count 8 -- sleep 600'],
     columns: [
