@@ -119,7 +119,7 @@ LOAD_HOLDERS ?= 10000
 LOAD_HTTP_HOLDERS ?= 500
 LOAD_NEWCOMERS ?= 10000
 
-.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint set-client-version check-client-version generate bench bench-shards bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-adapters test-fences test-shards test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
+.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint set-client-version check-client-version generate bench bench-shards bench-console bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-adapters test-fences test-shards test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
 .PHONY: test-packages set-version lint-workflows test-helm test-helm-apiserver test-helm-pods chart dist-clients release push-image push-chart
 
 help: ## list the targets
@@ -259,7 +259,7 @@ test-alerts: ## a real Prometheus scrapes real nodes: each alert fires on its fa
 
 test-console: ## test the web console in Chromium against real nodes, and type-check its scripts (needs chromium and tsc: Debian's node-typescript)
 	tsc -p internal/console/page
-	cd internal/console/browser && $(GO) vet -tags pictures . && $(GO) test -count=1 -timeout 20m .
+	cd internal/console/browser && $(GO) vet -tags pictures,load . && $(GO) test -count=1 -timeout 20m .
 
 test-embedded: ## examples/embedded, a module of its own: vet, staticcheck, and three processes whose leader is killed
 	check=$$($(TOOL) -n staticcheck) && cd examples/embedded && $(GO) vet . && "$$check" . && $(GO) test -count=1 .
@@ -287,7 +287,10 @@ pictures: ## take the console screenshots for docs/, and more into PICTURES (nee
 	@mkdir -p $(PICTURES)
 	cd internal/console/browser && $(GO) test -tags pictures -count=1 -timeout 20m -run '^TestPictures' . -args -pictures='$(abspath $(PICTURES))'
 
-test-bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of its benchmarks runs
+test-bench-console: ## measure search latency and the cost of an open console with 100,000 locks (needs chromium)
+	cd internal/console/browser && $(GO) test -tags load -count=1 -timeout 20m -v -run '^TestConsoleCost$$' .
+
+bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of its benchmarks runs
 	cd bench/ids && $(GO) vet . && $(GO) test -count=1 -timeout 15m -bench . -benchtime 100x .
 
 test-http3: ## examples/http3: the transport conformance suite and a cluster over HTTP/3
@@ -340,7 +343,7 @@ lint-modules: ## vet and staticcheck in the nested modules that have tests, and 
 	tsc -p internal/console/page
 	NODE_PATH=/usr/share/nodejs eslint --format unix internal/console/page
 	check=$$($(TOOL) -n staticcheck) && for module in bench/ids examples/http3 internal/console/browser pkg/client/fencedb; do \
-	  (cd $$module && $(GO) vet -tags pictures,libsqlite3 . && "$$check" -tags pictures,libsqlite3 .) || exit 1; done
+	  (cd $$module && $(GO) vet -tags pictures,load,libsqlite3 . && "$$check" -tags pictures,load,libsqlite3 .) || exit 1; done
 
 lint-workflows: ## actionlint on .github/workflows, with shellcheck if it is installed
 	$(GO) tool -modfile=tools/actionlint/go.mod actionlint

@@ -100,11 +100,12 @@ function row(place, e, details) {
 /** @param {Place} place @param {Row} e @returns {Child[]} */
 function describe({ namespace }, e) {
   const lock = el('a', { href: link({ view: 'locks', name: e.name, namespace }) }, e.name)
-  const owner = el('a', { href: link({ view: 'sessions', name: e.session, namespace }), title: `Session ${e.session}` }, e.owner || `session ${e.session}`)
+  const ended = e.kind === 'EXPIRED' && e.reason !== 'max_hold' // an expired session has no page
+  const owner = el(ended ? 'span' : 'a', { href: !ended && link({ view: 'sessions', name: e.session, namespace }), title: `Session ${e.session}` }, e.owner || `session ${e.session}`)
   const more = Number(e.count) - 1
   switch (e.kind) {
     case 'EXPIRED':
-      return [owner, ' lost ', lock, more > 0 && ` and ${plural(more, 'other lock')}`, e.reason === 'max_hold' ? ': max hold time reached' : ': session not renewed within its TTL']
+      return [owner, ' lost ', lock, more > 0 && ` and ${plural(more, 'other lock')}`, ended ? `: session ${e.session} was not renewed in time` : ': max hold time reached']
     case 'FORCED':
       return [owner, ' lost ', lock, e.reason ? `: “${e.reason}”` : ': no reason given']
     case 'DEADLOCK':

@@ -95,7 +95,7 @@ function frame() {
   if (document.activeElement !== find) find.value = place.find
   namespaces.select(ns)
   const who = login()
-  show(part('who'), who && el('span', null, who.name), who ? el('button', { key: 'out', onclick: changeUser(logOut) }, 'Log out')
+  show(part('who'), who && el('span', null, who.name), who ? el('button', { key: 'out', onclick: leave }, 'Log out')
     : (quorum.health?.login || denied()) && el('button', { key: 'in', onclick: () => logIn(start) }, 'Log in'))
 }
 
@@ -108,10 +108,11 @@ function showTitle() {
   if (part('icon').getAttribute('href') !== icon) part('icon').setAttribute('href', icon)
 }
 
-/** @param {() => void} change */
-const changeUser = change => () => {
-  change()
-  start()
+/** leave logs out, and reloads the page so that no module keeps data for the next user. */
+function leave() {
+  logOut()
+  document.body.hidden = true
+  location.reload()
 }
 
 /** start reloads everything, after a change of the login, the node's state or the tab's visibility. */
