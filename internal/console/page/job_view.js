@@ -3,7 +3,7 @@
 import { APIError } from './api.js'
 import { el } from './dom.js'
 import { between, count, plural, span, timeOfDay } from './format.js'
-import { nothing, pager, table } from './list_view.js'
+import { nothing, pager, searchPages, table } from './list_view.js'
 import { since } from './live_times.js'
 import { link } from './route.js'
 
@@ -90,7 +90,7 @@ function allJobs(place) {
   })
   return {
     title: 'Jobs',
-    load: request => request(list.path, { namespace: place.namespace, contains: place.find, limit: 100, page: place.page }),
+    load: request => searchPages(request, list.path, { namespace: place.namespace, contains: place.find, limit: 100, page: place.page }, 'jobs'),
     every: (_, took) => Math.min(30, Math.max(5, 50 * took)),
     draw: (/** @type {JobList} */ page) => page.jobs.length === 0 && !page.next_page_token ? [nothing(place, list)]
       : [pager(place, page.jobs.length, page.next_page_token), el('div.jobs', null, table(place, list, '', page))],

@@ -2,7 +2,7 @@
 
 import { el, show } from './dom.js'
 import { count, plural, quote } from './format.js'
-import { nothing, pager, table } from './list_view.js'
+import { nothing, pager, searchPages, table } from './list_view.js'
 import { link } from './route.js'
 import { gridFor, shardMap, stateIcon, tagOf, tintOf } from './shard_map.js'
 
@@ -44,7 +44,7 @@ function allGroups(place) {
   })
   return {
     title: 'Shards',
-    load: request => request(list.path, { namespace: place.namespace, contains: place.find, limit: 100, page: place.page }),
+    load: request => searchPages(request, list.path, { namespace: place.namespace, contains: place.find, limit: 100, page: place.page }, 'groups'),
     every: page => page.groups.reduce((/** @type {number} */ s, /** @type {ShardGroup} */ g) => s + g.count / 10_000, 5),
     draw: page => page.groups.length === 0 && !page.next_page_token ? [nothing(place, list)]
       : [pager(place, page.groups.length, page.next_page_token), table(place, list, '', page)],
