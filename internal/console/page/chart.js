@@ -38,6 +38,7 @@ export function chart({ title, times, step, series, format, least, at, select })
     const point = `${x(i)},${(size - v / top * size).toFixed(2)}`
     return i > 0 && values[i - 1] !== null && times[i] - times[i - 1] < 1.5 * step ? `L${point}` : `M${point}h0`
   }).join('')
+  const dots = (/** @type {(number | null)[]} */ values) => path(values).match(/M[^ML]*h0(?!L)/g)?.join('') ?? ''
   const readings = series.map(({ name, values }) => ({ name, text: values[shown] === null ? '–' : format(values[shown] ?? 0) }))
   const onkeydown = (/** @type {KeyboardEvent} */ event) => {
     const to = { ArrowLeft: shown - 1, ArrowDown: shown - 1, ArrowRight: shown + 1, ArrowUp: shown + 1, PageDown: shown - 12, PageUp: shown + 12, Home: 0, End: last }[event.key]
@@ -63,6 +64,7 @@ export function chart({ title, times, step, series, format, least, at, select })
     }, el('svg', { viewBox: `0 0 ${size} ${size}`, preserveAspectRatio: 'none', 'aria-hidden': 'true' },
       el('path.grid', { d: `M0,0H${size}M0,${size / 2}H${size}` }),
       ...series.map((s, i) => el(`path.series-${i}`, { d: path(s.values) })),
+      ...series.map((s, i) => el(`path.dots.series-${i}`, { d: dots(s.values) })),
       at >= 0 && el('path.at', { d: `M${x(at)},0V${size}` }))),
     el('div.x-axis', { 'aria-hidden': 'true' }, ...[start, (start + end) / 2, end].map(t => el('span', null, timeOfDay(new Date(t))))))
 }
