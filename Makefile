@@ -287,10 +287,7 @@ pictures: ## take the console screenshots for docs/, and more into PICTURES (nee
 	@mkdir -p $(PICTURES)
 	cd internal/console/browser && $(GO) test -tags pictures -count=1 -timeout 20m -run '^TestPictures' . -args -pictures='$(abspath $(PICTURES))'
 
-test-bench-console: ## measure search latency and the cost of an open console with 100,000 locks (needs chromium)
-	cd internal/console/browser && $(GO) test -tags load -count=1 -timeout 20m -v -run '^TestConsoleCost$$' .
-
-bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of its benchmarks runs
+test-bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of its benchmarks runs
 	cd bench/ids && $(GO) vet . && $(GO) test -count=1 -timeout 15m -bench . -benchtime 100x .
 
 test-http3: ## examples/http3: the transport conformance suite and a cluster over HTTP/3
@@ -365,6 +362,9 @@ bench: ## run the package benchmarks
 
 bench-shards: ## measure balance, moves, settling time and idle traffic of shard groups
 	$(GO) test -tags load -run '^$$' -bench Shards -benchtime 5x -timeout 20m ./internal/shard
+
+bench-console: ## measure search latency and the cost of an open console with 100,000 locks (needs chromium)
+	cd internal/console/browser && $(GO) test -tags load -count=1 -timeout 20m -v -run '^TestConsoleCost$$' .
 
 bench-ids: ## compare ID generation with google/uuid, xid, ulid and others (medians of IDS_RUNS runs)
 	cd bench/ids && $(GO) run . -runs $(IDS_RUNS)
