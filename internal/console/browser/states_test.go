@@ -94,6 +94,7 @@ func madeUp(t *testing.T, status, state string) string {
 		case r.URL.Path == "/api/v1/health" && status != "":
 			_, _ = w.Write([]byte(`{"state":"` + state + `","login":false}`)) // the page is closed
 		default:
+			w.Header().Set("Content-Type", "application/json") // or the page assumes a proxy's error
 			w.WriteHeader(http.StatusServiceUnavailable)
 			_, _ = w.Write([]byte(`{"error":{"code":"NOT_LEADER","number":421,"message":"this node is loading its state","retryable":true}}`))
 		}
