@@ -38,7 +38,7 @@ const (
 // benchViews lists the measured views. The first has no page, and shows the noise.
 var benchViews = []struct{ name, hash, text string }{
 	{"no console", "", ""},
-	{"locks (default)", "#/locks", "shop/cart/"},
+	{"locks (default)", "#/locks", "Next page"},
 	{"search, no match", "#/locks?find=absent", "No matches"},
 	{"jobs", "#/jobs", "nightly/"},
 	{"shard map", "#/shards/orders", "worker-0"},
@@ -70,6 +70,9 @@ func TestConsoleCost(t *testing.T) {
 		}
 	})
 	stop()
+	if t.Failed() {
+		return
+	}
 
 	var done atomic.Int64
 	defer startLoad(t, c, workers, 0, &done)()
