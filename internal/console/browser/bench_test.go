@@ -24,7 +24,7 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-var flagRounds = flag.Int("rounds", 10, "pairs of rounds, with and without consoles, for each view")
+var flagRounds = flag.Int("rounds", 5, "pairs of rounds, with and without consoles, for each view")
 
 const (
 	recordFor = 20 * time.Second
