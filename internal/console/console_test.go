@@ -91,7 +91,7 @@ func TestHealthCheckTimesOut(t *testing.T) {
 // this host, and no file may contain inline scripts or styles, or turn text into markup.
 func TestPageIsSelfContained(t *testing.T) {
 	t.Parallel()
-	named := regexp.MustCompile(`(?:src="|href="|from '|url\()([^"')]+)`)
+	named := regexp.MustCompile(`(?:src="|href="|from '|url\()([^"')]+)|'([\w-]+\.svg)'`)
 	inline := regexp.MustCompile(`<script>|<style|\sstyle=|\son\w+="|javascript:|innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\(|new Function|https?://\w`)
 	h, seen := testHandler(), map[string]bool{}
 	for next := []string{"/"}; len(next) > 0; next = next[1:] {
@@ -108,7 +108,7 @@ func TestPageIsSelfContained(t *testing.T) {
 			t.Errorf("%s has %q", next[0], bad)
 		}
 		for _, m := range named.FindAllStringSubmatch(body, -1) {
-			if to := m[1]; strings.Contains(to, "//") || strings.Contains(to, ":") {
+			if to := m[1] + m[2]; strings.Contains(to, "//") || strings.Contains(to, ":") {
 				t.Errorf("%s names another host: %s", next[0], to)
 			} else if !strings.HasPrefix(to, "#") {
 				next = append(next, path.Join("/", to))

@@ -104,7 +104,7 @@ function showTitle() {
   const { level, label } = health()
   const parts = level === 'healthy' ? [title, label] : [`${{ degraded: '⚠', down: '✖', unknown: '?' }[level]} ${label}`, title]
   document.title = [...parts, cluster, 'coordd'].filter(Boolean).join(' · ')
-  const icon = level === 'degraded' || level === 'down' ? `icon-${level}.svg` : 'icon.svg'
+  const icon = level === 'down' ? 'icon-down.svg' : level === 'degraded' ? 'icon-degraded.svg' : 'icon.svg'
   if (part('icon').getAttribute('href') !== icon) part('icon').setAttribute('href', icon)
 }
 
