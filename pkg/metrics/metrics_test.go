@@ -163,7 +163,7 @@ func TestScrapeOfIdleNodeIsSmall(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if lines := bytes.Count(b.Bytes(), []byte("\n")); lines > 2400 {
+	if lines := bytes.Count(b.Bytes(), []byte("\n")); lines > 2700 { // each verb adds a histogram of 18 lines
 		t.Errorf("%d lines", lines)
 	}
 }
