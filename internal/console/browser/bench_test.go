@@ -31,8 +31,8 @@ const (
 	roundTime = time.Second
 	// consoles is the number of consoles replayed at once. Their phases differ, so every round has
 	// its share of the infrequent, expensive requests, and the cost rises above the noise.
-	consoles = 5
-	workers  = 32
+	consoles    = 5
+	loadWorkers = 32
 )
 
 // benchViews lists the measured views. The first has no page, and shows the noise.
@@ -75,10 +75,10 @@ func TestConsoleCost(t *testing.T) {
 	}
 
 	var done atomic.Int64
-	defer startLoad(t, c, workers, 0, &done)()
+	defer startLoad(t, c, loadWorkers, 0, &done)()
 	t.Run("search", func(t *testing.T) { measureSearch(t, target) })
 
-	fmt.Printf("\n%d workers; medians of %d pairs of rounds, without and with %d consoles\n", workers, *flagRounds, consoles)
+	fmt.Printf("\n%d workers; medians of %d pairs of rounds, without and with %d consoles\n", loadWorkers, *flagRounds, consoles)
 	fmt.Println("| View | Requests/s per console | Operations/s | Loss per console (quartiles) | Node CPU per operation, µs | Node memory, MiB |")
 	for i, v := range benchViews {
 		r := recordings[i]
