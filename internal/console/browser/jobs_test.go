@@ -21,7 +21,10 @@ import (
 
 func TestJobsAndShards(t *testing.T) {
 	c := dev(t)
-	for name, test := range map[string]func(*site){"jobs": jobRuns, "shards": shardOwners, "large-group": largeShardGroup} {
+	for name, test := range map[string]func(*site){
+		"jobs": jobRuns, "failed-job": failedJob, "shards": shardOwners, "large-group": largeShardGroup,
+		"dots": dotNames, "focus": focusAfterNavigation,
+	} {
 		t.Run(name, func(t *testing.T) { test(&site{t, c, name}) })
 	}
 }
@@ -92,6 +95,42 @@ func jobRuns(s *site) {
 
 	b = s.open("jobs/orders") // only a prefix of the job's name
 	b.shows("dl.job", "No record")
+}
+
+// failedJob checks that a search leads to a job that the list omits because it has only failed.
+func failedJob(s *site) {
+	s.exits(s.runJob("host-a", hostile, "wed", "exit 7"), 7)
+	b := s.open("jobs")
+	b.shows("#view", "A job that has only failed is not listed")
+	b.press("/" + hostile)
+	b.click("#view a", "Open job "+hostile)
+	b.shows("dl.job", "Not completed on host-a")
+}
+
+// dotNames checks the names that a browser removes from a URL's path.
+func dotNames(s *site) {
+	for _, name := range []string{".", ".."} {
+		s.exits(s.runJob("host-a", name, "wed", "true"), 0)
+		s.open("jobs/"+name).shows("dl.job", "wed by host-a")
+		s.open("shards/"+name).shows("#view", "coordd shard ls --namespace dots "+name+" --all")
+	}
+}
+
+// focusAfterNavigation checks that Tab continues in the new view after a link has replaced the old one.
+func focusAfterNavigation(s *site) {
+	s.exits(s.runJob("host-a", "nightly", "wed", "true"), 0)
+	b := s.open("jobs")
+	b.do(chromedp.Focus("#view tbody a"))
+	b.press(kb.Enter)
+	b.shows("dl.job", "wed by host-a")
+	b.press(kb.Tab)
+	b.holds(`document.activeElement.innerText === 'All jobs'`)
+
+	// A link in the navigation keeps the focus.
+	b.do(chromedp.Focus(`#places a[href^="#/shards"]`))
+	b.press(kb.Enter)
+	b.shows("#view", "No shards")
+	b.holds(`document.activeElement.innerText === 'Shards'`)
 }
 
 // shardWorker runs a worker until the test ends. work runs for each shard that the worker owns.
@@ -181,6 +220,10 @@ func largeShardGroup(s *site) {
 	b.press(kb.ArrowRight + kb.ArrowRight)
 	b.shows(".shard-picker", "Shard 1 is owned by w1")
 	b.press("n")
+	b.shows(".shard-picker", "Shard 9000 is unowned")
+	b.press(kb.Home)
+	b.shows(".shard-picker", "Shard 0 is owned by w0")
+	b.press("N")
 	b.shows(".shard-picker", "Shard 9000 is unowned")
 	b.press(kb.ArrowLeft + kb.Enter)
 	b.shows("#view h2", "shards/eu/large/s/8999")

@@ -5,6 +5,7 @@ import { el } from './dom.js'
 import { between, count, plural, span, timeOfDay } from './format.js'
 import { nothing, pager, searchPages, table } from './list_view.js'
 import { since } from './live_times.js'
+import { fromList, isDots } from './lock_view.js'
 import { link } from './route.js'
 
 /**
@@ -92,8 +93,13 @@ function allJobs(place) {
     title: 'Jobs',
     load: request => searchPages(request, list.path, { namespace: place.namespace, contains: place.find, limit: 100, page: place.page }, 'jobs'),
     every: (_, took) => Math.min(30, Math.max(5, 50 * took)),
-    draw: (/** @type {JobList} */ page) => page.jobs.length === 0 && !page.next_page_token ? [nothing(place, list)]
-      : [pager(place, page.jobs.length, page.next_page_token), el('div.jobs', null, table(place, list, '', page))],
+    draw: (/** @type {JobList} */ page) => [
+      ...page.jobs.length === 0 && !page.next_page_token ? [nothing(place, list)]
+        : [pager(place, page.jobs.length, page.next_page_token), el('div.jobs', null, table(place, list, '', page))],
+      el('p.hint.runs-note', { key: 'failures' }, 'Failed attempts appear only on a job’s page. A job that has only failed is not listed. ',
+        !place.find ? 'To open it, search for its full name.'
+          : !page.jobs.some(j => j.name === place.find) && el('a', { href: link({ ...place, name: place.find }) }, `Open job ${place.find}`)),
+    ],
   }
 }
 
@@ -106,7 +112,7 @@ function oneJob(place) {
     async load(request) {
       // A name sorts before all other names that start with it. A user that is restricted to some
       // names may not list jobs, but may read the lock's history.
-      const [why, page] = await Promise.all([request(`${path}/why`, params),
+      const [why, page] = await Promise.all([isDots(place.name) ? fromList(request, place) : request(`${path}/why`, params),
         request('/jobs', { ...params, prefix: place.name, limit: 1, runs: shownRuns }).catch(err => {
           if (err instanceof APIError && err.status === 403) return null
           throw err
@@ -114,7 +120,7 @@ function oneJob(place) {
       const epoch = page?.time ? Date.parse(page.time) - between('0', page.now) * 1000 : Date.now() - between('0', why.now) * 1000
       return { why, epoch, denied: !page, job: page?.jobs.find((/** @type {Job} */ j) => j.name === place.name) }
     },
-    events: { path: `${path}/events`, params },
+    events: isDots(place.name) ? undefined : { path: `${path}/events`, params },
     every: () => 15,
     draw(/** @type {{why: Why, epoch: number, job?: Job, denied: boolean}} */ { why, epoch, job, denied }) {
       const wall = (/** @type {string} */ at) => epoch + between('0', at) * 1000 // converts a cluster time

@@ -56,14 +56,14 @@ export function lockView(place) {
  * is escaped.
  * @param {string} name
  */
-const isDots = name => name === '.' || name === '..'
+export const isDots = name => name === '.' || name === '..'
 
 /**
  * fromList reads a lock without naming it in the path. The result has no history.
  * @param {Parameters<import('./view_loader.js').View['load']>[0]} request @param {Place} place
  * @returns {Promise<Why>}
  */
-async function fromList(request, { namespace, name }) {
+export async function fromList(request, { namespace, name }) {
   const { index, now, locks: [first] } = await request('/locks', { namespace, prefix: name, limit: 1 })
   const lock = first?.name === name ? first : { name, state: 'FREE', holders: [], queue: [], waiting: '0', holds: '0', limit: '0', in_use: '0' }
   return { index, now, lock, timeline: [], explanation: [] }

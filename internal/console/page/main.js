@@ -70,11 +70,14 @@ function open() {
   view = new AbortController()
   if (document.hidden) return
   const shown = (pages[place.view] ?? pages.locks)(place)
+  const moved = last.view !== place.view || last.name !== place.name
+  // The new view removes or hides the focused link, which would send Tab back to the top of the page.
+  if (moved && document.activeElement?.closest('#view, #overview')) part('view').focus({ preventScroll: true })
   title = shown.title
   frame()
   showView(part('view'), shown, view.signal)
   if (last.namespace !== place.namespace || overview.signal.aborted) openPanels()
-  if (last.view !== place.view || last.name !== place.name) window.scrollTo({ top: Math.min(scrollY, part('main').offsetTop) })
+  if (moved) window.scrollTo({ top: Math.min(scrollY, part('main').offsetTop) })
 }
 
 function openPanels() {

@@ -3,6 +3,7 @@
 import { el, show } from './dom.js'
 import { count, plural, quote } from './format.js'
 import { nothing, pager, searchPages, table } from './list_view.js'
+import { isDots } from './lock_view.js'
 import { link } from './route.js'
 import { gridFor, shardMap, stateIcon, tagOf, tintOf } from './shard_map.js'
 
@@ -21,7 +22,7 @@ const listedShards = 12 // links to unowned shards, and to stuck ones
  * @param {Place} place
  * @returns {View}
  */
-export const shardView = place => place.name ? oneGroup(place) : allGroups(place)
+export const shardView = place => !place.name ? allGroups(place) : isDots(place.name) ? unaddressable(place) : oneGroup(place)
 
 /** @param {ShardGroup} g */
 function summary(g) {
@@ -51,6 +52,24 @@ function allGroups(place) {
   }
 }
 
+/** @param {Place} place */
+const back = place => el('p.back', null, el('a', { href: link({ ...place, name: '' }) }, 'All shard groups'))
+
+/** @param {Place} place */
+const listCommand = place => `coordd shard ls ${place.namespace && `--namespace ${quote(place.namespace)} `}${quote(place.name)} --all`
+
+/**
+ * unaddressable replaces the page of a group whose name cannot be part of a URL's path.
+ * @param {Place} place @returns {View}
+ */
+const unaddressable = place => ({
+  title: place.name,
+  load: async () => null,
+  every: () => Infinity,
+  draw: () => [back(place), el('h2.name', null, place.name),
+    el('p', null, 'Browsers cannot address a group with this name. To see its owners, run ', el('code', null, listCommand(place)))],
+})
+
 /** @param {Place} place @returns {View} */
 function oneGroup(place) {
   const { namespace } = place
@@ -61,7 +80,7 @@ function oneGroup(place) {
     load: request => request(`/shards/${encodeURIComponent(place.name)}`, { namespace }),
     every: (/** @type {Shards} */ data) => data.owners.length > 1024 ? 5 : 2,
     draw: (/** @type {Shards} */ data) => [
-      el('p.back', null, el('a', { href: link({ ...place, name: '' }) }, 'All shard groups')),
+      back(place),
       el('h2.name', null, place.name),
       data.group.count === 0 ? el('p.state', null, el('strong.bad', null, 'This group has no workers.'), ' A group exists only while a worker runs.')
         : el('div.shards', null, ...groupParts(place, data, selection)),
@@ -105,7 +124,7 @@ function groupParts(place, data, selection) {
       ArrowLeft: at - 1, ArrowRight: at + 1, ArrowUp: at - grid.columns, ArrowDown: at < 0 ? 0 : at + grid.columns,
       Home: 0, End: owners.length - 1, n: problems.find(s => s > at) ?? problems[0] ?? at,
     }
-    const to = targets[event.key]
+    const to = targets[event.key === 'N' ? 'n' : event.key]
     if (to === undefined) return
     event.preventDefault()
     if (to >= 0 && to < owners.length) select({ shard: to })
@@ -120,10 +139,9 @@ function groupParts(place, data, selection) {
     select({ shard: shard in owners ? shard : -1 })
   }
 
-  const command = `coordd shard ls ${place.namespace && `--namespace ${quote(place.namespace)} `}${quote(place.name)} --all`
   return [
     el('p.state', { key: 'state' }, `${plural(group.count, 'shard')}, ${plural(group.workers, 'worker')}. `, el('span.summary', null, summary(group))),
-    problem(place, 'Unowned', unowned, ['If a shard stays unowned, check the log of its assigned worker: ', el('code', null, command)]),
+    problem(place, 'Unowned', unowned, ['If a shard stays unowned, check the log of its assigned worker: ', el('code', null, listCommand(place))]),
     problem(place, 'Stuck', data.stuck, ['The next owner has waited for 5 s or more. Stop the current owner, or force-release the shard’s lock.']),
     el('div.shard-picker', { key: 'picker' },
       el('label', null, 'Shard ', el('input', { type: 'number', min: 0, max: owners.length - 1, value: selection.shard >= 0 && selection.shard, oninput })),
