@@ -59,10 +59,13 @@ func populate(t *testing.T, r *nodetest.Node, user, name, text string) (session,
 	first, second := open(), open()
 	a := do("POST /locks/" + name + "-other/acquire" + first + "&seq=1").Text("fence")
 	b := do("POST /locks/" + name + "/acquire" + second + "&seq=1").Text("fence")
-	leased = do("POST /workers/" + name + "/acquire" + second + "&seq=2").Text("ts_lo")
+	lease := do("POST /workers/" + name + "/acquire" + second + "&seq=2&window=1m&first_window=1m")
+	leased = lease.Text("ts_lo")
+	// An open lease would expire during the test.
+	do("POST /workers/" + name + "/release" + second + "&seq=3&worker=0&lease=" + lease.Text("lease") + "&unused_from=" + lease.Text("ts_hi"))
 	do("POST /locks/" + name + "/acquire" + first + "&seq=2&holding=" + a)
-	r.Do("POST /locks/"+name+"-other/acquire"+second+"&seq=3&holding="+b, login(user)...).Want(t, "a deadlock", 409, "DEADLOCK")
-	do("POST /locks/" + name + "-expiring/acquire" + second + "&seq=4&max_hold=1ms")
+	r.Do("POST /locks/"+name+"-other/acquire"+second+"&seq=4&holding="+b, login(user)...).Want(t, "a deadlock", 409, "DEADLOCK")
+	do("POST /locks/" + name + "-expiring/acquire" + second + "&seq=5&max_hold=1ms")
 	testenv.Eventually(t, "the expiry", func() bool { return strings.Contains(do("GET /feed").Body, name+"-expiring") })
 
 	cl, err := client.Connect(t.Context(), "nats://"+user+":password-of-"+user+"@"+r.Config().NATSListen, client.WithNamespace(user), client.WithOwner(text), client.WithTTL(time.Hour))
