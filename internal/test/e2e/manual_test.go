@@ -156,6 +156,16 @@ func (m *manual) deploy() {
 	m.blocks("deploy: Use an external NATS cluster") // a fragment for a site with NATS servers
 }
 
+// planMembers checks that the dry run of member apply prints the documented plan.
+func (m *manual) planMembers() {
+	m.t.Helper()
+	blocks := m.blocks("membership: Apply a member list")
+	m.write(adminHost+"/root/members.yaml", blocks[0].text, 0o644)
+	command, plan, _ := strings.Cut(strings.TrimPrefix(blocks[1].text, "$ "), "\n")
+	m.write(adminHost+"/root/plan.txt", plan, 0o644)
+	m.eventually("coordd leader transfer n1\n" + command + " 2>&1 | diff plan.txt -")
+}
+
 var grantedFences = regexp.MustCompile(`(?s)token (\d+)\n.*"fence":"(\d+)"`)
 
 // acquire runs the client commands, which acquire one lock over NATS and one over HTTP. It checks
@@ -226,6 +236,8 @@ func TestManualOperations(t *testing.T) {
 	m.expectVoters("n1", "n2", "n3")
 	m.follow("membership: Replace a failed node or disk")
 	m.expectVoters("n1", "n2", "n3")
+	m.planMembers()
+	m.blocks("membership: Find the cluster through DNS") // zone records, not commands
 
 	m.follow("backup: Back up a cluster")
 	fence = m.acquire(client, fence) // tokens that the backup does not contain
