@@ -1,0 +1,80 @@
+//go:build unix
+
+// Testcluster runs a cluster for the tests of the Python and JavaScript clients, in the profile that
+// $COORDD_TEST_PROFILE names.
+//
+//	testcluster -coordd BINARY -dir DIR [-nodes N] [-profile NAME] [-- SERVE-FLAG...]
+//
+// Once all nodes are ready, testcluster prints their addresses and the profile as one line of JSON.
+// It restarts nodes that exit, and kills them on SIGTERM, on SIGINT, or when its input is closed.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"io"
+	"log"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+type node struct {
+	Name    string `json:"name"`
+	NATSURL string `json:"nats_url"`
+	HTTPURL string `json:"http_url"`
+}
+
+type description struct {
+	Profile *testenv.Profile `json:"profile"`
+	Nodes   []node           `json:"nodes"`
+}
+
+func main() {
+	binary := flag.String("coordd", "bin/coordd", "the coordd binary")
+	dir := flag.String("dir", "", "an existing directory for data, logs and certificates")
+	size := flag.Int("nodes", 3, "the number of nodes")
+	profile := flag.String("profile", os.Getenv(testenv.ProfileVariable), "production or plain")
+	flag.Parse()
+	if *dir == "" {
+		log.Fatal("-dir is required")
+	}
+	if err := run(*binary, *profile, *dir, *size, flag.Args()); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(binary, profile, dir string, size int, flags []string) (err error) {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin) // an error also means that the test has ended
+		stop()
+	}()
+	p, err := testenv.NewProfile(profile, dir)
+	if err != nil {
+		return err
+	}
+	c, err := testenv.NewCluster(binary, p, dir, size, flags...)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Kill()) }()
+	if err := c.Start(); err != nil {
+		return err
+	}
+	c.Supervise()
+	d := description{Profile: p}
+	for _, m := range c.Members {
+		d.Nodes = append(d.Nodes, node{m.Name, m.NATSURL, m.HTTPURL})
+	}
+	if err := json.NewEncoder(os.Stdout).Encode(d); err != nil {
+		return err
+	}
+	<-ctx.Done()
+	return nil
+}
