@@ -65,6 +65,8 @@ func BenchmarkShards(b *testing.B) {
 
 func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
+// startCluster starts nodes without TLS and users: deafDialer edits the plaintext stream, and
+// measureIdle subscribes to requests, which no user may do. The timeouts are those of the chart.
 func startCluster(b *testing.B) (url string) {
 	addrs := testenv.Addresses(b, 6)
 	var peers []string
