@@ -37,9 +37,9 @@ type singleNodeFault struct {
 // unsupported ones in missing.
 func startSingleNode(t *testing.T, bin string, missing map[string]string) (all []*singleNode) {
 	t.Helper()
-	dir, by := t.TempDir(), &cluster{t: t, bin: bin}
+	dir, by := t.TempDir(), &cluster{t: t, bin: bin, profile: testenv.Plain()}
 	add := func(job string, change func(nd *node), faults ...singleNodeFault) *node {
-		nd := newCluster(t, bin, 1).nodes[0]
+		nd := newClusterWith(t, testenv.Plain(), bin, 1).nodes[0]
 		nd.without("--peers", "--nats-routes")
 		if change != nil {
 			change(nd)

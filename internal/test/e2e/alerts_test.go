@@ -116,7 +116,7 @@ func (w *alertMonitor) report(missing map[string]string) {
 // TestAlerts scrapes real nodes with a real Prometheus and triggers each alert with a real fault.
 func TestAlerts(t *testing.T) {
 	bin := buildBinary(t, "-tags=e2e")
-	c := newCluster(t, bin, 3)
+	c := newClusterWith(t, testenv.Plain(), bin, 3)
 	between := c.interpose(1, nil, c.nodes...)
 	c.configure("--election-timeout-min", "500ms", "--election-timeout-max", "1s") // the host may be busy
 	c.start(c.nodes...)

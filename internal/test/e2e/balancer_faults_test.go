@@ -43,7 +43,7 @@ func TestProxyFaults(t *testing.T) {
 }
 
 func testProxyFaults(t *testing.T, config shippedConfig) {
-	c := newCluster(t, buildBinary(t), 3)
+	c := newClusterWith(t, testenv.Plain(), buildBinary(t), 3)
 	// A vote takes two delayed writes.
 	c.configure("--election-timeout-min", "2s", "--election-timeout-max", "4s")
 	// Preallocates the WAL, at full speed.

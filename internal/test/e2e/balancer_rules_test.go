@@ -272,7 +272,7 @@ func TestProxyTimeoutsExceedLongestWait(t *testing.T) {
 
 // TestProxyWithTLS uses real nodes with certificates and users.
 func TestProxyWithTLS(t *testing.T) {
-	c := newCluster(t, buildBinary(t), 3)
+	c := newClusterWith(t, testenv.Plain(), buildBinary(t), 3)
 	pki := issueCertificates(t, c.bin)
 	users := filepath.Join(t.TempDir(), "users.yaml")
 	testenv.Must(t, os.WriteFile(users, []byte("users:\n- {user: shop, password: secret, namespaces: [shop]}\n"), 0o600))

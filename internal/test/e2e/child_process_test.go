@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"unsafe"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/client"
 )
 
 // envChild passes a task to a child process that runs this test binary. It is set only in processes
@@ -24,10 +26,11 @@ const envChild = "COORDD_E2E_CHILD"
 
 // task describes the work of a child process.
 type task struct {
-	Role  string
-	URLs  string
-	Name  string // lock name; for ids, the directory of forged responses
-	Owner string // turns, client-*
+	Role    string
+	Profile *testenv.Profile
+	URLs    string
+	Name    string // lock name; for ids, the directory of forged responses
+	Owner   string // turns, client-*
 
 	// Hammer, jobs: shared memory; turns: the ledger; ids, flake, client-candidate: the run's
 	// directory.
@@ -66,9 +69,15 @@ type child struct {
 	err    *strings.Builder // stderr; read it only after wait
 }
 
-// startChild starts a child process, which is killed when the test ends.
-func startChild(t *testing.T, k task) *child {
+// connectApp opens a Go client as the ordinary user.
+func (k task) connectApp(ctx context.Context, opts ...client.Option) (*client.Client, error) {
+	return connectApp(ctx, k.Profile, k.URLs, opts...)
+}
+
+// startChild starts a child process that is a client of c. The process is killed when t ends.
+func startChild(t *testing.T, c *cluster, k task) *child {
 	t.Helper()
+	k.Profile, k.URLs = c.profile, c.urls()
 	text, err := json.Marshal(k)
 	if err != nil {
 		t.Fatal(err)

@@ -20,11 +20,10 @@ func (c *cluster) join(nd *node, replace bool) {
 	c.waitReady(c.others(nd)...)
 	var others []string
 	for _, o := range c.others(nd) {
-		others = append(others, o.flag("--peer-listen"))
+		others = append(others, o.peerAddress())
 	}
 	given := nd.args
-	nd.without("--peers")
-	nd.args = append(slices.Clone(nd.args), "--join", strings.Join(others, ","))
+	nd.joinAt(others...)
 	err := errors.Join(os.RemoveAll(nd.dataDir), nd.start(c.bin))
 	nd.args = given
 	if err != nil {
@@ -38,6 +37,19 @@ func (c *cluster) join(nd *node, replace bool) {
 		})
 	}
 	c.waitReady(nd) // a learner is never ready
+}
+
+// peerAddress returns the address at which other members reach the node.
+func (nd *node) peerAddress() string { return nd.profile.Address(nd.flag("--peer-listen")) }
+
+// joinAt changes the node's command line from bootstrapping to joining through the given peers.
+func (nd *node) joinAt(peers ...string) {
+	nd.without("--peers")
+	nd.args = append(slices.Clone(nd.args), "--join", strings.Join(peers, ","))
+	if nd.profile.Secure() {
+		nd.without("--peer-advertise")
+		nd.args = append(nd.args, "--peer-advertise", nd.peerAddress())
+	}
 }
 
 // remove removes a member and stops its node.

@@ -60,28 +60,36 @@ func freePorts(t *testing.T, n int) []int {
 // node is one `coordd serve` process and the settings needed to restart it.
 type node struct {
 	name     string
+	profile  *testenv.Profile
 	wrap     []string // optional wrapper command
 	args     []string
 	env      []string // added to the test's environment
 	dataDir  string
 	logPath  string
 	natsURL  string
-	httpAddr string
+	httpAddr string // listen address
 
 	proc atomic.Pointer[testenv.Process] // latest process; nil before the first start
 }
 
 // cluster is a set of nodes under test.
 type cluster struct {
-	t     *testing.T
-	bin   string
-	nodes []*node
+	t       *testing.T
+	bin     string
+	profile *testenv.Profile
+	nodes   []*node
 }
 
-// newCluster configures n nodes on loopback, with temporary directories.
+// newCluster configures n nodes in the default profile, on loopback, with temporary directories.
 func newCluster(t *testing.T, bin string, n int) *cluster {
 	t.Helper()
-	return clusterIn(t, bin, below(t.TempDir(), n)...)
+	return newClusterWith(t, testenv.DefaultProfile(t), bin, n)
+}
+
+// newClusterWith is like newCluster but uses the given profile.
+func newClusterWith(t *testing.T, p *testenv.Profile, bin string, n int) *cluster {
+	t.Helper()
+	return clusterIn(t, p, bin, below(t.TempDir(), n)...)
 }
 
 // below returns a subdirectory of dir for each of n nodes.
@@ -93,35 +101,36 @@ func below(dir string, n int) (dirs []string) {
 }
 
 // clusterIn configures one node for each data directory.
-func clusterIn(t *testing.T, bin string, dataDirs ...string) *cluster {
+func clusterIn(t *testing.T, p *testenv.Profile, bin string, dataDirs ...string) *cluster {
 	t.Helper()
-	return layOut(t, bin, dataDirs, t.TempDir(), freePorts(t, portsOfNode*len(dataDirs)))
+	return layOut(t, p, bin, dataDirs, t.TempDir(), freePorts(t, portsOfNode*len(dataDirs)))
 }
 
 // portsOfNode is the number of ports per node.
 const portsOfNode = 4
 
 // layOut is like clusterIn but uses the given log directory and ports.
-func layOut(t *testing.T, bin string, dataDirs []string, logs string, ports []int) *cluster {
+func layOut(t *testing.T, p *testenv.Profile, bin string, dataDirs []string, logs string, ports []int) *cluster {
 	t.Helper()
+	listen := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", ports[i]) }
 	var peers, routes []string
 	for i := range dataDirs {
-		peers = append(peers, fmt.Sprintf("n%d=127.0.0.1:%d", i+1, ports[4*i]))
-		routes = append(routes, fmt.Sprintf("nats://127.0.0.1:%d", ports[4*i+1]))
+		peers = append(peers, fmt.Sprintf("n%d=%s", i+1, p.Address(listen(4*i))))
+		routes = append(routes, "nats://"+p.Address(listen(4*i+1)))
 	}
-	c := &cluster{t: t, bin: bin}
+	c := &cluster{t: t, bin: bin, profile: p}
 	for i, dir := range dataDirs {
-		name := fmt.Sprintf("n%d", i+1)
+		n := testenv.Node{Name: fmt.Sprintf("n%d", i+1), DataDir: dir, Peer: listen(4 * i), NATS: listen(4*i + 2), HTTP: listen(4*i + 3)}
 		nd := &node{
-			name: name, dataDir: dir, logPath: filepath.Join(logs, name+".log"),
-			natsURL:  fmt.Sprintf("nats://127.0.0.1:%d", ports[4*i+2]),
-			httpAddr: fmt.Sprintf("127.0.0.1:%d", ports[4*i+3]),
+			name: n.Name, profile: p, dataDir: dir, logPath: filepath.Join(logs, n.Name+".log"),
+			natsURL: p.NATSURL(n.NATS), httpAddr: n.HTTP,
 		}
-		nd.args = []string{"serve", "--name", name, "--cluster", "e2e", "--data-dir", nd.dataDir,
-			"--peer-listen", fmt.Sprintf("127.0.0.1:%d", ports[4*i]), "--peers", strings.Join(peers, ","),
-			"--nats-listen", fmt.Sprintf("127.0.0.1:%d", ports[4*i+2]),
-			"--nats-cluster-listen", fmt.Sprintf("127.0.0.1:%d", ports[4*i+1]),
-			"--nats-routes", strings.Join(routes, ","), "--http-listen", nd.httpAddr, "--log-level", "info"}
+		flags, err := profileFlags(p, n)
+		testenv.Must(t, err)
+		nd.args = append([]string{"serve", "--name", n.Name, "--data-dir", dir,
+			"--peer-listen", n.Peer, "--peers", strings.Join(peers, ","),
+			"--nats-listen", n.NATS, "--nats-cluster-listen", listen(4*i + 1),
+			"--nats-routes", strings.Join(routes, ","), "--http-listen", n.HTTP, "--log-level", "info"}, flags...)
 		c.nodes = append(c.nodes, nd)
 	}
 	c.endWithTest()
@@ -199,12 +208,17 @@ func (c *cluster) waitLeader(not *node) (leader *node) {
 	return leader
 }
 
-// coordd runs a command and returns its stdout. On failure, the error wraps an exec.ExitError and
-// includes stderr.
+// coordd runs a command as the operator; see coorddAs.
 func (c *cluster) coordd(args ...string) ([]byte, error) {
+	return c.coorddAs(c.profile.Operator, args...)
+}
+
+// coorddAs runs a command as u and returns its stdout. On failure, the error wraps an
+// exec.ExitError and includes stderr.
+func (c *cluster) coorddAs(u testenv.User, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), testenv.Timeout)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, c.bin, args...).Output()
+	out, err := withLogin(exec.CommandContext(ctx, c.bin, args...), c.profile, u).Output()
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
 		err = fmt.Errorf("coordd %q: %w: %s", args, err, exit.Stderr)
 	}
@@ -236,10 +250,10 @@ func (c *cluster) must(out []byte, err error) []byte {
 	return out
 }
 
-// request sends a JSON request over plain NATS, retrying until it succeeds.
+// request sends a JSON request over a bare NATS connection, retrying until it succeeds.
 func (c *cluster) request(subject, body string, into any) {
 	c.t.Helper()
-	nc, err := nats.Connect(c.urls())
+	nc, err := connectOperator(c.profile, c.urls())
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -264,7 +278,7 @@ type nodeStatus struct {
 // status queries a node through its own NATS server.
 func (nd *node) status() (st nodeStatus, err error) {
 	const limit = 500 * time.Millisecond
-	nc, err := nats.Connect(nd.natsURL, nats.NoReconnect(), nats.Timeout(limit))
+	nc, err := connectOperator(nd.profile, nd.natsURL, nats.NoReconnect(), nats.Timeout(limit))
 	if err != nil {
 		return st, err
 	}

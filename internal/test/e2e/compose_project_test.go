@@ -30,10 +30,10 @@ func newProject(t *testing.T, file string) *project {
 	if own == "" {
 		t.Fatal("no image to test: run make test-compose")
 	}
-	p := &project{cluster: &cluster{t: t}, file: "../../../deploy/compose/" + file, name: own + strings.ToLower(t.Name())}
+	p := &project{cluster: &cluster{t: t, profile: testenv.Plain()}, file: "../../../deploy/compose/" + file, name: own + strings.ToLower(t.Name())}
 	ports := freePorts(t, 6)
 	for i := range 3 {
-		p.nodes = append(p.nodes, &node{name: fmt.Sprintf("n%d", i+1),
+		p.nodes = append(p.nodes, &node{name: fmt.Sprintf("n%d", i+1), profile: p.profile,
 			natsURL: fmt.Sprintf("nats://127.0.0.1:%d", ports[i]), httpAddr: fmt.Sprintf("127.0.0.1:%d", ports[3+i])})
 		p.env = append(p.env, fmt.Sprintf("N%d_NATS_PORT=%d", i+1, ports[i]), fmt.Sprintf("N%d_HTTP_PORT=%d", i+1, ports[3+i]))
 	}

@@ -248,7 +248,7 @@ func (d *drill) giveSnapshot(nd *node) error {
 
 // tryInUse starts a second process on a directory that is in use.
 func (d *drill) tryInUse(tr *trial) (v startResult, what string, err error) {
-	second := &node{name: tr.nd.name, args: tr.nd.args, dataDir: tr.nd.dataDir, logPath: tr.nd.logPath + ".second", httpAddr: "127.0.0.1:0"}
+	second := &node{name: tr.nd.name, profile: tr.nd.profile, args: tr.nd.args, dataDir: tr.nd.dataDir, logPath: tr.nd.logPath + ".second", httpAddr: "127.0.0.1:0"}
 	began := time.Now()
 	if err := second.start(d.bin); err != nil {
 		return v, "", err

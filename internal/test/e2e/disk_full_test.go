@@ -21,7 +21,7 @@ func (d *drill) checkReadsContinue(nd *node) {
 		d.t.Errorf("%s does not respond: %v", nd.name, err)
 	}
 	var reply json.RawMessage
-	(&cluster{t: d.t, nodes: []*node{nd}}).request("coord.v1.default.id.get.e2e-ids", "{}", &reply)
+	(&cluster{t: d.t, profile: nd.profile, nodes: []*node{nd}}).request("coord.v1.default.id.get.e2e-ids", "{}", &reply)
 }
 
 // testFullDisk fills the leader's disk, first with an unrelated file and then with its own log.

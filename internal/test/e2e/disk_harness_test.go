@@ -49,7 +49,7 @@ func drillOn(t *testing.T, disks ...*disk) *drill {
 	for _, disk := range disks {
 		dirs = append(dirs, filepath.Join(disk.mount, "data"))
 	}
-	c := clusterIn(t, buildBinary(t), dirs...)
+	c := clusterIn(t, testenv.Plain(), buildBinary(t), dirs...)
 	// Double the default, so that a busy host does not cause elections in a test about disks.
 	c.configure("--election-timeout-min", "300ms")
 	c.start(c.nodes...)

@@ -7,4 +7,7 @@
 // clients and checks their observations. The history of each lock must be linearizable (porcupine),
 // each fencing token and ID must be unique, locks held throughout the run must stay held, and no
 // acknowledged write may be lost.
+//
+// Clusters run in testenv's default profile unless a test selects the plain one. The workload logs
+// in as the ordinary user; only operator commands and the harness's probes log in as the operator.
 package e2e

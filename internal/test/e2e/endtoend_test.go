@@ -36,12 +36,11 @@ const (
 
 // TestEndToEnd kills or pauses a node every few seconds while clients lock, unlock and allocate IDs
 // over NATS and HTTP, and other clients use all remaining primitives.
-func TestEndToEnd(t *testing.T) { endToEnd(t, buildBinary(t), *flagTransport, *flagDuration) }
+func TestEndToEnd(t *testing.T) { endToEnd(t, buildBinary(t), defaultTransport(t), *flagDuration) }
 
 func endToEnd(t *testing.T, bin, transport string, duration time.Duration) {
 	rnd := seeded(t, *flagSeed, "-e2e.seed")
-	c := newCluster(t, bin, 3)
-	c.useTransport(transport)
+	c := newClusterOn(t, bin, transport)
 	c.start(c.nodes...)
 	w := newWorkload(c, locks)
 	ps, hw := newPrimitives(w), newHTTPWork(w)
@@ -115,6 +114,7 @@ func (c *cluster) changeLeader(kill bool) time.Duration {
 
 // TestEndToEndHolders checks the guarantees for lock holders and waiters, on one shared cluster.
 func TestEndToEndHolders(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
 	c.start(c.nodes...)
 	for name, test := range map[string]func(*testing.T, *cluster){"PausedHolder": testPausedHolder, "Fairness": testFairness, "Hammer": testHammer} {

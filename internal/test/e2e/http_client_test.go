@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -17,13 +18,15 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/test/e2e/models"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // httpAttemptTimeout bounds one request, in addition to its wait time.
 const httpAttemptTimeout = 10 * time.Second
 
-// httpClient is a well-behaved HTTP API client that uses only net/http. It sticks to the node that
-// last responded and fails over to the next one. It is not safe for concurrent use.
+// httpClient is a well-behaved HTTP API client that uses only net/http. It logs in as the ordinary
+// user, sticks to the node that last responded, and fails over to the next one. It is not safe for
+// concurrent use.
 type httpClient struct {
 	http    *http.Client
 	nodes   []*node
@@ -33,9 +36,16 @@ type httpClient struct {
 }
 
 // newHTTPTransport returns a transport that many clients can share.
-func newHTTPTransport() *http.Transport {
-	return &http.Transport{DialContext: (&net.Dialer{Timeout: time.Second}).DialContext, MaxIdleConnsPerHost: 64}
+func newHTTPTransport(p *testenv.Profile) *http.Transport {
+	return &http.Transport{
+		DialContext:         (&net.Dialer{Timeout: time.Second}).DialContext,
+		TLSClientConfig:     p.TLSConfig(),
+		MaxIdleConnsPerHost: 64,
+	}
 }
+
+// httpURL returns the URL at which clients reach the node.
+func (nd *node) httpURL() string { return nd.profile.HTTPURL(nd.httpAddr) }
 
 // httpError is the API's error object.
 type httpError struct {
@@ -73,11 +83,15 @@ func (c *httpClient) request(ctx context.Context, wait time.Duration, method, pa
 func (c *httpClient) attempt(ctx context.Context, limit time.Duration, method, path string, header http.Header, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.nodes[c.at].httpAddr+"/api/v1"+path, nil)
+	nd := c.nodes[c.at]
+	req, err := http.NewRequestWithContext(ctx, method, nd.httpURL()+"/api/v1"+path, nil)
 	if err != nil {
 		return err
 	}
-	req.Header = header
+	maps.Copy(req.Header, header)
+	if nd.profile.Secure() {
+		req.SetBasicAuth(nd.profile.App.Name, nd.profile.App.Password)
+	}
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return err

@@ -50,7 +50,9 @@ type httpWork struct {
 	outlived []time.Duration
 }
 
-func newHTTPWork(w *workload) *httpWork { return &httpWork{workload: w, transport: newHTTPTransport()} }
+func newHTTPWork(w *workload) *httpWork {
+	return &httpWork{workload: w, transport: newHTTPTransport(w.profile)}
+}
 
 // client returns a client that starts at a random node.
 func (hw *httpWork) client() *httpClient {

@@ -154,11 +154,11 @@ type idProcess struct {
 }
 
 func (p *idProcess) start() {
-	k := task{Role: "ids", URLs: p.r.c.urls(), File: p.r.cfg.dir, Number: p.number, Millis: int(p.r.cfg.oneLife.Milliseconds())}
+	k := task{Role: "ids", File: p.r.cfg.dir, Number: p.number, Millis: int(p.r.cfg.oneLife.Milliseconds())}
 	if p.r.cfg.forge {
 		k.Name = p.r.cfg.dir
 	}
-	c := startChild(p.r.t, k)
+	c := startChild(p.r.t, p.r.c, k)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.child = c

@@ -173,7 +173,7 @@ func (r *idRun) layOut() {
 	if err := os.MkdirAll(logs, 0o755); err != nil {
 		r.t.Fatal(err)
 	}
-	r.c = layOut(r.t, r.cfg.bin, below(r.cfg.dir, 3), logs, r.state.Ports)
+	r.c = layOut(r.t, testenv.Plain(), r.cfg.bin, below(r.cfg.dir, 3), logs, r.state.Ports)
 	for _, nd := range r.c.nodes {
 		r.walls = append(r.walls, useClockFile(r.t, nd, filepath.Join(r.cfg.dir, nd.name+".wall")))
 	}

@@ -24,6 +24,7 @@ var errTwoLeaders = errors.New("two leaders")
 // TestClientsElection runs one election with a candidate and an observer for each client. Nodes are
 // killed, and leaders and waiting candidates are paused past their TTL.
 func TestClientsElection(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
 	c.start(c.nodes...)
 	e := runElection(c)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -23,6 +24,7 @@ var (
 // An order import must write nothing while another client holds the lock, and must fail if the
 // database has seen a newer fencing token.
 func TestClientsExamples(t *testing.T) {
+	t.Parallel()
 	const source = "../../../examples/languages"
 	must := func(err error) {
 		t.Helper()
@@ -30,7 +32,8 @@ func TestClientsExamples(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c := newCluster(t, buildBinary(t), 3)
+	// The examples address `coordd dev`, which has no TLS and no users.
+	c := newClusterWith(t, testenv.Plain(), buildBinary(t), 3)
 	c.start(c.nodes...)
 	var usual []string
 	for i, nd := range c.nodes {
@@ -97,7 +100,7 @@ func TestClientsExamples(t *testing.T) {
 	if orders != "7|4\n" {
 		t.Errorf("orders and fences in the database: %s", orders)
 	}
-	holder, err := client.Connect(t.Context(), c.urls(), client.WithOwner("ann"))
+	holder, err := c.connectApp(t.Context(), client.WithOwner("ann"))
 	must(err)
 	defer holder.Close()
 	lock, err := holder.Lock(t.Context(), "import")

@@ -73,6 +73,7 @@ func (s shell) copyTree(paths ...string) {
 // TestClientsInstall installs each client outside the checkout in every documented way, offline.
 // The installed client acquires a lock at the address in COORDD_HTTP_URL.
 func TestClientsInstall(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, buildBinary(t), 1)
 	c.start(c.nodes...)
 	repo := shell{t, t.TempDir(), []string{
@@ -81,6 +82,7 @@ func TestClientsInstall(t *testing.T) {
 		"npm_config_offline=true", "npm_config_audit=false", "npm_config_update_notifier=false",
 		"npm_config_cache=" + t.TempDir(), "GIT_CONFIG_GLOBAL=" + os.DevNull,
 	}}
+	repo.env = append(repo.env, c.profile.Env(c.profile.App)...)
 	repo.copyTree("clients", "package.json", "LICENSE", "README.md", "go.mod")
 	repo.output("git", "init", "-q")
 	repo.output("git", "add", ".")
@@ -136,8 +138,9 @@ func TestClientsInstall(t *testing.T) {
 // usePython acquires a lock with the package in the shell's directory.
 func usePython(s shell) {
 	s.read("coordd/py.typed")
-	s.write("use.py", `import coordd, coordd.fencedb
-with coordd.connect(timeout=60) as client, client.lock("installed") as lock:
+	s.write("use.py", `import os, coordd, coordd.fencedb
+login = {"ca": os.getenv("COORDD_TLS_CA"), "user": os.getenv("COORDD_USER"), "password": os.getenv("COORDD_PASSWORD")}
+with coordd.connect(timeout=60, **login) as client, client.lock("installed") as lock:
     print(coordd.__version__, lock.fence > 0)
 `)
 	// -S hides site-packages, so only the standard library is available.
@@ -163,7 +166,8 @@ func checkNodePackage(s shell, dir, licence string) {
 // useJavaScript acquires a lock from an ES module and from a CommonJS module.
 func useJavaScript(s shell, imported, required, fencedb string) {
 	const use = `
-const client = connect(undefined, { timeout: 60 })
+const { COORDD_TLS_CA: ca, COORDD_USER: user, COORDD_PASSWORD: password } = process.env
+const client = connect(undefined, { timeout: 60, ca, user, password })
 client.withLock('installed', async (_, lock) => console.log(lock.fence > 0n)).then(() => client.close())
 `
 	s.write("use.mjs", "import { connect } from '"+imported+"'\nimport '"+fencedb+"'"+use)

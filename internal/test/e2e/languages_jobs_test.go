@@ -26,6 +26,7 @@ const (
 // workers and nodes are killed. Each key must complete exactly once, and no job may start after its
 // completion.
 func TestClientsJobs(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
 	c.start(c.nodes...)
 	j := runSharedJobs(c)
@@ -236,7 +237,7 @@ func (j *mixedJobs) checkMarks() {
 // that only the first call completes that key.
 func (j *mixedJobs) checkDerivedKey(options jobOptions) {
 	t := j.t
-	c, err := client.Connect(t.Context(), j.urls(), client.WithTimeout(testenv.Timeout))
+	c, err := j.connectApp(t.Context(), client.WithTimeout(testenv.Timeout))
 	testenv.Must(t, err)
 	defer c.Close()
 	for first := 0; first < len(clientKinds); {

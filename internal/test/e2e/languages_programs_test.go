@@ -37,7 +37,7 @@ var clientKinds = []clientKind{goClient, pythonClient, asyncioClient, javaScript
 func (c *cluster) httpURLs() string {
 	var urls []string
 	for _, nd := range c.nodes {
-		urls = append(urls, "http://"+nd.httpAddr)
+		urls = append(urls, nd.httpURL())
 	}
 	return strings.Join(urls, ",")
 }
@@ -49,10 +49,10 @@ func (c *cluster) startProgram(kind clientKind, k task, args ...string) *child {
 	args = append([]string{c.httpURLs()}, args...)
 	switch kind {
 	case goClient:
-		k.URLs = c.urls()
-		return startChild(c.t, k)
+		return startChild(c.t, c, k)
 	case javaScriptClient:
-		return startProcess(c.t, exec.Command("node", append([]string{program + ".mjs"}, args...)...))
+		cmd := exec.Command("node", append([]string{program + ".mjs"}, args...)...)
+		return startProcess(c.t, withLogin(cmd, c.profile, c.profile.App))
 	}
 	mode := "sync"
 	if kind == asyncioClient {
@@ -60,7 +60,7 @@ func (c *cluster) startProgram(kind clientKind, k task, args ...string) *child {
 	}
 	cmd := exec.Command("python3", append([]string{"-B", program + ".py", mode}, args...)...)
 	cmd.Env = append(os.Environ(), "PYTHONPATH="+clientsFolder+"/python")
-	return startProcess(c.t, cmd)
+	return startProcess(c.t, withLogin(cmd, c.profile, c.profile.App))
 }
 
 // restartNodes kills the nodes with SIGKILL and starts them again.
@@ -75,7 +75,7 @@ func (c *cluster) restartNodes(nodes ...*node) {
 // connect returns a client with the options of the programs in testdata/clients.
 func (k task) connect(t *testing.T) (c *client.Client) {
 	testenv.Must(t, testenv.Poll("a connection", func() (err error) {
-		c, err = client.Connect(t.Context(), k.URLs,
+		c, err = k.connectApp(t.Context(),
 			client.WithOwner(k.Owner), client.WithTTL(turnsTTL), client.WithTimeout(time.Minute))
 		return err
 	}))

@@ -12,19 +12,26 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// clientRelease is the first release with Python and JavaScript clients.
-var clientRelease = releases[1]
+// forEachClientRelease runs a subtest for each release with Python and JavaScript clients. The first
+// release has none.
+func forEachClientRelease(t *testing.T, test func(*testing.T, release)) {
+	for _, r := range releases[1:] {
+		t.Run(r.version, func(t *testing.T) { test(t, r) })
+	}
+}
 
-// TestClientsReleasedTests runs the release's client tests, changed only by releasedExceptions,
+// TestClientsReleasedTests runs each release's client tests, changed only by releasedExceptions,
 // against the clients of the working tree.
-func TestClientsReleasedTests(t *testing.T) {
-	released := clientRelease.export(t, "clients")
+func TestClientsReleasedTests(t *testing.T) { forEachClientRelease(t, testReleasedTests) }
+
+func testReleasedTests(t *testing.T, r release) {
+	released := r.export(t, "clients")
 	s := shell{t: t, dir: t.TempDir()}
 	s.copyTree("clients/python", "clients/js", ":!clients/python/tests", ":!clients/js/test")
 	for _, dir := range []string{"clients/python/tests", "clients/js/test", "clients/testdata"} {
 		testenv.Must(t, os.Rename(filepath.Join(released, dir), filepath.Join(s.dir, dir)))
 	}
-	for _, e := range releasedExceptions {
+	for _, e := range releasedExceptions[r.version] {
 		text := s.read("clients/" + e.file)
 		if n := strings.Count(text, e.old); n != 1 {
 			t.Fatalf("%s contains %q %d times, want once", e.file, e.old, n)
@@ -37,23 +44,28 @@ func TestClientsReleasedTests(t *testing.T) {
 	runClientSuites(t, s.dir)
 }
 
-// TestClientsReleasedClients runs the release's clients and their unchanged tests against the
+// TestClientsReleasedClients runs each release's clients and their unchanged tests against the
 // server of the working tree.
 func TestClientsReleasedClients(t *testing.T) {
-	runClientSuites(t, clientRelease.export(t, "clients"))
+	forEachClientRelease(t, func(t *testing.T, r release) { runClientSuites(t, r.export(t, "clients")) })
 }
 
-// TestClientsReleasedServer runs the clients of the working tree against the release's server,
-// which has no cron schedules.
-func TestClientsReleasedServer(t *testing.T) {
-	c := newCluster(t, clientRelease.binary(t), 3)
+// TestClientsReleasedServer runs the clients of the working tree against each release's server.
+func TestClientsReleasedServer(t *testing.T) { forEachClientRelease(t, testReleasedServer) }
+
+func testReleasedServer(t *testing.T, r release) {
+	c := newCluster(t, r.binary(t), 3)
 	c.start(c.nodes...)
 	t.Run("locks", func(t *testing.T) {
 		g := startTurns(t, c)
 		g.waitForAllTurns("at the start")
 		g.end()
 	})
-	runSharedJobs(c).checkDerivedKey(jobOptions{Per: 24 * 60 * 60})
+	j := runSharedJobs(c)
+	j.checkDerivedKey(jobOptions{Per: 24 * 60 * 60})
+	if r.version != "0.2.0" { // which has no cron schedules
+		j.checkDerivedKey(jobOptions{Cron: "30 2 * * *", Timezone: "Asia/Kolkata"})
+	}
 	runElection(c)
 }
 
@@ -85,9 +97,9 @@ func runClientSuites(t *testing.T, root string) {
 	}
 }
 
-// releasedExceptions lists every change to the release's tests. Each replaces one use of a private
-// name, or one assertion of behavior that has changed on purpose.
-var releasedExceptions = []struct{ file, test, reason, old, new string }{
+// releasedExceptions lists every change to a release's tests, by version. Each replaces one use of
+// a private name, or one assertion of behavior that has changed on purpose.
+var releasedExceptions = map[string][]struct{ file, test, reason, old, new string }{"0.2.0": {
 	{
 		"js/test/types.mts", "type check", "a duration may be a string",
 		"// @ts-expect-error: a wait is in seconds\n", "",
@@ -120,4 +132,4 @@ var releasedExceptions = []struct{ file, test, reason, old, new string }{
 		"skipped: it uses only private names, and the working tree's tests run the same table",
 		"class TimeTest(", "@unittest.skip('private names')\nclass TimeTest(",
 	},
-}
+}}

@@ -51,6 +51,7 @@ type player struct {
 // past their lease and resumed after another process has written. Holds must never overlap, stale
 // writes must be rejected, no write may be lost, and every process must get the lock.
 func TestClients(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
 	c.start(c.nodes...)
 	g := startTurns(t, c)
@@ -91,13 +92,14 @@ func startTurns(t *testing.T, c *cluster) *game {
 		args := []string{c.httpURLs(), name, g.ledger, p.owner}
 		switch language {
 		case "Go":
-			p.child = startChild(t, task{Role: "turns", URLs: c.urls(), Name: name, File: g.ledger, Owner: p.owner})
+			p.child = startChild(t, c, task{Role: "turns", Name: name, File: g.ledger, Owner: p.owner})
 		case "Python":
 			cmd := exec.Command("python3", append([]string{"testdata/clients/turns.py"}, args...)...)
 			cmd.Env = append(os.Environ(), "PYTHONPATH="+clientsFolder+"/python", "PYTHONDONTWRITEBYTECODE=1")
-			p.child = startProcess(t, cmd)
+			p.child = startProcess(t, withLogin(cmd, c.profile, c.profile.App))
 		case "JavaScript":
-			p.child = startProcess(t, exec.Command("node", append([]string{"testdata/clients/turns.mjs"}, args...)...))
+			cmd := exec.Command("node", append([]string{"testdata/clients/turns.mjs"}, args...)...)
+			p.child = startProcess(t, withLogin(cmd, c.profile, c.profile.App))
 		}
 		g.players = append(g.players, p)
 		g.working.Go(func() { g.drive(p) })
@@ -242,7 +244,7 @@ func inLedger(ledger, statement string) (string, error) {
 // runTurns is the Go version of testdata/clients/turns.py.
 func (k task) runTurns(t *testing.T) {
 	ctx := context.Background()
-	c, err := client.Connect(ctx, k.URLs, client.WithOwner(k.Owner), client.WithTTL(turnsTTL), client.WithTimeout(time.Minute))
+	c, err := k.connectApp(ctx, client.WithOwner(k.Owner), client.WithTTL(turnsTTL), client.WithTimeout(time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}

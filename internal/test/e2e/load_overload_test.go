@@ -49,7 +49,7 @@ func TestLoadOverload(t *testing.T) {
 	if bin == "" {
 		bin = buildBinary(t)
 	}
-	c := newCluster(t, bin, 3)
+	c := newClusterWith(t, testenv.Plain(), bin, 3)
 	c.configure("--election-timeout-min", flagElection.String(), "--election-timeout-max", (2 * *flagElection).String())
 	for _, nd := range c.nodes {
 		nd.wrap = []string{"nice", "-n", fmt.Sprint(*flagNice)}

@@ -37,7 +37,7 @@ var (
 // tests, the load and other processes can starve a node of CPU for longer than the default allows.
 func startLoadCluster(t *testing.T, election time.Duration) *cluster {
 	t.Helper()
-	c := newCluster(t, buildBinary(t), 3)
+	c := newClusterWith(t, testenv.Plain(), buildBinary(t), 3)
 	c.configure("--election-timeout-min", election.String(), "--election-timeout-max", (2 * election).String())
 	c.start(c.nodes...)
 	return c
@@ -173,7 +173,7 @@ func (c *cluster) term() (term uint64) {
 // floodRequests sends one kind of request to a node's NATS server until end, and returns the number
 // sent.
 func floodRequests(t *testing.T, to *node, verb string, end time.Time) (sent int) {
-	l := dialLoad(t, &cluster{t: t, nodes: []*node{to}})
+	l := dialLoad(t, &cluster{t: t, profile: to.profile, nodes: []*node{to}})
 	defer l.nc.Close()
 	l.open(1, loadTTL)
 	subject, body := "coord.v1.default."+verb+".x", []byte("{}")
@@ -203,7 +203,7 @@ func floodRequests(t *testing.T, to *node, verb string, end time.Time) (sent int
 // TestLoadManyLocks holds a large number of locks on one node and reports the cost of listing them,
 // the cost of a restart and the memory retained after their release.
 func TestLoadManyLocks(t *testing.T) {
-	c := newCluster(t, buildBinary(t), 1)
+	c := newClusterWith(t, testenv.Plain(), buildBinary(t), 1)
 	c.start(c.nodes...)
 	nd := c.nodes[0]
 	const each, joined = 10_000, 1000 // locks per session, commands per message

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -25,8 +24,10 @@ func testFairness(t *testing.T, c *cluster) {
 	const name = "fair/lock"
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
+	requests := &requestCounter{profile: c.profile}
 	connect := func(owner string) *client.Client {
-		g, err := client.Connect(ctx, c.urls(), client.WithOwner(owner), client.WithTimeout(time.Minute))
+		g, err := c.connectApp(ctx, client.WithOwner(owner), client.WithTimeout(time.Minute),
+			client.WithNATSOptions(nats.SetCustomDialer(requests)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -61,7 +62,7 @@ func testFairness(t *testing.T, c *cluster) {
 			return err == nil && info.Waiting == i+1
 		})
 	}
-	received := listen(t, c)
+	requests.start()
 
 	if err := first.Unlock(ctx); err != nil {
 		t.Error(err)
@@ -80,7 +81,7 @@ func testFairness(t *testing.T, c *cluster) {
 		t.Logf("new leader after %v", c.changeLeader(kill))
 	}
 	serve(queueLength)
-	sent := received()
+	sent := requests.counts()
 	close(goOn[order[len(order)-1]])
 	wg.Wait()
 
@@ -95,33 +96,5 @@ func testFairness(t *testing.T, c *cluster) {
 	}
 	if sent["session.keepalive"] == 0 {
 		t.Error("no renewal was observed, so the request count is meaningless")
-	}
-}
-
-// listen counts client requests by verb until the returned function is called.
-func listen(t *testing.T, c *cluster) (received func() map[string]int) {
-	t.Helper()
-	nc, err := nats.Connect(c.urls(), nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var mu sync.Mutex
-	sent := map[string]int{}
-	_, err = nc.Subscribe("coord.v1.default.>", func(m *nats.Msg) {
-		parts := strings.Split(m.Subject, ".")
-		mu.Lock()
-		defer mu.Unlock()
-		if parts[3] != "evt" && parts[3] != "watch" { // skip messages to clients
-			sent[strings.Join(parts[3:min(5, len(parts))], ".")]++
-		}
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return func() map[string]int {
-		nc.Close()
-		mu.Lock()
-		defer mu.Unlock()
-		return sent
 	}
 }

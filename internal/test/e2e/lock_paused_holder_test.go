@@ -35,7 +35,7 @@ const (
 // holder resumes, its first check must find its context cancelled, and the resource's gate must
 // reject any write that it still sends.
 func testPausedHolder(t *testing.T, c *cluster) {
-	next, err := client.Connect(t.Context(), c.urls(), client.WithTimeout(time.Minute))
+	next, err := c.connectApp(t.Context(), client.WithTimeout(time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func stopHolders(t *testing.T, c *cluster, next *client.Client, round int) []tim
 	var attending, waiting sync.WaitGroup
 	for i := range pausedHolders {
 		h := &pausedHolder{t: t, name: fmt.Sprintf("paused/%d-%d", round, i)}
-		h.child = startChild(t, task{Role: "holder", URLs: c.urls(), Name: h.name})
+		h.child = startChild(t, c, task{Role: "holder", Name: h.name})
 		attending.Go(h.serveWrites)
 		all = append(all, h)
 	}
@@ -164,7 +164,7 @@ func (h *pausedHolder) write(at time.Time, saw string, number uint64) {
 func (k task) holdForever(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	c, err := client.Connect(ctx, k.URLs, client.WithTTL(pausedTTL), client.WithTimeout(time.Minute))
+	c, err := k.connectApp(ctx, client.WithTTL(pausedTTL), client.WithTimeout(time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}

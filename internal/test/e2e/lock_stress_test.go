@@ -48,7 +48,7 @@ func testHammer(t *testing.T, c *cluster) {
 	}
 	var children []*child
 	for range hammerProcesses {
-		children = append(children, startChild(t, task{Role: "hammer", URLs: c.urls(), Name: "hammer", File: path, Millis: int(flagHammer.Milliseconds())}))
+		children = append(children, startChild(t, c, task{Role: "hammer", Name: "hammer", File: path, Millis: int(flagHammer.Milliseconds())}))
 	}
 	testenv.Eventually(t, "all processes to start", func() bool { return g.started.Load() == hammerProcesses })
 	pause(t.Context(), *flagHammer/2)
@@ -75,7 +75,7 @@ func (k task) hammer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := client.Connect(context.Background(), k.URLs, client.WithTimeout(time.Minute))
+	c, err := k.connectApp(context.Background(), client.WithTimeout(time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -269,7 +269,7 @@ func TestManualOperations(t *testing.T) {
 
 // TestManualUpgrade deploys release 0.2.0, upgrades it, rolls back, and upgrades again.
 func TestManualUpgrade(t *testing.T) {
-	old := releases[slices.IndexFunc(releases, func(r release) bool { return r.version == "0.2.0" })].binary(t)
+	old := releaseOf("0.2.0").binary(t)
 	current := buildBinary(t)
 	m := newManual(newSite(t, old, "n1", "n2", "n3"), "deploy", "upgrade")
 	m.deploy()

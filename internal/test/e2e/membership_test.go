@@ -21,6 +21,7 @@ func TestEndToEndMembership(t *testing.T) {
 		// Use the default routes of the embedded NATS servers, which follow the membership.
 		all[i].without("--peers", "--nats-routes", "--nats-cluster-listen", "--peer-listen")
 		all[i].args = append(all[i].args, "--peer-listen", fmt.Sprintf("127.0.0.1:%d", port))
+		all[i].args = append(all[i].args, "--peer-advertise", all[i].peerAddress())
 	}
 	w := newWorkload(c, locks) // clients know all five nodes from the start
 	c.nodes = all[:1]

@@ -25,6 +25,7 @@ import (
 // TestEndToEndOtherLanguages acquires and releases locks with non-ASCII names from the NATS C
 // client and from Java over a raw socket. Both must survive errors that contain these names.
 func TestEndToEndOtherLanguages(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
 	c.start(c.nodes...)
 	args := []string{c.nodes[1].natsURL}
@@ -35,7 +36,7 @@ func TestEndToEndOtherLanguages(t *testing.T) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 		defer cancel()
-		out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
+		out, err := withLogin(exec.CommandContext(ctx, name, args...), c.profile, c.profile.App).CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", name, err, out)
 		}
@@ -50,13 +51,14 @@ func TestEndToEndOtherLanguages(t *testing.T) {
 // TestEndToEndStaleReads performs stale reads of a lock while members are paused, with and without
 // a leader.
 func TestEndToEndStaleReads(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
 	c.start(c.nodes...)
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	leader := c.waitLeader(nil)
 	rest := c.others(leader)
-	g, err := client.Connect(ctx, rest[0].natsURL, client.WithOwner("holder"), client.WithNATSOptions(nats.IgnoreDiscoveredServers()))
+	g, err := connectApp(ctx, c.profile, rest[0].natsURL, client.WithOwner("holder"), client.WithNATSOptions(nats.IgnoreDiscoveredServers()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,6 +113,9 @@ func TestEndToEndManyLogins(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := newCluster(t, buildBinary(t), 3)
+	for _, nd := range c.nodes {
+		nd.without("--nats-users")
+	}
 	c.configure("--nats-users", path)
 	c.start(c.nodes...)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Timeout) // four rounds of logins
@@ -142,7 +147,8 @@ func TestEndToEndManyLogins(t *testing.T) {
 		}
 	}()
 	each("at the start", func(i int) (err error) {
-		all[i], err = client.Connect(ctx, c.urls(), client.WithTTL(testenv.Timeout), client.WithTimeout(testenv.Timeout), client.WithNATSOptions(nats.UserInfo(fmt.Sprint("u", i%users), fmt.Sprint("p", i%users))))
+		// The last option replaces the login of the profile.
+		all[i], err = c.connectApp(ctx, client.WithTTL(testenv.Timeout), client.WithTimeout(testenv.Timeout), client.WithNATSOptions(nats.UserInfo(fmt.Sprint("u", i%users), fmt.Sprint("p", i%users))))
 		if err == nil {
 			locks[i], err = all[i].Lock(ctx, fmt.Sprint("l", i))
 		}

@@ -78,7 +78,7 @@ type activeFault struct {
 // newNodes configures a cluster on the fabric's hosts n1, n2 and so on.
 func newNodes(t *testing.T, f *fabric, n int, outside bool, px *proxies) *cluster {
 	t.Helper()
-	c := &cluster{t: t, bin: buildBinary(t)}
+	c := &cluster{t: t, bin: buildBinary(t), profile: testenv.Plain()}
 	dir := t.TempDir()
 	var peers, routes, external []string
 	for _, h := range f.hosts[:n] {
@@ -92,7 +92,7 @@ func newNodes(t *testing.T, f *fabric, n int, outside bool, px *proxies) *cluste
 		external = append(external, "nats://"+f.at(h, portNATS))
 	}
 	for _, h := range f.hosts[:n] {
-		nd := &node{name: h, wrap: []string{"ip", "netns", "exec", h}, dataDir: filepath.Join(dir, h), logPath: filepath.Join(dir, h+".log"),
+		nd := &node{name: h, profile: c.profile, wrap: []string{"ip", "netns", "exec", h}, dataDir: filepath.Join(dir, h), logPath: filepath.Join(dir, h+".log"),
 			natsURL: "nats://" + f.at(h, portNATS), httpAddr: f.at(h, portHTTP)}
 		nd.args = []string{"serve", "--name", h, "--cluster", "net", "--data-dir", nd.dataDir, "--insecure",
 			"--peer-listen", f.at(h, portPeer), "--peers", strings.Join(peers, ","), "--http-listen", nd.httpAddr, "--log-level", "info"}

@@ -47,7 +47,7 @@ func (try *jobAttempt) outcome(mark client.Mark) string {
 
 // marks returns the cluster's completion records by key.
 func (r *onceRun) marks() map[string]client.Mark {
-	c, err := client.Connect(r.t.Context(), r.urls(), client.WithTimeout(testenv.Timeout))
+	c, err := r.connectApp(r.t.Context(), client.WithTimeout(testenv.Timeout))
 	if err != nil {
 		r.t.Fatal(err)
 	}

@@ -50,7 +50,7 @@ func TestOnce(t *testing.T) {
 	rnd := seeded(t, *flagSeed, "-e2e.seed")
 	c := newCluster(t, buildBinary(t), 3)
 	c.start(c.nodes...)
-	r := &onceRun{cluster: c, task: task{Role: "jobs", URLs: c.urls(), Binary: c.bin, File: filepath.Join(t.TempDir(), "book")}}
+	r := &onceRun{cluster: c, task: task{Role: "jobs", Binary: c.bin, File: filepath.Join(t.TempDir(), "book")}}
 	for _, nd := range c.nodes {
 		r.task.HTTP = append(r.task.HTTP, nd.httpAddr)
 	}
@@ -121,7 +121,7 @@ func (r *onceRun) crash(workers []*jobProcess, nodes ...*node) {
 // startWorker starts the worker for a slot.
 func (r *onceRun) startWorker(place int) *jobProcess {
 	r.task.Number = place
-	p := &jobProcess{child: startChild(r.t, r.task)}
+	p := &jobProcess{child: startChild(r.t, r.cluster, r.task)}
 	go func() {
 		for p.out.Scan() { // only a failing worker prints anything
 			_, _ = os.Stderr.WriteString(p.out.Text() + "\n")

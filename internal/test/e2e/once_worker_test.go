@@ -96,9 +96,9 @@ func (k task) doJobs(t *testing.T) {
 	}
 	owner, way := b.owners.Add(1), crew[k.Number%len(crew)]
 	w := &jobWorker{task: k, sharedJobState: b, t: t, owner: fmt.Sprint(owner),
-		web: &httpClient{http: &http.Client{Transport: newHTTPTransport()}, at: rand.IntN(len(k.HTTP)), retries: new(atomic.Int64)}}
+		web: &httpClient{http: &http.Client{Transport: newHTTPTransport(k.Profile)}, at: rand.IntN(len(k.HTTP)), retries: new(atomic.Int64)}}
 	for _, addr := range k.HTTP {
-		w.web.nodes = append(w.web.nodes, &node{httpAddr: addr})
+		w.web.nodes = append(w.web.nodes, &node{profile: k.Profile, httpAddr: addr})
 	}
 	callJob := [...]func(context.Context, *jobAttempt, string, string){w.callGo, w.callCommand, w.callHTTP}[way]
 	for ; ; pause(t.Context(), rand.N(20*time.Millisecond)) {
@@ -179,7 +179,7 @@ func (w *jobWorker) foundMark(try *jobAttempt, owner string, fence uint64) {
 
 func (w *jobWorker) callGo(ctx context.Context, try *jobAttempt, name, key string) {
 	if w.client == nil {
-		c, err := client.Connect(ctx, w.URLs, client.WithOwner(w.owner), client.WithTTL(jobTTL))
+		c, err := w.connectApp(ctx, client.WithOwner(w.owner), client.WithTTL(jobTTL))
 		if err != nil {
 			return // all nodes may be down
 		}
@@ -205,8 +205,9 @@ func (w *jobWorker) callGo(ctx context.Context, try *jobAttempt, name, key strin
 // process's job and exits with its result. coordd is killed together with this process.
 func (w *jobWorker) callCommand(_ context.Context, try *jobAttempt, name, key string) {
 	const failure = 42
-	p := startProcess(w.t, exec.Command(w.Binary, "lock", "run", name, "--once", key, "--owner", w.owner, "--ttl", jobTTL.String(),
-		"--wait", jobWait.String(), "--nats-url", w.URLs, "--", "sh", "-c", `echo $COORDD_FENCE; read code && exit $code`))
+	cmd := exec.Command(w.Binary, "lock", "run", name, "--once", key, "--owner", w.owner, "--ttl", jobTTL.String(),
+		"--wait", jobWait.String(), "--nats-url", w.URLs, "--", "sh", "-c", `echo $COORDD_FENCE; read code && exit $code`)
+	p := startProcess(w.t, withLogin(cmd, w.Profile, w.Profile.App))
 	ran := p.out.Scan()
 	if ran {
 		fence, err := strconv.ParseUint(p.out.Text(), 10, 64)

@@ -45,7 +45,7 @@ func TestPeersHostileTraffic(t *testing.T) {
 }
 
 func hostile(t *testing.T, bin, kind string) {
-	c := newCluster(t, bin, 4)
+	c := newClusterWith(t, testenv.Plain(), bin, 4)
 	c.useTransport(kind)
 	received := &recording{}
 	// n3 has the highest ID of the remaining nodes, so both others dial it for the key exchange.

@@ -67,7 +67,7 @@ func TestPeersLossy(t *testing.T) {
 }
 
 func (r peerPath) run(t *testing.T, bin string) {
-	c := newCluster(t, bin, 3)
+	c := newClusterWith(t, testenv.Plain(), bin, 3)
 	c.useTransport(r.transport)
 	if r.timeouts[0] != "" {
 		c.configure("--election-timeout-min", r.timeouts[0], "--election-timeout-max", r.timeouts[1])

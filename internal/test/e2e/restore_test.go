@@ -34,6 +34,7 @@ const (
 // without a domain until the old cluster is stopped and an operator sets the floors. It must then
 // continue above everything that the old cluster issued.
 func TestEndToEndRestoreWhileOldClusterRuns(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	dir, bin := t.TempDir(), buildBinary(t)
@@ -53,8 +54,8 @@ func TestEndToEndRestoreWhileOldClusterRuns(t *testing.T) {
 	a.drawAll(ctx) // these are not in the backup
 
 	restored := filepath.Join(dir, "restored")
-	next := clusterIn(t, bin, restored)
-	next.must(next.coordd("snapshot", "restore", file, "--name", "n1", "--cluster", "e2e", "--data-dir", restored, "--domain", fmt.Sprint(backup.Domain+1)))
+	next := clusterIn(t, old.profile, bin, restored)
+	next.must(next.coordd("snapshot", "restore", file, "--name", "n1", "--cluster", next.nodes[0].flag("--cluster"), "--data-dir", restored, "--domain", fmt.Sprint(backup.Domain+1)))
 	next.start(next.nodes...)
 	b := newDomainless(ctx, t, next, "the restored cluster")
 	b.later = true
@@ -145,7 +146,7 @@ type domainless struct {
 
 func newDomainless(ctx context.Context, t *testing.T, c *cluster, what string) *domainless {
 	t.Helper()
-	cl, err := client.Connect(ctx, c.urls(), client.WithTimeout(testenv.Timeout), client.WithOwner(what))
+	cl, err := c.connectApp(ctx, client.WithTimeout(testenv.Timeout), client.WithOwner(what))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -187,7 +188,7 @@ func (d *domainless) kinds() map[string]func(context.Context) (int64, error) {
 		},
 		"timestamps": d.cl.Timestamps().Next,
 		"base62": func(context.Context) (int64, error) {
-			out, err := d.c.operate("id", "next", "--format", "base62")
+			out, err := d.c.coorddAs(d.c.profile.App, "id", "next", "--format", "base62", "--nats-url", d.c.urls(), "--timeout", "60s")
 			if err != nil {
 				return 0, err
 			}
@@ -325,21 +326,36 @@ func (d *domainless) marks() highWaterMarks {
 		marks.next[name] = reply.Sequence.Next
 	}
 	for _, name := range []string{"default", "later"} {
-		var reply struct {
-			Pool struct {
-				Slots []struct {
-					Floor int64 `json:"floor,string"`
-				} `json:"slots"`
-			} `json:"pool"`
-		}
-		if err := json.Unmarshal(d.c.must(d.c.operate("worker", "get", name, "-o", "json")), &reply); err != nil || len(reply.Pool.Slots) == 0 {
-			d.t.Fatalf("%s: %+v, %v", name, reply, err)
-		}
-		for _, s := range reply.Pool.Slots {
-			marks.floor = max(marks.floor, s.Floor)
-		}
+		floor, err := d.c.poolFloor(name)
+		testenv.Must(d.t, err)
+		marks.floor = max(marks.floor, floor)
 	}
 	return marks
+}
+
+// poolFloor returns the highest floor of a pool's workers, in Unix milliseconds.
+func (c *cluster) poolFloor(name string) (floor int64, err error) {
+	out, err := c.operate("worker", "get", name, "-o", "json")
+	if err != nil {
+		return 0, err
+	}
+	var reply struct {
+		Pool struct {
+			Slots []struct {
+				Floor int64 `json:"floor,string"`
+			} `json:"slots"`
+		} `json:"pool"`
+	}
+	if err := json.Unmarshal(out, &reply); err != nil {
+		return 0, fmt.Errorf("parse pool %s: %w", name, err)
+	}
+	if len(reply.Pool.Slots) == 0 {
+		return 0, fmt.Errorf("worker get %s returned %s, want a pool with workers", name, out)
+	}
+	for _, s := range reply.Pool.Slots {
+		floor = max(floor, s.Floor)
+	}
+	return floor, nil
 }
 
 // setFloors sets the values from which the restored cluster continues.

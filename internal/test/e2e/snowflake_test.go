@@ -173,7 +173,7 @@ type flake struct {
 
 func (f *flakes) start(number int) *flake {
 	c := &f.g.clients[number]
-	return &flake{f, &c.sources[0], &c.errors, startChild(f.t, task{Role: "flake", URLs: f.c.urls(), File: f.dir, Number: number})}
+	return &flake{f, &c.sources[0], &c.errors, startChild(f.t, f.c, task{Role: "flake", File: f.dir, Number: number})}
 }
 
 // draws waits until the process has generated n IDs.
@@ -193,7 +193,7 @@ func (k task) drawFlakes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := client.Connect(t.Context(), k.URLs, client.WithTimeout(time.Second))
+	c, err := k.connectApp(t.Context(), client.WithTimeout(time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,13 +6,13 @@ import (
 	"flag"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/coordd/coordd/internal/test/testenv"
-	"github.com/coordd/coordd/pkg/client"
 )
 
 var flagOutage = flag.Duration("standby.outage", 5*time.Second, "how long the whole cluster is down")
@@ -20,15 +20,17 @@ var flagOutage = flag.Duration("standby.outage", 5*time.Second, "how long the wh
 // Three standbys survive an outage of all nodes and then lead one at a time. Two queue before the
 // outage; the third starts while no server is reachable.
 func TestEndToEndStandbys(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
 	c.start(c.nodes...)
 	// The sessions must expire during the outage. A long outage uses the default TTL and timeout.
 	ttl, timeout := min(*flagOutage*4/5, 15*time.Second), min(*flagOutage/5, 5*time.Second)
 	start := func(owner string, args ...string) *testenv.Process {
 		flags := []string{"--owner", owner, "--nats-url", c.urls(), "--ttl", ttl.String(), "--timeout", timeout.String()}
-		return testenv.Start(t, exec.Command(c.bin, append(append(args[:3:3], flags...), args[3:]...)...))
+		cmd := exec.Command(c.bin, slices.Concat(args[:3], flags, args[3:])...)
+		return testenv.Start(t, withLogin(cmd, c.profile, c.profile.App))
 	}
-	cl, err := client.Connect(t.Context(), c.urls())
+	cl, err := c.connectApp(t.Context())
 	testenv.Must(t, err)
 	defer cl.Close()
 	standbys := map[string]*testenv.Process{}

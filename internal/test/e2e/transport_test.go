@@ -3,21 +3,17 @@
 package e2e
 
 import (
-	"crypto/x509"
 	"flag"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 var (
-	flagTransport = flag.String("e2e.transport", "tcp", "peer transport of TestEndToEnd: "+strings.Join(transports, ", "))
+	flagTransport = flag.String("e2e.transport", "", "peer transport of TestEndToEnd: "+strings.Join(transports, ", ")+"; the default is TCP in the default profile")
 	flagOthers    = flag.Duration("e2e.others", 10*time.Second, "duration of the client load on each other transport; 0 skips them")
 )
 
@@ -32,49 +28,43 @@ func TestEndToEndTransports(t *testing.T) {
 	}
 	bin := buildBinary(t)
 	for _, kind := range transports {
-		if kind != *flagTransport {
+		if kind != defaultTransport(t) {
 			t.Run(kind, func(t *testing.T) { endToEnd(t, bin, kind, *flagOthers) })
 		}
 	}
 }
 
-// useTransport configures the nodes' peer transport. With TLS, the nodes get certificates and also
-// require TLS from clients.
-func (c *cluster) useTransport(kind string) {
-	c.t.Helper()
-	if !slices.Contains(transports, kind) {
-		c.t.Fatalf("invalid transport %q: must be one of %s", kind, strings.Join(transports, ", "))
-	}
-	name, secure := strings.CutSuffix(kind, "+tls")
-	for _, nd := range c.nodes {
-		nd.args = append(nd.args, "--peer-transport", name)
-		if secure {
-			files := authority(c.t).Files(c.t, c.t.TempDir(), nd.name)
-			nd.args = append(nd.args, "--node-tls-cert", files.Cert, "--node-tls-key", files.Key, "--node-tls-ca", files.Authority)
-		}
+// defaultTransport returns the transport of TestEndToEnd.
+func defaultTransport(t *testing.T) string {
+	switch {
+	case *flagTransport != "":
+		return *flagTransport
+	case testenv.DefaultProfile(t).Secure():
+		return "tcp+tls"
+	default:
+		return "tcp"
 	}
 }
 
-var (
-	authorityOnce sync.Once
-	authorityMade credentialstest.Authority
-)
-
-// authority returns the CA shared by all clusters in this process. Go loads the system roots once,
-// from SSL_CERT_FILE. Adding the CA there lets the clients of all tests connect without TLS
-// options.
-func authority(t *testing.T) credentialstest.Authority {
+// parseTransport returns the value of --peer-transport, and whether the transport has TLS.
+func parseTransport(t *testing.T, kind string) (name string, secure bool) {
 	t.Helper()
-	authorityOnce.Do(func() {
-		authorityMade = credentialstest.New(t, "e2e")
-		file := filepath.Join(t.TempDir(), "ca.pem")
-		if err := os.WriteFile(file, authorityMade.Cert, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		t.Setenv("SSL_CERT_FILE", file)
-		if _, err := x509.SystemCertPool(); err != nil {
-			t.Fatal(err)
-		}
-	})
-	return authorityMade
+	if !slices.Contains(transports, kind) {
+		t.Fatalf("invalid transport %q: must be one of %s", kind, strings.Join(transports, ", "))
+	}
+	return strings.CutSuffix(kind, "+tls")
+}
+
+// newClusterOn configures three nodes with a peer transport. A transport with TLS runs in the
+// production profile, and any other in the plain one.
+func newClusterOn(t *testing.T, bin, kind string) *cluster {
+	t.Helper()
+	name, secure := parseTransport(t, kind)
+	p := testenv.Plain()
+	if secure {
+		p = testenv.Production(t)
+	}
+	c := newClusterWith(t, p, bin, 3)
+	c.configure("--peer-transport", name)
+	return c
 }

@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
+	"github.com/coordd/coordd/pkg/idgen"
 )
 
 // feature is a part of the upgrade load that not every release supports.
@@ -29,15 +31,18 @@ type newFeature func(ctx context.Context, w *workload) feature
 // releaseFeatures lists what each release supports in addition to locks and IDs over NATS. The load
 // uses nothing else, so the upgraded nodes write no command or snapshot in a format newer than the
 // release.
-var releaseFeatures = map[string][]newFeature{"0.2.0": {newHTTPRenewals, newMarks}}
+var releaseFeatures = map[string][]newFeature{
+	"0.2.0": {newHTTPRenewals, newMarks},
+	"0.3.0": {newHTTPRenewals, newMarks, newHTTPAcquires, newWorkerLease},
+}
 
 // httpRenewals keeps one hold that the release granted over HTTP. The feature only renews: on an
-// upgraded cluster, an HTTP acquire writes a command that rules out a rollback.
-// [TestUpgradeUnderHTTPLoad] covers acquires.
+// upgraded cluster, an HTTP acquire writes a command that rules out a rollback to 0.2.0.
+// [TestUpgradeUnderHTTPLoad] covers acquires for that release.
 type httpRenewals struct{ hold *httpHold }
 
 func newHTTPRenewals(ctx context.Context, w *workload) feature {
-	transport := newHTTPTransport()
+	transport := newHTTPTransport(w.profile)
 	w.t.Cleanup(transport.CloseIdleConnections)
 	web := &httpClient{http: &http.Client{Transport: transport}, nodes: w.nodes, retries: new(atomic.Int64)}
 	// NATS clients keep their locks under "held/".
@@ -54,6 +59,89 @@ func (f *httpRenewals) operate(ctx context.Context) error {
 // verify checks that the token renews the hold at every node.
 func (f *httpRenewals) verify(ctx context.Context, c *cluster) error {
 	return f.hold.renewAtEach(ctx, c.nodes)
+}
+
+// httpAcquires acquires and releases locks over HTTP, which writes commands of version 7.
+type httpAcquires struct {
+	web   *httpClient
+	fence uint64 // of the latest hold
+}
+
+func newHTTPAcquires(_ context.Context, w *workload) feature {
+	transport := newHTTPTransport(w.profile)
+	w.t.Cleanup(transport.CloseIdleConnections)
+	return &httpAcquires{web: &httpClient{http: &http.Client{Transport: transport}, nodes: w.nodes, retries: new(atomic.Int64)}}
+}
+
+func (f *httpAcquires) operate(ctx context.Context) (err error) {
+	f.web.at = rand.IntN(len(f.web.nodes))
+	f.fence, err = f.acquireAndRelease(ctx, f.web)
+	return err
+}
+
+// acquireAndRelease returns the fencing token of a hold, which must be above the latest one.
+func (f *httpAcquires) acquireAndRelease(ctx context.Context, web *httpClient) (uint64, error) {
+	hold, err := web.lock(ctx, "cycled/http", "http-caller", upgradeTTL, 0)
+	if err != nil {
+		return f.fence, fmt.Errorf("acquire over HTTP: %w", err)
+	}
+	if hold.fence <= f.fence {
+		err = fmt.Errorf("acquire over HTTP returned fencing token %d, want more than %d", hold.fence, f.fence)
+	}
+	return hold.fence, errors.Join(err, hold.Unlock(ctx))
+}
+
+// verify checks that every node grants the lock, which the load has released.
+func (f *httpAcquires) verify(ctx context.Context, c *cluster) error {
+	for _, nd := range c.nodes {
+		web := *f.web
+		web.nodes, web.at = []*node{nd}, 0
+		if _, err := f.acquireAndRelease(ctx, &web); err != nil {
+			return fmt.Errorf("%s: %w", nd.name, err)
+		}
+	}
+	return nil
+}
+
+// workerLease generates snowflakes with a leased worker, which needs snapshots of version 6.
+type workerLease struct {
+	flakes *client.Snowflake
+	latest int64
+}
+
+const leasedPool = "upgrade-pool"
+
+func newWorkerLease(ctx context.Context, w *workload) feature {
+	c, err := w.connect(ctx, "flake-generator")
+	testenv.Must(w.t, err)
+	w.t.Cleanup(func() { _ = c.Close() }) // after a failure the cluster may be down
+	flakes, err := c.Snowflake(ctx, leasedPool)
+	testenv.Must(w.t, err)
+	return &workerLease{flakes: flakes}
+}
+
+func (f *workerLease) operate(ctx context.Context) error {
+	n, err := f.flakes.Next(ctx)
+	if err != nil {
+		return fmt.Errorf("generate a snowflake: %w", err)
+	}
+	if n <= f.latest {
+		return fmt.Errorf("generated snowflake %d, want more than %d", n, f.latest)
+	}
+	f.latest = n
+	return nil
+}
+
+// verify checks that the worker's floor covers every snowflake that the load has generated.
+func (f *workerLease) verify(_ context.Context, c *cluster) error {
+	floor, err := c.poolFloor(leasedPool)
+	if err != nil {
+		return err
+	}
+	if want := idgen.Snowflake(f.latest).Time().UnixMilli(); floor < want {
+		return fmt.Errorf("the floor of pool %s is %d, want at least %d", leasedPool, floor, want)
+	}
+	return nil
 }
 
 // marks runs one job per key. Each job leaves a completion record.
@@ -94,7 +182,7 @@ func (f *marks) operate(ctx context.Context) error {
 
 // verify checks that every job has a completion record with the fencing token under which it ran.
 func (f *marks) verify(ctx context.Context, c *cluster) error {
-	reader, err := client.Connect(ctx, c.urls())
+	reader, err := c.connectApp(ctx)
 	if err != nil {
 		return err
 	}

@@ -15,14 +15,16 @@ import (
 )
 
 // TestUpgradeRejectsOldNodes replaces a member of a cluster that has used the newest commands. The
-// cluster must serve HTTP locks meanwhile, and reject each release with --peers and with --join.
+// cluster must serve HTTP locks meanwhile, and reject each release that lacks those commands, with
+// --peers and with --join. The cluster must accept every other release.
 func TestUpgradeRejectsOldNodes(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
-	c.configure("--election-timeout-min", "500ms", "--election-timeout-max", "1s")
+	c.configure(testenv.ChartTimeouts...)
 	c.start(c.nodes...)
 	lost := c.others(c.waitLeader(nil))[0]
 	rest := c.others(lost)
-	transport := newHTTPTransport()
+	transport := newHTTPTransport(c.profile)
 	defer transport.CloseIdleConnections()
 	web := &httpClient{http: &http.Client{Transport: transport}, nodes: rest, retries: new(atomic.Int64)}
 	acquire := func() (form int32) {
@@ -43,12 +45,17 @@ func TestUpgradeRejectsOldNodes(t *testing.T) {
 		return err == nil && strings.Contains(string(out), "learner")
 	})
 	withPeers := slices.Clone(lost.args)
-	lost.without("--peers")
-	withJoin := append(slices.Clone(lost.args), "--join", rest[0].flag("--peer-listen"))
+	lost.joinAt(rest[0].peerAddress())
+	withJoin := lost.args
 	const reason = "is too old for this cluster"
 	for _, r := range releases {
+		if !r.tooOld {
+			continue
+		}
+		bin := r.binary(t)
 		for _, lost.args = range [][]string{withPeers, withJoin} {
-			testenv.Must(t, errors.Join(os.RemoveAll(lost.dataDir), lost.start(r.binary(t))))
+			r.adapt(lost)
+			testenv.Must(t, errors.Join(os.RemoveAll(lost.dataDir), lost.start(bin)))
 			testenv.Eventually(t, r.version+" to log the reason", func() bool { return strings.Contains(lost.logOutput(), reason) })
 			if form := acquire(); form != newTokenForm {
 				t.Errorf("with a rejected %s node, a token has form %d", r.version, form)
@@ -69,4 +76,16 @@ func TestUpgradeRejectsOldNodes(t *testing.T) {
 	testenv.Must(t, os.RemoveAll(lost.dataDir))
 	c.start(lost)
 	c.expectVoters("n1", "n2", "n3")
+
+	web.nodes, web.at = []*node{lost}, 0
+	for _, r := range releases {
+		if r.tooOld {
+			continue
+		}
+		lost.terminate(t)
+		c.bin = r.binary(t)
+		c.join(lost, true)
+		c.expectVoters("n1", "n2", "n3")
+		testenv.Eventually(t, r.version+" to issue a token of the new form", func() bool { return acquire() == newTokenForm })
+	}
 }

@@ -11,7 +11,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/url"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -49,10 +48,10 @@ type keptHold struct {
 // another is still old. Once all members are upgraded, acquires write commands that 0.2.0 cannot
 // read, and 0.2.0 must exit without changing the log.
 func TestUpgradeUnderHTTPLoad(t *testing.T) {
-	from := releases[slices.IndexFunc(releases, func(r release) bool { return r.version == "0.2.0" })]
-	transport := newHTTPTransport()
-	defer transport.CloseIdleConnections()
-	u := &httpUpgrade{upgrade: newUpgrade(t, from), http: &http.Client{Transport: transport}}
+	t.Parallel()
+	u := &httpUpgrade{upgrade: newUpgrade(t, releaseOf("0.2.0"))}
+	u.http = &http.Client{Transport: newHTTPTransport(u.profile)}
+	defer u.http.CloseIdleConnections()
 	u.form.Store(oldTokenForm)
 	for id := range 4 {
 		u.loads = append(u.loads, &featureLoad{operate: (&httpCaller{u, httpFirst + id, id > 0}).operate})

@@ -21,12 +21,27 @@ type release struct {
 	// rejection is the error with which the release rejects a data directory that the working tree
 	// has opened. If rejection is empty, the release must open such a directory.
 	rejection string
+
+	// tooOld is set if a cluster that has used the newest commands must reject the release's nodes.
+	tooOld bool
+
+	// unknownFlags are the flags of the production profile that the release does not have.
+	unknownFlags []string
 }
 
 // releases has one row per release, oldest first.
 var releases = []release{
-	{version: "0.1.0", commit: "cc64396", rejection: "no slot of the sidecar can be read"},
-	{version: "0.2.0", commit: "059e198"},
+	{
+		version: "0.1.0", commit: "cc64396", tooOld: true,
+		rejection: "no slot of the sidecar can be read", unknownFlags: []string{"--nats-advertise"},
+	},
+	{version: "0.2.0", commit: "059e198", tooOld: true},
+	{version: "0.3.0", commit: "d2a6e95e"},
+}
+
+// releaseOf returns the row of a version in releases.
+func releaseOf(version string) release {
+	return releases[slices.IndexFunc(releases, func(r release) bool { return r.version == version })]
 }
 
 // prebuilt maps a version to the binary that -upgrade.released names for it.

@@ -56,8 +56,12 @@ type featureLoad struct {
 // backup, and a rolling downgrade under load. No operation may fail, every lock held at the start
 // must be held at the end with the same fencing token, and no completion record may be lost.
 func TestUpgrade(t *testing.T) {
+	t.Parallel()
 	for _, r := range releases {
-		t.Run(r.version, func(t *testing.T) { testUpgrade(t, r) })
+		t.Run(r.version, func(t *testing.T) {
+			t.Parallel()
+			testUpgrade(t, r)
+		})
 	}
 }
 
@@ -65,12 +69,20 @@ func TestUpgrade(t *testing.T) {
 func newUpgrade(t *testing.T, from release) *upgrade {
 	u := &upgrade{from: from, old: from.binary(t), new: buildBinary(t)}
 	c := newCluster(t, u.old, 3)
-	c.configure("--election-timeout-min", "500ms", "--election-timeout-max", "1s")
+	c.configure(testenv.ChartTimeouts...)
+	from.adapt(c.nodes...)
 	c.start(c.nodes...)
 	u.workload = newWorkload(c, locks)
 	u.pace = 10 * time.Millisecond
 	u.options = []client.Option{client.WithTTL(upgradeTTL)}
 	return u
+}
+
+// adapt removes the flags that the release does not have from the nodes' command lines.
+func (r release) adapt(nodes ...*node) {
+	for _, nd := range nodes {
+		nd.without(r.unknownFlags...)
+	}
 }
 
 func testUpgrade(t *testing.T, from release) {
@@ -195,10 +207,11 @@ func (u *upgrade) backUp(dir string) (file string) {
 // restore starts a cluster of the release from a backup that the new version made.
 func (u *upgrade) restore(dir string) {
 	file, data := u.backUp(dir), filepath.Join(dir, "restored")
-	next := clusterIn(u.t, u.old, data)
-	next.must(next.coordd("snapshot", "restore", file, "--name", "n1", "--cluster", "e2e", "--data-dir", data, "--domain", "40001"))
+	next := clusterIn(u.t, u.profile, u.old, data)
+	u.from.adapt(next.nodes...)
+	next.must(next.coordd("snapshot", "restore", file, "--name", "n1", "--cluster", next.nodes[0].flag("--cluster"), "--data-dir", data, "--domain", "40001"))
 	next.start(next.nodes...)
-	c, err := client.Connect(u.t.Context(), next.urls())
+	c, err := next.connectApp(u.t.Context())
 	if err != nil {
 		u.t.Fatal(err)
 	}

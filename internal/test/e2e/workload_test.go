@@ -76,7 +76,7 @@ func (w *workload) pick() string {
 
 // connect opens a client with its own session. This may be slow while a node is down.
 func (w *workload) connect(ctx context.Context, owner string, opts ...client.Option) (*client.Client, error) {
-	return client.Connect(ctx, w.urls, slices.Concat([]client.Option{client.WithOwner(owner), client.WithTimeout(15 * time.Second)}, w.options, opts)...)
+	return connectApp(ctx, w.profile, w.urls, slices.Concat([]client.Option{client.WithOwner(owner), client.WithTimeout(15 * time.Second)}, w.options, opts)...)
 }
 
 // bounded returns the context for one operation. It is independent of the run's context, so that

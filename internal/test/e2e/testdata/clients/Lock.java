@@ -1,13 +1,22 @@
 import java.io.DataInputStream;
+import java.io.FileInputStream;
 import java.io.IOException;
+import java.io.InputStream;
 import java.io.OutputStream;
 import java.net.Socket;
 import java.net.URI;
 import java.nio.charset.CharacterCodingException;
 import java.nio.charset.StandardCharsets;
 import java.nio.ByteBuffer;
+import java.security.GeneralSecurityException;
+import java.security.KeyStore;
+import java.security.cert.CertificateFactory;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLParameters;
+import javax.net.ssl.SSLSocket;
+import javax.net.ssl.TrustManagerFactory;
 
 /**
  * Acquires and releases locks over a raw socket, and survives errors that contain their names.
@@ -15,6 +24,10 @@ import java.util.regex.Pattern;
  * <p>java Lock.java URL TOKEN... : each token is a lock name, encoded as in a subject.
  */
 public final class Lock {
+  /** The user to log in as over TLS, or null in the plain profile. */
+  private static final String USER = System.getenv("COORDD_USER");
+  private static final String INBOX = USER == null ? "_INBOX.java" : "_INBOX." + USER + ".java";
+
   private static DataInputStream in;
   private static OutputStream out;
 
@@ -48,7 +61,7 @@ public final class Lock {
   private static Answer ask(String verb, String token, String body, String code) throws IOException {
     String subject = "coord.v1.default." + verb + (token.isEmpty() ? "" : "." + token);
     byte[] data = body.getBytes(StandardCharsets.UTF_8);
-    out.write(("PUB " + subject + " _INBOX.java " + data.length + "\r\n").getBytes(StandardCharsets.UTF_8));
+    out.write(("PUB " + subject + " " + INBOX + " " + data.length + "\r\n").getBytes(StandardCharsets.UTF_8));
     out.write(data);
     out.write("\r\n".getBytes(StandardCharsets.UTF_8));
     while (true) {
@@ -71,13 +84,38 @@ public final class Lock {
     }
   }
 
-  public static void main(String[] args) throws IOException {
+  /** Continues the connection over TLS, and verifies the server's host name. */
+  private static void startTls(Socket socket, URI url) throws IOException, GeneralSecurityException {
+    KeyStore roots = KeyStore.getInstance(KeyStore.getDefaultType());
+    roots.load(null, null);
+    try (InputStream ca = new FileInputStream(System.getenv("COORDD_TLS_CA"))) {
+      roots.setCertificateEntry("ca", CertificateFactory.getInstance("X.509").generateCertificate(ca));
+    }
+    TrustManagerFactory trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+    trust.init(roots);
+    SSLContext context = SSLContext.getInstance("TLS");
+    context.init(null, trust.getTrustManagers(), null);
+    SSLSocket secure = (SSLSocket) context.getSocketFactory().createSocket(socket, url.getHost(), url.getPort(), true);
+    SSLParameters parameters = secure.getSSLParameters();
+    parameters.setEndpointIdentificationAlgorithm("HTTPS");
+    secure.setSSLParameters(parameters);
+    in = new DataInputStream(secure.getInputStream());
+    out = secure.getOutputStream();
+  }
+
+  public static void main(String[] args) throws IOException, GeneralSecurityException {
     URI url = URI.create(args[0]);
     try (Socket socket = new Socket(url.getHost(), url.getPort())) {
       in = new DataInputStream(socket.getInputStream());
       out = socket.getOutputStream();
       line(); // INFO
-      out.write("CONNECT {\"verbose\":false,\"headers\":true,\"no_responders\":true}\r\nSUB _INBOX.java 1\r\n".getBytes(StandardCharsets.UTF_8));
+      String login = "";
+      if (USER != null) {
+        startTls(socket, url);
+        login = ",\"user\":\"" + USER + "\",\"pass\":\"" + System.getenv("COORDD_PASSWORD") + "\"";
+      }
+      String connect = "CONNECT {\"verbose\":false,\"headers\":true,\"no_responders\":true" + login + "}\r\n";
+      out.write((connect + "SUB " + INBOX + " 1\r\n").getBytes(StandardCharsets.UTF_8));
       Answer session = ask("session.open", "", "{\"ttl\":\"15s\",\"owner\":\"Java\"}", "");
       int seq = 0;
       for (int i = 1; i < args.length; i++) {

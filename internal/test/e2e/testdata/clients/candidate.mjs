@@ -6,9 +6,10 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from '../../../../../clients/js/coordd.mjs'
+import { login } from './login.mjs'
 
 const [addresses, name, owner, directory] = process.argv.slice(2)
-const election = connect(addresses, { owner, ttl: '2s', timeout: '1m' }).election(name)
+const election = connect(addresses, { owner, ttl: '2s', timeout: '1m', ...login }).election(name)
 
 function keepsLeading(signal, fence) {
   const now = process.hrtime.bigint()

@@ -17,9 +17,10 @@ import threading
 import time
 
 import coordd
+from login import LOGIN
 
 mode, addresses, name, owner, directory = sys.argv[1:]
-OPTIONS = {"owner": owner, "ttl": 2, "timeout": 60}
+OPTIONS = {"owner": owner, "ttl": 2, "timeout": 60, **LOGIN}
 
 
 def report(*fields):

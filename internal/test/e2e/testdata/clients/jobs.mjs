@@ -5,9 +5,10 @@
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect, CoorddError } from '../../../../../clients/js/coordd.mjs'
+import { login } from './login.mjs'
 
 const [addresses, owner] = process.argv.slice(2)
-const client = connect(addresses, { owner, ttl: '2s', timeout: '1m' })
+const client = connect(addresses, { owner, ttl: '2s', timeout: '1m', ...login })
 
 class JobFailed extends Error {}
 

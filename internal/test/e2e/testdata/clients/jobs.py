@@ -20,9 +20,10 @@ import sys
 import time
 
 import coordd
+from login import LOGIN
 
 mode, addresses, owner = sys.argv[1:]
-OPTIONS = {"owner": owner, "ttl": 2, "timeout": 60}
+OPTIONS = {"owner": owner, "ttl": 2, "timeout": 60, **LOGIN}
 
 
 class JobFailed(Exception):

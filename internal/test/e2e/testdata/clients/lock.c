@@ -39,9 +39,30 @@ static void field(natsMsg *msg, const char *name, char *out, size_t size) {
   snprintf(out, size, "%.*s", (int)strcspn(at, "\""), at);
 }
 
+static void check(const char *what, natsStatus s) {
+  if (s != NATS_OK) fail(what, natsStatus_GetText(s));
+}
+
+// connect_to opens the connection, with TLS and a login if the environment names a user.
+static void connect_to(const char *url) {
+  natsOptions *options = NULL;
+  check("create the options", natsOptions_Create(&options));
+  check("set the URL", natsOptions_SetURL(options, url));
+  const char *user = getenv("COORDD_USER");
+  if (user) {
+    char inbox[128];
+    snprintf(inbox, sizeof inbox, "_INBOX.%s", user);
+    check("enable TLS", natsOptions_SetSecure(options, true));
+    check("load the CA", natsOptions_LoadCATrustedCertificates(options, getenv("COORDD_TLS_CA")));
+    check("set the login", natsOptions_SetUserInfo(options, user, getenv("COORDD_PASSWORD")));
+    check("set the inbox", natsOptions_SetCustomInboxPrefix(options, inbox));
+  }
+  check(url, natsConnection_Connect(&nc, options));
+  natsOptions_Destroy(options);
+}
+
 int main(int argc, char **argv) {
-  natsStatus s = natsConnection_ConnectTo(&nc, argv[1]);
-  if (s != NATS_OK) fail(argv[1], natsStatus_GetText(s));
+  connect_to(argv[1]);
   natsMsg *msg = ask("session.open", "", "{\"ttl\":\"15s\",\"owner\":\"C\"}", "");
   char session[32], secret[64], fence[32], body[512];
   field(msg, "session", session, sizeof session);

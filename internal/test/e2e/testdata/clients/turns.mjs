@@ -6,6 +6,7 @@ import { execFileSync } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from '../../../../../clients/js/coordd.mjs'
+import { login } from './login.mjs'
 
 const [addresses, name, ledger, owner] = process.argv.slice(2)
 
@@ -16,7 +17,7 @@ function change(what, fence) {
   return execFileSync('sqlite3', args, { encoding: 'utf8' }).trim()
 }
 
-const c = connect(addresses, { owner, ttl: 2, timeout: 60 })
+const c = connect(addresses, { owner, ttl: 2, timeout: 60, ...login })
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]()
 while (!(await lines.next()).done) {
   const lock = await c.lock(name)

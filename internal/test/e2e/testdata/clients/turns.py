@@ -11,6 +11,7 @@ import sys
 import time
 
 import coordd
+from login import LOGIN
 
 addresses, name, ledger, owner = sys.argv[1:]
 
@@ -22,7 +23,7 @@ def change(what: str, fence: int) -> str:
     return subprocess.check_output(command, text=True).strip()
 
 
-with coordd.connect(addresses, owner=owner, ttl=2, timeout=60) as c:
+with coordd.connect(addresses, owner=owner, ttl=2, timeout=60, **LOGIN) as c:
     for _ in sys.stdin:
         lock = c.lock(name)
         held = []
