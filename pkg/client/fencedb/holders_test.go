@@ -27,10 +27,11 @@ import (
 
 // job is the task of a holder subprocess.
 type job struct {
-	Store *store
-	Node  string
-	At    string // point at which it waits to be stopped, or "hammer"
-	Bare  bool   // use the fence without its lease, so that only the database can reject it
+	Store   *store
+	URL     string // of the node
+	Profile *testenv.Profile
+	At      string // point at which it waits to be stopped, or "hammer"
+	Bare    bool   // use the fence without its lease, so that only the database can reject it
 }
 
 func bare(name string, mode fence.Mode, n uint64) Lock {
@@ -60,7 +61,7 @@ func beHolder(text string) {
 	defer j.Store.open()()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*testenv.Timeout)
 	defer cancel()
-	c := must(client.Connect(ctx, "nats://"+j.Node, client.WithTTL(testenv.Timeout), client.WithTimeout(testenv.Timeout)))
+	c := must(client.Connect(ctx, j.URL, login(j.Profile, j.Profile.App), client.WithTTL(testenv.Timeout), client.WithTimeout(testenv.Timeout)))
 	defer c.Close()
 	if j.At == "hammer" {
 		j.hammer(ctx, c)
@@ -153,7 +154,7 @@ type holder struct {
 }
 
 func startHolder(t *testing.T, j job) holder {
-	j.Node = node
+	j.URL, j.Profile = nodeURL, profile
 	cmd := command(must(os.Executable()))
 	cmd.Env = append(os.Environ(), "FENCEDB_HOLDER="+string(must(json.Marshal(j))))
 	r, w, err := os.Pipe()

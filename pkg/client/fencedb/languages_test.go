@@ -22,6 +22,7 @@ var python = cmp.Or(os.Getenv("FENCEDB_PYTHON"), "/usr/bin/python3")
 // runClient runs a program in clients/ with the addresses of the database servers.
 func runClient(t *testing.T, name string, args ...string) string {
 	t.Helper()
+	requires(t, name)
 	root := must(filepath.Abs("../../.."))
 	cmd := command(name, args...)
 	cmd.Dir = root + "/clients"
@@ -45,6 +46,7 @@ func TestJavaScriptClient(t *testing.T) {
 // Each language in turn writes with a new lock. The other two must then reject the previous fence,
 // which they pass without its lease, so that only the table can reject it.
 func TestLanguagesRejectEachOthersStaleFences(t *testing.T) {
+	requires(t, "Python and Node.js")
 	const name = `accounts/ä 'x' "🔒" %s?`
 	each(t, func(t *testing.T, ctx context.Context, s *store) {
 		dialect, database := map[string]string{"pgx": "postgres", "mysql": "mysql", "sqlite3": "sqlite"}[s.Driver], s.Name

@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -19,6 +21,7 @@ import (
 
 	"github.com/coordd/coordd/internal/ports"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/natstest"
 	"github.com/coordd/coordd/pkg/client"
 	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
@@ -26,11 +29,14 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+var sqliteOnly = flag.Bool("sqlite-only", false, "start no database server, and skip the tests that need one or another language")
+
 var (
-	dir, node, postgresPort string
-	drivers                 = []string{"pgx", "mysql", "sqlite3"}
-	dialects                = map[string]Dialect{"pgx": Postgres, "mysql": MariaDB, "sqlite3": SQLite}
-	serial                  atomic.Int64
+	dir, nodeURL, postgresPort string
+	profile                    *testenv.Profile // of the node at nodeURL
+	drivers                    = []string{"pgx", "mysql", "sqlite3"}
+	dialects                   = map[string]Dialect{"pgx": Postgres, "mysql": MariaDB, "sqlite3": SQLite}
+	serial                     atomic.Int64
 )
 
 func must[T any](v T, err error) T {
@@ -62,17 +68,25 @@ func TestMain(m *testing.M) {
 		runShardWorker(job)
 		return
 	}
+	flag.Parse()
 	dir = must(os.MkdirTemp("", "fencedb"))
 	defer os.RemoveAll(dir)
 	must(0, os.Chmod(dir, 0o711))
 	defer startNode()()
-	defer startPostgres()()
-	defer startMariaDB()()
-	defer serve(command("redis-server", "--port", "0", "--unixsocket", dir+"/redis", "--save", "", "--dir", dir), func() error {
-		_, err := os.Stat(dir + "/redis")
-		return err
-	})()
+	if !*sqliteOnly {
+		defer startPostgres()()
+		defer startMariaDB()()
+		defer startRedis()()
+	}
 	m.Run()
+}
+
+// requires skips a test that needs more than SQLite if -sqlite-only is set.
+func requires(t testing.TB, what string) {
+	t.Helper()
+	if *sqliteOnly && what != "sqlite3" {
+		t.Skipf("-sqlite-only excludes %s", what)
+	}
 }
 
 // command returns a command that is killed when this process exits.
@@ -107,15 +121,19 @@ func serve(cmd *exec.Cmd, ready func() error) (stop func()) {
 // coorddBinary returns the path of the binary built by `make build`.
 func coorddBinary() string { return must(filepath.Abs("../../../bin/coordd")) }
 
-func startNode() func() {
-	addrs := must(ports.Addresses(4))
-	node = addrs[0]
-	return serve(command(coorddBinary(), "serve", "--name", "n1", "--nats-listen", node,
-		"--peer-listen", addrs[1], "--http-listen", addrs[2], "--nats-cluster-listen", addrs[3]), func() error {
-		c, err := client.Connect(context.Background(), "nats://"+node)
-		if err == nil {
-			c.Close()
-		}
+func startNode() (stop func()) {
+	profile = must(testenv.NewProfile(os.Getenv(testenv.ProfileVariable), dir))
+	c := must(testenv.NewCluster(coorddBinary(), profile, dir, 1))
+	if err := c.Start(); err != nil {
+		panic(errors.Join(err, c.Kill()))
+	}
+	nodeURL = c.NATSURLs()
+	return func() { must(0, c.Kill()) }
+}
+
+func startRedis() func() {
+	return serve(command("redis-server", "--port", "0", "--unixsocket", dir+"/redis", "--save", "", "--dir", dir), func() error {
+		_, err := os.Stat(dir + "/redis")
 		return err
 	})
 }
@@ -180,6 +198,7 @@ type store struct {
 }
 
 func newStore(t testing.TB, driver string) *store {
+	requires(t, driver)
 	s := &store{Driver: driver, Name: fmt.Sprint("s", serial.Add(1))}
 	if driver == "pgx" || driver == "mysql" {
 		ok(t, administer(driver, "CREATE DATABASE "+s.Name))
@@ -262,8 +281,13 @@ func each(t *testing.T, test func(*testing.T, context.Context, *store), more ...
 	wg.Wait()
 }
 
+// login returns the option with which a client logs in as u.
+func login(p *testenv.Profile, u testenv.User) client.Option {
+	return client.WithNATSOptions(natstest.Options(p, u)...)
+}
+
 func connect(t testing.TB) *client.Client {
-	c, err := client.Connect(bounded(t), "nats://"+node, client.WithTTL(testenv.Timeout), client.WithTimeout(testenv.Timeout))
+	c, err := client.Connect(bounded(t), nodeURL, login(profile, profile.App), client.WithTTL(testenv.Timeout), client.WithTimeout(testenv.Timeout))
 	ok(t, err)
 	t.Cleanup(func() { c.Close() })
 	return c

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -18,59 +17,13 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-// clusterNode is a member of a cluster, and its latest process.
-type clusterNode struct {
-	testenv.Node
-	*testenv.Process
-	flags []string
-}
-
-// cluster is three coordd processes on loopback.
-type cluster struct {
-	t     *testing.T
-	nodes []*clusterNode
-	urls  string
-}
-
-func startCluster(t *testing.T) *cluster {
-	c := &cluster{t: t}
-	var peers, routes, urls []string
-	for i, route := range testenv.Addresses(t, 3) {
-		n := &clusterNode{Node: testenv.NewNode(t, fmt.Sprint("n", i+1)), flags: []string{"--nats-cluster-listen", route}}
-		c.nodes = append(c.nodes, n)
-		peers, routes, urls = append(peers, n.Name+"="+n.Peer), append(routes, "nats://"+route), append(urls, n.NATSURL())
-	}
-	c.urls = strings.Join(urls, ",")
-	for _, n := range c.nodes {
-		n.flags = append(n.flags, "--cluster", "shards", "--peers", strings.Join(peers, ","), "--nats-routes", strings.Join(routes, ","))
-	}
-	c.startStopped()
-	c.waitReady()
-	return c
-}
-
-// startStopped starts the nodes that are not running.
-func (c *cluster) startStopped() {
-	for _, n := range c.nodes {
-		if n.Process == nil || !n.Running() {
-			n.Process = testenv.Start(c.t, n.Command(coorddBinary(), n.flags...))
-		}
-	}
-}
-
-func (c *cluster) waitReady() {
-	for _, n := range c.nodes {
-		ok(c.t, testenv.WaitReady(n.HTTP, n.Process))
-	}
-}
-
 // waitLeader returns the leader, and the start of the first round of polls that found it.
-func (c *cluster) waitLeader() (leader *clusterNode, since time.Duration) {
-	testenv.Eventually(c.t, "a leader", func() bool {
+func (r *shardRun) waitLeader() (leader *testenv.Member, since time.Duration) {
+	testenv.Eventually(r.t, "a leader", func() bool {
 		since = machineTime()
-		i := slices.IndexFunc(c.nodes, (*clusterNode).leads)
+		i := slices.IndexFunc(r.cluster.Members, r.leads)
 		if i >= 0 {
-			leader = c.nodes[i]
+			leader = r.cluster.Members[i]
 		}
 		return i >= 0
 	})
@@ -78,19 +31,28 @@ func (c *cluster) waitLeader() (leader *clusterNode, since time.Duration) {
 }
 
 // leads queries the node through its own NATS server, which needs no route to another node.
-func (n *clusterNode) leads() bool {
-	if !n.Running() { // Connect would retry until its timeout, and delay the poll of the next node
+func (r *shardRun) leads(m *testenv.Member) bool {
+	// Connect would retry until its timeout, and delay the poll of the next node.
+	if !m.Process().Running() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 	defer cancel()
-	c, err := client.Connect(ctx, n.NATSURL())
+	p := r.cluster.Profile
+	c, err := client.Connect(ctx, m.NATSURL, login(p, p.Operator))
 	if err != nil {
 		return false
 	}
 	defer c.Close()
-	status, err := c.Operator().Node(ctx, n.Name)
+	status, err := c.Operator().Node(ctx, m.Name)
 	return err == nil && status.GetRole() == "leader"
+}
+
+// startStopped starts the nodes that are not running, and does not wait until they are ready.
+func (r *shardRun) startStopped() {
+	for _, m := range r.cluster.Members {
+		ok(r.t, m.Launch())
+	}
 }
 
 // workerProcess is a running or exited worker, and what it has reported.

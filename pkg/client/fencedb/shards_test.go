@@ -27,7 +27,7 @@ const (
 type shardRun struct {
 	t        *testing.T
 	rand     *rand.Rand
-	cluster  *cluster
+	cluster  *testenv.Cluster
 	store    *store
 	observer *client.Client
 
@@ -55,10 +55,10 @@ var shardFaults = []struct {
 	{"restart a worker, kill two leaders", (*shardRun).restartAcrossElections},
 	{"kill the leader, pause a worker", func(r *shardRun) { r.pause(func() { r.killLeader(func() {}) }) }},
 	{"kill the leader during a join", func(r *shardRun) {
-		leader, _ := r.cluster.waitLeader()
+		leader, _ := r.waitLeader()
 		w := r.add()
 		testenv.Eventually(r.t, "the first shard of "+w.name, func() bool { return len(w.shards()) > 0 })
-		leader.Kill()
+		leader.Process().Kill()
 		r.failOver()
 	}},
 	{"lose the quorum for 1.2 TTL", func(r *shardRun) { r.outage(shardTTL * 6 / 5) }},
@@ -72,9 +72,11 @@ var shardFaults = []struct {
 func TestShardsUnderFaults(t *testing.T) {
 	seed := cmp.Or(*shardSeed, rand.Uint64N(1e9)+1)
 	t.Logf("seed %d", seed)
-	r := &shardRun{t: t, rand: rand.New(rand.NewPCG(seed, 0)), cluster: startCluster(t), store: newStore(t, "pgx")}
+	r := &shardRun{t: t, rand: rand.New(rand.NewPCG(seed, 0)), store: newStore(t, "pgx")}
+	p := testenv.DefaultProfile(t)
+	r.cluster = testenv.StartCluster(t, coorddBinary(), p, 3)
 	r.store.exec(t, shardSchema)
-	r.observer = must(client.Connect(bounded(t), r.cluster.urls))
+	r.observer = must(client.Connect(bounded(t), r.cluster.NATSURLs(), login(p, p.App)))
 	defer r.observer.Close()
 
 	// The history also explains a run that fails to settle.
@@ -96,7 +98,7 @@ func TestShardsUnderFaults(t *testing.T) {
 func (r *shardRun) step(name string, inject func(*shardRun)) {
 	r.openWindow(name)
 	inject(r)
-	r.cluster.waitReady()
+	ok(r.t, r.cluster.WaitReady())
 	r.settle(machineTime())
 }
 
@@ -108,7 +110,8 @@ func (r *shardRun) openWindow(name string) {
 
 func (r *shardRun) start(name string) *workerProcess {
 	// PostgreSQL never crashes here, and its syncs would compete with those of the nodes.
-	w := startWorker(r.t, shardJob{Name: name, URLs: r.cluster.urls, DSN: r.store.DSN + "&synchronous_commit=off"})
+	dsn := r.store.DSN + "&synchronous_commit=off"
+	w := startWorker(r.t, shardJob{Name: name, URLs: r.cluster.NATSURLs(), DSN: dsn, Profile: r.cluster.Profile})
 	r.all, r.active = append(r.all, w), append(r.active, w)
 	return w
 }
@@ -144,7 +147,7 @@ func (r *shardRun) restartAcrossElections() {
 	ok(r.t, err)
 	r.restart(w)
 	for range 2 {
-		r.cluster.waitReady()
+		ok(r.t, r.cluster.WaitReady())
 		// A new leader extends only the sessions that have less than about a third of their TTL left.
 		testenv.Eventually(r.t, "the old session to approach its expiry", func() bool {
 			now, err := r.observer.LockInfo(r.t.Context(), name)
@@ -170,8 +173,8 @@ func (r *shardRun) pause(meanwhile func()) {
 }
 
 func (r *shardRun) killLeader(also func()) {
-	leader, _ := r.cluster.waitLeader()
-	leader.Kill()
+	leader, _ := r.waitLeader()
+	leader.Process().Kill()
 	also()
 	r.failOver()
 }
@@ -179,25 +182,25 @@ func (r *shardRun) killLeader(also func()) {
 // failOver waits for the surviving nodes to elect a leader, then restarts the old one.
 func (r *shardRun) failOver() {
 	r.recordRecovery()
-	r.cluster.startStopped()
+	r.startStopped()
 }
 
 func (r *shardRun) recordRecovery() {
-	_, r.windows[len(r.windows)-1].recovered = r.cluster.waitLeader()
+	_, r.windows[len(r.windows)-1].recovered = r.waitLeader()
 }
 
 // outage kills the leader and a follower, and restarts them after d.
 func (r *shardRun) outage(d time.Duration) {
-	leader, _ := r.cluster.waitLeader()
-	follower := r.cluster.nodes[(slices.Index(r.cluster.nodes, leader)+1+r.rand.IntN(2))%3]
-	leader.Kill()
-	follower.Kill()
+	leader, _ := r.waitLeader()
+	follower := r.cluster.Members[(slices.Index(r.cluster.Members, leader)+1+r.rand.IntN(2))%3]
+	leader.Process().Kill()
+	follower.Process().Kill()
 	over := time.After(d)
 	for _, w := range r.active {
 		testenv.Eventually(r.t, w.name+" to lose its shards", func() bool { return len(w.shards()) == 0 })
 	}
 	<-over
-	r.cluster.startStopped()
+	r.startStopped()
 	r.recordRecovery()
 }
 

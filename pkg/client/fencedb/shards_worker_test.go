@@ -70,7 +70,10 @@ type shardEvent struct {
 }
 
 // shardJob is the task of a worker process.
-type shardJob struct{ Name, URLs, DSN string }
+type shardJob struct {
+	Name, URLs, DSN string
+	Profile         *testenv.Profile
+}
 
 // shardWorker is the state of a worker process.
 type shardWorker struct {
@@ -98,7 +101,7 @@ func runShardWorker(text string) {
 		}
 	}()
 
-	c := must(client.Connect(ctx, j.URLs, client.WithTTL(shardTTL), client.WithLogger(hclog.Default())))
+	c := must(client.Connect(ctx, j.URLs, login(j.Profile, j.Profile.App), client.WithTTL(shardTTL), client.WithLogger(hclog.Default())))
 	defer c.Close()
 	if err := c.Shards(shardGroup, shardCount, client.ShardWorker(j.Name)).Run(ctx, w.serve); !errors.Is(err, context.Canceled) {
 		log.Fatalf("Run returned %v", err)

@@ -76,19 +76,21 @@ func TestPostgresConcurrentRolesCreateOneTable(t *testing.T) {
 
 func TestTableIsSharedAcrossDefaultDatabasesWhenNamed(t *testing.T) {
 	for _, driver := range []string{"mysql", "sqlite3"} {
-		ctx, a, b := bounded(t), newStore(t, driver), newStore(t, driver)
-		ok(t, a.write(ctx, a.lock(2), nil))
-		ok(t, b.write(ctx, a.lock(1), nil)) // an unrelated application gets its own table
-		if driver == "sqlite3" {
-			b.db.SetMaxOpenConns(1)
-			b.exec(t, fmt.Sprintf("ATTACH '%s/%s.db' AS %[2]s", dir, a.Name))
-		}
-		b.dialect = b.dialect.WithTable(a.Name, "fences")
-		is(t, b.write(ctx, a.lock(1), nil), ErrStale)
-		tx := must(b.db.Begin())
-		is(t, Check(ctx, tx, b.dialect, a.lock(1)), ErrStale)
-		ok(t, tx.Rollback())
-		b.has(t, 1)
+		t.Run(driver, func(t *testing.T) {
+			ctx, a, b := bounded(t), newStore(t, driver), newStore(t, driver)
+			ok(t, a.write(ctx, a.lock(2), nil))
+			ok(t, b.write(ctx, a.lock(1), nil)) // an unrelated application gets its own table
+			if driver == "sqlite3" {
+				b.db.SetMaxOpenConns(1)
+				b.exec(t, fmt.Sprintf("ATTACH '%s/%s.db' AS %[2]s", dir, a.Name))
+			}
+			b.dialect = b.dialect.WithTable(a.Name, "fences")
+			is(t, b.write(ctx, a.lock(1), nil), ErrStale)
+			tx := must(b.db.Begin())
+			is(t, Check(ctx, tx, b.dialect, a.lock(1)), ErrStale)
+			ok(t, tx.Rollback())
+			b.has(t, 1)
+		})
 	}
 }
 

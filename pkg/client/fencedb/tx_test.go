@@ -110,6 +110,10 @@ func TestNamesAreBytes(t *testing.T) {
 		}
 	}, "redis")
 
+	t.Run("mysql with a text column", testNamesInTextColumn)
+}
+
+func testNamesInTextColumn(t *testing.T) {
 	ctx, s := bounded(t), newStore(t, "mysql").as(t, "root", "sql_mode=''")
 	s.exec(t, createTable("fences", "VARCHAR(255)"))
 	ok(t, s.write(ctx, Named("ä", fence.Exclusive(2)), nil))
