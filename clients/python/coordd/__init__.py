@@ -31,7 +31,7 @@ from ._mutex import AsyncMutex, Mutex
 from ._node import Authority
 from ._observe import Leader
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
 
 __all__ = [
     "connect", "Client", "AsyncClient", "Addresses", "Authority",

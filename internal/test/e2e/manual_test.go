@@ -279,7 +279,7 @@ func TestManualUpgrade(t *testing.T) {
 	m.expectBinary(old)
 
 	m.setBinary(current)
-	upgrade, rollback := m.blocks("upgrade: Rolling upgrade"), m.blocks("upgrade: Roll back to 0.2.0")
+	upgrade, rollback := m.blocks("upgrade: Rolling upgrade"), m.blocks("upgrade: Roll back to 0.3.0")
 	for _, step := range []struct {
 		blocks []codeBlock
 		binary string
