@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"runtime"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -111,8 +112,16 @@ func (d *Daemon) Start(ctx context.Context) error {
 	}
 	d.log.Info("serving", "cluster", d.cfg.Cluster, "version", Version, "pid", os.Getpid(), "data_dir", d.cfg.DataDir,
 		"peer", d.peers.Addr(), "nats", d.natsURL(), "http", d.httpURL())
+	warnAboutSystem(d.log, runtime.GOOS, d.peers.Addr())
 	d.stopClockWatch = watchClock(d.metrics.ClockJumped, d.log)
 	return nil
+}
+
+// warnAboutSystem warns if a node that other hosts can reach runs on a development system.
+func warnAboutSystem(log hclog.Logger, system, peerAddress string) {
+	if system != "linux" && !config.IsLoopback(peerAddress) {
+		log.Warn("this system is for development and evaluation only; use Linux in production", "system", system)
+	}
 }
 
 // Wait returns nil when ctx is canceled, or the cause when a component fails.

@@ -2,7 +2,10 @@ package daemon
 
 import (
 	"runtime/debug"
+	"strings"
 	"testing"
+
+	"github.com/hashicorp/go-hclog"
 )
 
 func TestVersionFromBuildInfo(t *testing.T) {
@@ -42,6 +45,24 @@ func TestVersionOfEmbeddedNodeIsThatOfDependency(t *testing.T) {
 			Deps: []*debug.Module{dep}, Settings: []debug.BuildSetting{{Key: "vcs.revision", Value: "0123456789ab"}}})
 		if version != want || src != (Source{}) {
 			t.Errorf("got %q %+v, want %q without a revision", version, src, want)
+		}
+	}
+}
+
+func TestOnlyReachableDevelopmentSystemWarns(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		system, address string
+		warns           bool
+	}{
+		{"linux", "192.0.2.1:8410", false},
+		{"darwin", "127.0.0.1:8410", false},
+		{"darwin", "192.0.2.1:8410", true},
+	} {
+		var log strings.Builder
+		warnAboutSystem(hclog.New(&hclog.LoggerOptions{Output: &log}), c.system, c.address)
+		if got := strings.Contains(log.String(), "use Linux in production"); got != c.warns {
+			t.Errorf("start on %s at %s logged %q, want a warning: %v", c.system, c.address, log.String(), c.warns)
 		}
 	}
 }

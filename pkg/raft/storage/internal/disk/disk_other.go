@@ -8,8 +8,8 @@ import (
 	"os"
 )
 
-// On platforms other than Linux, the daemon is for evaluation only. It does not check free space
-// and always uses a full sync.
+// On platforms other than Linux, the daemon is for development and evaluation only (see
+// docs/install.md). It does not check free space and always uses a full sync.
 
 // SyncData makes a file's contents durable.
 func SyncData(f *os.File) error { return f.Sync() }
