@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"net/http"
+	"strings"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/nats-io/nats.go"
@@ -41,7 +42,10 @@ func (d *Daemon) CheckReady(ctx context.Context) error { return d.firstFailedChe
 // permissions. The node must have started.
 func (d *Daemon) ClientOptions() (url string, opts []nats.Option, err error) {
 	if d.nats != nil {
-		return d.nats.ClientURL(), d.nats.ClientOptions(), nil
+		// The connection stays in the process. A tls:// URL would make the client verify the listener's
+		// certificate against the system's CAs.
+		_, address, _ := strings.Cut(d.nats.ClientURL(), "://")
+		return "nats://" + address, d.nats.ClientOptions(), nil
 	}
 	opts, err = d.externalOptions()
 	return d.cfg.NATSExternal, opts, err

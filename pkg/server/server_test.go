@@ -2,8 +2,10 @@ package server
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -12,6 +14,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/nats-io/nats.go"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -157,6 +160,27 @@ func TestUsersApplyToEverythingButOwnClient(t *testing.T) {
 	if _, err := client.Connect(bounded(t), addrs[0], client.WithTimeout(testenv.Timeout)); !errors.Is(err, client.ErrDenied) {
 		t.Errorf("nats-listen without a login: %v", err)
 	}
+}
+
+// inProfile adds the certificates, users and listeners of a profile to cfg.
+func inProfile(t *testing.T, p *testenv.Profile, cfg Config) Config {
+	t.Helper()
+	n := testenv.NewNode(t, cfg.Name)
+	settings, err := p.Settings(n)
+	testenv.Must(t, err)
+	settings["nats-listen"] = n.NATS
+	settings["http-listen"] = n.HTTP
+	maps.Copy(cfg.Settings, settings)
+	return cfg
+}
+
+func TestClientNeedsNoOptionsWithTLS(t *testing.T) {
+	t.Parallel()
+	p := testenv.Production(t)
+	s := startReady(t, inProfile(t, p, single(t)))
+	lock(t, connect(t, s), "without options")
+	// A program for 0.3.0 had to pass the CA.
+	lock(t, connect(t, s, client.WithNATSOptions(nats.Secure(&tls.Config{ServerName: p.Host}), nats.RootCAs(p.CA))), "with the CA")
 }
 
 func TestClientUsesExternalNATSAndPrefix(t *testing.T) {
