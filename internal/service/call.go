@@ -15,6 +15,7 @@ type call struct {
 
 	inbox   string // reply subject; if empty, no response is sent
 	trace   string // traceparent header, if any
+	locate  bool   // the request has verb.LocateHeader
 	counted bool   // included in the count of requests in flight
 	arrived time.Time
 	client  *clientLimit    // the client's limit; nil if the call is not counted
@@ -23,3 +24,6 @@ type call struct {
 
 // atAnyNode reports whether the call is a read that followers serve too.
 func (c *call) atAnyNode() bool { return c.Verb.Scope == verb.AnyNode }
+
+// atLeader reports whether this node admitted the call as the leader.
+func (c *call) atLeader() bool { return c.counted && !c.atAnyNode() }

@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // responder encodes and publishes responses and events off the applier goroutine. One goroutine
@@ -260,7 +261,7 @@ func (a *responder) publish(c *call) (code string) {
 		e = handler.Errorf(coorddv1.CodeInternal, "failed to encode response")
 	}
 	if e != nil {
-		if e.Leader == "" && c.counted && !c.atAnyNode() {
+		if e.Leader == "" && c.atLeader() {
 			e.Leader = s.cfg.Name
 		}
 		a.publishError(c, e)
@@ -312,6 +313,12 @@ func (a *responder) send(c *call, body []byte, e *coorddv1.Error) {
 	msg := &nats.Msg{Subject: c.inbox, Data: body}
 	if e != nil {
 		msg.Header = errorHeader(e)
+	}
+	if c.locate && c.atLeader() && !a.s.cfg.ExternalNATS {
+		if msg.Header == nil {
+			msg.Header = make(nats.Header, 1)
+		}
+		msg.Header.Set(verb.LeaderServerHeader, a.s.cfg.Name)
 	}
 	a.transmit(msg, c.trace)
 }

@@ -87,3 +87,10 @@ func Subjects() []Subject {
 		Subject{Kind: SubjectNode, Form: subjects.NodePrefix + "<name>.probe"},
 		Subject{Kind: SubjectNode, Form: BeaconSubject, Whole: true})
 }
+
+// A request with LocateHeader gets a response with LeaderServerHeader, the name of the leader's
+// embedded NATS server, if the leader responds.
+const (
+	LocateHeader       = "Coordd-Locate"
+	LeaderServerHeader = "Coordd-Leader-Server"
+)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -204,7 +205,13 @@ func (w *wire) publish(x *exchange, body []byte) error {
 	reply = strconv.AppendInt(reply, int64(len(x.sent)), 36)
 	// Record the time before sending, because leases are measured from it.
 	x.sent = append(x.sent, w.clock.Now())
-	err := w.nc.PublishRequest(x.subject, string(reply), body)
+	var err error
+	if w.own && w.follower.located.Load() != nil {
+		header := nats.Header{verb.LocateHeader: {"leader"}}
+		err = w.nc.PublishMsg(&nats.Msg{Subject: x.subject, Reply: string(reply), Header: header, Data: body})
+	} else {
+		err = w.nc.PublishRequest(x.subject, string(reply), body)
+	}
 	if err == nil {
 		clock.Notify(w.clock, clock.Sent)
 	}
@@ -220,6 +227,9 @@ func (w *wire) receive(m *nats.Msg) {
 	if !ok || err1 != nil || err2 != nil {
 		w.log.Debug("dropped message with malformed reply subject", "subject", m.Subject)
 		return
+	}
+	if w.own {
+		w.follower.recordLeader(m.Header.Get(verb.LeaderServerHeader))
 	}
 	stream := coorddv1.CapturedBy(m.Data)
 	w.mu.Lock()
@@ -258,10 +268,9 @@ func (w *wire) asyncError(nc *nats.Conn, sub *nats.Subscription, err error) {
 			}
 		}
 	}
-	// NATS denied the client's internal leader probe. Stop following the leader; there is no caller
-	// to notify.
+	// NATS denied the client's internal leader probe. There is no caller to notify.
 	if w.own && deniesPublish(err, w.statusSubject) {
-		w.follower.disabled.Store(true)
+		w.follower.statusDenied.Store(true)
 		return
 	}
 	if errors.Is(err, nats.ErrAuthorization) {

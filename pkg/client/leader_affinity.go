@@ -45,9 +45,12 @@ type follower struct {
 	// points to an unrelated server, which must not receive the user's password.
 	remote bool
 	turns  atomic.Int64
-	// disabled is set if the caller selects servers itself, NATS denies the status request, or the
-	// leader's server rejects the client.
-	disabled atomic.Bool
+	// disabled is set if the caller selects servers itself, NATS is external, or the leader's server
+	// rejects the client.
+	disabled     atomic.Bool
+	statusDenied atomic.Bool
+	// located is set while requests carry verb.LocateHeader, and receives the name in the response.
+	located atomic.Pointer[chan string]
 
 	timeout reconnectTimeout
 	client  atomic.Pointer[Client] // nil until Connect returns
@@ -156,30 +159,18 @@ func (w *wire) follow() {
 // toLeader tries to connect to the leader's NATS server, and reports whether the client is
 // connected to it.
 func (w *wire) toLeader(ctx context.Context) bool {
-	before := w.nc.LastError()
-	msg, err := w.nc.Request(w.statusSubject, nil, firstAttemptTimeout)
-	if err != nil {
-		if w.denied(w.statusSubject, before) != nil {
-			w.follower.disabled.Store(true)
-		}
+	leader := w.leaderServer(ctx)
+	if leader == "" {
 		return false
 	}
-	var st coorddv1.NodeStatus
-	if unmarshal(msg.Data, &st) != nil || st.GetLeader() == "" {
-		return false
-	}
-	if !st.GetNatsEmbedded() { // the leader runs no embedded server when NATS is external
-		w.follower.disabled.Store(true)
-		return false
-	}
-	if w.nc.ConnectedServerName() == st.GetLeader() {
+	if w.nc.ConnectedServerName() == leader {
 		return true
 	}
-	at := w.serverNamed(ctx, st.GetLeader())
+	at := w.serverNamed(ctx, leader)
 	if at == "" {
 		return false
 	}
-	w.log.Debug("following the leader", "leader", st.GetLeader(), "server", at)
+	w.log.Debug("following the leader", "leader", leader, "server", at)
 	again := w.reconnected()
 	w.follower.moving.Store(true)
 	defer w.follower.moving.Store(false)
@@ -188,7 +179,60 @@ func (w *wire) toLeader(ctx context.Context) bool {
 	w.startMoveLocked()
 	w.mu.Unlock()
 	clock.Sleep(w.clock, dialTimeout, again)
-	return w.nc.ConnectedServerName() == st.GetLeader()
+	return w.nc.ConnectedServerName() == leader
+}
+
+// leaderServer returns the name of the leader's NATS server, or "" if the name is unknown.
+func (w *wire) leaderServer(ctx context.Context) string {
+	f := w.follower
+	if f.statusDenied.Load() {
+		return w.locateLeader(ctx)
+	}
+	before := w.nc.LastError()
+	msg, err := w.nc.Request(w.statusSubject, nil, firstAttemptTimeout)
+	if err != nil && w.denied(w.statusSubject, before) != nil {
+		f.statusDenied.Store(true)
+		return w.locateLeader(ctx)
+	}
+	var st coorddv1.NodeStatus
+	if err != nil || unmarshal(msg.Data, &st) != nil || st.GetLeader() == "" {
+		return ""
+	}
+	if !st.GetNatsEmbedded() {
+		f.disabled.Store(true)
+		return ""
+	}
+	return st.GetLeader()
+}
+
+// locateLeader is leaderServer for a user without the status permission. The client adds a header to
+// its ordinary requests, which needs no permission. A leader before 0.4.0 and a leader on external
+// NATS ignore the header.
+func (w *wire) locateLeader(ctx context.Context) string {
+	if !w.nc.HeadersSupported() {
+		return ""
+	}
+	located := make(chan string, 1)
+	w.follower.located.Store(&located)
+	defer w.follower.located.Store(nil)
+	ctx, cancel := context.WithTimeout(ctx, busySpan)
+	defer cancel()
+	select {
+	case name := <-located:
+		return name
+	case <-ctx.Done():
+		return ""
+	}
+}
+
+// recordLeader passes the value of a response's verb.LeaderServerHeader to locateLeader.
+func (f *follower) recordLeader(name string) {
+	if name == "" {
+		return
+	}
+	if located := f.located.Swap(nil); located != nil {
+		*located <- name
+	}
 }
 
 // serverNamed returns the URL of the known server with the given name, or "". It prefers configured

@@ -3,6 +3,7 @@
 package client
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/netip"
@@ -19,6 +20,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/natstest"
 )
 
 // trio is a cluster of three NATS servers, a, b and c, with a fake coordd responder.
@@ -165,7 +167,8 @@ func TestLeaderAffinitySurvivesRejectedLogin(t *testing.T) {
 	}
 }
 
-// A client that may not request the status stays on its server and stops requesting it.
+// A client that may not request the status stops requesting it. If no response names the leader's
+// server, as with an old leader, the client stays on its server.
 func TestLeaderAffinityStopsWithoutPermission(t *testing.T) {
 	t.Parallel()
 	s := listenNATS(t, &server.Options{ServerName: "a", NoAuthUser: "u",
@@ -176,9 +179,49 @@ func TestLeaderAffinityStopsWithoutPermission(t *testing.T) {
 	if !c.wire.mayFollow() {
 		t.Error("following is disabled before any denial")
 	}
-	testenv.Eventually(t, "the client to stop requesting the status", func() bool {
-		c.wire.toLeader(t.Context())
-		return !c.wire.mayFollow()
+	expired, cancel := context.WithCancel(t.Context())
+	cancel()
+	testenv.Eventually(t, "the status request to be denied", func() bool {
+		c.wire.toLeader(expired)
+		return c.wire.follower.statusDenied.Load()
+	})
+	before := c.wire.nc.Stats()
+	if c.wire.toLeader(expired) {
+		t.Error("toLeader succeeded, want a failure without a leader's name")
+	}
+	if after := c.wire.nc.Stats(); after.OutMsgs != before.OutMsgs || after.Reconnects != 0 {
+		t.Errorf("toLeader after a denial: %d messages and %d reconnects, want none", after.OutMsgs-before.OutMsgs, after.Reconnects)
+	}
+}
+
+// The application user of docs/deploy.md may not read the status.
+func TestLeaderAffinityMovesOrdinaryUser(t *testing.T) {
+	t.Parallel()
+	p := testenv.Production(t)
+	cluster := testenv.StartCluster(t, testenv.Binary(t), p, 3, testenv.ChartTimeouts...)
+	connect := func(urls string, u testenv.User) *Client {
+		c, err := Connect(t.Context(), urls, WithTimeout(time.Minute), WithNATSOptions(natstest.Options(p, u)...))
+		check(t, err)
+		t.Cleanup(func() { _ = c.Close() }) // the client has no session
+		return c
+	}
+	operator := connect(cluster.NATSURLs(), p.Operator).Operator()
+	leader := func() string {
+		status, err := operator.Node(t.Context(), "n1")
+		check(t, err)
+		return status.GetLeader()
+	}
+	first := cluster.Members[0]
+	if first.Name == leader() {
+		first = cluster.Members[1]
+	}
+	app := connect(first.NATSURL, p.App)
+	testenv.Eventually(t, "the client to move to the leader", func() bool {
+		for range busyResponses {
+			inspectLock(t, app, "x")
+		}
+		at := app.wire.nc.ConnectedServerName()
+		return at != "" && at == leader()
 	})
 }
 
