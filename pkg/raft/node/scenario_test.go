@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -192,6 +193,25 @@ func TestMemberRemovedWhileDownDoesNotRejoin(t *testing.T) {
 		if s := c.leader(c.others(gone)...).Status(); len(s.Active.Members) != 3 || s.Proposed != nil {
 			t.Errorf("the members are %+v, want three", s.Active.Members)
 		}
+	})
+}
+
+// A leader can fail after it has sent a node's addition to that node alone.
+func TestJoinResumesAfterAdditionIsLost(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c, l := grown(t, 4, 3)
+		c.voters(l, 3)
+		others := c.others(l)
+		for _, m := range others {
+			c.net.SetDelay(l.id, m.id, time.Hour)
+		}
+		c.change = func(cfg *Config) {
+			cfg.Members, cfg.Address, cfg.Join = nil, "host4", []string{"host1", "host2", "host3"}
+		}
+		four := c.startOne(4)
+		testenv.Eventually(t, "the uncommitted addition", func() bool { return four.Status().Proposed != nil })
+		l.kill()
+		c.voters(c.leader(others...), 4)
 	})
 }
 
