@@ -102,6 +102,15 @@ RACE_SKIP ?=
 # The packages of `make test-integration`: a directory, which includes those below it.
 INTEGRATION ?= .
 
+# The commit of the latest release, for `make check-api`.
+RELEASED ?= d2a6e95e
+
+# The nested modules with Go code, and the build tags of their tests. The large ones take minutes to
+# compile, so only their test targets lint them.
+MODULES := bench/ids bench/peers examples/embedded examples/goose examples/http3 internal/console/browser pkg/client/fencedb pkg/client/gocronlock
+LARGE_MODULES := deploy/helm/test pkg/client/kubelock
+MODULE_TAGS := apiserver,libsqlite3,load,pictures,pods
+
 # Sizes of the measured runs in `make test-load`.
 LOAD_SESSIONS ?= 10000
 LOAD_LOCKS ?= 1000000
@@ -119,11 +128,13 @@ LOAD_HOLDERS ?= 10000
 LOAD_HTTP_HOLDERS ?= 500
 LOAD_NEWCOMERS ?= 10000
 
-.PHONY: help build test test-integration test-mutation lint-modules test-clusters test-raced test-plain test-simulated test-race test-long test-e2e test-clients test-python test-js test-languages test-clients-released lint-clients test-proxies test-once test-upgrade test-peers test-ids test-disk test-net test-manual test-load test-compose test-alerts image image-nats lint set-client-version check-client-version generate bench bench-shards bench-console bench-ids test-bench-ids test-bench-peers test-http3 test-console test-embedded test-adapters test-fences test-shards test-kubelock bench-fences pictures bench-transport bench-http bench-footprint fuzz sim sim-long sim-same canaries dist test-dist test-systemd clean
-.PHONY: test-packages set-version lint-workflows test-helm test-helm-apiserver test-helm-pods chart dist-clients release push-image push-chart
+# No target names a file.
+.PHONY: $(shell sed -nE 's/^([a-z0-9-]+):.*/\1/p' Makefile) $(addprefix lint/,$(MODULES) $(LARGE_MODULES))
+
+##@ Build
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  %-22s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## build the static binary bin/coordd
 	$(BUILD) -o bin/coordd ./cmd/coordd
@@ -137,6 +148,23 @@ image-nats: ## build the nats-server image that docker-compose.nats.yml needs
 	@rm -rf bin/image-nats && mkdir -p bin/image-nats
 	GOOS=linux CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o bin/image-nats/nats-server github.com/nats-io/nats-server/v2
 	docker build -q -t $(IMAGE)-nats:latest -f deploy/compose/nats/Dockerfile bin/image-nats
+
+generate: generate-code ## generate-code, and the generated parts of docs/
+	COORDD_UPDATE_DOCS=1 $(GO) test -count=1 -run '^TestReference' ./api/coordd/v1 ./internal/cli ./internal/gateway ./internal/verb ./internal/test/repo ./pkg/metrics
+
+generate-code: ## regenerate the protobuf code (needs protoc) and the chart's alert rules
+	cp deploy/compose/prometheus/alerts.yml deploy/helm/coordd/files/
+	mkdir -p .tools && $(GO) build -modfile=tools/go.mod -o .tools/protoc-gen-go google.golang.org/protobuf/cmd/protoc-gen-go
+	cd api/coordd/v1 && PATH="$(CURDIR)/.tools:$$PATH" protoc -I . --go_out=. --go_opt=paths=source_relative coordd.proto
+
+pictures: ## take the console screenshots for docs/, and more into PICTURES (needs chromium and fonts-inter)
+	@mkdir -p $(PICTURES)
+	cd internal/console/browser && $(GO) test -tags pictures -count=1 -timeout 20m -run '^TestPictures' . -args -pictures='$(abspath $(PICTURES))'
+
+clean: ## remove build outputs
+	rm -rf bin dist .tools
+
+##@ Test tiers
 
 test: ## go vet, and the default tier: unit tests, virtual-time clusters, single nodes, a few dozen simulator seeds (needs only Go)
 	$(GO) vet ./...
@@ -160,6 +188,9 @@ test-integration: ## real-time clusters, CLI scripts and transport variants, wit
 
 test-mutation: ## disable one safety check at a time: the simulator or a named test must kill each mutant
 	$(GO) run ./internal/test/mutation/run
+
+canaries: ## test-mutation with a new search for the seeds that kill the mutants, which are written to the patches
+	$(GO) run ./internal/test/mutation/run -search -record -limit $(CANARY_LIMIT)
 
 # Older names for parts of the tiers.
 test-plain: test
@@ -191,44 +222,138 @@ test-long: ## the long forms: race and integration tiers, end to end, 10^9 IDs, 
 	$(MAKE) sim-long
 	$(MAKE) fuzz FUZZTIME=60s
 
+##@ Simulator and fuzzing
+
+sim: ## run SEEDS simulated clusters, starting at SEED
+	GOGC=400 $(GO) test -count=1 -timeout 90m -v -run '^TestSeeds$$' ./internal/test/sim -args -sim.seed=$(SEED) -sim.seeds=$(SEEDS)
+
+sim-long: ## run long simulations for SIM_MINUTES on one core, starting at a new seed
+	GOMAXPROCS=1 GOGC=400 $(GO) test -count=1 -timeout 24h -v -run '^TestLong$$' ./internal/test/sim -args -sim.minutes=$(SIM_MINUTES) -sim.seed=$$(date +%s)000
+
+sim-same: ## run SEEDS simulated clusters twice, starting at SEED: each seed must produce the same trace
+	$(GO) test -count=1 -timeout 90m -v -run '^TestSeedIsDeterministic$$' ./internal/test/sim -args -sim.seed=$(SEED) -sim.same=$(SEEDS)
+
+fuzz: ## each fuzz target for FUZZTIME, FUZZJOBS at a time
+	$(GO) run ./internal/tools/fuzz -time $(FUZZTIME) -jobs $(FUZZJOBS)
+
+##@ Linters and checks
+
+lint: lint-go lint-vulnerabilities ## the next two targets
+
+lint-go: ## gofmt, and vet and staticcheck with all build tags
+	@test -z "$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go'))" || { gofmt -l $$(git ls-files -co --exclude-standard '*.go'); echo 'run gofmt'; exit 1; }
+	$(GO) vet -tags 'integration e2e disk net load compose' ./...
+	$(TOOL) staticcheck ./...
+	$(TOOL) staticcheck -tags 'integration,e2e,disk,net,load,compose' ./...
+
+# .ci/run reports a step as skipped if a line of its output starts with "SKIPPED: ".
+lint-vulnerabilities: ## govulncheck, if its database is reachable
+	@out=$$($(TOOL) govulncheck ./... 2>&1); code=$$?; echo "$$out"; \
+	case "$$out" in *'fetching vulnerabilities'*) echo 'SKIPPED: the database of govulncheck is unreachable'; code=0;; esac; exit $$code
+
+lint-platforms: ## vet everything for macOS, and compile the Go client for Windows
+	GOOS=darwin $(GO) vet ./...
+	GOOS=windows $(GO) build ./api/... ./pkg/client/...
+	GOOS=windows $(GO) build -C pkg/client/fencedb ./...
+	GOOS=windows $(GO) build -C pkg/client/gocronlock ./...
+
+lint-modules: $(addprefix lint/,$(MODULES)) ## vet and staticcheck in the nested modules, and tsc and eslint on the console (needs gcc, libsqlite3-dev, tsc, eslint)
+	tsc -p internal/console/page
+	NODE_PATH=/usr/share/nodejs eslint --format unix internal/console/page
+
+# lint/DIR runs vet and staticcheck in the nested module DIR.
+$(addprefix lint/,$(MODULES) $(LARGE_MODULES)): lint/%:
+	check=$$($(TOOL) -n staticcheck) && cd $* && $(GO) vet -tags $(MODULE_TAGS) . && "$$check" -tags $(MODULE_TAGS) .
+
+# Debian's eslint needs NODE_PATH if Node is not Debian's, and its default formatter needs node-chalk.
+lint-clients: ## flake8 and eslint on the clients, their tests and the end-to-end programs; mypy and tsc on the clients
+	flake8 --config clients/python/.flake8 clients/python internal/test/e2e/testdata/clients
+	cd clients/python && mypy
+	NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs --no-eslintrc -c clients/js/.eslintrc.json internal/test/e2e/testdata/clients
+	cd clients/js && NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs . && tsc
+
+lint-shell: ## shellcheck on the scripts for CI, releases and packages
+	shellcheck .ci/run internal/tools/*.sh
+	shellcheck internal/tools/dist/*.sh deploy/packages/*.sh deploy/systemd/*.sh
+
+lint-workflows: ## actionlint on .github/workflows, with shellcheck if it is installed
+	$(GO) tool -modfile=tools/actionlint/go.mod actionlint
+
+check-api: ## apidiff: every public Go module is compatible with the commit RELEASED (needs full git history; compiles client-go)
+	APIDIFF=$$($(TOOL) -n apidiff) GO='$(GO)' internal/tools/check-api.sh $(RELEASED)
+
+check-generated: ## check that generate-code changes no file (needs protoc)
+	@before=$$(git diff | cksum); $(MAKE) generate-code || exit 1; \
+	test "$$(git diff | cksum)" = "$$before" || { echo 'generated files were out of date: see git diff' >&2; exit 1; }
+
+check-static: build ## check that bin/coordd is statically linked (Linux)
+	@ldd bin/coordd 2>&1 | grep -qE 'not a dynamic executable|statically linked' || { echo 'bin/coordd is not static' >&2; exit 1; }
+
+check-client-version: ## check that those modules require a recent enough client, and build against it (needs full git history)
+	GO='$(GO)' internal/tools/client-version.sh check $(CLIENT_VERSION_NO_BUILD)
+
+##@ End to end and clients
+
 test-e2e: ## check the history of NATS and HTTP clients while a node is killed every 4 s, on each transport; fencing in SQLite; wrong clocks
 	$(GO) test -tags e2e -count=1 -timeout 90m -v -run '^TestEndToEnd($(E2E_RUN))' -skip '$(E2E_SKIP)' ./internal/test/e2e \
 	  -args -e2e.duration=$(E2E_DURATION) -e2e.others=$(E2E_OTHERS) -e2e.hammer=$(E2E_HAMMER)
 	$(GO) test -tags e2e -count=1 -run '^TestDocumented' ./pkg/client/fence
 	$(GO) test -tags e2e -count=1 -run '^TestClocks' ./internal/cli
 
+test-upgrade: ## each release, built from git history, is upgraded node by node under load and rolled back: no operation fails, no lock is lost
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestUpgrade' ./internal/test/e2e -args -upgrade.pairs=$(UPGRADE_PAIRS)
+
 # The suites mostly wait for leases to expire, so two run at a time.
-test-clients: ## lint-clients and the next three targets (needs Debian packages: see .ci/run)
+test-clients: ## lint-clients, test-python, test-js and test-languages (needs Debian packages: see .ci/run)
 	$(MAKE) -j2 --output-sync lint-clients test-python test-js test-languages
 
 test-python: build ## the tests of clients/python, also under uWSGI, gunicorn, gevent, eventlet and Celery
-	python3 -m unittest discover -b clients/python/tests
+	python3 clients/python/tests/parallel.py
 
 test-js: build ## the tests of clients/js, also bundled by esbuild
-	cd clients/js && node --test test/*.test.mjs
+	cd clients/js && node --test --test-concurrency=8 test/*.test.mjs
 
 test-languages: ## Go, Python and JavaScript share a lock, an election and jobs under faults; installation; the documented examples
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestClients' -skip '^TestClientsReleased' ./internal/test/e2e -args -e2e.hammer=$(E2E_HAMMER)
 
-test-clients-released: ## the clients against the tests and the server of release 0.2.0, and that release's clients against this server
+test-clients-released: ## the clients against the tests and the servers of releases 0.2.0 and 0.3.0, and their clients against this server
 	$(GO) test -tags e2e -count=1 -timeout 30m -v -run '^TestClientsReleased' ./internal/test/e2e
 
-test-proxies: ## the configurations in deploy/ under nginx and HAProxy: check each rule, then run HTTP callers while nodes with slow disks are killed (needs nginx, haproxy, strace)
-	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestProxy' ./internal/test/e2e -args -proxy.faults=$(PROXY_FAULTS)
+##@ Nested modules
 
-test-once: ## run-once jobs while workers and nodes are killed: every key completes once and never starts again
-	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestOnce$$' ./internal/test/e2e -args -once.processes=$(ONCE_PROCESSES) -once.keys=$(ONCE_KEYS)
+test-fences: build lint/pkg/client/fencedb ## pkg/client/fencedb on servers that the tests start (needs Debian's postgresql, mariadb-server, redis-server, libsqlite3-dev, node, sqlite3 and Python drivers: see .ci/run)
+	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -parallel 10 -skip '^TestShards' .
 
-test-upgrade: ## each release, built from git history, is upgraded node by node under load and rolled back: no operation fails, no lock is lost
-	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestUpgrade' ./internal/test/e2e -args -upgrade.pairs=$(UPGRADE_PAIRS)
+test-fences-sqlite: build ## the part of test-fences that needs no database server
+	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -parallel 10 -skip '^TestShards' . -args -sqlite-only
 
-test-peers: ## TCP and UDP peer transports with lost, duplicated, reordered and corrupt datagrams, and hostile traffic
-	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestPeers' ./internal/test/e2e -args -lossy.time=$(PEERS_TIME) -lossy.kills=$(PEERS_KILLS) \
-	  -hostile.datagrams=$(HOSTILE_DATAGRAMS) -hostile.rate=$(HOSTILE_RATE) -hostile.connections=$(HOSTILE_CONNECTIONS) -hostile.calm=$(HOSTILE_CALM)
+test-shards: build ## eight workers write 256 shards to PostgreSQL while workers and nodes fail: one owner per shard, no stale write, bounded takeover (needs the same as test-fences)
+	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -v -run '^TestShards' . -args -shards.seed=$(SHARDS_SEED)
 
-test-ids: ## eight processes generate IDS IDs without duplicates through kills, pauses, lost and duplicated messages and clock steps
-	$(GO) test -tags e2e -count=1 -timeout 24h -v -run '^TestIDs' ./internal/test/e2e \
-	  -args -ids.count=$(IDS) -ids.span=$(IDS_SPAN) -ids.dir='$(IDS_DIR)'
+test-adapters: lint/pkg/client/gocronlock lint/examples/goose ## pkg/client/gocronlock and examples/goose under the real libraries (needs gcc, libsqlite3-dev)
+	cd pkg/client/gocronlock && $(GO) test -tags libsqlite3 -count=1 -parallel 8 .
+	cd examples/goose && $(GO) test -tags libsqlite3 -count=1 -parallel 8 .
+
+test-kubelock: lint/pkg/client/kubelock ## pkg/client/kubelock: client-go's leader election with killed and paused processes (compiles client-go)
+	cd pkg/client/kubelock && $(GO) test -vet=off -count=1 -timeout 15m -parallel 8 .
+
+test-console: ## test the web console in Chromium against real nodes, and type-check its scripts (needs chromium and tsc: Debian's node-typescript)
+	tsc -p internal/console/page
+	cd internal/console/browser && $(GO) vet -tags pictures,load . && $(GO) test -count=1 -timeout 20m .
+
+test-embedded: lint/examples/embedded ## examples/embedded, a module of its own: three processes whose leader is killed
+	cd examples/embedded && $(GO) test -count=1 .
+
+test-http3: ## examples/http3: the transport conformance suite and a cluster over HTTP/3
+	cd examples/http3 && $(GO) test -count=1 -timeout 15m -parallel 8 .
+
+test-bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of its benchmarks runs
+	cd bench/ids && $(GO) vet . && $(GO) test -count=1 -timeout 15m -bench . -benchtime 100x .
+
+test-bench-peers: lint/bench/peers ## bench/peers: unit tests of the driver (Linux; compiles etcd's client)
+	cd bench/peers && $(GO) test -count=1 .
+
+##@ Fault injection
 
 test-disk: ## power failures, corruption, and full, failing and stalled disks under real nodes (needs root, mkfs.ext4, strace)
 	internal/test/e2e/disk.sh $(GO) test -tags disk -count=1 -timeout 180m -v -run '^TestDisk$$' ./internal/test/e2e \
@@ -240,8 +365,16 @@ test-net: ## partitions in network namespaces, and a proxy that corrupts traffic
 	cd internal/test/e2e && ../../../bin/net.test -test.v -test.timeout 170m -test.run '^TestNet' \
 	  -net.rounds=$(NET_ROUNDS) -net.seed=$(NET_SEED) -net.budget=$(NET_BUDGET)
 
-test-manual: ## run the manual's deploy, join, backup, restore and upgrade procedures as printed, in network namespaces (needs root, ip)
-	$(GO) test -tags net -count=1 -timeout 30m -v -run '^TestManual' ./internal/test/e2e
+test-peers: ## TCP and UDP peer transports with lost, duplicated, reordered and corrupt datagrams, and hostile traffic
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestPeers' ./internal/test/e2e -args -lossy.time=$(PEERS_TIME) -lossy.kills=$(PEERS_KILLS) \
+	  -hostile.datagrams=$(HOSTILE_DATAGRAMS) -hostile.rate=$(HOSTILE_RATE) -hostile.connections=$(HOSTILE_CONNECTIONS) -hostile.calm=$(HOSTILE_CALM)
+
+test-once: ## run-once jobs while workers and nodes are killed: every key completes once and never starts again
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestOnce$$' ./internal/test/e2e -args -once.processes=$(ONCE_PROCESSES) -once.keys=$(ONCE_KEYS)
+
+test-ids: ## eight processes generate IDS IDs without duplicates through kills, pauses, lost and duplicated messages and clock steps
+	$(GO) test -tags e2e -count=1 -timeout 24h -v -run '^TestIDs' ./internal/test/e2e \
+	  -args -ids.count=$(IDS) -ids.span=$(IDS_SPAN) -ids.dir='$(IDS_DIR)'
 
 test-load: ## measure a large state, a lagging follower, many commands and sessions, mass expiry and overload; nothing may be lost
 	$(GO) test -tags load -count=1 -timeout 90m -v -run '^TestLoad' ./internal/service -args -load.sessions=$(LOAD_SESSIONS) \
@@ -250,124 +383,48 @@ test-load: ## measure a large state, a lagging follower, many commands and sessi
 	  -load.joined=$(LOAD_JOINED) -load.keep=$(LOAD_KEEP) -load.storm=$(LOAD_STORM) -load.election=$(LOAD_ELECTION) -load.locks=$(LOAD_LOCKS) -load.rest=$(LOAD_REST) -load.flood=$(LOAD_FLOOD) \
 	  -load.holders=$(LOAD_HOLDERS) -load.http-holders=$(LOAD_HTTP_HOLDERS) -load.newcomers=$(LOAD_NEWCOMERS)
 
-test-compose: ## the cluster of deploy/compose: containers killed, partitioned, paused and replaced under load (needs a Docker engine)
-	MAKE='$(MAKE)' internal/test/e2e/compose.sh $(GO) test -tags compose -count=1 -timeout 60m -v -run '^TestCompose' ./internal/test/e2e \
-	  -args -compose.time=$(COMPOSE_TIME) -compose.healthy=$(COMPOSE_HEALTHY)
+##@ Deployment tests
 
-test-alerts: ## a real Prometheus scrapes real nodes: each alert fires on its fault, and rules and dashboards use existing metrics (some need root and strace)
-	internal/test/e2e/prometheus.sh $(GO) test -tags e2e -count=1 -timeout 20m -v -run '^TestAlerts' ./internal/test/e2e -args -alerts.faster=$(ALERTS_FASTER)
+test-dist: ## check that two builds of the last commit for PLATFORMS are identical (FRESH=1 bypasses Go's cache)
+	internal/tools/dist/twice.sh PLATFORMS='$(PLATFORMS)'
 
-test-console: ## test the web console in Chromium against real nodes, and type-check its scripts (needs chromium and tsc: Debian's node-typescript)
-	tsc -p internal/console/page
-	cd internal/console/browser && $(GO) vet -tags pictures,load . && $(GO) test -count=1 -timeout 20m .
+test-systemd: build ## check the systemd unit's exposure and, as root, its lifecycle under an isolated systemd
+	deploy/systemd/test.sh bin/coordd
 
-test-embedded: ## examples/embedded, a module of its own: vet, staticcheck, and three processes whose leader is killed
-	check=$$($(TOOL) -n staticcheck) && cd examples/embedded && $(GO) vet . && "$$check" . && $(GO) test -count=1 .
+test-packages: ## lint the .deb and the .rpm, then install, upgrade and remove them under an isolated systemd (needs root, systemd, lintian, rpm)
+	$(GO) test -tags e2e -count=1 -run '^TestPackageVersion' ./internal/tools/dist
+	$(MAKE) dist PLATFORMS=linux/$$($(GO) env GOARCH) DIST=bin/packages/old VERSION=v0.0.1 >/dev/null
+	$(MAKE) dist PLATFORMS=linux/$$($(GO) env GOARCH) DIST=bin/packages/new >/dev/null
+	deploy/packages/test.sh bin/packages/old bin/packages/new
 
-test-adapters: ## pkg/client/gocronlock and examples/goose: vet, staticcheck, and tests under the real libraries (needs gcc, libsqlite3-dev)
-	check=$$($(TOOL) -n staticcheck) && for module in pkg/client/gocronlock examples/goose; do \
-	  (cd $$module && $(GO) vet -tags libsqlite3 . && "$$check" -tags libsqlite3 . && $(GO) test -tags libsqlite3 -count=1 -parallel 8 .) || exit 1; done
-
-test-fences: build ## pkg/client/fencedb on servers that the tests start (needs Debian's postgresql, mariadb-server, redis-server, libsqlite3-dev, node, sqlite3 and Python drivers: see .ci/run)
-	check=$$($(TOOL) -n staticcheck) && cd pkg/client/fencedb && $(GO) vet -tags libsqlite3 . && "$$check" -tags libsqlite3 .
-	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -parallel 10 -skip '^TestShards' .
-
-test-shards: build ## eight workers write 256 shards to PostgreSQL while workers and nodes fail: one owner per shard, no stale write, bounded takeover (needs the same as test-fences)
-	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -v -run '^TestShards' . -args -shards.seed=$(SHARDS_SEED)
-
-# Not part of lint-modules: vet and staticcheck would compile client-go, which takes minutes.
-test-kubelock: ## pkg/client/kubelock: vet, staticcheck, and client-go's leader election with killed and paused processes (compiles client-go)
-	check=$$($(TOOL) -n staticcheck) && cd pkg/client/kubelock && $(GO) vet . && "$$check" .
-	cd pkg/client/kubelock && $(GO) test -vet=off -count=1 -timeout 15m -parallel 8 .
-
-bench-fences: build ## compare transactions with and without a fencing token check
-	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -run '^$$' -bench . -benchtime 300x -count 3 .
-
-pictures: ## take the console screenshots for docs/, and more into PICTURES (needs chromium and fonts-inter)
-	@mkdir -p $(PICTURES)
-	cd internal/console/browser && $(GO) test -tags pictures -count=1 -timeout 20m -run '^TestPictures' . -args -pictures='$(abspath $(PICTURES))'
-
-test-bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of its benchmarks runs
-	cd bench/ids && $(GO) vet . && $(GO) test -count=1 -timeout 15m -bench . -benchtime 100x .
-
-test-http3: ## examples/http3: the transport conformance suite and a cluster over HTTP/3
-	cd examples/http3 && $(GO) test -count=1 -timeout 15m -parallel 8 .
-
-test-helm: ## the Helm chart: lint, strict decoding of many value combinations, and its checks (compiles Helm)
-	check=$$($(TOOL) -n staticcheck) && cd deploy/helm/test && $(GO) vet -tags apiserver . && "$$check" -tags apiserver .
+test-helm: lint/deploy/helm/test ## the Helm chart: lint, strict decoding of many value combinations, and its checks (compiles Helm)
 	cd deploy/helm/test && $(GO) test -vet=off -count=1 -timeout 30m .
+
+test-helm-pods: lint/deploy/helm/test ## the chart's pods under a simulated kubelet: a client keeps its lock through restarts, scaling and Secret changes (needs root, ip)
+	cd deploy/helm/test && $(GO) test -tags pods -vet=off -count=1 -timeout 30m -parallel 6 -run '^TestPods' .
 
 test-helm-apiserver: ## install, scale and roll back the chart on a real kube-apiserver on loopback (needs ETCD; compiles Kubernetes)
 	cd deploy/helm/test/apiserver && $(GO) build -o ../../../../bin/kube-apiserver \
 	  -ldflags "-s -w -X k8s.io/component-base/version.gitVersion=$$($(GO) list -m -f '{{.Version}}' k8s.io/kubernetes)" k8s.io/kubernetes/cmd/kube-apiserver
 	cd deploy/helm/test && $(GO) test -tags apiserver -vet=off -count=1 -timeout 30m -run '^TestAPIServer$$' . -args -apiserver=../../../bin/kube-apiserver -etcd='$(ETCD)'
 
-test-helm-pods: ## the chart's pods under a simulated kubelet: a client keeps its lock through restarts, scaling and Secret changes (needs root, ip)
-	check=$$($(TOOL) -n staticcheck) && cd deploy/helm/test && $(GO) vet -tags pods . && "$$check" -tags pods .
-	cd deploy/helm/test && $(GO) test -tags pods -vet=off -count=1 -timeout 30m -parallel 6 -run '^TestPods' .
+test-compose: ## the cluster of deploy/compose: containers killed, partitioned, paused and replaced under load (needs a Docker engine)
+	MAKE='$(MAKE)' internal/test/e2e/compose.sh $(GO) test -tags compose -count=1 -timeout 60m -v -run '^TestCompose' ./internal/test/e2e \
+	  -args -compose.time=$(COMPOSE_TIME) -compose.healthy=$(COMPOSE_HEALTHY)
 
-test-bench-peers: ## bench/peers: vet, staticcheck and unit tests of the driver (Linux; compiles etcd's client)
-	check=$$($(TOOL) -n staticcheck) && cd bench/peers && $(GO) vet . && "$$check" . && $(GO) test -count=1 .
+test-proxies: ## the configurations in deploy/ under nginx and HAProxy: check each rule, then run HTTP callers while nodes with slow disks are killed (needs nginx, haproxy, strace)
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestProxy' ./internal/test/e2e -args -proxy.faults=$(PROXY_FAULTS)
 
-canaries: ## test-mutation with a new search for the seeds that kill the mutants, which are written to the patches
-	$(GO) run ./internal/test/mutation/run -search -record -limit $(CANARY_LIMIT)
+test-alerts: ## a real Prometheus scrapes real nodes: each alert fires on its fault, and rules and dashboards use existing metrics (some need root and strace)
+	internal/test/e2e/prometheus.sh $(GO) test -tags e2e -count=1 -timeout 20m -v -run '^TestAlerts' ./internal/test/e2e -args -alerts.faster=$(ALERTS_FASTER)
 
-sim: ## run SEEDS simulated clusters, starting at SEED
-	GOGC=400 $(GO) test -count=1 -timeout 90m -v -run '^TestSeeds$$' ./internal/test/sim -args -sim.seed=$(SEED) -sim.seeds=$(SEEDS)
+test-manual: ## run the manual's deploy, join, backup, restore and upgrade procedures as printed, in network namespaces (needs root, ip)
+	$(GO) test -tags net -count=1 -timeout 30m -v -run '^TestManual' ./internal/test/e2e
 
-sim-long: ## run long simulations for SIM_MINUTES on one core, starting at a new seed
-	GOMAXPROCS=1 GOGC=400 $(GO) test -count=1 -timeout 24h -v -run '^TestLong$$' ./internal/test/sim -args -sim.minutes=$(SIM_MINUTES) -sim.seed=$$(date +%s)000
-
-sim-same: ## run SEEDS simulated clusters twice, starting at SEED: each seed must produce the same trace
-	$(GO) test -count=1 -timeout 90m -v -run '^TestSeedIsDeterministic$$' ./internal/test/sim -args -sim.seed=$(SEED) -sim.same=$(SEEDS)
-
-lint: ## gofmt, vet (all tags), staticcheck, govulncheck, generated code up to date
-	@test -z "$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go'))" || { gofmt -l $$(git ls-files -co --exclude-standard '*.go'); echo 'run gofmt'; exit 1; }
-	$(GO) vet -tags 'integration e2e disk net load compose' ./...
-	$(TOOL) staticcheck ./...
-	$(TOOL) staticcheck -tags 'integration,e2e,disk,net,load,compose' ./...
-	@out=$$($(TOOL) govulncheck ./... 2>&1); code=$$?; echo "$$out"; \
-	case "$$out" in *'fetching vulnerabilities'*) echo 'govulncheck DID NOT RUN: its database is unreachable'; code=0;; esac; exit $$code
-
-# Debian's eslint needs NODE_PATH if Node is not Debian's, and its default formatter needs node-chalk.
-lint-clients: ## flake8 and eslint on the clients, their tests and the end-to-end programs; mypy and tsc on the clients
-	flake8 --config clients/python/.flake8 clients/python internal/test/e2e/testdata/clients
-	cd clients/python && mypy
-	NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs --no-eslintrc -c clients/js/.eslintrc.json internal/test/e2e/testdata/clients
-	cd clients/js && NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs . && tsc
-
-lint-modules: ## vet and staticcheck in the nested modules that have tests, and tsc and eslint on the console (needs gcc, libsqlite3-dev, tsc, eslint)
-	tsc -p internal/console/page
-	NODE_PATH=/usr/share/nodejs eslint --format unix internal/console/page
-	check=$$($(TOOL) -n staticcheck) && for module in bench/ids examples/http3 internal/console/browser pkg/client/fencedb; do \
-	  (cd $$module && $(GO) vet -tags pictures,load,libsqlite3 . && "$$check" -tags pictures,load,libsqlite3 .) || exit 1; done
-
-lint-workflows: ## actionlint on .github/workflows, with shellcheck if it is installed
-	$(GO) tool -modfile=tools/actionlint/go.mod actionlint
-
-set-client-version: ## make the modules in pkg/client/*/ require the client of HEAD, which must be on main
-	GO='$(GO)' internal/tools/client-version.sh set
-
-check-client-version: ## check that those modules require a recent enough client, and build against it (needs full git history)
-	GO='$(GO)' internal/tools/client-version.sh check $(CLIENT_VERSION_NO_BUILD)
-
-generate: ## regenerate the protobuf code (needs protoc), the generated parts of docs/ and the chart's alert rules
-	cp deploy/compose/prometheus/alerts.yml deploy/helm/coordd/files/
-	mkdir -p .tools && $(GO) build -modfile=tools/go.mod -o .tools/protoc-gen-go google.golang.org/protobuf/cmd/protoc-gen-go
-	cd api/coordd/v1 && PATH="$(CURDIR)/.tools:$$PATH" protoc -I . --go_out=. --go_opt=paths=source_relative coordd.proto
-	COORDD_UPDATE_DOCS=1 $(GO) test -count=1 -run '^TestReference' ./api/coordd/v1 ./internal/cli ./internal/gateway ./internal/verb ./internal/test/repo ./pkg/metrics
+##@ Benchmarks
 
 bench: ## run the package benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem ./pkg/raft/... ./pkg/transport/... ./internal/machine/... ./pkg/idgen/... ./pkg/client/...
-
-bench-shards: ## measure balance, moves, settling time and idle traffic of shard groups
-	$(GO) test -tags load -run '^$$' -bench Shards -benchtime 5x -timeout 20m ./internal/shard
-
-bench-console: ## measure search latency and the cost of an open console with 100,000 locks (needs chromium)
-	cd internal/console/browser && $(GO) test -tags load -count=1 -timeout 20m -v -run '^TestConsoleCost$$' .
-
-bench-ids: ## compare ID generation with google/uuid, xid, ulid and others (medians of IDS_RUNS runs)
-	cd bench/ids && $(GO) run . -runs $(IDS_RUNS)
 
 bench-transport: build ## compare peer transports: heartbeat, throughput, CPU time and a cluster's locks per second
 	$(GO) test -run '^$$' -bench 'Heartbeat|Throughput' -count 3 ./pkg/transport/transporttest
@@ -381,8 +438,25 @@ bench-footprint: build ## compare size, startup time and idle memory with etcd
 	cd bench/peers && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../../bin/etcd ./cmd/etcdnode
 	cd bench/peers && $(GO) run ./cmd/footprint -coordd ../../bin/coordd -etcd ../../bin/etcd
 
-fuzz: ## each fuzz target for FUZZTIME, FUZZJOBS at a time
-	$(GO) run ./internal/tools/fuzz -time $(FUZZTIME) -jobs $(FUZZJOBS)
+bench-shards: ## measure balance, moves, settling time and idle traffic of shard groups
+	$(GO) test -tags load -run '^$$' -bench Shards -benchtime 5x -timeout 20m ./internal/shard
+
+bench-console: ## measure search latency and the cost of an open console with 100,000 locks (needs chromium)
+	cd internal/console/browser && $(GO) test -tags load -count=1 -timeout 20m -v -run '^TestConsoleCost$$' .
+
+bench-ids: ## compare ID generation with google/uuid, xid, ulid and others (medians of IDS_RUNS runs)
+	cd bench/ids && $(GO) run . -runs $(IDS_RUNS)
+
+bench-fences: build ## compare transactions with and without a fencing token check
+	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -run '^$$' -bench . -benchtime 300x -count 3 .
+
+##@ Release
+
+set-version: ## write the version TO, such as 1.2.3, to the file VERSION, the clients and the chart
+	$(GO) run ./internal/tools/version set '$(TO)'
+
+set-client-version: ## make the modules in pkg/client/*/ require the client of HEAD, which must be on main
+	GO='$(GO)' internal/tools/client-version.sh set
 
 dist: build ## static binaries of PLATFORMS in dist/, with archives, .deb and .rpm packages, SBOMs and checksums, reproducibly
 	@rm -rf $(DIST) && mkdir -p $(DIST)/extra/completions
@@ -398,21 +472,6 @@ chart: ## package the Helm chart into DIST, for the image IMAGE:VERSION (compile
 	sed 's|^  repository: coordd$$|  repository: $(IMAGE)|' deploy/helm/coordd/values.yaml > bin/chart/values.yaml
 	@grep -qxF '  repository: $(IMAGE)' bin/chart/values.yaml
 	cd deploy/helm/test && $(GO) tool helm package ../../../bin/chart --app-version $(VERSION) --destination $(abspath $(DIST))
-
-test-dist: ## check that two builds of the last commit for PLATFORMS are identical (FRESH=1 bypasses Go's cache)
-	internal/tools/dist/twice.sh PLATFORMS='$(PLATFORMS)'
-
-test-systemd: build ## check the systemd unit's exposure and, as root, its lifecycle under an isolated systemd
-	deploy/systemd/test.sh bin/coordd
-
-test-packages: ## lint the .deb and the .rpm, then install, upgrade and remove them under an isolated systemd (needs root, systemd, lintian, rpm)
-	$(GO) test -tags e2e -count=1 -run '^TestPackageVersion' ./internal/tools/dist
-	$(MAKE) dist PLATFORMS=linux/$$($(GO) env GOARCH) DIST=bin/packages/old VERSION=v0.0.1 >/dev/null
-	$(MAKE) dist PLATFORMS=linux/$$($(GO) env GOARCH) DIST=bin/packages/new >/dev/null
-	deploy/packages/test.sh bin/packages/old bin/packages/new
-
-set-version: ## write the version TO, such as 1.2.3, to the file VERSION, the clients and the chart
-	$(GO) run ./internal/tools/version set '$(TO)'
 
 # Image tags, charts and clients use the version without the tag's "v".
 number = $(VERSION:v%=%)
@@ -438,6 +497,3 @@ push-image: ## push the Linux binaries of `make release` as the multi-platform i
 
 push-chart: ## push the chart of `make release` to REGISTRY/charts (compiles Helm)
 	cd deploy/helm/test && $(GO) tool helm push ../../../dist/coordd-$(number).tgz oci://$(registry)/charts
-
-clean: ## remove build outputs
-	rm -rf bin dist .tools

@@ -37,8 +37,12 @@ jobs:
     needs: build
     uses: ./.github/workflows/test.yml
 
+  nightly:
+    needs: build
+    uses: ./.github/workflows/nightly.yml
+
   registry:
-    needs: test
+    needs: [test, nightly]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:

@@ -23,7 +23,7 @@ systemd-analyze security --offline=true --no-pager --threshold=$most "$work/unit
 tail -n 1 "$work/security"
 
 if ! can_boot; then
-  echo "the unit was NOT STARTED: that needs $boot_needs"
+  echo "SKIPPED: starting the unit needs $boot_needs"
   exit 0
 fi
 

@@ -1,0 +1,16 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  groups:
+    uses: ./.github/workflows/groups.yml
+    with:
+      groups: '["modules", "faults", "deploy", "explore"]'

@@ -1,0 +1,91 @@
+//go:build integration && unix
+
+package repo
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+// fakeMake fails the target $FAIL, and reports the target $SKIP as skipped.
+const fakeMake = `#!/bin/sh
+shift 2
+echo "ran $*"
+[ "$1" != "$SKIP" ] || echo "SKIPPED: no database"
+[ "$1" != "$FAIL" ]
+`
+
+func TestCIScriptReportsEveryStep(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, "make"), []byte(fakeMake), 0o755))
+	// For any other user than root, the script must skip the suites that need root.
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, "id"), []byte("#!/bin/sh\necho 1000\n"), 0o755))
+	for _, c := range []struct {
+		name, args, env string
+		code            int
+		want, unwanted  string // regular expressions
+	}{
+		{name: "default", want: `(?s)ran test\n.*ran check-api.*ran test-upgrade.*ran test-js.* 0 failed, 0 skipped\n$`, unwanted: "ran test-race"},
+		{name: "two groups", args: "race explore", want: `(?s)ran test-race.*ran fuzz`, unwanted: `ran test\n`},
+		{name: "failure", args: "unit lint", env: "FAIL=test", code: 1,
+			want: `(?s)FAILED +\d+:\d\d +unit +make test\npassed .*make check-static\n.* 1 failed, 0 skipped\n$`},
+		{name: "step skips itself", args: "lint", env: "SKIP=lint-go",
+			want: `(?s)skipped +\d+:\d\d +lint +make lint-go \(no database\)\n.* 0 failed, 1 skipped\n$`},
+		{name: "skip is forbidden", args: "--no-skips lint", env: "SKIP=lint-go", code: 1, want: "1 skipped"},
+		{name: "failure after a skip", args: "lint", env: "SKIP=lint-go FAIL=lint-go", code: 1, want: "1 failed, 0 skipped"},
+		{name: "unmet requirement", args: "faults", want: `skipped .*test-net .*\(requires root`, unwanted: "ran test-net"},
+		{name: "full", args: "--list full", want: `(?s)make test\n.*make test-race.*make test-manual`, unwanted: "fuzz|ran "},
+		{name: "unknown group", args: "unit fault", code: 2, want: `unknown group or option "fault"`, unwanted: "ran "},
+	} {
+		cmd := exec.Command("bash", append([]string{filepath.Join(top, ".ci/run"), "--no-install"}, strings.Fields(c.args)...)...)
+		cmd.Env = append(strings.Fields(c.env), "PATH="+dir+":"+os.Getenv("PATH"))
+		out, err := cmd.CombinedOutput()
+		if code := cmd.ProcessState.ExitCode(); code != c.code {
+			t.Errorf("%s: exit code %d (%v), want %d:\n%s", c.name, code, err, c.code, out)
+		}
+		if !regexp.MustCompile(c.want).Match(out) {
+			t.Errorf("%s: the output does not match %q:\n%s", c.name, c.want, out)
+		}
+		if c.unwanted != "" && regexp.MustCompile(c.unwanted).Match(out) {
+			t.Errorf("%s: the output matches %q:\n%s", c.name, c.unwanted, out)
+		}
+	}
+}
+
+// Each case changes a small released repository, and then runs check-api.sh.
+func TestAPICheck(t *testing.T) {
+	t.Parallel()
+	root := testenv.Root(t)
+	apidiff := testenv.Program{Package: "golang.org/x/exp/cmd/apidiff", Dir: root, Flags: []string{"-modfile=tools/go.mod"}}.Build(t)
+	const release = `git init -q; mkdir -p internal/x pkg/a/nested
+		printf 'module example.com/m\ngo 1.26\n' >go.mod
+		printf 'module example.com/m/pkg/a/nested\ngo 1.26\n' >pkg/a/nested/go.mod
+		echo 'package x; func Inner() {}' >internal/x/x.go
+		echo 'package a; func Outer() {}' >pkg/a/a.go
+		echo 'package nested; func Nested() {}' >pkg/a/nested/n.go
+		git add -A; git -c user.name=test -c user.email=test@example.com commit -qm release
+		`
+	for change, want := range map[string]string{
+		`echo 'func New() {}' >>pkg/a/a.go; echo 'package x' >internal/x/x.go`: "",
+		`echo 'package a; func Outer(int) {}' >pkg/a/a.go`:                     "Outer: changed",
+		`echo 'package nested' >pkg/a/nested/n.go`:                             "Nested: removed",
+		`rm pkg/a/a.go`:                    "removed",
+		`rm -r pkg/a/nested`:               "was removed",
+		`echo 'var _ = typo' >>pkg/a/a.go`: "failed to compare",
+	} {
+		cmd := exec.Command("bash", "-ec", release+change+`; "$script" HEAD`)
+		cmd.Dir = t.TempDir()
+		cmd.Env = append(os.Environ(), "script="+filepath.Join(root, "internal/tools/check-api.sh"), "APIDIFF="+apidiff, "GIT_CONFIG_GLOBAL="+os.DevNull)
+		out, err := cmd.CombinedOutput()
+		if (err == nil) != (want == "") || !strings.Contains(string(out), want) {
+			t.Errorf("check-api.sh after %q: got %v, want %q:\n%s", change, err, want, out)
+		}
+	}
+}

@@ -1,0 +1,55 @@
+#!/usr/bin/env bash
+# check-api.sh COMMIT fails if a public Go module of COMMIT is gone from the working tree, or has an
+# incompatible change. The public modules are the root and those below pkg/. $APIDIFF is the path of
+# golang.org/x/exp/cmd/apidiff.
+set -euo pipefail
+cd "$(git rev-parse --show-toplevel)"
+released=${1:?usage: check-api.sh COMMIT}
+go=${GO:-go}
+apidiff=${APIDIFF:-apidiff}
+tmp=$(mktemp -d)
+trap 'rm -rf "$tmp"' EXIT
+
+if ! git cat-file -e "$released^{commit}"; then
+  echo "commit $released is not in the history; a shallow clone needs \`git fetch --unshallow\`" >&2
+  exit 1
+fi
+mkdir "$tmp/source"
+git archive "$released" | tar -x -C "$tmp/source"
+
+# -trimpath keeps the temporary directory out of the build cache's keys.
+export CGO_ENABLED=0 GOWORK=off GOFLAGS="${GOFLAGS-} -trimpath -buildvcs=false"
+
+# export_api DIR FILE writes the API of the module in DIR. A module that does not compile is an
+# error here, because apidiff would only omit the broken packages.
+export_api() (
+  cd "$1" &&
+    "$go" list -export ./... >/dev/null &&
+    "$apidiff" -m -w "$2" "$("$go" list -m)"
+)
+
+# compare DIR prints the incompatible changes of a module.
+compare() {
+  export_api "$tmp/source/$1" "$tmp/old" || return
+  export_api "$1" "$tmp/new" || return
+  # apidiff names each internal package that it ignores.
+  "$apidiff" -m -incompatible "$tmp/old" "$tmp/new" 2>&1 | sed '/^Ignoring internal package /d'
+}
+
+status=0
+for file in $(git ls-tree -r --name-only "$released" | grep -E '^(pkg/.*/)?go\.mod$'); do
+  dir=$(dirname "$file")
+  if ! [ -f "$file" ]; then
+    echo "$dir: the module of $released was removed"
+    status=1
+  elif ! changes=$(compare "$dir"); then
+    printf '%s: failed to compare with %s\n%s\n' "$dir" "$released" "$changes"
+    status=1
+  elif [ -n "$changes" ]; then
+    printf '%s: incompatible with %s\n%s\n' "$dir" "$released" "$changes"
+    status=1
+  else
+    echo "$dir: compatible with $released"
+  fi
+done
+exit $status
