@@ -10,7 +10,6 @@ import (
 	"os"
 	"runtime"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync/atomic"
 	"time"
