@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/coordd/coordd/internal/test/testenv"
@@ -62,6 +63,10 @@ func init() {
 	})
 }
 
+// releaseBuilds serializes the builds of releases. With a cold cache, parallel tests would compile
+// the same packages several times.
+var releaseBuilds sync.Mutex
+
 // binary returns the release's coordd. Because of -trimpath the build does not depend on the
 // temporary source directory, and Go's build cache serves later runs.
 func (r release) binary(t *testing.T) string {
@@ -69,6 +74,8 @@ func (r release) binary(t *testing.T) string {
 	if path := prebuilt[r.version]; path != "" {
 		return path
 	}
+	releaseBuilds.Lock()
+	defer releaseBuilds.Unlock()
 	return asShipped(r.export(t)).Build(t)
 }
 
