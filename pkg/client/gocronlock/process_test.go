@@ -5,6 +5,7 @@ package gocronlock_test
 import (
 	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,7 +16,6 @@ import (
 	"os"
 	"os/exec"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -24,6 +24,7 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/natstest"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/client/fence"
 	"github.com/coordd/coordd/pkg/client/gocronlock"
@@ -31,9 +32,31 @@ import (
 
 const holderEnv = "GOCRONLOCK_HOLDER"
 
+// account is a namespace on a real node, and the ordinary user of that namespace.
+type account struct {
+	Profile        *testenv.Profile
+	User           testenv.User
+	URL, Namespace string
+}
+
+func (a account) connect(ctx context.Context, ttl time.Duration) (*client.Client, error) {
+	return client.Connect(ctx, a.URL, client.WithNATSOptions(natstest.Options(a.Profile, a.User)...),
+		client.WithNamespace(a.Namespace), client.WithTTL(ttl), client.WithTimeout(testenv.Timeout))
+}
+
+// holderConfig configures the test binary as a holder.
+type holderConfig struct {
+	Account               account
+	Resource, Kind, Check string
+}
+
 func TestMain(m *testing.M) {
-	if args := strings.Fields(os.Getenv(holderEnv)); len(args) > 0 {
-		log.Fatal(runHolder(args[0], args[1], args[2], args[3], args[4]))
+	if text := os.Getenv(holderEnv); text != "" {
+		var cfg holderConfig
+		if err := json.Unmarshal([]byte(text), &cfg); err != nil {
+			log.Fatal(err)
+		}
+		log.Fatal(runHolder(cfg.Account, cfg.Resource, cfg.Kind, cfg.Check))
 	}
 	m.Run()
 }
@@ -82,8 +105,8 @@ func write(resource string, token uint64) error {
 
 // runHolder is the process that the test pauses. Its task notices the loss by calling Err once after
 // the pause, or by waiting for Done without calling Err, which would close Done.
-func runHolder(url, namespace, resource, kind, check string) error {
-	c, err := client.Connect(context.Background(), url, client.WithNamespace(namespace), client.WithTTL(3*time.Second), client.WithTimeout(testenv.Timeout))
+func runHolder(a account, resource, kind, check string) error {
+	c, err := a.connect(context.Background(), 3*time.Second)
 	if err != nil {
 		return err
 	}
@@ -103,8 +126,8 @@ func runHolder(url, namespace, resource, kind, check string) error {
 	})
 }
 
-func connect(t *testing.T, url, namespace string) *client.Client {
-	c, err := client.Connect(t.Context(), url, client.WithNamespace(namespace), client.WithTTL(time.Minute), client.WithTimeout(testenv.Timeout))
+func connect(t *testing.T, a account) *client.Client {
+	c, err := a.connect(t.Context(), time.Minute)
 	testenv.Must(t, err)
 	t.Cleanup(func() { testenv.Must(t, c.Close()) })
 	return c
@@ -112,15 +135,17 @@ func connect(t *testing.T, url, namespace string) *client.Client {
 
 // pauseHolder pauses a holder until a successor has run the task, and checks the holder's reports.
 // If check is "Done", pauseHolder returns the time from SIGCONT until the holder saw Done close.
-func pauseHolder(t *testing.T, url, namespace, kind, check string) (delay time.Duration) {
+func pauseHolder(t *testing.T, a account, kind, check string) (delay time.Duration) {
 	resource := httptest.NewServer(new(fence.Gate).Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	defer resource.Close()
 	output, outputEnd, err := os.Pipe()
 	testenv.Must(t, err)
 	defer output.Close()
 	testenv.Must(t, output.SetReadDeadline(time.Now().Add(testenv.Timeout)))
+	cfg, err := json.Marshal(holderConfig{a, resource.URL, kind, check})
+	testenv.Must(t, err)
 	cmd := exec.Command(os.Args[0])
-	cmd.Env, cmd.Stdout = append(os.Environ(), holderEnv+"="+strings.Join([]string{url, namespace, resource.URL, kind, check}, " ")), outputEnd
+	cmd.Env, cmd.Stdout = append(os.Environ(), holderEnv+"="+string(cfg)), outputEnd
 	input, err := cmd.StdinPipe()
 	testenv.Must(t, err)
 	holder := testenv.Start(t, cmd)
@@ -136,7 +161,7 @@ func pauseHolder(t *testing.T, url, namespace, kind, check string) (delay time.D
 	expect("write: <nil>")
 	testenv.Must(t, holder.Signal(syscall.SIGSTOP))
 
-	c, results, successor := connect(t, url, namespace), make(chan error, 1), make(chan uint64, 1)
+	c, results, successor := connect(t, a), make(chan error, 1), make(chan uint64, 1)
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -171,25 +196,42 @@ func pauseHolder(t *testing.T, url, namespace, kind, check string) (delay time.D
 	return delay
 }
 
-func startNode(t *testing.T) (url string) {
-	node := testenv.NewNode(t, "n1")
-	node.Start(t, testenv.Binary(t))
-	return node.NATSURL()
+// startNode starts a node in the default profile, and returns an account for each namespace.
+func startNode(t *testing.T, namespaces ...string) map[string]account {
+	p := testenv.DefaultProfile(t)
+	users := map[string]testenv.User{}
+	for _, ns := range namespaces {
+		users[ns] = p.AddApp(t, ns)
+	}
+	url := testenv.StartCluster(t, testenv.Binary(t), p, 1).NATSURLs()
+	accounts := map[string]account{}
+	for ns, user := range users {
+		accounts[ns] = account{p, user, url, ns}
+	}
+	return accounts
 }
 
 func TestPausedHolderLosesContextAndWrites(t *testing.T) {
 	t.Parallel()
-	url := startNode(t)
-	for _, kind := range []string{"job", "elector"} {
+	const attempts = 5
+	kinds := []string{"job", "elector"}
+	namespaces := slices.Clone(kinds)
+	for _, kind := range kinds {
+		for attempt := range attempts {
+			namespaces = append(namespaces, fmt.Sprint(kind, attempt))
+		}
+	}
+	accounts := startNode(t, namespaces...)
+	for _, kind := range kinds {
 		t.Run(kind+"/Err", func(t *testing.T) {
 			t.Parallel()
-			pauseHolder(t, url, kind, kind, "Err")
+			pauseHolder(t, accounts[kind], kind, "Err")
 		})
 		// A busy machine can delay any one wake-up, but a late timer would delay all of them.
 		t.Run(kind+"/Done", func(t *testing.T) {
 			t.Parallel()
-			for attempt := range 5 {
-				delay := pauseHolder(t, url, fmt.Sprint(kind, attempt), kind, "Done")
+			for attempt := range attempts {
+				delay := pauseHolder(t, accounts[fmt.Sprint(kind, attempt)], kind, "Done")
 				t.Logf("Done closed %v after SIGCONT", delay)
 				if delay >= 0 && delay <= 250*time.Millisecond {
 					return
@@ -203,7 +245,7 @@ func TestPausedHolderLosesContextAndWrites(t *testing.T) {
 // Unlike the tests in virtual time, this one lets the schedulers race for each run.
 func TestJobRunsOnceInRealTime(t *testing.T) {
 	t.Parallel()
-	url := startNode(t)
+	accounts := startNode(t, "cron", "every")
 	for name, job := range map[string]gocronlock.Job{"cron": {Cron: "* * * * * *"}, "every": {Every: time.Second}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -214,7 +256,7 @@ func TestJobRunsOnceInRealTime(t *testing.T) {
 			}
 			var schedulers []gocron.Scheduler
 			for range 3 {
-				c, s := connect(t, url, name), newScheduler(t)
+				c, s := connect(t, accounts[name]), newScheduler(t)
 				_, err := gocronlock.NewJob(s, c, job, listen(results))
 				testenv.Must(t, err)
 				s.Start()
@@ -232,7 +274,7 @@ func TestJobRunsOnceInRealTime(t *testing.T) {
 			for _, s := range schedulers {
 				testenv.Must(t, s.StopJobs())
 			}
-			recorded := marks(t, connect(t, url, name))
+			recorded := marks(t, connect(t, accounts[name]))
 			if len(recorded) != len(runs) {
 				t.Errorf("got %d runs and %d records", len(runs), len(recorded))
 			}
