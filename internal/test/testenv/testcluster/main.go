@@ -7,6 +7,7 @@
 //
 // Once all nodes are ready, testcluster prints their addresses and the profile as one line of JSON.
 // It restarts nodes that exit, and kills them on SIGTERM, on SIGINT, or when its input is closed.
+// With -nodes 0, testcluster creates only the profile, for tests with scripted nodes.
 package main
 
 import (
@@ -29,8 +30,15 @@ type node struct {
 	HTTPURL string `json:"http_url"`
 }
 
+// keyPair holds the paths of a certificate and its key.
+type keyPair struct {
+	Cert string `json:"cert,omitempty"`
+	Key  string `json:"key,omitempty"`
+}
+
 type description struct {
 	Profile *testenv.Profile `json:"profile"`
+	Proxy   keyPair          `json:"proxy"` // for the test's own servers; empty without TLS
 	Nodes   []node           `json:"nodes"`
 }
 
@@ -59,6 +67,10 @@ func run(binary, profile, dir string, size int, flags []string) (err error) {
 	if err != nil {
 		return err
 	}
+	proxy, err := issueProxyCertificate(p)
+	if err != nil {
+		return err
+	}
 	c, err := testenv.NewCluster(binary, p, dir, size, flags...)
 	if err != nil {
 		return err
@@ -68,7 +80,7 @@ func run(binary, profile, dir string, size int, flags []string) (err error) {
 		return err
 	}
 	c.Supervise()
-	d := description{Profile: p}
+	d := description{Profile: p, Proxy: proxy, Nodes: []node{}}
 	for _, m := range c.Members {
 		d.Nodes = append(d.Nodes, node{m.Name, m.NATSURL, m.HTTPURL})
 	}
@@ -77,4 +89,11 @@ func run(binary, profile, dir string, size int, flags []string) (err error) {
 	}
 	<-ctx.Done()
 	return nil
+}
+
+// issueProxyCertificate returns a certificate that clients accept in place of a node's.
+func issueProxyCertificate(p *testenv.Profile) (keyPair, error) {
+	const unused = "127.0.0.1:0"
+	settings, err := p.Settings(testenv.Node{Name: "proxy", NATS: unused, HTTP: unused})
+	return keyPair{settings["node-tls-cert"], settings["node-tls-key"]}, err
 }
