@@ -28,6 +28,7 @@ const { idempotencyKey, waitOverdue } = require('./transport.cjs')
 /** @typedef {ReturnType<typeof parseTerms>} Terms */
 
 const maxRequestWait = 3_600_000
+const minAttemptTimeout = 250 // leaves a node the time to reject a TTL that is too short
 const inFlightDelay = 100 // a cancellation must not overtake the request that it cancels
 
 /** @param {Context} context @param {import('../coordd.cjs').LockOptions} [options] */
@@ -126,10 +127,11 @@ class Acquisition {
     const params = { ...target.params, ...this.#terms.params, wait: formatDuration(wait) }
     const identity = { params, headers: idempotencyKey() }
     const attempts = { sent: 0, uncertain: false }
+    const retryInterval = Math.max(target.ttl / 3, minAttemptTimeout)
     try {
       return await context.transport.request('POST', target.path, {
         ...identity, wait, signals, attempts,
-        attemptTimeout: wait ? Math.min(target.ttl / 3, context.transport.timeout) : undefined,
+        attemptTimeout: wait ? Math.min(retryInterval, context.transport.timeout) : undefined,
         onOutage: target.onOutage,
         matches: document => this.#matches(document),
       })

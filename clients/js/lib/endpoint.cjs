@@ -55,7 +55,8 @@ class Endpoint {
 
   /**
    * @param {Message} message
-   * @param {{ connect: number, response: number }} timeouts both counted from now
+   * @param {{ connect: number, response: number, silence?: number }} timeouts `silence` counts from
+   *   the moment when the request has been sent, the others from now
    * @param {() => void} onSent called when the node may have received the request
    * @returns {Promise<any>}
    */
@@ -72,6 +73,9 @@ class Endpoint {
       ? setTimeout(expire, timeouts.connect)
       : undefined
     connectTimer?.unref()
+    /** @type {ReturnType<typeof setTimeout> | undefined} */
+    let silenceTimer
+    let ended = false
     const abort = () => {
       if (request.socket && !request.socket.connecting) onSent() // 'finish' follows the write
       request.destroy()
@@ -80,6 +84,8 @@ class Endpoint {
     request.on('error', () => {}) // an error can also arrive after the response has begun
     request.on('finish', () => {
       clearTimeout(connectTimer)
+      if (timeouts.silence && !ended) silenceTimer = setTimeout(expire, timeouts.silence)
+      silenceTimer?.unref()
       onSent()
     })
     if (background) {
@@ -107,7 +113,9 @@ class Endpoint {
       throw new NoLeader(`no response from ${this.origin}: ${cause.message || cause.code}`,
         { code: 'TIMEOUT', retryable: true, cause })
     } finally {
+      ended = true
       clearTimeout(timer)
+      clearTimeout(silenceTimer)
       clearTimeout(connectTimer)
       for (const signal of signals) signal.removeEventListener('abort', abort)
     }

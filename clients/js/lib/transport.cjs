@@ -29,7 +29,8 @@ const { crypto, fs, util: { inspect } } = require('./loader.cjs').builtins
  * @property {AbortSignal[]} [signals]
  * @property {boolean} [background] the request does not keep the process running
  * @property {number} [timeout] how long to retry
- * @property {number} [attemptTimeout] how long to wait for one node
+ * @property {number} [attemptTimeout] how long to wait for one node. With `wait`, this excludes the
+ *   time to connect, because each attempt needs a new connection and a TLS handshake.
  * @property {number} [wait] how long the cluster may delay its response. During that time,
  *   `timeout` restarts whenever a node accepts the request.
  * @property {(err: CoorddError) => void} [onOutage] called instead of failing during `retryFor`
@@ -90,7 +91,9 @@ class Transport {
     const { retryFor = wait } = request
     let { attemptTimeout = this.timeout / 3 } = request
     const maxAttemptTimeout = 4 * attemptTimeout
-    let connectTimeout = this.timeout / 3 // an unreachable node must not use up a wait's timeout
+    // An unreachable node must not use up a wait's timeout, or its place in the queue.
+    const minConnectTimeout = Math.min(this.timeout / 3, attemptTimeout)
+    let connectTimeout = minConnectTimeout
     let start = monotonic()
     let end = start + timeout + retryFor
     const outageEnd = start + retryFor
@@ -102,9 +105,11 @@ class Transport {
       const index = this.#current
       const began = monotonic()
       const limit = Math.min(
-        attemptTimeout, start + timeout - began, end - began,
+        attemptTimeout + (wait ? connectTimeout : 0), start + timeout - began, end - began,
         Math.max(0, waitEnd - began) + waitGrace)
-      const timeouts = { connect: wait ? Math.min(connectTimeout, limit) : limit, response: limit }
+      const timeouts = wait
+        ? { connect: Math.min(connectTimeout, limit), response: limit, silence: attemptTimeout }
+        : { connect: limit, response: limit }
       const sentBefore = attempts.sent
       try {
         const message = this.#message(method, path, request)
@@ -131,6 +136,7 @@ class Transport {
         start += paused
         end += paused
         if (wait && delivered) {
+          connectTimeout = minConnectTimeout
           start = rejected || timedOut ? failed : start + failed - began - paused
         } else if (timedOut && wait) {
           connectTimeout = Math.min(2 * connectTimeout, this.timeout)
