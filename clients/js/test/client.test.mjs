@@ -1,19 +1,37 @@
 // Locks and IDs on a healthy node.
 
 import assert from 'node:assert/strict'
+import diagnostics from 'node:diagnostics_channel'
 import { getEventListeners, once } from 'node:events'
 import { test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { inspect } from 'node:util'
 import { Worker } from 'node:worker_threads'
-import { connect, CoorddError, Locked, LockLost, WaitTimeout } from '../coordd.mjs'
-import { aborted, client, cluster, queued, sleep } from './cluster.mjs'
+import * as coordd from '../coordd.mjs'
+import { CoorddError, Locked, LockLost, WaitTimeout } from '../coordd.mjs'
+import { aborted, cluster, plain, queued, sleep } from './cluster.mjs'
 
 test('locks and IDs', { timeout: 180_000 }, async t => {
   const nodes = await cluster(t, 1)
+  const { client, connect } = nodes
   const c = client(t, nodes.addresses, { ttl: 60 })
   const other = client(t, nodes.addresses.join(), { owner: 'other' })
   const state = async name => (await c.lockInfo(name)).state
+
+  // A node also accepts plaintext from loopback, so a successful request proves nothing.
+  await t.test('clients use TLS, a host name and a limited user', { skip: plain }, async t => {
+    const connections = new Set()
+    const record = ({ request: { socket } }) =>
+      connections.add(`${socket.getProtocol?.()} ${socket.servername}`)
+    diagnostics.subscribe('http.client.response.finish', record)
+    t.after(() => diagnostics.unsubscribe('http.client.response.finish', record))
+    await state('x')
+    assert.deepEqual([...connections], ['TLSv1.3 localhost'])
+    const foreign = client(t, nodes.addresses, { namespace: 'other' })
+    await assert.rejects(foreign.lock('x'), coordd.Denied)
+    const byIP = client(t, nodes.addresses[0].replace('localhost', '127.0.0.1'))
+    await assert.rejects(byIP.lock('x'), { code: 'NOT_COORDD', message: /altnames/ })
+  })
 
   await t.test('a lock has one holder', async () => {
     const lock = await c.lock('orders/42', { metadata: { job: 'test' } })
@@ -174,7 +192,7 @@ test('locks and IDs', { timeout: 180_000 }, async t => {
     assert.deepEqual(roundTrip(lock), { name: 'json', fence, mode: 'EXCLUSIVE' })
     assert.equal(roundTrip(await c.lockInfo('json')).holders[0].fence, fence)
     assert.equal(roundTrip(await other.tryLock('json').catch(err => err)).details.fence, fence)
-    const secured = connect('http://user:hunter2@127.0.0.1:1')
+    const secured = coordd.connect('http://user:hunter2@127.0.0.1:1')
     const all = [secured, secured.election('e'), secured.sequence('s'), secured.snowflake()]
     assert.doesNotMatch(JSON.stringify(all) + inspect(all, { depth: 9 }), /hunter2|Basic/)
     await lock.release()

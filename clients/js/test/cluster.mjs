@@ -1,17 +1,28 @@
-// Test helpers: real nodes that `coordd dev` runs, and child processes.
+// Test helpers: real nodes in the profile that $COORDD_TEST_PROFILE names, and child processes.
 
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
+import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import http from 'node:http'
+import https from 'node:https'
 import net from 'node:net'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
+import { json } from 'node:stream/consumers'
+import tls from 'node:tls'
 import { fileURLToPath } from 'node:url'
 import { connect } from '../coordd.mjs'
 
 export const packageDir = fileURLToPath(new URL('..', import.meta.url))
-export const binary = process.env.COORDD ?? join(packageDir, '../../bin/coordd')
+const root = join(packageDir, '../..')
+export const binary = process.env.COORDD ?? join(root, 'bin/coordd')
+const testcluster = ['run', './internal/test/testenv/testcluster',
+  '-coordd', binary.includes('/') ? resolve(binary) : binary]
+
+/** The reason to skip a test that needs TLS or users, or false. */
+export const plain =
+  process.env.COORDD_TEST_PROFILE === 'plain' && 'the plain profile has no TLS and no users'
 
 export const sleep = ms => new Promise(resolve => setTimeout(resolve, ms))
 
@@ -66,6 +77,7 @@ export function run(t, command, args, options = {}) {
   child.prints = text => until(`the process prints ${text}`,
     () => child.output.includes(text) || closed && assert.fail(child.output))
   defer(t, async () => {
+    child.stdin?.destroy()
     child.kill('SIGCONT')
     child.kill('SIGTERM')
     await child.ended
@@ -79,12 +91,24 @@ export async function outputOf(child, status = 0) {
   return child.output.trimEnd()
 }
 
-export const environment = ({ addresses }) =>
-  ({ ...process.env, COORDD_HTTP_URL: addresses.join() })
+/** Returns the environment of a program that passes `$LOGIN` to `connect` as its options. */
+export const environment = ({ addresses, login }) =>
+  ({ ...process.env, COORDD_HTTP_URL: addresses.join(), LOGIN: JSON.stringify(login) })
 
-/** Runs an ES module in a process of its own, with `connect`, `args` and the nodes' addresses. */
+/** Returns the environment of a program that calls `connect` without options. */
+export function implicitLogin({ addresses, login: { user, password, ca } }) {
+  const urls = addresses.map(address => address.replace('//', ca ? `//${user}:${password}@` : '//'))
+  return { ...process.env, COORDD_HTTP_URL: urls.join(), ...ca && { NODE_EXTRA_CA_CERTS: ca } }
+}
+
+/** The source of an expression for the options in `$LOGIN`. */
+export const loginSource = 'JSON.parse(process.env.LOGIN)'
+
+/** Runs an ES module in a process of its own, with `args` and a `connect` that logs in. */
 export function program(t, nodes, source, ...args) {
-  const head = `import { connect } from '${new URL('../coordd.mjs', import.meta.url)}'
+  const head = `import * as coordd from '${new URL('../coordd.mjs', import.meta.url)}'
+    const connect = (addresses, options) =>
+      coordd.connect(addresses, { ...${loginSource}, ...options })
     const args = process.argv.slice(1);`
   return run(t, process.execPath, ['--input-type=module', '-e', head + source, ...args],
     { env: environment(nodes) })
@@ -94,13 +118,6 @@ export function directory(t) {
   const dir = mkdtempSync(join(tmpdir(), 'coordd-js-'))
   defer(t, () => rmSync(dir, { recursive: true, force: true }))
   return dir
-}
-
-/** Returns a client that is closed after the test. */
-export function client(t, addresses, options) {
-  const c = connect(addresses, { timeout: 30, ...options })
-  defer(t, () => c.close())
-  return c
 }
 
 /** Waits until the queue of a lock has the given length. */
@@ -116,24 +133,71 @@ export function warnings(t, code) {
   return messages
 }
 
-export async function cluster(t, size = 3) {
-  const dir = directory(t)
-  const file = join(dir, 'dev.json')
-  const port = await freePorts(2 * size)
-  const dev = run(t, binary,
-    ['dev', '--nodes', size, '--data-dir', dir, '--http-port', port, '--nats-port', port + size])
-  await until('the nodes are ready', () => {
-    if (dev.exitCode !== null) throw new Error(dev.output)
-    return existsSync(file)
-  })
-  const addresses = JSON.parse(readFileSync(file, 'utf8')).nodes.map(node => node.http_url)
+/**
+ * Returns the means to act as a client or as a server in a profile. None of them reads a file.
+ * Clients log in as the application's user.
+ */
+function openProfile({ profile: { host, app, ca: caFile }, proxy }) {
+  const ca = caFile && readFileSync(caFile, 'utf8')
+  const keyPair = ca && { cert: readFileSync(proxy.cert), key: readFileSync(proxy.key) }
+  const secureContext = ca && tls.createSecureContext({ ca })
+  const protocol = ca ? https : http
+  const logIn = (addresses, options) => connect(addresses, { ...app, ca, ...options })
+  return {
+    connect: logIn,
+    /** Returns a client that is closed after the test. */
+    client(t, addresses, options) {
+      const c = logIn(addresses, { timeout: 30, ...options })
+      defer(t, () => c.close())
+      return c
+    },
+    /** Returns the address that a node with this port would have. */
+    url: port => `${ca ? 'https' : 'http'}://${host}:${port}`,
+    request: (url, options, listener) =>
+      protocol.request(url, { secureContext, ...options }, listener),
+    dial: port => ca ? tls.connect({ host, port, secureContext }) : net.connect(port, host),
+    httpServer: listener => protocol.createServer({ ...keyPair }, listener),
+    streamServer: listener => (ca ? tls : net).createServer({ ...keyPair }, listener),
+  }
+}
 
-  /** Returns the response of the first node that succeeds, or undefined. */
+/** Returns a profile without nodes, for tests that script their own. */
+export function emptyProfile() {
+  const dir = mkdtempSync(join(tmpdir(), 'coordd-js-'))
+  try {
+    const args = [...testcluster, '-nodes', 0, '-dir', dir]
+    return openProfile(JSON.parse(execFileSync('go', args, { cwd: root })))
+  } finally {
+    rmSync(dir, { recursive: true })
+  }
+}
+
+/** Runs nodes until the test ends. The result is also their profile. */
+export async function cluster(t, size = 3) {
+  const child = run(t, 'go', [...testcluster, '-nodes', size, '-dir', directory(t)],
+    { cwd: root, stdio: 'pipe' })
+  const [line] = await until('the nodes are ready', () => {
+    if (child.exitCode !== null) throw new Error(child.output)
+    return child.output.match(/^\{.*\n/m)
+  }, 180_000)
+  defer(t, () => {
+    child.stdin.end() // ends testcluster, to which `go run` passes no signal
+    return outputOf(child)
+  })
+  const description = JSON.parse(line)
+  const { app, operator, ca } = description.profile
+  const profile = openProfile(description)
+  const addresses = description.nodes.map(node => node.http_url)
+  const auth = operator.user && `${operator.user}:${operator.password}`
+
+  /** Sends a request as the operator. Returns the first successful response, or undefined. */
   async function api(path, method = 'GET') {
     for (const address of addresses) {
-      const options = { method, signal: AbortSignal.timeout(5000) }
-      const response = await fetch(`${address}/api/v1${path}`, options).catch(() => undefined)
-      if (response?.ok) return response.json()
+      const options = { method, auth, agent: false, signal: AbortSignal.timeout(5000) }
+      const response = await new Promise(resolve => profile
+        .request(`${address}/api/v1${path}`, options, resolve).on('error', () => resolve()).end())
+      if (response?.statusCode === 200) return json(response)
+      response?.resume()
     }
   }
   const status = async () => (await api('/status'))?.nodes ?? []
@@ -145,7 +209,9 @@ export async function cluster(t, size = 3) {
   })
 
   return {
+    ...profile,
     addresses,
+    login: { ...app, ca },
     api,
     pids,
     /** Ends a hold at once, without notifying its holder. */

@@ -3,12 +3,14 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Locked, milliseconds } from '../coordd.mjs'
-import { client, warnings } from './cluster.mjs'
+import { emptyProfile, warnings } from './cluster.mjs'
 import { rejection, scriptedNode } from './servers.mjs'
 
+const profile = emptyProfile()
+
 async function setup(t, options) {
-  const node = await scriptedNode(t, () => rejection(423, 'LOCKED'))
-  const c = client(t, node.address, options)
+  const node = await scriptedNode(t, profile, () => rejection(423, 'LOCKED'))
+  const c = profile.client(t, node.address, options)
   const paramsOf = async options => {
     await assert.rejects(c.tryLock('x', options), Locked)
     return node.sent('POST').at(-1).params

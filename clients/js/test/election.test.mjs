@@ -2,12 +2,13 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { connect, Locked, LockLost, WaitTimeout } from '../coordd.mjs'
-import { aborted, client, cluster, queued, until, warnings } from './cluster.mjs'
+import { Locked, LockLost, WaitTimeout } from '../coordd.mjs'
+import { aborted, cluster, queued, until, warnings } from './cluster.mjs'
 import { lossyProxy } from './servers.mjs'
 
 test('elections', { timeout: 180_000 }, async t => {
   const nodes = await cluster(t, 1)
+  const { client, connect } = nodes
   const c = client(t, nodes.addresses, { owner: 'first' })
   const other = client(t, nodes.addresses, { owner: 'second' })
 
@@ -59,7 +60,7 @@ test('elections', { timeout: 180_000 }, async t => {
   })
 
   await t.test('observe notices a change that its stream does not deliver', async t => {
-    const proxy = await lossyProxy(t, nodes.addresses[0], 'silent')
+    const proxy = await lossyProxy(t, nodes, 'silent')
     proxy.only = 'nothing yet'
     const changes = client(t, proxy.address).election('silent').observe()
     assert.equal((await changes.next()).value, null)

@@ -5,7 +5,7 @@ import { randomBytes } from 'node:crypto'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { connect, LockLost } from '../coordd.mjs'
+import { LockLost } from '../coordd.mjs'
 import { FenceTable, FenceTableMissing, StaleFence, TransactionEnded } from '../fencedb.mjs'
 import { cluster, directory } from './cluster.mjs'
 import { dialects, open } from './databases.mjs'
@@ -227,7 +227,8 @@ each('results of other drivers are understood', async db => {
 }, ['sqlite'])
 
 each('locks of the client', async (db, t) => {
-  const c = connect((await cluster(t)).addresses, { ttl: 60, timeout: 30 })
+  const nodes = await cluster(t)
+  const c = nodes.connect(nodes.addresses, { ttl: 60, timeout: 30 })
   try {
     const [first, second] = [await c.shared('a'), await c.shared('a')]
     for (const reader of [second, first]) {

@@ -3,13 +3,14 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Locked, WaitTimeout } from '../coordd.mjs'
-import { aborted, client, cluster } from './cluster.mjs'
+import { aborted, cluster } from './cluster.mjs'
 import { lossyProxy } from './servers.mjs'
 
 const never = () => assert.fail('the job ran')
 
 test('jobs', { timeout: 180_000 }, async t => {
   const nodes = await cluster(t, 1)
+  const { client } = nodes
   const c = client(t, nodes.addresses, { owner: 'first' })
 
   await t.test('one of many callers runs a key', async () => {
@@ -58,7 +59,7 @@ test('jobs', { timeout: 180_000 }, async t => {
   })
 
   await t.test('the mark survives a lost response', async t => {
-    const proxy = await lossyProxy(t, nodes.addresses[0], 'reset')
+    const proxy = await lossyProxy(t, nodes, 'reset')
     proxy.only = '/done'
     const result = await client(t, [proxy.address, ...nodes.addresses])
       .once('lossy', { key: 'k' }, (_, job) => job.fence)

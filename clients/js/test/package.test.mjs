@@ -4,7 +4,9 @@ import assert from 'node:assert/strict'
 import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { cluster, directory, environment, outputOf, packageDir, run } from './cluster.mjs'
+import {
+  cluster, directory, environment, implicitLogin, loginSource, outputOf, packageDir, run,
+} from './cluster.mjs'
 
 const root = join(packageDir, '../..')
 const read = (...path) => readFileSync(join(...path), 'utf8')
@@ -24,7 +26,7 @@ const olderNode = ['--no-experimental-require-module']
   .filter(() => process.features.require_module)
 
 const usage = `
-  const c = connect()
+  const c = connect(undefined, ${loginSource})
   c.withLock('package', () => c.tryLock('package')).catch(err => {
     console.log(err.name, err.constructor.name, err.stack.split(':')[0], err instanceof Locked,
       typeof FenceTable)
@@ -42,8 +44,8 @@ const sources = {
 }
 
 test('the package', { timeout: 180_000 }, async t => {
-  const env = environment(await cluster(t, 1))
-  const node = (cwd, file) =>
+  const nodes = await cluster(t, 1)
+  const node = (cwd, file, env = environment(nodes)) =>
     outputOf(run(t, process.execPath, [...olderNode, file], { cwd, env }))
   function project(t, source) {
     const cwd = install(t, source)
@@ -81,7 +83,7 @@ test('the package', { timeout: 180_000 }, async t => {
     for (const [, source] of examples) {
       writeFileSync(join(cwd, 'example.mjs'), source)
       const expected = [...source.matchAll(/console\.log\(.*\) \/\/ (.*)/g)].map(match => match[1])
-      const output = (await node(cwd, 'example.mjs')).split('\n')
+      const output = (await node(cwd, 'example.mjs', implicitLogin(nodes))).split('\n')
       // A period boundary adds a warning.
       assert.deepEqual(output.filter(line => !/^\(node:|^\(Use /.test(line)), expected)
     }

@@ -4,16 +4,18 @@ import assert from 'node:assert/strict'
 import { cpSync, writeFileSync } from 'node:fs'
 import { mock, test } from 'node:test'
 import {
-  client, cluster, directory, environment, outputOf, packageDir, program, queued, run,
+  cluster, directory, environment, loginSource, outputOf, packageDir, program, queued, run,
 } from './cluster.mjs'
 
 const entry = new URL('../coordd.mjs', import.meta.url)
 const stayAlive = 'const alive = setInterval(() => {}, 1000)'
 // Each lock that a test expects to be free has a TTL beyond the test's timeout.
-const onSigterm = 'connect(undefined, { signals: ["SIGTERM"], ttl: 600, timeout: 30 })'
+const onSigterm =
+  `connect(undefined, { ...${loginSource}, signals: ['SIGTERM'], ttl: 600, timeout: 30 })`
 
 test('the host process', { timeout: 300_000 }, async t => {
   const nodes = await cluster(t, 1)
+  const { client } = nodes
   const c = client(t, nodes.addresses)
   const state = async name => (await c.lockInfo(name)).state
   const holder = name => `
@@ -291,7 +293,7 @@ test('the host process', { timeout: 300_000 }, async t => {
       const advance = () => mock.timers.tick(1e9)`
     await Promise.all([fakeGlobals, ...mock.timers ? [mockTimers] : []].map(async (fake, i) => {
       const child = run(t, process.execPath, ['--input-type=module', '-e', `${fake}
-        const c = connect()
+        const c = connect(undefined, ${loginSource})
         await c.withLock('fake${i}', { ttl: 3 }, async (signal, lock) => {
           advance()
           lock.check()

@@ -2,13 +2,15 @@
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import http from 'node:http'
 import net from 'node:net'
+import { pipeline } from 'node:stream'
 import { test } from 'node:test'
-import { connect, Locked, NoLeader, WaitTimeout } from '../coordd.mjs'
-import { aborted, client, freePorts, sleep, until, warnings } from './cluster.mjs'
+import { Locked, NoLeader, WaitTimeout } from '../coordd.mjs'
+import { aborted, emptyProfile, freePorts, plain, sleep, until, warnings } from './cluster.mjs'
 import { grant, listen, rejection, released, scriptedNode } from './servers.mjs'
 
+const profile = emptyProfile()
+const { client, connect } = profile
 const limit = { timeout: 60_000 }
 const noLeader = rejection(503, 'NOT_LEADER', true)
 const unknownOutcome = rejection(504, 'TIMEOUT', true)
@@ -36,14 +38,14 @@ test('a response to another request is rejected', limit, async t => {
     [c => c.snowflake().next(), [200, { ids: ['1', '2'] }]],
     [c => c.sequence('x').next(), [200, { session: '1', lo: '1', step: '1', count: '9' }]],
   ]) {
-    const node = await scriptedNode(t, () => response)
+    const node = await scriptedNode(t, profile, () => response)
     await assert.rejects(call(client(t, node.address)),
       err => err.code === 'NOT_COORDD' && !err.message.includes('SECRET'), String(call))
   }
 })
 
 test('a renewal of another fence does not extend the lease', limit, async t => {
-  const node = await scriptedNode(t, ({ method }) =>
+  const node = await scriptedNode(t, profile, ({ method }) =>
     grant('x', method === 'POST' ? { expires_in: '3s' } : { fence: '8' }))
   const lock = await client(t, node.address).lock('x').catch(err => err)
   if (lock.signal) await aborted(lock.signal)
@@ -52,7 +54,7 @@ test('a renewal of another fence does not extend the lease', limit, async t => {
 })
 
 test('WRONG_CLUSTER ends a hold at once', limit, async t => {
-  const node = await scriptedNode(t, ({ method }) =>
+  const node = await scriptedNode(t, profile, ({ method }) =>
     method === 'POST' ? grant('x', { expires_in: '600s' }) : rejection(409, 'WRONG_CLUSTER'))
   const leadership = await client(t, node.address).election('x').campaign('a')
   await assert.rejects(leadership.proclaim('b'), { name: 'LockLost' })
@@ -66,7 +68,7 @@ test('a rejection after an unanswered attempt cancels the key', limit, async t =
       [0, rejection(423, 'LOCKED'), Locked],
       [0.001, rejection(409, 'WAIT_TIMEOUT'), WaitTimeout],
     ]) {
-      const node = await scriptedNode(t, ({ method }, n) =>
+      const node = await scriptedNode(t, profile, ({ method }, n) =>
         method === 'DELETE' ? released('x') : n === 1 ? first : last)
       const c = client(t, node.address)
       await assert.rejects(c.lock('x', { wait }), type)
@@ -79,14 +81,14 @@ test('a rejection after an unanswered attempt cancels the key', limit, async t =
 })
 
 test('NOT_LEADER does not hide an attempt that may have been executed', limit, async t => {
-  const node = await scriptedNode(t, ({ method }, n) =>
+  const node = await scriptedNode(t, profile, ({ method }, n) =>
     method === 'DELETE' ? released('x') : n === 1 ? unknownOutcome : noLeader)
   await assert.rejects(client(t, node.address, { timeout: 1 }).tryLock('x'), { code: 'TIMEOUT' })
   assert(node.sent('POST').length > 1)
 })
 
 test('a wait outlasts a cluster without a leader, under one key', limit, async t => {
-  const node = await scriptedNode(t, ({ method }, n) =>
+  const node = await scriptedNode(t, profile, ({ method }, n) =>
     method === 'DELETE' ? released('x') : n <= 9 ? noLeader : grant('x'))
   const lock = await client(t, node.address, { timeout: 1.5 }).lock('x') // 9 backoffs: 2.6 s
   assert.equal(lock.fence, 7n)
@@ -95,14 +97,26 @@ test('a wait outlasts a cluster without a leader, under one key', limit, async t
 })
 
 test('a wait skips a node that completes no connection', limit, async t => {
-  const hanging = (await listen(t, net.createServer())).replace('http', 'https')
-  const node = await scriptedNode(t, ({ method }) =>
+  const hanging = profile.url(await listen(t, net.createServer())).replace('http:', 'https:')
+  const node = await scriptedNode(t, profile, ({ method }) =>
     method === 'DELETE' ? released('x') : grant('x'))
   assert.equal(await client(t, [hanging, node.address], { timeout: 4 }).withLock('x', () => 1), 1)
 })
 
+test('a wait with a short TTL outlasts a slow handshake', { ...limit, skip: plain }, async t => {
+  const node = await scriptedNode(t, profile, ({ method }) =>
+    method === 'DELETE' ? released('x') : grant('x'))
+  const port = await listen(t, net.createServer(async downstream => {
+    downstream.on('error', () => {}) // the client abandons connections
+    await sleep(500) // longer than a third of the TTL
+    const upstream = net.connect(new URL(node.address).port, '127.0.0.1')
+    pipeline(downstream, upstream, downstream, () => upstream.destroy())
+  }))
+  assert.equal(await client(t, profile.url(port), { ttl: 1 }).withLock('x', () => 1), 1)
+})
+
 test('a wait that ends during an outage reports the outage', limit, async t => {
-  const node = await scriptedNode(t, () => noLeader)
+  const node = await scriptedNode(t, profile, () => noLeader)
   const c = client(t, node.address, { timeout: 0.3 })
   await Promise.all([
     c.lock('x', { wait: 0.5 }),
@@ -114,7 +128,7 @@ test('a wait that ends during an outage reports the outage', limit, async t => {
 
 test('without a reachable node, a lock fails; elections and jobs keep waiting', limit, async t => {
   const messages = warnings(t, 'COORDD_OUTAGE')
-  const c = client(t, `http://127.0.0.1:${await freePorts(1)}`, { timeout: 0.3 })
+  const c = client(t, profile.url(await freePorts(1)), { timeout: 0.3 })
   await assert.rejects(c.lock('x'), { name: 'NoLeader', message: /ECONNREFUSED/ })
   const stop = new AbortController()
   const { signal } = stop
@@ -131,9 +145,9 @@ test('without a reachable node, a lock fails; elections and jobs keep waiting', 
 
 test('a wait continues for the timeout after the last node is gone', limit, async () => {
   await Promise.all([2900, 4000].map(async lifetime => { // the second node gets a retry
-    const node = http.createServer(() => {}).listen(0, '127.0.0.1')
+    const node = profile.httpServer(() => {}).listen(0, '127.0.0.1')
     await once(node, 'listening')
-    const c = connect(`http://127.0.0.1:${node.address().port}`, { timeout: 3 })
+    const c = connect(profile.url(node.address().port), { timeout: 3 })
     const failed = assert.rejects(c.lock('x', { wait: 600 }), NoLeader)
     await once(node, 'request')
     await sleep(lifetime)
@@ -147,7 +161,7 @@ test('a wait continues for the timeout after the last node is gone', limit, asyn
 })
 
 test('a job does not start on an expired grant', limit, async t => {
-  const node = await scriptedNode(t, ({ method }, n) => method === 'DELETE'
+  const node = await scriptedNode(t, profile, ({ method }, n) => method === 'DELETE'
     ? released('x')
     : grant('x', { state: n === 1 ? 'RUN' : 'DONE', key: 'k', expires_in: '0.000s' }))
   const result = await client(t, node.address).once('x', { key: 'k' }, () => assert.fail('ran'))
@@ -161,7 +175,7 @@ test('a job reports a mark that is lost or unconfirmed', limit, async t => {
     [noLeader, 'CoorddError', 'NOT_LEADER', /ran, but was not marked/],
     [unknownOutcome, 'CoorddError', 'OUTCOME_UNKNOWN', /ran, but its mark is unconfirmed/],
   ]) {
-    const node = await scriptedNode(t, ({ method, path }) => {
+    const node = await scriptedNode(t, profile, ({ method, path }) => {
       if (path.endsWith('/done')) return response
       if (method === 'DELETE') return released('x')
       return grant('x', { state: 'RUN', key: 'k', expires_in: '2s' })
@@ -175,7 +189,7 @@ test('a job reports a mark that is lost or unconfirmed', limit, async t => {
 
 test('a job sends its clock, uses the key of the response and reports warnings', limit, async t => {
   const messages = warnings(t, 'COORDD_JOB')
-  const node = await scriptedNode(t, ({ method }) => method === 'GET'
+  const node = await scriptedNode(t, profile, ({ method }) => method === 'GET'
     ? [200, { key: 'run-1', warning: 'near a boundary' }]
     : [200, { name: 'x', key: 'run-1', state: 'DONE' }])
   const before = Date.now()

@@ -1,11 +1,9 @@
 // Test helpers: scripted nodes, and proxies that lose responses.
 
 import { once } from 'node:events'
-import http from 'node:http'
-import net from 'node:net'
 import { defer } from './cluster.mjs'
 
-/** Starts a server on loopback, ends it after the test, and returns its address. */
+/** Starts a server on loopback, ends it after the test, and returns its port. */
 export async function listen(t, server) {
   const sockets = new Set()
   server.on('connection', socket => sockets.add(socket))
@@ -14,7 +12,7 @@ export async function listen(t, server) {
     server.close()
     for (const socket of sockets) socket.destroy()
   })
-  return `http://127.0.0.1:${server.address().port}`
+  return server.address().port
 }
 
 export const rejection = (status, code, retryable = false) =>
@@ -29,10 +27,10 @@ export const released = name => [200, { name, state: 'RELEASED' }]
  * Starts a scripted node. `script` receives each request and its number among those with the same
  * method, from 1. It returns [status, document], or 'reset' to break the connection.
  */
-export async function scriptedNode(t, script) {
+export async function scriptedNode(t, profile, script) {
   const requests = []
   const sent = method => requests.filter(request => request.method === method)
-  const address = await listen(t, http.createServer(async (incoming, response) => {
+  const port = await listen(t, profile.httpServer(async (incoming, response) => {
     let body = ''
     try {
       for await (const chunk of incoming) body += chunk
@@ -51,18 +49,17 @@ export async function scriptedNode(t, script) {
     if (result === 'reset') response.destroy()
     else response.writeHead(result[0]).end(JSON.stringify(result[1]))
   }))
-  return { address, sent }
+  return { address: profile.url(port), sent }
 }
 
 /**
- * Forwards requests to a node. It loses the response to each request that contains `proxy.only`:
- * by breaking the connection ('reset'), or by staying silent ('silent').
+ * Forwards requests to the first node. The proxy loses the response to each request that contains
+ * `proxy.only`: by breaking the connection ('reset'), or by staying silent ('silent').
  */
-export async function lossyProxy(t, address, how) {
-  const { hostname, port } = new URL(address)
+export async function lossyProxy(t, nodes, how) {
   const proxy = { lost: 0, only: '' }
-  proxy.address = await listen(t, net.createServer(downstream => {
-    const upstream = net.connect(port, hostname)
+  const port = await listen(t, nodes.streamServer(downstream => {
+    const upstream = nodes.dial(new URL(nodes.addresses[0]).port)
     let request = ''
     downstream.on('data', data => { request += data }).pipe(upstream)
     upstream.on('data', data => {
@@ -77,5 +74,6 @@ export async function lossyProxy(t, address, how) {
     downstream.on('error', () => {}).on('close', () => upstream.destroy())
     upstream.on('error', () => {}).on('close', () => downstream.destroy())
   }))
+  proxy.address = nodes.url(port)
   return proxy
 }
