@@ -91,6 +91,13 @@ class Message(NamedTuple):
     headers: Mapping[str, str]
 
 
+class Timeouts(NamedTuple):
+    """The limits of one attempt, in seconds."""
+
+    connect: float  # also applies to the TLS handshake
+    response: float
+
+
 def decode(status: int, data: bytes, parse: Callable[[Json], T]) -> T:
     """Parses a response, and raises it if it is an error."""
     try:
@@ -132,23 +139,24 @@ class Node:
         self._pools: dict[tuple[object, ...], list[http.client.HTTPConnection]] = {}
         self._closed = False
 
-    def exchange(self, call: Call, timeout: float, message: Message,
+    def exchange(self, call: Call, timeouts: Timeouts, message: Message,
                  parse: Callable[[Json], T]) -> T:
         """Sends one request and parses its response."""
         pool = self._pool()
         conn = _pop(pool)
         if conn is not None:
             try:
-                return self._exchange(conn, pool, call, timeout, message, parse)
+                return self._exchange(conn, pool, call, timeouts, message, parse)
             except (ConnectionError, ssl.SSLEOFError, http.client.BadStatusLine, BadResponse) as e:
                 reraise_interrupt(e)  # otherwise the idle connection was stale: use a new one
-        return self._exchange(self._connection(), pool, call, timeout, message, parse)
+        return self._exchange(self._connection(), pool, call, timeouts, message, parse)
 
     def _exchange(self, conn: http.client.HTTPConnection, pool: list[http.client.HTTPConnection],
-                  call: Call, timeout: float, message: Message, parse: Callable[[Json], T]) -> T:
+                  call: Call, timeouts: Timeouts, message: Message,
+                  parse: Callable[[Json], T]) -> T:
         reusable = False
         try:
-            with self._send(conn, call, timeout, message) as response:
+            with self._send(conn, call, timeouts, message) as response:
                 data = response.read(MAX_RESPONSE)
                 if response.length or response.read(1):
                     raise http.client.HTTPException("the response is truncated or too large")
@@ -182,7 +190,7 @@ class Node:
         """Sends a request on a connection of its own, and returns the response unread."""
         conn = self._connection()
         try:
-            return Stream(conn, self._send(conn, call, timeout, message))
+            return Stream(conn, self._send(conn, call, Timeouts(timeout, timeout), message))
         except BaseException:
             conn.close()
             raise
@@ -209,11 +217,12 @@ class Node:
         conn.auto_open = 0
         return conn
 
-    def _send(self, conn: http.client.HTTPConnection, call: Call, timeout: float,
+    def _send(self, conn: http.client.HTTPConnection, call: Call, timeouts: Timeouts,
               message: Message) -> http.client.HTTPResponse:
         call.sent = False
-        sock = call.sock = conn.sock or self._connect(conn, call, min(timeout, CONNECT_TIMEOUT))
-        sock.settimeout(timeout)
+        connect_timeout = min(timeouts.connect, timeouts.response, CONNECT_TIMEOUT)
+        sock = call.sock = conn.sock or self._connect(conn, call, connect_timeout)
+        sock.settimeout(timeouts.response)
         call.check()
         call.unresolved += 1
         call.sent = True
@@ -242,7 +251,11 @@ class Node:
         if self._tls is not None:
             if self._tls[0] is not ssl.SSLContext:  # gevent or eventlet has patched `ssl`
                 self._tls = (ssl.SSLContext, _context(self._authority))
-            sock = conn.sock = self._tls[1].wrap_socket(sock, server_hostname=self._host)
+            # The wrapper detaches the plain socket, so cancel needs it before the handshake blocks.
+            sock = call.sock = conn.sock = self._tls[1].wrap_socket(
+                sock, server_hostname=self._host, do_handshake_on_connect=False)
+            call.check()
+            sock.do_handshake()
         return sock
 
 

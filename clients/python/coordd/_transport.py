@@ -5,13 +5,14 @@ from __future__ import annotations
 import http.client
 import json
 import math
+import socket
 import ssl
 import urllib.parse
 from typing import Callable, Mapping, Optional, TypeVar, Union
 
 from ._errors import OUTAGE, CoorddError, error
 from ._node import (CONNECT_TIMEOUT, FAILURES, BadResponse, Call, Json, Message, Mismatch, Node,
-                    NoResponse, reraise_foreign)
+                    NoResponse, Timeouts, reraise_foreign)
 from ._runtime import log
 from ._time import Instant, monotonic, now
 
@@ -57,6 +58,8 @@ class Transport:
         timeout = self.timeout if timeout is None else timeout
         # A place in the queue survives its node if the retry arrives within the TTL.
         per_attempt = min(ttl / 2, 20) if wait else min(timeout / 3, self.timeout)
+        # A frozen node completes no TLS handshake, and must leave time for the other nodes.
+        connect_timeout = min_connect_timeout = max(_MIN_ATTEMPT, timeout / 3)
         start = monotonic()
         due = start + wait if wait else math.inf
         end, retry_until = start + wait + timeout, start + timeout
@@ -71,7 +74,7 @@ class Transport:
                         min(per_attempt, end - began, max(0, due - began) + _OVERTIME))
             failure: Exception
             try:
-                result = node.exchange(call, limit, message, parse)
+                result = node.exchange(call, Timeouts(connect_timeout, limit), message, parse)
                 self.reached = True
                 return sent, result
             except CoorddError as err:
@@ -104,6 +107,9 @@ class Transport:
             if attempts % len(self.nodes) == 0:
                 call.cancelled.wait(min(backoff, end - monotonic()))
                 backoff = min(2 * backoff, 0.5)
+                connect_timeout = min(2 * connect_timeout, timeout)  # the network may be slow
+            if call.sent:
+                connect_timeout = min_connect_timeout
 
     def outlasts(self, err: CoorddError) -> bool:
         """Reports whether a wait continues after this error."""
@@ -125,7 +131,8 @@ class _Failures:
         self._mismatches += isinstance(err, Mismatch)
         if sent:
             self._accepted.add(url)
-        return isinstance(err, ConnectionRefusedError) and url in self._accepted
+        # A dead node rejects the connection, and a frozen node completes no TLS handshake.
+        return isinstance(err, (ConnectionRefusedError, socket.timeout)) and url in self._accepted
 
     def permanent(self) -> bool:
         """Reports whether retries are pointless."""
