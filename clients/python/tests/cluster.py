@@ -1,6 +1,7 @@
 """A real cluster for the tests, and programs that use it."""
 
 import atexit
+import base64
 import functools
 import http.client
 import json
@@ -10,6 +11,7 @@ import random
 import shutil
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -20,6 +22,7 @@ import urllib.request
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 BINARY = os.environ.get("COORDD", str(ROOT / "bin" / "coordd"))
+TESTCLUSTER = "./internal/test/testenv/testcluster"
 TIMEOUT = 60  # for anything that must happen, on a busy machine
 
 # The interpreter that has gunicorn, gevent, eventlet, Celery and freezegun. Tests that need it
@@ -71,47 +74,68 @@ def end(process):
 
 
 class Cluster:
-    """Three nodes of `coordd dev`."""
+    """Three nodes in the profile that $COORDD_TEST_PROFILE names, by default the production one.
+
+    `login` holds the options with which a client connects as the application's user.
+    """
 
     def __init__(self):
         self.dir = tempfile.mkdtemp(prefix="coordd-py-")
-        ready = pathlib.Path(self.dir, "dev.json")
-        port = free_ports(6)
-        self.log = open(pathlib.Path(self.dir, "dev.log"), "w+")
+        binary = os.path.abspath(shutil.which(BINARY) or BINARY)
+        self.process = subprocess.Popen(
+            ["go", "run", TESTCLUSTER, "-coordd", binary, "-dir", self.dir], cwd=ROOT,
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         atexit.register(self.close)
-        self.dev = subprocess.Popen(
-            [BINARY, "dev", "--data-dir", self.dir, "--http-port", str(port),
-             "--nats-port", str(port + 3)], stdout=self.log, stderr=subprocess.STDOUT, text=True)
-        try:
-            until("three nodes run", lambda: ready.exists() or self.dev.poll() is not None)
-            if self.dev.poll() is not None:
-                self.log.seek(0)
-                raise RuntimeError(self.log.read())
-            nodes = json.loads(ready.read_text())["nodes"]
-            self.addresses, self.nats = [n["http_url"] for n in nodes], nodes[0]["nats_url"]
-        except BaseException:
+        line = self.process.stdout.readline()
+        if not line:
             self.close()
-            raise
+            raise RuntimeError("testcluster printed no addresses")
+        description = json.loads(line)
+        profile, nodes = description["profile"], description["nodes"]
+        self.addresses, self.nats = [n["http_url"] for n in nodes], nodes[0]["nats_url"]
+        self.secure, self._host = "ca" in profile, profile["host"]
+        self.login, self._operator, self._tls, self.proxy_tls = {}, {}, None, None
+        if self.secure:
+            self.login = {**profile["app"], "ca": profile["ca"]}
+            operator = "{user}:{password}".format(**profile["operator"]).encode()
+            self._operator = {"Authorization": "Basic " + base64.b64encode(operator).decode()}
+            self._tls = ssl.create_default_context(cafile=profile["ca"])
+            self.proxy_tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            self.proxy_tls.load_cert_chain(description["proxy"]["cert"],
+                                           description["proxy"]["key"])
 
     def close(self):
         atexit.unregister(self.close)
-        end(self.dev)
-        self.log.close()
+        self.process.communicate(timeout=TIMEOUT)  # testcluster ends when its input is closed
         shutil.rmtree(self.dir)
+        if self.process.returncode:
+            raise RuntimeError(f"testcluster exited with {self.process.returncode}, want 0")
+
+    def url(self, port):
+        """Returns the address that a node with this port would have."""
+        return f"{'https' if self.secure else 'http'}://{self._host}:{port}"
 
     def connect(self, test, addresses=None, **options):
         """Returns a client that closes with the test."""
-        client = coordd.connect(addresses or self.addresses, **{"timeout": 30, **options})
+        options = {"timeout": 30, **self.login, **options}
+        client = coordd.connect(addresses or self.addresses, **options)
         test.addCleanup(client.close)
         return client
 
+    def connection(self, address, timeout):
+        """Returns an HTTP connection to a node."""
+        node = address.split("//")[1]
+        if self.secure:
+            return http.client.HTTPSConnection(node, timeout=timeout, context=self._tls)
+        return http.client.HTTPConnection(node, timeout=timeout)
+
     def api(self, path, method="GET", headers=()):
-        """Sends a request to the first node that responds with success."""
+        """Sends a request as the operator to the first node that responds with success."""
         for address in self.addresses:
-            request = urllib.request.Request(address + "/api/v1" + path, None, dict(headers),
-                                             method=method)
+            request = urllib.request.Request(address + "/api/v1" + path, None,
+                                             {**self._operator, **dict(headers)}, method=method)
             try:
-                with urllib.request.urlopen(request, timeout=10) as response:
+                with urllib.request.urlopen(request, timeout=10, context=self._tls) as response:
                     return json.load(response)
             except (http.client.HTTPException, OSError):
                 pass
@@ -186,6 +210,7 @@ class ClusterTest(unittest.TestCase):
 
     def environment(self):
         return {**os.environ, "COORDD_HTTP_URL": ",".join(self.cluster.addresses),
+                "LOGIN": json.dumps(self.cluster.login),
                 "LOCK_NAME": self.name, "PYTHONPATH": f"{HERE.parent}:{HERE / 'apps'}",
                 "PYTHONUNBUFFERED": "1", "PYTHONDONTWRITEBYTECODE": "1",
                 "PYTHONWARNINGS": "ignore::DeprecationWarning"}
@@ -199,11 +224,12 @@ class ClusterTest(unittest.TestCase):
         return process
 
     def program(self, source, *args, python=sys.executable):
-        """Starts Python source that has a client `c` and the test's `name`."""
-        head = ("import coordd, os, signal, sys, threading, time\n"
+        """Starts Python source that has a client `c`, its `login` and the test's `name`."""
+        head = ("import coordd, json, os, signal, sys, threading, time\n"
                 # A shell's background job starts with SIGINT ignored.
                 "signal.signal(signal.SIGINT, signal.default_int_handler)\n"
-                "c, name = coordd.connect(timeout=30), os.environ['LOCK_NAME']\n")
+                "login = json.loads(os.environ['LOGIN'])\n"
+                "c, name = coordd.connect(timeout=30, **login), os.environ['LOCK_NAME']\n")
         return self.start(python, "-c", head + source, *args)
 
     def output(self, process):

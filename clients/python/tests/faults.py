@@ -1,9 +1,11 @@
 """A proxy that loses or alters responses, and threads that report their result."""
 
 import concurrent.futures
+import functools
 import http.client
 import http.server
 import json
+import socket
 import threading
 import typing
 
@@ -13,11 +15,11 @@ class Request(typing.NamedTuple):
     path: str
     headers: dict
     body: bytes
-    node: str
+    connect: typing.Callable
 
     def forward(self):
         """Returns the status and the JSON of the node's response."""
-        conn = http.client.HTTPConnection(self.node, timeout=60)
+        conn = self.connect()
         try:
             conn.request(self.method, self.path, self.body, self.headers)
             response = conn.getresponse()
@@ -35,17 +37,36 @@ def drop_response(request):
     request.forward()
 
 
+class Server(http.server.ThreadingHTTPServer):
+    """Serves HTTP on loopback, over TLS unless `tls` is None."""
+
+    request_queue_size = 64
+
+    def __init__(self, handler, tls):
+        super().__init__(("127.0.0.1", 0), handler)
+        self.tls = tls
+
+    def finish_request(self, request, client_address):
+        request.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        try:
+            with self.tls.wrap_socket(request, server_side=True) if self.tls else request as sock:
+                super().finish_request(sock, client_address)
+        except OSError:
+            pass  # the client has disconnected
+
+
 class Proxy:
     """Passes each request to `handle`, which returns a status and JSON, or None to disconnect."""
 
     def __init__(self, test, handle=Request.forward):
         self.handle, self.requests = handle, []
-        proxy, node = self, test.cluster.addresses[0].split("//")[1]
+        proxy, cluster = self, test.cluster
+        connect = functools.partial(cluster.connection, cluster.addresses[0], timeout=60)
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_GET(self):
                 body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-                request = Request(self.command, self.path, dict(self.headers), body, node)
+                request = Request(self.command, self.path, dict(self.headers), body, connect)
                 proxy.requests.append(request)
                 try:
                     response = proxy.handle(request)
@@ -57,8 +78,8 @@ class Proxy:
 
             do_POST = do_PUT = do_DELETE = do_GET
 
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self.address = f"http://127.0.0.1:{server.server_port}"
+        server = self.server = Server(Handler, cluster.proxy_tls)
+        self.address = cluster.url(server.server_port)
         threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
         test.addCleanup(server.server_close)
         test.addCleanup(server.shutdown)

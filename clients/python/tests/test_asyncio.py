@@ -14,7 +14,7 @@ from faults import Proxy, background
 class AsyncTest(ClusterTest, unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self):
         asyncio.get_running_loop().slow_callback_duration = TIMEOUT  # tests block the loop
-        self.aio = coordd.AsyncClient(self.cluster.addresses, timeout=30)
+        self.aio = coordd.AsyncClient(self.cluster.addresses, timeout=30, **self.cluster.login)
         self.addAsyncCleanup(self.aio.close)
 
     async def test_lock_excludes_others(self):
@@ -36,10 +36,10 @@ class AsyncTest(ClusterTest, unittest.IsolatedAsyncioTestCase):
             self.assertEqual(len(self.fences()), 2)
 
     async def test_connect_can_be_awaited_or_entered(self):
-        c = await coordd.connect(self.cluster.addresses)
+        c = await coordd.connect(self.cluster.addresses, **self.cluster.login)
         self.assertIsInstance(c, coordd.AsyncClient)
         await c.close()
-        async with coordd.connect(self.cluster.addresses, timeout=30) as c:
+        async with coordd.connect(self.cluster.addresses, timeout=30, **self.cluster.login) as c:
             lock = await c.lock(self.name)
         self.assertEqual((lock.lost.is_set(), self.fences()), (True, []))
 

@@ -193,7 +193,8 @@ class InputTest(ClusterTest):
                      lambda: c.semaphore("x", 0), lambda: connect(""), lambda: connect([]),
                      lambda: connect("127.0.0.1:8411"), lambda: connect("nats://127.0.0.1:4222"),
                      lambda: connect("http://ann:secret@127.0.0.1"),
-                     lambda: connect("http://127.0.0.1:http"), lambda: connect(url, ca="ca.crt"),
+                     lambda: connect("http://127.0.0.1:http"),
+                     lambda: connect("http://127.0.0.1", ca="ca.crt"),
                      lambda: connect("https://127.0.0.1", ca=__file__)):
             self.assertRaises(ValueError, call)
         self.assertRaises(FileNotFoundError, connect, "https://127.0.0.1", ca="/none/ca.crt")
@@ -208,13 +209,13 @@ class InputTest(ClusterTest):
 
     def test_default_address(self):
         with mock.patch.dict(os.environ, COORDD_HTTP_URL=", ".join(self.cluster.addresses)):
-            with coordd.connect(timeout=30) as c, c.lock(self.name) as lock:
+            with coordd.connect(timeout=30, **self.cluster.login) as c, c.lock(self.name) as lock:
                 self.assertEqual(self.fences(), [lock.fence])
         with mock.patch.dict(os.environ, COORDD_HTTP_URL=""), coordd.connect() as c:
             self.assertEqual([n.url for n in c._core.transport.nodes], ["http://127.0.0.1:8411"])
 
     def test_address_of_another_service_fails_without_retries(self):
-        nats = "http://" + self.cluster.nats.split("//")[1]
+        nats = self.cluster.url(self.cluster.nats.rpartition(":")[2])
         html = Proxy(self, lambda _: (404, http.server.DEFAULT_ERROR_MESSAGE)).address
         agreeable = Proxy(self, lambda _: (200, {"ok": True})).address
         for call in (lambda c: c.lock(self.name).release(), lambda c: c.lock_info("x"),
@@ -245,5 +246,8 @@ class PackageTest(ClusterTest):
     def test_readme_examples_run(self):
         examples = re.findall(r"```python\n(.*?)```", (HERE.parent / "README.md").read_text(), re.S)
         self.assertGreater(len(examples), 4)
-        for process in [self.program(example) for example in examples]:
+        log_in = ("import functools\n"
+                  "coordd.connect = functools.partial(coordd.connect, **login)\n"
+                  "coordd.AsyncClient = functools.partial(coordd.AsyncClient, **login)\n")
+        for process in [self.program(log_in + example) for example in examples]:
             self.assertTrue(self.output(process))

@@ -11,10 +11,6 @@ from cluster import TIMEOUT, ClusterTest, coordd, until
 from faults import Proxy, Request, background, drop_response, rejection
 
 
-def address_of(sock):
-    return f"http://127.0.0.1:{sock.getsockname()[1]}"
-
-
 def scripted(*steps):
     """Handles the first requests with `steps`, and forwards the others."""
     remaining = list(steps)
@@ -70,15 +66,27 @@ class NodeTest(ClusterTest):
 
 
 class NetworkTest(ClusterTest):
+    def address_of(self, sock):
+        return self.cluster.url(sock.getsockname()[1])
+
     def test_unreachable_addresses(self):
         with socket.socket() as closed, socket.create_server(("127.0.0.1", 0)) as silent:
             closed.bind(("127.0.0.1", 0))
-            dead = [address_of(closed), address_of(silent)]
+            dead = [self.address_of(closed), self.address_of(silent)]
             with self.connect(dead + self.cluster.addresses).lock(self.name, wait=0.1) as lock:
                 self.assertEqual(self.fences(), [lock.fence])
             for address, wait in zip(dead, (None, 0.1)):
-                with coordd.connect(address, timeout=0.5, ttl=1) as c:
+                with coordd.connect(address, timeout=0.5, ttl=1, **self.cluster.login) as c:
                     self.assertRaisesRegex(coordd.NoLeader, address, c.lock, self.name, wait=wait)
+
+    def test_address_that_accepts_requests_and_never_responds(self):
+        ended = threading.Event()
+        silent = Proxy(self, lambda _: ended.wait() and None).address
+        self.addCleanup(ended.set)
+        with self.connect([silent] + self.cluster.addresses).lock(self.name, wait=0.1) as lock:
+            self.assertEqual(self.fences(), [lock.fence])
+        c = self.connect(silent, timeout=0.5, ttl=1)
+        self.assertRaisesRegex(coordd.NoLeader, silent, c.lock, self.name, wait=0.1)
 
     def test_address_with_a_full_backlog(self):
         with socket.socket() as full, contextlib.ExitStack() as stack:
@@ -88,7 +96,7 @@ class NetworkTest(ClusterTest):
                 filler = stack.enter_context(socket.socket())
                 filler.setblocking(False)
                 filler.connect_ex(full.getsockname())
-            waiter = background(self.connect(address_of(full), timeout=0.5).lock, self.name)
+            waiter = background(self.connect(self.address_of(full), timeout=0.5).lock, self.name)
             self.assertRaises(coordd.NoLeader, waiter.result, TIMEOUT)
 
     def test_lost_response_causes_no_second_hold(self):
@@ -204,7 +212,8 @@ class NetworkTest(ClusterTest):
         self.assertEqual(numbers.next(), 500)
 
     def test_renewal_of_another_hold_does_not_extend_the_lease(self):
-        proxy = Proxy(self, lambda r: (200, {"fence": "0", "expires_in": "600s"})
-                      if r.method == "PUT" else r.forward())
-        lock = self.connect(proxy.address).lock(self.name, ttl=3)
+        proxy = Proxy(self)
+        lock = self.connect(proxy.address).lock(self.name, ttl=3)  # a slow grant needs a renewal
+        proxy.handle = lambda r: ((200, {"fence": "0", "expires_in": "600s"})
+                                  if r.method == "PUT" else r.forward())
         self.assertTrue(lock.lost.wait(TIMEOUT))

@@ -435,7 +435,8 @@ class RealLocks(Case):
         self.assertIsInstance(pickle.loads(pickle.dumps(raised.exception)), StaleFence)
         self.assertRaises(coordd.LockLost, write, lock)
         self.assertRaises(StaleFence, write, Hold("a", second.fence, "SHARED"))
-        async with coordd.AsyncClient(cluster.addresses, ttl=60, timeout=30) as async_client:
+        async with coordd.AsyncClient(cluster.addresses, ttl=60, timeout=30,
+                                      **cluster.login) as async_client:
             leadership = await async_client.election("e").campaign("v")
             write(leadership)
         self.assertRaises(StaleFence, write, leadership)

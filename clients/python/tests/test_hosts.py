@@ -13,6 +13,13 @@ import urllib.request
 from cluster import HERE, HOST_PYTHON, TIMEOUT, ClusterTest, end, free_ports, needs_hosts, until
 from faults import background
 
+# TLS on green sockets needs a patched `ssl`. gevent warns because the client has imported it.
+PATCH_GEVENT = """
+import gevent.monkey, warnings
+warnings.simplefilter("ignore", gevent.monkey.MonkeyPatchWarning)
+gevent.monkey.patch_all(ssl="ca" in login)
+"""
+
 
 def kill_group(pid):
     with contextlib.suppress(ProcessLookupError):
@@ -113,21 +120,20 @@ notified = []
 lock.on_lost(notified.append)
 print(lock.lost.wait(10.5))
 in_pool(c.close)
-print(len(notified), coordd.connect(timeout=30).lock_info(lock.name).state)
+print(len(notified), coordd.connect(timeout=30, **login).lock_info(lock.name).state)
 """, str(i), python=HOST_PYTHON) for i, patch in enumerate((
-            "import gevent.monkey; gevent.monkey.patch_all(ssl=False)\n"
-            "in_pool = lambda *call: gevent.get_hub().threadpool.spawn(*call).get()",
+            PATCH_GEVENT + "in_pool = lambda *call: gevent.get_hub().threadpool.spawn(*call).get()",
             "import eventlet.tpool; eventlet.monkey_patch(); in_pool = eventlet.tpool.execute"))]
         self.assertEqual([self.output(p)[-2:] for p in processes], [["False", "1 FREE"]] * 2)
 
     def test_native_thread_ends_before_the_interpreter(self):
         process = self.start(HOST_PYTHON, "-c", """
-import gevent.monkey; gevent.monkey.patch_all(ssl=False)
-import atexit, os
+import gevent.monkey; gevent.monkey.patch_all()
+import atexit, json, os
 polls = lambda frame: frame and (frame.f_code.co_name == "serve" or polls(frame.f_back))
 atexit.register(lambda: print(any(polls(g.gr_frame) for g in greenlets)))  # after the client's
 import coordd, gc, greenlet
-c = coordd.connect(timeout=30)
+c = coordd.connect(timeout=30, **json.loads(os.environ["LOGIN"]))
 lock = gevent.get_hub().threadpool.spawn(c.lock, os.environ["LOCK_NAME"]).get()
 greenlets = []
 while not greenlets:
@@ -149,9 +155,7 @@ print(threading.active_count())
 
     def test_gevent_timeout_ends_a_wait(self):
         with self.c.lock(self.name):
-            self.assertEqual(self.output(self.program("""
-import gevent.monkey
-gevent.monkey.patch_all(ssl=False)
+            self.assertEqual(self.output(self.program(PATCH_GEVENT + """
 for error in (None, TimeoutError("too slow")):
     try:
         with gevent.Timeout(0.3, error):

@@ -50,7 +50,7 @@ with c.lock(name, ttl=600) as lock:
             lock.check()
         except coordd.LockLost as err:
             print("forked" in str(err), lock.lost.is_set())
-        with coordd.connect(timeout=30).lock(name + "/child") as own:
+        with coordd.connect(timeout=30, **login).lock(name + "/child") as own:
             print(own.valid())
         sys.exit()  # through the block and atexit
     print(os.wait()[1], lock.valid(), [h.fence for h in c.lock_info(name).holders] == [lock.fence])
@@ -196,7 +196,7 @@ class ExitTest(ClusterTest):
 working = threading.Event()
 def work():
     with c.lock(name, ttl=600) as lock:
-        lock.on_lost(lambda _: print(coordd.connect(timeout=30).lock_info(name).state))
+        lock.on_lost(lambda _: print(coordd.connect(timeout=30, **login).lock_info(name).state))
         working.set()
         time.sleep(600)
 threading.Thread(target=work, daemon=True).start()

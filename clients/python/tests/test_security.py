@@ -2,12 +2,17 @@
 
 import os
 import pathlib
+import socket
 import ssl
 import subprocess
 import tempfile
+import threading
 import unittest
+from unittest import mock
 
-from cluster import BINARY, HERE, HOST_PYTHON, coordd, end, free_ports, needs_hosts, until
+from cluster import (BINARY, HERE, HOST_PYTHON, TIMEOUT, ClusterTest, coordd, end, free_ports,
+                     needs_hosts, until)
+from faults import Proxy, background
 
 USERS = """users:
   - {user: ann, password: päss:word, namespaces: [jobs]}
@@ -29,6 +34,54 @@ with c.lock("green"):
         time.sleep(0.01)
 waiter.join()
 """
+
+
+class ProfileTest(ClusterTest):
+    def test_clients_use_tls_a_host_name_and_a_limited_user(self):
+        if os.environ.get("COORDD_TEST_PROFILE") == "plain":
+            self.skipTest("the plain profile has no TLS and no users")
+        # A node also accepts plaintext from loopback, so a successful request proves nothing.
+        self.c.lock_info(self.name)
+        sockets = [conn.sock for node in self.c._core.transport.nodes for conn in node._pool()]
+        self.assertEqual({(s.version(), s.server_hostname) for s in sockets},
+                         {("TLSv1.3", "localhost")})
+        self.assertRaises(coordd.Denied, self.connect(namespace="other").lock, self.name)
+        by_ip = self.connect(self.cluster.addresses[0].replace("localhost", "127.0.0.1"))
+        self.assertRaisesRegex(coordd.CoorddError, "IP address mismatch", by_ip.lock, self.name)
+
+
+class HandshakeTest(ClusterTest):
+    @mock.patch("coordd._node.CONNECT_TIMEOUT", 600)
+    def test_close_interrupts_a_handshake(self):
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            silent.settimeout(TIMEOUT)
+            c = coordd.connect(f"https://localhost:{silent.getsockname()[1]}", timeout=1800)
+            call = background(c.try_lock, "x")
+            with silent.accept()[0] as accepted:
+                self.assertTrue(accepted.recv(1))  # the handshake has begun
+                closing = background(c.close)
+                self.assertEqual(call.exception(TIMEOUT).code, "CLOSED")
+                closing.result(TIMEOUT)
+
+    def test_wait_skips_a_node_that_completes_no_handshake(self):
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            addresses = [f"https://localhost:{silent.getsockname()[1]}", *self.cluster.addresses]
+            with mock.patch("coordd._node.CONNECT_TIMEOUT", 6):  # as long as the client's timeout
+                with self.connect(addresses, timeout=6).lock(self.name) as lock:
+                    self.assertEqual(self.fences(), [lock.fence])
+
+    def test_wait_outlasts_a_node_that_freezes_after_it_accepted_the_request(self):
+        if not self.cluster.secure:
+            self.skipTest("the plain profile has no handshake")
+        proxy, thawed = Proxy(self), threading.Event()
+        self.addCleanup(thawed.set)
+        with self.c.lock(self.name), self.assertLogs("coordd") as logs:
+            waiter = background(self.connect(proxy.address, ttl=4, timeout=3).lock, self.name)
+            self.await_waiters(1)
+            with mock.patch.object(proxy.server, "finish_request", lambda *_: thawed.wait()):
+                until("the waiter reports the outage", lambda: logs.output or waiter.done())
+            self.assertFalse(waiter.done(), "the wait ended during the outage")
+        waiter.result(TIMEOUT).release()
 
 
 class SecurityTest(unittest.TestCase):

@@ -1,5 +1,6 @@
 """Uses the client from greenlets. Arguments: the library, and the step before which it patches."""
 
+import json
 import os
 import sys
 import time
@@ -27,7 +28,7 @@ def main():
     before("import")
     import coordd
     before("connect")
-    c = coordd.connect(timeout=30, ttl=10)
+    c = coordd.connect(timeout=30, ttl=10, **json.loads(os.environ["LOGIN"]))
     mutex, numbers = c.mutex(NAME), c.sequence(NAME)
     with mutex:
         numbers.next()
@@ -47,7 +48,8 @@ def main():
 
     held = c.lock(NAME)
     waiter, watcher = green.spawn(mutex.acquire), green.spawn(held.lost.wait)
-    assert not early.lost.wait(10.5) and held.valid()  # both are renewed
+    assert not early.lost.wait(10.5), early.check()  # both are renewed
+    held.check()
     c.close()
     assert finish(watcher)
     try:

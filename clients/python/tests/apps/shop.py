@@ -7,7 +7,7 @@ import time
 import coordd
 
 NAME = os.environ["LOCK_NAME"]
-c = coordd.connect(timeout=30)
+c = coordd.connect(timeout=30, **json.loads(os.environ["LOGIN"]))
 numbers, mutex = c.sequence(NAME), c.mutex(NAME)
 with mutex:
     WARM_UP = [c.new_uuid(), [numbers.next() for _ in range(8)]]
