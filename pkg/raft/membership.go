@@ -132,10 +132,15 @@ func checkChange(from, to Configuration) error {
 
 // noteListed records whether a committed configuration lists this data directory. Uncommitted
 // configurations do not count: they can be truncated, and a member that is still joining must not
-// consider itself removed.
+// consider itself removed. The static members count only until the log has a configuration, and
+// never for a member that may join instead of bootstrapping.
 func (c *Core) noteListed() {
+	staticCounts := len(c.configs.stack) == 1 && !c.cfg.HoldBootstrap
 	for i := range c.configs.stack {
 		at := &c.configs.stack[i]
+		if at.index == 0 && !staticCounts {
+			continue
+		}
 		me, ok := at.conf.Member(c.id)
 		if ok && at.index <= c.log.commit && (me.Incarnation.IsZero() || me.Incarnation == c.cfg.Incarnation) {
 			c.listed = true

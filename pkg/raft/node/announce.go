@@ -58,7 +58,8 @@ func (n *Node) announcement() announcement {
 func (n *Node) memberAnnouncement() announcement {
 	v := n.view.Load()
 	self, listed := v.config.Member(n.cfg.ID)
-	_, committed := v.active.Member(n.cfg.ID)
+	_, active := v.active.Member(n.cfg.ID)
+	committed := active && !v.active.ClusterID.IsZero() // the static members have no cluster ID
 	a := n.announcement()
 	a.UpdateOnly = !listed || !self.Learner || committed
 	return a

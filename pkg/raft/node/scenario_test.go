@@ -198,32 +198,53 @@ func TestMemberRemovedWhileDownDoesNotRejoin(t *testing.T) {
 
 // A leader can fail after it has sent a node's addition to that node alone.
 func TestJoinResumesAfterAdditionIsLost(t *testing.T) {
-	virtual(t, func(t *testing.T) {
-		c, l := grown(t, 4, 3)
-		c.voters(l, 3)
-		others := c.others(l)
-		for _, m := range others {
-			c.net.SetDelay(l.id, m.id, time.Hour)
-		}
-		c.change = func(cfg *Config) {
-			cfg.Members, cfg.Address, cfg.Join = nil, "host4", []string{"host1", "host2", "host3"}
-		}
-		four := c.startOne(4)
-		testenv.Eventually(t, "the uncommitted addition", func() bool { return four.Status().Proposed != nil })
-		l.kill()
-		c.voters(c.leader(others...), 4)
-	})
+	for name, restart := range map[string]bool{"running": false, "restarted": true} {
+		t.Run(name, func(t *testing.T) {
+			virtual(t, func(t *testing.T) {
+				c, l := grown(t, 4, 3)
+				c.voters(l, 3)
+				others := c.others(l)
+				// Heartbeats still arrive. Otherwise the others would replace the leader before the addition.
+				for _, m := range others {
+					c.net.SetDrop(l.id, m.id, func(msg raft.Message) bool { return len(msg.Entries) > 0 })
+				}
+				// Without a member list, the node could not respond to the leader before the addition commits.
+				c.change = func(cfg *Config) {
+					cfg.Members = []raft.Member{{ID: l.id, Name: "n1", Address: "host1"}, {ID: 4, Name: "n4", Address: "host4"}}
+					cfg.Address = "host4"
+					cfg.Join = []string{"host1", "host2", "host3"}
+				}
+				four := c.startOne(4)
+				testenv.Eventually(t, "the uncommitted addition", func() bool { return four.Status().Proposed != nil })
+				l.kill()
+				if restart {
+					four.kill()
+					four = c.restart(four)
+				}
+				next := c.leader(others...)
+				if s := next.Status(); len(s.Active.Members) != 3 || s.Proposed != nil {
+					t.Fatalf("the next leader has the members %+v and the proposal %+v, want three members and no proposal", s.Active.Members, s.Proposed)
+				}
+				if four.Status().Removed {
+					t.Error("the joining node reports that it was removed")
+				}
+				c.voters(next, 4)
+			})
+		})
+	}
 }
 
 func TestMemberAnnouncementAddsOnlyUncommittedLearner(t *testing.T) {
 	var absent raft.Configuration
-	learner := raft.Configuration{Members: []raft.Member{{ID: 4, Learner: true}}}
-	voter := raft.Configuration{Members: []raft.Member{{ID: 4}}}
+	learner := raft.Configuration{ClusterID: raft.ClusterID{1}, Members: []raft.Member{{ID: 4, Learner: true}}}
+	voter := raft.Configuration{ClusterID: raft.ClusterID{1}, Members: []raft.Member{{ID: 4}}}
+	static := raft.Configuration{Members: []raft.Member{{ID: 4}}}
 	for name, c := range map[string]struct {
 		latest, committed raft.Configuration
 		mayAdd            bool
 	}{
 		"uncommitted learner": {learner, absent, true},
+		"static member":       {learner, static, true},
 		"learner":             {learner, learner, false},
 		"voter":               {voter, absent, false},
 		"uncommitted removal": {absent, voter, false},
