@@ -49,10 +49,10 @@ var benchViews = []struct{ name, hash, text string }{
 // clients, with 100,000 locks. An operator's browser does not share the nodes' CPU, so the test
 // records the page's requests in Chromium, closes the page, and replays the requests.
 func TestConsoleCost(t *testing.T) {
-	c := dev(t)
+	c := startNodes(t, testenv.Plain(), 3)
 	acquireMany(t, c)
 	addJobsAndShards(t, c)
-	target := c.nodes[0].HTTPURL
+	target := c.Members[0].HTTPURL
 
 	// Under a light load, the page gets events but has no reason to back off.
 	stop := startLoad(t, c, 1, 20*time.Millisecond, new(atomic.Int64))
@@ -264,8 +264,8 @@ var replayClient = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 
 
 // usage returns the nodes' total CPU time in microseconds, and their resident memory in MiB.
 func usage(t *testing.T, c *cluster) (cpu, memory float64) {
-	for _, n := range c.nodes {
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.PID))
+	for _, n := range c.Members {
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.Process().PID()))
 		testenv.Must(t, err)
 		fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
 		field := func(number int) float64 { // numbered as in proc(5)

@@ -30,6 +30,8 @@ func run(m *testing.M) int {
 	}
 	defer os.RemoveAll(scratch)
 	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.UserDataDir(scratch+"/profile"), chromedp.Env("TMPDIR="+scratch), chromedp.StartTimeout(testenv.Timeout))
+	// Chromium accepts a CA only from the user's or the system's store, which a test must not change.
+	opts = append(opts, chromedp.IgnoreCertErrors)
 	if os.Getuid() == 0 {
 		opts = append(opts, chromedp.NoSandbox) // Chromium's sandbox does not work as root
 	}
@@ -79,6 +81,36 @@ func open(t *testing.T, url string) *tab {
 	})
 	b.do(chromedp.EmulateViewport(1280, 800), chromedp.Navigate(url))
 	return b
+}
+
+// openAs is like open, and logs in unless u is the zero User.
+func openAs(t *testing.T, u testenv.User, url string) *tab {
+	t.Helper()
+	b := open(t, url)
+	if u.Name != "" {
+		b.logIn(u.Name, u.Password)
+	}
+	return b
+}
+
+// logIn logs in through the console's dialog.
+func (b *tab) logIn(user, password string) {
+	b.t.Helper()
+	b.click("#who button", "Log in")
+	for field, text := range map[string]string{"name": user, "password": password} {
+		eval[bool](b, `document.querySelector('dialog:open [name=`+field+`]').focus() === undefined`)
+		_, err := chromedp.Call(b.ctx, input.InsertText, input.InsertTextParams{Text: text})
+		testenv.Must(b.t, err)
+	}
+	b.click("dialog:open button", "Log in")
+	b.holds(`document.querySelector('dialog') === null`)
+	b.shows("#who", user)
+}
+
+// reload keeps the login, and moves the focus to the start of the page.
+func (b *tab) reload() {
+	b.t.Helper()
+	b.do(chromedp.Reload())
 }
 
 // expected matches errors that the console itself displays: rejected requests and unreachable

@@ -1,93 +1,149 @@
 package browser
 
 import (
-	"encoding/json"
-	"fmt"
+	"maps"
+	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"slices"
+	"syscall"
 	"testing"
 
-	"github.com/coordd/coordd/internal/ports"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/natstest"
 	"github.com/coordd/coordd/pkg/client"
 )
 
-// node is a node of `coordd dev`, which restarts it when it exits.
-type node struct {
-	Name    string `json:"name"`
-	PID     int    `json:"pid"`
-	HTTPURL string `json:"http_url"`
-	NATSURL string `json:"nats_url"`
-}
+type node = *testenv.Member
 
+// cluster is a set of real nodes, and the users of their profile.
 type cluster struct {
-	t     *testing.T
-	proc  *testenv.Process
-	dir   string
-	nodes []node
+	*testenv.Cluster
+	t    *testing.T
+	apps map[string]testenv.User // the ordinary user of each namespace
 }
 
-// dev starts a three-node cluster with `coordd dev`.
-func dev(t *testing.T) *cluster {
+// startCluster starts three nodes in the default profile.
+func startCluster(t *testing.T) *cluster {
 	t.Helper()
-	const nodes = 3
-	port, err := ports.Row(2 * nodes)
-	testenv.Must(t, err)
-	c := &cluster{t: t, dir: t.TempDir()}
-	c.proc = testenv.Start(t, exec.Command(testenv.Binary(t), "dev", "--data-dir", c.dir,
-		"--nats-port", fmt.Sprint(port), "--http-port", fmt.Sprint(port+nodes)))
-	t.Cleanup(func() { _ = c.proc.Stop() }) // on SIGTERM, dev stops its nodes and waits for them
-	testenv.Eventually(t, "the nodes to be ready", func() bool { return c.read() == nil || !c.proc.Running() })
-	if len(c.nodes) != nodes {
-		t.Fatalf("coordd dev started %d nodes, want %d", len(c.nodes), nodes)
-	}
-	return c
+	return startNodes(t, testenv.DefaultProfile(t), 3)
 }
 
-// read refreshes the list of nodes.
-func (c *cluster) read() error {
-	text, err := os.ReadFile(filepath.Join(c.dir, "dev.json"))
-	if err != nil {
-		return err
+func startNodes(t *testing.T, p *testenv.Profile, size int, flags ...string) *cluster {
+	t.Helper()
+	return &cluster{
+		Cluster: testenv.StartCluster(t, testenv.Binary(t), p, size, flags...),
+		t:       t,
+		apps:    map[string]testenv.User{testenv.Namespace: p.App},
 	}
-	var d struct{ Nodes []node }
-	err = json.Unmarshal(text, &d)
-	c.nodes = d.Nodes
-	return err
 }
 
-// client returns a client that is closed when the test ends.
+// runSites runs each test on one cluster, in a namespace that has the test's name and its own
+// ordinary user. more lists the further namespaces of a test's user.
+func runSites(t *testing.T, tests map[string]func(*site), more map[string][]string) {
+	p := testenv.DefaultProfile(t)
+	apps := map[string]testenv.User{}
+	for name := range tests {
+		namespaces := append([]string{name}, more[name]...)
+		user := p.AddApp(t, namespaces...)
+		for _, ns := range namespaces {
+			apps[ns] = user
+		}
+	}
+	c := startNodes(t, p, 3)
+	maps.Copy(c.apps, apps)
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) { test(&site{t, c, name}) })
+	}
+}
+
+// startWithUsers starts a single node that has the given users in every profile.
+func startWithUsers(t *testing.T, p *testenv.Profile, users string, flags ...string) *cluster {
+	t.Helper()
+	return startNodes(t, p, 1, append(flags, "--nats-users", secretFile(t, users))...)
+}
+
+// startWithLogins starts a single node that has users and a token.
+func startWithLogins(t *testing.T, p *testenv.Profile) *cluster {
+	t.Helper()
+	return startWithUsers(t, p, `users:
+- {user: worker, password: wörk, namespaces: [default]}
+- {user: chief, password: boss, namespaces: [default], admin: true, status: true}
+- {user: elsewhere, password: else, namespaces: [other]}
+`, "--console-token-file", secretFile(t, "token-of-those-who-read\n"))
+}
+
+func secretFile(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "secret")
+	testenv.Must(t, os.WriteFile(path, []byte(text), 0o600))
+	return path
+}
+
+// client returns a client of the ordinary user of the default namespace.
 func (c *cluster) client(opts ...client.Option) *client.Client {
-	return connect(c.t, c.nodes[0].NATSURL+","+c.nodes[1].NATSURL+","+c.nodes[2].NATSURL, opts...)
+	c.t.Helper()
+	return c.connect(c.t, c.NATSURLs(), c.Profile.App, opts...)
 }
 
-func connect(t *testing.T, url string, opts ...client.Option) *client.Client {
+// operator returns a client that has status and admin rights.
+func (c *cluster) operator(opts ...client.Option) *client.Client {
+	c.t.Helper()
+	return c.connect(c.t, c.NATSURLs(), c.Profile.Operator, opts...)
+}
+
+// clientAs returns a client of a user that was passed to startWithUsers.
+func (c *cluster) clientAs(name, password string, opts ...client.Option) *client.Client {
+	c.t.Helper()
+	address, err := url.Parse(c.Members[0].NATSURL)
+	testenv.Must(c.t, err)
+	address.User = url.UserPassword(name, password)
+	return c.connect(c.t, address.String(), testenv.User{}, opts...)
+}
+
+// connect returns a client that is closed when t ends.
+func (c *cluster) connect(t *testing.T, urls string, u testenv.User, opts ...client.Option) *client.Client {
 	t.Helper()
-	cl, err := client.Connect(t.Context(), url, opts...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cl, err := client.Connect(t.Context(), urls, append(opts, client.WithNATSOptions(natstest.Options(c.Profile, u)...))...)
+	testenv.Must(t, err)
 	t.Cleanup(func() { _ = cl.Close() }) // the cluster may have stopped
 	return cl
 }
 
-// alone starts a single node that requires authentication.
-func alone(t *testing.T) (url, nats string) {
-	t.Helper()
-	dir := t.TempDir()
-	file := func(name, text string) string {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
+// fail kills or pauses nodes until resume is called.
+func (c *cluster) fail(sig syscall.Signal, nodes ...node) {
+	c.t.Helper()
+	for _, n := range nodes {
+		p := n.Process()
+		testenv.Must(c.t, p.Signal(sig))
+		if sig == syscall.SIGKILL {
+			<-p.Done()
+		} else {
+			// A client that closes during a pause would wait for its timeout.
+			c.t.Cleanup(func() { c.resume(n) })
 		}
-		return path
 	}
-	users := file("users.yaml", "users:\n- {user: worker, password: wörk, namespaces: [default]}\n- {user: chief, password: boss, namespaces: [default], admin: true, status: true}\n"+
-		"- {user: elsewhere, password: else, namespaces: [other]}\n")
-	n := testenv.NewNode(t, "n1")
-	n.Start(t, testenv.Binary(t), "--cluster", "guarded", "--nats-users", users,
-		"--nats-cluster-listen", testenv.Addresses(t, 1)[0],
-		"--console-token-file", file("readers", "token-of-those-who-read\n"))
-	return "http://" + n.HTTP, n.NATSURL()
+}
+
+// resume continues paused nodes, and restarts killed ones.
+func (c *cluster) resume(nodes ...node) {
+	c.t.Helper()
+	for _, n := range nodes {
+		testenv.Must(c.t, n.Launch())
+		testenv.Must(c.t, n.Process().Signal(syscall.SIGCONT))
+	}
+}
+
+// leaderFirst returns the nodes, starting with the leader.
+func (c *cluster) leaderFirst() []node {
+	c.t.Helper()
+	operator := c.operator()
+	i := -1
+	testenv.Eventually(c.t, "a leader", func() bool {
+		leader, _ := roles(c.t, operator)
+		i = slices.IndexFunc(c.Members, func(n node) bool { return n.Name == leader })
+		return i >= 0
+	})
+	testenv.Must(c.t, operator.Close())
+	return slices.Concat(c.Members[i:], c.Members[:i])
 }

@@ -19,12 +19,9 @@ const hostile = `orders/<img src=x onerror="document.title='taken'">`
 
 // TestConsole uses one cluster, with a namespace for each part of the console.
 func TestConsole(t *testing.T) {
-	c := dev(t)
-	for name, test := range map[string]func(*site){
+	runSites(t, map[string]func(*site){
 		"names": names, "search": search, "lock": oneLock, "force": forced, "others": others, "activity": activity, "keyboard": keyboard, "narrow": narrow, "assistive": assistive,
-	} {
-		t.Run(name, func(t *testing.T) { test(&site{t, c, name}) })
-	}
+	}, nil)
 }
 
 // site is a namespace and the tab that shows it.
@@ -35,7 +32,7 @@ type site struct {
 }
 
 func (s *site) client(owner string) *client.Client {
-	return connect(s.T, s.c.nodes[0].NATSURL, client.WithOwner(owner), client.WithNamespace(s.ns))
+	return s.c.connect(s.T, s.c.Members[0].NATSURL, s.c.apps[s.ns], client.WithOwner(owner), client.WithNamespace(s.ns))
 }
 
 func (s *site) lock(owner, name string, opts ...client.LockOption) *client.Lock {
@@ -77,14 +74,25 @@ func (s *site) wait(owner, name string) <-chan *client.Lock {
 	return got
 }
 
+// open opens a view as the namespace's ordinary user.
 func (s *site) open(path string) *tab {
 	s.Helper()
-	return open(s.T, s.c.nodes[0].HTTPURL+"/#/"+path+"?namespace="+s.ns)
+	return openAs(s.T, s.c.apps[s.ns], s.url(path))
+}
+
+// openAsOperator opens a view with status and admin rights.
+func (s *site) openAsOperator(path string) *tab {
+	s.Helper()
+	return openAs(s.T, s.c.Profile.Operator, s.url(path))
+}
+
+func (s *site) url(path string) string {
+	return s.c.Members[0].HTTPURL + "/#/" + path + "?namespace=" + s.ns
 }
 
 // names checks that client-chosen names are rendered as text everywhere.
 func names(s *site) {
-	b := s.open("locks")
+	b := s.openAsOperator("locks")
 	b.shows("#members", "Healthy: 3/3 nodes up, tolerates 1 failure")
 	b.shows("#view", "No locks")
 	b.shows("#view pre", "coordd lock run --namespace names demo")
@@ -124,7 +132,7 @@ func search(s *site) {
 	b.shows("#view .pager", "1 total")
 	first(b, "b/1")
 	b.holds(`location.hash.includes('find=b%2F')`) // "b" matches the same locks
-	other := open(s.T, eval[string](b, `location.href`))
+	other := openAs(s.T, s.c.apps[s.ns], eval[string](b, `location.href`))
 	first(other, "b/1")
 	other.holds(`document.getElementById('find').value === 'b/' && document.getElementById('namespace').value === ` + quoted(s.ns))
 	b.press("none")
@@ -159,7 +167,7 @@ func oneLock(s *site) {
 func forced(s *site) {
 	l := s.lock("stuck", "jobs", client.Meta(map[string]string{"host": "eu-1"}))
 	next := s.wait("next", "jobs")
-	b := s.open("locks/jobs")
+	b := s.openAsOperator("locks/jobs")
 	b.click("button.danger", "Force")
 	for _, want := range []string{"stuck", fmt.Sprint(l.Fence()), "eu-1", "next"} {
 		b.shows("dialog .facts", want)
@@ -205,7 +213,7 @@ func others(s *site) {
 
 // activity reads the chart's value under the pointer.
 func activity(s *site) {
-	b := s.open("locks")
+	b := s.openAsOperator("locks")
 	b.shows("#activity .hint", "Last 1 min")
 	at := eval[[]float64](b, `(r => [r.x + r.width / 2, r.y + r.height / 2])(document.querySelector('.chart').getBoundingClientRect())`)
 	b.do(chromedp.MouseEvent(input.DispatchMouseEventTypeMouseMoved, at[0], at[1]))
@@ -217,7 +225,8 @@ func activity(s *site) {
 // keyboard navigates to a lock and back without a mouse.
 func keyboard(s *site) {
 	s.lock("somebody", "first")
-	b := s.open("locks")
+	b := s.openAsOperator("locks")
+	b.reload()
 	b.shows("#view tbody", "first")
 	b.press(kb.Tab)
 	b.holds(`document.activeElement.id === 'skip'`)
@@ -242,7 +251,7 @@ func narrow(s *site) {
 	long := strings.Repeat("a-name-without-a-place-to-break", 8)
 	s.lock(long, long, client.Meta(map[string]string{"key": long}))
 	s.wait("waits-"+long[:200], long)
-	b := s.open("locks")
+	b := s.openAsOperator("locks")
 	b.size(360, 740)
 	for _, at := range []string{"locks", "elections", "sessions", "sequences", "locks/" + long} {
 		eval[string](b, `location.hash = `+quoted("#/"+at+"?namespace="+s.ns))
@@ -259,7 +268,7 @@ func narrow(s *site) {
 // assistive reads the page as a screen reader does.
 func assistive(s *site) {
 	s.lock("somebody", "first")
-	b := s.open("locks")
+	b := s.openAsOperator("locks")
 	b.shows("#view tbody", "first")
 	b.shows("#activity", "Locks per second")
 	b.shows("#members", "Healthy: 3/3 nodes up, tolerates 1 failure")

@@ -15,7 +15,7 @@ import (
 func incidents(s *site) {
 	s.Helper()
 	stuck := s.lock("billing-worker-7", hostile)
-	_, err := s.client("operator").Operator().ForceRelease(s.Context(), hostile, &coorddv1.LockForceReleaseRequest{Fence: stuck.Fence(), Reason: "the export hangs"})
+	_, err := s.c.operator(client.WithOwner("operator"), client.WithNamespace(s.ns)).Operator().ForceRelease(s.Context(), hostile, &coorddv1.LockForceReleaseRequest{Fence: stuck.Fence(), Reason: "the export hangs"})
 	testenv.Must(s.T, err)
 	<-s.lock("report-runner", "reports/nightly", client.MaxHold(time.Second)).Context().Done()
 
@@ -33,8 +33,8 @@ func incidents(s *site) {
 }
 
 func TestConsoleShowsEventsLive(t *testing.T) {
-	s := &site{t, dev(t), "default"}
-	b := open(t, s.c.nodes[0].HTTPURL+"/#/events")
+	s := &site{t, startCluster(t), testenv.Namespace}
+	b := openAs(t, s.c.Profile.App, s.c.Members[0].HTTPURL+"/#/events")
 	b.shows("#view", "became the leader")
 	incidents(s)
 	b.shows("#view [data-kind=FORCED]", "billing-worker-7 lost "+hostile+": “the export hangs”")
@@ -45,7 +45,7 @@ func TestConsoleShowsEventsLive(t *testing.T) {
 	b.holds(`/^\d\d:\d\d:\d\d$/.test(document.querySelector('#view time').innerText)`)
 
 	before := eval[int](b, `document.querySelectorAll('#view [data-kind=LEADER]').length`)
-	admin := s.client("operator")
+	admin := s.c.operator()
 	_, next := roles(t, admin)
 	testenv.Must(t, testenv.Poll(next+" to lead", func() error {
 		_, err := admin.Operator().TransferLeadership(t.Context(), next)

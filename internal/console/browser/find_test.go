@@ -1,8 +1,6 @@
 package browser
 
 import (
-	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/chromedp/chromedp/kb"
@@ -13,12 +11,9 @@ import (
 
 // TestFind uses one cluster, with a namespace for each way to find something.
 func TestFind(t *testing.T) {
-	c := dev(t)
-	for name, test := range map[string]func(*site){
+	runSites(t, map[string]func(*site){
 		"substring": findSubstring, "partial": findPartial, "old-leader": findOnOldLeader, "session": findSession, "chooser": findNamespace, "dots": findDots,
-	} {
-		t.Run(name, func(t *testing.T) { test(&site{t, c, name}) })
-	}
+	}, map[string][]string{"chooser": {"chooser-next"}})
 }
 
 func findSubstring(s *site) {
@@ -116,6 +111,7 @@ func findNamespace(s *site) {
 	s.lock("worker", "here")
 	(&site{s.T, s.c, s.ns + "-next"}).lock("worker", "there")
 	b := s.open("locks")
+	b.reload()
 	b.shows("#view tbody", "here")
 	b.shows("select#namespace", "chooser-next")
 	b.press(kb.Tab + kb.Tab)
@@ -137,14 +133,14 @@ func findDots(s *site) {
 
 // TestLoginSelectsTheUsersNamespace covers a user with one namespace and a user with two.
 func TestLoginSelectsTheUsersNamespace(t *testing.T) {
-	users := filepath.Join(t.TempDir(), "users.yaml")
-	testenv.Must(t, os.WriteFile(users, []byte("users:\n- {user: one, password: pw, namespaces: [red]}\n- {user: two, password: pw, namespaces: [red, white]}\n"), 0o600))
-	n := testenv.NewNode(t, "n1")
-	n.Start(t, testenv.Binary(t), "--cluster", "guarded", "--nats-users", users, "--nats-cluster-listen", testenv.Addresses(t, 1)[0])
-	_, err := connect(t, "nats://one:pw@"+n.NATSURL()[len("nats://"):], client.WithNamespace("red")).Lock(t.Context(), "red-lock")
+	c := startWithUsers(t, testenv.DefaultProfile(t), `users:
+- {user: one, password: pw, namespaces: [red]}
+- {user: two, password: pw, namespaces: [red, white]}
+`)
+	_, err := c.clientAs("one", "pw", client.WithNamespace("red")).Lock(t.Context(), "red-lock")
 	testenv.Must(t, err)
 	for user, want := range map[string]string{"one": "red", "two": "red,white"} {
-		b := open(t, "http://"+n.HTTP+"/")
+		b := open(t, c.Members[0].HTTPURL+"/")
 		b.click("#who button", "Log in")
 		b.press(user + kb.Tab + "pw" + kb.Enter)
 		b.shows("#view tbody", "red-lock")

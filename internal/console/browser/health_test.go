@@ -14,32 +14,6 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-// fail kills or pauses nodes. It pauses `coordd dev` first, which would restart them.
-func (c *cluster) fail(sig syscall.Signal, nodes ...node) {
-	c.t.Helper()
-	c.t.Cleanup(func() { c.resume(nodes...) })
-	testenv.Must(c.t, c.proc.Signal(syscall.SIGSTOP))
-	for _, n := range nodes {
-		testenv.Must(c.t, syscall.Kill(n.PID, sig))
-	}
-}
-
-// resume continues paused nodes, and lets `coordd dev` restart killed ones.
-func (c *cluster) resume(nodes ...node) {
-	for _, n := range nodes {
-		_ = syscall.Kill(n.PID, syscall.SIGCONT) // fails if the node was killed
-	}
-	_ = c.proc.Signal(syscall.SIGCONT) // fails if dev has exited
-}
-
-// leaderFirst returns the nodes, starting with the leader.
-func (c *cluster) leaderFirst(cl *client.Client) []node {
-	c.t.Helper()
-	leader, _ := roles(c.t, cl)
-	i := slices.IndexFunc(c.nodes, func(n node) bool { return n.Name == leader })
-	return slices.Concat(c.nodes[i:], c.nodes[:i])
-}
-
 // look returns everything but the text that distinguishes the states of health.
 func (b *tab) look() [3]string {
 	b.t.Helper()
@@ -98,11 +72,13 @@ func awaitCommits(t *testing.T, n node, want ...string) (steps []string) {
 func TestConsoleThroughOutage(t *testing.T) {
 	for name, sig := range map[string]syscall.Signal{"killed": syscall.SIGKILL, "paused": syscall.SIGSTOP} {
 		t.Run(name, func(t *testing.T) {
-			c := dev(t)
+			// The console's login requires a quorum, so a tab that is opened during the outage cannot
+			// log in. The test therefore uses the plain profile.
+			c := startNodes(t, testenv.Plain(), 3)
 			holder := c.client(client.WithOwner("holder"), client.WithTTL(10*time.Minute))
 			_, err := holder.Lock(t.Context(), "before")
 			testenv.Must(t, err)
-			nodes := c.leaderFirst(holder)
+			nodes := c.leaderFirst()
 			url := nodes[2].HTTPURL
 			history := awaitCommits(t, nodes[0])
 
@@ -171,10 +147,36 @@ func TestConsoleThroughOutage(t *testing.T) {
 	}
 }
 
+// TestConsoleKeepsLoginThroughOutage covers the tabs of users that logged in before the outage.
+func TestConsoleKeepsLoginThroughOutage(t *testing.T) {
+	c := startCluster(t)
+	_, err := c.client(client.WithOwner("holder"), client.WithTTL(10*time.Minute)).Lock(t.Context(), "before")
+	testenv.Must(t, err)
+	nodes := c.leaderFirst()
+	app := openAs(t, c.Profile.App, nodes[2].HTTPURL)
+	app.shows("#view tbody", "before")
+	operator := openAs(t, c.Profile.Operator, nodes[2].HTTPURL)
+	operator.shows("#members", "Healthy: 3/3 nodes up")
+
+	c.fail(syscall.SIGKILL, nodes[:2]...)
+	operator.shows("#members", "No quorum: 1/3 nodes up, 2 needed")
+	for _, b := range []*tab{app, operator} {
+		b.reload()
+		b.shows("#members h1", "No quorum")
+		b.shows("#view .old", "Last known state")
+		b.shows("#view tbody", "holder")
+	}
+
+	c.resume(nodes...)
+	operator.shows("#members", "Healthy: 3/3 nodes up")
+	app.holds(`!document.querySelector('.old')`)
+	app.shows("#view tbody", "before")
+}
+
 // TestConsoleOverviewByKeyboard opens the member table and reads a chart without a mouse.
 func TestConsoleOverviewByKeyboard(t *testing.T) {
-	c := dev(t)
-	b := open(t, c.nodes[0].HTTPURL)
+	c := startCluster(t)
+	b := openAs(t, c.Profile.Operator, c.Members[0].HTTPURL)
 	b.shows("#members", "Healthy")
 	eval[bool](b, `document.querySelector('.disclosure').focus() === undefined`)
 	b.press(kb.Enter)

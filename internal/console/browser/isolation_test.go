@@ -3,8 +3,6 @@ package browser
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -29,22 +27,10 @@ func (b *tab) logOut() {
 	}))
 }
 
-// logIn logs in with the password that a test's users share.
-func (b *tab) logIn(user string) {
-	b.t.Helper()
-	b.click("#who button", "Log in")
-	for field, text := range map[string]string{"name": user, "password": "secret"} {
-		eval[bool](b, `document.querySelector('dialog:open [name=`+field+`]').focus() === undefined`)
-		b.press(text)
-	}
-	b.click("dialog:open button", "Log in")
-	b.shows("#who", user)
-}
-
 // fillNamespace creates an object for each view, with text in all names, owners and reasons.
-func fillNamespace(t *testing.T, n testenv.Node, namespace, text string) {
+func fillNamespace(t *testing.T, c *cluster, namespace, text string) {
 	t.Helper()
-	cl := connect(t, "nats://root:secret@"+n.NATS, client.WithNamespace(namespace), client.WithOwner(text))
+	cl := c.clientAs("root", "secret", client.WithNamespace(namespace), client.WithOwner(text))
 	forced, err := cl.Lock(t.Context(), text+"-forced")
 	testenv.Must(t, err)
 	_, err = cl.Operator().ForceRelease(t.Context(), text+"-forced", &coorddv1.LockForceReleaseRequest{Fence: forced.Fence(), Reason: text})
@@ -68,26 +54,23 @@ func fillNamespace(t *testing.T, n testenv.Node, namespace, text string) {
 
 // One tab is used by a user of one namespace, and then by the users of another.
 func TestConsoleShowsNothingOfAnotherNamespace(t *testing.T) {
-	users := filepath.Join(t.TempDir(), "users.yaml")
-	testenv.Must(t, os.WriteFile(users, []byte(`users:
+	c := startWithUsers(t, testenv.DefaultProfile(t), `users:
 - {user: root, password: secret, namespaces: ["*"], admin: true}
 - {user: first, password: secret, namespaces: [theirs], status: true}
 - {user: writer, password: secret, namespaces: [ours]}
 - {user: reader, password: secret, namespaces: [ours], read_only: true}
 - {user: named, password: secret, namespaces: [ours], names: [apple]}
-`), 0o600))
-	n := testenv.NewNode(t, "n1")
-	n.Start(t, testenv.Binary(t), "--cluster", "tenants", "--nats-users", users, "--nats-cluster-listen", testenv.Addresses(t, 1)[0])
-	fillNamespace(t, n, "theirs", "zebra")
-	fillNamespace(t, n, "ours", "apple")
+`)
+	fillNamespace(t, c, "theirs", "zebra")
+	fillNamespace(t, c, "ours", "apple")
 
-	b := open(t, "http://"+n.HTTP)
+	b := open(t, c.Members[0].HTTPURL)
 	visit := func(hash, want string) {
 		t.Helper()
 		eval[bool](b, `{ if (location.hash !== `+quoted(hash)+`) { document.getElementById('view').replaceChildren(); location.hash = `+quoted(hash)+` } true }`)
 		b.shows("#view", want)
 	}
-	b.logIn("first")
+	b.logIn("first", "secret")
 	views := eval[[]string](b, `[...document.querySelectorAll('#places a')].map(a => a.hash.split('?')[0])`)
 	if len(views) < 7 {
 		t.Fatalf("the navigation has only %q", views)
@@ -103,7 +86,7 @@ func TestConsoleShowsNothingOfAnotherNamespace(t *testing.T) {
 		// The observer also catches text that appears only until the next response arrives.
 		eval[bool](b, `{ const check = () => { window.leak ||= /.{0,80}(zebra|nodes up).{0,80}/.exec(document.documentElement.outerHTML)?.[0] ?? '' }
 			new MutationObserver(check).observe(document, { childList: true, subtree: true, characterData: true, attributes: true }); check(); true }`)
-		b.logIn(user)
+		b.logIn(user, "secret")
 		own := "apple"
 		if user == "named" {
 			own = "Permission denied" // lists need the whole namespace

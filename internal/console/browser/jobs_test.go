@@ -20,20 +20,19 @@ import (
 )
 
 func TestJobsAndShards(t *testing.T) {
-	c := dev(t)
-	for name, test := range map[string]func(*site){
+	runSites(t, map[string]func(*site){
 		"jobs": jobRuns, "failed-job": failedJob, "shards": shardOwners, "large-group": largeShardGroup,
 		"dots": dotNames, "focus": focusAfterNavigation,
-	} {
-		t.Run(name, func(t *testing.T) { test(&site{t, c, name}) })
-	}
+	}, nil)
 }
 
 // runJob starts `coordd lock run --once` with a shell script.
 func (s *site) runJob(owner, name, key, script string, flags ...string) *testenv.Process {
 	s.Helper()
-	args := append([]string{"lock", "run", name, "--once", key, "--owner", owner, "--namespace", s.ns, "--nats-url", s.c.nodes[0].NATSURL}, flags...)
-	p := testenv.Start(s.T, exec.Command(testenv.Binary(s.T), append(args, "--", "sh", "-c", script)...))
+	args := append([]string{"lock", "run", name, "--once", key, "--owner", owner, "--namespace", s.ns, "--nats-url", s.c.Members[0].NATSURL}, flags...)
+	cmd := exec.Command(testenv.Binary(s.T), append(args, "--", "sh", "-c", script)...)
+	cmd.Env = append(cmd.Environ(), s.c.Profile.Env(s.c.apps[s.ns])...)
+	p := testenv.Start(s.T, cmd)
 	s.Cleanup(func() { _ = p.Stop() }) // a job that is stopped exits with an error
 	return p
 }

@@ -39,10 +39,10 @@ func acquireMany(t *testing.T, c *cluster) {
 
 // TestConsolePagesThroughManyLocks pages through 100,000 locks and finds the one with a waiter.
 func TestConsolePagesThroughManyLocks(t *testing.T) {
-	c := dev(t)
+	c := startCluster(t)
 	acquireMany(t, c)
 	s := &site{t, c, "default"}
-	b := open(t, c.nodes[0].HTTPURL+"/#/locks?order=name")
+	b := openAs(t, c.Profile.App, c.Members[0].HTTPURL+"/#/locks?order=name")
 	first := func(name string) { b.holds(`document.querySelector('#view tbody th')?.innerText === ` + quoted(name)) }
 	first("shop/cart/000000")
 	began := time.Now()

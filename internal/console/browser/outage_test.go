@@ -14,7 +14,7 @@ import (
 // TestConsoleReconnectsAfterNodeRestart kills the node that serves the console and transfers
 // leadership. The console must report the disconnection and recover without a reload.
 func TestConsoleReconnectsAfterNodeRestart(t *testing.T) {
-	c := dev(t)
+	c := startCluster(t)
 	holder := c.client(client.WithOwner("holder"))
 	lock := func(name string) {
 		t.Helper()
@@ -23,31 +23,24 @@ func TestConsoleReconnectsAfterNodeRestart(t *testing.T) {
 		}
 	}
 	lock("before")
-	b := open(t, c.nodes[0].HTTPURL)
+	b := openAs(t, c.Profile.Operator, c.Members[0].HTTPURL)
 	b.shows("#view tbody", "before")
 	b.shows("#members", "Healthy: 3/3 nodes up")
 	eval[bool](b, `window.same = true`)
-	signal := func(pid int, sig syscall.Signal) {
-		t.Helper()
-		if err := syscall.Kill(pid, sig); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Cleanup(func() { signal(c.proc.PID(), syscall.SIGCONT) })
-	// Otherwise `coordd dev` may restart the node before the console notices.
-	signal(c.proc.PID(), syscall.SIGSTOP)
-	signal(c.nodes[0].PID, syscall.SIGKILL)
+	c.fail(syscall.SIGKILL, c.Members[0])
 	b.shows("#cut-off", "has been unreachable since")
 	b.shows("#cut-off a", "n2")
+	b.holds(`[...document.querySelectorAll('#cut-off a')].some(a => a.origin === ` + quoted(c.Members[1].HTTPURL) + `)`)
 	b.shows("#view tbody", "before") // the last known data stays visible
 	lock("meanwhile")
-	signal(c.proc.PID(), syscall.SIGCONT)
+	c.resume(c.Members[0])
 	b.shows("#view tbody", "meanwhile")
 	b.holds(`document.getElementById('cut-off').innerText === ''`)
+	operator := c.operator()
 	var next string
 	testenv.Must(t, testenv.Poll("the page to show the leader", func() error {
 		var leader string
-		leader, next = roles(t, holder)
+		leader, next = roles(t, operator)
 		if shown := b.text("#members .disclosure"); leader == "" || !strings.Contains(shown, "leader "+leader) {
 			return fmt.Errorf("%q, not %q", shown, leader)
 		}
@@ -55,7 +48,7 @@ func TestConsoleReconnectsAfterNodeRestart(t *testing.T) {
 	}))
 	// A node that has just started may not be ready to lead.
 	testenv.Must(t, testenv.Poll(next+" to lead", func() error {
-		_, err := holder.Operator().TransferLeadership(t.Context(), next)
+		_, err := operator.Operator().TransferLeadership(t.Context(), next)
 		return err
 	}))
 	b.shows("#said", next+" is now the leader")
@@ -85,12 +78,12 @@ func roles(t *testing.T, cl *client.Client) (leader, other string) {
 
 // TestConsoleLogin logs in to a node that requires authentication.
 func TestConsoleLogin(t *testing.T) {
-	url, nats := alone(t)
-	stuck := connect(t, strings.Replace(nats, "//", "//worker:w%C3%B6rk@", 1), client.WithOwner("stuck"))
+	c := startWithLogins(t, testenv.DefaultProfile(t))
+	stuck := c.clientAs("worker", "wörk", client.WithOwner("stuck"))
 	if _, err := stuck.Lock(t.Context(), "jobs"); err != nil {
 		t.Fatal(err)
 	}
-	b := open(t, url+"/#/locks/jobs")
+	b := open(t, c.Members[0].HTTPURL+"/#/locks/jobs")
 	as := func(name, password, token string) {
 		t.Helper()
 		b.click("#who button", "Log in")

@@ -156,7 +156,7 @@ func workers(s *site) {
 	_, err := cron.BeginJob(s.Context(), "backup", "2026-12-27")
 	testenv.Must(s.T, err)
 	for _, name := range []string{"mailer-1", "mailer-2"} {
-		group := connect(s.T, s.c.nodes[0].NATSURL, client.WithOwner(name), client.WithNamespace("mail")).Shards("mailboxes", 48, client.ShardWorker(name))
+		group := s.c.client(client.WithOwner(name), client.WithNamespace("mail")).Shards("mailboxes", 48, client.ShardWorker(name))
 		go group.Run(s.Context(), func(ctx context.Context, _ int, _ *client.Lock) error { // until the test ends
 			<-ctx.Done()
 			return nil
@@ -175,7 +175,7 @@ func workers(s *site) {
 
 // busy acquires and releases a lock in another namespace at a varying rate, to fill the chart.
 func busy(s *site) {
-	cl := connect(s.T, s.c.nodes[0].NATSURL, client.WithNamespace("others"))
+	cl := s.c.client(client.WithNamespace("others"))
 	for i := 0; s.Context().Err() == nil; i++ {
 		_ = cl.Do(s.Context(), "busy", func(context.Context, *client.Lock) error { return nil }) // until the test ends
 		select {                                                                                 // paces the load
@@ -202,10 +202,16 @@ func hasCurve(url string, steps int) error {
 	return nil
 }
 
+// startPictured starts a cluster like that of `coordd dev`, which the manual's readers run.
+func startPictured(t *testing.T) *cluster {
+	t.Helper()
+	return startNodes(t, testenv.Plain(), 3, "--cluster", "dev")
+}
+
 // TestPictures captures every view while the cluster is empty, busy and without a quorum.
 func TestPictures(t *testing.T) {
-	s := &site{t, dev(t), "default"}
-	url := s.c.nodes[0].HTTPURL
+	s := &site{t, startPictured(t), "default"}
+	url := s.c.Members[0].HTTPURL
 	b := open(t, url)
 	b.shows("#members", "Healthy")
 	b.tour("empty", false)
@@ -218,27 +224,26 @@ func TestPictures(t *testing.T) {
 	b.shows("#members", "Healthy")
 	b.tour("busy", true)
 
-	s.c.fail(syscall.SIGKILL, s.c.nodes[2])
+	s.c.fail(syscall.SIGKILL, s.c.Members[2])
 	b.shows("#members", "down since")
 	b.shows("#members", "Degraded")
 	b.holds(`document.getElementById('said').innerText === ''`)
 	b.pictures("degraded-locks")
 
-	s.c.fail(syscall.SIGKILL, s.c.nodes[1])
+	s.c.fail(syscall.SIGKILL, s.c.Members[1])
 	b.shows("#members", "No quorum: 1/3")
 	b = open(t, url)
 	b.shows("#members", "No quorum: 1/3")
 	b.tour("down", true)
 
-	s.c.fail(syscall.SIGKILL, s.c.nodes[0])
+	s.c.fail(syscall.SIGKILL, s.c.Members[0])
 	b.shows("#members", "This node is unreachable")
 	b.pictures("unreachable-locks")
 }
 
 // TestPicturesOfLogin captures a node that requires authentication.
 func TestPicturesOfLogin(t *testing.T) {
-	url, _ := alone(t)
-	b := open(t, url)
+	b := open(t, startWithLogins(t, testenv.Plain()).Members[0].HTTPURL)
 	b.shows("#view", "Authentication required")
 	b.pictures("anonymous-locks")
 	b.click("#who button", "Log in")
@@ -247,9 +252,9 @@ func TestPicturesOfLogin(t *testing.T) {
 
 // TestPicturesOfLongList captures a page of a long list.
 func TestPicturesOfLongList(t *testing.T) {
-	c := dev(t)
+	c := startPictured(t)
 	acquireMany(t, c)
-	b := open(t, c.nodes[0].HTTPURL+"/#/locks?order=name&find=shop")
+	b := open(t, c.Members[0].HTTPURL+"/#/locks?order=name&find=shop")
 	b.shows("#view", "shop/cart/000099")
 	b.pictures("many-locks")
 }

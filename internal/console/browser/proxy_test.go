@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/chromedp/cdproto/security"
 	"github.com/chromedp/chromedp"
 
 	"github.com/coordd/coordd/internal/test/testenv"
@@ -19,13 +18,15 @@ import (
 // TestConsoleBehindProxy uses the console through a proxy that terminates TLS, rewrites Host, and
 // serves the node under two path prefixes.
 func TestConsoleBehindProxy(t *testing.T) {
-	address, nats := alone(t)
-	holder := connect(t, strings.Replace(nats, "//", "//worker:w%C3%B6rk@", 1), client.WithOwner("stuck"))
+	c := startWithLogins(t, testenv.DefaultProfile(t))
+	holder := c.clientAs("worker", "wörk", client.WithOwner("stuck"))
 	_, err := holder.Lock(t.Context(), "orders/42")
 	testenv.Must(t, err)
-	target, err := url.Parse(address)
+	target, err := url.Parse(c.Members[0].HTTPURL)
 	testenv.Must(t, err)
-	forward := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
+	backend := &http.Transport{TLSClientConfig: c.Profile.TLSConfig()}
+	t.Cleanup(backend.CloseIdleConnections)
+	forward := &httputil.ReverseProxy{Transport: backend, Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
 	var down atomic.Bool
 	proxy := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch prefix := "/" + strings.Split(r.URL.Path, "/")[1]; {
@@ -39,10 +40,7 @@ func TestConsoleBehindProxy(t *testing.T) {
 	}))
 	t.Cleanup(proxy.Close)
 
-	b := open(t, "about:blank")
-	_, err = chromedp.Call(b.ctx, security.SetIgnoreCertificateErrors, security.SetIgnoreCertificateErrorsParams{Ignore: true})
-	testenv.Must(t, err)
-	b.do(chromedp.Navigate(proxy.URL + "/prod/#/locks/orders%2F42"))
+	b := open(t, proxy.URL+"/prod/#/locks/orders%2F42")
 	b.shows("#view", proxy.URL+"/prod/api/v1/locks")
 	b.click("#who button", "Log in")
 	b.press("chief\tboss")
