@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/idgen"
@@ -39,16 +40,21 @@ var releaseFeatures = map[string][]newFeature{
 // httpRenewals keeps one hold that the release granted over HTTP. The feature only renews: on an
 // upgraded cluster, an HTTP acquire writes a command that rules out a rollback to 0.2.0.
 // [TestUpgradeUnderHTTPLoad] covers acquires for that release.
-type httpRenewals struct{ hold *httpHold }
+type httpRenewals struct {
+	hold   *httpHold
+	issuer *cluster
+}
+
+// renewedLock is not under "held/", where NATS clients keep their locks.
+const renewedLock = "kept/http"
 
 func newHTTPRenewals(ctx context.Context, w *workload) feature {
 	transport := newHTTPTransport(w.profile)
 	w.t.Cleanup(transport.CloseIdleConnections)
 	web := &httpClient{http: &http.Client{Transport: transport}, nodes: w.nodes, retries: new(atomic.Int64)}
-	// NATS clients keep their locks under "held/".
-	hold, err := web.lock(ctx, "kept/http", "http-holder", time.Hour, 0)
+	hold, err := web.lock(ctx, renewedLock, "http-holder", time.Hour, 0)
 	testenv.Must(w.t, err)
-	return &httpRenewals{hold}
+	return &httpRenewals{hold, w.cluster}
 }
 
 func (f *httpRenewals) operate(ctx context.Context) error {
@@ -56,9 +62,26 @@ func (f *httpRenewals) operate(ctx context.Context) error {
 	return f.hold.renew(ctx)
 }
 
-// verify checks that the token renews the hold at every node.
+// verify checks that the token renews the hold at every node. A restored cluster has a new ID, so
+// that cluster must have the hold but reject a token that names the issuer.
 func (f *httpRenewals) verify(ctx context.Context, c *cluster) error {
-	return f.hold.renewAtEach(ctx, c.nodes)
+	err := f.hold.renewAtEach(ctx, c.nodes)
+	if c == f.issuer || tokenForm(f.hold.token) == oldTokenForm {
+		return err
+	}
+	if e := (*httpError)(nil); !errors.As(err, &e) || e.Code != coorddv1.CodeWrongCluster {
+		return fmt.Errorf("a renewal with the old cluster's token returned %v, want %s", err, coorddv1.CodeWrongCluster)
+	}
+	web := *f.hold.c
+	web.nodes, web.at = c.nodes, 0
+	l, err := web.getLock(ctx, renewedLock)
+	if err != nil {
+		return err
+	}
+	if holders := l.Lock.Holders; len(holders) != 1 || holders[0].Fence != f.hold.fence {
+		return fmt.Errorf("%s has the holders %+v, want one with fencing token %d", renewedLock, holders, f.hold.fence)
+	}
+	return nil
 }
 
 // httpAcquires acquires and releases locks over HTTP, which writes commands of version 7.
