@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/tools/leaderelection"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/natstest"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/client/fence"
 	"github.com/coordd/coordd/pkg/client/kubelock"
@@ -34,9 +35,15 @@ const (
 
 // childConfig configures the test binary as a candidate.
 type childConfig struct {
+	Profile        *testenv.Profile
 	NATS, Resource string
 	Lease          time.Duration
 	AfterPause     string // "Err" or "Done": what the leader uses first; empty for no pause
+}
+
+// connect logs in as the profile's ordinary user.
+func (cfg childConfig) connect(ctx context.Context) (*client.Client, error) {
+	return client.Connect(ctx, cfg.NATS, client.WithNATSOptions(natstest.Options(cfg.Profile, cfg.Profile.App)...))
 }
 
 // report is a line of the child's output.
@@ -69,7 +76,7 @@ func check(err error) {
 func runChild(cfg childConfig) {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
-	c, err := client.Connect(ctx, cfg.NATS)
+	c, err := cfg.connect(ctx)
 	check(err)
 	lock, err := kubelock.New(c, election, "child")
 	check(err)
@@ -138,13 +145,13 @@ type scenario struct {
 
 func startScenario(t *testing.T, cfg childConfig) *scenario {
 	s := &scenario{t: t}
-	node := testenv.NewNode(t, "n1")
-	node.Start(t, testenv.Binary(t))
+	cfg.Profile = testenv.DefaultProfile(t)
+	cfg.NATS = testenv.StartCluster(t, testenv.Binary(t), cfg.Profile, 1).NATSURLs()
 	resource := httptest.NewServer(new(fence.Gate).Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { s.writes.Add(1) })))
 	t.Cleanup(resource.Close)
 	s.resource = resource.URL
 
-	cfg.NATS, cfg.Resource = node.NATSURL(), resource.URL
+	cfg.Resource = resource.URL
 	text, err := json.Marshal(cfg)
 	testenv.Must(t, err)
 	cmd := exec.Command(os.Args[0])
@@ -154,7 +161,7 @@ func startScenario(t *testing.T, cfg childConfig) *scenario {
 	testenv.Eventually(t, "the child to lead", func() bool { return len(s.reports()) > 0 })
 	s.token = s.reports()[0].Token
 
-	c, err := client.Connect(t.Context(), node.NATSURL())
+	c, err := cfg.connect(t.Context())
 	testenv.Must(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	s.successor = campaign(t, newLock(t, c, "successor"), func(c *config) { c.RetryPeriod = 200 * time.Millisecond })
