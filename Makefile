@@ -295,13 +295,13 @@ check-client-version: ## check that those modules require a recent enough client
 ##@ End to end and clients
 
 test-e2e: ## check the history of NATS and HTTP clients while a node is killed every 4 s, on each transport; fencing in SQLite; wrong clocks
-	$(GO) test -tags e2e -count=1 -timeout 90m -v -run '^TestEndToEnd($(E2E_RUN))' -skip '$(E2E_SKIP)' ./internal/test/e2e \
+	$(GO) test -tags e2e -count=1 -timeout 90m -parallel 3 -v -run '^TestEndToEnd($(E2E_RUN))' -skip '$(E2E_SKIP)' ./internal/test/e2e \
 	  -args -e2e.duration=$(E2E_DURATION) -e2e.others=$(E2E_OTHERS) -e2e.hammer=$(E2E_HAMMER)
 	$(GO) test -tags e2e -count=1 -run '^TestDocumented' ./pkg/client/fence
 	$(GO) test -tags e2e -count=1 -run '^TestClocks' ./internal/cli
 
 test-upgrade: ## each release, built from git history, is upgraded node by node under load and rolled back: no operation fails, no lock is lost
-	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestUpgrade' ./internal/test/e2e -args -upgrade.pairs=$(UPGRADE_PAIRS)
+	$(GO) test -tags e2e -count=1 -timeout 60m -parallel 5 -v -run '^TestUpgrade' ./internal/test/e2e -args -upgrade.pairs=$(UPGRADE_PAIRS)
 
 # The suites mostly wait for leases to expire, so two run at a time.
 test-clients: ## lint-clients, test-python, test-js and test-languages (needs Debian packages: see .ci/run)
@@ -314,7 +314,7 @@ test-js: build ## the tests of clients/js, also bundled by esbuild
 	cd clients/js && node --test --test-concurrency=8 test/*.test.mjs
 
 test-languages: ## Go, Python and JavaScript share a lock, an election and jobs under faults; installation; the documented examples
-	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestClients' -skip '^TestClientsReleased' ./internal/test/e2e -args -e2e.hammer=$(E2E_HAMMER)
+	$(GO) test -tags e2e -count=1 -timeout 60m -parallel 3 -v -run '^TestClients' -skip '^TestClientsReleased' ./internal/test/e2e -args -e2e.hammer=$(E2E_HAMMER)
 
 test-clients-released: ## the clients against the tests and the servers of releases 0.2.0 and 0.3.0, and their clients against this server
 	$(GO) test -tags e2e -count=1 -timeout 30m -v -run '^TestClientsReleased' ./internal/test/e2e
