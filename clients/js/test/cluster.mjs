@@ -32,7 +32,17 @@ const cleanups = new WeakMap()
 export function defer(t, cleanup) {
   if (!cleanups.has(t)) {
     cleanups.set(t, [])
-    t.after(async () => { for (const next of cleanups.get(t)) await next() })
+    t.after(async () => {
+      const errors = [] // a skipped cleanup would leave a process that keeps the test running
+      for (const next of cleanups.get(t)) {
+        try {
+          await next()
+        } catch (err) {
+          errors.push(err)
+        }
+      }
+      if (errors.length) throw new Error(`cleanup failed: ${errors.join('; ')}`, { cause: errors })
+    })
   }
   cleanups.get(t).unshift(cleanup)
 }
