@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -14,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -121,6 +123,42 @@ func NewProfile(name, dir string) (*Profile, error) {
 
 // certificateLifetime is the default of `coordd pki issue`.
 const certificateLifetime = 365 * 24 * time.Hour
+
+// UnmarshalJSON restores a profile for clients in another process. The result cannot issue
+// certificates.
+func (p *Profile) UnmarshalJSON(data []byte) error {
+	type fields Profile // without this method
+	if err := json.Unmarshal(data, (*fields)(p)); err != nil {
+		return err
+	}
+	if !p.Secure() {
+		return nil
+	}
+	pem, err := os.ReadFile(p.CA)
+	if err != nil {
+		return err
+	}
+	p.roots = x509.NewCertPool()
+	if !p.roots.AppendCertsFromPEM(pem) {
+		return fmt.Errorf("failed to parse the CA certificate %s", p.CA)
+	}
+	return nil
+}
+
+// AddApp adds a user like [Profile.App] for other namespaces, so that subtests can share a cluster.
+// Call AddApp before the nodes start. In the plain profile, AddApp returns the zero User.
+func (p *Profile) AddApp(t testing.TB, namespaces ...string) User {
+	t.Helper()
+	if !p.Secure() {
+		return User{}
+	}
+	u := User{p.App.Name + "-" + strings.Join(namespaces, "_"), rand.Text()}
+	f, err := os.OpenFile(p.UsersFile, os.O_APPEND|os.O_WRONLY, 0)
+	Must(t, err)
+	_, err = fmt.Fprintf(f, "  - {user: %s, password: %q, namespaces: [%s]}\n", u.Name, u.Password, strings.Join(namespaces, ", "))
+	Must(t, errors.Join(err, f.Close()))
+	return u
+}
 
 // Secure reports whether the profile has TLS and users.
 func (p *Profile) Secure() bool { return p.CA != "" }
