@@ -96,6 +96,8 @@ REGISTRY ?=
 # `make dist-clients`: a Python with the modules build, setuptools and wheel.
 PYTHON ?= /usr/bin/python3
 
+# The packages that `make test` runs at a time. Some of them wait, so one per CPU leaves CPUs idle.
+TEST_JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
 # The packages of `make test-race`, and a pattern of tests to skip.
 RACE ?= ./...
 RACE_SKIP ?=
@@ -168,7 +170,7 @@ clean: ## remove build outputs
 
 test: ## go vet, and the default tier: unit tests, virtual-time clusters, single nodes, a few dozen simulator seeds (needs only Go)
 	$(GO) vet ./...
-	$(GO) test ./...
+	GOGC=400 $(GO) test -vet=off -p $(TEST_JOBS) ./...
 
 # Without this setting each process that has the race detector sleeps for a second before it exits.
 test-race test-integration: export GORACE += atexit_sleep_ms=0
@@ -176,15 +178,15 @@ test-race test-integration: export GORACE += atexit_sleep_ms=0
 test-race: ## the default tier with the race detector (needs gcc)
 	$(GO) test -vet=off -timeout 30m -race -skip '$(RACE_SKIP)' $(RACE)
 
-# A build tag only adds tests, so -run selects those of the tagged files. Packages run one at a time,
-# because real-time elections must not compete for the CPU; the build comes first to use all cores.
+# A build tag only adds tests, so -run selects those of the tagged files. Only two packages run at a
+# time, because real-time elections need the CPU; the build comes first to use all cores.
 test-integration: files = $(shell grep -rlE --include='*_test.go' '^//go:build (.*[^!])?integration' $(INTEGRATION))
 test-integration: packages = $(sort $(addprefix ./,$(dir $(files:./%=%))))
 test-integration: tests = $(shell sed -nE 's/^func ((Test|Example|Fuzz)[[:alnum:]_]*).*/\1/p' $(files) </dev/null | paste -sd '|' -)
 test-integration: ## real-time clusters, CLI scripts and transport variants, with the race detector (needs gcc and curl)
 	$(if $(files),,$(error no integration tests in $(INTEGRATION)))
 	$(GO) build -race ./...
-	@$(GO) test -tags integration -vet=off -count=1 -timeout 20m -race -p 1 -parallel 8 -run '^($(tests))$$' $(packages)
+	@$(GO) test -tags integration -vet=off -count=1 -timeout 20m -race -p 2 -parallel 8 -run '^($(tests))$$' $(packages)
 
 test-mutation: ## disable one safety check at a time: the simulator or a named test must kill each mutant
 	$(GO) run ./internal/test/mutation/run
