@@ -101,8 +101,10 @@ TEST_JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
 # The packages of `make test-race`, and a pattern of tests to skip.
 RACE ?= ./...
 RACE_SKIP ?=
-# The packages of `make test-integration`: a directory, which includes those below it.
+# The packages of `make test-integration`: a directory, which includes those below it; and a
+# directory to leave out.
 INTEGRATION ?= .
+INTEGRATION_SKIP ?=
 
 # The commit of the latest release, for `make check-api`.
 RELEASED ?= d2a6e95e
@@ -180,8 +182,9 @@ test-race: ## the default tier with the race detector (needs gcc)
 
 # A build tag only adds tests, so -run selects those of the tagged files. Only two packages run at a
 # time, because real-time elections need the CPU; the build comes first to use all cores.
-test-integration: files = $(shell grep -rlE --include='*_test.go' '^//go:build (.*[^!])?integration' $(INTEGRATION))
-test-integration: packages = $(sort $(addprefix ./,$(dir $(files:./%=%))))
+test-integration: files = $(filter-out $(addsuffix /%,$(INTEGRATION_SKIP)),$(tagged:./%=%))
+test-integration: tagged = $(shell grep -rlE --include='*_test.go' '^//go:build (.*[^!])?integration' $(INTEGRATION))
+test-integration: packages = $(sort $(addprefix ./,$(dir $(files))))
 test-integration: tests = $(shell sed -nE 's/^func ((Test|Example|Fuzz)[[:alnum:]_]*).*/\1/p' $(files) </dev/null | paste -sd '|' -)
 test-integration: ## real-time clusters, CLI scripts and transport variants, with the race detector (needs gcc and curl)
 	$(if $(files),,$(error no integration tests in $(INTEGRATION)))
