@@ -111,8 +111,8 @@ RELEASED ?= d2a6e95e
 
 # The nested modules with Go code, and the build tags of their tests. The large ones take minutes to
 # compile, so only their test targets lint them.
-MODULES := bench/ids bench/peers examples/embedded examples/goose examples/http3 internal/console/browser pkg/client/fencedb pkg/client/gocronlock
-LARGE_MODULES := deploy/helm/test pkg/client/kubelock
+MODULES := bench/ids examples/embedded examples/goose examples/http3 internal/console/browser pkg/client/fencedb pkg/client/gocronlock
+LARGE_MODULES := bench/peers deploy/helm/test pkg/client/kubelock
 MODULE_TAGS := apiserver,libsqlite3,load,pictures,pods
 
 # Sizes of the measured runs in `make test-load`.

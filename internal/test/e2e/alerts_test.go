@@ -105,7 +105,7 @@ func (w *alertMonitor) report(missing map[string]string) {
 		case i >= 0:
 			fmt.Fprintf(&b, "\n%-28s %-80s %.1f", r.Alert, w.fired[i].fault, w.fired[i].after.Seconds())
 		case excused:
-			fmt.Fprintf(&b, "\n%-28s NOT CAUSED: %s", r.Alert, why)
+			fmt.Printf("SKIPPED: no fault caused %s: %s\n", r.Alert, why) // .ci/run reads this line
 		default:
 			w.p.t.Errorf("no fault causes %s", r.Alert)
 		}

@@ -267,9 +267,12 @@ func TestManualOperations(t *testing.T) {
 	m.expectAllRun()
 }
 
-// TestManualUpgrade deploys release 0.2.0, upgrades it, rolls back, and upgrades again.
-func TestManualUpgrade(t *testing.T) {
-	old := releaseOf("0.2.0").binary(t)
+func TestManualUpgradeFrom020(t *testing.T) { testManualUpgrade(t, "0.2.0") }
+func TestManualUpgradeFrom030(t *testing.T) { testManualUpgrade(t, "0.3.0") }
+
+// testManualUpgrade deploys a release, upgrades it, rolls back, and upgrades again.
+func testManualUpgrade(t *testing.T, version string) {
+	old := releaseOf(version).binary(t)
 	current := buildBinary(t)
 	m := newManual(newSite(t, old, "n1", "n2", "n3"), "deploy", "upgrade")
 	m.deploy()

@@ -59,7 +59,7 @@ func TestPeersLossy(t *testing.T) {
 	bin := buildBinary(t)
 	for _, r := range peerPaths {
 		if r.loss > 0 && !canLose {
-			t.Logf("%s: NOT RUN, requires root and nft", r.name)
+			fmt.Printf("SKIPPED: %s requires root and nft\n", r.name) // .ci/run reads this line
 			continue
 		}
 		t.Run(r.name, func(t *testing.T) { r.run(t, bin) })
