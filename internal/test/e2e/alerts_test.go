@@ -104,6 +104,8 @@ func (w *alertMonitor) report(missing map[string]string) {
 		switch why, excused := missing[r.Alert]; {
 		case i >= 0:
 			fmt.Fprintf(&b, "\n%-28s %-80s %.1f", r.Alert, w.fired[i].fault, w.fired[i].after.Seconds())
+		case notCaused[r.Alert] != "":
+			fmt.Fprintf(&b, "\n%-28s NOT CAUSED: %s", r.Alert, why)
 		case excused:
 			fmt.Printf("SKIPPED: no fault caused %s: %s\n", r.Alert, why) // .ci/run reads this line
 		default:
