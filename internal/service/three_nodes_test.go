@@ -128,11 +128,24 @@ func (c *cluster) awaitInterest(subject string) {
 func (c *cluster) cutFromNATS(m *inproc.Member) {
 	c.t.Helper()
 	rest := c.Others(m)
-	testenv.Must(c.t, m.Server.SetRoutes(nil))
-	for i, o := range rest {
-		testenv.Must(c.t, o.Server.SetRoutes([]string{rest[1-i].Server.RouteAddr()}))
-	}
-	testenv.Eventually(c.t, "the routes to be gone", func() bool { return len(m.Server.Remotes()) == 0 })
+	// nats-server keeps a route that it was still establishing when its address was removed. Only a
+	// second removal closes that route.
+	testenv.Must(c.t, testenv.Poll("the cut to take effect", func() error {
+		testenv.Must(c.t, m.Server.SetRoutes(nil))
+		for i, o := range rest {
+			testenv.Must(c.t, o.Server.SetRoutes([]string{rest[1-i].Server.RouteAddr()}))
+		}
+		err := testenv.PollFor(2*time.Second, "the routes to be gone", func() error {
+			if remotes := m.Server.Remotes(); len(remotes) > 0 {
+				return fmt.Errorf("%s has routes to %v, want none", m.Name, remotes)
+			}
+			return nil
+		})
+		if err != nil {
+			testenv.Must(c.t, c.ConnectRoutes())
+		}
+		return err
+	}))
 }
 
 // noTransfer prevents the service from transferring leadership. An attempt fails the test while
