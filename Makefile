@@ -97,7 +97,7 @@ REGISTRY ?=
 PYTHON ?= /usr/bin/python3
 
 # The packages that `make test` runs at a time. Some of them wait, so one per CPU leaves CPUs idle.
-TEST_JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 6)))
+TEST_JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
 # The packages of `make test-race`, and a pattern of tests to skip.
 RACE ?= ./...
 RACE_SKIP ?=

@@ -23,8 +23,15 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
+// TestLongScripts is TestUntimedScripts for the scripts with the most commands. Starting their
+// processes would take a tenth of `make test`.
+func TestLongScripts(t *testing.T) {
+	t.Parallel()
+	testscript.Run(t, scriptParams(t, "testdata/long"))
+}
+
 // TestScripts runs the scripts that depend on real time or need several nodes, and those that are
-// too costly for TestUntimedScripts.
+// too costly under the race detector.
 func TestScripts(t *testing.T) {
 	params := scriptParams(t, "testdata/script")
 	if raceBuild() {

@@ -20,7 +20,7 @@ import (
 )
 
 // TestUntimedScripts runs the scripts that need at most one node and do not depend on real time.
-// TestScripts, in the integration tier, runs the others.
+// TestLongScripts and TestScripts, in the integration tier, run the others.
 func TestUntimedScripts(t *testing.T) {
 	t.Parallel()
 	testscript.Run(t, scriptParams(t, "testdata/untimed"))
