@@ -74,8 +74,14 @@ func (x *replicas) progress(r *Result) {
 		}
 	}
 	// Each grant uses one fencing token, whether reported by a reply or an event. A resume uses one
-	// per hold.
+	// per hold, and an acquire-all one per lock.
 	most := granted + uint64(len(r.Replies)) + uint64(x.ms[0].tickets.Len())
+	x.ms[0].tickets.Scan(func(t *ticket) bool {
+		if t.lockSet != nil && len(t.lockSet.fences) > 1 {
+			most += uint64(len(t.lockSet.fences) - 1)
+		}
+		return true
+	})
 	if fence < x.fence || fence-x.fence > most {
 		x.t.Fatalf("the highest fence went from %d to %d with %d grants and %d replies", x.fence, fence, granted, len(r.Replies))
 	}

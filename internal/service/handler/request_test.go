@@ -315,6 +315,7 @@ func TestJSONResponses(t *testing.T) {
 func FuzzRequest(f *testing.F) {
 	verbs := slices.DeleteFunc(verb.In(verb.Client), func(v *verb.Spec) bool { return v == verb.Batch || v == verb.TSWindow })
 	for i := range verbs {
+		f.Add(uint8(i), []byte{})
 		f.Add(uint8(i), []byte(`{`+env+`}`))
 		f.Add(uint8(i), []byte(`{"ttl":"15s","owner":"me","metadata":{"a":"b"},"count":"5"}`))
 	}
@@ -337,6 +338,7 @@ func FuzzRequest(f *testing.F) {
 			checkError(t, bad)
 		case v.Access == verb.Read:
 			r.View, r.History = empty, &history
+			r.Feed = NewFeed()
 			if _, bad, err := r.Encode(fakeNode{}, nil); bad != nil {
 				checkError(t, bad)
 			} else if err != nil {
