@@ -338,7 +338,10 @@ func FuzzRequest(f *testing.F) {
 			checkError(t, bad)
 		case v.Access == verb.Read:
 			r.View, r.History = empty, &history
-			r.Feed = NewFeed()
+			if !r.Scans() && !v.Batchable { // the service executes these on the live state
+				r.View = machine.New().Live()
+				r.Feed = NewFeed()
+			}
 			if _, bad, err := r.Encode(fakeNode{}, nil); bad != nil {
 				checkError(t, bad)
 			} else if err != nil {
