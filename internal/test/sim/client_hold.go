@@ -149,10 +149,14 @@ func (s *clientSession) release(lock string, fence uint64) {
 // mayHoldUnder reports whether the client has, or has requested, an entry of the hold. An extra
 // release would remove that entry.
 func (s *clientSession) mayHoldUnder(fence uint64) bool {
-	return slices.ContainsFunc(s.holds(), func(h *hold) bool { return h.Fence == fence }) ||
-		slices.ContainsFunc(s.tickets(), func(t *ticket) bool {
-			return t.Reentrant && slices.Contains(t.cmd.Body.(*replicated.Acquire).Holding, fence)
-		})
+	return slices.ContainsFunc(s.holds(), func(h *hold) bool { return h.Fence == fence }) || s.isReentering(fence)
+}
+
+// isReentering reports whether a request for another entry of the hold is in flight.
+func (s *clientSession) isReentering(fence uint64) bool {
+	return slices.ContainsFunc(s.tickets(), func(t *ticket) bool {
+		return t.Reentrant && slices.Contains(t.cmd.Body.(*replicated.Acquire).Holding, fence)
+	})
 }
 
 // proclaim publishes a new value as the leader of an election.
@@ -173,7 +177,8 @@ func (h *hold) proclaim() {
 // handOver transfers the lock to a waiter, bypassing the queue order. The holder drops the hold
 // locally before it sends the request. handOver returns false if no waiter is known.
 func (h *hold) handOver() bool {
-	if !h.held() || h.Reentrant || h.mode != replicated.Exclusive {
+	// The clients hand over only elections, which are not reentrant.
+	if !h.held() || h.Reentrant || h.s.isReentering(h.Fence) || h.mode != replicated.Exclusive {
 		return false
 	}
 	to := h.s.c.w.seen.oneWaiting(&h.s.c.rnd, h.Name, h.s.id)

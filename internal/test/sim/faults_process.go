@@ -124,6 +124,7 @@ func (n *node) thaw() {
 		return
 	}
 	n.frozen = false
+	n.thaws++
 	late := n.deferred
 	n.deferred = nil
 	for _, f := range late {

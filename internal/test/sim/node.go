@@ -50,6 +50,7 @@ type node struct {
 	applyAt    time.Duration
 	saving     bool // a snapshot is in progress
 	frozen     bool
+	thaws      int
 	blindUntil time.Duration // see blind
 	deferred   []func()
 	tick       uint64 // generation of the current timer

@@ -57,6 +57,20 @@ func TestSeedsWithLeaseReads(t *testing.T) {
 	}
 }
 
+// TestSeedsThatOnceFailed replays what the explore group of .ci/run has found.
+func TestSeedsThatOnceFailed(t *testing.T) {
+	t.Parallel()
+	for _, seed := range []uint64{
+		134649, 4134839, // a handover while a reentrant acquire was in flight
+		1134756, // a suspended node that another fault thawed
+	} {
+		opt := optionsOf(t, seed, *flagPace)
+		if rep, err := Run(opt); err != nil {
+			t.Error(explain(t, opt, rep, err))
+		}
+	}
+}
+
 func runSeeds(t *testing.T, first, count uint64) Report {
 	var (
 		mu     sync.Mutex
