@@ -27,7 +27,7 @@ func TestClientsReleasedTests(t *testing.T) { forEachClientRelease(t, testReleas
 func testReleasedTests(t *testing.T, r release) {
 	released := r.export(t, "clients")
 	s := shell{t: t, dir: t.TempDir()}
-	s.copyTree("clients/python", "clients/js", ":!clients/python/tests", ":!clients/js/test")
+	s.copyTree("package.json", "LICENSE", "README.md", "clients/python", "clients/js", ":!clients/python/tests", ":!clients/js/test")
 	for _, dir := range []string{"clients/python/tests", "clients/js/test", "clients/testdata"} {
 		testenv.Must(t, os.Rename(filepath.Join(released, dir), filepath.Join(s.dir, dir)))
 	}
@@ -39,15 +39,17 @@ func testReleasedTests(t *testing.T, r release) {
 		s.write("clients/"+e.file, strings.Replace(text, e.old, e.new, 1))
 		t.Logf("exception in %s, %s: %s", e.file, e.test, e.reason)
 	}
-	s.output("tsc", "--noEmit", "--strict", "--target", "es2022", "--module", "node16", "--lib", "es2022",
-		"clients/js/test/node.d.ts", "clients/js/test/types.mts")
+	if r.version == "0.2.0" { // later releases check their types in a test
+		s.output("tsc", "--noEmit", "--strict", "--target", "es2022", "--module", "node16", "--lib", "es2022",
+			"clients/js/test/node.d.ts", "clients/js/test/types.mts")
+	}
 	runClientSuites(t, s.dir)
 }
 
 // TestClientsReleasedClients runs each release's clients and their unchanged tests against the
 // server of the working tree.
 func TestClientsReleasedClients(t *testing.T) {
-	forEachClientRelease(t, func(t *testing.T, r release) { runClientSuites(t, r.export(t, "clients")) })
+	forEachClientRelease(t, func(t *testing.T, r release) { runClientSuites(t, r.export(t)) })
 }
 
 // TestClientsReleasedServer runs the clients of the working tree against each release's server.
