@@ -116,10 +116,10 @@ func (n *node) suspend(most time.Duration, woken func(d time.Duration)) bool {
 	d, stopped, thaw := n.w.between(50*time.Millisecond, most), n.clock(), n.thawOf(n.life)
 	life, thaws := n.life, n.thaws
 	n.w.after(d, func() {
-		// If the node restarted or another fault thawed it, the jump sets a running clock back.
+		// If the node restarted or another fault thawed it, the jump would set a running clock back.
 		if n.life != life || n.thaws != thaws {
-			n.blindUntil = max(n.blindUntil, n.w.now+d+blindness)
-			n.promisedUntil = 0 // the core ignores the step, so its promise may already have expired
+			thaw()
+			return
 		}
 		n.jump(stopped - n.clock())
 		woken(d)

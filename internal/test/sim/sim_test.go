@@ -62,7 +62,7 @@ func TestSeedsThatOnceFailed(t *testing.T) {
 	t.Parallel()
 	for _, seed := range []uint64{
 		134649, 4134839, // a handover while a reentrant acquire was in flight
-		1134756, // a suspended node that another fault thawed
+		134808, 1134756, 1134824, // a suspended node that another fault thawed or restarted
 	} {
 		opt := optionsOf(t, seed, *flagPace)
 		if rep, err := Run(opt); err != nil {
