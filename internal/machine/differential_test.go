@@ -158,6 +158,9 @@ func (x *replicas) next() {
 // the original result.
 func (x *replicas) retryTake(c Command, first *Reply) {
 	x.t.Helper()
+	if c.Body.(*Take).AfterIndex >= first.Index {
+		return // the workload's first entry names its own index, which no sender can have seen
+	}
 	sealed := c.Body.(*Take).Sealed
 	if first.Take.Repeated {
 		sealed = first.Take.Sealed
