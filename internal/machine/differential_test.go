@@ -75,13 +75,20 @@ func (x *replicas) progress(r *Result) {
 	}
 	// Each grant uses one fencing token, whether reported by a reply or an event. A resume uses one
 	// per hold, and an acquire-all one per lock.
-	most := granted + uint64(len(r.Replies)) + uint64(x.ms[0].tickets.Len())
+	holds := uint64(0)
 	x.ms[0].tickets.Scan(func(t *ticket) bool {
+		holds++
 		if t.lockSet != nil && len(t.lockSet.fences) > 1 {
-			most += uint64(len(t.lockSet.fences) - 1)
+			holds += uint64(len(t.lockSet.fences) - 1)
 		}
 		return true
 	})
+	most := granted + uint64(len(r.Replies)) + holds
+	for _, reply := range r.Replies {
+		if reply.Session != nil { // an entry can have several resumes
+			most += holds
+		}
+	}
 	if fence < x.fence || fence-x.fence > most {
 		x.t.Fatalf("the highest fence went from %d to %d with %d grants and %d replies", x.fence, fence, granted, len(r.Replies))
 	}
