@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -17,7 +18,7 @@ import (
 // fakeLock is a lock that expires or is lost as configured by the environment.
 type fakeLock struct {
 	ctx context.Context
-	end time.Time
+	end atomic.Pointer[time.Time] // nil while the lock is renewed
 }
 
 func (f *fakeLock) Context() context.Context { return f.ctx }
@@ -26,7 +27,23 @@ func (f *fakeLock) Remaining() time.Duration {
 	if f.ctx.Err() != nil {
 		return 0
 	}
-	return max(time.Until(f.end), 0)
+	if end := f.end.Load(); end != nil {
+		return max(time.Until(*end), 0)
+	}
+	return time.Hour
+}
+
+// whenExists calls fn once the file named by an environment variable exists.
+func whenExists(variable string, fn func()) {
+	name := os.Getenv(variable)
+	if name == "" {
+		return
+	}
+	go func() {
+		if testenv.Poll(name, func() error { _, err := os.Stat(name); return err }) == nil {
+			fn()
+		}
+	}()
 }
 
 // fakeProc changes how the fake lock reads /proc, on platforms that have it.
@@ -34,12 +51,14 @@ var fakeProc = func() {}
 
 // runFakeLock is a program that runs its arguments under a fake lock. It reads these variables:
 //
-//	FAKE_LEFT      time until the lock expires (default 1h)
+//	FAKE_OUTAGE    renewals fail once this file appears
+//	FAKE_LEFT      time from then until the lock expires
 //	FAKE_LOST      the lock is lost when this file appears
 //	FAKE_GRACE     time between SIGTERM and SIGKILL (default 100ms)
 //	FAKE_KEEP      if set, the command continues after the lock is lost
 //	FAKE_WATCHDOG  if set, start a watchdog
 //	FAKE_OTHER     treat processes with this name as another user's
+//	FAKE_LINGER    how long orphans have to exit by themselves (default: as shipped)
 //	FAKE_DAEMONS   if set, behave like --keep-daemons
 //
 // It exits with the command's exit code, and writes "lost" to stderr if the lock was lost.
@@ -52,15 +71,13 @@ func runFakeLock() {
 		return v
 	}
 	ctx, cancel := context.WithCancelCause(context.Background())
-	l := &fakeLock{ctx, time.Now().Add(d("FAKE_LEFT", time.Hour))}
-	time.AfterFunc(d("FAKE_LEFT", time.Hour), func() { cancel(errors.New("lock expired")) })
-	if name := os.Getenv("FAKE_LOST"); name != "" {
-		go func() {
-			if testenv.Poll(name, func() error { _, err := os.Stat(name); return err }) == nil {
-				cancel(errors.New("another session acquired it"))
-			}
-		}()
-	}
+	l := &fakeLock{ctx: ctx}
+	whenExists("FAKE_OUTAGE", func() {
+		end := time.Now().Add(d("FAKE_LEFT", 0))
+		l.end.Store(&end)
+		time.AfterFunc(time.Until(end), func() { cancel(errors.New("lock expired")) })
+	})
+	whenExists("FAKE_LOST", func() { cancel(errors.New("another session acquired it")) })
 	fakeProc()
 	sigs := make(chan os.Signal, 16)
 	signal.Notify(sigs, ForwardedSignals()...)
@@ -71,6 +88,7 @@ func runFakeLock() {
 	}
 	o := Options{Path: path, Argv: os.Args[1:], Env: os.Environ(), Grace: d("FAKE_GRACE", 100*time.Millisecond),
 		KeepOnLost: os.Getenv("FAKE_KEEP") != "", KeepDaemons: os.Getenv("FAKE_DAEMONS") != "", Warn: func(f string, a ...any) { fmt.Fprintf(os.Stderr, f+"\n", a...) }}
+	o.linger = d("FAKE_LINGER", 0)
 	if other := os.Getenv("FAKE_OTHER"); other != "" {
 		o.kill = func(pid int, s syscall.Signal) error { return killOwn(pid, s, other) }
 	}

@@ -45,7 +45,9 @@ func TestForeignCommandIsReportedAndAwaited(t *testing.T) {
 
 func TestOrphansThatOutliveTheLockAreReported(t *testing.T) {
 	t.Parallel()
-	const survivor = `sleep 1000 > /dev/null 2>&1 & echo $! > pids; `
+	// The fake lock tells processes apart by name, which a child of the shell gets only at exec.
+	const named = `while grep -qx -e sh -e setsid /proc/$!/comm; do :; done; `
+	const survivor = `sleep 1000 > /dev/null 2>&1 & echo $! > pids; ` + named
 	for name, tc := range map[string]struct {
 		script, env       string
 		code              int
@@ -54,7 +56,7 @@ func TestOrphansThatOutliveTheLockAreReported(t *testing.T) {
 		survivors, killed int // the first and the remaining processes in the file pids
 	}{
 		"foreign and own orphan": {
-			script: survivor + `tail -f /dev/null > /dev/null 2>&1 & echo $! >> pids`,
+			script: survivor + `tail -f /dev/null > /dev/null 2>&1 & echo $! >> pids; ` + named,
 			env:    "FAKE_OTHER=sleep", survivors: 1, killed: 1,
 			warnings: []string{
 				`^the command exited and left tail \(process [0-9]+\) running; terminating before the lock is released `,
@@ -66,16 +68,16 @@ func TestOrphansThatOutliveTheLockAreReported(t *testing.T) {
 			warnings: []string{"IS STILL RUNNING WITHOUT THE LOCK"}, absent: "terminating before",
 		},
 		"foreign orphan that exits": {
-			script: `sleep 0.01 > /dev/null 2>&1 &`, env: "FAKE_OTHER=sleep", absent: "IS STILL RUNNING",
+			script: `sleep 0.01 > /dev/null 2>&1 &`, env: "FAKE_OTHER=sleep FAKE_LINGER=1m", absent: "IS STILL RUNNING",
 		},
 		"foreign orphan after a loss": {
-			script: `trap "exit 0" TERM; ` + survivor + `wait`,
-			env:    "FAKE_OTHER=sleep FAKE_LEFT=1s FAKE_GRACE=900ms", survivors: 1,
+			script: `trap "exit 0" TERM; ` + survivor + `echo > down; wait`,
+			env:    "FAKE_OTHER=sleep FAKE_OUTAGE=down FAKE_LEFT=1m FAKE_GRACE=10m", survivors: 1,
 			warnings: []string{"IS STILL RUNNING WITHOUT THE LOCK"},
 		},
 		"kept daemon after a loss": {
-			script: `trap "" TERM; setsid ` + survivor + `while :; do sleep 0.02; done`,
-			env:    "FAKE_DAEMONS=1 FAKE_LEFT=500ms", code: 137, survivors: 1,
+			script: `trap "" TERM; setsid ` + survivor + `echo > down; while :; do sleep 0.02; done`,
+			env:    "FAKE_DAEMONS=1 FAKE_OUTAGE=down FAKE_LEFT=500ms", code: 137, survivors: 1,
 			warnings: []string{`^sleep \(process [0-9]+\) is still running without the lock \(--keep-daemons\)$`},
 		},
 	} {

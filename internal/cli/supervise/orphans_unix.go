@@ -3,6 +3,7 @@
 package supervise
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -14,13 +15,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// orphanLinger is how long processes may outlive the command before they count as left behind.
+const orphanLinger = 100 * time.Millisecond
+
 // cleanUpOrphans terminates the processes that the command left behind. It reports any survivors,
 // because they will run without the lock.
 func (r *runner) cleanUpOrphans() {
 	switch {
 	case r.killed || (r.lost && !r.o.KeepOnLost):
 		r.p.killAll()
-	case r.o.KeepDaemons || r.p.orphansExit():
+	case r.o.KeepDaemons || r.p.orphansExit(cmp.Or(r.o.linger, orphanLinger)):
 		return
 	default:
 		r.terminateOrphans()
@@ -56,8 +60,7 @@ func (r *runner) terminateOrphans() {
 
 // orphansExit waits briefly for the remaining processes to exit, such as the other end of a pipe,
 // and reports whether they have all exited.
-func (p *group) orphansExit() bool {
-	const limit = 100 * time.Millisecond
+func (p *group) orphansExit(limit time.Duration) bool {
 	if p.listed {
 		select {
 		case <-p.empty:

@@ -13,7 +13,7 @@ import (
 
 func TestLockRunSendsTermThenKillBeforeExpiry(t *testing.T) {
 	t.Parallel()
-	r := underLock(t, clitest.Stubborn, "FAKE_LEFT=6s", "FAKE_GRACE=2s")
+	r := underLock(t, clitest.Stubborn, "FAKE_OUTAGE=pids", "FAKE_LEFT=4s", "FAKE_GRACE=3s")
 	if code := r.Code(); code != 137 || !lost(r) {
 		t.Errorf("code %d, lost %v, want 137 and lost:\n%s", code, lost(r), r.Output())
 	}
@@ -28,7 +28,7 @@ func TestLockRunSendsTermThenKillBeforeExpiry(t *testing.T) {
 
 func TestLockRunEndsEarlyWhenCommandObeysTerm(t *testing.T) {
 	t.Parallel()
-	r := underLock(t, `trap 'exit 3' TERM; while :; do sleep 0.02; done`, "FAKE_LEFT=604s", "FAKE_GRACE=10m")
+	r := underLock(t, `trap 'exit 3' TERM; echo > down; while :; do sleep 0.02; done`, "FAKE_OUTAGE=down", "FAKE_LEFT=601s", "FAKE_GRACE=10m")
 	if code := r.Code(); code != 3 || !lost(r) {
 		t.Errorf("code %d, lost %v, want the command's own code and lost:\n%s", code, lost(r), r.Output())
 	}

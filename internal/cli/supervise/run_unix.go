@@ -49,7 +49,8 @@ type Options struct {
 	Watchdog *exec.Cmd
 	Warn     func(format string, args ...any)
 
-	kill func(pid int, s unix.Signal) error // replaces kill(2) in tests
+	kill   func(pid int, s unix.Signal) error // replaces kill(2) in tests
+	linger time.Duration                      // replaces orphanLinger in tests
 }
 
 // Result describes how a command exited.
