@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime/debug"
 	"strings"
 	"testing"
 
@@ -133,8 +134,12 @@ func readmeSteps(t *testing.T, readme string) string {
 
 // goFlags lets `go run` use the packages that were built for this test.
 func goFlags() string {
-	if raceBuild() {
-		return "-race"
+	var flags []string
+	info, _ := debug.ReadBuildInfo()
+	for _, setting := range info.Settings {
+		if setting.Key == "-race" || setting.Key == "-gcflags" {
+			flags = append(flags, setting.Key+"="+setting.Value)
+		}
 	}
-	return ""
+	return strings.Join(flags, " ")
 }
