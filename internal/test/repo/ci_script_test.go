@@ -42,6 +42,7 @@ func TestCIScriptReportsEveryStep(t *testing.T) {
 		{name: "failure after a skip", args: "lint", env: "SKIP=lint-go FAIL=lint-go", code: 1, want: "1 failed, 0 skipped"},
 		{name: "unmet requirement", args: "faults", want: `skipped .*test-net .*\(requires root`, unwanted: "ran test-net"},
 		{name: "full", args: "--list full", want: `(?s)make test\n.*make test-race.*make test-manual`, unwanted: "fuzz|ran "},
+		{name: "quoted arguments", args: "--list faults", want: `E2E_RUN=\w+\\\|`, unwanted: `\w\|`},
 		{name: "unknown group", args: "unit fault", code: 2, want: `unknown group or option "fault"`, unwanted: "ran "},
 	} {
 		cmd := exec.Command("bash", append([]string{filepath.Join(top, ".ci/run"), "--no-install"}, strings.Fields(c.args)...)...)
