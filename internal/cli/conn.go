@@ -291,7 +291,7 @@ func (c *clientFlags) explain(at *natsconn.Fault) *failure {
 		if c.user == "" && c.password == "" && c.creds == "" && c.nkey == "" {
 			none = "no credentials were provided; "
 		}
-		f.err = fmt.Errorf("authentication failed at %s: %w; %scheck --user, --creds or --nkey", at.URL, at.Err, none)
+		f.err = fmt.Errorf("authentication failed at %s: %w; %scheck --user and $COORDD_PASSWORD, --creds or --nkey", at.URL, at.Err, none)
 	case natsconn.Untrusted:
 		f.err = untrustedServerAdvice(at.URL, c.tlsCA, at.Err)
 	case natsconn.Plain:

@@ -74,7 +74,7 @@ func (w *outageWait) retry(ctx context.Context, attempt func(context.Context) er
 			return err
 		}
 		if w.rejected.Load() && errors.Is(err, nats.ErrDisconnected) {
-			return fmt.Errorf("authentication failed after reconnecting to NATS (check --user, --creds or --nkey): %w", client.ErrDenied)
+			return fmt.Errorf("authentication failed after reconnecting to NATS (check --user and $COORDD_PASSWORD, --creds or --nkey): %w", client.ErrDenied)
 		}
 		if w.over() {
 			if errors.Is(err, client.ErrSessionExpired) && w.limit > 0 {

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
@@ -295,7 +296,7 @@ func (w *wire) permissionError(err error, subject string) *Error {
 	case deniesSubscribe(err, w.inbox+"*"):
 		return w.inboxDeniedError()
 	case deniesPublish(err, subject):
-		return deniedError(subject)
+		return deniedError("publish to", subject)
 	}
 	return nil
 }
@@ -324,8 +325,15 @@ func (w *wire) denied(subject string, before error) *Error {
 	return w.permissionError(w.errorSince(before), subject)
 }
 
-func deniedError(subject string) *Error {
-	return localError(coorddv1.CodeDenied, "NATS user is not permitted to publish to %s; grant that permission or use different credentials", subject)
+// deniedError reports a denied action on subject. The usual cause is a namespace that the caller
+// did not set.
+func deniedError(action, subject string) *Error {
+	remedy := "grant that permission or use different credentials"
+	if _, rest, ok := strings.Cut(subject, subjects.ClientPrefix); ok {
+		namespace, _, _ := strings.Cut(rest, ".")
+		remedy = fmt.Sprintf("check that %q is the intended namespace, %s", namespace, remedy)
+	}
+	return localError(coorddv1.CodeDenied, "NATS user is not permitted to %s %s; %s", action, subject, remedy)
 }
 
 func (w *wire) inboxDeniedError() *Error {

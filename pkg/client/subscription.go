@@ -51,7 +51,7 @@ func (w *wire) listen(subject string, handle nats.MsgHandler) (*nats.Subscriptio
 	// The flush fails while disconnected; nats.go then subscribes on reconnect.
 	if err := w.nc.FlushTimeout(longestHealthTimeout); err == nil && deniesSubscribe(w.errorSince(before), subject) {
 		_ = sub.Unsubscribe()
-		return nil, localError(coorddv1.CodeDenied, "NATS user is not permitted to subscribe to %s; grant that permission or use different credentials", subject)
+		return nil, deniedError("subscribe to", subject)
 	}
 	return sub, nil
 }

@@ -294,3 +294,6 @@ def _context(authority: Optional[Authority]) -> ssl.SSLContext:
         return ssl.create_default_context(cafile=authority)
     except ssl.SSLError as err:
         raise ValueError(f"invalid ca {authority!r}: no certificate found: {err}") from None
+    except OSError as err:
+        err.filename = authority  # the ssl module omits the path
+        raise

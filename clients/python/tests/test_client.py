@@ -197,7 +197,8 @@ class InputTest(ClusterTest):
                      lambda: connect("http://127.0.0.1", ca="ca.crt"),
                      lambda: connect("https://127.0.0.1", ca=__file__)):
             self.assertRaises(ValueError, call)
-        self.assertRaises(FileNotFoundError, connect, "https://127.0.0.1", ca="/none/ca.crt")
+        with self.assertRaisesRegex(FileNotFoundError, "/none/ca.crt"):
+            connect("https://127.0.0.1", ca="/none/ca.crt")
         self.assert_code("BAD_REQUEST", c.lock, "x", ttl=100_000)
 
     def test_durations_may_be_timedeltas(self):
