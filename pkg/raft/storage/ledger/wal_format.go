@@ -147,6 +147,8 @@ func ParseWrite(b []byte, offset int64, owner *Identity) (Write, error) {
 		return Write{}, ErrForeign
 	case b[len(writeMagic)] > writeVersion:
 		return Write{}, ErrNewer
+	case b[len(writeMagic)] != writeVersion:
+		return Write{}, errVersion
 	case n < WriteExtraBytes:
 		return Write{}, errLength
 	}
