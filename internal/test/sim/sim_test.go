@@ -103,7 +103,10 @@ func runSeeds(t *testing.T, first, count uint64) Report {
 	wg.Wait()
 	t.Logf("%d seeds", count)
 	logReport(t, &total, cpu(t)-used)
-	if count >= 300 && !failed.Load() {
+	// The rarest faults occur once in 200 seeds, so a short range of new seeds can miss them by
+	// chance. The ranges that CI runs on every change start a million and always give the same result.
+	fixed := first%FirstHTTPSeed < 10_000
+	if (fixed && count >= 300 || count >= 2000) && !failed.Load() {
 		demandAll(t, &total, first, count)
 	}
 	return total
