@@ -177,12 +177,8 @@ test: ## go vet, and the default tier: unit tests, virtual-time clusters, single
 # Without this setting each process that has the race detector sleeps for a second before it exits.
 test-race test-integration: export GORACE += atexit_sleep_ms=0
 
-# nats-server itself is not instrumented: when a reload rejects a route, nats-server 2.15 reads the
-# route's message counters without synchronization, for an event that coordd does not use.
-test-race test-integration: raced = -race -gcflags=github.com/nats-io/nats-server/v2/server=-race=false
-
 test-race: ## the default tier with the race detector (needs gcc)
-	$(GO) test -vet=off -timeout 30m $(raced) -skip '$(RACE_SKIP)' $(RACE)
+	$(GO) test -vet=off -timeout 30m -race -skip '$(RACE_SKIP)' $(RACE)
 
 # A build tag only adds tests, so -run selects those of the tagged files. Only two packages run at a
 # time, because real-time elections need the CPU; the build comes first to use all cores.
@@ -192,8 +188,8 @@ test-integration: packages = $(sort $(addprefix ./,$(dir $(files))))
 test-integration: tests = $(shell sed -nE 's/^func ((Test|Example|Fuzz)[[:alnum:]_]*).*/\1/p' $(files) </dev/null | paste -sd '|' -)
 test-integration: ## real-time clusters, CLI scripts and transport variants, with the race detector (needs gcc and curl)
 	$(if $(files),,$(error no integration tests in $(INTEGRATION)))
-	$(GO) build $(raced) ./...
-	@$(GO) test -tags integration -vet=off -count=1 -timeout 20m $(raced) -p 2 -parallel 8 -run '^($(tests))$$' $(packages)
+	$(GO) build -race ./...
+	@$(GO) test -tags integration -vet=off -count=1 -timeout 20m -race -p 2 -parallel 8 -run '^($(tests))$$' $(packages)
 
 test-mutation: ## disable one safety check at a time: the simulator or a named test must kill each mutant
 	$(GO) run ./internal/test/mutation/run

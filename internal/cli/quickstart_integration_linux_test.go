@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime/debug"
 	"strings"
 	"testing"
 
@@ -134,12 +133,8 @@ func readmeSteps(t *testing.T, readme string) string {
 
 // goFlags lets `go run` use the packages that were built for this test.
 func goFlags() string {
-	var flags []string
-	info, _ := debug.ReadBuildInfo()
-	for _, setting := range info.Settings {
-		if setting.Key == "-race" || setting.Key == "-gcflags" {
-			flags = append(flags, setting.Key+"="+setting.Value)
-		}
+	if raceBuild() {
+		return "-race"
 	}
-	return strings.Join(flags, " ")
+	return ""
 }
