@@ -222,6 +222,9 @@ func options(cfg Config) (*server.Options, error) {
 		NoFastProducerStall: true,
 		// Every reply subject is used once, so the routing cache never hits, and each new inbox scans it.
 		NoSublistCache: true,
+		// coordd uses no system events, and nats-server has a data race in the event that reports a
+		// rejected route. An operator's system account is not affected.
+		NoSystemAccount: true,
 		// Report an unreachable member once, not every second. The peer transport reports it too.
 		ReconnectErrorReports: 600,
 		LameDuckDuration:      cfg.stopTimeout(),
