@@ -75,10 +75,10 @@ func rejectIfMajorityReachable(ctx context.Context, c *raft.Configuration, self 
 // badgerlog.Open, if the directory is corrupt or belongs to another member.
 func ExplainOpenError(ctx context.Context, cfg *config.Config, err error) error {
 	var refused *badgerlog.RefusedError
-	if !errors.As(err, &refused) || len(cfg.Peers) < 2 {
+	if !errors.As(err, &refused) {
 		return err
 	}
-	if errors.Is(err, badgerlog.ErrForeign) {
+	if errors.Is(err, badgerlog.ErrForeign) && len(cfg.Peers) > 1 {
 		return explainForeignDir(ctx, cfg, refused)
 	}
 	before, givesUp := strings.CutSuffix(refused.Advice, badgerlog.AdviceReplace)
@@ -91,15 +91,23 @@ func ExplainOpenError(ctx context.Context, cfg *config.Config, err error) error 
 			others = append(others, m)
 		}
 	}
+	withoutQuorum := func() string {
+		return adviceWithoutQuorum(cfg.DataDir, badgerlog.Identity{ClusterName: cfg.Cluster, MemberName: cfg.Name}, err)
+	}
 	explained := *refused
+	if len(cfg.Peers) < 2 { // the node is alone, or has joined members that the settings do not list
+		explained.Advice = fmt.Sprintf("%sif other members have a quorum, move the directory aside, run `coordd member replace %s`, and start this member with an empty data directory and --join; "+
+			"without a quorum, keep this directory and %s", before, cfg.Name, withoutQuorum())
+		return &explained
+	}
 	switch there := reachableMembers(ctx, raft.ClusterID{}, others); {
 	case len(there) > len(cfg.Peers)/2:
 		explained.Advice = fmt.Sprintf("%sa quorum is reachable (%s) and has this member's data: move the directory aside, run `coordd member replace %s`, and start this member with an empty data directory and --join",
 			before, strings.Join(config.MemberNames(there), " and "), cfg.Name)
 	case len(there) > 0:
-		explained.Advice = fmt.Sprintf("%sthe reachable members (%s) are not a quorum: %s", before, strings.Join(config.MemberNames(there), " and "), adviceKeep)
+		explained.Advice = fmt.Sprintf("%sthe reachable members (%s) are not a quorum: %s", before, strings.Join(config.MemberNames(there), " and "), adviceKeep+withoutQuorum())
 	default:
-		explained.Advice = fmt.Sprintf("%sno other member is reachable: %s", before, adviceKeep)
+		explained.Advice = fmt.Sprintf("%sno other member is reachable: %s", before, adviceKeep+withoutQuorum())
 	}
 	return &explained
 }
@@ -122,6 +130,5 @@ func explainForeignDir(ctx context.Context, cfg *config.Config, refused *badgerl
 	return &explained
 }
 
-// adviceKeep is the advice for a corrupt directory that may still be needed.
-const adviceKeep = "start the other members first, and keep this directory, which may hold the only copy of some data; if quorum is permanently lost, run " +
-	"`coordd member recover --accept-loss` on the most up-to-date data directory"
+// adviceKeep begins the advice for a corrupt directory that may still be needed.
+const adviceKeep = "start the other members first, and keep this directory, which may hold the only copy of some data; if quorum is permanently lost, "

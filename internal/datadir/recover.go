@@ -107,7 +107,7 @@ func pendingRecovery(work string) (*NewCluster, error) {
 func beginRecovery(ctx context.Context, o RecoverOptions, dir, work string) (*NewCluster, error) {
 	s, err := readMember(dir)
 	if err != nil {
-		return nil, err
+		return nil, explainUnrecoverable(dir, err)
 	}
 	if !o.Force {
 		if err := rejectIfMajorityReachable(ctx, &s.meta.Config, &s.member); err != nil {
@@ -223,7 +223,11 @@ func readMember(dir string) (*seed, error) {
 	return s, log.Close()
 }
 
-// readSnapshot restores the newest snapshot, which must cover the log's base index.
+// errNoSnapshot reports that the compacted part of a log is lost.
+var errNoSnapshot = errors.New("no intact snapshot covers those entries")
+
+// readSnapshot restores the newest intact snapshot that covers the log's base index, as a starting
+// node does.
 func (s *seed) readSnapshot(dir string, base uint64) error {
 	if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) && base == 0 {
 		return nil
@@ -233,21 +237,32 @@ func (s *seed) readSnapshot(dir string, base uint64) error {
 		return err
 	}
 	defer snaps.Close()
-	list := snaps.List()
-	if len(list) == 0 || list[0].Meta.Index < base {
-		if base == 0 {
-			return nil
+	for _, info := range snaps.List() {
+		if info.Meta.Index < base {
+			break
 		}
-		return fmt.Errorf("the log is compacted through index %d, but no snapshot in %s covers those entries", base, dir)
+		if err := s.restoreFrom(snaps, &info.Meta); !errors.Is(err, storage.ErrSnapshotDamaged) {
+			return err
+		}
 	}
-	r, err := snaps.Open(list[0].Meta.Index, list[0].Meta.Term)
+	if base == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s: the log is compacted through index %d, but %w", dir, base, errNoSnapshot)
+}
+
+// restoreFrom replaces the state with that of one snapshot. On failure, the state is unchanged.
+func (s *seed) restoreFrom(snaps *snapstore.Store, meta *raft.SnapshotMeta) error {
+	r, err := snaps.Open(meta.Index, meta.Term)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
-	if s.machine, err = restoreMachine(r, nil); err != nil {
-		return fmt.Errorf("snapshot at index %d: %w", list[0].Meta.Index, err)
+	m, err := restoreMachine(r, nil)
+	if err != nil {
+		return fmt.Errorf("snapshot at index %d: %w", meta.Index, err)
 	}
+	s.machine = m
 	s.meta = r.Info().Meta
 	return nil
 }

@@ -70,8 +70,8 @@ const AdviceNewer = "start that version, or a newer one"
 // rewordAdvice converts the advice to standard terminology. The constants themselves cannot change,
 // because their values are part of the released API.
 var rewordAdvice = strings.NewReplacer(
-	AdviceReplace, "move the directory aside, run `coordd member replace`, and start this member with an empty directory;"+
-		" if the quorum is lost, run `coordd member recover --accept-loss` on the most up-to-date copy",
+	AdviceReplace, "if the other members have a quorum, move the directory aside, run `coordd member replace`, and start this member with an empty directory;"+
+		" if the quorum is lost, run `coordd member recover --accept-loss` on the most up-to-date intact directory, or `coordd snapshot restore` with a backup",
 	strings.TrimSuffix(AdviceJournal, AdviceReplace), "restore the original WAL file `journal`; otherwise ",
 	AdviceNewer, "run the version that wrote the directory, or a newer one",
 )
