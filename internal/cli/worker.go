@@ -142,8 +142,8 @@ func workerAcceptClockCommand(c *clientFlags) *cobra.Command {
 			"The cluster rejects a worker lease with TIME_OVERFLOW if the leader's clock is\n" +
 			"more than an hour ahead of the latest recorded time, because an incorrect\n" +
 			"clock would move all future leases forward. Run this command if the jump is\n" +
-			"legitimate: the cluster was down for a long time, or the earlier clock was\n" +
-			"wrong.\n\n" +
+			"legitimate: the earlier clock was wrong, or a single node was down for over a\n" +
+			"week. After other outages, the leader accepts a clock that a quorum confirms.\n\n" +
 			"The command also unblocks `coordd id timestamp` after a restore, and\n" +
 			"`coordd lock run --once-per` after the leader's clock jumps.\n\n" +
 			"The clocks of the leader and this host must be within one minute of each other.\n" +

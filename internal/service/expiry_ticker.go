@@ -1,6 +1,7 @@
 package service
 
 import (
+	"context"
 	"math"
 	"sync/atomic"
 	"time"
@@ -10,8 +11,8 @@ import (
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
-// ticker proposes a Tick when a deadline is due and no other entry has advanced the time. In an
-// idle cluster, only ticks advance the time. Apply decides what expires and when.
+// ticker proposes a Tick when a deadline is due or policy.IdleTick has passed, and no other entry
+// has advanced the time. Apply decides what expires and when.
 type ticker struct {
 	r       *leadership
 	due     dueWatch
@@ -82,4 +83,23 @@ func (t *ticker) propose() {
 		}
 		t.signal()
 	})
+}
+
+// saveTime records the current cluster time in the log before this leader steps down or stops.
+func (r *leadership) saveTime(ctx context.Context) {
+	s := r.s
+	now, leading := s.node.ClusterTime()
+	if !leading || !policy.PartingTick(s.sm.now.Load(), now, r.serving.Load()) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Drain/4)
+	defer cancel()
+	done := make(chan struct{})
+	// Without the Tick, deadlines are at most policy.IdleTick late, so the leader proceeds anyway.
+	s.submit(machine.Command{Kind: machine.KindTick}, func(node.Result, error) { close(done) })
+	select {
+	case <-done:
+	case <-ctx.Done():
+	case <-r.ctx.Done():
+	}
 }

@@ -29,6 +29,7 @@ type fakeNode struct {
 	doubts  atomic.Bool   // read barriers fail
 	reads   atomic.Int64  // number of read barriers requested
 	skew    atomic.Int64  // wall clock offset, in nanoseconds
+	skipped atomic.Int64  // cluster time offset, in nanoseconds
 	frozen  atomic.Bool   // the wall clock moves only by skew
 	follows atomic.Bool   // the status names n2 as the leader
 	reject  atomic.Pointer[error]
@@ -67,12 +68,14 @@ func newFakeNode(sm *StateMachine) *fakeNode {
 
 func (f *fakeNode) applyLocked(kind raft.EntryKind, data []byte) node.Result {
 	f.index++
-	v, err := f.sm.Apply(raft.Entry{Index: f.index, Term: 1, Time: int64(time.Since(f.began)), Wall: f.wall().UnixNano(), Kind: kind, Data: data})
+	v, err := f.sm.Apply(raft.Entry{Index: f.index, Term: 1, Time: f.now(), Wall: f.wall().UnixNano(), Kind: kind, Data: data})
 	if err != nil {
 		panic(err)
 	}
 	return node.Result{Index: f.index, Term: 1, Value: v}
 }
+
+func (f *fakeNode) now() int64 { return int64(time.Since(f.began)) + f.skipped.Load() }
 
 func (f *fakeNode) wall() time.Time {
 	now := time.Now()
@@ -165,7 +168,7 @@ func (f *fakeNode) Status() node.Status {
 func (f *fakeNode) LowestVersion() uint32 {
 	return versiongate.Lowest(f.ClusterVersion(), f.Status().Active.Members)
 }
-func (f *fakeNode) ClusterTime() (int64, bool) { return int64(time.Since(f.began)), true }
+func (f *fakeNode) ClusterTime() (int64, bool) { return f.now(), true }
 func (f *fakeNode) ClusterVersion() uint32     { return f.version.Load() }
 func (f *fakeNode) Lease() bool                { return f.lease.Load() }
 func (f *fakeNode) TransferLeadership(context.Context, raft.MemberID) error {

@@ -49,7 +49,8 @@ type StateMachine struct {
 
 	reserved atomic.Int64 // upper bound of the reserved timestamps
 
-	due     atomic.Int64             // next deadline in cluster time, or noDue
+	now     atomic.Int64             // cluster time of the last applied entry
+	due     atomic.Int64             // cluster time at which a Tick is due, or noDue
 	watch   atomic.Pointer[dueWatch] // nil unless this node is the leader
 	watcher atomic.Pointer[watcher]  // receives transitions; nil unless this node is the leader
 }
@@ -167,12 +168,16 @@ func (sm *StateMachine) noteReserved() {
 	}
 }
 
-// noteDue publishes the next deadline, and signals the ticker if it is armed for a later time.
+// noteDue publishes the time of the next Tick, and signals the ticker if it is armed for a later
+// time.
 func (sm *StateMachine) noteDue() {
 	due, ok := sm.machine.NextDue()
 	if !ok {
 		due = noDue
 	}
+	now := sm.machine.Live().Now()
+	due = policy.TickDue(due, now)
+	sm.now.Store(now)
 	sm.due.Store(due)
 	if w := sm.watch.Load(); w != nil && due < w.armed.Load() {
 		notify(w.signal)

@@ -195,6 +195,7 @@ func (r *leadership) republishEvents() {
 func (r *leadership) shutdown() {
 	s := r.s
 	if r.awaitTurn(r.ctx) == nil {
+		r.saveTime(r.ctx)
 		defer r.stopListening()()
 		r.drain(s.cfg.Timing.Drain)
 		r.cancel()

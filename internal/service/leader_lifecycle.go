@@ -37,6 +37,7 @@ func (r *leadership) run() error {
 				return fmt.Errorf("failed to initialize the ID domain: %w", err)
 			}
 		case policy.Listen:
+			r.closeClockGap()
 			if err := r.listen(); err != nil {
 				return err
 			}

@@ -81,6 +81,7 @@ func (r *leadership) stepDown(ctx context.Context, change func() error) error {
 	if err := r.awaitTurn(ctx); err != nil {
 		return err
 	}
+	r.saveTime(ctx)
 	listening := r.listening()
 	cleanUp := r.stopListening()
 	// Clean up in the background: a removed leader must respond before the other members close

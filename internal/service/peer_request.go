@@ -9,6 +9,7 @@ import (
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/pkg/raft"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // peerRequestTimeout is the timeout of a request to one peer.
@@ -32,6 +33,8 @@ func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body [
 	case string(statusRequest):
 		st := s.Status()
 		st.BroadcastP99 = nil // messages between members carry only the fields of released nodes
+		// The leader compares this clock with the one that stamps its entries.
+		st.WallClock = timestamppb.New(s.cfg.WallClock())
 		return document.Encode(st, false)
 	case string(activityRequest):
 		return document.Encode(s.sm.activity.message(time.Now()), false)

@@ -18,3 +18,24 @@ func Tick(due, now int64, leading, serving, inFlight bool) (propose bool, again 
 	}
 	return true, 0
 }
+
+const (
+	// IdleTick is the longest time that a serving leader goes without an entry. A node that restarts
+	// resumes cluster time from its last entry, so IdleTick bounds the time that a crash discards.
+	IdleTick = time.Minute
+	// partingTickAge is the age of the last entry above which a leader proposes a Tick before it
+	// steps down. A busy leader thus hands over without an extra commit.
+	partingTickAge = 100 * time.Millisecond
+)
+
+// TickDue returns the cluster time at which the log needs its next entry. deadline is the next
+// deadline or NoDue, and last is the time of the last applied entry.
+func TickDue(deadline, last int64) int64 {
+	return min(deadline, last+int64(IdleTick))
+}
+
+// PartingTick reports whether a leader should propose a Tick before it steps down or stops. Its
+// successor may have restarted since the last entry, and would discard the time in between.
+func PartingTick(last, now int64, serving bool) bool {
+	return serving && now-last > int64(partingTickAge)
+}

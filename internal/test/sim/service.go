@@ -94,6 +94,7 @@ func (r *leadership) next() {
 		domain := uint16(1 + n.rnd.intn(32767))
 		r.control(replicated.Command{Kind: replicated.KindInit, Body: &replicated.Init{Domain: domain}}, on)
 	case act == policy.Listen:
+		r.closeClockGap(r.moment())
 		r.watching = true
 		r.later(n.rnd.between(100*time.Microsecond, 2*time.Millisecond), func() {
 			r.subscribed = true
@@ -335,14 +336,15 @@ func (r *leadership) after(res *replicated.Result) {
 	r.tick()
 }
 
-// tick proposes a Tick when an expiry is due.
+// tick proposes a Tick when an expiry is due or the log has been idle for too long.
 func (r *leadership) tick() {
 	n := r.n
 	due, ok := n.machine.service.NextDue()
 	if !ok {
 		due = policy.NoDue
 	}
-	if due == r.dueAt && due != policy.NoDue {
+	due = policy.TickDue(due, n.machine.service.Live().Now())
+	if due == r.dueAt {
 		return // the timer is already set
 	}
 	now, leading := n.core.ClusterTime(n.clock())
