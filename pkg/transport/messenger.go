@@ -63,6 +63,9 @@ type Messenger interface {
 	// is a *Refusal. The transport's timeouts apply to connecting, and ctx limits the wait for the
 	// response. Announce retries only if the remote node was too busy to start the handler. After a
 	// broken connection the outcome is unknown, and the caller should announce itself again.
+	//
+	// If no node listens at address, the error should wrap syscall.ECONNREFUSED, or a *net.DNSError
+	// with IsNotFound set. After any other failure, a node cannot rule out that a member runs there.
 	Announce(ctx context.Context, address string, body []byte) ([]byte, error)
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"syscall"
 	"time"
 
 	"github.com/coordd/coordd/pkg/raft"
@@ -151,7 +152,7 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 		theirHandler = target.enter()
 	}
 	if theirHandler == nil {
-		return 0, nil, errors.New("connection refused")
+		return 0, nil, syscall.ECONNREFUSED
 	}
 	ours, theirs, result := t.handler.Identity(), theirHandler.Identity(), make(chan announced, 1)
 	if rejection := transport.AdmitStranger(theirs, ours); rejection != nil {

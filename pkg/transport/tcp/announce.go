@@ -31,7 +31,9 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(t.soft, cancel)()
-	conn, err := t.open(ctx, address, t.cfg.Plaintext)
+	// Remembered addresses are not used: the caller may conclude from the result that no member has
+	// this name.
+	conn, err := t.open(ctx, address, t.hosts.Resolve, t.cfg.Plaintext)
 	if err != nil {
 		return 0, nil, t.orClosed(err)
 	}

@@ -60,9 +60,9 @@ func (t *Transport) tlsConfig(caller bool) *tls.Config {
 }
 
 // open returns a connection to address that is ready for the first frame.
-func (t *Transport) open(ctx context.Context, address string, plaintext bool) (net.Conn, error) {
+func (t *Transport) open(ctx context.Context, address string, resolve resolver, plaintext bool) (net.Conn, error) {
 	if t.cfg.Carrier == nil || address == "" {
-		return t.dialVerified(ctx, address, plaintext)
+		return t.dialVerified(ctx, address, resolve, plaintext)
 	}
 	opening, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -72,7 +72,7 @@ func (t *Transport) open(ctx context.Context, address string, plaintext bool) (n
 	stream, err := t.cfg.Carrier.Open(opening, address, func() (net.Conn, error) {
 		limit.Stop() // DNS, dialing and TLS have separate deadlines
 		defer limit.Reset(timeout)
-		conn, err := t.dialVerified(ctx, address, plaintext)
+		conn, err := t.dialVerified(ctx, address, resolve, plaintext)
 		if err == nil {
 			tune(conn, &t.cfg)
 			conn.SetDeadline(time.Time{})
@@ -83,7 +83,7 @@ func (t *Transport) open(ctx context.Context, address string, plaintext bool) (n
 	case errors.Is(err, ErrNotCarried):
 		// The member may have closed the connection because it uses a different transport. Retry
 		// with raw frames, so that the member can respond with a rejection reason.
-		return t.dialVerified(ctx, address, plaintext)
+		return t.dialVerified(ctx, address, resolve, plaintext)
 	case err != nil:
 		return nil, err
 	}

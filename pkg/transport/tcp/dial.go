@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
+	"syscall"
 	"time"
 
 	"github.com/coordd/coordd/pkg/transport"
@@ -23,7 +25,7 @@ func (l *link) connect(ctx context.Context, peer transport.Peer) (*session, erro
 
 	// Never fall back to plaintext for a peer that has used TLS. Otherwise an attacker could force
 	// a downgrade by resetting connections.
-	conn, err := t.open(dialling, peer.Address, t.cfg.Plaintext && !l.route.authenticated.Load())
+	conn, err := t.open(dialling, peer.Address, t.resolvePeer, t.cfg.Plaintext && !l.route.authenticated.Load())
 	var rejection *transport.Refusal
 	switch {
 	case errors.As(err, &rejection):
@@ -166,8 +168,19 @@ func (t *Transport) recordRejection(key string, r *transport.Refusal) error {
 	return r
 }
 
+// resolver returns the IP addresses of a host.
+type resolver func(ctx context.Context, host string) ([]netip.Addr, error)
+
+// resolvePeer resolves a peer's host, and uses its previous addresses while DNS fails or is slow.
+// Name resolution has a separate deadline, so that slow DNS is not mistaken for a slow peer.
+func (t *Transport) resolvePeer(ctx context.Context, host string) ([]netip.Addr, error) {
+	ctx, cancel := context.WithTimeout(ctx, t.cfg.HandshakeTimeout)
+	defer cancel()
+	return t.hosts.ResolveOrRecall(ctx, host, t.cfg.ConnectTimeout)
+}
+
 // dial resolves address and tries the resulting IP addresses in order.
-func (t *Transport) dial(ctx context.Context, address string) (net.Conn, error) {
+func (t *Transport) dial(ctx context.Context, address string, resolve resolver) (net.Conn, error) {
 	if address == "" {
 		return nil, errors.New("peer address is unknown")
 	}
@@ -180,19 +193,38 @@ func (t *Transport) dial(ctx context.Context, address string) (net.Conn, error) 
 	if err != nil {
 		return nil, err
 	}
-	// Name resolution has a separate deadline, so that slow DNS is not mistaken for a slow peer.
-	resolving, cancel := context.WithTimeout(ctx, t.cfg.HandshakeTimeout)
-	defer cancel()
-	addrs, err := net.DefaultResolver.LookupNetIP(resolving, "ip", host)
+	addrs, err := resolve(ctx, host)
 	if err != nil {
 		return nil, err
 	}
 	dialer := net.Dialer{Timeout: t.cfg.ConnectTimeout, Control: controlTTL(t.cfg.IPTTL)}
+	return dialAny(addrs, func(addr netip.Addr) (net.Conn, error) {
+		return dialer.DialContext(ctx, "tcp", net.JoinHostPort(addr.String(), port))
+	})
+}
+
+// dialAny returns the first connection that succeeds. The error is a refused connection only if
+// every usable address refused, because callers conclude from that error that no node is listening.
+func dialAny(addrs []netip.Addr, dial func(netip.Addr) (net.Conn, error)) (net.Conn, error) {
+	var failed, refused, unusable error
 	for _, addr := range addrs {
-		var conn net.Conn
-		if conn, err = dialer.DialContext(ctx, "tcp", net.JoinHostPort(addr.Unmap().String(), port)); err == nil {
+		addr = addr.Unmap()
+		conn, err := dial(addr)
+		switch {
+		case err == nil:
 			return conn, nil
+		case errors.Is(err, syscall.ECONNREFUSED):
+			refused = err
+		case addr.Is6() && lacksIPv6(err):
+			unusable = err
+		default:
+			failed = err
 		}
 	}
-	return nil, err
+	return nil, cmp.Or(failed, refused, unusable, errors.New("host has no IP address"))
+}
+
+// lacksIPv6 reports whether the dial of an IPv6 address failed as it does on a host without IPv6.
+func lacksIPv6(err error) bool {
+	return errors.Is(err, syscall.EAFNOSUPPORT) || errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.ENETUNREACH)
 }

@@ -35,7 +35,8 @@
 //
 // A failed dial is retried with exponential backoff and jitter, between BackoffMin and BackoffMax.
 // When a peer completes an incoming handshake, the node dials back immediately, so a restarted peer
-// is reconnected within milliseconds. Host names are resolved on every dial.
+// is reconnected within milliseconds. Host names are resolved on every dial. If the lookup fails or
+// takes longer than ConnectTimeout, the transport dials the peer's previous addresses.
 //
 // While a peer is unreachable, its control queue keeps only the newest few messages, because old
 // heartbeats are useless, and its append queue keeps enough for one probe. When a connection

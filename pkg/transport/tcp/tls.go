@@ -22,8 +22,8 @@ const tlsAdvice = "start both nodes with --node-tls-cert, --node-tls-key and --n
 // dialVerified dials address and, if credentials are configured, authenticates the remote side as a
 // cluster member. If plaintext is true, dialVerified falls back to plaintext when the remote side
 // does not support TLS.
-func (t *Transport) dialVerified(ctx context.Context, address string, plaintext bool) (net.Conn, error) {
-	conn, err := t.dial(ctx, address)
+func (t *Transport) dialVerified(ctx context.Context, address string, resolve resolver, plaintext bool) (net.Conn, error) {
+	conn, err := t.dial(ctx, address, resolve)
 	if err != nil || t.cfg.Credentials == nil {
 		return conn, err
 	}
@@ -33,7 +33,7 @@ func (t *Transport) dialVerified(ctx context.Context, address string, plaintext 
 	}
 	closeNow(conn)
 	if plaintext && errors.Is(err, errPlaintext) {
-		return t.dial(ctx, address)
+		return t.dial(ctx, address, resolve)
 	}
 	return nil, err
 }

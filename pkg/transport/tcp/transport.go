@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coordd/coordd/internal/dns"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/internal/exchange"
@@ -45,6 +46,7 @@ type Transport struct {
 	inbound  map[inboundKey]*inbound
 	server   *exchange.Server // nil before Start
 
+	hosts       *dns.Hosts
 	client      *exchange.Client
 	pending     *pendingHandshakes
 	logDedup    *logDedup
@@ -68,6 +70,7 @@ func New(cfg Config) (*Transport, error) {
 	t.pending = newPendingHandshakes(4*cfg.Backlog, 2*cfg.Backlog, func() { cfg.Observer.PeerRejected(transport.RejectTimeout) })
 	t.hard, t.hardEnd = context.WithCancel(context.Background())
 	t.soft, t.softEnd = context.WithCancel(t.hard)
+	t.hosts = dns.NewHosts(t.soft)
 	t.routes.Store(&map[raft.MemberID]*route{})
 	return t, nil
 }

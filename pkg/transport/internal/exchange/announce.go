@@ -2,10 +2,12 @@ package exchange
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
 
+	"github.com/coordd/coordd/internal/dns"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/wire"
 )
@@ -104,7 +106,8 @@ func retryAnnounce(ctx context.Context, body []byte, attempt func(context.Contex
 	}
 	for backoff := busyBackoff; ; backoff = min(2*backoff, maxBusyBackoff) {
 		status, response, err := attempt(ctx)
-		if err != nil && ctx.Err() != nil {
+		// An interrupted lookup keeps its error, which wraps the context's error and names the host.
+		if err != nil && ctx.Err() != nil && !(dns.Failed(err) && errors.Is(err, ctx.Err())) {
 			err = context.Cause(ctx)
 		}
 		if err != nil || status != wire.StatusBusy {
