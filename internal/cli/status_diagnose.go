@@ -143,6 +143,20 @@ func (st *clusterStatus) outage() outage {
 		advice: "if this persists and the terms in `coordd status` keep rising, the election timeouts are too short for the hosts or the network"}
 }
 
+// unknownJoinOutage diagnoses a bootstrap that waits for the result of a join request. The node's
+// text includes the remedy. A node with data shows that the cluster exists, and rules this cause out.
+func (st *clusterStatus) unknownJoinOutage() (o outage) {
+	for _, n := range st.Nodes {
+		if n.GetLastIndex() > 0 {
+			return outage{}
+		}
+		if n.GetBlank() && n.GetJoining() != "" && len(n.GetRefusedBy()) == 0 && len(st.electorate().uninitialized) > 0 {
+			o.what = n.GetName() + ": " + n.GetJoining()
+		}
+	}
+	return o
+}
+
 // bootstrapOutage diagnoses a pending bootstrap. It returns the zero value if no node is waiting to
 // bootstrap.
 func (st *clusterStatus) bootstrapOutage() (o outage) {
@@ -153,7 +167,7 @@ func (st *clusterStatus) bootstrapOutage() (o outage) {
 		}
 	}
 	if by == nil {
-		return o
+		return st.unknownJoinOutage()
 	}
 	o.what, o.advice = by.GetFirstStart(), "start "+enumerate(by.GetMissing(), "and")+" with the same --peers and --cluster; after bootstrap, a quorum is sufficient"
 	if strings.Contains(o.what, "(--") { // a handshake error identifies the mismatched flag

@@ -78,6 +78,14 @@ func TestDiagnoseMissingLeader(t *testing.T) {
 			n[2].Blank, n[2].RefusedBy = true, []string{"n1: start it with --join"}
 			return n[2:]
 		}, "as seen from n3, which is rejected by n1: start it with --join", "", false},
+		"a join result is unknown": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			for _, x := range n {
+				x.Blank = true
+				x.LastIndex = 0
+			}
+			n[1].Joining = "join request sent to n4:8410: server misbehaving"
+			return n
+		}, "n2: join request sent to n4:8410: server misbehaving", "", false},
 		"bootstrap": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			for _, x := range n[:2] {
 				x.Blank, x.FirstStart, x.Missing = true, every, []string{"n3"}

@@ -3,13 +3,14 @@ package config
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/coordd/coordd/internal/dns"
 )
 
 // SRVResolver resolves DNS SRV names. *net.Resolver implements it.
@@ -90,24 +91,56 @@ func (c *Config) JoinDiscovery() func(context.Context) ([]string, error) {
 	}
 }
 
-// resolveSRV returns the targets of an SRV name as host:port, in the resolver's order.
+// noRecordsError reports that an SRV name lists no member. Unlike a failed lookup, that result lets
+// a node bootstrap.
+type noRecordsError struct{ name, text string }
+
+func (e *noRecordsError) Error() string { return "SRV name " + e.name + " " + e.text }
+
+func (e *noRecordsError) Unwrap() error {
+	return &net.DNSError{Err: "no such host", Name: e.name, IsNotFound: true}
+}
+
+// resolveSRV returns the targets of an SRV name as host:port, in the resolver's order. If some
+// records are unusable, resolveSRV returns the other targets along with an error.
 func resolveSRV(ctx context.Context, resolver SRVResolver, name string) (addresses []string, err error) {
-	// If some records are malformed, LookupSRV returns the valid ones along with an error.
-	_, records, err := resolver.LookupSRV(ctx, "", "", name)
+	records, err := lookupSRV(ctx, resolver, name)
+	portless := ""
 	for _, r := range records {
-		// The target "." means that the service is not available (RFC 2782).
-		if host := strings.TrimSuffix(r.Target, "."); host != "" && r.Port != 0 {
+		switch host := strings.TrimSuffix(r.Target, "."); {
+		case host == "": // the service is not available (RFC 2782)
+		case r.Port == 0:
+			portless = host
+		default:
 			addresses = append(addresses, net.JoinHostPort(strings.ToLower(host), strconv.Itoa(int(r.Port))))
 		}
 	}
-	var dns *net.DNSError
+	const noTarget = "has no record with a host and a port: publish the peer address of each member"
 	switch {
+	case err != nil && !dns.NotFound(err):
+		return addresses, fmt.Errorf("failed to resolve SRV name %s: %w", name, err)
+	case portless != "" && len(addresses) > 0:
+		return addresses, fmt.Errorf("SRV name %s has no port for %s: publish the peer address of each member", name, portless)
+	case portless != "":
+		return nil, fmt.Errorf("SRV name %s %s", name, noTarget)
 	case len(addresses) > 0:
 		return addresses, nil
 	case len(records) > 0:
-		return nil, fmt.Errorf("SRV name %s has no record with a host and a port: publish the peer address of each member", name)
-	case err == nil, errors.As(err, &dns) && dns.IsNotFound:
-		return nil, fmt.Errorf("SRV name %s has no records: check --join, or publish the peer address of each member", name)
+		return nil, &noRecordsError{name, noTarget}
 	}
-	return nil, fmt.Errorf("failed to resolve SRV name %s: %w", name, err)
+	return nil, &noRecordsError{name, "has no records: check --join, or publish the peer address of each member"}
+}
+
+// lookupSRV returns the records of an SRV name. If some records are malformed, lookupSRV returns
+// the valid ones along with an error.
+func lookupSRV(ctx context.Context, resolver SRVResolver, name string) ([]*net.SRV, error) {
+	query := func(r SRVResolver) ([]*net.SRV, error) {
+		_, records, err := r.LookupSRV(ctx, "", "", name)
+		return records, err
+	}
+	standard, ok := resolver.(*net.Resolver)
+	if !ok {
+		return query(resolver)
+	}
+	return dns.Lookup(standard, name, func(r *net.Resolver) ([]*net.SRV, error) { return query(r) })
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/coordd/coordd/internal/dns"
 )
 
 // dnsResponse is the response code and the SRV records for one name.
@@ -71,15 +73,22 @@ func respondDNS(query []byte, zone map[string]dnsResponse) []byte {
 func TestJoinResolvesSRVNames(t *testing.T) {
 	t.Parallel()
 	resolver := startDNS(t, map[string]dnsResponse{
-		"_coordd._tcp.two.test.":       {records: []net.SRV{{Target: "n2.test.", Port: 8412, Priority: 2}, {Target: "N1.test.", Port: 8411, Priority: 1}}},
-		"_coordd._tcp.malformed.test.": {records: []net.SRV{{Target: "a b.test.", Port: 1}, {Target: "n3.test.", Port: 8410}}},
-		"_coordd._tcp.unusable.test.":  {records: []net.SRV{{Target: ".", Port: 8410}, {Target: "n1.test."}}},
-		"_coordd._tcp.empty.test.":     {},
-		"_coordd._tcp.broken.test.":    {code: dnsServerFailure},
+		"_coordd._tcp.two.test.":         {records: []net.SRV{{Target: "n2.test.", Port: 8412, Priority: 2}, {Target: "N1.test.", Port: 8411, Priority: 1}}},
+		"_coordd._tcp.malformed.test.":   {records: []net.SRV{{Target: "a b.test.", Port: 1}, {Target: "n3.test.", Port: 8410}}},
+		"_coordd._tcp.unusable.test.":    {records: []net.SRV{{Target: ".", Port: 8410}, {Target: "n1.test."}}},
+		"_coordd._tcp.portless.test.":    {records: []net.SRV{{Target: "n1.test."}, {Target: "n3.test.", Port: 8410}}},
+		"_coordd._tcp.unavailable.test.": {records: []net.SRV{{Target: "."}}},
+		"_coordd._tcp.empty.test.":       {},
+		"_coordd._tcp.broken.test.":      {code: dnsServerFailure},
 	})
+	// Only these results show that no further member is published.
+	definite := []string{"unavailable", "empty", "missing", "missing two empty"}
 	for _, c := range []struct{ domains, addresses, err string }{
 		{"two", "n1.test:8411 n2.test:8412", ""},
-		{"malformed", "n3.test:8410", ""},
+		{"malformed", "n3.test:8410", "failed to resolve SRV name _coordd._tcp.malformed.test.: "},
+		{"portless", "n3.test:8410", "has no port for n1.test"},
+		{"unavailable", "", "has no record with a host and a port"},
+		{"missing broken two", "n1.test:8411 n2.test:8412", "failed to resolve SRV name"},
 		{"unusable", "", "SRV name _coordd._tcp.unusable.test. has no record with a host and a port"},
 		{"empty", "", "SRV name _coordd._tcp.empty.test. has no records"},
 		{"missing", "", "SRV name _coordd._tcp.missing.test. has no records"},
@@ -93,6 +102,9 @@ func TestJoinResolvesSRVNames(t *testing.T) {
 		addresses, err := cfg.JoinDiscovery()(t.Context())
 		if strings.Join(addresses, " ") != c.addresses || (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
 			t.Errorf("%s: got %q, %v; want %q, %q", c.domains, addresses, err, c.addresses, c.err)
+		}
+		if got, want := dns.NotFound(err), slices.Contains(definite, c.domains); got != want {
+			t.Errorf("%s: NotFound(%v) returned %t, want %t", c.domains, err, got, want)
 		}
 	}
 }

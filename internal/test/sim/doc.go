@@ -48,6 +48,10 @@
 // replace them without their knowledge. Unless a clock exceeds the drift bound or a hypervisor
 // pauses the leader, a lease read must reflect every committed entry.
 //
+// In the million seeds from [FirstJoinSeed], static members with an empty log probe all addresses
+// and run package bootstrap, while their name servers fail. All static members may be wiped. No
+// node may be allowed to bootstrap once a cluster has committed an entry.
+//
 // In one seed in four, the network carries datagrams and each pair of nodes runs the protocol and
 // cipher of the UDP transport. Datagrams are also corrupted, forged, black-holed and replayed. Each
 // message must still be delivered at most once, appends must stay in order, and a healthy network

@@ -117,9 +117,9 @@ func (w *world) wipe(n *node) bool {
 
 // oldFlags returns the members that a wiped node starts with, usually the unchanged bootstrap list.
 // A node whose list contains only itself would bootstrap a new cluster, which the real transport's
-// handshake isolates; in the simulator it joins instead.
+// handshake isolates; in the simulator it joins instead, unless it has join addresses to probe.
 func (w *world) oldFlags() []raft.Member {
-	if len(w.static) == 1 || w.chance(3) {
+	if len(w.static) == 1 && !isJoinSeed(w.opt.Seed) || w.chance(3) {
 		return nil
 	}
 	return w.static

@@ -5,7 +5,7 @@ import "github.com/coordd/coordd/pkg/raft"
 // mayLose reports whether the cluster can tolerate losing everything that n has acknowledged,
 // regardless of which pending configuration takes effect.
 func (w *world) mayLose(n *node) bool {
-	if w.lastOfTheFirst(n) {
+	if w.lastOfTheFirst(n) && !isJoinSeed(w.opt.Seed) { // join addresses reveal the later members
 		return false
 	}
 	for _, c := range w.oracle.open {

@@ -158,7 +158,7 @@ func (n *node) start() {
 		ElectionTimeoutMin: w.timeout, ElectionTimeoutMax: 2 * w.timeout, HeartbeatThreshold: 0.5,
 		CheckQuorum: w.checkQuorum, DriftBound: w.driftBound, WarmupRounds: n.rounds,
 		MaxInflightBytes: 4 * w.messageBytes, MaxMessageBytes: w.messageBytes, MaxUncommittedBytes: 64 << 10, MaxApplyBytes: 8 << 10, MaxTailBytes: 4 << 10,
-		Rand: n.rnd.below,
+		Rand: n.rnd.below, HoldBootstrap: n.probesCluster(&r),
 	}, r, n.clock())
 	if err != nil {
 		w.fail("node %d failed to start: %v", n.id, err)
@@ -177,6 +177,9 @@ func (n *node) start() {
 	n.openGate()
 	n.promisedUntil = n.clock() + r.HardState.Promise
 	w.reportToAll(n, true)
+	if n.probesCluster(&r) {
+		n.startProbing()
+	}
 	n.turn()
 }
 

@@ -40,6 +40,9 @@ func (w *world) operate() {
 		w.acceptClock()
 		return
 	}
+	if isJoinSeed(w.opt.Seed) && w.chance(4) && w.wipeStaticMember() {
+		return
+	}
 	n := w.anyNode()
 	if l := w.leader(); l != nil && !w.chance(8) {
 		n = l

@@ -128,6 +128,8 @@ func demandAll(t *testing.T, total *Report, first, count uint64) {
 		ops, least = versionOps, 0
 	} else if isLeaseSeed(first) {
 		ops, least = leaseOps, 0
+	} else if isJoinSeed(first) {
+		ops, least = joinOps, 0
 	}
 	for _, k := range ops {
 		if count >= least && total.Ops[k] == 0 {

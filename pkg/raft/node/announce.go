@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/internal/dns"
 	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
@@ -61,6 +62,7 @@ func (n *Node) memberAnnouncement() announcement {
 	_, active := v.active.Member(n.cfg.ID)
 	committed := active && !v.active.ClusterID.IsZero() // the static members have no cluster ID
 	a := n.announcement()
+	committed = committed || n.wasMember.Load()
 	a.UpdateOnly = !listed || !self.Learner || committed
 	return a
 }
@@ -185,6 +187,18 @@ func (n *Node) announceTo(ctx context.Context, address string, a *announcement) 
 		return raft.Configuration{}, err
 	}
 	return decodeResult(b)
+}
+
+// sendJoin sends a join request to address. Once a leader has confirmed that the member exists, its
+// absence means that it was removed, so later requests must not add the member again.
+func (n *Node) sendJoin(ctx context.Context, address string) (raft.Configuration, error) {
+	own := n.announcement()
+	own.UpdateOnly = n.wasMember.Load()
+	conf, err := n.announceTo(ctx, address, &own)
+	if err == nil || errors.Is(err, errOtherDirectory) {
+		n.wasMember.Store(true)
+	}
+	return conf, err
 }
 
 func (a *announcement) encode() []byte {
@@ -400,14 +414,13 @@ func (a *announcer) requestJoin() error {
 		return errNoJoinAddress
 	}
 	address := a.nextAddress(addresses)
-	own := a.n.announcement()
 	ctx, cancel := context.WithTimeout(a.n.ctx, forwardTimeout)
 	defer cancel()
-	conf, err := a.n.announceTo(ctx, address, &own)
+	conf, err := a.n.sendJoin(ctx, address)
 	a.untried = err != nil && len(a.failed)+1 < len(addresses)
 	if err != nil {
 		a.failed = append(a.failed, address)
-		if ctx.Err() != nil {
+		if ctx.Err() != nil && !dns.Failed(err) {
 			err = fmt.Errorf("request timed out after %v: %w", forwardTimeout, ctx.Err())
 		}
 	} else {

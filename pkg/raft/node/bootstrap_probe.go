@@ -3,25 +3,25 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
+	"github.com/coordd/coordd/internal/bootstrap"
+	"github.com/coordd/coordd/internal/dns"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 )
 
 // A node with an empty log, static members and join addresses bootstraps only if the cluster does
-// not exist yet. The core's own check covers the static members alone. That is not enough once the
-// cluster has grown: all static members may have lost their data while later members still run.
+// not exist yet. This file collects the results, and package bootstrap decides.
 
 // errBootstrapping indicates that a probe found no existing cluster.
 var errBootstrapping = errors.New("no existing cluster found")
-
-var errSilent = errors.New("the address accepts connections but does not respond; " +
-	"this node does not bootstrap, because a paused or overloaded member may be listening there")
 
 // mayBootstrapOrJoin reports whether the node started with an empty log and with both static
 // members and join addresses. A node that has voted completed the check before its restart.
@@ -52,51 +52,100 @@ func (n *Node) cancelBootstrap(address string) {
 // them belongs, or may belong, to an existing cluster.
 func (a *announcer) probeCluster() error {
 	n := a.n
-	// The probe counts only if it starts after all static members have responded. An earlier probe
-	// may have missed the cluster because the network or DNS was still unavailable.
-	complete := len(n.status.Load().Awaited) == 0
-	addresses, _ := a.addresses() // already logged
-	ctx, cancel := context.WithTimeout(n.ctx, forwardTimeout)
-	defer cancel()
-	own := n.announcement()
-	var probes sync.WaitGroup
-	silent := make([]bool, len(addresses))
-	for i, address := range addresses {
-		probes.Go(func() {
-			conf, err := n.announceTo(ctx, address, &own)
-			silent[i] = isSilence(err)
-			if showsCluster(&conf, err) {
-				n.cancelBootstrap(address)
-				cancel()
-			}
-		})
-	}
-	probes.Wait()
-	if n.clusterExists.Load() {
+	round := bootstrap.Round{PeersResponded: len(n.status.Load().Awaited) == 0}
+	addresses, discoveryErr := a.addresses()
+	round.DiscoveryFailed = hidesAddresses(discoveryErr)
+	var errs []error
+	round.Results, errs = a.probeAll(addresses)
+	decision := round.Decide()
+	if decision == bootstrap.Join || n.clusterExists.Load() {
 		return a.requestJoin()
 	}
-	if i := slices.Index(silent, true); i >= 0 {
-		a.reportJoin(addresses[i], addresses, errSilent)
+	if n.ctx.Err() != nil {
 		return errBootstrapping
 	}
-	if a.reported.address != "" { // the address is no longer silent
-		a.reported = joinResult{}
-		n.joining.Store(nil)
-	}
-	if complete && n.ctx.Err() == nil {
-		n.in.call(func(now time.Duration) { n.loop.core.HoldBootstrap(n.clusterExists.Load(), now) })
+	n.in.call(func(now time.Duration) {
+		n.loop.core.HoldBootstrap(decision != bootstrap.Proceed || n.clusterExists.Load(), now)
+	})
+	unknown := slices.Index(round.Results, bootstrap.Unknown)
+	switch {
+	case !round.PeersResponded, decision == bootstrap.Proceed:
+		n.joining.Store(nil) // Status.Awaited names any missing members
+	case round.DiscoveryFailed:
+		a.reportWait("", fmt.Sprintf("join request not sent: %v; this node does not bootstrap until the lookup has a result, "+
+			"because the missing addresses may belong to a running cluster", discoveryErr))
+	default:
+		a.reportWait(addresses[unknown], describeUnknown(addresses[unknown], errs[unknown]))
 	}
 	return errBootstrapping
 }
 
-// isSilence reports whether a connection was established, but the request timed out.
-func isSilence(err error) bool {
-	var dns *net.DNSError
-	var op *net.OpError
-	if errors.As(err, &dns) || errors.As(err, &op) && op.Op == "dial" {
-		return false
+// probeAll sends the join requests in parallel, and returns the result and the error of each.
+func (a *announcer) probeAll(addresses []string) ([]bootstrap.Result, []error) {
+	n := a.n
+	ctx, cancel := context.WithTimeout(n.ctx, forwardTimeout)
+	defer cancel()
+	results := make([]bootstrap.Result, len(addresses))
+	errs := make([]error, len(addresses))
+	var probes sync.WaitGroup
+	for i, address := range addresses {
+		probes.Go(func() {
+			conf, err := n.sendJoin(ctx, address)
+			errs[i] = err
+			results[i] = classifyProbe(&conf, err)
+			switch {
+			case results[i] == bootstrap.Exists:
+				n.cancelBootstrap(address)
+				cancel()
+			case address == n.cfg.Address && failedToConnect(err):
+				results[i] = bootstrap.Absent // behind NAT, a node may be unable to reach itself
+			}
+		})
 	}
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+	probes.Wait()
+	return results, errs
+}
+
+// hidesAddresses reports whether an error of Config.Discover leaves the address list unknown.
+func hidesAddresses(err error) bool {
+	return err != nil && !errors.Is(err, errNoJoinAddress) && !dns.NotFound(err)
+}
+
+// classifyProbe returns what the result of a join request shows. Absent requires evidence: a
+// timeout, a missing route, a reset or a TLS failure can all hide a running member.
+func classifyProbe(conf *raft.Configuration, err error) bootstrap.Result {
+	var rejection *transport.Refusal
+	var remote *remoteError
+	switch {
+	case showsCluster(conf, err):
+		return bootstrap.Exists
+	case errors.As(err, &remote): // this node, or another one without a cluster
+		return bootstrap.Absent
+	case errors.As(err, &rejection) && rejection.Kind == transport.RejectCluster:
+		return bootstrap.Absent // the node has another cluster name, or no cluster yet
+	case dns.Failed(err):
+		return bootstrap.Unknown // even if the name server refused the connection
+	case dns.NotFound(err), errors.Is(err, syscall.ECONNREFUSED):
+		return bootstrap.Absent
+	}
+	return bootstrap.Unknown
+}
+
+// failedToConnect reports whether a request failed before a connection was established.
+func failedToConnect(err error) bool {
+	var op *net.OpError
+	return dns.Failed(err) || errors.As(err, &op) && op.Op == "dial"
+}
+
+// describeUnknown explains why the bootstrap waits for an address.
+func describeUnknown(address string, err error) string {
+	reason := joinFailure(address, err)
+	timedOut := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+	if timedOut && !failedToConnect(err) {
+		reason = "the address accepts connections but does not respond"
+	}
+	return fmt.Sprintf("join request sent to %s: %s; this node does not bootstrap until the request has a result, because a member may be "+
+		"running there: restore access to the address or, if no member has ever run there, remove the address from --join", address, reason)
 }
 
 // showsCluster reports whether the result of a join request proves that the cluster exists.

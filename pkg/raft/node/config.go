@@ -31,7 +31,9 @@ type Config struct {
 	// members announces itself to these addresses until the cluster admits it.
 	//
 	// With static members, which must include this node, the node first probes all addresses. It
-	// joins if the cluster exists at any of them, and bootstraps otherwise.
+	// joins if the cluster exists at any of them. It bootstraps only if every address has no DNS
+	// record, refuses the connection, or belongs to a node outside the cluster. After any other
+	// result, such as a timeout, the node waits and reports the reason in Status.Joining.
 	//
 	// If the log is not empty, membership is read from the log. While no leader is known, the node
 	// also tries the addresses in Members and Join.
@@ -39,7 +41,8 @@ type Config struct {
 	// Discover returns more join addresses, for example from DNS or a service registry. The node
 	// calls it before every join attempt, and periodically while no leader is known. The node tries
 	// the addresses in order, after those in Join, even if Discover also returns an error. An error
-	// or an empty result is logged and retried. Discover may be called concurrently, and must return
+	// or an empty result is logged and retried. An error also postpones the bootstrap, unless it
+	// wraps a *net.DNSError with IsNotFound set. Discover may be called concurrently, and must return
 	// when its context ends.
 	Discover func(ctx context.Context) ([]string, error)
 	// Address is this member's advertised peer address. Version is the highest command version that

@@ -136,7 +136,11 @@ type discoverer struct {
 
 	mu           sync.Mutex // the announcer also calls joinAddresses
 	hookFailures logDedup   // failures of Config.Discover already logged
+	hookTimeouts int        // recent timeouts of Config.Discover, each of which doubles the next
 }
+
+// maxHookTimeouts limits how often the timeout of Config.Discover doubles.
+const maxHookTimeouts = 3
 
 // errNoJoinAddress indicates that Config.Discover returned no address.
 var errNoJoinAddress = errors.New("discovery returned no addresses")
@@ -148,14 +152,25 @@ func (s *discoverer) joinAddresses() ([]string, error) {
 	if cfg.Discover == nil {
 		return cfg.Join, nil
 	}
-	ctx, cancel := context.WithTimeout(s.n.ctx, forwardTimeout)
+	// A resolver spends seconds on each dead name server, so a fixed timeout could fail forever.
+	s.mu.Lock()
+	timeout := forwardTimeout << s.hookTimeouts
+	s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(s.n.ctx, timeout)
 	defer cancel()
+	began := time.Now()
 	found, err := cfg.Discover(ctx)
 	if err == nil && len(found) == 0 {
 		err = errNoJoinAddress
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	switch took := time.Since(began); {
+	case took < forwardTimeout/2:
+		s.hookTimeouts = 0
+	case took >= timeout-time.Second: // the hook may notice the deadline before the context does
+		s.hookTimeouts = min(s.hookTimeouts+1, maxHookTimeouts)
+	}
 	// Deduplicate by time alone: the text of a lookup error may contain an ephemeral port.
 	if err == nil {
 		clear(s.hookFailures)

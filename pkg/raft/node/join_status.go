@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -48,7 +49,7 @@ func (a *announcer) reportJoin(address string, known []string, err error) {
 	if errors.Is(err, errJoinSelf) && len(known) > 1 {
 		return // the other addresses explain why the node has not joined
 	}
-	reason := strings.TrimPrefix(err.Error(), "announce to "+address+": ")
+	reason := joinFailure(address, err)
 	if errors.Is(err, raft.ErrNotLeader) {
 		reason = "the node at this address has no leader"
 		if a.n.clusterExists.Load() {
@@ -73,6 +74,24 @@ func (a *announcer) reportJoin(address string, known []string, err error) {
 	case !rejected && a.n.ctx.Err() == nil && a.failures.shouldLog(address, rootCause(err), time.Now()):
 		a.n.cfg.Logger.Warn("failed to join; retrying", "address", address, "reason", reason)
 	}
+}
+
+// reportWait stores the unknown result that holds the bootstrap for Status, and logs it. address is
+// empty for a failed discovery.
+func (a *announcer) reportWait(address, what string) {
+	a.n.joining.Store(&what)
+	if a.failures == nil {
+		a.failures = make(logDedup)
+	}
+	// Deduplicate by address alone: the text of a lookup error may contain an ephemeral port.
+	if a.failures.shouldLog(address, "", time.Now()) {
+		a.n.cfg.Logger.Warn("waiting to bootstrap", "reason", what)
+	}
+}
+
+// joinFailure returns the text of a failed join request without the transport's prefix.
+func joinFailure(address string, err error) string {
+	return strings.TrimPrefix(fmt.Sprint(err), "announce to "+address+": ")
 }
 
 // joinResult identifies a failed join request.

@@ -55,6 +55,7 @@ type Node struct {
 	version         atomic.Uint32 // highest command version that may be proposed
 	joining         atomic.Pointer[string]
 	clusterExists   atomic.Bool // set by cancelBootstrap
+	wasMember       atomic.Bool // set by sendJoin
 	leadership      *conditionContext
 	consensus       *conditionContext
 
