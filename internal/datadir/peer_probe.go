@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/dns"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 	"github.com/coordd/coordd/pkg/transport/tcp"
@@ -20,10 +21,18 @@ const probeTimeout = 2 * time.Second
 
 // reachableMembers returns the members that respond at their addresses, in the given order. The
 // result is only advisory, because the probe does not authenticate them.
-func reachableMembers(ctx context.Context, cluster raft.ClusterID, members []raft.Member) (out []raft.Member) {
+func reachableMembers(ctx context.Context, cluster raft.ClusterID, members []raft.Member) []raft.Member {
+	reachable, _ := probeMembers(ctx, cluster, members)
+	return reachable
+}
+
+// probeMembers returns the reachable members, and an error for each member that could not be probed
+// because the lookup of its address failed.
+func probeMembers(ctx context.Context, cluster raft.ClusterID, members []raft.Member) (out []raft.Member, unresolved []error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	there := make([]bool, len(members))
+	errs := make([]error, len(members))
 	var all sync.WaitGroup
 	for i, m := range members {
 		if m.Address == "" {
@@ -33,15 +42,18 @@ func reachableMembers(ctx context.Context, cluster raft.ClusterID, members []raf
 			who, err := tcp.Ask(ctx, m.Address)
 			another := who.Member != 0 && who.Member != m.ID || !cluster.IsZero() && !who.Cluster.IsZero() && who.Cluster != cluster
 			there[i] = err == nil && !another
+			errs[i] = err
 		})
 	}
 	all.Wait()
 	for i, m := range members {
 		if there[i] {
 			out = append(out, m)
+		} else if dns.Failed(errs[i]) {
+			unresolved = append(unresolved, fmt.Errorf("%s: %w", m.Name, errs[i]))
 		}
 	}
-	return out
+	return out, unresolved
 }
 
 // MajorityReachableError reports that Recover did nothing, because the cluster still has a quorum.
@@ -65,8 +77,15 @@ func rejectIfMajorityReachable(ctx context.Context, c *raft.Configuration, self 
 			others = append(others, m)
 		}
 	}
-	if there := reachableMembers(ctx, c.ClusterID, others); len(there) > len(voters)/2 {
+	there, unresolved := probeMembers(ctx, c.ClusterID, others)
+	switch {
+	case ctx.Err() != nil: // an interrupted probe has no result
+		return ctx.Err()
+	case len(there) > len(voters)/2:
 		return &MajorityReachableError{Name: self.Name, Reachable: config.MemberNames(there)}
+	case len(there)+len(unresolved) > len(voters)/2:
+		return fmt.Errorf("cannot determine whether the other members still have a quorum: %w; fix DNS, "+
+			"or use --force if those members are permanently lost", unresolved[0])
 	}
 	return nil
 }
