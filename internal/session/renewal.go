@@ -23,6 +23,9 @@ type Renewal struct {
 	TTL     time.Duration
 	Elapsed time.Duration // since the first attempt
 	Left    time.Duration // remaining lease
+	// Waiting is true if the session waits for a lock. Its caller depends on the renewal to detect a
+	// failed server, so the client switches servers as it does for any other request.
+	Waiting bool
 }
 
 // Backoff returns the minimum backoff after a rejected attempt.
@@ -39,5 +42,5 @@ func (r Renewal) Timeout() time.Duration {
 // the lease must suffice to try the other servers, of which a minority may have failed.
 func (r Renewal) CanStay(wait time.Duration, servers int) bool {
 	reserve := max(r.TTL/5, leastReserve) * time.Duration(max(servers/2, 1))
-	return r.Elapsed < longestStay && r.Left-wait >= reserve
+	return !r.Waiting && r.Elapsed < longestStay && r.Left-wait >= reserve
 }

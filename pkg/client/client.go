@@ -297,6 +297,7 @@ type requestOptions struct {
 	firstTimeout     time.Duration // timeout of the first attempt, if longer than the default
 	final            string        // normally retryable error code to treat as final
 	noLeaderAffinity bool          // see request
+	anyNode          bool          // see request
 	effect           effect        // see request
 	resend           []byte        // see request
 }
@@ -311,7 +312,7 @@ func (c *Client) roundTrip(ctx context.Context, q requestOptions, req, rep proto
 	bounded, cancel := clock.WithTimeout(ctx, c.clock, q.limit, errCallTimeout)
 	defer cancel()
 	r := &request{subject: q.subject, body: func() ([]byte, error) { return q.body, nil }, firstTimeout: q.firstTimeout, noLeaderAffinity: q.noLeaderAffinity,
-		effect: q.effect, resend: q.resend, final: q.final}
+		anyNode: q.anyNode, effect: q.effect, resend: q.resend, final: q.final}
 	out, err := c.wire.do(bounded, r)
 	unknown := q.effect != noEffect && out.pending > 0
 	switch {

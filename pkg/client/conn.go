@@ -16,6 +16,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/session"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
@@ -59,6 +60,7 @@ type wire struct {
 	gate      *connectGate // nil unless the client owns the connection
 
 	failing atomic.Int64 // requests that are being retried
+	overdue atomic.Int64 // renewals that are being retried
 	// serverResponded is the gate's record of the current server; nil without a gate.
 	serverResponded atomic.Pointer[atomic.Int64]
 	leaveQueue      atomic.Pointer[func()] // frees the reconnect queue's slot
@@ -133,7 +135,7 @@ func (w *wire) watch() {
 		}
 		w.log.Debug("reconnected to NATS", "server", w.nc.ConnectedUrlRedacted())
 		if w.own {
-			w.follower.timeout.connected.Store(true)
+			w.follower.reconnect.connected(w.nc.ConnectedUrl())
 			w.endReconnect()
 			if w.follower.client.Load() != nil { // Connect has set the gate
 				w.recordServer()
@@ -365,58 +367,40 @@ func unmarshal(data []byte, m proto.Message) error {
 	return proto.Unmarshal(data, m)
 }
 
-// healthTimeout is how long the client waits for a PONG from a NATS server that appears to be hung.
-// It doubles with each server switch since the last response, up to longestHealthTimeout, because
-// on an overloaded host every server may be slow.
-const healthTimeout, longestHealthTimeout = 250 * time.Millisecond, 2 * time.Second
-
-// renewalHealthTimeout replaces healthTimeout for a renewal with enough lease left. The client then
-// leaves a hung server two seconds after the first attempt.
-const renewalHealthTimeout = 1500 * time.Millisecond
-
 // suspect health-checks the NATS server after an attempt times out, and switches to another server
 // if the check fails. A stopped process keeps its connections open, so the connection state does
-// not reveal it. canStay selects renewalHealthTimeout.
-func (w *wire) suspect(canStay bool) {
+// not reveal it. renewal is nil unless the attempt was a renewal.
+func (w *wire) suspect(renewal *pendingRenewal) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	// Skip the check with a virtual clock, because the ping timeout uses the system clock.
-	if !w.own && !w.nc.Opts.AllowReconnect || w.checking || w.stopped || !clock.Flows(w.clock) || w.serverIsOnlySlow(healthTimeout) {
+	if !w.own && !w.nc.Opts.AllowReconnect || w.checking || w.stopped || !clock.Flows(w.clock) || w.serverIsOnlySlow(session.HealthTimeout) {
 		return
 	}
 	w.checking = true
 	w.wg.Go(func() {
-		w.checkHealth(canStay)
+		w.checkHealth(renewal)
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.checking = false
 	})
 }
 
-func (w *wire) checkHealth(canStay bool) {
+func (w *wire) checkHealth(renewal *pendingRenewal) {
 	if !w.nc.IsConnected() {
 		return // nats.go is already reconnecting
 	}
-	d, asked := &w.failover, int64(w.clock.Now().Mono)
-	received := w.nc.Stats().InMsgs
-	// Allow extra time for a high-latency server.
-	limit := max(healthTimeout<<min(d.moves.Load(), 8), 2*time.Duration(d.typicalLatency.Load()))
-	if canStay {
-		limit = max(limit, renewalHealthTimeout)
-	}
+	before := w.nc.Stats()
+	limit := w.failover.snapshot().HealthTimeout(w.situation(renewal))
 	if !w.own {
-		limit = longestHealthTimeout // the connection is shared with the caller
+		limit = session.LongestHealthTimeout // the connection is shared with the caller
 	}
-	limit = min(limit, longestHealthTimeout)
 	if err := w.nc.FlushTimeout(limit); !errors.Is(err, nats.ErrTimeout) || w.starved(limit) {
 		return
 	}
-	if d.lastResponse.Load() > asked || w.nc.Stats().InMsgs != received || w.serverIsOnlySlow(limit) {
-		return // the server is slow, not hung
+	after := w.nc.Stats()
+	if after.InMsgs != before.InMsgs || after.Reconnects != before.Reconnects || w.serverIsOnlySlow(limit) {
+		return // the server is only slow, or the client has already left the server
 	}
-	d.moves.Add(1)
-	w.log.Info("NATS server is not responding; trying another server", "server", w.nc.ConnectedUrlRedacted())
-	if err := w.nc.ForceReconnect(); err != nil {
-		w.log.Debug("failed to reconnect", "error", err)
-	}
+	w.leaveHungServer()
 }

@@ -96,7 +96,7 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.timeout.nc.Store(nc)
+	f.reconnect.start(nc)
 	f.disabled.Store(reflect.ValueOf(nc.Opts.ReconnectToServerCB).Pointer() != reflect.ValueOf(f.choose).Pointer())
 	if err := c.start(nc, f); err != nil {
 		nc.Close()

@@ -2,39 +2,37 @@ package client
 
 import (
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/coordd/coordd/internal/session"
 )
 
-const (
-	// firstFailoverTimeout is roughly how long the client stays on a NATS server that delivers no
-	// responses. It is longer than an election. After a full pass over the servers, a cluster
-	// outage is more likely than a bad server, so the timeout grows 16-fold per pass, up to
-	// longestFailoverTimeout, until a response arrives.
-	//
-	// Doubling the timeout after each server would spend two thirds of the default session TTL on
-	// three bad servers. Only doubling it after each pass would let clients overload the servers
-	// during an outage.
-	firstFailoverTimeout, longestFailoverTimeout = time.Second, time.Minute
-)
-
-// failover tracks whether the current NATS server can reach a leader. A server can be up while its
-// node is isolated by the network or rejected by the other members. A client that stayed on such a
-// server would lose its session and locks even though the cluster is available.
+// failover applies the rules of session.Failover to a connection. nats.go holds its lock while it
+// selects a server, so the holder of mu must not call the connection.
 type failover struct {
-	// leaveAt is when to switch servers, on the client's clock. It is 0 unless the last attempt
-	// failed.
-	leaveAt        atomic.Int64
-	lastResponse   atomic.Int64  // time of the last response, on the same clock
-	moves          atomic.Int64  // server switches since the last response
-	typicalLatency atomic.Int64  // moving average of the response time
-	reconnects     atomic.Uint64 // the count of nats.go when it was last checked
+	mu         sync.Mutex
+	rules      session.Failover
+	reconnects uint64 // the count of nats.go when it was last checked
 }
 
-// timeout returns how long to stay on the next server, given the number of servers.
-func (d *failover) timeout(servers int) time.Duration {
-	rounds := d.moves.Load() / int64(max(servers, 1))
-	return min(firstFailoverTimeout<<min(4*rounds, 8), longestFailoverTimeout)
+// snapshot returns a copy of the current state.
+func (f *failover) snapshot() *session.Failover {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	rules := f.rules
+	return &rules
+}
+
+// latency returns the typical response time.
+func (f *failover) latency() time.Duration { return f.snapshot().Latency() }
+
+// situation returns the input of a decision for a request. renewal is nil unless the request is a
+// renewal.
+func (w *wire) situation(renewal *pendingRenewal) session.Situation {
+	servers := len(w.nc.Servers()) // blocks during a reconnect attempt, so read the lease afterward
+	return session.Situation{Servers: servers, Crowd: w.inFailingCrowd(), Renewal: renewal.state()}
 }
 
 // recordResponse records a response from a coordd node to an attempt sent at the given time.
@@ -42,49 +40,67 @@ func (w *wire) recordResponse(sent instant) {
 	w.responded.Store(true)
 	w.leaderless.Store(false)
 	w.recordServerResponse()
-	now := int64(w.clock.Now().Mono)
-	took, usual := now-int64(sent.Mono), w.failover.typicalLatency.Load()
-	if usual == 0 {
-		usual = took
-	}
-	w.failover.typicalLatency.Store(usual + (took-usual)/4)
-	w.failover.lastResponse.Store(now)
-	if w.failover.leaveAt.Load() != 0 || w.failover.moves.Load() != 0 {
-		w.failover.leaveAt.Store(0)
-		w.failover.moves.Store(0)
-	}
+	now := w.clock.Now().Mono
+	w.failover.mu.Lock()
+	defer w.failover.mu.Unlock()
+	w.failover.rules.Responded(sent.Mono, now)
 }
 
 // recordReconnects gives the current server a full failover timeout if the connection is new.
 func (w *wire) recordReconnects() {
-	if n := w.nc.Stats().Reconnects; w.failover.reconnects.Load() != n {
-		w.failover.lastResponse.Store(int64(w.clock.Now().Mono))
-		w.failover.leaveAt.Store(0)
-		w.failover.reconnects.Store(n)
+	n := w.nc.Stats().Reconnects
+	now := w.clock.Now().Mono
+	f := &w.failover
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if n > f.reconnects {
+		f.reconnects = n
+		f.rules.Connected(now)
 	}
 }
 
-// recordFailure records that an attempt sent at the given time found no leader or timed out. It
-// switches servers once failures have lasted for the failover timeout, unless the request can stay.
-func (w *wire) recordFailure(sent instant, canStay bool) {
+// recordFailure records that an attempt sent at the given time found no leader or timed out, and
+// switches servers if the failures have lasted too long. wait is the timeout of the next attempt.
+func (w *wire) recordFailure(sent instant, wait time.Duration, renewal *pendingRenewal) {
 	// IsConnected blocks during a reconnect attempt. If that attempt succeeds, the failure belongs to
 	// the previous connection.
 	if !w.own || !w.nc.IsConnected() {
 		return
 	}
 	w.recordReconnects()
-	d, servers := &w.failover, len(w.nc.Servers())
-	// Measure from the latest response if another request has succeeded in the meantime.
-	since := max(sent.Mono, time.Duration(d.lastResponse.Load()))
-	// Add jitter so that a server's clients do not all disconnect simultaneously.
-	d.leaveAt.CompareAndSwap(0, int64(since+jitter(d.timeout(servers))))
-	at := d.leaveAt.Load()
-	late := w.clock.Now().Mono - time.Duration(at)
-	if at == 0 || late < 0 || canStay || servers < 2 || w.serverIsOnlySlow(calmTime) || w.starved(firstFailoverTimeout+late) || !d.leaveAt.CompareAndSwap(at, 0) {
+	s := w.situation(renewal)
+	now := w.clock.Now().Mono
+	f := &w.failover
+	f.mu.Lock()
+	f.rules.Failed(sent.Mono, s.Servers, jitter)
+	late, leave := f.rules.ShouldLeave(now, wait, s)
+	f.mu.Unlock()
+	if !leave || w.serverIsOnlySlow(calmTime) || w.starved(time.Second+late) {
 		return
 	}
-	d.moves.Add(1)
-	w.log.Info("no leader reachable through this NATS server; trying another server", "server", w.nc.ConnectedUrlRedacted())
+	// A response may have arrived meanwhile, or another request may have switched servers.
+	f.mu.Lock()
+	_, leave = f.rules.ShouldLeave(now, wait, s)
+	if leave {
+		f.rules.Leave(now)
+	}
+	f.mu.Unlock()
+	if leave {
+		w.switchServer("no leader reachable through this NATS server; trying another server")
+	}
+}
+
+// leaveHungServer switches servers after a failed health check.
+func (w *wire) leaveHungServer() {
+	now := w.clock.Now().Mono
+	w.failover.mu.Lock()
+	w.failover.rules.Leave(now)
+	w.failover.mu.Unlock()
+	w.switchServer("NATS server is not responding; trying another server")
+}
+
+func (w *wire) switchServer(message string) {
+	w.log.Info(message, "server", w.nc.ConnectedUrlRedacted())
 	if err := w.nc.ForceReconnect(); err != nil {
 		w.log.Debug("failed to reconnect", "error", err)
 	}
@@ -122,5 +138,8 @@ func (w *wire) recordServer() {
 // or a switch would add to its load.
 func (w *wire) serverIsOnlySlow(d time.Duration) bool {
 	at := w.serverResponded.Load()
-	return at != nil && w.gate.failingClients() > fewClients && within(at, d)
+	return at != nil && w.inFailingCrowd() && within(at, d)
 }
+
+// inFailingCrowd reports whether many clients of this process are retrying.
+func (w *wire) inFailingCrowd() bool { return w.gate.failingClients() > fewClients }

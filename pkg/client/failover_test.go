@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"errors"
 	"net"
 	"testing"
 	"time"
@@ -8,6 +10,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
@@ -94,17 +97,70 @@ func repeat(f Fate, n int) (fates []Fate) {
 	return fates
 }
 
-func TestFailoverTimeoutGrowsPerRound(t *testing.T) {
-	t.Parallel()
-	var d failover
-	for moves, want := range map[int64]time.Duration{0: time.Second, 2: time.Second, 3: 16 * time.Second, 5: 16 * time.Second, 6: time.Minute, 1000: time.Minute} {
-		d.moves.Store(moves)
-		if got := d.timeout(3); got != want {
-			t.Errorf("after %d moves between three servers: %v, want %v", moves, got, want)
+// A busy client tries every server during an election, and its backoff grows beyond its lease.
+func TestFailoverBackoffEndsBeforeLease(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		c := connectEither(t, r.front, r.front)
+		l, err := c.Lock(t.Context(), "x")
+		check(t, err)
+		// The election ends when the client returns to the first server, which stays isolated.
+		r.Script(func(Message) Fate {
+			return Fate{NoResponders: c.wire.nc.Stats().Reconnects < 2 || c.wire.nc.ConnectedUrl() == inProcessURL}
+		})
+		time.Sleep(4 * time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+		defer cancel()
+		if _, err := c.LockInfo(ctx, "x"); !errors.Is(err, ErrNoLeader) {
+			t.Fatalf("LockInfo during the election returned %v, want ErrNoLeader", err)
 		}
-	}
-	d.moves.Store(1000)
-	if got := d.timeout(0); got != longestFailoverTimeout {
-		t.Errorf("without servers: %v", got)
-	}
+		time.Sleep(defaultTTL)
+		if err := l.Valid(); err != nil {
+			t.Errorf("Valid returned %v although the second server reaches the leader, want nil", err)
+		}
+	})
+}
+
+// An isolated node still reports its status. That response says nothing about the leader.
+func TestFailoverIgnoresStatusWhileRenewalIsOverdue(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r, isolated := newRig(t), startNATS(t, &server.Options{})
+		node := dialNATS(t, isolated)
+		_, err := node.Subscribe(subjects.Node("n1", "status"), func(m *nats.Msg) { _ = m.Respond([]byte("{}")) })
+		check(t, err)
+		check(t, node.Flush())
+		c := connectEither(t, r.front, isolated)
+		l, err := c.Lock(t.Context(), "x")
+		check(t, err)
+		reconnected := c.wire.reconnected()
+		check(t, c.wire.nc.ForceReconnect())
+		<-reconnected
+		for l.Valid() == nil && c.wire.nc.ConnectedUrl() == otherURL {
+			_, err := c.Operator().Node(t.Context(), "n1")
+			check(t, err)
+			time.Sleep(100 * time.Millisecond)
+		}
+		time.Sleep(defaultTTL)
+		if err := l.Valid(); err != nil {
+			t.Errorf("Valid returned %v after status requests on an isolated server, want nil", err)
+		}
+	})
+}
+
+// After one session of a batch has expired, the deadline of the batch is that of the next session.
+func TestRenewalDeadlineSkipsExpiredSessions(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.connect(t)
+		short, err := c.NewSession(t.Context(), WithTTL(time.Second))
+		check(t, err)
+		long, err := c.NewSession(t.Context(), WithTTL(time.Minute))
+		check(t, err)
+		batch := c.wire.renewalRequest("batch", short, long).renewal
+		r.Script(renewalsWhile(func() bool { return true }, Fate{DropRequest: true}))
+		<-short.Done()
+		if got, want := batch.state().Left, long.Remaining(); got != want {
+			t.Errorf("the batch has %v left, want the %v of its live session", got, want)
+		}
+	})
 }

@@ -87,7 +87,7 @@ func (c *config) atAnyNode(v *verb.Spec) *verb.Spec {
 func (c *Client) readAnywhere(ctx context.Context, cfg *config, v *verb.Spec, name string, req, rep proto.Message) (instant, error) {
 	w, began := c.wire, c.clock.Now()
 	if until := w.detour.Load(); ctx.Err() == nil && (until == 0 || int64(began.Mono) >= until) {
-		timeout := min(firstAttemptTimeout+2*time.Duration(w.failover.typicalLatency.Load()), cfg.timeout/2)
+		timeout := min(firstAttemptTimeout+2*w.failover.latency(), cfg.timeout/2)
 		detour, err := w.sendOnce(ctx, cfg.subject(v, name), timeout, req, rep)
 		if detour == 0 {
 			return began, err
@@ -149,7 +149,7 @@ func (w *wire) sendOnce(ctx context.Context, subject string, timeout time.Durati
 		if e := w.denied(subject, before); e != nil {
 			return detourAfterDenial, e
 		}
-		w.suspect(false)
+		w.suspect(nil)
 		return detourAfterTimeout, ErrTimeout
 	case got := <-a.x.responses:
 		a.owed = true

@@ -1,57 +1,68 @@
 package client
 
 import (
+	"iter"
+	"slices"
 	"time"
 
 	"github.com/coordd/coordd/internal/session"
 )
 
-// pendingRenewal applies the rules of session.Renewal to one renewal request. The methods that
-// return a decision accept a nil receiver, which stands for any other request.
+// pendingRenewal applies the rules of session.Renewal to one renewal request.
 type pendingRenewal struct {
-	w              *wire
-	ttl            time.Duration // the shortest TTL of the sessions
-	began, expires time.Duration // on the client's clock
-	// waiting is true if a session waits for a lock. Its caller depends on the renewal to detect a
-	// failed server, so the client switches servers as it does for any other request.
-	waiting bool
-	overdue bool // an attempt has failed
+	w        *wire
+	sessions []*Session
+	began    time.Duration // on the client's clock
+	waiting  bool          // a session waits for a lock
+	overdue  bool          // an attempt has failed
 }
 
 // renewalRequest returns a request that renews the sessions. Call end on its renewal afterward.
 func (w *wire) renewalRequest(subject string, sessions ...*Session) *request {
-	p := &pendingRenewal{w: w, ttl: sessions[0].ttl, began: w.clock.Now().Mono}
-	left := sessions[0].lease.remaining()
+	p := &pendingRenewal{w: w, sessions: sessions, began: w.clock.Now().Mono}
+	ttl := sessions[0].ttl
 	for _, s := range sessions {
-		p.ttl, left = min(p.ttl, s.ttl), min(left, s.lease.remaining())
+		ttl = min(ttl, s.ttl)
 		p.waiting = p.waiting || s.waiting()
 	}
-	p.expires = p.began + left
-	return &request{subject: subject, firstTimeout: session.RenewalTimeout(p.ttl), renewal: p, failed: p.failed}
+	return &request{subject: subject, firstTimeout: session.RenewalTimeout(ttl), renewal: p, failed: p.failed}
 }
 
 func (p *pendingRenewal) failed(error, bool) {
 	if !p.overdue {
 		p.overdue = true
+		p.w.overdue.Add(1)
 		p.w.gate.addOverdue(1)
 	}
 }
 
 func (p *pendingRenewal) end() {
 	if p.overdue {
+		p.w.overdue.Add(-1)
 		p.w.gate.addOverdue(-1)
 	}
 }
 
+// state describes the renewal. A nil receiver stands for any other request.
 func (p *pendingRenewal) state() session.Renewal {
 	if p == nil {
 		return session.Renewal{}
 	}
-	now := p.w.clock.Now().Mono
-	return session.Renewal{TTL: p.ttl, Elapsed: now - p.began, Left: max(p.expires-now, 0)}
+	r := shortestLease(slices.Values(p.sessions))
+	r.Elapsed = p.w.clock.Now().Mono - p.began
+	r.Waiting = p.waiting
+	return r
 }
 
-// canStay reports whether the request can wait that much longer for the current server.
-func (p *pendingRenewal) canStay(wait time.Duration) bool {
-	return p != nil && !p.waiting && p.state().CanStay(wait, len(p.w.nc.Servers()))
+// shortestLease returns the TTL and the remaining lease of the session that expires first. An
+// expired session no longer counts, because the other sessions of a batch still have a deadline.
+func shortestLease(sessions iter.Seq[*Session]) (r session.Renewal) {
+	for s := range sessions {
+		left := s.lease.remaining()
+		if left > 0 && (r.Left == 0 || left < r.Left) {
+			r.TTL = s.ttl
+			r.Left = left
+		}
+	}
+	return r
 }

@@ -210,24 +210,3 @@ func TestReconnectOutlastsSlowHandshakes(t *testing.T) {
 		time.Sleep(2 * dialTimeout)
 	})
 }
-
-func TestReconnectTimeoutGrowsOnlyAfterTimeouts(t *testing.T) {
-	t.Parallel()
-	var r reconnectTimeout
-	now, timeout := time.Now(), dialTimeout
-	attempt := func(previousTook, want time.Duration) {
-		t.Helper()
-		now = now.Add(previousTook)
-		if timeout = r.next(now, timeout); timeout != want {
-			t.Fatalf("got %v, want %v", timeout, want)
-		}
-	}
-	for range 5 {
-		attempt(time.Millisecond, time.Second)
-	}
-	for _, want := range []time.Duration{1, 2, 2, 4, 4, 4, 4} {
-		attempt(timeout, want*time.Second)
-	}
-	r.connected.Store(true)
-	attempt(time.Hour, time.Second)
-}

@@ -17,6 +17,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/session"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -36,7 +37,7 @@ const (
 // each request and response takes an extra hop, which was measured at a fifth of the cluster's CPU
 // time.
 type follower struct {
-	next      atomic.Pointer[string] // scheme and host of the next server; nil lets nats.go choose
+	next      atomic.Pointer[string] // scheme and host of the next server; nil selects by rotation
 	responses atomic.Int64
 	marked    atomic.Int64 // client time at which responses was last a multiple of busyResponses
 	running   atomic.Bool
@@ -44,7 +45,6 @@ type follower struct {
 	// remote is true if none of the configured servers is local. An advertised local address then
 	// points to an unrelated server, which must not receive the user's password.
 	remote bool
-	turns  atomic.Int64
 	// disabled is set if the caller selects servers itself, NATS is external, or the leader's server
 	// rejects the client.
 	disabled     atomic.Bool
@@ -52,8 +52,8 @@ type follower struct {
 	// located is set while requests carry verb.LocateHeader, and receives the name in the response.
 	located atomic.Pointer[chan string]
 
-	timeout reconnectTimeout
-	client  atomic.Pointer[Client] // nil until Connect returns
+	reconnect reconnector
+	client    atomic.Pointer[Client] // nil until Connect returns
 }
 
 func newFollower(servers []string) *follower {
@@ -65,25 +65,31 @@ func newFollower(servers []string) *follower {
 
 // choose selects the server for a reconnect attempt. nats.go calls it before each attempt.
 func (f *follower) choose(servers []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
-	if c := f.client.Load(); c != nil {
+	c := f.client.Load()
+	if c != nil {
 		c.awaitReconnect()
 	}
-	f.timeout.apply()
+	meant := slices.DeleteFunc(slices.Clone(servers), func(s nats.Server) bool { return f.remote && isThisMachine(s.URL.Hostname()) })
+	if len(meant) == 0 {
+		meant = servers
+	}
+	situation := session.Situation{Servers: len(meant)}
+	rules := new(session.Failover)
+	if c != nil {
+		situation.Crowd = c.wire.inFailingCrowd()
+		situation.Renewal = c.shortestLease()
+		rules = c.wire.failover.snapshot()
+	}
 	if next := f.next.Swap(nil); next != nil {
 		if i := slices.IndexFunc(servers, func(s nats.Server) bool { return s.URL.Scheme+"://"+s.URL.Host == *next }); i >= 0 {
-			return &servers[i], 0
+			meant = servers[i : i+1]
 		}
 	}
-	meant := slices.DeleteFunc(slices.Clone(servers), func(s nats.Server) bool { return f.remote && isThisMachine(s.URL.Hostname()) })
-	if len(meant) == len(servers) || len(meant) == 0 {
-		return nil, 0
+	server, backoff := f.reconnect.next(meant, rules, situation)
+	if len(servers) == 1 {
+		return nil, 0 // nats.go also backs off before the first attempt
 	}
-	turn := f.turns.Add(1)
-	backoff := time.Duration(0)
-	if turn%int64(len(meant)) == 0 {
-		backoff = jitter(10 * reconnectBackoff)
-	}
-	return &meant[turn%int64(len(meant))], backoff
+	return server, backoff
 }
 
 func isThisMachine(host string) bool {
@@ -140,6 +146,10 @@ func (w *wire) follow() {
 		case <-w.done:
 			return
 		default:
+		}
+		// Nodes may still name an isolated leader, and a visit to its server would use up the lease.
+		if w.overdue.Load() > 0 {
+			continue
 		}
 		if w.toLeader(ctx) {
 			look = firstLeaderCheck
@@ -252,7 +262,7 @@ func (w *wire) serverNamed(ctx context.Context, name string) string {
 // probeServerName returns the server name from the INFO greeting of the NATS server at host, or ""
 // on failure.
 func probeServerName(ctx context.Context, host string) string {
-	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
+	ctx, cancel := context.WithTimeout(ctx, session.HealthTimeout)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", host)
 	if err != nil {

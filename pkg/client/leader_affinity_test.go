@@ -3,7 +3,6 @@ package client
 import (
 	"net/url"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go"
 )
@@ -30,15 +29,13 @@ func TestLeaderAffinityIgnoresAdvertisedLoopback(t *testing.T) {
 		}
 		chosen[s.URL.Host]++
 	}
-	if chosen["10.0.0.1:4222"] != 4 || chosen["10.0.0.2:4222"] != 4 || pauses != 4 {
-		t.Errorf("chosen %v, with %d pauses", chosen, pauses)
+	if chosen["10.0.0.1:4222"] != 4 || chosen["10.0.0.2:4222"] != 4 || pauses != 3 {
+		t.Errorf("8 attempts chose %v with %d backoffs, want each remote server 4 times with 3 backoffs", chosen, pauses)
 	}
-	for what, choice := range map[string]func() (*nats.Server, time.Duration){
-		"a user of this machine": func() (*nats.Server, time.Duration) { return new(follower).choose(servers, nats.ServerInfo{}) },
-		"no loopback":            func() (*nats.Server, time.Duration) { return f.choose(servers[1:2], nats.ServerInfo{}) },
-	} {
-		if s, _ := choice(); s != nil {
-			t.Errorf("%s: %v is chosen", what, s.URL)
-		}
+	if s, _ := new(follower).choose(servers, nats.ServerInfo{}); s.URL != servers[0].URL {
+		t.Errorf("a client with a local server chose %v, want %v", s.URL, servers[0].URL)
+	}
+	if s, _ := f.choose(servers[1:2], nats.ServerInfo{}); s != nil {
+		t.Errorf("a client with one server chose %v, want to leave the choice to nats.go", s.URL)
 	}
 }

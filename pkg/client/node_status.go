@@ -31,13 +31,13 @@ const (
 // Node returns the status of the named node.
 func (o *Operator) Node(ctx context.Context, name string) (*coorddv1.NodeStatus, error) {
 	r := &coorddv1.NodeStatus{}
-	return r, o.roundTrip(ctx, requestOptions{subject: o.cfg.prefix + subjects.Node(name, "status")}, &coorddv1.StatusRequest{}, r)
+	return r, o.roundTrip(ctx, requestOptions{subject: o.cfg.prefix + subjects.Node(name, "status"), anyNode: true}, &coorddv1.StatusRequest{}, r)
 }
 
 // Activity is like [Operator.Node], and includes the node's activity over the last few minutes.
 func (o *Operator) Activity(ctx context.Context, name string) (*coorddv1.NodeStatus, error) {
 	r := &coorddv1.NodeStatus{}
-	return r, o.roundTrip(ctx, requestOptions{subject: o.cfg.prefix + subjects.Node(name, "status")}, &coorddv1.StatusRequest{Activity: true}, r)
+	return r, o.roundTrip(ctx, requestOptions{subject: o.cfg.prefix + subjects.Node(name, "status"), anyNode: true}, &coorddv1.StatusRequest{Activity: true}, r)
 }
 
 // Nodes returns the status of every reachable node. It returns shortly after all members have

@@ -68,15 +68,18 @@ func (o *Operator) Ask(ctx context.Context, verb, name string, req, reply proto.
 		_, err := o.c.readAnywhere(ctx, &o.cfg, v, name, req, reply)
 		return err
 	}
-	return o.roundTrip(ctx, requestOptions{subject: o.cfg.subject(v, name), effect: effectOf(v, req)}, req, reply)
+	return o.roundTrip(ctx, requestOptions{subject: o.cfg.subject(v, name), anyNode: isStale(v), effect: effectOf(v, req)}, req, reply)
 }
+
+// isStale reports whether every node serves v from its local state.
+func isStale(v *verb.Spec) bool { return v.Scope == verb.Stale }
 
 // Repeat is like [Operator.Ask] but retries sooner. The request must be idempotent: it must carry a
 // session and sequence number, or a nonce. Use it when you manage a session yourself, as a gateway
 // does. Repeat sends req unchanged.
 func (o *Operator) Repeat(ctx context.Context, verb, name string, req, reply proto.Message) error {
 	v := lookupVerb(verb)
-	_, err := o.c.roundTrip(ctx, requestOptions{subject: o.cfg.subject(v, name), limit: o.cfg.timeout, effect: effectOf(v, req)}, req, reply)
+	_, err := o.c.roundTrip(ctx, requestOptions{subject: o.cfg.subject(v, name), limit: o.cfg.timeout, anyNode: isStale(v), effect: effectOf(v, req)}, req, reply)
 	return err
 }
 

@@ -45,7 +45,7 @@ func (w *waiter) left() time.Duration {
 
 // grace returns waitGrace plus two round trips, to allow for network latency.
 func (w *waiter) grace() time.Duration {
-	return waitGrace + 2*time.Duration(w.c.wire.failover.typicalLatency.Load())
+	return waitGrace + 2*w.c.wire.failover.latency()
 }
 
 // report logs the first interruption of the wait.

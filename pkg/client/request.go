@@ -27,6 +27,7 @@ type request struct {
 	body             func() ([]byte, error)
 	firstTimeout     time.Duration // timeout of the first attempt, if longer than the default
 	noLeaderAffinity bool          // do not count the response toward following the leader
+	anyNode          bool          // a node responds even if it cannot reach a leader
 	// effect is noEffect for a session's own commands, because Session.settle classifies their
 	// outcome.
 	effect effect
@@ -249,7 +250,7 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 	switch err := w.publish(&a.x, body); {
 	case err == nil:
 		a.out.pending++
-		a.timer.Reset(a.retry.Wait)
+		a.timer.Reset(a.timeout())
 	case errors.Is(err, nats.ErrConnectionClosed), errors.Is(err, nats.ErrConnectionDraining), errors.Is(err, nats.ErrInvalidConnection):
 		return fmt.Errorf("NATS connection is %w", ErrClosed)
 	case errors.Is(err, nats.ErrMaxPayload):
@@ -265,6 +266,14 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 		a.backOff(a.retry.NoLeader(0))
 	}
 	return nil
+}
+
+// timeout returns the timeout of the attempt that was just sent.
+func (a *pendingRequest) timeout() time.Duration {
+	if a.r.renewal == nil || len(a.x.sent) == 1 {
+		return a.retry.Wait
+	}
+	return a.w.failover.snapshot().Limit(a.retry.Wait, a.w.situation(a.r.renewal))
 }
 
 // backOff schedules the next attempt after a backoff.
@@ -293,8 +302,8 @@ func (a *pendingRequest) handleTimeout() error {
 	a.fail(ErrTimeout, false)
 	a.retry.TimedOut()
 	a.retry.Wait = max(a.retry.Wait, r.renewal.state().Timeout(), a.crowdInterval())
-	w.recordFailure(a.x.sent[len(a.x.sent)-1], r.renewal.canStay(a.retry.Wait))
-	w.suspect(r.renewal.canStay(renewalHealthTimeout))
+	w.recordFailure(a.x.sent[len(a.x.sent)-1], a.retry.Wait, r.renewal)
+	w.suspect(r.renewal)
 	if e := w.denied(r.subject, a.before); e != nil {
 		a.out.pending--
 		return e
@@ -314,7 +323,7 @@ func (a *pendingRequest) handleResponse(ctx context.Context, got response) (fina
 	if noLeader {
 		a.out.pending--
 		a.fail(ErrNoLeader, true)
-		w.recordFailure(a.x.sent[got.attempt], r.renewal.canStay(a.retry.Wait))
+		w.recordFailure(a.x.sent[got.attempt], a.retry.Wait, r.renewal)
 		if a.rejection == nil && a.out.pending == 0 && retry.Futile(ctx) {
 			return true, ErrNoLeader
 		}
@@ -360,6 +369,10 @@ func (a *pendingRequest) reject(rejection error) (final bool, err error) {
 
 // recordResponse records that a coordd node responded to an attempt.
 func (a *pendingRequest) recordResponse(try int) {
+	// Such a response must not keep a holder on an isolated server.
+	if a.r.anyNode && a.w.overdue.Load() > 0 {
+		return
+	}
 	a.w.recordResponse(a.x.sent[try])
 	if a.w.own && !a.r.noLeaderAffinity {
 		a.w.countResponse()

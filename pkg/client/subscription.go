@@ -12,6 +12,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/session"
 )
 
 const (
@@ -49,7 +50,7 @@ func (w *wire) listen(subject string, handle nats.MsgHandler) (*nats.Subscriptio
 		return nil, fmt.Errorf("failed to subscribe to %s: %w", subject, err)
 	}
 	// The flush fails while disconnected; nats.go then subscribes on reconnect.
-	if err := w.nc.FlushTimeout(longestHealthTimeout); err == nil && deniesSubscribe(w.errorSince(before), subject) {
+	if err := w.nc.FlushTimeout(session.LongestHealthTimeout); err == nil && deniesSubscribe(w.errorSince(before), subject) {
 		_ = sub.Unsubscribe()
 		return nil, deniedError("subscribe to", subject)
 	}
