@@ -27,7 +27,8 @@ type client struct {
 	misled       bool          // no renewal sent since a hypervisor pause has completed yet
 	wokeAt       time.Duration // monotonic time when that pause ended
 	deferred     []deferral
-	disconnected bool // from NATS
+	disconnected bool        // from NATS
+	conn         *connection // nil if the seed does not model individual servers
 	session      *clientSession
 	opening      bool
 	ranges       []numbers // allocated from sequences
@@ -132,6 +133,7 @@ func (c *client) crash() {
 		s.forget()
 	}
 	c.session, c.opening, c.ranges, c.leasing = nil, false, nil, false
+	c.conn.reset()
 }
 
 // start restarts the process with empty state.
@@ -146,7 +148,8 @@ type exchange struct {
 	done     func(a *response, sent lease.Instant)
 	attempts core.Retry
 	sent     []lease.Instant
-	replied  int // the attempt that got the reply; two attempts may be sent at the same instant
+	renews   *clientSession // nil unless the request is a renewal
+	replied  int            // the attempt that got the reply; two attempts may be sent at the same instant
 	timer    int
 	over     bool
 }
@@ -170,13 +173,15 @@ func (x *exchange) attempt() {
 		return
 	}
 	m.from, m.try = x, len(x.sent)
+	m.via = c.conn.link()
 	x.sent = append(x.sent, c.instant()) // a lease is measured from before the send
 	if len(x.sent) > 1 {
 		c.w.operated("repeated request")
 	}
 	x.transmit(&m)
-	x.arm(x.attempts.Wait, func() {
+	x.arm(c.conn.timeout(x), func() {
 		x.attempts.TimedOut()
+		c.conn.timedOut(x)
 		x.attempt()
 	})
 }
@@ -237,6 +242,7 @@ func (x *exchange) receive(try int, a *response) {
 		c.w.operated("answer that comes too late")
 		return
 	}
+	c.conn.received(x, try, a)
 	if a.status == replied {
 		x.over = true
 		c.lastResponseAt, c.index = c.w.now, max(c.index, a.index)

@@ -183,7 +183,7 @@ func (s *clientSession) keepalive() {
 		return
 	}
 	s.renewing, s.again = true, false
-	s.c.request("keepalive", core.RenewalTimeout(s.ttl), func() (message, bool) {
+	x := s.c.request("keepalive", core.RenewalTimeout(s.ttl), func() (message, bool) {
 		if !s.alive() {
 			return message{}, false
 		}
@@ -214,6 +214,7 @@ func (s *clientSession) keepalive() {
 		}
 		s.plan()
 	})
+	x.renews = s
 }
 
 // gone ends the session, and returns true, if the reply shows that the service has ended it.

@@ -31,6 +31,7 @@ var clientOps = []string{
 	"repeated request", "answer that comes too late", "no responders", "BUSY", "request to two leaders",
 	"tick", "time stopped without NATS", "served again", "hand-over without NATS", "sessions got their grace", "answered from the reply cache",
 	"two grants in one entry",
+	"client left a server without a leader", "client left a hung server", "client's server closed the connection", "reconnect timed out",
 	"take", "take again", "take refused", "take answered by an earlier one", "take that was forgotten",
 	"what became of a take was remembered",
 	"look at a job", "acquire for a job", "job found done", "job found done under its lock", "job refused", "job begun", "job failed",
@@ -83,6 +84,7 @@ func (w *world) serve() {
 		if w.opt.Pace == Long && c.rnd.chance(6) {
 			c.ttl = c.rnd.between(time.Second, 4*time.Second)
 		}
+		c.conn = newConnection(c)
 		w.clients = append(w.clients, c)
 		w.after(c.rnd.between(0, time.Second), c.open)
 	}

@@ -62,6 +62,11 @@
 // members ignore the reports, as old releases do. Reports about a healthy leader must not end its
 // term.
 //
+// In one seed in seven, starting at seed 62 of each million, each client is connected to one node's
+// NATS server, which fails with that node. The rules of package session decide when a client leaves
+// its server and which server it tries next. A client whose lease is running out must not stay on a
+// server that delivers no responses.
+//
 // # Invariants
 //
 // After every step, the simulator checks the Raft invariants from Ongaro's dissertation (figure 3.2

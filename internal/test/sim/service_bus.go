@@ -28,6 +28,7 @@ func (b *bus) reaches(n *node) bool { return !b.down && !b.cut[n.id] }
 type message struct {
 	from *exchange
 	try  int
+	via  link
 	cmd  replicated.Command
 	read *query
 	// For a timestamp request: the count, and the highest timestamp returned to any client when it
@@ -86,6 +87,12 @@ func (b *bus) request(w *world, m *message) {
 		return // the connection is open but carries no traffic
 	}
 	b.travel(w, &c.rnd, func() {
+		if !c.conn.routes(m.via) {
+			if c.conn.rejects(m.via) {
+				b.toClient(w, m, &response{status: noResponders})
+			}
+			return
+		}
 		if !b.toLeaders(w, m) {
 			b.toClient(w, m, &response{status: noResponders})
 		}
@@ -116,7 +123,7 @@ func (b *bus) toLeaders(w *world, m *message) bool {
 // readAt delivers a read to one node, which serves it from its applied state.
 func (b *bus) readAt(w *world, m *message, n *node) {
 	c := m.from.c
-	if b.down || c.disconnected || !b.reaches(n) {
+	if b.down || c.disconnected || !b.reaches(n) || !c.conn.routes(m.via) {
 		return
 	}
 	b.travel(w, &c.rnd, func() {
@@ -143,7 +150,7 @@ func (b *bus) toClient(w *world, m *message, a *response) {
 		return
 	}
 	c := m.from.c
-	if b.down || c.disconnected {
+	if b.down || c.disconnected || !c.conn.routes(m.via) && a.status != noResponders {
 		return
 	}
 	life := c.life
@@ -178,7 +185,7 @@ func (b *bus) publish(w *world, n *node, e *replicated.Event) {
 	ev := *e
 	for _, c := range w.clients {
 		s := c.session
-		if s == nil || s.id != ev.Session || c.disconnected {
+		if s == nil || s.id != ev.Session || c.disconnected || !c.conn.routes(c.conn.link()) {
 			continue
 		}
 		if w.faulty && c.loseEvents > 0 {
