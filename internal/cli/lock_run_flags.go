@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/flagvalue"
 	"github.com/coordd/coordd/internal/natsconn"
+	retries "github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -133,8 +134,7 @@ func (o *lockRunFlags) check() error {
 			o.grace = min(o.grace, o.maxHold/5) // reserve most of --max-hold for the command
 		}
 	}
-	// Sessions are renewed at one third of the TTL. A longer grace period could trigger SIGTERM
-	// before a regular renewal.
+	// A longer grace period would leave a renewal too little time before SIGTERM.
 	if o.grace > o.ttl/2 {
 		return usagef("invalid --grace %v: must be between 0 and half of --ttl (%v)", o.grace, o.ttl/2)
 	}
@@ -184,7 +184,7 @@ func (c *clientFlags) acquire(ctx context.Context, name string, o *lockRunFlags)
 		opts = append(opts, client.WithOwner(o.owner))
 	}
 	w := newOutageWait(os.Stderr, o.waitForever, o.waitFor)
-	cl, err := w.connect(ctx, c, opts...)
+	cl, err := w.connect(retries.WithGrace(ctx, o.grace), c, opts...)
 	if err != nil {
 		return nil, o.remapExitCode(err)
 	}

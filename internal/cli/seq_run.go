@@ -15,6 +15,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/cli/supervise"
+	retries "github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -157,7 +158,7 @@ func (c *clientFlags) reserveNumber(ctx context.Context, name string, o *lockRun
 	if o.owner != "" {
 		opts = append(opts, client.WithOwner(o.owner))
 	}
-	cl, err := c.connect(ctx, opts...)
+	cl, err := c.connect(retries.WithGrace(ctx, o.grace), opts...)
 	if err != nil {
 		return nil, err
 	}

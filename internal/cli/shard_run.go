@@ -156,7 +156,7 @@ func (w *shardWorker) handleSignals(sigs <-chan os.Signal, done <-chan struct{})
 
 // work connects and runs the worker until ctx ends.
 func (w *shardWorker) work(ctx context.Context) error {
-	cl, err := w.c.connect(ctx, client.WithTTL(w.ttl), client.WithLogger(shardLogger{hclog.NewNullLogger(), w.errOut}))
+	cl, err := w.c.connect(retries.WithGrace(ctx, w.grace), client.WithTTL(w.ttl), client.WithLogger(shardLogger{hclog.NewNullLogger(), w.errOut}))
 	if err != nil {
 		return err
 	}

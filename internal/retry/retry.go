@@ -3,6 +3,7 @@ package retry
 
 import (
 	"context"
+	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 )
@@ -51,4 +52,18 @@ func Notify(ctx context.Context, cause error) {
 	if notice, ok := ctx.Value(noticeKey{}).(func(error)); ok {
 		notice(cause)
 	}
+}
+
+type graceKey struct{}
+
+// WithGrace returns a context for client.Connect. The caller stops its work when only grace is left
+// of a lease, so the client renews its sessions before that time.
+func WithGrace(ctx context.Context, grace time.Duration) context.Context {
+	return context.WithValue(ctx, graceKey{}, grace)
+}
+
+// Grace returns the duration that WithGrace attached to ctx, or 0.
+func Grace(ctx context.Context) time.Duration {
+	grace, _ := ctx.Value(graceKey{}).(time.Duration)
+	return grace
 }

@@ -44,3 +44,16 @@ func (r Renewal) CanStay(wait time.Duration, servers int) bool {
 	reserve := max(r.TTL/5, leastReserve) * time.Duration(max(servers/2, 1))
 	return !r.Waiting && r.Elapsed < longestStay && r.Left-wait >= reserve
 }
+
+// RenewAfter returns the age at which a lease is renewed. A holder that stops its work a grace
+// period before the lease ends renews that much earlier, so that a failover has the same time.
+func RenewAfter(ttl, grace time.Duration) time.Duration { return max(ttl/3-grace, ttl/10) }
+
+// BeforeGrace returns the time until a renewal's next deadline: the start of the grace period, and
+// after that the end of the lease.
+func BeforeGrace(left, grace time.Duration) time.Duration {
+	if left > grace {
+		return left - grace
+	}
+	return left
+}

@@ -14,6 +14,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -62,6 +63,7 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	cfg.grace = retry.Grace(ctx)
 	servers, err := natsconn.ParseURLs(url)
 	if err != nil {
 		return nil, localError(coorddv1.CodeBadRequest, "failed to parse NATS URL: %v", err)

@@ -16,7 +16,7 @@ import (
 func (s *Session) interval() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.core.Interval(s.ttl)
+	return min(s.core.Interval(s.ttl), session.RenewAfter(s.ttl, s.cfg.grace))
 }
 
 // untilDue returns the time until the next renewal, after one that began at the given time. The
@@ -26,7 +26,7 @@ func (s *Session) untilDue(began time.Duration) time.Duration {
 	if sent < began { // the renewal did not extend the lease
 		return every
 	}
-	return max(0, min(every, sent+s.ttl/3-s.c.clock.Now().Mono))
+	return max(0, min(every, sent+session.RenewAfter(s.ttl, s.cfg.grace)-s.c.clock.Now().Mono))
 }
 
 // waiting reports whether the session waits for a lock.

@@ -58,7 +58,7 @@ func (p *pendingRenewal) state() session.Renewal {
 // expired session no longer counts, because the other sessions of a batch still have a deadline.
 func shortestLease(sessions iter.Seq[*Session]) (r session.Renewal) {
 	for s := range sessions {
-		left := s.lease.remaining()
+		left := session.BeforeGrace(s.lease.remaining(), s.cfg.grace)
 		if left > 0 && (r.Left == 0 || left < r.Left) {
 			r.TTL = s.ttl
 			r.Left = left

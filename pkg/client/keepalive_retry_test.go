@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/retry"
 )
 
 // renewalsWhile gives every keepalive the fate f while the condition holds.
@@ -79,6 +81,31 @@ func TestRenewalLeavesIsolatedServerBeforeLeaseEnds(t *testing.T) {
 			})
 		}
 	}
+}
+
+// `lock run` terminates its command when the grace period starts, so a failover must end before.
+func TestRenewalPrecedesGracePeriod(t *testing.T) {
+	const grace, failover, step = 3 * time.Second, 5 * time.Second, 100 * time.Millisecond
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		c, err := Connect(retry.WithGrace(t.Context(), grace), inProcessURL, WithNATSOptions(nats.InProcessServer(r.front)))
+		check(t, err)
+		defer c.Close()
+		l, err := c.Lock(t.Context(), "x")
+		check(t, err)
+		var first atomic.Pointer[time.Time] // the failover starts with the first renewal
+		r.Script(renewalsWhile(func() bool {
+			now := time.Now()
+			first.CompareAndSwap(nil, &now)
+			return now.Sub(*first.Load()) < failover
+		}, Fate{DropRequest: true}))
+		for range defaultTTL / step {
+			time.Sleep(step)
+			if left := l.Remaining(); left <= grace {
+				t.Fatalf("Remaining returned %v during a failover of %v, want more than the grace period of %v", left, failover, grace)
+			}
+		}
+	})
 }
 
 func TestConnectWaitsForOverdueRenewals(t *testing.T) {

@@ -32,6 +32,7 @@ type config struct {
 	metadata  map[string]string
 	timeout   time.Duration
 	drift     float64
+	grace     time.Duration // see retry.WithGrace
 	log       hclog.Logger
 	nats      []nats.Option
 	prefix    string // subject prefix, including the trailing dot
