@@ -137,7 +137,8 @@ class Hold {
 
   async #renewInBackground() {
     this.#renewing = true
-    const timeouts = { timeout: this.#length, attemptTimeout: this.#length / 4 }
+    const leaseLeft = () => this.#lease.left(now())
+    const timeouts = { timeout: this.#length, attemptTimeout: this.#length / 4, leaseLeft }
     try {
       await this.renew({ ...timeouts, signals: [this.signal], background: true })
       this.#renewalError = undefined

@@ -35,11 +35,13 @@ const { crypto, fs, util: { inspect } } = require('./loader.cjs').builtins
  *   `timeout` restarts whenever a node accepts the request.
  * @property {(err: CoorddError) => void} [onOutage] called instead of failing during `retryFor`
  * @property {number} [retryFor] how long to outlast an outage; default: `wait`
+ * @property {() => number} [leaseLeft] the rest of the lease that the request renews
  * @property {Attempts} [attempts] updated for the caller
  */
 
 const maxTimeout = 86_400_000 // far below the delay at which Node's timers overflow
 const waitGrace = 1000 // how late the response to a wait may arrive
+const minShare = 500 // a healthy node needs less time for a renewal
 const permanentFailure = /CERT|SIGNATURE|EPROTO|HPE_INVALID_CONSTANT/ // wrong CA, or not HTTP
 
 /** Thrown when a wait has ended without a response. A retry may have begun a new wait. */
@@ -88,7 +90,7 @@ class Transport {
    */
   async request(method, path, request) {
     const { timeout = this.timeout, wait = 0, attempts = { sent: 0, uncertain: false } } = request
-    const { retryFor = wait } = request
+    const { retryFor = wait, leaseLeft = () => Infinity } = request
     let { attemptTimeout = this.timeout / 3 } = request
     const maxAttemptTimeout = 4 * attemptTimeout
     // An unreachable node must not use up a wait's timeout, or its place in the queue.
@@ -106,7 +108,7 @@ class Transport {
       const began = monotonic()
       const limit = Math.min(
         attemptTimeout + (wait ? connectTimeout : 0), start + timeout - began, end - began,
-        Math.max(0, waitEnd - began) + waitGrace)
+        Math.max(0, waitEnd - began) + waitGrace, this.#share(leaseLeft()))
       const timeouts = wait
         ? { connect: Math.min(connectTimeout, limit), response: limit, silence: attemptTimeout }
         : { connect: limit, response: limit }
@@ -148,6 +150,7 @@ class Transport {
           throw new CoorddError(err.message, { code: 'NOT_COORDD', cause })
         }
         if (err.retryable) retryableError = err
+        backoff = Math.min(backoff, Math.max(20, this.#share(leaseLeft()) / 5))
         const next = failed + backoff
         if (next >= Math.min(start + timeout, end)) {
           // A rejection by the last node must not hide that an earlier attempt may have succeeded.
@@ -162,6 +165,15 @@ class Transport {
       start += paused
       end += paused
     }
+  }
+
+  /**
+   * Returns how much of the remaining lease one attempt may use. The rest must suffice for a
+   * minority of silent nodes and then a healthy one. A single address may be a load balancer.
+   * @param {number} left
+   */
+  #share(left) {
+    return Math.max(minShare, left / Math.max(3, Math.floor(this.#endpoints.length / 2) + 2))
   }
 
   /** @param {string} method @param {string} path @param {Request} request */

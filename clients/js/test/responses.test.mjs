@@ -53,6 +53,19 @@ test('a renewal of another fence does not extend the lease', limit, async t => {
   assert.equal((lock.signal?.reason.cause ?? lock).code, 'NOT_COORDD')
 })
 
+test('a renewal reaches a healthy node after an election and two silent nodes', limit, async t => {
+  const never = new Promise(() => {})
+  const held = grant('x', { expires_in: '12s' })
+  const nodes = []
+  for (const silent of [true, true, true, false, false]) { // the first node waits for a leader
+    nodes.push(await scriptedNode(t, profile, ({ method }) =>
+      method === 'DELETE' ? released('x') : method === 'PUT' && silent ? never : held))
+  }
+  const lock = await client(t, nodes.map(node => node.address)).lock('x')
+  await until('a healthy node receives the renewal', () => lock.lost || nodes[3].sent('PUT').length)
+  assert.equal(lock.lost, false, 'the lease expired before the client tried the fourth node')
+})
+
 test('WRONG_CLUSTER ends a hold at once', limit, async t => {
   const node = await scriptedNode(t, profile, ({ method }) =>
     method === 'POST' ? grant('x', { expires_in: '600s' }) : rejection(409, 'WRONG_CLUSTER'))

@@ -216,12 +216,12 @@ class Hold:
             self.lease = Lease()
             self.renew(call, self.core.timeout, {})
 
-    def renew(self, call: Call, timeout: float, params: Json) -> None:
+    def renew(self, call: Call, timeout: float, params: Json, lease: bool = False) -> None:
         """Raises LockLost, after ending the hold, if the cluster does not know the hold."""
         try:
             sent, expires_in = self.core.transport.send(
                 call, "PUT", self.path, params, self._parse_renewal, headers=self.headers,
-                timeout=timeout)
+                timeout=timeout, lease=lease)
         except CoorddError as err:
             reraise_interrupt(err)
             if err.code not in ("NOT_HELD", "WRONG_CLUSTER"):
@@ -267,7 +267,7 @@ class Hold:
         try:
             left = self.remaining()
             if left:
-                self.renew(self._call, left, {})
+                self.renew(self._call, left, {}, lease=True)
         except CoorddError:  # the hold is valid until its lease expires
             self._call.cancelled.wait(min(0.5, self.remaining() / 10))
         finally:

@@ -21,6 +21,7 @@ Params = Union[Json, Callable[[], Json]]  # a function is called for each attemp
 
 _OVERTIME = 1.0  # how long after the end of a wait its response may arrive
 _MIN_ATTEMPT = 0.25  # a shorter attempt would only leave its outcome unknown
+_MIN_SHARE = 0.5  # a healthy node needs less time for a renewal
 _MAX_MISMATCHES = 3
 
 
@@ -49,11 +50,11 @@ class Transport:
 
     def send(self, call: Call, method: str, path: str, params: Params, parse: Callable[[Json], T],
              *, headers: Optional[Mapping[str, str]] = None, timeout: Optional[float] = None,
-             wait: float = 0, ttl: float = 0) -> tuple[Instant, T]:
+             wait: float = 0, ttl: float = 0, lease: bool = False) -> tuple[Instant, T]:
         """Retries until a node responds. Returns when that attempt was sent, and its result.
 
         A request with `wait` queues for a lock of `ttl`. Silence is normal during the wait, and
-        raises Overdue after it.
+        raises Overdue after it. With `lease`, a lock is lost when `timeout` ends.
         """
         timeout = self.timeout if timeout is None else timeout
         # A place in the queue survives its node if the retry arrives within the TTL.
@@ -70,6 +71,8 @@ class Transport:
             node = self.nodes[at % len(self.nodes)]
             message = self.message(method, path, params, headers)
             sent, began = now(), monotonic()
+            if lease:
+                per_attempt = min(per_attempt, self._share(end - began))
             limit = max(min(_MIN_ATTEMPT, timeout),
                         min(per_attempt, end - began, max(0, due - began) + _OVERTIME))
             failure: Exception
@@ -105,11 +108,20 @@ class Transport:
                     warned = True
             attempts += 1
             if attempts % len(self.nodes) == 0:
-                call.cancelled.wait(min(backoff, end - monotonic()))
+                left = end - monotonic()
+                call.cancelled.wait(min(backoff, max(0.01, left / 10) if lease else left))
                 backoff = min(2 * backoff, 0.5)
                 connect_timeout = min(2 * connect_timeout, timeout)  # the network may be slow
             if call.sent:
                 connect_timeout = min_connect_timeout
+
+    def _share(self, left: float) -> float:
+        """Returns how much of the remaining lease one attempt may use.
+
+        The rest must suffice for a minority of silent nodes and then a healthy one. A single
+        address may be a load balancer.
+        """
+        return max(_MIN_SHARE, left / max(3, len(self.nodes) // 2 + 2))
 
     def outlasts(self, err: CoorddError) -> bool:
         """Reports whether a wait continues after this error."""

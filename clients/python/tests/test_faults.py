@@ -88,6 +88,20 @@ class NetworkTest(ClusterTest):
         c = self.connect(silent, timeout=0.5, ttl=1)
         self.assertRaisesRegex(coordd.NoLeader, silent, c.lock, self.name, wait=0.1)
 
+    def test_renewal_reaches_a_healthy_node_after_an_election_and_two_silent_nodes(self):
+        ended = threading.Event()
+        self.addCleanup(ended.set)
+
+        def ignore_renewals(request):
+            return ended.wait() and None if request.method == "PUT" else request.forward()
+
+        # The first node stands for one that waits for a leader.
+        nodes = [Proxy(self, ignore_renewals) for _ in range(3)] + [Proxy(self), Proxy(self)]
+        with self.connect([node.address for node in nodes]).lock(self.name, ttl=15) as lock:
+            until("a healthy node receives the renewal",
+                  lambda: nodes[3].sent("PUT") or not lock.valid())
+            self.assertTrue(lock.valid(), "the lease expired before the fourth node was tried")
+
     def test_address_with_a_full_backlog(self):
         with socket.socket() as full, contextlib.ExitStack() as stack:
             full.bind(("127.0.0.1", 0))
