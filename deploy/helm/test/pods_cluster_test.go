@@ -7,7 +7,6 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -44,9 +43,12 @@ type cluster struct {
 	mu       sync.Mutex
 	objects  map[objectKey]metav1.Object
 	pods     map[string]*pod
-	history  []*pod // all incarnations, oldest first
-	hosts    map[string][]string
+	history  []*pod        // all incarnations, oldest first
+	hosts    zone          // never modified in place
 	dnsDelay time.Duration // from the creation of a pod until its name resolves
+	dnsFails bool
+
+	frozenHosts map[string]zone // by the address of the pod that queries
 }
 
 type objectKey struct {
@@ -58,9 +60,9 @@ type objectKey struct {
 func newCluster(t *testing.T, namespace string) *cluster {
 	k := &cluster{t: t, namespace: namespace, dir: "/run/cluster", started: time.Now(),
 		objects: map[objectKey]metav1.Object{}, pods: map[string]*pod{}}
-	testenv.Must(t, os.MkdirAll(k.dnsDir(), 0o755))
 	// Without a fixed address, the bridge would change its own whenever a port comes or goes.
 	testenv.Must(t, ip("", "link set lo up\nlink add name cni0 address 02:00:00:00:00:01 type bridge\naddr add 10.244.0.1/16 dev cni0\nlink set cni0 up"))
+	k.startDNS()
 	k.workers.Go(func() {
 		for sleep(t.Context(), syncPeriod) {
 			for _, set := range list[*appsv1.StatefulSet](k) {
@@ -294,33 +296,15 @@ func (k *cluster) endpoints(s *corev1.Service) []*pod {
 	})
 }
 
-func (k *cluster) dnsDir() string { return filepath.Join(k.dir, "dns") }
-
-func (k *cluster) setDNSDelay(d time.Duration) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.dnsDelay = d
-}
-
-// freezeDNS makes the running pods keep their current records. Later pods get new ones.
-func (k *cluster) freezeDNS() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.check(errors.Join(os.Rename(k.dnsDir(), k.dnsDir()+".frozen"), os.Mkdir(k.dnsDir(), 0o755)))
-	k.hosts = nil
-}
-
-// syncDNS publishes the names of Services and pods in the hosts file of all pods. Go caches that
-// file for five seconds, so pods see stale addresses, as they do with CoreDNS.
+// syncDNS publishes the names of Services and pods.
 func (k *cluster) syncDNS() {
 	k.mu.Lock()
 	delay := k.dnsDelay
 	k.mu.Unlock()
-	hosts := map[string][]string{"localhost": {"127.0.0.1"}}
+	hosts := zone{}
 	add := func(name, address string) {
-		for _, domain := range []string{"", "." + k.namespace, "." + k.namespace + ".svc", "." + k.namespace + ".svc.cluster.local"} {
-			hosts[name+domain] = append(hosts[name+domain], address)
-		}
+		name += "." + k.namespace + ".svc.cluster.local"
+		hosts[name] = append(hosts[name], address)
 	}
 	for _, s := range list[*corev1.Service](k) {
 		if s.Spec.ClusterIP != corev1.ClusterIPNone {
@@ -338,18 +322,7 @@ func (k *cluster) syncDNS() {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if maps.EqualFunc(hosts, k.hosts, slices.Equal) {
-		return
-	}
 	k.hosts = hosts
-	var text []byte
-	for name, addresses := range hosts {
-		for _, address := range addresses {
-			text = fmt.Appendln(text, address, name)
-		}
-	}
-	path := filepath.Join(k.dnsDir(), "hosts")
-	k.check(errors.Join(os.WriteFile(path+".new", text, 0o644), os.Rename(path+".new", path)))
 }
 
 // Dial connects the test process to an address in the cluster, using the cluster's DNS.
@@ -359,7 +332,10 @@ func (k *cluster) Dial(network, address string) (net.Conn, error) {
 		return nil, err
 	}
 	k.mu.Lock()
-	addresses := k.hosts[host]
+	var addresses []string
+	for _, domain := range []string{"", ".cluster.local", ".svc.cluster.local", "." + k.namespace + ".svc.cluster.local"} {
+		addresses = append(addresses, k.hosts[host+domain]...)
+	}
 	k.mu.Unlock()
 	if len(addresses) > 0 {
 		host = addresses[rand.N(len(addresses))]

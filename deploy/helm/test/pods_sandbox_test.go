@@ -119,8 +119,7 @@ func (c containerConfig) enter() error {
 	errs := []error{
 		unix.Setns(netns, unix.CLONE_NEWNET), unix.Sethostname([]byte(c.Hostname)),
 		os.Mkdir(in("proc"), 0o555), unix.Mount("proc", in("proc"), "proc", 0, ""),
-		// The link lets the cluster replace the hosts file atomically.
-		os.Mkdir(in("etc"), 0o755), os.Symlink("dns/hosts", in("etc/hosts")),
+		os.Mkdir(in("etc"), 0o755), os.Symlink("dns/hosts", in("etc/hosts")), os.Symlink("dns/resolv.conf", in("etc/resolv.conf")),
 		os.MkdirAll(in(imageDataDir), 0o755), os.Chown(in(imageDataDir), imageUser, imageUser),
 	}
 	for _, m := range c.Mounts {

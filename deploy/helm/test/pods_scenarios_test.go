@@ -243,6 +243,23 @@ func TestPodsNeverBootstrapBesideSurvivors(t *testing.T) {
 	}
 }
 
+func TestPodsBootstrapOnlyAfterDNSRecovers(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
+	s := newSite(t)
+	clear(s.values)
+	s.setDNSFails(true)
+	testenv.Must(t, s.helm(map[string]any{"insecure": true, "replicas": 1, "bootstrap": map[string]any{"size": 1}}))
+	s.awaitLog(0, "waiting to bootstrap")
+	if s.pod(podName(0)).ready() {
+		t.Fatal("the pod is ready while its lookups fail, want an unready pod")
+	}
+	s.setDNSFails(false)
+	s.awaitRollout()
+	s.awaitVoters(1)
+}
+
 func TestPodsStayUnreadyWithWrongSetup(t *testing.T) {
 	if !isolate(t) {
 		return
