@@ -9,8 +9,8 @@ const logTimeLayout = "2006-01-02T15:04:05.000Z07:00"
 // wallClockNote is the help paragraph shared by the commands that print wall-clock times.
 const wallClockNote = "Times use the same format as node logs, in this host's time zone (set TZ to\n" +
 	"change it). They are computed from this host's clock and the event's age in\n" +
-	"cluster time. Cluster time pauses while there is no leader, so an event that\n" +
-	"precedes an outage gets a later time, offset by roughly the outage's duration."
+	"cluster time. Cluster time can omit an outage in which nodes restarted, so an\n" +
+	"event before such an outage gets a later time, by up to the outage's duration."
 
 // wallClock converts cluster times to wall-clock times. Lock events carry only cluster time, so the
 // conversion uses a response's cluster time and local arrival time as the reference point.

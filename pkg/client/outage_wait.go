@@ -18,7 +18,7 @@ const (
 	// measured from start to start.
 	attemptSpacing = 100 * time.Millisecond
 	// waitGrace is how long the client lets the cluster report a Wait timeout before enforcing it
-	// locally. Cluster time stops during an outage, so the cluster alone cannot enforce the limit.
+	// locally. Nothing expires during an outage, so the cluster alone cannot enforce the limit.
 	waitGrace = time.Second
 )
 

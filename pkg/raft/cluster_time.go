@@ -4,7 +4,8 @@ import "time"
 
 // clock computes cluster time, the timestamp of log entries, in nanoseconds since the cluster was
 // created. Cluster time is the timestamp of the last log entry, from any leader, plus the monotonic
-// time elapsed since this process obtained that entry. The wall clock is not used.
+// time elapsed since this process obtained that entry. The wall clock is not used. Time without a
+// leader therefore counts, unless the process restarted after it obtained the entry.
 type clock struct {
 	// last is the timestamp of the last log entry, and lastAt is the time at which this process
 	// appended it. For an entry loaded from disk, lastAt is the process start time.

@@ -77,6 +77,28 @@ func TestClusterTimeExcludesDowntime(t *testing.T) {
 	}
 }
 
+// TestClusterTimeCountsOutageOfRunningMember verifies that cluster time includes a period without a
+// quorum if the next leader kept running.
+func TestClusterTimeCountsOutageOfRunningMember(t *testing.T) {
+	t.Parallel()
+	const outage = 10 * time.Second
+	nw, l := newNetworkWithLeader(t, 3)
+	nw.propose(l, "x")
+	nw.advance(time.Second)
+	before, _ := l.c.ClusterTime(nw.now)
+	nw.crash(2)
+	nw.crash(3)
+	nw.advance(outage)
+	if _, leads := l.c.ClusterTime(nw.now); leads {
+		t.Fatal("member 1 leads without a quorum, want no leader")
+	}
+	nw.start(nw.host(2))
+	after, _ := nw.elect(1).c.ClusterTime(nw.now)
+	if got := time.Duration(after - before); got < outage {
+		t.Errorf("cluster time advanced by %v during the outage, want at least %v", got, outage)
+	}
+}
+
 // TestClusterTimeUnderLoad verifies that timestamps are based on the last appended entry, whether
 // or not it has been applied.
 func TestClusterTimeUnderLoad(t *testing.T) {
