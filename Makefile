@@ -65,6 +65,7 @@ DISK_STALL ?= true
 NET_ROUNDS ?= 1
 NET_SEED ?= 0
 NET_BUDGET ?= 0s
+NET_GRAY ?= 44
 # `make test-alerts` divides the durations in the alert rules by this factor.
 ALERTS_FASTER ?= 60
 # `make test-long`: random commands applied to the machine and its model.
@@ -365,10 +366,10 @@ test-disk: ## power failures, corruption, and full, failing and stalled disks un
 	  -args -disk.seed=$(DISK_SEED) -disk.cuts=$(DISK_CUTS) -disk.cuts-majority=$(DISK_CUTS_MAJORITY) -disk.cuts-all=$(DISK_CUTS_ALL) \
 	  -disk.corruptions=$(DISK_CORRUPTIONS) -disk.sync-errors=$(DISK_SYNC_ERRORS) -disk.full=$(DISK_FULL) -disk.stall=$(DISK_STALL)
 
-test-net: ## partitions in network namespaces, and a proxy that corrupts traffic (needs root, ip, nft)
+test-net: ## partitions and gray failures in network namespaces, and a proxy that corrupts traffic (needs root, ip, nft, strace)
 	$(GO) test -tags net -c -o bin/net.test ./internal/test/e2e
 	cd internal/test/e2e && ../../../bin/net.test -test.v -test.timeout 170m -test.run '^TestNet' \
-	  -net.rounds=$(NET_ROUNDS) -net.seed=$(NET_SEED) -net.budget=$(NET_BUDGET)
+	  -net.rounds=$(NET_ROUNDS) -net.seed=$(NET_SEED) -net.budget=$(NET_BUDGET) -net.gray=$(NET_GRAY)
 
 test-peers: ## TCP and UDP peer transports with lost, duplicated, reordered and corrupt datagrams, and hostile traffic
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestPeers' ./internal/test/e2e -args -lossy.time=$(PEERS_TIME) -lossy.kills=$(PEERS_KILLS) \

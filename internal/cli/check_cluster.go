@@ -41,6 +41,7 @@ func checkClusterCommand() *cobra.Command {
 			"  settings      timeouts and related settings match on all nodes\n" +
 			"  clocks        clock skew is at most one second\n" +
 			"  lag           no node is far behind in applying the log\n" +
+			"  commits       writes commit, and all nodes receive them\n" +
 			"  nats          all nodes are connected to NATS, and all routes are up\n" +
 			"  disk          disks have free space and are not stalled\n" +
 			"  certificates  no certificate expires within 30 days\n" +
@@ -166,6 +167,7 @@ func checkCluster(st *clusterStatus, clocks map[string]time.Duration, now time.T
 	j.equal("settings", "use the same settings on all members, and restart them one at a time", (*coorddv1.NodeStatus).GetSettings)
 	j.clocks(clocks)
 	j.lag()
+	j.commits()
 	j.nats()
 	j.disk()
 	j.certificates(now)
@@ -351,6 +353,17 @@ func (j *clusterChecker) lag() {
 		}
 	}
 	j.finding("lag", checkWarn, troubles, fmt.Sprintf("at most %d entries", most), "if the lag does not decrease, check the disk and CPU load on that host")
+}
+
+func (j *clusterChecker) commits() {
+	var troubles []string
+	for _, n := range j.up {
+		if stall := n.GetCommitStall(); stall != nil {
+			troubles = append(troubles, fmt.Sprintf("%s has seen no commit for %v, although entries are waiting", n.GetName(), stall.AsDuration().Round(time.Second)))
+		}
+	}
+	j.finding("commits", checkFail, troubles, "none stalled",
+		"check the disks of all nodes with `coordd check disk`, and the network between them for packet loss or a wrong MTU")
 }
 
 func (j *clusterChecker) nats() {

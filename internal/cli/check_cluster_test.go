@@ -101,6 +101,10 @@ func TestCheckClusterFindings(t *testing.T) {
 			n[1].DiskStalled = true
 			return n
 		}, 0, "disk fail n2 has a stalled disk write"},
+		"commits stall": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[0].CommitStall = durationpb.New(9 * time.Second)
+			return n
+		}, 0, "commits fail n1 has seen no commit for 9s"},
 		"a certificate ends soon": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			n[1].CertificateEnd = timestamppb.New(now.Add(24 * time.Hour))
 			return n

@@ -135,6 +135,9 @@ func (st *clusterStatus) role(n *coorddv1.NodeStatus) string {
 	if n.GetDiskStalled() {
 		role += ",disk-stalled"
 	}
+	if n.GetCommitStall() != nil {
+		role += ",commits-stalled"
+	}
 	p := st.peer(n.GetName())
 	if p.GetWarmupRound() > 0 {
 		role += fmt.Sprintf(",warm-up-%d", p.GetWarmupRound())

@@ -32,6 +32,7 @@ func (d *Daemon) checks() []console.Check {
 		{Name: "read", Run: d.checkRead},
 		{Name: "nats", Run: d.checkNATS},
 		{Name: "disk", Run: d.checkDisk},
+		{Name: "commit", Run: d.checkCommit},
 	}
 }
 
@@ -114,6 +115,19 @@ func (d *Daemon) checkRead(ctx context.Context) error {
 		return errors.New("this node is the leader but does not accept commands yet")
 	}
 	return err
+}
+
+// checkCommit fails while writes do not commit. Reads need only heartbeats, and can still succeed.
+func (d *Daemon) checkCommit(context.Context) error {
+	st := d.node.Status()
+	return isCommitting(&st)
+}
+
+func isCommitting(st *node.Status) error {
+	if st.CommitStall > 0 {
+		return fmt.Errorf("no entry has been committed for %v, although %d are waiting", st.CommitStall.Round(time.Second), st.Last-st.Commit)
+	}
+	return nil
 }
 
 func (d *Daemon) checkNATS(ctx context.Context) error {

@@ -3,6 +3,7 @@ package daemon
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -30,6 +31,7 @@ func TestReadinessConditions(t *testing.T) {
 		"full":              {func(s *node.Status) { s.Full, s.Stalled = true, true }, room, "disk", "a write is waiting for disk space"},
 		"stalled":           {func(s *node.Status) { s.Stalled = true }, room, "disk", "disk write is stalled"},
 		"too far behind":    {func(s *node.Status) { s.Applied-- }, room, "applied", "10001 committed entries are not applied"},
+		"commits stalled":   {func(s *node.Status) { s.Last, s.CommitStall = s.Commit+2, 9*time.Second }, room, "commit", "for 9s, although 2 are waiting"},
 		"just started":      {func(s *node.Status) { s.Ready = false }, room, "applied", "before startup"},
 		"recovering":        {func(s *node.Status) { s.Recovering = true }, room, "applied", "once acknowledged"},
 		"removed":           {func(s *node.Status) { s.Removed = true }, room, "member", "was removed"},
@@ -40,7 +42,7 @@ func TestReadinessConditions(t *testing.T) {
 	} {
 		st := well
 		test.change(&st)
-		for check, err := range map[string]error{"member": isMember(&st), "applied": hasApplied(&st), "disk": canWrite(&st, test.free)} {
+		for check, err := range map[string]error{"member": isMember(&st), "applied": hasApplied(&st), "disk": canWrite(&st, test.free), "commit": isCommitting(&st)} {
 			if (err != nil) != (check == test.check) || (err != nil && !strings.Contains(err.Error(), test.want)) {
 				t.Errorf("%s: check %s returned %v", name, check, err)
 			}

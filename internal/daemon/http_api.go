@@ -35,6 +35,7 @@ func (d *Daemon) startAPI() error {
 func (d *Daemon) nodeHealth() gateway.NodeHealth {
 	h := gateway.NodeHealth{HasLeader: d.svc.HasLeader(), HasUsers: d.cfg.NATSUsers != "" || d.nats == nil && d.svc.AuthRequired()}
 	h.LeaderContact, h.HadLeader = d.svc.LeaderContact()
+	h.Stalled = d.node.Status().CommitStall > 0
 	return h
 }
 

@@ -46,7 +46,7 @@ func (s *stateSource) read() metrics.State {
 		FailureTolerance: tolerance(&st, d.cfg.ElectionTimeoutMax),
 		Recovering:       st.Recovering, DBBytes: d.metrics.DBBytes(), SnapshotBytes: d.metrics.SnapshotBytes(), LogEntries: st.Last - min(st.First-1, st.Last),
 		LeaderChanges: st.Core.LeaderChanges, Voters: voters, MembersUnreachable: unreachable, StandbyRefusals: st.Core.StandbyRefusals,
-		DiskFreeBytes: free, DiskStalled: st.Stalled, AccessReloadFailed: d.access.failed.Load(),
+		DiskFreeBytes: free, DiskStalled: st.Stalled, CommitsStalled: st.CommitStall > 0, AccessReloadFailed: d.access.failed.Load(),
 		NATSConnected: d.conn.IsConnected() && d.svc.NATSHealthy(), NATSShared: d.svc.NATSShared() != nil,
 		CaughtUp:  s.found == 0 || st.Ready,
 		LocksHeld: counts.LocksHeld, LockWaiters: counts.LockWaiters, Sessions: counts.Sessions, Marks: counts.Marks, MarkQuotaUsed: marks,

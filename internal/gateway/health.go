@@ -15,6 +15,7 @@ type NodeHealth struct {
 	HadLeader     bool          // at any time since the node started
 	LeaderContact time.Duration // the time since the last contact, if HadLeader is set
 	HasUsers      bool
+	Stalled       bool // entries are waiting, and none has committed for a long time
 }
 
 // healthResponse is public, so it reveals no more about the cluster than /readyz does.
@@ -38,6 +39,8 @@ func health(c *call) (err error) {
 		response.State = "ELECTING"
 	case c.g.cfg.CutOff != nil && c.g.cfg.CutOff():
 		response.State = "PARTITIONED"
+	case h.Stalled:
+		response.State = "STALLED"
 	}
 	if h.HadLeader {
 		if response.LeaderContact, err = document.From(durationpb.New(h.LeaderContact.Round(time.Millisecond))); err != nil {

@@ -47,6 +47,7 @@ func TestHealthNeedsNoLoginOrLeader(t *testing.T) {
 		want             string
 	}{
 		{health: led, want: `{"state":"SERVING","leader_contact":"0s","login":false}`},
+		{health: NodeHealth{HasLeader: true, Stalled: true}, want: `{"state":"STALLED","login":false}`},
 		{health: led, cutOff: true, tokens: []string{"t"}, want: `{"state":"PARTITIONED","leader_contact":"0s","login":true}`},
 		{health: NodeHealth{HadLeader: true, LeaderContact: time.Second}, want: `{"state":"ELECTING","leader_contact":"1s","login":false}`},
 		{health: NodeHealth{HasUsers: true}, noQuorum: true, cutOff: true, want: `{"state":"NO_QUORUM","login":true}`},

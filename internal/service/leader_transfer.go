@@ -56,6 +56,7 @@ func (r *leadership) handOver(unreachable time.Duration) {
 		return
 	}
 	s.cfg.Logger.Warn("transferring leadership to a member that is reachable over NATS", "to", to.String())
+	s.prober.noteHandover(to)
 	if err := r.transfer(ctx, to); err != nil {
 		s.cfg.Logger.Warn("leadership transfer failed", "error", err)
 	}

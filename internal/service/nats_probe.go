@@ -17,6 +17,7 @@ import (
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/node"
 )
 
 // reachTimeout is how long reachable waits for responses.
@@ -45,6 +46,7 @@ type prober struct {
 	changed     chan struct{}            // closed and replaced on each response
 
 	leaderSeen time.Time // last contact with a leader
+	handovers  policy.Attempts
 }
 
 // probeResponse is a member's latest response.
@@ -356,7 +358,13 @@ func (p *prober) reachable(ctx context.Context) bool {
 func (p *prober) healthyMember(ctx context.Context) raft.MemberID {
 	st := p.s.node.Status()
 	since := time.Now().Add(-p.s.cfg.Timing.NATSLost)
-	return policy.Successor(configOf(&st).Members, st.ID, func(m *raft.Member) bool {
+	caughtUp := func(id raft.MemberID) bool {
+		return slices.ContainsFunc(st.Peers, func(peer node.PeerStatus) bool { return peer.ID == id && peer.Match >= st.Commit })
+	}
+	p.mu.Lock()
+	members := p.handovers.Order(configOf(&st).Members, caughtUp)
+	p.mu.Unlock()
+	return policy.Successor(members, st.ID, func(m *raft.Member) bool {
 		p.mu.Lock()
 		a, ok := p.responses[m.Name]
 		p.mu.Unlock()
@@ -366,4 +374,11 @@ func (p *prober) healthyMember(ctx context.Context) raft.MemberID {
 		response := new(coorddv1.ProbeReply)
 		return p.s.requestPeer(ctx, m.ID, healthRequest, response) && response.Healthy
 	})
+}
+
+// noteHandover makes healthyMember prefer other members to the target of this transfer.
+func (p *prober) noteHandover(to raft.MemberID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.handovers.Add(to)
 }

@@ -32,7 +32,8 @@ func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body [
 		return document.Encode(health, false)
 	case string(statusRequest):
 		st := s.Status()
-		st.BroadcastP99 = nil // messages between members carry only the fields of released nodes
+		// Messages between members carry only the fields that all released nodes know.
+		st.BroadcastP99, st.CommitStall = nil, nil
 		// The leader compares this clock with the one that stamps its entries.
 		st.WallClock = timestamppb.New(s.cfg.WallClock())
 		return document.Encode(st, false)

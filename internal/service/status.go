@@ -78,6 +78,9 @@ func (s *Service) Status() *coorddv1.NodeStatus {
 			WarmupRound: uint64(p.WarmupRound), SnapshotSent: uint64(p.SnapshotSent), SnapshotSize: uint64(p.SnapshotSize)})
 	}
 	m.DiskStalled, m.WallClock = st.Stalled, timestamppb.Now()
+	if st.CommitStall > 0 {
+		m.CommitStall = durationpb.New(st.CommitStall.Round(time.Millisecond))
+	}
 	m.Removed, m.RefusedBy, m.Joining = st.Removed, st.RefusedBy, st.Joining
 	m.FirstStart, m.Blank = st.FirstStart(), st.Blank
 	for _, a := range st.Awaited {

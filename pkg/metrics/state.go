@@ -24,6 +24,7 @@ type State struct {
 	LeaderChanges            uint64
 	StandbyRefusals          uint64 // votes that this standby denied to candidates with shorter logs
 	Recovering               bool
+	CommitsStalled           bool // entries are waiting, and none has committed for a long time
 	AccessReloadFailed       bool // the users file or a token file is invalid
 
 	DBBytes       uint64
@@ -89,6 +90,8 @@ func newStateCollector() *stateCollector {
 		func(s *State) float64 { return boolToFloat(s.IsLeader) })
 	gauge("term", "Current Raft term.", func(s *State) float64 { return float64(s.Term) })
 	gauge("commit_index", "Highest log index that this node knows is committed.", func(s *State) float64 { return float64(s.CommitIndex) })
+	gauge("commits_stalled", "1 while this node has a leader and uncommitted entries, but has seen no commit for four election timeouts and at least 2 s.",
+		func(s *State) float64 { return boolToFloat(s.CommitsStalled) })
 	gauge("applied_index", "Highest index applied to the state machine.", func(s *State) float64 { return float64(s.AppliedIndex) })
 	gauge("proposals_pending", "Proposals that are waiting for a result.", func(s *State) float64 { return float64(s.ProposalsPending) })
 	gauge("leader_last_contact_seconds", "Time since this node's last contact with a leader; 0 on the leader.",

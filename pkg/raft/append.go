@@ -2,6 +2,9 @@ package raft
 
 // append adds entries to the end of the log. A configuration entry takes effect immediately.
 func (c *Core) append(es []Entry) {
+	if c.role == Leader && c.log.commit == c.log.last {
+		c.lead.progressAt = c.now
+	}
 	c.log.append(es...)
 	changed := false
 	for i := range es {

@@ -48,6 +48,7 @@ func (c *Core) commitTo(index uint64) {
 	if c.role != Leader {
 		return
 	}
+	c.lead.progressAt = c.now
 	c.lead.uncommittedBytes -= bytes
 	if c.lead.uncommittedBytes < 0 || index == c.log.last {
 		c.lead.uncommittedBytes = 0

@@ -49,6 +49,7 @@ type Core struct {
 	batch      []Entry // scratch buffer for Propose
 	reads      reads
 	lead       leadership
+	stalls     stalls
 
 	send        []Message // can be sent immediately
 	onceDurable []Message // sent after all earlier writes are durable (rule 1)
@@ -74,10 +75,13 @@ type peer struct {
 	logEmpty bool         // hello response reported an empty log
 	hasLog   bool         // hello response reported a non-empty log
 
-	pr              tracker.Progress // leader only
-	catchup         catchup          // leader only; for a learner marked for promotion
-	sendEmptyAppend bool             // true if in-flight appends appear to be lost
-	request         readRequest      // the peer's latest read request
+	pr               tracker.Progress // leader only
+	catchup          catchup          // leader only; for a learner marked for promotion
+	sendEmptyAppend  bool             // true if in-flight appends appear to be lost
+	request          readRequest      // the peer's latest read request
+	advancedAt       time.Duration    // leader only; when the match index last increased
+	writingAt        time.Duration    // leader only; when the peer last reported a write in flight
+	failedTransferAt time.Duration    // when a leader transfer to the peer last timed out
 	// Set if the peer was removed at index leftAt; the leader notifies it until leaveBy.
 	leaving      bool
 	leftAt       uint64
@@ -115,6 +119,7 @@ func New(cfg Config, r Restored, now time.Duration) (*Core, error) {
 	c.reads.nextRequest = cfg.Rand(1 << 62)
 	// After a restart, a voter must still honor its earlier promise not to vote (rule 18).
 	c.election.boundUntil = now + r.HardState.Promise
+	c.election.ledTerm = c.hard.Term
 	c.noteListed()
 	c.syncPeers()
 	c.restoreBootstrap(r.HardState.Vote)

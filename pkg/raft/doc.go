@@ -58,6 +58,7 @@
 //     leadership.
 //   - Replication: propose.go, replicate.go and commit.go run on the leader, and follower.go on a
 //     follower. durable.go delays a message until the write that it depends on is durable.
+//     commit_stall.go replaces a leader whose entries do not commit.
 //   - Reads: heartbeat.go, read.go and lease.go confirm leadership.
 //   - Log: log.go holds the entries, membership.go the configurations, and cluster_time.go the
 //     cluster time. snapshot.go replaces the log with a snapshot.

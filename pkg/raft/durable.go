@@ -81,6 +81,9 @@ func (c *Core) AppendDone(seq, term, last uint64, now time.Duration) {
 	if len(c.writes.queue) == 0 {
 		c.writes.queue = nil
 	}
+	if c.role == Candidate && c.stored.Term < c.hard.Term && done.hard.Term == c.hard.Term {
+		c.election.at = c.now + c.election.timeout // the vote requests are sent only now (rule 25)
+	}
 	c.stored = done.hard
 	c.log.durable = max(c.log.durable, done.covers)
 	switch c.role {

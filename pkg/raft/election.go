@@ -18,8 +18,11 @@ type election struct {
 	hasContact bool
 	// boundUntil is the time at which promises made before the last restart expire.
 	boundUntil time.Duration
-	lost       lostLeader
-	early      bool // the current pre-vote started before the election timer fired
+	// abstainUntil is the end of the other members' head start after this member has yielded.
+	abstainUntil time.Duration
+	ledTerm      uint64 // the last term with a known leader, or the term at startup
+	lost         lostLeader
+	early        bool // the current pre-vote started before the election timer fired
 }
 
 // voteResponse is a peer's response to a vote or pre-vote request.
@@ -35,34 +38,50 @@ const (
 func (c *Core) resetElectionTimer() {
 	spread := uint64(c.cfg.ElectionTimeoutMax - c.cfg.ElectionTimeoutMin)
 	c.election.timeout = c.cfg.ElectionTimeoutMin + time.Duration(c.cfg.Rand(spread))
+	// An election fails if a disk write outlasts the timeout (rule 25).
+	if terms := c.hard.Term - c.election.ledTerm; terms > 1 {
+		c.election.timeout <<= min(terms-1, maxDoublings)
+	}
 	c.election.at = c.now + c.election.timeout
 	c.election.early = false
 }
 
-// maxStretch bounds the delay of a failover.
-const maxStretch = 5
+// These limits bound the delay of a failover.
+const (
+	maxDoublings = 3
+	maxStretch   = 5
+	// maxStretchTime lets a failover with timeouts of 2 s finish within half of a 15 s lease.
+	maxStretchTime = 1500 * time.Millisecond
+)
 
 // StretchTimeouts multiplies this member's election timeouts by a factor between 1 and 5, until the
-// next call. A member that is short of CPU cannot tell a silent peer from its own unread messages,
-// and an election would add to its load. Promises and leases keep their length, so any factor is
-// safe (rule 22).
+// next call, but adds at most 1.5 s. A member that is short of CPU cannot tell a silent peer from
+// its own unread messages, and an election would add to its load. Promises and leases keep their
+// length, so any factor is safe (rule 22).
 func (c *Core) StretchTimeouts(factor int, now time.Duration) {
 	c.beginInput(now)
 	c.election.stretch = time.Duration(min(max(factor, 1), maxStretch) - 1)
 	c.finishInput()
 }
 
+// stretched returns the effective length of a timeout.
+func (e *election) stretched(timeout time.Duration) time.Duration {
+	return timeout + min(e.stretch*timeout, maxStretchTime)
+}
+
 // campaignAt returns the time at which the election timer fires.
-func (e *election) campaignAt() time.Duration { return e.at + e.stretch*e.timeout }
+func (e *election) campaignAt() time.Duration { return e.at - e.timeout + e.stretched(e.timeout) }
 
 // quorumTimeout returns how long a leader stays in office without contact with a quorum.
 func (c *Core) quorumTimeout() time.Duration {
-	return (1 + c.election.stretch) * c.cfg.ElectionTimeoutMax
+	return c.election.stretched(c.cfg.ElectionTimeoutMax)
 }
 
 // contact records a message from the current term's leader and resets the election timer.
 func (c *Core) contact() {
 	c.election.contact, c.election.hasContact = c.now, true
+	c.election.ledTerm = c.hard.Term
+	c.election.abstainUntil = 0
 	c.resetElectionTimer()
 }
 
@@ -143,6 +162,8 @@ func (c *Core) tickElection() {
 		switch {
 		case c.now < c.election.boundUntil:
 			c.election.at = c.election.boundUntil
+		case c.now < c.election.abstainUntil:
+			c.resetElectionTimer()
 		case c.eligible():
 			c.preCampaign()
 		default:

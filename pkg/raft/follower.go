@@ -130,6 +130,7 @@ func onHeartbeat(c *Core, p *peer, m *Message) {
 		c.reject(m, m.LogTerm)
 	}
 	resp.Commit = c.log.commit
+	resp.Hint = uint64(len(c.writes.queue))
 	if c.stored.Term == c.hard.Term && c.stored.Promise == c.hard.Promise {
 		c.send = append(c.send, resp)
 	} else {

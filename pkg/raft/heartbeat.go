@@ -92,6 +92,9 @@ func onHeartbeatResp(c *Core, p *peer, m *Message) {
 		return
 	}
 	p.pr.Answered(c.now)
+	if m.Hint > 0 {
+		p.writingAt = c.now
+	}
 	if p.pr.HeartbeatAnswered() {
 		p.sendEmptyAppend = true
 	}

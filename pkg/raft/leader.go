@@ -17,12 +17,14 @@ type leadership struct {
 	unrecorded       bool   // true if a peer's incarnation is not yet recorded in the configuration
 	autoChangeDue    bool   // true if proposeAutoChange may have a change to propose
 
-	heartbeatAt time.Duration
-	rounds      rounds
-	transfer    transfer
-	noLease     bool // a leader transfer was requested in this term
-	scratch     []uint64
-	instants    []time.Duration
+	progressAt     time.Duration // last commit, or the first append after the log was all committed
+	heartbeatAt    time.Duration
+	rounds         rounds
+	transfer       transfer
+	noLease        bool // a leader transfer in this term can still succeed
+	toldToCampaign bool // a MsgTimeoutNow was sent in this term
+	scratch        []uint64
+	instants       []time.Duration
 }
 
 // becomeLeader makes this member the leader and appends a no-op entry, because earlier entries can
@@ -32,7 +34,8 @@ func (c *Core) becomeLeader() {
 	c.role = Leader
 	c.setLeader(c.id)
 	scratch, instants := c.lead.scratch, c.lead.instants
-	c.lead = leadership{scratch: scratch, instants: instants}
+	c.lead = leadership{progressAt: c.now, scratch: scratch, instants: instants}
+	c.election.ledTerm = c.hard.Term
 	c.clock.elect(c.now)
 	for _, p := range c.peers {
 		p.pr.Reset(c.log.last, c.newSession(), c.now)
@@ -87,7 +90,15 @@ func (c *Core) tickLeader() {
 		c.becomeFollower(c.hard.Term, 0)
 		return
 	}
+	if c.checksQuorum() && c.shouldYield() {
+		c.yield()
+		return
+	}
 	c.tickTransfer()
+	if c.shouldRenewTerm() {
+		c.renewTerm()
+		return
+	}
 	if c.now >= c.lead.heartbeatAt {
 		c.startRound()
 		c.dropRemovedPeers()
@@ -97,7 +108,8 @@ func (c *Core) tickLeader() {
 	}
 }
 
-// checksQuorum reports whether a leader steps down when it loses contact with a quorum.
+// checksQuorum reports whether a leader steps down when it loses contact with a quorum, or
+// when its entries do not commit.
 func (c *Core) checksQuorum() bool {
 	return c.cfg.CheckQuorum
 }
@@ -106,6 +118,9 @@ func (c *Core) nextLeaderTick() time.Duration {
 	next := c.lead.heartbeatAt
 	if c.checksQuorum() {
 		next = min(next, c.lastQuorumContact()+c.quorumTimeout())
+	}
+	if at, waiting := c.stallsAt(); waiting && at > c.now {
+		next = min(next, at)
 	}
 	if c.lead.transfer.to != 0 {
 		next = min(next, c.lead.transfer.until)

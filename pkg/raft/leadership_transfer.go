@@ -21,9 +21,9 @@ type transfer struct {
 // TransferLeadership starts a leader transfer to the given member, or to the most up-to-date voter
 // if to is 0. The leader brings the target up to date and then tells it to campaign immediately
 // (dissertation, section 3.10). During the transfer, proposals fail with ErrTransferring. After one
-// election timeout the leader aborts the transfer and resumes, but holds no lease for the rest of
-// its term. The transfer has ended when Output.State shows another leader or proposals are accepted
-// again.
+// election timeout the leader aborts the transfer and resumes. A target that was told to campaign
+// could still do so, so the leader then gets itself elected for a new term to regain its lease. The
+// transfer has ended when Output.State shows another leader or proposals are accepted again.
 func (c *Core) TransferLeadership(to MemberID, now time.Duration) error {
 	c.beginInput(now)
 	if c.role != Leader {
@@ -53,8 +53,7 @@ func (c *Core) TransferLeadership(to MemberID, now time.Duration) error {
 }
 
 // transferTarget returns the given member if it can take over leadership, and nil otherwise. If to
-// is 0, it returns the voter with the highest match index among those that responded within an
-// election timeout.
+// is 0, it returns the best of the voters that responded within an election timeout.
 func (c *Core) transferTarget(to MemberID) *peer {
 	var best *peer
 	for _, p := range c.peers {
@@ -66,11 +65,20 @@ func (c *Core) transferTarget(to MemberID) *peer {
 		if c.now-p.pr.Contact > c.cfg.ElectionTimeoutMax || p.pr.State == tracker.Snapshot {
 			continue
 		}
-		if best == nil || p.pr.Match > best.pr.Match {
+		if best == nil || betterTarget(p, best) {
 			best = p
 		}
 	}
 	return best
+}
+
+// betterTarget reports whether a transfer should go to p instead of other. A member can have the
+// whole log and still be unable to campaign, so failed targets take turns.
+func betterTarget(p, other *peer) bool {
+	if p.pr.Match != other.pr.Match {
+		return p.pr.Match > other.pr.Match
+	}
+	return p.failedTransferAt < other.failedTransferAt
 }
 
 // sendTimeoutNow tells the transfer target to campaign, once the target has the whole log.
@@ -81,12 +89,34 @@ func (c *Core) sendTimeoutNow() {
 		return
 	}
 	if p.pr.Match == c.log.last {
+		c.lead.toldToCampaign = true
 		c.send = append(c.send, Message{Type: MsgTimeoutNow, From: c.id, To: p.id, Term: c.hard.Term})
 	}
 }
 
 func (c *Core) tickTransfer() {
 	if c.lead.transfer.to != 0 && c.now >= c.lead.transfer.until {
+		if p := c.peer(c.lead.transfer.to); p != nil {
+			p.failedTransferAt = c.now
+		}
 		c.lead.transfer = transfer{}
 	}
+	if c.lead.transfer.to == 0 && !c.lead.toldToCampaign {
+		c.lead.noLease = false
+	}
+}
+
+// shouldRenewTerm reports whether a failed transfer has cost the leader its lease, and an election
+// would succeed without losing a proposal.
+func (c *Core) shouldRenewTerm() bool {
+	return c.lead.noLease && c.lead.transfer.to == 0 && c.log.commit == c.log.last &&
+		c.hasQuorumContact(c.cfg.ElectionTimeoutMin) && c.eligible()
+}
+
+// renewTerm makes the leader campaign as the target of its own transfer. The new term invalidates
+// any MsgTimeoutNow that is still in flight (rule 26).
+func (c *Core) renewTerm() {
+	c.becomeFollower(c.hard.Term, 0)
+	c.Stats.Elections++
+	c.campaign(true)
 }

@@ -53,8 +53,8 @@ func TestTransferToASlowMember(t *testing.T) {
 	nw.same()
 }
 
-// TestTransferTimesOut verifies that the leader resumes after one election timeout, without a lease
-// for the rest of the term.
+// TestTransferTimesOut verifies that the leader resumes after one election timeout, and regains its
+// lease in a new term.
 func TestTransferTimesOut(t *testing.T) {
 	t.Parallel()
 	nw, l := newNetworkWithLeader(t, 3)
@@ -63,6 +63,7 @@ func TestTransferTimesOut(t *testing.T) {
 		t.Fatal("no lease before the transfer")
 	}
 	nw.isolate(3)
+	term := l.c.hard.Term
 	must(t, l.c.TransferLeadership(3, nw.now))
 	if _, ok := l.c.Lease(nw.now); ok {
 		t.Fatal("lease is valid during a transfer")
@@ -76,13 +77,54 @@ func TestTransferTimesOut(t *testing.T) {
 	if l.c.log.commit < i {
 		t.Fatal("nothing is committed after the transfer")
 	}
-	if _, ok := l.c.Lease(nw.now); ok {
-		t.Fatal("lease is valid after a transfer was requested")
+	if _, ok := l.c.Lease(nw.now); !ok || l.c.hard.Term != term+1 {
+		t.Fatalf("Lease returned %v in term %d after a failed transfer; want true in term %d", ok, l.c.hard.Term, term+1)
 	}
 	nw.heal()
+	nw.queue = append(nw.queue, Message{Type: MsgTimeoutNow, From: 1, To: 3, Term: term, Incarnation: l.inc})
 	nw.advance(time.Second)
 	if nw.leader() != l {
 		t.Fatal("unexpected leader change")
+	}
+}
+
+// TestFailedTransferKeepsLeaseOffInItsTerm covers a leader that cannot start a new term: the delayed
+// request to campaign can still succeed.
+func TestFailedTransferKeepsLeaseOffInItsTerm(t *testing.T) {
+	t.Parallel()
+	nw, l := newNetworkWithLeader(t, 3)
+	nw.drop = func(m Message) bool { return m.Type == MsgTimeoutNow }
+	l.c.SetStandby(true, nw.now)
+	must(t, l.c.TransferLeadership(3, nw.now))
+	nw.advance(time.Second)
+	if _, ok := l.c.Lease(nw.now); ok || l.c.role != Leader {
+		t.Fatalf("Lease returned %v on a %v after a failed transfer; want false on the leader", ok, l.c.role)
+	}
+}
+
+func TestTransferToLaggingMemberKeepsTheTerm(t *testing.T) {
+	t.Parallel()
+	nw, l := newNetworkWithLeader(t, 3)
+	nw.drop = func(m Message) bool { return m.To == 3 && m.Type == MsgAppend }
+	nw.propose(l, "x")
+	term := l.c.hard.Term
+	must(t, l.c.TransferLeadership(3, nw.now))
+	nw.advance(time.Second)
+	if _, ok := l.c.Lease(nw.now); !ok || l.c.hard.Term != term {
+		t.Fatalf("Lease returned %v in term %d after a failed transfer; want true in term %d", ok, l.c.hard.Term, term)
+	}
+}
+
+func TestTransferTriesAnotherMember(t *testing.T) {
+	t.Parallel()
+	nw, l := newNetworkWithLeader(t, 3)
+	nw.core(2).SetStandby(true, nw.now) // as after a disk stall, which the leader cannot see
+	for range 2 {
+		must(t, l.c.TransferLeadership(0, nw.now))
+		nw.advance(time.Second)
+	}
+	if nw.leader() != nw.host(3) {
+		t.Fatalf("member 1 has status %+v after two transfers; want member 3 to lead", l.c.Status())
 	}
 }
 

@@ -16,8 +16,8 @@ import (
 // correct even in that case.
 //
 // ok is false if this member is not the leader, has not yet committed an entry in its term, or has
-// started a leader transfer in this term. The lease ends as soon as the role changes: a caller that
-// caches until must discard it when Output.State shows a different role or term.
+// started a leader transfer that can still succeed. The lease ends as soon as the role changes: a
+// caller that caches until must discard it when Output.State shows a different role or term.
 func (c *Core) Lease(now time.Duration) (until time.Duration, ok bool) {
 	now = max(now, c.now)
 	if !c.ready() || c.lead.noLease {

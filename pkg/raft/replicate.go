@@ -126,6 +126,7 @@ func onAppendResp(c *Core, p *peer, m *Message) {
 		return
 	}
 	if p.pr.Acked(m.Index) {
+		p.advancedAt = c.now
 		c.maybeCommit()
 	}
 	c.trimReplicated()

@@ -23,7 +23,7 @@ type Config struct {
 	// is 0.5.
 	HeartbeatThreshold float64
 	// CheckQuorum makes a leader step down if it has had no contact with a quorum for
-	// ElectionTimeoutMax.
+	// ElectionTimeoutMax, or if its entries do not reach a quorum.
 	CheckQuorum bool
 	// Standby prevents this member from campaigning, regardless of the configuration.
 	Standby bool

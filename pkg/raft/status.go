@@ -77,6 +77,8 @@ type Stats struct {
 	LeaderChanges    uint64 // leader changes observed by this member
 	// Votes that this standby rejected because the candidate's log was behind.
 	StandbyRefusals uint64
+	// CommitStalls counts how often this member stepped down because its entries did not commit.
+	CommitStalls uint64
 }
 
 // Status returns a copy of the core's state.

@@ -50,3 +50,16 @@ func TestStretchedTimeoutsKeepEarlyElection(t *testing.T) {
 	nw.setConnected(false, 2, 3)
 	nw.wantSuccessor(2, promised, promised+earlySlot/4)
 }
+
+func TestStretchAddsLimitedTime(t *testing.T) {
+	t.Parallel()
+	nw, old := newNetworkWithLeader(t, 3, withTimeouts(time.Second))
+	nw.advance(time.Second) // the followers draw different timeouts
+	nw.stretch(maxStretch, 1, 2, 3)
+	nw.isolate(1)
+	const limit = 3500 * time.Millisecond
+	nw.advance(limit)
+	if next := nw.leader(); next == nil || next == old || old.c.role == Leader {
+		t.Fatalf("member 1 is %v and member 2 is %v after %v; want a new leader", old.c.role, nw.core(2).role, limit)
+	}
+}

@@ -257,8 +257,9 @@ type Message struct {
 	// Commit is the sender's commit index in an append, a heartbeat and their responses. In a
 	// heartbeat it is capped at the receiver's match index.
 	Commit uint64
-	// Hint is the highest index in the sender's log that may still match. It is set only when an
-	// append-resp is a rejection.
+	// Hint depends on the message type:
+	//   - rejected append-resp: the highest index in the sender's log that may still match
+	//   - heartbeat-resp: the number of writes in flight; always 0 before release 0.4.0
 	Hint uint64
 	// Round identifies a heartbeat round, a follower's read request or a hello. Responses echo it.
 	Round uint64

@@ -12927,7 +12927,11 @@ type NodeStatus struct {
 	// broadcast_p99 is the 99th percentile of the time from sending a heartbeat round until a quorum
 	// responded, over the last 30 to 60 s. Only a leader that has measured 100 rounds sets it. It is
 	// never sent to another member.
-	BroadcastP99  *durationpb.Duration `protobuf:"bytes,48,opt,name=broadcast_p99,json=broadcastP99,proto3" json:"broadcast_p99,omitempty"`
+	BroadcastP99 *durationpb.Duration `protobuf:"bytes,48,opt,name=broadcast_p99,json=broadcastP99,proto3" json:"broadcast_p99,omitempty"`
+	// commit_stall is how long this node's log has had uncommitted entries without any commit. It is
+	// set only if the node has a leader, and the wait exceeds both 2 s and four election timeouts. It
+	// is never sent to another member.
+	CommitStall   *durationpb.Duration `protobuf:"bytes,49,opt,name=commit_stall,json=commitStall,proto3" json:"commit_stall,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13294,6 +13298,13 @@ func (x *NodeStatus) GetActivity() *Activity {
 func (x *NodeStatus) GetBroadcastP99() *durationpb.Duration {
 	if x != nil {
 		return x.BroadcastP99
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetCommitStall() *durationpb.Duration {
+	if x != nil {
+		return x.CommitStall
 	}
 	return nil
 }
@@ -14931,7 +14942,7 @@ const file_coordd_proto_rawDesc = "" +
 	"catchingUp\x88\x01\x01B\x0e\n" +
 	"\f_catching_up\"+\n" +
 	"\rStatusRequest\x12\x1a\n" +
-	"\bactivity\x18\x01 \x01(\bR\bactivity\"\xef\r\n" +
+	"\bactivity\x18\x01 \x01(\bR\bactivity\"\xad\x0e\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -14990,7 +15001,8 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05links\x18- \x03(\v2\x13.coordd.v1.PeerLinkR\x05links\x12\x17\n" +
 	"\atold_by\x18. \x01(\tR\x06toldBy\x12/\n" +
 	"\bactivity\x18/ \x01(\v2\x13.coordd.v1.ActivityR\bactivity\x12>\n" +
-	"\rbroadcast_p99\x180 \x01(\v2\x19.google.protobuf.DurationR\fbroadcastP99\x1a;\n" +
+	"\rbroadcast_p99\x180 \x01(\v2\x19.google.protobuf.DurationR\fbroadcastP99\x12<\n" +
+	"\fcommit_stall\x181 \x01(\v2\x19.google.protobuf.DurationR\vcommitStall\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"n\n" +
@@ -15382,17 +15394,18 @@ var file_coordd_proto_depIdxs = []int32{
 	159, // 141: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
 	157, // 142: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
 	174, // 143: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
-	174, // 144: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	158, // 145: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	175, // 146: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	174, // 147: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	174, // 148: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	174, // 149: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	150, // [150:150] is the sub-list for method output_type
-	150, // [150:150] is the sub-list for method input_type
-	150, // [150:150] is the sub-list for extension type_name
-	150, // [150:150] is the sub-list for extension extendee
-	0,   // [0:150] is the sub-list for field type_name
+	174, // 144: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
+	174, // 145: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	158, // 146: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	175, // 147: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	174, // 148: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	174, // 149: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	174, // 150: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	151, // [151:151] is the sub-list for method output_type
+	151, // [151:151] is the sub-list for method input_type
+	151, // [151:151] is the sub-list for extension type_name
+	151, // [151:151] is the sub-list for extension extendee
+	0,   // [0:151] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }

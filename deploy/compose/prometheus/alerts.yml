@@ -23,6 +23,17 @@ groups:
           summary: "{{ $labels.job }} has lost quorum"
           description: "Only {{ $value }} nodes of {{ $labels.job }} are up, which is not a quorum, and none has a leader. Locks and IDs cannot be issued."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddnomajority
+      - alert: CoorddCommitsStalled
+        # Leaders that step down in turn would reset the timer of a rule without the range.
+        expr: |
+          max by (job) (max_over_time(coordd_commits_stalled[1m])) == 1
+          unless on (job) max by (job) (changes(coordd_commit_index[1m])) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Writes on {{ $labels.job }} do not commit"
+          description: "{{ $labels.job }} has a leader, but no entry has reached the disks of a quorum for a minute. Locks and IDs cannot be issued, and holders lose their locks when their TTL expires."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddcommitsstalled
       - alert: CoorddStandbyHasNewestLog
         expr: |
           sum by (job) (increase(coordd_standby_refusals_total[2m])) > 2

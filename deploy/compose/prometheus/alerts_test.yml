@@ -220,6 +220,19 @@ tests:
       - {expr: 'count by (job) (ALERTS{alertname="CoorddRefusals", alertstate="firing"})', eval_time: 5m}
       - {expr: 'count by (job) (ALERTS{alertname="CoorddRefusals", alertstate="firing"})', eval_time: 13m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
 
+  # Near miss: only one follower receives no entries, and the others commit.
+  - name: CoorddCommitsStalled
+    interval: 15s
+    input_series:
+      - {series: 'coordd_commits_stalled{job="coordd-bad", instance="n1"}', values: '0x20 1x40'}
+      - {series: 'coordd_commit_index{job="coordd-bad", instance="n1"}', values: '0+1x20 20x40'}
+      - {series: 'coordd_commits_stalled{job="coordd-near", instance="n1"}', values: '0x20 1x40'}
+      - {series: 'coordd_commit_index{job="coordd-near", instance="n1"}', values: '0+1x20 20x40'}
+      - {series: 'coordd_commit_index{job="coordd-near", instance="n2"}', values: '0+1x60'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddCommitsStalled", alertstate="firing"})', eval_time: 5m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddCommitsStalled", alertstate="firing"})', eval_time: 8m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+
   # Near miss: a write that waits for a moment.
   - name: CoorddDiskStalled
     interval: 15s

@@ -30,6 +30,7 @@ func TestConsoleShowsFailureStates(t *testing.T) {
 		"one down":     {[]string{member("n1", "leader", ""), member("n2", "follower", ""), silent("n3")}, []string{"Degraded: 2/3 nodes up, tolerates no failures", "n3 is unreachable"}, "SERVING"},
 		"no quorum":    {[]string{member("n1", "candidate", ""), silent("n2"), silent("n3")}, []string{"No quorum: 1/3 nodes up, 2 needed", "Holders stop when their TTL ends", "n2 and n3 are unreachable"}, "NO_QUORUM"},
 		"full disk":    {[]string{member("n1", "leader", ""), member("n2", "follower", `,"disk_stalled":true`), member("n3", "follower", "")}, []string{"n2 has a full or stalled disk", "follower, disk stalled"}, "SERVING"},
+		"stalled":      {[]string{member("n1", "leader", `,"commit_stall":"9s"`), member("n2", "follower", ""), member("n3", "follower", "")}, []string{"Writes stalled: no entry commits", "n1 has seen no commit for"}, "STALLED"},
 		"recovering":   {[]string{member("n1", "leader", ""), member("n2", "follower", `,"recovering":true`), member("n3", "follower", "")}, []string{"n2 is recovering"}, "SERVING"},
 		"five":         {[]string{member("n1", "leader", ""), member("n2", "follower", ""), member("n3", "follower", ""), member("n4", "follower", ""), member("n5", "learner", "")}, []string{"Healthy: 4/4 nodes up, tolerates 1 failure"}, "SERVING"},
 		"election":     {[]string{member("n1", "candidate", ""), member("n2", "follower", ""), silent("n3")}, []string{"Electing a leader"}, "ELECTING"},

@@ -56,6 +56,7 @@ export function assess(state, st) {
     return result('down', 'No quorum', st ? `${able}/${voters.length} nodes up, ${able < needed ? `${needed} needed` : 'no leader'}` : '', outage)
   }
   if (state === 'ELECTING' || st && !leader) return result('degraded', 'Electing a leader', '', 'Requests wait until the election ends, usually within a second.')
+  if (leader ? leader.commit_stall : state === 'STALLED') return result('down', 'Writes stalled', 'no entry commits', outage)
   if (!st) return state ? result('healthy', 'Quorum available', '') : result('unknown', 'Status unknown', '')
   const spare = able - needed
   const detail = `${able}/${voters.length} nodes up, tolerates ${spare > 0 ? plural(spare, 'failure') : 'no failures'}`
@@ -73,6 +74,7 @@ function about(n, st) {
   const all = []
   const report = (/** @type {unknown} */ is, /** @type {string} */ text, /** @type {string} */ run = '') => is && all.push({ text: `${n.name} ${text}`, run })
   report(n.disk_stalled, 'has a full or stalled disk, and cannot become leader until the disk recovers. On its host, run:', 'df -h; coordd check disk')
+  report(n.commit_stall, `has seen no commit for ${span(seconds(n.commit_stall))}, although entries are waiting. Check the disks and the network:`, 'coordd check cluster')
   report(n.recovering, 'is recovering entries lost from the end of its log. It returns to normal once it has caught up.')
   report(n.blank && !n.first_start, 'has an empty data directory, and cannot vote until a leader admits it.')
   report(n.removed, 'was removed from the cluster. It can rejoin with an empty data directory and --join.')

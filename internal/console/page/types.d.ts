@@ -38,6 +38,7 @@ export interface Peer {
 export interface Node {
   name: string; id: string; role: string; reachable: boolean; lag: string; term: string; version: string; uptime?: string; http_url: string
   disk_free_bytes: string; nats_connected: boolean; recovering: boolean; removed: boolean; disk_stalled: boolean; blank: boolean
+  commit_stall?: string
   joining: string; first_start: string; missing: string[]; refused_by: string[]; told_by: string; certificate_end?: string
   wall_clock?: string; down_since?: string; down_since_exact?: boolean
   peers: Peer[]; links: { name: string; address: string; connected: boolean; error: string }[]
@@ -46,7 +47,7 @@ export interface Status {
   cluster: { id: string; name: string; leader: string; term: string; fence: string }
   nodes: Node[]; active: string[]; proposed: string[] | null
 }
-export interface Health { state: 'SERVING' | 'ELECTING' | 'NO_QUORUM' | 'PARTITIONED'; leader_contact?: string; login: boolean }
+export interface Health { state: 'SERVING' | 'ELECTING' | 'NO_QUORUM' | 'PARTITIONED' | 'STALLED'; leader_contact?: string; login: boolean }
 export interface Member { name: string; role: string; leader: boolean; reachable: boolean }
 
 export interface Sample { at: string; locks_per_s: number; commit_p50: string; commit_p99: string }

@@ -22,6 +22,7 @@ var flagAlertsFaster = flag.Float64("alerts.faster", 60, "factor by which the du
 // notCaused lists the alerts that take too long to trigger in this test. Only alerts_test.yml
 // covers them.
 var notCaused = map[string]string{
+	"CoorddCommitsStalled": "requires stalled disks on several nodes; TestNetStalledCommits checks the metric",
 	"CoorddLogNotCut":      "requires a log of two million entries",
 	"CoorddMarksNearQuota": "requires 80,000 completed jobs",
 }

@@ -52,6 +52,9 @@
 // and run package bootstrap, while their name servers fail. All static members may be wiped. No
 // node may be allowed to bootstrap once a cluster has committed an entry.
 //
+// The million seeds from [FirstGraySeed] check availability instead: after each gray failure that
+// leaves a healthy quorum, writes must resume within the documented bound.
+//
 // In one seed in four, the network carries datagrams and each pair of nodes runs the protocol and
 // cipher of the UDP transport. Datagrams are also corrupted, forged, black-holed and replayed. Each
 // message must still be delivered at most once, appends must stay in order, and a healthy network

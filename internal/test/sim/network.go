@@ -30,6 +30,8 @@ type route struct {
 	resets  int           // connection resets; each drops the messages in flight
 	clogged bool          // messages are held back, not dropped
 	held    []func()      // deliveries to run when the clog clears
+	// dropsEntries drops the messages that carry entries, as a wrong MTU does.
+	dropsEntries bool
 	// Datagram faults.
 	swallows       bool // drop all datagrams while TCP still works
 	narrow         int  // drop datagrams larger than this many bytes; 0 disables
@@ -96,6 +98,9 @@ func (w *world) send(from *node, m raft.Message) {
 	}
 	if m.To == from.id || m.To == 0 || m.To > maxID {
 		w.fail("node %d sends %s to %d", from.id, m.Type, m.To)
+	}
+	if w.net.routes[m.From][m.To].dropsEntries && len(m.Entries) > 0 {
+		return
 	}
 	if w.udp.on && w.post(from, &m) {
 		return

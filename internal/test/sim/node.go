@@ -6,6 +6,7 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/pipeline"
 	"github.com/coordd/coordd/pkg/raft/storage"
@@ -72,6 +73,7 @@ type node struct {
 	lastAckAt    time.Duration
 
 	promisedUntil time.Duration // clock reading at which the promise to a leader expires
+	handovers     policy.Attempts
 }
 
 // newNode replaces a member's directory with an empty one. It does not start the node.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/coordd/coordd/internal/service/policy"
@@ -26,13 +27,18 @@ func (w *world) carried(n *node) bool {
 // the peer network.
 func (r *leadership) handOver() {
 	n, w := r.n, r.n.w
-	successor := policy.Successor(n.conf().Members, n.id, func(m *raft.Member) bool {
+	st := n.core.Status()
+	members := n.handovers.Order(n.conf().Members, func(id raft.MemberID) bool {
+		return slices.ContainsFunc(st.Peers, func(p raft.PeerStatus) bool { return p.ID == id && p.Match >= st.Commit })
+	})
+	successor := policy.Successor(members, n.id, func(m *raft.Member) bool {
 		to := w.byID[m.ID]
 		return to != nil && to.awake() && !w.net.blocked(n.id, m.ID) && w.carried(to)
 	})
 	if successor == 0 {
 		return
 	}
+	n.handovers.Add(successor)
 	err := n.core.TransferLeadership(successor, n.clock())
 	w.note("node %d hands over to %d, which NATS reaches: %v", n.id, successor, err)
 	if err == nil {

@@ -165,7 +165,7 @@ type world struct {
 
 // withDefaults fills in the zero fields.
 func (opt Options) withDefaults() Options {
-	if opt.Nodes == 0 {
+	if opt.Nodes == 0 || opt.Nodes < 3 && isGraySeed(opt.Seed) {
 		opt.Nodes = 3
 	}
 	if opt.Pace == (Pace{}) {
@@ -203,6 +203,10 @@ func Run(opt Options) (rep Report, err error) {
 		rep = w.report
 	}()
 	w.build()
+	if isGraySeed(opt.Seed) {
+		w.runGrayFailures()
+		return w.report, nil
+	}
 	w.after(opt.Pace.Client, w.propose)
 	w.after(opt.Pace.Disturb, w.disturb)
 	w.after(opt.Pace.Operate, w.operate)

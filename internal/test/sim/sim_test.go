@@ -57,6 +57,13 @@ func TestSeedsWithLeaseReads(t *testing.T) {
 	}
 }
 
+// TestSeedsWithGrayFailures runs a few seeds of the range that TestSeeds reaches with
+// -sim.seed=5000000.
+func TestSeedsWithGrayFailures(t *testing.T) {
+	t.Parallel()
+	runSeeds(t, FirstGraySeed, 4)
+}
+
 // TestSeedsThatOnceFailed replays what the explore group of .ci/run has found.
 func TestSeedsThatOnceFailed(t *testing.T) {
 	t.Parallel()
@@ -115,6 +122,14 @@ func runSeeds(t *testing.T, first, count uint64) Report {
 // demandAll checks that every kind of fault, operation and outcome has occurred.
 func demandAll(t *testing.T, total *Report, first, count uint64) {
 	t.Helper()
+	if isGraySeed(first) {
+		for _, f := range grayFailureKinds {
+			if total.Faults[f.name] == 0 {
+				t.Errorf("the gray failure %q never happened", f.name)
+			}
+		}
+		return
+	}
 	for _, k := range FaultKinds() {
 		// Some faults need commands that old nodes block.
 		if total.Faults[k] == 0 && !isVersionSeed(first) {

@@ -49,9 +49,9 @@ func (l *loop) transfer(to raft.MemberID, now time.Duration, result chan<- error
 		switch {
 		case s.Leader != 0 && s.Leader != l.n.cfg.ID && (to == 0 || s.Leader == to):
 			result <- nil
-		case s.Term > term && s.Leader != 0:
+		case s.Term > term && s.Leader != 0 && s.Leader != l.n.cfg.ID:
 			result <- fmt.Errorf("%w: member %s was elected instead", ErrTransferFailed, s.Leader)
-		case s.Role == raft.Leader && s.Term == term && l.core.Status().Transferee == 0, now >= giveUp:
+		case s.Role == raft.Leader && l.core.Status().Transferee == 0, now >= giveUp:
 			result <- fmt.Errorf("%w: the target did not become leader before the timeout", ErrTransferFailed)
 		default:
 			return false

@@ -31,6 +31,7 @@ type loop struct {
 	lastOperatorChange logPoint      // last change requested by an operator
 	standby            bool          // if true, never campaign, regardless of the configuration
 	applied            uint64        // last reported to the core
+	commitStalls       uint64        // as last logged
 
 	unknownPeers   unknownPeers
 	bootstrapLog   bootstrapLog

@@ -52,6 +52,7 @@ type Node struct {
 	base            atomic.Uint64 // index before the first log entry
 	announceStandby atomic.Bool   // Config.Standby, until the configuration records it
 	leaderContact   atomic.Int64  // time of the leader's last message, in monotonic nanoseconds
+	progressAt      atomic.Int64  // when the log last committed an entry or had none waiting
 	version         atomic.Uint32 // highest command version that may be proposed
 	joining         atomic.Pointer[string]
 	clusterExists   atomic.Bool // set by cancelBootstrap

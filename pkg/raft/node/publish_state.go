@@ -30,6 +30,9 @@ func (l *loop) publishState(out *raft.Output, now time.Duration) {
 	l.soft = out.State
 	cluster, ok := l.core.ClusterTime(now)
 	l.n.clock.setClusterTime(cluster, now, ok)
+	if l.soft.Commit != old.Commit || old.Commit >= old.Last {
+		l.n.progressAt.Store(int64(now)) // before the indexes, which Status loads first
+	}
 	l.n.commit.Store(l.soft.Commit) // before the lease; see leaseIndex
 	l.n.last.Store(l.soft.Last)
 	l.n.clock.setLease(l.core.Lease(now))
@@ -53,6 +56,11 @@ func (l *loop) publishState(out *raft.Output, now time.Duration) {
 	}
 	if l.activeIndex != l.configIndex && l.soft.Commit >= l.configIndex {
 		l.activate()
+	}
+	if stalls := l.core.Stats.CommitStalls; stalls != l.commitStalls {
+		l.commitStalls = stalls
+		l.n.cfg.Logger.Warn("stepping down because entries do not reach a quorum; check this node's network for packet loss or a wrong MTU",
+			"commit", l.soft.Commit, "last", l.soft.Last)
 	}
 	if old.Role == raft.Leader && (l.soft.Role != raft.Leader || l.soft.Term != old.Term) {
 		l.n.snapshotSender.cancelAll()

@@ -57,6 +57,9 @@ type Status struct {
 	// ClusterVersion is the highest command version that may be proposed.
 	ClusterVersion uint32
 	Lease          bool
+	// CommitStall is how long this member's log has had uncommitted entries without any commit. It is
+	// 0 if no leader is known, and until the wait exceeds both 2 s and four election timeouts.
+	CommitStall time.Duration
 	// Transferee is the target of the leader transfer in progress, or 0.
 	Transferee raft.MemberID
 
@@ -183,6 +186,7 @@ func (n *Node) Status() Status {
 	}
 	s.First = n.base.Load() + 1
 	s.Applied, s.Commit, s.Last = n.apply.applied.Load(), n.commit.Load(), n.last.Load()
+	s.CommitStall = n.commitStall(&s, now)
 	if s.Leader != 0 && s.Leader != s.ID {
 		s.LeaderContact = max(now-time.Duration(n.leaderContact.Load()), 0)
 	}
@@ -205,4 +209,13 @@ func (n *Node) Status() Status {
 	default:
 	}
 	return s
+}
+
+// commitStall returns the value of Status.CommitStall.
+func (n *Node) commitStall(s *Status, now time.Duration) time.Duration {
+	wait := now - time.Duration(n.progressAt.Load())
+	if s.Leader == 0 || s.Commit >= s.Last || wait < max(2*time.Second, 4*n.cfg.ElectionTimeoutMax) {
+		return 0
+	}
+	return wait
 }
