@@ -68,6 +68,24 @@ func TestStalledLeaderYields(t *testing.T) {
 	}
 }
 
+func TestReadsDoNotPostponeTheStallCheck(t *testing.T) {
+	t.Parallel()
+	nw, leader := newNetworkWithLeader(t, 3)
+	nw.dropEntries(1)
+	nw.propose(leader, "large")
+	leader.c.peer(2).advancedAt = nw.now + time.Millisecond // the first check finds recent progress
+	for end := nw.now + 2*defaultStall; nw.now < end && leader.c.role == Leader; nw.now += 10 * time.Millisecond {
+		leader.c.ReadIndex(1, nw.now)
+		nw.settle()
+		if leader.c.NextTick() <= nw.now {
+			leader.c.Tick(nw.now)
+		}
+	}
+	if leader.c.role == Leader {
+		t.Fatalf("member 1 still leads after a stall of %v; want a follower", 2*defaultStall)
+	}
+}
+
 func TestYieldingLeaderLetsOthersCampaignFirst(t *testing.T) {
 	t.Parallel()
 	nw, old := newNetworkWithLeader(t, 3)

@@ -18,6 +18,7 @@ type leadership struct {
 	autoChangeDue    bool   // true if proposeAutoChange may have a change to propose
 
 	progressAt     time.Duration // last commit, or the first append after the log was all committed
+	tickedAt       time.Duration
 	heartbeatAt    time.Duration
 	rounds         rounds
 	transfer       transfer
@@ -34,7 +35,7 @@ func (c *Core) becomeLeader() {
 	c.role = Leader
 	c.setLeader(c.id)
 	scratch, instants := c.lead.scratch, c.lead.instants
-	c.lead = leadership{progressAt: c.now, scratch: scratch, instants: instants}
+	c.lead = leadership{progressAt: c.now, tickedAt: c.now, scratch: scratch, instants: instants}
 	c.election.ledTerm = c.hard.Term
 	c.clock.elect(c.now)
 	for _, p := range c.peers {
@@ -86,6 +87,7 @@ func (c *Core) newSession() uint64 {
 func (c *Core) ready() bool { return c.role == Leader && c.log.commit >= c.lead.termStart }
 
 func (c *Core) tickLeader() {
+	c.lead.tickedAt = c.now
 	if c.checksQuorum() && !c.hasQuorumContact(c.quorumTimeout()) {
 		c.becomeFollower(c.hard.Term, 0)
 		return
@@ -119,8 +121,15 @@ func (c *Core) nextLeaderTick() time.Duration {
 	if c.checksQuorum() {
 		next = min(next, c.lastQuorumContact()+c.quorumTimeout())
 	}
-	if at, waiting := c.stallsAt(); waiting && at > c.now {
+	// Reads start rounds and postpone the heartbeat timer, so these checks need their own.
+	recheck := c.lead.tickedAt + c.cfg.heartbeatPeriod()
+	if at, waiting := c.stallsAt(); waiting && at > c.lead.tickedAt {
 		next = min(next, at)
+	} else if waiting {
+		next = min(next, recheck)
+	}
+	if c.lead.noLease {
+		next = min(next, recheck)
 	}
 	if c.lead.transfer.to != 0 {
 		next = min(next, c.lead.transfer.until)

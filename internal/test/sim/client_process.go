@@ -256,6 +256,9 @@ func (x *exchange) receive(try int, a *response) {
 		c.w.operated("no responders")
 	case busy:
 		c.w.operated("BUSY")
+		if c.session == nil { // a busy leader sheds new sessions on purpose
+			c.lastResponseAt = c.w.now
+		}
 	}
 	if try == len(x.sent)-1 {
 		var pause time.Duration
