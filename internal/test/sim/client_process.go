@@ -137,7 +137,12 @@ func (c *client) crash() {
 }
 
 // start restarts the process with empty state.
-func (c *client) start() { c.down = c.w.silent }
+func (c *client) start() {
+	if c.down {
+		c.conn.reset() // a reconnect that began during the crash never completes
+	}
+	c.down = c.w.silent
+}
 
 // exchange is a request that is retried until it gets a response.
 type exchange struct {
