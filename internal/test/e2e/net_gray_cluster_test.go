@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -60,7 +62,10 @@ func newGrayCluster(t *testing.T, n int, flags ...string) *grayCluster {
 		g.nodes = append(g.nodes, nd)
 	}
 	g.endWithTest()
-	g.start(g.nodes...)
+	for _, nd := range g.nodes {
+		testenv.Must(t, nd.start(bin))
+	}
+	g.waitReady(g.nodes...)
 	return g
 }
 
@@ -88,16 +93,32 @@ func (g *grayCluster) heal() {
 	g.waitReady(g.nodes...)
 }
 
-func (g *grayCluster) getAsOperator(nd *node, path string) string {
+// waitReady waits over HTTPS: a node accepts plain probes only from loopback.
+func (g *grayCluster) waitReady(nodes ...*node) {
 	g.t.Helper()
+	for _, nd := range nodes {
+		testenv.Eventually(g.t, nd.name+" to be ready", func() bool {
+			code, _ := g.get(nd, "/readyz")
+			return code == http.StatusOK
+		})
+	}
+}
+
+// get sends a request as the operator. If the request fails, get returns 0 and the error.
+func (g *grayCluster) get(nd *node, path string) (code int, body string) {
 	c := g.profile.HTTPClient(g.profile.Operator)
+	c.Timeout = 5 * time.Second
 	defer c.CloseIdleConnections()
 	response, err := c.Get(nd.httpURL() + path)
-	testenv.Must(g.t, err)
+	if err != nil {
+		return 0, err.Error()
+	}
 	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	testenv.Must(g.t, err)
-	return string(body)
+	text, err := io.ReadAll(response.Body)
+	if err != nil {
+		return 0, err.Error()
+	}
+	return response.StatusCode, string(text)
 }
 
 // nameServer resolves HOST.test to the address of a host of the fabric.

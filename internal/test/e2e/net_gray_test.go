@@ -172,13 +172,13 @@ func TestNetStalledCommits(t *testing.T) {
 		write <- err
 	}()
 	testenv.Eventually(t, "/readyz to report the stall", func() bool {
-		code, body := leader.get("/readyz?verbose")
+		code, body := g.get(leader, "/readyz?verbose")
 		return code == http.StatusServiceUnavailable && strings.Contains(body, "no entry has been committed")
 	})
-	if body := g.getAsOperator(leader, "/api/v1/health"); !strings.Contains(body, `"STALLED"`) {
+	if _, body := g.get(leader, "/api/v1/health"); !strings.Contains(body, `"STALLED"`) {
 		t.Errorf("GET /health returned %s; want STALLED", body)
 	}
-	if body := g.getAsOperator(leader, "/metrics"); !strings.Contains(body, "\ncoordd_commits_stalled 1\n") {
+	if _, body := g.get(leader, "/metrics"); !strings.Contains(body, "\ncoordd_commits_stalled 1\n") {
 		t.Error("GET /metrics lacks coordd_commits_stalled 1")
 	}
 	if out, err := g.operate("check", "cluster"); err == nil || !strings.Contains(string(out), leader.name+" has seen no commit") {
