@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"crypto/rand"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -28,6 +29,7 @@ type grayCluster struct {
 	*cluster
 	f     *fabric
 	names *nameServer
+	token string
 	undo  []func()
 }
 
@@ -46,6 +48,9 @@ func newGrayCluster(t *testing.T, n int, flags ...string) *grayCluster {
 	}
 	f := newFabric(t, hosts...)
 	g := &grayCluster{cluster: &cluster{t: t, bin: bin, profile: testenv.Production(t)}, f: f, names: startNameServer(t, f)}
+	g.token = rand.Text()
+	tokenFile := filepath.Join(t.TempDir(), "token")
+	testenv.Must(t, os.WriteFile(tokenFile, []byte(g.token+"\n"), 0o600))
 	for _, host := range hosts {
 		profile := *g.profile
 		profile.Host = host + ".test"
@@ -56,7 +61,7 @@ func newGrayCluster(t *testing.T, n int, flags ...string) *grayCluster {
 		testenv.Must(t, err)
 		nd := &node{name: host, profile: &profile, wrap: []string{"ip", "netns", "exec", host}, dataDir: n.DataDir,
 			logPath: filepath.Join(t.TempDir(), host+".log"), natsURL: profile.NATSURL(n.NATS), httpAddr: n.HTTP}
-		nd.args = slices.Concat([]string{"serve", "--name", host, "--data-dir", n.DataDir,
+		nd.args = slices.Concat([]string{"serve", "--name", host, "--data-dir", n.DataDir, "--console-token-file", tokenFile,
 			"--peer-listen", n.Peer, "--peers", strings.Join(peers, ","), "--nats-listen", n.NATS, "--http-listen", n.HTTP,
 			"--nats-cluster-listen", f.at(host, portRoutes), "--nats-routes", strings.Join(routes, ",")}, secure, flags)
 		g.nodes = append(g.nodes, nd)
@@ -104,12 +109,15 @@ func (g *grayCluster) waitReady(nodes ...*node) {
 	}
 }
 
-// get sends a request as the operator. If the request fails, get returns 0 and the error.
+// get sends a request with the console token. If the request fails, get returns 0 and the error.
 func (g *grayCluster) get(nd *node, path string) (code int, body string) {
-	c := g.profile.HTTPClient(g.profile.Operator)
+	request, err := http.NewRequest(http.MethodGet, nd.httpURL()+path, nil)
+	testenv.Must(g.t, err)
+	request.Header.Set("Authorization", "Bearer "+g.token)
+	c := g.profile.HTTPClient(testenv.User{})
 	c.Timeout = 5 * time.Second
 	defer c.CloseIdleConnections()
-	response, err := c.Get(nd.httpURL() + path)
+	response, err := c.Do(request)
 	if err != nil {
 		return 0, err.Error()
 	}
