@@ -3,17 +3,14 @@
 package helmtest
 
 import (
-	"context"
 	"fmt"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/coordd/coordd/internal/test/testenv"
-	"golang.org/x/net/dns/dnsmessage"
+	"github.com/coordd/coordd/internal/test/testenv/dnstest"
 )
 
 const (
@@ -41,62 +38,26 @@ func (k *cluster) startDNS() {
 	testenv.Must(k.t, os.MkdirAll(k.dnsDir(), 0o755))
 	testenv.Must(k.t, os.WriteFile(filepath.Join(k.dnsDir(), "resolv.conf"), []byte(resolvConf), 0o644))
 	testenv.Must(k.t, os.WriteFile(filepath.Join(k.dnsDir(), "hosts"), []byte("127.0.0.1 localhost\n"), 0o644))
-	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.ParseIP(nameServer), Port: 53})
-	testenv.Must(k.t, err)
-	context.AfterFunc(k.t.Context(), func() { conn.Close() })
-	k.workers.Go(func() {
-		cache := map[dnsQuery]dnsResponse{}
-		for packet := make([]byte, 1500); ; {
-			n, from, err := conn.ReadFromUDPAddrPort(packet)
-			if err != nil {
-				return
-			}
-			var m dnsmessage.Message
-			if err := m.Unpack(packet[:n]); err != nil || len(m.Questions) != 1 {
-				k.t.Errorf("decoding a DNS query returned %d questions and %v, want one question", len(m.Questions), err)
-				continue
-			}
-			k.respondDNS(&m, from.Addr().Unmap().String(), cache)
-			response, err := m.Pack()
-			k.check(err)
-			_, _ = conn.WriteToUDPAddrPort(response, from) // the pod may be gone
-		}
+	cache := map[dnsQuery]dnsResponse{}
+	dnstest.Serve(k.t, netip.MustParseAddr(nameServer), func(client netip.Addr, name string) ([]string, bool) {
+		return k.lookup(dnsQuery{client.String(), name}, cache)
 	})
 }
 
-// respondDNS turns a query into its response.
-func (k *cluster) respondDNS(m *dnsmessage.Message, client string, cache map[dnsQuery]dnsResponse) {
+func (k *cluster) lookup(query dnsQuery, cache map[dnsQuery]dnsResponse) (addresses []string, failed bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	m.Response = true
-	m.Authoritative = true
-	m.Additionals = nil
 	if k.dnsFails {
-		m.RCode = dnsmessage.RCodeServerFailure
-		return
+		return nil, true
 	}
-	records, frozen := k.frozenHosts[client]
+	records, frozen := k.frozenHosts[query.client]
 	if !frozen {
 		records = k.hosts
 	}
-	question := m.Questions[0]
-	query := dnsQuery{client, strings.TrimSuffix(question.Name.String(), ".")}
 	if time.Now().After(cache[query].expires) {
 		cache[query] = dnsResponse{records[query.name], time.Now().Add(dnsCacheTTL)}
 	}
-	addresses := cache[query].addresses
-	if len(addresses) == 0 {
-		m.RCode = dnsmessage.RCodeNameError
-	}
-	if question.Type != dnsmessage.TypeA {
-		return
-	}
-	for _, address := range addresses {
-		m.Answers = append(m.Answers, dnsmessage.Resource{
-			Header: dnsmessage.ResourceHeader{Name: question.Name, Class: dnsmessage.ClassINET},
-			Body:   &dnsmessage.AResource{A: netip.MustParseAddr(address).As4()},
-		})
-	}
+	return cache[query].addresses, false
 }
 
 func (k *cluster) setDNSDelay(d time.Duration) {

@@ -4,10 +4,8 @@ package e2e
 
 import (
 	"crypto/rand"
-	"encoding/binary"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/netip"
 	"os"
@@ -21,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/dnstest"
 )
 
 // grayCluster is a cluster in the production profile, on a fabric with a name server. Each node has
@@ -28,9 +27,10 @@ import (
 type grayCluster struct {
 	*cluster
 	f     *fabric
-	names *nameServer
 	token string
 	undo  []func()
+	// dnsFails makes the name server respond to nodes and clients with SERVFAIL.
+	dnsFails atomic.Bool
 }
 
 func newGrayCluster(t *testing.T, n int, flags ...string) *grayCluster {
@@ -47,7 +47,8 @@ func newGrayCluster(t *testing.T, n int, flags ...string) *grayCluster {
 		routes = append(routes, fmt.Sprintf("nats://%s.test:%d", host, portRoutes))
 	}
 	f := newFabric(t, hosts...)
-	g := &grayCluster{cluster: &cluster{t: t, bin: bin, profile: testenv.Production(t)}, f: f, names: startNameServer(t, f)}
+	g := &grayCluster{cluster: &cluster{t: t, bin: bin, profile: testenv.Production(t)}, f: f}
+	g.startNameServer()
 	g.token = rand.Text()
 	tokenFile := filepath.Join(t.TempDir(), "token")
 	testenv.Must(t, os.WriteFile(tokenFile, []byte(g.token+"\n"), 0o600))
@@ -129,61 +130,17 @@ func (g *grayCluster) get(nd *node, path string) (code int, body string) {
 	return response.StatusCode, string(text)
 }
 
-// nameServer resolves HOST.test to the address of a host of the fabric.
-type nameServer struct {
-	f *fabric
-	// failing makes the nodes' queries fail with SERVFAIL. Clients still get responses.
-	failing atomic.Bool
-}
-
-// startNameServer starts a name server on the router, and makes all hosts use it.
-func startNameServer(t *testing.T, f *fabric) *nameServer {
-	t.Helper()
-	s := &nameServer{f: f}
-	router := netip.MustParseAddr(f.gateway(f.hosts[0]))
-	conn, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(netip.AddrPortFrom(router, 53)))
-	testenv.Must(t, err)
-	done := make(chan struct{})
-	t.Cleanup(func() {
-		conn.Close()
-		<-done
-	})
-	go func() {
-		defer close(done)
-		for query := make([]byte, 512); ; {
-			n, from, err := conn.ReadFromUDPAddrPort(query)
-			if err != nil {
-				return
-			}
-			response := s.respond(query[:n], s.failing.Load() && from.Addr() != router)
-			_, _ = conn.WriteToUDPAddrPort(response, from) // fails if the host is unplugged
+// startNameServer makes all hosts resolve HOST.test at the router.
+func (g *grayCluster) startNameServer() {
+	g.t.Helper()
+	router := netip.MustParseAddr(g.f.gateway(g.f.hosts[0]))
+	dnstest.Serve(g.t, router, func(_ netip.Addr, name string) (addresses []string, failed bool) {
+		if host := strings.TrimSuffix(name, ".test"); slices.Contains(g.f.hosts, host) {
+			addresses = []string{g.f.addr(host)}
 		}
-	}()
-	conf := filepath.Join(t.TempDir(), "resolv.conf")
-	testenv.Must(t, os.WriteFile(conf, []byte("nameserver "+router.String()+"\n"), 0o644))
-	mount(t, conf, "/etc/resolv.conf", "", unix.MS_BIND, "")
-	return s
-}
-
-// respond returns the response to a well-formed query with one question (RFC 1035, section 4).
-func (s *nameServer) respond(query []byte, fail bool) []byte {
-	const headerBytes, typeA, serverFailure, noSuchName = 12, 1, 2, 3
-	var labels []string
-	end := headerBytes
-	for ; query[end] != 0; end += 1 + int(query[end]) {
-		labels = append(labels, string(query[end+1:][:query[end]]))
-	}
-	response := slices.Concat(query[:2], []byte{0x85, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}, query[headerBytes:end+5])
-	host, _ := strings.CutSuffix(strings.Join(labels, "."), ".test")
-	switch {
-	case fail:
-		response[3] |= serverFailure
-	case !slices.Contains(s.f.hosts, host):
-		response[3] |= noSuchName
-	case binary.BigEndian.Uint16(query[end+1:]) == typeA:
-		response[7] = 1
-		response = append(response, 0xc0, headerBytes, 0, typeA, 0, 1, 0, 0, 0, 0, 0, 4)
-		response = append(response, netip.MustParseAddr(s.f.addr(host)).AsSlice()...)
-	}
-	return response
+		return addresses, g.dnsFails.Load()
+	})
+	conf := filepath.Join(g.t.TempDir(), "resolv.conf")
+	testenv.Must(g.t, os.WriteFile(conf, []byte("nameserver "+router.String()+"\n"), 0o644))
+	mount(g.t, conf, "/etc/resolv.conf", "", unix.MS_BIND, "")
 }

@@ -66,9 +66,9 @@ var grayFailures = []grayFailure{
 		g.crash(leader)
 	}},
 	{"the leader dies while the name server fails", func(g *grayCluster, leader *node, _ []*node) {
-		g.names.failing.Store(true)
+		g.dnsFails.Store(true)
 		g.crash(leader)
-		g.undo = append(g.undo, func() { g.names.failing.Store(false) })
+		g.undo = append(g.undo, func() { g.dnsFails.Store(false) })
 	}},
 	{"a transfer to a frozen follower fails", func(g *grayCluster, leader *node, followers []*node) {
 		g.freeze(followers[0])

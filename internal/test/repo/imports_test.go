@@ -49,6 +49,7 @@ var allowedImports = map[string][]string{
 	"internal/tools/version":         {},
 	"internal/test/mutation":         {},
 	"internal/test/testenv/nodetest": {"api/coordd/v1", "internal/config", "internal/daemon", "internal/datadir", "internal/gateway", "internal/test/testenv", "pkg/client"},
+	"internal/test/testenv/dnstest":  {"internal/test/testenv"},
 	"internal/test/testenv/natstest": {"internal/test/testenv"},
 	"internal/test/e2e":              {"pkg/client", "api/coordd/v1"},
 	"api/coordd/v1":                  {},
