@@ -84,11 +84,15 @@ type clusterFaults struct {
 
 const job = "coordd"
 
-func (x *clusterFaults) all() {
+// all injects every fault, except those of the missing alerts.
+func (x *clusterFaults) all(missing map[string]string) {
 	victim := x.calledNode()
 	x.delay(victim)
 	x.cut(victim)
 	x.forget(victim)
+	if missing["CoorddCommitsStalled"] == "" {
+		x.stall()
+	}
 	x.freeze()
 	x.leaveToStandby(victim)
 	x.w.fault("all nodes are killed", job, func() {
@@ -188,6 +192,20 @@ func zeroNewBlock(path string, before []byte) error {
 		}
 	}
 	return errors.New("nothing was written to " + path)
+}
+
+// stall blocks the disk writes of both followers, which keep responding to heartbeats.
+func (x *clusterFaults) stall() {
+	var heals []func()
+	x.w.fault("the disks of both followers stall, while clients write", job, func() {
+		for _, nd := range x.c.others(x.c.waitLeader(nil)) {
+			heals = append(heals, nd.slowDisk(x.c.t, 5*time.Minute))
+		}
+	}, "CoorddCommitsStalled")()
+	for _, heal := range heals {
+		heal()
+	}
+	x.c.waitReady(x.c.nodes...)
 }
 
 // freeze repeatedly pauses both followers for longer than the leader waits for a quorum.

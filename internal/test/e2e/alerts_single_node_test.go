@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -95,25 +96,21 @@ func startSingleNode(t *testing.T, bin string, missing map[string]string) (all [
 	}, singleNodeFault{"the external NATS server stops", func(context.Context) { outside.Shutdown() }, []string{"CoorddNATSLost", "CoorddLeaderWithoutNATS"}})
 
 	if err := exec.Command("strace", "-qq", "-o", "/dev/null", "true").Run(); err != nil {
-		missing["CoorddDiskSlow"], missing["CoorddSlowRequests"] = "requires strace", "requires strace"
+		for _, alert := range []string{"CoorddDiskSlow", "CoorddSlowRequests", "CoorddCommitsStalled"} {
+			missing[alert] = "requires strace"
+		}
 	} else {
 		slow := &faultyClients{t: t}
 		patient := func(nd *node) { // otherwise the node treats the slow disk as stalled
 			nd.args = append(nd.args, "--election-timeout-min", "1s", "--election-timeout-max", "2s")
 		}
 		slow.nd = add("coordd-slow", patient, singleNodeFault{"each write and sync of the disk takes 0.15 s longer", func(ctx context.Context) {
-			cmd := exec.Command("strace", "-f", "-qq", "-o", "/dev/null", "-e", "trace=pwrite64,fdatasync,fsync,msync",
-				"-e", "inject=pwrite64,fdatasync,fsync,msync:delay_enter=150000", "-p", fmt.Sprint(slow.nd.pid()))
-			tracer, err := testenv.Launch(cmd, os.DevNull)
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			defer tracer.Kill()
-			// On SIGTERM strace detaches from the node, which unblocks the requests in flight.
-			context.AfterFunc(ctx, func() { _ = tracer.Signal(syscall.SIGTERM) })
-			slow.work(ctx)
-			<-tracer.Done()
+			heal := slow.nd.slowDisk(t, 150*time.Millisecond)
+			var working sync.WaitGroup
+			working.Go(func() { slow.work(ctx) })
+			<-ctx.Done()
+			heal()
+			working.Wait()
 		}, []string{"CoorddDiskSlow", "CoorddSlowRequests"}})
 	}
 

@@ -22,7 +22,6 @@ var flagAlertsFaster = flag.Float64("alerts.faster", 60, "factor by which the du
 // notCaused lists the alerts that take too long to trigger in this test. Only alerts_test.yml
 // covers them.
 var notCaused = map[string]string{
-	"CoorddCommitsStalled": "requires stalled disks on several nodes; TestNetStalledCommits checks the metric",
 	"CoorddLogNotCut":      "requires a log of two million entries",
 	"CoorddMarksNearQuota": "requires 80,000 completed jobs",
 }
@@ -162,7 +161,7 @@ func TestAlerts(t *testing.T) {
 			})
 		}
 	}
-	(&clusterFaults{w: w, c: c, proxies: between, load: load}).all()
+	(&clusterFaults{w: w, c: c, proxies: between, load: load}).all(missing)
 	loneFired.Wait()
 	w.report(missing)
 }

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"os/exec"
@@ -108,6 +109,12 @@ func (h *holders) holdInGo(ctx context.Context, name string, held func()) error 
 func (h *holders) holdOverHTTP(ctx context.Context, name string, held func()) error {
 	transport := newHTTPTransport(h.c.profile)
 	defer transport.CloseIdleConnections()
+	// net/http does not remember addresses, so a failing name server would cut off this client.
+	dial := transport.DialContext
+	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		i := slices.IndexFunc(h.c.nodes, func(nd *node) bool { return strings.HasSuffix(nd.httpURL(), "/"+address) })
+		return dial(ctx, network, h.c.nodes[i].httpAddr)
+	}
 	c := &httpClient{http: &http.Client{Transport: transport, Timeout: httpRenewalTimeout}, nodes: h.c.nodes, retries: new(atomic.Int64)}
 	c.at = int(name[len(name)-1]) % len(c.nodes)
 	hold, err := c.lock(ctx, name, url.PathEscape(name), defaultTTL, 0)

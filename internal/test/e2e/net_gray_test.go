@@ -3,14 +3,10 @@
 package e2e
 
 import (
-	"context"
 	"flag"
-	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"os/exec"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -212,15 +208,6 @@ func (g *grayCluster) freeze(nd *node) {
 	g.undo = append(g.undo, func() { testenv.Must(g.t, nd.signal(syscall.SIGCONT)) })
 }
 
-// slowDisk delays each of the node's disk writes.
 func (g *grayCluster) slowDisk(nd *node, delay time.Duration) {
-	const calls = "pwrite64,fsync,fdatasync"
-	ctx, cancel := context.WithCancel(g.t.Context())
-	tracer := testenv.Start(g.t, exec.CommandContext(ctx, "strace", "-f", "-o", "/dev/null", "-e", "trace="+calls,
-		"-e", fmt.Sprintf("inject=%s:delay_enter=%dms", calls, delay.Milliseconds()), "-p", strconv.Itoa(nd.pid())))
-	testenv.Eventually(g.t, "strace to attach", func() bool { return strings.Contains(tracer.Output(), "attached") })
-	g.undo = append(g.undo, func() {
-		cancel()
-		<-tracer.Done()
-	})
+	g.undo = append(g.undo, nd.slowDisk(g.t, delay))
 }

@@ -1,0 +1,29 @@
+//go:build e2e || net
+
+package e2e
+
+import (
+	"fmt"
+	"os/exec"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+// slowDisk delays each of the node's disk writes, until the returned function is called.
+func (nd *node) slowDisk(t *testing.T, delay time.Duration) (heal func()) {
+	t.Helper()
+	const calls = "pwrite64,fsync,fdatasync,msync"
+	tracer := testenv.Start(t, exec.Command("strace", "-f", "-o", "/dev/null", "-e", "trace="+calls,
+		"-e", fmt.Sprintf("inject=%s:delay_enter=%dms", calls, delay.Milliseconds()), "-p", strconv.Itoa(nd.pid())))
+	testenv.Eventually(t, "strace to attach", func() bool { return strings.Contains(tracer.Output(), "attached") })
+	return func() {
+		// On SIGTERM strace detaches from the node, which unblocks the writes in flight.
+		_ = tracer.Signal(syscall.SIGTERM) // fails if strace has exited with the node
+		<-tracer.Done()
+	}
+}
