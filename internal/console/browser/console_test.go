@@ -214,12 +214,12 @@ func others(s *site) {
 // activity reads the chart's value under the pointer.
 func activity(s *site) {
 	b := s.openAsOperator("locks")
-	b.shows("#activity .hint", "Last 1 min")
+	b.shows("#activity .hint", " min, all namespaces")
 	at := eval[[]float64](b, `(r => [r.x + r.width / 2, r.y + r.height / 2])(document.querySelector('.chart').getBoundingClientRect())`)
 	b.do(chromedp.MouseEvent(input.DispatchMouseEventTypeMouseMoved, at[0], at[1]))
 	b.shows("#activity .hint", "At ")
 	b.do(chromedp.MouseEvent(input.DispatchMouseEventTypeMouseMoved, 0, 0))
-	b.shows("#activity .hint", "Last 1 min")
+	b.shows("#activity .hint", " min, all namespaces")
 }
 
 // keyboard navigates to a lock and back without a mouse.
