@@ -280,8 +280,11 @@ func (p *pkiFlags) write(made *issued, name string, pair credentials.Pair) error
 	made.Certificate, made.Key = p.path(name+".crt"), p.path(name+".key")
 	if !p.force {
 		for _, path := range []string{made.Key, made.Certificate} {
-			if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+			switch _, err := os.Lstat(path); {
+			case err == nil:
 				return localFailure(fmt.Errorf("%s already exists; use --force to overwrite it, or choose another --dir", path))
+			case !errors.Is(err, fs.ErrNotExist):
+				return localFailure(err)
 			}
 		}
 	}

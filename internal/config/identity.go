@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -70,10 +69,21 @@ func checkRenamedHost(host string) error {
 	if _, err := badgerlog.Identify(host + dataDirSuffix); !errors.Is(err, badgerlog.ErrNoDirectory) {
 		return nil
 	}
-	dirs, _ := filepath.Glob("*" + dataDirSuffix) // the pattern is valid
+	entries, err := os.ReadDir(".")
+	if err != nil {
+		return Errorf("name", "not set, and the search for a data directory of an earlier host name failed: %w; set --name or --data-dir", err)
+	}
 	var options []string
-	for _, dir := range dirs {
-		if id, err := badgerlog.Identify(dir); err == nil && id.MemberName+dataDirSuffix == dir {
+	for _, entry := range entries {
+		dir := entry.Name()
+		if !strings.HasSuffix(dir, dataDirSuffix) || entry.Type().IsRegular() {
+			continue
+		}
+		switch id, err := badgerlog.Identify(dir); {
+		case errors.Is(err, badgerlog.ErrNoDirectory):
+		case err != nil:
+			return Errorf("name", "not set, and %s may hold this host's member under an earlier host name: %w; set --name or --data-dir", dir, err)
+		case id.MemberName+dataDirSuffix == dir:
 			options = append(options, fmt.Sprintf("--name %s resumes the member in %s", id.MemberName, dir))
 		}
 	}

@@ -63,3 +63,20 @@ func TestDataDirOfAnotherMemberBlocksBootstrap(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestRenamedHostCheckRejectsUnreadableDirectory(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("notes.coordd", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := checkRenamedHost("new-host"); err != nil {
+		t.Errorf("next to a regular file, the check returned %v, want nil", err)
+	}
+	// Unlike a file without permissions, a directory is unreadable for root too.
+	if err := os.MkdirAll("old-host.coordd/sidecar", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := checkRenamedHost("new-host"); err == nil || !strings.Contains(err.Error(), "old-host.coordd") {
+		t.Errorf("the check returned %v, want an error that names old-host.coordd", err)
+	}
+}

@@ -1,13 +1,18 @@
 package datadir
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 )
 
 // A new data directory is staged inside its target, because the target may be a mount point, which
@@ -28,11 +33,33 @@ func CheckFinished(dir string) error {
 		unfinishedRestore: "`coordd snapshot restore` was interrupted: remove the directory and run the command again",
 		unfinishedRecover: "`coordd member recover` was interrupted: run the command again to resume",
 	} {
-		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
+		found, err := exists(filepath.Join(dir, name))
+		if err != nil {
+			return explainUnreadable(dir, err)
+		}
+		if found {
 			return config.Errorf("data-dir", "%s contains %s: %s", dir, name, what)
 		}
 	}
 	return nil
+}
+
+// explainUnreadable prefers the error of the log, which has the remedy and the exit code for an
+// inaccessible directory.
+func explainUnreadable(dir string, err error) error {
+	if _, logErr := badgerlog.Identify(dir); logErr != nil && !errors.Is(logErr, badgerlog.ErrNoDirectory) {
+		return logErr
+	}
+	return fmt.Errorf("failed to check %s for an interrupted restore or recovery: %w", dir, files.Explain(err))
+}
+
+// exists reports whether path exists, or returns an error if that is unknown.
+func exists(path string) (bool, error) {
+	_, err := os.Lstat(path)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // listDir returns the names in dir, omitting any name that matches keep.
