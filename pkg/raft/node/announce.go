@@ -32,6 +32,8 @@ type announcement struct {
 	Brought bool `json:"brought,omitempty"`
 	// UpdateOnly forbids the leader to add the sender. Releases 0.1.0 and 0.2.0 ignore the field.
 	UpdateOnly bool `json:"update_only,omitempty"`
+	// Uptime is how long the sender has been running. Releases before 0.4.0 ignore the field.
+	Uptime time.Duration `json:"uptime,omitempty"`
 }
 
 // errOtherDirectory rejects a node whose data directory does not match its member record.
@@ -43,7 +45,7 @@ var errForeign = errors.New("node: announcement does not match the sender's iden
 
 func (n *Node) announcement() announcement {
 	a := announcement{ID: n.cfg.ID, Name: n.cfg.Name, Incarnation: n.found.Incarnation, Address: n.cfg.Address, Version: n.cfg.Version,
-		Standby: n.announceStandby.Load()}
+		Standby: n.announceStandby.Load(), Uptime: n.clock.now()}
 	if n.cfg.Metadata != nil {
 		a.Metadata = &n.cfg.Metadata
 	}
@@ -107,7 +109,7 @@ func recordedAs(m *raft.Member, in raft.Incarnation) bool {
 func (n *Node) admit(ctx context.Context, a *announcement) (raft.Configuration, error) {
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
-	record, err := n.gated(a, n.recording(a))
+	record, err := n.gated(a, n.recordingUnlessRemoved(a))
 	if err == nil {
 		_, err = n.change(ctx, false, record)
 	}
@@ -131,7 +133,8 @@ func (a *announcement) record(c raft.Configuration) (raft.Configuration, error) 
 	changed := a.apply(&m)
 	switch {
 	case !listed && a.UpdateOnly:
-		return c, fmt.Errorf("member %s was removed from the cluster; to rejoin, start it with an empty data directory and --join", nameOf(&m))
+		text := fmt.Sprintf("member %s was removed from the cluster; to rejoin, start it with an empty data directory and --join", nameOf(&m))
+		return c, &remoteError{text: text, err: errRemoved}
 	case !listed && m.Address == "":
 		return c, fmt.Errorf("node: member %s did not announce an address", nameOf(&m))
 	case !listed:
@@ -189,13 +192,13 @@ func (n *Node) announceTo(ctx context.Context, address string, a *announcement) 
 	return decodeResult(b)
 }
 
-// sendJoin sends a join request to address. Once a leader has confirmed that the member exists, its
-// absence means that it was removed, so later requests must not add the member again.
+// sendJoin sends a join request to address. Once a leader has confirmed that the member exists or
+// existed, its absence means that it was removed, so later requests must not add it again.
 func (n *Node) sendJoin(ctx context.Context, address string) (raft.Configuration, error) {
 	own := n.announcement()
 	own.UpdateOnly = n.wasMember.Load()
 	conf, err := n.announceTo(ctx, address, &own)
-	if err == nil || errors.Is(err, errOtherDirectory) {
+	if err == nil || errors.Is(err, errOtherDirectory) || errors.Is(err, errRemoved) {
 		n.wasMember.Store(true)
 	}
 	return conf, err

@@ -80,6 +80,7 @@ func (l *loop) tryChange(c *change, now time.Duration) (over bool) {
 	switch {
 	case err == nil:
 		l.n.gate.configured(&next) // proposals may arrive before the loop publishes the change
+		l.recordRemovals(&conf, &next, now)
 		if c.operator {
 			l.lastOperatorChange = logPoint{index, core.Term}
 		}

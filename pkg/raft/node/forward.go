@@ -45,7 +45,7 @@ var resultCodes = []struct {
 	{"last-voter", raft.ErrLastVoter}, {"pending", raft.ErrChangePending}, {"busy", raft.ErrBusy},
 	{"unknown", raft.ErrLeadershipLost}, {"too-large", raft.ErrTooLarge}, {"stopped", ErrStopped},
 	{"directory", errOtherDirectory}, {"no-target", raft.ErrNoTransferTarget},
-	{"late", context.DeadlineExceeded}, {"itself", errJoinSelf},
+	{"late", context.DeadlineExceeded}, {"itself", errJoinSelf}, {"removed", errRemoved},
 }
 
 func encodeResult(conf raft.Configuration, err error) []byte {

@@ -33,6 +33,7 @@ type loop struct {
 	applied            uint64        // last reported to the core
 	commitStalls       uint64        // as last logged
 
+	removals       removals
 	unknownPeers   unknownPeers
 	bootstrapLog   bootstrapLog
 	leading        leading
