@@ -64,6 +64,9 @@ type Messenger interface {
 	// response. Announce retries only if the remote node was too busy to start the handler. After a
 	// broken connection the outcome is unknown, and the caller should announce itself again.
 	//
+	// If address names several hosts, Announce should send the request to each until a member of a
+	// cluster responds.
+	//
 	// If no node listens at address, the error should wrap syscall.ECONNREFUSED, or a *net.DNSError
 	// with IsNotFound set. After any other failure, a node cannot rule out that a member runs there.
 	Announce(ctx context.Context, address string, body []byte) ([]byte, error)

@@ -6,14 +6,20 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
+	"sync/atomic"
+	"syscall"
 	"time"
 
+	"github.com/coordd/coordd/internal/dialerr"
+	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/internal/exchange"
 	"github.com/coordd/coordd/pkg/transport/wire"
 )
 
-// Announce sends this node's identity and body to the node that listens at address.
+// Announce sends this node's identity and body to the node that listens at address. If a name
+// has several IP addresses, Announce tries the next one after any result from outside a cluster.
 func (t *Transport) Announce(ctx context.Context, address string, body []byte) ([]byte, error) {
 	t.mu.Lock()
 	started := t.handler != nil
@@ -26,16 +32,84 @@ func (t *Transport) Announce(ctx context.Context, address string, body []byte) (
 	})
 }
 
-// announce makes one announcement attempt on a new connection.
+// evidence ranks what the result of an announcement shows about a cluster behind a name.
+type evidence int
+
+const (
+	unusableAddress evidence = iota
+	noListener
+	otherCluster
+	noCluster
+	unknownResult
+	clusterFound
+)
+
+// announceResult is the result of an announcement to one IP address.
+type announceResult struct {
+	status  wire.Status
+	body    []byte
+	cluster raft.ClusterID // of the responding node
+	err     error
+}
+
+func (r *announceResult) evidence(addr netip.Addr) evidence {
+	var rejection *transport.Refusal
+	rejected := errors.As(r.err, &rejection)
+	switch {
+	case !r.cluster.IsZero(), rejected && rejection.HasBegun():
+		return clusterFound
+	case r.err == nil && r.status != wire.StatusBusy:
+		return noCluster
+	case rejected && rejection.Kind == transport.RejectCluster:
+		return otherCluster
+	case errors.Is(r.err, syscall.ECONNREFUSED):
+		return noListener
+	case dialerr.LacksIPv6(addr, r.err):
+		return unusableAddress
+	}
+	return unknownResult
+}
+
+// announce makes one announcement attempt. It tries the IP addresses of a name until a member of a
+// cluster responds, because the name may also list empty nodes, such as this one.
 func (t *Transport) announce(ctx context.Context, address string, body []byte) (wire.Status, []byte, error) {
+	var resolved atomic.Pointer[[]netip.Addr] // stays nil if Config.Dial or a carrier resolves the name
+	best := t.announceOnce(ctx, address, body, func(ctx context.Context, host string) ([]netip.Addr, error) {
+		// Remembered addresses are not used: the caller may conclude from the result that no member
+		// has this name.
+		if resolved.Load() == nil {
+			addrs, err := t.hosts.Resolve(ctx, host)
+			if err != nil {
+				return nil, err
+			}
+			resolved.Store(&addrs)
+		}
+		return (*resolved.Load())[:1], nil
+	})
+	if addrs := resolved.Load(); addrs != nil {
+		strongest := best.evidence((*addrs)[0])
+		for _, addr := range (*addrs)[1:] {
+			if strongest == clusterFound {
+				break
+			}
+			result := t.announceOnce(ctx, address, body, func(context.Context, string) ([]netip.Addr, error) { return []netip.Addr{addr}, nil })
+			if e := result.evidence(addr); e > strongest {
+				best = result
+				strongest = e
+			}
+		}
+	}
+	return best.status, best.body, best.err
+}
+
+// announceOnce sends an announcement on a new connection.
+func (t *Transport) announceOnce(ctx context.Context, address string, body []byte, resolve resolver) announceResult {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(t.soft, cancel)()
-	// Remembered addresses are not used: the caller may conclude from the result that no member has
-	// this name.
-	conn, err := t.open(ctx, address, t.hosts.Resolve, t.cfg.Plaintext)
+	conn, err := t.open(ctx, address, resolve, t.cfg.Plaintext)
 	if err != nil {
-		return 0, nil, t.orClosed(err)
+		return announceResult{err: t.orClosed(err)}
 	}
 	defer closeNow(conn)
 	defer context.AfterFunc(ctx, func() { closeNow(conn) })()
@@ -45,49 +119,49 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 	// One deadline covers the first frame and any TLS exchange before it.
 	conn.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout))
 	if _, err := conn.Write(frame); err != nil {
-		return 0, nil, t.orClosed(fmt.Errorf("failed to send announcement: %w", err))
+		return announceResult{err: t.orClosed(fmt.Errorf("failed to send announcement: %w", err))}
 	}
 	// Only the caller's context limits how long to wait for the response.
 	conn.SetDeadline(time.Time{})
 	response, err := wire.NewReader(conn, wire.AnnouncedLimit).Next()
 	if err != nil {
 		if isAlert(err) {
-			return 0, nil, &transport.Refusal{Kind: transport.RejectTLS, Text: address + ": " + notAccepted(err)}
+			return announceResult{err: &transport.Refusal{Kind: transport.RejectTLS, Text: address + ": " + notAccepted(err)}}
 		}
 		if foreign := foreignProtocolError(err); foreign != nil {
-			return 0, nil, foreign
+			return announceResult{err: foreign}
 		}
-		return 0, nil, t.orClosed(fmt.Errorf("failed to read response: %w", closedBy(err)))
+		return announceResult{err: t.orClosed(fmt.Errorf("failed to read response: %w", closedBy(err)))}
 	}
 	return t.checkAnnounceReply(conn, response, address)
 }
 
 // checkAnnounceReply validates the response to an announcement.
-func (t *Transport) checkAnnounceReply(conn net.Conn, frame wire.Frame, address string) (wire.Status, []byte, error) {
+func (t *Transport) checkAnnounceReply(conn net.Conn, frame wire.Frame, address string) announceResult {
 	switch frame.Kind {
 	case wire.KindAnnounced:
 		a, err := wire.DecodeAnnounced(owned(frame))
 		if err != nil {
-			return 0, nil, rejectionOf(err, address)
+			return announceResult{err: rejectionOf(err, address)}
 		}
 		r := t.verifyIdentity(conn, a.Self)
 		if r == nil {
 			r = transport.AdmitStranger(t.identity(), a.Self)
 		}
 		if r != nil {
-			return 0, nil, r
+			return announceResult{err: r}
 		}
 		a.Self.Address = address
 		t.handler.Seen(a.Self, transport.Witnessed{})
-		return a.Status, a.Body, nil
+		return announceResult{status: a.Status, body: a.Body, cluster: a.Self.Cluster}
 	case wire.KindRefuse:
 		rejected, err := wire.DecodeRefuse(frame.Body)
 		if err != nil {
-			return 0, nil, rejectionOf(err, address)
+			return announceResult{err: rejectionOf(err, address)}
 		}
-		return 0, nil, &transport.Refusal{Kind: rejected.Kind, Text: rejected.Text}
+		return announceResult{err: &transport.Refusal{Kind: rejected.Kind, Text: rejected.Text}}
 	}
-	return 0, nil, rejectionOf(fmt.Errorf("%w: unexpected frame kind %d in response to an announcement", wire.ErrMalformed, frame.Kind), address)
+	return announceResult{err: rejectionOf(fmt.Errorf("%w: unexpected frame kind %d in response to an announcement", wire.ErrMalformed, frame.Kind), address)}
 }
 
 // orClosed returns ErrClosed if the transport is closing, and err otherwise.

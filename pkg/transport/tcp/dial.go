@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coordd/coordd/internal/dialerr"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/wire"
 )
@@ -215,16 +216,11 @@ func dialAny(addrs []netip.Addr, dial func(netip.Addr) (net.Conn, error)) (net.C
 			return conn, nil
 		case errors.Is(err, syscall.ECONNREFUSED):
 			refused = err
-		case addr.Is6() && lacksIPv6(err):
+		case dialerr.LacksIPv6(addr, err):
 			unusable = err
 		default:
 			failed = err
 		}
 	}
 	return nil, cmp.Or(failed, refused, unusable, errors.New("host has no IP address"))
-}
-
-// lacksIPv6 reports whether the dial of an IPv6 address failed as it does on a host without IPv6.
-func lacksIPv6(err error) bool {
-	return errors.Is(err, syscall.EAFNOSUPPORT) || errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.ENETUNREACH)
 }
