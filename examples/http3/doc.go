@@ -15,6 +15,8 @@
 //   - All members must use HTTP/3. There is no fallback to TCP.
 //   - The kernel does not close the QUIC connections of a crashed process. Followers therefore wait
 //     for the randomized election timeout, and peers redial after TCP.IdleTimeout.
+//   - Only ICMP shows that a join address has no listener. If a firewall drops "port unreachable",
+//     a node with static members and join addresses does not bootstrap.
 //   - Options for TCP sockets have no effect: Dial, ConnectTimeout, Linger and IPTTL. Backlog applies
 //     only after the TLS handshake, and the transport's log and metrics omit rejected handshakes.
 //

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -25,6 +26,8 @@ const (
 	// keepAlive keeps QUIC's idle timeout from closing a healthy connection. The HTTP transport
 	// detects dead peers itself.
 	keepAlive = 10 * time.Second
+	// probeDelay is how long a handshake may take before the dialer checks for a missing listener.
+	probeDelay = 100 * time.Millisecond
 
 	noError = quic.ApplicationErrorCode(h3.ErrCodeNoError)
 )
@@ -131,11 +134,52 @@ func (t *Transport) dial(ctx context.Context, address string) (*quic.Conn, error
 	if err != nil {
 		return nil, err
 	}
-	remote, err := net.ResolveUDPAddr("udp", net.JoinHostPort(ips[0].Unmap().String(), port))
+	for _, ip := range ips {
+		var conn *quic.Conn
+		conn, err = t.dialIP(ctx, net.JoinHostPort(ip.Unmap().String(), port))
+		if !errors.Is(err, syscall.ECONNREFUSED) {
+			return conn, err
+		}
+	}
+	return nil, err
+}
+
+// dialIP connects to a literal address. The error wraps ECONNREFUSED if no process listens there,
+// which a node must know before it bootstraps.
+func (t *Transport) dialIP(ctx context.Context, address string) (*quic.Conn, error) {
+	remote, err := net.ResolveUDPAddr("udp", address)
 	if err != nil {
 		return nil, err
 	}
-	return t.socket.Dial(ctx, remote, t.tls, &quic.Config{KeepAlivePeriod: keepAlive, MaxIncomingStreams: -1})
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	probe := time.AfterFunc(probeDelay, func() {
+		if err := probePort(ctx, remote); errors.Is(err, syscall.ECONNREFUSED) {
+			cancel(err)
+		}
+	})
+	defer probe.Stop()
+	conn, err := t.socket.Dial(ctx, remote, t.tls, &quic.Config{KeepAlivePeriod: keepAlive, MaxIncomingStreams: -1})
+	if err != nil && ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	return conn, err
+}
+
+// probePort sends a datagram that QUIC ignores, and waits for an error. Only a connected socket
+// receives ICMP's "port unreachable", so the shared socket cannot detect a missing listener.
+func probePort(ctx context.Context, remote *net.UDPAddr) error {
+	conn, err := net.DialUDP("udp", nil, remote)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	if _, err := conn.Write([]byte{0}); err != nil {
+		return err
+	}
+	_, err = conn.Read(make([]byte, 1))
+	return err
 }
 
 // closeWhenDone closes conn when ctx is canceled or the transport closes. Closing only the socket

@@ -63,6 +63,22 @@ func TestClusterReplicatesAndFailsOver(t *testing.T) {
 	}
 }
 
+func TestBootstrapProceedsWithoutListener(t *testing.T) {
+	socket := listen(t, "127.0.0.1:0")
+	peers, err := New(socket, peerhttp.Config{TCP: tcp.Config{Credentials: credentialstest.New(t, "test").Member(t, "n1")}})
+	transporttest.Must(t, err)
+	n, err := node.Start(node.Config{ID: 1, Name: "n1", Members: []raft.Member{{ID: 1, Name: "n1", Address: socket.LocalAddr().String()}},
+		Join: testenv.Addresses(t, 1), Transport: peers, Log: storage.NewMemory(), StateMachine: node.ConsensusOnly{}, CheckQuorum: true})
+	transporttest.Must(t, err)
+	t.Cleanup(func() { n.Stop(context.Background()) })
+	transporttest.Must(t, testenv.Poll("the bootstrap", func() error {
+		if s := n.Status(); s.ClusterID.IsZero() {
+			return fmt.Errorf("the node reports %q", s.Joining)
+		}
+		return nil
+	}))
+}
+
 func TestNewRejectsInvalidConfig(t *testing.T) {
 	credentials := credentialstest.New(t, "test").Member(t, "n1")
 	socket := listen(t, "127.0.0.1:0")

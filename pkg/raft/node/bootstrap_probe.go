@@ -75,7 +75,7 @@ func (a *announcer) probeCluster() error {
 		a.reportWait("", fmt.Sprintf("join request not sent: %v; this node does not bootstrap until the lookup has a result, "+
 			"because the missing addresses may belong to a running cluster", discoveryErr))
 	default:
-		a.reportWait(addresses[unknown], describeUnknown(addresses[unknown], errs[unknown]))
+		a.reportWait(addresses[unknown], a.describeUnknown(addresses[unknown], errs[unknown]))
 	}
 	return errBootstrapping
 }
@@ -138,14 +138,22 @@ func failedToConnect(err error) bool {
 }
 
 // describeUnknown explains why the bootstrap waits for an address.
-func describeUnknown(address string, err error) string {
+func (a *announcer) describeUnknown(address string, err error) string {
 	reason := joinFailure(address, err)
 	timedOut := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 	if timedOut && !failedToConnect(err) {
 		reason = "the address accepts connections but does not respond"
 	}
+	remedy := "restore access to the address"
+	switch {
+	case address == a.n.cfg.Address, slices.Contains(a.n.discovery.static, address): // the cluster needs this member
+	case slices.Contains(a.n.cfg.Join, address):
+		remedy += " or, if no member has ever run there, restart this node without the address in --join"
+	default:
+		remedy += " or, if no member has ever run there, delete its SRV record"
+	}
 	return fmt.Sprintf("join request sent to %s: %s; this node does not bootstrap until the request has a result, because a member may be "+
-		"running there: restore access to the address or, if no member has ever run there, remove the address from --join", address, reason)
+		"running there: %s", address, reason, remedy)
 }
 
 // showsCluster reports whether the result of a join request proves that the cluster exists.

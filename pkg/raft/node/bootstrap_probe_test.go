@@ -173,3 +173,71 @@ func TestMemberRemovedBeforeCatchUpDoesNotRejoin(t *testing.T) {
 		expectRemoved(t, c, leader, four)
 	})
 }
+
+// lossyAnnouncer delivers join requests, but loses the responses until fixed is set.
+type lossyAnnouncer struct {
+	transport.Transport
+	fixed atomic.Bool
+}
+
+func (l *lossyAnnouncer) Announce(ctx context.Context, address string, body []byte) ([]byte, error) {
+	response, err := l.Transport.Announce(ctx, address, body)
+	if !l.fixed.Load() {
+		return nil, io.EOF
+	}
+	return response, err
+}
+
+func TestMemberRemovedBeforeAnyResponseDoesNotRejoin(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c, leader := grown(t, 4, 3)
+		c.net.SetDrop(leader.id, 4, func(raft.Message) bool { return true })
+		link := &lossyAnnouncer{}
+		joining := c.change
+		c.change = func(cfg *Config) {
+			joining(cfg)
+			link.Transport = cfg.Transport
+			cfg.Transport = link
+		}
+		four := c.startOne(4)
+		c.change = joining
+		time.Sleep(time.Second) // virtual time: the leader adds the node
+		must(t, leader.RemoveMember(c.ctx(), four.id))
+		link.fixed.Store(true)
+		time.Sleep(time.Minute) // virtual time: longer than any announcer backoff
+		if m, listed := leader.Status().Active.Member(four.id); listed {
+			t.Fatalf("the configuration lists %+v after its removal, want no such member", m)
+		}
+
+		// The next leader has no record of the removal.
+		leader.kill()
+		leader = c.leader(c.nodes[2], c.nodes[3])
+		time.Sleep(2 * time.Minute) // virtual time
+		if m, listed := leader.Status().Active.Member(four.id); listed {
+			t.Fatalf("the next leader lists %+v, want no such member", m)
+		}
+		four.kill()
+		expectReady(t, c.startOne(four.id))
+	})
+}
+
+func TestBootstrapWaitNamesSourceOfAddress(t *testing.T) {
+	t.Parallel()
+	for remedy, change := range map[string]func(*Config){
+		"restart this node without the address in --join": func(cfg *Config) { cfg.Join = []string{"other"} },
+		"delete its SRV record": func(cfg *Config) {
+			cfg.Discover = func(context.Context) ([]string, error) { return []string{"other"}, nil }
+		},
+	} {
+		t.Run(remedy, func(t *testing.T) {
+			virtual(t, func(t *testing.T) {
+				c := newCluster(t, 1)
+				c.change = func(cfg *Config) {
+					cfg.Transport = &failingAnnouncer{Transport: cfg.Transport, address: "other", err: syscall.EHOSTUNREACH}
+					change(cfg)
+				}
+				expectBootstrap(t, c.startOne(1), remedy)
+			})
+		})
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"os"
 	"strconv"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/coordd/coordd/pkg/transport/tcp"
 )
@@ -128,8 +129,10 @@ func (c *carrier) checkResponse(r *http.Response) error {
 		return fmt.Errorf("status %d: a proxy limits the body size, but peer streams are unbounded", r.StatusCode)
 	case r.StatusCode == http.StatusNotImplemented:
 		return fmt.Errorf("status %d: %s", r.StatusCode, noStreams)
+	case r.StatusCode == http.StatusServiceUnavailable && r.Header.Get(stoppedHeader) != "":
+		return fmt.Errorf("status %d: the server is up, but the member is not running: %w", r.StatusCode, syscall.ECONNREFUSED)
 	case r.StatusCode >= http.StatusInternalServerError:
-		return fmt.Errorf("status %d: the server is up, but the member is not running", r.StatusCode)
+		return fmt.Errorf("status %d: the server is up, but the member is not running or not reachable from there", r.StatusCode)
 	case r.StatusCode != http.StatusOK, r.Header.Get("Content-Type") != contentType:
 		return fmt.Errorf("status %d: the server has no member at this path; use the member's --peer-listen address", r.StatusCode)
 	case c.version != Auto && string(c.version) != strconv.Itoa(r.ProtoMajor):

@@ -11,6 +11,9 @@ import (
 func (t *Transport) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if t.mount == nil || t.Addr() == "" || t.mount.open.Err() != nil {
 		w.Header().Set("Connection", "close")
+		if t.mount != nil {
+			w.Header().Set(stoppedHeader, "true")
+		}
 		http.Error(w, "member is not running", http.StatusServiceUnavailable)
 		return
 	}

@@ -23,6 +23,9 @@ const (
 	// contentType is the media type of both bodies. Browsers cannot send it cross-origin without a
 	// CORS preflight.
 	contentType = "application/vnd.coordd.peer"
+	// stoppedHeader distinguishes the 503 of a mounted transport that is not running from the 503 of
+	// a proxy, which may hide a running member.
+	stoppedHeader = "Coordd-Stopped"
 )
 
 // Version is the HTTP version for outgoing connections. Incoming connections may use either
