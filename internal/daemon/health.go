@@ -87,6 +87,9 @@ func (d *Daemon) checkApplied(context.Context) error {
 // hasApplied returns an error if the node's state machine is too far behind.
 func hasApplied(st *node.Status) error {
 	switch lag := st.Commit - min(st.Applied, st.Commit); {
+	case st.Recovering && len(st.Active.Members) == 1 && st.Active.Members[0].ID == st.ID:
+		return errors.New("local log is missing entries that it once acknowledged, and no other member can resend them; " +
+			"stop the node and run `coordd member recover` to continue without them")
 	case st.Recovering:
 		return errors.New("local log is missing entries that it once acknowledged; waiting for the leader to resend them")
 	case !st.Ready:

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -34,8 +35,14 @@ func TestReadinessConditions(t *testing.T) {
 		"commits stalled":   {func(s *node.Status) { s.Last, s.CommitStall = s.Commit+2, 9*time.Second }, room, "commit", "for 9s, although 2 are waiting"},
 		"just started":      {func(s *node.Status) { s.Ready = false }, room, "applied", "before startup"},
 		"recovering":        {func(s *node.Status) { s.Recovering = true }, room, "applied", "once acknowledged"},
-		"removed":           {func(s *node.Status) { s.Removed = true }, room, "member", "was removed"},
-		"refused":           {func(s *node.Status) { s.Leader, s.RefusedBy = 0, []string{"n2: why"} }, room, "member", "rejected by n2: why"},
+		"recovering alone":  {func(s *node.Status) { s.Recovering = true }, room, "applied", "no other member can resend them"},
+		"recovering with a peer": {func(s *node.Status) {
+			s.Recovering = true
+			s.Active.Members = append(slices.Clone(s.Active.Members), raft.Member{ID: 2})
+		}, room, "applied", "waiting for the leader"},
+		"waiting to bootstrap": {func(s *node.Status) { s.Joining = "join request sent to n4:8410: timeout" }, room, "member", "n4:8410"},
+		"removed":              {func(s *node.Status) { s.Removed = true }, room, "member", "was removed"},
+		"refused":              {func(s *node.Status) { s.Leader, s.RefusedBy = 0, []string{"n2: why"} }, room, "member", "rejected by n2: why"},
 		"replaced": {func(s *node.Status) { s.Active = member(raft.Member{Former: own, Learner: true, Promote: true}) }, room, "member",
 			"empty data directory and --join"},
 		"catching up": {func(s *node.Status) { s.Active = member(raft.Member{Incarnation: own, Learner: true, Promote: true}) }, room, "member", "catching up"},
