@@ -261,6 +261,9 @@ func memberReplaceCommand() *cobra.Command {
 				req.Force = true
 				r, err = o.ReplaceMember(ctx, req)
 			}
+			if err == nil && !req.Force && *c.format == outputText {
+				fmt.Fprintf(cmd.ErrOrStderr(), "The old node of %s is unreachable, so its state is unknown; stop it if it is still running.\n", req.Name)
+			}
 			return c.awaitVoter(ctx, cmd, o, r, err)
 		}, printChange(cmd, "replaced member %s, now a %s at %s", true))
 	}

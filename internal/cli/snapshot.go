@@ -419,6 +419,7 @@ func memberRecoverCommand() *cobra.Command {
 		if !o.AcceptLoss {
 			return usagef("member recover discards writes stored only on the other members; if those members are permanently lost, confirm with --accept-loss (nothing was changed)")
 		}
+		o.Warn = func(message string) { fmt.Fprintf(cmd.ErrOrStderr(), "coordd: warning: %s\n", message) }
 		r, err := datadir.Recover(cmd.Context(), o)
 		if err != nil {
 			return configFailure(err)

@@ -23,6 +23,10 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/transport"
+	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
+	"github.com/coordd/coordd/pkg/transport/tcp"
+	"github.com/coordd/coordd/pkg/transport/transporttest"
 )
 
 // term returns the highest term among the nodes. An increase indicates an election.
@@ -424,5 +428,28 @@ func deniedPromptly(t *testing.T, what string, call func() error) {
 	denied(t, what, call)
 	if took := time.Since(start); took > nodetest.RequestTimeout/2 {
 		t.Errorf("%s was denied after %v", what, took)
+	}
+}
+
+// A process that fails the TLS handshake may be the member, for example with a wrong certificate.
+func TestReplaceRejectsMemberWithTLSFailure(t *testing.T) {
+	t.Parallel()
+	cfgs := nodetest.ClusterConfigs(t, 3)
+	nodes := nodetest.StartAll(t, cfgs)
+	leader := nodetest.WaitLeader(nodes)
+	gone := nodetest.Without(nodes, leader)[0]
+	cfg := cfgs[slices.Index(nodes, gone)]
+	gone.Stop()
+	process, err := tcp.New(tcp.Config{Listen: cfg.Peer(cfg.Name).Address, Credentials: credentialstest.New(t, "coordd").Member(t, cfg.Name)})
+	testenv.Must(t, err)
+	transporttest.Start(t, process, transport.Identity{Member: config.MemberID(cfg.Cluster, cfg.Name), Name: cfg.Name})
+
+	response := nodetest.Admin(leader, "member.replace", fmt.Sprintf(`{"name":%q}`, cfg.Name))
+	if got := fmt.Sprint(response["error"]); !strings.Contains(got, "cannot determine whether member") {
+		t.Fatalf("member.replace returned %v, want a rejection because the member's state is unknown", response)
+	}
+	response = nodetest.Admin(leader, "member.replace", fmt.Sprintf(`{"name":%q,"force":true}`, cfg.Name))
+	if response["error"] != nil {
+		t.Errorf("member.replace with force returned %v, want success", response)
 	}
 }

@@ -288,7 +288,8 @@ func (d *Daemon) startService() error {
 	var err error
 	d.svc, err = service.New(service.Config{Node: d.node, StateMachine: d.sm, Conn: d.conn, Connect: connect, Name: d.cfg.Name, ClusterName: d.cfg.Cluster,
 		ExternalNATS: d.cfg.NATSExternal != "", SubjectPrefix: subjects.Begin(d.cfg.SubjectPrefix), ElectionTimeoutMax: d.cfg.ElectionTimeoutMax, Version: Version,
-		Members: d.node, MemberID: func(name string) raft.MemberID { return config.MemberID(d.cfg.Cluster, name) },
+		CheckPeerAddress: d.checkPeerAddress,
+		Members:          d.node, MemberID: func(name string) raft.MemberID { return config.MemberID(d.cfg.Cluster, name) },
 		SaveSnapshot: d.saveSnapshot, Scratch: d.scratch, Compact: d.node.Compact, LeaseRead: d.leaseRead(), RequestPeer: d.node.Request,
 		Logger: d.log.Named("service"), Observer: d.metrics.Service(), Describe: d.describe, Limits: service.Limits{ClientRate: d.cfg.ClientRate}, Interest: interest, KeepLocal: keepLocal, WallClock: wallClock})
 	if err != nil {

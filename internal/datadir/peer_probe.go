@@ -1,15 +1,20 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/dialerr"
 	"github.com/coordd/coordd/internal/dns"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
@@ -19,41 +24,93 @@ import (
 // probeTimeout is how long each probed member has to respond.
 const probeTimeout = 2 * time.Second
 
+// state is what a probe shows about a member. If a name has several addresses, the greatest state
+// applies.
+type state int
+
+const (
+	absent  state = iota // no DNS record, a refused connection, or another member
+	silent               // no response from the host, as from a lost or an isolated machine
+	hidden               // a process listens, or the probe failed on this host
+	running              // the member responded
+)
+
+// probe is the result for one member. err is the cause of the states silent and hidden.
+type probe struct {
+	state state
+	err   error
+}
+
 // reachableMembers returns the members that respond at their addresses, in the given order. The
 // result is only advisory, because the probe does not authenticate them.
-func reachableMembers(ctx context.Context, cluster raft.ClusterID, members []raft.Member) []raft.Member {
-	reachable, _ := probeMembers(ctx, cluster, members)
+func reachableMembers(ctx context.Context, cluster raft.ClusterID, members []raft.Member) (reachable []raft.Member) {
+	for i, p := range probeMembers(ctx, cluster, members) {
+		if p.state == running {
+			reachable = append(reachable, members[i])
+		}
+	}
 	return reachable
 }
 
-// probeMembers returns the reachable members, and an error for each member that could not be probed
-// because the lookup of its address failed.
-func probeMembers(ctx context.Context, cluster raft.ClusterID, members []raft.Member) (out []raft.Member, unresolved []error) {
+// probeMembers probes the members in parallel, and returns one result for each.
+func probeMembers(ctx context.Context, cluster raft.ClusterID, members []raft.Member) []probe {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	there := make([]bool, len(members))
-	errs := make([]error, len(members))
+	hosts := dns.NewHosts(ctx)
+	probes := make([]probe, len(members))
 	var all sync.WaitGroup
 	for i, m := range members {
-		if m.Address == "" {
-			continue
-		}
+		all.Go(func() { probes[i] = probeMember(ctx, hosts, cluster, &m) })
+	}
+	all.Wait()
+	return probes
+}
+
+// probeMember probes every IP address of a member.
+func probeMember(ctx context.Context, hosts *dns.Hosts, cluster raft.ClusterID, m *raft.Member) probe {
+	host, port, err := net.SplitHostPort(m.Address)
+	if err != nil {
+		return probe{silent, errors.New("no address is recorded")}
+	}
+	addrs, err := hosts.Resolve(ctx, host)
+	switch {
+	case dns.NotFound(err):
+		return probe{state: absent}
+	case err != nil:
+		return probe{hidden, err}
+	}
+	hasIPv4 := slices.ContainsFunc(addrs, func(addr netip.Addr) bool { return addr.Unmap().Is4() })
+	probes := make([]probe, len(addrs))
+	var all sync.WaitGroup
+	for i, addr := range addrs {
 		all.Go(func() {
-			who, err := tcp.Ask(ctx, m.Address)
-			another := who.Member != 0 && who.Member != m.ID || !cluster.IsZero() && !who.Cluster.IsZero() && who.Cluster != cluster
-			there[i] = err == nil && !another
-			errs[i] = err
+			found, err := tcp.Ask(ctx, net.JoinHostPort(addr.Unmap().String(), port))
+			another := found.Member != 0 && found.Member != m.ID || !cluster.IsZero() && !found.Cluster.IsZero() && found.Cluster != cluster
+			switch {
+			case another, hasIPv4 && dialerr.LacksIPv6(addr, err):
+			case err == nil:
+				probes[i].state = running
+			default:
+				probes[i] = classifyFailure(err)
+			}
 		})
 	}
 	all.Wait()
-	for i, m := range members {
-		if there[i] {
-			out = append(out, m)
-		} else if dns.Failed(errs[i]) {
-			unresolved = append(unresolved, fmt.Errorf("%s: %w", m.Name, errs[i]))
-		}
+	return slices.MaxFunc(probes, func(a, b probe) int { return cmp.Compare(a.state, b.state) })
+}
+
+// classifyFailure returns what an error of tcp.Ask shows.
+func classifyFailure(err error) probe {
+	var op *net.OpError
+	switch {
+	case !errors.As(err, &op) || op.Op != "dial":
+		return probe{hidden, fmt.Errorf("a process accepts connections but does not respond as a member: %w", err)}
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return probe{state: absent}
+	case dialerr.Local(err):
+		return probe{hidden, op}
 	}
-	return out, unresolved
+	return probe{silent, op}
 }
 
 // MajorityReachableError reports that Recover did nothing, because the cluster still has a quorum.
@@ -68,24 +125,39 @@ func (e *MajorityReachableError) Error() string {
 		"and start it with an empty data directory and --join", strings.Join(e.Reachable, " and "), e.Name, e.Name)
 }
 
-// rejectIfMajorityReachable rejects a recovery while the other members can form a quorum.
-func rejectIfMajorityReachable(ctx context.Context, c *raft.Configuration, self *raft.Member) error {
-	var others []raft.Member
+// rejectIfMajorityReachable rejects a recovery while the other members can or may form a quorum.
+// Silent members do not count, because lost machines are the reason for a recovery. If the recovery
+// may proceed, warn receives a message for each member that is not known to be stopped.
+func rejectIfMajorityReachable(ctx context.Context, c *raft.Configuration, self *raft.Member, warn func(string)) error {
 	voters := c.Voters()
-	for _, m := range c.Members {
-		if m.ID != self.ID && slices.Contains(voters, m.ID) {
-			others = append(others, m)
+	others := slices.DeleteFunc(slices.Clone(c.Members), func(m raft.Member) bool { return m.ID == self.ID || !slices.Contains(voters, m.ID) })
+	var reachable, obstacles, warnings []string
+	for i, p := range probeMembers(ctx, c.ClusterID, others) {
+		m := others[i]
+		if p.state == running {
+			reachable = append(reachable, m.Name)
+			warnings = append(warnings, fmt.Sprintf("a node is still running at the address of %s, %s: stop it before you start the new cluster", m.Name, m.Address))
+		}
+		if p.state == hidden {
+			obstacles = append(obstacles, fmt.Sprintf("%s: %v", m.Name, p.err))
+		}
+		if p.err != nil {
+			warnings = append(warnings, fmt.Sprintf("the state of %s is unknown (%v): make sure that it is stopped before you start the new cluster", m.Name, p.err))
 		}
 	}
-	there, unresolved := probeMembers(ctx, c.ClusterID, others)
 	switch {
 	case ctx.Err() != nil: // an interrupted probe has no result
 		return ctx.Err()
-	case len(there) > len(voters)/2:
-		return &MajorityReachableError{Name: self.Name, Reachable: config.MemberNames(there)}
-	case len(there)+len(unresolved) > len(voters)/2:
-		return fmt.Errorf("cannot determine whether the other members still have a quorum: %w; fix DNS, "+
-			"or use --force if those members are permanently lost", unresolved[0])
+	case len(reachable) > len(voters)/2:
+		return &MajorityReachableError{Name: self.Name, Reachable: reachable}
+	case len(reachable)+len(obstacles) > len(voters)/2:
+		return fmt.Errorf("cannot determine whether the other members still have a quorum (%s); fix DNS or the connection, "+
+			"or use --force if those members are permanently lost", strings.Join(obstacles, "; "))
+	}
+	if warn != nil {
+		for _, warning := range warnings {
+			warn(warning)
+		}
 	}
 	return nil
 }

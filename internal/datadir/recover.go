@@ -30,6 +30,8 @@ type RecoverOptions struct {
 	Address    string // peer address; default: the previous address
 	Domain     uint16 // ID domain of the new cluster, greater than the old one; 0: random
 	Force      bool   // recover even if the other members have a quorum
+	// Warn, if set, receives a message for each other member that is or may be running.
+	Warn func(message string)
 }
 
 // ErrLossNotAccepted is returned by Recover when AcceptLoss is not set.
@@ -110,7 +112,7 @@ func beginRecovery(ctx context.Context, o RecoverOptions, dir, work string) (*Ne
 		return nil, explainUnrecoverable(dir, err)
 	}
 	if !o.Force {
-		if err := rejectIfMajorityReachable(ctx, &s.meta.Config, &s.member); err != nil {
+		if err := rejectIfMajorityReachable(ctx, &s.meta.Config, &s.member, o.Warn); err != nil {
 			return nil, err
 		}
 	}
@@ -150,7 +152,11 @@ func drawDomain(old uint16) uint16 {
 
 // endRecovery moves the old files out and the new files in. Each step is idempotent.
 func endRecovery(r *NewCluster, work string) error {
-	if _, err := os.Lstat(filepath.Join(work, recoverCleared)); errors.Is(err, fs.ErrNotExist) {
+	cleared, err := exists(filepath.Join(work, recoverCleared))
+	if err != nil {
+		return err
+	}
+	if !cleared {
 		if err := os.Mkdir(r.Backup, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}

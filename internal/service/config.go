@@ -90,6 +90,8 @@ type Config struct {
 	// Members is nil, the member verbs are disabled.
 	Members  Members
 	MemberID func(name string) raft.MemberID
+	// CheckPeerAddress, if set, returns an error that would hide a member running at address.
+	CheckPeerAddress func(ctx context.Context, address string) error
 	// SaveSnapshot writes a complete, current snapshot file on the leader and returns the index of
 	// its last entry. Scratch creates the unnamed temporary file that holds the snapshot during the
 	// download. If SaveSnapshot is nil, snapshot.save is disabled.

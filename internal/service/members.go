@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -295,21 +296,42 @@ func runMemberReplace(ctx context.Context, r *leadership, m *coorddv1.MemberRepl
 	// name by mistake would displace the healthy member, and a retry of this request would discard
 	// the replacement data directory.
 	replaced := old.Learner && old.Promote && (m.Address == "" || m.Address == old.Address)
-	switch {
-	case m.Force:
-	case replaced && (old.Incarnation.IsZero() || s.cfg.Members.Answers(ctx, old.ID)):
-		return runMemberPromote(ctx, r, &coorddv1.MemberRequest{Name: m.Name, Wait: m.Wait})
-	case !replaced && s.cfg.Members.Answers(ctx, old.ID):
-		e := handler.Errorf(coorddv1.CodeMemberExists, "member %s is still running at %s with its current data directory; to replace it, "+
-			"stop it first or use force", document.Quote(m.Name), old.Address)
-		e.Details.Holder = old.Address
-		return nil, e
+	if !m.Force {
+		if replaced && old.Incarnation.IsZero() {
+			return runMemberPromote(ctx, r, &coorddv1.MemberRequest{Name: m.Name, Wait: m.Wait})
+		}
+		switch running, err := s.probeMember(ctx, &old); {
+		case running && replaced:
+			return runMemberPromote(ctx, r, &coorddv1.MemberRequest{Name: m.Name, Wait: m.Wait})
+		case running:
+			e := handler.Errorf(coorddv1.CodeMemberExists, "member %s is still running at %s with its current data directory; to replace it, "+
+				"stop it first or use force", document.Quote(m.Name), old.Address)
+			e.Details.Holder = old.Address
+			return nil, e
+		case ctx.Err() != nil: // an interrupted probe has no result
+			return s.memberReply("replace", m.Name, ctx.Err())
+		case err != nil:
+			return nil, handler.Errorf(coorddv1.CodeMemberExists, "cannot determine whether member %s is still running: %v; "+
+				"fix that error, or use force if its data directory is lost", document.Quote(m.Name), err)
+		}
 	}
 	begun := func(now *raft.Member) bool {
 		return now.Learner && (now.Incarnation != old.Incarnation || old.Incarnation.IsZero()) && (m.Address == "" || now.Address == m.Address)
 	}
 	err := s.runLongChange(ctx, old.ID, wait, begun, func(ctx context.Context) error { return s.cfg.Members.ReplaceMember(ctx, old.ID, m.Address) })
 	return s.memberReply("replace", m.Name, err)
+}
+
+// probeMember reports whether a member responds. Otherwise, err is any failure that would hide a
+// running member.
+func (s *Service) probeMember(ctx context.Context, m *raft.Member) (running bool, err error) {
+	var check sync.WaitGroup
+	if s.cfg.CheckPeerAddress != nil {
+		check.Go(func() { err = s.cfg.CheckPeerAddress(ctx, m.Address) })
+	}
+	running = s.cfg.Members.Answers(ctx, m.ID)
+	check.Wait()
+	return running, err
 }
 
 func runMemberPromote(ctx context.Context, r *leadership, m *coorddv1.MemberRequest) (proto.Message, *coorddv1.Error) {
