@@ -64,6 +64,8 @@ func kindOf(err error) Kind {
 		return Insecure
 	case errors.As(err, &dns) && dns.IsNotFound:
 		return Unknown
+	case dns != nil: // a failed lookup, which shows nothing about the server
+		return Other
 	case errors.Is(err, errNotNATS), errors.Is(err, nats.ErrNoInfoReceived):
 		return NotNATS
 	case errors.Is(err, nats.ErrNoServers), errors.Is(err, syscall.ECONNREFUSED):

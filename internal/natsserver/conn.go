@@ -71,6 +71,7 @@ func Dial(ctx context.Context, urls string, o ConnOptions) (*nats.Conn, error) {
 		}
 	}))
 	opts = append(opts, o.Options...)
+	opts = append(opts, natsconn.RememberAddresses())
 	nc, err := nats.Connect(urls, opts...)
 	if err != nil {
 		return nil, fmt.Errorf("nats: failed to connect to %s: %w", natsconn.Redact(urls), err)

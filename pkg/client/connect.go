@@ -127,7 +127,7 @@ func dial(ctx context.Context, url string, cfg config, last nats.Option, handler
 		// Reconnect after a failed flush, or the server could miss a subscription.
 		nats.ReconnectOnFlusherError(),
 	}
-	options = append(append(append(options, handlers...), cfg.nats...), PrivateInbox, last)
+	options = append(append(append(options, handlers...), cfg.nats...), PrivateInbox, natsconn.RememberAddresses(), last)
 	whole := ctx
 	ctx, cancel := clock.WithTimeout(whole, cfg.clock, cfg.timeout, errCallTimeout)
 	defer func() { cancel() }()

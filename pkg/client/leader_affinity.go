@@ -120,7 +120,8 @@ func (w *wire) mayFollow() bool {
 		return false
 	}
 	o := &w.nc.Opts
-	if o.InProcessServer != nil || o.CustomDialer != nil {
+	_, standard := o.CustomDialer.(*natsconn.Dialer)
+	if o.InProcessServer != nil || o.CustomDialer != nil && !standard {
 		return false
 	}
 	u, err := url.Parse(w.nc.ConnectedUrl())

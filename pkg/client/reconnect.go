@@ -7,6 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/internal/session"
 )
 
@@ -78,6 +79,9 @@ func setDialTimeout(o *nats.Options, timeout time.Duration) {
 		dialer := *o.Dialer // the caller may share the dialer
 		dialer.Timeout = timeout
 		o.Dialer = &dialer
+	}
+	if dialer, ok := o.CustomDialer.(*natsconn.Dialer); ok {
+		dialer.SetTimeout(timeout)
 	}
 	o.Timeout = timeout
 }
