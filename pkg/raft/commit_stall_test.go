@@ -204,3 +204,19 @@ func TestElectionsBackOffUntilVotesAreDurable(t *testing.T) {
 		}
 	}
 }
+
+func TestCandidateTimerRestartsWhenVoteIsDurable(t *testing.T) {
+	t.Parallel()
+	nw, _ := newNetworkWithLeader(t, 3)
+	candidate := nw.host(2)
+	candidate.manual = true
+	nw.drop = func(m Message) bool { return m.Type == MsgVote }
+	must(t, nw.core(1).TransferLeadership(2, nw.now))
+	nw.settle()
+	nw.advance(DefaultElectionTimeoutMin / 2)
+	nw.write(candidate)
+	c := candidate.c
+	if left := c.election.campaignAt() - nw.now; c.role != Candidate || left != c.election.timeout {
+		t.Fatalf("member 2 is %v with %v left when its vote is durable; want a candidate with %v", c.role, left, c.election.timeout)
+	}
+}

@@ -54,8 +54,8 @@
 //
 //   - State and dispatch: core.go holds the state. step.go validates a message and selects the
 //     handler by role and type. output.go returns the work for the caller.
-//   - Elections: election.go and vote.go elect a leader. leadership_transfer.go transfers
-//     leadership.
+//   - Elections: election.go and vote.go elect a leader, and split_vote.go shortens a split
+//     vote. leadership_transfer.go transfers leadership.
 //   - Replication: propose.go, replicate.go and commit.go run on the leader, and follower.go on a
 //     follower. durable.go delays a message until the write that it depends on is durable.
 //     commit_stall.go replaces a leader whose entries do not commit.

@@ -23,6 +23,7 @@ type election struct {
 	ledTerm      uint64 // the last term with a known leader, or the term at startup
 	lost         lostLeader
 	early        bool // the current pre-vote started before the election timer fired
+	rank         rank // since the election timer was last reset or fired
 }
 
 // voteResponse is a peer's response to a vote or pre-vote request.
@@ -44,6 +45,7 @@ func (c *Core) resetElectionTimer() {
 	}
 	c.election.at = c.now + c.election.timeout
 	c.election.early = false
+	c.election.rank = rankAlone
 }
 
 // These limits bound the delay of a failover.
@@ -70,7 +72,13 @@ func (e *election) stretched(timeout time.Duration) time.Duration {
 }
 
 // campaignAt returns the time at which the election timer fires.
-func (e *election) campaignAt() time.Duration { return e.at - e.timeout + e.stretched(e.timeout) }
+func (e *election) campaignAt() time.Duration {
+	timeout := e.stretched(e.timeout)
+	if e.rank == rankFirst {
+		timeout = min(timeout, splitTimeout)
+	}
+	return e.at - e.timeout + timeout
+}
 
 // quorumTimeout returns how long a leader stays in office without contact with a quorum.
 func (c *Core) quorumTimeout() time.Duration {
@@ -158,6 +166,7 @@ func (c *Core) SetStandby(standby bool, now time.Duration) {
 
 func (c *Core) tickElection() {
 	if c.now >= c.election.campaignAt() {
+		c.election.rank = rankAlone
 		c.setLeader(0)
 		switch {
 		case c.now < c.election.boundUntil:
@@ -258,7 +267,9 @@ func (c *Core) countVotes() {
 	case outcome == quorum.Won:
 		c.becomeLeader()
 	case outcome == quorum.Lost && !c.election.early: // the voters' promises may be about to expire
+		rank := c.election.rank // the other candidates may have lost too
 		c.becomeFollower(c.hard.Term, 0)
+		c.election.rank = rank
 	}
 }
 
