@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -107,6 +108,24 @@ func TestTimestampsResumeAfterOutage(t *testing.T) {
 	}
 }
 
+func TestPeriodicJobsResumeAfterOutage(t *testing.T) {
+	t.Parallel()
+	for name, members := range map[string]func(*fakeNode, *Config){"one voter": func(*fakeNode, *Config) {}, "three voters": new(peerClocks).tune} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newBench(t, Limits{}, Timing{}, afterOutage(t), members, frozenWall)
+			for _, schedule := range []string{`{"per":"3600s"}`, `{"cron":"0 * * * *"}`} {
+				o := b.request("lock.once.x", schedule)
+				period, _, _ := strings.Cut(o.Str("key"), "/")
+				start, err := time.Parse(time.RFC3339, period)
+				if now := b.node.wall(); err != nil || now.Sub(start).Abs() > time.Hour {
+					t.Errorf("lock.once with %s returned %v after the outage, want a period within an hour of %v", schedule, o, now)
+				}
+			}
+		})
+	}
+}
+
 func TestLeaderClockIsRejectedUntilQuorumAgrees(t *testing.T) {
 	t.Parallel()
 	var peers peerClocks
@@ -116,6 +135,7 @@ func TestLeaderClockIsRejectedUntilQuorumAgrees(t *testing.T) {
 		t.Error("the leader serves without a request for the clock of n2, want at least one")
 	}
 	b.request("ts.window", `{}`).Coded(t, "TIME_OVERFLOW")
+	b.request("lock.once.x", `{"per":"3600s"}`).Coded(t, "TIME_OVERFLOW")
 	peers.offset.Store(0)
 	testenv.Eventually(t, "a timestamp", func() bool { return b.request("ts.window", `{}`).Code() == "" })
 }
