@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	defaultTTL = 15 * time.Second
+	defaultTTL   = 15 * time.Second
+	writesResume = 5 * time.Second
 	// The model's latencies. A renewal includes the leader's batching delay.
 	rejectTime, handshakeTime, renewalTime = 2 * time.Millisecond, 50 * time.Millisecond, 120 * time.Millisecond
 )
@@ -167,15 +168,15 @@ func checkHolders(t *testing.T, servers []serverState, longest time.Duration, rn
 	}
 }
 
-// A holder with the default TTL keeps its lock if a minority of the servers fails and a leader
-// serves within 5 s.
+// A holder with the default TTL keeps its lock if a minority of the servers fails and writes
+// resume within the bound of docs/guarantees.md.
 func TestHolderKeepsLockWhileQuorumIsHealthy(t *testing.T) {
 	// A sixth or fourth address is that of a load balancer, which may lead to a failed server.
 	for _, n := range []int{3, 4, 5, 6} {
 		t.Run(fmt.Sprint(n, " addresses"), func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(1, uint64(n)))
 			for _, servers := range minorities(n, n/2) {
-				checkHolders(t, servers, 5*time.Second, rnd)
+				checkHolders(t, servers, writesResume, rnd)
 			}
 		})
 	}

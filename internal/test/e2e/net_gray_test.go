@@ -22,7 +22,7 @@ var (
 
 const (
 	// writesResume is the bound of docs/guarantees.md.
-	writesResume = 7 * time.Second
+	writesResume = 5 * time.Second
 	// grayFailureTime outlasts the lease of a holder that cannot renew.
 	grayFailureTime = 15 * time.Second
 )

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -15,15 +16,27 @@ func isGraySeed(seed uint64) bool { return seed/FirstHTTPSeed == FirstGraySeed/F
 
 const (
 	// writesResume is the documented bound for election timeouts of up to 2 s.
-	writesResume = 7 * time.Second
-	// grayFailureTime leaves time for a second stall after writes have resumed.
-	grayFailureTime = 2*writesResume + time.Second
+	writesResume = 5 * time.Second
+	// grayFailureTime outlasts a lease, and leaves time for a second stall after writes have resumed.
+	grayFailureTime = defaultTTL
 	// grayRest lets the cluster recover between two failures.
 	grayRest     = 8 * time.Second
 	grayFailures = 3 // per run
+	// grayDrift limits the error of each clock's rate.
+	grayDrift = 0.02
+	// grayClientPace is the interval between the workload's actions. A gray run is long.
+	grayClientPace = 100 * time.Millisecond
 	// writeInterval is the interval between the writes that measure availability.
 	writeInterval = 50 * time.Millisecond
 )
+
+// grayCapacity keeps the workload from overloading a cluster with slow disks, which the promise
+// excludes.
+var grayCapacity = capacity{
+	outstanding: 1024,
+	entries:     policy.Bounds{Commands: 64, Bytes: 6 << 10, Entries: 16, KeepaliveWindow: 100 * time.Millisecond},
+	writeBytes:  64 << 10,
+}
 
 // grayFailure leaves a healthy quorum. It lasts until the world heals.
 type grayFailure struct {
@@ -83,17 +96,33 @@ func (n *node) fillDisk() {
 	n.suspendCampaigns(8 * n.timeout)
 }
 
-// runGrayFailures checks that writes resume within the bound after each failure, with the default
-// or the Helm chart's timeouts.
-func (w *world) runGrayFailures() {
-	rnd := newStream(w.opt.Seed, "gray failures", 0)
-	w.faulty = false
+// configureGray establishes the conditions of the promise, with the default or the Helm chart's
+// timeouts.
+func (w *world) configureGray() {
+	rnd := newStream(w.opt.Seed, "gray configuration", 0)
 	w.checkQuorum = true
+	w.capacity = grayCapacity
+	w.messageBytes = 16 << 10
+	w.wildClocks = false
+	w.drift = min(w.drift, grayDrift)
+	w.driftBound = (1+w.drift)/(1-w.drift) + 0.001
 	if rnd.chance(2) {
 		w.timeout = time.Second
 	}
+}
+
+// runGrayFailures checks that writes resume within the bound after each failure, and that every
+// holder keeps its lock.
+func (w *world) runGrayFailures() {
+	rnd := newStream(w.opt.Seed, "gray failures", 0)
+	w.faulty = false
+	w.startHolders()
+	w.opt.Pace.Client = grayClientPace
 	w.after(w.opt.Pace.Client, w.propose)
 	for range grayFailures {
+		if rnd.chance(2) {
+			w.net.slow = w.timeout / 20 // each way
+		}
 		w.writeFor(grayRest + rnd.between(0, 2*w.timeout))
 		leader := w.leader()
 		if leader == nil || !w.servesSince(w.now-time.Second) {
@@ -108,12 +137,14 @@ func (w *world) runGrayFailures() {
 		if stall := w.writeFor(grayFailureTime); stall > writesResume {
 			w.fail("writes stalled for %v after %q; want at most %v; %s", stall, failure.name, writesResume, w.describe())
 		}
+		w.checkHolders(failure.name)
 		if !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.awake() && n.leased() }) && failure.name == "transfer to a frozen follower" {
 			w.fail("no leader has a lease %v after %q; %s", grayFailureTime, failure.name, w.describe())
 		}
 		w.healAll()
 	}
 	w.writeFor(grayRest)
+	w.checkHolders("the recovery")
 	w.oracle.checkAcked(w)
 }
 

@@ -46,7 +46,11 @@ func newConnection(c *client) *connection {
 	if opt.Seed%FirstHTTPSeed < firstServerSeed || opt.Seed%serverCycle != firstServerSeed%serverCycle || opt.Nodes == 1 {
 		return nil
 	}
-	return &connection{c: c, rnd: newStream(opt.Seed, "connection", uint64(c.number))}
+	return connectionOf(c)
+}
+
+func connectionOf(c *client) *connection {
+	return &connection{c: c, rnd: newStream(c.w.opt.Seed, "connection", uint64(c.number))}
 }
 
 // reset discards the state of a crashed client.

@@ -70,6 +70,10 @@ func (h *hold) use() {
 		return
 	}
 	s, c := h.s, h.s.c
+	if c.holder != nil {
+		c.holder.hold = h
+		return
+	}
 	h.write()
 	most := 2 * s.ttl
 	if c.rnd.chance(2) {

@@ -29,6 +29,7 @@ type client struct {
 	deferred     []deferral
 	disconnected bool        // from NATS
 	conn         *connection // nil if the seed does not model individual servers
+	holder       *holder     // nil for a client of the random workload
 	session      *clientSession
 	opening      bool
 	ranges       []numbers // allocated from sequences
@@ -186,6 +187,7 @@ func (x *exchange) attempt() {
 	x.transmit(&m)
 	x.arm(c.conn.timeout(x), func() {
 		x.attempts.TimedOut()
+		x.attempts.Wait = max(x.attempts.Wait, x.renewal().Timeout())
 		c.conn.timedOut(x)
 		x.attempt()
 	})
@@ -273,6 +275,7 @@ func (x *exchange) receive(try int, a *response) {
 		} else {
 			pause = x.attempts.Rejected()
 		}
+		pause = max(pause, x.renewal().Backoff())
 		x.arm(pause/2+c.rnd.between(0, pause), x.attempt)
 	}
 }

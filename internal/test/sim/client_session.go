@@ -33,7 +33,7 @@ func (c *client) open() {
 	if c.session != nil || c.opening || c.down {
 		return
 	}
-	if c.w.useLockTake && !c.w.idle && c.rnd.chance(2) && (!c.w.rolling || c.w.faulty && c.rnd.chance(8)) {
+	if c.w.useLockTake && c.holder == nil && !c.w.idle && c.rnd.chance(2) && (!c.w.rolling || c.w.faulty && c.rnd.chance(8)) {
 		c.lockTake()
 		return
 	}
@@ -168,7 +168,11 @@ func (s *clientSession) enveloped(cmd replicated.Command, seq uint64) replicated
 func (s *clientSession) plan() {
 	s.beats++
 	beat := s.beats
-	s.c.later(s.core.Interval(s.ttl), func() {
+	interval := s.core.Interval(s.ttl)
+	if s.c.holder != nil { // as in the Go client, a slow response shortens the interval
+		interval = max(0, s.lease.Sent.Mono+core.RenewAfter(s.ttl, 0)-s.c.instant().Mono)
+	}
+	s.c.later(interval, func() {
 		if beat == s.beats {
 			s.keepalive()
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/pkg/client/lease"
 )
 
 // clientOps lists the client operations and their outcomes. Each must occur in a run of many seeds.
@@ -55,6 +56,9 @@ func (w *world) serve() {
 	w.clientDrift, w.timely = 2*w.drift/(1+w.drift)+0.005, true
 	if rnd.chance(8) || w.wildClocks {
 		w.clientDrift, w.timely = 0.01, false
+	}
+	if isGraySeed(w.opt.Seed) {
+		w.clientDrift, w.timely = lease.Drift, true
 	}
 	w.rolling = rnd.chance(6)
 	w.parties = uint64(2 + rnd.intn(2))

@@ -53,7 +53,8 @@
 // node may be allowed to bootstrap once a cluster has committed an entry.
 //
 // The million seeds from [FirstGraySeed] check availability instead: after each gray failure that
-// leaves a healthy quorum, writes must resume within the documented bound.
+// leaves a healthy quorum, writes must resume within the documented bound, and holders with the
+// default TTL must keep their locks.
 //
 // In one seed in four, the network carries datagrams and each pair of nodes runs the protocol and
 // cipher of the UDP transport. Datagrams are also corrupted, forged, black-holed and replayed. Each

@@ -167,7 +167,7 @@ func (n *node) start() {
 	}
 	w.note("node %d starts: term %d base %d last %d/%d, applied %d, mark %v", n.id, d.hard.Term, d.base, r.Last, r.LastTerm, r.Applied, d.mark)
 	n.core, n.frozen, n.deferred, n.timeout = core, false, nil, w.timeout
-	n.writer = pipeline.NewWriter(d.hard, r.Last, 256<<n.rnd.intn(9))
+	n.writer = pipeline.NewWriter(d.hard, r.Last, w.capacity.writeBytes<<n.rnd.intn(9))
 	n.soft = raft.SoftState{Term: d.hard.Term, Commit: 0, Last: r.Last}
 	n.applyAt, n.saving, n.campaignsSuspended = w.now, false, false
 	n.pending, n.deciding, n.reads, n.indexedReads = pipeline.Proposals[proposal]{}, nil, nil, nil

@@ -14,12 +14,19 @@ import (
 // namespace is the namespace of the simulated clients.
 const namespace = "sim"
 
-// maxOutstanding limits the requests in flight on a simulated leader. It is small so that a burst
-// of clients reaches it.
-const maxOutstanding = 24
+// capacity holds the limits of a simulated node.
+type capacity struct {
+	outstanding int           // requests in flight on a leader
+	entries     policy.Bounds // keep entries within the message size of a simulated core
+	writeBytes  int           // lower bound of the size limit of a disk write
+}
 
-// entryBounds keep entries within the message size of a simulated core.
-var entryBounds = policy.Bounds{Commands: 6, Bytes: 800, Entries: 4, KeepaliveWindow: 100 * time.Millisecond}
+// smallCapacity lets a burst of clients reach every limit.
+var smallCapacity = capacity{
+	outstanding: 24,
+	entries:     policy.Bounds{Commands: 6, Bytes: 800, Entries: 4, KeepaliveWindow: 100 * time.Millisecond},
+	writeBytes:  256,
+}
 
 // leadership is the service's state for one term as leader. It starts when the term's first entry
 // is applied.
@@ -167,11 +174,11 @@ func (r *leadership) handle(m *message) {
 	}
 	r.calls++
 	// The simulator has too few sessions for slow keepalives to count as an overload.
-	if m.cmd.Kind == replicated.KindSessionKeepalive && r.calls > maxOutstanding/2 {
+	if m.cmd.Kind == replicated.KindSessionKeepalive && r.calls > r.n.w.capacity.outstanding/2 {
 		r.admission.Backlogged(r.n.clock())
 	}
 	switch {
-	case r.calls > maxOutstanding:
+	case r.calls > r.n.w.capacity.outstanding:
 		r.reject([]*message{m}, raft.ErrBusy)
 	case m.cmd.OpensSession() && !r.admission.AdmitSession(r.n.clock()):
 		r.n.w.operated("new session shed")
@@ -203,7 +210,7 @@ func (r *leadership) run() {
 func (r *leadership) flush() {
 	r.running = false
 	for {
-		calls, again := r.batcher.Next(r.n.clock(), entryBounds)
+		calls, again := r.batcher.Next(r.n.clock(), r.n.w.capacity.entries)
 		if calls == nil {
 			if again < time.Minute {
 				r.alarm(&r.beat, again, r.flush)

@@ -114,6 +114,7 @@ type world struct {
 	driftBound  float64       // maximum rate ratio between two clocks
 	timeout     time.Duration // minimum election timeout for nodes that start now
 	checkQuorum bool
+	capacity    capacity
 	// wildClocks lets clocks exceed the drift bound, so leases guarantee nothing.
 	wildClocks  bool
 	now         time.Duration
@@ -134,6 +135,7 @@ type world struct {
 	oracle                  *oracle
 	bus                     bus
 	clients                 []*client
+	holders                 []*holder // only in gray runs
 	seen                    *observer
 	http                    *httpWorld // nil without HTTP callers
 	// clientDrift is the drift that clients allow for. timely is true if no clock exceeds it.
@@ -287,8 +289,12 @@ func (w *world) configure() {
 	w.drift = []float64{0, 0.02, 0.045, 0.1, 0.2}[rnd.intn(5)]
 	w.driftBound = (1+w.drift)/(1-w.drift) + 0.001
 	w.timeout = electionMin
+	w.capacity = smallCapacity
 	w.checkQuorum = !rnd.chance(8)
 	w.wildClocks = rnd.chance(5)
+	if isGraySeed(w.opt.Seed) {
+		w.configureGray()
+	}
 }
 
 // leader returns the leader with the highest term, or nil.
