@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
@@ -61,7 +63,7 @@ func (r *leadership) confirmClock(elected idgen.Moment) error {
 		return nil
 	}
 	size := time.Duration(gap.Size()).Round(time.Second)
-	if !r.pollClocks(gap, st.ID, voters) {
+	if !gap.Confirmed(r.pollClocks(gap, st.ID, voters).values()) {
 		return fmt.Errorf("the clock is %v ahead of the recorded time, and no quorum of voters has confirmed it; check the clocks with `coordd check cluster`", size)
 	}
 	if err := r.acceptClock(gap.Now.Wall); err != nil {
@@ -92,34 +94,84 @@ func (r *leadership) recordedClock() (policy.ClockGap, error) {
 	}
 }
 
+// voterClocks has the wall clock of each voter that responded.
+type voterClocks map[raft.MemberID]int64
+
+func (c voterClocks) values() []int64 { return slices.Collect(maps.Values(c)) }
+
 // pollClocks reads the voters' wall clocks until a quorum confirms the leader's. It uses the status
 // request, to which release 0.3.0 also responds with its clock.
-func (r *leadership) pollClocks(gap policy.ClockGap, self raft.MemberID, voters []raft.MemberID) bool {
-	responses := make(chan int64, len(voters)) // 0 if a voter's clock is unknown
+func (r *leadership) pollClocks(gap policy.ClockGap, self raft.MemberID, voters []raft.MemberID) voterClocks {
+	type response struct {
+		from raft.MemberID
+		wall int64 // 0 if unknown
+	}
+	responses := make(chan response, len(voters))
 	for _, id := range voters {
 		if id == self {
-			responses <- gap.Now.Wall
+			responses <- response{id, gap.Now.Wall}
 			continue
 		}
 		r.s.wg.Go(func() {
 			st := new(coorddv1.NodeStatus)
 			if !r.s.requestPeer(r.ctx, id, statusRequest, st) || st.WallClock == nil {
-				responses <- 0
+				responses <- response{from: id}
 				return
 			}
-			responses <- st.WallClock.AsTime().UnixNano()
+			responses <- response{id, st.WallClock.AsTime().UnixNano()}
 		})
 	}
-	var walls []int64
+	clocks := voterClocks{}
 	for range voters {
-		if wall := <-responses; wall != 0 {
-			walls = append(walls, wall)
+		if next := <-responses; next.wall != 0 {
+			clocks[next.from] = next.wall
 		}
-		if gap.Confirmed(walls) {
-			return true
+		if gap.Confirmed(clocks.values()) {
+			break
 		}
 	}
-	return false
+	return clocks
+}
+
+// watchClock hands over when a quorum's clocks agree with each other and not with the leader's,
+// because a wrong clock stops snowflakes, timestamps and jobs. It returns when leadership ends.
+func (r *leadership) watchClock() {
+	var watch policy.ClockWatch
+	for delay := time.Duration(0); ; {
+		select {
+		case <-r.ctx.Done():
+			return
+		case <-time.After(delay):
+		}
+		delay = r.compareClocks(&watch)
+	}
+}
+
+// compareClocks returns the delay before the next comparison.
+func (r *leadership) compareClocks(watch *policy.ClockWatch) time.Duration {
+	s := r.s
+	now := s.moment()
+	if !watch.Due(now) {
+		return policy.ClockBackoff
+	}
+	st := s.node.Status()
+	voters := configOf(&st).Voters()
+	gap := policy.ClockGap{Now: now, Voters: len(voters)}
+	clocks := r.pollClocks(gap, st.ID, voters)
+	if gap.Confirmed(clocks.values()) {
+		watch.Confirm(now)
+		return policy.ClockBackoff
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, transferTimeout)
+	defer cancel()
+	to := s.prober.healthyMember(ctx, func(id raft.MemberID) bool { return gap.Outvoted(clocks[id], clocks.values()) })
+	if to == 0 {
+		return policy.ClockBackoff
+	}
+	s.cfg.Logger.Warn("a quorum disagrees with this node's clock; transferring leadership", "to", to.String(),
+		"ahead", time.Duration(now.Wall-clocks[to]).Round(time.Second))
+	r.handOverTo(ctx, to)
+	return policy.ClockHandoverBackoff
 }
 
 // acceptClock proposes AcceptClock. The state machine rejects the command if the leader's clock has

@@ -140,6 +140,31 @@ func TestLeaderClockIsRejectedUntilQuorumAgrees(t *testing.T) {
 	testenv.Eventually(t, "a timestamp", func() bool { return b.request("ts.window", `{}`).Code() == "" })
 }
 
+func TestLeaderWithWrongClockHandsOver(t *testing.T) {
+	t.Parallel()
+	for name, atElection := range map[string]bool{"at the election": true, "during the term": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var responses atomic.Int64
+			b := newBench(t, Limits{}, Timing{}, new(peerClocks).tune, func(f *fakeNode, c *Config) {
+				if atElection {
+					f.skew.Store(int64(10 * time.Minute))
+				}
+				c.RequestPeer = func(_ context.Context, _ raft.MemberID, body []byte) ([]byte, error) {
+					if string(body) == string(healthRequest) {
+						return proto.Marshal(&coorddv1.ProbeReply{Healthy: true})
+					}
+					responses.Add(1)
+					return proto.Marshal(&coorddv1.NodeStatus{WallClock: timestamppb.Now()})
+				}
+			})
+			testenv.Eventually(t, "a comparison of the clocks", func() bool { return responses.Load() > 0 })
+			b.node.skew.Store(int64(10 * time.Minute))
+			testenv.Eventually(t, "a transfer", func() bool { return b.node.transfers.Load() > 0 })
+		})
+	}
+}
+
 func TestQuorumOfClocksDoesNotUnblockRestoredTimestamps(t *testing.T) {
 	t.Parallel()
 	restore := func(f *fakeNode, _ *Config) { check(t, f.sm.machine.Renew(machine.Renewal{Domain: 40001})) }

@@ -24,18 +24,19 @@ type fakeNode struct {
 	sm    *StateMachine
 	lease atomic.Bool
 
-	version atomic.Uint32 // command version that all members support
-	held    atomic.Bool   // entries wait for release
-	doubts  atomic.Bool   // read barriers fail
-	reads   atomic.Int64  // number of read barriers requested
-	skew    atomic.Int64  // wall clock offset, in nanoseconds
-	skipped atomic.Int64  // cluster time offset, in nanoseconds
-	frozen  atomic.Bool   // the wall clock moves only by skew
-	follows atomic.Bool   // the status names n2 as the leader
-	reject  atomic.Pointer[error]
-	config  atomic.Pointer[raft.Configuration] // if nil, n1 is the only member
-	peers   atomic.Pointer[[]node.PeerStatus]
-	stays   atomic.Pointer[error] // error returned by TransferLeadership
+	version   atomic.Uint32 // command version that all members support
+	held      atomic.Bool   // entries wait for release
+	doubts    atomic.Bool   // read barriers fail
+	reads     atomic.Int64  // number of read barriers requested
+	skew      atomic.Int64  // wall clock offset, in nanoseconds
+	skipped   atomic.Int64  // cluster time offset, in nanoseconds
+	frozen    atomic.Bool   // the wall clock moves only by skew
+	follows   atomic.Bool   // the status names n2 as the leader
+	reject    atomic.Pointer[error]
+	config    atomic.Pointer[raft.Configuration] // if nil, n1 is the only member
+	peers     atomic.Pointer[[]node.PeerStatus]
+	stays     atomic.Pointer[error] // error returned by TransferLeadership
+	transfers atomic.Int64          // calls of TransferLeadership
 
 	leading context.Context
 	depose  context.CancelCauseFunc
@@ -172,6 +173,7 @@ func (f *fakeNode) ClusterTime() (int64, bool) { return f.now(), true }
 func (f *fakeNode) ClusterVersion() uint32     { return f.version.Load() }
 func (f *fakeNode) Lease() bool                { return f.lease.Load() }
 func (f *fakeNode) TransferLeadership(context.Context, raft.MemberID) error {
+	f.transfers.Add(1)
 	if why := f.stays.Load(); why != nil {
 		return *why
 	}

@@ -41,6 +41,7 @@ func (r *leadership) run() error {
 			if err := r.listen(); err != nil {
 				return err
 			}
+			s.wg.Go(r.watchClock)
 		case policy.Serve:
 			r.serve()
 		case policy.Stop:

@@ -237,14 +237,14 @@ func TestProbesTravelThroughPeers(t *testing.T) {
 func TestLeaderTransfersToHealthyMember(t *testing.T) {
 	t.Parallel()
 	p := three(t).s.prober
-	if to := p.healthyMember(t.Context()); to != 0 {
+	if to := p.healthyMember(t.Context(), anyMember); to != 0 {
 		t.Errorf("got member %d, whose health is unknown", to)
 	}
 	p.mu.Lock()
 	p.responses["n2"] = probeResponse{at: time.Now().Add(time.Hour)}
 	p.responses["n3"] = probeResponse{at: time.Now().Add(time.Hour), healthy: true}
 	p.mu.Unlock()
-	if to := p.healthyMember(t.Context()); to != 3 {
+	if to := p.healthyMember(t.Context(), anyMember); to != 3 {
 		t.Errorf("got member %d, want the healthy member 3", to)
 	}
 }

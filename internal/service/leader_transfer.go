@@ -50,15 +50,19 @@ func (r *leadership) handOver(unreachable time.Duration) {
 	s := r.s
 	ctx, cancel := context.WithTimeout(r.ctx, transferTimeout)
 	defer cancel()
-	to := s.prober.healthyMember(ctx)
+	to := s.prober.healthyMember(ctx, anyMember)
 	// Overload delays every member's routes, and a transfer would prolong it.
 	if to == 0 || s.prober.onlySlow() && unreachable < slowRoutesLimit*s.cfg.Timing.NATSLost {
 		return
 	}
 	s.cfg.Logger.Warn("transferring leadership to a member that is reachable over NATS", "to", to.String())
-	s.prober.noteHandover(to)
+	r.handOverTo(ctx, to)
+}
+
+func (r *leadership) handOverTo(ctx context.Context, to raft.MemberID) {
+	r.s.prober.noteHandover(to)
 	if err := r.transfer(ctx, to); err != nil {
-		s.cfg.Logger.Warn("leadership transfer failed", "error", err)
+		r.s.cfg.Logger.Warn("leadership transfer failed", "error", err)
 	}
 }
 

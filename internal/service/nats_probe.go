@@ -354,8 +354,11 @@ func (p *prober) reachable(ctx context.Context) bool {
 	}
 }
 
-// healthyMember returns a voter that reports itself healthy, or 0 if this node cannot reach one.
-func (p *prober) healthyMember(ctx context.Context) raft.MemberID {
+func anyMember(raft.MemberID) bool { return true }
+
+// healthyMember returns a suitable voter that reports itself healthy, or 0 if this node cannot reach
+// one.
+func (p *prober) healthyMember(ctx context.Context, suitable func(raft.MemberID) bool) raft.MemberID {
 	st := p.s.node.Status()
 	since := time.Now().Add(-p.s.cfg.Timing.NATSLost)
 	caughtUp := func(id raft.MemberID) bool {
@@ -365,6 +368,9 @@ func (p *prober) healthyMember(ctx context.Context) raft.MemberID {
 	members := p.handovers.Order(configOf(&st).Members, caughtUp)
 	p.mu.Unlock()
 	return policy.Successor(members, st.ID, func(m *raft.Member) bool {
+		if !suitable(m.ID) {
+			return false
+		}
 		p.mu.Lock()
 		a, ok := p.responses[m.Name]
 		p.mu.Unlock()

@@ -9,6 +9,9 @@ import (
 const (
 	// ClockBackoff is the delay between a leader's attempts to have its clock confirmed.
 	ClockBackoff = time.Second
+	// ClockHandoverBackoff is the delay after a failed handover to a member with a better clock. Each
+	// attempt pauses the locks, which do not depend on the clock.
+	ClockHandoverBackoff = 10 * time.Second
 	// minClockGap is the gap above which a leader has its clock confirmed. The other half of
 	// idgen.MaxClockAhead remains for corrections of the clock during the term.
 	minClockGap = idgen.MaxClockAhead / 2
@@ -60,4 +63,31 @@ func (g ClockGap) Confirmed(walls []int64) bool {
 		}
 	}
 	return agreeing > g.Voters/2
+}
+
+// Outvoted reports whether a quorum agrees with another voter's clock, and not with the leader's.
+// That voter should lead. The same quorum then confirms its clock, so leadership does not return.
+func (g ClockGap) Outvoted(other int64, walls []int64) bool {
+	successor := g
+	successor.Now.Wall = other
+	return successor.Confirmed(walls) && !g.Confirmed(walls)
+}
+
+// ClockWatch decides when a leader compares its wall clock with the other voters' clocks: until a
+// quorum confirms the clock, and again after the clock jumps. A jump of the other clocks does not
+// unseat a confirmed leader.
+type ClockWatch struct {
+	confirmed bool
+	offset    int64 // of the confirmed wall clock from cluster time
+}
+
+// Due reports whether the leader's clock needs a confirmation.
+func (c *ClockWatch) Due(now idgen.Moment) bool {
+	jump := now.Wall - now.Now - c.offset
+	return !c.confirmed || max(jump, -jump) > idgen.MaxClockApart
+}
+
+// Confirm records that a quorum agrees with the leader's clock.
+func (c *ClockWatch) Confirm(now idgen.Moment) {
+	*c = ClockWatch{confirmed: true, offset: now.Wall - now.Now}
 }

@@ -78,3 +78,45 @@ func TestClockGapIsConfirmedOnlyByQuorum(t *testing.T) {
 		}
 	}
 }
+
+func TestLeaderClockIsOutvotedOnlyByQuorum(t *testing.T) {
+	t.Parallel()
+	const far = time.Hour
+	for _, c := range []struct {
+		voters  int
+		offsets []time.Duration // the last one is the candidate's
+		want    bool
+	}{
+		{3, []time.Duration{0, far, far}, true},
+		{3, []time.Duration{0, -far, -far}, true},
+		{3, []time.Duration{0, far}, false},
+		{3, []time.Duration{0, -far, far}, false},
+		{3, []time.Duration{0, 0, 0}, false},
+		{5, []time.Duration{0, 0, far, far, far}, true},
+		{5, []time.Duration{0, far, far, far, 0}, false},
+	} {
+		g := gapAfter(0, c.voters)
+		var walls []int64
+		for _, d := range c.offsets {
+			walls = append(walls, g.Now.Wall+int64(d))
+		}
+		if got := g.Outvoted(walls[len(walls)-1], walls); got != c.want {
+			t.Errorf("Outvoted with offsets %v of %d voters = %v, want %v", c.offsets, c.voters, got, c.want)
+		}
+	}
+}
+
+func TestClockWatchIsDueAtFirstAndAfterJump(t *testing.T) {
+	t.Parallel()
+	var watch ClockWatch
+	g := gapAfter(0, 3)
+	if !watch.Due(g.Elected) {
+		t.Error("Due before a confirmation = false, want true")
+	}
+	watch.Confirm(g.Elected)
+	for jump, want := range map[time.Duration]bool{0: false, time.Minute: false, 2 * time.Minute: true, -2 * time.Minute: true} {
+		if got := watch.Due(idgen.Moment{Now: g.Now.Now, Wall: g.Now.Wall + int64(jump)}); got != want {
+			t.Errorf("Due after a jump of %v = %v, want %v", jump, got, want)
+		}
+	}
+}

@@ -145,7 +145,21 @@ func (w *world) runGrayFailures() {
 	}
 	w.writeFor(grayRest)
 	w.checkHolders("the recovery")
+	w.checkClockHandover()
 	w.oracle.checkAcked(w)
+}
+
+// checkClockHandover sets the leader's wall clock wrong, and checks that another member leads.
+func (w *world) checkClockHandover() {
+	const failure = "leader's wall clock jumps"
+	old := w.leader()
+	old.wallOff += 2 * time.Hour
+	w.writeFor(writesResume)
+	if w.leader() == old {
+		w.fail("node %d still leads %v after %q; want a handover", old.id, writesResume, failure)
+	}
+	w.checkHolders(failure)
+	old.setWallRight()
 }
 
 // writeFor proposes entries for d, and returns the longest time in which the cluster served none.

@@ -107,6 +107,7 @@ func (r *leadership) next() {
 			r.subscribed = true
 			n.w.note("node %d takes commands in term %d", n.id, r.term)
 			r.resendEvents()
+			r.later(0, func() { r.watchClock(new(policy.ClockWatch)) })
 			on()
 		})
 	case act == policy.Serve && n.w.carried(n):
@@ -125,7 +126,7 @@ func (r *leadership) next() {
 			on()
 		})
 	case act == policy.HandOver:
-		r.handOver()
+		r.handOver("without NATS", func(*node) bool { return true })
 		on()
 	default:
 		on()

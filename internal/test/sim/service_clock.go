@@ -15,7 +15,7 @@ func (r *leadership) moment() idgen.Moment {
 }
 
 // closeClockGap proposes AcceptClock if a quorum confirms a clock that is far ahead of the recorded
-// one. It retries until the gap is closed. The clocks are read over the peer network.
+// one. It retries until the gap is closed.
 func (r *leadership) closeClockGap(elected idgen.Moment) {
 	n, w := r.n, r.n.w
 	state := n.machine.service.Live()
@@ -26,13 +26,7 @@ func (r *leadership) closeClockGap(elected idgen.Moment) {
 		return
 	}
 	r.later(n.virtual(policy.ClockBackoff), func() { r.closeClockGap(elected) })
-	var walls []int64
-	for _, id := range voters {
-		if v := w.byID[id]; v == n || v != nil && v.awake() && !w.net.blocked(n.id, id) {
-			walls = append(walls, v.wall())
-		}
-	}
-	if !gap.Confirmed(walls) {
+	if !gap.Confirmed(r.pollClocks()) {
 		w.operated("clock not confirmed by a quorum")
 		return
 	}
@@ -40,6 +34,32 @@ func (r *leadership) closeClockGap(elected idgen.Moment) {
 	w.operated("clock confirmed by a quorum")
 	accept := replicated.Command{Kind: replicated.KindWorkerAcceptClock, Body: &replicated.AcceptClock{Clock: gap.Now.Wall}}
 	r.soon(func() { r.control(accept, func() {}) })
+}
+
+// pollClocks reads the voters' wall clocks over the peer network.
+func (r *leadership) pollClocks() (walls []int64) {
+	n, w := r.n, r.n.w
+	for _, id := range n.conf().Voters() {
+		if v := w.byID[id]; v == n || v != nil && v.awake() && !w.net.blocked(n.id, id) {
+			walls = append(walls, v.wall())
+		}
+	}
+	return walls
+}
+
+// watchClock hands over while a quorum's clocks agree with each other and not with the leader's.
+func (r *leadership) watchClock(watch *policy.ClockWatch) {
+	gap := policy.ClockGap{Now: r.moment(), Voters: len(r.n.conf().Voters())}
+	delay := policy.ClockBackoff
+	if watch.Due(gap.Now) {
+		walls := r.pollClocks()
+		if gap.Confirmed(walls) {
+			watch.Confirm(gap.Now)
+		} else if r.handOver("with a wrong clock", func(to *node) bool { return gap.Outvoted(to.wall(), walls) }) {
+			delay = policy.ClockHandoverBackoff
+		}
+	}
+	r.later(r.n.virtual(delay), func() { r.watchClock(watch) })
 }
 
 // checkClockMajority checks that most voters' wall clocks are within a minute of the leader's.

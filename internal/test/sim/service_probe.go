@@ -25,7 +25,7 @@ func (w *world) carried(n *node) bool {
 
 // handOver transfers leadership to a member that reports that it can serve. The query travels over
 // the peer network.
-func (r *leadership) handOver() {
+func (r *leadership) handOver(reason string, suitable func(*node) bool) (attempted bool) {
 	n, w := r.n, r.n.w
 	st := n.core.Status()
 	members := n.handovers.Order(n.conf().Members, func(id raft.MemberID) bool {
@@ -33,16 +33,17 @@ func (r *leadership) handOver() {
 	})
 	successor := policy.Successor(members, n.id, func(m *raft.Member) bool {
 		to := w.byID[m.ID]
-		return to != nil && to.awake() && !w.net.blocked(n.id, m.ID) && w.carried(to)
+		return to != nil && to.awake() && !w.net.blocked(n.id, m.ID) && w.carried(to) && suitable(to)
 	})
 	if successor == 0 {
-		return
+		return false
 	}
 	n.handovers.Add(successor)
 	err := n.core.TransferLeadership(successor, n.clock())
-	w.note("node %d hands over to %d, which NATS reaches: %v", n.id, successor, err)
+	w.note("node %d hands over to %d %s: %v", n.id, successor, reason, err)
 	if err == nil {
-		w.operated("hand-over without NATS")
+		w.operated("hand-over " + reason)
 	}
 	n.turn()
+	return true
 }
