@@ -1,6 +1,8 @@
 package badgerlog
 
 import (
+	"math"
+
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
@@ -12,15 +14,18 @@ func newEntryIterator(txn *badger.Txn) *badger.Iterator {
 	return txn.NewIterator(badger.IteratorOptions{Prefix: []byte{ledger.EntryPrefix}})
 }
 
-// sweep deletes the entries in [lo, hi] and returns the number deleted. The most parameter limits
-// the deletions per transaction.
-func sweep(db *badger.DB, lo, hi uint64, most int) (int, error) {
+// deleteFrom deletes the entries from index lo during startup, and returns the number deleted.
+// The space for startup covers only the first transaction.
+func (l *Log) deleteFrom(lo uint64) (int, error) {
 	for swept := 0; ; {
-		n, next, err := sweepSome(db, lo, hi, most)
+		n, next, err := sweepSome(l.db, lo, math.MaxUint64, l.limits.entries/2)
 		if err != nil || n == 0 {
 			return swept, err
 		}
 		swept, lo = swept+n, next
+		if err := l.ensureFlushSpace(0); err != nil {
+			return swept, err
+		}
 	}
 }
 

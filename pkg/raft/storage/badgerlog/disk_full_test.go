@@ -3,6 +3,9 @@ package badgerlog
 import (
 	"bytes"
 	"errors"
+	"os"
+	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -63,6 +66,126 @@ func TestCloseDuringInstallOnFullDisk(t *testing.T) {
 	free.Store(ample)
 	if s := mustOpen(t, l.opt).State(); s.Base != base || s.Recovering != nil {
 		t.Errorf("got state %+v, want the state in the WAL", s)
+	}
+}
+
+// tables returns the paths of Badger's tables.
+func tables(t *testing.T, dir string) []string {
+	t.Helper()
+	list, err := filepath.Glob(filepath.Join(dir, badgerDir, "*.sst"))
+	must(t, err)
+	return list
+}
+
+// Badger writes through memory-mapped files, so any write on a full disk can cause SIGBUS.
+func TestCloseOnFullDiskDoesNotWriteToBadger(t *testing.T) {
+	t.Parallel()
+	opt := testOptions(t, t.TempDir())
+	free := opt.room()
+	l := mustOpen(t, opt)
+	es := storagetest.Entries(1, 20, 1, 100)
+	storagetest.Append(t, l, hs(1, 1, 0), es...)
+	storagetest.Write(t, l, storage.Batch{HardState: hs(1, 1, 20), TruncateAfter: 20}) // deferred until Close
+	settled(t, l)
+	drained(t, l)
+	version := l.db.MaxVersion()
+	free.Store(0)
+	must(t, l.Close())
+	if got := tables(t, opt.Dir); len(got) > 0 {
+		t.Fatalf("Close wrote the tables %v, want none", got)
+	}
+	if got := l.db.MaxVersion(); got != version {
+		t.Errorf("Close advanced Badger to version %d, want %d", got, version)
+	}
+	if _, err := Open(opt); !errors.Is(err, storage.ErrNoSpace) || len(tables(t, opt.Dir)) > 0 {
+		t.Fatalf("Open returned %v and wrote the tables %v, want ErrNoSpace and none", err, tables(t, opt.Dir))
+	}
+	free.Store(ample)
+	otherProcess := opt
+	otherProcess.Dir = copyDir(t, opt.Dir)
+	wantIntact(t, otherProcess, es, 20)
+	wantIntact(t, opt, es, 20)
+}
+
+// With the default sizes, the ballast alone provides the space to replay the WAL. Releases up to
+// 0.3.0 created a ballast of 8 MiB.
+func TestBallastAllowsReplayOnFullDisk(t *testing.T) {
+	t.Parallel()
+	opt := testOptions(t, t.TempDir())
+	opt.MemTableBytes, opt.ReserveBytes, opt.BallastBytes = 0, 0, 8<<20
+	l := mustOpen(t, opt)
+	hold(t, l)
+	es := storagetest.Entries(1, 20, 1, 100)
+	storagetest.Write(t, l, storage.Batch{HardState: hs(1, 1, 0), Entries: es})
+	opt.Dir = copyDir(t, opt.Dir) // simulate a crash
+	opt.BallastBytes = 0
+	var freed atomic.Bool
+	opt.free = func(dir string) (int64, error) {
+		if freed.Load() {
+			return ample, nil
+		}
+		if have, err := exists(filepath.Join(dir, ballastName)); have || err != nil {
+			return 0, err
+		}
+		return 8<<20 - 8192, nil // Open itself uses a few blocks
+	}
+	wantIntact(t, opt, es, 20)
+	freed.Store(true) // lets the cleanup close Badger
+}
+
+func TestBallastIsRestoredWhileRunning(t *testing.T) {
+	t.Parallel()
+	opt := testOptions(t, t.TempDir())
+	opt.BallastBytes = 1 << 20
+	free := opt.room()
+	must(t, mustOpen(t, opt).Close())
+	free.Store(opt.ReserveBytes - 1)
+	mustOpen(t, opt)
+	free.Store(ample)
+	testenv.Eventually(t, "the log to recreate the ballast", func() bool {
+		info, err := os.Stat(filepath.Join(opt.Dir, ballastName))
+		return err == nil && info.Size() == opt.BallastBytes
+	})
+}
+
+func TestBallastOfEarlierReleaseGrows(t *testing.T) {
+	t.Parallel()
+	opt := testOptions(t, t.TempDir())
+	opt.room()
+	opt.BallastBytes = 2 * opt.MemTableBytes
+	must(t, mustOpen(t, opt).Close())
+	opt.BallastBytes = 0
+	mustOpen(t, opt)
+	info, err := os.Stat(filepath.Join(opt.Dir, ballastName))
+	must(t, err)
+	if want := 3 * opt.MemTableBytes; info.Size() != want {
+		t.Errorf("Open left a ballast of %d bytes, want %d", info.Size(), want)
+	}
+}
+
+func TestFlattenRequiresDiskSpace(t *testing.T) {
+	t.Parallel()
+	opt := testOptions(t, t.TempDir())
+	free := opt.room()
+	es := storagetest.Entries(1, 3, 1, 100)
+	// The first two tables are compacted into the last level, and the third stays in level 0.
+	for i := range es {
+		l := mustOpen(t, opt)
+		testenv.Eventually(t, "Badger to compact level 0", func() bool { return l.db.Levels()[0].NumTables < levelZeroTables })
+		storagetest.Append(t, l, hs(1, 1, 0), es[i])
+		must(t, l.Close())
+	}
+	l := mustOpen(t, opt)
+	before := tables(t, opt.Dir)
+	free.Store(opt.ReserveBytes / 2)
+	l.sweeper.flatten()
+	if got := tables(t, opt.Dir); !slices.Equal(got, before) {
+		t.Errorf("flatten on a full disk left the tables %v, want %v", got, before)
+	}
+	free.Store(ample)
+	l.sweeper.flatten()
+	if got := tables(t, opt.Dir); slices.Equal(got, before) {
+		t.Errorf("flatten with free space left the tables %v, want new tables", got)
 	}
 }
 

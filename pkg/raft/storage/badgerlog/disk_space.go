@@ -48,13 +48,17 @@ func (s *space) check(n int) error {
 
 // checkForShrink is like check, but for a write that frees space. Such a write may use up to half
 // of the reserve; the other half is left for Badger.
-func (s *space) checkForShrink() error {
+func (s *space) checkForShrink() error { return s.checkForCopy(0) }
+
+// checkForCopy is like checkForShrink, but for an operation that first copies n bytes.
+func (s *space) checkForCopy(n int64) error {
 	free, err := s.free(s.dir)
 	if err != nil {
 		return fmt.Errorf("failed to get free disk space: %w", err)
 	}
-	if free < s.reserve/2 {
-		return fmt.Errorf("%w: %d bytes available in %s, need %d to remove entries", storage.ErrNoSpace, free, s.dir, s.reserve/2)
+	if need := s.reserve/2 + n; free < need {
+		return fmt.Errorf("%w: %d bytes available in %s, need %d to update the log; free disk space",
+			storage.ErrNoSpace, free, s.dir, need)
 	}
 	return nil
 }
@@ -65,7 +69,7 @@ func (s *space) short() bool {
 	return err == nil && free < 2*s.reserve
 }
 
-// prepare runs before Badger opens. It deletes the ballast if the disk is nearly full, and fails if
+// prepare runs during startup. It deletes the ballast if the disk is nearly full, and fails if
 // the openBytes that startup writes still do not fit.
 func (s *space) prepare(openBytes int64, warn func(msg string, args ...any)) error {
 	free, err := s.free(s.dir)
@@ -77,7 +81,7 @@ func (s *space) prepare(openBytes int64, warn func(msg string, args ...any)) err
 	if err != nil {
 		return err
 	}
-	if free < s.reserve && have {
+	if free < max(s.reserve, openBytes) && have {
 		warn("disk almost full; deleting ballast file; writes are rejected until disk space is freed",
 			"dir", s.dir, "free", free, "reserve", s.reserve)
 		if err := os.Remove(path); err != nil {
@@ -94,24 +98,29 @@ func (s *space) prepare(openBytes int64, warn func(msg string, args ...any)) err
 	return nil
 }
 
-// keepBallast creates the ballast file if it is missing and there is enough space.
-func (s *space) keepBallast(ballast int64, warn func(msg string, args ...any)) error {
+// keepBallast creates the ballast file if the file is missing or too small. It reports whether it
+// must be called again because there is not enough space yet.
+func (s *space) keepBallast(ballast int64, warn func(msg string, args ...any)) (retry bool, err error) {
 	path := filepath.Join(s.dir, ballastName)
-	have, err := exists(path)
-	if err != nil {
-		return err
+	info, err := os.Stat(path)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return false, err
+	}
+	if ballast <= 0 || err == nil && info.Size() >= ballast {
+		return false, nil
 	}
 	free, err := s.free(s.dir)
 	if err != nil {
-		return fmt.Errorf("failed to get free disk space: %w", err)
+		return false, fmt.Errorf("failed to get free disk space: %w", err)
 	}
-	if !have && ballast > 0 && free >= s.reserve+2*ballast {
-		if err := makeBallast(path, ballast); err != nil {
-			// A missing ballast should not fail startup.
-			warn("failed to create ballast file", "err", err)
-		}
+	if free < s.reserve+2*ballast {
+		return true, nil
 	}
-	return nil
+	if err := makeBallast(path, ballast); err != nil {
+		// The log works without a ballast.
+		warn("failed to create ballast file", "err", err)
+	}
+	return false, nil
 }
 
 func makeBallast(path string, n int64) error {

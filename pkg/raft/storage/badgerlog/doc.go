@@ -99,7 +99,8 @@
 // storage.ErrTooLarge, ErrBadBatch or ErrNoSpace. A failed sync is never retried (Rebello et al.,
 // "Can Applications Recover from fsync Failures?", 2020), and Badger would serve data whose sync
 // failed. ErrNoSpace is returned before the disk is full, because Badger's memory-mapped files
-// would then cause SIGBUS. Compact may use half of that reserve.
+// would then cause SIGBUS. Compact may use half of that reserve. Close does not flush Badger's
+// memtable below the reserve.
 //
 // A log with a base is usable only with a snapshot that covers the base. Keep a snapshot whose
 // index is at least State.Base.Last, and persist a received snapshot before appending the batch
@@ -107,7 +108,7 @@
 // from the hash that this log has or had at that position, because one of the two has diverged from
 // the cluster.
 //
-// With the default options, an idle log needs about 25 MiB, and a busy log up to about 60 MiB more.
+// With the default options, an idle log needs about 30 MiB, and a busy log up to about 60 MiB more.
 //
 // # References
 //

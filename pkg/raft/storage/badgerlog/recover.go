@@ -3,7 +3,6 @@ package badgerlog
 import (
 	"errors"
 	"fmt"
-	"math"
 	"syscall"
 
 	"github.com/dgraph-io/badger/v4"
@@ -54,9 +53,8 @@ func (l *Log) salvage(found []ledger.Write, owner *ledger.Identity) []ledger.Wri
 }
 
 // recover replays the WAL, compares the log with the acknowledged mark, truncates any corrupt
-// suffix and persists the result. wals is the size of Badger's own WAL files, which Badger may
-// still be converting to tables.
-func (l *Log) recover(slots *ledger.Slots, at ledger.JournalFile, remade bool, wals int64) error {
+// suffix and persists the result.
+func (l *Log) recover(slots *ledger.Slots, at ledger.JournalFile, remade bool) error {
 	owner := slots.Latest.Owner
 	rec, have, err := l.readRecord(&owner)
 	if err != nil {
@@ -67,12 +65,11 @@ func (l *Log) recover(slots *ledger.Slots, at ledger.JournalFile, remade bool, w
 		return err
 	}
 	if len(replay.Next) > 0 {
-		need := wals + l.opt.MemTableBytes/4
+		bytes := 0
 		for i := range replay.Next {
-			// The data is written twice: to Badger's WAL and to a table.
-			need += 2 * int64(replay.Next[i].Bytes)
+			bytes += int(replay.Next[i].Bytes)
 		}
-		if err := l.space.prepare(need, l.logger.Warn); err != nil {
+		if err := l.ensureFlushSpace(bytes); err != nil {
 			return err
 		}
 		if err := l.replay(replay.Next, &owner); err != nil {
@@ -101,7 +98,7 @@ func (l *Log) recover(slots *ledger.Slots, at ledger.JournalFile, remade bool, w
 	if err := l.commitRecovery(at.Found, slots.Latest.JournalBytes == 0); err != nil {
 		return err
 	}
-	swept, err := sweep(l.db, scan.End.Last+1, math.MaxUint64, l.limits.entries/2)
+	swept, err := l.deleteFrom(scan.End.Last + 1)
 	if err != nil {
 		return fmt.Errorf("failed to delete entries beyond the end of the log: %w", err)
 	}
@@ -157,8 +154,10 @@ func (l *Log) replay(writes []ledger.Write, owner *ledger.Identity) error {
 	return nil
 }
 
+// store writes one transaction of a replay. It checks the disk again, because another process may
+// be filling the disk.
 func (l *Log) store(t *transaction, parts []part) error {
-	if err := l.space.checkForShrink(); err != nil {
+	if err := l.ensureFlushSpace(0); err != nil {
 		return err
 	}
 	t.fill(parts)

@@ -84,10 +84,14 @@ func (s *sweeper) run() {
 	defer close(s.done)
 	var next uint64 // all keys below this index are deleted
 	removed := 0    // keys deleted since the last flatten
+	ballastDue := time.After(spaceRetry)
 	for {
 		select {
 		case <-s.stop:
 			return
+		case <-ballastDue:
+			ballastDue = s.restoreBallast()
+			continue
 		case <-s.signal:
 		case <-s.idle(removed):
 			if s.busyFor() > 0 {
@@ -108,7 +112,22 @@ func (s *sweeper) run() {
 	}
 }
 
-// flatten compacts Badger's tables to reclaim tombstones and deleted entries.
+// restoreBallast recreates a ballast file that Open deleted, so that the node can start on the next
+// full disk too. It returns a channel that fires when the next attempt is due, or nil.
+func (s *sweeper) restoreBallast() <-chan time.Time {
+	l := s.log
+	retry, err := l.space.keepBallast(l.opt.BallastBytes, l.logger.Warn)
+	if err != nil {
+		l.logger.Warn("failed to create ballast file", "err", err)
+	}
+	if !retry {
+		return nil
+	}
+	return time.After(spaceRetry)
+}
+
+// flatten compacts Badger's tables to reclaim tombstones and deleted entries. Badger writes the new
+// tables before it deletes the old ones, so flatten requires space for a copy of all tables.
 func (s *sweeper) flatten() {
 	size := int64(0)
 	for _, level := range s.log.db.Levels() {
@@ -117,7 +136,11 @@ func (s *sweeper) flatten() {
 	if size > flattenBytes {
 		return
 	}
-	if err := s.log.db.Flatten(1); err != nil {
+	err := s.log.space.checkForCopy(size)
+	if err == nil {
+		err = s.log.db.Flatten(1)
+	}
+	if err != nil {
 		s.log.logger.Warn("failed to compact Badger tables", "dir", s.log.opt.Dir, "err", err)
 	}
 }
