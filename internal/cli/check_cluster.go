@@ -403,6 +403,8 @@ func (j *clusterChecker) disk() {
 	for _, n := range j.up {
 		least = min(least, n.GetDiskFreeBytes())
 		switch free := n.GetDiskFreeBytes(); {
+		case diskFull(n):
+			troubles, result = append(troubles, fmt.Sprintf("%s has a full disk (%s free)", n.GetName(), bytesText(free))), checkFail
 		case n.GetDiskStalled():
 			troubles, result = append(troubles, n.GetName()+" has a stalled disk write"), checkFail
 		case free < spaceFail:
@@ -411,7 +413,7 @@ func (j *clusterChecker) disk() {
 			troubles = append(troubles, fmt.Sprintf("%s has only %s free", n.GetName(), bytesText(free)))
 		}
 	}
-	j.finding("disk", result, troubles, bytesText(least)+" or more free on each node", "free up space, or measure disk latency with `coordd check disk`; a node rejects writes before its disk is full")
+	j.finding("disk", result, troubles, bytesText(least)+" or more free on each node", diskAdvice(j.up))
 }
 
 func (j *clusterChecker) certificates(now time.Time) {

@@ -101,6 +101,10 @@ func TestCheckClusterFindings(t *testing.T) {
 			n[1].DiskStalled = true
 			return n
 		}, 0, "disk fail n2 has a stalled disk write"},
+		"a disk is full": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[1].DiskStalled, n[1].DiskFreeBytes = true, 16<<20
+			return n
+		}, 0, "disk fail n2 has a full disk (16.0MiB free)"},
 		"commits stall": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			n[0].CommitStall = durationpb.New(9 * time.Second)
 			return n

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -245,6 +246,8 @@ func (e *electorate) noCandidateOutage() outage {
 		switch {
 		case slices.Contains(e.standbys, n.GetName()):
 			why = append(why, n.GetName()+" is a standby")
+		case diskFull(n):
+			why = append(why, n.GetName()+" has a full disk")
 		case n.GetDiskStalled():
 			why = append(why, n.GetName()+" has a stalled disk")
 		default:
@@ -255,7 +258,8 @@ func (e *electorate) noCandidateOutage() outage {
 	if others := e.mayLead(); len(others) > 0 {
 		o.advice = "start " + enumerate(others, "or")
 	} else {
-		o.advice = "check the disks with `coordd check cluster`"
+		stalled := slices.DeleteFunc(slices.Clone(e.eligible), func(n *coorddv1.NodeStatus) bool { return !n.GetDiskStalled() })
+		o.advice = cmp.Or(diskAdvice(stalled), "check the logs of these nodes")
 	}
 	return o
 }

@@ -145,10 +145,16 @@ func TestDiagnoseMissingLeader(t *testing.T) {
 		}, "n1 lacks log entries that a standby has, and a standby cannot become leader", "start n3", false},
 		"the disks have stalled": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			for _, x := range n {
-				x.DiskStalled = true
+				x.DiskStalled, x.DiskFreeBytes = true, 10<<30
 			}
 			return n
-		}, "none of its members can become leader: n1 has a stalled disk", "check the disks", false},
+		}, "none of its members can become leader: n1 has a stalled disk", "measure disk latency with `coordd check disk` on n1, n2 and n3", false},
+		"the disks are full": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			for _, x := range n {
+				x.DiskStalled, x.DiskFreeBytes = true, 0
+			}
+			return n
+		}, "none of its members can become leader: n1 has a full disk", "free up space outside the data directory on n1, n2 and n3", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
