@@ -419,6 +419,9 @@ func (a *announcer) requestJoin() error {
 	address := a.nextAddress(addresses)
 	ctx, cancel := context.WithTimeout(a.n.ctx, forwardTimeout)
 	defer cancel()
+	pending := describeNoResponse(address)
+	slow := time.AfterFunc(pendingDelay, func() { a.n.joining.CompareAndSwap(nil, &pending) })
+	defer slow.Stop()
 	conf, err := a.n.sendJoin(ctx, address)
 	a.untried = err != nil && len(a.failed)+1 < len(addresses)
 	if err != nil {

@@ -7,7 +7,9 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -53,7 +55,7 @@ func (n *Node) cancelBootstrap(address string) {
 func (a *announcer) probeCluster() error {
 	n := a.n
 	round := bootstrap.Round{PeersResponded: len(n.status.Load().Awaited) == 0}
-	addresses, discoveryErr := a.addresses()
+	addresses, discoveryErr := a.discoverForBootstrap()
 	round.DiscoveryFailed = hidesAddresses(discoveryErr)
 	var errs []error
 	round.Results, errs = a.probeAll(addresses)
@@ -67,17 +69,39 @@ func (a *announcer) probeCluster() error {
 	n.in.call(func(now time.Duration) {
 		n.loop.core.HoldBootstrap(decision != bootstrap.Proceed || n.clusterExists.Load(), now)
 	})
-	unknown := slices.Index(round.Results, bootstrap.Unknown)
+	var unknown []string
+	for i, result := range round.Results {
+		if result == bootstrap.Unknown {
+			unknown = append(unknown, addresses[i])
+		}
+	}
 	switch {
-	case !round.PeersResponded, decision == bootstrap.Proceed:
+	case len(n.status.Load().Awaited) > 0, len(unknown) == 0 && !round.DiscoveryFailed:
 		n.joining.Store(nil) // Status.Awaited names any missing members
 	case round.DiscoveryFailed:
-		a.reportWait("", fmt.Sprintf("join request not sent: %v; this node does not bootstrap until the lookup has a result, "+
-			"because the missing addresses may belong to a running cluster", discoveryErr))
+		a.reportWait("", describeDiscovery(discoveryErr.Error()))
 	default:
-		a.reportWait(addresses[unknown], a.describeUnknown(addresses[unknown], errs[unknown]))
+		what := a.describeUnknown(unknown[0], errs[slices.Index(addresses, unknown[0])])
+		if len(unknown) > 1 {
+			what += "; also waiting for " + strings.Join(unknown[1:], ", ")
+		}
+		a.reportWait(unknown[0], what)
 	}
 	return errBootstrapping
+}
+
+// discoverForBootstrap is like addresses, but reports a slow lookup.
+func (a *announcer) discoverForBootstrap() (addresses []string, err error) {
+	a.reportWhilePending(
+		func() { addresses, err = a.addresses() },
+		func() string { return describeDiscovery("the lookup of the join addresses is pending") })
+	return addresses, err
+}
+
+// describeDiscovery explains why the bootstrap waits for Config.Discover.
+func describeDiscovery(reason string) string {
+	return "join request not sent: " + reason + "; this node does not bootstrap until the lookup has a result, " +
+		"because the missing addresses may belong to a running cluster"
 }
 
 // probeAll sends the join requests in parallel, and returns the result and the error of each.
@@ -87,9 +111,11 @@ func (a *announcer) probeAll(addresses []string) ([]bootstrap.Result, []error) {
 	defer cancel()
 	results := make([]bootstrap.Result, len(addresses))
 	errs := make([]error, len(addresses))
+	finished := make([]atomic.Bool, len(addresses))
 	var probes sync.WaitGroup
 	for i, address := range addresses {
 		probes.Go(func() {
+			defer finished[i].Store(true)
 			conf, err := n.sendJoin(ctx, address)
 			errs[i] = err
 			results[i] = classifyProbe(&conf, err)
@@ -102,8 +128,23 @@ func (a *announcer) probeAll(addresses []string) ([]bootstrap.Result, []error) {
 			}
 		})
 	}
-	probes.Wait()
+	a.reportWhilePending(probes.Wait, func() string { return describePending(addresses, finished) })
 	return results, errs
+}
+
+// describePending names the addresses whose join requests have not finished, or returns "".
+func describePending(addresses []string, finished []atomic.Bool) string {
+	var pending []string
+	for i, address := range addresses {
+		if !finished[i].Load() {
+			pending = append(pending, address)
+		}
+	}
+	if len(pending) == 0 {
+		return ""
+	}
+	return describeNoResponse(strings.Join(pending, ", ")) + "; this node does not bootstrap until each request has a result, " +
+		"because a member may be running there: check the name servers and the network"
 }
 
 // hidesAddresses reports whether an error of Config.Discover leaves the address list unknown.

@@ -241,3 +241,63 @@ func TestBootstrapWaitNamesSourceOfAddress(t *testing.T) {
 		})
 	}
 }
+
+// silentAnnouncer lets the join requests to addresses with the prefix "silent" time out.
+type silentAnnouncer struct{ transport.Transport }
+
+func (s silentAnnouncer) Announce(ctx context.Context, address string, body []byte) ([]byte, error) {
+	if !strings.HasPrefix(address, "silent") {
+		return s.Transport.Announce(ctx, address, body)
+	}
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func TestPendingJoinRequestIsReported(t *testing.T) {
+	t.Parallel()
+	hang := func(ctx context.Context) ([]string, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	for name, test := range map[string]struct {
+		change func(*Config)
+		want   []string
+		logs   bool
+	}{
+		"bootstrap": {func(cfg *Config) { cfg.Join = []string{"host1", "silent4", "silent5"} }, []string{"silent4", "silent5"}, true},
+		"discovery": {func(cfg *Config) { cfg.Discover = hang }, []string{"join request not sent"}, true},
+		"join":      {func(cfg *Config) { cfg.Members, cfg.Join = nil, []string{"silent4"} }, []string{"silent4"}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtual(t, func(t *testing.T) {
+				c, log := newCluster(t, 3), &logged{}
+				c.change = func(cfg *Config) {
+					cfg.Transport = silentAnnouncer{cfg.Transport}
+					cfg.Address = fmt.Sprintf("host%d", cfg.ID)
+					if cfg.ID == 1 {
+						cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: log})
+					}
+					test.change(cfg)
+				}
+				c.start()
+				began := time.Now()
+				time.Sleep(2 * time.Second) // virtual time
+				if got := log.count(append(test.want, "waiting to bootstrap")...); test.logs && got != 1 {
+					t.Errorf("node logged %d warnings with %q after 2s, want 1", got, test.want)
+				}
+				for time.Since(began) < time.Minute {
+					got := c.nodes[1].Status().Joining
+					for _, want := range test.want {
+						if !strings.Contains(got, want) {
+							t.Fatalf("node reports %q after %v, want %q", got, time.Since(began), want)
+						}
+					}
+					time.Sleep(50 * time.Millisecond) // virtual time
+				}
+				if got := log.count("waiting to bootstrap"); got > 2 {
+					t.Errorf("node logged %d warnings in a minute, want at most 2", got)
+				}
+			})
+		})
+	}
+}

@@ -13,6 +13,9 @@ import (
 // joinLogInterval is the interval at which an unchanged join failure is logged again.
 const joinLogInterval = 10 * time.Minute
 
+// pendingDelay is how long a join request or a lookup runs before Status reports it as pending.
+const pendingDelay = time.Second
+
 // errJoinSelf is returned to a node that sends a join request to itself, which happens when all
 // nodes are given the same address list.
 var errJoinSelf = errors.New("address belongs to this node")
@@ -76,17 +79,45 @@ func (a *announcer) reportJoin(address string, known []string, err error) {
 	}
 }
 
-// reportWait stores the unknown result that holds the bootstrap for Status, and logs it. address is
-// empty for a failed discovery.
-func (a *announcer) reportWait(address, what string) {
+// reportWait stores the unknown result that holds the bootstrap for Status, and logs it once for
+// each key.
+func (a *announcer) reportWait(key, what string) {
 	a.n.joining.Store(&what)
 	if a.failures == nil {
 		a.failures = make(logDedup)
 	}
-	// Deduplicate by address alone: the text of a lookup error may contain an ephemeral port.
-	if a.failures.shouldLog(address, "", time.Now()) {
+	// Deduplicate by key alone: the text of a lookup error may contain an ephemeral port.
+	if a.failures.shouldLog(key, "", time.Now()) {
 		a.n.cfg.Logger.Warn("waiting to bootstrap", "reason", what)
 	}
+}
+
+// reportWhilePending runs work, which may take as long as a timeout. Meanwhile it reports the text
+// of describe as the reason why the bootstrap waits, unless Status already has a reason.
+func (a *announcer) reportWhilePending(work func(), describe func() string) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		work()
+	}()
+	ticker := time.NewTicker(pendingDelay)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-done:
+			return
+		case <-ticker.C:
+		}
+		what := describe()
+		if what != "" && a.n.joining.Load() == nil && len(a.n.status.Load().Awaited) == 0 {
+			a.reportWait("pending", what)
+		}
+	}
+}
+
+// describeNoResponse describes a pending join request.
+func describeNoResponse(address string) string {
+	return "join request sent to " + address + ": no response yet"
 }
 
 // joinFailure returns the text of a failed join request without the transport's prefix.
