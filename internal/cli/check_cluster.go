@@ -281,6 +281,8 @@ func (j *clusterChecker) tolerance() {
 	switch {
 	case more < 0:
 		j.add("tolerance", checkFail, fmt.Sprintf("%d/%d voters up, no quorum", up, voters), "")
+	case j.st.bootstrapOutage().what != "" && up == voters:
+		j.add("tolerance", checkFail, fmt.Sprintf("%d/%d voters up, but the cluster has not bootstrapped", up, voters), "")
 	case j.st.bootstrapOutage().what != "":
 		j.add("tolerance", checkFail, fmt.Sprintf("%d/%d voters up, but bootstrap requires all of them", up, voters), "")
 	case !j.st.led():

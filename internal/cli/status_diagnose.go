@@ -147,12 +147,21 @@ func (st *clusterStatus) outage() outage {
 // unknownJoinOutage diagnoses a bootstrap that waits for the result of a join request. The node's
 // text includes the remedy. A node with data shows that the cluster exists, and rules this cause out.
 func (st *clusterStatus) unknownJoinOutage() (o outage) {
+	e := st.electorate()
+	if len(e.uninitialized) == 0 {
+		return o
+	}
+	rejected := func(n *coorddv1.NodeStatus) bool { return len(n.GetRefusedBy()) > 0 }
+	if len(e.unreachable) == 0 && !slices.ContainsFunc(st.Nodes, rejected) { // no node has reported a reason yet
+		o = outage{transient: true, what: "bootstrap in progress: all members are up, and none has data yet",
+			advice: "if this persists, read /readyz?verbose on each node"}
+	}
 	for _, n := range st.Nodes {
 		if n.GetLastIndex() > 0 {
 			return outage{}
 		}
-		if n.GetBlank() && n.GetJoining() != "" && len(n.GetRefusedBy()) == 0 && len(st.electorate().uninitialized) > 0 {
-			o.what = n.GetName() + ": " + n.GetJoining()
+		if n.GetBlank() && n.GetJoining() != "" && !rejected(n) {
+			o = outage{what: n.GetName() + ": " + n.GetJoining()}
 		}
 	}
 	return o
@@ -182,15 +191,38 @@ func (st *clusterStatus) bootstrapOutage() (o outage) {
 		}
 		return o
 	}
+	var down []*coorddv1.PeerLink
 	for _, name := range by.GetMissing() {
 		l := linkTo(by, name)
 		if !st.node(name).GetReachable() || reported(name) {
 			continue
 		}
 		o.what += fmt.Sprintf("; %s is running, but %s cannot reach it at %s%s", name, by.GetName(), l.GetAddress(), linkDownReason(l))
-		o.advice = "open the --peer-listen port between the members"
+		down = append(down, l)
+	}
+	if len(down) > 0 {
+		o.advice = linkAdvice(down, "open the --peer-listen port between the members")
 	}
 	return o
+}
+
+// linkAdvice returns the remedies for links to running members. blocked is the remedy for a link
+// whose failure is unrelated to DNS.
+func linkAdvice(down []*coorddv1.PeerLink, blocked string) string {
+	var remedies []string
+	for _, l := range down {
+		remedy := blocked
+		switch why := l.GetError(); {
+		case strings.Contains(why, "no such host"):
+			remedy = "create the missing DNS records, or correct the host names of the members"
+		case strings.Contains(why, "lookup "):
+			remedy = "check the name servers of the members"
+		}
+		if !slices.Contains(remedies, remedy) {
+			remedies = append(remedies, remedy)
+		}
+	}
+	return strings.Join(remedies, "; ")
 }
 
 // rejectedOutage diagnoses the case where the queried node is rejected by its peers. It does not
@@ -280,7 +312,7 @@ func (e *electorate) partitionOutage() outage {
 	}
 	o := outage{advice: "resolve the rejections listed here"}
 	if len(why) == 0 {
-		o.advice = "open the --peer-listen port between the members; if a member has moved, restart it with its new --peer-listen"
+		var down []*coorddv1.PeerLink
 		for i, a := range e.eligible {
 			for _, b := range e.eligible[i+1:] {
 				if linked(a, b) {
@@ -288,9 +320,11 @@ func (e *electorate) partitionOutage() outage {
 				}
 				if l := linkTo(a, b.GetName()); !linked(a, b) {
 					why = append(why, missed(a, l))
+					down = append(down, l)
 				}
 			}
 		}
+		o.advice = linkAdvice(down, "open the --peer-listen port between the members; if a member has moved, restart it with its new --peer-listen")
 	}
 	o.what = enumerate(namesIn(e.eligible), "and") + " are running, but cannot form a quorum: " + strings.Join(why, "; ")
 	return o

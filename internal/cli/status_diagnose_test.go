@@ -86,6 +86,24 @@ func TestDiagnoseMissingLeader(t *testing.T) {
 			n[1].Joining = "join request sent to n4:8410: server misbehaving"
 			return n
 		}, "n2: join request sent to n4:8410: server misbehaving", "", false},
+		"no join result is reported yet": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			for _, x := range n {
+				x.Blank = true
+				x.LastIndex = 0
+			}
+			return n
+		}, "bootstrap in progress", "/readyz", true},
+		"bootstrap without a DNS record": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[0].Blank, n[0].FirstStart, n[0].Missing = true, every, []string{"n3"}
+			cut(n[0], "dial n3:8410: lookup n3 on 10.0.0.100:53: no such host", "n3")
+			return n
+		}, "n1 cannot reach it at n3:8410 (lookup n3", "create the missing DNS records", false},
+		"members cannot resolve each other": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			for i, x := range n {
+				cut(x, "lookup peer: no response from the name server", n[(i+1)%3].GetName(), n[(i+2)%3].GetName())
+			}
+			return n
+		}, "cannot form a quorum", "check the name servers", false},
 		"bootstrap": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			for _, x := range n[:2] {
 				x.Blank, x.FirstStart, x.Missing = true, every, []string{"n3"}
@@ -166,6 +184,9 @@ func TestDiagnoseMissingLeader(t *testing.T) {
 			for _, c := range checkCluster(st, nil, time.Now()).Checks {
 				if strings.Contains(c.Advice, "recover") {
 					t.Errorf("%s: %s", c.Name, c.Advice)
+				}
+				if strings.HasPrefix(c.Message, "3/3 voters up, but bootstrap requires all") {
+					t.Errorf("%s: got %q, want no missing voters", c.Name, c.Message)
 				}
 				if len(st.electorate().eligible) > 1 && strings.Contains(c.Advice, "restore a quorum") {
 					t.Errorf("%s: got advice %q although a quorum is up", c.Name, c.Advice)
