@@ -53,6 +53,9 @@ func isMember(st *node.Status) error {
 		return fmt.Errorf("not a member yet: %s", st.Joining)
 	case len(st.RefusedBy) > 0 && st.Leader == 0:
 		return fmt.Errorf("rejected by %s", strings.Join(st.RefusedBy, "; "))
+	case listed && st.Leader == 0 && isDropped(st):
+		return fmt.Errorf("%s was removed according to its log, but no leader has confirmed the removal; "+
+			"if `coordd member ls` omits it, start it with an empty data directory and --join", st.Name)
 	case listed:
 		return admitted(st, &m)
 	case st.Joining != "":
@@ -61,6 +64,16 @@ func isMember(st *node.Status) error {
 		return errors.New("cluster configuration is not known yet")
 	}
 	return fmt.Errorf("%s is not in the cluster configuration (%s)", st.Name, strings.Join(config.MemberNames(st.Active.Members), ", "))
+}
+
+// isDropped reports whether an uncommitted configuration omits the node. A node that stops right
+// after its removal does not learn that the removal is committed.
+func isDropped(st *node.Status) bool {
+	if st.Proposed == nil {
+		return false
+	}
+	_, listed := st.Proposed.Member(st.ID)
+	return !listed
 }
 
 // admitted returns an error if the node is in the configuration, but its peers reject it or it has

@@ -43,6 +43,10 @@ func TestReadinessConditions(t *testing.T) {
 		"waiting to bootstrap": {func(s *node.Status) { s.Joining = "join request sent to n4:8410: timeout" }, room, "member", "n4:8410"},
 		"removed":              {func(s *node.Status) { s.Removed = true }, room, "member", "was removed"},
 		"refused":              {func(s *node.Status) { s.Leader, s.RefusedBy = 0, []string{"n2: why"} }, room, "member", "rejected by n2: why"},
+		"removal in the log": {func(s *node.Status) {
+			s.Leader = 0
+			s.Proposed = &raft.Configuration{Members: []raft.Member{{ID: 2}}}
+		}, room, "member", "n1 was removed"},
 		"replaced": {func(s *node.Status) { s.Active = member(raft.Member{Former: own, Learner: true, Promote: true}) }, room, "member",
 			"empty data directory and --join"},
 		"catching up": {func(s *node.Status) { s.Active = member(raft.Member{Incarnation: own, Learner: true, Promote: true}) }, room, "member", "catching up"},

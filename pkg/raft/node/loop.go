@@ -36,6 +36,7 @@ type loop struct {
 	removals       removals
 	unknownPeers   unknownPeers
 	bootstrapLog   bootstrapLog
+	lostPreVote    bool // the last role change that was logged ended a pre-vote without a leader
 	leading        leading
 	readiness      readiness
 	disk           diskWatch

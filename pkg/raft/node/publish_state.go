@@ -108,16 +108,29 @@ func (l *loop) publishEvents(old raft.SoftState) {
 		}
 	}
 	if s.Role != old.Role || s.Term != old.Term {
-		l.n.cfg.Logger.Info("role changed", "role", s.Role.String(), "term", s.Term)
+		l.logRole(old)
 		l.n.cfg.Observer.RoleChanged(s.Role, s.Term)
 		l.n.events.publish(EventRole, func(e *Event) { e.Role, e.Term = s.Role, s.Term })
 	}
 	if s.Leader != old.Leader {
+		l.lostPreVote = false
 		l.n.cfg.Logger.Info("leader changed", "leader", s.Leader.String(), "name", v.leaderName(), "term", s.Term)
 		l.n.events.publish(EventLeader, func(e *Event) {
 			e.Leader, e.LeaderName, e.Role, e.Term = s.Leader, v.leaderName(), s.Role, s.Term
 		})
 	}
+}
+
+// logRole logs a change of the role or the term. A member that cannot win, such as a removed one,
+// starts a pre-vote after every election timeout, so only the first lost pre-vote is logged.
+func (l *loop) logRole(old raft.SoftState) {
+	s := l.soft
+	preVote := s.Term == old.Term && s.Leader == 0 && (s.Role == raft.PreCandidate || old.Role == raft.PreCandidate)
+	if preVote && l.lostPreVote {
+		return
+	}
+	l.lostPreVote = preVote && old.Role == raft.PreCandidate
+	l.n.cfg.Logger.Info("role changed", "role", s.Role.String(), "term", s.Term)
 }
 
 // reconfigure loads the current configuration from the core and emits events for added and removed

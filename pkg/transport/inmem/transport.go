@@ -243,7 +243,7 @@ func (t *Transport) enter() transport.Handler {
 func (t *Transport) knows(caller transport.Identity) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return !t.ended && exchange.Admits(t.peers, caller)
+	return !t.ended && exchange.Admits(t.handler, t.peers, caller)
 }
 
 // reachableAt returns the peer's address if its recorded incarnation is connected, and ""

@@ -165,7 +165,7 @@ func (t *Transport) reroute() {
 // admits reports whether an admitted peer may stay connected. The caller must hold t.mu.
 func (t *Transport) admits(caller transport.Identity) bool {
 	misnamed := func(p transport.Peer) bool { return p.ID == caller.Member && !t.named(&p, caller) }
-	return exchange.Admits(t.peers, caller) && !slices.ContainsFunc(t.peers, misnamed)
+	return exchange.Admits(t.handler, t.peers, caller) && !slices.ContainsFunc(t.peers, misnamed)
 }
 
 // reachableAt returns the peer's address if its recorded incarnation is connected, and ""

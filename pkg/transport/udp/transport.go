@@ -152,7 +152,7 @@ func (t *Transport) Addr() string { return t.tcp.Addr() }
 func (t *Transport) SetPeers(peers []transport.Peer) {
 	t.tcp.SetPeers(peers)
 	for _, w := range *t.sessionsByPeer.Load() {
-		if !exchange.Admits(peers, w.peer) {
+		if !exchange.Admits(t.handler, peers, w.peer) {
 			w.End()
 		}
 	}

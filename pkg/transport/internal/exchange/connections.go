@@ -10,11 +10,13 @@ import (
 	"github.com/coordd/coordd/pkg/transport"
 )
 
-// Admits reports whether an admitted caller may stay connected under the given peer list.
-func Admits(peers []transport.Peer, caller transport.Identity) bool {
+// Admits reports whether an admitted caller may stay connected under the given peer list. An empty
+// list admits every caller only while the node has no cluster, as in transport.Admit: the last
+// member of a cluster must disconnect the removed ones.
+func Admits(h transport.Handler, peers []transport.Peer, caller transport.Identity) bool {
 	i := slices.IndexFunc(peers, func(p transport.Peer) bool { return p.ID == caller.Member })
 	if i < 0 {
-		return len(peers) == 0
+		return len(peers) == 0 && h.Identity().Cluster.IsZero()
 	}
 	return peers[i].Takes(caller.Incarnation)
 }
