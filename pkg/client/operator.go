@@ -111,7 +111,7 @@ func (o *Operator) roundTrip(ctx context.Context, q requestOptions, req, reply p
 	}
 	// Delay the first retry, because some requests are slow and a duplicate allocation leaves a
 	// gap.
-	q.firstTimeout = o.cfg.timeout / 3
+	q.firstTimeout = max(q.firstTimeout, o.cfg.timeout/3)
 	_, err := o.c.roundTrip(ctx, q, req, reply)
 	return err
 }
@@ -214,11 +214,11 @@ func (o *Operator) SetStandby(ctx context.Context, name string, standby bool) (*
 // TransferLeadership transfers leadership to the named member, or to any eligible member if to is
 // "". If the target does not take over, the current leader remains and the error has code BUSY.
 func (o *Operator) TransferLeadership(ctx context.Context, to string) (*coorddv1.LeaderTransferReply, error) {
+	list, err := o.Members(ctx) // wait for a responsive leader here, where retries are harmless
+	if err != nil {
+		return nil, err
+	}
 	if to == "" { // pick the target here, or a retry would transfer leadership twice
-		list, err := o.Members(ctx)
-		if err != nil {
-			return nil, err
-		}
 		i := slices.IndexFunc(list.GetMembers(), func(m *coorddv1.Member) bool { return m.GetRole() == "voter" && m.GetReachable() && !m.GetLeader() })
 		if i < 0 {
 			return nil, localError(coorddv1.CodeNotFound, "no eligible member to transfer leadership to: all others are learners, standbys or unreachable; see `coordd member ls`")
@@ -226,9 +226,14 @@ func (o *Operator) TransferLeadership(ctx context.Context, to string) (*coorddv1
 		to = list.GetMembers()[i].GetName()
 	}
 	r := &coorddv1.LeaderTransferReply{}
-	q := requestOptions{subject: o.cfg.prefix + subjects.Operator(verb.LeaderTransfer.Name, "", ""), final: coorddv1.CodeBusy, effect: unsequenced}
+	q := requestOptions{subject: o.cfg.prefix + subjects.Operator(verb.LeaderTransfer.Name, "", ""), final: coorddv1.CodeBusy, effect: unsequenced,
+		firstTimeout: longestTransfer}
 	return r, o.roundTrip(ctx, q, &coorddv1.LeaderTransferRequest{To: to}, r)
 }
+
+// longestTransfer exceeds the leader's time limit for a transfer. The leader does not listen during
+// a transfer, so an earlier retry would get no response and make the outcome unknown.
+const longestTransfer = 6 * time.Second
 
 // longestSave is the minimum timeout for the leader to create a snapshot.
 const longestSave = 2 * time.Minute

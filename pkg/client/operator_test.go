@@ -3,11 +3,17 @@ package client
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
 )
 
 // An Operator acts in a session that its owner keeps using, and force-releases one of its locks.
@@ -58,6 +64,31 @@ func TestOperator(t *testing.T) {
 		}
 		if n, err := o.Node(ctx, "n1"); err != nil || n.GetRole() != "leader" {
 			t.Errorf("node %v, %v", n, err)
+		}
+	})
+}
+
+// A leader stops listening during a transfer, and reports a failure after an election timeout.
+func TestFailedTransferIsReportedAfterLongElectionTimeout(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		srv := startNATS(t, &server.Options{})
+		nc := dialNATS(t, srv)
+		body, err := proto.Marshal(&coorddv1.ErrorReply{Error: coorddv1.NewError(coorddv1.CodeBusy, "n2 did not become leader")})
+		check(t, err)
+		failure := &nats.Msg{Data: body, Header: nats.Header{coorddv1.ErrorCodeHeader: {"503"}}}
+		_, err = nc.Subscribe(subjects.Begin("")+subjects.Operator("member.list", "", ""), func(m *nats.Msg) { _ = m.Respond(nil) })
+		check(t, err)
+		var attempts atomic.Int32
+		_, err = nc.Subscribe(subjects.Begin("")+subjects.Operator("leader.transfer", "", ""), func(m *nats.Msg) {
+			if attempts.Add(1) == 1 {
+				time.AfterFunc(2500*time.Millisecond, func() { _ = m.RespondMsg(failure) })
+			}
+		})
+		check(t, err)
+		check(t, nc.Flush())
+		_, err = connectTo(t, srv, WithTimeout(5*time.Second)).Operator().TransferLeadership(t.Context(), "n2")
+		if !errors.Is(err, ErrBusy) || isUnknown(err) || attempts.Load() != 1 {
+			t.Errorf("TransferLeadership returned %v after %d attempts, want BUSY after 1", err, attempts.Load())
 		}
 	})
 }
