@@ -92,3 +92,18 @@ func TestFailedTransferIsReportedAfterLongElectionTimeout(t *testing.T) {
 		}
 	})
 }
+
+func TestNamedTransferNeedsNoPermissionToListMembers(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		subject := func(verb string) string { return subjects.Begin("") + subjects.Operator(verb, "", "") }
+		denied := &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{subject("member.list")}}}
+		srv := startNATS(t, &server.Options{NoAuthUser: "ops", Users: []*server.User{{Username: "ops", Permissions: denied}}})
+		nc := dialNATS(t, srv)
+		_, err := nc.Subscribe(subject("leader.transfer"), func(m *nats.Msg) { _ = m.Respond(nil) })
+		check(t, err)
+		check(t, nc.Flush())
+		if _, err := connectTo(t, srv).Operator().TransferLeadership(t.Context(), "n2"); err != nil {
+			t.Errorf("TransferLeadership returned %v, want nil", err)
+		}
+	})
+}
