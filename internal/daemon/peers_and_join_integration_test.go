@@ -123,8 +123,9 @@ func TestPeersWithJoinNeverBootstrapsSecondCluster(t *testing.T) {
 			}
 			for _, i := range test.wiped {
 				r := s.nodes[i]
+				testenv.Eventually(t, "the node to find the cluster", func() bool { return strings.Contains(r.Log.String(), "cluster already exists") })
 				// A blank member cannot vote or campaign.
-				if st := r.Raft().Status(); !st.Blank || st.Last > 0 || !strings.Contains(r.Log.String(), "cluster already exists") {
+				if st := r.Raft().Status(); !st.Blank || st.Last > 0 {
 					t.Errorf("%s may bootstrap: %+v", st.Name, st)
 				}
 			}
