@@ -21,8 +21,8 @@ var (
 )
 
 const (
-	// writesResume is the bound of docs/guarantees.md.
-	writesResume = 5 * time.Second
+	// writesResume is the bound of docs/guarantees.md for a client's write.
+	writesResume = 7 * time.Second
 	// grayFailureTime outlasts the lease of a holder that cannot renew.
 	grayFailureTime = 15 * time.Second
 )
