@@ -14,6 +14,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/hold"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // commandTimeout limits one command of a lock request, including resends, unless Config.Timeout is
@@ -186,19 +187,25 @@ func (d *driver) deliverDenial() {
 	deliver(d.inputs, input{attempt: d.attempt, err: denied.reason})
 }
 
+var urgentHeader = nats.Header{verb.UrgentHeader: {"true"}}
+
 // Send implements hold.Env, as do the methods below.
-func (d *driver) Send(attempt uint64, verb, name string, request, reply proto.Message) *coorddv1.Error {
+func (d *driver) Send(attempt uint64, verb, name string, urgent bool, request, reply proto.Message) *coorddv1.Error {
 	body, err := proto.MarshalOptions{}.MarshalAppend(d.body[:0], request)
 	if err != nil {
 		return badRequest("failed to encode request: %v", err).reason
 	}
-	d.body = body // PublishRequest copies the bytes
+	d.body = body // PublishMsg copies the bytes
 	x, subject := d.c.x, d.c.g.prefix+subjects.Client(d.c.ns, verb, name)
 	x.denials.unwatch(&d.denial)
 	d.attempt, d.denial.subject = attempt, subject
 	x.denials.watch(&d.denial)
 	d.replies[attempt] = reply
-	switch err := x.nc.PublishRequest(subject, x.inbox.subject(d.id, attempt), body); {
+	msg := nats.Msg{Subject: subject, Reply: x.inbox.subject(d.id, attempt), Data: body}
+	if urgent {
+		msg.Header = urgentHeader
+	}
+	switch err := x.nc.PublishMsg(&msg); {
 	case err == nil:
 		return nil
 	case errors.Is(err, nats.ErrMaxPayload):

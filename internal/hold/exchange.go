@@ -29,6 +29,7 @@ type exchange struct {
 	verb    *verb.Spec
 	name    string
 	effect  effect
+	urgent  bool                         // see Env.Send
 	message proto.Message                // sent by every attempt, unless request is set
 	request func(*Request) proto.Message // called for each attempt
 	then    func(response)
@@ -100,7 +101,7 @@ func (r *Request) send(x *exchange) {
 	}
 	x.latest, x.backoff, x.resendAt = a.id, false, a.sent+x.tries.Wait
 	r.open = append(r.open, a)
-	if err := r.env.Send(a.id, x.verb.Name, x.name, request, a.reply); err != nil {
+	if err := r.env.Send(a.id, x.verb.Name, x.name, x.urgent, request, a.reply); err != nil {
 		r.Receive(a.id, err)
 	}
 }

@@ -28,11 +28,12 @@ type script struct {
 
 type sent struct {
 	verb           string
+	urgent         bool
 	request, reply proto.Message
 }
 
-func (s *script) Send(_ uint64, verb, _ string, request, reply proto.Message) *coorddv1.Error {
-	s.sent = append(s.sent, sent{verb, request, reply})
+func (s *script) Send(_ uint64, verb, _ string, urgent bool, request, reply proto.Message) *coorddv1.Error {
+	s.sent = append(s.sent, sent{verb, urgent, request, reply})
 	return nil
 }
 func (s *script) Now() time.Duration                   { return s.now }

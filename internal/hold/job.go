@@ -147,10 +147,9 @@ func (r *Request) finishJob() {
 		case job.GetRunning().GetSession() != t.Session:
 			r.fail(errorf(coorddv1.CodeNotHeld, "lock %q is not held with this token for key %q: the token belongs to another job, or the lock was released or lost", r.Name, r.jobKey))
 		default:
-			// The leader batches keepalives, which adds latency, so the first attempt skips the
-			// keepalive and guesses the next sequence number. A cached success is trustworthy,
-			// because it can only come from an identical lock.done. A cached rejection may be
-			// stale.
+			// To save a round trip, the first attempt skips the keepalive and guesses the next
+			// sequence number. A cached success is trustworthy, because it can only come from an
+			// identical lock.done. A cached rejection may be stale.
 			r.fence = job.GetRunning().GetFence()
 			first := &exchange{verb: verb.LockDone, name: r.Name, effect: writes, message: done(TakeSeq+1, TakeSeq)}
 			first.then = func(res response) {

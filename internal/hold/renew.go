@@ -17,7 +17,9 @@ const keptReplies = 64
 // is not held.
 func (r *Request) keepalive(then func(*coorddv1.SessionReply, *coorddv1.Error)) {
 	m := &coorddv1.SessionKeepaliveRequest{Session: r.session.Session, Secret: r.session.Secret, Cluster: r.session.Cluster}
-	r.call(&exchange{verb: verb.SessionKeepalive, effect: writes, message: m, then: func(res response) {
+	// The leader cannot foresee a keepalive that precedes a command. It foresees those of a waiter.
+	urgent := r.Proclaim != nil || r.Op == Finish
+	r.call(&exchange{verb: verb.SessionKeepalive, effect: writes, urgent: urgent, message: m, then: func(res response) {
 		if res.err != nil {
 			then(nil, res.err)
 			return

@@ -34,7 +34,8 @@ type Env interface {
 	Now() time.Duration
 	// Send sends one attempt, without retries. The driver decodes a successful response into reply
 	// and reports every response to [Request.Receive]. An error means that nothing was sent.
-	Send(attempt uint64, verb, name string, request, reply proto.Message) *coorddv1.Error
+	// urgent asks the leader not to delay a keepalive.
+	Send(attempt uint64, verb, name string, urgent bool, request, reply proto.Message) *coorddv1.Error
 	// Unanswered reports that an attempt timed out.
 	Unanswered()
 	// Watch subscribes [Request.Event] to the events of a session, replacing any previous
@@ -142,6 +143,7 @@ type Request struct {
 	jobWarning    string
 	ttl           time.Duration
 	safe          time.Duration // earliest time at which the session can expire
+	anchor        anchor        // from the latest reply about the session
 	fence         uint64
 
 	waiting        bool
@@ -285,14 +287,28 @@ func errorf(code, format string, args ...any) *coorddv1.Error {
 	return coorddv1.NewError(code, fmt.Sprintf(format, args...))
 }
 
+// anchor relates the cluster's clock to this node's: the cluster time was at most now when this
+// node sent a request.
+type anchor struct {
+	sent time.Duration
+	now  int64
+}
+
+// safeUntil returns the earliest time at which the cluster's clock can reach deadline.
+func (r *Request) safeUntil(deadline int64) time.Duration {
+	a := r.anchor
+	term := lease.NewTerm(lease.Instant{Mono: a.sent}, lease.Instant{Mono: r.env.Now()}, a.now, deadline, lease.Drift)
+	return a.sent + term.Budget
+}
+
 // extendSafe advances r.safe based on a response. sent is the attempt's send time, and until is the
 // lock's max_hold expiry, or 0.
 func (r *Request) extendSafe(sent time.Duration, now, deadline, until int64) {
 	if until != 0 && until < deadline {
 		deadline, r.safe = until, 0
 	}
-	term := lease.NewTerm(lease.Instant{Mono: sent}, lease.Instant{Mono: r.env.Now()}, now, deadline, lease.Drift)
-	r.safe = max(r.safe, sent+term.Budget)
+	r.anchor = anchor{sent, now}
+	r.safe = max(r.safe, r.safeUntil(deadline))
 }
 
 // grant returns the result that describes the current hold.

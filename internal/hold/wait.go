@@ -16,6 +16,8 @@ const (
 	pollFirst, pollJoined = 5 * time.Second, 500 * time.Millisecond
 	// pollSoon is the delay before the next poll if a poll fails or the wait deadline has passed.
 	pollSoon = 100 * time.Millisecond
+	// leaseLossDivisor limits how much of its lease a new holder loses to save a round trip: 2%.
+	leaseLossDivisor = 50
 )
 
 func (r *Request) waitEnd() time.Duration { return r.began + r.Take.GetWait().AsDuration() }
@@ -94,8 +96,7 @@ func (r *Request) Event(session uint64, e *coorddv1.Event) {
 		r.reacquire()
 	case e.GetTicket() != TakeSeq:
 	case kind == coorddv1.Event_GRANTED && e.GetUntil() != 0:
-		// Send a keepalive to convert the max_hold expiry to this node's clock.
-		r.poll()
+		r.grantedUntil(e)
 	case kind == coorddv1.Event_GRANTED:
 		r.granted(e.GetFence())
 	case kind == coorddv1.Event_TIMED_OUT:
@@ -103,6 +104,18 @@ func (r *Request) Event(session uint64, e *coorddv1.Event) {
 	case kind == coorddv1.Event_LOST:
 		r.reacquire()
 	}
+}
+
+// grantedUntil handles the grant of a lock with max_hold. The lease counts from the latest reply, so
+// the request renews it first unless that reply is recent.
+func (r *Request) grantedUntil(e *coorddv1.Event) {
+	longest := min(r.ttl, time.Duration(e.GetUntil()-e.GetAt()))
+	if r.env.Now()-r.anchor.sent > longest/leaseLossDivisor {
+		r.poll()
+		return
+	}
+	r.safe = min(r.safe, r.safeUntil(e.GetUntil()))
+	r.granted(e.GetFence())
 }
 
 func (r *Request) errTimedOut() *coorddv1.Error {

@@ -17,6 +17,7 @@ func (s *Service) newCall(v *verb.Spec, msg *nats.Msg) *call {
 	msg.Data = document.Normalize(msg.Data)
 	c := &call{Request: handler.Request{Verb: v, JSON: document.IsJSON(msg.Data)}, trace: traceOf(msg), arrived: time.Now()}
 	c.locate = msg.Header.Get(verb.LocateHeader) != ""
+	c.urgent = msg.Header.Get(verb.UrgentHeader) != ""
 	if s.validReplySubject(msg.Reply) {
 		c.inbox = msg.Reply
 	}

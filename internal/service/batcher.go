@@ -38,8 +38,12 @@ func newBatcher(r *leadership) *batcher {
 // put queues a call and proposes whatever is ready on the caller's goroutine. Waking another
 // goroutine for each request would cost more than the proposal itself.
 func (b *batcher) put(c *call) bool {
+	urgent := c.Keepalive && b.r.s.isUrgent(c)
 	b.mu.Lock()
 	queued := b.policy.Put(c, c.Keepalive)
+	if urgent {
+		b.policy.Expedite()
+	}
 	b.mu.Unlock()
 	if queued {
 		b.proposeAll()

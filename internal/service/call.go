@@ -16,6 +16,7 @@ type call struct {
 	inbox   string // reply subject; if empty, no response is sent
 	trace   string // traceparent header, if any
 	locate  bool   // the request has verb.LocateHeader
+	urgent  bool   // the request has verb.UrgentHeader
 	counted bool   // included in the count of requests in flight
 	arrived time.Time
 	client  *clientLimit    // the client's limit; nil if the call is not counted

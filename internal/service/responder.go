@@ -163,6 +163,7 @@ func (a *responder) do(j *job) {
 	if j.resetFormats {
 		a.formats.reset()
 	}
+	a.s.recordAwaited(j)
 	for _, c := range j.calls {
 		if c.View != nil && c.Replies == nil && !a.stillAwaited(c) {
 			a.drop(c)

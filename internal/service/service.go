@@ -27,6 +27,7 @@ type Service struct {
 
 	queues        map[*verb.Spec]chan *nats.Msg // see newRequestQueues
 	responder     *responder
+	awaited       awaitedSessions
 	followerReads *followerReader
 	watches       *watcher
 	prober        *prober

@@ -94,3 +94,6 @@ const (
 	LocateHeader       = "Coordd-Locate"
 	LeaderServerHeader = "Coordd-Leader-Server"
 )
+
+// UrgentHeader marks a keepalive that a caller waits for, so that the leader does not delay it.
+const UrgentHeader = "Coordd-Urgent"

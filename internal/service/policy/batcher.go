@@ -30,13 +30,14 @@ type Call interface {
 // entries in flight thus grows with the round-trip time, up to Entries.
 //
 // Keepalives are delayed deliberately so that those of many sessions share an entry, which then
-// takes priority.
+// takes priority. A keepalive that a caller waits for ends the delay; see Expedite.
 type Batcher[C Call] struct {
 	queue         []C
 	waiting       int           // commands in queue
 	keepalives    []C           // queued keepalives
 	keepaliveSent bool          // whether any keepalives were proposed yet
 	lastKeepalive time.Duration // when keepalives were last proposed
+	urgent        bool          // a caller waits for one of the queued keepalives
 	// Command count of each entry in flight, oldest first; 0 for keepalive and split entries.
 	entries  []int
 	inFlight int           // sum of entries
@@ -47,6 +48,11 @@ type Batcher[C Call] struct {
 
 // idle is the delay returned when nothing is queued.
 const idle = time.Hour
+
+// urgentEntries is the number of keepalive entries in flight at which urgent keepalives wait too.
+// The slower the commits are, the more keepalives therefore share an entry. With two, a new
+// holder's keepalive does not wait for that of a new waiter.
+const urgentEntries = 2
 
 // Put queues a call. It reports false after Close.
 func (j *Batcher[C]) Put(c C, keepalive bool) bool {
@@ -65,6 +71,24 @@ func (j *Batcher[C]) Put(c C, keepalive bool) bool {
 	return true
 }
 
+// Expedite proposes the queued keepalives without waiting for the end of the window, as soon as few
+// keepalive entries are in flight.
+func (j *Batcher[C]) Expedite() { j.urgent = len(j.keepalives) > 0 }
+
+// mayExpedite reports whether the queued keepalives are ready before the end of the window.
+func (j *Batcher[C]) mayExpedite() bool {
+	if !j.urgent {
+		return false
+	}
+	inFlight := 0
+	for _, commands := range j.entries {
+		if commands == 0 {
+			inFlight++
+		}
+	}
+	return inFlight < urgentEntries
+}
+
 // Next dequeues the calls of the next entry, keepalives first. If none are ready, it returns nil
 // and the delay before the next check. The caller must call Finished once for each entry returned.
 func (j *Batcher[C]) Next(now time.Duration, b Bounds) (calls []C, again time.Duration) {
@@ -78,12 +102,16 @@ func (j *Batcher[C]) Next(now time.Duration, b Bounds) (calls []C, again time.Du
 	}
 	again = idle
 	if len(j.keepalives) > 0 {
-		// The first keepalive after an idle period is proposed immediately. Keepalives never wait
-		// for entries in flight.
-		if again = b.KeepaliveWindow - (now - j.lastKeepalive); !j.keepaliveSent || again <= 0 {
+		// The first keepalive after an idle period is proposed immediately. At the end of the
+		// window, keepalives do not wait for entries in flight.
+		again = b.KeepaliveWindow - (now - j.lastKeepalive)
+		if !j.keepaliveSent || again <= 0 || j.mayExpedite() {
 			calls, j.keepalives = cutEntry(j.keepalives, b)
 			if len(j.keepalives) == 0 {
-				j.lastKeepalive, j.keepaliveSent, j.keepalives = now, true, nil
+				j.lastKeepalive = now
+				j.keepaliveSent = true
+				j.keepalives = nil
+				j.urgent = false
 			}
 			j.entries = append(j.entries, 0)
 			return calls, 0
@@ -123,7 +151,7 @@ func (j *Batcher[C]) Finished() {
 }
 
 // HasQueued reports whether a queued call may become ready after Finished.
-func (j *Batcher[C]) HasQueued() bool { return len(j.queue) > 0 }
+func (j *Batcher[C]) HasQueued() bool { return len(j.queue) > 0 || j.urgent }
 
 // Close stops the batcher and returns the calls that were never proposed.
 func (j *Batcher[C]) Close() []C {

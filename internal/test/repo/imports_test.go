@@ -87,7 +87,7 @@ var allowedImports = map[string][]string{
 
 	"internal/service/handler":  {"internal/shard", "internal/verb", "internal/document", "internal/machine", "internal/ring", "internal/service/policy", "internal/service/schedule", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
 	"internal/service/schedule": {},
-	"internal/service/policy":   {"pkg/raft", "pkg/idgen"},
+	"internal/service/policy":   {"internal/machine", "pkg/raft", "pkg/idgen"},
 	"pkg/client/lease":          {},
 	"pkg/client/fence":          {},
 	"examples/locks":            {"pkg/client", "pkg/client/fence", "pkg/client/coorddtest"},

@@ -161,9 +161,9 @@ func (r *httpRequest) travel(what string, arrive func()) {
 }
 
 // Send implements hold.Env, like the methods below.
-func (r *httpRequest) Send(attempt uint64, verb, name string, request, reply proto.Message) *coorddv1.Error {
+func (r *httpRequest) Send(attempt uint64, verb, name string, urgent bool, request, reply proto.Message) *coorddv1.Error {
 	w := r.h.w
-	m := &message{http: r, cmd: httpCommand(name, request)}
+	m := &message{http: r, cmd: httpCommand(name, request), urgent: urgent}
 	var readErr *coorddv1.Error
 	responded := false // two nodes may both act as leader; the driver uses the first response
 	if m.cmd.Kind == 0 {

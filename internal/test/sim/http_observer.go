@@ -197,6 +197,7 @@ func (t *httpObserver) responded(r *httpRequest, result *httphold.Result) {
 		t.w.fail("HTTP request %d returns %s but its session holds the lock", r.id, code)
 	case code == "":
 		t.visible(r)
+		t.withinMaxHold(r)
 		t.sameGrant(r)
 	}
 }
@@ -240,6 +241,17 @@ func (t *httpObserver) visible(r *httpRequest) {
 			}
 		}
 		w.fail("HTTP request %d proclaims %q, which no read since entry %d could show", r.id, spec.Proclaim.Value, r.began)
+	}
+}
+
+// withinMaxHold checks that the lease in a response ends before the lock's max_hold.
+func (t *httpObserver) withinMaxHold(r *httpRequest) {
+	lock, _ := t.view.Lock(httpNamespace, r.spec.Name)
+	for _, h := range lock.Holders {
+		left := time.Duration(max(0, h.Until-t.view.Now()))
+		if h.Fence == r.result.Fence && h.Until != 0 && r.result.ExpiresIn > left {
+			t.w.fail("HTTP request %d reports a lease of %v, but its max_hold ends in %v", r.id, r.result.ExpiresIn, left)
+		}
 	}
 }
 

@@ -39,6 +39,7 @@ type leadership struct {
 	stopped    bool // because NATS is unreachable
 	course     policy.Lifecycle
 	batcher    policy.Batcher[*message]
+	awaited    policy.Awaited
 	admission  policy.Admission
 	stamps     policy.Stamps[*message]
 	calls      int // commands and timestamp requests in flight
@@ -189,7 +190,11 @@ func (r *leadership) handle(m *message) {
 		r.stamps.Put(&one)
 		r.stamp()
 	default:
-		r.batcher.Put(m, m.cmd.Kind == replicated.KindSessionKeepalive)
+		keepalive := m.cmd.Kind == replicated.KindSessionKeepalive
+		r.batcher.Put(m, keepalive)
+		if keepalive && (m.urgent || r.awaited.Has(r.n.clock(), m.cmd.Session)) {
+			r.batcher.Expedite()
+		}
 		r.run()
 	}
 }
@@ -309,6 +314,9 @@ func (r *leadership) applied(p *proposal, e *raft.Entry, res *replicated.Result)
 	n, w := r.n, r.n.w
 	r.left(p)
 	for i, m := range p.calls {
+		if session := policy.AwaitsAfterReply(&m.cmd, &res.Replies[i]); session != 0 {
+			r.awaited.Add(n.clock(), session)
+		}
 		w.bus.respond(w, n, m, &response{reply: res.Replies[i], index: e.Index})
 	}
 	if p.done != nil {
@@ -338,7 +346,11 @@ func (r *leadership) left(p *proposal) {
 func (r *leadership) after(res *replicated.Result) {
 	if r.watching {
 		for i := range res.Events {
-			r.n.w.bus.publish(r.n.w, r.n, &res.Events[i])
+			e := &res.Events[i]
+			if policy.AwaitsAfterEvent(e) {
+				r.awaited.Add(r.n.clock(), e.Session)
+			}
+			r.n.w.bus.publish(r.n.w, r.n, e)
 		}
 	}
 	r.tick()

@@ -38,6 +38,7 @@ type message struct {
 	// Set instead of from for a gateway's message.
 	http    *httpRequest
 	respond func(*response)
+	urgent  bool
 }
 
 // NumCommands and Bytes implement policy.Call.
