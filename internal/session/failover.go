@@ -44,6 +44,11 @@ type Failover struct {
 	since time.Duration
 	// timeout is how long the failures may last, or 0 unless the last attempt failed.
 	timeout time.Duration
+
+	// For Probe.
+	responses   int // up to steadyResponses
+	respondedAt time.Duration
+	nextProbe   time.Duration // earliest time of the next probe
 }
 
 // Latency returns the typical response time.
@@ -56,6 +61,11 @@ func (f *Failover) Responded(sent, now time.Duration) {
 	}
 	f.latency += (now - sent - f.latency) / 4
 	f.moves = 0
+	f.responses = min(f.responses+1, steadyResponses)
+	f.respondedAt = now
+	if probed := f.nextProbe - probeSpacing; now < probed+ProbeTimeout {
+		f.nextProbe = 0 // the probe has cost only a ping
+	}
 	f.Connected(now)
 }
 

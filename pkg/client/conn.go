@@ -40,7 +40,7 @@ type wire struct {
 	mu               sync.Mutex
 	last             uint64
 	exchanges        map[uint64]*exchange
-	again            chan struct{} // closed and replaced on reconnect; stays closed after stop
+	again            chan struct{} // closed and replaced by resendAll; stays closed after stop
 	onAgain          func()
 	checking         bool   // a health check is in flight
 	stream           string // JetStream stream that captures coordd's subjects, if any
@@ -144,19 +144,27 @@ func (w *wire) watch() {
 		w.recordReconnects()
 		w.mu.Lock()
 		w.inboxDenied = nil
-		if !w.stopped {
-			close(w.again)
-			w.again = make(chan struct{})
-		}
 		f := w.onAgain
 		w.mu.Unlock()
+		w.resendAll()
 		if f != nil {
 			f()
 		}
 	}
 }
 
-// reconnected returns a channel that is closed on the next reconnect.
+// resendAll wakes all pending requests, whose attempts are lost.
+func (w *wire) resendAll() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.stopped {
+		close(w.again)
+		w.again = make(chan struct{})
+	}
+}
+
+// reconnected returns a channel that is closed on the next reconnect, or when a probe finds a new
+// leader.
 func (w *wire) reconnected() <-chan struct{} {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -371,6 +379,11 @@ func unmarshal(data []byte, m proto.Message) error {
 // if the check fails. A stopped process keeps its connections open, so the connection state does
 // not reveal it. renewal is nil unless the attempt was a renewal.
 func (w *wire) suspect(renewal *pendingRenewal) {
+	w.startHealthCheck(func() time.Duration { return w.failover.snapshot().HealthTimeout(w.situation(renewal)) })
+}
+
+// startHealthCheck calls timeout on the check's goroutine, because timeout may block.
+func (w *wire) startHealthCheck(timeout func() time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	// Skip the check with a virtual clock, because the ping timeout uses the system clock.
@@ -379,19 +392,19 @@ func (w *wire) suspect(renewal *pendingRenewal) {
 	}
 	w.checking = true
 	w.wg.Go(func() {
-		w.checkHealth(renewal)
+		w.checkHealth(timeout)
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.checking = false
 	})
 }
 
-func (w *wire) checkHealth(renewal *pendingRenewal) {
+func (w *wire) checkHealth(timeout func() time.Duration) {
 	if !w.nc.IsConnected() {
 		return // nats.go is already reconnecting
 	}
 	before := w.nc.Stats()
-	limit := w.failover.snapshot().HealthTimeout(w.situation(renewal))
+	limit := timeout()
 	if !w.own {
 		limit = session.LongestHealthTimeout // the connection is shared with the caller
 	}

@@ -119,6 +119,7 @@ type pendingRequest struct {
 	buf   [256]byte       // encoding buffer; nats.go copies the message
 
 	retry    session.Retry
+	probe    session.Probe
 	due      bool  // an attempt is due
 	sleeping bool  // backing off until the next attempt
 	overdue  bool  // the timer fired during an inline run; the background run handles it
@@ -138,6 +139,7 @@ func (w *wire) newPending(r request) *pendingRequest {
 	}
 	a.r, a.x.subject, a.x.sent, a.out = r, r.subject, a.x.first[:0], outcome{}
 	a.retry = session.NewRetry(r.firstTimeout)
+	a.probe = w.newProbe(&a.r)
 	a.due, a.sleeping, a.overdue, a.owed, a.rejection = true, false, false, false, nil
 	w.open(&a.x)
 	return a
@@ -250,7 +252,7 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 	switch err := w.publish(&a.x, body); {
 	case err == nil:
 		a.out.pending++
-		a.timer.Reset(a.timeout())
+		a.timer.Reset(a.probe.Sent(a.x.sent[len(a.x.sent)-1].Mono, a.timeout()))
 	case errors.Is(err, nats.ErrConnectionClosed), errors.Is(err, nats.ErrConnectionDraining), errors.Is(err, nats.ErrInvalidConnection):
 		return fmt.Errorf("NATS connection is %w", ErrClosed)
 	case errors.Is(err, nats.ErrMaxPayload):
@@ -295,10 +297,14 @@ func (a *pendingRequest) crowdInterval() time.Duration {
 // handleTimeout handles the expiry of an attempt's timeout or of the backoff. Any error is final.
 func (a *pendingRequest) handleTimeout() error {
 	w, r := a.w, &a.r
-	a.due = true
 	if a.sleeping || a.rejection != nil {
+		a.due = true
 		return a.rejection
 	}
+	if !a.handleProbeTimer() {
+		return nil
+	}
+	a.due = true
 	a.fail(ErrTimeout, false)
 	a.retry.TimedOut()
 	a.retry.Wait = max(a.retry.Wait, r.renewal.state().Timeout(), a.crowdInterval())
@@ -374,6 +380,9 @@ func (a *pendingRequest) recordResponse(try int) {
 		return
 	}
 	a.w.recordResponse(a.x.sent[try])
+	if a.probe.Responded(a.x.sent[try].Mono) {
+		a.w.resendAll()
+	}
 	if a.w.own && !a.r.noLeaderAffinity {
 		a.w.countResponse()
 	}

@@ -128,13 +128,26 @@ func (n *connection) served() {
 	n.failing = false
 }
 
+// probe returns the action for the timer of x, and starts the health check that the action needs.
+func (n *connection) probe(x *exchange) (core.ProbeAction, time.Duration) {
+	if n == nil || x.over {
+		return core.AttemptTimedOut, 0
+	}
+	action, wait := x.probe.Expired(&n.failover, n.now())
+	if action == core.PingServer {
+		n.c.w.operated("client probed a silent server")
+		n.checkHealth(core.ProbeTimeout)
+	}
+	return action, wait
+}
+
 // timedOut records that the last attempt of x has timed out.
 func (n *connection) timedOut(x *exchange) {
 	if n == nil || x.over {
 		return
 	}
 	n.failed(x, x.sent[len(x.sent)-1].Mono)
-	n.checkHealth(x)
+	n.checkHealth(n.failover.HealthTimeout(n.situation(x.renews, x.sent[0].Mono)))
 }
 
 // failed switches servers if the failures have lasted too long.
@@ -161,13 +174,13 @@ func (n *connection) failed(x *exchange, sent time.Duration) {
 }
 
 // checkHealth leaves a server that does not respond to a ping.
-func (n *connection) checkHealth(x *exchange) {
+func (n *connection) checkHealth(timeout time.Duration) {
 	l := n.current
 	if n.checking || !n.open(l) || n.reachable(l.server) {
 		return
 	}
 	n.checking = true
-	n.c.later(n.failover.HealthTimeout(n.situation(x.renews, x.sent[0].Mono)), func() {
+	n.c.later(timeout, func() {
 		n.checking = false
 		if n.open(l) && !n.reachable(l.server) {
 			n.leave("client left a hung server")

@@ -153,6 +153,7 @@ type exchange struct {
 	build    func() (message, bool)
 	done     func(a *response, sent lease.Instant)
 	attempts core.Retry
+	probe    core.Probe
 	sent     []lease.Instant
 	renews   *clientSession // nil unless the request is a renewal
 	replied  int            // the attempt that got the reply; two attempts may be sent at the same instant
@@ -163,6 +164,9 @@ type exchange struct {
 // request starts an exchange.
 func (c *client) request(what string, timeout time.Duration, build func() (message, bool), done func(*response, lease.Instant)) *exchange {
 	x := &exchange{c: c, what: what, build: build, done: done, attempts: core.NewRetry(timeout)}
+	if c.conn != nil && timeout == 0 {
+		x.probe = c.conn.failover.NewProbe()
+	}
 	x.attempt()
 	return x
 }
@@ -185,12 +189,22 @@ func (x *exchange) attempt() {
 		c.w.operated("repeated request")
 	}
 	x.transmit(&m)
-	x.arm(c.conn.timeout(x), func() {
+	x.arm(x.probe.Sent(x.sent[m.try].Mono, c.conn.timeout(x)), x.expired)
+}
+
+// expired handles the timer of the latest attempt.
+func (x *exchange) expired() {
+	switch action, wait := x.c.conn.probe(x); action {
+	case core.KeepWaiting, core.PingServer:
+		x.arm(wait, x.expired)
+	case core.ResendEarly:
+		x.attempt()
+	case core.AttemptTimedOut:
 		x.attempts.TimedOut()
 		x.attempts.Wait = max(x.attempts.Wait, x.renewal().Timeout())
-		c.conn.timedOut(x)
+		x.c.conn.timedOut(x)
 		x.attempt()
-	})
+	}
 }
 
 // transmit sends one attempt, applying any pending message fault.

@@ -33,6 +33,7 @@ var clientOps = []string{
 	"tick", "time stopped without NATS", "served again", "hand-over without NATS", "sessions got their grace", "answered from the reply cache",
 	"two grants in one entry",
 	"client left a server without a leader", "client left a hung server", "client's server closed the connection", "reconnect timed out",
+	"client probed a silent server",
 	"take", "take again", "take refused", "take answered by an earlier one", "take that was forgotten",
 	"what became of a take was remembered",
 	"look at a job", "acquire for a job", "job found done", "job found done under its lock", "job refused", "job begun", "job failed",
