@@ -48,6 +48,8 @@ func workloadNames() []string { return slices.Sorted(maps.Keys(workloads)) }
 type conditions struct {
 	Disk time.Duration // added to each durable write
 	RTT  time.Duration // added to each round trip between nodes
+
+	Secure bool // TLS for clients and peers, and an ordinary user
 }
 
 // cell is one workload at one size under one set of conditions.
@@ -67,10 +69,13 @@ func (c cell) String() string {
 	if c.RTT > 0 {
 		s += "+rtt=" + c.RTT.String()
 	}
+	if c.Secure {
+		s += "+secure"
+	}
 	return s
 }
 
-// parseCell parses WORKLOAD/COUNT[+disk=DELAY][+rtt=DELAY].
+// parseCell parses WORKLOAD/COUNT[+disk=DELAY][+rtt=DELAY][+secure].
 func parseCell(text string) (cell, error) {
 	parts := strings.Split(text, "+")
 	workload, count, ok := strings.Cut(parts[0], "/")
@@ -93,10 +98,17 @@ func parseCell(text string) (cell, error) {
 		return cell{}, fmt.Errorf("the count must be an integer of at least %d", least)
 	}
 	for _, part := range parts[1:] {
+		if part == "secure" {
+			if c.Secure {
+				return cell{}, errors.New("secure is set twice")
+			}
+			c.Secure = true
+			continue
+		}
 		name, value, _ := strings.Cut(part, "=")
 		delay := map[string]*time.Duration{"disk": &c.Disk, "rtt": &c.RTT}[name]
 		if delay == nil {
-			return cell{}, fmt.Errorf("unknown condition %q: must be disk or rtt", name)
+			return cell{}, fmt.Errorf("unknown condition %q: must be disk=DELAY, rtt=DELAY or secure", part)
 		}
 		if *delay != 0 {
 			return cell{}, fmt.Errorf("%s is set twice", name)
@@ -114,6 +126,9 @@ func (c cell) appliesTo(name string) bool {
 	needs := workloads[c.Workload].needs
 	if c.RTT > 0 {
 		needs |= hasAddresses
+	}
+	if c.Secure {
+		needs |= hasTLS
 	}
 	return systems[system].features&needs == needs
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"os"
 	"os/exec"
 	"syscall"
 	"time"
@@ -37,7 +38,15 @@ func (w *worker) measureCommand(ctx context.Context, c cell) (r Result, err erro
 	run := func() error {
 		ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 		defer cancel()
-		p := exec.CommandContext(ctx, binPath("coordd"), "lock", "run", "--nats-url", w.sys.(*coorddSys).urls(-1), "x", "--", "true")
+		s := w.sys.(*coorddSys)
+		args := []string{"lock", "run", "--nats-url", s.urls(-1)}
+		env := os.Environ()
+		if s.secure() {
+			args = append(args, "--tls-ca", s.caFile(), "--user", appUser)
+			env = append(env, "COORDD_PASSWORD="+password)
+		}
+		p := exec.CommandContext(ctx, binPath("coordd"), append(args, "x", "--", "true")...)
+		p.Env = env
 		if output, err := p.CombinedOutput(); err != nil {
 			return fmt.Errorf("lock run failed: %w: %s", err, bytes.TrimSpace(output))
 		}

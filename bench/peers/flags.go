@@ -47,7 +47,7 @@ func parseFlags(args []string, usage io.Writer) (*plan, error) {
 	fs.SetOutput(usage)
 	names := fs.String("systems", "etcd,zookeeper,nats-fsync,redis", "systems to run, in order, each optionally with @COMMIT: "+strings.Join(systemNames(), ","))
 	cells := fs.String("cells", "lock/1,lock/16,lock/64,lock/256,joined/256,handoff/16,get/1,get/64,get/256,put/1,put/64,put/256,id/1,id/64,id/256",
-		"cells to measure, each WORKLOAD/COUNT[+disk=DELAY][+rtt=DELAY]; workloads: "+strings.Join(workloadNames(), ","))
+		"cells to measure, each WORKLOAD/COUNT[+disk=DELAY][+rtt=DELAY][+secure]; workloads: "+strings.Join(workloadNames(), ","))
 	fs.IntVar(&p.runs, "runs", 3, "rounds over all systems (interleaved)")
 	fs.DurationVar(&p.Duration, "dur", 4*time.Second, "length of one measurement")
 	fs.DurationVar(&p.Warm, "warm", 3*time.Second, "warm-up time before each measurement and each leader loss")

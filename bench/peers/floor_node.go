@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -16,6 +17,7 @@ import (
 const (
 	// floorCommand is the first argument of a driver that runs a node of the floor system.
 	floorCommand  = "floor-node"
+	floorTLSFlag  = "-tls"
 	floorLogBytes = 4 << 20
 	floorBlock    = 4096
 )
@@ -69,8 +71,20 @@ func (l *floorLog) persist(in io.Reader, acknowledge func(total uint64) error) e
 
 // runFloorNode runs a follower, or the leader if args names followers.
 func runFloorNode(args []string) error {
+	var config *tls.Config
+	if len(args) > 3 && args[0] == floorTLSFlag {
+		pair, err := tls.LoadX509KeyPair(args[2], args[3])
+		if err != nil {
+			return err
+		}
+		if config, err = trusting(args[1]); err != nil {
+			return err
+		}
+		config.Certificates = []tls.Certificate{pair}
+		args = args[4:]
+	}
 	if len(args) != 2 && len(args) != 4 {
-		return errors.New("usage: " + floorCommand + " LOG LISTEN [FOLLOWER FOLLOWER]")
+		return errors.New("usage: " + floorCommand + " [-tls CA CERT KEY] LOG LISTEN [FOLLOWER FOLLOWER]")
 	}
 	log, err := openFloorLog(args[0])
 	if err != nil {
@@ -80,8 +94,11 @@ func runFloorNode(args []string) error {
 	if err != nil {
 		return err
 	}
+	if config != nil {
+		listener = tls.NewListener(listener, config)
+	}
 	if len(args) == 4 {
-		return runFloorLeader(log, listener, args[2:])
+		return runFloorLeader(log, listener, args[2:], config)
 	}
 	leader, err := listener.Accept()
 	if err != nil {
@@ -96,9 +113,9 @@ func runFloorNode(args []string) error {
 
 // dialFloorFollower waits for the follower's first acknowledgment, because a proxy accepts
 // connections even before the follower listens.
-func dialFloorFollower(addr string) (conn net.Conn, err error) {
+func dialFloorFollower(addr string, config *tls.Config) (conn net.Conn, err error) {
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if conn, err = net.Dial("tcp", addr); err != nil {
+		if conn, err = dialFloor(addr, config); err != nil {
 			continue
 		}
 		if _, err = io.ReadFull(conn, make([]byte, 8)); err == nil {
@@ -137,7 +154,7 @@ func (q floorBacklog) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-func runFloorLeader(log *floorLog, listener net.Listener, followers []string) error {
+func runFloorLeader(log *floorLog, listener net.Listener, followers []string, config *tls.Config) error {
 	type ack struct {
 		replica int
 		total   uint64
@@ -146,7 +163,7 @@ func runFloorLeader(log *floorLog, listener net.Listener, followers []string) er
 	acks := make(chan ack, 1024)
 	var replicas []io.Writer
 	for i, addr := range followers {
-		conn, err := dialFloorFollower(addr)
+		conn, err := dialFloorFollower(addr, config)
 		if err != nil {
 			return err
 		}

@@ -74,6 +74,7 @@ type report struct {
 	Results  []Result
 	Skipped  []string
 	Failures []string
+	Notes    []string
 }
 
 func newReport() *report {
@@ -98,6 +99,9 @@ func (rep *report) record(j job, e event) {
 	}
 	if e.Skipped != "" && !slices.Contains(rep.Skipped, e.Skipped) {
 		rep.Skipped = append(rep.Skipped, e.Skipped)
+	}
+	if e.StaysAtFollower {
+		rep.Notes = append(rep.Notes, fmt.Sprintf("%s, round %d: the Go client of an ordinary user does not follow the leader, so clients were spread over the nodes", j.System, j.Round))
 	}
 	if r := e.Result; r != nil {
 		if j.Soak > 0 {
@@ -321,6 +325,9 @@ func (rep *report) summary(out io.Writer, systems []string) {
 		for i, r := range rep.Soak[s] {
 			fmt.Fprintf(out, "soak %s minute %d: %s\n", s, i+1, r.line())
 		}
+	}
+	for _, s := range slices.Compact(slices.Sorted(slices.Values(rep.Notes))) {
+		fmt.Fprintln(out, "note:", s)
 	}
 	for _, s := range rep.Skipped {
 		fmt.Fprintln(out, "skipped:", s)

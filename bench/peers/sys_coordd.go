@@ -6,15 +6,21 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"golang.org/x/crypto/bcrypt"
 
 	"github.com/coordd/coordd/pkg/client"
 )
 
 const coorddConfig = "3 nodes, defaults (election 150 to 300 ms, every write synced), embedded NATS, put: a committed sequence allocation of one, get: linearizable lock.get, id: one committed allocation per request, order strict"
+
+// coorddNATSPort is the client port of node 0.
+const coorddNATSPort = 26222
 
 // followerReads makes each node serve its own clients' reads.
 var followerReads []client.Option
@@ -25,8 +31,33 @@ type coorddSys struct {
 	flags   []string // additional flags of coordd serve
 }
 
-func (s *coorddSys) nats(n int) string    { return "nats://" + s.addr(26222+n) }
-func (s *coorddSys) httpURL(n int) string { return "http://" + s.addr(26250+n) }
+func (s *coorddSys) nats(n int) string    { return "nats://" + s.addr(coorddNATSPort+n) }
+func (s *coorddSys) httpURL(n int) string { return s.url(s.addr(26250 + n)) }
+func (s *coorddSys) usersFile() string    { return filepath.Join(s.dir, "users.yaml") }
+
+// prepare writes the users of a secure cluster.
+func (s *coorddSys) prepare() error {
+	if !s.secure() {
+		return nil
+	}
+	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
+	if err != nil {
+		return err
+	}
+	const users = `users:
+  - {user: %[1]s, password: %[3]q, admin: true}
+  - {user: %[2]s, password: %[3]q, namespaces: [default]}
+`
+	return os.WriteFile(s.usersFile(), fmt.Appendf(nil, users, adminUser, appUser, hash), 0o600)
+}
+
+// login returns the NATS options of a user.
+func (s *coorddSys) login(user string) []nats.Option {
+	if !s.secure() {
+		return nil
+	}
+	return []nats.Option{nats.Secure(s.tls.Clone()), nats.UserInfo(user, password), client.PrivateInbox}
+}
 
 // urls returns the nodes' NATS URLs in random order, but with the given node first unless it is -1.
 func (s *coorddSys) urls(first int) string {
@@ -50,16 +81,21 @@ func (s *coorddSys) Restart(_ context.Context, n int) error {
 			routes = append(routes, "nats://"+s.peerAddr(26240+i))
 		}
 	}
-	return s.start(n, binPath("coordd"), append([]string{"serve", "--name", fmt.Sprintf("n%d", n), "--cluster", "peerbench",
+	args := []string{"serve", "--name", fmt.Sprintf("n%d", n), "--cluster", "peerbench",
 		"--data-dir", s.nodeDir(n),
 		"--peer-listen", s.addr(26230 + n), "--peers", strings.Join(peers, ","),
-		"--nats-listen", s.addr(26222 + n), "--nats-cluster-listen", s.addr(26240 + n),
-		"--nats-routes", strings.Join(routes, ","), "--http-listen", s.addr(26250 + n), "--log-level", "warn"}, s.flags...)...)
+		"--nats-listen", s.addr(coorddNATSPort + n), "--nats-cluster-listen", s.addr(26240 + n),
+		"--nats-routes", strings.Join(routes, ","), "--http-listen", s.addr(26250 + n), "--log-level", "warn"}
+	if s.secure() {
+		cert, key := s.keyPair(n)
+		args = append(args, "--node-tls-cert", cert, "--node-tls-key", key, "--node-tls-ca", s.caFile(), "--nats-users", s.usersFile())
+	}
+	return s.start(n, binPath("coordd"), append(args, s.flags...)...)
 }
 
 func (s *coorddSys) Leader(context.Context) (int, error) {
 	for n := range s.PIDs() {
-		nc, err := nats.Connect(s.nats(n), nats.NoReconnect())
+		nc, err := nats.Connect(s.nats(n), append(s.login(adminUser), nats.NoReconnect())...)
 		if err != nil {
 			continue
 		}
@@ -95,7 +131,8 @@ func (s *coorddSys) dial(ctx context.Context, first int, ttl time.Duration) (Cli
 	// The client does not expose its NATS connection, whose counters reveal unanswered requests.
 	conns := make(chan *nats.Conn, 1)
 	capture := nats.ConnectHandler(func(nc *nats.Conn) { conns <- nc })
-	options := append([]client.Option{client.WithTTL(ttl), client.WithNATSOptions(nats.DontRandomize(), capture)}, s.options...)
+	natsOptions := append(s.login(appUser), nats.DontRandomize(), capture)
+	options := append([]client.Option{client.WithTTL(ttl), client.WithNATSOptions(natsOptions...)}, s.options...)
 	c, err := client.Connect(ctx, s.urls(first), options...)
 	if err != nil {
 		return nil, err

@@ -89,7 +89,7 @@ func (c *bareClient) Close() { c.wire.close() }
 type bareNATS struct{ nc *nats.Conn }
 
 func (s *coorddSys) byNATS(node int) (wire, error) {
-	nc, err := nats.Connect(s.nats(node))
+	nc, err := nats.Connect(s.nats(node), s.login(appUser)...)
 	return bareNATS{nc}, err
 }
 
@@ -137,18 +137,22 @@ func (w bareNATS) close() { w.nc.Close() }
 
 // bareHTTP sends requests over HTTP.
 type bareHTTP struct {
-	base string
-	http *http.Client
+	base   string
+	http   *http.Client
+	secure bool
 }
 
 func (s *coorddSys) byHTTP(node int) (wire, error) {
-	return bareHTTP{s.httpURL(node) + "/api/v1", &http.Client{Transport: &http.Transport{}}}, nil
+	return bareHTTP{s.httpURL(node) + "/api/v1", s.newHTTPClient(), s.secure()}, nil
 }
 
 func (w bareHTTP) ask(ctx context.Context, method, path, token string, into any) error {
 	req, err := http.NewRequestWithContext(ctx, method, w.base+path, nil)
 	if err != nil {
 		return err
+	}
+	if w.secure {
+		req.SetBasicAuth(appUser, password)
 	}
 	if token != "" {
 		req.Header.Set("Coordd-Token", token)

@@ -65,14 +65,14 @@ func cpuByRole(before, after map[int]time.Duration, leader int) (all, ofLeader, 
 }
 
 // httpGet returns the body of a successful response.
-func httpGet(ctx context.Context, url string) (string, error) {
+func (p *procs) httpGet(ctx context.Context, url string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return "", err
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := p.http.Do(req)
 	if err != nil {
 		return "", err
 	}
@@ -91,7 +91,7 @@ func allocations(ctx context.Context, s System, node int) float64 {
 	if !ok || node < 0 {
 		return 0
 	}
-	metrics, _ := httpGet(ctx, o.httpURL(node)+"/metrics")
+	metrics, _ := o.httpGet(ctx, o.httpURL(node)+"/metrics")
 	_, rest, _ := strings.Cut(metrics, "\ngo_memstats_mallocs_total ")
 	value, _, _ := strings.Cut(rest, "\n")
 	n, _ := strconv.ParseFloat(value, 64)

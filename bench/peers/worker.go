@@ -39,6 +39,8 @@ type event struct {
 	Skipped   string
 	Failure   string
 	Resting   bool // the load has ended, so the next job may start
+
+	StaysAtFollower bool // the Go client of an ordinary user did not move to the leader
 }
 
 // errUnsupported marks a cell that the system's client cannot run.
@@ -95,6 +97,8 @@ type worker struct {
 	events *json.Encoder
 	epoch  int // makes lock names unique to a measurement
 	down   int // the node that the last leader loss stopped, or -1
+
+	staysAtFollower bool // the Go client does not move to the leader
 }
 
 func runWorker(in io.Reader, out io.Writer) error {
@@ -123,6 +127,14 @@ func runWorker(in io.Reader, out io.Writer) error {
 	w.send(started)
 	if err := waitHealthy(ctx, w.sys); err != nil {
 		return err
+	}
+	if s, ok := w.sys.(*coorddSys); ok && s.secure() && w.StartAtLeader {
+		follows, err := s.followsLeader(ctx)
+		if err != nil {
+			return err
+		}
+		w.staysAtFollower = !follows
+		w.send(event{StaysAtFollower: !follows})
 	}
 	if !w.rests() && !quiet(w.Settle) {
 		fmt.Fprintf(os.Stderr, "the machine did not become idle before %s\n", w.System)
