@@ -82,6 +82,9 @@ COMPOSE_TIME ?= 3m
 COMPOSE_HEALTHY ?= 15s
 # Output directory of `make pictures` for screenshots that are not in docs/.
 PICTURES ?= bin/pictures
+# `make bench-peers`: the parts of bench/peers/measure.sh (empty for its default), and their rounds.
+BENCH_PARTS ?=
+BENCH_ROUNDS ?= 5
 # Runs of `make bench-ids`.
 IDS_RUNS ?= 7
 # `make check-client-version`: the modules to check without compiling them.
@@ -107,7 +110,7 @@ RACE_SKIP ?=
 INTEGRATION ?= .
 INTEGRATION_SKIP ?=
 
-# The commit of the latest release, for `make check-api`.
+# The commit of the latest release, for `make check-api` and `make bench-peers`.
 RELEASED ?= d2a6e95e
 
 # The nested modules with Go code, and the build tags of their tests. The large ones take minutes to
@@ -272,14 +275,15 @@ $(addprefix lint/,$(MODULES) $(LARGE_MODULES)): lint/%:
 	check=$$($(TOOL) -n staticcheck) && cd $* && $(GO) vet -tags $(MODULE_TAGS) . && "$$check" -tags $(MODULE_TAGS) .
 
 # Debian's eslint needs NODE_PATH if Node is not Debian's, and its default formatter needs node-chalk.
-lint-clients: ## flake8 and eslint on the clients, their tests and the end-to-end programs; mypy and tsc on the clients
-	flake8 --config clients/python/.flake8 clients/python internal/test/e2e/testdata/clients
-	cd clients/python && mypy
-	NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs --no-eslintrc -c clients/js/.eslintrc.json internal/test/e2e/testdata/clients
+lint-clients: ## flake8 and eslint on the clients, their tests, and the end-to-end and benchmark programs; mypy and tsc on the clients and the benchmark programs
+	flake8 --config clients/python/.flake8 clients/python internal/test/e2e/testdata/clients bench/peers/scripts
+	cd clients/python && mypy && mypy ../../bench/peers/scripts/worker.py
+	NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs --no-eslintrc -c clients/js/.eslintrc.json internal/test/e2e/testdata/clients bench/peers/scripts
+	tsc -p bench/peers/scripts
 	cd clients/js && NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs . && tsc
 
-lint-shell: ## shellcheck on the scripts for CI, releases and packages
-	shellcheck .ci/run internal/tools/*.sh
+lint-shell: ## shellcheck on the scripts for CI, benchmarks, releases and packages
+	shellcheck .ci/run internal/tools/*.sh bench/peers/*.sh
 	shellcheck internal/tools/dist/*.sh deploy/packages/*.sh deploy/systemd/*.sh
 
 lint-workflows: ## actionlint on .github/workflows, with shellcheck if it is installed
@@ -356,8 +360,8 @@ test-http3: ## examples/http3: the transport conformance suite and a cluster ove
 test-bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of its benchmarks runs
 	cd bench/ids && $(GO) vet . && $(GO) test -count=1 -timeout 15m -bench . -benchtime 100x .
 
-test-bench-peers: lint/bench/peers ## bench/peers: unit tests of the driver (Linux; compiles etcd's client)
-	cd bench/peers && $(GO) test -count=1 .
+test-bench-peers: lint/bench/peers ## bench/peers: tests of the driver, and a short run of the cells (Linux; compiles etcd; needs python3 and node)
+	cd bench/peers && $(GO) test -count=1 -timeout 30m .
 
 ##@ Fault injection
 
@@ -435,6 +439,10 @@ bench: ## run the package benchmarks
 bench-transport: build ## compare peer transports: heartbeat, throughput, CPU time and a cluster's locks per second
 	$(GO) test -run '^$$' -bench 'Heartbeat|Throughput' -count 3 ./pkg/transport/transporttest
 	bench/transport.sh
+
+bench-peers: ## compare with etcd and the commit RELEASED, for docs/benchmarks.md (needs python3, node and full git history)
+	bench/peers/build.sh $(RELEASED)
+	ROUNDS=$(BENCH_ROUNDS) bench/peers/measure.sh $(RELEASED) $(BENCH_PARTS)
 
 bench-http: build ## compare the HTTP API with NATS: locks, reads and IDs per second, and CPU time
 	cd bench/peers && $(GO) build -o ../../bin/peerbench .

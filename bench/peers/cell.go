@@ -19,6 +19,8 @@ const (
 	kindMemory
 	kindIdle
 	kindCommand
+	kindDrain
+	kindFrozen
 )
 
 // workloads lists the workloads, each with the features that a system needs to run it.
@@ -26,20 +28,28 @@ var workloads = map[string]struct {
 	kind  kind
 	needs feature
 }{
-	"lock":      {kindRate, 0},
-	"unawaited": {kindRate, hasGoClient},
-	"joined":    {kindRate, 0},
-	"handoff":   {kindRate, 0},
-	"handover":  {kindRate, 0},
-	"get":       {kindRate, 0},
-	"put":       {kindRate, 0},
-	"id":        {kindRate, 0},
-	"sigterm":   {kindLoss, hasFailover},
-	"sigkill":   {kindLoss, hasFailover},
-	"sigstop":   {kindLoss, hasFailover},
-	"memory":    {kindMemory, hasFailover | hasAddresses},
-	"idle":      {kindIdle, hasSessions},
-	"run":       {kindCommand, hasGoClient},
+	"lock":            {kindRate, 0},
+	"unawaited":       {kindRate, hasGoClient},
+	"joined":          {kindRate, 0},
+	"handoff":         {kindRate, 0},
+	"handover":        {kindRate, 0},
+	"maxhold":         {kindRate, hasHTTP},
+	"python":          {kindRate, hasSessions},
+	"asyncio":         {kindRate, hasGoClient},
+	"js":              {kindRate, hasSessions},
+	"get":             {kindRate, 0},
+	"put":             {kindRate, 0},
+	"id":              {kindRate, 0},
+	"sigterm":         {kindLoss, hasFailover},
+	"sigkill":         {kindLoss, hasFailover},
+	"sigstop":         {kindLoss, hasFailover},
+	"memory":          {kindMemory, hasFailover | hasAddresses},
+	"idle":            {kindIdle, hasSessions},
+	"held":            {kindIdle, hasSessions},
+	"drain":           {kindDrain, hasSessions},
+	"frozen-follower": {kindFrozen, hasSessions},
+	"frozen-leader":   {kindFrozen, hasSessions},
+	"run":             {kindCommand, hasGoClient},
 }
 
 func workloadNames() []string { return slices.Sorted(maps.Keys(workloads)) }
@@ -55,7 +65,7 @@ type conditions struct {
 // cell is one workload at one size under one set of conditions.
 type cell struct {
 	Workload string
-	Count    int // clients; for "run", unrelated processes
+	Count    int // clients; for "run", unrelated processes; for "held", locks
 	conditions
 }
 
@@ -92,6 +102,8 @@ func parseCell(text string) (cell, error) {
 		least = 0
 	case "handover":
 		least = 2
+	case "frozen-follower", "frozen-leader":
+		least = 3 // one for each node
 	}
 	var err error
 	if c.Count, err = strconv.Atoi(count); err != nil || c.Count < least {

@@ -37,6 +37,7 @@ type plan struct {
 	cells        []cell
 	runs, pauses int
 	soak         time.Duration
+	cellTimeout  time.Duration
 	dir, out     string
 	portOffset   int
 }
@@ -55,16 +56,17 @@ func parseFlags(args []string, usage io.Writer) (*plan, error) {
 	fs.IntVar(&p.Losses, "losses", 1, "leader losses per round in a sigterm, sigkill or sigstop cell")
 	fs.DurationVar(&p.AttemptTimeout, "attempt-timeout", 250*time.Millisecond, "timeout per request during a leader loss, for clients that do not retry by themselves")
 	fs.DurationVar(&p.Load, "load", 10*time.Second, "length of the load in a memory cell")
-	fs.DurationVar(&p.Rest, "rest", 30*time.Second, "time from the end of that load to the second reading")
-	fs.DurationVar(&p.Hold, "hold", 20*time.Second, "how long the clients of an idle cell hold their locks; their TTL is 15s")
+	fs.DurationVar(&p.Rest, "rest", 30*time.Second, "time from the end of that load to the second reading; in a held cell, from the last acquire to the start of -hold")
+	fs.DurationVar(&p.Hold, "hold", 20*time.Second, "how long an idle or held cell measures idle clients, and how long the waiters of a drain cell are queued; the TTL is 15s")
 	fs.DurationVar(&p.soak, "soak", 0, "after the rounds, run lock/64 on each system for this long and report each minute")
 	fs.IntVar(&p.pauses, "pauses", 0, "after the rounds, run sigterm/16, sigkill/16 and sigstop/16 with this many losses each")
 	fs.DurationVar(&p.Settle, "settle", 30*time.Second, "maximum wait for an idle machine before each system")
 	fs.Float64Var(&p.Other, "other", 12, "repeat a measurement if other processes used this percentage of the CPU")
 	fs.IntVar(&p.Retries, "retries", 3, "maximum number of repeats")
+	fs.DurationVar(&p.cellTimeout, "cell-timeout", 0, "fail a cell that takes longer, and continue with the next one (0 for no limit)")
 	fs.StringVar(&p.dir, "dir", filepath.Join(os.TempDir(), "peerbench"), "directory for the clusters' temporary data")
 	fs.IntVar(&p.portOffset, "port-offset", 0, "number to add to the ports of coordd, etcd and floor")
-	fs.StringVar(&p.out, "out", "", "JSON report")
+	fs.StringVar(&p.out, "out", "", "JSON report, updated after each cluster")
 	if err := fs.Parse(args); err != nil {
 		return nil, err
 	}

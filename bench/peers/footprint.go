@@ -52,6 +52,39 @@ func (w *worker) readMemory(leader int, r *Result) error {
 	return nil
 }
 
+// idleCPU is the nodes' CPU use in percent of one core. The figures by role are zero if the leader
+// changed.
+type idleCPU struct {
+	AllCPUPct      float64 `json:",omitempty"`
+	LeaderCPUPct   float64 `json:",omitempty"`
+	FollowerCPUPct float64 `json:",omitempty"`
+}
+
+// measureIdleCPU returns the CPU use over w.Hold, and the leader at the start of that time.
+func (w *worker) measureIdleCPU(ctx context.Context) (idleCPU, int, error) {
+	leader, err := waitLeader(ctx, w.sys)
+	if err != nil {
+		return idleCPU{}, leader, err
+	}
+	before, began := nodeCPU(w.sys), time.Now()
+	time.Sleep(w.Hold)
+	all, ofLeader, ofFollower := cpuByRole(before, nodeCPU(w.sys), leader)
+	held := time.Since(began)
+	percent := func(d time.Duration) float64 { return 100 * d.Seconds() / held.Seconds() }
+	if now, _ := w.sys.Leader(ctx); now != leader {
+		return idleCPU{AllCPUPct: percent(all)}, leader, nil
+	}
+	return idleCPU{percent(all), percent(ofLeader), percent(ofFollower)}, leader, nil
+}
+
+// setIdleCPU adds the figures to a result.
+func (r *Result) setIdleCPU(idle idleCPU) {
+	r.idleCPU = idle
+	if idle.LeaderCPUPct == 0 {
+		r.Note += " the leader changed"
+	}
+}
+
 // measureIdle connects clients that each hold one lock and only renew their sessions. It reports
 // their cost over w.Hold, and then the latency of one busy client. The idle clients end with the
 // worker process.
@@ -88,27 +121,16 @@ func (w *worker) measureIdle(ctx context.Context, c cell) (Result, error) {
 		return Result{}, fmt.Errorf("%d idle clients failed; first error: %v", failed.Load(), firstErr.Load())
 	}
 
-	leader, err := waitLeader(ctx, w.sys)
+	idle, leader, err := w.measureIdleCPU(ctx)
 	if err != nil {
 		return Result{}, err
 	}
-	before, began := nodeCPU(w.sys), time.Now()
-	time.Sleep(w.Hold)
-	_, leaderCPU, followerCPU := cpuByRole(before, nodeCPU(w.sys), leader)
-	held := time.Since(began)
-	now, _ := w.sys.Leader(ctx)
-
 	r, err := w.measureRate(ctx, cell{Workload: "lock", Count: 1}, w.Duration)
 	if err != nil {
 		return r, err
 	}
 	r.ConnectSecs = connected.Seconds()
-	if now == leader {
-		r.LeaderCPUPct = 100 * leaderCPU.Seconds() / held.Seconds()
-		r.FollowerCPUPct = 100 * followerCPU.Seconds() / held.Seconds()
-	} else {
-		r.Note += " the leader changed"
-	}
+	r.setIdleCPU(idle)
 	if n := failed.Load(); n > 0 {
 		r.Errs += n
 		r.Note += fmt.Sprintf(" first error of an idle client: %v", firstErr.Load())

@@ -19,8 +19,32 @@ type leaderDialer interface {
 	newClientAt(ctx context.Context, node int) (Client, error)
 }
 
+// maxHoldDialer is a System with the feature hasHTTP.
+type maxHoldDialer interface {
+	// newMaxHoldClient returns a client of the given node whose locks have a maximum hold time.
+	newMaxHoldClient(ctx context.Context, node int) (Client, error)
+}
+
+// clientAtLeader returns a client of the current leader.
+func clientAtLeader(ctx context.Context, s interface {
+	System
+	leaderDialer
+}) (Client, error) {
+	leader, err := s.Leader(ctx)
+	if err == nil && leader < 0 {
+		err = errNoLeader
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.newClientAt(ctx, leader)
+}
+
 // dialer returns a function that connects the client with a given number.
-func (w *worker) dialer(ctx context.Context) (func(i int) (Client, error), error) {
+func (w *worker) dialer(ctx context.Context, c cell) (func(i int) (Client, error), error) {
+	if c.Workload == "maxhold" {
+		return func(i int) (Client, error) { return w.sys.(maxHoldDialer).newMaxHoldClient(ctx, i%3) }, nil
+	}
 	d, ok := w.sys.(leaderDialer)
 	if !ok || !w.StartAtLeader {
 		return func(int) (Client, error) { return w.sys.NewClient(ctx) }, nil

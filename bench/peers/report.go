@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -24,10 +25,10 @@ type Result struct {
 	SrvCPUus      float64 // server CPU per op, all nodes
 	LeaderCPUus   float64 // zero if the leader is unknown or changed
 	FollowerCPUus float64 // mean of the followers
-	DrvCPUus      float64 // driver CPU per op
+	DrvCPUus      float64 // client CPU per op: of the driver, or of the script
 	LeaderAllocs  float64 // heap allocations per op, from the leader's Go metrics
 	BusyPct       float64 // machine CPU not idle
-	OtherPct      float64 // share used by neither servers nor driver, such as kernel threads
+	OtherPct      float64 // share used by neither servers nor clients, such as kernel threads
 	WritesOp      float64 // disk write requests per op
 	FlushOp       float64 // disk flushes per op
 	FlushSec      float64
@@ -38,13 +39,15 @@ type Result struct {
 	Losses     int       `json:",omitempty"`
 	Unanswered int64     `json:",omitempty"`
 
-	LeaderPeakKiB  int64   `json:",omitempty"`
-	LeaderKiB      int64   `json:",omitempty"` // at the end of the cell
-	FollowerKiB    int64   `json:",omitempty"` // the larger follower
-	ConnectSecs    float64 `json:",omitempty"`
-	LeaderCPUPct   float64 `json:",omitempty"` // of one core
-	FollowerCPUPct float64 `json:",omitempty"`
-	Lost           int64   `json:",omitempty"` // locks that idle clients lost
+	LeaderPeakKiB int64   `json:",omitempty"`
+	LeaderKiB     int64   `json:",omitempty"` // at the end of the cell
+	FollowerKiB   int64   `json:",omitempty"` // the larger follower
+	ConnectSecs   float64 `json:",omitempty"`
+	Lost          int64   `json:",omitempty"` // locks that idle clients lost
+
+	idleCPU
+
+	WaitsMs map[string]float64 `json:",omitempty"` // by frozenCase
 
 	Note string
 }
@@ -113,6 +116,23 @@ func (rep *report) record(j job, e event) {
 	}
 }
 
+// save writes the results so far as JSON, unless path is empty.
+func (rep *report) save(path string) error {
+	if path == "" {
+		return nil
+	}
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	b, err := json.MarshalIndent(rep, "", " ")
+	if err == nil {
+		err = os.WriteFile(path, b, 0o644)
+	}
+	if err != nil {
+		return fmt.Errorf("failed to write the report: %w", err)
+	}
+	return nil
+}
+
 func (rep *report) fail(message string) {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
@@ -172,10 +192,12 @@ func optional(head, format string, f figure) column {
 }
 
 // spread is a column with a figure's median and range.
-func spread(head string, f figure) column {
+func spread(head string, f figure) column { return spreadAs(head, "%.0f", f) }
+
+func spreadAs(head, format string, f figure) column {
 	return column{head + " median (min-max)", func(rs []Result) string {
 		v := f.measured(rs)
-		return fmt.Sprintf("%.0f (%.0f-%.0f)", quantile(v, .5), quantile(v, 0), quantile(v, 1))
+		return fmt.Sprintf(format+" ("+format+"-"+format+")", quantile(v, .5), quantile(v, 0), quantile(v, 1))
 	}}
 }
 
@@ -213,7 +235,7 @@ var tables = [...][]column{
 		median("server CPU us/op", "%.0f", func(r Result) float64 { return r.SrvCPUus }),
 		optional("leader CPU us/op", "%.0f", func(r Result) float64 { return r.LeaderCPUus }),
 		optional("follower CPU us/op", "%.0f", func(r Result) float64 { return r.FollowerCPUus }),
-		median("driver CPU us/op", "%.0f", func(r Result) float64 { return r.DrvCPUus }),
+		median("client CPU us/op", "%.0f", func(r Result) float64 { return r.DrvCPUus }),
 		optional("leader allocs/op", "%.0f", func(r Result) float64 { return r.LeaderAllocs }),
 		median("busy %", "%.0f", func(r Result) float64 { return r.BusyPct }),
 		median("other %", "%.0f", func(r Result) float64 { return r.OtherPct }),
@@ -237,8 +259,10 @@ var tables = [...][]column{
 	},
 	kindIdle: {
 		median("connect s", "%.1f", func(r Result) float64 { return r.ConnectSecs }),
-		median("leader MiB", "%.0f", func(r Result) float64 { return mib(r.LeaderKiB) }),
+		spread("leader MiB", func(r Result) float64 { return mib(r.LeaderKiB) }),
 		median("follower MiB", "%.0f", func(r Result) float64 { return mib(r.FollowerKiB) }),
+		median("leader peak MiB", "%.0f", func(r Result) float64 { return mib(r.LeaderPeakKiB) }),
+		spreadAs("CPU % of all nodes", "%.1f", func(r Result) float64 { return r.AllCPUPct }),
 		optional("leader CPU %", "%.1f", func(r Result) float64 { return r.LeaderCPUPct }),
 		optional("follower CPU %", "%.1f", func(r Result) float64 { return r.FollowerCPUPct }),
 		median("lock/1 p50 us", "%.0f", func(r Result) float64 { return r.P50us }),
@@ -250,6 +274,20 @@ var tables = [...][]column{
 		pooled("ms, median", .5), pooled("p90", .9), pooled("max", 1),
 		total("commands", func(r Result) int64 { return r.Ops }),
 	},
+	kindDrain: {
+		spread("drain ms", func(r Result) float64 { return 1e3 * r.Secs }),
+		median("server CPU us/waiter", "%.0f", func(r Result) float64 { return r.SrvCPUus }),
+		median("client CPU us/waiter", "%.0f", func(r Result) float64 { return r.DrvCPUus }),
+		median("max RSS MiB", "%.0f", func(r Result) float64 { return mib(r.RSSMaxKiB) }),
+	},
+	kindFrozen: frozenColumns(),
+}
+
+func frozenColumns() (columns []column) {
+	for _, f := range frozenCases {
+		columns = append(columns, spread(f.String()+" ms", func(r Result) float64 { return r.WaitsMs[f.String()] }))
+	}
+	return columns
 }
 
 func (rep *report) rounds(c cell, system string) []Result {

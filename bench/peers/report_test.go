@@ -40,6 +40,8 @@ func TestSummary(t *testing.T) {
 		rate("coordd", "unawaited", 450), slow,
 		{System: "coordd", Workload: "sigterm", Clients: 3, SamplesMs: []float64{30, 10, 20}, Losses: 1, Unanswered: 2},
 		{System: "coordd", Workload: "sigterm", Clients: 3, SamplesMs: []float64{250, 40}, Losses: 1, Unanswered: 1, Errs: 4},
+		{System: "coordd", Workload: "drain", Clients: 9, Secs: .25},
+		{System: "coordd", Workload: "frozen-leader", Clients: 3, WaitsMs: map[string]float64{"python free": 1, "python queued": 2, "js free": 3, "js queued": 4}},
 	}}
 	var out strings.Builder
 	rep.summary(&out, []string{"etcd", "coordd"})
@@ -48,6 +50,8 @@ func TestSummary(t *testing.T) {
 		"| lock/1+disk=10ms | coordd | 40 (40-40) |": "| 1.00 x coordd |",
 		"| unawaited/1 | coordd | 450 (450-450) |":   "| 1.80 x its own lock/1 |",
 		"| sigterm/3 | coordd |":                     " 30 | 250 | 250 | 2 | 3 | 4 |",
+		"| drain/9 | coordd | 250 (250-250) |":       "|",
+		"| frozen-leader/3 | coordd |":               " 1 (1-1) | 2 (2-2) | 3 (3-3) | 4 (4-4) |",
 	} {
 		_, rest, found := strings.Cut(out.String(), start)
 		if row, _, _ := strings.Cut(rest, "\n"); !found || !strings.HasSuffix(row, end) {

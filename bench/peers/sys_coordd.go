@@ -33,6 +33,7 @@ type coorddSys struct {
 
 func (s *coorddSys) nats(n int) string    { return "nats://" + s.addr(coorddNATSPort+n) }
 func (s *coorddSys) httpURL(n int) string { return s.url(s.addr(26250 + n)) }
+func (s *coorddSys) protocol() string     { return "coordd" }
 func (s *coorddSys) usersFile() string    { return filepath.Join(s.dir, "users.yaml") }
 
 // prepare writes the users of a secure cluster.
@@ -183,6 +184,11 @@ func (c *coorddClient) canReleaseAsync() bool {
 func (c *coorddClient) releaseAsync(lock string) { any(c.held[lock]).(asyncUnlocker).UnlockAsync() }
 
 func (c *coorddClient) holds(lock string) bool { return c.held[lock].Context().Err() == nil }
+
+func (c *coorddClient) waiters(ctx context.Context, lock string) (int, error) {
+	info, err := c.c.LockInfo(ctx, lock)
+	return info.Waiting, err
+}
 
 func (c *coorddClient) unanswered() int64 {
 	stats := c.nc.Stats()

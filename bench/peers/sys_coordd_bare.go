@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"strconv"
 
 	"github.com/nats-io/nats.go"
@@ -16,7 +18,7 @@ import (
 
 const (
 	bareNATSConfig = coorddConfig + "; JSON requests on a NATS connection to the leader, without the Go client; get: lock.get, id: id.next"
-	bareHTTPConfig = coorddConfig + "; HTTP API on a persistent connection to the leader; get: GET of a lock, id: POST /ids"
+	bareHTTPConfig = coorddConfig + "; HTTP API on a persistent connection to the leader; lock: with an Idempotency-Key, get: GET of a lock, id: POST /ids"
 )
 
 // coorddBare sends the same requests directly over NATS or HTTP, without the Go client.
@@ -38,20 +40,15 @@ type wire interface {
 	close()
 }
 
-func (s *coorddBare) NewClient(ctx context.Context) (Client, error) {
-	leader, err := s.Leader(ctx)
-	if err == nil && leader < 0 {
-		err = errNoLeader
-	}
-	if err != nil {
-		return nil, err
-	}
-	return s.newClientAt(ctx, leader)
-}
+func (s *coorddBare) NewClient(ctx context.Context) (Client, error) { return clientAtLeader(ctx, s) }
 
 func (s *coorddBare) newClientAt(_ context.Context, node int) (Client, error) {
 	w, err := s.connect(&s.coorddSys, node)
 	return &bareClient{wire: w}, err
+}
+
+func (s *coorddBare) newMaxHoldClient(_ context.Context, node int) (Client, error) {
+	return &bareClient{wire: s.httpWire(node, "&max_hold=60s")}, nil
 }
 
 type bareClient struct {
@@ -140,24 +137,32 @@ type bareHTTP struct {
 	base   string
 	http   *http.Client
 	secure bool
+	terms  string // additional parameters of an acquire
 }
 
-func (s *coorddSys) byHTTP(node int) (wire, error) {
-	return bareHTTP{s.httpURL(node) + "/api/v1", s.newHTTPClient(), s.secure()}, nil
+func (s *coorddSys) byHTTP(node int) (wire, error) { return s.httpWire(node, ""), nil }
+
+func (s *coorddSys) httpWire(node int, terms string) bareHTTP {
+	return bareHTTP{s.httpURL(node) + "/api/v1", s.newHTTPClient(), s.secure(), terms}
 }
 
-func (w bareHTTP) ask(ctx context.Context, method, path, token string, into any) error {
+func (w bareHTTP) ask(ctx context.Context, method, path string, header http.Header, into any) error {
 	req, err := http.NewRequestWithContext(ctx, method, w.base+path, nil)
 	if err != nil {
 		return err
 	}
+	if header != nil {
+		req.Header = header
+	}
 	if w.secure {
 		req.SetBasicAuth(appUser, password)
 	}
-	if token != "" {
-		req.Header.Set("Coordd-Token", token)
-	}
-	resp, err := w.http.Do(req)
+	return exchangeJSON(w.http, req, into)
+}
+
+// exchangeJSON sends a request, and decodes a successful response.
+func exchangeJSON(c *http.Client, req *http.Request, into any) error {
+	resp, err := c.Do(req)
 	if err != nil {
 		return err
 	}
@@ -172,24 +177,35 @@ func (w bareHTTP) ask(ctx context.Context, method, path, token string, into any)
 	return json.Unmarshal(body, into)
 }
 
+// hold sends the idempotency headers of the Python and JavaScript clients.
 func (w bareHTTP) hold(ctx context.Context, lock string) (uint64, func(context.Context) error, error) {
+	random := make([]byte, 16)
+	_, _ = rand.Read(random) // crypto/rand.Read never fails
+	key := hex.EncodeToString(random)
+	// net/http retries a request that has an Idempotency-Key if a reused connection fails.
+	attempts := 0
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GetConn: func(string) { attempts++ }})
 	var r struct {
 		Token string
 		Fence uint64 `json:",string"`
 	}
-	err := w.ask(ctx, http.MethodPost, "/locks/"+lock+"?ttl=15s&wait=10s", "", &r)
+	err := w.ask(ctx, http.MethodPost, "/locks/"+lock+"?ttl=15s&wait=10s"+w.terms, http.Header{"Idempotency-Key": {key}}, &r)
 	return r.Fence, func(ctx context.Context) error {
-		return w.ask(ctx, http.MethodDelete, "/locks/"+lock, r.Token, new(struct{}))
+		header := http.Header{"Coordd-Token": {r.Token}}
+		if attempts == 1 {
+			header.Set("Idempotency-Release", key)
+		}
+		return w.ask(ctx, http.MethodDelete, "/locks/"+lock, header, new(struct{}))
 	}, err
 }
 
 func (w bareHTTP) look(ctx context.Context, lock string) error {
-	return w.ask(ctx, http.MethodGet, "/locks/"+lock, "", new(struct{}))
+	return w.ask(ctx, http.MethodGet, "/locks/"+lock, nil, new(struct{}))
 }
 
 func (w bareHTTP) draw(ctx context.Context, seq string) (string, error) {
 	var r struct{ IDs []string }
-	if err := w.ask(ctx, http.MethodPost, "/ids?format=int&seq="+seq, "", &r); err != nil {
+	if err := w.ask(ctx, http.MethodPost, "/ids?format=int&seq="+seq, nil, &r); err != nil {
 		return "", err
 	}
 	return r.IDs[0], nil

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -58,8 +59,9 @@ func (j job) driver() string {
 	return self
 }
 
-// spawn runs the job in a worker process and passes each event to handle.
-func (j job) spawn(handle func(event)) error {
+// spawn runs the job in a worker process and passes each event to handle. It kills a worker that
+// is silent for the timeout, unless the timeout is zero.
+func (j job) spawn(timeout time.Duration, handle func(event)) error {
 	input, err := json.Marshal(j)
 	if err != nil {
 		return err
@@ -77,15 +79,24 @@ func (j job) spawn(handle func(event)) error {
 	if err := c.Start(); err != nil {
 		return err
 	}
+	if timeout == 0 {
+		timeout = math.MaxInt64
+	}
+	watchdog := time.AfterFunc(timeout, func() { c.Process.Kill() })
+	defer watchdog.Stop()
 	for events := json.NewDecoder(output); ; {
 		var e event
 		if err := events.Decode(&e); errors.Is(err, io.EOF) {
-			return c.Wait()
+			if err = c.Wait(); err != nil && !watchdog.Stop() {
+				return fmt.Errorf("no result within -cell-timeout %v", timeout)
+			}
+			return err
 		} else if err != nil {
 			c.Process.Kill()
 			c.Wait()
 			return fmt.Errorf("invalid output from %s: %w; run build.sh again", j.driver(), err)
 		}
+		watchdog.Reset(timeout)
 		handle(e)
 	}
 }
@@ -150,6 +161,9 @@ func runWorker(in io.Reader, out io.Writer) error {
 	for _, c := range w.Cells {
 		r, err := w.measure(ctx, c)
 		w.report(c, r, err)
+		if err != nil && !errors.Is(err, errUnsupported) {
+			break // the cluster may be broken, so the other cells get a new one
+		}
 	}
 	return nil
 }
@@ -176,7 +190,14 @@ func (w *worker) measure(ctx context.Context, c cell) (Result, error) {
 		return w.measureLosses(ctx, c)
 	case kindMemory:
 		return w.measureMemory(ctx, c)
+	case kindDrain:
+		return w.measureDrain(ctx, c)
+	case kindFrozen:
+		return w.measureFrozen(ctx, c)
 	case kindIdle:
+		if c.Workload == "held" {
+			return w.measureHeld(ctx, c)
+		}
 		return w.measureIdle(ctx, c)
 	case kindCommand:
 		return w.measureCommand(ctx, c)
