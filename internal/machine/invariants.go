@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/fenceset"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/locks"
 )
@@ -156,6 +157,7 @@ func (c *checker) ended(s *session) {
 func (c *checker) tickets() {
 	m := c.m
 	holds, waits, ended := map[uint64]int{}, map[uint64]int{}, map[uint64]int{}
+	fences := map[uint64]fenceset.Digest{}
 	m.tickets.Scan(func(t *ticket) bool {
 		s, ok := m.sessions.Get(t.session)
 		if !ok || keyNamespace(t.key) != s.namespace || subjects.CheckName(t.name()) != nil || t.seq == 0 || t.seq > s.highest && !s.isGuest(t.seq) {
@@ -175,7 +177,7 @@ func (c *checker) tickets() {
 		case t.holds():
 			holds[t.session] += t.places()
 			c.granted += t.places()
-			c.holdsOf(t)
+			fences[t.session] += c.holdsOf(t)
 		default:
 			waits[t.session] += t.places()
 			c.space(s.namespace).waiters += t.places()
@@ -188,6 +190,9 @@ func (c *checker) tickets() {
 			c.fail("session %d counts %d holds, %d waits and %d ended tickets, but has %d, %d and %d", id, s.holds, s.waits, len(s.ended),
 				holds[id], waits[id], ended[id])
 		}
+		if s.fences != fences[id] {
+			c.fail("session %d records the digest %x for its holds, but they have %x", id, s.fences, fences[id])
+		}
 		return c.err == nil
 	})
 	if c.queued != m.locks.Waiting() || c.atGates != m.barriers.Waiting()+m.latches.Waiting() {
@@ -196,11 +201,11 @@ func (c *checker) tickets() {
 	}
 }
 
-// holdsOf checks a granted ticket against its holds.
-func (c *checker) holdsOf(t *ticket) {
+// holdsOf checks a granted ticket against its holds, and returns their digest.
+func (c *checker) holdsOf(t *ticket) (fences fenceset.Digest) {
 	if t.lockSet != nil && (len(t.lockSet.keys) == 0 || len(t.lockSet.fences) != len(t.lockSet.keys)) {
 		c.fail("ticket %d of session %d has %d locks and %d fences", t.seq, t.session, len(t.lockSet.keys), len(t.lockSet.fences))
-		return
+		return fenceset.None
 	}
 	if key, fence := t.place(0); key != t.key || fence != t.fence || t.arrival != 0 || t.reason != "" {
 		c.fail("granted ticket %d of session %d for %q does not match its first hold, %q with fencing token %d", t.seq, t.session, t.key, key, fence)
@@ -211,7 +216,9 @@ func (c *checker) holdsOf(t *ticket) {
 		if !ok || !h.Live() || h.Session != t.session || h.Ticket != t.seq || h.Until != t.until || h.Mode != t.mode || h.Permits != uint64(t.count) {
 			c.fail("ticket %d of session %d was granted %q with fencing token %d, but the hold is %+v", t.seq, t.session, key, fence, h)
 		}
+		fences.Add(fence)
 	}
+	return fences
 }
 
 // placesOf checks a queued ticket against its queue positions.

@@ -240,6 +240,7 @@ func (m *Machine) granted(s *session, t *ticket, keys []string, holds []*locks.H
 		if t.lockSet != nil {
 			t.lockSet.fences[i] = h.Fence
 		}
+		s.fences.Add(h.Fence)
 		m.scheduleHoldEnd(keys[i], h)
 		m.totals.grants++
 		m.recordTransition(keys[i], ofHold(TransitionGranted, s.owner, h, ""), value)

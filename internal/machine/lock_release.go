@@ -253,6 +253,7 @@ func (m *Machine) grantTo(grants []locks.Grant) {
 		if next.lockSet != nil {
 			next.lockSet.fences[i] = g.Hold.Fence
 		}
+		s.fences.Add(g.Hold.Fence)
 		m.totals.grants++
 		m.waited = append(m.waited, m.now-w.Since)
 		m.scheduleHoldEnd(g.Key, g.Hold)

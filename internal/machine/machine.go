@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"github.com/coordd/coordd/internal/fenceset"
 	"github.com/coordd/coordd/internal/ring"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/locks"
@@ -23,6 +24,15 @@ type Entry struct {
 	Wall        int64 // the leader's wall clock when appended, in Unix nanoseconds; 0 if unknown
 	Command     bool  // false for no-op and configuration entries
 	Data        []byte
+	// Audience affects only the replies, never the state. If it is nil, all replies are complete.
+	Audience Audience
+}
+
+// Audience represents the recipients of an entry's replies on this member.
+type Audience interface {
+	// NeedsList reports whether the reply to a keepalive must list the session's holds and waits.
+	// holds is the digest of the holds, or None if the client has more to learn than its holds.
+	NeedsList(session uint64, holds fenceset.Digest) bool
 }
 
 // state is the replicated state. A View is a copy of it with copy-on-write tables.
@@ -91,6 +101,8 @@ type Machine struct {
 	// spaceNames holds the keys of spaces in order, and "": a tree that became empty would allocate
 	// a new root for the next namespace.
 	spaceNames btree.Set[string]
+
+	audience Audience // of the entry being applied
 
 	// Effects of the entry being applied. All slices except events and deadlocks are reused for
 	// the next entry.
@@ -171,6 +183,7 @@ func (m *Machine) Apply(e Entry) Result {
 
 	m.events, m.changes, m.waited, m.held = nil, emptied(m.changes), emptied(m.waited), emptied(m.held)
 	m.deadlocks, m.lastTimeline, m.lastTimelineKey = nil, nil, ""
+	m.audience = e.Audience
 	m.index = e.Index
 	m.version = max(m.version, version)
 	m.now = max(m.now, e.Time)

@@ -141,6 +141,7 @@ type SessionReply struct {
 	Holds      []Hold
 	Waits      []Wait
 	EventSeq   uint64
+	Unlisted   bool `json:",omitzero"` // keepalive: the Audience does not need Holds and Waits
 }
 
 // TakeReply holds the lock.take reply fields that distinguish the original request from a retry.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/internal/fenceset"
 	"github.com/coordd/coordd/pkg/locks"
 )
 
@@ -44,6 +45,8 @@ type session struct {
 	holds      int           // live holds
 	waits      int           // queue positions, plus tickets at barriers and latches
 	numbers    int           // reserved numbers from gapless sequences
+
+	fences fenceset.Digest // of the live holds; derived from the tickets
 
 	guests       uint64 // number of guest seqs allocated
 	guestReplies replyCache
@@ -258,7 +261,21 @@ func (m *Machine) keepalive(c *Command, _ uint64) Reply {
 		return m.deadlineExceeded()
 	}
 	m.renew(s)
-	return m.sessionReply(s)
+	if m.audience == nil || m.audience.NeedsList(s.id, s.settledHolds(c.EventsSeen)) {
+		return m.sessionReply(s)
+	}
+	r := m.clockOf(s)
+	r.Unlisted = true
+	return Reply{Index: m.index, Session: r}
+}
+
+// settledHolds returns the digest of the session's holds. It returns None if the session waits or
+// the client has missed an event, because the client then needs the list whatever its holds are.
+func (s *session) settledHolds(eventsSeen uint64) fenceset.Digest {
+	if s.waits > 0 || eventsSeen != s.eventSeq {
+		return fenceset.None
+	}
+	return s.fences
 }
 
 // renew extends a session to a full TTL from now, unless its grace period ends later.
@@ -341,6 +358,8 @@ func (m *Machine) refence(s *session, t *ticket) {
 	for i := range t.places() {
 		key, fence := t.place(i)
 		h, _ := m.locks.Refence(key, fence)
+		s.fences.Remove(fence)
+		s.fences.Add(h.Fence)
 		if h.Until != 0 {
 			m.due.Delete(due{at: h.Until, kind: dueHold, a: fence})
 			m.scheduleHoldEnd(key, &h)

@@ -256,6 +256,10 @@ func (l *loader) ticket(r *reader) {
 	}
 	if t.state != TicketQueued {
 		s.holds += t.places() // the namespace's count is restored with the locks
+		for i := range t.places() {
+			_, fence := t.place(i)
+			s.fences.Add(fence)
+		}
 		return
 	}
 	s.addWaits(t.places())

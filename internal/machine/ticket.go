@@ -234,6 +234,7 @@ func (m *Machine) endHold(s *session, key string, h *locks.Hold, reason string, 
 	if h.Until != 0 {
 		m.due.Delete(due{at: h.Until, kind: dueHold, a: h.Fence})
 	}
+	s.fences.Remove(h.Fence)
 	t, _ := m.ticket(s.id, h.Ticket)
 	if t.places() == 1 {
 		m.endTicket(s, t, TicketEnded, reason, bySeq, byEvent)

@@ -7,6 +7,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/fenceset"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/internal/verb"
@@ -63,6 +64,7 @@ func (r *leadership) handle(v *verb.Spec) receiver {
 		rate := s.rate
 		if c.Keepalive {
 			rate = s.keepaliveRate
+			c.known = fenceset.Parse(msg.Header.Get(verb.HoldsHeader), len(c.Commands))
 		}
 		if !rate.allow(c.Namespace) {
 			s.cfg.Observer.QuotaRefused(verb.QuotaRate)

@@ -128,6 +128,7 @@ func (b *batcher) propose(calls []*call) {
 	}
 	b.scratch = encoded
 	data := bytes.Clone(encoded) // the log retains the data, including any spare capacity
+	b.r.s.sm.renewals.add(calls)
 	b.r.s.propose(data, func(res node.Result, err error) { b.done(calls, res, err) })
 }
 
@@ -178,6 +179,7 @@ func (b *batcher) entryFinished() {
 func (b *batcher) done(calls []*call, res node.Result, err error) {
 	b.entryFinished()
 	s := b.r.s
+	s.sm.renewals.remove(calls)
 	if err != nil {
 		s.handleProposalError(calls, err)
 		return

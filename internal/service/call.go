@@ -4,6 +4,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/fenceset"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/verb"
 )
@@ -21,6 +22,8 @@ type call struct {
 	arrived time.Time
 	client  *clientLimit    // the client's limit; nil if the call is not counted
 	failed  *coorddv1.Error // sent instead of a response
+
+	known []fenceset.Digest // from verb.HoldsHeader, one per command; may be nil
 }
 
 // atAnyNode reports whether the call is a read that followers serve too.

@@ -38,6 +38,7 @@ type StateMachine struct {
 	history      handler.History
 	feed         *handler.Feed
 	activity     *activity
+	renewals     renewals
 
 	leader atomic.Pointer[func() (term uint64, name string)] // nil until the service exists
 
@@ -121,6 +122,7 @@ func (sm *StateMachine) readView() (*machine.View, *handler.History) {
 func (sm *StateMachine) Apply(e raft.Entry) (any, error) {
 	reserved := sm.reserved.Load()
 	entry := machine.Entry{Index: e.Index, Term: e.Term, Time: e.Time, Wall: e.Wall, Command: e.Kind == raft.EntryCommand, Data: e.Data}
+	entry.Audience = &sm.renewals
 	r := sm.machine.Apply(entry)
 	if r.Err != nil {
 		return nil, fmt.Errorf("entry %d: %w", e.Index, r.Err)

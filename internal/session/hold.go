@@ -50,8 +50,14 @@ func (s *Core) AddHold(h *Hold, index uint64, l *Lease, at lease.Instant) {
 	s.holds[h.Fence] = h
 	if h.next != nil {
 		h.Reentrant, h.next.Reentrant = true, true
+	} else {
+		s.fences.Add(h.Fence)
 	}
 	if h.Until != 0 {
+		if s.limited == nil {
+			s.limited = make(map[uint64]struct{})
+		}
+		s.limited[h.Fence] = struct{}{}
 		s.bound(h, l.Sent, l.Now, at)
 	}
 }
@@ -68,6 +74,29 @@ func (s *Core) bound(h *Hold, sent lease.Instant, now int64, at lease.Instant) b
 	return true
 }
 
+// boundAll applies bound to each hold that has a max-hold, and returns those whose expiry changed.
+func (s *Core) boundAll(sent lease.Instant, now int64, at lease.Instant) (changed []*Hold) {
+	for fence := range s.limited {
+		for h := s.holds[fence]; h != nil; h = h.next {
+			if h.Until != 0 && s.bound(h, sent, now, at) {
+				changed = append(changed, h)
+			}
+		}
+	}
+	slices.SortFunc(changed, byFence)
+	return changed
+}
+
+// forget removes all acquisitions with a fencing token, if there are any.
+func (s *Core) forget(fence uint64) {
+	if s.holds[fence] == nil {
+		return
+	}
+	delete(s.holds, fence)
+	delete(s.limited, fence)
+	s.fences.Remove(fence)
+}
+
 // Leave releases one acquisition of a lock in the client's local state.
 func (s *Core) Leave(h *Hold) {
 	if h.Ended == nil {
@@ -76,7 +105,7 @@ func (s *Core) Leave(h *Hold) {
 	first := s.holds[h.Fence]
 	switch {
 	case first == h && h.next == nil:
-		delete(s.holds, h.Fence)
+		s.forget(h.Fence)
 	case first == h:
 		s.holds[h.Fence] = h.next
 	default:
@@ -96,7 +125,7 @@ func (s *Core) Drop(fence uint64, why error) (lost []*Hold) {
 		}
 		lost = append(lost, h)
 	}
-	delete(s.holds, fence)
+	s.forget(fence)
 	return lost
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/fenceset"
 	"github.com/coordd/coordd/pkg/client/lease"
 )
 
@@ -20,10 +21,12 @@ type Core struct {
 	Drift      float64 // maximum rate difference between the client and cluster clocks
 	EventsSeen uint64
 
-	unreportedEvent uint64             // event seq reported by an incomplete reply; 0 if none
-	tickets         map[uint64]*Ticket // requested or queued tickets, by sequence number
-	holds           map[uint64]*Hold   // latest acquisition, by fencing token
-	strays          map[uint64]*Ticket // abandoned multi-lock tickets, by sequence number
+	unreportedEvent uint64              // event seq reported by an incomplete reply; 0 if none
+	tickets         map[uint64]*Ticket  // requested or queued tickets, by sequence number
+	holds           map[uint64]*Hold    // latest acquisition, by fencing token
+	fences          fenceset.Digest     // of the keys of holds
+	limited         map[uint64]struct{} // keys of holds that have a max-hold
+	strays          map[uint64]*Ticket  // abandoned multi-lock tickets, by sequence number
 	over            bool
 }
 
@@ -40,6 +43,8 @@ func (s *Core) End(why error) (tickets []*Ticket, holds []*Hold) {
 		s.EndTicket(t, why)
 	}
 	clear(s.holds)
+	clear(s.limited)
+	s.fences = fenceset.None
 	s.over = true
 	return tickets, holds
 }
@@ -123,10 +128,22 @@ func (s *Core) Event(e *coorddv1.Event, at lease.Instant) (n Actions) {
 	return n
 }
 
+// KnownHolds returns the digest to send with a renewal. The response omits its lists if the service
+// has the same holds and no further events. The result is None if the client needs the lists.
+func (s *Core) KnownHolds() fenceset.Digest {
+	if len(s.tickets) > 0 || len(s.strays) > 0 {
+		return fenceset.None
+	}
+	return s.fences
+}
+
 // Reconcile updates the tickets and holds from the reply to a renewal that was sent at time sent.
 func (s *Core) Reconcile(rep *coorddv1.SessionReply, sent, at lease.Instant) (n Actions) {
 	if rep.GetGeneration() != s.Generation {
 		return Actions{Over: resumed}
+	}
+	if rep.GetUnchanged() {
+		return Actions{Bounded: s.boundAll(sent, rep.GetNow(), at)}
 	}
 	listed := make(map[uint64]bool, len(rep.GetHolds())) // by fencing token
 	named := make(map[uint64]bool, len(rep.GetHolds()))  // by ticket

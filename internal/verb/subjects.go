@@ -88,6 +88,10 @@ func Subjects() []Subject {
 		Subject{Kind: SubjectNode, Form: BeaconSubject, Whole: true})
 }
 
+// HoldsHeader describes the holds that the sender of a keepalive knows: one fenceset.Digest per
+// command. It is not a protobuf field, because released nodes reject unknown fields.
+const HoldsHeader = "Coordd-Holds"
+
 // A request with LocateHeader gets a response with LeaderServerHeader, the name of the leader's
 // embedded NATS server, if the leader responds.
 const (

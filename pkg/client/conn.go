@@ -73,6 +73,7 @@ type wire struct {
 type exchange struct {
 	id        uint64
 	subject   string
+	header    nats.Header   // of the next attempt; may be nil
 	responses chan response // bounded, because the first few responses are enough
 	sent      []instant     // send time of each attempt; used only by the requesting goroutine
 	first     [1]instant    // backing array for sent; avoids an allocation for a single attempt
@@ -216,9 +217,15 @@ func (w *wire) publish(x *exchange, body []byte) error {
 	reply = strconv.AppendInt(reply, int64(len(x.sent)), 36)
 	// Record the time before sending, because leases are measured from it.
 	x.sent = append(x.sent, w.clock.Now())
-	var err error
+	header := x.header
 	if w.own && w.follower.located.Load() != nil {
-		header := nats.Header{verb.LocateHeader: {"leader"}}
+		if header == nil {
+			header = nats.Header{}
+		}
+		header.Set(verb.LocateHeader, "leader")
+	}
+	var err error
+	if header != nil {
 		err = w.nc.PublishMsg(&nats.Msg{Subject: x.subject, Reply: string(reply), Header: header, Data: body})
 	} else {
 		err = w.nc.PublishRequest(x.subject, string(reply), body)

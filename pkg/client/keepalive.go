@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/fenceset"
 	"github.com/coordd/coordd/internal/session"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
@@ -36,12 +37,14 @@ func (s *Session) waiting() bool {
 	return s.core.Waiting()
 }
 
-// keepalive encodes a keepalive request from the session's current state.
-func (s *Session) keepalive() ([]byte, error) {
+// keepalive encodes a keepalive request from the session's current state. It also returns the
+// session's digest for verb.HoldsHeader.
+func (s *Session) keepalive() ([]byte, fenceset.Digest, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return proto.Marshal(&coorddv1.SessionKeepaliveRequest{Session: s.id, Secret: s.secret, Generation: s.core.Generation,
+	body, err := proto.Marshal(&coorddv1.SessionKeepaliveRequest{Session: s.id, Secret: s.secret, Generation: s.core.Generation,
 		Ack: s.core.Seqs.Floor(), EventsSeen: s.core.EventsSeen, Cluster: s.c.clusterID()})
+	return body, s.core.KnownHolds(), err
 }
 
 // renew sends keepalives until one gets a response or the session ends.
@@ -52,7 +55,12 @@ func (s *Session) renew() {
 	req := s.c.wire.renewalRequest(s.cfg.subject(verb.SessionKeepalive, ""), s)
 	defer req.renewal.end()
 	// Never renew a session that has expired locally.
-	req.begin, req.body = func() bool { return s.Err() == nil }, s.keepalive
+	req.begin = func() bool { return s.Err() == nil }
+	req.body = func() ([]byte, error) {
+		body, known, err := s.keepalive()
+		req.renewal.holds = fenceset.Format([]fenceset.Digest{known})
+		return body, err
+	}
 	out, err := s.c.wire.do(s.ctx, req)
 	switch {
 	case err == nil:
@@ -83,7 +91,7 @@ func (s *Session) handleRenewal(sent instant, data []byte) {
 		s.cfg.log.Warn("failed to decode session renewal response", "session", s.id, "error", err)
 		return
 	}
-	s.truncated.Store(rep.GetIncomplete())
+	s.truncated.Store(rep.GetIncomplete() && !rep.GetUnchanged())
 	s.renewed(sent, &rep)
 }
 

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/fenceset"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
@@ -230,20 +231,23 @@ func (r *renewals) renewBatch(group []*Session) (refused []*Session) {
 	batch.body = func() ([]byte, error) {
 		req := &coorddv1.BatchRequest{Cluster: r.c.clusterID()}
 		var alive []*Session
+		var digests []fenceset.Digest
 		for _, s := range group {
 			if s.Err() != nil {
 				continue
 			}
-			raw, err := s.keepalive()
+			raw, known, err := s.keepalive()
 			if err != nil {
 				return nil, err
 			}
 			alive = append(alive, s)
+			digests = append(digests, known)
 			req.Commands = append(req.Commands, &coorddv1.BatchCommand{Verb: verb.SessionKeepalive.Name, Raw: raw})
 		}
 		if tries = append(tries, alive); len(alive) == 0 {
 			return nil, errUnwanted
 		}
+		batch.renewal.holds = fenceset.Format(digests)
 		return proto.Marshal(req)
 	}
 	out, err := r.c.wire.do(r.c.ctx, batch)

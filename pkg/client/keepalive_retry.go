@@ -5,7 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // pendingRenewal applies the rules of session.Renewal to one renewal request.
@@ -15,6 +18,7 @@ type pendingRenewal struct {
 	began    time.Duration // on the client's clock
 	waiting  bool          // a session waits for a lock
 	overdue  bool          // an attempt has failed
+	holds    string        // value of verb.HoldsHeader for the body that was encoded last
 }
 
 // renewalRequest returns a request that renews the sessions. Call end on its renewal afterward.
@@ -41,6 +45,15 @@ func (p *pendingRenewal) end() {
 		p.w.overdue.Add(-1)
 		p.w.gate.addOverdue(-1)
 	}
+}
+
+// header returns the NATS header for the body that was encoded last, or nil. A nil receiver stands
+// for any other request.
+func (p *pendingRenewal) header() nats.Header {
+	if p == nil || p.holds == "" {
+		return nil
+	}
+	return nats.Header{verb.HoldsHeader: {p.holds}}
 }
 
 // state describes the renewal. A nil receiver stands for any other request.

@@ -249,6 +249,7 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 		body = r.resend
 	}
 	a.again, a.due, a.sleeping, a.before = w.reconnected(), false, false, w.nc.LastError()
+	a.x.header = r.renewal.header()
 	switch err := w.publish(&a.x, body); {
 	case err == nil:
 		a.out.pending++

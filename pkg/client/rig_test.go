@@ -249,7 +249,7 @@ func (r *Rig) relay(m *nats.Msg, f Fate) {
 		return
 	}
 	for range 1 + map[bool]int{true: 1}[f.Twice] {
-		reply, err := r.in.RequestMsg(&nats.Msg{Subject: m.Subject, Data: m.Data}, time.Minute)
+		reply, err := r.in.RequestMsg(&nats.Msg{Subject: m.Subject, Data: m.Data, Header: m.Header}, time.Minute)
 		if f.DropReply {
 			continue
 		}

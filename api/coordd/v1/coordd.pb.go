@@ -1662,7 +1662,11 @@ type SessionReply struct {
 	Domain     uint32                 `protobuf:"varint,11,opt,name=domain,proto3" json:"domain,omitempty"`
 	// incomplete is set if the holds or waits do not fit in one response. A hold or wait that is
 	// omitted is not lost.
-	Incomplete    bool `protobuf:"varint,12,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Incomplete bool `protobuf:"varint,12,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// unchanged is present only in the response to a keepalive with the NATS header Coordd-Holds. It
+	// reports that the session holds exactly the locks that the header describes, waits for nothing,
+	// and has no event after events_seen. The lists are then omitted, and incomplete is set.
+	Unchanged     *bool `protobuf:"varint,13,opt,name=unchanged,proto3,oneof" json:"unchanged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1777,6 +1781,13 @@ func (x *SessionReply) GetDomain() uint32 {
 func (x *SessionReply) GetIncomplete() bool {
 	if x != nil {
 		return x.Incomplete
+	}
+	return false
+}
+
+func (x *SessionReply) GetUnchanged() bool {
+	if x != nil && x.Unchanged != nil {
+		return *x.Unchanged
 	}
 	return false
 }
@@ -13759,7 +13770,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\aGRANTED\x10\x02\x12\t\n" +
 	"\x05ENDED\x10\x03\x12\r\n" +
 	"\tCANCELLED\x10\x04\x12\r\n" +
-	"\tTIMED_OUT\x10\x05\"\x99\x03\n" +
+	"\tTIMED_OUT\x10\x05\"\xca\x03\n" +
 	"\fSessionReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x10\n" +
@@ -13778,7 +13789,10 @@ const file_coordd_proto_rawDesc = "" +
 	"\x06domain\x18\v \x01(\rR\x06domain\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\f \x01(\bR\n" +
-	"incomplete\"\x93\x01\n" +
+	"incomplete\x12!\n" +
+	"\tunchanged\x18\r \x01(\bH\x00R\tunchanged\x88\x01\x01B\f\n" +
+	"\n" +
+	"_unchanged\"\x93\x01\n" +
 	"\x13SessionCloseRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
@@ -15413,6 +15427,7 @@ func file_coordd_proto_init() {
 	if File_coordd_proto != nil {
 		return
 	}
+	file_coordd_proto_msgTypes[9].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[80].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[138].OneofWrappers = []any{}
 	type x struct{}

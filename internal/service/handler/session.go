@@ -79,6 +79,11 @@ func replySession(op operation, r *machine.Reply) *coorddv1.SessionReply {
 	x := r.Session
 	m := &coorddv1.SessionReply{Index: r.Index, Ttl: durationOf(x.TTL), Now: x.Now, Deadline: x.Deadline, SafeFor: safeFor(op.node, x),
 		Generation: x.Generation, EventSeq: x.EventSeq, HighestSeq: x.HighestSeq, Domain: uint32(x.Domain)}
+	if x.Unlisted {
+		m.Incomplete = true
+		m.Unchanged = new(true)
+		return m
+	}
 	room := op.node.MaxResponseBytes() - 1024
 	for i := range x.Holds {
 		h := &x.Holds[i]

@@ -27,6 +27,10 @@ func cancelReply(r *replicated.Reply) *coorddv1.LockCancelReply {
 func sessionReply(r *replicated.Reply) *coorddv1.SessionReply {
 	x := r.Session
 	m := &coorddv1.SessionReply{Index: r.Index, Now: x.Now, Deadline: x.Deadline, Generation: x.Generation, EventSeq: x.EventSeq}
+	if x.Unlisted {
+		m.Incomplete = true
+		m.Unchanged = new(true)
+	}
 	for _, h := range x.Holds {
 		m.Holds = append(m.Holds, &coorddv1.Hold{Name: h.Name, Fence: h.Fence, Mode: coorddv1.Mode(h.Mode), Count: h.Count, Ticket: h.Ticket, Until: h.Until})
 	}

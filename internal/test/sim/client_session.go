@@ -187,11 +187,12 @@ func (s *clientSession) keepalive() {
 		return
 	}
 	s.renewing, s.again = true, false
+	before := s.core.Holds()
 	x := s.c.request("keepalive", core.RenewalTimeout(s.ttl), func() (message, bool) {
 		if !s.alive() {
 			return message{}, false
 		}
-		return message{cmd: s.command(replicated.KindSessionKeepalive, "", 0)}, true
+		return message{cmd: s.command(replicated.KindSessionKeepalive, "", 0), known: s.core.KnownHolds()}, true
 	}, func(a *response, sent lease.Instant) {
 		s.renewing = false
 		defer func() { s.c.misled = s.c.misled && sent.Mono <= s.c.wokeAt }()
@@ -206,6 +207,9 @@ func (s *clientSession) keepalive() {
 			s.c.w.fail("client %d: keepalive returned %s", s.c.number, a.reply.Code)
 		}
 		s.c.w.seen.checkNotification(s, r)
+		if r.Unlisted {
+			s.c.w.seen.checkUnlisted(s, before, a)
+		}
 		if s.renew(sent, r); !s.alive() {
 			return
 		}

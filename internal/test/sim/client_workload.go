@@ -28,7 +28,7 @@ var clientOps = []string{
 	"forced release", "forced release now",
 	"try refused", "granted from the queue", "granted to one who left", "wait timed out", "released twice", "session expired",
 	"session lost by the local clock", "session taken over", "hold taken over", "told that another process took over", "told that a lock is lost",
-	"hold missing in an answer", "gap in the events", "late write refused", "write of an earlier holder refused",
+	"hold missing in an answer", "renewal without lists", "gap in the events", "late write refused", "write of an earlier holder refused",
 	"repeated request", "answer that comes too late", "no responders", "BUSY", "request to two leaders",
 	"tick", "time stopped without NATS", "served again", "hand-over without NATS", "sessions got their grace", "answered from the reply cache",
 	"two grants in one entry",

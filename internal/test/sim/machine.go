@@ -34,14 +34,14 @@ func newMachine(static []raft.Member) machine {
 // plain is the first data byte of a filler entry, which is not a service command.
 const plain = 0
 
-func (m *machine) apply(e *raft.Entry, conf *configEntry) replicated.Result {
+func (m *machine) apply(e *raft.Entry, conf *configEntry, audience replicated.Audience) replicated.Result {
 	m.applied, m.term, m.time = e.Index, e.Term, e.Time
 	m.state = m.state.word(digest(e))
 	if conf != nil {
 		m.configIndex, m.config = e.Index, conf.conf
 	}
 	return m.service.Apply(replicated.Entry{Index: e.Index, Term: e.Term, Time: e.Time, Wall: e.Wall,
-		Command: e.Kind == raft.EntryCommand && e.Data[0] != plain, Data: e.Data})
+		Command: e.Kind == raft.EntryCommand && e.Data[0] != plain, Data: e.Data, Audience: audience})
 }
 
 // applyOne applies an entry on a node and checks its effects.
@@ -51,7 +51,7 @@ func (n *node) applyOne(e *raft.Entry) {
 		conf = n.w.oracle.configs[position{e.Index, e.Term}]
 	}
 	n.reserved, _ = n.machine.service.Live().Stamps()
-	res := n.machine.apply(e, conf)
+	res := n.machine.apply(e, conf, &n.renewals)
 	if res.Err != nil {
 		n.w.fail("node %d failed to apply %d/%d: %v", n.id, e.Index, e.Term, res.Err)
 	}
@@ -112,17 +112,12 @@ func (m *machine) figures(res *replicated.Result) fnv {
 	return h | 1
 }
 
-// replyDigest hashes all fields of a reply that a client can act on.
+// replyDigest hashes the fields of a reply that a client can act on, except for a session's lists,
+// which a follower omits from a keepalive reply.
 func replyDigest(r *replicated.Reply) uint64 {
 	h := fnvBegin.word(uint64(r.Code)).word(r.Index).word(r.Closed).word(r.Latch)
 	if s := r.Session; s != nil {
 		h = h.word(s.ID).word(uint64(s.Now)).word(uint64(s.Deadline)).word(s.Generation).word(s.HighestSeq).word(s.EventSeq)
-		for i := range s.Holds {
-			h = h.word(s.Holds[i].Fence).word(s.Holds[i].Ticket).word(s.Holds[i].Count).word(uint64(s.Holds[i].Until))
-		}
-		for i := range s.Waits {
-			h = h.word(s.Waits[i].Seq).word(uint64(s.Waits[i].State))
-		}
 	}
 	if l := r.Lock; l != nil {
 		h = h.word(uint64(l.State)).word(l.Fence).word(uint64(l.Until)).word(l.Entries)

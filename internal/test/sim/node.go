@@ -60,6 +60,7 @@ type node struct {
 	sessions     [maxID + 1]session
 	pending      pipeline.Proposals[proposal]
 	deciding     []pipeline.Proposal[proposal] // proposals resolved by the entries being applied
+	renewals     policy.Renewals               // keepalives in pending and deciding
 	marks        [maxID + 1]peerMark           // log positions observed for each peer
 	met          [maxID + 1]int                // each peer's life at the last handshake
 	reads        []pendingRead
@@ -170,6 +171,7 @@ func (n *node) start() {
 	n.writer = pipeline.NewWriter(d.hard, r.Last, w.capacity.writeBytes<<n.rnd.intn(9))
 	n.soft = raft.SoftState{Term: d.hard.Term, Commit: 0, Last: r.Last}
 	n.applyAt, n.saving, n.campaignsSuspended = w.now, false, false
+	n.renewals = policy.Renewals{}
 	n.pending, n.deciding, n.reads, n.indexedReads = pipeline.Proposals[proposal]{}, nil, nil, nil
 	n.reading = reading{}
 	n.marks, n.met = [maxID + 1]peerMark{}, [maxID + 1]int{}

@@ -21,7 +21,8 @@ type observer struct {
 	locks     []*seenLock
 	seenGates []*seenGate // barriers and latches
 	fences    map[uint64]grant
-	acquires  int // counter
+	endedAt   map[uint64]uint64 // index of the entry that ended a hold, by fencing token
+	acquires  int               // counter
 	maxFence  uint64
 	gates     map[string]*gate
 	takes     map[string]*seenTake // by nonce
@@ -72,7 +73,7 @@ func newObserver(w *world) *observer {
 	o := &observer{w: w, proposed: map[position][]replicated.Command{}, sessions: map[uint64]*seenSession{}, fences: map[uint64]grant{},
 		gates: map[string]*gate{}, takes: map[string]*seenTake{},
 		over: map[uint64]bool{}, dead: map[uint64]bool{}, closed: map[uint64]bool{}, handed: map[uint64]bool{}, lost: map[uint64]bool{},
-		delayed: map[uint64]int64{}, noted: map[uint64]kinds{}, renewals: map[uint64]uint64{}}
+		delayed: map[uint64]int64{}, noted: map[uint64]kinds{}, endedAt: map[uint64]uint64{}, renewals: map[uint64]uint64{}}
 	o.ids = newIDObserver(w, newIssued(), o.numbered)
 	for _, name := range allLocks {
 		o.locks = append(o.locks, newSeenLock(o, name))

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
+	core "github.com/coordd/coordd/internal/session"
 	"github.com/coordd/coordd/pkg/client/fence"
 )
 
@@ -13,6 +14,18 @@ import (
 func (o *observer) checkNotification(s *clientSession, r *replicated.SessionReply) {
 	if seen := o.sessions[r.ID]; seen == nil || !seen.ended && r.Deadline > seen.deadline {
 		o.w.fail("client %d: session %d has the reported deadline %v, which no entry set", s.c.number, r.ID, time.Duration(r.Deadline))
+	}
+}
+
+// checkUnlisted checks that a keepalive response without lists hides no loss. before lists the
+// client's holds from before the first attempt.
+func (o *observer) checkUnlisted(s *clientSession, before []*core.Hold, a *response) {
+	o.w.operated("renewal without lists")
+	for _, h := range before {
+		if end := o.endedAt[h.Fence]; h.Ended == nil && end != 0 && end < a.index {
+			o.w.fail("entry %d renews client %d without lists; want the lists, because entry %d ended its hold of %s under fence %d",
+				a.index, s.c.number, end, h.Name, h.Fence)
+		}
 	}
 }
 

@@ -40,6 +40,9 @@ func (o *observer) changes(cs []replicated.Change) {
 			}
 		}
 		o.noted[c.Fence] |= 1 << c.Kind
+		if endings&(1<<c.Kind) != 0 && c.Kind != replicated.TransitionRefenced && o.endedAt[c.Fence] == 0 {
+			o.endedAt[c.Fence] = o.index
+		}
 	}
 	for _, f := range o.granted {
 		if o.noted[f]&(1<<replicated.TransitionGranted|1<<replicated.TransitionRefenced) == 0 {

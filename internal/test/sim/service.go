@@ -162,6 +162,11 @@ func (r *leadership) propose(cmds []replicated.Command, calls []*message, done f
 		if w.seen.proposed[position{index, term}] = cmds; w.http != nil {
 			w.http.observer.proposed[position{index, term}] = calls
 		}
+		for _, m := range calls {
+			if m.cmd.Kind == replicated.KindSessionKeepalive {
+				n.renewals.Add(m.cmd.Session, m.known)
+			}
+		}
 		n.pending.Push(pipeline.Proposal[proposal]{Index: index, Term: term, Value: proposal{leadership: r, calls: calls, done: done}})
 	}
 	n.turn()
@@ -335,6 +340,11 @@ func (r *leadership) lost(p *proposal) {
 
 // left records that an entry is no longer in flight.
 func (r *leadership) left(p *proposal) {
+	for _, m := range p.calls {
+		if m.cmd.Kind == replicated.KindSessionKeepalive {
+			r.n.renewals.Remove(m.cmd.Session)
+		}
+	}
 	if p.calls != nil {
 		r.batcher.Finished()
 		r.calls -= len(p.calls)

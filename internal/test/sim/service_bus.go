@@ -3,6 +3,7 @@ package sim
 import (
 	"time"
 
+	"github.com/coordd/coordd/internal/fenceset"
 	replicated "github.com/coordd/coordd/internal/machine"
 )
 
@@ -26,11 +27,12 @@ func (b *bus) reaches(n *node) bool { return !b.down && !b.cut[n.id] }
 
 // message is one attempt of a client request: a command or a read.
 type message struct {
-	from *exchange
-	try  int
-	via  link
-	cmd  replicated.Command
-	read *query
+	from  *exchange
+	try   int
+	via   link
+	cmd   replicated.Command
+	known fenceset.Digest // for a keepalive: the holds that the client knows
+	read  *query
 	// For a timestamp request: the count, and the highest timestamp returned to any client when it
 	// was sent.
 	count, floor int64
