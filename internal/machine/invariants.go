@@ -250,7 +250,7 @@ func (c *checker) placesOf(t *ticket) {
 func (c *checker) holds() {
 	m := c.m
 	live := 0
-	m.locks.Locks("", func(l *locks.Lock) bool {
+	m.locks.Scan("", func(l *locks.Lock) bool {
 		c.space(keyNamespace(l.Key)).holds += len(l.Holds)
 		for _, h := range l.Holds {
 			d := due{at: h.Until, kind: dueHold, a: h.Fence}
@@ -281,8 +281,17 @@ func (c *checker) holds() {
 func (c *checker) timelines() {
 	m := c.m
 	free := 0
-	m.timelines.all.Scan(func(key string, t *timeline) bool {
-		if _, held := m.locks.Get(key); held != (t.slot == nil) {
+	var buf timelineBuffer
+	m.timelines.all.Scan(func(key string, ref timelineRef) bool {
+		h, held := m.locks.FirstHold(key)
+		if ref.stored == nil && (!held || !h.Live() || ref.granted == 0) {
+			c.fail("timeline of %q is implicit at index %d, but the lock has no live hold", key, ref.granted)
+		}
+		if !held {
+			_, held = m.locks.Get(key)
+		}
+		t := m.readTimeline(key, ref, &buf)
+		if held != (t.slot == nil) {
 			c.fail("timeline of %q disagrees with the lock table (marked free: %t)", key, held)
 		}
 		if t.slot != nil {

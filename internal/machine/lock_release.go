@@ -30,8 +30,8 @@ func (m *Machine) release(s *session, c *Command) Reply {
 	}
 	released := Reply{Index: m.index, Lock: &LockReply{State: StateReleased}}
 	if h.Live() {
-		if left, more := m.locks.Exit(key, h.Fence); more {
-			released.Lock.Entries = left
+		if h.Entries > 1 {
+			released.Lock.Entries, _ = m.locks.Exit(key, h.Fence)
 			return released
 		}
 		m.endHold(s, key, &h, "released", c.Seq, 0)

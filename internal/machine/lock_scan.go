@@ -15,10 +15,10 @@ type LockRef struct {
 }
 
 // AscendLocks calls f for the locks whose names have the prefix and are at least from, ordered by
-// name, until f returns false.
+// name, until f returns false. Each LockRef is valid only until f returns.
 func (v *View) AscendLocks(ns, prefix, from string, f func(LockRef) bool) {
 	begin := keyOf(ns, prefix)
-	v.s.locks.Locks(max(begin, keyOf(ns, from)), func(l *locks.Lock) bool {
+	v.s.locks.Scan(max(begin, keyOf(ns, from)), func(l *locks.Lock) bool {
 		return strings.HasPrefix(l.Key, begin) && f(LockRef{l.Key[len(ns)+1:], v.s, l})
 	})
 }

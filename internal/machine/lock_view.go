@@ -61,14 +61,14 @@ func (o LockOrder) rank(l *locks.Lock) uint64 {
 	return 0
 }
 
-// ranked is a lock with its rank.
+// ranked is the key of a lock with its rank.
 type ranked struct {
 	rank uint64
-	lock *locks.Lock
+	key  string
 }
 
 func (r ranked) compare(o ranked) int {
-	return cmp.Or(cmp.Compare(r.rank, o.rank), strings.Compare(r.lock.Key, o.lock.Key))
+	return cmp.Or(cmp.Compare(r.rank, o.rank), strings.Compare(r.key, o.key))
 }
 
 // Locks returns the first locks that match q, in the requested order. ByName stops scanning at the
@@ -82,19 +82,20 @@ func (v *View) Locks(q LockQuery) []LockInfo {
 // SearchLocks is like Locks. If the window ends or the search is exhausted while more locks remain,
 // last is the name at which the scan ended.
 func (v *View) SearchLocks(q LockQuery) (found []LockInfo, last string) {
-	s := lockScan{LockQuery: q, begin: keyOf(q.Namespace, q.Prefix), after: ranked{q.After.Rank, &locks.Lock{Key: keyOf(q.Namespace, q.After.Name)}}}
+	s := lockScan{LockQuery: q, begin: keyOf(q.Namespace, q.Prefix), after: ranked{q.After.Rank, keyOf(q.Namespace, q.After.Name)}}
 	switch {
 	case q.Order == ByName:
-		last = s.scan(v.s.locks.Locks, max(q.After.Name, q.Window.After), true)
+		last = s.scan(v.s.locks.Scan, max(q.After.Name, q.Window.After), true)
 	case q.Order == ByWaiting && q.Search == nil:
 		s.byWaiting(v.s.locks)
 	default:
-		last = s.scan(v.s.locks.Locks, q.Window.After, false)
+		last = s.scan(v.s.locks.Scan, q.Window.After, false)
 	}
 	s.trim()
 	found = make([]LockInfo, len(s.best))
 	for i, r := range s.best {
-		found[i] = v.s.lockInfo(r.lock)
+		l, _ := v.s.locks.Get(r.key)
+		found[i] = v.s.lockInfo(l)
 		found[i].Rank = r.rank
 	}
 	return found, last
@@ -146,7 +147,7 @@ func (s *lockScan) byWaiting(table *locks.Table) {
 		return
 	}
 	s.scan(func(from string, f func(*locks.Lock) bool) {
-		table.Locks(from, func(l *locks.Lock) bool { return l.Waiters > 0 && strings.HasPrefix(l.Key, s.begin) || f(l) })
+		table.Scan(from, func(l *locks.Lock) bool { return l.Waiters > 0 && strings.HasPrefix(l.Key, s.begin) || f(l) })
 	}, after, true)
 }
 
@@ -154,8 +155,8 @@ func (s *lockScan) consider(l *locks.Lock) {
 	if s.Elections && (len(l.Holds) == 0 || len(l.Holds[0].Value) == 0) {
 		return
 	}
-	next := ranked{s.Order.rank(l), l}
-	if next.compare(s.after) <= 0 || s.worst.lock != nil && next.compare(s.worst) > 0 {
+	next := ranked{s.Order.rank(l), l.Key}
+	if next.compare(s.after) <= 0 || s.worst.key != "" && next.compare(s.worst) > 0 {
 		return
 	}
 	if s.best = append(s.best, next); len(s.best) == 2*s.Limit {

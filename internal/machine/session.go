@@ -357,6 +357,7 @@ func (m *Machine) refence(s *session, t *ticket) {
 	}
 	for i := range t.places() {
 		key, fence := t.place(i)
+		m.storeTimeline(key)
 		h, _ := m.locks.Refence(key, fence)
 		s.fences.Remove(fence)
 		s.fences.Add(h.Fence)

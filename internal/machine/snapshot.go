@@ -121,7 +121,7 @@ func (s *state) records(f func(rec []byte) bool) {
 		return r.end(rec)
 	})
 	s.sessions.Scan(func(_ uint64, ss *session) bool { return s.sessionRecords(r, ss) })
-	s.locks.Locks("", func(l *locks.Lock) bool {
+	s.locks.Scan("", func(l *locks.Lock) bool {
 		rec := r.begin(recLock)
 		lockFields(&rec, l)
 		if r.end(rec); l.Waiters > 0 {
@@ -134,9 +134,10 @@ func (s *state) records(f func(rec []byte) bool) {
 		return !r.over
 	})
 	s.gateRecords(r)
-	s.timelines.all.Scan(func(key string, t *timeline) bool {
+	var buf timelineBuffer
+	s.timelines.all.Scan(func(key string, ref timelineRef) bool {
 		rec := r.begin(recTimeline)
-		t.write(&rec, key)
+		s.readTimeline(key, ref, &buf).write(&rec, key)
 		return r.end(rec)
 	})
 	s.idRecords(r)

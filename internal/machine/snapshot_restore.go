@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"io"
@@ -46,17 +47,18 @@ func Restore(r io.Reader) (*Machine, error) {
 
 // loader restores records into a new machine.
 type loader struct {
-	m       *Machine
-	version byte // snapshot version
-	records uint64
-	last    byte     // kind of the last record
-	session *session // session to which the following replies and tickets belong
-	lock    string   // key of the lock, barrier or latch to which the following waiters belong
-	isLatch bool
-	slots   []*freeSlot // slots of free locks, ordered by key
-	open    string      // key of the sequence that contains the last reserved or returned number
-	termsOf *takeRecord // ID of the acquire record whose terms were restored last
-	one     [1]locks.Hold
+	m        *Machine
+	version  byte // snapshot version
+	records  uint64
+	last     byte     // kind of the last record
+	session  *session // session to which the following replies and tickets belong
+	lock     string   // key of the lock, barrier or latch to which the following waiters belong
+	isLatch  bool
+	slots    []*freeSlot // slots of free locks, ordered by key
+	open     string      // key of the sequence that contains the last reserved or returned number
+	termsOf  *takeRecord // ID of the acquire record whose terms were restored last
+	one      [1]locks.Hold
+	implicit timelineBuffer
 
 	host, replyHost uint64 // the sessions of the last guest counter and the last guest reply
 }
@@ -281,6 +283,9 @@ func (l *loader) putLock(f *fields) error {
 	if r.err != nil {
 		return r.err
 	}
+	if len(holds) > 0 {
+		l.lock = l.sharedKey(l.lock, &holds[0])
+	}
 	for i := range holds {
 		switch h := &holds[i]; {
 		case !h.Live():
@@ -323,12 +328,11 @@ func (l *loader) timeline(r *reader) {
 	if r.err != nil {
 		return
 	}
-	t := &timeline{stamp: l.m.stamp, number: last, length: uint8(n)}
 	before := r.data
+	var k Transition
 	for range n {
 		body := r.next(r.uint())
 		one := fields{reads: true, r: reader{data: body, noText: true}}
-		var k Transition
 		k.fields(&one)
 		if one.r.done() != nil {
 			r.fail("invalid transition")
@@ -337,12 +341,31 @@ func (l *loader) timeline(r *reader) {
 	if r.err != nil {
 		return
 	}
-	t.encoded = append([]byte(nil), before[:len(before)-len(r.data)]...)
+	encoded := before[:len(before)-len(r.data)]
+	h, held := l.m.locks.FirstHold(key)
+	if held {
+		key = l.sharedKey(key, &h)
+	}
+	if ref := (timelineRef{granted: k.Index}); held && h.Live() && freed == 0 && k.Index != 0 &&
+		bytes.Equal(encoded, l.m.readTimeline(key, ref, &l.implicit).encoded) {
+		l.m.timelines.all.Load(key, ref)
+		return
+	}
+	t := &timeline{stamp: l.m.stamp, encoded: bytes.Clone(encoded), number: last, length: uint8(n)}
 	if freed > 0 {
 		t.slot = &freeSlot{number: freed, key: key}
 		l.slots = append(l.slots, t.slot)
 	}
-	l.m.timelines.all.Load(key, t)
+	l.m.timelines.all.Load(key, timelineRef{stored: t})
+}
+
+// sharedKey returns the copy of key that the ticket of a hold has, if any, so that the tables share
+// one string as they do after an acquire.
+func (l *loader) sharedKey(key string, h *locks.Hold) string {
+	if t, ok := l.m.ticket(h.Session, h.Ticket); ok && t.key == key {
+		return t.key
+	}
+	return key
 }
 
 // free rebuilds the eviction order of the free locks that have a timeline.

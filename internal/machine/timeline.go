@@ -6,10 +6,9 @@ import (
 	"github.com/coordd/coordd/pkg/locks"
 )
 
-// timeline holds the latest transitions of one lock. Every held lock has a timeline and nearly
-// every command adds a transition, so transitions are stored in encoded form to reduce memory use
-// and GC load. A record is modified in place until the next View. Its bytes are append-only or
-// replaced, so views never see a change.
+// timeline holds the latest transitions of one lock. Nearly every command adds a transition, so
+// transitions are stored in encoded form to reduce memory use and GC load. A record is modified in
+// place until the next View. Its bytes are append-only or replaced, so views never see a change.
 type timeline struct {
 	stamp   uint64 // Machine.stamp when this record was created
 	encoded []byte // length-prefixed transitions, oldest first
@@ -19,11 +18,43 @@ type timeline struct {
 	shared  bool  // the array may be shared with an older record in a view
 }
 
-// firstTimeline is a new timeline with inline space for its first transition, because many locks
-// are granted once and then held.
+// firstTimeline is a new timeline with inline space for two transitions, because many locks are
+// granted and released once.
 type firstTimeline struct {
 	timeline
-	room [56]byte
+	room [120]byte
+}
+
+// timelineRef refers to the timeline of a lock. Many locks are granted once and then held. Such a
+// timeline is implicit: the hold and its session have all fields of the transition but the log
+// index. The timeline must therefore be stored before the hold ends or gets a new fencing token.
+type timelineRef struct {
+	stored  *timeline // nil if the timeline is implicit
+	granted uint64    // implicit: log index of the grant
+}
+
+// timelineBuffer is reusable memory for implicit timelines.
+type timelineBuffer struct {
+	timeline   timeline
+	transition []byte
+}
+
+// readTimeline returns the timeline that ref refers to. An implicit timeline is built in buf.
+func (s *state) readTimeline(key string, ref timelineRef, buf *timelineBuffer) *timeline {
+	if ref.stored != nil {
+		return ref.stored
+	}
+	buf.timeline = timeline{encoded: buf.timeline.encoded[:0]}
+	buf.transition = s.addGrant(&buf.timeline, key, ref.granted, buf.transition)
+	return &buf.timeline
+}
+
+// addGrant appends the transition that granted a lock's first hold. It returns buf for reuse.
+func (s *state) addGrant(t *timeline, key string, index uint64, buf []byte) []byte {
+	h, _ := s.locks.FirstHold(key)
+	k := ofHold(TransitionGranted, s.owner(h.Session), &h, "")
+	k.At, k.Index = h.Since, index
+	return t.add(&k, buf)
 }
 
 // longTimeline is the length at which a timeline is truncated to Transitions. The slack amortizes
@@ -90,14 +121,14 @@ type freeSlot struct {
 // timelines holds the timeline of every lock that is held or has waiters, and of recently freed
 // locks.
 type timelines struct {
-	all   *btree.Map[string, *timeline]
+	all   *btree.Map[string, timelineRef]
 	freed uint64 // the last freeSlot number assigned
 	// evicted is the highest log index in any evicted timeline. Snapshots do not store it, so it
 	// may differ between members, and no command may depend on it.
 	evicted uint64
 }
 
-func newTimelines() timelines { return timelines{all: btree.NewMap[string, *timeline](0)} }
+func newTimelines() timelines { return timelines{all: btree.NewMap[string, timelineRef](0)} }
 
 func (t *timelines) copied() timelines {
 	return timelines{all: t.all.Copy(), freed: t.freed, evicted: t.evicted}
@@ -115,7 +146,7 @@ func (m *Machine) EstimateEvictions() {
 		m.timelines.evicted = m.index
 	default: // timelines are evicted in the order of their last transitions
 		oldest, _ := m.timelines.all.Get(m.unheld.first.key)
-		m.timelines.evicted = oldest.lastIndex()
+		m.timelines.evicted = oldest.stored.lastIndex()
 	}
 }
 
@@ -158,15 +189,34 @@ func (l *freeList) remove(s *freeSlot) {
 func (m *Machine) recordTransition(key string, k Transition, value []byte) {
 	k.At, k.Index = m.now, m.index
 	if m.version >= 2 {
-		t := m.timelineOf(key)
-		if t.slot != nil {
-			m.dropSlot(t)
-		}
-		m.transitionBuf = t.add(&k, m.transitionBuf)
-		k.Number = t.number
+		k.Number = m.extendTimeline(key, &k)
 	}
 	ns := keyNamespace(key)
 	m.changes = append(m.changes, Change{Namespace: ns, Name: key[len(ns)+1:], Ordinal: uint32(len(m.changes) + 1), Transition: k, Value: value})
+}
+
+// extendTimeline appends a transition to its lock's timeline and returns the transition's number.
+func (m *Machine) extendTimeline(key string, k *Transition) uint64 {
+	ref, ok := m.findTimeline(key)
+	// Only an exclusive lock from a version 1 entry is held without a timeline, so this hold is the
+	// lock's first.
+	if !ok && k.Kind == TransitionGranted {
+		m.timelines.all.Set(key, timelineRef{granted: k.Index})
+		return 1
+	}
+	t := m.editTimeline(key, ref)
+	if t.slot != nil {
+		m.dropSlot(t)
+	}
+	m.transitionBuf = t.add(k, m.transitionBuf)
+	return t.number
+}
+
+// storeTimeline stores a lock's timeline if it is implicit.
+func (m *Machine) storeTimeline(key string) {
+	if ref, ok := m.findTimeline(key); ok {
+		m.editTimeline(key, ref)
+	}
 }
 
 // dropSlot removes a lock that is no longer free from the free list. The slot is reused unless a
@@ -179,29 +229,40 @@ func (m *Machine) dropSlot(t *timeline) {
 	t.slot = nil
 }
 
-// timelineOf returns a lock's timeline, which may be modified in place until the next View.
-func (m *Machine) timelineOf(key string) *timeline {
+// findTimeline returns a reference to a lock's timeline, or the zero value and false.
+func (m *Machine) findTimeline(key string) (timelineRef, bool) {
 	if m.lastTimeline != nil && m.lastTimelineKey == key {
-		return m.lastTimeline
+		return timelineRef{stored: m.lastTimeline}, true
 	}
-	t, ok := m.timelines.all.Get(key)
-	if !ok || t.stamp != m.stamp {
-		var next *timeline
-		if ok {
-			next = new(timeline)
-			*next = *t
-			next.shared = true
-		} else {
-			first := &firstTimeline{}
-			next = &first.timeline
-			next.encoded = first.room[:0]
-		}
-		next.stamp = m.stamp
-		m.timelines.all.Set(key, next)
-		t = next
+	return m.timelines.all.Get(key)
+}
+
+// editTimeline returns a stored timeline for the result of findTimeline. The timeline may be
+// modified in place until the next View.
+func (m *Machine) editTimeline(key string, ref timelineRef) *timeline {
+	t := ref.stored
+	if t == nil || t.stamp != m.stamp {
+		t = m.copyTimeline(key, ref)
+		t.stamp = m.stamp
+		m.timelines.all.Set(key, timelineRef{stored: t})
 	}
 	m.lastTimeline, m.lastTimelineKey = t, key
 	return t
+}
+
+// copyTimeline returns a new record with the transitions that ref refers to, if any.
+func (m *Machine) copyTimeline(key string, ref timelineRef) *timeline {
+	if ref.stored != nil {
+		next := *ref.stored
+		next.shared = true
+		return &next
+	}
+	first := &firstTimeline{}
+	first.encoded = first.room[:0]
+	if ref.granted != 0 {
+		m.transitionBuf = m.addGrant(&first.timeline, key, ref.granted, m.transitionBuf)
+	}
+	return &first.timeline
 }
 
 // freed must be called when a lock becomes free, after its last transition is recorded. If too many
@@ -210,7 +271,8 @@ func (m *Machine) freed(key string) {
 	if m.version < 2 {
 		return
 	}
-	t := m.timelineOf(key)
+	ref, _ := m.findTimeline(key)
+	t := m.editTimeline(key, ref)
 	if t.slot != nil {
 		return
 	}
@@ -225,7 +287,7 @@ func (m *Machine) freed(key string) {
 		oldest := m.unheld.first
 		m.unheld.remove(oldest)
 		evicted, _ := m.timelines.all.Delete(oldest.key)
-		m.timelines.evicted = max(m.timelines.evicted, evicted.lastIndex())
+		m.timelines.evicted = max(m.timelines.evicted, evicted.stored.lastIndex())
 	}
 }
 

@@ -77,7 +77,7 @@ func SnapshotNeeds(r io.Reader) (uint32, error) {
 	if err != nil {
 		return 0, err
 	}
-	m.Live().s.locks.Locks("", func(l *locks.Lock) bool {
+	m.Live().s.locks.Scan("", func(l *locks.Lock) bool {
 		if l.Limit > 0 && l.InUse > l.Limit {
 			needs = uint32(versionOf(&Command{Kind: KindLockResize}))
 			return false

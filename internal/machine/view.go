@@ -143,11 +143,12 @@ func listing[T, I any](ns, prefix, after string, limit int, ascend func(from str
 // Timeline returns up to Transitions of a lock's latest transitions, oldest first. It returns nil
 // if the timeline was evicted.
 func (v *View) Timeline(ns, name string) []Transition {
-	t, ok := v.s.timelines.all.Get(keyOf(ns, name))
+	key := keyOf(ns, name)
+	ref, ok := v.s.timelines.all.Get(key)
 	if !ok {
 		return nil
 	}
-	return t.transitions()
+	return v.s.readTimeline(key, ref, new(timelineBuffer)).transitions()
 }
 
 // Sequence returns the named sequence and reports whether it exists.

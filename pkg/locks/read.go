@@ -10,8 +10,25 @@ func (t *Table) Get(key string) (*Lock, bool) { return t.locks.Get(key) }
 
 // Hold returns the hold with the given fencing token.
 func (t *Table) Hold(key string, fence uint64) (Hold, bool) {
-	if l, i := t.find(key, fence); l != nil {
+	r, _ := t.locks.tree.Get(key)
+	if p, plain := r.(*plainLock); plain && p.fence == fence {
+		return p.hold(), true
+	}
+	if l, i := findIn(r, fence); l != nil {
 		return *l.Holds[i], true
+	}
+	return Hold{}, false
+}
+
+// FirstHold returns the hold of a lock that has the lowest fencing token. Unlike Get, it never
+// allocates.
+func (t *Table) FirstHold(key string) (Hold, bool) {
+	r, _ := t.locks.tree.Get(key)
+	if p, plain := r.(*plainLock); plain {
+		return p.hold(), true
+	}
+	if l, ok := r.(*Lock); ok && len(l.Holds) > 0 {
+		return *l.Holds[0], true
 	}
 	return Hold{}, false
 }
@@ -22,16 +39,18 @@ func (t *Table) Waiter(key string, arrival uint64) (*Waiter, bool) {
 }
 
 // Locks calls f for each lock with key ≥ from, in key order, until f returns false.
-func (t *Table) Locks(from string, f func(*Lock) bool) {
-	t.locks.Ascend(from, func(_ string, l *Lock) bool { return f(l) })
-}
+func (t *Table) Locks(from string, f func(*Lock) bool) { t.locks.Ascend(from, nil, f) }
+
+// Scan is like Locks, but does not allocate for each lock. The Lock and its Holds are valid only
+// until f returns.
+func (t *Table) Scan(from string, f func(*Lock) bool) { t.locks.Ascend(from, new(singleHoldLock), f) }
 
 // Count returns the number of locks with from ≤ key < to, and the number of tickets in their queues.
 // It runs in O(log² n) time.
 func (t *Table) Count(from, to string) (locks, waiters int) {
 	before := func(key string) int {
-		return sort.Search(t.locks.Len(), func(i int) bool {
-			at, _, _ := t.locks.GetAt(i)
+		return sort.Search(t.locks.tree.Len(), func(i int) bool {
+			at, _, _ := t.locks.tree.GetAt(i)
 			return at >= key
 		})
 	}

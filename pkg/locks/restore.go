@@ -13,8 +13,13 @@ var ErrCorrupt = errors.New("locks: corrupt table")
 // 0 unless the lock is a semaphore. Locks must be added in key order. PutWaiter adds the waiters; a
 // lock without holds needs at least one.
 func (t *Table) PutLock(key string, limit uint64, holds []Hold) error {
-	if last, _, ok := t.locks.Max(); ok && last >= key {
+	if last, _, ok := t.locks.tree.Max(); ok && last >= key {
 		return fmt.Errorf("%w: lock %q is out of order", ErrCorrupt, key)
+	}
+	t.holds += len(holds)
+	if limit == 0 && len(holds) == 1 && isPlain(&holds[0]) {
+		t.locks.tree.Load(key, newPlainLock(&holds[0]))
+		return nil
 	}
 	l := &Lock{Key: key, Limit: limit}
 	if len(holds) == 1 {
@@ -29,8 +34,7 @@ func (t *Table) PutLock(key string, limit uint64, holds []Hold) error {
 			l.InUse += h.Permits
 		}
 	}
-	t.holds += len(holds)
-	t.locks.Load(key, l)
+	t.locks.tree.Load(key, l)
 	return nil
 }
 
@@ -67,7 +71,9 @@ func (t *Table) Check() error {
 	}
 	fences := make([]uint64, 0, t.holds)
 	waiting := 0
-	t.locks.Scan(func(key string, l *Lock) bool {
+	var buf singleHoldLock
+	t.locks.tree.Scan(func(key string, r record) bool {
+		l := lockOf(key, r, &buf)
 		if l.Key != key {
 			bad("lock %q is stored under key %q", l.Key, key)
 		}

@@ -8,7 +8,7 @@ import (
 
 // Table is the set of all locks that have holds or waiters. The zero value is not usable; call New.
 type Table struct {
-	locks   *btree.Map[string, *Lock]
+	locks   store
 	queue   *btree.BTreeG[*Waiter] // all queues, by (key, arrival)
 	fence   uint64                 // last fencing token issued
 	arrival uint64                 // last arrival number assigned
@@ -30,7 +30,7 @@ func byPlace(a, b *Waiter) bool {
 // New returns an empty table whose first fencing token is 1.
 func New() *Table {
 	return &Table{
-		locks:    btree.NewMap[string, *Lock](0),
+		locks:    store{btree.NewMap[string, record](0)},
 		queue:    btree.NewBTreeGOptions(byPlace, btree.Options{NoLocks: true}),
 		declared: map[uint64][]*Waiter{},
 	}
@@ -39,7 +39,7 @@ func New() *Table {
 // Copy returns a read-only copy of the table in O(1) time. Only the goroutine that modifies the
 // table may call Copy, but any goroutine may read the result.
 func (t *Table) Copy() *Table {
-	return &Table{locks: t.locks.Copy(), queue: t.queue.Copy(), fence: t.fence, arrival: t.arrival, holds: t.holds}
+	return &Table{locks: store{t.locks.tree.Copy()}, queue: t.queue.Copy(), fence: t.fence, arrival: t.arrival, holds: t.holds}
 }
 
 // Fence returns the last fencing token issued.
@@ -53,7 +53,7 @@ func (t *Table) Arrivals() uint64 { return t.arrival }
 func (t *Table) SetCounters(fence, arrival uint64) { t.fence, t.arrival = fence, arrival }
 
 // Len returns the number of locks that have holds or waiters.
-func (t *Table) Len() int { return t.locks.Len() }
+func (t *Table) Len() int { return t.locks.tree.Len() }
 
 // Holds returns the total number of holds, including delayed holds.
 func (t *Table) Holds() int { return t.holds }
@@ -65,13 +65,14 @@ func (t *Table) Waiting() int { return t.queue.Len() }
 // that (Session, Ticket) has not been used before, that the keys are distinct, and that Permits is
 // valid for Limit.
 func (t *Table) Acquire(r Request) Outcome {
-	free := true
+	free, unused := true, true
 	blocked := ""
 	for _, key := range r.Keys {
 		l, ok := t.locks.Get(key)
 		if !ok {
 			continue
 		}
+		unused = false
 		if l.Limit != r.Limit {
 			return Outcome{State: Mismatch, Key: key}
 		}
@@ -90,6 +91,10 @@ func (t *Table) Acquire(r Request) Outcome {
 		return Outcome{State: Refused, Key: blocked}
 	case t.fence+uint64(len(r.Keys)) > FenceLimit:
 		return Outcome{State: NoFences}
+	case unused && len(r.Keys) == 1: // the common case needs no second lookup
+		h := w.hold(r.Now)
+		t.issue(&h)
+		return Outcome{State: Granted, Holds: t.putOnlyHold(r.Keys[0], r.Limit, &h, 0)}
 	case free:
 		h := w.hold(r.Now)
 		o := Outcome{State: Granted, Holds: t.grant(r.Keys[0], r.Limit, &h)}
@@ -143,19 +148,28 @@ func (t *Table) reenter(l *Lock, session uint64, mode Mode, reentrant bool, hold
 // grant adds a copy of h to a lock with the next fencing token, and returns a slice that contains
 // only the new hold.
 func (t *Table) grant(key string, limit uint64, h *Hold) []*Hold {
-	t.fence++
-	t.holds++
-	h.Fence, h.Entries = t.fence, 1
-	permits := h.permitsUsed()
+	t.issue(h)
 	l, ok := t.locks.Get(key)
 	if ok && len(l.Holds) > 0 {
-		return t.addHold(l, permits, *h)
+		return t.addHold(l, h.permitsUsed(), *h)
 	}
 	waiters := 0
 	if ok {
 		key, waiters = l.Key, l.Waiters
 	}
-	l = lockWith(key, limit, permits, h, waiters)
+	return t.putOnlyHold(key, limit, h, waiters)
+}
+
+// issue counts a new hold and assigns its fencing token.
+func (t *Table) issue(h *Hold) {
+	t.fence++
+	t.holds++
+	h.Fence, h.Entries = t.fence, 1
+}
+
+// putOnlyHold stores a lock whose only hold is a copy of h, and returns the lock's holds.
+func (t *Table) putOnlyHold(key string, limit uint64, h *Hold, waiters int) []*Hold {
+	l := lockWith(key, limit, h.permitsUsed(), h, waiters)
 	t.locks.Set(key, l)
 	return l.Holds
 }
@@ -198,7 +212,7 @@ func (t *Table) leaveOne(key string, arrival uint64) {
 	t.queue.Delete(t.at(key, arrival))
 	l, _ := t.locks.Get(key)
 	if l.Waiters == 1 && len(l.Holds) == 0 {
-		t.locks.Delete(key)
+		t.locks.tree.Delete(key)
 		return
 	}
 	next := *l
@@ -267,7 +281,13 @@ func endOf(now, maxHold int64) int64 {
 // count, and grants the lock to eligible waiters. It appends the new grants to grants. If the hold
 // does not exist, Release changes nothing and reports false.
 func (t *Table) Release(key string, fence uint64, now int64, grants []Grant) (Hold, []Grant, bool) {
-	l, i := t.find(key, fence)
+	r, _ := t.locks.tree.Get(key)
+	if p, plain := r.(*plainLock); plain && p.fence == fence {
+		t.holds--
+		t.locks.tree.Delete(key)
+		return p.hold(), grants, true
+	}
+	l, i := findIn(r, fence)
 	if l == nil {
 		return Hold{}, grants, false
 	}
@@ -316,7 +336,7 @@ func (t *Table) drop(l *Lock, i int) Hold {
 	gone := *l.Holds[i]
 	t.holds--
 	if len(l.Holds) == 1 && l.Waiters == 0 {
-		t.locks.Delete(l.Key)
+		t.locks.tree.Delete(l.Key)
 		return gone
 	}
 	next := *l
@@ -329,8 +349,7 @@ func (t *Table) drop(l *Lock, i int) Hold {
 // Exit decrements the reentry count of a live hold and returns the remaining count. It changes
 // nothing and reports false if the hold does not exist or its count is 1; use Release in that case.
 func (t *Table) Exit(key string, fence uint64) (entries uint64, ok bool) {
-	l, i := t.find(key, fence)
-	if l == nil || l.Holds[i].Entries < 2 {
+	if h, ok := t.Hold(key, fence); !ok || h.Entries < 2 {
 		return 0, false
 	}
 	h, ok := t.replace(key, fence, func(h *Hold) { h.Entries-- })
@@ -408,6 +427,15 @@ func (t *Table) replace(key string, fence uint64, change func(*Hold)) (Hold, boo
 // find returns the lock and index of the hold with the given fencing token, or a nil lock.
 func (t *Table) find(key string, fence uint64) (*Lock, int) {
 	l, ok := t.locks.Get(key)
+	if !ok {
+		return nil, 0
+	}
+	return findIn(l, fence)
+}
+
+// findIn is like find for a record. It returns a nil lock unless the record is a *Lock.
+func findIn(r record, fence uint64) (*Lock, int) {
+	l, ok := r.(*Lock)
 	if !ok {
 		return nil, 0
 	}
