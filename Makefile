@@ -87,6 +87,9 @@ BENCH_PARTS ?=
 BENCH_ROUNDS ?= 5
 # Runs of `make bench-ids`.
 IDS_RUNS ?= 7
+# `make bench-raft`: commits whose library runs as well, and more flags for raftbench.
+RAFT_COMMITS ?=
+RAFT_FLAGS ?=
 # `make check-client-version`: the modules to check without compiling them.
 CLIENT_VERSION_NO_BUILD ?=
 # The etcd server of `make test-helm-apiserver`.
@@ -115,7 +118,7 @@ RELEASED ?= d2a6e95e
 
 # The nested modules with Go code, and the build tags of their tests. The large ones take minutes to
 # compile, so only their test targets lint them.
-MODULES := bench/ids examples/embedded examples/goose examples/http3 internal/console/browser pkg/client/fencedb pkg/client/gocronlock
+MODULES := bench/ids bench/raft examples/embedded examples/goose examples/http3 internal/console/browser pkg/client/fencedb pkg/client/gocronlock
 LARGE_MODULES := bench/peers deploy/helm/test pkg/client/kubelock
 MODULE_TAGS := apiserver,libsqlite3,load,pictures,pods
 
@@ -363,6 +366,9 @@ test-bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of i
 test-bench-peers: lint/bench/peers ## bench/peers: tests of the driver, and a short run of the cells (Linux; compiles etcd; needs python3 and node)
 	cd bench/peers && $(GO) test -count=1 -timeout 30m .
 
+test-bench-raft: ## bench/raft: each Raft library replicates a short load (Linux)
+	cd bench/raft && $(GO) test -count=1 .
+
 ##@ Fault injection
 
 test-disk: ## power failures, corruption, and full, failing and stalled disks under real nodes (needs root, mkfs.ext4, strace)
@@ -460,6 +466,10 @@ bench-console: ## measure search latency and the cost of an open console with 10
 
 bench-ids: ## compare ID generation with google/uuid, xid, ulid and others (medians of IDS_RUNS runs)
 	cd bench/ids && $(GO) run . -runs $(IDS_RUNS)
+
+bench-raft: ## compare the Raft library with hashicorp/raft, dragonboat and the library of RAFT_COMMITS (Linux)
+	bench/raft/build.sh $(RAFT_COMMITS)
+	bin/raft/raftbench -systems "$$(printf '%s,' coordd $(addprefix coordd@,$(RAFT_COMMITS)))dragonboat,hashicorp-wal,hashicorp-bolt" $(RAFT_FLAGS)
 
 bench-fences: build ## compare transactions with and without a fencing token check
 	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -run '^$$' -bench . -benchtime 300x -count 3 .
