@@ -36,6 +36,7 @@ func (d *drainer) run() {
 		select {
 		case <-d.stop:
 			last = true
+			d.log.queue.wantAll()
 		case <-d.log.queue.filled:
 			last = d.wait(drainDelay)
 		}
@@ -59,23 +60,22 @@ func (d *drainer) wait(wait time.Duration) (last bool) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	select {
-	case <-d.stop:
-		return true
 	case <-d.log.queue.urgent:
+		return false
+	case <-d.stop:
+		last = true
 	case <-timer.C:
 	}
-	return false
+	d.log.queue.wantAll()
+	return last
 }
 
-// drain writes all queued parts to Badger. It may use half of the disk reserve, because log
+// drain writes the parts that are due to Badger. It may use half of the disk reserve, because log
 // compactions, which free space, also pass through the queue.
 func (d *drainer) drain() error {
 	q := d.log.queue
-	for {
+	for q.due(d.log.limits.bytes) {
 		parts := q.next(d.log.limits)
-		if len(parts) == 0 {
-			return nil
-		}
 		if err := d.log.err(); err != nil {
 			return err
 		}
@@ -88,6 +88,7 @@ func (d *drainer) drain() error {
 		}
 		q.done(len(parts))
 	}
+	return nil
 }
 
 // end drains the remaining parts, stops the drainer and reports whether the queue is empty. After a

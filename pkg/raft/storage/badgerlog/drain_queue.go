@@ -19,6 +19,7 @@ type part struct {
 	values  [][]byte      // encoded entries
 	bytes   int           // size of values as calculated by Badger
 	inWAL   bool          // set if the part was written to the WAL
+	blocks  int64         // bytes that the part occupies in the WAL; set by the queue
 }
 
 // queue holds the tail of the log that is durable in the WAL but not yet in Badger, and serves
@@ -31,9 +32,11 @@ type queue struct {
 	moved         sync.Cond // broadcast when the drain state changes
 	parts         []part
 	bytes         int
+	blocks        int64
 	ring          ledger.Ring
 	drained       uint64
 	added         uint64
+	wanted        uint64 // number of parts to drain even if they do not fill a transaction
 	short         error // set while a full disk blocks draining
 	waitsCanceled bool  // set once waiting for disk space has been canceled
 	ended         error // set when draining has stopped permanently
@@ -88,6 +91,7 @@ func (q *queue) reserve(n int, waitForSpace bool) (ledger.Span, error) {
 		if err := q.waitError(waitForSpace); err != nil {
 			return ledger.Span{}, err
 		}
+		q.wanted = q.added
 		signal(q.urgent)
 		q.moved.Wait()
 	}
@@ -101,13 +105,39 @@ func (q *queue) add(p part, s ledger.Span, enough int) {
 	if p.inWAL {
 		q.ring.Take(s)
 	}
+	p.blocks = s.To - s.From
+	q.blocks += p.blocks
 	q.parts = append(q.parts, p)
 	q.bytes += p.bytes
 	q.added++
 	q.follow(&p)
-	if signal(q.filled); q.bytes >= enough {
+	signal(q.filled)
+	if q.isDue(enough) {
 		signal(q.urgent)
 	}
+}
+
+// isDue reports whether a transaction must start now. Each transaction costs several syncs that
+// delay the WAL's writes, so the parts wait until they fill one, or half of the WAL.
+func (q *queue) isDue(enough int) bool {
+	return q.drained < q.wanted || q.bytes >= enough || q.blocks >= q.ring.Size/2
+}
+
+// due is like isDue, for the drainer. It keeps filled signaled while parts remain.
+func (q *queue) due(enough int) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.parts) > 0 {
+		signal(q.filled)
+	}
+	return q.isDue(enough)
+}
+
+// wantAll makes all currently queued parts due.
+func (q *queue) wantAll() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.wanted = q.added
 }
 
 // follow applies a part to the readers' view.
@@ -146,6 +176,7 @@ func (q *queue) done(n int) {
 			writes++
 		}
 		q.bytes -= q.parts[i].bytes
+		q.blocks -= q.parts[i].blocks
 	}
 	q.parts = append([]part(nil), q.parts[n:]...)
 	q.ring.Free(writes)
@@ -200,6 +231,7 @@ func (q *queue) cancelWaits() {
 func (q *queue) flush(waitForSpace bool) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.wanted = q.added
 	for all := q.added; q.drained < all; q.moved.Wait() {
 		if q.ended != nil {
 			return q.ended
