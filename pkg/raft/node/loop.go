@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"runtime"
 	"slices"
 	"time"
 
@@ -79,6 +80,11 @@ func newLoop(n *Node, from *restored) (*loop, error) {
 	return l, nil
 }
 
+// yieldPending is the number of pending proposals from which the loop yields before a turn. Go runs
+// a woken goroutine ahead of all others, so each runnable proposer would otherwise get its own turn
+// and its own message to each follower.
+const yieldPending = 8
+
 // run executes turns until the node halts, and then fails all pending requests.
 func (l *loop) run() {
 	defer l.timer.Stop()
@@ -102,6 +108,9 @@ func (l *loop) run() {
 			default:
 			}
 			l.armed = 0
+		}
+		if l.pending.Len() >= yieldPending {
+			runtime.Gosched()
 		}
 		l.turn()
 		l.deliverFailures()
