@@ -76,11 +76,6 @@ func TestEntryTooLarge(t *testing.T) {
 	l = mustOpen(t, opt)
 	storagetest.Want(t, l, es)
 	l.Close()
-	for _, path := range globFiles(t, filepath.Join(opt.Dir, badgerDir), "*.vlog") {
-		if info, err := os.Stat(path); err != nil || disk.UsedBytes(info) > 4096 {
-			t.Errorf("%s has %d bytes: the value log is in use (%v)", path, disk.UsedBytes(info), err)
-		}
-	}
 }
 
 func TestDiskFull(t *testing.T) {

@@ -18,6 +18,8 @@ import (
 // keysOf returns the indexes of all entry keys, including garbage.
 func keysOf(t testing.TB, l *Log) (keys []uint64) {
 	t.Helper()
+	l.dbMu.RLock()
+	defer l.dbMu.RUnlock()
 	err := l.db.View(func(txn *badger.Txn) error {
 		it := newEntryIterator(txn)
 		defer it.Close()

@@ -25,8 +25,8 @@ func acknowledged(t testing.TB) (Options, []raft.Entry) {
 	opt.MemTableBytes = minMemTableBytes
 	l := mustOpen(t, opt)
 	es := []raft.Entry{storagetest.Config(1, 1, raft.ClusterID{9})}
-	es = append(es, storagetest.Entries(2, 300, 1, 900)...)
-	es = append(es, storagetest.Entries(301, 700, 4, 900)...)
+	es = append(es, storagetest.Entries(2, 300, 1, 900)...)    // in the value log
+	es = append(es, storagetest.Entries(301, 2000, 4, 110)...) // in the tree
 	for i := 0; i < len(es); i += 10 {
 		storagetest.Append(t, l, hs(4, 1, uint64(i)), es[i:i+10]...)
 		if i%100 == 0 { // a full memtable is flushed by the next transaction
@@ -246,8 +246,8 @@ func TestSidecarCorruption(t *testing.T) {
 			}
 			// The next writes repair the file.
 			l := mustOpen(t, o)
-			storagetest.Append(t, l, hs(4, 1, 0), storagetest.Entry(701, 4, 5))
-			storagetest.Append(t, l, hs(4, 1, 0), storagetest.Entry(702, 4, 5))
+			storagetest.Append(t, l, hs(4, 1, 0), storagetest.Entry(2001, 4, 5))
+			storagetest.Append(t, l, hs(4, 1, 0), storagetest.Entry(2002, 4, 5))
 			l.Close()
 			if slots := slotsOf(t, o.Dir); slots.Older == nil || slots.Older.Number >= slots.Latest.Number {
 				t.Fatalf("hard-state file was not repaired: %+v", slots)

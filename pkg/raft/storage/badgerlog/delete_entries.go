@@ -8,8 +8,8 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
 
-// newEntryIterator returns an iterator over the entries. All values are stored in the LSM tree, so
-// it disables Badger's prefetching, which would start a goroutine per value.
+// newEntryIterator returns an iterator over the entries. It disables Badger's prefetching, which
+// would start a goroutine per value, and read values whose files the sweeper has deleted.
 func newEntryIterator(txn *badger.Txn) *badger.Iterator {
 	return txn.NewIterator(badger.IteratorOptions{Prefix: []byte{ledger.EntryPrefix}})
 }

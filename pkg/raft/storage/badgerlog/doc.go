@@ -24,12 +24,14 @@
 // write is discarded as a whole.
 //
 // The drainer copies WAL writes to Badger in synced background transactions, every 500 ms or as
-// soon as a full transaction is pending. Until the transaction commits and Badger's directory is
-// synced, the WAL blocks are not reused and reads are served from memory. Truncation is logical:
-// the record's last index is authoritative, and keys above it are garbage that later entries
-// overwrite or the next Open deletes. A batch that exceeds Badger's transaction limit is split into
-// self-contained parts, with the hard state in the first. A crash between parts leaves a shorter
-// log, never an incorrect one.
+// soon as they fill a transaction or half of the WAL. Entries with 120 bytes of data or more go to
+// Badger's value log, and their record follows in a second transaction. Until the record commits
+// and Badger's directory is synced, the WAL blocks are not reused and reads are served from memory.
+//
+// Truncation is logical: the record's last index is authoritative, and keys above it are garbage
+// that later entries overwrite or the next Open deletes. A batch that exceeds Badger's transaction
+// limit is split into self-contained parts, with the hard state in the first. A crash between parts
+// leaves a shorter log, never an incorrect one.
 //
 // Each WAL write carries the same fields as a slot of the hard-state file: term, vote, promise and
 // the mark of the previous batch. Writes and slots are numbered from one counter, and the highest
@@ -55,10 +57,10 @@
 // hard-state file. The record stores the cluster ID as of the base, because the configuration entry
 // may have been compacted.
 //
-// A background sweeper deletes the keys up to the base, a few hundred per transaction, so a batch
-// waits for at most one such transaction. When the log is idle, the sweeper makes Badger compact
-// its tables (docs/internals/decisions.md, decision 0003). Correctness does not depend on the
-// sweeper's progress.
+// A background sweeper deletes the value log files that hold no entry after the base, for which it
+// briefly closes Badger. It then deletes the keys up to the base, a few thousand per transaction.
+// When the log is idle, the sweeper makes Badger compact its tables (docs/internals/decisions.md,
+// decision 0003). Correctness does not depend on the sweeper's progress.
 //
 // A batch that changes only the commit index is kept in memory and persisted with the next batch or
 // on Close.
@@ -90,8 +92,8 @@
 //     reject the directory.
 //   - Open returns a RefusedError with a remedy for a directory of another member or cluster, a log
 //     without a hard-state file, an empty log whose hard-state file has a mark, a hard-state file
-//     without a readable slot, a log and hard-state file that do not match, and
-//     corruption reported by Badger.
+//     without a readable slot, a log and hard-state file that do not match, an entry that is
+//     unreadable in the value log, and corruption reported by Badger.
 //
 // # Requirements
 //

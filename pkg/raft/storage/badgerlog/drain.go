@@ -3,6 +3,7 @@ package badgerlog
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
@@ -74,7 +75,7 @@ func (d *drainer) wait(wait time.Duration) (last bool) {
 // compactions, which free space, also pass through the queue.
 func (d *drainer) drain() error {
 	q := d.log.queue
-	for q.due(d.log.limits.bytes) {
+	for q.due(d.log.limits.drain) {
 		parts := q.next(d.log.limits)
 		if err := d.log.err(); err != nil {
 			return err
@@ -137,30 +138,47 @@ func (t *transaction) set(first uint64, values [][]byte, r *ledger.Record) {
 	t.entries = append(t.entries, badger.Entry{Key: ledger.RecordKey, Value: t.record})
 }
 
-// commit makes a transaction durable, after which the WAL may drop its contents. The transaction
-// may have gone to a new memtable file, whose directory entry Badger does not sync
-// (docs/internals/decisions.md, decision 0010).
+// commit makes a transaction durable, after which the WAL may drop its contents.
 func (l *Log) commit(t *transaction) error {
-	if err := t.commit(l.db); err != nil {
-		return err
+	l.dbMu.RLock()
+	defer l.dbMu.RUnlock()
+	defer clear(t.entries) // let the values be garbage collected
+	rest := t.entries
+	if slices.ContainsFunc(rest, func(e badger.Entry) bool { return inValueLog(e.Value) }) {
+		// Badger commits even if the sync of its value log fails, and only logs the error. The
+		// record therefore follows separately: without it, Open replays the entries from the WAL.
+		record := len(rest) - 1
+		if err := l.update(rest[:record]); err != nil {
+			return err
+		}
+		rest = rest[record:]
 	}
-	if err := l.opt.syncDir(l.dbDir); err != nil {
-		return fmt.Errorf("failed to sync Badger's directory: %w", err)
-	}
-	return nil
+	return l.update(rest)
 }
 
-func (t *transaction) commit(db *badger.DB) error {
-	defer clear(t.entries) // let the values be garbage collected
-	txn := db.NewTransaction(true)
+// update persists entries in one Badger transaction, unless the log has failed.
+func (l *Log) update(entries []badger.Entry) error {
+	if err := l.err(); err != nil {
+		return err
+	}
+	txn := l.db.NewTransaction(true)
 	defer txn.Discard()
-	for i := range t.entries {
-		if err := txn.SetEntry(&t.entries[i]); err != nil {
+	for i := range entries {
+		if err := txn.SetEntry(&entries[i]); err != nil {
 			return fmt.Errorf("failed to add entry to transaction: %w", err)
 		}
 	}
 	if err := txn.Commit(); err != nil {
 		return fmt.Errorf("failed to commit transaction: %w", err)
+	}
+	return l.syncBadgerDir()
+}
+
+// syncBadgerDir persists the names of new memtable and value log files, which Badger does not sync
+// (docs/internals/decisions.md, decision 0010).
+func (l *Log) syncBadgerDir() error {
+	if err := l.opt.syncDir(l.dbDir); err != nil {
+		return fmt.Errorf("failed to sync Badger's directory: %w", err)
 	}
 	return nil
 }

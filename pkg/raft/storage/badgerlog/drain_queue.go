@@ -37,9 +37,9 @@ type queue struct {
 	drained       uint64
 	added         uint64
 	wanted        uint64 // number of parts to drain even if they do not fill a transaction
-	short         error // set while a full disk blocks draining
-	waitsCanceled bool  // set once waiting for disk space has been canceled
-	ended         error // set when draining has stopped permanently
+	short         error  // set while a full disk blocks draining
+	waitsCanceled bool   // set once waiting for disk space has been canceled
+	ended         error  // set when draining has stopped permanently
 
 	tail
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
 
@@ -75,4 +76,35 @@ func TestDirectorySyncFailureKeepsWAL(t *testing.T) {
 		}
 		t.Fatalf("Open: %v, want the failure", err)
 	}
+}
+
+// Parts that arrive during a transaction wait for the next full one, the timer or a flush.
+func TestDrainWaitsForFullTransaction(t *testing.T) {
+	t.Parallel()
+	const enough = 1000
+	q := newQueue(ledger.Record{}, ledger.Ring{Size: 8 * ledger.BlockBytes})
+	add := func(bytes int) {
+		at, err := q.reserve(bytes, false)
+		must(t, err)
+		q.add(part{bytes: bytes, inWAL: true}, at, enough)
+	}
+	want := func(when string, due bool) {
+		t.Helper()
+		if got := q.due(enough); got != due {
+			t.Errorf("due %s = %v, want %v", when, got, due)
+		}
+	}
+	add(enough)
+	want("with a full transaction", true)
+	add(1)
+	q.done(1)
+	want("with a small remainder", false)
+	q.wantAll()
+	want("after the timer", true)
+	q.done(1)
+	for range 4 {
+		want("with less than half of the WAL", false)
+		add(1)
+	}
+	want("with half of the WAL", true)
 }

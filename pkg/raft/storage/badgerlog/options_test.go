@@ -3,16 +3,16 @@ package badgerlog
 import (
 	"testing"
 
-	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
 
 	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
 
 // Power failure and corruption tests showed that these options are required. Without a sync per
 // transaction, acknowledged entries are lost. Corruption is reported only for tables that are read
-// on open. Value log errors are never returned.
+// on open.
 func TestBadgerOptions(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int64{minMemTableBytes, 0, 7 << 20, maxMemTableBytes} {
@@ -22,8 +22,11 @@ func TestBadgerOptions(t *testing.T) {
 		if !b.SyncWrites || b.ChecksumVerificationMode != options.OnTableRead {
 			t.Errorf("synced %v, checksums %v", b.SyncWrites, b.ChecksumVerificationMode)
 		}
-		if largest := limitsFor(opt.MemTableBytes).data; b.ValueThreshold <= int64(largest) || b.ValueThreshold > badger.DefaultOptions("").ValueThreshold {
-			t.Errorf("memtable of %d: values from %d bytes on go to the value log, entries have up to %d", size, b.ValueThreshold, largest)
+		if b.ValueThreshold <= ledger.EncodedRecordBytes || !b.VerifyValueChecksum {
+			t.Errorf("value threshold %d, value checksums %v, want the record in the tree and checksums", b.ValueThreshold, b.VerifyValueChecksum)
+		}
+		if largest := limitsFor(opt.MemTableBytes).drain; b.ValueLogFileSize <= int64(largest) {
+			t.Errorf("memtable of %d: value log files have %d bytes, want more than a transaction's %d", size, b.ValueLogFileSize, largest)
 		}
 	}
 }

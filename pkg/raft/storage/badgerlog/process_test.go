@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/coordd/coordd/internal/test/testenv"
@@ -26,6 +29,10 @@ func child(dir string) int {
 		fmt.Println(err)
 		return 1
 	}
+	if filepath.Base(dir) == compactingDir {
+		fmt.Println(compactingChild(l))
+		return 1
+	}
 	last := l.State().Last
 	for {
 		fmt.Println(last)
@@ -35,6 +42,58 @@ func child(dir string) int {
 			return 1
 		}
 		last += uint64(len(es))
+	}
+}
+
+// compactingChild is like child, but keeps the sweeper deleting value log files.
+func compactingChild(l *Log) error {
+	for last := l.State().Last; ; last += 20 {
+		fmt.Println(last)
+		if err := l.Append(storage.Batch{HardState: hs(3, 1, last), TruncateAfter: last, Entries: storagetest.Entries(last+1, last+20, 3, 20_000)}); err != nil {
+			return err
+		}
+		if err := l.Compact(last); err != nil {
+			return err
+		}
+	}
+}
+
+// compactingDir is the name of a directory in which the child compacts.
+const compactingDir = "compacting"
+
+// TestProcessKillDuringReclaim kills a process soon after a value log file disappears, which
+// happens while Badger is closed.
+func TestProcessKillDuringReclaim(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), compactingDir)
+	for round := range 3 {
+		p, lines := startChild(t, dir)
+		var acked atomic.Uint64
+		var reader sync.WaitGroup
+		reader.Go(func() {
+			for lines.Scan() {
+				n, err := strconv.ParseUint(lines.Text(), 10, 64)
+				if err != nil {
+					t.Errorf("round %d: child printed %q, want an index", round, lines.Text())
+				}
+				acked.Store(n)
+			}
+		})
+		testenv.Eventually(t, "the child to open the log", func() bool { return acked.Load() > 0 })
+		files := valueLogs(t, dir)
+		testenv.Eventually(t, "the child to delete a value log file", func() bool {
+			_, err := os.Stat(files[len(files)-1])
+			return errors.Is(err, os.ErrNotExist)
+		})
+		p.Kill()
+		reader.Wait()
+		l := mustOpen(t, childOptions(dir))
+		s := l.State()
+		if s.Recovering != nil || s.Last < acked.Load() {
+			t.Fatalf("round %d: Open returned %+v, want all %d acknowledged entries", round, s, acked.Load())
+		}
+		storagetest.WantBehind(t, l, s.Base.Last, storagetest.Entries(s.First, s.Last, 3, 20_000))
+		must(t, l.Close())
 	}
 }
 

@@ -259,7 +259,14 @@ func walk(db *badger.DB, rec *ledger.Record, mark raft.Mark, replay *ledger.Repl
 			if !scan.Want(item.Key()) {
 				break
 			}
-			if err := item.Value(scan.Add); err != nil {
+			err := item.Value(func(value []byte) error {
+				// Badger returns an empty value in place of an error from its value log.
+				if len(value) == 0 && item.ValueSize() > 0 {
+					return fmt.Errorf("failed to read entry %d from the value log: %w", scan.End.Last+1, ErrDamaged)
+				}
+				return scan.Add(value)
+			})
+			if err != nil {
 				return err
 			}
 		}

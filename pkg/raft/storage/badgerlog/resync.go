@@ -25,7 +25,13 @@ const badgerWALSuffix = ".mem"
 // Badger truncates a log file before deleting it, and creates one before setting its size. A crash
 // in between leaves an empty file that Badger cannot open, so resync deletes empty files.
 func resync(dir string) error {
-	for _, ending := range []string{badgerWALSuffix, ".vlog"} {
+	// Badger does not validate this file, and recreates it. If the directory is not writable, Badger
+	// reports that next.
+	err := os.Remove(filepath.Join(dir, discardName))
+	if err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, os.ErrPermission) {
+		return fmt.Errorf("failed to delete Badger's statistics: %w", err)
+	}
+	for _, ending := range []string{badgerWALSuffix, valueLogSuffix} {
 		logs, err := filesIn(dir, ending)
 		if err != nil {
 			return err

@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// sweepKeys is the number of keys deleted per transaction. A concurrent Append waits for at
-	// most one transaction.
-	sweepKeys = 500
+	// sweepKeys is the number of keys deleted per transaction. The drainer waits for at most one
+	// transaction.
+	sweepKeys = 3000
 	// flattenIdle is how long the log must be idle before the sweeper compacts Badger's tables.
 	flattenIdle = 2 * time.Second
 	// flattenKeys is the number of deleted keys required to trigger a table compaction.
@@ -129,10 +129,7 @@ func (s *sweeper) restoreBallast() <-chan time.Time {
 // flatten compacts Badger's tables to reclaim tombstones and deleted entries. Badger writes the new
 // tables before it deletes the old ones, so flatten requires space for a copy of all tables.
 func (s *sweeper) flatten() {
-	size := int64(0)
-	for _, level := range s.log.db.Levels() {
-		size += level.Size
-	}
+	size := s.log.tableBytes()
 	if size > flattenBytes {
 		return
 	}
@@ -159,14 +156,21 @@ func (s *sweeper) idle(removed int) <-chan time.Time {
 	return time.After(max(s.busyFor(), time.Millisecond))
 }
 
-// sweep deletes all keys up to the base in small transactions.
+// sweep deletes the obsolete value log files, and then all keys up to the base in small
+// transactions.
 func (s *sweeper) sweep(next *uint64) (removed int, err error) {
 	l := s.log
-	for {
+	for reclaimed := uint64(0); ; {
+		base := s.base.Load()
+		if base > reclaimed {
+			if err := s.reclaim(base); err != nil {
+				return removed, err
+			}
+			reclaimed = base
+		}
 		if err := s.mayWrite(); err != nil {
 			return removed, err
 		}
-		base := s.base.Load()
 		n, after, err := sweepSome(l.db, *next, base, min(sweepKeys, l.limits.entries/2))
 		if err != nil {
 			return removed, err
