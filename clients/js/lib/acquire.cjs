@@ -81,10 +81,10 @@ class Acquisition {
     for (;;) {
       const wait = waits ? Math.min(Math.max(deadline - monotonic(), 1), maxRequestWait) : 0
       try {
-        const response = await this.#request(wait)
+        const { response, spentKey } = await this.#request(wait)
         const document = response.value
         if (key !== undefined && document.state === 'DONE') return { document }
-        const hold = await this.#start(response)
+        const hold = await this.#start(response, spentKey)
         if (hold) return { hold, document }
         if (monotonic() >= deadline) {
           throw new LockLost(`the lock ${inspect(name)} was lost before it could be used`,
@@ -118,28 +118,30 @@ class Acquisition {
   /**
    * Sends one request under a new idempotency key. On failure, the key cancels whatever an attempt
    * without a response may hold or wait for.
-   * @param {number} wait @returns {Promise<Response>}
+   * @param {number} wait
+   * @returns {Promise<{ response: Response, spentKey?: string }>} the key if it was sent only once
    */
   async #request(wait) {
     const context = this.#context
     const target = this.#target
     const signals = this.#signals
     const params = { ...target.params, ...this.#terms.params, wait: formatDuration(wait) }
-    const identity = { params, headers: idempotencyKey() }
-    const attempts = { sent: 0, uncertain: false }
+    const headers = idempotencyKey()
+    const attempts = { sent: false, uncertain: false }
     const retryInterval = Math.max(target.ttl / 3, minAttemptTimeout)
     try {
-      return await context.transport.request('POST', target.path, {
-        ...identity, wait, signals, attempts,
+      const response = await context.transport.request('POST', target.path, {
+        params, headers, wait, signals, attempts,
         attemptTimeout: wait ? Math.min(retryInterval, context.transport.timeout) : undefined,
         onOutage: target.onOutage,
         matches: document => this.#matches(document),
       })
+      return { response, spentKey: response.retried ? undefined : headers['Idempotency-Key'] }
     } catch (err) {
       const aborted = signals.some(signal => signal.aborted)
       if (!attempts.uncertain && !(attempts.sent && (aborted || isRetryable(err)))) throw err
       const cancelled = context.track(
-        sleep(inFlightDelay).then(() => context.release(target, identity)))
+        sleep(inFlightDelay).then(() => context.release(target, { params, headers })))
       if (err !== waitOverdue) throw err
       const failure = await untilAborted(cancelled, signals)
       if (failure && !(failure instanceof LockLost)) throw failure
@@ -147,9 +149,12 @@ class Acquisition {
     }
   }
 
-  /** @param {Response} grant @returns {Promise<Hold | undefined>} nothing if it has expired */
-  async #start(grant) {
-    const hold = new Hold(this.#context, this.#target, grant)
+  /**
+   * @param {Response} grant @param {string | undefined} spentKey
+   * @returns {Promise<Hold | undefined>} nothing if the grant has expired
+   */
+  async #start(grant, spentKey) {
+    const hold = new Hold(this.#context, this.#target, grant, spentKey)
     hold.reacquiredAtExit = this.#reacquiredAtExit
     try {
       const expiredJob = this.#target.key !== undefined && !milliseconds(grant.value.expires_in)

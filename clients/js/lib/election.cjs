@@ -48,7 +48,8 @@ class Leadership extends Lock {
     // One at a time, so that the value of the last call wins.
     const proclaimed = this.#lastProclaim.then(async () => {
       const params = { value: bytes.toString('base64') }
-      await this.#hold.renew({ params, signals: [this.signal] })
+      // A late duplicate would overwrite a newer value.
+      await this.#hold.renew({ params, signals: [this.signal], repeatable: false })
       this.#value = bytes
     })
     this.#lastProclaim = proclaimed.catch(() => {})

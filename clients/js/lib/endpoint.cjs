@@ -18,6 +18,12 @@ const { events, http, https, util: { inspect } } = require('./loader.cjs').built
  * @property {boolean} [background] the request does not keep the process running
  */
 
+/**
+ * @typedef {{ connect: number, response: number, silence?: number }} Timeouts `silence` counts from
+ *   the moment when the request has been sent, the others from the start of the exchange
+ */
+/** @typedef {import('./attempt.cjs').Attempt} Attempt */
+
 /** The cause of the error of an attempt that timed out. */
 const attemptTimedOut = new Error('request timed out')
 
@@ -38,9 +44,22 @@ function parseJSON(text) {
   }
 }
 
+/** The recent peak of a response time. */
+class Latency {
+  #peak = 0
+
+  /** @param {number} sample */
+  record(sample) { this.#peak = Math.max(sample, 0.8 * this.#peak) }
+
+  /** @param {number} least @returns {number} the time after which a response is late */
+  limit(least) { return Math.max(least, 3 * this.#peak) }
+}
+
 class Endpoint {
   #protocol
   #target
+  /** Of probes. */
+  latency = new Latency()
 
   /** @param {URL} url @param {string | Buffer | undefined} ca */
   constructor(url, ca) {
@@ -54,13 +73,22 @@ class Endpoint {
   }
 
   /**
-   * @param {Message} message
-   * @param {{ connect: number, response: number, silence?: number }} timeouts `silence` counts from
-   *   the moment when the request has been sent, the others from now
-   * @param {() => void} onSent called when the node may have received the request
+   * Sends a request without an effect. Every release serves its path without a login, and without
+   * its disk or its peers.
+   * @param {Pick<Message, 'signals' | 'background'>} options
+   * @param {Timeouts} timeouts @param {Attempt} attempt
+   * @returns {Promise<number>} the status of the response
+   */
+  probe({ signals, background }, timeouts, attempt) {
+    const message = { method: 'HEAD', path: '/livez', headers: {}, signals, background }
+    return this.send(message, timeouts, attempt)
+  }
+
+  /**
+   * @param {Message} message @param {Timeouts} timeouts @param {Attempt} attempt
    * @returns {Promise<any>}
    */
-  async send({ method, path, headers, body, matches, signals, background }, timeouts, onSent) {
+  async send({ method, path, headers, body, matches, signals, background }, timeouts, attempt) {
     throwIfAborted(signals)
     const request = this.#protocol.request({ ...this.#target, method, path, headers })
     let timedOut = false
@@ -68,6 +96,8 @@ class Endpoint {
       timedOut = true
       request.destroy(attemptTimedOut)
     }
+    const onSent = () => { attempt.sent ||= method !== 'HEAD' }
+    attempt.onInterrupt = expire
     const timer = setTimeout(expire, timeouts.response)
     const connectTimer = !request.reusedSocket && timeouts.connect < timeouts.response
       ? setTimeout(expire, timeouts.connect)
@@ -101,6 +131,7 @@ class Endpoint {
       }
       let text = ''
       for await (const chunk of response) text += chunk
+      if (method === 'HEAD') return statusCode
       const document = parseJSON(text)
       if (statusCode === 200 && document && matches?.(document)) return document
       throw responseError(document?.error) ?? this.#unexpected(statusCode, text)
@@ -108,7 +139,7 @@ class Endpoint {
       throwIfAborted(signals)
       if (err instanceof CoorddError) throw err
       // After a suspend or a failover, the other idle connections are probably dead too.
-      this.#closeIdleConnections()
+      this.closeIdleConnections()
       const cause = timedOut ? attemptTimedOut : err
       throw new NoLeader(`no response from ${this.origin}: ${cause.message || cause.code}`,
         { code: 'TIMEOUT', retryable: true, cause })
@@ -130,11 +161,11 @@ class Endpoint {
       { code: 'NOT_COORDD', retryable: transientStatuses.includes(status) })
   }
 
-  #closeIdleConnections() {
+  closeIdleConnections() {
     for (const socket of Object.values(this.#target.agent.freeSockets).flat()) socket.destroy()
   }
 
   close() { this.#target.agent.destroy() }
 }
 
-module.exports = { Endpoint, attemptTimedOut, parseJSON, throwIfAborted }
+module.exports = { Endpoint, Latency, attemptTimedOut, parseJSON, throwIfAborted }

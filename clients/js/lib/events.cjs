@@ -3,6 +3,7 @@
 'use strict'
 
 const { untilAborted } = require('./acquire.cjs')
+const { Attempt } = require('./attempt.cjs')
 const { clearTimeout, monotonic, setTimeout } = require('./clock.cjs')
 const { parseJSON } = require('./endpoint.cjs')
 
@@ -13,6 +14,7 @@ const maxSilence = 20_000 // a healthy node sends a comment at least every 15 s
 
 class EventStream {
   #response
+  #monitor
   #partialLine = ''
   #type = ''
   #data = ''
@@ -22,9 +24,13 @@ class EventStream {
   #lastData = monotonic()
   #wake = () => {}
 
-  /** @param {import('node:http').IncomingMessage} response */
-  constructor(response) {
+  /**
+   * @param {import('node:http').IncomingMessage} response
+   * @param {import('./monitor.cjs').Monitor} monitor ends the stream if its node freezes
+   */
+  constructor(response, monitor) {
     this.#response = response
+    this.#monitor = monitor
     response.socket?.unref() // only a pending read keeps the process running
     response.on('data', chunk => this.#receive(chunk))
     response.on('error', () => {}) // 'close' follows
@@ -67,7 +73,15 @@ class EventStream {
       /** @type {Promise<void>} */
       const woken = new Promise(resolve => { this.#wake = resolve })
       const timer = setTimeout(this.#wake, timeout)
-      await untilAborted(woken, signals).finally(() => clearTimeout(timer))
+      const attempt = new Attempt(this.#monitor.watch)
+      attempt.sent = attempt.queued = true
+      attempt.onInterrupt = () => this.close()
+      try {
+        await untilAborted(woken, signals)
+      } finally {
+        clearTimeout(timer)
+        attempt.end()
+      }
     }
     return this.#events.splice(0)
   }

@@ -41,6 +41,8 @@ class Hold {
   #context
   #target
   #headers
+  /** @type {Record<string, string>} */
+  #releaseHeaders
   #lease = new Lease()
   #length = 0 // of the lease, according to the last response
   /** @type {AbortController | undefined} created on demand: a signal is expensive */
@@ -66,14 +68,18 @@ class Hold {
    * @param {import('./context.cjs').Context} context
    * @param {{ name: string, path: string, mode: import('../coordd.cjs').Mode, ttl: number }} target
    * @param {Response} grant
+   * @param {string} [spentKey] the idempotency key of the acquire, if no duplicate can be in flight
    */
-  constructor(context, target, grant) {
+  constructor(context, target, grant, spentKey) {
     this.name = target.name
     this.mode = target.mode
     this.fence = BigInt(grant.value.fence)
     this.#context = context
     this.#target = target
     this.#headers = { 'Coordd-Token': grant.value.token }
+    this.#releaseHeaders = spentKey // the cluster need not retain the result for a retry
+      ? { 'Coordd-Token': grant.value.token, 'Idempotency-Release': spentKey }
+      : this.#headers
     this.#extend(grant)
   }
 
@@ -204,7 +210,7 @@ class Hold {
   }
 
   async #sendRelease() {
-    const err = await this.#context.release(this.#target, { headers: this.#headers })
+    const err = await this.#context.release(this.#target, { headers: this.#releaseHeaders })
     if (err instanceof LockLost && this.#lease.left(now())) this.revoked = err
   }
 
@@ -218,7 +224,7 @@ class Hold {
     const timeout = Math.max(transport.timeout, this.remaining())
     // Deferred, so that the holder is notified first and a listener's release() finds #released.
     const response = Promise.resolve().then(() =>
-      transport.request('POST', path, { ...request, headers: this.#headers, timeout }))
+      transport.request('POST', path, { ...request, headers: this.#releaseHeaders, timeout }))
     this.#released = this.#context.track(response.then(() => {}, () => this.#sendRelease()))
     this.#endAsReleased()
     return response

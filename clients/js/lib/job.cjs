@@ -130,7 +130,7 @@ async function once(context, name, options, fn) {
     const result = { ran: /** @type {const} */ (true), key, value, mark: markOf(null), warning }
     serializable(result)
     if (!hold.remaining()) throw unmarkedError(name, result, hold.ended, false)
-    const attempts = { sent: 0, uncertain: false }
+    const attempts = { sent: false, uncertain: false }
     const response = await hold.releaseWith(`${path}/done`, {
       params: { key, keep: selector.keep },
       attempts,

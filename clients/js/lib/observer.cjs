@@ -11,7 +11,7 @@ const { isInteger, leaderOf } = require('./results.cjs')
 /** @typedef {import('./context.cjs').Context} Context */
 /** @typedef {import('../coordd.cjs').Leader | null} Leader */
 
-const reconnectDelay = 250
+const reconnectInterval = 500
 const pollInterval = 5000 // detects a node that keeps its stream open but delivers nothing
 const candidateEvents = ['QUEUED', 'LEFT', 'REENTERED']
 
@@ -46,8 +46,8 @@ function mayChangeLeader({ type, data }, index) {
 async function* followStream(context, path, signals) {
   // The stream opens before the first read, so that no change falls between the two.
   const headers = { Accept: 'text/event-stream' }
-  const { value } = await context.request('GET', `${path}/events`, { signals, headers })
-  const stream = new EventStream(value)
+  const { value, monitor } = await context.request('GET', `${path}/events`, { signals, headers })
+  const stream = new EventStream(value, monitor)
   try {
     let { leader, index } = await readLeader(context, path, signals)
     let nextPoll = monotonic() + pollInterval
@@ -82,6 +82,7 @@ async function* followStream(context, path, signals) {
 async function* observe(context, path, signals, onOutage) {
   let last
   for (;;) {
+    const began = monotonic()
     try {
       for await (const leader of followStream(context, path, signals)) {
         throwIfAborted(signals)
@@ -94,7 +95,7 @@ async function* observe(context, path, signals, onOutage) {
       if (!isRetryable(err) || signals.some(signal => signal.aborted)) await context.fail(err)
       onOutage(err)
     }
-    await sleep(reconnectDelay)
+    await sleep(Math.max(1, began + reconnectInterval - monotonic()))
   }
 }
 

@@ -3,19 +3,29 @@
 'use strict'
 
 const { parseAddresses } = require('./arguments.cjs')
+const { Attempt } = require('./attempt.cjs')
 const { monotonic, now, sleep } = require('./clock.cjs')
 const { parseDuration } = require('./duration.cjs')
-const { Endpoint, attemptTimedOut } = require('./endpoint.cjs')
+const { Endpoint, Latency, attemptTimedOut } = require('./endpoint.cjs')
 const { CoorddError, hasCode } = require('./errors.cjs')
 const { crypto, fs, util: { inspect } } = require('./loader.cjs').builtins
+const { Monitor } = require('./monitor.cjs')
 
 /** @typedef {import('./lease.cjs').Reading} Reading */
-/** @typedef {{ value: any, sent: Reading, received: Reading }} Response */
 /** @typedef {Record<string, string>} Strings */
 
 /**
+ * @typedef {object} Response
+ * @property {any} value
+ * @property {Reading} sent
+ * @property {Reading} received
+ * @property {boolean} retried an earlier attempt may still be in flight
+ * @property {Monitor} monitor of the node that responded
+ */
+
+/**
  * @typedef {object} Attempts what is known about the attempts of one request
- * @property {number} sent increases whenever a node may have received one
+ * @property {boolean} sent a node may have received one
  * @property {boolean} uncertain one of them may have been executed without a response
  */
 
@@ -36,6 +46,8 @@ const { crypto, fs, util: { inspect } } = require('./loader.cjs').builtins
  * @property {(err: CoorddError) => void} [onOutage] called instead of failing during `retryFor`
  * @property {number} [retryFor] how long to outlast an outage; default: `wait`
  * @property {() => number} [leaseLeft] the rest of the lease that the request renews
+ * @property {boolean} [repeatable] false if a late duplicate does harm. Such a request follows a
+ *   probe, and is not interrupted once it has been sent.
  * @property {Attempts} [attempts] updated for the caller
  */
 
@@ -51,6 +63,8 @@ const idempotencyKey = () => ({ 'Idempotency-Key': crypto.randomBytes(16).toStri
 
 class Transport {
   #endpoints
+  #monitors
+  #latency = new Latency() // of requests that do not wait
   #current = 0
   #lastRejection = -Infinity
   /** @type {Strings} */
@@ -76,6 +90,11 @@ class Transport {
     }
     const authority = ca && !ca.includes('-----BEGIN') ? fs.readFileSync(ca) : ca
     this.#endpoints = urls.map(url => new Endpoint(url, authority))
+    this.#monitors = this.#endpoints.map(endpoint =>
+      new Monitor(endpoint, this.#endpoints, this.#latency, (frozen, other) => {
+        if (this.#endpoints[this.#current] !== frozen) return
+        this.#current = this.#endpoints.indexOf(other)
+      }))
   }
 
   get origins() { return this.#endpoints.map(endpoint => endpoint.origin) }
@@ -89,8 +108,9 @@ class Transport {
    * @returns {Promise<Response>}
    */
   async request(method, path, request) {
-    const { timeout = this.timeout, wait = 0, attempts = { sent: 0, uncertain: false } } = request
+    const { timeout = this.timeout, wait = 0, repeatable = true } = request
     const { retryFor = wait, leaseLeft = () => Infinity } = request
+    const { attempts = { sent: false, uncertain: false } } = request
     let { attemptTimeout = this.timeout / 3 } = request
     const maxAttemptTimeout = 4 * attemptTimeout
     // An unreachable node must not use up a wait's timeout, or its place in the queue.
@@ -101,7 +121,8 @@ class Transport {
     const outageEnd = start + retryFor
     const waitEnd = wait ? start + wait : Infinity
     const unusable = new Set()
-    const onSent = () => { attempts.sent++ }
+    let retried = false
+    let interruptions = 0
     let uncertainError, retryableError
     for (let backoff = 20; ; backoff = Math.min(2 * backoff, 500)) {
       const index = this.#current
@@ -112,18 +133,32 @@ class Transport {
       const timeouts = wait
         ? { connect: Math.min(connectTimeout, limit), response: limit, silence: attemptTimeout }
         : { connect: limit, response: limit }
-      const sentBefore = attempts.sent
+      const endpoint = this.#endpoints[index]
+      const monitor = this.#monitors[index]
+      const attempt = new Attempt(monitor.watch)
+      attempt.interruptions = interruptions
+      attempt.repeatable = repeatable
+      // A retry of a short wait could arrive after its end, and begin another wait.
+      attempt.queued = wait > 0 && (retried || wait <= waitGrace)
       try {
         const message = this.#message(method, path, request)
+        if (!repeatable) await endpoint.probe(message, timeouts, attempt)
         const sent = now()
-        const value = await this.#endpoints[index].send(message, timeouts, onSent)
-        return { value, sent, received: now() }
+        const value = await endpoint.send(message, timeouts, attempt)
+        if (!wait) this.#latency.record(monotonic() - began)
+        return { value, sent, received: now(), retried, monitor }
       } catch (err) {
-        if (!(err instanceof CoorddError && (err.retryable || err.code === 'NOT_COORDD'))) throw err
+        const delivered = attempt.sent
+        attempts.sent ||= delivered
+        if (!(err instanceof CoorddError && (err.retryable || err.code === 'NOT_COORDD'))) {
+          if (!wait) this.#latency.record(monotonic() - began)
+          throw err
+        }
+        retried = true
+        interruptions = attempt.interrupted ? interruptions + 1 : 0
         if (request.signals?.some(signal => signal.aborted && signal.reason === err)) throw err
         if (this.#current === index) this.#current = (index + 1) % this.#endpoints.length
         const cause = /** @type {any} */ (err.cause)
-        const delivered = attempts.sent > sentBefore
         const rejected = !cause && err.code !== 'NOT_COORDD'
         const failed = monotonic()
         if (rejected) this.#lastRejection = failed
@@ -158,6 +193,8 @@ class Transport {
           request.onOutage(retryableError ?? err)
           start = next
         }
+      } finally {
+        attempt.end()
       }
       const wake = monotonic() + backoff
       await sleep(backoff, request.background)

@@ -25,12 +25,21 @@ export const released = name => [200, { name, state: 'RELEASED' }]
 
 /**
  * Starts a scripted node. `script` receives each request and its number among those with the same
- * method, from 1. It returns [status, document], or 'reset' to break the connection.
+ * method, from 1. It returns [status, document], or 'reset' to break the connection. The node
+ * responds to probes itself, after `node.onProbe`. After `node.freeze()`, it responds to nothing.
  */
 export async function scriptedNode(t, profile, script) {
   const requests = []
   const sent = method => requests.filter(request => request.method === method)
+  let frozen = false
+  const node = { sent, probes: 0, onProbe() {}, freeze() { frozen = true } }
   const port = await listen(t, profile.httpServer(async (incoming, response) => {
+    if (incoming.method === 'HEAD') {
+      node.probes++
+      await node.onProbe()
+      if (!frozen) response.end()
+      return
+    }
     let body = ''
     try {
       for await (const chunk of incoming) body += chunk
@@ -42,14 +51,17 @@ export async function scriptedNode(t, profile, script) {
       method: incoming.method,
       path: url.pathname.slice('/api/v1'.length),
       key: incoming.headers['idempotency-key'],
+      releasedKey: incoming.headers['idempotency-release'],
       params: { ...Object.fromEntries(url.searchParams), ...JSON.parse(body || '{}') },
     }
     requests.push(request)
     const result = await script(request, sent(request.method).length)
+    if (frozen) return
     if (result === 'reset') response.destroy()
     else response.writeHead(result[0]).end(JSON.stringify(result[1]))
   }))
-  return { address: profile.url(port), sent }
+  node.address = profile.url(port)
+  return node
 }
 
 /**

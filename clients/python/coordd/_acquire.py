@@ -9,10 +9,11 @@ from typing import Callable, Mapping, NamedTuple, Optional, TypeVar, Union
 
 from . import _args
 from ._args import Duration, format_duration
+from ._attempt import Call
 from ._core import Core, State
 from ._errors import CoorddError, Locked, LockLost, WaitTimeout
 from ._hold import Grant, Hold
-from ._node import Call, Json, expect
+from ._node import BadResponse, Json, expect
 from ._runtime import process, reraise_interrupt, sleep
 from ._time import monotonic
 from ._transport import Overdue
@@ -108,8 +109,9 @@ class _Acquirer:
     def _request(self, wait: float) -> Hold:
         call, transport, path = self.call, self.core.transport, self.spec.path
         params = {**self.params, "wait": format_duration(wait)}
-        headers = {"Idempotency-Key": secrets.token_hex(16)}
-        call.unresolved = 0
+        key = secrets.token_hex(16)
+        headers = {"Idempotency-Key": key}
+        call.unresolved = call.sends = 0
         hold = None
         try:
             try:
@@ -123,7 +125,8 @@ class _Acquirer:
                 if not isinstance(grant, Grant):
                     call.unresolved -= 1
                     raise grant
-                hold = self.hold = Hold(self.core, self.state, path, self.ttl, grant)
+                hold = self.hold = Hold(self.core, self.state, path, self.ttl, grant,
+                                        key if call.sends == 1 else None)
                 if grant.expires_in == 0 and "key" in params:  # the job may have run since
                     hold.lose("its grant had expired on arrival")
                 else:
@@ -158,7 +161,10 @@ class _Acquirer:
                 return JobDone(response.get("mark"))
         else:
             expect("mode", response["mode"], spec.mode)
-        return Grant(spec.name, spec.mode, int(response["fence"]), response["token"],
+        token = response["token"]
+        if not token.isascii() or not token.isprintable():  # the token becomes a header
+            raise BadResponse("the token of the response is invalid")
+        return Grant(spec.name, spec.mode, int(response["fence"]), token,
                      _args.parse_duration(response["expires_in"]))
 
     def _withdraw(self, call: Call, params: Json, headers: dict[str, str], timeout: float) -> None:

@@ -9,12 +9,12 @@ from typing import (TYPE_CHECKING, Any, Awaitable, Callable, Coroutine, Generato
 
 from . import _args
 from ._acquire import Spec, acquire
+from ._attempt import Call
 from ._blocks import Blocks, Site
 from ._core import Core
 from ._errors import LockLost
 from ._hold import Hold, Listener
 from ._lock import BaseLock
-from ._node import Call
 from ._runtime import running_loop, spawn
 
 T = TypeVar("T")

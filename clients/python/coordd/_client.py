@@ -10,6 +10,7 @@ from typing import TypeVar, Union
 from . import _args
 from ._acquire import Spec, acquire, make_spec
 from ._args import Duration
+from ._attempt import Call
 from ._core import Core
 from ._election import Election
 from ._ids import Range, Source, snowflakes, uuid8
@@ -17,7 +18,7 @@ from ._info import LockInfo, lock_info
 from ._jobs import Job, JobResult, Once, selector
 from ._lock import ASYNC_REMEDY, Lock
 from ._mutex import Mutex
-from ._node import Authority, Call, Node
+from ._node import Authority, Node
 from ._transport import Transport
 
 if TYPE_CHECKING:

@@ -12,8 +12,9 @@ import threading
 import weakref
 from typing import TYPE_CHECKING, Callable, Iterator, NoReturn, Optional, TypeVar
 
+from ._attempt import Call
 from ._errors import closed_error
-from ._node import Call, Json
+from ._node import Json
 from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, process, running_loop, sleep,
                        spawn, stop_delegate)
 from ._time import monotonic

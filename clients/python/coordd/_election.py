@@ -12,11 +12,11 @@ from . import _args
 from ._acquire import Spec, acquire, make_spec
 from ._aio import Acquisition, AsyncLock, discard_hold, in_thread, unwrapped
 from ._args import Duration, Value
+from ._attempt import Call
 from ._core import Core
 from ._errors import OUTAGE, CoorddError, LockLost
 from ._hold import Hold
 from ._lock import ASYNC_REMEDY, BaseLock, Lock
-from ._node import Call
 from ._observe import Leader, as_text, observe, read_leader
 from ._runtime import Flag, log, reraise_interrupt, spawn
 

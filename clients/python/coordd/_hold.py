@@ -10,9 +10,10 @@ import weakref
 from typing import Callable, NamedTuple, Optional
 
 from ._args import parse_duration
+from ._attempt import Call
 from ._core import Core, State
 from ._errors import OUTAGE, CoorddError, LockLost
-from ._node import Call, Json, expect
+from ._node import Json, expect
 from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, log, process,
                        reraise_interrupt, scheduler, spawn)
 from ._time import SECOND, Instant, Lease, now
@@ -71,10 +72,15 @@ class Listener:
 class Hold:
     """The state behind a Lock. The client references it, so a dropped Lock stays held."""
 
-    def __init__(self, core: Core, state: State, path: str, ttl: float, grant: Grant) -> None:
+    def __init__(self, core: Core, state: State, path: str, ttl: float, grant: Grant,
+                 spent_key: Optional[str]) -> None:
+        """`spent_key` is the idempotency key of the acquire, if no duplicate can be in flight."""
         self.core, self.state, self.path, self.ttl = core, state, path, ttl
         self.name, self.mode, self.fence = grant.name, grant.mode, grant.fence
         self.headers = {"Coordd-Token": grant.token}
+        self.release_headers = dict(self.headers)
+        if spent_key is not None:  # the cluster need not retain the result for a retry
+            self.release_headers["Idempotency-Release"] = spent_key
         self.lease = Lease()
         self.loss = Flag()
         self.listeners: dict[Listener, None] = {}  # an ordered set
@@ -198,7 +204,7 @@ class Hold:
             return
         try:
             self.core.transport.send(call, "DELETE", self.path, {}, self._parse_release,
-                                     headers=self.headers, timeout=timeout)
+                                     headers=self.release_headers, timeout=timeout)
         except CoorddError as err:
             reraise_interrupt(err)
             if err.code in OUTAGE or err.code in ("CLOSED", "NOT_COORDD"):
@@ -219,9 +225,10 @@ class Hold:
     def renew(self, call: Call, timeout: float, params: Json, lease: bool = False) -> None:
         """Raises LockLost, after ending the hold, if the cluster does not know the hold."""
         try:
+            # A late duplicate of a proclamation would overwrite a newer value.
             sent, expires_in = self.core.transport.send(
                 call, "PUT", self.path, params, self._parse_renewal, headers=self.headers,
-                timeout=timeout, lease=lease)
+                timeout=timeout, lease=lease, repeatable="value" not in params)
         except CoorddError as err:
             reraise_interrupt(err)
             if err.code not in ("NOT_HELD", "WRONG_CLUSTER"):

@@ -11,11 +11,12 @@ from . import _args
 from ._acquire import JobDone, Spec, acquire
 from ._aio import AsyncLock, discard_hold, finish_in_thread, in_thread, unwrapped
 from ._args import Duration, format_duration
+from ._attempt import Call
 from ._core import Core
 from ._errors import OUTAGE, CoorddError, error
 from ._hold import Hold
 from ._lock import Lock
-from ._node import Call, Json, expect
+from ._node import Json, expect
 from ._runtime import log, reraise_interrupt
 from ._time import SECOND, monotonic, wall_ns
 
@@ -193,7 +194,8 @@ class Once:
                     hold.check()
                 _, mark = core.transport.send(
                     Call(), "POST", hold.path + "/done", {"key": self._key, **self._keep},
-                    self._parse_done, headers=hold.headers, timeout=max(hold.ttl, core.timeout))
+                    self._parse_done, headers=hold.release_headers,
+                    timeout=max(hold.ttl, core.timeout))
                 hold.freed = True
             except CoorddError as err:
                 reraise_interrupt(err)

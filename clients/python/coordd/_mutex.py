@@ -11,12 +11,12 @@ from . import _args
 from ._acquire import Spec, acquire
 from ._aio import AsyncLock, acquire_async, enter_block, in_thread
 from ._args import Duration
+from ._attempt import Call
 from ._blocks import Blocks, Site
 from ._core import Core
 from ._errors import Locked, WaitTimeout
 from ._info import lock_info
 from ._lock import ASYNC_REMEDY, BaseLock, Lock
-from ._node import Call
 from ._runtime import caller, reraise_interrupt, running_loop
 
 F = TypeVar("F", bound=Callable[..., Any])

@@ -2,27 +2,29 @@
 
 from __future__ import annotations
 
-import _socket
 import encodings.idna  # noqa: F401  (getaddrinfo would import it lazily, which a signal can break)
+import functools
 import http.client
 import json
 import os
 import socket
 import ssl
 import urllib.parse
-from typing import Any, Callable, Mapping, NamedTuple, Optional, TypeVar, Union
+from typing import Any, Callable, NamedTuple, Optional, TypeVar, Union
 
 from . import _args
-from ._errors import CoorddError, closed_error, error
-from ._runtime import Flag, in_native_pool, process, reraise_interrupt, scheduler
+from ._attempt import Attempt, reraise_foreign
+from ._errors import CoorddError, error
+from ._http import Connection
+from ._runtime import in_native_pool, process, reraise_interrupt, scheduler
 
 T = TypeVar("T")
 Authority = Union[str, "os.PathLike[str]", ssl.SSLContext]
 Json = dict[str, Any]
 
 CONNECT_TIMEOUT = 2.0
-MAX_RESPONSE = 4 << 20
-_MAX_IDLE = 16
+_MAX_IDLE = 64
+_PATH_SAFE = "/%:@!$&'()*+,;="
 
 
 class NoResponse(Exception):
@@ -46,56 +48,31 @@ def expect(what: str, got: object, wanted: object) -> None:
         raise Mismatch(f"the response is for the {what} {got!r}, the request for {wanted!r}")
 
 
-def reraise_foreign(err: BaseException) -> None:
-    """Raises err again if the program raised it during I/O, and the network did not."""
-    reraise_interrupt(err)
-    # gevent.Timeout and similar tools inject exceptions without a handler's frame.
-    if isinstance(err, TimeoutError) and err.errno is None and "timed out" not in str(err):
-        raise err
-
-
-class Call:
-    """An operation in flight, which another thread or a signal handler can cancel."""
-
-    def __init__(self) -> None:
-        self.process = process()
-        self.cancelled = Flag()
-        self.sock: Optional[socket.socket] = None
-        self.sent = False  # the latest attempt may have reached a node
-        self.unresolved = 0  # attempts that were sent and not definitely rejected
-
-    def check(self) -> None:
-        if self.process is not process():  # greenlets and generators survive a fork
-            raise error("CLOSED", "the call belongs to the process that forked this one")
-        if self.cancelled.is_set:
-            raise closed_error()
-
-    def cancel(self) -> None:
-        self.cancelled.set()
-        sock = self.sock
-        # Use the plain socket: the wrappers of TLS, gevent and eventlet are not thread-safe.
-        plain = getattr(sock, "_sock", None) or getattr(sock, "fd", None) or sock
-        if isinstance(plain, _socket.socket) and self.process is process():
-            try:
-                _socket.socket.shutdown(plain, socket.SHUT_RDWR)
-            except OSError as err:  # the socket is closed
-                reraise_interrupt(err)
-
-
 class Message(NamedTuple):
     """One HTTP request."""
 
     method: str
     path: str
-    body: bytes
-    headers: Mapping[str, str]
+    body: str  # ASCII
+    headers: str  # each line ends with CRLF
 
 
-class Timeouts(NamedTuple):
-    """The limits of one attempt, in seconds."""
+# Every release serves this path without a login, and without its disk or its peers.
+_PROBE = Message("HEAD", "/livez", "", "")
 
-    connect: float  # also applies to the TLS handshake
-    response: float
+
+class Latency:
+    """The recent peak of a response time, in seconds."""
+
+    def __init__(self) -> None:
+        self._peak = 0.0
+
+    def record(self, sample: float) -> None:
+        self._peak = max(sample, 0.8 * self._peak)
+
+    def limit(self, least: float) -> float:
+        """Returns the time after which a response is late."""
+        return max(least, 3 * self._peak)
 
 
 def decode(status: int, data: bytes, parse: Callable[[Json], T]) -> T:
@@ -131,38 +108,47 @@ class Node:
         if authority is not None and url.scheme != "https":
             raise ValueError(f"invalid address {address!r}: must begin with https:// if ca is set")
         self.url = f"{url.scheme}://{url.netloc}"
-        self._host, self._base = url.hostname, url.path.rstrip("/") + "/api/v1"
-        self._default_port = 443 if url.scheme == "https" else 80
-        self._port = self._default_port if url.port is None else url.port
+        self.latency = Latency()  # of probes
+        self._host, self._base = url.hostname, urllib.parse.quote(url.path.rstrip("/"), _PATH_SAFE)
+        default_port = 443 if url.scheme == "https" else 80
+        self._port = default_port if url.port is None else url.port
+        self._host_header = _host_header(self._host, self._port, default_port)
         self._authority = authority
         self._tls = (ssl.SSLContext, _context(authority)) if url.scheme == "https" else None
-        self._pools: dict[tuple[object, ...], list[http.client.HTTPConnection]] = {}
+        self._pools: dict[tuple[object, ...], list[Connection]] = {}
         self._closed = False
 
-    def exchange(self, call: Call, timeouts: Timeouts, message: Message,
-                 parse: Callable[[Json], T]) -> T:
+    def exchange(self, attempt: Attempt, message: Message, parse: Callable[[Json], T]) -> T:
         """Sends one request and parses its response."""
+        return self._pooled(attempt, message, lambda status, data: decode(status, data, parse))
+
+    def probe(self, attempt: Attempt) -> int:
+        """Sends a request without an effect, and returns the status of its response."""
+        return self._pooled(attempt, _PROBE, lambda status, _: status)
+
+    def _pooled(self, attempt: Attempt, message: Message, read: Callable[[int, bytes], T]) -> T:
         pool = self._pool()
         conn = _pop(pool)
         if conn is not None:
             try:
-                return self._exchange(conn, pool, call, timeouts, message, parse)
+                return self._exchange(conn, pool, attempt, message, read)
             except (ConnectionError, ssl.SSLEOFError, http.client.BadStatusLine, BadResponse) as e:
                 reraise_interrupt(e)  # otherwise the idle connection was stale: use a new one
-        return self._exchange(self._connection(), pool, call, timeouts, message, parse)
+            _drain(pool)  # the others have been idle for longer
+        return self._exchange(None, pool, attempt, message, read)
 
-    def _exchange(self, conn: http.client.HTTPConnection, pool: list[http.client.HTTPConnection],
-                  call: Call, timeouts: Timeouts, message: Message,
-                  parse: Callable[[Json], T]) -> T:
-        reusable = False
+    def _exchange(self, conn: Optional[Connection], pool: list[Connection], attempt: Attempt,
+                  message: Message, read: Callable[[int, bytes], T]) -> T:
+        call, reusable = attempt.call, False
         try:
-            with self._send(conn, call, timeouts, message) as response:
-                data = response.read(MAX_RESPONSE)
-                if response.length or response.read(1):
-                    raise http.client.HTTPException("the response is truncated or too large")
+            call.sent = False
+            if conn is None:
+                conn = self._connect(attempt)
+            status = self._send(conn, attempt, message)
+            data = conn.read_body(attempt)
             if call.process is not process():
                 call.check()
-            result = decode(response.status, data, parse)
+            result = read(status, data)
             reusable = True
             return result
         except CoorddError as err:
@@ -171,26 +157,37 @@ class Node:
             if reusable and err.code not in ("TIMEOUT", "OUTCOME_UNKNOWN") and call.sent:
                 call.unresolved -= 1
             raise
-        except socket.timeout as err:
+        except FAILURES as err:
             reraise_foreign(err)
+            if not attempt.interrupted and not isinstance(err, socket.timeout):
+                raise
             if call.sent:
                 raise NoResponse("the request timed out") from None
-            raise
+            raise socket.timeout("timed out") from None
         finally:
-            call.sock = None  # before the check: cancel must not hit a pooled connection
-            if (reusable and conn.sock and not call.cancelled.is_set and len(pool) < _MAX_IDLE
-                    and not in_native_pool()):
-                pool.append(conn)
-                if self._closed:
-                    _drain(pool)
-            else:
-                conn.close()
+            # Before the checks: a cancellation or interruption must not hit a pooled connection.
+            call.sock = attempt.sock = None
+            if conn is not None:
+                self._finish(conn, pool,
+                             reusable and not call.cancelled.is_set and not attempt.interrupted)
 
-    def stream(self, call: Call, timeout: float, message: Message) -> Stream:
-        """Sends a request on a connection of its own, and returns the response unread."""
-        conn = self._connection()
+    def _finish(self, conn: Connection, pool: list[Connection], reusable: bool) -> None:
+        if reusable and conn.reusable and len(pool) < _MAX_IDLE and not in_native_pool():
+            pool.append(conn)
+            if self._closed:
+                _drain(pool)
+        else:
+            conn.close()
+
+    def stream(self, attempt: Attempt, message: Message) -> Connection:
+        """Sends a request on a connection of its own, and leaves a successful response unread."""
+        attempt.call.sent = False
+        conn = self._connect(attempt)
         try:
-            return Stream(conn, self._send(conn, call, Timeouts(timeout, timeout), message))
+            status = self._send(conn, attempt, message)
+            if status != 200:
+                decode(status, conn.read_body(attempt), bool)
+            return conn
         except BaseException:
             conn.close()
             raise
@@ -200,77 +197,91 @@ class Node:
         for pool in self._pools.copy().values():
             _drain(pool)
 
+    def drop_idle(self) -> None:
+        _drain(self._pool())
+
     def drop_inherited(self) -> None:
         """Closes this process's copies of its parent's idle connections. That sends nothing."""
         for key in self._pools.copy():
             if key[0] is not process():
                 _drain(self._pools.pop(key, []))
 
-    def _pool(self) -> list[http.client.HTTPConnection]:
+    def _pool(self) -> list[Connection]:
         # A socket from before a monkey patch blocks all greenlets, and a green socket works only
         # in the native thread that created it.
         return self._pools.setdefault((process(), scheduler()), [])
 
-    def _connection(self) -> http.client.HTTPConnection:
-        conn = http.client.HTTPConnection(self._host, self._port)
-        conn.default_port = self._default_port
-        conn.auto_open = 0
-        return conn
+    def _send(self, conn: Connection, attempt: Attempt, message: Message) -> int:
+        method, path, body, headers = message
+        length = f"Content-Length: {len(body)}\r\n" if body else ""
+        text = f"{method} {self._base}{path} HTTP/1.1\r\n{self._host_header}{headers}{length}\r\n"
+        attempt.use(conn.sock)
+        attempt.allow(attempt.response_timeout)
+        if message is not _PROBE:
+            call = attempt.call
+            call.unresolved += 1
+            call.sends += 1
+            call.sent = True
+        return conn.request(attempt, (text + body).encode("ascii"))
 
-    def _send(self, conn: http.client.HTTPConnection, call: Call, timeouts: Timeouts,
-              message: Message) -> http.client.HTTPResponse:
-        call.sent = False
-        connect_timeout = min(timeouts.connect, timeouts.response, CONNECT_TIMEOUT)
-        sock = call.sock = conn.sock or self._connect(conn, call, connect_timeout)
-        sock.settimeout(timeouts.response)
-        call.check()
-        call.unresolved += 1
-        call.sent = True
-        conn.request(message.method, self._base + message.path, message.body, message.headers)
-        return conn.getresponse()
-
-    def _connect(self, conn: http.client.HTTPConnection, call: Call,
-                 timeout: float) -> socket.socket:
+    def _connect(self, attempt: Attempt) -> Connection:
+        timeout = min(attempt.connect_timeout, attempt.response_timeout, CONNECT_TIMEOUT)
         # socket.create_connection would swallow an OSError that a signal handler raises.
         failure = OSError(f"{self._host} has no address")
-        for family, kind, protocol, _, address in socket.getaddrinfo(
-                self._host, self._port, 0, socket.SOCK_STREAM):
+        for target in socket.getaddrinfo(self._host, self._port, 0, socket.SOCK_STREAM):
             try:
-                sock = call.sock = conn.sock = socket.socket(family, kind, protocol)
-                call.check()
-                sock.settimeout(timeout)
-                sock.connect(address)
+                attempt.allow(timeout)
+                sock = attempt.block(functools.partial(_dial, attempt, target))
                 break
             except OSError as err:
                 reraise_foreign(err)
-                conn.close()
                 failure = err
         else:
             raise failure
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if self._tls is not None:
-            if self._tls[0] is not ssl.SSLContext:  # gevent or eventlet has patched `ssl`
-                self._tls = (ssl.SSLContext, _context(self._authority))
-            # The wrapper detaches the plain socket, so cancel needs it before the handshake blocks.
-            sock = call.sock = conn.sock = self._tls[1].wrap_socket(
-                sock, server_hostname=self._host, do_handshake_on_connect=False)
-            call.check()
-            sock.do_handshake()
+        try:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if self._tls is not None:
+                if self._tls[0] is not ssl.SSLContext:  # gevent or eventlet has patched `ssl`
+                    self._tls = (ssl.SSLContext, _context(self._authority))
+                # The wrapper detaches the plain socket, so cancel needs it before the handshake.
+                sock = self._tls[1].wrap_socket(sock, server_hostname=self._host,
+                                                do_handshake_on_connect=False)
+                attempt.use(sock)
+                attempt.allow(timeout)
+                attempt.block(functools.partial(_shake_hands, sock))
+            return Connection(sock)
+        except BaseException:
+            sock.close()
+            raise
+
+
+def _host_header(host: str, port: int, default_port: int) -> str:
+    name = host if host.isascii() else host.encode("idna").decode()
+    if ":" in name:
+        name = f"[{name.partition('%')[0]}]"  # an IPv6 address, without its zone
+    return f"Host: {name}\r\n" if port == default_port else f"Host: {name}:{port}\r\n"
+
+
+def _dial(attempt: Attempt, target: tuple[Any, ...], timeout: float) -> socket.socket:
+    """Uses a new socket for each call, because a connect cannot resume after a timeout."""
+    family, kind, protocol, _, address = target
+    sock = socket.socket(family, kind, protocol)
+    try:
+        attempt.use(sock)
+        sock.settimeout(timeout)
+        sock.connect(address)
         return sock
+    except BaseException:
+        sock.close()
+        raise
 
 
-class Stream(NamedTuple):
-    """A response that is read as it arrives."""
-
-    conn: http.client.HTTPConnection
-    response: http.client.HTTPResponse
-
-    def close(self) -> None:
-        self.response.close()
-        self.conn.close()
+def _shake_hands(sock: ssl.SSLSocket, timeout: float) -> None:
+    sock.settimeout(timeout)
+    sock.do_handshake()
 
 
-def _pop(pool: list[http.client.HTTPConnection]) -> Optional[http.client.HTTPConnection]:
+def _pop(pool: list[Connection]) -> Optional[Connection]:
     try:
         return pool.pop()
     except IndexError as err:
@@ -278,7 +289,7 @@ def _pop(pool: list[http.client.HTTPConnection]) -> Optional[http.client.HTTPCon
         return None
 
 
-def _drain(pool: list[http.client.HTTPConnection]) -> None:
+def _drain(pool: list[Connection]) -> None:
     while (conn := _pop(pool)) is not None:
         conn.close()
 

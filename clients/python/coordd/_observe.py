@@ -5,15 +5,15 @@ from __future__ import annotations
 import base64
 import contextlib
 import dataclasses
-import http.client
 import json
 import socket
 from typing import Generator, Iterator, Optional
 
+from ._attempt import Attempt, Call, reraise_foreign
 from ._core import Core
 from ._errors import OUTAGE, CoorddError
-from ._node import (FAILURES, MAX_RESPONSE, BadResponse, Call, Json, NoResponse, decode, error_of,
-                    reraise_foreign)
+from ._http import Connection
+from ._node import FAILURES, BadResponse, Json, NoResponse, error_of
 from ._runtime import log
 from ._time import monotonic
 
@@ -108,16 +108,22 @@ def _follow(core: Core, path: str, call: Call, at: int) -> Iterator[Optional[Lea
     transport = core.transport
     node = transport.nodes[at % len(transport.nodes)]
     message = transport.message("GET", path + "/events", {}, {"Accept": "text/event-stream"})
-    with contextlib.closing(node.stream(call, _QUIET, message)) as stream:
-        sock, response = call.sock, stream.response
-        if response.status != 200:
-            decode(response.status, response.read(MAX_RESPONSE), bool)
+    attempt = transport.attempt(call, node, _QUIET, _QUIET)
+    try:
+        stream = node.stream(attempt, message)
+    finally:
+        attempt.ended = True
+    with contextlib.closing(stream):
         index, leader = read_leader(core, path, call)
         yield leader
         while True:
-            call.sock = sock  # a read replaces it
-            call.check()
-            kind, event = _next_event(response)
+            attempt = transport.attempt(call, node, _QUIET, _QUIET)
+            attempt.queued = True
+            try:
+                attempt.use(stream.sock)
+                kind, event = _next_event(stream, attempt)
+            finally:
+                attempt.ended = True
             if kind == "ERROR":
                 raise error_of(event)
             # An event only triggers a read: the stream does not always carry the leader's value.
@@ -126,11 +132,11 @@ def _follow(core: Core, path: str, call: Call, at: int) -> Iterator[Optional[Lea
                 yield leader
 
 
-def _next_event(response: http.client.HTTPResponse) -> tuple[str, Json]:
+def _next_event(stream: Connection, attempt: Attempt) -> tuple[str, Json]:
     kind = ""
     while True:
-        line = response.readline(MAX_RESPONSE)
-        if not line.endswith(b"\n"):
+        line = stream.read_line(attempt)
+        if line is None:
             raise NoResponse("the event stream ended")
         field, _, value = line.partition(b":")
         if field == b"event":

@@ -162,7 +162,7 @@ def stop_delegate(timeout: float) -> None:
         sleep(_DELEGATE_POLL)  # Python 3.12 and earlier cannot join a thread of `_thread`
 
 
-def _in_uwsgi_master() -> bool:
+def in_uwsgi_master() -> bool:
     worker_id = getattr(sys.modules.get("uwsgi"), "worker_id", None)
     return worker_id is not None and worker_id() == 0
 
@@ -173,7 +173,7 @@ def join_before_fork(timeout: float) -> None:
     uWSGI forks without resetting the GIL. If a thread holds the GIL at that moment, the worker
     waits for it forever.
     """
-    if _prefork and _in_uwsgi_master() and threading.current_thread() not in _prefork:
+    if _prefork and in_uwsgi_master() and threading.current_thread() not in _prefork:
         end = monotonic() + timeout
         while _prefork:
             _prefork.pop().join(max(0.0, end - monotonic()))
@@ -204,7 +204,7 @@ def spawn(target: Callable[[], object]) -> bool:
         if "new thread" not in str(err):  # no thread is available, or Python 3.12 is exiting
             raise
         return False
-    if _in_uwsgi_master():
+    if in_uwsgi_master():
         _prefork[:] = [*(t for t in _prefork if t.is_alive()), thread]
     return True
 

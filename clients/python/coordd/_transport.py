@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import http.client
 import json
 import math
@@ -10,10 +11,12 @@ import ssl
 import urllib.parse
 from typing import Callable, Mapping, Optional, TypeVar, Union
 
+from ._attempt import Attempt, Call, reraise_foreign
 from ._errors import OUTAGE, CoorddError, error
-from ._node import (CONNECT_TIMEOUT, FAILURES, BadResponse, Call, Json, Message, Mismatch, Node,
-                    NoResponse, Timeouts, reraise_foreign)
-from ._runtime import log
+from ._monitor import Monitor
+from ._node import (CONNECT_TIMEOUT, FAILURES, BadResponse, Json, Latency, Message, Mismatch, Node,
+                    NoResponse)
+from ._runtime import log, process, scheduler
 from ._time import Instant, monotonic, now
 
 T = TypeVar("T")
@@ -22,6 +25,7 @@ Params = Union[Json, Callable[[], Json]]  # a function is called for each attemp
 _OVERTIME = 1.0  # how long after the end of a wait its response may arrive
 _MIN_ATTEMPT = 0.25  # a shorter attempt would only leave its outcome unknown
 _MIN_SHARE = 0.5  # a healthy node needs less time for a renewal
+_MAX_SILENCE = 20.0  # of one attempt of a wait
 _MAX_MISMATCHES = 3
 
 
@@ -35,7 +39,9 @@ class Transport:
     def __init__(self, nodes: list[Node], headers: Mapping[str, str], common: Json,
                  timeout: float) -> None:
         self.nodes, self.timeout = nodes, timeout
-        self._headers, self._common = headers, common
+        self._headers, self._common = _header_lines(headers), common
+        self._latency = Latency()  # of requests that do not wait
+        self._monitors: dict[tuple[object, ...], Monitor] = {}
         self.current = 0  # modulo the number of nodes
         # Waits outlast an outage only once a node was reached: a wrong address must fail.
         self.reached = False
@@ -43,29 +49,47 @@ class Transport:
     def message(self, method: str, path: str, params: Params,
                 headers: Optional[Mapping[str, str]] = None) -> Message:
         fields = {**self._common, **(params() if callable(params) else params)}
-        headers = {**self._headers, **(headers or {})}
+        lines = self._headers + _header_lines(headers) if headers else self._headers
         if method == "GET":
-            return Message(method, f"{path}?{urllib.parse.urlencode(fields)}", b"", headers)
-        return Message(method, path, json.dumps(fields).encode(), headers)
+            return Message(method, f"/api/v1{path}?{urllib.parse.urlencode(fields)}", "", lines)
+        return Message(method, "/api/v1" + path, json.dumps(fields) if fields else "{}", lines)
+
+    def attempt(self, call: Call, node: Node, connect_timeout: float,
+                response_timeout: float) -> Attempt:
+        """Returns an attempt that is interrupted if the node freezes. Set `ended` at its end."""
+        return Attempt(call, connect_timeout, response_timeout,
+                       functools.partial(self._watch, node))
+
+    def _watch(self, node: Node, attempt: Attempt) -> None:
+        monitor = Monitor(node, self.nodes, self._latency, self._prefer)
+        self._monitors.setdefault((process(), scheduler(), node), monitor).watch(attempt)
+
+    def _prefer(self, frozen: Node, other: Node) -> None:
+        at, count = self.current, len(self.nodes)
+        if self.nodes[at % count] is frozen:
+            self.current = at + (self.nodes.index(other) - at) % count
 
     def send(self, call: Call, method: str, path: str, params: Params, parse: Callable[[Json], T],
              *, headers: Optional[Mapping[str, str]] = None, timeout: Optional[float] = None,
-             wait: float = 0, ttl: float = 0, lease: bool = False) -> tuple[Instant, T]:
+             wait: float = 0, ttl: float = 0, lease: bool = False,
+             repeatable: bool = True) -> tuple[Instant, T]:
         """Retries until a node responds. Returns when that attempt was sent, and its result.
 
         A request with `wait` queues for a lock of `ttl`. Silence is normal during the wait, and
-        raises Overdue after it. With `lease`, a lock is lost when `timeout` ends.
+        raises Overdue after it. With `lease`, a lock is lost when `timeout` ends. A request
+        that is not `repeatable` follows a probe, and is not interrupted once it has been sent.
         """
         timeout = self.timeout if timeout is None else timeout
         # A place in the queue survives its node if the retry arrives within the TTL.
-        per_attempt = min(ttl / 2, 20) if wait else min(timeout / 3, self.timeout)
+        per_attempt = min(ttl / 2, _MAX_SILENCE) if wait else min(timeout / 3, self.timeout)
         # A frozen node completes no TLS handshake, and must leave time for the other nodes.
         connect_timeout = min_connect_timeout = max(_MIN_ATTEMPT, timeout / 3)
         start = monotonic()
         due = start + wait if wait else math.inf
         end, retry_until = start + wait + timeout, start + timeout
-        failures = _Failures(len({node.url for node in self.nodes}))
-        unresolved, backoff, attempts, warned = call.unresolved, 0.01, 0, False
+        failures: Optional[_Failures] = None
+        unresolved, backoff, warned = call.unresolved, 0.01, False
+        attempts = interruptions = 0
         while True:
             at = self.current
             node = self.nodes[at % len(self.nodes)]
@@ -75,21 +99,35 @@ class Transport:
                 per_attempt = min(per_attempt, self._share(end - began))
             limit = max(min(_MIN_ATTEMPT, timeout),
                         min(per_attempt, end - began, max(0, due - began) + _OVERTIME))
+            attempt = self.attempt(call, node, connect_timeout, limit)
+            attempt.interruptions, attempt.repeatable = interruptions, repeatable
+            # A retry of a short wait could arrive after its end, and begin another wait.
+            attempt.queued = wait > 0 and (attempts > 0 or wait <= _OVERTIME)
             failure: Exception
             try:
-                result = node.exchange(call, Timeouts(connect_timeout, limit), message, parse)
+                if not repeatable:
+                    node.probe(attempt)
+                result = node.exchange(attempt, message, parse)
                 self.reached = True
+                if not wait:
+                    self._latency.record(monotonic() - began)
                 return sent, result
             except CoorddError as err:
                 reraise_foreign(err)
                 self.reached = self.reached or call.sent
                 if not err.retryable and err.code != "OUTCOME_UNKNOWN":
+                    if not wait:
+                        self._latency.record(monotonic() - began)
                     raise
                 failure = err
             except FAILURES as err:
                 reraise_foreign(err)
                 failure = err
+            finally:
+                attempt.ended = True
             call.check()
+            interruptions = interruptions + 1 if attempt.interrupted else 0
+            failures = failures or _Failures(len({node.url for node in self.nodes}))
             if failures.add(node.url, failure, call.sent):
                 self.reached = True
             if self.current == at:
@@ -126,6 +164,10 @@ class Transport:
     def outlasts(self, err: CoorddError) -> bool:
         """Reports whether a wait continues after this error."""
         return self.reached and err.code in OUTAGE
+
+
+def _header_lines(headers: Mapping[str, str]) -> str:
+    return "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
 
 
 class _Failures:

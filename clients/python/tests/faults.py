@@ -56,10 +56,16 @@ class Server(http.server.ThreadingHTTPServer):
 
 
 class Proxy:
-    """Passes each request to `handle`, which returns a status and JSON, or None to disconnect."""
+    """Passes each request to `handle`, which returns a status and JSON, or None to disconnect.
+
+    The proxy responds to probes itself, after calling `on_probe`.
+    """
 
     def __init__(self, test, handle=Request.forward):
         self.handle, self.requests = handle, []
+        self.probes, self.on_probe = [], lambda: None
+        self._running = threading.Event()
+        self._running.set()
         proxy, cluster = self, test.cluster
         connect = functools.partial(cluster.connection, cluster.addresses[0], timeout=60)
 
@@ -69,12 +75,20 @@ class Proxy:
                 request = Request(self.command, self.path, dict(self.headers), body, connect)
                 proxy.requests.append(request)
                 try:
+                    proxy._running.wait()
                     response = proxy.handle(request)
+                    proxy._running.wait()
                     if response is not None:
                         self.wfile.write(b"HTTP/1.0 %d -\r\n\r\n%s" % (
                             response[0], json.dumps(response[1]).encode()))
                 except (OSError, http.client.HTTPException):
                     pass  # the client or the node has disconnected
+
+            def do_HEAD(self):
+                proxy.probes.append(self.path)
+                proxy.on_probe()
+                proxy._running.wait()
+                self.wfile.write(b"HTTP/1.0 200 -\r\n\r\n")
 
             do_POST = do_PUT = do_DELETE = do_GET
 
@@ -83,6 +97,11 @@ class Proxy:
         threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
         test.addCleanup(server.server_close)
         test.addCleanup(server.shutdown)
+        test.addCleanup(self._running.set)
+
+    def freeze(self):
+        """Withholds all responses until the test ends."""
+        self._running.clear()
 
     def sent(self, method):
         return [request for request in self.requests if request.method == method]

@@ -1,0 +1,130 @@
+// Detects a frozen node. The Python client follows the same rules.
+//
+// A frozen node and a queued request are both silent, so a timeout cannot separate them. While a
+// node has slow attempts, the monitor probes the node instead. If a probe is late, and another node
+// responds first, the monitor interrupts the attempts. Their retries keep their keys and queue
+// positions.
+//
+// A single address may be a load balancer, whose probes and requests reach different nodes. There,
+// a second connection replaces the other node, and a late attempt is also interrupted if probes
+// succeed.
+
+'use strict'
+
+const { Attempt } = require('./attempt.cjs')
+const { monotonic, sleep } = require('./clock.cjs')
+const { CoorddError } = require('./errors.cjs')
+
+/** @typedef {import('./endpoint.cjs').Endpoint} Endpoint */
+
+const interval = 400
+const balancerInterval = 200 // each probe reaches only one of the nodes
+const probeLate = 300
+const probeTimeouts = { connect: 2000, response: 2000 }
+const headStart = 20 // for the late probe: the client or the network may have delayed both probes
+// An attempt is interrupted only after this time, which doubles with each interruption of the
+// request. That bounds the retries, and lets a slow cluster respond in the end.
+const minAge = 250
+const balancerMinAge = 500 // if no probe was late
+
+class Monitor {
+  #endpoint
+  #others
+  #latency
+  #prefer
+  /** @type {Set<Attempt>} */
+  #attempts = new Set()
+  #running = false
+
+  /**
+   * @param {Endpoint} endpoint @param {Endpoint[]} endpoints
+   * @param {import('./endpoint.cjs').Latency} latency of requests
+   * @param {(frozen: Endpoint, other: Endpoint) => void} prefer redirects later requests
+   */
+  constructor(endpoint, endpoints, latency, prefer) {
+    const others = endpoints.filter(other => other.origin !== endpoint.origin)
+    this.#endpoint = endpoint
+    this.#others = [...new Map(others.map(other => [other.origin, other])).values()]
+    this.#latency = latency
+    this.#prefer = prefer
+  }
+
+  /** @type {(attempt: Attempt) => void} */
+  watch = attempt => {
+    this.#attempts.add(attempt)
+    if (!this.#running) this.#run()
+  }
+
+  #pending() {
+    for (const attempt of this.#attempts) if (attempt.ended) this.#attempts.delete(attempt)
+    return [...this.#attempts]
+  }
+
+  async #run() {
+    this.#running = true
+    while (this.#pending().length) {
+      const next = monotonic() + (this.#others.length ? interval : balancerInterval)
+      await this.#check()
+      await sleep(Math.max(1, next - monotonic()), true)
+    }
+    this.#running = false
+  }
+
+  async #check() {
+    const probe = new Attempt(late => this.#suspect(late), this.#endpoint.latency.limit(probeLate))
+    const status = await statusOf(this.#endpoint, probe)
+    if (status !== undefined && !probe.slow && !this.#others.length) {
+      this.#interrupt(this.#latency.limit(balancerMinAge), true)
+    }
+  }
+
+  /** @param {Attempt} probe */
+  #suspect(probe) {
+    for (const other of this.#others) this.#compare(other, probe)
+    if (this.#others.length) return
+    this.#endpoint.closeIdleConnections() // a new connection may reach another node
+    this.#compare(this.#endpoint, probe)
+  }
+
+  /** @param {Endpoint} other @param {Attempt} probe */
+  async #compare(other, probe) {
+    const status = await statusOf(other, new Attempt())
+    if (status === undefined || status >= 500) return
+    // The late probe continues, so that its response can raise the node's limit.
+    for (;;) {
+      await sleep(headStart, true)
+      if (probe.ended) return
+      this.#prefer(this.#endpoint, other)
+      this.#interrupt(minAge, false)
+      if (other === this.#endpoint) probe.interrupt()
+    }
+  }
+
+  /** @param {number} age @param {boolean} spareQueued */
+  #interrupt(age, spareQueued) {
+    for (const attempt of this.#pending()) {
+      if (monotonic() - attempt.began < age * 2 ** attempt.interruptions) continue
+      if (attempt.sent && (!attempt.repeatable || spareQueued && attempt.queued)) continue
+      attempt.interrupt()
+    }
+  }
+}
+
+/**
+ * @param {Endpoint} endpoint @param {Attempt} probe
+ * @returns {Promise<number | undefined>} the status of the response, if there is one
+ */
+async function statusOf(endpoint, probe) {
+  try {
+    const status = await endpoint.probe({ signals: [], background: true }, probeTimeouts, probe)
+    endpoint.latency.record(monotonic() - probe.began)
+    return status
+  } catch (err) {
+    if (!(err instanceof CoorddError)) throw err
+    return undefined
+  } finally {
+    probe.end()
+  }
+}
+
+module.exports = { Monitor }

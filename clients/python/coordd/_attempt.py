@@ -1,0 +1,108 @@
+"""An operation in flight, and its attempts."""
+
+from __future__ import annotations
+
+import _socket
+import socket
+from typing import Callable, Optional, TypeVar
+
+from ._errors import closed_error, error
+from ._runtime import Flag, process, reraise_interrupt
+from ._time import monotonic
+
+T = TypeVar("T")
+
+SLOW = 0.2  # an attempt is slow after this much silence
+_MIN_TIMEOUT = 0.01  # a process that was paused past a deadline still reads what has arrived
+
+
+def reraise_foreign(err: BaseException) -> None:
+    """Raises err again if the program raised it during I/O, and the network did not."""
+    reraise_interrupt(err)
+    # gevent.Timeout and similar tools inject exceptions without a handler's frame.
+    if isinstance(err, TimeoutError) and err.errno is None and "timed out" not in str(err):
+        raise err
+
+
+class Call:
+    """An operation in flight, which another thread or a signal handler can cancel."""
+
+    def __init__(self) -> None:
+        self.process = process()
+        self.cancelled = Flag()
+        self.sock: Optional[socket.socket] = None
+        self.sent = False  # the latest attempt may have reached a node
+        self.sends = 0  # how often a request was written to a connection
+        self.unresolved = 0  # attempts that were sent and not definitely rejected
+
+    def check(self) -> None:
+        if self.process is not process():  # greenlets and generators survive a fork
+            raise error("CLOSED", "the call belongs to the process that forked this one")
+        if self.cancelled.is_set:
+            raise closed_error()
+
+    def cancel(self) -> None:
+        self.cancelled.set()
+        sock = self.sock
+        if sock is not None and self.process is process():
+            _shut_down(sock)
+
+
+class Attempt:
+    """One attempt of a call at one node. Another thread can interrupt a slow attempt."""
+
+    sock: Optional[socket.socket] = None
+    slow = interrupted = ended = False
+    slow_after = SLOW
+    interruptions = 0  # of the earlier attempts of the same request
+    queued = False  # the request may be waiting in a queue, so a healthy node is silent too
+    repeatable = True  # a late duplicate of the request is harmless
+
+    def __init__(self, call: Call, connect_timeout: float, response_timeout: float,
+                 on_slow: Optional[Callable[[Attempt], object]] = None) -> None:
+        self.call, self._on_slow = call, on_slow
+        self.connect_timeout = connect_timeout  # also applies to the TLS handshake
+        self.response_timeout = response_timeout
+        self.began = monotonic()
+        self.deadline = self.began + response_timeout
+
+    def allow(self, timeout: float) -> None:
+        """Sets the deadline of the next steps."""
+        self.deadline = monotonic() + timeout
+
+    def use(self, sock: socket.socket) -> None:
+        """Exposes a socket to cancellation and interruption."""
+        self.sock = self.call.sock = sock
+        self.call.check()
+        if self.interrupted:
+            raise socket.timeout("timed out")
+
+    def block(self, step: Callable[[float], T]) -> T:
+        """Runs a step of I/O that takes a timeout, and that can be called again after it."""
+        on_slow = self._on_slow
+        if on_slow is not None and not self.slow and monotonic() + self.slow_after < self.deadline:
+            try:
+                return step(self.slow_after)
+            except socket.timeout as err:
+                reraise_foreign(err)
+                err.__traceback__ = None  # gevent raises one instance, whose traceback would grow
+            self.slow = True
+            on_slow(self)
+        return step(max(_MIN_TIMEOUT, self.deadline - monotonic()))
+
+    def interrupt(self) -> None:
+        """Ends the attempt as its timeout would."""
+        self.interrupted = True
+        sock = self.sock
+        if sock is not None:
+            _shut_down(sock)
+
+
+def _shut_down(sock: socket.socket) -> None:
+    # Use the plain socket: the wrappers of TLS, gevent and eventlet are not thread-safe.
+    plain = getattr(sock, "_sock", None) or getattr(sock, "fd", None) or sock
+    if isinstance(plain, _socket.socket):
+        try:
+            _socket.socket.shutdown(plain, socket.SHUT_RDWR)
+        except OSError as err:  # the socket is closed
+            reraise_interrupt(err)

@@ -1,0 +1,157 @@
+"""HTTP/1.1 on one socket.
+
+http.client cannot resume a read after a timeout, which is how an attempt notices that it is slow.
+Its header parser also costs more CPU time than the rest of a request.
+"""
+
+from __future__ import annotations
+
+import re
+import socket
+from http.client import BadStatusLine, HTTPException, RemoteDisconnected
+from typing import Optional
+
+from ._attempt import Attempt
+
+MAX_RESPONSE = 4 << 20
+_MAX_HEAD = 64 << 10
+_READ_SIZE = 16 << 10  # the size of a TLS record
+
+_STATUS = re.compile(rb"HTTP/1\.([01]) (\d{3})\b")
+_FRAMING = re.compile(rb"\n(content-length|transfer-encoding|connection):([^\r\n]*)")
+_CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,8})[ \t]*(;|$)")
+
+
+class Connection:
+    """Sends one request at a time. Raises OSError or HTTPException, and is then unusable."""
+
+    def __init__(self, sock: socket.socket) -> None:
+        self.sock = sock
+        self._timeout: Optional[float] = None
+        self._input = self._output = b""
+        self._persistent = False
+        self._chunked = False
+        self._left: Optional[int] = 0  # of the body; None if a last chunk or the close ends it
+        self._lines = b""  # the part of a streamed body that read_line has not returned
+
+    @property
+    def reusable(self) -> bool:
+        return self._persistent and self._left == 0 and not self._input
+
+    def close(self) -> None:
+        self.sock.close()
+
+    def request(self, attempt: Attempt, data: bytes) -> int:
+        """Sends a request, and returns the status of the response."""
+        self._output = data
+        while self._output:
+            attempt.block(self._send)
+        status = self._read_head(attempt)
+        while status < 200:  # an interim response
+            status = self._read_head(attempt)
+        if status in (204, 304) or data.startswith(b"HEAD "):
+            self._left = 0
+        return status
+
+    def read_body(self, attempt: Attempt) -> bytes:
+        body = b""
+        while self._left != 0:
+            body += self._read_part(attempt)
+            if len(body) > MAX_RESPONSE:
+                raise HTTPException("the response is too large")
+        return body
+
+    def read_line(self, attempt: Attempt) -> Optional[bytes]:
+        """Returns the next line of the body, or None at its end."""
+        while b"\n" not in self._lines:
+            if self._left == 0:
+                return None
+            if len(self._lines) > MAX_RESPONSE:
+                raise HTTPException("a line of the response is too large")
+            self._lines += self._read_part(attempt)
+        line, _, self._lines = self._lines.partition(b"\n")
+        return line
+
+    def _read_head(self, attempt: Attempt) -> int:
+        if not self._input and not attempt.block(self._receive):
+            raise RemoteDisconnected("the connection was closed without a response")
+        if not b"HTTP/".startswith(self._input[:5]):  # another protocol may never end its "head"
+            raise BadStatusLine(repr(self._input[:100]))
+        head = self._read_until(attempt, b"\r\n\r\n")
+        start = _STATUS.match(head)
+        if start is None:
+            raise BadStatusLine(repr(head[:100]))
+        fields = dict(_FRAMING.findall(head.lower()))
+        length = fields.get(b"content-length", b"").strip()
+        self._persistent = start[1] == b"1" and b"close" not in fields.get(b"connection", b"")
+        self._chunked = b"chunked" in fields.get(b"transfer-encoding", b"")
+        if self._chunked or not length:
+            self._left = None
+        elif length.isdigit() and len(length) < 20:
+            self._left = int(length)
+        else:
+            raise HTTPException(f"invalid Content-Length {length[:100]!r}")
+        return int(start[2])
+
+    def _read_part(self, attempt: Attempt) -> bytes:
+        if self._chunked:
+            return self._read_chunk(attempt)
+        if self._left is not None:
+            part = self._read_exactly(attempt, self._left)
+            self._left = 0
+            return part
+        self._persistent = False
+        if not self._input and not attempt.block(self._receive):
+            self._left = 0
+        part, self._input = self._input, b""
+        return part
+
+    def _read_chunk(self, attempt: Attempt) -> bytes:
+        line = self._read_until(attempt, b"\r\n")
+        match = _CHUNK_SIZE.match(line)
+        if match is None:
+            raise HTTPException(f"invalid chunk size {line[:100]!r}")
+        chunk = self._read_exactly(attempt, int(match[1], 16))
+        if not chunk:
+            while self._read_until(attempt, b"\r\n"):  # trailers
+                pass
+            self._left = 0
+        elif self._read_exactly(attempt, 2) != b"\r\n":
+            raise HTTPException("a chunk of the response exceeds its size")
+        return chunk
+
+    def _read_until(self, attempt: Attempt, separator: bytes) -> bytes:
+        while separator not in self._input:
+            if len(self._input) > _MAX_HEAD:
+                raise HTTPException("the headers of the response are too large")
+            self._read_more(attempt)
+        text, _, self._input = self._input.partition(separator)
+        return text
+
+    def _read_exactly(self, attempt: Attempt, size: int) -> bytes:
+        if size > MAX_RESPONSE:
+            raise HTTPException("the response is too large")
+        while len(self._input) < size:
+            self._read_more(attempt)
+        data, self._input = self._input[:size], self._input[size:]
+        return data
+
+    def _read_more(self, attempt: Attempt) -> None:
+        if not attempt.block(self._receive):
+            raise HTTPException("the response is truncated")
+
+    def _send(self, timeout: float) -> None:
+        self._set_timeout(timeout)
+        self._output = self._output[self.sock.send(self._output):]
+
+    def _receive(self, timeout: float) -> bool:
+        """Reports whether the connection is still open."""
+        self._set_timeout(timeout)
+        data = self.sock.recv(_READ_SIZE)
+        self._input += data
+        return bool(data)
+
+    def _set_timeout(self, timeout: float) -> None:
+        if timeout != self._timeout:  # saves a system call
+            self.sock.settimeout(timeout)
+            self._timeout = timeout

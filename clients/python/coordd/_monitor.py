@@ -1,0 +1,123 @@
+"""Detects a frozen node. The JavaScript client follows the same rules.
+
+A frozen node and a queued request are both silent, so a timeout cannot separate them. While a node
+has slow attempts, one thread probes the node instead. If a probe is late, and another node responds
+first, the monitor interrupts the attempts. Their retries keep their keys and queue positions.
+
+A single address may be a load balancer, whose probes and requests reach different nodes. There, a
+second connection replaces the other node, and a late attempt is also interrupted if probes succeed.
+"""
+
+from __future__ import annotations
+
+import functools
+from typing import Callable, Optional
+
+from ._attempt import Attempt, Call, reraise_foreign
+from ._errors import CoorddError
+from ._node import FAILURES, Latency, Node
+from ._runtime import Flag, in_uwsgi_master, process, sleep, spawn
+from ._time import monotonic
+
+_INTERVAL = 0.4
+_BALANCER_INTERVAL = 0.2  # each probe reaches only one of the nodes
+_PROBE_LATE = 0.3
+_PROBE_TIMEOUT = 2.0
+_HEAD_START = 0.02  # for the late probe: the client or the network may have delayed both probes
+# An attempt is interrupted only after this time, which doubles with each interruption of the
+# request. That bounds the retries, and lets a slow cluster respond in the end.
+_MIN_AGE = 0.25
+_BALANCER_MIN_AGE = 0.5  # if no probe was late
+
+
+class Monitor:
+    """Watches the slow attempts of one process and scheduler at one node."""
+
+    def __init__(self, node: Node, nodes: list[Node], latency: Latency,
+                 prefer: Callable[[Node, Node], object]) -> None:
+        """`latency` is that of requests. `prefer(frozen, other)` redirects later requests."""
+        self._node, self._latency, self._prefer = node, latency, prefer
+        self._others = list({n.url: n for n in nodes if n.url != node.url}.values())
+        self._process = process()
+        self._attempts: set[Attempt] = set()
+        self._role: dict[str, object] = {}  # the thread that probes
+
+    def watch(self, attempt: Attempt) -> None:
+        """Without a thread, the attempt ends at its timeout."""
+        if in_uwsgi_master():  # a thread must not outlast the request: see join_before_fork
+            return
+        self._attempts.add(attempt)
+        if not self._role:
+            spawn(self._run)
+
+    def _pending(self) -> set[Attempt]:
+        if self._process is not process():
+            return set()
+        for attempt in self._attempts.copy():
+            # The deadline covers an attempt whose end an exception has skipped.
+            if attempt.ended or monotonic() > attempt.deadline + _PROBE_TIMEOUT:
+                self._attempts.discard(attempt)
+        return self._attempts.copy()
+
+    def _run(self) -> None:
+        me = object()
+        # The outer loop picks up an attempt that was added while this thread still had the role.
+        while self._pending() and self._role.setdefault("thread", me) is me:
+            try:
+                while self._pending():
+                    began = monotonic()
+                    self._check()
+                    sleep(began + (_INTERVAL if self._others else _BALANCER_INTERVAL) - monotonic())
+            finally:
+                del self._role["thread"]
+
+    def _check(self) -> None:
+        done = Flag()
+        probe = Attempt(Call(), _PROBE_TIMEOUT, _PROBE_TIMEOUT, lambda p: self._suspect(p, done))
+        probe.slow_after = self._node.latency.limit(_PROBE_LATE)
+        try:
+            status = _status(self._node, probe)
+        finally:
+            done.set()
+        if status is not None and not probe.slow and not self._others:
+            self._interrupt(self._latency.limit(_BALANCER_MIN_AGE), spare_queued=True)
+
+    def _suspect(self, probe: Attempt, done: Flag) -> None:
+        if not self._others:
+            self._node.drop_idle()  # a new connection may reach another node
+        for other in self._others or [self._node]:
+            spawn(functools.partial(self._compare, other, probe, done))
+
+    def _compare(self, other: Node, probe: Attempt, done: Flag) -> None:
+        status = _status(other, Attempt(Call(), _PROBE_TIMEOUT, _PROBE_TIMEOUT))
+        if status is None or status >= 500:
+            return
+        # The late probe continues, so that its response can raise the node's limit.
+        while not done.wait(_HEAD_START) and self._process is process():
+            self._prefer(self._node, other)
+            self._interrupt(_MIN_AGE, spare_queued=False)
+            if other is self._node:
+                probe.interrupt()
+
+    def _interrupt(self, min_age: float, spare_queued: bool) -> None:
+        late = [attempt for attempt in self._pending()
+                if monotonic() - attempt.began >= min_age * 2 ** min(attempt.interruptions, 10)
+                and (not attempt.call.sent
+                     or attempt.repeatable and not (spare_queued and attempt.queued))]
+        if late:
+            self._node.drop_idle()  # the idle connections may lead to the frozen node too
+        for attempt in late:
+            attempt.interrupt()
+
+
+def _status(node: Node, probe: Attempt) -> Optional[int]:
+    """Returns the status of the response to a probe, or None without a response."""
+    try:
+        status = node.probe(probe)
+    except (CoorddError, *FAILURES) as err:
+        reraise_foreign(err)
+        return None
+    finally:
+        probe.ended = True
+    node.latency.record(monotonic() - probe.began)
+    return status
