@@ -3,17 +3,17 @@
 import crypto from 'node:crypto'
 import events from 'node:events'
 import fs from 'node:fs'
-import http from 'node:http'
-import https from 'node:https'
+import net from 'node:net'
 import os from 'node:os'
 import path from 'node:path'
 import perfHooks from 'node:perf_hooks'
 import timers from 'node:timers'
+import tls from 'node:tls'
 import util from 'node:util'
 import vm from 'node:vm'
 import loader from './lib/loader.cjs'
 
-const api = loader.load({ crypto, events, fs, http, https, os, path, perfHooks, timers, util, vm })
+const api = loader.load({ crypto, events, fs, net, os, path, perfHooks, timers, tls, util, vm })
 
 export const { connect, CoorddError, Denied, Locked, LockLost, NoLeader, WaitTimeout } = api
 

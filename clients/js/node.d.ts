@@ -21,10 +21,10 @@ declare const process: {
 }
 interface Buffer extends Uint8Array {
   equals(other: Uint8Array): boolean
-  toString(encoding?: 'base64' | 'base64url' | 'hex' | 'utf8'): string
+  toString(encoding?: 'base64' | 'base64url' | 'hex' | 'latin1' | 'utf8'): string
 }
 declare const Buffer: {
-  from(data: string | Uint8Array, encoding?: 'base64'): Buffer
+  from(data: string | Uint8Array, encoding?: 'base64' | 'latin1'): Buffer
   byteLength(text: string): number
 }
 declare class URL {
@@ -32,6 +32,7 @@ declare class URL {
   protocol: string
   username: string
   password: string
+  host: string
   hostname: string
   port: string
   origin: string
@@ -53,43 +54,29 @@ declare class AbortController {
   abort(reason?: unknown): void
 }
 
-declare module 'node:crypto' { export function randomBytes(size: number): Buffer }
+declare module 'node:crypto' {
+  export function randomBytes(size: number): Buffer
+  export function randomUUID(): string
+}
 declare module 'node:events' {
-  export function once(emitter: object, event: string): Promise<any[]>
   export function setMaxListeners(n: number, target: AbortSignal): void
 }
 declare module 'node:fs' { export function readFileSync(path: string): Buffer }
-declare module 'node:http' {
-  export interface Socket { connecting: boolean, destroy(): void, unref(): void }
-  export class Agent {
-    constructor(options: { keepAlive?: boolean, ca?: string | Buffer })
-    freeSockets: Record<string, Socket[]>
+declare module 'node:net' {
+  export interface Socket {
+    on(event: 'close' | 'connect' | 'end' | 'secureConnect', listener: () => void): void
+    on(event: 'data' | 'session', listener: (data: Buffer) => void): void
+    on(event: 'error', listener: (err: Error) => void): void
+    setNoDelay(enable: boolean): void
+    setKeepAlive(enable: boolean, delay: number): void
+    write(text: string): void
+    ref(): void
+    unref(): void
     destroy(): void
   }
-  export interface ClientRequest {
-    socket: Socket | null
-    reusedSocket: boolean
-    on(event: 'error' | 'finish', listener: () => void): void
-    on(event: 'socket', listener: (socket: Socket) => void): void
-    destroy(reason?: Error): void
-    end(body?: string): void
-  }
-  export interface IncomingMessage {
-    socket: Socket | null
-    on(event: 'close' | 'error', listener: () => void): void
-    on(event: 'data', listener: (chunk: string) => void): void
-    destroy(): void
-  }
-  export function request(options: {
-    host: string
-    port: string
-    path: string
-    method: string
-    headers: Record<string, string>
-    agent: Agent
-  }): ClientRequest
+  export function connect(options: { host: string, port: number }): Socket
+  export function isIP(host: string): number
 }
-declare module 'node:https' { export * from 'node:http' }
 declare module 'node:os' {
   export const constants: { signals: Record<string, number> }
   export function hostname(): string
@@ -99,6 +86,16 @@ declare module 'node:perf_hooks' { export const performance: { now(): number } }
 declare module 'node:timers' {
   export function setTimeout(callback: () => void, ms: number): NodeJS.Timeout
   export function clearTimeout(timer: NodeJS.Timeout | undefined): void
+}
+declare module 'node:tls' {
+  export function createSecureContext(options: { ca?: string | Buffer }): object
+  export function connect(options: {
+    host: string
+    port: number
+    servername?: string
+    secureContext: object
+    session?: Buffer
+  }): import('node:net').Socket
 }
 declare module 'node:util' {
   export const inspect: {

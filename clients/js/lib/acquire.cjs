@@ -31,6 +31,9 @@ const maxRequestWait = 3_600_000
 const minAttemptTimeout = 250 // leaves a node the time to reject a TTL that is too short
 const inFlightDelay = 100 // a cancellation must not overtake the request that it cancels
 
+/** @param {unknown} value */
+const isHeaderValue = value => typeof value === 'string' && /^[ -~]*$/.test(value)
+
 /** @param {Context} context @param {import('../coordd.cjs').LockOptions} [options] */
 function parseTerms(context, options = {}) {
   checkOptions(options)
@@ -112,7 +115,7 @@ class Acquisition {
     if (document.name !== name || document.key !== key) return false
     if (key !== undefined && document.state !== 'RUN') return document.state === 'DONE'
     return (document.mode ?? mode) === mode && isInteger(document.fence) &&
-      typeof document.token === 'string' && milliseconds(document.expires_in) >= 0
+      isHeaderValue(document.token) && milliseconds(document.expires_in) >= 0
   }
 
   /**

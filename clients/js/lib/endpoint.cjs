@@ -2,18 +2,20 @@
 
 'use strict'
 
-const { clearTimeout, setTimeout } = require('./clock.cjs')
+const { clearTimeout, monotonic, setTimeout } = require('./clock.cjs')
+const { Pool } = require('./connection.cjs')
 const { CoorddError, NoLeader, responseError } = require('./errors.cjs')
-const { events, http, https, util: { inspect } } = require('./loader.cjs').builtins
+const { util: { inspect } } = require('./loader.cjs').builtins
+const { decodeUTF8 } = require('./response.cjs')
 
 /**
  * @typedef {object} Message
  * @property {string} method
  * @property {string} path with its query
- * @property {Record<string, string>} headers
+ * @property {string} headers each line ends with CRLF
  * @property {string} [body]
  * @property {(document: any) => unknown} [matches] whether a document responds to this request.
- *   Without it, the response must be an event stream, which is returned unread.
+ *   Without it, the response must be an event stream, whose connection is returned.
  * @property {AbortSignal[]} signals
  * @property {boolean} [background] the request does not keep the process running
  */
@@ -23,6 +25,7 @@ const { events, http, https, util: { inspect } } = require('./loader.cjs').built
  *   the moment when the request has been sent, the others from the start of the exchange
  */
 /** @typedef {import('./attempt.cjs').Attempt} Attempt */
+/** @typedef {import('./connection.cjs').Connection} Connection */
 
 /** The cause of the error of an attempt that timed out. */
 const attemptTimedOut = new Error('request timed out')
@@ -44,6 +47,10 @@ function parseJSON(text) {
   }
 }
 
+/** @param {Message} message @param {Connection} connection */
+const isStream = ({ method, matches }, { response: { status, head } }) =>
+  !matches && method === 'GET' && status === 200 && /\ncontent-type:.*event-stream/.test(head)
+
 /** The recent peak of a response time. */
 class Latency {
   #peak = 0
@@ -56,20 +63,19 @@ class Latency {
 }
 
 class Endpoint {
-  #protocol
-  #target
+  #host
+  #pool
   /** Of probes. */
   latency = new Latency()
 
   /** @param {URL} url @param {string | Buffer | undefined} ca */
   constructor(url, ca) {
     this.origin = url.origin
-    this.#protocol = url.protocol === 'https:' ? https : http
-    if (ca && this.#protocol === http) {
+    if (ca && url.protocol !== 'https:') {
       throw new TypeError(`an authority is for addresses with https://, not for ${url.origin}`)
     }
-    const agent = new this.#protocol.Agent(ca ? { keepAlive: true, ca } : { keepAlive: true })
-    this.#target = { host: url.hostname.replace(/^\[|\]$/g, ''), port: url.port, agent }
+    this.#host = url.host
+    this.#pool = new Pool(url, ca)
   }
 
   /**
@@ -80,7 +86,7 @@ class Endpoint {
    * @returns {Promise<number>} the status of the response
    */
   probe({ signals, background }, timeouts, attempt) {
-    const message = { method: 'HEAD', path: '/livez', headers: {}, signals, background }
+    const message = { method: 'HEAD', path: '/livez', headers: '', signals, background }
     return this.send(message, timeouts, attempt)
   }
 
@@ -88,68 +94,74 @@ class Endpoint {
    * @param {Message} message @param {Timeouts} timeouts @param {Attempt} attempt
    * @returns {Promise<any>}
    */
-  async send({ method, path, headers, body, matches, signals, background }, timeouts, attempt) {
+  async send(message, timeouts, attempt) {
+    const { method, matches, signals } = message
     throwIfAborted(signals)
-    const request = this.#protocol.request({ ...this.#target, method, path, headers })
-    let timedOut = false
-    const expire = () => {
-      timedOut = true
-      request.destroy(attemptTimedOut)
-    }
-    const onSent = () => { attempt.sent ||= method !== 'HEAD' }
-    attempt.onInterrupt = expire
-    const timer = setTimeout(expire, timeouts.response)
-    const connectTimer = !request.reusedSocket && timeouts.connect < timeouts.response
-      ? setTimeout(expire, timeouts.connect)
-      : undefined
-    connectTimer?.unref()
-    /** @type {ReturnType<typeof setTimeout> | undefined} */
-    let silenceTimer
-    let ended = false
-    const abort = () => {
-      if (request.socket && !request.socket.connecting) onSent() // 'finish' follows the write
-      request.destroy()
-    }
-    for (const signal of signals) signal.addEventListener('abort', abort)
-    request.on('error', () => {}) // an error can also arrive after the response has begun
-    request.on('finish', () => {
-      clearTimeout(connectTimer)
-      if (timeouts.silence && !ended) silenceTimer = setTimeout(expire, timeouts.silence)
-      silenceTimer?.unref()
-      onSent()
-    })
-    if (background) {
-      timer.unref()
-      request.on('socket', socket => socket.unref())
-    }
-    try {
-      request.end(body)
-      const [response] = await events.once(request, 'response')
-      const { statusCode } = response.setEncoding('utf8')
-      if (!matches && statusCode === 200 && /event-stream/.test(response.headers['content-type'])) {
-        return response
-      }
-      let text = ''
-      for await (const chunk of response) text += chunk
-      if (method === 'HEAD') return statusCode
-      const document = parseJSON(text)
-      if (statusCode === 200 && document && matches?.(document)) return document
-      throw responseError(document?.error) ?? this.#unexpected(statusCode, text)
-    } catch (/** @type {any} */ err) {
+    const connection = this.#pool.acquire()
+    await this.#exchange(connection, message, timeouts, attempt)
+    if (isStream(message, connection)) return connection
+    const { error, response: { status, body, done } } = connection
+    this.#pool.release(connection)
+    if (error && !done) {
       throwIfAborted(signals)
-      if (err instanceof CoorddError) throw err
       // After a suspend or a failover, the other idle connections are probably dead too.
       this.closeIdleConnections()
-      const cause = timedOut ? attemptTimedOut : err
-      throw new NoLeader(`no response from ${this.origin}: ${cause.message || cause.code}`,
-        { code: 'TIMEOUT', retryable: true, cause })
-    } finally {
-      ended = true
-      clearTimeout(timer)
-      clearTimeout(silenceTimer)
-      clearTimeout(connectTimer)
-      for (const signal of signals) signal.removeEventListener('abort', abort)
+      const reason = error.message || Reflect.get(error, 'code')
+      throw new NoLeader(`no response from ${this.origin}: ${reason}`,
+        { code: 'TIMEOUT', retryable: true, cause: error })
     }
+    if (method === 'HEAD') return status
+    const text = decodeUTF8(body)
+    const document = parseJSON(text)
+    if (status === 200 && document && matches?.(document)) return document
+    throwIfAborted(signals)
+    throw responseError(document?.error) ?? this.#unexpected(status, text)
+  }
+
+  /**
+   * Resolves when the response is complete, a stream has begun, or the connection has failed.
+   * @param {Connection} connection
+   * @param {Message} message @param {Timeouts} timeouts @param {Attempt} attempt
+   * @returns {Promise<void>}
+   */
+  #exchange(connection, message, timeouts, attempt) {
+    const { method, path, headers, body = '', signals, background } = message
+    const length = body && `Content-Length: ${Buffer.byteLength(body)}\r\n`
+    const head = `${method} ${path} HTTP/1.1\r\nHost: ${this.#host}\r\n${headers}${length}\r\n`
+    const deadline = monotonic() + timeouts.response
+    const expire = () => connection.close(attemptTimedOut)
+    const abort = () => connection.close()
+    /** @type {NodeJS.Timeout | undefined} */
+    let timer
+    /** @param {number} limit */
+    const allow = limit => {
+      clearTimeout(timer)
+      timer = setTimeout(expire, Math.max(1, Math.min(limit, deadline - monotonic())))
+      timer.unref() // the socket keeps the process running
+    }
+    if (background) connection.socket.unref()
+    else connection.socket.ref()
+    for (const signal of signals) signal.addEventListener('abort', abort)
+    attempt.onInterrupt = expire
+    return new Promise(resolve => {
+      const onResponse = () => {
+        if (!connection.error && !connection.response.done && !isStream(message, connection)) return
+        connection.onChange = attempt.onInterrupt = () => {}
+        clearTimeout(timer)
+        for (const signal of signals) signal.removeEventListener('abort', abort)
+        resolve()
+      }
+      const onReady = () => {
+        connection.onChange = onResponse
+        if (connection.error) return onResponse()
+        attempt.sent ||= method !== 'HEAD'
+        connection.write(head + body)
+        allow(timeouts.silence ?? Infinity)
+      }
+      if (connection.ready) return onReady()
+      connection.onChange = onReady
+      allow(timeouts.connect)
+    })
   }
 
   /** @param {number} status @param {string} text */
@@ -161,11 +173,9 @@ class Endpoint {
       { code: 'NOT_COORDD', retryable: transientStatuses.includes(status) })
   }
 
-  closeIdleConnections() {
-    for (const socket of Object.values(this.#target.agent.freeSockets).flat()) socket.destroy()
-  }
+  closeIdleConnections() { this.#pool.closeIdle() }
 
-  close() { this.#target.agent.destroy() }
+  close() { this.#pool.close() }
 }
 
 module.exports = { Endpoint, Latency, attemptTimedOut, parseJSON, throwIfAborted }

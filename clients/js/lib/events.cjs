@@ -6,6 +6,7 @@ const { untilAborted } = require('./acquire.cjs')
 const { Attempt } = require('./attempt.cjs')
 const { clearTimeout, monotonic, setTimeout } = require('./clock.cjs')
 const { parseJSON } = require('./endpoint.cjs')
+const { decodeUTF8 } = require('./response.cjs')
 
 /** @typedef {{ type: string, data: any }} ServerEvent */
 
@@ -13,48 +14,45 @@ const maxBuffered = 1000
 const maxSilence = 20_000 // a healthy node sends a comment at least every 15 s
 
 class EventStream {
-  #response
+  #connection
   #monitor
-  #partialLine = ''
   #type = ''
   #data = ''
   /** @type {ServerEvent[]} */
   #events = []
-  #ended = false
   #lastData = monotonic()
   #wake = () => {}
 
   /**
-   * @param {import('node:http').IncomingMessage} response
+   * @param {import('./connection.cjs').Connection} connection
    * @param {import('./monitor.cjs').Monitor} monitor ends the stream if its node freezes
    */
-  constructor(response, monitor) {
-    this.#response = response
+  constructor(connection, monitor) {
+    this.#connection = connection
     this.#monitor = monitor
-    response.socket?.unref() // only a pending read keeps the process running
-    response.on('data', chunk => this.#receive(chunk))
-    response.on('error', () => {}) // 'close' follows
-    response.on('close', () => {
-      this.#ended = true
-      this.#wake()
-    })
+    connection.socket.unref() // only a pending read keeps the process running
+    connection.onChange = () => this.#receive()
+    this.#receive()
   }
+
+  get #ended() { return Boolean(this.#connection.error) || this.#connection.response.done }
 
   /** Whether more events can be expected. */
   get open() {
     return this.#events.length > 0 || !this.#ended && monotonic() - this.#lastData < maxSilence
   }
 
-  /** @param {string} chunk */
-  #receive(chunk) {
+  #receive() {
+    const { response } = this.#connection
+    const lines = response.body.split(/\r?\n/)
+    response.body = lines.pop() ?? ''
     this.#lastData = monotonic()
-    const lines = (this.#partialLine + chunk).split(/\r?\n/)
-    this.#partialLine = lines.pop() ?? ''
     for (const line of lines) {
       if (line.startsWith('event:')) this.#type = line.slice(6).trim()
-      else if (line.startsWith('data:')) this.#data += line.slice(5)
+      else if (line.startsWith('data:')) this.#data += decodeUTF8(line.slice(5))
       else if (!line && this.#type) this.#dispatch()
     }
+    if (this.#ended) this.#wake()
   }
 
   #dispatch() {
@@ -86,7 +84,7 @@ class EventStream {
     return this.#events.splice(0)
   }
 
-  close() { this.#response.destroy() }
+  close() { this.#connection.close() }
 }
 
 module.exports = { EventStream }

@@ -57,9 +57,9 @@ class Hold {
   #timer
   /** @type {Promise<void> | undefined} */
   #released
+  /** @type {LockLost | 'released' | undefined} */
+  #ending
 
-  /** @type {LockLost | undefined} why the hold ended */
-  ended
   /** @type {LockLost | undefined} set if the release revealed a forced release */
   revoked
   reacquiredAtExit = false
@@ -91,7 +91,18 @@ class Hold {
     return this.#controller.signal
   }
 
-  get lost() { return !this.remaining() && this.ended?.code === 'NOT_HELD' }
+  /** @returns {LockLost | undefined} why the hold ended */
+  get ended() {
+    if (this.#ending === 'released') { // created on demand: a stack trace is expensive
+      const message = `the lock ${inspect(this.name)} was released`
+      this.#ending = new LockLost(message, { code: 'RELEASED' })
+    }
+    return this.#ending
+  }
+
+  get lost() {
+    return !this.remaining() && this.#ending !== 'released' && this.#ending?.code === 'NOT_HELD'
+  }
 
   /**
    * Starts the renewals.
@@ -163,8 +174,8 @@ class Hold {
 
   /** Returns the rest of the lease in milliseconds, and ends the hold if the lease has expired. */
   remaining() {
-    if (this.#invalidation && !this.ended) this.lose(this.#invalidation)
-    if (this.ended) return 0
+    if (this.#invalidation && !this.#ending) this.lose(this.#invalidation)
+    if (this.#ending) return 0
     const left = this.#lease.left(now())
     if (!left) this.lose(this.#renewalError, 'its lease expired')
     return left
@@ -189,18 +200,17 @@ class Hold {
     this.#end(new LockLost(message, { code: 'NOT_HELD', cause }))
   }
 
-  /** @param {LockLost} reason */
+  /** @param {LockLost | 'released'} reason */
   #end(reason) {
-    if (this.ended) return
-    this.ended = reason
+    if (this.#ending) return
+    this.#ending = reason
     clearTimeout(this.#timer)
     this.#context.remove(this)
-    this.#controller?.abort(reason)
+    this.#controller?.abort(this.ended)
   }
 
   #endAsReleased() {
-    if (!this.remaining()) return
-    this.#end(new LockLost(`the lock ${inspect(this.name)} was released`, { code: 'RELEASED' }))
+    if (this.remaining()) this.#end('released')
   }
 
   /** @returns {Promise<void>} never rejects */

@@ -21,7 +21,7 @@ const interval = 400
 const balancerInterval = 200 // each probe reaches only one of the nodes
 const probeLate = 300
 const probeTimeouts = { connect: 2000, response: 2000 }
-const headStart = 20 // for the late probe: the client or the network may have delayed both probes
+const recheck = 20
 // An attempt is interrupted only after this time, which doubles with each interruption of the
 // request. That bounds the retries, and lets a slow cluster respond in the end.
 const minAge = 250
@@ -72,9 +72,9 @@ class Monitor {
 
   async #check() {
     const probe = new Attempt(late => this.#suspect(late), this.#endpoint.latency.limit(probeLate))
-    const status = await statusOf(this.#endpoint, probe)
-    if (status !== undefined && !probe.slow && !this.#others.length) {
-      this.#interrupt(this.#latency.limit(balancerMinAge), true)
+    const alive = await isAlive(this.#endpoint, probe)
+    if (alive && !probe.slow && !this.#others.length) {
+      this.#interrupt(this.#latency.limit(this.#endpoint.latency.limit(balancerMinAge)), true)
     }
   }
 
@@ -88,11 +88,12 @@ class Monitor {
 
   /** @param {Endpoint} other @param {Attempt} probe */
   async #compare(other, probe) {
-    const status = await statusOf(other, new Attempt())
-    if (status === undefined || status >= 500) return
+    const began = monotonic()
+    if (!await isAlive(other, new Attempt())) return
+    await sleep(monotonic() - began, true) // the client or the network may have delayed both probes
     // The late probe continues, so that its response can raise the node's limit.
     for (;;) {
-      await sleep(headStart, true)
+      await sleep(recheck, true)
       if (probe.ended) return
       this.#prefer(this.#endpoint, other)
       this.#interrupt(minAge, false)
@@ -110,18 +111,15 @@ class Monitor {
   }
 }
 
-/**
- * @param {Endpoint} endpoint @param {Attempt} probe
- * @returns {Promise<number | undefined>} the status of the response, if there is one
- */
-async function statusOf(endpoint, probe) {
+/** @param {Endpoint} endpoint @param {Attempt} probe */
+async function isAlive(endpoint, probe) {
   try {
     const status = await endpoint.probe({ signals: [], background: true }, probeTimeouts, probe)
     endpoint.latency.record(monotonic() - probe.began)
-    return status
+    return status < 500 // a proxy may not expose the path
   } catch (err) {
     if (!(err instanceof CoorddError)) throw err
-    return undefined
+    return false
   } finally {
     probe.end()
   }

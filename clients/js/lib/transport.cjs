@@ -54,12 +54,20 @@ const { Monitor } = require('./monitor.cjs')
 const maxTimeout = 86_400_000 // far below the delay at which Node's timers overflow
 const waitGrace = 1000 // how late the response to a wait may arrive
 const minShare = 500 // a healthy node needs less time for a renewal
-const permanentFailure = /CERT|SIGNATURE|EPROTO|HPE_INVALID_CONSTANT/ // wrong CA, or not HTTP
+// A wrong CA, or another protocol than TLS or HTTP.
+const permanentFailure = /CERT|SIGNATURE|EPROTO|WRONG_VERSION|PACKET_LENGTH|_ALERT_|NOT_HTTP/
 
 /** Thrown when a wait has ended without a response. A retry may have begun a new wait. */
 const waitOverdue = new Error('the wait ended without a response')
 
-const idempotencyKey = () => ({ 'Idempotency-Key': crypto.randomBytes(16).toString('base64url') })
+const idempotencyKey = () => ({ 'Idempotency-Key': crypto.randomUUID() })
+
+/** @param {Strings} [headers] */
+function headerLines(headers = {}) {
+  let lines = ''
+  for (const [name, value] of Object.entries(headers)) lines += `${name}: ${value}\r\n`
+  return lines
+}
 
 class Transport {
   #endpoints
@@ -67,10 +75,8 @@ class Transport {
   #latency = new Latency() // of requests that do not wait
   #current = 0
   #lastRejection = -Infinity
-  /** @type {Strings} */
-  #headers = {}
-  /** @type {Strings} */
-  #query
+  #headers = ''
+  #namespace
 
   /**
    * @param {import('../coordd.cjs').Addresses | undefined} addresses
@@ -82,11 +88,12 @@ class Transport {
     if (this.timeout > maxTimeout) {
       throw new TypeError(`timeout is a number of seconds up to 86,400, not ${inspect(timeout)}`)
     }
-    this.#query = namespace === undefined ? {} : { namespace }
+    this.#namespace = namespace === undefined ? '' : String(new URLSearchParams({ namespace }))
     user ??= decodeURIComponent(urls[0].username)
     password ??= decodeURIComponent(urls[0].password)
     if (user) {
-      this.#headers.Authorization = `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`
+      const credentials = Buffer.from(`${user}:${password}`).toString('base64')
+      this.#headers = headerLines({ Authorization: `Basic ${credentials}` })
     }
     const authority = ca && !ca.includes('-----BEGIN') ? fs.readFileSync(ca) : ca
     this.#endpoints = urls.map(url => new Endpoint(url, authority))
@@ -215,11 +222,19 @@ class Transport {
 
   /** @param {string} method @param {string} path @param {Request} request */
   #message(method, path, { query, params, headers, matches, signals = [], background }) {
-    const search = new URLSearchParams({ ...this.#query, ...query?.() })
-    const body = params && JSON.stringify(params)
-    headers = { ...this.#headers, ...headers }
-    if (body) headers['Content-Length'] = String(Buffer.byteLength(body)) // Node omits it on DELETE
-    return { method, path: `/api/v1${path}?${search}`, headers, body, matches, signals, background }
+    const fields = query ? String(new URLSearchParams(query())) : ''
+    const search = fields && this.#namespace
+      ? `${this.#namespace}&${fields}`
+      : fields || this.#namespace
+    return {
+      method,
+      path: `/api/v1${path}${search && '?'}${search}`,
+      headers: this.#headers + headerLines(headers),
+      body: params && JSON.stringify(params),
+      matches,
+      signals,
+      background,
+    }
   }
 
   close() {

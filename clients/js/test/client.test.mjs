@@ -1,9 +1,9 @@
 // Locks and IDs on a healthy node.
 
 import assert from 'node:assert/strict'
-import diagnostics from 'node:diagnostics_channel'
 import { getEventListeners, once } from 'node:events'
 import { test } from 'node:test'
+import tls from 'node:tls'
 import { setTimeout as delay } from 'node:timers/promises'
 import { inspect } from 'node:util'
 import { Worker } from 'node:worker_threads'
@@ -20,12 +20,10 @@ test('locks and IDs', { timeout: 180_000 }, async t => {
 
   // A node also accepts plaintext from loopback, so a successful request proves nothing.
   await t.test('clients use TLS, a host name and a limited user', { skip: plain }, async t => {
-    const connections = new Set()
-    const record = ({ request: { socket } }) =>
-      connections.add(`${socket.getProtocol?.()} ${socket.servername}`)
-    diagnostics.subscribe('http.client.response.finish', record)
-    t.after(() => diagnostics.unsubscribe('http.client.response.finish', record))
+    const { mock } = t.mock.method(tls, 'connect')
     await state('x')
+    const sockets = mock.calls.map(call => call.result).filter(s => s.authorized && !s.destroyed)
+    const connections = new Set(sockets.map(s => `${s.getProtocol()} ${s.servername}`))
     assert.deepEqual([...connections], ['TLSv1.3 localhost'])
     const foreign = client(t, nodes.addresses, { namespace: 'other' })
     await assert.rejects(foreign.lock('x'), coordd.Denied)

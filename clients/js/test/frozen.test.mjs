@@ -21,6 +21,7 @@ function healthy({ method, path }) {
 /** Returns scripted nodes, and a client that uses them in this order. */
 async function setUp(t, ...scripts) {
   const nodes = await Promise.all(scripts.map(script => scriptedNode(t, profile, script)))
+  for (const node of nodes) node.probeStatus = 200
   return { nodes, c: profile.client(t, nodes.map(node => node.address), patient) }
 }
 
@@ -58,6 +59,7 @@ test('a release skips two frozen nodes', limit, async t => {
 test('a handshake leaves a frozen node', limit, async t => {
   const silent = profile.url(await listen(t, net.createServer()))
   const node = await scriptedNode(t, profile, healthy)
+  node.probeStatus = 200
   assert.equal(await profile.client(t, [silent, node.address], patient).snowflake().next(), 7n)
 })
 
@@ -158,7 +160,7 @@ test('a release names the key of an acquire only if it was sent once', limit, as
     for (const resets of [0, 1]) {
       const { nodes: [node], c } = await setUp(t, (request, n) =>
         request.key && n <= resets ? 'reset' : healthy(request))
-      node.onProbe = () => never // load must not cause a retry
+      node.probeStatus = 501 // load must not cause a retry
       await operation(c)
       const requests = [...node.sent('POST'), ...node.sent('DELETE')]
       const expected = resets ? [undefined, undefined, undefined] : [undefined, requests[0].key]

@@ -27,17 +27,18 @@ export const released = name => [200, { name, state: 'RELEASED' }]
  * Starts a scripted node. `script` receives each request and its number among those with the same
  * method, from 1. It returns [status, document], or 'reset' to break the connection. The node
  * responds to probes itself, after `node.onProbe`. After `node.freeze()`, it responds to nothing.
+ * The default `probeStatus` keeps the client from retrying a request that load has delayed.
  */
 export async function scriptedNode(t, profile, script) {
   const requests = []
   const sent = method => requests.filter(request => request.method === method)
   let frozen = false
-  const node = { sent, probes: 0, onProbe() {}, freeze() { frozen = true } }
+  const node = { sent, probes: 0, probeStatus: 501, onProbe() {}, freeze() { frozen = true } }
   const port = await listen(t, profile.httpServer(async (incoming, response) => {
     if (incoming.method === 'HEAD') {
       node.probes++
       await node.onProbe()
-      if (!frozen) response.end()
+      if (!frozen) response.writeHead(node.probeStatus).end()
       return
     }
     let body = ''

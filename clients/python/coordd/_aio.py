@@ -15,7 +15,7 @@ from ._core import Core
 from ._errors import LockLost
 from ._hold import Hold, Listener
 from ._lock import BaseLock
-from ._runtime import running_loop, spawn
+from ._runtime import running_loop, spawn_reusing
 
 T = TypeVar("T")
 L = TypeVar("L", bound="AsyncLock")
@@ -50,7 +50,7 @@ async def in_thread(work: Callable[[Call], T], undo: Optional[Callable[[T], obje
             discard()
 
     try:
-        if not spawn(run):
+        if not spawn_reusing(run):
             raise RuntimeError("cannot start a thread for a coordd request")
         await done
     except BaseException:

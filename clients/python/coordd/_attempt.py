@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import _socket
 import socket
+import ssl
 from typing import Callable, Optional, TypeVar
 
 from ._errors import closed_error, error
@@ -82,13 +83,13 @@ class Attempt:
         on_slow = self._on_slow
         if on_slow is not None and not self.slow and monotonic() + self.slow_after < self.deadline:
             try:
-                return step(self.slow_after)
+                return _run(step, self.slow_after)
             except socket.timeout as err:
                 reraise_foreign(err)
                 err.__traceback__ = None  # gevent raises one instance, whose traceback would grow
             self.slow = True
             on_slow(self)
-        return step(max(_MIN_TIMEOUT, self.deadline - monotonic()))
+        return _run(step, max(_MIN_TIMEOUT, self.deadline - monotonic()))
 
     def interrupt(self) -> None:
         """Ends the attempt as its timeout would."""
@@ -96,6 +97,16 @@ class Attempt:
         sock = self.sock
         if sock is not None:
             _shut_down(sock)
+
+
+def _run(step: Callable[[float], T], timeout: float) -> T:
+    try:
+        return step(timeout)
+    except ssl.SSLError as err:
+        if err.args != ("timed out",):  # how eventlet reports a timeout on a TLS socket
+            raise
+        reraise_interrupt(err)
+        raise socket.timeout("timed out") from None
 
 
 def _shut_down(sock: socket.socket) -> None:

@@ -140,6 +140,7 @@ class Core:
         state.revoked.update(state.holds.copy())
         for hold in state.revoked.copy():
             hold.lose("the client was closed")
+        state.wake_watcher.set()
 
     def finish_close(self, closer: object, blocked_loop: object) -> None:
         """Releases the revoked locks once their holders have had time to stop.

@@ -14,7 +14,7 @@ from ._attempt import Call
 from ._core import Core, State
 from ._errors import OUTAGE, CoorddError, LockLost
 from ._node import Json, expect
-from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, log, process,
+from ._runtime import (POLL, Flag, caller, can_run, in_uwsgi_master, join_before_fork, log, process,
                        reraise_interrupt, scheduler, spawn)
 from ._time import SECOND, Instant, Lease, now
 
@@ -154,7 +154,8 @@ class Hold:
         if not self.inherited:
             self._call.cancel()
             self.state.holds.discard(self)
-            if not self.state.holds:
+            # Otherwise the watcher stays until its next poll, and can serve the next hold.
+            if not self.state.holds and in_uwsgi_master():
                 self.state.wake_watcher.set()
         return why is mine
 

@@ -11,7 +11,7 @@ second connection replaces the other node, and a late attempt is also interrupte
 from __future__ import annotations
 
 import functools
-from typing import Callable, Optional
+from typing import Callable
 
 from ._attempt import Attempt, Call, reraise_foreign
 from ._errors import CoorddError
@@ -23,7 +23,7 @@ _INTERVAL = 0.4
 _BALANCER_INTERVAL = 0.2  # each probe reaches only one of the nodes
 _PROBE_LATE = 0.3
 _PROBE_TIMEOUT = 2.0
-_HEAD_START = 0.02  # for the late probe: the client or the network may have delayed both probes
+_RECHECK = 0.02
 # An attempt is interrupted only after this time, which doubles with each interruption of the
 # request. That bounds the retries, and lets a slow cluster respond in the end.
 _MIN_AGE = 0.25
@@ -76,11 +76,12 @@ class Monitor:
         probe = Attempt(Call(), _PROBE_TIMEOUT, _PROBE_TIMEOUT, lambda p: self._suspect(p, done))
         probe.slow_after = self._node.latency.limit(_PROBE_LATE)
         try:
-            status = _status(self._node, probe)
+            alive = _is_alive(self._node, probe)
         finally:
             done.set()
-        if status is not None and not probe.slow and not self._others:
-            self._interrupt(self._latency.limit(_BALANCER_MIN_AGE), spare_queued=True)
+        if alive and not probe.slow and not self._others:
+            late = self._latency.limit(self._node.latency.limit(_BALANCER_MIN_AGE))
+            self._interrupt(late, spare_queued=True)
 
     def _suspect(self, probe: Attempt, done: Flag) -> None:
         if not self._others:
@@ -89,11 +90,12 @@ class Monitor:
             spawn(functools.partial(self._compare, other, probe, done))
 
     def _compare(self, other: Node, probe: Attempt, done: Flag) -> None:
-        status = _status(other, Attempt(Call(), _PROBE_TIMEOUT, _PROBE_TIMEOUT))
-        if status is None or status >= 500:
+        began = monotonic()
+        if not _is_alive(other, Attempt(Call(), _PROBE_TIMEOUT, _PROBE_TIMEOUT)):
             return
+        done.wait(monotonic() - began)  # the client or the network may have delayed both probes
         # The late probe continues, so that its response can raise the node's limit.
-        while not done.wait(_HEAD_START) and self._process is process():
+        while not done.wait(_RECHECK) and self._process is process():
             self._prefer(self._node, other)
             self._interrupt(_MIN_AGE, spare_queued=False)
             if other is self._node:
@@ -110,14 +112,13 @@ class Monitor:
             attempt.interrupt()
 
 
-def _status(node: Node, probe: Attempt) -> Optional[int]:
-    """Returns the status of the response to a probe, or None without a response."""
+def _is_alive(node: Node, probe: Attempt) -> bool:
     try:
         status = node.probe(probe)
     except (CoorddError, *FAILURES) as err:
         reraise_foreign(err)
-        return None
+        return False
     finally:
         probe.ended = True
     node.latency.record(monotonic() - probe.began)
-    return status
+    return status < 500  # a proxy may not expose the path

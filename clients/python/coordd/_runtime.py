@@ -12,6 +12,7 @@ import asyncio
 import logging
 import math
 import os
+import queue
 import signal
 import socket
 import sys
@@ -19,7 +20,7 @@ import threading
 import time
 import traceback
 from types import FrameType
-from typing import Any, Callable, Optional
+from typing import TYPE_CHECKING, Any, Callable, Optional
 
 from ._time import monotonic
 
@@ -29,15 +30,22 @@ log = logging.getLogger("coordd")
 POLL = 0.2
 _DELEGATE_POLL = 0.05
 
+if TYPE_CHECKING:
+    _Inbox = queue.SimpleQueue[Callable[[], object]]
+
 processes: dict[int, object] = {}  # the identity of each process ID
 _running: dict[object, int] = {}  # the client's threads, with their native IDs
+# The lock type of each of the client's native threads that has started no greenlet.
+_native_locks: dict[int, Callable[[], Any]] = {}
 _delegated: dict[object, list[Callable[[], object]]] = {}  # each process's queue for _delegate
+_idle: dict[object, dict[_Inbox, bool]] = {}  # each process's threads that wait for work
 _prefork: list[threading.Thread] = []  # the client's threads in uWSGI's master
 _delegate_exit: dict[str, bool] = {}  # the steps by which _delegate's thread ends
 _local = threading.local()
 
 if hasattr(os, "register_at_fork"):  # a child can get an ancestor's ID, as in a PID namespace
     os.register_at_fork(after_in_child=processes.clear)
+    os.register_at_fork(after_in_child=_native_locks.clear)
 
 
 def process() -> object:
@@ -185,13 +193,19 @@ def spawn(target: Callable[[], object]) -> bool:
     if start_native is not None:
         _delegate(target, start_native)
         return True
+    threads_are_native = type(kind()).__module__ == "_thread"
+    if not threads_are_native:
+        _native_locks.pop(threading.get_native_id(), None)
 
     def run() -> None:
         native = threading.get_native_id()
         try:
             _running[run] = native
+            if threads_are_native:
+                _native_locks[native] = kind
             target()
         finally:
+            _native_locks.pop(native, None)
             _running.pop(run, None)
             # After a monkey patch, the threads that this one started are its greenlets.
             while threading.Lock is not kind and native in _running.copy().values():
@@ -207,6 +221,35 @@ def spawn(target: Callable[[], object]) -> bool:
     if in_uwsgi_master():
         _prefork[:] = [*(t for t in _prefork if t.is_alive()), thread]
     return True
+
+
+def spawn_reusing(target: Callable[[], object]) -> bool:
+    """Like spawn, but prefers a thread that has just finished other work."""
+    if type(threading.Lock()).__module__ != "_thread" or green_sockets() or in_uwsgi_master():
+        return spawn(target)
+    idle = _idle.setdefault(process(), {})
+    try:
+        inbox, _ = idle.popitem()
+    except KeyError as err:
+        reraise_interrupt(err)
+        inbox = queue.SimpleQueue()
+        inbox.put(target)
+        return spawn(lambda: _work(inbox, idle))
+    inbox.put(target)
+    return True
+
+
+def _work(inbox: _Inbox, idle: dict[_Inbox, bool]) -> None:
+    while True:
+        try:
+            target = inbox.get(timeout=POLL)
+        except queue.Empty:
+            if idle.pop(inbox, False):
+                return
+            target = inbox.get()  # a caller has just selected this thread
+        target()
+        del target  # an idle thread must not keep a result alive
+        idle[inbox] = True
 
 
 class Flag:
@@ -236,10 +279,13 @@ class Flag:
         return True
 
     def _block(self, timeout: float) -> None:
-        waiter = threading.Lock()
+        # A green lock would make the client's own thread import gevent's modules during a patch.
+        # If the patching thread waits for one of those imports, gevent raises LoopExit there.
+        own = _native_locks.get(threading.get_native_id())
+        waiter = (own or threading.Lock)()
         native = type(waiter).__module__ == "_thread"
-        if native and green_sockets():  # threads are not patched: a lock would block all greenlets
-            time.sleep(min(timeout, 0.005))
+        if native and own is None and green_sockets():
+            time.sleep(min(timeout, 0.005))  # threads are not patched: a lock blocks all greenlets
             return
         waiter.acquire()
         try:

@@ -58,12 +58,13 @@ class Server(http.server.ThreadingHTTPServer):
 class Proxy:
     """Passes each request to `handle`, which returns a status and JSON, or None to disconnect.
 
-    The proxy responds to probes itself, after calling `on_probe`.
+    The proxy responds to probes itself, after calling `on_probe`. The default `probe_status` keeps
+    the client from retrying a request that load has delayed.
     """
 
     def __init__(self, test, handle=Request.forward):
         self.handle, self.requests = handle, []
-        self.probes, self.on_probe = [], lambda: None
+        self.probes, self.on_probe, self.probe_status = [], lambda: None, 501
         self._running = threading.Event()
         self._running.set()
         proxy, cluster = self, test.cluster
@@ -88,7 +89,7 @@ class Proxy:
                 proxy.probes.append(self.path)
                 proxy.on_probe()
                 proxy._running.wait()
-                self.wfile.write(b"HTTP/1.0 200 -\r\n\r\n")
+                self.wfile.write(b"HTTP/1.0 %d -\r\n\r\n" % proxy.probe_status)
 
             do_POST = do_PUT = do_DELETE = do_GET
 

@@ -30,6 +30,7 @@ class FrozenTest(ClusterTest):
 
     def proxy(self, *args):
         proxy = Proxy(self, *args)
+        proxy.probe_status = 200
         self.addCleanup(self.ended.set)  # before the proxy waits for its threads
         return proxy
 

@@ -8,10 +8,11 @@ import shutil
 import signal
 import socket
 import tempfile
+import time
 import urllib.request
 
 from cluster import HERE, HOST_PYTHON, TIMEOUT, ClusterTest, end, free_ports, needs_hosts, until
-from faults import background
+from faults import Proxy, background
 
 # TLS on green sockets needs a patched `ssl`. gevent warns because the client has imported it.
 PATCH_GEVENT = """
@@ -112,6 +113,35 @@ class HostTest(ClusterTest):
         for case, process in zip(cases, processes):
             with self.subTest(case):
                 self.output(process)  # the program asserts, and this checks its exit code
+
+    def test_idle_thread_does_not_use_gevent_after_a_patch(self):
+        """An event hub imports modules. gevent raises LoopExit if two threads import the same."""
+        process = self.program("""
+import gc
+lock, native_sleep = c.lock(name, ttl=600), time.sleep
+polls, poll = [], lock._hold.poll
+lock._hold.poll = lambda: polls.append(1) or poll()
+""" + PATCH_GEVENT + """
+polls.clear()
+while len(polls) < 3:
+    native_sleep(0.01)
+own = gevent.get_hub()
+print("hubs:", sum(type(item) is type(own) for item in gc.get_objects()))
+""", python=HOST_PYTHON)
+        self.assertIn("hubs: 1", self.output(process))
+
+    def test_slow_response_is_awaited_under_each_patch(self):
+        def delayed(request):
+            time.sleep(1)  # several times the silence after which an attempt is slow
+            return request.forward()
+
+        for patch in (PATCH_GEVENT, "import eventlet; eventlet.monkey_patch()"):
+            with self.subTest(patch):
+                proxy = Proxy(self, delayed)
+                self.output(self.program(patch + """
+coordd.connect(sys.argv[1], timeout=90, **login).lock_info(name)
+""", proxy.address, python=HOST_PYTHON))
+                self.assertEqual(len(proxy.requests), 1, "number of requests")
 
     def test_lock_from_a_native_thread_pool_is_renewed(self):
         processes = [self.program(patch + """

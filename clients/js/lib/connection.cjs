@@ -1,0 +1,140 @@
+// The connections to one node. node:http would double the CPU time of a request.
+
+'use strict'
+
+const { net, tls } = require('./loader.cjs').builtins
+const { ResponseParser } = require('./response.cjs')
+
+const maxIdle = 256
+const keepAliveDelay = 1000
+
+/** Carries one request at a time. */
+class Connection {
+  socket
+  /** The connection is established, and the node's certificate is verified. */
+  ready = false
+  /** Of the latest request. */
+  response = new ResponseParser(false)
+  /** @type {Error | undefined} why the connection has ended */
+  error
+  /** Called when `ready`, `response` or `error` has changed. */
+  onChange = () => {}
+
+  /** @param {import('node:net').Socket} socket @param {'connect' | 'secureConnect'} readyEvent */
+  constructor(socket, readyEvent) {
+    this.socket = socket
+    socket.on(readyEvent, () => {
+      socket.setNoDelay(true)
+      socket.setKeepAlive(true, keepAliveDelay)
+      this.ready = true
+      this.onChange()
+    })
+    socket.on('data', data => this.#receive(data))
+    socket.on('error', err => this.close(err))
+    socket.on('end', () => this.#receive(undefined))
+    socket.on('close', () => this.close())
+  }
+
+  /** @param {string} request */
+  write(request) {
+    this.response = new ResponseParser(request.startsWith('HEAD '))
+    this.socket.write(request)
+  }
+
+  /** @param {Buffer | undefined} data undefined at the end of the input */
+  #receive(data) {
+    try {
+      if (data) this.response.feed(data.toString('latin1'))
+      else this.response.finish()
+    } catch (/** @type {any} */ err) {
+      this.close(err)
+      return
+    }
+    this.onChange()
+  }
+
+  /** @param {Error} [error] */
+  close(error) {
+    if (this.error) return
+    this.error = error ?? new Error('the connection was closed')
+    this.socket.destroy()
+    this.onChange()
+  }
+}
+
+class Pool {
+  #secure
+  #host
+  #port
+  #ca
+  /** @type {object | undefined} shared, because loading the CA costs more than a handshake */
+  #secureContext
+  /** @type {Buffer | undefined} for TLS resumption */
+  #session
+  /** @type {Set<Connection>} */
+  #open = new Set()
+  /** @type {Connection[]} the latest is last */
+  #idle = []
+
+  /** @param {URL} url @param {string | Buffer | undefined} ca */
+  constructor(url, ca) {
+    this.#secure = url.protocol === 'https:'
+    this.#host = url.hostname.replace(/^\[|\]$/g, '')
+    this.#port = Number(url.port || (this.#secure ? 443 : 80))
+    this.#ca = ca || undefined
+  }
+
+  /** Returns an idle connection, or a new one that is not ready yet. */
+  acquire() {
+    const idle = this.#idle.pop()
+    if (idle) return idle
+    const connection = this.#secure
+      ? new Connection(this.#connectTLS(), 'secureConnect')
+      : new Connection(net.connect({ host: this.#host, port: this.#port }), 'connect')
+    this.#open.add(connection)
+    connection.socket.on('close', () => this.#open.delete(connection))
+    return connection
+  }
+
+  #connectTLS() {
+    this.#secureContext ??= tls.createSecureContext({ ca: this.#ca })
+    const socket = tls.connect({
+      host: this.#host,
+      port: this.#port,
+      servername: net.isIP(this.#host) ? undefined : this.#host,
+      secureContext: this.#secureContext,
+      session: this.#session,
+    })
+    socket.on('session', session => { this.#session = session })
+    socket.on('error', () => { this.#session = undefined })
+    return socket
+  }
+
+  /**
+   * Keeps a connection for the next request, if its response allows that.
+   * @param {Connection} connection
+   */
+  release(connection) {
+    connection.onChange = () => {}
+    if (connection.error || !connection.response.reusable || this.#idle.length >= maxIdle) {
+      connection.close()
+      return
+    }
+    connection.socket.unref()
+    connection.onChange = () => { // the node has closed the connection, or sent unrequested data
+      this.#idle = this.#idle.filter(other => other !== connection)
+      connection.close()
+    }
+    this.#idle.push(connection)
+  }
+
+  closeIdle() {
+    for (const connection of this.#idle.splice(0)) connection.close()
+  }
+
+  close() {
+    for (const connection of [...this.#open]) connection.close()
+  }
+}
+
+module.exports = { Connection, Pool }
