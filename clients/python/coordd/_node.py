@@ -16,7 +16,7 @@ from . import _args
 from ._attempt import Attempt, reraise_foreign
 from ._errors import CoorddError, error
 from ._http import Connection
-from ._runtime import in_native_pool, process, reraise_interrupt, scheduler
+from ._runtime import in_native_pool, process, reraise_interrupt, resolve, scheduler
 
 T = TypeVar("T")
 Authority = Union[str, "os.PathLike[str]", ssl.SSLContext]
@@ -228,7 +228,7 @@ class Node:
         timeout = min(attempt.connect_timeout, attempt.response_timeout, CONNECT_TIMEOUT)
         # socket.create_connection would swallow an OSError that a signal handler raises.
         failure = OSError(f"{self._host} has no address")
-        for target in socket.getaddrinfo(self._host, self._port, 0, socket.SOCK_STREAM):
+        for target in resolve(self._host, self._port, attempt.deadline):
             try:
                 attempt.allow(timeout)
                 sock = attempt.block(functools.partial(_dial, attempt, target))

@@ -20,7 +20,7 @@ import threading
 import time
 import traceback
 from types import FrameType
-from typing import TYPE_CHECKING, Any, Callable, Optional
+from typing import TYPE_CHECKING, Any, Callable, Optional, Sequence
 
 from ._time import monotonic
 
@@ -35,8 +35,7 @@ if TYPE_CHECKING:
 
 processes: dict[int, object] = {}  # the identity of each process ID
 _running: dict[object, int] = {}  # the client's threads, with their native IDs
-# The lock type of each of the client's native threads that has started no greenlet.
-_native_locks: dict[int, Callable[[], Any]] = {}
+_first_lookups: dict[object, dict[str, int]] = {}  # each process's first lookup after a patch
 _delegated: dict[object, list[Callable[[], object]]] = {}  # each process's queue for _delegate
 _idle: dict[object, dict[_Inbox, bool]] = {}  # each process's threads that wait for work
 _prefork: list[threading.Thread] = []  # the client's threads in uWSGI's master
@@ -45,7 +44,6 @@ _local = threading.local()
 
 if hasattr(os, "register_at_fork"):  # a child can get an ancestor's ID, as in a PID namespace
     os.register_at_fork(after_in_child=processes.clear)
-    os.register_at_fork(after_in_child=_native_locks.clear)
 
 
 def process() -> object:
@@ -90,6 +88,23 @@ def green_sockets() -> bool:
 def scheduler() -> Optional[int]:
     """Identifies the native thread if sockets are green: each has greenlets of its own."""
     return threading.get_native_id() if green_sockets() else None
+
+
+def resolve(host: str, port: int, deadline: float) -> Sequence[tuple[Any, ...]]:
+    """Looks up a host. After a monkey patch, other native threads wait for the first lookup.
+
+    That lookup imports gevent's resolver, and gevent raises LoopExit in a thread that waits for
+    another thread's import.
+    """
+    if not green_sockets():
+        return socket.getaddrinfo(host, port, 0, socket.SOCK_STREAM)
+    first, me = _first_lookups.setdefault(process(), {}), threading.get_native_id()
+    while first.setdefault("by", me) != me and "done" not in first and monotonic() < deadline:
+        sleep(0.005)
+    try:
+        return socket.getaddrinfo(host, port, 0, socket.SOCK_STREAM)
+    finally:
+        first["done"] = True
 
 
 def reraise_interrupt(err: BaseException) -> None:
@@ -193,19 +208,13 @@ def spawn(target: Callable[[], object]) -> bool:
     if start_native is not None:
         _delegate(target, start_native)
         return True
-    threads_are_native = type(kind()).__module__ == "_thread"
-    if not threads_are_native:
-        _native_locks.pop(threading.get_native_id(), None)
 
     def run() -> None:
         native = threading.get_native_id()
         try:
             _running[run] = native
-            if threads_are_native:
-                _native_locks[native] = kind
             target()
         finally:
-            _native_locks.pop(native, None)
             _running.pop(run, None)
             # After a monkey patch, the threads that this one started are its greenlets.
             while threading.Lock is not kind and native in _running.copy().values():
@@ -279,13 +288,10 @@ class Flag:
         return True
 
     def _block(self, timeout: float) -> None:
-        # A green lock would make the client's own thread import gevent's modules during a patch.
-        # If the patching thread waits for one of those imports, gevent raises LoopExit there.
-        own = _native_locks.get(threading.get_native_id())
-        waiter = (own or threading.Lock)()
+        waiter = threading.Lock()
         native = type(waiter).__module__ == "_thread"
-        if native and own is None and green_sockets():
-            time.sleep(min(timeout, 0.005))  # threads are not patched: a lock blocks all greenlets
+        if native and green_sockets():  # threads are not patched: a lock would block all greenlets
+            time.sleep(min(timeout, 0.005))
             return
         waiter.acquire()
         try:

@@ -114,21 +114,27 @@ class HostTest(ClusterTest):
             with self.subTest(case):
                 self.output(process)  # the program asserts, and this checks its exit code
 
-    def test_idle_thread_does_not_use_gevent_after_a_patch(self):
-        """An event hub imports modules. gevent raises LoopExit if two threads import the same."""
-        process = self.program("""
-import gc
-lock, native_sleep = c.lock(name, ttl=600), time.sleep
-polls, poll = [], lock._hold.poll
-lock._hold.poll = lambda: polls.append(1) or poll()
+    def test_two_native_threads_connect_after_a_patch(self):
+        """The main thread connects while an older thread is importing gevent's resolver."""
+        self.output(self.program("""
+patched, importing, native_sleep = [], [], time.sleep
+def audit(event, args):
+    if event == "exec" and "gevent/resolver" in getattr(args[0], "co_filename", ""):
+        importing.append(True)
+        native_sleep(0.5)
+def older():
+    while not patched:
+        native_sleep(0.01)
+    c.lock_info(name)
+threading.Thread(target=older, daemon=True).start()
 """ + PATCH_GEVENT + """
-polls.clear()
-while len(polls) < 3:
+sys.addaudithook(audit)
+patched.append(True)
+while not importing:
     native_sleep(0.01)
-own = gevent.get_hub()
-print("hubs:", sum(type(item) is type(own) for item in gc.get_objects()))
-""", python=HOST_PYTHON)
-        self.assertIn("hubs: 1", self.output(process))
+c.lock_info(name)
+os._exit(0)
+""", python=HOST_PYTHON))
 
     def test_slow_response_is_awaited_under_each_patch(self):
         def delayed(request):
