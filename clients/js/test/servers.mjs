@@ -81,7 +81,7 @@ export async function lossyProxy(t, nodes, how) {
         downstream.write(data)
         return
       }
-      proxy.lost++
+      if (!request.startsWith('HEAD ')) proxy.lost++ // probes do not count
       if (how === 'reset') downstream.destroy()
     })
     downstream.on('error', () => {}).on('close', () => upstream.destroy())

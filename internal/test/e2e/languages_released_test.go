@@ -134,4 +134,9 @@ var releasedExceptions = map[string][]struct{ file, test, reason, old, new strin
 		"skipped: it uses only private names, and the working tree's tests run the same table",
 		"class TimeTest(", "@unittest.skip('private names')\nclass TimeTest(",
 	},
+}, "0.3.0": {
+	{
+		"js/test/servers.mjs", "a node is silent", "the client probes a silent node, which adds lost responses",
+		"proxy.lost++", "if (!request.startsWith('HEAD ')) proxy.lost++",
+	},
 }}
