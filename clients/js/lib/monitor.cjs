@@ -20,6 +20,7 @@ const { CoorddError } = require('./errors.cjs')
 const interval = 400
 const balancerInterval = 200 // each probe reaches only one of the nodes
 const probeLate = 300
+const maxProbeLate = 1000 // leaves time for a second probe before the timeout
 const probeTimeouts = { connect: 2000, response: 2000 }
 const recheck = 20
 // An attempt is interrupted only after this time, which doubles with each interruption of the
@@ -71,7 +72,8 @@ class Monitor {
   }
 
   async #check() {
-    const probe = new Attempt(late => this.#suspect(late), this.#endpoint.latency.limit(probeLate))
+    const late = Math.min(this.#endpoint.latency.limit(probeLate), maxProbeLate)
+    const probe = new Attempt(attempt => this.#suspect(attempt), late)
     const alive = await isAlive(this.#endpoint, probe)
     if (alive && !probe.slow && !this.#others.length) {
       this.#interrupt(this.#latency.limit(this.#endpoint.latency.limit(balancerMinAge)), true)

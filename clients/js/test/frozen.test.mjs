@@ -99,6 +99,18 @@ test('a slow proclamation is not repeated', limit, async t => {
   assert.equal(node.sent('PUT').length, 1, 'number of proclamations')
 })
 
+test('a waiter leaves a node that was slow before it froze', limit, async t => {
+  const { nodes: [first, second], c } = await setUp(t, () => never, healthy)
+  first.onProbe = () => sleep(800)
+  second.probeStatus = 503
+  const waiter = c.lock('x')
+  await probed(first, 2)
+  first.freeze()
+  second.probeStatus = 200
+  await waiter
+  assert.equal(acquireKeys(first, second).size, 1, "keys of the acquire's attempts")
+})
+
 test('a distant cluster responds', limit, async t => {
   const delayed = request => sleep(1200).then(() => healthy(request))
   for (const count of [1, 3]) {

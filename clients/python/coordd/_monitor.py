@@ -22,6 +22,7 @@ from ._time import monotonic
 _INTERVAL = 0.4
 _BALANCER_INTERVAL = 0.2  # each probe reaches only one of the nodes
 _PROBE_LATE = 0.3
+_MAX_PROBE_LATE = 1.0  # leaves time for a second probe before the timeout
 _PROBE_TIMEOUT = 2.0
 _RECHECK = 0.02
 # An attempt is interrupted only after this time, which doubles with each interruption of the
@@ -74,7 +75,7 @@ class Monitor:
     def _check(self) -> None:
         done = Flag()
         probe = Attempt(Call(), _PROBE_TIMEOUT, _PROBE_TIMEOUT, lambda p: self._suspect(p, done))
-        probe.slow_after = self._node.latency.limit(_PROBE_LATE)
+        probe.slow_after = min(self._node.latency.limit(_PROBE_LATE), _MAX_PROBE_LATE)
         try:
             alive = _is_alive(self._node, probe)
         finally:

@@ -35,7 +35,9 @@ class FrozenTest(ClusterTest):
         return proxy
 
     def patient(self, *addresses):
-        return self.connect(addresses, timeout=NEVER, ttl=NEVER)
+        c = self.connect(addresses, timeout=NEVER, ttl=NEVER)
+        self.addCleanup(setattr, c._core, "timeout", TIMEOUT)  # bounds close after a failure
+        return c
 
     def before_cluster(self):
         """Returns a proxy, and a client that prefers the proxy to the nodes."""
@@ -136,6 +138,17 @@ class FrozenTest(ClusterTest):
             waiter.result(TIMEOUT)
         self.assertEqual(len(proxy.sent("POST")), 10, "acquires of ten waiters")
         self.assertLessEqual(len(proxy.probes), 1 + (time.monotonic() - began) / 0.2, "probes")
+
+    def test_waiter_leaves_a_node_that_was_slow_before_it_froze(self):
+        proxy = self.proxy(lambda _: self.ended.wait() and None)
+        other = self.proxy()
+        proxy.on_probe = lambda: time.sleep(0.8)
+        other.probe_status = 503
+        waiter = background(self.patient(proxy.address, other.address).lock, self.name)
+        self.await_probes(proxy, 2)
+        proxy.freeze()
+        other.probe_status = 200
+        waiter.result(TIMEOUT).release()
 
     def test_distant_cluster_responds(self):
         def delayed(request):
