@@ -119,6 +119,10 @@ var releasedExceptions = map[string][]struct{ file, test, reason, old, new strin
 		"!held.valid() && !held.lost", "!held.valid() && held.lost",
 	},
 	{
+		"js/test/cluster.mjs", "a node is silent", "the client probes a silent node, which adds lost responses",
+		"proxy.answers++", "if (!asked.startsWith('HEAD ')) proxy.answers++",
+	},
+	{
 		"python/tests/test_client.py", "test_whoever_loses_the_lock_is_told", "a private name moved",
 		"lock._headers", "lock._hold.headers",
 	},
