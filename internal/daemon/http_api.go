@@ -21,7 +21,7 @@ func (d *Daemon) startAPI() error {
 		return err
 	}
 	api := gateway.New(gateway.Config{Connect: d.ConnectAs, Node: d.cfg.Name, Home: d.defaultNamespace, SubjectPrefix: d.cfg.SubjectPrefix, Origins: d.cfg.HTTPOrigins,
-		MaxLong: d.MaxLongRequests(), CutOff: d.svc.CutOff, Cluster: d.svc.Cluster,
+		MaxLong: d.MaxLongRequests(), CutOff: d.svc.CutOff, Cluster: d.svc.Cluster, ForgetsResults: d.svc.ForgetsResults,
 		Applied: d.svc.Applied, Health: d.nodeHealth, LastSeen: d.svc.LastSeen, Replica: d.svc, ReadAccess: d.readableNamespaces,
 		NoQuorum: d.watchQuorum(), CheckSession: d.svc.CheckSession, Timeout: d.clusterTimeout(),
 		SessionEvents: d.sessionEvents, Version: Version, Logger: d.log.Named("api"), Observer: d.metrics.HTTP()})

@@ -45,6 +45,9 @@ type Config struct {
 	// Cluster returns the cluster ID, which is empty while unknown, and whether all members run a
 	// release later than 0.2.0. If Cluster is nil, the ID is unknown and upgraded is false.
 	Cluster func() (id string, upgraded bool)
+	// ForgetsResults reports whether all members run a release later than 0.3.0. If it is nil, the
+	// gateway ignores the Idempotency-Release header.
+	ForgetsResults func() bool
 	// CheckSession reports whether a live session in a namespace has the given ID and secret. It
 	// exempts holders from the login limits. If it is nil, no request is exempt.
 	CheckSession func(ctx context.Context, ns string, id uint64, secret []byte) (bool, error)

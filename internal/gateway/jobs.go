@@ -63,7 +63,7 @@ func finishJob(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.run(hold.Spec{Op: hold.Finish, Token: t, Job: job}, c.respondJob)
+	return c.run(hold.Spec{Op: hold.Finish, Token: t, Job: job, ForgetNonce: c.releasedNonce()}, c.respondJob)
 }
 
 // abandonJob releases a job's lock without a completion record, or cancels the queued lock request.

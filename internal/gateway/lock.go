@@ -147,6 +147,7 @@ func (c *call) release(post func() (hold.Spec, error)) error {
 		return err
 	}
 	spec.Op = hold.Release
+	spec.ForgetNonce = c.releasedNonce()
 	return c.run(spec, func(*hold.Result) error {
 		c.respondJSON(c.encodeReleased())
 		return nil

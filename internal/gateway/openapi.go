@@ -62,7 +62,7 @@ func (s schemas) operation(r *route, failure object) object {
 		}
 	}
 	for _, h := range r.headers {
-		params = append(params, object{"name": h, "in": "header", "required": h == tokenHeader && len(r.headers) == 1, "schema": object{"type": "string"}})
+		params = append(params, object{"name": h, "in": "header", "required": h == tokenHeader && !slices.Contains(r.headers, keyHeader), "schema": object{"type": "string"}})
 	}
 	known, body := r.known(), object{}
 	for _, name := range slices.Sorted(maps.Keys(known)) {

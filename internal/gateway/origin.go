@@ -60,7 +60,7 @@ func (c *call) checkOrigin() (done bool, err error) {
 		return false, nil
 	}
 	h.Set("Access-Control-Allow-Methods", "GET, POST, PUT, DELETE")
-	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, "+tokenHeader+", "+keyHeader+", Last-Event-ID")
+	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, "+tokenHeader+", "+keyHeader+", "+releaseHeader+", Last-Event-ID")
 	h.Set("Access-Control-Max-Age", "600")
 	c.w.WriteHeader(http.StatusNoContent)
 	return true, nil

@@ -14,6 +14,7 @@ var overrides = map[*verb.Spec]*route{
 	verb.Batch:    {serve: batch},
 
 	verb.SessionOpen:   {serve: openSession, headers: []string{keyHeader}},
+	verb.SessionClose:  {only: []string{"session", "secret", "generation", "seq", clusterParam}},
 	verb.SessionResume: {serve: resumeSession, headers: []string{keyHeader}},
 
 	verb.MemberList:     {serve: operate(members), only: noParams},

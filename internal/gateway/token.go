@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	tokenHeader = "Coordd-Token"
-	keyHeader   = "Idempotency-Key"
+	tokenHeader   = "Coordd-Token"
+	keyHeader     = "Idempotency-Key"
+	releaseHeader = "Idempotency-Release"
 
 	markBytes   = 8
 	maxKeyBytes = 255
@@ -99,16 +100,29 @@ func (c *call) key() (*idempotencyKey, error) {
 	if len(text) > maxKeyBytes {
 		return nil, badRequest("%s is %d bytes long; the limit is %d", keyHeader, len(text), maxKeyBytes)
 	}
-	sum := func(what string) []byte {
-		s := sha256.Sum256(fmt.Appendf(nil, "%s %d %q %q %q %q", what, c.login.Role, c.login.User, c.login.Password, c.ns, text))
-		return s[:]
-	}
+	sum := func(what string) []byte { return c.derive(what, text) }
 	block, err := aes.NewCipher(sum("seal"))
 	if err != nil {
 		return nil, err
 	}
 	seal, err := cipher.NewGCMWithRandomNonce(block)
 	return &idempotencyKey{nonce: sum("nonce"), secret: sum("secret"), seal: seal}, err
+}
+
+// derive returns the value for one purpose of a key. Nodes of all releases must agree on the value.
+func (c *call) derive(purpose, key string) []byte {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %q %q %q %q", purpose, c.login.Role, c.login.User, c.login.Password, c.ns, key))
+	return sum[:]
+}
+
+// releasedNonce returns the nonce of the key in the Idempotency-Release header, or nil. The header
+// is a hint, so an invalid key does not fail the request.
+func (c *call) releasedNonce() []byte {
+	key := c.r.Header.Get(releaseHeader)
+	if key == "" || len(key) > maxKeyBytes || c.g.cfg.ForgetsResults == nil || !c.g.cfg.ForgetsResults() {
+		return nil
+	}
+	return c.derive("nonce", key)
 }
 
 // Nonce implements hold.Key, as do Seal and Open.

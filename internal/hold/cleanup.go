@@ -76,8 +76,22 @@ func (r *Request) closeSession(then func(closed bool)) {
 }
 
 func (r *Request) close(timeout time.Duration, then func(response)) {
-	m := &coorddv1.SessionCloseRequest{Session: r.session.Session, Secret: r.session.Secret, Cluster: r.session.Cluster}
-	r.call(&exchange{verb: verb.SessionClose, effect: writes, message: m, deadline: r.env.Now() + timeout, then: then})
+	m := &coorddv1.SessionCloseRequest{Session: r.session.Session, Secret: r.session.Secret, Cluster: r.session.Cluster, ForgetNonce: r.ForgetNonce}
+	x := &exchange{verb: verb.SessionClose, effect: writes, message: m, deadline: r.env.Now() + timeout, then: then}
+	if r.ForgetNonce != nil {
+		first := r.attempts + 1
+		x.then = func(res response) {
+			// A leader that was rolled back rejects the nonce before this node learns its version.
+			if res.err.GetCode() == coorddv1.CodeBadRequest {
+				r.executed = r.executed || r.attempts > first // by an earlier leader
+				r.ForgetNonce = nil
+				r.close(timeout, then)
+				return
+			}
+			then(res)
+		}
+	}
+	r.call(x)
 }
 
 // leaveQueue cancels the wait of a request with an idempotency key after its caller disconnects. A

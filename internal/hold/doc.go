@@ -15,7 +15,8 @@
 //   - NOT_LEADER and BUSY mean that the request had no effect. Other failures are reported as
 //     TIMEOUT: the outcome is unknown.
 //   - A retry with the same key receives the same grant for the lifetime of the lock, and for
-//     [Remember] after the grant.
+//     [Remember] after the grant. After a release with Spec.ForgetNonce, the retry may receive
+//     NOT_HELD instead. In neither case does the retry acquire the lock again.
 //   - A session outlives its pending request or lock by at most [Linger]. A failed request without
 //     a key releases anything that it may have acquired.
 //

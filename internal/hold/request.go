@@ -105,6 +105,10 @@ type Spec struct {
 	Token     Token
 	Proclaim  *coorddv1.ElectionProclaimRequest
 	Timeout   time.Duration // per command, including retries
+
+	// ForgetNonce is the nonce of the key that acquired the lock, if the caller of a Release or Finish
+	// needs no retry of that acquire.
+	ForgetNonce []byte
 }
 
 // Result is the response to a request.

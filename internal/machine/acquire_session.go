@@ -132,6 +132,11 @@ type takeTerms struct {
 	remember, linger int64
 }
 
+// takeID returns the ID of a nonce's acquire record.
+func takeID(namespace string, nonce []byte) digest {
+	return digestOf(appendBytes(appendString(make([]byte, 0, 160), namespace), nonce))
+}
+
 func takeOrder(a, b *takeRecord) bool { return bytes.Compare(a.id[:], b.id[:]) < 0 }
 
 // takeTable holds the records of lock.take commands that had a nonce.
@@ -158,7 +163,8 @@ func (a *takeTable) find(id digest) (*takeRecord, bool) {
 
 // due returns the expiry deadline of a record that outlives its session.
 func (t *takeRecord) due() due {
-	return due{at: t.until, kind: dueTake, a: binary.BigEndian.Uint64(t.id[:]), b: binary.BigEndian.Uint64(t.id[8:])}
+	a, b := t.id.halves()
+	return due{at: t.until, kind: dueTake, a: a, b: b}
 }
 
 // dueTakeRecord returns the record that expires at d.
@@ -185,13 +191,17 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 	}
 	var id digest
 	if len(t.Nonce) > 0 {
-		id = digestOf(appendBytes(appendString(make([]byte, 0, 160), c.Namespace), t.Nonce))
+		id = takeID(c.Namespace, t.Nonce)
 		superseded := t.AfterIndex != 0 && m.recordTake(c, id)
 		if t.Abandon {
 			return m.abandon(c, id, hash)
 		}
 		if before, ok := m.takes.find(id); ok {
 			return m.repeatedTake(before, hash, t.Fingerprint)
+		}
+		if m.spentIDs.contains(id) {
+			m.totals.duplicates++
+			return m.blockedTake()
 		}
 		if superseded {
 			return Reply{Index: m.index, Lock: &LockReply{State: StateCancelled}, Session: &SessionReply{Now: m.now}, Take: &TakeReply{}}
@@ -276,11 +286,14 @@ func (m *Machine) rememberQuota(s *session, t *Take) (Reply, bool) {
 	case t.Remember == 0:
 	case s.in.remembered >= MaxRememberedPerNamespace:
 		return m.fail(CodeQuota, "namespace %s has %d takes that are remembered", s.namespace, s.in.remembered), false
-	case m.takes.remembered >= MaxRemembered:
-		return m.fail(CodeQuota, "the cluster has %d takes that are remembered", m.takes.remembered), false
+	case m.remembered() >= MaxRemembered:
+		return m.fail(CodeQuota, "the cluster has %d takes that are remembered", m.remembered()), false
 	}
 	return Reply{}, true
 }
+
+// remembered returns the number that MaxRemembered limits.
+func (s *state) remembered() int { return s.takes.remembered + s.spent.Len() }
 
 // repeatedTake replies to a lock.take retry. The retry does not renew the session, because its
 // sender may have exited long ago.
@@ -290,7 +303,7 @@ func (m *Machine) repeatedTake(t *takeRecord, hash, fingerprint uint64) Reply {
 		return m.fail(CodeRequestReused, "this nonce took a lock with other values")
 	}
 	if t.session == 0 {
-		return Reply{Index: m.index, Lock: &LockReply{State: StateCancelled}, Session: &SessionReply{Now: m.now}, Take: &TakeReply{Repeated: true, Ended: true}}
+		return m.blockedTake()
 	}
 	r := Reply{Index: m.index, Lock: &LockReply{State: StateGranted, Fence: t.fence}}
 	if t.fence == 0 {
@@ -302,6 +315,11 @@ func (m *Machine) repeatedTake(t *takeRecord, hash, fingerprint uint64) Reply {
 		r.Session = m.clockOf(s)
 	}
 	return r
+}
+
+// blockedTake replies to a lock.take whose nonce was abandoned or spent.
+func (m *Machine) blockedTake() Reply {
+	return Reply{Index: m.index, Lock: &LockReply{State: StateCancelled}, Session: &SessionReply{Now: m.now}, Take: &TakeReply{Repeated: true, Ended: true}}
 }
 
 // addTakeRecord inserts a new or restored record into the table.
@@ -501,7 +519,7 @@ func (c *checker) takes() {
 		}
 		return c.err == nil
 	})
-	if c.err == nil && (sessions != 0 || remembered != m.takes.remembered || remembered > MaxRemembered) {
+	if c.err == nil && (sessions != 0 || remembered != m.takes.remembered || m.remembered() > MaxRemembered) {
 		c.fail("found %d retained acquire records but the counter is %d; %d sessions lack their acquire record", remembered, m.takes.remembered, sessions)
 	}
 }

@@ -17,7 +17,7 @@ const (
 	flagSecret   = 1 << 0
 	flagEnvelope = 1 << 1
 	// flagExtended is set if the body ends with fields added in a later version. It applies to
-	// acquire, lock.take, create, alloc, worker acquire and worker release.
+	// acquire, lock.take, create, alloc, worker acquire, worker release and close.
 	flagExtended = 1 << 2
 	flagAbandon  = 1 << 3 // Take.Abandon
 )
@@ -51,8 +51,8 @@ func EncodeCommandsAs(members uint32, cs []Command) ([]byte, error) {
 func AppendCommandsAs(buf []byte, members uint32, cs []Command) ([]byte, error) {
 	most := byte(min(max(members, 1), CommandVersion))
 	version := min(most, usualVersion)
-	if most < OnceVersion {
-		cs = withoutWorkerHints(cs)
+	if most < CommandVersion {
+		cs = withoutHints(most, cs)
 	}
 	for i := range cs {
 		need := versionOf(&cs[i])
@@ -64,6 +64,33 @@ func AppendCommandsAs(buf []byte, members uint32, cs []Command) ([]byte, error) 
 		}
 	}
 	return appendEntry(buf, version, cs)
+}
+
+// withoutHints strips the optional fields that members of the given version cannot read. It does
+// not modify cs.
+func withoutHints(version byte, cs []Command) []Command {
+	cloned := false
+	for i := range cs {
+		if !cs[i].extended() || kinds[cs[i].Kind].extension <= version {
+			continue
+		}
+		var plain Body
+		switch b := cs[i].Body.(type) {
+		case *WorkerAcquire:
+			plain = &WorkerAcquire{Workers: b.Workers, Window: b.Window}
+		case *WorkerLease:
+			plain = &WorkerLease{Worker: b.Worker, Lease: b.Lease}
+		case *Close: // the whole body is a hint
+		default:
+			continue
+		}
+		if !cloned {
+			cs = slices.Clone(cs)
+			cloned = true
+		}
+		cs[i].Body = plain
+	}
+	return cs
 }
 
 func encode(version byte, cs []Command) ([]byte, error) { return appendEntry(nil, version, cs) }
@@ -102,7 +129,7 @@ type trailed interface {
 // extended reports whether the command uses fields added in a later version than its kind.
 func (c *Command) extended() bool {
 	k := &kinds[c.Kind]
-	return k.extension != 0 && k.body.matches(c.Body) && c.Body.(extensible).extended()
+	return k.extension != 0 && c.Body != nil && k.body.matches(c.Body) && c.Body.(extensible).extended()
 }
 
 // DecodeCommands is the inverse of EncodeCommandsAs. It accepts only the canonical encoding of each
@@ -216,7 +243,7 @@ func (c *Command) fields(f *fields, flags byte) {
 		f.r.fail(fmt.Sprintf("unknown command kind %d", c.Kind))
 		return
 	}
-	if f.reads {
+	if f.reads && (!k.body.optional || flags&flagExtended != 0) {
 		c.Body = k.body.new(f.r.bodies)
 	}
 	if c.Body != nil {

@@ -48,6 +48,9 @@ func (c *Command) written() {
 func anyCommand(t *rapid.T) Command {
 	c := rapid.SampledFrom(emptyCommands()).Draw(t, "kind")
 	drawInto(t, reflect.ValueOf(&c).Elem())
+	if c.Kind == KindSessionClose && rapid.Bool().Draw(t, "optional body") {
+		c.Body = &Close{ForgetNonce: rapid.SliceOfN(rapid.Byte(), 1, 20).Draw(t, "nonce")}
+	}
 	c.written()
 	return c
 }

@@ -10,6 +10,7 @@ const (
 	dueTake    uint8 = 5 // a, b: the two halves of the acquire record's ID
 	dueMark    uint8 = 6 // a: fencing token of the hold that created the mark; key: the mark's ID
 	dueRecent  uint8 = 7 // expiry of the recent-nonce table
+	dueSpent   uint8 = 8 // expiry of the groups of spent nonces with this deadline
 )
 
 // due is one deadline. The key does not affect the sort order.
@@ -75,6 +76,8 @@ func (m *Machine) endDue() {
 			m.forgetMark(d.key)
 		case dueRecent:
 			m.recent = newRecent()
+		case dueSpent:
+			m.expireSpent(d.at)
 		}
 	}
 	m.settleTouched()

@@ -46,7 +46,8 @@
 // nonce is also executed at most once, regardless of which process retries it: its result is stored
 // alongside the session and, on request, retained after the session ends. With AfterIndex, a
 // rejection or an ended wait is final too, so a delayed duplicate of the take cannot open a session
-// (recent_nonces.go).
+// (recent_nonces.go). A sender that no longer needs the result can reduce it to a spent nonce, which
+// only rejects duplicates (spent_nonces.go).
 //
 // A done command releases an exclusive hold and stores a completion record (mark) for a key. A mark
 // is never overwritten; it expires or is deleted.

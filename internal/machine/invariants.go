@@ -49,6 +49,7 @@ func (m *Machine) check() error {
 	c.workers()
 	c.takes()
 	c.recent()
+	c.spent()
 	c.marks()
 	c.spaces()
 	if c.err == nil && m.due.Len() != c.due {
@@ -359,7 +360,7 @@ func (c *checker) spaces() {
 			c.fail("namespace %s counts %+v, but has %+v", ns, counts, has)
 		}
 		if has.sessions > MaxSessionsPerNamespace || has.gates > MaxGatesPerNamespace || has.seqs > MaxSequencesPerNamespace || has.pools > MaxPoolsPerNamespace ||
-			has.remembered > MaxRememberedPerNamespace {
+			has.remembered > MaxRememberedPerNamespace || has.spent > MaxSpentPerNamespace {
 			c.fail("namespace %s exceeds a quota: %+v", ns, has)
 		}
 	}

@@ -12,7 +12,8 @@ import "cmp"
 //  5. lock.take
 //  6. completion records (marks)
 //  7. at-most-once lock.take, guest seqs, and short or returned worker windows
-const CommandVersion = 7
+//  8. closing a session and forgetting the result of its lock.take
+const CommandVersion = 8
 
 // Kind identifies the operation of a command.
 type Kind uint8
@@ -136,7 +137,7 @@ func init() {
 		KindSessionOpen:      {version: 1, body: bodyOf[Open](), direct: (*Machine).open, quota: "sessions"},
 		KindSessionKeepalive: {version: 1, body: noBody, direct: (*Machine).keepalive},
 		KindSessionResume:    {version: 1, body: bodyOf[Resume](), direct: (*Machine).resume},
-		KindSessionClose:     {version: 1, body: noBody, request: (*Machine).close},
+		KindSessionClose:     {version: 1, extension: 8, body: optionalBody[Close](), request: (*Machine).close},
 		KindSessionGuest:     {version: 7, body: noBody, direct: (*Machine).allocateGuest},
 
 		KindLockAcquire: {version: 1, extension: 2, body: pooledBody[Acquire]((*bodyPool).acquire),
@@ -199,6 +200,8 @@ func Kinds() (all []Kind) {
 type bodyType struct {
 	new     func(*bodyPool) Body
 	matches func(Body) bool
+	// An optional body consists of an extension. A command without the extension has no body.
+	optional bool
 }
 
 var noBody = bodyType{
@@ -214,6 +217,11 @@ type bodyPointer[T any] interface {
 
 func bodyOf[T any, P bodyPointer[T]]() bodyType {
 	return pooledBody[T, P](func(*bodyPool) Body { return P(new(T)) })
+}
+
+func optionalBody[T any, P bodyPointer[T]]() bodyType {
+	required := bodyOf[T, P]()
+	return bodyType{new: required.new, optional: true, matches: func(b Body) bool { return b == nil || required.matches(b) }}
 }
 
 func pooledBody[T any, P bodyPointer[T]](construct func(*bodyPool) Body) bodyType {

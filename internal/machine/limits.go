@@ -80,6 +80,11 @@ const (
 	MaxRemembered = 1_000_000
 	// MaxRememberedPerNamespace limits the retained acquire records in one namespace.
 	MaxRememberedPerNamespace = 500_000
+	// MaxSpent limits the spent nonces in the cluster. At the limit, acquire records are retained
+	// in full.
+	MaxSpent = 12_000_000
+	// MaxSpentPerNamespace is the corresponding limit for one namespace.
+	MaxSpentPerNamespace = 6_000_000
 	// MaxMarks limits the completion records in the cluster. New jobs are rejected at the limit.
 	MaxMarks = 1_000_000
 	// MaxMarksPerNamespace is the corresponding limit for one namespace.

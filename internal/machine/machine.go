@@ -68,6 +68,7 @@ type state struct {
 
 	takes  takeTable
 	recent recent
+	spent  *btree.BTreeG[spentGroup] // by (expiry, namespace)
 
 	marks *btree.Map[string, *Mark] // by markID
 	// marksIn counts marks per namespace. It is not in spaces because views must be able to read
@@ -101,6 +102,7 @@ type Machine struct {
 	// spaceNames holds the keys of spaces in order, and "": a tree that became empty would allocate
 	// a new root for the next namespace.
 	spaceNames btree.Set[string]
+	spentIDs   spentIndex
 
 	audience Audience // of the entry being applied
 
@@ -147,6 +149,7 @@ func New() *Machine {
 
 			takes:  newTakeTable(),
 			recent: newRecent(),
+			spent:  btree.NewBTreeGOptions(spentOrder, btree.Options{NoLocks: true}),
 
 			marks:   btree.NewMap[string, *Mark](0),
 			marksIn: btree.NewMap[string, int](0),

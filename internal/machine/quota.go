@@ -10,7 +10,8 @@ type space struct {
 	waiters    int // queue positions, plus tickets at barriers and latches
 	gates      int // barriers and latches
 	pools      int
-	remembered int // retained acquire records
+	remembered int // retained acquire records, plus groups of spent nonces
+	spent      int // spent nonces
 }
 
 // space returns the counters of a namespace.

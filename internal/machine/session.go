@@ -409,7 +409,7 @@ func (m *Machine) sessionReply(s *session) Reply {
 }
 
 // close ends a session on request.
-func (m *Machine) close(s *session, _ *Command) Reply {
+func (m *Machine) close(s *session, c *Command) Reply {
 	s = m.edit(s)
 	// Emit an event for other processes that share the session, including its owner if an operator
 	// closed the session.
@@ -423,6 +423,9 @@ func (m *Machine) close(s *session, _ *Command) Reply {
 	m.clearOwnTickets()
 	m.settleTouched()
 	m.removeSession(s)
+	if b := As[*Close](c.Body); b != nil {
+		m.forgetTake(s, b.ForgetNonce)
+	}
 	r := m.ok()
 	r.Closed = released
 	return r

@@ -19,6 +19,7 @@ import (
 //   - worker pools by key, each followed by its workers, then the history of worker windows
 //   - takes, marks, take terms, and the table of recent takes with its nonces
 //   - guest counters and guest replies
+//   - spent nonces by expiry and namespace
 //   - one end record
 const (
 	recHeader   byte = 1
@@ -50,6 +51,8 @@ const (
 	recGuests     byte = 25
 	recGuestReply byte = 26
 	recSlotSince  byte = 27 // used instead of recSlot if the slot's Since field is set
+
+	recSpent byte = 28
 )
 
 // Save streams a snapshot of the view to w, buffering one block at a time. If the view came from
@@ -66,6 +69,8 @@ func (v *View) Save(w io.Writer) error {
 // snapshotVersion returns the lowest snapshot version that can represent the state.
 func (s *state) snapshotVersion() uint16 {
 	switch {
+	case s.spent.Len() > 0:
+		return 7
 	case s.takes.withTerms > 0 || s.recent.until != 0 || len(s.sessionsWithGuests()) > 0 || s.hasSlotSince():
 		return 6
 	case s.marks.Len() > 0:
@@ -147,6 +152,7 @@ func (s *state) records(f func(rec []byte) bool) {
 	s.termsRecords(r)
 	s.recentRecords(r)
 	s.guestRecords(r)
+	s.spentRecords(r)
 	end, n := r.begin(recEnd), r.n
 	end.uint(&n)
 	r.end(end)

@@ -36,6 +36,10 @@ func Restore(r io.Reader) (*Machine, error) {
 	if l.last != recEnd {
 		return nil, fmt.Errorf("%w: missing end record", ErrSnapshot)
 	}
+	// No checksum covers the version, and one flipped bit turns the usual version into 7.
+	if l.version == 7 && l.m.spent.Len() == 0 {
+		return nil, fmt.Errorf("%w: version 7 without spent nonces", ErrSnapshot)
+	}
 	if err := l.free(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrSnapshot, err)
 	}
@@ -64,7 +68,7 @@ type loader struct {
 }
 
 // lastKind maps each earlier snapshot version to its highest record kind.
-var lastKind = [SnapshotVersion]byte{1: recEnd, 2: recTimeline, 3: recRectangle, 4: recTake, 5: recMark}
+var lastKind = [SnapshotVersion]byte{1: recEnd, 2: recTimeline, 3: recRectangle, 4: recTake, 5: recMark, 6: recSlotSince}
 
 func (l *loader) block(data []byte) error {
 	f := &fields{reads: true, r: reader{data: data, version: l.version}}
@@ -201,6 +205,8 @@ func (l *loader) record(kind byte, f *fields) error {
 		l.putRecent(kind, f)
 	case recGuests, recGuestReply:
 		l.putGuests(kind, f)
+	case recSpent:
+		l.putSpent(r)
 	case recEnd:
 		if n := r.uint(); r.err == nil && n != l.records {
 			r.fail(fmt.Sprintf("end record counts %d records, but %d were read", n, l.records))

@@ -361,10 +361,19 @@ func TestSnapshotInconsistencyIsRejected(t *testing.T) {
 	}
 }
 
-// seal wraps fuzzer-generated records in a snapshot with valid checksums.
+// seal wraps fuzzer-generated records in a snapshot with valid checksums. Only a snapshot with spent
+// nonces may have the latest version.
 func seal(records []byte) []byte {
+	latest := sealAs(SnapshotVersion, records)
+	if _, err := Restore(bytes.NewReader(latest)); err == nil {
+		return latest
+	}
+	return sealAs(SnapshotVersion-1, records)
+}
+
+func sealAs(version uint16, records []byte) []byte {
 	var b bytes.Buffer
-	w := newBlockWriter(&b, SnapshotVersion)
+	w := newBlockWriter(&b, version)
 	w.record(records)
 	if err := w.end(); err != nil {
 		panic(err)

@@ -10,6 +10,9 @@ import (
 // OnceVersion is the first command version after release 0.2.0.
 const OnceVersion = 7
 
+// ForgetVersion is the first command version after release 0.3.0.
+const ForgetVersion = 8
+
 // usualVersion is the default version of log entries, used unless a command requires a later one.
 // It keeps the log readable after a rollback to an older binary.
 const usualVersion = 3
@@ -23,7 +26,8 @@ const usualVersion = 3
 //  4. takes
 //  5. marks
 //  6. the state of command version 7
-const SnapshotVersion = 6
+//  7. spent nonces
+const SnapshotVersion = 7
 
 // usualSnapshot is the default snapshot version, used unless the state requires a later one. Like
 // usualVersion, it allows rollbacks.
@@ -58,7 +62,7 @@ func EntryVersion(data []byte) uint32 {
 
 // snapshotNeeds maps a snapshot version to the command version that a binary must support to read
 // it.
-var snapshotNeeds = [SnapshotVersion + 1]uint32{1: 1, 2: 2, 3: 3, 4: 5, 5: 6, 6: OnceVersion}
+var snapshotNeeds = [SnapshotVersion + 1]uint32{1: 1, 2: 2, 3: 3, 4: 5, 5: 6, 6: OnceVersion, 7: ForgetVersion}
 
 // SnapshotNeeds returns the command version that a binary must support to restore a snapshot.
 func SnapshotNeeds(r io.Reader) (uint32, error) {

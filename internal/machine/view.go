@@ -70,6 +70,7 @@ func (m *Machine) View() *View {
 	s.seqs = m.seqs.Copy()
 	s.pools = m.pools.Copy()
 	s.takes, s.recent = m.takes.copied(), m.recent.copied()
+	s.spent = m.spent.Copy()
 	s.marks, s.marksIn = m.marks.Copy(), m.marksIn.Copy()
 	m.stamp++ // makes existing session records copy-on-write
 	p.view.s = s

@@ -1,7 +1,5 @@
 package machine
 
-import "slices"
-
 // Version 7 added a hint to two worker commands: WorkerAcquire.First and WorkerLease.UnusedFrom.
 // The hints are optional; without them, a lease merely uses up more of the worker ID's timestamp
 // range. Hints are excluded from the command hash, so a retry matches the original request even if
@@ -20,31 +18,4 @@ func hintField(f fields, flags byte, hint *int64) fields {
 		}
 	}
 	return f
-}
-
-// withoutWorkerHints strips the hints so that members older than version 7 can read the commands.
-// It does not modify cs.
-func withoutWorkerHints(cs []Command) []Command {
-	cloned := false
-	for i := range cs {
-		var plain Body
-		switch b := cs[i].Body.(type) {
-		case *WorkerAcquire:
-			if cs[i].extended() {
-				plain = &WorkerAcquire{Workers: b.Workers, Window: b.Window}
-			}
-		case *WorkerLease:
-			if cs[i].extended() {
-				plain = &WorkerLease{Worker: b.Worker, Lease: b.Lease}
-			}
-		}
-		if plain == nil {
-			continue
-		}
-		if !cloned {
-			cs, cloned = slices.Clone(cs), true
-		}
-		cs[i].Body = plain
-	}
-	return cs
 }

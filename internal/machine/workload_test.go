@@ -214,8 +214,23 @@ func (w *workload) lockTake() Command {
 	return c
 }
 
+// forgetVerb closes a session, usually with the nonce of its own take.
+func (w *workload) forgetVerb(c *Command, s *session) {
+	for _, nonce := range []string{"n1", "n2", "n3", "n4"} {
+		c.Kind = KindSessionClose
+		c.Body = &Close{ForgetNonce: []byte(nonce)}
+		if takeID(s.namespace, []byte(nonce)) == s.take || w.pick(8) == 0 {
+			return
+		}
+	}
+}
+
 func (w *workload) verb(c *Command, s *session) {
 	c.Name = w.name()
+	if w.version >= ForgetVersion && s != nil && s.take != (digest{}) && w.pick(6) == 0 {
+		w.forgetVerb(c, s)
+		return
+	}
 	if w.version >= 6 && w.pick(8) == 0 {
 		w.markVerb(c, s)
 		return

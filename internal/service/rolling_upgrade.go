@@ -31,6 +31,9 @@ func (s *Service) versionFor(cmds []machine.Command) uint32 {
 	return s.node.LowestVersion()
 }
 
+// ForgetsResults reports whether all members support the forget_nonce field of session.close.
+func (s *Service) ForgetsResults() bool { return s.node.LowestVersion() >= machine.ForgetVersion }
+
 // withGuests replaces each guest seq request with the command that allocates a guest seq. Until all
 // members support that command, the request is left unchanged and is rejected because its seq is
 // outside the window.

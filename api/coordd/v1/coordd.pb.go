@@ -1794,12 +1794,17 @@ func (x *SessionReply) GetUnchanged() bool {
 
 // SessionCloseRequest closes a session, releasing its locks and cancelling its waits.
 type SessionCloseRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	Secret        []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
-	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
-	Seq           uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
-	Cluster       string                 `protobuf:"bytes,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Session    uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Secret     []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	Generation uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Seq        uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
+	Cluster    string                 `protobuf:"bytes,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// forget_nonce is the nonce of the lock.take that opened the session, if no retry needs its result.
+	// The cluster then keeps only the nonce: for the rest of the remember period, a take with this
+	// nonce is CANCELLED with ended set. Any other nonce is ignored. A leader older than 0.4.0 rejects
+	// this field, and a newer leader ignores it while any member is older.
+	ForgetNonce   []byte `protobuf:"bytes,6,opt,name=forget_nonce,json=forgetNonce,proto3" json:"forget_nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1867,6 +1872,13 @@ func (x *SessionCloseRequest) GetCluster() string {
 		return x.Cluster
 	}
 	return ""
+}
+
+func (x *SessionCloseRequest) GetForgetNonce() []byte {
+	if x != nil {
+		return x.ForgetNonce
+	}
+	return nil
 }
 
 // SessionCloseReply reports how many holds were released.
@@ -13792,7 +13804,7 @@ const file_coordd_proto_rawDesc = "" +
 	"incomplete\x12!\n" +
 	"\tunchanged\x18\r \x01(\bH\x00R\tunchanged\x88\x01\x01B\f\n" +
 	"\n" +
-	"_unchanged\"\x93\x01\n" +
+	"_unchanged\"\xb6\x01\n" +
 	"\x13SessionCloseRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
@@ -13800,7 +13812,8 @@ const file_coordd_proto_rawDesc = "" +
 	"generation\x18\x03 \x01(\x04R\n" +
 	"generation\x12\x10\n" +
 	"\x03seq\x18\x04 \x01(\x04R\x03seq\x12\x18\n" +
-	"\acluster\x18\x05 \x01(\tR\acluster\"E\n" +
+	"\acluster\x18\x05 \x01(\tR\acluster\x12!\n" +
+	"\fforget_nonce\x18\x06 \x01(\fR\vforgetNonce\"E\n" +
 	"\x11SessionCloseReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1a\n" +
 	"\breleased\x18\x02 \x01(\x04R\breleased\"\x87\x05\n" +

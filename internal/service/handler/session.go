@@ -14,7 +14,7 @@ func init() {
 	bindCommand(verb.SessionOpen, machine.KindSessionOpen, buildOpen, replyOpen)
 	bindCommand(verb.SessionKeepalive, machine.KindSessionKeepalive, noBody[*coorddv1.SessionKeepaliveRequest], replySession)
 	bindCommand(verb.SessionResume, machine.KindSessionResume, buildResume, replySession)
-	bindCommand(verb.SessionClose, machine.KindSessionClose, noBody[*coorddv1.SessionCloseRequest], replyClose)
+	bindCommand(verb.SessionClose, machine.KindSessionClose, buildClose, replyClose)
 	bindScan(verb.SessionList, readSessions)
 	bindScan(verb.SessionGet, readSession)
 }
@@ -51,6 +51,13 @@ func sessionTTL(n Node, m interface {
 
 func buildResume(_ operation, m *coorddv1.SessionResumeRequest) (machine.Body, *coorddv1.Error) {
 	return &machine.Resume{Nonce: m.Nonce}, badRequestIf(machine.CheckNonce(m.Nonce))
+}
+
+func buildClose(_ operation, m *coorddv1.SessionCloseRequest) (machine.Body, *coorddv1.Error) {
+	if len(m.ForgetNonce) == 0 {
+		return nil, nil
+	}
+	return &machine.Close{ForgetNonce: m.ForgetNonce}, badRequestIf(machine.CheckNonce(m.ForgetNonce))
 }
 
 // safeFor returns how long a client may rely on its session, measured from when it sent the

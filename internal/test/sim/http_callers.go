@@ -15,6 +15,9 @@ const (
 	// fourth seed has them. Earlier seeds have none, so changes here do not invalidate the seeds
 	// recorded for other mutants.
 	FirstHTTPSeed = 1_000_000
+	// firstForgetSeed is the offset, in each million seeds, from which HTTP callers send
+	// Idempotency-Release. The seeds recorded for most mutants lie below this offset.
+	firstForgetSeed = 200
 
 	// httpNamespace separates HTTP callers from the other clients, which have their own observer.
 	httpNamespace = "http"
@@ -27,6 +30,7 @@ var httpOps = []string{"HTTP: gateway restarted", "HTTP: caller disconnected", "
 	"HTTP: lost response", "HTTP: late response", "HTTP: lost event", "HTTP: request lost", "HTTP: request late", "HTTP: request duplicated",
 	"HTTP: response lost", "HTTP: take superseded", "HTTP: take of version 5", "HTTP: retry got the same grant", "HTTP: retry got a grant that is over",
 	"HTTP: retry in another period", "HTTP: value proclaimed", "HTTP: seq taken", "HTTP: job done", "HTTP: released by key", "HTTP: session lingers",
+	"HTTP: result forgotten", "HTTP: result kept for an old member", "HTTP: release with another key", "HTTP: duplicate of a forgotten result rejected",
 	"HTTP: LOCKED", "HTTP: WAIT_TIMEOUT", "HTTP: NOT_HELD", "HTTP: NOT_LEADER", "HTTP: BUSY", "HTTP: TIMEOUT"}
 
 // httpWorld holds the HTTP callers and gateways of a run.
@@ -50,6 +54,11 @@ func newHTTPWorld(w *world) *httpWorld {
 	}
 	rnd := newStream(seed, "http", 0)
 	return &httpWorld{w: w, observer: newHTTPObserver(w), gateways: map[nodeLife]*gateway{}, lossRate: 4 << rnd.intn(6), lateRate: 4 << rnd.intn(5)}
+}
+
+// forgets reports whether the run has HTTP callers that send Idempotency-Release.
+func (h *httpWorld) forgets() bool {
+	return h != nil && h.w.opt.Seed%FirstHTTPSeed >= firstForgetSeed
 }
 
 // act starts a caller, or restarts a gateway.
@@ -101,7 +110,7 @@ func (c *httpCaller) choose() {
 	// Rotate the names, because a crashed caller may block one for an hour.
 	c.post.Name = fmt.Sprint(kind, "/", int64(w.now/(150*w.opt.Pace.Client)), "/", rnd.intn(2))
 	if !rnd.chance(3) {
-		c.post.Key, c.post.KeepPlace = httpKey(fmt.Sprint("key of ", c.h.callers)), rnd.chance(3)
+		c.post.Key, c.post.KeepPlace = keyOfCaller(c.h.callers), rnd.chance(3)
 	}
 }
 
@@ -213,13 +222,28 @@ func (c *httpCaller) use(grant *httphold.Result) {
 		c.send(c.post, again)
 	case step == 5: // the caller crashes
 	case c.post.Job != nil && step < 10:
-		c.retry(httphold.Spec{Op: httphold.Finish, Token: grant.Token, Job: &coorddv1.LockOnceRequest{Key: grant.JobKey}}, func(*httphold.Result) {})
+		c.retry(httphold.Spec{Op: httphold.Finish, Token: grant.Token, Job: &coorddv1.LockOnceRequest{Key: grant.JobKey}, ForgetNonce: c.forgetNonce()}, func(*httphold.Result) {})
 	case c.post.Key != nil && rnd.chance(4):
 		c.release(httphold.Token{})
 	default:
 		c.release(grant.Token)
 	}
 }
+
+// forgetNonce returns the Idempotency-Release of a release: nothing, the caller's key, or the key of
+// any caller. Unlike a real gateway, the simulated one passes the nonce on while a member is too old,
+// as if the gateway had not yet learned that member's version.
+func (c *httpCaller) forgetNonce() []byte {
+	switch {
+	case !c.h.forgets() || c.rnd.chance(4):
+		return nil
+	case c.post.Key == nil || c.rnd.chance(4):
+		return keyOfCaller(1 + c.rnd.intn(c.h.callers)).Nonce()
+	}
+	return c.post.Key.Nonce()
+}
+
+func keyOfCaller(n int) httpKey { return httpKey(fmt.Sprint("key of ", n)) }
 
 // release releases by token or by key. Occasionally a retry of the POST follows, up to three
 // minutes later.
@@ -229,6 +253,7 @@ func (c *httpCaller) release(token httphold.Token) {
 		spec = c.post
 		spec.Op = httphold.Release
 	}
+	spec.ForgetNonce = c.forgetNonce()
 	c.retry(spec, func(*httphold.Result) {
 		if c.post.Key != nil && c.rnd.chance(3) {
 			c.h.w.after(c.rnd.between(0, 3*time.Minute>>c.rnd.intn(12)), c.acquire)

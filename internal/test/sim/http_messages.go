@@ -34,6 +34,9 @@ func httpCommand(name string, request proto.Message) replicated.Command {
 		c.Kind = replicated.KindSessionKeepalive
 	case *coorddv1.SessionCloseRequest:
 		c.Kind = replicated.KindSessionClose
+		if m.ForgetNonce != nil {
+			c.Body = &replicated.Close{ForgetNonce: m.ForgetNonce}
+		}
 	case *coorddv1.LockCancelRequest:
 		c.Kind, c.Seq, c.Ack, c.Body = replicated.KindLockCancel, m.Seq, m.Ack, &replicated.Cancel{Ticket: m.Ticket}
 	case *coorddv1.ElectionProclaimRequest:

@@ -38,6 +38,7 @@ type httpSession struct {
 	emptyAt        int64  // cluster time of that end, or of a later renewal
 	values         []proclaimed
 	holds, waiting bool
+	forgotten      bool // closed with the nonce of its own key
 }
 
 // proclaimed is the value of a hold, starting at a log index.
@@ -120,6 +121,8 @@ func (t *httpObserver) command(r *httpRequest, c *replicated.Command, reply *rep
 			s.emptyAt = t.view.Now()
 		case c.Kind == replicated.KindSessionClose && spec.Op == httphold.Acquire && spec.Key != nil && spec.Job == nil && (s.holds || s.waiting):
 			w.fail("entry %d: HTTP request %d closes session %d, on which a retry with its key relies", index, r.id, s.id)
+		case c.Kind == replicated.KindSessionClose && spec.ForgetNonce != nil:
+			t.closedWithNonce(s, replicated.As[*replicated.Close](c.Body))
 		}
 	case reply.Session.ID == 0:
 		w.operated("HTTP: take superseded")
@@ -137,6 +140,24 @@ func (t *httpObserver) command(r *httpRequest, c *replicated.Command, reply *rep
 				w.fail("entry %d opens a session for HTTP request %d, whose key was released", index, r.id)
 			}
 			t.byKey[key] = append(t.byKey[key], s)
+		}
+	}
+}
+
+// closedWithNonce records whether a release with Idempotency-Release may drop the session's result.
+// body is nil if the leader omitted the nonce.
+func (t *httpObserver) closedWithNonce(s *httpSession, body *replicated.Close) {
+	key, keyed := s.by.spec.Key.(httpKey)
+	switch {
+	case body == nil:
+		t.w.operated("HTTP: result kept for an old member")
+	case !keyed || key != httpKey(body.ForgetNonce):
+		t.w.operated("HTTP: release with another key")
+	default:
+		s.forgotten = true
+		if s.once && s.granted != 0 {
+			t.blocked[key] = max(t.blocked[key], s.grantedAt+int64(httphold.Remember))
+			t.w.operated("HTTP: result forgotten")
 		}
 	}
 }
@@ -271,7 +292,7 @@ func (t *httpObserver) releasedByKey(r *httpRequest) {
 }
 
 // sameGrant checks that a retry with a key returns the grant that was made before the retry
-// started.
+// started, or NOT_HELD if the holder has dropped that result.
 func (t *httpObserver) sameGrant(r *httpRequest) {
 	key, keyed := r.spec.Key.(httpKey)
 	if !keyed || r.spec.Op != httphold.Acquire || r.legacy || notExecuted(r.result) || r.result.JobDone {
@@ -280,6 +301,8 @@ func (t *httpObserver) sameGrant(r *httpRequest) {
 	for _, s := range t.byKey[key] {
 		switch remembered := t.view.Now() < s.grantedAt+int64(httphold.Remember); {
 		case !s.once || s.granted == 0 || s.granted > r.began || !s.holds && !remembered:
+		case s.forgotten && r.result.Err.GetCode() == coorddv1.CodeNotHeld:
+			t.w.operated("HTTP: duplicate of a forgotten result rejected")
 		case r.result.Token.Session != s.id || r.result.Fence != s.fence:
 			t.w.fail("HTTP request %d gets %s, fence %d; its key was granted fence %d at %v", r.id, r.result.Err.GetCode(), r.result.Fence, s.fence, time.Duration(s.grantedAt))
 		case r.spec.Job.GetPer() != nil && s.jobKey != t.w.periodKey(r.spec.Job.Per):

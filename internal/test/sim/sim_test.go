@@ -41,6 +41,14 @@ func TestSeedsWithHTTPCallers(t *testing.T) {
 	runSeeds(t, FirstHTTPSeed, 10)
 }
 
+// TestSeedsWithForgottenResults runs a few seeds whose HTTP callers send Idempotency-Release.
+func TestSeedsWithForgottenResults(t *testing.T) {
+	t.Parallel()
+	if total := runSeeds(t, FirstHTTPSeed+firstForgetSeed, 4); total.Ops["HTTP: result forgotten"] == 0 {
+		t.Error("no release dropped a retained result")
+	}
+}
+
 // TestSeedsWithOldNodes runs a few seeds of the range that TestSeeds reaches with
 // -sim.seed=3000000.
 func TestSeedsWithOldNodes(t *testing.T) {

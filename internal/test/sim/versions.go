@@ -38,7 +38,10 @@ func (n *node) install(which uint64) {
 	w, p := n.w, &n.program
 	p.rnd, p.version = newStream(w.opt.Seed, "program", which), replicated.CommandVersion
 	if w.gated && w.faulty && w.now > 0 && !p.rnd.chance(3) {
-		p.version = uint32(3 + p.rnd.intn(replicated.CommandVersion-3))
+		p.version = uint32(3 + p.rnd.intn(replicated.OnceVersion-3))
+		if w.http.forgets() && p.rnd.chance(2) {
+			p.version = replicated.ForgetVersion - 1
+		}
 	}
 }
 
