@@ -43,8 +43,8 @@ func openSession(c *call) error {
 		}
 		nonce, secret := newSecret(), newSecret()
 		if key != nil { // hash key.secret, which must never be exposed to a caller
-			sum := sha256.Sum256(append([]byte("session "), key.secret...))
-			nonce, secret = key.nonce, sum[:len(secret)]
+			sum := sha256.Sum256(append([]byte("session "), key.secret[:]...))
+			nonce, secret = key.Nonce(), sum[:len(secret)]
 		}
 		if len(m.Nonce) == 0 {
 			m.Nonce = nonce
@@ -73,7 +73,7 @@ func resumeSession(c *call) error {
 		switch {
 		case len(m.Nonce) > 0:
 		case key != nil:
-			m.Nonce = key.nonce
+			m.Nonce = key.Nonce()
 		default:
 			m.Nonce = newSecret()
 		}
@@ -88,7 +88,7 @@ func (c *call) once(key *idempotencyKey, v *verb.Spec, name string, in, out prot
 	open, s := &coorddv1.SessionOpenRequest{Owner: onceOwner}, new(coorddv1.SessionOpenReply)
 	var err error
 	if key != nil {
-		open.Ttl, open.Nonce, open.Secret = durationpb.New(onceTTL), key.nonce, key.secret
+		open.Ttl, open.Nonce, open.Secret = durationpb.New(onceTTL), key.Nonce(), key.secret[:]
 		err = c.openKeyed(open, s)
 	} else {
 		open.Nonce, open.Secret = newSecret(), newSecret()

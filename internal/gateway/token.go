@@ -8,7 +8,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/hex"
-	"fmt"
+	"strconv"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/hold"
@@ -21,6 +21,8 @@ const (
 
 	markBytes   = 8
 	maxKeyBytes = 255
+	// usualScopeBytes is enough to derive the values of most keys without allocating.
+	usualScopeBytes = 256
 
 	// A token contains a format byte, the holder's session ID and secret, and a hash of the lock
 	// name, so any node can renew and release the lock without local state. Format 2 appends the
@@ -81,8 +83,8 @@ func (g *Gateway) clusterText(id []byte) string {
 // idempotencyKey holds the values derived from an Idempotency-Key, which are the same on every
 // node.
 type idempotencyKey struct {
-	nonce  []byte // identifies the request
-	secret []byte // session secret, known only to gateways
+	nonce  [sha256.Size]byte // identifies the request
+	secret [sha256.Size]byte // session secret, known only to gateways
 	seal   cipher.AEAD
 }
 
@@ -100,19 +102,30 @@ func (c *call) key() (*idempotencyKey, error) {
 	if len(text) > maxKeyBytes {
 		return nil, badRequest("%s is %d bytes long; the limit is %d", keyHeader, len(text), maxKeyBytes)
 	}
-	sum := func(what string) []byte { return c.derive(what, text) }
-	block, err := aes.NewCipher(sum("seal"))
+	scope := c.appendKeyScope(make([]byte, 0, usualScopeBytes), text)
+	sealKey := derive("seal", scope)
+	block, err := aes.NewCipher(sealKey[:])
 	if err != nil {
 		return nil, err
 	}
 	seal, err := cipher.NewGCMWithRandomNonce(block)
-	return &idempotencyKey{nonce: sum("nonce"), secret: sum("secret"), seal: seal}, err
+	return &idempotencyKey{nonce: derive("nonce", scope), secret: derive("secret", scope), seal: seal}, err
 }
 
-// derive returns the value for one purpose of a key. Nodes of all releases must agree on the value.
-func (c *call) derive(purpose, key string) []byte {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %q %q %q %q", purpose, c.login.Role, c.login.User, c.login.Password, c.ns, key))
-	return sum[:]
+// appendKeyScope appends the text that binds a key to the caller's login and namespace. Nodes of all
+// releases must produce the same text.
+func (c *call) appendKeyScope(b []byte, key string) []byte {
+	b = strconv.AppendInt(append(b, ' '), int64(c.login.Role), 10)
+	for _, part := range [...]string{c.login.User, c.login.Password, c.ns, key} {
+		b = strconv.AppendQuote(append(b, ' '), part)
+	}
+	return b
+}
+
+// derive returns a key's value for one purpose.
+func derive(purpose string, scope []byte) [sha256.Size]byte {
+	text := append(make([]byte, 0, usualScopeBytes), purpose...)
+	return sha256.Sum256(append(text, scope...))
 }
 
 // releasedNonce returns the nonce of the key in the Idempotency-Release header, or nil. The header
@@ -122,11 +135,12 @@ func (c *call) releasedNonce() []byte {
 	if key == "" || len(key) > maxKeyBytes || c.g.cfg.ForgetsResults == nil || !c.g.cfg.ForgetsResults() {
 		return nil
 	}
-	return c.derive("nonce", key)
+	nonce := derive("nonce", c.appendKeyScope(make([]byte, 0, usualScopeBytes), key))
+	return nonce[:]
 }
 
 // Nonce implements hold.Key, as do Seal and Open.
-func (k *idempotencyKey) Nonce() []byte { return k.nonce }
+func (k *idempotencyKey) Nonce() []byte { return k.nonce[:] }
 
 func (k *idempotencyKey) Seal(plain []byte) []byte { return k.seal.Seal(nil, nil, plain, nil) }
 

@@ -26,8 +26,11 @@ const (
 	supersededAttempts = 16
 )
 
-// linger is shared by all lock.take requests, and must not be modified.
-var linger = durationpb.New(Linger)
+// All lock.take requests share these durations, which must not be modified.
+var (
+	linger   = durationpb.New(Linger)
+	remember = durationpb.New(Remember)
+)
 
 // acquire sends a new lock.take request.
 func (r *Request) acquire() {
@@ -99,7 +102,7 @@ func (r *Request) takeRequest(afterIndex uint64) *coorddv1.LockTakeRequest {
 			sealed = slices.Concat(sealed, []byte(r.jobKey))
 		}
 	}
-	m.Nonce, m.Remember, m.Sealed = r.Key.Nonce(), durationpb.New(Remember), r.Key.Seal(sealed)
+	m.Nonce, m.Remember, m.Sealed = r.Key.Nonce(), remember, r.Key.Seal(sealed)
 	return m
 }
 
