@@ -138,6 +138,7 @@ LOAD_FLOOD ?= 2s
 LOAD_HOLDERS ?= 10000
 LOAD_HTTP_HOLDERS ?= 500
 LOAD_NEWCOMERS ?= 10000
+LOAD_KEYED ?= 5m
 
 # No target names a file.
 .PHONY: $(shell sed -nE 's/^([a-z0-9-]+):.*/\1/p' Makefile) $(addprefix lint/,$(MODULES) $(LARGE_MODULES))
@@ -392,12 +393,12 @@ test-ids: ## eight processes generate IDS IDs without duplicates through kills, 
 	$(GO) test -tags e2e -count=1 -timeout 24h -v -run '^TestIDs' ./internal/test/e2e \
 	  -args -ids.count=$(IDS) -ids.span=$(IDS_SPAN) -ids.dir='$(IDS_DIR)'
 
-test-load: ## measure a large state, a lagging follower, many commands and sessions, mass expiry and overload; nothing may be lost
+test-load: ## measure a large state, a lagging follower, many commands and sessions, mass expiry, overload and sustained keyed HTTP locks; nothing may be lost
 	$(GO) test -tags load -count=1 -timeout 90m -v -run '^TestLoad' ./internal/service -args -load.sessions=$(LOAD_SESSIONS) \
 	  -load.locks=$(LOAD_LOCKS) -load.rounds=$(LOAD_ROUNDS) -load.behind=$(LOAD_BEHIND) -load.commands=$(LOAD_COMMANDS)
 	$(GO) test -tags load -count=1 -timeout 30m -v -run '^TestLoad' ./internal/test/e2e -args -load.connections=$(LOAD_CONNECTIONS) \
 	  -load.joined=$(LOAD_JOINED) -load.keep=$(LOAD_KEEP) -load.storm=$(LOAD_STORM) -load.election=$(LOAD_ELECTION) -load.locks=$(LOAD_LOCKS) -load.rest=$(LOAD_REST) -load.flood=$(LOAD_FLOOD) \
-	  -load.holders=$(LOAD_HOLDERS) -load.http-holders=$(LOAD_HTTP_HOLDERS) -load.newcomers=$(LOAD_NEWCOMERS)
+	  -load.holders=$(LOAD_HOLDERS) -load.http-holders=$(LOAD_HTTP_HOLDERS) -load.newcomers=$(LOAD_NEWCOMERS) -load.keyed=$(LOAD_KEYED)
 
 ##@ Deployment tests
 

@@ -88,7 +88,7 @@ func checkParameters(t *testing.T, name string, d *described) {
 		want["path "+m[1]] = true
 	}
 	for _, h := range routes[i].headers {
-		want["header "+h] = h == tokenHeader && len(routes[i].headers) == 1
+		want["header "+h] = h == tokenHeader && !slices.Contains(routes[i].headers, keyHeader)
 	}
 	in := "query "
 	if strings.HasPrefix(name, "P") {

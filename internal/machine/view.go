@@ -69,8 +69,8 @@ func (m *Machine) View() *View {
 	s.timelines = m.timelines.copied()
 	s.seqs = m.seqs.Copy()
 	s.pools = m.pools.Copy()
-	s.takes, s.recent = m.takes.copied(), m.recent.copied()
 	s.spent = m.spent.Copy()
+	s.takes, s.recent = m.takes.copied(), m.recent.copied()
 	s.marks, s.marksIn = m.marks.Copy(), m.marksIn.Copy()
 	m.stamp++ // makes existing session records copy-on-write
 	p.view.s = s

@@ -95,7 +95,7 @@ var codes = []CodeInfo{
 	{CodeLocked, 423, 3, false, "*LockedError", "The lock is held by another session, and the request did not set a wait timeout.", "Retry later, or set a wait timeout."},
 	{CodeBusy, 429, 1, true, "ErrBusy", "The cluster cannot serve the request yet, because it is overloaded, a member is lagging, or an upgrade is incomplete; the request was not executed.", "Back off and retry the same request."},
 	{CodeWindowFull, 429, 1, true, "ErrBusy", "The session has too many unacknowledged responses.", "Acknowledge the received responses in the ack field, then retry."},
-	{CodeQuota, 429, 1, false, "ErrQuota", "A namespace or cluster quota was exceeded.", "Release unused locks and close unused sessions; `coordd lock unmark` deletes completion records. Quotas are not configurable."},
+	{CodeQuota, 429, 1, false, "ErrQuota", "A namespace or cluster quota was exceeded.", "Release unused locks and close unused sessions; `coordd lock unmark` deletes completion records. Results retained for idempotency keys expire after two minutes. Quotas are not configurable."},
 	{CodeInternal, 500, 1, false, "", "An internal error occurred.", "Check the leader's log."},
 	{CodeOutcomeUnknown, 504, 1, false, "ErrOutcomeUnknown", "The request may or may not have been executed, and its outcome can no longer be determined.", "Read the current state before you continue."},
 	{CodeTimeout, 504, 5, true, "", "The request timed out; it may or may not have been executed.", "Retry with the same session and seq: the request is executed at most once."},

@@ -35,6 +35,7 @@ type newFeature func(ctx context.Context, w *workload) feature
 var releaseFeatures = map[string][]newFeature{
 	"0.2.0": {newHTTPRenewals, newMarks},
 	"0.3.0": {newHTTPRenewals, newMarks, newHTTPAcquires, newWorkerLease},
+	"0.4.0": {newHTTPRenewals, newMarks, newHTTPAcquires, newWorkerLease, newKeyReleases},
 }
 
 // httpRenewals keeps one hold that the release granted over HTTP. The feature only renews: on an

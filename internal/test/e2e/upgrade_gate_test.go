@@ -14,7 +14,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// TestUpgradeRejectsOldNodes replaces a member of a cluster that has used the newest commands. The
+// TestUpgradeRejectsOldNodes replaces a member of a cluster that has used commands of version 7. The
 // cluster must serve HTTP locks meanwhile, and reject each release that lacks those commands, with
 // --peers and with --join. The cluster must accept every other release.
 func TestUpgradeRejectsOldNodes(t *testing.T) {

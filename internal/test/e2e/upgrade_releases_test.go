@@ -23,7 +23,7 @@ type release struct {
 	// has opened. If rejection is empty, the release must open such a directory.
 	rejection string
 
-	// tooOld is set if a cluster that has used the newest commands must reject the release's nodes.
+	// tooOld is set if a cluster that has used commands of version 7 must reject the release's nodes.
 	tooOld bool
 
 	// unknownFlags are the flags of the production profile that the release does not have.

@@ -77,6 +77,8 @@ var limits = []struct {
 		{"Waiters per namespace", "internal/machine.MaxWaitersPerNamespace", number, "`QUOTA`"},
 		{"Retained `lock.take` results per cluster", "internal/machine.MaxRemembered", number, "`QUOTA`"},
 		{"Retained `lock.take` results per namespace", "internal/machine.MaxRememberedPerNamespace", number, "`QUOTA`"},
+		{"Keys released with `Idempotency-Release` or `forget_nonce` per cluster", "internal/machine.MaxSpent", number, "the whole result is retained"},
+		{"Keys released in that way per namespace", "internal/machine.MaxSpentPerNamespace", number, "the whole result is retained"},
 		{"Job completion records (marks) per cluster", "internal/machine.MaxMarks", number, "`QUOTA`, before the job starts"},
 		{"Job completion records per namespace", "internal/machine.MaxMarksPerNamespace", number, "`QUOTA`, before the job starts"},
 		{"Extra completion records for jobs that had already started", "internal/machine.SpareMarks", number, "`QUOTA`"},
@@ -275,7 +277,8 @@ func TestReferenceLimits(t *testing.T) {
 	p := refpage.New("Limits and quotas")
 	p.Text("These limits are fixed; [Server settings](settings.md) lists what you can configure.",
 		"A rejected request changes nothing, and coordd never evicts a lock or session to make room.",
-		"[Error codes](errors.md) gives the remedy for each code.")
+		"[Error codes](errors.md) gives the remedy for each code.",
+		"Quotas on state that expires also limit [sustained rates](../http.md#sustained-rates).")
 	var documented []string
 	for _, part := range limits {
 		p.Text("##", part.heading)

@@ -15,9 +15,9 @@ const (
 	// fourth seed has them. Earlier seeds have none, so changes here do not invalidate the seeds
 	// recorded for other mutants.
 	FirstHTTPSeed = 1_000_000
-	// firstForgetSeed is the offset, in each million seeds, from which HTTP callers send
-	// Idempotency-Release. The seeds recorded for most mutants lie below this offset.
-	firstForgetSeed = 200
+	// firstForgetSeed is the offset, in each million seeds, from which all HTTP callers send
+	// Idempotency-Release. Below that offset, only the seeds that end in 8 or 9 do.
+	firstForgetSeed = 100
 
 	// httpNamespace separates HTTP callers from the other clients, which have their own observer.
 	httpNamespace = "http"
@@ -58,7 +58,7 @@ func newHTTPWorld(w *world) *httpWorld {
 
 // forgets reports whether the run has HTTP callers that send Idempotency-Release.
 func (h *httpWorld) forgets() bool {
-	return h != nil && h.w.opt.Seed%FirstHTTPSeed >= firstForgetSeed
+	return h != nil && (h.w.opt.Seed%FirstHTTPSeed >= firstForgetSeed || h.w.opt.Seed%10 >= 8)
 }
 
 // act starts a caller, or restarts a gateway.
