@@ -59,7 +59,7 @@ func testEachCellHasAResult(t *testing.T) {
 		"etcd-http,coordd-http,floor": "lock/2,get/1,id/1,maxhold/3",
 	} {
 		out := filepath.Join(t.TempDir(), "report.json")
-		args := strings.Fields("-runs 1 -dur 200ms -warm 0 -hold 200ms -rest 0 -settle 0 -retries 0 -start-at-leader -cell-timeout 3m")
+		args := strings.Fields("-runs 1 -dur 200ms -warm 0 -hold 200ms -rest 0 -settle 0 -retries 0 -start-at-leader -attempt-timeout 3s -cell-timeout 3m")
 		args = append(args, "-systems", systems, "-cells", strings.ReplaceAll(cells, ",", "+secure,")+"+secure",
 			"-port-offset", fmt.Sprint(freePortOffset(t)), "-dir", t.TempDir(), "-out", out)
 		if output, err := exec.Command(binPath("peerbench"), args...).CombinedOutput(); err != nil {

@@ -54,7 +54,7 @@ func parseFlags(args []string, usage io.Writer) (*plan, error) {
 	fs.DurationVar(&p.Warm, "warm", 3*time.Second, "warm-up time before each measurement and each leader loss")
 	fs.BoolVar(&p.StartAtLeader, "start-at-leader", false, "connect coordd's busy Go clients to the leader at once, so that a short warm-up suffices")
 	fs.IntVar(&p.Losses, "losses", 1, "leader losses per round in a sigterm, sigkill or sigstop cell")
-	fs.DurationVar(&p.AttemptTimeout, "attempt-timeout", 250*time.Millisecond, "timeout per request during a leader loss, for clients that do not retry by themselves")
+	fs.DurationVar(&p.AttemptTimeout, "attempt-timeout", 250*time.Millisecond, "timeout per request during a leader loss or at a frozen node, for clients that do not retry by themselves")
 	fs.DurationVar(&p.Load, "load", 10*time.Second, "length of the load in a memory cell")
 	fs.DurationVar(&p.Rest, "rest", 30*time.Second, "time from the end of that load to the second reading; in a held cell, from the last acquire to the start of -hold")
 	fs.DurationVar(&p.Hold, "hold", 20*time.Second, "how long an idle or held cell measures idle clients, and how long the waiters of a drain cell are queued; the TTL is 15s")

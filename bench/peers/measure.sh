@@ -47,7 +47,7 @@ measure() {
 	clients)
 		run clients "$three" "$(secure python/1,python/16,asyncio/16,js/1,js/16,drain/100)" -warm 700ms -hold 5s
 		;;
-	frozen) run frozen "$three" "$(secure frozen-follower/3,frozen-leader/3)" ;;
+	frozen) run frozen "$three" "$(secure frozen-follower/3,frozen-leader/3)" -attempt-timeout 500ms ;;
 	# coordd collects its garbage once, within 20 s after a load. The idle time must start later.
 	held) run held "$three" held/200000 -rest 21s -hold 5s -dur 2s ;;
 	conditions) run conditions "$three,floor" lock/1+disk=10ms,lock/1+rtt=2ms,run/0,run/2000 -warm 200ms ;;

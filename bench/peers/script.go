@@ -190,7 +190,7 @@ func (s *script) stop() {
 	s.cmd.Wait()
 }
 
-// measureScript measures the rate of one Python or JavaScript process. Each caller has its own lock.
+// measureScript measures the rate of one Python or JavaScript process, with a lock per caller.
 func (w *worker) measureScript(ctx context.Context, c cell, dur time.Duration) (Result, error) {
 	leader, err := waitLeader(ctx, w.sys)
 	if err != nil {

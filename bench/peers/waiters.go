@@ -10,12 +10,8 @@ import (
 	"time"
 )
 
-const (
-	// gatewayAttempt is the timeout after which a script retries a request to etcd at the next node.
-	gatewayAttempt = 500 * time.Millisecond
-	// leastQueued is the minimum time for which a waiter has been queued when its node freezes.
-	leastQueued = time.Second
-)
+// leastQueued is the minimum time for which a waiter has been queued when its node freezes.
+const leastQueued = time.Second
 
 // blocker is a Client that holds locks for which scripts wait.
 type blocker interface {
@@ -109,9 +105,9 @@ func (f frozenCase) String() string {
 	return f.language + " free"
 }
 
-// measureFrozen stops a node with SIGSTOP. For each case, it reports the time until all callers have
-// acquired and released their locks. The callers start at different nodes, so that one is at the
-// frozen node even if waiting clients change nodes. The cases need little CPU, and run concurrently.
+// measureFrozen stops a node with SIGSTOP. For each case, it reports the time until all callers
+// have acquired and released their locks. The callers start at different nodes, so that one is at
+// the frozen node even if waiting clients change nodes. The cases need little CPU, so they overlap.
 func (w *worker) measureFrozen(ctx context.Context, c cell) (r Result, err error) {
 	leader, err := waitLeader(ctx, w.sys)
 	if err != nil {
@@ -133,7 +129,7 @@ func (w *worker) measureFrozen(ctx context.Context, c cell) (r Result, err error
 				blocked = append(blocked, prefix+lock)
 			}
 		}
-		if scripts[f], err = w.startScript(f.language, callers, gatewayAttempt); err != nil {
+		if scripts[f], err = w.startScript(f.language, callers, w.AttemptTimeout); err != nil {
 			return r, err
 		}
 		defer scripts[f].stop()
@@ -200,8 +196,8 @@ func (w *worker) measureFrozen(ctx context.Context, c cell) (r Result, err error
 	return r, nil
 }
 
-// block acquires locks, and returns a function that releases them concurrently. The releases outlast
-// the loss of the leader.
+// block acquires locks, and returns a function that releases them concurrently. The releases
+// outlast the loss of the leader.
 func (w *worker) block(ctx context.Context, b blocker, locks []string) (release func() error, err error) {
 	handles, tokens := make([]Client, len(locks)), make([]uint64, len(locks))
 	for i, lock := range locks {
