@@ -91,20 +91,32 @@ def scheduler() -> Optional[int]:
 
 
 def resolve(host: str, port: int, deadline: float) -> Sequence[tuple[Any, ...]]:
-    """Looks up a host. After a monkey patch, other native threads wait for the first lookup.
+    """Looks up a host. The first lookup after a monkey patch runs alone, and after the patch.
 
-    That lookup imports gevent's resolver, and gevent raises LoopExit in a thread that waits for
-    another thread's import.
+    That lookup imports gevent's resolver and queues, and gevent raises LoopExit in a thread that
+    waits for another thread's import.
     """
     if not green_sockets():
         return socket.getaddrinfo(host, port, 0, socket.SOCK_STREAM)
     first, me = _first_lookups.setdefault(process(), {}), threading.get_native_id()
-    while first.setdefault("by", me) != me and "done" not in first and monotonic() < deadline:
-        sleep(0.005)
     try:
+        while "done" not in first and (_patching() or first.setdefault("by", me) != me):
+            if monotonic() >= deadline:
+                raise socket.timeout("timed out")
+            sleep(0.005)
         return socket.getaddrinfo(host, port, 0, socket.SOCK_STREAM)
     finally:
-        first["done"] = True
+        if first.get("by") == me:
+            first["done"] = True
+
+
+def _patching() -> bool:
+    """Reports whether another thread is running gevent's monkey patch."""
+    own = sys._getframe()
+    frames = [frame for top in sys._current_frames().values() if top is not own
+              for frame, _ in traceback.walk_stack(top)]
+    return any(str(frame.f_globals.get("__name__")).startswith("gevent.monkey")
+               and frame.f_code.co_name.startswith("patch_") for frame in frames)
 
 
 def reraise_interrupt(err: BaseException) -> None:

@@ -136,6 +136,28 @@ c.lock_info(name)
 os._exit(0)
 """, python=HOST_PYTHON))
 
+    def test_older_thread_connects_during_a_patch(self):
+        """The patch and the thread's lookup both import gevent's queues."""
+        self.output(self.program("""
+import socket
+done, native_sleep = [], time.sleep
+def audit(event, args):
+    if event == "exec" and getattr(args[0], "co_filename", "").endswith("gevent/queue.py"):
+        native_sleep(2)
+    elif event == "exec" and getattr(args[0], "co_filename", "").endswith("gevent/builtins.py"):
+        native_sleep(1)  # between the patches of sockets and of queues
+def older():
+    while not socket.socket.__module__.startswith("gevent"):
+        native_sleep(0.01)
+    done.append(c.lock_info(name))
+threading.Thread(target=older, daemon=True).start()
+sys.addaudithook(audit)
+""" + PATCH_GEVENT + """
+while not done:
+    native_sleep(0.01)
+os._exit(0)
+""", python=HOST_PYTHON))
+
     def test_slow_response_is_awaited_under_each_patch(self):
         def delayed(request):
             time.sleep(1)  # several times the silence after which an attempt is slow
