@@ -18,7 +18,7 @@ import (
 var cutKinds = []string{"one", "majority", "all"}
 
 // testPowerCuts repeatedly cuts the power of one node, a majority or all nodes under load, in a
-// seeded order. Badger must rotate its memtables during the test, and snapshots are taken.
+// seeded order. Badger rotates its value log during the test, and snapshots are taken.
 func testPowerCuts(t *testing.T, seed uint64, one, majority, all int) {
 	var order []int
 	for kind, n := range []int{one, majority, all} {
@@ -31,10 +31,17 @@ func testPowerCuts(t *testing.T, seed uint64, one, majority, all int) {
 
 	d := newDrill(t, 1200, 1200, 1200)
 	d.load(16)
-	rotations, saved := 0, 0 // memtable rotations while serving; cuts during a snapshot save
-	tables := map[*node]int{}
+	rotations, saved := 0, 0 // value log rotations while serving; cuts during a snapshot save
+	logs := map[*node]int{}
 	for _, nd := range d.nodes {
-		tables[nd] = lastMemtable(t, nd)
+		logs[nd] = lastValueLog(t, nd)
+	}
+	// Even a short run must cut the power of a log that spans several files.
+	for first, ops := d.nodes[0], 0; lastValueLog(t, first) == logs[first]; ops += 100 {
+		if ops > 20_000 {
+			t.Fatalf("%s kept one value log file for %d operations, want a rotation", first.name, ops)
+		}
+		d.waitFor(100)
 	}
 	for i, kind := range order {
 		if i > 0 && i%20 == 0 {
@@ -46,7 +53,7 @@ func testPowerCuts(t *testing.T, seed uint64, one, majority, all int) {
 		pause(t.Context(), time.Duration(rnd.IntN(60))*time.Millisecond)
 		victims := rnd.Perm(len(d.nodes))[:kind+1]
 		for _, k := range victims {
-			rotations += lastMemtable(t, d.nodes[k]) - tables[d.nodes[k]]
+			rotations += lastValueLog(t, d.nodes[k]) - logs[d.nodes[k]]
 		}
 		began := time.Now()
 		d.cutPower(victims)
@@ -68,19 +75,16 @@ func testPowerCuts(t *testing.T, seed uint64, one, majority, all int) {
 		}
 		d.waitReady(d.nodes...)
 		for _, k := range victims {
-			tables[d.nodes[k]] = lastMemtable(t, d.nodes[k])
+			logs[d.nodes[k]] = lastValueLog(t, d.nodes[k])
 		}
 		t.Logf("power cut %d of %d, %s: all are ready after %v%s", i+1, len(order), cutKinds[kind], time.Since(began).Round(time.Millisecond), text)
 	}
 	for _, nd := range d.nodes {
-		rotations += lastMemtable(t, nd) - tables[nd]
+		rotations += lastValueLog(t, nd) - logs[nd]
 	}
 	d.waitFor(400)
 	d.end()
-	t.Logf("%d rotations of memtables; %d cuts while a snapshot was being saved", rotations, saved)
-	if rotations == 0 && len(order) > 0 {
-		t.Error("no memtable was rotated, so the power cuts did not cover rotation")
-	}
+	t.Logf("%d rotations of value logs; %d cuts while a snapshot was being saved", rotations, saved)
 }
 
 // cutPower cuts the power to some nodes' disks, kills their processes and restarts them on the
@@ -123,18 +127,18 @@ func (d *drill) saving() func() bool {
 	}
 }
 
-// lastMemtable returns the number of the newest memtable log. Each rotation and each start
-// increments it.
-func lastMemtable(t *testing.T, nd *node) int {
+// lastValueLog returns the number of the newest value log file. Each rotation and each opening of
+// Badger increments it.
+func lastValueLog(t *testing.T, nd *node) int {
 	t.Helper()
-	logs, err := filepath.Glob(filepath.Join(nd.dataDir, "badger", "*.mem"))
+	logs, err := filepath.Glob(filepath.Join(nd.dataDir, "badger", "*.vlog"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	last := 0
 	for _, path := range logs {
 		var n int
-		if _, err := fmt.Sscanf(filepath.Base(path), "%d.mem", &n); err == nil {
+		if _, err := fmt.Sscanf(filepath.Base(path), "%d.vlog", &n); err == nil {
 			last = max(last, n)
 		}
 	}
