@@ -129,10 +129,10 @@ func (b *idObserver) workers(c *replicated.Command, r *replicated.Reply) {
 	}
 }
 
-// asEncoded replaces the bodies of worker commands with their encoded versions, because the encoder
-// drops their hints during an upgrade.
+// asEncoded replaces the bodies of worker and close commands with their encoded versions, because
+// the encoder drops their hints during an upgrade.
 func (w *world) asEncoded(cmds []replicated.Command, data []byte) {
-	if !w.shortLeases {
+	if !w.shortLeases && !w.http.forgets() {
 		return
 	}
 	encoded, err := replicated.DecodeCommands(data)
@@ -141,7 +141,7 @@ func (w *world) asEncoded(cmds []replicated.Command, data []byte) {
 	}
 	for i := range encoded {
 		switch body := encoded[i].Body.(type) {
-		case *replicated.WorkerAcquire, *replicated.WorkerLease:
+		case *replicated.WorkerAcquire, *replicated.WorkerLease, nil:
 			cmds[i].Body = body
 		}
 	}
