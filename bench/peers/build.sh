@@ -14,6 +14,8 @@ install_scripts() {
 	mkdir -p "$2/scripts/node_modules"
 	cp scripts/worker.py scripts/worker.cjs "$2/scripts"
 	cp -R "$1/clients/python/coordd" "$2/scripts"
+	# Otherwise Node resolves "coordd" to the enclosing repository, whose package has that name.
+	echo '{}' >"$2/scripts/package.json"
 	cp -R "$1/clients/js" "$2/scripts/node_modules/coordd"
 }
 

@@ -182,6 +182,7 @@ func (w *worker) measureFrozen(ctx context.Context, c cell) (r Result, err error
 	if err := errors.Join(begin(false), release()); err != nil {
 		return r, err
 	}
+	r.Note = fmt.Sprintf("the releases took %v", time.Since(began).Round(time.Millisecond))
 	r.WaitsMs = map[string]float64{}
 	for f, s := range scripts {
 		result, err := s.wait(scriptLimit)

@@ -1,5 +1,7 @@
 // The parts of Node that worker.cjs uses, so that tsc needs no @types/node.
 
+declare const __dirname: string
+declare const require: { (name: string): any, resolve(name: string): string }
 declare const process: { stdin: object }
 declare const Buffer: { from(text: string): { toString(encoding: 'base64'): string } }
 

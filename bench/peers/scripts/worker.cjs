@@ -7,6 +7,11 @@ const https = require('node:https')
 const readline = require('node:readline')
 const coordd = require('coordd')
 
+// Another copy of the client could belong to another commit than the server.
+if (!require.resolve('coordd').startsWith(`${__dirname}/`)) {
+  throw new Error(`loaded ${require.resolve('coordd')} instead of the copy from build.sh`)
+}
+
 const retryLimitMs = 30_000
 const retryBackoffMs = 10
 const leaseSeconds = 3600
