@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
+	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
 
 // released lists the directories in testdata/released with the state that the original release
@@ -154,5 +155,21 @@ func TestWALFirstFormatOpens(t *testing.T) {
 	want := raft.Mark{LastTerm: 1, Last: 5325, Hash: [16]byte{190, 246, 35, 76, 76, 33, 39, 108, 27, 97, 74, 157, 92, 93, 215, 125}}
 	if err != nil || end != want || s.Recovering != nil || s.First != 1 {
 		t.Errorf("ends at %+v (%v), state %+v", end, err, s)
+	}
+}
+
+// The keys of the sample's compacted entries may refer to a deleted value log file.
+func TestValueLogSampleOpens(t *testing.T) {
+	t.Parallel()
+	want := storagetest.Entries(201, 300, 1, 1)
+	for i := range want {
+		n := want[i].Index - 1
+		want[i].Data = bytes.Repeat([]byte{byte(n)}, []int{10, 200, 30_000}[n%3])
+	}
+	l := mustOpen(t, unpacked(t, "value-log"))
+	got, err := l.Entries(201, 301, 8<<20)
+	must(t, err)
+	if err := storagetest.Equal(want, got); err != nil {
+		t.Errorf("Entries(201, 301) differ from the sample's entries: %v", err)
 	}
 }
