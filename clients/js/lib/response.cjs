@@ -71,14 +71,13 @@ class ResponseParser {
     }
     // Another protocol may never end its "head".
     if (state === 'head' && !'HTTP/'.startsWith(this.#input.slice(0, 5))) throw notHTTP(this.#input)
-    const separator = state === 'head' ? '\r\n\r\n' : '\r\n'
-    const end = this.#input.indexOf(separator)
-    if (end < 0) {
+    const end = (state === 'head' ? /\n\r?\n/ : /\r?\n/).exec(this.#input)
+    if (!end) {
       if (this.#input.length > maxHead) throw new Error('the headers of the response are too large')
       return false
     }
-    const text = this.#input.slice(0, end)
-    this.#input = this.#input.slice(end + separator.length)
+    const text = this.#input.slice(0, end.index)
+    this.#input = this.#input.slice(end.index + end[0].length)
     if (state === 'head') this.#readHead(text)
     else this.#readLine(text)
     return true

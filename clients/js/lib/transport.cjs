@@ -149,7 +149,8 @@ class Transport {
       attempt.queued = wait > 0 && (retried || wait <= waitGrace)
       try {
         const message = this.#message(method, path, request)
-        if (!repeatable) await endpoint.probe(message, timeouts, attempt)
+        // Only the first attempt follows a probe, because a proxy may drop every probe.
+        if (!repeatable && !retried) await endpoint.probe(message, timeouts, attempt)
         const sent = now()
         const value = await endpoint.send(message, timeouts, attempt)
         if (!wait) this.#latency.record(monotonic() - began)

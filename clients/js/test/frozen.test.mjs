@@ -89,6 +89,15 @@ test('a proclamation is not sent to a frozen node', limit, async t => {
   assert.deepEqual(nodes.map(node => node.sent('PUT').length), [0, 1], 'proclamations per node')
 })
 
+test('a proclamation passes a proxy that drops probes', limit, async t => {
+  const { nodes: [node], c } = await setUp(t, healthy)
+  node.probeStatus = 'reset'
+  const leadership = await c.election('x').campaign('a')
+  const proclaimed = leadership.proclaim('b')
+  await until('the node has received the proclamation', () => node.sent('PUT').length)
+  await proclaimed
+})
+
 test('a slow proclamation is not repeated', limit, async t => {
   const { nodes: [node], c } = await setUp(t, async request => {
     if (request.method === 'PUT') await probed(node, 8)

@@ -43,6 +43,7 @@ test('each framing is read', limit, async t => {
     [`HTTP/1.1 100 Continue\r\n\r\n${sized(ids)}`, false, 1],
     [`${chunked}A;x=y\r\n{"ids":["7\r\n3\r\n"]}\r\n0\r\nA: b\r\n\r\n`, false, 1],
     [`${ok}CONNECTION: Close\r\ncontent-length:13\r\n\r\n${ids}`, false, 2],
+    [sized(ids).replaceAll('\r', ''), false, 1],
     [sized(ids).replace('1.1', '1.0'), false, 2],
     [`${ok}\r\n${ids}`, true, 2],
   ]) {

@@ -38,7 +38,8 @@ export async function scriptedNode(t, profile, script) {
     if (incoming.method === 'HEAD') {
       node.probes++
       await node.onProbe()
-      if (!frozen) response.writeHead(node.probeStatus).end()
+      if (node.probeStatus === 'reset') response.destroy()
+      else if (!frozen) response.writeHead(node.probeStatus).end()
       return
     }
     let body = ''

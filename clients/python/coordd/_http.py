@@ -15,8 +15,11 @@ from ._attempt import Attempt
 
 MAX_RESPONSE = 4 << 20
 _MAX_HEAD = 64 << 10
+_MAX_EXTRAS = 100  # interim responses or trailers
 _READ_SIZE = 16 << 10  # the size of a TLS record
 
+_LINE_END = re.compile(rb"\r?\n")
+_HEAD_END = re.compile(rb"\n\r?\n")
 _STATUS = re.compile(rb"HTTP/1\.([01]) (\d{3})\b")
 _FRAMING = re.compile(rb"\n(content-length|transfer-encoding|connection):([^\r\n]*)")
 _CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,8})[ \t]*(;|$)")
@@ -46,9 +49,12 @@ class Connection:
         self._output = data
         while self._output:
             attempt.block(self._send)
-        status = self._read_head(attempt)
-        while status < 200:  # an interim response
+        for _ in range(_MAX_EXTRAS):
             status = self._read_head(attempt)
+            if status >= 200:
+                break
+        else:
+            raise HTTPException("too many interim responses")
         if status in (204, 304) or data.startswith(b"HEAD "):
             self._left = 0
         return status
@@ -77,7 +83,7 @@ class Connection:
             raise RemoteDisconnected("the connection was closed without a response")
         if not b"HTTP/".startswith(self._input[:5]):  # another protocol may never end its "head"
             raise BadStatusLine(repr(self._input[:100]))
-        head = self._read_until(attempt, b"\r\n\r\n")
+        head = self._read_until(attempt, _HEAD_END)
         start = _STATUS.match(head)
         if start is None:
             raise BadStatusLine(repr(head[:100]))
@@ -107,25 +113,25 @@ class Connection:
         return part
 
     def _read_chunk(self, attempt: Attempt) -> bytes:
-        line = self._read_until(attempt, b"\r\n")
+        line = self._read_until(attempt, _LINE_END)
         match = _CHUNK_SIZE.match(line)
         if match is None:
             raise HTTPException(f"invalid chunk size {line[:100]!r}")
         chunk = self._read_exactly(attempt, int(match[1], 16))
         if not chunk:
-            while self._read_until(attempt, b"\r\n"):  # trailers
-                pass
+            if all(self._read_until(attempt, _LINE_END) for _ in range(_MAX_EXTRAS)):
+                raise HTTPException("the response has too many trailers")
             self._left = 0
         elif self._read_exactly(attempt, 2) != b"\r\n":
             raise HTTPException("a chunk of the response exceeds its size")
         return chunk
 
-    def _read_until(self, attempt: Attempt, separator: bytes) -> bytes:
-        while separator not in self._input:
+    def _read_until(self, attempt: Attempt, separator: re.Pattern[bytes]) -> bytes:
+        while not separator.search(self._input):
             if len(self._input) > _MAX_HEAD:
                 raise HTTPException("the headers of the response are too large")
             self._read_more(attempt)
-        text, _, self._input = self._input.partition(separator)
+        text, self._input = separator.split(self._input, maxsplit=1)
         return text
 
     def _read_exactly(self, attempt: Attempt, size: int) -> bytes:

@@ -105,7 +105,7 @@ class Transport:
             attempt.queued = wait > 0 and (attempts > 0 or wait <= _OVERTIME)
             failure: Exception
             try:
-                if not repeatable:
+                if not repeatable and attempts == 0:  # a proxy may drop every probe
                     node.probe(attempt)
                 result = node.exchange(attempt, message, parse)
                 self.reached = True

@@ -115,6 +115,16 @@ class FrozenTest(ClusterTest):
             self.assertEqual(self.c.election(self.name).leader().text, "b")
         self.assertEqual(proxy.sent("PUT"), [], "proclamations at the frozen node")
 
+    def test_proclamation_passes_a_proxy_that_drops_probes(self):
+        def disconnect():
+            raise ConnectionResetError
+
+        proxy = self.proxy()
+        proxy.on_probe = disconnect
+        with self.patient(proxy.address).election(self.name).campaign("a") as leadership:
+            background(leadership.proclaim, "b").result(TIMEOUT)
+        self.assertEqual(len(proxy.sent("PUT")), 1, "number of proclamations")
+
     def test_slow_proclamation_is_not_repeated(self):
         proxy = self.proxy()
         with self.patient(proxy.address).election(self.name).campaign("a") as leadership:

@@ -56,6 +56,7 @@ class HTTPTest(unittest.TestCase):
                 (b"HTTP/1.1 100 Continue\r\n\r\n" + SIZED, False, 1),
                 (CHUNKED + b'A;x=y\r\n{"ids":["7\r\n3\r\n"]}\r\n0\r\nA: b\r\n\r\n', False, 1),
                 (OK + b"CONNECTION: Close\r\ncontent-length:13\r\n\r\n" + IDS, False, 2),
+                (SIZED.replace(b"\r", b""), False, 1),
                 (SIZED.replace(b"1.1", b"1.0"), False, 2),
                 (OK + b"\r\n" + IDS, True, 2)):
             for size in (1, 4096):
@@ -69,6 +70,8 @@ class HTTPTest(unittest.TestCase):
         for response in (SIZED[:-1], SIZED[:20], CHUNKED + b"D\r\n" + IDS + b"\r\n",
                          CHUNKED + b"-1\r\n", CHUNKED + b"2\r\n" + IDS,
                          CHUNKED + b"FFFFFFFF\r\n", OK + b"Content-Length: -1\r\n\r\n",
+                         b"HTTP/1.1 102 -\r\n\r\n" * 200 + SIZED.replace(b"7", b"8"),
+                         CHUNKED + b'D\r\n{"ids":["8"]}\r\n0\r\n' + b"A: b\r\n" * 200 + b"\r\n",
                          OK + b"A: " + b"a" * 100_000, OK + b"\r\n" + b" " * (5 << 20)):
             with self.subTest(response[:80]):
                 c = self.serve(response, SIZED, close=True)
