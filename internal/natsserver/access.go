@@ -123,7 +123,7 @@ func (s *Server) SetAccess(a *Access) error {
 	}
 	keep := next.Clone()
 	s.logins.set(next)
-	if err := s.srv.ReloadOptions(next); err != nil {
+	if err := s.reloadOptions(next); err != nil {
 		s.logins.set(s.opts)
 		return fmt.Errorf("nats server: failed to reload users: %w", err)
 	}
@@ -165,7 +165,7 @@ func (s *Server) ConnectAs(user, password, inner string, opts ...nats.Option) (*
 	default:
 		own = append(own, nats.UserInfo(inner, s.secret))
 	}
-	return nats.Connect("", append(own, opts...)...)
+	return s.logIn(append(own, opts...))
 }
 
 // Home returns a user's default namespace, or "" for the global default.

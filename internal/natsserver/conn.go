@@ -50,7 +50,7 @@ func (s *Server) connect(provider nats.InProcessConnProvider, o ConnOptions) (*n
 	opts := append(o.natsOptions(), nats.InProcessServer(lazyDeadlines{provider}), nats.Timeout(ownTimeout))
 	opts = append(opts, s.nodeOptions()...)
 	opts = append(opts, o.Options...)
-	nc, err := nats.Connect("", opts...)
+	nc, err := s.logIn(opts)
 	if err != nil {
 		return nil, fmt.Errorf("nats: failed to connect in process: %w", err)
 	}

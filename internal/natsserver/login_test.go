@@ -2,6 +2,8 @@ package natsserver
 
 import (
 	"errors"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -109,5 +111,31 @@ func TestUsersReload(t *testing.T) {
 	}
 	if _, err := nats.Connect(s.ClientURL(), nats.Nkey(public, func([]byte) ([]byte, error) { return make([]byte, 64), nil })); err == nil {
 		t.Error("a wrong signature was accepted")
+	}
+}
+
+// A starting node reloads its server when it learns the cluster ID.
+func TestLoginsSurviveReloads(t *testing.T) {
+	t.Parallel()
+	access := &Access{Users: []User{{Name: "ann", Password: "p", Publish: []string{"a"}, Subscribe: []string{"a"}}}}
+	s := start(t, Config{Name: "n1", Access: access})
+	var stop atomic.Bool
+	var reloader sync.WaitGroup
+	defer reloader.Wait()
+	defer stop.Store(true)
+	reloader.Go(func() {
+		for !stop.Load() {
+			if err := s.SetAccess(access); err != nil {
+				t.Errorf("SetAccess = %v, want nil", err)
+				return
+			}
+		}
+	})
+	for i := range 100 {
+		nc, err := s.ConnectAs("ann", "p", "")
+		if err != nil {
+			t.Fatalf("login %d during reloads = %v, want nil", i, err)
+		}
+		nc.Close()
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/internal/verb"
@@ -101,6 +102,10 @@ type Server struct {
 
 	mu   sync.Mutex
 	opts *server.Options // last options passed to the server; cloned before each change
+
+	// loggingIn is read-locked by in-process logins, and write-locked by reloads, which reject each
+	// connection that has not sent its login yet. Acquire it after mu.
+	loggingIn sync.RWMutex
 
 	stopOnce sync.Once
 	stopped  chan struct{} // closed when the shutdown is complete
@@ -353,11 +358,24 @@ func (s *Server) reload(what string, change func(next *server.Options)) error {
 	next := s.opts.Clone()
 	change(next)
 	keep := next.Clone() // the server modifies the options that it receives
-	if err := s.srv.ReloadOptions(next); err != nil {
+	if err := s.reloadOptions(next); err != nil {
 		return fmt.Errorf("nats server: %s: %w", what, err)
 	}
 	s.opts = keep
 	return nil
+}
+
+func (s *Server) reloadOptions(next *server.Options) error {
+	s.loggingIn.Lock()
+	defer s.loggingIn.Unlock()
+	return s.srv.ReloadOptions(next)
+}
+
+// logIn opens an in-process connection between reloads.
+func (s *Server) logIn(opts []nats.Option) (*nats.Conn, error) {
+	s.loggingIn.RLock()
+	defer s.loggingIn.RUnlock()
+	return nats.Connect("", opts...)
 }
 
 // Remotes returns the sorted names of the servers that have an established route.
