@@ -133,7 +133,7 @@ func (r *Request) timedOut() {
 func (r *Request) releasedByOther() {
 	r.stop()
 	r.session = Token{}
-	r.fail(errorf(coorddv1.CodeNotHeld, "acquire of lock %q was canceled or released by another request with the same key", r.Name))
+	r.fail(errorf(coorddv1.CodeNotHeld, "acquire of lock %q has a key that another request has canceled or released", r.Name))
 }
 
 // reacquire handles a ticket that ended early because its session expired, another request canceled

@@ -76,6 +76,8 @@ func (l *Log) checkReopen() error {
 	if err != nil {
 		return err
 	}
+	// Unlike closeIfSpace, this accepts half of the reserve, as the drainer does: a log that has
+	// reached the reserve can free space only by deleting these files.
 	if err := l.space.checkForCopy(max(need-l.space.reserve/2, 0)); err != nil {
 		return err
 	}
