@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Callable, Iterator, NoReturn, Optional, TypeVa
 from ._attempt import Call
 from ._errors import closed_error
 from ._node import Json
-from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, process, running_loop, sleep,
-                       spawn, stop_delegate)
+from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, join_green_threads, process,
+                       running_loop, sleep, spawn, stop_delegate)
 from ._time import monotonic
 from ._transport import Params, Transport
 
@@ -205,4 +205,5 @@ def _close_unless_threads_run() -> None:
 
 
 atexit.register(stop_delegate, 5.0)  # runs last
+atexit.register(join_green_threads, 3.0)  # longer than a probe
 atexit.register(_close_all)

@@ -187,6 +187,15 @@ def _delegate(target: Callable[[], object], start_native: Callable[..., object])
             raise
 
 
+def join_green_threads(timeout: float) -> None:
+    """Waits for the client's other native threads if they use greenlets: see stop_delegate."""
+    me, end = threading.get_native_id(), monotonic() + timeout
+    while green_sockets() and monotonic() < end and any(
+            t.name == "coordd" and t.native_id != me and t.is_alive()
+            for t in threading.enumerate()):
+        sleep(0.005)
+
+
 def stop_delegate(timeout: float) -> None:
     """Ends _delegate's thread: greenlet can crash if one wakes while the interpreter finalizes."""
     if process() in _delegated:

@@ -1,8 +1,10 @@
 """Uses the client from greenlets. Arguments: the library, and the step before which it patches."""
 
+import atexit
 import json
 import os
 import sys
+import threading
 import time
 
 LIBRARY, STEP = sys.argv[1:]
@@ -24,9 +26,20 @@ def finish(greenlet):
     return greenlet.wait() if LIBRARY == "eventlet" else greenlet.get()
 
 
+def check_threads():
+    """greenlet aborts the process if a native thread wakes while the interpreter finalizes."""
+    left = [t for t in threading.enumerate()
+            if t.name == "coordd" and t.is_alive() and t.native_id != threading.get_native_id()]
+    if left:
+        print(f"native threads at exit: {left}, want none")
+        os._exit(1)
+
+
 def main():
+    atexit.register(check_threads)  # runs after the client's handlers
     before("import")
     import coordd
+    coordd._monitor._INTERVAL = 2.0  # the waiter's monitor is still asleep after close
     before("connect")
     c = coordd.connect(timeout=30, ttl=10, **json.loads(os.environ["LOGIN"]))
     mutex, numbers = c.mutex(NAME), c.sequence(NAME)
