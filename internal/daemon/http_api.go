@@ -71,7 +71,7 @@ func (d *Daemon) ConnectAs(caller gateway.Login, opts ...nats.Option) (*nats.Con
 	if err != nil {
 		return nil, err
 	}
-	return nats.Connect(urls, append(own, opts...)...)
+	return natsconn.Dial(context.Background(), urls, append(own, opts...))
 }
 
 // defaultNamespace returns the namespace for a user's requests that do not specify one.

@@ -8,9 +8,23 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// Dial tries each server in a comma-separated list once. nats.Connect does not accept a context, so
-// it runs in a separate goroutine.
+// Dial connects to a server in a comma-separated list. Dial retries a rejected login once, because
+// a server that reloads its options rejects every login in flight.
 func Dial(ctx context.Context, urls string, options []nats.Option) (*nats.Conn, error) {
+	nc, first := dialOnce(ctx, urls, options)
+	if !errors.Is(first, nats.ErrAuthorization) {
+		return nc, first
+	}
+	nc, err := dialOnce(ctx, urls, options)
+	if err != nil && ctx.Err() != nil {
+		return nil, first
+	}
+	return nc, err
+}
+
+// dialOnce tries each server once. nats.Connect does not accept a context, so it runs in a separate
+// goroutine.
+func dialOnce(ctx context.Context, urls string, options []nats.Option) (*nats.Conn, error) {
 	type result struct {
 		nc  *nats.Conn
 		err error
@@ -106,7 +120,7 @@ func probe(ctx context.Context, urls []string, options []nats.Option) *DialError
 	quiet := append(append([]nats.Option{}, options...), nats.Timeout(probeTimeout), nats.NoReconnect(), nats.RetryOnFailedConnect(false),
 		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), nats.ClosedHandler(nil), nats.DisconnectErrHandler(nil), nats.ConnectHandler(nil))
 	return forEachServer(urls, func(url string) error {
-		nc, err := Dial(ctx, url, quiet)
+		nc, err := dialOnce(ctx, url, quiet)
 		if err == nil {
 			nc.Close()
 		}

@@ -3,7 +3,6 @@
 package natsconn
 
 import (
-	"bufio"
 	"errors"
 	"io"
 	"net"
@@ -17,20 +16,6 @@ import (
 
 	"github.com/coordd/coordd/internal/test/testenv"
 )
-
-const info = "INFO {\"server_name\":\"x\",\"max_payload\":1048576}\r\n"
-
-// respondWith sends a NATS greeting, and responds to the client's PING with the given text.
-func respondWith(answer string) func(net.Conn) {
-	return func(conn net.Conn) {
-		_, _ = io.WriteString(conn, info)
-		for lines := bufio.NewScanner(conn); lines.Scan(); {
-			if lines.Text() == "PING" {
-				_, _ = io.WriteString(conn, answer)
-			}
-		}
-	}
-}
 
 // TestDialReportsEveryServer lists two servers, one of them down, in both orders. The other
 // server's fault must take precedence.

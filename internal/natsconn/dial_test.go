@@ -1,11 +1,13 @@
 package natsconn
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -34,6 +36,20 @@ func server(t *testing.T, serve func(net.Conn)) string {
 }
 
 func hangs(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) }
+
+const info = "INFO {\"server_name\":\"x\",\"max_payload\":1048576}\r\n"
+
+// respondWith sends a NATS greeting, and responds to the client's PING with the given text.
+func respondWith(answer string) func(net.Conn) {
+	return func(conn net.Conn) {
+		_, _ = io.WriteString(conn, info)
+		for lines := bufio.NewScanner(conn); lines.Scan(); {
+			if lines.Text() == "PING" {
+				_, _ = io.WriteString(conn, answer)
+			}
+		}
+	}
+}
 
 // TestDialStopsWhenContextEnds dials a server that never responds.
 func TestDialStopsWhenContextEnds(t *testing.T) {
@@ -83,5 +99,25 @@ func TestDialErrorNamesWorstFaultFirst(t *testing.T) {
 		func(url string, err error) Fault { return diagnose(t.Context(), url, err) })
 	if groups := e.Groups(); !e.permanent() || len(groups) != 2 || groups[0].Kind != Denied || groups[1].URL != "nats://a,nats://c" {
 		t.Errorf("got %v", e)
+	}
+}
+
+// A server that reloads its options rejects the logins that are in flight.
+func TestDialConfirmsRejectedLogin(t *testing.T) {
+	t.Parallel()
+	for rejections, want := range map[int32]error{1: nil, 2: nats.ErrAuthorization} {
+		var logins atomic.Int32
+		url := server(t, func(conn net.Conn) {
+			response := "PONG\r\n"
+			if logins.Add(1) <= rejections {
+				response = "-ERR 'Authorization Violation'\r\n"
+			}
+			respondWith(response)(conn)
+		})
+		nc, err := Dial(t.Context(), url, []nats.Option{nats.Timeout(time.Minute)})
+		nc.Close()
+		if !errors.Is(err, want) {
+			t.Errorf("Dial after %d rejections = %v, want %v", rejections, err, want)
+		}
 	}
 }
