@@ -33,10 +33,15 @@ func valueLogs(t *testing.T, dir string) []string {
 // awaitReclaim waits until the first value log file is deleted and Badger is open again.
 func awaitReclaim(t *testing.T, l *Log) {
 	t.Helper()
-	testenv.Eventually(t, "the sweeper to delete the first value log file", func() bool {
+	awaitDeletion(t, l, firstValueLog(l.opt.Dir))
+}
+
+func awaitDeletion(t *testing.T, l *Log, path string) {
+	t.Helper()
+	testenv.Eventually(t, "the sweeper to delete "+filepath.Base(path), func() bool {
 		l.dbMu.RLock()
 		defer l.dbMu.RUnlock()
-		_, err := os.Stat(firstValueLog(l.opt.Dir))
+		_, err := os.Stat(path)
 		return errors.Is(err, os.ErrNotExist)
 	})
 }
@@ -130,4 +135,53 @@ func TestReclaimFailureFailsLog(t *testing.T) {
 	if err := l.Append(storage.Batch{HardState: hs(2, 1, 150), TruncateAfter: 150}); err == nil {
 		t.Error("Append after a failed reopen = nil, want an error")
 	}
+}
+
+// Each reclaim adds a table, and Badger defers its compactions after a start on a nearly full disk.
+func TestReclaimContinuesOnNearlyFullDisk(t *testing.T) {
+	t.Parallel()
+	opt := testOptions(t, t.TempDir())
+	opt.MemTableBytes = minMemTableBytes
+	opt.ReserveBytes = 16 << 20
+	opt.room().Store(2*opt.ReserveBytes - 1)
+	l := mustOpen(t, opt)
+	for round := range uint64(2 * levelZeroStall) {
+		last := 50 * (round + 1)
+		storagetest.Append(t, l, hs(1, 1, last), storagetest.Entries(last-49, last, 1, 30_000)...)
+		drained(t, l)
+		oldest := valueLogs(t, opt.Dir)[0]
+		storagetest.Compact(t, l, last-1)
+		awaitDeletion(t, l, oldest)
+	}
+}
+
+func TestReclaimDefersCompactionsWithoutSpace(t *testing.T) {
+	t.Parallel()
+	opt := testOptions(t, t.TempDir())
+	free := opt.room()
+	l, _ := withValueLogs(t, &opt)
+	must(t, l.reopenWithout(nil)) // writes a table
+	for _, bytes := range []int64{l.space.reserve / 2, ample} {
+		free.Store(bytes)
+		must(t, l.reopenWithout(nil))
+		if got, want := l.db.Opts().NumLevelZeroTables > levelZeroTables, bytes != ample; got != want {
+			t.Errorf("reopen with %d free bytes: compactions deferred = %v, want %v", bytes, got, want)
+		}
+	}
+}
+
+func TestReclaimEndsWhenFlushFails(t *testing.T) {
+	t.Parallel()
+	opt := testOptions(t, t.TempDir())
+	l, _ := withValueLogs(t, &opt)
+	dir := filepath.Join(opt.Dir, badgerDir)
+	must(t, os.Rename(dir, dir+".moved")) // Badger cannot create its table
+	defer func() { must(t, os.Rename(dir+".moved", dir)) }()
+	result := make(chan error, 1)
+	go func() { result <- l.reopenWithout(nil) }()
+	testenv.Eventually(t, "the reopen to end after a failed flush", func() bool { return len(result) > 0 })
+	if err := <-result; !errors.Is(err, errStopped) || l.err() == nil {
+		t.Errorf("reopenWithout = %v with the log's failure %v, want errStopped and a failure", err, l.err())
+	}
+	must(t, l.Close())
 }

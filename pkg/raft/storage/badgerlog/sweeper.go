@@ -189,10 +189,16 @@ func (s *sweeper) mayWrite() error {
 			return errStopped // the failure has already been reported
 		}
 		wait := time.Duration(0)
-		if levels := s.log.db.Levels(); levels[0].NumTables >= levelZeroStall-1 {
+		opt := s.log.db.Opts()
+		tables := s.log.db.Levels()[0].NumTables
+		if tables >= opt.NumLevelZeroTablesStall-1 {
 			wait = 2 * time.Millisecond
 		}
-		if err := s.log.space.checkForShrink(); err != nil {
+		var copied int64
+		if opt.NumLevelZeroTables > levelZeroTables && tables >= opt.NumLevelZeroTables-1 {
+			copied = s.log.tableBytes() // the next table starts the compaction that withoutMerges deferred
+		}
+		if err := s.log.space.checkForCopy(copied); err != nil {
 			wait = spaceRetry
 		}
 		if wait == 0 {
