@@ -64,7 +64,7 @@ class Client:
         nodes = [Node(url, ca) for url in urls]
         if not nodes:
             raise ValueError("the list of addresses is empty")
-        headers = {"Content-Type": "application/json"}
+        headers = {"Content-Type": "application/json", "Accept-Encoding": "identity"}
         if user is not None or password is not None:
             if not isinstance(user, str) or not isinstance(password, str):
                 raise TypeError("invalid credentials: user and password must both be strings")

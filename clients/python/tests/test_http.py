@@ -96,6 +96,10 @@ class HTTPTest(unittest.TestCase):
         keys = [headers["Idempotency-Release"] for _, _, headers in self.requests]
         self.assertEqual(keys, list(expected), "Idempotency-Release of each request")
 
+    def test_requests_forbid_compression(self):
+        self.serve(SIZED).snowflake().next()
+        self.assertEqual(self.requests[0][2]["Accept-Encoding"], "identity", "Accept-Encoding")
+
     def key(self, index):
         return self.requests[index][2]["Idempotency-Key"]
 
