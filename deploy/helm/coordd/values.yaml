@@ -110,8 +110,14 @@ topologySpreadConstraints: []
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+# For the members' pods.
 podLabels: {}
 podAnnotations: {}
+# For all other pods: hooks, backups, restores and the toolbox.
+jobPodLabels: {}
+jobPodAnnotations: {}
+# The `affinity` of those pods. Its nodeAffinity defaults to that of the members.
+jobAffinity: {}
 # For the Go runtime, such as GOMEMLIMIT. Settings of coordd belong in `config`.
 extraEnv: []
 

@@ -226,6 +226,7 @@ func TestAPIServer(t *testing.T) {
 		"example/prometheus-operator-crd/monitoring.coreos.com_prometheusrules.yaml")
 	s.checkAdmission()
 	s.checkLifecycle()
+	s.checkRestore()
 }
 
 // checkAdmission submits every object, and a pod from every template, as a dry run.
@@ -290,30 +291,4 @@ func (s *apiServer) checkLifecycle() {
 	s.deploy("", "replicas=5")
 	s.finishHook(batchv1.JobComplete, func() { s.helm("", "rollback", "coordd", "1") })
 	s.expectReplicas(3)
-
-	// The restore procedure of the manual.
-	s.deploy("StatefulSet coordd exists", setRestore)
-	s.helm("", "uninstall", "coordd")
-	s.deploy("of the old cluster exists", setRestore)
-	old, err := claims.List(t.Context(), metav1.ListOptions{LabelSelector: "app.kubernetes.io/instance=coordd,app.kubernetes.io/component=server"})
-	noError(t, err)
-	for _, claim := range old.Items {
-		claim.Finalizers = nil // no controller removes them
-		_, err := claims.Update(t.Context(), &claim, metav1.UpdateOptions{})
-		noError(t, err)
-		if claim.DeletionTimestamp == nil {
-			noError(t, claims.Delete(t.Context(), claim.Name, metav1.DeleteOptions{}))
-		}
-	}
-	expectKept := func(name string) {
-		if claim, err := claims.Get(t.Context(), name, metav1.GetOptions{}); err != nil || claim.DeletionTimestamp != nil {
-			t.Errorf("the claim %s was deleted: %v", name, err)
-		}
-	}
-	expectKept("coordd-backup")
-	s.deploy("", setRestore)
-	s.deploy("keep bootstrap.joinOnly=true", "replicas=3")
-	s.deploy("", "bootstrap.joinOnly=true")
-	s.expectReplicas(3)
-	expectKept("data-coordd-0")
 }

@@ -40,9 +40,7 @@
     {{- fail (printf "extraEnv must not set %s: put settings of coordd in config" .name) -}}
   {{- end -}}
 {{- end -}}
-{{- if and $v.restore.file (or (lt (int $v.restore.domain) 32768) (not $v.bootstrap.joinOnly)) -}}
-  {{- fail "restore.file requires bootstrap.joinOnly=true and a restore.domain from 32768 to 65535 that none of your clusters has used" -}}
-{{- end -}}
+{{- include "coordd.checkRestoreValues" . -}}
 {{- end -}}
 
 {{/* Fails unless the Secret .name, set by the value .value, has all .keys. */}}
@@ -88,23 +86,14 @@
 {{- $name := include "coordd.name" . -}}
 {{- $installed := include "coordd.installedReplicas" . | int -}}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
-{{- if and $v.restore.file $set -}}
-  {{- fail (printf "restore.file is set, but StatefulSet %s exists: uninstall the release and delete its data volumes first" $name) -}}
-{{- end -}}
+{{- include "coordd.checkRestore" . -}}
 {{- $fixed := list (dig "spec" "selector" "matchLabels" dict $set) -}}
 {{- $stale := list -}}
 {{- $surplus := list -}}
 {{- range $i := until 9 -}}
   {{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name $i) -}}
     {{- $labels := .metadata.labels | default dict -}}
-    {{- $restored := get $labels "coordd-restored-domain" -}}
     {{- $fixed = append $fixed $labels -}}
-    {{- if and $v.restore.file (ne $restored (toString (int $v.restore.domain))) -}}
-      {{- fail (printf "restore.file is set, but the claim %s of the old cluster exists: delete all data claims first, or old members could form a second cluster" .metadata.name) -}}
-    {{- end -}}
-    {{- if and $restored (not $v.bootstrap.joinOnly) -}}
-      {{- fail "this cluster was restored from a backup: keep bootstrap.joinOnly=true" -}}
-    {{- end -}}
     {{- if and $installed (ge $i $installed) (lt $i (int $v.replicas)) (not .metadata.deletionTimestamp) -}}
       {{- $stale = append $stale .metadata.name -}}
     {{- end -}}

@@ -28,13 +28,10 @@ spec:
       backoffLimit: 3
       activeDeadlineSeconds: 1800
       template:
-        metadata:
-          labels:
-            {{- include "coordd.instanceLabels" . | nindent 12 }}
-            app.kubernetes.io/component: backup
+        {{- $job := dict "root" . "component" "backup" }}
+        metadata: {{- include "coordd.jobPodMetadata" $job | nindent 10 }}
         spec:
-          {{- include "coordd.pod" . | nindent 10 }}
-          restartPolicy: Never
+          {{- include "coordd.jobPodSpec" $job | nindent 10 }}
           containers:
             - name: backup
               {{- include "coordd.container" . | nindent 14 }}

@@ -23,17 +23,10 @@ metadata:
 spec:
   backoffLimit: 0
   template:
-    metadata:
-      labels:
-        {{- include "coordd.instanceLabels" . | nindent 8 }}
-        app.kubernetes.io/component: restore
+    {{- $job := dict "root" . "component" "restore" }}
+    metadata: {{- include "coordd.jobPodMetadata" $job | nindent 6 }}
     spec:
-      {{- include "coordd.pod" . | nindent 6 }}
-      restartPolicy: Never
-      {{- with .Values.nodeAffinity }}
-      affinity:
-        nodeAffinity: {{- toYaml . | nindent 10 }}
-      {{- end }}
+      {{- include "coordd.jobPodSpec" $job | nindent 6 }}
       containers:
         - name: restore
           {{- include "coordd.container" . | nindent 10 }}

@@ -1,0 +1,29 @@
+{{/*
+These templates take .root and .component. Under --reuse-values, the values jobPodLabels,
+jobPodAnnotations and jobAffinity can be absent.
+*/}}
+
+{{/*
+The metadata of a Job's pod. podLabels and podAnnotations do not apply: they may add the pod to a
+Service, or inject a sidecar that keeps the Job from completing.
+*/}}
+{{- define "coordd.jobPodMetadata" -}}
+{{- $labels := set (include "coordd.instanceLabels" .root | fromYaml) "app.kubernetes.io/component" .component -}}
+labels: {{- merge $labels (.root.Values.jobPodLabels | default dict) | toYaml | nindent 2 }}
+{{- with .root.Values.jobPodAnnotations }}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{/* The spec of a Job's pod, without its containers and volumes. */}}
+{{- define "coordd.jobPodSpec" -}}
+{{- $affinity := deepCopy (.root.Values.jobAffinity | default dict) -}}
+{{- if and .root.Values.nodeAffinity (not (hasKey $affinity "nodeAffinity")) -}}
+  {{- $_ := set $affinity "nodeAffinity" .root.Values.nodeAffinity -}}
+{{- end -}}
+{{ include "coordd.pod" .root }}
+restartPolicy: Never
+{{- with $affinity }}
+affinity: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
