@@ -28,7 +28,7 @@ var commandGroups = map[string][]helpGroup{
 var flagGroups = map[string][]helpGroup{
 	"coordd serve": {
 		{"Member", []string{"name", "cluster", "data-dir", "metadata", "standby"}},
-		{"Clustering", []string{"peers", "join", "peer-listen", "peer-advertise", "leave-on-stop",
+		{"Clustering", []string{"peers", "join", "peer-listen", "peer-advertise", "leave-on-stop", "shutdown-delay",
 			"warmup-rounds", "failure-detector", "phi-threshold"}},
 		{"Client", []string{"nats-listen", "nats-advertise", "http-listen", "http-advertise", "http-origins",
 			"http-trusted-proxies", "client-rate"}},

@@ -30,6 +30,7 @@ type Config struct {
 	Standby       bool
 	Metadata      map[string]string // member metadata; nil keeps the current value
 	LeaveOnStop   bool              // remove this member from the cluster on graceful shutdown
+	ShutdownDelay time.Duration     // how long a stopping node keeps serving
 
 	Resolver SRVResolver // resolves the SRV names in Join; default: net.DefaultResolver
 
@@ -189,6 +190,8 @@ func (c *Config) completeTiming() error {
 		return Errorf("peer-backlog", "invalid value %d: must be between 1 and 1024", c.PeerBacklog)
 	case c.PeerIPTTL < 0 || c.PeerIPTTL > 255:
 		return Errorf("peer-ip-ttl", "invalid value %d: must be between 1 and 255", c.PeerIPTTL)
+	case c.ShutdownDelay < 0:
+		return Errorf("shutdown-delay", "invalid value %v: must not be negative", c.ShutdownDelay)
 	case c.GracefulStopTimeout <= 0:
 		return Errorf("graceful-stop-timeout", "invalid value %v: must be positive", c.GracefulStopTimeout)
 	}

@@ -50,6 +50,7 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 	f.Var((*flagvalue.ByteSize)(&cfg.JournalMemory), "journal-memory", "memory limit of the deduplication cache for peer requests")
 	f.DurationVar(&cfg.JournalExpiry, "journal-expiry", 10e9, "how long the deduplication cache keeps a response to a peer")
 	f.BoolVar(&cfg.LeaveOnStop, "leave-on-stop", false, "leave the cluster on graceful shutdown")
+	f.DurationVar(&cfg.ShutdownDelay, "shutdown-delay", 0, "how long a stopping node fails /readyz but keeps serving, so that load balancers can remove it")
 	f.DurationVar(&cfg.ElectionTimeoutMin, "election-timeout-min", 150e6, "minimum time without leader contact before starting an election")
 	f.DurationVar(&cfg.ElectionTimeoutMax, "election-timeout-max", 300e6, "maximum time without leader contact before starting an election; defaults to twice --election-timeout-min if that flag is set")
 	f.Float64Var(&cfg.HeartbeatThreshold, "heartbeat-threshold", 0.5, "heartbeat interval, as a fraction of --election-timeout-min")

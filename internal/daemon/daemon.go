@@ -80,6 +80,10 @@ type Daemon struct {
 	stopRoutes func()                          // stops keepRoutes; may be nil
 
 	stopClockWatch func() // nil until the node has started
+	stopPeerWait   func() // stops awaitPeers; nil until the node has started
+
+	linked   atomic.Bool // checkPeers has passed
+	stopping atomic.Bool
 
 	access          accessWatch
 	stopAccessWatch func() // stops watchAccess; may be nil
@@ -113,6 +117,7 @@ func (d *Daemon) Start(ctx context.Context) error {
 		"peer", d.peers.Addr(), "nats", d.natsURL(), "http", d.httpURL())
 	warnAboutSystem(d.log, runtime.GOOS, d.peers.Addr())
 	d.stopClockWatch = watchClock(d.metrics.ClockJumped, d.log)
+	d.stopPeerWait = inBackground(d.awaitPeers)
 	return nil
 }
 
@@ -140,9 +145,15 @@ func (d *Daemon) Wait(ctx context.Context) error {
 // data, because acknowledged writes are durable.
 func (d *Daemon) Stop(ctx context.Context, cause error) error {
 	defer d.stopClockWatch()
+	d.stopping.Store(true)
+	d.stopPeerWait()
 	if cause != nil {
 		d.log.Error("stopping after fatal error", "error", cause)
 		return d.stop(ctx, false)
+	}
+	if err := d.delayShutdown(ctx); err != nil {
+		d.log.Error("stopping after fatal error", "error", err)
+		return errors.Join(err, d.stop(ctx, false))
 	}
 	d.transferLeadership(ctx)
 	err := d.stop(ctx, d.cfg.LeaveOnStop)
@@ -151,6 +162,20 @@ func (d *Daemon) Stop(ctx context.Context, cause error) error {
 	}
 	d.log.Info("stopped")
 	return err
+}
+
+// delayShutdown keeps the node serving while load balancers stop sending requests to it. The error
+// is that of a component that failed meanwhile.
+func (d *Daemon) delayShutdown(ctx context.Context) error {
+	if d.cfg.ShutdownDelay == 0 || d.node.Status().Removed {
+		return nil
+	}
+	d.log.Info("serving until the shutdown delay ends", "delay", d.cfg.ShutdownDelay)
+	delay, cancel := context.WithTimeout(ctx, d.cfg.ShutdownDelay)
+	defer cancel()
+	// A supervisor may kill the process before the delay ends.
+	d.transferLeadership(ctx)
+	return d.Wait(delay)
 }
 
 // Fail reports the failure of a background component. Only the first failure is kept.

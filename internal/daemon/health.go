@@ -33,7 +33,45 @@ func (d *Daemon) checks() []console.Check {
 		{Name: "nats", Run: d.checkNATS},
 		{Name: "disk", Run: d.checkDisk},
 		{Name: "commit", Run: d.checkCommit},
+		{Name: "peers", Run: d.checkPeers},
+		{Name: "shutdown", Run: d.checkShutdown},
 	}
+}
+
+// checkPeers makes a rolling restart wait until the other voters can use this node. After its first
+// success the check always passes, so that another member's restart cannot make this node unready.
+func (d *Daemon) checkPeers(ctx context.Context) error {
+	if d.linked.Load() {
+		return nil
+	}
+	st := d.node.Status()
+	if st.Leader == 0 || isMember(&st) != nil {
+		return nil // other checks report these states
+	}
+	if err := d.svc.CheckLinks(ctx, &st); err != nil {
+		return err
+	}
+	d.linked.Store(true)
+	return nil
+}
+
+// awaitPeers completes checkPeers on a node that gets no probes.
+func (d *Daemon) awaitPeers(ctx context.Context) {
+	every(ctx, servingInterval, func() bool {
+		ctx, cancel := context.WithTimeout(ctx, d.clusterTimeout())
+		defer cancel()
+		if err := d.checkPeers(ctx); err != nil {
+			d.log.Debug("waiting for peer connections", "error", err)
+		}
+		return !d.linked.Load()
+	})
+}
+
+func (d *Daemon) checkShutdown(context.Context) error {
+	if d.stopping.Load() {
+		return errors.New("node is stopping")
+	}
+	return nil
 }
 
 func (d *Daemon) checkMember(context.Context) error {

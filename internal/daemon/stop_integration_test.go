@@ -4,14 +4,18 @@ package daemon_test
 
 import (
 	"fmt"
+	"io"
+	"net/http"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/daemon"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/client"
@@ -181,4 +185,44 @@ func TestClientLeavesStoppingNode(t *testing.T) {
 		}
 		return err
 	}))
+}
+
+func TestNodeServesDuringShutdownDelay(t *testing.T) {
+	t.Parallel()
+	cfgs := nodetest.ClusterConfigs(t, 3)
+	cfg := cfgs[0]
+	cfg.ShutdownDelay = time.Hour
+	testenv.Must(t, cfg.Complete())
+	delayed := daemon.New(cfg, io.Discard)
+	testenv.Must(t, delayed.Start(t.Context()))
+	stop := sync.OnceFunc(func() { _ = delayed.Stop(t.Context(), nil) }) // the test's end aborts the delay
+	t.Cleanup(delayed.WaitReleased)
+	t.Cleanup(stop)
+	others := nodetest.StartAll(t, cfgs[1:])
+	node := &nodetest.Node{Daemon: delayed, T: t}
+	node.WaitReady()
+	nodetest.MakeLeader(node)
+
+	go stop()
+	node.ExpectPage("/readyz", http.StatusServiceUnavailable, "[-]shutdown failed")
+	nodetest.WaitLeader(others)
+	node.ExpectPage("/readyz?exclude=shutdown", http.StatusOK)
+	node.ExpectPage("/api/v1/locks", http.StatusOK)
+	if _, err := nodetest.TryLock(t, "nats://"+cfg.NATSListen); err != nil {
+		t.Errorf("TryLock during the shutdown delay: %v, want success", err)
+	}
+}
+
+func TestRestartedNodeIsReadyWhileAnotherMemberIsDown(t *testing.T) {
+	t.Parallel()
+	cfgs := nodetest.ClusterConfigs(t, 3)
+	for i := range cfgs {
+		cfgs[i].ShutdownDelay = time.Millisecond
+	}
+	nodes := nodetest.StartAll(t, cfgs)
+	followers := nodetest.Without(nodes, nodetest.WaitLeader(nodes))
+	followers[0].Stop()
+	followers[1].Stop()
+	restarted := nodetest.Start(t, *followers[1].Config())
+	restarted.ExpectPage("/readyz?verbose", http.StatusOK, "[+]peers ok")
 }
