@@ -18,8 +18,8 @@ var allowedImports = map[string][]string{
 	"cmd/coordd":                     {"internal/cli"},
 	"internal/cli/supervise":         {},
 	"internal/cli/devcluster":        {"internal/cli/supervise", "internal/ports", "pkg/client"},
-	"internal/cli":                   {"internal/cli/supervise", "internal/cli/devcluster", "internal/rolling", "internal/memberplan", "internal/shard", "internal/verb", "internal/retry", "internal/versiongate", "internal/document", "internal/latency", "internal/ports", "internal/config", "internal/daemon", "internal/datadir", "pkg/transport/credentials", "pkg/client", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen", "internal/duration", "internal/files", "internal/flagvalue", "internal/natsconn", "internal/yamlfile"},
-	"internal/daemon":                {"internal/dialerr", "api/coordd/v1", "api/coordd/v1/subjects", "internal/config", "internal/console", "internal/datadir", "internal/files", "internal/gateway", "internal/latency", "internal/machine", "internal/natsconn", "internal/natsserver", "internal/service", "pkg/metrics", "pkg/raft", "pkg/raft/node", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials"},
+	"internal/cli":                   {"internal/certchain", "internal/cli/supervise", "internal/cli/devcluster", "internal/rolling", "internal/memberplan", "internal/shard", "internal/verb", "internal/retry", "internal/versiongate", "internal/document", "internal/latency", "internal/ports", "internal/config", "internal/daemon", "internal/datadir", "pkg/transport/credentials", "pkg/client", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen", "internal/duration", "internal/files", "internal/flagvalue", "internal/natsconn", "internal/yamlfile"},
+	"internal/daemon":                {"internal/certchain", "internal/dialerr", "api/coordd/v1", "api/coordd/v1/subjects", "internal/config", "internal/console", "internal/datadir", "internal/files", "internal/gateway", "internal/latency", "internal/machine", "internal/natsconn", "internal/natsserver", "internal/service", "pkg/metrics", "pkg/raft", "pkg/raft/node", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials"},
 	"internal/config":                {"internal/dns", "api/coordd/v1/subjects", "internal/files", "internal/flagvalue", "internal/gateway", "internal/natsconn", "internal/natsserver", "pkg/raft", "pkg/raft/node", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials"},
 	"internal/datadir":               {"internal/dialerr", "internal/dns", "internal/config", "internal/files", "internal/machine", "pkg/raft", "pkg/raft/storage", "pkg/transport"},
 	"internal/natsserver":            {"internal/verb", "api/coordd/v1", "api/coordd/v1/subjects", "internal/files", "internal/natsconn", "internal/yamlfile"},
@@ -41,6 +41,7 @@ var allowedImports = map[string][]string{
 	"internal/duration":              {},
 	"internal/flagvalue":             {"internal/duration", "internal/natsconn"},
 	"internal/bootstrap":             {},
+	"internal/certchain":             {},
 	"internal/dialerr":               {},
 	"internal/dns":                   {},
 	"internal/yamlfile":              {},
@@ -82,7 +83,7 @@ var allowedImports = map[string][]string{
 	"examples":                       {"pkg/raft", "pkg/raft/node", "pkg/raft/redirect", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials"},
 	"pkg/metrics":                    {"internal/verb", "pkg/raft/node", "pkg/raft", "pkg/raft/storage", "pkg/transport", "api/coordd/v1"},
 
-	"pkg/transport/credentials":    {"internal/files"},
+	"pkg/transport/credentials":    {"internal/certchain", "internal/files"},
 	"pkg/transport/internal/wires": {"pkg/raft", "pkg/transport", "pkg/transport/credentials", "pkg/transport/transporttest"},
 	"pkg/transport/transporttest":  {"internal/test/testenv", "pkg/raft", "pkg/transport", "pkg/transport/credentials"},
 

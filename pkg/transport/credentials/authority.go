@@ -13,6 +13,7 @@ import (
 	"math/big"
 	"net"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/coordd/coordd/internal/files"
@@ -52,7 +53,7 @@ func authorityName(cluster string, now time.Time) string {
 // certificate.
 func organization(cluster string) string { return "coordd " + cluster }
 
-// ParseAuthority parses a CA that was created by NewAuthority.
+// ParseAuthority parses a CA that was created by NewAuthority. p.Cert may be a bundle of CAs.
 func ParseAuthority(p Pair) (*Authority, error) {
 	certs, err := files.Certificates(p.Cert)
 	if err != nil {
@@ -70,10 +71,12 @@ func ParseAuthority(p Pair) (*Authority, error) {
 	if !ok || !certs[0].IsCA {
 		return nil, errors.New("not a CA certificate")
 	}
-	if public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool }); !ok || !public.Equal(certs[0].PublicKey) {
+	public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
+	i := slices.IndexFunc(certs, func(c *x509.Certificate) bool { return ok && c.IsCA && public.Equal(c.PublicKey) })
+	if i < 0 {
 		return nil, errors.New("private key does not match the CA certificate")
 	}
-	a := &Authority{cert: certs[0], key: key}
+	a := &Authority{cert: certs[i], key: key}
 	if org := a.cert.Subject.Organization; len(org) == 1 {
 		_, _ = fmt.Sscanf(org[0], "coordd %s", &a.cluster) // an empty name is rejected below
 	}

@@ -27,12 +27,15 @@ type Config struct {
 	Cert      string // PEM file with the member's certificate, followed by any intermediates
 	Key       string // PEM file with the private key
 	Authority string // PEM file with one or more trusted CAs
+	// AuthorityDir is an optional directory whose *.crt files hold more trusted CAs. The directory
+	// may be missing, and its files may be empty.
+	AuthorityDir string
 
 	Cluster, Member string
 
 	Logger hclog.Logger // optional
-	// Changed, if not nil, is called with the certificate's expiry time on Load and whenever
-	// changed files are reloaded.
+	// Changed, if not nil, is called with the value of NotAfter on Load and whenever changed files
+	// are reloaded.
 	Changed func(notAfter time.Time)
 }
 
@@ -42,10 +45,12 @@ type Credentials struct {
 	cfg     Config
 	current atomic.Pointer[loaded]
 
+	reloadErr atomic.Pointer[error] // nil while the files are usable
+
 	mu         sync.Mutex // serializes reloads
-	lastFault  string     // error from the last poll by Watch
-	lastLogged string     // last error that was logged
-	expires    time.Time  // time of the last expiry warning
+	lastFault  string     // identifies the failure of the last reload; empty after a success
+	lastLogged string     // last fault that was logged
+	warned     time.Time  // time of the last expiry warning
 }
 
 // Load reads and validates the files. A *FileError identifies the unusable file and the remedy.
@@ -57,7 +62,7 @@ func Load(cfg Config) (*Credentials, error) {
 		cfg.Changed = func(time.Time) {}
 	}
 	c := &Credentials{cfg: cfg}
-	if _, err := c.reload(); err != nil {
+	if err := c.Reload(); err != nil {
 		return nil, err
 	}
 	return c, nil
@@ -66,8 +71,29 @@ func Load(cfg Config) (*Credentials, error) {
 // Cluster returns the name of the cluster that the credentials belong to.
 func (c *Credentials) Cluster() string { return c.cfg.Cluster }
 
-// NotAfter returns the certificate's expiry time.
-func (c *Credentials) NotAfter() time.Time { return c.current.Load().cert.Leaf.NotAfter }
+// NotAfter returns the time at which the certificate becomes invalid: the earliest expiry of the
+// certificate, its intermediates and its CA. Other CAs in the bundle do not count.
+func (c *Credentials) NotAfter() time.Time { return c.current.Load().expiring.NotAfter }
+
+// State describes the credentials in use. The caller must not modify the certificates.
+type State struct {
+	Certificate *tls.Certificate
+	Chains      [][]*x509.Certificate // from Certificate to a trusted CA; at least one
+	Authorities []*x509.Certificate   // all trusted CAs
+	// ReloadError is the reason why the files are unusable, or nil. Watch sets it after two
+	// consecutive failures, and Reload after one.
+	ReloadError error
+}
+
+// State returns the credentials in use and the result of the last reload.
+func (c *Credentials) State() State {
+	current := c.current.Load()
+	s := State{Certificate: &current.cert, Chains: current.chains, Authorities: current.authorities}
+	if err := c.reloadErr.Load(); err != nil {
+		s.ReloadError = *err
+	}
+	return s
+}
 
 // Peers returns the TLS configuration for both ends of a peer connection. A successful handshake
 // proves that the remote side has a member certificate of this cluster. The caller must compare the
@@ -137,7 +163,7 @@ func (c *Credentials) nameOf(s tls.ConnectionState) (Name, error) {
 	if err != nil {
 		return Name{}, fmt.Errorf("invalid certificate %q: %w", s.PeerCertificates[0].Subject, err)
 	}
-	if err := verify(s.PeerCertificates, c.current.Load().roots, time.Now()); err != nil {
+	if _, err := verify(s.PeerCertificates, c.current.Load().roots, time.Now()); err != nil {
 		return Name{}, fmt.Errorf("failed to verify certificate for %s: %w", name, err)
 	}
 	if name.Cluster != c.cfg.Cluster {
@@ -148,12 +174,11 @@ func (c *Credentials) nameOf(s tls.ConnectionState) (Name, error) {
 
 // verify verifies a chain against the roots. verify requires the clientAuth key usage, which is
 // present in both client and member certificates.
-func verify(chain []*x509.Certificate, roots *x509.CertPool, now time.Time) error {
+func verify(chain []*x509.Certificate, roots *x509.CertPool, now time.Time) ([][]*x509.Certificate, error) {
 	between := x509.NewCertPool()
 	for _, cert := range chain[1:] {
 		between.AddCert(cert)
 	}
-	_, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: now,
+	return chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: now,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
-	return err
 }

@@ -15,9 +15,9 @@
 // GHSA-3wh4-j44w-pg92 shows the risk of one listener being less strict than the others.
 //
 // Reload and Watch load new files without a restart. New handshakes use the new files, and
-// established connections stay open. Invalid files are ignored. Rotate a CA in three steps, each on
-// all members: install a bundle with both CAs, install new certificates, then remove the old CA
-// from the bundle.
+// established connections stay open. Invalid files are ignored, and State reports the reason.
+// Rotate a CA in three steps, each on all members: install a bundle with both CAs, install new
+// certificates, then remove the old CA from the bundle.
 //
 // # Caller responsibilities
 //

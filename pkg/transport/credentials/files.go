@@ -2,6 +2,7 @@ package credentials
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/internal/certchain"
 	"github.com/coordd/coordd/internal/files"
 )
 
@@ -37,11 +39,21 @@ const (
 	Authorities = "authority"
 )
 
-// fileContents holds the raw contents of the three files.
-type fileContents struct{ cert, key, authority []byte }
+// fileContents holds the raw contents of the files.
+type fileContents struct {
+	cert, key   []byte
+	authorities []authorityFile
+}
 
-func (r fileContents) equal(o fileContents) bool {
-	return bytes.Equal(r.cert, o.cert) && bytes.Equal(r.key, o.key) && bytes.Equal(r.authority, o.authority)
+type authorityFile struct {
+	path string
+	text []byte
+}
+
+// digest identifies the contents.
+func (r fileContents) digest() string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%x", r))
+	return string(sum[:])
 }
 
 // readFiles reads the files and checks the permissions of the key file.
@@ -49,9 +61,15 @@ func readFiles(cfg *Config) (r fileContents, err error) {
 	if r.cert, err = readFile(cfg.Cert); err != nil {
 		return r, &FileError{Certificate, cfg.Cert, stripPath(err)}
 	}
-	if r.authority, err = readFile(cfg.Authority); err != nil {
+	bundle, err := readFile(cfg.Authority)
+	if err != nil {
 		return r, &FileError{Authorities, cfg.Authority, stripPath(err)}
 	}
+	more, err := readAuthorityDir(cfg.AuthorityDir)
+	if err != nil {
+		return r, err
+	}
+	r.authorities = append([]authorityFile{{cfg.Authority, bundle}}, more...)
 	info, err := os.Stat(cfg.Key)
 	if err != nil {
 		return r, &FileError{Key, cfg.Key, stripPath(err)}
@@ -103,23 +121,21 @@ func stripPath(err error) error {
 
 // loaded holds validated credentials.
 type loaded struct {
-	fileContents
-	cert  tls.Certificate
-	roots *x509.CertPool
+	digest      string // of the files
+	cert        tls.Certificate
+	roots       *x509.CertPool
+	authorities []*x509.Certificate   // the contents of roots
+	chains      [][]*x509.Certificate // from cert to roots
+	expiring    *x509.Certificate     // the certificate in chains whose expiry invalidates cert
 }
 
 // check parses and validates the file contents.
 func check(cfg *Config, r fileContents, now time.Time) (*loaded, error) {
-	h := &loaded{fileContents: r, roots: x509.NewCertPool()}
-	authorities, err := files.Certificates(r.authority)
-	if err != nil {
-		return nil, &FileError{Authorities, cfg.Authority, err}
-	}
-	for _, a := range authorities {
-		if !a.IsCA {
-			return nil, &FileError{Authorities, cfg.Authority, fmt.Errorf("%q is not a CA certificate", a.Subject)}
+	h := &loaded{digest: r.digest(), roots: x509.NewCertPool()}
+	for _, file := range r.authorities {
+		if err := h.trust(file.text); err != nil {
+			return nil, &FileError{Authorities, file.path, err}
 		}
-		h.roots.AddCert(a)
 	}
 	chain, err := files.Certificates(r.cert)
 	if err != nil {
@@ -132,10 +148,33 @@ func check(cfg *Config, r fileContents, now time.Time) (*loaded, error) {
 		return nil, &FileError{Key, cfg.Key, fmt.Errorf("does not match the certificate in %s (%w): use the key that the certificate "+
 			"was issued for", cfg.Cert, err)}
 	}
-	if err := verifyOwn(cfg, h, chain, now); err != nil {
+	if err := verifyLeaf(cfg, h.cert.Leaf, now); err != nil {
 		return nil, &FileError{Certificate, cfg.Cert, err}
 	}
+	h.chains, err = verify(chain, h.roots, now)
+	if err != nil {
+		return nil, &FileError{Certificate, cfg.Cert, explainChainError(cfg, err, now)}
+	}
+	h.expiring = certchain.FirstToExpire(h.chains)
 	return h, nil
+}
+
+// trust adds the CAs of a PEM file.
+func (h *loaded) trust(text []byte) error {
+	authorities, err := files.Certificates(text)
+	if err != nil {
+		return err
+	}
+	for _, a := range authorities {
+		if !a.IsCA {
+			return fmt.Errorf("%q is not a CA certificate", a.Subject)
+		}
+		if !slices.ContainsFunc(h.authorities, a.Equal) {
+			h.authorities = append(h.authorities, a)
+			h.roots.AddCert(a)
+		}
+	}
+	return nil
 }
 
 // ErrNotYetValid means that a certificate is not yet valid according to the local clock. The error
@@ -146,9 +185,8 @@ func notYet(what string, cert *x509.Certificate, now time.Time) error {
 	return fmt.Errorf("%w: %s is valid from %s, but the local clock shows %s", ErrNotYetValid, what, cert.NotBefore.Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 }
 
-// verifyOwn validates this member's certificate with the same checks that its peers apply.
-func verifyOwn(cfg *Config, h *loaded, chain []*x509.Certificate, now time.Time) error {
-	leaf := h.cert.Leaf
+// verifyLeaf validates this member's certificate with the same checks that its peers apply.
+func verifyLeaf(cfg *Config, leaf *x509.Certificate, now time.Time) error {
 	again := fmt.Sprintf("issue a new certificate with `coordd pki issue --name %s`", cfg.Member)
 	switch name, err := NameOf(leaf); {
 	case err != nil:
@@ -166,12 +204,18 @@ func verifyOwn(cfg *Config, h *loaded, chain []*x509.Certificate, now time.Time)
 	case !slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageServerAuth) || !slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageClientAuth):
 		return errors.New("must have the extended key usages serverAuth and clientAuth, because a member acts as both server and client")
 	}
-	err := verify(chain, h.roots, now)
-	if late := (x509.CertificateInvalidError{}); errors.As(err, &late) && late.Reason == x509.Expired && now.Before(late.Cert.NotBefore) {
-		return notYet(fmt.Sprintf("the issuer certificate %q", late.Cert.Subject), late.Cert, now)
-	}
-	if err != nil {
+	return nil
+}
+
+// explainChainError adds the remedy to an error from verifying the chain of a valid leaf.
+func explainChainError(cfg *Config, err error, now time.Time) error {
+	var invalid x509.CertificateInvalidError
+	if !errors.As(err, &invalid) || invalid.Reason != x509.Expired {
 		return fmt.Errorf("%w: add the issuing CA to %s", err, cfg.Authority)
 	}
-	return nil
+	issuer := fmt.Sprintf("the issuer certificate %q", invalid.Cert.Subject)
+	if now.Before(invalid.Cert.NotBefore) {
+		return notYet(issuer, invalid.Cert, now)
+	}
+	return fmt.Errorf("%s has expired (%w): renew or replace that CA", issuer, err)
 }

@@ -16,32 +16,41 @@ const (
 // Reload rereads the files and switches to them if they are valid. Otherwise Reload returns the
 // error, and the current credentials stay in use.
 func (c *Credentials) Reload() error {
-	_, err := c.reload()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	err := c.reloadLocked()
+	if err != nil {
+		c.reloadErr.Store(&err)
+	}
 	return err
 }
 
-// reload reloads the files and reports whether they have changed.
-func (c *Credentials) reload() (news bool, err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+// reloadLocked switches to the files if they have changed, and updates lastFault.
+func (c *Credentials) reloadLocked() error {
 	found, err := readFiles(&c.cfg)
 	if err != nil {
-		return false, err
+		c.lastFault = err.Error()
+		return err
 	}
 	old := c.current.Load()
-	if old != nil && old.fileContents.equal(found) {
-		return false, nil
+	changed := old == nil || old.digest != found.digest()
+	if changed {
+		next, err := check(&c.cfg, found, time.Now())
+		if err != nil {
+			// The error cannot identify the fault, because its text may include the current time.
+			c.lastFault = found.digest()
+			return err
+		}
+		c.current.Store(next)
+		c.cfg.Changed(c.NotAfter())
 	}
-	next, err := check(&c.cfg, found, time.Now())
-	if err != nil {
-		return false, err
+	recovered := c.reloadErr.Swap(nil) != nil
+	c.lastFault = ""
+	c.lastLogged = ""
+	if old != nil && (changed || recovered) {
+		c.cfg.Logger.Info("reloaded certificates", "certificate", c.cfg.Cert, "valid_until", c.NotAfter())
 	}
-	c.current.Store(next)
-	c.cfg.Changed(next.cert.Leaf.NotAfter)
-	if old != nil {
-		c.cfg.Logger.Info("reloaded certificates", "certificate", c.cfg.Cert, "valid_until", next.cert.Leaf.NotAfter)
-	}
-	return true, nil
+	return nil
 }
 
 // Watch polls the files and reloads them when they change, until ctx is canceled.
@@ -59,25 +68,41 @@ func (c *Credentials) Watch(ctx context.Context) {
 }
 
 // poll checks the files once. Files are replaced one at a time and can be briefly inconsistent, so
-// poll logs an error only if it persists for two consecutive polls. Each error is logged once.
+// poll reports an error only if the previous reload failed too. Each fault is logged once.
 func (c *Credentials) poll(now time.Time) {
-	_, err := c.reload()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	was := c.lastFault
-	if c.lastFault = ""; err != nil {
-		c.lastFault = err.Error()
+	failedBefore := c.lastFault != ""
+	err := c.reloadLocked()
+	if err != nil && failedBefore {
+		c.reloadErr.Store(&err)
+		if c.lastFault != c.lastLogged {
+			c.lastLogged = c.lastFault
+			c.cfg.Logger.Error("failed to reload certificates; keeping the previous ones", "error", err)
+		}
 	}
-	if c.lastFault != "" && c.lastFault == was && c.lastFault != c.lastLogged {
-		c.cfg.Logger.Error("failed to reload certificates; keeping the previous ones", "error", err)
+	c.warnAboutExpiryLocked(now)
+}
+
+// warnAboutExpiryLocked logs once a day while the chain is about to expire, and when it expires.
+func (c *Credentials) warnAboutExpiryLocked(now time.Time) {
+	cert := c.current.Load().expiring
+	end := cert.NotAfter
+	if end.Sub(now) >= min(expiryWarning, end.Sub(cert.NotBefore)/5) {
+		return
 	}
-	if c.lastFault == was {
-		c.lastLogged = c.lastFault
+	justExpired := now.After(end) && !c.warned.After(end)
+	if !justExpired && now.Sub(c.warned) < 24*time.Hour {
+		return
 	}
-	leaf := c.own().Leaf
-	if end := leaf.NotAfter; end.Sub(now) < min(expiryWarning, end.Sub(leaf.NotBefore)/5) && now.Sub(c.expires) >= 24*time.Hour {
-		c.expires = now
-		c.cfg.Logger.Warn("member certificate expires soon; issue a new one and replace the files (no restart needed)",
-			"certificate", c.cfg.Cert, "valid_until", end)
+	c.warned = now
+	log := c.cfg.Logger.With("certificate", c.cfg.Cert, "subject", cert.Subject.String(), "valid_until", end)
+	switch {
+	case now.After(end):
+		log.Error("certificate chain has expired; new connections fail until the files are replaced")
+	case cert.IsCA:
+		log.Warn("CA of the member certificate expires soon; renew or rotate the CA (no restart needed)")
+	default:
+		log.Warn("member certificate expires soon; issue a new one and replace the files (no restart needed)")
 	}
 }
