@@ -31,6 +31,7 @@ var atRestart = map[string]string{
 	"node-tls-cert":               "restart; file contents: automatically within 10 s",
 	"node-tls-key":                "restart; file contents: automatically within 10 s",
 	"node-tls-ca":                 "restart; file contents: automatically within 10 s",
+	"node-tls-ca-dir":             "restart; file contents: automatically within 10 s",
 }
 
 var (

@@ -86,12 +86,14 @@ type Config struct {
 
 	HTTPOrigins              []string // additional web origins that may use the API
 	HTTPTrustedProxies       []string // addresses and networks whose X-Forwarded-For is trusted
+	HTTPDistrustLocal        bool     // --http-trust-local=false
 	ConsoleTokenFile         string   // tokens for read-only API access
 	ConsoleOperatorTokenFile string   // tokens for operator API access
 
 	// Paths of the node's certificate, its key and the CA certificate. The node presents the
 	// certificate to peers, NATS clients and HTTP clients. Set all three or none.
 	NodeTLSCert, NodeTLSKey, NodeTLSCA string
+	NodeTLSCADir                       string // optional; more CAs, as *.crt files
 
 	// GivenEmpty lists the settings that were set to an empty value but are optional once the data
 	// directory is initialized. They cause an error at bootstrap and a warning on later starts.

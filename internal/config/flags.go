@@ -26,6 +26,7 @@ type Flags struct {
 
 	set             *pflag.FlagSet
 	peers, external []string
+	trustLocal      bool
 }
 
 // NewFlags defines all settings in f, with their defaults.
@@ -81,11 +82,13 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 	f.StringVar(&cfg.HTTPAdvertise, "http-advertise", "", "HTTP address to advertise in the status, which the console links to (default --http-listen)")
 	f.StringSliceVar(&cfg.HTTPOrigins, "http-origins", nil, "additional browser origins allowed to use the HTTP API (CORS), as https://host,...")
 	f.StringSliceVar(&cfg.HTTPTrustedProxies, "http-trusted-proxies", nil, "IP addresses or CIDR ranges of proxies whose X-Forwarded-For header is trusted")
+	f.BoolVar(&flags.trustLocal, "http-trust-local", true, "exempt HTTP connections over loopback from TLS and client certificates; set to false behind a local proxy or sidecar")
 	f.StringVar(&cfg.ConsoleTokenFile, "console-token-file", "", "file with tokens for read-only HTTP access, one per line")
 	f.StringVar(&cfg.ConsoleOperatorTokenFile, "console-operator-token-file", "", "file with tokens for operator HTTP access, one per line")
 	f.StringVar(&cfg.NodeTLSCert, "node-tls-cert", "", "member certificate file, used for peer, NATS and HTTP traffic (see 'coordd pki')")
 	f.StringVar(&cfg.NodeTLSKey, "node-tls-key", "", "private key file for --node-tls-cert; must be readable only by the node's user")
 	f.StringVar(&cfg.NodeTLSCA, "node-tls-ca", "", "file with one or more CA certificates for verifying members")
+	f.StringVar(&cfg.NodeTLSCADir, "node-tls-ca-dir", "", "directory whose *.crt files add CAs to --node-tls-ca")
 	f.BoolVar(&cfg.Insecure, "insecure", false, "allow non-loopback listeners without TLS; with a certificate, allow both TLS and plaintext peers")
 	f.BoolVar(&cfg.Pprof, "pprof", false, "serve Go profiles at /debug/pprof/ on the HTTP address")
 	f.StringVar(&cfg.LogLevel, "log-level", "info", "log level: trace, debug, info, warn, error or off")
@@ -128,6 +131,7 @@ func (flags *Flags) Resolve() (err error) {
 	if f.Changed("election-timeout-min") && !f.Changed("election-timeout-max") {
 		cfg.ElectionTimeoutMax = 0 // derived from the minimum
 	}
+	cfg.HTTPDistrustLocal = !flags.trustLocal
 	cfg.NATSExternal = strings.Join(flags.external, ",")
 	cfg.Peers, err = ParsePeers(flags.peers)
 	return err

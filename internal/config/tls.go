@@ -12,7 +12,7 @@ const publicAddressAdvice = "set --node-tls-cert, --node-tls-key and --node-tls-
 
 // CheckTLS validates the node's certificate with the same checks that its peers apply.
 func (c *Config) CheckTLS() error {
-	given := c.NodeTLSCert != "" || c.NodeTLSKey != "" || c.NodeTLSCA != ""
+	given := c.NodeTLSCert != "" || c.NodeTLSKey != "" || c.NodeTLSCA != "" || c.NodeTLSCADir != ""
 	for _, s := range []struct{ setting, file string }{{"node-tls-cert", c.NodeTLSCert}, {"node-tls-key", c.NodeTLSKey}, {"node-tls-ca", c.NodeTLSCA}} {
 		if given && s.file == "" {
 			return Errorf(s.setting, "required: the certificate, key and CA must be set together")
@@ -27,7 +27,8 @@ func (c *Config) CheckTLS() error {
 
 // Credentials returns the TLS settings as a [credentials.Config].
 func (c *Config) Credentials() credentials.Config {
-	return credentials.Config{Cert: c.NodeTLSCert, Key: c.NodeTLSKey, Authority: c.NodeTLSCA, Cluster: c.Cluster, Member: c.Name}
+	return credentials.Config{Cert: c.NodeTLSCert, Key: c.NodeTLSKey, Authority: c.NodeTLSCA, AuthorityDir: c.NodeTLSCADir,
+		Cluster: c.Cluster, Member: c.Name}
 }
 
 // TLSError converts an error about a certificate, key or CA file into an [Error] for its flag.
@@ -49,6 +50,8 @@ func (c *Config) OnlyTLS() bool { return c.HasTLS() && !c.Insecure }
 // checkPublic rejects a remotely reachable listener that does not authenticate its clients.
 func (c *Config) checkPublic(l listen) error {
 	switch {
+	case l.setting == "http-listen" && c.HTTPDistrustLocal && !c.HasTLS() && !c.Insecure:
+		return Errorf("http-trust-local", "false requires TLS: set --node-tls-cert, --node-tls-key and --node-tls-ca")
 	case IsLoopback(l.addr) || c.Insecure:
 		return nil
 	case !c.HasTLS():

@@ -60,3 +60,17 @@ func TestTLSRejectsInvalidCertificateFiles(t *testing.T) {
 		}
 	}
 }
+
+// Without TLS, the setting would promise a protection that the node cannot provide.
+func TestDistrustOfLocalCallersRequiresTLS(t *testing.T) {
+	t.Parallel()
+	cfg := valid(func(c *Config) { c.HTTPDistrustLocal = true })
+	if err := cfg.Complete(); err == nil || !strings.Contains(err.Error(), "--http-trust-local") {
+		t.Errorf("Complete without TLS returned %v, want an error about --http-trust-local", err)
+	}
+	cfg = valid(func(c *Config) { c.HTTPDistrustLocal = true })
+	cfg.Insecure = true
+	if err := cfg.Complete(); err != nil {
+		t.Errorf("Complete with --insecure returned %v, want no error", err)
+	}
+}

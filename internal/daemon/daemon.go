@@ -93,6 +93,7 @@ type Daemon struct {
 	creds         atomic.Pointer[credentials.Credentials] // nil without TLS
 	stopCertWatch func()                                  // stops watching the files; may be nil
 	listed        atomic.Pointer[node.Node]               // node, for membership checks during startup
+	external      externalTLS
 }
 
 func newDaemon(cfg config.Config, log hclog.Logger) *Daemon {
@@ -348,6 +349,9 @@ func (d *Daemon) stop(ctx context.Context, leave bool) error {
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", what, err))
 		}
+	}
+	if d.external.stop != nil {
+		d.external.stop()
 	}
 	if d.stopAccessWatch != nil {
 		d.stopAccessWatch()

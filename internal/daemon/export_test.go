@@ -47,8 +47,11 @@ func (d *Daemon) CheckStarted(ctx context.Context) error {
 
 // ServeOn serves the node's HTTP handler on a second listener. The node must be ready and use TLS.
 func (d *Daemon) ServeOn(l net.Listener) error {
-	return d.httpServer.Serve(optionalTLSListener{l, d.creds.Load().Clients(false)})
+	return d.httpServer.Serve(d.withOptionalTLS(l))
 }
+
+// CheckExternalCA validates --nats-ca once.
+func (d *Daemon) CheckExternalCA() { d.checkExternalCA() }
 
 // PollAccess checks the users file and the token files once.
 func (d *Daemon) PollAccess() { d.pollAccess() }

@@ -257,6 +257,7 @@ func (d *Daemon) describe(st *coorddv1.NodeStatus) {
 	if d.nats != nil {
 		st.NatsEmbedded, st.NatsRoutes = true, d.nats.Remotes()
 	}
+	st.Tls = d.tlsStatus()
 	st.Settings = d.cfg.Shared()
 	st.Uptime = durationpb.New(time.Since(d.started).Round(time.Millisecond))
 }

@@ -33,8 +33,8 @@ func (d *Daemon) startHTTP() {
 		MaxHeaderBytes: 16 << 10, ErrorLog: d.log.Named("http").StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug})}
 	d.httpServer.ConnState, d.httpServer.ConnContext = d.httpConns.onStateChange, withConn
 	listener := d.httpListener
-	if creds := d.creds.Load(); creds != nil {
-		listener = optionalTLSListener{listener, creds.Clients(false)}
+	if d.cfg.HasTLS() {
+		listener = d.withOptionalTLS(listener)
 	}
 	d.httpDone = make(chan struct{})
 	go func() {
@@ -61,7 +61,8 @@ func (d *Daemon) servePages(cfg *console.Config) {
 		handler = checkHost(handler, d.cfg.HTTPListen, d.cfg.HTTPAdvertise)
 	}
 	if d.cfg.OnlyTLS() {
-		handler = requireTLS(handler, d.cfg.RequiresLogin(), d.requireToken(handler))
+		handler = &httpAccess{next: handler, log: d.log.Named("http"), trustLocal: !d.cfg.HTTPDistrustLocal,
+			requiresLogin: d.cfg.RequiresLogin(), metricsByToken: d.requireToken(handler)}
 	}
 	d.pages.Store(&handler)
 }

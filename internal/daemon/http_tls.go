@@ -3,39 +3,81 @@ package daemon
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"net"
-	"net/http"
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/internal/config"
-	"github.com/coordd/coordd/internal/console"
-	"github.com/coordd/coordd/internal/gateway"
+	"github.com/coordd/coordd/pkg/transport/credentials"
 )
 
+// maxAuthorityNameBytes limits the CA names in a certificate request. Java rejects handshake
+// messages above 32 KiB.
+const maxAuthorityNameBytes = 16 << 10
+
 // optionalTLSListener accepts both TLS and plaintext connections, so that local probes need no
-// certificate or CA. requireTLS decides which requests each connection may send.
+// certificate or CA. httpAccess decides which requests each connection may send.
 type optionalTLSListener struct {
 	net.Listener
-	tls *tls.Config
+	config   *tls.Config
+	verify   func(tls.ConnectionState) error // succeeds for a certificate of this cluster
+	failures handshakeReporter
+}
+
+// withOptionalTLS wraps the HTTP listener of a node that has a certificate. The handshake accepts
+// any client certificate, because some clients send an unrelated one to every server.
+func (d *Daemon) withOptionalTLS(l net.Listener) net.Listener {
+	creds := d.creds.Load()
+	forClient := func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		cfg := serverTLS(creds)
+		cfg.ClientAuth = tls.RequestClientCert
+		cfg.ClientCAs = namedAuthorities(creds.State().Authorities)
+		return cfg, nil
+	}
+	return &optionalTLSListener{
+		Listener: l,
+		config:   &tls.Config{GetConfigForClient: forClient},
+		verify:   creds.Clients(true).VerifyConnection,
+		failures: handshakeReporter{log: d.log.Named("http"), count: func() { d.metrics.HandshakeFailed("http") }},
+	}
+}
+
+// namedAuthorities returns the CAs to name in a certificate request, so that browsers and key
+// stores select the right certificate. The result is nil if the names do not fit.
+func namedAuthorities(authorities []*x509.Certificate) *x509.CertPool {
+	pool := x509.NewCertPool()
+	size := 0
+	for _, ca := range authorities {
+		pool.AddCert(ca)
+		size += len(ca.RawSubject)
+	}
+	if size > maxAuthorityNameBytes {
+		return nil
+	}
+	return pool
 }
 
 // Accept returns the next connection without reading from it.
-func (l optionalTLSListener) Accept() (net.Conn, error) {
+func (l *optionalTLSListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &optionalTLSConn{Conn: conn, config: l.tls}, nil
+	return &optionalTLSConn{Conn: conn, listener: l, local: isLocal(conn), certErr: credentials.ErrNoCertificate}, nil
 }
 
 // optionalTLSConn detects TLS from the first byte: no HTTP request starts with the byte of a TLS
 // handshake record. The HTTP server's deadlines also apply to the handshake.
 type optionalTLSConn struct {
 	net.Conn
-	config *tls.Config
-	begun  bool                     // used only by Read
-	secure atomic.Pointer[tls.Conn] // nil for plaintext
+	listener *optionalTLSListener
+	local    bool
+	begun    bool                     // used only by Read
+	secure   atomic.Pointer[tls.Conn] // nil for plaintext
+	// certErr is nil if the client has presented a valid certificate of this cluster. The first Read
+	// sets it.
+	certErr error
 }
 
 const tlsHandshakeRecord = 0x16
@@ -56,9 +98,21 @@ func (c *optionalTLSConn) Read(b []byte) (int, error) {
 	if b[0] != tlsHandshakeRecord {
 		return n, err
 	}
-	s := tls.Server(&replayConn{c.Conn, true}, c.config)
+	s := tls.Server(&replayConn{c.Conn, true}, c.listener.config)
 	c.secure.Store(s)
+	if err := s.Handshake(); err != nil {
+		c.listener.failures.report(c.RemoteAddr(), err)
+		return 0, err
+	}
+	c.certErr = c.listener.verify(s.ConnectionState())
 	return s.Read(b)
+}
+
+// reportCertificate reports an invalid client certificate that a request depended on.
+func (c *optionalTLSConn) reportCertificate() {
+	if !errors.Is(c.certErr, credentials.ErrNoCertificate) {
+		c.listener.failures.report(c.RemoteAddr(), c.certErr)
+	}
 }
 
 // Write encrypts the data if the client uses TLS.
@@ -98,30 +152,4 @@ type connKey struct{}
 
 func withConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
-}
-
-// requireTLS requires remote HTTP clients to use TLS and present a certificate issued for this
-// cluster, as the other listeners do. /livez and /readyz require only TLS, because probes have no
-// certificate. If NATS authenticates clients, the API relies on that authentication, and the API
-// and the console also require only TLS. If metricsByToken is not nil, it handles the requests for
-// /metrics that have no certificate.
-func requireTLS(next http.Handler, requiresLogin bool, metricsByToken http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c, _ := r.Context().Value(connKey{}).(*optionalTLSConn)
-		switch secure := c.secure.Load(); {
-		case config.IsLoopback(r.RemoteAddr):
-		case secure == nil:
-			http.Error(w, "HTTPS required", http.StatusBadRequest)
-			return
-		case len(secure.ConnectionState().PeerCertificates) > 0, r.URL.Path == "/livez", r.URL.Path == "/readyz",
-			requiresLogin && (gateway.Serves(r) || console.Serves(r)):
-		case r.URL.Path == "/metrics" && metricsByToken != nil:
-			metricsByToken.ServeHTTP(w, r)
-			return
-		default:
-			http.Error(w, "client certificate required: create one with `coordd pki issue --client NAME`", http.StatusForbidden)
-			return
-		}
-		next.ServeHTTP(w, r)
-	})
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/config"
-	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/internal/natsserver"
 )
 
@@ -20,8 +19,13 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 		if opts.Options, err = d.externalOptions(); err != nil {
 			return err
 		}
+		opts.HandshakeFailed = func() { d.metrics.HandshakeFailed("external") }
 		d.conn, err = natsserver.Dial(ctx, d.cfg.NATSExternal, opts)
-		return err
+		if err != nil {
+			return err
+		}
+		d.external.stop = inBackground(d.watchExternalTLS)
+		return nil
 	}
 	if stored, ok := d.storedConfig(); ok && d.cfg.RoutesFollowMembers {
 		// Use the stored members, because the settings might list another cluster's members.
@@ -51,7 +55,9 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 		Access: access, MaxClients: clientConnections(descriptorLimit() - uint64(d.httpConns.limit)), StopTimeout: d.cfg.NATSStopTimeout(),
 		RouteListen: d.cfg.NATSClusterListen, Routes: d.cfg.NATSRoutes, Identified: true, Founder: len(d.cfg.Peers) == 0 && len(d.cfg.Join) == 0, Logger: d.log.Named("nats")}
 	if creds := d.creds.Load(); creds != nil {
-		cfg.ClientTLS, cfg.ClientPlaintext = creds.Clients(false), d.cfg.Insecure
+		cfg.ClientTLS = serverTLS(creds) // only the user grants access
+		cfg.ClientPlaintext = d.cfg.Insecure
+		cfg.HandshakeFailed = d.metrics.HandshakeFailed
 	}
 	if d.cfg.OnlyTLS() {
 		cfg.RouteTLS = d.routeTLS()
@@ -76,15 +82,7 @@ func (d *Daemon) externalOptions() ([]nats.Option, error) {
 	return opts, err
 }
 
-// certificate reads the node's current certificate from disk.
+// certificate returns the node's last valid certificate. The files may be unusable at the moment.
 func (d *Daemon) certificate() (tls.Certificate, error) {
-	cert, err := files.Read(d.cfg.NodeTLSCert)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	key, err := files.Read(d.cfg.NodeTLSKey)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	return files.KeyPair(cert, key)
+	return *d.creds.Load().State().Certificate, nil
 }

@@ -20,6 +20,9 @@ func (d *Daemon) Tune(t config.Tunables) error {
 	defer d.access.mu.Unlock()
 	// Validate everything before changing anything.
 	if err := d.cfg.CheckTLS(); err != nil {
+		if creds := d.creds.Load(); creds != nil {
+			_ = creds.Reload() // records the same error for the metric and the status
+		}
 		return err
 	}
 	tokens, err := d.cfg.LoadTokens()

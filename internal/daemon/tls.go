@@ -4,8 +4,13 @@ import (
 	"crypto/tls"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/certchain"
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport/credentials"
@@ -29,6 +34,51 @@ func (d *Daemon) startTLS() error {
 	}
 	d.stopCertWatch = inBackground(creds.Watch)
 	return nil
+}
+
+// serverTLS returns a TLS configuration for clients that requests no client certificate.
+func serverTLS(creds *credentials.Credentials) *tls.Config {
+	cfg := creds.Clients(false)
+	cfg.ClientAuth = tls.NoClientCert
+	cfg.VerifyConnection = nil
+	return cfg
+}
+
+// tlsReloadError returns the reason why a certificate, key or CA file is unusable, or nil.
+func (d *Daemon) tlsReloadError() error {
+	if err := d.external.caErr.Load(); err != nil {
+		return *err
+	}
+	if creds := d.creds.Load(); creds != nil {
+		return creds.State().ReloadError
+	}
+	return nil
+}
+
+// tlsStatus describes the certificates in use, or returns nil if the node uses none.
+func (d *Daemon) tlsStatus() *coorddv1.TLSStatus {
+	creds := d.creds.Load()
+	external := d.external.expiring.Load()
+	if creds == nil && external == nil && d.cfg.NATSLogin.CAFile == "" {
+		return nil
+	}
+	st := &coorddv1.TLSStatus{}
+	if err := d.tlsReloadError(); err != nil {
+		st.ReloadError = strings.ToValidUTF8(err.Error(), "?") // the error may quote a corrupt file
+	}
+	if external != nil {
+		st.ExternalEnd = timestamppb.New(external.NotAfter)
+	}
+	if creds != nil {
+		state := creds.State()
+		st.Fingerprint = certchain.Fingerprint(state.Certificate.Leaf)
+		st.IssuingCas = certchain.AuthorityIDs(state.Chains...)
+		st.TrustedCas = certchain.AuthorityIDs(state.Authorities)
+		if first := certchain.FirstToExpire(state.Chains); first.IsCA {
+			st.ExpiringCa = first.Subject.String()
+		}
+	}
+	return st
 }
 
 // routeTLS returns the TLS configuration of NATS routes. As on peer connections, only members of

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -33,6 +34,9 @@ type ConnOptions struct {
 	// Unwanted reports whether to drop an incoming message, given its reply subject. It is
 	// optional, must be fast, and applies only to Connect.
 	Unwanted func(reply []byte) bool
+	// HandshakeFailed is called when an attempt to connect fails because of TLS. It is optional, and
+	// applies only to Dial.
+	HandshakeFailed func()
 	// Options are applied after the package's defaults, for example credentials or TLS settings for
 	// an external server.
 	Options []nats.Option
@@ -70,12 +74,15 @@ func Dial(ctx context.Context, urls string, o ConnOptions) (*nats.Conn, error) {
 		default:
 		}
 	}))
+	var dialed atomic.Pointer[nats.Conn]
+	opts = append(opts, o.reportHandshakes(&dialed))
 	opts = append(opts, o.Options...)
 	opts = append(opts, natsconn.RememberAddresses())
 	nc, err := nats.Connect(urls, opts...)
 	if err != nil {
 		return nil, fmt.Errorf("nats: failed to connect to %s: %w", natsconn.Redact(urls), err)
 	}
+	dialed.Store(nc)
 	if nc.IsConnected() {
 		o.connected(nc)
 		return nc, nil
@@ -86,6 +93,32 @@ func Dial(ctx context.Context, urls string, o ConnOptions) (*nats.Conn, error) {
 		o.logger().Warn("NATS is not reachable yet; retrying", "url", natsconn.Redact(urls))
 	}
 	return nc, nil
+}
+
+// reportHandshakes counts and logs the TLS failures of conn's reconnect attempts. nats.go passes
+// them to no handler, so the option reads the last error before each backoff.
+func (o ConnOptions) reportHandshakes(conn *atomic.Pointer[nats.Conn]) nats.Option {
+	var logged deduplicator
+	return nats.CustomReconnectDelay(func(attempts int) time.Duration {
+		err := conn.Load().LastError() // ErrInvalidConnection while conn is nil
+		var op *net.OpError
+		alert := errors.As(err, &op) && op.Op == "remote error"
+		if alert || errors.Is(err, nats.ErrTLS) || errors.Is(err, nats.ErrSecureConnWanted) {
+			if o.HandshakeFailed != nil {
+				o.HandshakeFailed()
+			}
+			const msg = "TLS handshake with NATS failed; retrying"
+			if !logged.seenRecently(msg, time.Now()) {
+				o.logger().Error(msg, "error", err)
+			}
+		}
+		return reconnectDelay(attempts)
+	})
+}
+
+func reconnectDelay(attempts int) time.Duration {
+	base := min(50*time.Millisecond<<min(attempts, 6), 2*time.Second)
+	return base/2 + rand.N(base/2+1)
 }
 
 func (o ConnOptions) logger() hclog.Logger {
@@ -113,10 +146,7 @@ func (o ConnOptions) natsOptions() []nats.Option {
 		// A server may reject the credentials temporarily while they are rotated, so keep
 		// reconnecting.
 		nats.IgnoreAuthErrorAbort(),
-		nats.CustomReconnectDelay(func(attempts int) time.Duration {
-			base := min(50*time.Millisecond<<min(attempts, 6), 2*time.Second)
-			return base/2 + rand.N(base/2+1)
-		}),
+		nats.CustomReconnectDelay(reconnectDelay),
 		nats.ReconnectBufSize(-1),
 		nats.PingInterval(pingInterval),
 		nats.MaxPingsOutstanding(maxPingsOut),

@@ -2,6 +2,7 @@ package natsserver
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -19,7 +20,8 @@ type logBridge struct {
 	fatal   chan string // first fatal message; Start returns it as an error instead of exiting
 	limiter limiter
 
-	lastRouteError deduplicator // route handshake errors
+	lastRouteError  deduplicator      // route handshake errors
+	handshakeFailed func(kind string) // may be nil
 }
 
 // At most linesPerWindow warnings and errors are logged per lineWindow, because any client that can
@@ -104,11 +106,8 @@ func (l *logBridge) Errorf(format string, v ...any) {
 		l.limiter.log(l.out.Info, "route rejected: a server does not know its cluster ID yet, or belongs to another cluster; retrying", "nats", msg)
 		return
 	}
-	if at := strings.Index(msg, msgRouteHandshake); at >= 0 && l.lastRouteError.seenRecently(msg[at:], time.Now()) {
-		return
-	}
-	if strings.HasSuffix(msg, msgHandshakeEOF) {
-		l.out.Debug("client disconnected after the greeting", "nats", msg)
+	if m := handshakeError.FindStringSubmatch(msg); m != nil {
+		l.reportHandshake(msg, m[1] != "", m[2])
 		return
 	}
 	if strings.Contains(msg, msgStatusDenied) {
@@ -122,13 +121,33 @@ func (l *logBridge) Errorf(format string, v ...any) {
 	l.limiter.log(l.out.Error, msg)
 }
 
-// msgHandshakeEOF is the suffix of the error for a connection that closes after the greeting, such
-// as a client that is locating the leader's server or a load balancer's health check.
-const msgHandshakeEOF = "TLS handshake error: EOF"
+var (
+	// handshakeError matches the log line for a failed TLS handshake, which is nats-server's only
+	// report of one. The groups are "route " and the cause.
+	handshakeError = regexp.MustCompile(`^\S+ - [cr]id:\d+ - TLS (route )?handshake (?:error: )?(.*)`)
+	// disconnected matches the causes for a connection that closes or stays silent after the greeting,
+	// such as a health check or a client that is locating the leader's server.
+	disconnected = regexp.MustCompile(`^(EOF|unexpected EOF|timeout|read tcp|write tcp)`)
+)
 
-// msgRouteHandshake starts the error for a failed TLS handshake on a route. nats-server logs it on
-// every retry of the peer.
-const msgRouteHandshake = "TLS route handshake error"
+// reportHandshake counts and logs a failed TLS handshake.
+func (l *logBridge) reportHandshake(msg string, route bool, cause string) {
+	if disconnected.MatchString(cause) {
+		l.out.Debug("client disconnected after the greeting", "nats", msg)
+		return
+	}
+	kind := "nats"
+	if route {
+		kind = "route"
+	}
+	if l.handshakeFailed != nil {
+		l.handshakeFailed(kind)
+	}
+	if route && l.lastRouteError.seenRecently(cause, time.Now()) {
+		return // servers retry a route every second
+	}
+	l.limiter.log(l.out.Error, msg)
+}
 
 // deduplicator remembers the last logged message.
 type deduplicator struct {

@@ -81,3 +81,24 @@ func TestLogOmitsDeniedLeaderLookup(t *testing.T) {
 		t.Errorf("got log %q", &out)
 	}
 }
+
+func TestLogCountsHandshakeFailuresButNotProbes(t *testing.T) {
+	t.Parallel()
+	for line, want := range map[string]string{
+		"[::1]:1 - cid:7 - TLS handshake error: remote error: tls: bad certificate": "nats",
+		"[::1]:1 - rid:7 - TLS route handshake error: no certificate":               "route",
+		"[::1]:1 - cid:7 - TLS handshake error: EOF":                                "",
+		"[::1]:1 - cid:7 - TLS handshake error: read tcp a->b: connection reset":    "",
+		"[::1]:1 - rid:7 - TLS route handshake error: EOF":                          "",
+		"[::1]:1 - rid:7 - TLS handshake timeout":                                   "",
+	} {
+		var out strings.Builder
+		got := ""
+		b := newLogBridge(hclog.New(&hclog.LoggerOptions{Output: &out}))
+		b.handshakeFailed = func(kind string) { got += kind }
+		b.Errorf("%s", line)
+		if got != want || (out.Len() > 0) != (want != "") {
+			t.Errorf("line %q counted as %q with log %q, want %q and a log line only if counted", line, got, &out, want)
+		}
+	}
+}

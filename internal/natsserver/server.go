@@ -80,6 +80,9 @@ type Config struct {
 	// RouteTLS applies to both ends of a route; nil disables TLS. Its VerifyConnection is called
 	// again for inbound routes whenever the routes change.
 	RouteTLS *tls.Config
+	// HandshakeFailed, if not nil, is called for each failed TLS handshake. kind is "nats" for a
+	// client and "route" for a route.
+	HandshakeFailed func(kind string)
 
 	Access *Access // nil disables authentication
 
@@ -151,6 +154,7 @@ func Start(cfg Config) (*Server, error) {
 		opts.CustomClientAuthentication = s.logins
 	}
 	s.srv, s.log, s.opts = srv, newLogBridge(cfg.Logger), opts.Clone()
+	s.log.handshakeFailed = cfg.HandshakeFailed
 	srv.SetLoggerV2(s.log, s.log.debug, false, false)
 	srv.Start()
 	if err := s.waitListening(); err != nil {

@@ -34,6 +34,7 @@ func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body [
 		st := s.Status()
 		// Messages between members carry only the fields that all released nodes know.
 		st.BroadcastP99, st.CommitStall = nil, nil
+		st.Tls = nil
 		// The leader compares this clock with the one that stamps its entries.
 		st.WallClock = timestamppb.New(s.cfg.WallClock())
 		return document.Encode(st, false)

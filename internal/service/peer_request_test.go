@@ -23,3 +23,17 @@ func TestPeerStatusOmitsBroadcastTime(t *testing.T) {
 		t.Errorf("status for a peer: %v; for a client: %v", st, b.s.Status())
 	}
 }
+
+func TestPeerStatusOmitsTLS(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
+		c.Describe = func(st *coorddv1.NodeStatus) { st.Tls = &coorddv1.TLSStatus{Fingerprint: "01"} }
+	})
+	body, err := b.s.HandlePeerRequest(t.Context(), 2, statusRequest)
+	check(t, err)
+	st := new(coorddv1.NodeStatus)
+	check(t, proto.Unmarshal(body, st))
+	if st.Tls != nil {
+		t.Errorf("status for a peer has tls %v, want none because released nodes reject the field", st.Tls)
+	}
+}

@@ -56,6 +56,10 @@ func (m *Metrics) fillKnownLabels() {
 		m.peerMessages.WithLabelValues("udp", k)
 	}
 	m.tlsExpiry.WithLabelValues("node")
+	m.tlsExpiry.WithLabelValues("external")
+	for _, k := range []string{"peer", "route", "nats", "http", "external"} {
+		m.tlsFailures.WithLabelValues(k)
+	}
 	m.KnowPeers("tcp", []string{"none"})
 }
 

@@ -52,6 +52,7 @@ type Metrics struct {
 	quotaRefusals     *prometheus.CounterVec
 	clockJumps        prometheus.Counter
 	tlsExpiry         *prometheus.GaugeVec
+	tlsFailures       *prometheus.CounterVec
 }
 
 // New creates all metrics in a new registry.
@@ -91,7 +92,8 @@ func New(build Build) *Metrics {
 		quotaRefusals:     counters("quota_refusals_total", "Requests rejected by a quota or limit, by kind.", "kind"),
 		clockJumps:        counter("clock_jumps_total", "Number of wall-clock jumps of more than a second relative to the monotonic clock, for example after a suspend or clock step."),
 		tlsExpiry: prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: namespace, Name: "tls_certificate_expiry_timestamp_seconds",
-			Help: "Certificate expiry time in Unix seconds; 0 without TLS."}, []string{"kind"}),
+			Help: "Earliest expiry in the certificate chain of the node, or of the external NATS servers, in Unix seconds; 0 without TLS."}, []string{"kind"}),
+		tlsFailures: counters("tls_handshake_failures_total", "Failed TLS handshakes with peers, NATS routes, NATS clients, HTTP clients and external NATS servers, excluding TCP probes.", "kind"),
 	}
 	info := prometheus.NewGauge(prometheus.GaugeOpts{Namespace: namespace, Name: "build_info", Help: "Always 1. The labels identify the running binary.",
 		ConstLabels: prometheus.Labels{"version": build.Version, "revision": build.Revision, "goversion": build.GoVersion}})
@@ -101,7 +103,7 @@ func New(build Build) *Metrics {
 		m.logSync, m.snapshotSave, m.snapshotInstall,
 		m.peerRoundTrip, m.peerSent, m.peerReceived, m.peerSendFailures, m.peerRejected, m.peerMessages,
 		m.natsReconnects, m.natsSlowConsumers, m.requests, m.httpRequests, m.httpDuration,
-		m.lockWait, m.lockHold, m.duplicateRequests, m.quotaRefusals, m.clockJumps, m.tlsExpiry)
+		m.lockWait, m.lockHold, m.duplicateRequests, m.quotaRefusals, m.clockJumps, m.tlsFailures, m.tlsExpiry)
 	m.registry.MustRegister(m.own, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	m.fillKnownLabels()
 	return m

@@ -89,6 +89,9 @@ func (o TransportObserver) PeerSendFailed(peer, transport string) {
 // PeerRejected implements transport.Observer.
 func (o TransportObserver) PeerRejected(kind transport.Rejection) {
 	o.m.peerRejected.WithLabelValues(string(kind)).Inc()
+	if kind == transport.RejectTLS {
+		o.m.HandshakeFailed("peer")
+	}
 }
 
 // PeerMessage implements transport.PathObserver.
@@ -167,6 +170,9 @@ func (o ServiceObserver) QuotaRefused(kind string) { o.m.quotaRefusals.WithLabel
 func (m *Metrics) CertificateEnds(kind string, end time.Time) {
 	m.tlsExpiry.WithLabelValues(kind).Set(float64(end.Unix()))
 }
+
+// HandshakeFailed counts a failed TLS handshake. kind is peer, route, nats, http or external.
+func (m *Metrics) HandshakeFailed(kind string) { m.tlsFailures.WithLabelValues(kind).Inc() }
 
 // ClockJumped counts a jump of the wall clock.
 func (m *Metrics) ClockJumped() { m.clockJumps.Inc() }

@@ -26,6 +26,7 @@ type State struct {
 	Recovering               bool
 	CommitsStalled           bool // entries are waiting, and none has committed for a long time
 	AccessReloadFailed       bool // the users file or a token file is invalid
+	TLSReloadFailed          bool // a certificate, key or CA file is unusable
 
 	DBBytes       uint64
 	LogEntries    uint64
@@ -104,6 +105,8 @@ func newStateCollector() *stateCollector {
 	count("standby_refusals_total", "Votes that this standby denied because the candidate's log was behind its own.",
 		func(s *State) float64 { return float64(s.StandbyRefusals) })
 	gauge("access_reload_failed", "1 while the users file or a token file is invalid, and its previous contents remain in force.", func(s *State) float64 { return boolToFloat(s.AccessReloadFailed) })
+	gauge("tls_reload_failed", "1 while a certificate, key or CA file is unusable. The node keeps running, but could not start again.",
+		func(s *State) float64 { return boolToFloat(s.TLSReloadFailed) })
 	gauge("recovering", "1 while the local log is missing entries that this node once acknowledged.", func(s *State) float64 { return boolToFloat(s.Recovering) })
 	gauge("db_size_bytes", "Total size of the log's files.", func(s *State) float64 { return float64(s.DBBytes) })
 	gauge("disk_free_bytes", "Free space on the data directory's file system.", func(s *State) float64 { return float64(s.DiskFreeBytes) })

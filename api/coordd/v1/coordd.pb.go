@@ -12934,7 +12934,7 @@ type NodeStatus struct {
 	// not campaign meanwhile.
 	DiskStalled    bool                   `protobuf:"varint,36,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
 	WallClock      *timestamppb.Timestamp `protobuf:"bytes,37,opt,name=wall_clock,json=wallClock,proto3" json:"wall_clock,omitempty"`                // this node's clock at the time of the response
-	CertificateEnd *timestamppb.Timestamp `protobuf:"bytes,38,opt,name=certificate_end,json=certificateEnd,proto3" json:"certificate_end,omitempty"` // expiry of the node's certificate, if any
+	CertificateEnd *timestamppb.Timestamp `protobuf:"bytes,38,opt,name=certificate_end,json=certificateEnd,proto3" json:"certificate_end,omitempty"` // first expiry in the node's certificate chain
 	NatsRoutes     []string               `protobuf:"bytes,39,rep,name=nats_routes,json=natsRoutes,proto3" json:"nats_routes,omitempty"`             // members whose NATS servers are connected to this node's
 	NatsEmbedded   bool                   `protobuf:"varint,40,opt,name=nats_embedded,json=natsEmbedded,proto3" json:"nats_embedded,omitempty"`
 	// settings holds the settings that should be equal on all members, keyed by flag name.
@@ -12955,6 +12955,7 @@ type NodeStatus struct {
 	// set only if the node has a leader, and the wait exceeds both 2 s and four election timeouts. It
 	// is never sent to another member.
 	CommitStall   *durationpb.Duration `protobuf:"bytes,49,opt,name=commit_stall,json=commitStall,proto3" json:"commit_stall,omitempty"`
+	Tls           *TLSStatus           `protobuf:"bytes,50,opt,name=tls,proto3" json:"tls,omitempty"` // unset without TLS; never sent to another member
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13332,6 +13333,100 @@ func (x *NodeStatus) GetCommitStall() *durationpb.Duration {
 	return nil
 }
 
+func (x *NodeStatus) GetTls() *TLSStatus {
+	if x != nil {
+		return x.Tls
+	}
+	return nil
+}
+
+// TLSStatus describes the certificates that a node has loaded.
+type TLSStatus struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Fingerprint string                 `protobuf:"bytes,1,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"` // identifies the node's certificate
+	// issuing_cas identifies the CAs in the certificate's chain, and trusted_cas those in
+	// --node-tls-ca. Each ID is a digest of a CA's subject and key.
+	IssuingCas    []string               `protobuf:"bytes,2,rep,name=issuing_cas,json=issuingCas,proto3" json:"issuing_cas,omitempty"`
+	TrustedCas    []string               `protobuf:"bytes,3,rep,name=trusted_cas,json=trustedCas,proto3" json:"trusted_cas,omitempty"`
+	ExpiringCa    string                 `protobuf:"bytes,4,opt,name=expiring_ca,json=expiringCa,proto3" json:"expiring_ca,omitempty"`    // subject of the CA that expires at certificate_end, if any
+	ReloadError   string                 `protobuf:"bytes,5,opt,name=reload_error,json=reloadError,proto3" json:"reload_error,omitempty"` // why the files on disk are unusable; otherwise empty
+	ExternalEnd   *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=external_end,json=externalEnd,proto3" json:"external_end,omitempty"` // first expiry in the chains of external NATS servers
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TLSStatus) Reset() {
+	*x = TLSStatus{}
+	mi := &file_coordd_proto_msgTypes[141]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TLSStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TLSStatus) ProtoMessage() {}
+
+func (x *TLSStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[141]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TLSStatus.ProtoReflect.Descriptor instead.
+func (*TLSStatus) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{141}
+}
+
+func (x *TLSStatus) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
+func (x *TLSStatus) GetIssuingCas() []string {
+	if x != nil {
+		return x.IssuingCas
+	}
+	return nil
+}
+
+func (x *TLSStatus) GetTrustedCas() []string {
+	if x != nil {
+		return x.TrustedCas
+	}
+	return nil
+}
+
+func (x *TLSStatus) GetExpiringCa() string {
+	if x != nil {
+		return x.ExpiringCa
+	}
+	return ""
+}
+
+func (x *TLSStatus) GetReloadError() string {
+	if x != nil {
+		return x.ReloadError
+	}
+	return ""
+}
+
+func (x *TLSStatus) GetExternalEnd() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExternalEnd
+	}
+	return nil
+}
+
 // Activity is a node's recent activity in intervals of equal length, oldest first. The current,
 // incomplete interval is omitted.
 type Activity struct {
@@ -13344,7 +13439,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_coordd_proto_msgTypes[141]
+	mi := &file_coordd_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13356,7 +13451,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[141]
+	mi := &file_coordd_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13369,7 +13464,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{141}
+	return file_coordd_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *Activity) GetStep() *durationpb.Duration {
@@ -13401,7 +13496,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_coordd_proto_msgTypes[142]
+	mi := &file_coordd_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13413,7 +13508,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[142]
+	mi := &file_coordd_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13426,7 +13521,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{142}
+	return file_coordd_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ActivitySample) GetAt() *timestamppb.Timestamp {
@@ -13470,7 +13565,7 @@ type PeerLink struct {
 
 func (x *PeerLink) Reset() {
 	*x = PeerLink{}
-	mi := &file_coordd_proto_msgTypes[143]
+	mi := &file_coordd_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13482,7 +13577,7 @@ func (x *PeerLink) String() string {
 func (*PeerLink) ProtoMessage() {}
 
 func (x *PeerLink) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[143]
+	mi := &file_coordd_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13495,7 +13590,7 @@ func (x *PeerLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLink.ProtoReflect.Descriptor instead.
 func (*PeerLink) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{143}
+	return file_coordd_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *PeerLink) GetName() string {
@@ -13542,7 +13637,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_coordd_proto_msgTypes[144]
+	mi := &file_coordd_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13554,7 +13649,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[144]
+	mi := &file_coordd_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13567,7 +13662,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{144}
+	return file_coordd_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *PeerStatus) GetName() string {
@@ -13634,7 +13729,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_coordd_proto_msgTypes[145]
+	mi := &file_coordd_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13646,7 +13741,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[145]
+	mi := &file_coordd_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13659,7 +13754,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{145}
+	return file_coordd_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *ClusterInfo) GetId() string {
@@ -14969,7 +15064,7 @@ const file_coordd_proto_rawDesc = "" +
 	"catchingUp\x88\x01\x01B\x0e\n" +
 	"\f_catching_up\"+\n" +
 	"\rStatusRequest\x12\x1a\n" +
-	"\bactivity\x18\x01 \x01(\bR\bactivity\"\xad\x0e\n" +
+	"\bactivity\x18\x01 \x01(\bR\bactivity\"\xd5\x0e\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -15029,10 +15124,21 @@ const file_coordd_proto_rawDesc = "" +
 	"\atold_by\x18. \x01(\tR\x06toldBy\x12/\n" +
 	"\bactivity\x18/ \x01(\v2\x13.coordd.v1.ActivityR\bactivity\x12>\n" +
 	"\rbroadcast_p99\x180 \x01(\v2\x19.google.protobuf.DurationR\fbroadcastP99\x12<\n" +
-	"\fcommit_stall\x181 \x01(\v2\x19.google.protobuf.DurationR\vcommitStall\x1a;\n" +
+	"\fcommit_stall\x181 \x01(\v2\x19.google.protobuf.DurationR\vcommitStall\x12&\n" +
+	"\x03tls\x182 \x01(\v2\x14.coordd.v1.TLSStatusR\x03tls\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"n\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf2\x01\n" +
+	"\tTLSStatus\x12 \n" +
+	"\vfingerprint\x18\x01 \x01(\tR\vfingerprint\x12\x1f\n" +
+	"\vissuing_cas\x18\x02 \x03(\tR\n" +
+	"issuingCas\x12\x1f\n" +
+	"\vtrusted_cas\x18\x03 \x03(\tR\n" +
+	"trustedCas\x12\x1f\n" +
+	"\vexpiring_ca\x18\x04 \x01(\tR\n" +
+	"expiringCa\x12!\n" +
+	"\freload_error\x18\x05 \x01(\tR\vreloadError\x12=\n" +
+	"\fexternal_end\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vexternalEnd\"n\n" +
 	"\bActivity\x12-\n" +
 	"\x04step\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x04step\x123\n" +
 	"\asamples\x18\x02 \x03(\v2\x19.coordd.v1.ActivitySampleR\asamples\"\xd0\x01\n" +
@@ -15097,7 +15203,7 @@ func file_coordd_proto_rawDescGZIP() []byte {
 }
 
 var file_coordd_proto_enumTypes = make([]protoimpl.EnumInfo, 16)
-var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 158)
+var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 159)
 var file_coordd_proto_goTypes = []any{
 	(Mode)(0),                        // 0: coordd.v1.Mode
 	(Order)(0),                       // 1: coordd.v1.Order
@@ -15256,130 +15362,131 @@ var file_coordd_proto_goTypes = []any{
 	(*ProbeReply)(nil),               // 154: coordd.v1.ProbeReply
 	(*StatusRequest)(nil),            // 155: coordd.v1.StatusRequest
 	(*NodeStatus)(nil),               // 156: coordd.v1.NodeStatus
-	(*Activity)(nil),                 // 157: coordd.v1.Activity
-	(*ActivitySample)(nil),           // 158: coordd.v1.ActivitySample
-	(*PeerLink)(nil),                 // 159: coordd.v1.PeerLink
-	(*PeerStatus)(nil),               // 160: coordd.v1.PeerStatus
-	(*ClusterInfo)(nil),              // 161: coordd.v1.ClusterInfo
-	nil,                              // 162: coordd.v1.SessionOpenRequest.MetadataEntry
-	nil,                              // 163: coordd.v1.LockAcquireRequest.MetadataEntry
-	nil,                              // 164: coordd.v1.LockAcquireAllRequest.MetadataEntry
-	nil,                              // 165: coordd.v1.LockTakeRequest.MetadataEntry
-	nil,                              // 166: coordd.v1.ShardWorker.MetadataEntry
-	nil,                              // 167: coordd.v1.Holder.MetadataEntry
-	nil,                              // 168: coordd.v1.ElectionCampaignRequest.MetadataEntry
-	nil,                              // 169: coordd.v1.ElectionLeader.MetadataEntry
-	nil,                              // 170: coordd.v1.SessionInfo.MetadataEntry
-	nil,                              // 171: coordd.v1.Member.MetadataEntry
-	nil,                              // 172: coordd.v1.MemberAddRequest.MetadataEntry
-	nil,                              // 173: coordd.v1.NodeStatus.SettingsEntry
-	(*durationpb.Duration)(nil),      // 174: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 175: google.protobuf.Timestamp
+	(*TLSStatus)(nil),                // 157: coordd.v1.TLSStatus
+	(*Activity)(nil),                 // 158: coordd.v1.Activity
+	(*ActivitySample)(nil),           // 159: coordd.v1.ActivitySample
+	(*PeerLink)(nil),                 // 160: coordd.v1.PeerLink
+	(*PeerStatus)(nil),               // 161: coordd.v1.PeerStatus
+	(*ClusterInfo)(nil),              // 162: coordd.v1.ClusterInfo
+	nil,                              // 163: coordd.v1.SessionOpenRequest.MetadataEntry
+	nil,                              // 164: coordd.v1.LockAcquireRequest.MetadataEntry
+	nil,                              // 165: coordd.v1.LockAcquireAllRequest.MetadataEntry
+	nil,                              // 166: coordd.v1.LockTakeRequest.MetadataEntry
+	nil,                              // 167: coordd.v1.ShardWorker.MetadataEntry
+	nil,                              // 168: coordd.v1.Holder.MetadataEntry
+	nil,                              // 169: coordd.v1.ElectionCampaignRequest.MetadataEntry
+	nil,                              // 170: coordd.v1.ElectionLeader.MetadataEntry
+	nil,                              // 171: coordd.v1.SessionInfo.MetadataEntry
+	nil,                              // 172: coordd.v1.Member.MetadataEntry
+	nil,                              // 173: coordd.v1.MemberAddRequest.MetadataEntry
+	nil,                              // 174: coordd.v1.NodeStatus.SettingsEntry
+	(*durationpb.Duration)(nil),      // 175: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 176: google.protobuf.Timestamp
 }
 var file_coordd_proto_depIdxs = []int32{
 	17,  // 0: coordd.v1.Error.details:type_name -> coordd.v1.ErrorDetails
-	174, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
+	175, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
 	16,  // 2: coordd.v1.ErrorReply.error:type_name -> coordd.v1.Error
-	174, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
-	162, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
-	174, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
-	174, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
+	175, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
+	163, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
+	175, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
+	175, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
 	0,   // 7: coordd.v1.Hold.mode:type_name -> coordd.v1.Mode
 	3,   // 8: coordd.v1.Wait.state:type_name -> coordd.v1.Wait.State
-	174, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
-	174, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
+	175, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
+	175, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
 	23,  // 11: coordd.v1.SessionReply.holds:type_name -> coordd.v1.Hold
 	24,  // 12: coordd.v1.SessionReply.waits:type_name -> coordd.v1.Wait
 	0,   // 13: coordd.v1.LockAcquireRequest.mode:type_name -> coordd.v1.Mode
-	174, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
-	174, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
-	174, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
-	163, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
-	174, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
-	174, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
-	174, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
-	164, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
+	175, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
+	175, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
+	175, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
+	164, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
+	175, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
+	175, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
+	175, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
+	165, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
 	4,   // 22: coordd.v1.LockAcquireReply.state:type_name -> coordd.v1.LockAcquireReply.State
 	59,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
 	30,  // 24: coordd.v1.LockAcquireReply.fences:type_name -> coordd.v1.NamedFence
-	174, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
-	174, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
+	175, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
+	175, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
 	0,   // 27: coordd.v1.LockTakeRequest.mode:type_name -> coordd.v1.Mode
-	174, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
-	174, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
-	174, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
-	165, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
-	174, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
-	174, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
-	174, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
+	175, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
+	175, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
+	175, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
+	166, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
+	175, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
+	175, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
+	175, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
 	4,   // 35: coordd.v1.LockTakeReply.state:type_name -> coordd.v1.LockAcquireReply.State
 	59,  // 36: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
 	5,   // 37: coordd.v1.LockCancelReply.state:type_name -> coordd.v1.LockCancelReply.State
 	6,   // 38: coordd.v1.LockReleaseReply.state:type_name -> coordd.v1.LockReleaseReply.State
-	175, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
-	174, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
-	174, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
-	174, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
-	175, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
-	174, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
+	176, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
+	175, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
+	175, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
+	175, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
+	176, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
+	175, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
 	38,  // 45: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
 	59,  // 46: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
-	174, // 47: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
+	175, // 47: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
 	38,  // 48: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
 	49,  // 49: coordd.v1.JobListReply.jobs:type_name -> coordd.v1.Job
-	174, // 50: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
-	175, // 51: coordd.v1.JobListReply.time:type_name -> google.protobuf.Timestamp
+	175, // 50: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
+	176, // 51: coordd.v1.JobListReply.time:type_name -> google.protobuf.Timestamp
 	38,  // 52: coordd.v1.Job.runs:type_name -> coordd.v1.Mark
 	59,  // 53: coordd.v1.Job.running:type_name -> coordd.v1.Holder
 	54,  // 54: coordd.v1.ShardListReply.groups:type_name -> coordd.v1.ShardGroup
-	174, // 55: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
+	175, // 55: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
 	54,  // 56: coordd.v1.ShardGetReply.group:type_name -> coordd.v1.ShardGroup
 	55,  // 57: coordd.v1.ShardGetReply.workers:type_name -> coordd.v1.ShardWorker
-	174, // 58: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
-	166, // 59: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
+	175, // 58: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
+	167, // 59: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
 	7,   // 60: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
 	0,   // 61: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
-	174, // 62: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
-	167, // 63: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
+	175, // 62: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
+	168, // 63: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
 	0,   // 64: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
 	8,   // 65: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
 	59,  // 66: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
 	60,  // 67: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
-	174, // 68: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
+	175, // 68: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
 	61,  // 69: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
-	174, // 70: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
+	175, // 70: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
 	9,   // 71: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
 	61,  // 72: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
-	174, // 73: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
+	175, // 73: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
 	10,  // 74: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
 	0,   // 75: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
 	66,  // 76: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
 	61,  // 77: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
 	66,  // 78: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
-	174, // 79: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
-	174, // 80: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
-	174, // 81: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
-	174, // 82: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
-	168, // 83: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
-	169, // 84: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
+	175, // 79: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
+	175, // 80: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
+	175, // 81: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
+	175, // 82: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
+	169, // 83: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
+	170, // 84: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
 	73,  // 85: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
-	174, // 86: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
-	174, // 87: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
-	174, // 88: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
-	174, // 89: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
-	170, // 90: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
+	175, // 86: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
+	175, // 87: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
+	175, // 88: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
+	175, // 89: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
+	171, // 90: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
 	84,  // 91: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
-	174, // 92: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
+	175, // 92: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
 	84,  // 93: coordd.v1.SessionGetReply.session:type_name -> coordd.v1.SessionInfo
 	89,  // 94: coordd.v1.SessionGetReply.locks:type_name -> coordd.v1.SessionLock
-	174, // 95: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
+	175, // 95: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
 	11,  // 96: coordd.v1.SessionLock.state:type_name -> coordd.v1.SessionLock.State
 	0,   // 97: coordd.v1.SessionLock.mode:type_name -> coordd.v1.Mode
-	174, // 98: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
+	175, // 98: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
 	94,  // 99: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
-	174, // 100: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
+	175, // 100: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
 	12,  // 101: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
-	175, // 102: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
+	176, // 102: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
 	1,   // 103: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
 	1,   // 104: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
 	2,   // 105: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
@@ -15388,51 +15495,53 @@ var file_coordd_proto_depIdxs = []int32{
 	110, // 108: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
 	111, // 109: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
 	111, // 110: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
-	174, // 111: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	174, // 112: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
+	175, // 111: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
+	175, // 112: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
 	121, // 113: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
 	120, // 114: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
 	120, // 115: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
 	95,  // 116: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
-	174, // 117: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
+	175, // 117: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
 	134, // 118: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
 	136, // 119: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
 	16,  // 120: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
 	14,  // 121: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	171, // 122: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	172, // 122: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
 	140, // 123: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	172, // 124: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	174, // 125: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	174, // 126: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	174, // 127: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	173, // 124: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	175, // 125: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	175, // 126: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	175, // 127: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
 	140, // 128: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
 	15,  // 129: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
 	140, // 130: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
 	153, // 131: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
-	174, // 132: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	161, // 133: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	160, // 134: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	174, // 135: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	175, // 132: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	162, // 133: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	161, // 134: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	175, // 135: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
 	140, // 136: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	174, // 137: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	175, // 138: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	175, // 139: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	173, // 140: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	159, // 141: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	157, // 142: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	174, // 143: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
-	174, // 144: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
-	174, // 145: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	158, // 146: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	175, // 147: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	174, // 148: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	174, // 149: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	174, // 150: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	151, // [151:151] is the sub-list for method output_type
-	151, // [151:151] is the sub-list for method input_type
-	151, // [151:151] is the sub-list for extension type_name
-	151, // [151:151] is the sub-list for extension extendee
-	0,   // [0:151] is the sub-list for field type_name
+	175, // 137: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	176, // 138: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	176, // 139: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	174, // 140: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	160, // 141: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	158, // 142: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	175, // 143: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
+	175, // 144: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
+	157, // 145: coordd.v1.NodeStatus.tls:type_name -> coordd.v1.TLSStatus
+	176, // 146: coordd.v1.TLSStatus.external_end:type_name -> google.protobuf.Timestamp
+	175, // 147: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	159, // 148: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	176, // 149: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	175, // 150: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	175, // 151: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	175, // 152: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	153, // [153:153] is the sub-list for method output_type
+	153, // [153:153] is the sub-list for method input_type
+	153, // [153:153] is the sub-list for extension type_name
+	153, // [153:153] is the sub-list for extension extendee
+	0,   // [0:153] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }
@@ -15449,7 +15558,7 @@ func file_coordd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordd_proto_rawDesc), len(file_coordd_proto_rawDesc)),
 			NumEnums:      16,
-			NumMessages:   158,
+			NumMessages:   159,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
