@@ -44,7 +44,7 @@ func checkClusterCommand() *cobra.Command {
 			"  commits       writes commit, and all nodes receive them\n" +
 			"  nats          all nodes are connected to NATS, and all routes are up\n" +
 			"  disk          disks have free space and are not stalled\n" +
-			"  certificates  no certificate expires within 30 days\n" +
+			"  certificates  the files load, and all chains are trusted and last 30 more days\n" +
 			"  round-trips   round-trip times are well below the election timeout\n" +
 			"  broadcast     a quorum responds to heartbeats well within the election timeout\n" +
 			"  id-domain     the cluster's UUIDs are compatible with MariaDB's UUID type\n\n" +
@@ -416,31 +416,6 @@ func (j *clusterChecker) disk() {
 		}
 	}
 	j.finding("disk", result, troubles, bytesText(least)+" or more free on each node", diskAdvice(j.up))
-}
-
-func (j *clusterChecker) certificates(now time.Time) {
-	var troubles []string
-	var first time.Time
-	result := checkWarn
-	for _, n := range j.up {
-		if n.GetCertificateEnd() == nil {
-			continue
-		}
-		end := n.GetCertificateEnd().AsTime()
-		if first.IsZero() || end.Before(first) {
-			first = end
-		}
-		if !end.After(now) {
-			troubles, result = append(troubles, fmt.Sprintf("certificate of %s expired on %s", n.GetName(), day(end))), checkFail
-		} else if end.Sub(now) < certificateWarn {
-			troubles = append(troubles, fmt.Sprintf("certificate of %s expires on %s", n.GetName(), day(end)))
-		}
-	}
-	what := "not in use"
-	if !first.IsZero() {
-		what = "valid until " + day(first)
-	}
-	j.finding("certificates", result, troubles, what, "replace the certificate files (with a CA from coordd: `coordd pki issue --name NAME --force`); nodes reload them without a restart")
 }
 
 func (j *clusterChecker) roundTrips() {

@@ -117,6 +117,24 @@ func TestCheckClusterFindings(t *testing.T) {
 			n[1].CertificateEnd = timestamppb.New(now)
 			return n
 		}, 0, "certificates fail certificate of n2 expired on 2026-05-01"},
+		"a CA expires soon": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[1].CertificateEnd = timestamppb.New(now.Add(24 * time.Hour))
+			n[1].Tls = &coorddv1.TLSStatus{ExpiringCa: "CN=root"}
+			return n
+		}, 0, `certificates warn CA "CN=root" in the certificate chain of n2 expires on 2026-05-02`},
+		"the certificate of external NATS has expired": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[1].Tls = &coorddv1.TLSStatus{ExternalEnd: timestamppb.New(now)}
+			return n
+		}, 0, "certificates fail certificate chain of the NATS servers of n2 expired"},
+		"a reload has failed": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[1].Tls = &coorddv1.TLSStatus{ReloadError: "file is empty"}
+			return n
+		}, 0, "certificates fail n2 failed to reload its certificates: file is empty"},
+		"a member lacks a CA": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[0].Tls = &coorddv1.TLSStatus{IssuingCas: []string{"old"}, TrustedCas: []string{"old"}}
+			n[1].Tls = &coorddv1.TLSStatus{IssuingCas: []string{"new"}, TrustedCas: []string{"new", "old"}}
+			return n
+		}, 0, "certificates warn n1 does not trust the CA of n2"},
 		"no certificates": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			for _, x := range n {
 				x.CertificateEnd = nil

@@ -31,13 +31,13 @@ func pkiCommand() *cobra.Command {
 		Use: "pki", Short: "Create a CA and issue TLS certificates",
 		Long: "Create a certificate authority (CA) for a cluster, and issue certificates for\n" +
 			"its members and clients. Members authenticate each other with these\n" +
-			"certificates. The commands work offline and need no running node.\n\n" +
+			"certificates. `pki init` and `pki issue` need no running node.\n\n" +
 			"You can use an existing CA instead; docs/security.md lists the certificate\n" +
 			"requirements.",
 		Example: "  coordd pki init --cluster prod\n  coordd pki issue --name n1 --host 10.0.0.1,n1.example.org\n  coordd pki issue --client prometheus",
 	}
 	parentCommand(cmd)
-	cmd.AddCommand(pkiInitCommand(), pkiIssueCommand())
+	cmd.AddCommand(pkiInitCommand(), pkiIssueCommand(), pkiCheckCommand())
 	return cmd
 }
 
@@ -169,7 +169,9 @@ func pkiIssueCommand() *cobra.Command {
 		if err != nil {
 			return usagef("%w", err)
 		}
-		if made.ValidUntil = now.Add(p.valid); made.ValidUntil.After(a.NotAfter()) {
+		made.ValidUntil = now.Add(p.valid)
+		shortened := made.ValidUntil.After(a.NotAfter())
+		if shortened {
 			made.ValidUntil = a.NotAfter()
 		}
 		if err := p.write(&made, file, pair); err != nil {
@@ -178,6 +180,9 @@ func pkiIssueCommand() *cobra.Command {
 		text := made.howTo(p.path(authorityName + ".crt"))
 		if kept != "" {
 			text += "kept the hosts of the previous certificate: " + kept + "\n"
+		}
+		if shortened {
+			text += "the certificate expires early, together with its CA; rotate the CA before then, as described in docs/security.md\n"
 		}
 		made.Hosts = *hosts
 		return p.print(cmd, made, text)
@@ -270,6 +275,10 @@ func (p *pkiFlags) authority() (*credentials.Authority, error) {
 	a, err := credentials.ParseAuthority(credentials.Pair{Cert: cert, Key: key})
 	if err != nil {
 		return nil, localFailure(fmt.Errorf("invalid CA in %s: %w", p.dir, err))
+	}
+	if time.Now().After(a.NotAfter()) {
+		return nil, localFailure(fmt.Errorf("the CA in %s expired on %s; create a new one with `coordd pki init --cluster %s --dir NEW`",
+			p.dir, day(a.NotAfter()), a.Cluster()))
 	}
 	return a, nil
 }

@@ -226,6 +226,9 @@ func (st *clusterStatus) printProblems(out io.Writer) error {
 			}
 		}
 	}
+	if err := st.printTLSProblems(out); err != nil {
+		return err
+	}
 	return st.printTimeoutAdvice(out)
 }
 
