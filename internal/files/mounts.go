@@ -21,11 +21,7 @@ func NotMounted(dir string) error {
 	units, _ := filepath.Glob("/etc/systemd/system/*.mount")
 	for _, u := range units {
 		text, _ := os.ReadFile(u)
-		for line := range strings.Lines(string(text)) {
-			if where, ok := strings.CutPrefix(strings.TrimSpace(line), "Where="); ok {
-				wanted = append(wanted, filepath.Clean(where))
-			}
-		}
+		wanted = append(wanted, wantedByUnit(string(text))...)
 	}
 	point := missingMount(resolveLinks(dir), wanted, mountedIn(string(mounted)))
 	if point == "" {
@@ -63,21 +59,55 @@ func missingMount(dir string, wanted, mounted []string) string {
 
 var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
-// wantedIn returns the mount points listed in a table in /etc/fstab format.
+// wantedIn returns the mount points listed in a table in /etc/fstab format. Like mountedIn, it omits
+// directories that are bound onto themselves.
 func wantedIn(table string) (points []string) {
 	for line := range strings.Lines(table) {
-		if f := strings.Fields(line); len(f) >= 3 && !strings.HasPrefix(f[0], "#") && strings.HasPrefix(f[1], "/") {
+		f := strings.Fields(line)
+		if len(f) >= 3 && !strings.HasPrefix(f[0], "#") && strings.HasPrefix(f[1], "/") && !samePath(f[0], f[1]) {
 			points = append(points, filepath.Clean(unescape.Replace(f[1])))
 		}
 	}
 	return points
 }
 
-// mountedIn returns the mount points listed in a table in /proc/self/mountinfo format.
+// wantedByUnit is like wantedIn, for a systemd mount unit.
+func wantedByUnit(unit string) []string {
+	settings := make(map[string]string)
+	for line := range strings.Lines(unit) {
+		key, value, _ := strings.Cut(line, "=")
+		settings[strings.TrimSpace(key)] = strings.TrimSpace(value)
+	}
+	if where := settings["Where"]; where != "" && !samePath(settings["What"], where) {
+		return []string{filepath.Clean(where)}
+	}
+	return nil
+}
+
+func samePath(a, b string) bool { return filepath.Clean(a) == filepath.Clean(b) }
+
+// mount is a line of /proc/self/mountinfo.
+type mount struct {
+	parent      string
+	root, point string
+	fileSystem  string // the device and its options, which distinguish Btrfs subvolumes
+}
+
+// mountedIn returns the mount points listed in a table in /proc/self/mountinfo format. It omits
+// directories that are bound onto themselves: systemd binds each writable directory of a sandboxed
+// service that way, whether or not the disk is mounted.
 func mountedIn(info string) (points []string) {
-	for line := range strings.Lines(info) { // 36 35 98:0 /root /mount/point options …
+	mounts := make(map[string]mount)
+	for line := range strings.Lines(info) { // 36 35 98:0 /root /mount/point … options
 		if f := strings.Fields(line); len(f) >= 5 {
-			points = append(points, unescape.Replace(f[4]))
+			mounts[f[0]] = mount{parent: f[1], root: unescape.Replace(f[3]), point: unescape.Replace(f[4]), fileSystem: f[2] + " " + f[len(f)-1]}
+		}
+	}
+	for id, m := range mounts {
+		parent := mounts[m.parent]
+		covered := filepath.Join(parent.root, strings.TrimPrefix(m.point, parent.point))
+		if m.parent == id || m.fileSystem != parent.fileSystem || m.root != covered {
+			points = append(points, m.point)
 		}
 	}
 	return points

@@ -15,3 +15,27 @@ func TestMountMissingIsReported(t *testing.T) {
 		t.Errorf("a disk mounted at a deeper path: %q", got)
 	}
 }
+
+func TestSandboxDoesNotHideMissingMount(t *testing.T) {
+	t.Parallel()
+	const root = "22 1 8:1 /@ / ro - btrfs /dev/a rw,subvol=/@\n"
+	const sandbox = "23 22 8:1 /@/srv /srv rw - btrfs /dev/a rw,subvol=/@\n"
+	disk := wantedByUnit("[Mount]\nWhat=/dev/b\nWhere = /srv/\n")
+	for _, c := range []struct {
+		name       string
+		wanted     []string
+		info, want string
+	}{
+		{"sandbox at the mount point", disk, sandbox, "/srv"},
+		{"sandbox below the mount point", disk, "23 22 8:1 /@/srv/n1 /srv/n1 rw - btrfs /dev/a rw,subvol=/@\n", "/srv"},
+		{"sandbox on the disk", disk, "23 22 8:2 / /srv ro - ext4 /dev/b rw\n24 23 8:2 / /srv rw - ext4 /dev/b rw\n", ""},
+		{"subvolume", disk, "23 22 8:1 /@/srv /srv rw - btrfs /dev/a rw,subvol=/@/srv\n", ""},
+		{"another directory", disk, "23 22 8:1 /@/data /srv rw - btrfs /dev/a rw,subvol=/@\n", ""},
+		{"bound onto itself in fstab", wantedIn("/srv /srv none bind,noexec\n"), sandbox, ""},
+		{"bound onto itself by a unit", wantedByUnit("What=/srv\nWhere=/srv\n"), sandbox, ""},
+	} {
+		if got := missingMount("/srv/n1", c.wanted, mountedIn(root+c.info)); got != c.want {
+			t.Errorf("%s: got missing mount %q, want %q", c.name, got, c.want)
+		}
+	}
+}
