@@ -236,6 +236,8 @@ func (a *memberApplier) advance(ctx context.Context) (finished bool, err error) 
 	if code := codeOf(err); code == coorddv1.CodeNotFound || code == coorddv1.CodeMemberExists {
 		// For example, a new node has added itself.
 		err = notYetf("the members changed before %q; planning again", steps[0])
+	} else if code == coorddv1.CodeLastVoter {
+		err = notYet{err} // a member has failed since the observation
 	}
 	return false, err
 }

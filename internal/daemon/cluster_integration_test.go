@@ -205,6 +205,21 @@ func TestMemberAnnouncesNewAddress(t *testing.T) {
 	testenv.Eventually(t, "the new metadata", inRack("8"))
 }
 
+// If the member left, only the member that is down could restore the quorum.
+func TestMemberThatQuorumNeedsDoesNotLeaveOnStop(t *testing.T) {
+	t.Parallel()
+	cfgs := nodetest.ClusterConfigs(t, 3)
+	cfgs[0].LeaveOnStop = true
+	nodes := nodetest.StartAll(t, cfgs)
+	nodes[2].Stop()
+	nodetest.WaitLeader(nodes[:2])
+	nodes[0].Stop()
+	if log, want := nodes[0].Log.String(), "would lose its quorum"; !strings.Contains(log, want) {
+		t.Fatalf("log of the stopped node lacks %q:\n%s", want, log)
+	}
+	nodetest.Start(t, *nodes[0].Config()).WaitReady()
+}
+
 func TestMemberLeavesOnStop(t *testing.T) {
 	t.Parallel()
 	cfgs := nodetest.ClusterConfigs(t, 3)

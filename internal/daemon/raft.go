@@ -99,14 +99,18 @@ func (d *Daemon) transferLeadership(ctx context.Context) {
 	}
 }
 
-// leave removes this member from the cluster, unless it is the only member.
+// leave removes this member from the cluster, unless the other voters would have no quorum.
 func (d *Daemon) leave(ctx context.Context) {
 	if len(d.node.Status().Active.Members) < 2 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	if err := d.node.Leave(ctx); err != nil {
+	err := service.CheckQuorumWithout(ctx, d.node.Status, d.node, d.node.Status().ID)
+	if err == nil {
+		err = d.node.Leave(ctx)
+	}
+	if err != nil {
 		d.log.Warn("failed to leave the cluster; remove this member with `coordd member remove`", "error", err)
 		return
 	}

@@ -259,6 +259,11 @@ func runMemberRemove(ctx context.Context, r *leadership, m *coorddv1.MemberReque
 	if bad != nil {
 		return nil, bad
 	}
+	if bad := s.checkDispensable(ctx, "remove", &old); ctx.Err() != nil {
+		return s.memberReply("remove", m.Name, ctx.Err())
+	} else if bad != nil {
+		return nil, bad
+	}
 	st := s.node.Status()
 	before := s.member(&st, &old)
 	remove := func() error { return s.cfg.Members.RemoveMember(ctx, old.ID) }
@@ -314,6 +319,11 @@ func runMemberReplace(ctx context.Context, r *leadership, m *coorddv1.MemberRepl
 			return nil, handler.Errorf(coorddv1.CodeMemberExists, "cannot determine whether member %s is still running: %v; "+
 				"fix that error, or use force if its data directory is lost", document.Quote(m.Name), err)
 		}
+	}
+	if bad := s.checkDispensable(ctx, "replace", &old); ctx.Err() != nil {
+		return s.memberReply("replace", m.Name, ctx.Err())
+	} else if bad != nil {
+		return nil, bad
 	}
 	begun := func(now *raft.Member) bool {
 		return now.Learner && (now.Incarnation != old.Incarnation || old.Incarnation.IsZero()) && (m.Address == "" || now.Address == m.Address)

@@ -246,7 +246,8 @@ func TestMembersAreAddedPromotedReplacedAndRemoved(t *testing.T) {
 	f.mu.Lock()
 	delete(f.votes, f.IDOf("n4"))
 	f.mu.Unlock()
-	o = b.admin("member.replace", `{"name":"n4","address":"127.0.0.1:2004"}`)
+	f.reachable.Store(true) // the remaining voters must respond
+	o = b.admin("member.replace", `{"name":"n4","address":"127.0.0.1:2004","force":true}`)
 	if m := o.Object("member"); row(m) != "n4 learner 127.0.0.1:2004" {
 		t.Fatalf("replaced: %v", o)
 	}

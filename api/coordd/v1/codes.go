@@ -85,7 +85,7 @@ var codes = []CodeInfo{
 	{CodeRestored, 409, 1, false, "", "The sequence, worker pool or timestamp source was restored from a backup, so values issued after the backup are unknown.", "Set a safe starting point: `coordd seq advance` for a sequence, `coordd worker confirm` for a pool, `coordd worker accept-clock` for timestamps."},
 	{CodeWrongCluster, 409, 1, false, "", "The request is addressed to a different cluster.", "Check the address. After a restore, restart each client or create a new one."},
 	{CodeMemberExists, 409, 1, false, "", "A member with this name or ID already exists.", "Choose another name, or remove the member first."},
-	{CodeLastVoter, 409, 1, false, "", "The last voting member cannot be removed.", "Add another voter first."},
+	{CodeLastVoter, 409, 1, false, "", "The cluster needs this voter for its quorum, or as its only possible leader.", "Start the members that are down, or add another voter first."},
 	{CodeChangeInProgress, 409, 1, true, "", "Another membership change is in progress.", "Wait for the change to finish, then retry."},
 	{CodeSessionExpired, 410, 1, false, "ErrSessionExpired", "The session has ended or was resumed by another process; this attempt was not executed.", "Open a new session. All locks of the old session are lost."},
 	{CodeLeaseLost, 410, 1, false, "", "The worker lease has expired or belongs to another session.", "Acquire a new worker lease."},

@@ -1,0 +1,104 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/node"
+)
+
+const (
+	// quorumProbeTimeout allows for a second probe of a member that is slow or reconnecting.
+	quorumProbeTimeout = 2 * time.Second
+	quorumProbeBackoff = 100 * time.Millisecond
+)
+
+// CheckQuorumWithout returns an error unless the voters other than id could commit and elect a
+// leader as a configuration of their own. A configuration takes effect before it commits, so the
+// cluster could not undo a change that fails this check.
+func CheckQuorumWithout(ctx context.Context, status func() node.Status, members Members, id raft.MemberID) error {
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	ctx, cancel := context.WithTimeout(ctx, quorumProbeTimeout)
+	defer cancel()
+
+	st := status()
+	voters := configOf(&st).Voters()
+	responses := make(chan raft.MemberID, len(voters))
+	for _, voter := range voters {
+		if voter == id || voter == st.ID {
+			continue
+		}
+		probes.Go(func() {
+			for !members.Answers(ctx, voter) {
+				select {
+				case <-ctx.Done():
+					return
+				case <-time.After(quorumProbeBackoff):
+				}
+			}
+			responses <- voter
+		})
+	}
+	responded := []raft.MemberID{st.ID}
+	for {
+		st = status() // another change may have been proposed during the probes
+		err := checkRemainingVoters(configOf(&st), id, responded)
+		if err == nil {
+			return nil
+		}
+		select {
+		case voter := <-responses:
+			responded = append(responded, voter)
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+func checkRemainingVoters(c *raft.Configuration, leaving raft.MemberID, responded []raft.MemberID) error {
+	if !slices.Contains(c.Voters(), leaving) {
+		return nil
+	}
+	var down []string
+	up := 0
+	canLead := false
+	for _, m := range c.Members {
+		switch {
+		case m.Learner || m.ID == leaving:
+		case slices.Contains(responded, m.ID):
+			up++
+			canLead = canLead || !m.Standby
+		default:
+			down = append(down, m.Name)
+		}
+	}
+	slices.Sort(down)
+	remedy := "start, replace or remove " + strings.Join(down, ", ") + " first"
+	voters := up + len(down)
+	switch quorum := voters/2 + 1; {
+	case len(down) == 0: // Raft itself protects the last voter
+		return nil
+	case up < quorum:
+		return fmt.Errorf("the cluster would lose its quorum, with %d of %d voters responding and %d required; %s", up, voters, quorum, remedy)
+	case !canLead:
+		return fmt.Errorf("the cluster could not elect a leader, because only standbys respond; %s", remedy)
+	}
+	return nil
+}
+
+// checkDispensable rejects the removal or replacement of a voter that the quorum needs.
+func (s *Service) checkDispensable(ctx context.Context, what string, m *raft.Member) *coorddv1.Error {
+	if err := CheckQuorumWithout(ctx, s.node.Status, s.cfg.Members, m.ID); err != nil {
+		return handler.Errorf(coorddv1.CodeLastVoter, "cannot %s %s: %v", what, document.Quote(m.Name), err)
+	}
+	return nil
+}
