@@ -34,7 +34,7 @@ func memberCommand() *cobra.Command {
 	}
 	parentCommand(cmd)
 	cmd.AddCommand(memberListCommand(), memberWatchCommand(), memberApplyCommand(), memberAddCommand(), memberRemoveCommand(), memberReplaceCommand(),
-		memberPromoteCommand(), memberStandbyCommand(), memberRecoverCommand())
+		memberCanStopCommand(), memberPromoteCommand(), memberStandbyCommand(), memberRecoverCommand())
 	return cmd
 }
 
@@ -211,8 +211,8 @@ func memberRemoveCommand() *cobra.Command {
 		Use: "remove NAME", Aliases: []string{"rm"}, Short: "Remove a member from the cluster", Args: exactly(1),
 		Long: "Remove a member from the cluster. Its node keeps running, but no longer votes\n" +
 			"and fails its readiness check. It can rejoin with an empty data directory.\n\n" +
-			"If you remove the leader, another member takes over. The last voter cannot be\n" +
-			"removed.",
+			"If you remove the leader, another member takes over. The leader rejects the\n" +
+			"removal unless a quorum of the remaining voters responds.",
 		Example: "  coordd member remove n3",
 	}
 	c := addClientFlags(cmd)
