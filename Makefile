@@ -408,9 +408,13 @@ test-dist: ## check that two builds of the last commit for PLATFORMS are identic
 test-systemd: build ## check the systemd unit's exposure and, as root, its lifecycle under an isolated systemd
 	deploy/systemd/test.sh bin/coordd
 
-test-packages: ## lint the .deb and the .rpm, then install, upgrade and remove them under an isolated systemd (needs root, systemd, lintian, rpm)
+# 0.3.0, the last release whose unit keeps the data in /var/lib/private.
+DYNAMIC_USER_RELEASE := d2a6e95e
+
+test-packages: ## lint the .deb and the .rpm, then install, upgrade and remove them under an isolated systemd (needs root, systemd, lintian, rpm and full git history)
 	$(GO) test -tags e2e -count=1 -run '^TestPackageVersion' ./internal/tools/dist
-	$(MAKE) dist PLATFORMS=linux/$$($(GO) env GOARCH) DIST=bin/packages/old VERSION=v0.0.1 >/dev/null
+	src=$$(mktemp -d) && trap 'rm -rf "$$src"' EXIT && git archive $(DYNAMIC_USER_RELEASE) | tar -x -C "$$src" && \
+	  $(MAKE) -C "$$src" dist PLATFORMS=linux/$$($(GO) env GOARCH) DIST='$(CURDIR)/bin/packages/old' VERSION=v0.3.0 >/dev/null
 	$(MAKE) dist PLATFORMS=linux/$$($(GO) env GOARCH) DIST=bin/packages/new >/dev/null
 	deploy/packages/test.sh bin/packages/old bin/packages/new
 
@@ -435,7 +439,7 @@ test-proxies: ## the configurations in deploy/ under nginx and HAProxy: check ea
 test-alerts: ## a real Prometheus scrapes real nodes: each alert fires on its fault, and rules and dashboards use existing metrics (some need root and strace)
 	internal/test/e2e/prometheus.sh $(GO) test -tags e2e -count=1 -timeout 20m -v -run '^TestAlerts' ./internal/test/e2e -args -alerts.faster=$(ALERTS_FASTER)
 
-test-manual: ## run the manual's deploy, join, backup, restore and upgrade procedures as printed, in network namespaces (needs root, ip)
+test-manual: ## run the manual's deploy, join, backup, restore and upgrade procedures as printed, also with faults, in network namespaces (needs root, ip, strace)
 	$(GO) test -tags net -count=1 -timeout 30m -v -run '^TestManual' ./internal/test/e2e
 
 ##@ Benchmarks

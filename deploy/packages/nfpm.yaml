@@ -42,6 +42,7 @@ contents:
   - {packager: rpm, src: doc/THIRD-PARTY-LICENSES, dst: /usr/share/licenses/coordd/THIRD-PARTY-LICENSES, type: license}
 
 scripts:
+  preinstall: doc/systemd/setup.sh
   postinstall: reload.sh
   preremove: preremove.sh
   postremove: reload.sh
@@ -50,6 +51,11 @@ scripts:
 overrides:
   deb:
     depends: [procps]
+  rpm:
+    depends: [/usr/sbin/useradd]
+
+deb:
+  predepends: [passwd]
 
 rpm:
   buildhost: localhost # the default, the host's name, is not reproducible

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Tests the .deb and the .rpm. The arguments are the outputs of `make dist` for this platform in two
-# versions. Packages are installed only in a scratch directory and under an isolated systemd.
+# Tests the .deb and the .rpm. The arguments are the outputs of `make dist` for this platform, of
+# 0.3.0 and of a later version. Packages are installed only in a scratch directory and under an
+# isolated systemd.
 #
 #   deploy/packages/test.sh OLD NEW
 set -euo pipefail
@@ -67,13 +68,21 @@ expect_idle() {
 
 for format in deb rpm; do
   echo "== the .$format under an isolated systemd"
-  install_$format old
+  install_$format new
   expect_idle "after the installation"
   inside systemctl preset coordd
   expect_idle "after applying the presets"
   inside test ! -e /var/lib/coordd || fail "the installation created a data directory"
   echo "installed, and neither started nor enabled"
 
+  inside mount --mkdir -t tmpfs -o mode=755 disk /var/lib/coordd
+  start
+  next_fence >/dev/null || fail "the node grants no lock on a dedicated disk"
+  purge_$format
+  inside sh -ec 'umount /var/lib/coordd; rmdir /var/lib/coordd; userdel coordd'
+  echo "started on a dedicated disk"
+
+  install_$format old
   inside sed -i 's/^log-level: .*/log-level: warn/' $config
   start
   runs_installed_binary || fail "the unit does not run /usr/bin/coordd"
@@ -91,6 +100,10 @@ for format in deb rpm; do
   expect NeedDaemonReload no "after the upgrade"
   if runs_installed_binary; then fail "the upgrade did not replace the binary"; fi
   inside grep -qx 'log-level: warn' $config || fail "the upgrade replaced the edited configuration"
+  inside grep -q '^coordd:' /etc/passwd || fail "the upgrade created no user"
+  inside systemctl reload coordd || fail "the unit does not reload after the upgrade"
+  inside coordd snapshot compact >/dev/null || fail "the running node cannot create files after the upgrade"
+  expect MainPID "$pid" "after the upgrade and a reload"
   inside timeout 120 systemctl restart coordd
   runs_installed_binary || fail "the restart did not load the new binary"
   inside touch /run/release
@@ -134,4 +147,5 @@ for format in deb rpm; do
 
   purge_$format
   inside rm -rf /etc/coordd /var/lib/coordd /var/lib/private/coordd
+  inside userdel coordd
 done

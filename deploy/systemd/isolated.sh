@@ -47,6 +47,7 @@ boot_needs="root, namespaces, an overlay of /, cgroup2 and $systemd"
 can_boot() { [ "$(id -u)" = 0 ] && [ -x $systemd ] && [ -n "$cgroups" ] && can_overlay; }
 
 # boot starts systemd with the contents of $work/files added to its root, and no service running.
+# To test another version of systemd, set SYSTEMD_FILES to a directory with its usr/lib/systemd.
 boot() {
   local root=$work/root started
   mkdir -p "$work/files/etc/systemd/system" "$work/layer" "$root"
@@ -70,10 +71,12 @@ mount -t devpts -o newinstance,ptmxmode=0666 devpts dev/pts
 ln -s pts/ptmx dev/ptmx
 ip link set lo up
 rm -rf etc/systemd/system etc/coordd usr/local/bin/coordd var/lib/coordd var/lib/private/coordd
-cp -r "$work/files/." .
+sed -i '/^coordd:/d' etc/passwd etc/group etc/shadow etc/gshadow
+cp -r ${SYSTEMD_FILES:+"$SYSTEMD_FILES/."} "$work/files/." .
 mkdir old
 pivot_root . old
 umount -l /old
+mount --make-rshared / # LoadCredential= needs propagation, which no longer reaches the host
 exec env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin /lib/systemd/systemd --system --unit=nothing.target
 BOOT
   cgroup=$cgroups/coordd-unit-$$

@@ -21,6 +21,7 @@ said=$(grep -v "Unknown key.* 'Restart\(Steps\|MaxDelaySec\)' in section" <<<"$s
 systemd-analyze security --offline=true --no-pager --threshold=$most "$work/unit/coordd.service" >"$work/security" ||
   { grep '^✗' "$work/security" >&2; fail "the unit is more exposed than $most tenths"; }
 tail -n 1 "$work/security"
+if grep -n '^[^#]*%d\|=%d' "$here/coordd.service" "$here/tls.conf"; then fail "systemd 249 lacks the specifier %d"; fi
 
 if ! can_boot; then
   echo "SKIPPED: starting the unit needs $boot_needs"
@@ -41,7 +42,10 @@ WatchdogSec=5s
 StandardOutput=append:/run/coordd.log
 StandardError=append:/run/coordd.log
 CONF
+cp -r "$here" "$work/files/sources"
 boot
+echo "systemd $(inside systemctl show -P Version)"
+inside sh /sources/setup.sh
 
 inside systemctl start coordd || fail "the unit does not start"
 expect ActiveState active "after the start"
@@ -85,3 +89,103 @@ wait_for "twenty-five starts without the address" often
 inside ip address add 10.9.8.7/32 dev lo
 wait_for "the start with the address" is ActiveState active
 echo "an unavailable address is retried"
+
+unit=/etc/systemd/system/coordd.service
+restart() { inside timeout 120 systemctl restart coordd || fail "$1: the unit does not start"; }
+write_record() { inside coordd lock run job --once=first -- true || fail "$1: the node accepts no write"; }
+expect_record() { inside coordd lock run job --once=first -- false || fail "$1: the node has lost its data"; }
+install_unit() {
+  inside cp "/sources/$1" $unit
+  inside systemctl daemon-reload
+}
+# reset_host deletes the data, the mounts and the user, and leaves an empty file system at /disk.
+reset_host() {
+  inside systemctl stop coordd
+  inside sh -ec 'for dir in /var/lib/private/coordd /var/lib/coordd /disk; do
+      if mountpoint -q $dir; then umount $dir; fi
+      rm -rf $dir
+    done
+    : >/etc/fstab
+    : >/run/coordd.log
+    cp /run/good.yaml /etc/coordd/coordd.yaml
+    userdel coordd
+    mount --mkdir -t tmpfs -o mode=755 disk /disk
+    mkdir -m 700 /disk/lost+found'
+  inside rm -f $unit.d/{00-private-data,tls}.conf
+  inside systemctl daemon-reload
+}
+
+reset_host
+inside sh /sources/setup.sh
+inside sh -ec 'cd /run
+  umask 077
+  coordd pki init --cluster coordd
+  coordd pki issue --name n1 --host 127.0.0.1
+  mkdir /etc/coordd/tls
+  cp pki/ca.crt /etc/coordd/tls/
+  cp pki/n1.crt /etc/coordd/tls/node.crt
+  cp pki/n1.key /etc/coordd/tls/node.key
+  echo "users: [{user: app, password: test-password, namespaces: [default]}]" >/etc/coordd/tls/users.yaml
+  echo "name: n1" >>/etc/coordd/coordd.yaml' >/dev/null
+sed 's/^#\([A-Z]\)/\1/' "$here/tls.conf" | inside tee $unit.d/tls.conf >/dev/null
+inside systemctl daemon-reload
+restart "with tls.conf"
+inside systemctl reload coordd || fail "with tls.conf: the unit does not reload"
+inside env COORDD_USER=app COORDD_PASSWORD=test-password coordd lock run demo --nats-url tls://127.0.0.1:4222 \
+  --tls-ca /run/pki/ca.crt -- true || fail "with tls.conf: no lock over TLS"
+echo "tls.conf passes the certificates and the users"
+
+reset_host
+inside sh /sources/setup.sh
+inside mount --mkdir --bind /disk /var/lib/coordd
+restart "on a dedicated disk"
+write_record "on a dedicated disk"
+inside systemctl stop coordd
+inside umount /var/lib/coordd
+echo 'disk /var/lib/coordd missingfs nofail 0 0' | inside tee /etc/fstab >/dev/null
+# Until systemd rereads the table, only the node can detect the missing disk.
+inside systemctl --no-block start coordd
+wait_for "the report of the missing disk" inside grep -q '/var/lib/coordd is configured as a mount point' /run/coordd.log
+inside systemctl stop coordd
+inside systemctl daemon-reload
+if inside timeout 120 systemctl start coordd 2>"$work/error"; then fail "the unit starts although its disk failed to mount"; fi
+grep -q dependency "$work/error" || fail "start without the disk: got '$(cat "$work/error")', want a failed dependency"
+[ -z "$(inside ls -A /var/lib/coordd)" ] || fail "the node wrote below the unmounted disk"
+echo '/disk /var/lib/coordd none bind,nofail 0 0' | inside tee /etc/fstab >/dev/null
+inside systemctl daemon-reload
+restart "after the repair of the disk"
+expect_record "after the repair of the disk"
+echo "runs on a dedicated disk, and never without it"
+
+for location in "a dedicated disk" "the root disk"; do
+  what="update of the unit of 0.3.0 on $location"
+  reset_host
+  inside install -d -m 700 /var/lib/private
+  if [ "$location" = "a dedicated disk" ]; then inside mount --mkdir --bind /disk /var/lib/private/coordd; fi
+  install_unit testdata/coordd-0.3.0.service
+  restart "before the $what"
+  write_record "before the $what"
+  pid=$(inside systemctl show -P MainPID coordd)
+  inside sh /sources/setup.sh
+  inside sh /sources/setup.sh # a second run is harmless
+  install_unit coordd.service
+  inside systemctl reload coordd || fail "$what: the unit does not reload"
+  inside coordd snapshot compact >/dev/null || fail "$what: the running node cannot create files"
+  expect MainPID "$pid" "$what"
+  restart "$what"
+  expect_record "$what"
+
+  # The steps of README.md for leaving /var/lib/private.
+  inside systemctl stop coordd
+  inside rm $unit.d/00-private-data.conf
+  inside systemctl daemon-reload
+  if [ "$location" = "a dedicated disk" ]; then
+    if inside timeout 120 systemctl start coordd 2>/dev/null; then fail "$what: the unit starts without the drop-in"; fi
+    inside test -L /var/lib/coordd || fail "$what: the rejected start deleted the link to the data"
+    inside sh -ec 'umount /var/lib/private/coordd; rm /var/lib/coordd; mount --mkdir --bind /disk /var/lib/coordd'
+  fi
+  restart "$what, without the drop-in"
+  expect_record "$what, without the drop-in"
+  inside test ! -L /var/lib/coordd || fail "$what: the data is still in /var/lib/private"
+  echo "the $what keeps the data"
+done

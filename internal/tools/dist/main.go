@@ -27,7 +27,8 @@ import (
 
 // packed lists the repository files in every archive, in the format of -add.
 var packed = []string{"LICENSE=LICENSE", "README.md=README.md", "CHANGELOG.md=CHANGELOG.md", "SECURITY.md=SECURITY.md", "docs=docs", "systemd/README.md=deploy/systemd/README.md",
-	"systemd/coordd.service=deploy/systemd/coordd.service", "systemd/coordd.yaml=deploy/systemd/coordd.yaml", "systemd/tls.conf=deploy/systemd/tls.conf"}
+	"systemd/coordd.service=deploy/systemd/coordd.service", "systemd/coordd.yaml=deploy/systemd/coordd.yaml", "systemd/tls.conf=deploy/systemd/tls.conf",
+	"systemd/setup.sh=deploy/systemd/setup.sh"}
 
 func main() {
 	version := flag.String("version", "", "version to package")
