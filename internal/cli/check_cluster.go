@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -116,26 +117,28 @@ func (c *clientFlags) clockOffsets(ctx context.Context, cl *client.Client, st *c
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	offsets := make(map[string]time.Duration)
+	var mu sync.Mutex
+	var requests sync.WaitGroup
 	for _, n := range st.Nodes {
-		if n.GetWallClock() == nil || st.isRemoved(n) { // nil for an older version, or if unreachable
+		// The clock is nil for an older version, or if the node is unreachable.
+		if n.GetWallClock() == nil || st.isRemoved(n) {
 			continue
 		}
-		sent := time.Now()
-		response, err := cl.Operator().Node(ctx, n.GetName())
-		got := time.Now()
-		if err != nil || response.GetWallClock() == nil {
-			continue // the members check reports unreachable nodes
-		}
-		there := response.GetWallClock().AsTime()
-		switch {
-		case there.Before(sent):
-			offsets[n.GetName()] = there.Sub(sent)
-		case there.After(got):
-			offsets[n.GetName()] = there.Sub(got)
-		default:
-			offsets[n.GetName()] = 0
-		}
+		// The requests are concurrent, because a partitioned node would use up the timeout.
+		requests.Go(func() {
+			sent := time.Now()
+			response, err := cl.Operator().Node(ctx, n.GetName())
+			got := time.Now()
+			if err != nil || response.GetWallClock() == nil {
+				return // the members and nats checks report unreachable nodes
+			}
+			there := response.GetWallClock().AsTime()
+			mu.Lock()
+			defer mu.Unlock()
+			offsets[n.GetName()] = min(there.Sub(sent), 0) + max(there.Sub(got), 0)
+		})
 	}
+	requests.Wait()
 	return offsets
 }
 
@@ -161,6 +164,7 @@ func checkCluster(st *clusterStatus, clocks map[string]time.Duration, now time.T
 	j.members()
 	j.leadership()
 	j.tolerance()
+	firstPerNode := len(j.Checks)
 	j.equal("versions", "finish the upgrade: restart the remaining nodes with the new binary, one at a time", func(n *coorddv1.NodeStatus) map[string]string {
 		return map[string]string{"version": n.GetVersion()}
 	})
@@ -171,10 +175,22 @@ func checkCluster(st *clusterStatus, clocks map[string]time.Duration, now time.T
 	j.nats()
 	j.disk()
 	j.certificates(now)
+	j.noteUnchecked(j.Checks[firstPerNode:])
 	j.roundTrips()
 	j.broadcast()
 	j.domain()
 	return &j.checkReport
+}
+
+// noteUnchecked names the unreachable nodes in the checks that passed without them. A full disk or
+// an expired certificate may be the reason that such a node is down.
+func (j *clusterChecker) noteUnchecked(checks []namedCheck) {
+	down := namesIn(slices.DeleteFunc(slices.Clone(j.st.Nodes), (*coorddv1.NodeStatus).GetReachable))
+	for i := range checks {
+		if len(down) > 0 && checks[i].Result == checkOK {
+			checks[i].Message += " (" + enumerate(down, "and") + " not checked)"
+		}
+	}
 }
 
 // finding adds a check result that lists the problems in troubles. If troubles is empty, the check
@@ -363,6 +379,10 @@ func (j *clusterChecker) commits() {
 		if stall := n.GetCommitStall(); stall != nil {
 			troubles = append(troubles, fmt.Sprintf("%s has seen no commit for %v, although entries are waiting", n.GetName(), stall.AsDuration().Round(time.Second)))
 		}
+	}
+	if len(troubles) == 0 && !j.st.led() {
+		j.add("commits", checkWarn, "no write can commit without a leader", "")
+		return
 	}
 	j.finding("commits", checkFail, troubles, "none stalled",
 		"check the disks of all nodes with `coordd check disk`, and the network between them for packet loss or a wrong MTU")

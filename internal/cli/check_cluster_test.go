@@ -48,7 +48,8 @@ func TestCheckClusterFindings(t *testing.T) {
 		"a majority is down": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			n[2].Role, n[2].Leader = "candidate", ""
 			return n[2:]
-		}, 0, "leader fail no leader;tolerance fail 1/3 voters up, no quorum;round-trips warn no measurements from a leader"},
+		}, 0, "leader fail no leader;tolerance fail 1/3 voters up, no quorum;round-trips warn no measurements from a leader;" +
+			"commits warn without a leader;disk ok (n1 and n2 not checked)"},
 		"alone": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			n[0].Active, n[0].Members, n[0].Peers = []string{"n1"}, n[0].Members[:1], nil
 			return n[:1]

@@ -162,6 +162,9 @@ func (n *nodeProbe) fetch(ctx context.Context) (*checkReport, error) {
 	if err != nil {
 		return nil, n.explainNoResponse(err)
 	}
+	if resp.StatusCode == http.StatusBadRequest && strings.HasPrefix(string(body), "HTTPS required") {
+		return nil, unreachablef("the node at %s requires TLS; use https:// in --http-url, and set --tls-ca", n.url)
+	}
 	report, whole := readReadiness(string(body))
 	if !whole || resp.StatusCode != map[checkResult]int{checkOK: http.StatusOK, checkFail: http.StatusServiceUnavailable}[report.Result] {
 		return nil, unreachablef("unexpected response from %s (%q): not a coordd node; set --http-url to the node's --http-listen address", n.url, resp.Status)
@@ -195,6 +198,12 @@ func (n *nodeProbe) explainNoResponse(err error) error {
 	return unreachablef("failed to connect to %s: %w; check that the node is running and that --http-url matches its --http-listen", n.url, err)
 }
 
+// readinessAdvice has the remedies for failed checks. /readyz is public, so the node does not name
+// the members that are down.
+var readinessAdvice = map[string]string{
+	"read": "if this persists, the cluster has no quorum or this node is partitioned; `coordd check cluster` shows the cause, and needs no leader",
+}
+
 // readReadiness parses the body of /readyz, whose lines are "[+]name ok" or "[-]name failed:
 // reason". whole reports whether the body ends with a node's summary line. The body may come from
 // any server, so all text is escaped before it reaches the terminal.
@@ -207,7 +216,7 @@ func readReadiness(body string) (r *checkReport, whole bool) {
 			r.add(columnText(name), checkOK, "", "")
 		} else if failed, ok := strings.CutPrefix(line, "[-]"); ok {
 			name, why, _ := strings.Cut(failed, " failed: ")
-			r.add(columnText(name), checkFail, escapeControls(why), "")
+			r.add(columnText(name), checkFail, escapeControls(why), readinessAdvice[name])
 		}
 	}
 	return r, strings.HasSuffix(body, "\nreadyz check passed\n") || strings.HasSuffix(body, "\nreadyz check failed\n")

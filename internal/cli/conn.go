@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"time"
 
@@ -307,8 +308,15 @@ func (c *clientFlags) explain(at *natsconn.Fault) *failure {
 	default:
 		f.err = fmt.Errorf("failed to connect to %s: %s", at.URL, at.Why())
 	}
+	if at.Kind == natsconn.Absent && serviceURL.MatchString(at.URL) {
+		f.err = fmt.Errorf("failed to connect to %s; a Kubernetes Service needs a ready pod, and no pod is ready without a quorum: "+
+			"run `kubectl exec POD -- coordd status`", at.URL)
+	}
 	return f
 }
+
+// serviceURL matches the URL of a Kubernetes Service, but not that of a pod.
+var serviceURL = regexp.MustCompile(`://[\w-]+\.[\w-]+\.svc([.:]|$)`)
 
 // retry calls f until it succeeds, returns again == false, or ctx is done. The backoff doubles up
 // to 100 ms.

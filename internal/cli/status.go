@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -61,6 +62,11 @@ type clusterStatus struct{ *document.Status }
 // clusterStatus queries all nodes.
 func (c *clientFlags) clusterStatus(ctx context.Context, cl *client.Client) (*clusterStatus, error) {
 	nodes, err := cl.Operator().Nodes(ctx)
+	if denied, ok := errors.AsType[*client.Error](err); ok && denied.Code == coorddv1.CodeDenied {
+		f := rejection(err, denied)
+		f.message = withReason(strings.TrimSuffix(f.message, codeSuffix(denied.Code)), c.probeLeader(ctx, cl)) + codeSuffix(denied.Code)
+		return nil, f
+	}
 	if err != nil {
 		return nil, c.noNode(err, err)
 	}
