@@ -147,3 +147,39 @@ func TestLoginSelectsTheUsersNamespace(t *testing.T) {
 		b.holds(`location.hash.includes('namespace=red') && [...document.querySelectorAll('#namespace option')].map(o => o.value).join() === ` + quoted(want))
 	}
 }
+
+func TestConsoleOpensOnNamespaceInUse(t *testing.T) {
+	c := startWithUsers(t, testenv.DefaultProfile(t), `users:
+- {user: root, password: pw, namespaces: ["*"], admin: true}
+- {user: admin, password: pw, namespaces: [default], admin: true}
+`)
+	in := func(namespace string) *client.Client {
+		return c.clientAs("root", "pw", client.WithNamespace(namespace))
+	}
+	createSequence := func(namespace string) {
+		cl := in(namespace)
+		_, err := cl.Sequence(t.Context(), "tickets")
+		testenv.Must(t, err)
+		testenv.Must(t, cl.Close())
+	}
+	opensOn := func(name, user, hash, want string) {
+		t.Run(name, func(t *testing.T) {
+			b := openAs(t, testenv.User{Name: user, Password: "pw"}, c.Members[0].HTTPURL+"/"+hash)
+			b.holds(`document.querySelector('#where:not([aria-busy]) select') !== null`)
+			if got := eval[string](b, `new URLSearchParams(location.hash.split('?')[1]).get('namespace') ?? 'default'`); got != want {
+				t.Errorf("the console opened on namespace %q, want %q", got, want)
+			}
+		})
+	}
+	opensOn("empty cluster", "root", "", "default")
+	createSequence("archive")
+	opensOn("only a sequence", "root", "", "archive")
+	_, err := in("billing").Lock(t.Context(), "invoices")
+	testenv.Must(t, err)
+	opensOn("busiest", "root", "", "billing")
+	opensOn("own namespace is unused", "admin", "", "billing")
+	opensOn("link to a namespace", "root", "#/locks?namespace=default", "default")
+	opensOn("link to a lock", "root", "#/locks/invoices", "default")
+	createSequence("default")
+	opensOn("default is in use", "root", "", "default")
+}

@@ -3,6 +3,7 @@ package browser
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"slices"
 	"syscall"
 	"testing"
@@ -35,16 +36,27 @@ func (b *tab) showsDown(n node, since time.Time) {
 }
 
 // commits returns the start of each step of the chart that has a commit latency.
-func commits(url string) (steps []string, err error) {
-	code, body := testenv.Get(url + "/api/v1/activity")
+func (c *cluster) commits(url string) (steps []string, err error) {
+	web := c.Profile.HTTPClient(c.Profile.Operator)
+	web.Timeout = testenv.Timeout
+	defer web.CloseIdleConnections()
+	response, err := web.Get(url + "/api/v1/activity")
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil {
+		return nil, err
+	}
 	var activity struct {
 		Samples []struct {
 			At  string
 			P99 string `json:"commit_p99"`
 		}
 	}
-	if err := json.Unmarshal([]byte(body), &activity); err != nil || code != 200 {
-		return nil, fmt.Errorf("status %d: %s", code, body)
+	if err := json.Unmarshal(body, &activity); err != nil || response.StatusCode != 200 {
+		return nil, fmt.Errorf("status %d: %s", response.StatusCode, body)
 	}
 	for _, s := range activity.Samples {
 		if s.P99 != "0s" {
@@ -55,10 +67,10 @@ func commits(url string) (steps []string, err error) {
 }
 
 // awaitCommits waits until a node's chart has a commit latency, including the given steps.
-func awaitCommits(t *testing.T, n node, want ...string) (steps []string) {
-	t.Helper()
-	testenv.Must(t, testenv.Poll("the commit latency on "+n.Name, func() (err error) {
-		steps, err = commits(n.HTTPURL)
+func (c *cluster) awaitCommits(n node, want ...string) (steps []string) {
+	c.t.Helper()
+	testenv.Must(c.t, testenv.Poll("the commit latency on "+n.Name, func() (err error) {
+		steps, err = c.commits(n.HTTPURL)
 		if err == nil && (len(steps) == 0 || slices.ContainsFunc(want, func(at string) bool { return !slices.Contains(steps, at) })) {
 			err = fmt.Errorf("got %v, want %v", steps, want)
 		}
@@ -72,26 +84,27 @@ func awaitCommits(t *testing.T, n node, want ...string) (steps []string) {
 func TestConsoleThroughOutage(t *testing.T) {
 	for name, sig := range map[string]syscall.Signal{"killed": syscall.SIGKILL, "paused": syscall.SIGSTOP} {
 		t.Run(name, func(t *testing.T) {
-			// The console's login requires a quorum, so a tab that is opened during the outage cannot
-			// log in. The test therefore uses the plain profile.
-			c := startNodes(t, testenv.Plain(), 3)
+			c := startCluster(t)
 			holder := c.client(client.WithOwner("holder"), client.WithTTL(10*time.Minute))
 			_, err := holder.Lock(t.Context(), "before")
 			testenv.Must(t, err)
 			nodes := c.leaderFirst()
 			url := nodes[2].HTTPURL
-			history := awaitCommits(t, nodes[0])
+			history := c.awaitCommits(nodes[0])
 
-			early := open(t, url)
+			early := openAs(t, c.Profile.Operator, url)
 			early.shows("#members", "Healthy: 3/3 nodes up")
 			early.shows("#view tbody", "before")
 			early.titled("Healthy")
-			early.holds(`!document.getElementById('member-table').checkVisibility() && document.getElementById('who').innerText === ''`)
+			early.holds(`!document.getElementById('member-table').checkVisibility()`)
+			if !c.Profile.Secure() {
+				early.holds(`document.getElementById('who').innerText === ''`)
+			}
 			healthy := early.look()
 
 			first := time.Now()
 			c.fail(sig, nodes[0])
-			for _, next := range []func() *tab{func() *tab { return early }, func() *tab { return open(t, url) }} {
+			for _, next := range []func() *tab{func() *tab { return early }, func() *tab { return openAs(t, c.Profile.Operator, url) }} {
 				b := next()
 				b.shows("#members", "Degraded: 2/3 nodes up, tolerates no failures")
 				b.titled("Degraded")
@@ -100,11 +113,11 @@ func TestConsoleThroughOutage(t *testing.T) {
 				b.holds(`!document.querySelector('.old')`)
 			}
 			degraded := early.look()
-			awaitCommits(t, nodes[2], history...)
+			c.awaitCommits(nodes[2], history...)
 
 			second := time.Now()
 			c.fail(sig, nodes[1])
-			for _, next := range []func() *tab{func() *tab { return early }, func() *tab { return open(t, url) }} {
+			for _, next := range []func() *tab{func() *tab { return early }, func() *tab { return openAs(t, c.Profile.Operator, url) }} {
 				b := next()
 				b.shows("#members", "No quorum: 1/3 nodes up, 2 needed")
 				b.shows("#members", "Locks cannot be acquired or renewed. Holders stop when their TTL ends.")
@@ -120,7 +133,7 @@ func TestConsoleThroughOutage(t *testing.T) {
 					t.Errorf("states look alike: %q, %q, %q", healthy[i], degraded[i], down)
 				}
 			}
-			awaitCommits(t, nodes[2], history...)
+			c.awaitCommits(nodes[2], history...)
 
 			// The age of the data advances, but the holder's countdown does not.
 			early.click("#view tbody a", "before")
@@ -138,9 +151,9 @@ func TestConsoleThroughOutage(t *testing.T) {
 			early.shows("#members", "Healthy: 3/3 nodes up")
 			early.holds(`!document.querySelector('.old') && !document.getElementById('member-table').checkVisibility()`)
 			// The history also outlives the only node that ran throughout.
-			awaitCommits(t, nodes[0], history...)
+			c.awaitCommits(nodes[0], history...)
 			c.fail(sig, nodes[2])
-			awaitCommits(t, nodes[0], history...)
+			c.awaitCommits(nodes[0], history...)
 			early.shows("#members", "This node is unreachable")
 			early.titled("Node unreachable")
 		})

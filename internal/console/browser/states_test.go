@@ -38,6 +38,9 @@ func TestConsoleShowsFailureStates(t *testing.T) {
 		"bound":        {[]string{member("n1", "leader", `,"version":"2"`), member("n2", "follower", ""), member("n3", "", `,"reachable":false,"down_since":"2026-01-02T03:04:05Z","down_since_exact":false`)}, []string{"down since at least", "mixed versions 2, 1"}, "SERVING"},
 		"alone":        {[]string{member("n1", "leader", "")}, []string{"Healthy: 1/1 nodes up, tolerates no failures"}, "SERVING"},
 		"bootstrap":    {[]string{member("n1", "follower", `,"first_start":"bootstrap requires all members in --peers: n2 is missing"`), silent("n2")}, []string{"n2 is missing."}, "NO_QUORUM"},
+		"handshake":    {[]string{member("n1", "candidate", `,"links":[{"name":"n2","address":"b:1","error":"TLS handshake with b:1: expired"}]`), silent("n2")}, []string{"n1 cannot reach n2 at b:1: expired"}, "NO_QUORUM"},
+		"reload":       {[]string{member("n1", "leader", `,"tls":{"reload_error":"bad key"}`)}, []string{"Warning", "would fail to restart: bad key"}, "SERVING"},
+		"expired CA":   {[]string{member("n1", "leader", `,"certificate_end":"2020-01-02T03:04:05Z","tls":{"expiring_ca":"CN=root"}`)}, []string{"(CN=root) that has expired"}, "SERVING"},
 		"another NATS": {[]string{member("n1", "leader", ""), member("n2", "follower", `,"told_by":"n1"`), member("n3", "follower", "")}, []string{"n2 is running according to n1"}, "SERVING"},
 	} {
 		t.Run(name, func(t *testing.T) {

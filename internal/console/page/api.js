@@ -39,10 +39,10 @@ export const address = (path, params = {}) => `api/v1${path}?${new URLSearchPara
  * request sends a GET, or a POST if there is a body.
  * @param {string} path below /api/v1
  * @param {Record<string, string | number>} [params] those that are "" are left out
- * @param {{body?: object, signal?: AbortSignal, timeout?: number, anonymous?: boolean}} options
+ * @param {{body?: object, signal?: AbortSignal, timeout?: number, credentials?: Record<string, string>}} options
  * @returns {Promise<any>}
  */
-export async function request(path, params, { body, signal, timeout = 15_000, anonymous = false } = {}) {
+export async function request(path, params, { body, signal, timeout = 15_000, credentials = authorization() } = {}) {
   const limit = new AbortController()
   const stop = () => limit.abort()
   signal?.addEventListener('abort', stop)
@@ -50,7 +50,7 @@ export async function request(path, params, { body, signal, timeout = 15_000, an
   try {
     const response = await fetch(address(path, params), {
       method: body ? 'POST' : 'GET', body: body && JSON.stringify(body), signal: limit.signal,
-      headers: { ...!anonymous && authorization(), ...body && { 'Content-Type': 'application/json' } },
+      headers: { ...credentials, ...body && { 'Content-Type': 'application/json' } },
     })
     const text = await response.text()
     if (fromProxy(response)) throw new Error(`HTTP status ${response.status}`)

@@ -38,6 +38,7 @@ export function assess(state, st) {
   const down = nodes.filter(n => !n.reachable).map(n => n.name)
   const troubles = st ? nodes.flatMap(n => about(n, st)) : []
   if (down.length > 0) troubles.push({ text: `${list(down)} ${down.length > 1 ? 'are' : 'is'} unreachable. Start any stopped node. If a node is running, run this on its host:`, run: 'coordd check' })
+  troubles.push(...nodes.filter(n => !n.reachable || !leader).flatMap(n => linkFailure(n, nodes)))
   /** @type {(level: Assessment['level'], label: string, detail: string, impact?: string) => Assessment} */
   const result = (level, label, detail, impact) => ({ level, label, headline: detail ? `${label}: ${detail}` : label, impact, troubles })
 
@@ -65,6 +66,19 @@ export function assess(state, st) {
 }
 
 /**
+ * linkFailure reports why connections to a member fail, which distinguishes a stopped node from a
+ * problem with DNS, a firewall or a certificate.
+ * @param {Member} to @param {Member[]} nodes @returns {Trouble[]}
+ */
+function linkFailure(to, nodes) {
+  for (const from of nodes) {
+    const link = from.links.find(l => l.name === to.name && !l.connected && l.error)
+    if (link) return [{ text: `${from.name} cannot reach ${to.name} at ${link.address}: ${link.error.split(`${link.address}: `).at(-1)}.` }]
+  }
+  return []
+}
+
+/**
  * about lists the problems of one member.
  * @param {Member} n @param {Status} st @returns {Trouble[]}
  */
@@ -83,8 +97,22 @@ function about(n, st) {
   for (const why of n.refused_by) report(!n.first_start, `is rejected by ${why}.`)
   const peers = n.peers.filter(p => !p.connected && st.nodes.some(m => m.name === p.name && m.reachable)).map(p => p.name)
   report(n.role === 'leader' && peers.length > 0, `cannot reach ${list(peers)}.`)
-  const ends = n.certificate_end ? (Date.parse(n.certificate_end) - Date.now()) / 1000 : Infinity
-  report(ends < 14 * 86400, ends < 0 ? 'has an expired certificate.' : `has a certificate that expires in ${span(ends)}. Issue a new one:`, `coordd pki issue --name ${quote(n.name)} --host ADDRESS`)
+  return [...all, ...certificateTroubles(n)]
+}
+
+/** @param {Member} n @returns {Trouble[]} */
+function certificateTroubles({ name, certificate_end: end, tls }) {
+  /** @type {Trouble[]} */
+  const all = []
+  /** @param {string | undefined} at @param {string} what @param {string} remedy */
+  const reportExpiry = (at, what, remedy, run = '') => {
+    const left = at ? (Date.parse(at) - Date.now()) / 1000 : Infinity
+    if (left < 14 * 86400) all.push({ text: `${name} ${what} that ${left < 0 ? 'has expired' : `expires in ${span(left)}`}. ${remedy}`, run })
+  }
+  if (tls?.expiring_ca) reportExpiry(end, `depends on a CA certificate (${tls.expiring_ca})`, 'Renew or rotate the CA.')
+  else reportExpiry(end, 'has a certificate', 'Issue a new one:', `coordd pki issue --name ${quote(name)} --host ADDRESS`)
+  reportExpiry(tls?.external_end, 'uses external NATS with a certificate', 'Renew that certificate.')
+  if (tls?.reload_error) all.push({ text: `${name} cannot reload its certificates, and would fail to restart: ${tls.reload_error}.` })
   return all
 }
 

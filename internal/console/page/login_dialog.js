@@ -1,18 +1,40 @@
 // The login dialog.
 
 import { APIError, request } from './api.js'
-import { login, logOut, saveLogin } from './credentials.js'
+import { saveLogin } from './credentials.js'
 import { el, show } from './dom.js'
 
 /** @param {string} text */
 const base64 = text => btoa(String.fromCharCode(...new TextEncoder().encode(text)))
 
 /**
+ * verify returns null if the node accepts the credentials, and otherwise the error. Neither request
+ * needs a leader. /status also works while the state machine is blocked, and /namespaces covers a
+ * NATS account that does not import the status subject.
+ * @param {string} header the value of the Authorization header
+ * @returns {Promise<APIError | null>}
+ */
+async function verify(header) {
+  let failure = null
+  for (const path of ['/status', '/namespaces']) {
+    try {
+      await request(path, {}, { credentials: { Authorization: header } })
+      return null
+    } catch (err) {
+      if (!(err instanceof APIError)) throw err
+      if (err.status === 403 && err.code === 'DENIED') return null // a valid login without this permission
+      if (err.status < 500) return err
+      failure = err
+    }
+  }
+  return failure
+}
+
+/**
  * logIn prompts for credentials, and calls done when the node has accepted them.
  * @param {() => void} done
  */
 export function logIn(done) {
-  const before = login()
   const errorBox = el('p.refused', { role: 'alert' })
   const field = (/** @type {string} */ label, /** @type {Record<string, unknown>} */ props) =>
     el('label', null, label, el('input', { spellcheck: 'false', autocapitalize: 'off', ...props }))
@@ -36,17 +58,13 @@ export function logIn(done) {
       return
     }
     const who = token ? { name: 'token', header: `Bearer ${token}` } : { name, header: `Basic ${base64(`${name}:${password}`)}` }
-    saveLogin(who)
-    try {
-      await request('/locks', { limit: 1 })
-    } catch (err) {
-      if (err instanceof APIError && err.status !== 403) { // 403 means that the credentials are valid but lack access to this namespace
-        if (before) saveLogin(before)
-        else logOut()
-        show(errorBox, `${err.status === 401 ? 'Invalid credentials' : 'Failed to verify the credentials'}: ${err.message}`)
-        return
-      }
+    const failure = await verify(who.header)
+    if (!dialog.open) return // canceled in the meantime
+    if (failure) {
+      show(errorBox, `${failure.status === 401 ? 'Invalid credentials' : 'Failed to verify the credentials'}: ${failure.message}`)
+      return
     }
+    saveLogin(who)
     dialog.close()
     done()
   }

@@ -3,6 +3,8 @@
 
 import { APIError, request } from './api.js'
 import { el, show } from './dom.js'
+import { leaderless } from './quorum.js'
+import { parse } from './route.js'
 
 /** @typedef {import('./find_types').NamespaceList} NamespaceList */
 
@@ -17,6 +19,7 @@ export function mountNamespaces(form, onChoose) {
   /** @type {NamespaceList | null} */
   let list = null
   let loading = new AbortController()
+  let opening = true // the page leaves an unused namespace only once, never while the user watches it
 
   const choose = () => {
     const { value } = /** @type {HTMLInputElement | HTMLSelectElement} */ (form.querySelector('#namespace'))
@@ -38,21 +41,32 @@ export function mountNamespaces(form, onChoose) {
     if (menu.value !== current) menu.value = current
   }
 
-  /** reload requests the list. A user who may not read "default" moves to a namespace of their own. */
   async function reload() {
     loading.abort()
     const { signal } = loading = new AbortController()
-    try {
-      list = await request('/namespaces', { namespace: selected, limit: 1000 }, { signal })
-    } catch (err) {
-      if (signal.aborted) return
-      if (!(err instanceof APIError)) throw err
-      list = null // the main view reports the error
-    }
+    form.setAttribute('aria-busy', 'true')
+    await load(signal)
+    if (!signal.aborted) form.removeAttribute('aria-busy')
+  }
+
+  /**
+   * load requests the list, and leaves a default namespace that is unreadable or unused.
+   * @param {AbortSignal} signal
+   */
+  async function load(signal) {
+    const requested = selected
+    const response = await listFrom(requested, signal)
     if (signal.aborted) return
+    list = response
     draw()
-    const home = list && homeOf(list)
-    if (home && home !== 'default' && (selected === '' || selected === 'default')) onChoose(home, true)
+    if (!list) return
+    const inUse = opening && isUnspecific() ? await replacementOf(list, signal) : ''
+    if (signal.aborted || selected !== requested) return
+    // A node that restarted during an outage may not know the namespaces yet.
+    if (!leaderless()) opening = false
+    const home = homeOf(list)
+    if (inUse && isUnspecific()) onChoose(inUse, true)
+    else if (home && home !== 'default' && (selected === '' || selected === 'default')) onChoose(home, true)
   }
 
   form.onchange = choose
@@ -74,9 +88,62 @@ export function mountNamespaces(form, onChoose) {
 }
 
 /**
- * homeOf returns the request's namespace, or the first readable one if the user may not read it.
+ * listFrom requests the list, and returns null after an error, which the main view reports.
+ * @param {string} namespace @param {AbortSignal} signal
+ * @returns {Promise<NamespaceList | null>}
+ */
+async function listFrom(namespace, signal) {
+  try {
+    return await request('/namespaces', { namespace, limit: 1000 }, { signal })
+  } catch (err) {
+    if (signal.aborted || err instanceof APIError) return null
+    throw err
+  }
+}
+
+/** isUnspecific reports whether the URL selects nothing that belongs to one namespace. */
+function isUnspecific() {
+  const { namespace, name, find, page } = parse(location.hash)
+  return !namespace && !name && !find && !page
+}
+
+/** @param {NamespaceList['namespaces'][number]} namespace */
+const usage = ({ totals }) => totals ? Number(totals.locks) + Number(totals.sessions) : 0
+
+/** @param {NamespaceList['namespaces']} namespaces */
+const busiestFirst = namespaces => [...namespaces].sort((a, b) => usage(b) - usage(a))
+
+const maxProbed = 10 // namespaces
+
+/**
+ * replacementOf returns the busiest namespace in use if the request's namespace is unused, or "".
+ * @param {NamespaceList} list @param {AbortSignal} signal
+ */
+async function replacementOf({ namespaces, current }, signal) {
+  const others = busiestFirst(namespaces.filter(n => n.name !== current && n.totals))
+  if (others.length === 0) return ''
+  for (const n of [...namespaces.filter(n => n.name === current), ...others.slice(0, maxProbed)]) {
+    if (usage(n) > 0 || await mayHaveRecords(n.name, signal)) return n.name === current ? '' : n.name
+  }
+  return ''
+}
+
+/**
+ * mayHaveRecords returns false if a namespace has no sequences or jobs, which the totals omit.
+ * @param {string} namespace @param {AbortSignal} signal
+ */
+async function mayHaveRecords(namespace, signal) {
+  const counts = await Promise.allSettled(['sequences', 'jobs'].map(async kind => {
+    const page = await request(`/stale/${kind}`, { namespace, limit: 1 }, { signal })
+    return page[kind].length
+  }))
+  return counts.some(c => c.status === 'rejected' || c.value > 0)
+}
+
+/**
+ * homeOf returns the request's namespace, or the busiest readable one if the user may not read it.
  * @param {NamespaceList} list
  */
 function homeOf({ namespaces, current, next_page_token: more }) {
-  return more || namespaces.some(n => n.name === current) ? current : namespaces[0]?.name
+  return more || namespaces.some(n => n.name === current) ? current : busiestFirst(namespaces)[0]?.name
 }

@@ -19,7 +19,7 @@ export const leaderless = () => quorum.health !== null && quorum.health.state !=
 async function poll(first) {
   const before = quorum.health
   try {
-    quorum.health = await request('/health', {}, { timeout, anonymous: true })
+    quorum.health = await request('/health', {}, { timeout, credentials: {} })
   } catch {
     quorum.health = null // the views report the error
   }
