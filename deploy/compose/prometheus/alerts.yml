@@ -1,12 +1,17 @@
-# Alert rules for coordd. docs/alerts.md has a runbook for each. Use one job per cluster. Values
-# that are equal on all nodes are aggregated with max or min.
+# Alert rules for coordd. docs/alerts.md has a runbook for each. Use one job per cluster.
+#
+# Alertmanager routes by target labels, so a rule aggregates its result `without` the labels of a
+# node. Other labels, such as a zone, may also differ between nodes. A condition on the whole
+# cluster therefore matches `on` the labels that identify the cluster.
 groups:
   - name: coordd
     rules:
 
       # Availability and failure tolerance.
       - alert: CoorddNoLeader
-        expr: max by (job) (coordd_has_leader) == 0
+        expr: |
+          max without (instance, pod) (coordd_has_leader) == 0
+          unless on (cluster, namespace, job) coordd_has_leader == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -14,20 +19,34 @@ groups:
           description: "No node of {{ $labels.job }} has a leader. Locks and IDs cannot be issued, and holders lose their locks when their TTL expires."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddnoleader
       - alert: CoorddNoMajority # fires even if no node is left to report the missing leader
+        # Service discovery drops the target of a deleted pod, so the rule also counts the voters.
         expr: |
-          sum by (job) (up{job=~"coordd.*"}) <= count by (job) (up{job=~"coordd.*"}) / 2
-          unless on (job) max by (job) (coordd_has_leader) == 1
+          group without (instance, pod) (up{job=~"coordd.*"}) * on (cluster, namespace, job) group_left () (
+            sum by (cluster, namespace, job) (up{job=~"coordd.*"})
+            <= max by (cluster, namespace, job) (coordd_voters or count by (cluster, namespace, job) (up{job=~"coordd.*"})) / 2)
+          unless on (cluster, namespace, job) coordd_has_leader == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has lost quorum"
           description: "Only {{ $value }} nodes of {{ $labels.job }} are up, which is not a quorum, and none has a leader. Locks and IDs cannot be issued."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddnomajority
+      - alert: CoorddMetricsAbsent
+        # absent() would drop the labels, and would stay silent while any other cluster has metrics.
+        expr: |
+          group without (instance, pod) (last_over_time(coordd_has_leader[7d]))
+          unless on (cluster, namespace, job) coordd_has_leader
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} reports no metrics"
+          description: "No node of {{ $labels.job }} reports metrics. Either all nodes are gone, or Prometheus cannot scrape them."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddmetricsabsent
       - alert: CoorddCommitsStalled
         # Leaders that step down in turn would reset the timer of a rule without the range.
         expr: |
-          max by (job) (max_over_time(coordd_commits_stalled[1m])) == 1
-          unless on (job) max by (job) (changes(coordd_commit_index[1m])) > 0
+          max without (instance, pod) (max_over_time(coordd_commits_stalled[1m])) == 1
+          unless on (cluster, namespace, job) changes(coordd_commit_index[1m]) > 0
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -36,8 +55,8 @@ groups:
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddcommitsstalled
       - alert: CoorddStandbyHasNewestLog
         expr: |
-          sum by (job) (increase(coordd_standby_refusals_total[2m])) > 2
-          and on (job) max by (job) (coordd_has_leader) == 0
+          sum without (instance, pod) (increase(coordd_standby_refusals_total[2m])) > 2
+          and on (cluster, namespace, job) max by (cluster, namespace, job) (coordd_has_leader) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -52,8 +71,22 @@ groups:
           summary: "{{ $labels.instance }} cannot be scraped"
           description: "Node {{ $labels.instance }} of {{ $labels.job }} is not responding on its HTTP address."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddnodedown
+      - alert: CoorddNodeMissing
+        # The leader's count takes precedence, because a partitioned node can miss a scale-down.
+        expr: |
+          max without (instance, pod) (coordd_voters)
+          - on (cluster, namespace, job) group_left () count by (cluster, namespace, job) (up{job=~"coordd.*"}) > 0
+          unless on (cluster, namespace, job)
+            max by (cluster, namespace, job) (coordd_voters and coordd_is_leader == 1)
+            <= count by (cluster, namespace, job) (up{job=~"coordd.*"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has fewer scrape targets than voters"
+          description: "{{ $value }} voters of {{ $labels.job }} have no scrape target. Their pods may be deleted or Pending."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddnodemissing
       - alert: CoorddMemberUnreachable
-        expr: max by (job) (coordd_members_unreachable) > 0
+        expr: max without (instance, pod) (coordd_members_unreachable) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -62,7 +95,7 @@ groups:
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddmemberunreachable
       - alert: CoorddNoFailureTolerance
         # Only the leader knows which members are reachable; a partitioned node reports 0.
-        expr: max by (job) (coordd_failure_tolerance == 0 and coordd_is_leader == 1 and coordd_voters > 1)
+        expr: max without (instance, pod) (coordd_failure_tolerance == 0 and coordd_is_leader == 1 and coordd_voters > 1)
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -70,7 +103,7 @@ groups:
           description: "{{ $labels.job }} has a bare quorum. Losing one more member makes the cluster unavailable."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddnofailuretolerance
       - alert: CoorddLeaderChanges
-        expr: max by (job) (increase(coordd_leader_changes_total[15m])) > 5
+        expr: max without (instance, pod) (increase(coordd_leader_changes_total[15m])) > 5
         labels: {severity: warning}
         annotations:
           summary: "Frequent leader changes on {{ $labels.job }}"
@@ -86,8 +119,8 @@ groups:
       - alert: CoorddSlowRoundTrips
         # A TLS connection needs three round trips within half of the minimum election timeout.
         expr: |
-          histogram_quantile(0.99, sum by (job, instance, peer, le) (rate(coordd_peer_round_trip_seconds_bucket[5m])))
-          > on (job, instance) group_left () coordd_election_timeout_seconds / 6
+          histogram_quantile(0.99, sum without (transport) (rate(coordd_peer_round_trip_seconds_bucket[5m])))
+          > ignoring (peer) group_left () coordd_election_timeout_seconds / 6
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -105,7 +138,7 @@ groups:
 
       # Performance.
       - alert: CoorddProposalsFail
-        expr: 'sum by (job) (increase(coordd_proposals_total{result=~"leadership_lost|busy"}[5m])) > 10'
+        expr: 'sum without (instance, pod, result) (increase(coordd_proposals_total{result=~"leadership_lost|busy"}[5m])) > 10'
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -113,7 +146,9 @@ groups:
           description: "{{ $value | humanize }} proposals in 5 minutes were rejected because of overload or lost in a leader change."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddproposalsfail
       - alert: CoorddApplyLag
-        expr: max by (job) (coordd_commit_index) - on (job) group_right () coordd_applied_index > 10000
+        expr: |
+          max by (cluster, namespace, job) (coordd_commit_index)
+          - on (cluster, namespace, job) group_right () coordd_applied_index > 10000
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -122,7 +157,7 @@ groups:
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddapplylag
       - alert: CoorddSlowRequests
         expr: |
-          histogram_quantile(0.99, sum by (job, op, le) (
+          histogram_quantile(0.99, sum without (instance, pod, code) (
             rate(coordd_request_duration_seconds_bucket{code="OK", op!~"member[.].*|leader[.].*|snapshot[.].*"}[5m]))) > 0.25
         for: 5m
         labels: {severity: warning}
@@ -131,7 +166,7 @@ groups:
           description: "The p99 latency of {{ $labels.op }} requests is {{ $value | humanizeDuration }}."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddslowrequests
       - alert: CoorddRefusals
-        expr: sum by (job, kind) (increase(coordd_quota_refusals_total[5m])) > 10
+        expr: sum without (instance, pod) (increase(coordd_quota_refusals_total[5m])) > 10
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -149,7 +184,7 @@ groups:
           description: "A log write on {{ $labels.instance }} is taking too long or is waiting for disk space. The node cannot lead until the write completes."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coordddiskstalled
       - alert: CoorddDiskSlow
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(coordd_log_sync_duration_seconds_bucket[5m]))) > 0.1
+        expr: histogram_quantile(0.99, rate(coordd_log_sync_duration_seconds_bucket[5m])) > 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -172,6 +207,32 @@ groups:
           summary: "The log of {{ $labels.instance }} is not being compacted"
           description: "The log has {{ $value | humanize }} entries. Either snapshots are failing, or a lagging member is blocking compaction."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddlognotcut
+
+      # Backups. The chart replaces the limit of 26 hours.
+      - alert: CoorddBackupsStopped
+        expr: |
+          group without (instance, pod, scheduled) (coordd_backup_last_success_timestamp_seconds)
+          * on (cluster, namespace, job) group_left ()
+            (time() - max by (cluster, namespace, job) (coordd_backup_last_success_timestamp_seconds > 0))
+          > 26 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Backups of {{ $labels.job }} have stopped"
+          description: "The last successful backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddbackupsstopped
+      - alert: CoorddNoBackup
+        # The chart's ServiceMonitor adds the label `scheduled` if backups are enabled. The ranges
+        # keep a restart from resetting the timer.
+        expr: |
+          group without (instance, pod, scheduled) (last_over_time(coordd_backup_last_success_timestamp_seconds{scheduled="true"}[1h]))
+          unless on (cluster, namespace, job) max_over_time(coordd_backup_last_success_timestamp_seconds[1h]) > 0
+        for: 26h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has no successful backup"
+          description: "Backups of {{ $labels.job }} are scheduled, but none has succeeded."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddnobackup
 
       # NATS, clocks and certificates.
       - alert: CoorddLeaderWithoutNATS
@@ -203,8 +264,27 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires soon"
-          description: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. Peers and clients will then reject the node."
+          description: "A certificate in the {{ $labels.kind }} chain of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. New TLS connections will then fail."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddcertificateends
+      - alert: CoorddCertificateReloadFailed
+        expr: coordd_tls_reload_failed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reload its certificates"
+          description: "The certificate, key or CA file of {{ $labels.instance }} is unusable. The previous certificates remain in use, and the node would fail to restart."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddcertificatereloadfailed
+      - alert: CoorddHandshakesFail
+        # Any client or port scanner can fail a handshake, so the client listeners have a threshold.
+        expr: |
+          increase(coordd_tls_handshake_failures_total{kind!~"nats|http"}[5m]) > 0
+          or increase(coordd_tls_handshake_failures_total[5m]) > 10
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "TLS handshakes of {{ $labels.instance }} are failing: {{ $labels.kind }}"
+          description: "{{ $value | humanize }} handshakes on {{ $labels.kind }} connections of {{ $labels.instance }} failed in 5 minutes."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddhandshakesfail
       - alert: CoorddAccessReloadFailed
         expr: coordd_access_reload_failed == 1
         for: 5m
@@ -216,7 +296,7 @@ groups:
 
       # Client activity.
       - alert: CoorddLocksExpire
-        expr: max by (job) (increase(coordd_lock_expirations_total[5m])) > 20
+        expr: max without (instance, pod) (increase(coordd_lock_expirations_total[5m])) > 20
         labels: {severity: warning}
         annotations:
           summary: "Many locks are expiring on {{ $labels.job }}"
@@ -224,8 +304,8 @@ groups:
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddlocksexpire
       - alert: CoorddWaitersGrow
         expr: |
-          max by (job) (coordd_lock_waiters) > 100
-          and max by (job) (delta(coordd_lock_waiters[10m])) > 50
+          max without (instance, pod) (coordd_lock_waiters) > 100
+          and max without (instance, pod) (delta(coordd_lock_waiters[10m])) > 50
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -233,7 +313,7 @@ groups:
           description: "{{ $value }} requests are waiting for locks, and the number is rising."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddwaitersgrow
       - alert: CoorddMarksNearQuota
-        expr: max by (job) (coordd_mark_quota_used_ratio) > 0.8
+        expr: max without (instance, pod) (coordd_mark_quota_used_ratio) > 0.8
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -241,7 +321,7 @@ groups:
           description: "{{ $value | humanizePercentage }} of a quota is used. At 100%, run-once jobs are rejected."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddmarksnearquota
       - alert: CoorddSequenceNearEnd
-        expr: min by (job) (coordd_sequence_remaining_ratio_min) < 0.1
+        expr: min without (instance, pod) (coordd_sequence_remaining_ratio_min) < 0.1
         for: 1m
         labels: {severity: warning}
         annotations:

@@ -369,3 +369,82 @@ tests:
     promql_expr_test:
       - {expr: 'count by (job) (ALERTS{alertname="CoorddSequenceNearEnd", alertstate="firing"})', eval_time: 5m}
       - {expr: 'count by (job) (ALERTS{alertname="CoorddSequenceNearEnd", alertstate="firing"})', eval_time: 7m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+
+  # All pods are gone, and return later. Near miss: one pod is left.
+  - name: CoorddMetricsAbsent
+    interval: 1m
+    input_series:
+      - {series: 'coordd_has_leader{job="coordd-bad", instance="n1"}', values: '1x5 stale _x6 1x5'}
+      - {series: 'coordd_has_leader{job="coordd-bad", instance="n2"}', values: '1x5 stale _x6 1x5'}
+      - {series: 'coordd_has_leader{job="coordd-near", instance="n1"}', values: '1x5 stale'}
+      - {series: 'coordd_has_leader{job="coordd-near", instance="n2"}', values: '1x20'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddMetricsAbsent", alertstate="firing"})', eval_time: 7m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddMetricsAbsent", alertstate="firing"})', eval_time: 9m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddMetricsAbsent", alertstate="firing"})', eval_time: 14m}
+
+  # One cluster loses two of three pods, and another loses one.
+  - name: CoorddNodeMissing
+    interval: 1m
+    input_series:
+      - {series: 'up{job="coordd-bad", instance="n1"}', values: '1x20'}
+      - {series: 'up{job="coordd-bad", instance="n2"}', values: '1x5 stale'}
+      - {series: 'up{job="coordd-bad", instance="n3"}', values: '1x5 stale'}
+      - {series: 'coordd_voters{job="coordd-bad", instance="n1"}', values: '3x20'}
+      - {series: 'coordd_has_leader{job="coordd-bad", instance="n1"}', values: '1x5 0x15'}
+      - {series: 'up{job="coordd-one", instance="n1"}', values: '1x20'}
+      - {series: 'up{job="coordd-one", instance="n2"}', values: '1x20'}
+      - {series: 'up{job="coordd-one", instance="n3"}', values: '1x5 stale'}
+      - {series: 'coordd_voters{job="coordd-one", instance="n1"}', values: '3x20'}
+      - {series: 'coordd_voters{job="coordd-one", instance="n2"}', values: '3x20'}
+      - {series: 'coordd_is_leader{job="coordd-one", instance="n1"}', values: '1x20'}
+      - {series: 'coordd_has_leader{job="coordd-one", instance="n1"}', values: '1x20'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertstate="firing"})', eval_time: 5m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddNoMajority", alertstate="firing"})', eval_time: 8m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddNodeMissing", alertstate="firing"})', eval_time: 10m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddNodeMissing", alertstate="firing"})', eval_time: 12m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}, {labels: '{job="coordd-one"}', value: 1}]}
+
+  # Five members become three, which n2 misses. Later, n3 returns as the instance n6.
+  - name: no alert after a scale-down or replacement
+    interval: 1m
+    input_series:
+      - {series: 'up{job="coordd-near", instance="n1"}', values: '1x20'}
+      - {series: 'up{job="coordd-near", instance="n2"}', values: '1x20'}
+      - {series: 'up{job="coordd-near", instance="n3"}', values: '1x8 stale'}
+      - {series: 'up{job="coordd-near", instance="n4"}', values: '1x2 stale'}
+      - {series: 'up{job="coordd-near", instance="n5"}', values: '1x2 stale'}
+      - {series: 'up{job="coordd-near", instance="n6"}', values: '_x12 1x8'}
+      - {series: 'coordd_voters{job="coordd-near", instance="n1"}', values: '5x2 3x18'}
+      - {series: 'coordd_voters{job="coordd-near", instance="n2"}', values: '5x20'}
+      - {series: 'coordd_is_leader{job="coordd-near", instance="n1"}', values: '1x20'}
+      - {series: 'coordd_has_leader{job="coordd-near", instance="n1"}', values: '1x20'}
+      - {series: 'coordd_has_leader{job="coordd-near", instance="n3"}', values: '1x8 stale'}
+      - {series: 'coordd_has_leader{job="coordd-near", instance="n4"}', values: '1x2 stale'}
+      - {series: 'coordd_has_leader{job="coordd-near", instance="n5"}', values: '1x2 stale'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertstate="firing"})', eval_time: 8m}
+      - {expr: 'count by (job) (ALERTS{alertstate="firing"})', eval_time: 11m}
+      - {expr: 'count by (job) (ALERTS{alertstate="firing"})', eval_time: 20m}
+
+  # Near miss: the certificate and the key are replaced one after the other.
+  - name: CoorddCertificateReloadFailed
+    interval: 1m
+    input_series:
+      - {series: 'coordd_tls_reload_failed{job="coordd-bad", instance="n1"}', values: '0x5 1x10'}
+      - {series: 'coordd_tls_reload_failed{job="coordd-near", instance="n1"}', values: '0x5 1 0x10'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddCertificateReloadFailed", alertstate="firing"})', eval_time: 7m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddCertificateReloadFailed", alertstate="firing"})', eval_time: 12m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+
+  # Near misses: one burst during a join; an occasional client without the CA.
+  - name: CoorddHandshakesFail
+    interval: 1m
+    input_series:
+      - {series: 'coordd_tls_handshake_failures_total{job="coordd-bad", instance="n1", kind="peer"}', values: '0x2 1+1x20'}
+      - {series: 'coordd_tls_handshake_failures_total{job="coordd-clients", instance="n1", kind="nats"}', values: '0x2 20+20x20'}
+      - {series: 'coordd_tls_handshake_failures_total{job="coordd-near", instance="n1", kind="peer"}', values: '0x2 50x20'}
+      - {series: 'coordd_tls_handshake_failures_total{job="coordd-near", instance="n1", kind="http"}', values: '0+1x22'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddHandshakesFail", alertstate="firing"})', eval_time: 6m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddHandshakesFail", alertstate="firing"})', eval_time: 15m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}, {labels: '{job="coordd-clients"}', value: 1}]}

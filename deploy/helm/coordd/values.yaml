@@ -72,6 +72,8 @@ serviceMonitor:
 prometheusRule:
   enabled: false
   labels: {}
+  # Alert after this many hours without a successful backup. Must exceed the backup interval.
+  backupMaxAgeHours: 26
 
 backup:
   enabled: false

@@ -95,11 +95,21 @@ func (x *clusterFaults) all(missing map[string]string) {
 	}
 	x.freeze()
 	x.leaveToStandby(victim)
+	x.dropTargets(victim)
 	x.w.fault("all nodes are killed", job, func() {
 		for _, nd := range x.c.nodes {
 			nd.kill()
 		}
 	}, "CoorddNoMajority")()
+}
+
+// dropTargets removes scrape targets, as Kubernetes does for pods that are deleted or Pending.
+func (x *clusterFaults) dropTargets(victim *node) {
+	p := x.w.p
+	x.w.fault("service discovery drops one node", job, func() { p.discover(x.c.others(victim)...) }, "CoorddNodeMissing")()
+	x.w.fault("service discovery drops all nodes", job, func() { p.discover() }, "CoorddMetricsAbsent")()
+	p.discover(x.c.nodes...)
+	x.w.waitInactive(job, "CoorddNodeMissing", "CoorddMetricsAbsent")
 }
 
 // calledNode returns the node that all others dial, so that all its traffic passes through its

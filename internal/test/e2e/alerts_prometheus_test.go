@@ -28,16 +28,18 @@ const prometheusConfigDir = "../../../deploy/compose/prometheus"
 type prometheus struct {
 	t        *testing.T
 	url      string
+	dir      string
 	selected map[string][]map[string]string // cached results, by selector
 }
 
 var (
 	ranges = regexp.MustCompile(`\[\d+[smh]\]`)
 	waits  = regexp.MustCompile(`(?m)^( +for: )(\d+[smh])$`)
-	// fewer lowers the thresholds for lagging entries, failed proposals and leader changes to fit
-	// the shorter durations.
+	// fewer lowers the thresholds for lagging entries, failed proposals, leader changes and the age
+	// of a backup to fit the shorter durations.
 	fewer = strings.NewReplacer("coordd_applied_index > 10000", "coordd_applied_index > 1000",
-		`busy"}[5m])) > 10`, `busy"}[5m])) > 1`, "changes_total[15m])) > 5", "changes_total[15m])) > 2")
+		`busy"}[5m])) > 10`, `busy"}[5m])) > 1`, "changes_total[15m])) > 5", "changes_total[15m])) > 2",
+		"> 26 * 3600", "> 5", "for: 26h", "for: 10m")
 )
 
 // shortened divides the range and "for" durations in rules. A range still covers at least four
@@ -73,11 +75,13 @@ func startPrometheus(t *testing.T, three []*node, alone map[string]string, by fl
 	t.Helper()
 	dir := t.TempDir()
 	config := strings.ReplaceAll(read(t, filepath.Join(prometheusConfigDir, "prometheus.yml")), "_interval: 15s", "_interval: 1s")
-	for i, nd := range three {
-		config = strings.Replace(config, fmt.Sprintf("n%d:8411", i+1), nd.httpAddr, 1)
-	}
+	static := "static_configs:\n      - targets: ['n1:8411', 'n2:8411', 'n3:8411']"
+	config = strings.Replace(config, static, "file_sd_configs: [{files: [targets.json], refresh_interval: 1s}]", 1)
 	for job, addr := range alone {
 		config += fmt.Sprintf("  - job_name: %s\n    static_configs: [{targets: ['%s']}]\n", job, addr)
+		if job == scheduledJob { // as in the chart's ServiceMonitor
+			config += "    metric_relabel_configs: [{source_labels: [__name__], regex: 'coordd_backup_.*', target_label: scheduled, replacement: 'true'}]\n"
+		}
 	}
 	for name, text := range map[string]string{"prometheus.yml": config, "alerts.yml": shortened(read(t, filepath.Join(prometheusConfigDir, "alerts.yml")), by)} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
@@ -88,14 +92,29 @@ func startPrometheus(t *testing.T, three []*node, alone map[string]string, by fl
 		t.Fatalf("%v; `make test-alerts` fetches Debian's package if it is not installed", err)
 	}
 	addr := testenv.Addresses(t, 1)[0]
+	p := &prometheus{t: t, url: "http://" + addr, dir: dir, selected: map[string][]map[string]string{}}
+	p.discover(three...)
 	testenv.Start(t, exec.Command("prometheus", "--config.file="+filepath.Join(dir, "prometheus.yml"),
 		"--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+addr, "--log.level=warn"))
-	p := &prometheus{t: t, url: "http://" + addr, selected: map[string][]map[string]string{}}
 	testenv.Eventually(t, "Prometheus to be ready", func() bool {
 		code, _ := testenv.Get(p.url + "/-/ready")
 		return code == http.StatusOK
 	})
 	return p
+}
+
+// discover sets the targets of the main cluster, as service discovery does for pods.
+func (p *prometheus) discover(nodes ...*node) {
+	p.t.Helper()
+	targets := []string{}
+	for _, nd := range nodes {
+		targets = append(targets, nd.httpAddr)
+	}
+	text, err := json.Marshal([]any{map[string]any{"targets": targets}})
+	testenv.Must(p.t, err)
+	path := filepath.Join(p.dir, "targets.json")
+	testenv.Must(p.t, os.WriteFile(path+".tmp", text, 0o600))
+	testenv.Must(p.t, os.Rename(path+".tmp", path))
 }
 
 // sample is one element of a query result.

@@ -70,10 +70,13 @@ func dashboards(t *testing.T) (all []drawn) {
 var (
 	selectors = regexp.MustCompile(`\b(?:(?:coordd|process|go)_[a-z0-9_]+|up\b)(?:\{[^}]*\})?`)
 	matched   = regexp.MustCompile(`[{,] *([a-z_]+) *(?:=|!)`)
-	groupings = regexp.MustCompile(`\b(?:by|on) ?\(([a-z_, ]+)\)`)
+	groupings = regexp.MustCompile(`\b(?:by|on|without|ignoring) ?\(([a-z_, ]+)\)`)
 	legends   = regexp.MustCompile(`\{\{ *([a-z_]+) *\}\}`)
 	variables = strings.NewReplacer("$job", "coordd", "$instance", ".+", "$__rate_interval", "20s")
 )
+
+// deploymentLabels are optional target labels.
+var deploymentLabels = []string{"cluster", "namespace", "pod"}
 
 // series returns the labels of each series that matches a selector.
 func (p *prometheus) series(selector string) (all []map[string]string) {
@@ -116,6 +119,9 @@ func (p *prometheus) unknown(expr string) (wrong []string) {
 		}
 	}
 	for label := range labels {
+		if slices.Contains(deploymentLabels, label) {
+			continue
+		}
 		has := func(series map[string]string) bool { return series[label] != "" }
 		if !slices.ContainsFunc(found, func(s string) bool { return slices.ContainsFunc(p.series(s), has) }) {
 			wrong = append(wrong, "the label "+label)
@@ -158,7 +164,7 @@ func (p *prometheus) checkQueries() {
 
 // TestAlertsFiles runs promtool on the shipped configuration, rules and rule tests.
 func TestAlertsFiles(t *testing.T) {
-	for _, args := range [][]string{{"check", "config", "prometheus.yml"}, {"check", "rules", "alerts.yml"}, {"test", "rules", "alerts_test.yml"}} {
+	for _, args := range [][]string{{"check", "config", "prometheus.yml"}, {"check", "rules", "alerts.yml"}, {"test", "rules", "alerts_test.yml", "alerts_long_test.yml"}} {
 		cmd := exec.Command("promtool", args...)
 		cmd.Dir = prometheusConfigDir
 		if out, err := cmd.CombinedOutput(); err != nil {

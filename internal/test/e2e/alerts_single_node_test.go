@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -74,6 +75,21 @@ func startSingleNode(t *testing.T, bin string, missing map[string]string) (all [
 		}
 	}, []string{"CoorddCertificateEnds"}})
 
+	brokenPKI := filepath.Join(dir, "broken")
+	testenv.Must(t, os.CopyFS(brokenPKI, os.DirFS(pki)))
+	testenv.Must(t, os.Chmod(brokenPKI+"/n1.key", 0o600))
+	broken := &faultyClients{t: t}
+	broken.nd = add("coordd-reload", func(nd *node) {
+		nd.args = append(nd.args, "--node-tls-cert", brokenPKI+"/n1.crt", "--node-tls-key", brokenPKI+"/n1.key", "--node-tls-ca", brokenPKI+"/ca.crt")
+	}, singleNodeFault{"the certificate file is truncated", func(context.Context) {
+		if err := os.Truncate(brokenPKI+"/n1.crt", 100); err != nil {
+			t.Error(err)
+		}
+	}, []string{"CoorddCertificateReloadFailed"}},
+		singleNodeFault{"a client lacks the CA certificate", broken.connectWithoutCA, []string{"CoorddHandshakesFail"}})
+
+	add(scheduledJob, nil)
+
 	tokens := filepath.Join(dir, "tokens")
 	setToken := func(token string) {
 		if err := os.WriteFile(tokens, []byte(token), 0o600); err != nil {
@@ -132,6 +148,22 @@ func startSingleNode(t *testing.T, bin string, missing map[string]string) (all [
 		}
 	}
 	return all
+}
+
+// scheduledJob is the cluster for which Prometheus expects backups.
+const scheduledJob = "coordd-backups"
+
+// checkBackupAlerts saves the first and only backup of the node of scheduledJob.
+func checkBackupAlerts(w *alertMonitor, bin string, nd *node) {
+	t := w.p.t
+	w.expect("no scheduled backup has succeeded", scheduledJob, "CoorddNoBackup")()
+	w.fault("no backup follows the first one", scheduledJob, func() {
+		save := exec.Command(bin, "snapshot", "save", filepath.Join(t.TempDir(), "first.snap"), "--nats-url", nd.natsURL, "--timeout", "1m")
+		if out, err := save.CombinedOutput(); err != nil {
+			t.Fatalf("snapshot save: %v\n%s", err, out)
+		}
+		w.waitInactive(scheduledJob, "CoorddNoBackup")
+	}, "CoorddBackupsStopped")()
 }
 
 // faultyClients are misbehaving clients of a single node.
@@ -202,6 +234,17 @@ func (g *faultyClients) flood(ctx context.Context) {
 			g.t.Errorf("a request of 300 KB was not rejected: %v", err)
 			return
 		}
+	}
+}
+
+// connectWithoutCA fails TLS handshakes with the HTTP listener until ctx is done.
+func (g *faultyClients) connectWithoutCA(ctx context.Context) {
+	for ctx.Err() == nil {
+		if code, _ := testenv.Get("https://" + g.nd.httpAddr + "/livez"); code == http.StatusOK {
+			g.t.Error("GET /livez without the CA succeeded, want a failed handshake")
+			return
+		}
+		pause(ctx, 50*time.Millisecond)
 	}
 }
 

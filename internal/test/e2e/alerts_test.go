@@ -68,9 +68,16 @@ func (w *alertMonitor) waitInactive(cluster string, alerts ...string) {
 // fault waits until the expected alerts are inactive, injects the fault, and returns a function
 // that waits for them to fire.
 func (w *alertMonitor) fault(what, cluster string, cause func(), alerts ...string) (fired func()) {
-	t := w.p.t
-	t.Helper()
+	w.p.t.Helper()
 	w.waitInactive(cluster, alerts...)
+	fired = w.expect(what, cluster, alerts...)
+	cause()
+	return fired
+}
+
+// expect returns a function that waits for the alerts to fire.
+func (w *alertMonitor) expect(what, cluster string, alerts ...string) (fired func()) {
+	t := w.p.t
 	var own []*firedAlert
 	for _, a := range alerts {
 		own = append(own, &firedAlert{alert: a, cluster: cluster, fault: what, begun: time.Now()})
@@ -78,7 +85,6 @@ func (w *alertMonitor) fault(what, cluster string, cause func(), alerts ...strin
 	w.mu.Lock()
 	w.fired = append(w.fired, own...)
 	w.mu.Unlock()
-	cause()
 	return func() {
 		t.Helper()
 		for _, b := range own {
@@ -146,6 +152,7 @@ func TestAlerts(t *testing.T) {
 	})
 	testenv.Eventually(t, "all alerts to resolve without a fault", func() bool {
 		now := p.alerts()
+		delete(now, "CoorddNoBackup "+scheduledJob) // this fault exists from the start
 		return now != nil && !slices.Contains(slices.Collect(maps.Values(now)), "firing")
 	})
 	p.checkQueries()
@@ -161,6 +168,8 @@ func TestAlerts(t *testing.T) {
 			})
 		}
 	}
+	scheduled := slices.IndexFunc(lone, func(l *singleNode) bool { return l.job == scheduledJob })
+	checkBackupAlerts(w, bin, lone[scheduled].nd)
 	(&clusterFaults{w: w, c: c, proxies: between, load: load}).all(missing)
 	loneFired.Wait()
 	w.report(missing)
