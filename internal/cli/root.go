@@ -152,7 +152,7 @@ func newRoot() *cobra.Command {
 	root.SetHelpCommand(helpCommand())
 	parentCommand(root)
 	root.AddCommand(serveCommand(), devCommand(), lockCommand(), electionCommand(), shardCommand(), sessionCommand(), idCommand(), seqCommand(), workerCommand(), statusCommand(), memberCommand(), leaderCommand(),
-		snapshotCommand(), benchCommand(), checkCommand(), drillCommand(), drillHolderCommand(), pkiCommand(),
+		snapshotCommand(), benchCommand(), checkCommand(), drillCommand(), drillHolderCommand(), preStopCommand(), pkiCommand(),
 		errorsCommand(), versionCommand(), completionCommand(), manCommand())
 	readStrictly(root)
 	showEnv(root)
