@@ -427,7 +427,7 @@ test-helm-pods: lint/deploy/helm/test ## the chart's pods under a simulated kube
 test-helm-apiserver: ## install, scale and roll back the chart on a real kube-apiserver on loopback (needs ETCD; compiles Kubernetes)
 	cd deploy/helm/test/apiserver && $(GO) build -o ../../../../bin/kube-apiserver \
 	  -ldflags "-s -w -X k8s.io/component-base/version.gitVersion=$$($(GO) list -m -f '{{.Version}}' k8s.io/kubernetes)" k8s.io/kubernetes/cmd/kube-apiserver
-	cd deploy/helm/test && $(GO) test -tags apiserver -vet=off -count=1 -timeout 30m -run '^TestAPIServer$$' . -args -apiserver=../../../bin/kube-apiserver -etcd='$(ETCD)'
+	cd deploy/helm/test && $(GO) test -tags apiserver -vet=off -count=1 -timeout 30m -run '^TestAPIServer' . -args -apiserver=../../../bin/kube-apiserver -etcd='$(ETCD)'
 
 test-compose: ## the cluster of deploy/compose: containers killed, partitioned, paused and replaced under load (needs a Docker engine)
 	MAKE='$(MAKE)' internal/test/e2e/compose.sh $(GO) test -tags compose -count=1 -timeout 60m -v -run '^TestCompose' ./internal/test/e2e \

@@ -28,7 +28,7 @@ tls:
   certManager:
     # The issuer must allow URI names.
     issuerRef: {name: "", kind: Issuer, group: cert-manager.io}
-    # A Secret whose ca.crt is the trust bundle. Defaults to the Secret of the first Certificate.
+    # A Secret whose ca.crt is the trust bundle. Defaults to the CAs in all members' Secrets.
     caSecret: ""
     duration: 2160h
     # Additional names that clients connect to.
@@ -92,11 +92,17 @@ restore:
   # The ID domain of the new cluster: 32768 to 65535, above the backup's, and never used before.
   domain: 0
 
+rollout:
+  # Accept an upgrade that can cost the quorum or stall. Set this value only to repair a cluster.
+  force: false
+  # How long a deleted pod keeps running while the quorum needs its vote. 0 turns the wait off.
+  quorumWaitSeconds: 600
+
 scaleDown:
-  # Run a hook Job that removes members before an upgrade or rollback deletes their pods.
+  # Run the hooks that check the quorum and remove members before an upgrade or rollback deletes pods.
   enabled: true
 
-# Check the Secrets, the volumes and the installed StatefulSet before an install or upgrade.
+# Check the Secrets, the volumes, the pods and the StatefulSet before an install or upgrade.
 preflight: true
 
 resources:

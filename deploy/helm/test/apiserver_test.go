@@ -167,12 +167,13 @@ func (s *apiServer) installCRDs(module string, files ...string) {
 }
 
 // helm runs a command, and requires a failure with the text want, or success if want is empty.
-func (s *apiServer) helm(want string, args ...string) {
+func (s *apiServer) helm(want string, args ...string) (output string) {
 	s.t.Helper()
 	out, err := runHelm(s.t, append(args, "--kubeconfig", s.kubeconfig, "--namespace", releaseNamespace)...)
 	if (err != nil) != (want != "") || !strings.Contains(out, want) {
 		s.t.Fatalf("helm %s: got %v, want %q:\n%s", args, err, want, out)
 	}
+	return out
 }
 
 func (s *apiServer) deploy(want, set string) {
@@ -188,42 +189,67 @@ func (s *apiServer) expectReplicas(want int32) {
 	}
 }
 
-// finishHook acts as the Job controller while run executes. It requires that the scale-down Job
-// appears while the StatefulSet still has five replicas, and then gives the Job the outcome.
+// finishHook acts as the Job controller while run executes. The scale-down Job must appear while
+// the StatefulSet still has five replicas, and receives the outcome. A quorum check succeeds.
 func (s *apiServer) finishHook(outcome batchv1.JobConditionType, run func()) {
+	s.finishJobs("coordd-scale-down", outcome, run)
+}
+
+// finishJobs gives the named hook Job the outcome, and lets an earlier quorum check succeed.
+func (s *apiServer) finishJobs(name string, outcome batchv1.JobConditionType, run func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	done := make(chan struct{})
 	defer func() { cancel(); <-done }()
 	go func() {
 		defer close(done)
-		jobs := s.typed.BatchV1().Jobs(releaseNamespace)
-		var job *batchv1.Job
-		err := wait.PollUntilContextCancel(ctx, 50*time.Millisecond, true, func(ctx context.Context) (_ bool, err error) {
-			job, err = jobs.Get(ctx, "coordd-scale-down", metav1.GetOptions{})
-			return err == nil && job.Status.StartTime == nil, nil
-		})
-		if err == nil {
-			s.expectReplicas(5)
-			now, interim := metav1.Now(), batchv1.JobFailureTarget
-			if job.Status.StartTime = &now; outcome == batchv1.JobComplete {
-				job.Status.CompletionTime, interim = &now, batchv1.JobSuccessCriteriaMet
+		err := wait.PollUntilContextCancel(ctx, 50*time.Millisecond, true, func(context.Context) (bool, error) {
+			if name != "coordd-quorum-check" {
+				if _, err := s.finishNewJob("coordd-quorum-check", batchv1.JobComplete); err != nil {
+					return false, err
+				}
 			}
-			job.Status.Conditions = []batchv1.JobCondition{{Type: interim, Status: "True"}, {Type: outcome, Status: "True"}}
-			_, err = jobs.UpdateStatus(s.t.Context(), job, metav1.UpdateOptions{})
-		}
+			return s.finishNewJob(name, outcome)
+		})
 		if err != nil {
-			s.t.Errorf("failed to finish the hook Job: %v", err)
+			s.t.Errorf("failed to finish the hook Job %s: %v", name, err)
 		}
 	}()
 	run()
 }
 
-func TestAPIServer(t *testing.T) {
+// finishNewJob gives a Job the outcome if the Job exists and has not started.
+func (s *apiServer) finishNewJob(name string, outcome batchv1.JobConditionType) (found bool, err error) {
+	jobs := s.typed.BatchV1().Jobs(releaseNamespace)
+	job, err := jobs.Get(s.t.Context(), name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return false, nil
+	}
+	if err != nil || job.Status.StartTime != nil {
+		return false, err
+	}
+	s.expectReplicas(5)
+	job.Status.StartTime = new(metav1.Now())
+	interim := batchv1.JobFailureTarget
+	if outcome == batchv1.JobComplete {
+		job.Status.CompletionTime = job.Status.StartTime
+		interim = batchv1.JobSuccessCriteriaMet
+	}
+	job.Status.Conditions = []batchv1.JobCondition{{Type: interim, Status: "True"}, {Type: outcome, Status: "True"}}
+	_, err = jobs.UpdateStatus(s.t.Context(), job, metav1.UpdateOptions{})
+	return true, err
+}
+
+func startAPIServerWithCRDs(t *testing.T) *apiServer {
 	s := startAPIServer(t)
 	s.installCRDs("github.com/cert-manager/cert-manager", "deploy/crds/cert-manager.io_certificates.yaml")
 	s.installCRDs("github.com/prometheus-operator/prometheus-operator@v0.92.0",
 		"example/prometheus-operator-crd/monitoring.coreos.com_servicemonitors.yaml",
 		"example/prometheus-operator-crd/monitoring.coreos.com_prometheusrules.yaml")
+	return s
+}
+
+func TestAPIServer(t *testing.T) {
+	s := startAPIServerWithCRDs(t)
 	s.checkAdmission()
 	s.checkLifecycle()
 	s.checkRestore()

@@ -171,6 +171,11 @@ func podProblems(m *manifest, member bool, template corev1.PodTemplateSpec) (pro
 		require(defined || member && mount.Name == "data", "no volume "+mount.Name)
 	}
 	for _, v := range spec.Volumes {
+		if v.Projected != nil && !member {
+			for _, source := range v.Projected.Sources {
+				require(len(source.Secret.Items) == 1 && source.Secret.Items[0].Key == "ca.crt", "a Job can read private keys")
+			}
+		}
 		if v.Secret != nil {
 			require(*v.Secret.DefaultMode == 0o440, "wrong mode of "+v.Name)
 			require(member || reflect.DeepEqual(v.Secret.Items, []corev1.KeyToPath{{Key: "ca.crt", Path: "ca.crt"}}), "a Job can read private keys")

@@ -48,6 +48,8 @@ type cluster struct {
 	dnsDelay time.Duration // from the creation of a pod until its name resolves
 	dnsFails bool
 
+	broken sync.Map // the names of pods whose containers cannot start
+
 	frozenHosts map[string]zone // by the address of the pod that queries
 }
 
@@ -136,7 +138,7 @@ func (k *cluster) apply(o metav1.Object) {
 	case *appsv1.StatefulSet:
 		testenv.Must(k.t, validatePod(o.Spec.Template.Spec))
 		strategy := o.Spec.UpdateStrategy
-		if o.Spec.Ordinals != nil || strategy.RollingUpdate != nil || strategy.Type == appsv1.OnDeleteStatefulSetStrategyType {
+		if o.Spec.Ordinals != nil || value(value(strategy.RollingUpdate).Partition) != 0 || strategy.Type == appsv1.OnDeleteStatefulSetStrategyType {
 			k.t.Fatal("the test controller implements only the default ordinals and update strategy")
 		}
 	}
@@ -224,6 +226,7 @@ func (k *cluster) syncStatefulSet(set *appsv1.StatefulSet) {
 		}
 	}
 	// A rolling update replaces the highest outdated pod once all pods above it are available.
+	// As before Kubernetes 1.37, the pods below do not matter.
 	for ordinal := replicas - 1; ordinal >= 0; ordinal-- {
 		p := k.pod(fmt.Sprint(set.Name, "-", ordinal))
 		if p != nil && p.revision != revisionOf(set) {

@@ -23,6 +23,7 @@ import (
 
 	"github.com/coordd/coordd/internal/test/testenv"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
@@ -42,6 +43,9 @@ const (
 	syncPeriod     = 100 * time.Millisecond // of controllers and Secret volumes
 )
 
+// missingTag is the tag of an image that cannot be pulled.
+const missingTag = "missing"
+
 // knownFields lists the fields of a pod that the kubelet implements, then those that it ignores
 // because they concern the scheduler, cgroups, seccomp or the API server. A name covers its subtree.
 var knownFields = strings.Fields(`
@@ -55,9 +59,9 @@ var knownFields = strings.Fields(`
 	containers.env.valueFrom.secretKeyRef.name containers.env.valueFrom.secretKeyRef.key
 	containers.volumeMounts.name containers.volumeMounts.mountPath containers.volumeMounts.readOnly
 	containers.securityContext.readOnlyRootFilesystem containers.securityContext.allowPrivilegeEscalation
-	containers.securityContext.capabilities.drop containers.lifecycle.preStop.sleep
+	containers.securityContext.capabilities.drop containers.lifecycle.preStop.sleep containers.lifecycle.preStop.exec
 	probe.httpGet.path probe.httpGet.port probe.httpGet.scheme probe.initialDelaySeconds
-	probe.periodSeconds probe.timeoutSeconds probe.failureThreshold
+	probe.periodSeconds probe.timeoutSeconds probe.failureThreshold probe.terminationGracePeriodSeconds
 
 	affinity nodeSelector tolerations topologySpreadConstraints priorityClassName imagePullSecrets
 	serviceAccountName automountServiceAccountToken securityContext.seccompProfile containers.image
@@ -113,6 +117,7 @@ type pod struct {
 
 	projected map[string]map[string]volumeFile
 	killed    atomic.Bool
+	skipsHook atomic.Bool  // the preStop command does not run
 	pending   atomic.Value // string: why no container has started
 	readyAt   atomic.Int64 // Unix nanoseconds; 0 while not ready
 	restarts  atomic.Int32
@@ -202,17 +207,57 @@ func (p *pod) runContainer(c corev1.Container) bool {
 		}
 	}
 	if !p.killed.Load() {
-		grace := time.After(seconds(*cmp.Or(p.Spec.TerminationGracePeriodSeconds, new(int64(30)))))
+		period := p.Spec.TerminationGracePeriodSeconds
+		if p.ctx.Err() == nil { // a probe has failed
+			period = cmp.Or(value(c.LivenessProbe).TerminationGracePeriodSeconds, period)
+		}
+		grace, cancel := context.WithTimeout(context.Background(), seconds(*cmp.Or(period, new(int64(30)))))
+		defer cancel()
+		if hook := value(value(c.Lifecycle).PreStop).Exec; hook != nil && !p.skipsHook.Load() {
+			config.Argv = hook.Command
+			p.runPreStop(grace, config)
+		}
 		time.Sleep(seconds(value(value(value(c.Lifecycle).PreStop).Sleep).Seconds))
 		_ = process.Signal(syscall.SIGTERM) // fails only if the process has exited
 		select {
 		case <-process.Done():
-		case <-grace:
+		case <-grace.Done():
 			p.k.t.Errorf("%s did not stop within its grace period", p.Name)
 		}
 	}
 	process.Kill()
 	return false
+}
+
+// runPreStop runs a hook until the hook exits, the grace period ends or the pod is killed.
+func (p *pod) runPreStop(grace context.Context, config containerConfig) {
+	hook, err := testenv.Launch(config.command(), filepath.Join(p.dir, "log"))
+	if err != nil {
+		p.k.check(err)
+		return
+	}
+	defer hook.Kill()
+	for !p.killed.Load() && sleep(grace, syncPeriod) {
+		select {
+		case <-hook.Done():
+			p.k.logf("the preStop hook of %s exited with code %d", p.Name, hook.ExitCode())
+			return
+		default:
+		}
+	}
+}
+
+// object returns the pod as the API server reports it.
+func (p *pod) object() *corev1.Pod {
+	o := p.Pod.DeepCopy()
+	o.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionFalse}}
+	if p.readyAt.Load() != 0 {
+		o.Status.Conditions[0].Status = corev1.ConditionTrue
+	}
+	if p.ctx.Err() != nil {
+		o.DeletionTimestamp = new(metav1.Now())
+	}
+	return o
 }
 
 // runProbes maintains the pod's readiness, and calls restart if the container must restart.
@@ -316,6 +361,13 @@ func (p *pod) environment(c corev1.Container) (map[string]string, error) {
 }
 
 func (p *pod) containerConfig(c corev1.Container) (containerConfig, error) {
+	if _, broken := p.k.broken.Load(p.Name); broken || c.Image == "coordd:"+missingTag {
+		return containerConfig{}, errors.New("the container cannot start")
+	}
+	binary := os.Getenv(envBinary)
+	if c.Image == "coordd:"+releasedVersion {
+		binary = cmp.Or(os.Getenv(envReleasedBinary), binary)
+	}
 	podSC, sc := value(p.Spec.SecurityContext), value(c.SecurityContext)
 	config := containerConfig{
 		Root: filepath.Join(p.dir, "root"), Netns: p.netns, Hostname: cmp.Or(p.Spec.Hostname, p.Name),
@@ -325,7 +377,7 @@ func (p *pod) containerConfig(c corev1.Container) (containerConfig, error) {
 		NoNewPrivileges:  sc.AllowPrivilegeEscalation != nil && !*sc.AllowPrivilegeEscalation,
 		DropCapabilities: slices.Contains(value(sc.Capabilities).Drop, "ALL"),
 		Mounts: []bindMount{
-			{os.Getenv(envBinary), imageEntrypoint, true}, {p.k.dnsDir(), "/etc/dns", true}, {os.DevNull, os.DevNull, false},
+			{binary, imageEntrypoint, true}, {p.k.dnsDir(), "/etc/dns", true}, {os.DevNull, os.DevNull, false},
 		},
 	}
 	if value(podSC.RunAsNonRoot) && config.UID == 0 {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -21,11 +22,21 @@ import (
 
 // scrape requests each target of the ServiceMonitor as Prometheus does, and returns the bodies.
 func (s *site) scrape(authorize bool) (bodies []string, err error) {
+	monitor := list[*monitoringv1.ServiceMonitor](s.cluster)[0].Spec
+	for _, e := range monitor.Endpoints {
+		more, err := s.scrapeEndpoint(monitor.Selector.MatchLabels, e, authorize)
+		if err != nil {
+			return nil, err
+		}
+		bodies = append(bodies, more...)
+	}
+	return bodies, nil
+}
+
+func (s *site) scrapeEndpoint(selector labels.Set, e monitoringv1.Endpoint, authorize bool) (bodies []string, err error) {
 	secret := func(ref *corev1.SecretKeySelector) []byte {
 		return value(get[*corev1.Secret](s.cluster, ref.Name)).Data[ref.Key]
 	}
-	monitor := list[*monitoringv1.ServiceMonitor](s.cluster)[0].Spec
-	e := monitor.Endpoints[0]
 	config, header := &tls.Config{ServerName: value(e.TLSConfig.ServerName), RootCAs: x509.NewCertPool()}, http.Header{}
 	config.RootCAs.AppendCertsFromPEM(secret(e.TLSConfig.CA.Secret))
 	if authorize {
@@ -33,10 +44,14 @@ func (s *site) scrape(authorize bool) (bodies []string, err error) {
 	}
 	for _, service := range list[*corev1.Service](s.cluster) {
 		for _, port := range service.Spec.Ports {
-			if port.Name != e.Port || !labels.SelectorFromSet(monitor.Selector.MatchLabels).Matches(labels.Set(service.Labels)) {
+			if port.Name != e.Port || !labels.SelectorFromSet(selector).Matches(labels.Set(service.Labels)) {
 				continue
 			}
 			for _, p := range s.selectPods(service.Spec.Selector) {
+				drops := func(r monitoringv1.RelabelConfig) bool { return r.Action == "keep" && r.Regex != p.Name }
+				if slices.ContainsFunc(e.RelabelConfigs, drops) {
+					continue
+				}
 				status, body, err := httpGet(s.t.Context(), string(value(e.Scheme))+"://"+p.address(port.TargetPort)+e.Path, config, header)
 				if err != nil || status != http.StatusOK {
 					return nil, errors.Join(err, fmt.Errorf("%s responded with status %d: %s", p.Name, status, body))
@@ -110,10 +125,13 @@ func TestPodsReloadUsersAndTokens(t *testing.T) {
 	h.requireHeld()
 }
 
-// awaitCertificates waits until every pod serves the certificate that its Secret has now.
-func (s *site) awaitCertificates() {
+// awaitCertificates waits until the pods, by default all, serve their newest certificates.
+func (s *site) awaitCertificates(pods ...*pod) {
 	s.t.Helper()
-	for _, p := range s.members() {
+	if len(pods) == 0 {
+		pods = s.members()
+	}
+	for _, p := range pods {
 		want, err := tls.X509KeyPair([]byte(s.pkiFile(p.Name+".crt")), []byte(s.pkiFile(p.Name+".key")))
 		testenv.Must(s.t, err)
 		s.await("the new certificate of "+p.Name, func() error {
@@ -130,25 +148,17 @@ func (s *site) awaitCertificates() {
 	}
 }
 
-// The steps are those of docs/security.md. Each also renews the certificates, which shows when a pod
-// has loaded the Secret.
 func TestPodsRotateCertificatesAndCA(t *testing.T) {
 	if !isolate(t) {
 		return
 	}
 	s := newSite(t)
-	oldDir, oldCA := s.pki, s.pkiFile("ca.crt")
-	newCA := s.newCA()
-	newDir := s.pki
+	oldDir := s.pki
+	s.newCA()
 	s.deploy(nil)
 	pods, h := s.members(), s.holdLock("held")
-	for _, step := range []struct{ issuer, bundle string }{{oldDir, oldCA + newCA}, {newDir, oldCA + newCA}, {newDir, newCA}} {
-		s.pki = step.issuer
-		s.setKeys("tls", map[string]string{"ca.crt": step.bundle})
-		s.issueCertificates(0, 1, 2)
-		s.awaitCertificates()
-		h.requireHeld()
-	}
+	s.rotateCA(oldDir, s.pki, pods)
+	h.requireHeld()
 	s.requireUndisturbed(pods)
 
 	// The new pod trusts only the new CA, and must connect to pods that started with the old one.

@@ -43,6 +43,9 @@ type site struct {
 	notes  string
 	pki    string // the directory of the CA that issues certificates
 	roots  *x509.CertPool
+
+	chart     string // the directory; default: chartDir
+	revisions []revision
 }
 
 // newSite creates the Secrets for three pods, and installs nothing.
@@ -109,33 +112,67 @@ func (s *site) setKeys(secret string, keys map[string]string) {
 // helm does what `helm upgrade --install --reuse-values` does. Each key replaces a top-level value.
 func (s *site) helm(changes map[string]any) error {
 	s.logf("helm upgrade --install %v", changes)
-	values := maps.Clone(s.values)
-	maps.Copy(values, changes)
-	upgrade := s.notes != ""
-	m, err := release{Name: siteName, Values: values, Upgrade: upgrade, Live: list[runtime.Object](s.cluster)}.render()
+	r, err := s.prepare(changes)
 	if err != nil {
 		return err
 	}
-	// The chart's hooks are one Job and what it mounts, all with the policy hook-succeeded.
-	var hooks []metav1.Object
-	objects := slices.DeleteFunc(objectsOf[metav1.Object](m), func(o metav1.Object) bool {
+	return s.commit(r)
+}
+
+// revision is an entry of the release's history.
+type revision struct {
+	*manifest
+	values map[string]any
+}
+
+// prepare is the first half of helm: prepare renders the chart and runs the hooks.
+func (s *site) prepare(changes map[string]any) (revision, error) {
+	values := maps.Clone(s.values)
+	maps.Copy(values, changes)
+	upgrade := s.notes != ""
+	live := list[runtime.Object](s.cluster)
+	for _, p := range s.selectPods(nil) {
+		live = append(live, p.object())
+	}
+	m, err := release{Name: siteName, Chart: s.chart, Values: values, Upgrade: upgrade, Live: live}.render()
+	if err == nil && upgrade {
+		err = s.runHooks(m, "pre-upgrade")
+	}
+	return revision{m, values}, err
+}
+
+// commit applies the objects of a revision, except its hooks.
+func (s *site) commit(r revision) error {
+	s.values = r.values
+	s.notes = r.Notes
+	s.revisions = append(s.revisions, r)
+	return s.create(slices.DeleteFunc(objectsOf[metav1.Object](r.manifest), func(o metav1.Object) bool {
 		events := o.GetAnnotations()["helm.sh/hook"]
 		if strings.Contains(events, "install") || strings.Contains(events, "post-") {
 			s.t.Fatalf("hook events %q are not implemented", events)
 		}
-		if upgrade && strings.Contains(events, "pre-upgrade") {
-			hooks = append(hooks, o)
-		}
 		return events != ""
-	})
-	if err := s.create(hooks); err != nil {
+	}))
+}
+
+// rollback does what `helm rollback` does. The first revision has the number 1.
+func (s *site) rollback(number int) error {
+	s.logf("helm rollback %d", number)
+	r := s.revisions[number-1]
+	if err := s.runHooks(r.manifest, "pre-rollback"); err != nil {
 		return err
 	}
+	return s.commit(r)
+}
+
+// runHooks runs the hooks of an event, and then deletes them.
+func (s *site) runHooks(m *manifest, event string) error {
+	hooks := hooksOf(m, event)
+	err := s.create(hooks)
 	for _, o := range hooks {
 		s.remove(o)
 	}
-	s.values, s.notes = values, m.Notes
-	return s.create(objects)
+	return err
 }
 
 // create applies the objects, and runs the Jobs among them to completion.
@@ -178,7 +215,8 @@ func (s *site) await(what string, check func() error) {
 
 func (s *site) awaitRollout() {
 	s.t.Helper()
-	s.await("the rollout", func() error { return s.rolledOut(siteName) })
+	testenv.Must(s.t, testenv.PollFor(2*testenv.Timeout, "the rollout", func() error { return s.rolledOut(siteName) }))
+	s.logf("done waiting for the rollout")
 }
 
 // awaitLog waits until the current pod of an ordinal has logged the text.

@@ -21,6 +21,8 @@ import (
 const (
 	// envBinary is set in a test process that has its own namespaces, and names the image's binary.
 	envBinary = "PODS_TEST_BINARY"
+	// envReleasedBinary names the binary of the image with the tag releasedVersion.
+	envReleasedBinary = "PODS_TEST_RELEASED_BINARY"
 	// envContainer holds a containerConfig, and makes the test binary act as a container runtime.
 	envContainer = "PODS_TEST_CONTAINER"
 )

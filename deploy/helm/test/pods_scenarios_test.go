@@ -161,6 +161,9 @@ func (s *site) suspend(ordinals ...int) (resume func()) {
 	for _, i := range ordinals {
 		pods = append(pods, s.pod(podName(i)))
 	}
+	for _, p := range pods {
+		p.skipsHook.Store(true) // a failure does not wait for the quorum
+	}
 	s.stop(deletePod, pods...)
 	return func() { s.apply(set) }
 }

@@ -4,6 +4,7 @@ package helmtest
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -51,6 +52,9 @@ type release struct {
 	Name    string // default: coordd
 	Values  map[string]any
 	Upgrade bool
+	Chart   string // the directory; default: chartDir
+	// Defaults names a chart whose values.yaml replaces that of Chart, as under --reuse-values.
+	Defaults string
 	// Live holds the objects that `lookup` finds. If Live is nil, `lookup` returns nothing, as under
 	// `helm template`.
 	Live []runtime.Object
@@ -64,9 +68,15 @@ type manifest struct {
 
 // render validates the values, renders the chart, and rejects unknown and duplicate fields.
 func (r release) render() (*manifest, error) {
-	chart, err := loader.Load(chartDir)
+	chart, err := loader.Load(cmp.Or(r.Chart, chartDir))
 	if err != nil {
 		return nil, err
+	}
+	if r.Defaults != "" {
+		chart.Values, err = common.ReadValuesFile(path.Join(r.Defaults, "values.yaml"))
+		if err != nil {
+			return nil, err
+		}
 	}
 	// Helm reads values from YAML, which makes every number a float64.
 	text, err := yaml.Marshal(r.Values)

@@ -67,6 +67,32 @@ coordd-bootstrap-size: {{ .Values.bootstrap.size | quote }}
 {{- .Values.tls.existingSecret | default .Values.tls.certManager.caSecret | default (printf "%s-0-tls" (include "coordd.name" .)) -}}
 {{- end -}}
 
+{{/*
+"true" if pods trust the CA in every member's Secret. cert-manager reissues no certificate when it
+renews a CA, so the Secrets can hold different CAs for months.
+*/}}
+{{- define "coordd.memberCAs" -}}
+{{- if and .Values.tls.certManager.issuerRef.name (not .Values.tls.certManager.caSecret) }}true{{ end -}}
+{{- end -}}
+
+{{/* The sources of a projected volume that put those CAs into the directory ca.d. */}}
+{{- define "coordd.memberCASources" -}}
+{{- $sources := list -}}
+{{- range $i := until 9 -}}
+  {{- $pod := printf "%s-%d" (include "coordd.name" $) $i -}}
+  {{- $item := dict "key" "ca.crt" "path" (printf "ca.d/%s.crt" $pod) -}}
+  {{- $sources = append $sources (dict "secret" (dict "name" (print $pod "-tls") "optional" true "items" (list $item))) -}}
+{{- end -}}
+{{- toYaml $sources -}}
+{{- end -}}
+
+{{/* The annotations of a hook for .events. Helm runs the lowest .weight first. */}}
+{{- define "coordd.hook" -}}
+helm.sh/hook: {{ .events }}
+helm.sh/hook-weight: {{ quote .weight }}
+helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+{{- end -}}
+
 {{- define "coordd.backupClaim" -}}
 {{- .Values.backup.existingClaim | default (printf "%s-backup" (include "coordd.name" .)) -}}
 {{- end -}}
@@ -85,7 +111,11 @@ scaling would restart every pod.
 {{- define "coordd.clientEnv" -}}
 - name: COORDD_NATS_URL
   value: {{ include "coordd.addresses" (dict "root" . "count" 3 "format" (ternary "tls://%s:4222" "nats://%s:4222" (eq (include "coordd.tls" .) "true"))) | quote }}
-{{- if include "coordd.tls" . }}
+{{- if include "coordd.memberCAs" . }}
+{{- /* These variables replace the system's CAs, which the CLI uses without --tls-ca. */}}
+- {name: SSL_CERT_FILE, value: /etc/coordd/tls/ca.crt}
+- {name: SSL_CERT_DIR, value: /etc/coordd/tls/ca.d}
+{{- else if include "coordd.tls" . }}
 - name: COORDD_TLS_CA
   value: /etc/coordd/tls/ca.crt
 {{- end }}
@@ -98,13 +128,23 @@ scaling would restart every pod.
 {{- end }}
 {{- end -}}
 
-{{/* A volume with the CA certificate but no private key, for Jobs. */}}
+{{/* A volume with the CA certificates but no private key, for Jobs. */}}
 {{- define "coordd.caVolume" -}}
 - name: tls
+  {{- if include "coordd.memberCAs" . }}
+  projected:
+    defaultMode: 288 # 0440
+    sources:
+      - secret:
+          name: {{ include "coordd.caSecret" . | quote }}
+          items: [{key: ca.crt, path: ca.crt}]
+      {{- include "coordd.memberCASources" . | nindent 6 }}
+  {{- else }}
   secret:
     secretName: {{ include "coordd.caSecret" . | quote }}
     defaultMode: 288 # 0440
     items: [{key: ca.crt, path: ca.crt}]
+  {{- end }}
 {{- end -}}
 
 {{/* The fields that all pods share. */}}

@@ -3,4 +3,5 @@
 {{- include "coordd.checkName" . -}}
 {{- include "coordd.checkInstalled" . -}}
 {{- include "coordd.checkSecrets" . -}}
+{{- if not .Values.restore.file }}{{ include "coordd.checkRollout" . }}{{ end -}}
 {{- end -}}

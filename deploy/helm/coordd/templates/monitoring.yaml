@@ -12,6 +12,11 @@ spec:
       {{- include "coordd.instanceLabels" . | nindent 6 }}
       app.kubernetes.io/component: headless
   endpoints:
+    {{- /* An endpoint takes one CA file, so each pod needs an endpoint if the CAs can differ. */}}
+    {{- $perPod := eq (include "coordd.memberCAs" .) "true" }}
+    {{- range $i := until (ternary (int .Values.replicas) 1 $perPod) }}
+    {{- $pod := printf "%s-%d" (include "coordd.name" $) $i }}
+    {{- with $ }}
     - port: http
       path: /metrics
       interval: {{ .Values.serviceMonitor.interval }}
@@ -20,7 +25,7 @@ spec:
       tlsConfig:
         serverName: {{ include "coordd.host" . }}
         ca:
-          secret: {name: {{ include "coordd.caSecret" . | quote }}, key: ca.crt}
+          secret: {name: {{ ternary (print $pod "-tls") (include "coordd.caSecret" .) $perPod | quote }}, key: ca.crt}
       {{- end }}
       {{- if include "coordd.readToken" . }}
       authorization:
@@ -32,6 +37,9 @@ spec:
         - {action: replace, targetLabel: job, replacement: {{ $job | quote }}}
         # A pod's address changes at every restart.
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+        {{- if $perPod }}
+        - {action: keep, regex: {{ $pod }}, sourceLabels: [__meta_kubernetes_pod_name]}
+        {{- end }}
       {{- if .Values.backup.enabled }}
       metricRelabelings:
         # Enables the alert CoorddNoBackup, even if another release installs the rules.
@@ -41,6 +49,8 @@ spec:
           targetLabel: scheduled
           replacement: "true"
       {{- end }}
+    {{- end }}
+    {{- end }}
 {{- end }}
 {{- if .Values.prometheusRule.enabled }}
 {{- $hours := .Values.prometheusRule.backupMaxAgeHours | default 26 | int }}

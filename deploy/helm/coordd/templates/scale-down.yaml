@@ -1,67 +1,78 @@
 {{- if and .Values.scaleDown.enabled (not .Values.restore.file) }}
-{{- $name := include "coordd.name" . }}
+{{- $replicas := int .Values.replicas }}
+{{- $connected := include "coordd.connected" . }}
 {{- /*
-The Job needs a quorum, so an upgrade that is known to delete no pod skips it: that upgrade may be
+The Jobs need a quorum, so an upgrade that is known to delete no pod skips them: that upgrade may be
 the fix for an outage. A rollback runs the hooks stored with its target revision, which cannot know
-the later replica count.
+the later state.
 */}}
 {{- $events := "pre-upgrade,pre-rollback" }}
-{{- if and (include "coordd.connected" .) (le (include "coordd.installedReplicas" . | int) (int .Values.replicas)) }}
+{{- if and $connected (not (include "coordd.shrinks" .)) }}
 {{- $events = "pre-rollback" }}
 {{- end }}
+{{- include "coordd.memberHook" (dict "root" . "component" "scale-down" "events" $events "weight" 0 "members" $replicas "flag" "--wait=1m") }}
+{{- /*
+The quorum check replaces coordd.checkQuorum where that template cannot run. A rollout starts with
+the last pod. With an odd number of members, that pod can stop exactly if its removal would keep the
+quorum. A dry run tests this condition for the members that remain after a scale-down.
+*/}}
+{{- if gt $replicas 1 }}
+{{- if or $connected (include "coordd.forced" .) }}
+{{- $events = "pre-rollback" }}
+{{- end }}
+{{- include "coordd.memberHook" (dict "root" . "component" "quorum-check" "events" $events "weight" -1 "members" (sub $replicas 1) "flag" "--dry-run") }}
+{{- end }}
+{{- end }}
+
+{{- /* A hook Job that runs `member apply --remove-only` with .flag for the first .members pods. */}}
+{{- define "coordd.memberHook" }}
+{{- $root := .root }}
+{{- $name := include "coordd.name" $root }}
+---
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $name }}-scale-down
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "coordd.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: {{ $events }}
-    helm.sh/hook-weight: "-1"
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  name: {{ $name }}-{{ .component }}
+  namespace: {{ $root.Release.Namespace | quote }}
+  labels: {{- include "coordd.labels" $root | nindent 4 }}
+  annotations: {{- include "coordd.hook" (dict "events" .events "weight" -2) | nindent 4 }}
 data:
   members.yaml: |
     members:
-      {{- range $i := until (int .Values.replicas) }}
-      - {name: {{ $name }}-{{ $i }}, address: "{{ $name }}-{{ $i }}.{{ include "coordd.podDomain" $ }}:8410"}
+      {{- range $i := until (int .members) }}
+      - {name: {{ $name }}-{{ $i }}, address: "{{ $name }}-{{ $i }}.{{ include "coordd.podDomain" $root }}:8410"}
       {{- end }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $name }}-scale-down
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "coordd.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: {{ $events }}
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  name: {{ $name }}-{{ .component }}
+  namespace: {{ $root.Release.Namespace | quote }}
+  labels: {{- include "coordd.labels" $root | nindent 4 }}
+  annotations: {{- include "coordd.hook" . | nindent 4 }}
 spec:
   backoffLimit: 2
   # Below Helm's default timeout, so that the Job removes no member after Helm has reported failure.
   activeDeadlineSeconds: 240
   template:
-    metadata:
-      labels:
-        {{- include "coordd.instanceLabels" . | nindent 8 }}
-        app.kubernetes.io/component: scale-down
+    metadata: {{- include "coordd.jobPodMetadata" . | nindent 6 }}
     spec:
-      {{- include "coordd.pod" . | nindent 6 }}
-      restartPolicy: Never
+      {{- include "coordd.jobPodSpec" . | nindent 6 }}
       containers:
-        - name: scale-down
-          {{- include "coordd.container" . | nindent 10 }}
-          args: [member, apply, /etc/coordd/members/members.yaml, --remove-only, --wait=1m, --timeout=15s]
-          env: {{- include "coordd.clientEnv" . | nindent 12 }}
-          resources: {{- toYaml .Values.jobResources | nindent 12 }}
+        - name: {{ .component }}
+          {{- include "coordd.container" $root | nindent 10 }}
+          args: [member, apply, /etc/coordd/members/members.yaml, --remove-only, {{ .flag }}, --timeout=15s]
+          env: {{- include "coordd.clientEnv" $root | nindent 12 }}
+          resources: {{- toYaml $root.Values.jobResources | nindent 12 }}
           volumeMounts:
             - {name: members, mountPath: /etc/coordd/members, readOnly: true}
-            {{- if include "coordd.tls" . }}
+            {{- if include "coordd.tls" $root }}
             - {name: tls, mountPath: /etc/coordd/tls, readOnly: true}
             {{- end }}
       volumes:
         - name: members
-          configMap: {name: {{ $name }}-scale-down}
-        {{- if include "coordd.tls" . }}
-        {{- include "coordd.caVolume" . | nindent 8 }}
+          configMap: {name: {{ $name }}-{{ .component }}}
+        {{- if include "coordd.tls" $root }}
+        {{- include "coordd.caVolume" $root | nindent 8 }}
         {{- end }}
 {{- end }}
