@@ -160,7 +160,7 @@ var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxR
 	`internal/service\.(?:max(?:Buckets|Traces|IdleClients|Watched)|longest(?:Trace|Header))|` +
 	`internal/service/handler\.(?:max(?:Explained|ShownBytes|ShownNames)|(?:longest|shortest)Window)|` +
 	`internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/gateway\.max(?:FailingAddresses|Segments|KeptBody)|` +
-	`internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:longest|shortest)Window|` +
+	`internal/daemon\.max(?:PeerFrameBytes|AuthorityNameBytes)|internal/cli\.(?:longest|shortest)Window|` +
 	`pkg/client\.(?:max(?:NameBytes|Buffered|Window|Flights|LoneFlights|Deferred|Dials|Overdue)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
 
 // constants evaluates the constants in the source code.
