@@ -16,28 +16,13 @@ import (
 // end of the snapshot. It returns ErrSnapshot for any data that Save could not have written from a
 // consistent machine.
 func Restore(r io.Reader) (*Machine, error) {
-	blocks, err := newBlockReader(r)
+	l := &loader{m: New()}
+	version, err := readRecords(r, l.record)
 	if err != nil {
 		return nil, err
 	}
-	l := &loader{m: New(), version: blocks.version}
-	for {
-		data, err := blocks.next()
-		if err != nil {
-			return nil, err
-		}
-		if len(data) == 0 {
-			break
-		}
-		if err := l.block(data); err != nil {
-			return nil, fmt.Errorf("%w: record %d: %w", ErrSnapshot, l.records, err)
-		}
-	}
-	if l.last != recEnd {
-		return nil, fmt.Errorf("%w: missing end record", ErrSnapshot)
-	}
 	// No checksum covers the version, and one flipped bit turns the usual version into 7.
-	if l.version == 7 && l.m.spent.Len() == 0 {
+	if version == 7 && l.m.spent.Len() == 0 {
 		return nil, fmt.Errorf("%w: version 7 without spent nonces", ErrSnapshot)
 	}
 	if err := l.free(); err != nil {
@@ -52,9 +37,6 @@ func Restore(r io.Reader) (*Machine, error) {
 // loader restores records into a new machine.
 type loader struct {
 	m        *Machine
-	version  byte // snapshot version
-	records  uint64
-	last     byte     // kind of the last record
 	session  *session // session to which the following replies and tickets belong
 	lock     string   // key of the lock, barrier or latch to which the following waiters belong
 	isLatch  bool
@@ -70,8 +52,42 @@ type loader struct {
 // lastKind maps each earlier snapshot version to its highest record kind.
 var lastKind = [SnapshotVersion]byte{1: recEnd, 2: recTimeline, 3: recRectangle, 4: recTake, 5: recMark, 6: recSlotSince}
 
-func (l *loader) block(data []byte) error {
-	f := &fields{reads: true, r: reader{data: data, version: l.version}}
+// readRecords calls decode for each record of a snapshot except the end record, and returns the
+// snapshot's version. decode must consume the record.
+func readRecords(r io.Reader, decode func(kind byte, f *fields) error) (version byte, err error) {
+	blocks, err := newBlockReader(r)
+	if err != nil {
+		return 0, err
+	}
+	s := &recordScanner{version: blocks.version, decode: decode}
+	for {
+		data, err := blocks.next()
+		if err != nil {
+			return 0, err
+		}
+		if len(data) == 0 {
+			break
+		}
+		if err := s.block(data); err != nil {
+			return 0, fmt.Errorf("%w: record %d: %w", ErrSnapshot, s.records, err)
+		}
+	}
+	if s.last != recEnd {
+		return 0, fmt.Errorf("%w: missing end record", ErrSnapshot)
+	}
+	return s.version, nil
+}
+
+// recordScanner checks the order and the number of records.
+type recordScanner struct {
+	version byte // snapshot version
+	decode  func(kind byte, f *fields) error
+	records uint64
+	last    byte // kind of the last record
+}
+
+func (s *recordScanner) block(data []byte) error {
+	f := &fields{reads: true, r: reader{data: data, version: s.version}}
 	r := &f.r
 	for len(r.data) > 0 && r.err == nil {
 		kind := r.byte()
@@ -79,14 +95,20 @@ func (l *loader) block(data []byte) error {
 		if kind == recSlotSince {
 			place = recSlot
 		}
-		if l.version < SnapshotVersion && kind > lastKind[l.version] || !mayFollow(l.last, place) {
-			return fmt.Errorf("%w: unexpected record kind %d after kind %d", errWire, kind, l.last)
+		if s.version < SnapshotVersion && kind > lastKind[s.version] || !mayFollow(s.last, place) {
+			return fmt.Errorf("%w: unexpected record kind %d after kind %d", errWire, kind, s.last)
 		}
-		l.last = place
-		if err := l.record(kind, f); err != nil {
+		s.last = place
+		if kind == recEnd {
+			if n := r.uint(); r.err == nil && n != s.records {
+				r.fail(fmt.Sprintf("end record counts %d records, but %d were read", n, s.records))
+			}
+			continue
+		}
+		if err := s.decode(kind, f); err != nil {
 			return err
 		}
-		l.records++
+		s.records++
 	}
 	return r.err
 }
@@ -207,27 +229,28 @@ func (l *loader) record(kind byte, f *fields) error {
 		l.putGuests(kind, f)
 	case recSpent:
 		l.putSpent(r)
-	case recEnd:
-		if n := r.uint(); r.err == nil && n != l.records {
-			r.fail(fmt.Sprintf("end record counts %d records, but %d were read", n, l.records))
-		}
 	default:
 		r.fail(fmt.Sprintf("unknown record kind %d", kind))
 	}
 	return r.err
 }
 
-func (l *loader) ticket(r *reader) {
-	t := &ticket{seq: r.uint(), hash: r.uint(), state: TicketState(r.byte())}
-	name := r.string()
+// ticketHead decodes a ticket up to its lock set, which has n entries.
+func (r *reader) ticketHead() (t *ticket, name string, e endedTicket, n uint64) {
+	t = &ticket{seq: r.uint(), hash: r.uint(), state: TicketState(r.byte())}
+	name = r.string()
 	t.fence, t.arrival, t.until, t.reason = r.uint(), r.uint(), r.int(), r.string()
-	e := endedTicket{t.seq, r.uint(), r.uint()}
+	e = endedTicket{t.seq, r.uint(), r.uint()}
 	t.mode, t.count = Exclusive, 1
-	n := uint64(0)
 	if r.version >= 2 {
 		t.kind, t.mode, t.count = ticketKind(r.byte()), Mode(r.byte()), r.uint32()
 		n = r.count()
 	}
+	return t, name, e, n
+}
+
+func (l *loader) ticket(r *reader) {
+	t, name, e, n := r.ticketHead()
 	s := l.session
 	switch {
 	case r.err != nil:

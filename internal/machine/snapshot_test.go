@@ -23,11 +23,15 @@ func save(t tb, v *View) []byte {
 	return b.Bytes()
 }
 
+// restore also checks that Summarize agrees with Restore, for every state that the tests reach.
 func restore(t tb, data []byte) *Machine {
 	t.Helper()
 	m, err := Restore(bytes.NewReader(data))
 	if err != nil {
 		t.Fatal(err)
+	}
+	if got, err := Summarize(bytes.NewReader(data)); err != nil || got != m.Live().Summary() {
+		t.Fatalf("Summarize returned %+v, %v, want %+v", got, err, m.Live().Summary())
 	}
 	return m
 }
