@@ -30,7 +30,7 @@ const (
 // CheckFinished returns an error if dir holds an interrupted restore or recovery.
 func CheckFinished(dir string) error {
 	for name, what := range map[string]string{
-		unfinishedRestore: "`coordd snapshot restore` was interrupted: remove the directory and run the command again",
+		unfinishedRestore: "`coordd snapshot restore` was interrupted: run the command again",
 		unfinishedRecover: "`coordd member recover` was interrupted: run the command again to resume",
 	} {
 		found, err := exists(filepath.Join(dir, name))
@@ -62,6 +62,10 @@ func exists(path string) (bool, error) {
 	return err == nil, err
 }
 
+// belongsToVolume reports whether a name can appear on an unused volume, as lost+found, .snapshot
+// and .zfs do. A starting node ignores the same names.
+func belongsToVolume(name string) bool { return name == "lost+found" || strings.HasPrefix(name, ".") }
+
 // listDir returns the names in dir, omitting any name that matches keep.
 func listDir(dir string, keep func(string) bool) (out []string, err error) {
 	found, err := os.ReadDir(dir)
@@ -86,7 +90,9 @@ func moveIn(from, to string) error {
 
 // moveOut moves the contents of dir into a backup directory inside it, hard-state file first.
 func moveOut(dir, backup string) error {
-	list, err := listDir(dir, func(n string) bool { return n == unfinishedRecover || strings.HasPrefix(n, backupPrefix) })
+	list, err := listDir(dir, func(n string) bool {
+		return n == unfinishedRecover || strings.HasPrefix(n, backupPrefix) || belongsToVolume(n)
+	})
 	if err != nil {
 		return err
 	}
@@ -109,7 +115,11 @@ func move(list []string, from, to string) error {
 				return err
 			}
 		}
-		if err := os.Rename(filepath.Join(from, n), filepath.Join(to, n)); err != nil {
+		err := os.Rename(filepath.Join(from, n), filepath.Join(to, n))
+		if errors.Is(err, syscall.EBUSY) {
+			return fmt.Errorf("failed to move %s: %w; unmount %s and run the command again", n, err, filepath.Join(from, n))
+		}
+		if err != nil {
 			return fmt.Errorf("failed to move %s: %w", n, err)
 		}
 	}
@@ -117,8 +127,8 @@ func move(list []string, from, to string) error {
 }
 
 func syncBoth(a, b string) error {
-	if err := syncDir(a); err != nil {
+	if err := SyncDir(a); err != nil {
 		return err
 	}
-	return syncDir(b)
+	return SyncDir(b)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
@@ -56,18 +57,19 @@ func Inspect(path string, progress Progress) (*SnapshotSummary, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := m.Live()
-	c := v.Counts()
-	s := &SnapshotSummary{File: path, Size: info.Size, ClusterID: info.Meta.Config.ClusterID.String(), Index: info.Meta.Index, Term: info.Meta.Term,
-		Time: info.Meta.Time, Domain: v.Domain(), Fence: v.Fence(), Sessions: c.Sessions, Locks: c.LocksHeld, Waiters: c.LockWaiters, Sequences: c.Sequences,
-		Reserved: c.Reserved, Pools: c.Pools, Members: []SnapshotMember{}}
-	if v.Wall() != 0 {
-		s.Wall = wallText(v.Wall())
+	return summarize(path, &info, new(m.Live().Summary())), nil
+}
+
+func summarize(name string, info *storage.SnapshotInfo, state *machine.Summary) *SnapshotSummary {
+	s := &SnapshotSummary{File: name, Size: info.Size, ClusterID: info.Meta.Config.ClusterID.String(), Index: info.Meta.Index, Term: info.Meta.Term,
+		Time: info.Meta.Time, Domain: state.Domain, Fence: state.Fence, Sessions: state.Sessions, Locks: state.Locks, Waiters: state.Waiters,
+		Sequences: state.Sequences, Reserved: state.Reserved, Pools: state.Pools, Stamps: state.Stamps, Members: []SnapshotMember{}}
+	if state.Wall != 0 {
+		s.Wall = wallText(state.Wall)
 	}
-	if seen, ok := v.ClockSeen(); ok {
-		s.ClockSeen = wallText(seen)
+	if state.Clock.Seen() {
+		s.ClockSeen = wallText(state.Clock.Wall)
 	}
-	s.Stamps, _ = v.Stamps()
 	for _, x := range info.Meta.Config.Members {
 		role := "voter"
 		switch {
@@ -78,7 +80,7 @@ func Inspect(path string, progress Progress) (*SnapshotSummary, error) {
 		}
 		s.Members = append(s.Members, SnapshotMember{Name: x.Name, ID: x.ID.String(), Address: x.Address, Role: role})
 	}
-	return s, nil
+	return s
 }
 
 // wallText formats Unix nanoseconds as RFC 3339.
@@ -88,7 +90,7 @@ func wallText(ns int64) string { return time.Unix(0, ns).UTC().Format(time.RFC33
 func readSnapshot(path string, progress Progress) (info storage.SnapshotInfo, m *machine.Machine, err error) {
 	r, err := snapstore.OpenFile(path)
 	if err != nil && isCompressed(path) {
-		return info, nil, fmt.Errorf("snapshot %s is compressed: decompress it first, or read from standard input, as in `zcat FILE.gz | coordd snapshot inspect -`", path)
+		return info, nil, compressedError(path)
 	}
 	if err != nil {
 		return info, nil, err // the error includes the path
@@ -111,8 +113,18 @@ func isCompressed(path string) bool {
 		return false
 	}
 	defer f.Close()
-	begin := make([]byte, 4)
+	begin := make([]byte, compressionMagicBytes)
 	_, _ = io.ReadFull(f, begin) // if the file is shorter, the remaining bytes stay zero
+	return hasCompressionMagic(begin)
+}
+
+func compressedError(path string) error {
+	return fmt.Errorf("snapshot %s is compressed: decompress it first, or read from standard input, as in `zcat FILE.gz | coordd snapshot inspect -`", path)
+}
+
+const compressionMagicBytes = 4
+
+func hasCompressionMagic(begin []byte) bool {
 	return slices.ContainsFunc([]string{"\x1F\x8B", "\x28\xB5\x2F\xFD", "\xFD7zX", "BZh", "PK\x03\x04"}, func(magic string) bool {
 		return strings.HasPrefix(string(begin), magic)
 	})
@@ -132,10 +144,17 @@ func restoreMachine(r storage.SnapshotReader, progress Progress) (*machine.Machi
 		}
 		return nil, fmt.Errorf("%w: %w", storage.ErrSnapshotDamaged, err)
 	}
-	meta := r.Info().Meta
-	if v := m.Live(); v.Index() != meta.Index || v.Term() != meta.Term {
-		return nil, fmt.Errorf("%w: header has index %d, term %d, but the state has index %d, term %d",
-			storage.ErrSnapshotDamaged, meta.Index, meta.Term, v.Index(), v.Term())
+	if err := checkPosition(new(r.Info().Meta), m.Live().Index(), m.Live().Term()); err != nil {
+		return nil, err
 	}
 	return m, nil
+}
+
+// checkPosition verifies that the index and term of a state match the snapshot's header.
+func checkPosition(meta *raft.SnapshotMeta, index, term uint64) error {
+	if index != meta.Index || term != meta.Term {
+		return fmt.Errorf("%w: header has index %d, term %d, but the state has index %d, term %d",
+			storage.ErrSnapshotDamaged, meta.Index, meta.Term, index, term)
+	}
+	return nil
 }

@@ -75,7 +75,7 @@ func domainError(err error) error {
 	return err
 }
 
-// create builds a complete data directory at dir, which must not exist. The directory holds a
+// create builds a data directory at dir, which must be empty or absent. The result is a
 // snapshot of the renewed state, followed by an empty log in a new term. Its configuration has one
 // member, a new cluster ID and a new incarnation.
 func (s *seed) create(ctx context.Context, dir string) (*NewCluster, error) {
@@ -136,8 +136,8 @@ func (s *seed) save(dir string) error {
 	return snaps.Close()
 }
 
-// syncDir makes a directory's entries durable.
-func syncDir(dir string) error {
+// SyncDir makes a directory's entries durable.
+func SyncDir(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {
 		return err

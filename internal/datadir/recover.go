@@ -74,6 +74,12 @@ func recoverMember(ctx context.Context, o RecoverOptions) (*NewCluster, error) {
 	if err != nil {
 		return nil, err
 	}
+	lock, err := lockDir(dir)
+	if err == nil {
+		defer lock.Close()
+	} else if !errors.Is(err, fs.ErrNotExist) { // beginRecovery explains a missing directory
+		return nil, err
+	}
 	work := filepath.Join(dir, unfinishedRecover)
 	r, err := pendingRecovery(work)
 	if err != nil {
@@ -170,10 +176,17 @@ func endRecovery(r *NewCluster, work string) error {
 	if err := moveIn(filepath.Join(work, recoverMade), r.DataDir); err != nil {
 		return err
 	}
+	// A retry that found recoverReady without recoverCleared would move the new files out.
+	if err := os.Remove(filepath.Join(work, recoverReady)); err != nil {
+		return err
+	}
+	if err := SyncDir(work); err != nil {
+		return err
+	}
 	if err := os.RemoveAll(work); err != nil {
 		return err
 	}
-	return syncDir(r.DataDir)
+	return SyncDir(r.DataDir)
 }
 
 func writeDurably(path string, b []byte) error {
@@ -188,7 +201,7 @@ func writeDurably(path string, b []byte) error {
 		err = os.Rename(path+".new", path)
 	}
 	if err == nil {
-		err = syncDir(filepath.Dir(path))
+		err = SyncDir(filepath.Dir(path))
 	}
 	return err
 }
