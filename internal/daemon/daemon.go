@@ -311,12 +311,13 @@ func (d *Daemon) startService() error {
 			return d.nats.Connect(natsserver.ConnOptions{Name: "coordd " + d.cfg.Name + " " + what, Logger: d.log.Named("nats"), Unwanted: unwanted})
 		}
 	}
+	d.loadLastBackup()
 	var err error
 	d.svc, err = service.New(service.Config{Node: d.node, StateMachine: d.sm, Conn: d.conn, Connect: connect, Name: d.cfg.Name, ClusterName: d.cfg.Cluster,
 		ExternalNATS: d.cfg.NATSExternal != "", SubjectPrefix: subjects.Begin(d.cfg.SubjectPrefix), ElectionTimeoutMax: d.cfg.ElectionTimeoutMax, Version: Version,
 		CheckPeerAddress: d.checkPeerAddress,
 		Members:          d.node, MemberID: func(name string) raft.MemberID { return config.MemberID(d.cfg.Cluster, name) },
-		SaveSnapshot: d.saveSnapshot, Scratch: d.scratch, Compact: d.node.Compact, LeaseRead: d.leaseRead(), RequestPeer: d.node.Request,
+		SaveSnapshot: d.saveSnapshot, Scratch: d.scratch, BackupStored: d.recordBackup, Compact: d.node.Compact, LeaseRead: d.leaseRead(), RequestPeer: d.node.Request,
 		Logger: d.log.Named("service"), Observer: d.metrics.Service(), Describe: d.describe, Limits: service.Limits{ClientRate: d.cfg.ClientRate}, Interest: interest, KeepLocal: keepLocal, WallClock: wallClock})
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coordd/coordd/internal/machine"
@@ -20,6 +21,7 @@ type stateSource struct {
 	found  uint64 // last log index at startup
 
 	broadcasts broadcastTimes
+	lastBackup atomic.Int64 // Unix seconds
 
 	mu     sync.Mutex
 	counts machine.Counts // from the last successful inspection
@@ -53,6 +55,7 @@ func (s *stateSource) read() metrics.State {
 		LocksHeld: counts.LocksHeld, LockWaiters: counts.LockWaiters, Sessions: counts.Sessions, Marks: counts.Marks, MarkQuotaUsed: marks,
 		LockGrants: counts.Grants, LockExpirations: counts.Expirations,
 		IDsAllocated: counts.IDsAllocated, IDRanges: counts.IDRanges, NumbersReserved: counts.Reserved, WorkerPools: counts.Pools, SequenceRemaining: ratio,
+		LastBackupSeconds: s.lastBackup.Load(),
 	}
 }
 

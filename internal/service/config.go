@@ -92,6 +92,8 @@ type Config struct {
 	MemberID func(name string) raft.MemberID
 	// CheckPeerAddress, if set, returns an error that would hide a member running at address.
 	CheckPeerAddress func(ctx context.Context, address string) error
+	// BackupStored, if set, is called on each member when a client confirms a stored backup.
+	BackupStored func()
 	// SaveSnapshot writes a complete, current snapshot file on the leader and returns the index of
 	// its last entry. Scratch creates the unnamed temporary file that holds the snapshot during the
 	// download. If SaveSnapshot is nil, snapshot.save is disabled.

@@ -21,6 +21,9 @@ const peerRequestTimeout = 300 * time.Millisecond
 // not recognize.
 var healthRequest, statusRequest, activityRequest, compactRequest = []byte{1, 'h'}, []byte{1, 's'}, []byte{1, 'a'}, []byte{1, 'c'}
 
+// backupRequest notifies a member that a client has stored a backup.
+var backupRequest = []byte{1, 'b'}
+
 // HandlePeerRequest serves a request from another member. Use it as the node's OnRequest.
 func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body []byte) ([]byte, error) {
 	switch string(body) {
@@ -40,6 +43,9 @@ func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body [
 		return document.Encode(st, false)
 	case string(activityRequest):
 		return document.Encode(s.sm.activity.message(time.Now()), false)
+	case string(backupRequest):
+		s.recordBackup()
+		return nil, nil
 	case string(compactRequest):
 		if s.cfg.Compact == nil {
 			break

@@ -141,8 +141,37 @@ func (v *snapshotSaver) stop() {
 	}
 }
 
+// announceBackup reports a stored backup to all members, so that the record outlives this leader. A
+// member that is down or runs an earlier release keeps its previous record.
+func (s *Service) announceBackup(ctx context.Context) {
+	st := s.node.Status()
+	var wg sync.WaitGroup
+	for _, m := range configOf(&st).Members {
+		if m.ID == st.ID {
+			continue
+		}
+		wg.Go(func() {
+			if !s.requestPeer(ctx, m.ID, backupRequest, new(coorddv1.SnapshotSaveReply)) {
+				s.cfg.Logger.Debug("member did not acknowledge the backup", "member", m.Name)
+			}
+		})
+	}
+	s.recordBackup()
+	wg.Wait()
+}
+
+func (s *Service) recordBackup() {
+	if s.cfg.BackupStored != nil {
+		s.cfg.BackupStored()
+	}
+}
+
 func runSnapshotSave(ctx context.Context, r *leadership, m *coorddv1.SnapshotSaveRequest) (proto.Message, *coorddv1.Error) {
 	s := r.s
+	if m.Stored {
+		s.announceBackup(ctx)
+		return &coorddv1.SnapshotSaveReply{}, nil
+	}
 	if m.Snapshot == "" {
 		var b [8]byte
 		_, _ = rand.Read(b[:]) // crypto/rand.Read never fails

@@ -28,6 +28,8 @@ type State struct {
 	AccessReloadFailed       bool // the users file or a token file is invalid
 	TLSReloadFailed          bool // a certificate, key or CA file is unusable
 
+	LastBackupSeconds int64 // Unix time of the last stored backup; 0 if unknown
+
 	DBBytes       uint64
 	LogEntries    uint64
 	SnapshotBytes uint64
@@ -109,6 +111,8 @@ func newStateCollector() *stateCollector {
 		func(s *State) float64 { return boolToFloat(s.TLSReloadFailed) })
 	gauge("recovering", "1 while the local log is missing entries that this node once acknowledged.", func(s *State) float64 { return boolToFloat(s.Recovering) })
 	gauge("db_size_bytes", "Total size of the log's files.", func(s *State) float64 { return float64(s.DBBytes) })
+	gauge("backup_last_success_timestamp_seconds", "Unix time at which a client last confirmed a stored backup, or 0 if this node knows of none. Use the maximum across the members.",
+		func(s *State) float64 { return float64(s.LastBackupSeconds) })
 	gauge("disk_free_bytes", "Free space on the data directory's file system.", func(s *State) float64 { return float64(s.DiskFreeBytes) })
 	gauge("disk_stalled", "1 while a log write is taking too long or is waiting for disk space.", func(s *State) float64 { return boolToFloat(s.DiskStalled) })
 	gauge("log_entries", "Number of entries in the log.", func(s *State) float64 { return float64(s.LogEntries) })

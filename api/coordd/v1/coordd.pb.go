@@ -12469,10 +12469,13 @@ func (x *MemberEvent) GetCluster() string {
 // takes a new snapshot and returns its first chunk. Otherwise the leader returns the chunk at
 // offset.
 type SnapshotSaveRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Snapshot      string                 `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
-	Offset        uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
-	Cluster       string                 `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Snapshot string                 `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	Offset   uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	Cluster  string                 `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// stored confirms that the caller has verified and stored a snapshot. The members record the time
+	// for their backup metric, and the response has no chunk. Releases up to 0.3.0 reject the field.
+	Stored        bool `protobuf:"varint,4,opt,name=stored,proto3" json:"stored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12526,6 +12529,13 @@ func (x *SnapshotSaveRequest) GetCluster() string {
 		return x.Cluster
 	}
 	return ""
+}
+
+func (x *SnapshotSaveRequest) GetStored() bool {
+	if x != nil {
+		return x.Stored
+	}
+	return false
 }
 
 // SnapshotSaveReply is one chunk of a snapshot.
@@ -15033,11 +15043,12 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05READY\x10\b\x12\r\n" +
 	"\tNOT_READY\x10\t\x12\r\n" +
 	"\tNO_LEADER\x10\n" +
-	"\"c\n" +
+	"\"{\n" +
 	"\x13SnapshotSaveRequest\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x18\n" +
-	"\acluster\x18\x03 \x01(\tR\acluster\"\x85\x01\n" +
+	"\acluster\x18\x03 \x01(\tR\acluster\x12\x16\n" +
+	"\x06stored\x18\x04 \x01(\bR\x06stored\"\x85\x01\n" +
 	"\x11SnapshotSaveReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1a\n" +
 	"\bsnapshot\x18\x02 \x01(\tR\bsnapshot\x12\x12\n" +
