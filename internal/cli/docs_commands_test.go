@@ -107,7 +107,7 @@ func TestHelpExamplesParse(t *testing.T) {
 }
 
 var (
-	exampleEnd = regexp.MustCompile(` \| | > | && |\s+#| …`)
+	exampleEnd = regexp.MustCompile(` \| | [<>] | && |\s+#| …`)
 	// Shell expansions; each is replaced by a number.
 	exampleFill = regexp.MustCompile(`\$\([^)]*\)|\$\w+`)
 )

@@ -43,18 +43,6 @@ type drillResource struct {
 // drillWrite is the result of a write.
 type drillWrite struct{ Outcome, Detail string }
 
-// namelessFile returns an unlinked temporary file, which cannot be left behind even after a crash.
-func namelessFile() (*os.File, error) {
-	f, err := os.CreateTemp("", "coordd-drill-")
-	if err != nil {
-		return nil, fmt.Errorf("failed to create a temporary file (check $TMPDIR): %w", err)
-	}
-	if err := os.Remove(f.Name()); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
-}
-
 // write performs one write. An error means that the drill failed, not that the resource rejected
 // the write.
 func (r *drillResource) write(ctx context.Context, who, namespace string, h *holding) (drillWrite, error) {

@@ -9,8 +9,6 @@ import (
 	"io/fs"
 	"net"
 	"os"
-	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -33,125 +31,8 @@ func snapshotCommand() *cobra.Command {
 			"  coordd snapshot restore backup.snap --name n1 --data-dir /var/lib/coordd --domain 40001",
 	}
 	parentCommand(cmd)
-	cmd.AddCommand(snapshotSaveCommand(), snapshotInspectCommand(), snapshotRestoreCommand(), snapshotCompactCommand())
+	cmd.AddCommand(snapshotSaveCommand(), snapshotListCommand(), snapshotCopyCommand(), snapshotInspectCommand(), snapshotRestoreCommand(), snapshotCompactCommand())
 	return cmd
-}
-
-func snapshotSaveCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "save FILE", Short: "Save a verified snapshot of the cluster to a file", Args: exactly(1),
-		Long: "Download a snapshot from the leader and save it to FILE. The snapshot includes\n" +
-			"every write acknowledged before the command started. FILE is created or replaced\n" +
-			"only after the download is complete and all checksums are verified.\n\n" +
-			"If FILE is -, the snapshot is written to stdout and its summary to stderr.\n\n" +
-			"With --keep N, FILE is an existing directory. The snapshot is saved there as\n" +
-			"coordd-TIME.snap. After it is verified, the oldest files of that form are deleted\n" +
-			"until N remain. Use one directory per cluster.",
-		Example: "  coordd snapshot save backup.snap\n  coordd snapshot save - | gzip > backup.snap.gz\n" +
-			"  coordd snapshot save /var/backups/coordd --keep 24",
-	}
-	c := addClientFlags(cmd)
-	keep := cmd.Flags().Int("keep", 0, "treat FILE as a directory, and retain this many snapshots in it")
-	forThisCall(cmd.Flags(), "keep")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := c.check(); err != nil {
-			return err
-		}
-		file := args[0]
-		if cmd.Flags().Changed("keep") {
-			if *keep < 1 {
-				return usagef("invalid --keep %d: must be at least 1", *keep)
-			}
-			if info, err := os.Stat(file); file == dash || err != nil || !info.IsDir() {
-				return usagef("--keep requires an existing directory, and %s is not one", file)
-			}
-			file = filepath.Join(file, time.Now().UTC().Format(backupNameLayout))
-			// Interrupted runs must not fill the disk that this run needs.
-			if err := pruneBackups(file, partialSuffix, 0); err != nil {
-				return err
-			}
-		}
-		if file == dash {
-			if err := rejectTerminal(cmd.OutOrStdout(), "a snapshot"); err != nil {
-				return err
-			}
-			dir, err := os.MkdirTemp("", "coordd-*")
-			if err != nil {
-				return err
-			}
-			defer os.RemoveAll(dir)
-			file = filepath.Join(dir, "snapshot")
-		}
-		if err := replaceable(file); err != nil {
-			return err
-		}
-		part := file + partialSuffix
-		bar := newProgress(cmd, *c.format)
-		defer bar.end()
-		if err := c.connected(cmd, func(cl *client.Client) error { return fetchSnapshot(cmd.Context(), cl.Operator(), part, bar.bytes) }); err != nil {
-			return errors.Join(err, removeIfThere(part))
-		}
-		s, err := datadir.Inspect(part, bar.bytes)
-		bar.end()
-		if err == nil {
-			err = os.Rename(part, file)
-		}
-		if err == nil {
-			err = syncDir(filepath.Dir(file))
-		}
-		if err != nil {
-			return errors.Join(fmt.Errorf("failed to save the leader's snapshot: %w", err), removeIfThere(part))
-		}
-		if args[0] != dash {
-			s.File = file
-			if err = printSnapshot(cmd.OutOrStdout(), *c.format, s); err == nil && *keep > 0 {
-				err = pruneBackups(file, "", *keep-1)
-			}
-			return err
-		}
-		s.File = dash
-		f, err := os.Open(file)
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		// Remove the temporary file now, because SIGPIPE may kill this process during the copy.
-		_ = os.RemoveAll(filepath.Dir(file))
-		if _, err := io.Copy(cmd.OutOrStdout(), f); err != nil {
-			return fmt.Errorf("failed to write the snapshot to standard output: %w", err)
-		}
-		return printSnapshot(cmd.ErrOrStderr(), *c.format, s)
-	}
-	return cmd
-}
-
-const (
-	// backupNameLayout is the time layout of the file names of `snapshot save --keep`. The names sort
-	// by age.
-	backupNameLayout = "coordd-20060102T150405.000Z.snap"
-	partialSuffix    = ".partial"
-)
-
-// pruneBackups deletes all but the newest keep files next to current whose names consist of
-// backupNameLayout and suffix. It never deletes current, even if the clock has moved back.
-func pruneBackups(current, suffix string, keep int) error {
-	dir := filepath.Dir(current)
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return fmt.Errorf("failed to list old snapshots: %w", err)
-	}
-	for _, entry := range slices.Backward(entries) {
-		_, err := time.Parse(backupNameLayout+suffix, entry.Name())
-		if err != nil || !entry.Type().IsRegular() || entry.Name() == filepath.Base(current) {
-			continue
-		}
-		if keep > 0 {
-			keep--
-		} else if err := removeIfThere(filepath.Join(dir, entry.Name())); err != nil {
-			return fmt.Errorf("failed to delete an old snapshot: %w", err)
-		}
-	}
-	return nil
 }
 
 // replaceable returns an error if path exists and is not a regular file. A directory or a device
@@ -169,33 +50,6 @@ func removeIfThere(path string) error {
 		return err
 	}
 	return nil
-}
-
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return f.Sync()
-}
-
-// fetchSnapshot downloads a snapshot from the leader to path and syncs it.
-func fetchSnapshot(ctx context.Context, o *client.Operator, path string, reported datadir.Progress) error {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	size, err := o.SaveSnapshot(ctx, f, func(got, size int64) { reported("receiving", got, size) })
-	if err != nil {
-		return err
-	}
-	// Truncate the file, because an earlier attempt may have written more data.
-	if err := errors.Join(f.Truncate(size), f.Sync()); err != nil {
-		return fmt.Errorf("failed to write %s: %w", path, err)
-	}
-	return f.Close()
 }
 
 func snapshotCompactCommand() *cobra.Command {
@@ -232,26 +86,31 @@ func snapshotInspectCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "inspect FILE", Short: "Verify a snapshot file and summarize its contents", Args: exactly(1),
 		Long: "Verify all checksums in a snapshot file, load its state, and print a summary. A\n" +
-			"snapshot that passes can be restored. If FILE is -, read from stdin.",
+			"snapshot that passes can be restored. If FILE is -, read from stdin.\n\n" +
+			"Loading needs about as much memory as a node. `coordd snapshot ls` verifies a\n" +
+			"file without loading the state.",
 		Example: "  coordd snapshot inspect backup.snap\n  zcat backup.snap.gz | coordd snapshot inspect -",
 	}
 	format := outputFlag(cmd, cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		file, done, err := spooled(cmd.Context(), args[0], cmd.InOrStdin())
-		if err != nil {
-			return err
-		}
-		bar := newProgress(cmd, *format)
-		s, err := datadir.Inspect(file, bar.bytes)
-		bar.end()
-		done()
+		s, err := inspectSnapshot(cmd, args[0], *format)
 		if err != nil {
 			return localFailure(err)
 		}
-		s.File = args[0]
 		return printSnapshot(cmd.OutOrStdout(), *format, s)
 	}
 	return cmd
+}
+
+func inspectSnapshot(cmd *cobra.Command, file string, format outputFormat) (*datadir.SnapshotSummary, error) {
+	if file == dash {
+		in := cancelableInput(cmd)
+		defer in.Close()
+		return datadir.InspectStream(in, file)
+	}
+	bar := newProgress(cmd, format)
+	defer bar.end()
+	return datadir.Inspect(file, bar.bytes)
 }
 
 // printSnapshot prints a snapshot summary.
@@ -293,7 +152,7 @@ func snapshotRestoreCommand() *cobra.Command {
 		Use: "restore FILE --data-dir DIR --name NAME --domain N", Short: "Restore a snapshot as the first member of a new cluster", Args: exactly(1),
 		Long: "Create a data directory from a snapshot, for the first member of a new cluster.\n" +
 			"Start that member, then join the other members with empty data directories.\n" +
-			"If FILE is -, read from stdin.\n\n" +
+			"If FILE is -, read from stdin. After an interruption, run the command again.\n\n" +
 			"The new cluster keeps the locks, sessions and sequences, but gets a new\n" +
 			"cluster ID, ID domain and range of fencing tokens. It therefore never reissues\n" +
 			"an ID or token, even if the same file is restored twice. Nothing expires before\n" +
@@ -329,16 +188,16 @@ func snapshotRestoreCommand() *cobra.Command {
 		if o.Cluster == "" {
 			return usagef("--cluster: %w", config.ErrGivenEmpty)
 		}
-		file, done, err := spooled(cmd.Context(), args[0], cmd.InOrStdin())
-		if err != nil {
-			return err
+		o.File = args[0]
+		if o.File == dash {
+			in := cancelableInput(cmd)
+			defer in.Close()
+			o.Input = in
 		}
-		o.File = file
 		bar := newProgress(cmd, *format)
 		o.Progress = bar.bytes
 		r, err := datadir.Restore(cmd.Context(), o)
 		bar.end()
-		done()
 		if err != nil {
 			return configFailure(err)
 		}
@@ -419,7 +278,7 @@ func memberRecoverCommand() *cobra.Command {
 		if !o.AcceptLoss {
 			return usagef("member recover discards writes stored only on the other members; if those members are permanently lost, confirm with --accept-loss (nothing was changed)")
 		}
-		o.Warn = func(message string) { fmt.Fprintf(cmd.ErrOrStderr(), "coordd: warning: %s\n", message) }
+		o.Warn = warningPrinter(cmd)
 		r, err := datadir.Recover(cmd.Context(), o)
 		if err != nil {
 			return configFailure(err)

@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -32,36 +33,39 @@ func readInput(path string) ([]byte, error) {
 	return files.Read(path)
 }
 
-// spooled returns the path of a seekable file with the contents of path, copying standard input to
-// a temporary file if necessary. done removes the temporary file. Call done before writing output,
-// because SIGPIPE may kill the process.
-func spooled(ctx context.Context, path string, in io.Reader) (file string, done func(), err error) {
-	if path != dash {
-		return path, func() {}, nil
-	}
-	f, err := os.CreateTemp("", "coordd-*")
-	if err != nil {
-		return "", nil, err
-	}
-	done = func() { _ = os.Remove(f.Name()) } // best effort
-	copied := make(chan error, 1)
-	go func() {
-		_, err := io.Copy(f, in)
-		copied <- err
+// cancelableInput returns standard input as a reader that fails when the command is canceled. A
+// direct read from a terminal or pipe cannot be interrupted.
+func cancelableInput(cmd *cobra.Command) io.ReadCloser {
+	ctx, in := cmd.Context(), cmd.InOrStdin()
+	r, w := io.Pipe()
+	stop := context.AfterFunc(ctx, func() { w.CloseWithError(context.Cause(ctx)) })
+	go func() { // may run until the process exits
+		defer stop()
+		_, err := io.Copy(w, in)
+		w.CloseWithError(err)
 	}()
-	select {
-	case err = <-copied:
-	case <-ctx.Done(): // a blocked read from a terminal or pipe cannot be canceled
-		err = context.Cause(ctx)
-	}
-	if cErr := f.Close(); err == nil {
-		err = cErr
+	return r
+}
+
+// namelessFile returns an unlinked temporary file, which cannot be left behind even after a crash.
+// The image has no /tmp, so the data directory is the fallback.
+func namelessFile() (*os.File, error) {
+	f, err := os.CreateTemp("", ".coordd-*")
+	if dir := os.Getenv("COORDD_DATA_DIR"); err != nil && dir != "" && os.Getenv("TMPDIR") == "" {
+		f, err = os.CreateTemp(dir, ".coordd-*")
 	}
 	if err != nil {
-		done()
-		return "", nil, fmt.Errorf("failed to read standard input: %w", err)
+		return nil, fmt.Errorf("failed to create a temporary file (check $TMPDIR): %w", err)
 	}
-	return f.Name(), done, nil
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// warningPrinter returns a function that prints a warning to standard error.
+func warningPrinter(cmd *cobra.Command) func(message string) {
+	return func(message string) { fmt.Fprintf(cmd.ErrOrStderr(), "coordd: warning: %s\n", message) }
 }
 
 // rejectTerminal returns an error if binary output would go to a terminal.
